@@ -76,7 +76,7 @@ func TestAgainAppliesOnce(t *testing.T) {
 			t.Fatal("Malloc succeeded without a reply")
 		}
 		lose = false
-		for range sequence.KeepsFor + 1 {
+		for range sequence.RetainFor + 1 {
 			if err := h.Free(t.Context(), message.HeapBase+message.PageSize); err != nil {
 				t.Fatal(err)
 			}

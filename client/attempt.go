@@ -194,7 +194,7 @@ func (r *request) wanted(ctx context.Context) bool {
 	if spec := r.m.Op.Spec(); spec.Target == message.ToCompany && !spec.Logged {
 		return ctx.Err() == nil
 	}
-	return stall.Waited(ctx)
+	return stall.CallerWaiting(ctx)
 }
 
 // drainEvents handles the queued events without waiting. It returns the final reply, if there is one.

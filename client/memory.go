@@ -26,7 +26,7 @@ func (h *Heap) locate(a message.Addr) (span.Place, error) {
 	if !ok || h.directory().Company(c) == nil {
 		return span.Place{}, h.outsideHeapError(a)
 	}
-	return span.Place{Company: c, Behind: a}, nil
+	return span.Place{Company: c, Backing: a}, nil
 }
 
 // updateSpans calls f to change the cached block lists.
@@ -226,7 +226,7 @@ func (h *Heap) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 func (h *Heap) readPiece(ctx context.Context, p []byte, a message.Addr) error {
 	if h.cfg.Local != nil { // a known part of a spanning allocation, or one piece of a longer read, may be cached
 		if at, err := h.locate(a); err == nil && (at.Left == 0 || uint64(len(p)) <= at.Left) {
-			if h.cfg.Local.Read(at.Behind, at.Txn, p) {
+			if h.cfg.Local.Read(at.Backing, at.Txn, p) {
 				return nil
 			}
 		}
@@ -390,7 +390,7 @@ func (h *Heap) withBehind(blocks []message.Block) []message.Block {
 	}
 	for i, b := range blocks {
 		if p, err := h.locate(b.Address); err == nil && p.Company == b.Company && p.Left == b.Size {
-			blocks[i].Behind = p.Behind
+			blocks[i].Behind = p.Backing
 		}
 	}
 	return blocks

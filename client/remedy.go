@@ -20,7 +20,7 @@ func (h *Heap) remedy(ctx context.Context, nodes []message.NodeID, otherwise str
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), remedyTimeout)
 	defer cancel()
 	faults, _ := h.cfg.Faults(ctx)
-	if injected := health.OnPurpose(faults, nodes); injected != "" && len(nodes) > 0 {
+	if injected := health.DescribeFaults(faults, nodes); injected != "" && len(nodes) > 0 {
 		return health.InjectedPrefix + injected
 	}
 	if h.cfg.States != nil {

@@ -44,8 +44,8 @@ type Committed struct {
 	Companies []message.CompanyID // the companies that they are in
 }
 
-// mostHeld limits the reads and writes that a session buffers. Writes are also limited per company.
-const mostHeld = 64 << 20
+// maxSessionBytes limits the reads and writes that a session buffers. Writes are also limited per company.
+const maxSessionBytes = 64 << 20
 
 // Begin starts an optimistic transaction that lasts until Commit or Abort. It takes no locks: if others change what it has read,
 // Commit fails with Conflict. If the program dies, nothing is committed. Atomically is simpler and faster, and retries by itself.
@@ -162,10 +162,10 @@ func (s *Session) Free(ctx context.Context, a message.Addr) error {
 	return tx.Free(a)
 }
 
-// hold charges n bytes against mostHeld.
+// hold charges n bytes against maxSessionBytes.
 func (s *Session) hold(n int) error {
-	if s.held+uint64(n) > mostHeld {
-		return message.Errorf(message.InvalidArgument, "the transaction already holds %s, and %s more would exceed its limit of %s of reads and writes; access large data outside transactions", message.SizeText(s.held), message.SizeText(uint64(n)), message.SizeText(mostHeld))
+	if s.held+uint64(n) > maxSessionBytes {
+		return message.Errorf(message.InvalidArgument, "the transaction already holds %s, and %s more would exceed its limit of %s of reads and writes; access large data outside transactions", message.SizeText(s.held), message.SizeText(uint64(n)), message.SizeText(maxSessionBytes))
 	}
 	s.held += uint64(n)
 	return nil

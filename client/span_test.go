@@ -61,7 +61,7 @@ func (c *companies) answer(m *message.Message) *message.Message {
 		node := message.NodeID(0)
 		for id := message.CompanyID(1); id <= 3; id++ {
 			st := c.all[id].Status()
-			s.Replicas = append(s.Replicas, message.ReplicaStatus{Company: id, Replica: 1, Leader: &node, Term: 1, Room: st.Room, Used: st.Used, Capacity: st.Capacity})
+			s.Replicas = append(s.Replicas, message.ReplicaStatus{Company: id, Replica: 1, Leader: &node, Term: 1, Room: st.LargestFree, Used: st.Used, Capacity: st.Capacity})
 		}
 		a := m.Answer(message.Done, "")
 		a.Data = message.JSON(s)
@@ -159,7 +159,7 @@ func TestCoordinatorDies(t *testing.T) {
 						}
 					}
 					for id, x := range c.all {
-						if s := x.Status(); s.Used != 0 || s.Room != 8*message.PageSize {
+						if s := x.Status(); s.Used != 0 || s.LargestFree != 8*message.PageSize {
 							t.Errorf("company %s leaks: %+v", id, s)
 						}
 					}

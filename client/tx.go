@@ -203,7 +203,7 @@ func (tx *Tx) parts() (map[message.CompanyID][]byte, error) {
 				part = min(part, p.Left)
 			}
 			y := x.Item
-			y.Address, y.Of = p.Behind, p.Txn
+			y.Address, y.Of = p.Backing, p.Txn
 			switch x.Kind {
 			case message.SetBytes:
 				y.Data = x.Data[:part]

@@ -38,7 +38,7 @@ func (n *Node) reconcileAssignments() {
 	n.dropUnassigned(d)
 	for i := range d.Companies {
 		c := &d.Companies[i]
-		n.owners.Know(c.ID, c.Owners)
+		n.owners.SetReplicaNodes(c.ID, c.Owners)
 		for _, o := range c.Owners {
 			id := replicaKey{c.ID, o.Replica}
 			if o.Node != n.cfg.ID || o.Replica <= n.identity.Dropped[c.ID] || time.Since(n.failedStarts[id]) < startRetryDelay {
@@ -79,7 +79,7 @@ func (n *Node) startAssigned(c *message.Company, o message.Owner) error {
 	if slices.ContainsFunc(n.identity.Replicas, func(k replicaRecord) bool { return k.Company == c.ID && k.Replica != o.Replica }) {
 		return nil // delete the old replica first: Dragonboat exits if one process has two replicas of a group
 	}
-	assignment := owner.Seat{Company: c.ID, Generation: c.Generation, Replica: o.Replica}
+	assignment := owner.Assignment{Company: c.ID, Generation: c.Generation, Replica: o.Replica}
 	founder := n.founder(c)
 	switch {
 	case record != nil && (record.Removed || record.Started):
@@ -172,7 +172,7 @@ func answerMember(n *Node, m *message.Message, reply func(*message.Message)) {
 		reply(r.NotLeader(m))
 		return
 	}
-	n.query(m, reply, memberTimeout, func(ctx context.Context) (any, error) { return r.Counts(ctx, m.Value) })
+	n.query(m, reply, memberTimeout, func(ctx context.Context) (any, error) { return r.IsMember(ctx, m.Value) })
 }
 
 // dropReplica stops a replica and deletes its files. It records the removal first, so that a restart completes it.
@@ -201,10 +201,10 @@ func (n *Node) dropReplica(k replicaRecord) error {
 }
 
 // beingDeleted returns the replicas whose deletion has begun.
-func (id *identity) beingDeleted() (all []owner.Seat) {
+func (id *identity) beingDeleted() (all []owner.Assignment) {
 	for _, k := range id.Replicas {
 		if k.Removed {
-			all = append(all, owner.Seat{Company: k.Company, Generation: k.Generation, Replica: k.Replica})
+			all = append(all, owner.Assignment{Company: k.Company, Generation: k.Generation, Replica: k.Replica})
 		}
 	}
 	return all

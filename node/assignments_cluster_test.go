@@ -200,7 +200,7 @@ func TestUnlistedRaftMemberIsRemoved(t *testing.T) {
 			if err != nil || members.Gone[c.Next] {
 				continue
 			}
-			if err := r.Take(ctx, ring.Step{Kind: ring.Join, Replica: c.Next, Node: spare}, 0, order); err != nil {
+			if err := r.ChangeMembership(ctx, ring.Step{Kind: ring.Join, Replica: c.Next, Node: spare}, 0, order); err != nil {
 				continue
 			}
 			for is := true; is; time.Sleep(20 * time.Millisecond) {

@@ -31,7 +31,7 @@ type leaderBalancer struct {
 	running          atomic.Bool
 }
 
-// balanceLeaders starts one leadership transfer, chosen by ring.Lead, if this node leads the directory, a rebalance is due, and no
+// balanceLeaders starts one leadership transfer, chosen by ring.NextTransfer, if this node leads the directory, a rebalance is due, and no
 // membership change is in progress. Transfers run one at a time.
 func (n *Node) balanceLeaders() {
 	b := &n.balancer
@@ -65,7 +65,7 @@ func (n *Node) balanceLeaders() {
 		if !ok {
 			return // an election is in progress; retry at a later tick
 		}
-		c, to, ok := ring.Lead(all)
+		c, to, ok := ring.NextTransfer(all)
 		if !ok {
 			b.due.Store(false)
 			return
@@ -110,7 +110,7 @@ func (n *Node) transferLeadership(r *owner.Replica, to message.Owner) {
 
 // leadership returns the current and the eligible leaders of each heap company. It omits the companies that the master owns. ok is
 // false if a company has no leader, or if the leaders cannot be determined.
-func (n *Node) leadership(ctx context.Context, d *message.Directory) (all []ring.Led, ok bool) {
+func (n *Node) leadership(ctx context.Context, d *message.Directory) (all []ring.Leadership, ok bool) {
 	companies, err := n.heap.Companies(ctx)
 	if err != nil {
 		return nil, false
@@ -122,11 +122,11 @@ func (n *Node) leadership(ctx context.Context, d *message.Directory) (all []ring
 		if x.Leader == nil || d.Company(x.ID) == nil {
 			return nil, false
 		}
-		led := ring.Led{Company: x.ID, Leader: *x.Leader}
+		led := ring.Leadership{Company: x.ID, Leader: *x.Leader}
 		for _, o := range d.Company(x.ID).Owners {
 			node := d.Node(o.Node)
 			if !o.Joining && !o.Leaving && node != nil && !node.Leaving && !n.notAlive(o.Node) {
-				led.May = append(led.May, o.Node)
+				led.Eligible = append(led.Eligible, o.Node)
 			}
 		}
 		all = append(all, led)

@@ -42,7 +42,7 @@ func (h host) Heard(to message.NodeID) time.Time {
 	if to == h.n.cfg.ID {
 		return time.Now()
 	}
-	return h.n.transport.Replied(to)
+	return h.n.transport.LastReply(to)
 }
 
 // SetDirectory adopts a directory that the node's client has fetched, unless the cached one is newer.

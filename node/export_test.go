@@ -78,6 +78,6 @@ func (n *Node) ReadyToTakeOver(ctx context.Context, c *message.Company, leader m
 	return n.readyToTakeOver(ctx, c, leader)
 }
 
-func (n *Node) Leadership(ctx context.Context, d *message.Directory) ([]ring.Led, bool) {
+func (n *Node) Leadership(ctx context.Context, d *message.Directory) ([]ring.Leadership, bool) {
 	return n.leadership(ctx, d)
 }

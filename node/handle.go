@@ -182,7 +182,7 @@ func answerStatus(n *Node, m *message.Message, reply func(*message.Message)) {
 }
 
 func answerStats(n *Node, m *message.Message, reply func(*message.Message)) {
-	n.keeper.Count(m.Seq, m.Low)
+	n.keeper.RecordReads(m.Seq, m.Low)
 	a := m.Answer(message.Done, "")
 	a.Data = message.JSON(n.stats.Report(n.cfg.ID, n.counters()))
 	reply(a)

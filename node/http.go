@@ -101,7 +101,7 @@ func (n *Node) writeMetrics(w io.Writer) {
 		fmt.Fprintf(w, "dmalloc_register_reads_one_round_ratio %g\n", float64(one)/float64(one+two))
 	}
 	fmt.Fprintf(w, "dmalloc_jobs_running %d\n", n.jobs.Running())
-	fmt.Fprintf(w, "dmalloc_replicas_resting %d\n", n.owners.Resting())
+	fmt.Fprintf(w, "dmalloc_replicas_resting %d\n", n.owners.IdleReplicas())
 	s := n.Status()
 	for _, b := range s.Detector {
 		for _, state := range []string{"alive", "suspect", "dead"} {

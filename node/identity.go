@@ -112,8 +112,8 @@ func openIdentity(dir string, cfg Config, replicas []replicaRecord) (*identity, 
 	return id, id.save(dir)
 }
 
-// Stored identifies the node whose files a data directory holds.
-type Stored struct {
+// StoredIdentity identifies the node whose files a data directory holds.
+type StoredIdentity struct {
 	ID          message.NodeID
 	Incarnation uint64
 	Boot        uint64 // the number of starts so far
@@ -121,7 +121,7 @@ type Stored struct {
 }
 
 // ReadStored reads the identity in a data directory. It returns nil if dir has no node's files.
-func ReadStored(dir string) (*Stored, error) {
+func ReadStored(dir string) (*StoredIdentity, error) {
 	b, err := os.ReadFile(filepath.Join(dir, identityFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		if entries, err := os.ReadDir(filepath.Join(dir, "raft")); err == nil && len(entries) > 0 {
@@ -136,7 +136,7 @@ func ReadStored(dir string) (*Stored, error) {
 	if err != nil {
 		return nil, message.Errorf(message.Corrupt, "%s in %s is corrupt (%v); run `revive ID --wipe`", identityFile, dir, err)
 	}
-	return &Stored{found.Node, found.Incarnation, found.Boot, found.Version}, nil
+	return &StoredIdentity{found.Node, found.Incarnation, found.Boot, found.Version}, nil
 }
 
 // matches returns an error if the files belong to another cluster, node, format or incarnation.
@@ -196,7 +196,7 @@ const journalFormat = 5
 func (id *identity) journal() owner.Journal {
 	switch {
 	case id.Journal:
-		return owner.KeptJournal
+		return owner.RequireJournal
 	case id.Version >= journalFormat:
 		return owner.NewJournal
 	}

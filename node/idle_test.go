@@ -12,7 +12,7 @@ func waitIdle(h *testcluster.Cluster, nodes ...message.NodeID) {
 	h.T.Helper()
 	h.Wait("idle replicas", func() bool {
 		for _, id := range nodes {
-			if host := h.Nodes[id].Owners(); host.Resting() < len(host.Replicas()) {
+			if host := h.Nodes[id].Owners(); host.IdleReplicas() < len(host.Replicas()) {
 				return false
 			}
 		}

@@ -36,7 +36,7 @@ func (n *Node) openMembers(d *message.Directory) (err error) {
 		nodes[i] = d.Nodes[i].ID
 	}
 	n.members, err = member.New(member.Config{Self: n.cfg.ID, Cluster: n.cfg.Settings.Cluster, Carrier: host{n}, Nodes: nodes, Log: n.cfg.Log,
-		Changed: func(member.Status) { n.statusWatch.Notify() }, Started: n.announced, Rush: n.startupGrace(),
+		Changed: func(member.Status) { n.statusWatch.Notify() }, Started: n.announced, StartupGrace: n.startupGrace(),
 		Load: func() uint16 { return uint16(n.jobs.Running()) }})
 	if err != nil {
 		return fmt.Errorf("start the failure detector: %w", err)

@@ -80,7 +80,9 @@ func (n *Node) memoryLimits() (heap, cache uint64) {
 // offHeap estimates the memory that the collector does not manage: the executable and its libraries.
 const offHeap = 24 << 20
 
-func (n *Node) adjustMemory() { n.memory.adjust(n.memoryUse(), offHeap+n.table.Bytes(), n.cfg.Collect) }
+func (n *Node) adjustMemory() {
+	n.memory.adjust(n.memoryUse(), offHeap+n.table.Bytes(), n.cfg.SetGCLimits)
+}
 
 // adjust passes new limits to the collector and the cache, if they have changed enough. Near its limit, the collector runs more
 // often instead of letting the process grow. It does not count the bytes outside the Go heap, so they are subtracted from its

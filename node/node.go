@@ -58,26 +58,26 @@ type Config struct {
 	HTTP        net.Listener
 	Incarnation uint64
 	Join        bool // the node was added later or lost its disk: start the replicas that the directory assigns to this incarnation
-	// Found is the directory of the cluster that a node joins by itself. It is then the node's only source of addresses. If it is
+	// JoinDirectory is the directory of the cluster that a node joins by itself. It is then the node's only source of addresses. If it is
 	// nil, the launcher supplies them.
-	Found *message.Directory
+	JoinDirectory *message.Directory
 	// Discovery makes the node find the others itself. If it is nil, addresses come from the launcher or the directory.
 	Discovery *discovery.Peers
 	Founders  []founding.Founder // of a cluster that was created without a launcher
 	Drills    bool               // a node without a launcher accepts injected faults
-	// Announcing is called with the directory's entry for this node, before the node records its start there. An error stops
+	// CheckLastStart is called with the directory's entry for this node, before the node records its start there. An error stops
 	// the node. It may be nil.
-	Announcing func(recorded message.Node) error
+	CheckLastStart func(recorded message.Node) error
 
-	Control string // where the launcher listens; empty if there is none
-	Peers   []message.Node
-	Faults  fault.View // the faults to inject from the start
-	Log     *slog.Logger
-	Journal func() []byte // returns the last lines of Log, for JOURNAL; may be nil
-	OnGrid  bool          // align timers, so that an idle node wakes less often; may delay the start by 100 ms
-	Debug   bool          // serve profiles over HTTP
-	// Collect sets the garbage collector's memory limit in bytes, and the percentage by which the Go heap may grow. It may be nil.
-	Collect func(limit uint64, growth int)
+	Control     string // where the launcher listens; empty if there is none
+	Peers       []message.Node
+	Faults      fault.View // the faults to inject from the start
+	Log         *slog.Logger
+	Journal     func() []byte // returns the last lines of Log, for JOURNAL; may be nil
+	AlignTimers bool          // align timers, so that an idle node wakes less often; may delay the start by 100 ms
+	Debug       bool          // serve profiles over HTTP
+	// SetGCLimits sets the garbage collector's memory limit in bytes, and the percentage by which the Go heap may grow. It may be nil.
+	SetGCLimits func(limit uint64, growth int)
 	// Spill is a directory for the heap's pages, so that they need not fit into memory. If it is empty, they stay in memory.
 	Spill   string
 	Certs   *certs.Config       // for all listeners and connections; nil disables TLS
@@ -112,7 +112,7 @@ type Node struct {
 	started    time.Time
 	querySlots chan struct{} // semaphore for runSlow
 	control    *client.Control
-	keeper     *quorum.Keeper
+	keeper     *quorum.Server
 	members    *member.Members
 	stalls     *stall.Watch
 	nearHeap   *client.Heap // prefers this node's own replicas, for jobs
@@ -215,8 +215,8 @@ func Start(cfg Config) (_ *Node, err error) {
 	if err := n.openTransport(); err != nil {
 		return nil, err
 	}
-	if cfg.Found != nil {
-		n.adoptDirectory(cfg.Found)
+	if cfg.JoinDirectory != nil {
+		n.adoptDirectory(cfg.JoinDirectory)
 	}
 	n.SetPeers(cfg.Peers, nil)
 	n.SetFaults(cfg.Faults)
@@ -285,10 +285,10 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 	stored := n.identity.Version // after a restart, the directory does not show an upgrade until its log is replayed
 	n.owners, err = owner.Open(owner.Config{
 		Node: n.cfg.ID, Incarnation: n.cfg.Incarnation, Settings: n.cfg.Settings, Dir: n.cfg.Dir,
-		Carrier: n.transport, Inbox: &n.inbox, Observer: host{n}, Led: n.onLeaderChange, Voted: n.statusWatch.RecordVote,
-		Entry: func(wait, commit time.Duration) { n.stats.Queue.Add(wait); n.stats.Commit.Add(commit) },
-		Index: n.stats.ReadIndex.Add, Disk: &n.disk, Failed: n.fail, Now: n.now, Uptime: n.cfg.Uptime, Leaving: n.identity.beingDeleted(),
-		Together: n.transport.Together, Gap: n.stalls, Ask: host{n}.send, Keep: n.receipts.Sync, Journal: n.identity.journal(), OnGrid: n.cfg.OnGrid, Rush: n.startupGrace(),
+		Carrier: n.transport, Inbox: &n.inbox, Observer: host{n}, OnLeader: n.onLeaderChange, OnVote: n.statusWatch.RecordVote,
+		ObserveEntry:     func(wait, commit time.Duration) { n.stats.Queue.Add(wait); n.stats.Commit.Add(commit) },
+		ObserveReadIndex: n.stats.ReadIndex.Add, Disk: &n.disk, Failed: n.fail, Now: n.now, Uptime: n.cfg.Uptime, Leaving: n.identity.beingDeleted(),
+		BatchReplies: n.transport.BatchReplies, Stalls: n.stalls, Ask: host{n}.send, BeforeCompact: n.receipts.Sync, Journal: n.identity.journal(), AlignTimers: n.cfg.AlignTimers, StartupGrace: n.startupGrace(),
 		Format: func() int { return max(stored, n.directory.Load().Format()) },
 	})
 	if err != nil {
@@ -301,10 +301,10 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 		}
 	}
 	for _, c := range initial.Companies {
-		n.owners.Know(c.ID, c.Owners)
+		n.owners.SetReplicaNodes(c.ID, c.Owners)
 	}
 	for _, k := range n.identity.Replicas {
-		if k.Started && !k.Removed && !n.owners.Keeps(k.Company, k.Generation, k.Replica) {
+		if k.Started && !k.Removed && !n.owners.HasLog(k.Company, k.Generation, k.Replica) {
 			return message.Errorf(message.Corrupt, "node %s has lost the Raft log of company %s; run `revive %s --wipe`", n.cfg.ID, k.Company, n.cfg.ID)
 		}
 	}
@@ -313,12 +313,12 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 			continue // reconcileAssignments deletes it
 		}
 		c := initial.Company(k.Company)
-		hasLog := n.owners.Keeps(k.Company, k.Generation, k.Replica)
+		hasLog := n.owners.HasLog(k.Company, k.Generation, k.Replica)
 		if !hasLog && !k.Joined && (c == nil || k.Generation > 0) {
 			n.identity.forget(k.Company, k.Replica) // it was about to found a company; only the directory has the other founders
 			continue
 		}
-		assignment := owner.Seat{Company: k.Company, Generation: k.Generation, Replica: k.Replica, Voting: !k.Joined, Join: k.Joined && !k.Started, Seeded: k.Seeded}
+		assignment := owner.Assignment{Company: k.Company, Generation: k.Generation, Replica: k.Replica, Voting: !k.Joined, Join: k.Joined && !k.Started, Seeded: k.Seeded}
 		if k.Seeded {
 			n.snapshots.AttachSeed(&assignment)
 		}
@@ -335,7 +335,7 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 }
 
 // startReplica starts a replica. It records the replica in the identity file first, and marks it as started afterward.
-func (n *Node) startReplica(s owner.Seat) error {
+func (n *Node) startReplica(s owner.Assignment) error {
 	initial := ring.Plan(n.cfg.Settings, n.cfg.Hosts)
 	var state owner.Machine
 	if s.Company == 0 {

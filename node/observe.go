@@ -24,7 +24,7 @@ func (h host) Applied(id message.CompanyID, a *company.Applied) {
 		for i, l := range a.Leases {
 			tokens[i] = l.Lease.Token
 		}
-		h.n.table.Leased(id, tokens)
+		h.n.table.LeasesChanged(id, tokens)
 	}
 }
 

@@ -35,7 +35,7 @@ func (n *Node) planPlacement() {
 		for ctx.Err() == nil && r.Leads() {
 			d := directoryOf(r)
 			lost := n.lostNodes()
-			c := ring.NextBeside(d, ring.Beliefs{Dead: func(id message.NodeID) bool { return lost[id] }, Down: n.deadOrUnknown, Away: n.notAlive, Stuck: n.membershipChanges.stuck(d, time.Now())})
+			c := ring.NextWith(d, ring.Liveness{Dead: func(id message.NodeID) bool { return lost[id] }, Down: n.deadOrUnknown, Away: n.notAlive, Stuck: n.membershipChanges.stuck(d, time.Now())})
 			if c.Op == message.NONE {
 				return
 			}
@@ -174,7 +174,7 @@ func (n *Node) transferToPreferred(r *owner.Replica) {
 // are kept, so a reduction may have to wait.
 func (n *Node) reconcileCapacity(r *owner.Replica) {
 	c := n.directory.Load().Company(r.ID)
-	if r.ID == 0 || c == nil || !r.Charge(c.Capacity) {
+	if r.ID == 0 || c == nil || !r.NeedsResize(c.Capacity) {
 		return
 	}
 	m := message.New(message.CAPACITY)
@@ -185,7 +185,7 @@ func (n *Node) reconcileCapacity(r *owner.Replica) {
 // awaitsCapacity reports whether a company is so new that reconcileCapacity has not given it a capacity. Clients already find it
 // in the directory, and it would refuse their keys as if it were full.
 func (n *Node) awaitsCapacity(r *owner.Replica) bool {
-	if r.Sized() {
+	if r.HasCapacity() {
 		return false
 	}
 	c := n.directory.Load().Company(r.ID)

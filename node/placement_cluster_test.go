@@ -222,11 +222,11 @@ func waitReplicas(h *testcluster.Cluster, id message.NodeID, want int) {
 		n.AssignMu().Lock()
 		kept := len(n.Identity().Replicas)
 		n.AssignMu().Unlock()
-		if len(n.Owners().Replicas()) == want && kept == want && len(n.Owners().Kept()) == want {
+		if len(n.Owners().Replicas()) == want && kept == want && len(n.Owners().StoredReplicas()) == want {
 			return
 		}
 		if time.Now().After(deadline) {
-			h.T.Fatalf("node %s runs %d replicas, has records of %d, and logs of %v; want %d", id, len(n.Owners().Replicas()), kept, n.Owners().Kept(), want)
+			h.T.Fatalf("node %s runs %d replicas, has records of %d, and logs of %v; want %d", id, len(n.Owners().Replicas()), kept, n.Owners().StoredReplicas(), want)
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
@@ -302,7 +302,7 @@ func TestLeadershipIsBalancedAfterReplacement(t *testing.T) {
 		})
 		h.Wait("even leadership", func() bool {
 			all, ok := n.Leadership(ctx, d)
-			_, _, uneven := ring.Lead(all)
+			_, _, uneven := ring.NextTransfer(all)
 			return ok && !uneven
 		})
 	})

@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// askFunc adapts a function to quorum.Asker.
+// askFunc adapts a function to quorum.Transport.
 type askFunc func(context.Context, message.NodeID, *message.Message) (*message.Message, error)
 
 func (f askFunc) Ask(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error) {
@@ -46,9 +46,9 @@ func (n *Node) openRegisters() (err error) {
 	}
 	n.keeper, err = quorum.Open(quorum.Config{
 		Self:    message.Member{Node: n.cfg.ID, Incarnation: n.cfg.Incarnation},
-		Cluster: n.cfg.Settings.Cluster, Dir: filepath.Join(n.cfg.Dir, "registers"), Known: n.identity.Registers,
+		Cluster: n.cfg.Settings.Cluster, Dir: filepath.Join(n.cfg.Dir, "registers"), MustExist: n.identity.Registers,
 		Registers: n.directory.Load().Registers, Ask: askFunc(n.askOnce), Refresh: n.refreshDirectoryContext, Log: n.cfg.Log, Disk: &n.disk, Synced: n.stats.RegisterSync.Add,
-		Together: n.transport.Together, Gap: n.stalls, Signing: signing,
+		BatchReplies: n.transport.BatchReplies, Stalls: n.stalls, Signing: signing,
 	})
 	if err != nil {
 		return err

@@ -34,7 +34,7 @@ func (n *Node) openServices() (err error) {
 		Runner: n.jobs, Near: func() *client.Heap { return n.nearHeap }, Loads: n.loads, Suspected: n.suspectOrDead,
 		RegisterNodes: n.registerNodes, AskOnce: n.askOnce, Uptime: n.cfg.Uptime,
 	})
-	n.statusWatch = statuswatch.New(host{n}, statuswatch.Config{Stats: n.stats, Status: n.Status, ReportVotes: func(on bool) { n.owners.LookAtVotes(on) }})
+	n.statusWatch = statuswatch.New(host{n}, statuswatch.Config{Stats: n.stats, Status: n.Status, ReportVotes: func(on bool) { n.owners.TraceVotes(on) }})
 	commands, faults, err := n.newControlPlane()
 	if err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 // rejectLate returns a refusal if m must not run late and may have been queued while this process was stalled. Otherwise it
 // returns nil. A refused request has no effect, and a client that is still waiting resends it.
 func (n *Node) rejectLate(m *message.Message, since stall.Moment) *message.Message {
-	if !m.Op.Spec().NotLate || !n.stalls.Stood(since) {
+	if !m.Op.Spec().NotLate || !n.stalls.StalledSince(since) {
 		return nil
 	}
 	n.stats.Refused.Add(1)
@@ -25,5 +25,5 @@ func (n *Node) rejectLate(m *message.Message, since stall.Moment) *message.Messa
 // onStall is called after the process has been stalled.
 func (n *Node) onStall(duration time.Duration, slept bool) {
 	n.cfg.Log.Warn("process stalled (paused, host suspended, or starved of CPU); rejecting requests that arrived earlier", "for", duration.Round(time.Millisecond))
-	n.transport.AfterGap(slept)
+	n.transport.AfterStall(slept)
 }

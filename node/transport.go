@@ -21,14 +21,14 @@ func (n *Node) openTransport() (err error) {
 			n.fence.AddKey(from, m)
 			n.handleRemote(from.Role, m, n.fence.ForClient(from.Release, m, n.withReplyLoss(m, reply)))
 		},
-		Raft:   n.inbox.Batch,
-		HungUp: n.inbox.HungUp,
-		Chunk:  n.inbox.Chunk,
-		Gap:    n.stalls,
-		Format: func() int { return max(stored, n.directory.Load().Format()) },
-		TLS:    client.Options{Certs: n.cfg.Certs}.TLS(),
-		Guard:  n.cfg.Guard,
-		Dial:   n.cfg.Dial,
+		Raft:             n.inbox.Batch,
+		RaftDisconnected: n.inbox.ConnectionLost,
+		Chunk:            n.inbox.Chunk,
+		Stalls:           n.stalls,
+		Format:           func() int { return max(stored, n.directory.Load().Format()) },
+		TLS:              client.Options{Certs: n.cfg.Certs}.TLS(),
+		Guard:            n.cfg.Guard,
+		Dial:             n.cfg.Dial,
 	})
 	if err != nil {
 		return err

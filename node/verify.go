@@ -33,5 +33,5 @@ func answerVerify(n *Node, m *message.Message, reply func(*message.Message)) {
 		return
 	}
 	from, level, maxWait := m.Index, m.Size, min(time.Duration(min(m.Value, 1<<20))*time.Millisecond, maxChecksumWait)
-	n.query(m, reply, checksumTimeout, func(ctx context.Context) (any, error) { return r.Sums(ctx, from, level, maxWait) })
+	n.query(m, reply, checksumTimeout, func(ctx context.Context) (any, error) { return r.Checksums(ctx, from, level, maxWait) })
 }

@@ -55,14 +55,14 @@ func (n *Node) announceStart() {
 	}
 }
 
-// checkRecord shows Config.Announcing the last start of this node that the directory has recorded.
+// checkRecord shows Config.CheckLastStart the last start of this node that the directory has recorded.
 func (n *Node) checkRecord() error {
-	for n.cfg.Announcing != nil && n.ctx.Err() == nil {
+	for n.cfg.CheckLastStart != nil && n.ctx.Err() == nil {
 		ctx, cancel := context.WithTimeout(n.ctx, 5*time.Second)
 		d, err := n.heap.Decided(ctx)
 		cancel()
 		if err == nil {
-			return n.cfg.Announcing(*cmp.Or(d.Node(n.cfg.ID), &message.Node{ID: n.cfg.ID}))
+			return n.cfg.CheckLastStart(*cmp.Or(d.Node(n.cfg.ID), &message.Node{ID: n.cfg.ID}))
 		}
 		wait.Sleep(n.ctx, 20*time.Millisecond)
 	}
@@ -103,7 +103,7 @@ func (n *Node) reconcileLoop() {
 		}
 		recorder.Observe(n.eventView())
 		n.adjustMemory()
-		if tick%idleGCTicks == 0 && n.cfg.Collect != nil { // without Collect, the node shares its process with other code
+		if tick%idleGCTicks == 0 && n.cfg.SetGCLimits != nil { // without SetGCLimits, the node shares its process with other code
 			idleGC.collectIfIdle()
 		}
 		n.reconcileAssignments()
@@ -222,14 +222,14 @@ func (n *Node) reconcileMembership(r *owner.Replica, audit bool) {
 			n.recordMembership(ctx, r, step, members)
 			return
 		}
-		if step.Kind == ring.Join && !r.Shorten() || step.Kind == ring.Handover && !n.canTransferTo(ctx, r.ID, step, applied, configChangeID) {
+		if step.Kind == ring.Join && !r.CompactForJoin() || step.Kind == ring.Handover && !n.canTransferTo(ctx, r.ID, step, applied, configChangeID) {
 			return // retry at a later tick
 		}
 		if step.Kind == ring.Handover { // the new leader continues the change
 			n.transferLeadership(r, message.Owner{Node: step.Node, Replica: step.Replica})
 			return
 		}
-		if err := r.Take(ctx, step, d.Node(step.Node).Incarnation, configChangeID); err != nil {
+		if err := r.ChangeMembership(ctx, step, d.Node(step.Node).Incarnation, configChangeID); err != nil {
 			n.cfg.Log.Warn("failed to reconcile a company's membership", "company", r.ID, "step", step, "error", err)
 			return
 		}

@@ -68,7 +68,7 @@ func (k *keyboard) Read(p []byte) (int, error) {
 			k.mu.Unlock()
 			return n, nil
 		}
-		patience := k.keys.Patience()
+		patience := k.keys.Timeout()
 		k.mu.Unlock()
 		if err := k.more(patience); err != nil {
 			return 0, err
@@ -98,7 +98,7 @@ func (k *keyboard) more(patience time.Duration) error {
 		k.mu.Lock()
 		k.keys.Feed(buf[:n])
 		k.mu.Unlock()
-		if total += n; n < flood || total > tty.MostText {
+		if total += n; n < flood || total > tty.MaxPaste {
 			return nil
 		}
 		patience = floodPause

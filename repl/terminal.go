@@ -142,7 +142,7 @@ func (t *terminal) ReadLine() (string, error) {
 }
 
 // severalLines reports whether a paste runs line by line. A paste that was truncated must not run at all.
-func severalLines(line string) bool { return len(line) <= tty.MostText && strings.Contains(line, "\n") }
+func severalLines(line string) bool { return len(line) <= tty.MaxPaste && strings.Contains(line, "\n") }
 
 // edit lets the user edit a line, which may contain newlines.
 func (t *terminal) edit() (string, error) {
@@ -280,7 +280,7 @@ func (t *terminal) act(e tty.Event, line []rune, pos int) ([]rune, int) {
 	switch e.Key {
 	case tty.Text:
 		text := tty.Runes(e.Text)
-		text = text[:min(len(text), max(0, tty.MostText+1-len(line)))] // a longer line is refused anyway
+		text = text[:min(len(text), max(0, tty.MaxPaste+1-len(line)))] // a longer line is refused anyway
 		out := make([]rune, 0, len(line)+len(text))
 		return append(append(append(out, line[:pos]...), text...), line[pos:]...), pos + len(text)
 	case tty.Delete:

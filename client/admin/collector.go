@@ -26,8 +26,8 @@ const (
 //	                           └─ needElections ─┘
 type collector struct {
 	admin         AdminClient
-	story         picture.Story // used only by annotate
-	needElections chan struct{} // signals that the election history is out of date
+	story         picture.Timeline // used only by annotate
+	needElections chan struct{}    // signals that the election history is out of date
 	wake          func()
 	stop          context.CancelFunc
 	tasks         sync.WaitGroup
@@ -83,7 +83,7 @@ func (col *collector) pollChronicle(ctx context.Context) {
 	}
 }
 
-// maxPendingEvents limits the events that wait for annotate. A picture.Story retains no more than that anyway.
+// maxPendingEvents limits the events that wait for annotate. A picture.Timeline retains no more than that anyway.
 const maxPendingEvents = 1024
 
 // pollElections fetches the election history whenever needElections is signalled.
@@ -150,7 +150,7 @@ func (ac AdminClient) collectOnce(all context.Context) (annotate func(*picture.S
 		ctx, cancel := context.WithTimeout(all, occupancyOnceTimeout)
 		setOccupancy(s, ac.queryOccupancy(ctx, some))
 		cancel()
-		var y picture.Story
+		var y picture.Timeline
 		y.Tell(s, chronicle, elections)
 	}
 }

@@ -37,7 +37,7 @@ type poller struct {
 	needLauncher chan struct{} // signals that the launcher should be queried now
 
 	mu            sync.Mutex // guards what follows
-	reports       picture.Told
+	reports       picture.Collector
 	tried         map[message.NodeID]bool
 	polling       map[message.NodeID]bool
 	launcherTried bool // the launcher has been queried, or there is none

@@ -18,14 +18,14 @@ func (ac AdminClient) Status(ctx context.Context) (health.Report, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return health.Report{}, err
 	}
-	return health.Judge(ac.collectHealth(ctx)), ctx.Err()
+	return health.Evaluate(ac.collectHealth(ctx)), ctx.Err()
 }
 
 // collectHealth gathers the reports of all nodes and the launcher, and caches the newest directory that it finds.
 func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 	ask, cancel := context.WithTimeout(ctx, rpc.StatusTimeout)
 	defer cancel()
-	v := health.View{Said: map[message.NodeID]message.NodeStatus{}, Processes: map[message.NodeID]string{}, Clocks: map[message.NodeID]health.Clock{}}
+	v := health.View{Statuses: map[message.NodeID]message.NodeStatus{}, Processes: map[message.NodeID]string{}, Clocks: map[message.NodeID]health.Clock{}}
 	var (
 		mu sync.Mutex // guards v and newest
 		wg sync.WaitGroup
@@ -65,7 +65,7 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			v.Said[n.ID], v.Clocks[n.ID] = s, clock
+			v.Statuses[n.ID], v.Clocks[n.ID] = s, clock
 		})
 		wg.Go(func() {
 			d := rpc.FetchDirectory(ask, ac.backend, n.ID)

@@ -221,6 +221,6 @@ func place(b Backend, r Range, x *message.Element) (batch.Target, error) {
 	if err != nil || at.Left > 0 && uint64(len(r.Data)) > at.Left {
 		return batch.Target{}, err
 	}
-	x.Address = at.Behind
+	x.Address = at.Backing
 	return batch.Target{Company: at.Company, Txn: at.Txn}, nil
 }

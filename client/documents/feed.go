@@ -148,7 +148,7 @@ func (cf *changeFeed) stopIdlePollers() {
 		p.cancel()
 		p.unreachableTimer.Stop()
 		delete(cf.pollers, id)
-		cf.board.Silent(id, false, 0)
+		cf.board.SetUnreachable(id, false, 0)
 		cf.board.End(id)
 		ended, end := context.WithCancel(context.Background())
 		go func() {
@@ -229,7 +229,7 @@ func (p *poller) updateBoard(do func(b *watch.Board)) {
 
 // reportUnreachable notifies watchers that no owner replies.
 func (p *poller) reportUnreachable() {
-	p.updateBoard(func(b *watch.Board) { b.Silent(p.id, true, p.lastReply.UnixMilli()) })
+	p.updateBoard(func(b *watch.Board) { b.SetUnreachable(p.id, true, p.lastReply.UnixMilli()) })
 }
 
 // run polls for changes until the poller is stopped.
@@ -246,7 +246,7 @@ func (p *poller) run() {
 		p.unreachableTimer.Reset(feed.UnreachableTimeout)
 		p.updateBoard(func(b *watch.Board) {
 			p.lastReply = time.Now()
-			if b.Silent(p.id, false, 0); q.Cursor == 0 || a.Length == 1 {
+			if b.SetUnreachable(p.id, false, 0); q.Cursor == 0 || a.Length == 1 {
 				b.Begin(p.id, a.Value)
 				b.Renewed(p.id, rows)
 			} else {

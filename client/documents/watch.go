@@ -151,7 +151,7 @@ func (w *DocumentWatch) Next() (DocumentEvent, bool) {
 		memo = &eventCache{}
 		cf.board.Keep(&e, memo)
 	}
-	if cf.board.Asks() {
+	if cf.board.HasRequests() {
 		cf.dispatch()
 	}
 	cf.mu.Unlock()

@@ -111,7 +111,7 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 	answer, err := lc.release(ctx, holder, p)
 	if err == nil && answer.Status == message.Fenced && len(answer.Blocks) == 0 {
 		// If a is in a block that another company stores, the lease is in that company.
-		if q, ok := lc.lookUpPlace(ctx, a); ok && q.Behind != p.Behind {
+		if q, ok := lc.lookUpPlace(ctx, a); ok && q.Backing != p.Backing {
 			answer, err = lc.release(ctx, holder, q)
 		}
 	}
@@ -136,7 +136,7 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 
 func (lc LeaseClient) release(ctx context.Context, holder message.NodeID, p span.Place) (*message.Message, error) {
 	m := message.New(message.RELEASE)
-	m.Address = p.Behind
+	m.Address = p.Backing
 	return lc.b.AskHolder(ctx, holder, p.Company, m)
 }
 
@@ -167,7 +167,7 @@ func (lc LeaseClient) Sync(ctx context.Context, a message.Addr) (uint64, error) 
 		if err != nil {
 			return 0, err
 		}
-		if l, ok := lc.b.LeaseCache().Covering(p.Behind, 1, true, time.Now()); ok {
+		if l, ok := lc.b.LeaseCache().Covering(p.Backing, 1, true, time.Now()); ok {
 			company, m.Address, m.Size = l.Company, l.Address, l.Size
 		} else {
 			x, err := lc.b.Lookup(ctx, a)
@@ -208,7 +208,7 @@ func (lc LeaseClient) lookUpPlace(ctx context.Context, a message.Addr) (span.Pla
 	}
 	for _, b := range x.Blocks {
 		if a >= b.Address && uint64(a-b.Address) < b.Size && b.Behind != 0 {
-			return span.Place{Company: b.Company, Behind: b.Behind + (a - b.Address)}, true
+			return span.Place{Company: b.Company, Backing: b.Behind + (a - b.Address)}, true
 		}
 	}
 	return span.Place{}, false

@@ -49,7 +49,7 @@ func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory) 
 		addresses []uint64
 		err       error
 	}
-	config, need := d.Registers, register.Meets
+	config, need := d.Registers, register.IntersectionSize
 	if d.Settings.Signed {
 		need = signed.Quorum // includes an honest replica of every write
 	}
@@ -72,7 +72,7 @@ func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory) 
 			all = append(all, l.addresses...)
 		}
 		var few bool
-		if short, few = ring.Short(config, need, func(m message.Member) bool { return listed[m] }); !few {
+		if short, few = ring.ShardWithoutQuorum(config, need, func(m message.Member) bool { return listed[m] }); !few {
 			slices.Sort(all)
 			return slices.Compact(all), nil
 		}

@@ -87,7 +87,7 @@ func (r *coordinator) run(ctx context.Context, op *register.Operation) error {
 	r.scheduleHedge(r.begin)
 	r.send(op.Start(), r.begin)
 	for !op.Done() {
-		if !stall.Waited(ctx) {
+		if !stall.CallerWaiting(ctx) {
 			return r.contextError(ctx)
 		}
 		if got, ok := r.nextReply(); ok {

@@ -145,7 +145,7 @@ func (r *coordinator) sendRequest(q register.Request, now time.Time) {
 		m.SetTag(q.Tag)
 		m.Data = q.Value
 	default:
-		m.Size = min(q.Most, message.MaxData)
+		m.Size = min(q.MaxValueSize, message.MaxData)
 		m.Seq, m.Low = r.rc.shared.oneRoundReads.Swap(0), r.rc.shared.twoRoundReads.Swap(0) // for the node's statistics
 	}
 	m.SetRegister(q.Register)

@@ -123,7 +123,7 @@ func (rc RegisterClient) checkNewMembers(ctx context.Context, d *message.Directo
 		})
 	}
 	wg.Wait()
-	short, few := ring.Short(next, quorumFunc(d), func(m message.Member) bool { return reachable[m] })
+	short, few := ring.ShardWithoutQuorum(next, quorumFunc(d), func(m message.Member) bool { return reachable[m] })
 	if err := ctx.Err(); err != nil || !few {
 		return err
 	}

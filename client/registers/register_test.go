@@ -32,7 +32,7 @@ type replicaSet struct {
 	t      *testing.T
 	dir    *message.Directory
 	mu     sync.Mutex
-	nodes  map[message.NodeID]*quorum.Keeper
+	nodes  map[message.NodeID]*quorum.Server
 	away   map[message.NodeID]bool
 	frozen map[message.NodeID]bool
 	loss   float64
@@ -44,7 +44,7 @@ type replicaSet struct {
 
 func newReplicaSet(t *testing.T, n, replicas int) *replicaSet {
 	s := message.Settings{Cluster: "00000000000000aa", Nodes: n, Replicas: 3, Memory: 1 << 20, RegisterReplicas: replicas}
-	k := &replicaSet{t: t, dir: ring.Plan(s, nil), nodes: map[message.NodeID]*quorum.Keeper{}, away: map[message.NodeID]bool{},
+	k := &replicaSet{t: t, dir: ring.Plan(s, nil), nodes: map[message.NodeID]*quorum.Server{}, away: map[message.NodeID]bool{},
 		frozen: map[message.NodeID]bool{}, rng: rand.New(rand.NewPCG(1, 2)), asked: map[message.NodeID]int{}}
 	dir := t.TempDir() // removed after the keepers are closed
 	t.Cleanup(func() {

@@ -57,7 +57,7 @@ func (rc RegisterClient) runSigned(ctx context.Context, op *signed.Operation, wr
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
-	r := &signedCoordinator{rc: rc, op: op, writes: writes, begin: time.Now(), trace: rc.backend.Tracer(), replies: make(chan signedReply, 4*signed.MostReplicas),
+	r := &signedCoordinator{rc: rc, op: op, writes: writes, begin: time.Now(), trace: rc.backend.Tracer(), replies: make(chan signedReply, 4*signed.MaxReplicas),
 		timer: time.NewTimer(minResendInterval), refused: map[message.NodeID]message.Code{}, refusals: map[message.NodeID]*message.Message{}}
 	defer r.cancelOldest(0)
 	defer r.timer.Stop()
@@ -66,7 +66,7 @@ func (rc RegisterClient) runSigned(ctx context.Context, op *signed.Operation, wr
 	}
 	op.Follow(rc.trust())
 	r.newRound()
-	for !op.Done() && stall.Waited(ctx) {
+	for !op.Done() && stall.CallerWaiting(ctx) {
 		select {
 		case got := <-r.replies:
 			r.handleReply(got)
@@ -106,7 +106,7 @@ func (r *signedCoordinator) send() {
 	clear(r.refused)
 	r.earlyRetry = false
 	r.timer.Reset(max(r.backoff, minResendInterval))
-	r.cancelOldest(maxInFlight * signed.MostReplicas)
+	r.cancelOldest(maxInFlight * signed.MaxReplicas)
 	template, round := r.op.Request().Message(), r.op.Rounds()
 	template.Epoch = r.rc.trust().Directory
 	for _, to := range waiting {
@@ -160,7 +160,7 @@ func (r *signedCoordinator) resend(ctx context.Context) error {
 	}
 	if r.backoff >= maxResendInterval {
 		rpc.LearnNewestDirectory(ctx, rc.backend)
-	} else if r.backoff >= minResendInterval || rejections > signed.Liars(rc.trust().Registers.Replicas) {
+	} else if r.backoff >= minResendInterval || rejections > signed.MaxFaulty(rc.trust().Registers.Replicas) {
 		rc.backend.Refresh(ctx)
 	}
 	r.backoff = min(2*r.backoff, maxResendInterval)

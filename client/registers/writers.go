@@ -102,7 +102,7 @@ func (rc RegisterClient) ShutOut(ctx context.Context, key message.PublicKey) err
 	}
 	for config := rc.backend.Directory().Registers; ; config = rc.backend.Directory().Registers {
 		acked := rc.fence(ctx, config)
-		if _, few := ring.Short(config, signed.Quorum, func(m message.Member) bool { return acked[m] }); !few {
+		if _, few := ring.ShardWithoutQuorum(config, signed.Quorum, func(m message.Member) bool { return acked[m] }); !few {
 			return nil
 		}
 		if !wait.Sleep(ctx, 20*time.Millisecond) {

@@ -50,7 +50,7 @@ func (r *ChunkReader) Get(names []image.Name) ([]image.Piece, error) {
 	return all, nil
 }
 
-// Ask starts a Get in the background, and returns a function that waits for its result. image.Keep uses it to prefetch
+// Ask starts a Get in the background, and returns a function that waits for its result. image.Copy uses it to prefetch
 // chunks while it writes the previous ones.
 func (r *ChunkReader) Ask(names []image.Name) (answer func() ([]image.Piece, error)) {
 	var got []image.Piece

@@ -65,11 +65,11 @@ func (sc SnapshotClient) SaveSnapshot(ctx context.Context, w io.Writer, id, sinc
 		return f, fmt.Errorf("read snapshot %.8s: %w", f.ID, err)
 	}
 	for company, part := range p.Parts() {
-		if err := image.Keep(out, NewChunkReader(ctx, sc, sc.sourceNodes(d, company)), part); err != nil {
+		if err := image.Copy(out, NewChunkReader(ctx, sc, sc.sourceNodes(d, company)), part); err != nil {
 			return f, fmt.Errorf("save %s of snapshot %.8s: %w", past.PartName(company), f.ID, err)
 		}
 	}
-	if err = image.Keep(out, NewChunkReader(ctx, sc, sc.sourceNodes(d, 0)), name); err == nil {
+	if err = image.Copy(out, NewChunkReader(ctx, sc, sc.sourceNodes(d, 0)), name); err == nil {
 		err = out.End()
 	}
 	f.Bytes, f.Pieces = out.Bytes(), out.Pieces()
@@ -95,7 +95,7 @@ func (sc SnapshotClient) chunkNames(ctx context.Context, d *message.Directory, i
 
 // sourceNodes returns the nodes that may have a company's part of a snapshot, the most likely first.
 func (sc SnapshotClient) sourceNodes(d *message.Directory, id message.CompanyID) []message.NodeID {
-	all := ring.Keepers(d, id)
+	all := ring.SnapshotNodes(d, id)
 	for _, n := range d.From(sc.backend.Home()) {
 		if !slices.Contains(all, n.ID) {
 			all = append(all, n.ID)
@@ -207,7 +207,7 @@ func (sc SnapshotClient) commitImport(ctx context.Context, d *message.Directory,
 		if !is { // the file omits it
 			got, err := NewChunkReader(ctx, sc, []message.NodeID{u.node}).Get([]image.Name{n})
 			if err == nil {
-				im, err = company.ParseImage(got[0])
+				im, err = company.ParseSnapshotRoot(got[0])
 			}
 			if err != nil {
 				return f, err
@@ -375,7 +375,7 @@ func (sc SnapshotClient) countCopies(ctx context.Context, d *message.Directory, 
 			continue
 		}
 		for _, company := range c.Companies {
-			if slices.Contains(ring.Keepers(d, company), message.NodeID(n)) {
+			if slices.Contains(ring.SnapshotNodes(d, company), message.NodeID(n)) {
 				have[company]++
 			}
 		}
@@ -394,7 +394,7 @@ func (sc SnapshotClient) awaitReplication(ctx context.Context, file past.File, p
 		have := sc.countCopies(ctx, d, id)
 		pending := ""
 		for _, c := range parts {
-			if all := ring.Keepers(d, c); 2*have[c] <= len(all) {
+			if all := ring.SnapshotNodes(d, c); 2*have[c] <= len(all) {
 				pending = fmt.Sprintf("%s is stored on %d of nodes %s", past.PartName(c), have[c], rpc.NodeList(all))
 				break
 			}

@@ -58,7 +58,7 @@ func (sc SnapshotClient) captureRegisters(ctx context.Context) (c capturedRegist
 	if err != nil || len(addresses) == 0 {
 		return c, unreadable(err)
 	}
-	nodes := ring.Keepers(d, message.RegisterPart)
+	nodes := ring.SnapshotNodes(d, message.RegisterPart)
 	if i := slices.Index(nodes, sc.backend.Home()); i > 0 {
 		nodes[0], nodes[i] = nodes[i], nodes[0]
 	}

@@ -350,7 +350,7 @@ func checkCapacity(d *message.Directory, heap *past.Heap, all []message.Restored
 		}
 		next.Companies = append(next.Companies, c)
 	}
-	ring.Share(next)
+	ring.SetCapacities(next)
 	for _, x := range all {
 		if x.Image == "" {
 			continue

@@ -62,7 +62,7 @@ func find(ctx context.Context, list string, own client.Options) (c *client.Conn,
 // withUsualPort completes an address that has no port.
 func withUsualPort(address string) string {
 	if _, _, err := net.SplitHostPort(address); err != nil && !strings.HasSuffix(address, ":") {
-		return net.JoinHostPort(strings.Trim(address, "[]"), strconv.Itoa(cluster.UsualPort))
+		return net.JoinHostPort(strings.Trim(address, "[]"), strconv.Itoa(cluster.DefaultPort))
 	}
 	return address
 }
@@ -72,7 +72,7 @@ func findOne(ctx context.Context, address string, own client.Options) (c *client
 	if strings.Contains(address, "://") {
 		u, err := url.Parse(address)
 		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-			return nil, "", message.Errorf(message.InvalidArgument, "invalid node address %s: expected HOST:PORT, such as 127.0.0.1:%d; run `nodes` to list the addresses", message.Quote(address), cluster.UsualPort)
+			return nil, "", message.Errorf(message.InvalidArgument, "invalid node address %s: expected HOST:PORT, such as 127.0.0.1:%d; run `nodes` to list the addresses", message.Quote(address), cluster.DefaultPort)
 		}
 		if at, err = messagesAt(ctx, u.Scheme, u.Host, own); err == nil {
 			c, err = client.DialWith(ctx, at, own)
@@ -120,7 +120,7 @@ func messagesAt(ctx context.Context, scheme, host string, own client.Options) (s
 	}
 	defer a.Body.Close()
 	if a.StatusCode == http.StatusUnauthorized || a.StatusCode == http.StatusForbidden && own.Token != "" {
-		return "", message.Errorf(message.InvalidArgument, "%s is an HTTP address that requires a token without scopes; set %s to such a token, or use the node's message address, such as 127.0.0.1:%d (`nodes` lists both addresses)", host, tokenVariable, cluster.UsualPort)
+		return "", message.Errorf(message.InvalidArgument, "%s is an HTTP address that requires a token without scopes; set %s to such a token, or use the node's message address, such as 127.0.0.1:%d (`nodes` lists both addresses)", host, tokenVariable, cluster.DefaultPort)
 	}
 	var said struct{ Nodes []client.Node }
 	if a.StatusCode == http.StatusOK && json.NewDecoder(io.LimitReader(a.Body, maxAnswer)).Decode(&said) == nil {
@@ -131,5 +131,5 @@ func messagesAt(ctx context.Context, scheme, host string, own client.Options) (s
 			}
 		}
 	}
-	return "", message.Errorf(message.InvalidArgument, "%s is an HTTP address; use the node's message address instead, such as 127.0.0.1:%d (`nodes` lists both addresses)", host, cluster.UsualPort)
+	return "", message.Errorf(message.InvalidArgument, "%s is an HTTP address; use the node's message address instead, such as 127.0.0.1:%d (`nodes` lists both addresses)", host, cluster.DefaultPort)
 }

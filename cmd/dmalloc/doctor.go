@@ -78,7 +78,7 @@ The checks leave no files behind. The exit status is 1 if any check fails.`,
 	fl.IntVarP(&f.nodes, "nodes", "n", cluster.DefaultNodes, "number of nodes that will run on this machine")
 	pathVar(fl, &f.data, "data", "", "data directory to check")
 	pathVar(fl, &f.hostfile, "hostfile", "", "check that the hosts in this file are reachable")
-	fl.StringVar(&f.agent, "agent", cluster.DefaultAgent, "remote shell used to reach other hosts, run as AGENT HOST COMMAND…")
+	fl.StringVar(&f.agent, "agent", cluster.DefaultRemoteShell, "remote shell used to reach other hosts, run as AGENT HOST COMMAND…")
 	pathVar(fl, &f.certs, "certs", "", certsUsage)
 	fl.StringVar(&f.connect, "connect", os.Getenv("DMALLOC_CONNECT"), "also check the running cluster that has a node at this HOST:PORT")
 	fl.IntVar(&f.port, "port", 0, "message port of node 0; node i listens on PORT+i")
@@ -111,7 +111,7 @@ func (f *doctorFlags) facts(ctx context.Context, given bool) (facts doctor.Facts
 		facts.Hosts = reach(ctx, f.agent, all)
 	}
 	facts.Nodes, facts.Memory = f.nodes, uint64(f.memory)
-	if kept, ok, err := cluster.Kept(f.data); f.data != "" && err == nil && ok && !given {
+	if kept, ok, err := cluster.StoredSettings(f.data); f.data != "" && err == nil && ok && !given {
 		facts.Nodes = kept.Nodes
 	}
 	facts.Ports = f.ports(facts.Nodes)

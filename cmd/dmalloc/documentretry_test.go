@@ -41,7 +41,7 @@ func TestKeyedInsertionAfterManyEdits(t *testing.T) {
 		path := "/v1/documents/" + pager + "/list"
 		const insertion = `{"changes":[["+",0,{"text":"once"}]]}`
 		first, _ := send("PATCH", path, insertion, "key")
-		for range document.Remembered + 1 {
+		for range document.HistoryLen + 1 {
 			send("PATCH", path, `{"changes":[["+",0,{"text":"other"}]]}`, "")
 		}
 		if again, answer := send("PATCH", path, insertion, "key"); again != first || !strings.Contains(answer, `"repeated":true`) {

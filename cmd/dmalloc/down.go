@@ -60,7 +60,7 @@ and the next ` + "`dmalloc up`" + ` continues with it. The command also succeeds
 
 // checkStopped returns an error unless a directory without a launcher's claim holds a stopped cluster.
 func checkStopped(dir string) error {
-	if _, found, err := cluster.Kept(dir); !found && err == nil {
+	if _, found, err := cluster.StoredSettings(dir); !found && err == nil {
 		return exit{exitNone, fmt.Errorf("%s contains no cluster; specify the directory that was given to `dmalloc up --data`", dir)}
 	}
 	if pid, used := cluster.InUse(dir); used {

@@ -29,7 +29,7 @@ func monkeyKinds() []drill.Kind { return append(monkeyDefaults(), drill.DiskSlow
 
 // pranks plans a monkey's faults as a drill would, with the same seed the same ones. They last half as long as in a drill,
 // because people work meanwhile.
-func pranks(q message.MonkeyRequest, round int, r health.Report) ([]cluster.Prank, error) {
+func pranks(q message.MonkeyRequest, round int, r health.Report) ([]cluster.PlannedFault, error) {
 	kinds := monkeyDefaults()
 	if q.Faults != "" {
 		if err := unknownPrank(q.Faults); err != nil {
@@ -47,7 +47,7 @@ func pranks(q message.MonkeyRequest, round int, r health.Report) ([]cluster.Pran
 	}
 	every := time.Duration(q.EveryMS) * time.Millisecond
 	plan := drill.Plan{Seed: q.Seed + uint64(round)<<32, Length: monkeyRound * every, Nodes: len(r.Nodes), Replicas: r.Cluster.Replicas, Companies: len(r.Companies) - 1, Kinds: kinds, Pace: every}
-	plan.Replicas, plan.Liars = drill.Bears(plan.Replicas, r.Cluster.RegisterReplicas, r.Cluster.Signed)
+	plan.Replicas, plan.Liars = drill.Tolerance(plan.Replicas, r.Cluster.RegisterReplicas, r.Cluster.Signed)
 	if plan.Minority() == 0 && slices.ContainsFunc(kinds, func(k drill.Kind) bool { return k != drill.Slow && k != drill.Drop && k != drill.DiskSlow }) {
 		return nil, message.Errorf(message.InvalidArgument, "the cluster cannot tolerate the loss of a node (nodes: %d, replicas: %d); use --faults slow,drop, or start a cluster of at least 3 nodes", plan.Nodes, plan.Replicas)
 	}
@@ -55,7 +55,7 @@ func pranks(q message.MonkeyRequest, round int, r health.Report) ([]cluster.Pran
 	if err != nil {
 		return nil, err
 	}
-	var all []cluster.Prank
+	var all []cluster.PlannedFault
 	var at, last time.Duration
 	for i, s := range steps {
 		at += s.After
@@ -95,14 +95,14 @@ func unknownPrank(list string) error {
 }
 
 // prank is a planned command without its time.
-func prank(c drill.Command, at string, companies int) cluster.Prank {
-	var who drill.Who
+func prank(c drill.Command, at string, companies int) cluster.PlannedFault {
+	var who drill.NodeRef
 	if len(c.Groups) > 0 {
 		who = c.Groups[0][0]
 	} else {
 		who = c.Who[0]
 	}
-	p := cluster.Prank{Kind: string(c.Kind()), Company: who.Company, Pick: who.Victim, All: c.Rest}
+	p := cluster.PlannedFault{Kind: string(c.Kind()), Company: who.Company, Pick: who.Victim, All: c.Rest}
 	switch who.Role {
 	case drill.Leader:
 		p.At = message.MonkeyLeaders

@@ -285,7 +285,7 @@ func (f *nodeFlags) runLaunched(ctx context.Context) error {
 // nodeExit maps a node's error to its exit status.
 func nodeExit(err error, certs string) error {
 	_, failed := errors.AsType[daemon.Failure](err)
-	_, open := errors.AsType[*cluster.OpenError](err)
+	_, open := errors.AsType[*cluster.ExposureError](err)
 	switch {
 	case err == nil:
 		return nil

@@ -21,7 +21,7 @@ import (
 )
 
 // usualAddress is where node 0 of an interactive launcher listens.
-var usualAddress = "127.0.0.1:" + strconv.Itoa(cluster.UsualPort)
+var usualAddress = "127.0.0.1:" + strconv.Itoa(cluster.DefaultPort)
 
 // target holds the flags that select a running cluster.
 type target struct {

@@ -33,7 +33,7 @@ lists the keys: press ? for help and q to quit. One reachable node is enough; no
 				return err
 			}
 			if address == "" {
-				address = net.JoinHostPort("127.0.0.1", strconv.Itoa(cluster.UsualPort))
+				address = net.JoinHostPort("127.0.0.1", strconv.Itoa(cluster.DefaultPort))
 			}
 			c, control, _, err := attach(cmd.Context(), address, dir, f.timeout)
 			if err != nil {

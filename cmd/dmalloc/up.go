@@ -139,10 +139,10 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 		return err
 	}
 	cfg.Opened, cfg.Restart = p.open, f.detach
-	cfg.UsualPorts = s.interactive() // scripts may run concurrently
+	cfg.DefaultPorts = s.interactive() // scripts may run concurrently
 	signals := []os.Signal{syscall.SIGTERM, syscall.SIGHUP}
 	if f.detach {
-		cfg.UsualPorts = p.child.Note == "true"
+		cfg.DefaultPorts = p.child.Note == "true"
 		signals = append(signals, syscall.SIGINT)
 		s.commands = []string{""} // standard input carries no commands, so --restore may use it
 	}
@@ -182,7 +182,7 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 // config validates the flags and builds the launcher's configuration. An error means that the command line is invalid.
 func (f *upFlags) config(dot string) (cluster.Config, error) {
 	cfg := cluster.Config{Nodes: f.nodes, Data: f.data, Port: f.port, HTTP: f.http,
-		Agent: f.agent, RemoteBinary: f.binary, Debug: f.debug, Certs: f.certs, Insecure: f.insecure, Drills: f.drills, Spill: f.spill}
+		RemoteShell: f.agent, RemoteBinary: f.binary, Debug: f.debug, Certs: f.certs, Insecure: f.insecure, Drills: f.drills, Spill: f.spill}
 	if err := f.settingsFlags.apply(&cfg); err != nil {
 		return cfg, err
 	}
@@ -256,7 +256,7 @@ func (f *upFlags) network(cfg *cluster.Config, dot string) error {
 	}
 	n := f.nodes
 	if n == 0 && f.data != "" {
-		if kept, ok, err := cluster.Kept(f.data); err == nil && ok {
+		if kept, ok, err := cluster.StoredSettings(f.data); err == nil && ok {
 			n = kept.Nodes
 		}
 	}
@@ -300,7 +300,7 @@ func readOrigins(flag string, given []string) ([]string, error) {
 // notStarted is the exit for a cluster that was not started: what the command line asked for is its fault.
 func notStarted(err error) error {
 	var e exit
-	var open *cluster.OpenError
+	var open *cluster.ExposureError
 	switch {
 	case errors.As(err, &e):
 		return e
@@ -326,7 +326,7 @@ type running struct {
 // startCluster starts the nodes, shows how it goes, and returns when every company has a leader or cannot get one.
 func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *running, err error) {
 	begin := time.Now()
-	_, old, _ := cluster.Kept(cfg.Data) // what is wrong with it, the launcher says
+	_, old, _ := cluster.StoredSettings(cfg.Data) // what is wrong with it, the launcher says
 	show := newProgress(os.Stderr, quiet)
 	defer show.done()
 	c := &running{}
@@ -368,8 +368,8 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 		}
 		return nil
 	}
-	cfg.Pranks = pranks
-	cfg.Witness = func() cluster.Witness {
+	cfg.FaultPlanner = pranks
+	cfg.Witness = func() cluster.Observer {
 		if h := c.registry.Load(); h != nil {
 			return h
 		}
@@ -417,7 +417,7 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 		if r := d.Registers.Replicas; cfg.RegisterReplicas != 0 && r < cluster.DefaultRegisters {
 			tell("%s", fewReplicas(r))
 		} else if d.Settings.Signed {
-			tell("registers are signed: each has %d replicas, of which %d may be Byzantine or down", r, signed.Liars(r))
+			tell("registers are signed: each has %d replicas, of which %d may be Byzantine or down", r, signed.MaxFaulty(r))
 		}
 	}
 	return c, nil

@@ -149,11 +149,11 @@ func saveDead(a *snapshots.Offline, n image.Name, since, file string) (err error
 			return err
 		}
 		for company, part := range h.Parts() {
-			if err := image.Keep(out, a, part); err != nil {
+			if err := image.Copy(out, a, part); err != nil {
 				return fmt.Errorf("%s: %w", past.PartName(company), err)
 			}
 		}
-		if err = image.Keep(out, a, n); err == nil {
+		if err = image.Copy(out, a, n); err == nil {
 			err = out.End()
 		}
 		size = out.Bytes()

@@ -16,31 +16,31 @@ import (
 
 // proved is what verify says of a receipt, as JSON.
 type proved struct {
-	File      string           `json:"file"`
-	OK        bool             `json:"ok"`
-	What      string           `json:"what,omitempty"`
-	Operation string           `json:"operation,omitempty"`
-	Address   string           `json:"address,omitempty"`
-	Size      uint64           `json:"size"`
-	SHA256    string           `json:"sha256,omitempty"`
-	Answer    string           `json:"answer,omitempty"`
-	Result    uint64           `json:"result"`
-	Client    string           `json:"client,omitempty"`
-	Number    uint64           `json:"number"` // of the request, as its client counts
-	Entry     uint64           `json:"entry"`
-	Leaf      int64            `json:"leaf"`
-	Tree      int64            `json:"tree"` // leaves that it had when it was signed
-	Root      string           `json:"root,omitempty"`
-	Company   uint32           `json:"company"`
-	Origin    string           `json:"origin,omitempty"`
-	Cluster   string           `json:"cluster,omitempty"`
-	Nodes     []message.NodeID `json:"signed_by,omitempty"`
-	Needed    int              `json:"majority,omitempty"`
-	Listed    int              `json:"listed_nodes,omitempty"` // in the key file; any Needed of them can sign a receipt
-	Seen      []chain.Sight    `json:"seen,omitempty"`
-	Data      string           `json:"data,omitempty"`           // the file that the data was compared with
-	Unproved  int64            `json:"unproved_bytes,omitempty"` // of that file, which the receipt does not cover
-	Error     *refusal         `json:"error,omitempty"`
+	File      string              `json:"file"`
+	OK        bool                `json:"ok"`
+	What      string              `json:"what,omitempty"`
+	Operation string              `json:"operation,omitempty"`
+	Address   string              `json:"address,omitempty"`
+	Size      uint64              `json:"size"`
+	SHA256    string              `json:"sha256,omitempty"`
+	Answer    string              `json:"answer,omitempty"`
+	Result    uint64              `json:"result"`
+	Client    string              `json:"client,omitempty"`
+	Number    uint64              `json:"number"` // of the request, as its client counts
+	Entry     uint64              `json:"entry"`
+	Leaf      int64               `json:"leaf"`
+	Tree      int64               `json:"tree"` // leaves that it had when it was signed
+	Root      string              `json:"root,omitempty"`
+	Company   uint32              `json:"company"`
+	Origin    string              `json:"origin,omitempty"`
+	Cluster   string              `json:"cluster,omitempty"`
+	Nodes     []message.NodeID    `json:"signed_by,omitempty"`
+	Needed    int                 `json:"majority,omitempty"`
+	Listed    int                 `json:"listed_nodes,omitempty"` // in the key file; any Needed of them can sign a receipt
+	Seen      []chain.Cosignature `json:"seen,omitempty"`
+	Data      string              `json:"data,omitempty"`           // the file that the data was compared with
+	Unproved  int64               `json:"unproved_bytes,omitempty"` // of that file, which the receipt does not cover
+	Error     *refusal            `json:"error,omitempty"`
 }
 
 // isReceipt tells a receipt from a snapshot by its first bytes. It may have been saved in any way that text is.

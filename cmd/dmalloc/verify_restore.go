@@ -20,7 +20,7 @@ func (f *upFlags) openRestore(s *sessionFlags) (*os.File, error) {
 		return nil, nil
 	}
 	if f.data != "" {
-		if _, old, err := cluster.Kept(f.data); err == nil && old {
+		if _, old, err := cluster.StoredSettings(f.data); err == nil && old {
 			return nil, usage("--restore: %s already contains a heap; to replace it, start without --restore, run `snap load %s`, then run `snap restore SNAPSHOT` with the ID that it prints", f.data, f.restore)
 		}
 	}

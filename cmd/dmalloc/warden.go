@@ -17,7 +17,7 @@ func wardenCommand() *cobra.Command {
 		Hidden: true,
 		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := cluster.RunWarden(cmd.Context(), os.Stdin, os.Stdout); err != nil {
+			if err := cluster.RunHostAgent(cmd.Context(), os.Stdin, os.Stdout); err != nil {
 				return exit{exitFailed, err}
 			}
 			return nil

@@ -50,7 +50,7 @@ func startAgent(ctx context.Context, c *Config, host string, event func(*agentCo
 	if err != nil {
 		return nil, err
 	}
-	command := append([]string{path}, c.WardenArgs...)
+	command := append([]string{path}, c.HostAgentArgs...)
 	if !isLocal(host) {
 		remote := c.RemoteBinary
 		if remote == "" {
@@ -58,7 +58,7 @@ func startAgent(ctx context.Context, c *Config, host string, event func(*agentCo
 				return nil, err
 			}
 		}
-		command = append(append(strings.Fields(c.Agent), Login(host), remote), c.WardenArgs...)
+		command = append(append(strings.Fields(c.RemoteShell), Login(host), remote), c.HostAgentArgs...)
 	}
 	a := &agentConn{host: host, lastOutput: &tail{}, queue: make(chan agentRequest, maxQueuedRequests), exited: make(chan struct{}), pending: map[uint64]chan agentReport{}}
 	a.cmd = exec.Command(command[0], command[1:]...)
@@ -96,7 +96,7 @@ func startAgent(ctx context.Context, c *Config, host string, event func(*agentCo
 	case <-a.exited:
 		why := "the host agent exited before it was ready"
 		if code := a.cmd.ProcessState.ExitCode(); !isLocal(host) && (code == notFound || code == notRunnable) {
-			why = fmt.Sprintf("dmalloc was not found or is not executable at %s on that host (use --remote-binary to set the path)", command[len(command)-len(c.WardenArgs)-1])
+			why = fmt.Sprintf("dmalloc was not found or is not executable at %s on that host (use --remote-binary to set the path)", command[len(command)-len(c.HostAgentArgs)-1])
 		}
 		err = a.unavailableError(why)
 	case <-ctx.Done():

@@ -22,18 +22,18 @@ import (
 
 // Defaults for the fields of Config that are zero when a cluster is created.
 const (
-	DefaultNodes     = 20
-	DefaultReplicas  = 3
-	DefaultMemory    = 1 << 30 // bytes per node; only written pages use memory
-	DefaultAcks      = "majority"
-	DefaultTick      = 30 // ms
-	DefaultElection  = 10 // ticks
-	DefaultHeartbeat = 2  // ticks
-	DefaultLogShards = 1
-	DefaultRegisters = ring.RegisterReplicas
-	DefaultExecutors = 2
-	DefaultAgent     = "ssh"
-	DefaultPatience  = 50 * time.Second
+	DefaultNodes        = 20
+	DefaultReplicas     = 3
+	DefaultMemory       = 1 << 30 // bytes per node; only written pages use memory
+	DefaultAcks         = "majority"
+	DefaultTick         = 30 // ms
+	DefaultElection     = 10 // ticks
+	DefaultHeartbeat    = 2  // ticks
+	DefaultLogShards    = 1
+	DefaultRegisters    = ring.RegisterReplicas
+	DefaultExecutors    = 2
+	DefaultRemoteShell  = "ssh"
+	DefaultStartTimeout = 50 * time.Second
 )
 
 // DataVersion is the data format of a new cluster. It covers the files and also the rules for applying a Raft log, because
@@ -63,16 +63,16 @@ type Config struct {
 	Listen string
 	Port   int    // node i listens on Port+i; 0: free ports
 	HTTP   string // HOST:PORT of node 0's HTTP server, with node i on PORT+i; empty: free ports on loopback
-	// UsualPorts makes nodes listen on ports 7000 and up, with HTTP on 8000 and up. It applies only if Port and HTTP are unset
+	// DefaultPorts makes nodes listen on ports 7000 and up, with HTTP on 8000 and up. It applies only if Port and HTTP are unset
 	// and every host is this machine.
-	UsualPorts bool
-	Data       string // data directory of a persistent cluster; empty: a temporary one
+	DefaultPorts bool
+	Data         string // data directory of a persistent cluster; empty: a temporary one
 
-	Agent        string   // the remote shell, split at spaces and run as AGENT HOST RemoteBinary warden
-	RemoteBinary string   // empty: Binary's path
-	Binary       string   // empty: this program
-	NodeArgs     []string // arguments that run the binary as a node; nil: "node"
-	WardenArgs   []string // arguments that run it as a host agent; nil: "warden"
+	RemoteShell   string   // the remote shell, split at spaces and run as AGENT HOST RemoteBinary warden
+	RemoteBinary  string   // empty: Binary's path
+	Binary        string   // empty: this program
+	NodeArgs      []string // arguments that run the binary as a node; nil: "node"
+	HostAgentArgs []string // arguments that run it as a host agent; nil: "warden"
 
 	Control string // address of the launcher's control port, passed to the nodes
 	Debug   bool
@@ -89,9 +89,9 @@ type Config struct {
 
 	PublicURLs []string // addresses at which a reverse proxy serves the cluster
 
-	// Patience is how long Start waits for the next node to become ready; 0 means DefaultPatience. After that, a new cluster
+	// StartTimeout is how long Start waits for the next node to become ready; 0 means DefaultStartTimeout. After that, a new cluster
 	// fails to start, and an existing one continues without the nodes that are not ready.
-	Patience time.Duration
+	StartTimeout time.Duration
 
 	Progress func(Progress) // reports the progress of Start, on its goroutine
 	Notice   func(string)   // reports asynchronous events to the user; must not block
@@ -105,9 +105,9 @@ type Config struct {
 	// added or removed.
 	Registry func() Registry
 
-	// Witness observes the cluster for the chaos monkey, and Pranks plans its faults. If either is nil, there is no monkey.
-	Witness func() Witness
-	Pranks  Pranks
+	// Observer observes the cluster for the chaos monkey, and FaultPlanner plans its faults. If either is nil, there is no monkey.
+	Witness      func() Observer
+	FaultPlanner FaultPlanner
 
 	// These settings may change at each start of a persistent cluster. Zero keeps the previous value.
 	ReplaceAfter int    // ms that a node may be dead before its replicas are replaced; negative: never
@@ -147,18 +147,18 @@ func (c Config) withDefaults() (Config, error) {
 	if len(c.Hosts) == 0 {
 		c.Hosts = LocalHosts()
 	}
-	if c.Agent == "" {
-		c.Agent = DefaultAgent
+	if c.RemoteShell == "" {
+		c.RemoteShell = DefaultRemoteShell
 	}
-	c.Patience = or(c.Patience, DefaultPatience)
-	if len(strings.Fields(c.Agent)) == 0 {
+	c.StartTimeout = or(c.StartTimeout, DefaultStartTimeout)
+	if len(strings.Fields(c.RemoteShell)) == 0 {
 		return bad("--agent is empty; specify a remote shell that is run as AGENT HOST COMMAND, such as ssh")
 	}
 	if c.NodeArgs == nil {
 		c.NodeArgs = []string{"node"}
 	}
-	if c.WardenArgs == nil {
-		c.WardenArgs = []string{"warden"}
+	if c.HostAgentArgs == nil {
+		c.HostAgentArgs = []string{"warden"}
 	}
 	if c.Progress == nil {
 		c.Progress = func(Progress) {}
@@ -253,7 +253,7 @@ func (c *Config) resolveSettings(found *clusterState) (message.Settings, error) 
 				companies = "1 company"
 			}
 			return s, message.Errorf(message.InvalidArgument, "%s per node is not enough for %s; set --memory to at least %s",
-				message.SizeText(s.Memory), companies, message.FormatSize(ring.PieceSize))
+				message.SizeText(s.Memory), companies, message.FormatSize(ring.MinCompanyMemory))
 		}
 	}
 	var id [8]byte
@@ -270,11 +270,11 @@ func (c *Config) applySigned(s *message.Settings) error {
 	if s.Signed = c.Signed != nil && *c.Signed; !s.Signed {
 		return nil
 	}
-	if s.RegisterReplicas = or(c.RegisterReplicas, signed.FewestReplicas); c.RegisterReplicas == 0 && s.Nodes >= signed.MostReplicas {
-		s.RegisterReplicas = signed.MostReplicas
+	if s.RegisterReplicas = or(c.RegisterReplicas, signed.MinReplicas); c.RegisterReplicas == 0 && s.Nodes >= signed.MaxReplicas {
+		s.RegisterReplicas = signed.MaxReplicas
 	}
 	switch n := s.RegisterReplicas; {
-	case n != signed.FewestReplicas && n != signed.MostReplicas:
+	case n != signed.MinReplicas && n != signed.MaxReplicas:
 		return message.Errorf(message.InvalidArgument, "signed registers cannot have %d replicas; use --register-replicas 4 to tolerate one Byzantine replica, or 7 to tolerate two", n)
 	case s.Nodes < n:
 		return message.Errorf(message.InvalidArgument, "signed registers with %d replicas need %d nodes, but the cluster has %d; start it with -n %d", n, n, s.Nodes, n)

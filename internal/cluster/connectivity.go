@@ -206,7 +206,7 @@ func (l *Launcher) checkConnectivity(ctx context.Context, only string) error {
 			slices.Sort(all)
 			advice := "check that no firewall blocks the connection, and that the names or addresses in the hostfile are valid on every host"
 			if l.cfg.Port == 0 {
-				advice += fmt.Sprintf("; with --port %d, nodes use fixed ports from %[1]d up, which you can open in a firewall", UsualPort)
+				advice += fmt.Sprintf("; with --port %d, nodes use fixed ports from %[1]d up, which you can open in a firewall", DefaultPort)
 			}
 			return message.Errorf(message.Unavailable, "%s; %s", strings.Join(all, "; "), advice)
 		}

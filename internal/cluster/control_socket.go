@@ -23,7 +23,7 @@ func (d controlSockets) open(node message.NodeID, config string) {
 		return
 	}
 	// Without a socket, the node still serves everything but programs, and `dmalloc run` reports the problem.
-	d[node], _ = ctlsock.Listen(ctlsock.Brief{Cluster: c.Settings.Cluster, Node: node, Listen: c.Listen, Called: c.Called, Certs: c.Certs, Tokens: c.Tokens})
+	d[node], _ = ctlsock.Listen(ctlsock.Brief{Cluster: c.Settings.Cluster, Node: node, Listen: c.Listen, Called: c.Advertise, Certs: c.Certs, Tokens: c.Tokens})
 }
 
 // sendPeers forwards a line of Peers to the node's mapd.

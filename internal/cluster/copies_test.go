@@ -44,7 +44,7 @@ func TestStartFromClusterFileCopy(t *testing.T) {
 		if err := os.RemoveAll(filepath.Join(data, "node-0", clusterFile)); err != nil {
 			t.Fatal(err)
 		}
-		if s, ok, err := Kept(data); err != nil || !ok || s.Cluster != id {
+		if s, ok, err := StoredSettings(data); err != nil || !ok || s.Cluster != id {
 			t.Fatalf("%s: %+v, %v, %v", name, s, ok, err)
 		}
 		var said []string

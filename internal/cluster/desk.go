@@ -103,7 +103,7 @@ func (l *Launcher) handleRequest(m *message.Message, via message.NodeID, reply f
 		reply(replyWith(m, nodes, err))
 		return
 	}
-	handler := orders[m.Op]
+	handler := handlers[m.Op]
 	if handler == nil {
 		reply(fromLauncher(m.Answer(message.Unsupported, "the launcher does not support "+m.Op.String())))
 		return
@@ -204,12 +204,12 @@ func (l *Launcher) deferSelfStop(m *message.Message, via message.NodeID, handler
 // requestHandler executes a request. Its result is sent back as JSON; nil means no data.
 type requestHandler func(ctx context.Context, l *Launcher, m *message.Message) (any, error)
 
-// orders maps each operation that the launcher supports, except STATUS, to its handler. It is set in init to avoid an
+// handlers maps each operation that the launcher supports, except STATUS, to its handler. It is set in init to avoid an
 // initialization cycle: handlers indirectly refer to handleRequest.
-var orders map[message.Op]requestHandler
+var handlers map[message.Op]requestHandler
 
 func init() {
-	orders = map[message.Op]requestHandler{
+	handlers = map[message.Op]requestHandler{
 		message.DIE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) { return nil, l.die(ctx, m) },
 		message.REVIVE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
 			q, err := decodeArgs[message.ReturnRequest](m)

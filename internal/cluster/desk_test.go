@@ -170,8 +170,8 @@ func TestPipe(t *testing.T) {
 			}
 			a := m.Answer(message.Done, m.Op.String())
 			b, _ := a.Append(nil)
-			p.Answered(Errand{e.Order.Number, b})
-			p.Answered(Errand{e.Order.Number, b}) // a duplicate is harmless
+			p.DeliverReply(PipeMessage{e.Order.Number, b})
+			p.DeliverReply(PipeMessage{e.Order.Number, b}) // a duplicate is harmless
 		}
 	}()
 	for _, op := range []message.Op{message.DIE, message.PAUSE} {

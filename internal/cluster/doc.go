@@ -2,7 +2,7 @@
 // pauses, revives, adds and removes nodes, injects and heals faults, and cleans up when it exits.
 //
 // Each host, including the launcher's own, runs one host agent (`dmalloc warden`), which is the parent of that host's nodes. The
-// launcher starts remote host agents through a remote shell such as ssh (Config.Agent).
+// launcher starts remote host agents through a remote shell such as ssh (Config.RemoteShell).
 //
 //	launcher ──requests──▶ host agent on a ──config, peers──▶ node 0, node 1, …
 //	(dmalloc up) ◀─reports──               ◀──events─────────

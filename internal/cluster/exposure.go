@@ -8,10 +8,10 @@ import (
 	"dmalloc/message"
 )
 
-// OpenError is the refusal to listen, without certificates, on an address that other machines can reach (CLUSTER7).
-type OpenError struct{ Address string }
+// ExposureError is the refusal to listen, without certificates, on an address that other machines can reach (CLUSTER7).
+type ExposureError struct{ Address string }
 
-func (e *OpenError) Error() string {
+func (e *ExposureError) Error() string {
 	address, any := strings.CutSuffix(e.Address, ":0")
 	if any {
 		address += " (any port)"
@@ -20,9 +20,9 @@ func (e *OpenError) Error() string {
 }
 
 // Unwrap gives the error the code Forbidden.
-func (e *OpenError) Unwrap() error { return &message.Error{Code: message.Forbidden} }
+func (e *ExposureError) Unwrap() error { return &message.Error{Code: message.Forbidden} }
 
-// checkExposure returns an OpenError for a non-loopback address, unless c has certificates or Insecure is set.
+// checkExposure returns an ExposureError for a non-loopback address, unless c has certificates or Insecure is set.
 func (c *Config) checkExposure(addresses ...string) error {
 	if c.Certs != "" || c.Insecure {
 		return nil
@@ -30,20 +30,20 @@ func (c *Config) checkExposure(addresses ...string) error {
 	return Loopback(addresses...)
 }
 
-// Guarded returns an OpenError if the node would listen on a non-loopback address without certificates or Insecure. Nodes check
+// Guarded returns an ExposureError if the node would listen on a non-loopback address without certificates or Insecure. Nodes check
 // this themselves, because they may be started without a launcher.
 func (c *NodeConfig) Guarded() error {
 	own := Config{Certs: c.Certs, Insecure: c.Insecure}
 	return own.checkExposure(c.Listen, c.HTTPListen)
 }
 
-// Loopback returns an OpenError for the first address that is not a loopback address. The only name that it accepts is localhost.
+// Loopback returns an ExposureError for the first address that is not a loopback address. The only name that it accepts is localhost.
 // It resolves no names, because DNS is controlled by others and may change.
 func Loopback(addresses ...string) error {
 	for _, a := range addresses {
 		host, _, err := net.SplitHostPort(a)
 		if ip := net.ParseIP(host); err != nil || host != localHost && (ip == nil || !ip.IsLoopback()) {
-			return &OpenError{a}
+			return &ExposureError{a}
 		}
 	}
 	return nil

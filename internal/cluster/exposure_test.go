@@ -18,7 +18,7 @@ func TestLoopback(t *testing.T) {
 		"127.0.0.1.example:1": false, "[fe80::1%eth0]:1": false, "2130706433:1": false, "127.1:1": false, "127.0.0.1": false, "": false, "localhost": false,
 	} {
 		err := Loopback("127.0.0.1:1", address)
-		var open *OpenError
+		var open *ExposureError
 		if (err == nil) != closed || err != nil && (!errors.As(err, &open) || open.Address != address) {
 			t.Errorf("%q: %v", address, err)
 		}
@@ -38,10 +38,10 @@ func TestOpenAddressesAreRefused(t *testing.T) {
 		"messages":     {Nodes: 1, Bind: open},
 		"HTTP":         {Nodes: 1, HTTP: "0.0.0.0:0"},
 		"all HTTP":     {Nodes: 1, HTTP: ":0"},
-		"another host": {Nodes: 3, Hosts: []Host{{localHost, 2, 0}, {"alpha.example", 1, 0}}, Agent: "false"},
+		"another host": {Nodes: 3, Hosts: []Host{{localHost, 2, 0}, {"alpha.example", 1, 0}}, RemoteShell: "false"},
 	} {
 		_, err := Start(testContext(t), c)
-		var refusal *OpenError
+		var refusal *ExposureError
 		if !errors.As(err, &refusal) {
 			t.Errorf("%s: %v", name, err)
 		}

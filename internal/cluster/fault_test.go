@@ -126,7 +126,7 @@ func TestFaultWithUnresponsiveNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	injectFault(t, l, "clock 0 +2s", 0)
-	if p := peersOf(filepath.Join(home, "node-0")); p.Faults == nil || p.Turn != 1 {
+	if p := peersOf(filepath.Join(home, "node-0")); p.Faults == nil || p.FaultVersion != 1 {
 		t.Errorf("node 0 was told %+v", p)
 	}
 	ctx, cancel := context.WithCancel(testContext(t))

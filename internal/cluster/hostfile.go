@@ -24,9 +24,9 @@ import (
 
 // Host is a machine in a hostfile, with the number of nodes that it takes.
 type Host struct {
-	Name  string
-	Slots int
-	Most  int // max_slots: added nodes may exceed Slots up to this limit; 0 if not specified
+	Name     string
+	Slots    int
+	MaxSlots int // max_slots: added nodes may exceed Slots up to this limit; 0 if not specified
 }
 
 const (
@@ -96,7 +96,7 @@ func ParseHostfile(name string, r io.Reader) ([]Host, error) {
 				name, n, host, all.slots, all.maxSlots)
 		}
 		h := &hosts[at[key]]
-		h.Slots, h.Most = all.slots, all.maxSlots
+		h.Slots, h.MaxSlots = all.slots, all.maxSlots
 		if !all.explicit && all.maxSlots > 0 {
 			h.Slots = all.maxSlots
 		}

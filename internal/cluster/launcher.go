@@ -314,11 +314,11 @@ func (l *Launcher) startFirst(ctx context.Context, m *member) {
 	_ = l.launch(ctx, m, m.listen, m.httpListen, l.state.formed(m.id))
 }
 
-// awaitAll waits until reached is true for every node that is not dead. If no further node gets there within Config.Patience, it
+// awaitAll waits until reached is true for every node that is not dead. If no further node gets there within Config.StartTimeout, it
 // returns the result of stuck. If stuck is nil, it waits until ctx ends.
 func (l *Launcher) awaitAll(ctx context.Context, stage string, stuck func(done map[message.NodeID]bool) error, reached func(*member) bool) error {
 	done := map[message.NodeID]bool{}
-	idle := time.NewTimer(l.cfg.Patience)
+	idle := time.NewTimer(l.cfg.StartTimeout)
 	defer idle.Stop()
 	for {
 		var fresh []message.NodeID
@@ -359,7 +359,7 @@ func (l *Launcher) awaitAll(ctx context.Context, stage string, stuck func(done m
 			return nil
 		}
 		if len(fresh) > 0 {
-			idle.Reset(l.cfg.Patience)
+			idle.Reset(l.cfg.StartTimeout)
 		}
 		select {
 		case <-changed:
@@ -390,10 +390,10 @@ func (l *Launcher) handleStalledStart(done map[message.NodeID]bool) error {
 		names += fmt.Sprintf(" and %d more", more)
 	}
 	if formed {
-		l.cfg.Notice(fmt.Sprintf("not ready after %v: %s; continuing startup anyway (run `status` for details)", l.cfg.Patience, names))
+		l.cfg.Notice(fmt.Sprintf("not ready after %v: %s; continuing startup anyway (run `status` for details)", l.cfg.StartTimeout, names))
 		return nil
 	}
-	return message.Errorf(message.Timeout, "startup timed out: no node became ready for %v; still waiting for %s", l.cfg.Patience, names)
+	return message.Errorf(message.Timeout, "startup timed out: no node became ready for %v; still waiting for %s", l.cfg.StartTimeout, names)
 }
 
 // maxNamedNodes limits how many nodes a message lists.

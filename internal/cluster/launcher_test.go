@@ -389,7 +389,7 @@ func TestPorts(t *testing.T) {
 
 func TestBadConfig(t *testing.T) {
 	setUpProcesses(t)
-	for _, c := range []Config{{Nodes: -1}, {Nodes: message.MaxNodes + 1}, {Nodes: 3, Companies: -1}, {Nodes: 3, Companies: message.MaxCompany + 1}, {Nodes: 3, Replicas: -1}, {Nodes: 3, Replicas: 10}, {Nodes: 3, Acks: "one"}, {Nodes: 3, Agent: "  "},
+	for _, c := range []Config{{Nodes: -1}, {Nodes: message.MaxNodes + 1}, {Nodes: 3, Companies: -1}, {Nodes: 3, Companies: message.MaxCompany + 1}, {Nodes: 3, Replicas: -1}, {Nodes: 3, Replicas: 10}, {Nodes: 3, Acks: "one"}, {Nodes: 3, RemoteShell: "  "},
 		{Nodes: 3, Hosts: []Host{{"localhost", 2, 0}}}, {Nodes: 3, Memory: 100}, {Nodes: 3, Tick: -1}, {Nodes: 3, Election: 4, Heartbeat: 2}, {Nodes: 3, Port: -5},
 		{Nodes: 3, RemoteBinary: "/opt/my programs/dmalloc"}, {Nodes: 3, Data: "/proc/nowhere"}} {
 		l, err := Start(testContext(t), c)
@@ -404,7 +404,7 @@ func TestBadConfig(t *testing.T) {
 
 func TestStartFails(t *testing.T) {
 	tmp := setUpProcesses(t)
-	_, err := Start(testContext(t), Config{Nodes: 3, WardenArgs: []string{"-test.run=^$"}})
+	_, err := Start(testContext(t), Config{Nodes: 3, HostAgentArgs: []string{"-test.run=^$"}})
 	wantError(t, err, message.Unavailable, "localhost", "before it was ready")
 	_, err = Start(testContext(t), Config{Nodes: 3, Binary: "/nonexistent/dmalloc"})
 	wantError(t, err, message.Unavailable, "localhost", "/nonexistent/dmalloc")
@@ -433,7 +433,7 @@ func TestNodeThatNeverJoins(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	_, err := Start(testContext(t), Config{Nodes: 3, Patience: 300 * time.Millisecond, Progress: func(p Progress) {
+	_, err := Start(testContext(t), Config{Nodes: 3, StartTimeout: 300 * time.Millisecond, Progress: func(p Progress) {
 		if p.Stage == "hosts" {
 			slow(filepath.Join(tempClusterDirs(t, tmp)[0], "node-1"))
 		}
@@ -447,7 +447,7 @@ func TestNodeThatNeverJoins(t *testing.T) {
 	}
 	slow(filepath.Join(data, "node-1"))
 	var said []string
-	l = start(t, Config{Data: data, Patience: 300 * time.Millisecond, Notice: func(s string) { said = append(said, s) }})
+	l = start(t, Config{Data: data, StartTimeout: 300 * time.Millisecond, Notice: func(s string) { said = append(said, s) }})
 	if all := strings.Join(said, "\n"); state(l, 1).State != Starting || !strings.Contains(all, "node 1 on host localhost") {
 		t.Errorf("%+v after %q", state(l, 1), all)
 	}
@@ -492,7 +492,7 @@ func TestRemoteHostsWithCustomShell(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := Config{Nodes: 5, Hosts: []Host{{"alpha.example", 2, 0}, {"beta.example", 2, 0}, {"localhost", 4, 0}}, Agent: script + " -q", RemoteBinary: binary,
+	c := Config{Nodes: 5, Hosts: []Host{{"alpha.example", 2, 0}, {"beta.example", 2, 0}, {"localhost", 4, 0}}, RemoteShell: script + " -q", RemoteBinary: binary,
 		Bind: func(string) string { return "127.0.0.1" }}
 	l := start(t, c)
 	ctx := testContext(t)
@@ -520,10 +520,10 @@ func TestRemoteHostsWithCustomShell(t *testing.T) {
 		t.Errorf("CLUSTER1: of %v some run, or %v is left", pids, tempClusterDirs(t, tmp))
 	}
 
-	c.Agent = "false"
+	c.RemoteShell = "false"
 	_, err = Start(ctx, c)
 	wantError(t, err, message.Unavailable, "alpha.example", "beta.example")
-	c.Agent, c.RemoteBinary = script+" -q", "/nonexistent/dmalloc"
+	c.RemoteShell, c.RemoteBinary = script+" -q", "/nonexistent/dmalloc"
 	_, err = Start(ctx, c)
 	wantError(t, err, message.Unavailable, "alpha.example", "not executable at /nonexistent/dmalloc", "--remote-binary")
 }

@@ -27,7 +27,7 @@ func TestRenamedHosts(t *testing.T) {
 	binary, err := os.Executable()
 	must(err)
 	config := func(names string) Config {
-		c := Config{Nodes: 3, Data: data, Agent: agent, RemoteBinary: binary, Bind: func(string) string { return "127.0.0.1" }}
+		c := Config{Nodes: 3, Data: data, RemoteShell: agent, RemoteBinary: binary, Bind: func(string) string { return "127.0.0.1" }}
 		for name := range strings.FieldsSeq(names) {
 			c.Hosts = append(c.Hosts, Host{name, 1, 0})
 		}

@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 		os.Exit(m.Run())
 	}
 	parts := map[string]func() error{
-		"warden":   func() error { return RunWarden(context.Background(), os.Stdin, os.Stdout) },
+		"warden":   func() error { return RunHostAgent(context.Background(), os.Stdin, os.Stdout) },
 		"node":     fakeNode,
 		"launcher": doomedLauncher,
 	}
@@ -82,7 +82,7 @@ func fakeNode() error {
 		if err != nil {
 			select {} // keep running although the launcher is gone
 		}
-		var told Told
+		var told NodeInput
 		if json.Unmarshal(line, &told) == nil && told.Answer != nil {
 			if err := publish("answer", told.Answer.Message); err != nil {
 				return err
@@ -100,7 +100,7 @@ func fakeNode() error {
 			return err
 		}
 		if !fileExists("deaf") {
-			tell(Event{Event: Faulted, Turn: p.Turn})
+			tell(Event{Event: Faulted, FaultVersion: p.FaultVersion})
 		}
 		if !ready && !fileExists("slow") {
 			tell(Event{Event: Ready})
@@ -121,7 +121,7 @@ func relay(tell func(Event)) {
 	for n := uint64(1); ; time.Sleep(time.Millisecond) {
 		if b, err := os.ReadFile("order"); err == nil {
 			_ = os.Remove("order")
-			tell(Event{Event: Ordered, Order: &Errand{n, b}})
+			tell(Event{Event: Forwarded, Order: &PipeMessage{n, b}})
 			n++
 		}
 	}

@@ -146,8 +146,8 @@ func (l *Launcher) launch(ctx context.Context, m *member, listen, httpListen str
 	a, run := l.agents[m.host], m.run
 	incarnation := *l.state.incarnation(m.id)
 	added := l.state.findAdded(m.id) != nil
-	line := string(message.JSON(NodeConfig{ID: m.id, Settings: l.state.initialSettings(), Dir: m.dir, Listen: listen, HTTPListen: httpListen, Called: l.hostAddress(m.host),
-		Control: l.controlAddress(m.host), Orders: true, Hosts: l.state.Hosts, Host: m.host, Temporary: l.store.dir == "", Incarnation: incarnation, Join: incarnation > 0 || added, Debug: l.cfg.Debug,
+	line := string(message.JSON(NodeConfig{ID: m.id, Settings: l.state.initialSettings(), Dir: m.dir, Listen: listen, HTTPListen: httpListen, Advertise: l.hostAddress(m.host),
+		Control: l.controlAddress(m.host), ForwardRequests: true, Hosts: l.state.Hosts, Host: m.host, Temporary: l.store.dir == "", Incarnation: incarnation, Join: incarnation > 0 || added, Debug: l.cfg.Debug,
 		Spill: l.cfg.Spill, Certs: l.cfg.Certs, Insecure: l.cfg.Insecure, Tokens: l.cfg.Tokens, Origins: l.cfg.Origins, PublicURLs: l.cfg.PublicURLs, Pagers: l.cfg.Pagers}))
 	req := agentRequest{Do: opStart, Node: m.id, Run: run, Dir: m.dir, Kept: expectFiles, Args: l.cfg.NodeArgs, Line: line}
 	l.mu.Unlock()
@@ -220,11 +220,11 @@ func (l *Launcher) handleNodeLine(a *agentConn, m *member, line string) {
 			m.state, m.since = Alive, time.Now()
 		}
 	case Faulted:
-		m.faultVersion = e.Turn
+		m.faultVersion = e.FaultVersion
 	case Failed:
 		m.failure = e.Err()
 		l.killLater(a, m) // make sure that it exits, because callers wait for that
-	case Ordered:
+	case Forwarded:
 		if run := m.run; e.Order != nil && !l.closing {
 			l.tasks.Go(func() { l.handlePipeRequest(a, m.id, run, e.Order) }) // ends when the reply is queued, or with the host agent
 		}
@@ -323,7 +323,7 @@ func (l *Launcher) sendPeers() {
 			p.Down = append(p.Down, m.id)
 		}
 	}
-	p.Turn = l.faultVersion
+	p.FaultVersion = l.faultVersion
 	healthy := string(message.JSON(p)) // shared by all nodes that no fault affects
 	for _, m := range l.nodes {
 		if a := l.agents[m.host]; a != nil { // dead nodes too, because their mapd keeps running

@@ -165,7 +165,7 @@ func (l *Launcher) chooseHost(host string) (string, error) {
 		}
 		for _, h := range l.cfg.Hosts {
 			if machineKey(h.Name) == machineKey(host) {
-				if h.Most > 0 && used[machineKey(host)] >= h.Most {
+				if h.MaxSlots > 0 && used[machineKey(host)] >= h.MaxSlots {
 					return "", message.Errorf(message.InvalidArgument, "host %s already has %d nodes, the limit set by max_slots; choose another host or raise max_slots", host, used[machineKey(host)])
 				}
 				return or(names[machineKey(host)], h.Name), nil
@@ -173,7 +173,7 @@ func (l *Launcher) chooseHost(host string) (string, error) {
 		}
 		return or(names[machineKey(host)], host), nil
 	}
-	for _, limit := range []func(Host) int{func(h Host) int { return h.Slots }, func(h Host) int { return h.Most }} {
+	for _, limit := range []func(Host) int{func(h Host) int { return h.Slots }, func(h Host) int { return h.MaxSlots }} {
 		for _, h := range l.cfg.Hosts {
 			if used[machineKey(h.Name)] < limit(h) && (!l.allLocal || h.Local()) {
 				return or(names[machineKey(h.Name)], h.Name), nil

@@ -29,22 +29,22 @@ const (
 	forever               = 100 * 365 * 24 * time.Hour
 )
 
-// Witness lets the monkey observe the cluster. client.Heap implements it.
-type Witness interface {
+// Observer lets the monkey observe the cluster. client.Heap implements it.
+type Observer interface {
 	Status(ctx context.Context) (health.Report, error)
 	Elections(ctx context.Context) ([]message.Tenure, error)
 	Verify(ctx context.Context, company message.CompanyID, all bool) ([]client.Verified, error)
 }
 
-// Pranks plans one round of the monkey's faults. The same seed and round give the same faults. It returns an error if the request
+// FaultPlanner plans one round of the monkey's faults. The same seed and round give the same faults. It returns an error if the request
 // cannot be satisfied.
-type Pranks func(q message.MonkeyRequest, round int, r health.Report) ([]Prank, error)
+type FaultPlanner func(q message.MonkeyRequest, round int, r health.Report) ([]PlannedFault, error)
 
 // monkey is the chaos monkey. It injects node and link faults into a cluster that is in use, one at a time, and heals each before
 // the next. It runs on a single goroutine.
 type monkey struct {
 	l       *Launcher
-	witness Witness
+	witness Observer
 	request message.MonkeyRequest
 	stop    context.CancelFunc
 	done    chan struct{} // closed after the final healing and comparison
@@ -91,11 +91,11 @@ func (l *Launcher) Monkey(ctx context.Context, q message.MonkeyRequest) (message
 
 func (l *Launcher) startMonkey(ctx context.Context, q message.MonkeyRequest) (message.Monkey, error) {
 	none := message.Monkey{}
-	var witness Witness
+	var witness Observer
 	if l.cfg.Witness != nil {
 		witness = l.cfg.Witness()
 	}
-	if witness == nil || l.cfg.Pranks == nil {
+	if witness == nil || l.cfg.FaultPlanner == nil {
 		return none, message.Errorf(message.Unsupported, "this launcher does not support the monkey; start the cluster with `dmalloc up`")
 	}
 	if q.EveryMS == 0 {
@@ -117,7 +117,7 @@ func (l *Launcher) startMonkey(ctx context.Context, q message.MonkeyRequest) (me
 	if err != nil {
 		return none, err
 	}
-	first, err := l.cfg.Pranks(q, 0, r)
+	first, err := l.cfg.FaultPlanner(q, 0, r)
 	if err != nil {
 		return none, err
 	}
@@ -236,7 +236,7 @@ func (k *monkey) setActivity(what string) {
 }
 
 // run injects faults until ctx ends, and then compares the replicas.
-func (k *monkey) run(ctx context.Context, pranks []Prank) {
+func (k *monkey) run(ctx context.Context, pranks []PlannedFault) {
 	defer close(k.done)
 	k.announce(fmt.Sprintf("the monkey started with seed %d", k.request.Seed))
 	for round := 1; ctx.Err() == nil && len(pranks) > 0; round++ {
@@ -261,7 +261,7 @@ func (k *monkey) run(ctx context.Context, pranks []Prank) {
 		}
 		r, err := k.witness.Status(ctx)
 		if err == nil {
-			pranks, err = k.l.cfg.Pranks(k.request, round, r)
+			pranks, err = k.l.cfg.FaultPlanner(k.request, round, r)
 		}
 		if err != nil && ctx.Err() == nil { // there may be fewer nodes now
 			k.announce("the monkey is stopping: " + err.Error())
@@ -305,7 +305,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 }
 
 // runFault injects one fault, holds it and heals it. It skips the fault if that would cost a company its majority.
-func (k *monkey) runFault(ctx context.Context, p Prank) {
+func (k *monkey) runFault(ctx context.Context, p PlannedFault) {
 	k.setActivity("waiting for all nodes to catch up")
 	r, states, ok := k.awaitCaughtUp(ctx, true)
 	if !ok {
@@ -390,7 +390,7 @@ func (k *monkey) hold(ctx context.Context, duration time.Duration) {
 
 // inject starts a fault and returns a function that heals it. As a fallback, the launcher ends the fault shortly after its
 // planned duration.
-func (k *monkey) inject(ctx context.Context, p Prank, words string, victim message.NodeID) (end func(context.Context), err error) {
+func (k *monkey) inject(ctx context.Context, p PlannedFault, words string, victim message.NodeID) (end func(context.Context), err error) {
 	const grace = 10 * time.Second
 	l, begins := k.l, time.Now()
 	switch p.Kind {
@@ -439,7 +439,7 @@ func (l *Launcher) runOf(id message.NodeID) uint64 {
 }
 
 // record appends a fault to the replay script, as a shell command.
-func (k *monkey) record(p Prank, words string, at time.Time) {
+func (k *monkey) record(p PlannedFault, words string, at time.Time) {
 	line := fmt.Sprintf("%s --for %s", words, p.Lasts.Round(time.Millisecond))
 	k.update(func(status *message.Monkey) {
 		from := k.began

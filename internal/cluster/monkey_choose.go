@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// Prank is a fault that the monkey plans to inject. Its target node is chosen at injection time.
-type Prank struct {
+// PlannedFault is a fault that the monkey plans to inject. Its target node is chosen at injection time.
+type PlannedFault struct {
 	After   time.Duration // the delay from the start of the previous fault
 	Lasts   time.Duration
 	Kind    string            // kill, pause, partition, oneway, slow, drop, disk-slow
@@ -24,7 +24,7 @@ type Prank struct {
 }
 
 // removesNode reports whether the fault makes its target unavailable to its companies.
-func (p Prank) removesNode() bool {
+func (p PlannedFault) removesNode() bool {
 	return p.Kind == "kill" || p.Kind == "pause" || p.Kind == "partition" || p.Kind == "oneway"
 }
 
@@ -42,13 +42,13 @@ func downNodes(r health.Report) []message.NodeID {
 func faultTolerance(r health.Report) int {
 	n := (min(len(r.Nodes), r.Cluster.Replicas, max(1, r.Cluster.RegisterReplicas)) - 1) / 2
 	if r.Cluster.Signed {
-		return min(n, signed.Liars(r.Cluster.RegisterReplicas))
+		return min(n, signed.MaxFaulty(r.Cluster.RegisterReplicas))
 	}
 	return n
 }
 
 // victims returns the nodes that the fault may target, in order of preference.
-func (p Prank) victims(r health.Report) (all []message.NodeID) {
+func (p PlannedFault) victims(r health.Report) (all []message.NodeID) {
 	add := func(n message.NodeID) {
 		if !slices.Contains(all, n) {
 			all = append(all, n)
@@ -92,7 +92,7 @@ func (p Prank) victims(r health.Report) (all []message.NodeID) {
 
 // choose picks a target in the current cluster, and returns the fault as a shell command. It returns false if every choice would
 // put a majority at risk (CLUSTER14). edges is the topology, or empty for a full mesh.
-func (p Prank) choose(r health.Report, edges []message.Edge) (words string, victim message.NodeID, ok bool) {
+func (p PlannedFault) choose(r health.Report, edges []message.Edge) (words string, victim message.NodeID, ok bool) {
 	careful := p.removesNode() && !plantedBlind
 	if careful && len(downNodes(r))+1 > faultTolerance(r) {
 		return "", 0, false
@@ -112,7 +112,7 @@ func (p Prank) choose(r health.Report, edges []message.Edge) (words string, vict
 }
 
 // commands returns the shell commands that could apply the fault to node n.
-func (p Prank) commands(n message.NodeID, r health.Report, edges []message.Edge) (all []string) {
+func (p PlannedFault) commands(n message.NodeID, r health.Report, edges []message.Edge) (all []string) {
 	var others []message.NodeID
 	for i := range r.Nodes {
 		if x := r.Nodes[(i+p.Pick)%len(r.Nodes)]; x.ID != n && x.Answers {

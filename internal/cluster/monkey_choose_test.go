@@ -17,7 +17,7 @@ import (
 // negative.
 func healthReport(n int, dead []int, cut int) health.Report {
 	d := ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: n, Replicas: 3, RegisterReplicas: 3, Companies: n, Memory: 1 << 30}, make([]string, n))
-	v := health.View{Directory: d, Said: map[message.NodeID]message.NodeStatus{}, Processes: map[message.NodeID]string{}, Clocks: map[message.NodeID]health.Clock{}}
+	v := health.View{Directory: d, Statuses: map[message.NodeID]message.NodeStatus{}, Processes: map[message.NodeID]string{}, Clocks: map[message.NodeID]health.Clock{}}
 	for i := range n {
 		id := message.NodeID(i)
 		v.Processes[id] = "alive"
@@ -25,12 +25,12 @@ func healthReport(n int, dead []int, cut int) health.Report {
 			v.Processes[id] = "dead"
 			continue
 		}
-		v.Said[id] = message.NodeStatus{ID: id, CaughtUp: true, Version: "v1", DiskFree: 1 << 40, DiskTotal: 2 << 40}
+		v.Statuses[id] = message.NodeStatus{ID: id, CaughtUp: true, Version: "v1", DiskFree: 1 << 40, DiskTotal: 2 << 40}
 	}
 	for _, c := range d.Companies {
 		var leader *message.NodeID // the first owner that is alive and reachable
 		for _, o := range c.Owners {
-			s, lives := v.Said[o.Node]
+			s, lives := v.Statuses[o.Node]
 			if !lives {
 				continue
 			}
@@ -38,13 +38,13 @@ func healthReport(n int, dead []int, cut int) health.Report {
 				leader = &o.Node
 			}
 			s.Replicas = append(s.Replicas, message.ReplicaStatus{Company: c.ID, Replica: o.Replica, Leader: leader, Term: 2, Applied: 100})
-			v.Said[o.Node] = s
+			v.Statuses[o.Node] = s
 		}
 	}
 	if cut >= 0 {
 		v.Faults = []health.Fault{{ID: 1, Kind: "partition", Fault: fmt.Sprintf("partition %d|%s", cut, others(n, cut))}}
 	}
-	return health.Judge(v)
+	return health.Evaluate(v)
 }
 
 func others(n, but int) string {
@@ -64,7 +64,7 @@ func TestMonkeyTakesNoMajority(t *testing.T) {
 		one := rapid.IntRange(0, n-1)
 		dead := rapid.SliceOfNDistinct(one, 0, n, rapid.ID[int]).Draw(t, "dead")
 		cut := rapid.IntRange(-1, n-1).Draw(t, "cut off")
-		p := Prank{Kind: rapid.SampledFrom([]string{"kill", "pause", "partition", "oneway", "slow", "drop", "disk-slow"}).Draw(t, "kind"), Pick: rapid.IntRange(0, 20).Draw(t, "pick"),
+		p := PlannedFault{Kind: rapid.SampledFrom([]string{"kill", "pause", "partition", "oneway", "slow", "drop", "disk-slow"}).Draw(t, "kind"), Pick: rapid.IntRange(0, 20).Draw(t, "pick"),
 			At: rapid.SampledFrom([]string{"", message.MonkeyLeaders, message.MonkeyBackups}).Draw(t, "at"), Company: message.CompanyID(rapid.IntRange(0, n).Draw(t, "company")),
 			All: rapid.Bool().Draw(t, "all"), Amount: "10%"}
 		r := healthReport(n, dead, cut)
@@ -110,15 +110,15 @@ func TestMonkeyTargets(t *testing.T) {
 	r := healthReport(5, nil, -1)
 	leads := func(n message.NodeID, c message.CompanyID) bool { return *r.Companies[c].Leader == n }
 	for c := range message.CompanyID(6) {
-		if _, n, ok := (Prank{Kind: "kill", At: message.MonkeyLeaders, Company: c}).choose(r, nil); !ok || !leads(n, c) {
+		if _, n, ok := (PlannedFault{Kind: "kill", At: message.MonkeyLeaders, Company: c}).choose(r, nil); !ok || !leads(n, c) {
 			t.Errorf("node %s does not lead company %s", n, c)
 		}
-		if _, n, ok := (Prank{Kind: "kill", At: message.MonkeyBackups, Company: c}).choose(r, nil); !ok || leads(n, c) && c != 0 {
+		if _, n, ok := (PlannedFault{Kind: "kill", At: message.MonkeyBackups, Company: c}).choose(r, nil); !ok || leads(n, c) && c != 0 {
 			t.Errorf("node %s is no backup of company %s", n, c)
 		}
 	}
 	line := []message.Edge{{A: 0, B: 1}, {A: 1, B: 2}, {A: 2, B: 3}, {A: 3, B: 4}}
-	if words, _, ok := (Prank{Kind: "slow", Pick: 4, Amount: "50ms"}).choose(r, line); !ok || words != "slow 4 3 50ms" {
+	if words, _, ok := (PlannedFault{Kind: "slow", Pick: 4, Amount: "50ms"}).choose(r, line); !ok || words != "slow 4 3 50ms" {
 		t.Errorf("in a line of nodes: %q", words)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// failingWitness is a Witness whose calls all fail.
+// failingWitness is an Observer whose calls all fail.
 type failingWitness struct{}
 
 var errNoStatus = message.Errorf(message.Unavailable, "nothing can be seen")

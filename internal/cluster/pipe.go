@@ -9,10 +9,10 @@ import (
 )
 
 // Pipe forwards client requests from a node to its launcher, over the node's standard input and output. It therefore works on
-// every host, needs no port, and is private to the node. A request goes out as an Event, and the reply arrives as a Told line.
+// every host, needs no port, and is private to the node. A request goes out as an Event, and the reply arrives as a NodeInput line.
 //
 //	Call ─▶ Events ─▶ standard output ═══ host agent ═══▶ launcher
-//	   ◀── Answered ◀── standard input ◀═══ host agent ═══
+//	   ◀── DeliverReply ◀── standard input ◀═══ host agent ═══
 type Pipe struct {
 	events chan Event
 
@@ -21,8 +21,8 @@ type Pipe struct {
 	waiting map[uint64]chan *message.Message
 }
 
-// Errand is a request that a node forwards to the launcher, or the reply to one.
-type Errand struct {
+// PipeMessage is a request that a node forwards to the launcher, or the reply to one.
+type PipeMessage struct {
 	Number  uint64 `json:"number"`  // matches a reply to its request
 	Message []byte `json:"message"` // an encoded message.Message
 }
@@ -30,7 +30,7 @@ type Errand struct {
 // maxPipeRequest limits the size of a forwarded request, which must fit in one line of a node's output.
 const maxPipeRequest = 32 << 10
 
-// NewPipe returns a Pipe. The caller must print its Events, and pass the launcher's replies to Answered.
+// NewPipe returns a Pipe. The caller must print its Events, and pass the launcher's replies to DeliverReply.
 func NewPipe() *Pipe {
 	return &Pipe{events: make(chan Event), waiting: map[uint64]chan *message.Message{}}
 }
@@ -38,8 +38,8 @@ func NewPipe() *Pipe {
 // Events returns the events to print on standard output.
 func (p *Pipe) Events() <-chan Event { return p.events }
 
-// Answered delivers a reply from the launcher. It drops the reply if no call is waiting for it.
-func (p *Pipe) Answered(e Errand) {
+// DeliverReply delivers a reply from the launcher. It drops the reply if no call is waiting for it.
+func (p *Pipe) DeliverReply(e PipeMessage) {
 	m, err := message.Decode(e.Message)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -70,7 +70,7 @@ func (p *Pipe) Call(ctx context.Context, m *message.Message) (*message.Message, 
 		p.mu.Unlock()
 	}()
 	select {
-	case p.events <- Event{Event: Ordered, Order: &Errand{number, b}}:
+	case p.events <- Event{Event: Forwarded, Order: &PipeMessage{number, b}}:
 	case <-ctx.Done():
 		return nil, noReplyError(ctx)
 	}
@@ -91,7 +91,7 @@ func noReplyError(ctx context.Context) error {
 }
 
 // handlePipeRequest handles a request that a node has forwarded, and sends the reply to that node.
-func (l *Launcher) handlePipeRequest(a *agentConn, id message.NodeID, run uint64, e *Errand) {
+func (l *Launcher) handlePipeRequest(a *agentConn, id message.NodeID, run uint64, e *PipeMessage) {
 	m, err := message.Decode(e.Message)
 	if err != nil {
 		return // the node runs another version; its call will time out
@@ -101,6 +101,6 @@ func (l *Launcher) handlePipeRequest(a *agentConn, id message.NodeID, run uint64
 		if err != nil {
 			b, _ = fromLauncher(m.Answer(message.Internal, "cannot encode the launcher's reply: "+err.Error())).Append(nil)
 		}
-		a.send(agentRequest{Do: opAnswer, Node: id, Run: run, Line: string(message.JSON(Told{Answer: &Errand{e.Number, b}}))})
+		a.send(agentRequest{Do: opAnswer, Node: id, Run: run, Line: string(message.JSON(NodeInput{Answer: &PipeMessage{e.Number, b}}))})
 	})
 }

@@ -122,7 +122,7 @@ func (l *Launcher) cutPower(v powerVictim) error {
 	}
 	l.mu.Unlock()
 	if a != nil { // otherwise the host agent has just exited, and the node with it
-		a.send(agentRequest{Do: opAnswer, Node: v.id, Run: v.victimRun, Line: string(message.JSON(Told{PowerFails: true}))})
+		a.send(agentRequest{Do: opAnswer, Node: v.id, Run: v.victimRun, Line: string(message.JSON(NodeInput{PowerFails: true}))})
 		a.send(agentRequest{Do: opSignal, Node: v.id, Run: v.victimRun, Signal: "CONT"})
 	}
 	gone := func() (bool, error) { return v.run != v.victimRun || v.state == Dead, nil }

@@ -22,21 +22,21 @@ type NodeConfig struct {
 	Dir        string           `json:"dir"`         // the node's data directory and working directory
 	Listen     string           `json:"listen"`      // for messages; port 0 means a free one
 	HTTPListen string           `json:"http_listen"` // for HTTP, likewise
-	// Called is the name or address that the node advertises if it listens on all interfaces.
-	Called      string   `json:"called,omitempty"`
-	Control     string   `json:"control"`        // the launcher's control address on this machine; empty if there is none
-	Hosts       []string `json:"hosts"`          // the hosts of the original nodes, by ID
-	Host        string   `json:"host,omitempty"` // the current name of this node's host
-	Temporary   bool     `json:"temporary"`      // the files are deleted when the cluster stops
-	Incarnation uint64   `json:"incarnation"`    // counts the disks that the node has lost
-	Orders      bool     `json:"orders"`         // the launcher accepts requests through the node's pipes: see Pipe
-	Join        bool     `json:"join"`           // the node was added or wiped, and starts the replicas that the directory assigns to it
-	Debug       bool     `json:"debug"`
-	Spill       string   `json:"spill,omitempty"`    // a directory for the heap's pages; empty: they are in memory
-	Certs       string   `json:"certs,omitempty"`    // directory with the node's certificate; empty: no TLS
-	Insecure    bool     `json:"insecure,omitempty"` // allow non-loopback addresses without certificates
-	Tokens      [][]byte `json:"tokens,omitempty"`   // as in Config
-	Origins     []string `json:"origins,omitempty"`  // sites whose pages may use documents
+	// Advertise is the name or address that the node advertises if it listens on all interfaces.
+	Advertise       string   `json:"called,omitempty"`
+	Control         string   `json:"control"`        // the launcher's control address on this machine; empty if there is none
+	Hosts           []string `json:"hosts"`          // the hosts of the original nodes, by ID
+	Host            string   `json:"host,omitempty"` // the current name of this node's host
+	Temporary       bool     `json:"temporary"`      // the files are deleted when the cluster stops
+	Incarnation     uint64   `json:"incarnation"`    // counts the disks that the node has lost
+	ForwardRequests bool     `json:"orders"`         // the launcher accepts requests through the node's pipes: see Pipe
+	Join            bool     `json:"join"`           // the node was added or wiped, and starts the replicas that the directory assigns to it
+	Debug           bool     `json:"debug"`
+	Spill           string   `json:"spill,omitempty"`    // a directory for the heap's pages; empty: they are in memory
+	Certs           string   `json:"certs,omitempty"`    // directory with the node's certificate; empty: no TLS
+	Insecure        bool     `json:"insecure,omitempty"` // allow non-loopback addresses without certificates
+	Tokens          [][]byte `json:"tokens,omitempty"`   // as in Config
+	Origins         []string `json:"origins,omitempty"`  // sites whose pages may use documents
 
 	Pagers     []message.PagerHost `json:"pagers,omitempty"`      // the hosts that the remote pager may call
 	PublicURLs []string            `json:"public_urls,omitempty"` // addresses at which a reverse proxy serves the cluster
@@ -46,20 +46,20 @@ type NodeConfig struct {
 const (
 	Listening = "listening" // both ports are open: Address and HTTP
 	Ready     = "ready"     // the node has caught up with its companies
-	Faulted   = "faulted"   // the node has applied version Turn of the faults
+	Faulted   = "faulted"   // the node has applied version FaultVersion of the faults
 	Failed    = "failed"    // the node cannot continue and will exit: Code and Message
-	Ordered   = "ordered"   // the node forwards the client request in Order
+	Forwarded = "ordered"   // the node forwards the client request in Order
 )
 
 // Event is a line on a node's standard output.
 type Event struct {
-	Event   string  `json:"event"`
-	Address string  `json:"address,omitempty"`
-	HTTP    string  `json:"http,omitempty"`
-	Turn    uint64  `json:"turn,omitempty"`
-	Code    string  `json:"code,omitempty"` // the name of a message.Code
-	Message string  `json:"message,omitempty"`
-	Order   *Errand `json:"order,omitempty"`
+	Event        string       `json:"event"`
+	Address      string       `json:"address,omitempty"`
+	HTTP         string       `json:"http,omitempty"`
+	FaultVersion uint64       `json:"turn,omitempty"`
+	Code         string       `json:"code,omitempty"` // the name of a message.Code
+	Message      string       `json:"message,omitempty"`
+	Order        *PipeMessage `json:"order,omitempty"`
 }
 
 // Err returns the error of a Failed event.
@@ -71,20 +71,20 @@ func (e *Event) Err() error {
 	return &message.Error{Code: code, Text: e.Message}
 }
 
-// Told is any line after the first on a node's standard input: a peer list, the reply to a forwarded request, or a power failure.
-type Told struct {
+// NodeInput is any line after the first on a node's standard input: a peer list, the reply to a forwarded request, or a power failure.
+type NodeInput struct {
 	Peers
-	Answer     *Errand `json:"answer,omitempty"`
-	PowerFails bool    `json:"power_fails,omitempty"` // the node drops what it has not synced, and kills itself
+	Answer     *PipeMessage `json:"answer,omitempty"`
+	PowerFails bool         `json:"power_fails,omitempty"` // the node drops what it has not synced, and kills itself
 }
 
 // Peers holds the current addresses of all nodes, and the injected faults that affect the receiver. Each line replaces all
 // earlier ones, so a slow node may skip some.
 type Peers struct {
-	Peers  []message.Node   `json:"peers"`
-	Down   []message.NodeID `json:"down,omitempty"`   // dead nodes, which must not be used as relays
-	Faults *fault.View      `json:"faults,omitempty"` // nil if no fault affects the node
-	Turn   uint64           `json:"turn,omitempty"`   // the version of the faults; the node acknowledges it with Faulted
+	Peers        []message.Node   `json:"peers"`
+	Down         []message.NodeID `json:"down,omitempty"`   // dead nodes, which must not be used as relays
+	Faults       *fault.View      `json:"faults,omitempty"` // nil if no fault affects the node
+	FaultVersion uint64           `json:"turn,omitempty"`   // the version of the faults; the node acknowledges it with Faulted
 }
 
 // lines returns a scanner for lines of up to maxLine bytes.

@@ -335,8 +335,8 @@ func (s *store) close() {
 	}
 }
 
-// Kept returns the settings of the cluster in a data directory, or false if there is none.
-func Kept(dir string) (message.Settings, bool, error) {
+// StoredSettings returns the settings of the cluster in a data directory, or false if there is none.
+func StoredSettings(dir string) (message.Settings, bool, error) {
 	if _, err := os.Stat(filepath.Join(dir, clusterFile)); errors.Is(err, fs.ErrNotExist) && newestCopy(dir) == nil {
 		return message.Settings{}, false, nil
 	}

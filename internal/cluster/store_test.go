@@ -15,7 +15,7 @@ import (
 func TestPersistentCluster(t *testing.T) {
 	setUpProcesses(t)
 	data := filepath.Join(t.TempDir(), "a", "data")
-	if _, found, err := Kept(data); found || err != nil {
+	if _, found, err := StoredSettings(data); found || err != nil {
 		t.Errorf("Kept of nothing: %v, %v", found, err)
 	}
 	made := Config{Nodes: 3, Replicas: 1, Companies: 7, Memory: 1 << 20, Data: data, Topology: []message.Edge{{A: 0, B: 1}, {A: 1, B: 2}}}
@@ -41,13 +41,13 @@ func TestPersistentCluster(t *testing.T) {
 		{Config{LogShards: 16}, []string{"16"}},
 		{Config{Executors: 16}, []string{"16"}},
 		{Config{Topology: []message.Edge{{A: 0, B: 2}, {A: 1, B: 2}}}, []string{"network"}},
-		{Config{Hosts: []Host{{"localhost", 1, 0}, {"b.example", 2, 0}}, Agent: "false"}, []string{"node 1", "host localhost", "on b.example"}},
+		{Config{Hosts: []Host{{"localhost", 1, 0}, {"b.example", 2, 0}}, RemoteShell: "false"}, []string{"node 1", "host localhost", "on b.example"}},
 	} {
 		c.config.Data = data
 		_, err := Start(testContext(t), c.config)
 		wantError(t, err, message.InvalidArgument, c.words...)
 	}
-	if s, found, err := Kept(data); !found || err != nil || s.Nodes != 3 {
+	if s, found, err := StoredSettings(data); !found || err != nil || s.Nodes != 3 {
 		t.Errorf("%+v, %v, %v", s, found, err)
 	}
 	made.Acks = "all" // which may change
@@ -55,7 +55,7 @@ func TestPersistentCluster(t *testing.T) {
 	if s := l.Settings(); s.Cluster != cluster || s.Replicas != 1 || s.Companies != 7 || len(s.Topology) != 2 || s.Acks != "all" {
 		t.Errorf("%+v", s)
 	}
-	if s, _, err := Kept(data); err != nil || s.Acks != "all" {
+	if s, _, err := StoredSettings(data); err != nil || s.Acks != "all" {
 		t.Errorf("%+v, %v", s, err)
 	}
 }

@@ -11,19 +11,19 @@ import (
 	"dmalloc/message"
 )
 
-// The default ports of a cluster on one machine: node i listens on UsualPort+i for messages and on UsualHTTP+i for HTTP.
+// The default ports of a cluster on one machine: node i listens on DefaultPort+i for messages and on DefaultHTTPPort+i for HTTP.
 const (
-	UsualPort = 7000
-	UsualHTTP = 8000
+	DefaultPort     = 7000
+	DefaultHTTPPort = 8000
 
 	portStep  = 100 // how far a range moves if one of its ports is taken
 	portTries = 10
 )
 
-// usualPorts applies Config.UsualPorts. If a port is in use, it shifts both ranges together until all their ports are free, and
+// usualPorts applies Config.DefaultPorts. If a port is in use, it shifts both ranges together until all their ports are free, and
 // notifies the user. If it finds no free ranges, each node picks free ports.
 func (c *Config) usualPorts(nodes int) {
-	if !c.UsualPorts || c.Port != 0 || c.HTTP != "" {
+	if !c.DefaultPorts || c.Port != 0 || c.HTTP != "" {
 		return
 	}
 	for _, h := range c.Hosts {
@@ -34,8 +34,8 @@ func (c *Config) usualPorts(nodes int) {
 	step := (nodes + portStep - 1) / portStep * portStep
 	var taken int
 	for try := range portTries {
-		port, http := UsualPort+try*step, UsualHTTP+try*step
-		if http+nodes > 65536 || port < UsualHTTP && port+nodes > UsualHTTP {
+		port, http := DefaultPort+try*step, DefaultHTTPPort+try*step
+		if http+nodes > 65536 || port < DefaultHTTPPort && port+nodes > DefaultHTTPPort {
 			break
 		}
 		busy := firstTaken(port, nodes)

@@ -10,15 +10,15 @@ import (
 
 // One busy port shifts both ranges, and the user is told the busy port and the new ranges.
 func TestUsualPortsMove(t *testing.T) {
-	for _, taken := range []int{UsualPort + 2, UsualHTTP + 1} {
+	for _, taken := range []int{DefaultPort + 2, DefaultHTTPPort + 1} {
 		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", taken))
 		if err == nil { // otherwise another program uses the port, which serves the same purpose
 			defer l.Close()
 		}
 		var told string
-		c := Config{Hosts: LocalHosts(), UsualPorts: true, Notice: func(text string) { told += text }}
+		c := Config{Hosts: LocalHosts(), DefaultPorts: true, Notice: func(text string) { told += text }}
 		c.usualPorts(3)
-		if c.Port <= UsualPort || c.Port%portStep != 0 || c.HTTP != fmt.Sprintf("127.0.0.1:%d", c.Port+UsualHTTP-UsualPort) {
+		if c.Port <= DefaultPort || c.Port%portStep != 0 || c.HTTP != fmt.Sprintf("127.0.0.1:%d", c.Port+DefaultHTTPPort-DefaultPort) {
 			t.Errorf("with %d taken: nodes on %d, HTTP on %s", taken, c.Port, c.HTTP)
 		}
 		if !strings.Contains(told, "is in use") || !strings.Contains(told, fmt.Sprint(c.Port)) {
@@ -30,10 +30,10 @@ func TestUsualPortsMove(t *testing.T) {
 // The usual ports are not applied if ports are configured, or if there are other hosts, whose free ports are unknown.
 func TestUsualPortsStay(t *testing.T) {
 	for _, c := range []Config{
-		{UsualPorts: false},
-		{UsualPorts: true, Port: 9000},
-		{UsualPorts: true, HTTP: "127.0.0.1:9000"},
-		{UsualPorts: true, Hosts: []Host{{Name: "alpha.invalid", Slots: 1}}},
+		{DefaultPorts: false},
+		{DefaultPorts: true, Port: 9000},
+		{DefaultPorts: true, HTTP: "127.0.0.1:9000"},
+		{DefaultPorts: true, Hosts: []Host{{Name: "alpha.invalid", Slots: 1}}},
 	} {
 		if c.Hosts == nil {
 			c.Hosts = LocalHosts()

@@ -29,10 +29,10 @@ const (
 	maxReports       = 1024                   // queued reports; when the queue is full, the nodes' output blocks
 )
 
-// RunWarden runs the host agent, which manages the nodes of one host for the launcher at the other end of in and out. It returns
+// RunHostAgent runs the host agent, which manages the nodes of one host for the launcher at the other end of in and out. It returns
 // when the launcher stops it or disappears, after killing every process that it started and removing temporary files. It must
 // have the process to itself: it handles the process's signals, and leaves behind a goroutine that reads from in.
-func RunWarden(ctx context.Context, in io.Reader, out io.Writer) error {
+func RunHostAgent(ctx context.Context, in io.Reader, out io.Writer) error {
 	ctx, cancel := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 	defer cancel()
 	// A broken pipe must result in an error, because SIGPIPE would kill the host agent before it has cleaned up. The signal is

@@ -94,7 +94,7 @@ func (s *standalone) compare(recorded message.Node) error {
 	return s.outdatedError()
 }
 
-// beforeAnnouncing is node.Config.Announcing.
+// beforeAnnouncing is node.Config.CheckLastStart.
 func (s *standalone) beforeAnnouncing(recorded message.Node) error {
 	if err := s.compare(recorded); err != nil {
 		return err

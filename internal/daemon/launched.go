@@ -34,14 +34,14 @@ func (p Process) Launched(ctx context.Context, cfg cluster.NodeConfig, in *bufio
 	if err != nil {
 		return fail(fmt.Errorf("--certs: %w", err))
 	}
-	at, err := openPorts("node "+cfg.ID.String(), cfg.Listen, cfg.HTTPListen, cfg.Called)
+	at, err := openPorts("node "+cfg.ID.String(), cfg.Listen, cfg.HTTPListen, cfg.Advertise)
 	if err != nil {
 		return fail(err)
 	}
 	tell(cluster.Event{Event: cluster.Listening, Address: at.messages.Addr().String(), HTTP: at.http.Addr().String()})
 	failPower := node.WatchPower(cfg.Dir, cfg.Temporary)
 	// next reads the next line that is not a power failure.
-	next := func() (cluster.Told, error) {
+	next := func() (cluster.NodeInput, error) {
 		line, err := readTold(in)
 		if err == nil && line.PowerFails {
 			if err := failPower(); err != nil {
@@ -65,7 +65,7 @@ func (p Process) Launched(ctx context.Context, cfg cluster.NodeConfig, in *bufio
 	}
 	defer n.Close()
 	var pipe *cluster.Pipe
-	if cfg.Orders {
+	if cfg.ForwardRequests {
 		pipe = cluster.NewPipe()
 		n.SetLauncher(pipe.Call)
 		go func() { // ends with the process: nothing else can end a write that the launcher does not read
@@ -76,11 +76,11 @@ func (p Process) Launched(ctx context.Context, cfg cluster.NodeConfig, in *bufio
 	} else {
 		n.SetLauncher(nil)
 	}
-	byHand := cfg.Control == "" && !cfg.Orders
+	byHand := cfg.Control == "" && !cfg.ForwardRequests
 	if byHand {
 		defer openControlSocket(cfg, at, guard).Close()
 	}
-	took := func(p cluster.Peers) { tell(cluster.Event{Event: cluster.Faulted, Turn: p.Turn}) }
+	took := func(p cluster.Peers) { tell(cluster.Event{Event: cluster.Faulted, FaultVersion: p.FaultVersion}) }
 	took(first.Peers)
 	ended := make(chan error, 1)
 	go func() { // ends with standard input, which ends with the process or its launcher
@@ -91,7 +91,7 @@ func (p Process) Launched(ctx context.Context, cfg cluster.NodeConfig, in *bufio
 				return
 			}
 			if line.Answer != nil && pipe != nil {
-				pipe.Answered(*line.Answer)
+				pipe.DeliverReply(*line.Answer)
 				continue
 			}
 			n.SetPeers(line.Peers.Peers, line.Down)
@@ -130,7 +130,7 @@ func injected(p cluster.Peers) fault.View {
 }
 
 // readTold reads the launcher's next line.
-func readTold(in *bufio.Reader) (p cluster.Told, err error) {
+func readTold(in *bufio.Reader) (p cluster.NodeInput, err error) {
 	line, err := in.ReadBytes('\n')
 	if err != nil && len(line) == 0 {
 		return p, err

@@ -69,7 +69,7 @@ func (p Process) nodeConfig(c cluster.NodeConfig, at ports, own *certs.Config, g
 		ID: c.ID, Incarnation: c.Incarnation, Join: c.Join, Settings: c.Settings, Hosts: c.Hosts, Host: c.Host, Dir: c.Dir, Spill: c.Spill,
 		Listener: at.messages, HTTP: at.http, Control: c.Control,
 		Certs: own, Tokens: c.Tokens, Guard: guard, Origins: c.Origins, PublicURLs: c.PublicURLs, Pagers: c.Pagers, Debug: c.Debug,
-		Version: p.Version, Log: p.Log, Journal: p.Journal, Collect: collectWithin, OnGrid: true,
+		Version: p.Version, Log: p.Log, Journal: p.Journal, SetGCLimits: collectWithin, AlignTimers: true,
 	}
 }
 

@@ -186,8 +186,8 @@ func (s *standalone) serve(ctx context.Context) error {
 	s.Node.ID, s.Node.Incarnation, s.Node.Settings, s.Node.Hosts = me.ID, me.Incarnation, me.Settings, me.Hosts
 	s.Node.Join = me.Incarnation > 0 || int(me.ID) >= me.Settings.Nodes
 	c := s.nodeConfig(s.Node, s.ports, own, s.guard)
-	c.Host, c.Found, c.Founders, c.Drills = s.Host, s.found, me.Founders, s.Drills
-	c.Announcing = s.beforeAnnouncing
+	c.Host, c.JoinDirectory, c.Founders, c.Drills = s.Host, s.found, me.Founders, s.Drills
+	c.CheckLastStart = s.beforeAnnouncing
 	c.Discovery = &discovery.Peers{Seeds: s.seeds(), Known: me.Nodes, Store: func(nodes []message.Node) error {
 		return s.update(func(m *membership) { m.Nodes = nodes })
 	}}

@@ -63,7 +63,7 @@ func TestKeyedDocumentChangesAreDoneOnce(t *testing.T) {
 			for _, name := range names {
 				fixture.SetEntry(ctx, t, heap, name, "later", "x")
 			}
-			for i := range document.Remembered {
+			for i := range document.HistoryLen {
 				fixture.SetEntry(ctx, t, heap, "todo/edited", "later", fmt.Sprint(i))
 			}
 			want := fmt.Sprint(contents())
@@ -93,7 +93,7 @@ func TestForgottenInsertionIsNotRepeated(t *testing.T) {
 		h, ctx := testcluster.NewSmallLive(t, testcluster.Format(5))
 		heap := h.Nodes[0].Heap()
 		testcluster.Must[client.Edited](t)(heap.EditDocument(ctx, "cursors/a", fixture.Insertion("e", "once"), client.AnyVersion))
-		for i := range document.Remembered {
+		for i := range document.HistoryLen {
 			fixture.SetEntry(ctx, t, heap, "cursors/a", "later", fmt.Sprint(i))
 		}
 		testcluster.Must[client.Edited](t)(heap.EditDocument(ctx, "cursors/a", fixture.Insertion("e", "once"), client.AnyVersion))

@@ -28,7 +28,7 @@ type signedCluster struct{ *testcluster.Cluster }
 // newSignedCluster starts a cluster with four replicas per register, and waits until the directory lists the keys of all nodes.
 func newSignedCluster(t *testing.T, nodes int) (*signedCluster, context.Context) {
 	h := &signedCluster{testcluster.New(t, nodes, func(s *message.Settings) {
-		s.Companies, s.Signed, s.RegisterReplicas = 1, true, signed.FewestReplicas
+		s.Companies, s.Signed, s.RegisterReplicas = 1, true, signed.MinReplicas
 	})}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)

@@ -99,7 +99,7 @@ func TestExportAndUpload(t *testing.T) {
 		}
 		for company := range seen { // a majority has it at once, and all soon
 			to.Wait("all who keep a company to have it", func() bool {
-				for _, id := range ring.Keepers(d, company) {
+				for _, id := range ring.SnapshotNodes(d, company) {
 					c, err := askStore[message.Copy](snapshotsOf(to.Nodes[id]), message.KEPT, []byte(first.ID))
 					if err != nil || !slices.Contains(c.Companies, company) {
 						return false

@@ -42,7 +42,7 @@ func (t *Transport) acceptLoop() {
 
 // serve performs the handshake on an accepted connection, and then serves it until it closes.
 func (t *Transport) serve(raw net.Conn) {
-	since := t.cfg.Gap.Now() // taken before the handshake, so it precedes every request
+	since := t.cfg.Stalls.Now() // taken before the handshake, so it precedes every request
 	nc, h, ok := t.serverHandshake(raw)
 	if !ok {
 		_ = raw.Close()
@@ -76,7 +76,7 @@ type acceptedHello struct {
 	role Role
 }
 
-// serverHandshake performs the listener's side of the handshake, within Limits.Hello: TLS if it is configured, authentication,
+// serverHandshake performs the listener's side of the handshake, within Limits.HandshakeTimeout: TLS if it is configured, authentication,
 // and the exchange of hellos. Until it succeeds, the peer costs only a few bytes and the TLS state.
 func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool) {
 	defer t.handshakes.Remove(raw)
@@ -88,7 +88,7 @@ func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool
 		}
 	}()
 	enableKeepAlive(raw)
-	if err := raw.SetDeadline(time.Now().Add(t.cfg.Limits.Hello)); err != nil {
+	if err := raw.SetDeadline(time.Now().Add(t.cfg.Limits.HandshakeTimeout)); err != nil {
 		return nil, acceptedHello{}, false
 	}
 	nc, ok := t.serverTLS(raw)

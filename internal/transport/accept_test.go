@@ -89,7 +89,7 @@ func TestRefusalSurvivesUnreadBytes(t *testing.T) {
 }
 
 func TestHandshakeTimeout(t *testing.T) {
-	w := newNetwork(t, 1, nil, func(c *Config) { c.Limits.Hello = 30 * time.Millisecond })
+	w := newNetwork(t, 1, nil, func(c *Config) { c.Limits.HandshakeTimeout = 30 * time.Millisecond })
 	silent := dialRaw(t, w.peers[0].Address)
 	slow := dialRaw(t, w.peers[0].Address)
 	slow.send(clientHello().frame().append(nil)[:10])
@@ -98,7 +98,7 @@ func TestHandshakeTimeout(t *testing.T) {
 }
 
 func TestOldestHandshakeIsEvicted(t *testing.T) {
-	w := newNetwork(t, 2, nil, func(c *Config) { c.Limits.Strangers, c.Limits.Hello = 8, time.Hour })
+	w := newNetwork(t, 2, nil, func(c *Config) { c.Limits.Handshakes, c.Limits.HandshakeTimeout = 8, time.Hour })
 	var silent []rawConn
 	for range 30 {
 		silent = append(silent, dialRaw(t, w.peers[0].Address))
@@ -128,7 +128,7 @@ func TestTooManyConnections(t *testing.T) {
 // A connection that has not completed its hello uses little memory, whatever length it declares.
 func TestPendingHandshakesUseLittleMemory(t *testing.T) {
 	const n = 200
-	w := newNetwork(t, 1, nil, func(c *Config) { c.Limits.Hello = time.Hour })
+	w := newNetwork(t, 1, nil, func(c *Config) { c.Limits.HandshakeTimeout = time.Hour })
 	var before, after runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&before)
@@ -201,7 +201,7 @@ func TestMalformedRequestIsAnswered(t *testing.T) {
 func TestSlowReaderIsClosed(t *testing.T) {
 	data := make([]byte, message.MaxData)
 	w := newNetwork(t, 1, nil, func(c *Config) {
-		c.Limits.Stall = 50 * time.Millisecond
+		c.Limits.WriteTimeout = 50 * time.Millisecond
 		c.Handle = func(_ context.Context, _ Peer, m *message.Message, reply func(*message.Message)) {
 			a := m.Answer(message.Done, "")
 			a.Data = data

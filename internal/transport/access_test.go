@@ -14,7 +14,7 @@ func roleNetwork(t *testing.T) *network {
 	entry := func(token, rest string) []byte { key := auth.KeyOf(token); return append(key[:], rest...) }
 	guard := auth.NewGuard([][]byte{entry("reader", "role:read-only"), entry("writer", "role:read-write"), entry("page", "documents:todo"), entry("admin", "")})
 	return newNetwork(t, 2, nil, func(c *Config) {
-		c.Guard, c.Limits.Hello, c.Limits.Dial = guard, testTimeout, testTimeout
+		c.Guard, c.Limits.HandshakeTimeout, c.Limits.Dial = guard, testTimeout, testTimeout
 		c.Handle = func(_ context.Context, from Peer, m *message.Message, reply func(*message.Message)) {
 			reply(m.Answer(message.Done, from.Role.String()))
 		}

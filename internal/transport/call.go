@@ -276,7 +276,7 @@ func (t *Transport) SendChunk(ctx context.Context, to message.NodeID, incarnatio
 	if e != nil {
 		return e
 	}
-	timeout := time.NewTimer(2 * t.cfg.Limits.Stall)
+	timeout := time.NewTimer(2 * t.cfg.Limits.WriteTimeout)
 	defer timeout.Stop()
 	select {
 	case err := <-w.result:

@@ -64,8 +64,8 @@ func (c *conn) run(ctx context.Context) error {
 		<-ended
 	}
 	reader.Wait()
-	if c.class == classRaft && c.t.cfg.HungUp != nil && c.t.ctx.Err() == nil {
-		c.t.cfg.HungUp(c.node)
+	if c.class == classRaft && c.t.cfg.RaftDisconnected != nil && c.t.ctx.Err() == nil {
+		c.t.cfg.RaftDisconnected(c.node)
 	}
 	return c.closeErr
 }
@@ -164,7 +164,7 @@ func (c *conn) write() error {
 		c.queue.written(taken)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			c.t.count(slowClosed)
-			return message.Errorf(message.Unavailable, "the peer has not read any data for %v", c.t.cfg.Limits.Stall)
+			return message.Errorf(message.Unavailable, "the peer has not read any data for %v", c.t.cfg.Limits.WriteTimeout)
 		}
 		if err != nil {
 			return err
@@ -186,10 +186,10 @@ func (c *conn) waitForFrames(next int64) {
 	}
 }
 
-// writeBuffers writes out in pieces of at most maxWriteSize. The peer has Limits.Stall to read each piece.
+// writeBuffers writes out in pieces of at most maxWriteSize. The peer has Limits.WriteTimeout to read each piece.
 func (c *conn) writeBuffers(out net.Buffers) error {
 	for len(out) > 0 {
-		if err := c.nc.SetWriteDeadline(time.Now().Add(c.t.cfg.Limits.Stall)); err != nil {
+		if err := c.nc.SetWriteDeadline(time.Now().Add(c.t.cfg.Limits.WriteTimeout)); err != nil {
 			return err
 		}
 		if len(out[0]) > maxWriteSize {

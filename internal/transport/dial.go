@@ -157,7 +157,7 @@ func (t *Transport) dial(ctx context.Context, address string, h hello) (net.Conn
 	}
 	enableKeepAlive(raw)
 	// Both the deadline and the end of ctx abort a handshake with a silent peer.
-	_ = raw.SetDeadline(time.Now().Add(t.cfg.Limits.Hello))
+	_ = raw.SetDeadline(time.Now().Add(t.cfg.Limits.HandshakeTimeout))
 	closed := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() { defer close(closed); _ = raw.Close() })
 	var got listenerHello
@@ -220,8 +220,8 @@ func enableKeepAlive(nc net.Conn) {
 	}
 }
 
-// Greeting is a node's identity, as returned by Identify.
-type Greeting struct {
+// Identity is a node's identity, as returned by Identify.
+type Identity struct {
 	Node        message.NodeID
 	Cluster     uint64
 	Incarnation uint64
@@ -231,20 +231,20 @@ type Greeting struct {
 
 // Identify connects to address as a client, using TLS if it is configured, and returns the identity of the node there. Only ctx
 // cancels it; Close does not. If the node shares its tokens, the Transport uses them from then on to reach nodes on other hosts.
-func (t *Transport) Identify(ctx context.Context, address string) (Greeting, error) {
+func (t *Transport) Identify(ctx context.Context, address string) (Identity, error) {
 	nc, h, err := t.dial(ctx, address, hello{from: message.NoNode, to: message.NoNode, version: Version})
 	if refusal, ok := errors.AsType[auth.Refusal](err); ok {
-		return Greeting{}, fmt.Errorf("the node at %s refused the connection: %w", address, refusal)
+		return Identity{}, fmt.Errorf("the node at %s refused the connection: %w", address, refusal)
 	}
 	if err != nil {
 		e := &message.Error{Code: message.Unavailable, Text: "connection failed", Err: err}
 		if errors.Is(err, &message.Error{Code: message.Forbidden}) {
 			e.Code, e.Text = message.Forbidden, "the handshake with the node at "+address+" failed"
 		}
-		return Greeting{}, e
+		return Identity{}, e
 	}
 	_ = nc.Close()
 	guard := auth.NewGuard(h.tokens)
 	t.keys.Store(new(slices.Concat(t.cfg.Keys, t.cfg.Guard.Keys(), guard.Keys())))
-	return Greeting{Node: h.from, Cluster: h.cluster, Incarnation: h.incarnation, Guarded: h.guarded, Guard: guard}, nil
+	return Identity{Node: h.from, Cluster: h.cluster, Incarnation: h.incarnation, Guarded: h.guarded, Guard: guard}, nil
 }

@@ -40,16 +40,16 @@ func frameBuffered(r *bufio.Reader) bool {
 	return err == nil && uint64(have-lengthSize) >= uint64(binary.LittleEndian.Uint32(head))
 }
 
-// replyBatch collects the queues that receive replies during Together, so that each connection gets its replies in one write.
+// replyBatch collects the queues that receive replies during BatchReplies, so that each connection gets its replies in one write.
 type replyBatch struct {
-	active atomic.Int32 // calls of Together in progress
+	active atomic.Int32 // calls of BatchReplies in progress
 
 	mu     sync.Mutex // guards what follows
 	queues []*queue
 }
 
-// Together calls f, and defers writing the replies that f sends until it returns.
-func (t *Transport) Together(f func()) {
+// BatchReplies calls f, and defers writing the replies that f sends until it returns.
+func (t *Transport) BatchReplies(f func()) {
 	g := &t.batch
 	g.active.Add(1)
 	f()
@@ -66,7 +66,7 @@ func (t *Transport) Together(f func()) {
 	}
 }
 
-// deferFlush reports whether a call of Together is in progress. If so, it adds q to the queues that will be flushed afterward.
+// deferFlush reports whether a call of BatchReplies is in progress. If so, it adds q to the queues that will be flushed afterward.
 func (g *replyBatch) deferFlush(q *queue) bool {
 	if g.active.Load() == 0 {
 		return false

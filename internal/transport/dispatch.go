@@ -187,7 +187,7 @@ func (c *conn) relay(f *frame) {
 		t.count(unroutable)
 		return
 	}
-	if f.kind.expectsReply() && f.kind != kindChunk && t.cfg.Gap.Stood(c.earliestRequest()) {
+	if f.kind.expectsReply() && f.kind != kindChunk && t.cfg.Stalls.StalledSince(c.earliestRequest()) {
 		c.sendOrClose(unsent(f.dst, message.Unavailable, "node %s was suspended while it held the request; send it again", t.cfg.Self).failureFrame(t.cfg.Self, f.src, f.id), nil)
 		return
 	}
@@ -197,7 +197,7 @@ func (c *conn) relay(f *frame) {
 	onward.relays = binary.LittleEndian.AppendUint32(append(make([]byte, 0, len(f.relays)+hopSize), f.relays...), uint32(t.cfg.Self))
 	var e *LinkError
 	if c.node == message.NoNode {
-		if n := c.numProxied.Add(1); int(n) > t.cfg.Limits.Relayed {
+		if n := c.numProxied.Add(1); int(n) > t.cfg.Limits.Proxied {
 			c.numProxied.Add(-1)
 			e = unsent(f.dst, message.Busy, "node %s is already relaying %d requests for this client; wait for replies before sending more", t.cfg.Self, n-1)
 		} else {

@@ -32,7 +32,7 @@ func TestOnlyRepliesCountAsReplied(t *testing.T) {
 	if _, err := w.nodes[0].Call(testContext(t), 1, message.New(message.TEST), nil); err != nil {
 		t.Fatal(err)
 	}
-	if w.nodes[0].Replied(1).IsZero() || !w.nodes[1].Replied(0).IsZero() {
-		t.Errorf("the caller has a reply from %v, and the callee from %v", w.nodes[0].Replied(1), w.nodes[1].Replied(0))
+	if w.nodes[0].LastReply(1).IsZero() || !w.nodes[1].LastReply(0).IsZero() {
+		t.Errorf("the caller has a reply from %v, and the callee from %v", w.nodes[0].LastReply(1), w.nodes[1].LastReply(0))
 	}
 }

@@ -136,7 +136,7 @@ func (t *Transport) Delay(to message.NodeID) time.Duration {
 }
 
 // Heard returns when the last frame from a node arrived, directly or relayed, or the zero time if none has. It shows that the
-// node is running, but not that it can be reached: see Replied.
+// node is running, but not that it can be reached: see LastReply.
 func (t *Transport) Heard(from message.NodeID) time.Time {
 	if l := t.link(from); l != nil {
 		return t.timeOf(l.heard.Load())
@@ -144,9 +144,9 @@ func (t *Transport) Heard(from message.NodeID) time.Time {
 	return time.Time{}
 }
 
-// Replied returns when a node last replied to a request from this one, or the zero time if it never has. Only a reply shows that
+// LastReply returns when a node last replied to a request from this one, or the zero time if it never has. Only a reply shows that
 // the link works in both directions.
-func (t *Transport) Replied(from message.NodeID) time.Time {
+func (t *Transport) LastReply(from message.NodeID) time.Time {
 	if l := t.link(from); l != nil {
 		return t.timeOf(l.replied.Load())
 	}

@@ -224,7 +224,7 @@ func TestPendingRejectsReplyFromOtherNode(t *testing.T) {
 	}
 }
 
-// Replies that are queued during Together are written when it returns, in one write per connection.
+// Replies that are queued during BatchReplies are written when it returns, in one write per connection.
 func TestTogether(t *testing.T) {
 	tr := start(t, Config{Self: 0, Cluster: testCluster, Incarnation: 1, Listener: listen(t)})
 	queues := []*queue{newQueue(1 << 20), newQueue(1 << 20)}
@@ -242,11 +242,11 @@ func TestTogether(t *testing.T) {
 			}
 		}
 	}
-	tr.Together(func() {
+	tr.BatchReplies(func() {
 		for range 5 {
 			put()
 		}
-		tr.Together(put) // flushes without waiting for the outer call
+		tr.BatchReplies(put) // flushes without waiting for the outer call
 		if writes[0] != 1 || writes[1] != 1 {
 			t.Errorf("%d writes, want 1 for each connection when the first is done", writes)
 		}
@@ -304,12 +304,12 @@ func TestFlushLeavesRemainderToWriter(t *testing.T) {
 	}
 }
 
-// Long replies wake the writer even during Together or while the queue is corked, because they could otherwise overflow the
+// Long replies wake the writer even during BatchReplies or while the queue is corked, because they could otherwise overflow the
 // queue.
 func TestLongRepliesWakeWriter(t *testing.T) {
 	tr := start(t, Config{Self: 0, Cluster: testCluster, Incarnation: 1, Listener: listen(t)})
 	for name, during := range map[string]func(q *queue, f func()){
-		"together": func(_ *queue, f func()) { tr.Together(f) },
+		"together": func(_ *queue, f func()) { tr.BatchReplies(f) },
 		"corked":   func(q *queue, f func()) { q.cork(); f(); q.uncork() },
 	} {
 		c := &conn{t: tr, queue: newQueue(1 << 20)}

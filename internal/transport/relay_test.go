@@ -135,7 +135,7 @@ func TestRoutingLoopIsDetected(t *testing.T) {
 func TestProxiedRequestLimit(t *testing.T) {
 	g := &heldRequests{}
 	w := newNetwork(t, 2, nil, func(c *Config) {
-		c.Limits.Relayed = 3
+		c.Limits.Proxied = 3
 		c.Handle = g.handle
 	})
 	c := w.client(t, 0)
@@ -161,9 +161,9 @@ func TestProxiedRequestLimit(t *testing.T) {
 	})
 }
 
-// A request that could not be proxied does not count against Limits.Relayed.
+// A request that could not be proxied does not count against Limits.Proxied.
 func TestFailedRelaysAreNotCounted(t *testing.T) {
-	w := newNetwork(t, 1, nil, func(c *Config) { c.Limits.Relayed = 3 })
+	w := newNetwork(t, 1, nil, func(c *Config) { c.Limits.Proxied = 3 })
 	c := w.client(t, 0)
 	for range 10 {
 		_, err := c.Call(testContext(t), 1, request(1, "x"), nil)

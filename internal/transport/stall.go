@@ -29,10 +29,10 @@ func (t *Transport) trackInbound(c *conn) (untrack func()) {
 	}
 }
 
-// AfterGap must be called after the process has stalled. In the background, it waits until each accepted message connection has
+// AfterStall must be called after the process has stalled. In the background, it waits until each accepted message connection has
 // delivered everything that was sent before the stall ended, and then treats its requests as fresh again (TRANSPORT9). If the
 // machine slept, it closes the connections instead, because other machines keep retransmitting the old data for a long time.
-func (t *Transport) AfterGap(slept bool) {
+func (t *Transport) AfterStall(slept bool) {
 	t.spawn(func() {
 		for try := 1; ; try++ {
 			select {
@@ -50,11 +50,11 @@ func (t *Transport) AfterGap(slept bool) {
 // checkDrained examines the connections that are still stale from a stall. If force is set, it closes them all. Otherwise it
 // marks those without unread data as fresh. It reports whether no stale connection remains.
 func (t *Transport) checkDrained(force bool) (all bool) {
-	now := t.cfg.Gap.Now()
+	now := t.cfg.Stalls.Now()
 	var stale []*conn
 	t.mu.Lock()
 	for c := range t.inbound {
-		if t.cfg.Gap.Stood(c.earliestRequest()) {
+		if t.cfg.Stalls.StalledSince(c.earliestRequest()) {
 			stale = append(stale, c)
 		}
 	}

@@ -19,10 +19,10 @@ func TestRequestsAreStaleAfterStall(t *testing.T) {
 		if c.Self != 1 {
 			return
 		}
-		c.Gap = watch
+		c.Stalls = watch
 		c.Handle = func(ctx context.Context, p Peer, m *message.Message, reply func(*message.Message)) {
 			m.Value = 0
-			if watch.Stood(p.Since) {
+			if watch.StalledSince(p.Since) {
 				m.Value = 1
 			}
 			echo(ctx, p, m, reply)
@@ -53,14 +53,14 @@ func TestRequestsAreStaleAfterStall(t *testing.T) {
 		return err == nil && other == nil
 	}
 	closed := stat(w.nodes[1], connectionsClosed)
-	w.nodes[1].AfterGap(false)
+	w.nodes[1].AfterStall(false)
 	eventually(t, "the connections are new again", served)
 	check("after the old is read", 0)
 	if n := stat(w.nodes[1], connectionsClosed); n != closed {
 		t.Errorf("%d connections ended", n-closed)
 	}
 	clock.Add(int64(time.Hour))
-	w.nodes[1].AfterGap(true)
+	w.nodes[1].AfterStall(true)
 	eventually(t, "the old connections end", func() bool { return stat(w.nodes[1], connectionsClosed) >= closed+2 })
 	eventually(t, "new ones are made", served)
 	check("on new connections", 0)

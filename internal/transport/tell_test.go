@@ -41,7 +41,7 @@ func TestHungUp(t *testing.T) {
 	batches, ended := make(chan struct{}, 1), make(chan message.NodeID, 2)
 	w := newNetwork(t, 2, edges(0, 1), func(c *Config) {
 		c.Raft = func(message.NodeID, uint64, []byte) { batches <- struct{}{} }
-		c.HungUp = func(n message.NodeID) { ended <- n }
+		c.RaftDisconnected = func(n message.NodeID) { ended <- n }
 	})
 	if err := w.nodes[0].SendRaft(1, 1, []byte("batch")); err != nil {
 		t.Fatal(err)

@@ -276,7 +276,7 @@ func TestSlowHandshakes(t *testing.T) {
 	dir := makeCerts(t, 2)
 	w := newNetwork(t, 1, nil, func(c *Config) {
 		withTLS(t, dir)(c)
-		c.Limits.Strangers, c.Limits.Hello = 8, time.Hour
+		c.Limits.Handshakes, c.Limits.HandshakeTimeout = 8, time.Hour
 	})
 	var silent []rawConn
 	for i := range 30 {
@@ -291,7 +291,7 @@ func TestSlowHandshakes(t *testing.T) {
 
 	w = newNetwork(t, 1, nil, func(c *Config) {
 		withTLS(t, dir)(c)
-		c.Limits.Hello = 30 * time.Millisecond
+		c.Limits.HandshakeTimeout = 30 * time.Millisecond
 	})
 	s := dialRaw(t, w.peers[0].Address)
 	s.send([]byte{22, 3, 1, 2, 0, 1})
@@ -303,7 +303,7 @@ func TestDialTimesOutOnSilentListener(t *testing.T) {
 	dir := makeCerts(t, 1)
 	l := listen(t)
 	defer l.Close()
-	tr := start(t, Config{Self: message.NoNode, TLS: loadTLS(t, dir, certs.Client), Limits: Limits{Hello: 30 * time.Millisecond}})
+	tr := start(t, Config{Self: message.NoNode, TLS: loadTLS(t, dir, certs.Client), Limits: Limits{HandshakeTimeout: 30 * time.Millisecond}})
 	tr.SetPeers(map[message.NodeID]Peer{0: {Address: l.Addr().String()}})
 	expectRefused(t, tr, 0, "handshake", "timeout")
 }
@@ -361,7 +361,7 @@ func TestTLSSlowReader(t *testing.T) {
 	data := make([]byte, message.MaxData)
 	w := newNetwork(t, 1, nil, func(c *Config) {
 		withTLS(t, dir)(c)
-		c.Limits.Stall = 50 * time.Millisecond
+		c.Limits.WriteTimeout = 50 * time.Millisecond
 		c.Handle = func(_ context.Context, _ Peer, m *message.Message, reply func(*message.Message)) {
 			a := m.Answer(message.Done, "")
 			a.Data = data

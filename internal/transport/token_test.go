@@ -35,7 +35,7 @@ func testGuard() *auth.Guard {
 // guardedNetwork has node 0 on this machine and node 1 on another.
 func guardedNetwork(t *testing.T) *network {
 	return newNetwork(t, 2, nil, func(c *Config) {
-		c.Guard, c.Limits.Strangers, c.Limits.Connections, c.Limits.Hello, c.Limits.Dial = testGuard(), 8, 8, testTimeout, testTimeout
+		c.Guard, c.Limits.Handshakes, c.Limits.Connections, c.Limits.HandshakeTimeout, c.Limits.Dial = testGuard(), 8, 8, testTimeout, testTimeout
 		if c.Self == 1 {
 			c.Listener, c.Dial = farListener{c.Listener}, dialFar
 		}

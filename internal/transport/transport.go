@@ -37,15 +37,15 @@ type Config struct {
 	Handle func(ctx context.Context, from Peer, m *message.Message, reply func(*message.Message))
 	// Raft is called for each incoming Raft batch. It must not block or retain the payload.
 	Raft func(from message.NodeID, fromIncarnation uint64, payload []byte)
-	// HungUp, if not nil, is called when a Raft connection to or from a node closes, unless Close caused that. It must not block.
-	HungUp func(node message.NodeID)
+	// RaftDisconnected, if not nil, is called when a Raft connection to or from a node closes, unless Close caused that. It must not block.
+	RaftDisconnected func(node message.NodeID)
 	// Chunk is called for each incoming snapshot chunk. It may block, and owns the payload. Returning false aborts the sender's
 	// stream.
 	Chunk func(from message.NodeID, fromIncarnation uint64, payload []byte) bool
 	// Dial opens a connection. If it is nil, TCP is used.
 	Dial   func(ctx context.Context, address string) (net.Conn, error)
 	TLS    *TLS         // applies to accepted and dialed connections; nil means plaintext
-	Gap    *stall.Watch // detects stalls of this process (TRANSPORT9); may be nil
+	Stalls *stall.Watch // detects stalls of this process (TRANSPORT9); may be nil
 	Limits Limits
 	// Format returns the cluster's format. It must not block. If it is nil, any version of the program may receive Raft traffic
 	// (TRANSPORT10).
@@ -59,15 +59,15 @@ type Config struct {
 
 // Limits bounds the resources and waiting times of a Transport. A zero field selects the default, given in parentheses.
 type Limits struct {
-	Messages    int           // bytes queued on a message connection (32 MiB); further requests get Busy
-	Raft        int           // bytes queued on a Raft or bulk connection (64 MiB); further batches are dropped, chunks get Busy
-	Pending     int           // requests in flight (65536); further ones get Busy
-	Relayed     int           // proxied requests in flight per client (4096); further ones get Busy
-	Strangers   int           // handshakes in progress, including TLS (256); a further one evicts the oldest
-	Connections int           // accepted connections past the handshake (4096); further ones are refused
-	Hello       time.Duration // timeout of the handshake, including TLS (3 s)
-	Dial        time.Duration // timeout for connecting, including the handshake (3 s)
-	Stall       time.Duration // time for the peer to read 1 MiB (10 s); a slower peer is disconnected
+	Messages         int           // bytes queued on a message connection (32 MiB); further requests get Busy
+	Raft             int           // bytes queued on a Raft or bulk connection (64 MiB); further batches are dropped, chunks get Busy
+	Pending          int           // requests in flight (65536); further ones get Busy
+	Proxied          int           // proxied requests in flight per client (4096); further ones get Busy
+	Handshakes       int           // handshakes in progress, including TLS (256); a further one evicts the oldest
+	Connections      int           // accepted connections past the handshake (4096); further ones are refused
+	HandshakeTimeout time.Duration // timeout of the handshake, including TLS (3 s)
+	Dial             time.Duration // timeout for connecting, including the handshake (3 s)
+	WriteTimeout     time.Duration // time for the peer to read 1 MiB (10 s); a slower peer is disconnected
 }
 
 func (l Limits) withDefaults() Limits {
@@ -75,7 +75,7 @@ func (l Limits) withDefaults() Limits {
 		field *int
 		value int
 	}{
-		{&l.Messages, 32 << 20}, {&l.Raft, MaxRaft}, {&l.Pending, 1 << 16}, {&l.Relayed, 4096}, {&l.Strangers, 256}, {&l.Connections, 4096},
+		{&l.Messages, 32 << 20}, {&l.Raft, MaxRaft}, {&l.Pending, 1 << 16}, {&l.Proxied, 4096}, {&l.Handshakes, 256}, {&l.Connections, 4096},
 	} {
 		if *d.field <= 0 {
 			*d.field = d.value
@@ -85,7 +85,7 @@ func (l Limits) withDefaults() Limits {
 		field *time.Duration
 		value time.Duration
 	}{
-		{&l.Hello, 3 * time.Second}, {&l.Dial, 3 * time.Second}, {&l.Stall, 10 * time.Second},
+		{&l.HandshakeTimeout, 3 * time.Second}, {&l.Dial, 3 * time.Second}, {&l.WriteTimeout, 10 * time.Second},
 	} {
 		if *d.field <= 0 {
 			*d.field = d.value
@@ -151,7 +151,7 @@ func New(cfg Config) (*Transport, error) {
 	}
 	t := &Transport{cfg: cfg, epoch: time.Now(), pending: newPendingTable(cfg.Limits.Pending), inbound: map[*conn]struct{}{}}
 	t.epoch = t.epoch.Add(-1) // timestamp 0 is reserved for "never"
-	t.handshakes.Max = cfg.Limits.Strangers
+	t.handshakes.Max = cfg.Limits.Handshakes
 	t.keys.Store(new(slices.Concat(cfg.Keys, cfg.Guard.Keys())))
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.routes.Store(newRoutes(cfg.Self, 0, nil, nil))

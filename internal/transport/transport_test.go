@@ -318,7 +318,7 @@ func TestOtherIncarnationIsDropped(t *testing.T) {
 func TestIdentify(t *testing.T) {
 	w := newNetwork(t, 3, nil, nil)
 	got, err := w.nodes[0].Identify(testContext(t), w.peers[2].Address)
-	if err != nil || got != (Greeting{Node: 2, Cluster: testCluster, Incarnation: 1}) {
+	if err != nil || got != (Identity{Node: 2, Cluster: testCluster, Incarnation: 1}) {
 		t.Fatalf("%+v %v", got, err)
 	}
 }

@@ -130,8 +130,8 @@ func allDrillOptions() []drillOption {
 		}},
 		{"--mapped", "K", "number of programs that use shared memory while clients access the same words (default 0)", func(q *drillRequest, v string) error {
 			n, err := message.ParseNumber(v)
-			if err != nil || n > drill.MostPrograms {
-				return message.Errorf(message.InvalidArgument, "--mapped must be between 0 and %d, not %s", drill.MostPrograms, message.Quote(v))
+			if err != nil || n > drill.MaxPrograms {
+				return message.Errorf(message.InvalidArgument, "--mapped must be between 0 and %d, not %s", drill.MaxPrograms, message.Quote(v))
 			}
 			q.cfg.Mapped = int(n)
 			return nil
@@ -150,7 +150,7 @@ func allDrillOptions() []drillOption {
 			return repl.OneOf("--heap", v, heapStates)
 		}},
 		{"--stuck", "TIME", "time limit for all companies and registers to recover after healing (default 10s); during the faults, a company with a connected majority may stall for up to TIME plus 4s", func(q *drillRequest, v string) (err error) {
-			if q.cfg.Stuck, err = time.ParseDuration(v); err != nil || q.cfg.Stuck <= 0 {
+			if q.cfg.RecoveryTimeout, err = time.ParseDuration(v); err != nil || q.cfg.RecoveryTimeout <= 0 {
 				return message.Errorf(message.InvalidArgument, "--stuck must be a duration such as 5s, not %s", message.Quote(v))
 			}
 			return nil
@@ -224,20 +224,20 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	c.Progress.Set("seed %d", q.cfg.Seed)
 	announce(c.Ctx, s, fmt.Sprintf("drill: started with seed %d", q.cfg.Seed))
-	cluster := drill.Cluster{Faults: drillFaults{s, c}, View: s.Heap, Dial: drill.Dial(s.Options.Dialer), Album: album,
-		Verify:  func(ctx context.Context) error { return awaitEqualReplicas(ctx, s) },
-		Holding: func(ctx context.Context, n message.NodeID) (drill.Holding, error) { return holding(ctx, s, n) },
-		HTTP:    s.Options.Drill.HTTP, Command: s.Options.Drill.Command,
+	cluster := drill.Cluster{Faults: drillFaults{s, c}, View: s.Heap, Dial: drill.Dial(s.Options.Dialer), Snapshots: album,
+		Verify: func(ctx context.Context) error { return awaitEqualReplicas(ctx, s) },
+		Losses: func(ctx context.Context, n message.NodeID) (drill.LossReport, error) { return holding(ctx, s, n) },
+		HTTP:   s.Options.Drill.HTTP, Command: s.Options.Drill.Command,
 		Announce: func(line string) { announce(c.Ctx, s, "drill: "+line) }}
 	if album != nil { // the format that added snapshots also added these
 		start := func(ctx context.Context, n message.NodeID, a message.Addr) (drill.Program, error) {
 			return startProbe(ctx, s, n, a)
 		}
 		cluster.Programs = &drill.Programs{Start: start, Unmap: heap(s).Unmap}
-		cluster.Bank, cluster.Desk = drill.BankOf, drill.DeskOf
+		cluster.Bank, cluster.Documents = drill.BankOf, drill.DocumentsOf
 	}
 	if q.cfg.Liars > 0 {
-		cluster.Court = heap(s)
+		cluster.Evidence = heap(s)
 	}
 	res, err := drill.Run(c.Ctx, cluster, q.cfg,
 		func(line string) { c.Progress.Set("seed %d: %s", q.cfg.Seed, line) })
@@ -291,7 +291,7 @@ func announce(ctx context.Context, s *repl.Shell, text string) {
 const withSnapshots = 5
 
 // describeCluster fills cfg with the cluster's properties. It returns the snapshot service if the format supports snapshots.
-func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) (album drill.Album, err error) {
+func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) (album drill.SnapshotStore, err error) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	d, err := s.Heap.Directory(ctx)
@@ -308,13 +308,13 @@ func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) (album dril
 	cfg.Nodes, cfg.Companies, cfg.Replicas = len(cfg.IDs), max(0, len(d.Companies)-1), d.Settings.Replicas
 	cfg.WriteBack, cfg.Format = d.Settings.WriteBack, d.Format()
 	cfg.AcksAll, cfg.Relayed = d.Settings.Acks == "all", len(d.Settings.Topology) > 0
-	cfg.Replicas, cfg.Liars = drill.Bears(cfg.Replicas, d.Registers.Replicas, d.Settings.Signed)
+	cfg.Replicas, cfg.Liars = drill.Tolerance(cfg.Replicas, d.Registers.Replicas, d.Settings.Signed)
 	active, _ := s.Options.Control.Faults(ctx) // canDrill reports a cluster that cannot inject faults
 	for _, f := range active {
 		cfg.Active = append(cfg.Active, f.Fault)
 	}
 	if d.Format() >= withSnapshots {
-		album = drill.AlbumOf(heap(s))
+		album = drill.SnapshotStoreOf(heap(s))
 	}
 	return album, nil
 }
@@ -331,16 +331,16 @@ func (f drillFaults) Do(ctx context.Context, line string) error {
 }
 
 // holding returns a node's session as a lease holder, and its count of lost cached writes.
-func holding(ctx context.Context, s *repl.Shell, n message.NodeID) (drill.Holding, error) {
+func holding(ctx context.Context, s *repl.Shell, n message.NodeID) (drill.LossReport, error) {
 	a, err := heap(s).Ask(ctx, n, message.New(message.STATUS))
 	if err != nil {
-		return drill.Holding{}, err
+		return drill.LossReport{}, err
 	}
 	var is message.NodeStatus
 	if err := json.Unmarshal(a.Data, &is); err != nil {
-		return drill.Holding{}, fmt.Errorf("read the status of node %s: %w", n, err)
+		return drill.LossReport{}, fmt.Errorf("read the status of node %s: %w", n, err)
 	}
-	return drill.Holding{Session: is.Incarnation<<32 | is.Boot, Lost: is.Cache.Lost}, nil
+	return drill.LossReport{Session: is.Incarnation<<32 | is.Boot, Lost: is.Cache.Lost}, nil
 }
 
 // awaitEqualReplicas verifies the replicas after healing. It retries until all of them are available, and fails if they differ.

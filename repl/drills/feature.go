@@ -29,8 +29,8 @@ func Feature() repl.Feature {
 
 // Heap is what these commands need of a cluster, in addition to repl.Heap.
 type Heap interface {
-	drill.Court
-	drill.Snapping
+	drill.EvidenceStore
+	drill.SnapshotClient
 	// Ask sends a message to one node and returns its reply.
 	Ask(ctx context.Context, n message.NodeID, m *message.Message) (*message.Message, error)
 	// Verify compares the replicas of one company, or of all. A difference is a result, not an error.

@@ -137,7 +137,7 @@ func heal(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	if len(words) == 0 {
 		if left, err := s.Options.Control.Faults(c.Ctx); err == nil && len(left) > 0 { // the note is optional
-			r.Note = "still active: " + health.OnPurpose(left, nil)
+			r.Note = "still active: " + health.DescribeFaults(left, nil)
 		}
 	}
 	return r, nil

@@ -13,9 +13,9 @@ type Numbers struct {
 	positions uint64 // calls of Position since the last number was issued
 }
 
-// KeepsFor is after how many further requests a kept number is released. A company refuses requests that are too far ahead of the
+// RetainFor is after how many further requests a kept number is released. A company refuses requests that are too far ahead of the
 // oldest unfinished one.
-const KeepsFor = 512
+const RetainFor = 512
 
 // Reset prepares s for its first request.
 func (s *Numbers) Reset() { s.next, s.low, s.pending = 1, 1, map[uint64]struct{}{} }
@@ -28,7 +28,7 @@ func (s *Numbers) Begin() (seq, low uint64) {
 	s.next++
 	s.positions = 0
 	s.pending[seq] = struct{}{}
-	if s.kept != 0 && seq-s.kept > KeepsFor {
+	if s.kept != 0 && seq-s.kept > RetainFor {
 		s.finish(s.kept)
 	}
 	if s.Pinned {

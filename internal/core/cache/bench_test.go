@@ -12,8 +12,8 @@ func filled(b testing.TB, pages int) *Cache {
 	}
 	bytes := make([]byte, ps)
 	for i := range pages {
-		f, _ := c.Want(addr(i, 0), ps)
-		if !c.Filled(f, f.Address, bytes, []Extent{{Address: base, Size: uint64(pages * ps)}}) {
+		f, _ := c.BeginFill(addr(i, 0), ps)
+		if !c.EndFill(f, f.Address, bytes, []Extent{{Address: base, Size: uint64(pages * ps)}}) {
 			b.Fatal("not filled")
 		}
 	}
@@ -49,7 +49,7 @@ func BenchmarkAbsorb16(b *testing.B) {
 	b.ReportAllocs()
 	p := make([]byte, 16)
 	for i := 0; b.Loop(); i++ {
-		if c.Absorb(addr(i*7%1000, 64), none, p, stoppedClock) != Absorbed {
+		if c.Buffer(addr(i*7%1000, 64), none, p, stoppedClock) != Buffered {
 			b.Fatal("not absorbed")
 		}
 	}

@@ -81,7 +81,7 @@ func (c *Cache) makeRoom(more uint64) bool {
 
 // SetBudget sets the size limit of the cache, and evicts clean pages immediately. If that is not enough, it returns pieces to
 // flush, and Flushed evicts their pages.
-func (c *Cache) SetBudget(bytes uint64) (pieces []Piece) {
+func (c *Cache) SetBudget(bytes uint64) (pieces []DirtyRange) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.budget = bytes

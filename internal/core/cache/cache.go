@@ -47,7 +47,7 @@ type company struct {
 	version uint64              // incremented on every change to a page (LEASE17)
 	changed [changeSlots]uint64 // indexed by page number modulo changeSlots: version of the last change
 
-	requests []*Question // LEASE requests in flight
+	requests []*LeaseRequest // LEASE requests in flight
 }
 
 // floor forbids token, and all lower tokens, for pages first to last (LEASE15).

@@ -2,11 +2,11 @@
 // and decides which reads the node may serve without sending a message. docs/design/leases.md states the rules LEASE11 to
 // LEASE17. Package lease is the leader's side.
 //
-//	Ask ─▶ Asked ─▶ pieces ─▶ LEASE           dirty bytes are flushed before another lease is requested
-//	LEASE reply ─▶ Granted ─▶ Answered        Read ─▶ a hit (lock-free), or a miss: ask the leader
-//	miss ─▶ Want ─▶ READ ─▶ Filled            fetch pages into the cache
+//	BeginRequest ─▶ ReadyToRequest ─▶ LEASE   dirty bytes are flushed before another lease is requested
+//	LEASE reply ─▶ Granted ─▶ EndRequest      Read ─▶ a hit (lock-free), or a miss: ask the leader
+//	miss ─▶ BeginFill ─▶ READ ─▶ EndFill      fetch pages into the cache
 //	WRITE, CAS, ADD ─▶ Begin ─▶ log ─▶ End    write-through: the page is hidden from readers meanwhile
-//	WRITE ─▶ Absorb                           write-back: only the cache changes
+//	WRITE ─▶ Buffer                           write-back: only the cache changes
 //	Flush NextFlush ─▶ WRITE ─▶ Flushed       dirty bytes go to the log, with the lease's fencing token
 //	REVOKE ─▶ Revoke ─▶ pieces ─▶ Flushed … Gone ─▶ reply        Release and Expire work the same way
 //

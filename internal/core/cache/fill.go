@@ -25,9 +25,9 @@ type Extent struct {
 	Txn     message.Txn
 }
 
-// Want starts a fill of the pages of a range. It fails if no single usable lease covers them all, or if a write to one of them is
-// in flight. The caller must send the READ after Want returns, so that the reply is at least as new as the lease.
-func (c *Cache) Want(a message.Addr, size uint64) (Fill, bool) {
+// BeginFill starts a fill of the pages of a range. It fails if no single usable lease covers them all, or if a write to one of them is
+// in flight. The caller must send the READ after BeginFill returns, so that the reply is at least as new as the lease.
+func (c *Cache) BeginFill(a message.Addr, size uint64) (Fill, bool) {
 	company, first, last, ok := bounds(a, size)
 	if !ok || last-first >= maxPages {
 		return Fill{}, false
@@ -49,12 +49,12 @@ func (c *Cache) Want(a message.Addr, size uint64) (Fill, bool) {
 	return Fill{h.lease.Token, message.Addr(h.address(first)), (last - first + 1) * message.PageSize, h, co.version}, true
 }
 
-// Filled caches the bytes at a that the READ for f returned. live lists the blocks that were allocated at the time of the READ;
-// bytes outside them are discarded. Filled reports whether every page was cached.
+// EndFill caches the bytes at a that the READ for f returned. live lists the blocks that were allocated at the time of the READ;
+// bytes outside them are discarded. EndFill reports whether every page was cached.
 //
 // Under a write-back lease the cache can be newer than the READ. The caller must therefore answer its client with a subsequent
 // Read, not with the fetched bytes.
-func (c *Cache) Filled(f Fill, a message.Addr, bytes []byte, live []Extent) bool {
+func (c *Cache) EndFill(f Fill, a message.Addr, bytes []byte, live []Extent) bool {
 	company, first, last, ok := bounds(a, uint64(len(bytes)))
 	if !ok || f.lease == nil || a < f.Address || uint64(a-f.Address)+uint64(len(bytes)) > f.Size {
 		return false

@@ -28,7 +28,7 @@ func TestFillRacesWithWrite(t *testing.T) {
 		f := r.want(0, 1)
 		r.equal(f.Address.String(), f.Token, uint64(5))
 		x.meet(r)
-		r.equal(x.name, r.Filled(f, f.Address, r.at(f.Address, ps), block()), x.kept)
+		r.equal(x.name, r.EndFill(f, f.Address, r.at(f.Address, ps), block()), x.kept)
 		if !x.kept {
 			r.expectMiss(0)
 		}
@@ -56,7 +56,7 @@ func TestFillRacesWithFlush(t *testing.T) {
 		r.completeFlush(pieces...)
 		r.SetBudget(0) // evicts all
 		r.SetBudget(1 << 20)
-		r.equal("kept, asked before "+wantBefore, r.Filled(f, f.Address, old, block()), false)
+		r.equal("kept, asked before "+wantBefore, r.EndFill(f, f.Address, old, block()), false)
 		r.expectMiss(0)
 	}
 }
@@ -70,7 +70,7 @@ func TestFillRacesWithEviction(t *testing.T) {
 	r.SetBudget(0)
 	r.expectMiss(0)
 	r.SetBudget(1 << 20)
-	r.equal("kept", r.Filled(f, f.Address, r.at(f.Address, ps), block()), true)
+	r.equal("kept", r.EndFill(f, f.Address, r.at(f.Address, ps), block()), true)
 	r.expectHit(0, 5, r.at(addr(0, 5), 11))
 }
 
@@ -79,7 +79,7 @@ func TestFillAroundDirtyBytes(t *testing.T) {
 	r := newFixture(t)
 	r.grant(5, "wb", 0, 1)
 	f := r.want(0, 1)
-	r.Filled(f, addr(0, 0), r.at(addr(0, 0), 100), block())
+	r.EndFill(f, addr(0, 0), r.at(addr(0, 0), 100), block())
 	r.absorb(0, 0, "mine")
 	r.fill(0, 1)
 	r.expectHit(0, 0, append([]byte("mine"), r.at(addr(0, 4), ps-4)...))
@@ -96,7 +96,7 @@ func TestExtents(t *testing.T) {
 		{addr(0, ps-100), 200, none}, {addr(1, 100), 2 * ps, none}, {base - 4096, 10, none},
 	}
 	f := r.want(0, 2)
-	r.equal("kept", r.Filled(f, f.Address, r.at(f.Address, 2*ps), live), true)
+	r.equal("kept", r.EndFill(f, f.Address, r.at(f.Address, 2*ps), live), true)
 	for _, x := range []struct {
 		page, off, size int
 		txn             message.Txn
@@ -113,7 +113,7 @@ func TestExtents(t *testing.T) {
 		if ok != x.ok || ok && string(p) != string(r.at(addr(x.page, x.off), x.size)) {
 			t.Errorf("%+v: %v, %.10q", x, ok, p)
 		}
-		if ok := r.Absorb(addr(x.page, x.off), x.txn, p, r.clock) == Absorbed; ok != x.ok {
+		if ok := r.Buffer(addr(x.page, x.off), x.txn, p, r.clock) == Buffered; ok != x.ok {
 			t.Errorf("%+v is absorbed: %v", x, ok)
 		}
 	}
@@ -136,10 +136,10 @@ func TestBlocksMeetBetweenPages(t *testing.T) {
 	r := newFixture(t)
 	r.grant(5, "wb", 0, 3)
 	f := r.want(0, 3)
-	r.Filled(f, f.Address, r.at(base, 3*ps), []Extent{{base, ps, none}, {addr(1, 0), 2 * ps, none}})
+	r.EndFill(f, f.Address, r.at(base, 3*ps), []Extent{{base, ps, none}, {addr(1, 0), 2 * ps, none}})
 	_, ok := r.read(0, ps-8, 16)
 	r.equal("read across two blocks", ok, false)
-	r.equal("absorbed across two blocks", r.Absorb(addr(0, ps-8), none, make([]byte, 16), r.clock), NotAbsorbed)
+	r.equal("absorbed across two blocks", r.Buffer(addr(0, ps-8), none, make([]byte, 16), r.clock), NotBuffered)
 	r.expectHit(1, ps-8, r.at(addr(1, ps-8), 16))
 }
 
@@ -149,15 +149,15 @@ func TestContradictingFills(t *testing.T) {
 	r.grant(5, "w", 0, 2)
 	f := r.want(0, 1)
 	bytes := r.at(base, ps)
-	r.equal("blocks that overlap", r.Filled(f, base, bytes, []Extent{{base, 100, none}, {base + 50, 100, none}}), false)
-	r.equal("kept", r.Filled(f, base, bytes[:100], []Extent{{base, 200, none}}), true)
-	r.equal("another block", r.Filled(f, base, bytes, []Extent{{base, 300, message.Txn{Seq: 1}}}), false)
-	r.equal("outside", r.Filled(f, base+1, bytes, block()), false)
-	r.equal("before", r.Filled(f, base-1, bytes[:10], block()), false)
-	r.equal("nothing", r.Filled(f, base, nil, block()), false)
-	r.equal("the rest", r.Filled(f, addr(0, 100), bytes[100:], []Extent{{base, 200, none}, {base + 200, 1<<64 - 1, none}}), true)
+	r.equal("blocks that overlap", r.EndFill(f, base, bytes, []Extent{{base, 100, none}, {base + 50, 100, none}}), false)
+	r.equal("kept", r.EndFill(f, base, bytes[:100], []Extent{{base, 200, none}}), true)
+	r.equal("another block", r.EndFill(f, base, bytes, []Extent{{base, 300, message.Txn{Seq: 1}}}), false)
+	r.equal("outside", r.EndFill(f, base+1, bytes, block()), false)
+	r.equal("before", r.EndFill(f, base-1, bytes[:10], block()), false)
+	r.equal("nothing", r.EndFill(f, base, nil, block()), false)
+	r.equal("the rest", r.EndFill(f, addr(0, 100), bytes[100:], []Extent{{base, 200, none}, {base + 200, 1<<64 - 1, none}}), true)
 	r.expectHit(0, 0, bytes[:200])
-	if _, ok := r.Want(addr(1, 0), 2*ps); ok {
+	if _, ok := r.BeginFill(addr(1, 0), 2*ps); ok {
 		t.Error("Want accepted a page without a lease")
 	}
 }

@@ -65,7 +65,7 @@ func (r *fixture) at(a message.Addr, size int) []byte { return r.leader[a-base:]
 
 func (r *fixture) want(page, pages int) Fill {
 	r.Helper()
-	f, ok := r.Want(addr(page, 0), uint64(pages*ps))
+	f, ok := r.BeginFill(addr(page, 0), uint64(pages*ps))
 	if !ok {
 		r.Fatalf("Want refused page %d", page)
 	}
@@ -75,7 +75,7 @@ func (r *fixture) want(page, pages int) Fill {
 func (r *fixture) fill(page, pages int) {
 	r.Helper()
 	f := r.want(page, pages)
-	if !r.Filled(f, f.Address, r.at(f.Address, int(f.Size)), block()) {
+	if !r.EndFill(f, f.Address, r.at(f.Address, int(f.Size)), block()) {
 		r.Fatalf("page %d was not cached", page)
 	}
 }
@@ -102,13 +102,13 @@ func (r *fixture) expectMiss(page int) {
 
 func (r *fixture) absorb(page, off int, text string) {
 	r.Helper()
-	if got := r.Absorb(addr(page, off), none, []byte(text), r.clock); got != Absorbed {
+	if got := r.Buffer(addr(page, off), none, []byte(text), r.clock); got != Buffered {
 		r.Fatalf("%q at %d of page %d: %d, not absorbed", text, off, page, got)
 	}
 }
 
 // completeFlush applies pieces at the leader, and reports them to the cache as written.
-func (r *fixture) completeFlush(pieces ...Piece) {
+func (r *fixture) completeFlush(pieces ...DirtyRange) {
 	r.Helper()
 	for _, x := range pieces {
 		copy(r.at(x.Address, len(x.Data)), x.Data)

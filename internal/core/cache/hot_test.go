@@ -21,7 +21,7 @@ func hot(tb testing.TB) []allocs.Operation {
 			c.End(w, Written, p)
 		}},
 		{Name: "absorb 16 bytes", Most: 3, Do: func() {
-			if c.Absorb(addr(next(), 64), none, p, stoppedClock) != Absorbed {
+			if c.Buffer(addr(next(), 64), none, p, stoppedClock) != Buffered {
 				tb.Fatal("not absorbed")
 			}
 		}},

@@ -20,7 +20,7 @@ func Until(sent time.Duration, lengthMS uint64) time.Duration {
 //
 // The lease replaces this node's older leases on its pages. It inherits their cached pages if they are still usable: they were in
 // force until the grant, so no other node can have written in between. It inherits dirty bytes only if it is a write-back lease.
-// Dirty bytes that are not inherited are lost, and are returned. Ask and Asked ensure that there are none.
+// Dirty bytes that are not inherited are lost, and are returned. BeginRequest and ReadyToRequest ensure that there are none.
 func (c *Cache) Granted(l message.Lease, sent, now time.Duration) (ok bool, lost []Range) {
 	company, first, last, valid := bounds(l.Address, l.Size)
 	if !valid || company != l.Company || l.Address%message.PageSize != 0 || l.Size%message.PageSize != 0 ||
@@ -106,7 +106,7 @@ func (c *Cache) drop(h *heldLease) (lost []span) {
 }
 
 // beginClose marks a lease as closing, and returns the pieces to flush. It drops the lease if nothing is dirty.
-func (c *Cache) beginClose(h *heldLease) []Piece {
+func (c *Cache) beginClose(h *heldLease) []DirtyRange {
 	h.closing = true
 	for _, n := range slices.Sorted(maps.Keys(h.pages)) {
 		p := h.pages[n]
@@ -150,7 +150,7 @@ func (c *Cache) affectedBy(l message.Lease) (co *company, first, last uint64, al
 // Revoke permanently stops the use of a lease, even if its grant has not arrived yet (LEASE15). From then on, its token is used
 // only to flush dirty bytes. The caller must flush the returned pieces, and may reply to the REVOKE once Gone returns true. Only
 // the company, token and range of l matter.
-func (c *Cache) Revoke(l message.Lease) (pieces []Piece) {
+func (c *Cache) Revoke(l message.Lease) (pieces []DirtyRange) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	co, first, last, all := c.affectedBy(l)
@@ -165,7 +165,7 @@ func (c *Cache) Revoke(l message.Lease) (pieces []Piece) {
 }
 
 // Release is Revoke for a lease that this node gives up voluntarily. The caller must flush the pieces before it sends RELEASE.
-func (c *Cache) Release(l message.Lease) []Piece { return c.Revoke(l) }
+func (c *Cache) Release(l message.Lease) []DirtyRange { return c.Revoke(l) }
 
 // Gone reports whether a lease is not held, or no longer held, so that none of its bytes are dirty or being flushed.
 func (c *Cache) Gone(l message.Lease) bool {
@@ -200,10 +200,10 @@ func (c *Cache) Drop() []Range {
 	return c.recordLost(lost)
 }
 
-// Outgrow permanently ends all leases of a company with tokens up to token, including those whose grants have not arrived yet,
+// DropGeneration permanently ends all leases of a company with tokens up to token, including those whose grants have not arrived yet,
 // and returns the ranges that are lost. It is called when the company has started a new generation, which may know neither these
 // leases nor the writes made under them.
-func (c *Cache) Outgrow(id message.CompanyID, token uint64) []Range {
+func (c *Cache) DropGeneration(id message.CompanyID, token uint64) []Range {
 	if id > message.MaxCompany {
 		return nil
 	}
@@ -222,7 +222,7 @@ func (c *Cache) Outgrow(id message.CompanyID, token uint64) []Range {
 
 // Expire stops the use of expired leases. It returns their dirty bytes as pieces for a last attempt to flush them, which succeeds
 // if the company still accepts the token.
-func (c *Cache) Expire(now time.Duration) (pieces []Piece) {
+func (c *Cache) Expire(now time.Duration) (pieces []DirtyRange) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range c.companies {

@@ -169,7 +169,7 @@ func TestReplacedLease(t *testing.T) {
 	late := r.want(1, 1)
 	r.grant(7, "wb", 0, 3)
 	r.expectHit(1, 0, []byte("mine"))
-	if r.Filled(late, late.Address, r.at(late.Address, ps), block()) {
+	if r.EndFill(late, late.Address, r.at(late.Address, ps), block()) {
 		t.Error("a fill of the old lease was kept")
 	}
 	pieces := r.FlushAll()
@@ -269,14 +269,14 @@ func TestInvalidArguments(t *testing.T) {
 	r.Release(message.Lease{Token: 5})
 	r.Abandon(message.Lease{Company: message.MaxCompany + 1, Token: 1})
 	r.equal("gone", r.Gone(message.Lease{Company: 1 << 31, Token: 5}), true)
-	r.equal("filled", r.Filled(Fill{}, base, []byte("x"), block()), false)
+	r.equal("filled", r.EndFill(Fill{}, base, []byte("x"), block()), false)
 	r.End(&Write{}, Written, nil)
-	r.Flushed(Piece{}, Written)
+	r.Flushed(DirtyRange{}, Written)
 	for _, a := range []message.Addr{0, base, message.HeapBase, message.HeapBase + message.WindowSize - 8, 1<<64 - 1} {
 		for _, n := range []int{0, 1, 16, message.MaxData, 2 * message.MaxData} {
 			r.equal("read", r.Read(a, none, make([]byte, n), r.clock), false)
-			r.equal("absorbed", r.Absorb(a, none, make([]byte, n), r.clock), NotAbsorbed)
-			_, ok := r.Want(a, uint64(n))
+			r.equal("absorbed", r.Buffer(a, none, make([]byte, n), r.clock), NotBuffered)
+			_, ok := r.BeginFill(a, uint64(n))
 			r.equal("wanted", ok, false)
 			w, _, _ := r.Begin(a, uint64(n), 0)
 			r.equal("begun", w == nil, true)

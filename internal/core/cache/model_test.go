@@ -53,7 +53,7 @@ type pendingRead struct {
 // pendingWrite is a write or a piece that has been sent, but whose reply has not arrived.
 type pendingWrite struct {
 	w       *Write
-	piece   Piece
+	piece   DirtyRange
 	token   uint64
 	cell    int
 	values  []uint64
@@ -164,10 +164,10 @@ func (w *model) accept(g grant) (bool, []Range) {
 
 // fetch fills pages synchronously.
 func (w *model) fetch(a message.Addr, size uint64) {
-	if f, ok := w.Want(a, size); ok {
+	if f, ok := w.BeginFill(a, size); ok {
 		x := pendingRead{Fill: f}
 		w.serve(&x)
-		w.Filled(f, f.Address, x.bytes, []Extent{{Address: base, Size: modelPages * ps}})
+		w.EndFill(f, f.Address, x.bytes, []Extent{{Address: base, Size: modelPages * ps}})
 	}
 }
 
@@ -210,7 +210,7 @@ func (w *model) flushed(x *pendingWrite, outcome Outcome) {
 	}
 }
 
-func (w *model) send(pieces []Piece) {
+func (w *model) send(pieces []DirtyRange) {
 	for _, x := range pieces {
 		for i := range w.committed { // find the first cell of the piece
 			if x.Address <= cellAddr(i) && uint64(cellAddr(i)-x.Address) < uint64(len(x.Data)) {
@@ -269,7 +269,7 @@ func (w *model) answered(t *rapid.T, i int, x *pendingWrite) {
 	if x.applied {
 		cut(&w.writes, i)
 	} else {
-		x.piece, x.w = Piece{}, &Write{} // the cache no longer waits for the reply
+		x.piece, x.w = DirtyRange{}, &Write{} // the cache no longer waits for the reply
 	}
 }
 
@@ -309,7 +309,7 @@ func (w *model) absorb(t *rapid.T) {
 	for range n {
 		values = append(values, w.nextNumber())
 	}
-	if w.Absorb(cellAddr(i), none, encode(values), w.holderClock) == Absorbed {
+	if w.Buffer(cellAddr(i), none, encode(values), w.holderClock) == Buffered {
 		for k, v := range values {
 			w.absorbed[i+k], w.owed[i+k] = v, v
 		}
@@ -398,7 +398,7 @@ func (w *model) actions() map[string]func(*rapid.T) {
 		"want": func(t *rapid.T) {
 			i := rapid.IntRange(0, modelPages-1).Draw(t, "page")
 			n := rapid.IntRange(1, modelPages-i).Draw(t, "pages")
-			if f, ok := w.Want(addr(i, 0), uint64(n*ps)); ok {
+			if f, ok := w.BeginFill(addr(i, 0), uint64(n*ps)); ok {
 				w.reads = append(w.reads, pendingRead{Fill: f})
 			}
 		},
@@ -409,7 +409,7 @@ func (w *model) actions() map[string]func(*rapid.T) {
 				w.serve(&w.reads[i])
 			}
 			x := cut(&w.reads, i)
-			w.Filled(x.Fill, x.Address, x.bytes, live)
+			w.EndFill(x.Fill, x.Address, x.bytes, live)
 		},
 		"flush":      func(t *rapid.T) { w.send(w.FlushAll()) },
 		"next flush": func(t *rapid.T) { w.send(w.NextFlush(w.holderClock())) },

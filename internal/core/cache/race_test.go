@@ -78,7 +78,7 @@ func (s *shared) writer(back bool, rounds int) {
 	for i := range rounds {
 		v := s.begun.Add(1)
 		if back && i%4 != 0 {
-			if s.Absorb(addr(1, ps-32), none, numbers(v), stoppedClock) == Absorbed {
+			if s.Buffer(addr(1, ps-32), none, numbers(v), stoppedClock) == Buffered {
 				s.learn(v)
 				continue
 			}
@@ -117,7 +117,7 @@ func (s *shared) writeWithoutLease(v uint64) {
 
 func (s *shared) withToken(token uint64) bool { return s.token.Load() == token }
 
-func (s *shared) completeFlush(pieces []Piece) {
+func (s *shared) completeFlush(pieces []DirtyRange) {
 	for _, x := range pieces {
 		s.log.Lock()
 		outcome := Fenced
@@ -137,11 +137,11 @@ func (s *shared) revoker(mode string, seed uint64, rounds int) {
 		token := s.token.Add(1) // odd: the lease is in force
 		s.Granted(lease(token, mode, 1, 3), 0, 0)
 		for range 1 + rng.IntN(20) {
-			if f, ok := s.Want(addr(1, 0), 3*ps); ok {
+			if f, ok := s.BeginFill(addr(1, 0), 3*ps); ok {
 				s.log.Lock()
 				b := s.committed
 				s.log.Unlock()
-				s.Filled(f, addr(1, ps-32), b[:], []Extent{{Address: addr(1, ps-32), Size: sharedSize}})
+				s.EndFill(f, addr(1, ps-32), b[:], []Extent{{Address: addr(1, ps-32), Size: sharedSize}})
 				if s.answers.Load() == 0 {
 					runtime.Gosched()
 				}

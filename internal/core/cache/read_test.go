@@ -50,7 +50,7 @@ func TestTornReads(t *testing.T) {
 		}
 		return b
 	}
-	if r.Absorb(addr(0, 0), none, number(0), stoppedClock) != Absorbed {
+	if r.Buffer(addr(0, 0), none, number(0), stoppedClock) != Buffered {
 		t.Fatal("not absorbed")
 	}
 	var done atomic.Bool
@@ -72,7 +72,7 @@ func TestTornReads(t *testing.T) {
 		})
 	}
 	for v := range uint64(3000) {
-		r.Absorb(addr(0, 0), none, number(v), stoppedClock)
+		r.Buffer(addr(0, 0), none, number(v), stoppedClock)
 	}
 	done.Store(true)
 	readers.Wait()

@@ -28,7 +28,7 @@ type Write struct {
 //
 // If wait is true, the pages have a flush pending or too many writes are in flight, and the caller must try again when that has
 // changed. Otherwise, a nil w means that there is no suitable lease, and the message is sent without a token.
-func (c *Cache) Begin(a message.Addr, size uint64, now time.Duration) (w *Write, pieces []Piece, wait bool) {
+func (c *Cache) Begin(a message.Addr, size uint64, now time.Duration) (w *Write, pieces []DirtyRange, wait bool) {
 	company, first, last, ok := bounds(a, size)
 	if !ok || last-first >= maxPages {
 		return nil, nil, false

@@ -29,7 +29,7 @@ func TestWriteThrough(t *testing.T) {
 		r.equal("token", w.Token, uint64(5))
 		r.expectMiss(0)
 		r.expectHit(1, 0, r.at(addr(1, 0), 8))
-		if _, ok := r.Want(addr(0, 0), 8); ok {
+		if _, ok := r.BeginFill(addr(0, 0), 8); ok {
 			t.Error("Want accepted a page with a write in flight")
 		}
 		if lost := r.End(w, x.outcome, []byte(x.bytes)); lost != nil {
@@ -41,7 +41,7 @@ func TestWriteThrough(t *testing.T) {
 		} else {
 			r.expectHit(0, 0, []byte(x.after))
 		}
-		_, wanted := r.Want(addr(0, 0), 8)
+		_, wanted := r.BeginFill(addr(0, 0), 8)
 		r.equal("wanted", wanted, x.bytes != "" || x.outcome == Refused) // a write with an unknown outcome may still be applied
 		r.equal("gone", r.Gone(leaseRef(5, addr(0, 0), 0)), x.outcome == Fenced)
 		if x.outcome != Fenced {
@@ -121,7 +121,7 @@ func TestRevokeWhileWriting(t *testing.T) {
 func TestAbsorb(t *testing.T) {
 	r := newFixture(t)
 	r.grant(5, "wb", 0, 8)
-	r.equal("without its bytes", r.Absorb(base, none, []byte("x"), r.clock), NotAbsorbed)
+	r.equal("without its bytes", r.Buffer(base, none, []byte("x"), r.clock), NotBuffered)
 	r.fill(0, 4)
 	r.absorb(0, 10, "mine")
 	r.absorb(1, ps-2, "over") // two pages
@@ -142,10 +142,10 @@ func TestAbsorb(t *testing.T) {
 	r.equal("unwritten in all", r.Unwritten(base, 8*ps), uint64(0))
 	r.equal("at the leader", string(r.at(addr(1, ps-2), 4)), "oner")
 	w := r.begin(0, 0, 1)
-	r.equal("absorbed during a write", r.Absorb(addr(0, 8), none, []byte("x"), r.clock), NotAbsorbed)
+	r.equal("absorbed during a write", r.Buffer(addr(0, 8), none, []byte("x"), r.clock), NotBuffered)
 	r.End(w, Refused, nil)
 	r.now = 10 * second
-	r.equal("after the lease", r.Absorb(base, none, []byte("x"), r.clock), NotAbsorbed)
+	r.equal("after the lease", r.Buffer(base, none, []byte("x"), r.clock), NotBuffered)
 }
 
 func TestAbsorbNeedsWriteBack(t *testing.T) {
@@ -153,7 +153,7 @@ func TestAbsorbNeedsWriteBack(t *testing.T) {
 		r := newFixture(t)
 		r.grant(5, mode, 0, 1)
 		r.fill(0, 1)
-		r.equal("absorbed under "+mode, r.Absorb(base, none, []byte("x"), r.clock), NotAbsorbed)
+		r.equal("absorbed under "+mode, r.Buffer(base, none, []byte("x"), r.clock), NotBuffered)
 		r.expectHit(0, 0, r.at(base, 8))
 	}
 }
@@ -162,7 +162,7 @@ func TestAbsorbedLate(t *testing.T) {
 	r := newFixture(t)
 	r.grant(5, "wb", 0, 1)
 	r.fill(0, 1)
-	got := r.Absorb(base, none, []byte("late"), func() (now time.Duration) { now, r.now = r.now, 10*second; return now })
+	got := r.Buffer(base, none, []byte("late"), func() (now time.Duration) { now, r.now = r.now, 10*second; return now })
 	r.equal("absorbed", got, Late)
 	r.expectMiss(0)
 	r.completeFlush(r.Expire(r.now)...)
@@ -255,7 +255,7 @@ func TestRevokeFlushesFirst(t *testing.T) {
 	r.equal("pieces", len(pieces), 1)
 	r.expectMiss(0)
 	r.expectMiss(2)
-	r.equal("absorbed", r.Absorb(addr(1, 0), none, []byte("x"), r.clock), NotAbsorbed)
+	r.equal("absorbed", r.Buffer(addr(1, 0), none, []byte("x"), r.clock), NotBuffered)
 	w, _, wait := r.Begin(addr(3, 0), 8, r.now)
 	r.equal("begun", w != nil || wait, false)
 	r.completeFlush(pieces...)
@@ -310,13 +310,13 @@ func TestDirtyPagesAreNotEvicted(t *testing.T) {
 		r.expectHit(i, 0, []byte("mine"))
 	}
 	f := r.want(9, 1)
-	r.equal("a page more", r.Filled(f, f.Address, r.at(f.Address, ps), block()), false)
+	r.equal("a page more", r.EndFill(f, f.Address, r.at(f.Address, ps), block()), false)
 	pieces = r.NextFlush(r.now)
 	if len(pieces) == 0 || pieces[0].Address != base {
 		t.Fatalf("%v is to be written back, more than half is dirty", pieces)
 	}
 	r.completeFlush(pieces...)
-	r.equal("the page then", r.Filled(f, f.Address, r.at(f.Address, ps), block()), true)
+	r.equal("the page then", r.EndFill(f, f.Address, r.at(f.Address, ps), block()), true)
 	pieces = r.SetBudget(0)
 	r.completeFlush(pieces...)
 	r.equal("bytes", r.Stats().Bytes, uint64(0))
@@ -332,10 +332,10 @@ func TestPieces(t *testing.T) {
 	r.grant(5, "wb", 0, 300)
 	f := r.want(0, 256)
 	live := []Extent{{base, 2 * message.MaxData, none}}
-	r.equal("kept", r.Filled(f, base, big, live), true)
+	r.equal("kept", r.EndFill(f, base, big, live), true)
 	f = r.want(256, 1)
-	r.equal("kept", r.Filled(f, f.Address, big[:ps], live), true)
-	r.equal("absorbed", r.Absorb(base+8, none, big, r.clock), Absorbed)
+	r.equal("kept", r.EndFill(f, f.Address, big[:ps], live), true)
+	r.equal("absorbed", r.Buffer(base+8, none, big, r.clock), Buffered)
 	pieces := r.FlushAll()
 	sum := 0
 	for _, x := range pieces {

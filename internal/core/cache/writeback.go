@@ -9,32 +9,32 @@ import (
 	"dmalloc/message"
 )
 
-// Absorption is the result of an attempt to buffer a write in the cache.
-type Absorption uint8
+// BufferResult is the result of an attempt to buffer a write in the cache.
+type BufferResult uint8
 
 const (
-	// NotAbsorbed means that nothing changed. The write must go through the log.
-	NotAbsorbed Absorption = iota
-	// Absorbed means that the write is in the cache, and may be acknowledged as buffered.
-	Absorbed
+	// NotBuffered means that nothing changed. The write must go through the log.
+	NotBuffered BufferResult = iota
+	// Buffered means that the write is in the cache, and may be acknowledged as buffered.
+	Buffered
 	// Late means that the write is in the cache, but the lease expired meanwhile. Once it has been flushed, it may be
 	// acknowledged as a write through the log. If the flush loses it, it did not take effect.
 	Late
 )
 
-// Absorb buffers a write of bytes at a. It requires an exclusive write-back lease, and the bytes that the write replaces must be
+// Buffer buffers a write of bytes at a. It requires an exclusive write-back lease, and the bytes that the write replaces must be
 // cached. txn is as in Read.
-func (c *Cache) Absorb(a message.Addr, txn message.Txn, bytes []byte, now Clock) Absorption {
+func (c *Cache) Buffer(a message.Addr, txn message.Txn, bytes []byte, now Clock) BufferResult {
 	company, first, last, ok := bounds(a, uint64(len(bytes)))
 	if !ok || last-first >= maxPages {
-		return NotAbsorbed
+		return NotBuffered
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	co := &c.companies[company]
 	h := co.covering(first, last)
 	if h == nil || !h.absorbs() || h.maybeReplaced || co.requested(first, last) || !h.canOverwrite(first, last, uint64(a), uint64(len(bytes)), txn) || now() >= h.until {
-		return NotAbsorbed
+		return NotBuffered
 	}
 	if first != last { // readers must not see a partial write; see readMany
 		for n := first; n <= last; n++ {
@@ -55,7 +55,7 @@ func (c *Cache) Absorb(a message.Addr, txn message.Txn, bytes []byte, now Clock)
 	if now() >= h.until {
 		return Late
 	}
-	return Absorbed
+	return Buffered
 }
 
 // canOverwrite reports whether all size bytes at from are cached and belong to one block, and no write to their pages is in
@@ -78,9 +78,9 @@ func (h *heldLease) canOverwrite(first, last, from, size uint64, txn message.Txn
 	return true
 }
 
-// Piece is a range of dirty bytes to flush. The caller sends it as a WRITE with the token, and with the flag PartOf if Txn is not
+// DirtyRange is a range of dirty bytes to flush. The caller sends it as a WRITE with the token, and with the flag PartOf if Txn is not
 // zero. It retries the same request until the outcome is known, and must always call Flushed.
-type Piece struct {
+type DirtyRange struct {
 	Company message.CompanyID
 	Token   uint64
 	Address message.Addr
@@ -89,13 +89,13 @@ type Piece struct {
 	lease   *heldLease
 }
 
-func (p *Piece) span() span {
+func (p *DirtyRange) span() span {
 	return span{uint64(p.Address), uint64(p.Address) + uint64(len(p.Data))}
 }
 
 // Flush starts flushing the dirty pages of a range, and returns the pieces to send. It skips pages that have a flush or a write
 // in flight.
-func (c *Cache) Flush(a message.Addr, size uint64) (pieces []Piece) {
+func (c *Cache) Flush(a message.Addr, size uint64) (pieces []DirtyRange) {
 	company, first, last, ok := bounds(a, size)
 	if !ok {
 		return nil
@@ -109,7 +109,7 @@ func (c *Cache) Flush(a message.Addr, size uint64) (pieces []Piece) {
 }
 
 // FlushAll is Flush for all pages.
-func (c *Cache) FlushAll() (pieces []Piece) {
+func (c *Cache) FlushAll() (pieces []DirtyRange) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range c.companies {
@@ -147,7 +147,7 @@ func (h *heldLease) unwritten(first, last uint64) (n uint64) {
 
 // flushRange starts flushing the dirty pages from first to last (CACHE8). It skips pages with a write in flight, because their
 // dirty bytes are older than that write and must not reach the log after it.
-func (c *Cache) flushRange(h *heldLease, first, last uint64) (pieces []Piece) {
+func (c *Cache) flushRange(h *heldLease, first, last uint64) (pieces []DirtyRange) {
 	if len(h.dirty) == 0 {
 		return nil
 	}
@@ -162,7 +162,7 @@ func (c *Cache) flushRange(h *heldLease, first, last uint64) (pieces []Piece) {
 
 // flushPages marks the dirty bytes of the chosen pages as being flushed, and returns them as pieces. The pages must belong to h
 // and be sorted by number.
-func (c *Cache) flushPages(h *heldLease, chosen []*page) (pieces []Piece) {
+func (c *Cache) flushPages(h *heldLease, chosen []*page) (pieces []DirtyRange) {
 	var block message.Addr
 	for _, p := range chosen {
 		if len(p.dirty) == 0 || len(p.flushing) > 0 {
@@ -178,7 +178,7 @@ func (c *Cache) flushPages(h *heldLease, chosen []*page) (pieces []Piece) {
 					pieces[i].Data = append(pieces[i].Data, bytes...)
 					continue
 				}
-				pieces = append(pieces, Piece{h.lease.Company, h.lease.Token, message.Addr(part.from), k.txn, slices.Clone(bytes), h})
+				pieces = append(pieces, DirtyRange{h.lease.Company, h.lease.Token, message.Addr(part.from), k.txn, slices.Clone(bytes), h})
 				block = k.block
 			}
 		}
@@ -194,7 +194,7 @@ func (im *image) at(from uint64) *segment { return im.find(from, from+1) }
 // Flushed records the outcome of a piece, and returns the ranges that are lost as a result. After Written, the bytes are clean
 // unless they have been overwritten since. After Refused, they are dirty again. The caller passes Unknown when it stops retrying;
 // this ends the lease, and the caller should release it.
-func (c *Cache) Flushed(x Piece, outcome Outcome) []Range {
+func (c *Cache) Flushed(x DirtyRange, outcome Outcome) []Range {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	h := x.lease
@@ -244,7 +244,7 @@ func (h *heldLease) excludeMoved(x span) []span {
 // NextFlush starts the flushes that are due, and returns their pieces. It flushes leases that are closing, or that expire within
 // a quarter of their length or half a second, whichever is longer. If dirty pages take more than half of the budget, it also
 // flushes the least recently used ones.
-func (c *Cache) NextFlush(now time.Duration) (pieces []Piece) {
+func (c *Cache) NextFlush(now time.Duration) (pieces []DirtyRange) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range c.companies {
@@ -263,7 +263,7 @@ func (h *heldLease) flushAt() time.Duration {
 }
 
 // flushExcess starts flushing dirty pages in LRU order, until the remaining ones take at most half of the budget.
-func (c *Cache) flushExcess() (pieces []Piece) {
+func (c *Cache) flushExcess() (pieces []DirtyRange) {
 	var all []*page
 	var sum uint64
 	for i := range c.companies {

@@ -137,13 +137,13 @@ type Signed struct {
 	Nodes  []message.NodeID // that signed, in order
 	Needed int              // how many had to
 	Listed int              // how many nodes have a key in the file; any of them can sign
-	Seen   []Sight          // cosignatures of known witnesses
+	Seen   []Cosignature    // cosignatures of known witnesses
 
 	verified, unknown []string // signature lines
 }
 
-// Sight records when a witness saw a checkpoint.
-type Sight struct {
+// Cosignature records when a witness saw a checkpoint.
+type Cosignature struct {
 	Witness string    `json:"witness"`
 	At      time.Time `json:"at"`
 }
@@ -181,7 +181,7 @@ func (k *Keys) Check(signed []byte) (*Signed, error) {
 	for _, sig := range n.Sigs {
 		s.verified = append(s.verified, signatureLine(sig))
 		if witnesses[fmt.Sprint(sig.Name, " ", sig.Hash)] {
-			s.Seen = append(s.Seen, Sight{sig.Name, cosignatureTime(sig)})
+			s.Seen = append(s.Seen, Cosignature{sig.Name, cosignatureTime(sig)})
 		} else if id, ok := k.node(sig.Name); ok && !slices.Contains(s.Nodes, id) {
 			s.Nodes = append(s.Nodes, id)
 		}

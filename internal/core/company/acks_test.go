@@ -32,7 +32,7 @@ func TestAcksSurviveSnapshots(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := image.NewShelf()
-	name, _, err := d.Snapshot().Draw(s, new(Drawn))
+	name, _, err := d.Snapshot().WriteChunks(s, new(ChunkCache))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -56,19 +56,19 @@ func refuse(code message.Code, format string, args ...any) Result {
 
 // Applied describes the effects of one entry.
 type Applied struct {
-	Results []Result          // Results[i] is for message i of the batch
-	Changed []message.Addr    // start addresses of added, removed or changed records; may have duplicates
-	Log     []message.LogLine // operations that took effect, for display
-	Leases  []LeaseEvent      // in order of occurrence
-	Term    uint64            // the term of a new leader, if the entry records one
-	Leader  message.NodeID    // that leader's node
-	Held    bool              // a hold began or ended
-	Mapped  bool              // a mapping began, changed or ended
-	Cuts    []Moment          // snapshots that were captured under a hold
-	Leaves  []ReceiptLeaf     // leaves appended to the receipt tree, in order
-	Index   uint64            // the entry's index
-	Unasked bool              // set by the caller: no client waits here, so results may omit what only a reply needs
-	Keys    []KeyChange       // in order of occurrence
+	Results  []Result          // Results[i] is for message i of the batch
+	Changed  []message.Addr    // start addresses of added, removed or changed records; may have duplicates
+	Log      []message.LogLine // operations that took effect, for display
+	Leases   []LeaseEvent      // in order of occurrence
+	Term     uint64            // the term of a new leader, if the entry records one
+	Leader   message.NodeID    // that leader's node
+	Held     bool              // a hold began or ended
+	Mapped   bool              // a mapping began, changed or ended
+	Cuts     []Moment          // snapshots that were captured under a hold
+	Leaves   []ReceiptLeaf     // leaves appended to the receipt tree, in order
+	Index    uint64            // the entry's index
+	NoWaiter bool              // set by the caller: no client waits here, so results may omit what only a reply needs
+	Keys     []KeyChange       // in order of occurrence
 }
 
 // entry is the Raft entry that is being applied.
@@ -153,9 +153,9 @@ const maxReusedCap = 1024
 // reset prepares a for the results of n messages, reusing the memory from the previous entry.
 func (a *Applied) reset(n int) {
 	if max(cap(a.Results), cap(a.Changed), cap(a.Log), cap(a.Keys)) > maxReusedCap {
-		*a = Applied{Unasked: a.Unasked}
+		*a = Applied{NoWaiter: a.NoWaiter}
 	}
-	*a = Applied{Results: slices.Grow(a.Results[:0], n)[:n], Changed: a.Changed[:0], Log: a.Log[:0], Leases: a.Leases[:0], Keys: a.Keys[:0], Unasked: a.Unasked}
+	*a = Applied{Results: slices.Grow(a.Results[:0], n)[:n], Changed: a.Changed[:0], Log: a.Log[:0], Leases: a.Leases[:0], Keys: a.Keys[:0], NoWaiter: a.NoWaiter}
 	if cap(a.Log) == 0 {
 		a.Log = make([]message.LogLine, 0, n) // most messages add a line
 	}
@@ -174,7 +174,7 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 		c.keepBefore()
 	}
 	c.index = index
-	c.pages.Now(index)
+	c.pages.SetIndex(index)
 	c.clock += min(b.Elapsed, maxElapsed)
 	c.clients.format7 = c.clients.format7 || b.Format >= message.AttemptFormat
 	c.clients.expire(c.clock)
@@ -187,13 +187,13 @@ func (c *Company) ApplyTo(a *Applied, index uint64, b *message.Batch) {
 	e := &entry{index: index, node: b.Node, format: b.Format, now: b.Now, Applied: a}
 	for i, m := range b.Messages {
 		e.message = i
-		c.once(e, m, &a.Results[i])
+		c.applyOnce(e, m, &a.Results[i])
 	}
 }
 
-// once applies m unless it is a duplicate (COMPANY6). Messages without a client ID are not deduplicated. The result is written
+// applyOnce applies m unless it is a duplicate (COMPANY6). Messages without a client ID are not deduplicated. The result is written
 // directly to r because it is too large to copy from call to call.
-func (c *Company) once(e *entry, m *message.Message, r *Result) {
+func (c *Company) applyOnce(e *entry, m *message.Message, r *Result) {
 	if m.Client == (message.ClientID{}) {
 		c.execute(e, m, r)
 		return
@@ -236,7 +236,7 @@ func (c *Company) execute(e *entry, m *message.Message, r *Result) {
 		*r = refuse(message.Unsupported, "company %s cannot do %s through its log; it allocates, frees and writes", c.cfg.ID, m.Op)
 	} else if wrong := c.cfg.checkArguments(m); wrong != nil {
 		*r = *wrong
-	} else if held := c.still(m); held != nil {
+	} else if held := c.checkHold(m); held != nil {
 		*r = *held
 	} else {
 		*r = apply(c, e, m)

@@ -93,7 +93,7 @@ func (c *Company) admit(e *entry, m *message.Message, items []message.Item) *Res
 func (c *Company) limitReport(e *entry, report []byte) []byte {
 	u := c.usage()
 	switch {
-	case e.Unasked:
+	case e.NoWaiter:
 		return nil
 	case e.format < 6 && u.reports >= maxEntryReports:
 		return document.ShortReport(report)

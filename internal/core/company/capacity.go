@@ -58,8 +58,8 @@ func (c *Company) largestAllocation(format int) uint64 {
 	return room &^ (message.Alignment - 1)
 }
 
-// Sized is the capacity that CAPACITY would set now, in a cluster of the given format. Pages in the reserve do not raise it.
-func (c *Company) Sized(to uint64, format int) uint64 {
+// ClampCapacity is the capacity that CAPACITY would set now, in a cluster of the given format. Pages in the reserve do not raise it.
+func (c *Company) ClampCapacity(to uint64, format int) uint64 {
 	least := c.pagesHeld()
 	if format >= keyCostsFormat {
 		least = min(least, c.pageBudget())
@@ -69,7 +69,7 @@ func (c *Company) Sized(to uint64, format int) uint64 {
 
 // capacity applies CAPACITY. Allocations stay, so the capacity never drops below their pages. Value is the new capacity.
 func (c *Company) capacity(e *entry, m *message.Message) Result {
-	to := c.Sized(m.Value, e.format)
+	to := c.ClampCapacity(m.Value, e.format)
 	if to != c.cfg.Capacity {
 		c.cfg.Capacity = to
 		c.log(e, m, 0, to)

@@ -27,13 +27,13 @@ func TestSmallAllocationsHoldPages(t *testing.T) {
 		}
 	}
 	s := d.Status()
-	if s.Used != pages*small || s.Resident != pages*message.PageSize || s.Held != s.Resident || s.Room != message.PageSize-small {
+	if s.Used != pages*small || s.Resident != pages*message.PageSize || s.Held != s.Resident || s.LargestFree != message.PageSize-small {
 		t.Fatalf("%+v", s)
 	}
-	if r := d.do(malloc(message.PageSize)); r.Code != message.OutOfMemory || r.Value != s.Room {
+	if r := d.do(malloc(message.PageSize)); r.Code != message.OutOfMemory || r.Value != s.LargestFree {
 		t.Errorf("a page: %+v", r)
 	}
-	if r := d.do(malloc(s.Room)); r.Code != message.Done || d.Status().Resident > s.Capacity {
+	if r := d.do(malloc(s.LargestFree)); r.Code != message.Done || d.Status().Resident > s.Capacity {
 		t.Errorf("an allocation of Room bytes: %+v", r)
 	}
 	d.do(free(all[len(all)-message.PageSize/small]))
@@ -55,7 +55,7 @@ func TestHomesHoldTheirFirstBlock(t *testing.T) {
 		m.Txn.Seq, m.Size, m.Value = 1, 100*message.PageSize, 3*message.PageSize
 		m.Blocks = []message.Block{{Size: 97 * message.PageSize, Company: 2, Behind: message.CompanyID(2).Base() + message.PageSize}}
 	}))
-	if s := d.Status(); r.Code != message.Done || s.Held != 3*message.PageSize || s.Room != message.PageSize {
+	if s := d.Status(); r.Code != message.Done || s.Held != 3*message.PageSize || s.LargestFree != message.PageSize {
 		t.Fatalf("%+v %+v", r, s)
 	}
 	if err := d.Verify(); err != nil {

@@ -23,8 +23,8 @@ import (
 //	CHANGE3  The home keeps its commit decision until FINISH. A transaction that has ended is never prepared again.
 
 const (
-	maxPrepared = 1 << 12  // limit on a company's prepared transactions, and on its decisions
-	mostPledged = 16 << 20 // largest block that a prepared transaction allocates or frees, since each page is locked
+	maxPrepared      = 1 << 12  // limit on a company's prepared transactions, and on its decisions
+	maxPreparedBlock = 16 << 20 // largest block that a prepared transaction allocates or frees, since each page is locked
 )
 
 // change applies CHANGE. Length is the version of the last key that it set; the earlier keys have the versions just below.
@@ -299,8 +299,8 @@ func (c *Company) validateBlock(m *message.Message, x *message.Item) *Result {
 	if refused := c.checkFreeable(&message.Message{Op: m.Op, Txn: m.Txn}, c.off(x.Address), block.Footprint(x.Size)); refused != nil {
 		return refused
 	}
-	if m.Op == message.PLEDGE && x.Size > mostPledged {
-		refused := refuse(message.Unsupported, "a transaction over several companies can allocate or free %s at once, not %s; do that by itself", message.SizeText(mostPledged), message.SizeText(x.Size))
+	if m.Op == message.PLEDGE && x.Size > maxPreparedBlock {
+		refused := refuse(message.Unsupported, "a transaction over several companies can allocate or free %s at once, not %s; do that by itself", message.SizeText(maxPreparedBlock), message.SizeText(x.Size))
 		return &refused
 	}
 	if x.Kind == message.FreeBlock && (r.state != message.Allocated || r.home || r.mark != noMark) {

@@ -12,8 +12,8 @@ const (
 	MaxWindow = 1 << 16
 	// MaxClients is how many clients are remembered. Beyond it, the least recently used one is evicted.
 	MaxClients = 1 << 16
-	// MaxAnswers limits the stored replies of all clients together. Beyond it, the least recently used client is evicted.
-	MaxAnswers = 1 << 20
+	// MaxStoredReplies limits the stored replies of all clients together. Beyond it, the least recently used client is evicted.
+	MaxStoredReplies = 1 << 20
 )
 
 // client is the deduplication state of one client.
@@ -88,7 +88,7 @@ func (s *clients) store(w *replyWindow, a storedReply) {
 	before := w.replies.len()
 	w.replies.put(a)
 	s.replyCount += w.replies.len() - before
-	for s.replyCount > MaxAnswers && s.lru.Len() > 1 {
+	for s.replyCount > MaxStoredReplies && s.lru.Len() > 1 {
 		s.evict(s.lru.Front(), s.lru.Back().Value.(*client).lastSeen)
 	}
 }

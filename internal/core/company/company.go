@@ -120,27 +120,27 @@ func New(cfg Config) *Company {
 
 // Status summarizes a company.
 type Status struct {
-	Used     uint64 // requested bytes backed here, value arenas, and the cost of keys beyond the arenas' free pages
-	Capacity uint64
-	Room     uint64 // the largest MALLOC that would succeed now
-	Count    uint64 // allocations whose home is here
-	Resident uint64 // bytes of the pages that exist
-	Held     uint64 // bytes of the pages that overlap an extent backed here and so may exist, capped at the capacity
-	Index    uint64 // the last applied entry
-	Leases   uint64 // active leases
+	Used        uint64 // requested bytes backed here, value arenas, and the cost of keys beyond the arenas' free pages
+	Capacity    uint64
+	LargestFree uint64 // the largest MALLOC that would succeed now
+	Count       uint64 // allocations whose home is here
+	Resident    uint64 // bytes of the pages that exist
+	Held        uint64 // bytes of the pages that overlap an extent backed here and so may exist, capped at the capacity
+	Index       uint64 // the last applied entry
+	Leases      uint64 // active leases
 }
 
 // Status is StatusIn for the latest format.
 func (c *Company) Status() Status { return c.StatusIn(keyCostsFormat) }
 
-// StatusIn summarizes the company. Only Room depends on the cluster's format.
+// StatusIn summarizes the company. Only LargestFree depends on the cluster's format.
 func (c *Company) StatusIn(format int) Status {
-	return Status{Used: c.used + remaining(c.tables.keyBytes, c.tables.space.Whole()), Capacity: c.cfg.Capacity, Room: c.largestAllocation(format), Count: c.count,
+	return Status{Used: c.used + remaining(c.tables.keyBytes, c.tables.space.Whole()), Capacity: c.cfg.Capacity, LargestFree: c.largestAllocation(format), Count: c.count,
 		Resident: c.pages.Resident(), Held: min(c.pagesHeld(), c.pageBudget()), Index: c.index, Leases: uint64(c.leases.Len())}
 }
 
-// Lead returns the highest term that a TERM entry has recorded, its leader, and the index of that entry.
-func (c *Company) Lead() (term uint64, node message.NodeID, index uint64) {
+// Leader returns the highest term that a TERM entry has recorded, its leader, and the index of that entry.
+func (c *Company) Leader() (term uint64, node message.NodeID, index uint64) {
 	return c.leader.term, c.leader.node, c.leader.index
 }
 

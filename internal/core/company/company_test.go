@@ -88,11 +88,11 @@ func TestConfigs(t *testing.T) {
 	}
 }
 
-// An allocation of Room bytes succeeds, and one of a byte more fails.
+// An allocation of LargestFree bytes succeeds, and one of a byte more fails.
 func TestRoomIsExact(t *testing.T) {
 	d := &driver{Company: New(Config{ID: 1, Capacity: 10*message.PageSize + 100})}
 	for _, size := range []uint64{1, 5000, 17, 4096} {
-		room := d.Status().Room
+		room := d.Status().LargestFree
 		if r := d.do(malloc(room + 1)); r.Code != message.OutOfMemory || r.Value != room {
 			t.Fatalf("%d bytes with room for %d: %v", room+1, room, r)
 		}
@@ -270,7 +270,7 @@ func TestCapacity(t *testing.T) {
 		{0, 10 * message.PageSize, 0}, {message.PageSize, 10 * message.PageSize, 0}, {12 * message.PageSize, 12 * message.PageSize, 2 * message.PageSize},
 		{1<<64 - 1, message.WindowSize - message.PageSize, message.WindowSize - 11*message.PageSize}, {11 * message.PageSize, 11 * message.PageSize, message.PageSize},
 	} {
-		if got, s := set(row.to), d.Status(); got != row.want || s.Capacity != row.want || s.Room != row.room {
+		if got, s := set(row.to), d.Status(); got != row.want || s.Capacity != row.want || s.LargestFree != row.room {
 			t.Errorf("capacity %d: %d, and %+v; want %d with room for %d", row.to, got, s, row.want, row.room)
 		}
 		if err := d.Verify(); err != nil {

@@ -22,7 +22,7 @@ func SpaceForValues(n uint64) uint64 {
 	return valueSlack*n + 2*arenaSize
 }
 
-// SpaceFor returns an upper bound on how much a request reduces Status.Room. The request must have passed Precheck.
+// SpaceFor returns an upper bound on how much a request reduces Status.LargestFree. The request must have passed Precheck.
 func SpaceFor(m *message.Message) uint64 {
 	switch m.Op {
 	case message.MALLOC, message.RESERVE:

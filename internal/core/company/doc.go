@@ -40,7 +40,7 @@
 // (keyspace.go), and keys with a deadline (expiry.go). Verify checks them all. Package keytree is the index of the keys. placement.go
 // redirects requests for keys that have moved to other companies, and outbound.go hands keys over.
 //
-// Apply and Snapshot need exclusive access. Read, Status, Extent, Extents, Pending, Lead and String may run concurrently.
+// Apply and Snapshot need exclusive access. Read, Status, Extent, Extents, Pending, Leader and String may run concurrently.
 //
 // The documentation of package message specifies deduplication (section 4), allocations that span companies (5), leases (10) and runs
 // (11). Package lease has the lease table, and docs/design/leases.md has the rules LEASE1 to LEASE7.

@@ -48,7 +48,7 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	// A client with an idempotency key never acknowledges a reply, and may ask for it again much later, so its stored reply keeps the
 	// hash. For other clients, followers save the time of computing it.
 	keepHash := e.format >= 6 && m.Low == 1
-	next, report, err := document.MergeTo(c.tables.mergeBuf, stored, version, x.Data, e.Unasked && !keepHash)
+	next, report, err := document.MergeTo(c.tables.mergeBuf, stored, version, x.Data, e.NoWaiter && !keepHash)
 	done := func(version uint64) Result {
 		r := Result{Value: 1, Length: version, Data: c.limitReport(e, report)}
 		if keepHash {

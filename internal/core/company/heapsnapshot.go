@@ -10,24 +10,24 @@ import (
 	"dmalloc/message"
 )
 
-// Image is the root chunk of a company in a heap snapshot.
-type Image = image.Company
+// SnapshotRoot is the root chunk of a company in a heap snapshot.
+type SnapshotRoot = image.Company
 
-// ParseImage decodes an Image.
-func ParseImage(p image.Piece) (Image, error) { return image.ParseCompany(p) }
+// ParseSnapshotRoot decodes a SnapshotRoot.
+func ParseSnapshotRoot(p image.Piece) (SnapshotRoot, error) { return image.ParseCompany(p) }
 
-// Drawn caches the chunks of the previous Draw, so that the next one reads only what has changed. The zero value is empty.
-type Drawn struct {
+// ChunkCache caches the chunks of the previous WriteChunks, so that the next one reads only what has changed. The zero value is empty.
+type ChunkCache struct {
 	keys  keytree.Written
 	pages image.WrittenPages
 }
 
-// Draw writes the company's part of a heap snapshot as a chunk tree, and returns the root. It omits what is specific to one log or to
+// WriteChunks writes the company's part of a heap snapshot as a chunk tree, and returns the root. It omits what is specific to one log or to
 // running processes, such as the index, the leader and leases. Preallocated blocks that a node may have handed out become allocated,
-// and the others free. So owners at the same index write the same tree, and a restored company can start from it. Draw may run
+// and the others free. So owners at the same index write the same tree, and a restored company can start from it. WriteChunks may run
 // concurrently with Apply.
-func (s *Snapshot) Draw(sink image.Sink, drawn *Drawn) (image.Name, Image, error) {
-	plain, im := s.forHeapSnapshot(), Image{Company: s.cfg.ID}
+func (s *Snapshot) WriteChunks(sink image.Sink, drawn *ChunkCache) (image.Name, SnapshotRoot, error) {
+	plain, im := s.forHeapSnapshot(), SnapshotRoot{Company: s.cfg.ID}
 	ordered.Ascend(plain.records, func(r record) bool {
 		if r.isAllocation() {
 			im.Allocations++
@@ -40,14 +40,14 @@ func (s *Snapshot) Draw(sink image.Sink, drawn *Drawn) (image.Name, Image, error
 		im.Memory, im.Pages, err = image.WritePages(sink, s.pages, &drawn.pages)
 	}
 	if err != nil {
-		return image.Name{}, Image{}, err
+		return image.Name{}, SnapshotRoot{}, err
 	}
 	name, err := image.Put(sink, im.Piece())
 	return name, im, err
 }
 
-// writeStateChunks writes everything but the pages as a stream. From format 6 on, the keys are a subtree: see Image.Keys.
-func (s *Snapshot) writeStateChunks(sink image.Sink, drawn *Drawn, im *Image) error {
+// writeStateChunks writes everything but the pages as a stream. From format 6 on, the keys are a subtree: see SnapshotRoot.Keys.
+func (s *Snapshot) writeStateChunks(sink image.Sink, drawn *ChunkCache, im *SnapshotRoot) error {
 	stream := image.NewStream(sink)
 	w := &writer{out: stream, stream: stream}
 	var parts []image.Name

@@ -10,13 +10,13 @@ import (
 )
 
 // restoreCompany loads a company from a heap snapshot.
-func restoreCompany(t *testing.T, s *image.Shelf, name image.Name, memory bool) *Company {
+func restoreCompany(t *testing.T, s *image.MemStore, name image.Name, memory bool) *Company {
 	t.Helper()
 	pieces, err := s.Get([]image.Name{name})
 	if err != nil {
 		t.Fatal(err)
 	}
-	im, err := ParseImage(pieces[0])
+	im, err := ParseSnapshotRoot(pieces[0])
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +35,7 @@ func restoreCompany(t *testing.T, s *image.Shelf, name image.Name, memory bool) 
 // for what has changed.
 func TestHeapSnapshotRoundTrip(t *testing.T) {
 	d := &driver{Company: New(Config{ID: 1, Capacity: 1 << 30})}
-	s, random, drawn := image.NewShelf(), rand.New(rand.NewPCG(3, 4)), new(Drawn)
+	s, random, drawn := image.NewShelf(), rand.New(rand.NewPCG(3, 4)), new(ChunkCache)
 	all := map[message.Addr][]byte{}
 	seq := uint64(0)
 	ask := func(m *message.Message) Result {
@@ -66,7 +66,7 @@ func TestHeapSnapshotRoundTrip(t *testing.T) {
 		ask(msg(message.LEASE, func(m *message.Message) {
 			m.Final, m.Value, m.Address, m.Size, m.Length = 1, 1, message.CompanyID(1).Base()+4096, 4096, 1000
 		}))
-		name, im, err := d.Snapshot().Draw(s, drawn)
+		name, im, err := d.Snapshot().WriteChunks(s, drawn)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -79,7 +79,7 @@ func TestHeapSnapshotRoundTrip(t *testing.T) {
 				t.Fatalf("round %d: %s has other bytes: %s", round, a, got.Text)
 			}
 		}
-		if again, _, err := c.Snapshot().Draw(s, new(Drawn)); err != nil || again != name {
+		if again, _, err := c.Snapshot().WriteChunks(s, new(ChunkCache)); err != nil || again != name {
 			t.Errorf("round %d: after a restore the root is %s, want %s: %v", round, again, name, err)
 		}
 		if empty := restoreCompany(t, s, name, false); len(empty.Extents(0, 1e6)) != len(all) {
@@ -91,7 +91,7 @@ func TestHeapSnapshotRoundTrip(t *testing.T) {
 			ask(write(a, p[:1]))
 			break
 		}
-		if _, _, err := d.Snapshot().Draw(s, drawn); err != nil || s.Len()-before > 16 {
+		if _, _, err := d.Snapshot().WriteChunks(s, drawn); err != nil || s.Len()-before > 16 {
 			t.Errorf("changing one byte added %d chunks to %d: %v", s.Len()-before, before, err)
 		}
 	}
@@ -104,7 +104,7 @@ func TestHeapSnapshotResolvesRuns(t *testing.T) {
 	d.do(claimOf(2, 7, r.Token, 10, 30))
 	d.do(write(r.Address, []byte("hello")))
 	open := listed(t, d.Company)
-	name, im, err := d.Snapshot().Draw(s, new(Drawn))
+	name, im, err := d.Snapshot().WriteChunks(s, new(ChunkCache))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -36,8 +36,8 @@ func (c *Company) Held() (token, left uint64) {
 	return c.hold.token, left
 }
 
-// still refuses a request that would change a held company: HOLD1.
-func (c *Company) still(m *message.Message) *Result {
+// checkHold refuses a request that would change a held company: HOLD1.
+func (c *Company) checkHold(m *message.Message) *Result {
 	if c.hold.token == 0 {
 		return nil
 	}

@@ -16,7 +16,7 @@ func snap(step, token, length uint64) *message.Message {
 func TestHoldBlocksChanges(t *testing.T) {
 	d, s := &driver{Company: newTest(1)}, image.NewShelf()
 	a := d.do(malloc(100)).Address
-	before, _, err := d.Snapshot().Draw(s, new(Drawn))
+	before, _, err := d.Snapshot().WriteChunks(s, new(ChunkCache))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func TestHoldBlocksChanges(t *testing.T) {
 	if len(got.Cuts) != 1 || got.Cuts[0].Token != 7 || !got.Held || got.Results[2].Code != message.Done {
 		t.Fatalf("%+v", got)
 	}
-	if name, _, err := got.Cuts[0].Draw(s, new(Drawn)); err != nil {
+	if name, _, err := got.Cuts[0].WriteChunks(s, new(ChunkCache)); err != nil {
 		t.Fatal(err)
 	} else if c := restoreCompany(t, s, name, true); c.Read(read(a, 5)).Data[0] != 0 || len(listed(t, c)) != 1 {
 		t.Errorf("the cut includes a later change; the earlier root was %s", before)

@@ -91,9 +91,9 @@ func BenchmarkKeys(b *testing.B) {
 			}
 		})
 		b.Run(order+"/snapshot of one change", func(b *testing.B) {
-			store, drawn := image.NewShelf(), new(Drawn)
+			store, drawn := image.NewShelf(), new(ChunkCache)
 			draw := func() {
-				if _, _, err := d.Snapshot().Draw(store, drawn); err != nil {
+				if _, _, err := d.Snapshot().WriteChunks(store, drawn); err != nil {
 					b.Fatal(err)
 				}
 			}

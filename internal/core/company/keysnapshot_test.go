@@ -23,11 +23,11 @@ func (d *driver) churn(random *rand.Rand, format, changes, keys int) {
 }
 
 // cut takes a snapshot through the log, as a cluster of the given format does.
-func (d *driver) cut(t *testing.T, format int, sink image.Sink, drawn *Drawn) image.Name {
+func (d *driver) cut(t *testing.T, format int, sink image.Sink, drawn *ChunkCache) image.Name {
 	t.Helper()
 	d.next++
 	a := d.Apply(d.next, &message.Batch{Format: format, Messages: []*message.Message{snap(message.SnapHold, 7, 1000), snap(message.SnapCut, 7, 0)}})
-	name, _, err := a.Cuts[0].Draw(sink, drawn)
+	name, _, err := a.Cuts[0].WriteChunks(sink, drawn)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func (d *driver) cut(t *testing.T, format int, sink image.Sink, drawn *Drawn) im
 // the code that had the released encodings, so they must not change.
 func TestFormat5KeepsItsHashes(t *testing.T) {
 	d, random := newLarge(), rand.New(rand.NewPCG(5, 5))
-	store, drawn := image.NewShelf(), new(Drawn)
+	store, drawn := image.NewShelf(), new(ChunkCache)
 	var root image.Name
 	for range 3 {
 		d.churn(random, 0, 10_000, 12_000)
@@ -54,16 +54,16 @@ func TestFormat5KeepsItsHashes(t *testing.T) {
 // all compute the same root.
 func TestRootIsIndependentOfHistory(t *testing.T) {
 	d, random := newLarge(), rand.New(rand.NewPCG(6, 6))
-	store, drawn := image.NewShelf(), new(Drawn)
+	store, drawn := image.NewShelf(), new(ChunkCache)
 	for round, changes := range []int{5000, 1, 0, 30, 2000, 1} {
 		d.churn(random, 6, changes, 4000)
 		restarted := &driver{Company: d.Company, next: d.next}
 		restarted.reload(t)
 		root := d.cut(t, 6, store, drawn)
-		if other := restarted.cut(t, 6, image.NewShelf(), new(Drawn)); other != root {
+		if other := restarted.cut(t, 6, image.NewShelf(), new(ChunkCache)); other != root {
 			t.Fatalf("round %d: the root is %s, but %s after a restart", round, root, other)
 		}
-		if again, im, err := restoreCompany(t, store, root, true).Snapshot().Draw(store, new(Drawn)); err != nil || again != root || im.Keys != uint64(d.tables.keys.Len()) {
+		if again, im, err := restoreCompany(t, store, root, true).Snapshot().WriteChunks(store, new(ChunkCache)); err != nil || again != root || im.Keys != uint64(d.tables.keys.Len()) {
 			t.Fatalf("round %d: the root is %s, but %s with %d keys after a restore: %v", round, root, again, im.Keys, err)
 		}
 	}
@@ -81,7 +81,7 @@ func (s *byteCounter) Put(n image.Name, p image.Piece) error {
 }
 
 func TestSnapshotOfOnePutIsSmall(t *testing.T) {
-	d, sink, drawn := newLarge(), &byteCounter{Sink: image.NewShelf()}, new(Drawn)
+	d, sink, drawn := newLarge(), &byteCounter{Sink: image.NewShelf()}, new(ChunkCache)
 	for i := range 50_000 {
 		d.doIn(6, putOf(i, []byte("v")))
 	}

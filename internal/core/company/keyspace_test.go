@@ -41,7 +41,7 @@ func (d *driver) fillUp() {
 			n++
 		}
 	}
-	for room := d.Status().Room; room > 0; room = d.Status().Room {
+	for room := d.Status().LargestFree; room > 0; room = d.Status().LargestFree {
 		d.doIn(6, malloc(room))
 	}
 }
@@ -78,7 +78,7 @@ func (d *driver) value(key string) []byte {
 func TestKeysCountAgainstTheCapacity(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	accepted := d.addLongKeys(6, 2000)
-	if s := d.Status(); accepted < 900 || accepted*1000 > testCapacity || s.Used < testCapacity*99/100 || s.Used > testCapacity || s.Room != 0 {
+	if s := d.Status(); accepted < 900 || accepted*1000 > testCapacity || s.Used < testCapacity*99/100 || s.Used > testCapacity || s.LargestFree != 0 {
 		t.Fatalf("%d keys of 1000 bytes were accepted: %+v", accepted, s)
 	}
 	for name, m := range map[string]*message.Message{"an allocation": malloc(1), "a prepared key": prepareOf(1, setValue(strings.Repeat("k", 1000), 0))} {
@@ -89,7 +89,7 @@ func TestKeysCountAgainstTheCapacity(t *testing.T) {
 	for i := range accepted {
 		d.doIn(6, changeOf(dropValue(fmt.Sprintf("%01000d", i))))
 	}
-	if s := d.Status(); s.Used != 0 || s.Room != testCapacity {
+	if s := d.Status(); s.Used != 0 || s.LargestFree != testCapacity {
 		t.Errorf("after deleting all keys: %+v", s)
 	}
 }
@@ -202,7 +202,7 @@ func TestOldFormatRefusesAsBefore(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	d.do(changeOf(setValue("large", 196_608)))
 	d.addLongKeys(0, 2000)
-	if r := d.do(malloc(d.StatusIn(5).Room)); r.Size != testCapacity-196_608 {
+	if r := d.do(malloc(d.StatusIn(5).LargestFree)); r.Size != testCapacity-196_608 {
 		t.Fatalf("keys took space from an allocation: %+v", r)
 	}
 	r := d.do(changeOf(setValue("large", 5000)))
@@ -311,7 +311,7 @@ func TestWriteBackAfterUpgrade(t *testing.T) {
 	}
 }
 
-// Random changes of a small company: only growth is refused, Room is exact, and a replica that keeps loading snapshots agrees with
+// Random changes of a small company: only growth is refused, LargestFree is exact, and a replica that keeps loading snapshots agrees with
 // one that never does.
 func TestNearlyFullCompanyAgainstModel(t *testing.T) {
 	slow.Long(t)
@@ -366,7 +366,7 @@ func TestNearlyFullCompanyAgainstModel(t *testing.T) {
 			if slices.ContainsFunc(keys, func(key string) bool { return !bytes.Equal(d.value(key), values[key]) }) {
 				t.Fatal("a value is wrong")
 			}
-			if room := d.Status().Room; d.fits(&entry{format: 6}, room+1) || room > 0 && !d.fits(&entry{format: 6}, room) {
+			if room := d.Status().LargestFree; d.fits(&entry{format: 6}, room+1) || room > 0 && !d.fits(&entry{format: 6}, room) {
 				t.Fatalf("Room is not exact: %+v", d.Status())
 			}
 		}

@@ -44,7 +44,7 @@ func (c *Company) checkLocksAndLeases(m *message.Message, off, n uint64) *Result
 	}
 	first, pages := pagesOf(off, n)
 	if m.Token != 0 {
-		if c.leases.Writes(m.Token, first, pages) {
+		if c.leases.MayWrite(m.Token, first, pages) {
 			return nil
 		}
 		r := refuse(message.Fenced, "%s at %s uses lease %d, which has ended or does not allow writes to %s; nothing was changed; acquire the lease again",
@@ -66,9 +66,9 @@ func (c *Company) checkReadable(m *message.Message, off uint64) *Result {
 // checkLeases returns a refusal with the pages' range and the leases on them for which forbids is true, or nil if there are none.
 func (c *Company) checkLeases(op message.Op, first, pages uint64, forbids func(lease.Lease) bool) *Result {
 	var conflicts []lease.Lease
-	for l := range c.leases.Over(first, pages) {
+	for l := range c.leases.Overlapping(first, pages) {
 		if forbids(l) {
-			if conflicts = append(conflicts, l); len(conflicts) == lease.MaxShown {
+			if conflicts = append(conflicts, l); len(conflicts) == lease.MaxConflicts {
 				break
 			}
 		}
@@ -163,14 +163,14 @@ func (c *Company) leaseRefusal(m *message.Message, want lease.Lease, out lease.O
 	at := c.pageText(want.First, want.Pages)
 	switch out.Code {
 	case message.Leased:
-		return *c.leaseConflict(m.Op, want.First, want.Pages, out.Against)
+		return *c.leaseConflict(m.Op, want.First, want.Pages, out.Conflicts)
 	case message.Busy:
 		return refuse(message.Busy, "company %s has reached its limit of %d leases; nothing was changed; release some leases", c.cfg.ID, c.leases.Len())
 	}
-	if len(out.Against) == 0 {
+	if len(out.Conflicts) == 0 {
 		return *wrong("a lease of %d ms for node %s on %s cannot be", want.Length, want.Node, at)
 	}
-	l := out.Against[0]
+	l := out.Conflicts[0]
 	if out.Code == message.Fenced {
 		return refuse(message.Fenced, "session %d of node %s has ended: session %d holds lease %d; nothing was changed", want.Session, want.Node, l.Session, l.Token)
 	}

@@ -20,7 +20,7 @@ const MaxAhead = 1 << 20
 const (
 	PagedOut    = iota // the document is in the log
 	PageChanged        // the stored version is not the one that the leader expects, or a transaction has locked the key
-	PageNoRoom         // the company is full; nothing was changed
+	PageNoSpace        // the company is full; nothing was changed
 )
 
 // maxGaps is the number of leader changes for which a company remembers the versions that may have been lost.
@@ -119,7 +119,7 @@ func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) by
 	// The leader has acknowledged the document already, perhaps before an upgrade made the keys count.
 	places, refused := c.placeNow(e, items, func() bool { return true })
 	if refused != nil {
-		return PageNoRoom
+		return PageNoSpace
 	}
 	c.setKeyAs(e, &items[0], append(places, 0)[0], r.Version)
 	c.log(e, m, 0, uint64(len(r.Edit)))
@@ -153,8 +153,8 @@ func (c *Company) Version(key []byte) (version uint64, free bool) {
 	return k.Version, c.checkKeyLocks(&message.Message{}, &message.Item{Kind: message.DropKey, Key: key}) == nil && c.redirectTarget(key, 0) == 0
 }
 
-// Pledged returns the items that FULFIL of txn would apply, or none if it has ended. known is false for an unknown transaction.
-func (c *Company) Pledged(txn message.Txn) (items []byte, known bool) {
+// PreparedItems returns the items that FULFIL of txn would apply, or none if it has ended. known is false for an unknown transaction.
+func (c *Company) PreparedItems(txn message.Txn) (items []byte, known bool) {
 	if p, is := c.prepared.Get(&preparedTxn{txn: txn}); is {
 		return p.data, true
 	}

@@ -200,8 +200,8 @@ func (c *Company) loadClients(r *reader, version uint64) {
 				r.fail("the replies for client %s are out of order", id)
 			}
 			c.customAcks = c.customAcks || answer.Acks != message.AcksAsSet
-			if r.err == nil && c.clients.replyCount == MaxAnswers {
-				r.fail("more than %d stored replies", MaxAnswers)
+			if r.err == nil && c.clients.replyCount == MaxStoredReplies {
+				r.fail("more than %d stored replies", MaxStoredReplies)
 			}
 			if r.err != nil {
 				return

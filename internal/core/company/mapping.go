@@ -58,7 +58,7 @@ func (c *Company) checkLoans(op message.Op, off, n uint64, maxLoan message.Loan)
 	a := c.cfg.Base + message.Addr(off)
 	ordered.DescendFrom(c.maps, &message.Mapping{Address: a + message.Addr(n) - 1}, func(x *message.Mapping) bool {
 		first, end := x.UnitsOf(a, n)
-		if !grant.Met(x, message.Recall{First: first, End: end, Loan: maxLoan}) {
+		if !grant.RecallSatisfied(x, message.Recall{First: first, End: end, Loan: maxLoan}) {
 			refused = c.mappingConflict(op, x, uint64(maxLoan))
 			refused.Address, refused.Size = a, n
 		}

@@ -5,7 +5,7 @@ import "dmalloc/internal/core/ordered"
 // Memory reports how much of its owner's memory a company uses, in bytes.
 type Memory struct {
 	Pages  uint64 // resident pages
-	Left   uint64 // all pages ever handed over to snapshots: see page.Store.Left
+	Left   uint64 // all pages ever handed over to snapshots: see page.Store.Retired
 	Tables uint64 // an estimate of the rest: keys, allocations, free space, transactions, clients and their replies, leases
 }
 
@@ -24,7 +24,7 @@ const (
 
 // Memory returns the company's memory use, in time proportional to the number of links and runs.
 func (c *Company) Memory() Memory {
-	m := Memory{Pages: c.pages.Resident(), Left: c.pages.Left()}
+	m := Memory{Pages: c.pages.Resident(), Left: c.pages.Retired()}
 	m.Tables = recordBytes*uint64(c.records.Len()) + freeBytes*uint64(c.space.Len()) + linkBytes*uint64(c.links.Len()) +
 		clientBytes*uint64(len(c.clients.byID)) + replyBytes*uint64(c.clients.replyCount) + endedBytes*uint64(c.ended.byAge.Len()) + leaseBytes*uint64(c.leases.Len()) + runBytes*uint64(c.runs.Len())
 	m.Tables += c.tables.keys.Bytes() + freeBytes*uint64(c.tables.space.Len())

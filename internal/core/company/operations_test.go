@@ -41,7 +41,7 @@ const (
 
 // decisions records, for each logged operation, the outcome of the rules that are code and not columns of a table.
 var decisions = map[message.Op]struct {
-	whileHeld  frequency // Company.still lets it through while the company is held for a snapshot (HOLD1)
+	whileHeld  frequency // Company.checkHold lets it through while the company is held for a snapshot (HOLD1)
 	takesSpace frequency // SpaceFor expects it to lower the company's free space
 }{
 	message.MALLOC:   {never, always},
@@ -110,7 +110,7 @@ func TestEveryLoggedOperationIsDecided(t *testing.T) {
 		if !listed {
 			continue
 		}
-		if got := probe(op, func(m *message.Message) bool { return d.still(m) == nil }); got != want.whileHeld {
+		if got := probe(op, func(m *message.Message) bool { return d.checkHold(m) == nil }); got != want.whileHeld {
 			t.Errorf("a held company accepts %s %s, want %s; see Company.still", op, got, want.whileHeld)
 		}
 		if got := probe(op, func(m *message.Message) bool { return SpaceFor(m) > 0 }); got != want.takesSpace {

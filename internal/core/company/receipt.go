@@ -63,8 +63,8 @@ func (t *receiptTree) checkpoint(id message.CompanyID) chain.Checkpoint {
 	return t.edge.Checkpoint(chain.Origin{Cluster: t.cluster, Company: id, Generation: t.generation})
 }
 
-// Ledger returns the current checkpoint and the right edge of the receipt tree.
-func (c *Company) Ledger() (chain.Checkpoint, chain.Edge) {
+// ReceiptCheckpoint returns the current checkpoint and the right edge of the receipt tree.
+func (c *Company) ReceiptCheckpoint() (chain.Checkpoint, chain.Edge) {
 	return c.receipts.checkpoint(c.cfg.ID), c.receipts.edge
 }
 
@@ -80,8 +80,8 @@ func (s *Snapshot) ReceiptTree() string {
 	return fmt.Sprintf("%s/%d/%s", t.cluster, t.generation, base64.StdEncoding.EncodeToString(t.edge.AppendBinary(nil)))
 }
 
-// Follow replaces the receipt tree from the company's initial snapshot with one that ReceiptTree encoded: RECEIPT2.
-func (c *Company) Follow(tree string) error {
+// SetReceiptTree replaces the receipt tree from the company's initial snapshot with one that ReceiptTree encoded: RECEIPT2.
+func (c *Company) SetReceiptTree(tree string) error {
 	if tree == "" {
 		return nil
 	}

@@ -71,7 +71,7 @@ func TestReceipts(t *testing.T) {
 	for i := range uint64(20) {
 		do(withReceipt(write(a.Address, []byte{byte(i)}), 10+i))
 	}
-	now, _ := d.Ledger()
+	now, _ := d.ReceiptCheckpoint()
 	for i, text := range disk.texts {
 		path, err := tlog.ProveRecord(now.Size, int64(i), disk)
 		if err == nil {
@@ -91,8 +91,8 @@ func TestReceiptsOfAnotherGeneration(t *testing.T) {
 	cfg := Config{ID: 1, Capacity: testCapacity, Cluster: "0123456789abcdef"}
 	d := &driver{Company: New(cfg)}
 	a := d.do(withReceipt(malloc(100), 1))
-	before, _ := d.Ledger()
-	image := saved(t, d.Snapshot().Anew())
+	before, _ := d.ReceiptCheckpoint()
+	image := saved(t, d.Snapshot().ForNewLog())
 
 	d.next = 1 << message.IndexBits
 	got := d.apply(1, withReceipt(write(a.Address, []byte("x")), 2))

@@ -79,8 +79,8 @@ func (c *Company) capture() *Snapshot {
 // End releases the snapshot. Without it, an owner with a page arena keeps the snapshot's pages until garbage collection.
 func (s *Snapshot) End() { s.pages.End() }
 
-// Anew resets the snapshot's indexes so that it can start a new log. It keeps the leader, because later terms are greater.
-func (s *Snapshot) Anew() *Snapshot {
+// ForNewLog resets the snapshot's indexes so that it can start a new log. It keeps the leader, because later terms are greater.
+func (s *Snapshot) ForNewLog() *Snapshot {
 	s.index, s.leader.index = 0, 0
 	return s
 }

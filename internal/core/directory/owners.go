@@ -45,7 +45,7 @@ func retire(d *message.Directory, n *message.Node, incarnation uint64) company.R
 		}
 	}
 	moveRegisters(d, n)
-	ring.Share(d)
+	ring.SetCapacities(d)
 	return company.Result{}
 }
 
@@ -96,7 +96,7 @@ func beginOwnerChange(d *message.Directory, data []byte) company.Result {
 	o := message.Owner{Node: m.Node, Replica: c.Next, Joining: true, Instead: m.From}
 	c.Owners = append(c.Owners, o)
 	c.Next++
-	ring.Share(d)
+	ring.SetCapacities(d)
 	return company.Result{Value: o.Replica}
 }
 
@@ -145,7 +145,7 @@ func finishOwnerChange(d *message.Directory, move message.Move) company.Result {
 		kept = append(kept, x)
 	}
 	c.Owners = kept
-	ring.Share(d)
+	ring.SetCapacities(d)
 	return company.Result{}
 }
 
@@ -186,7 +186,7 @@ func unlistReplica(d *message.Directory, c *message.Company, replica uint64, vot
 			c.Owners[i].Instead = 0
 		}
 	}
-	ring.Share(d)
+	ring.SetCapacities(d)
 	return company.Result{}
 }
 
@@ -220,6 +220,6 @@ func addCompany(d *message.Directory, data []byte) company.Result {
 		c.Next++
 	}
 	d.Companies = append(d.Companies, c)
-	ring.Share(d)
+	ring.SetCapacities(d)
 	return company.Result{Value: uint64(c.ID)}
 }

@@ -46,6 +46,6 @@ func recoverFrom(d *message.Directory, data []byte) company.Result {
 	c.Owners = []message.Owner{{Node: n.ID, Replica: c.Next}}
 	c.Founders = []message.Founder{{Node: n.ID, Replica: c.Next, Incarnation: n.Incarnation, From: m.From}}
 	c.Next++
-	ring.Share(d)
+	ring.SetCapacities(d)
 	return company.Result{Value: c.Generation}
 }

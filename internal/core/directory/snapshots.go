@@ -154,7 +154,7 @@ func restore(d *message.Directory, data []byte) company.Result {
 			recordFormerNamespace(d, &before[i])
 		}
 	}
-	ring.Share(d)
+	ring.SetCapacities(d)
 	return restorePlacements(d)
 }
 

@@ -18,7 +18,7 @@ const (
 	MaxChanges = 1024 // per edit
 	MaxID      = 128  // bytes in an ID, a link or a sig
 	MaxEditID  = 64   // bytes in an edit's ID
-	Remembered = 64   // edit IDs in a document's history
+	HistoryLen = 64   // edit IDs in a document's history
 )
 
 // Entry is an element of a document, and the unit of conflict. If two writers edit the same entry, the later one wins and is told

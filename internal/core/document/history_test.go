@@ -25,7 +25,7 @@ func TestEditHistory(t *testing.T) {
 			if memory, forgotten = slices.Concat(kept, latest), now; known {
 				t.Fatalf("seed %d: edit %d is known before it came", seed, i)
 			}
-			if want = append(want, m); len(want) > Remembered {
+			if want = append(want, m); len(want) > HistoryLen {
 				want = want[1:]
 				if forgotten != want[0].before {
 					t.Fatalf("seed %d: edits up to %d may be forgotten, not %d", seed, want[0].before, forgotten)

@@ -141,10 +141,10 @@ func TestLateEdit(t *testing.T) {
 	p.edit("e1", 0, `[["+",0,{"_id":"a","_sig":"1"}],["+",1,{"_id":"b","_sig":"1"}],["+",2,{"_id":"c","_sig":"1"}]]`)
 	late := `[["M",{"_id":"a","_sig":"late"},"1"],["M",{"_id":"b","_sig":"late"},"1"],["-","c"],["+",9,{"_id":"d","_sig":"late"}],["NEXT_M","q"]]`
 	p.edit("e2", 1, `[["NEXT_M","n"]]`)
-	for i := range Remembered + 1 {
+	for i := range HistoryLen + 1 {
 		p.edit(fmt.Sprint("other", i), 2, fmt.Sprintf(`[["M",{"_id":"a","_sig":"o%d"}]]`, i))
 	}
-	last := fmt.Sprintf("a:o%d", Remembered)
+	last := fmt.Sprintf("a:o%d", HistoryLen)
 	p.edit("late", 2, late).is(t, `met [{"change":["M",{"_id":"a","_sig":"late"},"1"],"entry":{"_id":"a","_sig":"o64"},"refused":true},`+
 		`{"change":["-","c"],"entry":{"_id":"c","_sig":"1"},"refused":true},{"change":["NEXT_M","q"],"link":"n","refused":true}] dropped [] repeated false`)
 	p.is("next=n " + last + " b:late c:1 d:late")

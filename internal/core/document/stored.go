@@ -14,7 +14,7 @@ const (
 	flagKeyed     = 1
 
 	maxReports = 16 << 10 // bytes of reports in the history; the oldest are dropped first, but their edit IDs stay
-	maxHistory = maxReports + Remembered*(1+MaxEditID+10+3)
+	maxHistory = maxReports + HistoryLen*(1+MaxEditID+10+3)
 	// MaxContent limits the stored size of a document's entries.
 	MaxContent = message.MaxValue - maxHistory - 1024
 )
@@ -200,7 +200,7 @@ func findEdit(history []byte, id string) (report []byte, known bool, p historySu
 // addEdit appends an edit to a history with the summary p. If the history is full, it drops the oldest edit. The new history is
 // kept followed by latest, and now is the version up to which edits may be missing from it.
 func addEdit(history []byte, p historySummary, forgotten uint64, m editRecord) (kept, latest []byte, now uint64) {
-	if p.edits == Remembered {
+	if p.edits == HistoryLen {
 		history, forgotten = history[p.second:], max(forgotten, p.before)
 		p.reports -= p.first
 	}

@@ -79,7 +79,7 @@ func (h *Holder) Enter(m *message.Mapping) {
 	}
 	h.releaseSpares(0)
 	clear(h.given) // the home's recovery decides what happens to these spares
-	h.Tell(Message{Kind: Have, Data: reportOf(h.table)})
+	h.SendToHome(Message{Kind: Have, Data: reportOf(h.table)})
 }
 
 // Freeze leaves the epoch and revokes the programs' access to all pages. The pages become spares, which the recovery of the next
@@ -115,8 +115,8 @@ func (h *Holder) Wipe() (unseen bool) {
 	return unseen
 }
 
-// Tell sends a message to the home.
-func (h *Holder) Tell(m Message) {
+// SendToHome sends a message to the home.
+func (h *Holder) SendToHome(m Message) {
 	m.Epoch = h.epoch
 	h.out.Send(h.home, m)
 }
@@ -133,7 +133,7 @@ func (h *Holder) Want(first, n int, write bool) {
 	Runs(first, min(first+n, len(h.table)), lacks, func(first, n int, lacking bool) {
 		if lacking && len(h.pendingWants) < maxPendingWants {
 			h.pendingWants = append(h.pendingWants, pageRun{first, n})
-			h.Tell(Message{Kind: Want, First: first, Pages: n, Write: write})
+			h.SendToHome(Message{Kind: Want, First: first, Pages: n, Write: write})
 		}
 	})
 }
@@ -145,7 +145,7 @@ func (h *Holder) Handle(m Message) bool {
 	}
 	switch m.Kind {
 	case Survey:
-		h.Tell(Message{Kind: Have, Data: reportOf(h.table)})
+		h.SendToHome(Message{Kind: Have, Data: reportOf(h.table)})
 	case Begin:
 		h.begun = true
 	case Give:
@@ -153,12 +153,12 @@ func (h *Holder) Handle(m Message) bool {
 	case Drop:
 		h.setState(m.First, m.Pages, Absent)
 		h.mem.Punch(m.First, m.Pages)
-		h.Tell(Message{Kind: Done, First: m.First})
-	case Show:
+		h.SendToHome(Message{Kind: Done, First: m.First})
+	case Downgrade:
 		h.protect(m)
 		h.setState(m.First, m.Pages, Shared)
-		h.Tell(Message{Kind: Done, First: m.First, Data: h.mem.Read(m.First, m.Pages)})
-	case Bytes, Upgrade, Again, Lost:
+		h.SendToHome(Message{Kind: Done, First: m.First, Data: h.mem.Read(m.First, m.Pages)})
+	case Bytes, Upgrade, AlreadyHeld, Lost:
 		h.handleReply(m)
 	case Revive:
 		h.mem.Unstow(m.First, m.Pages)
@@ -185,7 +185,7 @@ func (h *Holder) handleReply(m Message) {
 		} else {
 			h.setEntries(m, Shared)
 		}
-		h.Tell(Message{Kind: Done, First: m.First})
+		h.SendToHome(Message{Kind: Done, First: m.First})
 	}
 }
 

@@ -111,8 +111,8 @@ func (h *Home) nextStamp() uint64 {
 	return h.stamp
 }
 
-// Spent reports whether half of the epoch's stamps are used, in which case the caller should start a new epoch.
-func (h *Home) Spent() bool { return h.stamp-firstStamp(h.m.Epoch) >= 1<<(countBits-1) }
+// NeedsNewEpoch reports whether half of the epoch's stamps are used, in which case the caller should start a new epoch.
+func (h *Home) NeedsNewEpoch() bool { return h.stamp-firstStamp(h.m.Epoch) >= 1<<(countBits-1) }
 
 // Lost returns the number of lost pages, and the units that contain them.
 func (h *Home) Lost() (pages int, units []int) { return h.lostPages, h.lostUnits }
@@ -144,8 +144,8 @@ func (h *Home) Handle(node message.NodeID, m Message) {
 	h.advance()
 }
 
-// Settle tells holders to discard the spares of pages that have arrived (GRANT4). The caller calls it periodically.
-func (h *Home) Settle() {
+// ReleaseSpares tells holders to discard the spares of pages that have arrived (GRANT4). The caller calls it periodically.
+func (h *Home) ReleaseSpares() {
 	before := h.stamp + 1
 	for _, t := range h.transfers {
 		before = min(before, t.stamp)
@@ -183,7 +183,7 @@ func (h *Home) serve(w want) bool {
 		h.borrow(w.pageRun, need)
 		return false
 	case p.holders&to != 0 && (p.exclusive || !w.write):
-		h.send(to, Message{Kind: Again, First: w.first})
+		h.send(to, Message{Kind: AlreadyHeld, First: w.first})
 		return true
 	}
 	n := 1

@@ -82,7 +82,7 @@ func (h *Home) Recall(all []message.Recall) {
 
 func (h *Home) flush(from int, m Message) {
 	wb := &writeBack{next: h.unit(m.First), end: h.unit(m.First+m.Pages-1) + 1, loan: message.LentToRead, then: func(lost bool) {
-		h.Settle()
+		h.ReleaseSpares()
 		h.send(1<<from, Message{Kind: Flushed, Stamp: m.Stamp, Write: lost})
 	}}
 	if m.Write {
@@ -176,7 +176,7 @@ func (h *Home) save(wb *writeBack, end int) {
 		}
 		wb.inFlight++
 		t := h.beginTransfer(r, pageInfo{holders: p.holders, dirty: true})
-		h.sendAndAwait(t, h.source(p.holders), Message{Kind: Show, First: r.first, Pages: r.n}, func(data []byte) {
+		h.sendAndAwait(t, h.source(p.holders), Message{Kind: Downgrade, First: r.first, Pages: r.n}, func(data []byte) {
 			h.log.Save(r.first, data, func() {
 				h.endTransfer(t)
 				wb.inFlight--

@@ -13,34 +13,34 @@ type Kind uint8
 // Messages to the home.
 const (
 	Have  Kind = iota + 1 // Data is the sender's table
-	Want                  // requests the pages, or a prefix of them; the reply is Bytes, Upgrade, Again or Lost
-	Done                  // acknowledges the command for the pages at First; after Show, Data has their contents
+	Want                  // requests the pages, or a prefix of them; the reply is Bytes, Upgrade, AlreadyHeld or Lost
+	Done                  // acknowledges the command for the pages at First; after Downgrade, Data has their contents
 	Flush                 // save the pages in the log; with Write, also invalidate the sender's copies. Stamp is the request ID
 )
 
 // Messages to holders.
 const (
-	Survey  Kind = iota + 16 // reply with Have
-	Begin                    // all members have reported, so the home accepts Want
-	Give                     // send the pages to Node; keep a shared copy unless Write is set
-	Drop                     // invalidate the copies
-	Show                     // downgrade the copies to shared, and send their contents to the home
-	Bytes                    // the contents of the requested pages
-	Upgrade                  // the shared copies are now exclusive
-	Again                    // the requester already has the page
-	Lost                     // the page is lost
-	Revive                   // turn the spares into shared copies
-	Forget                   // discard the spares
-	Settled                  // all pages that were sent before Stamp have arrived
-	Flushed                  // Flush is complete; Write is set if it skipped lost pages
-	Wake                     // wake up to Pages programs that wait at offset Stamp; handled by the caller, in any epoch
+	Survey      Kind = iota + 16 // reply with Have
+	Begin                        // all members have reported, so the home accepts Want
+	Give                         // send the pages to Node; keep a shared copy unless Write is set
+	Drop                         // invalidate the copies
+	Downgrade                    // downgrade the copies to shared, and send their contents to the home
+	Bytes                        // the contents of the requested pages
+	Upgrade                      // the shared copies are now exclusive
+	AlreadyHeld                  // the requester already has the page
+	Lost                         // the page is lost
+	Revive                       // turn the spares into shared copies
+	Forget                       // discard the spares
+	Settled                      // all pages that were sent before Stamp have arrived
+	Flushed                      // Flush is complete; Write is set if it skipped lost pages
+	Wake                         // wake up to Pages programs that wait at offset Stamp; handled by the caller, in any epoch
 )
 
 // ForHome reports whether the Home handles messages of this kind.
 func (k Kind) ForHome() bool { return k < Survey }
 
 // Takes reports whether messages of this kind revoke the programs' read or write access to pages.
-func (k Kind) Takes() bool { return k == Give || k == Drop || k == Show }
+func (k Kind) Takes() bool { return k == Give || k == Drop || k == Downgrade }
 
 // MaxRun is the maximum number of pages that one message transfers.
 const MaxRun = 256

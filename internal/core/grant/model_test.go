@@ -334,7 +334,7 @@ func (w *world) randomEvent(users, deadly bool) {
 		}
 	case x < 355:
 		if n.home != nil && n.epoch != 0 {
-			n.home.Settle()
+			n.home.ReleaseSpares()
 		}
 	case !users:
 	case x < 395:
@@ -342,7 +342,7 @@ func (w *world) randomEvent(users, deadly bool) {
 	case x < 398:
 		w.clientAccess(page, write)
 	case x < 399:
-		n.holder.Tell(Message{Kind: Flush, First: page, Pages: modelPages - page, Write: write})
+		n.holder.SendToHome(Message{Kind: Flush, First: page, Pages: modelPages - page, Write: write})
 	default:
 		n.injectFault(deadly)
 	}

@@ -154,17 +154,17 @@ func Check(m *message.Mapping) error {
 	return nil
 }
 
-// Met reports whether the mapping satisfies a recall.
-func Met(m *message.Mapping, r message.Recall) bool {
+// RecallSatisfied reports whether the mapping satisfies a recall.
+func RecallSatisfied(m *message.Mapping, r message.Recall) bool {
 	if r.Close {
 		return !m.Attended()
 	}
 	return !slices.ContainsFunc(m.Units[r.First:r.End], func(u message.Unit) bool { return u.Loan > r.Loan })
 }
 
-// Loss returns the error for a lost page. name is the name of the shared memory, or empty. nowMS is the current Unix time in
+// LostPageError returns the error for a lost page. name is the name of the shared memory, or empty. nowMS is the current Unix time in
 // milliseconds.
-func Loss(m *message.Mapping, name string, page int, nowMS int64) *message.Error {
+func LostPageError(m *message.Mapping, name string, page int, nowMS int64) *message.Error {
 	var nodes []string
 	for _, x := range m.Absent() {
 		nodes = append(nodes, x.Node.String())

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A status request has a budget of one second, which includes Judge.
+// A status request has a budget of one second, which includes Evaluate.
 func BenchmarkJudge(b *testing.B) {
 	for _, n := range []int{20, 200, 1000} {
 		var dead []int
@@ -15,7 +15,7 @@ func BenchmarkJudge(b *testing.B) {
 		v := without(healthyView(n), "dead", dead...)
 		b.Run(fmt.Sprintf("half of %d", n), func(b *testing.B) {
 			for b.Loop() {
-				Judge(v)
+				Evaluate(v)
 			}
 		})
 	}

@@ -24,13 +24,13 @@ func TestNearlyFullCompanies(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			v := healthyView(5)
-			for _, s := range v.Said {
+			for _, s := range v.Statuses {
 				for i := range s.Replicas {
 					r := &s.Replicas[i]
 					r.Capacity, r.Used, r.Room = 1000*MiB, c.companies[r.Company].used, c.companies[r.Company].room
 				}
 			}
-			r := Judge(v)
+			r := Evaluate(v)
 			warnings := strings.Join(r.Warnings, "\n")
 			if r.State != Healthy || !strings.HasSuffix(r.Verdict, "all replicas available"+c.verdict) || !strings.HasPrefix(warnings, c.warning) || (warnings == "") != (c.warning == "") {
 				t.Errorf("verdict %q, warnings %q", r.Verdict, warnings)

@@ -25,11 +25,11 @@ func TestCertificateExpiry(t *testing.T) {
 			"the CA certificate (ca.crt) on nodes 0,1,2 expired on 2030-05-31, so new connections fail; " + ReplaceAdvice},
 	} {
 		v := healthyView(3)
-		for id, s := range v.Said {
+		for id, s := range v.Statuses {
 			s.TimeMS, s.Certificates = day(0), &message.CertificateStatus{ExpiresMS: day(c.days[id]), AuthorityExpiresMS: day(c.authority)}
-			v.Said[id] = s
+			v.Statuses[id] = s
 		}
-		r := Judge(v)
+		r := Evaluate(v)
 		if r.Verdict != c.verdict || !strings.HasPrefix(r.Verdict, string(r.State)) || strings.Join(r.Warnings, "\n") != c.warning {
 			t.Errorf("%v, authority %d: state %s, verdict %q, warnings %q", c.days, c.authority, r.State, r.Verdict, r.Warnings)
 		}

@@ -37,7 +37,7 @@ func TestDistances(t *testing.T) {
 			v := healthyView(n)
 			v.Directory.Settings.Tick, v.Directory.Settings.Election = 30, 10
 			c.change(v)
-			got := strings.Join(Judge(v).Warnings, "\n")
+			got := strings.Join(Evaluate(v).Warnings, "\n")
 			if c.says == "" && strings.Contains(got, "elected") || !strings.Contains(got, c.says) {
 				t.Errorf("warnings: %s", got)
 			}

@@ -86,15 +86,15 @@ func (f Fault) nodes() (all []message.NodeID) {
 	return []message.NodeID{x.Node}
 }
 
-// InjectedPrefix introduces the result of OnPurpose in a message.
+// InjectedPrefix introduces the result of DescribeFaults in a message.
 const InjectedPrefix = "injected faults: "
 
 // maxNamedFaults limits the faults that a message lists.
 const maxNamedFaults = 4
 
-// OnPurpose describes the injected faults that affect any of the nodes, or all faults if nodes is nil, each with the command that
+// DescribeFaults describes the injected faults that affect any of the nodes, or all faults if nodes is nil, each with the command that
 // ends it: "kill 0 (end with `revive 0`)". It returns "" if there are none.
-func OnPurpose(faults []Fault, nodes []message.NodeID) string {
+func DescribeFaults(faults []Fault, nodes []message.NodeID) string {
 	var words []string
 	for _, f := range faults {
 		if nodes == nil || slices.ContainsFunc(f.nodes(), func(n message.NodeID) bool { return slices.Contains(nodes, n) }) {

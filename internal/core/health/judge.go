@@ -16,7 +16,7 @@ const (
 	silent       = "silent"  // the node's process is running but does not respond
 )
 
-// evaluator holds the state of one call of Judge.
+// evaluator holds the state of one call of Evaluate.
 type evaluator struct {
 	v                View
 	cache            *Memory
@@ -30,8 +30,8 @@ type evaluator struct {
 	report           Report
 }
 
-// Judge analyzes a view and returns the report.
-func Judge(v View) Report {
+// Evaluate analyzes a view and returns the report.
+func Evaluate(v View) Report {
 	d := v.Directory
 	if d == nil {
 		d = &message.Directory{}
@@ -59,7 +59,7 @@ func Judge(v View) Report {
 
 func (j *evaluator) nodes() {
 	for _, n := range j.d.Present() {
-		s, answers := j.v.Said[n.ID]
+		s, answers := j.v.Statuses[n.ID]
 		state := j.v.Processes[n.ID]
 		switch {
 		case answers && state != "paused" && state != "dead":
@@ -98,7 +98,7 @@ func (j *evaluator) nodes() {
 
 // answers returns a node's status, and whether the node replied and is still alive.
 func (j *evaluator) answers(n message.NodeID) (message.NodeStatus, bool) {
-	s, ok := j.v.Said[n]
+	s, ok := j.v.Statuses[n]
 	return s, ok && j.states[n] == "alive"
 }
 
@@ -106,7 +106,7 @@ func (j *evaluator) answers(n message.NodeID) (message.NodeStatus, bool) {
 func (j *evaluator) detectorState(id message.NodeID) string {
 	votes := map[string]int{}
 	for _, n := range j.d.Nodes {
-		for _, b := range j.v.Said[n.ID].Detector {
+		for _, b := range j.v.Statuses[n.ID].Detector {
 			if b.Node == id && n.ID != id {
 				votes[b.State]++
 			}
@@ -261,7 +261,7 @@ func (j *evaluator) verdict(needs []need) {
 	if dead := j.died(); len(dead) > 0 && r.State == Degraded {
 		r.Verdict += "; " + alternatives([][]message.NodeID{dead}, j.states)
 	}
-	if made := OnPurpose(j.v.Faults, nil); made != "" {
+	if made := DescribeFaults(j.v.Faults, nil); made != "" {
 		r.Verdict += "; " + InjectedPrefix + made
 	}
 }

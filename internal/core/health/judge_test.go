@@ -16,19 +16,19 @@ func healthyView(n int) View {
 	s := message.Settings{Cluster: "00000000000000aa", Nodes: n, Replicas: 3, Companies: n, Memory: 1 << 30}
 	hosts := make([]string, n)
 	d := ring.Plan(s, hosts)
-	v := View{Directory: d, Said: map[message.NodeID]message.NodeStatus{}, Processes: map[message.NodeID]string{}, Clocks: map[message.NodeID]Clock{}}
+	v := View{Directory: d, Statuses: map[message.NodeID]message.NodeStatus{}, Processes: map[message.NodeID]string{}, Clocks: map[message.NodeID]Clock{}}
 	for i := range d.Nodes {
 		id := message.NodeID(i)
 		v.Processes[id] = "alive"
-		v.Said[id] = message.NodeStatus{ID: id, CaughtUp: true, Version: "v1", DiskFree: 1 << 40, DiskTotal: 2 << 40, TimeMS: 1}
+		v.Statuses[id] = message.NodeStatus{ID: id, CaughtUp: true, Version: "v1", DiskFree: 1 << 40, DiskTotal: 2 << 40, TimeMS: 1}
 		v.Clocks[id] = Clock{AheadMS: 1, WithinMS: 2}
 	}
 	for _, c := range d.Companies {
 		leader := c.Owners[0].Node
 		for _, o := range c.Owners {
-			st := v.Said[o.Node]
+			st := v.Statuses[o.Node]
 			st.Replicas = append(st.Replicas, message.ReplicaStatus{Company: c.ID, Replica: o.Replica, Leader: &leader, Term: 2, Applied: 100})
-			v.Said[o.Node] = st
+			v.Statuses[o.Node] = st
 		}
 	}
 	return v
@@ -38,14 +38,14 @@ func healthyView(n int) View {
 func without(v View, state string, nodes ...int) View {
 	for _, n := range ids(nodes...) {
 		v.Processes[n] = state
-		delete(v.Said, n)
+		delete(v.Statuses, n)
 	}
 	// The remaining owners elect a leader where they can.
 	for i := range v.Directory.Companies {
 		c := &v.Directory.Companies[i]
 		var alive []message.NodeID
 		for _, o := range c.Owners {
-			if _, ok := v.Said[o.Node]; ok {
+			if _, ok := v.Statuses[o.Node]; ok {
 				alive = append(alive, o.Node)
 			}
 		}
@@ -53,8 +53,8 @@ func without(v View, state string, nodes ...int) View {
 			continue
 		}
 		for _, o := range c.Owners {
-			for k := range v.Said[o.Node].Replicas {
-				if r := &v.Said[o.Node].Replicas[k]; r.Company == c.ID {
+			for k := range v.Statuses[o.Node].Replicas {
+				if r := &v.Statuses[o.Node].Replicas[k]; r.Company == c.ID {
 					leader := alive[0]
 					r.Leader, r.Term = &leader, 3
 				}
@@ -74,17 +74,17 @@ func faulty(v View, faults ...string) View {
 }
 
 func change(v View, n int, f func(*message.NodeStatus)) View {
-	s := v.Said[message.NodeID(n)]
+	s := v.Statuses[message.NodeID(n)]
 	f(&s)
-	v.Said[message.NodeID(n)] = s
+	v.Statuses[message.NodeID(n)] = s
 	return v
 }
 
 func TestVerdicts(t *testing.T) {
 	nobodyLeads := healthyView(3)
 	for i := range 3 {
-		for k := range nobodyLeads.Said[message.NodeID(i)].Replicas {
-			if r := &nobodyLeads.Said[message.NodeID(i)].Replicas[k]; r.Company == 2 {
+		for k := range nobodyLeads.Statuses[message.NodeID(i)].Replicas {
+			if r := &nobodyLeads.Statuses[message.NodeID(i)].Replicas[k]; r.Company == 2 {
 				r.Leader = nil
 			}
 		}
@@ -127,7 +127,7 @@ func TestVerdicts(t *testing.T) {
 		{"slow", faulty(healthyView(3), "slow 0 1 5ms", "disk slow 2 1s", "clock 1 +1s", "drop 0 1 1%", "clock 1 +2s"), Healthy, "healthy: 3 nodes, 3 companies, all replicas available; injected faults: slow 0 1 5ms (end with `heal`), disk slow 2 1s (end with `heal`), clock 1 +1s (end with `heal`), drop 0 1 1% (end with `heal`), 1 more (see `faults`)"},
 		{"nothing", View{}, Unavailable, "unavailable: no information about the cluster"},
 	} {
-		r := Judge(c.v)
+		r := Evaluate(c.v)
 		if r.State != c.state || r.Verdict != c.verdict {
 			t.Errorf("%s: %s\n got: %s\nwant: %s", c.name, r.State, r.Verdict, c.verdict)
 		}
@@ -136,7 +136,7 @@ func TestVerdicts(t *testing.T) {
 			t.Errorf("%s: %s %v", c.name, b, err)
 		}
 		for range 5 { // HEALTH4
-			if again := Judge(c.v); !reflect.DeepEqual(again, r) {
+			if again := Evaluate(c.v); !reflect.DeepEqual(again, r) {
 				t.Fatalf("%s: judged again, it is %+v, not %+v", c.name, again, r)
 			}
 		}
@@ -150,10 +150,10 @@ func TestNewOwnerThatDoesNotAnswer(t *testing.T) {
 		owners[slices.IndexFunc(owners, func(o message.Owner) bool { return o.Node == 2 })].Joining = true
 		return v
 	}
-	if c := Judge(joining(healthyView(3))).Companies[1]; c.State != Degraded || c.Why != "node 2 catching up" {
+	if c := Evaluate(joining(healthyView(3))).Companies[1]; c.State != Degraded || c.Why != "node 2 catching up" {
 		t.Errorf("while it answers: %+v", c)
 	}
-	r := Judge(joining(without(healthyView(3), "dead", 2)))
+	r := Evaluate(joining(without(healthyView(3), "dead", 2)))
 	if c := r.Companies[1]; c.State != Degraded || len(c.CatchingUp)+len(c.Missing) > 0 || c.Why != "waiting for node 2 to respond and join" {
 		t.Errorf("while it is dead: %+v", c)
 	}
@@ -164,7 +164,7 @@ func TestNewOwnerThatDoesNotAnswer(t *testing.T) {
 
 // Without nodes 1 and 2 of twenty, only some companies are unavailable, and each names the nodes that would restore it.
 func TestEachCompanyNamesNodesToRevive(t *testing.T) {
-	r := Judge(without(healthyView(20), "dead", 1, 2))
+	r := Evaluate(without(healthyView(20), "dead", 1, 2))
 	lost := 0
 	for _, c := range r.Companies {
 		switch {
@@ -198,25 +198,25 @@ func TestPaths(t *testing.T) {
 		return v
 	}
 	cut := without(without(without(line(), "dead", 0), "paused", 2), "alive", 3, 4)
-	if r := Judge(cut); !reflect.DeepEqual(r.Revive, [][]message.NodeID{ids(2)}) || !r.Exact || !strings.HasSuffix(r.Verdict, "; resume 2") || r.Nodes[3].State != "silent" {
+	if r := Evaluate(cut); !reflect.DeepEqual(r.Revive, [][]message.NodeID{ids(2)}) || !r.Exact || !strings.HasSuffix(r.Verdict, "; resume 2") || r.Nodes[3].State != "silent" {
 		t.Errorf("%s %v\n%+v", r.Verdict, r.Revive, r.Nodes)
 	}
 	behind := without(line(), "dead", 1, 2, 3)
-	for _, c := range Judge(behind).Companies {
+	for _, c := range Evaluate(behind).Companies {
 		if reflect.DeepEqual(c.Owners, ids(1, 2, 3)) && !reflect.DeepEqual(c.Revive, [][]message.NodeID{ids(1, 2), ids(1, 3), ids(2, 3)}) {
 			t.Errorf("company %s: %v", c.ID, c.Revive)
 		}
 	}
 	far := without(without(line(), "dead", 1, 2), "alive", 3, 4)
-	for _, c := range Judge(far).Companies {
+	for _, c := range Evaluate(far).Companies {
 		if reflect.DeepEqual(c.Owners, ids(2, 3, 4)) && !reflect.DeepEqual(c.Revive, [][]message.NodeID{ids(1, 2)}) {
 			t.Errorf("company %s behind two dead nodes: %v", c.ID, c.Revive)
 		}
 	}
-	if r := Judge(without(line(), "dead", 0, 1, 2, 3, 4)); !reflect.DeepEqual(r.Revive, [][]message.NodeID{ids(0, 1, 2, 3), ids(1, 2, 3, 4)}) {
+	if r := Evaluate(without(line(), "dead", 0, 1, 2, 3, 4)); !reflect.DeepEqual(r.Revive, [][]message.NodeID{ids(0, 1, 2, 3), ids(1, 2, 3, 4)}) {
 		t.Errorf("of a line without a living node: %v", r.Revive)
 	}
-	if r := Judge(without(healthyView(3), "alive", 0, 2)); !strings.HasSuffix(r.Verdict, "; reconnect 0 or 2") {
+	if r := Evaluate(without(healthyView(3), "alive", 0, 2)); !strings.HasSuffix(r.Verdict, "; reconnect 0 or 2") {
 		t.Errorf("%s", r.Verdict)
 	}
 }
@@ -225,11 +225,11 @@ func TestPaths(t *testing.T) {
 func TestRegistersThatMove(t *testing.T) {
 	v := without(healthyView(6), "dead", 4, 5)
 	v.Directory.Registers.Members = []message.Member{{Node: 0}, {Node: 1}, {Node: 2}}
-	if r := Judge(v); r.Registers.State != Healthy || r.Registers.Moving {
+	if r := Evaluate(v); r.Registers.State != Healthy || r.Registers.Moving {
 		t.Errorf("the members are there: %+v", r.Registers)
 	}
 	v.Directory.Registers.Next = []message.Member{{Node: 3}, {Node: 4}, {Node: 5}}
-	if r := Judge(v); r.Registers.Unavailable != ring.Shards || !r.Registers.Moving || !reflect.DeepEqual(r.Registers.Revive, [][]message.NodeID{ids(4), ids(5)}) {
+	if r := Evaluate(v); r.Registers.Unavailable != ring.Shards || !r.Registers.Moving || !reflect.DeepEqual(r.Registers.Revive, [][]message.NodeID{ids(4), ids(5)}) {
 		t.Errorf("of the next members one is there: %+v", r.Registers)
 	}
 }
@@ -242,7 +242,7 @@ func TestWarnings(t *testing.T) {
 	for i := range 2 {
 		change(v, i, func(s *message.NodeStatus) { s.Detector = []message.Belief{{Node: 2, State: "suspect"}} })
 	}
-	r := Judge(v)
+	r := Evaluate(v)
 	if r.State != Healthy || len(r.Warnings) != 2 || !strings.Contains(r.Warnings[0], "clock of node 1 is off by -4000 ms") || !strings.Contains(r.Warnings[1], "node 2 is responding, but") {
 		t.Errorf("%s %q", r.State, r.Warnings)
 	}
@@ -254,7 +254,7 @@ func TestDetectorTieIsDeterministic(t *testing.T) {
 	change(v, 0, func(s *message.NodeStatus) { s.Detector = []message.Belief{{Node: 2, State: "dead"}} })
 	change(v, 1, func(s *message.NodeStatus) { s.Detector = []message.Belief{{Node: 2, State: "suspect"}} })
 	for range 50 {
-		if r := Judge(v); r.Nodes[2].Detector != "suspect" {
+		if r := Evaluate(v); r.Nodes[2].Detector != "suspect" {
 			t.Fatalf("node 2 is held for %s", r.Nodes[2].Detector)
 		}
 	}
@@ -266,7 +266,7 @@ func TestNoRevivalHelpsBrokenOwners(t *testing.T) {
 	for i := range 2 {
 		change(v, i, func(s *message.NodeStatus) { s.Replicas[1].State = "its log is damaged" })
 	}
-	r := Judge(v)
+	r := Evaluate(v)
 	if r.State != Unavailable || len(r.Revive) != 0 || !strings.Contains(r.Verdict, "company 1 has no majority") || !strings.Contains(r.Verdict, "will not help") || !strings.Contains(r.Companies[1].Why, "check the logs of nodes 0,1") {
 		t.Errorf("%s\n%+v", r.Verdict, r.Companies[1])
 	}
@@ -288,7 +288,7 @@ func TestPartitionWarnings(t *testing.T) {
 		"node 0 and nodes 1,2 cannot reach each other":                                                                         faulty(healthyView(4), "partition 0>1", "drop 2 0 100%"),
 		"nodes 0,1 and nodes 2,3 consider each other dead: the network between them is partitioned, or was until a moment ago": torn,
 	} {
-		if r := Judge(v); len(r.Warnings) != 1 || r.Warnings[0] != warning {
+		if r := Evaluate(v); len(r.Warnings) != 1 || r.Warnings[0] != warning {
 			t.Errorf("%q, want %q", r.Warnings, warning)
 		}
 	}
@@ -300,10 +300,10 @@ func TestMemory(t *testing.T) {
 	for _, n := range []int{5, 12} {
 		views := []View{healthyView(n), without(healthyView(n), "dead", 1), without(healthyView(n), "dead", 1, 2, 3), without(healthyView(n), "paused", 1, 2, 3), healthyView(n)}
 		for i, v := range views {
-			want := Judge(v)
+			want := Evaluate(v)
 			v.Memory = remembers
 			for range 2 {
-				if got := Judge(v); !reflect.DeepEqual(got, want) {
+				if got := Evaluate(v); !reflect.DeepEqual(got, want) {
 					t.Errorf("%d nodes, view %d: with a memory\n%+v\nwithout\n%+v", n, i, got, want)
 				}
 			}
@@ -315,6 +315,6 @@ func BenchmarkJudgeCached(b *testing.B) {
 	v := without(healthyView(20), "dead", 1, 2, 3, 4, 5, 6, 7, 8, 9, 10)
 	v.Memory = &Memory{}
 	for b.Loop() {
-		Judge(v)
+		Evaluate(v)
 	}
 }

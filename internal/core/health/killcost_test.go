@@ -35,7 +35,7 @@ func TestKillCosts(t *testing.T) {
 		"many":                   {without(healthyView(40), "dead", 1), 2, "compan"},
 		"a company of one owner": {directoryOnly(healthyView(1)), 0, "the directory (company 0) would lose its majority and"},
 	} {
-		if got := Judge(c.view).Nodes[c.node].KillCosts; (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
+		if got := Evaluate(c.view).Nodes[c.node].KillCosts; (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
@@ -66,7 +66,7 @@ func TestKillCostsAreTrue(t *testing.T) {
 		}
 		view := func(dead []int) View { return faulty(without(healthyView(n), "dead", dead...), faults...) }
 		able := func(dead []int) (all []message.CompanyID) {
-			for _, c := range Judge(view(dead)).Companies {
+			for _, c := range Evaluate(view(dead)).Companies {
 				if c.canElect(message.NoNode, CutBy(view(nil).Faults, n), nil) {
 					all = append(all, c.ID)
 				}
@@ -74,7 +74,7 @@ func TestKillCostsAreTrue(t *testing.T) {
 			return all
 		}
 		before := able(dead)
-		for _, x := range Judge(view(dead)).Nodes {
+		for _, x := range Evaluate(view(dead)).Nodes {
 			if slices.Contains(dead, int(x.ID)) {
 				continue
 			}
@@ -95,11 +95,11 @@ func TestCutCosts(t *testing.T) {
 		"slow 0 1 5s":                 false,
 		"partition 0|1,2,3,4 --for 5": false, // the launcher will refuse it
 	} {
-		if got := Judge(five).CutCosts(fault); (got != "") != want {
+		if got := Evaluate(five).CutCosts(fault); (got != "") != want {
 			t.Errorf("%s: %q", fault, got)
 		}
 	}
-	if got := Judge(without(healthyView(3), "dead", 2)).CutCosts("drop 0 1 100%"); !strings.Contains(got, "until the fault is healed") {
+	if got := Evaluate(without(healthyView(3), "dead", 2)).CutCosts("drop 0 1 100%"); !strings.Contains(got, "until the fault is healed") {
 		t.Errorf("the last link of two: %q", got)
 	}
 }

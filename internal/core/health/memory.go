@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// Memory caches the slow parts of Judge for callers that run it every second: the state of the register shards, and the search
+// Memory caches the slow parts of Evaluate for callers that run it every second: the state of the register shards, and the search
 // for nodes to revive. Both depend only on the directory and on which nodes respond. The zero value is ready to use. It is not
 // safe for concurrent use.
 type Memory struct {

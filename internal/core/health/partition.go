@@ -22,7 +22,7 @@ func (j *evaluator) warnPartitions() {
 	}
 	held := Cuts{}
 	for _, a := range living {
-		for _, b := range j.v.Said[a].Detector {
+		for _, b := range j.v.Statuses[a].Detector {
 			if b.State == "dead" {
 				held[[2]message.NodeID{a, b.Node}] = true
 			}

@@ -50,7 +50,7 @@ func (j *evaluator) company(d *message.Company) (Company, []need) {
 		}
 	}
 	for _, n := range c.Owners {
-		if r, ok := serving[n]; ok && (applied-r.Applied > maxLag || applied > r.Applied && !j.v.Said[n].CaughtUp) && !slices.Contains(c.CatchingUp, n) {
+		if r, ok := serving[n]; ok && (applied-r.Applied > maxLag || applied > r.Applied && !j.v.Statuses[n].CaughtUp) && !slices.Contains(c.CatchingUp, n) {
 			c.CatchingUp = append(c.CatchingUp, n)
 		}
 	}

@@ -26,7 +26,7 @@ func TestWarningAfterRemoval(t *testing.T) {
 		for len(d.Nodes) < max(c.created, c.remains+1) {
 			d.Nodes = append(d.Nodes, message.Node{ID: message.NodeID(len(d.Nodes)), Gone: true})
 		}
-		r := Judge(v)
+		r := Evaluate(v)
 		if got := strings.Join(r.Warnings, "\n"); r.State != Healthy || got != c.want {
 			t.Errorf("%s: %s, with warnings %q; want %q", c.name, r.Verdict, got, c.want)
 		}

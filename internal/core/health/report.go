@@ -24,10 +24,10 @@ func worse(a, b State) State {
 	return b
 }
 
-// View is the input of Judge.
+// View is the input of Evaluate.
 type View struct {
 	Directory *message.Directory
-	Said      map[message.NodeID]message.NodeStatus // the replies of the nodes that responded
+	Statuses  map[message.NodeID]message.NodeStatus // the replies of the nodes that responded
 	Processes map[message.NodeID]string             // from the launcher, if there is one: alive, dead, paused or starting
 	Clocks    map[message.NodeID]Clock              // of the nodes that responded
 	Faults    []Fault                               // the injected faults, from the launcher
@@ -57,7 +57,7 @@ type Clock struct {
 	Unmeasured bool  `json:"-"`         // the node's version does not report its time
 }
 
-// Report is the result of Judge.
+// Report is the result of Evaluate.
 type Report struct {
 	Verdict   string             `json:"verdict"` // one line
 	State     State              `json:"state"`

@@ -9,7 +9,7 @@
 //	snapshot (List) ─▶ company (List) ─┬─▶ its state  (Lists of Bytes; package keytree writes those of the keys)
 //	                                   └─▶ its memory (Trees of Bytes)
 //
-// Keep and the other functions that follow references do not parse the texts, so a chunk store does not need to understand them.
+// Copy and the other functions that follow references do not parse the texts, so a chunk store does not need to understand them.
 //
 //	IMAGE1  A chunk's name is the SHA-256 of its kind and body. For a Tree it is the root of a binary Merkle tree over the
 //	    children's names, so five hashes per level prove the content of a page.

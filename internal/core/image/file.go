@@ -26,7 +26,7 @@ const (
 // Names is a set of names.
 type Names map[Name]struct{}
 
-// FileWriter writes chunks to a file. It is a Sink, which Keep can fill. It uses 32 bytes of memory per chunk.
+// FileWriter writes chunks to a file. It is a Sink, which Copy can fill. It uses 32 bytes of memory per chunk.
 type FileWriter struct {
 	w     io.Writer
 	frame []byte // the current frame, after 4 bytes for its length

@@ -17,7 +17,7 @@ import (
 )
 
 // bundle stores a list of one memory tree per set of pages, and a stream.
-func bundle(t tester, s *Shelf, pages ...map[uint64][]byte) Name {
+func bundle(t tester, s *MemStore, pages ...map[uint64][]byte) Name {
 	t.Helper()
 	var l ListPiece
 	for _, p := range pages {
@@ -43,11 +43,11 @@ func bundle(t tester, s *Shelf, pages ...map[uint64][]byte) Name {
 	return root
 }
 
-func save(t tester, s *Shelf, root Name, base Name, since Names) []byte {
+func save(t tester, s *MemStore, root Name, base Name, since Names) []byte {
 	t.Helper()
 	var b bytes.Buffer
 	w := NewFileWriter(&b, base, since)
-	err := Keep(w, s, root)
+	err := Copy(w, s, root)
 	if err == nil {
 		err = w.End()
 	}
@@ -57,8 +57,8 @@ func save(t tester, s *Shelf, root Name, base Name, since Names) []byte {
 	return b.Bytes()
 }
 
-// load reads a file into a Shelf, which rejects chunks that are out of order or have the wrong name.
-func load(r io.Reader, into *Shelf) (Name, error) {
+// load reads a file into a MemStore, which rejects chunks that are out of order or have the wrong name.
+func load(r io.Reader, into *MemStore) (Name, error) {
 	f, err := NewFileReader(r)
 	if err != nil {
 		return Name{}, err
@@ -106,7 +106,7 @@ func TestFile(t *testing.T) {
 		if got, err := load(bytes.NewReader(rest), there); err != nil || got != root {
 			t.Fatalf("%s came back as %s: %v", root, got, err)
 		}
-		if err := Keep(NewShelf(), there, root); err != nil {
+		if err := Copy(NewShelf(), there, root); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -196,7 +196,7 @@ func FuzzFile(f *testing.F) {
 		s := NewShelf()
 		root, err := load(bytes.NewReader(b), s)
 		if err == nil {
-			err = Keep(NewShelf(), s, root)
+			err = Copy(NewShelf(), s, root)
 		} else if message.CodeOf(err) == message.Internal {
 			t.Fatal(err)
 		}

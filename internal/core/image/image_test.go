@@ -135,7 +135,7 @@ func TestStream(t *testing.T) {
 	}
 }
 
-// Keep copies every dependency exactly once.
+// Copy copies every dependency exactly once.
 func TestKeep(t *testing.T) {
 	from, to := NewShelf(), NewShelf()
 	pages := map[uint64][]byte{}
@@ -143,7 +143,7 @@ func TestKeep(t *testing.T) {
 		pages[i*3] = []byte{1, byte(i), byte(i >> 8)}
 	}
 	root := write(t, from, pages)
-	if err := Keep(to, from, *root); err != nil {
+	if err := Copy(to, from, *root); err != nil {
 		t.Fatal(err)
 	}
 	if !maps.EqualFunc(from.pieces, to.pieces, func(a, b Piece) bool { return a.Kind == b.Kind && bytes.Equal(a.Body, b.Body) }) {
@@ -151,7 +151,7 @@ func TestKeep(t *testing.T) {
 	}
 	pages[0] = []byte{7}
 	root, before := write(t, from, pages), to.Len()
-	if err := Keep(to, from, *root); err != nil || to.Len()-before != 4 { // the page and three trees
+	if err := Copy(to, from, *root); err != nil || to.Len()-before != 4 { // the page and three trees
 		t.Errorf("%d more chunks, %v", to.Len()-before, err)
 	}
 }

@@ -20,8 +20,8 @@ type Source interface {
 	Get(names []Name) ([]Piece, error)
 }
 
-// Asker is a Source that supports concurrent requests.
-type Asker interface {
+// AsyncSource is a Source that supports concurrent requests.
+type AsyncSource interface {
 	Source
 	// Ask starts a request without blocking. The caller must call answer exactly once.
 	Ask(names []Name) (answer func() ([]Piece, error))
@@ -39,9 +39,9 @@ func getOne(src Source, n Name) (Piece, error) {
 	return got[0], nil
 }
 
-// Keep copies root and its dependencies from src to dst, root last. It skips chunks that dst has. If src is an Asker, Keep
+// Copy copies root and its dependencies from src to dst, root last. It skips chunks that dst has. If src is an AsyncSource, Copy
 // pipelines its requests, and leaves none in flight when it returns.
-func Keep(dst Sink, src Source, root Name) error {
+func Copy(dst Sink, src Source, root Name) error {
 	if is, err := dst.Have(root); is || err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ const (
 	maxPrefetch = 4  // requests in flight per level, each for up to 32 pages
 )
 
-// copier holds the arguments of Keep.
+// copier holds the arguments of Copy.
 type copier struct {
 	dst Sink
 	src Source
@@ -104,7 +104,7 @@ func (k *copier) startFetch(p Piece, from int) (*fetch, error) {
 	if len(a.names) == 0 {
 		return a, nil
 	}
-	if src, is := k.src.(Asker); is {
+	if src, is := k.src.(AsyncSource); is {
 		a.answer = src.Ask(a.names)
 	} else {
 		a.answer = func() ([]Piece, error) { return k.src.Get(a.names) }

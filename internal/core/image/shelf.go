@@ -6,18 +6,18 @@ import (
 	"dmalloc/message"
 )
 
-// Shelf is an in-memory Sink and Source, for tests and the simulation.
-type Shelf struct {
+// MemStore is an in-memory Sink and Source, for tests and the simulation.
+type MemStore struct {
 	pieces map[Name]Piece
 }
 
-func NewShelf() *Shelf { return &Shelf{pieces: map[Name]Piece{}} }
+func NewShelf() *MemStore { return &MemStore{pieces: map[Name]Piece{}} }
 
 // Len returns the number of chunks.
-func (s *Shelf) Len() int { return len(s.pieces) }
+func (s *MemStore) Len() int { return len(s.pieces) }
 
 // Put stores a chunk. It fails if n is not the chunk's hash, or if a child is missing.
-func (s *Shelf) Put(n Name, p Piece) error {
+func (s *MemStore) Put(n Name, p Piece) error {
 	below, err := p.Names()
 	if err != nil {
 		return err
@@ -36,12 +36,12 @@ func (s *Shelf) Put(n Name, p Piece) error {
 	return nil
 }
 
-func (s *Shelf) Have(n Name) (bool, error) {
+func (s *MemStore) Have(n Name) (bool, error) {
 	_, ok := s.pieces[n]
 	return ok, nil
 }
 
-func (s *Shelf) Get(names []Name) ([]Piece, error) {
+func (s *MemStore) Get(names []Name) ([]Piece, error) {
 	all := make([]Piece, len(names))
 	for i, n := range names {
 		p, ok := s.pieces[n]

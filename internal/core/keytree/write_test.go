@@ -13,7 +13,7 @@ import (
 
 // meter counts the calls of a shelf, and the bytes that pass.
 type meter struct {
-	*image.Shelf
+	*image.MemStore
 	calls, bytes int
 	failAt       int // the call that fails, if it is not 0
 }
@@ -32,16 +32,16 @@ func (m *meter) Put(n image.Name, p image.Piece) error {
 	if err := m.call(); err != nil {
 		return err
 	}
-	return m.Shelf.Put(n, p)
+	return m.MemStore.Put(n, p)
 }
 
 func (m *meter) Have(n image.Name) (bool, error) {
-	is, _ := m.Shelf.Have(n)
+	is, _ := m.MemStore.Have(n)
 	return is, m.call()
 }
 
 func (m *meter) Get(names []image.Name) ([]image.Piece, error) {
-	got, err := m.Shelf.Get(names)
+	got, err := m.MemStore.Get(names)
 	for _, p := range got {
 		m.bytes += len(p.Body)
 	}
@@ -73,7 +73,7 @@ func TestRootDependsOnlyOnTheKeys(t *testing.T) {
 			case 0:
 				shelf = image.NewShelf()
 			case 1:
-				if _, err := frozen.Write(&meter{Shelf: shelf, failAt: 1}, last); !errors.Is(err, errInjected) {
+				if _, err := frozen.Write(&meter{MemStore: shelf, failAt: 1}, last); !errors.Is(err, errInjected) {
 					t.Fatalf("seed %d, round %d: the sink failed, but Write returned %v", seed, round, err)
 				}
 			}
@@ -115,7 +115,7 @@ func TestWorkDependsOnTheChange(t *testing.T) {
 		}
 		mustWrite(t, tree.Snapshot(), shelf, last)
 		const rounds = 30
-		writes, reads := &meter{Shelf: shelf}, &meter{Shelf: shelf}
+		writes, reads := &meter{MemStore: shelf}, &meter{MemStore: shelf}
 		for round := range rounds {
 			key := userKey(round * 7919 % (2 * n)) // exists if round is even
 			tree.Put(key, Entry{Version: 2})

@@ -2,11 +2,11 @@
 // explains the whole design. Package cache is the holder's side, and packages lessor and holder send the messages.
 //
 //	            apply (every owner, no clock)                  the leader only (its clock, as an argument)
-//	LEASE ────▶ Table.Grant ──▶ granted ─────────────────────▶ Watch.Seen
-//	                        └─▶ conflict ────────────────────▶ Watch.Ask ──▶ REVOKE to the holders
-//	WRITE ────▶ Table.Writes, Table.Over                       Watch.Consent ◀── their replies
-//	EXPIRE ───▶ Table.End ◀─────────────────────────────────── Watch.Ripe, Watch.Next
-//	                      ───────────────────────────────────▶ Watch.Ended
+//	LEASE ────▶ Table.Grant ──▶ granted ─────────────────────▶ Timers.Granted
+//	                        └─▶ conflict ────────────────────▶ Timers.ToRevoke ──▶ REVOKE to the holders
+//	WRITE ────▶ Table.MayWrite, Table.Overlapping              Timers.Released ◀── their replies
+//	EXPIRE ───▶ Table.End ◀─────────────────────────────────── Timers.ToExpire, Timers.Next
+//	                      ───────────────────────────────────▶ Timers.Ended
 //
 // Table is part of a company's replicated state. It depends only on the log, and stores durations rather than times.
 //
@@ -18,7 +18,7 @@
 //	LEASE22  All leases of a node belong to one session. A request from a newer session ends the leases of older ones.
 //	LEASE23  A table holds at most MaxLeases leases. Beyond that, Grant returns Busy.
 //
-// Watch tracks expiry times for the leader. It times a lease from when this node applied the grant, which is after the holder
+// Timers tracks expiry times for the leader. It times a lease from when this node applied the grant, which is after the holder
 // started its timer, and it waits longer than the holder does (LEASE13). A new leader times the leases that it found in a
 // snapshot from its own TERM entry. The rules tolerate clock drift of up to 1%. They rely only on the clocks of the holders and
 // of the leader of the highest term, because the decisions of an earlier leader are rejected by their term (LEASE4).

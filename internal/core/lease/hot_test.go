@@ -19,10 +19,10 @@ func hot(testing.TB) []allocs.Operation {
 	next := func() uint64 { i += 7919; return i % (3 * many) }
 	return []allocs.Operation{
 		{Name: "find the leases on a page", Most: 0, Do: func() {
-			for range table.Over(next(), 1) {
+			for range table.Overlapping(next(), 1) {
 			}
 		}},
-		{Name: "check a write token", Most: 0, Do: func() { table.Writes(next()%many, next(), 1) }},
+		{Name: "check a write token", Most: 0, Do: func() { table.MayWrite(next()%many, next(), 1) }},
 		{Name: "check the queue", Most: 0, Do: func() { queue.Free(next(), 1, true) }},
 		{Name: "grant and end", Most: 18, Do: func() {
 			o := table.Grant(0, Lease{First: 4 * many, Pages: 1, Node: 1, Session: 1, Length: 1})

@@ -109,7 +109,7 @@ type holder struct {
 
 type leader struct {
 	term  uint64
-	watch *Watch
+	watch *Timers
 }
 
 type cluster struct {
@@ -134,7 +134,7 @@ func (c *cluster) fastClock() time.Duration { return time.Duration(c.now) * ms *
 
 func newCluster(f bug, s *scenario) *cluster {
 	c := &cluster{bug: f, term: 1, table: New(), scenario: s, left: s.budget, leaders: []leader{{1, NewWatch()}}}
-	c.leaders[0].watch.Led(nil, 0)
+	c.leaders[0].watch.BecameLeader(nil, 0)
 	for i := range c.holders {
 		c.holders[i] = holder{cached: [pages]int8{-1, -1}, writing: -1, left: s.budget}
 	}
@@ -150,8 +150,8 @@ func (c *cluster) clone() *cluster {
 	return &d
 }
 
-func cloneWatch(w *Watch) *Watch {
-	d := &Watch{leads: w.leads, leases: maps.Clone(w.leases)}
+func cloneWatch(w *Timers) *Timers {
+	d := &Timers{leads: w.leads, leases: maps.Clone(w.leases)}
 	for token, x := range d.leases {
 		y := *x
 		d.leases[token] = &y
@@ -183,7 +183,7 @@ func (c *cluster) check() {
 			continue
 		}
 		stands := false
-		for l := range c.table.Over(h.lease.First, h.lease.Pages) {
+		for l := range c.table.Overlapping(h.lease.First, h.lease.Pages) {
 			stands = stands || l.Node == h.lease.Node && l.Covers(h.lease.First, h.lease.Pages) && (l.Exclusive || !h.lease.Exclusive)
 		}
 		if !stands {
@@ -237,8 +237,8 @@ func (c *cluster) key() string {
 			x := l.watch.leases[token]
 			num(int64(token), max(0, int64((x.since+expiryDelay(x.Length)-c.fastClock())/ms)))
 			yes(x.released)
-			yes(c.fastClock()-x.revokedAt < Again)
-			yes(c.fastClock()-x.proposedAt < Again)
+			yes(c.fastClock()-x.revokedAt < RetryInterval)
+			yes(c.fastClock()-x.proposedAt < RetryInterval)
 		}
 		num(-1)
 	}

@@ -43,7 +43,7 @@ func (c *cluster) moves() (all []move) {
 		}
 	}
 	for i := range c.leaders {
-		if len(cloneWatch(c.leaders[i].watch).Ripe(c.fastClock())) > 0 {
+		if len(cloneWatch(c.leaders[i].watch).ToExpire(c.fastClock())) > 0 {
 			add(func(c *cluster) { c.expire(i) }, "leader %d looks at its clock", i)
 		}
 	}
@@ -168,7 +168,7 @@ func (c *cluster) arrive(f packet) {
 		if c.bug != forgetsRevoke {
 			h.floor = max(h.floor, f.lease.Token)
 		}
-		c.leaders[f.leader].watch.Consent(f.lease.Token)
+		c.leaders[f.leader].watch.Released(f.lease.Token)
 	case released:
 		c.end(f.lease.Token)
 	case expired:
@@ -198,7 +198,7 @@ func (c *cluster) grant(f packet, i int) {
 		return // LEASE4: fenced, and retried at another leader
 	}
 	if c.bug == weakened && !f.lease.Exclusive || c.bug == shortened {
-		for l := range c.table.Over(f.lease.First, f.lease.Pages) {
+		for l := range c.table.Overlapping(f.lease.First, f.lease.Pages) {
 			if l.Node == f.lease.Node && f.lease.Covers(l.First, l.Pages) && (c.bug == weakened || f.lease.Exclusive || !l.Exclusive) {
 				c.end(l.Token)
 			}
@@ -220,12 +220,12 @@ func (c *cluster) grant(f packet, i int) {
 			watched.Length = watched.Length * 100 / 101
 		}
 		for _, l := range c.leaders {
-			l.watch.Seen(watched, c.fastClock())
+			l.watch.Granted(watched, c.fastClock())
 		}
 		f.kind, f.lease = granted, out.Lease
 		c.send(f)
 	case message.Leased:
-		c.revoke(out.Against, i)
+		c.revoke(out.Conflicts, i)
 	default:
 		c.dequeue(f)
 		c.holders[f.holder].asking = false
@@ -237,7 +237,7 @@ func (c *cluster) revoke(against []Lease, i int) {
 	for _, l := range against {
 		tokens = append(tokens, l.Token)
 	}
-	for _, l := range c.leaders[i].watch.Ask(tokens, c.fastClock()) {
+	for _, l := range c.leaders[i].watch.ToRevoke(tokens, c.fastClock()) {
 		c.send(packet{kind: revoke, holder: int8(l.Node), leader: int8(i), lease: l})
 	}
 }
@@ -261,13 +261,13 @@ func (c *cluster) acceptGrant(f packet) {
 func (c *cluster) write(f packet, i int) {
 	p := f.lease.First
 	if f.holder < 0 && c.bug != fenceSkipped {
-		if against := slices.Collect(c.table.Over(p, 1)); len(against) > 0 {
+		if against := slices.Collect(c.table.Overlapping(p, 1)); len(against) > 0 {
 			c.revoke(against, i)
 			return
 		}
 	}
 	c.dequeue(f)
-	if f.holder < 0 || c.table.Writes(f.lease.Token, p, 1) || c.bug == fenceSkipped || c.bug == olderToken && f.lease.Token <= c.table.Last() {
+	if f.holder < 0 || c.table.MayWrite(f.lease.Token, p, 1) || c.bug == fenceSkipped || c.bug == olderToken && f.lease.Token <= c.table.Last() {
 		c.committed[p], c.writer[p] = f.value, f.holder
 	}
 	if f.holder >= 0 {
@@ -278,7 +278,7 @@ func (c *cluster) write(f packet, i int) {
 // expire proposes EXPIRE for the leases that are due according to leader i.
 func (c *cluster) expire(i int) {
 	w := c.leaders[i].watch
-	for _, token := range w.Ripe(c.fastClock()) {
+	for _, token := range w.ToExpire(c.fastClock()) {
 		c.arrive(packet{kind: expired, leader: int8(i), lease: Lease{Token: token}})
 	}
 }
@@ -288,7 +288,7 @@ func (c *cluster) changeLeader() {
 	c.left.changes--
 	c.term++
 	l := leader{c.term, NewWatch()}
-	l.watch.Led(slices.Collect(c.table.All()), c.fastClock())
+	l.watch.BecameLeader(slices.Collect(c.table.All()), c.fastClock())
 	if c.bug == newLeaderSkipsWait {
 		for _, x := range l.watch.leases {
 			x.since = never

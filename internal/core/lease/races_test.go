@@ -315,7 +315,7 @@ func TestNewerSession(t *testing.T) {
 	}
 	l.First, l.Pages, l.Session = 1, 1, 4
 	out := s.table.Grant(0, l)
-	if out.Code != message.Done || len(out.Ended) != 1 || s.table.Writes(1, 0, 1) || !s.table.Writes(2, 1, 1) {
+	if out.Code != message.Done || len(out.Ended) != 1 || s.table.MayWrite(1, 0, 1) || !s.table.MayWrite(2, 1, 1) {
 		t.Errorf("%+v", out)
 	}
 	l.Session = 3

@@ -46,14 +46,14 @@ func (t *Table) Last() uint64 { return t.last }
 
 // Outcome is the result of a LEASE.
 type Outcome struct {
-	Code    message.Code // Done, Leased, Fenced, InvalidArgument or Busy
-	Lease   Lease        // the new lease, if Code is Done
-	Ended   []Lease      // leases that the request ended; those of older sessions end even if it is rejected
-	Against []Lease      // Leased: up to MaxShown conflicts; Fenced: a newer session's lease; InvalidArgument: the node's own
+	Code      message.Code // Done, Leased, Fenced, InvalidArgument or Busy
+	Lease     Lease        // the new lease, if Code is Done
+	Ended     []Lease      // leases that the request ended; those of older sessions end even if it is rejected
+	Conflicts []Lease      // Leased: up to MaxConflicts conflicts; Fenced: a newer session's lease; InvalidArgument: the node's own
 }
 
-// MaxShown is the most conflicting leases that an Outcome lists. A retry reports the rest once those have ended.
-const MaxShown = 256
+// MaxConflicts is the most conflicting leases that an Outcome lists. A retry reports the rest once those have ended.
+const MaxConflicts = 256
 
 // Grant grants want and assigns its token, or reports why it cannot. index is the log index of the request.
 func (t *Table) Grant(index uint64, want Lease) Outcome {
@@ -63,7 +63,7 @@ func (t *Table) Grant(index uint64, want Lease) Outcome {
 	var out Outcome
 	ordered.DescendFrom(t.byNode, Lease{Node: want.Node, Session: math.MaxUint64, Token: math.MaxUint64}, func(l Lease) bool {
 		if l.Node == want.Node && l.Session > want.Session {
-			out = Outcome{Code: message.Fenced, Against: []Lease{l}}
+			out = Outcome{Code: message.Fenced, Conflicts: []Lease{l}}
 		}
 		return false
 	})
@@ -74,16 +74,16 @@ func (t *Table) Grant(index uint64, want Lease) Outcome {
 		out.Ended = t.EndAll(want.Node, want.Session-1)
 	}
 	var own []Lease
-	for l := range t.Over(want.First, want.Pages) {
+	for l := range t.Overlapping(want.First, want.Pages) {
 		switch {
 		case l.Node == want.Node && (!want.Covers(l.First, l.Pages) || want.weaker(l)):
-			out.Code, out.Against = message.InvalidArgument, []Lease{l}
+			out.Code, out.Conflicts = message.InvalidArgument, []Lease{l}
 			return out
 		case l.Node == want.Node:
 			own = append(own, l)
 			want.Length = max(want.Length, l.Length)
-		case (l.Exclusive || want.Exclusive) && len(out.Against) < MaxShown:
-			out.Code, out.Against = message.Leased, append(out.Against, l)
+		case (l.Exclusive || want.Exclusive) && len(out.Conflicts) < MaxConflicts:
+			out.Code, out.Conflicts = message.Leased, append(out.Conflicts, l)
 		}
 	}
 	if out.Code != message.Done {
@@ -131,15 +131,15 @@ func (t *Table) EndAll(node message.NodeID, session uint64) (ended []Lease) {
 // Get returns the lease with the given token, if it exists.
 func (t *Table) Get(token uint64) (Lease, bool) { return t.byToken.Get(Lease{Token: token}) }
 
-// Writes reports whether token permits a write to the pages: its lease exists, is exclusive and covers them (LEASE2).
-func (t *Table) Writes(token, first, pages uint64) bool {
+// MayWrite reports whether token permits a write to the pages: its lease exists, is exclusive and covers them (LEASE2).
+func (t *Table) MayWrite(token, first, pages uint64) bool {
 	l, ok := t.Get(token)
 	return ok && l.Exclusive && l.Covers(first, pages)
 }
 
-// Over iterates over the leases that overlap the pages, ordered by first page and token. The table must not change during the
+// Overlapping iterates over the leases that overlap the pages, ordered by first page and token. The table must not change during the
 // iteration.
-func (t *Table) Over(first, pages uint64) iter.Seq[Lease] {
+func (t *Table) Overlapping(first, pages uint64) iter.Seq[Lease] {
 	return func(yield func(Lease) bool) { t.pages.overlapping(first, first+pages, yield) }
 }
 

@@ -95,12 +95,12 @@ func TestTableAgainstList(t *testing.T) {
 				if code == message.Done && token <= before {
 					t.Fatalf("LEASE21: token %d after %d", token, before)
 				}
-				for _, l := range out.Against {
+				for _, l := range out.Conflicts {
 					if code == message.Leased && (l.Node == want.Node || !l.Touches(want.First, want.Pages)) {
 						t.Fatalf("%+v does not conflict with %+v", l, want)
 					}
 				}
-				if (code == message.Leased) != (code != message.InvalidArgument && code != message.Fenced && len(out.Against) > 0) {
+				if (code == message.Leased) != (code != message.InvalidArgument && code != message.Fenced && len(out.Conflicts) > 0) {
 					t.Fatalf("%+v", out)
 				}
 				if !slices.Equal(slices.Collect(copied.All()), was) || copied.Check() != nil {
@@ -130,13 +130,13 @@ func TestTableAgainstList(t *testing.T) {
 				}
 				first, pages := rapid.Uint64Range(0, 20).Draw(t, "over"), rapid.Uint64Range(1, 8).Draw(t, "pages")
 				over := list.over(first, pages)
-				if got := slices.Collect(table.Over(first, pages)); !slices.Equal(got, over) {
+				if got := slices.Collect(table.Overlapping(first, pages)); !slices.Equal(got, over) {
 					t.Fatalf("over %d+%d are %v; want %v", first, pages, got, over)
 				}
 				n := token()
 				i := slices.IndexFunc(list.leases, func(l Lease) bool { return l.Token == n })
 				writes := i >= 0 && list.leases[i].Exclusive && list.leases[i].First <= first && first+pages <= list.leases[i].End()
-				if table.Writes(n, first, pages) != writes {
+				if table.MayWrite(n, first, pages) != writes {
 					t.Fatalf("Writes(%d, %d, %d) is not %v", n, first, pages, writes)
 				}
 				again, err := Restore(table.Last(), slices.Collect(table.All()))
@@ -184,8 +184,8 @@ func TestFullTable(t *testing.T) {
 	if out := table.Grant(0, Lease{First: 0, Pages: 1, Session: 1, Length: 1, Exclusive: true}); out.Code != message.Done {
 		t.Errorf("in the place of another: %+v", out)
 	}
-	if out := table.Grant(0, Lease{First: 0, Pages: MaxLeases, Node: 8, Session: 1, Length: 1, Exclusive: true}); out.Code != message.Leased || len(out.Against) != MaxShown {
-		t.Errorf("over all: %s, %d in the way", out.Code, len(out.Against))
+	if out := table.Grant(0, Lease{First: 0, Pages: MaxLeases, Node: 8, Session: 1, Length: 1, Exclusive: true}); out.Code != message.Leased || len(out.Conflicts) != MaxConflicts {
+		t.Errorf("over all: %s, %d in the way", out.Code, len(out.Conflicts))
 	}
 	if err := table.Check(); err != nil {
 		t.Error(err)
@@ -243,7 +243,7 @@ func BenchmarkOver(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for i := uint64(0); b.Loop(); i++ {
-		for range table.Over(i*7919%(3*MaxLeases), 4) {
+		for range table.Overlapping(i*7919%(3*MaxLeases), 4) {
 		}
 	}
 }

@@ -16,21 +16,21 @@ func shared(token, length uint64) Lease {
 // snapshot.
 func TestWatchExpiryTimes(t *testing.T) {
 	w := NewWatch()
-	w.Seen(shared(1, 1000), 100*ms)
-	w.Found([]Lease{shared(1, 1000), shared(2, 1000)}, 150*ms)
-	if got := w.Ripe(time.Hour); got != nil || w.Ask([]uint64{1}, 0) != nil {
+	w.Granted(shared(1, 1000), 100*ms)
+	w.Restored([]Lease{shared(1, 1000), shared(2, 1000)}, 150*ms)
+	if got := w.ToExpire(time.Hour); got != nil || w.ToRevoke([]uint64{1}, 0) != nil {
 		t.Errorf("a follower expires %v", got)
 	}
-	w.Led([]Lease{shared(1, 1000), shared(2, 1000), shared(3, 2000)}, 500*ms)
+	w.BecameLeader([]Lease{shared(1, 1000), shared(2, 1000), shared(3, 2000)}, 500*ms)
 	for _, c := range []struct {
 		at   time.Duration
 		ripe []uint64
 		next time.Duration
 	}{
-		{500 * ms, nil, 610 * ms}, {1110*ms - 1, nil, 1}, {1110 * ms, []uint64{1}, Again}, {1300 * ms, nil, 10 * ms}, {1310 * ms, []uint64{1}, Again},
-		{1510 * ms, []uint64{1, 2}, Again}, {2520 * ms, []uint64{1, 2, 3}, Again},
+		{500 * ms, nil, 610 * ms}, {1110*ms - 1, nil, 1}, {1110 * ms, []uint64{1}, RetryInterval}, {1300 * ms, nil, 10 * ms}, {1310 * ms, []uint64{1}, RetryInterval},
+		{1510 * ms, []uint64{1, 2}, RetryInterval}, {2520 * ms, []uint64{1, 2, 3}, RetryInterval},
 	} {
-		if got := w.Ripe(c.at); !slices.Equal(got, c.ripe) {
+		if got := w.ToExpire(c.at); !slices.Equal(got, c.ripe) {
 			t.Errorf("at %s Ripe returned %v; want %v", c.at, got, c.ripe)
 		}
 		if next, ok := w.Next(c.at); !ok || next != c.next {
@@ -41,23 +41,23 @@ func TestWatchExpiryTimes(t *testing.T) {
 		t.Error("what is left of lease 3 at 600 ms is", w.Left(3, 600*ms))
 	}
 	w.Ended(1)
-	w.Lost()
-	if _, ok := w.Next(0); ok || w.Ripe(time.Hour) != nil || w.Leads() {
+	w.SteppedDown()
+	if _, ok := w.Next(0); ok || w.ToExpire(time.Hour) != nil || w.Leads() {
 		t.Error("a deposed leader expires leases")
 	}
 }
 
-// LEASE14: a holder's reply to REVOKE allows an early EXPIRE. REVOKE is repeated at most once per Again.
+// LEASE14: a holder's reply to REVOKE allows an early EXPIRE. REVOKE is repeated at most once per RetryInterval.
 func TestWatchRevokes(t *testing.T) {
 	w := NewWatch()
-	w.Led(nil, 0)
+	w.BecameLeader(nil, 0)
 	for token := range uint64(3) {
-		w.Seen(shared(token+1, 1000), 0)
+		w.Granted(shared(token+1, 1000), 0)
 	}
 	ask := func(now time.Duration, want ...uint64) {
 		t.Helper()
 		var got []uint64
-		for _, l := range w.Ask([]uint64{3, 1, 9, 2}, now) {
+		for _, l := range w.ToRevoke([]uint64{3, 1, 9, 2}, now) {
 			got = append(got, l.Token)
 		}
 		if !slices.Equal(got, want) {
@@ -65,22 +65,22 @@ func TestWatchRevokes(t *testing.T) {
 		}
 	}
 	ask(0, 3, 1, 2)
-	ask(Again - 1)
-	w.Consent(1)
-	w.Consent(8)
-	if got := w.Ripe(10 * ms); !slices.Equal(got, []uint64{1}) {
+	ask(RetryInterval - 1)
+	w.Released(1)
+	w.Released(8)
+	if got := w.ToExpire(10 * ms); !slices.Equal(got, []uint64{1}) {
 		t.Errorf("Ripe returned %v", got)
 	}
-	if next, ok := w.Next(10 * ms); !ok || next != Again {
+	if next, ok := w.Next(10 * ms); !ok || next != RetryInterval {
 		t.Errorf("the next is in %s", next)
 	}
 	w.Ended(1)
-	ask(Again, 3, 2)
-	w.Consent(2)
-	w.Lost() // forgets the holders' replies
-	w.Consent(3)
-	w.Led([]Lease{shared(2, 1000), shared(3, 1000)}, 300*ms)
-	if got := w.Ripe(310 * ms); got != nil {
+	ask(RetryInterval, 3, 2)
+	w.Released(2)
+	w.SteppedDown() // forgets the holders' replies
+	w.Released(3)
+	w.BecameLeader([]Lease{shared(2, 1000), shared(3, 1000)}, 300*ms)
+	if got := w.ToExpire(310 * ms); got != nil {
 		t.Errorf("Ripe returned %v", got)
 	}
 	ask(310*ms, 3, 2)

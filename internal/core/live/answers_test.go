@@ -30,8 +30,8 @@ func TestAnswersSurviveWithTheirChanges(t *testing.T) {
 				m.Seq, m.Low, m.Data = 1, 1, message.AppendItem(nil, &x)
 				copy(m.Client[:], id)
 				b.set.LogAnswers = true
-				step := b.set.Judge(m, []message.Item{x}, 0, nil)
-				if step.Lacks {
+				step := b.set.Plan(m, []message.Item{x}, 0, nil)
+				if step.MustWait {
 					t.Skip("it waits for a write-back")
 				}
 				if b.set.Accept(&step); b.set.Space() == 0 || b.set.Space() > step.Space {
@@ -42,10 +42,10 @@ func TestAnswersSurviveWithTheirChanges(t *testing.T) {
 			"write back": func(t *rapid.T) {
 				m := message.New(message.PAGEOUT)
 				m.Term = b.term
-				m.Data, _ = b.set.Out(1000)
+				m.Data, _ = b.set.NextWriteBack(1000)
 				if r := b.apply(m); rapid.Bool().Draw(t, "the reply is lost") {
 					b.set.Failed()
-				} else if b.set.Kept(r.Data); !b.set.Dirty() && b.set.Space() != 0 {
+				} else if b.set.WriteBackDone(r.Data); !b.set.Dirty() && b.set.Space() != 0 {
 					t.Fatalf("a clean set needs %d bytes", b.set.Space())
 				}
 			},

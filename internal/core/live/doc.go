@@ -1,8 +1,8 @@
 // Package live is the write-back cache from which a company's leader serves the documents of live namespaces. It has no clock and
 // does no I/O: package documents passes in the requests and the results of the write-backs.
 //
-//	request ─▶ Judge ─▶ still the leader? ─▶ Accept ─▶ reply, change feed
-//	                                            └─▶ dirty queue ─▶ Out ──PAGEOUT──▶ log ─▶ Kept
+//	request ─▶ Plan ─▶ still the leader? ─▶ Accept ─▶ reply, change feed
+//	                                           └─▶ dirty queue ─▶ NextWriteBack ──PAGEOUT──▶ log ─▶ WriteBackDone
 //
 //	LIVE1  Versions increase across all documents of a Set, and each is issued once. They are reserved in the log, so a later
 //	    leader's versions are greater.

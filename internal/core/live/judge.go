@@ -30,9 +30,9 @@ func Change(items []message.Item) (at int, ok bool) {
 
 // Step is the planned effect of a request.
 type Step struct {
-	Answer *message.Message
-	Lacks  bool   // the request must wait for the next write-back, which reserves versions and flushes replies
-	Space  uint64 // what Set.Space may be after Accept; 0 if the step stores nothing
+	Answer   *message.Message
+	MustWait bool   // the request must wait for the next write-back, which reserves versions and flushes replies
+	Space    uint64 // what Set.Space may be after Accept; 0 if the step stores nothing
 
 	doc     *doc // nil if there is nothing to accept
 	m       *message.Message
@@ -43,13 +43,13 @@ type Step struct {
 	version uint64 // 0 if it removes the document
 }
 
-// Judge plans a CHANGE whose modifying item is items[at]. The document must be loaded, and the request must not be a duplicate.
+// Plan plans a CHANGE whose modifying item is items[at]. The document must be loaded, and the request must not be a duplicate.
 // version supplies the versions of keys that are not in the Set.
-func (s *Set) Judge(m *message.Message, items []message.Item, at int, version func(key []byte) uint64) Step {
+func (s *Set) Plan(m *message.Message, items []message.Item, at int, version func(key []byte) uint64) Step {
 	x := &items[at]
 	d := s.docs[string(x.Key)]
 	if d.answers.bytes >= maxUnlogged && !d.full {
-		return Step{Lacks: true}
+		return Step{MustWait: true}
 	}
 	step, next := Step{doc: d, m: m}, x.Data
 	var report []byte
@@ -95,7 +95,7 @@ func (s *Set) Judge(m *message.Message, items []message.Item, at int, version fu
 	case d.full && x.Kind != message.DropKey:
 		return refuse(m.Answer(message.OutOfMemory, "the document's company is out of space; nothing was changed; delete other documents, free allocations or add nodes"))
 	case s.Left() == 0:
-		return Step{Lacks: true}
+		return Step{MustWait: true}
 	}
 	step.changes, step.kind, step.value = true, x.Kind, next
 	if x.Kind != message.DropKey {
@@ -109,7 +109,7 @@ func (s *Set) Judge(m *message.Message, items []message.Item, at int, version fu
 	return step
 }
 
-// Accept applies the step that Judge has just returned. It returns the row for the change feed, or nil if nothing changed.
+// Accept applies the step that Plan has just returned. It returns the row for the change feed, or nil if nothing changed.
 func (s *Set) Accept(step *Step) *message.FeedRow {
 	if step.doc == nil {
 		return nil

@@ -135,9 +135,9 @@ func (s *Set) forget(d *doc) {
 	s.bytes -= d.size()
 }
 
-// Out returns documents that are not in the log yet, the oldest changes first: up to most bytes, and at least one document. The caller
-// reports the outcome to Kept or Failed before it calls Out again.
-func (s *Set) Out(most int) (rows []byte, n int) {
+// NextWriteBack returns documents that are not in the log yet, the oldest changes first: up to most bytes, and at least one document. The caller
+// reports the outcome to WriteBackDone or Failed before it calls NextWriteBack again.
+func (s *Set) NextWriteBack(most int) (rows []byte, n int) {
 	s.sending = 0
 	for _, d := range s.queue {
 		r := message.FeedRow{Key: []byte(d.key), Version: d.version, Before: d.logged}
@@ -157,9 +157,9 @@ func (s *Set) Out(most int) (rows []byte, n int) {
 	return rows, n
 }
 
-// Kept processes the results for the rows from the last Out. lost lists the documents that someone else has changed in the log.
+// WriteBackDone processes the results for the rows from the last NextWriteBack. lost lists the documents that someone else has changed in the log.
 // again reports that some rows must be resent, because an earlier attempt may have succeeded.
-func (s *Set) Kept(results []byte) (lost []string, again bool) {
+func (s *Set) WriteBackDone(results []byte) (lost []string, again bool) {
 	sent := s.queue[:s.inFlight]
 	s.queue = append([]*doc(nil), s.queue[s.inFlight:]...)
 	s.settled += uint64(s.inFlight)
@@ -171,7 +171,7 @@ func (s *Set) Kept(results []byte) (lost []string, again bool) {
 		case company.PagedOut:
 			d.logged, d.full, d.uncertain = d.sent, false, nil
 			d.answers.logged()
-		case company.PageNoRoom:
+		case company.PageNoSpace:
 			d.full = true
 		default:
 			d.uncertain = slices.DeleteFunc(d.uncertain, func(v uint64) bool { return v == d.sent }) // had the log this version, it would not have refused
@@ -226,10 +226,10 @@ type Mark struct {
 	inFlight bool // rows were in flight, and their documents may already have had newer changes
 }
 
-// Mark returns the mark of this moment. Until it has passed, the caller hands it to Extend after each Kept.
+// Mark returns the mark of this moment. Until it has passed, the caller hands it to Extend after each WriteBackDone.
 func (s *Set) Mark() Mark { return Mark{s.queued, s.inFlight > 0} }
 
-// Extend makes m cover the documents that Kept has queued again, if they may still have changes from before m. again is Kept's
+// Extend makes m cover the documents that WriteBackDone has queued again, if they may still have changes from before m. again is WriteBackDone's
 // result. Rows that were sent after m have all those changes, so constant edits cannot keep m from passing.
 func (s *Set) Extend(m *Mark, again bool) {
 	if again || m.inFlight {

@@ -71,7 +71,7 @@ func TestSet(t *testing.T) {
 		n := 0
 		keys := rapid.SampledFrom(b.keys())
 		out := func(t *rapid.T, fate int) {
-			rows, sent := b.set.Out(rapid.IntRange(1, 400).Draw(t, "bytes"))
+			rows, sent := b.set.NextWriteBack(rapid.IntRange(1, 400).Draw(t, "bytes"))
 			if sent == 0 {
 				return
 			}
@@ -86,7 +86,7 @@ func TestSet(t *testing.T) {
 				b.set.Failed()
 				return
 			}
-			if lost, _ := b.set.Kept(r.Data); len(lost) > 0 {
+			if lost, _ := b.set.WriteBackDone(r.Data); len(lost) > 0 {
 				t.Fatalf("the log is said to have other versions of %q", lost)
 			}
 		}
@@ -105,8 +105,8 @@ func TestSet(t *testing.T) {
 				}
 				m := message.New(message.CHANGE)
 				items := []message.Item{x}
-				step := b.set.Judge(m, items, 0, nil)
-				if step.Lacks {
+				step := b.set.Plan(m, items, 0, nil)
+				if step.MustWait {
 					t.Skip("no versions")
 				}
 				if step.Answer.Status != message.Done {
@@ -171,9 +171,9 @@ func TestLateRows(t *testing.T) {
 		}
 		m := put("old")
 		items, _ := message.ParseItems(m.Data)
-		step := b.set.Judge(m, items, 0, nil)
+		step := b.set.Plan(m, items, 0, nil)
 		b.set.Accept(&step)
-		rows, _ := b.set.Out(1000)
+		rows, _ := b.set.NextWriteBack(1000)
 		late := message.New(message.PAGEOUT)
 		late.Term, late.Data = b.term, rows
 		if rapid.Bool().Draw(t, "other leader") {
@@ -187,7 +187,7 @@ func TestLateRows(t *testing.T) {
 			return
 		}
 		b.apply(put("new"))
-		lost, _ := b.set.Kept(b.apply(late).Data)
+		lost, _ := b.set.WriteBackDone(b.apply(late).Data)
 		if _, value := b.load(key); string(value) != "new" || !slices.Equal(lost, []string{key}) {
 			t.Fatalf("%q, %q", value, lost)
 		}
@@ -202,13 +202,13 @@ func TestMarkUnderConstantChanges(t *testing.T) {
 		acknowledged := map[string]uint64{}
 		change := func() {
 			key := rapid.SampledFrom(b.keys()).Draw(t, "key")
-			step := b.set.Judge(message.New(message.CHANGE), []message.Item{{Kind: message.SetKey, Key: []byte(key), Value: 1, Data: []byte("x")}}, 0, nil)
+			step := b.set.Plan(message.New(message.CHANGE), []message.Item{{Kind: message.SetKey, Key: []byte(key), Value: 1, Data: []byte("x")}}, 0, nil)
 			acknowledged[key] = b.set.Accept(&step).Version
 		}
 		m := message.New(message.PAGEOUT)
 		m.Term = b.term
 		change()
-		m.Data, _ = b.set.Out(1000)
+		m.Data, _ = b.set.NextWriteBack(1000)
 		change()
 		mark, want := b.set.Mark(), maps.Clone(acknowledged)
 		for round := 0; !b.set.Passed(mark); round++ {
@@ -216,9 +216,9 @@ func TestMarkUnderConstantChanges(t *testing.T) {
 				t.Fatal("the mark has not passed after two write-backs")
 			}
 			change()
-			_, again := b.set.Kept(b.apply(m).Data)
+			_, again := b.set.WriteBackDone(b.apply(m).Data)
 			b.set.Extend(&mark, again)
-			m.Data, _ = b.set.Out(1000)
+			m.Data, _ = b.set.NextWriteBack(1000)
 		}
 		for key, version := range want {
 			if logged, _ := b.load(key); logged < version {

@@ -14,15 +14,17 @@ type Times struct {
 	Phase time.Duration
 }
 
-// Look returns how often an idle replica needs a Step. One that is awake needs a Step every Tick.
-func (t Times) Look() time.Duration { return time.Duration(t.Election) * t.Tick / 3 }
+// IdleStep returns how often an idle replica needs a Step. One that is awake needs a Step every Tick.
+func (t Times) IdleStep() time.Duration { return time.Duration(t.Election) * t.Tick / 3 }
 
-// Lull returns the interval between idle heartbeats.
-func (t Times) Lull() time.Duration { return 2 * t.Look() }
+// IdleInterval returns the interval between idle heartbeats.
+func (t Times) IdleInterval() time.Duration { return 2 * t.IdleStep() }
 
 // grace returns the silence for which an idle follower gets no ticks. It is how much longer, on average, a leader lives after its
 // last idle heartbeat than after its last Raft heartbeat (PACE2).
-func (t Times) grace() time.Duration { return (t.Lull() - time.Duration(t.Heartbeat)*t.Tick) / 2 }
+func (t Times) grace() time.Duration {
+	return (t.IdleInterval() - time.Duration(t.Heartbeat)*t.Tick) / 2
+}
 
 const (
 	askEvery      = 4  // one in this many idle heartbeats requests a reply
@@ -65,8 +67,8 @@ func New(t Times) *Replica {
 	return r
 }
 
-// Resting reports whether the replica is idle.
-func (r *Replica) Resting() bool { return r.idle }
+// Idle reports whether the replica is idle.
+func (r *Replica) Idle() bool { return r.idle }
 
 // Ticks returns the total number of ticks delivered.
 func (r *Replica) Ticks() uint64 { return r.ticks }
@@ -121,9 +123,9 @@ func (r *Replica) Heartbeat(b Beat) {
 	r.last = b
 }
 
-// Lulled processes an idle heartbeat. follows says whether Raft has the same leader and term. If beat is true, the caller must
+// IdleHeartbeat processes an idle heartbeat. follows says whether Raft has the same leader and term. If beat is true, the caller must
 // pass Raft a regular heartbeat, which resets the election timeout. If object is true, it must send the leader an objection.
-func (r *Replica) Lulled(now time.Duration, b Beat, follows bool) (beat, object bool) {
+func (r *Replica) IdleHeartbeat(now time.Duration, b Beat, follows bool) (beat, object bool) {
 	object = !follows || b != r.last
 	beat = object || !r.idle
 	r.Heard()
@@ -131,8 +133,8 @@ func (r *Replica) Lulled(now time.Duration, b Beat, follows bool) (beat, object 
 	return beat, object
 }
 
-// Orphaned records that the connection to the leader has closed. The follower remains bound to that leader for wait.
-func (r *Replica) Orphaned(now, wait time.Duration) (ticks int) {
+// LeaderDisconnected records that the connection to the leader has closed. The follower remains bound to that leader for wait.
+func (r *Replica) LeaderDisconnected(now, wait time.Duration) (ticks int) {
 	r.leaderGoneAt = now + max(wait, 1)
 	return r.Work(now)
 }
@@ -168,28 +170,28 @@ func (r *Replica) follower(id uint64) *Follower {
 
 // Due lists the actions that the caller of Step must take.
 type Due struct {
-	Ticks int
-	Lull  []Follower // recipients of an idle heartbeat; valid until the next call
-	Ask   bool       // they must reply
+	Ticks          int
+	IdleHeartbeats []Follower // recipients of an idle heartbeat; valid until the next call
+	Ask            bool       // they must reply
 }
 
 // Passed says which periods have ended since the last Step. All replicas of a node share the periods, so their messages can be
 // batched.
-type Passed struct{ Tick, Lull bool }
+type Passed struct{ Tick, IdleInterval bool }
 
 // Between returns the periods that end between two times.
 func (t Times) Between(from, to time.Duration) Passed {
-	return Passed{Tick: (from+t.Phase)/t.Tick != (to+t.Phase)/t.Tick, Lull: from/t.Lull() != to/t.Lull()}
+	return Passed{Tick: (from+t.Phase)/t.Tick != (to+t.Phase)/t.Tick, IdleInterval: from/t.IdleInterval() != to/t.IdleInterval()}
 }
 
 // Step advances the time to now.
 func (r *Replica) Step(now time.Duration, passed Passed, leads bool) (d Due) {
-	if r.idle && (leads != r.leads || !leads && now-r.lastIdleBeat > r.times.Lull()+r.times.Look()/2) {
+	if r.idle && (leads != r.leads || !leads && now-r.lastIdleBeat > r.times.IdleInterval()+r.times.IdleStep()/2) {
 		d.Ticks = r.Work(now)
 	}
 	r.leads = leads
 	switch {
-	case r.idle && leads && passed.Lull:
+	case r.idle && leads && passed.IdleInterval:
 		return r.idleBeat(now)
 	case r.idle || !passed.Tick:
 		return d
@@ -222,7 +224,7 @@ func (r *Replica) becomeIdle(now time.Duration) Due {
 
 func (r *Replica) idleBeat(now time.Duration) Due {
 	if r.idleBeats++; r.idleBeats%askEvery != 0 {
-		return Due{Lull: r.followers}
+		return Due{IdleHeartbeats: r.followers}
 	}
 	answers := 0
 	for i := range r.followers {
@@ -234,5 +236,5 @@ func (r *Replica) idleBeat(now time.Duration) Due {
 	if r.idleBeats > askEvery && 2*answers < len(r.followers) {
 		r.Work(now)
 	}
-	return Due{Lull: r.followers, Ask: true}
+	return Due{IdleHeartbeats: r.followers, Ask: true}
 }

@@ -20,8 +20,8 @@ type driven struct {
 // step advances to the timer's next expiry.
 func (d *driven) step() Due {
 	period := usual.Tick
-	if d.Resting() {
-		period = usual.Look()
+	if d.Idle() {
+		period = usual.IdleStep()
 	}
 	before := d.now
 	d.now += period - d.now%period
@@ -36,7 +36,7 @@ func leader(t *testing.T, commits ...uint64) (*driven, Due) {
 	d := &driven{Replica: New(usual), leads: true}
 	for range 100 {
 		due := d.step()
-		if d.Resting() {
+		if d.Idle() {
 			return d, due
 		}
 		for i, commit := range commits {
@@ -54,8 +54,8 @@ func TestLeaderIdlesAfterAFullQuorumCheck(t *testing.T) {
 	if d.given < 2*usual.Election || d.given > 3*usual.Election {
 		t.Errorf("it goes idle after %d ticks", d.given)
 	}
-	if len(due.Lull) != 2 || due.Lull[0].Beat != (Beat{1, 7, 40}) || due.Lull[1].Beat != (Beat{1, 7, 40}) {
-		t.Errorf("its first idle heartbeats are %+v", due.Lull)
+	if len(due.IdleHeartbeats) != 2 || due.IdleHeartbeats[0].Beat != (Beat{1, 7, 40}) || due.IdleHeartbeats[1].Beat != (Beat{1, 7, 40}) {
+		t.Errorf("its first idle heartbeats are %+v", due.IdleHeartbeats)
 	}
 }
 
@@ -66,20 +66,20 @@ func TestIdleLeaderSendsOnlyIdleHeartbeats(t *testing.T) {
 	}{{0, 0, true}, {1, 1, true}, {1, 0, false}, {2, 1, true}, {2, 0, false}, {4, 2, true}, {4, 1, false}} {
 		d, _ := leader(t, make([]uint64, c.followers)...)
 		begin, last, given := d.now, d.now, d.given
-		for d.now < time.Minute && d.Resting() {
+		for d.now < time.Minute && d.Idle() {
 			due := d.step()
-			if c.followers == 0 || len(due.Lull) > 0 {
+			if c.followers == 0 || len(due.IdleHeartbeats) > 0 {
 				last = d.now
 			}
-			if d.now-last >= usual.Lull() {
+			if d.now-last >= usual.IdleInterval() {
 				t.Fatalf("%+v: no idle heartbeat from %v to %v", c, last, d.now)
 			}
 			for i := 0; due.Ask && i < c.answering; i++ {
-				d.Answered(due.Lull[i].Replica)
+				d.Answered(due.IdleHeartbeats[i].Replica)
 			}
 		}
-		if d.Resting() != c.rests || d.given != given || !c.rests && d.now-begin > 2*askEvery*usual.Lull() {
-			t.Errorf("%+v: after %v it is idle: %v, with %d ticks", c, d.now-begin, d.Resting(), d.given-given)
+		if d.Idle() != c.rests || d.given != given || !c.rests && d.now-begin > 2*askEvery*usual.IdleInterval() {
+			t.Errorf("%+v: after %v it is idle: %v, with %d ticks", c, d.now-begin, d.Idle(), d.given-given)
 		}
 	}
 }
@@ -89,9 +89,9 @@ func TestFormerFollowerGetsNoIdleHeartbeats(t *testing.T) {
 	d.Sent(9, Beat{1, 7, 3})
 	for {
 		d.Sent(2, Beat{1, 7, 5})
-		if due := d.step(); d.Resting() {
-			if len(due.Lull) != 1 || due.Lull[0].Replica != 2 {
-				t.Errorf("idle heartbeats go to %+v", due.Lull)
+		if due := d.step(); d.Idle() {
+			if len(due.IdleHeartbeats) != 1 || due.IdleHeartbeats[0].Replica != 2 {
+				t.Errorf("idle heartbeats go to %+v", due.IdleHeartbeats)
 			}
 			return
 		}
@@ -103,12 +103,12 @@ func TestRequestsKeepAReplicaAwake(t *testing.T) {
 	d, _ := leader(t, 1, 1)
 	d.Begin(d.now)
 	for d.now < time.Minute {
-		if d.step(); d.Resting() {
+		if d.step(); d.Idle() {
 			t.Fatal("a leader is idle with a pending request")
 		}
 	}
 	d.End(true)
-	for given := d.given; !d.Resting(); d.step() {
+	for given := d.given; !d.Idle(); d.step() {
 		if d.given-given > 20*usual.Election {
 			t.Fatal("it never goes idle again")
 		}
@@ -120,8 +120,8 @@ func TestRequestsKeepAReplicaAwake(t *testing.T) {
 	f, b := New(usual), Beat{1, 7, 5}
 	f.Heartbeat(b)
 	f.Begin(0)
-	if beat, object := f.Lulled(0, b, true); !beat || object || f.Resting() {
-		t.Errorf("a follower with a request: beat %v, object %v, idle %v", beat, object, f.Resting())
+	if beat, object := f.IdleHeartbeat(0, b, true); !beat || object || f.Idle() {
+		t.Errorf("a follower with a request: beat %v, object %v, idle %v", beat, object, f.Idle())
 	}
 }
 
@@ -134,10 +134,10 @@ func TestFollowerIdlesOnlyWithTheWholeLog(t *testing.T) {
 	}{{heard, true, true}, {heard, false, false}, {Beat{1, 7, 6}, true, false}, {Beat{1, 8, 5}, true, false}, {Beat{2, 7, 5}, true, false}} {
 		r := New(usual)
 		r.Heartbeat(heard)
-		if beat, object := r.Lulled(0, c.lull, c.follows); !beat || object == c.rests || r.Resting() != c.rests {
-			t.Errorf("%+v: beat %v, object %v, idle %v", c, beat, object, r.Resting())
+		if beat, object := r.IdleHeartbeat(0, c.lull, c.follows); !beat || object == c.rests || r.Idle() != c.rests {
+			t.Errorf("%+v: beat %v, object %v, idle %v", c, beat, object, r.Idle())
 		}
-		if beat, _ := r.Lulled(usual.Lull(), c.lull, c.follows); beat == c.rests {
+		if beat, _ := r.IdleHeartbeat(usual.IdleInterval(), c.lull, c.follows); beat == c.rests {
 			t.Errorf("%+v: the second idle heartbeat reaches Raft: %v", c, beat)
 		}
 	}
@@ -147,7 +147,7 @@ func TestFollowerIdlesOnlyWithTheWholeLog(t *testing.T) {
 func idleFollower(at time.Duration) *driven {
 	d, b := &driven{Replica: New(usual), now: at}, Beat{1, 7, 5}
 	d.Heartbeat(b)
-	d.Lulled(at, b, true)
+	d.IdleHeartbeat(at, b, true)
 	return d
 }
 
@@ -164,12 +164,12 @@ func TestTimelyIdleHeartbeatsGiveNoTicks(t *testing.T) {
 		sent := time.Duration(rapid.Int64Range(0, int64(time.Second)).Draw(t, "first"))
 		d := idleFollower(sent)
 		for range 20 {
-			sent += usual.Lull()
-			comes := sent + time.Duration(rapid.Int64Range(0, int64(usual.Look()/2)).Draw(t, "late"))
-			for (d.now/usual.Look()+1)*usual.Look() < comes {
+			sent += usual.IdleInterval()
+			comes := sent + time.Duration(rapid.Int64Range(0, int64(usual.IdleStep()/2)).Draw(t, "late"))
+			for (d.now/usual.IdleStep()+1)*usual.IdleStep() < comes {
 				d.step()
 			}
-			d.Lulled(comes, Beat{1, 7, 5}, true)
+			d.IdleHeartbeat(comes, Beat{1, 7, 5}, true)
 		}
 		if d.given > 0 {
 			t.Fatalf("it got %d ticks", d.given)
@@ -186,7 +186,7 @@ func TestIdlingDoesNotDelayElections(t *testing.T) {
 			if silence < time.Duration(usual.Election-1)*usual.Tick {
 				t.Fatalf("with a timeout of %d ticks it campaigns after %v", timeout, silence)
 			}
-			rested += silence - usual.Lull()/2
+			rested += silence - usual.IdleInterval()/2
 			awake += (&driven{Replica: New(usual), now: at}).timeToElection(timeout) - at - time.Duration(usual.Heartbeat)*usual.Tick/2
 			n++
 		}
@@ -200,13 +200,13 @@ func TestIdlingDoesNotDelayElections(t *testing.T) {
 func TestDisconnectedFollowerWaitsOnlyWhileBound(t *testing.T) {
 	for _, wait := range []time.Duration{0, 180 * time.Millisecond} {
 		d := idleFollower(time.Second)
-		d.given += d.Orphaned(d.now, wait)
+		d.given += d.LeaderDisconnected(d.now, wait)
 		if took := d.timeToElection(usual.Election) - time.Second; took < wait || took > wait+usual.Tick {
 			t.Errorf("bound for %v, it campaigns after %v", wait, took)
 		}
 	}
 	d := idleFollower(time.Second)
-	d.Orphaned(d.now, 100*time.Millisecond)
+	d.LeaderDisconnected(d.now, 100*time.Millisecond)
 	d.Heard()
 	if took := d.timeToElection(usual.Election) - time.Second; took < time.Duration(usual.Election-1)*usual.Tick {
 		t.Errorf("its leader has reconnected, and it campaigns after %v", took)

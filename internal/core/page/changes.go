@@ -17,8 +17,8 @@ type changeTracker struct {
 	table atomic.Pointer[changeTable]
 }
 
-// Now sets the logical time, such as a log index, that is recorded for subsequent changes. It must not decrease.
-func (m *changeTracker) Now(at uint64) { m.now = at }
+// SetIndex sets the logical time, such as a log index, that is recorded for subsequent changes. It must not decrease.
+func (m *changeTracker) SetIndex(at uint64) { m.now = at }
 
 func (m *changeTracker) markChanged(page uint64) {
 	if x := m.table.Load(); x != nil {

@@ -6,7 +6,7 @@ import "testing"
 func TestChanged(t *testing.T) {
 	var s Store
 	write := func(at uint64, page uint64, p string) {
-		s.Now(at)
+		s.SetIndex(at)
 		if err := s.WriteAt(page*size, []byte(p)); err != nil {
 			t.Fatal(err)
 		}
@@ -20,7 +20,7 @@ func TestChanged(t *testing.T) {
 	if a, b, c := s.Changed(7, 1, 8), s.Changed(7, 3, 8), s.Changed(8, 1, 8); a != 6 || b != 7 || c != 5 {
 		t.Error(a, b, c)
 	}
-	s.Now(9)
+	s.SetIndex(9)
 	s.Zero(9*size, size)
 	if got := s.Changed(9, 1, 9); got != 9 {
 		t.Errorf("a page was dropped at 9, but Changed returned %d", got)

@@ -134,9 +134,9 @@ func (s *Snapshot) Pages(i, n uint64) iter.Seq2[uint64, []byte] {
 // Resident returns the total size of the existing pages.
 func (s *Store) Resident() uint64 { return s.count * size }
 
-// Left returns the total size of the pages that the store has ever copied or dropped while a snapshot might share them. Its
+// Retired returns the total size of the pages that the store has ever copied or dropped while a snapshot might share them. Its
 // growth since a snapshot was taken is the memory that only that snapshot, or an older one, still holds.
-func (s *Store) Left() uint64 { return s.retired * size }
+func (s *Store) Retired() uint64 { return s.retired * size }
 
 // find returns page i, or nil if it does not exist.
 func find(top []*chunk, i uint64) *data {

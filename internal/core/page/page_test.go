@@ -217,7 +217,7 @@ func BenchmarkSnapshotAndWrite(b *testing.B) {
 	}
 }
 
-// Left counts the pages that a snapshot references but the store no longer does.
+// Retired counts the pages that a snapshot references but the store no longer does.
 func TestLeftToSnapshots(t *testing.T) {
 	var s Store
 	put := func(i uint64, b byte) {
@@ -242,8 +242,8 @@ func TestLeftToSnapshots(t *testing.T) {
 		{"one that the store had copied", func() { s.Zero(0, size) }, 2},
 		{"another snapshot", func() { s.Snapshot(); put(2, 5) }, 3},
 	} {
-		if step.do(); s.Left() != step.want*size {
-			t.Errorf("after %s %d bytes were left to snapshots, want %d pages", step.name, s.Left(), step.want)
+		if step.do(); s.Retired() != step.want*size {
+			t.Errorf("after %s %d bytes were left to snapshots, want %d pages", step.name, s.Retired(), step.want)
 		}
 	}
 }

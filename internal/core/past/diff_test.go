@@ -19,7 +19,7 @@ import (
 type oneTable struct {
 	t       *testing.T
 	company *company.Company
-	shelf   *image.Shelf
+	shelf   *image.MemStore
 	index   uint64
 	pieces  int // fetched from the snapshots
 	gets    int
@@ -64,7 +64,7 @@ func (o *oneTable) put(keys []int, fill byte) {
 
 // snap returns a snapshot whose state is loaded, so that later fetches are for memory.
 func (o *oneTable) snap() *Heap {
-	name, _, err := o.company.Snapshot().Draw(o.shelf, new(company.Drawn))
+	name, _, err := o.company.Snapshot().WriteChunks(o.shelf, new(company.ChunkCache))
 	if err != nil {
 		o.t.Fatal(err)
 	}

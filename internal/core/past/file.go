@@ -16,7 +16,7 @@ type File struct {
 	Base   *image.Name // the base of an incremental file, or nil
 	Images []image.Name
 	// Parts holds the root chunks of the companies in the file. It omits those that are also in Base.
-	Parts  map[image.Name]company.Image
+	Parts  map[image.Name]company.SnapshotRoot
 	Pieces int
 	Bytes  uint64
 }
@@ -28,7 +28,7 @@ func ReadFile(r io.Reader, begun func(base *image.Name) error, take func(image.N
 	if err != nil {
 		return f, err
 	}
-	f.Base, f.Parts = in.Base(), map[image.Name]company.Image{}
+	f.Base, f.Parts = in.Base(), map[image.Name]company.SnapshotRoot{}
 	if begun != nil {
 		if err := begun(f.Base); err != nil {
 			return f, err
@@ -45,7 +45,7 @@ func ReadFile(r io.Reader, begun func(base *image.Name) error, take func(image.N
 		}
 		last = image.Piece{}
 		if p.Kind == image.List {
-			if im, err := company.ParseImage(p); err == nil && im.Company != 0 { // the manifest names no company
+			if im, err := company.ParseSnapshotRoot(p); err == nil && im.Company != 0 { // the manifest names no company
 				f.Parts[n] = im
 			} else {
 				last = image.Piece{Kind: p.Kind, Body: append([]byte(nil), p.Body...)}

@@ -22,7 +22,7 @@ type Heap struct {
 
 // part is a company. Its memory is read page by page.
 type part struct {
-	company.Image
+	company.SnapshotRoot
 	state *company.Company // without its memory; nil until it is needed
 	keys  *keytree.Stored  // nil until it is needed
 }
@@ -65,7 +65,7 @@ func (h *Heap) part(id message.CompanyID) (*part, error) {
 		return nil, err
 	}
 	p := new(part)
-	if p.Image, err = company.ParseImage(got[0]); err != nil {
+	if p.SnapshotRoot, err = company.ParseSnapshotRoot(got[0]); err != nil {
 		return nil, err
 	}
 	h.parts[id] = p

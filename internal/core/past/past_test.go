@@ -18,7 +18,7 @@ type heap struct {
 	t     *rapid.T
 	at    [3]*company.Company
 	index uint64
-	shelf *image.Shelf
+	shelf *image.MemStore
 	spans uint64
 	all   map[message.Addr]*allocated
 }
@@ -103,7 +103,7 @@ func (h *heap) snap() moment {
 	r := message.SnapshotRecord{Version: message.SnapshotVersion, TakenMS: int64(h.index), Companies: []message.CompanyID{1, 2}}
 	var names []image.Name
 	for id := 1; id < 3; id++ {
-		name, _, err := h.at[id].Snapshot().Draw(h.shelf, new(company.Drawn))
+		name, _, err := h.at[id].Snapshot().WriteChunks(h.shelf, new(company.ChunkCache))
 		if err != nil {
 			h.t.Fatal(err)
 		}
@@ -273,7 +273,7 @@ func TestVerifyReadsAll(t *testing.T) {
 		}
 		m := h.snap()
 		kept := recording{h.shelf, map[image.Name]bool{}}
-		if err := image.Keep(image.NewShelf(), kept, m.ID); err != nil {
+		if err := image.Copy(image.NewShelf(), kept, m.ID); err != nil {
 			t.Fatal(err)
 		}
 		for n := range kept.names {

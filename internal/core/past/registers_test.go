@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-func withTheseRegisters(t testing.TB, shelf *image.Shelf, all ...Register) *Heap {
+func withTheseRegisters(t testing.TB, shelf *image.MemStore, all ...Register) *Heap {
 	w := NewRegisterWriter(shelf)
 	for _, r := range all {
 		if err := w.Add(r); err != nil {

@@ -20,13 +20,13 @@ const (
 	slowPollMS            = 5000 // if two states are this far apart, changes are reported without debouncing
 )
 
-// Story builds the cluster's event timeline from the launcher's event log, the nodes' election records, and successive states.
+// Timeline builds the cluster's event timeline from the launcher's event log, the nodes' election records, and successive states.
 // The zero value is ready to use. It is not safe for concurrent use.
 //
 //	EVENT1  Each event appears once, however many sources report it and however often.
 //	EVENT2  The order of the reports does not matter, and states may arrive infrequently.
 //	EVENT3  Events and their IDs are ordered by time. An event has the same ID on every node.
-type Story struct {
+type Timeline struct {
 	upMS            int64   // when the launcher had started all nodes; earlier events are omitted
 	events          []Event // by id
 	evictedMS       int64   // events up to this time have been evicted
@@ -62,7 +62,7 @@ type verdictChange struct {
 
 // Tell adds the next state, the launcher's event log and the election records to the timeline. It then fills in s.Events, the
 // time of each node's last state change, and the time at which each leaderless company lost its leader.
-func (y *Story) Tell(s *State, eventLog []message.Happening, elections []message.Tenure) {
+func (y *Timeline) Tell(s *State, eventLog []message.Happening, elections []message.Tenure) {
 	for _, h := range eventLog {
 		if h.What == message.ClusterUp { // omit the events of the startup
 			y.upMS = max(y.upMS, h.AtMS)
@@ -88,11 +88,11 @@ func (y *Story) Tell(s *State, eventLog []message.Happening, elections []message
 }
 
 // Behind reports whether s has leaders that are missing from the election records so far.
-func (y *Story) Behind(s *State) bool {
+func (y *Timeline) Behind(s *State) bool {
 	return slices.ContainsFunc(s.Companies, func(c Company) bool { return c.Leader != nil && c.Term > y.terms[c.ID] })
 }
 
-// slim returns the part of s that a Story retains.
+// slim returns the part of s that a Timeline retains.
 func (s *State) slim() *State {
 	t := &State{AtMS: s.AtMS, Companies: make([]Company, len(s.Companies))}
 	for _, n := range s.Nodes {
@@ -105,7 +105,7 @@ func (s *State) slim() *State {
 }
 
 // addLauncherEvents adds the entries of the launcher's event log.
-func (y *Story) addLauncherEvents(all []message.Happening) {
+func (y *Timeline) addLauncherEvents(all []message.Happening) {
 	for _, h := range all {
 		node := message.NoNode
 		if h.Node != nil {
@@ -159,7 +159,7 @@ func (y *Story) addLauncherEvents(all []message.Happening) {
 }
 
 // addElections adds the leader changes in the output of election.Merge. It omits each company's first leader.
-func (y *Story) addElections(all []message.Tenure) {
+func (y *Timeline) addElections(all []message.Tenure) {
 	if y.seenLeaders == nil {
 		y.seenLeaders, y.terms, y.leaderlessSince = map[leaderTerm]bool{}, map[message.CompanyID]uint64{}, map[message.CompanyID]int64{}
 	}
@@ -188,7 +188,7 @@ func (y *Story) addElections(all []message.Tenure) {
 }
 
 // addVerdict reports a changed verdict once it has lasted long enough, or at once if states arrive infrequently.
-func (y *Story) addVerdict(s *State) {
+func (y *Timeline) addVerdict(s *State) {
 	now := verdictChange{state: s.State, atMS: s.AtMS, text: s.Verdict}
 	for _, c := range s.Companies {
 		if c.State == health.Unavailable {
@@ -214,7 +214,7 @@ func (y *Story) addVerdict(s *State) {
 }
 
 // addReachability sets n.SinceMS, and reports when a node becomes unreachable without a known cause, or reachable again.
-func (y *Story) addReachability(s *State, n *Node) {
+func (y *Timeline) addReachability(s *State, n *Node) {
 	was, known, rare := Node{}, false, false
 	if y.previous != nil {
 		var i int
@@ -249,7 +249,7 @@ func (y *Story) addReachability(s *State, n *Node) {
 }
 
 // addOwnerChanges reports changes of the companies' voters.
-func (y *Story) addOwnerChanges(before, now *State) {
+func (y *Timeline) addOwnerChanges(before, now *State) {
 	voters := func(c Company) (all []message.NodeID) {
 		for _, o := range c.Owners {
 			if o.Mark != Joins {
@@ -300,7 +300,7 @@ const idsPerMS = 1 << 10
 // add inserts an event. Its ID is derived from its time and a hash of its text. On a collision, the event that sorts first keeps
 // the ID and the other takes the next one, so the result does not depend on the order of insertion. For the same reason, all
 // events of one millisecond are evicted together.
-func (y *Story) add(e Event) {
+func (y *Timeline) add(e Event) {
 	if e.AtMS <= y.evictedMS || e.AtMS < y.upMS {
 		return
 	}

@@ -45,7 +45,7 @@ func at(second float64, state string, nodes ...message.NodeID) *State {
 	v := cluster()
 	v.AtMS = start + int64(second*1000)
 	for _, n := range nodes {
-		delete(v.Said, n)
+		delete(v.Statuses, n)
 		v.Processes[n] = state
 	}
 	s := drawn(v)
@@ -53,7 +53,7 @@ func at(second float64, state string, nodes ...message.NodeID) *State {
 }
 
 func TestStory(t *testing.T) {
-	var y Story
+	var y Timeline
 	chronicle := []message.Happening{happened(1, 0, message.ClusterUp, -1, ""), happened(2, 5, message.NodeKilled, 1, ""), happened(3, 7, message.FaultBegan, -1, "slow 0 1 20ms"),
 		happened(4, 8, message.FaultEnded, -1, "slow 0 1 20ms"), happened(5, 9, message.NodeDied, 2, "signal: killed")}
 	elections := []message.Tenure{led(0, 1, 2, -2, 0), led(0, 2, 1, -1, 0.5), led(0, 3, 0, 5.4, 0.31), led(1, 2, 1, 0.2, 0), led(1, 4, 2, 5.5, 0.4)}
@@ -97,7 +97,7 @@ func TestBriefChangesAreDebounced(t *testing.T) {
 			"2.0 node unreachable, 2.0 verdict degraded, 6.0 node reachable, 6.0 verdict healthy"},
 		"seldom": {[]*State{at(1, ""), at(60, "silent", 2)}, "60.0 node unreachable, 60.0 verdict degraded"},
 	} {
-		var y Story
+		var y Timeline
 		var s *State
 		for _, s = range c.states {
 			y.Tell(s, nil, nil)
@@ -115,7 +115,7 @@ func TestBriefChangesAreDebounced(t *testing.T) {
 }
 
 func TestOwnersMove(t *testing.T) {
-	var y Story
+	var y Timeline
 	before, joins, after := at(1, ""), at(2, ""), at(3, "")
 	joins.Companies[1].Owners = append(slices.Clone(before.Companies[1].Owners), Owner{3, Joins})
 	after.Companies[1].Owners = append(slices.Clone(before.Companies[1].Owners[1:]), Owner{3, Owns})
@@ -140,7 +140,7 @@ func TestEventsDoNotDependOnInputOrder(t *testing.T) {
 		for term := range rapid.IntRange(0, 8).Draw(t, "terms") {
 			elections = append(elections, led(1, term+1, term%3, float64(term), 0.1))
 		}
-		var once, often Story
+		var once, often Timeline
 		want := at(100, "")
 		once.Tell(want, chronicle, elections)
 		parts := rapid.Permutation(chronicle).Draw(t, "order")
@@ -163,7 +163,7 @@ func TestEventsDoNotDependOnInputOrder(t *testing.T) {
 
 // Ids survive JavaScript, whose numbers are exact up to 2^53, also in the year 2200.
 func TestIdsAreExactInBrowsers(t *testing.T) {
-	var y Story
+	var y Timeline
 	y.add(Event{AtMS: 7_258_118_400_000, Text: "x"})
 	if id := y.events[0].ID; id >= 1<<53 {
 		t.Error(id)

@@ -15,7 +15,7 @@ import (
 type View struct {
 	health.View
 	AtMS    int64
-	Report  health.Report // the result of health.Judge for the View
+	Report  health.Report // the result of health.Evaluate for the View
 	Control bool          // there is a launcher
 	Work    map[message.NodeID]Work
 	Changes map[message.CompanyID]uint64 // per second
@@ -83,7 +83,7 @@ func (v View) company(c health.Company) Company {
 	}
 	for _, o := range d.Owners {
 		x.Owners = append(x.Owners, Owner{o.Node, mark(c, o, x.Votes)})
-		if s, ok := v.Said[o.Node]; ok && !o.Joining {
+		if s, ok := v.Statuses[o.Node]; ok && !o.Joining {
 			for _, r := range s.Replicas {
 				if r.Company == c.ID && r.Replica == o.Replica && r.Applied >= x.Applied {
 					x.Applied, x.Used, x.Allocations = r.Applied, r.Used, r.Count

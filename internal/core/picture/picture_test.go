@@ -16,7 +16,7 @@ import (
 func cluster() View {
 	d := &message.Directory{Settings: message.Settings{Cluster: "c0ffee", Replicas: 3}}
 	v := View{AtMS: 1000, Work: map[message.NodeID]Work{1: {Ops: 5, P99US: 300}}}
-	v.Directory, v.Said, v.Processes = d, map[message.NodeID]message.NodeStatus{}, map[message.NodeID]string{}
+	v.Directory, v.Statuses, v.Processes = d, map[message.NodeID]message.NodeStatus{}, map[message.NodeID]string{}
 	leader := message.NodeID(1)
 	for id := range message.NodeID(3) {
 		d.Nodes = append(d.Nodes, message.Node{ID: id, Host: "here"})
@@ -24,7 +24,7 @@ func cluster() View {
 		for c := range message.CompanyID(2) {
 			s.Replicas = append(s.Replicas, message.ReplicaStatus{Company: c, Replica: uint64(id) + 1, Leader: &leader, Term: 4, Applied: 9, Used: 100, Count: 1})
 		}
-		v.Said[id] = s
+		v.Statuses[id] = s
 	}
 	for c := range message.CompanyID(2) {
 		x := message.Company{ID: c, Capacity: 1 << 20}
@@ -37,7 +37,7 @@ func cluster() View {
 }
 
 func drawn(v View) State {
-	v.Report = health.Judge(v.View)
+	v.Report = health.Evaluate(v.View)
 	return Make(v)
 }
 
@@ -54,7 +54,7 @@ func TestMake(t *testing.T) {
 	}
 
 	v := cluster()
-	delete(v.Said, 2)
+	delete(v.Statuses, 2)
 	v.Processes[2] = "dead"
 	v.Faults = []health.Fault{{ID: 1, Kind: "slow", Fault: "slow 1 0 50ms"}, {ID: 2, Kind: "partition", Fault: "partition 0>2"}, {ID: 3, Kind: "drop", Fault: "drop 1 2 10%"}}
 	s = drawn(v)
@@ -138,9 +138,9 @@ func drawState(t *rapid.T) State {
 	for id := range message.NodeID(3) {
 		switch rapid.SampledFrom([]string{"alive", "dead", "gone"}).Draw(t, "state") {
 		case "dead":
-			delete(v.Said, id)
+			delete(v.Statuses, id)
 		case "gone":
-			delete(v.Said, id)
+			delete(v.Statuses, id)
 			v.Directory.Nodes[id].Gone = true
 		}
 	}

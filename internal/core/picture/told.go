@@ -14,9 +14,9 @@ const (
 	rateWindowMS = 900  // minimum period over which a company's change rate is measured
 )
 
-// Told accumulates the latest reports of the nodes and the launcher, and builds a State from them. It is not safe for concurrent
+// Collector accumulates the latest reports of the nodes and the launcher, and builds a State from them. It is not safe for concurrent
 // use. It reads no clock: the caller passes all times, in Unix milliseconds.
-type Told struct {
+type Collector struct {
 	// Fresh is how many milliseconds a node counts as alive after a report (PICTURE3).
 	Fresh     int64
 	nodes     map[message.NodeID]*nodeReport
@@ -60,7 +60,7 @@ type stateSince struct {
 }
 
 // Hear records a node's report.
-func (t *Told) Hear(now int64, p message.Pulse, clock health.Clock) {
+func (t *Collector) Hear(now int64, p message.Pulse, clock health.Clock) {
 	if t.nodes == nil {
 		t.nodes, t.ballots = map[message.NodeID]*nodeReport{}, map[message.CompanyID]*ballot{}
 	}
@@ -85,11 +85,11 @@ func (t *Told) Hear(now int64, p message.Pulse, clock health.Clock) {
 }
 
 // Silent discards the report of a node that has become unreachable.
-func (t *Told) Silent(n message.NodeID) { delete(t.nodes, n) }
+func (t *Collector) Silent(n message.NodeID) { delete(t.nodes, n) }
 
 // Launched records the launcher's report. control says whether a launcher manages the nodes. It reports whether the processes or
 // faults have changed, ignoring the faults' remaining time.
-func (t *Told) Launched(control bool, processes map[message.NodeID]string, faults []health.Fault) (news bool) {
+func (t *Collector) Launched(control bool, processes map[message.NodeID]string, faults []health.Fault) (news bool) {
 	news = !maps.Equal(processes, t.processes) || !slices.EqualFunc(faults, t.faults, func(a, b health.Fault) bool {
 		a.LeftMS, b.LeftMS = 0, 0
 		return a == b
@@ -99,7 +99,7 @@ func (t *Told) Launched(control bool, processes map[message.NodeID]string, fault
 }
 
 // vote records a vote. Every node that took part reports it, in any order.
-func (t *Told) vote(now int64, v message.Vote) {
+func (t *Collector) vote(now int64, v message.Vote) {
 	r := t.ballots[v.Company]
 	switch {
 	case r == nil || v.Term > r.Term || v.Term == r.Term && r.preVote && !v.Trial:
@@ -129,15 +129,15 @@ func (t *Told) vote(now int64, v message.Vote) {
 }
 
 // State builds the state at the time now.
-func (t *Told) State(now int64, d *message.Directory) State {
+func (t *Collector) State(now int64, d *message.Directory) State {
 	v := View{AtMS: now, Control: t.control, Work: map[message.NodeID]Work{}, Votes: map[message.CompanyID]Votes{}, Changes: map[message.CompanyID]uint64{}}
 	v.Directory, v.Processes, v.Faults, v.Memory = d, t.processes, t.faults, &t.memory
-	v.Said, v.Clocks = map[message.NodeID]message.NodeStatus{}, map[message.NodeID]health.Clock{}
+	v.Statuses, v.Clocks = map[message.NodeID]message.NodeStatus{}, map[message.NodeID]health.Clock{}
 	for id, w := range t.nodes {
 		if now-w.at > t.Fresh {
 			continue
 		}
-		v.Said[id], v.Clocks[id] = w.status, w.clock
+		v.Statuses[id], v.Clocks[id] = w.status, w.clock
 		for _, k := range w.work {
 			x := v.Work[id]
 			switch k.Kind {
@@ -149,7 +149,7 @@ func (t *Told) State(now int64, d *message.Directory) State {
 			v.Work[id] = x
 		}
 	}
-	v.Report = health.Judge(v.View)
+	v.Report = health.Evaluate(v.View)
 	for _, c := range v.Report.Companies {
 		if c.Leader != nil {
 			v.Changes[c.ID] = t.nodes[*c.Leader].changes[c.ID].perSecond
@@ -167,7 +167,7 @@ func (t *Told) State(now int64, d *message.Directory) State {
 
 // setSince sets when each node entered its state, and when each company lost its leader. For conditions that predate the first
 // state, it uses the nodes' uptimes and how long they have been missing a peer or a leader.
-func (t *Told) setSince(now int64, s *State, v View) {
+func (t *Collector) setSince(now int64, s *State, v View) {
 	states, lost := map[message.NodeID]stateSince{}, map[message.CompanyID]int64{}
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
@@ -200,11 +200,11 @@ func (t *Told) setSince(now int64, s *State, v View) {
 
 // stateStart returns when a node entered its state according to the nodes' reports, or 0 if they do not say.
 func (v View) stateStart(n Node) int64 {
-	if said, ok := v.Said[n.ID]; ok && n.State == "alive" {
+	if said, ok := v.Statuses[n.ID]; ok && n.State == "alive" {
 		return v.AtMS - said.UptimeMS
 	}
 	var longest int64
-	for id, said := range v.Said {
+	for id, said := range v.Statuses {
 		for _, b := range said.Detector {
 			if b.Node == n.ID && b.State == "dead" && id != n.ID {
 				longest = max(longest, b.ForMS)
@@ -220,7 +220,7 @@ func (v View) stateStart(n Node) int64 {
 // leaderlessSince returns the time since which a company's serving owners have known no leader.
 func (v View) leaderlessSince(c message.CompanyID) int64 {
 	shortest := int64(-1)
-	for _, said := range v.Said {
+	for _, said := range v.Statuses {
 		for _, r := range said.Replicas {
 			if r.Company == c && r.Leader == nil && (shortest < 0 || r.SinceMS < shortest) {
 				shortest = r.SinceMS

@@ -14,7 +14,7 @@ import (
 // pulses returns the reports of the nodes of cluster() after the given seconds.
 func pulses(v View, seconds uint64) (all []message.Pulse) {
 	for id := range message.NodeID(len(v.Directory.Nodes)) {
-		s, ok := v.Said[id]
+		s, ok := v.Statuses[id]
 		if !ok {
 			continue
 		}
@@ -30,7 +30,7 @@ func pulses(v View, seconds uint64) (all []message.Pulse) {
 
 func TestTold(t *testing.T) {
 	v := cluster()
-	told := &Told{Fresh: 3000}
+	told := &Collector{Fresh: 3000}
 	const start = 1_000_000
 	say := func(seconds uint64) {
 		for _, p := range pulses(v, seconds) {
@@ -49,7 +49,7 @@ func TestTold(t *testing.T) {
 	}
 
 	// PICTURE3: the leader, node 1, stops reporting, and the launcher does not know why.
-	delete(v.Said, 1)
+	delete(v.Statuses, 1)
 	told.Launched(true, map[message.NodeID]string{0: "alive", 1: "alive", 2: "alive"}, nil)
 	for seconds := range uint64(4) {
 		say(3 + seconds)
@@ -66,7 +66,7 @@ func TestTold(t *testing.T) {
 
 	// Node 2 asks for votes.
 	votes := []message.Vote{{Company: 1, Term: 5, For: 2, By: 2, Yes: true}, {Company: 1, Term: 5, For: 2, By: 0, Yes: true}}
-	told.Hear(start+6500, message.Pulse{NodeStatus: v.Said[2], Votes: votes}, health.Clock{})
+	told.Hear(start+6500, message.Pulse{NodeStatus: v.Statuses[2], Votes: votes}, health.Clock{})
 	s = told.State(start+6500, v.Directory)
 	if want := (&Votes{Term: 5, Asks: 2, Yes: []message.NodeID{0}, No: []message.NodeID{}, Needs: 2}); !reflect.DeepEqual(s.Companies[1].Votes, want) {
 		t.Errorf("votes %+v, want %+v", s.Companies[1].Votes, want)
@@ -77,7 +77,7 @@ func TestTold(t *testing.T) {
 
 	// It has won.
 	two := message.NodeID(2)
-	for id, said := range v.Said {
+	for id, said := range v.Statuses {
 		said.Replicas = []message.ReplicaStatus{said.Replicas[0], {Company: 1, Replica: uint64(id) + 1, Leader: &two, Term: 5, Applied: 10}}
 		told.Hear(start+7000, message.Pulse{NodeStatus: said}, health.Clock{})
 	}
@@ -89,14 +89,14 @@ func TestTold(t *testing.T) {
 // A late viewer learns from the nodes' reports when a node died and when a company lost its leader.
 func TestLateViewerLearnsStartTimes(t *testing.T) {
 	v := cluster()
-	delete(v.Said, 1)
-	delete(v.Said, 2)
-	said := v.Said[0]
+	delete(v.Statuses, 1)
+	delete(v.Statuses, 2)
+	said := v.Statuses[0]
 	said.Detector = []message.Belief{{Node: 1, State: "dead", ForMS: 7000}, {Node: 2, State: "suspect", ForMS: 1}}
 	for i := range said.Replicas {
 		said.Replicas[i].Leader, said.Replicas[i].SinceMS = nil, 6500
 	}
-	told := &Told{Fresh: 3000}
+	told := &Collector{Fresh: 3000}
 	told.Launched(true, map[message.NodeID]string{0: "alive", 1: "dead", 2: "dead"}, nil)
 	told.Hear(100_000, message.Pulse{NodeStatus: said}, health.Clock{})
 	s := told.State(100_000, v.Directory)
@@ -120,7 +120,7 @@ func TestVotesInAnyOrder(t *testing.T) {
 				want.No = append(want.No, id)
 			}
 		}
-		told := &Told{}
+		told := &Collector{}
 		heard := append(slices.Clone(votes), rapid.SliceOf(rapid.SampledFrom(votes)).Draw(t, "again")...)
 		for i, x := range rapid.Permutation(heard).Draw(t, "order") {
 			told.Hear(int64(1000+i), message.Pulse{Votes: []message.Vote{x}}, health.Clock{})

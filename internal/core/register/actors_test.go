@@ -126,7 +126,7 @@ func (c *client) receive(r Reply) {
 	if r.ID.Client != c.id {
 		return
 	}
-	if r.Behind {
+	if r.Rejected {
 		c.learn(r)
 		return
 	}
@@ -202,7 +202,7 @@ func (m *mover) receive(r Reply) {
 	if r.ID.Client != m.id {
 		return
 	}
-	if r.Behind {
+	if r.Rejected {
 		m.sendConfig(r.From.Node)
 		return
 	}

@@ -31,7 +31,7 @@
 //	for !o.Done() {
 //		select {
 //		case r := <-replies:
-//			if r.Behind && r.Config != nil {
+//			if r.Rejected && r.Config != nil {
 //				send(o.Restart(r.Config.Epoch, groupsOf(r.Config)))
 //			} else {
 //				send(o.Step(r))

@@ -101,7 +101,7 @@ func TestDuplicateMembersAndAliasing(t *testing.T) {
 	c := message.Registers{Epoch: 1, Members: membersOf("AB")}
 	r.Adopt(c)
 	c.Members[0] = membersOf("Z")[0]
-	if r.Judge(Request{Kind: Get, To: abc[0], Epoch: 1}) != Show {
+	if r.Decide(Request{Kind: Get, To: abc[0], Epoch: 1}) != Show {
 		t.Error("a replica's configuration changes with the caller's")
 	}
 }
@@ -115,7 +115,7 @@ func TestStrings(t *testing.T) {
 		{GetTag.String(), "GET TAG"},
 		{q.ID.String(), "00070000/1.0"},
 		{replyTo(q, 0, "").String(), "1 replies 0.00000000.0 in epoch 3"},
-		{Reply{From: abc[2], Epoch: 4, Behind: true}.String(), "2 rejects the request: it is in epoch 4"},
+		{Reply{From: abc[2], Epoch: 4, Rejected: true}.String(), "2 rejects the request: it is in epoch 4"},
 		{Store.String() + Show.String() + Refuse.String() + Verdict(200).String(), "storeshowrefuseverdict 200"},
 	} {
 		if c.got != c.want {

@@ -14,9 +14,9 @@ type Groups [][]message.Member
 // including failed ones: a failure detector must never shrink a quorum.
 func Quorum(n int) int { return n/2 + 1 }
 
-// Meets returns the fewest of n replicas that intersect every quorum. A copy must read from that many, and a fence must be in
+// IntersectionSize returns the fewest of n replicas that intersect every quorum. A copy must read from that many, and a fence must be in
 // place on that many. It equals Quorum(n) for odd n, and is one less for even n.
-func Meets(n int) int { return n - Quorum(n) + 1 }
+func IntersectionSize(n int) int { return n - Quorum(n) + 1 }
 
 // Members returns the distinct replicas of all groups, in group order. The caller must not modify the result.
 func (g Groups) Members() []message.Member {

@@ -22,9 +22,9 @@ func hot(tb testing.TB) []allocs.Operation {
 			var next []Request
 			for _, q := range out {
 				r := all[q.To.Node]
-				switch r.Judge(q) {
+				switch r.Decide(q) {
 				case Show:
-					next = append(next, o.Step(r.Shown(q, tag, uint64(len(value)), value))...)
+					next = append(next, o.Step(r.ReadReply(q, tag, uint64(len(value)), value))...)
 				case Store:
 					tag = q.Tag
 					next = append(next, o.Step(r.Acknowledged(q))...)
@@ -46,7 +46,7 @@ func hot(tb testing.TB) []allocs.Operation {
 	return []allocs.Operation{
 		{Name: "write", Most: 4, Do: func() { play(NewWrite(call(), clientID(1), seq, value)) }},
 		{Name: "read", Most: 2, Do: func() { play(NewRead(call())) }},
-		{Name: "judge a request", Most: 0, Do: func() { all[0].Judge(judged) }},
+		{Name: "judge a request", Most: 0, Do: func() { all[0].Decide(judged) }},
 	}
 }
 

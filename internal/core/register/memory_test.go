@@ -37,10 +37,10 @@ func NewMemory(self message.Member, c message.Registers) *Memory {
 
 // Step handles a request. It replies immediately, unless the reply must wait for Sync.
 func (m *Memory) Step(q Request) []Reply {
-	switch m.Judge(q) {
+	switch m.Decide(q) {
 	case Show:
 		c := m.shows(q.Register)
-		return []Reply{m.Shown(q, c.Tag, uint64(len(c.Value)), c.Value)}
+		return []Reply{m.ReadReply(q, c.Tag, uint64(len(c.Value)), c.Value)}
 	case Store:
 		if len(m.waiting) >= MaxWaiting {
 			return nil

@@ -39,14 +39,14 @@ func (id OpID) String() string { return fmt.Sprintf("%x/%d.%d", id.Client[:4], i
 
 // Request is a message that the driver must send to a replica.
 type Request struct {
-	Kind     Kind
-	To       message.Member
-	Register message.RegisterID
-	Epoch    uint64 // of the configuration by which To was chosen
-	ID       OpID
-	Tag      message.Tag // Put only
-	Value    []byte      // Put only; neither this package nor the recipient may modify it
-	Most     uint64      // Get only: a larger value is omitted from the reply
+	Kind         Kind
+	To           message.Member
+	Register     message.RegisterID
+	Epoch        uint64 // of the configuration by which To was chosen
+	ID           OpID
+	Tag          message.Tag // Put only
+	Value        []byte      // Put only; neither this package nor the recipient may modify it
+	MaxValueSize uint64      // Get only: a larger value is omitted from the reply
 }
 
 func (q Request) String() string {
@@ -67,12 +67,12 @@ type Reply struct {
 	Size     uint64             // of the value
 	Value    []byte             // retained and returned by an Operation, so it must not be modified
 	HasValue bool               // Value is set, rather than omitted because of its size
-	Behind   bool               // rejected: the epochs differ, or the request was for another member
+	Rejected bool               // rejected: the epochs differ, or the request was for another member
 	Config   *message.Registers // in a rejection, the replica's configuration if it is newer
 }
 
 func (r Reply) String() string {
-	if r.Behind {
+	if r.Rejected {
 		return fmt.Sprintf("%s rejects the request: it is in epoch %d", r.From, r.Epoch)
 	}
 	return fmt.Sprintf("%s replies %s in epoch %d", r.From, r.Tag, r.Epoch)

@@ -275,5 +275,5 @@ func (w *simulation) mayLose(m message.Member) bool {
 	if !slices.Contains(w.config.Members, m) && !slices.Contains(w.config.Next, m) {
 		return false
 	}
-	return left(w.config.Members) >= Meets(len(w.config.Members)) && (w.config.Next == nil || left(w.config.Next) >= Quorum(len(w.config.Next)))
+	return left(w.config.Members) >= IntersectionSize(len(w.config.Members)) && (w.config.Next == nil || left(w.config.Next) >= Quorum(len(w.config.Next)))
 }

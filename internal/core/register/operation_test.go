@@ -122,8 +122,8 @@ func TestReads(t *testing.T) {
 				if q.Kind == Put && (string(q.Value) != c.value || q.Tag.TS != 4 && q.Tag.TS != 3 || q.Tag.Writer != clientID(1)) {
 					t.Errorf("puts %+v; want what was read, under its own tag", q)
 				}
-				if q.Kind == Get && q.Most != math.MaxUint64 {
-					t.Errorf("asks for %d bytes; want all", q.Most)
+				if q.Kind == Get && q.MaxValueSize != math.MaxUint64 {
+					t.Errorf("asks for %d bytes; want all", q.MaxValueSize)
 				}
 			}
 		})
@@ -141,7 +141,7 @@ func TestStepIgnoresInvalidReplies(t *testing.T) {
 		"another space":     func(r *Reply) { r.Register.Space++ },
 		"a non-member":      func(r *Reply) { r.From.Node = 9 },
 		"an incarnation":    func(r *Reply) { r.From.Incarnation = 1 },
-		"a refusal":         func(r *Reply) { r.Behind = true },
+		"a refusal":         func(r *Reply) { r.Rejected = true },
 		"a duplicate":       func(r *Reply) { r.From = abc[0] },
 	} {
 		o := NewRead(wcall)

@@ -10,7 +10,7 @@ import (
 // expects reports whether a reply counts in the current phase. It must not be a rejection, must match the phase and epoch, and
 // must be the first reply from a replica that was asked (REGISTER5).
 func (o *Operation) expects(r Reply) bool {
-	if o.kind == 0 || o.done || r.Behind || r.Register != o.call.Register || r.Epoch != o.call.Epoch {
+	if o.kind == 0 || o.done || r.Rejected || r.Register != o.call.Register || r.Epoch != o.call.Epoch {
 		return false
 	}
 	if r.ID != o.call.ID && !o.wrongID(r.ID) {
@@ -86,7 +86,7 @@ func (o *Operation) need(k Kind, group int) int {
 func needOfCopy(k Kind, group, n int) int {
 	switch {
 	case group == 0 && k == Get:
-		return Meets(n)
+		return IntersectionSize(n)
 	case group == 1 && k == Put:
 		return Quorum(n)
 	}
@@ -104,7 +104,7 @@ func (o *Operation) requests() []Request {
 		q := Request{Kind: o.kind, To: m, Register: o.call.Register, Epoch: o.call.Epoch, ID: o.call.ID}
 		switch o.kind {
 		case Get:
-			q.Most = o.valueLimit(m)
+			q.MaxValueSize = o.valueLimit(m)
 		case Put:
 			q.Tag, q.Value = o.tag, o.value
 		}

@@ -21,7 +21,7 @@ func Fenced(old []message.Member, taken []message.Member) bool {
 			count++
 		}
 	}
-	return n > 0 && count >= Meets(n)
+	return n > 0 && count >= IntersectionSize(n)
 }
 
 // NewCopy returns an operation that copies one register during a membership change. c.Groups must be the old and the new

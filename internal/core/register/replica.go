@@ -13,7 +13,7 @@ type Verdict uint8
 
 const (
 	Refuse Verdict = iota // reply with Refused
-	Show                  // reply with Shown, passing what is on disk
+	Show                  // reply with ReadReply, passing what is on disk
 	Store                 // store the value if its tag is higher, wait until it is durable, and reply with Acknowledged
 )
 
@@ -24,7 +24,7 @@ func (v Verdict) String() string {
 	return [...]string{"refuse", "show", "store"}[v]
 }
 
-// Replica decides how one member handles requests. It holds no data; the caller reads and writes the disk. Shown and Acknowledged
+// Replica decides how one member handles requests. It holds no data; the caller reads and writes the disk. ReadReply and Acknowledged
 // check the epoch again, because the configuration may have changed during the disk access, and a replica that has adopted an
 // epoch must not complete a request of an older one (REGISTER7). The caller must serialize method calls and changes to Config.
 type Replica struct {
@@ -34,8 +34,8 @@ type Replica struct {
 	planted variants
 }
 
-// Judge decides how to handle a request.
-func (r *Replica) Judge(q Request) Verdict {
+// Decide decides how to handle a request.
+func (r *Replica) Decide(q Request) Verdict {
 	if q.To != r.Self || !r.serves(q.Epoch) {
 		return Refuse
 	}
@@ -65,9 +65,9 @@ func (r *Replica) Adopt(c message.Registers) (changed bool) {
 	return true
 }
 
-// Shown builds the reply to a GetTag or Get from the tag and value on disk. size is the size of the whole value. The reply
+// ReadReply builds the reply to a GetTag or Get from the tag and value on disk. size is the size of the whole value. The reply
 // includes the value only if q.Wants(size), so otherwise the caller need not read it from disk.
-func (r *Replica) Shown(q Request, t message.Tag, size uint64, value []byte) Reply {
+func (r *Replica) ReadReply(q Request, t message.Tag, size uint64, value []byte) Reply {
 	if r.late(q) {
 		return r.Refused(q)
 	}
@@ -91,13 +91,13 @@ func (r *Replica) Acknowledged(q Request) Reply {
 
 // late reports whether the replica no longer serves the request's epoch.
 func (r *Replica) late(q Request) bool {
-	return r.Judge(q) == Refuse && !r.wrong(lateAnswer)
+	return r.Decide(q) == Refuse && !r.wrong(lateAnswer)
 }
 
 // Refused builds a rejection. It includes the replica's configuration if that is newer than the request's epoch.
 func (r *Replica) Refused(q Request) Reply {
 	a := r.reply(q)
-	a.Epoch, a.Behind = r.Config.Epoch, true
+	a.Epoch, a.Rejected = r.Config.Epoch, true
 	if r.Config.Epoch > q.Epoch {
 		c := r.Config.Clone()
 		a.Config = &c
@@ -111,7 +111,7 @@ func (r *Replica) reply(q Request) Reply {
 
 // Wants reports whether the reply should include a value of this size.
 func (q Request) Wants(size uint64) bool {
-	return q.Kind == Get && (q.Most == math.MaxUint64 || size <= q.Most)
+	return q.Kind == Get && (q.MaxValueSize == math.MaxUint64 || size <= q.MaxValueSize)
 }
 
 func (r *Replica) wrong(v variant) bool { return (r.planted | planted).has(v) }

@@ -27,21 +27,21 @@ func TestJudgeRequests(t *testing.T) {
 		{"another node", Request{Kind: Get, To: abc[0], Epoch: 4}, Refuse, false},
 		{"another incarnation", Request{Kind: Get, To: message.Member{Node: 1, Incarnation: 1}, Epoch: 4}, Refuse, false},
 	} {
-		got := r.Judge(c.q)
+		got := r.Decide(c.q)
 		if got != c.want {
 			t.Errorf("%s: %s; want %s", c.name, got, c.want)
 		}
 		if got == Refuse {
-			if a := r.Refused(c.q); !a.Behind || a.Epoch != 4 || a.From != abc[1] || (a.Config != nil) != c.conf {
+			if a := r.Refused(c.q); !a.Rejected || a.Epoch != 4 || a.From != abc[1] || (a.Config != nil) != c.conf {
 				t.Errorf("%s: %+v", c.name, a)
 			}
 		}
 	}
 	stranger := &Replica{Self: membersOf("F")[0], Config: r.Config}
-	if got := stranger.Judge(Request{Kind: Get, To: stranger.Self, Epoch: 4}); got != Refuse {
+	if got := stranger.Decide(Request{Kind: Get, To: stranger.Self, Epoch: 4}); got != Refuse {
 		t.Errorf("a non-member: %s", got)
 	}
-	if got := (&Replica{}).Judge(Request{Kind: Get}); got != Refuse {
+	if got := (&Replica{}).Decide(Request{Kind: Get}); got != Refuse {
 		t.Errorf("one that knows no configuration: %s", got)
 	}
 }
@@ -49,17 +49,17 @@ func TestJudgeRequests(t *testing.T) {
 // REGISTER7: a request that was accepted in one epoch is rejected if the epoch changes before the reply.
 func TestEpochIsRecheckedBeforeReply(t *testing.T) {
 	r := &Replica{Self: abc[0], Config: message.Registers{Epoch: 1, Members: abc}}
-	put, get := Request{Kind: Put, To: abc[0], Epoch: 1}, Request{Kind: Get, To: abc[0], Epoch: 1, Most: 1}
-	if r.Judge(put) != Store || r.Judge(get) != Show || r.Acknowledged(put).Behind || r.Shown(get, message.Tag{}, 0, nil).Behind {
+	put, get := Request{Kind: Put, To: abc[0], Epoch: 1}, Request{Kind: Get, To: abc[0], Epoch: 1, MaxValueSize: 1}
+	if r.Decide(put) != Store || r.Decide(get) != Show || r.Acknowledged(put).Rejected || r.ReadReply(get, message.Tag{}, 0, nil).Rejected {
 		t.Error("refuses in its own epoch")
 	}
 	if r.Adopt(message.Registers{Epoch: 1}) || !r.Adopt(message.Registers{Epoch: 2, Members: abc}) || r.Adopt(message.Registers{Epoch: 1}) || r.Config.Epoch != 2 {
 		t.Error("a replica takes newer configurations, and no others")
 	}
-	if a := r.Acknowledged(put); !a.Behind || a.Config == nil || a.Config.Epoch != 2 {
+	if a := r.Acknowledged(put); !a.Rejected || a.Config == nil || a.Config.Epoch != 2 {
 		t.Errorf("acknowledges in epoch 2 what came in epoch 1: %+v", a)
 	}
-	if a := r.Shown(get, message.Tag{TS: 1}, 1, []byte("x")); !a.Behind || a.HasValue {
+	if a := r.ReadReply(get, message.Tag{TS: 1}, 1, []byte("x")); !a.Rejected || a.HasValue {
 		t.Errorf("answers in epoch 2 a request of epoch 1: %+v", a)
 	}
 }
@@ -71,7 +71,7 @@ func TestShownOmitsLargeValues(t *testing.T) {
 		most uint64
 		has  bool
 	}{{Get, 2, false}, {Get, 3, true}, {Get, math.MaxUint64, true}, {GetTag, math.MaxUint64, false}} {
-		a := r.Shown(Request{Kind: c.kind, To: abc[0], Epoch: 1, Most: c.most}, message.Tag{TS: 1}, 3, []byte("xyz"))
+		a := r.ReadReply(Request{Kind: c.kind, To: abc[0], Epoch: 1, MaxValueSize: c.most}, message.Tag{TS: 1}, 3, []byte("xyz"))
 		if a.HasValue != c.has || (a.Value != nil) != c.has || a.Size != 3 || a.Tag.TS != 1 {
 			t.Errorf("%s of at most %d: %+v", c.kind, c.most, a)
 		}
@@ -108,7 +108,7 @@ func TestMemory(t *testing.T) {
 				m.Crash()
 				waiting = nil
 			default:
-				out := m.Step(Request{Kind: Get, To: abc[0], Epoch: 1, Register: id, Most: 9})
+				out := m.Step(Request{Kind: Get, To: abc[0], Epoch: 1, Register: id, MaxValueSize: 9})
 				if len(out) != 1 || out[0].Tag != disk[id] {
 					t.Fatalf("shows %v; want %s", out, disk[id])
 				}
@@ -134,11 +134,11 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 }
 
-// REGISTER1: two quorums intersect, and Meets is the smallest number of replicas that intersect every quorum.
+// REGISTER1: two quorums intersect, and IntersectionSize is the smallest number of replicas that intersect every quorum.
 func TestQuorumsIntersect(t *testing.T) {
 	for n := 1; n <= 9; n++ {
-		if 2*Quorum(n) <= n || Quorum(n)+Meets(n) <= n || Quorum(n)+Meets(n)-1 > n {
-			t.Errorf("n = %d: quorum %d, meets %d", n, Quorum(n), Meets(n))
+		if 2*Quorum(n) <= n || Quorum(n)+IntersectionSize(n) <= n || Quorum(n)+IntersectionSize(n)-1 > n {
+			t.Errorf("n = %d: quorum %d, meets %d", n, Quorum(n), IntersectionSize(n))
 		}
 	}
 }

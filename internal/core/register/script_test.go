@@ -115,7 +115,7 @@ func (a *scriptOp) request(letters string) []Reply {
 func (a *scriptOp) deliver(answers []Reply) {
 	for _, r := range answers {
 		a.s.logf("%s: %s", a.name, r)
-		if r.Behind && r.Config != nil {
+		if r.Rejected && r.Config != nil {
 			a.pending = append(a.pending, a.o.Restart(r.Config.Epoch, groupsOf(*r.Config))...)
 		} else {
 			a.pending = append(a.pending, a.o.Step(r)...)

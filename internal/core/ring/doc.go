@@ -7,7 +7,7 @@
 //	Plan      companies of a new cluster    spread evenly over the circle below
 //	Next      repair and rebalancing        the next change to the directory
 //	NextStep  one company's reconfiguration the next Raft membership change
-//	Lead      leader balancing              the next leadership transfer
+//	NextTransfer  leader balancing          the next leadership transfer
 //
 //	          node 0
 //	       7         1        company 1 starts at node 0:  owners 0 1 2, led by 0

@@ -2,24 +2,24 @@ package ring
 
 import "dmalloc/message"
 
-// Led describes one company for leader balancing.
-type Led struct {
-	Company message.CompanyID
-	Leader  message.NodeID
-	May     []message.NodeID // eligible leaders (live voters that are not leaving), most preferred first
+// Leadership describes one company for leader balancing.
+type Leadership struct {
+	Company  message.CompanyID
+	Leader   message.NodeID
+	Eligible []message.NodeID // eligible leaders (live voters that are not leaving), most preferred first
 }
 
-// Lead returns the next leadership transfer that evens out the leaders, or false if there is none. The target leads at least two
+// NextTransfer returns the next leadership transfer that evens out the leaders, or false if there is none. The target leads at least two
 // companies fewer than the source. Each transfer reduces the sum of the squares of the leader counts, so balancing terminates and
-// never undoes a transfer. Lead does not find improvements that need two transfers of which neither helps alone.
-func Lead(all []Led) (c message.CompanyID, to message.NodeID, ok bool) {
+// never undoes a transfer. NextTransfer does not find improvements that need two transfers of which neither helps alone.
+func NextTransfer(all []Leadership) (c message.CompanyID, to message.NodeID, ok bool) {
 	leads := map[message.NodeID]int{}
 	for _, x := range all {
 		leads[x.Leader]++
 	}
 	best := 1
 	for _, x := range all { // ties go to the first company, and then to its most preferred owner
-		for _, n := range x.May {
+		for _, n := range x.Eligible {
 			if gap := leads[x.Leader] - leads[n]; gap > best {
 				best, c, to, ok = gap, x.Company, n, true
 			}

@@ -7,9 +7,9 @@ import (
 	"dmalloc/message"
 )
 
-// MovesAtOnce limits the number of companies that change owners concurrently, because a replica that is catching up uses the
+// MaxConcurrentMoves limits the number of companies that change owners concurrently, because a replica that is catching up uses the
 // other owners' disks and network.
-const MovesAtOnce = 2
+const MaxConcurrentMoves = 2
 
 // Change is the next proposal of the directory's leader. Op is NONE if there is nothing to do.
 type Change struct {
@@ -28,18 +28,18 @@ type Change struct {
 // adds missing ones, starting with the company most at risk; moves the registers to the usable nodes; balances replicas; adds a
 // company; and removes a drained node.
 func Next(d *message.Directory, dead func(message.NodeID) bool) Change {
-	return NextBeside(d, Beliefs{Dead: dead})
+	return NextWith(d, Liveness{Dead: dead})
 }
 
-// Beliefs is what the planner knows in addition to the directory. A nil function always reports false.
-type Beliefs struct {
+// Liveness is what the planner knows in addition to the directory. A nil function always reports false.
+type Liveness struct {
 	Dead  func(message.NodeID) bool    // dead long enough to be replaced
 	Down  func(message.NodeID) bool    // dead or never heard from: it keeps its replicas, but is the last choice for new ones
 	Away  func(message.NodeID) bool    // unreachable now: it founds no company, because its disk may be lost without the directory knowing
 	Stuck func(message.CompanyID) bool // the company's move is not progressing, so other moves need not wait for it
 }
 
-func (b Beliefs) withDefaults() Beliefs {
+func (b Liveness) withDefaults() Liveness {
 	nobody := func(message.NodeID) bool { return false }
 	if b.Dead == nil {
 		b.Dead = nobody
@@ -56,8 +56,8 @@ func (b Beliefs) withDefaults() Beliefs {
 	return b
 }
 
-// NextBeside is like Next, but takes all of the planner's beliefs.
-func NextBeside(d *message.Directory, b Beliefs) Change {
+// NextWith is like Next, but takes all of the planner's beliefs.
+func NextWith(d *message.Directory, b Liveness) Change {
 	p := newPlanner(d, b)
 	if len(p.usable) == 0 {
 		return Change{}
@@ -84,7 +84,7 @@ type planner struct {
 	position  map[message.NodeID]int // by node, its index on the circle
 }
 
-func newPlanner(d *message.Directory, b Beliefs) *planner {
+func newPlanner(d *message.Directory, b Liveness) *planner {
 	b = b.withDefaults()
 	p := &planner{d: d, dead: b.Dead, down: b.Down, away: b.Away, isUsable: map[message.NodeID]bool{}, load: map[message.NodeID]int{}, preferred: map[message.NodeID]int{}, position: map[message.NodeID]int{}}
 	var candidates []message.Node
@@ -286,7 +286,7 @@ func (p *planner) cancelJoin() (Change, bool) {
 
 // replace repairs a company that has an owner on a dead or leaving node, or too few owners.
 func (p *planner) replace() (Change, bool) {
-	if p.moves >= MovesAtOnce {
+	if p.moves >= MaxConcurrentMoves {
 		return Change{}, false
 	}
 	all := p.byRisk()
@@ -409,7 +409,7 @@ func (p *planner) staying(members []message.Member, may func(message.NodeID) boo
 
 // balance moves a replica to a node that has at least two fewer. It never reduces the number of hosts that a company spans.
 func (p *planner) balance() (Change, bool) {
-	if p.moves >= MovesAtOnce {
+	if p.moves >= MaxConcurrentMoves {
 		return Change{}, false
 	}
 	type option struct {

@@ -27,7 +27,7 @@ func newFakeDirectory(nodes, replicas int, hosts []string) *fakeDirectory {
 func (b *fakeDirectory) isDead(n message.NodeID) bool { return b.dead[n] }
 
 func (b *fakeDirectory) planner() *planner {
-	return newPlanner(b.d, Beliefs{Dead: b.isDead})
+	return newPlanner(b.d, Liveness{Dead: b.isDead})
 }
 
 func (b *fakeDirectory) add(host string) message.NodeID {
@@ -40,7 +40,7 @@ func (b *fakeDirectory) add(host string) message.NodeID {
 // apply starts a change in the directory.
 func (b *fakeDirectory) apply(t fatal, c Change) {
 	// Moves whose joining replica is dead do not count, although it may return later.
-	if p := b.planner(); c.Op == message.MOVE && c.Move.Node != message.NoNode && p.moves >= MovesAtOnce {
+	if p := b.planner(); c.Op == message.MOVE && c.Move.Node != message.NoNode && p.moves >= MaxConcurrentMoves {
 		t.Fatalf("a move starts while %d are in progress", p.moves)
 	}
 	b.d.Epoch++
@@ -262,7 +262,7 @@ func TestNextForADeadJoiner(t *testing.T) {
 // A node that is down, but not for long enough to be replaced, gets a new replica only if no other node can take it.
 func TestNextAvoidsNodesThatAreDown(t *testing.T) {
 	next := func(b *fakeDirectory, down ...message.NodeID) Change {
-		return NextBeside(b.d, Beliefs{Down: func(n message.NodeID) bool { return slices.Contains(down, n) }})
+		return NextWith(b.d, Liveness{Down: func(n message.NodeID) bool { return slices.Contains(down, n) }})
 	}
 	recovered := func() *fakeDirectory { // company 1 is left with node 0
 		b := newFakeDirectory(5, 3, nil)
@@ -292,14 +292,14 @@ func TestNextAvoidsNodesThatAreDown(t *testing.T) {
 
 	b = newFakeDirectory(5, 3, nil)
 	b.settle(t)
-	if _, ok := newPlanner(b.d, Beliefs{}).balance(); ok {
+	if _, ok := newPlanner(b.d, Liveness{}).balance(); ok {
 		t.Fatal("a new cluster is not balanced")
 	}
 	empty := b.add("")
-	if c, ok := newPlanner(b.d, Beliefs{}).balance(); !ok || c.Move.Node != empty {
+	if c, ok := newPlanner(b.d, Liveness{}).balance(); !ok || c.Move.Node != empty {
 		t.Fatalf("node %s is empty, and balance is %+v", empty, c)
 	}
-	if c, ok := newPlanner(b.d, Beliefs{Down: func(n message.NodeID) bool { return n == empty }}).balance(); ok {
+	if c, ok := newPlanner(b.d, Liveness{Down: func(n message.NodeID) bool { return n == empty }}).balance(); ok {
 		t.Errorf("node %s is down, and balance is %+v", empty, c)
 	}
 }
@@ -314,7 +314,7 @@ func TestNextCreatesCompaniesOnReachableNodes(t *testing.T) {
 		b := newFakeDirectory(5, 3, nil)
 		b.settle(t)
 		b.add("")
-		p := newPlanner(b.d, Beliefs{Away: func(n message.NodeID) bool { return slices.Contains(row.away, n) }})
+		p := newPlanner(b.d, Liveness{Away: func(n message.NodeID) bool { return slices.Contains(row.away, n) }})
 		c, ok := p.addCompany()
 		if ok != row.ok || ok && len(c.Company.Owners) != 3 {
 			t.Errorf("nodes %v are away: %+v, %v", row.away, c, ok)
@@ -466,12 +466,12 @@ func TestNextForDeadChosenRegisters(t *testing.T) {
 	}
 }
 
-// Moves to dead nodes, and moves that are reported as stuck, do not count toward MovesAtOnce.
+// Moves to dead nodes, and moves that are reported as stuck, do not count toward MaxConcurrentMoves.
 func TestNextBesideStuckMoves(t *testing.T) {
 	b := newFakeDirectory(8, 3, nil)
 	begin := func() (joining []message.NodeID) {
 		b.d = newFakeDirectory(8, 3, nil).d
-		for id := message.CompanyID(3); id < 3+MovesAtOnce; id++ { // on 2 3 4 and 3 4 5
+		for id := message.CompanyID(3); id < 3+MaxConcurrentMoves; id++ { // on 2 3 4 and 3 4 5
 			c := b.d.Company(id)
 			b.apply(t, Change{Op: message.MOVE, Move: message.Move{Company: id, Node: message.NodeID(5 + id - 2), From: 2, Epoch: b.d.Epoch}})
 			joining = append(joining, c.Owners[3].Node)
@@ -481,12 +481,12 @@ func TestNextBesideStuckMoves(t *testing.T) {
 	begin()
 	b.dead = map[message.NodeID]bool{0: true}
 	if c := Next(b.d, b.isDead); c.Op == message.MOVE {
-		t.Fatalf("%+v while %d others are moved", c, MovesAtOnce)
+		t.Fatalf("%+v while %d others are moved", c, MaxConcurrentMoves)
 	}
 	helps := func(c Change) bool {
 		return c.Op == message.MOVE && b.d.Company(c.Move.Company).Owner(c.Move.From).Node == 0
 	}
-	if c := NextBeside(b.d, Beliefs{Dead: b.isDead, Stuck: func(id message.CompanyID) bool { return id == 3 }}); !helps(c) {
+	if c := NextWith(b.d, Liveness{Dead: b.isDead, Stuck: func(id message.CompanyID) bool { return id == 3 }}); !helps(c) {
 		t.Errorf("node 0 is dead, and one of two moves is stuck: %+v", c)
 	}
 	for _, n := range begin() {

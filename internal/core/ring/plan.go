@@ -14,8 +14,8 @@ const (
 	DirectoryOwners = 5
 	// RegisterReplicas is the default number of replicas of a register.
 	RegisterReplicas = 3
-	// PieceSize is the least total memory that justifies a company.
-	PieceSize = 64 << 10
+	// MinCompanyMemory is the least total memory that justifies a company.
+	MinCompanyMemory = 64 << 10
 	// MaxCapacity is the usable size of a company's address window, whose first page is never allocated.
 	MaxCapacity = message.WindowSize - message.PageSize
 )
@@ -31,7 +31,7 @@ func Companies(nodes int, memory uint64) int {
 	}
 	companies := min(nodes, message.MaxCompany)
 	high, total := bits.Mul64(uint64(nodes), memory)
-	if pieces := total / PieceSize; high == 0 && pieces < uint64(companies) {
+	if pieces := total / MinCompanyMemory; high == 0 && pieces < uint64(companies) {
 		companies = int(pieces)
 	}
 	return max(companies, 1)
@@ -77,13 +77,13 @@ func Plan(s message.Settings, hosts []string) *message.Directory {
 		c := &d.Companies[i+1]
 		c.Base, c.Limit = c.ID.Base(), c.ID.Limit()
 	}
-	Share(d)
+	SetCapacities(d)
 	return d
 }
 
-// Share recomputes the capacity of each company from its current owners. If a node has two replicas of a company, one of which is
+// SetCapacities recomputes the capacity of each company from its current owners. If a node has two replicas of a company, one of which is
 // lost, they count as one.
-func Share(d *message.Directory) {
+func SetCapacities(d *message.Directory) {
 	held := make([]uint64, len(d.Nodes)) // companies >= 1, by node
 	for i := range d.Companies {
 		if i > 0 {

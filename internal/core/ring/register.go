@@ -47,8 +47,8 @@ func Groups(r message.Registers, shard int) [][]message.Member {
 // quorum of each. The caller must not modify the result.
 func (p *Placement) Groups(shard int) [][]message.Member { return p.groups[shard] }
 
-// Short looks for a shard that has fewer than a quorum of available replicas among r.Members, and returns that shard's replicas.
-func Short(r message.Registers, quorum func(replicas int) int, available func(message.Member) bool) (replicas []message.Member, few bool) {
+// ShardWithoutQuorum looks for a shard that has fewer than a quorum of available replicas among r.Members, and returns that shard's replicas.
+func ShardWithoutQuorum(r message.Registers, quorum func(replicas int) int, available func(message.Member) bool) (replicas []message.Member, few bool) {
 	for s := range Shards {
 		all, n := Replicas(s, r.Members, r.Replicas), 0
 		for _, m := range all {

@@ -136,7 +136,7 @@ func TestShortFindsShardWithoutQuorum(t *testing.T) {
 	} {
 		r := r
 		r.Members = row.members
-		replicas, few := Short(r, func(n int) int { return n/2 + 1 }, func(m message.Member) bool { return !slices.Contains(row.away, m.Node) })
+		replicas, few := ShardWithoutQuorum(r, func(n int) int { return n/2 + 1 }, func(m message.Member) bool { return !slices.Contains(row.away, m.Node) })
 		if few != row.few || few == (len(replicas) == 0) {
 			t.Errorf("of %v without %v: %v, %v", row.members, row.away, few, replicas)
 		}

@@ -2,9 +2,9 @@ package ring
 
 import "dmalloc/message"
 
-// Keepers returns the nodes that store a company's part of each snapshot: its voting owners. A snapshot from another cluster may
+// SnapshotNodes returns the nodes that store a company's part of each snapshot: its voting owners. A snapshot from another cluster may
 // contain companies that this one lacks. Their parts are placed by rendezvous hashing.
-func Keepers(d *message.Directory, id message.CompanyID) (all []message.NodeID) {
+func SnapshotNodes(d *message.Directory, id message.CompanyID) (all []message.NodeID) {
 	if c := d.Company(id); c != nil {
 		for _, o := range c.Owners {
 			if !o.Joining {

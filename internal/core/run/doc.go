@@ -13,7 +13,7 @@
 //	End  ─▶ the number of blocks handed out from each run; no more are handed out afterward
 //
 // The package does no I/O and reads no clock. The caller passes the time, and must record the result of Take in a file before it
-// replies to the client (RUN2). A Stock is not safe for concurrent use.
+// replies to the client (RUN2). A Pool is not safe for concurrent use.
 //
 // Next: package holder, whose Allocator handles the messages, the file and the locking.
 package run

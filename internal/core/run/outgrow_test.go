@@ -26,12 +26,12 @@ func TestOutgrowDropsOlderRuns(t *testing.T) {
 	if !ok {
 		t.Fatal("no run was reserved")
 	}
-	w.stock.Outgrow(2, out.Number+1)
-	w.stock.Outgrow(1, out.Number)
+	w.stock.DropGeneration(2, out.Number+1)
+	w.stock.DropGeneration(1, out.Number)
 	if _, ok, _ := w.stock.Take(32, w.now); !ok {
 		t.Error("a run of this generation, or of another company, is forgotten")
 	}
-	w.stock.Outgrow(1, out.Number+1)
+	w.stock.DropGeneration(1, out.Number+1)
 	if x, ok, _ := w.stock.Take(32, w.now); ok {
 		t.Errorf("%+v is handed out", x)
 	}

@@ -93,24 +93,24 @@ type sizeClass struct {
 	retryAt   time.Duration
 }
 
-// Stock holds the runs of a node.
-type Stock struct {
+// Pool holds the runs of a node.
+type Pool struct {
 	runLength int // blocks per run
 	classes   map[uint64]*sizeClass
 	slots     [MaxRuns]bool
-	lastTell  time.Duration // when Tell was last called; only sizes requested since then open or reserve blocks
+	lastTell  time.Duration // when CloseAll was last called; only sizes requested since then open or reserve blocks
 	ended     bool
 	rows      []Row // the result of End
 }
 
-// New returns a Stock that requests runs of the given number of blocks.
-func New(blocks int) *Stock {
-	return &Stock{runLength: blocks, classes: map[uint64]*sizeClass{}, lastTell: -1}
+// New returns a Pool that requests runs of the given number of blocks.
+func New(blocks int) *Pool {
+	return &Pool{runLength: blocks, classes: map[uint64]*sizeClass{}, lastTell: -1}
 }
 
 // Take hands out an open block of the given size, if there is one. If kick is true, a request may have become due, and the caller
 // should call Due without waiting for its timer.
-func (s *Stock) Take(size uint64, now time.Duration) (out Out, ok, kick bool) {
+func (s *Pool) Take(size uint64, now time.Duration) (out Out, ok, kick bool) {
 	if s.ended || s.runLength == 0 || size == 0 || size > message.MaxRunSize {
 		return Out{}, false, false
 	}
@@ -139,7 +139,7 @@ func (s *Stock) Take(size uint64, now time.Duration) (out Out, ok, kick bool) {
 
 // class returns the class for size. If the class is new and the table is full, it evicts the least recently used class without
 // runs, or returns nil if there is none.
-func (s *Stock) class(size uint64, now time.Duration) *sizeClass {
+func (s *Pool) class(size uint64, now time.Duration) *sizeClass {
 	if c := s.classes[size]; c != nil {
 		return c
 	}
@@ -161,7 +161,7 @@ func (s *Stock) class(size uint64, now time.Duration) *sizeClass {
 }
 
 // sorted returns the classes by size, so that results do not depend on map order.
-func (s *Stock) sorted() []*sizeClass {
+func (s *Pool) sorted() []*sizeClass {
 	all := make([]*sizeClass, 0, len(s.classes))
 	for _, c := range s.classes {
 		all = append(all, c)
@@ -171,7 +171,7 @@ func (s *Stock) sorted() []*sizeClass {
 }
 
 // Due returns the requests to send now, and the time until another can become due without a new event.
-func (s *Stock) Due(now time.Duration) (asks []Ask, wait time.Duration) {
+func (s *Pool) Due(now time.Duration) (asks []Ask, wait time.Duration) {
 	wait = idleTimeout
 	wakeAt := func(t time.Duration) { wait = min(wait, max(t-now, time.Millisecond)) }
 	if s.ended {
@@ -216,7 +216,7 @@ func (s *Stock) Due(now time.Duration) (asks []Ask, wait time.Duration) {
 
 // dueForRun returns the Claim or Settle that is due for r, if any. busy means that the size was requested within Burst, and first
 // that all earlier runs of the size are used up.
-func (s *Stock) dueForRun(c *sizeClass, r *reservation, busy, first bool, now time.Duration, wakeAt func(time.Duration)) (Ask, bool) {
+func (s *Pool) dueForRun(c *sizeClass, r *reservation, busy, first bool, now time.Duration, wakeAt func(time.Duration)) (Ask, bool) {
 	claim := func(end int) (Ask, bool) {
 		r.maxEnd = max(r.maxEnd, end)
 		r.claims++
@@ -239,10 +239,10 @@ func (s *Stock) dueForRun(c *sizeClass, r *reservation, busy, first bool, now ti
 	return Ask{}, false
 }
 
-func (s *Stock) freeSlot() int { return slices.Index(s.slots[:], false) }
+func (s *Pool) freeSlot() int { return slices.Index(s.slots[:], false) }
 
 // find returns the run with the given company and number and its class, or nil if the run has been dropped.
-func (s *Stock) find(company message.CompanyID, number uint64) (*sizeClass, *reservation) {
+func (s *Pool) find(company message.CompanyID, number uint64) (*sizeClass, *reservation) {
 	for _, c := range s.classes {
 		for _, r := range c.runs {
 			if r.company == company && r.number == number {
@@ -254,13 +254,13 @@ func (s *Stock) find(company message.CompanyID, number uint64) (*sizeClass, *res
 }
 
 // drop removes a run and frees its slot.
-func (s *Stock) drop(c *sizeClass, r *reservation) {
+func (s *Pool) drop(c *sizeClass, r *reservation) {
 	c.runs = slices.DeleteFunc(c.runs, func(x *reservation) bool { return x == r })
 	s.slots[r.slot] = false
 }
 
-// Outgrow drops the runs of a company with numbers below first, because the company has started a new generation without them.
-func (s *Stock) Outgrow(company message.CompanyID, first uint64) {
+// DropGeneration drops the runs of a company with numbers below first, because the company has started a new generation without them.
+func (s *Pool) DropGeneration(company message.CompanyID, first uint64) {
 	for _, c := range s.classes {
 		for _, r := range slices.Clone(c.runs) {
 			if r.company == company && r.number < first {
@@ -272,7 +272,7 @@ func (s *Stock) Outgrow(company message.CompanyID, first uint64) {
 
 // Gave records the result of a Run request. g is nil if the request was rejected or got no reply, and full means that no company
 // had space. Gave returns false if the run is no longer wanted.
-func (s *Stock) Gave(a Ask, g *Given, full bool, now time.Duration) bool {
+func (s *Pool) Gave(a Ask, g *Given, full bool, now time.Duration) bool {
 	c := s.classes[a.Size]
 	if c == nil || !c.inFlight {
 		return false
@@ -305,7 +305,7 @@ func (s *Stock) Gave(a Ask, g *Given, full bool, now time.Duration) bool {
 }
 
 // pendingSlot returns a slot that is reserved for a Run in flight.
-func (s *Stock) pendingSlot() int {
+func (s *Pool) pendingSlot() int {
 	used := [MaxRuns]bool{}
 	for _, c := range s.classes {
 		for _, r := range c.runs {
@@ -330,7 +330,7 @@ const (
 )
 
 // Done records the result of a Claim or Settle. For a Claim, end is the index below which the company now has blocks open.
-func (s *Stock) Done(a Ask, o Outcome, end uint64, now time.Duration) {
+func (s *Pool) Done(a Ask, o Outcome, end uint64, now time.Duration) {
 	c, r := s.find(a.Company, a.Number)
 	if r == nil {
 		return
@@ -348,7 +348,7 @@ func (s *Stock) Done(a Ask, o Outcome, end uint64, now time.Duration) {
 
 // applyClaim records a successful Claim. A Claim that opened no blocks closed the run, and nothing has been handed out since it
 // was sent. Any other Claim kept open at least the blocks that could be handed out when it was sent.
-func (s *Stock) applyClaim(c *sizeClass, r *reservation, a Ask, end uint64, now time.Duration) {
+func (s *Pool) applyClaim(c *sizeClass, r *reservation, a Ask, end uint64, now time.Duration) {
 	r.claimed, r.unclaimedSince = max(r.claimed, int(a.Handed)), now
 	r.maxEnd = int(min(end, uint64(len(r.blocks))))
 	if a.Handed == a.End {
@@ -361,8 +361,8 @@ func (s *Stock) applyClaim(c *sizeClass, r *reservation, a Ask, end uint64, now 
 	}
 }
 
-// Tell makes Due claim every block that was handed out, and close all runs. Telling reports whether that is still in progress.
-func (s *Stock) Tell(now time.Duration) {
+// CloseAll makes Due claim every block that was handed out, and close all runs. Closing reports whether that is still in progress.
+func (s *Pool) CloseAll(now time.Duration) {
 	s.lastTell = now
 	for _, c := range s.classes {
 		c.mustClose = c.inFlight
@@ -374,15 +374,15 @@ func (s *Stock) Tell(now time.Duration) {
 	}
 }
 
-// TellOf closes the run that contains block a, as Tell does, if a was handed out but not yet claimed.
-func (s *Stock) TellOf(a message.Addr) {
+// CloseRunOf closes the run that contains block a, as CloseAll does, if a was handed out but not yet claimed.
+func (s *Pool) CloseRunOf(a message.Addr) {
 	if r := s.unclaimedRunOf(a); r != nil {
 		r.mustClose = true
 	}
 }
 
-// Telling reports whether a run that Tell or TellOf marked has not been closed yet.
-func (s *Stock) Telling() bool {
+// Closing reports whether a run that CloseAll or CloseRunOf marked has not been closed yet.
+func (s *Pool) Closing() bool {
 	for _, c := range s.classes {
 		if c.mustClose {
 			return true
@@ -397,7 +397,7 @@ func (s *Stock) Telling() bool {
 }
 
 // unclaimedRunOf returns the run that contains block a if a was handed out but not yet claimed, and nil otherwise.
-func (s *Stock) unclaimedRunOf(a message.Addr) *reservation {
+func (s *Pool) unclaimedRunOf(a message.Addr) *reservation {
 	for _, c := range s.classes {
 		for _, r := range c.runs {
 			if i, ok := slices.BinarySearch(r.blocks, a); ok && i >= r.claimed && i < r.handed {
@@ -410,7 +410,7 @@ func (s *Stock) unclaimedRunOf(a message.Addr) *reservation {
 
 // Handed reports whether block a was handed out but not yet claimed. If so, it returns the number of its run, and how many blocks
 // of that run are handed out.
-func (s *Stock) Handed(a message.Addr) (number, handed uint64, ok bool) {
+func (s *Pool) Handed(a message.Addr) (number, handed uint64, ok bool) {
 	r := s.unclaimedRunOf(a)
 	if r == nil {
 		return 0, 0, false
@@ -425,9 +425,9 @@ type Row struct {
 	Handed  uint64
 }
 
-// End shuts the Stock down, and returns the number of blocks handed out from each run. No further Claims are needed, because the
+// End shuts the Pool down, and returns the number of blocks handed out from each run. No further Claims are needed, because the
 // SETTLE of the session carries these numbers. Later calls return the same rows.
-func (s *Stock) End() []Row {
+func (s *Pool) End() []Row {
 	if s.ended {
 		return s.rows
 	}
@@ -440,12 +440,12 @@ func (s *Stock) End() []Row {
 	return s.rows
 }
 
-// Stats summarizes a Stock.
+// Stats summarizes a Pool.
 type Stats struct {
 	Runs, Left uint64 // number of runs, and of their blocks not yet handed out
 }
 
-func (s *Stock) Stats() (x Stats) {
+func (s *Pool) Stats() (x Stats) {
 	for _, c := range s.classes {
 		for _, r := range c.runs {
 			x.Runs++

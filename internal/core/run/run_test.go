@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// world connects a node's Stock to a company through a network that delays messages and loses replies.
+// world connects a node's Pool to a company through a network that delays messages and loses replies.
 type world struct {
 	t interface {
 		Helper()
@@ -21,7 +21,7 @@ type world struct {
 	}
 	c        *company.Company
 	index    uint64
-	stock    *Stock
+	stock    *Pool
 	session  uint64
 	now      time.Duration
 	inFlight []Ask
@@ -186,8 +186,8 @@ func TestAgainstCompany(t *testing.T) {
 				w.due()
 			},
 			"tell": func(r *rapid.T) {
-				w.stock.Tell(w.now)
-				for w.stock.Telling() {
+				w.stock.CloseAll(w.now)
+				for w.stock.Closing() {
 					w.due()
 					for len(w.inFlight) > 0 {
 						w.arrive(0, false)
@@ -254,7 +254,7 @@ func TestLateClaim(t *testing.T) {
 	w.restart(false)
 }
 
-// RUN3: a run that Tell closes stays closed until its size is requested again, however long other sizes take to close.
+// RUN3: a run that CloseAll closes stays closed until its size is requested again, however long other sizes take to close.
 func TestTellOpensNothing(t *testing.T) {
 	w := &world{t: t, c: company.New(company.Config{ID: 1, Capacity: 1 << 20}), stock: New(1), session: 1, file: map[uint64]uint64{}, owned: map[message.Addr]bool{}}
 	w.take(16)
@@ -266,7 +266,7 @@ func TestTellOpensNothing(t *testing.T) {
 	for _, size := range []uint64{16, 16, 100, 100} {
 		w.take(size)
 	}
-	for w.stock.Tell(w.now); w.stock.Telling(); w.now += retryDelay {
+	for w.stock.CloseAll(w.now); w.stock.Closing(); w.now += retryDelay {
 		w.due()
 		for len(w.inFlight) > 0 {
 			w.arrive(0, false)
@@ -352,8 +352,8 @@ func TestEnd(t *testing.T) {
 		if rows := s.End(); !slices.Equal(rows, []Row{{1, 5, 1}}) {
 			t.Fatalf("%+v", rows)
 		}
-		s.Tell(3)
-		if asks, _ := s.Due(4); len(asks) > 0 || s.Telling() {
+		s.CloseAll(3)
+		if asks, _ := s.Due(4); len(asks) > 0 || s.Closing() {
 			t.Fatalf("%+v", asks)
 		}
 		if _, ok, _ := s.Take(16, 5); ok {

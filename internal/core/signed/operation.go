@@ -157,7 +157,7 @@ func (o *Operation) hasQuorum(got []Reply) bool {
 		keys[i] = got[i].By
 	}
 	if o.t.Without == CopyFromQuorum && o.kind == copying && o.request.Op == message.REGSHOW {
-		return len(keys) > Liars(len(o.groups[0]))
+		return len(keys) > MaxFaulty(len(o.groups[0]))
 	}
 	return o.t.missingVotes(o.quorumGroups(), keys) == 0
 }

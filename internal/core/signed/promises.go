@@ -22,7 +22,7 @@ type Promise struct {
 // maxOpen bounds Open. A completed write leaves only the promises that are not older than its base.
 const maxOpen = 4096
 
-// Promise returns the promises after a permit request that Judge has accepted. The caller must make them durable before it issues
+// Promise returns the promises after a permit request that Validate has accepted. The caller must make them durable before it issues
 // the permit. Promise does not modify had.
 func (r Replica) Promise(q *Request, had Promises) (Promises, error) {
 	asked, base := Promise{q.Write.Tag, q.Write.Seal}, q.base()

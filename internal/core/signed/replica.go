@@ -14,9 +14,9 @@ type Replica struct {
 	Key  Key
 }
 
-// Judge returns nil if the request should be executed. Stale and Missing mean that the replica's directory or the caller's is out
+// Validate returns nil if the request should be executed. Stale and Missing mean that the replica's directory or the caller's is out
 // of date.
-func (r Replica) Judge(q *Request) error {
+func (r Replica) Validate(q *Request) error {
 	groups := r.Groups(q.Register)
 	if (q.Epoch != r.Registers.Epoch || !slices.Contains(groups.Members(), r.Self)) && r.Without != Fence {
 		return message.Errorf(message.Stale, "member %s is in register epoch %d, and is not a replica of %s in epoch %d", r.Self, r.Registers.Epoch, q.Register, q.Epoch)

@@ -52,7 +52,7 @@ func (b *fixture) salt() Nonce {
 // answer returns the reply of a correct replica.
 func (b *fixture) answer(node message.NodeID, q *Request) (a Reply, err error) {
 	r := b.replicas[node]
-	if err := r.Judge(q); err != nil {
+	if err := r.Validate(q); err != nil {
 		return a, err
 	}
 	switch q.Op {
@@ -117,8 +117,8 @@ func (b *fixture) write(value []byte) Record {
 
 // SIGNED1, and the sizes that the wire relies on.
 func TestQuorums(t *testing.T) {
-	for n, want := range map[int][2]int{FewestReplicas: {1, 3}, MostReplicas: {2, maxPermits}} {
-		f, q := Liars(n), Quorum(n)
+	for n, want := range map[int][2]int{MinReplicas: {1, 3}, MaxReplicas: {2, maxPermits}} {
+		f, q := MaxFaulty(n), Quorum(n)
 		if f != want[0] || q != want[1] || 2*q-n < f+1 || q > n-f {
 			t.Errorf("%d replicas tolerate %d faulty ones with quorums of %d", n, f, q)
 		}
@@ -146,10 +146,10 @@ func TestRounds(t *testing.T) {
 }
 
 func TestTheLargestValueFitsIntoAMessage(t *testing.T) {
-	b := newFixture(t, MostReplicas)
+	b := newFixture(t, MaxReplicas)
 	value := bytes.Repeat([]byte{1}, message.MaxSigned)
 	kept := b.write(value)
-	if got := b.run(NewRead(b.trust, seven, b.salt()), nil); !bytes.Equal(got.Value, value) || len(kept.Append(nil)) != len(value)+Overhead(MostReplicas) {
+	if got := b.run(NewRead(b.trust, seven, b.salt()), nil); !bytes.Equal(got.Value, value) || len(kept.Append(nil)) != len(value)+Overhead(MaxReplicas) {
 		t.Errorf("%d bytes are read, and %d are kept", len(got.Value), len(kept.Append(nil)))
 	}
 }
@@ -285,7 +285,7 @@ func FuzzWire(f *testing.F) {
 			if !bytes.Equal(q.Message().Data, data) {
 				t.Error("a request is written otherwise")
 			}
-			_ = b.replicas[0].Judge(&q)
+			_ = b.replicas[0].Validate(&q)
 		}
 		if a, err := ParseReply(data); err == nil {
 			if !bytes.Equal(a.Append(nil), data) {

@@ -9,18 +9,18 @@ import (
 	"dmalloc/message"
 )
 
-// A register has FewestReplicas, which tolerate one faulty replica, or MostReplicas, which tolerate two.
+// A register has MinReplicas, which tolerate one faulty replica, or MaxReplicas, which tolerate two.
 const (
-	FewestReplicas = 4
-	MostReplicas   = 7
-	maxPermits     = 5 // Quorum(MostReplicas)
+	MinReplicas = 4
+	MaxReplicas = 7
+	maxPermits  = 5 // Quorum(MaxReplicas)
 )
 
-// Liars returns f, the number of Byzantine or dead replicas that n replicas tolerate.
-func Liars(n int) int { return (n - 1) / 3 }
+// MaxFaulty returns f, the number of Byzantine or dead replicas that n replicas tolerate.
+func MaxFaulty(n int) int { return (n - 1) / 3 }
 
 // Quorum returns ceil((n+f+1)/2) (SIGNED1).
-func Quorum(n int) int { return (n + Liars(n) + 2) / 2 }
+func Quorum(n int) int { return (n + MaxFaulty(n) + 2) / 2 }
 
 // Trust holds the members and keys from one version of the directory. It must not be modified once it is in use.
 type Trust struct {
@@ -133,7 +133,7 @@ func (t *Trust) checkSignatures(id message.RegisterID, c *Certificate) string {
 		return ""
 	case c.Tag.TS == 0 || c.Tag.Writer != c.Writer.By.Writer() || !t.written(c.statement(id, Written, c.Writer)):
 		return "the writer did not sign it"
-	case len(c.Permits) < Quorum(FewestReplicas):
+	case len(c.Permits) < Quorum(MinReplicas):
 		return "it lacks a quorum of permits"
 	}
 	for _, p := range c.Permits {

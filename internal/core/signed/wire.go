@@ -18,7 +18,7 @@ type Request struct {
 }
 
 // maxBase bounds the statements of a base. The old and the new replicas may be disjoint.
-const maxBase = 2 * MostReplicas
+const maxBase = 2 * MaxReplicas
 
 // Message encodes the request.
 func (q *Request) Message() *message.Message {

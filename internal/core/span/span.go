@@ -10,7 +10,7 @@ import (
 // Place is the location of the data at a user-visible address.
 type Place struct {
 	Company message.CompanyID
-	Behind  message.Addr
+	Backing message.Addr
 	Left    uint64             // bytes to the end of the block; 0 if no list covers the address
 	Whole   message.Allocation // the block's allocation, if a list covers the address
 	Txn     message.Txn        // set for every block but the first
@@ -24,7 +24,7 @@ func (p Place) Last() bool {
 
 // Address directs m to this place.
 func (p Place) Address(m *message.Message) {
-	m.Address, m.Txn = p.Behind, p.Txn
+	m.Address, m.Txn = p.Backing, p.Txn
 	if m.Flags &^= message.PartOf; !p.Txn.IsZero() {
 		m.Flags |= message.PartOf
 	}
@@ -64,7 +64,7 @@ func (l *Lists) Find(a message.Addr) (Place, bool) {
 	x := &l.all[i]
 	for i, b := range x.whole.Blocks {
 		if into := a - b.Address; a >= b.Address && uint64(into) < b.Size {
-			p := Place{Company: b.Company, Behind: b.Behind + into, Left: b.Size - uint64(into), Whole: x.whole}
+			p := Place{Company: b.Company, Backing: b.Behind + into, Left: b.Size - uint64(into), Whole: x.whole}
 			if i > 0 {
 				p.Txn = x.txn
 			}

@@ -52,15 +52,15 @@ const (
 	escape    = 0x1b
 	erase     = 0x7f
 
-	// MostText is how much of a paste is kept. A longer paste is cut just above this length, so that it is refused as a line.
-	MostText = 16 << 20
+	// MaxPaste is how much of a paste is kept. A longer paste is cut just above this length, so that it is refused as a line.
+	MaxPaste = 16 << 20
 
 	keyTimeout   = 500 * time.Millisecond // between the bytes of one key, on a bad connection
 	burstTimeout = 20 * time.Millisecond  // between the parts of a program's output
 	maxSequence  = 32                     // bytes in a key's escape sequence
 )
 
-// Keys decodes terminal input. Call Feed, then Next until it returns false, and Flush if no input arrives within Patience.
+// Keys decodes terminal input. Call Feed, then Next until it returns false, and Flush if no input arrives within Timeout.
 type Keys struct {
 	buf      []byte
 	burst    bool // buf arrived in one read, faster than typing
@@ -80,8 +80,8 @@ func (k *Keys) Feed(p []byte) {
 // Waiting reports whether there is input that Next has not returned.
 func (k *Keys) Waiting() bool { return len(k.buf) > 0 }
 
-// Patience returns how long to wait for the rest of an incomplete sequence, or 0 for no timeout.
-func (k *Keys) Patience() time.Duration {
+// Timeout returns how long to wait for the rest of an incomplete sequence, or 0 for no timeout.
+func (k *Keys) Timeout() time.Duration {
 	switch {
 	case k.dropping:
 		return keyTimeout
@@ -211,7 +211,7 @@ func (k *Keys) pasted() (Event, bool) {
 		return Event{Key: Control, Code: interrupt}, true
 	}
 	if !k.dropping {
-		k.paste = append(k.paste, part[:min(len(part), MostText+1-len(k.paste))]...)
+		k.paste = append(k.paste, part[:min(len(part), MaxPaste+1-len(k.paste))]...)
 	}
 	if end < 0 {
 		k.take(len(part))

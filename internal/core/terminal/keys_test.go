@@ -31,7 +31,7 @@ func press(parts ...string) string {
 		k.Feed([]byte(p))
 		take()
 	}
-	for k.Patience() > 0 {
+	for k.Timeout() > 0 {
 		k.Flush()
 		take()
 	}
@@ -101,12 +101,12 @@ func TestPaste(t *testing.T) {
 	}
 	k.Drop()
 	k.Feed([]byte(pasteBegins))
-	for range 2 * MostText / len(long) {
+	for range 2 * MaxPaste / len(long) {
 		k.Feed([]byte(long))
 		k.Next()
 	}
 	k.Feed([]byte(pasteEnds))
-	if e, _ := k.Next(); len(e.Text) != MostText+1 {
+	if e, _ := k.Next(); len(e.Text) != MaxPaste+1 {
 		t.Errorf("%d bytes are kept of a paste without bounds", len(e.Text))
 	}
 }
@@ -132,7 +132,7 @@ func FuzzKeys(f *testing.F) {
 			for _, ok := k.Next(); ok; _, ok = k.Next() {
 			}
 		}
-		if k.Patience() > 0 {
+		if k.Timeout() > 0 {
 			t.Fatalf("%q is held back for ever", k.buf)
 		}
 		if bytesOut > len(sent) {

@@ -11,9 +11,9 @@ const (
 	// DefaultLimit is the default memory limit for a Board's copies, in bytes.
 	DefaultLimit = 64 << 20
 	// Window limits the documents per watcher that are being read, or were read but not yet delivered. For small documents the
-	// limit is as many as fit in WindowBytes, up to WindowMost.
+	// limit is as many as fit in WindowBytes, up to MaxWindow.
 	Window      = 16
-	WindowMost  = 1024
+	MaxWindow   = 1024
 	WindowBytes = 4 << 20
 
 	maxHistory         = 8         // earlier states kept per document for watchers that lag slightly
@@ -32,7 +32,7 @@ type Board struct {
 	delivered   *list.List // LRU list of copies whose watchers are all up to date
 	undelivered *list.List // LRU list of the other copies
 	woken       []*Watcher
-	hasRequests bool // a read or check was queued since the last call of Asks
+	hasRequests bool // a read or check was queued since the last call of HasRequests
 }
 
 // feed is the state of one company's change feed.

@@ -125,9 +125,9 @@ func TestUnchangedContentIsNotResent(t *testing.T) {
 	expect(t, "the same again", drainEvents(b, w), "a current 20")
 	set(21, "y")
 	expect(t, "something else", drainEvents(b, w), "a changes 21")
-	b.Silent(1, true, 1000)
+	b.SetUnreachable(1, true, 1000)
 	expect(t, "nobody answers", drainEvents(b, w), "reach perhaps old")
-	b.Silent(1, false, 0)
+	b.SetUnreachable(1, false, 0)
 	expect(t, "and again", drainEvents(b, w), "reach")
 	b.Leave(w)
 	if b.Watched(1) != 0 || len(b.Rows()) != 0 || b.unwatched.Len() != 2 {
@@ -139,7 +139,7 @@ func TestUnchangedContentIsNotResent(t *testing.T) {
 func TestWindow(t *testing.T) {
 	for _, size := range []int{1, WindowBytes / Window} {
 		b, w := newBoard(), &Watcher{}
-		const all = 3 * WindowMost
+		const all = 3 * MaxWindow
 		seen := make([]Seen, all)
 		for i := range seen {
 			seen[i] = Seen{Company: 1, Key: fmt.Sprint(i), Name: fmt.Sprint(i)}
@@ -150,7 +150,7 @@ func TestWindow(t *testing.T) {
 			for _, ok := b.Next(w); ok; _, ok = b.Next(w) {
 				count++
 			}
-			if !b.Asks() {
+			if !b.HasRequests() {
 				break
 			}
 			reads := b.Reads(1, all)
@@ -161,7 +161,7 @@ func TestWindow(t *testing.T) {
 				b.Got(c, 10, &State{Rev: 7, Hash: "1", Stored: value})
 			}
 			if size == 1 {
-				most = WindowMost
+				most = MaxWindow
 			}
 		}
 		if want := map[bool]int{true: 4, false: all / Window}[size == 1]; count != all || rounds != want {

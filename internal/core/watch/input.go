@@ -238,8 +238,8 @@ func (b *Board) queueRead(c *Copy) {
 	}
 }
 
-// Asks reports whether Reads or Checks has new work since the last call. Any other method, including Next, can create such work.
-func (b *Board) Asks() bool {
+// HasRequests reports whether Reads or Checks has new work since the last call. Any other method, including Next, can create such work.
+func (b *Board) HasRequests() bool {
 	asks := b.hasRequests
 	b.hasRequests = false
 	return asks
@@ -316,7 +316,7 @@ func (w *Watcher) window() int {
 	if w.size == 0 {
 		return Window
 	}
-	return min(max(WindowBytes/w.size, Window), WindowMost)
+	return min(max(WindowBytes/w.size, Window), MaxWindow)
 }
 
 // unpark queues as many parked items as fit in the read window, and reports whether there were any.
@@ -390,8 +390,8 @@ func (b *Board) Checked(k Check, index uint64, holds bool) {
 	}
 }
 
-// Silent records whether a company's owners are unreachable, and since when.
-func (b *Board) Silent(id message.CompanyID, silent bool, since int64) {
+// SetUnreachable records whether a company's owners are unreachable, and since when.
+func (b *Board) SetUnreachable(id message.CompanyID, silent bool, since int64) {
 	f := b.feed(id)
 	if f.unreachable == silent {
 		return

@@ -40,8 +40,8 @@ func (b heapBank) Atomically(ctx context.Context, f func(tx Tx) error) error {
 	return b.h.Atomically(ctx, func(tx *client.Tx) error { return f(tx) })
 }
 
-// Money is the result of the bank workload.
-type Money struct {
+// BankResult is the result of the bank workload.
+type BankResult struct {
 	Transfers int `json:"transfers"` // committed transfers
 	Unknown   int `json:"unknown"`   // transfers without a reply; the final check resolves them
 	Counted   int `json:"counted"`   // reads of all accounts in one transaction
@@ -49,7 +49,7 @@ type Money struct {
 	failed    bool
 }
 
-func (m *Money) String() string {
+func (m *BankResult) String() string {
 	text := fmt.Sprintf("bank: %s between accounts in %d of the companies", count(m.Transfers, "transfer"), m.Companies)
 	if !m.failed {
 		text += fmt.Sprintf("; the total was correct in all %d checks", m.Counted)
@@ -73,7 +73,7 @@ type bank struct {
 	blocks        []message.Addr // one per company
 	accounts      []message.Addr // two per block
 	tellers       []*teller
-	result        Money
+	result        BankResult
 	auditFindings []history.Finding // owned by the audit goroutine
 	found         []history.Finding // all other findings
 }
@@ -221,7 +221,7 @@ func (b *bank) audit(ctx context.Context, stop <-chan struct{}) {
 
 // check determines which transfers committed, and verifies that they explain the final balances.
 func (b *bank) check(ctx context.Context) []history.Finding {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), b.cfg.Stuck)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), b.cfg.RecoveryTimeout)
 	defer cancel()
 	want := make([]uint64, len(b.accounts))
 	for i := range want {
@@ -231,7 +231,7 @@ func (b *bank) check(ctx context.Context) []history.Finding {
 		b.result.Unknown += t.unknown
 		last, err := t.fence(ctx)
 		if err != nil {
-			b.report(history.Stuck, "no transaction succeeded within %v after healing: %v", b.cfg.Stuck, err)
+			b.report(history.Stuck, "no transaction succeeded within %v after healing: %v", b.cfg.RecoveryTimeout, err)
 			return b.findings()
 		}
 		done := t.committed(last)

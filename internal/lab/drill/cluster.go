@@ -35,18 +35,18 @@ type Cluster struct {
 	// Verify compares the replicas of every company, after healing and when the clients have stopped. It returns message.Broken if
 	// they differ, and retries transient errors until ctx ends. If nil, replicas are not compared.
 	Verify func(ctx context.Context) error
-	// Holding asks a node how much cached write data it has lost. It is nil if lease holders do not cache writes.
-	Holding func(ctx context.Context, n message.NodeID) (Holding, error)
-	// Album is the snapshot service. If nil, the drill takes no snapshots.
-	Album Album
+	// Losses asks a node how much cached write data it has lost. It is nil if lease holders do not cache writes.
+	Losses func(ctx context.Context, n message.NodeID) (LossReport, error)
+	// Snapshots is the snapshot service. If nil, the drill takes no snapshots.
+	Snapshots SnapshotStore
 	// Bank returns a client's transaction API. If nil, the drill runs no transactions.
 	Bank func(Heap) Bank
-	// Desk returns a client's document API. If nil, the drill neither edits nor watches documents.
-	Desk func(Heap) Desk
+	// Documents returns a client's document API. If nil, the drill neither edits nor watches documents.
+	Documents func(Heap) Documents
 	// Programs starts processes that map shared memory. It is nil if the cluster does not support that.
 	Programs *Programs
-	// Court holds the evidence against lying replicas of signed registers. It is nil if registers are not signed.
-	Court Court
+	// Evidence holds the evidence against lying replicas of signed registers. It is nil if registers are not signed.
+	Evidence EvidenceStore
 	// HTTP says how to reach the nodes' HTTP API. nil: the drill does not use it, and does not check progress.
 	HTTP *httpdrill.Access
 	// Command starts the user's program, just before the first fault. nil: there is none.
@@ -81,27 +81,27 @@ type Config struct {
 	// Active lists the faults that were injected before the drill and have not ended, as commands.
 	Active []string
 
-	Clients   int           // 0 means 4
-	Mapped    int           // programs that map shared memory, each paired with an additional client
-	Rate      int           // maximum calls per second and client; 0 means 200
-	Timeout   time.Duration // per call; 0 means 4 s
-	Heal      time.Duration // time limit for the cluster to become healthy; 0 means 60 s
-	Stuck     time.Duration // time limit after healing for every company, the registers and malloc to work; 0 means 10 s
-	Judge     time.Duration // time limit for the checker, after which the drill fails; 0 means 60 s or Length/4, whichever is longer
-	MaxCalls  int           // the drill fails after recording this many, of about 250 bytes each; 0 means enough for Rate, from 1 to 8 million
-	Registers uint64        // the first register to use; registers that hold a value are skipped; 0 derives it from the seed
+	Clients         int           // 0 means 4
+	Mapped          int           // programs that map shared memory, each paired with an additional client
+	Rate            int           // maximum calls per second and client; 0 means 200
+	Timeout         time.Duration // per call; 0 means 4 s
+	HealTimeout     time.Duration // time limit for the cluster to become healthy; 0 means 60 s
+	RecoveryTimeout time.Duration // time limit after healing for every company, the registers and malloc to work; 0 means 10 s
+	CheckTimeout    time.Duration // time limit for the checker, after which the drill fails; 0 means 60 s or Length/4, whichever is longer
+	MaxCalls        int           // the drill fails after recording this many, of about 250 bytes each; 0 means enough for Rate, from 1 to 8 million
+	Registers       uint64        // the first register to use; registers that hold a value are skipped; 0 derives it from the seed
 }
 
 // WithDefaults fills in the defaults and validates the configuration.
 func (c Config) WithDefaults() (Config, error) {
 	c.Clients, c.Rate = or(c.Clients, 4), or(c.Rate, 200)
-	c.Timeout, c.Heal, c.Stuck = or(c.Timeout, 4*time.Second), or(c.Heal, time.Minute), or(c.Stuck, 10*time.Second)
+	c.Timeout, c.HealTimeout, c.RecoveryTimeout = or(c.Timeout, 4*time.Second), or(c.HealTimeout, time.Minute), or(c.RecoveryTimeout, 10*time.Second)
 	c.Registers = or(c.Registers, 0xd000_0000_0000_0000|c.Seed<<20&0x0fff_ffff_fff0_0000)
 	if c.Script != nil {
 		c.Length = or(c.Length, scriptDuration(c.Script))
 	}
 	c.Length = or(c.Length, 30*time.Second)
-	c.Judge = or(c.Judge, max(time.Minute, c.Length/4))
+	c.CheckTimeout = or(c.CheckTimeout, max(time.Minute, c.Length/4))
 	c.MaxCalls = or(c.MaxCalls, int(min(maxDefaultCalls, max(minDefaultCalls, 2*c.Length.Seconds()*float64(c.Rate)*float64(c.Clients+c.Mapped)))))
 	if c.Kinds == nil {
 		c.Kinds = DefaultKinds()
@@ -120,7 +120,7 @@ func (c Config) WithDefaults() (Config, error) {
 		return c, message.Errorf(message.InvalidArgument, "a drill requires a running cluster, but found %d nodes", c.Nodes)
 	case c.Clients < 1 || c.Clients > 256:
 		return c, message.Errorf(message.InvalidArgument, "invalid number of clients %d: expected 1 to 256", c.Clients)
-	case c.Rate < 1 || c.Timeout < 0 || c.Heal < 0 || c.Stuck < 0 || c.Judge < 0 || c.MaxCalls < 1 || c.Length < 0:
+	case c.Rate < 1 || c.Timeout < 0 || c.HealTimeout < 0 || c.RecoveryTimeout < 0 || c.CheckTimeout < 0 || c.MaxCalls < 1 || c.Length < 0:
 		return c, message.Errorf(message.InvalidArgument, "the durations, rates and limits of a drill must be positive")
 	}
 	return c, nil
@@ -179,8 +179,8 @@ func (c Config) steps() ([]Step, error) {
 }
 
 // nodes lists every node that a command names.
-func (c Command) nodes() []Who {
-	all := append([]Who(nil), c.Who...)
+func (c Command) nodes() []NodeRef {
+	all := append([]NodeRef(nil), c.Who...)
 	for _, g := range c.Groups {
 		all = append(all, g...)
 	}

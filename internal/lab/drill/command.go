@@ -25,19 +25,19 @@ const (
 	Same   Role = ""       // the node that was chosen earlier for the same victim number
 )
 
-// Who names a node in a command. It is either a node ID or, in a plan, a victim: a placeholder that is resolved when the fault is
+// NodeRef names a node in a command. It is either a node ID or, in a plan, a victim: a placeholder that is resolved when the fault is
 // injected. @leader:2#5 defines victim 5 as the leader of company 2, and later commands refer to it as @#5.
-type Who struct {
+type NodeRef struct {
 	Node    message.NodeID
 	Victim  int // numbered from 1; 0 means that Node is set
 	Role    Role
 	Company message.CompanyID
 }
 
-// nodeWho returns the Who for a node ID.
-func nodeWho(n message.NodeID) Who { return Who{Node: n} }
+// nodeWho returns the NodeRef for a node ID.
+func nodeWho(n message.NodeID) NodeRef { return NodeRef{Node: n} }
 
-func (w Who) String() string {
+func (w NodeRef) String() string {
 	switch {
 	case w.Victim == 0:
 		return w.Node.String()
@@ -47,11 +47,11 @@ func (w Who) String() string {
 	return fmt.Sprintf("@%s#%d", w.Role, w.Victim)
 }
 
-func parseWho(s string) (Who, error) {
+func parseWho(s string) (NodeRef, error) {
 	if !strings.HasPrefix(s, "@") {
 		n, err := strconv.ParseUint(s, 10, 32)
 		if err != nil || n >= message.MaxNodes {
-			return Who{}, message.Errorf(message.InvalidArgument, "invalid node %s: expected a node ID; run `nodes` to list the nodes", message.Quote(s))
+			return NodeRef{}, message.Errorf(message.InvalidArgument, "invalid node %s: expected a node ID; run `nodes` to list the nodes", message.Quote(s))
 		}
 		return nodeWho(message.NodeID(n)), nil
 	}
@@ -59,23 +59,23 @@ func parseWho(s string) (Who, error) {
 	role, number, ok := strings.Cut(s[1:], "#")
 	victim, err := strconv.Atoi(number)
 	if !ok || err != nil || victim < 1 {
-		return Who{}, bad
+		return NodeRef{}, bad
 	}
 	role, company, of := strings.Cut(role, ":")
-	w := Who{Victim: victim, Role: Role(role)}
+	w := NodeRef{Victim: victim, Role: Role(role)}
 	switch w.Role {
 	case Leader, Backup:
 		c, err := strconv.ParseUint(company, 10, 32)
 		if err != nil || c > message.MaxCompany {
-			return Who{}, bad
+			return NodeRef{}, bad
 		}
 		w.Company = message.CompanyID(c)
 	case Any, Newest, Same:
 		if of {
-			return Who{}, bad
+			return NodeRef{}, bad
 		}
 	default:
-		return Who{}, bad
+		return NodeRef{}, bad
 	}
 	return w, nil
 }
@@ -83,8 +83,8 @@ func parseWho(s string) (Who, error) {
 // Command is one line of a script, in the shell's syntax.
 type Command struct {
 	Verb   string        // one of the verbs in syntaxes
-	Who    []Who         // the nodes it names, in order
-	Groups [][]Who       // the sides of a partition; for reg spread, one group with the new register replicas
+	Who    []NodeRef     // the nodes it names, in order
+	Groups [][]NodeRef   // the sides of a partition; for reg spread, one group with the new register replicas
 	Rest   bool          // all other nodes form the last group; only in plans
 	Inward bool          // with Rest and OneWay: all other nodes form the first group instead
 	OneWay bool          // only traffic from the first group to the second is cut
@@ -275,7 +275,7 @@ func (c *Command) parseOptions(f syntax, words []string) ([]string, error) {
 func (c *Command) parseOperand(o operand, s string) (err error) {
 	switch o {
 	case nodeOperand:
-		var w Who
+		var w NodeRef
 		w, err = parseWho(s)
 		c.Who = append(c.Who, w)
 	case groupsOperand:
@@ -328,7 +328,7 @@ func (c *Command) parseGroups(s string) error {
 	if len(parts) < 2 || c.OneWay && len(parts) != 2 {
 		return bad("it must have two sides")
 	}
-	seen := map[Who]bool{}
+	seen := map[NodeRef]bool{}
 	for i, p := range parts {
 		if p == "@rest" && i == 0 && c.OneWay {
 			c.Rest, c.Inward = true, true
@@ -352,17 +352,17 @@ func (c *Command) parseGroups(s string) error {
 
 // parseNodes parses the node list of reg spread.
 func (c *Command) parseNodes(s string) error {
-	group, err := parseGroup(s, map[Who]bool{})
+	group, err := parseGroup(s, map[NodeRef]bool{})
 	if err == nil && group == nil {
 		err = message.Errorf(message.InvalidArgument, "invalid node list %s: a node is listed twice", message.Quote(s))
 	}
-	c.Groups = [][]Who{group}
+	c.Groups = [][]NodeRef{group}
 	return err
 }
 
 // parseGroup parses a comma-separated list of nodes. It returns nil if one of them is already in seen.
-func parseGroup(s string, seen map[Who]bool) ([]Who, error) {
-	var group []Who
+func parseGroup(s string, seen map[NodeRef]bool) ([]NodeRef, error) {
+	var group []NodeRef
 	for name := range strings.SplitSeq(s, ",") {
 		w, err := parseWho(name)
 		if err != nil {

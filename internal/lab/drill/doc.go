@@ -31,7 +31,7 @@
 // The verdict. Package history records the calls and checks them.
 //
 //	DRILL21  It is "pass" only if every fault was injected, every key's history was found legal in time, and nothing has leaked.
-//	DRILL24  After the heal, everything that the clients use works within Config.Stuck.
+//	DRILL24  After the heal, everything that the clients use works within Config.RecoveryTimeout.
 //
 // Clients also take short read and write leases, and release them or let them expire. Reads under a lease come from a cache,
 // and must be linearizable too.
@@ -62,7 +62,7 @@
 // records the change feed.
 //
 //	DRILL61  An edit is retried with the same ID until it is acknowledged. At the end, each has been applied exactly once.
-//	DRILL62  A watcher sees increasing revisions of a document. It sees every edit, and the final state within Config.Stuck.
+//	DRILL62  A watcher sees increasing revisions of a document. It sees every edit, and the final state within Config.RecoveryTimeout.
 //
 // Shared memory (mapped.go), if Config.Mapped is set: programs load, store, swap and add words that clients also use.
 //
@@ -78,7 +78,7 @@
 //	DRILL91  The HTTP clients check their own results as they go. They remove all they created before the allocation table is
 //	    checked, so an allocation that a retried request left behind is found there.
 //	DRILL92  While the faults leave every company a connected majority, each accepts a write through some node within
-//	    Config.Stuck plus Config.Timeout.
+//	    Config.RecoveryTimeout plus Config.Timeout.
 //	DRILL93  A drill with a user's program passes only if the program exits with status 0. None of its processes outlives the drill.
 //
 // Expiring keys, locks, listings, watches, exports and slot moves (keys.go, and package keydrill), from format 6 on.

@@ -14,8 +14,8 @@ import (
 	"dmalloc/message"
 )
 
-// Desk is the document API. client.Heap implements it.
-type Desk interface {
+// Documents is the document API. client.Heap implements it.
+type Documents interface {
 	MakeNamespace(ctx context.Context, name string, p message.Pager) (message.Table, error)
 	DropNamespace(ctx context.Context, name string) error
 	Document(ctx context.Context, name string) (d *client.Document, rev uint64, err error)
@@ -23,16 +23,16 @@ type Desk interface {
 	WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error
 }
 
-// DeskOf returns the document API of h, or nil if h has none.
-func DeskOf(h Heap) Desk {
+// DocumentsOf returns the document API of h, or nil if h has none.
+func DocumentsOf(h Heap) Documents {
 	if c, ok := h.(*client.Heap); ok {
 		return c
 	}
 	return nil
 }
 
-// Papers is the result of the document workload.
-type Papers struct {
+// DocumentResult is the result of the document workload.
+type DocumentResult struct {
 	Documents int   `json:"documents"`
 	Edits     int   `json:"edits"`    // acknowledged edits
 	Repeated  int   `json:"repeated"` // those that an earlier, unanswered attempt had applied
@@ -42,7 +42,7 @@ type Papers struct {
 	failed    bool
 }
 
-func (p *Papers) String() string {
+func (p *DocumentResult) String() string {
 	text := fmt.Sprintf("%s of %s, %d of them acknowledged after a retry", count(p.Edits, "edit"), count(p.Documents, "document"), p.Repeated)
 	if !p.failed {
 		text += fmt.Sprintf("; %s received every edit within %v", count(p.Watchers, "watcher"), time.Duration(p.LongestMS)*time.Millisecond)
@@ -59,20 +59,20 @@ const (
 // docWorkload edits documents during the faults. One watcher per node records the change feed.
 type docWorkload struct {
 	cfg          Config
-	client       Desk
+	client       Documents
 	name         string // the namespace
 	names        []string
 	editors      []*editor
 	watchers     []*docWatcher
 	stopWatchers context.CancelFunc // cancels the watchers' context
 	watching     sync.WaitGroup
-	result       Papers
+	result       DocumentResult
 	found        []history.Finding
 }
 
 // editor appends entries to documents and removes its oldest. It retries each edit with the same ID until it succeeds (DRILL61).
 type editor struct {
-	client       Desk
+	client       Documents
 	rng          *rand.Rand
 	number       int
 	acked        []sentEdit
@@ -89,7 +89,7 @@ type sentEdit struct {
 
 // docWatcher records the change feed of one node.
 type docWatcher struct {
-	client Desk
+	client Documents
 	node   message.NodeID
 
 	mu     sync.Mutex // guards the fields below
@@ -117,7 +117,7 @@ func (r *run) newDocWorkload(ctx context.Context) error {
 			return err
 		}
 		r.closers = append(r.closers, done)
-		do := r.cluster.Desk(heap)
+		do := r.cluster.Documents(heap)
 		if i == 0 {
 			d.client = do
 			if _, err := do.MakeNamespace(ctx, d.name, message.Pager{}); err != nil {
@@ -181,7 +181,7 @@ func (w *docWatcher) record(e client.DocumentEvent) error {
 	case e.Kind != client.DocumentCurrent && e.Rev <= h.rev:
 		w.report(history.Stale, "node %s reported revision %d of document %s after revision %d", w.node, e.Rev, e.Name, h.rev)
 	}
-	if h.rev != 0 && len(e.Edits) >= document.Remembered {
+	if h.rev != 0 && len(e.Edits) >= document.HistoryLen {
 		h.incomplete = true
 	}
 	now := time.Now()
@@ -202,7 +202,7 @@ func (w *docWatcher) report(check, format string, args ...any) {
 
 const maxWatcherFindings = 5 // more findings from one watcher add nothing
 
-// work edits documents until stop is closed. It then retries the last edit for up to Config.Stuck.
+// work edits documents until stop is closed. It then retries the last edit for up to Config.RecoveryTimeout.
 func (x *editor) work(ctx context.Context, stop <-chan struct{}, d *docWorkload) {
 	for x.err == nil && sleepUnlessStopped(ctx, stop, backgroundSlowdown*time.Second/time.Duration(d.cfg.Rate)) {
 		name := d.names[x.rng.IntN(len(d.names))]
@@ -228,7 +228,7 @@ func (x *editor) next(name string) (e *client.DocumentEdit, removes bool) {
 	return e, removes
 }
 
-// sendUntilAcked retries an edit until it succeeds. It gives up and sets x.err Config.Stuck after stop is closed.
+// sendUntilAcked retries an edit until it succeeds. It gives up and sets x.err Config.RecoveryTimeout after stop is closed.
 func (x *editor) sendUntilAcked(ctx context.Context, stop <-chan struct{}, cfg Config, name string, e *client.DocumentEdit) {
 	begun, until := time.Now(), time.Time{}
 	for {
@@ -243,7 +243,7 @@ func (x *editor) sendUntilAcked(ctx context.Context, stop <-chan struct{}, cfg C
 		}
 		if !sleepUnlessStopped(ctx, stop, pollInterval) {
 			if until.IsZero() {
-				until = time.Now().Add(cfg.Stuck)
+				until = time.Now().Add(cfg.RecoveryTimeout)
 			}
 			if x.err = err; time.Now().After(until) {
 				return
@@ -256,13 +256,13 @@ func (x *editor) sendUntilAcked(ctx context.Context, stop <-chan struct{}, cfg C
 
 // check compares the acknowledged edits with the documents and with what the watchers received. The editors have stopped.
 func (d *docWorkload) check(ctx context.Context) []history.Finding {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), d.cfg.Stuck)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), d.cfg.RecoveryTimeout)
 	defer cancel()
 	for _, x := range d.editors {
 		d.result.Edits += len(x.acked)
 		d.result.Repeated += x.deduplicated
 		if x.err != nil {
-			d.report(history.Stuck, "a document edit got no reply within %v after healing: %v", d.cfg.Stuck, x.err)
+			d.report(history.Stuck, "a document edit got no reply within %v after healing: %v", d.cfg.RecoveryTimeout, x.err)
 		}
 	}
 	for _, name := range d.names {
@@ -276,7 +276,7 @@ func (d *docWorkload) check(ctx context.Context) []history.Finding {
 		for _, w := range d.watchers {
 			for !w.hasSeen(name, hash) {
 				if !wait.Sleep(ctx, pollInterval) {
-					d.report(history.Lost, "node %s did not report the final state of document %s within %v", w.node, name, d.cfg.Stuck)
+					d.report(history.Lost, "node %s did not report the final state of document %s within %v", w.node, name, d.cfg.RecoveryTimeout)
 					break
 				}
 			}

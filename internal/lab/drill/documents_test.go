@@ -149,7 +149,7 @@ func TestDocumentWorkloadFindsBrokenEditsAndFeeds(t *testing.T) {
 			w := newFakeCluster(5, correct)
 			cluster, cfg := w.cluster(), testConfig()
 			all := &fakeDocStore{docs: map[string]*fakeDocument{}, bug: c.wrong}
-			cluster.Desk = func(h Heap) Desk { return fakeDocClient{all, h.(*fakeHeap)} }
+			cluster.Documents = func(h Heap) Documents { return fakeDocClient{all, h.(*fakeHeap)} }
 			res, err := Run(t.Context(), cluster, cfg, nil)
 			if err != nil {
 				t.Fatal(err)

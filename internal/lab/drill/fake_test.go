@@ -45,7 +45,7 @@ type fakeCluster struct {
 	modes           map[string]int // granted leases by mode
 	writeBack       bool           // a client's home node may cache its writes until another node accesses them
 	dirty           map[message.Addr]absorbedBytes
-	lost            map[message.NodeID]*Holding
+	lost            map[message.NodeID]*LossReport
 }
 
 // absorbedBytes is a write that a node has cached.
@@ -74,9 +74,9 @@ func (w *fakeCluster) crash(n message.NodeID) {
 	w.holding(n).Session++
 }
 
-func (w *fakeCluster) holding(n message.NodeID) *Holding {
+func (w *fakeCluster) holding(n message.NodeID) *LossReport {
 	if w.lost[n] == nil {
-		w.lost[n] = &Holding{Session: 1}
+		w.lost[n] = &LossReport{Session: 1}
 	}
 	return w.lost[n]
 }
@@ -106,11 +106,11 @@ const (
 
 func newFakeCluster(nodes int, b bug) *fakeCluster {
 	return &fakeCluster{rng: rand.New(rand.NewPCG(1, 2)), nodes: nodes, dead: map[message.NodeID]bool{}, paused: map[message.NodeID]bool{},
-		blocks: map[message.Addr][]byte{}, regs: map[uint64][]byte{}, bug: b, refuse: map[string]error{}, tagged: map[uint64]message.Tag{}, token: 10, modes: map[string]int{}, dirty: map[message.Addr]absorbedBytes{}, lost: map[message.NodeID]*Holding{}}
+		blocks: map[message.Addr][]byte{}, regs: map[uint64][]byte{}, bug: b, refuse: map[string]error{}, tagged: map[uint64]message.Tag{}, token: 10, modes: map[string]int{}, dirty: map[message.Addr]absorbedBytes{}, lost: map[message.NodeID]*LossReport{}}
 }
 
 func (w *fakeCluster) cluster() Cluster {
-	return Cluster{Faults: w, View: w, Holding: w.ask, Dial: func(_ context.Context, n message.NodeID) (Heap, func(), error) {
+	return Cluster{Faults: w, View: w, Losses: w.ask, Dial: func(_ context.Context, n message.NodeID) (Heap, func(), error) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.dialed = append(w.dialed, n)
@@ -118,11 +118,11 @@ func (w *fakeCluster) cluster() Cluster {
 	}}
 }
 
-func (w *fakeCluster) ask(_ context.Context, n message.NodeID) (Holding, error) {
+func (w *fakeCluster) ask(_ context.Context, n message.NodeID) (LossReport, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.dead[n] || w.paused[n] {
-		return Holding{}, message.Errorf(message.Unavailable, "no answer")
+		return LossReport{}, message.Errorf(message.Unavailable, "no answer")
 	}
 	return *w.holding(n), nil
 }

@@ -64,7 +64,7 @@ func (e *finalCheck) verify(ctx context.Context) {
 	if e.cluster.Verify == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, e.cfg.Heal/2)
+	ctx, cancel := context.WithTimeout(ctx, e.cfg.HealTimeout/2)
 	defer cancel()
 	err := e.cluster.Verify(ctx)
 	switch {

@@ -28,7 +28,7 @@ func (r *run) newHTTP(ctx context.Context) error {
 	cfg := r.cfg
 	w, err := httpdrill.New(ctx, httpdrill.Config{Access: *r.cluster.HTTP, Format: cfg.Format, Companies: cfg.Companies, Seed: cfg.Seed,
 		Registers: cfg.Registers + httpRegisters, Pause: max(minHTTPPause, backgroundSlowdown*time.Second/time.Duration(cfg.Rate)),
-		Timeout: cfg.Timeout, Patience: cfg.Heal, NoLeases: cfg.Leases == NoLeases, Signed: cfg.Liars > 0, FullHeap: cfg.FullHeap})
+		Timeout: cfg.Timeout, Patience: cfg.HealTimeout, NoLeases: cfg.Leases == NoLeases, Signed: cfg.Liars > 0, FullHeap: cfg.FullHeap})
 	var broken *httpdrill.SetupError
 	switch {
 	case errors.As(err, &broken):

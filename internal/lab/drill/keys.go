@@ -18,7 +18,7 @@ func (r *run) newKeys(ctx context.Context) (err error) {
 		return nil
 	}
 	cfg := keydrill.Config{Companies: r.cfg.Companies, Seed: r.cfg.Seed, Begin: r.begin, Pause: 2 * backgroundSlowdown * time.Second / time.Duration(r.cfg.Rate),
-		Timeout: r.cfg.Timeout, Patience: r.cfg.Stuck}
+		Timeout: r.cfg.Timeout, Patience: r.cfg.RecoveryTimeout}
 	if r.docs != nil {
 		cfg.Namespace = r.docs.name
 	}

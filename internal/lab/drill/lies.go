@@ -10,8 +10,8 @@ import (
 	"dmalloc/message"
 )
 
-// Court holds the evidence against replicas of signed registers. client.Heap implements it.
-type Court interface {
+// EvidenceStore holds the evidence against replicas of signed registers. client.Heap implements it.
+type EvidenceStore interface {
 	Liars(ctx context.Context) ([]client.Liar, error)
 	Forgive(ctx context.Context, node message.NodeID) (missing []message.NodeID, err error)
 }
@@ -31,18 +31,18 @@ func (l *Lies) String() string {
 
 // liars returns the nodes that there is evidence against.
 func (r *run) liars(ctx context.Context) []client.Liar {
-	if r.cluster.Court == nil {
+	if r.cluster.Evidence == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.Timeout)
 	defer cancel()
-	all, _ := r.cluster.Court.Liars(ctx) // a partial result is enough
+	all, _ := r.cluster.Evidence.Liars(ctx) // a partial result is enough
 	return all
 }
 
 // checkLiars checks DRILL81. known lists the nodes that had been caught before the drill.
 func (r *run) checkLiars(ctx context.Context, known []client.Liar) {
-	if r.cluster.Court == nil {
+	if r.cluster.Evidence == nil {
 		return
 	}
 	r.lies = &Lies{Lied: []message.NodeID{}, Caught: []message.NodeID{}}
@@ -57,7 +57,7 @@ func (r *run) checkLiars(ctx context.Context, known []client.Liar) {
 		if slices.Contains(r.lies.Lied, l.Node) {
 			r.lies.Caught = append(r.lies.Caught, l.Node)
 			if !before {
-				_, _ = r.cluster.Court.Forgive(ctx, l.Node) // on failure the evidence stays, and is still true
+				_, _ = r.cluster.Evidence.Forgive(ctx, l.Node) // on failure the evidence stays, and is still true
 			}
 		} else if !before {
 			r.found = append(r.found, history.Finding{Check: history.Slander, Text: fmt.Sprintf("found evidence against node %s, which had no `lie` fault: %s", l.Node, l.What)})

@@ -19,7 +19,7 @@ func TestPlanStaysWithinSignedRegisterTolerance(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		keepers := rapid.SampledFrom([]int{4, 7}).Draw(t, "register replicas")
 		p := Plan{Seed: rapid.Uint64().Draw(t, "seed"), Length: time.Minute, Nodes: keepers + 1, Companies: 2, Kinds: []Kind{Lie, Lie, Kill, Pause, Wipe, Leave}}
-		p.Replicas, p.Liars = Bears(rapid.SampledFrom([]int{3, 5}).Draw(t, "owners"), keepers, true)
+		p.Replicas, p.Liars = Tolerance(rapid.SampledFrom([]int{3, 5}).Draw(t, "owners"), keepers, true)
 		steps, err := p.Steps()
 		if err != nil {
 			t.Fatal(err)
@@ -60,9 +60,9 @@ func (c *fakeEvidence) Forgive(_ context.Context, n message.NodeID) ([]message.N
 // DRILL81.
 func TestEvidenceAgainstAnHonestNodeFailsADrill(t *testing.T) {
 	c := &fakeEvidence{liars: []client.Liar{{Node: 0}, {Node: 1}, {Node: 2}}}
-	r := &run{cluster: Cluster{Court: c}, cfg: Config{Timeout: time.Second}, player: &player{now: func() time.Duration { return 0 }}}
+	r := &run{cluster: Cluster{Evidence: c}, cfg: Config{Timeout: time.Second}, player: &player{now: func() time.Duration { return 0 }}}
 	for node, lie := range map[message.NodeID]string{1: "old", 2: "silent", 3: "other"} {
-		r.player.done = append(r.player.done, Done{Command: Command{Verb: "lie", Who: []Who{nodeWho(node)}, Lie: lie}})
+		r.player.done = append(r.player.done, Done{Command: Command{Verb: "lie", Who: []NodeRef{nodeWho(node)}, Lie: lie}})
 	}
 	r.checkLiars(t.Context(), c.liars[:1])
 	one := []message.NodeID{1}

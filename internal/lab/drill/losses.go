@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// Holding is a node's report on the writes that it cached as a lease holder.
-type Holding struct {
+// LossReport is a node's report on the writes that it cached as a lease holder.
+type LossReport struct {
 	Session uint64 // increases with every start of its process
 	Lost    uint64 // cached bytes that it failed to write back since it started
 }
@@ -20,13 +20,13 @@ type Holding struct {
 // lossSample is one report, with the recorder's stamps of the request and the reply.
 type lossSample struct {
 	asked, answered int64
-	Holding
+	LossReport
 }
 
 // lossMonitor polls every node for lost cached writes, which places each loss between two replies. A loss that a node does not
 // report is not excused: it shows up in the clients' history and fails the drill.
 type lossMonitor struct {
-	ask   func(ctx context.Context, n message.NodeID) (Holding, error)
+	ask   func(ctx context.Context, n message.NodeID) (LossReport, error)
 	rec   *history.Recorder
 	nodes func() []message.NodeID // returns the current members
 
@@ -81,11 +81,11 @@ func (w *lossMonitor) poll(ctx context.Context, n message.NodeID) (heard bool) {
 	if err != nil {
 		return false // dead, paused or cut off; it may report its losses later
 	}
-	s.answered, s.Holding = w.rec.Stamp(), h
+	s.answered, s.LossReport = w.rec.Stamp(), h
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	all := w.seen[n]
-	if k := len(all); k > 1 && all[k-1].Holding == h && all[k-2].Holding == h {
+	if k := len(all); k > 1 && all[k-1].LossReport == h && all[k-2].LossReport == h {
 		all[k-1] = s
 		return true
 	}
@@ -120,7 +120,7 @@ func lossWindows(n message.NodeID, all []lossSample, end int64) (out []history.W
 		return []history.Window{{Node: n, To: end, Died: true}}
 	}
 	for i, s := range all {
-		before := lossSample{Holding: Holding{Session: s.Session - 1}} // it may have restarted before the first sample
+		before := lossSample{LossReport: LossReport{Session: s.Session - 1}} // it may have restarted before the first sample
 		if i > 0 {
 			before = all[i-1]
 		}

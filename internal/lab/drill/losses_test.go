@@ -8,7 +8,7 @@ import (
 )
 
 func TestLossWindows(t *testing.T) {
-	seen := []lossSample{{1, 2, Holding{7, 0}}, {3, 4, Holding{7, 0}}, {5, 6, Holding{7, 8}}, {7, 8, Holding{9, 0}}, {9, 10, Holding{9, 0}}}
+	seen := []lossSample{{1, 2, LossReport{7, 0}}, {3, 4, LossReport{7, 0}}, {5, 6, LossReport{7, 8}}, {7, 8, LossReport{9, 0}}, {9, 10, LossReport{9, 0}}}
 	want := []history.Window{{Node: 1, From: 0, To: 2, Died: true}, {Node: 1, From: 3, To: 6}, {Node: 1, From: 5, To: 8, Died: true, Sure: true}, {Node: 1, From: 9, To: 20, Died: true}}
 	if got := lossWindows(1, seen, 20); !slices.Equal(got, want) {
 		t.Errorf("%+v, want %+v", got, want)

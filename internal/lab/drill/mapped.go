@@ -28,19 +28,19 @@ type Programs struct {
 	Unmap func(ctx context.Context, memory message.Addr) error
 }
 
-// Touches counts the answered calls to a drill's shared memory.
-type Touches struct {
+// MappedResult counts the answered calls to a drill's shared memory.
+type MappedResult struct {
 	Programs int `json:"by_programs"`
 	Clients  int `json:"by_clients"`
 }
 
-func (t *Touches) String() string {
+func (t *MappedResult) String() string {
 	return fmt.Sprintf("shared memory: %d calls by programs and %d by clients on the same words", t.Programs, t.Clients)
 }
 
 const (
-	// MostPrograms is the maximum number of programs in a drill.
-	MostPrograms              = 64
+	// MaxPrograms is the maximum number of programs in a drill.
+	MaxPrograms               = 64
 	sharedPages               = 128
 	programCallsPerClientCall = 8 // clients call less often, because each call takes a page away from the programs
 )
@@ -53,7 +53,7 @@ type mappedWorkload struct {
 	words    atomic.Uint64 // number of words handed out
 	programs []Program
 	users    []*worker // alternately a client and a program
-	result   Touches
+	result   MappedResult
 }
 
 func (r *run) newMappedWorkload(ctx context.Context) (err error) {
@@ -145,7 +145,7 @@ func (c *mappedWorkload) close(ctx context.Context) []history.Finding {
 	for _, p := range c.programs {
 		p.Close()
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.r.cfg.Heal)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.r.cfg.HealTimeout)
 	defer cancel()
 	if err := c.r.workers[0].heap.Free(ctx, c.block.Address); err != nil {
 		return []history.Finding{{Check: history.Leak, Text: fmt.Sprintf("cannot free the shared memory at %s: %v", c.block.Address, err)}}

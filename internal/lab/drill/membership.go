@@ -73,7 +73,7 @@ func (c Command) damages(later []Step) bool {
 }
 
 // targets reports whether the command's first node is w.
-func (c Command) targets(w Who) bool {
+func (c Command) targets(w NodeRef) bool {
 	return len(c.Who) > 0 && c.Who[0].Victim == w.Victim && (w.Victim != 0 || c.Who[0].Node == w.Node)
 }
 

@@ -74,7 +74,7 @@ func TestPlanKeepsItsWeights(t *testing.T) {
 func TestTimetable(t *testing.T) {
 	const ms = time.Millisecond
 	tt := &timetable{margin: 100 * ms, began: map[int]stepTime{}}
-	who := func(v int) []Who { return []Who{{Victim: v}} }
+	who := func(v int) []NodeRef { return []NodeRef{{Victim: v}} }
 	for i, c := range []struct {
 		after   time.Duration
 		command Command
@@ -82,10 +82,10 @@ func TestTimetable(t *testing.T) {
 		done    time.Duration
 	}{
 		{1000 * ms, Command{Verb: "kill", Who: who(1)}, 1000 * ms, 1300 * ms},
-		{500 * ms, Command{Verb: "revive", Who: who(1)}, 1800 * ms, 2200 * ms},                                 // down as long as planned
-		{200 * ms, Command{Verb: "partition", Groups: [][]Who{who(2)}, For: 500 * ms}, 2300 * ms, 2300 * ms},   // after the revive
-		{100 * ms, Command{Verb: "slow", Who: append(who(3), who(4)...), For: 100 * ms}, 2300 * ms, 2300 * ms}, // overlaps the partition
-		{500 * ms, Command{Verb: "pause", Who: who(5)}, 2900 * ms, 2900 * ms},                                  // after the partition
+		{500 * ms, Command{Verb: "revive", Who: who(1)}, 1800 * ms, 2200 * ms},                                   // down as long as planned
+		{200 * ms, Command{Verb: "partition", Groups: [][]NodeRef{who(2)}, For: 500 * ms}, 2300 * ms, 2300 * ms}, // after the revive
+		{100 * ms, Command{Verb: "slow", Who: append(who(3), who(4)...), For: 100 * ms}, 2300 * ms, 2300 * ms},   // overlaps the partition
+		{500 * ms, Command{Verb: "pause", Who: who(5)}, 2900 * ms, 2900 * ms},                                    // after the partition
 		{2000 * ms, Command{Verb: "resume", Who: who(5)}, 4900 * ms, 4900 * ms},
 		{1000 * ms, Command{Verb: "kill", Who: who(6)}, 5300 * ms, 5300 * ms}, // on time again
 		{1 * ms, Command{Verb: "heal"}, 5301 * ms, 5301 * ms},

@@ -132,8 +132,8 @@ func (p *player) afterBlackout(ctx context.Context, err error) {
 	for _, n := range p.state.nodes {
 		p.state.end(n, "pause") // it has a new process
 		if err != nil && !slices.Contains(p.state.Out(p.now()), n) {
-			p.state.Do(p.now(), Command{Verb: "kill", Who: []Who{nodeWho(n)}, Power: true})
-			p.do(context.WithoutCancel(ctx), Command{Verb: "revive", Who: []Who{nodeWho(n)}})
+			p.state.Do(p.now(), Command{Verb: "kill", Who: []NodeRef{nodeWho(n)}, Power: true})
+			p.do(context.WithoutCancel(ctx), Command{Verb: "revive", Who: []NodeRef{nodeWho(n)}})
 		}
 	}
 }
@@ -154,7 +154,7 @@ func (p *player) run(ctx context.Context, c Command) error {
 func (p *player) resolve(ctx context.Context, c Command) Command {
 	out := p.state.Out(p.now())
 	var taken []message.NodeID // nodes that this command already names
-	node := func(w Who) Who {
+	node := func(w NodeRef) NodeRef {
 		if w.Victim == 0 {
 			taken = append(taken, w.Node)
 			return w
@@ -172,7 +172,7 @@ func (p *player) resolve(ctx context.Context, c Command) Command {
 	for i, w := range c.Who {
 		c.Who[i] = node(w)
 	}
-	groups := make([][]Who, len(c.Groups))
+	groups := make([][]NodeRef, len(c.Groups))
 	var named []message.NodeID
 	for i, g := range c.Groups {
 		for _, w := range g {
@@ -184,7 +184,7 @@ func (p *player) resolve(ctx context.Context, c Command) Command {
 		c.Groups = groups
 	}
 	if c.Rest {
-		var rest []Who
+		var rest []NodeRef
 		for _, n := range p.state.nodes {
 			if !slices.Contains(named, n) {
 				rest = append(rest, nodeWho(n))
@@ -202,7 +202,7 @@ func (p *player) resolve(ctx context.Context, c Command) Command {
 
 // choose resolves a victim, by its role if the cluster reports roles and otherwise by its number. It avoids nodes that the same
 // command names, and nodes that are out unless no others are left.
-func (p *player) choose(ctx context.Context, w Who, out, taken []message.NodeID) message.NodeID {
+func (p *player) choose(ctx context.Context, w NodeRef, out, taken []message.NodeID) message.NodeID {
 	free := func(n message.NodeID) bool {
 		return p.state.has(n) && !slices.Contains(out, n) && !slices.Contains(taken, n)
 	}
@@ -246,7 +246,7 @@ func (p *player) choose(ctx context.Context, w Who, out, taken []message.NodeID)
 // healAll ends all active faults.
 func (p *player) healAll(ctx context.Context) {
 	clear(p.failed)
-	for _, c := range p.state.Closing() {
+	for _, c := range p.state.HealCommands() {
 		p.do(ctx, c)
 	}
 }

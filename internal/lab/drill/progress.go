@@ -97,7 +97,7 @@ func impaired(out []message.NodeID, lasting []Done, all []message.NodeID) int {
 // checkProgress finds the companies that accepted no write for too long although they had a connected majority (DRILL92). The limit
 // includes a call's timeout, because every probe may be waiting for a node that has just failed.
 func (c Config) checkProgress(stalls []httpdrill.Stall, begin time.Time, majority []period) (*Progress, []history.Finding) {
-	limit := c.Stuck + c.Timeout
+	limit := c.RecoveryTimeout + c.Timeout
 	out := &Progress{LimitMS: limit.Milliseconds()}
 	var found []history.Finding
 	for _, s := range stalls {

@@ -17,14 +17,14 @@ func TestSlowestGroup(t *testing.T) {
 	}
 }
 
-// The result reports recovery times, and the drill fails if one exceeds Config.Stuck.
+// The result reports recovery times, and the drill fails if one exceeds Config.RecoveryTimeout.
 func TestSlowRecoveryFails(t *testing.T) {
 	cfg := testConfig()
 	res := runOnFake(t, newFakeCluster(5, correct), cfg)
 	if !res.OK() || len(res.BackMS) < 3 {
 		t.Errorf("%v\n%s", res.BackMS, res.Story())
 	}
-	cfg.Stuck = time.Millisecond
+	cfg.RecoveryTimeout = time.Millisecond
 	if res := runOnFake(t, newFakeCluster(5, correct), cfg); res.OK() || res.Findings[0].Check != history.Stuck {
 		t.Error(res.Story())
 	}

@@ -22,7 +22,7 @@ const (
 // check verifies every snapshot of the run, restores one, undoes the restore, and removes the snapshots. By now the clients have
 // stopped, all faults are healed, and the run has freed its keys.
 func (s *snapshotWorkload) check(ctx context.Context) []history.Finding {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.Heal)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.HealTimeout)
 	defer cancel()
 	list, err := s.store.Snapshots(ctx)
 	if err != nil {
@@ -118,12 +118,12 @@ func (s *snapshotWorkload) checkSnapshot(ctx context.Context, id string) bool {
 }
 
 // read opens a snapshot and reads its counters. It retries, because nodes that were down may still be fetching data.
-func (s *snapshotWorkload) read(ctx context.Context, id string) (past Past, words []uint64, err error) {
+func (s *snapshotWorkload) read(ctx context.Context, id string) (past SnapshotReader, words []uint64, err error) {
 	for begin := time.Now(); ; {
 		if past, err = s.store.Past(ctx, id); err == nil {
 			words, err = s.wordsOf(past.ReadAt)
 		}
-		if err == nil || time.Since(begin) > s.cfg.Stuck || !wait.Sleep(ctx, pollInterval) {
+		if err == nil || time.Since(begin) > s.cfg.RecoveryTimeout || !wait.Sleep(ctx, pollInterval) {
 			return past, words, err
 		}
 	}
@@ -201,7 +201,7 @@ func (s *snapshotWorkload) readHeap(ctx context.Context) (words []uint64, table 
 
 // compareTables compares a snapshot's allocation table with the heap's. An allocation that was reserved or being freed may differ,
 // because that operation may have finished since.
-func compareTables(past Past, table []message.Allocation) error {
+func compareTables(past SnapshotReader, table []message.Allocation) error {
 	then, now := map[history.Extent]bool{}, map[history.Extent]bool{}
 	for _, a := range table {
 		now[history.Extent{Addr: a.Address, Size: a.Size}] = true

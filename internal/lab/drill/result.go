@@ -33,9 +33,9 @@ type Result struct {
 	Leases     int               `json:"leases"`                // leases granted
 	Absorbed   *history.Absorbed `json:"absorbed,omitempty"`    // writes cached by lease holders; nil without write-back
 	Snapshots  *Snapshots        `json:"snapshots,omitempty"`   // nil if the cluster has no snapshots
-	Bank       *Money            `json:"bank,omitempty"`        // nil if the cluster has no transactions
-	Documents  *Papers           `json:"documents,omitempty"`   // nil if the cluster has no documents
-	Mapped     *Touches          `json:"mapped,omitempty"`      // nil without programs
+	Bank       *BankResult       `json:"bank,omitempty"`        // nil if the cluster has no transactions
+	Documents  *DocumentResult   `json:"documents,omitempty"`   // nil if the cluster has no documents
+	Mapped     *MappedResult     `json:"mapped,omitempty"`      // nil without programs
 	Lies       *Lies             `json:"lies,omitempty"`        // nil if registers are not signed
 	Findings   []history.Finding `json:"findings,omitempty"`
 

@@ -85,8 +85,8 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	evidence.Losses.Grants = evidence.Grants
 	say(fmt.Sprintf("checking %d calls", len(evidence.Ops)))
 	r.found = append(r.found, r.player.findings()...)
-	r.found = append(r.found, slowRecoveries(&evidence.History, r.cfg.Stuck)...)
-	r.found = append(r.found, history.Check(*evidence, cfg.Judge)...)
+	r.found = append(r.found, slowRecoveries(&evidence.History, r.cfg.RecoveryTimeout)...)
+	r.found = append(r.found, history.Check(*evidence, cfg.CheckTimeout)...)
 	r.checkHTTP()
 	r.checkKeys(ctx)
 	r.checkLiars(ctx, known)
@@ -119,10 +119,10 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 
 // monitorLosses starts polling the nodes for lost cached writes. The returned function stops polling and returns the losses.
 func (r *run) monitorLosses(ctx context.Context) (stop func(ctx context.Context) history.Losses) {
-	if !r.cfg.WriteBack || r.cluster.Holding == nil {
+	if !r.cfg.WriteBack || r.cluster.Losses == nil {
 		return func(context.Context) history.Losses { return history.Losses{} }
 	}
-	w := &lossMonitor{ask: r.cluster.Holding, rec: r.rec, nodes: func() []message.NodeID {
+	w := &lossMonitor{ask: r.cluster.Losses, rec: r.rec, nodes: func() []message.NodeID {
 		if now := r.work.nodes.Load(); now != nil {
 			return *now
 		}
@@ -142,7 +142,7 @@ func (r *run) closeClients() {
 
 // prepare waits for a healthy cluster, records the existing allocations, and creates the first keys before any fault.
 func (r *run) prepare(ctx context.Context) (*history.Evidence, error) {
-	ctx, cancel := context.WithTimeout(ctx, r.cfg.Heal)
+	ctx, cancel := context.WithTimeout(ctx, r.cfg.HealTimeout)
 	defer cancel()
 	if err := awaitHealthy(ctx, r.cluster.View, 1); err != nil {
 		return nil, fmt.Errorf("cannot start the drill: %w", err)
@@ -158,7 +158,7 @@ func (r *run) prepare(ctx context.Context) (*history.Evidence, error) {
 		r.closers = append(r.closers, func() { w.close() }) // w.close changes when the client reconnects
 		r.workers = append(r.workers, w)
 	}
-	if r.cluster.Album != nil { // before the table is read, so that its allocations count as preexisting
+	if r.cluster.Snapshots != nil { // before the table is read, so that its allocations count as preexisting
 		if err := r.newSnapshotWorkload(ctx); err != nil {
 			return nil, fmt.Errorf("cannot start the drill: snapshot workload: %w", err)
 		}
@@ -171,7 +171,7 @@ func (r *run) prepare(ctx context.Context) (*history.Evidence, error) {
 			r.snaps.bank = r.bank
 		}
 	}
-	if r.cluster.Desk != nil {
+	if r.cluster.Documents != nil {
 		if err := r.newDocWorkload(ctx); err != nil {
 			return nil, fmt.Errorf("cannot start the drill: document workload: %w", err)
 		}
@@ -245,7 +245,7 @@ func (r *run) createFirstKeys(ctx context.Context) error {
 				break
 			}
 			if !wait.Sleep(ctx, time.Millisecond) {
-				return message.Errorf(message.Unavailable, "cannot start the drill: no allocation succeeded within %v; run `companies` to check the cluster", r.cfg.Heal)
+				return message.Errorf(message.Unavailable, "cannot start the drill: no allocation succeeded within %v; run `companies` to check the cluster", r.cfg.HealTimeout)
 			}
 		}
 	}
@@ -314,7 +314,7 @@ func (r *run) injectFaults(ctx context.Context, steps []Step, say func(string)) 
 	if ctx.Err() != nil {
 		r.found = append(r.found, history.Finding{Check: history.Idle, Text: "the drill was interrupted; only the calls up to that point were checked"})
 	}
-	heal, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.Heal+commandTimeout)
+	heal, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.HealTimeout+commandTimeout)
 	defer cancel()
 	if r.command != nil {
 		r.command.faultsOver()
@@ -322,24 +322,24 @@ func (r *run) injectFaults(ctx context.Context, steps []Step, say func(string)) 
 	say("healing")
 	r.player.healAll(heal)
 	r.rec.Heal()
-	whole, cancelWhole := context.WithTimeout(heal, r.cfg.Heal)
+	whole, cancelWhole := context.WithTimeout(heal, r.cfg.HealTimeout)
 	defer cancelWhole()
 	if err := awaitHealthy(whole, r.cluster.View, r.healthyPolls()); err != nil {
-		r.found = append(r.found, history.Finding{Check: history.Stuck, Text: fmt.Sprintf("the cluster was still unhealthy %v after healing: %v", r.cfg.Heal, err)})
+		r.found = append(r.found, history.Finding{Check: history.Stuck, Text: fmt.Sprintf("the cluster was still unhealthy %v after healing: %v", r.cfg.HealTimeout, err)})
 	}
 	if r.http.active() {
 		r.http.workload.Healed()
 	}
 	if play.Err() == nil {
-		if missing := awaitRecovery(ctx, r.rec, r.cfg.Stuck); missing != "" {
-			r.found = append(r.found, history.Finding{Check: history.Stuck, Text: fmt.Sprintf("%s: no call succeeded within %v after healing", missing, r.cfg.Stuck)})
+		if missing := awaitRecovery(ctx, r.rec, r.cfg.RecoveryTimeout); missing != "" {
+			r.found = append(r.found, history.Finding{Check: history.Stuck, Text: fmt.Sprintf("%s: no call succeeded within %v after healing", missing, r.cfg.RecoveryTimeout)})
 		}
 	}
 	close(stop)
 	if r.command != nil {
 		say("waiting for the command")
 		var failed []history.Finding
-		r.commandResult, failed = r.command.finish(ctx, r.cfg.Stuck)
+		r.commandResult, failed = r.command.finish(ctx, r.cfg.RecoveryTimeout)
 		r.found = append(r.found, failed...)
 	}
 	wg.Wait()
@@ -347,7 +347,7 @@ func (r *run) injectFaults(ctx context.Context, steps []Step, say func(string)) 
 
 // runFinalCheck reads everything once more and frees it.
 func (r *run) runFinalCheck(ctx context.Context, evidence *history.Evidence, say func(string)) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.Heal)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.HealTimeout)
 	defer cancel()
 	say("reading all data through every node")
 	e := &finalCheck{cluster: r.cluster, cfg: r.cfg, rec: r.rec, nodes: r.player.state.nodes, targets: r.work.keys.all(), evidence: evidence}

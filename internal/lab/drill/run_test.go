@@ -16,7 +16,7 @@ import (
 
 // testConfig names its kinds of faults, so that its plan keeps the kills that these tests need when the defaults change.
 func testConfig() Config {
-	return Config{Seed: 7, Length: 10 * time.Second, Nodes: 5, Replicas: 5, Companies: 1, Heal: 10 * time.Second, Clients: 4, Rate: 100, Timeout: time.Second,
+	return Config{Seed: 7, Length: 10 * time.Second, Nodes: 5, Replicas: 5, Companies: 1, HealTimeout: 10 * time.Second, Clients: 4, Rate: 100, Timeout: time.Second,
 		Kinds: []Kind{Kill, Pause, Partition, OneWay, Slow, Drop}}
 }
 

@@ -165,10 +165,10 @@ const (
 // Minority returns how many nodes may be out at once (DRILL2), assuming that any two may own the same company.
 func (p Plan) Minority() int { return (min(p.Nodes, p.Replicas) - 1) / 2 }
 
-// Bears returns Plan.Replicas and Plan.Liars for a cluster with the given numbers of replicas per company and per register.
-func Bears(owners, keepers int, isSigned bool) (replicas, liars int) {
+// Tolerance returns Plan.Replicas and Plan.Liars for a cluster with the given numbers of replicas per company and per register.
+func Tolerance(owners, keepers int, isSigned bool) (replicas, liars int) {
 	if isSigned {
-		liars = signed.Liars(keepers)
+		liars = signed.MaxFaulty(keepers)
 		keepers = 2*liars + 1 // the size of a majority-based group that tolerates as many failures
 	}
 	return min(owners, or(keepers, owners)), liars
@@ -341,9 +341,9 @@ func (g *planner) markOngoing(hold time.Duration, out int, alone bool) {
 }
 
 // victim returns a new victim, which is resolved when the fault is injected. Leaders are preferred.
-func (g *planner) victim() Who {
+func (g *planner) victim() NodeRef {
 	g.victims++
-	w := Who{Victim: g.victims, Role: Any}
+	w := NodeRef{Victim: g.victims, Role: Any}
 	if g.Companies > 0 {
 		w.Company = message.CompanyID(1 + g.rng.IntN(g.Companies))
 		switch d := g.rng.IntN(20); {
@@ -360,15 +360,15 @@ func (g *planner) victim() Who {
 }
 
 // link returns two victims, usually of the same company.
-func (g *planner) link() []Who {
+func (g *planner) link() []NodeRef {
 	a := g.victim()
 	g.victims++
-	b := Who{Victim: g.victims, Role: Any}
+	b := NodeRef{Victim: g.victims, Role: Any}
 	if a.Role != Any {
 		b.Role, b.Company = Backup, a.Company
 	}
-	return []Who{a, b}
+	return []NodeRef{a, b}
 }
 
 // sameVictim returns a reference to w for a later command.
-func sameVictim(w Who) Who { return Who{Victim: w.Victim} }
+func sameVictim(w NodeRef) NodeRef { return NodeRef{Victim: w.Victim} }

@@ -10,41 +10,41 @@ import (
 
 func (g *planner) kill(hold time.Duration) {
 	v := g.victim()
-	g.event(g.at, Command{Verb: "kill", Who: []Who{v}})
-	g.event(g.at+hold, Command{Verb: "revive", Who: []Who{sameVictim(v)}})
+	g.event(g.at, Command{Verb: "kill", Who: []NodeRef{v}})
+	g.event(g.at+hold, Command{Verb: "revive", Who: []NodeRef{sameVictim(v)}})
 	g.markOngoing(hold, 1, false)
 }
 
 func (g *planner) wipe(hold time.Duration) {
 	v := g.victim()
-	g.event(g.at, Command{Verb: "kill", Who: []Who{v}})
-	g.event(g.at+hold, Command{Verb: "revive", Who: []Who{sameVictim(v)}, Wipe: true})
+	g.event(g.at, Command{Verb: "kill", Who: []NodeRef{v}})
+	g.event(g.at+hold, Command{Verb: "revive", Who: []NodeRef{sameVictim(v)}, Wipe: true})
 	g.markOngoing(hold, 1, true)
 }
 
 func (g *planner) corrupt(hold time.Duration) {
 	v := g.victim()
-	g.event(g.at, Command{Verb: "kill", Who: []Who{v}})
-	g.event(g.at+(hold/2).Truncate(time.Millisecond), Command{Verb: "corrupt", Who: []Who{sameVictim(v)}})
-	g.event(g.at+hold, Command{Verb: "revive", Who: []Who{sameVictim(v)}})
+	g.event(g.at, Command{Verb: "kill", Who: []NodeRef{v}})
+	g.event(g.at+(hold/2).Truncate(time.Millisecond), Command{Verb: "corrupt", Who: []NodeRef{sameVictim(v)}})
+	g.event(g.at+hold, Command{Verb: "revive", Who: []NodeRef{sameVictim(v)}})
 	g.markOngoing(hold, 1, true)
 }
 
 func (g *planner) pause(hold time.Duration) {
 	v := g.victim()
-	g.event(g.at, Command{Verb: "pause", Who: []Who{v}})
-	g.event(g.at+hold, Command{Verb: "resume", Who: []Who{sameVictim(v)}})
+	g.event(g.at, Command{Verb: "pause", Who: []NodeRef{v}})
+	g.event(g.at+hold, Command{Verb: "resume", Who: []NodeRef{sameVictim(v)}})
 	g.markOngoing(hold, 1, false)
 }
 
 func (g *planner) partition(hold time.Duration) {
-	g.event(g.at, Command{Verb: "partition", Groups: [][]Who{{g.victim()}}, Rest: true, For: hold})
+	g.event(g.at, Command{Verb: "partition", Groups: [][]NodeRef{{g.victim()}}, Rest: true, For: hold})
 	g.markOngoing(hold, 1, false)
 }
 
 func (g *planner) oneWay(hold time.Duration) {
 	l := g.link()
-	c := Command{Verb: "partition", Groups: [][]Who{{l[0]}, {l[1]}}, OneWay: true, For: hold}
+	c := Command{Verb: "partition", Groups: [][]NodeRef{{l[0]}, {l[1]}}, OneWay: true, For: hold}
 	if g.rng.IntN(2) == 0 {
 		c.Groups, c.Rest = c.Groups[:1], true
 	}
@@ -68,14 +68,14 @@ func (g *planner) diskFull(hold time.Duration) {
 	v := g.victim()
 	spare := g.pace.margin
 	full := max(hold-spare, g.pace.scaleHold(minHold)/2).Truncate(time.Millisecond)
-	g.event(g.at, Command{Verb: "disk full", Who: []Who{v}, For: full})
-	g.event(g.at+full+spare, Command{Verb: "revive", Who: []Who{sameVictim(v)}})
+	g.event(g.at, Command{Verb: "disk full", Who: []NodeRef{v}, For: full})
+	g.event(g.at+full+spare, Command{Verb: "revive", Who: []NodeRef{sameVictim(v)}})
 	g.markOngoing(full+spare, 1, false)
 }
 
 func (g *planner) diskSlow(hold time.Duration) {
 	late := g.between(20*time.Millisecond, 300*time.Millisecond)
-	g.event(g.at, Command{Verb: "disk slow", Who: []Who{g.victim()}, Amount: late, For: hold})
+	g.event(g.at, Command{Verb: "disk slow", Who: []NodeRef{g.victim()}, Amount: late, For: hold})
 	g.markOngoing(hold, 0, false)
 }
 
@@ -84,34 +84,34 @@ func (g *planner) clock(hold time.Duration) {
 	if g.rng.IntN(2) == 0 {
 		shift = -shift
 	}
-	g.event(g.at, Command{Verb: "clock", Who: []Who{g.victim()}, Amount: shift, For: hold})
+	g.event(g.at, Command{Verb: "clock", Who: []NodeRef{g.victim()}, Amount: shift, For: hold})
 	g.markOngoing(hold, 0, false)
 }
 
 func (g *planner) lie(hold time.Duration) {
 	all := fault.Lies()
-	g.event(g.at, Command{Verb: "lie", Who: []Who{g.victim()}, Lie: all[g.rng.IntN(len(all))], For: hold})
+	g.event(g.at, Command{Verb: "lie", Who: []NodeRef{g.victim()}, Lie: all[g.rng.IntN(len(all))], For: hold})
 	g.ongoing = append(g.ongoing, plannedFault{ends: g.at + hold, out: 1, lies: true})
 }
 
 // majority kills only one node more than a minority, so that the first revived node has a peer to catch up from.
 func (g *planner) majority(hold time.Duration) {
-	var all []Who
+	var all []NodeRef
 	for range g.Minority() + 1 {
 		v := g.victim()
 		all = append(all, v)
-		g.event(g.at, Command{Verb: "kill", Who: []Who{v}})
+		g.event(g.at, Command{Verb: "kill", Who: []NodeRef{v}})
 	}
 	for i := range all {
-		g.event(g.at+hold, Command{Verb: "revive", Who: []Who{sameVictim(all[i])}})
+		g.event(g.at+hold, Command{Verb: "revive", Who: []NodeRef{sameVictim(all[i])}})
 	}
 	g.markOngoing(hold, len(all), true)
 }
 
 func (g *planner) power(hold time.Duration) {
 	v := g.victim()
-	g.event(g.at, Command{Verb: "kill", Who: []Who{v}, Power: true})
-	g.event(g.at+hold, Command{Verb: "revive", Who: []Who{sameVictim(v)}})
+	g.event(g.at, Command{Verb: "kill", Who: []NodeRef{v}, Power: true})
+	g.event(g.at+hold, Command{Verb: "revive", Who: []NodeRef{sameVictim(v)}})
 	g.markOngoing(hold, 1, false)
 }
 
@@ -132,7 +132,7 @@ func (g *planner) blackout(hold time.Duration) {
 
 // dropReplies lets some replies through, so that a client that retries eventually gets one.
 func (g *planner) dropReplies(hold time.Duration) {
-	g.event(g.at, Command{Verb: "drop replies", Who: []Who{g.victim()}, Lose: 10 + g.rng.IntN(61), For: hold})
+	g.event(g.at, Command{Verb: "drop replies", Who: []NodeRef{g.victim()}, Lose: 10 + g.rng.IntN(61), For: hold})
 	g.markOngoing(hold, 0, false)
 }
 
@@ -147,6 +147,6 @@ func (g *planner) oneWayLong(hold time.Duration) {
 		long := min(maxLongCut, g.Length/longCutShare, g.Length-g.at-2*g.pace.margin).Truncate(time.Millisecond)
 		hold, g.longCut = max(hold, long), g.at+longCutShare*maxLongCut
 	}
-	g.event(g.at, Command{Verb: "partition", Groups: [][]Who{{g.victim()}}, Rest: true, Inward: g.rng.IntN(4) > 0, OneWay: true, For: hold})
+	g.event(g.at, Command{Verb: "partition", Groups: [][]NodeRef{{g.victim()}}, Rest: true, Inward: g.rng.IntN(4) > 0, OneWay: true, For: hold})
 	g.markOngoing(hold, 1, false)
 }

@@ -190,7 +190,7 @@ func TestParseKinds(t *testing.T) {
 	}
 }
 
-// Closing ends all active faults, in an order in which each command can succeed.
+// HealCommands ends all active faults, in an order in which each command can succeed.
 func TestClosing(t *testing.T) {
 	s := healthyState(5)
 	for _, line := range []string{"kill 3", "pause 1", "slow 0 1 5ms", "kill 0 --for 1s", "disk full 4 --for 1s", "pause 2 --for 1s"} {
@@ -202,7 +202,7 @@ func TestClosing(t *testing.T) {
 	}
 	s.expire(2 * time.Second)
 	got := ""
-	for _, c := range s.Closing() {
+	for _, c := range s.HealCommands() {
 		got += c.String() + "; "
 	}
 	if want := "resume 1; heal; revive 3; revive 4; "; got != want {

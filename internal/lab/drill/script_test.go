@@ -41,8 +41,8 @@ func TestParseCommandRefuses(t *testing.T) {
 
 func TestParseScript(t *testing.T) {
 	steps, err := ParseScript("# a drill\n\n  sleep 1.25\nsleep 0.5\nkill 1 \nrevive 1\nsleep 2\n")
-	want := []Step{{1750 * time.Millisecond, Command{Verb: "kill", Who: []Who{nodeWho(1)}}},
-		{0, Command{Verb: "revive", Who: []Who{nodeWho(1)}}}, {After: 2 * time.Second}}
+	want := []Step{{1750 * time.Millisecond, Command{Verb: "kill", Who: []NodeRef{nodeWho(1)}}},
+		{0, Command{Verb: "revive", Who: []NodeRef{nodeWho(1)}}}, {After: 2 * time.Second}}
 	if err != nil || !reflect.DeepEqual(steps, want) {
 		t.Errorf("%v %v", steps, err)
 	}
@@ -55,11 +55,11 @@ func TestParseScript(t *testing.T) {
 	}
 }
 
-func drawWho(t *rapid.T, used map[Who]bool) Who {
+func drawWho(t *rapid.T, used map[NodeRef]bool) NodeRef {
 	for {
-		w := Who{Node: message.NodeID(rapid.IntRange(0, 9).Draw(t, "node"))}
+		w := NodeRef{Node: message.NodeID(rapid.IntRange(0, 9).Draw(t, "node"))}
 		if rapid.IntRange(0, 3).Draw(t, "victim") == 0 {
-			w = Who{Victim: rapid.IntRange(1, 20).Draw(t, "number"), Role: rapid.SampledFrom([]Role{Leader, Backup, Any, Same}).Draw(t, "role")}
+			w = NodeRef{Victim: rapid.IntRange(1, 20).Draw(t, "number"), Role: rapid.SampledFrom([]Role{Leader, Backup, Any, Same}).Draw(t, "role")}
 			if w.Role == Leader || w.Role == Backup {
 				w.Company = message.CompanyID(rapid.IntRange(1, 64).Draw(t, "company"))
 			}
@@ -74,7 +74,7 @@ func drawWho(t *rapid.T, used map[Who]bool) Who {
 func drawCommand(t *rapid.T) Command {
 	f := rapid.SampledFrom(syntaxes()).Draw(t, "form")
 	c := Command{Verb: f.verb}
-	used := map[Who]bool{}
+	used := map[NodeRef]bool{}
 	span := func() time.Duration {
 		return time.Duration(rapid.Int64Range(1, int64(time.Hour)).Draw(t, "time"))
 	}
@@ -91,7 +91,7 @@ func drawCommand(t *rapid.T) Command {
 		case percentOperand:
 			c.Lose = rapid.IntRange(1, 100).Draw(t, "lose")
 		case nodeListOperand:
-			c.Groups = [][]Who{{drawWho(t, used), drawWho(t, used)}}
+			c.Groups = [][]NodeRef{{drawWho(t, used), drawWho(t, used)}}
 		case groupsOperand:
 			c.OneWay = rapid.Bool().Draw(t, "one way")
 			c.Rest = rapid.Bool().Draw(t, "rest")
@@ -104,7 +104,7 @@ func drawCommand(t *rapid.T) Command {
 				n--
 			}
 			for range n {
-				var g []Who
+				var g []NodeRef
 				for range rapid.IntRange(1, 3).Draw(t, "members") {
 					g = append(g, drawWho(t, used))
 				}

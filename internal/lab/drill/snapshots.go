@@ -15,23 +15,23 @@ import (
 	"dmalloc/message"
 )
 
-// Album is the snapshot service of a cluster.
-type Album interface {
+// SnapshotStore is the snapshot service of a cluster.
+type SnapshotStore interface {
 	Snap(ctx context.Context, note string) (client.Snapped, error)
 	Snapshots(ctx context.Context) ([]message.Snapshot, error)
-	Past(ctx context.Context, id string) (Past, error)
+	Past(ctx context.Context, id string) (SnapshotReader, error)
 	Restore(ctx context.Context, id string) (client.Restored, error)
 	DropSnapshot(ctx context.Context, id string) error
 }
 
-// Past reads the heap as of a snapshot.
-type Past interface {
+// SnapshotReader reads the heap as of a snapshot.
+type SnapshotReader interface {
 	ReadAt(p []byte, a message.Addr) error
 	Table(from message.Addr) iter.Seq2[message.Allocation, error]
 }
 
-// Snapping is a client's snapshot API. client.Heap implements it.
-type Snapping interface {
+// SnapshotClient is a client's snapshot API. client.Heap implements it.
+type SnapshotClient interface {
 	Snap(ctx context.Context, note string) (client.Snapped, error)
 	KeptSnapshots(ctx context.Context) ([]client.KeptSnapshot, error)
 	Past(ctx context.Context, id string) (*client.Past, error)
@@ -39,10 +39,10 @@ type Snapping interface {
 	DropSnapshot(ctx context.Context, id string) error
 }
 
-// AlbumOf adapts a client's snapshot API to Album.
-func AlbumOf(h Snapping) Album { return heapSnapshots{h} }
+// SnapshotStoreOf adapts a client's snapshot API to SnapshotStore.
+func SnapshotStoreOf(h SnapshotClient) SnapshotStore { return heapSnapshots{h} }
 
-type heapSnapshots struct{ Snapping }
+type heapSnapshots struct{ SnapshotClient }
 
 func (a heapSnapshots) Snapshots(ctx context.Context) (all []message.Snapshot, err error) {
 	kept, err := a.KeptSnapshots(ctx)
@@ -52,8 +52,8 @@ func (a heapSnapshots) Snapshots(ctx context.Context) (all []message.Snapshot, e
 	return all, err
 }
 
-func (a heapSnapshots) Past(ctx context.Context, id string) (Past, error) {
-	p, err := a.Snapping.Past(ctx, id)
+func (a heapSnapshots) Past(ctx context.Context, id string) (SnapshotReader, error) {
+	p, err := a.SnapshotClient.Past(ctx, id)
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +96,7 @@ const (
 // snapshotWorkload takes snapshots during the faults. Meanwhile it increments counters (words) in several companies in a fixed
 // order, each only after the previous increment was acknowledged (DRILL41).
 type snapshotWorkload struct {
-	store Album
+	store SnapshotStore
 	heap  Heap
 	cfg   Config
 	note  string // identifies this run's snapshots
@@ -126,7 +126,7 @@ func (r *run) newSnapshotWorkload(ctx context.Context) error {
 		return err
 	}
 	r.closers = append(r.closers, done)
-	s := &snapshotWorkload{store: r.cluster.Album, heap: heap, cfg: r.cfg, note: fmt.Sprintf("drill %d of %s", r.cfg.Seed, time.Now().UTC().Format("2006-01-02 15:04:05.000"))}
+	s := &snapshotWorkload{store: r.cluster.Snapshots, heap: heap, cfg: r.cfg, note: fmt.Sprintf("drill %d of %s", r.cfg.Seed, time.Now().UTC().Format("2006-01-02 15:04:05.000"))}
 	r.snaps = s
 	s.words, err = allocateSpread(ctx, heap, min(maxSpreadCompanies, r.cfg.Companies))
 	return err
@@ -234,7 +234,7 @@ func (s *snapshotWorkload) take(ctx context.Context, stop <-chan struct{}) {
 	if len(s.taken) > 0 || ctx.Err() != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.Stuck)
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.RecoveryTimeout)
 	defer cancel()
 	for {
 		err := s.snap(ctx)

@@ -79,7 +79,7 @@ func (f *fakeSnapshots) Snap(_ context.Context, note string) (client.Snapped, er
 
 func (f *fakeSnapshots) Snapshots(context.Context) ([]message.Snapshot, error) { return f.list, nil }
 
-func (f *fakeSnapshots) Past(_ context.Context, id string) (Past, error) {
+func (f *fakeSnapshots) Past(_ context.Context, id string) (SnapshotReader, error) {
 	if f.bug == "gone" {
 		return nil, message.Errorf(message.Missing, "no node has it")
 	}
@@ -119,7 +119,7 @@ func TestSnapshotWorkloadFindsBrokenSnapshots(t *testing.T) {
 		f.capture(message.Snapshot{Note: "of somebody else"})
 		synctest.Test(t, func(t *testing.T) {
 			cluster := w.cluster()
-			cluster.Album = f
+			cluster.Snapshots = f
 			res, err := Run(t.Context(), cluster, testConfig(), nil)
 			if err != nil {
 				t.Fatal(err)

@@ -138,8 +138,8 @@ func (s *State) Out(at time.Duration) []message.NodeID {
 	return slices.Compact(out)
 }
 
-// Closing returns the commands that end all active faults: resumes first, then a heal for links and disks, then revives.
-func (s *State) Closing() []Command {
+// HealCommands returns the commands that end all active faults: resumes first, then a heal for links and disks, then revives.
+func (s *State) HealCommands() []Command {
 	var first, last []Command
 	for _, n := range s.nodes {
 		for _, a := range s.active {
@@ -147,10 +147,10 @@ func (s *State) Closing() []Command {
 				continue
 			}
 			if a.command.Verb == "pause" {
-				first = append(first, Command{Verb: "resume", Who: []Who{nodeWho(n)}})
+				first = append(first, Command{Verb: "resume", Who: []NodeRef{nodeWho(n)}})
 			}
 			if needsRevive(a.command.Verb) {
-				last = append(last, Command{Verb: "revive", Who: []Who{nodeWho(n)}})
+				last = append(last, Command{Verb: "revive", Who: []NodeRef{nodeWho(n)}})
 				break
 			}
 		}

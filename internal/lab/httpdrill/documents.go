@@ -75,7 +75,7 @@ func busyDocument(s *session) {
 	s.atEnd(func() { s.change(to(routeDropDocument, ns, id), http.StatusNoContent) })
 	inserted := s.change(insertEntry(ns, id, "once"), http.StatusOK)
 	edit := func(c *session) {
-		for range document.Remembered/contenders + 1 {
+		for range document.HistoryLen/contenders + 1 {
 			c.change(to(routePatchDocument, ns, id).with(`{"changes":[["M",{"_id":"first","text":"edited","n":%d}]]}`, c.dice.Uint32()), http.StatusOK)
 		}
 	}

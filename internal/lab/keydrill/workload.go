@@ -199,7 +199,7 @@ func (w *Workload) cleanUp(ctx context.Context) error {
 	})
 }
 
-// insist repeats a step until it succeeds or Config.Patience is over, and returns its last error. The last attempt gets a whole
+// insist repeats a step until it succeeds or Config.StartTimeout is over, and returns its last error. The last attempt gets a whole
 // timeout, so that the error explains the failure.
 func (w *Workload) insist(ctx context.Context, step func(context.Context, *client.Heap) error) error {
 	for i, limit := 0, w.now()+w.cfg.Patience; ; i++ {

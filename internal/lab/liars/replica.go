@@ -32,7 +32,7 @@ func (r *replica) judge() signed.Replica {
 // answer is what an honest replica does with a request.
 func (r *replica) answer(q *signed.Request) (a signed.Reply, err error) {
 	j, at := r.judge(), q.Register.Address
-	if err := j.Judge(q); err != nil {
+	if err := j.Validate(q); err != nil {
 		return a, err
 	}
 	switch q.Op {

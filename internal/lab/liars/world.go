@@ -92,7 +92,7 @@ type world struct {
 // Run plays one history.
 func Run(cfg Config) Result {
 	w := &world{Result: Result{Config: cfg}, dice: rand.New(rand.NewPCG(cfg.Seed, 0x6c69617273))}
-	w.found([]int{signed.FewestReplicas, signed.FewestReplicas, signed.MostReplicas}[w.dice.IntN(3)])
+	w.found([]int{signed.MinReplicas, signed.MinReplicas, signed.MaxReplicas}[w.dice.IntN(3)])
 	clients := make([]*client, 2+w.dice.IntN(3))
 	for i := range clients {
 		clients[i] = &client{w: w, name: fmt.Sprint("client ", i), key: w.writer(), writes: i == 0 || w.chance(40), left: 3 + w.dice.IntN(6)}
@@ -124,7 +124,7 @@ func (w *world) found(n int) {
 		d.Signers[id].Key = r.key.Public()
 	}
 	w.directory = directory.New(d)
-	for _, i := range w.dice.Perm(n)[:signed.Liars(n)] {
+	for _, i := range w.dice.Perm(n)[:signed.MaxFaulty(n)] {
 		w.replicas[i].lies = true
 		w.tell("replica %d lies", i)
 	}

@@ -270,7 +270,7 @@ func (c *client) access(a message.Addr, make func() *message.Message, timeout in
 	s := c.s
 	p, ok := s.spans.Find(a)
 	if !ok {
-		p.Behind = a
+		p.Backing = a
 		p.Company, _ = a.Company()
 	}
 	if ok && p.Left < 8 {

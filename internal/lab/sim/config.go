@@ -121,7 +121,7 @@ type Result struct {
 	Unknown    int // operations that ended without a reply
 	Events     int // simulation events executed
 	Hash       uint64
-	Deeds      Deeds
+	Deeds      Stats
 	Check      string // the violated invariant, "SIM1" to "SIM20", or "" if the history passes
 	Err        *message.Error
 	Story      []string // the event log, if the history failed or Config.Tell is set; for a failure, only the relevant lines

@@ -81,7 +81,7 @@ func (v *device) step() {
 			v.doc.away, long = v, faultsEndAt-w.now
 			if w.oneIn(3) {
 				for range 4 {
-					v.doc.editRapidly(w.newSession("a program"), document.Remembered/3)
+					v.doc.editRapidly(w.newSession("a program"), document.HistoryLen/3)
 				}
 			}
 		}

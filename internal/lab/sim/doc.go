@@ -6,7 +6,7 @@
 //	   │                  delay, loss,     │                 models Raft: an ordered log that is correct by construction;
 //	   │                  duplication,     └─ ReadIndex      leaders change, proposals are lost, duplicated or late,
 //	   │                  partitions                         owners lag, crash and load snapshots
-//	   ├── holders: cache.Cache ── WRITE with a token, READ to fill ──▶ owners ── REVOKE, EXPIRE: lease.Watch
+//	   ├── holders: cache.Cache ── WRITE with a token, READ to fill ──▶ owners ── REVOKE, EXPIRE: lease.Timers
 //	   ├── devices: offline.Copy, watch.Board ──▶ owners: edits of a document, and its change feed
 //	   └── register.Operation ──▶ network ──▶ register replicas: register.Replica, synced and unsynced values
 //

@@ -35,7 +35,7 @@ type note struct {
 }
 
 // maxEditsPerDoc is fewer edits than a document remembers, so that each can be resent at any time.
-const maxEditsPerDoc = document.Remembered - 4
+const maxEditsPerDoc = document.HistoryLen - 4
 
 func (w *world) openEdits() {
 	w.edits = &editWorkload{}

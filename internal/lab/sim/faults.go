@@ -161,7 +161,7 @@ func (w *world) mayLoseDisk(n *node) bool {
 	for i := range numRegisters {
 		groups := w.replicasOf(c, registerAt(i))
 		for k, g := range groups {
-			need := register.Meets(len(g))
+			need := register.IntersectionSize(len(g))
 			if k > 0 {
 				need = register.Quorum(len(g))
 			}

@@ -102,22 +102,22 @@ func (n *node) requestLease(x *cell, exclusive, back, all bool, length uint64) {
 	if back {
 		m.Flags |= message.WriteBack
 	}
-	q := h.cache.Ask(m.Address, m.Size)
+	q := h.cache.BeginRequest(m.Address, m.Size)
 	h.flushForLease(q, 0, func(ready bool) {
 		if ready && n.holder == h {
 			h.lease(x, m, mode, q)
 		} else {
-			h.cache.Answered(q, true)
+			h.cache.EndRequest(q, true)
 		}
 	})
 }
 
 // flushForLease writes back the dirty data in the range of a new lease request (CACHE9).
-func (h *holder) flushForLease(q *cache.Question, try int, then func(ready bool)) {
-	pieces, ready := h.cache.Asked(q)
+func (h *holder) flushForLease(q *cache.LeaseRequest, try int, then func(ready bool)) {
+	pieces, ready := h.cache.ReadyToRequest(q)
 	if len(pieces) > 0 {
 		h.flush(pieces, func(bool) {})
-		_, ready = h.cache.Asked(q)
+		_, ready = h.cache.ReadyToRequest(q)
 	}
 	if ready || try == 20 {
 		then(ready)
@@ -127,12 +127,12 @@ func (h *holder) flushForLease(q *cache.Question, try int, then func(ready bool)
 }
 
 // lease sends the LEASE request, and starts using the lease if it is granted.
-func (h *holder) lease(x *cell, m *message.Message, mode string, q *cache.Question) {
+func (h *holder) lease(x *cell, m *message.Message, mode string, q *cache.LeaseRequest) {
 	n, w := h.n, h.n.w
 	back := m.Flags&message.WriteBack != 0
 	sent := h.clock()
 	n.self.do(x.company, m, backgroundTimeout, func(a *message.Message, _ bool) {
-		defer func() { h.cache.Answered(q, a != nil) }()
+		defer func() { h.cache.EndRequest(q, a != nil) }()
 		h.observeIndex(x.company, a)
 		if a == nil || a.Status != message.Done {
 			return
@@ -274,7 +274,7 @@ func (h *holder) readCached(m *message.Message, end func(*message.Message)) {
 
 // fill loads the part of a cell's block that is in the cell's page.
 func (h *holder) fill(x *cell, end func()) {
-	f, ok := h.cache.Want(x.at, 8)
+	f, ok := h.cache.BeginFill(x.at, 8)
 	if !ok {
 		end()
 		return
@@ -289,7 +289,7 @@ func (h *holder) fill(x *cell, end func()) {
 	h.n.self.do(x.company, q, 150, func(a *message.Message, _ bool) {
 		h.observeIndex(x.company, a)
 		if a != nil && a.Status == message.Done {
-			h.cache.Filled(f, a.Address, a.Data, []cache.Extent{x.block})
+			h.cache.EndFill(f, a.Address, a.Data, []cache.Extent{x.block})
 		}
 		end()
 	})

@@ -11,14 +11,14 @@ import (
 func (h *holder) absorb(x *cell, m *message.Message, end func(*message.Message)) {
 	try := func() bool {
 		token := h.tokenOf(x)
-		what := h.cache.Absorb(m.Address, x.txn, m.Data, h.clock)
-		if what == cache.NotAbsorbed {
+		what := h.cache.Buffer(m.Address, x.txn, m.Data, h.clock)
+		if what == cache.NotBuffered {
 			return false
 		}
 		h.tried[requestID{m.Client, m.Seq}] = true
 		h.n.w.count(statWriteCached)
 		h.recordCachedWrite(x, decodeWord(m.Data), token)
-		if what == cache.Absorbed {
+		if what == cache.Buffered {
 			end(h.absorbedAnswer(m))
 			return true
 		}
@@ -47,7 +47,7 @@ func (h *holder) absorbedAnswer(m *message.Message) *message.Message {
 
 // writeThrough sends a write to the log with the lease's token, and then updates the cache.
 func (h *holder) writeThrough(x *cell, m *message.Message, end func(*message.Message)) {
-	h.begin(m, 0, func(u *cache.Write, pieces []cache.Piece) {
+	h.begin(m, 0, func(u *cache.Write, pieces []cache.DirtyRange) {
 		if u == nil {
 			end(unavailable(m))
 			return
@@ -83,7 +83,7 @@ func (h *holder) writeThrough(x *cell, m *message.Message, end func(*message.Mes
 }
 
 // begin calls cache.Begin, and retries while it has to wait.
-func (h *holder) begin(m *message.Message, try int, then func(*cache.Write, []cache.Piece)) {
+func (h *holder) begin(m *message.Message, try int, then func(*cache.Write, []cache.DirtyRange)) {
 	u, pieces, wait := h.cache.Begin(m.Address, 8, h.clock())
 	if wait && try < 20 {
 		h.n.later(5, func() { h.begin(m, try+1, then) })
@@ -132,7 +132,7 @@ func resultBytes(m, a *message.Message) []byte {
 }
 
 // flush writes pieces back, and tells end whether all succeeded.
-func (h *holder) flush(pieces []cache.Piece, end func(all bool)) {
+func (h *holder) flush(pieces []cache.DirtyRange, end func(all bool)) {
 	open, all := len(pieces), true
 	if open == 0 {
 		end(true)

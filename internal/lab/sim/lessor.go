@@ -24,7 +24,7 @@ func (w *world) driftOf(id message.NodeID) int64 {
 	return int64((w.cfg.Seed*31+uint64(id)*77)%201) - 100
 }
 
-// updateLeaseWatch passes an entry's lease events to the watch, as package lessor does around lease.Watch.
+// updateLeaseWatch passes an entry's lease events to the watch, as package lessor does around lease.Timers.
 func (o *owner) updateLeaseWatch(a *company.Applied) {
 	if len(a.Leases) == 0 && a.Term == 0 {
 		return
@@ -34,14 +34,14 @@ func (o *owner) updateLeaseWatch(a *company.Applied) {
 		if e.Ended {
 			o.watch.Ended(e.Lease.Token)
 		} else {
-			o.watch.Seen(e.Lease, now)
+			o.watch.Granted(e.Lease, now)
 		}
 	}
 	if a.Term != 0 {
-		o.watch.Lost()
+		o.watch.SteppedDown()
 		if a.Leader == o.n.id {
 			all := o.heap.AllLeases()
-			o.watch.Led(all, now)
+			o.watch.BecameLeader(all, now)
 			o.expireEarly(all)
 		}
 	}
@@ -79,7 +79,7 @@ func (o *owner) expireDue() {
 	if !o.leading || o.heap == nil {
 		return
 	}
-	for _, token := range o.watch.Ripe(o.n.clock()) {
+	for _, token := range o.watch.ToExpire(o.n.clock()) {
 		o.expire(token)
 	}
 }
@@ -99,7 +99,7 @@ func (o *owner) revokeBlocking(tokens []uint64) {
 	if !o.leading || len(tokens) == 0 {
 		return
 	}
-	for _, l := range o.watch.Ask(tokens, o.n.clock()) {
+	for _, l := range o.watch.ToRevoke(tokens, o.n.clock()) {
 		o.revoke(l)
 	}
 }
@@ -126,7 +126,7 @@ func (o *owner) revoke(l lease.Lease) {
 		n.onRevoke(shown, func() {
 			w.sendTo(o.n.id, func(*node) {
 				if o.up() {
-					o.watch.Consent(l.Token)
+					o.watch.Released(l.Token)
 					o.expireDue()
 				}
 			})

@@ -106,7 +106,7 @@ func (m *mallocCall) refreshFreeSpace() {
 				m.c.freeSpace = append(m.c.freeSpace, 0)
 			}
 			if o := owners[m.c.w.rng.IntN(len(owners))]; o.up() && !o.n.frozen && o.heap != nil {
-				m.c.freeSpace[id] = o.heap.Status().Room
+				m.c.freeSpace[id] = o.heap.Status().LargestFree
 			}
 		}
 		m.tried = nil

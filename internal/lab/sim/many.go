@@ -11,7 +11,7 @@ type Totals struct {
 	Operations int
 	Unknown    int
 	Events     int
-	Deeds      Deeds
+	Deeds      Stats
 	Hash       uint64  // combines all trace hashes, independent of their order
 	Failed     *Result // the failure with the smallest seed among those played, shrunk; nil if all pass
 }

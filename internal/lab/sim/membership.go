@@ -168,7 +168,7 @@ func (w *world) nextChange(d *message.Directory, dead uint64) ring.Change {
 // updateCapacity proposes the capacity that the directory gives the company, if it differs.
 func (o *owner) updateCapacity() {
 	c := o.n.dir.Company(o.g.id)
-	if !o.g.w.dynamicMembership() || c == nil || o.heap.Sized(c.Capacity, directory.Latest) == o.heap.Status().Capacity {
+	if !o.g.w.dynamicMembership() || c == nil || o.heap.ClampCapacity(c.Capacity, directory.Latest) == o.heap.Status().Capacity {
 		return
 	}
 	m := message.New(message.CAPACITY)

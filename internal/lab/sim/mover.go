@@ -137,7 +137,7 @@ func (m *registerMover) send(out []register.Request) {
 	for _, q := range out {
 		m.n.w.askRegisterReplica(q, func(a register.Reply) {
 			for _, o := range m.copies {
-				if m.current() && !a.Behind {
+				if m.current() && !a.Rejected {
 					m.send(o.Step(a))
 				}
 			}

@@ -46,9 +46,9 @@ type owner struct {
 	last        int64 // when the last batch was made
 	readers     []pendingRead
 	pendingTxns []pendingTxn // unfinished transactions
-	watch       *lease.Watch
+	watch       *lease.Timers
 	alarmAt     int64 // when the lease timer fires next
-	treeCache   company.Drawn
+	treeCache   company.ChunkCache
 	feed        []message.FeedRow // the shared document's change feed
 	feedStart   uint64            // the feed is complete after this entry
 }
@@ -90,7 +90,7 @@ func (o *owner) start() {
 		o.g.w.count(statOwnerRestarted)
 	}
 	o.watch, o.alarmAt = lease.NewWatch(), 0
-	o.treeCache = company.Drawn{}
+	o.treeCache = company.ChunkCache{}
 	o.load(o.snapshot, o.dirSnapshot)
 }
 
@@ -122,7 +122,7 @@ func (o *owner) load(s *company.Snapshot, d *directory.Snapshot) {
 		o.heap, err = company.Load(bytes.NewReader(b.Bytes()), o.g.cfg)
 	}
 	if o.heap != nil {
-		o.watch.Found(o.heap.AllLeases(), o.n.clock())
+		o.watch.Restored(o.heap.AllLeases(), o.n.clock())
 	}
 	if err != nil {
 		o.g.w.fail("SIM4", "", "company %s: node %s cannot load its snapshot: %v", o.g.id, o.n.id, err)
@@ -390,7 +390,7 @@ func (o *owner) applyPlantedBug(index uint64, b *message.Batch) *message.Batch {
 	default:
 		return b
 	}
-	term, _, _ := o.heap.Lead()
+	term, _, _ := o.heap.Leader()
 	alias := uint8(0)
 	switch {
 	case planted == forgetAnswers, planted == forgetChange, planted == editForgotten:

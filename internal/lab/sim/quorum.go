@@ -84,7 +84,7 @@ func (r *quorumRun) onReply(a register.Reply) {
 	w := r.s.w
 	switch {
 	case r.finished || r.s.closed:
-	case !a.Behind:
+	case !a.Rejected:
 		_, before := r.op.Phase()
 		out := r.op.Step(a)
 		if _, now := r.op.Phase(); !r.write && before == register.Get && now == register.Put {

@@ -91,10 +91,10 @@ func (k *registerReplica) handle(q register.Request, reply func(register.Reply))
 	w := k.n.w
 	w.trace(5, uint64(w.now), uint64(q.To.Node), uint64(q.Kind), q.ID.Seq, q.ID.Phase, q.Tag.TS)
 	judge := k.replicaFor(q)
-	switch judge.Judge(q) {
+	switch judge.Decide(q) {
 	case register.Show:
 		x := k.get(q.Register)
-		reply(judge.Shown(q, x.tag, uint64(len(x.value)), x.value))
+		reply(judge.ReadReply(q, x.tag, uint64(len(x.value)), x.value))
 	case register.Store:
 		k.pending = append(k.pending, pendingPut{q, reply})
 		k.syncSoon()

@@ -19,7 +19,7 @@ type snapshotWorkload struct {
 	taker    *session
 	words    []message.Addr // one per company
 	busy     int            // operations in progress by counter and taker
-	chunks   *image.Shelf
+	chunks   *image.MemStore
 	trees    map[cut]image.Name // the chunk tree that the first owner built
 	memories map[cut]image.Name // the subtree of the company's memory, regardless of which entry cut it
 	attempts uint64
@@ -170,7 +170,7 @@ func (a *snapshotWorkload) step(at message.Addr, token, step uint64, end func(ok
 func (o *owner) buildTrees(all []company.Moment) {
 	a := o.g.w.snapshots
 	for _, m := range all {
-		name, im, err := m.Draw(a.chunks, &o.treeCache)
+		name, im, err := m.WriteChunks(a.chunks, &o.treeCache)
 		m.End()
 		if err != nil {
 			o.g.w.fail("SIM14", "", "node %s cannot build the chunk tree of company %s: %v", o.n.id, o.g.id, err)

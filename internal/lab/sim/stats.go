@@ -73,10 +73,10 @@ var statNames = [numStats]string{"leaders elected", "entries of deposed leaders"
 	"edits of devices", "edits that devices repeated", "edits repeated when they were forgotten", "entries replaced unseen", "news of the document",
 	"transactions that only checked a key", "entries in format 5", "entries in the latest format"}
 
-// Deeds counts how often each kind of event occurred, to show what the histories covered.
-type Deeds [numStats]int
+// Stats counts how often each kind of event occurred, to show what the histories covered.
+type Stats [numStats]int
 
-func (d Deeds) String() string {
+func (d Stats) String() string {
 	words := make([]string, numStats)
 	for i, n := range d {
 		words[i] = fmt.Sprintf("%d %s", n, statNames[i])

@@ -45,7 +45,7 @@ type world struct {
 	upgradeAt int64 // when the first node begins to propose in the latest format
 
 	ops, unknown int
-	stats        Deeds
+	stats        Stats
 	late         lateTracker
 	history      []record
 	allocations  []*allocation // the clients' records, including freed allocations

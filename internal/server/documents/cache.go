@@ -134,7 +134,7 @@ func (c *cache) serve(q *request) {
 		c.startWriteBack()
 	case slices.ContainsFunc(q.items, c.leftCache), q.m.Op != message.REFRESH && c.misrouted(q.items):
 		c.bypass(q)
-	case !c.r.Holds():
+	case !c.r.HoldsLease():
 		if q.tries++; q.tries > 3 { // there is no lease after a failed hand-over
 			c.bypass(q)
 			return

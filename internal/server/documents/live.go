@@ -144,7 +144,7 @@ func (s *Service) liveItems(m *message.Message) (items []message.Item, may bool)
 	data := m.Data
 	if r := s.host.Replica(m.Company); m.Op == message.FULFIL && m.Company != 0 && r != nil {
 		known := false
-		service.View(r, func(x *company.Company) { data, known = x.Pledged(m.Txn) })
+		service.View(r, func(x *company.Company) { data, known = x.PreparedItems(m.Txn) })
 		if !known { // a new leader may not have applied the PLEDGE yet
 			return nil, true
 		}

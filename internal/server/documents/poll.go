@@ -123,7 +123,7 @@ func (q *longPoll) wait(more <-chan struct{}) *message.Message {
 	}
 	ctx, cancel := context.WithTimeout(q.host.Context(), confirmTimeout)
 	defer cancel()
-	if err := q.r.Confirmed(ctx); err != nil {
+	if err := q.r.AwaitFresh(ctx); err != nil {
 		return q.m.Answer(message.Unavailable, fmt.Sprintf("node %s cannot confirm with a majority that its replica of company %s is up to date; try another owner", q.host.ID(), q.r.ID))
 	}
 	if a, _ := q.try(); a != nil {

@@ -84,16 +84,16 @@ func (c *cache) serveChange(q *request) bool {
 	if repeated {
 		step = c.set.Repeat(q.m, x, first)
 	} else {
-		step = c.set.Judge(q.m, q.items, q.changed, c.loggedVersion)
+		step = c.set.Plan(q.m, q.items, q.changed, c.loggedVersion)
 	}
 	switch {
 	case !c.hasSpace(step.Space): // DOCUMENTS3
 		return false
-	case step.Lacks:
+	case step.MustWait:
 		c.enqueue(q)
 		c.startWriteBack()
 		return true
-	case !c.r.Holds(): // DOCUMENTS2
+	case !c.r.HoldsLease(): // DOCUMENTS2
 		c.afterUnlock(func() { c.confirmLeadership(q) })
 		return true
 	}
@@ -130,7 +130,7 @@ func (c *cache) serveGet(q *request) bool {
 	} else {
 		service.View(c.r, func(x *company.Company) { a = x.Read(q.m) })
 	}
-	if !c.r.Holds() {
+	if !c.r.HoldsLease() {
 		c.afterUnlock(func() { c.confirmLeadership(q) })
 		return true
 	}
@@ -148,7 +148,7 @@ func (c *cache) serveLook(q *request) bool {
 		return false
 	}
 	a := c.set.Look(q.m, q.items, c.loggedVersion)
-	if !c.r.Holds() {
+	if !c.r.HoldsLease() {
 		c.afterUnlock(func() { c.confirmLeadership(q) })
 		return true
 	}
@@ -178,7 +178,7 @@ func (c *cache) serveRefresh(q *request) bool {
 		}
 		a.Value++
 	}
-	if !c.r.Holds() {
+	if !c.r.HoldsLease() {
 		c.afterUnlock(func() { c.confirmLeadership(q) })
 		return true
 	}

@@ -60,6 +60,6 @@ func (c *cache) hasSpace(space uint64) bool {
 	c.s.mu.Unlock()
 	var room uint64
 	format := c.s.host.Directory().Format()
-	service.View(c.r, func(x *company.Company) { room = x.StatusIn(format).Room })
+	service.View(c.r, func(x *company.Company) { room = x.StatusIn(format).LargestFree })
 	return space+demand <= room
 }

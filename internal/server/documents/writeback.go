@@ -50,7 +50,7 @@ func (c *cache) startWriteBack() {
 		m.Size = versionBatch
 	}
 	var sent int
-	m.Data, sent = c.set.Out(maxWriteBackBytes)
+	m.Data, sent = c.set.NextWriteBack(maxWriteBackBytes)
 	if sent == 0 && m.Size == 0 {
 		return
 	}
@@ -83,7 +83,7 @@ func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, still b
 		return
 	}
 	rows := c.set.Sent() + len(renewed)
-	lost, again := c.set.Kept(a.Data)
+	lost, again := c.set.WriteBackDone(a.Data)
 	if m.Size > 0 {
 		c.set.Open(a.Value, a.Length)
 	}

@@ -28,7 +28,7 @@ type Allocator struct {
 	handed, runs, claims atomic.Uint64
 
 	mu       sync.Mutex // guards the fields below
-	stock    *run.Stock
+	stock    *run.Pool
 	file     *runFile      // nil until the first run is requested
 	changed  chan struct{} // closed and replaced whenever a request to a leader finishes
 	ended    bool          // no more blocks are handed out
@@ -115,7 +115,7 @@ func (s *Allocator) Handed(a message.Addr) (session, number, handed uint64, ok b
 func (s *Allocator) Tell(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, tellTimeout)
 	defer cancel()
-	return s.waitReported(ctx, func() { s.stock.Tell(s.now()) })
+	return s.waitReported(ctx, func() { s.stock.CloseAll(s.now()) })
 }
 
 // waitReported calls mark under the lock, and waits until the companies know what it has marked.
@@ -125,7 +125,7 @@ func (s *Allocator) waitReported(ctx context.Context, mark func()) error {
 	s.mu.Unlock()
 	for {
 		s.mu.Lock()
-		telling, changed := s.stock.Telling(), s.changed
+		telling, changed := s.stock.Closing(), s.changed
 		s.mu.Unlock()
 		if !telling {
 			return nil
@@ -277,7 +277,7 @@ func (s *Allocator) DropStale(d *message.Directory) {
 	defer s.mu.Unlock()
 	for i := range d.Companies {
 		if c := &d.Companies[i]; c.Restored > 0 {
-			s.stock.Outgrow(c.ID, owner.FirstIndex(c.Restored))
+			s.stock.DropGeneration(c.ID, owner.FirstIndex(c.Restored))
 		}
 	}
 }
@@ -409,9 +409,9 @@ func (s *Allocator) handleTell(m *message.Message, reply func(*message.Message))
 		defer func() { <-s.tellSlots }()
 		ctx, cancel := context.WithTimeout(s.host.Context(), tellTimeout)
 		defer cancel()
-		mark := func() { s.stock.Tell(s.now()) }
+		mark := func() { s.stock.CloseAll(s.now()) }
 		if m.Address != 0 {
-			mark = func() { s.stock.TellOf(m.Address) }
+			mark = func() { s.stock.CloseRunOf(m.Address) }
 		}
 		if err := s.waitReported(ctx, mark); err != nil {
 			reply(m.Fail(err))

@@ -204,16 +204,16 @@ func (h *Holder) acquire(m *message.Message, reply func(*message.Message)) {
 // flushAndAcquire requests a lease after writing back the dirty pages of the leases that it may replace. The grant ends
 // those leases, and would fence a later write-back under their tokens (LEASE18).
 func (h *Holder) flushAndAcquire(ctx context.Context, m *message.Message) *message.Message {
-	question, known := h.cache.Ask(m.Address, m.Size), true
+	question, known := h.cache.BeginRequest(m.Address, m.Size), true
 	defer func() {
-		h.cache.Answered(question, known)
+		h.cache.EndRequest(question, known)
 		h.broadcast()
 	}()
 	written := h.waitUntil(ctx, func() bool {
-		pieces, ready := h.cache.Asked(question)
+		pieces, ready := h.cache.ReadyToRequest(question)
 		if len(pieces) > 0 {
 			h.flush(ctx, pieces)
-			_, ready = h.cache.Asked(question)
+			_, ready = h.cache.ReadyToRequest(question)
 		}
 		return ready
 	})
@@ -343,7 +343,7 @@ func (h *Holder) handleRevoke(m *message.Message, reply func(*message.Message)) 
 }
 
 // flushLease writes back the dirty ranges of a lease that is no longer in use. Data that is still dirty when ctx ends is lost.
-func (h *Holder) flushLease(ctx context.Context, l message.Lease, pieces []cache.Piece) {
+func (h *Holder) flushLease(ctx context.Context, l message.Lease, pieces []cache.DirtyRange) {
 	h.flush(ctx, pieces)
 	if !h.waitUntil(ctx, func() bool { return h.cache.Gone(l) }) {
 		h.recordLost(h.cache.Abandon(l))

@@ -33,7 +33,7 @@ func (h *Holder) handleRead(m *message.Message, reply func(*message.Message)) {
 		reply(a)
 		return
 	}
-	f, ok := h.cache.Want(m.Address, m.Size)
+	f, ok := h.cache.BeginFill(m.Address, m.Size)
 	if !ok || f.Size > message.MaxData {
 		h.readUncached(m, reply)
 		return
@@ -85,7 +85,7 @@ func (h *Holder) fill(ctx context.Context, company message.CompanyID, f cache.Fi
 		}
 		live = append(live, x)
 	}
-	h.cache.Filled(f, a.Address, a.Data, live)
+	h.cache.EndFill(f, a.Address, a.Data, live)
 	return message.Done
 }
 
@@ -178,15 +178,15 @@ func (h *Holder) withSession(reply func(*message.Message)) func(*message.Message
 
 // absorb applies a write to the cache only. It returns nil if the write must go through the log.
 func (h *Holder) absorb(ctx context.Context, m *message.Message) *message.Message {
-	what := h.cache.Absorb(m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
-	if what == cache.NotAbsorbed {
-		if f, ok := h.cache.Want(m.Address, uint64(len(m.Data))); ok && f.Size <= message.MaxData {
+	what := h.cache.Buffer(m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
+	if what == cache.NotBuffered {
+		if f, ok := h.cache.BeginFill(m.Address, uint64(len(m.Data))); ok && f.Size <= message.MaxData {
 			h.fill(ctx, m.Company, f)
-			what = h.cache.Absorb(m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
+			what = h.cache.Buffer(m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
 		}
 	}
 	switch what {
-	case cache.Absorbed:
+	case cache.Buffered:
 		h.dedup.markAbsorbed(m)
 		h.wakeUp()
 		return absorbedResponse(m)
@@ -212,7 +212,7 @@ func absorbedResponse(m *message.Message) *message.Message {
 func (h *Holder) writeThrough(ctx context.Context, m *message.Message, size uint64, since stall.Moment) *message.Message {
 	for {
 		a, token := h.writeThroughOnce(ctx, m, size, since)
-		if a.Status != message.Fenced || !h.waitUntil(ctx, func() bool { return !h.cache.Asking(m.Address, size) }) {
+		if a.Status != message.Fenced || !h.waitUntil(ctx, func() bool { return !h.cache.Requesting(m.Address, size) }) {
 			return a
 		}
 		if l, held := h.cache.At(m.Address, h.clock.Now()); !held || l.Token <= token {
@@ -224,7 +224,7 @@ func (h *Holder) writeThrough(ctx context.Context, m *message.Message, size uint
 // writeThroughOnce makes one attempt, updates the cache, and returns the response and the token that it used.
 func (h *Holder) writeThroughOnce(ctx context.Context, m *message.Message, size uint64, since stall.Moment) (_ *message.Message, token uint64) {
 	var w *cache.Write
-	var pieces []cache.Piece
+	var pieces []cache.DirtyRange
 	h.waitUntil(ctx, func() (ready bool) {
 		var wait bool
 		w, pieces, wait = h.cache.Begin(m.Address, size, h.cfg.Uptime.Exact())
@@ -244,7 +244,7 @@ func (h *Holder) writeThroughOnce(ctx context.Context, m *message.Message, size 
 	before := h.maxIndex[m.Company].Load() // must be loaded after Begin: see below
 	q := *m
 	q.Token, q.Path = w.Token, nil
-	asked, stop := stall.For(ctx, func() bool { return !h.cfg.Stall.Stood(since) }) // after a stall only the client may resend it
+	asked, stop := stall.WithCaller(ctx, func() bool { return !h.cfg.Stall.StalledSince(since) }) // after a stall only the client may resend it
 	defer stop()
 	a, err := h.forward(asked, m.Company, &q)
 	switch {
@@ -280,7 +280,7 @@ func writtenBytes(m, a *message.Message) []byte {
 }
 
 // flush writes pieces back concurrently. It reports whether all were written, and returns the ranges that were lost.
-func (h *Holder) flush(ctx context.Context, pieces []cache.Piece) (all bool, lost []cache.Range) {
+func (h *Holder) flush(ctx context.Context, pieces []cache.DirtyRange) (all bool, lost []cache.Range) {
 	all = true
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -303,7 +303,7 @@ func (h *Holder) flush(ctx context.Context, pieces []cache.Piece) (all bool, los
 	return all, lost
 }
 
-func (h *Holder) writeBack(ctx context.Context, p cache.Piece) cache.Outcome {
+func (h *Holder) writeBack(ctx context.Context, p cache.DirtyRange) cache.Outcome {
 	q := message.New(message.WRITE)
 	q.Address, q.Size, q.Data, q.Token = p.Address, uint64(len(p.Data)), p.Data, p.Token
 	q.Length = uint64(message.AcksMajority) // the write was acknowledged when absorbed, and a lease must be able to end while a replica is down

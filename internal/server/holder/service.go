@@ -95,7 +95,7 @@ func (h *Holder) DropStale(d *message.Directory) {
 		c := &d.Companies[i]
 		known := &h.generation[c.ID]
 		for old := known.Load(); old < c.Generation; old = known.Load() {
-			h.recordLost(h.cache.Outgrow(c.ID, owner.FirstIndex(c.Generation)))
+			h.recordLost(h.cache.DropGeneration(c.ID, owner.FirstIndex(c.Generation)))
 			known.CompareAndSwap(old, c.Generation)
 			h.broadcast()
 		}

@@ -35,7 +35,7 @@ type Lessor struct {
 
 // companyLeases is the lessor's state for one company.
 type companyLeases struct {
-	watch     *lease.Watch
+	watch     *lease.Timers
 	term      uint64 // the term in which this node leads; 0 on a follower
 	queue     lease.Queue
 	waiting   []*waiter
@@ -154,17 +154,17 @@ func (s *Lessor) applied(id message.CompanyID, a *company.Applied) {
 			t.watch.Ended(e.Lease.Token)
 			continue
 		}
-		t.watch.Seen(e.Lease, now)
+		t.watch.Granted(e.Lease, now)
 		if t.term != 0 {
 			s.granted.Add(1)
 		}
 	}
 	if a.Term != 0 {
 		t.term = 0
-		t.watch.Lost()
+		t.watch.SteppedDown()
 		if a.Leader == s.host.ID() {
 			t.term = a.Term
-			t.watch.Led(all, now)
+			t.watch.BecameLeader(all, now)
 		}
 	}
 	s.wakeUp()
@@ -177,7 +177,7 @@ func (s *Lessor) restored(id message.CompanyID) {
 	}
 	all := s.currentLeases(id)
 	s.mu.Lock()
-	s.stateOf(id).watch.Found(all, s.now())
+	s.stateOf(id).watch.Restored(all, s.now())
 	s.mu.Unlock()
 	s.refreshHold(id)
 }
@@ -284,7 +284,7 @@ func (s *Lessor) waitForLeases(w *waiter, a *message.Message) {
 		return
 	}
 	t.waiting = append(t.waiting, w)
-	send := t.watch.Ask(tokens, now)
+	send := t.watch.ToRevoke(tokens, now)
 	s.mu.Unlock()
 	for _, l := range send {
 		s.revoke(w.replica.ID, l)
@@ -335,7 +335,7 @@ func (s *Lessor) revoke(id message.CompanyID, l lease.Lease) {
 			return // a later request revokes it again, or it times out
 		}
 		s.mu.Lock()
-		s.stateOf(id).watch.Consent(l.Token)
+		s.stateOf(id).watch.Released(l.Token)
 		s.mu.Unlock()
 		s.wakeUp()
 	})
@@ -394,7 +394,7 @@ func (s *Lessor) step() time.Duration {
 		r := s.host.Replica(id)
 		leads := r != nil && r.Leads()
 		if leads && t.term != 0 {
-			for _, token := range t.watch.Ripe(now) {
+			for _, token := range t.watch.ToExpire(now) {
 				over = append(over, expiry{r, t.term, token})
 			}
 			if next, ok := t.watch.Next(now); ok {

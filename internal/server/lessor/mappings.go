@@ -238,7 +238,7 @@ func (t *companyMappings) sync(all []*message.Mapping, now time.Time) {
 func (s *mappingManager) expireMembers(r *owner.Replica, t *companyMappings, now time.Time, todo *deferred) {
 	for _, l := range t.mappings {
 		for node, x := range l.members {
-			if now.Sub(x.renewed) < memberTimeout || now.Sub(x.expiryProposed) < lease.Again {
+			if now.Sub(x.renewed) < memberTimeout || now.Sub(x.expiryProposed) < lease.RetryInterval {
 				continue
 			}
 			x.expiryProposed = now

@@ -87,7 +87,7 @@ func (s *mappingManager) advance(t *companyMappings, w *recallWaiter, leads bool
 	var hopeless *message.Error
 	met := true
 	t.forEachRecall(w, func(l *mappingState, r message.Recall) {
-		if met = met && grant.Met(l.Mapping, r); hopeless == nil {
+		if met = met && grant.RecallSatisfied(l.Mapping, r); hopeless == nil {
 			hopeless = s.permanentError(w, l, r, now)
 		}
 	})
@@ -113,7 +113,7 @@ func (s *mappingManager) permanentError(w *recallWaiter, l *mappingState, r mess
 		lost = grant.Unsaved(l.Mapping)
 	}
 	if i := slices.IndexFunc(lost, func(u int) bool { return r.First <= u && u < r.End }); i >= 0 {
-		return grant.Loss(l.Mapping, s.host.Directory().NameOf(l.Address), lost[i]*l.UnitPages(), now.UnixMilli())
+		return grant.LostPageError(l.Mapping, s.host.Directory().NameOf(l.Address), lost[i]*l.UnitPages(), now.UnixMilli())
 	}
 	if !r.Close {
 		return nil

@@ -17,9 +17,9 @@ type Options struct {
 	Log func(path string) bool
 	// Journal, if not nil, makes the logs durable: a log's Sync then completes only with its next Commit.
 	Journal *Journal
-	// Room is the fill pattern of a log's preallocated space, aligned to the start of the file. Its length must be a power of
+	// FillPattern is the fill pattern of a log's preallocated space, aligned to the start of the file. Its length must be a power of
 	// two, at most 512. A program that reads the file directly must recognize it. nil means zeros.
-	Room []byte
+	FillPattern []byte
 }
 
 // Wrap returns a file system that treats the files selected by o.Log as logs.
@@ -27,7 +27,7 @@ func Wrap(inner vfs.FS, o Options) vfs.FS {
 	if o.Log == nil {
 		o.Log = func(string) bool { return false }
 	}
-	return &filesystem{FS: inner, o: o, filler: sync.OnceValue(func() []byte { return newFiller(o.Room) })}
+	return &filesystem{FS: inner, o: o, filler: sync.OnceValue(func() []byte { return newFiller(o.FillPattern) })}
 }
 
 type filesystem struct {

@@ -61,7 +61,7 @@ const (
 )
 
 // NewJournal replaces the journal at path, which must have been replayed, with an empty one. Its logs must be under the journal's
-// directory. pattern is the same as Options.Room.
+// directory. pattern is the same as Options.FillPattern.
 func NewJournal(path string, frame Framer, pattern []byte) (*Journal, error) {
 	j := &Journal{path: path, frame: frame, filler: newFiller(pattern), open: func(f systemFile) logDisk { return diskFile{f} }, maxSize: maxJournalSize,
 		logs: map[string][]*logFile{}, dependents: map[*logFile]bool{}}

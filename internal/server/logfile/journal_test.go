@@ -43,7 +43,7 @@ func check(t fataler, errs ...error) {
 func newJournalWithLogs(t fataler, dir string, logs int) (*Journal, []vfs.File, []*spyDisk) {
 	j, err := NewJournal(filepath.Join(dir, "journal"), lengthPrefixed, []byte(fillPattern))
 	check(t, err)
-	fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(fillPattern), Journal: j})
+	fsys := Wrap(vfs.Default, Options{Log: isLog, FillPattern: []byte(fillPattern), Journal: j})
 	var files []vfs.File
 	var disks []*spyDisk
 	for i := range logs {
@@ -89,7 +89,7 @@ func TestLogsShareAWrite(t *testing.T) {
 func TestCommitCoversOnlyNamedDirectories(t *testing.T) {
 	dir := t.TempDir()
 	j, _, _ := newJournalWithLogs(t, dir, 0)
-	fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(fillPattern), Journal: j})
+	fsys := Wrap(vfs.Default, Options{Log: isLog, FillPattern: []byte(fillPattern), Journal: j})
 	var logs []*logFile
 	for _, name := range []string{"a", "b"} {
 		check(t, os.Mkdir(filepath.Join(dir, name), 0o700))
@@ -233,9 +233,9 @@ func TestReplayRejectsMismatchedPieces(t *testing.T) {
 	}{
 		{Piece{"a.log", 3, []byte("d")}, nil},
 		{Piece{"deleted.log", 9, []byte("d")}, nil},
-		{Piece{"a.log", 5, []byte("f")}, ErrUnfit},
-		{Piece{"other", 0, []byte("x")}, ErrUnfit},
-		{Piece{"../a.log", 0, []byte("x")}, ErrUnfit},
+		{Piece{"a.log", 5, []byte("f")}, ErrMismatch},
+		{Piece{"other", 0, []byte("x")}, ErrMismatch},
+		{Piece{"../a.log", 0, []byte("x")}, ErrMismatch},
 	} {
 		into := Replay{Dir: dir, Log: isLog}
 		if err := errors.Join(into.Record(c.p.append(nil)), into.Close()); !isErr(err, c.want) {

@@ -12,7 +12,7 @@ import (
 
 // Most of the cost of a log's sync is metadata: the file system must journal the file's new size, and that reserved blocks are
 // now in use. To avoid that, small appends overwrite preallocated sectors, which are already part of the file and hold a fill
-// pattern (Options.Room). A sync is then a single direct write that is durable when it returns:
+// pattern (Options.FillPattern). A sync is then a single direct write that is durable when it returns:
 //
 //	offset   …  written ┊ buffered  ┊ preallocated  ┊ reserved, not in the file
 //	            ────────┊▇▇▇▇▇▇▇▇▇▇▇┊▒▒▒▒▒▒▒▒▒▒▒▒▒▒▒┊

@@ -19,7 +19,7 @@ import (
 
 func isLog(path string) bool { return filepath.Ext(path) == ".log" }
 
-// fillPattern is Options.Room in these tests.
+// fillPattern is Options.FillPattern in these tests.
 const fillPattern = "room for the log"
 
 // spyDisk is a logDisk that counts operations, and can fail direct writes.
@@ -77,7 +77,7 @@ func TestReadersSeeExactlyTheAppendedBytes(t *testing.T) {
 	}
 	direct, cached := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
-		fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(fillPattern)})
+		fsys := Wrap(vfs.Default, Options{Log: isLog, FillPattern: []byte(fillPattern)})
 		path := filepath.Join(dir, "a.log")
 		f, w := createLog(t, fsys, path)
 		defer func() { _ = os.Remove(path) }()
@@ -173,7 +173,7 @@ func readAll(t *rapid.T, fsys vfs.FS, path string) []byte {
 // A reader of an open log stops at the log's end, also after a seek.
 func TestReaderDoesNotSeePreallocatedSpace(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.log")
-	fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(fillPattern)})
+	fsys := Wrap(vfs.Default, Options{Log: isLog, FillPattern: []byte(fillPattern)})
 	f, _ := createLog(t, fsys, path)
 	defer f.Close()
 	if _, err := f.Write(make([]byte, 5000)); err != nil {
@@ -218,7 +218,7 @@ func TestReaderDoesNotSeePreallocatedSpace(t *testing.T) {
 func TestSmallSyncedAppends(t *testing.T) {
 	slow.Skip(t)
 	path := filepath.Join(t.TempDir(), "a.log")
-	f, w := createLog(t, Wrap(vfs.Default, Options{Log: isLog, Room: []byte(fillPattern)}), path)
+	f, w := createLog(t, Wrap(vfs.Default, Options{Log: isLog, FillPattern: []byte(fillPattern)}), path)
 	defer f.Close()
 	const n = 2000
 	for range n {
@@ -264,7 +264,7 @@ func TestPreallocationIsOptional(t *testing.T) {
 		"healthy": {size: 100},
 	} {
 		path := filepath.Join(t.TempDir(), "a.log")
-		f, w := createLog(t, Wrap(vfs.Default, Options{Log: isLog, Room: []byte(fillPattern)}), path)
+		f, w := createLog(t, Wrap(vfs.Default, Options{Log: isLog, FillPattern: []byte(fillPattern)}), path)
 		asked := 0
 		w.refuse = func(more int) error {
 			if asked += more; more > 0 {
@@ -299,7 +299,7 @@ func TestPreallocationIsOptional(t *testing.T) {
 func TestLogIsReadWhileItIsWritten(t *testing.T) {
 	slow.Skip(t)
 	path := filepath.Join(t.TempDir(), "a.log")
-	fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(fillPattern)})
+	fsys := Wrap(vfs.Default, Options{Log: isLog, FillPattern: []byte(fillPattern)})
 	f, _ := createLog(t, fsys, path)
 	const n, size = 600, 333
 	var tasks sync.WaitGroup

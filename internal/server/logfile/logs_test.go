@@ -13,7 +13,7 @@ import (
 
 // Concurrent logs share pooled buffers, but never while a buffer holds data.
 func TestLogsShareNoMemoryInUse(t *testing.T) {
-	fsys := Wrap(vfs.Default, Options{Log: isLog, Room: []byte(fillPattern)})
+	fsys := Wrap(vfs.Default, Options{Log: isLog, FillPattern: []byte(fillPattern)})
 	dir := t.TempDir()
 	const rounds, part = 60, mediumBuffer - smallBuffer // the first part needs a medium buffer, and the second a large one
 	var all sync.WaitGroup

@@ -12,8 +12,8 @@ import (
 	"dmalloc/internal/server/powerfs"
 )
 
-// ErrUnfit means that a journal does not match its logs.
-var ErrUnfit = errors.New("the journal does not match the logs")
+// ErrMismatch means that a journal does not match its logs.
+var ErrMismatch = errors.New("the journal does not match the logs")
 
 // Replay copies the records of a journal back into its logs. It is idempotent, so an interrupted replay can be repeated.
 type Replay struct {
@@ -32,7 +32,7 @@ type replayed struct {
 func (r *Replay) Record(record []byte) error {
 	pieces, ok := parsePieces(record)
 	if !ok {
-		return fmt.Errorf("%w: a journal record is malformed", ErrUnfit)
+		return fmt.Errorf("%w: a journal record is malformed", ErrMismatch)
 	}
 	for _, p := range pieces {
 		f, err := r.file(p.Name)
@@ -42,7 +42,7 @@ func (r *Replay) Record(record []byte) error {
 		case f == nil:
 			continue
 		case p.At > f.size:
-			return fmt.Errorf("%w: %s ends at offset %d, but the journal continues at offset %d", ErrUnfit, p.Name, f.size, p.At)
+			return fmt.Errorf("%w: %s ends at offset %d, but the journal continues at offset %d", ErrMismatch, p.Name, f.size, p.At)
 		}
 		if _, err := f.WriteAt(p.Bytes, p.At); err != nil {
 			return err
@@ -59,7 +59,7 @@ func (r *Replay) file(name string) (*replayed, error) {
 	}
 	path := filepath.Join(r.Dir, name)
 	if !filepath.IsLocal(name) || !r.Log(path) {
-		return nil, fmt.Errorf("%w: %q is not a log file", ErrUnfit, name)
+		return nil, fmt.Errorf("%w: %q is not a log file", ErrMismatch, name)
 	}
 	if r.files == nil {
 		r.files = map[string]*replayed{}

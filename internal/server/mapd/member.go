@@ -180,7 +180,7 @@ func (m *memory) tick(late bool) time.Duration {
 		}
 	}
 	if m.home != nil && m.epoch != 0 {
-		if m.home.Settle(); m.home.Spent() {
+		if m.home.ReleaseSpares(); m.home.NeedsNewEpoch() {
 			m.epoch = 0
 			m.rejoin()
 		}

@@ -185,7 +185,7 @@ func (m *memory) handle(x grant.Message) bool {
 // handled does what programs need after the holder has done a message.
 func (m *memory) handled(x grant.Message) {
 	switch x.Kind {
-	case grant.Give, grant.Drop, grant.Show:
+	case grant.Give, grant.Drop, grant.Downgrade:
 		m.taken(x.First, x.Pages)
 		return
 	case grant.Begin:

@@ -83,7 +83,7 @@ func (m *memory) try(w *waiter) bool {
 	case !m.lost[page]:
 		m.want(page, min(max(w.n-w.done, w.ahead), scanAhead), w.write)
 	case time.Now().After(m.hope):
-		w.then(grant.Loss(m.view, m.Name, page, time.Now().UnixMilli()))
+		w.then(grant.LostPageError(m.view, m.Name, page, time.Now().UnixMilli()))
 		return true
 	}
 	return false
@@ -152,7 +152,7 @@ func (m *memory) flush(f *flush) {
 
 func (m *memory) askFlush(id uint64, f *flush) {
 	first := min(f.first, m.count()-1) // the memory may have shrunk
-	m.holder.Tell(grant.Message{Kind: grant.Flush, First: first, Pages: min(f.n, m.count()-first), Write: f.drop, Stamp: id})
+	m.holder.SendToHome(grant.Message{Kind: grant.Flush, First: first, Pages: min(f.n, m.count()-first), Write: f.drop, Stamp: id})
 }
 
 func (m *memory) flushed(id uint64, lost bool) {

@@ -1,5 +1,5 @@
 // Package member is the failure detector: it reports which nodes are alive, suspect or dead, and since when. It uses the SWIM
-// protocol (Das, Gupta and Motivala, 2002) as implemented by hashicorp/memberlist. Packets travel over a Carrier instead of
+// protocol (Das, Gupta and Motivala, 2002) as implemented by hashicorp/memberlist. Packets travel over a Transport instead of
 // sockets, so faults injected into links also affect the failure detector.
 //
 //	SetNodes ──▶ known ─────────────────┐            State, View ◀── table (a copy, swapped when it changes)
@@ -9,7 +9,7 @@
 //	                                 │  ▲  ▲
 //	                        packets  │  │  │ streams: one request, one response
 //	                                 ▼  │  │
-//	                 Carrier.Send ◀─ network ◀─ validation ◀─ Receive
+//	               Transport.Send ◀─ network ◀─ validation ◀─ Receive
 //
 // In each interval, a node probes one other node, in shuffled order. If the probe times out, it asks other nodes to probe the
 // target (an indirect probe), so a slow or cut link between two nodes makes neither of them suspect. If that also fails, the
@@ -29,7 +29,7 @@
 //	    the nodes in the directory (SetNodes).
 //	MEMBER3  Input from a peer is validated completely (validate.go) before memberlist sees it. Lengths are not trusted.
 //	    Messages that memberlist would not send, or that would make it panic, are rejected.
-//	MEMBER4  Receive and Carrier.Send never block. Every queue and table is bounded (limits.go). Excess packets are dropped, as
+//	MEMBER4  Receive and Transport.Send never block. Every queue and table is bounded (limits.go). Excess packets are dropped, as
 //	    a network would drop them, and counted.
 //	MEMBER5  A node that returns is found automatically. Every node keeps trying to join the nodes that it does not consider
 //	    alive, one at a time, and a node that detects its own stall resynchronizes with its peers.
@@ -46,7 +46,7 @@
 //
 // memberlist exchanges its whole table over a stream on which each side writes once. This package implements only that case: one
 // request and one response, each split into parts. Parts may arrive in any order. A lost part is not retransmitted; the exchange
-// times out, and the next one follows soon. Compression, encryption and pings over streams are disabled, because the Carrier is
+// times out, and the next one follows soon. Compression, encryption and pings over streams are disabled, because the Transport is
 // responsible for TLS, and a second ping over the same link adds no information.
 //
 // # Goroutines

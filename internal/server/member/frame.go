@@ -17,7 +17,7 @@ const (
 	partHeaderSize = headerSize + 12
 )
 
-// frame is a parsed unit of what the Carrier transports: a memberlist packet, or one part of a stream message.
+// frame is a parsed unit of what the Transport transports: a memberlist packet, or one part of a stream message.
 type frame struct {
 	kind        byte
 	stream      uint64

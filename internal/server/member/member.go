@@ -17,9 +17,9 @@ import (
 // protocolVersion is the version of memberlist's protocol that all nodes use.
 const protocolVersion = memberlist.ProtocolVersion2Compatible
 
-// Carrier is the transport for gossip. Send is one-way and best effort, must not block, and takes ownership of the packet. An
+// Transport is the transport for gossip. Send is one-way and best effort, must not block, and takes ownership of the packet. An
 // error means that the packet was not sent; nil does not guarantee delivery. The receiving node passes it to Receive.
-type Carrier interface {
+type Transport interface {
 	Send(to message.NodeID, packet []byte) error
 }
 
@@ -27,18 +27,18 @@ type Carrier interface {
 type Config struct {
 	Self    message.NodeID
 	Cluster string // packets of other clusters are refused
-	Carrier Carrier
+	Carrier Transport
 	Nodes   []message.NodeID // the directory's nodes; Self is always included
 	Log     *slog.Logger     // gets memberlist's log at debug level, rate-limited; nil discards it
 
 	ProbeInterval time.Duration // between two probes by a node; 0 means 500 ms, or 1 s with 32 or more nodes
 	ProbeTimeout  time.Duration // before indirect probes start; 0 means two fifths of ProbeInterval
 
-	// Rush is the length of a quiet period at startup. Many nodes that start together on one machine respond slowly, and the
-	// resulting gossip would add to their load. So a node neither probes nor gossips until Rush has passed or it receives a
+	// StartupGrace is the length of a quiet period at startup. Many nodes that start together on one machine respond slowly, and the
+	// resulting gossip would add to their load. So a node neither probes nor gossips until StartupGrace has passed or it receives a
 	// packet from a node that does. Once Started is closed, it discovers the others by exchanging tables.
-	Rush    time.Duration
-	Started <-chan struct{}
+	StartupGrace time.Duration
+	Started      <-chan struct{}
 
 	Load    func() uint16 // returns the number of running jobs, which is gossiped; nil means always 0
 	Changed func(Status)  // called for each state change, serially and in order; must not call Close
@@ -107,7 +107,7 @@ func New(cfg Config) (*Members, error) {
 	m.table.Store(first)
 	m.network = newNetwork(cfg.Self, cfg.Cluster, cfg.Carrier, m.isKnown)
 	m.network.onGossip = m.requestRefresh
-	m.network.quietUntil.Store(int64(coalesce.Now() + cfg.Rush))
+	m.network.quietUntil.Store(int64(coalesce.Now() + cfg.StartupGrace))
 	m.running.Go(m.run)
 	return m, nil
 }
@@ -175,7 +175,7 @@ func (m *Members) Counters() []message.Counter {
 	c := &m.network.counts
 	return []message.Counter{
 		{Name: "gossip_packets_sent", Value: c.sent.Load()},
-		{Name: "gossip_packets_unsent", Value: c.unsent.Load()}, // the Carrier returned an error
+		{Name: "gossip_packets_unsent", Value: c.unsent.Load()}, // the Transport returned an error
 		{Name: "gossip_packets_received", Value: c.received.Load()},
 		{Name: "gossip_packets_dropped", Value: c.dropped.Load()}, // received, but over a limit
 		{Name: "gossip_packets_refused", Value: c.refused.Load()}, // malformed, or from a node that the directory does not have

@@ -250,11 +250,11 @@ func TestCloseWhileJoining(t *testing.T) {
 	awaitNoGoroutines(t, before)
 }
 
-// During Config.Rush, nodes suspect no one, and join others only once Started is closed.
+// During Config.StartupGrace, nodes suspect no one, and join others only once Started is closed.
 func TestQuietStartupPeriod(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		started := make(chan struct{})
-		w := newTestCluster(t, 2, func(c *Config) { c.Started, c.Rush = started, time.Hour })
+		w := newTestCluster(t, 2, func(c *Config) { c.Started, c.StartupGrace = started, time.Hour })
 		time.Sleep(5 * coalesce.Beat) // give a faulty node time to send something
 		for id := range message.NodeID(2) {
 			if sent := w.node(id).m.network.counts.sent.Load(); sent > 0 {

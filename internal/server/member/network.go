@@ -16,14 +16,14 @@ import (
 
 var errClosed = errors.New("the failure detector is closed")
 
-// network is memberlist's transport over a Carrier.
+// network is memberlist's transport over a Transport.
 type network struct {
 	self       message.NodeID
 	cluster    uint32
-	carrier    Carrier
+	carrier    Transport
 	known      func(message.NodeID) bool
 	onGossip   func()       // called when a packet with gossip is sent or received
-	quietUntil atomic.Int64 // end of Config.Rush, by coalesce.Now; only streams are sent before it
+	quietUntil atomic.Int64 // end of Config.StartupGrace, by coalesce.Now; only streams are sent before it
 	packets    chan *memberlist.Packet
 	streams    chan net.Conn
 	done       chan struct{}
@@ -60,7 +60,7 @@ type partialRequest struct {
 // counts holds the statistics that Members.Counters reports.
 type counts struct{ sent, unsent, received, dropped, refused atomic.Uint64 }
 
-func newNetwork(self message.NodeID, cluster string, carrier Carrier, known func(message.NodeID) bool) *network {
+func newNetwork(self message.NodeID, cluster string, carrier Transport, known func(message.NodeID) bool) *network {
 	return &network{self: self, cluster: clusterChecksum(cluster), carrier: carrier, known: known, onGossip: func() {},
 		packets: make(chan *memberlist.Packet, maxPackets), streams: make(chan net.Conn, maxStreams), done: make(chan struct{}),
 		dialed: map[uint64]*dialed{}, arriving: map[requestKey]*partialRequest{}, serving: map[*stream]struct{}{}}
@@ -175,7 +175,7 @@ func (n *network) Shutdown() error {
 	return nil
 }
 
-// receive handles a frame from the Carrier. It does not retain b.
+// receive handles a frame from the Transport. It does not retain b.
 func (n *network) receive(from message.NodeID, b []byte) {
 	select {
 	case <-n.done:

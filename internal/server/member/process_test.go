@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// pipe is a Carrier that writes packets as node, length and bytes. It drops packets when its queue is full.
+// pipe is a Transport that writes packets as node, length and bytes. It drops packets when its queue is full.
 type pipe struct{ out chan envelope }
 
 func newPipe(w io.Writer) pipe {

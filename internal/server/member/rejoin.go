@@ -12,7 +12,7 @@ import (
 func (m *Members) rejoinLoop() {
 	select {
 	case <-m.cfg.Started:
-	case <-time.After(m.cfg.Rush):
+	case <-time.After(m.cfg.StartupGrace):
 	case <-m.done:
 	}
 	at := rand.IntN(len(m.ids())) // nodes that start together should not all contact the same one

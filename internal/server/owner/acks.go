@@ -69,9 +69,9 @@ type ackTracker struct {
 	closed         bool
 }
 
-// owes reports whether every owner must apply a change before it is acknowledged. A WRITE or an OUTCOME can opt out by setting
+// needsAllAcks reports whether every owner must apply a change before it is acknowledged. A WRITE or an OUTCOME can opt out by setting
 // Length to AcksMajority.
-func (r *Replica) owes(m *message.Message, x *company.Result) bool {
+func (r *Replica) needsAllAcks(m *message.Message, x *company.Result) bool {
 	if x.Code != message.Done || r.ID == 0 || !x.Acks.All(r.host.cfg.Settings.Acks) {
 		return false
 	}
@@ -408,7 +408,7 @@ func (a *ackTracker) acknowledge(all []*pendingAck) {
 	if len(all) == 0 {
 		return
 	}
-	a.r.host.cfg.Together(func() {
+	a.r.host.cfg.BatchReplies(func() {
 		for _, o := range all {
 			for i, reply := range o.replies {
 				m := o.answer

@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// With `--acks all`, an operation that Replica.owes does not list is acknowledged after only a majority has it, and no other test
+// With `--acks all`, an operation that Replica.needsAllAcks does not list is acknowledged after only a majority has it, and no other test
 // would notice. This test therefore lists every logged operation, with the cases in which it waits for all owners.
 func TestEveryLoggedOperationDecidesItsAcks(t *testing.T) {
 	type rule func(m *message.Message, x *company.Result) bool
@@ -62,12 +62,12 @@ func TestEveryLoggedOperationDecidesItsAcks(t *testing.T) {
 			m := &message.Message{Op: op, Length: length}
 			for bits := range uint64(4) {
 				done := company.Result{Acks: message.AcksAll, Size: bits & 1, Value: bits >> 1, Blocks: make([]message.Block, bits&1)}
-				if got := r.owes(m, &done); got != want(m, &done) {
+				if got := r.needsAllAcks(m, &done); got != want(m, &done) {
 					t.Errorf("%s with Length %d and the result Size %d, Value %d: Replica.owes is %v", op, length, done.Size, done.Value, got)
 				}
 				refused, byMajority := done, done
 				refused.Code, byMajority.Acks = message.Busy, message.AcksMajority
-				if r.owes(m, &refused) || r.owes(m, &byMajority) || directory.owes(m, &done) {
+				if r.needsAllAcks(m, &refused) || r.needsAllAcks(m, &byMajority) || directory.needsAllAcks(m, &done) {
 					t.Errorf("%s waits for all owners when it is refused, with `--acks majority`, or in the directory", op)
 				}
 			}

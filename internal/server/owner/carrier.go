@@ -14,9 +14,9 @@ import (
 	"dmalloc/message"
 )
 
-// Carrier sends Raft's traffic to other nodes. Package transport implements it. It may drop a batch that it cannot deliver,
+// Sender sends Raft's traffic to other nodes. Package transport implements it. It may drop a batch that it cannot deliver,
 // because Raft retransmits. It must return an error for a snapshot chunk that it cannot deliver.
-type Carrier interface {
+type Sender interface {
 	SendRaft(to message.NodeID, incarnation uint64, parts ...[]byte) error // the parts form one payload, and are never modified afterward
 	SendChunk(ctx context.Context, to message.NodeID, incarnation uint64, payload []byte) error
 }
@@ -37,8 +37,8 @@ func (in *Inbox) acquire() *raftTransport {
 	return t
 }
 
-// HungUp reports that a connection that carried Raft batches to or from a node has closed.
-func (in *Inbox) HungUp(node message.NodeID) {
+// ConnectionLost reports that a connection that carried Raft batches to or from a node has closed.
+func (in *Inbox) ConnectionLost(node message.NodeID) {
 	if t := in.transport.Load(); t != nil {
 		t.pacer.connectionLost(node)
 	}
@@ -118,7 +118,7 @@ func (f *transportFactory) Validate(address string) bool {
 	return ok
 }
 
-// raftTransport implements Dragonboat's transport interface on top of a Carrier and an Inbox.
+// raftTransport implements Dragonboat's transport interface on top of a Sender and an Inbox.
 type raftTransport struct {
 	owner    Config
 	guard    *leaseGuard
@@ -244,7 +244,7 @@ type connection struct {
 func (c *connection) Close() {}
 
 // SendMessageBatch silently drops a batch that cannot be sent. After an error, Dragonboat would back off from the peer for longer
-// than the Carrier needs to reconnect.
+// than the Sender needs to reconnect.
 func (c *connection) SendMessageBatch(b pb.MessageBatch) error {
 	c.t.pacer.observeOutgoing(c.to, b.Requests)
 	b.Requests = c.t.pacer.h.deferNotices(c.to, c.t.guard.filter(b.Requests))

@@ -21,7 +21,7 @@ import (
 // A snapshot costs memory for whatever is written while it exists. To bound that, only one request runs at a time, and only one
 // checksum tree is retained.
 type checksums struct {
-	mu   sync.Mutex                   // held for the whole of a Sums call
+	mu   sync.Mutex                   // held for the whole of a Checksums call
 	want atomic.Pointer[stateRequest] // nil if no request is waiting
 	last *company.Tree                // guarded by mu
 }
@@ -44,10 +44,10 @@ func (s *checksums) applied(index uint64, state Machine) {
 	}
 }
 
-// Sums returns checksums of the state. With level 0, it returns the root for the state after the first entry whose index is at
+// Checksums returns checksums of the state. With level 0, it returns the root for the state after the first entry whose index is at
 // least from, or for the current state if no such entry is applied within timeout. Higher levels return details of the last tree
 // that was computed, whose index must be from.
-func (r *Replica) Sums(ctx context.Context, from, level uint64, timeout time.Duration) (message.Sums, error) {
+func (r *Replica) Checksums(ctx context.Context, from, level uint64, timeout time.Duration) (message.Sums, error) {
 	k := &r.machine.checksums
 	for !k.mu.TryLock() {
 		select {

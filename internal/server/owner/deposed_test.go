@@ -22,7 +22,7 @@ func TestDeposedLeaderGetsNoLease(t *testing.T) {
 		var owners []testOwner
 		for id := range message.NodeID(3) {
 			cfg := net.config(id, t.TempDir())
-			cfg.Led = func(_ message.CompanyID, _ uint64, leader message.NodeID) {
+			cfg.OnLeader = func(_ message.CompanyID, _ uint64, leader message.NodeID) {
 				if leader == id && taken.CompareAndSwap(false, true) {
 					elected <- id
 					<-release // the first leader gets no further reports
@@ -44,8 +44,8 @@ func TestDeposedLeaderGetsNoLease(t *testing.T) {
 		commitAtLeader(t, others, 1, 0)
 		net.isolated[first].Store(false)
 		waitUntil(t, "the old leader follows", func() bool { return old.has(1) })
-		if code := read(); code == message.Done || old.Holds() {
-			t.Errorf("the deposed leader answered a read with %q; it holds a lease: %v", code, old.Holds())
+		if code := read(); code == message.Done || old.HoldsLease() {
+			t.Errorf("the deposed leader answered a read with %q; it holds a lease: %v", code, old.HoldsLease())
 		}
 
 		net.isolated[first].Store(true)
@@ -71,7 +71,7 @@ func TestOnlyANewerLeaderDeposes(t *testing.T) {
 		{pb.HeartbeatResp, 5, false},
 	} {
 		h := emptyHost(Config{})
-		r := newReplica(h, Seat{Company: 1, Generation: 2, Replica: 1}, &machine{})
+		r := newReplica(h, Assignment{Company: 1, Generation: 2, Replica: 1}, &machine{})
 		h.replicas[1].Store(r)
 		r.lead.Store(&leadership{term: globalTerm(2, 5), known: true, mine: true, over: make(chan struct{})})
 		h.detectNewLeaders([]pb.Message{{Type: c.kind, ShardID: r.shard(), From: 2, To: 1, Term: c.term}})

@@ -52,7 +52,7 @@ func newDiskGuard(cfg Config) *diskGuard {
 
 // wrap builds the file system that Dragonboat uses.
 func (s *diskGuard) wrap() {
-	files := logfile.Wrap(s.inner, logfile.Options{Log: isLog, Room: tanlog.RoomMark(), Journal: s.journal})
+	files := logfile.Wrap(s.inner, logfile.Options{Log: isLog, FillPattern: tanlog.FillPattern(), Journal: s.journal})
 	s.fs = faultfs.Wrap(files, faultfs.Options{Disk: s.disk, Failed: s.onFailure})
 }
 
@@ -235,7 +235,7 @@ func (s *diskGuard) releaseReserved(path string, size int64) {
 // truncateLogs removes the preallocated space that a killed process has left in its logs, along with any write into that space
 // that a power failure has torn. Dragonboat knows of neither, and would read both as records. The truncation is durable before
 // Dragonboat indexes the log.
-func (s *diskGuard) truncateLogs(rooms []tanlog.Room) error {
+func (s *diskGuard) truncateLogs(rooms []tanlog.Preallocated) error {
 	for _, r := range rooms {
 		err := os.Truncate(r.File, r.End)
 		if err == nil {

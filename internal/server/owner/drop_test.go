@@ -59,14 +59,14 @@ func TestInterruptedDropResumes(t *testing.T) {
 					t.Fatal(err)
 				}
 				cfg := singleNodeConfig(again)
-				cfg.Leaving = []Seat{{Company: 1, Replica: 1}}
+				cfg.Leaving = []Assignment{{Company: 1, Replica: 1}}
 				h, err := Open(cfg)
 				if err != nil {
 					t.Errorf("%s: %v", name, err)
 					continue
 				}
 				drop(t, h)
-				if kept := h.Kept(); len(kept) > 0 {
+				if kept := h.StoredReplicas(); len(kept) > 0 {
 					t.Errorf("%s: it keeps %v", name, kept)
 				}
 				h.Close()
@@ -104,15 +104,15 @@ func TestTwoReplicasOfACompany(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer h.Close()
-	if _, err = h.Start(Seat{Company: 1, Replica: 2, Join: true}, &seqMachine{}); err != nil {
+	if _, err = h.Start(Assignment{Company: 1, Replica: 2, Join: true}, &seqMachine{}); err != nil {
 		t.Fatal(err)
 	}
-	if !h.Keeps(1, 0, 1) || !h.Keeps(1, 0, 2) || h.Keeps(1, 0, 3) || h.Keeps(2, 0, 1) {
-		t.Errorf("it keeps 1 and 2 of company 1: %v, %v", h.Keeps(1, 0, 1), h.Keeps(1, 0, 2))
+	if !h.HasLog(1, 0, 1) || !h.HasLog(1, 0, 2) || h.HasLog(1, 0, 3) || h.HasLog(2, 0, 1) {
+		t.Errorf("it keeps 1 and 2 of company 1: %v, %v", h.HasLog(1, 0, 1), h.HasLog(1, 0, 2))
 	}
 	drop(t, h)
-	if h.Keeps(1, 0, 1) || !h.Keeps(1, 0, 2) {
-		t.Errorf("it keeps 2 of company 1: %v, and 1: %v", h.Keeps(1, 0, 2), h.Keeps(1, 0, 1))
+	if h.HasLog(1, 0, 1) || !h.HasLog(1, 0, 2) {
+		t.Errorf("it keeps 2 of company 1: %v, and 1: %v", h.HasLog(1, 0, 2), h.HasLog(1, 0, 1))
 	}
 }
 

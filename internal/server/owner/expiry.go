@@ -144,7 +144,7 @@ func (r *Replica) retryReads() (remain bool) {
 	if len(all) == 0 {
 		return false
 	}
-	r.host.cfg.Together(func() {
+	r.host.cfg.BatchReplies(func() {
 		for _, d := range all {
 			var a *message.Message
 			r.View(func(m Machine) { a = m.(*Heap).ReadAt(d.m, d.now) })

@@ -17,14 +17,14 @@ import (
 // handOverPoll is how often HandOver checks a condition while writes are paused.
 const handOverPoll = 500 * time.Microsecond
 
-// Hold commits the data that only a company's leader has to the log, and keeps the leader from accepting more such data until
+// FlushFunc commits the data that only a company's leader has to the log, and keeps the leader from accepting more such data until
 // release is called. release is never nil, even with an error.
-type Hold func(ctx context.Context, id message.CompanyID) (release func(), err error)
+type FlushFunc func(ctx context.Context, id message.CompanyID) (release func(), err error)
 
 // HandOver transfers the leadership to another owner, and pauses writes for only a few round trips. It returns nil if
 // this replica no longer leads. Writes are not paused at all if the successor does not respond, and never for longer
 // than two election timeouts.
-func (r *Replica) HandOver(ctx context.Context, to message.Owner, hold Hold) error {
+func (r *Replica) HandOver(ctx context.Context, to message.Owner, hold FlushFunc) error {
 	if !r.handingOver.CompareAndSwap(false, true) {
 		return message.Errorf(message.Busy, "company %s is already transferring its leadership", r.ID)
 	}

@@ -27,7 +27,7 @@ func (quietLogger) Warningf(string, ...any)   {}
 func (quietLogger) Errorf(string, ...any)     {}
 func (quietLogger) Panicf(f string, a ...any) { panic(fmt.Sprintf(f, a...)) }
 
-// nullCarrier is the Carrier of a single-node cluster. It delivers nothing.
+// nullCarrier is the Sender of a single-node cluster. It delivers nothing.
 type nullCarrier struct{}
 
 func (nullCarrier) SendRaft(message.NodeID, uint64, ...[]byte) error { return nil }
@@ -104,9 +104,9 @@ func emptyHost(cfg Config) *Host {
 }
 
 // singleSeat returns the seat of the only replica in a single-node cluster. It names a founder only if there is no log yet.
-func singleSeat(h *Host) Seat {
-	s := Seat{Company: 1, Replica: 1, Voting: true}
-	if _, ok := h.Kept()[1]; !ok {
+func singleSeat(h *Host) Assignment {
+	s := Assignment{Company: 1, Replica: 1, Voting: true}
+	if _, ok := h.StoredReplicas()[1]; !ok {
 		s.Founders = []message.Founder{{Node: 0, Replica: 1}}
 	}
 	return s

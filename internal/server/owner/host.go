@@ -35,26 +35,26 @@ type Config struct {
 	Incarnation uint64
 	Settings    message.Settings
 	Dir         string // the directory for the Host's persistent files
-	Carrier     Carrier
+	Carrier     Sender
 	Inbox       *Inbox
 	Observer    Observer
-	// Led is called when a company's leader changes. node is NoNode while there is no leader. The calls come from Dragonboat's
-	// event goroutine, or from Know if the leader's node was unknown before.
-	Led func(id message.CompanyID, term uint64, node message.NodeID)
-	// Voted, if not nil, is called for each vote that is sent or received while LookAtVotes is on. It must not block.
-	Voted func(message.Vote)
-	// Entry receives the time that a request was queued and the time that its entry took. Index receives the time that a
+	// OnLeader is called when a company's leader changes. node is NoNode while there is no leader. The calls come from Dragonboat's
+	// event goroutine, or from SetReplicaNodes if the leader's node was unknown before.
+	OnLeader func(id message.CompanyID, term uint64, node message.NodeID)
+	// OnVote, if not nil, is called for each vote that is sent or received while TraceVotes is on. It must not block.
+	OnVote func(message.Vote)
+	// ObserveEntry receives the time that a request was queued and the time that its entry took. ObserveReadIndex receives the time that a
 	// ReadIndex took.
-	Entry func(wait, commit time.Duration)
-	Index func(took time.Duration)
-	Files vfs.FS       // holds Dir; nil means the OS file system, the only one whose files Open checks for damage
-	Disk  faultfs.Disk // injects disk faults; may be nil
+	ObserveEntry     func(wait, commit time.Duration)
+	ObserveReadIndex func(took time.Duration)
+	Files            vfs.FS       // holds Dir; nil means the OS file system, the only one whose files Open checks for damage
+	Disk             faultfs.Disk // injects disk faults; may be nil
 	// Journal is ignored unless Files is nil.
 	Journal Journal
-	// OnGrid makes Open wait for a multiple of coalesce.Beat, so that Dragonboat's tickers wake an idle process only when other
+	// AlignTimers makes Open wait for a multiple of coalesce.Beat, so that Dragonboat's tickers wake an idle process only when other
 	// timers do.
-	OnGrid bool
-	Rush   time.Duration // for this long after Open, followers wait four times as long for their leaders
+	AlignTimers  bool
+	StartupGrace time.Duration // for this long after Open, followers wait four times as long for their leaders
 	// Now is the node's wall clock, which decides when keys expire. The default is time.Now.
 	Now func() time.Time
 	// Uptime is the clock for leader leases. The default is the machine's uptime.
@@ -62,23 +62,23 @@ type Config struct {
 	// Format returns the cluster format that the node currently knows. Each proposed entry records it. The default is
 	// Settings.Version.
 	Format func() int
-	// Together runs a function that replies to many requests, so that the replies can be sent together. The default just calls
+	// BatchReplies runs a function that replies to many requests, so that the replies can be sent together. The default just calls
 	// it.
-	Together func(func())
-	// Gap detects stalls of this process. Writes that were queued before a stall are refused (OWNER17). If nil, none is detected.
-	Gap *stall.Watch
+	BatchReplies func(func())
+	// Stalls detects stalls of this process. Writes that were queued before a stall are refused (OWNER17). If nil, none is detected.
+	Stalls *stall.Watch
 	// Ask sends a request to another node and calls done with the reply, possibly before it returns. done is not called after
 	// cancel. Leaders use it for APPLIED queries.
 	Ask func(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func())
-	// Keep, if not nil, is called before a snapshot allows a company's log to be compacted. It must make durable whatever other
+	// BeforeCompact, if not nil, is called before a snapshot allows a company's log to be compacted. It must make durable whatever other
 	// components have derived from the entries. If it fails, the log is kept.
-	Keep func(message.CompanyID) error
+	BeforeCompact func(message.CompanyID) error
 	// Failed is called once when the disk fails or an entry cannot be applied. The process must then exit. Failed must not block.
 	// If it is nil, Dragonboat panics.
 	Failed func(error)
 	// Leaving lists the replicas whose Drop has begun. It may have been interrupted at any step, so their files may be
 	// incomplete.
-	Leaving []Seat
+	Leaving []Assignment
 }
 
 // Host runs all replicas of this node on one Dragonboat NodeHost.
@@ -130,8 +130,8 @@ func Open(cfg Config) (_ *Host, err error) {
 	if cfg.Format == nil {
 		cfg.Format = func() int { return cfg.Settings.Version }
 	}
-	if cfg.Together == nil {
-		cfg.Together = func(answer func()) { answer() }
+	if cfg.BatchReplies == nil {
+		cfg.BatchReplies = func(answer func()) { answer() }
 	}
 	dir := filepath.Join(cfg.Dir, raftDir)
 	disk := newDiskGuard(cfg)
@@ -149,7 +149,7 @@ func Open(cfg Config) (_ *Host, err error) {
 		}
 		kept, err := tanlog.Check(dir, tanlogPairs(cfg.Leaving)...)
 		if err == nil {
-			err = disk.truncateLogs(kept.Room)
+			err = disk.truncateLogs(kept.Preallocated)
 		}
 		if err != nil {
 			return nil, err
@@ -163,7 +163,7 @@ func Open(cfg Config) (_ *Host, err error) {
 		nodes: map[[2]uint64]message.NodeID{}, unresolvedLeaders: map[message.CompanyID]raftio.LeaderInfo{}, snapshotRequests: make(chan message.CompanyID, message.MaxCompany+1),
 		disk: disk, traffic: &traffic{}, snapshotGap: snapshotGap}
 	h.clock.Source = cfg.Uptime
-	h.votes = &voteTracer{report: cfg.Voted, node: h.nodeOf}
+	h.votes = &voteTracer{report: cfg.OnVote, node: h.nodeOf}
 	h.pacer = newPacer(h)
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	election := time.Duration(cfg.Settings.Election*cfg.Settings.Tick) * time.Millisecond
@@ -184,7 +184,7 @@ func Open(cfg Config) (_ *Host, err error) {
 		RaftEventListener:   leaderListener{h},
 		SystemEventListener: systemListener{h.pacer},
 		Expert: config.ExpertConfig{
-			LogDBFactory:     logFactory{disk.commit, cfg.OnGrid, election},
+			LogDBFactory:     logFactory{disk.commit, cfg.AlignTimers, election},
 			TransportFactory: &transportFactory{h},
 			LogDB:            logdb,
 			Engine: config.EngineConfig{ExecShards: shards, CommitShards: shards, ApplyShards: shards,
@@ -206,9 +206,9 @@ func Open(cfg Config) (_ *Host, err error) {
 	return h, nil
 }
 
-func tanlogPairs(seats []Seat) (all []tanlog.Pair) {
+func tanlogPairs(seats []Assignment) (all []tanlog.ReplicaID) {
 	for _, s := range seats {
-		all = append(all, tanlog.Pair{Shard: shardOf(s.Company, s.Generation), Replica: s.Replica})
+		all = append(all, tanlog.ReplicaID{Shard: shardOf(s.Company, s.Generation), Replica: s.Replica})
 	}
 	return all
 }
@@ -246,8 +246,8 @@ func (h *Host) info(o dragonboat.NodeHostInfoOption) *dragonboat.NodeHostInfo {
 	return h.nh.GetNodeHostInfo(o)
 }
 
-// Seat is a replica assignment: it describes a replica that this node is to run.
-type Seat struct {
+// Assignment is a replica assignment: it describes a replica that this node is to run.
+type Assignment struct {
 	Company    message.CompanyID
 	Generation uint64 // of the company
 	Replica    uint64
@@ -262,20 +262,20 @@ type Seat struct {
 }
 
 // Start starts a replica of a company. state must be empty.
-func (h *Host) Start(seat Seat, state Machine) (*Replica, error) {
+func (h *Host) Start(seat Assignment, state Machine) (*Replica, error) {
 	members := map[uint64]dragonboat.Target{}
 	known := []message.Owner{{Node: h.cfg.Node, Replica: seat.Replica}}
 	for _, o := range seat.Founders {
 		members[o.Replica] = target(h.cfg.Settings.Cluster, o.Node, o.Incarnation)
 		known = append(known, message.Owner{Node: o.Node, Replica: o.Replica})
 	}
-	h.Know(seat.Company, known)
+	h.SetReplicaNodes(seat.Company, known)
 	if seat.Seeded {
 		if err := h.loadSeed(seat, state); err != nil {
 			return nil, err
 		}
 	}
-	m := &machine{id: seat.Company, generation: seat.Generation, origin: h.origin, observer: h.cfg.Observer, beforeCompact: h.cfg.Keep, halt: h.disk.halt,
+	m := &machine{id: seat.Company, generation: seat.Generation, origin: h.origin, observer: h.cfg.Observer, beforeCompact: h.cfg.BeforeCompact, halt: h.disk.halt,
 		state: state, waiting: map[uint64]chan []company.Result{}}
 	h.initSnapshotTrigger(m, seat.Company)
 	r := newReplica(h, seat, m)
@@ -352,8 +352,8 @@ func (h *Host) Replicas() []*Replica {
 	return all
 }
 
-// Know records which nodes a company's replicas are on. If that identifies the node of a leader, it reports the leader.
-func (h *Host) Know(id message.CompanyID, owners []message.Owner) {
+// SetReplicaNodes records which nodes a company's replicas are on. If that identifies the node of a leader, it reports the leader.
+func (h *Host) SetReplicaNodes(id message.CompanyID, owners []message.Owner) {
 	h.mu.Lock()
 	for _, o := range owners {
 		h.nodes[[2]uint64{uint64(id), o.Replica}] = o.Node
@@ -378,8 +378,8 @@ func (h *Host) nodeOf(id message.CompanyID, replica uint64) (message.NodeID, boo
 	return n, ok
 }
 
-// Keeps reports whether a replica has a log on this node.
-func (h *Host) Keeps(id message.CompanyID, generation, replica uint64) bool {
+// HasLog reports whether a replica has a log on this node.
+func (h *Host) HasLog(id message.CompanyID, generation, replica uint64) bool {
 	if info := h.info(dragonboat.NodeHostInfoOption{}); info != nil {
 		for _, n := range info.LogInfo {
 			if n.ShardID == shardOf(id, generation) && n.ReplicaID == replica {
@@ -390,9 +390,9 @@ func (h *Host) Keeps(id message.CompanyID, generation, replica uint64) bool {
 	return false
 }
 
-// Kept returns the ID of the replica that has a log on this node, for each company. While an old replica is being deleted, a
-// company can have two. Kept then returns the newer one.
-func (h *Host) Kept() map[message.CompanyID]uint64 {
+// StoredReplicas returns the ID of the replica that has a log on this node, for each company. While an old replica is being deleted, a
+// company can have two. StoredReplicas then returns the newer one.
+func (h *Host) StoredReplicas() map[message.CompanyID]uint64 {
 	kept := map[message.CompanyID]uint64{}
 	if info := h.info(dragonboat.NodeHostInfoOption{}); info != nil {
 		for _, n := range info.LogInfo {
@@ -404,14 +404,14 @@ func (h *Host) Kept() map[message.CompanyID]uint64 {
 }
 
 func (h *Host) observeEntry(queued, begin, end time.Time) {
-	if h.cfg.Entry != nil {
-		h.cfg.Entry(begin.Sub(queued), end.Sub(begin))
+	if h.cfg.ObserveEntry != nil {
+		h.cfg.ObserveEntry(begin.Sub(queued), end.Sub(begin))
 	}
 }
 
 func (h *Host) observeReadIndex(took time.Duration) {
-	if h.cfg.Index != nil {
-		h.cfg.Index(took)
+	if h.cfg.ObserveReadIndex != nil {
+		h.cfg.ObserveReadIndex(took)
 	}
 }
 
@@ -427,12 +427,12 @@ func (l leaderListener) LeaderUpdated(info raftio.LeaderInfo) {
 	if !h.reportLeader(info) {
 		return
 	}
-	// Know may repeat the report only from now on. Otherwise "no leader" could overwrite its result, and Dragonboat does not report
+	// SetReplicaNodes may repeat the report only from now on. Otherwise "no leader" could overwrite its result, and Dragonboat does not report
 	// the same leader twice.
 	h.mu.Lock()
 	h.unresolvedLeaders[id] = info
 	h.mu.Unlock()
-	h.Know(id, nil) // it may have learned the node meanwhile
+	h.SetReplicaNodes(id, nil) // it may have learned the node meanwhile
 }
 
 // reportLeader passes a change of leadership on. If the leader's node is not known yet, it reports no leader and returns true.
@@ -451,8 +451,8 @@ func (h *Host) reportLeader(info raftio.LeaderInfo) (unknown bool) {
 	if r := h.Replica(id); r != nil && r.Replica == info.ReplicaID {
 		r.setLeader(node, term, info.LeaderID == info.ReplicaID && node != message.NoNode)
 	}
-	if h.cfg.Led != nil {
-		h.cfg.Led(id, term, node)
+	if h.cfg.OnLeader != nil {
+		h.cfg.OnLeader(id, term, node)
 	}
 	return info.LeaderID != 0 && node == message.NoNode
 }

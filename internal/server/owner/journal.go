@@ -15,9 +15,9 @@ import (
 type Journal uint8
 
 const (
-	NoJournal   Journal = iota // each log is synced separately, as versions without a journal expect
-	NewJournal                 // use a journal, which may not exist yet
-	KeptJournal                // a journal must exist: without it, acknowledged entries may be missing
+	NoJournal      Journal = iota // each log is synced separately, as versions without a journal expect
+	NewJournal                    // use a journal, which may not exist yet
+	RequireJournal                // a journal must exist: without it, acknowledged entries may be missing
 )
 
 const journalFile = "journal"
@@ -28,7 +28,7 @@ func isLog(path string) bool { return filepath.Ext(path) == ".log" }
 // logs are checked.
 func (s *diskGuard) replayJournal(want Journal) error {
 	path := filepath.Join(s.dir, journalFile)
-	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) || want == KeptJournal {
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) || want == RequireJournal {
 		into := logfile.Replay{Dir: s.dir, Log: isLog}
 		err := logfile.CheckLength(path)
 		if err == nil {
@@ -42,7 +42,7 @@ func (s *diskGuard) replayJournal(want Journal) error {
 		switch {
 		case errors.As(err, &short):
 			return &tanlog.DamageError{File: short.File, Offset: short.Offset, Why: short.Why}
-		case errors.Is(err, logfile.ErrUnfit):
+		case errors.Is(err, logfile.ErrMismatch):
 			return &tanlog.DamageError{File: path, Why: err.Error()}
 		case errors.As(err, &ours):
 			return err
@@ -52,7 +52,7 @@ func (s *diskGuard) replayJournal(want Journal) error {
 	} else if want == NoJournal {
 		return nil
 	}
-	j, err := logfile.NewJournal(path, tanlog.AppendRecord, tanlog.RoomMark())
+	j, err := logfile.NewJournal(path, tanlog.AppendRecord, tanlog.FillPattern())
 	if err != nil {
 		return s.explain("create", path, err)
 	}

@@ -25,8 +25,8 @@ func openMany(t *testing.T, dir string, j Journal) (h *Host, all []*Replica, sta
 		t.Fatal(err)
 	}
 	for id := message.CompanyID(1); id <= journalCompanies; id++ {
-		seat, state := Seat{Company: id, Replica: 1, Voting: true}, &seqMachine{}
-		if _, kept := h.Kept()[id]; !kept {
+		seat, state := Assignment{Company: id, Replica: 1, Voting: true}, &seqMachine{}
+		if _, kept := h.StoredReplicas()[id]; !kept {
 			seat.Founders = []message.Founder{{Node: 0, Replica: 1}}
 		}
 		r, err := h.Start(seat, state)
@@ -85,7 +85,7 @@ func TestJournalRestoresUnsyncedLogs(t *testing.T) {
 		}
 		return is
 	}
-	if !whole(copyAsIfKilled(t, dir), KeptJournal) {
+	if !whole(copyAsIfKilled(t, dir), RequireJournal) {
 		t.Error("something that was acknowledged is gone after a kill")
 	}
 
@@ -94,7 +94,7 @@ func TestJournalRestoresUnsyncedLogs(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg := singleNodeConfig(without)
-	cfg.Journal = KeptJournal
+	cfg.Journal = RequireJournal
 	var damage *tanlog.DamageError
 	if _, err := Open(cfg); !errors.As(err, &damage) {
 		t.Errorf("without its journal: %v", err)

@@ -20,7 +20,7 @@ func TestTruncatedJournalIsRefused(t *testing.T) {
 	must(t, err)
 	for _, length := range []int64{0, 1, 40, 4096, info.Size() - 1} {
 		cfg := singleNodeConfig(copyAsIfKilled(t, dir))
-		cfg.Journal = KeptJournal
+		cfg.Journal = RequireJournal
 		must(t, os.Truncate(filepath.Join(cfg.Dir, journalFile), length))
 		for start := range 2 {
 			h, err := Open(cfg)

@@ -19,7 +19,7 @@ func TestLeaderIsKnownWhicheverArrivesFirst(t *testing.T) {
 	awaitCaughtUp(t, r)
 	for replica := uint64(100); replica < 20_000; replica++ {
 		var both sync.WaitGroup
-		both.Go(func() { h.Know(r.ID, []message.Owner{{Node: 7, Replica: replica}}) })
+		both.Go(func() { h.SetReplicaNodes(r.ID, []message.Owner{{Node: 7, Replica: replica}}) })
 		both.Go(func() {
 			leaderListener{h}.LeaderUpdated(raftio.LeaderInfo{ShardID: r.shard(), ReplicaID: r.Replica, Term: replica, LeaderID: replica})
 		})

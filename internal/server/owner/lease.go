@@ -32,9 +32,9 @@ func (r *Replica) leaseRemaining(h *leaderLease) time.Duration {
 	return h.until - r.host.clock.Now()
 }
 
-// Confirmed waits until this owner has applied every change that was acknowledged before the call. A leader that holds a lease
+// AwaitFresh waits until this owner has applied every change that was acknowledged before the call. A leader that holds a lease
 // returns at once.
-func (r *Replica) Confirmed(ctx context.Context) error {
+func (r *Replica) AwaitFresh(ctx context.Context) error {
 	if r.hasLease() {
 		return nil
 	}
@@ -168,7 +168,7 @@ func (r *Replica) readBatch(batch []request) {
 			answers[i].reply, answers[i].now = r.readNow(q.m)
 		}
 		if r.hasLease() { // the lease outlasted the reads, so no other leader can have changed the data
-			r.host.cfg.Together(func() {
+			r.host.cfg.BatchReplies(func() {
 				for i, q := range batch {
 					r.answerRead(l, q, answers[i].reply, answers[i].now)
 				}
@@ -178,7 +178,7 @@ func (r *Replica) readBatch(batch []request) {
 		}
 	}
 	ok := plantedStale || r.confirmLeadership(l)
-	r.host.cfg.Together(func() {
+	r.host.cfg.BatchReplies(func() {
 		for _, q := range batch {
 			switch {
 			case ok:
@@ -193,9 +193,9 @@ func (r *Replica) readBatch(batch []request) {
 	})
 }
 
-// Holds reports whether this replica holds a leader lease, and renews the lease when that is due. It gives other readers the
+// HoldsLease reports whether this replica holds a leader lease, and renews the lease when that is due. It gives other readers the
 // check that tryInlineRead makes. A leader that has served no reads for a while has no lease. Any Read acquires one.
-func (r *Replica) Holds() bool {
+func (r *Replica) HoldsLease() bool {
 	left := r.leaseRemaining(r.lease.Load())
 	if left <= 0 {
 		return false

@@ -28,7 +28,7 @@ func (d *readHookMachine) Read(m *message.Message) *message.Message {
 func TestReadsAreRepeatedIfLeaseEnds(t *testing.T) {
 	var rounds atomic.Int64
 	cfg := singleNodeConfig(t.TempDir())
-	cfg.Index = func(time.Duration) { rounds.Add(1) }
+	cfg.ObserveReadIndex = func(time.Duration) { rounds.Add(1) }
 	h, err := Open(cfg)
 	if err != nil {
 		t.Fatal(err)

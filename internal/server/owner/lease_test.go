@@ -12,7 +12,7 @@ import (
 func TestReadsUnderLease(t *testing.T) {
 	var rounds atomic.Int64
 	cfg := singleNodeConfig(t.TempDir())
-	cfg.Index = func(time.Duration) { rounds.Add(1) }
+	cfg.ObserveReadIndex = func(time.Duration) { rounds.Add(1) }
 	h, r, _, err := openSingleNode(cfg)
 	if err != nil {
 		t.Fatal(err)

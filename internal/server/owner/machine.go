@@ -39,7 +39,7 @@ type Heap struct {
 func NewHeap(cfg company.Config) *Heap { return &Heap{company.New(cfg), cfg} }
 
 // Seed returns a snapshot from which a new log can start.
-func (h *Heap) Seed() io.WriterTo { return h.Company.Snapshot().Anew() }
+func (h *Heap) Seed() io.WriterTo { return h.Company.Snapshot().ForNewLog() }
 
 func (h *Heap) Snapshot() io.WriterTo { return h.Company.Snapshot() }
 
@@ -96,7 +96,7 @@ type machine struct {
 	// The company's generation. The state sees only global indexes (see globalIndex), never Raft's own.
 	generation      uint64
 	observer        Observer
-	beforeCompact   func(message.CompanyID) error // Config.Keep; may be nil
+	beforeCompact   func(message.CompanyID) error // Config.BeforeCompact; may be nil
 	enqueueSnapshot func()                        // passes a snapshot request to the Host; must not block
 	halt            func(error)                   // ends the node; may be nil
 
@@ -202,7 +202,7 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 		if mine {
 			c.acquireResults()
 		}
-		c.output.Unasked = !mine
+		c.output.NoWaiter = !mine
 		c.state.ApplyTo(&c.output, index, b)
 		c.noteDeadline()
 		c.checksums.applied(index, c.state)

@@ -99,8 +99,8 @@ func (h *Host) Status() []message.ReplicaStatus {
 	return all
 }
 
-// Counts reports whether a replica is currently a member of the company, voting or not.
-func (r *Replica) Counts(ctx context.Context, replica uint64) (bool, error) {
+// IsMember reports whether a replica is currently a member of the company, voting or not.
+func (r *Replica) IsMember(ctx context.Context, replica uint64) (bool, error) {
 	m, err := r.queryMembership(ctx)
 	if err != nil {
 		return false, message.Errorf(message.Unavailable, "cannot get the members of company %s: %v", r.ID, err)
@@ -111,8 +111,8 @@ func (r *Replica) Counts(ctx context.Context, replica uint64) (bool, error) {
 	return votes || joins || witness, nil
 }
 
-// Take executes a Join, Remove or Promote step. order is the ConfigChangeID of the membership that the step was planned for.
-func (r *Replica) Take(ctx context.Context, s ring.Step, incarnation, order uint64) error {
+// ChangeMembership executes a Join, Remove or Promote step. order is the ConfigChangeID of the membership that the step was planned for.
+func (r *Replica) ChangeMembership(ctx context.Context, s ring.Step, incarnation, order uint64) error {
 	nh, shard := r.host.nh, r.shard()
 	address := dragonboat.Target(target(r.host.cfg.Settings.Cluster, s.Node, incarnation))
 	err := r.syncRequest(ctx, func(ctx context.Context) error {
@@ -132,8 +132,8 @@ func (r *Replica) Take(ctx context.Context, s ring.Step, incarnation, order uint
 	return nil
 }
 
-// Sized reports whether the replica has ever had a capacity. A company that is founded at run time starts without one.
-func (r *Replica) Sized() bool {
+// HasCapacity reports whether the replica has ever had a capacity. A company that is founded at run time starts without one.
+func (r *Replica) HasCapacity() bool {
 	if !r.sized.Load() {
 		r.View(func(m Machine) {
 			if h, ok := m.(*Heap); ok && h.Company.Status().Capacity > 0 {
@@ -144,11 +144,11 @@ func (r *Replica) Sized() bool {
 	return r.sized.Load()
 }
 
-// Charge reports whether a CAPACITY request for the given target would change the company's capacity.
-func (r *Replica) Charge(to uint64) (can bool) {
+// NeedsResize reports whether a CAPACITY request for the given target would change the company's capacity.
+func (r *Replica) NeedsResize(to uint64) (can bool) {
 	r.View(func(m Machine) {
 		if h, ok := m.(*Heap); ok {
-			can = h.Company.Sized(to, r.host.cfg.Format()) != h.Company.Status().Capacity
+			can = h.Company.ClampCapacity(to, r.host.cfg.Format()) != h.Company.Status().Capacity
 		}
 	})
 	return can

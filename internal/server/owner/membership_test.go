@@ -22,7 +22,7 @@ func TestHostStatusIsLinearAndReportsConfigChange(t *testing.T) {
 		defer h.Close()
 		start := func(from, to message.CompanyID) {
 			for id := from; id <= to; id++ {
-				seat := Seat{Company: id, Replica: 1, Voting: true, Founders: []message.Founder{{Node: 0, Replica: 1}}}
+				seat := Assignment{Company: id, Replica: 1, Voting: true, Founders: []message.Founder{{Node: 0, Replica: 1}}}
 				if _, err := h.Start(seat, &seqMachine{}); err != nil {
 					t.Fatal(err)
 				}

@@ -38,7 +38,7 @@ func newTestNetwork(t *testing.T) *testNetwork {
 	return n
 }
 
-// testLink is one node's Carrier in a testNetwork.
+// testLink is one node's Sender in a testNetwork.
 type testLink struct {
 	*testNetwork
 	from message.NodeID
@@ -78,7 +78,7 @@ type testOwner struct {
 }
 
 // startOwner opens a host and starts its replica. The replica's ID is the node's plus one.
-func startOwner(t *testing.T, cfg Config, seat Seat) testOwner {
+func startOwner(t *testing.T, cfg Config, seat Assignment) testOwner {
 	t.Helper()
 	h, err := Open(cfg)
 	if err != nil {
@@ -86,9 +86,9 @@ func startOwner(t *testing.T, cfg Config, seat Seat) testOwner {
 	}
 	o := testOwner{state: &seqMachine{}, close: sync.OnceFunc(h.Close)}
 	t.Cleanup(o.close)
-	h.Know(1, []message.Owner{{Node: 0, Replica: 1}, {Node: 1, Replica: 2}, {Node: 2, Replica: 3}})
+	h.SetReplicaNodes(1, []message.Owner{{Node: 0, Replica: 1}, {Node: 1, Replica: 2}, {Node: 2, Replica: 3}})
 	seat.Company, seat.Replica = 1, uint64(cfg.Node)+1
-	if h.Keeps(1, 0, seat.Replica) {
+	if h.HasLog(1, 0, seat.Replica) {
 		seat.Founders = nil
 	}
 	if o.Replica, err = h.Start(seat, o.state); err != nil {
@@ -98,8 +98,8 @@ func startOwner(t *testing.T, cfg Config, seat Seat) testOwner {
 }
 
 // founderSeat returns the seat of a founder in a company with the given number of nodes.
-func founderSeat(nodes int) Seat {
-	s := Seat{Voting: true}
+func founderSeat(nodes int) Assignment {
+	s := Assignment{Voting: true}
 	for i := range nodes {
 		s.Founders = append(s.Founders, message.Founder{Node: message.NodeID(i), Replica: uint64(i) + 1, Incarnation: 1})
 	}

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// commitRecorder is a Carrier that reports the commit index of each Replicate message.
+// commitRecorder is a Sender that reports the commit index of each Replicate message.
 type commitRecorder struct {
 	nullCarrier
 	commits chan uint64
@@ -57,7 +57,7 @@ func TestCommitNoticeIsDeferredNotLost(t *testing.T) {
 // days.
 func TestSnapshotStatusIsDeliveredWithBackoff(t *testing.T) {
 	h := emptyHost(Config{})
-	r := newReplica(h, Seat{Company: 1, Replica: 1}, nil)
+	r := newReplica(h, Assignment{Company: 1, Replica: 1}, nil)
 	h.replicas[1].Store(r)
 	p, info := h.pacer, raftio.SnapshotInfo{ShardID: r.shard(), ReplicaID: 2}
 	election := time.Duration(p.times.Election) * p.times.Tick
@@ -69,7 +69,7 @@ func TestSnapshotStatusIsDeliveredWithBackoff(t *testing.T) {
 		if early := p.appendStatuses(nil, p.clock+c.after-1); len(early) > 0 {
 			t.Fatalf("%d: told before %v", i, c.after)
 		}
-		got := p.appendStatuses(nil, p.clock+c.after+p.times.Look()+p.times.Tick)
+		got := p.appendStatuses(nil, p.clock+c.after+p.times.IdleStep()+p.times.Tick)
 		if len(got) != 1 || got[0].Type != pb.SnapshotStatus || got[0].From != 2 || got[0].To != 1 || got[0].Reject != c.failed {
 			t.Fatalf("%d: %+v", i, got)
 		}

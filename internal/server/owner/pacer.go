@@ -61,7 +61,7 @@ func newPacer(h *Host) *pacer {
 // now converts a time from coalesce.Now to the clock of package pace. That clock skips the time by which a step is far overdue,
 // because a stalled process cannot tell whether its peers were silent. p.mu is held.
 func (p *pacer) now(at time.Duration) time.Duration {
-	return p.clock + min(at-p.lastStep, p.times.Look()+p.times.Tick)
+	return p.clock + min(at-p.lastStep, p.times.IdleStep()+p.times.Tick)
 }
 
 // tickLoop calls step until the Host is closed.
@@ -92,16 +92,16 @@ func (p *pacer) step() time.Duration {
 	p.mu.Lock()
 	now, passed := p.now(at), p.times.Between(p.lastStep, at)
 	p.clock, p.lastStep, p.allIdle = now, at, true
-	patient := now < p.h.cfg.Rush && (at+p.times.Phase)/p.times.Tick%4 != 0
+	patient := now < p.h.cfg.StartupGrace && (at+p.times.Phase)/p.times.Tick%4 != 0
 	for id := range p.h.replicas {
 		r := p.h.replicas[id].Load()
 		if r == nil {
 			continue
 		}
 		l := r.lead.Load()
-		due := r.paced.Step(now, pace.Passed{Tick: passed.Tick && !(patient && l.known && !l.mine), Lull: passed.Lull}, r.Leads())
+		due := r.paced.Step(now, pace.Passed{Tick: passed.Tick && !(patient && l.known && !l.mine), IdleInterval: passed.IdleInterval}, r.Leads())
 		ticks = r.appendTicks(ticks, due.Ticks)
-		for _, f := range due.Lull {
+		for _, f := range due.IdleHeartbeats {
 			m := pb.Message{Type: pb.Quiesce, ShardID: r.shard(), From: r.Replica, To: f.Replica, Term: f.Beat.Term, Commit: f.Beat.Commit}
 			if due.Ask {
 				m.Hint = 1
@@ -109,7 +109,7 @@ func (p *pacer) step() time.Duration {
 			to := r.paced.followers[f.Replica]
 			idleBeats[to] = append(idleBeats[to], m)
 		}
-		p.allIdle = p.allIdle && r.paced.Resting()
+		p.allIdle = p.allIdle && r.paced.Idle()
 	}
 	ticks = p.appendStatuses(ticks, now)
 	allIdle := p.allIdle
@@ -119,7 +119,7 @@ func (p *pacer) step() time.Duration {
 		p.send(to, all)
 	}
 	if allIdle {
-		return coalesce.Until(p.times.Look())
+		return coalesce.Until(p.times.IdleStep())
 	}
 	return p.untilTick()
 }
@@ -167,7 +167,7 @@ func (p *pacer) update(f func(now time.Duration) []pb.Message) {
 
 // wakeIfActive returns the timer to the tick rate if r is active. p.mu is held.
 func (p *pacer) wakeIfActive(r *Replica) {
-	if p.allIdle && !r.paced.Resting() {
+	if p.allIdle && !r.paced.Idle() {
 		p.allIdle = false
 		wait.Signal(p.wake)
 	}
@@ -273,7 +273,7 @@ func (p *pacer) filterIncoming(from nodeAddr, batch []pb.Message) []pb.Message {
 // follower's log matches its own. The pacer's mu is held.
 func (r *Replica) handleIdleHeartbeat(now time.Duration, m *pb.Message, answers []pb.Message) []pb.Message {
 	l := r.lead.Load()
-	beat, reject := r.paced.Lulled(now, pace.Beat{Leader: m.From, Term: m.Term, Commit: m.Commit}, l.known && !l.mine && raftTerm(l.term) == m.Term)
+	beat, reject := r.paced.IdleHeartbeat(now, pace.Beat{Leader: m.From, Term: m.Term, Commit: m.Commit}, l.known && !l.mine && raftTerm(l.term) == m.Term)
 	if reject || m.Hint != 0 {
 		answers = append(answers, pb.Message{Type: pb.Quiesce, ShardID: m.ShardID, From: m.To, To: m.From, Reject: reject})
 	}
@@ -291,7 +291,7 @@ func (p *pacer) connectionLost(node message.NodeID) {
 			case l.mine:
 				ticks = p.activate(r, now, ticks) // it may have lost its majority
 			case l.known && l.node == node:
-				ticks = r.appendTicks(ticks, r.paced.Orphaned(now, p.h.guard.remaining(r.shard())))
+				ticks = r.appendTicks(ticks, r.paced.LeaderDisconnected(now, p.h.guard.remaining(r.shard())))
 				p.wakeIfActive(r)
 			}
 		}
@@ -299,12 +299,12 @@ func (p *pacer) connectionLost(node message.NodeID) {
 	})
 }
 
-// Resting returns the number of idle (quiescent) replicas.
-func (h *Host) Resting() (n int) {
+// IdleReplicas returns the number of idle (quiescent) replicas.
+func (h *Host) IdleReplicas() (n int) {
 	h.pacer.mu.Lock()
 	defer h.pacer.mu.Unlock()
 	for _, r := range h.Replicas() {
-		if r.paced.Resting() {
+		if r.paced.Idle() {
 			n++
 		}
 	}

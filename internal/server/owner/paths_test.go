@@ -85,10 +85,10 @@ func TestRelocatedDirectoryRebuildsAReplica(t *testing.T) {
 					cfg.Dir, cfg.Settings.Version = change(t, cfg.Dir), formats[1]
 					leader := startOwner(t, cfg, founderSeat(1))
 					commitAtLeader(t, []testOwner{leader}, 2, 0)
-					joiner := startOwner(t, net.config(1, t.TempDir()), Seat{Join: true})
+					joiner := startOwner(t, net.config(1, t.TempDir()), Assignment{Join: true})
 					members, err := leader.membership(testContext(t))
 					must(t, err)
-					must(t, leader.Take(testContext(t), ring.Step{Kind: ring.Join, Node: 1, Replica: 2}, 1, members.ConfigChangeID))
+					must(t, leader.ChangeMembership(testContext(t), ring.Step{Kind: ring.Join, Node: 1, Replica: 2}, 1, members.ConfigChangeID))
 					waitUntil(t, "the new replica has caught up", func() bool { leader.keepActive(); return joiner.has(1) && joiner.has(2) })
 				})
 			})

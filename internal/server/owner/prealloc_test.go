@@ -27,10 +27,10 @@ func TestStartTruncatesPreallocatedSpace(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if len(kept.Room) == 0 {
+		if len(kept.Preallocated) == 0 {
 			t.Skip("this file system writes logs through the page cache: there is no room")
 		}
-		room := kept.Room[0]
+		room := kept.Preallocated[0]
 		if unfinished {
 			writeTornRecord(t, room)
 		}
@@ -52,7 +52,7 @@ func TestStartTruncatesPreallocatedSpace(t *testing.T) {
 }
 
 // writeTornRecord writes a record into a log's preallocated space, but leaves out one sector in the middle.
-func writeTornRecord(t *testing.T, room tanlog.Room) {
+func writeTornRecord(t *testing.T, room tanlog.Preallocated) {
 	t.Helper()
 	f, err := os.OpenFile(room.File, os.O_RDWR, 0)
 	if err != nil {
@@ -69,7 +69,7 @@ func writeTornRecord(t *testing.T, room tanlog.Room) {
 	chunk = append(append(chunk, 1), body...)
 	const sector = 512
 	lost := (room.End/sector + 2) * sector
-	copy(chunk[lost-room.End:], bytes.Repeat(tanlog.RoomMark(), sector/len(tanlog.RoomMark())))
+	copy(chunk[lost-room.End:], bytes.Repeat(tanlog.FillPattern(), sector/len(tanlog.FillPattern())))
 	if _, err := f.WriteAt(chunk, room.End); err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +99,7 @@ func TestLogTruncationIsSynced(t *testing.T) {
 		t.Fatal(err)
 	}
 	disk := &sizeRecorder{path: path}
-	if err := newDiskGuard(Config{Dir: filepath.Dir(path), Disk: disk}).truncateLogs([]tanlog.Room{{File: path, End: 40}}); err != nil {
+	if err := newDiskGuard(Config{Dir: filepath.Dir(path), Disk: disk}).truncateLogs([]tanlog.Preallocated{{File: path, End: 40}}); err != nil {
 		t.Fatal(err)
 	}
 	if len(disk.sizes) != 1 || disk.sizes[0] != 40 {

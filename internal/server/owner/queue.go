@@ -21,7 +21,7 @@ type request struct {
 	m         *message.Message
 	reply     func(*message.Message)
 	at        time.Time
-	stallMark stall.Moment // when it was queued, by the clock of Config.Gap; 0 for a read
+	stallMark stall.Moment // when it was queued, by the clock of Config.Stalls; 0 for a read
 }
 
 // queue implements group commit: it collects requests until a worker takes them as one batch.

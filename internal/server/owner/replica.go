@@ -59,7 +59,7 @@ type Replica struct {
 	lastNeededAll   atomic.Bool                           // the last entry had changes that every owner must apply
 	lastMembership  atomic.Pointer[dragonboat.Membership] // what Members last read
 	handingOver     atomic.Bool                           // HandOver is running
-	sized           atomic.Bool                           // caches Sized
+	sized           atomic.Bool                           // caches HasCapacity
 	workers         sync.WaitGroup
 	stopped         chan struct{} // closed by stop
 
@@ -71,7 +71,7 @@ type Replica struct {
 	lastBatch time.Time // when this leader last proposed
 }
 
-func newReplica(h *Host, seat Seat, m *machine) *Replica {
+func newReplica(h *Host, seat Assignment, m *machine) *Replica {
 	r := &Replica{ID: seat.Company, Generation: seat.Generation, Replica: seat.Replica, host: h, machine: m, writes: newBatchingQueue(&h.queued), reads: newQueue(&h.queued), stopped: make(chan struct{}), renewal: make(chan struct{}, 1)}
 	r.acks.r = r
 	r.paced = paceState{pace.New(h.pacer.times), map[uint64]nodeAddr{}, map[uint64]int{}}
@@ -150,7 +150,7 @@ func (r *Replica) enqueue(q *queue, m *message.Message, reply func(*message.Mess
 	}
 	since := stall.Moment(0)
 	if q == r.writes {
-		since = r.host.cfg.Gap.Now()
+		since = r.host.cfg.Stalls.Now()
 	}
 	if !q.put(request{m, reply, coalesce.Time(), since}) {
 		full := fmt.Sprintf("the queue of company %s is full", r.ID)
@@ -237,7 +237,7 @@ func (r *Replica) propose(batch []request) {
 	case <-l.over:
 	}
 	end := time.Now()
-	r.host.cfg.Together(func() {
+	r.host.cfg.BatchReplies(func() {
 		var answers []message.Message // allocated, and not used yet
 		var due []*pendingAck
 		defer func() {
@@ -259,7 +259,7 @@ func (r *Replica) propose(batch []request) {
 			results[i].AnswerTo(a, q.m)
 			a.Term = l.term
 			r.host.observeEntry(q.at, begin, end)
-			if r.owes(q.m, &results[i]) {
+			if r.needsAllAcks(q.m, &results[i]) {
 				due = append(due, &pendingAck{index: results[i].Index, answer: a, replies: []func(*message.Message){q.reply}})
 				continue
 			}
@@ -388,7 +388,7 @@ func (r *Replica) beginTerm(l *leadership) {
 				}
 			})
 		}
-	}, time.Now(), r.host.cfg.Gap.Now()})
+	}, time.Now(), r.host.cfg.Stalls.Now()})
 }
 
 // refuseIfStalled refuses a whole batch if this process has stalled since any of its requests arrived, and reports whether it
@@ -398,7 +398,7 @@ func (r *Replica) refuseIfStalled(batch []request) bool {
 	for _, q := range batch {
 		oldest = min(oldest, q.stallMark)
 	}
-	if !r.host.cfg.Gap.Stood(oldest) {
+	if !r.host.cfg.Stalls.StalledSince(oldest) {
 		return false
 	}
 	for _, q := range batch {
@@ -428,7 +428,7 @@ func (r *Replica) Status() message.ReplicaStatus {
 	r.View(func(m Machine) {
 		if h, ok := m.(*Heap); ok {
 			c := h.Company.StatusIn(r.host.cfg.Format())
-			s.Used, s.Capacity, s.Room, s.Count, s.Bytes = c.Used, c.Capacity, c.Room, c.Count, c.Resident
+			s.Used, s.Capacity, s.Room, s.Count, s.Bytes = c.Used, c.Capacity, c.LargestFree, c.Count, c.Resident
 			s.Stored = h.Company.Stored()
 		}
 	})

@@ -24,7 +24,7 @@ import (
 //	           renames it once it is complete and synced.
 //	Drop       deletes the survivor and its log. The seed is now the only copy.
 //	Start      loads the seed as the founder's state, and the new log continues from there. Every start does so until Seal.
-//	           (A company that is restored from a snapshot of the heap reads its seed from there: see Seat.Seed.)
+//	           (A company that is restored from a snapshot of the heap reads its seed from there: see Assignment.Seed.)
 //	Seal       takes a Raft snapshot and compacts the start of the log. Only then may other replicas join, because one
 //	           that replayed the log from its first entry would miss the seed.
 //
@@ -112,7 +112,7 @@ func (h *Host) syncDir() error {
 }
 
 // loadSeed loads a replica's seed into state.
-func (h *Host) loadSeed(seat Seat, state Machine) error {
+func (h *Host) loadSeed(seat Assignment, state Machine) error {
 	path := h.seedPath(seat.Company, seat.Replica)
 	from := func() (io.ReadCloser, error) { return h.disk.fs.Open(path) }
 	if seat.Seed != nil {
@@ -133,7 +133,7 @@ func (h *Host) loadSeed(seat Seat, state Machine) error {
 		if h, ok := state.(*Heap); ok {
 			h.Renew(FirstIndex(seat.Generation))
 			if seat.Seed != nil {
-				return h.Follow(seat.Tree)
+				return h.SetReceiptTree(seat.Tree)
 			}
 		}
 		return nil

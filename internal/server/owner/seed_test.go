@@ -30,8 +30,8 @@ func (n *seqMachine) Seed() io.WriterTo {
 }
 
 // successorSeat returns the seat of the founder of company 1's next generation.
-func successorSeat() Seat {
-	return Seat{Company: 1, Generation: 1, Replica: 2, Voting: true, Founders: []message.Founder{{Node: 0, Replica: 2, From: 1}}, Seeded: true}
+func successorSeat() Assignment {
+	return Assignment{Company: 1, Generation: 1, Replica: 2, Voting: true, Founders: []message.Founder{{Node: 0, Replica: 2, From: 1}}, Seeded: true}
 }
 
 func testContext(t testing.TB) context.Context {
@@ -51,9 +51,9 @@ func recoverCompany(t testing.TB, cfg Config) (*Host, *Replica, *seqMachine, err
 		h.Close()
 		return nil, nil, nil, err
 	}
-	kept, removed := h.Kept()[1], filepath.Join(cfg.Dir, "removed") // stands in for the record in the node's identity file
+	kept, removed := h.StoredReplicas()[1], filepath.Join(cfg.Dir, "removed") // stands in for the record in the node's identity file
 	if _, gone := h.disk.fs.Stat(removed); gone != nil {
-		old, err := h.Start(Seat{Company: 1, Replica: 1, Voting: true}, &seqMachine{})
+		old, err := h.Start(Assignment{Company: 1, Replica: 1, Voting: true}, &seqMachine{})
 		if err != nil {
 			return fail(err)
 		}
@@ -257,7 +257,7 @@ func TestDamagedSeed(t *testing.T) {
 			t.Errorf("with %s: %v", name, err)
 		}
 	}
-	if _, ok := h.Kept()[1]; ok || h.Replica(1) != nil {
+	if _, ok := h.StoredReplicas()[1]; ok || h.Replica(1) != nil {
 		t.Error("it has begun")
 	}
 	if err := errors.Join(h.RemoveSeed(1, 2), h.RemoveSeed(1, 2)); err != nil || h.HasSeed(1, 2) {

@@ -14,7 +14,7 @@ import (
 // company depends on. A snapshot contains only the state, and is sent in the background. So if the log is much larger than the
 // state, the leader takes a snapshot and compacts the log before a replica joins.
 //
-//	Shorten ──▶ snapshotRequests ──▶ Host.snapshotLoop: save, concurrently with Apply ──▶ compact ──▶ Shorten is true ──▶ Join
+//	CompactForJoin ──▶ snapshotRequests ──▶ Host.snapshotLoop: save, concurrently with Apply ──▶ compact ──▶ CompactForJoin is true ──▶ Join
 
 const (
 	maxKeptEntries = 256     // entries that a snapshot may leave in the log, so that a slightly lagging follower needs no snapshot
@@ -68,10 +68,10 @@ func (c *machine) requestSnapshot() {
 	}
 }
 
-// Shorten reports whether a replica that joins now would receive little more than the state. If not, it starts compacting the log
-// in the background, and the caller should try again later. If the compaction fails, Shorten returns true after that one attempt,
+// CompactForJoin reports whether a replica that joins now would receive little more than the state. If not, it starts compacting the log
+// in the background, and the caller should try again later. If the compaction fails, CompactForJoin returns true after that one attempt,
 // because a join also works with a long log.
-func (r *Replica) Shorten() bool {
+func (r *Replica) CompactForJoin() bool {
 	c := r.machine
 	if c.snapshotPending.Load() {
 		return false // the cost is reset when a snapshot begins, but until it is complete an older one would be sent

@@ -70,7 +70,7 @@ func fill(t *testing.T, r *Replica, from, to uint64) {
 	}
 }
 
-// Shorten compacts a long log, so that a joining replica does not receive it. Writes continue during the snapshot, and Shorten
+// CompactForJoin compacts a long log, so that a joining replica does not receive it. Writes continue during the snapshot, and CompactForJoin
 // returns true only once the snapshot is complete.
 func TestShortenCompactsLogBeforeJoin(t *testing.T) {
 	state := &blockedSnapshot{began: make(chan struct{}, 1), goOn: make(chan struct{})}
@@ -78,11 +78,11 @@ func TestShortenCompactsLogBeforeJoin(t *testing.T) {
 	release := sync.OnceFunc(func() { close(state.goOn) })
 	t.Cleanup(release) // runs before Host.Close, which waits for the snapshot
 	const writes = 12  // of 1 MiB
-	if !r.Shorten() {
+	if !r.CompactForJoin() {
 		t.Fatal("a log of nothing is long")
 	}
 	fill(t, r, 0, writes)
-	if r.Shorten() {
+	if r.CompactForJoin() {
 		t.Fatal("a log that holds 12 MiB beside a state of 16 bytes is short")
 	}
 	select {
@@ -91,11 +91,11 @@ func TestShortenCompactsLogBeforeJoin(t *testing.T) {
 		t.Fatal("no snapshot is made")
 	}
 	fill(t, r, writes, writes+2) // while the snapshot is being written
-	if r.Shorten() {
+	if r.CompactForJoin() {
 		t.Error("who joins now is sent the log, or an older snapshot")
 	}
 	release()
-	for ctx := testContext(t); !r.Shorten(); time.Sleep(time.Millisecond) {
+	for ctx := testContext(t); !r.CompactForJoin(); time.Sleep(time.Millisecond) {
 		if ctx.Err() != nil {
 			t.Fatal("the log does not become short")
 		}

@@ -24,14 +24,14 @@ func TestEntriesAreNotForwarded(t *testing.T) {
 // A batch with a request that was queued during a stall is refused as a whole (OWNER17).
 func TestBatchIsRefusedAfterStall(t *testing.T) {
 	now := time.Duration(0)
-	h := emptyHost(Config{Gap: stall.New(func() time.Duration { return now })})
-	r := newReplica(h, Seat{Company: 1}, nil)
+	h := emptyHost(Config{Stalls: stall.New(func() time.Duration { return now })})
+	r := newReplica(h, Assignment{Company: 1}, nil)
 	var answers []message.Code
 	ask := func() request {
-		return request{m: message.New(message.WRITE), reply: func(a *message.Message) { answers = append(answers, a.Status) }, stallMark: h.cfg.Gap.Now()}
+		return request{m: message.New(message.WRITE), reply: func(a *message.Message) { answers = append(answers, a.Status) }, stallMark: h.cfg.Stalls.Now()}
 	}
 	old := ask()
-	now += stall.Longest
+	now += stall.Threshold
 	if r.refuseIfStalled([]request{old}) || len(answers) > 0 {
 		t.Error("a slow process refuses what waits")
 	}

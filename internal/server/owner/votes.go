@@ -16,8 +16,8 @@ type voteTracer struct {
 	node    func(id message.CompanyID, replica uint64) (message.NodeID, bool)
 }
 
-// LookAtVotes turns the calls to Config.Voted on or off.
-func (h *Host) LookAtVotes(on bool) { h.votes.enabled.Store(on && h.cfg.Voted != nil) }
+// TraceVotes turns the calls to Config.OnVote on or off.
+func (h *Host) TraceVotes(on bool) { h.votes.enabled.Store(on && h.cfg.OnVote != nil) }
 
 // trace reports the votes in a batch. Nearly all Raft traffic passes through it, so it returns at once while it is disabled.
 func (v *voteTracer) trace(batch []pb.Message) {

@@ -105,7 +105,7 @@ func TestViewFollowsCompany(t *testing.T) {
 			for _, l := range a.Leases {
 				tokens = append(tokens, l.Lease.Token)
 			}
-			table.Leased(1, tokens)
+			table.LeasesChanged(1, tokens)
 			if !rapid.Bool().Draw(t, "compare") {
 				continue
 			}

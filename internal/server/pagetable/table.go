@@ -201,8 +201,8 @@ func (t *Table) Changed(company message.CompanyID, addrs []message.Addr, log []m
 	})
 }
 
-// Leased records the tokens of leases that were granted or have ended. It does not retain the slice.
-func (t *Table) Leased(company message.CompanyID, tokens []uint64) {
+// LeasesChanged records the tokens of leases that were granted or have ended. It does not retain the slice.
+func (t *Table) LeasesChanged(company message.CompanyID, tokens []uint64) {
 	if len(tokens) == 0 {
 		return
 	}

@@ -25,9 +25,9 @@ const (
 // catchUp is the anti-entropy loop. It fetches missed writes from one peer at a time. If the node may have been down, it starts
 // with every peer in turn. After that, it picks a random peer periodically. Fetched values keep their original tags, so storing
 // them is always safe, although sometimes redundant.
-func (k *Keeper) catchUp() {
+func (k *Server) catchUp() {
 	var pending []message.Member
-	if k.cfg.Known || k.cfg.Self.Incarnation > 0 {
+	if k.cfg.MustExist || k.cfg.Self.Incarnation > 0 {
 		pending = k.peers()
 	}
 	for {
@@ -57,7 +57,7 @@ func (k *Keeper) catchUp() {
 }
 
 // peers returns the members that share a shard with this one, in random order.
-func (k *Keeper) peers() (all []message.Member) {
+func (k *Server) peers() (all []message.Member) {
 	place := k.placement()
 	for s := range ring.Shards {
 		if !place.Holds(s, k.cfg.Self) {
@@ -76,7 +76,7 @@ func (k *Keeper) peers() (all []message.Member) {
 }
 
 // exchange compares registers with a peer and stores those that are newer there. It returns how many it stored.
-func (k *Keeper) exchange(ctx context.Context, peer message.Member) (int, error) {
+func (k *Server) exchange(ctx context.Context, peer message.Member) (int, error) {
 	k.counts.exchanges.Add(1)
 	differ, err := k.differingShards(ctx, peer, nil)
 	if err != nil || differ.empty() {
@@ -122,7 +122,7 @@ type digestPair struct{ own, theirs []uint64 }
 
 // differingShards returns the shards that this node and peer both replicate and whose digests differ. If among is not nil, it
 // considers only those shards, and omits any that change on either side during quietPeriod.
-func (k *Keeper) differingShards(ctx context.Context, peer message.Member, among shardSet) (shardSet, error) {
+func (k *Server) differingShards(ctx context.Context, peer message.Member, among shardSet) (shardSet, error) {
 	var before digestPair
 	var err error
 	if among != nil {
@@ -153,7 +153,7 @@ func (k *Keeper) differingShards(ctx context.Context, peer message.Member, among
 	return found, nil
 }
 
-func (k *Keeper) fetchDigests(ctx context.Context, peer message.Member) (digestPair, error) {
+func (k *Server) fetchDigests(ctx context.Context, peer message.Member) (digestPair, error) {
 	a, err := k.call(ctx, peer.Node, message.New(message.REGDIGEST))
 	if err != nil {
 		return digestPair{}, err
@@ -170,7 +170,7 @@ func (k *Keeper) fetchDigests(ctx context.Context, peer message.Member) (digestP
 
 // fetchRows returns one page of a member's registers in the wanted shards. If epoch is not 0, the member must be in that epoch
 // and have the expected incarnation: the list of another incarnation says nothing about what this one acknowledged.
-func (k *Keeper) fetchRows(ctx context.Context, member message.Member, epoch uint64, from message.RegisterID, want shardSet) ([]Row, error) {
+func (k *Server) fetchRows(ctx context.Context, member message.Member, epoch uint64, from message.RegisterID, want shardSet) ([]Row, error) {
 	node := member.Node
 	m := message.New(message.REGLIST)
 	m.SetRegister(from)
@@ -195,7 +195,7 @@ func (k *Keeper) fetchRows(ctx context.Context, member message.Member, epoch uin
 }
 
 // pullRegister fetches a register that a peer has listed with the given tag, and stores it.
-func (k *Keeper) pullRegister(ctx context.Context, peer message.Member, id message.RegisterID, listed message.Tag) error {
+func (k *Server) pullRegister(ctx context.Context, peer message.Member, id message.RegisterID, listed message.Tag) error {
 	get := k.fetchValue
 	if k.signing != nil {
 		get = k.fetchSigned
@@ -221,7 +221,7 @@ func (k *Keeper) pullRegister(ctx context.Context, peer message.Member, id messa
 }
 
 // fetchValue returns a member's tag and complete value for a register.
-func (k *Keeper) fetchValue(ctx context.Context, peer message.Member, id message.RegisterID, epoch uint64) (message.Tag, []byte, error) {
+func (k *Server) fetchValue(ctx context.Context, peer message.Member, id message.RegisterID, epoch uint64) (message.Tag, []byte, error) {
 	m := message.New(message.REGGET)
 	m.SetRegister(id)
 	m.Size, m.Term, m.Index = message.MaxData, epoch, peer.Incarnation
@@ -236,7 +236,7 @@ func (k *Keeper) fetchValue(ctx context.Context, peer message.Member, id message
 }
 
 // call sends a request to a node, with requestTimeout. It returns a reply that reports a failure as an error.
-func (k *Keeper) call(ctx context.Context, node message.NodeID, m *message.Message) (*message.Message, error) {
+func (k *Server) call(ctx context.Context, node message.NodeID, m *message.Message) (*message.Message, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	a, err := k.cfg.Ask.Ask(ctx, node, m)

@@ -3,7 +3,7 @@
 // in the background (anti-entropy), and moves registers when the membership changes. docs/design/registers.md describes the
 // design, and package register implements the protocol.
 //
-//	REGTAG REGGET REGPUT ──▶ Keeper ── check the epoch (register.Replica) ──▶ quorum/disk ── fsync ──▶ reply
+//	REGTAG REGGET REGPUT ──▶ Server ── check the epoch (register.Replica) ──▶ quorum/disk ── fsync ──▶ reply
 //	REGCONF, directory ────▶   │  adopts a newer configuration, in order with the puts
 //	                           ├── catch-up: compare shard digests with a peer, then fetch its newer values
 //	                           └── Move: fence the old epoch, then copy; runs on the node that leads the directory
@@ -20,5 +20,5 @@
 // Signed registers tolerate Byzantine replicas (signed.go; package signed implements the protocol). They use the same store,
 // where each value follows its certificate, and a second store for promises. lie.go injects the fault that makes a node lie.
 //
-// The Keeper owns its goroutines, and Close waits for them. Next: package client/registers, which coordinates reads and writes.
+// The Server owns its goroutines, and Close waits for them. Next: package client/registers, which coordinates reads and writes.
 package quorum

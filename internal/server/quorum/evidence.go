@@ -13,7 +13,7 @@ const evidenceBlob = "liars" // the name of the blob that holds the evidence
 
 // handleLiars serves REGLIARS, which lists, adds or removes evidence that a member has lied. A node verifies evidence before
 // storing it, and keeps at most one piece for each member.
-func (k *Keeper) handleLiars(m *message.Message, reply func(*message.Message)) {
+func (k *Server) handleLiars(m *message.Message, reply func(*message.Message)) {
 	s, config := k.signing, k.Registers()
 	var e signed.Evidence
 	if m.Value == message.LiarsAccuse {
@@ -52,7 +52,7 @@ func (k *Keeper) handleLiars(m *message.Message, reply func(*message.Message)) {
 		return
 	}
 	s.evidence = all
-	k.store.Keep(evidenceBlob, message.JSON(all), func(err error) {
+	k.store.PutBlob(evidenceBlob, message.JSON(all), func(err error) {
 		if err != nil {
 			reply(m.Fail(err))
 			return

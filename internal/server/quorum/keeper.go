@@ -21,30 +21,30 @@ import (
 	"dmalloc/message"
 )
 
-// Asker sends a request to a node and waits for the reply. The node's transport implements it.
-type Asker interface {
+// Transport sends a request to a node and waits for the reply. The node's transport implements it.
+type Transport interface {
 	Ask(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error)
 }
 
-// Config configures a Keeper.
+// Config configures a Server.
 type Config struct {
-	Self      message.Member
-	Cluster   string
-	Dir       string
-	Known     bool              // the node has stored registers before, so their files must exist
-	Registers message.Registers // the initial configuration; a stored one of the same or a later epoch wins
-	Ask       Asker
-	Refresh   func(ctx context.Context) // fetches the directory and then calls Learn; may be nil
-	Log       *slog.Logger
-	Synced    func(took time.Duration) // called with the duration of each fsync; may be nil
-	Disk      disk.Disk                // injects disk faults; may be nil
-	Together  func(func())             // runs a function that replies to many puts, to batch the replies; may be nil
-	Gap       *stall.Watch             // detects process stalls; puts queued before one are rejected; may be nil
-	Signing   *Signing                 // nil if registers are not signed
+	Self         message.Member
+	Cluster      string
+	Dir          string
+	MustExist    bool              // the node has stored registers before, so their files must exist
+	Registers    message.Registers // the initial configuration; a stored one of the same or a later epoch wins
+	Ask          Transport
+	Refresh      func(ctx context.Context) // fetches the directory and then calls Learn; may be nil
+	Log          *slog.Logger
+	Synced       func(took time.Duration) // called with the duration of each fsync; may be nil
+	Disk         disk.FaultInjector       // injects disk faults; may be nil
+	BatchReplies func(func())             // runs a function that replies to many puts, to batch the replies; may be nil
+	Stalls       *stall.Watch             // detects process stalls; puts queued before one are rejected; may be nil
+	Signing      *Signing                 // nil if registers are not signed
 }
 
-// Keeper is a node's register replica. Its methods are safe for concurrent use.
-type Keeper struct {
+// Server is a node's register replica. Its methods are safe for concurrent use.
+type Server struct {
 	cfg     Config
 	store   *disk.Store
 	stores  []*disk.Store // store and, with signed registers, the store of promises
@@ -78,16 +78,16 @@ type counts struct {
 
 const configBlob = "registers" // the name of the blob that holds the configuration
 
-// Open loads the register files and starts the background tasks. The Keeper is then ready to handle requests.
-func Open(cfg Config) (*Keeper, error) {
-	k := &Keeper{cfg: cfg, sweep: make(chan struct{}, 1), retrySave: make(chan struct{}, 1), failed: make(chan error, 1)}
+// Open loads the register files and starts the background tasks. The Server is then ready to handle requests.
+func Open(cfg Config) (*Server, error) {
+	k := &Server{cfg: cfg, sweep: make(chan struct{}, 1), retrySave: make(chan struct{}, 1), failed: make(chan error, 1)}
 	k.ctx, k.cancel = context.WithCancel(context.Background())
 	if err := k.openStores(); err != nil {
 		_ = k.Close() // the open error is the one to report
 		return nil, err
 	}
 	config := cfg.Registers
-	if b := k.store.Kept(configBlob); b != nil {
+	if b := k.store.Blob(configBlob); b != nil {
 		var stored message.Registers
 		if err := json.Unmarshal(b, &stored); err != nil {
 			_ = k.Close()
@@ -109,13 +109,13 @@ func Open(cfg Config) (*Keeper, error) {
 }
 
 // openStores opens the store of registers and, with signed registers, the store of promises.
-func (k *Keeper) openStores() (err error) {
+func (k *Server) openStores() (err error) {
 	if k.store, err = k.openStore(k.cfg.Dir); err != nil || k.cfg.Signing == nil {
 		return err
 	}
 	k.signing = &signingState{Signing: *k.cfg.Signing, toAudit: make(chan message.RegisterID, 1), pending: map[message.RegisterID]*pendingPromises{}}
 	k.LearnKeys(k.signing.Directory)
-	if b := k.store.Kept(evidenceBlob); b != nil {
+	if b := k.store.Blob(evidenceBlob); b != nil {
 		if err := json.Unmarshal(b, &k.signing.evidence); err != nil {
 			return message.Errorf(message.Corrupt, "cannot read the evidence against lying nodes in %s (%v); restart the node with `revive %s --wipe`", k.cfg.Dir, err, k.cfg.Self.Node)
 		}
@@ -124,10 +124,10 @@ func (k *Keeper) openStores() (err error) {
 	return err
 }
 
-func (k *Keeper) openStore(dir string) (*disk.Store, error) {
+func (k *Server) openStore(dir string) (*disk.Store, error) {
 	cfg := &k.cfg
 	s, err := disk.Open(dir, disk.Identity{Cluster: cfg.Cluster, Node: cfg.Self.Node, Incarnation: cfg.Self.Incarnation}, disk.Options{
-		Shards: ring.Shards, Shard: ring.Shard, Known: cfg.Known, Log: cfg.Log, Disk: cfg.Disk, Together: cfg.Together, Gap: cfg.Gap,
+		Shards: ring.Shards, Shard: ring.Shard, MustExist: cfg.MustExist, Log: cfg.Log, Disk: cfg.Disk, BatchReplies: cfg.BatchReplies, Stalls: cfg.Stalls,
 		Synced: func(d time.Duration, _ int) {
 			if cfg.Synced != nil {
 				cfg.Synced(d)
@@ -152,7 +152,7 @@ func (k *Keeper) openStore(dir string) (*disk.Store, error) {
 }
 
 // Close stops the background tasks and closes the stores.
-func (k *Keeper) Close() (err error) {
+func (k *Server) Close() (err error) {
 	k.cancel()
 	k.tasks.Wait()
 	for _, s := range k.stores {
@@ -162,16 +162,16 @@ func (k *Keeper) Close() (err error) {
 }
 
 // Failed returns a channel that receives the error when a store fails permanently.
-func (k *Keeper) Failed() <-chan error { return k.failed }
+func (k *Server) Failed() <-chan error { return k.failed }
 
-// Registers returns the Keeper's current configuration.
-func (k *Keeper) Registers() message.Registers {
+// Registers returns the Server's current configuration.
+func (k *Server) Registers() message.Registers {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
 	return k.replica.Config
 }
 
-func (k *Keeper) placement() *ring.Placement {
+func (k *Server) placement() *ring.Placement {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
 	return k.place
@@ -179,7 +179,7 @@ func (k *Keeper) placement() *ring.Placement {
 
 // Learn adopts a configuration from the directory, if it is newer than the current one. Only a configuration that was passed to
 // Learn can cause registers to be deleted.
-func (k *Keeper) Learn(c message.Registers) {
+func (k *Server) Learn(c message.Registers) {
 	for old := k.directoryEpoch.Load(); old < c.Epoch && !k.directoryEpoch.CompareAndSwap(old, c.Epoch); old = k.directoryEpoch.Load() {
 	}
 	k.adopt(c, func(error) {})
@@ -187,13 +187,13 @@ func (k *Keeper) Learn(c message.Registers) {
 }
 
 // wakeSweeper makes the sweeper check for shards to delete.
-func (k *Keeper) wakeSweeper() {
+func (k *Server) wakeSweeper() {
 	wait.Signal(k.sweep)
 }
 
 // adopt switches to c if it is newer than the current configuration. In either case, it calls done once the resulting
 // configuration is durable, or with the error of saving it. With an error, done may run while k.mu is held.
-func (k *Keeper) adopt(c message.Registers, done func(error)) {
+func (k *Server) adopt(c message.Registers, done func(error)) {
 	k.mu.Lock()
 	if k.replica.Adopt(c) {
 		k.place = ring.Place(k.replica.Config)
@@ -207,7 +207,7 @@ func (k *Keeper) adopt(c message.Registers, done func(error)) {
 	defer k.mu.Unlock()
 	// Queue the write even if the same epoch is already queued, because QUORUM2 depends on the position in the queue. Keep runs
 	// the callback synchronously, with k.mu held, only when it rejects the write.
-	k.store.Keep(configBlob, message.JSON(k.replica.Config), func(err error) {
+	k.store.PutBlob(configBlob, message.JSON(k.replica.Config), func(err error) {
 		if err == nil {
 			for old := k.durableEpoch.Load(); old < epoch && !k.durableEpoch.CompareAndSwap(old, epoch); old = k.durableEpoch.Load() {
 			}
@@ -222,7 +222,7 @@ func (k *Keeper) adopt(c message.Registers, done func(error)) {
 
 // Handle serves a register request. It may call reply after it returns, from another goroutine. With the fault Silent, it replies
 // only to REGLIARS and to requests that fail the first checks.
-func (k *Keeper) Handle(m *message.Message, reply func(*message.Message)) {
+func (k *Server) Handle(m *message.Message, reply func(*message.Message)) {
 	if !message.Space(m.Company).Valid() || m.Company > 255 {
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("unknown register space %d", m.Company)))
 		return
@@ -262,7 +262,7 @@ func (k *Keeper) Handle(m *message.Message, reply func(*message.Message)) {
 
 // checkProtocol rejects plain operations in a cluster with signed registers, and vice versa. A REGGET with epoch 0 only inspects
 // the replica, and is allowed in both.
-func (k *Keeper) checkProtocol(m *message.Message) error {
+func (k *Server) checkProtocol(m *message.Message) error {
 	switch m.Op {
 	case message.REGTAG, message.REGGET, message.REGPUT:
 		if k.signing != nil && (m.Op != message.REGGET || m.Term != 0) {
@@ -276,20 +276,20 @@ func (k *Keeper) checkProtocol(m *message.Message) error {
 	return nil
 }
 
-// Count records a client's report of how many of its reads took one round and how many took two.
-func (k *Keeper) Count(one, two uint64) {
+// RecordReads records a client's report of how many of its reads took one round and how many took two.
+func (k *Server) RecordReads(one, two uint64) {
 	k.counts.oneRound.Add(one)
 	k.counts.twoRounds.Add(two)
 }
 
 // Reads returns the numbers of one-round and two-round reads that clients have reported.
-func (k *Keeper) Reads() (one, two uint64) {
+func (k *Server) Reads() (one, two uint64) {
 	return k.counts.oneRound.Load(), k.counts.twoRounds.Load()
 }
 
 // decodeRequest converts a message to a request of package register.
-func (k *Keeper) decodeRequest(m *message.Message) register.Request {
-	q := register.Request{To: message.Member{Node: k.cfg.Self.Node, Incarnation: m.Index}, Register: m.Register(), Epoch: m.Term, Tag: m.Tag(), Value: m.Data, Most: m.Size}
+func (k *Server) decodeRequest(m *message.Message) register.Request {
+	q := register.Request{To: message.Member{Node: k.cfg.Self.Node, Incarnation: m.Index}, Register: m.Register(), Epoch: m.Term, Tag: m.Tag(), Value: m.Data, MaxValueSize: m.Size}
 	switch m.Op {
 	case message.REGTAG:
 		q.Kind = register.GetTag
@@ -302,8 +302,8 @@ func (k *Keeper) decodeRequest(m *message.Message) register.Request {
 }
 
 // encodeReply converts a reply of package register to the message that answers m.
-func (k *Keeper) encodeReply(m *message.Message, r register.Reply) *message.Message {
-	if r.Behind {
+func (k *Server) encodeReply(m *message.Message, r register.Reply) *message.Message {
+	if r.Rejected {
 		k.counts.stale.Add(1)
 		a := m.Answer(message.Stale, fmt.Sprintf("node %s is in register epoch %d, as member %s", k.cfg.Self.Node, r.Epoch, k.cfg.Self))
 		a.Term = r.Epoch
@@ -320,14 +320,14 @@ func (k *Keeper) encodeReply(m *message.Message, r register.Reply) *message.Mess
 
 // handleGet serves REGTAG and REGGET from durable state. It checks the epoch both before and after the read, because the replica
 // must still serve the request's epoch when it replies.
-func (k *Keeper) handleGet(m *message.Message, reply func(*message.Message)) {
+func (k *Server) handleGet(m *message.Message, reply func(*message.Message)) {
 	if m.Term == 0 {
 		k.handleInspect(m, reply)
 		return
 	}
 	q := k.decodeRequest(m)
 	k.mu.RLock()
-	verdict, epoch := k.replica.Judge(q), k.replica.Config.Epoch
+	verdict, epoch := k.replica.Decide(q), k.replica.Config.Epoch
 	k.mu.RUnlock()
 	if verdict == register.Show && k.durableEpoch.Load() < epoch {
 		reply(m.Answer(message.Unavailable, "a new register configuration is being written to disk"))
@@ -346,14 +346,14 @@ func (k *Keeper) handleGet(m *message.Message, reply func(*message.Message)) {
 		}
 	}
 	k.mu.RLock()
-	r := k.replica.Shown(q, have.Tag, uint64(have.Size), have.Value)
+	r := k.replica.ReadReply(q, have.Tag, uint64(have.Size), have.Value)
 	k.mu.RUnlock()
 	reply(k.encodeReply(m, r))
 }
 
 // handleInspect serves a REGGET with epoch 0, which lets a user see this replica's copy. The reply must not count toward a
 // quorum.
-func (k *Keeper) handleInspect(m *message.Message, reply func(*message.Message)) {
+func (k *Server) handleInspect(m *message.Message, reply func(*message.Message)) {
 	id, place := m.Register(), k.placement()
 	if !place.Holds(ring.Shard(id), k.cfg.Self) {
 		reply(m.Answer(message.NotWritten, fmt.Sprintf("node %s is not a replica of %s; its replicas are %s", k.cfg.Self.Node, id, formatGroups(place.Groups(ring.Shard(id))))))
@@ -378,7 +378,7 @@ func (k *Keeper) handleInspect(m *message.Message, reply func(*message.Message))
 	}
 }
 
-func (k *Keeper) handlePut(m *message.Message, reply func(*message.Message)) {
+func (k *Server) handlePut(m *message.Message, reply func(*message.Message)) {
 	q := k.decodeRequest(m)
 	if q.Tag.TS == 0 {
 		reply(m.Answer(message.InvalidArgument, "a put requires a tag with ts of at least 1"))
@@ -387,11 +387,11 @@ func (k *Keeper) handlePut(m *message.Message, reply func(*message.Message)) {
 	k.rememberOld(q.Register)
 	k.mu.RLock()
 	defer k.mu.RUnlock()
-	if k.replica.Judge(q) != register.Store {
+	if k.replica.Decide(q) != register.Store {
 		reply(k.encodeReply(m, k.replica.Refused(q)))
 		return
 	}
-	k.store.PutSince(k.cfg.Gap.Now(), q.Register, q.Tag, q.Value, func(err error) {
+	k.store.PutSince(k.cfg.Stalls.Now(), q.Register, q.Tag, q.Value, func(err error) {
 		if err != nil { // a rejection arrives synchronously, with k.mu held
 			reply(m.Fail(err))
 			return
@@ -404,7 +404,7 @@ func (k *Keeper) handlePut(m *message.Message, reply func(*message.Message)) {
 	})
 }
 
-func (k *Keeper) handleConfig(m *message.Message, reply func(*message.Message)) {
+func (k *Server) handleConfig(m *message.Message, reply func(*message.Message)) {
 	var c message.Registers
 	if len(m.Data) > 0 {
 		if err := json.Unmarshal(m.Data, &c); err != nil {
@@ -445,7 +445,7 @@ func (k *Keeper) handleConfig(m *message.Message, reply func(*message.Message)) 
 
 // refreshDirectory fetches the directory in the background and then calls then. It is used when a request claims that a newer
 // directory exists. If a fetch is already in progress or none is possible, it calls then immediately.
-func (k *Keeper) refreshDirectory(then func()) {
+func (k *Server) refreshDirectory(then func()) {
 	if k.cfg.Refresh == nil || k.ctx.Err() != nil || !k.refreshing.CompareAndSwap(false, true) {
 		then()
 		return
@@ -463,16 +463,16 @@ func (k *Keeper) refreshDirectory(then func()) {
 const indexBytesPerRegister = 160
 
 // Memory estimates the memory that the registers use: the index, the queued writes, and the cache of small values.
-func (k *Keeper) Memory() (bytes uint64) {
+func (k *Server) Memory() (bytes uint64) {
 	for _, store := range k.stores {
 		s := store.Stats()
-		bytes += indexBytesPerRegister*uint64(s.Registers) + uint64(s.QueuedBytes) + uint64(s.RecentBytes)
+		bytes += indexBytesPerRegister*uint64(s.Registers) + uint64(s.QueuedBytes) + uint64(s.CacheBytes)
 	}
 	return bytes
 }
 
-// Counters returns the Keeper's counters, for STATS and metrics.
-func (k *Keeper) Counters() []message.Counter {
+// Counters returns the Server's counters, for STATS and metrics.
+func (k *Server) Counters() []message.Counter {
 	s := k.store.Stats()
 	return []message.Counter{
 		{Name: "register_reads", Value: k.counts.oneRound.Load() + k.counts.twoRounds.Load()},
@@ -488,8 +488,8 @@ func (k *Keeper) Counters() []message.Counter {
 	}
 }
 
-// Gauges returns the Keeper's metrics that can also decrease.
-func (k *Keeper) Gauges() []message.Counter {
+// Gauges returns the Server's metrics that can also decrease.
+func (k *Server) Gauges() []message.Counter {
 	s := k.store.Stats()
 	return []message.Counter{
 		{Name: "registers", Value: uint64(s.Registers)},
@@ -504,14 +504,14 @@ const saveRetryDelay = time.Second
 
 // configIsFinal reports whether it is safe to delete shards based on the current configuration. That requires that the directory
 // itself confirmed it, that it is durable, and that it has no membership change in progress, which could be rolled back.
-func (k *Keeper) configIsFinal() bool {
+func (k *Server) configIsFinal() bool {
 	config := k.Registers()
 	return len(config.Next) == 0 && k.durableEpoch.Load() >= config.Epoch && k.directoryEpoch.Load() == config.Epoch
 }
 
 // sweeper deletes the registers of shards that have moved to other nodes (QUORUM3). It also retries failed saves of the
 // configuration.
-func (k *Keeper) sweeper() {
+func (k *Server) sweeper() {
 	for {
 		select {
 		case <-k.ctx.Done():
@@ -529,7 +529,7 @@ func (k *Keeper) sweeper() {
 			continue
 		}
 		for _, store := range k.stores {
-			n, err := store.Forget(k.shardsToKeep)
+			n, err := store.DeleteShards(k.shardsToKeep)
 			if err != nil {
 				k.cfg.Log.Warn("deleting registers that moved to other nodes failed", "error", err)
 			}
@@ -542,7 +542,7 @@ func (k *Keeper) sweeper() {
 
 // shardsToKeep returns a predicate for the shards that must not be deleted. The store's writer calls it when the deletion reaches
 // the head of the queue, so a put of a later epoch is applied after the deletion.
-func (k *Keeper) shardsToKeep() func(shard int) bool {
+func (k *Server) shardsToKeep() func(shard int) bool {
 	if !k.configIsFinal() {
 		return func(int) bool { return true }
 	}

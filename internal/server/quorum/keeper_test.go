@@ -25,13 +25,13 @@ type testNet struct {
 	t      *testing.T
 	config message.Registers
 	mu     sync.Mutex
-	nodes  map[message.NodeID]*Keeper
+	nodes  map[message.NodeID]*Server
 	dirs   map[message.NodeID]string
 	drop   func(to message.NodeID, m *message.Message) bool // may be nil
 }
 
 func newTestNet(t *testing.T, n, replicas int) *testNet {
-	w := &testNet{t: t, nodes: map[message.NodeID]*Keeper{}, dirs: map[message.NodeID]string{}}
+	w := &testNet{t: t, nodes: map[message.NodeID]*Server{}, dirs: map[message.NodeID]string{}}
 	w.config = ring.Plan(message.Settings{Cluster: "c", Nodes: n, Memory: 1 << 20, RegisterReplicas: replicas}, nil).Registers
 	for i := range n {
 		w.start(message.Member{Node: message.NodeID(i)}, t.TempDir())
@@ -44,7 +44,7 @@ func newTestNet(t *testing.T, n, replicas int) *testNet {
 	return w
 }
 
-func (w *testNet) start(self message.Member, dir string) *Keeper {
+func (w *testNet) start(self message.Member, dir string) *Server {
 	w.t.Helper()
 	k, err := Open(Config{Self: self, Cluster: "c", Dir: dir, Registers: w.config, Ask: w, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -187,7 +187,7 @@ func TestRestart(t *testing.T) {
 	if _, err := Open(Config{Self: member(0, 1), Cluster: "c", Dir: w.dirs[0], Registers: w.config, Ask: w, Log: slog.New(slog.DiscardHandler)}); message.CodeOf(err) != message.Corrupt {
 		t.Error("another incarnation opens the files:", err)
 	}
-	if _, err := Open(Config{Self: member(0, 0), Cluster: "c", Dir: filepath.Join(w.dirs[0], "empty"), Known: true, Registers: w.config, Ask: w, Log: slog.New(slog.DiscardHandler)}); message.CodeOf(err) != message.Corrupt {
+	if _, err := Open(Config{Self: member(0, 0), Cluster: "c", Dir: filepath.Join(w.dirs[0], "empty"), MustExist: true, Registers: w.config, Ask: w, Log: slog.New(slog.DiscardHandler)}); message.CodeOf(err) != message.Corrupt {
 		t.Error("files that were there and are gone are not missed:", err)
 	}
 	files, _ := filepath.Glob(filepath.Join(w.dirs[0], "*"))

@@ -25,8 +25,8 @@ type liar struct {
 	bytes int
 }
 
-// Lie makes the Keeper lie in the given way from now on. The zero value makes it honest again.
-func (k *Keeper) Lie(how fault.Lie) {
+// Lie makes the Server lie in the given way from now on. The zero value makes it honest again.
+func (k *Server) Lie(how fault.Lie) {
 	if l := &k.liar; l.lie.Swap(uint32(how)) != uint32(how) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -45,7 +45,7 @@ func (l *liar) nextLie() fault.Lie {
 }
 
 // rememberOld saves a register's value before its first overwrite since the fault began.
-func (k *Keeper) rememberOld(id message.RegisterID) {
+func (k *Server) rememberOld(id message.RegisterID) {
 	l := &k.liar
 	if l.mode() == 0 {
 		return
@@ -60,7 +60,7 @@ func (k *Keeper) rememberOld(id message.RegisterID) {
 }
 
 // falseValue returns the record that a liar reports for a register.
-func (k *Keeper) falseValue(lie fault.Lie, id message.RegisterID) disk.Record {
+func (k *Server) falseValue(lie fault.Lie, id message.RegisterID) disk.Record {
 	if lie == fault.Other {
 		tag, _, _ := k.store.Tag(id)
 		tag.TS++
@@ -73,7 +73,7 @@ func (k *Keeper) falseValue(lie fault.Lie, id message.RegisterID) disk.Record {
 }
 
 // falseRecord is falseValue for a signed register. A forged value carries the signatures of the real one.
-func (k *Keeper) falseRecord(lie fault.Lie, id message.RegisterID) signed.Record {
+func (k *Server) falseRecord(lie fault.Lie, id message.RegisterID) signed.Record {
 	x := k.falseValue(lie, id)
 	if lie == fault.Old {
 		r, _ := signed.ParseRecord(x.Value) // an empty value yields the zero record

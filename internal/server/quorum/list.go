@@ -23,7 +23,7 @@ const MaxRows = 4096
 
 // handleList serves REGLIST. It lists registers in order, starting at m.Register(). If m.Data is not empty, it is a bitmap of the
 // shards to include.
-func (k *Keeper) handleList(m *message.Message, reply func(*message.Message)) {
+func (k *Server) handleList(m *message.Message, reply func(*message.Message)) {
 	if len(m.Data) != 0 && len(m.Data) != ring.Shards/8 {
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("a shard bitmap must be %d bytes, not %d", ring.Shards/8, len(m.Data))))
 		return

@@ -17,7 +17,7 @@ const maxConcurrentCopies = 16 // registers in flight, each of up to 1 MiB
 // Move performs the steps of a membership change between REGCHANGE and REGDONE: it fences the old epoch, and copies the moving
 // registers to their new replicas. It is idempotent, and any node may run it. Once it returns nil, the caller may send REGDONE to
 // the directory.
-func (k *Keeper) Move(ctx context.Context, config message.Registers) error {
+func (k *Server) Move(ctx context.Context, config message.Registers) error {
 	place := ring.Place(config)
 	moving := newShardSet()
 	for s := range ring.Shards {
@@ -43,7 +43,7 @@ func (k *Keeper) Move(ctx context.Context, config message.Registers) error {
 }
 
 // checkQuorums returns an error unless the fenced members include enough old and new replicas of every moving shard.
-func (k *Keeper) checkQuorums(place *ring.Placement, moving shardSet, fenced []message.Member) error {
+func (k *Server) checkQuorums(place *ring.Placement, moving shardSet, fenced []message.Member) error {
 	for s := range ring.Shards {
 		if !moving.has(s) {
 			continue
@@ -71,7 +71,7 @@ func countIn(group, among []message.Member) int {
 
 // fence sends a configuration to all of its current and next members, and returns those that have made it durable. These members
 // reject requests of older epochs from then on.
-func (k *Keeper) fence(ctx context.Context, config message.Registers) ([]message.Member, error) {
+func (k *Server) fence(ctx context.Context, config message.Registers) ([]message.Member, error) {
 	var (
 		mu     sync.Mutex
 		wg     sync.WaitGroup
@@ -105,7 +105,7 @@ func (k *Keeper) fence(ctx context.Context, config message.Registers) ([]message
 
 // copyMoving iterates in order over the moving registers that the fenced members list, and copies each one that a new replica
 // lacks. Signed registers are always copied, because their lists cannot be trusted.
-func (k *Keeper) copyMoving(ctx context.Context, config message.Registers, place *ring.Placement, moving shardSet, fenced []message.Member) error {
+func (k *Server) copyMoving(ctx context.Context, config message.Registers, place *ring.Placement, moving shardSet, fenced []message.Member) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var wg sync.WaitGroup
@@ -175,7 +175,7 @@ func staleReplicas(groups [][]message.Member, tags map[message.Member]message.Ta
 }
 
 // backfill copies a register from holder to the stale members. The value keeps its tag, so this is always safe.
-func (k *Keeper) backfill(ctx context.Context, id message.RegisterID, epoch uint64, holder message.Member, stale []message.Member) error {
+func (k *Server) backfill(ctx context.Context, id message.RegisterID, epoch uint64, holder message.Member, stale []message.Member) error {
 	tag, value, err := k.fetchValue(ctx, holder, id, epoch)
 	if err != nil {
 		return err
@@ -192,7 +192,7 @@ func (k *Keeper) backfill(ctx context.Context, id message.RegisterID, epoch uint
 
 // copyOne runs the protocol's copy operation for one register among the fenced members. A quorum would suffice, but it waits for
 // every new replica that it writes to, which saves catch-up work later.
-func (k *Keeper) copyOne(ctx context.Context, id message.RegisterID, epoch uint64, groups [][]message.Member, fenced []message.Member) error {
+func (k *Server) copyOne(ctx context.Context, id message.RegisterID, epoch uint64, groups [][]message.Member, fenced []message.Member) error {
 	op := register.NewCopy(register.Call{ID: register.OpID{Seq: 1}, Register: id, Epoch: epoch, Groups: groups})
 	send := op.Start()
 	for len(send) > 0 {
@@ -226,7 +226,7 @@ func (k *Keeper) copyOne(ctx context.Context, id message.RegisterID, epoch uint6
 }
 
 // callReplica sends a request of package register to its replica and converts the reply.
-func (k *Keeper) callReplica(ctx context.Context, q register.Request) (register.Reply, error) {
+func (k *Server) callReplica(ctx context.Context, q register.Request) (register.Reply, error) {
 	m := message.New(message.REGGET)
 	m.SetRegister(q.Register)
 	m.Term, m.Index = q.Epoch, q.To.Incarnation
@@ -234,7 +234,7 @@ func (k *Keeper) callReplica(ctx context.Context, q register.Request) (register.
 		m.Op, m.Data = message.REGPUT, q.Value
 		m.SetTag(q.Tag)
 	} else {
-		m.Size = min(q.Most, message.MaxData)
+		m.Size = min(q.MaxValueSize, message.MaxData)
 	}
 	a, err := k.call(ctx, q.To.Node, m)
 	if err != nil {
@@ -246,7 +246,7 @@ func (k *Keeper) callReplica(ctx context.Context, q register.Request) (register.
 
 // listMerger merges the register lists of several members, and fetches their pages on demand.
 type listMerger struct {
-	k      *Keeper
+	k      *Server
 	epoch  uint64
 	shards shardSet
 	lists  *register.Lists

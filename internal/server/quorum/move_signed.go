@@ -22,7 +22,7 @@ func (u *badListError) Unwrap() error { return u.err }
 // copySigned copies one signed register, which members have listed with the given tags. Lists are not signed, so they only
 // indicate which registers exist. A member that lists a higher tag than the copy found must produce a certified value. Otherwise
 // a liar could keep a move busy forever (QUORUM6).
-func (k *Keeper) copySigned(ctx context.Context, id message.RegisterID, epoch uint64, tags map[message.Member]message.Tag) error {
+func (k *Server) copySigned(ctx context.Context, id message.RegisterID, epoch uint64, tags map[message.Member]message.Tag) error {
 	copying, cancel := context.WithTimeout(ctx, 4*requestTimeout)
 	defer cancel()
 	copied, err := k.signing.Client.CopyRegister(copying, id, epoch)

@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// Coordinator runs operations on signed registers for the Keeper. The node's own client implements it.
+// Coordinator runs operations on signed registers for the Server. The node's own client implements it.
 type Coordinator interface {
 	// CopyRegister copies a register to its new replicas, in the epoch of a membership change, and returns the tag that they then
 	// have.
@@ -30,7 +30,7 @@ type Signing struct {
 	Client    Coordinator
 }
 
-// signingState is the part of a Keeper that exists only with signed registers.
+// signingState is the part of a Server that exists only with signed registers.
 type signingState struct {
 	Signing
 	trust    atomic.Pointer[signed.Trust]
@@ -50,7 +50,7 @@ type pendingPromises struct {
 }
 
 // LearnKeys adopts the keys of a directory, if it is newer. Call it before passing that directory's configuration to Learn.
-func (k *Keeper) LearnKeys(d *message.Directory) {
+func (k *Server) LearnKeys(d *message.Directory) {
 	for k.signing != nil {
 		old := k.signing.trust.Load()
 		if old != nil && old.Directory >= d.Epoch || k.signing.trust.CompareAndSwap(old, signed.NewTrust(d, sigcache.Verify)) {
@@ -60,11 +60,11 @@ func (k *Keeper) LearnKeys(d *message.Directory) {
 }
 
 // handleSigned serves REGSHOW, REGPERMIT and REGSTORE. It signs the reply before waiting for the disk, and sends it afterward.
-func (k *Keeper) handleSigned(m *message.Message, reply func(*message.Message)) {
+func (k *Server) handleSigned(m *message.Message, reply func(*message.Message)) {
 	q, err := signed.ParseRequest(m)
 	r := signed.Replica{Trust: k.signing.trust.Load(), Self: k.cfg.Self, Key: k.signing.Key}
 	if err == nil {
-		err = r.Judge(&q)
+		err = r.Validate(&q)
 	}
 	if err == nil {
 		err = k.checkEpoch(q.Epoch)
@@ -92,7 +92,7 @@ func (k *Keeper) handleSigned(m *message.Message, reply func(*message.Message)) 
 	}
 	switch m.Op {
 	case message.REGSHOW:
-		k.Count(m.Seq, m.Low)
+		k.RecordReads(m.Seq, m.Low)
 		response, err = k.show(r, &q)
 		done(err)
 	case message.REGSTORE:
@@ -106,7 +106,7 @@ func (k *Keeper) handleSigned(m *message.Message, reply func(*message.Message)) 
 
 // checkEpoch returns an error if this replica has moved past epoch, or has not yet made it durable. A put that is durable before
 // this check passes is therefore visible in every later epoch (QUORUM2).
-func (k *Keeper) checkEpoch(epoch uint64) error {
+func (k *Server) checkEpoch(epoch uint64) error {
 	switch own := k.Registers().Epoch; {
 	case own > epoch:
 		k.counts.stale.Add(1)
@@ -118,7 +118,7 @@ func (k *Keeper) checkEpoch(epoch uint64) error {
 }
 
 // readRecord reads a signed register from disk. It returns the zero record if the register was never written.
-func (k *Keeper) readRecord(id message.RegisterID) (signed.Record, error) {
+func (k *Server) readRecord(id message.RegisterID) (signed.Record, error) {
 	have, found, err := k.store.Get(id, message.MaxData)
 	if err != nil || !found {
 		return signed.Record{}, err
@@ -126,7 +126,7 @@ func (k *Keeper) readRecord(id message.RegisterID) (signed.Record, error) {
 	return signed.ParseRecord(have.Value)
 }
 
-func (k *Keeper) show(r signed.Replica, q *signed.Request) (signed.Reply, error) {
+func (k *Server) show(r signed.Replica, q *signed.Request) (signed.Reply, error) {
 	if lie := k.liar.nextLie(); lie != 0 {
 		return r.ShownAsItIs(q, k.falseRecord(lie, q.Register)), nil
 	}
@@ -135,13 +135,13 @@ func (k *Keeper) show(r signed.Replica, q *signed.Request) (signed.Reply, error)
 }
 
 // storeSigned stores a record that the caller has verified, and offers the register for an audit.
-func (k *Keeper) storeSigned(id message.RegisterID, r *signed.Record, done func(error)) {
+func (k *Server) storeSigned(id message.RegisterID, r *signed.Record, done func(error)) {
 	if have, _, _ := k.store.Tag(id); r.Tag.Compare(have) <= 0 {
 		done(nil)
 		return
 	}
 	k.rememberOld(id)
-	k.store.PutSince(k.cfg.Gap.Now(), id, r.Tag, r.Append(nil), done)
+	k.store.PutSince(k.cfg.Stalls.Now(), id, r.Tag, r.Append(nil), done)
 	select {
 	case k.signing.toAudit <- id:
 	default:
@@ -149,7 +149,7 @@ func (k *Keeper) storeSigned(id message.RegisterID, r *signed.Record, done func(
 }
 
 // persistPromise records the promise that a permit implies, and calls done once it is durable (QUORUM5).
-func (k *Keeper) persistPromise(r signed.Replica, q *signed.Request, done func(error)) {
+func (k *Server) persistPromise(r signed.Replica, q *signed.Request, done func(error)) {
 	s := k.signing
 	p, now, err := s.updatePromises(r, q)
 	if err != nil || p == nil {
@@ -199,7 +199,7 @@ func (s *signingState) updatePromises(r signed.Replica, q *signed.Request) (p *p
 const auditInterval = time.Second
 
 // audit tests the other replicas for lies, using recently written registers. It is idle while nothing is written.
-func (k *Keeper) audit() {
+func (k *Server) audit() {
 	for {
 		select {
 		case <-k.ctx.Done():
@@ -215,7 +215,7 @@ func (k *Keeper) audit() {
 }
 
 // fetchSigned fetches a register from a member and verifies its certificate. It returns the record in its stored encoding.
-func (k *Keeper) fetchSigned(ctx context.Context, peer message.Member, id message.RegisterID, epoch uint64) (message.Tag, []byte, error) {
+func (k *Server) fetchSigned(ctx context.Context, peer message.Member, id message.RegisterID, epoch uint64) (message.Tag, []byte, error) {
 	q := signed.Request{Op: message.REGSHOW, Register: id, Epoch: epoch, Most: message.MaxSigned} // a certificate needs no nonce
 	m, err := k.call(ctx, peer.Node, q.Message())
 	if err != nil {
@@ -232,7 +232,7 @@ func (k *Keeper) fetchSigned(ctx context.Context, peer message.Member, id messag
 }
 
 // quorumSize returns the size of a quorum of group.
-func (k *Keeper) quorumSize(group []message.Member) int {
+func (k *Server) quorumSize(group []message.Member) int {
 	if k.signing != nil {
 		return signed.Quorum(len(group))
 	}
@@ -240,7 +240,7 @@ func (k *Keeper) quorumSize(group []message.Member) int {
 }
 
 // valueSize returns the size of a value, given its stored size, which includes any certificate.
-func (k *Keeper) valueSize(stored int) uint64 {
+func (k *Server) valueSize(stored int) uint64 {
 	if k.signing != nil {
 		stored -= signed.Overhead(k.Registers().Replicas)
 	}

@@ -175,7 +175,7 @@ func (l *Ledger) Adopt(r *owner.Replica) {
 
 // treeHead returns the current checkpoint and right edge of a replica's tree.
 func treeHead(r *owner.Replica) (now chain.Checkpoint, edge chain.Edge) {
-	service.View(r, func(c *company.Company) { now, edge = c.Ledger() })
+	service.View(r, func(c *company.Company) { now, edge = c.ReceiptCheckpoint() })
 	return now, edge
 }
 

@@ -67,18 +67,18 @@ func (s *Service) writeCut(c pendingCut) (kept message.Kept, err error) {
 	}
 	before := s.previous[c.company]
 	if before == nil {
-		before = new(company.Drawn)
+		before = new(company.ChunkCache)
 		s.previous[c.company] = before
 	}
 	d := st.Draft()
-	name, im, err := c.Draw(cancelableSink{s.host.Context(), d}, before)
+	name, im, err := c.WriteChunks(cancelableSink{s.host.Context(), d}, before)
 	if err == nil {
 		kept = message.Kept{Company: c.company, Image: name.String(), Allocations: im.Allocations, Size: im.Size, Added: d.Added(), Tree: c.ReceiptTree()}
 		s.protectLabel(c.label(), never)
-		err = d.CommitSoon(c.label(), message.JSON(kept), name) // STORE syncs it
+		err = d.CommitNoSync(c.label(), message.JSON(kept), name) // STORE syncs it
 	}
 	if err != nil {
-		return kept, errors.Join(err, d.Drop())
+		return kept, errors.Join(err, d.Abort())
 	}
 	return kept, nil
 }

@@ -175,7 +175,7 @@ func (s *Service) markPending(ctx context.Context, st *store.Store, id string) e
 		return err
 	}
 	s.protectSnapshot(id, s.unlistedAt(ctx, id))
-	return st.Draft().CommitSoon(pendingPrefix+id, nil)
+	return st.Draft().CommitNoSync(pendingPrefix+id, nil)
 }
 
 // resumeProtection protects the snapshots that were pending when the node stopped. Their clients may still be retrying

@@ -67,7 +67,7 @@ func (s *Service) listCopies() (all []message.Copy, err error) {
 				c.Companies = append(c.Companies, parts[i])
 			}
 		}
-		if c.Alone, err = st.Alone(l.Name); err != nil {
+		if c.Alone, err = st.ExclusiveBytes(l.Name); err != nil {
 			return nil, err
 		}
 		all = append(all, c)
@@ -118,9 +118,9 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, token, source
 	}
 	c = message.Copy{ID: p.Name().String(), Companies: []message.CompanyID{}}
 	d := st.Draft()
-	if i := slices.Index(parts, message.RegisterPart); i >= 0 && source != 0 && slices.Contains(ring.Keepers(s.host.Directory(), message.RegisterPart), s.host.ID()) {
+	if i := slices.Index(parts, message.RegisterPart); i >= 0 && source != 0 && slices.Contains(ring.SnapshotNodes(s.host.Directory(), message.RegisterPart), s.host.ID()) {
 		from := s.host.Heap().Pieces(ctx, []message.NodeID{message.NodeID(source - 1)})
-		if err := image.Keep(d, from, names[i]); err != nil { // the reply omits them, and reconcile tries again
+		if err := image.Copy(d, from, names[i]); err != nil { // the reply omits them, and reconcile tries again
 			s.host.Log().Warn("fetching the registers of a snapshot failed", "snapshot", c.ID[:8], "error", err)
 		}
 	}
@@ -128,17 +128,17 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, token, source
 	for i, n := range names {
 		is, err := d.Have(n)
 		if err != nil {
-			return c, errors.Join(err, d.Drop())
+			return c, errors.Join(err, d.Abort())
 		}
 		if is {
 			roots, c.Companies = append(roots, n), append(c.Companies, parts[i])
 		}
 	}
 	if err := s.markPending(ctx, st, c.ID); err != nil {
-		return c, errors.Join(err, d.Drop())
+		return c, errors.Join(err, d.Abort())
 	}
 	if err := d.Commit(snapshotPrefix+c.ID, body, roots...); err != nil {
-		return c, errors.Join(err, d.Drop())
+		return c, errors.Join(err, d.Abort())
 	}
 	if token != 0 {
 		for _, company := range parts {

@@ -44,13 +44,13 @@ func (s *Service) fetchOwned(st *store.Store, d *message.Directory, id string) e
 			continue
 		}
 		draft := st.Draft()
-		err := image.Keep(draft, s.peerSource(ctx, d, c.ID), n)
+		err := image.Copy(draft, s.peerSource(ctx, d, c.ID), n)
 		if err == nil {
 			have = append(slices.Clone(have), n)
 			err = draft.Commit(snapshotPrefix+id, l.Value, have...)
 		}
 		if err != nil {
-			return errors.Join(err, draft.Drop())
+			return errors.Join(err, draft.Abort())
 		}
 	}
 	if !found && len(have) == 0 {
@@ -93,17 +93,17 @@ func (s *Service) fetchOrphansOf(d *message.Directory, id string) error {
 	defer cancel()
 	for i, n := range names {
 		company := parts[i]
-		if slices.Contains(l.Roots, n) || d.Company(company) != nil || !slices.Contains(ring.Keepers(d, company), s.host.ID()) {
+		if slices.Contains(l.Roots, n) || d.Company(company) != nil || !slices.Contains(ring.SnapshotNodes(d, company), s.host.ID()) {
 			continue
 		}
 		draft := st.Draft()
-		err := image.Keep(draft, s.peerSource(ctx, d, company), n)
+		err := image.Copy(draft, s.peerSource(ctx, d, company), n)
 		if err == nil {
 			l.Roots = append(l.Roots, n)
 			err = draft.Commit(snapshotPrefix+id, l.Value, l.Roots...)
 		}
 		if err != nil {
-			return errors.Join(err, draft.Drop())
+			return errors.Join(err, draft.Abort())
 		}
 	}
 	return nil

@@ -41,7 +41,7 @@ func (s *Service) scrub(ctx context.Context, id string) (c message.Checked, err 
 			return nil
 		}
 		if err == nil {
-			err = st.Mend(name, p[0])
+			err = st.Repair(name, p[0])
 		}
 		if err == nil {
 			c.Mended++

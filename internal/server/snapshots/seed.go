@@ -54,7 +54,7 @@ func (s *Service) PinSeed(c *message.Company, replica uint64) (is bool, err erro
 		return true, d.Commit(seedLabel(c.ID, replica), []byte(c.Tree), name)
 	}
 	s.triggerReconcile()
-	return false, errors.Join(err, d.Drop())
+	return false, errors.Join(err, d.Abort())
 }
 
 // UnpinSeed releases a replica's seed, once a Raft snapshot contains it or the replica is deleted.
@@ -71,7 +71,7 @@ func (s *Service) UnpinSeed(id message.CompanyID, replica uint64) error {
 
 // AttachSeed makes seat start from its pinned seed. It does nothing if there is none. An error is reported when the
 // replica reads the seed.
-func (s *Service) AttachSeed(seat *owner.Seat) {
+func (s *Service) AttachSeed(seat *owner.Assignment) {
 	if s.neverUsed() {
 		return
 	}
@@ -94,7 +94,7 @@ func (s *Service) AttachSeed(seat *owner.Seat) {
 		if err != nil {
 			return nil, err
 		}
-		im, err := company.ParseImage(got[0])
+		im, err := company.ParseSnapshotRoot(got[0])
 		if err != nil {
 			return nil, err
 		}
@@ -175,12 +175,12 @@ func (s *Service) fetchSeed(st *store.Store, d *message.Directory, c *message.Co
 	ctx, cancel := context.WithTimeout(s.host.Context(), fetchTimeout)
 	defer cancel()
 	draft := st.Draft()
-	err := image.Keep(draft, s.peerSource(ctx, d, c.ID), name)
+	err := image.Copy(draft, s.peerSource(ctx, d, c.ID), name)
 	if err == nil {
 		err = draft.Commit(seedLabel(c.ID, replica), []byte(c.Tree), name)
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("fetch the initial state of company %s: %w", c.ID, err), draft.Drop())
+		return errors.Join(fmt.Errorf("fetch the initial state of company %s: %w", c.ID, err), draft.Abort())
 	}
 	s.cfg.SeedReady()
 	return nil

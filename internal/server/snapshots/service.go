@@ -36,7 +36,7 @@ type Service struct {
 	resumeMu sync.Mutex // taken before mu
 	resumed  bool       // resumeProtection has succeeded
 
-	previous map[message.CompanyID]*company.Drawn // each company's last cut, to skip unchanged chunks; used only by run
+	previous map[message.CompanyID]*company.ChunkCache // each company's last cut, to skip unchanged chunks; used only by run
 	uploads  uploadTable
 	plan     plan
 	logged   *message.Directory // whose snapshots have been logged; used only by runSchedule
@@ -70,7 +70,7 @@ type Config struct {
 
 // New returns the snapshot service of a node. It opens no files.
 func New(host service.Host, cfg Config) *Service {
-	return &Service{host: host, cfg: cfg, queue: make(chan pendingCut, maxQueuedCuts), wake: make(chan struct{}, 1), results: map[cutID]*cutResult{}, recent: map[string]protection{}, previous: map[message.CompanyID]*company.Drawn{}}
+	return &Service{host: host, cfg: cfg, queue: make(chan pendingCut, maxQueuedCuts), wake: make(chan struct{}, 1), results: map[cutID]*cutResult{}, recent: map[string]protection{}, previous: map[message.CompanyID]*company.ChunkCache{}}
 }
 
 // Service returns the handlers and callbacks that the node must call.
@@ -100,7 +100,7 @@ func (s *Service) openStore() (*store.Store, error) {
 	if s.opened != nil {
 		return s.opened, nil
 	}
-	st, err := store.Open(store.Config{Dir: filepath.Join(s.host.Dir(), storeDir), Least: s.cfg.Reserve, Free: s.cfg.FreeSpace})
+	st, err := store.Open(store.Config{Dir: filepath.Join(s.host.Dir(), storeDir), ReservedBytes: s.cfg.Reserve, Free: s.cfg.FreeSpace})
 	if err != nil {
 		return nil, fmt.Errorf("node %s: %w", s.host.ID(), err)
 	}

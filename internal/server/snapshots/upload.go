@@ -118,7 +118,7 @@ func (s *Service) appendChunks(ctx context.Context, l *upload, before uint64, pi
 			return 0, err
 		}
 		for _, n := range names { // an incremental file omits chunks that another snapshot has
-			if err := image.Keep(l.draft, others, n); err != nil {
+			if err := image.Copy(l.draft, others, n); err != nil {
 				return 0, err
 			}
 		}
@@ -146,5 +146,5 @@ func (s *Service) closeUpload(token uint64) error {
 	if l.draft = nil; d == nil {
 		return nil
 	}
-	return d.Drop()
+	return d.Abort()
 }

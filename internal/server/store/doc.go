@@ -2,7 +2,7 @@
 // stores each chunk once, for as long as something refers to it. It is the only package that uses Pebble.
 //
 //	Draft ─▶ Put, Have … ─▶ Commit(label, roots)     a label refers to its roots, and a chunk to its children
-//	                    └─▶ Drop                     deletes the chunks that nothing else refers to
+//	                    └─▶ Abort                     deletes the chunks that nothing else refers to
 //	Get(names) ─▶ chunks, each verified against its name, which is its hash
 //	Remove(label) ─▶ deletes the chunks that nothing else refers to, in time proportional to their number
 //

@@ -15,7 +15,7 @@ type Draft struct {
 	added uint64                // bytes of chunks that were new to the store
 }
 
-// Draft starts a draft. The caller must end it with Commit or Drop.
+// Draft starts a draft. The caller must end it with Commit or Abort.
 func (s *Store) Draft() *Draft { return &Draft{s: s, refs: map[image.Name]uint64{}} }
 
 // Added returns the number of bytes that the draft has added to the store.
@@ -120,9 +120,9 @@ func (d *Draft) Commit(label string, value []byte, roots ...image.Name) error {
 	return d.commit(label, value, roots, d.s.commitAndSync)
 }
 
-// CommitSoon is like Commit, but does not wait for the label to be durable. Use it when a Commit of another label follows, which
+// CommitNoSync is like Commit, but does not wait for the label to be durable. Use it when a Commit of another label follows, which
 // makes both durable. A power failure before then may lose the label.
-func (d *Draft) CommitSoon(label string, value []byte, roots ...image.Name) error {
+func (d *Draft) CommitNoSync(label string, value []byte, roots ...image.Name) error {
 	return d.commit(label, value, roots, d.s.commitBatch)
 }
 
@@ -177,8 +177,8 @@ func (d *Draft) takeAllRefs() (all []image.Name) {
 	return all
 }
 
-// Drop abandons the draft, and deletes the chunks that nothing else refers to.
-func (d *Draft) Drop() error {
+// Abort abandons the draft, and deletes the chunks that nothing else refers to.
+func (d *Draft) Abort() error {
 	if err := d.drop(); err != nil {
 		return err
 	}

@@ -140,9 +140,9 @@ func (s *Store) children(n image.Name, e entry) ([]image.Name, error) {
 	return p.Names()
 }
 
-// Alone returns the uncompressed size of the chunks that Remove would free for a label. It skips chunks with several references,
+// ExclusiveBytes returns the uncompressed size of the chunks that Remove would free for a label. It skips chunks with several references,
 // even if all of them are within the label, so the result can be too low.
-func (s *Store) Alone(name string) (uint64, error) {
+func (s *Store) ExclusiveBytes(name string) (uint64, error) {
 	l, _, err := s.label(name)
 	if err != nil {
 		return 0, err
@@ -235,8 +235,8 @@ func (s *Store) Clear() error {
 	return s.deletePacks(all)
 }
 
-// Mend repairs a damaged chunk by storing a correct copy. It does nothing if the chunk has no entry.
-func (s *Store) Mend(n image.Name, p image.Piece) error {
+// Repair repairs a damaged chunk by storing a correct copy. It does nothing if the chunk has no entry.
+func (s *Store) Repair(n image.Name, p image.Piece) error {
 	if p.Name() != n {
 		return message.Errorf(message.Corrupt, "the data received for snapshot chunk %s does not match its hash", n)
 	}

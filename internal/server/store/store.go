@@ -28,10 +28,10 @@ const (
 type Config struct {
 	Dir   string
 	Files vfs.FS // nil means the operating system's file system
-	// Free returns the free disk space in bytes, and Least is how much of it the store must leave unused (STORE4). If Free is
+	// Free returns the free disk space in bytes, and ReservedBytes is how much of it the store must leave unused (STORE4). If Free is
 	// nil, there is no limit.
-	Free  func() uint64
-	Least uint64
+	Free          func() uint64
+	ReservedBytes uint64
 	// ReadOnly opens the store without writing to Dir, which may be on a read-only mount. Only methods that read may be
 	// called. It takes no lock: see InUse.
 	ReadOnly bool
@@ -380,8 +380,8 @@ func (s *Store) commitAndSync() error {
 
 // checkFreeSpace returns an error if the remaining disk space is reserved for the Raft log (STORE4).
 func (s *Store) checkFreeSpace() error {
-	if s.cfg.Free != nil && s.cfg.Free() < s.cfg.Least {
-		return message.Errorf(message.OutOfMemory, "the snapshot was not taken: this node has less than %s of free disk space, which is reserved for its log; remove old snapshots or free some space", message.SizeText(s.cfg.Least))
+	if s.cfg.Free != nil && s.cfg.Free() < s.cfg.ReservedBytes {
+		return message.Errorf(message.OutOfMemory, "the snapshot was not taken: this node has less than %s of free disk space, which is reserved for its log; remove old snapshots or free some space", message.SizeText(s.cfg.ReservedBytes))
 	}
 	return nil
 }

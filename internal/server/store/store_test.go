@@ -119,7 +119,7 @@ func TestCommitAndRemove(t *testing.T) {
 	s := open(t, vfs.NewMem())
 	a, b := commitPages(t, s, "a", 1), commitPages(t, s, "b", 2)
 	both := checkConsistent(t, s)
-	alone, err := s.Alone("b")
+	alone, err := s.ExclusiveBytes("b")
 	if err != nil || alone == 0 {
 		t.Fatal(alone, err)
 	}
@@ -136,7 +136,7 @@ func TestCommitAndRemove(t *testing.T) {
 	if _, err := writePages(d, 3); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.Drop(); err != nil {
+	if err := d.Abort(); err != nil {
 		t.Fatal(err)
 	}
 	checkConsistent(t, s)
@@ -168,7 +168,7 @@ func TestCompaction(t *testing.T) {
 				ended <- nil
 				return
 			default:
-				if err := image.Keep(image.NewShelf(), s, root); err != nil {
+				if err := image.Copy(image.NewShelf(), s, root); err != nil {
 					ended <- err
 					return
 				}
@@ -217,11 +217,11 @@ func TestPowerCuts(t *testing.T) {
 		for step := range 12 {
 			label := fmt.Sprint(rng.IntN(3))
 			switch rng.IntN(5) {
-			case 4: // CommitSoon, which is durable after the next Commit
+			case 4: // CommitNoSync, which is durable after the next Commit
 				d := s.Draft()
 				root, err := writePages(d, rng.IntN(100))
 				if err == nil {
-					err = d.CommitSoon("soon", nil, root)
+					err = d.CommitNoSync("soon", nil, root)
 				}
 				if err != nil {
 					t.Fatal(err)
@@ -249,7 +249,7 @@ func TestPowerCuts(t *testing.T) {
 				}
 				s.mu.Unlock()
 				if rng.IntN(2) == 0 {
-					if err := d.Drop(); err != nil {
+					if err := d.Abort(); err != nil {
 						t.Fatal(err)
 					}
 				}
@@ -278,7 +278,7 @@ func TestPowerCuts(t *testing.T) {
 	}
 }
 
-// STORE3: a flipped bit is detected, and Mend repairs it.
+// STORE3: a flipped bit is detected, and Repair repairs it.
 func TestDamageIsDetectedAndRepaired(t *testing.T) {
 	s := open(t, vfs.NewMem())
 	root := commitPages(t, s, "a", 1)
@@ -314,7 +314,7 @@ func TestDamageIsDetectedAndRepaired(t *testing.T) {
 		broken++
 	}
 	repaired := 0
-	if _, err := s.Check(t.Context(), "a", func(n image.Name) error { repaired++; return s.Mend(n, good[n]) }); err != nil || repaired != broken {
+	if _, err := s.Check(t.Context(), "a", func(n image.Name) error { repaired++; return s.Repair(n, good[n]) }); err != nil || repaired != broken {
 		t.Errorf("%d of %d were mended: %v", repaired, broken, err)
 	}
 	if _, err := s.Check(t.Context(), "a", func(n image.Name) error { return message.Errorf(message.Broken, "%s", n) }); err != nil {
@@ -326,7 +326,7 @@ func TestDamageIsDetectedAndRepaired(t *testing.T) {
 // STORE4: a draft fails when only the reserved space is left, and existing chunks are unaffected.
 func TestFreeSpaceReserve(t *testing.T) {
 	free := uint64(1 << 40)
-	s, err := Open(Config{Dir: "store", Files: vfs.NewMem(), Free: func() uint64 { return free }, Least: 1 << 30})
+	s, err := Open(Config{Dir: "store", Files: vfs.NewMem(), Free: func() uint64 { return free }, ReservedBytes: 1 << 30})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -346,7 +346,7 @@ func TestFreeSpaceReserve(t *testing.T) {
 	if message.CodeOf(err) != message.OutOfMemory {
 		t.Fatalf("a full disk took a snapshot: %v", err)
 	}
-	if err := d.Drop(); err != nil {
+	if err := d.Abort(); err != nil {
 		t.Fatal(err)
 	}
 	checkConsistent(t, s)
@@ -381,14 +381,14 @@ func TestBitFlipsInClosedStore(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			return s.Mend(n, p[0])
+			return s.Repair(n, p[0])
 		})
 		if err != nil && message.CodeOf(err) != message.Corrupt {
 			t.Errorf("seed %d: %v", seed, err)
 		}
 		if broken > 0 || err != nil {
 			found++
-		} else if err := image.Keep(image.NewShelf(), s, root); err != nil {
+		} else if err := image.Copy(image.NewShelf(), s, root); err != nil {
 			t.Errorf("seed %d: nothing was found, and yet: %v", seed, err)
 		}
 		if err != nil { // the metadata is damaged
@@ -400,7 +400,7 @@ func TestBitFlipsInClosedStore(t *testing.T) {
 			}
 			root = commitPages(t, s, "a", 1)
 		}
-		if err := image.Keep(image.NewShelf(), s, root); err != nil {
+		if err := image.Copy(image.NewShelf(), s, root); err != nil {
 			t.Errorf("seed %d: after %d pieces were mended: %v", seed, broken, err)
 		}
 		_ = s.Close()
@@ -458,7 +458,7 @@ func TestRecoversFromFullDisk(t *testing.T) {
 	if !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("a full disk took a snapshot: %v", err)
 	}
-	if err := d.Drop(); err != nil {
+	if err := d.Abort(); err != nil {
 		t.Error(err)
 	}
 	full.Store(false)

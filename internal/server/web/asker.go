@@ -26,7 +26,7 @@ func connectionIn(ctx context.Context) *connection {
 func waited(ctx context.Context, cancel context.CancelFunc) context.Context {
 	if c := connectionIn(ctx); c != nil {
 		if tcp, ok := c.Conn.(*net.TCPConn); ok {
-			return stall.With(ctx, cancel, func() bool { return isEstablished(tcp) })
+			return stall.WithCallerCancel(ctx, cancel, func() bool { return isEstablished(tcp) })
 		}
 	}
 	return ctx

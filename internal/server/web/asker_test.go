@@ -35,13 +35,13 @@ func TestCallerWaits(t *testing.T) {
 			if _, err := client.Write([]byte("a request")); err != nil {
 				t.Fatal(err)
 			}
-			if !stall.Waited(ctx) {
+			if !stall.CallerWaiting(ctx) {
 				t.Error("the caller waits")
 			}
 			if err := client.Close(); err != nil {
 				t.Fatal(err)
 			}
-			for stall.Waited(ctx) { // the kernel has yet to take the end to the other side
+			for stall.CallerWaiting(ctx) { // the kernel has yet to take the end to the other side
 			}
 			if ctx.Err() == nil {
 				t.Error("the context goes on")

@@ -284,7 +284,7 @@ func (h *stubHeap) Nodes(context.Context) ([]client.Node, error) {
 
 func (h *stubHeap) Picture(context.Context) (client.Picture, error) {
 	v := picture.View{View: health.View{Directory: &message.Directory{Nodes: []message.Node{{ID: 0}}, Companies: []message.Company{{Owners: []message.Owner{{}}}}}}, AtMS: 7}
-	v.Report = health.Judge(v.View)
+	v.Report = health.Evaluate(v.View)
 	return picture.Make(v), nil
 }
 

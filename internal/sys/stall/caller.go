@@ -10,21 +10,21 @@ type caller struct {
 	cancel  context.CancelFunc
 }
 
-// For returns a context for work on behalf of a remote caller. The caller may give up without this process noticing immediately,
-// for example during a stall. waiting reports whether the caller is still waiting; Waited calls it.
-func For(ctx context.Context, waiting func() bool) (context.Context, context.CancelFunc) {
+// WithCaller returns a context for work on behalf of a remote caller. The caller may give up without this process noticing immediately,
+// for example during a stall. waiting reports whether the caller is still waiting; CallerWaiting calls it.
+func WithCaller(ctx context.Context, waiting func() bool) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
-	return With(ctx, cancel, waiting), cancel
+	return WithCallerCancel(ctx, cancel, waiting), cancel
 }
 
-// With is like For, but uses an existing function that cancels ctx.
-func With(ctx context.Context, cancel context.CancelFunc, waiting func() bool) context.Context {
+// WithCallerCancel is like WithCaller, but uses an existing function that cancels ctx.
+func WithCallerCancel(ctx context.Context, cancel context.CancelFunc, waiting func() bool) context.Context {
 	return context.WithValue(ctx, callerKey{}, caller{waiting, cancel})
 }
 
-// Waited reports whether the caller is still waiting for the work done under ctx. If it returns false, ctx is done. Call it
+// CallerWaiting reports whether the caller is still waiting for the work done under ctx. If it returns false, ctx is done. Call it
 // before sending any message that may change state.
-func Waited(ctx context.Context) bool {
+func CallerWaiting(ctx context.Context) bool {
 	if a, ok := ctx.Value(callerKey{}).(caller); ok && !a.waiting() {
 		a.cancel()
 	}

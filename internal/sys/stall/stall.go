@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	// Longest is the longest pause that does not count as a stall. It is shorter than the time that other nodes need to elect a
+	// Threshold is the longest pause that does not count as a stall. It is shorter than the time that other nodes need to elect a
 	// new leader.
-	Longest = 200 * time.Millisecond
+	Threshold = 200 * time.Millisecond
 
 	// The intervals between the ticks of Run. The time since the last tick counts toward a pause, so a busy process ticks often.
 	// An idle process saves the wake-ups, because it has no requests that a false alarm could reject.
-	busyInterval = Longest / 8
-	idleInterval = Longest / 2
+	busyInterval = Threshold / 8
+	idleInterval = Threshold / 2
 )
 
 // Moment is a reading of a Watch's clock.
@@ -38,7 +38,7 @@ func New(now func() time.Duration) *Watch {
 	return w
 }
 
-// Now returns the current time. Record it when a request arrives, and pass it to Stood later.
+// Now returns the current time. Record it when a request arrives, and pass it to StalledSince later.
 func (w *Watch) Now() Moment {
 	if w == nil {
 		return 0
@@ -49,8 +49,8 @@ func (w *Watch) Now() Moment {
 	return Moment(w.observe())
 }
 
-// Stood reports whether the process has stalled since the given time.
-func (w *Watch) Stood(since Moment) bool {
+// StalledSince reports whether the process has stalled since the given time.
+func (w *Watch) StalledSince(since Moment) bool {
 	if w == nil {
 		return false
 	}
@@ -63,7 +63,7 @@ func (w *Watch) observe() int64 {
 	for {
 		seen := w.lastAlive.Load() // before reading the clock, so that a stall between the two is detected
 		now := int64(w.now())
-		if now-seen <= int64(Longest) {
+		if now-seen <= int64(Threshold) {
 			return now
 		}
 		w.stallLength.Store(now - seen)
@@ -73,14 +73,14 @@ func (w *Watch) observe() int64 {
 }
 
 // Run ticks until ctx is done. It calls onStall after each stall, including one from before Run, with the stall's length and
-// whether the machine was suspended. Without Run, any request older than Longest counts as stale.
+// whether the machine was suspended. Without Run, any request older than Threshold counts as stale.
 func (w *Watch) Run(ctx context.Context, onStall func(length time.Duration, slept bool)) {
 	beat := time.NewTimer(busyInterval)
 	defer beat.Stop()
 	last, awake := w.observe(), time.Now() // awake uses Go's clock, which stops during a suspend
 	for reported := int64(0); ; {
 		now := w.observe()
-		slept := time.Duration(now-last)-time.Since(awake) > Longest/2
+		slept := time.Duration(now-last)-time.Since(awake) > Threshold/2
 		last, awake = now, time.Now()
 		if end := w.stallEnd.Load(); end != reported {
 			reported = end

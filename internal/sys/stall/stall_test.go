@@ -21,20 +21,20 @@ func TestStallIsDetected(t *testing.T) {
 	var h manualClock
 	w := New(h.now)
 	old := w.Now()
-	h.advance(Longest)
-	if w.Stood(old) {
+	h.advance(Threshold)
+	if w.StalledSince(old) {
 		t.Error("a pause of exactly Longest counts as a stall")
 	}
 	h.advance(1)
-	if first, again := w.Stood(old), w.Stood(old); !first || !again {
+	if first, again := w.StalledSince(old), w.StalledSince(old); !first || !again {
 		t.Error("a stall was missed or forgotten")
 	}
 	fresh := w.Now()
-	if w.Stood(fresh) {
+	if w.StalledSince(fresh) {
 		t.Error("a request that arrived after the stall is stale")
 	}
-	h.advance(Longest / 2)
-	if w.Stood(fresh) || !w.Stood(old) {
+	h.advance(Threshold / 2)
+	if w.StalledSince(fresh) || !w.StalledSince(old) {
 		t.Error("later, the old request is not stale, or the new one is")
 	}
 }
@@ -49,7 +49,7 @@ func TestAllGoroutinesSeeAStall(t *testing.T) {
 		var all sync.WaitGroup
 		for range 8 {
 			all.Go(func() {
-				if !w.Stood(old) {
+				if !w.StalledSince(old) {
 					t.Error("a goroutine missed the stall")
 				}
 			})
@@ -78,14 +78,14 @@ func TestRunReportsEachStallOnce(t *testing.T) {
 		for range 2 {
 			old := w.Now()
 			skipped.Add(int64(time.Minute))
-			if !w.Stood(old) { // before the next tick
+			if !w.StalledSince(old) { // before the next tick
 				t.Error("the stall was missed")
 			}
 			time.Sleep(time.Second)
 		}
 		cancel()
 		run.Wait()
-		if len(reported) != 2 || reported[0] < time.Minute || reported[1] < time.Minute || reported[1] > time.Minute+Longest {
+		if len(reported) != 2 || reported[0] < time.Minute || reported[1] < time.Minute || reported[1] > time.Minute+Threshold {
 			t.Errorf("reported %v", reported)
 		}
 	})
@@ -97,7 +97,7 @@ func TestRunReportsAnEarlierStall(t *testing.T) {
 	w := New(h.now)
 	old := w.Now()
 	h.advance(time.Second)
-	if !w.Stood(old) {
+	if !w.StalledSince(old) {
 		t.Error("the stall was missed")
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -110,23 +110,23 @@ func TestRunReportsAnEarlierStall(t *testing.T) {
 
 func TestNilWatch(t *testing.T) {
 	var w *Watch
-	if w.Stood(w.Now()) || w.Stood(-1) {
+	if w.StalledSince(w.Now()) || w.StalledSince(-1) {
 		t.Error("a nil Watch reports a stall")
 	}
 }
 
-// When the caller has given up, the context and its children are canceled before Waited returns.
+// When the caller has given up, the context and its children are canceled before CallerWaiting returns.
 func TestContextIsCanceledWhenCallerGivesUp(t *testing.T) {
 	waiting := true
-	ctx, stop := For(t.Context(), func() bool { return waiting })
+	ctx, stop := WithCaller(t.Context(), func() bool { return waiting })
 	defer stop()
 	child, cancel := context.WithTimeout(ctx, time.Hour)
 	defer cancel()
-	if !Waited(child) || !Waited(t.Context()) {
+	if !CallerWaiting(child) || !CallerWaiting(t.Context()) {
 		t.Error("Waited is false although the caller is waiting")
 	}
 	waiting = false
-	if Waited(child) || child.Err() == nil || ctx.Err() == nil {
+	if CallerWaiting(child) || child.Err() == nil || ctx.Err() == nil {
 		t.Error("the context is still live although the caller has given up")
 	}
 }

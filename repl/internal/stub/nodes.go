@@ -36,15 +36,15 @@ func (f *Cluster) Picture(context.Context) (client.Picture, error) {
 func (f *Cluster) Status(context.Context) (health.Report, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
-	v := health.View{Directory: &f.Metadata, Said: map[message.NodeID]message.NodeStatus{}, Processes: maps.Clone(f.NodeStates), Faults: f.Injected}
+	v := health.View{Directory: &f.Metadata, Statuses: map[message.NodeID]message.NodeStatus{}, Processes: maps.Clone(f.NodeStates), Faults: f.Injected}
 	for id, state := range f.NodeStates {
 		if state == "alive" {
-			v.Said[id] = message.NodeStatus{ID: id, CaughtUp: true, Replicas: format.Map(f.Metadata.Companies, func(c message.Company) message.ReplicaStatus {
+			v.Statuses[id] = message.NodeStatus{ID: id, CaughtUp: true, Replicas: format.Map(f.Metadata.Companies, func(c message.Company) message.ReplicaStatus {
 				return message.ReplicaStatus{Company: c.ID, Leader: new(message.NodeID), Term: 2}
 			})}
 		}
 	}
-	return health.Judge(v), nil
+	return health.Evaluate(v), nil
 }
 
 func (f *Cluster) Nodes(context.Context) ([]client.Node, error) {

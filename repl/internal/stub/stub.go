@@ -189,11 +189,11 @@ func (f *Cluster) Keys(context.Context) ([]byte, error) {
 }
 
 // stubSnapshot returns the only snapshot of a stub. It has an allocation of 100 bytes.
-var stubSnapshot = sync.OnceValues(func() (*image.Shelf, image.Name) {
+var stubSnapshot = sync.OnceValues(func() (*image.MemStore, image.Name) {
 	c, m, shelf := company.New(company.Config{ID: 1, Capacity: 1 << 20}), message.New(message.MALLOC), image.NewShelf()
 	m.Size = 100
 	c.Apply(1, &message.Batch{Elapsed: 1, Messages: []*message.Message{m}})
-	name, _, err := c.Snapshot().Draw(shelf, new(company.Drawn))
+	name, _, err := c.Snapshot().WriteChunks(shelf, new(company.ChunkCache))
 	root := core.Piece(message.SnapshotRecord{Version: message.SnapshotVersion, Companies: []message.CompanyID{1}}, []image.Name{name})
 	if err := errors.Join(err, shelf.Put(root.Name(), root)); err != nil {
 		panic(err)
@@ -213,7 +213,7 @@ func (f *Cluster) Past(context.Context, string) (*client.Past, error) {
 func (f *Cluster) SaveSnapshot(_ context.Context, w io.Writer, _, _ string, _ func(string)) (client.SnapFile, error) {
 	shelf, name := stubSnapshot()
 	file := image.NewFileWriter(w, image.Name{}, nil)
-	return client.SnapFile{}, errors.Join(image.Keep(file, shelf, name), file.End())
+	return client.SnapFile{}, errors.Join(image.Copy(file, shelf, name), file.End())
 }
 
 // Transaction records its writes and its commit.

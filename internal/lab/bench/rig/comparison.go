@@ -105,7 +105,7 @@ func (c *Comparison) shape(name string) (Shape, bool) {
 	case peer.HeapFive:
 		s.Companies = 5
 	case peer.HeapSigned:
-		s.Nodes, s.RegisterReplicas, s.Signed = max(s.Nodes, signed.FewestReplicas), signed.FewestReplicas, true
+		s.Nodes, s.RegisterReplicas, s.Signed = max(s.Nodes, signed.MinReplicas), signed.MinReplicas, true
 	case peer.HeapRuns:
 		s.Runs = 64
 	case peer.HeapSpill:

@@ -172,7 +172,7 @@ func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do func(ctx 
 	started := s.host.Go(func() {
 		ctx, cancel := context.WithTimeout(s.host.Context(), limit)
 		defer cancel()
-		ctx, cancel = stall.For(ctx, func() bool { return s.cfg.Uptime.Exact() < end }) // expires also if the machine was suspended
+		ctx, cancel = stall.WithCaller(ctx, func() bool { return s.cfg.Uptime.Exact() < end }) // expires also if the machine was suspended
 		defer cancel()
 		run := &runningJob{s: s, m: m, reply: reply}
 		out, begun, err := do(ctx, q, run)

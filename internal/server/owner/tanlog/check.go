@@ -11,16 +11,16 @@ import (
 
 // Report summarizes the files that Check has read.
 type Report struct {
-	Logs  int   // number of replica logs
-	Files int   // files read
-	Bytes int64 // bytes read
-	Torn  []Torn
-	Room  []Room
+	Logs         int   // number of replica logs
+	Files        int   // files read
+	Bytes        int64 // bytes read
+	Torn         []Torn
+	Preallocated []Preallocated
 }
 
-// Room identifies a log file that has only preallocated space after End, possibly with the remains of a torn write in it. The
+// Preallocated identifies a log file that has only preallocated space after End, possibly with the remains of a torn write in it. The
 // caller must truncate the file at End before Dragonboat reads it.
-type Room struct {
+type Preallocated struct {
 	File string
 	End  int64
 }
@@ -35,7 +35,7 @@ type Torn struct {
 // Check verifies all of Dragonboat's files under dir, which must not be in use. A dir that does not exist passes. A *DamageError
 // means that the files differ from what was written. leaving lists the replicas whose deletion has begun, so that some of their
 // files may already be gone.
-func Check(dir string, leaving ...Pair) (Report, error) {
+func Check(dir string, leaving ...ReplicaID) (Report, error) {
 	c := &checker{replicas: map[replicaKey]*replica{}, leaving: leaving}
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return c.report, nil
@@ -59,11 +59,11 @@ type checker struct {
 	report   Report
 	replicas map[replicaKey]*replica
 	order    []replicaKey // the keys of replicas, in order of discovery
-	leaving  []Pair
+	leaving  []ReplicaID
 }
 
-// Pair identifies a replica of a Raft group.
-type Pair struct{ Shard, Replica uint64 }
+// ReplicaID identifies a replica of a Raft group.
+type ReplicaID struct{ Shard, Replica uint64 }
 
 // replicaKey identifies a replica, whose files are spread over several directories under host.
 type replicaKey struct {
@@ -131,7 +131,7 @@ func (c *checker) checkDirectory(dir string) error {
 func (c *checker) checkReplicas() error {
 	for _, k := range c.order {
 		r := c.replicas[k]
-		if r.deleted || slices.Contains(c.leaving, Pair{k.shard, k.replicaID}) {
+		if r.deleted || slices.Contains(c.leaving, ReplicaID{k.shard, k.replicaID}) {
 			continue
 		}
 		name := fmt.Sprintf("%d-%d", k.shard, k.replicaID)

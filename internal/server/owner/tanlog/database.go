@@ -173,7 +173,7 @@ func (c *checker) checkLogFile(dir string, n uint64, mayBeTorn bool, refs []reco
 		c.report.Torn = append(c.report.Torn, Torn{path, t.end, t.why})
 	}
 	if t.preallocated {
-		c.report.Room = append(c.report.Room, Room{path, t.end})
+		c.report.Preallocated = append(c.report.Preallocated, Preallocated{path, t.end})
 	}
 	return records, nil
 }

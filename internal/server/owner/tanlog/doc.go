@@ -32,9 +32,9 @@
 //	    start of a record. The manifest lists every log file that contains records.
 //	TANLOG5  Memory use is bounded by the largest index. A log file is read once, in blocks of 32 KiB; only the part after its
 //	    last complete record is read again.
-//	TANLOG6  A log file may have preallocated space after its records, filled with the pattern RoomMark, which appends overwrite
+//	TANLOG6  A log file may have preallocated space after its records, filled with the pattern FillPattern, which appends overwrite
 //	    (package logfile). After a power failure during such a write, some of its sectors hold new data and the others still
-//	    hold the pattern, whereas all sectors of a damaged record were written. Report.Room says where to truncate such files
+//	    hold the pattern, whereas all sectors of a damaged record were written. Report.Preallocated says where to truncate such files
 //	    before Dragonboat reads them. A finished file may have preallocated space, but no torn write.
 //
 // Check does not detect:

@@ -26,7 +26,7 @@ func TestAppendRecordWritesAsTanDoes(t *testing.T) {
 // A damaged file yields no records at all, so the caller never acts on the part before the damage.
 func TestReadRecords(t *testing.T) {
 	whole, ends := encode([][]byte{bytes.Repeat([]byte("a"), 600), bytes.Repeat([]byte("b"), 600), bytes.Repeat([]byte("c"), 2000)})
-	fill := bytes.Repeat(RoomMark(), 1024)
+	fill := bytes.Repeat(FillPattern(), 1024)
 	for name, c := range map[string]struct {
 		change  func(file []byte)
 		records int

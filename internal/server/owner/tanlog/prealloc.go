@@ -9,8 +9,8 @@ import (
 // valid chunk type, so it cannot be parsed as a record, and unlike zeros it is not something that a disk returns for lost data.
 const fillPattern = "room for the log"
 
-// RoomMark returns the pattern with which package logfile fills preallocated space.
-func RoomMark() []byte { return []byte(fillPattern) }
+// FillPattern returns the pattern with which package logfile fills preallocated space.
+func FillPattern() []byte { return []byte(fillPattern) }
 
 const diskSector = 512 // the unit that a disk writes atomically
 

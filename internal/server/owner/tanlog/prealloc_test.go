@@ -202,13 +202,13 @@ func TestPreallocatedSpaceInFinishedLogs(t *testing.T) {
 		dir := t.TempDir()
 		writeFiles(t, dir, f)
 		r, err := Check(dir)
-		if (err == nil) != c.ok || len(r.Torn) > 0 || c.ok && len(r.Room) != c.rooms {
+		if (err == nil) != c.ok || len(r.Torn) > 0 || c.ok && len(r.Preallocated) != c.rooms {
 			t.Errorf("%s: %+v, %v", name, r, err)
 		}
 	}
 }
 
-// Dragonboat reads all entries of a log that was truncated where Report.Room says.
+// Dragonboat reads all entries of a log that was truncated where Report.Preallocated says.
 func TestDragonboatReadsTruncatedLog(t *testing.T) {
 	slow.Skip(t)
 	live, _, killed := makeImages(t)
@@ -222,10 +222,10 @@ func TestDragonboatReadsTruncatedLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := mustCheck(t, killed)
-	if len(r.Room) != 1 || r.Room[0].File != path || filepath.Base(path) != filepath.Base(r.Room[0].File) || len(r.Torn) > 0 {
+	if len(r.Preallocated) != 1 || r.Preallocated[0].File != path || filepath.Base(path) != filepath.Base(r.Preallocated[0].File) || len(r.Torn) > 0 {
 		t.Fatalf("%+v", r)
 	}
-	if err := os.Truncate(path, r.Room[0].End); err != nil {
+	if err := os.Truncate(path, r.Preallocated[0].End); err != nil {
 		t.Fatal(err)
 	}
 	expectEntriesAfterStart(t, live, killed, all)

@@ -39,16 +39,16 @@ func TestValueCache(t *testing.T) {
 	get(0, "one", 0)
 	get(1, large, 1)
 	get(1, large, 1)
-	if st := s.Stats(); st.RecentBytes != cacheSlotOverhead+3 {
-		t.Errorf("%d bytes remembered", st.RecentBytes)
+	if st := s.Stats(); st.CacheBytes != cacheSlotOverhead+3 {
+		t.Errorf("%d bytes remembered", st.CacheBytes)
 	}
 	if err := put(t, s, reg(0), tag(2), []byte("other")); err != nil {
 		t.Fatal(err)
 	}
 	get(0, "other", 1)
 	get(0, "other", 0)
-	if st := s.Stats(); st.RecentBytes != cacheSlotOverhead+5 {
-		t.Errorf("%d bytes remembered after another value", st.RecentBytes)
+	if st := s.Stats(); st.CacheBytes != cacheSlotOverhead+5 {
+		t.Errorf("%d bytes remembered after another value", st.CacheBytes)
 	}
 	s.cache.put(entry{id: reg(0), tag: tag(3)}, []byte("ahead")) // as if a slow read cached a value that is no longer live
 	get(0, "other", 1)

@@ -323,7 +323,7 @@ func TestWrongFilesAreRefused(t *testing.T) {
 		m := newer.afterKill()
 		r.change(m)
 		before := m.afterKill()
-		s, err := open(m, "d", testID, Options{SegmentSize: small.SegmentSize, Shards: testShards, Shard: testShard, Known: true})
+		s, err := open(m, "d", testID, Options{SegmentSize: small.SegmentSize, Shards: testShards, Shard: testShard, MustExist: true})
 		if !isDamage(err) {
 			_ = s.Close()
 			t.Errorf("%s: %v", r.what, err)
@@ -344,7 +344,7 @@ func TestWrongFilesAreRefused(t *testing.T) {
 	if _, err := open(newer.afterKill(), "d", testID, Options{Shards: 5, Shard: testShard}); !isDamage(err) {
 		t.Errorf("opened with other shards: %v", err)
 	}
-	if _, err := open(newMemFS(), "d", testID, Options{Known: true}); !isDamage(err) {
+	if _, err := open(newMemFS(), "d", testID, Options{MustExist: true}); !isDamage(err) {
 		t.Errorf("an empty directory that was known: %v", err)
 	}
 }

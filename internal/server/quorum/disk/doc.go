@@ -3,7 +3,7 @@
 //
 //	Put ──▶ queue ──▶ writer ── one write, one fdatasync ──▶ index ──▶ done, done, done
 //	        bounded    │  puts that arrive meanwhile form the next group
-//	Keep, Forget ──────┤                                    Get ──▶ index ──▶ cache, or one verified pread
+//	PutBlob, … ────────┤                                    Get ──▶ index ──▶ cache, or one verified pread
 //	compactor ─────────┘
 //
 //	MANIFEST     lists the segments, with the exact length of the sealed ones and a minimum length of the newest

@@ -1,9 +1,9 @@
 package disk
 
-// faultFS is a fileSystem that calls a Disk's fault injection hooks before it creates, writes or syncs a file.
+// faultFS is a fileSystem that calls a FaultInjector's fault injection hooks before it creates, writes or syncs a file.
 type faultFS struct {
 	fileSystem
-	disk Disk
+	disk FaultInjector
 }
 
 func (d faultFS) Create(path string) (file, error) {
@@ -34,7 +34,7 @@ func (d faultFS) SyncDir(dir string) error {
 
 type faultFile struct {
 	file
-	disk Disk
+	disk FaultInjector
 }
 
 func (f faultFile) WriteAt(b []byte, offset int64) (int, error) {

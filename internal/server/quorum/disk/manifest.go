@@ -46,7 +46,7 @@ func (m manifest) clone() manifest {
 
 func (m manifest) newest() segmentInfo { return m.Segments[len(m.Segments)-1] }
 
-// isForgotten reports whether Forget has deleted a shard's records in the given segment.
+// isForgotten reports whether DeleteShards has deleted a shard's records in the given segment.
 func (m manifest) isForgotten(shard int, number uint32) bool { return number < m.Forgotten[shard] }
 
 // manifestLine returns the line that precedes the JSON body. It is derived from the body, so a change to any byte of the file is

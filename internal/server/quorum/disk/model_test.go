@@ -77,8 +77,8 @@ func (m model) diff(s *Store) error {
 		return fmt.Errorf("%d bytes are alive; want %d", got, live)
 	}
 	for name, blob := range m.blobs {
-		if !bytes.Equal(s.Kept(name), []byte(blob)) {
-			return fmt.Errorf("%q is kept under %s; want %q", s.Kept(name), name, blob)
+		if !bytes.Equal(s.Blob(name), []byte(blob)) {
+			return fmt.Errorf("%q is kept under %s; want %q", s.Blob(name), name, blob)
 		}
 	}
 	if len(*s.blobs.Load()) != len(m.blobs) {
@@ -104,7 +104,7 @@ func randomSteps(rnd *rand.Rand, n int) []step {
 			gone := rnd.IntN(testShards)
 			keep := func(shard int) bool { return shard != gone }
 			all = append(all, step{fmt.Sprintf("%d: forget %d", i, gone),
-				func(s *Store) error { _, err := s.Forget(always(keep)); return err },
+				func(s *Store) error { _, err := s.DeleteShards(always(keep)); return err },
 				func(m model) { m.forget(keep) }})
 		case k <= 2:
 			name, blob := fmt.Sprint("blob", rnd.IntN(2)), fmt.Sprint("content ", i)
@@ -130,7 +130,7 @@ func randomSteps(rnd *rand.Rand, n int) []step {
 
 func keepBlob(s *Store, name, blob string) error {
 	done := make(chan error, 1)
-	s.Keep(name, []byte(blob), func(err error) { done <- err })
+	s.PutBlob(name, []byte(blob), func(err error) { done <- err })
 	return <-done
 }
 

@@ -87,7 +87,7 @@ func (s *Store) load() error {
 // held data.
 func (s *Store) initEmpty(names []string) error {
 	manifest := filepath.Join(s.dir, manifestName)
-	if s.opts.Known {
+	if s.opts.MustExist {
 		return damagef(manifest, 0, "the file is missing")
 	}
 	for _, name := range names {
@@ -249,7 +249,7 @@ func (s *Store) readSegment(known segmentInfo, exact bool) (*segment, error) {
 	return c, nil
 }
 
-// indexRecord adds a scanned record to the index, unless it was deleted by Forget or is superseded.
+// indexRecord adds a scanned record to the index, unless it was deleted by DeleteShards or is superseded.
 func (s *Store) indexRecord(c *segment, f scannedRecord) error {
 	shard, err := s.index.shardOf(f.id)
 	if err != nil {

@@ -32,8 +32,8 @@ const (
 	firstSegment        = 1
 )
 
-// Disk is a fault injection hook. The store calls it before changing a file, so that drills can simulate a full or slow disk.
-type Disk interface {
+// FaultInjector is a fault injection hook. The store calls it before changing a file, so that drills can simulate a full or slow disk.
+type FaultInjector interface {
 	BeforeWrite(n int) error // called before writing n bytes, or with 0 before creating a file
 	BeforeSync() error       // called before a sync; may block
 }
@@ -48,21 +48,21 @@ type Identity struct {
 // Options configures a Store. The zero value is valid.
 type Options struct {
 	SegmentSize int64 // approximate maximum size of a segment; 0 means 64 MiB, and the limit is 1 GiB
-	QueueBytes  int   // capacity of the write queue; 0 means 32 MiB. When it is full, Put and Keep fail with Busy.
+	QueueBytes  int   // capacity of the write queue; 0 means 32 MiB. When it is full, Put and PutBlob fail with Busy.
 
-	// Shard maps a register to its shard, from 0 to Shards-1. Neither field may change for an existing store, because Forget
+	// Shard maps a register to its shard, from 0 to Shards-1. Neither field may change for an existing store, because DeleteShards
 	// records shards, not registers. If Shards is 0, there is one shard.
 	Shards int
 	Shard  func(message.RegisterID) int
 
-	Disk   Disk                               // injects disk faults; may be nil
-	Known  bool                               // the store has existed before, so an empty directory is damage
-	Log    *slog.Logger                       // nil disables logging
-	Synced func(d time.Duration, records int) // called after each sync of a group; must not block
+	Disk      FaultInjector                      // injects disk faults; may be nil
+	MustExist bool                               // the store has existed before, so an empty directory is damage
+	Log       *slog.Logger                       // nil disables logging
+	Synced    func(d time.Duration, records int) // called after each sync of a group; must not block
 
-	// Together, if not nil, runs a function that calls many done callbacks, so that their replies can be sent in one batch.
-	Together func(func())
-	Gap      *stall.Watch // detects process stalls for PutSince; may be nil
+	// BatchReplies, if not nil, runs a function that calls many done callbacks, so that their replies can be sent in one batch.
+	BatchReplies func(func())
+	Stalls       *stall.Watch // detects process stalls for PutSince; may be nil
 
 	minDead int64 // overrides minDeadBytes in tests
 }
@@ -86,8 +86,8 @@ func (o Options) withDefaults() (Options, error) {
 	if o.Synced == nil {
 		o.Synced = func(time.Duration, int) {}
 	}
-	if o.Together == nil {
-		o.Together = func(f func()) { f() }
+	if o.BatchReplies == nil {
+		o.BatchReplies = func(f func()) { f() }
 	}
 	if o.minDead == 0 {
 		o.minDead = minDeadBytes
@@ -126,6 +126,6 @@ type Stats struct {
 	Compactions uint64 // segments that were emptied and removed
 	Queued      int    // ops that the writer has not finished
 	QueuedBytes int
-	RecentBytes int64 // of the value cache
+	CacheBytes  int64 // of the value cache
 	Full        bool  // the last write failed for lack of space
 }

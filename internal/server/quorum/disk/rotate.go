@@ -90,7 +90,7 @@ func (s *Store) installManifest(m manifest) error {
 	return nil
 }
 
-// saveBlob implements Keep in the writer. Blobs are stored in the manifest, because they are few and rarely written.
+// saveBlob implements PutBlob in the writer. Blobs are stored in the manifest, because they are few and rarely written.
 func (s *Store) saveBlob(name string, blob []byte) error {
 	m := s.manifest.clone()
 	if m.Kept == nil {
@@ -113,7 +113,7 @@ func (s *Store) publishBlobs() {
 	s.blobs.Store(&kept)
 }
 
-// forget implements Forget in the writer. It starts a new segment, and records in the manifest that the shards' records in
+// forget implements DeleteShards in the writer. It starts a new segment, and records in the manifest that the shards' records in
 // earlier segments are deleted. One manifest write thus makes the deletion durable, regardless of the number of registers.
 func (s *Store) forget(gone []bool) (int, error) {
 	m := s.manifest.clone()

@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// Store stores registers in the files of one directory. Its methods are safe for concurrent use. Forget and Close wait for the
+// Store stores registers in the files of one directory. Its methods are safe for concurrent use. DeleteShards and Close wait for the
 // writer, so they must not be called from a done callback, or while holding a lock that a callback takes.
 type Store struct {
 	dir    string
@@ -133,9 +133,9 @@ func (s *Store) Digests() []uint64 {
 	return slices.Clone(s.index.digests)
 }
 
-// Keep stores a small named blob, replacing any previous one. It shares the queue with puts, so earlier puts are durable before
-// the blob is. Keep copies the blob, and calls done as Put does.
-func (s *Store) Keep(name string, blob []byte, done func(error)) {
+// PutBlob stores a small named blob, replacing any previous one. It shares the queue with puts, so earlier puts are durable before
+// the blob is. PutBlob copies the blob, and calls done as Put does.
+func (s *Store) PutBlob(name string, blob []byte, done func(error)) {
 	if name == "" || len(name) > maxBlobName || len(blob) > MaxValue {
 		done(message.Errorf(message.InvalidArgument, "invalid blob of %d bytes with a name of %d bytes: a blob can have at most %d bytes, and a name 1 to %d", len(blob), len(name), MaxValue, maxBlobName))
 		return
@@ -146,13 +146,13 @@ func (s *Store) Keep(name string, blob []byte, done func(error)) {
 	}
 }
 
-// Kept returns the durable blob with the given name, or nil if there is none. The caller must not modify it.
-func (s *Store) Kept(name string) []byte { return (*s.blobs.Load())[name] }
+// Blob returns the durable blob with the given name, or nil if there is none. The caller must not modify it.
+func (s *Store) Blob(name string) []byte { return (*s.blobs.Load())[name] }
 
-// Forget deletes whole shards, after all earlier puts are durable. At that point the writer calls keep, and deletes the registers
-// of every shard that the resulting predicate rejects. Forget waits for the deletion and returns the number of deleted registers.
+// DeleteShards deletes whole shards, after all earlier puts are durable. At that point the writer calls keep, and deletes the registers
+// of every shard that the resulting predicate rejects. DeleteShards waits for the deletion and returns the number of deleted registers.
 // A later put creates a register again.
-func (s *Store) Forget(keep func() func(shard int) bool) (dropped int, err error) {
+func (s *Store) DeleteShards(keep func() func(shard int) bool) (dropped int, err error) {
 	err = s.runInWriter(func() (err error) {
 		gone, keeps := make([]bool, s.opts.Shards), keep()
 		for i := range gone {
@@ -180,7 +180,7 @@ func (s *Store) Stats() Stats {
 		Full: s.full.Load(),
 	}
 	st.Queued, st.QueuedBytes = s.queue.load()
-	st.RecentBytes = s.cache.bytes.Load()
+	st.CacheBytes = s.cache.bytes.Load()
 	s.index.mu.RLock()
 	defer s.index.mu.RUnlock()
 	st.Registers, st.LiveBytes, st.Segments = s.index.tree.Len(), s.index.live, len(s.index.segments)

@@ -51,7 +51,7 @@ func TestRealFiles(t *testing.T) {
 		if err := errors.Join(s.Close(), s.Close()); err != nil {
 			t.Fatal(err)
 		}
-		if s, err = Open(dir, testID, Options{Known: true}); err != nil {
+		if s, err = Open(dir, testID, Options{MustExist: true}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -64,7 +64,7 @@ func TestRealFiles(t *testing.T) {
 	if err := put(t, s, reg(1), tag(2), nil); message.CodeOf(err) != message.Unavailable {
 		t.Errorf("a put after Close: %v", err)
 	}
-	if _, err := s.Forget(always(func(int) bool { return false })); message.CodeOf(err) != message.Unavailable {
+	if _, err := s.DeleteShards(always(func(int) bool { return false })); message.CodeOf(err) != message.Unavailable {
 		t.Errorf("a forget after Close: %v", err)
 	}
 	file := filepath.Join(dir, segmentName(firstSegment))
@@ -212,7 +212,7 @@ func TestFailedSync(t *testing.T) {
 	s.Put(reg(1), tag(1), nil, l.done("a"))
 	<-g.arrived
 	s.Put(reg(2), tag(2), nil, l.done("b"))
-	s.Keep("name", nil, l.done("c"))
+	s.PutBlob("name", nil, l.done("c"))
 	g.pass(errors.New("the disk is gone"))
 	if err := <-s.Failed(); !strings.Contains(err.Error(), "the disk is gone") {
 		t.Errorf("%v", err)
@@ -233,7 +233,7 @@ func TestFullQueueIsBusy(t *testing.T) {
 	s.Put(reg(1), tag(1), make([]byte, 2000), l.done("large")) // an empty queue accepts an oversized put
 	<-g.arrived
 	s.Put(reg(2), tag(1), nil, l.done("small"))
-	s.Keep("name", nil, l.done("keep"))
+	s.PutBlob("name", nil, l.done("keep"))
 	l.want(t, "small busy", "keep busy")
 	g.pass(nil)
 	_ = s.runInWriter(func() error { return nil })
@@ -269,7 +269,7 @@ func TestInvalidArguments(t *testing.T) {
 			t.Errorf("blob %d: %v", i, err)
 		}
 	}
-	if err := keepBlob(s, "3", ""); err != nil || s.Kept("3") == nil || s.Kept("no") != nil {
+	if err := keepBlob(s, "3", ""); err != nil || s.Blob("3") == nil || s.Blob("no") != nil {
 		t.Error("an empty blob is one", err)
 	}
 	for _, o := range []Options{{SegmentSize: -1}, {SegmentSize: maxSegmentSize + 1}, {QueueBytes: -1}, {Shards: -1}} {
@@ -282,7 +282,7 @@ func TestInvalidArguments(t *testing.T) {
 	}
 }
 
-// always turns a fixed predicate into an argument for Forget.
+// always turns a fixed predicate into an argument for DeleteShards.
 func always(keep func(shard int) bool) func() func(shard int) bool {
 	return func() func(int) bool { return keep }
 }
@@ -326,19 +326,19 @@ func TestGetListForget(t *testing.T) {
 			t.Errorf("%v; want %v", row.got, row.want)
 		}
 	}
-	if n, err := s.Forget(always(even)); n != 4 || err != nil {
+	if n, err := s.DeleteShards(always(even)); n != 4 || err != nil {
 		t.Errorf("forgot %d, %v", n, err)
 	}
 	waitIdle(t, s)
 	manifest := filepath.Join("d", manifestName)
 	before := m.bytes(manifest)
-	if n, err := s.Forget(always(even)); n != 0 || err != nil || !bytes.Equal(m.bytes(manifest), before) {
+	if n, err := s.DeleteShards(always(even)); n != 0 || err != nil || !bytes.Equal(m.bytes(manifest), before) {
 		t.Errorf("forgot %d again, %v", n, err)
 	}
 	if got := ids(reg(0), 99, nil); !slices.Equal(got, []uint64{0, 2, 4, 6, 0}) || s.Digests()[1] != 0 {
 		t.Errorf("%v are left", got)
 	}
-	// After Forget, a put succeeds even if its tag is lower than the deleted one.
+	// After DeleteShards, a put succeeds even if its tag is lower than the deleted one.
 	if err := put(t, s, reg(7), tag(1), []byte("again")); err != nil {
 		t.Fatal(err)
 	}
@@ -405,7 +405,7 @@ func TestCompactionKeepsDamagedSegment(t *testing.T) {
 	}
 }
 
-// faultyDisk is a Disk whose writes and syncs fail on demand.
+// faultyDisk is a FaultInjector whose writes and syncs fail on demand.
 type faultyDisk struct{ write, sync atomic.Pointer[error] }
 
 func (d *faultyDisk) BeforeWrite(int) error { return loadError(&d.write) }
@@ -471,7 +471,7 @@ func TestInjectedDiskFaults(t *testing.T) {
 func TestPutQueuedDuringStallIsRejected(t *testing.T) {
 	var clock atomic.Int64
 	watch := stall.New(func() time.Duration { return time.Duration(clock.Load()) })
-	s, err := Open(t.TempDir(), testID, Options{Gap: watch})
+	s, err := Open(t.TempDir(), testID, Options{Stalls: watch})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -73,7 +73,7 @@ func (s *Store) rejectStalled(ops []op) []op {
 	for i := range ops {
 		oldest = min(oldest, ops[i].since)
 	}
-	if oldest == noStallCheck || !s.opts.Gap.Stood(oldest) {
+	if oldest == noStallCheck || !s.opts.Stalls.StalledSince(oldest) {
 		return ops
 	}
 	var rest []op
@@ -137,7 +137,7 @@ func (s *Store) putAll(ops []op) {
 			s.records.Add(uint64(n))
 		}
 	}
-	s.opts.Together(func() {
+	s.opts.BatchReplies(func() {
 		for i := range ops {
 			// If the group has a record for the register, all of the register's puts get the group's result. Otherwise the put
 			// was superseded by a durable value, and succeeds.
