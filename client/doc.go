@@ -152,7 +152,7 @@
 //	memory.go, alloc.go          reads, writes and atomic operations; allocation
 //	tx.go, txsteps.go            optimistic transactions and two-phase commit; their retries under an idempotency key
 //	session.go, transact.go      interactive transactions; transactions as lists
-//	keyed.go                     Idempotent, on top of internal/idempotency
+//	idempotent.go                Idempotent, on top of internal/idempotency
 //	caller.go, feature_*.go      the adapter that the feature packages use, and their aliases
 //
 // A feature package never imports this one. It gets an interface that extends internal/rpc.Caller, which the type caller

@@ -5,7 +5,7 @@
 // This comment is the protocol's specification, and is sufficient to write a client in another language. The heap needs sections
 // 1, 2, 4, 8, 12 and 13, and registers also need section 6. If HTTP is fast enough, a program can use the same operations through
 // the API that each node describes at /openapi.json. Sections 14 and later cover one feature each. They are in doc_features.go,
-// doc_names.go, doc_pagers.go and batch_doc.go, which go doc shows together with this file.
+// doc_names.go, doc_pagers.go and doc_requests.go, which go doc shows together with this file.
 //
 // # 1. One typed message
 //
@@ -489,14 +489,14 @@
 //	transactions 22 RESERVE, 23 COMMIT, 24 CONFIRM, 25 ABORT, 26 OUTCOME, 27 DROP, 28 FINISH: section 5
 //
 // The launcher executes the following operations, called orders, because it controls the nodes' processes. Value is the target
-// node, and order.go defines the JSON in data. Token is the number of the intended cluster, or 0. A client sends an order to any
+// node, and launcher.go defines the JSON in data. Token is the number of the intended cluster, or 0. A client sends an order to any
 // node, which forwards it. The client numbers all orders as in section 4, including queries, and the launcher executes each
 // number once, by whichever route it arrives. A reply with value 1 comes from the launcher. Any other reply comes from a node
 // that could not forward the order, and the client then tries the next node.
 //
 // Without a launcher, a node replies in its place, also with value 1. It executes NODEREMOVE and RAISE, and with --drills also
 // FAULT, HEAL and FAULTS, and refuses the other orders. A node that cannot tell whether there is a launcher does so only if
-// length is 1, which the client sets after it has tried all nodes. Only nodes send FAULT and HEAL with a size (order.go).
+// length is 1, which the client sets after it has tried all nodes. Only nodes send FAULT and HEAL with a size (launcher.go).
 //
 //	18  DIE, 19 REVIVE, 20 PAUSE, 21 RESUME        REVIVE: size 1 requests an empty disk; data may request a delay.
 //	                                               DIE: size 1 also kills the node's mapd, 2 is a power failure, 3 both;

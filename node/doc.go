@@ -28,7 +28,7 @@
 //	services            services.go (the list), host.go and carrier.go (the adapter), feature_*.go (constructor arguments)
 //	dispatch            handle.go, operations.go; the checks in senders.go, format.go, stall.go and inflight.go
 //	applied entries     observe.go, which also adopts new directories
-//	reconcile loop      watch.go; assignments.go (local replicas), placement.go (rebalancing), recover*.go, orphaned_runs.go
+//	reconcile loop      reconcile.go; assignments.go (local replicas), placement.go (rebalancing), recover*.go, orphaned_runs.go
 //	upgrades            upgrade.go
 //	leader placement    balance.go, master.go
 //	failure detector    members.go

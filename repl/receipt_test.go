@@ -60,7 +60,7 @@ func TestEveryCommandDecidesItsEffect(t *testing.T) {
 		for i, e := range v.Effects {
 			word := SubcommandOf(v.Forms[i])
 			if e < NoChange || e > Unprovable {
-				t.Errorf("`%s %s` has no effect; choose noChange, provable or unprovable", v.Name, v.Forms[i])
+				t.Errorf("`%s %s` has no effect; choose NoChange, Provable or Unprovable", v.Name, v.Forms[i])
 			} else if first, seen := byWord[word]; seen && first != e {
 				t.Errorf("the forms of `%s %s` differ in their effects, but only the first one counts", v.Name, word)
 			}

@@ -15,7 +15,7 @@
 //
 // Clients reach the launcher in two ways:
 //
-//	shell, Go client, curl ──▶ any node ──its pipes (pipe.go)──▶ launcher (desk.go)
+//	shell, Go client, curl ──▶ any node ──its pipes (pipe.go)──▶ launcher (requests.go)
 //	shell, Go client on the launcher's machine ──port.go───────▶
 //
 // A request can therefore come from any host, although the launcher listens only on loopback. Anyone who may connect to a node

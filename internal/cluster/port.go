@@ -12,7 +12,7 @@ import (
 )
 
 // Port is the launcher's control port. It accepts requests from shells and Go clients on the same machine. Programs on other
-// machines go through a node's pipes instead (pipe.go). Section 13 of package message and message/order.go describe the requests.
+// machines go through a node's pipes instead (pipe.go). Section 13 of package message and message/launcher.go describe the requests.
 type Port struct {
 	transport *transport.Transport
 	listener  net.Listener

@@ -14,7 +14,7 @@ type pendingTxn struct {
 	busy bool
 }
 
-// recoverTxns finishes the transactions that have been pending for too long in a company that o leads, as node/watch.go does.
+// recoverTxns finishes the transactions that have been pending for too long in a company that o leads, as node/reconcile.go does.
 func (o *owner) recoverTxns() {
 	w := o.g.w
 	all := o.heap.Pending()

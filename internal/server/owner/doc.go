@@ -16,7 +16,7 @@
 //	    only in the page cache.
 //	OWNER7  An owner never skips an entry or a snapshot that it cannot apply. The node exits with one line that says why.
 //
-// ballot.go states OWNER11 to OWNER16, which make leader leases safe. acks.go states ACKS1 to ACKS3, which cover `--acks all`.
+// leaseguard.go states OWNER11 to OWNER16, which make leader leases safe. acks.go states ACKS1 to ACKS3, which cover `--acks all`.
 //
 //	OWNER17 A write that was queued while this process was stalled is refused and has no effect, because it may be outdated.
 //	OWNER18 A leader steps down before Raft sees a message from a newer leader, however late Dragonboat reports the change.

@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// leaderLease allows a leader to serve reads without contacting a majority. ballot.go explains why that is safe.
+// leaderLease allows a leader to serve reads without contacting a majority. leaseguard.go explains why that is safe.
 type leaderLease struct {
 	leadership *leadership
 	until      time.Duration

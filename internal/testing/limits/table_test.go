@@ -125,7 +125,7 @@ func transactionLimits() area {
 			defer u.must("f target")
 			return u.http("POST", "/v1/transactions", `{"do":[{"write":{"address":"target","value":"`+letters(n)+`"}}]}`)
 		}},
-		{what: "size of a block allocated or freed in a multi-company transaction", source: "internal/core/company mostPledged", unit: inBytes, beyond: "unsupported", try: func(u *user, n int) refusal {
+		{what: "size of a block allocated or freed in a multi-company transaction", source: "internal/core/company maxPreparedBlock", unit: inBytes, beyond: "unsupported", try: func(u *user, n int) refusal {
 			// The limit does not apply in the company that decides the transaction, so both companies get a block.
 			blocks := map[int]string{}
 			for len(blocks) < 2 {
@@ -138,7 +138,7 @@ func transactionLimits() area {
 			}
 			return u.http("POST", "/v1/transactions", fmt.Sprintf(`{"do":[{"free":{"address":%q}},{"free":{"address":%q}}]}`, blocks[1], blocks[2]))
 		}},
-		{what: "data read and written between `begin` and `commit`", source: "client mostHeld", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "data read and written between `begin` and `commit`", source: "client maxSessionBytes", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			size := min(n, 100<<20)
 			u.must(fmt.Sprintf("m %d as large", size), "begin")
 			defer u.must("abort", "f large")
