@@ -1,9 +1,15 @@
 package node
 
 import (
+	"context"
+	"encoding/json"
+	"slices"
+	"time"
+
 	"dmalloc/client"
 	"dmalloc/internal/core/founding"
 	"dmalloc/internal/server/discovery"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -36,6 +42,28 @@ func (n *Node) refreshAddresses() {
 	}
 	n.updatePeers(true)
 }
+
+// askUnlistedNodes fetches the directory from the nodes whose addresses are known, but that the cached directory does not list. A
+// node starts with the directory of the cluster's creation, and all nodes in that one may have been removed since.
+func (n *Node) askUnlistedNodes(ctx context.Context) {
+	d := n.directory.Load()
+	unlisted := slices.DeleteFunc(n.addressOverrides(d), func(p message.Node) bool { return p.ID == n.cfg.ID || d.Node(p.ID) != nil })
+	ctx, cancel := context.WithTimeout(ctx, unlistedTimeout)
+	defer cancel()
+	_ = wait.Each(unlisted, func(p message.Node) error { // the next refresh asks again
+		m, got := message.New(message.DIRECTORY), new(message.Directory)
+		m.Epoch = d.Epoch
+		a, err := n.transport.Call(ctx, p.ID, m, nil)
+		if err == nil && a.Status == message.Done && json.Unmarshal(a.Data, got) == nil && got.Epoch > d.Epoch {
+			n.adoptDirectory(got)
+			cancel()
+		}
+		return err
+	})
+}
+
+// unlistedTimeout leaves most of a refresh's time for the listed nodes.
+const unlistedTimeout = 300 * time.Millisecond
 
 // addressOverrides returns the addresses that take precedence over those in d. A later element wins.
 func (n *Node) addressOverrides(d *message.Directory) (all []message.Node) {

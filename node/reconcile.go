@@ -169,6 +169,7 @@ func (n *Node) refreshDirectory() {
 }
 
 func (n *Node) refreshDirectoryContext(ctx context.Context) {
+	n.askUnlistedNodes(ctx)
 	if d, err := n.heap.Directory(ctx); err == nil {
 		n.adoptDirectory(d)
 	}

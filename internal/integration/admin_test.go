@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/internal/testing/testcluster"
+	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
 )
 
@@ -48,5 +49,37 @@ func TestRecoveredCompanyAvoidsDeadNodes(t *testing.T) {
 			company := d.Company(1)
 			return !company.Changing() && slices.Equal(slices.Sorted(slices.Values(company.OwnerNodes())), []message.NodeID{0, 3, 4})
 		})
+	})
+}
+
+// A node starts with the directory of the cluster's creation. It must find the cluster when none of those nodes is left.
+func TestNodesStartAfterAllFoundersAreRemoved(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.New(t, 3)
+		ctx := t.Context()
+		a := ok(c.Heap().Malloc(ctx, 64))(t).Address
+		ok(c.Heap().WriteAt(ctx, []byte("kept"), a))(t)
+		join := func(key uint64) {
+			c.Join(key)
+			c.Announce()
+		}
+		for founder := range message.NodeID(3) {
+			join(1 + uint64(founder))
+			ok(c.Dial(3).Control.RemoveNode(ctx, founder, func(string) {}))(t)
+			c.Stop(founder)
+		}
+		join(4)
+		join(5)
+		all := []message.NodeID{3, 4, 5, 6, 7} // two of them have no replica of the directory
+		c.Kill(all...)
+		for _, id := range all {
+			c.Restart(id)
+		}
+		for _, id := range all {
+			c.Ready(c.Nodes[id])
+			if got := fixture.TextAt(ctx, t, c.Nodes[id].Heap(), a, 4); got != "kept" {
+				t.Errorf("node %s reads %q", id, got)
+			}
+		}
 	})
 }
