@@ -183,7 +183,7 @@ type Report struct {
 }
 
 // Run works until stop is closed. Then it finishes the open rounds, makes the final checks and removes its objects, for which it
-// needs a healthy cluster and takes at most Config.StartTimeout.
+// needs a healthy cluster and takes at most Config.Patience.
 func (w *Workload) Run(stop <-chan struct{}) Report {
 	defer w.transport.CloseIdleConnections()
 	defer w.giveUp()

@@ -15,7 +15,7 @@
 //	WORKLOAD3  A restore gives each cell the value that it had when the snapshot was taken.
 //	WORKLOAD4  A change is lost only where the caller has announced that with MayLose, and never if it began afterwards.
 //	WORKLOAD5  A watcher sees no version go back, and reaches the final state.
-//	WORKLOAD6  Once the faults are over, every request is answered within Config.StartTimeout.
+//	WORKLOAD6  Once the faults are over, every request is answered within Config.Patience.
 //
 // Goroutines: Start starts one for each workload, watcher and pager, and one for each request in progress, of which a cell has at
 // most maxOpen, or waiting to be repeated, for at most Config.Later. Finish waits for all of them. Next: package matrix, which runs

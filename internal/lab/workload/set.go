@@ -119,7 +119,7 @@ func (s *Set) Upgraded(ctx context.Context) error {
 	return nil
 }
 
-// insist repeats a step until it succeeds or Config.StartTimeout is over, and returns its last error.
+// insist repeats a step until it succeeds or Config.Patience is over, and returns its last error.
 func (s *Set) insist(ctx context.Context, step func(context.Context) error) error {
 	for limit := time.Now().Add(s.cfg.Patience); ; {
 		attempt, cancel := context.WithTimeout(ctx, s.cfg.Timeout)

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// progress is how many bytes must pass within Limits.WriteTimeout, in either direction.
+// progress is how many bytes must pass within Limits.Stall, in either direction.
 const progress = 64 << 10
 
 // upload reads a body as long as it makes progress (WEB2).
