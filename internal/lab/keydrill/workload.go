@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -80,6 +81,9 @@ func Start(ctx context.Context, cfg Config) (*Workload, error) {
 			return err
 		})
 	}
+	if err == nil {
+		err = w.occupyCompanies(ctx, h)
+	}
 	// An interrupted drill is still checked and cleaned up, so only the workload itself ends its requests.
 	ctx = context.WithoutCancel(ctx)
 	if err != nil {
@@ -96,6 +100,29 @@ func Start(ctx context.Context, cfg Config) (*Workload, error) {
 	}
 	w.startWatchers(ctx)
 	return w, nil
+}
+
+// occupyCompanies stores one value in each company, in a table of its own. A company reserves an arena for its first value, and
+// slot moves bring values to all companies. The drill compares the used bytes before and after its run, and would take an arena
+// that was reserved in between for a leak.
+func (w *Workload) occupyCompanies(ctx context.Context, h *client.Heap) error {
+	name := w.table + "-anchors"
+	t, err := h.MakeTable(ctx, message.Table{Name: name, Key: "text", Types: []json.RawMessage{[]byte(`"int"`)}})
+	if err != nil {
+		return err
+	}
+	empty := map[message.CompanyID]bool{}
+	for slot := range t.SlotCount() {
+		empty[t.SlotOwner(slot)] = true
+	}
+	for i := 0; err == nil && len(empty) > 0; i++ {
+		var c message.CompanyID
+		if c, err = h.TablePlace(ctx, name, strconv.Itoa(i)); err == nil && empty[c] {
+			delete(empty, c)
+			err = client.TableOf[string, int64](h, name).Put(ctx, strconv.Itoa(i), 1)
+		}
+	}
+	return err
 }
 
 func (w *Workload) hire(ctx context.Context, n int, pause time.Duration, work func(*actor, int)) {
@@ -199,7 +226,7 @@ func (w *Workload) cleanUp(ctx context.Context) error {
 	})
 }
 
-// insist repeats a step until it succeeds or Config.StartTimeout is over, and returns its last error. The last attempt gets a whole
+// insist repeats a step until it succeeds or Config.Patience is over, and returns its last error. The last attempt gets a whole
 // timeout, so that the error explains the failure.
 func (w *Workload) insist(ctx context.Context, step func(context.Context, *client.Heap) error) error {
 	for i, limit := 0, w.now()+w.cfg.Patience; ; i++ {
