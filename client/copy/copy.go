@@ -39,7 +39,7 @@ type Options struct {
 	Yield time.Duration
 	// Lazy makes Edit return before the file is synced. A machine crash may then lose the last edits, but a program crash does not.
 	Lazy bool
-	// Mend opens a corrupt file, and skips the corrupt records. The original file is kept with the suffix .damaged.
+	// Mend enables repair: Open skips corrupt records instead of failing, and keeps the original file with the suffix .damaged.
 	Mend bool
 }
 

@@ -25,7 +25,7 @@ type liar struct {
 	bytes int
 }
 
-// Lie makes the Server lie in the given way from now on. The zero value makes it honest again.
+// Lie injects a Byzantine fault of the given kind into the Server. The zero value removes the fault.
 func (k *Server) Lie(how fault.Lie) {
 	if l := &k.liar; l.lie.Swap(uint32(how)) != uint32(how) {
 		l.mu.Lock()
