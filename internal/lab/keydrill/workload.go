@@ -107,7 +107,7 @@ func Start(ctx context.Context, cfg Config) (*Workload, error) {
 // that was reserved in between for a leak.
 func (w *Workload) occupyCompanies(ctx context.Context, h *client.Heap) error {
 	name := w.table + "-anchors"
-	t, err := h.MakeTable(ctx, message.Table{Name: name, Key: "text", Types: []json.RawMessage{[]byte(`"int"`)}})
+	t, err := h.MakeTable(ctx, intTable(name))
 	if err != nil {
 		return err
 	}
@@ -133,8 +133,12 @@ func (w *Workload) hire(ctx context.Context, n int, pause time.Duration, work fu
 }
 
 func makeTable(ctx context.Context, h *client.Heap, name string) error {
-	_, err := h.MakeTable(ctx, message.Table{Name: name, Key: "text", Types: []json.RawMessage{[]byte(`"int"`)}})
+	_, err := h.MakeTable(ctx, intTable(name))
 	return err
+}
+
+func intTable(name string) message.Table {
+	return message.Table{Name: name, Key: "text", Types: []json.RawMessage{[]byte(`"int"`)}}
 }
 
 func (w *Workload) typed(h *client.Heap) *client.Table[string, int64] {
