@@ -36,7 +36,7 @@ func TestClientsWithRoles(t *testing.T) {
 		if AccessOf(leaf) != access || !c.Expires().After(before) {
 			t.Errorf("%s was renewed as %s, until %v", access, AccessOf(leaf), c.Expires())
 		}
-		if n, err := Whose(leaf); n != message.NoNode || err != nil || Launches(leaf) {
+		if n, err := NodeIDOf(leaf); n != message.NoNode || err != nil || IsLauncher(leaf) {
 			t.Errorf("%s is the certificate of node %s (%v)", access, n, err)
 		}
 		trusts := func(roots *x509.CertPool) bool {

@@ -41,7 +41,7 @@
 //	    with an error that names the file and the remedy.
 //	CERTS4  A Config reloads changed files at the next connection. While they are invalid, it keeps the previous ones, and
 //	    Problem reports the reason.
-//	CERTS5  A certificate has exactly one URI, which determines its holder's only role. Whose never guesses.
+//	CERTS5  A certificate has exactly one URI, which determines its holder's only role. NodeIDOf never guesses.
 //	CERTS6  A certificate with limited access names an issuer that only programs which support such certificates trust. Older
 //	    programs refuse it in the handshake, on every port.
 //

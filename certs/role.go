@@ -87,9 +87,9 @@ func RoleOf(c *x509.Certificate) (Role, error) {
 		c.Subject.CommonName, text, Node(0).uri())
 }
 
-// Whose returns the node that a certificate belongs to, or NoNode for a client or the launcher. Nodes use it to identify the peers
+// NodeIDOf returns the node that a certificate belongs to, or NoNode for a client or the launcher. Nodes use it to identify the peers
 // that connect to them.
-func Whose(c *x509.Certificate) (message.NodeID, error) {
+func NodeIDOf(c *x509.Certificate) (message.NodeID, error) {
 	r, err := RoleOf(c)
 	if err != nil {
 		return message.NoNode, err
@@ -100,15 +100,15 @@ func Whose(c *x509.Certificate) (message.NodeID, error) {
 	return message.NoNode, nil
 }
 
-// Launches reports whether a certificate is the launcher's.
-func Launches(c *x509.Certificate) bool {
+// IsLauncher reports whether a certificate is the launcher's.
+func IsLauncher(c *x509.Certificate) bool {
 	r, err := RoleOf(c)
 	return err == nil && r == Launcher
 }
 
-// WhoseAtLauncher returns the counterpart of Whose for connections to the launcher. It maps the launcher's certificate to the
+// LauncherIDOf returns the counterpart of NodeIDOf for connections to the launcher. It maps the launcher's certificate to the
 // given ID, and treats every other role as a client.
-func WhoseAtLauncher(launcher message.NodeID) func(*x509.Certificate) (message.NodeID, error) {
+func LauncherIDOf(launcher message.NodeID) func(*x509.Certificate) (message.NodeID, error) {
 	return func(c *x509.Certificate) (message.NodeID, error) {
 		r, err := RoleOf(c)
 		if err != nil || r != Launcher {
@@ -123,4 +123,15 @@ func (r Role) check() error {
 		return nil
 	}
 	return message.Errorf(message.InvalidArgument, "invalid role %q: expected %s, %s, or node-0 to node-%d", string(r), Client, Launcher, message.MaxNodes-1)
+}
+
+// Deprecated: Use [NodeIDOf].
+func Whose(c *x509.Certificate) (message.NodeID, error) { return NodeIDOf(c) }
+
+// Deprecated: Use [IsLauncher].
+func Launches(c *x509.Certificate) bool { return IsLauncher(c) }
+
+// Deprecated: Use [LauncherIDOf].
+func WhoseAtLauncher(launcher message.NodeID) func(*x509.Certificate) (message.NodeID, error) {
+	return LauncherIDOf(launcher)
 }

@@ -44,8 +44,8 @@ func TestWhose(t *testing.T) {
 		{with("dmalloc://elsewhere/node/1"), false, 0, 0},
 		{with("https://clusterless/node/1"), false, 0, 0},
 	} {
-		n, err := Whose(c.cert)
-		l, lerr := WhoseAtLauncher(0)(c.cert)
+		n, err := NodeIDOf(c.cert)
+		l, lerr := LauncherIDOf(0)(c.cert)
 		if (err == nil) != c.ok || (lerr == nil) != c.ok || c.ok && (n != c.node || l != c.launcher) {
 			t.Errorf("%v: node %v %v, at the launcher %v %v", c.cert.URIs, n, err, l, lerr)
 		}

@@ -55,7 +55,7 @@ type (
 	DocumentEdit   = document.Edit
 	DocumentMet    = document.Met
 
-	// Change is a planned change of the directory, for ForNodes.Carry.
+	// Change is a planned change of the directory, for ForNodes.CommitPlanned.
 	Change = ring.Change
 	// Sink receives the signs of life, replies and errors for the requests that a Carrier has sent.
 	Sink = transport.Sink

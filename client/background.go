@@ -21,7 +21,7 @@ type background struct {
 	unsent map[message.Txn]*unsentCommits
 }
 
-// unsentCommits counts the participants of a transaction to which the commit message (FULFIL) has not been sent yet.
+// unsentCommits counts the participants of a transaction to which the commit message (COMMITPREPARED) has not been sent yet.
 type unsentCommits struct {
 	count   int
 	allSent chan struct{}
@@ -76,8 +76,8 @@ func (b *background) markSent(txn message.Txn, n int) {
 	}
 }
 
-// Rest stops the client's background work. No commit is lost, because the cluster completes unfinished transactions.
-func (f ForNodes) Rest() {
+// StopBackground stops the client's background work. No commit is lost, because the cluster completes unfinished transactions.
+func (f ForNodes) StopBackground() {
 	locks.Close(f.h.LockClient)
 	f.h.background.cancel()
 	f.h.background.tasks.Wait()

@@ -37,7 +37,7 @@
 // [documents.DocumentClient] has collaboratively edited documents and their change feed.
 //
 //	MakeNamespace DropNamespace Namespaces Document PutDocument EditDocument DropDocument Documents Unsent
-//	SameDocuments WatchDocuments OpenDocuments Watched WhoWatches
+//	SameDocuments WatchDocuments OpenDocuments Watched ListWatchers
 //
 // [pagers.PagerClient] lets a program serve a namespace of documents.
 //
@@ -46,7 +46,7 @@
 // [registers.RegisterClient] has leaderless quorum registers. The second line is for signed registers.
 //
 //	ReadRegister WriteRegister RegisterAt ListRegisters RegisterPlace RegisterMembers SpreadRegisters
-//	Writer Writers ShutOut AdmitWriter Liars Forgive
+//	Writer Writers BanWriter AdmitWriter Liars Forgive
 //
 // [snapshots.SnapshotClient] has consistent snapshots, backup and restore.
 //
@@ -79,10 +79,12 @@
 // [admin.AdminClient] inspects and repairs the cluster.
 //
 //	Status Picture WatchPicture Nodes Companies Directory Elections Chronicle Stats Verify Graph WatchGraph SQL Log
-//	Lead LeadAll LeadFreely Recover Failover TookOver
+//	Lead LeadAll ClearMaster Recover Failover TookOver
 //
 // The field Conn.Control starts and stops the nodes' processes and injects faults ([Control]). The methods of [ForNodes] serve
-// the cluster's own processes; programs need none of them.
+// the cluster's own processes; programs need none of them. These names are deprecated:
+//
+//	LeadFreely ShutOut WhoWatches
 //
 // # Time
 //

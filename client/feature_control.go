@@ -20,7 +20,7 @@ type (
 	Damage         = message.Damage
 	FaultRequest   = message.FaultRequest
 	Flip           = message.Flip
-	Happening      = message.Happening
+	LauncherEvent  = message.LauncherEvent
 	Removal        = message.Removal
 	ReturnRequest  = message.ReturnRequest
 )

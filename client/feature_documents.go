@@ -40,12 +40,12 @@ const MaxWatched = documents.MaxWatched
 
 // The kinds of a [documents.DocumentEvent].
 const (
-	DocumentWhole   = documents.DocumentWhole
-	DocumentChanged = documents.DocumentChanged
-	DocumentCurrent = documents.DocumentCurrent
-	DocumentGone    = documents.DocumentGone
-	DocumentFell    = documents.DocumentFell
-	DocumentState   = documents.DocumentState
+	DocumentWhole      = documents.DocumentWhole
+	DocumentChanged    = documents.DocumentChanged
+	DocumentCurrent    = documents.DocumentCurrent
+	DocumentGone       = documents.DocumentGone
+	DocumentRolledBack = documents.DocumentRolledBack
+	DocumentState      = documents.DocumentState
 )
 
 // NewDocumentID returns a random ID for a document, an entry or an edit. See [documents.NewDocumentID].

@@ -38,7 +38,7 @@ func (f ForNodes) Mapds(ctx context.Context) map[message.NodeID]message.MapdRepo
 func (c caller) MallocInOneCompany(ctx context.Context, size uint64, name string, anonymous bool) (message.Allocation, error) {
 	ctx = context.WithValue(ctx, unspreadKey{}, true)
 	if anonymous {
-		return c.h.allocate(ctx, size, message.AcksAsSet)
+		return c.h.allocate(ctx, size, message.AcksDefault)
 	}
 	return c.h.MallocNamed(ctx, size, name)
 }

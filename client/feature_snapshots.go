@@ -12,12 +12,12 @@ import (
 
 // The results of the snapshot methods, and the reader of chunks. Package snapshots documents them.
 type (
-	Snapped       = snapshots.CreateResult
-	Restored      = snapshots.RestoreResult
-	SnapFile      = snapshots.File
-	SnapshotCheck = snapshots.CheckResult
-	KeptSnapshot  = snapshots.Status
-	Pieces        = snapshots.ChunkReader
+	CreatedSnapshot = snapshots.CreateResult
+	Restored        = snapshots.RestoreResult
+	SnapFile        = snapshots.File
+	SnapshotCheck   = snapshots.CheckResult
+	KeptSnapshot    = snapshots.Status
+	Pieces          = snapshots.ChunkReader
 )
 
 func (h *Heap) bindSnapshots(*Heap) { h.SnapshotClient = snapshots.New(caller{h}) }
@@ -60,12 +60,12 @@ func (f ForNodes) KeptElsewhere(ctx context.Context, except message.NodeID) ([]K
 	return snapshots.StatusExcept(ctx, f.h.SnapshotClient, except)
 }
 
-// SnapOnTime takes a scheduled snapshot, and removes the scheduled ones that exceed the retention count.
-func (f ForNodes) SnapOnTime(ctx context.Context, s message.Schedule) error {
+// TakeScheduledSnapshot takes a scheduled snapshot, and removes the scheduled ones that exceed the retention count.
+func (f ForNodes) TakeScheduledSnapshot(ctx context.Context, s message.Schedule) error {
 	return snapshots.TakeScheduled(ctx, f.h.SnapshotClient, s)
 }
 
-// Void aborts an abandoned restore and releases its hold on a company, unless the restore has committed.
-func (f ForNodes) Void(ctx context.Context, company message.CompanyID, generation, token uint64) error {
+// AbortRestore aborts an abandoned restore and releases its hold on a company, unless the restore has committed.
+func (f ForNodes) AbortRestore(ctx context.Context, company message.CompanyID, generation, token uint64) error {
 	return snapshots.AbortRestore(ctx, f.h.SnapshotClient, company, generation, token)
 }

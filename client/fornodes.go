@@ -30,8 +30,8 @@ func (h *Heap) changeDirectory(ctx context.Context, m *message.Message) error {
 	return err
 }
 
-// Carry commits a change to the directory that package ring has planned.
-func (f ForNodes) Carry(ctx context.Context, c ring.Change) error {
+// CommitPlanned commits a change to the directory that package ring has planned.
+func (f ForNodes) CommitPlanned(ctx context.Context, c ring.Change) error {
 	switch c.Op {
 	case message.MOVE:
 		return f.Change(ctx, c.Op, c.Move)
@@ -149,7 +149,7 @@ func (f ForNodes) Settle(ctx context.Context, company, home message.CompanyID, t
 	if answer.Value == 1 {
 		end = message.New(message.CONFIRM)
 		if end.Address = answer.Address; end.Address == 0 { // it allocates nothing
-			end.Op = message.FULFIL
+			end.Op = message.COMMITPREPARED
 		}
 	}
 	end.Txn = txn
@@ -161,7 +161,7 @@ func (f ForNodes) Settle(ctx context.Context, company, home message.CompanyID, t
 // and then lets the home forget the transaction.
 func (f ForNodes) Conclude(ctx context.Context, home message.CompanyID, txn message.Txn, others []message.CompanyID) error {
 	err := wait.Each(others, func(c message.CompanyID) error {
-		err := f.h.sendTxnOp(ctx, c, message.FULFIL, txn)
+		err := f.h.sendTxnOp(ctx, c, message.COMMITPREPARED, txn)
 		if message.CodeOf(err) == message.NotAllocated { // committed long ago, and forgotten since
 			return nil
 		}
@@ -204,8 +204,8 @@ func (f ForNodes) Roomiest(size uint64) (message.CompanyID, bool) {
 	return f.h.emptiestCompany(size, nil)
 }
 
-// Roomy sets the estimate of a company's free space.
-func (f ForNodes) Roomy(c message.CompanyID, bytes uint64) { f.h.setFreeSpace(c, bytes) }
+// SetFreeSpace sets the estimate of a company's free space.
+func (f ForNodes) SetFreeSpace(c message.CompanyID, bytes uint64) { f.h.setFreeSpace(c, bytes) }
 
 // Raise commits the upgrade of the cluster to the newest format that this program knows, and returns that format. The launcher
 // calls it after it has prepared the files. If there is a launcher, use Control.Upgrade.

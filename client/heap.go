@@ -56,7 +56,7 @@ type Config struct {
 	// Faults lists the faults that the launcher injects; nil if there is no launcher.
 	Faults func(ctx context.Context) ([]Fault, error)
 	// Chronicle reads the launcher's event log, like the method of Control; nil if there is no launcher.
-	Chronicle func(ctx context.Context, after uint64, wait time.Duration) ([]Happening, error)
+	Chronicle func(ctx context.Context, after uint64, wait time.Duration) ([]LauncherEvent, error)
 	// HomeFirst asks the home node before a register's other replicas. Set it if the home node is this process, or if the routes to
 	// all other nodes lead through it.
 	HomeFirst bool

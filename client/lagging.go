@@ -31,7 +31,7 @@ func (r *request) committedText() string {
 		return r.m.Address.String() + " has been freed"
 	case message.BATCH:
 		return "the batch is committed (except for elements that must be sent individually)"
-	case message.CHANGE, message.FULFIL:
+	case message.CHANGE, message.COMMITPREPARED:
 		return "the transaction has committed"
 	}
 	return fmt.Sprintf("the change at %s is committed", r.m.Address)

@@ -19,7 +19,7 @@ type Options struct {
 	Launcher bool
 	Confirm  bool // a majority confirms each read: Config.Confirm
 	// Chronicle is Config.Chronicle for Connect. Only the launcher sets it: DialWith asks the launcher by itself.
-	Chronicle func(ctx context.Context, after uint64, wait time.Duration) ([]Happening, error)
+	Chronicle func(ctx context.Context, after uint64, wait time.Duration) ([]LauncherEvent, error)
 	// Token is a token without scopes, for a cluster that has a token file and no certificates. The cluster's own Unix user
 	// needs none to dial a node on the same machine. If the token has a role, the connection is limited to it.
 	Token string
@@ -49,14 +49,14 @@ func (o Options) TLS() *transport.TLS {
 	if o.Certs == nil {
 		return nil
 	}
-	return &transport.TLS{Server: o.Certs.Server(), Client: o.Certs.Client, Whose: certs.Whose, Launches: certs.Launches, Access: certs.AccessOf}
+	return &transport.TLS{Server: o.Certs.Server(), Client: o.Certs.Client, Whose: certs.NodeIDOf, Launches: certs.IsLauncher, Access: certs.AccessOf}
 }
 
 // LauncherTLS returns the settings for connections to the launcher. There LauncherID means the launcher and no node.
 func (o Options) LauncherTLS() *transport.TLS {
 	t := o.TLS()
 	if t != nil {
-		t.Whose = certs.WhoseAtLauncher(LauncherID)
+		t.Whose = certs.LauncherIDOf(LauncherID)
 	}
 	return t
 }

@@ -283,7 +283,7 @@ func (tx *Tx) send() error {
 }
 
 // commit applies the parts of a transaction atomically. With several companies it runs a two-phase commit: the others prepare
-// (PLEDGE), and the home company decides.
+// (PREPARE), and the home company decides.
 func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, changes bool) error {
 	companies := make([]message.CompanyID, 0, len(all))
 	for c := range all {
@@ -315,7 +315,7 @@ func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, cha
 	everyOwner.Store(message.Acks(0).All(h.directory().Settings.Acks) || names.RemovedLate(h.directory(), all))
 	errs := make([]error, len(others))
 	_ = wait.Each(others, func(c message.CompanyID) error {
-		p := message.New(message.PLEDGE)
+		p := message.New(message.PREPARE)
 		p.Txn, p.Value, p.Data = m.Txn, uint64(home), all[c]
 		a, err := h.sendPart(ctx, c, p)
 		if err == nil && message.Acks(a.Length) == message.AcksAll {
@@ -373,7 +373,7 @@ func (h *Heap) sendPart(ctx context.Context, c message.CompanyID, m *message.Mes
 		if failed != nil || reply.Status != message.Done || reply.Value == 0 {
 			return a, err
 		}
-		end := message.FULFIL
+		end := message.COMMITPREPARED
 		if reply.Value == 2 {
 			end = message.ABORT
 		}
@@ -455,7 +455,7 @@ func (r *request) resolveRead(ctx context.Context, a *message.Message) *message.
 		}
 		switch reply.Value {
 		case 1:
-			if r.h.sendTxnOp(ctx, r.company, message.FULFIL, d.Txn) != nil { // its home will complete it
+			if r.h.sendTxnOp(ctx, r.company, message.COMMITPREPARED, d.Txn) != nil { // its home will complete it
 				return nil
 			}
 			m := *r.m

@@ -43,7 +43,7 @@ type stepKey struct {
 }
 
 // stepOps are the operations that determine a transaction's outcome. Do not reorder them: sequence numbers depend on the order.
-var stepOps = [...]message.Op{message.RESERVE, message.PLEDGE, message.CHANGE}
+var stepOps = [...]message.Op{message.RESERVE, message.PREPARE, message.CHANGE}
 
 func (s *txSteps) do(ctx context.Context, h *Heap, c message.CompanyID, m *message.Message) (*message.Message, error) {
 	kind := slices.Index(stepOps[:], m.Op)
@@ -89,10 +89,10 @@ func (s *txSteps) noteReply(c message.CompanyID, op message.Op, a *message.Messa
 	defer s.mu.Unlock()
 	switch {
 	case a.Status == message.Done:
-		if a.Length > 0 && op != message.PLEDGE && op != message.LOOK {
+		if a.Length > 0 && op != message.PREPARE && op != message.LOOK {
 			s.lastVersion[c] = a.Length
 		}
-	case op != message.PLEDGE && op != message.CHANGE && op != message.LOOK:
+	case op != message.PREPARE && op != message.CHANGE && op != message.LOOK:
 	case a.Status == message.Elsewhere:
 		s.spanned = true
 	case a.Status == message.Conflict && !a.Txn.IsZero():

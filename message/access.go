@@ -48,12 +48,12 @@ func (a Access) Permit(need Access, credential, what string) error {
 func (m *Message) Needs() Access {
 	need := specs[m.Op].Access
 	switch m.Op {
-	case CHANGE, PLEDGE: // a reader takes locks if the data keeps changing while it reads
+	case CHANGE, PREPARE: // a reader takes locks if the data keeps changing while it reads
 		items, err := ParseItems(m.Data)
 		if err == nil && m.Flags&Receipt == 0 && !slices.ContainsFunc(items, func(x Item) bool { return x.Changes() }) {
 			return ReadOnly
 		}
-	case FULFIL, ABORT, OUTCOME, FINISH: // a reader releases those locks
+	case COMMITPREPARED, ABORT, OUTCOME, FINISH: // a reader releases those locks
 		if m.Address == 0 && m.Flags&Receipt == 0 {
 			return ReadOnly
 		}
@@ -80,7 +80,7 @@ func (m *Message) Needs() Access {
 			return Admin
 		}
 	case REGKEY:
-		if m.Value != KeyList && m.Value != KeyLeave {
+		if m.Value != KeyRegister && m.Value != KeyUnregister {
 			return Admin
 		}
 	case REGLIARS:

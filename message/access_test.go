@@ -9,10 +9,10 @@ func TestNeeds(t *testing.T) {
 		m    Message
 		want Access
 	}{
-		"a lock":                    {Message{Op: PLEDGE, Data: check}, ReadOnly},
+		"a lock":                    {Message{Op: PREPARE, Data: check}, ReadOnly},
 		"checks":                    {Message{Op: CHANGE, Data: check}, ReadOnly},
 		"a write after a check":     {Message{Op: CHANGE, Data: write}, ReadWrite},
-		"a prepared write":          {Message{Op: PLEDGE, Data: write}, ReadWrite},
+		"a prepared write":          {Message{Op: PREPARE, Data: write}, ReadWrite},
 		"damaged items":             {Message{Op: CHANGE, Data: write[:len(write)-1]}, ReadWrite},
 		"a receipt":                 {Message{Op: CHANGE, Data: check, Flags: Receipt}, ReadWrite},
 		"the end of a transaction":  {Message{Op: FINISH}, ReadOnly},
@@ -21,8 +21,8 @@ func TestNeeds(t *testing.T) {
 		"starting the monkey":       {Message{Op: MONKEY, Data: []byte(`{"do":"","DO":"start"}`)}, Admin},
 		"starting mapd":             {Message{Op: MAPD, Value: 1}, ReadWrite},
 		"a step of mapd":            {Message{Op: MAP, Value: MapSave}, Admin},
-		"listing a writer":          {Message{Op: REGKEY, Value: KeyList}, ReadWrite},
-		"admitting a writer":        {Message{Op: REGKEY, Value: KeyAdmit}, Admin},
+		"listing a writer":          {Message{Op: REGKEY, Value: KeyRegister}, ReadWrite},
+		"admitting a writer":        {Message{Op: REGKEY, Value: KeyUnban}, Admin},
 		"forgiving a liar":          {Message{Op: REGLIARS, Value: LiarsForgive}, Admin},
 		"a table":                   {Message{Op: TABLEADD, Data: JSON(Table{})}, ReadWrite},
 		"a mirror of other cluster": {Message{Op: TABLEADD, Data: JSON(Table{Pager: &Pager{Kind: "remote"}})}, Admin},

@@ -5,14 +5,14 @@ package message
 type Acks uint8
 
 const (
-	AcksAsSet    Acks = iota // use the cluster's setting
+	AcksDefault  Acks = iota // use the cluster's setting
 	AcksMajority             // a majority of the owners
 	AcksAll                  // all voting owners
 
 	acksEnd
 )
 
-var acksNames = [...]string{AcksAsSet: "", AcksMajority: "majority", AcksAll: "all"}
+var acksNames = [...]string{AcksDefault: "", AcksMajority: "majority", AcksAll: "all"}
 
 func (a Acks) String() string {
 	if a < acksEnd {
@@ -27,9 +27,9 @@ func (a Acks) Valid() bool { return a < acksEnd }
 // MarshalText encodes a as its name.
 func (a Acks) MarshalText() ([]byte, error) { return []byte(a.String()), nil }
 
-// UnmarshalText accepts the same names as ParseAcks, and empty text for AcksAsSet.
+// UnmarshalText accepts the same names as ParseAcks, and empty text for AcksDefault.
 func (a *Acks) UnmarshalText(b []byte) (err error) {
-	if *a = AcksAsSet; len(b) > 0 {
+	if *a = AcksDefault; len(b) > 0 {
 		*a, err = ParseAcks(string(b))
 	}
 	return err
@@ -42,10 +42,10 @@ func ParseAcks(word string) (Acks, error) {
 			return a, nil
 		}
 	}
-	return AcksAsSet, Errorf(InvalidArgument, "invalid acks setting %s: expected majority or all", Quote(word))
+	return AcksDefault, Errorf(InvalidArgument, "invalid acks setting %s: expected majority or all", Quote(word))
 }
 
 // All reports whether every voting owner must apply a change, given the cluster's acks setting.
 func (a Acks) All(setting string) bool {
-	return a == AcksAll || a == AcksAsSet && setting == acksNames[AcksAll]
+	return a == AcksAll || a == AcksDefault && setting == acksNames[AcksAll]
 }

@@ -477,7 +477,7 @@
 //	runs         78 TAKE, 79 TELL: section 11
 //	registers    41 REGTAG, 42 REGGET, 43 REGPUT, 44 REGCONF, 45 REGLIST: section 6
 //	snapshots    13 SNAP, 87 KEPT, 88 FETCH, 89 STORE, 90 KEEP, 91 FORGET, 92 RESTORE, 93 SCHEDULE, 96 CHECK: section 15
-//	transactions 98 CHANGE, 99 PLEDGE, 100 FULFIL, 101 LOOK, 102 GET, 103 SCAN, 110 REFRESH: section 17
+//	transactions 98 CHANGE, 99 PREPARE, 100 COMMITPREPARED, 101 LOOK, 102 GET, 103 SCAN, 110 REFRESH: section 17
 //	receipts     106 SIGN, 107 PROVE, 108 LEAVES: section 18
 //	changes      109 FEED, 112 SEEK: section 19
 //	pagers       131 PAGER: section 24
@@ -519,6 +519,8 @@
 //
 // In BOOT and ADMIT, value is the newest format that the sender's program supports. A program that supports at most format 5
 // sends 0. The request is refused if the program does not support the cluster's format.
+//
+// Traces and error texts show PREPARE and COMMITPREPARED under their former names, 99 PLEDGE and 100 FULFIL.
 //
 // A node treats 0 NONE like TEST.
 package message

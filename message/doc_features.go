@@ -76,27 +76,27 @@
 // A transaction over several companies uses two-phase commit. One company, the home, is the coordinator, and the others are
 // participants. The client's CHANGE request identifies the transaction:
 //
-//	PLEDGE  company, txn, value, data prepare, to each participant; value is the home. Validates and stores the items. Until
+//	PREPARE company, txn, value, data to each participant; value is the home. Validates and stores the items. Until
 //	                                  the home decides, checked data cannot change, and data to be changed can be neither read
 //	                                  nor changed. Length 2 in the reply: every owner must have it before it is acknowledged
 //	CHANGE  company, txn, blocks, data, index  to the home: validates, applies and decides in one entry. Blocks lists the
 //	                                  participants. Index is any log index of the home from when the transaction began. Aborted
 //	                                  means that the heap was restored since, or that others aborted the transaction
-//	FULFIL  company, txn              commit, to each participant: applies the prepared items. From format 6 on, length is the
+//	COMMITPREPARED company, txn       to each participant: applies the prepared items. From format 6 on, length is the
 //	                                  last key's version
 //	FINISH  company, txn              to the home: all participants have committed
 //
-// A PLEDGE whose only item is a CheckKeys of size 0 locks that key range against new changes. From format 6 on, it is granted
+// A PREPARE whose only item is a CheckKeys of size 0 locks that key range against new changes. From format 6 on, it is granted
 // even while transactions that were prepared earlier change keys in the range.
 //
-// From format 6 on, each entry has a work budget. The reply to a CHANGE or PLEDGE that exceeds the remaining budget is Busy.
+// From format 6 on, each entry has a work budget. The reply to a CHANGE or PREPARE that exceeds the remaining budget is Busy.
 //
 // ABORT aborts a prepared transaction, and OUTCOME asks the home for its decision, as in section 5. The reply to a READ that
 // overlaps prepared changes is Retry. Its data has the bytes without those changes, followed by each in-doubt transaction
 // (Doubt). The client then sends a LOOK to the home of each, and acts on the reply's value:
 //
 //   - 0: the transaction is undecided. If all are, the bytes are the result of the read.
-//   - 1: it has committed. Send FULFIL to the company that was read, and read again.
+//   - 1: it has committed. Send COMMITPREPARED to the company that was read, and read again.
 //   - 2: it has ended. Read again. If it is still in the way, it was aborted, and the bytes are correct.
 //
 // LOOK also has these forms:
@@ -125,26 +125,26 @@
 //
 // From format 6 on, a key may have a deadline in Unix milliseconds. A SetKey sets it with a TTL or a deadline, and clears it
 // otherwise. An ExtendKey gives an existing key a new TTL and keeps its version. A TTL counts from the time that the leader
-// stamps on the entry of the CHANGE or PLEDGE (Batch). A SetKey or DropKey with a version moves a key between companies.
+// stamps on the entry of the CHANGE or PREPARE (Batch). A SetKey or DropKey with a version moves a key between companies.
 //
 //	REAP    company, data             from a leader into its log: up to 512 DropKey items. Each removes its key if the key still
 //	                                  has the item's version and deadline, and no prepared transaction needs it
 //
-// From format 6 on, the slots of a table can move (package slots). A company replies Elsewhere to a GET, LOOK, CHANGE or PLEDGE
+// From format 6 on, the slots of a table can move (package slots). A company replies Elsewhere to a GET, LOOK, CHANGE or PREPARE
 // about a key that it does not own: value is the company to ask, and blocks say which items belong where. With value 0, Elsewhere
 // refuses a SCAN, a range lock or a change of the table's marker whose Item.Route leaves out some of the table's companies. Other
 // checks of such a range are a Conflict. The value of a GET is its Item.Route.
 //
-// The PLEDGE that moves a batch of keys ends with MoveKeys items. They lock their ranges, and FULFIL removes the keys in them
+// The PREPARE that moves a batch of keys ends with MoveKeys items. They lock their ranges, and COMMITPREPARED removes the keys in them
 // that the preceding placement record assigns to another company. A CHANGE that sets a placement record is Aborted if its index
 // is from another generation of the company.
 //
-//	OUTBOUND company, data, value, size  data is that of such a PLEDGE. The reply's data is the key that follows a batch of at most
+//	OUTBOUND company, data, value, size  data is that of such a PREPARE. The reply's data is the key that follows a batch of at most
 //	                                  value keys and size bytes; it is empty if all keys fit into the batch
 //	OUTBOUND company, txn             the keys that txn will remove, as SetKey items; value counts them, size is their size, and length
 //	                                  is the company's newest version or index. Conflict while other transactions lock some of them
 //
-// A read that finds an expired key waits for its removal; a CHANGE or PLEDGE removes it first. If the key of a GET has a
+// A read that finds an expired key waits for its removal; a CHANGE or PREPARE removes it first. If the key of a GET has a
 // deadline, the reply's token is the remaining milliseconds plus 1. In the reply to a SCAN, token is the leader's time if any key
 // of the company has a deadline.
 //

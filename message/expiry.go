@@ -70,7 +70,7 @@ func TimeLeft(deadline, now uint64) time.Duration {
 // NeedsFormat6 reports whether a request has items that older formats lack: a TTL, an ExtendKey, or any part of a slot move. It
 // does not allocate, because leaders call it for every change. Its result for malformed items is unspecified.
 func (m *Message) NeedsFormat6() bool {
-	if m.Op != CHANGE && m.Op != PLEDGE {
+	if m.Op != CHANGE && m.Op != PREPARE {
 		return false
 	}
 	for b := m.Data; len(b) > 0; {

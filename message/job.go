@@ -115,6 +115,6 @@ func CheckJobName(name string) error {
 
 // The Value of an error reply to JOB or JOBRUN. If it is 0, the job may have had effects.
 const (
-	JobNotBegun = 1 // the job did not start
-	JobLeft     = 2 // the node is stopping or has stalled, and the job has written nothing, so another node can run it
+	JobNotStarted = 1 // the job did not start
+	JobAbandoned  = 2 // the node is stopping or has stalled, and the job has written nothing, so another node can run it
 )

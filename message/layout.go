@@ -10,5 +10,5 @@ type Layout struct {
 	Holes int    `json:"holes"` // free ranges between allocations
 }
 
-// MostCells is the maximum number of cells in a Layout.
-const MostCells = 512
+// MaxCells is the maximum number of cells in a Layout.
+const MaxCells = 512

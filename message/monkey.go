@@ -2,12 +2,12 @@ package message
 
 // MonkeyRequest is the Data of MONKEY. If Do is empty, it only queries the monkey's status.
 type MonkeyRequest struct {
-	Do      MonkeyDeed `json:"do,omitempty"`
-	EveryMS int64      `json:"every_ms,omitempty"` // the mean interval between the starts of faults; 0 means 30 s
-	Faults  string     `json:"faults,omitempty"`   // the kinds of faults, in a drill's syntax; empty for the default kinds
-	At      string     `json:"at,omitempty"`       // MonkeyLeaders or MonkeyBackups; empty for any node
-	Seed    uint64     `json:"seed,omitempty"`     // 0 lets the launcher choose one
-	ForMS   int64      `json:"for_ms,omitempty"`   // 0 means until it is stopped
+	Do      MonkeyCommand `json:"do,omitempty"`
+	EveryMS int64         `json:"every_ms,omitempty"` // the mean interval between the starts of faults; 0 means 30 s
+	Faults  string        `json:"faults,omitempty"`   // the kinds of faults, in a drill's syntax; empty for the default kinds
+	At      string        `json:"at,omitempty"`       // MonkeyLeaders or MonkeyBackups; empty for any node
+	Seed    uint64        `json:"seed,omitempty"`     // 0 lets the launcher choose one
+	ForMS   int64         `json:"for_ms,omitempty"`   // 0 means until it is stopped
 }
 
 // The bounds of MonkeyRequest.EveryMS.
@@ -16,13 +16,13 @@ const (
 	MonkeySlowestMS = 3600 * 1000
 )
 
-// MonkeyDeed is a command to the monkey.
-type MonkeyDeed string
+// MonkeyCommand is a command to the monkey.
+type MonkeyCommand string
 
 // The commands.
 const (
-	MonkeyStart MonkeyDeed = "start"
-	MonkeyStop  MonkeyDeed = "stop"
+	MonkeyStart MonkeyCommand = "start"
+	MonkeyStop  MonkeyCommand = "stop"
 )
 
 // The values of MonkeyRequest.At, which select the nodes that the monkey targets.

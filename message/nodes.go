@@ -11,9 +11,9 @@ func (d *Directory) Present() []Node {
 	return nodes
 }
 
-// MasterNow returns the master, which is the preferred leader of all companies that it owns. It returns false if there is no
+// ActiveMaster returns the master, which is the preferred leader of all companies that it owns. It returns false if there is no
 // master, or if that node is leaving or has left.
-func (d *Directory) MasterNow() (NodeID, bool) {
+func (d *Directory) ActiveMaster() (NodeID, bool) {
 	if d.Master == nil {
 		return NoNode, false
 	}

@@ -130,12 +130,12 @@ const (
 
 	MONKEY // launcher: start, stop or query the injection of random faults, as Data (MonkeyRequest) says
 
-	CHANGE // apply the items in Data atomically; with Txn, this is the commit decision and Blocks lists the participants: section 17
-	PLEDGE // prepare: validate and lock the items in Data for Txn, whose coordinator is company Value
-	FULFIL // commit the prepared items of Txn, which its coordinator has decided to commit
-	LOOK   // validate the checks in Data without changing anything
-	GET    // return the value of the key in Data
-	SCAN   // list the keys in the range of the CheckKeys item in Data
+	CHANGE         // apply the items in Data atomically; with Txn, this is the commit decision and Blocks lists the participants: section 17
+	PREPARE        // validate and lock the items in Data for Txn, whose coordinator is company Value
+	COMMITPREPARED // commit the prepared items of Txn, which its coordinator has decided to commit
+	LOOK           // validate the checks in Data without changing anything
+	GET            // return the value of the key in Data
+	SCAN           // list the keys in the range of the CheckKeys item in Data
 
 	TABLEADD  // directory: create the table described in Data, or give its values a newer type
 	TABLEDROP // directory: drop the table named in Data
@@ -239,24 +239,24 @@ var specs = [math.MaxUint8 + 1]Spec{
 	NAMES: unlogged("NAMES", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
 	TAGS:  unlogged("TAGS", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 
-	// Transactions, keys, tables and documents.
-	CHANGE:    logged("CHANGE", ToCompany, FromAnyone, ReadWrite, "change", withReceipt, noDoubt, withTransactions),
-	PLEDGE:    logged("PLEDGE", ToCompany, FromAnyone, ReadWrite, "pledge", noReceipt, noDoubt, withTransactions),
-	FULFIL:    logged("FULFIL", ToCompany, FromAnyone, ReadWrite, "change", noReceipt, noDoubt, withTransactions),
-	PAGEOUT:   logged("PAGEOUT", ToOwnLog, FromNobody, Admin, "write back", noReceipt, noDoubt, withTransactions),
-	REAP:      logged("REAP", ToOwnLog, FromNobody, Admin, "expire keys", noReceipt, noDoubt, since(6, "expiring keys")),
-	TABLEADD:  logged("TABLEADD", ToDirectory, FromAnyone, ReadWrite, "make a table", noReceipt, noDoubt, checkedOnApply),
-	TABLEDROP: logged("TABLEDROP", ToDirectory, FromAnyone, ReadWrite, "drop a table", noReceipt, noDoubt, checkedOnApply),
-	TABLEMOVE: logged("TABLEMOVE", ToDirectory, FromAnyone, Admin, "move keys", noReceipt, noDoubt, since(6, "moving keys between companies")),
-	LOOK:      unlogged("LOOK", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
-	GET:       unlogged("GET", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
-	SCAN:      unlogged("SCAN", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
-	OUTBOUND:  unlogged("OUTBOUND", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
-	REFRESH:   unlogged("REFRESH", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
-	FEED:      unlogged("FEED", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
-	PIN:       unlogged("PIN", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
-	PAGER:     unlogged("PAGER", ToNode, FromAnyone, ReadOnly, repeatable, refuseLate),
-	SEEK:      unlogged("SEEK", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
+	// Transactions, keys, tables and documents. Two rows keep their released names, which traces and stored refusals contain.
+	CHANGE:         logged("CHANGE", ToCompany, FromAnyone, ReadWrite, "change", withReceipt, noDoubt, withTransactions),
+	PREPARE:        logged("PLEDGE", ToCompany, FromAnyone, ReadWrite, "pledge", noReceipt, noDoubt, withTransactions),
+	COMMITPREPARED: logged("FULFIL", ToCompany, FromAnyone, ReadWrite, "change", noReceipt, noDoubt, withTransactions),
+	PAGEOUT:        logged("PAGEOUT", ToOwnLog, FromNobody, Admin, "write back", noReceipt, noDoubt, withTransactions),
+	REAP:           logged("REAP", ToOwnLog, FromNobody, Admin, "expire keys", noReceipt, noDoubt, since(6, "expiring keys")),
+	TABLEADD:       logged("TABLEADD", ToDirectory, FromAnyone, ReadWrite, "make a table", noReceipt, noDoubt, checkedOnApply),
+	TABLEDROP:      logged("TABLEDROP", ToDirectory, FromAnyone, ReadWrite, "drop a table", noReceipt, noDoubt, checkedOnApply),
+	TABLEMOVE:      logged("TABLEMOVE", ToDirectory, FromAnyone, Admin, "move keys", noReceipt, noDoubt, since(6, "moving keys between companies")),
+	LOOK:           unlogged("LOOK", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
+	GET:            unlogged("GET", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
+	SCAN:           unlogged("SCAN", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
+	OUTBOUND:       unlogged("OUTBOUND", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
+	REFRESH:        unlogged("REFRESH", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
+	FEED:           unlogged("FEED", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
+	PIN:            unlogged("PIN", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
+	PAGER:          unlogged("PAGER", ToNode, FromAnyone, ReadOnly, repeatable, refuseLate),
+	SEEK:           unlogged("SEEK", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
 
 	// Receipts.
 	SIGN:   unlogged("SIGN", ToNode, FromAnyone, ReadOnly, repeatable, allowLate),

@@ -67,10 +67,10 @@ type Writer struct {
 
 // The steps of REGKEY, in its Value. Its Data is a Writer.
 const (
-	KeyList  = iota // register the key as a writer
-	KeyLeave        // unregister it, because its process is exiting
-	KeyShut         // ban it from writing
-	KeyAdmit        // lift the ban
+	KeyRegister   = iota // register the key as a writer
+	KeyUnregister        // unregister it, because its process is exiting
+	KeyBan               // ban it from writing
+	KeyUnban             // lift the ban
 )
 
 // The steps of REGLIARS, in its Value.

@@ -13,10 +13,10 @@ const MaxNote = 200
 
 // Steps of SNAP, in Value.
 const (
-	SnapHold    = 1 // freeze the company; Token identifies the freeze, which lasts at most Length milliseconds (0: no limit)
-	SnapCut     = 2 // capture the company's state, and unfreeze it
-	SnapCutHeld = 3 // capture its state, and leave it frozen
-	SnapLetGo   = 4
+	SnapHold        = 1 // freeze the company; Token identifies the freeze, which lasts at most Length milliseconds (0: no limit)
+	SnapCapture     = 2 // capture the company's state, and unfreeze it
+	SnapCaptureHeld = 3 // capture its state, and leave it frozen
+	SnapRelease     = 4 // unfreeze it
 )
 
 // Snapshot is an entry in the directory's list of snapshots. A snapshot is a point-in-time copy of the whole heap.

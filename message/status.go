@@ -45,9 +45,9 @@ type NodeStatus struct {
 	Control     string          `json:"control,omitempty"`  // where the launcher accepts kill, revive, pause and resume
 	Replicas    []ReplicaStatus `json:"replicas"`
 	// Detector is this node's failure detector's view of the other nodes.
-	Detector []Belief `json:"detector,omitempty"`
-	Jobs     int      `json:"jobs,omitempty"` // jobs running on this node
-	TimeMS   int64    `json:"time_ms"`        // when the status was taken, in Unix milliseconds
+	Detector []PeerState `json:"detector,omitempty"`
+	Jobs     int         `json:"jobs,omitempty"` // jobs running on this node
+	TimeMS   int64       `json:"time_ms"`        // when the status was taken, in Unix milliseconds
 	// DiskFree and DiskTotal describe the file system that holds the node's files, in bytes. They are 0 if unknown.
 	DiskFree  uint64 `json:"disk_free"`
 	DiskTotal uint64 `json:"disk_total"`
@@ -93,8 +93,8 @@ type Delay struct {
 	US   int64  `json:"us"` // microseconds
 }
 
-// Belief is a failure detector's view of another node, and how long it has held that view.
-type Belief struct {
+// PeerState is a failure detector's view of another node, and how long it has held that view.
+type PeerState struct {
 	Node  NodeID `json:"node"`
 	State string `json:"state"` // alive, suspect, dead, unknown
 	ForMS int64  `json:"for_ms"`

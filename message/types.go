@@ -525,9 +525,9 @@ func (d *Directory) Links() []Edge {
 	return edges
 }
 
-// Patience returns the number of milliseconds for which a node may be dead before its replicas are replaced. ever is false if
+// ReplacementDelay returns the number of milliseconds for which a node may be dead before its replicas are replaced. ever is false if
 // they are never replaced.
-func (s Settings) Patience() (ms int64, ever bool) {
+func (s Settings) ReplacementDelay() (ms int64, ever bool) {
 	switch {
 	case s.ReplaceAfter < 0:
 		return 0, false

@@ -15,7 +15,7 @@ func TestEveryLoggedOperationHasAFormat(t *testing.T) {
 		0: {message.MALLOC, message.FREE, message.WRITE, message.RESERVE, message.COMMIT, message.CONFIRM, message.ABORT, message.OUTCOME,
 			message.DROP, message.FINISH, message.TERM, message.CAS, message.ADD, message.LEASE, message.RELEASE, message.EXPIRE, message.CAPACITY,
 			message.RUN, message.CLAIM, message.SETTLE}, // runs are a setting, which format 3 refuses
-		5: {message.SNAP, message.CHANGE, message.PLEDGE, message.FULFIL, message.PAGEOUT, message.MAP},
+		5: {message.SNAP, message.CHANGE, message.PREPARE, message.COMMITPREPARED, message.PAGEOUT, message.MAP},
 		6: {message.TAG, message.RECORD},
 		byDirectory: {message.BOOT, message.REPLACE, message.RETIRE, message.REGCHANGE, message.REGDONE, message.JOBADD, message.JOBDROP,
 			message.ADMIT, message.DISMISS, message.GONE, message.MOVE, message.FOUND, message.RECOVER, message.NAME, message.UPGRADE,

@@ -134,7 +134,7 @@ func TestHeapOverCapacityAfterUpgrade(t *testing.T) {
 			t.Fatalf("format 5 accepted only %d bytes of keys", keys)
 		}
 		a.Do(t, `POST /v1/malloc {"size":100000}`)
-		old := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, ""))
+		old := testcluster.Must[client.CreatedSnapshot](t)(heap.Snap(ctx, ""))
 		testcluster.Must[int](t)(heap.Raise(ctx))
 		for _, n := range a.Nodes {
 			a.Wait("every node knows the format", func() bool { return n.CachedDirectory().Format() == directory.Latest })

@@ -153,7 +153,7 @@ func (n *Node) readyToTakeOver(ctx context.Context, c *message.Company, leader m
 
 // isMaster reports whether this node is the master.
 func (n *Node) isMaster(d *message.Directory) bool {
-	id, ok := d.MasterNow()
+	id, ok := d.ActiveMaster()
 	return ok && id == n.cfg.ID
 }
 
@@ -164,6 +164,6 @@ func isStableVoter(c *message.Company, node message.NodeID, replica uint64) bool
 
 // ownedByMaster reports whether the master is an owner of c, and therefore leads it whenever it is up.
 func ownedByMaster(d *message.Directory, c *message.Company) bool {
-	id, ok := d.MasterNow()
+	id, ok := d.ActiveMaster()
 	return ok && slices.Contains(c.OwnerNodes(), id)
 }

@@ -52,7 +52,7 @@ func TestMasterRegainsLeadership(t *testing.T) {
 		h.Wait("the master's return", func() bool { return len(leads(2)) == all })
 		t.Logf("back after %v", time.Since(begin))
 
-		if err := n.Heap().LeadFreely(t.Context()); err != nil {
+		if err := n.Heap().ClearMaster(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		h.Wait("node 2 to learn that it is no longer the master", func() bool { return !h.Nodes[2].IsMaster() })

@@ -56,12 +56,12 @@ func (n *Node) suspectOrDead(id message.NodeID) bool {
 }
 
 // detectorView returns the failure detector's state for each other node, for STATUS.
-func (n *Node) detectorView() []message.Belief {
+func (n *Node) detectorView() []message.PeerState {
 	now := time.Now()
-	var all []message.Belief
+	var all []message.PeerState
 	for _, s := range n.members.View() {
 		if s.Node != n.cfg.ID {
-			all = append(all, message.Belief{Node: s.Node, State: s.State.String(), ForMS: now.Sub(s.Since).Milliseconds()})
+			all = append(all, message.PeerState{Node: s.Node, State: s.State.String(), ForMS: now.Sub(s.Since).Milliseconds()})
 		}
 	}
 	return all

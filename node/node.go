@@ -186,7 +186,7 @@ const maxQueries = 8 // concurrent slow requests, such as SQL and LOG; further o
 
 // Start opens the node's files and begins to serve. It returns before the node has caught up: see Ready.
 func Start(cfg Config) (_ *Node, err error) {
-	if message.AcksAsSet.All(cfg.Settings.Acks) {
+	if message.AcksDefault.All(cfg.Settings.Acks) {
 		cfg.Settings.Runs = 0 // no owner acknowledges an allocation from preallocated blocks
 	}
 	n := &Node{cfg: cfg, stats: stats.New(), started: time.Now(), querySlots: make(chan struct{}, maxQueries),
@@ -441,7 +441,7 @@ func (n *Node) Close() {
 	n.tasks.Wait()
 	for _, h := range []*client.Heap{n.heap, n.nearHeap} {
 		if h != nil {
-			h.Rest()
+			h.StopBackground()
 		}
 	}
 	if n.runs != nil {

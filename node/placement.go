@@ -39,7 +39,7 @@ func (n *Node) planPlacement() {
 			if c.Op == message.NONE {
 				return
 			}
-			if err := n.heap.Carry(ctx, c); err != nil {
+			if err := n.heap.CommitPlanned(ctx, c); err != nil {
 				if message.CodeOf(err) != message.Stale && n.ctx.Err() == nil {
 					n.cfg.Log.Warn("failed to plan a placement change", "change", c, "error", err)
 				}
@@ -97,7 +97,7 @@ func directoryOf(r *owner.Replica) (d *message.Directory) {
 // lostNodes returns the nodes that have been dead long enough to be replaced. For that whole time, the failure detector must have
 // considered them dead or unknown, and the transport must have received nothing from them.
 func (n *Node) lostNodes() map[message.NodeID]bool {
-	ms, enabled := n.cfg.Settings.Patience() // from the process, because settings that may change between starts are not in the log
+	ms, enabled := n.cfg.Settings.ReplacementDelay() // from the process, because settings that may change between starts are not in the log
 	if !enabled {
 		return nil
 	}

@@ -34,7 +34,7 @@ func (n *Node) handleReadOnly(m *message.Message, reply func(*message.Message)) 
 func (n *Node) confine(m *message.Message, reply func(*message.Message)) {
 	d := n.directory.Load()
 	unknown := func(b message.Block) bool { return d.Company(b.Company) == nil }
-	if m.Op == message.PLEDGE && m.Value >= uint64(len(d.Companies)) || slices.ContainsFunc(m.Blocks, unknown) { // such a transaction could never be resolved
+	if m.Op == message.PREPARE && m.Value >= uint64(len(d.Companies)) || slices.ContainsFunc(m.Blocks, unknown) { // such a transaction could never be resolved
 		reply(m.Answer(message.Unavailable, fmt.Sprintf("node %s does not know a company of the transaction; nothing was changed", n.cfg.ID)))
 		return
 	}

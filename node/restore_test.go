@@ -26,7 +26,7 @@ func TestRestore(t *testing.T) {
 		if _, err := heap.WriteAt(ctx, []byte("before"), old.Address); err != nil {
 			t.Fatal(err)
 		}
-		snap := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, "all was well"))
+		snap := testcluster.Must[client.CreatedSnapshot](t)(heap.Snap(ctx, "all was well"))
 		if _, err := heap.WriteAt(ctx, []byte("behind"), old.Address); err != nil {
 			t.Fatal(err)
 		}

@@ -55,7 +55,7 @@ func TestEveryLoggedOperationHasAHolderRule(t *testing.T) {
 	for _, op := range []message.Op{
 		message.MALLOC, message.WRITE, message.CAS, message.ADD, message.RESERVE, message.COMMIT, message.CONFIRM, message.ABORT,
 		message.OUTCOME, message.DROP, message.FINISH, message.TERM, message.EXPIRE, message.CAPACITY, message.SNAP, message.CHANGE,
-		message.PLEDGE, message.FULFIL, message.PAGEOUT, message.MAP, message.TAG, message.REAP, message.RECORD, message.BOOT, message.REPLACE,
+		message.PREPARE, message.COMMITPREPARED, message.PAGEOUT, message.MAP, message.TAG, message.REAP, message.RECORD, message.BOOT, message.REPLACE,
 		message.RETIRE, message.REGCHANGE, message.REGDONE, message.JOBADD, message.JOBDROP, message.ADMIT, message.DISMISS,
 		message.GONE, message.MOVE, message.FOUND, message.RECOVER, message.NAME, message.UPGRADE, message.KEEP, message.FORGET,
 		message.RESTORE, message.SCHEDULE, message.MASTER, message.TABLEADD, message.TABLEDROP, message.REGKEY,

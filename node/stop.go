@@ -111,7 +111,7 @@ func (n *Node) candidates(ctx context.Context, d *message.Directory, nodes []mes
 	var mu sync.Mutex
 	var asked sync.WaitGroup
 	all := map[message.NodeID]*candidate{}
-	master, hasMaster := d.MasterNow()
+	master, hasMaster := d.ActiveMaster()
 	for _, id := range nodes {
 		asked.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, peerTimeout)
@@ -203,7 +203,7 @@ func (n *Node) admitJob(m *message.Message, reply func(*message.Message)) func(*
 		return answer
 	}
 	a := m.Answer(message.Unavailable, fmt.Sprintf("node %s is shutting down; nothing was changed", n.cfg.ID))
-	a.Value = message.JobLeft
+	a.Value = message.JobAbandoned
 	answer(a)
 	return nil
 }

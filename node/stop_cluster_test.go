@@ -18,7 +18,7 @@ func TestDrain(t *testing.T) {
 			h.Wait("a complete drain", func() bool { return n.Drain(t.Context()) == nil })
 			answer := make(chan *message.Message, 1)
 			n.Handle(message.New(message.JOB), func(a *message.Message) { answer <- a })
-			if a := <-answer; a.Status != message.Unavailable || a.Value != message.JobLeft {
+			if a := <-answer; a.Status != message.Unavailable || a.Value != message.JobAbandoned {
 				t.Errorf("a new job on the draining node %s: %v", id, a)
 			}
 		}

@@ -58,5 +58,5 @@ type Backend interface {
 type Launcher struct {
 	States    func(ctx context.Context) ([]control.Node, error)
 	Faults    func(ctx context.Context) ([]health.Fault, error)
-	Chronicle func(ctx context.Context, after uint64, wait time.Duration) ([]message.Happening, error)
+	Chronicle func(ctx context.Context, after uint64, wait time.Duration) ([]message.LauncherEvent, error)
 }

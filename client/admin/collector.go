@@ -34,8 +34,8 @@ type collector struct {
 
 	firstPicture chan struct{} // closed by the first call of annotate
 
-	mu        sync.Mutex          // guards what follows
-	chronicle []message.Happening // pending for annotate, like elections
+	mu        sync.Mutex              // guards what follows
+	chronicle []message.LauncherEvent // pending for annotate, like elections
 	elections []message.Tenure
 	leaders   []companyLeader // from the last picture
 	occupancy map[message.CompanyID]picture.Space
@@ -135,7 +135,7 @@ func (col *collector) annotate(s *picture.State) {
 func (ac AdminClient) collectOnce(all context.Context) (annotate func(*picture.State)) {
 	ctx, cancel := context.WithTimeout(all, rpc.StatusTimeout)
 	var (
-		chronicle []message.Happening
+		chronicle []message.LauncherEvent
 		elections []message.Tenure
 		wait      sync.WaitGroup
 	)

@@ -23,8 +23,8 @@ func TestPictureIncludesEvents(t *testing.T) {
 		return a
 	}}
 	two, later := message.NodeID(2), make(chan struct{})
-	chronicle := func(ctx context.Context, after uint64, wait time.Duration) ([]client.Happening, error) {
-		all := []client.Happening{{Number: 1, AtMS: 900, What: message.NodeKilled, Node: &two}, {Number: 2, AtMS: 2000, What: message.FaultBegan, Text: "slow 0 1 5ms"}}
+	chronicle := func(ctx context.Context, after uint64, wait time.Duration) ([]client.LauncherEvent, error) {
+		all := []client.LauncherEvent{{Number: 1, AtMS: 900, What: message.NodeKilled, Node: &two}, {Number: 2, AtMS: 2000, What: message.FaultBegan, Text: "slow 0 1 5ms"}}
 		if after == 0 {
 			return all[:1], nil
 		}

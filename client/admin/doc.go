@@ -8,7 +8,7 @@
 //	diagnostics  SQL, Log, Stats                           diagnostics.go
 //	history      Chronicle, Elections, TookOver            history.go
 //	monitoring   Picture, WatchPicture, Graph, WatchGraph  picture.go, graph.go
-//	leadership   Lead, LeadAll, LeadFreely, Failover       leadership.go, failover.go
+//	leadership   Lead, LeadAll, ClearMaster, Failover       leadership.go, failover.go
 //	repair       Verify, Recover                           verify.go, recovery.go
 //
 // Inspection must work when the cluster does not. So it asks the nodes directly and in parallel (scatter-gather), with short
@@ -20,7 +20,7 @@
 // (collector.go, occupancy.go). All of its goroutines have ended when it returns. The evaluation is in pure packages: health
 // computes the verdict, picture merges the reports, and dotgen renders the graphs.
 //
-// Only Lead, LeadAll, LeadFreely and Recover change the cluster. Recover is the only one that can lose acknowledged writes,
+// Only Lead, LeadAll, ClearMaster and Recover change the cluster. Recover is the only one that can lose acknowledged writes,
 // so it refuses while there is any evidence of a majority; docs/design/recovery.md has the argument.
 //
 // No method takes part in a transaction or reads a snapshot (SCOPE1 in package scope). Package control has the operations

@@ -15,7 +15,7 @@ import (
 
 // Chronicle returns the launcher's log of events on nodes and links; see [control.Client.Chronicle]. The error is
 // Unsupported if the cluster has no launcher.
-func (ac AdminClient) Chronicle(ctx context.Context, after uint64, wait time.Duration) ([]message.Happening, error) {
+func (ac AdminClient) Chronicle(ctx context.Context, after uint64, wait time.Duration) ([]message.LauncherEvent, error) {
 	if ac.backend.Launcher().Chronicle == nil {
 		return nil, control.NoLauncher(message.New(message.CHRONICLE))
 	}

@@ -79,7 +79,7 @@ const transferTimeout = 3 * time.Second
 
 // LeadAll makes a node the master (the preferred leader). The master leads all companies that it owns, including the
 // directory, and takes them back after an outage. LeadAll returns when the node leads them, or after a few seconds. The
-// choice lasts until the next LeadAll or LeadFreely.
+// choice lasts until the next LeadAll or ClearMaster.
 func (ac AdminClient) LeadAll(ctx context.Context, node message.NodeID) (Mastery, error) {
 	return idempotency.Decide(ctx, ac.backend, message.MASTER, func(b Backend) (Mastery, error) {
 		choice := message.New(message.MASTER)
@@ -133,8 +133,8 @@ func (ac AdminClient) transferAll(ctx context.Context, node message.NodeID) (Mas
 	return m, ctx.Err()
 }
 
-// LeadFreely clears the choice of a master. Companies keep their leaders until the next transfer or election.
-func (ac AdminClient) LeadFreely(ctx context.Context) error {
+// ClearMaster clears the choice of a master. Companies keep their leaders until the next transfer or election.
+func (ac AdminClient) ClearMaster(ctx context.Context) error {
 	reset := message.New(message.MASTER)
 	reset.Size = 1
 	if err := idempotency.Once(ctx, ac.backend, message.MASTER, func(b Backend) error { return b.Commit(ctx, reset) }); err != nil {
@@ -143,3 +143,6 @@ func (ac AdminClient) LeadFreely(ctx context.Context) error {
 	_, err := ac.backend.Decided(ctx)
 	return err
 }
+
+// Deprecated: Use [AdminClient.ClearMaster].
+func (ac AdminClient) LeadFreely(ctx context.Context) error { return ac.ClearMaster(ctx) }

@@ -13,7 +13,7 @@ const skewTolerance = 500 * time.Millisecond
 // Chronicle returns the launcher's events whose numbers are greater than after, oldest first. With after 0 it returns all
 // that the launcher retains, which are the last 256. If there are none, it waits up to wait for one (long polling). Times
 // are converted to this machine's clock.
-func (c *Client) Chronicle(ctx context.Context, after uint64, wait time.Duration) ([]message.Happening, error) {
+func (c *Client) Chronicle(ctx context.Context, after uint64, wait time.Duration) ([]message.LauncherEvent, error) {
 	m := message.New(message.CHRONICLE)
 	m.Data = message.JSON(message.ChronicleRequest{After: after, WaitMS: ceilMillis(wait)})
 	var all message.Chronicle
@@ -24,7 +24,7 @@ func (c *Client) Chronicle(ctx context.Context, after uint64, wait time.Duration
 }
 
 // correctSkew converts the times of events from the launcher's clock to the local one, which reads nowMS.
-func correctSkew(all message.Chronicle, nowMS int64) []message.Happening {
+func correctSkew(all message.Chronicle, nowMS int64) []message.LauncherEvent {
 	if ahead := all.NowMS - nowMS; max(ahead, -ahead) > skewTolerance.Milliseconds() {
 		for i := range all.Happenings {
 			all.Happenings[i].AtMS -= ahead

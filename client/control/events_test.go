@@ -13,7 +13,7 @@ func TestChronicleCorrectsClockSkew(t *testing.T) {
 		if off := x.launcher - 5000; off > 1000 || off < -1000 {
 			at += off
 		}
-		if got := correctSkew(message.Chronicle{NowMS: x.launcher, Happenings: []message.Happening{{AtMS: at}}}, 5000)[0].AtMS; got != x.want {
+		if got := correctSkew(message.Chronicle{NowMS: x.launcher, Happenings: []message.LauncherEvent{{AtMS: at}}}, 5000)[0].AtMS; got != x.want {
 			t.Errorf("the launcher's clock says %d, and it was at %d, not %d", x.launcher, got, x.want)
 		}
 	}

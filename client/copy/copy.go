@@ -39,7 +39,9 @@ type Options struct {
 	Yield time.Duration
 	// Lazy makes Edit return before the file is synced. A machine crash may then lose the last edits, but a program crash does not.
 	Lazy bool
-	// Mend enables repair: Open skips corrupt records instead of failing, and keeps the original file with the suffix .damaged.
+	// Repair makes Open skip corrupt records instead of failing, and keep the original file with the suffix .damaged.
+	Repair bool
+	// Deprecated: Use Repair.
 	Mend bool
 }
 
@@ -98,12 +100,12 @@ type Copy struct {
 }
 
 // Open opens or creates a copy. It needs no connection. Busy means that another process has the file open, and Corrupt that it is
-// damaged: see Options.Mend. When ctx ends, background work stops, as with Close.
+// damaged: see Options.Repair. When ctx ends, background work stops, as with Close.
 func Open(ctx context.Context, path string, up Upstream, o Options) (*Copy, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	f, err := openFile(path, o.Mend)
+	f, err := openFile(path, o.Repair || o.Mend)
 	if err != nil {
 		return nil, err
 	}
@@ -181,8 +183,11 @@ func (c *Copy) lockDocument(name string) (unlock func()) {
 	return func() { <-turn }
 }
 
-// Most is the maximum number of documents in a copy.
-const Most = 10_000
+// MaxDocuments is the maximum number of documents in a copy.
+const MaxDocuments = 10_000
+
+// Deprecated: Use [MaxDocuments].
+const Most = MaxDocuments
 
 // Entry returns a new document entry with a random ID and signature. v is marshaled as JSON, and its members become the entry's.
 func Entry(v any) client.DocumentEntry {
@@ -227,8 +232,8 @@ func (c *Copy) watchOne(name string) (more bool, err error) {
 	n := len(c.docs)
 	c.mu.Unlock()
 	ns, id, _ := strings.Cut(name, "/")
-	if id != "" && n >= Most {
-		return false, message.Errorf(message.InvalidArgument, "a copy holds at most %d documents, so %s cannot be added; open another copy for it", Most, message.Quote(name))
+	if id != "" && n >= MaxDocuments {
+		return false, message.Errorf(message.InvalidArgument, "a copy holds at most %d documents, so %s cannot be added; open another copy for it", MaxDocuments, message.Quote(name))
 	}
 	if id == "" {
 		if err := c.keeper.Follow(ns); err != nil {

@@ -270,7 +270,7 @@ func (j *file) handleDamage(repair bool) error {
 		return j.adopt()
 	}
 	if !repair {
-		return message.Errorf(message.Corrupt, "copy %s is corrupt at byte %d, but %d later records are readable; set Options.Mend to skip the corrupt part and keep a backup of the original file", j.path, j.size, len(good))
+		return message.Errorf(message.Corrupt, "copy %s is corrupt at byte %d, but %d later records are readable; set Options.Repair to skip the corrupt part and keep a backup of the original file", j.path, j.size, len(good))
 	}
 	for _, payload := range good {
 		if err := j.replay(payload); err != nil && message.CodeOf(err) != message.Corrupt {

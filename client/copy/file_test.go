@@ -87,9 +87,9 @@ func TestDamagedFile(t *testing.T) {
 		if now, err := os.ReadFile(path); err != nil || !bytes.Equal(now, bad) {
 			t.Fatalf("the damaged file was changed: %v", err)
 		}
-		c, path, err := reopened(t, bad, Options{Mend: true})
+		c, path, err := reopened(t, bad, Options{Repair: true})
 		if err != nil {
-			t.Fatalf("byte %d of %d with Mend: %v", at, len(b), err)
+			t.Fatalf("byte %d of %d with Repair: %v", at, len(b), err)
 		}
 		if d, err := c.Document(list); err == nil {
 			mended = max(mended, len(d.Entries))
@@ -109,7 +109,7 @@ func TestDamagedFile(t *testing.T) {
 
 func TestOtherFiles(t *testing.T) {
 	for text, code := range map[string]message.Code{"my diary\n": message.InvalidArgument, "dmalloc copy 9\nxyz": message.Unsupported, "": message.Done, "dmallo": message.Done} {
-		c, path, err := reopened(t, []byte(text), Options{Mend: true})
+		c, path, err := reopened(t, []byte(text), Options{Repair: true})
 		if message.CodeOf(err) != code {
 			t.Errorf("%q: %v", text, err)
 		}

@@ -141,7 +141,7 @@ func (j *file) complete(name string, e *entry) (*offline.Copy, error) {
 	case j.closed:
 		return nil, message.Errorf(message.Canceled, "cannot read document %s: copy %s was closed and has changed since; open it again", message.Quote(name), j.path)
 	case message.CodeOf(err) == message.Corrupt:
-		return nil, message.Errorf(message.Corrupt, "cannot read document %s: copy %s is corrupt at byte %d; close it, and open it with Options.Mend", message.Quote(name), j.path, e.content.at)
+		return nil, message.Errorf(message.Corrupt, "cannot read document %s: copy %s is corrupt at byte %d; close it, and open it with Options.Repair", message.Quote(name), j.path, e.content.at)
 	}
 	return nil, err
 }

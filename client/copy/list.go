@@ -85,7 +85,7 @@ func (c *Copy) compare(ctx context.Context, ns string) []span {
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	var all sync.WaitGroup // at most Most/listPageSize goroutines
+	var all sync.WaitGroup // at most MaxDocuments/listPageSize goroutines
 	for i := range spans {
 		s := &spans[i]
 		all.Go(func() {

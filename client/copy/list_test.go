@@ -25,7 +25,7 @@ func (h *comparing) Documents(ctx context.Context, ns, from string, most int) ([
 }
 
 func (h *comparing) SameDocuments(ctx context.Context, ns, from, before string, rows []client.DocumentRow) (bool, error) {
-	all, _, err := h.hub.Documents(ctx, ns, from, Most)
+	all, _, err := h.hub.Documents(ctx, ns, from, MaxDocuments)
 	return slices.Equal(rows, slices.DeleteFunc(all, func(r client.DocumentRow) bool { return before != "" && r.ID >= before })), err
 }
 

@@ -33,12 +33,12 @@ type Seen struct {
 
 // The kinds of a DocumentEvent.
 const (
-	DocumentWhole   = "document"  // Document holds the whole document
-	DocumentChanged = "changes"   // applying Changes to the version From gives the document
-	DocumentCurrent = "current"   // the watcher's version is current
-	DocumentGone    = "gone"      // the document does not exist; Rev is at least its last rev, and less than any future one
-	DocumentFell    = "fell_back" // a live document's leader died, and the versions between From and Rev are lost; the next event has the surviving state, if that differs
-	DocumentState   = "state"     // for the whole watch: Fresh says whether the owners are reachable, and SinceMS for how long they have not been
+	DocumentWhole      = "document"  // Document holds the whole document
+	DocumentChanged    = "changes"   // applying Changes to the version From gives the document
+	DocumentCurrent    = "current"   // the watcher's version is current
+	DocumentGone       = "gone"      // the document does not exist; Rev is at least its last rev, and less than any future one
+	DocumentRolledBack = "fell_back" // a live document's leader died, and the versions between From and Rev are lost; the next event has the surviving state, if that differs
+	DocumentState      = "state"     // for the whole watch: Fresh says whether the owners are reachable, and SinceMS for how long they have not been
 )
 
 // DocumentEvent reports the state of a watched document. All watchers share what it points to, so that must not be modified.
@@ -62,7 +62,7 @@ type DocumentEvent struct {
 // WatchDocuments calls f with the events of documents until ctx ends or f fails. The first event for each document has its state,
 // or confirms that the caller's version is current. After that, f gets the newest state whenever it changes. States may be
 // skipped, but never the last one, and revs increase. A reported state is never rolled back, except that of a live document (see
-// DocumentFell).
+// DocumentRolledBack).
 //
 // A slow f delays no other watcher and no writer. Owners may crash, hang or be partitioned away without an event being missed. If
 // no owner of a company replies for three seconds, f gets an event of the kind DocumentState, and another one when contact is
@@ -196,7 +196,7 @@ func (s *eventCache) event(e *watch.Event) DocumentEvent {
 		return x
 	}
 	if e.Kind == watch.Fell {
-		return DocumentEvent{Kind: DocumentFell, Name: e.Name, From: e.Before, Rev: e.After, shared: &sharedEvent{}}
+		return DocumentEvent{Kind: DocumentRolledBack, Name: e.Name, From: e.Before, Rev: e.After, shared: &sharedEvent{}}
 	}
 	t := s.find(eventKey{e.Kind, e.FromRev, e.Name, e.Fresh, e.Cached})
 	t.buildOnce.Do(func() { t.event = buildEvent(e) })
@@ -288,7 +288,7 @@ func (e *DocumentEvent) appendJSON(b []byte) []byte {
 		return append(b, '}')
 	}
 	b = append(append(b, `{"name":`...), message.JSON(e.Name)...)
-	if e.Kind == DocumentFell {
+	if e.Kind == DocumentRolledBack {
 		b = append(strconv.AppendUint(append(b, `,"from":"`...), e.From, 10), '"')
 		return append(append(strconv.AppendUint(append(b, `,"rev":"`...), e.Rev, 10), '"'), '}')
 	}
@@ -335,9 +335,9 @@ type DocumentWatchers struct {
 	Fresh    bool            `json:"fresh"`      // that version is the newest
 }
 
-// WhoWatches asks every node how many watch a document through it. The result omits nodes that do not reply, and other programs,
+// ListWatchers asks every node how many watch a document through it. The result omits nodes that do not reply, and other programs,
 // which poll the owners directly.
-func (dc *DocumentClient) WhoWatches(ctx context.Context, name string) (all []DocumentWatchers, err error) {
+func (dc *DocumentClient) ListWatchers(ctx context.Context, name string) (all []DocumentWatchers, err error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
@@ -373,3 +373,11 @@ func (dc *DocumentClient) WhoWatches(ctx context.Context, name string) (all []Do
 	}
 	return all, ctx.Err()
 }
+
+// Deprecated: Use [DocumentClient.ListWatchers].
+func (dc *DocumentClient) WhoWatches(ctx context.Context, name string) ([]DocumentWatchers, error) {
+	return dc.ListWatchers(ctx, name)
+}
+
+// Deprecated: Use [DocumentRolledBack].
+const DocumentFell = DocumentRolledBack

@@ -57,7 +57,7 @@ func (jc JobClient) RunJob(ctx context.Context, q message.JobRequest) (message.J
 		var link interface{ MaybeSent() bool }
 		sent := !errors.As(err, &link) || link.MaybeSent()
 		switch {
-		case err == nil && a.Status != message.Done && a.Value == message.JobLeft:
+		case err == nil && a.Status != message.Done && a.Value == message.JobAbandoned:
 			if last = a.Err(); i < nodes {
 				order = append(order, order[i]) // the node may only have stalled, so try it once more after all others
 			}

@@ -50,7 +50,7 @@ func ListKey(ctx context.Context, rc RegisterClient) error {
 		w.Node = &rc.shared.cfg.Home
 	}
 	s.listed.Store(true)
-	if err := rc.changeWriter(ctx, message.KeyList, w); err != nil {
+	if err := rc.changeWriter(ctx, message.KeyRegister, w); err != nil {
 		return fmt.Errorf("register this client's key in the directory: %w", err)
 	}
 	return rc.trust().MayWrite(w.Key)
@@ -64,7 +64,7 @@ func (rc RegisterClient) changeWriter(ctx context.Context, step uint64, w messag
 	m := message.New(message.REGKEY)
 	m.Value, m.Data = step, message.JSON(w)
 	err := rc.backend.Commit(ctx, m)
-	if err == nil && step != message.KeyLeave {
+	if err == nil && step != message.KeyUnregister {
 		_, err = rc.backend.Decided(ctx)
 	}
 	return err
@@ -75,7 +75,7 @@ func Close(rc RegisterClient) {
 	if rc.shared.signer.listed.Load() {
 		ctx, cancel := context.WithTimeout(context.Background(), unlistTimeout)
 		defer cancel()
-		_ = rc.changeWriter(ctx, message.KeyLeave, message.Writer{Key: rc.Writer()})
+		_ = rc.changeWriter(ctx, message.KeyUnregister, message.Writer{Key: rc.Writer()})
 	}
 }
 
@@ -94,10 +94,10 @@ func (rc RegisterClient) Writers(ctx context.Context) ([]message.Writer, error) 
 
 var errUnsigned = message.Errorf(message.Unsupported, "this cluster does not use signed registers; start one that does with `dmalloc up -n 4 --registers signed`")
 
-// ShutOut revokes a key's permission to write signed registers. When it returns, enough replicas know of it that the key
+// BanWriter revokes a key's permission to write signed registers. When it returns, enough replicas know of it that the key
 // cannot get another certificate. A write that was permitted earlier can still appear, at most one per register.
-func (rc RegisterClient) ShutOut(ctx context.Context, key message.PublicKey) error {
-	if err := rc.changeWriter(ctx, message.KeyShut, message.Writer{Key: key}); err != nil {
+func (rc RegisterClient) BanWriter(ctx context.Context, key message.PublicKey) error {
+	if err := rc.changeWriter(ctx, message.KeyBan, message.Writer{Key: key}); err != nil {
 		return err
 	}
 	for config := rc.backend.Directory().Registers; ; config = rc.backend.Directory().Registers {
@@ -114,7 +114,7 @@ func (rc RegisterClient) ShutOut(ctx context.Context, key message.PublicKey) err
 
 // AdmitWriter lets a key that was shut out write again.
 func (rc RegisterClient) AdmitWriter(ctx context.Context, key message.PublicKey) error {
-	return rc.changeWriter(ctx, message.KeyAdmit, message.Writer{Key: key})
+	return rc.changeWriter(ctx, message.KeyUnban, message.Writer{Key: key})
 }
 
 // fence sends a configuration to its members, and returns those that have stored it or a newer one on disk.
@@ -132,4 +132,9 @@ func (rc RegisterClient) fence(ctx context.Context, config message.Registers) ma
 		acked[m] = has[i]
 	}
 	return acked
+}
+
+// Deprecated: Use [RegisterClient.BanWriter].
+func (rc RegisterClient) ShutOut(ctx context.Context, key message.PublicKey) error {
+	return rc.BanWriter(ctx, key)
 }

@@ -21,8 +21,8 @@ type CheckResult struct {
 	Loss   past.Loss         `json:"loss"` // data of which no node has an intact copy
 }
 
-// Mended returns the number of damaged chunks that were repaired.
-func (c CheckResult) Mended() (n uint64) {
+// Repaired returns the number of damaged chunks that were repaired.
+func (c CheckResult) Repaired() (n uint64) {
 	for _, x := range c.Nodes {
 		n += x.Mended
 	}
@@ -118,3 +118,6 @@ func (sc SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c CheckR
 	}
 	return c, err
 }
+
+// Deprecated: Use [CheckResult.Repaired].
+func (c CheckResult) Mended() uint64 { return c.Repaired() }

@@ -80,7 +80,7 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 		return CreateResult{}, fmt.Errorf("take snapshot: %w", unread)
 	}
 	// The cut is tried even if the registers are unavailable, so that the error names all that has to be left out.
-	s, err := sc.cut(ctx, message.SnapCut, slices.DeleteFunc(slices.Clone(without), func(id message.CompanyID) bool { return id == Registers })...)
+	s, err := sc.cut(ctx, message.SnapCapture, slices.DeleteFunc(slices.Clone(without), func(id message.CompanyID) bool { return id == Registers })...)
 	s.registers = registers
 	if len(s.unreachable) > 0 {
 		err = fmt.Errorf("%w; to leave out the unavailable companies, run `snap --without %s`", err, strings.Join(s.unreachable, ","))
@@ -152,7 +152,7 @@ func (sc SnapshotClient) tryCut(ctx context.Context, cutStep uint64, without []m
 	s.token = binary.LittleEndian.Uint64(random[:]) | 1
 	begin := time.Now()
 	limit := uint64(maxHoldMS)
-	if cutStep == message.SnapCutHeld {
+	if cutStep == message.SnapCaptureHeld {
 		limit = holdUntilReleased
 	}
 	if err = sc.broadcastStep(hold, &s, message.SnapHold, limit); err == nil {
@@ -202,7 +202,7 @@ func (sc SnapshotClient) readMetadata(ctx context.Context, s *consistentCut) err
 func (sc SnapshotClient) releaseHold(ctx context.Context, s consistentCut) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxHoldMS*time.Millisecond)
 	defer cancel()
-	_ = sc.broadcastStep(ctx, &s, message.SnapLetGo, 0) // on failure, the cluster ends the hold
+	_ = sc.broadcastStep(ctx, &s, message.SnapRelease, 0) // on failure, the cluster ends the hold
 }
 
 // broadcastStep sends one step of SNAP to all companies in parallel.

@@ -5,4 +5,4 @@ package snapshots
 import "dmalloc/message"
 
 // restoreCut is a variable under the build tag planted, which injects bugs that the tests must find (plant.go).
-const restoreCut = message.SnapCutHeld
+const restoreCut = message.SnapCaptureHeld

@@ -174,7 +174,7 @@ func (sc SnapshotClient) finishRestore(ctx context.Context, plan message.Restore
 // preflush has the owners write what has changed since the last snapshot, so that little is left to write while the restore
 // blocks writes.
 func (sc SnapshotClient) preflush(ctx context.Context) error {
-	s, err := sc.cut(ctx, message.SnapCut)
+	s, err := sc.cut(ctx, message.SnapCapture)
 	if err != nil {
 		return err
 	}
@@ -381,7 +381,7 @@ func AbortRestore(ctx context.Context, sc SnapshotClient, company message.Compan
 		return nil
 	}
 	m := message.New(message.SNAP)
-	m.Value, m.Token = message.SnapLetGo, token
+	m.Value, m.Token = message.SnapRelease, token
 	a, err := sc.backend.Do(ctx, company, m)
 	if err == nil {
 		err = a.Err()

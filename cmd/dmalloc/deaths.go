@@ -19,7 +19,7 @@ const (
 
 // succession says who leads what a node led that died by itself, as the shell does after a kill. That the node is dead, the
 // launcher has said already. It ends with ctx.
-func succession(ctx context.Context, chronicle func(context.Context, uint64, time.Duration) ([]message.Happening, error), heap *client.Heap, say func(string)) {
+func succession(ctx context.Context, chronicle func(context.Context, uint64, time.Duration) ([]message.LauncherEvent, error), heap *client.Heap, say func(string)) {
 	last := uint64(0)
 	for ctx.Err() == nil {
 		news, err := chronicle(ctx, last, newsWait)

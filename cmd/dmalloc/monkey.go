@@ -27,12 +27,12 @@ func monkeyDefaults() []drill.Kind {
 // monkeyKinds are the faults that people can work beside.
 func monkeyKinds() []drill.Kind { return append(monkeyDefaults(), drill.DiskSlow) }
 
-// pranks plans a monkey's faults as a drill would, with the same seed the same ones. They last half as long as in a drill,
+// planMonkeyFaults plans a monkey's faults as a drill would, with the same seed the same ones. They last half as long as in a drill,
 // because people work meanwhile.
-func pranks(q message.MonkeyRequest, round int, r health.Report) ([]cluster.PlannedFault, error) {
+func planMonkeyFaults(q message.MonkeyRequest, round int, r health.Report) ([]cluster.PlannedFault, error) {
 	kinds := monkeyDefaults()
 	if q.Faults != "" {
-		if err := unknownPrank(q.Faults); err != nil {
+		if err := checkFaultKinds(q.Faults); err != nil {
 			return nil, err
 		}
 		var err error
@@ -62,7 +62,7 @@ func pranks(q message.MonkeyRequest, round int, r health.Report) ([]cluster.Plan
 		if s.Command.Kind() == "" {
 			continue
 		}
-		p := prank(s.Command, q.At, plan.Companies)
+		p := plannedFault(s.Command, q.At, plan.Companies)
 		p.After, last = at-last, at
 		p.Lasts = min(max(lasts(steps[i:])/2, monkeyShort), monkeyLongest)
 		all = append(all, p)
@@ -78,8 +78,8 @@ func monkeyList() string {
 	return strings.Join(words, ",")
 }
 
-// unknownPrank refuses a word that is no kind of fault at all, and names only what a monkey can do.
-func unknownPrank(list string) error {
+// checkFaultKinds refuses a word that is no kind of fault at all, and names only what a monkey can do.
+func checkFaultKinds(list string) error {
 	for word := range strings.SplitSeq(list, ",") {
 		name, _, _ := strings.Cut(strings.TrimSpace(word), ":")
 		if slices.Contains(drill.Kinds(), drill.Kind(name)) {
@@ -94,8 +94,8 @@ func unknownPrank(list string) error {
 	return nil
 }
 
-// prank is a planned command without its time.
-func prank(c drill.Command, at string, companies int) cluster.PlannedFault {
+// plannedFault is a planned command without its time.
+func plannedFault(c drill.Command, at string, companies int) cluster.PlannedFault {
 	var who drill.NodeRef
 	if len(c.Groups) > 0 {
 		who = c.Groups[0][0]

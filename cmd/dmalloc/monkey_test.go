@@ -9,14 +9,14 @@ import (
 )
 
 // What a monkey cannot do is refused with what it can do, and no more.
-func TestPranksThatAreRefused(t *testing.T) {
+func TestMonkeyRefusesInvalidFaults(t *testing.T) {
 	for faults, want := range map[string]string{
 		"kil":         `unknown fault kind "kil"; did you mean kill? choose from kill,pause,partition,oneway,slow,drop,disk-slow`,
 		"kill,,pause": `unknown fault kind ""; choose from kill,pause`,
 		"wipe":        "does not inject wipe, because it runs while the cluster is in use; choose from kill,pause,partition,oneway,slow,drop,disk-slow, or run a drill",
 		"kill:0":      `invalid weight in "kill:0"`,
 	} {
-		_, err := pranks(message.MonkeyRequest{EveryMS: 1000, Faults: faults}, 0, health.Report{})
+		_, err := planMonkeyFaults(message.MonkeyRequest{EveryMS: 1000, Faults: faults}, 0, health.Report{})
 		if message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", faults, err)
 		}

@@ -205,7 +205,7 @@ func readerMeetsTransactions(ctx context.Context, t *testing.T, reader, writer t
 	prepare := func(seq uint64, value string) message.Message {
 		txn := message.Txn{Client: id, Seq: seq}
 		write := message.AppendItem(nil, &message.Item{Kind: message.SetBytes, Address: at, Data: []byte(value)})
-		if a := writer.toLeader(ctx, t, other, message.Message{Op: message.PLEDGE, Txn: txn, Value: home, Data: write}); a.Status != message.Done {
+		if a := writer.toLeader(ctx, t, other, message.Message{Op: message.PREPARE, Txn: txn, Value: home, Data: write}); a.Status != message.Done {
 			t.Fatal(a.Err())
 		}
 		return message.Message{Op: message.CHANGE, Txn: txn, Index: 1, Blocks: []message.Block{{Company: other}}, Data: check}
@@ -222,7 +222,7 @@ func readerMeetsTransactions(ctx context.Context, t *testing.T, reader, writer t
 	if a := reader.toLeader(ctx, t, home, commit); a.Status != message.Done || a.Txn != commit.Txn && !a.Txn.IsZero() {
 		t.Errorf("a transaction of checks: %v", a)
 	}
-	reader.toLeader(ctx, t, other, message.Message{Op: message.FULFIL, Txn: commit.Txn})
+	reader.toLeader(ctx, t, other, message.Message{Op: message.COMMITPREPARED, Txn: commit.Txn})
 	holds("\x00\x00\x00\x00")
 	writer.toLeader(ctx, t, other, message.Message{Op: message.ABORT, Txn: commit.Txn})
 
@@ -258,7 +258,7 @@ func readerListsBusyTable(ctx context.Context, t *testing.T, reader, writer toke
 	locked := make(chan struct{})
 	seen := sync.OnceFunc(func() { close(locked) })
 	reader.SetTrace(func(e client.Event) {
-		if e.Message != nil && e.Message.Op == message.FULFIL {
+		if e.Message != nil && e.Message.Op == message.COMMITPREPARED {
 			seen()
 		}
 	})

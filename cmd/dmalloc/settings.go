@@ -70,7 +70,7 @@ func (f *settingsFlags) apply(cfg *cluster.Config) error {
 		if _, err := message.ParseAcks(f.acks); err != nil {
 			return usage("invalid --acks %s: expected majority or all", f.acks)
 		}
-		if message.AcksAsSet.All(f.acks) && f.runs > 0 {
+		if message.AcksDefault.All(f.acks) && f.runs > 0 {
 			return usage("--acks all cannot be combined with --runs %d: a node allocates preallocated blocks without waiting for the other owners", f.runs)
 		}
 	}

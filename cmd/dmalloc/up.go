@@ -368,7 +368,7 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 		}
 		return nil
 	}
-	cfg.FaultPlanner = pranks
+	cfg.FaultPlanner = planMonkeyFaults
 	cfg.Witness = func() cluster.Observer {
 		if h := c.registry.Load(); h != nil {
 			return h

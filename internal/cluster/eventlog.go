@@ -19,7 +19,7 @@ const (
 // not saved, so it starts empty with each launcher, even for a persistent cluster. Launcher.mu guards it.
 type eventLog struct {
 	open        bool // startup is complete; state changes during startup are not logged
-	events      []message.Happening
+	events      []message.LauncherEvent
 	last        uint64                           // the number of the latest event
 	known       map[message.NodeID]observedState // each node's last observed state
 	windowStart time.Time                        // the start of the one-second window that limits announcements
@@ -33,13 +33,13 @@ type observedState struct {
 	wasAlive    bool // it has been Alive at some point
 }
 
-func (c *eventLog) add(at time.Time, what message.Deed, node message.NodeID, text string) {
+func (c *eventLog) add(at time.Time, what message.LauncherEventKind, node message.NodeID, text string) {
 	c.last++
 	text = strings.Join(strings.Fields(text), " ") // a process's error output may have several lines
 	if len(text) > message.MaxAnnounced {
 		text = strings.ToValidUTF8(text[:message.MaxAnnounced-3], "") + "..."
 	}
-	h := message.Happening{Number: c.last, AtMS: at.UnixMilli(), What: what, Text: text}
+	h := message.LauncherEvent{Number: c.last, AtMS: at.UnixMilli(), What: what, Text: text}
 	if node != message.NoNode {
 		h.Node = &node
 	}
@@ -92,31 +92,31 @@ func (l *Launcher) logStateChanges() {
 		case m.state == Paused:
 			c.add(m.since, message.NodePaused, m.id, "")
 		case m.state == Alive && was.state == Paused:
-			c.add(m.since, message.NodeGoesOn, m.id, "")
+			c.add(m.since, message.NodeResumed, m.id, "")
 		case m.state == Alive && was.wasAlive:
-			c.add(m.since, message.NodeIsBack, m.id, "")
+			c.add(m.since, message.NodeCaughtUp, m.id, "")
 		case m.state == Alive:
 			c.add(m.since, message.NodeJoined, m.id, "")
 		case was.wasAlive && now.incarnation > was.incarnation:
-			c.add(m.since, message.NodeStarts, m.id, "with an empty disk")
+			c.add(m.since, message.NodeRestarted, m.id, "with an empty disk")
 		case was.wasAlive:
-			c.add(m.since, message.NodeStarts, m.id, "")
+			c.add(m.since, message.NodeRestarted, m.id, "")
 		}
 	}
 }
 
 // Chronicle returns the events with numbers greater than after. If there are none, it waits for one for the given time, but no
 // longer than maxEventWait.
-func (l *Launcher) Chronicle(ctx context.Context, after uint64, wait time.Duration) ([]message.Happening, error) {
+func (l *Launcher) Chronicle(ctx context.Context, after uint64, wait time.Duration) ([]message.LauncherEvent, error) {
 	short, cancel := context.WithTimeout(ctx, min(wait, maxEventWait))
 	defer cancel()
-	var events []message.Happening
+	var events []message.LauncherEvent
 	err := l.await(short, func() (bool, error) {
 		all := l.events.events
 		if after > l.events.last {
 			after = 0 // the number came from an earlier launcher
 		}
-		i := slices.IndexFunc(all, func(h message.Happening) bool { return h.Number > after })
+		i := slices.IndexFunc(all, func(h message.LauncherEvent) bool { return h.Number > after })
 		if i >= 0 {
 			events = slices.Clone(all[i:])
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 // formatEvents formats events as text, without their times.
-func formatEvents(all []message.Happening) string {
+func formatEvents(all []message.LauncherEvent) string {
 	var words []string
 	for i, h := range all {
 		if i > 0 && (h.Number != all[i-1].Number+1 || h.AtMS < all[i-1].AtMS) {
@@ -97,7 +97,7 @@ func TestAnnouncementsAreBounded(t *testing.T) {
 		l.events.add(time.Now(), message.NodeDied, 1, fmt.Sprintf("%d %s", i, strings.Repeat("ü", 200)))
 	}
 	if all := l.events.events; len(all) != maxLoggedEvents || all[0].Number != maxLoggedEvents+1 ||
-		slices.ContainsFunc(all, func(h message.Happening) bool {
+		slices.ContainsFunc(all, func(h message.LauncherEvent) bool {
 			return len(h.Text) > message.MaxAnnounced || strings.ContainsRune(h.Text, '\uFFFD')
 		}) {
 		t.Errorf("%d are kept, the first is %+v", len(all), all[0])

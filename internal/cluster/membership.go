@@ -391,7 +391,7 @@ func (l *Launcher) drainNode(id message.NodeID, d *message.Directory) error {
 		r.state.Of, r.state.Note = now.Of, now.Note
 	}
 	l.leaving[id] = r
-	l.events.add(time.Now(), message.NodeLeaves, id, "")
+	l.events.add(time.Now(), message.NodeDraining, id, "")
 	if l.find(id) != nil && !slices.Contains(l.state.Leaving, id) {
 		l.state.Leaving = append(l.state.Leaving, id)
 	}

@@ -236,11 +236,11 @@ func (k *monkey) setActivity(what string) {
 }
 
 // run injects faults until ctx ends, and then compares the replicas.
-func (k *monkey) run(ctx context.Context, pranks []PlannedFault) {
+func (k *monkey) run(ctx context.Context, planned []PlannedFault) {
 	defer close(k.done)
 	k.announce(fmt.Sprintf("the monkey started with seed %d", k.request.Seed))
-	for round := 1; ctx.Err() == nil && len(pranks) > 0; round++ {
-		for _, p := range pranks {
+	for round := 1; ctx.Err() == nil && len(planned) > 0; round++ {
+		for _, p := range planned {
 			k.setActivity("waiting to inject the next fault")
 			if !sleep(ctx, time.Until(k.last.Add(p.After))) {
 				break
@@ -261,7 +261,7 @@ func (k *monkey) run(ctx context.Context, pranks []PlannedFault) {
 		}
 		r, err := k.witness.Status(ctx)
 		if err == nil {
-			pranks, err = k.l.cfg.FaultPlanner(k.request, round, r)
+			planned, err = k.l.cfg.FaultPlanner(k.request, round, r)
 		}
 		if err != nil && ctx.Err() == nil { // there may be fewer nodes now
 			k.announce("the monkey is stopping: " + err.Error())

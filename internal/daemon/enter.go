@@ -150,7 +150,7 @@ func (s *standalone) retire(ctx context.Context, d *message.Directory, via messa
 	if err != nil {
 		return nil, err
 	}
-	defer heap.Rest()
+	defer heap.StopBackground()
 	if err := heap.Change(ctx, message.RETIRE, message.Node{ID: me.ID, Incarnation: me.Incarnation}); err != nil {
 		return nil, fmt.Errorf("record in the directory that node %s lost its files: %w", me.ID, err)
 	}

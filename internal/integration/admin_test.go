@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// A retry of LeadAll under the same idempotency key returns the first result, and does not undo a later LeadFreely.
+// A retry of LeadAll under the same idempotency key returns the first result, and does not undo a later ClearMaster.
 func TestLeadAllIsIdempotent(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		heap := testcluster.Smoke(t, 1).Heap()
@@ -22,7 +22,7 @@ func TestLeadAllIsIdempotent(t *testing.T) {
 		if err != nil || len(first.Leads)+len(first.Later) == 0 {
 			t.Fatalf("%+v, %v", first, err)
 		}
-		if err := heap.Idempotent(message.ClientID{2}).LeadFreely(ctx); err != nil {
+		if err := heap.Idempotent(message.ClientID{2}).ClearMaster(ctx); err != nil {
 			t.Fatal(err)
 		}
 		if retry, err := heap.Idempotent(message.ClientID{1}).LeadAll(ctx, 0); err != nil || !reflect.DeepEqual(retry, first) {

@@ -95,7 +95,7 @@ func (m mover) testWatchers(ctx context.Context, t *testing.T, pager string) {
 		w.Until(ctx, name, func() bool { return w.Docs[name] != nil })
 	}
 	e.check(ctx, w, names[:8])
-	w.Until(ctx, "no removal and no loss", func() bool { return w.Events[client.DocumentGone] == 8 && w.Events[client.DocumentFell] == 0 })
+	w.Until(ctx, "no removal and no loss", func() bool { return w.Events[client.DocumentGone] == 8 && w.Events[client.DocumentRolledBack] == 0 })
 }
 
 func (m mover) testReadOnly(ctx context.Context, t *testing.T, ns string) {
@@ -166,7 +166,7 @@ func (m mover) testSnapshots(ctx context.Context, t *testing.T, ns string) {
 	m.fill(ctx, t, ns, message.Pager{})
 	var all []*client.Past
 	snap := func() {
-		s := testcluster.Must[client.Snapped](t)(m.heap.Snap(ctx, ""))
+		s := testcluster.Must[client.CreatedSnapshot](t)(m.heap.Snap(ctx, ""))
 		all = append(all, testcluster.Must[*client.Past](t)(m.heap.Past(ctx, s.ID)))
 	}
 	snap()

@@ -31,7 +31,7 @@ func BenchmarkCopyReopen(b *testing.B) {
 	var all sync.WaitGroup
 	for w := range writers {
 		all.Go(func() {
-			for i := w; i < copy.Most; i += writers {
+			for i := w; i < copy.MaxDocuments; i += writers {
 				if _, err := heap.PutDocument(ctx, fmt.Sprint("n/", i), d, client.AnyVersion); err != nil {
 					b.Error(err)
 					return

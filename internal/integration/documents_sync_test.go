@@ -37,7 +37,7 @@ func TestReopenedCopy(t *testing.T) {
 				change func()
 			}{
 				{"creation", func() { m.fill(ctx, t, "n", message.Pager{Kind: pager}) }},
-				{"a snapshot", func() { snapshot = testcluster.Must[client.Snapped](t)(m.heap.Snap(ctx, "")).ID }},
+				{"a snapshot", func() { snapshot = testcluster.Must[client.CreatedSnapshot](t)(m.heap.Snap(ctx, "")).ID }},
 				{"an edit", func() { fixture.SetEntry(ctx, t, m.heap, names[3], "x", "second") }},
 				{"a new document", func() { fixture.SetEntry(ctx, t, m.heap, "n/~", "x", "new") }},
 				{"a deletion", func() { check(t, m.heap.DropDocument(ctx, names[4], client.AnyVersion)) }},

@@ -225,7 +225,7 @@ func TestDocumentsOfASnapshot(t *testing.T) {
 			return testcluster.Must[client.Edited](t)(heap.EditDocument(ctx, name, &client.DocumentEdit{ID: id, Changes: []client.DocumentChange{{Kind: client.DocumentInsert, Index: 9, Entry: fixture.Entry(id, text)}}}, client.AnyVersion))
 		}
 		old := add("g1", "milk")
-		s := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, ""))
+		s := testcluster.Must[client.CreatedSnapshot](t)(heap.Snap(ctx, ""))
 		newer := add("g2", "bread")
 		testcluster.Must[client.Edited](t)(heap.PutDocument(ctx, "todo/b", &client.Document{}, client.NoVersion))
 

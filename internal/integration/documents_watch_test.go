@@ -44,7 +44,7 @@ func TestWatchDocuments(t *testing.T) {
 			}
 		}
 		seen("the last edit", last)
-		who := testcluster.Must[[]client.DocumentWatchers](t)(heap.WhoWatches(ctx, "todo/a")) // V15, V21
+		who := testcluster.Must[[]client.DocumentWatchers](t)(heap.ListWatchers(ctx, "todo/a")) // V15, V21
 		for i, w := range who {
 			if *w.Node != message.NodeID(i) || w.Watchers != 2 || w.Rev != last.Rev || !w.Fresh {
 				t.Errorf("%+v watch at node %s; two do, at %d", w, w.Node, last.Rev)
@@ -76,7 +76,7 @@ func TestWatchDocuments(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if who := testcluster.Must[[]client.DocumentWatchers](t)(heap.WhoWatches(ctx, "todo/a")); len(who) != 0 { // V13
+		if who := testcluster.Must[[]client.DocumentWatchers](t)(heap.ListWatchers(ctx, "todo/a")); len(who) != 0 { // V13
 			t.Errorf("all have left, and %+v watch", who)
 		}
 	})

@@ -121,7 +121,7 @@ func TestFeedRestored(t *testing.T) {
 		defer cancel()
 		heap := h.Nodes[0].Heap()
 		testcluster.Must[message.Table](t)(heap.MakeTable(ctx, message.Table{Name: "some", Key: "text", Types: []json.RawMessage{json.RawMessage(`"text"`)}}))
-		snap := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, ""))
+		snap := testcluster.Must[client.CreatedSnapshot](t)(heap.Snap(ctx, ""))
 		var wg sync.WaitGroup
 		for range 2 {
 			before := (<-pollFeed(h.Nodes[0], 0, 0, "")).Value

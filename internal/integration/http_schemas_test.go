@@ -175,7 +175,7 @@ func TestHTTPSchemasOfEvents(t *testing.T) {
 	for _, e := range []client.DocumentEvent{
 		{Kind: client.DocumentWhole, Document: &client.Document{Keyed: true, Prev: "p"}, Edits: []string{"e"}},
 		{Kind: client.DocumentChanged, Changes: changes, Edits: []string{"e"}},
-		{Kind: client.DocumentCurrent}, {Kind: client.DocumentGone}, {Kind: client.DocumentFell},
+		{Kind: client.DocumentCurrent}, {Kind: client.DocumentGone}, {Kind: client.DocumentRolledBack},
 		{Kind: client.DocumentState}, {Kind: client.DocumentState, Fresh: true},
 	} {
 		check("/v1/documents/{ns}/{id}/watch", e.Kind, e)

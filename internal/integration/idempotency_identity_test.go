@@ -41,7 +41,7 @@ func TestEmbeddedClientsUseTheDerivedIdentity(t *testing.T) {
 			"TransferClient": func(ctx context.Context, h *client.Heap) {
 				_, _ = h.ImportTable(ctx, "t", strings.NewReader("key,value\ny,1\n"), client.ImportOptions{})
 			},
-			"AdminClient": func(ctx context.Context, h *client.Heap) { _ = h.LeadFreely(ctx) },
+			"AdminClient": func(ctx context.Context, h *client.Heap) { _ = h.ClearMaster(ctx) },
 		}
 		processes := []*client.Conn{c.dial(), c.dial()}
 		for field := range reflect.TypeFor[client.Heap]().Fields() {

@@ -236,19 +236,19 @@ func TestKeyedTransactionThatWaited(t *testing.T) {
 			blocker := func(op message.Op, items []byte) {
 				m := message.New(op)
 				m.Address, m.Txn, m.Data = word, message.Txn{Client: message.ClientID{1}, Seq: 1}, items
-				if op == message.PLEDGE {
+				if op == message.PREPARE {
 					m.Value = message.MaxCompany // a home that does not exist cannot abort it
 				}
 				testcluster.Must[*message.Message](t)(heap.AtAddress(ctx, m))
 			}
-			blocker(message.PLEDGE, message.AppendItem(nil, &message.Item{Kind: message.AddWord, Address: word, Value: 10}))
+			blocker(message.PREPARE, message.AppendItem(nil, &message.Item{Kind: message.AddWord, Address: word, Value: 10}))
 			add := client.Transaction{Do: []client.TxChange{{Kind: client.TxAdd, Address: word, Delta: 1}}}
 			short, cancel := context.WithTimeout(ctx, time.Second)
 			_, _, err := heap.Idempotent(message.ClientID{2}).Transact(short, add)
 			if cancel(); message.CodeOf(err) != message.Timeout && message.CodeOf(err) != message.Unavailable {
 				t.Errorf("format %d: a transaction that may still commit failed with %v (%s)", format, err, message.CodeOf(err))
 			}
-			blocker(message.FULFIL, nil)
+			blocker(message.COMMITPREPARED, nil)
 			for _, n := range a.Nodes {
 				var mu sync.Mutex
 				attempts, keyed := map[message.ClientID]bool{}, n.Heap().Idempotent(message.ClientID{2})
@@ -360,8 +360,8 @@ func TestIdempotentHeapAcceptsEveryChange(t *testing.T) {
 				testcluster.Must[message.Tag](t)(k.WriteRegister(ctx, 1, []byte(key)))
 			}
 			a.Do(t, "GET /v1/tables/t/a", "GET /v1/tables/t/b", "GET /v1/memory/block")
-			snapshot := testcluster.Must[client.Snapped](t)(k.Snap(ctx, ""))
-			if err := errors.Join(k.DropSnapshot(ctx, snapshot.ID), k.DropTable(ctx, "t"), k.Unname(ctx, "block"), k.LeadFreely(ctx)); err != nil {
+			snapshot := testcluster.Must[client.CreatedSnapshot](t)(k.Snap(ctx, ""))
+			if err := errors.Join(k.DropSnapshot(ctx, snapshot.ID), k.DropTable(ctx, "t"), k.Unname(ctx, "block"), k.ClearMaster(ctx)); err != nil {
 				t.Errorf("format %d: %v", format, err)
 			}
 			if d := testcluster.Must[*message.Directory](t)(k.Decided(ctx)); len(d.Snapshots)+len(d.Tables)+len(d.Names) != 0 {

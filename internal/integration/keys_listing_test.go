@@ -184,10 +184,10 @@ func TestListingNoticesAnExpiredLock(t *testing.T) {
 		onRequests(h, func(m *message.Message) {
 			var err error
 			switch {
-			case m.Op == message.PLEDGE:
+			case m.Op == message.PREPARE:
 				locks = append(locks, m)
 				return
-			case m.Op == message.FULFIL && !expired:
+			case m.Op == message.COMMITPREPARED && !expired:
 				expired = true
 				for _, l := range locks { // as the owners do after two seconds
 					if err = writer.Settle(ctx, l.Company, message.CompanyID(l.Value), l.Txn); err != nil {
@@ -257,7 +257,7 @@ func TestListingOfLargeBusyPages(t *testing.T) {
 			}
 			locked := false
 			onRequests(h, func(m *message.Message) {
-				if locked = locked || m.Op == message.PLEDGE; m.Op == message.LOOK && !locked {
+				if locked = locked || m.Op == message.PREPARE; m.Op == message.LOOK && !locked {
 					if err := store.put(ctx, want[0]); err != nil {
 						t.Error(err)
 					}

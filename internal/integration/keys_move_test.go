@@ -371,7 +371,7 @@ func (g grown) interrupt(ctx context.Context, name string, at message.Op, f func
 // Reads go on while a batch is prepared or committed but not applied, and a mover that is cancelled leaves no locks.
 func (g grown) testKilledMover(t *testing.T, name string) {
 	g.fill(t, name, 8, 100)
-	for _, step := range []message.Op{message.CHANGE, message.FULFIL} {
+	for _, step := range []message.Op{message.CHANGE, message.COMMITPREPARED} {
 		ctx, cancel := context.WithCancel(g.ctx)
 		err := g.interrupt(ctx, name, step, func() {
 			for i := range 8 {

@@ -136,7 +136,7 @@ func TestLateWatcherIsToldOfALostVersion(t *testing.T) {
 					}
 					return errors.New("done")
 				})
-				if fell := e.Kind == client.DocumentFell; fell != (seen == lost) || fell && (e.From >= lost || e.Rev <= lost) {
+				if fell := e.Kind == client.DocumentRolledBack; fell != (seen == lost) || fell && (e.From >= lost || e.Rev <= lost) {
 					t.Errorf("version %d is lost, and a watcher that has seen %d gets %s from %d to %d", lost, seen, e.Kind, e.From, e.Rev)
 				}
 			}
@@ -170,7 +170,7 @@ func TestMovedDocumentHasNotFallenBack(t *testing.T) {
 		check(t, err)
 		check(t, heap.MoveSlots(ctx, "cursors", ok(heap.Decided(ctx))(t).Table("cursors").SlotsOf(from), to))
 		_ = h.Dial(0).WatchDocuments(ctx, []client.Seen{{Name: name, Rev: rev}}, func(e client.DocumentEvent) error {
-			if e.Kind == client.DocumentFell {
+			if e.Kind == client.DocumentRolledBack {
 				t.Errorf("version %d has survived, but the watcher is told that %d to %d are lost", rev, e.From, e.Rev)
 			}
 			return errors.New("done")

@@ -156,12 +156,12 @@ func TestLiveLeaderDies(t *testing.T) {
 		w.Until(ctx, "what will be lost", func() bool { return w.Revs["cursors/ann"] == lost.Rev && w.Revs[same] != 0 })
 		h.Kill(n.Status().ID)
 		w.Until(ctx, "what is there instead", func() bool { return fixture.Texts(w.Docs["cursors/ann"]) == "kept" })
-		if w.Events[client.DocumentFell] != 1 || w.Revs["cursors/ann"] <= lost.Rev {
+		if w.Events[client.DocumentRolledBack] != 1 || w.Revs["cursors/ann"] <= lost.Rev {
 			t.Errorf("%v at %v, after %d", w.Events, w.Revs, lost.Rev)
 		}
 		next := fixture.SetEntry(ctx, t, b, same, "at", "goes on")
 		w.Until(ctx, "an edit under the next leader", func() bool { return w.Revs[same] == next.Rev })
-		if w.Events[client.DocumentFell] != 1 || w.Events[client.DocumentWhole] > 4 {
+		if w.Events[client.DocumentRolledBack] != 1 || w.Events[client.DocumentWhole] > 4 {
 			t.Errorf("%v", w.Events)
 		}
 	})
@@ -202,7 +202,7 @@ func TestLiveHandover(t *testing.T) {
 		}
 		_, rev, err := h.Nodes[0].Heap().Document(ctx, "cursors/ann")
 		w.Until(ctx, "the last edit", func() bool { return err != nil || w.Revs["cursors/ann"] == rev })
-		if err != nil || w.Events[client.DocumentFell] != 0 {
+		if err != nil || w.Events[client.DocumentRolledBack] != 0 {
 			t.Errorf("%v, %v", err, w.Events)
 		}
 	})
@@ -302,7 +302,7 @@ func (l slowLessor) Do(r *owner.Replica, m *message.Message, reply service.Reply
 	}()
 }
 
-// A transaction over several companies changes a live document with FULFIL, long after its PLEDGE. The leader may have answered from
+// A transaction over several companies changes a live document with COMMITPREPARED, long after its PREPARE. The leader may have answered from
 // memory in between. Watchers still hear of the change, and the next edit gets a greater version and stays: DOCUMENTS1.
 func TestLiveDocumentInATransaction(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
@@ -323,12 +323,12 @@ func TestLiveDocumentInATransaction(t *testing.T) {
 		fixture.SetEntry(ctx, t, heap, name, "at", "between")
 
 		txn := message.Txn{Client: message.ClientID{1}, Seq: 1}
-		ask(message.PLEDGE, func(m *message.Message) {
+		ask(message.PREPARE, func(m *message.Message) {
 			m.Txn, m.Value = txn, message.MaxCompany // a home that is not there cannot give the transaction up
 			m.Data = message.AppendItem(nil, &message.Item{Kind: message.SetKey, Key: key, Value: 1, Data: old})
 		})
 		ask(message.GET, func(m *message.Message) { m.Data = append(slices.Clone(key), 'x') })
-		ask(message.FULFIL, func(m *message.Message) { m.Txn = txn })
+		ask(message.COMMITPREPARED, func(m *message.Message) { m.Txn = txn })
 
 		d, rev, err := heap.Document(ctx, name)
 		if err != nil || fixture.Texts(d) != "before" {

@@ -73,7 +73,7 @@ func TestLocks(t *testing.T) {
 		h := a.Heap()
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 		defer cancel()
-		beforeLocks := testcluster.Must[client.Snapped](t)(h.Snap(ctx, "")).ID
+		beforeLocks := testcluster.Must[client.CreatedSnapshot](t)(h.Snap(ctx, "")).ID
 
 		step(t, "one request each", func(t *testing.T) {
 			c := a.Dial(1)

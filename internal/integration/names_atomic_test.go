@@ -206,7 +206,7 @@ func TestSnapshotsHaveTheNamesOfTheirInstant(t *testing.T) {
 			})
 		}
 		for taken, withNames := 0, 0; taken < 12 || withNames == 0; taken++ {
-			p := testcluster.Must[*client.Past](t)(c.heap.Past(c.ctx, testcluster.Must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID))
+			p := testcluster.Must[*client.Past](t)(c.heap.Past(c.ctx, testcluster.Must[client.CreatedSnapshot](t)(c.heap.Snap(c.ctx, "")).ID))
 			var named, allocated []message.Addr
 			for _, n := range p.Record.Names {
 				named = append(named, n.Address)

@@ -72,7 +72,7 @@ func TestMoreNamesThanTheDirectoryLists(t *testing.T) {
 		c.listsOverHTTP(all)
 		c.olderClient(c.malloc(1, ""))
 
-		snapshot := testcluster.Must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID
+		snapshot := testcluster.Must[client.CreatedSnapshot](t)(c.heap.Snap(c.ctx, "")).ID
 		testcluster.Must[uint64](t)(c.heap.WriteAt(c.ctx, []byte("new"), freed.Address))
 		if w := c.Send(0, "GET /v1/snapshots/last/memory/"+freed.Name+"?size=3"); w.Code != http.StatusOK || w.Body.String() != "\x00\x00\x00" {
 			t.Errorf("a read from the snapshot by name got %d %q", w.Code, w.Body)

@@ -139,7 +139,7 @@ func TestNamesAcrossUpgradeAndRestore(t *testing.T) {
 		_, err := c.heap.Idempotent(message.ClientID{3}).MallocNamed(c.ctx, 64, "old")
 		c.expect(message.Taken, err)
 		c.expect(message.Done, c.heap.SetName(c.ctx, message.Name{Name: "dangling", Address: old + 1<<20}, false))
-		format5 := testcluster.Must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID
+		format5 := testcluster.Must[client.CreatedSnapshot](t)(c.heap.Snap(c.ctx, "")).ID
 		other := newNameTest(t, 5)
 
 		testcluster.Must[int](t)(c.Nodes[1].Heap().Raise(c.ctx))
@@ -152,7 +152,7 @@ func TestNamesAcrossUpgradeAndRestore(t *testing.T) {
 		young := c.malloc(4, "young")
 
 		var file bytes.Buffer
-		format6 := testcluster.Must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID
+		format6 := testcluster.Must[client.CreatedSnapshot](t)(c.heap.Snap(c.ctx, "")).ID
 		testcluster.Must[client.SnapFile](t)(c.heap.SaveSnapshot(c.ctx, &file, format6, "", nil))
 		testcluster.Must[client.Restored](t)(c.heap.Restore(c.ctx, format5))
 		c.resolves("young", 0)
@@ -193,7 +193,7 @@ func TestBatchOfFreesEndsNamesFromFormat5(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		c := newNameTest(t, 5)
 		named := c.malloc(1, "old")
-		format5 := testcluster.Must[client.Snapped](t)(c.heap.Snap(c.ctx, "")).ID
+		format5 := testcluster.Must[client.CreatedSnapshot](t)(c.heap.Snap(c.ctx, "")).ID
 		testcluster.Must[int](t)(c.Nodes[1].Heap().Raise(c.ctx))
 		for range 2 {
 			c.expect(message.Done, c.heap.FreeBatch(c.ctx, []message.Addr{named}))

@@ -254,7 +254,7 @@ func TestLyingClient(t *testing.T) {
 		for range 2 {
 			testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("honest")))
 		}
-		if err := heap.ShutOut(ctx, r.key.Public()); err != nil {
+		if err := heap.BanWriter(ctx, r.key.Public()); err != nil {
 			t.Fatal(err)
 		}
 		restart()
@@ -277,7 +277,7 @@ func TestSignedClientAndItsKey(t *testing.T) {
 		h, ctx := newSignedCluster(t, 4)
 		heap, other := h.Nodes[0].Heap(), h.Nodes[1].Heap()
 		testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("first")))
-		if err := other.ShutOut(ctx, heap.Writer()); err != nil {
+		if err := other.BanWriter(ctx, heap.Writer()); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := heap.WriteRegister(ctx, 1, []byte("second")); message.CodeOf(err) != message.Forbidden {
@@ -285,7 +285,7 @@ func TestSignedClientAndItsKey(t *testing.T) {
 		}
 		h.expectValue(ctx, heap, 1, "first")
 		leave := message.New(message.REGKEY)
-		leave.Value, leave.Data = message.KeyLeave, message.JSON(message.Writer{Key: heap.Writer()})
+		leave.Value, leave.Data = message.KeyUnregister, message.JSON(message.Writer{Key: heap.Writer()})
 		if err := other.AdmitWriter(ctx, heap.Writer()); err != nil {
 			t.Fatal(err)
 		}

@@ -168,11 +168,11 @@ func (h shellSteady) Leases(ctx context.Context) ([]message.Lease, error) {
 
 // A snapshot contains log indexes and times, so its size varies by a few bytes.
 
-func (h shellSteady) Snap(ctx context.Context, note string) (client.Snapped, error) {
+func (h shellSteady) Snap(ctx context.Context, note string) (client.CreatedSnapshot, error) {
 	return h.SnapWithout(ctx, note)
 }
 
-func (h shellSteady) SnapWithout(ctx context.Context, note string, without ...message.CompanyID) (client.Snapped, error) {
+func (h shellSteady) SnapWithout(ctx context.Context, note string, without ...message.CompanyID) (client.CreatedSnapshot, error) {
 	s, err := h.Heap.SnapWithout(ctx, note, without...)
 	s.TakenMS, s.Added, s.WaitedUS = shellTimeMS, 4096, 3100
 	return s, err

@@ -45,7 +45,7 @@ func (u *heapUser) step() {
 	var err error
 	switch u.dice.IntN(20) {
 	case 0:
-		_, err = h.MallocWith(ctx, pickOne[uint64](u, 8, 5000), client.MallocOptions{Acks: pickOne(u, message.AcksAsSet, message.AcksAll)})
+		_, err = h.MallocWith(ctx, pickOne[uint64](u, 8, 5000), client.MallocOptions{Acks: pickOne(u, message.AcksDefault, message.AcksAll)})
 	case 1:
 		err = h.Free(ctx, address)
 	case 2:
@@ -166,7 +166,7 @@ func TestDiffIsWhatRestoreUndoes(t *testing.T) {
 			u := &heapUser{t, ctx, cluster.Heap(), rand.New(rand.NewPCG(seed, 0))}
 			testcluster.Must[message.Table](t)(u.heap.MakeNamespace(ctx, "live", message.Pager{Kind: message.PagerLive}))
 			testcluster.Must[message.Table](t)(u.heap.MakeTable(ctx, message.Table{Name: "files", Key: "content", Types: []json.RawMessage{json.RawMessage(`"bytes"`)}}))
-			snap := func() string { return testcluster.Must[client.Snapped](t)(u.heap.Snap(ctx, "")).ID }
+			snap := func() string { return testcluster.Must[client.CreatedSnapshot](t)(u.heap.Snap(ctx, "")).ID }
 			kinds := map[string]int{}
 			base, then := snap(), u.view()
 			for round := range 60 {

@@ -65,7 +65,7 @@ func TestCollectorSparesSnapshotStoredAgain(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 1)
 		ctx, heap := t.Context(), h.Heap()
-		snap := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, ""))
+		snap := testcluster.Must[client.CreatedSnapshot](t)(heap.Snap(ctx, ""))
 		manifest, listed := manifestOf(t, heap, snap.ID).Body, ok(heap.Decided(ctx))(t).Epoch
 		if err := heap.DropSnapshot(ctx, snap.ID); err != nil {
 			t.Fatal(err)
@@ -88,7 +88,7 @@ func TestUnlistedSnapshotSurvivesRestart(t *testing.T) {
 		ctx, heap := t.Context(), h.Heap()
 		block := testcluster.Must[message.Allocation](t)(heap.Malloc(ctx, 8))
 		testcluster.Must[uint64](t)(heap.FetchAdd(ctx, block.Address, 7))
-		row := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, "")).Snapshot
+		row := testcluster.Must[client.CreatedSnapshot](t)(heap.Snap(ctx, "")).Snapshot
 		record, images, err := past.Parse(manifestOf(t, heap, row.ID))
 		if err != nil {
 			t.Fatal(err)

@@ -99,11 +99,11 @@ func TestRegistersMoveToANewCluster(t *testing.T) {
 			}
 		}
 		fill(heap)
-		first := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, ""))
+		first := testcluster.Must[client.CreatedSnapshot](t)(heap.Snap(ctx, ""))
 		want[2] = "changed"
 		values{2: want[2]}.write(ctx, t, heap)
 		begin := time.Now()
-		second := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, ""))
+		second := testcluster.Must[client.CreatedSnapshot](t)(heap.Snap(ctx, ""))
 		t.Logf("a snapshot of %d registers took %v", second.Registers, time.Since(begin))
 		if second.Registers != uint64(len(want)) || second.Added > first.Added/10 {
 			t.Errorf("the second snapshot has %d of %d registers, and added %d bytes to %d", second.Registers, len(want), second.Added, first.Added)
@@ -128,7 +128,7 @@ func TestRestoreOverwritesRegisters(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		ctx := testContext(t)
 		a := testcluster.NewAPI(t, 3, testcluster.Companies(1), func(s *message.Settings) { s.RegisterReplicas = 3 })
-		heap, snap, restore := a.Nodes[0].Heap(), testcluster.Must[client.Snapped](t), testcluster.Must[client.Restored](t)
+		heap, snap, restore := a.Nodes[0].Heap(), testcluster.Must[client.CreatedSnapshot](t), testcluster.Must[client.Restored](t)
 		values{1: "old", 2: "same"}.write(ctx, t, heap)
 		old := snap(heap.Snap(ctx, ""))
 		without := snap(heap.SnapWithout(ctx, "", snapshots.Registers))
@@ -193,7 +193,7 @@ func TestSnapshotNeedsTheRegisters(t *testing.T) {
 		if _, err := heap.Snap(ctx, ""); message.CodeOf(err) != message.Unavailable || !strings.Contains(err.Error(), "`snap --without registers`") {
 			t.Errorf("with a replica down: %v", err)
 		}
-		testcluster.Must[client.Snapped](t)(heap.SnapWithout(ctx, "", snapshots.Registers))
+		testcluster.Must[client.CreatedSnapshot](t)(heap.SnapWithout(ctx, "", snapshots.Registers))
 	})
 }
 
@@ -203,7 +203,7 @@ func TestFormat5HasNoRegistersInSnapshots(t *testing.T) {
 		ctx := testContext(t)
 		heap := testcluster.New(t, 1, testcluster.Format(5), testcluster.Companies(1)).Heap()
 		values{1: "old"}.write(ctx, t, heap)
-		s := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, ""))
+		s := testcluster.Must[client.CreatedSnapshot](t)(heap.Snap(ctx, ""))
 		values{1: "new"}.write(ctx, t, heap)
 		testcluster.Must[client.Restored](t)(heap.Restore(ctx, s.ID))
 		values{1: "new"}.check(ctx, t, heap)
@@ -213,7 +213,7 @@ func TestFormat5HasNoRegistersInSnapshots(t *testing.T) {
 
 		newer := testcluster.New(t, 1, testcluster.Companies(1)).Heap()
 		values{1: "newer"}.write(ctx, t, newer)
-		id := testcluster.Must[client.Snapped](t)(newer.Snap(ctx, "")).ID
+		id := testcluster.Must[client.CreatedSnapshot](t)(newer.Snap(ctx, "")).ID
 		if _, err := heap.LoadSnapshot(ctx, saveSnapshot(ctx, t, newer, id, ""), nil); message.CodeOf(err) != message.Unsupported || !strings.Contains(err.Error(), "upgrade") {
 			t.Errorf("loading a file with registers: %v", err)
 		}
@@ -233,7 +233,7 @@ func TestRetryFinishesTheRegisters(t *testing.T) {
 			old[i], later[i] = "old", "later"
 		}
 		old.write(ctx, t, heap)
-		id := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, "")).ID
+		id := testcluster.Must[client.CreatedSnapshot](t)(heap.Snap(ctx, "")).ID
 		later.write(ctx, t, heap)
 
 		first, interrupt := context.WithCancel(ctx)
@@ -268,7 +268,7 @@ func TestRegistersOfOtherKinds(t *testing.T) {
 			c := testcluster.New(t, 4, testcluster.Companies(1), kind)
 			heap := c.Nodes[0].Heap()
 			values{1: "old"}.write(ctx, t, heap)
-			id := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, "")).ID
+			id := testcluster.Must[client.CreatedSnapshot](t)(heap.Snap(ctx, "")).ID
 			values{1: "new"}.write(ctx, t, heap)
 			c.Stop(3)
 			if r := testcluster.Must[client.Restored](t)(heap.Restore(ctx, id)); r.Undo.Registers != 1 {

@@ -34,10 +34,10 @@ func TestAbandonedRestore(t *testing.T) {
 			t.Errorf("a held company counts: %v", err)
 		}
 		end()
-		if err := heap.Void(ctx, c, before.Company(c).Generation+1, token); err != nil { // as if it had been restored meanwhile
+		if err := heap.AbortRestore(ctx, c, before.Company(c).Generation+1, token); err != nil { // as if it had been restored meanwhile
 			t.Error(err)
 		}
-		if err := heap.Void(ctx, c, before.Company(c).Generation, token); err != nil {
+		if err := heap.AbortRestore(ctx, c, before.Company(c).Generation, token); err != nil {
 			t.Error(err)
 		}
 		if _, err := heap.FetchAdd(ctx, x.Address, 1); err != nil {
@@ -72,7 +72,7 @@ func TestSnapWithout(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "--without "+dead[0].String()) {
 			t.Errorf("%v", err)
 		}
-		s := testcluster.Must[client.Snapped](t)(heap.SnapWithout(ctx, "half", dead...))
+		s := testcluster.Must[client.CreatedSnapshot](t)(heap.SnapWithout(ctx, "half", dead...))
 		if !s.Incomplete || s.Companies != len(d.Companies)-1-len(dead) {
 			t.Errorf("%+v", s)
 		}

@@ -21,7 +21,7 @@ func TestExportImportRestore(t *testing.T) {
 		write := func(text string) { testcluster.Must[uint64](t)(heap.WriteAt(ctx, []byte(text), address)) }
 
 		write("old")
-		id := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, "before")).ID
+		id := testcluster.Must[client.CreatedSnapshot](t)(heap.Snap(ctx, "before")).ID
 		write("new")
 
 		var file bytes.Buffer

@@ -102,7 +102,7 @@ func TestSchedule(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		heap := h.Heap()
-		mine := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, "by hand"))
+		mine := testcluster.Must[client.CreatedSnapshot](t)(heap.Snap(ctx, "by hand"))
 		if err := heap.Schedule(ctx, message.Schedule{EveryMS: 1000, Keep: 2}); err != nil {
 			t.Fatal(err)
 		}

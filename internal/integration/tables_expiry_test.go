@@ -189,7 +189,7 @@ func (c expiryCluster) testListing(t *testing.T) {
 func (c expiryCluster) testSnapshots(t *testing.T) {
 	saved := c.table(t, "saved")
 	c.Do(t, "PUT /v1/tables/saved/short?timeout=30s&ttl=1h 1", "PUT /v1/tables/saved/long?timeout=30s&ttl=5h 2")
-	s := testcluster.Must[client.Snapped](t)(c.Heap().Snap(c.ctx, ""))
+	s := testcluster.Must[client.CreatedSnapshot](t)(c.Heap().Snap(c.ctx, ""))
 	c.setClocks(2 * time.Hour)
 	c.wantGone(t, "saved", "short")
 	then := client.WithPast(c.ctx, testcluster.Must[*client.Past](t)(c.Heap().Past(c.ctx, s.ID)))

@@ -248,7 +248,7 @@ func (f prefixFixture) files() {
 		return n
 	}
 	small, large := load([]byte("small")), load(make([]byte, 2*message.MaxValue+1))
-	id := testcluster.Must[client.Snapped](f)(f.h.Snap(f.ctx, "")).ID
+	id := testcluster.Must[client.CreatedSnapshot](f)(f.h.Snap(f.ctx, "")).ID
 	then := client.WithPast(f.ctx, testcluster.Must[*client.Past](f)(f.h.Past(f.ctx, id)))
 	_ = f.h.Atomically(f.ctx, func(tx *client.Tx) error {
 		f.refused("inside a transaction")(f.h.TableRemovePrefix(tx, "files", large.Key[:3]))

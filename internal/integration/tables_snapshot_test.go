@@ -30,7 +30,7 @@ func TestTablesInSnapshot(t *testing.T) {
 		_, _ = rand.NewChaCha8([32]byte{1}).Read(large)
 		file := testcluster.Must[client.TableRow](t)(heap.TableLoad(ctx, "files", "", bytes.NewReader(large), client.AnyVersion))
 
-		s := testcluster.Must[client.Snapped](t)(heap.Snap(ctx, ""))
+		s := testcluster.Must[client.CreatedSnapshot](t)(heap.Snap(ctx, ""))
 		testcluster.Must[client.TableRow](t)(heap.TablePut(ctx, "accounts", "alice", []byte("8"), client.AnyVersion))
 		if err := heap.TableRemove(ctx, "accounts", "bob", client.AnyVersion); err != nil {
 			t.Fatal(err)

@@ -363,7 +363,7 @@ func (c watchCluster) testFailures(t *testing.T) {
 	table, heap := c.table(t, "tough", "text"), c.Dial(0).Heap
 	c.fill(t, table, "big", 2000)
 	c.fill(t, table, "small", 20)
-	snapshot := testcluster.Must[client.Snapped](t)(heap.Snap(c.ctx, ""))
+	snapshot := testcluster.Must[client.CreatedSnapshot](t)(heap.Snap(c.ctx, ""))
 	small, large := c.watch(t, heap, "tough", client.WatchOptions{Prefix: "small"}), c.watch(t, heap, "tough", client.WatchOptions{})
 	round := 0
 	check := func() {

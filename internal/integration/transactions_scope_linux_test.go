@@ -239,7 +239,7 @@ func (f *scopeFixture) arguments(method, name string) []any {
 	}
 	return map[string][]any{
 		"Document": {"n/d"}, "PutDocument": {"n/d", anyVersion}, "EditDocument": {"n/d", anyVersion}, "DropDocument": {"n/d", anyVersion},
-		"Documents": {"n"}, "Unsent": {"n"}, "Mirrored": {"n"}, "NoteMirror": {"n"}, "MirrorPlace": {"n/d"}, "WhoWatches": {"n/d"},
+		"Documents": {"n"}, "Unsent": {"n"}, "Mirrored": {"n"}, "NoteMirror": {"n"}, "MirrorPlace": {"n/d"}, "ListWatchers": {"n/d"}, "WhoWatches": {"n/d"},
 		"TablePut": {anyVersion}, "TableRemove": {anyVersion}, "TableLoad": {anyVersion}, "PutIf": {anyVersion},
 		"TablePutTTL": {anyVersion}, "TableLoadTTL": {anyVersion}, "PutIfTTL": {anyVersion}, "RequireLock": {f.lock.Token()},
 		"MallocBatch": {[]uint64{8}}, "FreeBatch": {[]message.Addr{f.block}}, "WriteBatch": {ranges}, "ReadBatch": {ranges},

@@ -59,9 +59,9 @@ func TestSnapshotsBetweenTransactions(t *testing.T) {
 			return sum
 		}
 		all := uint64(had * len(accounts))
-		var last client.Snapped
+		var last client.CreatedSnapshot
 		for range 8 {
-			last = testcluster.Must[client.Snapped](t)(heap.Snap(ctx, ""))
+			last = testcluster.Must[client.CreatedSnapshot](t)(heap.Snap(ctx, ""))
 			if got := sum(testcluster.Must[*client.Past](t)(heap.Past(ctx, last.ID)).ReadAt); got != all {
 				t.Errorf("snapshot %.8s has %d, and there are %d", last.ID, got, all)
 			}

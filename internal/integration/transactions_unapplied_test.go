@@ -27,7 +27,7 @@ func startWithKey(t *testing.T) (ctx context.Context, h *client.Conn, commit fun
 	h.SetTrace(nil)
 	return ctx, h, func() {
 		home, txn := 3-put.Company, message.Txn{Client: message.ClientID{1}, Seq: 1}
-		prepare, decide := message.New(message.PLEDGE), message.New(message.CHANGE)
+		prepare, decide := message.New(message.PREPARE), message.New(message.CHANGE)
 		prepare.Txn, prepare.Value, prepare.Data = txn, uint64(home), put.Data
 		markerCheck := testcluster.Must[[]message.Item](t)(message.ParseItems(put.Data))[0]
 		decide.Txn, decide.Blocks, decide.Data = txn, []message.Block{{Company: put.Company}}, message.AppendItem(nil, &markerCheck)

@@ -31,7 +31,7 @@ func (c *conn) noteRelease(f *frame) bool {
 	switch r := c.release; {
 	case r == nil && f.kind == kindRequest && len(f.payload) > 1:
 		switch message.Op(f.payload[1]) {
-		case message.GET, message.SCAN, message.CHANGE, message.PLEDGE, message.FEED, message.FETCH:
+		case message.GET, message.SCAN, message.CHANGE, message.PREPARE, message.FEED, message.FETCH:
 			c.release = &Release{Known: make(chan struct{})}
 			c.sendOrClose(&frame{kind: kindRequest, src: c.t.cfg.Self, dst: message.NoNode, id: releaseProbeID}, message.New(message.FORMAT))
 		}

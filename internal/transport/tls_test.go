@@ -34,7 +34,7 @@ func loadTLS(t testing.TB, dir string, r certs.Role) *TLS {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &TLS{Server: c.Server(), Client: c.Client, Whose: certs.Whose, Launches: certs.Launches}
+	return &TLS{Server: c.Server(), Client: c.Client, Whose: certs.NodeIDOf, Launches: certs.IsLauncher}
 }
 
 // withTLS makes the nodes of a network use TLS.
@@ -183,11 +183,11 @@ func TestTLSImpostor(t *testing.T) {
 	expectRefused(t, w.newDialer(t, message.NoNode, loadTLS(t, dir, certs.Client)), 0, "node 0 presented node 2's certificate")
 
 	launcher := loadTLS(t, dir, certs.Launcher)
-	launcher.Whose = certs.WhoseAtLauncher(0)
+	launcher.Whose = certs.LauncherIDOf(0)
 	l := newNetwork(t, 1, nil, func(c *Config) { c.TLS = launcher })
 	shell := loadTLS(t, dir, certs.Client)
 	expectRefused(t, l.newDialer(t, message.NoNode, shell), 0, "presented a client's certificate")
-	shell.Whose = certs.WhoseAtLauncher(0)
+	shell.Whose = certs.LauncherIDOf(0)
 	mustCall(t, l.newDialer(t, message.NoNode, shell), 0, request(1, "x"))
 	expectRefused(t, w.newDialer(t, message.NoNode, shell), 0, "presented a client's certificate") // a node as the launcher
 }
@@ -236,7 +236,7 @@ func TestRenewedWithoutRestart(t *testing.T) {
 	client := loadTLS(t, dir, certs.Client)
 	client.Whose = func(c *x509.Certificate) (message.NodeID, error) {
 		shown <- c
-		return certs.Whose(c)
+		return certs.NodeIDOf(c)
 	}
 	w := newNetwork(t, 1, nil, withTLS(t, dir))
 	kept := w.newDialer(t, message.NoNode, client)

@@ -303,7 +303,7 @@ func companies(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	var chosen []repl.Field
 	if d := s.QuickDirectory(c); d != nil {
-		if id, some := d.MasterNow(); some {
+		if id, some := d.ActiveMaster(); some {
 			r.Note += fmt.Sprintf("node %s is the master: it leads every company that it owns", id)
 			chosen = []repl.Field{{"master", id}}
 		}

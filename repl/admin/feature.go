@@ -50,9 +50,9 @@ type Heap interface {
 	// WatchPicture calls show immediately and after every change, from one goroutine, until ctx ends.
 	WatchPicture(ctx context.Context, show func(client.Picture)) error
 	Lead(ctx context.Context, company message.CompanyID, node message.NodeID) error
-	// LeadAll sets the master, and LeadFreely clears it.
+	// LeadAll sets the master, and ClearMaster clears it.
 	LeadAll(ctx context.Context, node message.NodeID) (client.Mastery, error)
-	LeadFreely(ctx context.Context) error
+	ClearMaster(ctx context.Context) error
 	// Failover calls down to stop a node, and waits until its companies have new leaders. It returns the error of down.
 	Failover(ctx context.Context, node message.NodeID, down func(context.Context) error) (client.Failover, error)
 	// Survey reports what survives of a company that has lost its majority.

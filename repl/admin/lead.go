@@ -45,7 +45,7 @@ func lead(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if d == nil || d.Company(company) == nil {
 		return r, nil // the transfer succeeded, and the rest is optional
 	}
-	if master, some := d.MasterNow(); some && master != node && slices.Contains(d.Company(company).OwnerNodes(), master) {
+	if master, some := d.ActiveMaster(); some && master != node && slices.Contains(d.Company(company).OwnerNodes(), master) {
 		r.Text = fmt.Sprintf("node %s leads company %s until the master, node %s, restarts\n", node, company, master)
 		r.Fields = append(r.Fields, repl.Field{"master", master})
 	}
@@ -54,7 +54,7 @@ func lead(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 func leadAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if c.Args[1].Text == nobody {
-		if err := heap(s).LeadFreely(c.Ctx); err != nil {
+		if err := heap(s).ClearMaster(c.Ctx); err != nil {
 			return repl.Result{}, err
 		}
 		return repl.Result{Text: "no master is set; the current leaders remain until the next election\n", Fields: []repl.Field{{"master", nil}}}, nil

@@ -46,7 +46,7 @@ type Heap interface {
 	PutDocument(ctx context.Context, name string, d *client.Document, when uint64) (client.Edited, error)
 	EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (client.Edited, error)
 	DropDocument(ctx context.Context, name string, when uint64) error
-	WhoWatches(ctx context.Context, name string) ([]client.DocumentWatchers, error)
+	ListWatchers(ctx context.Context, name string) ([]client.DocumentWatchers, error)
 	WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error
 }
 

@@ -179,7 +179,7 @@ func (v *eventPrinter) describe(e *client.DocumentEvent) string {
 			return name + " was removed"
 		}
 		return name + " does not exist yet"
-	case client.DocumentFell:
+	case client.DocumentRolledBack:
 		return "the latest changes to " + name + " were lost: its company's leader failed before writing them to disk"
 	case client.DocumentWhole:
 		if v.known[e.Name] = e.Document; e.Cached {
@@ -256,7 +256,7 @@ func unwatchDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 // whoWatches is `doc who`.
 func whoWatches(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[1].Text
-	all, err := heap(s).WhoWatches(c.Ctx, name)
+	all, err := heap(s).ListWatchers(c.Ctx, name)
 	if err != nil {
 		return repl.Result{}, err
 	}

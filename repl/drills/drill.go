@@ -302,7 +302,7 @@ func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) (album dril
 		cfg.IDs = append(cfg.IDs, n.ID)
 	}
 	cfg.Next = message.NodeID(len(d.Nodes))
-	if ms, ever := d.Settings.Patience(); ever {
+	if ms, ever := d.Settings.ReplacementDelay(); ever {
 		cfg.ReplaceAfter = time.Duration(ms) * time.Millisecond
 	}
 	cfg.Nodes, cfg.Companies, cfg.Replicas = len(cfg.IDs), max(0, len(d.Companies)-1), d.Settings.Replicas

@@ -84,7 +84,7 @@ func parseMonkey(c *repl.Call) (q message.MonkeyRequest, err error) {
 	if len(c.Args) == 0 {
 		return q, nil
 	}
-	q.Do = message.MonkeyDeed(c.Args[0].Text)
+	q.Do = message.MonkeyCommand(c.Args[0].Text)
 	for _, o := range allMonkeyOptions() {
 		if w, ok := c.Option(o.name); ok {
 			if err := o.set(&q, w.Text); err != nil {

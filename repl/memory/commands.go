@@ -64,7 +64,7 @@ func malloc(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if o.Name != "" {
 		r.Fields = append(r.Fields, repl.Field{"name", o.Name})
 	}
-	if o.Acks != message.AcksAsSet {
+	if o.Acks != message.AcksDefault {
 		r.Fields = append(r.Fields, repl.Field{"acks", o.Acks})
 	}
 	if len(a.Blocks) > 1 {
@@ -86,7 +86,7 @@ func mallocOptions(c *repl.Call) (o client.MallocOptions, err error) {
 
 // stateText is an allocation's state, and the acks that were chosen for it.
 func stateText(state string, acks message.Acks) string {
-	if acks == message.AcksAsSet {
+	if acks == message.AcksDefault {
 		return state
 	}
 	return state + ", acks " + acks.String()
@@ -187,7 +187,7 @@ func who(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Narrow: narrowWho, Show: s.SizeColumn(), Columns: []string{"address", "allocation", "size", "state", "company", "owners", "leader", "term"},
 		Rows: [][]string{{a.String(), format.Plain(allocation), format.Plain(size), stateText(state, found.Acks), x.ID.String(), format.List(x.Owners), format.Leader(x.Leader), format.Plain(x.Term)}},
 	}
-	if found.Acks != message.AcksAsSet {
+	if found.Acks != message.AcksDefault {
 		r.Fields = append(r.Fields, repl.Field{"acks", found.Acks})
 	}
 	return r, nil

@@ -40,7 +40,7 @@ type Heap interface {
 	Liars(ctx context.Context) ([]client.Liar, error)
 	Forgive(ctx context.Context, node message.NodeID) (missing []message.NodeID, err error)
 	Writers(ctx context.Context) ([]message.Writer, error)
-	ShutOut(ctx context.Context, key message.PublicKey) error
+	BanWriter(ctx context.Context, key message.PublicKey) error
 	AdmitWriter(ctx context.Context, key message.PublicKey) error
 }
 

@@ -117,7 +117,7 @@ func writers(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 // shutOut is `reg shut WRITER`.
 func shutOut(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	return withWriter(s, c, heap(s).ShutOut, "writer %s is blocked\n")
+	return withWriter(s, c, heap(s).BanWriter, "writer %s is blocked\n")
 }
 
 // admit is `reg admit WRITER`.

@@ -33,7 +33,7 @@ func Feature() repl.Feature {
 // Heap is what these commands need of a cluster, in addition to repl.Heap.
 type Heap interface {
 	// SnapWithout omits companies, such as those without a majority.
-	SnapWithout(ctx context.Context, note string, without ...message.CompanyID) (client.Snapped, error)
+	SnapWithout(ctx context.Context, note string, without ...message.CompanyID) (client.CreatedSnapshot, error)
 	// KeptSnapshots lists the snapshots, oldest first.
 	KeptSnapshots(ctx context.Context) ([]client.KeptSnapshot, error)
 	FindSnapshot(ctx context.Context, begin string) (message.Snapshot, error)

@@ -137,7 +137,7 @@ func (h *Hub) applyCommitted(ctx context.Context, c message.CompanyID) error {
 		return err
 	}
 	return wait.Each(prepared, func(d message.Doubt) error {
-		look, commit := message.New(message.LOOK), message.New(message.FULFIL)
+		look, commit := message.New(message.LOOK), message.New(message.COMMITPREPARED)
 		look.Txn, commit.Txn = d.Txn, d.Txn
 		if a, err := rpc.Ask(ctx, h.store, d.Home, look); err != nil || a.Value != 1 {
 			return err

@@ -153,7 +153,7 @@ func (st *Store) readLocked(ctx context.Context, s *Schema, r Range, read func()
 	nothing := r.check(s, digest(nil), 0)
 	err = wait.Each(companies, func(c message.CompanyID) error {
 		return awaitPrepared(ctx, func() error {
-			lock := message.New(message.PLEDGE)
+			lock := message.New(message.PREPARE)
 			lock.Txn, lock.Value, lock.Data = locks[c], uint64(homes[c]), message.AppendItem(nil, &nothing)
 			_, err := st.SendTxPart(ctx, c, lock)
 			return err
@@ -203,7 +203,7 @@ func awaitPrepared(ctx context.Context, try func() error) error {
 
 // releaseLock commits the transaction that holds a lock. Aborted and NotAllocated mean that the lock was already gone.
 func (st *Store) releaseLock(ctx context.Context, c message.CompanyID, lock message.Txn) error {
-	m := message.New(message.FULFIL)
+	m := message.New(message.COMMITPREPARED)
 	m.Txn = lock
 	a, err := st.Do(ctx, c, m)
 	switch {

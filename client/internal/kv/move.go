@@ -73,7 +73,7 @@ func (mc moverClient) Resolve(txn message.Txn, home, c message.CompanyID) {
 	case a.Value == 0:
 		_, _ = step(c, message.ABORT)
 	default:
-		if _, err := step(c, message.FULFIL); err == nil {
+		if _, err := step(c, message.COMMITPREPARED); err == nil {
 			_, _ = step(home, message.FINISH)
 		}
 	}

@@ -203,7 +203,7 @@ func (x *removal) removeVersion(ctx context.Context, c message.CompanyID, key []
 // commits it. A compare-and-swap could lose against them forever. Only one company takes part, so the home needs no decision.
 func (x *removal) removeLocked(ctx context.Context, c, home message.CompanyID, key []byte) (removed bool, err error) {
 	ctx = proofs.WithoutReceipts(ctx)
-	m := message.New(message.PLEDGE)
+	m := message.New(message.PREPARE)
 	txn := x.st.NewTxn()
 	m.Txn, m.Value = txn, uint64(home)
 	m.Data = message.AppendItem(nil, &message.Item{Kind: message.CheckKey, Key: x.schema.MarkerKey()})

@@ -41,7 +41,7 @@ func NoteName(ctx context.Context, d *message.Directory, home *message.Company) 
 // Fenced reports whether a restore can change the meaning of a request.
 func Fenced(ctx context.Context, m *message.Message) bool {
 	switch m.Op {
-	case message.GET, message.SCAN, message.LOOK, message.REFRESH, message.PIN, message.CHANGE, message.PLEDGE, message.BATCH, message.GATHER:
+	case message.GET, message.SCAN, message.LOOK, message.REFRESH, message.PIN, message.CHANGE, message.PREPARE, message.BATCH, message.GATHER:
 		return len(m.Data) > 0
 	case message.READ, message.WRITE, message.CAS, message.ADD, message.FREE, message.DUMP:
 		return namesFence(ctx) != 0

@@ -37,7 +37,7 @@ func TestAcksSurviveSnapshots(t *testing.T) {
 		t.Fatal(err)
 	}
 	for what, c := range map[string]*Company{"loaded": loaded, "from a heap snapshot": restoreCompany(t, s, name, true)} {
-		for a, want := range map[message.Addr]message.Acks{plain: message.AcksAsSet, all: message.AcksAll, few: message.AcksMajority} {
+		for a, want := range map[message.Addr]message.Acks{plain: message.AcksDefault, all: message.AcksAll, few: message.AcksMajority} {
 			if x, ok := c.Extent(a); !ok || x.Acks != want {
 				t.Errorf("%s: %s has acks %q, want %q", what, a, x.Acks, want)
 			}

@@ -78,9 +78,9 @@ func (Config) checkExpire(m *message.Message) *Result {
 }
 
 func (Config) checkSnap(m *message.Message) *Result {
-	if m.Token == 0 || m.Value < message.SnapHold || m.Value > message.SnapLetGo || m.Length > message.MaxLease {
+	if m.Token == 0 || m.Value < message.SnapHold || m.Value > message.SnapRelease || m.Length > message.MaxLease {
 		return wrong("SNAP of company %s says step %d of the hold %d, for %d ms; steps are %d to %d, a hold has a number, and lasts for %d ms at most",
-			m.Company, m.Value, m.Token, m.Length, message.SnapHold, message.SnapLetGo, message.MaxLease)
+			m.Company, m.Value, m.Token, m.Length, message.SnapHold, message.SnapRelease, message.MaxLease)
 	}
 	return nil
 }

@@ -14,8 +14,8 @@ import (
 )
 
 // This file implements transactions (section 17 of package message). Within one company, a transaction is a single CHANGE. Across
-// companies it uses two-phase commit: PLEDGE prepares each participant, CHANGE at the home (the coordinator) is the commit point,
-// FULFIL commits or ABORT aborts each participant, and FINISH lets the home forget its decision.
+// companies it uses two-phase commit: PREPARE prepares each participant, CHANGE at the home (the coordinator) is the commit point,
+// COMMITPREPARED commits or ABORT aborts each participant, and FINISH lets the home forget its decision.
 //
 //	CHANGE1  A transaction's checks pass and its changes are applied in one entry, or it has no effect.
 //	CHANGE2  Data locked by a prepared transaction stays as it was checked until the transaction ends here: it is not written,
@@ -299,7 +299,7 @@ func (c *Company) validateBlock(m *message.Message, x *message.Item) *Result {
 	if refused := c.checkFreeable(&message.Message{Op: m.Op, Txn: m.Txn}, c.off(x.Address), block.Footprint(x.Size)); refused != nil {
 		return refused
 	}
-	if m.Op == message.PLEDGE && x.Size > maxPreparedBlock {
+	if m.Op == message.PREPARE && x.Size > maxPreparedBlock {
 		refused := refuse(message.Unsupported, "a transaction over several companies can allocate or free %s at once, not %s; do that by itself", message.SizeText(maxPreparedBlock), message.SizeText(x.Size))
 		return &refused
 	}
@@ -353,7 +353,7 @@ func pageLockLess(a, b pageLock) bool {
 	return b.owner != nil && (a.owner == nil || a.owner.txn.Less(b.owner.txn))
 }
 
-// prepare applies PLEDGE: it validates the items, reserves space for their values, and takes their locks.
+// prepare applies PREPARE: it validates the items, reserves space for their values, and takes their locks.
 func (c *Company) prepare(e *entry, m *message.Message) Result {
 	if c.ended.has(m.Txn) {
 		return txnEnded(m)
@@ -417,7 +417,7 @@ func (c *Company) lock(p *preparedTxn, items []message.Item) {
 	}
 }
 
-// commitPrepared applies FULFIL. Repeating it for an ended transaction succeeds. From format 6 on, Length is as in change.
+// commitPrepared applies COMMITPREPARED. Repeating it for an ended transaction succeeds. From format 6 on, Length is as in change.
 func (c *Company) commitPrepared(e *entry, m *message.Message) Result {
 	p, is := c.prepared.Get(&preparedTxn{txn: m.Txn})
 	if !is {
@@ -459,7 +459,7 @@ func (c *Company) unlock(p *preparedTxn, items []message.Item) {
 }
 
 func isTxnOp(op message.Op) bool {
-	return op == message.CHANGE || op == message.PLEDGE || op == message.LOOK
+	return op == message.CHANGE || op == message.PREPARE || op == message.LOOK
 }
 
 // abortPrepared aborts txn if it is prepared here.
@@ -489,7 +489,7 @@ func (f Config) checkItems(m *message.Message) *Result {
 		return wrong("REFRESH accepts only checks of single keys")
 	case len(items) == 0:
 		return wrong("%s has no items; it checks or changes at least one thing", m.Op)
-	case m.Op == message.PLEDGE && (m.Txn.IsZero() || m.Value == 0 || m.Value > message.MaxCompany || m.Value == uint64(f.ID)):
+	case m.Op == message.PREPARE && (m.Txn.IsZero() || m.Value == 0 || m.Value > message.MaxCompany || m.Value == uint64(f.ID)):
 		return wrong("a pledge of transaction %s in company %s for home %d; it names a transaction, and another company", m.Txn, f.ID, m.Value)
 	case m.Op == message.CHANGE && m.Txn.IsZero() != (len(m.Blocks) == 0):
 		return wrong("a transaction over several companies has a name and names them; this one has one of both")

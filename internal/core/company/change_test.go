@@ -111,7 +111,7 @@ func TestPreparedTransactionLocksBytes(t *testing.T) {
 	a := d.do(malloc(100)).Address
 	b := d.do(malloc(5000)).Address
 	txn := message.Txn{Client: message.ClientID{5}, Seq: 1}
-	prepareMsg := msg(message.PLEDGE, func(m *message.Message) {
+	prepareMsg := msg(message.PREPARE, func(m *message.Message) {
 		m.Txn, m.Value = txn, 2
 		m.Data = items(message.Item{Kind: message.CheckBytes, Address: b, Size: 1, Data: []byte{0}}, message.Item{Kind: message.SetBytes, Address: a, Data: []byte("new")})
 	})
@@ -144,7 +144,7 @@ func TestPreparedTransactionLocksBytes(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.Company = again
-	commitMsg := msg(message.FULFIL, func(m *message.Message) { m.Txn = txn })
+	commitMsg := msg(message.COMMITPREPARED, func(m *message.Message) { m.Txn = txn })
 	for range 2 {
 		if r := d.do(commitMsg); r.Code != message.Done {
 			t.Fatal(r)
@@ -210,7 +210,7 @@ func (b *bank) settle(home int, txn message.Txn) {
 	committed := b.do(home, txnOp(message.OUTCOME, txn)).Value == 1
 	op := message.ABORT
 	if committed {
-		op = message.FULFIL
+		op = message.COMMITPREPARED
 	}
 	for i := range b.shards {
 		if i != home && b.shards[i].prepared.Has(&preparedTxn{txn: txn}) {
@@ -245,7 +245,7 @@ func (b *bank) next(x *transfer) bool {
 		x.had[x.step-1] = n
 		return ok && (x.step == 2 || n > 0)
 	case 3:
-		m := txnOp(message.PLEDGE, x.txn)
+		m := txnOp(message.PREPARE, x.txn)
 		m.Value = uint64(x.from + 1)
 		m.Data = items(message.Item{Kind: message.CheckBytes, Address: b.accounts[x.to], Size: 8, Data: word(x.had[1])}, message.Item{Kind: message.SetBytes, Address: b.accounts[x.to], Data: word(x.had[1] + 1)})
 		return b.do(x.to, m).Code == message.Done
@@ -314,7 +314,7 @@ func TestLockedPageIsNotLeased(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	a := d.do(malloc(100)).Address
 	txn := message.Txn{Client: message.ClientID{5}, Seq: 1}
-	prepareMsg := txnOp(message.PLEDGE, txn)
+	prepareMsg := txnOp(message.PREPARE, txn)
 	prepareMsg.Value, prepareMsg.Data = 2, items(message.Item{Kind: message.SetBytes, Address: a + 50, Data: []byte("new")})
 	if r := d.do(prepareMsg); r.Code != message.Done {
 		t.Fatal(r)
@@ -388,7 +388,7 @@ func TestPreparedAllocation(t *testing.T) {
 	if r := d.Read(read(a, 1)); r.Status != message.NotAllocated {
 		t.Errorf("a read of a reservation: %+v", r)
 	}
-	prepareMsg := txnOp(message.PLEDGE, txn)
+	prepareMsg := txnOp(message.PREPARE, txn)
 	prepareMsg.Value, prepareMsg.Data = 2, items(take)
 	if r := d.do(prepareMsg); r.Code != message.Done {
 		t.Fatal(r)
@@ -404,7 +404,7 @@ func TestPreparedAllocation(t *testing.T) {
 	if r := d.do(changeOf(message.Item{Kind: message.FreeBlock, Address: a, Size: 100})); r.Code != message.Conflict {
 		t.Errorf("another transaction frees it: %+v", r)
 	}
-	if r := d.do(txnOp(message.FULFIL, txn)); r.Code != message.Done {
+	if r := d.do(txnOp(message.COMMITPREPARED, txn)); r.Code != message.Done {
 		t.Fatal(r)
 	}
 	if r := d.Read(read(a, 1)); r.Status != message.Done {
@@ -440,17 +440,17 @@ func TestTransactionCannotUseWhatItFreed(t *testing.T) {
 	}
 }
 
-// The reply to FULFIL has the version of the last key, except in old formats, whose stored replies must not change.
+// The reply to COMMITPREPARED has the version of the last key, except in old formats, whose stored replies must not change.
 func TestCommitReportsTheLastVersion(t *testing.T) {
 	for _, format := range []int{0, 6} {
 		d := driver{Company: newTest(1)}
 		txn := message.Txn{Client: message.ClientID{1}, Seq: 1}
-		prepare := txnOp(message.PLEDGE, txn)
+		prepare := txnOp(message.PREPARE, txn)
 		prepare.Value, prepare.Data = 2, items(message.Item{Kind: message.SetKey, Key: batchKey(1)}, message.Item{Kind: message.SetKey, Key: batchKey(2)})
-		r := d.applyFormat(format, prepare, txnOp(message.FULFIL, txn))[1]
+		r := d.applyFormat(format, prepare, txnOp(message.COMMITPREPARED, txn))[1]
 		want := d.Read(singleOf(message.GET, &message.Element{Key: batchKey(2)})).Length
 		if want == 0 || format == 6 && r.Length != want || format == 0 && r.Length != 0 {
-			t.Errorf("format %d: FULFIL reports %d, and the key has version %d", format, r.Length, want)
+			t.Errorf("format %d: COMMITPREPARED reports %d, and the key has version %d", format, r.Length, want)
 		}
 	}
 }

@@ -35,7 +35,7 @@ func SpaceFor(m *message.Message) uint64 {
 		return batchSpace(m)
 	case message.CAPACITY:
 		return message.WindowSize
-	case message.CHANGE, message.PLEDGE:
+	case message.CHANGE, message.PREPARE:
 		items, _ := message.ParseItems(m.Data)
 		var values uint64
 		for i := range items {

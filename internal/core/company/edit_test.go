@@ -156,9 +156,9 @@ func TestEditAndTransactions(t *testing.T) {
 	}
 	item := message.Item{Kind: message.EditKey, Key: []byte("a"), Value: 1, Data: document.AppendEdit(nil, edit("1", ""))}
 	txn := message.Txn{Client: message.ClientID{1}, Seq: 1}
-	prepareMsg := txnOp(message.PLEDGE, txn)
+	prepareMsg := txnOp(message.PREPARE, txn)
 	prepareMsg.Value, prepareMsg.Data = 2, items(message.Item{Kind: message.SetKey, Key: []byte("a"), Data: []byte("x")})
-	inTxn, inPrepare := changeOf(item), txnOp(message.PLEDGE, txn)
+	inTxn, inPrepare := changeOf(item), txnOp(message.PREPARE, txn)
 	inTxn.Txn, inTxn.Blocks = txn, []message.Block{{Company: 2}}
 	inPrepare.Value, inPrepare.Data = 2, items(item)
 	for _, x := range []struct {

@@ -13,7 +13,7 @@ type endedTxn struct {
 	txn   message.Txn
 	clock uint64 // the company's clock when it ended
 	seq   uint64 // insertion order, because several can end at the same clock
-	// version is that of the last key that its FULFIL set here, from format 7 on. The first FULFIL may not be its client's.
+	// version is that of the last key that its COMMITPREPARED set here, from format 7 on. The first COMMITPREPARED may not be its client's.
 	version uint64
 }
 

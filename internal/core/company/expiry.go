@@ -96,7 +96,7 @@ func (c *Company) overdueIn(x *message.Item, now uint64, limit int) (due []strin
 	return due
 }
 
-// applyTime prepares the items of a CHANGE or PLEDGE for the time of their entry. It sets their deadlines, and removes the overdue
+// applyTime prepares the items of a CHANGE or PREPARE for the time of their entry. It sets their deadlines, and removes the overdue
 // keys that they refer to (EXPIRY2). Those stay removed even if the request is then refused.
 func (c *Company) applyTime(e *entry, m *message.Message, items []message.Item) *Result {
 	if e.now == 0 && hasTTL(items) {

@@ -111,7 +111,7 @@ func TestOverdueKeyIsNeverSeen(t *testing.T) {
 	d.mustAt(t, 0, changeOf(expiring("b", 5)), message.Retry) // the entry has no time stamp
 }
 
-// EXPIRY3. A prepared TTL counts from the PLEDGE, also on a replica that has loaded a snapshot since.
+// EXPIRY3. A prepared TTL counts from the PREPARE, also on a replica that has loaded a snapshot since.
 func TestPreparedTransactionsAndDeadlines(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	version := d.mustAt(t, noon, changeOf(expiring("listed", 100), expiring("checked", 100)), message.Done).Length
@@ -126,7 +126,7 @@ func TestPreparedTransactionsAndDeadlines(t *testing.T) {
 	if r := d.mustAt(t, noon+200, changeOf(versionCheck("checked", version)), message.Conflict); r.Txn != txnNumber(1) {
 		t.Errorf("the conflict does not name the prepared transaction: %+v", r)
 	}
-	d.mustAt(t, 0, txnOp(message.FULFIL, txnNumber(1)), message.Done)
+	d.mustAt(t, 0, txnOp(message.COMMITPREPARED, txnNumber(1)), message.Done)
 	d.applyAt(0, d.Reaps(noon+200, 1)...)
 	if got := d.deadlines(); !slices.Equal(got, []string{"new 1010"}) {
 		t.Errorf("after the commit, the keys are %q", got)
@@ -300,7 +300,7 @@ func TestExpiryModel(t *testing.T) {
 			},
 			"prepare or commit": func(t *rapid.T) {
 				if x.prepared != nil {
-					x.applyAt(0, txnOp(message.FULFIL, txnNumber(x.txn)))
+					x.applyAt(0, txnOp(message.COMMITPREPARED, txnNumber(x.txn)))
 					x.perform(x.prepared[0])
 					x.prepared = nil
 					return

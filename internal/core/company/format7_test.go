@@ -87,16 +87,16 @@ func TestEvictedRequestsAreNotAppliedAgain(t *testing.T) {
 	}
 }
 
-// Whoever sends FULFIL first, the transaction's own client must learn the version.
+// Whoever sends COMMITPREPARED first, the transaction's own client must learn the version.
 func TestRepeatedCommitReturnsTheVersion(t *testing.T) {
 	c := &reloading{Company: New(Config{ID: 1, Capacity: 1 << 20}), t: t}
-	prepareMsg, commitMsg := message.New(message.PLEDGE), message.New(message.FULFIL)
+	prepareMsg, commitMsg := message.New(message.PREPARE), message.New(message.COMMITPREPARED)
 	prepareMsg.Txn, prepareMsg.Value = message.Txn{Client: message.ClientID{1}, Seq: 1}, 2
 	prepareMsg.Data, commitMsg.Txn = message.AppendItem(nil, &message.Item{Kind: message.SetKey, Key: []byte("table id\x01k"), Value: 1, Data: []byte("v")}), prepareMsg.Txn
 	first := c.apply(0, prepareMsg, commitMsg)[1].Length
 	c.reload()
 	if again := c.apply(0, commitMsg)[0].Length; first == 0 || again != first {
-		t.Errorf("the first FULFIL returned version %d, and the second %d", first, again)
+		t.Errorf("the first COMMITPREPARED returned version %d, and the second %d", first, again)
 	}
 }
 

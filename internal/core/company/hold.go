@@ -52,7 +52,7 @@ func (c *Company) checkHold(m *message.Message) *Result {
 		if m.Flags&message.Exclusive == 0 {
 			return nil
 		}
-	case message.FULFIL, message.ABORT, message.OUTCOME, message.FINISH:
+	case message.COMMITPREPARED, message.ABORT, message.OUTCOME, message.FINISH:
 		if _, allocates := c.linkOf(m.Txn); !allocates {
 			return nil
 		}
@@ -78,14 +78,14 @@ func (c *Company) snap(e *entry, m *message.Message) Result {
 		if m.Length > 0 {
 			c.hold.until = c.clock + m.Length
 		}
-	case m.Value == message.SnapLetGo:
+	case m.Value == message.SnapRelease:
 		c.hold = hold{}
 	case !is:
 		return refuse(message.Stale, "the hold of company %s has ended, so it may have changed since; nothing was done, hold it again", c.cfg.ID)
 	case m.Value != message.SnapHold && c.prepared.Len() > 0: // HOLD5
 		return refuse(message.Stale, "%d transactions that company %s has pledged have not ended; nothing was done, end them and hold it again", c.prepared.Len(), c.cfg.ID)
-	case m.Value == message.SnapCut || m.Value == message.SnapCutHeld:
-		if m.Value == message.SnapCut {
+	case m.Value == message.SnapCapture || m.Value == message.SnapCaptureHeld:
+		if m.Value == message.SnapCapture {
 			c.hold = hold{}
 		}
 		cut := Moment{m.Token, c.capture()}

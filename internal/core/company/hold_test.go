@@ -25,7 +25,7 @@ func TestHoldBlocksChanges(t *testing.T) {
 	}
 	again := write(a, []byte("hello"))
 	again.Client[0], again.Seq = 1, 1
-	for _, m := range []*message.Message{malloc(1), free(a), again, msg(message.ADD, func(m *message.Message) { m.Address, m.Value = a, 1 }), runOf(1, 1, 16, 2), snap(message.SnapCut, 8, 0),
+	for _, m := range []*message.Message{malloc(1), free(a), again, msg(message.ADD, func(m *message.Message) { m.Address, m.Value = a, 1 }), runOf(1, 1, 16, 2), snap(message.SnapCapture, 8, 0),
 		msg(message.LEASE, func(m *message.Message) { m.Final, m.Value, m.Address, m.Flags = 1, 1, a, message.Exclusive })} {
 		if r := d.do(m); r.Code != message.Busy || r.Token != 7 {
 			t.Errorf("%s in a held company: %+v", m.Op, r)
@@ -34,7 +34,7 @@ func TestHoldBlocksChanges(t *testing.T) {
 	if c, err := Load(bytes.NewReader(save(t, d.Company)), Config{ID: 1, Capacity: testCapacity}); err != nil || c.String() != d.String() {
 		t.Fatalf("a held company loads as\n%s\n%v", c, err)
 	}
-	got := d.apply(1, read(a, 5), snap(message.SnapCut, 7, 0), again)
+	got := d.apply(1, read(a, 5), snap(message.SnapCapture, 7, 0), again)
 	if len(got.Cuts) != 1 || got.Cuts[0].Token != 7 || !got.Held || got.Results[2].Code != message.Done {
 		t.Fatalf("%+v", got)
 	}
@@ -43,7 +43,7 @@ func TestHoldBlocksChanges(t *testing.T) {
 	} else if c := restoreCompany(t, s, name, true); c.Read(read(a, 5)).Data[0] != 0 || len(listed(t, c)) != 1 {
 		t.Errorf("the cut includes a later change; the earlier root was %s", before)
 	}
-	if r := d.do(snap(message.SnapCut, 7, 0)); r.Code != message.Stale {
+	if r := d.do(snap(message.SnapCapture, 7, 0)); r.Code != message.Stale {
 		t.Errorf("HOLD3: a cut without a hold: %+v", r)
 	}
 }
@@ -58,14 +58,14 @@ func TestHoldEnds(t *testing.T) {
 	if r := d.apply(999, malloc(1)).Results[0]; r.Code != message.Busy {
 		t.Error(r)
 	}
-	if got := d.apply(1, snap(message.SnapCut, 7, 0), malloc(1)); got.Results[0].Code != message.Stale || got.Results[1].Code != message.Done || !got.Held || len(got.Cuts) > 0 {
+	if got := d.apply(1, snap(message.SnapCapture, 7, 0), malloc(1)); got.Results[0].Code != message.Stale || got.Results[1].Code != message.Done || !got.Held || len(got.Cuts) > 0 {
 		t.Errorf("%+v", got)
 	}
 	d.do(snap(message.SnapHold, 8, 0))
 	for range 10 {
 		d.apply(maxElapsed)
 	}
-	if got := d.apply(1, snap(message.SnapCutHeld, 8, 0), malloc(1), snap(message.SnapLetGo, 8, 0), malloc(1)); len(got.Cuts) != 1 || got.Results[1].Code != message.Busy || got.Results[3].Code != message.Done {
+	if got := d.apply(1, snap(message.SnapCaptureHeld, 8, 0), malloc(1), snap(message.SnapRelease, 8, 0), malloc(1)); len(got.Cuts) != 1 || got.Results[1].Code != message.Busy || got.Results[3].Code != message.Done {
 		t.Errorf("%+v", got)
 	}
 	if token, _ := d.Held(); token != 0 {
@@ -99,7 +99,7 @@ func TestHoldWithPreparedTransactions(t *testing.T) {
 	a := d.do(malloc(100)).Address
 	write := message.Item{Kind: message.SetBytes, Address: a, Data: []byte("hello")}
 	prepareMsg := func(seq uint64) *message.Message {
-		m := txnOp(message.PLEDGE, message.Txn{Client: message.ClientID{1}, Seq: seq})
+		m := txnOp(message.PREPARE, message.Txn{Client: message.ClientID{1}, Seq: seq})
 		m.Value, m.Data = 2, items(write)
 		return m
 	}
@@ -114,13 +114,13 @@ func TestHoldWithPreparedTransactions(t *testing.T) {
 	if r := d.do(prepareMsg(2)); r.Code != message.Busy {
 		t.Errorf("a held company prepared a transaction: %+v", r)
 	}
-	if r := d.do(snap(message.SnapCut, 7, 0)); r.Code != message.Stale {
+	if r := d.do(snap(message.SnapCapture, 7, 0)); r.Code != message.Stale {
 		t.Errorf("a cut with a prepared transaction: %+v", r)
 	}
-	if r := d.do(txnOp(message.FULFIL, message.Txn{Client: message.ClientID{1}, Seq: 1})); r.Code != message.Done {
+	if r := d.do(txnOp(message.COMMITPREPARED, message.Txn{Client: message.ClientID{1}, Seq: 1})); r.Code != message.Done {
 		t.Errorf("%+v", r)
 	}
-	if got := d.apply(1, snap(message.SnapCut, 7, 0)); len(got.Cuts) != 1 {
+	if got := d.apply(1, snap(message.SnapCapture, 7, 0)); len(got.Cuts) != 1 {
 		t.Errorf("%+v", got)
 	}
 }

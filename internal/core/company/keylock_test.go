@@ -26,7 +26,7 @@ func rangeItem(from, before string, limit uint64, rows ...message.Row) message.I
 func txnNumber(n uint64) message.Txn { return message.Txn{Client: message.ClientID{7}, Seq: n} }
 
 func prepare(n uint64, all ...message.Item) *message.Message {
-	m := txnOp(message.PLEDGE, txnNumber(n))
+	m := txnOp(message.PREPARE, txnNumber(n))
 	m.Value, m.Data = 2, items(all...)
 	return m
 }
@@ -71,7 +71,7 @@ func TestCheckedKeyCannotChange(t *testing.T) {
 				if r := do(changeOf(setItem("d"))); r.Code != message.Done {
 					t.Errorf("format %d, another key: %+v", format, r)
 				}
-				do(txnOp(message.FULFIL, txnNumber(1)))
+				do(txnOp(message.COMMITPREPARED, txnNumber(1)))
 				if r := do(changeOf(setItem(key))); r.Code != message.Done {
 					t.Errorf("format %d, after the commit: %+v", format, r)
 				}
@@ -98,7 +98,7 @@ func TestRangeLock(t *testing.T) {
 		if r := do(prepare(4, setItem("c"))); r.Code != message.Conflict || r.Txn != txnNumber(3) {
 			t.Errorf("a new change under the lock got %+v", r)
 		}
-		if r := do(txnOp(message.FULFIL, txnNumber(1))); r.Code != message.Done || len(d.Keys("a", "d", 9)) != 1 {
+		if r := do(txnOp(message.COMMITPREPARED, txnNumber(1))); r.Code != message.Done || len(d.Keys("a", "d", 9)) != 1 {
 			t.Errorf("the earlier change got %+v", r)
 		}
 		if err := d.Verify(); err != nil {

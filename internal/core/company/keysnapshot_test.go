@@ -26,7 +26,7 @@ func (d *driver) churn(random *rand.Rand, format, changes, keys int) {
 func (d *driver) cut(t *testing.T, format int, sink image.Sink, drawn *ChunkCache) image.Name {
 	t.Helper()
 	d.next++
-	a := d.Apply(d.next, &message.Batch{Format: format, Messages: []*message.Message{snap(message.SnapHold, 7, 1000), snap(message.SnapCut, 7, 0)}})
+	a := d.Apply(d.next, &message.Batch{Format: format, Messages: []*message.Message{snap(message.SnapHold, 7, 1000), snap(message.SnapCapture, 7, 0)}})
 	name, _, err := a.Cuts[0].WriteChunks(sink, drawn)
 	if err != nil {
 		t.Fatal(err)

@@ -25,7 +25,7 @@ func setValue(key string, size int) message.Item {
 func dropValue(key string) message.Item { return message.Item{Kind: message.DropKey, Key: []byte(key)} }
 
 func prepareOf(seq uint64, all ...message.Item) *message.Message {
-	m := txnOp(message.PLEDGE, message.Txn{Client: message.ClientID{1}, Seq: seq})
+	m := txnOp(message.PREPARE, message.Txn{Client: message.ClientID{1}, Seq: seq})
 	m.Value, m.Data = 2, items(all...)
 	return m
 }
@@ -177,7 +177,7 @@ func TestFullCompanyAcceptsWhatDoesNotGrow(t *testing.T) {
 						d.reload(t)
 					}
 					if prepared {
-						d.doIn(0, txnOp(message.FULFIL, m.Txn)) // from a leader that has not heard of the upgrade
+						d.doIn(0, txnOp(message.COMMITPREPARED, m.Txn)) // from a leader that has not heard of the upgrade
 					}
 					for _, x := range c.items {
 						if c.want == message.Done && x.Key != nil {
@@ -291,7 +291,7 @@ func TestReserveIsBounded(t *testing.T) {
 	if r := d.doIn(6, own); r.Code != message.InvalidArgument || !strings.Contains(r.Text, "is prepared") {
 		t.Errorf("a transaction that is decided where it is prepared: %+v", r)
 	}
-	d.doIn(6, txnOp(message.FULFIL, rename(0).Txn))
+	d.doIn(6, txnOp(message.COMMITPREPARED, rename(0).Txn))
 	if r := d.doIn(6, rename(prepared)); r.Code != message.Done {
 		t.Errorf("after a commit: %s", r.Text)
 	}
@@ -347,7 +347,7 @@ func TestNearlyFullCompanyAgainstModel(t *testing.T) {
 				list = append(list, x)
 			}
 			m := changeOf(list...)
-			end := rapid.SampledFrom([]message.Op{message.CHANGE, message.FULFIL, message.ABORT}).Draw(t, "end")
+			end := rapid.SampledFrom([]message.Op{message.CHANGE, message.COMMITPREPARED, message.ABORT}).Draw(t, "end")
 			if end != message.CHANGE {
 				m = prepareOf(step+1, list...)
 			}

@@ -25,10 +25,10 @@ func (l *Layout) Space() message.Layout {
 		span = max(span, uint64(last.at)*message.Alignment+block.Footprint(last.size))
 	}
 	s := message.Layout{Cell: message.PageSize}
-	for (span-1)/s.Cell >= message.MostCells {
+	for (span-1)/s.Cell >= message.MaxCells {
 		s.Cell *= 2
 	}
-	var cells [message.MostCells]uint64
+	var cells [message.MaxCells]uint64
 	end, widest := uint64(message.PageSize), uint64(0) // offsets from the base
 	last := -1
 	ordered.Ascend(l.records, func(r record) bool {

@@ -70,7 +70,7 @@ func TestLayoutAgainstModel(t *testing.T) {
 				digits.WriteByte('1' + byte(n*8/each))
 			}
 		}
-		if want := strings.TrimRight(digits.String(), "0"); s.Used != want || s.Holes != holes || len(s.Used) > message.MostCells {
+		if want := strings.TrimRight(digits.String(), "0"); s.Used != want || s.Holes != holes || len(s.Used) > message.MaxCells {
 			t.Fatalf("%+v\nwant %s with %d holes", s, want, holes)
 		}
 	})

@@ -153,7 +153,7 @@ func (c *Company) Version(key []byte) (version uint64, free bool) {
 	return k.Version, c.checkKeyLocks(&message.Message{}, &message.Item{Kind: message.DropKey, Key: key}) == nil && c.redirectTarget(key, 0) == 0
 }
 
-// PreparedItems returns the items that FULFIL of txn would apply, or none if it has ended. known is false for an unknown transaction.
+// PreparedItems returns the items that COMMITPREPARED of txn would apply, or none if it has ended. known is false for an unknown transaction.
 func (c *Company) PreparedItems(txn message.Txn) (items []byte, known bool) {
 	if p, is := c.prepared.Get(&preparedTxn{txn: txn}); is {
 		return p.data, true

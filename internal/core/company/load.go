@@ -145,7 +145,7 @@ func (c *Company) loadRecords(r *reader, version uint64, links map[uint32]*txnLi
 		kind := r.byte()
 		if version > beforeHolds && kind&acksBit != 0 {
 			kind &^= acksBit
-			if x.acks = message.Acks(r.byte()); x.acks == message.AcksAsSet || !x.acks.Valid() {
+			if x.acks = message.Acks(r.byte()); x.acks == message.AcksDefault || !x.acks.Valid() {
 				r.fail("a record has the invalid acks setting %d", x.acks)
 			}
 			c.customAcks = true
@@ -199,7 +199,7 @@ func (c *Company) loadClients(r *reader, version uint64) {
 			if r.err == nil && (seq < next || low+seq < low) {
 				r.fail("the replies for client %s are out of order", id)
 			}
-			c.customAcks = c.customAcks || answer.Acks != message.AcksAsSet
+			c.customAcks = c.customAcks || answer.Acks != message.AcksDefault
 			if r.err == nil && c.clients.replyCount == MaxStoredReplies {
 				r.fail("more than %d stored replies", MaxStoredReplies)
 			}

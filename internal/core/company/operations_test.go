@@ -44,35 +44,35 @@ var decisions = map[message.Op]struct {
 	whileHeld  frequency // Company.checkHold lets it through while the company is held for a snapshot (HOLD1)
 	takesSpace frequency // SpaceFor expects it to lower the company's free space
 }{
-	message.MALLOC:   {never, always},
-	message.FREE:     {never, never},
-	message.WRITE:    {never, never},
-	message.CAS:      {never, never},
-	message.ADD:      {never, never},
-	message.RESERVE:  {never, always},
-	message.COMMIT:   {never, never},
-	message.CONFIRM:  {never, never},
-	message.ABORT:    {sometimes, never}, // unless the transaction allocates
-	message.OUTCOME:  {sometimes, never},
-	message.DROP:     {never, never},
-	message.FINISH:   {sometimes, never},
-	message.TERM:     {always, never},
-	message.LEASE:    {sometimes, never}, // to read
-	message.RELEASE:  {always, never},
-	message.EXPIRE:   {always, never},
-	message.RUN:      {never, always},
-	message.CLAIM:    {never, never},
-	message.SETTLE:   {never, never},
-	message.CAPACITY: {never, always},
-	message.SNAP:     {always, never},
-	message.CHANGE:   {never, sometimes}, // if it sets keys
-	message.PLEDGE:   {never, sometimes},
-	message.FULFIL:   {sometimes, never},
-	message.PAGEOUT:  {never, never},
-	message.MAP:      {sometimes, sometimes}, // to join, expire or return; to create or change a File
-	message.TAG:      {never, never},
-	message.REAP:     {never, never},
-	message.BATCH:    {never, sometimes}, // if it allocates or sets keys
+	message.MALLOC:         {never, always},
+	message.FREE:           {never, never},
+	message.WRITE:          {never, never},
+	message.CAS:            {never, never},
+	message.ADD:            {never, never},
+	message.RESERVE:        {never, always},
+	message.COMMIT:         {never, never},
+	message.CONFIRM:        {never, never},
+	message.ABORT:          {sometimes, never}, // unless the transaction allocates
+	message.OUTCOME:        {sometimes, never},
+	message.DROP:           {never, never},
+	message.FINISH:         {sometimes, never},
+	message.TERM:           {always, never},
+	message.LEASE:          {sometimes, never}, // to read
+	message.RELEASE:        {always, never},
+	message.EXPIRE:         {always, never},
+	message.RUN:            {never, always},
+	message.CLAIM:          {never, never},
+	message.SETTLE:         {never, never},
+	message.CAPACITY:       {never, always},
+	message.SNAP:           {always, never},
+	message.CHANGE:         {never, sometimes}, // if it sets keys
+	message.PREPARE:        {never, sometimes},
+	message.COMMITPREPARED: {sometimes, never},
+	message.PAGEOUT:        {never, never},
+	message.MAP:            {sometimes, sometimes}, // to join, expire or return; to create or change a File
+	message.TAG:            {never, never},
+	message.REAP:           {never, never},
+	message.BATCH:          {never, sometimes}, // if it allocates or sets keys
 }
 
 func TestEveryLoggedOperationIsDecided(t *testing.T) {

@@ -280,7 +280,7 @@ func (s *Snapshot) writeRecords(w *writer) {
 			kind |= homeBit
 		}
 		w.num(uint64(r.at-last), r.size)
-		if r.acks == message.AcksAsSet {
+		if r.acks == message.AcksDefault {
 			w.bytes([]byte{kind})
 		} else {
 			w.bytes([]byte{kind | acksBit, byte(r.acks)})

@@ -369,7 +369,7 @@ func (c *Company) checkKeyLocks(m *message.Message, x *message.Item) (refused *R
 		before = from + "\x00"
 	}
 	// A move gets its lock while earlier transactions still hold keys, and then waits for them. Otherwise a busy key could starve it.
-	if !isMove(*x) || m.Op != message.PLEDGE {
+	if !isMove(*x) || m.Op != message.PREPARE {
 		ordered.AscendRange(c.tables.locks, keyLock{from: from}, keyLock{from: before}, check)
 	}
 	c.rangeLocks(from, before, check)

@@ -105,7 +105,7 @@ func TestTables(t *testing.T) {
 			"prepare": func(t *rapid.T) {
 				list := change(t)
 				seq++
-				m := txnOp(message.PLEDGE, message.Txn{Client: message.ClientID{1}, Seq: seq})
+				m := txnOp(message.PREPARE, message.Txn{Client: message.ClientID{1}, Seq: seq})
 				m.Value, m.Data = 2, items(list...)
 				if do(m).Code == message.Done {
 					prepared[seq] = list
@@ -119,7 +119,7 @@ func TestTables(t *testing.T) {
 				txn, list := message.Txn{Client: message.ClientID{1}, Seq: n}, prepared[n]
 				delete(prepared, n)
 				if rapid.Bool().Draw(t, "committed") {
-					do(txnOp(message.FULFIL, txn))
+					do(txnOp(message.COMMITPREPARED, txn))
 					apply(list)
 				} else {
 					do(txnOp(message.ABORT, txn))

@@ -276,11 +276,11 @@ func (c *Company) Frees(m *message.Message) (addresses []message.Addr, possible 
 	switch m.Op {
 	case message.FREE:
 		return []message.Addr{m.Address}, true
-	case message.FULFIL:
+	case message.COMMITPREPARED:
 		if p, ok := c.prepared.Get(&preparedTxn{txn: m.Txn}); ok {
 			return message.FreedBy(p.data), true
 		}
-	case message.CHANGE, message.PLEDGE:
+	case message.CHANGE, message.PREPARE:
 		if addresses = message.FreedBy(m.Data); len(addresses) > 0 && c.cfg.checkArguments(m) == nil {
 			items, _ := message.ParseItems(m.Data) // checkArguments has validated them
 			refused := c.validateItems(m, items)

@@ -188,9 +188,9 @@ func TestTagEndsOnlyWhenATransactionCommits(t *testing.T) {
 	for i, row := range []struct {
 		end  message.Op
 		want message.TagState
-	}{{message.ABORT, message.TagLive}, {message.FULFIL, message.TagEnded}} {
+	}{{message.ABORT, message.TagLive}, {message.COMMITPREPARED, message.TagEnded}} {
 		txn := message.Txn{Client: message.ClientID{9}, Seq: uint64(i + 1)}
-		d.must(message.Done, msg(message.PLEDGE, func(m *message.Message) {
+		d.must(message.Done, msg(message.PREPARE, func(m *message.Message) {
 			m.Txn, m.Value, m.Data = txn, 2, message.AppendItem(nil, &message.Item{Kind: message.FreeBlock, Address: x.Address, Size: 64})
 		}))
 		d.state(x, message.TagUndecided)

@@ -210,7 +210,7 @@ func (c *Company) String() string {
 		if r.mark != noMark {
 			b.WriteString([...]string{preallocated: " aside", open: " open", dropped: " dropped", unconfirmed: " unconfirmed"}[r.mark])
 		}
-		if r.acks != message.AcksAsSet {
+		if r.acks != message.AcksDefault {
 			b.WriteString(" acks " + r.acks.String())
 		}
 		if r.linked() {

@@ -68,11 +68,11 @@ func changeWriter(d *message.Directory, step uint64, data []byte) company.Result
 	}
 	at := slices.IndexFunc(d.Writers, func(x message.Writer) bool { return x.Key == w.Key })
 	switch {
-	case step == message.KeyList && at < 0:
+	case step == message.KeyRegister && at < 0:
 		return listWriter(d, w)
-	case step == message.KeyLeave && at >= 0 && !d.Writers[at].ShutOut:
+	case step == message.KeyUnregister && at >= 0 && !d.Writers[at].ShutOut:
 		d.Writers = slices.Delete(d.Writers, at, at+1)
-	case step == message.KeyShut && (at < 0 || !d.Writers[at].ShutOut):
+	case step == message.KeyBan && (at < 0 || !d.Writers[at].ShutOut):
 		if _, shut := countWriters(d); shut >= message.MaxWriters {
 			return refuse(message.OutOfMemory, "%d writers are shut out, as many as the directory keeps; `reg admit` one whose process has ended", shut)
 		}
@@ -81,9 +81,9 @@ func changeWriter(d *message.Directory, step uint64, data []byte) company.Result
 		}
 		d.Writers[at].ShutOut = true
 		d.Registers.Epoch++ // a replica that has adopted this epoch remembers the ban across restarts (DIRECTORY18)
-	case step == message.KeyAdmit && at >= 0:
+	case step == message.KeyUnban && at >= 0:
 		d.Writers[at].ShutOut = false
-	case step > message.KeyAdmit:
+	case step > message.KeyUnban:
 		return refuse(message.InvalidArgument, "REGKEY has no step %d", step)
 	}
 	return company.Result{}

@@ -77,26 +77,26 @@ func TestWriters(t *testing.T) {
 		open, shut int
 		epoch      uint64
 	}{
-		{keyStep(message.KeyList, message.Writer{}), message.InvalidArgument, 0, 0, 1},
+		{keyStep(message.KeyRegister, message.Writer{}), message.InvalidArgument, 0, 0, 1},
 		{keyStep(9, ann), message.InvalidArgument, 0, 0, 1},
-		{keyStep(message.KeyList, ann), message.Done, 1, 0, 1},
-		{keyStep(message.KeyShut, ann), message.Done, 0, 1, 2},
-		{keyStep(message.KeyShut, ann), message.Done, 0, 1, 2},
-		{keyStep(message.KeyLeave, ann), message.Done, 0, 1, 2}, // leaving does not lift the ban
-		{keyStep(message.KeyList, ann), message.Done, 0, 1, 2},
-		{keyStep(message.KeyAdmit, ann), message.Done, 1, 0, 2},
-		{keyStep(message.KeyLeave, ann), message.Done, 0, 0, 2},
-		{keyStep(message.KeyList, first), message.Done, 1, 0, 2},
-		{keyStep(message.KeyList, second), message.Done, 1, 0, 2},
-		{keyStep(message.KeyShut, second), message.Done, 0, 1, 3},
-		{keyStep(message.KeyList, first), message.Forbidden, 0, 1, 3}, // nor does a node's restart
+		{keyStep(message.KeyRegister, ann), message.Done, 1, 0, 1},
+		{keyStep(message.KeyBan, ann), message.Done, 0, 1, 2},
+		{keyStep(message.KeyBan, ann), message.Done, 0, 1, 2},
+		{keyStep(message.KeyUnregister, ann), message.Done, 0, 1, 2}, // leaving does not lift the ban
+		{keyStep(message.KeyRegister, ann), message.Done, 0, 1, 2},
+		{keyStep(message.KeyUnban, ann), message.Done, 1, 0, 2},
+		{keyStep(message.KeyUnregister, ann), message.Done, 0, 0, 2},
+		{keyStep(message.KeyRegister, first), message.Done, 1, 0, 2},
+		{keyStep(message.KeyRegister, second), message.Done, 1, 0, 2},
+		{keyStep(message.KeyBan, second), message.Done, 0, 1, 3},
+		{keyStep(message.KeyRegister, first), message.Forbidden, 0, 1, 3}, // nor does a node's restart
 	} {
 		r := apply(t, s, step.m)
 		if open, shut := countWriters(s.Current()); r.Code != step.want || open != step.open || shut != step.shut || s.Current().Registers.Epoch != step.epoch {
 			t.Fatalf("step %d: %v %s; now %+v in epoch %d", i, r.Code, r.Text, s.Current().Writers, s.Current().Registers.Epoch)
 		}
 	}
-	if r := apply(t, withRegisters(), keyStep(message.KeyList, ann)); r.Code != message.Unsupported {
+	if r := apply(t, withRegisters(), keyStep(message.KeyRegister, ann)); r.Code != message.Unsupported {
 		t.Errorf("plain registers: %v", r.Code)
 	}
 }
@@ -109,7 +109,7 @@ func TestAFullListLosesItsOldestClient(t *testing.T) {
 	}
 	d.Writers[0].ShutOut, d.Writers[1].Node = true, &node
 	s, last := New(d), message.Writer{Key: message.PublicKey{31: 1}}
-	apply(t, s, keyStep(message.KeyList, last))
+	apply(t, s, keyStep(message.KeyRegister, last))
 	if want := append(slices.Delete(d.Writers, 2, 3), last); !slices.Equal(s.Current().Writers, want) {
 		t.Errorf("%d writers, beginning with %+v", len(s.Current().Writers), s.Current().Writers[:3])
 	}

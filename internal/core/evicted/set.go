@@ -31,7 +31,7 @@ const (
 func AtMostOnce(op message.Op) bool {
 	switch op {
 	case message.MALLOC, message.FREE, message.WRITE, message.CAS, message.ADD, message.CHANGE, message.BATCH, message.MAP,
-		message.RESERVE, message.COMMIT, message.PLEDGE:
+		message.RESERVE, message.COMMIT, message.PREPARE:
 		return true
 	}
 	return op.Spec().Target == message.ToDirectory && op.Spec().From == message.FromAnyone

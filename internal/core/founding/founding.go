@@ -195,7 +195,7 @@ func describe(r Report) []setting {
 	if s.Signed {
 		registers = "signed"
 	}
-	if ms, ever := s.Patience(); ever {
+	if ms, ever := s.ReplacementDelay(); ever {
 		replaceAfter = fmt.Sprintf("%gs", float64(ms)/1000)
 	}
 	cache := s.Cache

@@ -125,14 +125,14 @@ func (j *evaluator) cluster() {
 	s := j.d.Settings
 	c := Cluster{ID: s.Cluster, Nodes: len(j.d.Present()), Versions: []string{}, Epoch: j.d.Epoch, Replicas: s.Replicas,
 		RegisterReplicas: j.d.Registers.Replicas, Signed: s.Signed, Acks: s.Acks, Memory: s.Memory}
-	if id, some := j.d.MasterNow(); some {
+	if id, some := j.d.ActiveMaster(); some {
 		c.Master = &id
 	}
 	if n := len(j.d.Snapshots); n > 0 {
 		c.Snapshots, c.SnapshotMS = n, j.d.Snapshots[n-1].TakenMS
 	}
 	c.ReplaceAfterMS, c.Cache, c.WriteBack, c.Runs = -1, s.Cache, s.WriteBack, s.Runs
-	if ms, ever := s.Patience(); ever {
+	if ms, ever := s.ReplacementDelay(); ever {
 		c.ReplaceAfterMS = ms
 	}
 	if c.Cache == 0 {

@@ -240,7 +240,7 @@ func TestWarnings(t *testing.T) {
 	v.Clocks[1] = Clock{AheadMS: -4000, WithinMS: 10}
 	v.Clocks[2] = Clock{AheadMS: 4000, WithinMS: 3900}
 	for i := range 2 {
-		change(v, i, func(s *message.NodeStatus) { s.Detector = []message.Belief{{Node: 2, State: "suspect"}} })
+		change(v, i, func(s *message.NodeStatus) { s.Detector = []message.PeerState{{Node: 2, State: "suspect"}} })
 	}
 	r := Evaluate(v)
 	if r.State != Healthy || len(r.Warnings) != 2 || !strings.Contains(r.Warnings[0], "clock of node 1 is off by -4000 ms") || !strings.Contains(r.Warnings[1], "node 2 is responding, but") {
@@ -251,8 +251,8 @@ func TestWarnings(t *testing.T) {
 // HEALTH4: a tie between failure detectors does not depend on map iteration order.
 func TestDetectorTieIsDeterministic(t *testing.T) {
 	v := healthyView(3)
-	change(v, 0, func(s *message.NodeStatus) { s.Detector = []message.Belief{{Node: 2, State: "dead"}} })
-	change(v, 1, func(s *message.NodeStatus) { s.Detector = []message.Belief{{Node: 2, State: "suspect"}} })
+	change(v, 0, func(s *message.NodeStatus) { s.Detector = []message.PeerState{{Node: 2, State: "dead"}} })
+	change(v, 1, func(s *message.NodeStatus) { s.Detector = []message.PeerState{{Node: 2, State: "suspect"}} })
 	for range 50 {
 		if r := Evaluate(v); r.Nodes[2].Detector != "suspect" {
 			t.Fatalf("node 2 is held for %s", r.Nodes[2].Detector)
@@ -278,7 +278,7 @@ func TestPartitionWarnings(t *testing.T) {
 	for _, pair := range [][2]int{{0, 2}, {0, 3}, {1, 2}, {1, 3}} {
 		for i := range pair {
 			change(torn, pair[i], func(s *message.NodeStatus) {
-				s.Detector = append(s.Detector, message.Belief{Node: message.NodeID(pair[1-i]), State: "dead"})
+				s.Detector = append(s.Detector, message.PeerState{Node: message.NodeID(pair[1-i]), State: "dead"})
 			})
 		}
 	}

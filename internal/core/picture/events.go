@@ -62,7 +62,7 @@ type verdictChange struct {
 
 // Tell adds the next state, the launcher's event log and the election records to the timeline. It then fills in s.Events, the
 // time of each node's last state change, and the time at which each leaderless company lost its leader.
-func (y *Timeline) Tell(s *State, eventLog []message.Happening, elections []message.Tenure) {
+func (y *Timeline) Tell(s *State, eventLog []message.LauncherEvent, elections []message.Tenure) {
 	for _, h := range eventLog {
 		if h.What == message.ClusterUp { // omit the events of the startup
 			y.upMS = max(y.upMS, h.AtMS)
@@ -105,7 +105,7 @@ func (s *State) slim() *State {
 }
 
 // addLauncherEvents adds the entries of the launcher's event log.
-func (y *Timeline) addLauncherEvents(all []message.Happening) {
+func (y *Timeline) addLauncherEvents(all []message.LauncherEvent) {
 	for _, h := range all {
 		node := message.NoNode
 		if h.Node != nil {
@@ -127,15 +127,15 @@ func (y *Timeline) addLauncherEvents(all []message.Happening) {
 			}
 		case message.NodePaused:
 			text, state = "node "+node.String()+" paused", "paused"
-		case message.NodeGoesOn:
+		case message.NodeResumed:
 			text, state = "node "+node.String()+" resumed", "alive"
-		case message.NodeStarts:
+		case message.NodeRestarted:
 			text, state = strings.TrimSpace("node "+node.String()+" is starting "+h.Text), "starting"
-		case message.NodeIsBack:
+		case message.NodeCaughtUp:
 			text, state = "node "+node.String()+" restarted and caught up", "alive"
 		case message.NodeJoined:
 			kind, text, state = "member", "node "+node.String()+" joined", "alive"
-		case message.NodeLeaves:
+		case message.NodeDraining:
 			kind, text = "member", "node "+node.String()+" is leaving"
 		case message.NodeLeft:
 			kind, text = "member", "node "+node.String()+" left"

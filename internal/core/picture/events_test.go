@@ -27,8 +27,8 @@ func lines(all []Event) string {
 
 const start = 1_700_000_000_000
 
-func happened(number uint64, seconds float64, what message.Deed, node int, text string) message.Happening {
-	h := message.Happening{Number: number, AtMS: start + int64(seconds*1000), What: what, Text: text}
+func happened(number uint64, seconds float64, what message.LauncherEventKind, node int, text string) message.LauncherEvent {
+	h := message.LauncherEvent{Number: number, AtMS: start + int64(seconds*1000), What: what, Text: text}
 	if node >= 0 {
 		id := message.NodeID(node)
 		h.Node = &id
@@ -54,7 +54,7 @@ func at(second float64, state string, nodes ...message.NodeID) *State {
 
 func TestStory(t *testing.T) {
 	var y Timeline
-	chronicle := []message.Happening{happened(1, 0, message.ClusterUp, -1, ""), happened(2, 5, message.NodeKilled, 1, ""), happened(3, 7, message.FaultBegan, -1, "slow 0 1 20ms"),
+	chronicle := []message.LauncherEvent{happened(1, 0, message.ClusterUp, -1, ""), happened(2, 5, message.NodeKilled, 1, ""), happened(3, 7, message.FaultBegan, -1, "slow 0 1 20ms"),
 		happened(4, 8, message.FaultEnded, -1, "slow 0 1 20ms"), happened(5, 9, message.NodeDied, 2, "signal: killed")}
 	elections := []message.Tenure{led(0, 1, 2, -2, 0), led(0, 2, 1, -1, 0.5), led(0, 3, 0, 5.4, 0.31), led(1, 2, 1, 0.2, 0), led(1, 4, 2, 5.5, 0.4)}
 	y.Tell(at(4, ""), chronicle[:1], elections[:1])
@@ -131,9 +131,9 @@ func TestOwnersMove(t *testing.T) {
 func TestEventsDoNotDependOnInputOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		second := rapid.Map(rapid.IntRange(1, 12), func(i int) float64 { return float64(i) / 1000 }) // many at the same time
-		var chronicle []message.Happening
+		var chronicle []message.LauncherEvent
 		for i := range rapid.IntRange(0, 2*maxEvents).Draw(t, "happenings") {
-			what := rapid.SampledFrom([]message.Deed{message.NodeKilled, message.NodeDied, message.NodeIsBack, message.FaultBegan, "news"}).Draw(t, "what")
+			what := rapid.SampledFrom([]message.LauncherEventKind{message.NodeKilled, message.NodeDied, message.NodeCaughtUp, message.FaultBegan, "news"}).Draw(t, "what")
 			chronicle = append(chronicle, happened(uint64(i+1), second.Draw(t, "at"), what, i%5, rapid.SampledFrom([]string{"", "a", "b", "c"}).Draw(t, "text")))
 		}
 		var elections []message.Tenure

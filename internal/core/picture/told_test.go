@@ -92,7 +92,7 @@ func TestLateViewerLearnsStartTimes(t *testing.T) {
 	delete(v.Statuses, 1)
 	delete(v.Statuses, 2)
 	said := v.Statuses[0]
-	said.Detector = []message.Belief{{Node: 1, State: "dead", ForMS: 7000}, {Node: 2, State: "suspect", ForMS: 1}}
+	said.Detector = []message.PeerState{{Node: 1, State: "dead", ForMS: 7000}, {Node: 2, State: "suspect", ForMS: 1}}
 	for i := range said.Replicas {
 		said.Replicas[i].Leader, said.Replicas[i].SinceMS = nil, 6500
 	}

@@ -9,12 +9,12 @@ import (
 
 // batch is one transaction of a move. The source prepares it, and the target is its home:
 //
-//	OUTBOUND  source  finds the end of a range that has a batch's worth of keys
-//	PLEDGE    source  prepares, which locks the range; writers of its keys wait from here on
-//	OUTBOUND  source  reads the keys, once earlier transactions have released them
-//	CHANGE    target  stores the keys and the new record, and so commits the transaction
-//	FULFIL    source  commits: stores the new record and removes the keys; the writers are redirected
-//	FINISH    target  forgets the decision
+//	OUTBOUND        source  finds the end of a range that has a batch's worth of keys
+//	PREPARE         source  prepares, which locks the range; writers of its keys wait from here on
+//	OUTBOUND        source  reads the keys, once earlier transactions have released them
+//	CHANGE          target  stores the keys and the new record, and so commits the transaction
+//	COMMITPREPARED  source  commits: stores the new record and removes the keys; the writers are redirected
+//	FINISH          target  forgets the decision
 type batch struct {
 	*Mover
 	move *message.SlotMove
@@ -139,10 +139,10 @@ func (b *batch) plan(x entry, from, limit Position) (Position, error) {
 func (b *batch) transfer(x entry, from, before Position) error {
 	next := b.known.with(b.move, b.advance(x, before))
 	txn := b.Cluster.NewTxn()
-	pledge := message.New(message.PLEDGE)
-	pledge.Txn, pledge.Value = txn, uint64(b.target.id)
-	pledge.Data = appendRanges(b.replace(b.source, next, 0), b.prefix, from, before)
-	a, err := b.call(b.source.id, pledge)
+	prepare := message.New(message.PREPARE)
+	prepare.Txn, prepare.Value = txn, uint64(b.target.id)
+	prepare.Data = appendRanges(b.replace(b.source, next, 0), b.prefix, from, before)
+	a, err := b.call(b.source.id, prepare)
 	if a != nil && err != nil {
 		return err // refused, so nothing is locked
 	}
@@ -157,7 +157,7 @@ func (b *batch) transfer(x entry, from, before Position) error {
 	for _, step := range []struct {
 		op message.Op
 		c  message.CompanyID
-	}{{message.FULFIL, b.source.id}, {message.FINISH, b.target.id}} {
+	}{{message.COMMITPREPARED, b.source.id}, {message.FINISH, b.target.id}} {
 		m := message.New(step.op)
 		m.Txn = txn
 		// A source that was recovered meanwhile has lost the prepared transaction. The next batch repairs its record.

@@ -222,7 +222,7 @@ func (c *client) commit(parts []part, apply, validate func()) (again bool) {
 	order := slices.Sorted(maps.Keys(indexes))
 	home, others, txn := order[0], order[1:], c.newTxn()
 	for _, at := range append(slices.Clone(others), home) {
-		m := message.New(message.PLEDGE)
+		m := message.New(message.PREPARE)
 		if m.Txn, m.Value = txn, uint64(home); at == home {
 			m = message.New(message.CHANGE)
 			for _, other := range others {

@@ -191,7 +191,7 @@ func TestBusyKeyDoesNotStarveMove(t *testing.T) {
 	var held message.Txn
 	a := w.alone()
 	a.yield = func() bool {
-		next := request(message.PLEDGE, message.Item{Kind: message.CheckKey, Key: key, Value: version})
+		next := request(message.PREPARE, message.Item{Kind: message.CheckKey, Key: key, Value: version})
 		next.Txn, next.Value = w.newTxn(), 2
 		w.do(1, next)
 		if !held.IsZero() {
@@ -213,7 +213,7 @@ func TestBatchShrinksWhenItsRangeGrows(t *testing.T) {
 	a, requests := w.alone(), 0
 	var keys [][]byte
 	a.yield = func() bool {
-		if requests++; requests == 7 { // the PLEDGE, after five reads and the plan
+		if requests++; requests == 7 { // the PREPARE, after five reads and the plan
 			keys = w.fill("k", 10, 400_000)
 		}
 		return true

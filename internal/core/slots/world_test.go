@@ -98,7 +98,7 @@ func (w *world) do(c message.CompanyID, m *message.Message) *message.Message {
 	w.must(err)
 	for _, d := range doubts {
 		if w.do(d.Home, step(message.LOOK, d.Txn)).Value == 1 {
-			w.do(c, step(message.FULFIL, d.Txn))
+			w.do(c, step(message.COMMITPREPARED, d.Txn))
 			return w.do(c, m)
 		}
 	}
@@ -117,7 +117,7 @@ func (w *world) must(err error) {
 func (w *world) resolve(txn message.Txn, home, c message.CompanyID) {
 	end := message.ABORT
 	if w.do(home, step(message.OUTCOME, txn)).Value == 1 {
-		end = message.FULFIL
+		end = message.COMMITPREPARED
 	}
 	w.do(c, step(end, txn))
 }

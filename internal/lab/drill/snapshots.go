@@ -17,7 +17,7 @@ import (
 
 // SnapshotStore is the snapshot service of a cluster.
 type SnapshotStore interface {
-	Snap(ctx context.Context, note string) (client.Snapped, error)
+	Snap(ctx context.Context, note string) (client.CreatedSnapshot, error)
 	Snapshots(ctx context.Context) ([]message.Snapshot, error)
 	Past(ctx context.Context, id string) (SnapshotReader, error)
 	Restore(ctx context.Context, id string) (client.Restored, error)
@@ -32,7 +32,7 @@ type SnapshotReader interface {
 
 // SnapshotClient is a client's snapshot API. client.Heap implements it.
 type SnapshotClient interface {
-	Snap(ctx context.Context, note string) (client.Snapped, error)
+	Snap(ctx context.Context, note string) (client.CreatedSnapshot, error)
 	KeptSnapshots(ctx context.Context) ([]client.KeptSnapshot, error)
 	Past(ctx context.Context, id string) (*client.Past, error)
 	Restore(ctx context.Context, id string) (client.Restored, error)

@@ -57,11 +57,11 @@ func (f *fakeSnapshots) capture(x message.Snapshot) message.Snapshot {
 	return x
 }
 
-func (f *fakeSnapshots) Snap(_ context.Context, note string) (client.Snapped, error) {
+func (f *fakeSnapshots) Snap(_ context.Context, note string) (client.CreatedSnapshot, error) {
 	f.w.mu.Lock()
 	defer f.w.mu.Unlock()
 	if f.tries++; f.tries == 2 {
-		return client.Snapped{}, message.Errorf(message.Unavailable, "company 1 has no majority")
+		return client.CreatedSnapshot{}, message.Errorf(message.Unavailable, "company 1 has no majority")
 	}
 	x := f.capture(message.Snapshot{Note: note})
 	switch f.bug {
@@ -74,7 +74,7 @@ func (f *fakeSnapshots) Snap(_ context.Context, note string) (client.Snapped, er
 	case "forgotten":
 		f.list = f.list[:len(f.list)-1]
 	}
-	return client.Snapped{Snapshot: x}, nil
+	return client.CreatedSnapshot{Snapshot: x}, nil
 }
 
 func (f *fakeSnapshots) Snapshots(context.Context) ([]message.Snapshot, error) { return f.list, nil }

@@ -134,7 +134,7 @@ func (p *plot) end(c *client) {
 		w.play()
 		p.hoard(0)
 	}
-	w.decide(message.REGKEY, message.KeyShut, message.Writer{Key: p.key.Public()})
+	w.decide(message.REGKEY, message.KeyBan, message.Writer{Key: p.key.Public()})
 	w.play()
 	w.tell("the lying client's key is revoked")
 	seen := now()

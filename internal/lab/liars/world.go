@@ -138,7 +138,7 @@ func (w *world) decide(op message.Op, value uint64, what any) bool {
 	w.trust = signed.NewTrust(w.directory.Current(), verify)
 	w.trust.Without = w.Config.Without
 	for _, r := range w.replicas {
-		if op == message.REGKEY && value == message.KeyList {
+		if op == message.REGKEY && value == message.KeyRegister {
 			r.learn()
 		} else {
 			w.after(w.dice.IntN(resendIn), r.learn)
@@ -150,7 +150,7 @@ func (w *world) decide(op message.Op, value uint64, what any) bool {
 // writer makes a key, and has it listed.
 func (w *world) writer() key {
 	k := key{0: 2, 1: byte(w.directory.Index()), 2: byte(w.dice.Uint32())}
-	w.decide(message.REGKEY, message.KeyList, message.Writer{Key: k.Public()})
+	w.decide(message.REGKEY, message.KeyRegister, message.Writer{Key: k.Public()})
 	return k
 }
 

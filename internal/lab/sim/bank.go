@@ -12,8 +12,8 @@ import (
 // bank is the transaction workload. Each company has two accounts, a word and a key, and clients transfer money between them.
 // Transactions over several companies use two-phase commit, with one participant, the home, as the commit point.
 //
-//	bankTxn: read ─▶ PLEDGE (prepare) the others ─▶ CHANGE (decide) at the home ─▶ FULFIL (commit) the others ─▶ FINISH
-//	          └─ meets a prepared transaction ─▶ LOOK at its home ─▶ use the value, or FULFIL and read again
+//	bankTxn: read ─▶ PREPARE the others ─▶ CHANGE (decide) at the home ─▶ COMMITPREPARED the others ─▶ FINISH
+//	          └─ meets a prepared transaction ─▶ LOOK at its home ─▶ use the value, or COMMITPREPARED and read again
 type bank struct {
 	accounts []*account
 	history  []ledger.Txn
@@ -118,7 +118,7 @@ func (x *account) read() *message.Message {
 // concerns reports whether a message is about the bank.
 func (b *bank) concerns(m *message.Message) bool {
 	switch m.Op {
-	case message.CHANGE, message.PLEDGE, message.FULFIL, message.LOOK, message.GET:
+	case message.CHANGE, message.PREPARE, message.COMMITPREPARED, message.LOOK, message.GET:
 		return true
 	}
 	return b.txns[m.Txn] || m.Op == message.READ && slices.ContainsFunc(b.accounts, func(x *account) bool { return x.at != 0 && x.at == m.Address })

@@ -39,7 +39,7 @@ func (c *call) askHomes(from message.NodeID, a *message.Message, doubts []messag
 		case said == nil:
 			again()
 		case said.Value == 1:
-			c.s.sendAll(message.FULFIL, m.Txn, []message.CompanyID{c.company}, max(c.until-w.now, 1), func(bool) { again() })
+			c.s.sendAll(message.COMMITPREPARED, m.Txn, []message.CompanyID{c.company}, max(c.until-w.now, 1), func(bool) { again() })
 		case said.Value == 2 && w.cfg.planted != noRereadAfterFinish:
 			c.ended = append(c.ended, m.Txn)
 			again()

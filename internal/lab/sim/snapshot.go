@@ -107,7 +107,7 @@ func (a *snapshotWorkload) take() {
 		left, good := len(a.words), true
 		for _, at := range a.words {
 			a.step(at, token, message.SnapHold, func(ok bool) {
-				a.step(at, token, message.SnapCut, func(also bool) {
+				a.step(at, token, message.SnapCapture, func(also bool) {
 					good = good && ok && also
 					if left--; left == 0 {
 						done(good)
@@ -119,15 +119,15 @@ func (a *snapshotWorkload) take() {
 	}
 	a.all(token, message.SnapHold, func(ok bool) {
 		if !ok {
-			a.all(token, message.SnapLetGo, func(bool) { done(false) })
+			a.all(token, message.SnapRelease, func(bool) { done(false) })
 			return
 		}
-		a.all(token, message.SnapCutHeld, func(ok bool) {
+		a.all(token, message.SnapCaptureHeld, func(ok bool) {
 			if !ok {
-				a.all(token, message.SnapLetGo, func(bool) { done(false) })
+				a.all(token, message.SnapRelease, func(bool) { done(false) })
 				return
 			}
-			a.all(token, message.SnapCut, done)
+			a.all(token, message.SnapCapture, done)
 		})
 	})
 }
@@ -157,7 +157,7 @@ func (a *snapshotWorkload) step(at message.Addr, token, step uint64, end func(ok
 		m.Length = maxHoldTime
 	}
 	a.taker.do(id, m, snapStepTimeout, func(r *message.Message, _ bool) {
-		if r != nil && r.Status == message.Stale && a.w.cfg.planted == cutLate && step != message.SnapLetGo {
+		if r != nil && r.Status == message.Stale && a.w.cfg.planted == cutLate && step != message.SnapRelease {
 			a.step(at, token, message.SnapHold, func(bool) { a.step(at, token, step, end) })
 			return
 		}

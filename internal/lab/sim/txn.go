@@ -307,7 +307,7 @@ func (d *bankTxn) prepare() {
 	var refused *message.Message
 	silent := false
 	for _, id := range others {
-		m := message.New(message.PLEDGE)
+		m := message.New(message.PREPARE)
 		m.Txn, m.Value, m.Data = d.txn, uint64(d.order[0]), d.parts[id]
 		d.s.do(id, m, d.timeout(), func(a *message.Message, _ bool) {
 			if a == nil {

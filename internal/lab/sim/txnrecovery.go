@@ -68,7 +68,7 @@ func (o *owner) recoverTxn(p *company.Pending) {
 		if planted := o.g.w.cfg.planted; a.Value == 1 && planted != abortCommitted && (planted != abortDecided || a.Address != 0) {
 			end = message.New(message.CONFIRM)
 			if end.Address = a.Address; end.Address == 0 { // not an allocation
-				end.Op = message.FULFIL
+				end.Op = message.COMMITPREPARED
 			}
 		}
 		end.Txn = p.Txn
@@ -81,7 +81,7 @@ func (o *owner) recoverTxn(p *company.Pending) {
 
 // completeCommit commits the prepared parts of a committed transaction, and then tells its home to forget it.
 func (s *session) completeCommit(home message.CompanyID, txn message.Txn, others []message.CompanyID, timeout int64, end func(ok bool)) {
-	s.sendAll(message.FULFIL, txn, others, timeout, func(ok bool) {
+	s.sendAll(message.COMMITPREPARED, txn, others, timeout, func(ok bool) {
 		if !ok {
 			end(false)
 			return

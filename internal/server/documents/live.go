@@ -136,16 +136,16 @@ func (s *Service) touchesLive(m *message.Message, items []message.Item) bool {
 	return false
 }
 
-// liveItems returns the items of a CHANGE, PLEDGE or FULFIL, and whether it may touch a live namespace.
+// liveItems returns the items of a CHANGE, PREPARE or COMMITPREPARED, and whether it may touch a live namespace.
 func (s *Service) liveItems(m *message.Message) (items []message.Item, may bool) {
 	if s.idle() {
 		return nil, false
 	}
 	data := m.Data
-	if r := s.host.Replica(m.Company); m.Op == message.FULFIL && m.Company != 0 && r != nil {
+	if r := s.host.Replica(m.Company); m.Op == message.COMMITPREPARED && m.Company != 0 && r != nil {
 		known := false
 		service.View(r, func(x *company.Company) { data, known = x.PreparedItems(m.Txn) })
-		if !known { // a new leader may not have applied the PLEDGE yet
+		if !known { // a new leader may not have applied the PREPARE yet
 			return nil, true
 		}
 	}
@@ -153,7 +153,7 @@ func (s *Service) liveItems(m *message.Message) (items []message.Item, may bool)
 	return items, err == nil && s.touchesLive(m, items)
 }
 
-// Change serves CHANGE, PLEDGE and FULFIL. A change of one live document is served from memory. Any other change to a
+// Change serves CHANGE, PREPARE and COMMITPREPARED. A change of one live document is served from memory. Any other change to a
 // live namespace waits for the write-back and then goes through the log. The rest is proposed as usual.
 func (s *Service) Change(m *message.Message, reply service.Reply) {
 	p := s.beginChange(m.Company)

@@ -42,7 +42,7 @@ func (c *catalog) accesses(m *message.Message) iter.Seq[access] {
 			var x message.Element
 			for all := m.Elements(); (m.Value == uint64(message.CHANGE) || m.Value == uint64(message.GET)) && all.Next(&x) && key(x.Key, x.Type); {
 			}
-		case message.CHANGE, message.PLEDGE, message.LOOK, message.SCAN, message.REFRESH, message.PIN:
+		case message.CHANGE, message.PREPARE, message.LOOK, message.SCAN, message.REFRESH, message.PIN:
 			items, _ := message.ParseItems(m.Data) // the company refuses invalid ones
 			if slices.ContainsFunc(items, func(x message.Item) bool { return x.Kind == message.SetKey && slots.IsRecord(x.Key) }) {
 				return

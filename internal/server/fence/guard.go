@@ -115,7 +115,7 @@ func (g *Guard) check(r *owner.Replica, m *message.Message) (code message.Code, 
 // hasFence reports whether the Term of a request is the fence of its plan.
 func hasFence(m *message.Message) bool {
 	switch m.Op {
-	case message.GET, message.SCAN, message.LOOK, message.REFRESH, message.PIN, message.CHANGE, message.PLEDGE, message.BATCH, message.GATHER,
+	case message.GET, message.SCAN, message.LOOK, message.REFRESH, message.PIN, message.CHANGE, message.PREPARE, message.BATCH, message.GATHER,
 		message.READ, message.WRITE, message.CAS, message.ADD, message.FREE, message.DUMP:
 		return m.Term != 0
 	}

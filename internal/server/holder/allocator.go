@@ -217,7 +217,7 @@ func (s *Allocator) requestRun(ctx context.Context, ask run.Ask) {
 			given = &run.Given{Company: c, Number: a.Token, End: a.Length, Pieces: a.Blocks}
 			s.runs.Add(1)
 		case a.Status == message.OutOfMemory:
-			s.host.Heap().Roomy(c, a.Value)
+			s.host.Heap().SetFreeSpace(c, a.Value)
 			full = true
 		default:
 			full = true

@@ -100,7 +100,7 @@ func (s *Lessor) EndAbandonedHold(r *owner.Replica) {
 	s.host.Go(func() {
 		ctx, cancel := context.WithTimeout(s.host.Context(), abortTimeout)
 		defer cancel()
-		if err := s.host.Heap().Void(ctx, r.ID, r.Generation, token); err != nil {
+		if err := s.host.Heap().AbortRestore(ctx, r.ID, r.Generation, token); err != nil {
 			s.host.Log().Warn("cannot abort an abandoned restore", "company", r.ID, "error", err)
 		}
 	})

@@ -74,7 +74,7 @@ func (w *worker) checkHello(c net.Conn, h hello) error {
 		return errStranger
 	}
 	if s, ok := c.(*tls.Conn); ok {
-		if n, err := certs.Whose(s.ConnectionState().PeerCertificates[0]); err != nil || n != h.From {
+		if n, err := certs.NodeIDOf(s.ConnectionState().PeerCertificates[0]); err != nil || n != h.From {
 			return errStranger
 		}
 	}

@@ -33,7 +33,7 @@ func (s *Server) freeUntagged(names []message.Name, possible bool, m *message.Me
 		}
 	}
 	switch {
-	case m.Op == message.PLEDGE: // nothing is freed before FULFIL
+	case m.Op == message.PREPARE: // nothing is freed before COMMITPREPARED
 		next(m, reply)
 	case !possible: // a transaction whose check fails must not touch the names
 		next(m, func(a *message.Message) {
@@ -51,7 +51,7 @@ func (s *Server) freeUntagged(names []message.Name, possible bool, m *message.Me
 				return
 			}
 			next(m, func(a *message.Message) {
-				if m.Op == message.FULFIL || !stillAllocated(a) { // a FULFIL is repeated until it succeeds
+				if m.Op == message.COMMITPREPARED || !stillAllocated(a) { // a COMMITPREPARED is repeated until it succeeds
 					reply(a)
 					return
 				}

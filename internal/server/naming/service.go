@@ -42,20 +42,20 @@ func New(host service.Host, freshDirectory func(context.Context) (*message.Direc
 }
 
 // Service returns the handlers of all operations that create or end names. A transaction can free allocations too, so the
-// service takes CHANGE, PLEDGE and FULFIL, and passes them on to change. It passes BATCH on to batch.
+// service takes CHANGE, PREPARE and COMMITPREPARED, and passes them on to change. It passes BATCH on to batch.
 func (s *Server) Service(change, batch service.Handler) service.Service {
 	change = s.releasingNames(change)
 	return service.Service{Name: "names", Handlers: map[message.Op]service.Handler{
-		message.MALLOC: s.handleAllocate,
-		message.COMMIT: s.handleAllocate,
-		message.TAG:    s.handleTag,
-		message.NAME:   s.handleName,
-		message.NAMES:  s.readNames,
-		message.FREE:   s.releasingNames(s.host.Submit),
-		message.BATCH:  s.afterAdoption(batch),
-		message.CHANGE: change,
-		message.PLEDGE: change,
-		message.FULFIL: change,
+		message.MALLOC:         s.handleAllocate,
+		message.COMMIT:         s.handleAllocate,
+		message.TAG:            s.handleTag,
+		message.NAME:           s.handleName,
+		message.NAMES:          s.readNames,
+		message.FREE:           s.releasingNames(s.host.Submit),
+		message.BATCH:          s.afterAdoption(batch),
+		message.CHANGE:         change,
+		message.PREPARE:        change,
+		message.COMMITPREPARED: change,
 	}}
 }
 
@@ -230,7 +230,7 @@ func (s *Server) afterAdoption(next service.Handler) service.Handler {
 
 // freedNames lists the entries of d for the allocations that m frees, and predicts whether m can succeed.
 func (s *Server) freedNames(d *message.Directory, m *message.Message) (names []message.Name, possible bool) {
-	if len(d.Names) == 0 || m.Op == message.FREE && d.NameOf(m.Address) == "" || (m.Op == message.CHANGE || m.Op == message.PLEDGE) && len(message.FreedBy(m.Data)) == 0 {
+	if len(d.Names) == 0 || m.Op == message.FREE && d.NameOf(m.Address) == "" || (m.Op == message.CHANGE || m.Op == message.PREPARE) && len(message.FreedBy(m.Data)) == 0 {
 		return nil, false
 	}
 	var freed []message.Addr
@@ -259,7 +259,7 @@ func (s *Server) freeWithNames(d *message.Directory, m *message.Message, reply s
 	// Purging the listed entries before the reply keeps cached directories, and clients that do not know tags, up to date. Sweep
 	// purges the others, and these after a failure.
 	purge := func(a *message.Message) {
-		if a.Status != message.Done || m.Op == message.PLEDGE || !s.spawn(m.Company, func(ctx context.Context) {
+		if a.Status != message.Done || m.Op == message.PREPARE || !s.spawn(m.Company, func(ctx context.Context) {
 			if d, err := s.freshDirectory(ctx); err == nil {
 				_, _ = Purge(ctx, s.host.Heap(), d, slices.DeleteFunc(slices.Clone(d.Names), func(e message.Name) bool {
 					return !slices.ContainsFunc(names, func(freed message.Name) bool { return freed.Address == e.Address })

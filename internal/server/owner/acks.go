@@ -76,7 +76,7 @@ func (r *Replica) needsAllAcks(m *message.Message, x *company.Result) bool {
 		return false
 	}
 	switch m.Op {
-	case message.MALLOC, message.FREE, message.RESERVE, message.COMMIT, message.ADD, message.CHANGE, message.FULFIL:
+	case message.MALLOC, message.FREE, message.RESERVE, message.COMMIT, message.ADD, message.CHANGE, message.COMMITPREPARED:
 		return true
 	case message.WRITE:
 		return m.Length != uint64(message.AcksMajority)

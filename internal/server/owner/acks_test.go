@@ -15,20 +15,20 @@ func TestEveryLoggedOperationDecidesItsAcks(t *testing.T) {
 	never := func(*message.Message, *company.Result) bool { return false }
 	const majority = uint64(message.AcksMajority)
 	waitsForAll := map[message.Op]rule{
-		message.MALLOC:  always,
-		message.FREE:    always,
-		message.ADD:     always,
-		message.RESERVE: always,
-		message.COMMIT:  always,
-		message.CHANGE:  always,
-		message.FULFIL:  always,
-		message.WRITE:   func(m *message.Message, _ *company.Result) bool { return m.Length != majority },
-		message.BATCH:   func(_ *message.Message, x *company.Result) bool { return len(x.Blocks) > 0 },
-		message.CAS:     func(_ *message.Message, x *company.Result) bool { return x.Size == 1 },
-		message.OUTCOME: func(m *message.Message, x *company.Result) bool { return x.Value == 1 && m.Length != majority },
+		message.MALLOC:         always,
+		message.FREE:           always,
+		message.ADD:            always,
+		message.RESERVE:        always,
+		message.COMMIT:         always,
+		message.CHANGE:         always,
+		message.COMMITPREPARED: always,
+		message.WRITE:          func(m *message.Message, _ *company.Result) bool { return m.Length != majority },
+		message.BATCH:          func(_ *message.Message, x *company.Result) bool { return len(x.Blocks) > 0 },
+		message.CAS:            func(_ *message.Message, x *company.Result) bool { return x.Size == 1 },
+		message.OUTCOME:        func(m *message.Message, x *company.Result) bool { return x.Value == 1 && m.Length != majority },
 
 		// Steps of transactions other than the decision.
-		message.PLEDGE:  never,
+		message.PREPARE: never,
 		message.CONFIRM: never,
 		message.ABORT:   never,
 		message.DROP:    never,

@@ -57,7 +57,7 @@ func (r *Replica) stamp(l *leadership, batch []request) uint64 {
 	if slices.ContainsFunc(batch, func(q request) bool { return q.m.Op == message.BATCH && q.m.Value == uint64(message.CHANGE) }) {
 		return r.WallClock() // cheaper than looking for a TTL in every element
 	}
-	if !slices.ContainsFunc(batch, func(q request) bool { return q.m.Op == message.CHANGE || q.m.Op == message.PLEDGE }) {
+	if !slices.ContainsFunc(batch, func(q request) bool { return q.m.Op == message.CHANGE || q.m.Op == message.PREPARE }) {
 		return 0
 	}
 	// Until its first entry is applied, a new leader may not know all deadlines.

@@ -211,7 +211,7 @@ func (b *batch) extent(id message.CompanyID, e *Extent) {
 	if !e.Txn.IsZero() {
 		txn = e.Txn.Client.String() + "/" + decimal(e.Txn.Seq)
 	}
-	if e.Acks != message.AcksAsSet {
+	if e.Acks != message.AcksDefault {
 		acks = e.Acks.String()
 	}
 	at := sqlInt(uint64(e.Address))

@@ -97,7 +97,7 @@ func (s *Service) startSnapshot(d *message.Directory, leads bool) {
 		if err != nil {
 			err = fmt.Errorf("take snapshot: %w", err)
 		} else if leads {
-			err = s.host.Heap().SnapOnTime(ctx, schedule)
+			err = s.host.Heap().TakeScheduledSnapshot(ctx, schedule)
 		}
 		s.cfg.RefreshDirectory() // so that the next tick sees the new snapshot
 

@@ -12,7 +12,7 @@ import (
 func TestEveryClientOperationDecidesItsKind(t *testing.T) {
 	uncounted := []message.Op{
 		message.COMMIT, message.CONFIRM, message.ABORT, message.OUTCOME, message.DROP, message.FINISH, // later steps of a malloc or free
-		message.CHANGE, message.PLEDGE, message.FULFIL, message.LOOK, message.GET, message.SCAN, message.REFRESH, // transactions and keys
+		message.CHANGE, message.PREPARE, message.COMMITPREPARED, message.LOOK, message.GET, message.SCAN, message.REFRESH, // transactions and keys
 		message.OUTBOUND, // a step of moving keys
 		message.LEASE, message.RELEASE, message.MAP, message.SNAP,
 		message.DUMP, message.TABLE, message.LEASES, message.MAPS, message.TAGS, message.NAMES,

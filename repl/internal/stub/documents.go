@@ -50,7 +50,7 @@ func (f *Cluster) WatchDocuments(ctx context.Context, seen []client.Seen, tell f
 	return ctx.Err()
 }
 
-func (f *Cluster) WhoWatches(_ context.Context, name string) ([]client.DocumentWatchers, error) {
+func (f *Cluster) ListWatchers(_ context.Context, name string) ([]client.DocumentWatchers, error) {
 	if !strings.HasSuffix(name, "groceries") {
 		return nil, nil
 	}

@@ -126,7 +126,7 @@ func (c namingConn) ReadAt(ctx context.Context, _ []byte, a message.Addr) error 
 // snapped has connections read from a snapshot, which the first read takes: then all blocks are there. Each read opens it anew, so
 // that its pieces come from the nodes.
 func snapped(ctx context.Context, h *client.Conn) (as func(Conn) Conn, release func()) {
-	take := sync.OnceValues(func() (client.Snapped, error) { return h.Snap(ctx, "") })
+	take := sync.OnceValues(func() (client.CreatedSnapshot, error) { return h.Snap(ctx, "") })
 	read := reading(func(ctx context.Context, c *client.Conn, p []byte, a message.Addr) error {
 		s, err := take()
 		if err != nil {

@@ -180,9 +180,9 @@ func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do func(ctx 
 			a := run.m.Fail(err)
 			switch {
 			case s.host.Context().Err() != nil && !run.mayHaveWritten:
-				a.Value = message.JobLeft
+				a.Value = message.JobAbandoned
 			case !begun:
-				a.Value = message.JobNotBegun
+				a.Value = message.JobNotStarted
 			}
 			run.reply(a)
 			return
@@ -193,7 +193,7 @@ func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do func(ctx 
 	})
 	if !started {
 		a := m.Answer(message.Unavailable, "the node is stopping; nothing was changed")
-		a.Value = message.JobLeft
+		a.Value = message.JobAbandoned
 		reply(a)
 	}
 }

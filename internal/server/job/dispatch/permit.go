@@ -93,7 +93,7 @@ func (h *pausedJobs) remove(token uint64, p *permit) bool {
 func (s *Dispatcher) resume(m *message.Message, reply service.Reply) {
 	if !s.paused.remove(m.Token, &permit{m, reply}) {
 		a := m.Answer(message.Unavailable, "the job is no longer waiting on this node; nothing was changed; run it again")
-		a.Value = message.JobNotBegun
+		a.Value = message.JobNotStarted
 		reply(a)
 	}
 }
