@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 
+	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
 	"dmalloc/internal/core/paging"
 	"dmalloc/message"
@@ -85,6 +86,22 @@ func (d *CachedDocument) Swap(ctx context.Context, was paging.Cached, next []byt
 		}
 		c = a.Company // each company's marker has its own version
 	}
+}
+
+// refusalLabel names the directory's record of a refusal. The company's stored reply to Abandon has no space for a reason.
+const refusalLabel = "refusal"
+
+// RecordRefusal stores why the write under this idempotency key is refused, and returns the first reason that any attempt stored.
+func (d *CachedDocument) RecordRefusal(ctx context.Context, why paging.Refusal) (paging.Refusal, error) {
+	if _, err := idempotency.ConfirmCanPin(ctx, d.store); err != nil {
+		return why, err
+	}
+	return idempotency.Pin(ctx, d.store, refusalLabel, func() (paging.Refusal, error) { return why, nil })
+}
+
+// RecordedRefusal returns the reason that RecordRefusal has stored, if there is one.
+func (d *CachedDocument) RecordedRefusal(ctx context.Context) (why paging.Refusal, found bool, err error) {
+	return idempotency.Recall[paging.Refusal](ctx, d.store, refusalLabel)
 }
 
 // Abandon makes sure that no attempt under this idempotency key changes the document from now on. If an earlier one has, it

@@ -112,7 +112,7 @@ type submitted struct {
 func (dc *DocumentClient) submit(ctx context.Context, x *location, kind paging.Kind, body []byte, when uint64) (out submitted, err error) {
 	q := paging.Request{Namespace: x.Name, Document: x.id, ID: idempotency.NewID(), Kind: kind, When: when, Receipt: proofs.Requested(ctx), Body: body}
 	st, found := idempotency.Subkey(dc.store, "pager"), false
-	if st.Key() != nil {
+	if q.First = st.Key() == nil; !q.First {
 		q.ID = st.Key().ID
 		out, found, err = idempotency.Recall[submitted](ctx, st, idempotency.ResultLabel)
 		out.Repeated = found && err == nil

@@ -129,6 +129,49 @@ func TestRepliesLostWithTheBroker(t *testing.T) {
 	})
 }
 
+// A refused write becomes possible before it is retried. A pager with a store of its own would apply it (PAGERS5).
+func TestRefusedWritesNeverReachThePager(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		s := newScene(t, testcluster.New(t, 3), "refused")
+		p := s.serve(client.PagerConfig{})
+		q := paging.Request{Namespace: s.ns, Document: "a", ID: newClientID(), First: true, Kind: paging.Delete, When: client.AnyVersion}
+		first := s.send(message.PagerWrite, q)
+		s.fails(first.Err(), message.Missing)
+		s.push(p, "a", list("later"))
+		s.fails(new(s.send(message.PagerWrite, q)).Err(), message.Missing, first.Text)
+		s.stopBroker()
+		q.First = false
+		s.fails(new(s.send(message.PagerWrite, q)).Err(), message.Missing, first.Text)
+		if s.expect("a", "later"); len(s.called(client.PagerDelete)) > 0 {
+			t.Error(s.history())
+		}
+	})
+}
+
+// A deposed broker refuses a write while its successor presents that write to the pager.
+func TestWriteRefusedDuringItsCall(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		s, id := newScene(t, testcluster.New(t, 1), "overlap"), newClientID()
+		p := s.serve(client.PagerConfig{Write: func(ctx context.Context, _ *client.PagerCall) (*client.Document, error) {
+			d := testcluster.Must[*message.Directory](t)(s.heap.Decided(ctx))
+			deposed, err := s.heap.Idempotent(id).CachedDocument(d, s.ns, "a")
+			if err == nil {
+				_, err = deposed.RecordRefusal(ctx, paging.Refusal{Code: message.Missing, Text: "no such document; nothing was changed"})
+			}
+			if err == nil {
+				_, _, err = deposed.Abandon(ctx)
+			}
+			return nil, err
+		}})
+		s.push(p, "a", list("later"))
+		r := s.send(message.PagerWrite, paging.Request{Namespace: s.ns, Document: "a", ID: id, Kind: paging.Delete, When: client.AnyVersion})
+		s.fails(r.Err(), message.Missing, "accepted the write", "no such document")
+		if s.expect("a", "later"); strings.Contains(r.Text, "nothing was changed") {
+			t.Error(r.Text)
+		}
+	})
+}
+
 // One watcher disappears with the broker, and one stays.
 func TestWatchesThroughFailover(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {

@@ -39,7 +39,7 @@ func (c Client) Ask(ctx context.Context, step uint64, q paging.Request) (*paging
 		m := message.New(message.PAGER)
 		m.Company, m.Value, m.Data = message.LockCompany, step, paging.Encode(&q)
 		a, err := c.Caller.Call(ctx, leader, m, replyTimeout)
-		sent = true
+		sent, q.First = true, false
 		switch {
 		case err == nil && a.Status == message.Done:
 			r := new(paging.Reply)

@@ -57,6 +57,7 @@ type Request struct {
 	Document string           `json:",omitzero"`
 	Continue bool             `json:",omitzero"` // the last reply was Pending
 	ID       message.ClientID `json:",omitzero"` // the same in all attempts at a write
+	First    bool             `json:",omitzero"` // no other request has had this ID, so no broker can have refused it
 	Kind     Kind             `json:",omitzero"`
 	When     uint64           `json:",omitzero"` // the write's condition
 	Receipt  bool             `json:",omitzero"`
@@ -80,6 +81,13 @@ type Request struct {
 
 // IDs counts the document IDs in a request, of which there may be MaxIDs.
 func (r *Request) IDs() int { return len(r.Ack) + len(r.Remove) + len(r.Add) }
+
+// Refusal is why a broker refused a write. The directory stores it as JSON, for later attempts at that write.
+type Refusal struct {
+	Code message.Code
+	Text string
+	Rev  uint64 // the document's version at the time
+}
 
 // Reply is the data of the reply to a PAGER request.
 type Reply struct {

@@ -8,12 +8,10 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"time"
 
 	"dmalloc/client"
 	"dmalloc/client/batches"
-	"dmalloc/client/documents"
 	"dmalloc/internal/lab/history"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -159,7 +157,7 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (a reply, answered bo
 		}
 	case code == message.OutOfMemory && !r.cfg.Fills:
 		r.find(history.Defect, "%s of %s (%s) was refused although the heap has free space: %v", q.name, q.cells[0].name, by, err)
-	case code == message.OutOfMemory && len(q.cells) == 1 && attempts == 1, abandoned(err) && attempts > 1:
+	case code == message.OutOfMemory && len(q.cells) == 1 && attempts == 1:
 		return a, false // it had no effect
 	case code == message.OutOfMemory, code == message.TooOld && r.forgotten(q, op.Call):
 	default:
@@ -206,11 +204,6 @@ func transient(err error) bool {
 	}
 }
 
-// abandoned reports whether a pager's broker knows that an earlier attempt was refused, but no longer why.
-func abandoned(err error) bool {
-	return message.CodeOf(err) == message.Conflict && strings.Contains(err.Error(), documents.ErrAbandoned.Error())
-}
-
 // count notes an answered request.
 func (r *run) count(q *request, by caller, a reply, attempts int) {
 	r.mu.Lock()
@@ -240,7 +233,7 @@ func (r *run) repeat(q *request, by caller, began int64, first reply, dice *rand
 	switch {
 	case r.forgotten(q, began): // meanwhile, so it may have been taken for a new request
 		r.record(q, op, reply{}, message.Errorf(message.Retry, "the outcome is unknown"))
-	case transient(err), abandoned(err) && first.code != message.Done:
+	case transient(err):
 	case err != nil || again != first:
 		r.find(history.Twice, "%s of %s (%s) began at %.6f and returned %+v, but its repetition returned %+v, error %v",
 			q.name, q.cells[0].name, by, time.Duration(began).Seconds(), first, again, err)

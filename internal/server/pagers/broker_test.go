@@ -48,6 +48,12 @@ func (r *rig) Read(context.Context) (paging.Cached, error) {
 }
 func (*rig) Check(paging.Cached, paging.Kind, uint64) error { return nil }
 func (*rig) Abandon(context.Context) (uint64, bool, error)  { return 0, false, nil }
+func (*rig) RecordRefusal(_ context.Context, why paging.Refusal) (paging.Refusal, error) {
+	return why, nil
+}
+func (*rig) RecordedRefusal(context.Context) (paging.Refusal, bool, error) {
+	return paging.Refusal{}, false, nil
+}
 func (r *rig) Swap(context.Context, paging.Cached, []byte) (uint64, bool, error) {
 	return uint64(r.swaps.Add(1)), true, nil
 }

@@ -66,6 +66,7 @@ func (n *namespace) submit(key jobKey, q *paging.Request) (paging.Reply, error) 
 			return paging.Reply{}, message.Errorf(message.Busy, "%s is not keeping up: the limit of %d waiting requests or %s has been reached; nothing was changed; try again later",
 				n.describe(), MaxJobs, message.SizeText(MaxJobBytes))
 		}
+		q.First = q.First && j == nil // its retry may have overtaken it
 		j = &job{key: key, request: q, done: make(chan struct{})}
 		n.jobs[key], n.waiting, n.jobBytes = j, n.waiting+1, n.jobBytes+len(q.Body)
 		d := n.document(key.document)

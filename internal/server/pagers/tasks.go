@@ -77,6 +77,7 @@ type writeTask struct {
 	n        *namespace
 	request  *paging.Request
 	document cachedDocument
+	refused  bool   // the write is abandoned, so no attempt can store it
 	accepted bool   // the pager has accepted the write in an earlier round
 	next     []byte // and made this of the document
 	report   []byte // of the edit in that round
@@ -104,12 +105,12 @@ func (n *namespace) write(q *paging.Request) (r paging.Reply, err error) {
 
 // explain corrects the error of a write that the pager has accepted, and may therefore have applied to its own data.
 func (w *writeTask) explain(err error) error {
-	if err == nil || !w.accepted || message.CodeOf(err) == message.Rejected || errors.Is(err, documents.ErrAbandoned) {
+	if err == nil || !w.accepted || message.CodeOf(err) == message.Rejected {
 		return err
 	}
 	code := message.Unavailable // most others promise that nothing was changed
-	if message.CodeOf(err) == message.OutOfMemory {
-		code = message.OutOfMemory
+	if w.refused || message.CodeOf(err) == message.OutOfMemory { // a retry cannot succeed
+		code = message.CodeOf(err)
 	}
 	return message.Errorf(code, "%s accepted the write, but storing it in the cluster failed: %s",
 		paging.Describe(w.n.name, ""), strings.Replace(err.Error(), "; nothing was changed", "", 1))
@@ -120,6 +121,13 @@ func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err e
 	ctx, cancel := context.WithTimeout(ctx, 2*roundTimeout)
 	defer cancel()
 	q := w.request
+	if !q.First && !w.accepted { // PAGERS5
+		if why, found, err := w.document.RecordedRefusal(ctx); err != nil {
+			return r, true, err
+		} else if found {
+			return w.abandon(ctx, why)
+		}
+	}
 	was, err := w.read(ctx)
 	if err != nil {
 		return w.refuse(ctx, was, err)
@@ -147,6 +155,9 @@ func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err e
 		w.accepted, w.report = true, p.Report
 	}
 	rev, done, err := w.document.Swap(ctx, was, w.next)
+	if errors.Is(err, documents.ErrAbandoned) { // another broker has refused the write while the pager decided
+		return w.refuse(ctx, was, err)
+	}
 	if done && rev == was.Rev { // nothing has changed, or an earlier attempt stored what was read
 		w.next = was.Data
 	}
@@ -171,15 +182,30 @@ func (w *writeTask) read(ctx context.Context) (paging.Cached, error) {
 
 // refuse ends a write with an error, unless an earlier attempt has succeeded and is the very reason for the refusal.
 func (w *writeTask) refuse(ctx context.Context, was paging.Cached, why error) (paging.Reply, bool, error) {
-	if w.accepted && message.CodeOf(why) != message.Rejected { // explain makes it a temporary error
+	if w.accepted && message.CodeOf(why) != message.Rejected && !errors.Is(why, documents.ErrAbandoned) { // explain makes it a temporary error
 		return paging.Reply{}, true, why
 	}
 	switch message.CodeOf(why) {
 	case message.Rejected, message.Conflict, message.Missing, message.InvalidArgument, message.OutOfMemory:
-		rev, applied, err := w.document.Abandon(ctx)
-		if applied || err != nil {
-			return paging.Reply{Rev: cmp.Or(rev, was.Rev), Hash: paging.Hash(was.Data), Repeated: applied}, true, err
+		// The reason is stored first, so that every attempt that finds the write abandoned also finds the reason.
+		first, err := w.document.RecordRefusal(ctx, paging.Refusal{Code: message.CodeOf(why), Text: why.Error(), Rev: was.Rev})
+		if err != nil {
+			return paging.Reply{}, true, err
 		}
+		return w.abandon(ctx, first)
 	}
 	return paging.Reply{Rev: was.Rev}, true, why
+}
+
+// abandon makes a recorded refusal final, or returns the result of an attempt that was applied before that.
+func (w *writeTask) abandon(ctx context.Context, why paging.Refusal) (paging.Reply, bool, error) {
+	rev, applied, err := w.document.Abandon(ctx)
+	if err != nil {
+		return paging.Reply{}, true, err
+	}
+	if w.refused = !applied; w.refused {
+		return paging.Reply{Rev: why.Rev}, true, message.Errorf(why.Code, "%s", why.Text)
+	}
+	now, err := w.document.Read(ctx)
+	return paging.Reply{Rev: cmp.Or(rev, why.Rev), Hash: paging.Hash(now.Data), Repeated: true}, true, err
 }
