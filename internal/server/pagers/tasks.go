@@ -108,7 +108,7 @@ func (w *writeTask) explain(err error) error {
 	if err == nil || !w.accepted || message.CodeOf(err) == message.Rejected {
 		return err
 	}
-	code := message.Unavailable // most others promise that nothing was changed
+	code := message.Unavailable                                  // most others promise that nothing was changed
 	if w.refused || message.CodeOf(err) == message.OutOfMemory { // a retry cannot succeed
 		code = message.CodeOf(err)
 	}
