@@ -1,14 +1,42 @@
-// Package preload has the C library that `dmalloc run` puts into programs, and makes a file of it. The library is plain C, so no
-// second runtime starts in a program. Its sources are in c:
+// Package preload embeds the C library that `dmalloc run` loads into programs, and installs it in the user's cache. The library is
+// plain C, so no second runtime starts in a program. Its sources are in the directory c. A module is a C file and, if other modules
+// use it, a header of the same name. These are the modules, from the lowest layer to the highest:
 //
-//	dmalloc.h, open.c   the API for shared memory        heap.h, malloc.c, heap.c   the private heap
-//	shm.h, shm*.c       POSIX shared memory              strings.c                  strdup and similar functions
-//	view.c              mappings, and their userfaultfd  table.h, pager.c           the start and end of paging
-//	door.c, line.c      connections to mapd              evict.c                    the thread that evicts pages
-//	start.c, fork.c     the start of a process           privileges.c               setuid, unshare and similar functions
-//	                                                     threads.c                  pages that a thread's exit needs
+//	base         error reporting and raw system calls
+//	options      the environment variable DMALLOC
+//	descriptors  the descriptors that the library keeps open
+//	ctlsock      connections to mapd
 //
-//	PRELOAD1  The file is named by a hash of the sources, so a program never meets the library of another version by accident.
-//	PRELOAD2  It is the one that build.sh has compiled into this program, or it is compiled at its first use.
-//	PRELOAD3  While no page of its heap is on another node, a program survives the end of mapd.
+//	table        the private heap: the page table that is shared with mapd (a header only)
+//	chunks       the heap's layout
+//	evict        the thread that evicts pages
+//	pager        the start and end of paging
+//	heap         allocation of runs of chunks
+//	allocator    malloc and its variants
+//	strings      strdup and similar functions
+//	threads      pages that a thread's exit needs
+//	privileges   setuid, unshare and similar functions
+//
+//	view         shared memory: mappings, and their userfaultfd
+//	dmalloc      the public API (a header only)
+//	api          its implementation
+//
+//	shm_handle   POSIX shared memory: the descriptors that shm_open returns
+//	shm_format5  clusters that cannot resize an object
+//	shm          names and permissions
+//	shm_attr     size, mode and owner
+//	shm_io       read, write and their variants
+//	shm_map      mmap and related calls
+//	shm_exec     keeping the option shm across exec
+//
+//	fork         the fork handlers
+//	start        initialization
+//
+// Invariants:
+//
+//	PRELOAD1  The file is named by a hash of the sources, so a program never loads the library of another version by accident.
+//	PRELOAD2  The library is the one that build.sh compiled into this program. If there is none, it is compiled on first use.
+//	PRELOAD3  While no page of its heap is on another node, a program survives the exit of mapd.
+//	PRELOAD4  A module uses only those listed before it; a test reads the list. Calls to libc do not count, although the
+//	          dynamic linker may bind them to the library's replacements, such as fcntl and madvise.
 package preload

@@ -2,7 +2,8 @@
  *
  * It is a thread that libc does not know, so it has no thread-local storage and calls no function of libc. It takes no lock and no
  * signal, and it has its own descriptors, which the program cannot close. */
-#include "table.h"
+#include "evict.h"
+#include "ctlsock.h"
 
 #include <poll.h>
 #include <sys/prctl.h>
@@ -15,6 +16,7 @@ enum { LOOK_US = 200000, POPULATE_WRITE = 23, MODE_DONTWAKE = 1, CLOSE_UNSHARE =
 enum outcome { MOVED, EMPTY, UNMOVABLE };
 
 struct evictor evictor;
+_Atomic bool paging;
 
 static size_t hand;  /* of the clock */
 static size_t stuck; /* pages that were found PINNED since they were last tried again */

@@ -1,8 +1,10 @@
-/* Every function of libc that copies the process runs these handlers, so that the child has its heap and its shared memory. */
-#include "heap.h"
+#include "fork.h"
+#include "allocator.h"
+#include "api.h"
+#include "chunks.h"
+#include "pager.h"
 #include "view.h"
 
-#include <dlfcn.h>
 #include <sched.h>
 #include <stdarg.h>
 #include <sys/single_threaded.h>

@@ -1,4 +1,6 @@
 #include "heap.h"
+#include "evict.h"
+#include "pager.h"
 
 enum {
 	BINS = 96,    /* of free runs: four for each doubling */
@@ -9,34 +11,9 @@ enum {
 };
 
 pthread_mutex_t heap_lock = PTHREAD_MUTEX_INITIALIZER;
-_Atomic uint32_t heap_top, heap_used;
-_Atomic uint32_t heap_dirty; /* free chunks that may be resident */
-__thread volatile int locks_held;
 
+static _Atomic uint32_t heap_top;
 static uint32_t bins[BINS];
-
-int heap_start(void) {
-	if (sysconf(_SC_PAGESIZE) != (long)PAGE)
-		return fail(ENOTSUP, "this kernel's page size is not 4096 bytes");
-	if (sys_mmap(table, PAGE, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_FIXED_NOREPLACE, -1, 0) != table)
-		return fail(ENOMEM, "cannot map the heap at %p: the addresses are in use, or ulimit -v is too low", (void *)HEAP_BASE);
-	return 0;
-}
-
-void list_add(uint32_t *list, uint32_t run) {
-	chunks[run].next = *list;
-	chunks[run].prev = 0;
-	if (*list)
-		chunks[*list].prev = run;
-	*list = run;
-}
-
-void list_remove(uint32_t *list, uint32_t run) {
-	struct chunk *c = &chunks[run];
-	*(c->prev ? &chunks[c->prev].next : list) = c->next;
-	if (c->next)
-		chunks[c->next].prev = c->prev;
-}
 
 static int bin_of(uint32_t length) {
 	int log = 31 - __builtin_clz(length);

@@ -1,6 +1,9 @@
-/* The program's side of paging: it maps the heap, hands it to mapd when pages may have to leave, and prepares it for fork.
- * Until then the library has no thread and no userfaultfd, and the program does not depend on mapd. */
-#include "heap.h"
+#include "pager.h"
+#include "chunks.h"
+#include "ctlsock.h"
+#include "descriptors.h"
+#include "evict.h"
+#include "options.h"
 
 #include <poll.h>
 #include <sched.h>
@@ -17,8 +20,6 @@ enum {
 	POPULATE_READ = 22,
 	DONTNEED_LOCKED = 24,
 };
-
-_Atomic bool paging;
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards what follows */
 static size_t chunk_bytes, digest_bytes, table_bytes = PAGE;

@@ -1,6 +1,6 @@
 /* Linux keeps credentials and namespaces for each thread, and libc changes only the threads that it knows. The evictor is therefore
  * replaced by a new thread, which inherits them from the caller. */
-#include "heap.h"
+#include "pager.h"
 
 #include <grp.h>
 #include <sched.h>

@@ -1,54 +1,13 @@
 /* shm_open and shm_unlink, with the cluster's names. */
-#include "shm.h"
+#include "ctlsock.h"
+#include "options.h"
+#include "shm_format5.h"
+#include "shm_handle.h"
 
 #include <limits.h>
-#include <sys/random.h>
-#include <time.h>
 
 FIND_ORIGINAL(shm_open)
 FIND_ORIGINAL(shm_unlink)
-
-int report(int result) {
-	if (result < 0 && errno != ENOENT && errno != EEXIST && errno != EFAULT)
-		say(STDERR_FILENO, "%s", failure());
-	return result;
-}
-
-uint64_t new_request_id(void) {
-	struct timespec now;
-	uint64_t id;
-	if (syscall(SYS_getrandom, &id, sizeof id, GRND_NONBLOCK) != sizeof id && clock_gettime(CLOCK_REALTIME, &now) == 0)
-		id = (uint64_t)syscall(SYS_gettid) << 42 ^ (uint64_t)now.tv_sec << 30 ^ (uint64_t)now.tv_nsec;
-	return id | 1;
-}
-
-static const char *parse_hex(const char *text, uint64_t *n) {
-	for (*n = 0; (*text >= '0' && *text <= '9') || (*text >= 'a' && *text <= 'f'); text++)
-		*n = *n << 4 | (uint64_t)(*text <= '9' ? *text - '0' : *text - 'a' + 10);
-	return text;
-}
-
-/* See openHandle in package mapd for the seals, the name and O_DSYNC. */
-bool is_handle(int fd, struct handle *h) {
-	static const char prefix[] = "/memfd:dmalloc-shm-", directory[] = "/proc/thread-self/fd/";
-	if (!options.shm)
-		return false;
-	int error = errno;
-	char name[96] = "", room[48] = "", *path = room + sizeof room - 1;
-	bool is = (fcntl(fd, F_GET_SEALS) & (F_SEAL_SEAL | F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_WRITE)) == (F_SEAL_SEAL | F_SEAL_WRITE);
-	if (is) {
-		for (int rest = fd; rest > 0 || !*path; rest /= 10)
-			*--path = (char)('0' + rest % 10);
-		path = memcpy(path - strlen(directory), directory, strlen(directory));
-		is = readlink(path, name, sizeof name - 1) > 0 && strncmp(name, prefix, strlen(prefix)) == 0;
-	}
-	if (is) {
-		*h = (struct handle){.fd = fd, .read_only = fcntl(fd, F_GETFL) & O_DSYNC};
-		parse_hex(parse_hex(name + strlen(prefix), &h->address) + 1, &h->token);
-	}
-	errno = error;
-	return is;
-}
 
 /* plain returns a name without its leading slashes, or NULL if it is invalid. */
 static const char *plain(const char *name) {

@@ -1,5 +1,7 @@
 /* The calls that change the size, mode, owner or locks of a shared memory object. */
-#include "shm.h"
+#include "ctlsock.h"
+#include "shm_format5.h"
+#include "shm_handle.h"
 
 #include <stdarg.h>
 
@@ -10,14 +12,6 @@ FIND_ORIGINAL(fchmod)
 FIND_ORIGINAL(fchown)
 FIND_ORIGINAL(fcntl)
 FIND_ORIGINAL(lockf)
-
-int change_file(const struct handle *h, int what, uint64_t value) {
-	if (door_call(&(struct call){.ask = {CHANGE_FILE, 0, {h->address, h->token, (uint64_t)what, value, new_request_id()}}}) == 0)
-		return 0;
-	if (errno == ENOMEM)
-		errno = ENOSPC;
-	return -1;
-}
 
 /* resize returns 1 if fd is not a descriptor of shm_open. */
 static int resize(int fd, off_t size, bool at_least) {

@@ -1,7 +1,7 @@
 /* A program that starts without the library or its options would silently use this machine's /dev/shm, and one name would stand for two
  * objects. With the option shm, exec and posix_spawn therefore put back the variables that the program has removed, as `env -i` does.
  * These functions may run after vfork, so they use only the stack. */
-#include "shm.h"
+#include "options.h"
 
 #include <limits.h>
 #include <spawn.h>

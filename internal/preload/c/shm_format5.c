@@ -1,6 +1,6 @@
-/* A cluster of data format 5 cannot resize an allocation. There, an object is created by its first ftruncate, and until then only
- * the creating process knows its name. */
-#include "shm.h"
+#include "shm_format5.h"
+#include "ctlsock.h"
+#include "view.h"
 
 #include <limits.h>
 

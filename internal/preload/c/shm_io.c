@@ -1,7 +1,7 @@
 /* read, write and their variants. Each calls libc first, and looks at the descriptor only after the error that the kernel returns for
  * a handle. Other descriptors therefore need no extra system call, and the calls remain cancellation points. No lock is taken. */
 #undef _FORTIFY_SOURCE
-#include "shm.h"
+#include "shm_handle.h"
 
 #include <sys/uio.h>
 
@@ -18,41 +18,7 @@ FIND_ORIGINAL(pwritev2)
 FIND_ORIGINAL(lseek)
 FIND_ORIGINAL(fdopen)
 
-#define MAX_TRANSFER ((size_t)1 << 20) /* as in package mapd */
-#define CURRENT ((off_t)-1)            /* as an offset: use and advance that of the descriptor */
-
-static size_t least(size_t a, size_t b) { return a < b ? a : b; }
-
-ssize_t read_file(const struct handle *h, void *into, size_t size, off_t offset) {
-	struct stat s;
-	size_t done = 0;
-	if (fstat(h->fd, &s) == 0) /* mapd replies with as many bytes as were requested */
-		size = s.st_size > offset ? least(size, (size_t)(s.st_size - offset)) : 0;
-	while (done < size) {
-		size_t n = least(size - done, MAX_TRANSFER);
-		struct call c = {.ask = {READ_FILE, 0, {h->address, h->token, (uint64_t)offset + done, n}}, .into = (char *)into + done, .room = n};
-		if (door_call(&c))
-			return done ? (ssize_t)done : -1;
-		done += c.answer.args[0];
-		if (c.answer.args[0] < n)
-			break;
-	}
-	return (ssize_t)done;
-}
-
-ssize_t write_file(const struct handle *h, const void *from, size_t size, off_t offset) {
-	size_t done = 0;
-	if (size > MAX_TRANSFER) /* one resize instead of many; if it fails, the loop writes as much as fits */
-		change_file(h, SET_MINIMUM_SIZE, (uint64_t)offset + size);
-	for (size_t n; (n = least(size - done, MAX_TRANSFER)) > 0; done += n) {
-		struct call c = {.ask = {WRITE_FILE, (uint32_t)n, {h->address, h->token, (uint64_t)offset + done, new_request_id()}}, .data = (const char *)from + done};
-		if (door_call(&c)) {
-			errno = errno == ENOMEM ? ENOSPC : errno;
-			return done ? (ssize_t)done : -1;
-		}
-	}
-	return (ssize_t)done;
-}
+#define CURRENT ((off_t)-1) /* as an offset: use and advance that of the descriptor */
 
 static off_t seek(int fd, off_t offset, int whence) { return syscall(SYS_lseek, fd, offset, whence); }
 

@@ -1,6 +1,8 @@
 /* mmap for handles, and the calls that change the views that it creates. */
-#include "heap.h"
-#include "shm.h"
+#include "chunks.h"
+#include "pager.h"
+#include "shm_handle.h"
+#include "view.h"
 
 #include <stdarg.h>
 

@@ -1,7 +1,7 @@
-/* libc's own allocations stay outside the heap (see malloc.c). These functions allocate on behalf of their caller, so they use it. */
+/* libc's own allocations stay outside the heap (see allocator.c). These functions allocate on behalf of their caller, so they use it. */
 #undef _FORTIFY_SOURCE
 #define __NO_INLINE__ 1 /* or stdio.h defines getline */
-#include "heap.h"
+#include "chunks.h"
 
 #include <stdarg.h>
 #include <wchar.h>

@@ -1,11 +1,7 @@
 /* The table of a private heap: a memory file that the program shares with mapd. Package swap has the same layout in table.go,
  * and its package comment explains the protocol. Sizes are in pages. */
 #pragma once
-#include "door.h"
-
-#include <linux/futex.h>
-#include <stdatomic.h>
-#include <time.h>
+#include "base.h"
 
 #define HEAP_BASE ((char *)0x540000000000)
 #define HEAP_PAGES ((size_t)1 << 26)
@@ -17,7 +13,6 @@
 #define AFTER_HEAP(gib) (HEAP_BASE + HEAP_PAGES * PAGE + ((size_t)(gib) << 30))
 static struct table *const table = (struct table *)AFTER_HEAP(1);
 static unsigned __int128 *const digests = (unsigned __int128 *)AFTER_HEAP(2); /* of each page as it was last sent */
-static struct workspace *const workspace = (struct workspace *)AFTER_HEAP(4);
 
 struct table {
 	_Atomic uint64_t pid, used, keep, ring;
@@ -56,50 +51,3 @@ enum { UNUSED, VACANT, OCCUPIED }; /* groups */
 #define STAMP(left) ((uint64_t)(left) >> 4 << 41)
 
 static inline char *page_at(size_t i) { return HEAP_BASE + i * PAGE; }
-
-/* evict.c */
-enum { BATCH = 64 };
-
-struct workspace {
-	char staging[BATCH][PAGE]; /* where evicted pages are examined */
-	uint64_t key[PAGE / 8];
-	char tls[PAGE], stack[16 * PAGE];
-};
-
-struct evictor {
-	int line, uffd;
-	uint64_t id;              /* of the table: its inode number */
-	_Atomic uint32_t thread;  /* its ID, which the kernel clears when it exits */
-	_Atomic uint32_t watched; /* pages of the heap that the thread has tried to register */
-	_Atomic uint32_t mapped;  /* pages of the heap that have addresses */
-	_Atomic bool quit, alone; /* alone: mapd has exited */
-};
-
-extern struct evictor evictor;
-extern _Atomic bool paging;
-
-int evict_thread(void *unused);
-void evict_until_done(void);
-bool evict_register(void);
-void evict_settle(void);
-
-/* raw makes a system call without touching errno, which the evictor does not have. It returns a negated error number. */
-static inline long raw6(long number, long a, long b, long c, long d, long e, long f) {
-#ifdef __x86_64__
-	register long r10 __asm__("r10") = d, r8 __asm__("r8") = e, r9 __asm__("r9") = f;
-	__asm__ volatile("syscall" : "+a"(number) : "D"(a), "S"(b), "d"(c), "r"(r10), "r"(r8), "r"(r9) : "rcx", "r11", "memory");
-	return number;
-#else /* which never pages */
-	long result = syscall(number, a, b, c, d, e, f);
-	return result < 0 ? -errno : result;
-#endif
-}
-#define RAW(number, a, b, c, d, e, f, ...) raw6(number, (long)(a), (long)(b), (long)(c), (long)(d), (long)(e), (long)(f))
-#define raw(...) RAW(__VA_ARGS__, 0, 0, 0, 0, 0, 0, 0)
-
-/* Both use the low half of a 64-bit word. */
-static inline long sleep_on(const volatile void *word, uint64_t value, long microseconds) {
-	struct timespec t = {microseconds / 1000000, microseconds % 1000000 * 1000};
-	return raw(SYS_futex, word, FUTEX_WAIT, (uint32_t)value, &t);
-}
-static inline void wake_all(const volatile void *word) { raw(SYS_futex, word, FUTEX_WAKE, INT32_MAX); }

@@ -1,6 +1,8 @@
 /* When a thread exits, the kernel writes to its control block and to its robust mutexes, and does not wait for a page that is away.
  * A thread that joins it or needs such a mutex would hang. These pages are therefore locked if they are in a heap that may be paged. */
-#include "heap.h"
+#include "chunks.h"
+#include "evict.h"
+#include "options.h"
 
 FIND_ORIGINAL(pthread_attr_setstack)
 FIND_ORIGINAL(pthread_mutex_init)

@@ -1,4 +1,5 @@
 #include "view.h"
+#include "ctlsock.h"
 
 /* As in package uffd. */
 #define FEATURES (1 << 0 | 1 << 5 | 1 << 8 | 1 << 10 | 1 << 11 | 1 << 12 | 1 << 14)

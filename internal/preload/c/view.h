@@ -1,13 +1,6 @@
 /* A view is a mapping of a shared memory in this process. */
 #pragma once
-#include "door.h"
-
-#include <signal.h>
-
-/* Requests for POSIX shared memory, with the numbers of package ctlsock. */
-enum { OPEN_FILE = 17, FIND_FILE, UNLINK_FILE, CHANGE_FILE, READ_FILE, WRITE_FILE };
-enum { SET_SIZE, SET_MINIMUM_SIZE, SET_MODE, SET_OWNER };
-enum { READ_ONLY = 128 };
+#include "base.h"
 
 struct view {
 	uint64_t address, token, size, claim; /* as mapd answers OPEN */
@@ -37,4 +30,4 @@ void view_trim(struct view *v, char *start, char *end);
 bool view_is_read_only(const void *p, size_t size); /* takes no lock */
 void view_drop(struct view *v);
 int view_unlink(const char *name, int flags);
-void views_in_child(void), holds_in_child(void);
+void views_in_child(void);

@@ -1,5 +1,5 @@
 // Package ctlsock is how programs reach the mapd of their node: where its socket lies, what is said there, and who starts mapd at
-// the first knock. The C library has the same in door.h and door.c of package preload.
+// the first knock. The C library has the same in ctlsock.h and ctlsock.c of package preload.
 //
 //	program ──connect──▶ DIR/CLUSTER-NODE.sock ◀── Porter listens, and hands the socket to `dmalloc mapd`
 //

@@ -1,11 +1,14 @@
-/* The client of mapd's control socket. Package ctlsock describes the messages, and has the same numbers. */
+/* What every module needs: error reporting, raw system calls, and access to the libc functions that the library replaces. */
 #pragma once
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/futex.h>
 #include <linux/userfaultfd.h>
 #include <pthread.h>
+#include <signal.h>
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -15,54 +18,24 @@
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 
 #define PUBLIC __attribute__((visibility("default")))
 #define PAGE ((size_t)4096)
 #define ROUND(n, unit) (((n) + (unit)-1) / (unit) * (unit))
 
-enum { OPEN = 1, WATCH, GET, HOLD, PUT, SYNC, FENCE, WAIT, WAKE, ACCEPT, UNLINK, DEVICE, TELL };
-enum { ANNOUNCE = 64, INHERIT, ATTACH, NUDGE, CONNECT }; /* on the line, without a reply */
-enum { WRITE = 1, COPY = 2, CREATE = 4, ONLY = 8, HANDLE = 16, NAMELESS = 32, POSIX = 64 };
+#ifdef __SANITIZE_ADDRESS__ /* which has a malloc of its own */
+#define API(name) checked_##name
+#else
+#define API(name) name
+#endif
 
-struct call {
-	struct letter {
-		uint32_t op, length;
-		uint64_t args[6];
-	} ask, answer;
-	const void *data; /* ask.length bytes */
-	void *into;       /* has room for the answer's data */
-	size_t room;
-	const int *give; /* descriptors; NULL: none */
-	int *take;
-};
-
-extern struct options {
-	size_t keep; /* bytes; 0: all */
-	bool shm;
-} options;
-
-int door_find(void);
-int door_connect(int flags);
-int door_dial(int flags); /* door_connect, or through the line */
-int door_send(int socket, const struct call *c, int flags);
-int door_ask(int socket, struct call *c); /* EPIPE: the connection broke */
-int door_begin(struct call *c);           /* asks until there is an answer, and returns the connection */
-int door_call(struct call *c);
-
-/* line.c: descriptors that the library keeps open in the program. */
-enum own { LINE, HEAP_UFFD, UFFD_DEVICE, OWN };
-int own_fd(enum own which); /* -1 if there is none, or the program has replaced it */
-int own_keep(enum own which, int fd);
-void own_close(enum own which);
-int line_open(void);
-int line_send(uint32_t op, uint64_t argument, int fd); /* never waits */
-
-int new_uffd(uint64_t features);
 enum { HIGH = 900 }; /* shells use and close low descriptors */
 int high(int fd);
 void shut(int fd); /* keeps errno */
 
+extern __thread char why[448];
 int fail(int error, const char *format, ...) __attribute__((format(printf, 2, 3)));
 const char *failure(void);
 void say(int fd, const char *format, ...) __attribute__((format(printf, 2, 3)));
@@ -92,3 +65,24 @@ static inline int sys_munmap(void *at, size_t size) { return (int)syscall(SYS_mu
 /* The allocator of libc, whose memory never leaves the machine. */
 void *__libc_malloc(size_t), *__libc_calloc(size_t, size_t), *__libc_realloc(void *, size_t), *__libc_memalign(size_t, size_t);
 void __libc_free(void *);
+
+/* raw makes a system call without touching errno, which the evictor does not have. It returns a negated error number. */
+static inline long raw6(long number, long a, long b, long c, long d, long e, long f) {
+#ifdef __x86_64__
+	register long r10 __asm__("r10") = d, r8 __asm__("r8") = e, r9 __asm__("r9") = f;
+	__asm__ volatile("syscall" : "+a"(number) : "D"(a), "S"(b), "d"(c), "r"(r10), "r"(r8), "r"(r9) : "rcx", "r11", "memory");
+	return number;
+#else /* which never pages */
+	long result = syscall(number, a, b, c, d, e, f);
+	return result < 0 ? -errno : result;
+#endif
+}
+#define RAW(number, a, b, c, d, e, f, ...) raw6(number, (long)(a), (long)(b), (long)(c), (long)(d), (long)(e), (long)(f))
+#define raw(...) RAW(__VA_ARGS__, 0, 0, 0, 0, 0, 0, 0)
+
+/* Both use the low half of a 64-bit word. */
+static inline long sleep_on(const volatile void *word, uint64_t value, long microseconds) {
+	struct timespec t = {microseconds / 1000000, microseconds % 1000000 * 1000};
+	return raw(SYS_futex, word, FUTEX_WAIT, (uint32_t)value, &t);
+}
+static inline void wake_all(const volatile void *word) { raw(SYS_futex, word, FUTEX_WAKE, INT32_MAX); }

@@ -1,55 +1,13 @@
-#include "door.h"
+#include "ctlsock.h"
+#include "descriptors.h"
 
 #include <dirent.h>
 #include <limits.h>
-#include <stdarg.h>
-#include <sys/resource.h>
+#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 
 static struct sockaddr_un address = {.sun_family = AF_UNIX};
-static __thread char why[448];
-
-int fail(int error, const char *format, ...) {
-	char text[sizeof why]; /* an argument may be the last failure */
-	va_list args;
-	va_start(args, format);
-	vsnprintf(text, sizeof text, format, args);
-	va_end(args);
-	strcpy(why, text);
-	errno = error;
-	return -1;
-}
-
-const char *failure(void) { return why; }
-
-void say(int fd, const char *format, ...) {
-	int error = errno;
-	char line[768] = "dmalloc: ";
-	va_list args;
-	va_start(args, format);
-	vsnprintf(line + 9, sizeof line - 10, format, args);
-	va_end(args);
-	syscall(SYS_write, fd, line, strlen(strcat(line, "\n")));
-	errno = error;
-}
-
-void shut(int fd) {
-	int error = errno;
-	syscall(SYS_close, fd);
-	errno = error;
-}
-
-int high(int fd) {
-	struct rlimit most;
-	int moved = fcntl(fd, F_DUPFD_CLOEXEC, HIGH);
-	if (moved < 0 && errno == EINVAL && getrlimit(RLIMIT_NOFILE, &most) == 0)
-		moved = fcntl(fd, F_DUPFD_CLOEXEC, (int)(most.rlim_cur - most.rlim_cur / 4));
-	if (moved < 0)
-		return fd;
-	shut(fd);
-	return moved;
-}
 
 static bool listens(DIR *dir, const char *lock) {
 	struct flock l = {.l_type = F_WRLCK, .l_len = 1};
@@ -110,6 +68,28 @@ int door_connect(int flags) {
 		return fd;
 	shut(fd);
 	return fail(ECONNREFUSED, "cannot connect to mapd at %s: %s; start the cluster, or revive the node", address.sun_path, strerrordesc_np(errno));
+}
+
+/* line_open replaces the line. It does nothing in a program that has entered a seccomp sandbox, which may kill it for a socket. */
+int line_open(void) {
+	static int seccomp = -2;
+	int now = prctl(PR_GET_SECCOMP);
+	if (seccomp == -2)
+		seccomp = now;
+	if (now != seccomp)
+		return fail(ECONNREFUSED, "the connection to mapd is closed, and the program's seccomp filter may forbid a new one");
+	int fd = door_connect(SOCK_NONBLOCK);
+	if (fd < 0)
+		return -1;
+	own_close(LINE);
+	return own_keep(LINE, fd);
+}
+
+int line_send(uint32_t op, uint64_t argument, int fd) {
+	int line = own_fd(LINE);
+	if (line < 0)
+		return errno = EPIPE, -1;
+	return door_send(line, &(struct call){.ask = {op, 0, {argument}}, .give = fd < 0 ? NULL : &fd}, MSG_DONTWAIT);
 }
 
 /* After chroot or setuid the socket's path is out of reach, but the line still works. */

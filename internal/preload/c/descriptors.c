@@ -1,12 +1,5 @@
-/* The line is a connection to mapd that a program opens at its start and its children inherit. They therefore need neither a new
- * socket, which a sandbox may forbid, nor the socket's path, which chroot and setuid hide. Messages on it have no replies.
- *
- * Daemons close all their descriptors, so the functions that close descriptors skip those of the library. */
-#include "door.h"
-
-#include <dlfcn.h>
-#include <sys/prctl.h>
-#include <sys/socket.h>
+/* Daemons close all their descriptors, so the functions that close descriptors skip those of the library. */
+#include "descriptors.h"
 
 static struct {
 	_Atomic int fd;
@@ -37,28 +30,6 @@ void own_close(enum own which) {
 	owned[which].fd = -1;
 	if (fd >= 0)
 		shut(fd);
-}
-
-/* line_open replaces the line. It does nothing in a program that has entered a seccomp sandbox, which may kill it for a socket. */
-int line_open(void) {
-	static int seccomp = -2;
-	int now = prctl(PR_GET_SECCOMP);
-	if (seccomp == -2)
-		seccomp = now;
-	if (now != seccomp)
-		return fail(ECONNREFUSED, "the connection to mapd is closed, and the program's seccomp filter may forbid a new one");
-	int fd = door_connect(SOCK_NONBLOCK);
-	if (fd < 0)
-		return -1;
-	own_close(LINE);
-	return own_keep(LINE, fd);
-}
-
-int line_send(uint32_t op, uint64_t argument, int fd) {
-	int line = own_fd(LINE);
-	if (line < 0)
-		return errno = EPIPE, -1;
-	return door_send(line, &(struct call){.ask = {op, 0, {argument}}, .give = fd < 0 ? NULL : &fd}, MSG_DONTWAIT);
 }
 
 /* next_owned returns the lowest descriptor of the library in a range, or -1. */

@@ -1,6 +1,7 @@
+#include "allocator.h"
 #include "heap.h"
+#include "pager.h"
 
-#include <dlfcn.h>
 #include <link.h>
 #include <malloc.h>
 

@@ -1,4 +1,5 @@
-/* The calls of dmalloc.h. */
+#include "api.h"
+#include "ctlsock.h"
 #include "view.h"
 
 #include <limits.h>

@@ -1,0 +1,48 @@
+#include "base.h"
+
+#include <stdarg.h>
+#include <sys/resource.h>
+
+__thread volatile int locks_held;
+__thread char why[448];
+
+int fail(int error, const char *format, ...) {
+	char text[sizeof why]; /* an argument may be the last failure */
+	va_list args;
+	va_start(args, format);
+	vsnprintf(text, sizeof text, format, args);
+	va_end(args);
+	strcpy(why, text);
+	errno = error;
+	return -1;
+}
+
+const char *failure(void) { return why; }
+
+void say(int fd, const char *format, ...) {
+	int error = errno;
+	char line[768] = "dmalloc: ";
+	va_list args;
+	va_start(args, format);
+	vsnprintf(line + 9, sizeof line - 10, format, args);
+	va_end(args);
+	syscall(SYS_write, fd, line, strlen(strcat(line, "\n")));
+	errno = error;
+}
+
+void shut(int fd) {
+	int error = errno;
+	syscall(SYS_close, fd);
+	errno = error;
+}
+
+int high(int fd) {
+	struct rlimit most;
+	int moved = fcntl(fd, F_DUPFD_CLOEXEC, HIGH);
+	if (moved < 0 && errno == EINVAL && getrlimit(RLIMIT_NOFILE, &most) == 0)
+		moved = fcntl(fd, F_DUPFD_CLOEXEC, (int)(most.rlim_cur - most.rlim_cur / 4));
+	if (moved < 0)
+		return fd;
+	shut(fd);
+	return moved;
+}
