@@ -9,7 +9,7 @@ enum { CLASSES = 40, CACHED = 32 << 10 }; /* bytes of a class that a thread keep
 
 static struct class {
 	_Alignas(64) pthread_mutex_t lock;
-	uint32_t roomy; /* runs with free blocks */
+	uint32_t partial; /* runs with free blocks */
 } classes[CLASSES];
 
 static __thread __attribute__((tls_model("initial-exec"))) struct {
@@ -18,14 +18,14 @@ static __thread __attribute__((tls_model("initial-exec"))) struct {
 	enum { NEW, CACHING, ENDED } state;
 } cache;
 
-static pthread_key_t farewell;
+static pthread_key_t exit_key;
 
-/* What libc and the loader allocate for themselves stays with libc: in a child they touch it before any fork handler runs, when
- * nobody could fetch it yet. Until the heap has started, all callers count as libc. */
+/* libc and the loader keep using libc's allocator: in a child, they access their memory before any fork handler runs, when
+ * an evicted page cannot be fetched yet. Until the heap has started, all callers count as libc. */
 static struct code { uintptr_t start, size; } libc = {0, UINTPTR_MAX}, loader;
 
-static inline bool stays(const void *caller) { return (uintptr_t)caller - libc.start < libc.size || (uintptr_t)caller - loader.start < loader.size; }
-#define STAYS __builtin_expect(stays(__builtin_return_address(0)), 0)
+static inline bool is_libc(const void *caller) { return (uintptr_t)caller - libc.start < libc.size || (uintptr_t)caller - loader.start < loader.size; }
+#define FROM_LIBC __builtin_expect(is_libc(__builtin_return_address(0)), 0)
 
 /* Classes go in steps of 16 bytes up to 128, and then in four steps for each doubling, up to a chunk. */
 static inline unsigned class_of(size_t size) {
@@ -42,42 +42,42 @@ static int16_t cached(unsigned class) { return (int16_t)(size_of(class) <= 256 ?
 static size_t length_of(size_t size) { return size / CHUNK + (size % CHUNK != 0); }
 
 static _Noreturn void invalid(const void *p) {
-	say(STDERR_FILENO, "invalid free or realloc of %p: the pointer was never allocated, or was already freed", p);
+	print_line(STDERR_FILENO, "invalid free or realloc of %p: the pointer was never allocated, or was already freed", p);
 	abort();
 }
 
 /* take_block and give_block need the lock of the class. */
 static void *take_block(unsigned class) {
-	uint32_t *roomy = &classes[class].roomy, run = *roomy;
+	uint32_t *partial = &classes[class].partial, run = *partial;
 	if (!run) {
-		if (!(run = heap_take(run_of(class), 1, false)))
+		if (!(run = heap_alloc(run_of(class), 1, false)))
 			return NULL;
 		for (uint32_t i = run; i < run + run_of(class); i++) {
 			chunks[i].kind = (uint8_t)(SMALL + class);
 			chunks[i].first = run;
 		}
-		chunks[run].freed = chunks[run].out = chunks[run].cut = 0;
-		list_add(roomy, run);
+		chunks[run].freed = chunks[run].live = chunks[run].carved = 0;
+		list_add(partial, run);
 	}
 	struct chunk *c = &chunks[run];
-	char *p = chunk_at(run) + (c->freed ? c->freed - 1 : c->cut++ * size_of(class));
+	char *p = chunk_at(run) + (c->freed ? c->freed - 1 : c->carved++ * size_of(class));
 	if (c->freed)
 		memcpy(&c->freed, p, sizeof c->freed);
-	if (++c->out == blocks_of(class))
-		list_remove(roomy, run);
+	if (++c->live == blocks_of(class))
+		list_remove(partial, run);
 	return p;
 }
 
 static void give_block(unsigned class, char *p) {
-	uint32_t *roomy = &classes[class].roomy, run = chunks[chunk_of(p)].first;
+	uint32_t *partial = &classes[class].partial, run = chunks[chunk_of(p)].first;
 	struct chunk *c = &chunks[run];
 	memcpy(p, &c->freed, sizeof c->freed);
 	c->freed = (uint32_t)(p - chunk_at(run)) + 1;
-	if (c->out-- == blocks_of(class))
-		list_add(roomy, run);
-	if (c->out == 0 && (c->next || c->prev)) {
-		list_remove(roomy, run);
-		heap_give(run);
+	if (c->live-- == blocks_of(class))
+		list_add(partial, run);
+	if (c->live == 0 && (c->next || c->prev)) {
+		list_remove(partial, run);
+		heap_free(run);
 	}
 }
 
@@ -98,18 +98,18 @@ static void thread_ends(void *unused) {
 			drain(class, INT16_MAX);
 }
 
-/* batch is how many blocks go between a class and this thread's cache at a time. */
+/* batch returns how many blocks move between a class and this thread's cache at a time. */
 static int batch(unsigned class) {
 	if (cache.state == NEW) {
 		cache.state = CACHING;
 		for (unsigned c = 0; c < CLASSES; c++)
 			cache.room[c] += cached(c);
-		pthread_setspecific(farewell, &cache);
+		pthread_setspecific(exit_key, &cache);
 	}
 	return cache.state == ENDED ? 0 : cached(class) / 2;
 }
 
-static void *got(void *p) {
+static void *allocated(void *p) {
 	pager_consider();
 	if (!p)
 		errno = ENOMEM;
@@ -120,16 +120,16 @@ static __attribute__((noinline)) void *refill(unsigned class) {
 	int n = batch(class);
 	acquire(&classes[class].lock);
 	void *p = take_block(class), **last = &cache.first[class];
-	for (; n > 1 && classes[class].roomy; n--, cache.room[class]--)
+	for (; n > 1 && classes[class].partial; n--, cache.room[class]--)
 		last = *last = take_block(class);
 	*last = NULL;
 	relinquish(&classes[class].lock);
-	return got(p);
+	return allocated(p);
 }
 
 static __attribute__((noinline)) void *large(size_t size, size_t align, bool zeroed) {
-	uint32_t first = heap_take(length_of(size), length_of(align), zeroed);
-	return got(first ? chunk_at(first) : NULL);
+	uint32_t first = heap_alloc(length_of(size), length_of(align), zeroed);
+	return allocated(first ? chunk_at(first) : NULL);
 }
 
 static inline void *allocate(size_t size) {
@@ -157,7 +157,7 @@ static inline void discard(void *p) {
 	unsigned class = chunks[chunk_of(p)].kind - (unsigned)SMALL;
 	if (class >= CLASSES) {
 		usable(p);
-		heap_give(chunk_of(p));
+		heap_free(chunk_of(p));
 		return;
 	}
 	if (cache.first[class] == p)
@@ -175,7 +175,7 @@ static void *resize(void *p, size_t size, bool libcs) {
 	if (size > 0 && size <= has && size >= has / 2)
 		return p;
 	if (has > CHUNK && size > CHUNK && heap_resize(chunk_of(p), length_of(size)))
-		return got(p);
+		return allocated(p);
 	size_t ample = has > CHUNK && size > has && size < has + has / 4 ? has + has / 4 : size; /* so that growing by steps copies little */
 	void *moved = size ? allocate(ample) : NULL;
 	if (moved)
@@ -200,13 +200,13 @@ static void *aligned(size_t align, size_t size, bool libcs) {
 
 static size_t product(size_t a, size_t b) { return __builtin_mul_overflow(a, b, &a) ? SIZE_MAX : a; }
 
-PUBLIC void *API(malloc)(size_t size) { return STAYS ? __libc_malloc(size) : allocate(size); }
-PUBLIC void *API(realloc)(void *p, size_t size) { return resize(p, size, STAYS); }
-PUBLIC void *API(reallocarray)(void *p, size_t n, size_t size) { return resize(p, product(n, size), STAYS); }
-PUBLIC void *API(memalign)(size_t align, size_t size) { return aligned(align, size, STAYS); }
-PUBLIC void *API(aligned_alloc)(size_t align, size_t size) { return aligned(align, size, STAYS); }
-PUBLIC void *API(valloc)(size_t size) { return aligned(PAGE, size, STAYS); }
-PUBLIC void *API(pvalloc)(size_t size) { return aligned(PAGE, product(size / PAGE + (size % PAGE != 0), PAGE), STAYS); }
+PUBLIC void *API(malloc)(size_t size) { return FROM_LIBC ? __libc_malloc(size) : allocate(size); }
+PUBLIC void *API(realloc)(void *p, size_t size) { return resize(p, size, FROM_LIBC); }
+PUBLIC void *API(reallocarray)(void *p, size_t n, size_t size) { return resize(p, product(n, size), FROM_LIBC); }
+PUBLIC void *API(memalign)(size_t align, size_t size) { return aligned(align, size, FROM_LIBC); }
+PUBLIC void *API(aligned_alloc)(size_t align, size_t size) { return aligned(align, size, FROM_LIBC); }
+PUBLIC void *API(valloc)(size_t size) { return aligned(PAGE, size, FROM_LIBC); }
+PUBLIC void *API(pvalloc)(size_t size) { return aligned(PAGE, product(size / PAGE + (size % PAGE != 0), PAGE), FROM_LIBC); }
 
 PUBLIC void API(free)(void *p) {
 	if (in_heap(p))
@@ -216,7 +216,7 @@ PUBLIC void API(free)(void *p) {
 }
 
 PUBLIC void *API(calloc)(size_t n, size_t size) {
-	if (STAYS)
+	if (FROM_LIBC)
 		return __libc_calloc(n, size);
 	if ((size = product(n, size)) > CHUNK)
 		return large(size, 1, true);
@@ -227,7 +227,7 @@ PUBLIC void *API(calloc)(size_t n, size_t size) {
 PUBLIC int API(posix_memalign)(void **into, size_t align, size_t size) {
 	if (align < sizeof(void *) || align & (align - 1))
 		return EINVAL;
-	void *p = aligned(align, size, STAYS);
+	void *p = aligned(align, size, FROM_LIBC);
 	if (p)
 		*into = p;
 	return p ? 0 : ENOMEM;
@@ -237,7 +237,7 @@ PUBLIC size_t API(malloc_usable_size)(void *p) {
 	static size_t (*_Atomic libcs)(void *);
 	if (in_heap(p))
 		return usable(p);
-	if (p && !libcs) /* the next one in line may be jemalloc's */
+	if (p && !libcs) /* RTLD_NEXT could find jemalloc's */
 		libcs = (size_t(*)(void *))dlsym(dlopen("libc.so.6", RTLD_LAZY | RTLD_NOLOAD), "malloc_usable_size");
 	return p ? libcs(p) : 0;
 }
@@ -259,7 +259,7 @@ static int find_code(struct dl_phdr_info *object, size_t size, void *found) {
 void malloc_start(void) {
 	struct code found = libc;
 	dl_iterate_phdr(find_code, &found);
-	if (pthread_key_create(&farewell, thread_ends) == 0)
+	if (pthread_key_create(&exit_key, thread_ends) == 0)
 		libc = found;
 }
 

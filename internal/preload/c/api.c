@@ -10,13 +10,13 @@
 
 enum { POPULATE_READ = 22, POPULATE_WRITE = 23 };
 
-/* part is some bytes of a view. */
+/* A part is a byte range of a view. */
 struct part {
 	uint64_t address, claim, offset, size;
 	bool copied;
 };
 
-/* hold is pages between dm_get and dm_put. */
+/* A hold is a range of pages that this thread uses between dm_get and dm_put. */
 static __thread struct hold {
 	const void *p;
 	size_t size;
@@ -24,10 +24,10 @@ static __thread struct hold {
 	struct hold *next;
 } *holds;
 
-/* Where pages are copied, one thread at a time has some. */
+/* Without userfaultfd, pages are copied, and only one thread at a time may hold any. */
 static pthread_mutex_t copying = PTHREAD_RECURSIVE_MUTEX_INITIALIZER_NP;
 
-const char *dm_error(void) { return failure(); }
+const char *dm_error(void) { return last_error(); }
 int dm_unlink(const char *name) { return view_unlink(name, 0); }
 
 static int no_view(const void *p) { return fail(EINVAL, "%p is not in a shared memory of this program, or the range extends past its end", p); }
@@ -42,14 +42,14 @@ static int find(const void *p, size_t size, struct part *x) {
 	return inside ? 0 : no_view(p);
 }
 
-static int ask(uint32_t op, const void *p, size_t size, uint64_t a, uint64_t b) {
+static int request(uint32_t op, const void *p, size_t size, uint64_t a, uint64_t b) {
 	struct part x;
-	return find(p, size, &x) ? -1 : door_call(&(struct call){.ask = {op, 0, {x.address, x.claim, x.offset, x.size, a, b}}});
+	return find(p, size, &x) ? -1 : ctl_call(&(struct call){.request = {op, 0, {x.address, x.claim, x.offset, x.size, a, b}}});
 }
 
 void *dm_open(const char *name, size_t size, int flags) {
 	struct view v = {.prot = PROT_READ | PROT_WRITE, .opens = 1};
-	int fd = view_open(&v, name, size, flags & (CREATE | ONLY));
+	int fd = view_open(&v, name, size, flags & (CREATE | EXCLUSIVE));
 	if (fd < 0)
 		return NULL;
 	v.start = (char *)v.address;
@@ -61,7 +61,7 @@ void *dm_open(const char *name, size_t size, int flags) {
 	else if (view_map(&v, fd, MAP_FIXED_NOREPLACE))
 		v.start = NULL;
 	relinquish(&views_lock);
-	shut(fd);
+	close_fd(fd);
 	return v.start;
 }
 
@@ -90,8 +90,8 @@ static int on_pages(int (*call)(void *, size_t, int), const void *p, size_t size
 	return call((char *)p - before, ROUND(before + size, PAGE), how);
 }
 
-/* reveal lets the thread touch the copies that it holds. All other pages of such a view are a SIGSEGV. */
-static void reveal(void) {
+/* unprotect_holds makes the copies that this thread holds accessible. All other pages of such a view raise SIGSEGV. */
+static void unprotect_holds(void) {
 	for (struct hold *h = holds; h; h = h->next)
 		if (h->flags & COPY)
 			on_pages(mprotect, h->p, h->size, h->flags & WRITE ? PROT_READ | PROT_WRITE : PROT_READ);
@@ -101,10 +101,10 @@ static void end_hold(struct hold *h) {
 	if (h->flags & COPY) {
 		on_pages(mprotect, h->p, h->size, PROT_NONE);
 		on_pages(madvise, h->p, h->size, holds ? MADV_NORMAL : MADV_DONTNEED);
-		reveal();
+		unprotect_holds();
 		pthread_mutex_unlock(&copying);
 	}
-	shut(h->socket);
+	close_fd(h->socket);
 	__libc_free(h);
 }
 
@@ -118,13 +118,13 @@ int dm_pin(const void *p, size_t size, int mode) {
 		pthread_mutex_lock(&copying);
 		on_pages(mprotect, p, size, PROT_READ | PROT_WRITE);
 	}
-	struct call c = {.ask = {HOLD, 0, {x.address, x.claim, x.offset, size, (uint64_t)h->flags}}, .into = (void *)p, .room = x.copied ? size : 0};
-	if ((h->socket = door_begin(&c)) < 0) {
+	struct call c = {.request = {HOLD, 0, {x.address, x.claim, x.offset, size, (uint64_t)h->flags}}, .into = (void *)p, .into_size = x.copied ? size : 0};
+	if ((h->socket = ctl_begin(&c)) < 0) {
 		end_hold(h);
 		return -1;
 	}
 	holds = h;
-	reveal();
+	unprotect_holds();
 	return 0;
 }
 
@@ -137,7 +137,7 @@ int dm_get(const void *p, size_t size, int mode) {
 	int populate = mode & WRITE ? POPULATE_WRITE : POPULATE_READ;
 	if (size <= PAGE && on_pages(madvise, p, size, populate) == 0)
 		return 0;
-	return ask(GET, p, size, mode & WRITE, 0);
+	return request(GET, p, size, mode & WRITE, 0);
 }
 
 int dm_put(const void *p, size_t size) {
@@ -148,32 +148,32 @@ int dm_put(const void *p, size_t size) {
 	if (!(h = *at))
 		return find(p, size, &x) ? -1 : x.copied ? fail(EINVAL, "this thread has not called dm_get for %zu bytes at %p", size, p) : 0;
 	*at = h->next;
-	int result = door_ask(h->socket, &(struct call){.ask = {PUT, h->flags == (WRITE | COPY) ? (uint32_t)size : 0, {0}}, .data = p});
+	int result = ctl_exchange(h->socket, &(struct call){.request = {PUT, h->flags == (WRITE | COPY) ? (uint32_t)size : 0, {0}}, .data = p});
 	end_hold(h);
 	return result;
 }
 
 void holds_in_child(void) {
 	for (; holds; holds = holds->next)
-		shut(holds->socket);
+		close_fd(holds->socket);
 	copying = (pthread_mutex_t)PTHREAD_RECURSIVE_MUTEX_INITIALIZER_NP;
 }
 
-int dm_sync(const void *p, size_t size) { return ask(SYNC, p, size, 0, 0); }
-int dm_accept(const void *p) { return ask(ACCEPT, p, 1, 0, 0); }
-int dm_wake(const uint32_t *word, int count) { return ask(WAKE, word, sizeof *word, (uint64_t)count, 0); }
-int dm_wait(const uint32_t *word, uint32_t value, int milliseconds) { return ask(WAIT, word, sizeof *word, value, (uint64_t)milliseconds); }
+int dm_sync(const void *p, size_t size) { return request(SYNC, p, size, 0, 0); }
+int dm_accept(const void *p) { return request(ACCEPT, p, 1, 0, 0); }
+int dm_wake(const uint32_t *word, int count) { return request(WAKE, word, sizeof *word, (uint64_t)count, 0); }
+int dm_wait(const uint32_t *word, uint32_t value, int milliseconds) { return request(WAIT, word, sizeof *word, value, (uint64_t)milliseconds); }
 
 int dm_fence(void) {
 	int result = 0;
 	acquire(&views_lock);
 	for (struct view *v = views; v && result == 0; v = v->next)
-		result = door_call(&(struct call){.ask = {FENCE, 0, {v->address, v->claim, 0, 1}}});
+		result = ctl_call(&(struct call){.request = {FENCE, 0, {v->address, v->claim, 0, 1}}});
 	relinquish(&views_lock);
 	return result;
 }
 
-/* change makes a word (word & keep) + add in one step, with or without userfaultfd. It returns the old word, or -1. */
+/* change atomically sets a word to (word & keep) + add, with or without userfaultfd. It returns the old value, or -1. */
 static int64_t change(uint32_t *word, uint32_t keep, uint32_t add) {
 	for (;;) {
 		if (dm_get(word, sizeof *word, DM_WRITE))

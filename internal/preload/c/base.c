@@ -4,22 +4,22 @@
 #include <sys/resource.h>
 
 __thread volatile int locks_held;
-__thread char why[448];
+__thread char error_text[448];
 
 int fail(int error, const char *format, ...) {
-	char text[sizeof why]; /* an argument may be the last failure */
+	char text[sizeof error_text]; /* an argument may be the last failure */
 	va_list args;
 	va_start(args, format);
 	vsnprintf(text, sizeof text, format, args);
 	va_end(args);
-	strcpy(why, text);
+	strcpy(error_text, text);
 	errno = error;
 	return -1;
 }
 
-const char *failure(void) { return why; }
+const char *last_error(void) { return error_text; }
 
-void say(int fd, const char *format, ...) {
+void print_line(int fd, const char *format, ...) {
 	int error = errno;
 	char line[768] = "dmalloc: ";
 	va_list args;
@@ -30,19 +30,19 @@ void say(int fd, const char *format, ...) {
 	errno = error;
 }
 
-void shut(int fd) {
+void close_fd(int fd) {
 	int error = errno;
 	syscall(SYS_close, fd);
 	errno = error;
 }
 
-int high(int fd) {
+int move_fd_high(int fd) {
 	struct rlimit most;
 	int moved = fcntl(fd, F_DUPFD_CLOEXEC, HIGH);
 	if (moved < 0 && errno == EINVAL && getrlimit(RLIMIT_NOFILE, &most) == 0)
 		moved = fcntl(fd, F_DUPFD_CLOEXEC, (int)(most.rlim_cur - most.rlim_cur / 4));
 	if (moved < 0)
 		return fd;
-	shut(fd);
+	close_fd(fd);
 	return moved;
 }

@@ -32,13 +32,15 @@
 #endif
 
 enum { HIGH = 900 }; /* shells use and close low descriptors */
-int high(int fd);
-void shut(int fd); /* keeps errno */
+int move_fd_high(int fd);
+void close_fd(int fd); /* keeps errno */
 
-extern __thread char why[448];
+extern __thread char error_text[448];
+
+/* fail sets errno and the text that last_error returns in this thread. It returns -1. */
 int fail(int error, const char *format, ...) __attribute__((format(printf, 2, 3)));
-const char *failure(void);
-void say(int fd, const char *format, ...) __attribute__((format(printf, 2, 3)));
+const char *last_error(void);
+void print_line(int fd, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 /* locks_held counts the locks that this thread holds with signals enabled, so that a fork in a signal handler does not wait for them. */
 extern __thread __attribute__((tls_model("initial-exec"))) volatile int locks_held;
@@ -56,13 +58,13 @@ static inline void relinquish(pthread_mutex_t *lock) { pthread_mutex_unlock(lock
 	}
 #define ORIGINAL(f) (original_##f ?: (find_##f(), original_##f))
 
-/* The library has its own mmap and munmap, and these go round them. */
+/* These bypass the library's replacements of mmap and munmap. */
 static inline void *sys_mmap(void *at, size_t size, int prot, int flags, int fd, off_t offset) {
 	return (void *)syscall(SYS_mmap, at, size, (long)prot, (long)flags, (long)fd, offset);
 }
 static inline int sys_munmap(void *at, size_t size) { return (int)syscall(SYS_munmap, at, size); }
 
-/* The allocator of libc, whose memory never leaves the machine. */
+/* libc's allocator, whose memory is never paged to another node. */
 void *__libc_malloc(size_t), *__libc_calloc(size_t, size_t), *__libc_realloc(void *, size_t), *__libc_memalign(size_t, size_t);
 void __libc_free(void *);
 
@@ -72,7 +74,7 @@ static inline long raw6(long number, long a, long b, long c, long d, long e, lon
 	register long r10 __asm__("r10") = d, r8 __asm__("r8") = e, r9 __asm__("r9") = f;
 	__asm__ volatile("syscall" : "+a"(number) : "D"(a), "S"(b), "d"(c), "r"(r10), "r"(r8), "r"(r9) : "rcx", "r11", "memory");
 	return number;
-#else /* which never pages */
+#else /* other architectures never page, so they have no evictor */
 	long result = syscall(number, a, b, c, d, e, f);
 	return result < 0 ? -errno : result;
 #endif
@@ -80,9 +82,9 @@ static inline long raw6(long number, long a, long b, long c, long d, long e, lon
 #define RAW(number, a, b, c, d, e, f, ...) raw6(number, (long)(a), (long)(b), (long)(c), (long)(d), (long)(e), (long)(f))
 #define raw(...) RAW(__VA_ARGS__, 0, 0, 0, 0, 0, 0, 0)
 
-/* Both use the low half of a 64-bit word. */
-static inline long sleep_on(const volatile void *word, uint64_t value, long microseconds) {
+/* Futex wait and wake. Both use the low half of a 64-bit word. */
+static inline long futex_wait(const volatile void *word, uint64_t value, long microseconds) {
 	struct timespec t = {microseconds / 1000000, microseconds % 1000000 * 1000};
 	return raw(SYS_futex, word, FUTEX_WAIT, (uint32_t)value, &t);
 }
-static inline void wake_all(const volatile void *word) { raw(SYS_futex, word, FUTEX_WAKE, INT32_MAX); }
+static inline void futex_wake(const volatile void *word) { raw(SYS_futex, word, FUTEX_WAKE, INT32_MAX); }

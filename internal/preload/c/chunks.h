@@ -11,16 +11,16 @@ static inline char *chunk_at(uint32_t i) { return HEAP_BASE + i * CHUNK; }
 
 enum { INSIDE, FREE, LARGE, SMALL }; /* SMALL + class */
 
-/* Chunk 0 is never used, so 0 ends lists. */
+/* The metadata of each chunk. A run is a range of consecutive chunks. Chunk 0 is never used, so 0 ends lists. */
 static struct chunk {
-	uint8_t kind;        /* of the first and last chunk of a free run, the first of a large block, and all of small ones */
-	bool dirty;          /* it may have other bytes than zeros */
-	bool soiled;         /* a free run: some of its chunks are dirty */
-	uint32_t length;     /* of the run that begins here */
-	uint32_t first;      /* of its run */
-	uint32_t next, prev; /* in a list of runs */
-	uint32_t freed;      /* small: offset + 1 of the first free block */
-	uint16_t out, cut;   /* small: blocks that are handed out, and that ever were */
+	uint8_t kind;          /* set in the first and last chunk of a free run, the first of a large block, and every chunk of a small run */
+	bool dirty;            /* it may contain non-zero bytes */
+	bool has_dirty;        /* a free run: some of its chunks are dirty */
+	uint32_t length;       /* of the run that begins here */
+	uint32_t first;        /* of its run */
+	uint32_t next, prev;   /* in a list of runs */
+	uint32_t freed;        /* small: offset + 1 of the first free block */
+	uint16_t live, carved; /* small: blocks in use, and blocks that have ever been used */
 } *const chunks = (struct chunk *)AFTER_HEAP(0);
 
 extern bool has_heap;

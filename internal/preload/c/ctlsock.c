@@ -13,12 +13,12 @@ static bool listens(DIR *dir, const char *lock) {
 	struct flock l = {.l_type = F_WRLCK, .l_len = 1};
 	int fd = openat(dirfd(dir), lock, O_RDONLY | O_CLOEXEC);
 	bool is = fcntl(fd, F_OFD_GETLK, &l) == 0 && l.l_type != F_UNLCK;
-	shut(fd);
+	close_fd(fd);
 	return is;
 }
 
-/* search finds the lowest node of the only cluster on this machine. */
-static int search(char path[PATH_MAX]) {
+/* find_socket finds the socket of the lowest-numbered node of the only cluster on this machine. */
+static int find_socket(char path[PATH_MAX]) {
 	const char *run = secure_getenv("XDG_RUNTIME_DIR");
 	int length = run && *run ? sprintf(path, "%.200s/dmalloc", run) : sprintf(path, "/tmp/.dmalloc.%u", getuid());
 	char cluster[17] = "", id[17];
@@ -43,13 +43,13 @@ static int search(char path[PATH_MAX]) {
 	return 0;
 }
 
-int door_find(void) {
+int ctl_find(void) {
 	if (*address.sun_path)
 		return 0;
 	char found[PATH_MAX];
 	const char *path = secure_getenv("DMALLOC_SOCKET");
 	if (!path || !*path) {
-		if (search(found))
+		if (find_socket(found))
 			return -1;
 		path = found;
 	}
@@ -60,13 +60,13 @@ int door_find(void) {
 }
 
 /* Calls to mapd are plain system calls: a thread must not be cancelled inside malloc, mmap or fork. */
-int door_connect(int flags) {
-	if (door_find())
+int ctl_connect(int flags) {
+	if (ctl_find())
 		return -1;
 	int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | flags, 0);
 	if (fd >= 0 && TEMP_FAILURE_RETRY(syscall(SYS_connect, fd, &address, sizeof address)) == 0)
 		return fd;
-	shut(fd);
+	close_fd(fd);
 	return fail(ECONNREFUSED, "cannot connect to mapd at %s: %s; start the cluster, or revive the node", address.sun_path, strerrordesc_np(errno));
 }
 
@@ -78,7 +78,7 @@ int line_open(void) {
 		seccomp = now;
 	if (now != seccomp)
 		return fail(ECONNREFUSED, "the connection to mapd is closed, and the program's seccomp filter may forbid a new one");
-	int fd = door_connect(SOCK_NONBLOCK);
+	int fd = ctl_connect(SOCK_NONBLOCK);
 	if (fd < 0)
 		return -1;
 	own_close(LINE);
@@ -89,19 +89,19 @@ int line_send(uint32_t op, uint64_t argument, int fd) {
 	int line = own_fd(LINE);
 	if (line < 0)
 		return errno = EPIPE, -1;
-	return door_send(line, &(struct call){.ask = {op, 0, {argument}}, .give = fd < 0 ? NULL : &fd}, MSG_DONTWAIT);
+	return ctl_send(line, &(struct call){.request = {op, 0, {argument}}, .send_fd = fd < 0 ? NULL : &fd}, MSG_DONTWAIT);
 }
 
 /* After chroot or setuid the socket's path is out of reach, but the line still works. */
-int door_dial(int flags) {
-	int fd = door_connect(flags), pair[2];
+int ctl_dial(int flags) {
+	int fd = ctl_connect(flags), pair[2];
 	if (fd >= 0 || own_fd(LINE) < 0 || socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | flags, 0, pair))
 		return fd;
 	if (line_send(CONNECT, 0, pair[1]) == 0)
 		fd = pair[0];
 	else
-		shut(pair[0]);
-	shut(pair[1]);
+		close_fd(pair[0]);
+	close_fd(pair[1]);
 	errno = ECONNREFUSED;
 	return fd;
 }
@@ -111,13 +111,13 @@ union rights {
 	char room[CMSG_SPACE(sizeof(int))];
 };
 
-int door_send(int socket, const struct call *c, int flags) {
-	struct iovec parts[] = {{(void *)&c->ask, sizeof c->ask}, {(void *)c->data, c->ask.length}};
+int ctl_send(int socket, const struct call *c, int flags) {
+	struct iovec parts[] = {{(void *)&c->request, sizeof c->request}, {(void *)c->data, c->request.length}};
 	struct msghdr m = {.msg_iov = parts, .msg_iovlen = 2};
 	union rights r = {.room = {0}};
-	if (c->give) {
+	if (c->send_fd) {
 		r.head = (struct cmsghdr){.cmsg_len = CMSG_LEN(sizeof(int)), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS};
-		memcpy(r.room + CMSG_LEN(0), c->give, sizeof(int));
+		memcpy(r.room + CMSG_LEN(0), c->send_fd, sizeof(int));
 		m.msg_control = &r;
 		m.msg_controllen = sizeof r;
 	}
@@ -154,37 +154,37 @@ static int broken(void) {
 	return fail(errno == ECONNRESET ? EPIPE : errno, "lost the connection to mapd before it replied: %s", strerrordesc_np(errno));
 }
 
-int door_ask(int socket, struct call *c) {
-	if (c->take)
-		*c->take = -1;
-	if (door_send(socket, c, 0) || receive(socket, &c->answer, sizeof c->answer, c->take))
+int ctl_exchange(int socket, struct call *c) {
+	if (c->receive_fd)
+		*c->receive_fd = -1;
+	if (ctl_send(socket, c, 0) || receive(socket, &c->reply, sizeof c->reply, c->receive_fd))
 		return broken();
-	if (c->answer.op == 0 && (c->answer.length != c->room || (c->take && *c->take < 0)))
+	if (c->reply.op == 0 && (c->reply.length != c->into_size || (c->receive_fd && *c->receive_fd < 0)))
 		return fail(EMFILE, "incomplete reply from mapd; the program may have too many open files");
-	if (c->answer.op == 0)
-		return receive(socket, c->into, c->room, NULL) ? broken() : 0;
-	size_t n = c->answer.length < sizeof why ? c->answer.length : sizeof why - 1; /* the caller closes the connection */
-	if (receive(socket, why, n, NULL))
+	if (c->reply.op == 0)
+		return receive(socket, c->into, c->into_size, NULL) ? broken() : 0;
+	size_t n = c->reply.length < sizeof error_text ? c->reply.length : sizeof error_text - 1; /* the caller closes the connection */
+	if (receive(socket, error_text, n, NULL))
 		return broken();
-	why[n] = 0;
-	errno = (int)c->answer.args[0];
+	error_text[n] = 0;
+	errno = (int)c->reply.args[0];
 	return -1;
 }
 
-int door_begin(struct call *c) {
+int ctl_begin(struct call *c) {
 	for (;;) {
-		int fd = door_dial(0);
-		if (fd < 0 || door_ask(fd, c) == 0)
+		int fd = ctl_dial(0);
+		if (fd < 0 || ctl_exchange(fd, c) == 0)
 			return fd;
-		shut(fd);
+		close_fd(fd);
 		if (errno != EPIPE)
 			return -1;
 	}
 }
 
-int door_call(struct call *c) {
-	int fd = door_begin(c);
-	shut(fd);
+int ctl_call(struct call *c) {
+	int fd = ctl_begin(c);
+	close_fd(fd);
 	return fd < 0 ? -1 : 0;
 }
 
@@ -196,15 +196,15 @@ int new_uffd(uint64_t features) {
 	if (fd < 0 && device >= 0) {
 		fd = ioctl(device, _IO(UFFDIO, 0), flags);
 	} else if (fd < 0) {
-		if (door_call(&(struct call){.ask.op = DEVICE, .take = &device}))
+		if (ctl_call(&(struct call){.request.op = DEVICE, .receive_fd = &device}))
 			return -1;
 		fd = ioctl(device, _IO(UFFDIO, 0), flags);
-		shut(device);
+		close_fd(device);
 	}
 	if (fd < 0)
 		return fail(errno == EMFILE ? EMFILE : ENOTSUP, "cannot create a userfaultfd from /dev/userfaultfd: %s (seccomp or SELinux rules may forbid it)", strerrordesc_np(errno));
 	if (ioctl(fd, UFFDIO_API, &(struct uffdio_api){.api = UFFD_API, .features = features}) == 0)
 		return fd;
-	shut(fd);
+	close_fd(fd);
 	return fail(ENOTSUP, "this kernel's userfaultfd cannot write-protect and poison shared memory (Linux 6.6 or newer is required)");
 }

@@ -18,7 +18,7 @@ int own_fd(enum own which) {
 int own_keep(enum own which, int fd) {
 	struct stat s;
 	owned[which].fd = -1;
-	if (fd < 0 || syscall(SYS_fstat, fd = high(fd), &s))
+	if (fd < 0 || syscall(SYS_fstat, fd = move_fd_high(fd), &s))
 		return -1;
 	owned[which].device = s.st_dev;
 	owned[which].inode = s.st_ino;
@@ -29,7 +29,7 @@ void own_close(enum own which) {
 	int fd = own_fd(which);
 	owned[which].fd = -1;
 	if (fd >= 0)
-		shut(fd);
+		close_fd(fd);
 }
 
 /* next_owned returns the lowest descriptor of the library in a range, or -1. */

@@ -12,13 +12,13 @@
 #define IOCTL_MOVE 0xc028aa05 /* Linux 6.8 */
 #define IOCTL_POISON 0xc020aa08
 
-enum { LOOK_US = 200000, POPULATE_WRITE = 23, MODE_DONTWAKE = 1, CLOSE_UNSHARE = 2 };
+enum { POLL_US = 200000, POPULATE_WRITE = 23, MODE_DONTWAKE = 1, CLOSE_UNSHARE = 2 };
 enum outcome { MOVED, EMPTY, UNMOVABLE };
 
 struct evictor evictor;
 _Atomic bool paging;
 
-static size_t hand;  /* of the clock */
+static size_t hand;  /* the position of the CLOCK replacement algorithm */
 static size_t stuck; /* pages that were found PINNED since they were last tried again */
 static bool can_move;
 
@@ -29,12 +29,12 @@ static int64_t now_us(void) {
 }
 
 static void nudge(void) {
-	struct letter l = {NUDGE, 0, {evictor.id}};
-	raw(SYS_sendto, evictor.line, &l, sizeof l, MSG_DONTWAIT | MSG_NOSIGNAL); /* mapd also looks by itself */
+	struct header l = {NUDGE, 0, {evictor.id}};
+	raw(SYS_sendto, evictor.line, &l, sizeof l, MSG_DONTWAIT | MSG_NOSIGNAL); /* may fail, because mapd also polls */
 }
 
-/* complain writes to the program's standard error, which the thread does not have. */
-static void complain(const char *text, size_t length) {
+/* write_stderr writes to the program's standard error, which the thread does not have. */
+static void write_stderr(const char *text, size_t length) {
 	long process = raw(SYS_pidfd_open, raw(SYS_getpid, 0)), fd = raw(SYS_pidfd_getfd, process, STDERR_FILENO);
 	if (fd < 0)
 		fd = raw(SYS_openat, AT_FDCWD, "/proc/self/fd/2", O_WRONLY | O_APPEND | O_NOCTTY);
@@ -110,7 +110,7 @@ static void take(size_t first, size_t n, char *to, enum outcome *outcomes) {
 	}
 }
 
-/* dispose returns the entry of a page that has left. Only a page that has changed since it was last sent goes to the outbox. */
+/* dispose returns the new entry of an evicted page. Only a page that has changed since it was last sent goes to the outbox. */
 static uint64_t dispose(size_t page, uint64_t old, const uint64_t *words) {
 	if (is_zero(words))
 		return ABSENT;
@@ -215,7 +215,7 @@ static size_t may_evict(void) {
 static void end_batch(void) {
 	table->evicting = 0;
 	if (table->paused)
-		wake_all(&table->evicting);
+		futex_wake(&table->evicting);
 }
 
 /* shed evicts one batch if too many pages are resident, and reports whether it should be called again. */
@@ -256,7 +256,7 @@ static void retry(void) {
 		end_batch();
 		stuck += most == 0;
 	}
-	due = began + LOOK_US + 50 * (now_us() - began);
+	due = began + POLL_US + 50 * (now_us() - began);
 }
 
 /* cover registers or unregisters pages. It skips those over which the program has mapped a file, for which the kernel would refuse
@@ -284,14 +284,14 @@ bool evict_register(void) {
 	table->top = to;
 	bool done = cover(UFFDIO_REGISTER, page_at(from), (to - from) * PAGE);
 	evictor.watched = (uint32_t)to;
-	wake_all(&evictor.watched);
+	futex_wake(&evictor.watched);
 	return done;
 }
 
-/* evict_settle ends paging. Pages in the outbox return to the heap, and those that only mapd could have fetched raise SIGBUS. */
-void evict_settle(void) {
+/* evict_finish ends paging. Pages in the outbox return to the heap, and those that only mapd could have fetched raise SIGBUS. */
+void evict_finish(void) {
 	static const char lost[] = "dmalloc: pages of this program's heap are lost, because the mapd of its node has exited or could not return them; accessing them raises SIGBUS\n";
-	bool said = false;
+	bool warned = false;
 	for (size_t page = 0; page < table->top; page++) {
 		if (table->groups[page / GROUP] == UNUSED)
 			continue;
@@ -301,12 +301,12 @@ void evict_settle(void) {
 		uint64_t args[5] = {(uintptr_t)page_at(page), (uintptr_t)table->outbox[(e & SLOT) % table->ring], PAGE};
 		if ((e & STATE) == QUEUED)
 			while (raw(SYS_ioctl, evictor.uffd, UFFDIO_COPY, args) == -ENOMEM)
-				sleep_on(&table->bell, table->bell, 1000);
+				futex_wait(&table->wakeups, table->wakeups, 1000);
 		args[1] = PAGE, args[2] = 0;
 		if ((e & STATE) == ABSENT && e & SLOT) {
-			if (!said) /* first, because a thread that waits for the page dies at once */
-				complain(lost, sizeof lost - 1);
-			said = true;
+			if (!warned) /* first, because a thread that waits for the page dies at once */
+				write_stderr(lost, sizeof lost - 1);
+			warned = true;
 			raw(SYS_ioctl, evictor.uffd, IOCTL_POISON, args);
 		}
 		table->entries[page] = ABSENT;
@@ -325,15 +325,15 @@ static bool hung_up(void) {
 
 /* evict_until_done works until it is told to quit, or until paging has ended. */
 void evict_until_done(void) {
-	for (uint64_t bell = table->bell; !evictor.quit; bell = table->bell) {
+	for (uint64_t wakeups = table->wakeups; !evictor.quit; wakeups = table->wakeups) {
 		if (evictor.watched < evictor.mapped)
 			evict_register();
-		if (table->unsaid) {
-			complain(table->text, table->unsaid % sizeof table->text);
-			table->unsaid = 0;
+		if (table->text_length) {
+			write_stderr(table->text, table->text_length % sizeof table->text);
+			table->text_length = 0;
 		}
-		if (table->recalled || evictor.alone)
-			return evict_settle();
+		if (table->recalled || evictor.orphaned)
+			return evict_finish();
 		if (shed())
 			continue;
 		if (stuck)
@@ -341,8 +341,8 @@ void evict_until_done(void) {
 		if (table->recall)
 			nudge();
 		table->asleep = 1;
-		if (sleep_on(&table->bell, bell, LOOK_US) == -ETIMEDOUT)
-			evictor.alone = hung_up();
+		if (futex_wait(&table->wakeups, wakeups, POLL_US) == -ETIMEDOUT)
+			evictor.orphaned = hung_up();
 	}
 }
 
@@ -355,7 +355,7 @@ int evict_thread(void *started) {
 	if (own && low + 1 < high)
 		raw(SYS_close_range, low + 1, high - 1);
 	*(_Atomic uint32_t *)started = own ? ACCEPTED : REFUSED;
-	wake_all(started);
+	futex_wake(started);
 	if (own)
 		evict_until_done();
 	return 0;

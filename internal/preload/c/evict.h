@@ -14,11 +14,11 @@ static struct workspace *const workspace = (struct workspace *)AFTER_HEAP(4);
 
 struct evictor {
 	int line, uffd;
-	uint64_t id;              /* of the table: its inode number */
-	_Atomic uint32_t thread;  /* its ID, which the kernel clears when it exits */
-	_Atomic uint32_t watched; /* pages of the heap that the thread has tried to register */
-	_Atomic uint32_t mapped;  /* pages of the heap that have addresses */
-	_Atomic bool quit, alone; /* alone: mapd has exited */
+	uint64_t id;                 /* of the table: its inode number */
+	_Atomic uint32_t thread;     /* its ID, which the kernel clears when it exits */
+	_Atomic uint32_t watched;    /* pages of the heap that the thread has tried to register */
+	_Atomic uint32_t mapped;     /* pages of the heap that have addresses */
+	_Atomic bool quit, orphaned; /* orphaned: mapd has exited */
 };
 
 extern struct evictor evictor;
@@ -27,4 +27,4 @@ extern _Atomic bool paging;
 int evict_thread(void *unused);
 void evict_until_done(void);
 bool evict_register(void);
-void evict_settle(void);
+void evict_finish(void);

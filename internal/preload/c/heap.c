@@ -3,10 +3,10 @@
 #include "pager.h"
 
 enum {
-	BINS = 96,    /* of free runs: four for each doubling */
-	LOOKS = 16,   /* at runs that may be too short */
-	GROWTH = 8,   /* chunks that get addresses at a time, or an eighth of the heap */
-	SLACK = 1024, /* dirty free chunks that stay, beside a quarter of those in use */
+	BINS = 96,    /* lists of free runs: four for each power of two */
+	TRIES = 16,   /* runs to try in a bin, because they may be too short */
+	GROWTH = 8,   /* the heap grows by a multiple of this many chunks, and by an eighth if it can */
+	SLACK = 1024, /* dirty free chunks to keep, in addition to a quarter of the chunks in use */
 	PAGED_SLACK = 16,
 };
 
@@ -27,20 +27,20 @@ static void unbin(uint32_t run) {
 	chunks[run].kind = chunks[run + chunks[run].length - 1].kind = INSIDE;
 }
 
-/* bin makes a free run of chunks and their free neighbours. */
-static uint32_t bin(uint32_t first, uint32_t end, bool soiled) {
+/* bin merges a range of chunks with its free neighbours, and adds the resulting run to a bin. */
+static uint32_t bin(uint32_t first, uint32_t end, bool has_dirty) {
 	if (is_free(first - 1)) {
 		unbin(first = chunks[first - 1].first);
-		soiled |= chunks[first].soiled;
+		has_dirty |= chunks[first].has_dirty;
 	}
 	if (is_free(end)) {
 		unbin(end);
-		soiled |= chunks[end].soiled;
+		has_dirty |= chunks[end].has_dirty;
 		end += chunks[end].length;
 	}
 	chunks[first].kind = chunks[end - 1].kind = FREE;
 	chunks[first].length = end - first;
-	chunks[first].soiled = soiled;
+	chunks[first].has_dirty = has_dirty;
 	chunks[end - 1].first = first;
 	list_add(&bins[bin_of(end - first)], first);
 	return first;
@@ -57,8 +57,8 @@ static uint32_t grow(size_t length) {
 
 static uint32_t find(uint32_t length) {
 	for (int b = bin_of(length); b < BINS; b++) {
-		int looks = 0;
-		for (uint32_t run = bins[b]; run && looks < LOOKS; run = chunks[run].next, looks++)
+		int tries = 0;
+		for (uint32_t run = bins[b]; run && tries < TRIES; run = chunks[run].next, tries++)
 			if (chunks[run].length >= length)
 				return run;
 	}
@@ -72,13 +72,13 @@ static void count(int64_t more) {
 
 /* carve takes chunks out of a free run. */
 static void carve(uint32_t run, uint32_t first, uint32_t end) {
-	uint32_t behind = run + chunks[run].length;
-	bool soiled = chunks[run].soiled;
+	uint32_t run_end = run + chunks[run].length;
+	bool has_dirty = chunks[run].has_dirty;
 	unbin(run);
 	if (run < first)
-		bin(run, first, soiled);
-	if (end < behind)
-		bin(end, behind, soiled);
+		bin(run, first, has_dirty);
+	if (end < run_end)
+		bin(end, run_end, has_dirty);
 	uint32_t dirty = 0;
 	for (uint32_t i = first; i < end; i++)
 		dirty += chunks[i].dirty;
@@ -86,11 +86,11 @@ static void carve(uint32_t run, uint32_t first, uint32_t end) {
 	count(end - first);
 }
 
-/* purge gives the pages of free runs back to the kernel, those of long ones first. */
+/* purge returns the pages of free runs to the kernel, longest runs first. */
 static void purge(size_t most) {
 	for (int b = BINS - 1; b > 0; b--)
 		for (uint32_t run = bins[b]; run && heap_dirty > most; run = chunks[run].next) {
-			for (uint32_t i = run, end = run + chunks[run].length; chunks[run].soiled && i < end; i++) {
+			for (uint32_t i = run, end = run + chunks[run].length; chunks[run].has_dirty && i < end; i++) {
 				uint32_t from = i;
 				while (i < end && chunks[i].dirty)
 					i++;
@@ -98,7 +98,7 @@ static void purge(size_t most) {
 					for (; from < i; heap_dirty--)
 						chunks[from++].dirty = false;
 			}
-			chunks[run].soiled = false;
+			chunks[run].has_dirty = false;
 		}
 }
 
@@ -115,7 +115,7 @@ static void release(uint32_t first, uint32_t end) {
 		purge(most / 2);
 }
 
-uint32_t heap_take(size_t length, size_t align, bool zeroed) {
+uint32_t heap_alloc(size_t length, size_t align, bool zeroed) {
 	if (length + align >= CHUNKS)
 		return 0;
 	acquire(&heap_lock);
@@ -132,7 +132,7 @@ uint32_t heap_take(size_t length, size_t align, bool zeroed) {
 	return first;
 }
 
-void heap_give(uint32_t first) {
+void heap_free(uint32_t first) {
 	acquire(&heap_lock);
 	release(first, first + chunks[first].length);
 	relinquish(&heap_lock);

@@ -10,6 +10,6 @@
 
 extern pthread_mutex_t heap_lock;
 
-uint32_t heap_take(size_t length, size_t align, bool zeroed); /* 0: there is no room */
-void heap_give(uint32_t first);
+uint32_t heap_alloc(size_t length, size_t align, bool zeroed); /* returns the first chunk, or 0 if the heap is full */
+void heap_free(uint32_t first);
 bool heap_resize(uint32_t first, size_t length);

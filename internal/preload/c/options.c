@@ -4,7 +4,7 @@
 
 struct options options;
 
-/* read_size reads 4096, 512k, 512MiB or 2GB; 0 if it is none. */
+/* read_size parses a size such as 4096, 512k, 512MiB or 2GB. It returns 0 if the text is invalid. */
 static size_t read_size(const char *text) {
 	static const char units[] = "kmgt";
 	char *unit;
@@ -16,7 +16,7 @@ static size_t read_size(const char *text) {
 	return whole && size <= SIZE_MAX >> shift ? size << shift : 0;
 }
 
-/* A misspelt shm would give two memories under one name, so the program does not start. */
+/* Invalid options are fatal: ignoring a misspelt shm would give one name to two different objects. */
 void read_options(const char *text) {
 	char words[256], *rest;
 	bool good = snprintf(words, sizeof words, "%s", text) < (int)sizeof words;
@@ -27,6 +27,6 @@ void read_options(const char *text) {
 			good = strncmp(word, "keep=", 5) == 0 && (options.keep = read_size(word + 5));
 	if (good)
 		return;
-	say(STDERR_FILENO, "invalid DMALLOC variable: expected keep=SIZE, shm or both, as in DMALLOC=keep=512MiB,shm");
+	print_line(STDERR_FILENO, "invalid DMALLOC variable: expected keep=SIZE, shm or both, as in DMALLOC=keep=512MiB,shm");
 	_exit(2);
 }

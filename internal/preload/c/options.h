@@ -3,7 +3,7 @@
 #include "base.h"
 
 extern struct options {
-	size_t keep; /* bytes; 0: all */
+	size_t keep; /* bytes of the heap to keep on this machine; 0 means all */
 	bool shm;
 } options;
 

@@ -13,9 +13,9 @@
 
 enum {
 	PAGED_FROM = 16384, /* pages: mapd never asks a smaller heap to shrink */
-	LEAST_KEPT = 256,
+	MIN_RESIDENT = 256,
 	RESEND_US = 250000,
-	PATIENT = 40, /* resends after which a heap stays local for now */
+	MAX_RESENDS = 40, /* resends after which a heap stays local for now */
 	FEATURE_POISON = 1 << 14,
 	POPULATE_READ = 22,
 	DONTNEED_LOCKED = 24,
@@ -24,9 +24,9 @@ enum {
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards what follows */
 static size_t chunk_bytes, digest_bytes, table_bytes = PAGE;
 static _Atomic bool finished; /* paging has ended, or can never begin */
-static _Atomic bool asked;    /* for mapd's wish */
-static _Atomic time_t rest_until;
-static struct { struct table *at; uint64_t id; } childs;
+static _Atomic bool asked;    /* mapd has been asked for a budget */
+static _Atomic time_t retry_at;
+static struct { struct table *at; uint64_t id; } child_table;
 static sigset_t signals_of_fork;
 
 /* Signals are blocked while a thread has the lock, because a handler may fork. */
@@ -43,9 +43,9 @@ static void leave(const sigset_t *before) {
 	pthread_sigmask(SIG_SETMASK, &copy, NULL);
 }
 
-static void ring(void) {
-	table->bell++;
-	wake_all(&table->bell);
+static void wake_evictor(void) {
+	table->wakeups++;
+	futex_wake(&table->wakeups);
 }
 
 static void advise_heap(int advice) { raw(SYS_madvise, HEAP_BASE, evictor.mapped * PAGE, advice); }
@@ -90,9 +90,9 @@ bool pager_grow(size_t top) {
 	if (grown && paging) {
 		raw(SYS_madvise, HEAP_BASE + old, bytes - old, MADV_NOHUGEPAGE);
 		raw(SYS_madvise, HEAP_BASE + old, bytes - old, MADV_DONTFORK);
-		ring();
+		wake_evictor();
 		for (uint32_t watched; paging && (watched = evictor.watched) < pages;)
-			sleep_on(&evictor.watched, watched, 10000);
+			futex_wait(&evictor.watched, watched, 10000);
 		if (!paging)
 			advise_heap(MADV_DOFORK);
 	}
@@ -112,7 +112,7 @@ static struct table *new_table(size_t size, int *fd, uint64_t *id) {
 	    raw(SYS_fcntl, *fd, F_OFD_SETLK, (&(struct flock){.l_type = F_WRLCK, .l_len = 1})) == 0 && raw(SYS_fstat, *fd, &s) == 0)
 		t = sys_mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED, *fd, 0);
 	if (t == MAP_FAILED) {
-		shut(*fd);
+		close_fd(*fd);
 		fail(ENOMEM, "cannot create the heap's page table; check ulimit -f, -n and -v");
 		return NULL;
 	}
@@ -129,7 +129,7 @@ static void use_table(struct table *t, size_t size, uint64_t id) {
 		sys_munmap((char *)table + PAGE, table_bytes - PAGE);
 	if (!t || raw(SYS_mremap, t, size, size, MREMAP_MAYMOVE | MREMAP_FIXED, table) != (long)table) {
 		if (size > PAGE || sys_mmap(table, PAGE, PROT_READ | PROT_WRITE, MAP_FIXED | MAP_PRIVATE | MAP_ANONYMOUS, -1, 0) != table)
-			say(STDERR_FILENO, "cannot map the heap's page table: the program is out of memory or mappings"), abort();
+			print_line(STDERR_FILENO, "cannot map the heap's page table: the program is out of memory or mappings"), abort();
 	}
 	table_bytes = size;
 	table->pid = (uint64_t)getpid();
@@ -146,7 +146,7 @@ void pager_announce(void) {
 	if (t && line_send(ANNOUNCE, 0, fd) && errno != EAGAIN && line_open() >= 0)
 		line_send(ANNOUNCE, 0, fd);
 	if (t)
-		shut(fd);
+		close_fd(fd);
 	if (!options.keep && !options.shm && own_fd(LINE) < HIGH) /* a program with so low a limit may need every descriptor */
 		own_close(LINE);
 }
@@ -156,7 +156,7 @@ static int request(uint32_t op, uint64_t id, int fd, _Atomic uint64_t *answer, u
 	for (; !*answer && tries > 0; tries--) {
 		if (line_send(op, id, fd) && errno != EAGAIN && (op == ATTACH || line_open() < 0 || line_send(op, id, fd)))
 			return -1; /* a new line may lead to a new mapd, which could not answer ATTACH */
-		sleep_on(answer, 0, RESEND_US);
+		futex_wait(answer, 0, RESEND_US);
 	}
 	return *answer == ACCEPTED ? 0 : fail(EAGAIN, "mapd does not accept the heap: its node is stopping, has restarted or serves too many programs");
 }
@@ -172,28 +172,28 @@ static bool start_evictor(void) {
 	int thread = __clone(evict_thread, workspace + 1, flags | CLONE_UNTRACED, &started, &evictor.thread, workspace->tls, &evictor.thread);
 	raw(SYS_rt_sigprocmask, SIG_SETMASK, &before, NULL, sizeof all);
 	while (thread > 0 && !started)
-		sleep_on(&started, 0, RESEND_US);
+		futex_wait(&started, 0, RESEND_US);
 	if (started != ACCEPTED)
 		return fail(EAGAIN, "the program cannot start a thread"), false;
 	table->paused = 0;
-	ring();
+	wake_evictor();
 	return true;
 }
 
 static void join_evictor(void) {
 	for (uint32_t thread; (thread = evictor.thread);) {
-		sleep_on(&evictor.thread, thread, RESEND_US);
+		futex_wait(&evictor.thread, thread, RESEND_US);
 		while (!evictor.thread && raw(SYS_tgkill, getpid(), thread, 0) == 0) /* it is still a member of the process */
 			sched_yield();
 	}
 }
 
-static void stays_local(void) { say(STDERR_FILENO, "the whole heap stays on this machine: %s", failure()); }
+static void stays_local(void) { print_line(STDERR_FILENO, "the whole heap stays on this machine: %s", last_error()); }
 
 /* end_paging has mapd bring all pages back. It is the fallback whenever paging cannot continue. */
 static void end_paging(void) {
 	table->recall = 1;
-	ring();
+	wake_evictor();
 	join_evictor();
 	evictor.quit = false;
 	if (paging)
@@ -219,7 +219,7 @@ static int open_uffd(void) { return evictor.uffd = own_keep(HEAP_UFFD, new_uffd(
 /* serve has mapd serve the faults of the heap, whose table it already knows. */
 static int serve(unsigned tries) {
 	evictor.watched = evictor.thread = 0;
-	evictor.alone = false;
+	evictor.orphaned = false;
 	table->paused = 1; /* until the evictor runs, because this thread's stack may be in the heap */
 	int result = request(ATTACH, evictor.id, evictor.uffd, &table->served, tries);
 	evictor.line = own_fd(LINE);
@@ -242,18 +242,18 @@ static int begin_paging(size_t limit) {
 	struct table *t = new_table(size, &fd, &id);
 	if (!t)
 		return -1;
-	t->wish = table->wish;
+	t->budget = table->budget;
 	t->keep = ROUND(options.keep, PAGE) / PAGE;
 	for (t->ring = 32; t->ring < RING && t->ring < limit / 32;)
 		t->ring *= 2;
-	int result = request(ANNOUNCE, 0, fd, &t->known, PATIENT);
-	shut(fd);
+	int result = request(ANNOUNCE, 0, fd, &t->known, MAX_RESENDS);
+	close_fd(fd);
 	if (result)
 		return sys_munmap(t, size), -1;
 	use_table(t, size, id);
 	advise_heap(MADV_NOHUGEPAGE);
-	if (serve(PATIENT))
-		return evict_settle(), -1;
+	if (serve(MAX_RESENDS))
+		return evict_finish(), -1;
 	finished = paging = true;
 	seal();
 	find_resident();
@@ -267,29 +267,29 @@ static size_t smaller(size_t a, size_t b) { return a && a < b ? a : b; }
 
 /* limit is the number of pages that the heap may have on this machine. */
 static size_t limit(void) {
-	size_t pages = smaller(table->wish, smaller(ROUND(options.keep, PAGE) / PAGE, SIZE_MAX));
-	return pages < LEAST_KEPT ? LEAST_KEPT : pages;
+	size_t pages = smaller(table->budget, smaller(ROUND(options.keep, PAGE) / PAGE, SIZE_MAX));
+	return pages < MIN_RESIDENT ? MIN_RESIDENT : pages;
 }
 
 /* pager_consider begins paging before malloc returns memory that could exceed the limit. */
 void pager_consider(void) {
-	static bool said;
+	static bool warned;
 	size_t pages = ((size_t)heap_used + heap_dirty) * (CHUNK / PAGE);
-	if (finished || (pages <= limit() ? asked || pages <= PAGED_FROM : time(NULL) < rest_until))
+	if (finished || (pages <= limit() ? asked || pages <= PAGED_FROM : time(NULL) < retry_at))
 		return;
 	int error = errno;
 	sigset_t before;
 	enter(&before);
 	if (table->pid != (uint64_t)getpid()) /* a child of vfork, or of a raw system call, has its parent's table */
-		rest_until = time(NULL) + 1;
+		retry_at = time(NULL) + 1;
 	if (!atomic_exchange(&asked, true) && pages <= limit() && line_send(NUDGE, evictor.id, -1) == 0)
-		sleep_on(&table->wish, 0, RESEND_US);
-	if (!finished && pages > limit() && time(NULL) >= rest_until && begin_paging(limit())) {
+		futex_wait(&table->budget, 0, RESEND_US);
+	if (!finished && pages > limit() && time(NULL) >= retry_at && begin_paging(limit())) {
 		finished |= errno == ENOTSUP;
-		if (options.keep && !said)
-			stays_local(), said = true;
+		if (options.keep && !warned)
+			stays_local(), warned = true;
 		own_close(HEAP_UFFD);
-		rest_until = time(NULL) + 10;
+		retry_at = time(NULL) + 10;
 	}
 	leave(&before);
 	errno = error;
@@ -306,7 +306,7 @@ static void forget(char *start, size_t size) {
 		uint64_t e = table->entries[page];
 		for (unsigned tries = 0; e & (FILLING | LEAVING) || (e && !atomic_compare_exchange_strong(&table->entries[page], &e, ABSENT)); e = table->entries[page])
 			if (++tries > 100)
-				sleep_on(&table->entries[page], e, 50);
+				futex_wait(&table->entries[page], e, 50);
 		if ((e & STATE) == HERE)
 			table->resident--;
 	}
@@ -350,38 +350,38 @@ void pager_before_fork(const char *child_stack) {
 	sigset_t before;
 	enter(&before);
 	signals_of_fork = before;
-	childs.at = NULL;
+	child_table.at = NULL;
 	if (!paging)
 		return;
 	table->paused = 1;
 	while (table->evicting)
-		sleep_on(&table->evicting, 1, 1000);
+		futex_wait(&table->evicting, 1, 1000);
 	touch(&before, 8 * PAGE, 2 * PAGE);
 	touch(child_stack, 8 * PAGE, 0);
 	touch((void *)pthread_self(), 0, PAGE);
 	touch(&errno, PAGE, PAGE);
-	touch(failure(), PAGE, PAGE);
+	touch(last_error(), PAGE, PAGE);
 	int fd;
-	if ((childs.at = new_table(table_bytes, &fd, &childs.id))) {
-		if (request(INHERIT, evictor.id, fd, &childs.at->known, ~0U))
-			sys_munmap(childs.at, table_bytes), childs.at = NULL;
-		shut(fd);
+	if ((child_table.at = new_table(table_bytes, &fd, &child_table.id))) {
+		if (request(INHERIT, evictor.id, fd, &child_table.at->known, ~0U))
+			sys_munmap(child_table.at, table_bytes), child_table.at = NULL;
+		close_fd(fd);
 	}
-	if (!childs.at) {
-		bool expected = table->recall || evictor.alone;
+	if (!child_table.at) {
+		bool expected = table->recall || evictor.orphaned;
 		end_paging();
-		if (!expected && !evictor.alone)
+		if (!expected && !evictor.orphaned)
 			stays_local();
 	}
 	advise_heap(MADV_DOFORK);
 }
 
 void pager_in_parent(void) {
-	if (childs.at) {
-		sys_munmap(childs.at, table_bytes);
+	if (child_table.at) {
+		sys_munmap(child_table.at, table_bytes);
 		seal();
 		table->paused = 0;
-		ring();
+		wake_evictor();
 	}
 	leave(&signals_of_fork);
 }
@@ -390,15 +390,15 @@ void pager_in_child(bool shares_files) {
 	if (!shares_files)
 		own_close(HEAP_UFFD);
 	evictor.thread = 0;
-	if (!(paging = childs.at != NULL)) {
+	if (!(paging = child_table.at != NULL)) {
 		pager_announce();
 		return leave(&signals_of_fork);
 	}
-	use_table(childs.at, table_bytes, childs.id);
+	use_table(child_table.at, table_bytes, child_table.id);
 	if (open_uffd() < 0 || serve(~0U)) {
 		if (table->away && (evictor.uffd < 0 || errno == ENOTSUP)) /* the lost pages cannot even be poisoned */
-			say(STDERR_FILENO, "this child process cannot fetch its parent's heap: %s", failure()), abort();
-		evict_settle();
+			print_line(STDERR_FILENO, "this child process cannot fetch its parent's heap: %s", last_error()), abort();
+		evict_finish();
 	} else if (seal(), !start_evictor()) {
 		stays_local();
 		end_paging();
@@ -417,7 +417,7 @@ bool pager_suspend(sigset_t *signals) {
 		end_paging();
 	}
 	evictor.quit = true;
-	ring();
+	wake_evictor();
 	join_evictor();
 	return true;
 }

@@ -29,8 +29,8 @@ CREDENTIALS(initgroups, (const char *user, gid_t group), (user, group))
 
 PUBLIC int capset(void *header, const void *data) { return replace_evictor((int)syscall(SYS_capset, header, data)); }
 
-/* alone repeats a system call without the evictor, if the kernel may have refused it because the program has several threads. */
-static int alone(long number, int a, int b) {
+/* single_threaded repeats a system call without the evictor, if the kernel may have refused it because the program has several threads. */
+static int single_threaded(long number, int a, int b) {
 	sigset_t signals;
 	int result = (int)syscall(number, a, b);
 	if (result < 0 && (errno == EINVAL || errno == EUSERS) && pager_suspend(&signals)) {
@@ -40,5 +40,5 @@ static int alone(long number, int a, int b) {
 	return result;
 }
 
-PUBLIC int unshare(int flags) { return alone(SYS_unshare, flags, 0); }
-PUBLIC int setns(int fd, int type) { return alone(SYS_setns, fd, type); }
+PUBLIC int unshare(int flags) { return single_threaded(SYS_unshare, flags, 0); }
+PUBLIC int setns(int fd, int type) { return single_threaded(SYS_setns, fd, type); }

@@ -23,7 +23,7 @@ static mode_t current_umask(void) {
 	char status[256] = "";
 	int fd = (int)syscall(SYS_openat, AT_FDCWD, "/proc/thread-self/status", O_RDONLY | O_CLOEXEC);
 	const char *line = syscall(SYS_read, fd, status, sizeof status - 1) > 0 ? strstr(status, "\nUmask:") : NULL;
-	shut(fd);
+	close_fd(fd);
 	if (line)
 		return (mode_t)strtoul(line + strlen("\nUmask:"), NULL, 8);
 	mode_t mask = umask(077);
@@ -41,7 +41,7 @@ static bool permitted(int flags, uint64_t mode, uint64_t uid, uint64_t gid) {
 static int lowest(int fd) {
 	int other = fcntl(fd, F_DUPFD_CLOEXEC, 0);
 	bool lower = other >= 0 && other < fd;
-	shut(lower ? fd : other);
+	close_fd(lower ? fd : other);
 	return lower ? other : fd;
 }
 
@@ -59,17 +59,17 @@ PUBLIC int shm_open(const char *name, int flags, mode_t mode) {
 		return -1;
 	int fd, error = errno, how = (flags & O_ACCMODE) == O_RDONLY ? READ_ONLY : 0;
 	if (flags & O_CREAT) {
-		how |= flags & O_EXCL ? CREATE | ONLY : CREATE;
+		how |= flags & O_EXCL ? CREATE | EXCLUSIVE : CREATE;
 		mode &= ~current_umask();
 	}
-	struct call c = {.ask = {OPEN_FILE, (uint32_t)strlen(name), {mode, geteuid(), getegid(), (uint64_t)how, new_request_id()}}, .data = name, .take = &fd};
-	if (door_call(&c)) {
+	struct call c = {.request = {OPEN_FILE, (uint32_t)strlen(name), {mode, geteuid(), getegid(), (uint64_t)how, new_request_id()}}, .data = name, .receive_fd = &fd};
+	if (ctl_call(&c)) {
 		if (errno == ENOMEM)
 			errno = ENOSPC;
 		return errno == ENOTSUP && flags & O_CREAT ? format5_create(name, how) : report(-1);
 	}
-	bool created = c.answer.args[0];
-	if (!created && !permitted(flags, c.answer.args[1], c.answer.args[2], c.answer.args[3])) {
+	bool created = c.reply.args[0];
+	if (!created && !permitted(flags, c.reply.args[1], c.reply.args[2], c.reply.args[3])) {
 		errno = EACCES;
 	} else if (created || !(flags & O_TRUNC) || report(truncate_on_open(fd)) == 0) {
 		if (flags & O_APPEND)
@@ -78,7 +78,7 @@ PUBLIC int shm_open(const char *name, int flags, mode_t mode) {
 		errno = error;
 		return fd;
 	}
-	shut(fd);
+	close_fd(fd);
 	return -1;
 }
 
@@ -93,15 +93,15 @@ PUBLIC int shm_unlink(const char *name) {
 	bool local = format5_unlink(name);
 	int result;
 	do {
-		struct call c = {.ask = {.op = FIND_FILE, .length = (uint32_t)strlen(name)}, .data = name};
-		if ((result = door_call(&c)))
+		struct call c = {.request = {.op = FIND_FILE, .length = (uint32_t)strlen(name)}, .data = name};
+		if ((result = ctl_call(&c)))
 			break;
-		uint64_t *found = c.answer.args, owner = found[3];
+		uint64_t *found = c.reply.args, owner = found[3];
 		if (geteuid() != 0 && owner != geteuid() && owner != UINT64_MAX) {
 			errno = EACCES;
 			return -1;
 		}
-		result = door_call(&(struct call){.ask = {UNLINK_FILE, c.ask.length, {found[0], found[1], found[2]}}, .data = name});
+		result = ctl_call(&(struct call){.request = {UNLINK_FILE, c.request.length, {found[0], found[1], found[2]}}, .data = name});
 	} while (result && errno == ESTALE);
 	return result && local && errno == ENOENT ? 0 : report(result);
 }

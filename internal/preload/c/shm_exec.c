@@ -52,7 +52,7 @@ static bool lacks_option(char *const *env) {
 }
 
 static void warn(const char *program, const char *cause) {
-	say(STDERR_FILENO, "%.200s will use this machine's shared memory instead of the cluster's, because %s; start it with `dmalloc run --shm`", program, cause);
+	print_line(STDERR_FILENO, "%.200s will use this machine's shared memory instead of the cluster's, because %s; start it with `dmalloc run --shm`", program, cause);
 }
 
 static size_t count(char *const *list) {

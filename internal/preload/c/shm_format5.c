@@ -17,7 +17,7 @@ int format5_create(const char *name, int flags) {
 	int fd = memfd_create("dmalloc-unsized", MFD_CLOEXEC | MFD_ALLOW_SEALING);
 	if (!u || fd < 0 || fcntl(fd, F_ADD_SEALS, F_SEAL_GROW | F_SEAL_WRITE) || fstat(fd, &u->file)) {
 		__libc_free(u);
-		shut(fd);
+		close_fd(fd);
 		return -1;
 	}
 	strcpy(u->name, name);
@@ -55,7 +55,7 @@ int format5_first_size(int fd, off_t size) {
 	int result = u ? report(view_open(&(struct view){0}, u->name, (size_t)size, u->flags | HANDLE | POSIX)) : 1;
 	if (u && result >= 0) {
 		dup3(result, fd, fcntl(fd, F_GETFD) & FD_CLOEXEC ? O_CLOEXEC : 0);
-		shut(result);
+		close_fd(result);
 		if (before)
 			before->next = u->next;
 		else

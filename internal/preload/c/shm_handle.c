@@ -8,7 +8,7 @@
 
 int report(int result) {
 	if (result < 0 && errno != ENOENT && errno != EEXIST && errno != EFAULT)
-		say(STDERR_FILENO, "%s", failure());
+		print_line(STDERR_FILENO, "%s", last_error());
 	return result;
 }
 
@@ -49,7 +49,7 @@ bool is_handle(int fd, struct handle *h) {
 }
 
 int change_file(const struct handle *h, int what, uint64_t value) {
-	if (door_call(&(struct call){.ask = {CHANGE_FILE, 0, {h->address, h->token, (uint64_t)what, value, new_request_id()}}}) == 0)
+	if (ctl_call(&(struct call){.request = {CHANGE_FILE, 0, {h->address, h->token, (uint64_t)what, value, new_request_id()}}}) == 0)
 		return 0;
 	if (errno == ENOMEM)
 		errno = ENOSPC;
@@ -63,11 +63,11 @@ ssize_t read_file(const struct handle *h, void *into, size_t size, off_t offset)
 		size = s.st_size > offset ? least(size, (size_t)(s.st_size - offset)) : 0;
 	while (done < size) {
 		size_t n = least(size - done, MAX_TRANSFER);
-		struct call c = {.ask = {READ_FILE, 0, {h->address, h->token, (uint64_t)offset + done, n}}, .into = (char *)into + done, .room = n};
-		if (door_call(&c))
+		struct call c = {.request = {READ_FILE, 0, {h->address, h->token, (uint64_t)offset + done, n}}, .into = (char *)into + done, .into_size = n};
+		if (ctl_call(&c))
 			return done ? (ssize_t)done : -1;
-		done += c.answer.args[0];
-		if (c.answer.args[0] < n)
+		done += c.reply.args[0];
+		if (c.reply.args[0] < n)
 			break;
 	}
 	return (ssize_t)done;
@@ -78,8 +78,8 @@ ssize_t write_file(const struct handle *h, const void *from, size_t size, off_t 
 	if (size > MAX_TRANSFER) /* one resize instead of many; if it fails, the loop writes as much as fits */
 		change_file(h, SET_MINIMUM_SIZE, (uint64_t)offset + size);
 	for (size_t n; (n = least(size - done, MAX_TRANSFER)) > 0; done += n) {
-		struct call c = {.ask = {WRITE_FILE, (uint32_t)n, {h->address, h->token, (uint64_t)offset + done, new_request_id()}}, .data = (const char *)from + done};
-		if (door_call(&c)) {
+		struct call c = {.request = {WRITE_FILE, (uint32_t)n, {h->address, h->token, (uint64_t)offset + done, new_request_id()}}, .data = (const char *)from + done};
+		if (ctl_call(&c)) {
 			errno = errno == ENOMEM ? ENOSPC : errno;
 			return done ? (ssize_t)done : -1;
 		}

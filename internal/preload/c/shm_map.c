@@ -50,7 +50,7 @@ static void *map_shared(struct view v, int place) {
 		cover(v.start, v.length);
 	void *start = refused || report(view_map(&v, fd, place)) ? MAP_FAILED : v.start;
 	unlock_views(&signals);
-	shut(fd);
+	close_fd(fd);
 	return start;
 }
 
@@ -69,7 +69,7 @@ static void *map_private(const struct handle *h, void *at, size_t size, int prot
 		sys_munmap(copy, n);
 	}
 	void *start = copied ? map_other(at, size, prot, flags, fd, 0) : MAP_FAILED;
-	shut(fd);
+	close_fd(fd);
 	return start;
 }
 

@@ -1,4 +1,4 @@
-/* The start of a process. */
+/* Initializes the library when a process starts. */
 #include "allocator.h"
 #include "chunks.h"
 #include "ctlsock.h"
@@ -15,8 +15,8 @@ static __attribute__((constructor)) void start(void) {
 	if (text && !strchr(text, '/')) /* scripts also keep the path of the command in a variable of this name */
 		read_options(text);
 	fork_start();
-	if (door_find() || heap_start()) {
-		say(STDERR_FILENO, "falling back to ordinary memory: %s", failure());
+	if (ctl_find() || heap_start()) {
+		print_line(STDERR_FILENO, "falling back to ordinary memory: %s", last_error());
 	} else {
 		line_open();
 		pager_announce();
@@ -30,10 +30,10 @@ static __attribute__((constructor)) void start(void) {
  * tail call, because dlopen searches the RUNPATH of the object that it returns to. */
 PUBLIC void *API(dlopen)(const char *path, int flags) {
 	static void *(*_Atomic next)(const char *, int);
-	static _Atomic bool said;
+	static _Atomic bool warned;
 	if (!next)
 		next = (void *(*)(const char *, int))dlsym(RTLD_NEXT, "dlopen");
-	if (flags & RTLD_DEEPBIND && has_heap && path && !atomic_exchange(&said, true))
-		say(STDERR_FILENO, "%.200s is loaded with RTLD_DEEPBIND, which bypasses dmalloc's allocator; the program will crash if that library frees or reallocates memory that the program allocated", path);
+	if (flags & RTLD_DEEPBIND && has_heap && path && !atomic_exchange(&warned, true))
+		print_line(STDERR_FILENO, "%.200s is loaded with RTLD_DEEPBIND, which bypasses dmalloc's allocator; the program will crash if that library frees or reallocates memory that the program allocated", path);
 	return next(path, flags);
 }

@@ -17,12 +17,12 @@ static unsigned __int128 *const digests = (unsigned __int128 *)AFTER_HEAP(2); /*
 struct table {
 	_Atomic uint64_t pid, used, keep, ring;
 	_Atomic uint64_t top; /* pages that are registered with userfaultfd; 0: the program is not paging */
-	_Atomic uint64_t known, served, away, wish, target;
+	_Atomic uint64_t known, served, away, budget, target;
 	_Atomic int64_t resident, coming;
 	_Atomic uint64_t queued, stored, left, discards;
 	_Atomic uint64_t paused, evicting, recall, recalled;
-	_Atomic uint64_t bell, asleep, awaited;
-	_Atomic uint64_t unsaid; /* the length of a line for standard error */
+	_Atomic uint64_t wakeups, asleep, awaited;
+	_Atomic uint64_t text_length; /* text is a line for the program's standard error */
 	char text[512];
 	_Atomic uint64_t spent, behind[BEHIND];
 

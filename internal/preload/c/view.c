@@ -57,24 +57,24 @@ void view_trim(struct view *v, char *start, char *end) {
 
 int view_open(struct view *v, const char *name, size_t size, int flags) {
 	int fd;
-	struct call c = {.ask = {OPEN, (uint32_t)strnlen(name, PAGE), {v->address, v->token, size, (uint64_t)flags}}, .data = name, .take = &fd};
-	if (door_call(&c))
+	struct call c = {.request = {OPEN, (uint32_t)strnlen(name, PAGE), {v->address, v->token, size, (uint64_t)flags}}, .data = name, .receive_fd = &fd};
+	if (ctl_call(&c))
 		return -1;
-	v->address = c.answer.args[0];
-	v->token = c.answer.args[1];
-	v->size = c.answer.args[2];
-	v->claim = c.answer.args[3];
+	v->address = c.reply.args[0];
+	v->token = c.reply.args[1];
+	v->size = c.reply.args[2];
+	v->claim = c.reply.args[3];
 	return fd;
 }
 
 int view_unlink(const char *name, int flags) {
-	return door_call(&(struct call){.ask = {UNLINK, (uint32_t)strnlen(name, PAGE), {[3] = (uint64_t)flags}}, .data = name});
+	return ctl_call(&(struct call){.request = {UNLINK, (uint32_t)strnlen(name, PAGE), {[3] = (uint64_t)flags}}, .data = name});
 }
 
 static void forget(struct view *v) {
 	struct stat s;
 	if (fstat(v->uffd, &s) == 0 && s.st_ino == v->inode)
-		shut(v->uffd);
+		close_fd(v->uffd);
 	if (v->file)
 		sys_munmap(v->file, PAGE);
 	v->uffd = -1;
@@ -87,23 +87,23 @@ static int watch(struct view *v) {
 	madvise(v->start, v->length, MADV_NOHUGEPAGE);
 	if (ioctl(v->uffd, UFFDIO_REGISTER, &(struct uffdio_register){.range = {(uintptr_t)v->start, v->length}, .mode = ALL_FAULTS}))
 		return fail(errno, "cannot register the memory with userfaultfd: %s", strerrordesc_np(errno));
-	if (door_call(&(struct call){.ask = {WATCH, 0, {v->address, v->claim, v->offset, v->length, (uintptr_t)v->start}}, .give = &v->uffd}))
+	if (ctl_call(&(struct call){.request = {WATCH, 0, {v->address, v->claim, v->offset, v->length, (uintptr_t)v->start}}, .send_fd = &v->uffd}))
 		return -1;
 	return mprotect(v->start, v->length, v->prot);
 }
 
 static int attach(struct view *v, int fd, int place) {
-	static bool said;
+	static bool warned;
 	struct stat s;
 	if ((v->uffd = new_uffd(FEATURES)) >= 0) {
-		fstat(v->uffd = high(v->uffd), &s);
+		fstat(v->uffd = move_fd_high(v->uffd), &s);
 		v->inode = s.st_ino;
 	} else if (errno != ENOTSUP || !v->opens) {
 		return -1;
 	} else {
-		if (!said)
-			say(STDERR_FILENO, "shared memory cannot be paged in on demand: %s; access it between dm_get and dm_put", failure());
-		said = true;
+		if (!warned)
+			print_line(STDERR_FILENO, "shared memory cannot be paged in on demand: %s; access it between dm_get and dm_put", last_error());
+		warned = true;
 		v->file = sys_mmap(NULL, PAGE, PROT_NONE, MAP_SHARED, fd, 0);
 	}
 	char *start = sys_mmap(v->start, v->length, PROT_NONE, place | (v->file ? MAP_PRIVATE | MAP_ANONYMOUS : MAP_SHARED), fd, (off_t)v->offset);
@@ -150,7 +150,7 @@ void view_drop(struct view *v) {
 	__libc_free(v);
 }
 
-/* A child has holes where its parent has views, because its faults would reach nobody. It maps them anew. */
+/* A child does not inherit its parent's views, because mapd would not receive their faults. It maps them again. */
 void views_in_child(void) {
 	for (struct view *v = views; v; v = v->next)
 		sys_mmap(v->start, v->length, PROT_NONE, MAP_FIXED | MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
@@ -158,7 +158,7 @@ void views_in_child(void) {
 		forget(v);
 		int fd = view_open(v, "", 0, 0);
 		if (fd < 0 || attach(v, fd, MAP_FIXED))
-			say(STDERR_FILENO, "this child process did not inherit the shared memory at %p: %s", (void *)v->start, failure());
-		shut(fd);
+			print_line(STDERR_FILENO, "this child process did not inherit the shared memory at %p: %s", (void *)v->start, last_error());
+		close_fd(fd);
 	}
 }

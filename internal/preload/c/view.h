@@ -3,16 +3,16 @@
 #include "base.h"
 
 struct view {
-	uint64_t address, token, size, claim; /* as mapd answers OPEN */
+	uint64_t address, token, size, claim; /* from mapd's reply to OPEN */
 	char *start;
 	size_t offset, length;
 	int prot;
-	int uffd;    /* stays open: without any descriptor of it, missing pages would read as zeros. -1: pages are copied */
-	ino_t inode; /* of that, for the program may close it and use its number again */
-	void *file;  /* where pages are copied: a mapping that keeps the claim */
-	int opens;   /* by dm_open; 0: it was made by mmap */
+	int uffd;    /* kept open, or missing pages would read as zeros; -1 if pages are copied instead */
+	ino_t inode; /* identifies uffd, because the program may close it and reuse its number */
+	void *file;  /* if pages are copied: a mapping of the memory's file, which keeps the claim alive */
+	int opens;   /* the reference count of dm_open; 0 if mmap created the view */
 	bool read_only;      /* its descriptor was opened with O_RDONLY */
-	struct guard *guard; /* and this has its range */
+	struct guard *guard; /* the range of a read-only view */
 	struct view *next;
 };
 
