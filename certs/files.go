@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"dmalloc/internal/sys/atomicfile"
 	"dmalloc/internal/sys/secretfile"
 	"dmalloc/message"
 )
@@ -118,23 +119,19 @@ func exists(path string) bool {
 }
 
 // writeFile creates or replaces a file atomically (CERTS2).
-func writeFile(path string, data []byte, mode os.FileMode) (err error) {
+func writeFile(path string, data []byte, mode os.FileMode) error {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*") // created with mode 0600
 	if err != nil {
 		return writeError(path, err)
 	}
-	defer func() {
-		if err != nil {
-			_ = os.Remove(f.Name())
-			err = writeError(path, err)
-		}
-	}()
-	_, err = f.Write(data)
-	err = errors.Join(err, f.Chmod(mode), f.Sync())
-	if err = errors.Join(err, f.Close()); err != nil {
-		return err
+	err = atomicfile.Replace(path, f.Name(), f, atomicfile.Options{Remove: os.Remove}, func(w io.Writer) error {
+		_, err := w.Write(data)
+		return errors.Join(err, f.Chmod(mode))
+	})
+	if err != nil {
+		return writeError(path, err)
 	}
-	return os.Rename(f.Name(), path)
+	return nil
 }
 
 func writeError(path string, err error) error {
@@ -143,12 +140,7 @@ func writeError(path string, err error) error {
 
 // syncDir makes the renames in a directory durable.
 func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return writeError(dir, err)
-	}
-	defer d.Close()
-	if err := d.Sync(); err != nil {
+	if err := atomicfile.SyncDir(dir); err != nil {
 		return writeError(dir, err)
 	}
 	return nil

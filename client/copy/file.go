@@ -16,6 +16,7 @@ import (
 	"github.com/gofrs/flock"
 
 	"dmalloc/internal/core/offline"
+	"dmalloc/internal/sys/atomicfile"
 	"dmalloc/message"
 )
 
@@ -407,17 +408,29 @@ func (j *file) compact() {
 }
 
 // rewrite replaces the file with one that has no obsolete records. Both locks are held.
-func (j *file) rewrite() (err error) {
+func (j *file) rewrite() error {
 	f, err := os.CreateTemp(filepath.Dir(j.path), filepath.Base(j.path)+".new")
 	if err != nil {
 		return err
 	}
-	defer func() {
-		if err != nil {
-			f.Close()
-			os.Remove(f.Name())
-		}
-	}()
+	var size int64
+	err = atomicfile.Replace(j.path, f.Name(), f, atomicfile.Options{Remove: os.Remove, KeepOpen: true}, func(w io.Writer) (err error) {
+		size, err = j.writeLiveRecords(w)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	_ = atomicfile.SyncDir(filepath.Dir(j.path)) // some systems do not support this, and do not need it
+	if j.f != nil {
+		j.f.Close()
+	}
+	j.f, j.size, j.synced = f, size, size
+	return nil
+}
+
+// writeLiveRecords writes the contents of a compacted file, and returns their size.
+func (j *file) writeLiveRecords(f io.Writer) (int64, error) {
 	w, size := bufio.NewWriterSize(f, 1<<20), int64(len(version1))
 	w.WriteString(version1) // Flush returns its error
 	var b []byte
@@ -432,31 +445,14 @@ func (j *file) rewrite() (err error) {
 	for name, e := range j.docs {
 		x, err := j.complete(name, e) // load it before the old file is replaced
 		if err != nil {
-			return err
+			return 0, err
 		}
 		write(name, offline.Checkpoint(x).Append)
 		j.use(e, len(b))
 		e.replays = !offline.AtRest(x)
 	}
 	write("", j.appendCluster) // last, so that corruption before it is not taken for a torn write
-	if err = w.Flush(); err != nil {
-		return err
-	}
-	if err = f.Sync(); err != nil {
-		return err
-	}
-	if err = os.Rename(f.Name(), j.path); err != nil {
-		return err
-	}
-	if d, err := os.Open(filepath.Dir(j.path)); err == nil {
-		_ = d.Sync() // some systems do not support this, and do not need it
-		d.Close()
-	}
-	if j.f != nil {
-		j.f.Close()
-	}
-	j.f, j.size, j.synced = f, size, size
-	return nil
+	return size, w.Flush()
 }
 
 // appendNamespaceMarker encodes the rest of a namespace's record, and appendCluster that of a record without a name.

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"dmalloc/internal/sys/atomicfile"
 	"dmalloc/message"
 )
 
@@ -47,9 +48,8 @@ func (h *hostAgent) updateCopies(req agentRequest) (agentReport, error) {
 
 // writeCopy writes the copy into a node's directory. It does not sync and ignores errors, because there are other copies.
 func (h *hostAgent) writeCopy(dir string) {
-	path := filepath.Join(dir, clusterFile)
-	if h.stateCopy != "" && os.WriteFile(path+".tmp", []byte(h.stateCopy), 0o600) == nil {
-		_ = os.Rename(path+".tmp", path)
+	if h.stateCopy != "" {
+		_ = atomicfile.WriteFile(os.OpenFile, filepath.Join(dir, clusterFile), []byte(h.stateCopy), atomicfile.Options{NoSync: true})
 	}
 }
 

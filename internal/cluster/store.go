@@ -17,6 +17,7 @@ import (
 
 	"dmalloc/internal/cluster/background"
 	"dmalloc/internal/core/text"
+	"dmalloc/internal/sys/atomicfile"
 	"dmalloc/message"
 )
 
@@ -300,26 +301,9 @@ func (s *store) save(k *clusterState) error {
 
 // ReplaceFile replaces a file atomically and durably.
 func ReplaceFile(path string, b []byte) error {
-	f, err := os.OpenFile(path+".tmp", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(b)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(path+".tmp", path); err != nil {
-		return err
-	}
-	d, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
 	// Some file systems cannot sync a directory. The rename is then only as durable as they make it.
-	if err = d.Sync(); errors.Is(err, syscall.EINVAL) {
-		err = nil
-	}
-	return errors.Join(err, d.Close())
+	syncDir := func(dir string) error { return atomicfile.SyncDir(dir, syscall.EINVAL) }
+	return atomicfile.WriteFile(os.OpenFile, path, b, atomicfile.Options{SyncDir: syncDir})
 }
 
 // removeClusterFile undoes the creation of a cluster that never ran.

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"dmalloc/internal/sys/atomicfile"
 	"dmalloc/internal/sys/platform"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -100,10 +101,7 @@ func (c *Claim) Publish(r Record) error {
 	if c.withdrawn || slices.Equal(b, c.published) {
 		return nil
 	}
-	err := c.dir.WriteFile(recordFile+".tmp", b, 0o600)
-	if err == nil {
-		err = c.dir.Rename(recordFile+".tmp", recordFile)
-	}
+	err := atomicfile.WriteFile(c.dir.OpenFile, recordFile, b, atomicfile.Options{Rename: c.dir.Rename, NoSync: true})
 	if err != nil {
 		return fmt.Errorf("cannot write %s: %w", filepath.Join(c.dir.Name(), recordFile), err)
 	}

@@ -3,6 +3,7 @@ package logfile
 import (
 	"encoding/binary"
 	"errors"
+	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"dmalloc/internal/server/powerfs"
+	"dmalloc/internal/sys/atomicfile"
 )
 
 // Journal implements group commit across logs: it makes the appends to several logs durable with one write. A log's Sync only
@@ -74,14 +76,9 @@ func (j *Journal) reset() error {
 	if err != nil {
 		return err
 	}
-	if err = f.Sync(); err == nil {
-		err = powerfs.Rename(f.Name(), j.path)
-	}
-	if err == nil {
-		err = powerfs.Sync(filepath.Dir(j.path))
-	}
-	if err != nil {
-		return errors.Join(err, f.Close())
+	o := atomicfile.Options{Rename: powerfs.Rename, SyncDir: powerfs.Sync, KeepOpen: true}
+	if err := atomicfile.Replace(j.path, f.Name(), f, o, func(io.Writer) error { return nil }); err != nil {
+		return err
 	}
 	old := j.file
 	j.file = newLogFile(j.open(f), j.filler)

@@ -14,6 +14,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/sys/atomicfile"
 	"dmalloc/message"
 )
 
@@ -82,29 +83,21 @@ func (h *Host) saveSeed(path string, image io.WriterTo) error {
 	if err != nil {
 		return fmt.Errorf("write the seed file: %w", err)
 	}
-	out := bufio.NewWriterSize(f, 1<<20)
-	_, err = image.WriteTo(out)
-	if err == nil {
-		err = out.Flush()
-	}
-	if err == nil {
-		err = f.Sync()
-	}
-	err = errors.Join(err, f.Close())
-	if err == nil {
-		err = h.disk.fs.Rename(path+".tmp", path)
-	}
-	if err == nil {
-		err = h.syncDir()
-	}
+	err = atomicfile.Replace(path, path+".tmp", f, atomicfile.Options{Rename: h.disk.fs.Rename, SyncDir: h.syncDir}, func(w io.Writer) error {
+		out := bufio.NewWriterSize(w, 1<<20)
+		if _, err := image.WriteTo(out); err != nil {
+			return err
+		}
+		return out.Flush()
+	})
 	if err != nil {
 		return fmt.Errorf("write the seed file: %w", err)
 	}
 	return nil
 }
 
-func (h *Host) syncDir() error {
-	d, err := h.disk.fs.OpenDir(h.cfg.Dir)
+func (h *Host) syncDir(dir string) error {
+	d, err := h.disk.fs.OpenDir(dir)
 	if err != nil {
 		return err
 	}

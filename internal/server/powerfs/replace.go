@@ -1,10 +1,10 @@
 package powerfs
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 
+	"dmalloc/internal/sys/atomicfile"
 	"dmalloc/message"
 )
 
@@ -15,13 +15,5 @@ func ReplaceFile(path string, b []byte) error {
 	if err != nil {
 		return message.Errorf(message.InvalidArgument, "cannot write to %s: %v", filepath.Dir(path), err)
 	}
-	_, err = f.Write(b)
-	err = errors.Join(err, f.Sync(), f.Close())
-	if err == nil {
-		err = Rename(path+".tmp", path)
-	}
-	if err == nil {
-		err = Sync(filepath.Dir(path))
-	}
-	return err
+	return atomicfile.Replace(path, path+".tmp", f, atomicfile.Options{Rename: Rename, SyncDir: Sync}, atomicfile.Bytes(b))
 }

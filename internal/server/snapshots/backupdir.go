@@ -16,6 +16,7 @@ import (
 
 	"github.com/gofrs/flock"
 
+	"dmalloc/internal/sys/atomicfile"
 	"dmalloc/message"
 )
 
@@ -99,19 +100,7 @@ func (b backupDir) writeAtomically(final string, write func(io.Writer) error) er
 	if err != nil {
 		return err
 	}
-	if err = write(f); err == nil {
-		err = f.Sync()
-	}
-	if closed := f.Close(); err == nil {
-		err = closed
-	}
-	if err == nil {
-		err = os.Rename(temp, final)
-	}
-	if err != nil {
-		_ = os.Remove(temp)
-	}
-	return err
+	return atomicfile.Replace(final, temp, f, atomicfile.Options{Remove: os.Remove}, write)
 }
 
 // prune removes this cluster's files that are older than the complete file newest, except for keep-1 of them. Files with a later
@@ -149,15 +138,7 @@ func makeDurableDir(path string) error {
 }
 
 func syncDir(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	if err := f.Sync(); err != nil && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, errors.ErrUnsupported) { // as on some network file systems
-		return err
-	}
-	return nil
+	return atomicfile.SyncDir(path, syscall.EINVAL, errors.ErrUnsupported) // as on some network file systems
 }
 
 // sameDisk reports whether two paths are on one file system.

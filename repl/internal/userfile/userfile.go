@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"dmalloc/internal/sys/atomicfile"
 	"dmalloc/message"
 )
 
@@ -98,23 +99,20 @@ func ReplaceWithMode(name string, mode os.FileMode, write func(*os.File) error) 
 	if err != nil {
 		return Error("write", name, err)
 	}
-	defer os.Remove(f.Name()) // does nothing after the rename
-	defer f.Close()
-	if keep {
-		if err := f.Chmod(mode); err != nil {
-			return Error("write", name, err)
+	var writeErr error // already worded for the user
+	err = atomicfile.Replace(name, f.Name(), f, atomicfile.Options{Remove: os.Remove, NoSync: true}, func(io.Writer) error {
+		if keep {
+			if err := f.Chmod(mode); err != nil {
+				return err
+			}
 		}
-	}
-	if err := write(f); err != nil {
-		return err
-	}
-	if err := f.Close(); err != nil {
+		writeErr = write(f)
+		return writeErr
+	})
+	if err != nil && writeErr == nil {
 		return Error("write", name, err)
 	}
-	if err := os.Rename(f.Name(), name); err != nil {
-		return Error("write", name, err)
-	}
-	return nil
+	return err
 }
 
 // Write replaces a file atomically with data.

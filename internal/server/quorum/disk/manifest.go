@@ -5,9 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"maps"
 	"path/filepath"
 	"slices"
+
+	"dmalloc/internal/sys/atomicfile"
 )
 
 const (
@@ -99,22 +102,21 @@ func saveManifest(l fileSystem, dir string, m manifest) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteAt(b, 0)
-	if err == nil {
-		err = asSyncError(f.Sync())
-	}
-	if closing := f.Close(); err == nil {
-		err = asSyncError(closing)
-	}
-	if err == nil {
-		err = l.Rename(temporary, filepath.Join(dir, manifestName))
-	}
-	if err != nil {
-		_ = l.Remove(temporary) // if this fails, the next save or Open cleans up
-		return err
-	}
-	return asSyncError(l.SyncDir(dir))
+	return atomicfile.Replace(filepath.Join(dir, manifestName), temporary, manifestFile{io.NewOffsetWriter(f, 0), f}, atomicfile.Options{
+		Rename:  l.Rename,
+		Remove:  l.Remove, // if this fails, the next save or Open cleans up
+		SyncDir: func(string) error { return asSyncError(l.SyncDir(dir)) },
+	}, atomicfile.Bytes(b))
 }
+
+// manifestFile is a new manifest. A failure to close it counts as a failed sync.
+type manifestFile struct {
+	io.Writer
+	f file
+}
+
+func (m manifestFile) Sync() error  { return asSyncError(m.f.Sync()) }
+func (m manifestFile) Close() error { return asSyncError(m.f.Close()) }
 
 // syncError marks a failed sync. It never counts as a full disk, whatever its cause (DISK6).
 type syncError struct{ err error }
