@@ -91,11 +91,15 @@
 //
 //	byte version, 1; varints origin, number, term, node+1, elapsed (ms), count; then each message as a byte string
 //	byte version, 2; varint cluster format, 6 or newer; then the same
+//	byte version, 3; varint cluster format, 6 or newer; varint time, not 0; then the same
 //
 // The cluster format selects the rules by which the entry is applied. Version 1 selects the rules of formats 3 to 5. Origin and
 // number let the proposer recognize its own batch. Node is the proposer, and term is the term in which it was the leader. Elapsed
 // is the time since the same leader's previous batch. It drives the company's clock, which advances only through the log. A batch
 // has up to 4 MiB (MaxBatch) and 8192 messages (MaxMessages). Clients never see batches.
+//
+// Time is the proposer's wall clock in Unix milliseconds, by which keys expire (section 17). A leader uses version 3 only if a
+// message has a TTL or a key may be overdue.
 //
 // # 4. Exactly once
 //
@@ -500,10 +504,13 @@
 //
 //	18  DIE, 19 REVIVE, 20 PAUSE, 21 RESUME        REVIVE: size 1 requests an empty disk; data may request a delay.
 //	                                               DIE: size 1 also kills the node's mapd, 2 is a power failure, 3 both;
-//	                                               size 2 with value 1024 applies to all nodes, and restarts them
+//	                                               size 2 with value 1024 applies to all nodes, and restarts them.
+//	                                               PAUSE: size 1 also pauses the node's mapd
 //	54  FAULT, 55 HEAL, 56 FAULTS, 57 CORRUPT      inject, heal and list lasting faults; flip bits in a dead node's files.
 //	                                               FAULTS with size 1 returns the state of all processes
-//	71  NODEADD, 72 NODEREMOVE                     add a node; drain and remove a node
+//	71  NODEADD, 72 NODEREMOVE                     add a node; drain and remove a node. NODEREMOVE replies with its progress
+//	                                               (Removal, JSON). Size 1 polls a removal that has begun, and also
+//	                                               succeeds if the node has left meanwhile
 //	82  RAISE                                      UPGRADE to the newest format that the launcher supports
 //	83  CHRONICLE, 84 ANNOUNCE                     the reply's data (Chronicle, JSON) has at most 256 events about nodes and
 //	                                               links; data may say where to start, and how long to wait for a new
