@@ -55,7 +55,7 @@ func (h *Heap) Again(ctx context.Context) (Repeated, error) {
 		return Repeated{}, got.err
 	}
 	a := got.m
-	r := Repeated{Op: m.Op, Value: a.Value, Swapped: a.Size == 1}
+	r := Repeated{Op: m.Op, Value: a.WordReply().Old, Swapped: a.WordReply().Changed}
 	switch {
 	case a.Status == message.Elsewhere: // another company stores the bytes, and the request was never sent there
 		return r, message.Errorf(message.Unavailable, "the original request was not applied; run the command again")

@@ -187,17 +187,18 @@ func (h *Heap) sendAllocation(ctx context.Context, c message.CompanyID, m *messa
 // mallocAt allocates in one company.
 func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, o MallocOptions) (message.Allocation, error) {
 	m := message.New(message.MALLOC)
-	m.Size, m.Length = size, uint64(o.Acks)
+	m.Size = size
+	m.SetAcks(o.Acks)
 	o.setName(m, h.directory())
 	answer, err := h.sendAllocation(ctx, c, m)
 	if err != nil {
 		return message.Allocation{}, err
 	}
-	if answer.Status != message.Done && answer.Token != 0 {
+	if answer.Status != message.Done && answer.AllocReply().Tag != 0 {
 		return message.Allocation{}, names.Refusal{Err: answer.Err()}
 	}
 	if answer.Status == message.OutOfMemory {
-		h.setFreeSpace(c, answer.Value)
+		h.setFreeSpace(c, answer.AllocReply().Largest)
 		return message.Allocation{}, answer.Err()
 	}
 	if err := answer.Err(); err != nil {
@@ -254,11 +255,12 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 	// abort has its own timeout, so a failed transaction is cleaned up even after ctx has ended.
 	for i := 1; i < len(blocks); i++ {
 		m := message.New(message.RESERVE)
-		m.Txn, m.Size, m.Value, m.Length = txn, blocks[i].Size, uint64(home), uint64(o.Acks)
+		m.Txn, m.Size, m.Value = txn, blocks[i].Size, uint64(home)
+		m.SetAcks(o.Acks)
 		answer, err := rpc.Ask(ctx, caller{h}, blocks[i].Company, m)
 		if err != nil {
 			if message.CodeOf(err) == message.OutOfMemory {
-				h.setFreeSpace(blocks[i].Company, answer.Value)
+				h.setFreeSpace(blocks[i].Company, answer.AllocReply().Largest)
 				again = true
 			}
 			h.abort(ctx, txn, home, blocks[1:])
@@ -268,11 +270,12 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 	}
 	m := message.New(message.COMMIT)
 	m.Txn, m.Size, m.Value = txn, size, blocks[0].Size
-	m.Blocks, m.Length, m.Index = blocks[1:], uint64(o.Acks), generationStart
+	m.Blocks, m.Index = blocks[1:], generationStart
+	m.SetAcks(o.Acks)
 	o.setName(m, h.directory())
 	answer, err := h.do(ctx, home, m)
-	if err == nil && answer.Status == message.OutOfMemory && answer.Token == 0 { // with a tag (in Token), it was the name that was refused
-		h.setFreeSpace(home, answer.Value)
+	if err == nil && answer.Status == message.OutOfMemory && answer.AllocReply().Tag == 0 { // with a tag, it was the name that was refused
+		h.setFreeSpace(home, answer.AllocReply().Largest)
 		again = true
 	}
 	if err == nil {
@@ -315,7 +318,7 @@ func (h *Heap) abort(ctx context.Context, txn message.Txn, home message.CompanyI
 	if err != nil || answer.Status != message.Done {
 		return nil // the outcome is unknown; the participants will ask the home
 	}
-	if answer.Value == 1 {
+	if answer.OutcomeReply().Committed {
 		return answer
 	}
 	wait.Each(others, func(b message.Block) error {

@@ -10,7 +10,7 @@ import (
 // readDirectory returns the current directory, with a linearizable read from its company.
 func (h *Heap) readDirectory(ctx context.Context) (*message.Directory, error) {
 	m := message.New(message.DIRECTORY)
-	m.Value = 1
+	m.Value = message.DirectoryLinearizable
 	a, err := rpc.Ask(ctx, caller{h}, 0, m)
 	if err != nil {
 		return nil, err

@@ -39,7 +39,8 @@ func (f ForNodes) CommitPlanned(ctx context.Context, c ring.Change) error {
 		return f.Change(ctx, c.Op, c.Company)
 	case message.REGCHANGE:
 		m := message.New(c.Op)
-		m.Data, m.Value, m.Size = message.JSON(c.Nodes), 1, c.Epoch
+		m.Data = message.JSON(c.Nodes)
+		message.Set(m, message.RegChangeRequest{Planned: true, Epoch: c.Epoch})
 		return f.h.changeDirectory(ctx, m)
 	case message.GONE:
 		return f.Gone(ctx, c.Node)
@@ -140,13 +141,14 @@ func (f ForNodes) Forward(ctx context.Context, company message.CompanyID, m *mes
 // then commits or aborts in company. Owners call it.
 func (f ForNodes) Settle(ctx context.Context, company, home message.CompanyID, txn message.Txn) error {
 	m := message.New(message.OUTCOME)
-	m.Txn, m.Length = txn, uint64(message.AcksMajority) // only the client's reply has to wait for all owners
+	m.Txn = txn
+	m.SetAcks(message.AcksMajority) // only the client's reply has to wait for all owners
 	answer, err := rpc.Ask(ctx, caller(f), home, m)
 	if err != nil {
 		return err
 	}
 	end := message.New(message.ABORT)
-	if answer.Value == 1 {
+	if answer.OutcomeReply().Committed {
 		end = message.New(message.CONFIRM)
 		if end.Address = answer.Address; end.Address == 0 { // it allocates nothing
 			end.Op = message.COMMITPREPARED

@@ -313,7 +313,7 @@ func (h *Heap) CompareAndSwap(ctx context.Context, a message.Addr, old, new uint
 		return h.updateScoped(ctx, a, func(is uint64) (uint64, bool) { return new, is == old })
 	}
 	m := pooledMessage(message.CAS)
-	m.Size, m.Value = old, new
+	message.Set(m, message.CASRequest{Old: old, New: new})
 	answer, err := h.access(ctx, a, 8, m)
 	if err == errCrossesBlock {
 		err = wordOutOfBounds(a)
@@ -321,7 +321,7 @@ func (h *Heap) CompareAndSwap(ctx context.Context, a message.Addr, old, new uint
 	if err != nil {
 		return 0, false, err
 	}
-	return answer.Value, answer.Size == 1, nil
+	return answer.WordReply().Old, answer.WordReply().Changed, nil
 }
 
 // FetchAdd atomically adds delta to the little-endian number in the 8 bytes at a, and returns the previous value. a must be a
@@ -340,7 +340,7 @@ func (h *Heap) FetchAdd(ctx context.Context, a message.Addr, delta uint64) (old 
 	if err != nil {
 		return 0, err
 	}
-	return answer.Value, nil
+	return answer.WordReply().Old, nil
 }
 
 // wordOutOfBounds returns the error for a word that crosses the end of a block. Blocks meet at page boundaries, so that can only be
@@ -365,7 +365,7 @@ func (h *Heap) Lookup(ctx context.Context, a message.Addr) (message.Allocation, 
 	if err != nil {
 		return message.Allocation{}, err
 	}
-	return message.Allocation{Address: answer.Address, Size: answer.Size, State: message.Allocated, Blocks: h.withNodes(answer.Blocks), Acks: message.Acks(answer.Length)}, nil
+	return message.Allocation{Address: answer.Address, Size: answer.Size, State: message.Allocated, Blocks: h.withNodes(answer.Blocks), Acks: answer.Acks()}, nil
 }
 
 // withNodes fills in the owners of each block.

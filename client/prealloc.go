@@ -189,7 +189,8 @@ func (h *Heap) allocationFromTake(a *message.Message) message.Allocation {
 func (h *Heap) prepareRunFree(ctx context.Context, m *message.Message) {
 	if h.cfg.Runs != nil {
 		if session, number, handed, ok := h.cfg.Runs.Handed(m.Address); ok {
-			m.Source, m.Final, m.Value, m.Length, m.Size = h.cfg.Home, h.cfg.Home, session, number, handed
+			m.Source, m.Final = h.cfg.Home, h.cfg.Home
+			message.Set(m, message.FreeRequest{Session: session, Run: number, Allocated: handed})
 		}
 		return
 	}

@@ -208,7 +208,8 @@ func (r *request) run(ctx context.Context) result {
 func (r *request) fence(ctx context.Context) (err error) {
 	if d := r.h.directory(); d != r.planned && plan.Fenced(ctx, r.m) {
 		err = cmp.Or(plan.CheckNames(ctx, d), plan.CheckTables(r.planned, r.h.key, d, r.m.Data))
-		r.planned, r.m.Term = d, d.Fence()
+		r.planned = d
+		r.m.SetFence(d.Fence())
 	}
 	return err
 }

@@ -318,7 +318,7 @@ func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, cha
 		p := message.New(message.PREPARE)
 		p.Txn, p.Value, p.Data = m.Txn, uint64(home), all[c]
 		a, err := h.sendPart(ctx, c, p)
-		if err == nil && message.Acks(a.Length) == message.AcksAll {
+		if err == nil && a.PrepareReply().Acks == message.AcksAll {
 			everyOwner.Store(true)
 		}
 		errs[slices.Index(others, c)] = err
@@ -369,12 +369,12 @@ func (h *Heap) sendPart(ctx context.Context, c message.CompanyID, m *message.Mes
 		}
 		look := message.New(message.LOOK)
 		look.Txn = a.Txn
-		reply, failed := h.do(ctx, message.CompanyID(a.Value), look)
-		if failed != nil || reply.Status != message.Done || reply.Value == 0 {
+		reply, failed := h.do(ctx, a.LockConflict().Home, look)
+		if failed != nil || reply.Status != message.Done || reply.LookReply().State == message.TxnUndecided {
 			return a, err
 		}
 		end := message.COMMITPREPARED
-		if reply.Value == 2 {
+		if reply.LookReply().State == message.TxnEnded {
 			end = message.ABORT
 		}
 		if h.sendTxnOp(ctx, c, end, a.Txn) != nil {
@@ -453,15 +453,15 @@ func (r *request) resolveRead(ctx context.Context, a *message.Message) *message.
 		if err != nil || reply.Status != message.Done {
 			return nil
 		}
-		switch reply.Value {
-		case 1:
+		switch reply.LookReply().State {
+		case message.TxnCommitted:
 			if r.h.sendTxnOp(ctx, r.company, message.COMMITPREPARED, d.Txn) != nil { // its home will complete it
 				return nil
 			}
 			m := *r.m
 			again, _ := r.h.doNumbered(ctx, r.company, &m)
 			return again
-		case 2:
+		case message.TxnEnded:
 			r.endedTxns = append(r.endedTxns, d.Txn)
 			return nil
 		}
@@ -493,7 +493,7 @@ func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
 			err = a.Err()
 		}
 		if message.CodeOf(err) == message.OutOfMemory {
-			tx.h.setFreeSpace(c, a.Value)
+			tx.h.setFreeSpace(c, a.AllocReply().Largest)
 			continue
 		}
 		if err != nil {

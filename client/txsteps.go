@@ -89,15 +89,15 @@ func (s *txSteps) noteReply(c message.CompanyID, op message.Op, a *message.Messa
 	defer s.mu.Unlock()
 	switch {
 	case a.Status == message.Done:
-		if a.Length > 0 && op != message.PREPARE && op != message.LOOK {
-			s.lastVersion[c] = a.Length
+		if version := a.ChangeReply().Version; version > 0 && op != message.PREPARE && op != message.LOOK {
+			s.lastVersion[c] = version
 		}
 	case op != message.PREPARE && op != message.CHANGE && op != message.LOOK:
 	case a.Status == message.Elsewhere:
 		s.spanned = true
 	case a.Status == message.Conflict && !a.Txn.IsZero():
 		s.blockers[c] = a.Txn
-	case a.Status == message.Aborted || a.Status == message.Conflict && a.Value == 0 || !idempotency.IsFinal(a.Err()):
+	case a.Status == message.Aborted || a.Status == message.Conflict && a.CheckFailure().Check == 0 || !idempotency.IsFinal(a.Err()):
 	case s.refusal == nil || c < s.refusedBy:
 		s.refusal, s.refusedBy = a, c
 	}
@@ -195,10 +195,10 @@ func (tx *Tx) failedCheckIndex() int {
 		return -1
 	}
 	items, err := message.ParseItems(all[c])
-	if err != nil || refusal.Value > uint64(len(items)) {
+	if err != nil || refusal.CheckFailure().Check > uint64(len(items)) {
 		return -1
 	}
-	want := message.AppendItem(nil, &items[refusal.Value-1])
+	want := message.AppendItem(nil, &items[refusal.CheckFailure().Check-1])
 	for i := range tx.items {
 		one := Tx{h: tx.h, ctx: tx.ctx, items: tx.items[i : i+1]}
 		if part, err := one.parts(); err == nil && bytes.Contains(part[c], want) {

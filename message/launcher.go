@@ -30,6 +30,13 @@ const (
 	DiePower   = 2 // a power failure: the node loses what it has not synced
 )
 
+// The Sizes that select a variant of other orders.
+const (
+	PauseMachine = 1 // PAUSE: also cut off the node's mapd
+	ReviveWipe   = 1 // REVIVE: start with an empty data directory
+	RemovePoll   = 1 // NODEREMOVE: the removal has begun, so it is not an error if the node has left meanwhile
+)
+
 // AllNodes is the Value of a DIE with DiePower that cuts the power of all running nodes at once. Its Data may be a ReturnRequest,
 // which says when they restart. The launcher replies when they have caught up.
 const AllNodes = MaxNodes

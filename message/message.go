@@ -22,6 +22,7 @@ const (
 )
 
 // Message is the single type that clients, nodes and companies exchange. Section 2 of the package comment describes its fields.
+// Where an operation gives a field a meaning of its own, use the operation's [View].
 type Message struct {
 	Op      Op
 	Flags   Flags

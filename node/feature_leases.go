@@ -23,6 +23,6 @@ func (n *Node) session() uint64 { return n.cfg.Incarnation<<32 | n.identity.Boot
 // answerMapd handles MAPD by relaying the report of this node's mapd.
 func answerMapd(n *Node, m *message.Message, reply func(*message.Message)) {
 	n.query(m, reply, queryTimeout, func(ctx context.Context) (any, error) {
-		return ctlsock.Report(ctx, ctlsock.Path(n.cfg.Settings.Cluster, n.cfg.ID), m.Value == 1, m.Address)
+		return ctlsock.Report(ctx, ctlsock.Path(n.cfg.Settings.Cluster, n.cfg.ID), m.Value == message.MapdStart, m.Address)
 	})
 }

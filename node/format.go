@@ -29,7 +29,7 @@ func formatFor(m *message.Message) (format int, lacks string) {
 	if spec := m.Op.Spec(); spec.Format > message.OldestFormat {
 		return spec.Format, spec.Lacks
 	}
-	if m.Length != 0 && (m.Op == message.MALLOC || m.Op == message.RESERVE || m.Op == message.COMMIT) {
+	if m.Acks() != message.AcksDefault && (m.Op == message.MALLOC || m.Op == message.RESERVE || m.Op == message.COMMIT) {
 		return acksAndReceiptsFormat, "per-allocation acks"
 	}
 	if m.Flags&message.Receipt != 0 {

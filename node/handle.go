@@ -105,16 +105,15 @@ func (n *Node) redirect(m *message.Message, reply func(*message.Message)) {
 
 func answerTest(n *Node, m *message.Message, reply func(*message.Message)) {
 	a := m.Answer(message.Done, "")
-	a.Data, a.Value = m.Data, m.Value
-	if m.Size == 1 && n.documents.ShuttingDown() {
-		a.Length = 1
-	}
+	a.Data = m.Data
+	q := m.PingRequest()
+	message.Set(a, message.PingReply{Echo: q.Echo, ShuttingDown: q.AskShutdown && n.documents.ShuttingDown()})
 	reply(a)
 }
 
-// answerDirectory handles DIRECTORY. It replies with the cached directory, or performs a linearizable read if m.Value is 1.
+// answerDirectory handles DIRECTORY. It replies with the cached directory, or performs a linearizable read on request.
 func answerDirectory(n *Node, m *message.Message, reply func(*message.Message)) {
-	if m.Value == 1 {
+	if m.Value == message.DirectoryLinearizable {
 		m.Company = 0
 		if r := n.owners.Replica(0); r != nil {
 			r.Read(m, func(a *message.Message) {
@@ -182,7 +181,7 @@ func answerStatus(n *Node, m *message.Message, reply func(*message.Message)) {
 }
 
 func answerStats(n *Node, m *message.Message, reply func(*message.Message)) {
-	n.keeper.RecordReads(m.Seq, m.Low)
+	n.keeper.RecordReads(m.ReadCounts())
 	a := m.Answer(message.Done, "")
 	a.Data = message.JSON(n.stats.Report(n.cfg.ID, n.counters()))
 	reply(a)
@@ -290,6 +289,7 @@ func answerSQL(n *Node, m *message.Message, reply func(*message.Message)) {
 
 func answerLog(n *Node, m *message.Message, reply func(*message.Message)) {
 	n.query(m, reply, queryTimeout, func(context.Context) (any, error) {
-		return n.table.Log(m.Company, m.Size == 1, int(min(m.Value, 10_000))), nil
+		q := m.LogRequest()
+		return n.table.Log(m.Company, q.AllCompanies, int(min(q.Count, 10_000))), nil
 	})
 }

@@ -42,7 +42,8 @@ func (n *Node) settleOrphanedRuns(r *owner.Replica, seen map[nodeSession]time.Ti
 			continue
 		}
 		m := message.New(message.SETTLE)
-		m.Company, m.Final, m.Value, m.Source = r.ID, s.node, s.session, n.cfg.ID
+		m.Company, m.Final, m.Source = r.ID, s.node, n.cfg.ID
+		message.Set(m, message.SettleAllRequest{Session: s.session})
 		n.lessor.Do(r, m, func(*message.Message) {}) // a failure is retried at the next tick
 	}
 	return next

@@ -32,6 +32,7 @@ func answerVerify(n *Node, m *message.Message, reply func(*message.Message)) {
 		n.redirect(m, reply)
 		return
 	}
-	from, level, maxWait := m.Index, m.Size, min(time.Duration(min(m.Value, 1<<20))*time.Millisecond, maxChecksumWait)
-	n.query(m, reply, checksumTimeout, func(ctx context.Context) (any, error) { return r.Checksums(ctx, from, level, maxWait) })
+	from, q := m.Index, m.VerifyRequest()
+	maxWait := min(time.Duration(min(q.WaitMS, 1<<20))*time.Millisecond, maxChecksumWait)
+	n.query(m, reply, checksumTimeout, func(ctx context.Context) (any, error) { return r.Checksums(ctx, from, q.Level, maxWait) })
 }

@@ -83,10 +83,8 @@ func (ac AdminClient) Log(ctx context.Context, company message.CompanyID, all bo
 	}
 	ask := func() *message.Message {
 		m := message.New(message.LOG)
-		m.Company, m.Value = company, uint64(count)
-		if all {
-			m.Size = 1
-		}
+		m.Company = company
+		message.Set(m, message.LogRequest{Count: uint64(count), AllCompanies: all})
 		return m
 	}
 	var a *message.Message
@@ -119,7 +117,7 @@ func (ac AdminClient) Stats(ctx context.Context) ([]message.NodeStats, error) {
 	var all []message.NodeStats
 	if one, two := ac.backend.TakeReadCounts(); one+two > 0 { // report this client's reads, which no node has counted yet
 		m := message.New(message.STATS)
-		m.Seq, m.Low = one, two
+		m.SetReadCounts(one, two)
 		_, _ = ac.backend.Call(ctx, ac.backend.Directory().From(ac.backend.FirstNode())[0].ID, m, rpc.StatusWait)
 	}
 	rpc.Broadcast(ctx, ac.backend, message.STATS, func(_ message.NodeID, a *message.Message) {

@@ -83,7 +83,7 @@ const transferTimeout = 3 * time.Second
 func (ac AdminClient) LeadAll(ctx context.Context, node message.NodeID) (Mastery, error) {
 	return idempotency.Decide(ctx, ac.backend, message.MASTER, func(b Backend) (Mastery, error) {
 		choice := message.New(message.MASTER)
-		choice.Value = uint64(node)
+		message.Set(choice, message.MasterRequest{Node: uint64(node)})
 		if err := b.Commit(ctx, choice); err != nil {
 			return Mastery{Node: node}, err
 		}
@@ -136,7 +136,7 @@ func (ac AdminClient) transferAll(ctx context.Context, node message.NodeID) (Mas
 // ClearMaster clears the choice of a master. Companies keep their leaders until the next transfer or election.
 func (ac AdminClient) ClearMaster(ctx context.Context) error {
 	reset := message.New(message.MASTER)
-	reset.Size = 1
+	message.Set(reset, message.MasterRequest{Clear: true})
 	if err := idempotency.Once(ctx, ac.backend, message.MASTER, func(b Backend) error { return b.Commit(ctx, reset) }); err != nil {
 		return err
 	}

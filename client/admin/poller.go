@@ -118,7 +118,7 @@ func (p *poller) pollNode(n message.NodeID) {
 // falls back to STATUS and returns version 0.
 func (p *poller) pulse(n message.NodeID, seen uint64, wait time.Duration) (pulse message.Pulse, version uint64, err error) {
 	m := message.New(message.PULSE)
-	m.Value, m.Size = seen, uint64(wait.Milliseconds())
+	message.Set(m, message.PulseRequest{After: seen, WaitMS: uint64(wait.Milliseconds())})
 	if seen == 0 {
 		wait = 0
 	}

@@ -105,7 +105,7 @@ func (ac AdminClient) collectChecksums(ctx context.Context, c *message.Company, 
 			continue
 		}
 		wg.Go(func() {
-			x, err := ac.fetchChecksums(ctx, o.Node, c.ID, from, 0)
+			x, err := ac.fetchChecksums(ctx, o.Node, c.ID, from, message.VerifyRoot)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
@@ -121,13 +121,14 @@ func (ac AdminClient) collectChecksums(ctx context.Context, c *message.Company, 
 
 func (ac AdminClient) fetchChecksums(ctx context.Context, node message.NodeID, c message.CompanyID, index, level uint64) (x message.Sums, err error) {
 	wait := checksumTimeout
-	if level == 0 { // probe first, so that a dead or paused node does not use up the timeout
+	if level == message.VerifyRoot { // probe first, so that a dead or paused node does not use up the timeout
 		if a, err := ac.backend.Call(ctx, node, message.New(message.TEST), rpc.StatusWait); err != nil || a.Status != message.Done {
 			return x, message.Errorf(message.Unavailable, "node %s is unreachable", node)
 		}
 	}
 	m := message.New(message.VERIFY)
-	m.Company, m.Index, m.Size, m.Value = c, index, level, applyWaitMS
+	m.Company, m.Index = c, index
+	message.Set(m, message.VerifyRequest{Level: level, WaitMS: applyWaitMS})
 	a, err := ac.backend.Call(ctx, node, m, wait)
 	if err == nil {
 		err = a.Err()
@@ -204,11 +205,11 @@ func (ac AdminClient) describeDivergence(ctx context.Context, c *message.Company
 
 // firstDivergentPage descends the checksum trees of two owners to the first page that differs.
 func (ac AdminClient) firstDivergentPage(ctx context.Context, c *message.Company, index uint64, a, b message.NodeID) (message.Addr, bool) {
-	part, ok := ac.firstDivergentPart(ctx, c, index, 1, a, b)
+	part, ok := ac.firstDivergentPart(ctx, c, index, message.VerifyParts, a, b)
 	if !ok {
 		return 0, false
 	}
-	page, ok := ac.firstDivergentPart(ctx, c, index, 2+part, a, b)
+	page, ok := ac.firstDivergentPart(ctx, c, index, message.VerifyPages+part, a, b)
 	return c.Base + message.Addr(page*message.PageSize), ok
 }
 

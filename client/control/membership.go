@@ -31,7 +31,7 @@ func (c *Client) RemoveNode(ctx context.Context, id message.NodeID, progress fun
 		m := message.New(message.NODEREMOVE)
 		m.Value = uint64(id)
 		if r.Text != "" {
-			m.Size = 1 // this is a poll, so it is not an error if the node has left meanwhile
+			m.Size = message.RemovePoll
 		}
 		var now message.Removal
 		err := c.query(ctx, m, &now)

@@ -121,7 +121,7 @@ func alternative(m *message.Message) string {
 	case message.DIE:
 		return "; stop the process on its host, for example with the service manager"
 	case message.REVIVE:
-		if m.Size == 1 {
+		if m.Size == message.ReviveWipe {
 			return "; on its host, empty the data directory and start `dmalloc node` again"
 		}
 		return "; start `dmalloc node` on its host again, with the same options"

@@ -246,15 +246,15 @@ func (p *poller) run() {
 		p.unreachableTimer.Reset(feed.UnreachableTimeout)
 		p.updateBoard(func(b *watch.Board) {
 			p.lastReply = time.Now()
-			if b.SetUnreachable(p.id, false, 0); q.Cursor == 0 || a.Length == 1 {
-				b.Begin(p.id, a.Value)
+			if b.SetUnreachable(p.id, false, 0); q.Cursor == 0 || a.FeedReply().Gap {
+				b.Begin(p.id, a.FeedReply().Cursor)
 				b.Renewed(p.id, rows)
 			} else {
-				b.Heard(p.id, rows, a.Value)
+				b.Heard(p.id, rows, a.FeedReply().Cursor)
 			}
 			p.term.Store(a.Term)
 		})
-		q.Cursor = a.Value
+		q.Cursor = a.FeedReply().Cursor
 		return nil
 	}
 	p.feed.source.Follow(p.ctx, feed.Stream{Next: func() feed.Request { return q }, Handle: handle, Polled: p.feed.rebindNamespaces})
@@ -268,13 +268,11 @@ func companyOf(id message.CompanyID) message.CompanyID { return id &^ liveFeedFl
 
 func (p *poller) live() bool { return p.id != companyOf(p.id) }
 
-// isLiveReply reports whether the index in a reply to GET belongs to the live feed rather than to the log.
-func isLiveReply(a *message.Message) bool { return a.Token == 1 }
-
 // matchesFeed reports whether a read came from the same source as the feed. A new leader may have lost live edits that its
 // predecessor reported. Only the feed announces that loss, so reads from the new leader must wait for it.
 func (p *poller) matchesFeed(a *message.Message) bool {
-	return isLiveReply(a) == p.live() && (!p.live() || a.Term == p.term.Load())
+	live := a.GetReply().Live // a RefreshReply has the same flag
+	return live == p.live() && (!p.live() || a.Term == p.term.Load())
 }
 
 // errStaleFeed means that the leader and this client disagree about the namespace's pager, or that the leader has changed. Both
@@ -357,10 +355,10 @@ func (p *poller) readOne(c *watch.Copy) (s *watch.State, index uint64, err error
 		return nil, 0, movedError{a.Company}
 	case !p.matchesFeed(a):
 		return nil, 0, errStaleFeed
-	case a.Length == 0:
-		return watch.Missing(a.Index, a.Value), a.Index, nil
+	case a.GetReply().Version == 0:
+		return watch.Missing(a.Index, a.GetReply().Newest), a.Index, nil
 	}
-	s, err = watch.Read(a.Length, a.Data)
+	s, err = watch.Read(a.GetReply().Version, a.Data)
 	return s, a.Index, err
 }
 
@@ -381,7 +379,7 @@ func (p *poller) readBatch(all []*watch.Copy, got []*watch.State, index []uint64
 		case r.Alone:
 			individually = append(individually, all[i])
 		case r.Version == 0:
-			got[i] = watch.Missing(a.Index, a.Length)
+			got[i] = watch.Missing(a.Index, a.RefreshReply().Newest)
 		default:
 			got[i], err = watch.Read(r.Version, r.Value)
 		}
@@ -413,7 +411,7 @@ func (p *poller) refresh(items []message.Item, size uint64) (a *message.Message,
 	if !p.matchesFeed(a) {
 		return nil, nil, errStaleFeed
 	}
-	rows, err = message.ParseRefreshRows(a.Data, min(a.Value, uint64(len(items))))
+	rows, err = message.ParseRefreshRows(a.Data, min(a.RefreshReply().Examined, uint64(len(items))))
 	return a, rows, err
 }
 
@@ -430,7 +428,7 @@ func (p *poller) revalidate(all []watch.Check) {
 	p.updateBoard(func(b *watch.Board) {
 		p.checking = false
 		for i, k := range all {
-			if err != nil || uint64(i) >= a.Value {
+			if err != nil || uint64(i) >= a.RefreshReply().Examined {
 				if k.Copy.Company == p.id {
 					b.Unchecked(k)
 				}

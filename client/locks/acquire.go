@@ -104,7 +104,7 @@ func (a *acquisition) try(ctx context.Context, refused func()) (Info, error) {
 		reply, ok, err := change(ctx, a.store, key, 0, set)
 		switch {
 		case ok:
-			return a.won(reply.Length, sent), nil
+			return a.won(reply.ChangeReply().Version, sent), nil
 		case message.CodeOf(err) == message.OutOfMemory:
 			return Info{}, message.Errorf(message.OutOfMemory, "cannot acquire lock %s: company %s, which stores the locks, is full; nothing was changed; free some space in that company (`companies` shows its usage)", message.Quote(a.name), message.LockCompany)
 		case err != nil:

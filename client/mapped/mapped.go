@@ -119,12 +119,14 @@ func (mc MapClient) mapStepIfMapped(ctx context.Context, a message.Addr, step ui
 // MapStep logs one transition of a mapping. The mapping that it returns has neither members nor units.
 func MapStep(ctx context.Context, mc MapClient, x *message.Mapping, step uint64, s message.MapStep) (*message.Mapping, error) {
 	m := message.New(message.MAP)
-	m.Address, m.Token, m.Length, m.Value, m.Data = x.Address, x.Token, x.Epoch, step, message.JSON(s)
+	m.Address, m.Data = x.Address, message.JSON(s)
+	message.Set(m, message.MapRequest{Step: step, Token: x.Token, Epoch: x.Epoch})
 	a, err := AtAddress(ctx, mc, m)
 	if err != nil {
 		return nil, err
 	}
-	return &message.Mapping{Address: a.Address, Size: a.Size, Token: a.Token, Epoch: a.Length, Home: message.NodeID(a.Value)}, nil
+	now := a.MapReply()
+	return &message.Mapping{Address: a.Address, Size: now.Size, Token: now.Token, Epoch: now.Epoch, Home: now.Home}, nil
 }
 
 // AtAddress sends m to the leader of the company whose window contains m.Address. It returns a refusal as an error.
@@ -189,7 +191,7 @@ func Save(ctx context.Context, mc MapClient, of []message.Company) (saved bool) 
 func Mapd(ctx context.Context, mc MapClient, n message.NodeID, start bool, page message.Addr) (r message.MapdReport, err error) {
 	m := message.New(message.MAPD)
 	if m.Address = page; start {
-		m.Value = 1
+		m.Value = message.MapdStart
 	}
 	a, err := rpc.AskNode(ctx, mc.b, n, m)
 	if err == nil {

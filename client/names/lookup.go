@@ -102,15 +102,15 @@ func (nc NameClient) readIndex(ctx context.Context, from string, limit int) (pag
 	m.Data, m.Value = []byte(from[:min(len(from), message.MaxNameLen+1)]), uint64(limit)
 	a, err := rpc.Ask(ctx, nc.b, 0, m)
 	if err == nil {
-		page.reindexing = a.Length == 1
+		page.reindexing = a.NamesReply().Reindexing
 		page.entries, err = message.ParseNames(a.Data)
 	}
 	if err != nil {
 		return page, err
 	}
 	unknownCompany := func(n message.Name) bool { return n.Tag != 0 && rpc.CompanyIn(page.dir, n.Address) == nil }
-	if a.Token != page.dir.Generations() || slices.ContainsFunc(page.entries, unknownCompany) {
-		if page.dir, err = nc.b.Decided(ctx); err == nil && a.Token != page.dir.Generations() {
+	if a.NamesReply().Generations != page.dir.Generations() || slices.ContainsFunc(page.entries, unknownCompany) {
+		if page.dir, err = nc.b.Decided(ctx); err == nil && a.NamesReply().Generations != page.dir.Generations() {
 			err = message.Errorf(message.Stale, "a company was restored or recovered during a name lookup; try again")
 		}
 	}

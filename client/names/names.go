@@ -91,7 +91,7 @@ func (r Refusal) Unwrap() error { return r.Err }
 // Finish completes the naming of a new allocation, given the reply that created it. The reply has a tag if the company has
 // already registered the name. An empty name needs nothing.
 func Finish(ctx context.Context, nc NameClient, x message.Allocation, name string, answer *message.Message) (message.Allocation, error) {
-	if name == "" || answer.Token != 0 {
+	if name == "" || answer.AllocReply().Tag != 0 {
 		return x, nil
 	}
 	x, err := nc.nameAfterwards(ctx, x, name)

@@ -122,7 +122,8 @@ func (pc ProofClient) cosignCheckpoint(ctx context.Context, c *message.Company, 
 	})
 	if len(lagging) > 0 {
 		m = message.New(message.SIGN)
-		m.Company, m.Token, m.Size, m.Index = c.ID, newest.Origin.Generation, uint64(newest.Size), newest.index
+		m.Company, m.Index = c.ID, newest.index
+		message.Set(m, message.TreeRequest{Generation: newest.Origin.Generation, Size: uint64(newest.Size)})
 		more, err := pc.collectSignatures(ctx, lagging, m, keys, need-len(all))
 		if err != nil {
 			return nil, nil, err

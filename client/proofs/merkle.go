@@ -17,7 +17,8 @@ func (pc ProofClient) Leaf(ctx context.Context, c message.CompanyID, generation 
 		return nil, nil, err
 	}
 	m := message.New(message.PROVE)
-	m.Company, m.Token, m.Size, m.Value = c, generation, uint64(size), uint64(index)
+	m.Company = c
+	message.Set(m, message.TreeRequest{Generation: generation, Size: uint64(size), Leaf: uint64(index)})
 	path, text, err := pc.fetchProof(ctx, m)
 	return text, path, err
 }
@@ -28,7 +29,8 @@ func (pc ProofClient) Continues(ctx context.Context, c message.CompanyID, genera
 		return nil, err
 	}
 	m := message.New(message.PROVE)
-	m.Company, m.Token, m.Size, m.Length = c, generation, uint64(size), uint64(old)
+	m.Company = c
+	message.Set(m, message.TreeRequest{Generation: generation, Size: uint64(size), OldSize: uint64(old)})
 	path, _, err := pc.fetchProof(ctx, m)
 	return path, err
 }

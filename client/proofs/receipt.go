@@ -81,12 +81,14 @@ func Requested(ctx context.Context) bool { return ctx.Value(receiptsKey{}) != ni
 
 // Collect adds the leaf that the reply a names to r. Both r and a may be nil.
 func Collect(r *Receipts, company message.CompanyID, a *message.Message) {
-	if r == nil || a == nil || a.Status != message.Done || a.Low == 0 {
+	if r == nil || a == nil || a.Status != message.Done {
 		return
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.leaves = append(r.leaves, LeafID{company, message.GenerationOf(a.Index), a.Low - 1})
+	if leaf, ok := a.Leaf(); ok {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.leaves = append(r.leaves, LeafID{company, message.GenerationOf(a.Index), leaf})
+	}
 }
 
 // Adopt adds the changes that a node has made on the caller's behalf, as LeafID.String writes them, to the Receipts of ctx.
@@ -131,7 +133,8 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 		return Receipt{}, err
 	}
 	m := message.New(message.SIGN)
-	m.Company, m.Token, m.Size = of.Company, of.Generation, of.Number+1
+	m.Company = of.Company
+	message.Set(m, message.TreeRequest{Generation: of.Generation, Size: of.Number + 1})
 	var signed []byte
 	// Right after a change, followers may not know yet that it is committed, so the first retries come quickly.
 	for delay := time.Millisecond; ; delay = min(2*delay, retryInterval) {

@@ -140,7 +140,7 @@ func (rc RegisterClient) Forgive(ctx context.Context, node message.NodeID) (miss
 	var mu sync.Mutex // guards missing
 	_ = wait.Each(d.Present(), func(n message.Node) error {
 		m := message.New(message.REGLIARS)
-		m.Value, m.Size = message.LiarsForgive, uint64(node)
+		message.Set(m, message.LiarsRequest{Step: message.LiarsForgive, Node: uint64(node)})
 		if a, err := rc.backend.Call(ctx, n.ID, m, diskQueryTimeout); err != nil || a.Status != message.Done {
 			mu.Lock()
 			defer mu.Unlock()

@@ -102,7 +102,7 @@ func (rc RegisterClient) listMember(ctx context.Context, member message.Member, 
 		switch {
 		case err != nil:
 			return nil, err
-		case a.Term > epoch:
+		case a.RegisterEpoch() > epoch:
 			return nil, errMoved
 		case a.Index != member.Incarnation:
 			return nil, message.Errorf(message.Unavailable, "node %s has lost its registers", member.Node)

@@ -136,7 +136,8 @@ func (r *coordinator) allocRequest(q register.Request) *request {
 // sendRequest sends one request of the operation.
 func (r *coordinator) sendRequest(q register.Request, now time.Time) {
 	m := &r.m
-	*m = message.Message{Op: message.REGGET, Source: message.NoNode, Term: q.Epoch, Index: q.To.Incarnation}
+	*m = message.Message{Op: message.REGGET, Source: message.NoNode}
+	m.SetReplica(q.Epoch, q.To.Incarnation)
 	switch q.Kind {
 	case register.GetTag:
 		m.Op = message.REGTAG
@@ -146,7 +147,7 @@ func (r *coordinator) sendRequest(q register.Request, now time.Time) {
 		m.Data = q.Value
 	default:
 		m.Size = min(q.MaxValueSize, message.MaxData)
-		m.Seq, m.Low = r.rc.shared.oneRoundReads.Swap(0), r.rc.shared.twoRoundReads.Swap(0) // for the node's statistics
+		m.SetReadCounts(r.rc.shared.oneRoundReads.Swap(0), r.rc.shared.twoRoundReads.Swap(0)) // for the node's statistics
 	}
 	m.SetRegister(q.Register)
 	r.transmit(r.allocRequest(q), m, now)

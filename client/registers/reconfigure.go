@@ -72,7 +72,8 @@ func (rc RegisterClient) reconfigure(ctx context.Context, nodes []message.NodeID
 		}
 	}
 	m := message.New(message.REGCHANGE)
-	m.Data, m.Size = message.JSON(nodes), d.Registers.Epoch
+	m.Data = message.JSON(nodes)
+	message.Set(m, message.RegChangeRequest{Epoch: d.Registers.Epoch})
 	if err := rc.backend.Commit(ctx, m); err != nil {
 		return err
 	}

@@ -112,7 +112,7 @@ func (r *signedCoordinator) send() {
 	for _, to := range waiting {
 		m := *template
 		if m.Target, m.Final = to.Node, to.Node; m.Op == message.REGSHOW {
-			m.Seq, m.Low = r.rc.shared.oneRoundReads.Swap(0), r.rc.shared.twoRoundReads.Swap(0) // for the node's statistics
+			m.SetReadCounts(r.rc.shared.oneRoundReads.Swap(0), r.rc.shared.twoRoundReads.Swap(0)) // for the node's statistics
 		}
 		if r.trace != nil {
 			m.Flags |= message.Traced

@@ -124,7 +124,7 @@ func (rc RegisterClient) fence(ctx context.Context, config message.Registers) ma
 		m := message.New(message.REGCONF)
 		m.Data = message.JSON(config)
 		a, err := rc.backend.Call(ctx, to.Node, m, rpc.StatusRetry)
-		has[slices.Index(config.Members, to)] = err == nil && a.Status == message.Done && a.Index == to.Incarnation && a.Term >= config.Epoch
+		has[slices.Index(config.Members, to)] = err == nil && a.Status == message.Done && a.Incarnation() == to.Incarnation && a.RegisterEpoch() >= config.Epoch
 		return nil
 	})
 	acked := map[message.Member]bool{}

@@ -216,7 +216,7 @@ func (sc SnapshotClient) broadcastStep(ctx context.Context, s *consistentCut, st
 			m.Value, m.Token, m.Length = step, s.token, length
 			a, err := sc.backend.Do(ctx, companies[i].ID, m)
 			if err == nil {
-				prepared[i], err = a.Length, a.Err()
+				prepared[i], err = a.SnapReply().Prepared, a.Err()
 			}
 			errs[i] = err
 		})

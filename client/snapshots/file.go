@@ -248,7 +248,7 @@ func (sc SnapshotClient) newUploader(ctx context.Context, nodes []message.NodeID
 	u := &uploader{sc: sc, ctx: ctx, token: binary.LittleEndian.Uint64(random[:]) | 1, quit: make(chan struct{})}
 	last := error(message.Errorf(message.Unavailable, "no node is reachable"))
 	for _, u.node = range nodes {
-		_, err := u.request(ctx, uploadChunks, nil, 0, rpc.StatusTimeout)
+		_, err := u.request(ctx, message.StoreChunks, nil, 0, rpc.StatusTimeout)
 		if err == nil {
 			u.wg.Go(u.keepAlive)
 			return u, nil
@@ -267,7 +267,7 @@ func (u *uploader) keepAlive() {
 	for {
 		select {
 		case <-tick.C:
-			_, _ = u.request(u.ctx, uploadChunks, nil, 1, rpc.StatusTimeout)
+			_, _ = u.request(u.ctx, message.StoreChunks, nil, 1, rpc.StatusTimeout)
 		case <-u.ctx.Done():
 			return
 		case <-u.quit:
@@ -276,16 +276,11 @@ func (u *uploader) keepAlive() {
 	}
 }
 
-// Values of a STORE that belongs to an upload.
-const (
-	uploadChunks  = 1
-	uploadDiscard = 2
-)
-
 // request sends one STORE of the upload.
-func (u *uploader) request(ctx context.Context, what uint64, data []byte, before uint64, timeout time.Duration) (added uint64, err error) {
+func (u *uploader) request(ctx context.Context, step uint64, data []byte, before uint64, timeout time.Duration) (added uint64, err error) {
 	m := message.New(message.STORE)
-	m.Value, m.Token, m.Size, m.Data = what, u.token, before, data
+	m.Data = data
+	message.Set(m, message.StoreRequest{Step: step, Token: u.token, Sent: before})
 	a, err := u.sc.backend.Call(ctx, u.node, m, timeout)
 	if err == nil {
 		err = a.Err()
@@ -318,7 +313,7 @@ func (u *uploader) send() error {
 	data, before := u.batch, u.sent
 	result := make(chan error, 1)
 	go func() { // ends with ctx
-		added, err := u.request(u.ctx, uploadChunks, data, before, uploadTimeout)
+		added, err := u.request(u.ctx, message.StoreChunks, data, before, uploadTimeout)
 		u.added = added // published by the send on result
 		result <- err
 	}()
@@ -349,7 +344,8 @@ func (u *uploader) flush() error {
 // storeManifest stores the snapshot's manifest on the node, which then retains the uploaded chunks.
 func (u *uploader) storeManifest(p image.Piece) error {
 	m := message.New(message.STORE)
-	m.Token, m.Data = u.token, p.Body
+	m.Data = p.Body
+	message.Set(m, message.StoreRequest{Step: message.StoreManifest, Token: u.token})
 	a, err := u.sc.backend.Call(u.ctx, u.node, m, storeTimeout)
 	if err == nil {
 		err = a.Err()
@@ -364,7 +360,7 @@ func (u *uploader) close() {
 	u.wg.Wait()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(u.ctx), rpc.StatusTimeout)
 	defer cancel()
-	_, _ = u.request(ctx, uploadDiscard, nil, 0, rpc.StatusTimeout) // on failure, the upload expires
+	_, _ = u.request(ctx, message.StoreDiscard, nil, 0, rpc.StatusTimeout) // on failure, the upload expires
 }
 
 // countCopies counts, for each company, the nodes that should store its part of a snapshot and do.

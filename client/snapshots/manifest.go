@@ -22,17 +22,19 @@ func (sc SnapshotClient) broadcastManifest(ctx context.Context, s consistentCut,
 		node message.NodeID
 		copy message.Copy
 	}
-	nodes, parts, timeout, source := s.dir.Present(), s.companies, storeTimeout, uint64(0)
+	nodes, parts, timeout := s.dir.Present(), s.companies, storeTimeout
+	q := message.StoreRequest{Step: message.StoreManifest, Token: s.token}
 	if s.registers.set != nil { // the directory's owners fetch them before they reply
 		parts = append([]message.Company{*s.dir.Company(message.RegisterPart)}, parts...)
-		timeout, source = imageTimeout, uint64(s.registers.upload.node)+1
+		timeout, q.HasSource, q.Source = imageTimeout, true, s.registers.upload.node
 	}
 	replies := make(chan reply, len(nodes))
 	for _, n := range nodes {
 		go func() { // ends with ctx
 			r := reply{node: n.ID}
 			m := message.New(message.STORE)
-			m.Token, m.Length, m.Data = s.token, source, record
+			m.Data = record
+			message.Set(m, q)
 			if a, err := sc.backend.Call(ctx, n.ID, m, timeout); err == nil && a.Status == message.Done {
 				_ = json.Unmarshal(a.Data, &r.copy) // an unreadable reply counts as no copy
 			}

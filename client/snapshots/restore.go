@@ -392,6 +392,6 @@ func AbortRestore(ctx context.Context, sc SnapshotClient, company message.Compan
 // fenceRestores makes the directory refuse every restore that has been planned so far.
 func (sc SnapshotClient) fenceRestores(ctx context.Context) error {
 	m := message.New(message.RESTORE)
-	m.Value = 1
+	m.Value = message.RestoreCancel
 	return sc.backend.Commit(ctx, m)
 }

@@ -223,10 +223,10 @@ func init() {
 				}
 				return nil, l.Return(ctx, message.NodeID(m.Value), after)
 			}
-			return nil, l.Revive(ctx, message.NodeID(m.Value), m.Size == 1, func(string) {})
+			return nil, l.Revive(ctx, message.NodeID(m.Value), m.Size == message.ReviveWipe, func(string) {})
 		},
 		message.PAUSE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			if m.Size == 1 {
+			if m.Size == message.PauseMachine {
 				return nil, l.PauseMachine(ctx, message.NodeID(m.Value))
 			}
 			return nil, l.Pause(ctx, message.NodeID(m.Value))
@@ -279,7 +279,7 @@ func init() {
 			return l.AddNode(ctx, q.Host, nil)
 		},
 		message.NODEREMOVE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
-			return l.Remove(ctx, message.NodeID(m.Value), m.Size == 1)
+			return l.Remove(ctx, message.NodeID(m.Value), m.Size == message.RemovePoll)
 		},
 		message.RAISE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) { return l.Upgrade(ctx) },
 		message.CORRUPT: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {

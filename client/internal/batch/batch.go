@@ -265,14 +265,14 @@ func (p *Plan[C]) take(a *message.Message, op message.Op, elements, skipped []in
 		return skipped, nil
 	}
 	next := uint64(0)
-	for _, run := range a.Blocks {
-		first := uint64(run.Behind)
-		if first < next || first > a.Value || run.Size > a.Value-first {
+	for _, b := range a.Blocks {
+		run := b.AppliedRange()
+		if run.First < next || run.First > a.Value || run.Count > a.Value-run.First {
 			return skipped, invalidReply(errors.New("its ranges of applied elements are out of order or out of bounds"))
 		}
-		skipped, next = append(skipped, elements[next:first]...), first+run.Size
+		skipped, next = append(skipped, elements[next:run.First]...), run.First+run.Count
 		if p.Applied != nil {
-			p.Applied(elements[first:next], uint64(run.Address))
+			p.Applied(elements[run.First:next], run.Result)
 		}
 	}
 	return append(skipped, elements[next:]...), nil

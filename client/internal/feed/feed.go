@@ -91,7 +91,7 @@ func (s *Source) Follow(ctx context.Context, stream Stream) {
 			delay = 0
 		}
 		a, err := s.poll(ctx, to, q, delay, stream.Interrupt)
-		if err == nil && a.Length == 1 && q.Kind == message.KeyFeed && to != working {
+		if err == nil && a.FeedReply().Gap && q.Kind == message.KeyFeed && to != working {
 			to, a = s.findBuffer(ctx, q, to, a, working)
 		}
 		if err == nil {
@@ -131,8 +131,8 @@ func (s *Source) Fetch(ctx context.Context, from message.NodeID, q Request) (*me
 // message returns the FEED that asks one owner, which may wait for a change for up to delay.
 func (q Request) message(to message.NodeID, delay time.Duration) *message.Message {
 	m := message.New(message.FEED)
-	m.Company, m.Length, m.Value, m.Data = q.Company, q.Kind, q.Cursor, q.Tables
-	m.Size, m.Target, m.Final = uint64(delay.Milliseconds()), to, to
+	m.Company, m.Data, m.Target, m.Final = q.Company, q.Tables, to, to
+	message.Set(m, message.FeedRequest{Kind: q.Kind, Cursor: q.Cursor, WaitMS: uint64(delay.Milliseconds())})
 	return m
 }
 

@@ -49,7 +49,7 @@ func (s *Source) findBuffer(ctx context.Context, q Request, asked message.NodeID
 		if n == asked || n == failed {
 			continue
 		}
-		if a, err := s.Fetch(ctx, n, q); err == nil && a.Length == 0 {
+		if a, err := s.Fetch(ctx, n, q); err == nil && !a.FeedReply().Gap {
 			return n, a
 		}
 	}

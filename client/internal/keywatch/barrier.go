@@ -110,7 +110,7 @@ func (h *Hub) drainFeeds(t *table) error {
 			switch {
 			case err != nil:
 				return err
-			case a.Length != 0:
+			case a.GetReply().Version != 0:
 				return t.droppedError()
 			}
 			return p.catchUp(ctx, a.Index)
@@ -139,7 +139,7 @@ func (h *Hub) applyCommitted(ctx context.Context, c message.CompanyID) error {
 	return wait.Each(prepared, func(d message.Doubt) error {
 		look, commit := message.New(message.LOOK), message.New(message.COMMITPREPARED)
 		look.Txn, commit.Txn = d.Txn, d.Txn
-		if a, err := rpc.Ask(ctx, h.store, d.Home, look); err != nil || a.Value != 1 {
+		if a, err := rpc.Ask(ctx, h.store, d.Home, look); err != nil || a.LookReply().State != message.TxnCommitted {
 			return err
 		}
 		if _, err := rpc.Ask(ctx, h.store, c, commit); err != nil && !h.store.AwaitTx(ctx, c, d.Txn) { // a read-only client waits for the home to do it
@@ -165,7 +165,7 @@ func (p *poller) catchUp(ctx context.Context, index uint64) error {
 		}
 		last = q.Cursor
 		a, err := h.source.Fetch(ctx, owner, q.Request)
-		if err == nil && a.Length == 0 { // the poller handles a lost cursor
+		if err == nil && !a.FeedReply().Gap { // the poller handles a lost cursor
 			err = p.take(q, owner, a)
 		}
 		if err != nil {

@@ -72,8 +72,8 @@ func (p *poller) run() {
 			return q.Request
 		},
 		Handle: func(from message.NodeID, a *message.Message) error {
-			if q.Cursor == 0 || a.Length == 1 {
-				p.restart(q, from, a.Value)
+			if q.Cursor == 0 || a.FeedReply().Gap {
+				p.restart(q, from, a.FeedReply().Cursor)
 				return nil
 			}
 			return p.take(q, from, a)
@@ -190,7 +190,7 @@ func (p *poller) take(q poll, from message.NodeID, a *message.Message) error {
 			h.startBarriers(t)
 		}
 	}
-	h.board.Advance(p.company, max(cursor, a.Value))
+	h.board.Advance(p.company, max(cursor, a.FeedReply().Cursor))
 	return nil
 }
 
@@ -205,12 +205,12 @@ func changeOf(r *message.FeedRow, a *message.Message, now time.Time) *fanout.Cha
 		return c
 	}
 	v, ok := message.ParseFeedValue(r.Edit)
-	if !ok || a.Token == 0 { // the owner had not been asked for values yet, or is of a release that has none
+	if !ok || a.FeedReply().NowMS == 0 { // the owner had not been asked for values yet, or is of a release that has none
 		c.Partial = true
 		return c
 	}
 	c.Kind, c.Size, c.Partial = v.Kind, int(v.Size), !v.Complete()
-	c.Value, c.Expires = bytes.Clone(v.Data), expires(now, message.TimeLeft(v.Deadline, a.Token)) // a queue must not pin the reply
+	c.Value, c.Expires = bytes.Clone(v.Data), expires(now, message.TimeLeft(v.Deadline, a.FeedReply().NowMS)) // a queue must not pin the reply
 	return c
 }
 

@@ -216,7 +216,7 @@ func (w *Watch) replayCompany(ctx context.Context, t *fanout.Task, c message.Com
 	for _, owner := range h.source.Owners(q) {
 		for q.Cursor < t.To[c] {
 			a, err := h.source.Fetch(ctx, owner, q)
-			if err != nil || a.Length == 1 || a.Value <= q.Cursor {
+			if err != nil || a.FeedReply().Gap || a.FeedReply().Cursor <= q.Cursor {
 				break
 			}
 			rows, err := message.ParseFeedRows(a.Data)
@@ -235,7 +235,7 @@ func (w *Watch) replayCompany(ctx context.Context, t *fanout.Task, c message.Com
 			if void {
 				return errForgotten
 			}
-			q.Cursor = a.Value
+			q.Cursor = a.FeedReply().Cursor
 		}
 	}
 	if q.Cursor < t.To[c] {

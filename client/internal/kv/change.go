@@ -62,7 +62,7 @@ func (st *Store) SwapExisting(ctx context.Context, c message.CompanyID, s *Schem
 	a, failed, err := st.ChangeChecked(ctx, c, s, append(items, change))
 	switch {
 	case err == nil:
-		return a.Length, a.Data, nil
+		return a.ChangeReply().Version, a.Data, nil
 	case failed == 2:
 		return 0, nil, ErrConcurrentChange
 	case failed == 3:
@@ -88,7 +88,7 @@ func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, 
 	for {
 		a, err := st.ChangeKeys(ctx, c, items...)
 		if err == nil {
-			return a.Length, a.Data, nil
+			return a.ChangeReply().Version, a.Data, nil
 		}
 		if message.CodeOf(err) != message.Conflict {
 			return 0, nil, st.explainOutOfMemory(s, err, a, change.Key)
@@ -119,7 +119,7 @@ func (st *Store) explainOutOfMemory(s *Schema, err error, a *message.Message, ke
 		return err
 	}
 	return message.Errorf(message.OutOfMemory, "%s is stored in company %s, which has only %s free; nothing was changed; free some space in company %s (`companies` shows its usage), or %s, and keys will move to them",
-		s.DescribeKey(key), a.Company, message.SizeText(a.Value), a.Company, st.GrowthAdvice())
+		s.DescribeKey(key), a.Company, message.SizeText(a.AllocReply().Largest), a.Company, st.GrowthAdvice())
 }
 
 // GrowthAdvice tells the user how to give existing tables more space. Before format 6, their keys do not move to new nodes.

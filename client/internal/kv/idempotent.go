@@ -116,7 +116,7 @@ func (st *Store) changeUnblocked(ctx context.Context, c message.CompanyID, items
 		case message.CodeOf(err) != message.Conflict:
 			return a, 0, err
 		case a.Txn.IsZero():
-			return a, a.Value, err
+			return a, a.CheckFailure().Check, err
 		case !st.AwaitTx(ctx, c, a.Txn):
 			return a, 0, StillBlocked(err)
 		}
@@ -129,7 +129,7 @@ func (st *Store) changeKeyIdempotent(ctx context.Context, c message.CompanyID, s
 	a, failed, err := st.ChangeChecked(ctx, c, s, items)
 	switch {
 	case err == nil:
-		return a.Length, a.Data, nil
+		return a.ChangeReply().Version, a.Data, nil
 	case failed == 0:
 		return 0, nil, st.explainOutOfMemory(s, err, a, key)
 	}

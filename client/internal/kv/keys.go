@@ -15,7 +15,7 @@ import (
 // Value is the state of a key. The key exists if Version is not 0 or Pending is set.
 type Value struct {
 	Data    []byte
-	Kind    uint64        // the number of the value's type in its table
+	Kind    uint64        // the number of the value's type in its table; GetReply.Newest if the key does not exist
 	Version uint64        // 0 if the key has no committed value
 	Pending bool          // the caller's transaction will set the key, so it has no version yet
 	TTL     time.Duration // the time that the key had left when it was read; 0 if it does not expire
@@ -38,9 +38,10 @@ func (st *Store) LocateKey(ctx context.Context, c message.CompanyID, key []byte)
 	if err != nil {
 		return Value{}, c, err
 	}
-	k := Value{Data: a.Data, Kind: a.Value, Version: a.Length}
-	if a.Token > 1 { // 1 marks the reply for a live document
-		k.TTL = time.Duration(a.Token-1) * time.Millisecond
+	got := a.GetReply()
+	k := Value{Data: a.Data, Kind: got.Type, Version: got.Version, TTL: time.Duration(got.LeftMS) * time.Millisecond}
+	if got.Version == 0 {
+		k.Kind = got.Newest
 	}
 	return k, a.Company, nil
 }

@@ -209,7 +209,7 @@ func (st *Store) releaseLock(ctx context.Context, c message.CompanyID, lock mess
 	switch {
 	case err != nil:
 		return err
-	case a.Status == message.Done && a.Value == 0:
+	case a.Status == message.Done && !a.ChangeReply().Applied:
 		return message.Errorf(message.Aborted, "the lock in company %s has expired", c)
 	}
 	return a.Err()

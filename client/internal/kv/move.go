@@ -70,7 +70,7 @@ func (mc moverClient) Resolve(txn message.Txn, home, c message.CompanyID) {
 	}
 	switch a, err := step(home, message.OUTCOME); {
 	case err != nil:
-	case a.Value == 0:
+	case !a.OutcomeReply().Committed:
 		_, _ = step(c, message.ABORT)
 	default:
 		if _, err := step(c, message.COMMITPREPARED); err == nil {
@@ -100,7 +100,7 @@ func (st *Store) restoreVersionOrder(ctx context.Context, s *Schema) error {
 		if err != nil {
 			return err
 		}
-		floor = max(floor, a.Index, a.Length)
+		floor = max(floor, a.Index, a.RefreshReply().Newest)
 	}
 	for _, c := range s.CompanyIDs()[:s.Companies-1] {
 		marker := message.Item{Kind: message.SetKey, Key: s.MarkerKey(), Value: markerDropped, Version: floor + versionMargin}

@@ -235,7 +235,7 @@ func (v *pinnedViews) page(caller context.Context, c message.CompanyID, from []b
 	case err != nil:
 		return nil, nil, lostView{message.Errorf(message.Unavailable, "cannot read the keys of company %s: %v; run `status` to check the cluster, then try again", c, err)}
 	}
-	if rows, err = message.ParseScanRows(message.ScanValues, a.Data); a.Length == 1 && len(rows) > 0 {
+	if rows, err = message.ParseScanRows(message.ScanValues, a.Data); a.PinReadReply().More && len(rows) > 0 {
 		next = message.KeyAfter(rows[len(rows)-1].Key)
 	}
 	return rows, next, err

@@ -44,7 +44,7 @@ func (st *Store) sendScan(ctx context.Context, c message.CompanyID, q scanReques
 	if err != nil {
 		return nil, err
 	}
-	if mode, _ := message.ScanReply(a); mode != q.mode && q.mode != message.ScanKeys { // an older node has no deadlines, so its plain rows will do
+	if a.ScanPage().Mode != q.mode && q.mode != message.ScanKeys { // an older node has no deadlines, so its plain rows will do
 		return nil, message.Errorf(message.Unsupported, "the leader of company %s runs an older version of dmalloc, which cannot list values or count keys; restart all nodes with this version", c)
 	}
 	return a, err
@@ -56,15 +56,15 @@ func (st *Store) scanStored(ctx context.Context, c message.CompanyID, q scanRequ
 	if err != nil {
 		return nil, nil, err
 	}
-	mode, more := message.ScanReply(a)
-	if rows, err = message.ParseScanRows(mode, a.Data); err != nil {
+	page := a.ScanPage()
+	if rows, err = message.ParseScanRows(page.Mode, a.Data); err != nil {
 		return nil, nil, err
 	}
-	now := cmp.Or(a.Token, uint64(time.Now().UnixMilli())) // the leader's clock; a snapshot has none
+	now := cmp.Or(page.NowMS, uint64(time.Now().UnixMilli())) // the leader's clock; a snapshot has none
 	for i := range rows {
 		rows[i].TTL = message.TimeLeft(rows[i].Deadline, now)
 	}
-	if more && len(rows) > 0 {
+	if page.More && len(rows) > 0 {
 		resume = message.KeyAfter(rows[len(rows)-1].Key)
 	}
 	return rows, resume, nil

@@ -20,12 +20,24 @@ type Result struct {
 	Index   uint64 // the entry that first applied the request
 	Txn     message.Txn
 	Blocks  []message.Block
-	Token   uint64          // a lease's token
-	Length  uint64          // a lease's duration in milliseconds
+	Token   uint64
+	Length  uint64
 	Leases  []message.Lease // the conflicting leases; never stored
 	Acks    message.Acks    // the acks setting of the allocation that was changed
 	Leaf    uint64          // the number of the receipt's leaf plus one; 0 if there is none
 	Data    []byte          // the report of an edit; never stored
+}
+
+// WithView returns r with the operands of v, as message.Set does for a message.
+func WithView[V message.View](r Result, v V) Result {
+	o := v.Operands()
+	r.Size, r.Value, r.Token, r.Length = o.Size, o.Value, o.Token, o.Length
+	return r
+}
+
+// View returns a message with only the result's operands, from which to decode a view. It is inlined, so it does not allocate.
+func (r *Result) View() *message.Message {
+	return &message.Message{Size: r.Size, Value: r.Value, Token: r.Token, Length: r.Length}
 }
 
 // Answer returns the reply to m that carries the result.

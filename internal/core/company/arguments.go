@@ -1,8 +1,6 @@
 package company
 
 import (
-	"math"
-
 	"dmalloc/message"
 )
 
@@ -86,8 +84,8 @@ func (Config) checkSnap(m *message.Message) *Result {
 }
 
 func (Config) checkPageOut(m *message.Message) *Result {
-	if _, err := message.ParseFeedRows(m.Data); err != nil || m.Size > MaxAhead {
-		return wrong("PAGEOUT of company %s has rows that cannot be read, or asks for %d versions; up to %d are possible", m.Company, m.Size, MaxAhead)
+	if _, err := message.ParseFeedRows(m.Data); err != nil || m.PageOutRequest().Reserve > MaxAhead {
+		return wrong("PAGEOUT of company %s has rows that cannot be read, or asks for %d versions; up to %d are possible", m.Company, m.PageOutRequest().Reserve, MaxAhead)
 	}
 	return nil
 }
@@ -99,7 +97,7 @@ func wrong(format string, args ...any) *Result {
 
 // checkAllocation refuses an allocation that is larger than a window or has an invalid acks setting.
 func checkAllocation(m *message.Message) *Result {
-	if m.Length > math.MaxUint8 || !message.Acks(m.Length).Valid() {
+	if !m.Acks().Valid() {
 		return wrong("an allocation whose changes are acknowledged in way %d; %d is the majority, %d all owners, 0 what the cluster is set to", m.Length, message.AcksMajority, message.AcksAll)
 	}
 	if m.Size > message.WindowSize {

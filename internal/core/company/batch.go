@@ -37,6 +37,7 @@ func (c *Company) batch(e *entry, m *message.Message) (r Result) {
 		x      message.Element
 		single = message.Message{Op: message.Op(m.Value), Flags: m.Flags & message.PartOf, Txn: m.Txn, Final: message.NoNode}
 		puts   putter
+		last   message.AppliedRange
 		next   uint64 // the result that would continue the last run
 		lines  = len(e.Log)
 		total  uint64
@@ -47,7 +48,7 @@ func (c *Company) batch(e *entry, m *message.Message) (r Result) {
 		switch single.Op {
 		case message.CHANGE:
 			one = puts.put(c, e, &x)
-			result, step = one.Length, 1
+			result, step = c.tables.newest, 1
 		case message.MALLOC:
 			one = c.element(e, &single, &x)
 			result, step = uint64(one.Address), block.Footprint(one.Size)
@@ -61,10 +62,12 @@ func (c *Company) batch(e *entry, m *message.Message) (r Result) {
 			r.Acks = one.Acks
 		}
 		r.Acks = strongerAcks(r.Acks, one.Acks)
-		if n := len(r.Blocks); n > 0 && result == next && uint64(r.Blocks[n-1].Behind)+r.Blocks[n-1].Size == r.Value {
-			r.Blocks[n-1].Size++
+		if n := len(r.Blocks); n > 0 && result == next && last.First+last.Count == r.Value {
+			last.Count++
+			r.Blocks[n-1] = last.Block()
 		} else {
-			r.Blocks = append(r.Blocks, message.Block{Behind: message.Addr(r.Value), Size: 1, Address: message.Addr(result)})
+			last = message.AppliedRange{First: r.Value, Count: 1, Result: result}
+			r.Blocks = append(r.Blocks, last.Block())
 		}
 		next = result + step
 	}
@@ -132,7 +135,7 @@ func (p *putter) put(c *Company, e *entry, x *message.Element) Result {
 		return skipped
 	}
 	c.applyItems(e, m, items, places)
-	return Result{Length: c.tables.newest, Size: uint64(len(x.Data))}
+	return Result{Size: uint64(len(x.Data))}
 }
 
 // gather serves a GATHER without regard to deadlines.
@@ -167,7 +170,8 @@ func (c *Company) gatherWith(m *message.Message, read func(*message.Message) *me
 		if a := read(&single); a != nil && a.Status == message.Done {
 			g = message.Gathered{Served: true, Data: a.Data}
 			if single.Op == message.GET {
-				g.Version, g.Type, g.LeftMS = a.Length, a.Value, max(a.Token, 1)-1
+				got := a.GetReply()
+				g.Version, g.Type, g.LeftMS = got.Version, max(got.Type, got.Newest), got.LeftMS
 				g.Served = g.Version != 0 || !c.isDropped(x.Key)
 			}
 		}

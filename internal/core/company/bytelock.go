@@ -24,7 +24,8 @@ func (c *Company) checkByteLocks(m *message.Message, off, n uint64, change bool)
 				code = message.Conflict // two transactions that wait for each other would deadlock
 			}
 			r := refuse(code, "%s at %s wait for transaction %s, which company %s decides; try again", message.SizeText(n), c.cfg.Base+message.Addr(off), l.owner.txn, l.owner.home)
-			r.Txn, r.Value = l.owner.txn, uint64(l.owner.home)
+			r.Txn = l.owner.txn
+			r = WithView(r, message.LockConflict{Home: l.owner.home})
 			refused = &r
 		}
 		return refused == nil

@@ -27,11 +27,11 @@ const (
 	maxPreparedBlock = 16 << 20 // largest block that a prepared transaction allocates or frees, since each page is locked
 )
 
-// change applies CHANGE. Length is the version of the last key that it set; the earlier keys have the versions just below.
+// change applies CHANGE.
 func (c *Company) change(e *entry, m *message.Message) Result {
 	if !m.Txn.IsZero() {
 		if _, decided := c.decided.Get(&decision{txn: m.Txn}); decided {
-			return Result{Txn: m.Txn, Value: 1}
+			return WithView(Result{Txn: m.Txn}, message.ChangeReply{Applied: true})
 		}
 		if c.ended.has(m.Txn) || c.fromOtherGeneration(e, m) {
 			return txnEnded(m)
@@ -67,12 +67,12 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 	if refused != nil {
 		return *refused
 	}
-	done := Result{Txn: m.Txn, Value: 1}
+	done := message.ChangeReply{Applied: true}
 	before := c.tables.newest
-	done.Acks = c.applyItems(e, m, items, places)
+	acks := c.applyItems(e, m, items, places)
 	c.forgetDropped(e, items)
 	if c.tables.newest != before {
-		done.Length = c.tables.newest
+		done.Version = c.tables.newest
 	}
 	if len(m.Blocks) > 0 {
 		d := &decision{txn: m.Txn, clock: c.clock}
@@ -81,7 +81,7 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 		}
 		c.decided.ReplaceOrInsert(d)
 	}
-	return done
+	return WithView(Result{Txn: m.Txn, Acks: acks}, done)
 }
 
 // fromOtherGeneration reports whether the company was restored or recovered after the transaction began, at m.Index. If so, what the
@@ -99,9 +99,8 @@ type decision struct {
 
 func decisionLess(a, b *decision) bool { return a.txn.Less(b.txn) }
 
-// look serves LOOK. With a transaction whose home is here, Value is 0 if it is undecided, 1 if it has committed, and 2 if it has
-// ended (it was aborted, or is no longer prepared anywhere). With only items, look validates a read-only transaction. With neither,
-// it lists the transactions that are prepared here.
+// look serves LOOK. With a transaction whose home is here, it reports that transaction's state. With only items, it validates
+// a read-only transaction. With neither, it lists the transactions that are prepared here.
 func (c *Company) look(m *message.Message) *message.Message {
 	if m.Txn.IsZero() && len(m.Data) == 0 {
 		a := (&Result{Index: c.index}).Answer(m)
@@ -114,9 +113,9 @@ func (c *Company) look(m *message.Message) *message.Message {
 	if !m.Txn.IsZero() {
 		r := Result{Txn: m.Txn, Index: c.index}
 		if c.decided.Has(&decision{txn: m.Txn}) {
-			r.Value = 1
+			r = WithView(r, message.LookReply{State: message.TxnCommitted})
 		} else if c.ended.has(m.Txn) {
-			r.Value = 2
+			r = WithView(r, message.LookReply{State: message.TxnEnded})
 		}
 		return r.Answer(m)
 	}
@@ -201,8 +200,8 @@ func (c *Company) validateItem(m *message.Message, i int, x *message.Item) *Resu
 		return refused
 	}
 	r := refuse(message.Conflict, "%s at %s are not what the transaction has read; nothing was done, read them again", message.SizeText(n), x.Address)
-	r.Address, r.Size, r.Value = x.Address, n, uint64(i+1)
-	return &r
+	r.Address = x.Address
+	return new(WithView(r, message.CheckFailure{Check: uint64(i + 1), Size: n}))
 }
 
 // itemRequest returns the request that would access only the bytes of x.
@@ -359,7 +358,7 @@ func (c *Company) prepare(e *entry, m *message.Message) Result {
 		return txnEnded(m)
 	}
 	if _, is := c.prepared.Get(&preparedTxn{txn: m.Txn}); is {
-		return Result{Txn: m.Txn, Value: 1}
+		return WithView(Result{Txn: m.Txn}, message.PrepareReply{Prepared: true})
 	}
 	if c.prepared.Len() >= maxPrepared {
 		return refuse(message.Busy, "company %s has reached its limit of %d prepared transactions; nothing was changed; try again", c.cfg.ID, maxPrepared)
@@ -387,7 +386,7 @@ func (c *Company) prepare(e *entry, m *message.Message) Result {
 	c.prepared.ReplaceOrInsert(p)
 	c.lock(p, items)
 	c.log(e, m, 0, 0)
-	return Result{Txn: m.Txn, Value: 1, Length: uint64(c.acksOf(items))}
+	return WithView(Result{Txn: m.Txn}, message.PrepareReply{Prepared: true, Acks: c.acksOf(items)})
 }
 
 // acksOf returns the strongest acks setting among the allocations that items change.
@@ -417,12 +416,12 @@ func (c *Company) lock(p *preparedTxn, items []message.Item) {
 	}
 }
 
-// commitPrepared applies COMMITPREPARED. Repeating it for an ended transaction succeeds. From format 6 on, Length is as in change.
+// commitPrepared applies COMMITPREPARED. Repeating it for an ended transaction succeeds. From format 6 on, the reply has a version.
 func (c *Company) commitPrepared(e *entry, m *message.Message) Result {
 	p, is := c.prepared.Get(&preparedTxn{txn: m.Txn})
 	if !is {
 		if x, ended := c.ended.byTxn.Get(endedTxn{txn: m.Txn}); ended {
-			return Result{Txn: m.Txn, Length: x.version}
+			return WithView(Result{Txn: m.Txn}, message.ChangeReply{Version: x.version})
 		}
 		return refuse(message.NotAllocated, "company %s has no pledge of transaction %s; it was given up or never made", c.cfg.ID, m.Txn)
 	}
@@ -433,14 +432,15 @@ func (c *Company) commitPrepared(e *entry, m *message.Message) Result {
 	c.unlock(p, items)
 	setDeadlines(items, p.time)
 	before := c.tables.newest
-	done := Result{Txn: m.Txn, Value: 1, Acks: c.applyItems(e, &message.Message{Op: m.Op, Txn: p.txn}, items, p.places)}
+	done := message.ChangeReply{Applied: true}
+	acks := c.applyItems(e, &message.Message{Op: m.Op, Txn: p.txn}, items, p.places)
 	if c.ended.add(p.txn, c.clock); e.format >= 6 && c.tables.newest != before {
-		done.Length = c.tables.newest
+		done.Version = c.tables.newest
 	}
 	if c.clients.format7 {
-		c.ended.setVersion(p.txn, done.Length)
+		c.ended.setVersion(p.txn, done.Version)
 	}
-	return done
+	return WithView(Result{Txn: m.Txn, Acks: acks}, done)
 }
 
 // unlock removes a prepared transaction and releases its locks.

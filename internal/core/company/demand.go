@@ -28,7 +28,7 @@ func SpaceFor(m *message.Message) uint64 {
 	case message.MALLOC, message.RESERVE:
 		return m.Size + 2*message.PageSize
 	case message.RUN:
-		return min(m.Length, message.WindowSize/message.PageSize) * (block.Footprint(m.Size) + 2*message.PageSize)
+		return min(m.RunRequest().Count, message.WindowSize/message.PageSize) * (block.Footprint(m.RunRequest().BlockSize) + 2*message.PageSize)
 	case message.MAP:
 		return boolToUint(m.Value > message.MapExpire) * message.WindowSize
 	case message.BATCH:

@@ -50,11 +50,11 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	keepHash := e.format >= 6 && m.Low == 1
 	next, report, err := document.MergeTo(c.tables.mergeBuf, stored, version, x.Data, e.NoWaiter && !keepHash)
 	done := func(version uint64) Result {
-		r := Result{Value: 1, Length: version, Data: c.limitReport(e, report)}
+		reply := message.ChangeReply{Applied: true, Version: version, HasHash: keepHash}
 		if keepHash {
-			r.Size = KeptHash(report)
+			reply.Hash = document.ReportHash(report)
 		}
-		return r
+		return WithView(Result{Data: c.limitReport(e, report)}, reply)
 	}
 	if err == nil && next == nil { // a duplicate (EDIT1), whose checks passed when it was first applied
 		return done(version)
@@ -110,5 +110,5 @@ func (c *Company) restoreReport(m *message.Message, r *Result) {
 	}
 	version, stored := c.valueOf(items[at].Key)
 	c.usage().reports += len(stored)
-	r.Data = RepeatedReport(r.Size, stored, version, items[at].Data)
+	r.Data = RepeatedReport(r.View().ChangeReply(), stored, version, items[at].Data)
 }

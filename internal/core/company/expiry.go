@@ -204,13 +204,20 @@ func (c *Company) ReadAt(m *message.Message, now uint64) *message.Message {
 	}
 	a := c.Read(m)
 	switch {
-	case m.Op == message.GET && a.Token != 0:
-		a.Token = a.Token - now + 1 // the value 1 is taken by live documents
+	case m.Op == message.GET && Deadline(a) != 0:
+		got := a.GetReply()
+		got.Live, got.LeftMS = false, Deadline(a)-now
+		message.Set(a, got)
 	case m.Op == message.SCAN && c.NextDeadline() != 0:
-		a.Token = now
+		page := a.ScanPage()
+		page.NowMS = now
+		message.Set(a, page)
 	}
 	return a
 }
+
+// Deadline returns the key's deadline, or 0, from Read's reply to a GET. Read has no clock, so only ReadAt can report the time left.
+func Deadline(a *message.Message) uint64 { return a.Token }
 
 // meetsOverdue reports whether a read meets an overdue key.
 func (c *Company) meetsOverdue(m *message.Message, now uint64) bool {

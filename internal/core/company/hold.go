@@ -62,7 +62,7 @@ func (c *Company) checkHold(m *message.Message) *Result {
 	return &r
 }
 
-// snap applies SNAP. Length is the number of prepared transactions, which must end before a CUT.
+// snap applies SNAP.
 func (c *Company) snap(e *entry, m *message.Message) Result {
 	is := c.hold.token != 0
 	switch {
@@ -94,7 +94,7 @@ func (c *Company) snap(e *entry, m *message.Message) Result {
 		c.log(e, m, 0, 0)
 	}
 	e.Held = true
-	return Result{Value: m.Value, Token: m.Token, Length: uint64(c.prepared.Len())}
+	return WithView(Result{}, message.SnapReply{Step: m.Value, Token: m.Token, Prepared: uint64(c.prepared.Len())})
 }
 
 // checkWriteBacks refuses a hold while a lease holder or a mapping may have newer bytes than the company: HOLD2. A hold without a

@@ -12,21 +12,21 @@ import (
 
 // This file implements reads of keys.
 
-// get serves GET: a key's value, type and version. For an absent key the version is 0, and the type is replaced by the company's
-// newest version, which separates the key's past versions from its future ones.
+// get serves GET.
 func (c *Company) get(m *message.Message) *message.Message {
 	if owner := c.redirectTarget(m.Data, m.Value); owner != 0 {
 		r := movedTo(slots.AppendRedirect(nil, 0, owner))
 		r.Index = c.index
 		return r.Answer(m)
 	}
-	x := Result{Index: c.index}
+	var x Result
 	k, found := c.tables.keys.Find(m.Data)
 	if !found {
-		x.Value, x.Index = c.absentVersion(m.Data)
+		newest, index := c.absentVersion(m.Data)
+		x = WithView(Result{Index: index}, message.GetReply{Newest: newest})
 	} else {
-		x.Address, x.Size, x.Value, x.Length = k.At, k.Size(), k.Kind, k.Version
-		x.Token = k.Deadline() // ReadAt turns it into the time left
+		x = WithView(Result{Index: c.index, Address: k.At}, message.GetReply{Version: k.Version, Type: k.Kind, Size: k.Size()})
+		x.Token = k.Deadline() // see Deadline
 	}
 	a := x.Answer(m)
 	if found && k.Size() > 0 {

@@ -150,8 +150,7 @@ func (c *Company) fitsInPlace(x *message.Item) bool {
 func (c *Company) full(e *entry, does string, size uint64) *Result {
 	r := refuse(message.OutOfMemory, "the change %s %s in company %s, which is full (capacity %s); nothing was done, delete keys or free allocations in that company",
 		does, message.SizeText(size), c.cfg.ID, message.SizeText(c.cfg.Capacity))
-	r.Value = c.largestAllocation(e.format)
-	return &r
+	return new(WithView(r, message.AllocReply{Largest: c.largestAllocation(e.format)}))
 }
 
 // contentSize is the size of a stored document without its edit history; 0 if there is no document.

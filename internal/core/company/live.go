@@ -36,17 +36,16 @@ type liveLog struct {
 	lost []versionGap // gaps of earlier terms, oldest first; snapshots share the array
 }
 
-// notePageOut records a PAGEOUT that reserved the versions in (first, last]. If m.Token is not 0, all changes up to that version are
-// now in the log.
-func (l *liveLog) notePageOut(m *message.Message, first, last uint64) {
-	if m.Term != l.term {
+// notePageOut records a PAGEOUT from the leader of term, and the versions that it reserved.
+func (l *liveLog) notePageOut(term uint64, q message.PageOutRequest, reserved message.PageOutReply) {
+	if term != l.term {
 		if l.open.Before+1 < l.open.Version {
 			l.lost = append(slices.Clip(l.lost[max(0, len(l.lost)+1-maxGaps):]), l.open)
 		}
-		l.term, l.open = m.Term, versionGap{first, 0}
+		l.term, l.open = term, versionGap{reserved.After, 0}
 	}
-	if l.open.Before = max(l.open.Before, min(m.Token, first)); m.Size > 0 {
-		l.open.Version = last + 1
+	if l.open.Before = max(l.open.Before, min(q.Written, reserved.After)); q.Reserve > 0 {
+		l.open.Version = reserved.Last + 1
 	}
 }
 
@@ -83,20 +82,19 @@ func (c *Company) pageOut(e *entry, m *message.Message) Result {
 			c.storeLiveAnswers(e, answers)
 		}
 	}
-	r := Result{Value: c.tables.newest, Length: c.tables.newest, Data: append(outcomes, renewed...)}
-	if m.Size > 0 {
-		r.Value = max(c.tables.newest, e.index)
-		c.tables.newest = r.Value + m.Size
-		r.Length = c.tables.newest
+	q, reserved := m.PageOutRequest(), message.PageOutReply{After: c.tables.newest, Last: c.tables.newest}
+	if q.Reserve > 0 {
+		reserved.After = max(c.tables.newest, e.index)
+		c.tables.newest = reserved.After + q.Reserve
+		reserved.Last = c.tables.newest
 	}
 	if c.clients.format7 {
-		step := *m
 		if slices.ContainsFunc(outcomes, func(outcome byte) bool { return outcome != PagedOut }) {
-			step.Token = 0
+			q.Written = 0
 		}
-		c.live.notePageOut(&step, r.Value, r.Length)
+		c.live.notePageOut(m.Term, q, reserved)
 	}
-	return r
+	return WithView(Result{Data: append(outcomes, renewed...)}, reserved)
 }
 
 // writeBack stores or removes the document of one row: PAGEOUT1.

@@ -73,17 +73,11 @@ func (c *Company) Answered(m *message.Message) bool {
 	return kept || m.Seq < w.low
 }
 
-// hashKept marks a Size that holds the hash of a document in its low 32 bits.
-const hashKept = 1 << 32
-
-// KeptHash returns the Size for the reply to an edit, from which RepeatedReport restores the hash that the edit first reported.
-func KeptHash(report []byte) uint64 { return hashKept | uint64(document.ReportHash(report)) }
-
-// RepeatedReport rebuilds the report of an edit from the Size of its stored reply and the current document. If the document has
+// RepeatedReport rebuilds the report of an edit from its stored reply and the current document. If the document has
 // forgotten the edit, the report lacks its rows, and it is nil if no hash was stored either.
-func RepeatedReport(size uint64, stored []byte, version uint64, edit []byte) []byte {
-	if size&hashKept != 0 {
-		return document.RepeatedReport(stored, edit, uint32(size))
+func RepeatedReport(first message.ChangeReply, stored []byte, version uint64, edit []byte) []byte {
+	if first.HasHash {
+		return document.RepeatedReport(stored, edit, first.Hash)
 	}
 	if next, report, err := document.Merge(stored, version, edit); err == nil && next == nil {
 		return report

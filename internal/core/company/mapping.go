@@ -99,7 +99,7 @@ func (c *Company) mapStep(e *entry, m *message.Message) Result {
 	if refused != nil {
 		return *refused
 	}
-	x, err := grant.Step(old, m.Value, m.Length, s)
+	x, err := grant.Step(old, m.Value, m.MapRequest().Epoch, s)
 	if err != nil {
 		return Result{Code: err.Code, Text: err.Text}
 	}
@@ -121,7 +121,7 @@ func (c *Company) mapStep(e *entry, m *message.Message) Result {
 }
 
 func mappingResult(x *message.Mapping) Result {
-	return Result{Address: x.Address, Size: x.Size, Token: x.Token, Length: x.Epoch, Value: uint64(x.Home)}
+	return WithView(Result{Address: x.Address}, message.MapReply{Size: x.Size, Token: x.Token, Epoch: x.Epoch, Home: x.Home})
 }
 
 // mappingFor finds the mapping that a step refers to. MapOpen, MapJoin and MapUnlink create one if necessary.
@@ -174,10 +174,11 @@ func (c *Company) checkMapStep(m *message.Message, x *message.Mapping, s message
 
 // saveMapped stores pages that programs have written. It ignores bytes past the end of the allocation.
 func (c *Company) saveMapped(x *message.Mapping, m *message.Message) Result {
-	if m.Size >= x.Size {
-		return *wrong("the memory at %s has no byte %d", x.Address, m.Size)
+	offset := m.MapRequest().Offset
+	if offset >= x.Size {
+		return *wrong("the memory at %s has no byte %d", x.Address, offset)
 	}
-	a, data := x.Address+message.Addr(m.Size), m.Data[:min(uint64(len(m.Data)), x.Size-m.Size)]
+	a, data := x.Address+message.Addr(offset), m.Data[:min(uint64(len(m.Data)), x.Size-offset)]
 	first, end := x.UnitsOf(a, uint64(len(data)))
 	for _, u := range x.Units[first:end] {
 		if u.Loan != message.LentToWrite {

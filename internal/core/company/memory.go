@@ -13,8 +13,7 @@ import (
 func (c *Company) outOfMemory(e *entry, size uint64) Result {
 	r := refuse(message.OutOfMemory, "an allocation of %s was asked for, company %s has room for %s; free something, or ask a company with more room",
 		message.SizeText(size), c.cfg.ID, message.SizeText(c.largestAllocation(e.format)))
-	r.Value = c.largestAllocation(e.format)
-	return r
+	return WithView(r, message.AllocReply{Largest: c.largestAllocation(e.format)})
 }
 
 func (c *Company) malloc(e *entry, m *message.Message) Result {
@@ -47,7 +46,7 @@ func (c *Company) malloc(e *entry, m *message.Message) Result {
 // free applies FREE. An allocation that spans companies becomes inaccessible, but its addresses stay in use until FINISH reports that
 // the other companies have freed their parts.
 func (c *Company) free(e *entry, m *message.Message) Result {
-	if m.Value != 0 {
+	if m.FreeRequest().Session != 0 {
 		c.claimFromFree(e, m)
 	}
 	r, ok := c.recordContaining(m.Address)
@@ -157,7 +156,7 @@ func (c *Company) write(e *entry, m *message.Message) Result {
 
 // cas applies CAS: it replaces the 8 bytes with Value if they equal Size.
 func (c *Company) cas(e *entry, m *message.Message) Result {
-	return c.exchange(e, m, func(old uint64) (uint64, bool) { return m.Value, old == m.Size })
+	return c.exchange(e, m, func(old uint64) (uint64, bool) { return m.CASRequest().New, old == m.CASRequest().Old })
 }
 
 func (c *Company) add(e *entry, m *message.Message) Result {
@@ -178,14 +177,14 @@ func (c *Company) exchange(e *entry, m *message.Message, f func(uint64) (uint64,
 	old := binary.LittleEndian.Uint64(word[:])
 	next, yes := f(old)
 	if !yes {
-		return Result{Address: m.Address, Value: old}
+		return WithView(Result{Address: m.Address}, message.WordReply{Old: old})
 	}
 	binary.LittleEndian.PutUint64(word[:], next)
 	if err := c.pages.WriteAt(off, word[:]); err != nil {
 		return refuse(message.Internal, "%v", err) // locate has checked the range
 	}
 	c.log(e, m, m.Address, 8)
-	return Result{Address: m.Address, Value: old, Size: 1, Acks: acks}
+	return WithView(Result{Address: m.Address, Acks: acks}, message.WordReply{Old: old, Changed: true})
 }
 
 // extentOf returns the address range that a record occupies.

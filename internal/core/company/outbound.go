@@ -158,12 +158,13 @@ func (c *Company) planBatch(m *message.Message) Result {
 	}
 	slices.SortFunc(entries, func(a, b keyEntry) int { return slots.PositionOf(a.key).Compare(slots.PositionOf(b.key)) })
 	var keys, size uint64
+	q := m.OutboundRequest()
 	for i, k := range entries {
 		key, more := []byte(k.key), uint64(0)
 		if c.belongsElsewhere(r, key) {
 			more = uint64(len(key)) + k.Size() + itemOverhead
 		}
-		full := i >= planScan || more > 0 && keys > 0 && (keys >= m.Value || size+more > m.Size)
+		full := i >= planScan || more > 0 && keys > 0 && (keys >= q.MaxKeys || size+more > q.MaxBytes)
 		if full && (size+more > fetchBytes || !slots.PositionOf(k.key).Adjoins(slots.PositionOf(entries[i-1].key))) {
 			return Result{Data: key}
 		}
@@ -174,8 +175,7 @@ func (c *Company) planBatch(m *message.Message) Result {
 	return Result{}
 }
 
-// fetchBatch returns the keys that a prepared transaction will remove, as the items that store them in another company. Value is
-// their number, Size is their size, and Length is at least every version and index that this company has reported for them.
+// fetchBatch returns the keys that a prepared transaction will remove, as the items that store them in another company.
 func (c *Company) fetchBatch(m *message.Message) Result {
 	p, prepared := c.prepared.Get(&preparedTxn{txn: m.Txn})
 	if !prepared {
@@ -186,7 +186,8 @@ func (c *Company) fetchBatch(m *message.Message) Result {
 	if r == nil {
 		return *wrong("transaction %s does not move keys", m.Txn)
 	}
-	out := Result{Length: max(c.tables.newest, c.index)}
+	var data []byte
+	out := message.OutboundReply{Newest: max(c.tables.newest, c.index)}
 	for _, x := range ranges {
 		var blocker *preparedTxn
 		ordered.AscendRange(c.tables.locks, keyLock{from: string(x.Key)}, keyLock{from: string(x.Last)}, func(l keyLock) bool {
@@ -203,9 +204,9 @@ func (c *Company) fetchBatch(m *message.Message) Result {
 			if !c.belongsElsewhere(r, key) {
 				return true
 			}
-			if fits = out.Value < fetchKeys && uint64(len(out.Data)+len(key)+itemOverhead)+k.Size() <= fetchBytes; fits {
-				out.Data = message.AppendItem(out.Data, &message.Item{Kind: message.SetKey, Key: key, Value: k.Kind, Data: c.copyValue(k), Version: k.Version, Deadline: k.Deadline()})
-				out.Value, out.Size = out.Value+1, out.Size+uint64(len(key))+k.Size()
+			if fits = out.Keys < fetchKeys && uint64(len(data)+len(key)+itemOverhead)+k.Size() <= fetchBytes; fits {
+				data = message.AppendItem(data, &message.Item{Kind: message.SetKey, Key: key, Value: k.Kind, Data: c.copyValue(k), Version: k.Version, Deadline: k.Deadline()})
+				out.Keys, out.Bytes = out.Keys+1, out.Bytes+uint64(len(key))+k.Size()
 			}
 			return fits
 		})
@@ -213,7 +214,7 @@ func (c *Company) fetchBatch(m *message.Message) Result {
 			return refuse(message.OutOfBounds, "the keys that transaction %s moves do not fit into one message; abort it, and move a shorter range", m.Txn)
 		}
 	}
-	return out
+	return WithView(Result{Data: data}, out)
 }
 
 // exemptMove reports whether items are a step of a move that a full company must accept: one that brings no keys, or that brings them

@@ -52,11 +52,12 @@ func (c *Company) dump(m *message.Message) *message.Message {
 	case r.home:
 		x.Txn = c.linkAt(r.at).txn
 	}
-	if x.Code == message.Done {
-		x.Length = uint64(r.acks)
-	}
 	x.Index = c.index
-	return x.Answer(m)
+	a := x.Answer(m)
+	if x.Code == message.Done {
+		a.SetAcks(r.acks)
+	}
+	return a
 }
 
 // table lists the allocations whose home is here, starting at Address. It returns at most Value of them (0 and more than

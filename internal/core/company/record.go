@@ -110,7 +110,7 @@ func (c *Company) blocks(r record) []message.Block {
 
 // requestedAcks returns the acks setting that m requests for its allocation, and notes if it is not the default.
 func (c *Company) requestedAcks(m *message.Message) message.Acks {
-	a := message.Acks(m.Length)
+	a := m.Acks()
 	c.customAcks = c.customAcks || a != message.AcksDefault
 	return a
 }

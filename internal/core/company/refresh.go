@@ -9,10 +9,10 @@ import (
 const refreshRowOverhead = 32
 
 // refresh serves REFRESH. It returns the keys whose versions differ from those in the items, with their values, for as many items as
-// fit. Value is the number of items examined, and Length is the company's newest version.
+// fit.
 func (c *Company) refresh(m *message.Message) *message.Message {
 	items, _ := message.ParseItems(m.Data) // checkItems has validated them
-	x := Result{Index: c.index, Length: c.tables.newest}
+	x := Result{Index: c.index}
 	limit := int(min(m.Size, message.MaxData))
 	entries := make([]keytree.Entry, 0, len(items))
 	size := 0
@@ -44,6 +44,6 @@ func (c *Company) refresh(m *message.Message) *message.Message {
 		}
 		a.Data = message.AppendRefreshRow(a.Data, &row)
 	}
-	a.Value = uint64(len(entries))
+	message.Set(a, message.RefreshReply{Examined: uint64(len(entries)), Newest: c.tables.newest})
 	return a
 }

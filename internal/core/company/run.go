@@ -108,13 +108,13 @@ func (c *Company) setMark(e *entry, r record, to mark) {
 
 // checkRun validates the arguments of RUN, CLAIM and SETTLE.
 func (Config) checkRun(m *message.Message) *Result {
-	switch {
-	case m.Final >= message.MaxNodes || m.Value == 0:
-		return wrong("%s for node %s in session %d: only a node has runs, in the session that it is in", m.Op, m.Final, m.Value)
-	case m.Op == message.RUN && (m.Size == 0 || m.Size > message.MaxRunSize || m.Length == 0 || m.Length > message.MaxRun):
-		return wrong("a run of %d blocks of %d bytes; 1 to %d blocks of 1 to %d bytes are possible", m.Length, m.Size, message.MaxRun, message.MaxRunSize)
-	case m.Op == message.CLAIM && (m.Token == 0 || m.Index == 0 || m.Size > m.Length || m.Length > message.MaxRun):
-		return wrong("CLAIM of run %d says that %d blocks are handed out, and opens %d", m.Token, m.Size, m.Length)
+	switch run, claim := m.RunRequest(), m.ClaimRequest(); {
+	case m.Final >= message.MaxNodes || run.Session == 0:
+		return wrong("%s for node %s in session %d: only a node has runs, in the session that it is in", m.Op, m.Final, run.Session)
+	case m.Op == message.RUN && (run.BlockSize == 0 || run.BlockSize > message.MaxRunSize || run.Count == 0 || run.Count > message.MaxRun):
+		return wrong("a run of %d blocks of %d bytes; 1 to %d blocks of 1 to %d bytes are possible", run.Count, run.BlockSize, message.MaxRun, message.MaxRunSize)
+	case m.Op == message.CLAIM && (claim.Run == 0 || m.Index == 0 || claim.Allocated > claim.End || claim.End > message.MaxRun):
+		return wrong("CLAIM of run %d says that %d blocks are handed out, and opens %d", claim.Run, claim.Allocated, claim.End)
 	}
 	return nil
 }
@@ -126,21 +126,22 @@ func (c *Company) fencedRun(m *message.Message) Result {
 
 // preallocate applies RUN. It takes the blocks one at a time by best fit, so they fill existing holes.
 func (c *Company) preallocate(e *entry, m *message.Message) Result {
-	if m.Value <= c.settledTo(m.Final) {
+	q := m.RunRequest()
+	if q.Session <= c.settledTo(m.Final) {
 		return c.fencedRun(m)
 	}
 	if len(c.runsOf(m.Final)) >= message.MaxRuns {
 		return refuse(message.Busy, "node %s has reached its limit of %d preallocated runs in company %s; nothing was changed", m.Final, message.MaxRuns, c.cfg.ID)
 	}
-	f := block.Footprint(m.Size)
-	limit := min(m.Length, min(c.bytesLeft(), c.leftByKeys(e.format))/f/4) // RUN8
-	x := &run{node: m.Final, session: m.Value, size: m.Size, lastReport: c.clock}
-	for uint64(len(x.blocks)) < limit && c.fits(e, m.Size) {
-		a, ok := c.takeAddresses(m.Size)
+	f := block.Footprint(q.BlockSize)
+	limit := min(q.Count, min(c.bytesLeft(), c.leftByKeys(e.format))/f/4) // RUN8
+	x := &run{node: m.Final, session: q.Session, size: q.BlockSize, lastReport: c.clock}
+	for uint64(len(x.blocks)) < limit && c.fits(e, q.BlockSize) {
+		a, ok := c.takeAddresses(q.BlockSize)
 		if !ok {
 			break
 		}
-		r := record{at: c.at(a), state: message.Allocated, mark: preallocated, size: m.Size}
+		r := record{at: c.at(a), state: message.Allocated, mark: preallocated, size: q.BlockSize}
 		c.insertRecord(r, nil)
 		x.blocks = append(x.blocks, r.at)
 	}
@@ -151,7 +152,7 @@ func (c *Company) preallocate(e *entry, m *message.Message) Result {
 		x.blocks = x.blocks[:n-1]
 	}
 	if len(x.blocks) == 0 {
-		return c.outOfMemory(e, m.Size)
+		return c.outOfMemory(e, q.BlockSize)
 	}
 	c.lastRun = max(c.lastRun+1, e.index)
 	x.number = c.lastRun
@@ -165,7 +166,7 @@ func (c *Company) preallocate(e *entry, m *message.Message) Result {
 		}
 	}
 	c.runs.ReplaceOrInsert(x)
-	c.log(e, m, c.addr(x.blocks[0]), uint64(len(x.blocks))*m.Size)
+	c.log(e, m, c.addr(x.blocks[0]), uint64(len(x.blocks))*q.BlockSize)
 	a := c.runResult(x)
 	a.Address, a.Blocks = c.addr(x.blocks[0]), c.runExtents(x)
 	return a
@@ -187,24 +188,25 @@ func (c *Company) runExtents(x *run) (all []message.Block) {
 
 // runResult describes a run to its node.
 func (c *Company) runResult(x *run) Result {
-	return Result{Token: x.number, Size: uint64(len(x.blocks)), Value: uint64(x.next), Length: uint64(x.end)}
+	return WithView(Result{}, message.RunReply{Run: x.number, Count: uint64(len(x.blocks)), Allocated: uint64(x.next), End: uint64(x.end)})
 }
 
-// claim applies CLAIM: the node has handed out the blocks below Size, and asks to open those below Length, within RUN3's limit.
+// claim applies CLAIM: the node has handed out the blocks below Allocated, and asks to open those below End, within RUN3's limit.
 func (c *Company) claim(e *entry, m *message.Message) Result {
-	x, ok := c.runOf(m.Final, m.Value, m.Token)
+	q := m.ClaimRequest()
+	x, ok := c.runOf(m.Final, q.Session, q.Run)
 	if !ok {
 		return c.fencedRun(m)
 	}
 	if m.Index <= x.lastClaim { // an abandoned CLAIM that arrives late could close blocks that were opened since (RUN1)
 		return c.runResult(x)
 	}
-	if m.Size > uint64(x.end) {
-		return *wrong("node %s claims %d blocks of run %d, of which it could hand out %d", m.Final, m.Size, m.Token, x.end)
+	if q.Allocated > uint64(x.end) {
+		return *wrong("node %s claims %d blocks of run %d, of which it could hand out %d", m.Final, q.Allocated, q.Run, x.end)
 	}
 	z := *x
 	z.lastClaim = m.Index
-	y, refused := c.advanceRun(e, m, &z, int(m.Size), int(m.Length))
+	y, refused := c.advanceRun(e, m, &z, int(q.Allocated), int(q.End))
 	if refused != nil {
 		return *refused
 	}
@@ -280,32 +282,32 @@ func (c *Company) claimBlocks(e *entry, m *message.Message, x *run, n int) {
 
 // settle applies SETTLE.
 func (c *Company) settle(e *entry, m *message.Message) Result {
-	if m.Token != 0 {
-		x, ok := c.runOf(m.Final, m.Value, m.Token)
+	if q := m.ClaimRequest(); q.Run != 0 {
+		x, ok := c.runOf(m.Final, q.Session, q.Run)
 		if !ok {
 			return c.fencedRun(m)
 		}
-		n := min(max(int(min(m.Size, message.MaxRun)), x.next), x.end)
+		n := min(max(int(min(q.Allocated, message.MaxRun)), x.next), x.end)
 		if refused := c.checkClosable(m, x, n); refused != nil {
 			return *refused
 		}
 		return Result{Value: c.endRun(e, m, x, n)}
 	}
-	reported := map[uint64]uint64{}
+	q, reported := m.SettleAllRequest(), map[uint64]uint64{}
 	for _, b := range m.Blocks {
-		reported[uint64(b.Address)] = b.Size
+		reported[b.RunCount().Run] = b.RunCount().Allocated
 	}
 	allocated := func(x *run) int {
 		n, ok := reported[x.number]
 		switch {
-		case m.Length != 1 || x.session < m.Value: // without a counter, assume that all open blocks were handed out: RUN5
+		case !q.Counted || x.session < q.Session: // without a counter, assume that all open blocks were handed out: RUN5
 			return x.end
 		case ok:
 			return min(max(int(min(n, message.MaxRun)), x.next), x.end)
 		}
 		return x.next // the node never learned of the run
 	}
-	all := slices.DeleteFunc(c.runsOf(m.Final), func(x *run) bool { return x.session > m.Value })
+	all := slices.DeleteFunc(c.runsOf(m.Final), func(x *run) bool { return x.session > q.Session })
 	for _, x := range all {
 		if refused := c.checkClosable(m, x, allocated(x)); refused != nil {
 			return *refused
@@ -315,8 +317,8 @@ func (c *Company) settle(e *entry, m *message.Message) Result {
 	for _, x := range all {
 		freed += c.endRun(e, m, x, allocated(x))
 	}
-	if m.Value > c.settledTo(m.Final) {
-		c.settled.ReplaceOrInsert(settledSession{m.Final, m.Value})
+	if q.Session > c.settledTo(m.Final) {
+		c.settled.ReplaceOrInsert(settledSession{m.Final, q.Session})
 	}
 	return Result{Value: freed}
 }
@@ -339,8 +341,9 @@ func (c *Company) endRun(e *entry, m *message.Message, x *run, n int) (freed uin
 
 // claimFromFree applies the CLAIM that a FREE from the run's node carries: RUN7.
 func (c *Company) claimFromFree(e *entry, m *message.Message) {
-	if x, ok := c.runOf(m.Final, m.Value, m.Length); ok && m.Size <= uint64(x.end) {
-		_, _ = c.advanceRun(e, m, x, int(m.Size), x.end) // closes no blocks, so it cannot be refused
+	q := m.FreeRequest()
+	if x, ok := c.runOf(m.Final, q.Session, q.Run); ok && q.Allocated <= uint64(x.end) {
+		_, _ = c.advanceRun(e, m, x, int(q.Allocated), x.end) // closes no blocks, so it cannot be refused
 	}
 }
 

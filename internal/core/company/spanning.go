@@ -154,7 +154,7 @@ func (c *Company) outcome(e *entry, m *message.Message) Result {
 	t, ok := c.linkOf(m.Txn)
 	if !ok {
 		if _, decided := c.decided.Get(&decision{txn: m.Txn}); decided {
-			return Result{Txn: m.Txn, Value: 1}
+			return WithView(Result{Txn: m.Txn}, message.OutcomeReply{Committed: true})
 		}
 		if p, is := c.prepared.Get(&preparedTxn{txn: m.Txn}); is {
 			return *wrong("company %s has a pledge of transaction %s; ask its home, company %s", c.cfg.ID, m.Txn, p.home)
@@ -173,8 +173,7 @@ func (c *Company) outcome(e *entry, m *message.Message) Result {
 		return c.awaitName(r.at)
 	}
 	x := c.commitResult(r)
-	x.Value, x.Token = 1, c.Tag(x.Address)
-	return x
+	return WithView(x, message.OutcomeReply{Committed: true, Size: x.Size, Tag: c.Tag(x.Address)})
 }
 
 // drop applies DROP, which frees this company's part of an allocation that was freed at its home.

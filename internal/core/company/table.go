@@ -226,8 +226,7 @@ func (c *Company) judgeKey(m *message.Message, i int, x *message.Item) *Result {
 		return nil
 	}
 	r := refuse(message.Conflict, "a key that the transaction has read %s; nothing was done, read it again", is)
-	r.Value = uint64(i + 1)
-	return &r
+	return new(WithView(r, message.CheckFailure{Check: uint64(i + 1)}))
 }
 
 // resolveExisting turns each check for message.ExistingVersion into a check for the key's present version. The check of an absent
@@ -379,8 +378,8 @@ func (c *Company) checkKeyLocks(m *message.Message, x *message.Item) (refused *R
 // keyConflict returns the refusal for a request that conflicts with a key lock of p.
 func keyConflict(p *preparedTxn) *Result {
 	r := refuse(message.Conflict, "a key waits for transaction %s, which company %s decides; nothing was done, try again", p.txn, p.home)
-	r.Txn, r.Value = p.txn, uint64(p.home)
-	return &r
+	r.Txn = p.txn
+	return new(WithView(r, message.LockConflict{Home: p.home}))
 }
 
 // Renew gives all keys new versions, greater than after and than any earlier version. It is called after a restore or a recovery,

@@ -116,8 +116,8 @@ func (c *Company) beginTag(e *entry, m *message.Message, at uint32, why nametag.
 func (c *Company) awaitName(at uint32) Result {
 	x, _ := c.tags.At(at)
 	r := refuse(message.Retry, "the allocation is waiting for the directory to confirm the name %s; try again", x.Name)
-	r.Address, r.Token = c.addr(at), x.ID
-	return r
+	r.Address = c.addr(at)
+	return WithView(r, message.AllocReply{Tag: x.ID})
 }
 
 // tagStep applies TAG.
@@ -130,7 +130,7 @@ func (c *Company) tagStep(e *entry, m *message.Message) Result {
 		return c.issueTag(e, m, nametag.Naming)
 	case m.Value == message.TagAdopt:
 		return c.issueTag(e, m, nametag.Adopting)
-	case m.Length != message.GenerationOf(e.index): // a restore brings back tags that had ended
+	case m.NameStep().Generation != message.GenerationOf(e.index): // a restore brings back tags that had ended
 		return refuse(message.Stale, "company %s was restored or recovered while a name was being changed; nothing was changed; try again", c.cfg.ID)
 	case m.Value == message.TagDecide && !isTransient(m.Status):
 		c.decideNamed(e, m)
@@ -166,13 +166,13 @@ func (c *Company) issueTag(e *entry, m *message.Message, why nametag.Wait) Resul
 	case x.Name != string(m.Data):
 		return refuse(message.Taken, "%s already has the name %s; run `name rm %s` first", start, x.Name, x.Name)
 	default:
-		return Result{Address: start, Token: x.ID}
+		return WithView(Result{Address: start}, message.AllocReply{Tag: x.ID})
 	}
 }
 
 // endTag removes a name at a user's request.
 func (c *Company) endTag(m *message.Message) Result {
-	switch c.TagState(message.Name{Address: m.Address, Tag: m.Token}) {
+	switch c.TagState(message.Name{Address: m.Address, Tag: m.NameStep().Tag}) {
 	case message.TagEnded:
 		return refuse(message.NotAllocated, "name %s does not exist; run `name ls` to list the names", message.Quote(string(m.Data)))
 	case message.TagLive:
@@ -185,7 +185,7 @@ func (c *Company) endTag(m *message.Message) Result {
 // decideNamed confirms a pending tag, or rejects it with the status and text of m (TAG3). Only the first decision counts.
 func (c *Company) decideNamed(e *entry, m *message.Message) {
 	p, ok := c.tags.PendingAt(c.at(m.Address))
-	if !ok || p.ID != m.Token {
+	if !ok || p.ID != m.NameStep().Tag {
 		return
 	}
 	answer := Result{Code: m.Status, Text: m.Text}
@@ -205,7 +205,8 @@ func (c *Company) decideNamed(e *entry, m *message.Message) {
 		c.removeRecord(r)
 		e.Changed = append(e.Changed, c.addr(r.at))
 	}
-	answer.Index, answer.Token = e.index, p.ID
+	answer = WithView(answer, message.AllocReply{Size: answer.Size, Tag: p.ID})
+	answer.Index = e.index
 	if w := c.clients.touch(p.Request.Client, c.clock); p.Request.Seq >= w.low && p.Request.Seq-w.low < MaxWindow {
 		c.clients.store(w, newStoredReply(c.cfg.ID, p.Request.Seq, &answer))
 	}

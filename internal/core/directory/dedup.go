@@ -157,7 +157,7 @@ func (s *State) applyOnce(index uint64, m *message.Message, apply func() company
 	case s.dedup.evicted.Refuses(m.Attempt, s.dedup.evicted.Replies, s.dedup.Clock):
 		return company.Result{Code: message.TooOld, Index: index, Text: evicted.Refusal}
 	case m.Op == message.RECORD && m.Value == message.RecordQuery:
-		return company.Result{Index: index, Length: 1}
+		return company.WithView(company.Result{Index: index}, message.RecordReply{Absent: true})
 	case m.Op == message.RECORD:
 		r, b = record(s.d, m)
 	default:
@@ -184,11 +184,12 @@ func (s *State) RetryWindows() (replies, keys uint64, ok bool) {
 
 // record returns the reply that a RECORD asks to store, and what it depends on.
 func record(d *message.Directory, m *message.Message) (r company.Result, b basis) {
-	switch code := message.Code(m.Size); m.Value {
+	q := m.RecordRequest()
+	switch code := message.Code(q.Subject); q.Step {
 	case message.RecordResult:
 		return company.Result{Data: m.Data}, b
 	case message.RecordRefusal:
-		if uint64(code) != m.Size || !code.Valid() || code == message.Done || len(m.Data) > message.MaxText || !utf8.Valid(m.Data) {
+		if uint64(code) != q.Subject || !code.Valid() || code == message.Done || len(m.Data) > message.MaxText || !utf8.Valid(m.Data) {
 			return refuse(message.InvalidArgument, "a recorded refusal needs an error code and a UTF-8 text of at most %d bytes", message.MaxText), b
 		}
 		return company.Result{Code: code, Text: string(m.Data)}, b
@@ -199,10 +200,10 @@ func record(d *message.Directory, m *message.Message) (r company.Result, b basis
 		}
 		return r, b
 	case message.RecordLookup:
-		if m.Size == 0 || m.Size >= uint64(len(d.Companies)) {
-			return refuse(message.InvalidArgument, "a recorded lookup names company %d, but the heap has companies 1 to %d", m.Size, len(d.Companies)-1), b
+		if q.Subject == 0 || q.Subject >= uint64(len(d.Companies)) {
+			return refuse(message.InvalidArgument, "a recorded lookup names company %d, but the heap has companies 1 to %d", q.Subject, len(d.Companies)-1), b
 		}
-		return company.Result{Data: m.Data}, basis{message.CompanyID(m.Size), message.CompanyID(m.Size), m.Length}
+		return company.Result{Data: m.Data}, basis{message.CompanyID(q.Subject), message.CompanyID(q.Subject), q.Generation}
 	}
-	return refuse(message.InvalidArgument, "RECORD has no step %d", m.Value), b
+	return refuse(message.InvalidArgument, "RECORD has no step %d", q.Step), b
 }

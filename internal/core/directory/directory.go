@@ -96,13 +96,14 @@ func change(d *message.Directory, m *message.Message) company.Result {
 	case message.TERM:
 		return company.Result{}
 	case message.REGCHANGE:
-		if m.Value == 1 && m.Size != d.Epoch {
-			return refuse(message.Stale, "the directory changed from epoch %d to %d after this register move was planned; plan it again", m.Size, d.Epoch) // DIRECTORY6
+		q := m.RegChangeRequest()
+		if q.Planned && q.Epoch != d.Epoch {
+			return refuse(message.Stale, "the directory changed from epoch %d to %d after this register move was planned; plan it again", q.Epoch, d.Epoch) // DIRECTORY6
 		}
-		if m.Value == 1 {
+		if q.Planned {
 			return beginRegisterChange(d, m.Data, true, 0)
 		}
-		return beginRegisterChange(d, m.Data, false, m.Size)
+		return beginRegisterChange(d, m.Data, false, q.Epoch)
 	case message.REGDONE:
 		return finishRegisterChange(d, m.Value)
 	case message.REGKEY:
@@ -132,14 +133,14 @@ func change(d *message.Directory, m *message.Message) company.Result {
 	case message.FORGET:
 		return removeSnapshot(d, string(m.Data))
 	case message.RESTORE:
-		if m.Value == 1 { // only raise the epoch, which invalidates changes that were planned earlier
+		if m.Value == message.RestoreCancel { // only raise the epoch, which invalidates changes that were planned earlier
 			return company.Result{}
 		}
 		return restore(d, m.Data)
 	case message.SCHEDULE:
 		return setSchedule(d, m.Data)
 	case message.MASTER:
-		return setMaster(d, m.Value, m.Size == 1)
+		return setMaster(d, m.MasterRequest().Node, m.MasterRequest().Clear)
 	case message.TABLEADD:
 		return addTable(d, m.Data)
 	case message.TABLEDROP:

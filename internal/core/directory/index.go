@@ -102,7 +102,7 @@ func hasSpace(d message.Directory) bool {
 func (s *State) reindex(before *message.Directory, m *message.Message) {
 	switch {
 	case !HasTags(s.d):
-	case !HasTags(before), m.Op == message.RESTORE && m.Value != 1:
+	case !HasTags(before), m.Op == message.RESTORE && m.Value != message.RestoreCancel:
 		s.names = newNameIndex(s.d.Names)
 	case m.Op == message.RECOVER: // the survivor may have lost the latest changes, so its names are loaded again
 		var lost []message.Name
@@ -131,10 +131,8 @@ func (s *State) readNames(m *message.Message) *message.Message {
 		return m.Fail(message.Errorf(message.InvalidArgument, "NAMES requested %d entries, but the number must be between 1 and %d", m.Value, message.MaxNameBatch))
 	}
 	a := m.Answer(message.Done, "")
-	a.Data, a.Token = message.EncodeNames(s.names.list(string(m.Data), int(m.Value))), s.d.Generations()
-	if s.d.Reindexing() {
-		a.Length = 1
-	}
+	a.Data = message.EncodeNames(s.names.list(string(m.Data), int(m.Value)))
+	message.Set(a, message.NamesReply{Generations: s.d.Generations(), Reindexing: s.d.Reindexing()})
 	return a
 }
 

@@ -106,7 +106,7 @@ func restorePlacements(d *message.Directory) company.Result {
 
 // dropsSlotMaps refuses a snapshot or a restore from a client that predates slot maps, and so has left them out (DIRECTORY21).
 func dropsSlotMaps(d *message.Directory, m *message.Message) company.Result {
-	copiesTables := m.Op == message.KEEP || m.Op == message.RESTORE && m.Value == 0
+	copiesTables := m.Op == message.KEEP || m.Op == message.RESTORE && m.Value == message.RestoreApply
 	if !copiesTables || !d.KeysMoved || m.Size == message.KnowsSlots {
 		return company.Result{}
 	}

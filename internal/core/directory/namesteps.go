@@ -34,7 +34,7 @@ func (s *State) nameStep(m *message.Message) company.Result {
 
 // outdated refuses a step that describes another generation of a company (DIRECTORY12).
 func (s *State) outdated(id message.CompanyID, m *message.Message) company.Result {
-	if c := s.d.Company(id); c != nil && c.Generation != m.Length {
+	if c := s.d.Company(id); c != nil && c.Generation != m.NameStep().Generation {
 		return refuse(message.Stale, "company %s was restored or recovered while a name was being changed; nothing was changed; try again", id)
 	}
 	return company.Result{}
@@ -182,7 +182,7 @@ func (s *State) load(report message.NameReport) (r company.Result) {
 
 // dropsNames refuses a snapshot or a restore from a client that predates the index, and so has recorded only the listed names (DIRECTORY22).
 func dropsNames(d *message.Directory, m *message.Message) company.Result {
-	recordsNames := m.Op == message.KEEP || m.Op == message.RESTORE && m.Value == 0 // a restore brings its undo snapshot
+	recordsNames := m.Op == message.KEEP || m.Op == message.RESTORE && m.Value == message.RestoreApply // a restore brings its undo snapshot
 	if !recordsNames || m.Size == message.KnowsIndex || !d.MoreNames && !d.Reindexing() {
 		return company.Result{}
 	}

@@ -31,47 +31,47 @@ func (s Source) read(buffer []byte, e Entry) []byte {
 	return value
 }
 
-// Scan fills in a, the reply to the SCAN m of the range x. The reply's Value is the number of keys, and its Length is a
-// message.ScanLength. stop is where the reply ends, or nil if it covers the range.
+// Scan fills in a, the reply to the SCAN m of the range x. stop is where the reply ends, or nil if it covers the range.
 func Scan(s Source, m *message.Message, x *message.Item, a *message.Message) (stop []byte) {
 	mode := message.ScanMode(m.Value)
 	if mode > message.ScanCount { // of a newer client, which sees from the reply that this node does not know it
 		mode = message.ScanPlain
 	}
+	var count uint64
 	if mode == message.ScanCount {
 		t := tally(s.Range, x)
-		a.Value, a.Data, stop = t.Count, message.AppendTally(nil, t), t.Next
+		count, a.Data, stop = t.Count, message.AppendTally(nil, t), t.Next
 	} else {
-		stop = s.listRows(a, x, mode, m.Size)
+		count, stop = s.listRows(a, x, mode, m.Size)
 	}
-	a.Size, a.Length = uint64(len(a.Data)), message.ScanLength(mode, stop != nil)
+	message.Set(a, message.ScanPage{Mode: mode, More: stop != nil, Count: count, RowBytes: uint64(len(a.Data)), NowMS: a.ScanPage().NowMS})
 	return stop
 }
 
 // listRows fills a reply with rows. The first value may exceed scanBytes, because it could not be listed otherwise. A second row
 // always follows it, so that the client learns the next key.
-func (s Source) listRows(a *message.Message, x *message.Item, mode message.ScanMode, budget uint64) (stop []byte) {
+func (s Source) listRows(a *message.Message, x *message.Item, mode message.ScanMode, budget uint64) (count uint64, stop []byte) {
 	var value []byte
 	last := bytes.Clone(x.Key)
 	s.Range(x.Key, x.Last, func(key []byte, e Entry) bool {
-		if a.Value == x.Size || a.Value > 1 && len(a.Data) > scanBytes {
+		if count == x.Size || count > 1 && len(a.Data) > scanBytes {
 			stop = after(last)
 			return false
 		}
 		r := e.Row(key)
 		switch {
 		case mode != message.ScanValues || r.Size == 0:
-		case r.Size > budget || a.Value > 0 && uint64(len(a.Data))+r.Size > scanBytes:
+		case r.Size > budget || count > 0 && uint64(len(a.Data))+r.Size > scanBytes:
 			stop = after(key)
 		default:
 			value, budget = s.read(value, e), budget-r.Size
 			r.Value = value
 		}
 		a.Data, last = message.AppendScanRow(a.Data, mode, &r), append(last[:0], key...)
-		a.Value++
+		count++
 		return stop == nil
 	})
-	return stop
+	return count, stop
 }
 
 // Digest returns what a CheckKeys item must have as its Data.

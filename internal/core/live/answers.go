@@ -115,7 +115,7 @@ func (s *Set) Repeat(m *message.Message, x *message.Item, first company.LiveAnsw
 	a := m.Answer(first.Code, first.Text)
 	a.Value, a.Length, a.Size, a.Index = first.Value, first.Length, first.Size, s.clock
 	if d := s.docs[string(x.Key)]; x.Kind == message.EditKey && first.Code == message.Done {
-		a.Data = company.RepeatedReport(first.Size, d.value, d.version, x.Data)
+		a.Data = company.RepeatedReport(a.ChangeReply(), d.value, d.version, x.Data)
 	}
 	return Step{Answer: a}
 }

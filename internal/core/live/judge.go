@@ -56,9 +56,11 @@ func (s *Set) Plan(m *message.Message, items []message.Item, at int, version fun
 	var mergeErr error
 	done := func(version uint64) Step {
 		a := m.Answer(message.Done, "")
-		if a.Value, a.Length, a.Data, a.Index = 1, version, report, s.clock; report != nil {
-			a.Size = company.KeptHash(report)
+		reply := message.ChangeReply{Applied: true, Version: version}
+		if a.Data, a.Index = report, s.clock; report != nil {
+			reply.HasHash, reply.Hash = true, document.ReportHash(report)
 		}
+		message.Set(a, reply)
 		step.Answer = a
 		return step
 	}
@@ -83,7 +85,8 @@ func (s *Set) Plan(m *message.Message, items []message.Item, at int, version fun
 		}
 		if is != y.Value && (y.Value != message.ExistingVersion || is == 0) {
 			a := m.Answer(message.Conflict, "a key was modified after the transaction read it; nothing was changed; read it again")
-			a.Value, a.Index = uint64(i+1), s.clock
+			a.Index = s.clock
+			message.Set(a, message.CheckFailure{Check: uint64(i + 1)})
 			return refuse(a)
 		}
 	}
@@ -136,7 +139,8 @@ func (s *Set) Look(m *message.Message, items []message.Item, version func(key []
 		}
 		if is != items[i].Value {
 			a := m.Answer(message.Conflict, "a key was modified after it was read; read it again")
-			a.Value, a.Index = uint64(i+1), s.clock
+			a.Index = s.clock
+			message.Set(a, message.CheckFailure{Check: uint64(i + 1)})
 			return a
 		}
 	}

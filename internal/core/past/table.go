@@ -76,9 +76,9 @@ func (h *Heap) Keys(id message.CompanyID, from, before []byte, limit uint64) (ro
 	if err != nil {
 		return nil, false, err
 	}
-	mode, more := message.ScanReply(a)
-	rows, err = message.ParseScanRows(mode, a.Data)
-	return rows, more, err
+	page := a.ScanPage()
+	rows, err = message.ParseScanRows(page.Mode, a.Data)
+	return rows, page.More, err
 }
 
 // Scan answers a SCAN from the state that a company had. A reply to message.ScanValues includes the values.
@@ -89,7 +89,7 @@ func (h *Heap) Scan(id message.CompanyID, m *message.Message) (*message.Message,
 	}
 	items, _ := message.ParseItems(m.Data) // Precheck has found exactly one
 	a := new(company.Result).Answer(m)
-	a.Token = uint64(h.Record.TakenMS) // the time left counts from then
+	message.Set(a, message.ScanPage{NowMS: uint64(h.Record.TakenMS)}) // the time left counts from then
 	var errKeys, errValues error
 	keytree.Scan(keytree.Source{
 		Range: func(from, before []byte, f func([]byte, keytree.Entry) bool) {

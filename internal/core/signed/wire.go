@@ -24,7 +24,8 @@ const maxBase = 2 * MaxReplicas
 func (q *Request) Message() *message.Message {
 	m := message.New(q.Op)
 	m.SetRegister(q.Register)
-	m.Term, m.Size, m.Data = q.Epoch, q.Most, append(make([]byte, 0, 1024+len(q.Record.Value)), q.Nonce[:]...)
+	m.SetReplica(q.Epoch, 0)
+	m.Size, m.Data = q.Most, append(make([]byte, 0, 1024+len(q.Record.Value)), q.Nonce[:]...)
 	switch q.Op {
 	case message.REGPERMIT:
 		m.Data = q.Write.append(m.Data)
@@ -40,7 +41,7 @@ func (q *Request) Message() *message.Message {
 // ParseRequest is the inverse of Message. The record's value aliases m.Data.
 func ParseRequest(m *message.Message) (Request, error) {
 	r := reader{rest: m.Data}
-	q := Request{Op: m.Op, Register: m.Register(), Epoch: m.Term, Most: m.Size, Nonce: r.nonce()}
+	q := Request{Op: m.Op, Register: m.Register(), Epoch: m.RegisterEpoch(), Most: m.Size, Nonce: r.nonce()}
 	switch m.Op {
 	case message.REGPERMIT:
 		q.Write = r.statement()

@@ -121,7 +121,7 @@ func (b *batch) advance(x entry, before Position) entry {
 // plan asks the source where the next batch ends.
 func (b *batch) plan(x entry, from, limit Position) (Position, error) {
 	m := message.New(message.OUTBOUND)
-	m.Value, m.Size = b.maxKeys, b.maxBytes
+	message.Set(m, message.OutboundRequest{MaxKeys: b.maxKeys, MaxBytes: b.maxBytes})
 	m.Data = appendRanges(b.replace(b.source, b.known.with(b.move, b.advance(x, limit)), 0), b.prefix, from, limit)
 	a, err := b.call(b.source.id, m)
 	switch {
@@ -175,15 +175,15 @@ func (b *batch) commit(txn message.Txn, next *Record) error {
 	if err != nil {
 		return err
 	}
-	m := message.New(message.CHANGE)
+	fetched, m := a.OutboundReply(), message.New(message.CHANGE)
 	m.Txn, m.Index, m.Blocks = txn, b.target.index, []message.Block{{Company: b.source.id}}
 	// The record's version raises the target's counter above every version that the source has used (SLOTS3).
-	m.Data = b.replace(b.target, next, max(a.Length, b.target.version+1))
+	m.Data = b.replace(b.target, next, max(fetched.Newest, b.target.version+1))
 	if b.source.marker == MarkerReadOnly && b.target.marker == 0 {
 		m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.SetKey, Key: MarkerKey(b.prefix), Value: MarkerReadOnly})
 	}
 	m.Data = append(m.Data, a.Data...)
-	b.keys, b.bytes = a.Value, a.Size
+	b.keys, b.bytes = fetched.Keys, fetched.Bytes
 	_, err = b.call(b.target.id, m)
 	if message.CodeOf(err) == message.OutOfMemory {
 		return message.Errorf(message.OutOfMemory, "cannot move more keys of %s: company %s is full; free some space in it (`companies` shows its usage)", b.Table.Name, b.target.id)

@@ -214,7 +214,7 @@ func (mv *Mover) read(c message.CompanyID) (side, error) {
 		return s, err
 	}
 	s.index = max(a.Index, 1) // a CHANGE with index 0 would be accepted in any generation
-	if s.version = a.Length; s.version != 0 {
+	if s.version = a.GetReply().Version; s.version != 0 {
 		if s.record, err = Parse(a.Data); err != nil || s.record.Layout != LayoutOf(mv.Table) {
 			return s, errRecord
 		}
@@ -222,8 +222,8 @@ func (mv *Mover) read(c message.CompanyID) (side, error) {
 	if a, err = mv.get(c, MarkerKey(mv.prefix)); err != nil {
 		return s, err
 	}
-	if s.markerVersion = a.Length; s.markerVersion != 0 {
-		s.marker = a.Value
+	if s.markerVersion = a.GetReply().Version; s.markerVersion != 0 {
+		s.marker = a.GetReply().Type
 	}
 	if s.marker == MarkerDropped {
 		return s, mv.dropped()

@@ -77,9 +77,9 @@ func (t *Tree) Sums(id message.CompanyID, level uint64) message.Sums {
 	out := message.Sums{Company: id, Index: t.index, Root: hex.EncodeToString(t.root[:]), State: hex.EncodeToString(t.state[:])}
 	for _, p := range t.parts {
 		switch {
-		case level == 1:
+		case level == message.VerifyParts:
 			out.Parts = append(out.Parts, message.Sum{Number: p.number, Sum: hex.EncodeToString(p.sum[:])})
-		case level == 2+p.number:
+		case level == message.VerifyPages+p.number:
 			for _, l := range p.pages {
 				out.Parts = append(out.Parts, message.Sum{Number: l.number, Sum: hex.EncodeToString(l.sum[:])})
 			}

@@ -140,7 +140,7 @@ func (c *client) cell(x *cell, r record, timeout int64) {
 	case opWrite:
 		m.Data = binary.LittleEndian.AppendUint64(nil, r.in)
 	case opSwap:
-		m.Size, m.Value = r.old, r.in
+		message.Set(m, message.CASRequest{Old: r.old, New: r.in})
 	case opAdd:
 		m.Size, m.Value = 0, r.in
 	}
@@ -169,7 +169,7 @@ func (c *client) cell(x *cell, r record, timeout int64) {
 		case a.Status != message.Done:
 			w.fail("SIM9", x.name, "%s tried to %s and got %s: %s", c.name, r.what(), a.Status, a.Text)
 		default:
-			r.ret, r.out, r.yes = w.stamp(), a.Value, a.Size != 0
+			r.ret, r.out, r.yes = w.stamp(), a.WordReply().Old, a.WordReply().Changed
 			if r.kind == opRead {
 				r.out = decodeWord(a.Data)
 			}

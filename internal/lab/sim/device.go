@@ -173,7 +173,7 @@ func (v *device) send() {
 			w.fail("SIM9", aboutDocument, "cannot parse the reply to edit %s of %s: %v", e.ID, v.name, err)
 			return
 		}
-		v.answered(id, e.ID, a.Length, r)
+		v.answered(id, e.ID, a.ChangeReply().Version, r)
 	})
 }
 
@@ -223,7 +223,7 @@ func (v *device) recoverReply(id, as string) {
 			return
 		}
 		v.doc.edits[as].unseen = nil
-		v.answered(id, as, a.Length, &document.Report{Hash: document.Hash(&s.Document), Repeated: true})
+		v.answered(id, as, a.ChangeReply().Version, &document.Report{Hash: document.Hash(&s.Document), Repeated: true})
 	})
 }
 
@@ -324,10 +324,10 @@ func (v *device) read(c *watch.Copy) {
 		case a == nil:
 		case a.Status != message.Done:
 			v.doc.w.fail("SIM9", aboutDocument, "%s read the document and got %s: %s", v.name, a.Status, a.Text)
-		case a.Length == 0:
-			s = watch.Missing(a.Index, a.Value)
+		case a.GetReply().Version == 0:
+			s = watch.Missing(a.Index, a.GetReply().Newest)
 		default:
-			s, _ = watch.Read(a.Length, a.Data)
+			s, _ = watch.Read(a.GetReply().Version, a.Data)
 		}
 		switch {
 		case v.s != q || v.doc.w.failure != nil:

@@ -99,10 +99,10 @@ func (c *client) useEdits() {
 			} else {
 				n.inserted = applied
 			}
-			if a.Length <= seen {
-				w.fail("SIM16", aboutEdits, "edit %s created version %d, but a client had already seen version %d before the edit began", e.ID, a.Length, seen)
+			if a.ChangeReply().Version <= seen {
+				w.fail("SIM16", aboutEdits, "edit %s created version %d, but a client had already seen version %d before the edit began", e.ID, a.ChangeReply().Version, seen)
 			}
-			p.version = max(p.version, a.Length)
+			p.version = max(p.version, a.ChangeReply().Version)
 			w.count(statEdit)
 		}
 		end()
@@ -149,7 +149,7 @@ func (w *world) checkEdits(c *client) {
 
 func (w *world) checkEditedDoc(p *editedDoc, a *message.Message) {
 	there := map[string]bool{}
-	if a.Length > 0 {
+	if a.GetReply().Version > 0 {
 		s, err := document.ParseStored(a.Data[:a.Size])
 		if err != nil {
 			w.fail("SIM16", aboutEdits, "cannot read the document in company %s: %v", p.company, err)

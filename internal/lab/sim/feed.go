@@ -75,9 +75,10 @@ func (o *owner) acknowledgeEdit(q *request) {
 	m := message.New(message.GET)
 	m.Data = items[at].Key
 	is := o.heap.Read(m)
-	if _, report, err := document.Merge(is.Data, is.Length, items[at].Data); err == nil {
+	if _, report, err := document.Merge(is.Data, is.GetReply().Version, items[at].Data); err == nil {
 		a := q.m.Answer(message.Done, "")
-		a.Length, a.Data = is.Length+1, report
+		a.Data = report
+		message.Set(a, message.ChangeReply{Version: is.GetReply().Version + 1})
 		q.reply(a)
 		q.reply = func(*message.Message) {}
 	}

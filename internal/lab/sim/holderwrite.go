@@ -124,11 +124,11 @@ func resultBytes(m, a *message.Message) []byte {
 	case m.Op == message.WRITE:
 		return m.Data
 	case m.Op == message.ADD:
-		return binary.LittleEndian.AppendUint64(nil, a.Value+m.Value)
-	case a.Size == 1:
-		return binary.LittleEndian.AppendUint64(nil, m.Value)
+		return binary.LittleEndian.AppendUint64(nil, a.WordReply().Old+m.Value)
+	case a.WordReply().Changed:
+		return binary.LittleEndian.AppendUint64(nil, m.CASRequest().New)
 	}
-	return binary.LittleEndian.AppendUint64(nil, a.Value)
+	return binary.LittleEndian.AppendUint64(nil, a.WordReply().Old)
 }
 
 // flush writes pieces back, and tells end whether all succeeded.

@@ -38,9 +38,9 @@ func (c *call) askHomes(from message.NodeID, a *message.Message, doubts []messag
 		case c.finished:
 		case said == nil:
 			again()
-		case said.Value == 1:
+		case said.LookReply().State == message.TxnCommitted:
 			c.s.sendAll(message.COMMITPREPARED, m.Txn, []message.CompanyID{c.company}, max(c.until-w.now, 1), func(bool) { again() })
-		case said.Value == 2 && w.cfg.planted != noRereadAfterFinish:
+		case said.LookReply().State == message.TxnEnded && w.cfg.planted != noRereadAfterFinish:
 			c.ended = append(c.ended, m.Txn)
 			again()
 		default:

@@ -83,7 +83,7 @@ func (m *mallocCall) next() {
 			m.unknown = m.unknown || sent
 			m.finish(nil)
 		case a.Status == message.OutOfMemory:
-			m.c.freeSpace[to] = a.Value
+			m.c.freeSpace[to] = a.AllocReply().Largest
 			m.next()
 		case a.Status == message.Done:
 			m.c.debit(to, m.size)
@@ -142,7 +142,7 @@ func (m *mallocCall) reserve(i int) {
 	m.s.do(b.Company, q, m.timeout(), func(a *message.Message, _ bool) {
 		if a == nil || a.Status != message.Done {
 			if a != nil && a.Status == message.OutOfMemory {
-				m.c.freeSpace[b.Company] = a.Value
+				m.c.freeSpace[b.Company] = a.AllocReply().Largest
 				m.retry = true
 			}
 			m.abort()
@@ -162,7 +162,7 @@ func (m *mallocCall) commit() {
 		case a != nil && a.Status == message.Done:
 			m.confirm(a)
 		case a != nil && a.Status == message.OutOfMemory:
-			m.c.freeSpace[home.Company] = a.Value
+			m.c.freeSpace[home.Company] = a.AllocReply().Largest
 			m.retry = true
 			m.abort()
 		case a != nil && a.Status != message.Aborted: // an owner may have aborted a slow transaction
@@ -181,7 +181,7 @@ func (m *mallocCall) abort() {
 		switch {
 		case a == nil || a.Status != message.Done:
 			m.unknown = true // the owners will resolve it
-		case a.Value == 1 && m.c.w.cfg.planted != abortCommitted:
+		case a.OutcomeReply().Committed && m.c.w.cfg.planted != abortCommitted:
 			m.confirm(a)
 			return
 		default:

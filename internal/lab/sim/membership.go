@@ -142,7 +142,8 @@ func (n *node) proposeChange(o *owner) {
 	case message.GONE:
 		m.Value = uint64(c.Node)
 	case message.REGCHANGE:
-		m.Data, m.Value, m.Size = message.JSON(c.Nodes), 1, c.Epoch
+		m.Data = message.JSON(c.Nodes)
+		message.Set(m, message.RegChangeRequest{Planned: true, Epoch: c.Epoch})
 	}
 	if w.cfg.Tell {
 		w.say("", "node %s, which leads the directory, plans %s %s%d", n.id, c.Op, m.Data, m.Value)

@@ -34,7 +34,7 @@ func describe(m *message.Message) string {
 	case message.ADD:
 		what += fmt.Sprintf(" of %d", m.Value)
 	case message.CAS:
-		what += fmt.Sprintf(" from %d to %d", m.Size, m.Value)
+		what += fmt.Sprintf(" from %d to %d", m.CASRequest().Old, m.CASRequest().New)
 	case message.WRITE:
 		what += fmt.Sprintf(" of %d", decodeWord(m.Data))
 	case message.MALLOC, message.RESERVE, message.COMMIT:

@@ -165,7 +165,7 @@ func (d *bankTxn) read(i int) {
 }
 
 func (d *bankTxn) onRead(i int, r *message.Message) {
-	d.ops[i].saw, d.ops[i].version = decodeWord(r.Data[:8]), r.Length
+	d.ops[i].saw, d.ops[i].version = decodeWord(r.Data[:8]), r.GetReply().Version
 	if d.singleRead {
 		d.record(d.c.w.stamp())
 		d.end()
@@ -400,7 +400,7 @@ func (d *bankTxn) abort(end func(committed bool)) {
 	m := message.New(message.OUTCOME)
 	m.Txn = d.txn
 	d.s.do(d.order[0], m, 400, func(a *message.Message, _ bool) {
-		if a == nil || a.Status != message.Done || a.Value == 1 {
+		if a == nil || a.Status != message.Done || a.OutcomeReply().Committed {
 			end(a != nil && a.Status == message.Done)
 			return
 		}

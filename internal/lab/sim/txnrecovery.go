@@ -65,7 +65,7 @@ func (o *owner) recoverTxn(p *company.Pending) {
 			return
 		}
 		end := message.New(message.ABORT)
-		if planted := o.g.w.cfg.planted; a.Value == 1 && planted != abortCommitted && (planted != abortDecided || a.Address != 0) {
+		if planted := o.g.w.cfg.planted; a.OutcomeReply().Committed && planted != abortCommitted && (planted != abortDecided || a.Address != 0) {
 			end = message.New(message.CONFIRM)
 			if end.Address = a.Address; end.Address == 0 { // not an allocation
 				end.Op = message.COMMITPREPARED

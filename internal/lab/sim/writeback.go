@@ -134,8 +134,8 @@ func (g *group) onFirstApply(index uint64, b *message.Batch, a *company.Applied)
 		case message.WRITE:
 			g.onCommit(m, decodeWord(m.Data))
 		case message.CAS:
-			if r.Size == 1 {
-				g.onCommit(m, m.Value)
+			if r.View().WordReply().Changed {
+				g.onCommit(m, m.CASRequest().New)
 			}
 		}
 	}

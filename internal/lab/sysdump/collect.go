@@ -151,7 +151,8 @@ func questions(d *message.Directory, n message.NodeID) []question {
 		for _, o := range d.Companies[i].Owners {
 			if o.Node == n {
 				m := message.New(message.LOG)
-				m.Company, m.Value = d.Companies[i].ID, logLines
+				m.Company = d.Companies[i].ID
+				message.Set(m, message.LogRequest{Count: logLines})
 				all = append(all, question{fmt.Sprintf("log/company-%s.txt", d.Companies[i].ID), m, false})
 				break
 			}

@@ -131,7 +131,7 @@ func (s *Service) decided(ctx context.Context, action string) (*message.Director
 
 // remove begins a node's removal, unless it has begun, and reports its progress. The directory's planner does the rest.
 func (s *Service) remove(ctx context.Context, m *message.Message) (message.Removal, error) {
-	id, polls := message.NodeID(min(m.Value, message.MaxNodes)), m.Size == 1
+	id, polls := message.NodeID(min(m.Value, message.MaxNodes)), m.Size == message.RemovePoll
 	d, err := s.decided(ctx, "remove node "+id.String())
 	if err != nil && polls { // the removal goes on, so the client should go on waiting
 		return message.Removal{Node: id, Text: fmt.Sprintf("node %s is leaving, but the directory has no majority", id)}, nil

@@ -19,7 +19,8 @@ func (s *Service) handleFeed(m *message.Message, reply service.Reply) {
 	if r == nil {
 		return
 	}
-	if m.Length == message.LiveFeed {
+	poll := m.FeedRequest()
+	if poll.Kind == message.LiveFeed {
 		s.handleLiveFeed(r, m, reply)
 		return
 	}
@@ -27,15 +28,15 @@ func (s *Service) handleFeed(m *message.Message, reply service.Reply) {
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("FEED requires up to %d table ids of %d bytes each, but got %d bytes", message.MaxTables, message.TableID, len(m.Data))))
 		return
 	}
-	if m.Value>>message.IndexBits > r.Generation {
+	if poll.Cursor>>message.IndexBits > r.Generation {
 		reply(m.Answer(message.Stale, fmt.Sprintf("company %s has a newer generation than the replica on node %s; try another owner", m.Company, s.host.ID())))
 		return
 	}
-	q := &longPoll{host: s.host, m: m, r: r, f: s.feeds.subscribe(r), cursor: m.Value}
+	q := &longPoll{host: s.host, m: m, r: r, f: s.feeds.subscribe(r), cursor: poll.Cursor}
 	for id := range slices.Chunk(m.Data, message.TableID) {
 		q.tables = append(q.tables, string(id))
 	}
-	if m.Length == message.KeyFeed {
+	if poll.Kind == message.KeyFeed {
 		q.f.wantValues(q.tables)
 	}
 	a, more := q.try()
@@ -76,7 +77,7 @@ func (q *longPoll) try() (a *message.Message, more <-chan struct{}) {
 		defer q.f.mu.Unlock()
 		return q.response(nil, q.f.last, false), nil
 	}
-	values := q.m.Length == message.KeyFeed
+	values := q.m.FeedRequest().Kind == message.KeyFeed
 	rows, next, lost, more := q.f.collect(q.cursor, q.tables, values)
 	if lost && values { // one entry's changes may fit into a reply without their values
 		rows, next, lost, more = q.f.since(q.cursor, q.tables)
@@ -93,20 +94,19 @@ func (q *longPoll) response(rows []byte, next uint64, lost bool) *message.Messag
 		return q.m.Answer(message.Unavailable, fmt.Sprintf("company %s has not elected a leader yet, according to node %s", q.r.ID, q.host.ID()))
 	}
 	a := q.m.Answer(message.Done, "")
-	a.Data, a.Value, a.Epoch = rows, next, q.host.Directory().Epoch
-	if q.m.Length == message.KeyFeed {
-		a.Token = q.r.WallClock()
+	a.Data, a.Epoch = rows, q.host.Directory().Epoch
+	reply := message.FeedReply{Cursor: next, Gap: lost}
+	if q.m.FeedRequest().Kind == message.KeyFeed {
+		reply.NowMS = q.r.WallClock()
 	}
-	if lost {
-		a.Length = 1
-	}
+	message.Set(a, reply)
 	return a
 }
 
 // wait returns the reply at the next change. On timeout, a majority must confirm that there was none: a partitioned
 // replica would report no changes forever.
 func (q *longPoll) wait(more <-chan struct{}) *message.Message {
-	timer := time.NewTimer(min(time.Duration(min(q.m.Size, math.MaxInt32))*time.Millisecond, maxPollWait))
+	timer := time.NewTimer(min(time.Duration(min(q.m.FeedRequest().WaitMS, math.MaxInt32))*time.Millisecond, maxPollWait))
 	defer timer.Stop()
 	for waits := true; waits; {
 		select {
@@ -140,27 +140,25 @@ func (s *Service) handleLiveFeed(r *owner.Replica, m *message.Message, reply ser
 
 // serveFeed serves a FEED for live documents. It replies at the next change, or when the poll times out.
 func (c *cache) serveFeed(q *request) bool {
-	s, f := c.s, c.feed
+	s, f, poll := c.s, c.feed, q.m.FeedRequest()
 	answer := func(rows []byte, next uint64, lost bool) bool {
-		if lost || q.m.Value == 0 {
+		if lost || poll.Cursor == 0 {
 			service.View(c.r, func(x *company.Company) { rows = x.AppendGaps(slices.Clip(rows)) })
 		}
 		a := q.m.Answer(message.Done, "")
-		a.Data, a.Value, a.Epoch = rows, next, s.host.Directory().Epoch
-		if lost {
-			a.Length = 1
-		}
+		a.Data, a.Epoch = rows, s.host.Directory().Epoch
+		message.Set(a, message.FeedReply{Cursor: next, Gap: lost})
 		c.respond(q, a)
 		return true
 	}
-	if rows, first, ok := f.renewalsFor(q.m.Value); ok {
+	if rows, first, ok := f.renewalsFor(poll.Cursor); ok {
 		return answer(rows, first, true)
 	}
-	if q.m.Value == 0 {
+	if poll.Cursor == 0 {
 		return answer(nil, c.set.Clock(), false)
 	}
-	rows, next, lost, more := f.since(q.m.Value, nil)
-	if lost || len(rows) > 0 || q.m.Size == 0 {
+	rows, next, lost, more := f.since(poll.Cursor, nil)
+	if lost || len(rows) > 0 || poll.WaitMS == 0 {
 		return answer(rows, next, lost)
 	}
 	refuse := func(code message.Code, why string) bool {
@@ -172,7 +170,7 @@ func (c *cache) serveFeed(q *request) bool {
 	default:
 		return refuse(message.Busy, fmt.Sprintf("node %s has reached its limit of %d pending change feed requests", s.host.ID(), maxPolls))
 	}
-	wait := min(time.Duration(min(q.m.Size, 1<<20))*time.Millisecond, maxPollWait)
+	wait := min(time.Duration(min(poll.WaitMS, 1<<20))*time.Millisecond, maxPollWait)
 	started := s.host.Go(func() {
 		defer func() { <-s.feeds.slots }()
 		ctx, cancel := context.WithTimeout(s.host.Context(), wait)
@@ -182,7 +180,7 @@ func (c *cache) serveFeed(q *request) bool {
 		case <-ctx.Done():
 		}
 		last := *q.m
-		last.Size = 0
+		message.Set(&last, message.FeedRequest{Kind: poll.Kind, Cursor: poll.Cursor}) // without waiting again
 		c.serve(&request{m: &last, reply: q.reply, fromMemory: q.fromMemory})
 	})
 	if !started {

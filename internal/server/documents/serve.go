@@ -124,9 +124,11 @@ func (c *cache) serveGet(q *request) bool {
 			return false
 		}
 		version, value, _ := c.set.Get(q.m.Data)
-		if a.Value = c.set.Clock(); version != 0 {
-			a.Value, a.Length, a.Size, a.Data = 1, version, uint64(len(value)), value
+		got := message.GetReply{Newest: c.set.Clock()}
+		if version != 0 {
+			got, a.Data = message.GetReply{Version: version, Type: 1, Size: uint64(len(value))}, value
 		}
+		message.Set(a, got)
 	} else {
 		service.View(c.r, func(x *company.Company) { a = x.Read(q.m) })
 	}
@@ -136,7 +138,9 @@ func (c *cache) serveGet(q *request) bool {
 	}
 	// A mover reads the company's generation from the index of the placement record. Versions may come from another company's.
 	if !slots.IsRecord(q.m.Data) {
-		a.Index, a.Token = c.set.Clock(), 1
+		got := a.GetReply()
+		a.Index, got.Live = c.set.Clock(), true
+		message.Set(a, got)
 	}
 	c.respond(q, a)
 	return true
@@ -160,6 +164,7 @@ func (c *cache) serveLook(q *request) bool {
 // many as fit.
 func (c *cache) serveRefresh(q *request) bool {
 	a := q.m.Answer(message.Done, "")
+	var examined uint64
 	room := int(min(q.m.Size, message.MaxData))
 	for i := range q.items {
 		x, row := &q.items[i], message.RefreshRow{Item: uint64(i)}
@@ -176,13 +181,14 @@ func (c *cache) serveRefresh(q *request) bool {
 			}
 			a.Data = with
 		}
-		a.Value++
+		examined++
 	}
 	if !c.r.HoldsLease() {
 		c.afterUnlock(func() { c.confirmLeadership(q) })
 		return true
 	}
-	a.Index, a.Length, a.Token = c.set.Clock(), c.set.Clock(), 1
+	a.Index = c.set.Clock()
+	message.Set(a, message.RefreshReply{Examined: examined, Newest: a.Index, Live: true})
 	c.respond(q, a)
 	return true
 }

@@ -104,7 +104,7 @@ func (s *Service) Shutdown(ctx context.Context) {
 // peerShuttingDown asks another node whether it is shutting down.
 func (s *Service) peerShuttingDown(ctx context.Context, node message.NodeID) (bool, error) {
 	m := message.New(message.TEST)
-	m.Size = 1
+	message.Set(m, message.PingRequest{AskShutdown: true})
 	a, err := s.host.Heap().ForNodes.Ask(ctx, node, m)
-	return err == nil && a.Length == 1, err
+	return err == nil && a.PingReply().ShuttingDown, err
 }

@@ -33,30 +33,32 @@ func (c *cache) startWriteBack() {
 	}
 	m := message.New(message.PAGEOUT)
 	m.Company, m.Term, m.Source = c.r.ID, c.term, c.s.host.ID()
+	var q message.PageOutRequest
 	var renew []string
 	if !c.ready() && c.bypassing == 0 {
-		m.Size = versionBatch
+		q.Reserve = versionBatch
 		for id := range c.s.liveIDs() {
 			if !c.renewed[id] {
 				renew = append(renew, id)
 			}
 		}
 		if c.s.hasEarlierChange(c.r.ID, renew) {
-			m.Size, renew, c.retryAt = 0, nil, time.Now().Add(retryInterval)
+			q.Reserve, renew, c.retryAt = 0, nil, time.Now().Add(retryInterval)
 			c.s.kick()
 		}
 	}
 	if c.open && c.set.Left() < versionBatch/4 {
-		m.Size = versionBatch
+		q.Reserve = versionBatch
 	}
 	var sent int
 	m.Data, sent = c.set.NextWriteBack(maxWriteBackBytes)
-	if sent == 0 && m.Size == 0 {
+	if sent == 0 && q.Reserve == 0 {
 		return
 	}
-	if m.Token = c.set.Written(); (!c.open || len(renew) > 0) && m.Token == c.set.Clock() { // nothing is acknowledged until the reply
-		m.Token = math.MaxUint64
+	if q.Written = c.set.Written(); (!c.open || len(renew) > 0) && q.Written == c.set.Clock() { // nothing is acknowledged until the reply
+		q.Written = math.MaxUint64
 	}
+	message.Set(m, q)
 	for _, id := range renew {
 		m.Data = message.AppendFeedRow(m.Data, &message.FeedRow{Key: []byte(id)})
 	}
@@ -84,8 +86,9 @@ func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, still b
 	}
 	rows := c.set.Sent() + len(renewed)
 	lost, again := c.set.WriteBackDone(a.Data)
-	if m.Size > 0 {
-		c.set.Open(a.Value, a.Length)
+	if m.PageOutRequest().Reserve > 0 {
+		reserved := a.PageOutReply()
+		c.set.Open(reserved.After, reserved.Last)
 	}
 	for _, id := range renewed {
 		if c.renewed == nil {
@@ -99,7 +102,7 @@ func (c *cache) finishWriteBack(m, a *message.Message, renewed []string, still b
 	if !still && len(c.renewals) > 0 {
 		c.renewals = withoutVersions(c.renewals)
 	}
-	if still && m.Size > 0 && (!c.open || len(renewed) > 0) {
+	if still && m.PageOutRequest().Reserve > 0 && (!c.open || len(renewed) > 0) {
 		c.open = true
 		c.feed.restart(c.set.Clock(), c.renewals)
 		c.renewals, c.renewalsUntil = nil, time.Now().Add(renewalRetention)

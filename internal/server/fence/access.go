@@ -77,5 +77,5 @@ func covers(m *message.Message, id string, t *message.Table) bool {
 			return true
 		}
 	}
-	return len(m.Data) == 0 && (t.Pager != nil || m.Length == message.KeyFeed)
+	return len(m.Data) == 0 && (t.Pager != nil || m.FeedRequest().Kind == message.KeyFeed)
 }

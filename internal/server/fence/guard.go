@@ -81,7 +81,7 @@ func (g *Guard) Admits(r *owner.Replica, m *message.Message, reply service.Reply
 // check returns the refusal of a request, or Done.
 func (g *Guard) check(r *owner.Replica, m *message.Message) (code message.Code, why string) {
 	c := g.tables()
-	if hasFence(m) && m.Term < c.Fence() { // FENCE1
+	if hasFence(m) && m.Fence() < c.Fence() { // FENCE1
 		return message.Stale, "the heap has been restored since the client read the directory; nothing was changed"
 	}
 	if c.Fence() == 1 && !c.KeysMoved {
@@ -117,7 +117,7 @@ func hasFence(m *message.Message) bool {
 	switch m.Op {
 	case message.GET, message.SCAN, message.LOOK, message.REFRESH, message.PIN, message.CHANGE, message.PREPARE, message.BATCH, message.GATHER,
 		message.READ, message.WRITE, message.CAS, message.ADD, message.FREE, message.DUMP:
-		return m.Term != 0
+		return m.Fence() != 0
 	}
 	return false
 }

@@ -185,10 +185,10 @@ func (s *Allocator) step() time.Duration {
 	return wait
 }
 
-// newRequest returns a request that names this node and its session.
+// newRequest returns a request that names this node.
 func (s *Allocator) newRequest(op message.Op) *message.Message {
 	m := message.New(op)
-	m.Final, m.Value = s.host.ID(), s.session
+	m.Final = s.host.ID()
 	return m
 }
 
@@ -209,15 +209,15 @@ func (s *Allocator) requestRun(ctx context.Context, ask run.Ask) {
 	full := !ok
 	if ok {
 		m := s.newRequest(message.RUN)
-		m.Size, m.Length = ask.Size, ask.Count
+		message.Set(m, message.RunRequest{Session: s.session, BlockSize: ask.Size, Count: ask.Count})
 		a, err := s.forward(ctx, c, m)
 		switch {
 		case err != nil:
 		case a.Status == message.Done:
-			given = &run.Given{Company: c, Number: a.Token, End: a.Length, Pieces: a.Blocks}
+			given = &run.Given{Company: c, Number: a.RunReply().Run, End: a.RunReply().End, Pieces: a.Blocks}
 			s.runs.Add(1)
 		case a.Status == message.OutOfMemory:
-			s.host.Heap().SetFreeSpace(c, a.Value)
+			s.host.Heap().SetFreeSpace(c, a.AllocReply().Largest)
 			full = true
 		default:
 			full = true
@@ -254,13 +254,14 @@ func (s *Allocator) claimOrSettle(ctx context.Context, ask run.Ask) {
 	if ask.Kind == run.Settle {
 		m.Op = message.SETTLE
 	}
-	m.Token, m.Size, m.Length, m.Index = ask.Number, ask.Handed, ask.End, ask.Order
+	m.Index = ask.Order
+	message.Set(m, message.ClaimRequest{Session: s.session, Run: ask.Number, Allocated: ask.Handed, End: ask.End})
 	outcome, end := run.Unknown, uint64(0)
 	a, err := s.forward(ctx, ask.Company, m)
 	switch {
 	case err != nil:
 	case a.Status == message.Done:
-		outcome, end = run.Did, a.Length
+		outcome, end = run.Did, a.RunReply().End
 		s.claims.Add(1)
 	case a.Status == message.Fenced:
 		outcome = run.Fenced
@@ -341,10 +342,10 @@ func (s *Allocator) settleSession(ctx context.Context, x sessionRecord) bool {
 	for _, c := range x.companies {
 		wg.Go(func() {
 			m := s.newRequest(message.SETTLE)
-			m.Value, m.Length = x.session, 1
+			message.Set(m, message.SettleAllRequest{Session: x.session, Counted: true})
 			for _, r := range x.rows {
 				if r.Company == c {
-					m.Blocks = append(m.Blocks, message.Block{Address: message.Addr(r.Number), Size: r.Handed})
+					m.Blocks = append(m.Blocks, message.RunCount{Run: r.Number, Allocated: r.Handed}.Block())
 				}
 			}
 			if a, err := s.forward(ctx, c, m); err != nil || a.Status != message.Done {

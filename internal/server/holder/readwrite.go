@@ -272,11 +272,11 @@ func writtenBytes(m, a *message.Message) []byte {
 	case m.Op == message.WRITE:
 		return m.Data
 	case m.Op == message.ADD:
-		return binary.LittleEndian.AppendUint64(nil, a.Value+m.Value)
-	case a.Size == 1:
-		return binary.LittleEndian.AppendUint64(nil, m.Value)
+		return binary.LittleEndian.AppendUint64(nil, a.WordReply().Old+m.Value)
+	case a.WordReply().Changed:
+		return binary.LittleEndian.AppendUint64(nil, m.CASRequest().New)
 	}
-	return binary.LittleEndian.AppendUint64(nil, a.Value)
+	return binary.LittleEndian.AppendUint64(nil, a.WordReply().Old)
 }
 
 // flush writes pieces back concurrently. It reports whether all were written, and returns the ranges that were lost.
@@ -306,7 +306,7 @@ func (h *Holder) flush(ctx context.Context, pieces []cache.DirtyRange) (all bool
 func (h *Holder) writeBack(ctx context.Context, p cache.DirtyRange) cache.Outcome {
 	q := message.New(message.WRITE)
 	q.Address, q.Size, q.Data, q.Token = p.Address, uint64(len(p.Data)), p.Data, p.Token
-	q.Length = uint64(message.AcksMajority) // the write was acknowledged when absorbed, and a lease must be able to end while a replica is down
+	q.SetAcks(message.AcksMajority) // the write was acknowledged when absorbed, and a lease must be able to end while a replica is down
 	if !p.Txn.IsZero() {
 		q.Flags |= message.PartOf
 		q.Txn = p.Txn

@@ -137,9 +137,8 @@ func (s *server) read(m *message.Message) (*message.Message, error) {
 	v.used = time.Now()
 	a := m.Answer(message.Done, "")
 	rows, more := v.Rows(m.Data)
-	if a.Data, a.Size, a.Length = rows, uint64(len(rows)), 0; more {
-		a.Length = 1
-	}
+	a.Data = rows
+	message.Set(a, message.PinReadReply{RowBytes: uint64(len(rows)), More: more})
 	return a, nil
 }
 

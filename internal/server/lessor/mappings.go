@@ -265,12 +265,12 @@ func (t *companyMappings) renewResponse(p *longPoll, leads bool, now time.Time) 
 	}
 	if p.deadline.IsZero() {
 		p.deadline, x.renewed, x.version, x.programs = now.Add(longPollTimeout), now, p.renewal.Turn, p.renewal.Programs
-		if who.Node == l.Home && p.request.Length == l.Epoch {
+		if who.Node == l.Home && p.request.MapRequest().Epoch == l.Epoch {
 			l.lost = p.renewal.Lost
 		}
 	}
 	news := message.Renewed{Turn: l.version, Recalls: l.recalls}
-	if p.request.Length != l.Epoch {
+	if p.request.MapRequest().Epoch != l.Epoch {
 		news.Mapping = l.Mapping
 	} else if p.renewal.Turn == l.version && now.Before(p.deadline) {
 		return nil

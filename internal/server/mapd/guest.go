@@ -264,6 +264,6 @@ func (r request) accept() error {
 		return err
 	}
 	return r.until(askTime, func() bool {
-		return m.epoch >= a.Length && m.holder.Begun() && !slices.ContainsFunc(m.waiters, (*waiter).heals)
+		return m.epoch >= a.MapReply().Epoch && m.holder.Begun() && !slices.ContainsFunc(m.waiters, (*waiter).heals)
 	})
 }

@@ -52,7 +52,8 @@ func (m *memory) rejoin() {
 
 func (m *memory) message(op message.Op, step uint64, data []byte) *message.Message {
 	x := message.New(op)
-	x.Address, x.Token, x.Length, x.Value, x.Data = m.Address, m.Token, m.epoch, step, data
+	x.Address, x.Data = m.Address, data
+	message.Set(x, message.MapRequest{Step: step, Token: m.Token, Epoch: m.epoch})
 	return x
 }
 
@@ -223,7 +224,9 @@ func (m *memory) Step(step uint64, s message.MapStep, then func()) {
 
 func (m *memory) Save(first int, data []byte, then func()) {
 	q := m.message(message.MAP, message.MapSave, slices.Clone(data))
-	q.Size = uint64(first) * pageSize
+	save := q.MapRequest()
+	save.Offset = uint64(first) * pageSize
+	message.Set(q, save)
 	m.log(q, func([]byte) { then() })
 }
 

@@ -28,7 +28,8 @@ func Complete(ctx context.Context, c Cluster, d *message.Directory, n message.Na
 		return 0, err
 	}
 	m := message.New(message.TAG)
-	m.Value, m.Address, m.Token, m.Length, m.Status, m.Text = message.TagDecide, n.Address, n.Tag, generation, decision.Status, decision.Text // NAMING1
+	m.Address, m.Status, m.Text = n.Address, decision.Status, decision.Text
+	message.Set(m, message.NameStep{Step: message.TagDecide, Tag: n.Tag, Generation: generation}) // NAMING1
 	return decision.Value, send(ctx, c, homeOf(n), m)
 }
 
@@ -79,7 +80,8 @@ func Remove(ctx context.Context, c Cluster, request *message.Message) (*message.
 	}
 	n, generation := entries[0], selected.Value
 	m = numberedAs(request, message.TAG, message.TagEnd)
-	m.Address, m.Token, m.Length, m.Data = n.Address, n.Tag, generation, []byte(n.Name)
+	m.Address, m.Data = n.Address, []byte(n.Name)
+	message.Set(m, message.NameStep{Step: message.TagEnd, Tag: n.Tag, Generation: generation})
 	a, err := c.Forward(ctx, homeOf(n), m)
 	if err == nil && a.Status == message.Done {
 		_ = send(ctx, c, 0, entryMessage(message.NamePurge, n, generation)) // for older clients; after a failure, Sync does it
@@ -114,7 +116,8 @@ func Sync(ctx context.Context, c Cluster, report message.NameReport, generation 
 		return err
 	}
 	m := message.New(message.TAG)
-	m.Value, m.Address, m.Length, m.Data = message.TagForget, report.Names[0].Address, generation, message.EncodeNames(report.Names)
+	message.Set(m, message.NameStep{Step: message.TagForget, Generation: generation})
+	m.Address, m.Data = report.Names[0].Address, message.EncodeNames(report.Names)
 	return send(ctx, c, report.Company, m)
 }
 
@@ -130,7 +133,8 @@ func Load(ctx context.Context, c Cluster, report message.NameReport, generation 
 	duplicates, err := message.ParseNames(a.Data)
 	for _, n := range duplicates {
 		m := message.New(message.TAG)
-		m.Value, m.Address, m.Token, m.Length = message.TagEnd, n.Address, n.Tag, generation
+		m.Address = n.Address
+		message.Set(m, message.NameStep{Step: message.TagEnd, Tag: n.Tag, Generation: generation})
 		if err := send(ctx, c, report.Company, m); err != nil && message.CodeOf(err) != message.NotAllocated {
 			return err
 		}
@@ -150,7 +154,7 @@ func Adopt(ctx context.Context, c Cluster, d *message.Directory, n message.Name)
 	// The company may have had the tag before, if an older client took the snapshot that was restored. Then the entry still lacks it.
 	step := uint64(message.NamePurge)
 	if a.Status == message.Done {
-		step, n.Tag = message.NameAdopt, a.Token
+		step, n.Tag = message.NameAdopt, a.AllocReply().Tag
 	} else if !slices.Contains([]message.Code{message.NotAllocated, message.InvalidArgument, message.Taken}, a.Status) {
 		return a.Err()
 	}
@@ -177,13 +181,15 @@ func homeOf(n message.Name) message.CompanyID {
 
 func entryMessage(step uint64, n message.Name, generation uint64) *message.Message {
 	m := message.New(message.NAME)
-	m.Value, m.Data, m.Length = step, message.JSON(n), generation // NAMING3
+	m.Data = message.JSON(n)
+	message.Set(m, message.NameStep{Step: step, Generation: generation}) // NAMING3
 	return m
 }
 
 func reportMessage(step uint64, r message.NameReport, generation uint64) *message.Message {
 	m := message.New(message.NAME)
-	m.Value, m.Data, m.Length = step, message.JSON(r), generation // NAMING3
+	m.Data = message.JSON(r)
+	message.Set(m, message.NameStep{Step: step, Generation: generation}) // NAMING3
 	return m
 }
 

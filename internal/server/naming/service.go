@@ -123,9 +123,9 @@ func (s *Server) handleAllocate(m *message.Message, reply service.Reply) {
 		return
 	}
 	complete := func(a *message.Message) {
-		pending := a.Status == message.Retry && a.Token != 0 && len(a.Data) == 0 // with data, it waits for acknowledgements
+		pending := a.Status == message.Retry && a.AllocReply().Tag != 0 && len(a.Data) == 0 // with data, it waits for acknowledgements
 		if !pending || !s.spawn(m.Company, func(ctx context.Context) {
-			n := message.Name{Name: string(m.Data), Address: a.Address, Tag: a.Token}
+			n := message.Name{Name: string(m.Data), Address: a.Address, Tag: a.AllocReply().Tag}
 			if s.complete(ctx, r, n, m.Op == message.TAG && m.Value == message.TagAdopt) != nil {
 				reply(a)
 				return

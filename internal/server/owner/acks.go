@@ -79,13 +79,13 @@ func (r *Replica) needsAllAcks(m *message.Message, x *company.Result) bool {
 	case message.MALLOC, message.FREE, message.RESERVE, message.COMMIT, message.ADD, message.CHANGE, message.COMMITPREPARED:
 		return true
 	case message.WRITE:
-		return m.Length != uint64(message.AcksMajority)
+		return m.Acks() != message.AcksMajority
 	case message.BATCH:
 		return len(x.Blocks) > 0
 	case message.CAS:
-		return x.Size == 1 // the swap took place
+		return x.View().WordReply().Changed
 	case message.OUTCOME:
-		return x.Value == 1 && m.Length != uint64(message.AcksMajority)
+		return x.View().OutcomeReply().Committed && m.Acks() != message.AcksMajority
 	}
 	return false
 }

@@ -57,7 +57,7 @@ func (r *Replica) Checksums(ctx context.Context, from, level uint64, timeout tim
 		}
 	}
 	defer k.mu.Unlock()
-	if level > 0 {
+	if level != message.VerifyRoot {
 		if k.last == nil || k.last.Index() != from {
 			return message.Sums{}, message.Errorf(message.Stale, "the checksums of company %s at index %d are no longer available; request the root again", r.ID, from)
 		}

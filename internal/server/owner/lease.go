@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/core/company"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -93,7 +94,7 @@ func (r *Replica) tryInlineRead(m *message.Message) *message.Message {
 		return nil
 	}
 	a := r.machine.tryRead(m)
-	if a == nil || m.Op == message.GET && a.Token != 0 { // a key with a deadline may be overdue, which readNow checks
+	if a == nil || m.Op == message.GET && company.Deadline(a) != 0 { // a key with a deadline may be overdue, which readNow checks
 		return nil
 	}
 	left := r.leaseRemaining(h) // the lease existed before the read, so one look at the clock after it is enough

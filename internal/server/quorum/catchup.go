@@ -179,8 +179,8 @@ func (k *Server) fetchRows(ctx context.Context, member message.Member, epoch uin
 	if err != nil {
 		return nil, err
 	}
-	if epoch != 0 && (a.Index != member.Incarnation || a.Term != epoch) {
-		return nil, message.Errorf(message.Stale, "node %s listed its registers as incarnation %d in epoch %d, expected member %s in epoch %d", node, a.Index, a.Term, member, epoch)
+	if epoch != 0 && (a.Incarnation() != member.Incarnation || a.RegisterEpoch() != epoch) {
+		return nil, message.Errorf(message.Stale, "node %s listed its registers as incarnation %d in epoch %d, expected member %s in epoch %d", node, a.Incarnation(), a.RegisterEpoch(), member, epoch)
 	}
 	var rows []Row
 	if err := json.Unmarshal(a.Data, &rows); err != nil {
@@ -224,7 +224,8 @@ func (k *Server) pullRegister(ctx context.Context, peer message.Member, id messa
 func (k *Server) fetchValue(ctx context.Context, peer message.Member, id message.RegisterID, epoch uint64) (message.Tag, []byte, error) {
 	m := message.New(message.REGGET)
 	m.SetRegister(id)
-	m.Size, m.Term, m.Index = message.MaxData, epoch, peer.Incarnation
+	m.Size = message.MaxData
+	m.SetReplica(epoch, peer.Incarnation)
 	a, err := k.call(ctx, peer.Node, m)
 	if err != nil {
 		return message.Tag{}, nil, err

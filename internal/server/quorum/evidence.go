@@ -32,7 +32,7 @@ func (k *Server) handleLiars(m *message.Message, reply func(*message.Message)) {
 	defer s.mu.Unlock()
 	all := slices.DeleteFunc(slices.Clone(s.evidence), func(x signed.Evidence) bool {
 		return !slices.Contains(config.Members, x.Member) && !slices.Contains(config.Next, x.Member) ||
-			m.Value == message.LiarsForgive && uint64(x.Member.Node) == m.Size
+			m.Value == message.LiarsForgive && uint64(x.Member.Node) == m.LiarsRequest().Node
 	})
 	switch m.Value {
 	case message.LiarsList:

@@ -240,8 +240,7 @@ func (k *Server) Handle(m *message.Message, reply func(*message.Message)) {
 	case message.REGLIARS:
 		k.handleLiars(m, reply)
 	case message.REGTAG, message.REGGET:
-		k.counts.oneRound.Add(m.Seq)
-		k.counts.twoRounds.Add(m.Low)
+		k.RecordReads(m.ReadCounts())
 		k.handleGet(m, reply)
 	case message.REGPUT:
 		k.handlePut(m, reply)
@@ -265,7 +264,7 @@ func (k *Server) Handle(m *message.Message, reply func(*message.Message)) {
 func (k *Server) checkProtocol(m *message.Message) error {
 	switch m.Op {
 	case message.REGTAG, message.REGGET, message.REGPUT:
-		if k.signing != nil && (m.Op != message.REGGET || m.Term != 0) {
+		if k.signing != nil && (m.Op != message.REGGET || m.RegisterEpoch() != 0) {
 			return message.Errorf(message.Unsupported, "this cluster uses signed registers, but %s is for plain registers; use a client that supports signing", m.Op)
 		}
 	case message.REGSHOW, message.REGPERMIT, message.REGSTORE, message.REGLIARS:
@@ -289,7 +288,7 @@ func (k *Server) Reads() (one, two uint64) {
 
 // decodeRequest converts a message to a request of package register.
 func (k *Server) decodeRequest(m *message.Message) register.Request {
-	q := register.Request{To: message.Member{Node: k.cfg.Self.Node, Incarnation: m.Index}, Register: m.Register(), Epoch: m.Term, Tag: m.Tag(), Value: m.Data, MaxValueSize: m.Size}
+	q := register.Request{To: message.Member{Node: k.cfg.Self.Node, Incarnation: m.Incarnation()}, Register: m.Register(), Epoch: m.RegisterEpoch(), Tag: m.Tag(), Value: m.Data, MaxValueSize: m.Size}
 	switch m.Op {
 	case message.REGTAG:
 		q.Kind = register.GetTag
@@ -306,14 +305,15 @@ func (k *Server) encodeReply(m *message.Message, r register.Reply) *message.Mess
 	if r.Rejected {
 		k.counts.stale.Add(1)
 		a := m.Answer(message.Stale, fmt.Sprintf("node %s is in register epoch %d, as member %s", k.cfg.Self.Node, r.Epoch, k.cfg.Self))
-		a.Term = r.Epoch
+		a.SetReplica(r.Epoch, 0)
 		if r.Config != nil {
 			a.Data = message.JSON(r.Config)
 		}
 		return a
 	}
 	a := m.Answer(message.Done, "")
-	a.Term, a.Index, a.Size, a.Data = r.Epoch, k.cfg.Self.Incarnation, r.Size, r.Value
+	a.SetReplica(r.Epoch, k.cfg.Self.Incarnation)
+	a.Size, a.Data = r.Size, r.Value
 	a.SetTag(r.Tag)
 	return a
 }
@@ -321,7 +321,7 @@ func (k *Server) encodeReply(m *message.Message, r register.Reply) *message.Mess
 // handleGet serves REGTAG and REGGET from durable state. It checks the epoch both before and after the read, because the replica
 // must still serve the request's epoch when it replies.
 func (k *Server) handleGet(m *message.Message, reply func(*message.Message)) {
-	if m.Term == 0 {
+	if m.RegisterEpoch() == 0 {
 		k.handleInspect(m, reply)
 		return
 	}
@@ -431,7 +431,8 @@ func (k *Server) handleConfig(m *message.Message, reply func(*message.Message)) 
 			return
 		}
 		a := m.Answer(message.Done, "")
-		a.Term, a.Index, a.Data = config.Epoch, k.cfg.Self.Incarnation, message.JSON(config)
+		a.SetReplica(config.Epoch, k.cfg.Self.Incarnation)
+		a.Data = message.JSON(config)
 		reply(a)
 	}
 	// The configuration decides which registers are deleted, so do not accept it from a client, or from a node if nodes may lie.

@@ -41,7 +41,8 @@ func (k *Server) handleList(m *message.Message, reply func(*message.Message)) {
 		}
 	}
 	a := m.Answer(message.Done, "")
-	a.Term, a.Index, a.Data = k.Registers().Epoch, k.cfg.Self.Incarnation, message.JSON(rows)
+	a.SetReplica(k.Registers().Epoch, k.cfg.Self.Incarnation)
+	a.Data = message.JSON(rows)
 	reply(a)
 }
 

@@ -89,9 +89,9 @@ func (k *Server) fence(ctx context.Context, config message.Registers) ([]message
 			mu.Lock()
 			defer mu.Unlock()
 			if k.signing == nil { // a liar could claim a newer epoch; the directory rejects an outdated REGDONE anyway
-				newer = max(newer, a.Term)
+				newer = max(newer, a.RegisterEpoch())
 			}
-			if a.Term == config.Epoch && a.Index == member.Incarnation {
+			if a.RegisterEpoch() == config.Epoch && a.Incarnation() == member.Incarnation {
 				fenced = append(fenced, member)
 			}
 		})
@@ -229,7 +229,7 @@ func (k *Server) copyOne(ctx context.Context, id message.RegisterID, epoch uint6
 func (k *Server) callReplica(ctx context.Context, q register.Request) (register.Reply, error) {
 	m := message.New(message.REGGET)
 	m.SetRegister(q.Register)
-	m.Term, m.Index = q.Epoch, q.To.Incarnation
+	m.SetReplica(q.Epoch, q.To.Incarnation)
 	if q.Kind == register.Put {
 		m.Op, m.Data = message.REGPUT, q.Value
 		m.SetTag(q.Tag)

@@ -92,7 +92,7 @@ func (k *Server) handleSigned(m *message.Message, reply func(*message.Message)) 
 	}
 	switch m.Op {
 	case message.REGSHOW:
-		k.RecordReads(m.Seq, m.Low)
+		k.RecordReads(m.ReadCounts())
 		response, err = k.show(r, &q)
 		done(err)
 	case message.REGSTORE:

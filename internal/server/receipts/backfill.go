@@ -62,7 +62,8 @@ func (l *Ledger) fetchLeaves(to message.NodeID, g store.Gap, from int64) (all []
 	ctx, cancel := context.WithTimeout(l.host.Context(), service.QueryTimeout)
 	defer cancel()
 	m := message.New(message.LEAVES)
-	m.Company, m.Token, m.Value, m.Size = g.Company, g.Generation, uint64(from), uint64(g.To)
+	m.Company = g.Company
+	message.Set(m, message.TreeRequest{Generation: g.Generation, Size: uint64(g.To), Leaf: uint64(from)})
 	a, err := l.host.Heap().Ask(ctx, to, m)
 	if err != nil {
 		return nil, err

@@ -44,7 +44,7 @@ func (l *Ledger) handleSign(m *message.Message, reply service.Reply) {
 func (l *Ledger) sign(r *owner.Replica, m *message.Message) *message.Message {
 	index := r.Status().Applied // read first, so that the tree is at least as new as the index
 	now, _ := treeHead(r)
-	if m.Size != 0 && (now.Origin.Generation != m.Token || m.Size != uint64(now.Size)) {
+	if q := m.TreeRequest(); q.Size != 0 && (now.Origin.Generation != q.Generation || q.Size != uint64(now.Size)) {
 		c, err := l.pastCheckpoint(now, m)
 		if err != nil {
 			return m.Fail(err)
@@ -59,56 +59,59 @@ func (l *Ledger) sign(r *owner.Replica, m *message.Message) *message.Message {
 		return m.Fail(err)
 	}
 	a := m.Answer(message.Done, "")
-	a.Token, a.Size, a.Index, a.Data = now.Origin.Generation, uint64(now.Size), index, signed
+	a.Index, a.Data = index, signed
+	message.Set(a, message.SignReply{Generation: now.Origin.Generation, Size: uint64(now.Size)})
 	return a
 }
 
 // pastCheckpoint computes the checkpoint for the size and generation that a SIGN names.
 func (l *Ledger) pastCheckpoint(now chain.Checkpoint, m *message.Message) (chain.Checkpoint, error) {
-	same := now.Origin.Generation == m.Token
-	if m.Token > now.Origin.Generation || same && m.Size > uint64(now.Size) || l.empty() {
-		return now, message.Errorf(message.Missing, "company %s has %d receipts in generation %d, but the request is for a tree of %d in generation %d", m.Company, now.Size, now.Origin.Generation, m.Size, m.Token)
+	q := m.TreeRequest()
+	same := now.Origin.Generation == q.Generation
+	if q.Generation > now.Origin.Generation || same && q.Size > uint64(now.Size) || l.empty() {
+		return now, message.Errorf(message.Missing, "company %s has %d receipts in generation %d, but the request is for a tree of %d in generation %d", m.Company, now.Size, now.Origin.Generation, q.Size, q.Generation)
 	}
 	s, err := l.openStore()
 	if err != nil {
 		return now, err
 	}
-	of := store.Tree{Company: m.Company, Generation: m.Token}
-	c := chain.Checkpoint{Origin: now.Origin, Size: int64(m.Size)}
-	c.Origin.Generation, c.Origin.Company, c.Origin.Cluster = m.Token, m.Company, l.cluster
+	of := store.Tree{Company: m.Company, Generation: q.Generation}
+	c := chain.Checkpoint{Origin: now.Origin, Size: int64(q.Size)}
+	c.Origin.Generation, c.Origin.Company, c.Origin.Cluster = q.Generation, m.Company, l.cluster
 	if !same {
 		last, err := s.Size(of, 1<<62)
 		if err != nil {
 			return now, err
 		}
 		if c.Size > last {
-			return now, message.Errorf(message.Missing, "node %s has only %d receipts of generation %d of company %s, not %d", l.host.ID(), last, m.Token, m.Company, c.Size)
+			return now, message.Errorf(message.Missing, "node %s has only %d receipts of generation %d of company %s, not %d", l.host.ID(), last, q.Generation, m.Company, c.Size)
 		}
 	}
 	c.Root, err = tlog.TreeHash(c.Size, s.Hashes(of))
 	return c, err
 }
 
-// handleProve serves PROVE: a consistency proof if Length is set, and otherwise an inclusion proof followed by the leaf.
+// handleProve serves PROVE: a consistency proof if OldSize is set, and otherwise an inclusion proof followed by the leaf.
 func (l *Ledger) handleProve(m *message.Message, reply service.Reply) {
 	l.serveFromStore(m, reply, func(s *store.Ledger, of store.Tree, a *message.Message) error {
-		if m.Length > 0 {
-			if m.Length > m.Size || m.Size > 1<<62 {
-				return message.Errorf(message.InvalidArgument, "a tree with %d leaves cannot extend one with %d", m.Size, m.Length)
+		q := m.TreeRequest()
+		if q.OldSize > 0 {
+			if q.OldSize > q.Size || q.Size > 1<<62 {
+				return message.Errorf(message.InvalidArgument, "a tree with %d leaves cannot extend one with %d", q.Size, q.OldSize)
 			}
-			path, err := tlog.ProveTree(int64(m.Size), int64(m.Length), s.Hashes(of))
+			path, err := tlog.ProveTree(int64(q.Size), int64(q.OldSize), s.Hashes(of))
 			a.Data = appendHashes(nil, path)
 			a.Size = uint64(len(a.Data))
 			return err
 		}
-		if m.Value >= m.Size || m.Size > 1<<62 {
-			return message.Errorf(message.InvalidArgument, "leaf %d is out of range for a tree with %d leaves", m.Value, m.Size)
+		if q.Leaf >= q.Size || q.Size > 1<<62 {
+			return message.Errorf(message.InvalidArgument, "leaf %d is out of range for a tree with %d leaves", q.Leaf, q.Size)
 		}
-		path, err := tlog.ProveRecord(int64(m.Size), int64(m.Value), s.Hashes(of))
+		path, err := tlog.ProveRecord(int64(q.Size), int64(q.Leaf), s.Hashes(of))
 		if err != nil {
 			return err
 		}
-		text, err := s.Leaf(of, int64(m.Value))
+		text, err := s.Leaf(of, int64(q.Leaf))
 		a.Data = appendHashes(nil, path)
 		a.Size = uint64(len(a.Data))
 		a.Data = append(a.Data, text...)
@@ -126,7 +129,8 @@ func appendHashes(b []byte, all []chain.Hash) []byte {
 // handleLeaves serves LEAVES: as many leaves of a range as fit into one message.
 func (l *Ledger) handleLeaves(m *message.Message, reply service.Reply) {
 	l.serveFromStore(m, reply, func(s *store.Ledger, of store.Tree, a *message.Message) error {
-		for i := m.Value; i < m.Size && i < 1<<62; i++ {
+		q := m.TreeRequest()
+		for i := q.Leaf; i < q.Size && i < 1<<62; i++ {
 			text, err := s.Leaf(of, int64(i))
 			if err != nil && a.Value == 0 {
 				return err
@@ -152,6 +156,6 @@ func (l *Ledger) serveFromStore(m *message.Message, reply service.Reply, f func(
 			return nil, err
 		}
 		a := m.Answer(message.Done, "")
-		return a, f(s, store.Tree{Company: m.Company, Generation: m.Token}, a)
+		return a, f(s, store.Tree{Company: m.Company, Generation: m.TreeRequest().Generation}, a)
 	})
 }

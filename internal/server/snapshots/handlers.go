@@ -97,16 +97,17 @@ func (s *Service) copyOf(id string) (c message.Copy, err error) {
 
 // handleStore serves STORE, which either commits a snapshot or is a step of an upload.
 func (s *Service) handleStore(m *message.Message, reply service.Reply) {
-	if m.Value == uploadChunks || m.Value == uploadAbort {
+	q := m.StoreRequest()
+	if q.Step == message.StoreChunks || q.Step == message.StoreDiscard {
 		s.handleUpload(m, reply)
 		return
 	}
-	service.Query(s.host, m, reply, fetchTimeout, func(ctx context.Context) (any, error) { return s.commitSnapshot(ctx, m.Data, m.Token, m.Length) })
+	service.Query(s.host, m, reply, fetchTimeout, func(ctx context.Context) (any, error) { return s.commitSnapshot(ctx, m.Data, q) })
 }
 
 // commitSnapshot durably labels a snapshot with those of its companies that are stored here. It then releases the cuts
-// or the upload that token identifies. If source is not 0, node source-1 has the registers of this new snapshot.
-func (s *Service) commitSnapshot(ctx context.Context, body []byte, token, source uint64) (c message.Copy, err error) {
+// or the upload that q.Token identifies.
+func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.StoreRequest) (c message.Copy, err error) {
 	p := manifestChunk(body)
 	parts, names, err := manifestParts(body)
 	if err != nil {
@@ -118,8 +119,8 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, token, source
 	}
 	c = message.Copy{ID: p.Name().String(), Companies: []message.CompanyID{}}
 	d := st.Draft()
-	if i := slices.Index(parts, message.RegisterPart); i >= 0 && source != 0 && slices.Contains(ring.SnapshotNodes(s.host.Directory(), message.RegisterPart), s.host.ID()) {
-		from := s.host.Heap().Pieces(ctx, []message.NodeID{message.NodeID(source - 1)})
+	if i := slices.Index(parts, message.RegisterPart); i >= 0 && q.HasSource && slices.Contains(ring.SnapshotNodes(s.host.Directory(), message.RegisterPart), s.host.ID()) {
+		from := s.host.Heap().Pieces(ctx, []message.NodeID{q.Source})
 		if err := image.Copy(d, from, names[i]); err != nil { // the reply omits them, and reconcile tries again
 			s.host.Log().Warn("fetching the registers of a snapshot failed", "snapshot", c.ID[:8], "error", err)
 		}
@@ -140,14 +141,14 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, token, source
 	if err := d.Commit(snapshotPrefix+c.ID, body, roots...); err != nil {
 		return c, errors.Join(err, d.Abort())
 	}
-	if token != 0 {
+	if q.Token != 0 {
 		for _, company := range parts {
-			if _, err := st.Remove(cutID{company, token}.label()); err != nil {
+			if _, err := st.Remove(cutID{company, q.Token}.label()); err != nil {
 				return c, err
 			}
 		}
 	}
-	return c, s.closeUpload(token)
+	return c, s.closeUpload(q.Token)
 }
 
 // handleFetch serves FETCH. It returns as many of the requested chunks as fit into one reply and into fetchBudget,

@@ -31,33 +31,32 @@ type upload struct {
 }
 
 const (
-	uploadChunks, uploadAbort = 1, 2 // values of STORE
-
 	maxUploads        = 4
 	uploadIdleTimeout = 2 * time.Minute
 )
 
-// handleUpload serves a STORE of chunks. m.Size counts the chunks sent before, so a duplicate message is harmless, and
+// handleUpload serves a STORE of chunks. The request counts the chunks sent before, so a duplicate message is harmless, and
 // a node that has lost the earlier chunks refuses the message. A message without chunks is a keep-alive.
 func (s *Service) handleUpload(m *message.Message, reply service.Reply) {
 	s.host.Slow(m, reply, fetchTimeout, func(ctx context.Context) (*message.Message, error) {
-		if m.Value == uploadAbort {
-			return m.Answer(message.Done, ""), s.closeUpload(m.Token)
+		q := m.StoreRequest()
+		if q.Step == message.StoreDiscard {
+			return m.Answer(message.Done, ""), s.closeUpload(q.Token)
 		}
 		pieces, err := image.ParsePieces(m.Data)
 		if err != nil {
 			return nil, err
 		}
-		l, err := s.openUpload(m.Token, m.Size == 0)
+		l, err := s.openUpload(q.Token, q.Sent == 0)
 		if err != nil {
 			return nil, err
 		}
 		if len(pieces) == 0 {
 			return m.Answer(message.Done, ""), nil
 		}
-		added, err := s.appendChunks(ctx, l, m.Size, pieces)
+		added, err := s.appendChunks(ctx, l, q.Sent, pieces)
 		if err != nil {
-			return nil, errors.Join(err, s.closeUpload(m.Token))
+			return nil, errors.Join(err, s.closeUpload(q.Token))
 		}
 		answer := m.Answer(message.Done, "")
 		answer.Value = added

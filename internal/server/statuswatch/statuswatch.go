@@ -124,8 +124,8 @@ func (s *Server) subscribe(seen uint64) <-chan struct{} {
 }
 
 func (s *Server) handlePoll(m *message.Message, reply service.Reply) {
-	next := s.subscribe(m.Value)
-	timeout := min(time.Duration(min(m.Size, math.MaxInt32))*time.Millisecond, maxPollTime)
+	next := s.subscribe(m.PulseRequest().After)
+	timeout := min(time.Duration(min(m.PulseRequest().WaitMS, math.MaxInt32))*time.Millisecond, maxPollTime)
 	if next == nil || timeout == 0 {
 		reply(s.response(m, 0))
 		return
@@ -163,7 +163,7 @@ func (s *Server) response(m *message.Message, held time.Duration) *message.Messa
 	s.mu.Lock()
 	a.Value = s.version // STATUSWATCH2
 	for _, v := range s.votes {
-		if v.version > m.Value || m.Value > s.version { // a version from an earlier process means nothing
+		if v.version > m.PulseRequest().After || m.PulseRequest().After > s.version { // a version from an earlier process means nothing
 			out.Votes = append(out.Votes, v.Vote)
 		}
 	}
