@@ -279,7 +279,7 @@ func (j *file) handleDamage(repair bool) error {
 		}
 	}
 	for _, e := range j.docs { // a change may be missing
-		e.doc = e.doc.Do(&offline.Step{Kind: offline.Strange})
+		e.doc = e.doc.Do(&offline.Step{Kind: offline.Reset})
 	}
 	if err := os.Rename(j.path, j.path+".damaged"); err != nil {
 		return err

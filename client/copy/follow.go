@@ -183,7 +183,7 @@ func (c *Copy) setCluster(cluster string) error {
 	}
 	if old != "" {
 		for _, name := range c.Names() {
-			if err := c.step(name, false, func(*offline.Copy) (*offline.Step, error) { return &offline.Step{Kind: offline.Strange}, nil }); err != nil {
+			if err := c.step(name, false, func(*offline.Copy) (*offline.Step, error) { return &offline.Step{Kind: offline.Reset}, nil }); err != nil {
 				return err
 			}
 		}
@@ -305,7 +305,7 @@ func (c *Copy) applyEvent(e streamEvent) {
 	case "gone":
 		s.Kind = offline.Removed
 	case "fell_back":
-		s = &offline.Step{Kind: offline.Strange}
+		s = &offline.Step{Kind: offline.Reset}
 	}
 	err := c.step(e.Name, false, func(x *offline.Copy) (*offline.Step, error) {
 		if e.Kind == "fell_back" {
@@ -436,13 +436,13 @@ func (c *Copy) sendEdit(name string, x *offline.Copy) (*offline.Step, error) {
 
 // refusalStep returns the step for a permanent refusal. It returns err itself if a retry may have another result.
 func refusalStep(x *offline.Copy, err error) (*offline.Step, error) {
-	var said *message.Error
+	var refusal *message.Error
 	status := message.CodeOf(err).HTTPStatus()
 	if x.Sent.Removal && status == http.StatusPreconditionFailed {
 		return &offline.Step{Kind: offline.Refused, ID: x.Sent.ID, Code: message.Conflict}, nil
 	}
-	if !errors.As(err, &said) || status >= 499 && said.Code != message.OutOfMemory && said.Code != message.Unsupported || status == http.StatusConflict || status == http.StatusPreconditionFailed {
+	if !errors.As(err, &refusal) || status >= 499 && refusal.Code != message.OutOfMemory && refusal.Code != message.Unsupported || status == http.StatusConflict || status == http.StatusPreconditionFailed {
 		return nil, err
 	}
-	return &offline.Step{Kind: offline.Refused, ID: x.Sent.ID, Code: said.Code, Text: strings.TrimSpace(err.Error())}, nil
+	return &offline.Step{Kind: offline.Refused, ID: x.Sent.ID, Code: refusal.Code, Text: strings.TrimSpace(err.Error())}, nil
 }

@@ -115,13 +115,13 @@ func (w *Web) request(ctx context.Context, method, path string, head http.Header
 		return a, nil
 	}
 	defer a.Body.Close()
-	var said struct {
+	var decoded struct {
 		Error struct{ Code, Message string }
 	}
 	text, _ := io.ReadAll(io.LimitReader(a.Body, maxErrorSize))
 	code, known := message.Code(0), false
-	if json.Unmarshal(text, &said) == nil {
-		code, known = message.ParseCode(said.Error.Code)
+	if json.Unmarshal(text, &decoded) == nil {
+		code, known = message.ParseCode(decoded.Error.Code)
 	}
 	if !known || code == message.Done {
 		w.skip(node)
@@ -130,7 +130,7 @@ func (w *Web) request(ctx context.Context, method, path string, head http.Header
 	if code.HTTPStatus() >= 500 {
 		w.skip(node)
 	}
-	return nil, message.Errorf(code, "%s", said.Error.Message)
+	return nil, message.Errorf(code, "%s", decoded.Error.Message)
 }
 
 // get sends a request and decodes its JSON response.

@@ -129,7 +129,7 @@ func TestIndexEqualsReplay(t *testing.T) {
 					{Kind: offline.Heard, Rev: rev, Document: next}, {Kind: offline.Heard, Rev: rev / 2, Document: next}, {Kind: offline.Heard, Rev: rev},
 					{Kind: offline.Heard, Rev: rev, Document: newDocument(name).Shown().InsertID(Entry(map[string]string{"text": strings.Repeat("x", scanBuffer+dice.IntN(100)-140)}))},
 					{Kind: offline.Edited, Changes: offline.Changes(x.Shown(), next)}, {Kind: offline.Discarded}, {Kind: offline.Removed, Rev: rev},
-					{Kind: offline.Told, Rev: 9}, {Kind: offline.Strange}, nil,
+					{Kind: offline.LossSeen, Rev: 9}, {Kind: offline.Reset}, nil,
 				}[dice.IntN(10)]
 				switch {
 				case err != nil:

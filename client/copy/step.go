@@ -65,7 +65,7 @@ func (c *Copy) Look(name string) error {
 	if err := c.Watch(name); err != nil {
 		return err
 	}
-	return c.do(name, false, func(*offline.Copy) (*offline.Step, error) { return &offline.Step{Kind: offline.Told}, nil })
+	return c.do(name, false, func(*offline.Copy) (*offline.Step, error) { return &offline.Step{Kind: offline.LossSeen}, nil })
 }
 
 // put installs the new state of a document, and queues the resulting events. own means that the program made the change.
@@ -144,7 +144,7 @@ func (c *Copy) reportLosses(name string) {
 		if c.event(Event{Kind: Lost, Name: name, Loss: l}); c.ctx.Err() != nil {
 			return
 		}
-		if c.step(name, false, func(*offline.Copy) (*offline.Step, error) { return &offline.Step{Kind: offline.Told, Rev: 1}, nil }) != nil {
+		if c.step(name, false, func(*offline.Copy) (*offline.Step, error) { return &offline.Step{Kind: offline.LossSeen, Rev: 1}, nil }) != nil {
 			return // it is reported again after the next Open
 		}
 	}

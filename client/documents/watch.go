@@ -195,7 +195,7 @@ func (s *eventCache) event(e *watch.Event) DocumentEvent {
 		}
 		return x
 	}
-	if e.Kind == watch.Fell {
+	if e.Kind == watch.RolledBack {
 		return DocumentEvent{Kind: DocumentRolledBack, Name: e.Name, From: e.Before, Rev: e.After, shared: &sharedEvent{}}
 	}
 	t := s.find(eventKey{e.Kind, e.FromRev, e.Name, e.Fresh, e.Cached})

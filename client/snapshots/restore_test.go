@@ -20,15 +20,15 @@ import (
 func TestChooseFounders(t *testing.T) {
 	d := ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 5, Replicas: 3, Companies: 1, Memory: 1 << 30}, make([]string, 5))
 	owners, all := d.Company(1).OwnerNodes(), []message.NodeID{0, 1, 2, 3, 4}
-	shelf := image.NewShelf()
+	memStore := image.NewMemStore()
 	part := image.Piece{Kind: image.Bytes, Body: []byte("company 1")}
 	p := past.Piece(message.SnapshotRecord{Version: message.SnapshotVersion, Companies: []message.CompanyID{1}}, []image.Name{part.Name()})
 	for _, x := range []image.Piece{part, p} {
-		if err := shelf.Put(x.Name(), x); err != nil {
+		if err := memStore.Put(x.Name(), x); err != nil {
 			t.Fatal(err)
 		}
 	}
-	heap, err := past.Open(shelf, p.Name())
+	heap, err := past.Open(memStore, p.Name())
 	if err != nil {
 		t.Fatal(err)
 	}

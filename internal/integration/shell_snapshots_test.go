@@ -90,7 +90,7 @@ func TestShellKeepsUnambiguousNotes(t *testing.T) {
 
 func shellCheckSnapshotFile(t *testing.T, file string) {
 	t.Helper()
-	got, err := past.ReadFile(strings.NewReader(file), nil, image.NewShelf().Put)
+	got, err := past.ReadFile(strings.NewReader(file), nil, image.NewMemStore().Put)
 	if err != nil || got.Bytes != uint64(len(file)) {
 		t.Errorf("standard output has %d bytes and is not exactly one snapshot: %v", len(file), err)
 	}

@@ -48,7 +48,7 @@ func (st *Store) changeExisting(ctx context.Context, c message.CompanyID, s *Sch
 }
 
 // SwapExisting changes a key if it exists and still has the version that was read, which may be ExistingVersion. It fails with
-// errOvertaken or errAbsent. The number of the failed check decides which, so that a repetition of a keyed request, which gets
+// ErrConcurrentChange or errAbsent. The number of the failed check decides which, so that a repetition of a keyed request, which gets
 // the remembered refusal, takes the same path as the first attempt.
 func (st *Store) SwapExisting(ctx context.Context, c message.CompanyID, s *Schema, read uint64, change message.Item) (version uint64, report []byte, err error) {
 	marker := s.MarkerCheck()

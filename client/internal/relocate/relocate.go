@@ -88,13 +88,13 @@ func Finish(ctx context.Context, st *kv.Store, name string) error {
 		if s.Move == nil {
 			return full
 		}
-		said := message.TableMove{Name: name, ID: s.ID, Move: *s.Move, Generations: d.Company(s.Move.From).Generation + d.Company(s.Move.To).Generation}
+		tableMove := message.TableMove{Name: name, ID: s.ID, Move: *s.Move, Generations: d.Company(s.Move.From).Generation + d.Company(s.Move.To).Generation}
 		switch err = st.MoveSlots(ctx, s, nil); {
 		case err == nil:
-			err = step(ctx, st, message.MoveEnd, said)
+			err = step(ctx, st, message.MoveEnd, tableMove)
 		case message.CodeOf(err) == message.OutOfMemory && !s.Move.Cancelled:
 			full = message.Errorf(message.OutOfMemory, "cannot move keys of %s to company %s, which is full; they stay in company %s", name, s.Move.To, s.Move.From)
-			err = step(ctx, st, message.MoveCancel, said)
+			err = step(ctx, st, message.MoveCancel, tableMove)
 		}
 		if err != nil && message.CodeOf(err) != message.Stale {
 			return err
@@ -102,9 +102,9 @@ func Finish(ctx context.Context, st *kv.Store, name string) error {
 	}
 }
 
-func step(ctx context.Context, st *kv.Store, which uint64, said message.TableMove) error {
+func step(ctx context.Context, st *kv.Store, which uint64, tableMove message.TableMove) error {
 	m := message.New(message.TABLEMOVE)
-	m.Value, m.Data = which, message.JSON(said)
+	m.Value, m.Data = which, message.JSON(tableMove)
 	return st.Commit(ctx, m)
 }
 

@@ -31,7 +31,7 @@ func TestAcksSurviveSnapshots(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := image.NewShelf()
+	s := image.NewMemStore()
 	name, _, err := d.Snapshot().WriteChunks(s, new(ChunkCache))
 	if err != nil {
 		t.Fatal(err)

@@ -89,7 +89,7 @@ func TestConfigs(t *testing.T) {
 }
 
 // An allocation of LargestFree bytes succeeds, and one of a byte more fails.
-func TestRoomIsExact(t *testing.T) {
+func TestLargestFreeIsExact(t *testing.T) {
 	d := &driver{Company: New(Config{ID: 1, Capacity: 10*message.PageSize + 100})}
 	for _, size := range []uint64{1, 5000, 17, 4096} {
 		room := d.Status().LargestFree

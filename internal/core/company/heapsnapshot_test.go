@@ -35,7 +35,7 @@ func restoreCompany(t *testing.T, s *image.MemStore, name image.Name, memory boo
 // for what has changed.
 func TestHeapSnapshotRoundTrip(t *testing.T) {
 	d := &driver{Company: New(Config{ID: 1, Capacity: 1 << 30})}
-	s, random, drawn := image.NewShelf(), rand.New(rand.NewPCG(3, 4)), new(ChunkCache)
+	s, random, drawn := image.NewMemStore(), rand.New(rand.NewPCG(3, 4)), new(ChunkCache)
 	all := map[message.Addr][]byte{}
 	seq := uint64(0)
 	ask := func(m *message.Message) Result {
@@ -99,7 +99,7 @@ func TestHeapSnapshotRoundTrip(t *testing.T) {
 
 // In a heap snapshot, the blocks of a run that a node may have handed out are allocated, and the rest are free.
 func TestHeapSnapshotResolvesRuns(t *testing.T) {
-	d, s := &driver{Company: newTest(1)}, image.NewShelf()
+	d, s := &driver{Company: newTest(1)}, image.NewMemStore()
 	r := d.do(runOf(2, 7, 100, 200))
 	d.do(claimOf(2, 7, r.Token, 10, 30))
 	d.do(write(r.Address, []byte("hello")))

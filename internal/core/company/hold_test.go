@@ -14,7 +14,7 @@ func snap(step, token, length uint64) *message.Message {
 
 // HOLD1 and HOLD3: nothing changes between the hold and its cut, and a refused request can be retried.
 func TestHoldBlocksChanges(t *testing.T) {
-	d, s := &driver{Company: newTest(1)}, image.NewShelf()
+	d, s := &driver{Company: newTest(1)}, image.NewMemStore()
 	a := d.do(malloc(100)).Address
 	before, _, err := d.Snapshot().WriteChunks(s, new(ChunkCache))
 	if err != nil {

@@ -91,7 +91,7 @@ func BenchmarkKeys(b *testing.B) {
 			}
 		})
 		b.Run(order+"/snapshot of one change", func(b *testing.B) {
-			store, drawn := image.NewShelf(), new(ChunkCache)
+			store, drawn := image.NewMemStore(), new(ChunkCache)
 			draw := func() {
 				if _, _, err := d.Snapshot().WriteChunks(store, drawn); err != nil {
 					b.Fatal(err)

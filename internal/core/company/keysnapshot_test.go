@@ -38,7 +38,7 @@ func (d *driver) cut(t *testing.T, format int, sink image.Sink, drawn *ChunkCach
 // the code that had the released encodings, so they must not change.
 func TestFormat5KeepsItsHashes(t *testing.T) {
 	d, random := newLarge(), rand.New(rand.NewPCG(5, 5))
-	store, drawn := image.NewShelf(), new(ChunkCache)
+	store, drawn := image.NewMemStore(), new(ChunkCache)
 	var root image.Name
 	for range 3 {
 		d.churn(random, 0, 10_000, 12_000)
@@ -54,13 +54,13 @@ func TestFormat5KeepsItsHashes(t *testing.T) {
 // all compute the same root.
 func TestRootIsIndependentOfHistory(t *testing.T) {
 	d, random := newLarge(), rand.New(rand.NewPCG(6, 6))
-	store, drawn := image.NewShelf(), new(ChunkCache)
+	store, drawn := image.NewMemStore(), new(ChunkCache)
 	for round, changes := range []int{5000, 1, 0, 30, 2000, 1} {
 		d.churn(random, 6, changes, 4000)
 		restarted := &driver{Company: d.Company, next: d.next}
 		restarted.reload(t)
 		root := d.cut(t, 6, store, drawn)
-		if other := restarted.cut(t, 6, image.NewShelf(), new(ChunkCache)); other != root {
+		if other := restarted.cut(t, 6, image.NewMemStore(), new(ChunkCache)); other != root {
 			t.Fatalf("round %d: the root is %s, but %s after a restart", round, root, other)
 		}
 		if again, im, err := restoreCompany(t, store, root, true).Snapshot().WriteChunks(store, new(ChunkCache)); err != nil || again != root || im.Keys != uint64(d.tables.keys.Len()) {
@@ -81,7 +81,7 @@ func (s *byteCounter) Put(n image.Name, p image.Piece) error {
 }
 
 func TestSnapshotOfOnePutIsSmall(t *testing.T) {
-	d, sink, drawn := newLarge(), &byteCounter{Sink: image.NewShelf()}, new(ChunkCache)
+	d, sink, drawn := newLarge(), &byteCounter{Sink: image.NewMemStore()}, new(ChunkCache)
 	for i := range 50_000 {
 		d.doIn(6, putOf(i, []byte("v")))
 	}

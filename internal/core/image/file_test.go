@@ -83,14 +83,14 @@ func TestFile(t *testing.T) {
 	number := rapid.Uint64Range(0, 300)
 	state := rapid.MapOfN(number, rapid.SliceOfN(rapid.ByteRange(0, 3), 0, 9), 0, 60)
 	rapid.Check(t, func(t *rapid.T) {
-		s, a := NewShelf(), state.Draw(t, "a")
+		s, a := NewMemStore(), state.Draw(t, "a")
 		old := bundle(t, s, a)
 		b := rapid.MapOfN(number, rapid.SliceOfN(rapid.ByteRange(0, 3), 0, 9), 0, 4).Draw(t, "b")
 		root := bundle(t, s, a, b)
 		if root == old {
 			return
 		}
-		there := NewShelf()
+		there := NewMemStore()
 		whole := save(t, s, old, Name{}, nil)
 		if got, err := load(iotest.HalfReader(bytes.NewReader(whole)), there); err != nil || got != old {
 			t.Fatalf("%s came back as %s: %v", old, got, err)
@@ -106,14 +106,14 @@ func TestFile(t *testing.T) {
 		if got, err := load(bytes.NewReader(rest), there); err != nil || got != root {
 			t.Fatalf("%s came back as %s: %v", root, got, err)
 		}
-		if err := Copy(NewShelf(), there, root); err != nil {
+		if err := Copy(NewMemStore(), there, root); err != nil {
 			t.Fatal(err)
 		}
 	})
 }
 
 func sample(t tester) []byte {
-	s := NewShelf()
+	s := NewMemStore()
 	dice, pages := rand.New(rand.NewPCG(1, 2)), map[uint64][]byte{}
 	for i := range uint64(40) {
 		p := make([]byte, 3000)
@@ -161,20 +161,20 @@ func TestFileCauses(t *testing.T) {
 		{"something else", "it starts with", message.InvalidArgument, []byte("graph net { 0 -- 1 }")},
 		{"a newer version", "use a newer version of dmalloc", message.Unsupported, newer},
 	} {
-		_, err := load(bytes.NewReader(c.file), NewShelf())
+		_, err := load(bytes.NewReader(c.file), NewMemStore())
 		if err == nil || message.CodeOf(err) != c.code || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s: %v (%v); it should say %q", c.name, err, message.CodeOf(err), c.says)
 		}
 	}
 	broken := errors.New("the disk failed")
-	if _, err := load(io.MultiReader(bytes.NewReader(good[:5000]), iotest.ErrReader(broken)), NewShelf()); err == nil || !strings.Contains(err.Error(), broken.Error()) {
+	if _, err := load(io.MultiReader(bytes.NewReader(good[:5000]), iotest.ErrReader(broken)), NewMemStore()); err == nil || !strings.Contains(err.Error(), broken.Error()) {
 		t.Errorf("a reader that fails: %v", err)
 	}
 }
 
 // Any input, with or without valid frame checksums, is either rejected or yields a complete chunk tree.
 func FuzzFile(f *testing.F) {
-	s := NewShelf()
+	s := NewMemStore()
 	root, err := Put(s, ListPiece{Text: []byte("a record"), Names: []Name{*write(f, s, map[uint64][]byte{1: {1}, 40: {2}})}}.Piece())
 	if err != nil {
 		f.Fatal(err)
@@ -193,10 +193,10 @@ func FuzzFile(f *testing.F) {
 			}
 			b = out.Bytes()
 		}
-		s := NewShelf()
+		s := NewMemStore()
 		root, err := load(bytes.NewReader(b), s)
 		if err == nil {
-			err = Copy(NewShelf(), s, root)
+			err = Copy(NewMemStore(), s, root)
 		} else if message.CodeOf(err) == message.Internal {
 			t.Fatal(err)
 		}

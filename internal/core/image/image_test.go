@@ -41,7 +41,7 @@ func TestMemory(t *testing.T) {
 	number := rapid.OneOf(rapid.Uint64Range(0, 70), rapid.Uint64Range(1000, 1100), rapid.Uint64Range(0, message.WindowSize/message.PageSize-1))
 	state := rapid.MapOfN(number, rapid.SliceOfN(rapid.ByteRange(0, 2), 0, 5), 0, 60)
 	rapid.Check(t, func(t *rapid.T) {
-		s, a := NewShelf(), state.Draw(t, "a")
+		s, a := NewMemStore(), state.Draw(t, "a")
 		b := maps.Clone(a)
 		maps.Copy(b, rapid.MapOfN(number, rapid.SliceOfN(rapid.ByteRange(0, 2), 0, 5), 0, 4).Draw(t, "changes"))
 		ra, rb := write(t, s, a), write(t, s, b)
@@ -79,7 +79,7 @@ func TestMemory(t *testing.T) {
 				t.Fatalf("%v differ, not %v", said, differ)
 			}
 		}
-		if again := write(t, NewShelf(), b); (again == nil) != (rb == nil) || again != nil && *again != *rb {
+		if again := write(t, NewMemStore(), b); (again == nil) != (rb == nil) || again != nil && *again != *rb {
 			t.Fatal("IMAGE2: the same state has another name")
 		}
 	})
@@ -104,7 +104,7 @@ func stream(t tester, s Sink, elements [][]byte) Name {
 func TestStream(t *testing.T) {
 	dice := rand.New(rand.NewPCG(1, 2))
 	for _, row := range []struct{ elements, size int }{{0, 0}, {1, 1}, {1, 3 * maxChunk}, {100, 7}, {20_000, 9}, {300, 5000}, {3, maxChunk}, {200_000, 12}} {
-		s := NewShelf()
+		s := NewMemStore()
 		var all [][]byte
 		for range row.elements {
 			e := make([]byte, row.size)
@@ -136,8 +136,8 @@ func TestStream(t *testing.T) {
 }
 
 // Copy copies every dependency exactly once.
-func TestKeep(t *testing.T) {
-	from, to := NewShelf(), NewShelf()
+func TestCopyCopiesEachChunkOnce(t *testing.T) {
+	from, to := NewMemStore(), NewMemStore()
 	pages := map[uint64][]byte{}
 	for i := range uint64(3000) {
 		pages[i*3] = []byte{1, byte(i), byte(i >> 8)}

@@ -13,7 +13,7 @@ import (
 func TestWritePagesIgnoresHistory(t *testing.T) {
 	number := rapid.OneOf(rapid.Uint64Range(0, 40), rapid.Uint64Range(500, 530), rapid.Uint64Range(1000, 2100), rapid.Uint64Range(32_760, 33_300))
 	rapid.Check(t, func(t *rapid.T) {
-		store, shelf, written, want := page.New(nil), NewShelf(), new(WrittenPages), map[uint64][]byte{}
+		store, memStore, written, want := page.New(nil), NewMemStore(), new(WrittenPages), map[uint64][]byte{}
 		for round := range rapid.IntRange(1, 12).Draw(t, "rounds") {
 			for _, i := range rapid.SliceOfN(number, 0, 6).Draw(t, "written") {
 				want[i] = []byte{byte(round + 1)}
@@ -30,13 +30,13 @@ func TestWritePagesIgnoresHistory(t *testing.T) {
 			}
 			switch rapid.IntRange(0, 9).Draw(t, "event") {
 			case 0:
-				shelf = NewShelf()
+				memStore = NewMemStore()
 			case 1:
 				store.Snapshot() // one that is not written
 				continue
 			}
-			root, count, err := WritePages(shelf, store.Snapshot(), written)
-			if fresh := write(t, NewShelf(), want); err != nil || count != uint64(len(want)) || (root == nil) != (fresh == nil) || root != nil && *root != *fresh {
+			root, count, err := WritePages(memStore, store.Snapshot(), written)
+			if fresh := write(t, NewMemStore(), want); err != nil || count != uint64(len(want)) || (root == nil) != (fresh == nil) || root != nil && *root != *fresh {
 				t.Fatalf("round %d: %d pages with root %v, want %d with %v: %v", round, count, root, len(want), fresh, err)
 			}
 		}
@@ -54,7 +54,7 @@ func (s *countingSink) Have(n Name) (bool, error) {
 }
 
 func TestWritePagesSkipsUnchangedTrees(t *testing.T) {
-	store, sink, written := page.New(nil), &countingSink{Sink: NewShelf()}, new(WrittenPages)
+	store, sink, written := page.New(nil), &countingSink{Sink: NewMemStore()}, new(WrittenPages)
 	for i := range uint64(1000) { // each in a tree of its own
 		if err := store.WriteAt(i*width*message.PageSize, []byte{1}); err != nil {
 			t.Fatal(err)

@@ -11,7 +11,7 @@ type MemStore struct {
 	pieces map[Name]Piece
 }
 
-func NewShelf() *MemStore { return &MemStore{pieces: map[Name]Piece{}} }
+func NewMemStore() *MemStore { return &MemStore{pieces: map[Name]Piece{}} }
 
 // Len returns the number of chunks.
 func (s *MemStore) Len() int { return len(s.pieces) }

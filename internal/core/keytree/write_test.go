@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// meter counts the calls of a shelf, and the bytes that pass.
+// meter counts the calls of a store, and the bytes that pass.
 type meter struct {
 	*image.MemStore
 	calls, bytes int
@@ -61,7 +61,7 @@ func mustWrite(t testing.TB, tree *Tree, sink image.Sink, last *Written) image.N
 func TestRootDependsOnlyOnTheKeys(t *testing.T) {
 	slow.Long(t)
 	for seed := range uint64(slow.Rounds(3)) {
-		m, shelf, last := newModel(seed), image.NewShelf(), new(Written)
+		m, memStore, last := newModel(seed), image.NewMemStore(), new(Written)
 		var older *Tree
 		var olderRoot image.Name
 		for round := range 60 {
@@ -71,33 +71,33 @@ func TestRootDependsOnlyOnTheKeys(t *testing.T) {
 			frozen := m.Snapshot()
 			switch m.random.IntN(10) {
 			case 0:
-				shelf = image.NewShelf()
+				memStore = image.NewMemStore()
 			case 1:
-				if _, err := frozen.Write(&meter{MemStore: shelf, failAt: 1}, last); !errors.Is(err, errInjected) {
+				if _, err := frozen.Write(&meter{MemStore: memStore, failAt: 1}, last); !errors.Is(err, errInjected) {
 					t.Fatalf("seed %d, round %d: the sink failed, but Write returned %v", seed, round, err)
 				}
 			}
-			root := mustWrite(t, frozen, shelf, last)
+			root := mustWrite(t, frozen, memStore, last)
 			want, rebuilt := m.rows(), New()
 			var stream, read []byte
 			for _, r := range want {
 				rebuilt.Put([]byte(r.key), r.Entry)
 				stream = AppendRow(stream, []byte(r.key), r.Entry)
 			}
-			if fresh := mustWrite(t, rebuilt.Snapshot(), image.NewShelf(), new(Written)); fresh != root {
+			if fresh := mustWrite(t, rebuilt.Snapshot(), image.NewMemStore(), new(Written)); fresh != root {
 				t.Fatalf("seed %d, round %d: KEYTREE4: the root is %s, but %s without a history", seed, round, root, fresh)
 			}
-			if err := image.Read(shelf, root, func(p []byte) error { read = append(read, p...); return nil }); err != nil || !bytes.Equal(read, stream) {
+			if err := image.Read(memStore, root, func(p []byte) error { read = append(read, p...); return nil }); err != nil || !bytes.Equal(read, stream) {
 				t.Fatalf("seed %d, round %d: KEYTREE5: the stream differs: %v", seed, round, err)
 			}
 			for range 5 {
 				var got []row
 				from, before := m.key(m.random.IntN(12_000)), m.key(m.random.IntN(12_000))
-				if err := Open(shelf, root).Range([]byte(from), []byte(before), collect(&got)); err != nil || !slices.Equal(got, within(want, from, before)) {
+				if err := Open(memStore, root).Range([]byte(from), []byte(before), collect(&got)); err != nil || !slices.Equal(got, within(want, from, before)) {
 					t.Fatalf("seed %d, round %d: wrong stored range from %q to %q: %v", seed, round, from, before, err)
 				}
 			}
-			if older != nil && round%7 == 0 && mustWrite(t, older, shelf, last) != olderRoot {
+			if older != nil && round%7 == 0 && mustWrite(t, older, memStore, last) != olderRoot {
 				t.Fatalf("seed %d, round %d: an older snapshot has another root when it is written later", seed, round)
 			}
 			older, olderRoot = frozen, root
@@ -109,13 +109,13 @@ func TestRootDependsOnlyOnTheKeys(t *testing.T) {
 func TestWorkDependsOnTheChange(t *testing.T) {
 	slow.Skip(t)
 	for _, n := range []int{2000, 200_000} {
-		tree, shelf, last := New(), image.NewShelf(), new(Written)
+		tree, memStore, last := New(), image.NewMemStore(), new(Written)
 		for i := range n {
 			tree.Put(userKey(2*i), Entry{Version: 1})
 		}
-		mustWrite(t, tree.Snapshot(), shelf, last)
+		mustWrite(t, tree.Snapshot(), memStore, last)
 		const rounds = 30
-		writes, reads := &meter{MemStore: shelf}, &meter{MemStore: shelf}
+		writes, reads := &meter{MemStore: memStore}, &meter{MemStore: memStore}
 		for round := range rounds {
 			key := userKey(round * 7919 % (2 * n)) // exists if round is even
 			tree.Put(key, Entry{Version: 2})
@@ -136,13 +136,13 @@ func TestWorkDependsOnTheChange(t *testing.T) {
 
 // A list that names one leaf many times must not multiply the work of reading it.
 func TestStoredRejectsRepeatedChunks(t *testing.T) {
-	shelf := image.NewShelf()
-	name, _ := image.Put(shelf, image.Piece{Kind: image.Bytes, Body: AppendRow(nil, []byte("a"), Entry{})})
+	memStore := image.NewMemStore()
+	name, _ := image.Put(memStore, image.Piece{Kind: image.Bytes, Body: AppendRow(nil, []byte("a"), Entry{})})
 	for range 40 {
-		name, _ = image.Put(shelf, image.ListPiece{Names: []image.Name{name, name}}.Piece())
+		name, _ = image.Put(memStore, image.ListPiece{Names: []image.Name{name, name}}.Piece())
 	}
 	var got []row
-	if err := Open(shelf, name).Range(nil, nil, collect(&got)); message.CodeOf(err) != message.Corrupt || len(got) != 1 {
+	if err := Open(memStore, name).Range(nil, nil, collect(&got)); message.CodeOf(err) != message.Corrupt || len(got) != 1 {
 		t.Errorf("read %d keys: %v", len(got), err)
 	}
 }
@@ -150,12 +150,12 @@ func TestStoredRejectsRepeatedChunks(t *testing.T) {
 func FuzzStored(f *testing.F) {
 	f.Add(AppendRow(AppendRow(nil, []byte("a"), Entry{}), []byte("b"), Entry{At: 16, Packed: 1}), AppendRow(nil, []byte("c"), Entry{Version: 9}), []byte("b"))
 	f.Fuzz(func(t *testing.T, left, right, from []byte) {
-		shelf := image.NewShelf()
-		a, _ := image.Put(shelf, image.Piece{Kind: image.Bytes, Body: left})
-		b, _ := image.Put(shelf, image.Piece{Kind: image.Bytes, Body: right})
-		root, _ := image.Put(shelf, image.ListPiece{Names: []image.Name{a, b}}.Piece())
+		memStore := image.NewMemStore()
+		a, _ := image.Put(memStore, image.Piece{Kind: image.Bytes, Body: left})
+		b, _ := image.Put(memStore, image.Piece{Kind: image.Bytes, Body: right})
+		root, _ := image.Put(memStore, image.ListPiece{Names: []image.Name{a, b}}.Piece())
 		var got []row
-		if err := Open(shelf, root).Range(from, nil, collect(&got)); err != nil && message.CodeOf(err) != message.Corrupt {
+		if err := Open(memStore, root).Range(from, nil, collect(&got)); err != nil && message.CodeOf(err) != message.Corrupt {
 			t.Fatal(err)
 		}
 		for i, r := range got {

@@ -105,7 +105,7 @@ func TestLocalRemoval(t *testing.T) {
 // A different cluster answers at the same address. Its versions are unrelated, and it still gets the edits.
 func TestAnotherCluster(t *testing.T) {
 	_, x := begin(t)
-	x = x.edited(x.Shown().Edit(entry("a", "a2"))).Do(&Step{Kind: Strange})
+	x = x.edited(x.Shown().Edit(entry("a", "a2"))).Do(&Step{Kind: Reset})
 	if x.Ready() || !x.Stale {
 		t.Errorf("sends before it knows what is there: %s", fingerprint(x))
 	}

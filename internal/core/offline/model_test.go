@@ -147,7 +147,7 @@ func (d *device) tell() {
 			d.told[fingerprint(m)] = true
 		}
 	}
-	d.do(&Step{Kind: Told, Rev: uint64(len(d.copy.Lost))})
+	d.do(&Step{Kind: LossSeen, Rev: uint64(len(d.copy.Lost))})
 }
 
 func fingerprint(v any) string {

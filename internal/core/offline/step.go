@@ -20,9 +20,9 @@ const (
 	Refused                   // the batch was rejected: ID, Code, Text
 	Heard                     // the cluster's state: Rev, Edits, and either Document, or Changes with From and Hash, or neither if unchanged
 	Removed                   // the cluster does not have the document as of a version: Rev
-	Strange                   // the cluster is a different one or has lost its state, so versions are not comparable
+	Reset                     // the cluster is a different one or has lost its state, so versions are not comparable
 	Discarded                 // the user discards the unsent edits
-	Told                      // the user has seen this many entries of Lost: Rev
+	LossSeen                  // the user has seen this many entries of Lost: Rev
 	Kept                      // a checkpoint replaces the copy: Whole
 	Again                     // the rejected batch is retried
 	Dropped                   // the user removes the document
@@ -66,13 +66,13 @@ func (c *Copy) Do(s *Step) *Copy {
 		x.applyRemote(s)
 	case Removed:
 		x.removedRemotely(s.Rev)
-	case Strange:
+	case Reset:
 		x.requeue()
 		x.Rev, x.Stale, x.Asked, x.Floor = min(x.Rev, oldestRev), true, false, 0
 	case Discarded:
 		x.Refused = nil
 		x.discard()
-	case Told:
+	case LossSeen:
 		x.Lost = x.Lost[min(int(s.Rev), len(x.Lost)):]
 	case Kept:
 		x = *s.Whole

@@ -1,5 +1,5 @@
 // Package pace schedules the Raft ticks of a replica, so that a company without work can go idle (quiesce). Idle replicas get no
-// ticks, so Raft sends nothing. The leader instead sends its followers a small idle heartbeat, which the API calls a lull.
+// ticks, so Raft sends nothing. The leader instead sends its followers a small idle heartbeat.
 //
 //	           no work for two election timeouts
 //	leader    awake ───────────────────────────▶ idle: sends idle heartbeats, some of which request a reply

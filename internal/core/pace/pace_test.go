@@ -62,7 +62,7 @@ func TestLeaderIdlesAfterAFullQuorumCheck(t *testing.T) {
 func TestIdleLeaderSendsOnlyIdleHeartbeats(t *testing.T) {
 	for _, c := range []struct {
 		followers, answering int
-		rests                bool
+		idle                 bool
 	}{{0, 0, true}, {1, 1, true}, {1, 0, false}, {2, 1, true}, {2, 0, false}, {4, 2, true}, {4, 1, false}} {
 		d, _ := leader(t, make([]uint64, c.followers)...)
 		begin, last, given := d.now, d.now, d.given
@@ -78,7 +78,7 @@ func TestIdleLeaderSendsOnlyIdleHeartbeats(t *testing.T) {
 				d.Answered(due.IdleHeartbeats[i].Replica)
 			}
 		}
-		if d.Idle() != c.rests || d.given != given || !c.rests && d.now-begin > 2*askEvery*usual.IdleInterval() {
+		if d.Idle() != c.idle || d.given != given || !c.idle && d.now-begin > 2*askEvery*usual.IdleInterval() {
 			t.Errorf("%+v: after %v it is idle: %v, with %d ticks", c, d.now-begin, d.Idle(), d.given-given)
 		}
 	}
@@ -129,15 +129,15 @@ func TestRequestsKeepAReplicaAwake(t *testing.T) {
 func TestFollowerIdlesOnlyWithTheWholeLog(t *testing.T) {
 	heard := Beat{1, 7, 5}
 	for _, c := range []struct {
-		lull           Beat
-		follows, rests bool
+		heartbeat     Beat
+		follows, idle bool
 	}{{heard, true, true}, {heard, false, false}, {Beat{1, 7, 6}, true, false}, {Beat{1, 8, 5}, true, false}, {Beat{2, 7, 5}, true, false}} {
 		r := New(usual)
 		r.Heartbeat(heard)
-		if beat, object := r.IdleHeartbeat(0, c.lull, c.follows); !beat || object == c.rests || r.Idle() != c.rests {
+		if beat, object := r.IdleHeartbeat(0, c.heartbeat, c.follows); !beat || object == c.idle || r.Idle() != c.idle {
 			t.Errorf("%+v: beat %v, object %v, idle %v", c, beat, object, r.Idle())
 		}
-		if beat, _ := r.IdleHeartbeat(usual.IdleInterval(), c.lull, c.follows); beat == c.rests {
+		if beat, _ := r.IdleHeartbeat(usual.IdleInterval(), c.heartbeat, c.follows); beat == c.idle {
 			t.Errorf("%+v: the second idle heartbeat reaches Raft: %v", c, beat)
 		}
 	}

@@ -17,23 +17,23 @@ import (
 
 // oneTable is a company with a table whose keys are numbers.
 type oneTable struct {
-	t       *testing.T
-	company *company.Company
-	shelf   *image.MemStore
-	index   uint64
-	pieces  int // fetched from the snapshots
-	gets    int
+	t        *testing.T
+	company  *company.Company
+	memStore *image.MemStore
+	index    uint64
+	pieces   int // fetched from the snapshots
+	gets     int
 }
 
 const tableID = "12345678"
 
 func newOneTable(t *testing.T) *oneTable {
-	return &oneTable{t: t, company: company.New(company.Config{ID: 1, Capacity: 1 << 30}), shelf: image.NewShelf()}
+	return &oneTable{t: t, company: company.New(company.Config{ID: 1, Capacity: 1 << 30}), memStore: image.NewMemStore()}
 }
 
 func (o *oneTable) Get(names []image.Name) ([]image.Piece, error) {
 	o.gets, o.pieces = o.gets+1, o.pieces+len(names)
-	return o.shelf.Get(names)
+	return o.memStore.Get(names)
 }
 
 func (o *oneTable) change(items []message.Item) {
@@ -64,13 +64,13 @@ func (o *oneTable) put(keys []int, fill byte) {
 
 // snap returns a snapshot whose state is loaded, so that later fetches are for memory.
 func (o *oneTable) snap() *Heap {
-	name, _, err := o.company.Snapshot().WriteChunks(o.shelf, new(company.ChunkCache))
+	name, _, err := o.company.Snapshot().WriteChunks(o.memStore, new(company.ChunkCache))
 	if err != nil {
 		o.t.Fatal(err)
 	}
 	p := Piece(message.SnapshotRecord{Version: message.SnapshotVersion, Companies: []message.CompanyID{1},
 		Tables: []message.Table{{Name: "t", ID: fmt.Sprintf("%x", tableID), Key: "int", Types: []json.RawMessage{[]byte(`"bytes"`)}, Companies: 2}}}, []image.Name{name})
-	if err := o.shelf.Put(p.Name(), p); err != nil {
+	if err := o.memStore.Put(p.Name(), p); err != nil {
 		o.t.Fatal(err)
 	}
 	h, err := Open(o, p.Name())

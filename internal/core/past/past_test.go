@@ -15,12 +15,12 @@ import (
 
 // heap is two companies, and a map that models their content.
 type heap struct {
-	t     *rapid.T
-	at    [3]*company.Company
-	index uint64
-	shelf *image.MemStore
-	spans uint64
-	all   map[message.Addr]*allocated
+	t        *rapid.T
+	at       [3]*company.Company
+	index    uint64
+	memStore *image.MemStore
+	spans    uint64
+	all      map[message.Addr]*allocated
 }
 
 type allocated struct {
@@ -30,7 +30,7 @@ type allocated struct {
 }
 
 func newHeap(t *rapid.T) *heap {
-	h := &heap{t: t, shelf: image.NewShelf(), all: map[message.Addr]*allocated{}}
+	h := &heap{t: t, memStore: image.NewMemStore(), all: map[message.Addr]*allocated{}}
 	for id := message.CompanyID(1); id < 3; id++ {
 		h.at[id] = company.New(company.Config{ID: id, Capacity: 1 << 24})
 	}
@@ -103,17 +103,17 @@ func (h *heap) snap() moment {
 	r := message.SnapshotRecord{Version: message.SnapshotVersion, TakenMS: int64(h.index), Companies: []message.CompanyID{1, 2}}
 	var names []image.Name
 	for id := 1; id < 3; id++ {
-		name, _, err := h.at[id].Snapshot().WriteChunks(h.shelf, new(company.ChunkCache))
+		name, _, err := h.at[id].Snapshot().WriteChunks(h.memStore, new(company.ChunkCache))
 		if err != nil {
 			h.t.Fatal(err)
 		}
 		names = append(names, name)
 	}
 	p := Piece(r, names)
-	if err := h.shelf.Put(p.Name(), p); err != nil {
+	if err := h.memStore.Put(p.Name(), p); err != nil {
 		h.t.Fatal(err)
 	}
-	old, err := Open(h.shelf, p.Name())
+	old, err := Open(h.memStore, p.Name())
 	if err != nil {
 		h.t.Fatal(err)
 	}
@@ -272,12 +272,12 @@ func TestVerifyReadsAll(t *testing.T) {
 			}
 		}
 		m := h.snap()
-		kept := recording{h.shelf, map[image.Name]bool{}}
-		if err := image.Copy(image.NewShelf(), kept, m.ID); err != nil {
+		kept := recording{h.memStore, map[image.Name]bool{}}
+		if err := image.Copy(image.NewMemStore(), kept, m.ID); err != nil {
 			t.Fatal(err)
 		}
 		for n := range kept.names {
-			old, err := Open(lacking{h.shelf, n}, m.ID)
+			old, err := Open(lacking{h.memStore, n}, m.ID)
 			if err == nil {
 				_, err = old.Verify()
 			}
@@ -332,7 +332,7 @@ func TestReadsAhead(t *testing.T) {
 			for off := 0; off < 1<<20; off += message.PageSize {
 				h.write(a, off, []byte{1, byte(off >> 12), byte(off >> 20)})
 			}
-			far := &counting{Source: h.shelf}
+			far := &counting{Source: h.memStore}
 			old, err := Open(far, h.snap().ID)
 			if err == nil {
 				_, err = old.Find(a)

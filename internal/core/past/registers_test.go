@@ -10,8 +10,8 @@ import (
 	"dmalloc/message"
 )
 
-func withTheseRegisters(t testing.TB, shelf *image.MemStore, all ...Register) *Heap {
-	w := NewRegisterWriter(shelf)
+func withTheseRegisters(t testing.TB, memStore *image.MemStore, all ...Register) *Heap {
+	w := NewRegisterWriter(memStore)
 	for _, r := range all {
 		if err := w.Add(r); err != nil {
 			t.Fatal(err)
@@ -22,10 +22,10 @@ func withTheseRegisters(t testing.TB, shelf *image.MemStore, all ...Register) *H
 		t.Fatal(err)
 	}
 	p := Piece(message.SnapshotRecord{Version: message.SnapshotVersion, Companies: []message.CompanyID{}, Registers: set}, nil)
-	if err := shelf.Put(p.Name(), p); err != nil {
+	if err := memStore.Put(p.Name(), p); err != nil {
 		t.Fatal(err)
 	}
-	h, err := Open(shelf, p.Name())
+	h, err := Open(memStore, p.Name())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func withTheseRegisters(t testing.TB, shelf *image.MemStore, all ...Register) *H
 
 func TestRegistersAreReadAsWritten(t *testing.T) {
 	want := []Register{{0, []byte{}}, {7, bytes.Repeat([]byte("large"), 200_000)}, {1<<64 - 1, []byte("last")}}
-	h := withTheseRegisters(t, image.NewShelf(), want...)
+	h := withTheseRegisters(t, image.NewMemStore(), want...)
 	var got []Register
 	for r, err := range h.Registers() {
 		if err != nil {
@@ -60,11 +60,11 @@ func TestRegistersAreReadAsWritten(t *testing.T) {
 
 // A diff lists what restoring the first snapshot would change (PAST2).
 func TestDiffOfRegisters(t *testing.T) {
-	shelf := image.NewShelf()
+	memStore := image.NewMemStore()
 	a, b := []byte("a"), []byte("b")
-	none := withTheseRegisters(t, shelf)
-	first := withTheseRegisters(t, shelf, Register{1, a}, Register{2, a}, Register{3, a})
-	second := withTheseRegisters(t, shelf, Register{1, a}, Register{2, b}, Register{4, a})
+	none := withTheseRegisters(t, memStore)
+	first := withTheseRegisters(t, memStore, Register{1, a}, Register{2, a}, Register{3, a})
+	second := withTheseRegisters(t, memStore, Register{1, a}, Register{2, b}, Register{4, a})
 	for i, c := range []struct {
 		from, to *Heap
 		want     []string
@@ -101,9 +101,9 @@ func FuzzRegisterDecoder(f *testing.F) {
 		if len(all) == 0 || d.end(message.RegisterSet{Count: d.count, Size: d.size}) != nil {
 			return
 		}
-		shelf := image.NewShelf()
+		memStore := image.NewMemStore()
 		var again []byte
-		err := image.Read(shelf, registerRoot(withTheseRegisters(t, shelf, all...).Record), func(p []byte) error { again = append(again, p...); return nil })
+		err := image.Read(memStore, registerRoot(withTheseRegisters(t, memStore, all...).Record), func(p []byte) error { again = append(again, p...); return nil })
 		if err != nil || !bytes.Equal(again, stream) {
 			t.Errorf("%x was written again as %x, %v", stream, again, err)
 		}

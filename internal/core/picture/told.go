@@ -200,12 +200,12 @@ func (t *Collector) setSince(now int64, s *State, v View) {
 
 // stateStart returns when a node entered its state according to the nodes' reports, or 0 if they do not say.
 func (v View) stateStart(n Node) int64 {
-	if said, ok := v.Statuses[n.ID]; ok && n.State == "alive" {
-		return v.AtMS - said.UptimeMS
+	if status, ok := v.Statuses[n.ID]; ok && n.State == "alive" {
+		return v.AtMS - status.UptimeMS
 	}
 	var longest int64
-	for id, said := range v.Statuses {
-		for _, b := range said.Detector {
+	for id, status := range v.Statuses {
+		for _, b := range status.Detector {
 			if b.Node == n.ID && b.State == "dead" && id != n.ID {
 				longest = max(longest, b.ForMS)
 			}
@@ -220,8 +220,8 @@ func (v View) stateStart(n Node) int64 {
 // leaderlessSince returns the time since which a company's serving owners have known no leader.
 func (v View) leaderlessSince(c message.CompanyID) int64 {
 	shortest := int64(-1)
-	for _, said := range v.Statuses {
-		for _, r := range said.Replicas {
+	for _, status := range v.Statuses {
+		for _, r := range status.Replicas {
 			if r.Company == c && r.Leader == nil && (shortest < 0 || r.SinceMS < shortest) {
 				shortest = r.SinceMS
 			}

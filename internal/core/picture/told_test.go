@@ -28,18 +28,18 @@ func pulses(v View, seconds uint64) (all []message.Pulse) {
 	return all
 }
 
-func TestTold(t *testing.T) {
+func TestCollector(t *testing.T) {
 	v := cluster()
-	told := &Collector{Fresh: 3000}
+	collector := &Collector{Fresh: 3000}
 	const start = 1_000_000
 	say := func(seconds uint64) {
 		for _, p := range pulses(v, seconds) {
-			told.Hear(start+int64(1000*seconds), p, health.Clock{})
+			collector.Hear(start+int64(1000*seconds), p, health.Clock{})
 		}
 	}
 	say(1)
 	say(2)
-	s := told.State(start+2000, v.Directory)
+	s := collector.State(start+2000, v.Directory)
 	// The nodes count 3 * 20 register requests, and each operation makes 2.
 	if s.State != health.Healthy || s.Ops != 3*10+30 || s.P99US != 200 || s.Companies[1].Ops != 50 {
 		t.Errorf("ops %d, p99 %d, changes %d of %+v", s.Ops, s.P99US, s.Companies[1].Ops, s)
@@ -50,24 +50,24 @@ func TestTold(t *testing.T) {
 
 	// PICTURE3: the leader, node 1, stops reporting, and the launcher does not know why.
 	delete(v.Statuses, 1)
-	told.Launched(true, map[message.NodeID]string{0: "alive", 1: "alive", 2: "alive"}, nil)
+	collector.Launched(true, map[message.NodeID]string{0: "alive", 1: "alive", 2: "alive"}, nil)
 	for seconds := range uint64(4) {
 		say(3 + seconds)
 	}
-	if s = told.State(start+5000, v.Directory); s.Nodes[1].State != "alive" {
+	if s = collector.State(start+5000, v.Directory); s.Nodes[1].State != "alive" {
 		t.Errorf("3 s after its last word node 1 is %s", s.Nodes[1].State)
 	}
-	if s = told.State(start+5001, v.Directory); s.Nodes[1].State != "silent" || s.Nodes[1].SinceMS != start+5001 || s.Companies[1].LostMS != start+5001 {
+	if s = collector.State(start+5001, v.Directory); s.Nodes[1].State != "silent" || s.Nodes[1].SinceMS != start+5001 || s.Companies[1].LostMS != start+5001 {
 		t.Errorf("later node 1 is %+v, and company 1 %+v", s.Nodes[1], s.Companies[1])
 	}
-	if s = told.State(start+6000, v.Directory); s.Nodes[1].SinceMS != start+5001 || s.Companies[1].LostMS != start+5001 {
+	if s = collector.State(start+6000, v.Directory); s.Nodes[1].SinceMS != start+5001 || s.Companies[1].LostMS != start+5001 {
 		t.Errorf("it is so since %d, company 1 since %d", s.Nodes[1].SinceMS, s.Companies[1].LostMS)
 	}
 
 	// Node 2 asks for votes.
 	votes := []message.Vote{{Company: 1, Term: 5, For: 2, By: 2, Yes: true}, {Company: 1, Term: 5, For: 2, By: 0, Yes: true}}
-	told.Hear(start+6500, message.Pulse{NodeStatus: v.Statuses[2], Votes: votes}, health.Clock{})
-	s = told.State(start+6500, v.Directory)
+	collector.Hear(start+6500, message.Pulse{NodeStatus: v.Statuses[2], Votes: votes}, health.Clock{})
+	s = collector.State(start+6500, v.Directory)
 	if want := (&Votes{Term: 5, Asks: 2, Yes: []message.NodeID{0}, No: []message.NodeID{}, Needs: 2}); !reflect.DeepEqual(s.Companies[1].Votes, want) {
 		t.Errorf("votes %+v, want %+v", s.Companies[1].Votes, want)
 	}
@@ -79,9 +79,9 @@ func TestTold(t *testing.T) {
 	two := message.NodeID(2)
 	for id, said := range v.Statuses {
 		said.Replicas = []message.ReplicaStatus{said.Replicas[0], {Company: 1, Replica: uint64(id) + 1, Leader: &two, Term: 5, Applied: 10}}
-		told.Hear(start+7000, message.Pulse{NodeStatus: said}, health.Clock{})
+		collector.Hear(start+7000, message.Pulse{NodeStatus: said}, health.Clock{})
 	}
-	if s = told.State(start+7000, v.Directory); s.Companies[1].Votes != nil || s.Companies[1].LostMS != 0 || s.Companies[1].Owners[2].Mark != Leads {
+	if s = collector.State(start+7000, v.Directory); s.Companies[1].Votes != nil || s.Companies[1].LostMS != 0 || s.Companies[1].Owners[2].Mark != Leads {
 		t.Errorf("after the election: %+v", s.Companies[1])
 	}
 }
@@ -96,10 +96,10 @@ func TestLateViewerLearnsStartTimes(t *testing.T) {
 	for i := range said.Replicas {
 		said.Replicas[i].Leader, said.Replicas[i].SinceMS = nil, 6500
 	}
-	told := &Collector{Fresh: 3000}
-	told.Launched(true, map[message.NodeID]string{0: "alive", 1: "dead", 2: "dead"}, nil)
-	told.Hear(100_000, message.Pulse{NodeStatus: said}, health.Clock{})
-	s := told.State(100_000, v.Directory)
+	collector := &Collector{Fresh: 3000}
+	collector.Launched(true, map[message.NodeID]string{0: "alive", 1: "dead", 2: "dead"}, nil)
+	collector.Hear(100_000, message.Pulse{NodeStatus: said}, health.Clock{})
+	s := collector.State(100_000, v.Directory)
 	if s.Nodes[1].SinceMS != 93_000 || s.Nodes[2].SinceMS != 0 || s.Companies[1].LostMS != 93_500 || s.State != health.Unavailable {
 		t.Errorf("%+v", s)
 	}
@@ -120,12 +120,12 @@ func TestVotesInAnyOrder(t *testing.T) {
 				want.No = append(want.No, id)
 			}
 		}
-		told := &Collector{}
+		collector := &Collector{}
 		heard := append(slices.Clone(votes), rapid.SliceOf(rapid.SampledFrom(votes)).Draw(t, "again")...)
 		for i, x := range rapid.Permutation(heard).Draw(t, "order") {
-			told.Hear(int64(1000+i), message.Pulse{Votes: []message.Vote{x}}, health.Clock{})
+			collector.Hear(int64(1000+i), message.Pulse{Votes: []message.Vote{x}}, health.Clock{})
 		}
-		if got := told.ballots[1].Votes; !reflect.DeepEqual(got, want) {
+		if got := collector.ballots[1].Votes; !reflect.DeepEqual(got, want) {
 			t.Fatalf("%+v, want %+v", got, want)
 		}
 	})

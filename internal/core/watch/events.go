@@ -4,12 +4,12 @@ package watch
 type Kind uint8
 
 const (
-	Whole   Kind = iota + 1 // State is the whole document
-	Changes                 // the document changed from From, which the watcher has, to State
-	Current                 // the watcher's content is up to date
-	Gone                    // the document does not exist
-	Fell                    // versions were lost, including the watcher's last; the actual state follows if its content differs
-	Reach                   // Fresh says whether the owners of all documents are reachable; if not, Since says since when
+	Whole      Kind = iota + 1 // State is the whole document
+	Changes                    // the document changed from From, which the watcher has, to State
+	Current                    // the watcher's content is up to date
+	Gone                       // the document does not exist
+	RolledBack                 // versions were lost, including the watcher's last; the actual state follows if its content differs
+	Reach                      // Fresh says whether the owners of all documents are reachable; if not, Since says since when
 )
 
 // Event is a notification for a watcher.
@@ -23,7 +23,7 @@ type Event struct {
 	Fresh   bool   // the state is known to be current
 	Cached  bool   // it is not Fresh, because a custom pager has not confirmed it
 	Since   int64
-	Before  uint64 // for Fell: the versions between Before and After are lost
+	Before  uint64 // for RolledBack: the versions between Before and After are lost
 	After   uint64
 	Memo    any  // of State
 	Shared  bool // other watchers will get the same state
@@ -79,10 +79,10 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 		}
 		it.queued = false
 		it.c.waiting--
-		if fell := it.pendingLoss; fell.after != 0 {
-			it.pendingLoss, it.reportedLoss = lostRange{}, fell.after
+		if lost := it.pendingLoss; lost.after != 0 {
+			it.pendingLoss, it.reportedLoss = lostRange{}, lost.after
 			b.queue(it)
-			return Event{Kind: Fell, Name: it.name, Before: fell.before, After: fell.after}, true
+			return Event{Kind: RolledBack, Name: it.name, Before: lost.before, After: lost.after}, true
 		}
 		e, ok := b.eventFor(it)
 		if it.c.waiting == 0 {

@@ -11,8 +11,8 @@ import (
 func TestLostVersionsAreReported(t *testing.T) {
 	rows := []message.FeedRow{{Key: []byte("k"), Before: 20, Version: 200}}
 	for _, x := range []struct {
-		rev  uint64
-		fell bool
+		rev        uint64
+		rolledBack bool
 	}{{19, false}, {20, false}, {21, true}, {199, true}, {200, false}, {230, false}} {
 		for _, late := range []bool{false, true} {
 			b, w := &Board{}, &Watcher{}
@@ -26,10 +26,10 @@ func TestLostVersionsAreReported(t *testing.T) {
 				b.Join(w, seen)
 			}
 			e, ok := b.Next(w)
-			if got := ok && e.Kind == Fell; got != x.fell {
+			if got := ok && e.Kind == RolledBack; got != x.rolledBack {
 				t.Errorf("version %d, late %v: got %+v", x.rev, late, e)
 			}
-			if e, ok := b.Next(w); ok && e.Kind == Fell {
+			if e, ok := b.Next(w); ok && e.Kind == RolledBack {
 				t.Errorf("version %d is reported as lost twice", x.rev)
 			}
 		}
@@ -41,8 +41,8 @@ func TestLostVersionsAreReported(t *testing.T) {
 func TestLostAcknowledgedEditIsReported(t *testing.T) {
 	rows := []message.FeedRow{{Key: []byte("k"), Before: 20, Version: 200}}
 	for _, x := range []struct {
-		rev  uint64
-		fell bool
+		rev        uint64
+		rolledBack bool
 	}{{20, false}, {21, true}, {199, true}, {200, false}} {
 		for _, late := range []bool{false, true} {
 			b, w := &Board{}, &Watcher{}
@@ -55,7 +55,7 @@ func TestLostAcknowledgedEditIsReported(t *testing.T) {
 			if late {
 				b.Acked(1, "k", x.rev)
 			}
-			if e, ok := b.Next(w); (ok && e.Kind == Fell) != x.fell {
+			if e, ok := b.Next(w); (ok && e.Kind == RolledBack) != x.rolledBack {
 				t.Errorf("version %d, late %v: got %+v", x.rev, late, e)
 			}
 		}

@@ -39,7 +39,7 @@ const (
 
 // startSnapshots allocates the words and then starts both clients.
 func (w *world) startSnapshots() {
-	w.snapshots = &snapshotWorkload{w: w, chunks: image.NewShelf(), trees: map[cut]image.Name{}, memories: map[cut]image.Name{}, counter: w.newSession("the counter"), taker: w.newSession("the snapshot client")}
+	w.snapshots = &snapshotWorkload{w: w, chunks: image.NewMemStore(), trees: map[cut]image.Name{}, memories: map[cut]image.Name{}, counter: w.newSession("the counter"), taker: w.newSession("the snapshot client")}
 	w.snapshots.allocate(1)
 }
 

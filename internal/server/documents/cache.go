@@ -184,9 +184,9 @@ func (c *cache) confirmLeadership(q *request) {
 			c.serve(q)
 			return
 		}
-		said := q.m.Answer(a.Status, a.Text)
-		said.Term, said.Final = a.Term, a.Final
-		q.reply(said)
+		refusal := q.m.Answer(a.Status, a.Text)
+		refusal.Term, refusal.Final = a.Term, a.Final
+		q.reply(refusal)
 	})
 }
 

@@ -165,18 +165,18 @@ func (c *cache) serveLook(q *request) bool {
 func (c *cache) serveRefresh(q *request) bool {
 	a := q.m.Answer(message.Done, "")
 	var examined uint64
-	room := int(min(q.m.Size, message.MaxData))
+	limit := int(min(q.m.Size, message.MaxData))
 	for i := range q.items {
 		x, row := &q.items[i], message.RefreshRow{Item: uint64(i)}
 		if row.Alone = c.misrouted(q.items[i:i+1]) || !c.load(x.Key); !row.Alone {
 			row.Version, row.Value, _ = c.set.Get(x.Key)
 		}
-		if room == 0 {
+		if limit == 0 {
 			row.Value = nil
 		}
 		if row.Alone || row.Version != x.Value {
 			with := message.AppendRefreshRow(a.Data, &row)
-			if i > 0 && (len(with) > message.MaxData || room > 0 && len(with) > room) {
+			if i > 0 && (len(with) > message.MaxData || limit > 0 && len(with) > limit) {
 				break
 			}
 			a.Data = with

@@ -58,8 +58,8 @@ func (c *cache) hasSpace(space uint64) bool {
 	c.s.mu.Lock()
 	demand := c.s.demand[c.r.ID] // read before the free space, so that a request that finishes in between counts in one of them
 	c.s.mu.Unlock()
-	var room uint64
+	var free uint64
 	format := c.s.host.Directory().Format()
-	service.View(c.r, func(x *company.Company) { room = x.StatusIn(format).LargestFree })
-	return space+demand <= room
+	service.View(c.r, func(x *company.Company) { free = x.StatusIn(format).LargestFree })
+	return space+demand <= free
 }

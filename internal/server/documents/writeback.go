@@ -63,13 +63,13 @@ func (c *cache) startWriteBack() {
 		m.Data = message.AppendFeedRow(m.Data, &message.FeedRow{Key: []byte(id)})
 	}
 	c.writing = true
-	era, passes := c.resets, c.bypasses
+	resets, passes := c.resets, c.bypasses
 	c.afterUnlock(func() {
 		c.r.Do(m, func(a *message.Message) {
 			c.mu.Lock()
 			defer c.unlock()
 			c.writing = false
-			if c.resets == era {
+			if c.resets == resets {
 				c.finishWriteBack(m, a, renew, c.bypasses == passes)
 			}
 		})

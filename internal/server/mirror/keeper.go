@@ -53,7 +53,7 @@ func hashOf(d *client.Document) string {
 // Do has a step happen to a document, after what users have done to it since the last one.
 func (k *keeper) Do(name string, _ *offline.Copy, s *offline.Step, _ bool) (after *offline.Copy, err error) {
 	if s.Kind == offline.Kept { // the note knows more
-		s = &offline.Step{Kind: offline.Told}
+		s = &offline.Step{Kind: offline.LossSeen}
 	}
 	ctx, cancel := context.WithTimeout(k.ctx, answerMost)
 	defer cancel()
@@ -90,7 +90,7 @@ func step(x *offline.Copy, was string, d *client.Document, s *offline.Step, now 
 	case !x.There():
 		next = nil
 	case !x.Whole(): // an entry is back that nobody here has any more: it comes with the whole document
-		x, next = x.Do(&offline.Step{Kind: offline.Strange}), d
+		x, next = x.Do(&offline.Step{Kind: offline.Reset}), d
 	case d != nil && document.Hash(next) == document.Hash(d) && sameLinks(next, d):
 		next = d
 	}

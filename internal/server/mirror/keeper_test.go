@@ -126,7 +126,7 @@ func TestMirrors(t *testing.T) {
 				do(i, &offline.Step{Kind: offline.Heard, Rev: up.version, Hash: document.Hash(&s.Document), Edits: s.Edits(), Document: &s.Document})
 			}
 			send := func(i int, lossy bool) {
-				x := do(i, &offline.Step{Kind: offline.Told})
+				x := do(i, &offline.Step{Kind: offline.LossSeen})
 				if x.Ready() && x.Sent == nil {
 					x = do(i, &offline.Step{Kind: offline.Taken, ID: "g" + draw()})
 				}

@@ -20,7 +20,7 @@ import (
 // considers active. Dragonboat's own ticker cannot be paused, so it is set to fire once a day (ticks.go), and the pacer injects
 // its ticks through the transport.
 //
-// The leader of an idle (quiescent) group sends idle heartbeats, which package pace calls lulls. They are messages of type
+// The leader of an idle (quiescent) group sends idle heartbeats. They are messages of type
 // Quiesce, and never reach Dragonboat:
 //
 //	leader to follower  Term and Commit are set; Hint 1 requests a reply

@@ -69,23 +69,23 @@ func (s *Service) UnpinSeed(id message.CompanyID, replica uint64) error {
 	return err
 }
 
-// AttachSeed makes seat start from its pinned seed. It does nothing if there is none. An error is reported when the
+// AttachSeed makes a replica start from its pinned seed. It does nothing if there is none. An error is reported when the
 // replica reads the seed.
-func (s *Service) AttachSeed(seat *owner.Assignment) {
+func (s *Service) AttachSeed(assignment *owner.Assignment) {
 	if s.neverUsed() {
 		return
 	}
 	st, err := s.openStore()
 	if err != nil {
-		seat.Seed = func() (io.ReadCloser, error) { return nil, err }
+		assignment.Seed = func() (io.ReadCloser, error) { return nil, err }
 		return
 	}
-	l, found, err := st.Label(seedLabel(seat.Company, seat.Replica))
+	l, found, err := st.Label(seedLabel(assignment.Company, assignment.Replica))
 	if err == nil && !found {
 		return
 	}
-	seat.Tree = string(l.Value)
-	seat.Seed = func() (io.ReadCloser, error) {
+	assignment.Tree = string(l.Value)
+	assignment.Seed = func() (io.ReadCloser, error) {
 		if err != nil {
 			return nil, err
 		}

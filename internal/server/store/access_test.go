@@ -40,7 +40,7 @@ func TestReadOnly(t *testing.T) {
 	if labels, err := s.Labels(); err != nil || len(labels) != 1 {
 		t.Errorf("labels: %v, %v", labels, err)
 	}
-	if err := image.Copy(image.NewShelf(), s, root); err != nil {
+	if err := image.Copy(image.NewMemStore(), s, root); err != nil {
 		t.Error(err)
 	}
 	if err := s.Close(); err != nil {

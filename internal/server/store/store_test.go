@@ -168,7 +168,7 @@ func TestCompaction(t *testing.T) {
 				ended <- nil
 				return
 			default:
-				if err := image.Copy(image.NewShelf(), s, root); err != nil {
+				if err := image.Copy(image.NewMemStore(), s, root); err != nil {
 					ended <- err
 					return
 				}
@@ -355,7 +355,7 @@ func TestFreeSpaceReserve(t *testing.T) {
 // STORE3: bits that flip while the store is closed are detected on reading, and never returned.
 func TestBitFlipsInClosedStore(t *testing.T) {
 	slow.Skip(t)
-	good := image.NewShelf()
+	good := image.NewMemStore()
 	if _, err := writePages(good, 1); err != nil {
 		t.Fatal(err)
 	}
@@ -388,7 +388,7 @@ func TestBitFlipsInClosedStore(t *testing.T) {
 		}
 		if broken > 0 || err != nil {
 			found++
-		} else if err := image.Copy(image.NewShelf(), s, root); err != nil {
+		} else if err := image.Copy(image.NewMemStore(), s, root); err != nil {
 			t.Errorf("seed %d: nothing was found, and yet: %v", seed, err)
 		}
 		if err != nil { // the metadata is damaged
@@ -400,7 +400,7 @@ func TestBitFlipsInClosedStore(t *testing.T) {
 			}
 			root = commitPages(t, s, "a", 1)
 		}
-		if err := image.Copy(image.NewShelf(), s, root); err != nil {
+		if err := image.Copy(image.NewMemStore(), s, root); err != nil {
 			t.Errorf("seed %d: after %d pieces were mended: %v", seed, broken, err)
 		}
 		_ = s.Close()

@@ -190,7 +190,7 @@ func (f *Cluster) Keys(context.Context) ([]byte, error) {
 
 // stubSnapshot returns the only snapshot of a stub. It has an allocation of 100 bytes.
 var stubSnapshot = sync.OnceValues(func() (*image.MemStore, image.Name) {
-	c, m, shelf := company.New(company.Config{ID: 1, Capacity: 1 << 20}), message.New(message.MALLOC), image.NewShelf()
+	c, m, shelf := company.New(company.Config{ID: 1, Capacity: 1 << 20}), message.New(message.MALLOC), image.NewMemStore()
 	m.Size = 100
 	c.Apply(1, &message.Batch{Elapsed: 1, Messages: []*message.Message{m}})
 	name, _, err := c.Snapshot().WriteChunks(shelf, new(company.ChunkCache))
