@@ -2,7 +2,6 @@ package message
 
 import (
 	"encoding/binary"
-	"strings"
 	"time"
 )
 
@@ -39,21 +38,14 @@ func ttlTooLong(ttl string) error {
 	return Errorf(InvalidArgument, "invalid TTL %s: the limit is %.0f h (10 years); omit it if the key should not expire", ttl, MaxTTL.Hours())
 }
 
-// ParseTTL parses a time to live as users write it: a Go duration such as 1h30m, which may begin with days, as in 7d or 1d12h.
+// ParseTTL parses a time to live: a duration (see ParseDuration) from 1ms to MaxTTL.
 func ParseTTL(text string) (time.Duration, error) {
-	ttl, err := time.ParseDuration(text)
-	if number, rest, ok := strings.Cut(text, "d"); ok && strings.Trim(number, "0123456789.") == "" {
-		var days time.Duration // read as hours, because Go has no unit for days
-		if days, err = time.ParseDuration(number + "h"); err == nil {
-			ttl, err = time.ParseDuration("0s" + rest)
-		}
-		ttl = min(days, MaxTTL/24+1)*24 + min(ttl, MaxTTL+1) // the bounds prevent an overflow
-	}
+	ttl, err := ParseDuration(text)
 	switch {
+	case ttl > MaxTTL || err == errDurationRange:
+		return 0, ttlTooLong(Quote(text))
 	case err != nil || ttl < time.Millisecond:
 		return 0, Errorf(InvalidArgument, "invalid TTL %s: expected a duration of at least 1ms with a unit, such as 500ms, 30s, 15m, 12h or 7d", Quote(text))
-	case ttl > MaxTTL:
-		return 0, ttlTooLong(Quote(text))
 	}
 	return ttl, nil
 }

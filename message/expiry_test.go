@@ -57,3 +57,12 @@ func TestBatchTime(t *testing.T) {
 		}
 	}
 }
+
+func TestParseDuration(t *testing.T) {
+	for text, want := range map[string]time.Duration{"-1.5s": -1500 * time.Millisecond, "+2m": 2 * time.Minute, "1d12h": 36 * time.Hour,
+		"106751d": 106751 * 24 * time.Hour, "106751d24h": 0, "106752d": 0, "-1d": 0, "5": 0, "": 0} {
+		if got, err := ParseDuration(text); got != want || (want == 0) != (CodeOf(err) == InvalidArgument) {
+			t.Errorf("%q: got %v, %v", text, got, err)
+		}
+	}
+}

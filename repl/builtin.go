@@ -51,7 +51,7 @@ func allSettings() []setting {
 	switches := []string{"on", "off"}
 	return []setting{
 		{"output", outputs, func(s *Shell) string { return s.Output }, func(s *Shell, v string) { s.Output = v }},
-		{"timeout", nil, func(s *Shell) string { return s.Timeout.String() }, func(s *Shell, v string) { s.Timeout, _ = time.ParseDuration(v) }},
+		{"timeout", nil, func(s *Shell) string { return s.Timeout.String() }, func(s *Shell, v string) { s.Timeout, _ = message.ParseDuration(v) }},
 		{"color", colorModes, func(s *Shell) string { return s.color }, func(s *Shell, v string) { s.color = v; s.Console.setColor(v) }},
 		{"errors", afterErrors, func(s *Shell) string { return afterErrors[bit(s.stopOnError)] }, func(s *Shell, v string) { s.stopOnError = v == afterErrors[1] }},
 		{"yes", switches, func(s *Shell) string { return format.OnOff(s.Yes) }, func(s *Shell, v string) { s.Yes = v == "on" }},
@@ -112,7 +112,7 @@ func (x setting) validate(value string) error {
 	if x.values != nil {
 		return OneOf(x.name, value, x.values)
 	}
-	if d, err := time.ParseDuration(value); err != nil || d < time.Millisecond || d > maxTimeout {
+	if d, err := message.ParseDuration(value); err != nil || d < time.Millisecond || d > maxTimeout {
 		return message.Errorf(message.InvalidArgument, "%s cannot be %s: expected a duration from 1ms to %v, such as 500ms, 5s or 1m", x.name, message.Quote(value), maxTimeout)
 	}
 	return nil

@@ -23,7 +23,7 @@ func (c *Call) ForDuration() (time.Duration, error) {
 	if !ok {
 		return 0, nil
 	}
-	lasts, err := time.ParseDuration(w.Text)
+	lasts, err := message.ParseDuration(w.Text)
 	if err != nil || lasts <= 0 {
 		return 0, message.Errorf(message.InvalidArgument, "invalid duration %s for --for: expected a positive number with a unit, such as 5s", message.Quote(w.Text))
 	}

@@ -5,7 +5,6 @@ import (
 	"sort"
 	"strings"
 	"sync"
-	"time"
 
 	"dmalloc/message"
 	"dmalloc/repl/internal/format"
@@ -87,7 +86,7 @@ func looksLike(kind string, w Word) (ok bool) {
 	case "AT":
 		_, ok = ParsePosition(w.Text)
 	case "DURATION":
-		_, err := time.ParseDuration(w.Text)
+		_, err := message.ParseDuration(w.Text)
 		ok = err == nil
 	case "URL":
 		ok = strings.Contains(w.Text, "://")

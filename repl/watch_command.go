@@ -67,7 +67,7 @@ func watchedLine(line string) string {
 
 // parseInterval reads a duration. No command begins with a digit, so a number without a unit can only mean seconds.
 func parseInterval(w string) (time.Duration, bool) {
-	if d, err := time.ParseDuration(w); err == nil {
+	if d, err := message.ParseDuration(w); err == nil {
 		return d, true
 	}
 	seconds, err := strconv.ParseFloat(w, 64)

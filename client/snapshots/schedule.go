@@ -60,14 +60,15 @@ func FormatInterval(s message.Schedule) string {
 	return t
 }
 
-// ParseInterval parses the interval of a schedule: a duration of at least a second, or a number of days, as in 30m or 1d.
+// ParseInterval parses the interval of a schedule: a duration of at least a second, such as 30m or 1d.
 func ParseInterval(text string) (time.Duration, error) {
-	d, err := time.ParseDuration(text)
+	decimal := text
 	if number, ok := strings.CutSuffix(text, "d"); ok {
-		if days, e := message.ParseNumber(number); e == nil && days < 1000 {
-			d, err = time.Duration(days)*24*time.Hour, nil
+		if days, err := message.ParseNumber(number); err == nil { // whole days may be written like any other number, such as 0x10
+			decimal = fmt.Sprint(days, "d")
 		}
 	}
+	d, err := message.ParseDuration(decimal)
 	if err != nil || d < time.Second {
 		return 0, message.Errorf(message.InvalidArgument, "invalid interval %s: expected off or a duration of at least 1s, such as 30m, 1h or 1d", message.Quote(text))
 	}

@@ -167,7 +167,7 @@ func (p *patience) Set(text string) error {
 		*p = -1
 		return nil
 	}
-	d, err := time.ParseDuration(text)
+	d, err := message.ParseDuration(text)
 	if err != nil || d < minPatience || d > maxPatience {
 		return message.Errorf(message.InvalidArgument, "invalid duration %s: expected %v to %v, or never; include a unit, such as 5s", message.Quote(text), minPatience, maxPatience)
 	}

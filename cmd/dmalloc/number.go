@@ -30,11 +30,11 @@ func (n number) Set(text string) error {
 	return nil
 }
 
-// duration is a duration flag whose error shows what to type.
+// duration is a duration flag that uses message.ParseDuration, and whose error shows what to type.
 type duration struct{ pflag.Value }
 
 func (d duration) Set(text string) error {
-	if d.Value.Set(text) != nil {
+	if v, err := message.ParseDuration(text); err != nil || d.Value.Set(v.String()) != nil {
 		return errors.New("expected a number with a unit, such as 5s, 500ms or 2m")
 	}
 	return nil

@@ -370,7 +370,7 @@ func resemblesLatency(name string) bool {
 const maxLatency = time.Minute
 
 func (p *dotParser) duration(t token) (time.Duration, error) {
-	d, err := time.ParseDuration(t.text)
+	d, err := message.ParseDuration(t.text)
 	if err != nil {
 		return 0, p.errorAt(t, "invalid latency %s: expected a duration, such as 20ms", t)
 	}

@@ -14,7 +14,7 @@ var narrowNodes = []func(*format.Layout){
 	func(l *format.Layout) {
 		reports := l.Remove("detector")
 		for i, cell := range l.Remove("for") {
-			if d, err := time.ParseDuration(cell); err == nil {
+			if d, err := message.ParseDuration(cell); err == nil {
 				reports[i] += " for " + d.Round(time.Second).String() // whole seconds, so that more nodes share a line
 			}
 		}

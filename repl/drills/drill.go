@@ -105,13 +105,13 @@ func allDrillOptions() []drillOption {
 			return nil
 		}},
 		{"--for", "TIME", "how long to inject faults (default 30s)", func(q *drillRequest, v string) (err error) {
-			if q.cfg.Length, err = time.ParseDuration(v); err != nil || q.cfg.Length < time.Second || q.cfg.Length > maxDrill {
+			if q.cfg.Length, err = message.ParseDuration(v); err != nil || q.cfg.Length < time.Second || q.cfg.Length > maxDrill {
 				return message.Errorf(message.InvalidArgument, "invalid drill duration %s: expected 1s to %v, such as 30s or 30m", message.Quote(v), maxDrill)
 			}
 			return nil
 		}},
 		{"--pace", "TIME", "mean interval between faults (default about 850ms); a longer interval also makes each fault last longer", func(q *drillRequest, v string) (err error) {
-			if q.cfg.Pace, err = time.ParseDuration(v); err != nil || q.cfg.Pace <= 0 {
+			if q.cfg.Pace, err = message.ParseDuration(v); err != nil || q.cfg.Pace <= 0 {
 				return message.Errorf(message.InvalidArgument, "invalid pace %s: expected a duration such as 500ms or 5s", message.Quote(v))
 			}
 			return nil
@@ -150,7 +150,7 @@ func allDrillOptions() []drillOption {
 			return repl.OneOf("--heap", v, heapStates)
 		}},
 		{"--stuck", "TIME", "time limit for all companies and registers to recover after healing (default 10s); during the faults, a company with a connected majority may stall for up to TIME plus 4s", func(q *drillRequest, v string) (err error) {
-			if q.cfg.RecoveryTimeout, err = time.ParseDuration(v); err != nil || q.cfg.RecoveryTimeout <= 0 {
+			if q.cfg.RecoveryTimeout, err = message.ParseDuration(v); err != nil || q.cfg.RecoveryTimeout <= 0 {
 				return message.Errorf(message.InvalidArgument, "--stuck must be a duration such as 5s, not %s", message.Quote(v))
 			}
 			return nil

@@ -37,7 +37,7 @@ type monkeyOption struct {
 func allMonkeyOptions() []monkeyOption {
 	span := func(name string, most time.Duration, to func(q *message.MonkeyRequest) *int64) func(*message.MonkeyRequest, string) error {
 		return func(q *message.MonkeyRequest, v string) error {
-			d, err := time.ParseDuration(v)
+			d, err := message.ParseDuration(v)
 			if err != nil || d < time.Second || d > most {
 				return message.Errorf(message.InvalidArgument, "invalid %s value %s: expected 1s to %s, such as 30s", name, message.Quote(v), format.Duration(most))
 			}

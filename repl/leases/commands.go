@@ -81,7 +81,7 @@ func leaseResult(l message.Lease) repl.Result {
 // parseLength parses the duration of a lease.
 func parseLength(w string) (time.Duration, error) {
 	const most = message.MaxLease * time.Millisecond
-	d, err := time.ParseDuration(w)
+	d, err := message.ParseDuration(w)
 	switch {
 	case err != nil || d < time.Millisecond:
 		return 0, message.Errorf(message.InvalidArgument, "invalid lease length %s: expected a duration from 1ms to %v, such as 500ms or 10s", message.Quote(w), most)

@@ -105,7 +105,7 @@ func (p *parser) pair(a, b string) (message.NodeID, message.NodeID) {
 }
 
 func (p *parser) delay(word string) time.Duration {
-	d, err := time.ParseDuration(word)
+	d, err := message.ParseDuration(word)
 	switch {
 	case err != nil:
 		p.fail(message.InvalidArgument, "invalid duration %s: expected a number with a unit, such as 50ms or 1s", message.Quote(word))
@@ -152,7 +152,7 @@ func (p *parser) diskSlow(w []string) Fault {
 
 func (p *parser) clock(w []string) Fault {
 	f := Fault{Kind: Clock, Node: p.node(w[0])}
-	by, err := time.ParseDuration(w[1])
+	by, err := message.ParseDuration(w[1])
 	switch {
 	case err != nil:
 		p.fail(message.InvalidArgument, "invalid clock offset %s: expected a signed number with a unit, such as +2s or -500ms", message.Quote(w[1]))

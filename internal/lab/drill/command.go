@@ -301,7 +301,7 @@ func (c *Command) parseOperand(o operand, s string) (err error) {
 }
 
 func parseDuration(s string) (time.Duration, error) {
-	d, err := time.ParseDuration(s)
+	d, err := message.ParseDuration(s)
 	if err != nil || d <= 0 || d > maxFaultDuration {
 		return 0, message.Errorf(message.InvalidArgument, "invalid duration %s: expected a value such as 50ms or 5s, up to %v", message.Quote(s), maxFaultDuration)
 	}
@@ -309,7 +309,7 @@ func parseDuration(s string) (time.Duration, error) {
 }
 
 func parseOffset(s string) (time.Duration, error) {
-	d, err := time.ParseDuration(s)
+	d, err := message.ParseDuration(s)
 	if err != nil || d == 0 || d.Abs() > maxFaultDuration || (s[0] != '+' && s[0] != '-') {
 		return 0, message.Errorf(message.InvalidArgument, "invalid clock offset %s: expected a signed value such as +2s or -2s, up to %v", message.Quote(s), maxFaultDuration)
 	}

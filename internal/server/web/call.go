@@ -72,7 +72,7 @@ func (c *call) parseQuery() (err error) {
 
 // parseTimeout reads 2s, 500ms, or a number of seconds.
 func parseTimeout(s string, most time.Duration) (time.Duration, error) {
-	d, err := time.ParseDuration(s)
+	d, err := message.ParseDuration(s)
 	if n, e := strconv.ParseUint(s, 10, 16); e == nil {
 		d, err = time.Duration(n)*time.Second, nil
 	}

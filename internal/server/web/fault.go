@@ -97,7 +97,7 @@ func (c *call) lasts(f field, got members) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	lasts, err := time.ParseDuration(string(b))
+	lasts, err := message.ParseDuration(string(b))
 	if err != nil || lasts <= 0 {
 		return 0, message.Errorf(message.InvalidArgument, "invalid fault duration %s: expected a positive number with a unit, such as 5s", message.Quote(string(b)))
 	}

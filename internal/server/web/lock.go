@@ -132,7 +132,7 @@ func (f *field) duration(got members, absent, least, most time.Duration) (time.D
 	}
 	var s string
 	_ = json.Unmarshal(v, &s) // other values leave it empty
-	d, err := time.ParseDuration(s)
+	d, err := message.ParseDuration(s)
 	if err != nil {
 		return 0, f.wrong(v)
 	}
