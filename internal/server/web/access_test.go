@@ -35,7 +35,7 @@ func TestRolesOfTokens(t *testing.T) {
 	}
 	s, _ := newServer(t, func(c *Config) { c.Tokens, c.Debug = tokens, true })
 	for i := range s.routes {
-		s.routes[i].handle = func(c *call) error { return c.json(http.StatusOK, vital{OK: true}) }
+		s.routes[i].handle = handleRaw(func(c *call) error { return c.json(http.StatusOK, vital{OK: true}) })
 	}
 	all := append(routes(), route{method: "GET", path: "/debug/pprof/cmdline", scope: full})
 	for token, has := range map[string]message.Access{"r": message.ReadOnly, "w": message.ReadWrite, "a": message.Admin} {

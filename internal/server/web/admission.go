@@ -1,7 +1,6 @@
 package web
 
 import (
-	"net/http"
 	"time"
 
 	"dmalloc/message"
@@ -45,47 +44,34 @@ func (c *call) enter() error {
 
 // leave releases everything that the request holds.
 func (c *call) leave() {
+	if c.streaming {
+		c.request.conn.addStreams(-1)
+	}
 	c.memory.release()
 	c.place.release()
 	c.answer.unpin()
 	c.answer.request = nil // the refusal of an evicted request can still be sent
 }
 
-// becomeStream moves the request from the open requests to a pool of streams. It reports false if that is full.
-func (c *call) becomeStream(p *pool) (end func(), ok bool) {
+// becomeStream moves the request from the open requests to a pool of streams, until it ends. It reports false if that is full.
+func (c *call) becomeStream(p *pool) bool {
 	place := p.newShare(&c.request)
 	if !place.tryGrow(1) {
-		return nil, false
+		return false
 	}
 	c.place.release()
+	c.place, c.streaming = place, true
 	c.request.conn.addStreams(1)
-	return func() {
-		c.request.conn.addStreams(-1)
-		place.release()
-	}, true
+	return true
 }
 
-// beginStream admits a stream that watches documents or keys.
-func (c *call) beginStream() (end func(), err error) {
+// beginStream admits a watch or a long poll.
+func (c *call) beginStream() error {
 	if c.s.streams.ctx.Err() != nil {
-		return nil, errStopping
+		return errStopping
 	}
-	end, ok := c.becomeStream(c.s.streams.places)
-	if !ok {
-		return nil, message.Errorf(message.Busy, "this node has reached its limit of %d watch streams; watch several documents or a prefix of keys in one stream, or try another node", c.s.streams.places.limit)
+	if !c.becomeStream(c.s.streams.places) {
+		return message.Errorf(message.Busy, "this node has reached its limit of %d watch streams; watch several documents or a prefix of keys in one stream, or try another node", c.s.streams.places.limit)
 	}
-	return end, nil
-}
-
-// viewPicture runs watchPicture within the limit on viewers.
-func (c *call) viewPicture() error {
-	if c.r.Method == http.MethodHead {
-		return c.watchPicture()
-	}
-	end, ok := c.becomeStream(c.s.viewers)
-	if !ok {
-		return message.Errorf(message.Busy, "this node has reached its limit of %d cluster view streams; try another node, or poll GET /v1/picture", mostViewers)
-	}
-	defer end()
-	return c.watchPicture()
+	return nil
 }

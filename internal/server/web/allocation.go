@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"net/http"
 	"slices"
 
@@ -49,16 +50,16 @@ func allocationRoutes() []route {
 		{method: "POST", path: "/v1/malloc", name: "malloc", scope: full, provable: true, about: "allocate zero-filled memory", keyed: true,
 			body: []field{{"size", count, must, "the number of bytes, at least 1"}, {"name", text, may, "a name for the allocation, which can be used in place of its address"},
 				{"acks", text, may, "how many owners must store each change to this allocation before it is acknowledged: majority or all (default: the cluster's setting)"}}, status: http.StatusCreated, answer: allocated{},
-			codes: []message.Code{message.OutOfMemory, message.Taken, message.Unsupported}, handle: (*call).malloc},
+			codes: []message.Code{message.OutOfMemory, message.Taken, message.Unsupported}, handle: handle(decodeMalloc, malloc)},
 		{method: "GET", path: "/v1/allocations", name: "listAllocations", scope: full, about: "list allocations in address order, one page at a time",
 			query: []param{{"from", "the address or allocation name to start from"}, {"limit", "the maximum number of results, from 1 to 1000 (default 100)"},
 				{"company", "only allocations with a block in this company"}, {"node", "only allocations with a block on this node"},
 				{"state", "only allocations in this state: allocated, reserved, part or freeing"}},
-			status: http.StatusOK, answer: page{}, handle: (*call).list},
+			status: http.StatusOK, handle: handle(decodeFilter, listAllocations)},
 		{method: "GET", path: "/v1/allocations/{addr}", name: "getAllocation", scope: full, about: "show the allocation that contains an address, with its companies and their owners and leaders",
-			status: http.StatusOK, answer: described{}, codes: memoryCodes[:1], handle: (*call).describe},
+			status: http.StatusOK, codes: memoryCodes[:1], handle: handle(decodeAddress, getAllocation)},
 		{method: "DELETE", path: "/v1/allocations/{addr}", name: "free", scope: full, provable: true, about: "free the allocation that starts at an address", keyed: true,
-			status: http.StatusNoContent, codes: []message.Code{message.NotAllocated, message.AlreadyFree, message.Leased, message.InUse}, handle: (*call).free},
+			status: http.StatusNoContent, codes: []message.Code{message.NotAllocated, message.AlreadyFree, message.Leased, message.InUse}, handle: handle(decodeFree, free)},
 	}
 }
 
@@ -71,96 +72,60 @@ func filled(blocks []message.Block) []message.Block {
 	return out
 }
 
-func (c *call) malloc() error {
-	size, o, err := c.mallocAsked()
+type mallocRequest struct {
+	size uint64
+	client.MallocOptions
+}
+
+func decodeMalloc(d *decoder) (in mallocRequest) {
+	in.size = d.uint("size")
+	arguments := []any{in.size}
+	if d.has("name") {
+		in.Name = d.text("name")
+		d.check(message.CheckName(in.Name))
+		arguments = append(arguments, in.Name)
+	}
+	if d.has("acks") {
+		var err error
+		if in.Acks, err = message.ParseAcks(d.text("acks")); d.check(err) && in.Acks != message.AcksAsSet {
+			arguments = append(arguments, in.Acks)
+		}
+	}
+	if in.size == 0 {
+		d.invalidf("the size of an allocation must be at least 1 byte")
+	}
+	d.bindKey(arguments...)
+	return in
+}
+
+func malloc(ctx context.Context, c *call, h Heap, in mallocRequest) (allocated, error) {
+	x, err := h.MallocWith(ctx, in.size, in.MallocOptions)
 	if err != nil {
-		return err
-	}
-	if size == 0 {
-		return message.Errorf(message.InvalidArgument, "the size of an allocation must be at least 1 byte")
-	}
-	asked := []any{size}
-	if o.Name != "" {
-		asked = append(asked, o.Name)
-	}
-	if o.Acks != message.AcksAsSet {
-		asked = append(asked, o.Acks)
-	}
-	heap, err := c.heap(asked...)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	x, err := heap.MallocWith(ctx, size, o)
-	if err != nil {
-		return err
+		return allocated{}, err
 	}
 	c.answer.Header().Set("Location", "/v1/allocations/"+x.Address.String())
-	return c.json(http.StatusCreated, allocated{x.Address, x.Size, filled(x.Blocks), o.Name, o.Acks})
+	return allocated{x.Address, x.Size, filled(x.Blocks), in.Name, in.Acks}, nil
 }
 
-// mallocAsked is what the body of malloc says; all but the size may be missing.
-func (c *call) mallocAsked() (size uint64, o client.MallocOptions, err error) {
-	got, release, err := c.members()
-	if err != nil {
-		return 0, o, err
-	}
-	defer release()
-	fields := c.route.body
-	size, err = fields[0].bits(got)
-	if err == nil && got[fields[1].name] != nil {
-		var word []byte
-		if word, err = fields[1].string(got); err == nil {
-			o.Name = string(word)
-			err = message.CheckName(o.Name)
-		}
-	}
-	if err == nil && got[fields[2].name] != nil {
-		var word []byte
-		if word, err = fields[2].string(got); err == nil {
-			o.Acks, err = message.ParseAcks(string(word))
-		}
-	}
-	return size, o, err
+func decodeAddress(d *decoder) message.Addr { return d.resolve(d.vars[0]) }
+
+func decodeFree(d *decoder) message.Addr {
+	d.bindKey() // before the lookup, so that a retry frees the address that the name had the first time
+	a := decodeAddress(d)
+	noBody(d)
+	return a
 }
 
-func (c *call) free() error {
-	heap, err := c.heap() // before the lookup, so that a repetition frees the address that the name had the first time
-	if err != nil {
-		return err
-	}
-	a, err := c.address()
-	if err != nil {
-		return err
-	}
-	if _, err := c.object(); err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	if err := heap.Free(ctx, a); err != nil {
-		return err
-	}
-	c.answer.WriteHeader(http.StatusNoContent)
-	return nil
+func free(ctx context.Context, _ *call, h Heap, a message.Addr) (none, error) {
+	return none{}, h.Free(ctx, a)
 }
 
-func (c *call) describe() error {
-	a, err := c.address()
+func getAllocation(ctx context.Context, _ *call, h Heap, a message.Addr) (described, error) {
+	x, err := h.Lookup(ctx, a)
 	if err != nil {
-		return err
+		return described{}, err
 	}
-	ctx, cancel := c.context()
-	defer cancel()
-	x, err := c.s.cfg.Heap.Lookup(ctx, a)
-	if err != nil {
-		return err
-	}
-	companies, err := c.s.cfg.Heap.Companies(ctx)
-	if err != nil {
-		return err
-	}
+	companies, err := h.Companies(ctx)
 	x.Blocks = filled(x.Blocks)
 	out := described{Allocation: x, Companies: []behind{}}
 	for _, company := range companies {
@@ -168,33 +133,32 @@ func (c *call) describe() error {
 			out.Companies = append(out.Companies, behind{company.ID, list(company.Owners), company.Leader, company.Term})
 		}
 	}
-	return c.json(http.StatusOK, out)
+	return out, err
 }
 
 // filter is what a list of allocations is narrowed to.
 type filter struct {
+	from    message.Addr
+	limit   int
 	company message.CompanyID
 	node    message.NodeID
 	state   message.State
 	by      struct{ company, node, state bool }
 }
 
-func (c *call) filter() (f filter, err error) {
-	company, err := c.number("company", 0, 1, message.MaxCompany)
-	if err != nil {
-		return f, err
-	}
-	node, err := c.number("node", 0, 0, message.MaxNodes-1)
-	if err != nil {
-		return f, err
-	}
-	f.company, f.node = message.CompanyID(company), message.NodeID(node)
-	f.by.company, f.by.node = c.query.Get("company") != "", c.query.Get("node") != ""
-	if v := c.query.Get("state"); v != "" {
+func decodeFilter(d *decoder) (f filter) {
+	f.company = message.CompanyID(d.queryNumber("company", 0, 1, message.MaxCompany))
+	f.node = message.NodeID(d.queryNumber("node", 0, 0, message.MaxNodes-1))
+	f.by.company, f.by.node = d.query.Get("company") != "", d.query.Get("node") != ""
+	if v := d.query.Get("state"); v != "" {
 		f.by.state = true
-		err = f.state.UnmarshalText([]byte(v))
+		d.check(f.state.UnmarshalText([]byte(v)))
 	}
-	return f, err
+	f.limit = int(d.queryNumber("limit", defaultPage, 1, maxPage))
+	if v := d.query.Get("from"); v != "" {
+		f.from = d.resolve(v)
+	}
+	return f
 }
 
 func (f *filter) passes(x *message.Allocation) bool {
@@ -209,50 +173,26 @@ func (f *filter) passes(x *message.Allocation) bool {
 	})
 }
 
-func (c *call) list() error {
-	f, err := c.filter()
-	if err != nil {
-		return err
-	}
-	limit, err := c.number("limit", defaultPage, 1, maxPage)
-	if err != nil {
-		return err
-	}
-	var from message.Addr
-	if v := c.query.Get("from"); v != "" {
-		if from, err = c.named(v); err != nil {
-			return err
-		}
-	}
-	out, err := c.collect(f, from, int(limit))
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, out)
-}
-
-// collect gathers a page. It asks for one allocation more than fits, to know whether there is a next page.
-func (c *call) collect(f filter, from message.Addr, limit int) (page, error) {
-	ctx, cancel := c.context()
-	defer cancel()
+// listAllocations returns one page. It fetches one allocation more than fits, to know whether there is a next page.
+func listAllocations(ctx context.Context, _ *call, h Heap, f filter) (page, error) {
 	out := page{Allocations: []message.Allocation{}}
 	for scanned := 0; ; {
-		ask := min(limit+1, maxPage)
+		ask := min(f.limit+1, maxPage)
 		if f.by.company || f.by.node || f.by.state {
 			ask = maxPage
 		}
-		rows, err := c.s.cfg.Heap.Table(ctx, from, ask)
+		rows, err := h.Table(ctx, f.from, ask)
 		if err != nil {
 			return out, err
 		}
 		for i := range rows {
 			x := rows[i]
-			if len(out.Allocations) == limit || scanned == maxScan {
+			if len(out.Allocations) == f.limit || scanned == maxScan {
 				out.Next = &x.Address
 				return out, nil
 			}
 			scanned++
-			from = x.Address + 1
+			f.from = x.Address + 1
 			if f.passes(&x) {
 				x.Blocks = filled(x.Blocks)
 				out.Allocations = append(out.Allocations, x)

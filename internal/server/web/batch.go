@@ -82,22 +82,22 @@ func batchRoutes() []route {
 	all := []route{
 		{path: "/v1/batch/malloc", name: "mallocBatch", keyed: true, about: "make many zero-filled allocations",
 			body:   []field{list("mallocs", "the allocations to make")},
-			answer: batchResponse[mallocElement]{}, handle: (*call).mallocBatch},
+			answer: batchResponse[mallocElement]{}, handle: handleRaw((*call).mallocBatch)},
 		{path: "/v1/batch/free", name: "freeBatch", keyed: true, about: "free many allocations",
 			body:   []field{list("frees", "the start addresses of the allocations")},
-			answer: batchResponse[elementResult]{}, handle: (*call).freeBatch},
+			answer: batchResponse[elementResult]{}, handle: handleRaw((*call).freeBatch)},
 		{path: "/v1/batch/write", name: "writeBatch", keyed: true, about: "write many ranges of memory",
 			body:   []field{list("writes", "the writes; those that overlap are applied in this order")},
-			answer: batchResponse[elementResult]{}, handle: (*call).writeBatch},
+			answer: batchResponse[elementResult]{}, handle: handleRaw((*call).writeBatch)},
 		{path: "/v1/batch/read", name: "readBatch", unkeyed: changesNothing, about: "read many ranges of memory",
 			body:   []field{list("reads", "the ranges, which may total "+message.SizeText(maxBatchRead))},
-			answer: batchResponse[readElement]{}, handle: (*call).readBatch},
+			answer: batchResponse[readElement]{}, handle: handleRaw((*call).readBatch)},
 		{path: "/v1/batch/put", name: "putBatch", keyed: true, about: "set many keys of a table",
 			body:   []field{entry[0], list("puts", "the puts; those of the same key are applied in this order")},
-			answer: batchResponse[putElement]{}, codes: []message.Code{message.Missing}, handle: (*call).putBatch},
+			answer: batchResponse[putElement]{}, codes: []message.Code{message.Missing}, handle: handleRaw((*call).putBatch)},
 		{path: "/v1/batch/get", name: "getBatch", unkeyed: changesNothing, about: "read many keys of a table",
 			body:   []field{entry[0], list("gets", "the keys, whose values may total "+message.SizeText(maxBatchRead)+" in JSON")},
-			answer: batchResponse[getElement]{}, codes: []message.Code{message.Missing}, handle: (*call).getBatch},
+			answer: batchResponse[getElement]{}, codes: []message.Code{message.Missing}, handle: handleRaw((*call).getBatch)},
 	}
 	for i := range all {
 		rt := &all[i]

@@ -54,7 +54,7 @@ func batchTooLarge(why string) error {
 // parseBatch reads the body, and calls parse for each element of the route's last field. The elements may refer to the body, whose
 // memory stays reserved until the request ends.
 func parseBatch[E any](c *call, parse func(*batch, members) (E, error)) (*batch, []E, error) {
-	body, _, err := c.words()
+	body, err := c.words()
 	if err != nil {
 		return nil, nil, err
 	}

@@ -1,12 +1,12 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	saved "dmalloc/internal/core/text"
@@ -31,10 +31,12 @@ type call struct {
 	sums    []checksum // that the body must have
 	keyed   Heap       // for lookups; nil without an Idempotency-Key
 	began   time.Time
+	undo    func() // a typed handler may set it; it runs if a successful response cannot be delivered
 
-	request request
-	place   *share // among the open requests; nil if the route does not count
-	memory  *share // nil until it needs a large buffer
+	request   request
+	place     *share // among the open requests; nil if the route does not count
+	memory    *share // nil until it needs a large buffer
+	streaming bool   // the request counts as a stream
 }
 
 // parseQuery takes the parameters that the route knows, each at most once.
@@ -107,58 +109,34 @@ func (c *call) upload(most int64) *upload {
 	return &upload{from: http.MaxBytesReader(c.answer.w, c.r.Body, most), control: c.answer.control, stall: c.s.cfg.Limits.Stall, sums: c.sums, request: &c.request}
 }
 
-// object reads the body: a JSON object of the route's fields, all of them numbers. Where there are none it may
-// be empty.
-func (c *call) object() (map[string]uint64, error) {
-	b, release, err := c.words()
+// members reads a body that is a JSON object of the route's fields.
+func (c *call) members() (members, error) {
+	b, err := c.words()
 	if err != nil {
 		return nil, err
 	}
-	defer release()
-	if len(c.route.body) == 0 && strings.TrimSpace(string(b)) == "" {
-		return nil, nil
-	}
-	return parseObject(b, c.route.body)
+	return parseMembers(b, c.route.body)
 }
 
-// members reads the body: a JSON object of the route's fields. They are good until they are released.
-func (c *call) members() (got members, release func(), err error) {
-	b, release, err := c.words()
+// words reads a text body as UTF-8. It drops a byte-order mark, and converts UTF-16 into a copy.
+func (c *call) words() ([]byte, error) {
+	b, err := c.body()
 	if err != nil {
-		return nil, nil, err
-	}
-	if got, err = parseMembers(b, c.route.body); err != nil {
-		release()
-		return nil, nil, err
-	}
-	return got, release, nil
-}
-
-// words reads a body that is text, however it was saved: with a byte-order mark, or in UTF-16, of which it makes a copy.
-func (c *call) words() (b []byte, release func(), err error) {
-	if b, release, err = c.body(); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	if b, err = saved.Decode(b); err != nil {
-		release()
-		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read the request body: %v", err)
+		return nil, message.Errorf(message.InvalidArgument, "cannot read the request body: %v", err)
 	}
-	return b, release, nil
+	return b, nil
 }
 
-// body reads the body whole, up to what the route takes.
-func (c *call) body() (b []byte, release func(), err error) {
-	most := c.route.most
-	if most == 0 {
-		most = c.s.cfg.Limits.JSON
-	}
+// body reads the whole body, up to the route's limit. Its memory stays reserved until releaseMemory or the end of the request.
+func (c *call) body() ([]byte, error) {
+	most := cmp.Or(c.route.most, c.s.cfg.Limits.JSON)
 	if c.r.ContentLength > most {
-		return nil, nil, tooLarge(most)
+		return nil, tooLarge(most)
 	}
-	if b, err = c.receiveAll(c.upload(most), most); err != nil {
-		return nil, nil, err
-	}
-	return b, c.releaseMemory, nil
+	return c.receiveAll(c.upload(most), most)
 }
 
 func (c *call) json(status int, v any) error { return writeJSON(c.answer, status, v) }

@@ -31,7 +31,7 @@ type toolAnswer struct {
 func documentToolRoutes() []route {
 	return []route{
 		{method: "POST", path: "/v1/document-tools/{tool}", name: "documentTool", scope: bearer, unkeyed: changesNothing, about: "hash, compare or transform the documents in the request, without storing anything. The tools are hash, index, diff, annotate, replay, commit, rebase and synced", most: maxWrite,
-			body: toolFields, status: http.StatusOK, answer: toolAnswer{}, codes: []message.Code{message.Missing}, handle: (*call).documentTool},
+			body: toolFields, status: http.StatusOK, answer: toolAnswer{}, codes: []message.Code{message.Missing}, handle: handle(decodeTool, runTool)},
 	}
 }
 
@@ -42,44 +42,36 @@ func toolNames() (names []string) {
 	return names
 }
 
-// documentTool is POST /v1/document-tools/{tool}. It asks nobody else.
-func (c *call) documentTool() error {
-	tools := document.Tools()
-	i := slices.IndexFunc(tools, func(t document.Tool) bool { return t.Name == c.vars[0] })
+type toolRequest struct {
+	tool   document.Tool
+	inputs map[string]document.Input
+}
+
+func decodeTool(d *decoder) toolRequest {
+	i := slices.Index(toolNames(), d.vars[0])
 	if i < 0 {
-		return message.Errorf(message.Missing, "unknown document tool %s; valid tools: %s", message.Quote(c.vars[0]), strings.Join(toolNames(), ", "))
+		d.check(message.Errorf(message.Missing, "unknown document tool %s; valid tools: %s", message.Quote(d.vars[0]), strings.Join(toolNames(), ", ")))
+		return toolRequest{}
 	}
-	got, release, err := c.members()
-	if err != nil {
-		return err
-	}
-	defer release()
-	in := map[string]document.Input{}
-	for _, name := range tools[i].Takes {
-		name, optional := strings.CutSuffix(name, "?")
-		if got[name] == nil {
-			if optional {
-				continue
-			}
-			return message.Errorf(message.InvalidArgument, "%s requires the fields %s; %q is missing", tools[i].Name, strings.Join(tools[i].Takes, ", "), name)
-		}
-		in[name] = document.Input{Called: name, Text: got[name]}
-		if name == "id" {
-			id, err := toolFields[len(toolFields)-1].string(got)
-			if err != nil {
-				return err
-			}
-			in[name] = document.Input{Text: id}
+	in := toolRequest{document.Tools()[i], map[string]document.Input{}}
+	for _, name := range in.tool.Takes {
+		switch name, optional := strings.CutSuffix(name, "?"); {
+		case d.has(name) && name == "id":
+			in.inputs[name] = document.Input{Text: decodeField(d, name, (*field).string)}
+		case d.has(name):
+			in.inputs[name] = document.Input{Called: name, Text: d.fields()[name]}
+		case !optional:
+			d.invalidf("%s requires the fields %s; %q is missing", in.tool.Name, strings.Join(in.tool.Takes, ", "), name)
 		}
 	}
-	ctx, cancel := c.context()
-	defer cancel()
-	b, err := tools[i].RunUntil(in, func() string { return strings.ToLower(rand.Text()[:16]) }, ctx.Err)
+	return in
+}
+
+// runTool runs a document tool on this node, without contacting the cluster.
+func runTool(ctx context.Context, c *call, _ Heap, in toolRequest) (map[string]json.RawMessage, error) {
+	b, err := in.tool.RunUntil(in.inputs, func() string { return strings.ToLower(rand.Text()[:16]) }, ctx.Err)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return message.Errorf(message.Timeout, "the tool %s did not finish within %v; increase the timeout parameter", tools[i].Name, c.timeout)
+		err = message.Errorf(message.Timeout, "the tool %s did not finish within %v; increase the timeout parameter", in.tool.Name, c.timeout)
 	}
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, map[string]json.RawMessage{tools[i].Gives: b})
+	return map[string]json.RawMessage{in.tool.Gives: b}, err
 }

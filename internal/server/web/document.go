@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"dmalloc/client"
@@ -69,27 +70,27 @@ var documentCodes = []message.Code{message.Missing, message.Conflict, message.Re
 func documentRoutes() []route {
 	return []route{
 		{method: "GET", path: "/v1/namespaces", name: "listNamespaces", scope: full, about: "list the document namespaces",
-			status: http.StatusOK, answer: namespaceList{}, handle: (*call).namespaces},
+			status: http.StatusOK, handle: handleSimple(listNamespaces)},
 		{method: "PUT", path: "/v1/namespaces/{ns}", name: "makeNamespace", scope: full, keyed: true, catalog: true, about: "create a namespace, or change its pager",
 			body:   []field{{"pager", text, may, "the pager, which determines how documents are stored: cluster (the default), live, readonly, remote, sim or custom"}, {"options", anything, may, "an object with options for the pager"}},
-			status: http.StatusOK, answer: namespace{}, codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, handle: (*call).makeNamespace},
+			status: http.StatusOK, codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, handle: handle(decodeNamespace, makeNamespace)},
 		{method: "DELETE", path: "/v1/namespaces/{ns}", name: "dropNamespace", scope: full, keyed: true, catalog: true, about: "delete a namespace and all its documents",
-			status: http.StatusNoContent, codes: documentCodes[:1], patience: maxTimeout, handle: (*call).dropNamespace},
+			status: http.StatusNoContent, codes: documentCodes[:1], patience: maxTimeout, handle: handleAction(dropNamespace)},
 		{method: "GET", path: "/v1/documents/{ns}", name: "listDocuments", scope: reader, about: "list the documents in a namespace in id order, one page at a time. The ETag covers the ids and revs on the page", versioned: true,
 			query:  []param{{"from", "the id or id prefix to start from"}, {"limit", "the maximum number of results, from 1 to 1000 (default 100)"}},
-			status: http.StatusOK, answer: documentPage{}, codes: documentCodes[:1], handle: (*call).listDocuments},
+			status: http.StatusOK, codes: documentCodes[:1], handle: handle(decodePageLimit, listDocuments)},
 		{method: "POST", path: "/v1/documents/{ns}", name: "postDocument", scope: editor, provable: true, about: "create a document with a generated id, which is returned in the response body and the Location header", keyed: true, most: mostDocument,
-			body: documentFields, status: http.StatusCreated, answer: created{}, codes: documentCodes, handle: (*call).postDocument},
+			body: documentFields, status: http.StatusCreated, codes: documentCodes, handle: handle(decodeDocument, postDocument)},
 		{method: "GET", path: "/v1/documents/{ns}/{id}", name: "getDocument", scope: reader, about: "read a document. The ETag consists of its hash and version, and the Rev header contains the version alone", versioned: true,
-			status: http.StatusOK, answer: client.Document{}, codes: documentCodes, handle: (*call).getDocument},
+			status: http.StatusOK, answer: client.Document{}, codes: documentCodes, handle: handleRaw((*call).getDocument)},
 		{method: "PUT", path: "/v1/documents/{ns}/{id}", name: "putDocument", scope: editor, about: "create or replace a document. A missing _id or _sig in an entry is generated", versioned: true, keyed: true, most: mostDocument,
-			body: documentFields, status: http.StatusOK, answer: client.Edited{}, codes: documentCodes, handle: (*call).putDocument},
+			body: documentFields, status: http.StatusOK, codes: documentCodes, handle: handle(decodeDocument, putDocument)},
 		{method: "PATCH", path: "/v1/documents/{ns}/{id}", name: "patchDocument", scope: editor, about: "merge changes into a document. If it does not exist and rev is omitted, it is created. In the response, met lists conflicts with changes that the caller had not seen, and dropped lists the changes that could not be applied", versioned: true, keyed: true, most: mostDocument,
 			body: []field{{"changes", anything, must, "an array of changes: [\"+\",at,entry], [\"-\",id], [\"M\",entry], [\">\",at,id], [\"HEAD_M\",id] or [\"NEXT_M\",id]"}, {"rev", revision, may, "the version of the document that the changes are based on"},
 				{"changes_id", text, may, "a random string of up to 64 bytes. A retry with the same value is applied only once"}},
-			status: http.StatusOK, answer: client.Edited{}, codes: documentCodes, handle: (*call).patchDocument},
+			status: http.StatusOK, codes: documentCodes, handle: handle(decodeEdit, patchDocument)},
 		{method: "DELETE", path: "/v1/documents/{ns}/{id}", name: "dropDocument", scope: editor, about: "delete a document", versioned: true, keyed: true,
-			status: http.StatusNoContent, codes: documentCodes, handle: (*call).dropDocument},
+			status: http.StatusNoContent, codes: documentCodes, handle: handleAction(dropDocument)},
 	}
 }
 
@@ -101,86 +102,40 @@ func namespaceOf(t message.Table) namespace {
 	return n
 }
 
-func (c *call) namespaces() error {
-	ctx, cancel := c.context()
-	defer cancel()
-	all, err := c.s.cfg.Heap.Namespaces(ctx)
-	if err != nil {
-		return err
-	}
+func listNamespaces(ctx context.Context, _ *call, h Heap) (namespaceList, error) {
+	all, err := h.Namespaces(ctx)
 	out := namespaceList{make([]namespace, len(all))}
 	for i, t := range all {
 		out.Namespaces[i] = namespaceOf(t)
 		out.Namespaces[i].Placement = new(t.Placement())
 	}
-	return c.json(http.StatusOK, out)
+	return out, err
 }
 
-func (c *call) makeNamespace() error {
-	got, release, err := c.members()
-	if err != nil {
-		return err
-	}
-	defer release()
-	p := message.Pager{}
-	if got["options"] != nil {
-		p.Options = append(json.RawMessage{}, got["options"]...)
-	}
-	if got["pager"] != nil {
-		kind, err := c.route.body[0].string(got)
-		if err != nil {
-			return err
-		}
-		p.Kind = string(kind)
-	}
-	if err := c.requires(p.Needs(), "the pager "+p.Kind); err != nil {
-		return err
-	}
-	h, err := c.heap(p.Kind, string(p.Options))
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
+func decodeNamespace(d *decoder) message.Pager {
+	p := message.Pager{Options: slices.Clone(d.fields()["options"]), Kind: d.text("pager")}
+	d.check(d.requires(p.Needs(), "the pager "+p.Kind))
+	d.bindKey(p.Kind, string(p.Options))
+	return p
+}
+
+func makeNamespace(ctx context.Context, c *call, h Heap, p message.Pager) (namespace, error) {
 	t, err := h.MakeNamespace(ctx, c.vars[0], p)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, namespaceOf(t))
+	return namespaceOf(t), err
 }
 
-func (c *call) dropNamespace() error {
-	if _, err := c.object(); err != nil {
-		return err
-	}
-	h, err := c.heap()
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	if err := h.DropNamespace(ctx, c.vars[0]); err != nil {
-		return err
-	}
-	c.answer.WriteHeader(http.StatusNoContent)
-	return nil
+func dropNamespace(ctx context.Context, c *call, h Heap) error {
+	return h.DropNamespace(ctx, c.vars[0])
 }
 
-func (c *call) listDocuments() error {
-	most, err := c.number("limit", 100, 1, 1000)
-	if err != nil {
-		return err
+func decodePageLimit(d *decoder) int { return int(d.queryNumber("limit", defaultPage, 1, maxPage)) }
+
+func listDocuments(ctx context.Context, c *call, h Heap, limit int) (documentPage, error) {
+	rows, next, err := h.Documents(ctx, c.vars[0], c.query.Get("from"), limit)
+	if err == nil {
+		_, err = c.readAllowed(resource{kind: "listing", version: never, tags: []string{documents.PageETag(rows, next)}})
 	}
-	ctx, cancel := c.context()
-	defer cancel()
-	rows, next, err := c.s.cfg.Heap.Documents(ctx, c.vars[0], c.query.Get("from"), int(most))
-	if err != nil {
-		return err
-	}
-	if ok, err := c.readAllowed(resource{kind: "listing", version: never, tags: []string{documents.PageETag(rows, next)}}); !ok {
-		return err
-	}
-	return c.json(http.StatusOK, documentPage{list(rows), next})
+	return documentPage{list(rows), next}, err
 }
 
 // documentName is the name of the document that the path names.
@@ -214,12 +169,10 @@ func (c *call) sendDocument() (need int, err error) {
 }
 
 // changeDocument changes the document in the path under the request's preconditions.
-func (c *call) changeDocument(apply func(ctx context.Context, when uint64) error) error {
-	ctx, cancel := c.context()
-	defer cancel()
+func (c *call) changeDocument(ctx context.Context, apply func(when uint64) error) error {
 	return c.change(ctx, conditionalChange{
 		kind:  "document",
-		apply: func(when uint64) error { return apply(ctx, when) },
+		apply: apply,
 		read: func() (resource, error) {
 			d, rev, err := c.s.cfg.Heap.Document(ctx, c.documentName())
 			if err != nil {
@@ -244,118 +197,73 @@ func (c *call) draws(body []byte) (func() string, error) {
 	}, nil
 }
 
-// sentDocument is a document that a request puts.
-type sentDocument struct {
+// documentRequest is a document to store.
+type documentRequest struct {
 	*client.Document
-	heap    Heap          // to put it into
-	draw    func() string // ids for its entries
-	release func()        // the body's memory, once the document is put
+	newID func() string // generates ids for it and its entries
 }
 
-func (c *call) sentDocument() (*sentDocument, error) {
-	b, release, err := c.body()
-	if err != nil {
-		return nil, err
+func decodeDocument(d *decoder) (in documentRequest) {
+	b := d.rawBody()
+	var err error
+	if in.Document, err = document.Parse(b); err == nil {
+		in.newID, err = d.draws(b)
 	}
-	x := &sentDocument{release: release}
-	if x.Document, err = document.Parse(b); err == nil {
-		x.draw, err = c.draws(b)
-	}
-	if err == nil {
-		x.heap, err = c.heap(string(b))
-	}
-	if err != nil {
-		release()
-		return nil, err
-	}
-	return x, nil
+	d.check(err)
+	d.bindKey(string(b))
+	return in
 }
 
-func (c *call) putDocument() error {
-	d, err := c.sentDocument()
-	if err != nil {
-		return err
-	}
-	defer d.release()
-	signed := document.Sign(d.Document, nil, d.draw)
-	var done client.Edited
-	err = c.changeDocument(func(ctx context.Context, when uint64) (err error) {
-		done, err = d.heap.PutDocument(ctx, c.documentName(), signed, when)
+func putDocument(ctx context.Context, c *call, h Heap, in documentRequest) (done client.Edited, err error) {
+	signed := document.Sign(in.Document, nil, in.newID)
+	err = c.changeDocument(ctx, func(when uint64) (err error) {
+		done, err = h.PutDocument(ctx, c.documentName(), signed, when)
 		return err
 	})
-	if err != nil {
-		return err
+	if err == nil {
+		c.tells(done.Rev, done.Hash)
 	}
-	c.tells(done.Rev, done.Hash)
-	return c.json(http.StatusOK, done)
+	return done, err
 }
 
-// postDocument makes a document under an id that is drawn.
-func (c *call) postDocument() error {
-	d, err := c.sentDocument()
-	if err != nil {
-		return err
+// postDocument creates a document with a generated id.
+func postDocument(ctx context.Context, c *call, h Heap, in documentRequest) (created, error) {
+	if in.ID != "" {
+		return created{}, message.Errorf(message.InvalidArgument, "the document has the _id %s, but POST generates the id; nothing was changed; omit _id, or use PUT /v1/documents/%s/%[1]s", message.Quote(in.ID), c.vars[0])
 	}
-	defer d.release()
-	if d.ID != "" {
-		return message.Errorf(message.InvalidArgument, "the document has the _id %s, but POST generates the id; nothing was changed; omit _id, or use PUT /v1/documents/%s/%[1]s", message.Quote(d.ID), c.vars[0])
-	}
-	id := d.draw()
-	ctx, cancel := c.context()
-	defer cancel()
-	done, err := d.heap.PutDocument(ctx, c.vars[0]+"/"+id, document.Sign(d.Document, nil, d.draw), client.NoVersion)
+	id := in.newID()
+	done, err := h.PutDocument(ctx, c.vars[0]+"/"+id, document.Sign(in.Document, nil, in.newID), client.NoVersion)
 	if err != nil {
-		return err
+		return created{}, err
 	}
 	c.tells(done.Rev, done.Hash)
 	c.answer.Header().Set("Location", "/v1/documents/"+c.vars[0]+"/"+id)
-	return c.json(http.StatusCreated, created{id, done})
+	return created{id, done}, nil
 }
 
-func (c *call) patchDocument() error {
-	b, release, err := c.body()
-	if err != nil {
-		return err
-	}
-	defer release()
+func decodeEdit(d *decoder) *client.DocumentEdit {
+	b := d.rawBody()
 	e, err := document.ParseRequest(b)
-	if err != nil {
-		return err
-	}
-	if key, err := c.key(); err != nil {
-		return err
-	} else if key != "" && e.ID == "" { // the document remembers the edit's report by it
+	d.check(err)
+	if key, err := d.key(); d.check(err) && key != "" && e.ID == "" { // the document stores the edit's result under this id
 		sum := sha256.Sum256(fmt.Appendf(nil, "%q %x", key, sha256.Sum256(b)))
 		e.ID = fmt.Sprintf("%x", sum[:16])
 	}
-	h, err := c.heap(string(b))
-	if err != nil {
-		return err
-	}
-	var done client.Edited
-	err = c.changeDocument(func(ctx context.Context, when uint64) (err error) {
+	d.bindKey(string(b))
+	return e
+}
+
+func patchDocument(ctx context.Context, c *call, h Heap, e *client.DocumentEdit) (done client.Edited, err error) {
+	err = c.changeDocument(ctx, func(when uint64) (err error) {
 		done, err = h.EditDocument(ctx, c.documentName(), e, when)
 		return err
 	})
-	if err != nil {
-		return err
+	if err == nil {
+		c.tells(done.Rev, done.Hash)
 	}
-	c.tells(done.Rev, done.Hash)
-	return c.json(http.StatusOK, done)
+	return done, err
 }
 
-func (c *call) dropDocument() error {
-	if _, err := c.object(); err != nil {
-		return err
-	}
-	h, err := c.heap()
-	if err != nil {
-		return err
-	}
-	err = c.changeDocument(func(ctx context.Context, when uint64) error { return h.DropDocument(ctx, c.documentName(), when) })
-	if err != nil {
-		return err
-	}
-	c.answer.WriteHeader(http.StatusNoContent)
-	return nil
+func dropDocument(ctx context.Context, c *call, h Heap) error {
+	return c.changeDocument(ctx, func(when uint64) error { return h.DropDocument(ctx, c.documentName(), when) })
 }

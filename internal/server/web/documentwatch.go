@@ -40,10 +40,10 @@ func documentWatchRoutes() []route {
 	return []route{
 		{method: "GET", path: "/v1/documents/{ns}/{id}/watch", name: "watchDocument", scope: reader, about: "watch a document as server-sent events: a document event first, then a changes event when it changes or a gone event when it is deleted. Each event's data is a JSON object that includes the document's rev and hash. If timeout is set, the stream ends after that time",
 			query:  []param{{"rev", "the version of your copy; if it is up to date, the first event is a current event"}, {"hash", "the hash of your copy"}, {"sync", "if true, never send a state that may be stale, and return 404 if the document does not exist"}},
-			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Missing, message.Busy}, patience: watchTime, streams: true, handle: (*call).watchDocument},
+			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Missing, message.Busy}, patience: watchTime, streams: true, handle: handleRaw((*call).watchDocument)},
 		{method: "POST", path: "/v1/watch", name: "watchDocuments", scope: bearer, unkeyed: changesNothing, about: "watch several documents in one stream. The events are the same as for GET /v1/documents/{ns}/{id}/watch, and each includes the name of its document", most: mostWatched,
 			query: []param{{"sync", "if true, never send a state that may be stale"}}, body: []field{watchedField},
-			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Missing, message.Busy}, patience: watchTime, streams: true, handle: (*call).watchDocuments},
+			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Missing, message.Busy}, patience: watchTime, streams: true, handle: handleRaw((*call).watchDocuments)},
 	}
 }
 
@@ -82,12 +82,12 @@ func (c *call) watchDocuments() error {
 	if err != nil {
 		return err
 	}
-	got, release, err := c.members()
+	got, err := c.members()
 	if err != nil {
 		return err
 	}
 	seen, err := parseSeen(got["documents"])
-	release()
+	c.releaseMemory()
 	if err != nil {
 		return err
 	}
@@ -159,11 +159,9 @@ func (c *call) watch(seen []client.Seen) error {
 		c.answer.WriteHeader(http.StatusOK)
 		return nil
 	}
-	end, err := c.beginStream()
-	if err != nil {
+	if err := c.beginStream(); err != nil {
 		return err
 	}
-	defer end()
 	release, err := c.s.watches.subscribe(c.request.caller, seen)
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"net/http"
 	"strconv"
 	"time"
@@ -30,138 +31,81 @@ func faultRoutes() []route {
 	return []route{
 		{method: "POST", path: "/v1/nodes/{id}/corrupt", name: "corrupt", scope: full, unkeyed: launcherState, about: "flip bits in the files of a node that is down",
 			body:   []field{{"seed", word, may, "the random seed; the same seed flips the same bits in the same files (default: random)"}},
-			status: http.StatusOK, answer: damaged{}, codes: nodeCodes, handle: (*call).corrupt},
+			status: http.StatusOK, codes: nodeCodes, handle: handle(decodeCorrupt, corrupt)},
 		{method: "GET", path: "/v1/faults", name: "listFaults", scope: full, about: "list the active faults",
-			status: http.StatusOK, answer: faultList{}, codes: faultCodes, handle: (*call).faults},
+			status: http.StatusOK, codes: faultCodes, handle: handle(requireLauncher, listFaults)},
 		{method: "POST", path: "/v1/faults", name: "beginFault", scope: full, unkeyed: launcherState, about: "inject a fault, and wait until the nodes have applied it",
 			body:   []field{{"fault", text, must, "the fault in shell syntax, such as slow 0 1 50ms, partition 0,1|2,3 or disk full 2; `h` in the shell lists the faults"}, {"for", text, may, "heal the fault after this duration, such as 5s"}},
-			status: http.StatusCreated, answer: client.Fault{}, codes: append(faultCodes, message.NoSuchNode), handle: (*call).beginFault},
+			status: http.StatusCreated, codes: append(faultCodes, message.NoSuchNode), handle: handle(decodeFault, beginFault)},
 		{method: "DELETE", path: "/v1/faults", name: "healAll", scope: full, unkeyed: launcherState, about: "heal all faults",
-			status: http.StatusOK, answer: healedList{}, codes: faultCodes, handle: (*call).heal},
+			status: http.StatusOK, codes: faultCodes, handle: handle(decodeHeal, heal)},
 		{method: "DELETE", path: "/v1/faults/{id}", name: "heal", scope: full, unkeyed: launcherState, about: "heal one fault",
-			status: http.StatusOK, answer: healedList{}, codes: faultCodes, handle: (*call).heal},
+			status: http.StatusOK, codes: faultCodes, handle: handle(decodeHeal, heal)},
 	}
 }
 
-func (c *call) faults() error {
-	if err := c.launched(); err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
+func listFaults(ctx context.Context, c *call, _ Heap, _ none) (faultList, error) {
 	all, err := c.s.cfg.Control.Faults(ctx)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, faultList{append([]client.Fault{}, all...)})
+	return faultList{list(all)}, err
 }
 
-func (c *call) beginFault() error {
-	words, lasts, err := c.faultAsked()
-	if err == nil {
-		err = c.launched()
-	}
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	f, err := c.s.cfg.Control.Fault(ctx, words, lasts)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusCreated, f)
+type faultRequest struct {
+	fault    string // in shell syntax
+	duration time.Duration
 }
 
-// faultAsked reads the body of beginFault.
-func (c *call) faultAsked() (words string, lasts time.Duration, err error) {
-	got, release, err := c.members()
-	if err != nil {
-		return "", 0, err
-	}
-	defer release()
-	b, err := c.route.body[0].string(got)
-	if err != nil {
-		return "", 0, err
-	}
-	lasts, err = c.lasts(c.route.body[1], got)
-	return string(b), lasts, err
+func decodeFault(d *decoder) faultRequest {
+	in := faultRequest{d.text("fault"), faultDuration(d, "for")}
+	requireLauncher(d)
+	return in
 }
 
-// lasts reads how long a fault shall last; 0 if nobody says.
-func (c *call) lasts(f field, got members) (time.Duration, error) {
-	if got[f.name] == nil {
-		return 0, nil
-	}
-	b, err := f.string(got)
-	if err != nil {
-		return 0, err
-	}
-	lasts, err := message.ParseDuration(string(b))
-	if err != nil || lasts <= 0 {
-		return 0, message.Errorf(message.InvalidArgument, "invalid fault duration %s: expected a positive number with a unit, such as 5s", message.Quote(string(b)))
-	}
-	return lasts, nil
+func beginFault(ctx context.Context, c *call, _ Heap, in faultRequest) (client.Fault, error) {
+	return c.s.cfg.Control.Fault(ctx, in.fault, in.duration)
 }
 
-// heal ends the fault in the path, or all where there is none.
-func (c *call) heal() error {
-	which := ""
-	if len(c.vars) > 0 {
-		n, err := strconv.ParseUint(c.vars[0], 10, 64)
+// faultDuration returns the positive duration in a field, or 0 if the field is absent.
+func faultDuration(d *decoder, name string) time.Duration {
+	s := d.text(name)
+	v, err := message.ParseDuration(s)
+	if d.has(name) && (err != nil || v <= 0) {
+		d.invalidf("invalid fault duration %s: expected a positive number with a unit, such as 5s", message.Quote(s))
+	}
+	return v
+}
+
+// decodeHeal returns the fault in the path, or "" for all faults.
+func decodeHeal(d *decoder) (id string) {
+	if len(d.vars) > 0 {
+		n, err := strconv.ParseUint(d.vars[0], 10, 64)
 		if err != nil || n == 0 {
-			return message.Errorf(message.InvalidArgument, "invalid fault id %s; GET /v1/faults lists the active faults", message.Quote(c.vars[0]))
+			d.invalidf("invalid fault id %s; GET /v1/faults lists the active faults", message.Quote(d.vars[0]))
 		}
-		which = strconv.FormatUint(n, 10)
+		id = strconv.FormatUint(n, 10)
 	}
-	if _, err := c.object(); err != nil {
-		return err
-	}
-	if err := c.launched(); err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	ended, err := c.s.cfg.Control.Heal(ctx, which)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, healedList{append([]client.Fault{}, ended...)})
+	noBody(d)
+	requireLauncher(d)
+	return id
 }
 
-func (c *call) corrupt() error {
-	id, err := c.node()
-	if err != nil {
-		return err
-	}
-	seed, err := c.seedAsked()
-	if err == nil {
-		err = c.launched()
-	}
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	d, err := c.s.cfg.Control.Corrupt(ctx, id, seed)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, damaged{id, d.Seed, append([]client.Flip{}, d.Flips...)})
+func heal(ctx context.Context, c *call, _ Heap, id string) (healedList, error) {
+	ended, err := c.s.cfg.Control.Heal(ctx, id)
+	return healedList{list(ended)}, err
 }
 
-// seedAsked reads the body of corrupt, which may be empty.
-func (c *call) seedAsked() (uint64, error) {
-	if c.r.ContentLength == 0 {
-		return 0, nil
-	}
-	got, release, err := c.members()
-	if err != nil {
-		return 0, err
-	}
-	defer release()
-	if got["seed"] == nil {
-		return 0, nil
-	}
-	return c.route.body[0].bits(got)
+type corruptRequest struct {
+	node message.NodeID
+	seed uint64
+}
+
+func decodeCorrupt(d *decoder) corruptRequest {
+	d.allowEmptyBody()
+	in := corruptRequest{nodeInPath(d), d.uint("seed")}
+	requireLauncher(d)
+	return in
+}
+
+func corrupt(ctx context.Context, c *call, _ Heap, in corruptRequest) (damaged, error) {
+	x, err := c.s.cfg.Control.Corrupt(ctx, in.node, in.seed)
+	return damaged{in.node, x.Seed, list(x.Flips)}, err
 }

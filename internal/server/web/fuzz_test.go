@@ -94,3 +94,18 @@ func FuzzObject(f *testing.F) {
 		}
 	})
 }
+
+// parseObject reads a JSON object of which each field is a number.
+func parseObject(b []byte, fields []field) (map[string]uint64, error) {
+	got, err := parseMembers(b, fields)
+	if err != nil {
+		return nil, err
+	}
+	out := make(map[string]uint64, len(fields))
+	for i := range fields {
+		if out[fields[i].name], err = fields[i].bits(got); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}

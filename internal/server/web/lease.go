@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"net/http"
 	"time"
 
@@ -20,122 +21,73 @@ type synced struct {
 func leaseRoutes() []route {
 	return []route{
 		{method: "GET", path: "/v1/leases", name: "listLeases", scope: full, about: "list the leases of all nodes in address order",
-			status: http.StatusOK, answer: leaseList{}, handle: (*call).leases},
+			status: http.StatusOK, handle: handleSimple(listLeases)},
 		{method: "POST", path: "/v1/leases", name: "lease", scope: full, unkeyed: nodeLeases, about: "acquire a lease that lets this node cache the block containing an address: r for shared reading, w for exclusive writing",
 			body:   []field{{"address", spot, must, "a heap address or an allocation name"}, {"mode", text, must, "r or w"}, {"length_ms", count, may, "the duration of the lease in milliseconds, up to 30000 (default 10000)"}},
-			status: http.StatusCreated, answer: message.Lease{}, codes: []message.Code{message.NotAllocated, message.Leased, message.Fenced, message.Lost}, handle: (*call).lease},
+			status: http.StatusCreated, codes: []message.Code{message.NotAllocated, message.Leased, message.Fenced, message.Lost}, handle: handle(decodeLease, acquireLease)},
 		{method: "DELETE", path: "/v1/leases/{addr}", name: "release", scope: full, unkeyed: nodeLeases, about: "release this node's lease on the page at an address",
-			status: http.StatusOK, answer: message.Lease{}, codes: []message.Code{message.Fenced}, handle: (*call).release},
+			status: http.StatusOK, codes: []message.Code{message.Fenced}, handle: handle(decodeRelease, releaseLease)},
 		{method: "POST", path: "/v1/sync", name: "sync", scope: full, unkeyed: nodeLeases, about: "write back the changes that this node has cached under its leases",
 			body:   []field{{"address", spot, may, "write back only the block that contains this address or allocation name"}},
-			status: http.StatusOK, answer: synced{}, codes: []message.Code{message.NotAllocated, message.Fenced}, handle: (*call).sync},
+			status: http.StatusOK, codes: []message.Code{message.NotAllocated, message.Fenced}, handle: handle(decodeSync, writeBack)},
 	}
 }
 
-func (c *call) leases() error {
-	ctx, cancel := c.context()
-	defer cancel()
-	all, err := c.s.cfg.Heap.Leases(ctx)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, leaseList{list(all)})
+func listLeases(ctx context.Context, _ *call, h Heap) (leaseList, error) {
+	all, err := h.Leases(ctx)
+	return leaseList{list(all)}, err
 }
 
-// leaseAsked is what the body of a request for a lease says.
-func (c *call) leaseAsked() (a message.Addr, mode string, length time.Duration, err error) {
-	got, release, err := c.members()
-	if err != nil {
-		return 0, "", 0, err
-	}
-	defer release()
-	fields := c.route.body
-	if a, err = c.addressIn(&fields[0], got); err != nil {
-		return 0, "", 0, err
-	}
-	word, err := fields[1].string(got)
-	if err != nil {
-		return 0, "", 0, err
-	}
-	if mode = string(word); mode != "r" && mode != "w" {
-		return 0, "", 0, message.Errorf(message.InvalidArgument, "invalid lease mode %s: expected r (read) or w (write)", message.Quote(mode))
-	}
-	if got[fields[2].name] != nil {
-		ms, err := fields[2].bits(got)
-		if err != nil {
-			return 0, "", 0, err
-		}
-		if ms == 0 || ms > message.MaxLease {
-			return 0, "", 0, message.Errorf(message.InvalidArgument, "invalid lease duration %d ms: \"length_ms\" must be from 1 to %d; to hold a lease longer, renew it before it expires", ms, message.MaxLease)
-		}
-		length = time.Duration(ms) * time.Millisecond
-	}
-	return a, mode, length, nil
+type leaseRequest struct {
+	address message.Addr
+	mode    string
+	length  time.Duration
 }
 
-func (c *call) lease() error {
-	a, mode, length, err := c.leaseAsked()
-	if err != nil {
-		return err
+func decodeLease(d *decoder) leaseRequest {
+	a, mode := d.resolve(decodeField(d, "address", (*field).spot)), d.text("mode")
+	if mode != "r" && mode != "w" {
+		d.invalidf("invalid lease mode %s: expected r (read) or w (write)", message.Quote(mode))
 	}
-	ctx, cancel := c.context()
-	defer cancel()
-	l, err := c.s.cfg.Heap.Lease(ctx, a, mode, length)
-	if err != nil {
-		return err
+	ms := d.uint("length_ms")
+	if d.has("length_ms") && (ms == 0 || ms > message.MaxLease) {
+		d.invalidf("invalid lease duration %d ms: \"length_ms\" must be from 1 to %d; to hold a lease longer, renew it before it expires", ms, message.MaxLease)
 	}
-	c.answer.Header().Set("Location", "/v1/leases/"+l.Address.String())
-	return c.json(http.StatusCreated, l)
+	return leaseRequest{a, mode, time.Duration(ms) * time.Millisecond}
 }
 
-func (c *call) release() error {
-	a, err := c.address()
-	if err != nil {
-		return err
+func acquireLease(ctx context.Context, c *call, h Heap, in leaseRequest) (message.Lease, error) {
+	l, err := h.Lease(ctx, in.address, in.mode, in.length)
+	if err == nil {
+		c.answer.Header().Set("Location", "/v1/leases/"+l.Address.String())
 	}
-	if _, err := c.object(); err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	l, err := c.s.cfg.Heap.Release(ctx, a)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, l)
+	return l, err
 }
 
-func (c *call) sync() error {
-	a, err := c.syncAsked()
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	n, err := c.s.cfg.Heap.Sync(ctx, a)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, synced{n})
+func decodeRelease(d *decoder) message.Addr {
+	a := d.resolve(d.vars[0])
+	noBody(d)
+	return a
 }
 
-// syncAsked reads the body of sync, which may be empty: 0 is everything.
-func (c *call) syncAsked() (message.Addr, error) {
-	if c.r.ContentLength == 0 {
-		return 0, nil
+func releaseLease(ctx context.Context, _ *call, h Heap, a message.Addr) (message.Lease, error) {
+	return h.Release(ctx, a)
+}
+
+// decodeSync returns the address to write back, or 0 for everything.
+func decodeSync(d *decoder) message.Addr {
+	d.allowEmptyBody()
+	if !d.has("address") {
+		return 0
 	}
-	got, release, err := c.members()
-	if err != nil {
-		return 0, err
+	a := d.resolve(decodeField(d, "address", (*field).spot))
+	if a == 0 {
+		d.invalidf("0x0 is not allocated; omit the address to write back everything")
 	}
-	defer release()
-	f := c.route.body[0]
-	if got[f.name] == nil {
-		return 0, nil
-	}
-	a, err := c.addressIn(&f, got)
-	if err == nil && a == 0 {
-		err = message.Errorf(message.InvalidArgument, "0x0 is not allocated; omit the address to write back everything")
-	}
-	return a, err
+	return a
+}
+
+func writeBack(ctx context.Context, _ *call, h Heap, a message.Addr) (synced, error) {
+	n, err := h.Sync(ctx, a)
+	return synced{n}, err
 }

@@ -3,7 +3,6 @@ package web
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"net"
 	"net/http"
@@ -81,175 +80,100 @@ func lockRoutes() []route {
 	return []route{
 		{method: "GET", path: "/v1/locks", name: "listLocks", scope: full, about: "list the held locks in the order of their names",
 			query:  []param{{"from", "the name to start at, such as the next field of the previous page"}, {"limit", "the maximum number of locks, up to 1000 (the default)"}},
-			status: http.StatusOK, answer: lockList{}, codes: []message.Code{message.Unsupported}, handle: (*call).listLocks},
+			status: http.StatusOK, codes: []message.Code{message.Unsupported}, handle: handle(decodeLimit, listLocks)},
 		{method: "GET", path: "/v1/locks/{lock}", name: "getLock", scope: full, about: "show who holds a lock, and the time left",
-			status: http.StatusOK, answer: heldLock{}, codes: []message.Code{message.Missing, message.Unsupported}, handle: (*call).getLock},
+			status: http.StatusOK, codes: []message.Code{message.Missing, message.Unsupported}, handle: handleSimple(getLock)},
 		{method: "POST", path: "/v1/locks/{lock}", name: "acquireLock", scope: full, keyed: true, about: "acquire a lock and get its fencing token. If the lock is held, the error has the fields holder and ms_left",
 			body:   []field{lockTTL, lockWait, lockHolder},
-			status: http.StatusOK, answer: acquiredLock{}, codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, handle: (*call).acquireLock},
+			status: http.StatusOK, codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, handle: handle(decodeAcquire, acquireLock)},
 		{method: "PUT", path: "/v1/locks/{lock}", name: "renewLock", scope: full, keyed: true, about: "renew a lock, so that it expires ttl from now",
 			body:   []field{lockToken, lockTTL},
-			status: http.StatusOK, answer: lockTerm{}, codes: lost, handle: (*call).renewLock},
+			status: http.StatusOK, codes: lost, handle: handle(decodeRenew, renewLock)},
 		{method: "DELETE", path: "/v1/locks/{lock}", name: "releaseLock", scope: full, keyed: true, about: "release a lock",
 			query:  []param{{"token", "the token that the acquisition returned; required"}},
-			status: http.StatusNoContent, codes: lost, handle: (*call).releaseLock},
+			status: http.StatusNoContent, codes: lost, handle: handle(decodeToken, releaseLock)},
 	}
 }
 
-func (c *call) listLocks() error {
-	limit, err := c.number("limit", client.MaxLockList, 1, client.MaxLockList)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	all, next, err := c.s.cfg.Heap.Locks(ctx, c.query.Get("from"), int(limit))
-	if err != nil {
-		return err
-	}
+func decodeLimit(d *decoder) int {
+	return int(d.queryNumber("limit", client.MaxLockList, 1, client.MaxLockList))
+}
+
+func listLocks(ctx context.Context, c *call, h Heap, limit int) (lockList, error) {
+	all, next, err := h.Locks(ctx, c.query.Get("from"), limit)
 	out := lockList{make([]heldLock, len(all)), next}
 	for i, l := range all {
 		out.Locks[i] = describeLock(l)
 	}
-	return c.json(http.StatusOK, out)
+	return out, err
 }
 
-func (c *call) getLock() error {
-	ctx, cancel := c.context()
-	defer cancel()
-	l, err := c.s.cfg.Heap.GetLock(ctx, c.vars[0])
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, describeLock(l))
+func getLock(ctx context.Context, c *call, h Heap) (heldLock, error) {
+	l, err := h.GetLock(ctx, c.vars[0])
+	return describeLock(l), err
 }
 
-// duration is the value of a duration field between least and most, or absent if the field is not there.
-func (f *field) duration(got members, absent, least, most time.Duration) (time.Duration, error) {
-	v := got[f.name]
-	if v == nil {
-		return absent, nil
-	}
-	var s string
-	_ = json.Unmarshal(v, &s) // other values leave it empty
-	d, err := message.ParseDuration(s)
-	if err != nil {
-		return 0, f.wrong(v)
-	}
-	if d < least || d > most {
-		return 0, message.Errorf(message.InvalidArgument, "%q must be from %v to %v, not %s", f.name, least, most, shown(v))
-	}
-	return d, nil
+func decodeAcquire(d *decoder) client.LockOptions {
+	d.allowEmptyBody()
+	o := client.LockOptions{TTL: d.duration("ttl", client.MinLockTTL, client.MaxLockTTL), Wait: d.duration("wait", 0, maxLockWait), Holder: d.text("holder")}
+	d.bindKey(o.TTL, o.Wait, o.Holder)
+	d.timeout += o.Wait
+	return o
 }
 
-// lockOptions reads the body of an acquisition, which may be empty.
-func (c *call) lockOptions() (o client.LockOptions, err error) {
-	if c.r.ContentLength == 0 {
-		return o, nil
-	}
-	got, release, err := c.members()
-	if err != nil {
-		return o, err
-	}
-	defer release()
-	if o.TTL, err = lockTTL.duration(got, 0, client.MinLockTTL, client.MaxLockTTL); err != nil {
-		return o, err
-	}
-	if o.Wait, err = lockWait.duration(got, 0, 0, maxLockWait); err != nil || got[lockHolder.name] == nil {
-		return o, err
-	}
-	holder, err := lockHolder.string(got)
-	o.Holder = string(holder)
-	return o, err
-}
-
-func (c *call) acquireLock() error {
-	o, err := c.lockOptions()
-	if err != nil {
-		return err
-	}
-	heap, err := c.heap(o.TTL, o.Wait, o.Holder)
-	if err != nil {
-		return err
-	}
+func acquireLock(ctx context.Context, c *call, h Heap, o client.LockOptions) (acquiredLock, error) {
 	address, _, _ := net.SplitHostPort(c.r.RemoteAddr)
 	o.Holder = cmp.Or(o.Holder, address, "http")
-	c.timeout += o.Wait
-	ctx, cancel := c.context()
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if o.Wait == 0 {
 		o.Wait = client.NoWait
 	} else { // it counts as a stream, or waiters could crowd out the request that releases their lock
-		end, ok := c.becomeStream(c.s.streams.places)
-		if !ok {
-			return message.Errorf(message.Busy, "this node has reached its limit of %d streams and waiting requests; nothing was changed; retry later or try another node", c.s.streams.places.limit)
+		if !c.becomeStream(c.s.streams.places) {
+			return acquiredLock{}, message.Errorf(message.Busy, "this node has reached its limit of %d streams and waiting requests; nothing was changed; retry later or try another node", c.s.cfg.Limits.Streams)
 		}
-		defer end()
 		defer context.AfterFunc(c.s.streams.ctx, cancel)()
 	}
-	l, err := heap.AcquireLock(ctx, c.vars[0], o)
+	l, err := h.AcquireLock(ctx, c.vars[0], o)
 	if message.CodeOf(err) == message.Canceled && c.s.streams.ctx.Err() != nil {
-		return errStopping
+		err = errStopping
 	}
-	if err != nil {
-		return err
+	c.undo = func() {
+		if key, _ := c.key(); key == "" { // the caller is gone, and has no way to learn the token
+			cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+			defer cancel()
+			_ = h.ReleaseLock(cleanup, l.Name, l.Token) // otherwise it expires
+		}
 	}
-	if err = c.r.Context().Err(); err == nil {
-		err = c.json(http.StatusOK, acquiredLock{describeLock(l), l.Waited.Milliseconds()})
-	}
-	if err != nil && c.keyed == nil { // the caller is gone, and has no way to learn the token
-		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancel()
-		_ = heap.ReleaseLock(cleanup, l.Name, l.Token) // otherwise it expires
-	}
-	return err
+	return acquiredLock{describeLock(l), l.Waited.Milliseconds()}, err
 }
 
-func (c *call) renewLock() error {
-	got, release, err := c.members()
-	if err != nil {
-		return err
-	}
-	defer release()
-	token, err := lockToken.bits(got)
-	if err != nil {
-		return err
-	}
-	ttl, err := lockTTL.duration(got, client.DefaultLockTTL, client.MinLockTTL, client.MaxLockTTL)
-	if err != nil {
-		return err
-	}
-	heap, err := c.heap(token, ttl)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	if err := heap.RenewLock(ctx, c.vars[0], token, ttl); err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, lockTerm{c.vars[0], token, ttl.Milliseconds()})
+type renewRequest struct {
+	token uint64
+	ttl   time.Duration
 }
 
-func (c *call) releaseLock() error {
-	token, err := strconv.ParseUint(c.query.Get("token"), 10, 64)
+func decodeRenew(d *decoder) renewRequest {
+	in := renewRequest{d.uint("token"), cmp.Or(d.duration("ttl", client.MinLockTTL, client.MaxLockTTL), client.DefaultLockTTL)}
+	d.bindKey(in.token, in.ttl)
+	return in
+}
+
+func renewLock(ctx context.Context, c *call, h Heap, in renewRequest) (lockTerm, error) {
+	return lockTerm{c.vars[0], in.token, in.ttl.Milliseconds()}, h.RenewLock(ctx, c.vars[0], in.token, in.ttl)
+}
+
+func decodeToken(d *decoder) uint64 {
+	token, err := strconv.ParseUint(d.query.Get("token"), 10, 64)
 	if err != nil {
-		return message.Errorf(message.InvalidArgument, "missing or invalid parameter token: add ?token= and the token that the acquisition returned")
+		d.invalidf("missing or invalid parameter token: add ?token= and the token that the acquisition returned")
 	}
-	if _, err := c.object(); err != nil {
-		return err
-	}
-	heap, err := c.heap(token)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	if err := heap.ReleaseLock(ctx, c.vars[0], token); err != nil {
-		return err
-	}
-	c.answer.WriteHeader(http.StatusNoContent)
-	return nil
+	noBody(d)
+	return token
+}
+
+func releaseLock(ctx context.Context, c *call, h Heap, token uint64) (none, error) {
+	return none{}, h.ReleaseLock(ctx, c.vars[0], token)
 }
 
 // lockCheck reads a condition that requires a lock.

@@ -48,15 +48,15 @@ func memoryRoutes() []route {
 	return []route{
 		{method: "GET", path: "/v1/memory/{addr}", name: "read", scope: full, about: "read bytes; each 1 MiB piece is linearizable. With a Range header, the response is 206 and contains only that range", ranged: true,
 			query:  []param{{"size", "the number of bytes, such as 100, 4k or 1MiB (default: to the end of the allocation)"}},
-			status: http.StatusOK, kind: "application/octet-stream", codes: memoryCodes, handle: (*call).read},
+			status: http.StatusOK, kind: "application/octet-stream", codes: memoryCodes, handle: handleRaw((*call).read)},
 		{method: "PUT", path: "/v1/memory/{addr}", name: "write", scope: full, provable: true, about: "write the request body; each 1 MiB piece is linearizable. A body larger than 1 MiB requires Content-Length. With Content-Range, the write starts at that offset from the address", keyed: true, ranged: true,
-			bytes: true, status: http.StatusOK, answer: written{}, codes: memoryCodes, handle: (*call).write},
+			bytes: true, status: http.StatusOK, answer: written{}, codes: memoryCodes, handle: handleRaw((*call).write)},
 		{method: "POST", path: "/v1/memory/{addr}/cas", name: "compareAndSwap", scope: full, provable: true, about: "compare and swap: set a 64-bit little-endian integer to new if it equals old. The address must be a multiple of 8", keyed: true,
 			body:   []field{{"old", word, must, "the expected current value"}, {"new", word, must, "the value to write"}},
-			status: http.StatusOK, answer: swapped{}, codes: memoryCodes, handle: (*call).compareAndSwap},
+			status: http.StatusOK, codes: memoryCodes, handle: handle(decodeAtomic, compareAndSwap)},
 		{method: "POST", path: "/v1/memory/{addr}/add", name: "fetchAdd", scope: full, provable: true, about: "atomically add to a 64-bit little-endian integer, wrapping around on overflow. The address must be a multiple of 8", keyed: true,
 			body:   []field{{"delta", delta, must, "the number to add; it may be negative"}},
-			status: http.StatusOK, answer: added{}, codes: memoryCodes, handle: (*call).fetchAdd},
+			status: http.StatusOK, codes: memoryCodes, handle: handle(decodeAtomic, fetchAdd)},
 	}
 }
 
@@ -68,7 +68,7 @@ func (c *call) allocation(a message.Addr) (message.Allocation, error) {
 }
 
 func (c *call) read() error {
-	a, err := c.address()
+	a, err := c.named(c.vars[0])
 	if err != nil {
 		return err
 	}
@@ -215,7 +215,7 @@ func (c *call) writeTarget() (a message.Addr, x message.Allocation, err error) {
 			return 0, x, err
 		}
 	}
-	if a, err = c.address(); err != nil {
+	if a, err = c.named(c.vars[0]); err != nil {
 		return 0, x, err
 	}
 	ctx, cancel := c.context()
@@ -304,46 +304,31 @@ func (c *call) writePiece(p []byte, begin, a message.Addr) (client.Written, erro
 	return heap.Write(ctx, p, a)
 }
 
-// word reads what an operation on 8 bytes needs, and runs it.
-func (c *call) word(run func(ctx context.Context, heap Heap, a message.Addr, v map[string]uint64) (any, error)) error {
-	v, err := c.object()
-	if err != nil {
-		return err
-	}
-	arguments := make([]any, len(c.route.body))
-	for i, f := range c.route.body {
-		arguments[i] = v[f.name]
-	}
-	heap, err := c.heap(arguments...)
-	if err != nil {
-		return err
-	}
-	a, err := c.address()
-	if err != nil {
-		return err
-	}
-	if a%8 != 0 {
-		return message.Errorf(message.InvalidArgument, "address %s is not aligned: cas and add require a multiple of 8", a)
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	out, err := run(ctx, heap, a, v)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, out)
+// atomicRequest is an operation on 8 bytes. The operands are in the order of the route's fields.
+type atomicRequest struct {
+	address  message.Addr
+	operands [2]uint64
 }
 
-func (c *call) compareAndSwap() error {
-	return c.word(func(ctx context.Context, heap Heap, a message.Addr, v map[string]uint64) (any, error) {
-		current, ok, err := heap.CompareAndSwap(ctx, a, v["old"], v["new"])
-		return swapped{a, ok, current}, err
-	})
+func decodeAtomic(d *decoder) (in atomicRequest) {
+	arguments := make([]any, len(d.route.body))
+	for i, f := range d.route.body {
+		in.operands[i] = d.uint(f.name)
+		arguments[i] = in.operands[i]
+	}
+	d.bindKey(arguments...)
+	if in.address = decodeAddress(d); in.address%8 != 0 {
+		d.invalidf("address %s is not aligned: cas and add require a multiple of 8", in.address)
+	}
+	return in
 }
 
-func (c *call) fetchAdd() error {
-	return c.word(func(ctx context.Context, heap Heap, a message.Addr, v map[string]uint64) (any, error) {
-		old, err := heap.FetchAdd(ctx, a, v["delta"])
-		return added{a, old}, err
-	})
+func compareAndSwap(ctx context.Context, _ *call, h Heap, in atomicRequest) (swapped, error) {
+	current, ok, err := h.CompareAndSwap(ctx, in.address, in.operands[0], in.operands[1])
+	return swapped{in.address, ok, current}, err
+}
+
+func fetchAdd(ctx context.Context, _ *call, h Heap, in atomicRequest) (added, error) {
+	old, err := h.FetchAdd(ctx, in.address, in.operands[0])
+	return added{in.address, old}, err
 }

@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/http"
 
@@ -19,25 +20,13 @@ func nameRoutes() []route {
 		{method: "GET", path: "/v1/names", name: "listNames", scope: full, about: "list allocation names in alphabetical order",
 			query: []param{{"from", "the name to start at, such as the next field of the previous page"},
 				{"limit", "the maximum number of names, up to 4096. Without it, the response has all names"}},
-			status: http.StatusOK, answer: nameList{}, handle: (*call).names},
+			status: http.StatusOK, answer: nameList{}, handle: handleRaw((*call).names)},
 		{method: "PUT", path: "/v1/names/{name}", name: "setName", scope: full, keyed: true, catalog: true, about: "name the allocation that starts at an address. The name is removed when the allocation is freed",
 			body:   []field{{"address", spot, must, "the allocation's start address or current name"}},
-			status: http.StatusOK, answer: message.Name{}, codes: []message.Code{message.NotAllocated, message.Taken, message.Unsupported}, handle: (*call).setName},
+			status: http.StatusOK, codes: []message.Code{message.NotAllocated, message.Taken, message.Unsupported}, handle: handle(decodeTarget, setName)},
 		{method: "DELETE", path: "/v1/names/{name}", name: "dropName", scope: full, keyed: true, catalog: true, about: "remove a name without freeing the allocation",
-			status: http.StatusNoContent, codes: memoryCodes[:1], handle: (*call).dropName},
+			status: http.StatusNoContent, codes: memoryCodes[:1], handle: handleAction(dropName)},
 	}
-}
-
-// address is what the path names: an address in the heap, or an allocation's name.
-func (c *call) address() (message.Addr, error) { return c.named(c.vars[0]) }
-
-// addressIn returns the address in a member of the body, which is a number or a string.
-func (c *call) addressIn(f *field, got members) (message.Addr, error) {
-	word, err := f.spot(got)
-	if err != nil {
-		return 0, err
-	}
-	return c.named(word)
 }
 
 // named resolves an address or the name of an allocation. Every heap address in a path, a query or a body goes through it.
@@ -102,50 +91,18 @@ func (c *call) streamNames(page []message.Name, next string) (err error) {
 	}
 }
 
-func (c *call) setName() error {
-	got, release, err := c.members()
-	if err != nil {
-		return err
-	}
-	word, err := c.route.body[0].spot(got)
-	release()
-	if err != nil {
-		return err
-	}
-	argument := any(word)
+func decodeTarget(d *decoder) message.Addr {
+	word := decodeField(d, "address", (*field).spot)
 	if a, err := message.ParseAddr(word); err == nil { // every notation of an address is the same request
-		argument = uint64(a)
+		d.bindKey(uint64(a))
+	} else {
+		d.bindKey(word)
 	}
-	heap, err := c.heap(argument)
-	if err != nil {
-		return err
-	}
-	a, err := c.named(word)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	n := message.Name{Name: c.vars[0], Address: a}
-	if err := heap.Name(ctx, n.Name, n.Address); err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, n)
+	return d.resolve(word)
 }
 
-func (c *call) dropName() error {
-	if _, err := c.object(); err != nil {
-		return err
-	}
-	heap, err := c.heap()
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	if err := heap.Unname(ctx, c.vars[0]); err != nil {
-		return err
-	}
-	c.answer.WriteHeader(http.StatusNoContent)
-	return nil
+func setName(ctx context.Context, c *call, h Heap, a message.Addr) (message.Name, error) {
+	return message.Name{Name: c.vars[0], Address: a}, h.Name(ctx, c.vars[0], a)
 }
+
+func dropName(ctx context.Context, c *call, h Heap) error { return h.Unname(ctx, c.vars[0]) }

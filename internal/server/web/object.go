@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"dmalloc/message"
 )
@@ -117,21 +118,6 @@ func (v *values) object(fields []field, got members) error {
 		}
 	}
 	return nil
-}
-
-// parseObject reads a JSON object of which each field is a number.
-func parseObject(b []byte, fields []field) (map[string]uint64, error) {
-	got, err := parseMembers(b, fields)
-	if err != nil {
-		return nil, err
-	}
-	out := make(map[string]uint64, len(fields))
-	for i := range fields {
-		if out[fields[i].name], err = fields[i].bits(got); err != nil {
-			return nil, err
-		}
-	}
-	return out, nil
 }
 
 // bits is the value of a count, a word, a delta or a revision.
@@ -303,4 +289,28 @@ func shown(v []byte) string {
 		return string(v[:80]) + "…"
 	}
 	return string(v)
+}
+
+// duration returns the value of a duration field, which must be from least to most.
+func (f *field) duration(got members, least, most time.Duration) (time.Duration, error) {
+	v := got[f.name]
+	var s string
+	_ = json.Unmarshal(v, &s) // other values leave it empty
+	d, err := message.ParseDuration(s)
+	if err != nil {
+		return 0, f.wrong(v)
+	}
+	if d < least || d > most {
+		return 0, message.Errorf(message.InvalidArgument, "%q must be from %v to %v, not %s", f.name, least, most, shown(v))
+	}
+	return d, nil
+}
+
+// bool returns the value of a Boolean field.
+func (f *field) bool(got members) (bool, error) {
+	v := got[f.name]
+	if string(v) != "true" && string(v) != "false" {
+		return false, f.wrong(v)
+	}
+	return v[0] == 't', nil
 }

@@ -2,6 +2,8 @@ package web
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"net/http"
 	"net/http/pprof"
 	"slices"
@@ -53,42 +55,42 @@ type indexRow struct {
 func statusRoutes() []route {
 	return []route{
 		{method: "GET", path: "/v1/nodes", name: "listNodes", scope: full, about: "list the nodes and their states",
-			status: http.StatusOK, answer: nodeList{}, handle: (*call).nodes},
+			status: http.StatusOK, handle: handleSimple(listNodes)},
 		{method: "GET", path: "/v1/status", name: "clusterStatus", scope: full, about: "report whether the cluster is healthy, what is missing, and which nodes to bring back. This works without a quorum",
-			status: http.StatusOK, answer: health.Report{}, always: true, handle: (*call).clusterStatus},
+			status: http.StatusOK, always: true, handle: handleSimple(clusterStatus)},
 		{method: "GET", path: "/v1/picture", name: "picture", scope: full, about: "get the cluster view that the web page draws: verdict, nodes, companies, links, faults and recent events. This works without a quorum",
-			status: http.StatusOK, answer: client.Picture{}, always: true, handle: (*call).picture},
+			status: http.StatusOK, always: true, handle: handleSimple(getPicture)},
 		{method: "GET", path: "/v1/picture/watch", name: "watchPicture", scope: full, about: "watch the cluster view as server-sent events: a state event with the response of GET /v1/picture, then a change event for each update. A change is a JSON merge patch (RFC 7386), except that nodes, companies and events are merged by id. A new state event follows any gap. If timeout is set, the stream ends after that time",
-			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Busy}, patience: watchTime, always: true, handle: (*call).viewPicture},
+			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Busy}, patience: watchTime, always: true, handle: handleRaw((*call).watchPicture)},
 	}
 }
 
 func companyRoutes() []route {
 	return []route{
 		{method: "GET", path: "/v1/companies", name: "listCompanies", scope: full, about: "list the companies with their address ranges, owners, leaders, terms and usage",
-			status: http.StatusOK, answer: companyList{}, handle: (*call).companies},
+			status: http.StatusOK, handle: handleSimple(listCompanies)},
 	}
 }
 
 func historyRoutes() []route {
 	return []route{
 		{method: "GET", path: "/v1/leaders", name: "listLeaders", scope: full, about: "list the election history: which node led each company, and when",
-			status: http.StatusOK, answer: leaderList{}, handle: (*call).leaders},
+			status: http.StatusOK, handle: handleSimple(listLeaders)},
 		{method: "GET", path: "/v1/graph.dot", name: "graph", scope: full, about: "get a graph of the heap or the cluster in the DOT language",
 			query:  []param{{"what", "allocations (the default), cluster or elections"}},
-			status: http.StatusOK, kind: "text/vnd.graphviz; charset=utf-8", handle: (*call).graph},
+			status: http.StatusOK, kind: "text/vnd.graphviz; charset=utf-8", handle: handle(decodeGraph, graph)},
 	}
 }
 
 func serverRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1", name: "index", scope: full, about: "list all routes", status: http.StatusOK, answer: index{}, handle: (*call).index},
+		{method: "GET", path: "/v1", name: "index", scope: full, about: "list all routes", status: http.StatusOK, handle: handleSimple(listRoutes)},
 		{method: "GET", path: "/metrics", name: "metrics", scope: full, about: "get this node's metrics in the Prometheus text format",
-			status: http.StatusOK, kind: "text/plain; version=0.0.4; charset=utf-8", always: true, handle: (*call).metrics},
-		{method: "GET", path: openPath, name: "healthz", scope: public, about: "check that the process is alive (liveness probe)", status: http.StatusOK, answer: vital{}, always: true, handle: (*call).healthz},
-		{method: "GET", path: "/status/", name: "status", scope: full, about: "check that the process is alive; the response is one word of plain text", status: http.StatusOK, kind: "text/plain; charset=utf-8", always: true, handle: (*call).pong},
-		{method: "GET", path: "/readyz", name: "readyz", scope: full, about: "check that every company on this node has a leader, and that the node is neither catching up after a start nor shutting down; return 503 if not (readiness probe). Under-replicated companies are listed but count as ready", status: http.StatusOK, answer: vital{}, always: true, handle: (*call).readyz},
-		{method: "GET", path: "/openapi.json", name: "openapi", scope: full, about: "get the OpenAPI description of this API", status: http.StatusOK, kind: "application/json", always: true, handle: (*call).openapi},
+			status: http.StatusOK, kind: "text/plain; version=0.0.4; charset=utf-8", always: true, handle: handleSimple(getMetrics)},
+		{method: "GET", path: openPath, name: "healthz", scope: public, about: "check that the process is alive (liveness probe)", status: http.StatusOK, always: true, handle: handleSimple(healthz)},
+		{method: "GET", path: "/status/", name: "status", scope: full, about: "check that the process is alive; the response is one word of plain text", status: http.StatusOK, kind: "text/plain; charset=utf-8", always: true, handle: handleSimple(pong)},
+		{method: "GET", path: "/readyz", name: "readyz", scope: full, about: "check that every company on this node has a leader, and that the node is neither catching up after a start nor shutting down; return 503 if not (readiness probe). Under-replicated companies are listed but count as ready", status: http.StatusOK, always: true, handle: handleSimple(readyz)},
+		{method: "GET", path: "/openapi.json", name: "openapi", scope: full, about: "get the OpenAPI description of this API", status: http.StatusOK, kind: "application/json", always: true, handle: handleRaw((*call).openapi)},
 	}
 }
 
@@ -100,115 +102,84 @@ func list[T any](all []T) []T {
 	return slices.Clone(all)
 }
 
-func (c *call) nodes() error {
-	ctx, cancel := c.context()
-	defer cancel()
-	all, err := c.s.cfg.Heap.Nodes(ctx)
-	if err != nil {
-		return err
-	}
+func listNodes(ctx context.Context, _ *call, h Heap) (nodeList, error) {
+	all, err := h.Nodes(ctx)
 	all = list(all)
 	for i := range all {
 		all[i].Leads, all[i].Owns = list(all[i].Leads), list(all[i].Owns)
 	}
-	return c.json(http.StatusOK, nodeList{all})
+	return nodeList{all}, err
 }
 
-// clusterStatus answers 200 however the cluster is: the question was answered.
-func (c *call) clusterStatus() error {
-	ctx, cancel := c.context()
-	defer cancel()
-	report, err := c.s.cfg.Heap.Status(ctx)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, report)
+// clusterStatus responds with 200 even if the cluster is unhealthy, because the request itself has succeeded.
+func clusterStatus(ctx context.Context, _ *call, h Heap) (health.Report, error) {
+	return h.Status(ctx)
 }
 
-func (c *call) picture() error {
-	ctx, cancel := c.context()
-	defer cancel()
-	now, err := c.s.cfg.Heap.Picture(ctx)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, now)
+func getPicture(ctx context.Context, _ *call, h Heap) (client.Picture, error) {
+	return h.Picture(ctx)
 }
 
-func (c *call) companies() error {
-	ctx, cancel := c.context()
-	defer cancel()
-	all, err := c.s.cfg.Heap.Companies(ctx)
-	if err != nil {
-		return err
-	}
+func listCompanies(ctx context.Context, _ *call, h Heap) (companyList, error) {
+	all, err := h.Companies(ctx)
 	all = list(all)
 	for i := range all {
 		all[i].Owners = list(all[i].Owners)
 	}
-	return c.json(http.StatusOK, companyList{all})
+	return companyList{all}, err
 }
 
-func (c *call) leaders() error {
-	ctx, cancel := c.context()
-	defer cancel()
-	all, err := c.s.cfg.Heap.Elections(ctx)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, leaderList{list(all)})
+func listLeaders(ctx context.Context, _ *call, h Heap) (leaderList, error) {
+	all, err := h.Elections(ctx)
+	return leaderList{list(all)}, err
 }
 
-func (c *call) graph() error {
-	what := c.query.Get("what")
-	if what == "" {
-		what = "allocations"
-	}
+func decodeGraph(d *decoder) string {
+	what := cmp.Or(d.query.Get("what"), "allocations")
 	if !slices.Contains([]string{"allocations", "cluster", "elections"}, what) {
-		return message.Errorf(message.InvalidArgument, "unknown graph %s; use what=allocations, cluster or elections", message.Quote(what))
+		d.invalidf("unknown graph %s; use what=allocations, cluster or elections", message.Quote(what))
 	}
-	if c.s.cfg.Graph == nil {
-		return message.Errorf(message.Unsupported, "this node does not support graphs")
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	dot, err := c.s.cfg.Graph(ctx, what)
-	if err != nil {
-		return err
-	}
-	return writeWhole(c.answer, http.StatusOK, c.route.kind, []byte(dot))
+	return what
 }
 
-func (c *call) index() error {
+func graph(ctx context.Context, c *call, _ Heap, what string) ([]byte, error) {
+	if c.s.cfg.Graph == nil {
+		return nil, message.Errorf(message.Unsupported, "this node does not support graphs")
+	}
+	dot, err := c.s.cfg.Graph(ctx, what)
+	return []byte(dot), err
+}
+
+func listRoutes(_ context.Context, c *call, _ Heap) (index, error) {
 	out := index{Node: c.s.cfg.Node, Routes: []indexRow{}}
 	for i := range c.s.routes {
 		rt := &c.s.routes[i]
 		out.Routes = append(out.Routes, indexRow{rt.method, rt.path, rt.about})
 	}
-	return c.json(http.StatusOK, out)
+	return out, nil
 }
 
-// metrics gathers all numbers before it sends the first, so that the answer is whole or an error.
-func (c *call) metrics() error {
+// getMetrics collects all samples before any is sent, so that the response is either complete or an error.
+func getMetrics(_ context.Context, c *call, _ Heap) ([]byte, error) {
 	var b bytes.Buffer
 	c.s.stats.set.WritePrometheus(&b)
 	if c.s.cfg.Metrics != nil {
 		c.s.cfg.Metrics(&b)
 	}
-	return writeWhole(c.answer, http.StatusOK, c.route.kind, Families(b.Bytes()))
+	return Families(b.Bytes()), nil
 }
 
-func (c *call) healthz() error { return c.json(http.StatusOK, vital{OK: true, Node: c.s.cfg.Node}) }
-
-// pong answers what older clients ask.
-func (c *call) pong() error {
-	return writeWhole(c.answer, http.StatusOK, c.route.kind, []byte("pong"))
+func healthz(_ context.Context, c *call, _ Heap) (vital, error) {
+	return vital{OK: true, Node: c.s.cfg.Node}, nil
 }
 
-func (c *call) readyz() error {
+// pong is the liveness probe of older clients.
+func pong(context.Context, *call, Heap) ([]byte, error) { return []byte("pong"), nil }
+
+func readyz(_ context.Context, c *call, _ Heap) (vital, error) {
 	if c.s.cfg.Ready != nil {
 		if err := c.s.cfg.Ready(); err != nil {
-			return &failure{http.StatusServiceUnavailable, message.Unavailable.String(), "not ready: " + err.Error()}
+			return vital{}, &failure{http.StatusServiceUnavailable, message.Unavailable.String(), "not ready: " + err.Error()}
 		}
 	}
 	v := vital{OK: true, Node: c.s.cfg.Node}
@@ -217,7 +188,7 @@ func (c *call) readyz() error {
 			v.Status = "under_replicated"
 		}
 	}
-	return c.json(http.StatusOK, v)
+	return v, nil
 }
 
 // profiles serves Go's profiles of this process. They tell much about it, so only Config.Debug shows them.

@@ -45,13 +45,13 @@ var pageFiles = sync.OnceValue(func() map[string]*pageFile {
 
 func pageRoutes() []route {
 	return []route{
-		{method: "GET", path: "/", name: "page", scope: public, about: "get the dashboard, a web page for watching the cluster and injecting faults", status: http.StatusOK, kind: "text/html; charset=utf-8", always: true, handle: (*call).page},
-		{method: "GET", path: "/page/page.css", name: "pageStyle", scope: public, about: "get the dashboard's style sheet", status: http.StatusOK, kind: "text/css; charset=utf-8", always: true, handle: (*call).page},
-		{method: "GET", path: "/page/page.js", name: "pageScript", scope: public, about: "get the dashboard's script", status: http.StatusOK, kind: "text/javascript; charset=utf-8", always: true, handle: (*call).page},
-		{method: "GET", path: "/client.js", name: "client", scope: shared, about: "get the JavaScript client for documents, which also works offline", status: http.StatusOK, kind: "text/javascript; charset=utf-8", always: true, handle: (*call).page},
-		{method: "GET", path: "/list", name: "list", scope: public, about: "get the shared list, an example application of /client.js", status: http.StatusOK, kind: "text/html; charset=utf-8", always: true, handle: (*call).page},
-		{method: "GET", path: "/list.css", name: "listStyle", scope: public, about: "get the example's style sheet", status: http.StatusOK, kind: "text/css; charset=utf-8", always: true, handle: (*call).page},
-		{method: "GET", path: "/list-worker.js", name: "listWorker", scope: public, about: "get the service worker that lets the example load offline", status: http.StatusOK, kind: "text/javascript; charset=utf-8", always: true, handle: (*call).page},
+		{method: "GET", path: "/", name: "page", scope: public, about: "get the dashboard, a web page for watching the cluster and injecting faults", status: http.StatusOK, kind: "text/html; charset=utf-8", always: true, handle: handleRaw((*call).page)},
+		{method: "GET", path: "/page/page.css", name: "pageStyle", scope: public, about: "get the dashboard's style sheet", status: http.StatusOK, kind: "text/css; charset=utf-8", always: true, handle: handleRaw((*call).page)},
+		{method: "GET", path: "/page/page.js", name: "pageScript", scope: public, about: "get the dashboard's script", status: http.StatusOK, kind: "text/javascript; charset=utf-8", always: true, handle: handleRaw((*call).page)},
+		{method: "GET", path: "/client.js", name: "client", scope: shared, about: "get the JavaScript client for documents, which also works offline", status: http.StatusOK, kind: "text/javascript; charset=utf-8", always: true, handle: handleRaw((*call).page)},
+		{method: "GET", path: "/list", name: "list", scope: public, about: "get the shared list, an example application of /client.js", status: http.StatusOK, kind: "text/html; charset=utf-8", always: true, handle: handleRaw((*call).page)},
+		{method: "GET", path: "/list.css", name: "listStyle", scope: public, about: "get the example's style sheet", status: http.StatusOK, kind: "text/css; charset=utf-8", always: true, handle: handleRaw((*call).page)},
+		{method: "GET", path: "/list-worker.js", name: "listWorker", scope: public, about: "get the service worker that lets the example load offline", status: http.StatusOK, kind: "text/javascript; charset=utf-8", always: true, handle: handleRaw((*call).page)},
 	}
 }
 

@@ -61,174 +61,120 @@ func pagerRoutes() []route {
 		{method: "POST", path: "/v1/pagers/{ns}/calls", name: "pollPager", scope: full, unkeyed: changesNothing, most: message.MaxData,
 			about: "fetch the open calls to the namespace's custom pager",
 			query: token, body: []field{pagerWait, pagerCursor, pagerWatched},
-			status: http.StatusOK, answer: pagerCalls{}, codes: codes(), handle: (*call).pollPager},
+			status: http.StatusOK, codes: codes(), handle: handle(decodePoll, pollPager)},
 		{method: "PUT", path: "/v1/pagers/{ns}/calls/{handle}", name: "answerPager", scope: full, unkeyed: firstAnswer, most: mostDocument,
 			about: "answer a call with at most one field. An empty object accepts a write, or keeps what is cached",
 			query: token, body: []field{pagerReject, pagerError, pagerDocument, pagerRemove},
-			status: http.StatusNoContent, codes: codes(message.TooOld), handle: (*call).answerPager},
+			status: http.StatusNoContent, codes: codes(message.TooOld), handle: handle(decodeAnswer, answerPager)},
 		{method: "PUT", path: "/v1/pagers/{ns}/documents/{id}", name: "pushDocument", scope: full, keyed: true, most: mostDocument,
 			about: "store the pager's version of a document. If the content is unchanged, watchers get no event",
 			query: token, body: documentFields,
-			status: http.StatusOK, answer: client.Edited{}, codes: codes(message.OutOfMemory), handle: (*call).pushDocument},
+			status: http.StatusOK, codes: codes(message.OutOfMemory), handle: handle(decodePush, pushDocument)},
 		{method: "DELETE", path: "/v1/pagers/{ns}/documents/{id}", name: "evictDocument", scope: full, keyed: true,
 			about: "remove a document from the cache, if it is there", query: token,
-			status: http.StatusNoContent, codes: codes(), handle: (*call).evictDocument},
+			status: http.StatusNoContent, codes: codes(), handle: handle(decodeEvict, evictDocument)},
 	}
 }
 
 // pagerToken returns the token in the query.
-func (c *call) pagerToken() (uint64, error) {
-	token, err := strconv.ParseUint(c.query.Get("token"), 10, 64)
+func pagerToken(d *decoder) uint64 {
+	token, err := strconv.ParseUint(d.query.Get("token"), 10, 64)
 	if err != nil {
-		return 0, message.Errorf(message.InvalidArgument, "missing or invalid parameter token: acquire the lock %s, and add ?token= and its token", message.Quote(message.PagerLock(c.vars[0])))
+		d.invalidf("missing or invalid parameter token: acquire the lock %s, and add ?token= and its token", message.Quote(message.PagerLock(d.vars[0])))
 	}
-	return token, nil
+	return token
 }
 
-// pagerPoll reads the body of a poll, which may be empty.
-func (c *call) pagerPoll() (p client.PagerPoll, err error) {
-	if c.r.ContentLength == 0 {
-		return p, nil
-	}
-	got, release, err := c.members()
-	if err != nil {
-		return p, err
-	}
-	defer release()
-	if v := got[pagerWatched.name]; v != nil {
-		if _, ok := elements(v, paging.MaxIDs); !ok || json.Unmarshal(v, &p.Watched) != nil {
-			return p, message.Errorf(message.InvalidArgument, `"watched" must be an array of up to %d document ids; send any others with the next poll`, paging.MaxIDs)
+type pollRequest struct {
+	token uint64
+	client.PagerPoll
+}
+
+func decodePoll(d *decoder) (in pollRequest) {
+	defer d.releaseMemory() // a waiting poll must hold none
+	d.allowEmptyBody()
+	if v := d.fields()["watched"]; v != nil {
+		if _, ok := elements(v, paging.MaxIDs); !ok || json.Unmarshal(v, &in.Watched) != nil {
+			d.invalidf(`"watched" must be an array of up to %d document ids; send any others with the next poll`, paging.MaxIDs)
 		}
 	}
-	if p.Wait, err = pagerWait.duration(got, 0, 0, maxPagerWait); err != nil || got[pagerCursor.name] == nil {
-		return p, err
-	}
-	cursor, err := pagerCursor.string(got)
-	p.Cursor = string(cursor)
-	return p, err
+	in.Wait, in.Cursor, in.token = d.duration("wait", 0, maxPagerWait), d.text("cursor"), pagerToken(d)
+	d.timeout += in.Wait
+	return in
 }
 
-func (c *call) pollPager() error {
-	p, err := c.pagerPoll()
-	if err != nil {
-		return err
+func pollPager(ctx context.Context, c *call, h Heap, in pollRequest) (pagerCalls, error) {
+	if err := c.beginStream(); err != nil {
+		return pagerCalls{}, err
 	}
-	token, err := c.pagerToken()
-	if err != nil {
-		return err
-	}
-	end, err := c.beginStream()
-	if err != nil {
-		return err
-	}
-	defer end()
-	c.timeout += p.Wait
-	ctx, cancel := c.context()
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.s.streams.ctx, cancel)()
-	b, err := c.s.cfg.Heap.PollPager(ctx, c.vars[0], token, p)
+	b, err := h.PollPager(ctx, c.vars[0], in.token, in.PagerPoll)
 	if err != nil && c.s.streams.ctx.Err() != nil {
-		return errStopping
+		err = errStopping
 	}
 	if err != nil {
-		return err
+		return pagerCalls{}, err
 	}
 	out := pagerCalls{make([]pagerCall, len(b.Calls)), b.Cursor, b.Options, b.Reset}
 	for i, x := range b.Calls {
 		out.Calls[i] = pagerCall{x.ID, x.Handle, string(x.Kind), x.Document, max(time.Until(x.Deadline).Milliseconds(), 0), x.Cached, x.Proposed, x.Changes()}
 	}
-	return c.json(http.StatusOK, out)
+	return out, nil
 }
 
-// pagerAnswer is the results of a client.PagerHandler.
-type pagerAnswer struct {
+// pagerUpdate is what a pager sends about a document: the results of a client.PagerHandler, or a version that it pushes.
+type pagerUpdate struct {
+	token    uint64
 	document *client.Document
 	refusal  error
 }
 
-func parsePagerAnswer(got members) (a pagerAnswer, err error) {
-	var reason []byte
-	switch remove := got[pagerRemove.name]; {
-	case len(got) > 1:
-		err = message.Errorf(message.InvalidArgument, "an answer can have only one of the fields document, remove, reject and error; the call is still open")
-	case got[pagerDocument.name] != nil:
-		a.document, err = document.Parse(got[pagerDocument.name])
-	case got[pagerReject.name] != nil:
-		reason, err = pagerReject.string(got)
-		a.refusal = client.Reject("%s", reason)
-	case got[pagerError.name] != nil:
-		reason, err = pagerError.string(got)
-		a.refusal = errors.New(string(reason))
-	case string(remove) == "true":
-		a.refusal = client.ErrNoDocument
-	case remove != nil && string(remove) != "false":
-		err = pagerRemove.wrong(remove)
+func decodeAnswer(d *decoder) (in pagerUpdate) {
+	switch {
+	case len(d.fields()) > 1:
+		d.invalidf("an answer can have only one of the fields document, remove, reject and error; the call is still open")
+	case d.has("document"):
+		var err error
+		in.document, err = document.Parse(d.fields()["document"])
+		d.check(err)
+	case d.has("reject"):
+		in.refusal = client.Reject("%s", d.text("reject"))
+	case d.has("error"):
+		in.refusal = errors.New(d.text("error"))
+	case d.flag("remove"):
+		in.refusal = client.ErrNoDocument
 	}
-	return a, err
+	in.token = pagerToken(d)
+	return in
 }
 
-func (c *call) answerPager() error {
-	got, release, err := c.members()
-	if err != nil {
-		return err
-	}
-	defer release()
-	a, err := parsePagerAnswer(got)
-	if err != nil {
-		return err
-	}
-	token, err := c.pagerToken()
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	if err := c.s.cfg.Heap.AnswerPager(ctx, c.vars[0], token, c.vars[1], a.document, a.refusal); err != nil {
-		return err
-	}
-	c.answer.WriteHeader(http.StatusNoContent)
-	return nil
+func answerPager(ctx context.Context, c *call, h Heap, in pagerUpdate) (none, error) {
+	return none{}, h.AnswerPager(ctx, c.vars[0], in.token, c.vars[1], in.document, in.refusal)
 }
 
-// push stores d, or removes the document if d is nil. body is what d was parsed from.
-func (c *call) push(d *client.Document, body []byte) (client.Edited, error) {
-	token, err := c.pagerToken()
-	if err != nil {
-		return client.Edited{}, err
-	}
-	heap, err := c.heap(token, string(body))
-	if err != nil {
-		return client.Edited{}, err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	return heap.PushDocument(ctx, c.documentName(), token, d)
+func decodePush(d *decoder) pagerUpdate {
+	b := d.rawBody()
+	parsed, err := document.Parse(b)
+	d.check(err)
+	in := pagerUpdate{token: pagerToken(d), document: parsed}
+	d.bindKey(in.token, string(b))
+	return in
 }
 
-func (c *call) pushDocument() error {
-	b, release, err := c.body()
-	if err != nil {
-		return err
-	}
-	defer release()
-	d, err := document.Parse(b)
-	if err != nil {
-		return err
-	}
-	done, err := c.push(d, b)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, done)
+func pushDocument(ctx context.Context, c *call, h Heap, in pagerUpdate) (client.Edited, error) {
+	return h.PushDocument(ctx, c.documentName(), in.token, in.document)
 }
 
-func (c *call) evictDocument() error {
-	if _, err := c.object(); err != nil {
-		return err
-	}
-	if _, err := c.push(nil, nil); err != nil {
-		return err
-	}
-	c.answer.WriteHeader(http.StatusNoContent)
-	return nil
+func decodeEvict(d *decoder) uint64 {
+	noBody(d)
+	token := pagerToken(d)
+	d.bindKey(token, "") // like a push without a body
+	return token
+}
+
+func evictDocument(ctx context.Context, c *call, h Heap, token uint64) (none, error) {
+	_, err := h.PushDocument(ctx, c.documentName(), token, nil)
+	return none{}, err
 }

@@ -31,7 +31,7 @@ type peers struct {
 
 func originRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/origins", name: "origins", scope: bearer, about: "list the URLs of the nodes, which a web page uses to fail over when its node goes down", status: http.StatusOK, answer: nodeOrigins{}, always: true, handle: (*call).origins},
+		{method: "GET", path: "/v1/origins", name: "origins", scope: bearer, about: "list the URLs of the nodes, which a web page uses to fail over when its node goes down", status: http.StatusOK, always: true, handle: handleSimple(listOrigins)},
 	}
 }
 
@@ -69,7 +69,9 @@ type nodeOrigins struct {
 	Origins []string `json:"origins"`
 }
 
-func (c *call) origins() error { return c.json(http.StatusOK, c.nodeOrigins()) }
+func listOrigins(_ context.Context, c *call, _ Heap) (nodeOrigins, error) {
+	return c.nodeOrigins(), nil
+}
 
 // nodeOrigins says where the nodes are for a browser that has found this one. Behind a proxy these are the public URLs: a node's own
 // address, such as 127.0.0.1:8000, may be something else on the browser's machine, which would then receive the page's token.

@@ -24,9 +24,9 @@ const mostProven = 64 * message.MaxData
 func receiptRoutes() []route {
 	return []route{
 		{method: "GET", path: "/v1/receipts/{receipt}", name: "receipt", scope: full, about: "get the receipt for a change as a c2sp.org/tlog-proof file, which `dmalloc verify` can check offline. To obtain a receipt id, send the change with the header Receipt: yes and read the Receipt header of the response",
-			status: http.StatusOK, kind: "text/plain; charset=utf-8", codes: []message.Code{message.Missing}, handle: (*call).receipt},
+			status: http.StatusOK, kind: "text/plain; charset=utf-8", codes: []message.Code{message.Missing}, handle: handle(decodeReceiptID, getReceipt)},
 		{method: "GET", path: "/v1/keys", name: "keys", scope: full, about: "get the public keys that nodes use to sign receipts, as a file for `dmalloc verify --keys`",
-			status: http.StatusOK, kind: "text/plain; charset=utf-8", codes: []message.Code{message.Unsupported}, handle: (*call).keys},
+			status: http.StatusOK, kind: "text/plain; charset=utf-8", codes: []message.Code{message.Unsupported}, handle: handleSimple(getKeys)},
 	}
 }
 
@@ -56,28 +56,15 @@ func (c *call) prove() error {
 // proves says whether what the route does can have a receipt.
 func (rt *route) proves() bool { return rt.method != http.MethodGet && (rt.provable || rt.versioned) }
 
-// receipt is GET /v1/receipts/{receipt}.
-func (c *call) receipt() error {
-	id, err := client.ParseLeafID(c.vars[0])
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	x, err := c.s.cfg.Heap.Receipt(ctx, id)
-	if err != nil {
-		return err
-	}
-	return writeWhole(c.answer, http.StatusOK, c.route.kind, x.File)
+func decodeReceiptID(d *decoder) client.LeafID {
+	id, err := client.ParseLeafID(d.vars[0])
+	d.check(err)
+	return id
 }
 
-// keys is GET /v1/keys.
-func (c *call) keys() error {
-	ctx, cancel := c.context()
-	defer cancel()
-	b, err := c.s.cfg.Heap.Keys(ctx)
-	if err != nil {
-		return err
-	}
-	return writeWhole(c.answer, http.StatusOK, c.route.kind, b)
+func getReceipt(ctx context.Context, _ *call, h Heap, id client.LeafID) ([]byte, error) {
+	x, err := h.Receipt(ctx, id)
+	return x.File, err
 }
+
+func getKeys(ctx context.Context, _ *call, h Heap) ([]byte, error) { return h.Keys(ctx) }

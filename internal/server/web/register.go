@@ -1,6 +1,8 @@
 package web
 
 import (
+	"cmp"
+	"context"
 	"crypto/sha256"
 	"fmt"
 	"math"
@@ -70,51 +72,46 @@ var registerCodes = []message.Code{message.NotWritten}
 func registerRoutes() []route {
 	return []route{
 		{method: "GET", path: "/read/{addr}", name: "readRegister", scope: full, about: "read a register's value and tag. A value that is not valid UTF-8 is returned in data, encoded as base64",
-			status: http.StatusOK, answer: register{}, codes: registerCodes, handle: (*call).readRegister},
+			status: http.StatusOK, codes: registerCodes, handle: handle(decodeRegister, readRegister)},
 		{method: "POST", path: "/write", name: "writeRegister", scope: full, keyed: true, catalog: true, about: "write a register (linearizable)", most: maxWrite,
 			body:   []field{{"addr", word, must, "the register's number"}, {"value", text, may, "the value as UTF-8 text, up to 1 MiB"}, {"data", coded, may, "the value as base64; use this instead of value for binary data"}},
-			status: http.StatusOK, answer: tagged{}, handle: (*call).writeRegister},
+			status: http.StatusOK, handle: handle(decodeWrite, writeRegister)},
 		{method: "GET", path: "/registers/{addr}", name: "storedRegister", scope: full, about: "show this node's local copy of a register",
-			status: http.StatusOK, answer: register{}, codes: registerCodes, handle: (*call).storedRegister},
+			status: http.StatusOK, codes: registerCodes, handle: handle(decodeRegister, storedRegister)},
 		{method: "GET", path: "/v1/registers", name: "listRegisters", scope: full, about: "list the registers stored on one node in numerical order, one page at a time",
 			query:  []param{{"from", "the register number to start from"}, {"limit", "the maximum number of results, from 1 to 1000 (default 100)"}, {"node", "the node whose registers to list (default: the node that receives the request)"}},
-			status: http.StatusOK, answer: registerPage{}, codes: []message.Code{message.NoSuchNode}, handle: (*call).listRegisters},
+			status: http.StatusOK, codes: []message.Code{message.NoSuchNode}, handle: handle(decodeList, listRegisters)},
 		{method: "GET", path: "/v1/registers/{addr}/place", name: "registerPlace", scope: full, about: "show which nodes store a register",
-			status: http.StatusOK, answer: registerPlace{}, handle: (*call).registerPlace},
+			status: http.StatusOK, handle: handle(decodeRegister, getPlacement)},
 		{method: "GET", path: "/v1/register-members", name: "registerMembers", scope: full, about: "list the nodes that store registers",
-			status: http.StatusOK, answer: message.Registers{}, handle: (*call).registerMembers},
+			status: http.StatusOK, handle: handleSimple(getMembers)},
 		{method: "PUT", path: "/v1/register-members", name: "spreadRegisters", scope: full, keyed: true, catalog: true, about: "move all registers to exactly these nodes, and wait until the move is complete",
 			body:   []field{{"nodes", nodeIDs, must, "the nodes that should store the registers"}},
-			status: http.StatusOK, answer: spread{}, codes: []message.Code{message.NoSuchNode}, patience: spreadTime, handle: (*call).spreadRegisters},
+			status: http.StatusOK, codes: []message.Code{message.NoSuchNode}, patience: spreadTime, handle: handle(decodeMembers, setMembers)},
 	}
 }
 
-// registerAddress is the register in the path.
-func (c *call) registerAddress() (uint64, error) {
-	a, err := message.ParseAddr(c.vars[0])
-	return uint64(a), err
+// decodeRegister returns the register in the path.
+func decodeRegister(d *decoder) uint64 {
+	a, err := message.ParseAddr(d.vars[0])
+	d.check(err)
+	return uint64(a)
 }
 
-func (c *call) readRegister() error {
-	address, err := c.registerAddress()
+func readRegister(ctx context.Context, c *call, h Heap, address uint64) (register, error) {
+	got, err := h.ReadRegister(ctx, address)
 	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	got, err := c.s.cfg.Heap.ReadRegister(ctx, address)
-	if err != nil {
-		return err
+		return register{}, err
 	}
 	return c.register(got)
 }
 
 // register answers with a register. A large value waits for memory before it is encoded.
-func (c *call) register(got client.Register) error {
+func (c *call) register(got client.Register) (register, error) {
 	out := register{Address: got.Address, Tag: got.Tag, Text: got.Address}
 	isText := utf8.Valid(got.Value)
 	if err := c.reserve(encodedSize(got.Value, isText)); err != nil {
-		return err
+		return out, err
 	}
 	if isText {
 		s := string(got.Value)
@@ -122,7 +119,7 @@ func (c *call) register(got client.Register) error {
 	} else {
 		out.Data = &got.Value
 	}
-	return c.json(http.StatusOK, out)
+	return out, nil
 }
 
 // encodedSize is about how many bytes a value has in JSON.
@@ -139,68 +136,43 @@ func encodedSize(value []byte, isText bool) int {
 	return n
 }
 
-func (c *call) writeRegister() error {
-	got, release, err := c.members()
-	if err != nil {
-		return err
+func decodeWrite(d *decoder) client.Register {
+	in := client.Register{Address: d.uint("addr")}
+	switch {
+	case d.has("value") == d.has("data"):
+		d.invalidf(`a write requires exactly one of "value" (a string) and "data" (base64); send %s`, sampleBody(d.route.body))
+	case d.has("value"):
+		in.Value = decodeField(d, "value", (*field).string)
+	default:
+		in.Value = decodeField(d, "data", (*field).bytes)
 	}
-	defer release()
-	fields := c.route.body
-	address, err := fields[0].bits(got)
-	if err != nil {
-		return err
-	}
-	if (got["value"] == nil) == (got["data"] == nil) {
-		return message.Errorf(message.InvalidArgument, `a write requires exactly one of "value" (a string) and "data" (base64); send %s`, sampleBody(fields))
-	}
-	var value []byte
-	if got["value"] != nil {
-		value, err = fields[1].string(got)
-	} else {
-		value, err = fields[2].bytes(got)
-	}
-	if err != nil {
-		return err
-	}
-	if len(value) > message.MaxData {
-		return &failure{http.StatusRequestEntityTooLarge, "too_large", fmt.Sprintf("the value is %s, but the limit for a register is %s; use the heap for larger values", message.SizeText(uint64(len(value))), message.SizeText(message.MaxData))}
+	if len(in.Value) > message.MaxData {
+		d.check(&failure{http.StatusRequestEntityTooLarge, "too_large", fmt.Sprintf("the value is %s, but the limit for a register is %s; use the heap for larger values", message.SizeText(uint64(len(in.Value))), message.SizeText(message.MaxData))})
 	}
 	var sum [sha256.Size]byte
-	if key, _ := c.key(); key != "" { // heap reports an invalid key
-		sum = sha256.Sum256(value)
+	if key, _ := d.key(); key != "" { // bindKey reports an invalid key
+		sum = sha256.Sum256(in.Value)
 	}
-	heap, err := c.heap(address, sum)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	tag, err := heap.WriteRegister(ctx, address, value)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, tagged{address, tag, address})
+	d.bindKey(in.Address, sum)
+	return in
 }
 
-func (c *call) storedRegister() error {
-	address, err := c.registerAddress()
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	got, err := c.s.cfg.Heap.RegisterAt(ctx, c.s.cfg.Node, address)
+func writeRegister(ctx context.Context, _ *call, h Heap, in client.Register) (tagged, error) {
+	tag, err := h.WriteRegister(ctx, in.Address, in.Value)
+	return tagged{in.Address, tag, in.Address}, err
+}
+
+func storedRegister(ctx context.Context, c *call, h Heap, address uint64) (register, error) {
+	got, err := h.RegisterAt(ctx, c.s.cfg.Node, address)
 	if err == nil {
 		return c.register(got)
 	}
-	if message.CodeOf(err) != message.NotWritten {
-		return err
+	if message.CodeOf(err) == message.NotWritten {
+		if place, other := h.RegisterPlace(ctx, address); other == nil { // otherwise err is still correct, only less helpful
+			err = message.Errorf(message.NotWritten, "%s", c.absence(place))
+		}
 	}
-	place, other := c.s.cfg.Heap.RegisterPlace(ctx, address)
-	if other != nil {
-		return err // true as well, without the place
-	}
-	return message.Errorf(message.NotWritten, "%s", c.absence(place))
+	return register{}, err
 }
 
 // absence says why this node stores nothing of a register, and who does.
@@ -220,93 +192,56 @@ func (c *call) absence(place client.RegisterPlace) string {
 		c.s.cfg.Node, place.Address, why, strings.Join(words, ", "), place.Address)
 }
 
-func (c *call) listRegisters() error {
-	limit, err := c.number("limit", defaultPage, 1, maxPage)
-	if err != nil {
-		return err
-	}
-	node, err := c.number("node", uint64(c.s.cfg.Node), 0, message.MaxNodes-1)
-	if err != nil {
-		return err
-	}
-	var from message.Addr
-	if v := c.query.Get("from"); v != "" {
-		if from, err = message.ParseAddr(v); err != nil {
-			return err
-		}
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	ask := min(limit+1, maxPage) // one more shows whether there is a next page
-	rows, err := c.s.cfg.Heap.ListRegisters(ctx, message.NodeID(node), uint64(from), int(ask))
-	if err != nil {
-		return err
-	}
-	out := registerPage{Node: message.NodeID(node), Registers: []registerRow{}}
-	for _, r := range rows[:min(limit, uint64(len(rows)))] {
+type listRequest struct {
+	node        message.NodeID
+	from, limit uint64
+}
+
+func decodeList(d *decoder) listRequest {
+	limit := d.queryNumber("limit", defaultPage, 1, maxPage)
+	node := d.queryNumber("node", uint64(d.s.cfg.Node), 0, message.MaxNodes-1)
+	from, err := message.ParseAddr(cmp.Or(d.query.Get("from"), "0"))
+	d.check(err)
+	return listRequest{message.NodeID(node), uint64(from), limit}
+}
+
+func listRegisters(ctx context.Context, _ *call, h Heap, in listRequest) (registerPage, error) {
+	fetch := min(in.limit+1, maxPage) // one more shows whether there is a next page
+	rows, err := h.ListRegisters(ctx, in.node, in.from, int(fetch))
+	out := registerPage{Node: in.node, Registers: []registerRow{}}
+	for _, r := range rows[:min(in.limit, uint64(len(rows)))] {
 		out.Registers = append(out.Registers, registerRow{r, r.Address})
 	}
 	switch n := uint64(len(rows)); {
-	case n > limit:
-		out.Next = &rows[limit].Address
-	case n == ask && rows[n-1].Address < math.MaxUint64: // the largest page has no room for one more
-		next := rows[n-1].Address + 1
-		out.Next = &next
+	case n > in.limit:
+		out.Next = &rows[in.limit].Address
+	case n == fetch && rows[n-1].Address < math.MaxUint64: // the largest page cannot fetch one more
+		out.Next = new(rows[n-1].Address + 1)
 	}
 	out.NextText = out.Next
-	return c.json(http.StatusOK, out)
+	return out, err
 }
 
-func (c *call) registerPlace() error {
-	address, err := c.registerAddress()
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	place, err := c.s.cfg.Heap.RegisterPlace(ctx, address)
-	if err != nil {
-		return err
-	}
+func getPlacement(ctx context.Context, _ *call, h Heap, address uint64) (registerPlace, error) {
+	place, err := h.RegisterPlace(ctx, address)
 	place.Nodes = list(place.Nodes)
-	return c.json(http.StatusOK, registerPlace{place, place.Address})
+	return registerPlace{place, place.Address}, err
 }
 
-func (c *call) registerMembers() error {
-	ctx, cancel := c.context()
-	defer cancel()
-	all, err := c.s.cfg.Heap.RegisterMembers(ctx)
-	if err != nil {
-		return err
-	}
+func getMembers(ctx context.Context, _ *call, h Heap) (message.Registers, error) {
+	all, err := h.RegisterMembers(ctx)
 	all.Members = list(all.Members)
-	return c.json(http.StatusOK, all)
+	return all, err
 }
 
-func (c *call) spreadRegisters() error {
-	got, release, err := c.members()
-	if err != nil {
-		return err
-	}
-	defer release()
-	nodes, err := c.route.body[0].nodes(got)
-	if err != nil {
-		return err
-	}
-	heap, err := c.heap(nodes)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
+func decodeMembers(d *decoder) []message.NodeID { return decodeField(d, "nodes", (*field).nodes) }
+
+func setMembers(ctx context.Context, c *call, h Heap, nodes []message.NodeID) (spread, error) {
 	begin := time.Now()
-	err = heap.SpreadRegisters(ctx, nodes, func(string) {}) // HTTP has nowhere to show progress
+	err := h.SpreadRegisters(ctx, nodes, func(string) {}) // HTTP has nowhere to show progress
 	if err != nil {
-		return err
+		return spread{}, err
 	}
 	took, err := pin(ctx, c, "duration", func() (int64, error) { return time.Since(begin).Milliseconds(), nil })
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, spread{nodes, took})
+	return spread{nodes, took}, err
 }

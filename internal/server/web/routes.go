@@ -34,7 +34,7 @@ type route struct {
 	patience  time.Duration // what it gives the heap unless ?timeout= says otherwise; 0 is 5 s
 	always    bool          // also while too many requests are under way
 	streams   bool          // it goes on for long, and has a bound of its own
-	handle    func(*call) error
+	handle    handler
 
 	segments []string // of path
 }
@@ -54,6 +54,9 @@ func routes() []route {
 		pageRoutes(), originRoutes(), serverRoutes(),
 	)
 	for i := range all {
+		if all[i].answer == nil {
+			all[i].answer = all[i].handle.response
+		}
 		all[i].segments = strings.Split(all[i].path, "/")
 	}
 	return all

@@ -30,16 +30,16 @@ func TestScopesOfRoutes(t *testing.T) {
 
 // documentRows are routes with each of the scopes.
 func documentRows(s *Server) {
-	done := func(c *call) error { return c.json(http.StatusOK, vital{OK: true}) }
+	done := handleRaw(func(c *call) error { return c.json(http.StatusOK, vital{OK: true}) })
 	s.routes = append([]route{
 		{method: "GET", path: "/v1/documents/{ns}/{id}", scope: reader, handle: done},
 		{method: "PUT", path: "/v1/documents/{ns}/{id}", scope: editor, handle: done},
-		{method: "POST", path: "/v1/some", scope: bearer, body: []field{{"ns", text, must, "a namespace"}}, handle: func(c *call) error {
+		{method: "POST", path: "/v1/some", scope: bearer, body: []field{{"ns", text, must, "a namespace"}}, handle: handleRaw(func(c *call) error {
 			if err := c.mayRead("todo"); err != nil {
 				return err
 			}
-			return done(c)
-		}},
+			return done.serve(c)
+		})},
 		{method: "GET", path: "/script.js", scope: shared, handle: done},
 	}, s.routes...)
 	for i := range s.routes {

@@ -65,7 +65,7 @@ func (s *Server) serve(a *answer, r *http.Request) (*route, error) {
 		return nil, err
 	}
 	if s.debug != nil && strings.HasPrefix(r.URL.Path, "/debug/pprof/") {
-		profile := &route{method: http.MethodGet, path: "/debug/pprof/", scope: full, always: true, handle: (*call).profile}
+		profile := &route{method: http.MethodGet, path: "/debug/pprof/", scope: full, always: true, handle: handleRaw((*call).profile)}
 		c := &call{s: s, route: profile, answer: a, r: r, holder: who}
 		if err := c.authorize(); err != nil {
 			return nil, err
@@ -126,7 +126,7 @@ func (s *Server) run(c *call) (err error) {
 		s.report(err, debug.Stack())
 	}()
 	before := s.cfg.Heap.InDoubt()
-	if err = c.doubted(before, c.route.handle(c)); message.CodeOf(err) == message.Internal {
+	if err = c.doubted(before, c.route.handle.serve(c)); message.CodeOf(err) == message.Internal {
 		var known *failure
 		if !errors.As(err, &known) && c.r.Context().Err() == nil && !errors.Is(err, context.DeadlineExceeded) {
 			s.report(err, nil)

@@ -56,74 +56,53 @@ var snapshotCodes = []message.Code{message.Missing, message.OutOfMemory, message
 func snapshotRoutes() []route {
 	return []route{
 		{method: "GET", path: "/v1/snapshots", name: "listSnapshots", scope: full, about: "list the heap snapshots, oldest first, with the number of copies of each",
-			status: http.StatusOK, answer: snapshotList{}, handle: (*call).snapshots},
+			status: http.StatusOK, handle: handleSimple(listSnapshots)},
 		{method: "POST", path: "/v1/snapshots", name: "snap", scope: full, keyed: true, catalog: true, about: "take a point-in-time snapshot of the whole heap",
 			body:   []field{{"note", text, may, "a description, up to 200 bytes"}},
-			status: http.StatusCreated, answer: snapped{}, codes: snapshotCodes[1:], patience: snapTime, handle: (*call).snap},
+			status: http.StatusCreated, codes: snapshotCodes[1:], patience: snapTime, handle: handle(decodeNote, takeSnapshot)},
 		{method: "PUT", path: "/v1/snapshot-schedule", name: "scheduleSnapshots", scope: full, keyed: true, catalog: true, about: "schedule automatic snapshots; the oldest automatic snapshots are deleted",
 			body: []field{{"every_ms", count, must, "the interval between snapshots in milliseconds; 0 disables the schedule"}, {"keep", count, must, "the number of automatic snapshots to keep"},
 				{"to", text, may, "an absolute path: every node also writes the snapshots as files into this directory on its own host"}},
-			status: http.StatusOK, answer: message.Schedule{}, codes: []message.Code{message.Unsupported}, handle: (*call).schedule},
+			status: http.StatusOK, codes: []message.Code{message.Unsupported}, handle: handle(decodeSchedule, setSchedule)},
 		{method: "GET", path: "/v1/snapshots/{id}", name: "getSnapshot", scope: full, about: "show one snapshot",
-			status: http.StatusOK, answer: client.KeptSnapshot{}, codes: snapshotCodes[:1], handle: (*call).snapshot},
+			status: http.StatusOK, codes: snapshotCodes[:1], handle: handleSimple(getSnapshot)},
 		{method: "DELETE", path: "/v1/snapshots/{id}", name: "dropSnapshot", scope: full, keyed: true, catalog: true, about: "delete a snapshot",
-			status: http.StatusNoContent, codes: snapshotCodes[:1], handle: (*call).dropSnapshot},
+			status: http.StatusNoContent, codes: snapshotCodes[:1], handle: handleAction(dropSnapshot)},
 		{method: "GET", path: "/v1/snapshots/{id}/memory/{addr}", name: "readSnapshot", scope: full, about: "read bytes from a snapshot. With a Range header, the response is 206 and contains only that range", ranged: true,
 			query:  []param{{"size", "the number of bytes, such as 100, 4k or 1MiB (default: to the end of the allocation)"}},
-			status: http.StatusOK, kind: "application/octet-stream", codes: []message.Code{message.Missing, message.NotAllocated, message.OutOfBounds}, patience: snapTime, handle: (*call).readSnapshot},
+			status: http.StatusOK, kind: "application/octet-stream", codes: []message.Code{message.Missing, message.NotAllocated, message.OutOfBounds}, patience: snapTime, handle: handleRaw((*call).readSnapshot)},
 		{method: "GET", path: "/v1/snapshots/{id}/file", name: "saveSnapshot", scope: full, about: "download a snapshot as a file that another cluster can load",
 			query:  []param{{"since", "create an incremental file that omits the data in this base snapshot; it can be loaded only by a cluster that has the base"}},
-			status: http.StatusOK, kind: "application/octet-stream", codes: snapshotCodes[:1], patience: fileTime, handle: (*call).saveSnapshot},
+			status: http.StatusOK, kind: "application/octet-stream", codes: snapshotCodes[:1], patience: fileTime, handle: handleRaw((*call).saveSnapshot)},
 		{method: "POST", path: "/v1/snapshots/file", name: "loadSnapshot", scope: full, keyed: true, catalog: true, about: "upload a snapshot file and add it to the cluster's snapshots", bytes: true, most: mostFile,
-			status: http.StatusCreated, answer: loadedSnapshot{}, codes: snapshotCodes, patience: fileTime, handle: (*call).loadSnapshot},
+			status: http.StatusCreated, answer: loadedSnapshot{}, codes: snapshotCodes, patience: fileTime, handle: handleRaw((*call).loadSnapshot)},
 		{method: "POST", path: "/v1/snapshots/{id}/restore", name: "restoreSnapshot", scope: full, keyed: true, catalog: true, about: "restore the whole heap from a snapshot. The current state is saved as a new snapshot first, so the restore can be undone",
-			status: http.StatusOK, answer: restored{}, codes: snapshotCodes, patience: snapTime, handle: (*call).restore},
+			status: http.StatusOK, codes: snapshotCodes, patience: snapTime, handle: handle(noBody, restore)},
 	}
 }
 
 func milliseconds(us int64) int64 { return (us + 999) / 1000 }
 
-func (c *call) snapshots() error {
-	ctx, cancel := c.context()
-	defer cancel()
-	all, err := c.s.cfg.Heap.KeptSnapshots(ctx)
+func listSnapshots(ctx context.Context, _ *call, h Heap) (snapshotList, error) {
+	all, err := h.KeptSnapshots(ctx)
 	if err != nil {
-		return err
+		return snapshotList{}, err
 	}
-	d, err := c.s.cfg.Heap.Directory(ctx)
+	d, err := h.Directory(ctx)
 	if err != nil {
-		return err
+		return snapshotList{}, err
 	}
-	return c.json(http.StatusOK, snapshotList{list(all), d.Schedule})
+	return snapshotList{list(all), d.Schedule}, nil
 }
 
-func (c *call) snap() error {
-	note := ""
-	if c.r.ContentLength != 0 {
-		got, release, err := c.members()
-		if err != nil {
-			return err
-		}
-		if got["note"] != nil {
-			b, e := c.route.body[0].string(got)
-			note, err = string(b), e
-		}
-		release()
-		if err != nil {
-			return err
-		}
-	}
-	heap, err := c.heap(note)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	x, err := heap.Snap(ctx, note)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusCreated, snapped{x.ID, time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339), x.Note, x.Allocations, x.Size, x.Added, x.Companies, milliseconds(x.WaitedUS), x.Registers})
+func decodeNote(d *decoder) string {
+	d.allowEmptyBody()
+	return d.text("note")
+}
+
+func takeSnapshot(ctx context.Context, _ *call, h Heap, note string) (snapped, error) {
+	x, err := h.Snap(ctx, note)
+	return snapped{x.ID, time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339), x.Note, x.Allocations, x.Size, x.Added, x.Companies, milliseconds(x.WaitedUS), x.Registers}, err
 }
 
 // snapshotID is the id of the snapshot that the path names: by its first digits, or as the newest.
@@ -134,108 +113,55 @@ func (c *call) snapshotID(ctx context.Context) (string, error) {
 	})
 }
 
-func (c *call) snapshot() error {
-	ctx, cancel := c.context()
-	defer cancel()
+func getSnapshot(ctx context.Context, c *call, h Heap) (client.KeptSnapshot, error) {
 	id, err := c.snapshotID(ctx)
 	if err != nil {
-		return err
+		return client.KeptSnapshot{}, err
 	}
-	all, err := c.s.cfg.Heap.KeptSnapshots(ctx)
+	all, err := h.KeptSnapshots(ctx)
 	if err != nil {
-		return err
+		return client.KeptSnapshot{}, err
 	}
 	for _, x := range all {
 		if x.ID == id {
-			return c.json(http.StatusOK, x)
+			return x, nil
 		}
 	}
-	return message.Errorf(message.Missing, "snapshot %s was removed", id)
+	return client.KeptSnapshot{}, message.Errorf(message.Missing, "snapshot %s was removed", id)
 }
 
-func (c *call) dropSnapshot() error {
-	if _, err := c.object(); err != nil {
-		return err
-	}
-	heap, err := c.heap()
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	id, err := c.snapshotID(ctx)
-	if err == nil {
-		err = heap.DropSnapshot(ctx, id)
-	}
-	if err != nil {
-		return err
-	}
-	c.answer.WriteHeader(http.StatusNoContent)
-	return nil
-}
-
-func (c *call) restore() error {
-	if _, err := c.object(); err != nil {
-		return err
-	}
-	heap, err := c.heap()
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
+func dropSnapshot(ctx context.Context, c *call, h Heap) error {
 	id, err := c.snapshotID(ctx)
 	if err != nil {
 		return err
 	}
-	r, err := heap.Restore(ctx, id)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, restored{id, r.Undo.ID, milliseconds(r.WaitedUS)})
+	return h.DropSnapshot(ctx, id)
 }
 
-// schedule has the cluster take snapshots by itself; every 0 ms ends that.
-func (c *call) schedule() error {
-	s, err := c.readSchedule()
+func restore(ctx context.Context, c *call, h Heap, _ none) (restored, error) {
+	id, err := c.snapshotID(ctx)
 	if err != nil {
-		return err
+		return restored{}, err
 	}
+	r, err := h.Restore(ctx, id)
+	if err != nil {
+		return restored{}, err
+	}
+	return restored{id, r.Undo.ID, milliseconds(r.WaitedUS)}, nil
+}
+
+func decodeSchedule(d *decoder) message.Schedule {
+	s := message.Schedule{EveryMS: int64(min(d.uint("every_ms"), 1<<53)), Keep: int(min(d.uint("keep"), 1<<20)), To: d.text("to")}
 	arguments := []any{s.EveryMS, s.Keep}
 	if s.To != "" { // otherwise the idempotency key stays as older programs derive it
 		arguments = append(arguments, s.To)
 	}
-	heap, err := c.heap(arguments...)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	if err := heap.Schedule(ctx, s); err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, s)
+	d.bindKey(arguments...)
+	return s
 }
 
-func (c *call) readSchedule() (s message.Schedule, err error) {
-	got, release, err := c.members()
-	if err != nil {
-		return s, err
-	}
-	defer release()
-	every, err := c.route.body[0].bits(got)
-	if err != nil {
-		return s, err
-	}
-	keep, err := c.route.body[1].bits(got)
-	if err != nil {
-		return s, err
-	}
-	var to []byte
-	if got["to"] != nil {
-		to, err = c.route.body[2].string(got)
-	}
-	return message.Schedule{EveryMS: int64(min(every, 1<<53)), Keep: int(min(keep, 1<<20)), To: string(to)}, err
+func setSchedule(ctx context.Context, _ *call, h Heap, s message.Schedule) (message.Schedule, error) {
+	return s, h.Schedule(ctx, s)
 }
 
 // pastAt opens the snapshot that the path names, and finds the address behind it: a name is what it was then.

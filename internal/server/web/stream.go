@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
 )
 
 const (
@@ -113,6 +114,9 @@ func (c *call) watchPicture() error {
 		c.answer.Header().Set("Content-Type", eventStream)
 		c.answer.WriteHeader(http.StatusOK)
 		return nil
+	}
+	if !c.becomeStream(c.s.viewers) {
+		return message.Errorf(message.Busy, "this node has reached its limit of %d cluster view streams; try another node, or poll GET /v1/picture", mostViewers)
 	}
 	ctx := c.r.Context()
 	if c.query.Get("timeout") != "" {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -47,81 +48,48 @@ var valueCodes = []message.Code{message.Missing, message.Conflict, message.OutOf
 func tableRoutes() []route {
 	return []route{
 		{method: "GET", path: "/v1/tables", name: "listTables", scope: full, about: "list the key-value tables",
-			status: http.StatusOK, answer: tableList{}, handle: (*call).tables},
+			status: http.StatusOK, handle: handleSimple(listTables)},
 		{method: "PUT", path: "/v1/tables/{name}", name: "makeTable", scope: full, keyed: true, catalog: true, about: "create a table, or extend its value type with optional fields",
 			body:   []field{{"keys", text, must, "the key type: text, int, bytes, several columns such as name:text,revision:int, or content (the SHA-256 of the value)"}, {"type", anything, must, "the value type, such as {\"balance\":\"int\",\"note\":\"text?\"}"}},
-			status: http.StatusOK, answer: message.Table{}, codes: []message.Code{message.Taken, message.Missing, message.OutOfMemory, message.Unsupported}, handle: (*call).makeTable},
+			status: http.StatusOK, codes: []message.Code{message.Taken, message.Missing, message.OutOfMemory, message.Unsupported}, handle: handle(decodeTable, makeTable)},
 		{method: "GET", path: "/v1/tables/{name}", name: "listKeys", scope: full, about: "list the keys of a table in order, one page at a time, count them, or watch them",
 			query:  listParams(),
-			status: http.StatusOK, answer: tablePage{}, codes: tableCodes, handle: (*call).listOrWatchKeys},
+			status: http.StatusOK, answer: tablePage{}, codes: tableCodes, handle: handleRaw((*call).listOrWatchKeys)},
 		removePrefixRoute(),
 		{method: "POST", path: "/v1/tables/{name}", name: "putContent", scope: full, keyed: true, about: "store a value in a content-addressed table and return its key. The body is raw bytes if the table's value type is bytes, and JSON otherwise", bytes: true,
-			status: http.StatusCreated, answer: client.TableRow{}, codes: valueCodes, patience: fileTime, handle: (*call).putValue},
+			status: http.StatusCreated, answer: client.TableRow{}, codes: valueCodes, patience: fileTime, handle: handleRaw((*call).putValue)},
 		{method: "DELETE", path: "/v1/tables/{name}", name: "dropTable", scope: full, keyed: true, catalog: true, about: "delete a table and all its keys",
-			status: http.StatusNoContent, codes: tableCodes[:1], patience: maxTimeout, handle: (*call).dropTable},
+			status: http.StatusNoContent, codes: tableCodes[:1], patience: maxTimeout, handle: handleAction(dropTable)},
 		{method: "GET", path: "/v1/tables/{name}/{key}", name: "getValue", scope: full, about: "read a value: raw bytes if the table's value type is bytes, and JSON otherwise. The ETag is the value's version. If the key expires, the Ms-Left header has the milliseconds that are left", versioned: true,
-			status: http.StatusOK, kind: "*/*", codes: valueCodes[:2], patience: fileTime, handle: (*call).getValue},
+			status: http.StatusOK, kind: "*/*", codes: valueCodes[:2], patience: fileTime, handle: handleRaw((*call).getValue)},
 		{method: "PUT", path: "/v1/tables/{name}/{key}", name: "putValue", scope: full, keyed: true, about: "set a key to the value in the body. With If-Match, the key must still have that version; with If-None-Match: *, it must not exist", versioned: true, bytes: true,
 			query:  []param{{"ttl", ttlAbout}},
-			status: http.StatusOK, answer: client.TableRow{}, codes: append([]message.Code{message.Unsupported}, valueCodes...), handle: (*call).putValue},
+			status: http.StatusOK, answer: client.TableRow{}, codes: append([]message.Code{message.Unsupported}, valueCodes...), handle: handleRaw((*call).putValue)},
 		{method: "DELETE", path: "/v1/tables/{name}/{key}", name: "removeKey", scope: full, keyed: true, about: "delete a key. With If-Match, the key must still have that version", versioned: true,
-			status: http.StatusNoContent, codes: valueCodes[:2], handle: (*call).removeKey},
+			status: http.StatusNoContent, codes: valueCodes[:2], handle: handle(decodeRemove, removeKey)},
 	}
 }
 
-func (c *call) tables() error {
-	ctx, cancel := c.context()
-	defer cancel()
-	all, err := c.s.cfg.Heap.Tables(ctx)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, tableList{message.Placed(all)})
+func listTables(ctx context.Context, _ *call, h Heap) (tableList, error) {
+	all, err := h.Tables(ctx)
+	return tableList{message.Placed(all)}, err
 }
 
-func (c *call) makeTable() error {
-	got, release, err := c.members()
-	if err != nil {
-		return err
+func decodeTable(d *decoder) message.Table {
+	valueType := slices.Clone(d.fields()["type"])
+	if string(valueType) == "null" {
+		d.invalidf(`"type" cannot be null; use "any" for a table that accepts all JSON values, or the string "null" for one that accepts only null`)
 	}
-	defer release()
-	if string(got["type"]) == "null" {
-		return message.Errorf(message.InvalidArgument, `"type" cannot be null; use "any" for a table that accepts all JSON values, or the string "null" for one that accepts only null`)
-	}
-	t := message.Table{Name: c.vars[0], Types: []json.RawMessage{append(json.RawMessage{}, got["type"]...)}}
-	keys, err := c.route.body[0].string(got)
-	if err != nil {
-		return err
-	}
-	t.Key = string(keys)
-	heap, err := c.heap(t.Key, string(t.Types[0]))
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	if t, err = heap.MakeTable(ctx, t); err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, t)
+	t := message.Table{Name: d.vars[0], Key: d.text("keys"), Types: []json.RawMessage{valueType}}
+	d.bindKey(t.Key, string(valueType))
+	return t
 }
 
-func (c *call) dropTable() error {
-	if _, err := c.object(); err != nil {
-		return err
-	}
-	heap, err := c.heap()
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	if err := heap.DropTable(ctx, c.vars[0]); err != nil {
-		return err
-	}
-	c.answer.WriteHeader(http.StatusNoContent)
-	return nil
+func makeTable(ctx context.Context, _ *call, h Heap, t message.Table) (message.Table, error) {
+	return h.MakeTable(ctx, t)
 }
+
+func dropTable(ctx context.Context, c *call, h Heap) error { return h.DropTable(ctx, c.vars[0]) }
 
 // The ETag of a value is its version.
 func etag(version uint64) string { return `"` + strconv.FormatUint(version, 10) + `"` }
@@ -194,12 +162,10 @@ func (c *call) beginValue(row client.TableRow, n int) {
 }
 
 // changeValue changes the value in the path under the request's preconditions.
-func (c *call) changeValue(apply func(ctx context.Context, when uint64) error) error {
-	ctx, cancel := c.context()
-	defer cancel()
+func (c *call) changeValue(ctx context.Context, apply func(when uint64) error) error {
 	return c.change(ctx, conditionalChange{
 		kind:      "value",
-		apply:     func(when uint64) error { return apply(ctx, when) },
+		apply:     apply,
 		versionOf: versionOfTag,
 		read: func() (r resource, err error) {
 			skip := writerFunc(func([]byte) (int, error) { return 0, errSkipValue })
@@ -244,7 +210,9 @@ func (c *call) putValue() error {
 	}
 	var row client.TableRow
 	streamed := false
-	err = c.changeValue(func(ctx context.Context, when uint64) (err error) {
+	ctx, cancel := c.context()
+	defer cancel()
+	err = c.changeValue(ctx, func(when uint64) (err error) {
 		if streamed {
 			return message.Errorf(message.Busy, "the key was modified while the value was being uploaded; nothing was changed; send the request again")
 		}
@@ -269,18 +237,12 @@ func (c *call) putValue() error {
 	return c.json(status, row)
 }
 
-func (c *call) removeKey() error {
-	if _, err := c.object(); err != nil {
-		return err
-	}
-	heap, err := c.heap(c.conditions())
-	if err != nil {
-		return err
-	}
-	err = c.changeValue(func(ctx context.Context, when uint64) error { return heap.TableRemove(ctx, c.vars[0], c.vars[1], when) })
-	if err != nil {
-		return err
-	}
-	c.answer.WriteHeader(http.StatusNoContent)
-	return nil
+func decodeRemove(d *decoder) none {
+	noBody(d)
+	d.bindKey(d.conditions())
+	return none{}
+}
+
+func removeKey(ctx context.Context, c *call, h Heap, _ none) (none, error) {
+	return none{}, c.changeValue(ctx, func(when uint64) error { return h.TableRemove(ctx, c.vars[0], c.vars[1], when) })
 }

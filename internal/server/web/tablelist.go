@@ -45,7 +45,7 @@ func removePrefixRoute() route {
 	return route{method: "POST", path: "/v1/tables/{name}/remove", name: "removePrefix", scope: full, keyed: true, catalog: true,
 		about:  "delete the keys that begin with a prefix, which must not be empty. It is not atomic: after a failure, send the request again",
 		body:   []field{{"prefix", text, must, prefixAbout}},
-		status: http.StatusOK, answer: removedKeys{}, codes: tableCodes, patience: maxTimeout, handle: (*call).removePrefix}
+		status: http.StatusOK, codes: tableCodes, patience: maxTimeout, handle: handle(decodePrefix, removePrefix)}
 }
 
 var errDropWithPrefix = message.Errorf(message.InvalidArgument, `DELETE /v1/tables/{name} deletes a whole table and takes no prefix; nothing was changed; `+
@@ -117,28 +117,11 @@ func (c *call) countKeys(prefix string) error {
 	return c.json(http.StatusOK, tablePage{Keys: []client.TableRow{}, Count: &n})
 }
 
-func (c *call) removePrefix() error {
-	got, release, err := c.members()
-	if err != nil {
-		return err
-	}
-	b, err := c.route.body[0].string(got)
-	prefix := string(b)
-	release()
-	if err != nil {
-		return err
-	}
-	heap, err := c.heap(prefix)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	n, err := heap.TableRemovePrefix(ctx, c.vars[0], prefix)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, removedKeys{n})
+func decodePrefix(d *decoder) string { return d.text("prefix") }
+
+func removePrefix(ctx context.Context, c *call, h Heap, prefix string) (removedKeys, error) {
+	n, err := h.TableRemovePrefix(ctx, c.vars[0], prefix)
+	return removedKeys{n}, err
 }
 
 // explainNoTable says how to create the table if a put failed because there is none. Other errors pass unchanged.

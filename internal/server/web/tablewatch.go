@@ -55,11 +55,9 @@ func (c *call) listOrWatchKeys() error {
 // watchKeys streams events until the caller leaves, its timeout is over, the table is dropped or the server stops. A watcher that
 // takes nothing is cut off (WEB2).
 func (c *call) watchKeys(o client.WatchOptions) error {
-	end, err := c.beginStream()
-	if err != nil {
+	if err := c.beginStream(); err != nil {
 		return err
 	}
-	defer end()
 	opening, cancel := context.WithTimeout(c.r.Context(), defaultTimeout)
 	w, err := c.s.cfg.Heap.WatchKeys(opening, c.vars[0], o)
 	if cancel(); err != nil {

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
@@ -60,43 +61,29 @@ func transactionRoutes() []route {
 	return []route{
 		{method: "POST", path: "/v1/transactions", name: "transact", scope: full, provable: true, about: "apply several changes atomically, across companies, if all conditions hold. The limits are 4096 pieces and 1 MiB per company", keyed: true, most: maxWrite,
 			body:   []field{{"if", several, may, "the conditions; each compares bytes or the version of a key, or requires a lock"}, {"do", several, may, "the changes, in order; each is an object with exactly one field"}},
-			status: http.StatusOK, answer: transacted{}, codes: append([]message.Code{message.Conflict, message.Missing, message.OutOfMemory, message.AlreadyFree, message.InUse}, memoryCodes...), handle: (*call).transact},
+			status: http.StatusOK, codes: append([]message.Code{message.Conflict, message.Missing, message.OutOfMemory, message.AlreadyFree, message.InUse}, memoryCodes...), handle: handle(decodeTransaction, transact)},
 	}
 }
 
-// transact is POST /v1/transactions.
-func (c *call) transact() error {
-	got, release, err := c.members()
-	if err != nil {
-		return err
-	}
-	defer release()
-	heap, err := c.heap(sha256.Sum256(got["if"]), sha256.Sum256(got["do"]))
-	if err != nil {
-		return err
-	}
-	l := &txList{c: c, labels: map[string]int{}}
-	for i, f := range c.route.body {
-		if got[f.name] == nil {
-			continue
-		}
-		all, err := f.objects(got)
-		if err != nil {
-			return err
-		}
-		for n, x := range all {
-			if err := []func(members) error{l.check, l.change}[i](x); err != nil {
-				return fmt.Errorf("%s[%d]: %w", f.name, n, err)
+func decodeTransaction(d *decoder) client.Transaction {
+	d.bindKey(sha256.Sum256(d.fields()["if"]), sha256.Sum256(d.fields()["do"]))
+	l := &txList{c: d.call, labels: map[string]int{}}
+	each := func(name string, parse func(members) error) {
+		for i, x := range decodeField(d, name, (*field).objects) {
+			if err := parse(x); err != nil {
+				d.check(fmt.Errorf("%s[%d]: %w", name, i, err))
+				return
 			}
 		}
 	}
-	ctx, cancel := c.context()
-	defer cancel()
-	done, results, err := heap.Transact(ctx, l.Transaction)
-	if err != nil {
-		return err
-	}
-	return c.json(http.StatusOK, transacted{done.Changes, list(done.Companies), list(results)})
+	each("if", l.check)
+	each("do", l.change)
+	return l.Transaction
+}
+
+func transact(ctx context.Context, _ *call, h Heap, t client.Transaction) (transacted, error) {
+	done, results, err := h.Transact(ctx, t)
+	return transacted{done.Changes, list(done.Companies), list(results)}, err
 }
 
 // txList is a transaction that is being read.

@@ -35,12 +35,12 @@ func transferRoutes() []route {
 		{method: "GET", path: "/v1/export/{name}", name: "exportTable", scope: full,
 			about:  "export a table or a namespace as of one instant, in key order. If the export fails after it has begun, the connection is aborted",
 			query:  []param{{"format", "csv (the default for a table) or jsonl"}, {"snapshot", "export from this snapshot: its ID, a prefix of it, or last"}},
-			status: http.StatusOK, kind: "*/*", codes: []message.Code{message.Missing, message.Unsupported}, patience: fileTime, handle: (*call).exportTable},
+			status: http.StatusOK, kind: "*/*", codes: []message.Code{message.Missing, message.Unsupported}, patience: fileTime, handle: handleRaw((*call).exportTable)},
 		{method: "POST", path: "/v1/import/{name}", name: "importTable", scope: full, keyed: true, catalog: true, bytes: true,
 			about: "import the CSV or JSON Lines in the body into a table or a namespace. Nothing is written unless the whole body is valid",
 			query: []param{{"create", "true creates a missing table, with types that fit the body"}, {"key", "the columns that hold the key, separated by commas"},
 				{"decimal", "the decimal mark of numbers in CSV: point or comma"}, {"encoding", "the encoding of a body that is not Unicode, such as windows-1252"}},
-			status: http.StatusOK, answer: client.Imported{}, codes: []message.Code{message.Missing, message.OutOfMemory, message.Unsupported}, patience: fileTime, handle: (*call).importTable},
+			status: http.StatusOK, answer: client.Imported{}, codes: []message.Code{message.Missing, message.OutOfMemory, message.Unsupported}, patience: fileTime, handle: handleRaw((*call).importTable)},
 	}
 }
 
