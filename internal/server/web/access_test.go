@@ -2,7 +2,6 @@ package web
 
 import (
 	"bytes"
-	"maps"
 	"net/http"
 	"strings"
 	"testing"
@@ -12,19 +11,14 @@ import (
 
 // WEB13
 func TestEveryRouteHasARole(t *testing.T) {
-	unused := maps.Clone(routeAccess)
 	for _, rt := range routes() {
-		access, listed := routeAccess[rt.name]
-		delete(unused, rt.name)
+		access, listed := rt.role, rt.role != 0
 		switch {
 		case listed != rt.needsToken():
-			t.Errorf("%s (%s): routeAccess must list exactly the routes that need a token", rt.label(), rt.name)
+			t.Errorf("%s (%s): a route must state a role if, and only if, it needs a token", rt.label(), rt.name)
 		case access == message.ReadOnly && rt.method != http.MethodGet && rt.unkeyed != changesNothing:
 			t.Errorf("%s may change something, but is open to the role read-only", rt.label())
 		}
-	}
-	for name := range unused {
-		t.Errorf("routeAccess lists %s, which is not a route", name)
 	}
 }
 

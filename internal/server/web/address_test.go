@@ -14,7 +14,7 @@ func takesHeapAddress(rt route) bool {
 	return strings.Contains(rt.path, "{addr}") ||
 		slices.ContainsFunc(rt.query, func(p param) bool { return strings.Contains(p.about, "address") }) ||
 		slices.ContainsFunc(rt.body, func(f field) bool { return strings.HasPrefix(f.name, "addr") || f.kind == several }) ||
-		slices.ContainsFunc(rt.body, func(f field) bool { return f.kind == batchOf && slices.Contains(f.of(), batchAddress) })
+		slices.ContainsFunc(rt.body, func(f field) bool { return f.kind == batchOf && f.of.fields[0].kind == spot })
 }
 
 // A name gives the same answer as its address, on every route that takes one.

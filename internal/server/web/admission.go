@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"time"
 
 	"dmalloc/message"
@@ -53,9 +54,9 @@ func (c *call) leave() {
 	c.answer.request = nil // the refusal of an evicted request can still be sent
 }
 
-// becomeStream moves the request from the open requests to a pool of streams, until it ends. It reports false if that is full.
-func (c *call) becomeStream(p *pool) bool {
-	place := p.newShare(&c.request)
+// becomeStream moves the request from the open requests to its route's pool of streams, until it ends. It reports false if that is full.
+func (c *call) becomeStream() bool {
+	place := cmp.Or(c.route.streamPool, c.s.streams.places).newShare(&c.request)
 	if !place.tryGrow(1) {
 		return false
 	}
@@ -70,7 +71,7 @@ func (c *call) beginStream() error {
 	if c.s.streams.ctx.Err() != nil {
 		return errStopping
 	}
-	if !c.becomeStream(c.s.streams.places) {
+	if !c.becomeStream() {
 		return message.Errorf(message.Busy, "this node has reached its limit of %d watch streams; watch several documents or a prefix of keys in one stream, or try another node", c.s.streams.places.limit)
 	}
 	return nil

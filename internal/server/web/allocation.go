@@ -47,18 +47,19 @@ type behind struct {
 
 func allocationRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/malloc", name: "malloc", scope: full, provable: true, about: "allocate zero-filled memory", keyed: true,
-			body: []field{{"size", count, must, "the number of bytes, at least 1"}, {"name", text, may, "a name for the allocation, which can be used in place of its address"},
-				{"acks", text, may, "how many owners must store each change to this allocation before it is acknowledged: majority or all (default: the cluster's setting)"}}, status: http.StatusCreated, answer: allocated{},
-			codes: []message.Code{message.OutOfMemory, message.Taken, message.Unsupported}, handle: handle(decodeMalloc, malloc)},
-		{method: "GET", path: "/v1/allocations", name: "listAllocations", scope: full, about: "list allocations in address order, one page at a time",
+		{method: "POST", path: "/v1/malloc", name: "malloc", scope: full, role: message.ReadWrite, provable: true, about: "allocate zero-filled memory", keyed: true,
+			body: []field{{name: "size", kind: count, must: true, about: "the number of bytes, at least 1"},
+				{name: "name", kind: text, about: "a name for the allocation, which can be used in place of its address"},
+				{name: "acks", kind: text, about: "how many owners must store each change to this allocation before it is acknowledged: majority or all (default: the cluster's setting)"}}, status: http.StatusCreated, answer: allocated{},
+			codes: []message.Code{message.OutOfMemory, message.Taken, message.Unsupported}, checkWith: "GET /v1/allocations", handle: handle(decodeMalloc, malloc)},
+		{method: "GET", path: "/v1/allocations", name: "listAllocations", scope: full, role: message.ReadOnly, about: "list allocations in address order, one page at a time",
 			query: []param{{"from", "the address or allocation name to start from"}, {"limit", "the maximum number of results, from 1 to 1000 (default 100)"},
 				{"company", "only allocations with a block in this company"}, {"node", "only allocations with a block on this node"},
 				{"state", "only allocations in this state: allocated, reserved, part or freeing"}},
 			status: http.StatusOK, handle: handle(decodeFilter, listAllocations)},
-		{method: "GET", path: "/v1/allocations/{addr}", name: "getAllocation", scope: full, about: "show the allocation that contains an address, with its companies and their owners and leaders",
+		{method: "GET", path: "/v1/allocations/{addr}", name: "getAllocation", scope: full, role: message.ReadOnly, about: "show the allocation that contains an address, with its companies and their owners and leaders",
 			status: http.StatusOK, codes: memoryCodes[:1], handle: handle(decodeAddress, getAllocation)},
-		{method: "DELETE", path: "/v1/allocations/{addr}", name: "free", scope: full, provable: true, about: "free the allocation that starts at an address", keyed: true,
+		{method: "DELETE", path: "/v1/allocations/{addr}", name: "free", scope: full, role: message.ReadWrite, provable: true, about: "free the allocation that starts at an address", keyed: true,
 			status: http.StatusNoContent, codes: []message.Code{message.NotAllocated, message.AlreadyFree, message.Leased, message.InUse}, handle: handle(decodeFree, free)},
 	}
 }

@@ -34,13 +34,13 @@ const (
 	maxBatchNames    = 1000    // distinct ones; with an Idempotency-Key, the directory stores a result for each
 )
 
-// The fields of the elements. parts has them too.
+// The fields of the elements.
 var (
-	batchAddress = field{"address", spot, must, "a heap address or an allocation name; append +N for an offset of N bytes"}
-	batchSize    = field{"size", count, must, "the number of bytes, at least 1"}
-	batchKey     = field{"key", text, may, "the key in text form. Omit it in a content-addressed table, and the result contains it"}
-	batchValue   = field{"value", anything, must, "the new value, in base64 if the table's value type is bytes"}
-	batchTTL     = field{"ttl", text, may, ttlAbout}
+	batchAddress = field{name: "address", kind: spot, must: true, about: "a heap address or an allocation name; append +N for an offset of N bytes"}
+	batchSize    = field{name: "size", kind: count, must: true, about: "the number of bytes, at least 1"}
+	batchKey     = field{name: "key", kind: text, about: "the key in text form. Omit it in a content-addressed table, and the result contains it"}
+	batchValue   = field{name: "value", kind: anything, must: true, example: `{"balance": 100}`, about: "the new value, in base64 if the table's value type is bytes"}
+	batchTTL     = field{name: "ttl", kind: text, about: ttlAbout}
 )
 
 // These types describe the responses for OpenAPI. The handlers append the same JSON directly, without reflection.
@@ -78,25 +78,30 @@ type (
 )
 
 func batchRoutes() []route {
-	list := func(name, about string) field { return field{name, batchOf, must, about} }
 	all := []route{
-		{path: "/v1/batch/malloc", name: "mallocBatch", keyed: true, about: "make many zero-filled allocations",
-			body:   []field{list("mallocs", "the allocations to make")},
+		{path: "/v1/batch/malloc", name: "mallocBatch", role: message.ReadWrite, keyed: true, about: "make many zero-filled allocations",
+			body: []field{{name: "mallocs", kind: batchOf, must: true, example: `[{"size": 100}]`, about: "the allocations to make",
+				of: &fieldSet{name: "MallocElement", fields: []field{batchSize}}}},
 			answer: batchResponse[mallocElement]{}, handle: handleRaw((*call).mallocBatch)},
-		{path: "/v1/batch/free", name: "freeBatch", keyed: true, about: "free many allocations",
-			body:   []field{list("frees", "the start addresses of the allocations")},
+		{path: "/v1/batch/free", name: "freeBatch", role: message.ReadWrite, keyed: true, about: "free many allocations",
+			body: []field{{name: "frees", kind: batchOf, must: true, example: `[{"address": ` + sampleAddress + `}]`, about: "the start addresses of the allocations",
+				of: &fieldSet{name: "FreeElement", fields: []field{batchAddress}}}},
 			answer: batchResponse[elementResult]{}, handle: handleRaw((*call).freeBatch)},
-		{path: "/v1/batch/write", name: "writeBatch", keyed: true, about: "write many ranges of memory",
-			body:   []field{list("writes", "the writes; those that overlap are applied in this order")},
+		{path: "/v1/batch/write", name: "writeBatch", role: message.ReadWrite, keyed: true, about: "write many ranges of memory",
+			body: []field{{name: "writes", kind: batchOf, must: true, example: `[{"address": ` + sampleAddress + `, "value": "text"}]`, about: "the writes; those that overlap are applied in this order",
+				of: &fieldSet{name: "WriteElement", fields: []field{batchAddress, bytesOf[0], bytesOf[1]}}}},
 			answer: batchResponse[elementResult]{}, handle: handleRaw((*call).writeBatch)},
-		{path: "/v1/batch/read", name: "readBatch", unkeyed: changesNothing, about: "read many ranges of memory",
-			body:   []field{list("reads", "the ranges, which may total "+message.SizeText(maxBatchRead))},
+		{path: "/v1/batch/read", name: "readBatch", role: message.ReadOnly, unkeyed: changesNothing, about: "read many ranges of memory",
+			body: []field{{name: "reads", kind: batchOf, must: true, example: `[{"address": ` + sampleAddress + `, "size": 100}]`, about: "the ranges, which may total " + message.SizeText(maxBatchRead),
+				of: &fieldSet{name: "ReadElement", fields: []field{batchAddress, batchSize}}}},
 			answer: batchResponse[readElement]{}, handle: handleRaw((*call).readBatch)},
-		{path: "/v1/batch/put", name: "putBatch", keyed: true, about: "set many keys of a table",
-			body:   []field{entry[0], list("puts", "the puts; those of the same key are applied in this order")},
+		{path: "/v1/batch/put", name: "putBatch", role: message.ReadWrite, keyed: true, about: "set many keys of a table",
+			body: []field{entry[0], {name: "puts", kind: batchOf, must: true, example: `[{"key": "alice", "value": {"balance": 100}}]`, about: "the puts; those of the same key are applied in this order",
+				of: &fieldSet{name: "PutElement", fields: []field{batchKey, batchValue, batchTTL, version}}}},
 			answer: batchResponse[putElement]{}, codes: []message.Code{message.Missing}, handle: handleRaw((*call).putBatch)},
-		{path: "/v1/batch/get", name: "getBatch", unkeyed: changesNothing, about: "read many keys of a table",
-			body:   []field{entry[0], list("gets", "the keys, whose values may total "+message.SizeText(maxBatchRead)+" in JSON")},
+		{path: "/v1/batch/get", name: "getBatch", role: message.ReadOnly, unkeyed: changesNothing, about: "read many keys of a table",
+			body: []field{entry[0], {name: "gets", kind: batchOf, must: true, example: `[{"key": "alice"}]`, about: "the keys, whose values may total " + message.SizeText(maxBatchRead) + " in JSON",
+				of: &fieldSet{name: "GetElement", fields: []field{entry[1]}}}},
 			answer: batchResponse[getElement]{}, codes: []message.Code{message.Missing}, handle: handleRaw((*call).getBatch)},
 	}
 	for i := range all {

@@ -78,7 +78,7 @@ func parseBatch[E any](c *call, parse func(*batch, members) (E, error)) (*batch,
 	if key, _ := c.key(); key != "" {
 		sum = sha256.Sum256(array) // before its strings are decoded in place
 	}
-	if b.heap, err = c.heap(b.table, sum); err != nil {
+	if b.heap, err = bind[Heap](c, b.table, sum); err != nil {
 		return nil, nil, err
 	}
 	n := 0
@@ -91,7 +91,7 @@ func parseBatch[E any](c *call, parse func(*batch, members) (E, error)) (*batch,
 	if err := c.reserve(b.memory); err != nil {
 		return nil, nil, err
 	}
-	all, fields, element := make([]E, n), list.of(), members{}
+	all, fields, element := make([]E, n), list.of.fields, members{}
 	for v := (values{array[1:]}); v.skip(); b.length++ {
 		clear(element)
 		if err = v.object(fields, element); err == nil {
@@ -199,7 +199,7 @@ func (b *batch) respond(err error, size int, appendResult func(out []byte, i int
 			}
 		}
 		if bug != nil {
-			b.c.s.report(bug, nil)
+			b.c.config().Report(bug, nil)
 		}
 	}
 	out := make([]byte, 0, (b.length+1)*resultSize+size)
@@ -227,6 +227,6 @@ func (b *batch) respond(err error, size int, appendResult func(out []byte, i int
 }
 
 func (b *batch) appendError(out []byte, err error) []byte {
-	f := b.c.s.judge(b.c.doubted(0, err))
+	f := b.c.classify(b.c.doubted(0, err))
 	return append(out, message.JSON(elementResult{&elementError{f.code, f.text}})...)
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"time"
 
@@ -45,11 +44,13 @@ func (c *call) parseQuery() (err error) {
 	if c.query, err = url.ParseQuery(c.r.URL.RawQuery); err != nil {
 		return message.Errorf(message.InvalidArgument, "invalid query string %s: %v", message.Quote(c.r.URL.RawQuery), err)
 	}
-	if rt.name == "dropTable" && c.query.Has("prefix") {
-		return errDropWithPrefix
+	for name, err := range rt.rejects {
+		if c.query.Has(name) {
+			return err
+		}
 	}
 	for name, values := range c.query {
-		if name != "timeout" && !slices.ContainsFunc(rt.query, func(p param) bool { return p.name == name }) {
+		if name != "timeout" && !rt.takes(name) {
 			return message.Errorf(message.InvalidArgument, "%s does not accept the parameter %s; valid parameters: %s", rt.path, message.Quote(name), rt.parameters())
 		}
 		if len(values) > 1 {
@@ -62,7 +63,7 @@ func (c *call) parseQuery() (err error) {
 	}
 	if v := c.query.Get("timeout"); v != "" {
 		longest := rt.longest()
-		if c.query.Get(watchParam.name) == "true" {
+		if c.query.Get(watchParameter) == "true" {
 			longest = watchTime
 		}
 		if c.timeout, err = parseTimeout(v, longest); err != nil {
@@ -140,3 +141,39 @@ func (c *call) body() ([]byte, error) {
 }
 
 func (c *call) json(status int, v any) error { return writeJSON(c.answer, status, v) }
+
+// config returns the server's configuration, with its defaults. The caller must not modify it.
+func (c *call) config() *Config { return &c.s.cfg }
+
+// stopping returns a context that ends when the server begins to shut down. Streams and long polls must end with it.
+func (c *call) stopping() context.Context { return c.s.streams.ctx }
+
+// heapOf returns the heap as a feature's interface H, without an Idempotency-Key.
+func heapOf[H any](c *call) H { return c.s.cfg.Heap.(H) }
+
+// bind is decoder.bindKey for a raw handler. It returns the heap that the request's changes must go to.
+func bind[H any](c *call, arguments ...any) (h H, err error) {
+	heap, err := c.heap(arguments...)
+	if err != nil {
+		return h, err
+	}
+	return heap.(H), nil
+}
+
+// classify returns the status, code and message with which the server would report err.
+func (c *call) classify(err error) *failure { return c.s.judge(err) }
+
+// named resolves an address or the name of an allocation. Every heap address in a path, a query or a body goes through it.
+func (c *call) named(word string) (message.Addr, error) {
+	a, err := message.ParseAddr(word)
+	if err == nil || !message.IsName(word) {
+		return a, err
+	}
+	ctx, cancel := c.context()
+	defer cancel()
+	named, nerr := c.lookups().Named(ctx, word)
+	if message.CodeOf(nerr) == message.NotAllocated {
+		return 0, message.Errorf(message.CodeOf(err), "%v; no allocation has this name either; GET /v1/names lists the names", err)
+	}
+	return named, nerr
+}

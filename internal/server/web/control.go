@@ -25,17 +25,20 @@ type downed struct {
 
 var nodeCodes = []message.Code{message.NoSuchNode, message.AlreadyDead, message.AlreadyAlive, message.Unsupported}
 
+// launcherState is why these routes take no Idempotency-Key.
+const launcherState = "nodes and faults are managed by the launcher, which has no replicated log in which to store keys"
+
 func controlRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/nodes/{id}/kill", name: "kill", scope: full, unkeyed: launcherState, about: "kill a node's process with SIGKILL, and report the new leaders of the companies it led",
-			body:   []field{backAfter, byPower},
-			status: http.StatusOK, codes: nodeCodes, handle: handle(decodeKill, stopNode)},
-		{method: "POST", path: "/v1/nodes/{id}/revive", name: "revive", scope: full, unkeyed: launcherState, about: "restart a node that is down, and wait until it has caught up",
+		{method: "POST", path: "/v1/nodes/{id}/kill", name: "kill", scope: full, role: message.Admin, unkeyed: launcherState, about: "kill a node's process with SIGKILL, and report the new leaders of the companies it led",
+			body:        []field{backAfter, byPower},
+			requestName: "KillNodeRequest", status: http.StatusOK, codes: nodeCodes, handle: handle(decodeKill, stopNode)},
+		{method: "POST", path: "/v1/nodes/{id}/revive", name: "revive", scope: full, role: message.Admin, unkeyed: launcherState, about: "restart a node that is down, and wait until it has caught up",
 			status: http.StatusOK, codes: nodeCodes, patience: maxTimeout, handle: handle(decodeNode, revive)},
-		{method: "POST", path: "/v1/nodes/{id}/pause", name: "pause", scope: full, unkeyed: launcherState, about: "pause a node's process with SIGSTOP, and report the new leaders of the companies it led",
-			body:   []field{backAfter},
-			status: http.StatusOK, codes: nodeCodes, handle: handle(decodePause, stopNode)},
-		{method: "POST", path: "/v1/nodes/{id}/resume", name: "resume", scope: full, unkeyed: launcherState, about: "resume a paused node with SIGCONT",
+		{method: "POST", path: "/v1/nodes/{id}/pause", name: "pause", scope: full, role: message.Admin, unkeyed: launcherState, about: "pause a node's process with SIGSTOP, and report the new leaders of the companies it led",
+			body:        []field{backAfter},
+			requestName: "PauseNodeRequest", status: http.StatusOK, codes: nodeCodes, handle: handle(decodePause, stopNode)},
+		{method: "POST", path: "/v1/nodes/{id}/resume", name: "resume", scope: full, role: message.Admin, unkeyed: launcherState, about: "resume a paused node with SIGCONT",
 			status: http.StatusOK, codes: nodeCodes, handle: handle(decodeNode, resume)},
 	}
 }
@@ -53,7 +56,7 @@ func nodeInPath(d *decoder) message.NodeID {
 
 // requireLauncher refuses the request if the cluster has no launcher.
 func requireLauncher(d *decoder) none {
-	if d.s.cfg.Control == nil {
+	if d.config().Control == nil {
 		d.check(message.Errorf(message.Unsupported, "this cluster has no launcher, which is required to control node processes; start the cluster with `dmalloc up`"))
 	}
 	return none{}
@@ -67,10 +70,10 @@ func decodeNode(d *decoder) message.NodeID {
 }
 
 // backAfter is the member of kill and pause that says when the node is brought back.
-var backAfter = field{"for", text, may, "revive or resume the node after this duration, such as 5s (default: never)"}
+var backAfter = field{name: "for", kind: text, example: `"5s"`, about: "revive or resume the node after this duration, such as 5s (default: never)"}
 
 // byPower is the member of kill that makes it a power failure.
-var byPower = field{"power", flag, may, "simulate a power failure: writes that the node has not fsynced are dropped or torn"}
+var byPower = field{name: "power", kind: flag, about: "simulate a power failure: writes that the node has not fsynced are dropped or torn"}
 
 // failPower is Kill by a power failure.
 func failPower(control client.Launcher, ctx context.Context, id message.NodeID) error {
@@ -112,10 +115,10 @@ func decodeStop(d *decoder, in stopRequest) stopRequest {
 func stopNode(ctx context.Context, c *call, h Heap, in stopRequest) (downed, error) {
 	begin := time.Now()
 	after, err := h.Failover(ctx, in.node, func(ctx context.Context) error {
-		if err := in.stop(c.s.cfg.Control, ctx, in.node); err != nil || in.downtime == 0 {
+		if err := in.stop(c.config().Control, ctx, in.node); err != nil || in.downtime == 0 {
 			return err
 		}
-		if err := c.s.cfg.Control.Return(ctx, in.node, in.downtime); err != nil {
+		if err := c.config().Control.Return(ctx, in.node, in.downtime); err != nil {
 			return fmt.Errorf("node %s is down, but its automatic return could not be scheduled: %w", in.node, err)
 		}
 		return nil
@@ -125,12 +128,12 @@ func stopNode(ctx context.Context, c *call, h Heap, in stopRequest) (downed, err
 
 func resume(ctx context.Context, c *call, _ Heap, id message.NodeID) (ordered, error) {
 	begin := time.Now()
-	err := c.s.cfg.Control.Resume(ctx, id)
+	err := c.config().Control.Resume(ctx, id)
 	return ordered{id, time.Since(begin).Milliseconds()}, err
 }
 
 func revive(ctx context.Context, c *call, _ Heap, id message.NodeID) (ordered, error) {
 	begin := time.Now()
-	err := c.s.cfg.Control.Revive(ctx, id, false, func(string) {}) // HTTP has nowhere to show progress
+	err := c.config().Control.Revive(ctx, id, false, func(string) {}) // HTTP has nowhere to show progress
 	return ordered{id, time.Since(begin).Milliseconds()}, err
 }

@@ -13,11 +13,17 @@ import (
 	"dmalloc/message"
 )
 
+const sampleDocument = `{"entries": []}`
+
 // toolFields are all that document tools take; each takes some of them.
 var toolFields = []field{
-	{"document", anything, may, "for hash, index, annotate, replay and synced: a document"}, {"from", anything, may, "for diff: the first document"}, {"to", anything, may, "for diff: the second document"},
-	{"changes", anything, may, "for annotate and replay: a list of changes, as returned by diff"}, {"older", anything, may, "for commit: the document before the edit; for rebase: the document received from the cluster"},
-	{"newer", anything, may, "for commit and rebase: the edited document"}, {"id", text, may, "for commit, rebase and synced: the id of the edit (changes_id)"},
+	{name: "document", kind: anything, example: sampleDocument, about: "for hash, index, annotate, replay and synced: a document"},
+	{name: "from", kind: anything, example: sampleDocument, about: "for diff: the first document"},
+	{name: "to", kind: anything, example: sampleDocument, about: "for diff: the second document"},
+	{name: "changes", kind: anything, example: "[]", about: "for annotate and replay: a list of changes, as returned by diff"},
+	{name: "older", kind: anything, example: sampleDocument, about: "for commit: the document before the edit; for rebase: the document received from the cluster"},
+	{name: "newer", kind: anything, example: sampleDocument, about: "for commit and rebase: the edited document"},
+	{name: "id", kind: text, example: `"edit1"`, about: "for commit, rebase and synced: the id of the edit (changes_id)"},
 }
 
 // toolAnswer has what the tool gives.
@@ -30,7 +36,7 @@ type toolAnswer struct {
 
 func documentToolRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/document-tools/{tool}", name: "documentTool", scope: bearer, unkeyed: changesNothing, about: "hash, compare or transform the documents in the request, without storing anything. The tools are hash, index, diff, annotate, replay, commit, rebase and synced", most: maxWrite,
+		{method: "POST", path: "/v1/document-tools/{tool}", name: "documentTool", scope: bearer, role: message.ReadOnly, unkeyed: changesNothing, about: "hash, compare or transform the documents in the request, without storing anything. The tools are hash, index, diff, annotate, replay, commit, rebase and synced", most: maxWrite,
 			body: toolFields, status: http.StatusOK, answer: toolAnswer{}, codes: []message.Code{message.Missing}, handle: handle(decodeTool, runTool)},
 	}
 }

@@ -53,10 +53,14 @@ type documentPage struct {
 
 // documentFields are what a document has in a request: also what its reader gets and a writer need not send.
 var documentFields = []field{
-	{"entries", anything, may, "an array of objects. Each may have an _id and a _sig, which must change whenever the entry changes"},
-	{"_id", text, may, "the document's id"}, {"_type", text, may, "array, or hash if the entries are unordered"},
-	{"_head", text, may, "the id of the first document in a linked list"}, {"_next", text, may, "the id of the next document"}, {"_prev", text, may, "the id of the previous document"},
-	{"_hash", text, may, "ignored; the hash is computed from the document"}, {"__index", anything, may, "ignored; the index is computed from the entries"},
+	{name: "entries", kind: anything, about: "an array of objects. Each may have an _id and a _sig, which must change whenever the entry changes"},
+	{name: "_id", kind: text, about: "the document's id"},
+	{name: "_type", kind: text, about: "array, or hash if the entries are unordered"},
+	{name: "_head", kind: text, about: "the id of the first document in a linked list"},
+	{name: "_next", kind: text, about: "the id of the next document"},
+	{name: "_prev", kind: text, about: "the id of the previous document"},
+	{name: "_hash", kind: text, about: "ignored; the hash is computed from the document"},
+	{name: "__index", kind: anything, about: "ignored; the index is computed from the entries"},
 }
 
 // created is a document that got its id from the node.
@@ -69,27 +73,29 @@ var documentCodes = []message.Code{message.Missing, message.Conflict, message.Re
 
 func documentRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/namespaces", name: "listNamespaces", scope: full, about: "list the document namespaces",
+		{method: "GET", path: "/v1/namespaces", name: "listNamespaces", scope: full, role: message.ReadOnly, about: "list the document namespaces",
 			status: http.StatusOK, handle: handleSimple(listNamespaces)},
-		{method: "PUT", path: "/v1/namespaces/{ns}", name: "makeNamespace", scope: full, keyed: true, catalog: true, about: "create a namespace, or change its pager",
-			body:   []field{{"pager", text, may, "the pager, which determines how documents are stored: cluster (the default), live, readonly, remote, sim or custom"}, {"options", anything, may, "an object with options for the pager"}},
-			status: http.StatusOK, codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, handle: handle(decodeNamespace, makeNamespace)},
-		{method: "DELETE", path: "/v1/namespaces/{ns}", name: "dropNamespace", scope: full, keyed: true, catalog: true, about: "delete a namespace and all its documents",
+		{method: "PUT", path: "/v1/namespaces/{ns}", name: "makeNamespace", scope: full, role: message.ReadWrite, keyed: true, catalog: true, about: "create a namespace, or change its pager",
+			body: []field{{name: "pager", kind: text, example: `"cluster"`, about: "the pager, which determines how documents are stored: cluster (the default), live, readonly, remote, sim or custom"},
+				{name: "options", kind: anything, about: "an object with options for the pager"}},
+			requestName: "CreateNamespaceRequest", status: http.StatusOK, codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, handle: handle(decodeNamespace, makeNamespace)},
+		{method: "DELETE", path: "/v1/namespaces/{ns}", name: "dropNamespace", scope: full, role: message.ReadWrite, keyed: true, catalog: true, about: "delete a namespace and all its documents",
 			status: http.StatusNoContent, codes: documentCodes[:1], patience: maxTimeout, handle: handleAction(dropNamespace)},
-		{method: "GET", path: "/v1/documents/{ns}", name: "listDocuments", scope: reader, about: "list the documents in a namespace in id order, one page at a time. The ETag covers the ids and revs on the page", versioned: true,
+		{method: "GET", path: "/v1/documents/{ns}", name: "listDocuments", scope: reader, role: message.ReadOnly, about: "list the documents in a namespace in id order, one page at a time. The ETag covers the ids and revs on the page", versioned: true,
 			query:  []param{{"from", "the id or id prefix to start from"}, {"limit", "the maximum number of results, from 1 to 1000 (default 100)"}},
 			status: http.StatusOK, codes: documentCodes[:1], handle: handle(decodePageLimit, listDocuments)},
-		{method: "POST", path: "/v1/documents/{ns}", name: "postDocument", scope: editor, provable: true, about: "create a document with a generated id, which is returned in the response body and the Location header", keyed: true, most: mostDocument,
-			body: documentFields, status: http.StatusCreated, codes: documentCodes, handle: handle(decodeDocument, postDocument)},
-		{method: "GET", path: "/v1/documents/{ns}/{id}", name: "getDocument", scope: reader, about: "read a document. The ETag consists of its hash and version, and the Rev header contains the version alone", versioned: true,
+		{method: "POST", path: "/v1/documents/{ns}", name: "postDocument", scope: editor, role: message.ReadWrite, provable: true, about: "create a document with a generated id, which is returned in the response body and the Location header", keyed: true, most: mostDocument,
+			body: documentFields, requestName: "DocumentInput", status: http.StatusCreated, codes: documentCodes, handle: handle(decodeDocument, postDocument)},
+		{method: "GET", path: "/v1/documents/{ns}/{id}", name: "getDocument", scope: reader, role: message.ReadOnly, about: "read a document. The ETag consists of its hash and version, and the Rev header contains the version alone", versioned: true,
 			status: http.StatusOK, answer: client.Document{}, codes: documentCodes, handle: handleRaw((*call).getDocument)},
-		{method: "PUT", path: "/v1/documents/{ns}/{id}", name: "putDocument", scope: editor, about: "create or replace a document. A missing _id or _sig in an entry is generated", versioned: true, keyed: true, most: mostDocument,
-			body: documentFields, status: http.StatusOK, codes: documentCodes, handle: handle(decodeDocument, putDocument)},
-		{method: "PATCH", path: "/v1/documents/{ns}/{id}", name: "patchDocument", scope: editor, about: "merge changes into a document. If it does not exist and rev is omitted, it is created. In the response, met lists conflicts with changes that the caller had not seen, and dropped lists the changes that could not be applied", versioned: true, keyed: true, most: mostDocument,
-			body: []field{{"changes", anything, must, "an array of changes: [\"+\",at,entry], [\"-\",id], [\"M\",entry], [\">\",at,id], [\"HEAD_M\",id] or [\"NEXT_M\",id]"}, {"rev", revision, may, "the version of the document that the changes are based on"},
-				{"changes_id", text, may, "a random string of up to 64 bytes. A retry with the same value is applied only once"}},
-			status: http.StatusOK, codes: documentCodes, handle: handle(decodeEdit, patchDocument)},
-		{method: "DELETE", path: "/v1/documents/{ns}/{id}", name: "dropDocument", scope: editor, about: "delete a document", versioned: true, keyed: true,
+		{method: "PUT", path: "/v1/documents/{ns}/{id}", name: "putDocument", scope: editor, role: message.ReadWrite, about: "create or replace a document. A missing _id or _sig in an entry is generated", versioned: true, keyed: true, most: mostDocument,
+			body: documentFields, requestName: "DocumentInput", status: http.StatusOK, codes: documentCodes, handle: handle(decodeDocument, putDocument)},
+		{method: "PATCH", path: "/v1/documents/{ns}/{id}", name: "patchDocument", scope: editor, role: message.ReadWrite, about: "merge changes into a document. If it does not exist and rev is omitted, it is created. In the response, met lists conflicts with changes that the caller had not seen, and dropped lists the changes that could not be applied", versioned: true, keyed: true, most: mostDocument,
+			body: []field{{name: "changes", kind: anything, must: true, about: "an array of changes: [\"+\",at,entry], [\"-\",id], [\"M\",entry], [\">\",at,id], [\"HEAD_M\",id] or [\"NEXT_M\",id]"},
+				{name: "rev", kind: revision, about: "the version of the document that the changes are based on"},
+				{name: "changes_id", kind: text, about: "a random string of up to 64 bytes. A retry with the same value is applied only once"}},
+			requestName: "DocumentEdit", status: http.StatusOK, codes: documentCodes, handle: handle(decodeEdit, patchDocument)},
+		{method: "DELETE", path: "/v1/documents/{ns}/{id}", name: "dropDocument", scope: editor, role: message.ReadWrite, about: "delete a document", versioned: true, keyed: true,
 			status: http.StatusNoContent, codes: documentCodes, handle: handleAction(dropDocument)},
 	}
 }
@@ -153,7 +159,7 @@ func (c *call) getDocument() error { return c.withMemory(c.sendDocument) }
 func (c *call) sendDocument() (need int, err error) {
 	ctx, cancel := c.context()
 	defer cancel()
-	d, rev, err := c.s.cfg.Heap.Document(ctx, c.documentName())
+	d, rev, err := heapOf[Heap](c).Document(ctx, c.documentName())
 	if err != nil {
 		return 0, err
 	}
@@ -174,7 +180,7 @@ func (c *call) changeDocument(ctx context.Context, apply func(when uint64) error
 		kind:  "document",
 		apply: apply,
 		read: func() (resource, error) {
-			d, rev, err := c.s.cfg.Heap.Document(ctx, c.documentName())
+			d, rev, err := heapOf[Heap](c).Document(ctx, c.documentName())
 			if err != nil {
 				return resource{}, err
 			}

@@ -33,7 +33,8 @@ const turnsPerProcessor = 4000
 
 // rest says how long a stream waits that has skipped states. Thousands of them would otherwise take all of the node's time to chase a document
 // that changes faster than they can tell. They take turns, and a few do not wait at all.
-func (s *streams) rest(now time.Time) time.Duration {
+func (c *call) rest() time.Duration {
+	s, now := c.s.streams, time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.turn = s.turn.Add(s.gap); s.turn.Before(now) {
@@ -43,8 +44,8 @@ func (s *streams) rest(now time.Time) time.Duration {
 }
 
 // awaitTurn makes a stream that has skipped states wait for its turn, unless ctx ends or the server stops first.
-func (s *streams) awaitTurn(ctx context.Context) {
-	d := s.rest(time.Now())
+func (c *call) awaitTurn(ctx context.Context) {
+	d := c.rest()
 	if d <= 0 {
 		return
 	}
@@ -53,7 +54,7 @@ func (s *streams) awaitTurn(ctx context.Context) {
 	select {
 	case <-turn.C:
 	case <-ctx.Done():
-	case <-s.ctx.Done():
+	case <-c.stopping().Done():
 	}
 }
 

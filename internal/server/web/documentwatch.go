@@ -1,13 +1,11 @@
 package web
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"net/http"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -32,18 +30,18 @@ type DocumentWatch interface {
 const mostWatched = 4 << 20
 
 var (
-	watchedField  = field{"documents", anything, must, `the documents to watch. Each is a name, or an array of the name and the hash and rev of your copy, such as ["todo/groceries","1064589209","812"]. The limit is ` + strconv.Itoa(client.MaxWatched)}
+	watchedField  = field{name: "documents", kind: anything, must: true, example: `["todo/groceries"]`, about: `the documents to watch. Each is a name, or an array of the name and the hash and rev of your copy, such as ["todo/groceries","1064589209","812"]. The limit is ` + strconv.Itoa(client.MaxWatched)}
 	errEndOfWatch = errors.New("end of watch")
 )
 
 func documentWatchRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/documents/{ns}/{id}/watch", name: "watchDocument", scope: reader, about: "watch a document as server-sent events: a document event first, then a changes event when it changes or a gone event when it is deleted. Each event's data is a JSON object that includes the document's rev and hash. If timeout is set, the stream ends after that time",
+		{method: "GET", path: "/v1/documents/{ns}/{id}/watch", name: "watchDocument", scope: reader, role: message.ReadOnly, about: "watch a document as server-sent events: a document event first, then a changes event when it changes or a gone event when it is deleted. Each event's data is a JSON object that includes the document's rev and hash. If timeout is set, the stream ends after that time",
 			query:  []param{{"rev", "the version of your copy; if it is up to date, the first event is a current event"}, {"hash", "the hash of your copy"}, {"sync", "if true, never send a state that may be stale, and return 404 if the document does not exist"}},
-			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Missing, message.Busy}, patience: watchTime, streams: true, handle: handleRaw((*call).watchDocument)},
-		{method: "POST", path: "/v1/watch", name: "watchDocuments", scope: bearer, unkeyed: changesNothing, about: "watch several documents in one stream. The events are the same as for GET /v1/documents/{ns}/{id}/watch, and each includes the name of its document", most: mostWatched,
+			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Missing, message.Busy}, patience: watchTime, streams: true, events: &documentStreamSchema, handle: handleRaw((*call).watchDocument)},
+		{method: "POST", path: "/v1/watch", name: "watchDocuments", scope: bearer, role: message.ReadOnly, unkeyed: changesNothing, about: "watch several documents in one stream. The events are the same as for GET /v1/documents/{ns}/{id}/watch, and each includes the name of its document", most: mostWatched,
 			query: []param{{"sync", "if true, never send a state that may be stale"}}, body: []field{watchedField},
-			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Missing, message.Busy}, patience: watchTime, streams: true, handle: handleRaw((*call).watchDocuments)},
+			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Missing, message.Busy}, patience: watchTime, streams: true, events: &documentStreamSchema, handle: handleRaw((*call).watchDocuments)},
 	}
 }
 
@@ -162,7 +160,7 @@ func (c *call) watch(seen []client.Seen) error {
 	if err := c.beginStream(); err != nil {
 		return err
 	}
-	release, err := c.s.watches.subscribe(c.request.caller, seen)
+	release, err := c.reserveWatches(seen)
 	if err != nil {
 		return err
 	}
@@ -173,7 +171,7 @@ func (c *call) watch(seen []client.Seen) error {
 		ctx, cancel = context.WithTimeout(ctx, c.timeout)
 		defer cancel()
 	}
-	w, err := c.s.cfg.Heap.Watch(ctx, seen)
+	w, err := heapOf[Heap](c).Watch(ctx, seen)
 	if err != nil {
 		return err
 	}
@@ -221,7 +219,7 @@ func (c *call) relay(ctx context.Context, s *stream, w DocumentWatch, alone bool
 		w.Wake()
 	}
 	defer context.AfterFunc(ctx, end)()
-	defer context.AfterFunc(c.s.streams.ctx, end)()
+	defer context.AfterFunc(c.stopping(), end)()
 	for news := w.News(); !ended.Load(); {
 		sent, skipped := false, false
 		for {
@@ -243,7 +241,7 @@ func (c *call) relay(ctx context.Context, s *stream, w DocumentWatch, alone bool
 			return err
 		}
 		if skipped {
-			c.s.streams.awaitTurn(ctx)
+			c.awaitTurn(ctx)
 		}
 		<-news
 	}
@@ -264,7 +262,7 @@ func (c *call) firstEvent(ctx context.Context, w DocumentWatch) (client.Document
 		case <-w.News():
 		case <-late.C:
 			return client.DocumentEvent{}, errEndOfWatch
-		case <-c.s.streams.ctx.Done():
+		case <-c.stopping().Done():
 			return client.DocumentEvent{}, errEndOfWatch
 		case <-ctx.Done():
 			return client.DocumentEvent{}, ctx.Err()
@@ -285,49 +283,3 @@ func (c *call) sendEvent(s *stream, e *client.DocumentEvent, alone bool) (open b
 	}
 	return c.writeEvent(s, e.Kind, string(id), text)
 }
-
-// writeEvent writes an event and reports whether the stream goes on. If the node has no memory for another large event, the stream
-// ends: waiting would hold that memory too, and the client resumes from its last id.
-func (c *call) writeEvent(s *stream, kind, id string, text []byte) (open bool, err error) {
-	if len(text) > smallEvent {
-		release, ok := c.s.watches.holdEvent(c.request.caller, text)
-		if !ok {
-			return false, s.send([]byte(": busy, this node is buffering too many large events for slow readers; reconnect\n\n"))
-		}
-		defer release()
-	}
-	err = s.write(kind, id, text)
-	return err == nil, err
-}
-
-// write writes an event without flushing it. Streams share text, so a long one is not copied.
-func (s *stream) write(kind, id string, text []byte) error {
-	b := eventBuffers.Get().(*bytes.Buffer)
-	defer eventBuffers.Put(b)
-	b.Reset()
-	b.WriteString("event: ")
-	b.WriteString(kind)
-	if id != "" {
-		b.WriteString("\nid: ")
-		b.WriteString(id)
-	}
-	b.WriteString("\ndata: ")
-	if len(text) > smallEvent {
-		if err := s.put(b.Bytes()); err != nil {
-			return err
-		}
-		if err := s.put(text); err != nil {
-			return err
-		}
-		b.Reset()
-	} else {
-		b.Write(text)
-	}
-	b.WriteString("\n\n")
-	return s.put(b.Bytes())
-}
-
-// smallEvent is up to how many bytes an event is copied to be written at once.
-const smallEvent = 4 << 10
-
-var eventBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -53,7 +54,7 @@ func withCrowd(t *testing.T, story func(c *crowd)) {
 		}
 		_ = c.s.Close(context.Background())
 		c.wg.Wait()
-		for _, p := range []*pool{c.s.open, c.s.transfers, c.s.streams.places, c.s.viewers} {
+		for _, p := range []*pool{c.s.open, c.s.transfers, c.s.streams.places, c.s.routes[slices.IndexFunc(c.s.routes, func(rt route) bool { return rt.name == "watchPicture" })].streamPool} {
 			if p.inUse() != 0 {
 				t.Errorf("%d of a pool of %d were not released", p.inUse(), p.limit)
 			}

@@ -29,23 +29,24 @@ var faultCodes = []message.Code{message.Unsupported}
 
 func faultRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/nodes/{id}/corrupt", name: "corrupt", scope: full, unkeyed: launcherState, about: "flip bits in the files of a node that is down",
-			body:   []field{{"seed", word, may, "the random seed; the same seed flips the same bits in the same files (default: random)"}},
-			status: http.StatusOK, codes: nodeCodes, handle: handle(decodeCorrupt, corrupt)},
-		{method: "GET", path: "/v1/faults", name: "listFaults", scope: full, about: "list the active faults",
+		{method: "POST", path: "/v1/nodes/{id}/corrupt", name: "corrupt", scope: full, role: message.Admin, unkeyed: launcherState, about: "flip bits in the files of a node that is down",
+			body:        []field{{name: "seed", kind: word, about: "the random seed; the same seed flips the same bits in the same files (default: random)"}},
+			requestName: "CorruptNodeRequest", status: http.StatusOK, codes: nodeCodes, handle: handle(decodeCorrupt, corrupt)},
+		{method: "GET", path: "/v1/faults", name: "listFaults", scope: full, role: message.ReadOnly, about: "list the active faults",
 			status: http.StatusOK, codes: faultCodes, handle: handle(requireLauncher, listFaults)},
-		{method: "POST", path: "/v1/faults", name: "beginFault", scope: full, unkeyed: launcherState, about: "inject a fault, and wait until the nodes have applied it",
-			body:   []field{{"fault", text, must, "the fault in shell syntax, such as slow 0 1 50ms, partition 0,1|2,3 or disk full 2; `h` in the shell lists the faults"}, {"for", text, may, "heal the fault after this duration, such as 5s"}},
-			status: http.StatusCreated, codes: append(faultCodes, message.NoSuchNode), handle: handle(decodeFault, beginFault)},
-		{method: "DELETE", path: "/v1/faults", name: "healAll", scope: full, unkeyed: launcherState, about: "heal all faults",
+		{method: "POST", path: "/v1/faults", name: "beginFault", scope: full, role: message.Admin, unkeyed: launcherState, about: "inject a fault, and wait until the nodes have applied it",
+			body: []field{{name: "fault", kind: text, must: true, example: `"slow 0 1 50ms"`, about: "the fault in shell syntax, such as slow 0 1 50ms, partition 0,1|2,3 or disk full 2; `h` in the shell lists the faults"},
+				{name: "for", kind: text, example: `"5s"`, about: "heal the fault after this duration, such as 5s"}},
+			requestName: "InjectFaultRequest", status: http.StatusCreated, codes: append(faultCodes, message.NoSuchNode), handle: handle(decodeFault, beginFault)},
+		{method: "DELETE", path: "/v1/faults", name: "healAll", scope: full, role: message.Admin, unkeyed: launcherState, about: "heal all faults",
 			status: http.StatusOK, codes: faultCodes, handle: handle(decodeHeal, heal)},
-		{method: "DELETE", path: "/v1/faults/{id}", name: "heal", scope: full, unkeyed: launcherState, about: "heal one fault",
+		{method: "DELETE", path: "/v1/faults/{id}", name: "heal", scope: full, role: message.Admin, unkeyed: launcherState, about: "heal one fault",
 			status: http.StatusOK, codes: faultCodes, handle: handle(decodeHeal, heal)},
 	}
 }
 
 func listFaults(ctx context.Context, c *call, _ Heap, _ none) (faultList, error) {
-	all, err := c.s.cfg.Control.Faults(ctx)
+	all, err := c.config().Control.Faults(ctx)
 	return faultList{list(all)}, err
 }
 
@@ -61,7 +62,7 @@ func decodeFault(d *decoder) faultRequest {
 }
 
 func beginFault(ctx context.Context, c *call, _ Heap, in faultRequest) (client.Fault, error) {
-	return c.s.cfg.Control.Fault(ctx, in.fault, in.duration)
+	return c.config().Control.Fault(ctx, in.fault, in.duration)
 }
 
 // faultDuration returns the positive duration in a field, or 0 if the field is absent.
@@ -89,7 +90,7 @@ func decodeHeal(d *decoder) (id string) {
 }
 
 func heal(ctx context.Context, c *call, _ Heap, id string) (healedList, error) {
-	ended, err := c.s.cfg.Control.Heal(ctx, id)
+	ended, err := c.config().Control.Heal(ctx, id)
 	return healedList{list(ended)}, err
 }
 
@@ -106,6 +107,6 @@ func decodeCorrupt(d *decoder) corruptRequest {
 }
 
 func corrupt(ctx context.Context, c *call, _ Heap, in corruptRequest) (damaged, error) {
-	x, err := c.s.cfg.Control.Corrupt(ctx, in.node, in.seed)
+	x, err := c.config().Control.Corrupt(ctx, in.node, in.seed)
 	return damaged{in.node, x.Seed, list(x.Flips)}, err
 }

@@ -79,7 +79,7 @@ func TestScanIsBounded(t *testing.T) {
 func FuzzObject(f *testing.F) {
 	f.Add([]byte(`{"old":1,"new":2}`))
 	f.Add([]byte(`{"new":0,"old":18446744073709551615}`))
-	fields := []field{{"old", word, must, ""}, {"new", word, must, ""}}
+	fields := []field{{name: "old", kind: word, must: true}, {name: "new", kind: word, must: true}}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		got, err := parseObject(b, fields)
 		if err != nil {

@@ -24,16 +24,8 @@ const (
 	maxAge    = 100_000_000 // seconds; a Unix time is larger
 )
 
-// Reasons why a route takes no Idempotency-Key. Every route other than GET has one of them, or is keyed (WEB10).
-const (
-	changesNothing = "it changes nothing, so it is always safe to retry"
-	launcherState  = "nodes and faults are managed by the launcher, which has no replicated log in which to store keys"
-	nodeLeases     = "leases and cached writes are local to the node that receives the request, which does not store keys for them"
-	leadership     = "leadership is not stored data and can change at any time"
-	recovery       = "a company without a majority cannot store a key, and a retry after the recovery is rejected and changes nothing"
-	firstAnswer    = "only the first answer to a call counts, so it is always safe to retry"
-	jobRun         = "a job's writes take effect one at a time, so a retry always runs the job again"
-)
+// changesNothing is the reason why a route that only reads takes no Idempotency-Key, although its method is not GET (WEB10).
+const changesNothing = "it changes nothing, so it is always safe to retry"
 
 // Operation describes a route to those who must cover all of them, such as a drill.
 type Operation struct {
@@ -113,7 +105,7 @@ func (c *call) heap(arguments ...any) (Heap, error) {
 func (c *call) directoryKeepsKey() error {
 	ctx, cancel := c.context()
 	defer cancel()
-	return c.s.cfg.Heap.CanRemember(ctx, c.route.name == "writeRegister")
+	return c.s.cfg.Heap.CanRemember(ctx, c.route.registerKey)
 }
 
 // lookups returns the heap for lookups that decide where the request goes: the one from the first call of heap. It gives a

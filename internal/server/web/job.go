@@ -36,14 +36,17 @@ var jobCodes = []message.Code{message.NoSuchJob}
 
 func jobRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/jobs", name: "listJobs", scope: full, about: "list the built-in jobs and uploaded modules",
+		{method: "GET", path: "/v1/jobs", name: "listJobs", scope: full, role: message.ReadOnly, about: "list the built-in jobs and uploaded modules",
 			status: http.StatusOK, handle: handleSimple(listJobs)},
-		{method: "POST", path: "/v1/jobs", name: "runJob", scope: full, unkeyed: jobRun, about: "run a job on the node that holds most of its input", most: maxJob,
-			body:   []field{{"job", text, must, "the name of a job, as listed by GET /v1/jobs"}, {"addresses", addresses, must, "the job's input: register numbers, heap addresses and allocation names. The job cannot access anything else"}, {"args", anything, may, "job-specific arguments, up to 64 KiB"}},
+		{method: "POST", path: "/v1/jobs", name: "runJob", scope: full, role: message.ReadWrite, unkeyed: "a job's writes take effect one at a time, so a retry always runs the job again",
+			about: "run a job on the node that holds most of its input", most: maxJob,
+			body: []field{{name: "job", kind: text, must: true, example: `"sum"`, about: "the name of a job, as listed by GET /v1/jobs"},
+				{name: "addresses", kind: addresses, must: true, example: `[1]`, about: "the job's input: register numbers, heap addresses and allocation names. The job cannot access anything else"},
+				{name: "args", kind: anything, about: "job-specific arguments, up to 64 KiB"}},
 			status: http.StatusOK, codes: append(jobCodes, message.JobFailed), patience: jobTime, handle: handle(decodeRun, runJob)},
-		{method: "PUT", path: "/v1/jobs/{name}", name: "addJob", scope: full, keyed: true, catalog: true, about: "add or replace a job; the body is a WebAssembly module", bytes: true, most: message.MaxJobModule,
+		{method: "PUT", path: "/v1/jobs/{name}", name: "addJob", scope: full, role: message.ReadWrite, keyed: true, catalog: true, about: "add or replace a job; the body is a WebAssembly module", bytes: true, most: message.MaxJobModule,
 			status: http.StatusOK, patience: maxTimeout, handle: handle(decodeModule, addJob)},
-		{method: "DELETE", path: "/v1/jobs/{name}", name: "dropJob", scope: full, keyed: true, catalog: true, about: "remove an uploaded job",
+		{method: "DELETE", path: "/v1/jobs/{name}", name: "dropJob", scope: full, role: message.ReadWrite, keyed: true, catalog: true, about: "remove an uploaded job",
 			status: http.StatusNoContent, codes: jobCodes, handle: handle(decodeDropJob, dropJob)},
 	}
 }
@@ -105,7 +108,7 @@ func decodeModule(d *decoder) []byte {
 	if d.valid() && d.query.Get("timeout") == "" {
 		soon, cancel := context.WithTimeout(d.r.Context(), defaultTimeout)
 		defer cancel()
-		if _, err := d.s.cfg.Heap.Jobs(soon); message.CodeOf(err) == message.Unavailable {
+		if _, err := heapOf[Heap](d.call).Jobs(soon); message.CodeOf(err) == message.Unavailable {
 			d.check(fmt.Errorf("cannot add job %s: %w", d.vars[0], err))
 		}
 	}

@@ -17,7 +17,7 @@ func FuzzMembers(f *testing.F) {
 		`{"a":"\\ud800"}`, `{"a":"\ud83d\u0041"}`, `{"\u0061":1,"b":"�\ufffd"}`, "{\"a\":\"\xc3\"}", `{}`, `[{}]`, `"\u0000"`} {
 		f.Add([]byte(s))
 	}
-	fields := []field{{"a", anything, may, ""}, {"b", anything, may, ""}, {"c", anything, may, ""}}
+	fields := []field{{name: "a", kind: anything}, {name: "b", kind: anything}, {name: "c", kind: anything}}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var plain map[string]json.RawMessage
 		plainErr := json.Unmarshal(b, &plain)

@@ -18,17 +18,22 @@ type synced struct {
 	Bytes uint64 `json:"bytes"`
 }
 
+// nodeLeases is why these routes take no Idempotency-Key.
+const nodeLeases = "leases and cached writes are local to the node that receives the request, which does not store keys for them"
+
 func leaseRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/leases", name: "listLeases", scope: full, about: "list the leases of all nodes in address order",
+		{method: "GET", path: "/v1/leases", name: "listLeases", scope: full, role: message.ReadOnly, about: "list the leases of all nodes in address order",
 			status: http.StatusOK, handle: handleSimple(listLeases)},
-		{method: "POST", path: "/v1/leases", name: "lease", scope: full, unkeyed: nodeLeases, about: "acquire a lease that lets this node cache the block containing an address: r for shared reading, w for exclusive writing",
-			body:   []field{{"address", spot, must, "a heap address or an allocation name"}, {"mode", text, must, "r or w"}, {"length_ms", count, may, "the duration of the lease in milliseconds, up to 30000 (default 10000)"}},
-			status: http.StatusCreated, codes: []message.Code{message.NotAllocated, message.Leased, message.Fenced, message.Lost}, handle: handle(decodeLease, acquireLease)},
-		{method: "DELETE", path: "/v1/leases/{addr}", name: "release", scope: full, unkeyed: nodeLeases, about: "release this node's lease on the page at an address",
+		{method: "POST", path: "/v1/leases", name: "lease", scope: full, role: message.ReadWrite, unkeyed: nodeLeases, about: "acquire a lease that lets this node cache the block containing an address: r for shared reading, w for exclusive writing",
+			body: []field{{name: "address", kind: spot, must: true, about: "a heap address or an allocation name"},
+				{name: "mode", kind: text, must: true, example: `"r"`, about: "r or w"},
+				{name: "length_ms", kind: count, about: "the duration of the lease in milliseconds, up to 30000 (default 10000)"}},
+			requestName: "AcquireLeaseRequest", status: http.StatusCreated, codes: []message.Code{message.NotAllocated, message.Leased, message.Fenced, message.Lost}, handle: handle(decodeLease, acquireLease)},
+		{method: "DELETE", path: "/v1/leases/{addr}", name: "release", scope: full, role: message.ReadWrite, unkeyed: nodeLeases, about: "release this node's lease on the page at an address",
 			status: http.StatusOK, codes: []message.Code{message.Fenced}, handle: handle(decodeRelease, releaseLease)},
-		{method: "POST", path: "/v1/sync", name: "sync", scope: full, unkeyed: nodeLeases, about: "write back the changes that this node has cached under its leases",
-			body:   []field{{"address", spot, may, "write back only the block that contains this address or allocation name"}},
+		{method: "POST", path: "/v1/sync", name: "sync", scope: full, role: message.ReadWrite, unkeyed: nodeLeases, about: "write back the changes that this node has cached under its leases",
+			body:   []field{{name: "address", kind: spot, example: sampleAddress, about: "write back only the block that contains this address or allocation name"}},
 			status: http.StatusOK, codes: []message.Code{message.NotAllocated, message.Fenced}, handle: handle(decodeSync, writeBack)},
 	}
 }

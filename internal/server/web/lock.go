@@ -67,29 +67,30 @@ func describeLock(l client.LockInfo) heldLock {
 }
 
 var (
-	lockTTL    = field{"ttl", duration, may, "how long the lock lasts unless it is renewed, from 100ms to 24h (default 10s)"}
-	lockWait   = field{"wait", duration, may, "how long to wait if the lock is held, up to 5m (default 0s). It is added to the request's timeout"}
-	lockHolder = field{"holder", text, may, "who holds the lock, for people to read (default: the caller's IP address)"}
-	lockToken  = field{"token", word, must, "the token that the acquisition returned"}
+	lockTTL    = field{name: "ttl", kind: duration, about: "how long the lock lasts unless it is renewed, from 100ms to 24h (default 10s)"}
+	lockWait   = field{name: "wait", kind: duration, about: "how long to wait if the lock is held, up to 5m (default 0s). It is added to the request's timeout"}
+	lockHolder = field{name: "holder", kind: text, about: "who holds the lock, for people to read (default: the caller's IP address)"}
+	lockToken  = field{name: "token", kind: word, must: true, example: `"100"`, about: "the token that the acquisition returned"}
 	// lockCondition is the condition of a transaction that requires a lock.
-	lockCondition = []field{{"lock", text, may, "the name of a lock that must be held; use this with token instead of address"}, {"token", word, may, "the token that must hold the lock"}}
+	lockCondition = []field{{name: "lock", kind: text, about: "the name of a lock that must be held; use this with token instead of address"},
+		{name: "token", kind: word, about: "the token that must hold the lock"}}
 )
 
 func lockRoutes() []route {
 	lost := []message.Code{message.Fenced, message.Unsupported}
 	return []route{
-		{method: "GET", path: "/v1/locks", name: "listLocks", scope: full, about: "list the held locks in the order of their names",
+		{method: "GET", path: "/v1/locks", name: "listLocks", scope: full, role: message.ReadOnly, about: "list the held locks in the order of their names",
 			query:  []param{{"from", "the name to start at, such as the next field of the previous page"}, {"limit", "the maximum number of locks, up to 1000 (the default)"}},
 			status: http.StatusOK, codes: []message.Code{message.Unsupported}, handle: handle(decodeLimit, listLocks)},
-		{method: "GET", path: "/v1/locks/{lock}", name: "getLock", scope: full, about: "show who holds a lock, and the time left",
+		{method: "GET", path: "/v1/locks/{lock}", name: "getLock", scope: full, role: message.ReadOnly, about: "show who holds a lock, and the time left",
 			status: http.StatusOK, codes: []message.Code{message.Missing, message.Unsupported}, handle: handleSimple(getLock)},
-		{method: "POST", path: "/v1/locks/{lock}", name: "acquireLock", scope: full, keyed: true, about: "acquire a lock and get its fencing token. If the lock is held, the error has the fields holder and ms_left",
+		{method: "POST", path: "/v1/locks/{lock}", name: "acquireLock", scope: full, role: message.ReadWrite, keyed: true, about: "acquire a lock and get its fencing token. If the lock is held, the error has the fields holder and ms_left",
 			body:   []field{lockTTL, lockWait, lockHolder},
 			status: http.StatusOK, codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, handle: handle(decodeAcquire, acquireLock)},
-		{method: "PUT", path: "/v1/locks/{lock}", name: "renewLock", scope: full, keyed: true, about: "renew a lock, so that it expires ttl from now",
+		{method: "PUT", path: "/v1/locks/{lock}", name: "renewLock", scope: full, role: message.ReadWrite, keyed: true, about: "renew a lock, so that it expires ttl from now",
 			body:   []field{lockToken, lockTTL},
 			status: http.StatusOK, codes: lost, handle: handle(decodeRenew, renewLock)},
-		{method: "DELETE", path: "/v1/locks/{lock}", name: "releaseLock", scope: full, keyed: true, about: "release a lock",
+		{method: "DELETE", path: "/v1/locks/{lock}", name: "releaseLock", scope: full, role: message.ReadWrite, keyed: true, about: "release a lock",
 			query:  []param{{"token", "the token that the acquisition returned; required"}},
 			status: http.StatusNoContent, codes: lost, handle: handle(decodeToken, releaseLock)},
 	}
@@ -129,13 +130,13 @@ func acquireLock(ctx context.Context, c *call, h Heap, o client.LockOptions) (ac
 	if o.Wait == 0 {
 		o.Wait = client.NoWait
 	} else { // it counts as a stream, or waiters could crowd out the request that releases their lock
-		if !c.becomeStream(c.s.streams.places) {
-			return acquiredLock{}, message.Errorf(message.Busy, "this node has reached its limit of %d streams and waiting requests; nothing was changed; retry later or try another node", c.s.cfg.Limits.Streams)
+		if !c.becomeStream() {
+			return acquiredLock{}, message.Errorf(message.Busy, "this node has reached its limit of %d streams and waiting requests; nothing was changed; retry later or try another node", c.config().Limits.Streams)
 		}
-		defer context.AfterFunc(c.s.streams.ctx, cancel)()
+		defer context.AfterFunc(c.stopping(), cancel)()
 	}
 	l, err := h.AcquireLock(ctx, c.vars[0], o)
-	if message.CodeOf(err) == message.Canceled && c.s.streams.ctx.Err() != nil {
+	if message.CodeOf(err) == message.Canceled && c.stopping().Err() != nil {
 		err = errStopping
 	}
 	c.undo = func() {

@@ -6,15 +6,14 @@ import (
 	"strings"
 )
 
-// launcherPaths are the routes that break and heal the cluster. Their responses are never dropped: users need them to end the fault.
-var launcherPaths = []string{"/v1/faults", "/v1/nodes", "/v1/monkey"}
-
 // dropsReply decides whether the fault `drop replies` takes the response to a request.
 func (s *Server) dropsReply(r *http.Request) bool {
 	if s.cfg.DropReply == nil || r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions {
 		return false
 	}
-	return s.cfg.DropReply() && !slices.ContainsFunc(launcherPaths, func(p string) bool { return strings.HasPrefix(r.URL.Path, p) })
+	return s.cfg.DropReply() && !slices.ContainsFunc(s.features, func(f feature) bool {
+		return slices.ContainsFunc(f.neverDropped, func(p string) bool { return strings.HasPrefix(r.URL.Path, p) })
+	})
 }
 
 // discarded is a ResponseWriter that sends nothing.

@@ -17,13 +17,14 @@ type leading struct {
 
 func masterRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/companies/{id}/lead", name: "lead", scope: full, unkeyed: leadership, about: "transfer the leadership of a company to one of its owners",
-			body:   []field{{"node", count, must, "the id of the node"}},
-			status: http.StatusOK, codes: memberCodes[:1], handle: handle(decodeLead, lead)},
-		{method: "PUT", path: "/v1/master", name: "setMaster", scope: full, keyed: true, catalog: true, about: "set the master (preferred leader): it leads every company that it owns, and takes leadership back whenever it returns",
-			body:   []field{{"node", count, must, "the id of the node"}},
+		{method: "POST", path: "/v1/companies/{id}/lead", name: "lead", scope: full, role: message.Admin, unkeyed: "leadership is not stored data and can change at any time",
+			about:       "transfer the leadership of a company to one of its owners",
+			body:        []field{{name: "node", kind: count, must: true, example: "0", about: "the id of the node"}},
+			requestName: "TransferLeadershipRequest", status: http.StatusOK, codes: memberCodes[:1], handle: handle(decodeLead, lead)},
+		{method: "PUT", path: "/v1/master", name: "setMaster", scope: full, role: message.Admin, keyed: true, catalog: true, about: "set the master (preferred leader): it leads every company that it owns, and takes leadership back whenever it returns",
+			body:   []field{{name: "node", kind: count, must: true, example: "0", about: "the id of the node"}},
 			status: http.StatusOK, codes: memberCodes, handle: handle(decodeLeader, setMaster)},
-		{method: "DELETE", path: "/v1/master", name: "dropMaster", scope: full, keyed: true, catalog: true, about: "unset the master; the current leaders remain until the next election",
+		{method: "DELETE", path: "/v1/master", name: "dropMaster", scope: full, role: message.Admin, keyed: true, catalog: true, about: "unset the master; the current leaders remain until the next election",
 			status: http.StatusNoContent, codes: memberCodes[1:], handle: handleSimple(dropMaster)},
 	}
 }

@@ -16,10 +16,10 @@ var memberCodes = []message.Code{message.NoSuchNode, message.Unsupported}
 
 func memberRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/nodes", name: "addNode", scope: full, unkeyed: launcherState, about: "start a new node, and wait until it has joined. Replicas move to it in the background",
-			body:   []field{{"host", text, may, "the host on which to start the node (default: a host with a free slot)"}},
+		{method: "POST", path: "/v1/nodes", name: "addNode", scope: full, role: message.Admin, unkeyed: launcherState, about: "start a new node, and wait until it has joined. Replicas move to it in the background",
+			body:   []field{{name: "host", kind: text, about: "the host on which to start the node (default: a host with a free slot)"}},
 			status: http.StatusCreated, codes: memberCodes, patience: memberTime, handle: handle(decodeHost, addNode)},
-		{method: "DELETE", path: "/v1/nodes/{id}", name: "removeNode", scope: full, unkeyed: launcherState, about: "move a node's data to the other nodes, stop the node, and wait until both are done. The removal continues even if the request ends early",
+		{method: "DELETE", path: "/v1/nodes/{id}", name: "removeNode", scope: full, role: message.Admin, unkeyed: launcherState, about: "move a node's data to the other nodes, stop the node, and wait until both are done. The removal continues even if the request ends early",
 			status: http.StatusOK, codes: memberCodes, patience: memberTime, handle: handle(decodeNode, removeNode)},
 	}
 }
@@ -32,11 +32,11 @@ func decodeHost(d *decoder) string {
 }
 
 func addNode(ctx context.Context, c *call, _ Heap, host string) (client.Node, error) {
-	n, err := c.s.cfg.Control.AddNode(ctx, host, func(string) {}) // HTTP has nowhere to show progress
+	n, err := c.config().Control.AddNode(ctx, host, func(string) {}) // HTTP has nowhere to show progress
 	n.Leads, n.Owns = list(n.Leads), list(n.Owns)
 	return n, err
 }
 
 func removeNode(ctx context.Context, c *call, _ Heap, id message.NodeID) (client.Removal, error) {
-	return c.s.cfg.Control.RemoveNode(ctx, id, func(string) {})
+	return c.config().Control.RemoveNode(ctx, id, func(string) {})
 }

@@ -46,17 +46,18 @@ var memoryCodes = []message.Code{message.NotAllocated, message.OutOfBounds, mess
 
 func memoryRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/memory/{addr}", name: "read", scope: full, about: "read bytes; each 1 MiB piece is linearizable. With a Range header, the response is 206 and contains only that range", ranged: true,
+		{method: "GET", path: "/v1/memory/{addr}", name: "read", scope: full, role: message.ReadOnly, about: "read bytes; each 1 MiB piece is linearizable. With a Range header, the response is 206 and contains only that range", ranged: true,
 			query:  []param{{"size", "the number of bytes, such as 100, 4k or 1MiB (default: to the end of the allocation)"}},
 			status: http.StatusOK, kind: "application/octet-stream", codes: memoryCodes, handle: handleRaw((*call).read)},
-		{method: "PUT", path: "/v1/memory/{addr}", name: "write", scope: full, provable: true, about: "write the request body; each 1 MiB piece is linearizable. A body larger than 1 MiB requires Content-Length. With Content-Range, the write starts at that offset from the address", keyed: true, ranged: true,
+		{method: "PUT", path: "/v1/memory/{addr}", name: "write", scope: full, role: message.ReadWrite, provable: true, about: "write the request body; each 1 MiB piece is linearizable. A body larger than 1 MiB requires Content-Length. With Content-Range, the write starts at that offset from the address", keyed: true, ranged: true,
 			bytes: true, status: http.StatusOK, answer: written{}, codes: memoryCodes, handle: handleRaw((*call).write)},
-		{method: "POST", path: "/v1/memory/{addr}/cas", name: "compareAndSwap", scope: full, provable: true, about: "compare and swap: set a 64-bit little-endian integer to new if it equals old. The address must be a multiple of 8", keyed: true,
-			body:   []field{{"old", word, must, "the expected current value"}, {"new", word, must, "the value to write"}},
-			status: http.StatusOK, codes: memoryCodes, handle: handle(decodeAtomic, compareAndSwap)},
-		{method: "POST", path: "/v1/memory/{addr}/add", name: "fetchAdd", scope: full, provable: true, about: "atomically add to a 64-bit little-endian integer, wrapping around on overflow. The address must be a multiple of 8", keyed: true,
-			body:   []field{{"delta", delta, must, "the number to add; it may be negative"}},
-			status: http.StatusOK, codes: memoryCodes, handle: handle(decodeAtomic, fetchAdd)},
+		{method: "POST", path: "/v1/memory/{addr}/cas", name: "compareAndSwap", scope: full, role: message.ReadWrite, provable: true, about: "compare and swap: set a 64-bit little-endian integer to new if it equals old. The address must be a multiple of 8", keyed: true,
+			body: []field{{name: "old", kind: word, must: true, about: "the expected current value"},
+				{name: "new", kind: word, must: true, about: "the value to write"}},
+			status: http.StatusOK, codes: memoryCodes, checkWith: "GET /v1/memory/{addr}?size=8", handle: handle(decodeAtomic, compareAndSwap)},
+		{method: "POST", path: "/v1/memory/{addr}/add", name: "fetchAdd", scope: full, role: message.ReadWrite, provable: true, about: "atomically add to a 64-bit little-endian integer, wrapping around on overflow. The address must be a multiple of 8", keyed: true,
+			body:   []field{{name: "delta", kind: delta, must: true, about: "the number to add; it may be negative"}},
+			status: http.StatusOK, codes: memoryCodes, checkWith: "GET /v1/memory/{addr}?size=8", handle: handle(decodeAtomic, fetchAdd)},
 	}
 }
 
@@ -64,7 +65,7 @@ func memoryRoutes() []route {
 func (c *call) allocation(a message.Addr) (message.Allocation, error) {
 	ctx, cancel := c.context()
 	defer cancel()
-	return c.s.cfg.Heap.Lookup(ctx, a)
+	return heapOf[Heap](c).Lookup(ctx, a)
 }
 
 func (c *call) read() error {
@@ -168,13 +169,13 @@ func (c *call) stream(a message.Addr, size uint64, part string) error {
 func (c *call) readPiece(p []byte, a message.Addr) error {
 	ctx, cancel := c.context()
 	defer cancel()
-	return c.s.cfg.Heap.ReadAt(ctx, p, a)
+	return heapOf[Heap](c).ReadAt(ctx, p, a)
 }
 
 // write takes a body of known length, or one that fits into a piece: otherwise what is too long would be found
 // out only after its first pieces were written (WEB1).
 func (c *call) write() error {
-	length, most := c.r.ContentLength, c.s.cfg.Limits.Body
+	length, most := c.r.ContentLength, c.config().Limits.Body
 	switch {
 	case length == 0:
 		return message.Errorf(message.InvalidArgument, "cannot write at %s: the request body is empty; send at least 1 byte", message.Quote(c.vars[0]))
@@ -209,7 +210,7 @@ func (c *call) writeTarget() (a message.Addr, x message.Allocation, err error) {
 		}
 		prefix, err := c.bodyPrefix()
 		if err == nil {
-			_, err = c.heap("lookups", ranges, prefix)
+			_, err = bind[Heap](c, "lookups", ranges, prefix)
 		}
 		if err != nil {
 			return 0, x, err
@@ -227,8 +228,8 @@ func (c *call) writeTarget() (a message.Addr, x message.Allocation, err error) {
 // writeUnknown writes a body that did not tell its length, if it fits into one piece and, where a Content-Range named
 // one, has the length that it must have.
 func (c *call) writeUnknown(x message.Allocation, begin, a message.Addr, want int64) error {
-	most := min(c.s.cfg.Limits.Body, message.MaxData)
-	b, err := c.receiveAll(c.upload(c.s.cfg.Limits.Body), most)
+	most := min(c.config().Limits.Body, message.MaxData)
+	b, err := c.receiveAll(c.upload(c.config().Limits.Body), most)
 	n := len(b)
 	switch {
 	case err != nil:
@@ -284,7 +285,7 @@ func (c *call) partly(err error, done, length uint64) error {
 	if done == 0 {
 		return err
 	}
-	f := c.s.judge(err)
+	f := c.classify(err)
 	return &failure{f.status, f.code, fmt.Sprintf("only the first %s of %s were written: %s", message.SizeText(uint64(done)), message.SizeText(uint64(length)), f.text)}
 }
 
@@ -295,7 +296,7 @@ func (c *call) writePiece(p []byte, begin, a message.Addr) (client.Written, erro
 	if key, _ := c.key(); key != "" {
 		sum = sha256.Sum256(p)
 	}
-	heap, err := c.heap(uint64(a-begin), len(p), sum)
+	heap, err := bind[Heap](c, uint64(a-begin), len(p), sum)
 	if err != nil {
 		return client.Written{}, err
 	}

@@ -17,31 +17,16 @@ type nameList struct {
 
 func nameRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/names", name: "listNames", scope: full, about: "list allocation names in alphabetical order",
+		{method: "GET", path: "/v1/names", name: "listNames", scope: full, role: message.ReadOnly, about: "list allocation names in alphabetical order",
 			query: []param{{"from", "the name to start at, such as the next field of the previous page"},
 				{"limit", "the maximum number of names, up to 4096. Without it, the response has all names"}},
 			status: http.StatusOK, answer: nameList{}, handle: handleRaw((*call).names)},
-		{method: "PUT", path: "/v1/names/{name}", name: "setName", scope: full, keyed: true, catalog: true, about: "name the allocation that starts at an address. The name is removed when the allocation is freed",
-			body:   []field{{"address", spot, must, "the allocation's start address or current name"}},
+		{method: "PUT", path: "/v1/names/{name}", name: "setName", scope: full, role: message.ReadWrite, keyed: true, catalog: true, about: "name the allocation that starts at an address. The name is removed when the allocation is freed",
+			body:   []field{{name: "address", kind: spot, must: true, about: "the allocation's start address or current name"}},
 			status: http.StatusOK, codes: []message.Code{message.NotAllocated, message.Taken, message.Unsupported}, handle: handle(decodeTarget, setName)},
-		{method: "DELETE", path: "/v1/names/{name}", name: "dropName", scope: full, keyed: true, catalog: true, about: "remove a name without freeing the allocation",
+		{method: "DELETE", path: "/v1/names/{name}", name: "dropName", scope: full, role: message.ReadWrite, keyed: true, catalog: true, about: "remove a name without freeing the allocation",
 			status: http.StatusNoContent, codes: memoryCodes[:1], handle: handleAction(dropName)},
 	}
-}
-
-// named resolves an address or the name of an allocation. Every heap address in a path, a query or a body goes through it.
-func (c *call) named(word string) (message.Addr, error) {
-	a, err := message.ParseAddr(word)
-	if err == nil || !message.IsName(word) {
-		return a, err
-	}
-	ctx, cancel := c.context()
-	defer cancel()
-	named, nerr := c.lookups().Named(ctx, word)
-	if message.CodeOf(nerr) == message.NotAllocated {
-		return 0, message.Errorf(message.CodeOf(err), "%v; no allocation has this name either; GET /v1/names lists the names", err)
-	}
-	return named, nerr
 }
 
 func (c *call) names() error {
@@ -66,7 +51,7 @@ func (c *call) names() error {
 func (c *call) namePage(from string, limit int) ([]message.Name, string, error) {
 	ctx, cancel := c.context()
 	defer cancel()
-	return c.s.cfg.Heap.NamesFrom(ctx, from, limit)
+	return heapOf[Heap](c).NamesFrom(ctx, from, limit)
 }
 
 // streamNames sends a page and all that follow it as one nameList, and holds only one page in memory.

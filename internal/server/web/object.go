@@ -56,18 +56,22 @@ var kinds = [...]struct {
 	batchOf:   {object{"type": "array", "maxItems": maxBatchElements}, "an array of up to " + strconv.Itoa(maxBatchElements) + " objects", "[{}]"},
 }
 
-// Whether a field has to be there.
-const (
-	may  = false
-	must = true
-)
-
 // field is one member of a request's JSON object.
 type field struct {
 	name  string
 	kind  kind
 	must  bool
 	about string
+	// example is the field's JSON in the sample bodies that errors show. A required field defaults to the example of its kind. An
+	// optional one is left out by default, because many exclude each other.
+	example string
+	of      *fieldSet // the nested object, or each element of an array of objects
+}
+
+// fieldSet describes an object that is nested in a request.
+type fieldSet struct {
+	name   string // of its schema
+	fields []field
 }
 
 // members are the values of an object by name, each the bytes that it has in the body.
@@ -242,9 +246,6 @@ func (f *field) addresses(got members, named func(string) (message.Addr, error))
 	return out, nil
 }
 
-// of are the fields of an inner, or of each element of several or batchOf.
-func (f *field) of() []field { return parts[f.name] }
-
 // objects is the value of several: the members of each.
 func (f *field) objects(got members) ([]members, error) {
 	all, ok := elements(got[f.name], mostSteps)
@@ -267,7 +268,7 @@ func (f *field) objects(got members) ([]members, error) {
 // object reads the members of an inner, or of one of several.
 func (f *field) object(v []byte) (members, error) {
 	got := members{}
-	return got, (&values{v}).object(f.of(), got)
+	return got, (&values{v}).object(f.of.fields, got)
 }
 
 // wrong says what a field must be and what stands there.

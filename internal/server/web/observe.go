@@ -52,31 +52,31 @@ type indexRow struct {
 	About  string `json:"about"`
 }
 
-func statusRoutes() []route {
+func statusRoutes(p *pictures) []route {
 	return []route{
-		{method: "GET", path: "/v1/nodes", name: "listNodes", scope: full, about: "list the nodes and their states",
+		{method: "GET", path: "/v1/nodes", name: "listNodes", scope: full, role: message.ReadOnly, about: "list the nodes and their states",
 			status: http.StatusOK, handle: handleSimple(listNodes)},
-		{method: "GET", path: "/v1/status", name: "clusterStatus", scope: full, about: "report whether the cluster is healthy, what is missing, and which nodes to bring back. This works without a quorum",
+		{method: "GET", path: "/v1/status", name: "clusterStatus", scope: full, role: message.ReadOnly, about: "report whether the cluster is healthy, what is missing, and which nodes to bring back. This works without a quorum",
 			status: http.StatusOK, always: true, handle: handleSimple(clusterStatus)},
-		{method: "GET", path: "/v1/picture", name: "picture", scope: full, about: "get the cluster view that the web page draws: verdict, nodes, companies, links, faults and recent events. This works without a quorum",
+		{method: "GET", path: "/v1/picture", name: "picture", scope: full, role: message.ReadOnly, about: "get the cluster view that the web page draws: verdict, nodes, companies, links, faults and recent events. This works without a quorum",
 			status: http.StatusOK, always: true, handle: handleSimple(getPicture)},
-		{method: "GET", path: "/v1/picture/watch", name: "watchPicture", scope: full, about: "watch the cluster view as server-sent events: a state event with the response of GET /v1/picture, then a change event for each update. A change is a JSON merge patch (RFC 7386), except that nodes, companies and events are merged by id. A new state event follows any gap. If timeout is set, the stream ends after that time",
-			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Busy}, patience: watchTime, always: true, handle: handleRaw((*call).watchPicture)},
+		{method: "GET", path: "/v1/picture/watch", name: "watchPicture", scope: full, role: message.ReadOnly, about: "watch the cluster view as server-sent events: a state event with the response of GET /v1/picture, then a change event for each update. A change is a JSON merge patch (RFC 7386), except that nodes, companies and events are merged by id. A new state event follows any gap. If timeout is set, the stream ends after that time",
+			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Busy}, patience: watchTime, always: true, events: &pictureStreamSchema, maxStreams: mostViewers, handle: handleRaw(p.watchPicture)},
 	}
 }
 
 func companyRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/companies", name: "listCompanies", scope: full, about: "list the companies with their address ranges, owners, leaders, terms and usage",
+		{method: "GET", path: "/v1/companies", name: "listCompanies", scope: full, role: message.ReadOnly, about: "list the companies with their address ranges, owners, leaders, terms and usage",
 			status: http.StatusOK, handle: handleSimple(listCompanies)},
 	}
 }
 
 func historyRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/leaders", name: "listLeaders", scope: full, about: "list the election history: which node led each company, and when",
+		{method: "GET", path: "/v1/leaders", name: "listLeaders", scope: full, role: message.ReadOnly, about: "list the election history: which node led each company, and when",
 			status: http.StatusOK, handle: handleSimple(listLeaders)},
-		{method: "GET", path: "/v1/graph.dot", name: "graph", scope: full, about: "get a graph of the heap or the cluster in the DOT language",
+		{method: "GET", path: "/v1/graph.dot", name: "graph", scope: full, role: message.ReadOnly, about: "get a graph of the heap or the cluster in the DOT language",
 			query:  []param{{"what", "allocations (the default), cluster or elections"}},
 			status: http.StatusOK, kind: "text/vnd.graphviz; charset=utf-8", handle: handle(decodeGraph, graph)},
 	}
@@ -84,13 +84,13 @@ func historyRoutes() []route {
 
 func serverRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1", name: "index", scope: full, about: "list all routes", status: http.StatusOK, handle: handleSimple(listRoutes)},
-		{method: "GET", path: "/metrics", name: "metrics", scope: full, about: "get this node's metrics in the Prometheus text format",
+		{method: "GET", path: "/v1", name: "index", scope: full, role: message.ReadOnly, about: "list all routes", status: http.StatusOK, handle: handleSimple(listRoutes)},
+		{method: "GET", path: "/metrics", name: "metrics", scope: full, role: message.ReadOnly, about: "get this node's metrics in the Prometheus text format",
 			status: http.StatusOK, kind: "text/plain; version=0.0.4; charset=utf-8", always: true, handle: handleSimple(getMetrics)},
 		{method: "GET", path: openPath, name: "healthz", scope: public, about: "check that the process is alive (liveness probe)", status: http.StatusOK, always: true, handle: handleSimple(healthz)},
-		{method: "GET", path: "/status/", name: "status", scope: full, about: "check that the process is alive; the response is one word of plain text", status: http.StatusOK, kind: "text/plain; charset=utf-8", always: true, handle: handleSimple(pong)},
-		{method: "GET", path: "/readyz", name: "readyz", scope: full, about: "check that every company on this node has a leader, and that the node is neither catching up after a start nor shutting down; return 503 if not (readiness probe). Under-replicated companies are listed but count as ready", status: http.StatusOK, always: true, handle: handleSimple(readyz)},
-		{method: "GET", path: "/openapi.json", name: "openapi", scope: full, about: "get the OpenAPI description of this API", status: http.StatusOK, kind: "application/json", always: true, handle: handleRaw((*call).openapi)},
+		{method: "GET", path: "/status/", name: "status", scope: full, role: message.ReadOnly, about: "check that the process is alive; the response is one word of plain text", status: http.StatusOK, kind: "text/plain; charset=utf-8", always: true, handle: handleSimple(pong)},
+		{method: "GET", path: "/readyz", name: "readyz", scope: full, role: message.ReadOnly, about: "check that every company on this node has a leader, and that the node is neither catching up after a start nor shutting down; return 503 if not (readiness probe). Under-replicated companies are listed but count as ready", status: http.StatusOK, always: true, handle: handleSimple(readyz)},
+		{method: "GET", path: "/openapi.json", name: "openapi", scope: full, role: message.ReadOnly, about: "get the OpenAPI description of this API", status: http.StatusOK, kind: "application/json", always: true, responseName: "OpenAPIDescription", handle: handleRaw((*call).openapi)},
 	}
 }
 
@@ -143,10 +143,10 @@ func decodeGraph(d *decoder) string {
 }
 
 func graph(ctx context.Context, c *call, _ Heap, what string) ([]byte, error) {
-	if c.s.cfg.Graph == nil {
+	if c.config().Graph == nil {
 		return nil, message.Errorf(message.Unsupported, "this node does not support graphs")
 	}
-	dot, err := c.s.cfg.Graph(ctx, what)
+	dot, err := c.config().Graph(ctx, what)
 	return []byte(dot), err
 }
 

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"dmalloc/client"
-	"dmalloc/internal/core/document"
 	"dmalloc/message"
 )
 
@@ -57,7 +55,7 @@ func (s *schemaSet) operation(rt *route) object {
 	switch {
 	case rt.bytes:
 		content := object{"application/octet-stream": object{}}
-		if name, ok := rawRequests[rt.name]; ok {
+		if name := rt.requestName; name != "" {
 			content["application/json"] = object{"schema": schemaRef(name)}
 		}
 		op["requestBody"] = object{"required": true, "content": content}
@@ -67,45 +65,27 @@ func (s *schemaSet) operation(rt *route) object {
 	return op
 }
 
+// pathParam describes the placeholder in segment i of the path. It reports false for any other segment.
+func (rt *route) pathParam(i int) (pathParam, bool) {
+	if p, ok := rt.pathParams[rt.segments[i]]; ok {
+		return p, true
+	}
+	switch rt.segments[i] {
+	case "{addr}":
+		return pathParam{object{"type": "string"}, "a heap address or register number, in decimal or in hexadecimal with 0x. An allocation name can be used in place of a heap address"}, true
+	case "{id}":
+		return pathParam{object{"type": "integer", "minimum": 0}, "the id, as listed by GET /v1/" + rt.segments[i-1]}, true
+	case "{name}":
+		return pathParam{object{"type": "string", "minLength": 1, "maxLength": message.MaxJobName}, "the name, as listed by GET /v1/" + rt.segments[i-1]}, true
+	}
+	return pathParam{}, false
+}
+
 func parameters(rt *route) []object {
 	all := []object{}
 	for i, s := range rt.segments {
-		switch s {
-		case "{addr}":
-			all = append(all, object{"name": "addr", "in": "path", "required": true,
-				"schema": object{"type": "string"}, "description": "a heap address or register number, in decimal or in hexadecimal with 0x. An allocation name can be used in place of a heap address"})
-		case "{id}":
-			if slices.Contains(rt.segments, "{ns}") {
-				all = append(all, object{"name": "id", "in": "path", "required": true,
-					"schema": object{"type": "string", "minLength": 1, "maxLength": document.MaxID}, "description": "the document's id, which cannot contain /"})
-				continue
-			}
-			if rt.segments[i-1] == "snapshots" {
-				all = append(all, object{"name": "id", "in": "path", "required": true,
-					"schema": object{"type": "string"}, "description": "a prefix of a snapshot's id, or last for the most recent snapshot"})
-				continue
-			}
-			all = append(all, object{"name": "id", "in": "path", "required": true,
-				"schema": object{"type": "integer", "minimum": 0}, "description": "the id, as listed by GET /v1/" + rt.segments[i-1]})
-		case "{key}":
-			all = append(all, object{"name": "key", "in": "path", "required": true, "schema": object{"type": "string", "minLength": 1},
-				"description": "a key as listed by GET /v1/tables/{name}, such as alice, or op,3 for a key with several columns"})
-		case "{receipt}":
-			all = append(all, object{"name": "receipt", "in": "path", "required": true, "schema": object{"type": "string", "pattern": "^[0-9]+-[0-9]+-[0-9]+$"},
-				"description": "the value of the Receipt header in the response to a change, such as 1-0-17"})
-		case "{ns}":
-			all = append(all, object{"name": "ns", "in": "path", "required": true,
-				"schema": object{"type": "string", "minLength": 1, "maxLength": message.MaxNameLen}, "description": "a namespace, as listed by GET /v1/namespaces"})
-		case "{lock}":
-			all = append(all, object{"name": "lock", "in": "path", "required": true,
-				"schema": object{"type": "string", "minLength": 1, "maxLength": client.MaxLockName}, "description": "the lock's name: any text without control characters"})
-		case "{handle}":
-			all = append(all, object{"name": "handle", "in": "path", "required": true, "schema": object{"type": "string"}, "description": "the handle field of the call"})
-		case "{tool}":
-			all = append(all, object{"name": "tool", "in": "path", "required": true, "schema": object{"type": "string", "enum": toolNames()}, "description": "the tool to run"})
-		case "{name}":
-			all = append(all, object{"name": "name", "in": "path", "required": true,
-				"schema": object{"type": "string", "minLength": 1, "maxLength": message.MaxJobName}, "description": "the name, as listed by GET /v1/" + rt.segments[i-1]})
+		if p, ok := rt.pathParam(i); ok {
+			all = append(all, object{"name": strings.Trim(s, "{}"), "in": "path", "required": true, "schema": p.schema, "description": p.about})
 		}
 	}
 	for _, p := range append(slices.Clone(rt.query), param{"timeout", "the time limit for the request, such as 2s or 500ms; at most " + rt.longest().String()}) {
@@ -189,13 +169,13 @@ func (s *schemaSet) successContent(rt *route) object {
 	if rt.kind != "" {
 		content[rt.kind] = object{}
 	}
-	switch name, raw := rawResponses[rt.name]; {
+	switch name := rt.responseName; {
 	case rt.answer != nil:
 		content["application/json"] = object{"schema": s.ofType(reflect.TypeOf(rt.answer))}
-	case raw:
+	case name != "":
 		content["application/json"] = object{"schema": schemaRef(name)}
 	}
-	if rt.kind == eventStream || slices.Contains(rt.query, watchParam) {
+	if rt.kind == eventStream || rt.takes(watchParameter) {
 		content[eventStream] = s.stream(rt)
 	}
 	return content

@@ -14,15 +14,32 @@ import (
 // schemaSet derives the named schemas of the OpenAPI description from the routes: responses from their Go types, and requests
 // from their fields. Anything that it cannot name or describe gets an inline schema and an entry in problems, which fails a test.
 type schemaSet struct {
-	named    map[string]object
-	explicit map[string]object       // the schemas that are written out instead of derived
-	types    map[string]reflect.Type // the Go type that each name was given to
-	problems []string
+	named      map[string]object
+	explicit   map[string]object       // the schemas that are written out instead of derived
+	types      map[string]reflect.Type // the Go type that each name was given to
+	typeNames  map[string]string
+	properties map[string]object
+	problems   []string
 }
 
 func newSchemaSet() *schemaSet {
-	explicit := explicitSchemas()
-	return &schemaSet{named: maps.Clone(explicit), explicit: explicit, types: map[string]reflect.Type{}}
+	s := &schemaSet{explicit: map[string]object{}, typeNames: map[string]string{}, properties: map[string]object{}, types: map[string]reflect.Type{}}
+	for _, f := range newFeatures() {
+		merge(s, s.explicit, f.schemas)
+		merge(s, s.typeNames, f.typeNames)
+		merge(s, s.properties, f.properties)
+	}
+	s.named = maps.Clone(s.explicit)
+	return s
+}
+
+func merge[V any](s *schemaSet, all, more map[string]V) {
+	for key, v := range more {
+		if _, ok := all[key]; ok {
+			s.problem("two features describe %s; remove or rename one entry", key)
+		}
+		all[key] = v
+	}
 }
 
 func (s *schemaSet) problem(format string, args ...any) {
@@ -37,7 +54,7 @@ func (s *schemaSet) define(name string, schema object) object {
 		return schema
 	}
 	if old, ok := s.named[name]; ok && !reflect.DeepEqual(old, schema) {
-		s.problem("two different schemas are named %s; rename the new one in openapi_names.go", name)
+		s.problem("two different schemas are named %s; rename the new one", name)
 		return schema
 	}
 	s.named[name] = schema
@@ -46,7 +63,7 @@ func (s *schemaSet) define(name string, schema object) object {
 
 // request describes the JSON body of a route.
 func (s *schemaSet) request(rt *route) object {
-	return s.ofFields(cmp.Or(requestNames[rt.name], strings.ToUpper(rt.name[:1])+rt.name[1:]+"Request"), rt.body)
+	return s.ofFields(cmp.Or(rt.requestName, strings.ToUpper(rt.name[:1])+rt.name[1:]+"Request"), rt.body)
 }
 
 // ofFields describes an object in a request.
@@ -72,31 +89,31 @@ func (s *schemaSet) ofField(f field) object {
 	if f.kind != inner && f.kind != several && f.kind != batchOf {
 		return kinds[f.kind].schema
 	}
-	if partNames[f.name] == "" {
-		s.problem(`the object in the request field %q has no schema name; add %[1]q: "PublicName" to partNames in openapi_names.go`, f.name)
+	if f.of.name == "" {
+		s.problem(`the object in the request field %q has no schema name; set the Name of its Of`, f.name)
 	}
-	part := s.ofFields(partNames[f.name], f.of())
+	part := s.ofFields(f.of.name, f.of.fields)
 	if f.kind != inner {
 		return withKeyword(kinds[f.kind].schema, "items", part)
 	}
 	return part
 }
 
-// override returns a property's entry in propertySchemas, or nil. A property that holds raw JSON must have one.
+// override returns a property's entry in Feature.Properties, or nil. A property that holds raw JSON must have one.
 func (s *schemaSet) override(parent, property string, raw bool) object {
 	key := parent + "." + property
-	if raw && parent != "" && propertySchemas[key] == nil {
-		s.problem(`%s holds raw JSON; add %[1]q: schemaRef("NAME") to propertySchemas in openapi_names.go, with JSONValue as NAME if any value is valid`, key)
+	if raw && parent != "" && s.properties[key] == nil {
+		s.problem(`%s holds raw JSON; add %[1]q: schema.Ref("NAME") to the feature's Properties, with JSONValue as NAME if any value is valid`, key)
 	}
-	return propertySchemas[key]
+	return s.properties[key]
 }
 
 // ofType describes how encoding/json encodes a type.
 func (s *schemaSet) ofType(t reflect.Type) object {
-	name := typeNames[t.String()]
+	name := s.typeNames[t.String()]
 	if name == "" {
 		if t.Kind() == reflect.Struct && !typeImplements[encoding.TextMarshaler](t) {
-			s.problem(`the type %s has no schema name; add %[1]q: "PublicName" to typeNames in openapi_names.go`, t.String())
+			s.problem(`the type %s has no schema name; add %[1]q: "PublicName" to the feature's TypeNames`, t.String())
 			return object{"type": "object"}
 		}
 		return s.derive("", t)
@@ -139,7 +156,7 @@ func (s *schemaSet) derive(name string, t reflect.Type) object {
 	case reflect.Zero(t).CanUint():
 		return unsignedSchema
 	}
-	s.problem("the schema of %s cannot be derived; name it in typeNames in openapi_names.go, and add it to explicitSchemas in openapi_explicit.go", t)
+	s.problem("the schema of %s cannot be derived; name it in the feature's TypeNames, and add it to its Schemas", t)
 	return object{}
 }
 

@@ -25,15 +25,15 @@ func TestSchemasAreNamed(t *testing.T) {
 		}
 	}
 	pascalCase := regexp.MustCompile(`^[A-Z][A-Za-z0-9]+$`)
-	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(s.named)), maps.Values(typeNames)) {
+	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(s.named)), maps.Values(s.typeNames)) {
 		if !used[name] || !pascalCase.MatchString(name) {
 			t.Errorf("the schema name %s is unused, or is not in PascalCase", name)
 		}
 	}
-	for key := range propertySchemas {
+	for key := range s.properties {
 		name, property, _ := strings.Cut(key, ".")
 		if properties, _ := s.named[name]["properties"].(object); properties[property] == nil {
-			t.Errorf("%s does not exist; remove it from propertySchemas", key)
+			t.Errorf("%s does not exist; remove it from its feature's Properties", key)
 		}
 	}
 	type body struct {
@@ -56,7 +56,7 @@ func TestSchemasAreNamed(t *testing.T) {
 		for method, op := range operations {
 			for _, body := range append(slices.Collect(maps.Values(op.Responses)), op.RequestBody) {
 				if media, ok := body.Content["application/json"]; ok && media.Schema.Ref == "" {
-					t.Errorf("%s %s has a JSON body without a named schema; set the route's answer to a struct, or add the route to rawResponses in openapi_names.go", method, path)
+					t.Errorf("%s %s has a JSON body without a named schema; return a struct, or set the route's Response or ResponseName", method, path)
 				}
 			}
 		}
@@ -90,12 +90,12 @@ func TestSchemasOfANewRoute(t *testing.T) {
 	type widget struct{}
 	s := newSchemaSet()
 	s.describe([]route{
-		{name: "addWidget", body: []field{{"spec", anything, must, ""}, {"size", inner, may, ""}}, answer: widget{}},
+		{name: "addWidget", body: []field{{name: "spec", kind: anything, must: true}, {name: "size", kind: inner, of: &fieldSet{}}}, answer: widget{}},
 		{name: "addWidget", body: []field{}, answer: []any{}},
 		{name: "watchWidgets", kind: eventStream},
 	})
 	got := strings.Join(s.problems, "\n")
-	for _, want := range []string{`add "web.widget": `, `add "AddWidgetRequest.spec": `, `add "size": `, `add "watchWidgets": `,
+	for _, want := range []string{`add "web.widget": `, `add "AddWidgetRequest.spec": `, `field "size" has no schema name`, "the events of watchWidgets have no schemas",
 		"two different schemas are named AddWidgetRequest", "interface {} cannot be derived"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no problem mentions %s:\n%s", want, got)

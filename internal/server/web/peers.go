@@ -31,7 +31,7 @@ type peers struct {
 
 func originRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/origins", name: "origins", scope: bearer, about: "list the URLs of the nodes, which a web page uses to fail over when its node goes down", status: http.StatusOK, always: true, handle: handleSimple(listOrigins)},
+		{method: "GET", path: "/v1/origins", name: "origins", scope: bearer, role: message.ReadOnly, about: "list the URLs of the nodes, which a web page uses to fail over when its node goes down", status: http.StatusOK, always: true, handle: handleSimple(listOrigins)},
 	}
 }
 

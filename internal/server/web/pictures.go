@@ -1,9 +1,12 @@
 package web
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"runtime/debug"
 	"sync"
 	"time"
@@ -25,9 +28,6 @@ const (
 //	                                          encoded once      └──▶ viewer
 //	leave (the last) ──▶ 5 s later: the goroutine ends
 type pictures struct {
-	heap   Heap
-	report func(err error, stack []byte)
-
 	mu      sync.Mutex // guards what follows
 	now     *watch     // nil: nobody looks
 	viewers int        // of all watches
@@ -53,7 +53,7 @@ type watch struct {
 }
 
 // join adds a viewer, which must leave.
-func (p *pictures) join() (*watch, error) {
+func (p *pictures) join(h Heap, report func(error, []byte)) (*watch, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
@@ -64,7 +64,7 @@ func (p *pictures) join() (*watch, error) {
 		w = &watch{id: p.last, next: make(chan struct{})}
 		w.ctx, w.end = context.WithCancel(context.Background())
 		p.now = w
-		p.running.Go(func() { p.run(w) })
+		p.running.Go(func() { p.run(w, h, report) })
 	}
 	if w.idle != nil {
 		w.idle.Stop()
@@ -99,16 +99,16 @@ func (p *pictures) open() int {
 }
 
 // run shows what the heap shows, until the watch ends. WEB6 holds for it, too.
-func (p *pictures) run(w *watch) {
+func (p *pictures) run(w *watch, h Heap, report func(error, []byte)) {
 	defer w.end()
 	defer func() {
 		if cause := recover(); cause != nil {
-			p.report(fmt.Errorf("panic: %v", cause), debug.Stack())
+			report(fmt.Errorf("panic: %v", cause), debug.Stack())
 		}
 	}()
-	err := p.heap.WatchPicture(w.ctx, func(now client.Picture) {
+	err := h.WatchPicture(w.ctx, func(now client.Picture) {
 		if err := w.show(now); err != nil {
-			p.report(err, nil)
+			report(err, nil)
 			w.end()
 		}
 		p.mu.Lock()
@@ -116,7 +116,7 @@ func (p *pictures) run(w *watch) {
 		p.last = max(p.last, w.id) // which only this goroutine changes
 	})
 	if err != nil && !errors.Is(err, context.Canceled) {
-		p.report(fmt.Errorf("watch the cluster: %w", err), nil)
+		report(fmt.Errorf("watch the cluster: %w", err), nil)
 	}
 }
 
@@ -181,4 +181,80 @@ func (w *watch) since(seen uint64) (events [][]byte, id uint64, next <-chan stru
 		events = [][]byte{w.whole}
 	}
 	return events, w.id, w.next, nil
+}
+
+var pictureStreamSchema = streamSchema{"ClusterViewEvent", map[string]any{
+	"state":  client.Picture{},
+	"change": mergePatchOf{client.Picture{}, []string{"nodes", "companies", "events"}},
+}}
+
+// watchPicture sends the whole picture first, and then its changes. A viewer that has missed more changes than are kept gets
+// the whole picture again.
+func (p *pictures) watchPicture(c *call) error {
+	if c.r.Method == http.MethodHead {
+		c.answer.Header().Set("Content-Type", eventStream)
+		c.answer.WriteHeader(http.StatusOK)
+		return nil
+	}
+	if !c.becomeStream() {
+		return message.Errorf(message.Busy, "this node has reached its limit of %d cluster view streams; try another node, or poll GET /v1/picture", mostViewers)
+	}
+	ctx := c.r.Context()
+	if c.query.Get("timeout") != "" {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.timeout)
+		defer cancel()
+	}
+	w, err := p.join(heapOf[Heap](c), c.config().Report)
+	if err != nil {
+		return err
+	}
+	defer p.leave(w)
+	s, err := c.events(nil)
+	if err != nil {
+		return err
+	}
+	defer s.end()
+	var seen uint64
+	for {
+		events, id, next, err := w.since(seen)
+		if err != nil {
+			return err
+		}
+		if len(events) > 0 {
+			if err := s.send(events...); err != nil {
+				return err
+			}
+			seen = id
+		}
+		select {
+		case <-next:
+		case <-s.alarm:
+			if err := s.keepAlive(nil); err != nil {
+				return err
+			}
+		case <-w.ctx.Done():
+			return nil // the client connects again, here or to another node
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// event is an event as it travels. JSON of package json has no line breaks.
+func event(kind string, id uint64, data []byte) []byte {
+	b := bytes.NewBuffer(make([]byte, 0, len(data)+64))
+	fmt.Fprintf(b, "event: %s\nid: %d\ndata: ", kind, id)
+	b.Write(data)
+	b.WriteString("\n\n")
+	return b.Bytes()
+}
+
+// encode makes an event of a value.
+func encode(kind string, id uint64, v any) ([]byte, error) {
+	b, err := json.Marshal(v)
+	if err != nil {
+		return nil, fmt.Errorf("encode the cluster view: %w", err)
+	}
+	return event(kind, id, b), nil
 }

@@ -23,9 +23,9 @@ const mostProven = 64 * message.MaxData
 
 func receiptRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/receipts/{receipt}", name: "receipt", scope: full, about: "get the receipt for a change as a c2sp.org/tlog-proof file, which `dmalloc verify` can check offline. To obtain a receipt id, send the change with the header Receipt: yes and read the Receipt header of the response",
+		{method: "GET", path: "/v1/receipts/{receipt}", name: "receipt", scope: full, role: message.ReadOnly, about: "get the receipt for a change as a c2sp.org/tlog-proof file, which `dmalloc verify` can check offline. To obtain a receipt id, send the change with the header Receipt: yes and read the Receipt header of the response",
 			status: http.StatusOK, kind: "text/plain; charset=utf-8", codes: []message.Code{message.Missing}, handle: handle(decodeReceiptID, getReceipt)},
-		{method: "GET", path: "/v1/keys", name: "keys", scope: full, about: "get the public keys that nodes use to sign receipts, as a file for `dmalloc verify --keys`",
+		{method: "GET", path: "/v1/keys", name: "keys", scope: full, role: message.ReadOnly, about: "get the public keys that nodes use to sign receipts, as a file for `dmalloc verify --keys`",
 			status: http.StatusOK, kind: "text/plain; charset=utf-8", codes: []message.Code{message.Unsupported}, handle: handleSimple(getKeys)},
 	}
 }

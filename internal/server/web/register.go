@@ -71,23 +71,25 @@ var registerCodes = []message.Code{message.NotWritten}
 
 func registerRoutes() []route {
 	return []route{
-		{method: "GET", path: "/read/{addr}", name: "readRegister", scope: full, about: "read a register's value and tag. A value that is not valid UTF-8 is returned in data, encoded as base64",
+		{method: "GET", path: "/read/{addr}", name: "readRegister", scope: full, role: message.ReadOnly, about: "read a register's value and tag. A value that is not valid UTF-8 is returned in data, encoded as base64",
 			status: http.StatusOK, codes: registerCodes, handle: handle(decodeRegister, readRegister)},
-		{method: "POST", path: "/write", name: "writeRegister", scope: full, keyed: true, catalog: true, about: "write a register (linearizable)", most: maxWrite,
-			body:   []field{{"addr", word, must, "the register's number"}, {"value", text, may, "the value as UTF-8 text, up to 1 MiB"}, {"data", coded, may, "the value as base64; use this instead of value for binary data"}},
+		{method: "POST", path: "/write", name: "writeRegister", scope: full, role: message.ReadWrite, keyed: true, catalog: true, registerKey: true, about: "write a register (linearizable)", most: maxWrite,
+			body: []field{{name: "addr", kind: word, must: true, about: "the register's number"},
+				{name: "value", kind: text, example: `"text"`, about: "the value as UTF-8 text, up to 1 MiB"},
+				{name: "data", kind: coded, about: "the value as base64; use this instead of value for binary data"}},
 			status: http.StatusOK, handle: handle(decodeWrite, writeRegister)},
-		{method: "GET", path: "/registers/{addr}", name: "storedRegister", scope: full, about: "show this node's local copy of a register",
+		{method: "GET", path: "/registers/{addr}", name: "storedRegister", scope: full, role: message.ReadOnly, about: "show this node's local copy of a register",
 			status: http.StatusOK, codes: registerCodes, handle: handle(decodeRegister, storedRegister)},
-		{method: "GET", path: "/v1/registers", name: "listRegisters", scope: full, about: "list the registers stored on one node in numerical order, one page at a time",
+		{method: "GET", path: "/v1/registers", name: "listRegisters", scope: full, role: message.ReadOnly, about: "list the registers stored on one node in numerical order, one page at a time",
 			query:  []param{{"from", "the register number to start from"}, {"limit", "the maximum number of results, from 1 to 1000 (default 100)"}, {"node", "the node whose registers to list (default: the node that receives the request)"}},
 			status: http.StatusOK, codes: []message.Code{message.NoSuchNode}, handle: handle(decodeList, listRegisters)},
-		{method: "GET", path: "/v1/registers/{addr}/place", name: "registerPlace", scope: full, about: "show which nodes store a register",
+		{method: "GET", path: "/v1/registers/{addr}/place", name: "registerPlace", scope: full, role: message.ReadOnly, about: "show which nodes store a register",
 			status: http.StatusOK, handle: handle(decodeRegister, getPlacement)},
-		{method: "GET", path: "/v1/register-members", name: "registerMembers", scope: full, about: "list the nodes that store registers",
+		{method: "GET", path: "/v1/register-members", name: "registerMembers", scope: full, role: message.ReadOnly, about: "list the nodes that store registers",
 			status: http.StatusOK, handle: handleSimple(getMembers)},
-		{method: "PUT", path: "/v1/register-members", name: "spreadRegisters", scope: full, keyed: true, catalog: true, about: "move all registers to exactly these nodes, and wait until the move is complete",
-			body:   []field{{"nodes", nodeIDs, must, "the nodes that should store the registers"}},
-			status: http.StatusOK, codes: []message.Code{message.NoSuchNode}, patience: spreadTime, handle: handle(decodeMembers, setMembers)},
+		{method: "PUT", path: "/v1/register-members", name: "spreadRegisters", scope: full, role: message.Admin, keyed: true, catalog: true, about: "move all registers to exactly these nodes, and wait until the move is complete",
+			body:        []field{{name: "nodes", kind: nodeIDs, must: true, about: "the nodes that should store the registers"}},
+			requestName: "SetRegisterMembersRequest", status: http.StatusOK, codes: []message.Code{message.NoSuchNode}, patience: spreadTime, handle: handle(decodeMembers, setMembers)},
 	}
 }
 
@@ -163,7 +165,7 @@ func writeRegister(ctx context.Context, _ *call, h Heap, in client.Register) (ta
 }
 
 func storedRegister(ctx context.Context, c *call, h Heap, address uint64) (register, error) {
-	got, err := h.RegisterAt(ctx, c.s.cfg.Node, address)
+	got, err := h.RegisterAt(ctx, c.config().Node, address)
 	if err == nil {
 		return c.register(got)
 	}
@@ -181,7 +183,7 @@ func (c *call) absence(place client.RegisterPlace) string {
 	slices.Sort(keepers)
 	keepers = slices.Compact(keepers)
 	why := "it is not a replica; the replicas are on"
-	if slices.Contains(keepers, c.s.cfg.Node) {
+	if slices.Contains(keepers, c.config().Node) {
 		why = "it is a replica, but has not received a value; the replicas are on"
 	}
 	words := make([]string, len(keepers))
@@ -189,7 +191,7 @@ func (c *call) absence(place client.RegisterPlace) string {
 		words[i] = n.String()
 	}
 	return fmt.Sprintf("node %s does not store register %d: %s nodes %s; GET /read/%d reads from a quorum of them",
-		c.s.cfg.Node, place.Address, why, strings.Join(words, ", "), place.Address)
+		c.config().Node, place.Address, why, strings.Join(words, ", "), place.Address)
 }
 
 type listRequest struct {
@@ -199,7 +201,7 @@ type listRequest struct {
 
 func decodeList(d *decoder) listRequest {
 	limit := d.queryNumber("limit", defaultPage, 1, maxPage)
-	node := d.queryNumber("node", uint64(d.s.cfg.Node), 0, message.MaxNodes-1)
+	node := d.queryNumber("node", uint64(d.config().Node), 0, message.MaxNodes-1)
 	from, err := message.ParseAddr(cmp.Or(d.query.Get("from"), "0"))
 	d.check(err)
 	return listRequest{message.NodeID(node), uint64(from), limit}

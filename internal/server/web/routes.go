@@ -10,57 +10,70 @@ import (
 	"dmalloc/message"
 )
 
-// route is one thing that can be asked. Dispatch, the index, /openapi.json and the metrics read it here (WEB4).
+// route describes one operation. Dispatch, access control, the index, /openapi.json and the metrics all derive from it (WEB4).
 type route struct {
-	method    string // GET serves HEAD too
-	path      string // with {addr}, {id} and {name} for one segment each
-	name      string // the operation's id
-	scope     scope  // who may use it
-	about     string
-	query     []param
-	body      []field // a JSON object of these
-	bytes     bool    // the body is bytes
-	most      int64   // of the body, if not what Limits say
-	status    int     // of success
-	kind      string  // content type of success; "" is JSON
-	answer    any     // a value of the type that success answers; nil is no body, or what kind says
-	codes     []message.Code
-	keyed     bool          // takes an Idempotency-Key
-	catalog   bool          // the directory remembers its key, which needs format 6
-	unkeyed   string        // why not, for a method other than GET
-	provable  bool          // its change can have a receipt, as can every change of what is versioned
-	ranged    bool          // of its bytes, a part can be asked for with Range, or sent with Content-Range
-	versioned bool          // what it is about has an ETag, and heeds If-Match and If-None-Match
-	patience  time.Duration // what it gives the heap unless ?timeout= says otherwise; 0 is 5 s
-	always    bool          // also while too many requests are under way
-	streams   bool          // it goes on for long, and has a bound of its own
-	handle    handler
+	method string // GET serves HEAD too
+	path   string // a placeholder such as {id} matches one segment
+	name   string // the OpenAPI operation ID
+	about  string
+	scope  scope          // which tokens may use it (WEB9)
+	role   message.Access // the role that it needs, if it needs a token (WEB13)
+	handle handler
 
-	segments []string // of path
+	query       []param
+	rejects     map[string]error // specific errors for parameters that it does not take
+	body        []field          // the fields of a JSON body
+	bytes       bool             // the body is raw bytes
+	most        int64            // the body's limit in bytes; 0 means the one in Limits
+	requestName string           // the body's schema name; by default, the fields of acquireLock are an AcquireLockRequest
+
+	status       int            // of success
+	kind         string         // the content type of success; "" means JSON
+	answer       any            // a value of the response's type; by default, the output of a typed handler
+	responseName string         // the schema name of a JSON response that is written as raw bytes
+	events       *streamSchema  // the server-sent events that it can respond with
+	codes        []message.Code // its errors, besides those of every route
+
+	keyed       bool   // it takes an Idempotency-Key
+	catalog     bool   // the directory stores the key, which needs format 6
+	registerKey bool   // the key belongs to a register write; see Heap.CanRemember
+	unkeyed     string // why it takes no key, for a method other than GET
+	checkWith   string // the request that shows whether it was applied, if a retry without a key could apply it twice
+
+	provable   bool          // its change can have a receipt, as can every change of a versioned resource
+	ranged     bool          // it supports Range or Content-Range
+	versioned  bool          // the resource has an ETag, and the route evaluates If-Match and If-None-Match
+	patience   time.Duration // the default for ?timeout=; 0 means 5 s
+	always     bool          // it is exempt from the limit on open requests
+	streams    bool          // it counts as an open request only while its body arrives
+	maxStreams int64         // a separate limit for its streams; 0 means that they share Limits.Streams
+
+	segments   []string             // of the path
+	pathParams map[string]pathParam // of its feature
+	streamPool *pool                // nil without a separate limit
 }
 
 // param is a parameter of the query.
 type param struct{ name, about string }
 
-// routes joins the rows of all features, in the order of the index and of /openapi.json. Each feature keeps its rows in
-// its own file. It is a function, because the index walks the table that holds it.
-func routes() []route {
-	all := slices.Concat(
-		allocationRoutes(), memoryRoutes(), transactionRoutes(), batchRoutes(), nameRoutes(), snapshotRoutes(), leaseRoutes(),
-		registerRoutes(), documentRoutes(), documentWatchRoutes(), documentToolRoutes(), pagerRoutes(),
-		tableRoutes(), transferRoutes(), lockRoutes(), receiptRoutes(), jobRoutes(),
-		statusRoutes(), memberRoutes(), controlRoutes(), faultRoutes(), monkeyRoutes(),
-		companyRoutes(), recoveryRoutes(), masterRoutes(), historyRoutes(),
-		pageRoutes(), originRoutes(), serverRoutes(),
-	)
-	for i := range all {
-		if all[i].answer == nil {
-			all[i].answer = all[i].handle.response
+// routesOf joins the routes of features, and fills in their derived fields.
+func routesOf(features []feature) (all []route) {
+	for _, f := range features {
+		for _, rt := range f.routes {
+			rt.segments, rt.pathParams = strings.Split(rt.path, "/"), f.pathParams
+			if rt.answer == nil {
+				rt.answer = rt.handle.response
+			}
+			if rt.maxStreams > 0 {
+				rt.streamPool = newPool(rt.maxStreams, 0)
+			}
+			all = append(all, rt)
 		}
-		all[i].segments = strings.Split(all[i].path, "/")
 	}
 	return all
 }
+
+func routes() []route { return routesOf(newFeatures()) }
 
 func (rt *route) variable(segment string) bool { return strings.HasPrefix(segment, "{") }
 
@@ -82,6 +95,10 @@ func (rt *route) match(segments []string) (vars []string, ok bool) {
 
 // longest is what ?timeout= may ask for.
 func (rt *route) longest() time.Duration { return max(maxTimeout, rt.patience) }
+
+func (rt *route) takes(parameter string) bool {
+	return slices.ContainsFunc(rt.query, func(p param) bool { return p.name == parameter })
+}
 
 func (rt *route) parameters() string {
 	names := "timeout"

@@ -34,7 +34,7 @@ func documentRows(s *Server) {
 	s.routes = append([]route{
 		{method: "GET", path: "/v1/documents/{ns}/{id}", scope: reader, handle: done},
 		{method: "PUT", path: "/v1/documents/{ns}/{id}", scope: editor, handle: done},
-		{method: "POST", path: "/v1/some", scope: bearer, body: []field{{"ns", text, must, "a namespace"}}, handle: handleRaw(func(c *call) error {
+		{method: "POST", path: "/v1/some", scope: bearer, body: []field{{name: "ns", kind: text, must: true, about: "a namespace"}}, handle: handleRaw(func(c *call) error {
 			if err := c.mayRead("todo"); err != nil {
 				return err
 			}

@@ -123,22 +123,16 @@ func (s *Server) run(c *call) (err error) {
 		}
 		s.stats.panics.Inc()
 		err = fmt.Errorf("panic: %v", cause)
-		s.report(err, debug.Stack())
+		s.cfg.Report(err, debug.Stack())
 	}()
 	before := s.cfg.Heap.InDoubt()
 	if err = c.doubted(before, c.route.handle.serve(c)); message.CodeOf(err) == message.Internal {
 		var known *failure
 		if !errors.As(err, &known) && c.r.Context().Err() == nil && !errors.Is(err, context.DeadlineExceeded) {
-			s.report(err, nil)
+			s.cfg.Report(err, nil)
 		}
 	}
 	return err
-}
-
-func (s *Server) report(err error, stack []byte) {
-	if s.cfg.Report != nil {
-		s.cfg.Report(err, stack)
-	}
 }
 
 // fail writes the answer to a request that did not succeed.

@@ -73,7 +73,7 @@ func (c *call) saveSnapshot() error {
 	if err := c.reserve(message.MaxData); err != nil {
 		return err
 	}
-	_, err = c.s.cfg.Heap.SaveSnapshot(ctx, fileWriter{c, id}, id, since, nil)
+	_, err = heapOf[Heap](c).SaveSnapshot(ctx, fileWriter{c, id}, id, since, nil)
 	return err
 }
 
@@ -116,7 +116,7 @@ func (c *call) loadSnapshot() error {
 	if err != nil {
 		return err
 	}
-	heap, err := c.heap()
+	heap, err := bind[Heap](c)
 	if err != nil {
 		return err
 	}

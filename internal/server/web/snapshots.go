@@ -55,28 +55,29 @@ var snapshotCodes = []message.Code{message.Missing, message.OutOfMemory, message
 
 func snapshotRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/snapshots", name: "listSnapshots", scope: full, about: "list the heap snapshots, oldest first, with the number of copies of each",
+		{method: "GET", path: "/v1/snapshots", name: "listSnapshots", scope: full, role: message.ReadOnly, about: "list the heap snapshots, oldest first, with the number of copies of each",
 			status: http.StatusOK, handle: handleSimple(listSnapshots)},
-		{method: "POST", path: "/v1/snapshots", name: "snap", scope: full, keyed: true, catalog: true, about: "take a point-in-time snapshot of the whole heap",
-			body:   []field{{"note", text, may, "a description, up to 200 bytes"}},
-			status: http.StatusCreated, codes: snapshotCodes[1:], patience: snapTime, handle: handle(decodeNote, takeSnapshot)},
-		{method: "PUT", path: "/v1/snapshot-schedule", name: "scheduleSnapshots", scope: full, keyed: true, catalog: true, about: "schedule automatic snapshots; the oldest automatic snapshots are deleted",
-			body: []field{{"every_ms", count, must, "the interval between snapshots in milliseconds; 0 disables the schedule"}, {"keep", count, must, "the number of automatic snapshots to keep"},
-				{"to", text, may, "an absolute path: every node also writes the snapshots as files into this directory on its own host"}},
+		{method: "POST", path: "/v1/snapshots", name: "snap", scope: full, role: message.Admin, keyed: true, catalog: true, about: "take a point-in-time snapshot of the whole heap",
+			body:        []field{{name: "note", kind: text, example: `"before the upgrade"`, about: "a description, up to 200 bytes"}},
+			requestName: "CreateSnapshotRequest", status: http.StatusCreated, codes: snapshotCodes[1:], patience: snapTime, handle: handle(decodeNote, takeSnapshot)},
+		{method: "PUT", path: "/v1/snapshot-schedule", name: "scheduleSnapshots", scope: full, role: message.Admin, keyed: true, catalog: true, about: "schedule automatic snapshots; the oldest automatic snapshots are deleted",
+			body: []field{{name: "every_ms", kind: count, must: true, example: "3600000", about: "the interval between snapshots in milliseconds; 0 disables the schedule"},
+				{name: "keep", kind: count, must: true, example: "24", about: "the number of automatic snapshots to keep"},
+				{name: "to", kind: text, about: "an absolute path: every node also writes the snapshots as files into this directory on its own host"}},
 			status: http.StatusOK, codes: []message.Code{message.Unsupported}, handle: handle(decodeSchedule, setSchedule)},
-		{method: "GET", path: "/v1/snapshots/{id}", name: "getSnapshot", scope: full, about: "show one snapshot",
+		{method: "GET", path: "/v1/snapshots/{id}", name: "getSnapshot", scope: full, role: message.ReadOnly, about: "show one snapshot",
 			status: http.StatusOK, codes: snapshotCodes[:1], handle: handleSimple(getSnapshot)},
-		{method: "DELETE", path: "/v1/snapshots/{id}", name: "dropSnapshot", scope: full, keyed: true, catalog: true, about: "delete a snapshot",
+		{method: "DELETE", path: "/v1/snapshots/{id}", name: "dropSnapshot", scope: full, role: message.Admin, keyed: true, catalog: true, about: "delete a snapshot",
 			status: http.StatusNoContent, codes: snapshotCodes[:1], handle: handleAction(dropSnapshot)},
-		{method: "GET", path: "/v1/snapshots/{id}/memory/{addr}", name: "readSnapshot", scope: full, about: "read bytes from a snapshot. With a Range header, the response is 206 and contains only that range", ranged: true,
+		{method: "GET", path: "/v1/snapshots/{id}/memory/{addr}", name: "readSnapshot", scope: full, role: message.ReadOnly, about: "read bytes from a snapshot. With a Range header, the response is 206 and contains only that range", ranged: true,
 			query:  []param{{"size", "the number of bytes, such as 100, 4k or 1MiB (default: to the end of the allocation)"}},
 			status: http.StatusOK, kind: "application/octet-stream", codes: []message.Code{message.Missing, message.NotAllocated, message.OutOfBounds}, patience: snapTime, handle: handleRaw((*call).readSnapshot)},
-		{method: "GET", path: "/v1/snapshots/{id}/file", name: "saveSnapshot", scope: full, about: "download a snapshot as a file that another cluster can load",
+		{method: "GET", path: "/v1/snapshots/{id}/file", name: "saveSnapshot", scope: full, role: message.ReadOnly, about: "download a snapshot as a file that another cluster can load",
 			query:  []param{{"since", "create an incremental file that omits the data in this base snapshot; it can be loaded only by a cluster that has the base"}},
 			status: http.StatusOK, kind: "application/octet-stream", codes: snapshotCodes[:1], patience: fileTime, handle: handleRaw((*call).saveSnapshot)},
-		{method: "POST", path: "/v1/snapshots/file", name: "loadSnapshot", scope: full, keyed: true, catalog: true, about: "upload a snapshot file and add it to the cluster's snapshots", bytes: true, most: mostFile,
+		{method: "POST", path: "/v1/snapshots/file", name: "loadSnapshot", scope: full, role: message.Admin, keyed: true, catalog: true, about: "upload a snapshot file and add it to the cluster's snapshots", bytes: true, most: mostFile,
 			status: http.StatusCreated, answer: loadedSnapshot{}, codes: snapshotCodes, patience: fileTime, handle: handleRaw((*call).loadSnapshot)},
-		{method: "POST", path: "/v1/snapshots/{id}/restore", name: "restoreSnapshot", scope: full, keyed: true, catalog: true, about: "restore the whole heap from a snapshot. The current state is saved as a new snapshot first, so the restore can be undone",
+		{method: "POST", path: "/v1/snapshots/{id}/restore", name: "restoreSnapshot", scope: full, role: message.Admin, keyed: true, catalog: true, about: "restore the whole heap from a snapshot. The current state is saved as a new snapshot first, so the restore can be undone",
 			status: http.StatusOK, codes: snapshotCodes, patience: snapTime, handle: handle(noBody, restore)},
 	}
 }
@@ -108,7 +109,7 @@ func takeSnapshot(ctx context.Context, _ *call, h Heap, note string) (snapped, e
 // snapshotID is the id of the snapshot that the path names: by its first digits, or as the newest.
 func (c *call) snapshotID(ctx context.Context) (string, error) {
 	return pin(ctx, c, "snapshot", func() (string, error) {
-		x, err := c.s.cfg.Heap.FindSnapshot(ctx, c.vars[0])
+		x, err := heapOf[Heap](c).FindSnapshot(ctx, c.vars[0])
 		return x.ID, err
 	})
 }
@@ -170,7 +171,7 @@ func (c *call) pastAt(ctx context.Context) (p *client.Past, a message.Addr, err 
 	if err != nil {
 		return nil, 0, err
 	}
-	if p, err = c.s.cfg.Heap.Past(ctx, id); err != nil {
+	if p, err = heapOf[Heap](c).Past(ctx, id); err != nil {
 		return nil, 0, err
 	}
 	if a, err = p.Named(c.vars[1]); a != 0 || err != nil {

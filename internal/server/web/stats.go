@@ -33,11 +33,15 @@ type series struct {
 	time  *metrics.PrometheusHistogram // nil without a route
 }
 
-func newStats(routes []route, g *gate, p *pictures, d *streams) *stats {
+func newStats(routes []route, g *gate, features []feature, d *streams) *stats {
 	s := &stats{set: metrics.NewSet(), times: map[string]*metrics.PrometheusHistogram{}}
 	s.panics = s.set.NewCounter("dmalloc_http_panics_total")
 	s.set.NewGauge("dmalloc_http_requests_open", func() float64 { return float64(g.open()) })
-	s.set.NewGauge("dmalloc_http_picture_viewers", func() float64 { return float64(p.open()) })
+	for _, f := range features {
+		for name, value := range f.gauges {
+			s.set.NewGauge(name, value)
+		}
+	}
 	s.set.NewGauge("dmalloc_http_document_streams", func() float64 { return float64(d.count()) })
 	bounds := metrics.ExponentialBuckets(0.0001, 4, 10) // 0.1 ms to 26 s
 	for i := range routes {

@@ -2,22 +2,20 @@ package web
 
 import (
 	"bytes"
-	"context"
-	"encoding/json"
-	"fmt"
 	"net/http"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"dmalloc/internal/sys/wait"
-	"dmalloc/message"
 )
 
 const (
-	eventStream = "text/event-stream"
-	watchTime   = 24 * time.Hour   // the most that ?timeout= may give a stream; without it a stream has no end
-	keepAlive   = 10 * time.Second // of silence, after which a comment shows that the stream lives
+	watchParameter = "watch" // watch=true turns a route that has this parameter into a stream
+	eventStream    = "text/event-stream"
+	watchTime      = 24 * time.Hour   // the most that ?timeout= may give a stream; without it a stream has no end
+	keepAlive      = 10 * time.Second // of silence, after which a comment shows that the stream lives
 )
 
 // stream sends server-sent events as an answer. Each write has the deadline of WEB2, so a reader that takes nothing is cut off.
@@ -98,73 +96,48 @@ func (s *stream) keepAlive(position func() string) error {
 
 func (s *stream) end() { s.quiet.Stop() }
 
-// event is an event as it travels. JSON of package json has no line breaks.
-func event(kind string, id uint64, data []byte) []byte {
-	b := bytes.NewBuffer(make([]byte, 0, len(data)+64))
-	fmt.Fprintf(b, "event: %s\nid: %d\ndata: ", kind, id)
-	b.Write(data)
-	b.WriteString("\n\n")
-	return b.Bytes()
+// writeEvent writes an event and reports whether the stream goes on. If the node has no memory for another large event, the stream
+// ends: waiting would hold that memory too, and the client resumes from its last id.
+func (c *call) writeEvent(s *stream, kind, id string, text []byte) (open bool, err error) {
+	if len(text) > smallEvent {
+		release, ok := c.s.watches.holdEvent(c.request.caller, text)
+		if !ok {
+			return false, s.send([]byte(": busy, this node is buffering too many large events for slow readers; reconnect\n\n"))
+		}
+		defer release()
+	}
+	err = s.write(kind, id, text)
+	return err == nil, err
 }
 
-// watchPicture sends the whole picture first, and then its changes. A viewer that has missed more changes than are kept gets
-// the whole picture again.
-func (c *call) watchPicture() error {
-	if c.r.Method == http.MethodHead {
-		c.answer.Header().Set("Content-Type", eventStream)
-		c.answer.WriteHeader(http.StatusOK)
-		return nil
+// write writes an event without flushing it. Streams share text, so a long one is not copied.
+func (s *stream) write(kind, id string, text []byte) error {
+	b := eventBuffers.Get().(*bytes.Buffer)
+	defer eventBuffers.Put(b)
+	b.Reset()
+	b.WriteString("event: ")
+	b.WriteString(kind)
+	if id != "" {
+		b.WriteString("\nid: ")
+		b.WriteString(id)
 	}
-	if !c.becomeStream(c.s.viewers) {
-		return message.Errorf(message.Busy, "this node has reached its limit of %d cluster view streams; try another node, or poll GET /v1/picture", mostViewers)
-	}
-	ctx := c.r.Context()
-	if c.query.Get("timeout") != "" {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, c.timeout)
-		defer cancel()
-	}
-	w, err := c.s.pictures.join()
-	if err != nil {
-		return err
-	}
-	defer c.s.pictures.leave(w)
-	s, err := c.events(nil)
-	if err != nil {
-		return err
-	}
-	defer s.end()
-	var seen uint64
-	for {
-		events, id, next, err := w.since(seen)
-		if err != nil {
+	b.WriteString("\ndata: ")
+	if len(text) > smallEvent {
+		if err := s.put(b.Bytes()); err != nil {
 			return err
 		}
-		if len(events) > 0 {
-			if err := s.send(events...); err != nil {
-				return err
-			}
-			seen = id
+		if err := s.put(text); err != nil {
+			return err
 		}
-		select {
-		case <-next:
-		case <-s.alarm:
-			if err := s.keepAlive(nil); err != nil {
-				return err
-			}
-		case <-w.ctx.Done():
-			return nil // the client connects again, here or to another node
-		case <-ctx.Done():
-			return nil
-		}
+		b.Reset()
+	} else {
+		b.Write(text)
 	}
+	b.WriteString("\n\n")
+	return s.put(b.Bytes())
 }
 
-// encode makes an event of a value.
-func encode(kind string, id uint64, v any) ([]byte, error) {
-	b, err := json.Marshal(v)
-	if err != nil {
-		return nil, fmt.Errorf("encode the cluster view: %w", err)
-	}
-	return event(kind, id, b), nil
-}
+// smallEvent is up to how many bytes an event is copied to be written at once.
+const smallEvent = 4 << 10
+
+var eventBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}

@@ -218,7 +218,7 @@ func TestCloseEndsStreams(t *testing.T) {
 	s, _ := newServer(t, nil)
 	ended := make(chan int)
 	go func() { ended <- ask(s, "GET", "/v1/picture/watch", "").Code }()
-	for s.pictures.open() == 0 {
+	for !strings.Contains(ask(s, "GET", "/metrics", "").Body.String(), "dmalloc_http_picture_viewers 1\n") {
 		time.Sleep(time.Millisecond)
 	}
 	if err := s.Close(t.Context()); err != nil {

@@ -47,25 +47,26 @@ var valueCodes = []message.Code{message.Missing, message.Conflict, message.OutOf
 
 func tableRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/tables", name: "listTables", scope: full, about: "list the key-value tables",
+		{method: "GET", path: "/v1/tables", name: "listTables", scope: full, role: message.ReadOnly, about: "list the key-value tables",
 			status: http.StatusOK, handle: handleSimple(listTables)},
-		{method: "PUT", path: "/v1/tables/{name}", name: "makeTable", scope: full, keyed: true, catalog: true, about: "create a table, or extend its value type with optional fields",
-			body:   []field{{"keys", text, must, "the key type: text, int, bytes, several columns such as name:text,revision:int, or content (the SHA-256 of the value)"}, {"type", anything, must, "the value type, such as {\"balance\":\"int\",\"note\":\"text?\"}"}},
-			status: http.StatusOK, codes: []message.Code{message.Taken, message.Missing, message.OutOfMemory, message.Unsupported}, handle: handle(decodeTable, makeTable)},
-		{method: "GET", path: "/v1/tables/{name}", name: "listKeys", scope: full, about: "list the keys of a table in order, one page at a time, count them, or watch them",
+		{method: "PUT", path: "/v1/tables/{name}", name: "makeTable", scope: full, role: message.ReadWrite, keyed: true, catalog: true, about: "create a table, or extend its value type with optional fields",
+			body: []field{{name: "keys", kind: text, must: true, example: `"text"`, about: "the key type: text, int, bytes, several columns such as name:text,revision:int, or content (the SHA-256 of the value)"},
+				{name: "type", kind: anything, must: true, example: `"any"`, about: "the value type, such as {\"balance\":\"int\",\"note\":\"text?\"}"}},
+			requestName: "CreateTableRequest", status: http.StatusOK, codes: []message.Code{message.Taken, message.Missing, message.OutOfMemory, message.Unsupported}, handle: handle(decodeTable, makeTable)},
+		{method: "GET", path: "/v1/tables/{name}", name: "listKeys", scope: full, role: message.ReadOnly, about: "list the keys of a table in order, one page at a time, count them, or watch them",
 			query:  listParams(),
-			status: http.StatusOK, answer: tablePage{}, codes: tableCodes, handle: handleRaw((*call).listOrWatchKeys)},
+			status: http.StatusOK, answer: tablePage{}, codes: tableCodes, events: &tableStreamSchema, handle: handleRaw((*call).listOrWatchKeys)},
 		removePrefixRoute(),
-		{method: "POST", path: "/v1/tables/{name}", name: "putContent", scope: full, keyed: true, about: "store a value in a content-addressed table and return its key. The body is raw bytes if the table's value type is bytes, and JSON otherwise", bytes: true,
-			status: http.StatusCreated, answer: client.TableRow{}, codes: valueCodes, patience: fileTime, handle: handleRaw((*call).putValue)},
-		{method: "DELETE", path: "/v1/tables/{name}", name: "dropTable", scope: full, keyed: true, catalog: true, about: "delete a table and all its keys",
-			status: http.StatusNoContent, codes: tableCodes[:1], patience: maxTimeout, handle: handleAction(dropTable)},
-		{method: "GET", path: "/v1/tables/{name}/{key}", name: "getValue", scope: full, about: "read a value: raw bytes if the table's value type is bytes, and JSON otherwise. The ETag is the value's version. If the key expires, the Ms-Left header has the milliseconds that are left", versioned: true,
-			status: http.StatusOK, kind: "*/*", codes: valueCodes[:2], patience: fileTime, handle: handleRaw((*call).getValue)},
-		{method: "PUT", path: "/v1/tables/{name}/{key}", name: "putValue", scope: full, keyed: true, about: "set a key to the value in the body. With If-Match, the key must still have that version; with If-None-Match: *, it must not exist", versioned: true, bytes: true,
-			query:  []param{{"ttl", ttlAbout}},
-			status: http.StatusOK, answer: client.TableRow{}, codes: append([]message.Code{message.Unsupported}, valueCodes...), handle: handleRaw((*call).putValue)},
-		{method: "DELETE", path: "/v1/tables/{name}/{key}", name: "removeKey", scope: full, keyed: true, about: "delete a key. With If-Match, the key must still have that version", versioned: true,
+		{method: "POST", path: "/v1/tables/{name}", name: "putContent", scope: full, role: message.ReadWrite, keyed: true, about: "store a value in a content-addressed table and return its key. The body is raw bytes if the table's value type is bytes, and JSON otherwise", bytes: true,
+			requestName: "JSONValue", status: http.StatusCreated, answer: client.TableRow{}, codes: valueCodes, patience: fileTime, handle: handleRaw((*call).putValue)},
+		{method: "DELETE", path: "/v1/tables/{name}", name: "dropTable", scope: full, role: message.ReadWrite, keyed: true, catalog: true, about: "delete a table and all its keys",
+			rejects: map[string]error{"prefix": errDropWithPrefix}, status: http.StatusNoContent, codes: tableCodes[:1], patience: maxTimeout, handle: handleAction(dropTable)},
+		{method: "GET", path: "/v1/tables/{name}/{key}", name: "getValue", scope: full, role: message.ReadOnly, about: "read a value: raw bytes if the table's value type is bytes, and JSON otherwise. The ETag is the value's version. If the key expires, the Ms-Left header has the milliseconds that are left", versioned: true,
+			status: http.StatusOK, kind: "*/*", codes: valueCodes[:2], patience: fileTime, responseName: "JSONValue", handle: handleRaw((*call).getValue)},
+		{method: "PUT", path: "/v1/tables/{name}/{key}", name: "putValue", scope: full, role: message.ReadWrite, keyed: true, about: "set a key to the value in the body. With If-Match, the key must still have that version; with If-None-Match: *, it must not exist", versioned: true, bytes: true,
+			query:       []param{{"ttl", ttlAbout}},
+			requestName: "JSONValue", status: http.StatusOK, answer: client.TableRow{}, codes: append([]message.Code{message.Unsupported}, valueCodes...), handle: handleRaw((*call).putValue)},
+		{method: "DELETE", path: "/v1/tables/{name}/{key}", name: "removeKey", scope: full, role: message.ReadWrite, keyed: true, about: "delete a key. With If-Match, the key must still have that version", versioned: true,
 			status: http.StatusNoContent, codes: valueCodes[:2], handle: handle(decodeRemove, removeKey)},
 	}
 }
@@ -123,7 +124,7 @@ func (c *call) sendValue() (need int, err error) {
 	var row client.TableRow
 	var refused error
 	send := true
-	_, err = c.s.cfg.Heap.TableSend(ctx, c.vars[0], c.vars[1], func(found client.TableRow) {
+	_, err = heapOf[Heap](c).TableSend(ctx, c.vars[0], c.vars[1], func(found client.TableRow) {
 		if row = found; row.LeftMS != 0 {
 			c.answer.Header().Set(timeLeftHeader, strconv.FormatUint(row.LeftMS, 10))
 		}
@@ -169,7 +170,7 @@ func (c *call) changeValue(ctx context.Context, apply func(when uint64) error) e
 		versionOf: versionOfTag,
 		read: func() (r resource, err error) {
 			skip := writerFunc(func([]byte) (int, error) { return 0, errSkipValue })
-			_, err = c.s.cfg.Heap.TableSend(ctx, c.vars[0], c.vars[1], func(row client.TableRow) { r = valueResource(row) }, skip)
+			_, err = heapOf[Heap](c).TableSend(ctx, c.vars[0], c.vars[1], func(row client.TableRow) { r = valueResource(row) }, skip)
 			if errors.Is(err, errSkipValue) {
 				err = nil
 			}
@@ -196,7 +197,7 @@ func (c *call) putValue() error {
 		}
 		arguments = append(arguments, ttl)
 	}
-	heap, err := c.heap(arguments...)
+	heap, err := bind[Heap](c, arguments...)
 	if err != nil {
 		return err
 	}

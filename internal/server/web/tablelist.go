@@ -42,9 +42,9 @@ func listParams() []param {
 
 // removePrefixRoute is not a parameter of DELETE /v1/tables/{name}, because forgetting the parameter would delete the table.
 func removePrefixRoute() route {
-	return route{method: "POST", path: "/v1/tables/{name}/remove", name: "removePrefix", scope: full, keyed: true, catalog: true,
+	return route{method: "POST", path: "/v1/tables/{name}/remove", name: "removePrefix", scope: full, role: message.ReadWrite, keyed: true, catalog: true,
 		about:  "delete the keys that begin with a prefix, which must not be empty. It is not atomic: after a failure, send the request again",
-		body:   []field{{"prefix", text, must, prefixAbout}},
+		body:   []field{{name: "prefix", kind: text, must: true, about: prefixAbout}},
 		status: http.StatusOK, codes: tableCodes, patience: maxTimeout, handle: handle(decodePrefix, removePrefix)}
 }
 
@@ -90,12 +90,12 @@ func (c *call) listKeys() error {
 func (c *call) sendKeys(q client.TableQuery) (need int, err error) {
 	ctx, cancel := c.context()
 	defer cancel()
-	rows, next, err := c.s.cfg.Heap.TableScan(ctx, c.vars[0], q)
+	rows, next, err := heapOf[Heap](c).TableScan(ctx, c.vars[0], q)
 	if err != nil {
 		return 0, err
 	}
 	for i, row := range rows {
-		if i > 0 && need+len(row.Value) > c.s.cfg.Limits.Transfers<<20/8 { // one page must leave memory for other requests
+		if i > 0 && need+len(row.Value) > c.config().Limits.Transfers<<20/8 { // one page must leave memory for other requests
 			rows, next = rows[:i], row.Key
 			break
 		}
@@ -110,7 +110,7 @@ func (c *call) sendKeys(q client.TableQuery) (need int, err error) {
 func (c *call) countKeys(prefix string) error {
 	ctx, cancel := c.context()
 	defer cancel()
-	n, err := c.s.cfg.Heap.TableCount(ctx, c.vars[0], prefix)
+	n, err := heapOf[Heap](c).TableCount(ctx, c.vars[0], prefix)
 	if err != nil {
 		return err
 	}

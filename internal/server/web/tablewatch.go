@@ -23,7 +23,7 @@ type TableWatch interface {
 }
 
 var (
-	watchParam = param{"watch", "if true, stream the keys and then their changes as server-sent events: reset, a put for each key, ready, and then put, remove and expire. " +
+	watchParam = param{watchParameter, "if true, stream the keys and then their changes as server-sent events: reset, a put for each key, ready, and then put, remove and expire. " +
 		"Send the last event id as Last-Event-ID to resume at any node. If timeout is set, the stream ends after that time"}
 	watchKeyParam = param{"key", "with watch=true, the single key to watch"}
 )
@@ -59,7 +59,7 @@ func (c *call) watchKeys(o client.WatchOptions) error {
 		return err
 	}
 	opening, cancel := context.WithTimeout(c.r.Context(), defaultTimeout)
-	w, err := c.s.cfg.Heap.WatchKeys(opening, c.vars[0], o)
+	w, err := heapOf[Heap](c).WatchKeys(opening, c.vars[0], o)
 	if cancel(); err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func (c *call) watchKeys(o client.WatchOptions) error {
 	}
 	ctx, cancel := context.WithCancel(c.r.Context())
 	defer cancel()
-	defer context.AfterFunc(c.s.streams.ctx, cancel)() // the client connects again, here or to another node
+	defer context.AfterFunc(c.stopping(), cancel)() // the client connects again, here or to another node
 	if c.query.Get("timeout") != "" {
 		defer time.AfterFunc(c.timeout, cancel).Stop()
 	}
@@ -93,7 +93,7 @@ func (c *call) watchKeys(o client.WatchOptions) error {
 		}
 		news, turn := w.News(), (<-chan time.Time)(nil)
 		if sent > 1 { // changes arrive faster than this stream sends them, so busy streams take turns
-			if d := c.s.streams.rest(time.Now()); d > 0 {
+			if d := c.rest(); d > 0 {
 				news, turn = nil, time.After(d)
 			}
 		}
@@ -142,3 +142,13 @@ func (c *call) sendKeyEvents(ctx context.Context, s *stream, w TableWatch) (sent
 	}
 	return sent, err == nil, err
 }
+
+var tableStreamSchema = streamSchema{"TableEvent", map[string]any{
+	client.WatchReset:  "EmptyEvent",
+	client.WatchReady:  "EmptyEvent",
+	client.WatchPut:    client.TableRow{},
+	client.WatchRemove: "KeyRemovedEvent",
+	client.WatchExpire: "KeyRemovedEvent",
+	client.WatchState:  "WatchStateEvent",
+	"error":            "Error",
+}}

@@ -16,39 +16,35 @@ import (
 const mostSteps = message.MaxItems
 
 var (
-	place   = field{"address", spot, must, "a heap address, an allocation name, or the \"as\" label of an earlier malloc; append +N for an offset of N bytes"}
-	bytesOf = []field{{"value", text, may, "the bytes as UTF-8 text"}, {"data", coded, may, "the bytes as base64; use this instead of value for binary data"}}
-	entry   = []field{{"table", text, must, "the name of a table"}, {"key", text, must, "the key in text form"}}
-	number  = field{"word", word, may, "a 64-bit little-endian integer; use this instead of value"}
-	version = field{"version", revision, may, "the expected version of the key, or 0 if the key must not exist"}
+	place   = field{name: "address", kind: spot, must: true, about: "a heap address, an allocation name, or the \"as\" label of an earlier malloc; append +N for an offset of N bytes"}
+	bytesOf = []field{{name: "value", kind: text, example: `"text"`, about: "the bytes as UTF-8 text"},
+		{name: "data", kind: coded, about: "the bytes as base64; use this instead of value for binary data"}}
+	entry = []field{{name: "table", kind: text, must: true, example: `"accounts"`, about: "the name of a table"},
+		{name: "key", kind: text, must: true, example: `"alice"`, about: "the key in text form"}}
+	number  = field{name: "word", kind: word, about: "a 64-bit little-endian integer; use this instead of value"}
+	version = field{name: "version", kind: revision, about: "the expected version of the key, or 0 if the key must not exist"}
 )
 
-// parts are the fields of the objects in a transaction or a batch, by the name of the field that holds them.
-var parts = map[string][]field{
-	"if": {{"address", spot, may, "the location of the bytes to compare: a heap address or an allocation name; append +N for an offset of N bytes"}, bytesOf[0], bytesOf[1], number,
-		{"table", text, may, "the table of the key to check; use this with key and version instead of address"}, {"key", text, may, "the key in text form"}, version, lockCondition[0], lockCondition[1]},
-	"do": {
-		{"write", inner, may, "write bytes"},
-		{"add", inner, may, "add to a 64-bit little-endian integer. The address must be a multiple of 8"},
-		{"malloc", inner, may, "allocate zero-filled memory within one company"},
-		{"free", inner, may, "free the allocation that starts at an address"},
-		{"put", inner, may, "set a key in a table"},
-		{"remove", inner, may, "delete a key from a table"},
-	},
-	"write":  {place, bytesOf[0], bytesOf[1]},
-	"add":    {place, {"delta", delta, must, "the number to add; it may be negative"}},
-	"malloc": {{"size", count, must, "the number of bytes, at least 1"}, {"as", text, may, "a label that later changes can use in place of the address"}},
-	"free":   {place},
-	"put":    {entry[0], entry[1], {"value", anything, must, "the new value"}, {"ttl", text, may, ttlAbout}},
-	"remove": entry,
+var conditionObject = &fieldSet{name: "TransactionCondition", fields: []field{{name: "address", kind: spot, example: sampleAddress, about: "the location of the bytes to compare: a heap address or an allocation name; append +N for an offset of N bytes"}, bytesOf[0], bytesOf[1], number,
+	{name: "table", kind: text, about: "the table of the key to check; use this with key and version instead of address"},
+	{name: "key", kind: text, about: "the key in text form"}, version, lockCondition[0], lockCondition[1]}}
 
-	"mallocs": {batchSize},
-	"frees":   {batchAddress},
-	"writes":  {batchAddress, bytesOf[0], bytesOf[1]},
-	"reads":   {batchAddress, batchSize},
-	"puts":    {batchKey, batchValue, batchTTL, version},
-	"gets":    {entry[1]},
-}
+var changeObject = &fieldSet{name: "TransactionChange", fields: []field{
+	{name: "write", kind: inner, about: "write bytes",
+		of: &fieldSet{name: "TransactionWrite", fields: []field{place, bytesOf[0], bytesOf[1]}}},
+	{name: "add", kind: inner, about: "add to a 64-bit little-endian integer. The address must be a multiple of 8",
+		of: &fieldSet{name: "TransactionAdd", fields: []field{place, {name: "delta", kind: delta, must: true, about: "the number to add; it may be negative"}}}},
+	{name: "malloc", kind: inner, example: `{"size": 100}`, about: "allocate zero-filled memory within one company",
+		of: &fieldSet{name: "TransactionMalloc", fields: []field{{name: "size", kind: count, must: true, about: "the number of bytes, at least 1"},
+			{name: "as", kind: text, about: "a label that later changes can use in place of the address"}}}},
+	{name: "free", kind: inner, about: "free the allocation that starts at an address",
+		of: &fieldSet{name: "TransactionFree", fields: []field{place}}},
+	{name: "put", kind: inner, about: "set a key in a table",
+		of: &fieldSet{name: "TransactionPut", fields: []field{entry[0], entry[1], {name: "value", kind: anything, must: true, example: `{"balance": 100}`, about: "the new value"},
+			{name: "ttl", kind: text, about: ttlAbout}}}},
+	{name: "remove", kind: inner, about: "delete a key from a table",
+		of: &fieldSet{name: "TransactionRemove", fields: entry}},
+}}
 
 // transacted is the answer to a transaction.
 type transacted struct {
@@ -59,9 +55,10 @@ type transacted struct {
 
 func transactionRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/transactions", name: "transact", scope: full, provable: true, about: "apply several changes atomically, across companies, if all conditions hold. The limits are 4096 pieces and 1 MiB per company", keyed: true, most: maxWrite,
-			body:   []field{{"if", several, may, "the conditions; each compares bytes or the version of a key, or requires a lock"}, {"do", several, may, "the changes, in order; each is an object with exactly one field"}},
-			status: http.StatusOK, codes: append([]message.Code{message.Conflict, message.Missing, message.OutOfMemory, message.AlreadyFree, message.InUse}, memoryCodes...), handle: handle(decodeTransaction, transact)},
+		{method: "POST", path: "/v1/transactions", name: "transact", scope: full, role: message.ReadWrite, provable: true, about: "apply several changes atomically, across companies, if all conditions hold. The limits are 4096 pieces and 1 MiB per company", keyed: true, most: maxWrite,
+			body: []field{{name: "if", kind: several, about: "the conditions; each compares bytes or the version of a key, or requires a lock", of: conditionObject},
+				{name: "do", kind: several, example: `[{"malloc": {"size": 100}}]`, about: "the changes, in order; each is an object with exactly one field", of: changeObject}},
+			requestName: "TransactionRequest", status: http.StatusOK, codes: append([]message.Code{message.Conflict, message.Missing, message.OutOfMemory, message.AlreadyFree, message.InUse}, memoryCodes...), handle: handle(decodeTransaction, transact)},
 	}
 }
 
@@ -126,8 +123,12 @@ func (l *txList) change(got members) error {
 	if len(got) != 1 {
 		return message.Errorf(message.InvalidArgument, "a change must have exactly one field, not %d: write, add, malloc, free, put or remove", len(got))
 	}
-	for name, v := range got {
-		f := &field{name: name, kind: inner}
+	for i := range changeObject.fields {
+		f := &changeObject.fields[i]
+		v := got[f.name]
+		if v == nil {
+			continue
+		}
 		of, err := f.object(v)
 		if err != nil {
 			return err
@@ -152,19 +153,19 @@ func (l *txList) read(f *field, got members) (x client.TxChange, err error) {
 		x.Data, err = bytesIn(got)
 	case "add":
 		x.Kind = client.TxAdd
-		x.Delta, err = f.of()[1].bits(got)
+		x.Delta, err = f.of.fields[1].bits(got)
 	case "free":
 		x.Kind = client.TxFree
 	case "malloc":
 		x.Kind = client.TxMalloc
-		if x.Size, err = f.of()[0].bits(got); err == nil && got["as"] != nil {
-			err = l.label(f.of()[1], got)
+		if x.Size, err = f.of.fields[0].bits(got); err == nil && got["as"] != nil {
+			err = l.label(f.of.fields[1], got)
 		}
 	case "put":
 		x.Kind, x.Data = client.TxPut, got["value"]
 		if x.Table, x.Key, err = l.entry(got); err == nil && got["ttl"] != nil {
 			var ttl []byte
-			if ttl, err = f.of()[3].string(got); err == nil {
+			if ttl, err = f.of.fields[3].string(got); err == nil {
 				x.TTL, err = message.ParseTTL(string(ttl))
 			}
 		}

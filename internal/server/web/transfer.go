@@ -32,11 +32,11 @@ var errTruncated = errors.New("the response is incomplete")
 
 func transferRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/export/{name}", name: "exportTable", scope: full,
+		{method: "GET", path: "/v1/export/{name}", name: "exportTable", scope: full, role: message.ReadOnly,
 			about:  "export a table or a namespace as of one instant, in key order. If the export fails after it has begun, the connection is aborted",
 			query:  []param{{"format", "csv (the default for a table) or jsonl"}, {"snapshot", "export from this snapshot: its ID, a prefix of it, or last"}},
 			status: http.StatusOK, kind: "*/*", codes: []message.Code{message.Missing, message.Unsupported}, patience: fileTime, handle: handleRaw((*call).exportTable)},
-		{method: "POST", path: "/v1/import/{name}", name: "importTable", scope: full, keyed: true, catalog: true, bytes: true,
+		{method: "POST", path: "/v1/import/{name}", name: "importTable", scope: full, role: message.ReadWrite, keyed: true, catalog: true, bytes: true,
 			about: "import the CSV or JSON Lines in the body into a table or a namespace. Nothing is written unless the whole body is valid",
 			query: []param{{"create", "true creates a missing table, with types that fit the body"}, {"key", "the columns that hold the key, separated by commas"},
 				{"decimal", "the decimal mark of numbers in CSV: point or comma"}, {"encoding", "the encoding of a body that is not Unicode, such as windows-1252"}},
@@ -69,7 +69,7 @@ func (c *call) exportTable() error {
 		c.answer.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%s.%s"`, c.vars[0], format))
 		c.answer.WriteHeader(http.StatusOK)
 	}}
-	_, err := c.s.cfg.Heap.ExportTable(ctx, c.vars[0], writerFunc(func(p []byte) (int, error) {
+	_, err := heapOf[Heap](c).ExportTable(ctx, c.vars[0], writerFunc(func(p []byte) (int, error) {
 		if c.r.Method == http.MethodHead {
 			return 0, errHeadersOnly
 		}
@@ -88,11 +88,11 @@ func (c *call) exportTable() error {
 func (c *call) openPast(ctx context.Context, id string) (*client.Past, error) {
 	lookup, cancel := context.WithTimeout(ctx, defaultTimeout)
 	defer cancel()
-	x, err := c.s.cfg.Heap.FindSnapshot(lookup, id)
+	x, err := heapOf[Heap](c).FindSnapshot(lookup, id)
 	if err != nil {
 		return nil, err
 	}
-	return c.s.cfg.Heap.Past(ctx, x.ID)
+	return heapOf[Heap](c).Past(ctx, x.ID)
 }
 
 var parameterNames = strings.NewReplacer(`the option "key"`, "the parameter key", `the option "create"`, "the parameter create=true",
@@ -112,7 +112,7 @@ func (c *call) importTable() (err error) {
 	if c.query.Has("key") {
 		o.Key = strings.Split(c.query.Get("key"), ",")
 	}
-	heap, err := c.heap(o.Create, o.Key, o.Decimal, o.Encoding)
+	heap, err := bind[Heap](c, o.Create, o.Key, o.Decimal, o.Encoding)
 	if err != nil {
 		return err
 	}

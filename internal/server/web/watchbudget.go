@@ -113,3 +113,8 @@ func (s *share) shrink(by int64) {
 	s.pool.resize(s, s.size-by)
 	s.pool.dispatch()
 }
+
+// reserveWatches charges the caller for watching documents, until it calls release.
+func (c *call) reserveWatches(seen []client.Seen) (release func(), err error) {
+	return c.s.watches.subscribe(c.request.caller, seen)
+}

@@ -98,10 +98,9 @@ type Server struct {
 	gate      *gate
 	open      *pool // of requests
 	transfers *pool // of bytes in large buffers
-	viewers   *pool // of the picture
 	watches   *watchBudget
 	stats     *stats
-	pictures  *pictures
+	features  []feature
 	streams   *streams
 	peers     peers
 	debug     http.Handler // nil unless Config.Debug
@@ -133,15 +132,18 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Limits, err = cfg.Limits.WithDefaults(); err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, routes: routes(), names: map[string]bool{"localhost": true}, tokens: tokens, origins: origins, gate: newGate(),
-		open: newPool(int64(cfg.Limits.Open), openPatience), transfers: newPool(int64(cfg.Limits.Transfers)<<20, transferPatience), viewers: newPool(mostViewers, 0)}
+	if cfg.Report == nil {
+		cfg.Report = func(error, []byte) {}
+	}
+	s := &Server{cfg: cfg, features: newFeatures(), names: map[string]bool{"localhost": true}, tokens: tokens, origins: origins, gate: newGate(),
+		open: newPool(int64(cfg.Limits.Open), openPatience), transfers: newPool(int64(cfg.Limits.Transfers)<<20, transferPatience)}
 	for _, name := range cfg.Names {
 		s.names[strings.ToLower(strings.TrimSuffix(name, "."))] = true
 	}
-	s.pictures = &pictures{heap: cfg.Heap, report: s.report}
+	s.routes = routesOf(s.features)
 	s.streams = newStreams(cfg.Limits.Streams)
 	s.watches = newWatchBudget()
-	s.stats = newStats(s.routes, s.gate, s.pictures, s.streams)
+	s.stats = newStats(s.routes, s.gate, s.features, s.streams)
 	if cfg.Debug {
 		s.debug = profiles()
 	}
@@ -182,8 +184,7 @@ func (s *Server) Serve() error {
 // Close stops accepting, ends streams, lets requests end until ctx does, cuts those that are left, and returns when the last
 // handler has. It may be called without Serve, and again.
 func (s *Server) Close(ctx context.Context) error {
-	s.streams.end()
-	s.pictures.close()
+	s.endStreams()
 	err := s.http.Shutdown(ctx)
 	s.end()
 	if err != nil {
@@ -194,4 +195,14 @@ func (s *Server) Close(ctx context.Context) error {
 	}
 	s.gate.close()
 	return err
+}
+
+// endStreams ends all streams and long polls, and the goroutines of features.
+func (s *Server) endStreams() {
+	s.streams.end()
+	for _, f := range s.features {
+		if f.close != nil {
+			f.close()
+		}
+	}
 }
