@@ -53,7 +53,7 @@ func (n *Node) CheckFormat(m *message.Message, reply service.Reply) bool {
 	return n.checkFormat(m, reply)
 }
 func (n *Node) RegisterNodes(id message.RegisterID) []message.NodeID { return n.registerNodes(id) }
-func (n *Node) UnderReplicated() []web.Thin                          { return n.underReplicated() }
+func (n *Node) UnderReplicated() []web.UnderReplicated               { return n.underReplicated() }
 
 // Replica assignments. AssignMu guards Identity, FindRecord, MarkDropped, ForgetFailedStarts and CheckSeed.
 

@@ -212,12 +212,12 @@ func (n *Node) notDead(id message.NodeID) bool { return id == n.cfg.ID || !n.dea
 
 // underReplicated lists the companies, including the directory, that have too few live owners in this node's view. They keep
 // serving as long as they have a majority.
-func (n *Node) underReplicated() (all []web.Thin) {
+func (n *Node) underReplicated() (all []web.UnderReplicated) {
 	d := n.directory.Load()
 	for i := range d.Companies {
 		id := d.Companies[i].ID
 		if lacks := client.Lacking(d, id, n.notDead); lacks > 0 {
-			all = append(all, web.Thin{Company: id, Missing: lacks})
+			all = append(all, web.UnderReplicated{Company: id, Missing: lacks})
 		}
 	}
 	return all

@@ -17,18 +17,18 @@ func (rt *route) access() message.Access {
 
 // authorize refuses a request that the caller's scopes or role do not permit.
 func (c *call) authorize() error {
-	if err := c.holder.may(c.route, c.vars); err != nil {
+	if err := c.credential.checkRoute(c.route, c.vars); err != nil {
 		return err
 	}
 	if need := c.route.access(); need > message.ReadOnly {
-		return c.requires(need, c.route.label())
+		return c.requireRole(need, c.route.label())
 	}
 	return nil
 }
 
-// requires refuses a caller unless both its token and its certificate have a role.
-func (c *call) requires(need message.Access, what string) error {
-	if err := c.holder.access.Permit(need, "token", what); err != nil {
+// requireRole refuses a caller unless both its token and its certificate have a role.
+func (c *call) requireRole(need message.Access, what string) error {
+	if err := c.credential.access.Permit(need, "token", what); err != nil {
 		return err
 	}
 	if c.r.TLS == nil || len(c.r.TLS.PeerCertificates) == 0 {

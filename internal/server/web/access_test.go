@@ -29,9 +29,9 @@ func TestRolesOfTokens(t *testing.T) {
 	}
 	s, _ := newServer(t, func(c *Config) { c.Tokens, c.Debug = tokens, true })
 	for i := range s.routes {
-		s.routes[i].handle = handleRaw(func(c *call) error { return c.json(http.StatusOK, vital{OK: true}) })
+		s.routes[i].handler = handleRaw(func(c *call) error { return c.writeJSON(http.StatusOK, healthCheck{OK: true}) })
 	}
-	all := append(routes(), route{method: "GET", path: "/debug/pprof/cmdline", scope: full})
+	all := append(routes(), route{method: "GET", path: "/debug/pprof/cmdline", scope: scopeFull})
 	for token, has := range map[string]message.Access{"r": message.ReadOnly, "w": message.ReadWrite, "a": message.Admin} {
 		for _, rt := range all {
 			w := ask(s, rt.method, strings.NewReplacer("{", "", "}", "").Replace(rt.path), "", "Authorization: Bearer "+token)

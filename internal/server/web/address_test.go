@@ -13,8 +13,8 @@ func takesHeapAddress(rt route) bool {
 	}
 	return strings.Contains(rt.path, "{addr}") ||
 		slices.ContainsFunc(rt.query, func(p param) bool { return strings.Contains(p.about, "address") }) ||
-		slices.ContainsFunc(rt.body, func(f field) bool { return strings.HasPrefix(f.name, "addr") || f.kind == several }) ||
-		slices.ContainsFunc(rt.body, func(f field) bool { return f.kind == batchOf && f.of.fields[0].kind == spot })
+		slices.ContainsFunc(rt.body, func(f field) bool { return strings.HasPrefix(f.name, "addr") || f.kind == Steps }) ||
+		slices.ContainsFunc(rt.body, func(f field) bool { return f.kind == Batch && f.of.fields[0].kind == Address })
 }
 
 // A name gives the same answer as its address, on every route that takes one.

@@ -16,8 +16,8 @@ const (
 	maxScan = 10 * maxPage
 )
 
-// allocated is the answer to malloc.
-type allocated struct {
+// mallocResult is the answer to malloc.
+type mallocResult struct {
 	Address message.Addr    `json:"address"`
 	Size    uint64          `json:"size"`
 	Blocks  []message.Block `json:"blocks"`
@@ -25,20 +25,20 @@ type allocated struct {
 	Acks    message.Acks    `json:"acks,omitempty"`
 }
 
-// page is a part of the list of allocations. Next is where to go on, and absent at the end.
-type page struct {
+// allocationPage is a part of the list of allocations. Next is where to go on, and absent at the end.
+type allocationPage struct {
 	Allocations []message.Allocation `json:"allocations"`
 	Next        *message.Addr        `json:"next,omitempty"`
 }
 
-// described is an allocation and the companies behind it.
-type described struct {
+// allocationDetails is an allocation and the companies behind it.
+type allocationDetails struct {
 	message.Allocation
-	Companies []behind `json:"companies"`
+	Companies []allocationCompany `json:"companies"`
 }
 
-// behind is a company that holds a block. Leader is null while nobody leads.
-type behind struct {
+// allocationCompany is a company that holds a block. Leader is null while nobody leads.
+type allocationCompany struct {
 	ID     message.CompanyID `json:"id"`
 	Owners []message.NodeID  `json:"owners"`
 	Leader *message.NodeID   `json:"leader"`
@@ -47,28 +47,28 @@ type behind struct {
 
 func allocationRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/malloc", name: "malloc", scope: full, role: message.ReadWrite, provable: true, about: "allocate zero-filled memory", keyed: true,
-			body: []field{{name: "size", kind: count, must: true, about: "the number of bytes, at least 1"},
-				{name: "name", kind: text, about: "a name for the allocation, which can be used in place of its address"},
-				{name: "acks", kind: text, about: "how many owners must store each change to this allocation before it is acknowledged: majority or all (default: the cluster's setting)"}}, status: http.StatusCreated, answer: allocated{},
-			codes: []message.Code{message.OutOfMemory, message.Taken, message.Unsupported}, checkWith: "GET /v1/allocations", handle: handle(decodeMalloc, malloc)},
-		{method: "GET", path: "/v1/allocations", name: "listAllocations", scope: full, role: message.ReadOnly, about: "list allocations in address order, one page at a time",
+		{method: "POST", path: "/v1/malloc", name: "malloc", scope: scopeFull, role: message.ReadWrite, receipts: true, about: "allocate zero-filled memory", keyed: true,
+			body: []field{{name: "size", kind: Count, required: true, about: "the number of bytes, at least 1"},
+				{name: "name", kind: Text, about: "a name for the allocation, which can be used in place of its address"},
+				{name: "acks", kind: Text, about: "how many owners must store each change to this allocation before it is acknowledged: majority or all (default: the cluster's setting)"}}, status: http.StatusCreated, response: mallocResult{},
+			codes: []message.Code{message.OutOfMemory, message.Taken, message.Unsupported}, checkWith: "GET /v1/allocations", handler: handle(decodeMalloc, malloc)},
+		{method: "GET", path: "/v1/allocations", name: "listAllocations", scope: scopeFull, role: message.ReadOnly, about: "list allocations in address order, one page at a time",
 			query: []param{{"from", "the address or allocation name to start from"}, {"limit", "the maximum number of results, from 1 to 1000 (default 100)"},
 				{"company", "only allocations with a block in this company"}, {"node", "only allocations with a block on this node"},
 				{"state", "only allocations in this state: allocated, reserved, part or freeing"}},
-			status: http.StatusOK, handle: handle(decodeFilter, listAllocations)},
-		{method: "GET", path: "/v1/allocations/{addr}", name: "getAllocation", scope: full, role: message.ReadOnly, about: "show the allocation that contains an address, with its companies and their owners and leaders",
-			status: http.StatusOK, codes: memoryCodes[:1], handle: handle(decodeAddress, getAllocation)},
-		{method: "DELETE", path: "/v1/allocations/{addr}", name: "free", scope: full, role: message.ReadWrite, provable: true, about: "free the allocation that starts at an address", keyed: true,
-			status: http.StatusNoContent, codes: []message.Code{message.NotAllocated, message.AlreadyFree, message.Leased, message.InUse}, handle: handle(decodeFree, free)},
+			status: http.StatusOK, handler: handle(decodeFilter, listAllocations)},
+		{method: "GET", path: "/v1/allocations/{addr}", name: "getAllocation", scope: scopeFull, role: message.ReadOnly, about: "show the allocation that contains an address, with its companies and their owners and leaders",
+			status: http.StatusOK, codes: memoryCodes[:1], handler: handle(decodeAddress, getAllocation)},
+		{method: "DELETE", path: "/v1/allocations/{addr}", name: "free", scope: scopeFull, role: message.ReadWrite, receipts: true, about: "free the allocation that starts at an address", keyed: true,
+			status: http.StatusNoContent, codes: []message.Code{message.NotAllocated, message.AlreadyFree, message.Leased, message.InUse}, handler: handle(decodeFree, free)},
 	}
 }
 
-// filled makes absent lists empty ones, for JSON has a word for each.
-func filled(blocks []message.Block) []message.Block {
-	out := list(blocks)
+// nonNilBlocks makes absent lists empty ones, for JSON has a word for each.
+func nonNilBlocks(blocks []message.Block) []message.Block {
+	out := nonNil(blocks)
 	for i := range out {
-		out[i].Nodes = list(out[i].Nodes)
+		out[i].Nodes = nonNil(out[i].Nodes)
 	}
 	return out
 }
@@ -99,13 +99,13 @@ func decodeMalloc(d *decoder) (in mallocRequest) {
 	return in
 }
 
-func malloc(ctx context.Context, c *call, h Heap, in mallocRequest) (allocated, error) {
+func malloc(ctx context.Context, c *call, h Heap, in mallocRequest) (mallocResult, error) {
 	x, err := h.MallocWith(ctx, in.size, in.MallocOptions)
 	if err != nil {
-		return allocated{}, err
+		return mallocResult{}, err
 	}
-	c.answer.Header().Set("Location", "/v1/allocations/"+x.Address.String())
-	return allocated{x.Address, x.Size, filled(x.Blocks), in.Name, in.Acks}, nil
+	c.w.Header().Set("Location", "/v1/allocations/"+x.Address.String())
+	return mallocResult{x.Address, x.Size, nonNilBlocks(x.Blocks), in.Name, in.Acks}, nil
 }
 
 func decodeAddress(d *decoder) message.Addr { return d.resolve(d.vars[0]) }
@@ -121,17 +121,17 @@ func free(ctx context.Context, _ *call, h Heap, a message.Addr) (none, error) {
 	return none{}, h.Free(ctx, a)
 }
 
-func getAllocation(ctx context.Context, _ *call, h Heap, a message.Addr) (described, error) {
+func getAllocation(ctx context.Context, _ *call, h Heap, a message.Addr) (allocationDetails, error) {
 	x, err := h.Lookup(ctx, a)
 	if err != nil {
-		return described{}, err
+		return allocationDetails{}, err
 	}
 	companies, err := h.Companies(ctx)
-	x.Blocks = filled(x.Blocks)
-	out := described{Allocation: x, Companies: []behind{}}
+	x.Blocks = nonNilBlocks(x.Blocks)
+	out := allocationDetails{Allocation: x, Companies: []allocationCompany{}}
 	for _, company := range companies {
 		if slices.ContainsFunc(x.Blocks, func(b message.Block) bool { return b.Company == company.ID }) {
-			out.Companies = append(out.Companies, behind{company.ID, list(company.Owners), company.Leader, company.Term})
+			out.Companies = append(out.Companies, allocationCompany{company.ID, nonNil(company.Owners), company.Leader, company.Term})
 		}
 	}
 	return out, err
@@ -162,7 +162,7 @@ func decodeFilter(d *decoder) (f filter) {
 	return f
 }
 
-func (f *filter) passes(x *message.Allocation) bool {
+func (f *filter) matches(x *message.Allocation) bool {
 	if f.by.state && x.State != f.state {
 		return false
 	}
@@ -175,8 +175,8 @@ func (f *filter) passes(x *message.Allocation) bool {
 }
 
 // listAllocations returns one page. It fetches one allocation more than fits, to know whether there is a next page.
-func listAllocations(ctx context.Context, _ *call, h Heap, f filter) (page, error) {
-	out := page{Allocations: []message.Allocation{}}
+func listAllocations(ctx context.Context, _ *call, h Heap, f filter) (allocationPage, error) {
+	out := allocationPage{Allocations: []message.Allocation{}}
 	for scanned := 0; ; {
 		ask := min(f.limit+1, maxPage)
 		if f.by.company || f.by.node || f.by.state {
@@ -194,8 +194,8 @@ func listAllocations(ctx context.Context, _ *call, h Heap, f filter) (page, erro
 			}
 			scanned++
 			f.from = x.Address + 1
-			if f.passes(&x) {
-				x.Blocks = filled(x.Blocks)
+			if f.matches(&x) {
+				x.Blocks = nonNilBlocks(x.Blocks)
 				out.Allocations = append(out.Allocations, x)
 			}
 		}

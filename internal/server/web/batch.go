@@ -36,11 +36,11 @@ const (
 
 // The fields of the elements.
 var (
-	batchAddress = field{name: "address", kind: spot, must: true, about: "a heap address or an allocation name; append +N for an offset of N bytes"}
-	batchSize    = field{name: "size", kind: count, must: true, about: "the number of bytes, at least 1"}
-	batchKey     = field{name: "key", kind: text, about: "the key in text form. Omit it in a content-addressed table, and the result contains it"}
-	batchValue   = field{name: "value", kind: anything, must: true, example: `{"balance": 100}`, about: "the new value, in base64 if the table's value type is bytes"}
-	batchTTL     = field{name: "ttl", kind: text, about: ttlAbout}
+	batchAddress = field{name: "address", kind: Address, required: true, about: "a heap address or an allocation name; append +N for an offset of N bytes"}
+	batchSize    = field{name: "size", kind: Count, required: true, about: "the number of bytes, at least 1"}
+	batchKey     = field{name: "key", kind: Text, about: "the key in text form. Omit it in a content-addressed table, and the result contains it"}
+	batchValue   = field{name: "value", kind: Any, required: true, example: `{"balance": 100}`, about: "the new value, in base64 if the table's value type is bytes"}
+	batchTTL     = field{name: "ttl", kind: Text, about: ttlAbout}
 )
 
 // These types describe the responses for OpenAPI. The handlers append the same JSON directly, without reflection.
@@ -80,33 +80,33 @@ type (
 func batchRoutes() []route {
 	all := []route{
 		{path: "/v1/batch/malloc", name: "mallocBatch", role: message.ReadWrite, keyed: true, about: "make many zero-filled allocations",
-			body: []field{{name: "mallocs", kind: batchOf, must: true, example: `[{"size": 100}]`, about: "the allocations to make",
+			body: []field{{name: "mallocs", kind: Batch, required: true, example: `[{"size": 100}]`, about: "the allocations to make",
 				of: &fieldSet{name: "MallocElement", fields: []field{batchSize}}}},
-			answer: batchResponse[mallocElement]{}, handle: handleRaw((*call).mallocBatch)},
+			response: batchResponse[mallocElement]{}, handler: handleRaw((*call).mallocBatch)},
 		{path: "/v1/batch/free", name: "freeBatch", role: message.ReadWrite, keyed: true, about: "free many allocations",
-			body: []field{{name: "frees", kind: batchOf, must: true, example: `[{"address": ` + sampleAddress + `}]`, about: "the start addresses of the allocations",
+			body: []field{{name: "frees", kind: Batch, required: true, example: `[{"address": ` + sampleAddress + `}]`, about: "the start addresses of the allocations",
 				of: &fieldSet{name: "FreeElement", fields: []field{batchAddress}}}},
-			answer: batchResponse[elementResult]{}, handle: handleRaw((*call).freeBatch)},
+			response: batchResponse[elementResult]{}, handler: handleRaw((*call).freeBatch)},
 		{path: "/v1/batch/write", name: "writeBatch", role: message.ReadWrite, keyed: true, about: "write many ranges of memory",
-			body: []field{{name: "writes", kind: batchOf, must: true, example: `[{"address": ` + sampleAddress + `, "value": "text"}]`, about: "the writes; those that overlap are applied in this order",
-				of: &fieldSet{name: "WriteElement", fields: []field{batchAddress, bytesOf[0], bytesOf[1]}}}},
-			answer: batchResponse[elementResult]{}, handle: handleRaw((*call).writeBatch)},
+			body: []field{{name: "writes", kind: Batch, required: true, example: `[{"address": ` + sampleAddress + `, "value": "text"}]`, about: "the writes; those that overlap are applied in this order",
+				of: &fieldSet{name: "WriteElement", fields: []field{batchAddress, bytesFields[0], bytesFields[1]}}}},
+			response: batchResponse[elementResult]{}, handler: handleRaw((*call).writeBatch)},
 		{path: "/v1/batch/read", name: "readBatch", role: message.ReadOnly, unkeyed: changesNothing, about: "read many ranges of memory",
-			body: []field{{name: "reads", kind: batchOf, must: true, example: `[{"address": ` + sampleAddress + `, "size": 100}]`, about: "the ranges, which may total " + message.SizeText(maxBatchRead),
+			body: []field{{name: "reads", kind: Batch, required: true, example: `[{"address": ` + sampleAddress + `, "size": 100}]`, about: "the ranges, which may total " + message.SizeText(maxBatchRead),
 				of: &fieldSet{name: "ReadElement", fields: []field{batchAddress, batchSize}}}},
-			answer: batchResponse[readElement]{}, handle: handleRaw((*call).readBatch)},
+			response: batchResponse[readElement]{}, handler: handleRaw((*call).readBatch)},
 		{path: "/v1/batch/put", name: "putBatch", role: message.ReadWrite, keyed: true, about: "set many keys of a table",
-			body: []field{entry[0], {name: "puts", kind: batchOf, must: true, example: `[{"key": "alice", "value": {"balance": 100}}]`, about: "the puts; those of the same key are applied in this order",
-				of: &fieldSet{name: "PutElement", fields: []field{batchKey, batchValue, batchTTL, version}}}},
-			answer: batchResponse[putElement]{}, codes: []message.Code{message.Missing}, handle: handleRaw((*call).putBatch)},
+			body: []field{keyFields[0], {name: "puts", kind: Batch, required: true, example: `[{"key": "alice", "value": {"balance": 100}}]`, about: "the puts; those of the same key are applied in this order",
+				of: &fieldSet{name: "PutElement", fields: []field{batchKey, batchValue, batchTTL, versionField}}}},
+			response: batchResponse[putElement]{}, codes: []message.Code{message.Missing}, handler: handleRaw((*call).putBatch)},
 		{path: "/v1/batch/get", name: "getBatch", role: message.ReadOnly, unkeyed: changesNothing, about: "read many keys of a table",
-			body: []field{entry[0], {name: "gets", kind: batchOf, must: true, example: `[{"key": "alice"}]`, about: "the keys, whose values may total " + message.SizeText(maxBatchRead) + " in JSON",
-				of: &fieldSet{name: "GetElement", fields: []field{entry[1]}}}},
-			answer: batchResponse[getElement]{}, codes: []message.Code{message.Missing}, handle: handleRaw((*call).getBatch)},
+			body: []field{keyFields[0], {name: "gets", kind: Batch, required: true, example: `[{"key": "alice"}]`, about: "the keys, whose values may total " + message.SizeText(maxBatchRead) + " in JSON",
+				of: &fieldSet{name: "GetElement", fields: []field{keyFields[1]}}}},
+			response: batchResponse[getElement]{}, codes: []message.Code{message.Missing}, handler: handleRaw((*call).getBatch)},
 	}
 	for i := range all {
 		rt := &all[i]
-		rt.method, rt.scope, rt.most, rt.status = http.MethodPost, full, maxBatchBody, http.StatusOK
+		rt.method, rt.scope, rt.maxBody, rt.status = http.MethodPost, scopeFull, maxBatchBody, http.StatusOK
 		rt.codes = append(rt.codes, message.Unsupported)
 		rt.about += ". The batch is not atomic: each element has its own result or error, and the status is 200 even if elements fail"
 	}
@@ -114,7 +114,7 @@ func batchRoutes() []route {
 }
 
 func (c *call) mallocBatch() error {
-	b, sizes, err := parseBatch(c, func(_ *batch, got members) (uint64, error) { return batchSize.bits(got) })
+	b, sizes, err := parseBatch(c, func(_ *batch, got members) (uint64, error) { return batchSize.uint(got) })
 	if err != nil {
 		return err
 	}
@@ -165,9 +165,9 @@ func (c *call) readBatch() error {
 		size    uint64
 	}
 	total := 0
-	b, asked, err := parseBatch(c, func(b *batch, got members) (r read, err error) {
+	b, requested, err := parseBatch(c, func(b *batch, got members) (r read, err error) {
 		if r.address, err = b.address(got); err == nil {
-			r.size, err = batchSize.bits(got)
+			r.size, err = batchSize.uint(got)
 		}
 		if r.size > uint64(maxBatchRead-total) {
 			return r, batchTooLarge("the total size of the reads exceeds the limit of " + message.SizeText(maxBatchRead))
@@ -184,11 +184,11 @@ func (c *call) readBatch() error {
 	}
 	ctx, cancel := c.context()
 	defer cancel()
-	if asked, err = resolveNames(ctx, b, asked, func(r *read) *message.Addr { return &r.address }); err != nil {
+	if requested, err = resolveNames(ctx, b, requested, func(r *read) *message.Addr { return &r.address }); err != nil {
 		return err
 	}
-	reads, buffer := make([]client.Range, len(asked)), make([]byte, total)
-	for i, r := range asked {
+	reads, buffer := make([]client.Range, len(requested)), make([]byte, total)
+	for i, r := range requested {
 		reads[i], buffer = client.Range{Address: r.address, Data: buffer[:r.size:r.size]}, buffer[r.size:]
 	}
 	return b.respond(b.heap.ReadBatch(ctx, reads), encoded, func(out []byte, i int) []byte {
@@ -215,14 +215,14 @@ func (c *call) putBatch() error {
 func parsePut(_ *batch, got members) (p client.Put, err error) {
 	p.Value = got[batchValue.name]
 	if got[batchKey.name] != nil {
-		key, err := batchKey.string(got)
+		key, err := batchKey.text(got)
 		if err != nil {
 			return p, err
 		}
 		p.Key = string(key)
 	}
 	if got[batchTTL.name] != nil {
-		ttl, err := batchTTL.string(got)
+		ttl, err := batchTTL.text(got)
 		if err == nil {
 			p.TTL, err = message.ParseTTL(string(ttl))
 		}
@@ -230,13 +230,13 @@ func parsePut(_ *batch, got members) (p client.Put, err error) {
 			return p, err
 		}
 	}
-	if got[version.name] != nil {
-		when, err := version.bits(got)
+	if got[versionField.name] != nil {
+		when, err := versionField.uint(got)
 		if err != nil {
 			return p, err
 		}
 		if when >= client.ExistingVersion { // the client gives these numbers other meanings
-			when = never
+			when = impossibleVersion
 		}
 		p.When = &when
 	}
@@ -245,7 +245,7 @@ func parsePut(_ *batch, got members) (p client.Put, err error) {
 
 func (c *call) getBatch() error {
 	b, keys, err := parseBatch(c, func(_ *batch, got members) (string, error) {
-		key, err := entry[1].string(got)
+		key, err := keyFields[1].text(got)
 		return string(key), err
 	})
 	if err != nil {

@@ -202,7 +202,7 @@ func TestBatchPutOptions(t *testing.T) {
 	if p := r.puts[0]; p.Key != "a\n" || string(p.Value) != `{"b":"\n"}` || p.TTL != 2*time.Second || p.When != nil {
 		t.Errorf("the first put is %+v", p)
 	}
-	for i, want := range []uint64{0, 2199023255563, never} {
+	for i, want := range []uint64{0, 2199023255563, impossibleVersion} {
 		if p := r.puts[1+i]; *p.When != want || p.TTL != 0 {
 			t.Errorf("put %d has the condition %d and the TTL %v", 1+i, *p.When, p.TTL)
 		}

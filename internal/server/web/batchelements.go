@@ -48,13 +48,13 @@ type nameUse struct {
 }
 
 func batchTooLarge(why string) error {
-	return &failure{http.StatusRequestEntityTooLarge, "too_large", why + "; nothing was changed; split the batch"}
+	return &statusError{http.StatusRequestEntityTooLarge, "too_large", why + "; nothing was changed; split the batch"}
 }
 
 // parseBatch reads the body, and calls parse for each element of the route's last field. The elements may refer to the body, whose
 // memory stays reserved until the request ends.
 func parseBatch[E any](c *call, parse func(*batch, members) (E, error)) (*batch, []E, error) {
-	body, err := c.words()
+	body, err := c.readText()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -65,24 +65,24 @@ func parseBatch[E any](c *call, parse func(*batch, members) (E, error)) (*batch,
 	b, list := &batch{c: c}, &c.route.body[len(c.route.body)-1]
 	array := got[list.name]
 	if array[0] != '[' {
-		return nil, nil, list.wrong(array)
+		return nil, nil, list.typeError(array)
 	}
-	if got[entry[0].name] != nil {
-		table, err := entry[0].string(got)
+	if got[keyFields[0].name] != nil {
+		table, err := keyFields[0].text(got)
 		if err != nil {
 			return nil, nil, err
 		}
 		b.table = string(table)
 	}
 	var sum [sha256.Size]byte
-	if key, _ := c.key(); key != "" {
+	if key, _ := c.idempotencyKey(); key != "" {
 		sum = sha256.Sum256(array) // before its strings are decoded in place
 	}
 	if b.heap, err = bind[Heap](c, b.table, sum); err != nil {
 		return nil, nil, err
 	}
 	n := 0
-	for v := (values{array[1:]}); v.skip(); v.next() {
+	for v := (scanner{array[1:]}); v.skip(); v.next() {
 		if n++; n > maxBatchElements {
 			return nil, nil, batchTooLarge(fmt.Sprintf("%q exceeds the limit of %d elements", list.name, maxBatchElements))
 		}
@@ -92,7 +92,7 @@ func parseBatch[E any](c *call, parse func(*batch, members) (E, error)) (*batch,
 		return nil, nil, err
 	}
 	all, fields, element := make([]E, n), list.of.fields, members{}
-	for v := (values{array[1:]}); v.skip(); b.length++ {
+	for v := (scanner{array[1:]}); v.skip(); b.length++ {
 		clear(element)
 		if err = v.object(fields, element); err == nil {
 			all[b.length], err = parse(b, element)
@@ -106,7 +106,7 @@ func parseBatch[E any](c *call, parse func(*batch, members) (E, error)) (*batch,
 
 // address parses the address of the current element. For a name it returns only the offset, which resolveNames completes.
 func (b *batch) address(got members) (message.Addr, error) {
-	word, err := batchAddress.spot(got)
+	word, err := batchAddress.address(got)
 	if err != nil {
 		return 0, err
 	}
@@ -172,7 +172,7 @@ func (b *batch) lookUpNames(ctx context.Context) {
 		running <- struct{}{}
 		wg.Go(func() {
 			if name.err = ctx.Err(); name.err == nil {
-				name.address, name.err = b.c.named(word)
+				name.address, name.err = b.c.resolveAddress(word)
 			}
 			<-running
 		})
@@ -223,10 +223,10 @@ func (b *batch) respond(err error, size int, appendResult func(out []byte, i int
 		}
 		passed++
 	}
-	return writeWhole(b.c.answer, http.StatusOK, "application/json", append(out, "]}\n"...))
+	return writeBody(b.c.w, http.StatusOK, "application/json", append(out, "]}\n"...))
 }
 
 func (b *batch) appendError(out []byte, err error) []byte {
-	f := b.c.classify(b.c.doubted(0, err))
+	f := b.c.classify(b.c.withRetryHint(0, err))
 	return append(out, message.JSON(elementResult{&elementError{f.code, f.text}})...)
 }

@@ -12,7 +12,7 @@ const growth = 4
 
 // tryReserve is reserve without waiting.
 func (c *call) tryReserve(n int) bool {
-	if n <= progress {
+	if n <= progressBytes {
 		return true
 	}
 	if c.memory == nil {
@@ -62,7 +62,7 @@ func (c *call) receive(body *upload, buffer []byte, n int) ([]byte, error) {
 			if err := c.reserve(size); err != nil {
 				return nil, err
 			}
-			if size > progress { // the time in the queue was not the sender's
+			if size > progressBytes { // the time in the queue was not the sender's
 				body.resume()
 			}
 			b = append(make([]byte, 0, size), b...)
@@ -83,7 +83,7 @@ func nextSize(have, n int, expected bool) int {
 	if !expected {
 		return min(n, max(growth*have, 1<<10))
 	}
-	for n > progress && (n+growth-1)/growth > have {
+	for n > progressBytes && (n+growth-1)/growth > have {
 		n = (n + growth - 1) / growth
 	}
 	return n

@@ -19,21 +19,21 @@ const (
 
 // call is one request on its way through a handler.
 type call struct {
-	s       *Server
-	route   *route
-	answer  *answer
-	r       *http.Request
-	vars    []string // what the braces of the pattern stand for, in order
-	holder  *holder  // whose token the request shows
-	query   url.Values
-	timeout time.Duration
-	sums    []checksum // that the body must have
-	keyed   Heap       // for lookups; nil without an Idempotency-Key
-	began   time.Time
-	undo    func() // a typed handler may set it; it runs if a successful response cannot be delivered
+	s          *Server
+	route      *route
+	w          *response
+	r          *http.Request
+	vars       []string    // what the braces of the pattern stand for, in order
+	credential *credential // whose token the request shows
+	query      url.Values
+	timeout    time.Duration
+	sums       []checksum // that the body must have
+	keyed      Heap       // for lookups; nil without an Idempotency-Key
+	began      time.Time
+	undo       func() // a typed handler may set it; it runs if a successful response cannot be delivered
 
 	request   request
-	place     *share // among the open requests; nil if the route does not count
+	slot      *share // among the open requests; nil if the route does not count
 	memory    *share // nil until it needs a large buffer
 	streaming bool   // the request counts as a stream
 }
@@ -58,13 +58,13 @@ func (c *call) parseQuery() (err error) {
 		}
 	}
 	c.timeout = defaultTimeout
-	if rt.patience > 0 {
-		c.timeout = rt.patience
+	if rt.timeout > 0 {
+		c.timeout = rt.timeout
 	}
 	if v := c.query.Get("timeout"); v != "" {
-		longest := rt.longest()
+		longest := rt.timeoutLimit()
 		if c.query.Get(watchParameter) == "true" {
-			longest = watchTime
+			longest = maxStreamTimeout
 		}
 		if c.timeout, err = parseTimeout(v, longest); err != nil {
 			return err
@@ -89,7 +89,7 @@ func parseTimeout(s string, most time.Duration) (time.Duration, error) {
 // bounded by progress.
 func (c *call) context() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(c.r.Context(), c.timeout)
-	return waited(ctx, cancel), cancel
+	return withCallerCheck(ctx, cancel), cancel
 }
 
 // number reads a parameter that is a whole number; what is not given is absent.
@@ -107,21 +107,21 @@ func (c *call) number(name string, absent, least, most uint64) (uint64, error) {
 
 // upload is the request's body, up to most bytes.
 func (c *call) upload(most int64) *upload {
-	return &upload{from: http.MaxBytesReader(c.answer.w, c.r.Body, most), control: c.answer.control, stall: c.s.cfg.Limits.Stall, sums: c.sums, request: &c.request}
+	return &upload{from: http.MaxBytesReader(c.w.w, c.r.Body, most), control: c.w.control, stall: c.s.cfg.Limits.Stall, sums: c.sums, request: &c.request}
 }
 
-// members reads a body that is a JSON object of the route's fields.
-func (c *call) members() (members, error) {
-	b, err := c.words()
+// readFields reads a body that is a JSON object of the route's fields.
+func (c *call) readFields() (members, error) {
+	b, err := c.readText()
 	if err != nil {
 		return nil, err
 	}
 	return parseMembers(b, c.route.body)
 }
 
-// words reads a text body as UTF-8. It drops a byte-order mark, and converts UTF-16 into a copy.
-func (c *call) words() ([]byte, error) {
-	b, err := c.body()
+// readText reads a text body as UTF-8. It drops a byte-order mark, and converts UTF-16 into a copy.
+func (c *call) readText() ([]byte, error) {
+	b, err := c.readBody()
 	if err != nil {
 		return nil, err
 	}
@@ -131,16 +131,16 @@ func (c *call) words() ([]byte, error) {
 	return b, nil
 }
 
-// body reads the whole body, up to the route's limit. Its memory stays reserved until releaseMemory or the end of the request.
-func (c *call) body() ([]byte, error) {
-	most := cmp.Or(c.route.most, c.s.cfg.Limits.JSON)
+// readBody reads the whole body, up to the route's limit. Its memory stays reserved until releaseMemory or the end of the request.
+func (c *call) readBody() ([]byte, error) {
+	most := cmp.Or(c.route.maxBody, c.s.cfg.Limits.JSON)
 	if c.r.ContentLength > most {
 		return nil, tooLarge(most)
 	}
 	return c.receiveAll(c.upload(most), most)
 }
 
-func (c *call) json(status int, v any) error { return writeJSON(c.answer, status, v) }
+func (c *call) writeJSON(status int, v any) error { return writeJSON(c.w, status, v) }
 
 // config returns the server's configuration, with its defaults. The caller must not modify it.
 func (c *call) config() *Config { return &c.s.cfg }
@@ -153,7 +153,7 @@ func heapOf[H any](c *call) H { return c.s.cfg.Heap.(H) }
 
 // bind is decoder.bindKey for a raw handler. It returns the heap that the request's changes must go to.
 func bind[H any](c *call, arguments ...any) (h H, err error) {
-	heap, err := c.heap(arguments...)
+	heap, err := c.keyedHeap(arguments...)
 	if err != nil {
 		return h, err
 	}
@@ -161,10 +161,10 @@ func bind[H any](c *call, arguments ...any) (h H, err error) {
 }
 
 // classify returns the status, code and message with which the server would report err.
-func (c *call) classify(err error) *failure { return c.s.judge(err) }
+func (c *call) classify(err error) *statusError { return c.s.classify(err) }
 
-// named resolves an address or the name of an allocation. Every heap address in a path, a query or a body goes through it.
-func (c *call) named(word string) (message.Addr, error) {
+// resolveAddress resolves an address or the name of an allocation. Every heap address in a path, a query or a body goes through it.
+func (c *call) resolveAddress(word string) (message.Addr, error) {
 	a, err := message.ParseAddr(word)
 	if err == nil || !message.IsName(word) {
 		return a, err

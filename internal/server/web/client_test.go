@@ -34,7 +34,7 @@ func TestClientLimits(t *testing.T) {
 
 // Pages may have cached a client.js that takes U+2028 and U+2029 for line ends, so events must escape them.
 func TestEventsEscapeLineSeparators(t *testing.T) {
-	slowly(t, func(t *testing.T, h *stubHeap, p *pipes) {
+	inVirtualTime(t, func(t *testing.T, h *stubHeap, p *pipes) {
 		c := p.dial()
 		defer c.Close()
 		go func() { _, _ = c.Write([]byte("GET /v1/documents/todo/a/watch HTTP/1.1\r\nHost: localhost\r\n\r\n")) }()
@@ -44,7 +44,7 @@ func TestEventsEscapeLineSeparators(t *testing.T) {
 		}
 		e := anEvent(client.DocumentWhole, 7)
 		e.Document.Entries = []document.Entry{{ID: "\u2029", Sig: "s", Body: []byte("{\"\u2028\":\"\\\\\u2028\"}")}}
-		h.last(t, 1).tell(e)
+		h.last(t, 1).send(e)
 		lines := bufio.NewScanner(a.Body)
 		for lines.Scan() && !strings.HasPrefix(lines.Text(), "data:") {
 		}

@@ -18,8 +18,8 @@ type resource struct {
 	ambiguous string   // a tag that looks like one of them, but does not identify the content
 }
 
-// never is a version that no value or document has.
-const never = math.MaxUint64 - 1
+// impossibleVersion is a version that no value or document has.
+const impossibleVersion = math.MaxUint64 - 1
 
 // readAllowed evaluates the preconditions of a GET or HEAD. If they do not hold, it sends 304 or returns the refusal.
 func (c *call) readAllowed(r resource) (bool, error) {
@@ -28,9 +28,9 @@ func (c *call) readAllowed(r resource) (bool, error) {
 	if v == matchFailed {
 		return false, p.refusal(r)
 	}
-	c.answer.Header().Set("ETag", r.tags[0])
+	c.w.Header().Set("ETag", r.tags[0])
 	if v == noneMatchFailed {
-		c.answer.WriteHeader(http.StatusNotModified)
+		c.w.WriteHeader(http.StatusNotModified)
 	}
 	return v == proceed, nil
 }
@@ -60,7 +60,7 @@ func (c *call) change(ctx context.Context, x conditionalChange) error {
 		}
 		return err
 	case !p.noneMatch.present && len(p.match.tags) == 1 && x.versionOf != nil:
-		if version := x.versionOf(p.match.tags[0]); version != never {
+		if version := x.versionOf(p.match.tags[0]); version != impossibleVersion {
 			return x.apply(version)
 		}
 	}
@@ -76,7 +76,7 @@ func (c *call) compareAndChange(ctx context.Context, p preconditions, x conditio
 			r, err = resource{kind: x.kind}, nil
 		}
 		if err != nil || p.evaluate(r.tags) != proceed {
-			return never, err
+			return impossibleVersion, err
 		}
 		return r.version, nil
 	}
@@ -85,7 +85,7 @@ func (c *call) compareAndChange(ctx context.Context, p preconditions, x conditio
 		return err
 	}
 	// A keyed request or an edit may be a repetition whose first attempt has changed the version. Only the company knows.
-	if when == never && c.keyed == nil && c.route.method != http.MethodPatch {
+	if when == impossibleVersion && c.keyed == nil && c.route.method != http.MethodPatch {
 		return p.refusal(r)
 	}
 	for round := 1; ; round++ {
@@ -95,12 +95,12 @@ func (c *call) compareAndChange(ctx context.Context, p preconditions, x conditio
 			return refused
 		}
 		tried := when
-		if when = never; c.mayTryAgain(ctx, p) {
+		if when = impossibleVersion; c.mayTryAgain(ctx, p) {
 			// A repetition must make the same number of attempts as the first request, whatever it reads.
 			when, err = pin(ctx, c, "precondition "+strconv.Itoa(round), func() (uint64, error) {
 				next, err := evaluate()
 				if next == tried { // the refusal had another cause
-					next = never
+					next = impossibleVersion
 				}
 				return next, err
 			})
@@ -109,7 +109,7 @@ func (c *call) compareAndChange(ctx context.Context, p preconditions, x conditio
 			}
 		}
 		switch {
-		case when != never:
+		case when != impossibleVersion:
 		case code == message.Missing:
 			return p.refusal(resource{kind: x.kind})
 		case p.evaluate(r.tags) != proceed:

@@ -12,13 +12,13 @@ import (
 // connection is an accepted connection, with what slots needs to choose one to close. Methods for requests accept a nil connection.
 type connection struct {
 	net.Conn
-	of      *slots
-	address netip.Addr
+	listener *limitListener
+	address  netip.Addr
 
-	mu      sync.Mutex // guards what follows
-	token   *holder    // of its last admitted request; nil if it has had none
-	since   time.Time  // when it was accepted, or when its last admitted request ended
-	pins    int        // requests in progress that keep it open
+	mu      sync.Mutex  // guards what follows
+	token   *credential // of its last admitted request; nil if it has had none
+	since   time.Time   // when it was accepted, or when its last admitted request ended
+	pins    int         // requests in progress that keep it open
 	streams int
 	idle    bool // net/http has sent every answer, and waits for another request
 	closed  bool
@@ -56,7 +56,7 @@ func trackIdle(c net.Conn, state http.ConnState) {
 }
 
 func (c *connection) Close() error {
-	c.of.update(c, func() { c.closed = true })
+	c.listener.update(c, func() { c.closed = true })
 	return c.Conn.Close()
 }
 
@@ -88,7 +88,7 @@ func (c *connection) evict() bool {
 }
 
 // pin keeps the connection from being evicted until unpin. It reports false if the connection is already closed.
-func (c *connection) pin(token *holder) bool {
+func (c *connection) pin(token *credential) bool {
 	if c == nil {
 		return true
 	}
@@ -112,6 +112,6 @@ func (c *connection) unpin() {
 // addStreams changes the number of streams that the connection carries.
 func (c *connection) addStreams(n int) {
 	if c != nil {
-		c.of.update(c, func() { c.streams += n })
+		c.listener.update(c, func() { c.streams += n })
 	}
 }

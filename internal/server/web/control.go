@@ -11,15 +11,15 @@ import (
 	"dmalloc/message"
 )
 
-// ordered is the answer when a node's process was told something.
-type ordered struct {
+// nodeResult is the answer when a node's process was told something.
+type nodeResult struct {
 	Node message.NodeID `json:"node"`
 	MS   int64          `json:"ms"` // how long it took
 }
 
-// downed is the answer when a node was killed or frozen: also who leads now what it led.
-type downed struct {
-	ordered
+// stopResult is the answer when a node was killed or frozen: also who leads now what it led.
+type stopResult struct {
+	nodeResult
 	client.Failover
 }
 
@@ -30,16 +30,16 @@ const launcherState = "nodes and faults are managed by the launcher, which has n
 
 func controlRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/nodes/{id}/kill", name: "kill", scope: full, role: message.Admin, unkeyed: launcherState, about: "kill a node's process with SIGKILL, and report the new leaders of the companies it led",
-			body:        []field{backAfter, byPower},
-			requestName: "KillNodeRequest", status: http.StatusOK, codes: nodeCodes, handle: handle(decodeKill, stopNode)},
-		{method: "POST", path: "/v1/nodes/{id}/revive", name: "revive", scope: full, role: message.Admin, unkeyed: launcherState, about: "restart a node that is down, and wait until it has caught up",
-			status: http.StatusOK, codes: nodeCodes, patience: maxTimeout, handle: handle(decodeNode, revive)},
-		{method: "POST", path: "/v1/nodes/{id}/pause", name: "pause", scope: full, role: message.Admin, unkeyed: launcherState, about: "pause a node's process with SIGSTOP, and report the new leaders of the companies it led",
-			body:        []field{backAfter},
-			requestName: "PauseNodeRequest", status: http.StatusOK, codes: nodeCodes, handle: handle(decodePause, stopNode)},
-		{method: "POST", path: "/v1/nodes/{id}/resume", name: "resume", scope: full, role: message.Admin, unkeyed: launcherState, about: "resume a paused node with SIGCONT",
-			status: http.StatusOK, codes: nodeCodes, handle: handle(decodeNode, resume)},
+		{method: "POST", path: "/v1/nodes/{id}/kill", name: "kill", scope: scopeFull, role: message.Admin, unkeyed: launcherState, about: "kill a node's process with SIGKILL, and report the new leaders of the companies it led",
+			body:        []field{downtimeField, powerField},
+			requestName: "KillNodeRequest", status: http.StatusOK, codes: nodeCodes, handler: handle(decodeKill, stopNode)},
+		{method: "POST", path: "/v1/nodes/{id}/revive", name: "revive", scope: scopeFull, role: message.Admin, unkeyed: launcherState, about: "restart a node that is down, and wait until it has caught up",
+			status: http.StatusOK, codes: nodeCodes, timeout: maxTimeout, handler: handle(decodeNode, revive)},
+		{method: "POST", path: "/v1/nodes/{id}/pause", name: "pause", scope: scopeFull, role: message.Admin, unkeyed: launcherState, about: "pause a node's process with SIGSTOP, and report the new leaders of the companies it led",
+			body:        []field{downtimeField},
+			requestName: "PauseNodeRequest", status: http.StatusOK, codes: nodeCodes, handler: handle(decodePause, stopNode)},
+		{method: "POST", path: "/v1/nodes/{id}/resume", name: "resume", scope: scopeFull, role: message.Admin, unkeyed: launcherState, about: "resume a paused node with SIGCONT",
+			status: http.StatusOK, codes: nodeCodes, handler: handle(decodeNode, resume)},
 	}
 }
 
@@ -69,11 +69,11 @@ func decodeNode(d *decoder) message.NodeID {
 	return id
 }
 
-// backAfter is the member of kill and pause that says when the node is brought back.
-var backAfter = field{name: "for", kind: text, example: `"5s"`, about: "revive or resume the node after this duration, such as 5s (default: never)"}
+// downtimeField is the member of kill and pause that says when the node is brought back.
+var downtimeField = field{name: "for", kind: Text, example: `"5s"`, about: "revive or resume the node after this duration, such as 5s (default: never)"}
 
-// byPower is the member of kill that makes it a power failure.
-var byPower = field{name: "power", kind: flag, about: "simulate a power failure: writes that the node has not fsynced are dropped or torn"}
+// powerField is the member of kill that makes it a power failure.
+var powerField = field{name: "power", kind: Bool, about: "simulate a power failure: writes that the node has not fsynced are dropped or torn"}
 
 // failPower is Kill by a power failure.
 func failPower(control client.Launcher, ctx context.Context, id message.NodeID) error {
@@ -112,7 +112,7 @@ func decodeStop(d *decoder, in stopRequest) stopRequest {
 }
 
 // stopNode takes a node down, schedules its return, and waits for the failover.
-func stopNode(ctx context.Context, c *call, h Heap, in stopRequest) (downed, error) {
+func stopNode(ctx context.Context, c *call, h Heap, in stopRequest) (stopResult, error) {
 	begin := time.Now()
 	after, err := h.Failover(ctx, in.node, func(ctx context.Context) error {
 		if err := in.stop(c.config().Control, ctx, in.node); err != nil || in.downtime == 0 {
@@ -123,17 +123,17 @@ func stopNode(ctx context.Context, c *call, h Heap, in stopRequest) (downed, err
 		}
 		return nil
 	})
-	return downed{ordered{in.node, time.Since(begin).Milliseconds()}, after}, err
+	return stopResult{nodeResult{in.node, time.Since(begin).Milliseconds()}, after}, err
 }
 
-func resume(ctx context.Context, c *call, _ Heap, id message.NodeID) (ordered, error) {
+func resume(ctx context.Context, c *call, _ Heap, id message.NodeID) (nodeResult, error) {
 	begin := time.Now()
 	err := c.config().Control.Resume(ctx, id)
-	return ordered{id, time.Since(begin).Milliseconds()}, err
+	return nodeResult{id, time.Since(begin).Milliseconds()}, err
 }
 
-func revive(ctx context.Context, c *call, _ Heap, id message.NodeID) (ordered, error) {
+func revive(ctx context.Context, c *call, _ Heap, id message.NodeID) (nodeResult, error) {
 	begin := time.Now()
 	err := c.config().Control.Revive(ctx, id, false, func(string) {}) // HTTP has nowhere to show progress
-	return ordered{id, time.Since(begin).Milliseconds()}, err
+	return nodeResult{id, time.Since(begin).Milliseconds()}, err
 }

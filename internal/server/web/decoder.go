@@ -43,14 +43,14 @@ func (d *decoder) invalidf(format string, args ...any) {
 // another version.
 func (d *decoder) bindKey(arguments ...any) {
 	if d.bound = true; d.valid() {
-		d.backend, d.err = d.heap(arguments...)
+		d.backend, d.err = d.keyedHeap(arguments...)
 	}
 }
 
 // resolve returns the address that an address or an allocation name stands for.
 func (d *decoder) resolve(word string) (a message.Addr) {
 	if d.valid() {
-		a, d.err = d.named(word)
+		a, d.err = d.resolveAddress(word)
 	}
 	return a
 }
@@ -65,7 +65,7 @@ func (d *decoder) queryNumber(name string, absent, least, most uint64) uint64 {
 // rawBody reads the whole body without parsing it.
 func (d *decoder) rawBody() (b []byte) {
 	if d.valid() {
-		b, d.err = d.body()
+		b, d.err = d.readBody()
 	}
 	return b
 }
@@ -73,7 +73,7 @@ func (d *decoder) rawBody() (b []byte) {
 // noBody requires a body that is empty or {}.
 func noBody(d *decoder) none {
 	if d.valid() {
-		b, err := d.words()
+		b, err := d.readText()
 		if d.check(err) && len(bytes.TrimSpace(b)) > 0 {
 			_, d.err = parseMembers(b, nil)
 		}
@@ -91,7 +91,7 @@ func (d *decoder) allowEmptyBody() {
 // fields returns the raw JSON of the body's fields, or nil after an error.
 func (d *decoder) fields() members {
 	if d.valid() && d.got == nil {
-		d.got, d.err = d.members()
+		d.got, d.err = d.readFields()
 	}
 	if !d.valid() {
 		return nil
@@ -112,10 +112,10 @@ func decodeField[T any](d *decoder, name string, read func(*field, members) (T, 
 }
 
 // uint returns a numeric field.
-func (d *decoder) uint(name string) uint64 { return decodeField(d, name, (*field).bits) }
+func (d *decoder) uint(name string) uint64 { return decodeField(d, name, (*field).uint) }
 
 // text returns a copy of a string field.
-func (d *decoder) text(name string) string { return string(decodeField(d, name, (*field).string)) }
+func (d *decoder) text(name string) string { return string(decodeField(d, name, (*field).text)) }
 
 // flag returns a Boolean field.
 func (d *decoder) flag(name string) bool { return decodeField(d, name, (*field).bool) }

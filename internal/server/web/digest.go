@@ -47,12 +47,12 @@ func (c *call) checksums() (all []checksum, err error) {
 			sum := checksum{header: name, hash: start()}
 			sum.want, err = base64.StdEncoding.DecodeString(strings.Trim(strings.TrimSpace(text), ":"))
 			if err != nil || len(sum.want) != sum.hash.Size() {
-				return nil, message.Errorf(message.InvalidArgument, "%s is not a valid checksum; nothing was changed; use the form Content-Digest: sha-256=:BASE64:", header(name, value))
+				return nil, message.Errorf(message.InvalidArgument, "%s is not a valid checksum; nothing was changed; use the form Content-Digest: sha-256=:BASE64:", formatHeader(name, value))
 			}
 			all = append(all, sum)
 		}
 		if len(all) == known {
-			return nil, message.Errorf(message.InvalidArgument, "unsupported checksum algorithm in %s; nothing was changed; use sha-256 or sha-512", header(name, value))
+			return nil, message.Errorf(message.InvalidArgument, "unsupported checksum algorithm in %s; nothing was changed; use sha-256 or sha-512", formatHeader(name, value))
 		}
 	}
 	return all, nil

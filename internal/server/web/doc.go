@@ -26,7 +26,7 @@
 //	WEB10 A route that changes something takes an Idempotency-Key, or its row says why it cannot.
 //	WEB11 No token or address can starve the others. Memory is charged as bytes arrive (buffer.go). Requests, memory and streams
 //	    have reserves for callers that hold little, and a stalled request gives way (pool.go). A connection without a request in
-//	    progress is closed when another needs its place (slots.go). A caller without a token holds only such connections.
+//	    progress is closed when another needs its place (listener.go). A caller without a token holds only such connections.
 //	WEB12 If-Match and If-None-Match are parsed and evaluated in one place (precondition.go), atomically with the change (conditional.go).
 //
 // Bytes of the heap travel in pieces of 1 MiB. Each piece is linearizable; the whole is not. Before its first piece, a

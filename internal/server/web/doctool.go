@@ -17,17 +17,17 @@ const sampleDocument = `{"entries": []}`
 
 // toolFields are all that document tools take; each takes some of them.
 var toolFields = []field{
-	{name: "document", kind: anything, example: sampleDocument, about: "for hash, index, annotate, replay and synced: a document"},
-	{name: "from", kind: anything, example: sampleDocument, about: "for diff: the first document"},
-	{name: "to", kind: anything, example: sampleDocument, about: "for diff: the second document"},
-	{name: "changes", kind: anything, example: "[]", about: "for annotate and replay: a list of changes, as returned by diff"},
-	{name: "older", kind: anything, example: sampleDocument, about: "for commit: the document before the edit; for rebase: the document received from the cluster"},
-	{name: "newer", kind: anything, example: sampleDocument, about: "for commit and rebase: the edited document"},
-	{name: "id", kind: text, example: `"edit1"`, about: "for commit, rebase and synced: the id of the edit (changes_id)"},
+	{name: "document", kind: Any, example: sampleDocument, about: "for hash, index, annotate, replay and synced: a document"},
+	{name: "from", kind: Any, example: sampleDocument, about: "for diff: the first document"},
+	{name: "to", kind: Any, example: sampleDocument, about: "for diff: the second document"},
+	{name: "changes", kind: Any, example: "[]", about: "for annotate and replay: a list of changes, as returned by diff"},
+	{name: "older", kind: Any, example: sampleDocument, about: "for commit: the document before the edit; for rebase: the document received from the cluster"},
+	{name: "newer", kind: Any, example: sampleDocument, about: "for commit and rebase: the edited document"},
+	{name: "id", kind: Text, example: `"edit1"`, about: "for commit, rebase and synced: the id of the edit (changes_id)"},
 }
 
-// toolAnswer has what the tool gives.
-type toolAnswer struct {
+// toolResult has what the tool gives.
+type toolResult struct {
 	Hash     string          `json:"hash,omitempty"`
 	Index    map[string]int  `json:"index,omitempty"`
 	Changes  json.RawMessage `json:"changes,omitempty"`
@@ -36,8 +36,8 @@ type toolAnswer struct {
 
 func documentToolRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/document-tools/{tool}", name: "documentTool", scope: bearer, role: message.ReadOnly, unkeyed: changesNothing, about: "hash, compare or transform the documents in the request, without storing anything. The tools are hash, index, diff, annotate, replay, commit, rebase and synced", most: maxWrite,
-			body: toolFields, status: http.StatusOK, answer: toolAnswer{}, codes: []message.Code{message.Missing}, handle: handle(decodeTool, runTool)},
+		{method: "POST", path: "/v1/document-tools/{tool}", name: "documentTool", scope: scopeAny, role: message.ReadOnly, unkeyed: changesNothing, about: "hash, compare or transform the documents in the request, without storing anything. The tools are hash, index, diff, annotate, replay, commit, rebase and synced", maxBody: maxEscapedBody,
+			body: toolFields, status: http.StatusOK, response: toolResult{}, codes: []message.Code{message.Missing}, handler: handle(decodeTool, runTool)},
 	}
 }
 
@@ -63,7 +63,7 @@ func decodeTool(d *decoder) toolRequest {
 	for _, name := range in.tool.Takes {
 		switch name, optional := strings.CutSuffix(name, "?"); {
 		case d.has(name) && name == "id":
-			in.inputs[name] = document.Input{Text: decodeField(d, name, (*field).string)}
+			in.inputs[name] = document.Input{Text: decodeField(d, name, (*field).text)}
 		case d.has(name):
 			in.inputs[name] = document.Input{Called: name, Text: d.fields()[name]}
 		case !optional:

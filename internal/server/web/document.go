@@ -25,12 +25,12 @@ type DocumentStore interface {
 	PutDocument(ctx context.Context, name string, d *client.Document, when uint64) (client.Edited, error)
 	EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (client.Edited, error)
 	DropDocument(ctx context.Context, name string, when uint64) error
-	Documents(ctx context.Context, ns, from string, most int) (rows []client.DocumentRow, next string, err error)
+	Documents(ctx context.Context, ns, from string, limit int) (rows []client.DocumentRow, next string, err error)
 }
 
 const (
-	mostDocument = 8 << 20 // bytes of a document or an edit in a request: more than any has as JSON that people lay out
-	revHeader    = "Rev"   // a document's version, beside its ETag
+	maxDocumentBody = 8 << 20 // bytes of a document or an edit in a request: more than any has as JSON that people lay out
+	revHeader       = "Rev"   // a document's version, beside its ETag
 )
 
 type namespace struct {
@@ -53,18 +53,18 @@ type documentPage struct {
 
 // documentFields are what a document has in a request: also what its reader gets and a writer need not send.
 var documentFields = []field{
-	{name: "entries", kind: anything, about: "an array of objects. Each may have an _id and a _sig, which must change whenever the entry changes"},
-	{name: "_id", kind: text, about: "the document's id"},
-	{name: "_type", kind: text, about: "array, or hash if the entries are unordered"},
-	{name: "_head", kind: text, about: "the id of the first document in a linked list"},
-	{name: "_next", kind: text, about: "the id of the next document"},
-	{name: "_prev", kind: text, about: "the id of the previous document"},
-	{name: "_hash", kind: text, about: "ignored; the hash is computed from the document"},
-	{name: "__index", kind: anything, about: "ignored; the index is computed from the entries"},
+	{name: "entries", kind: Any, about: "an array of objects. Each may have an _id and a _sig, which must change whenever the entry changes"},
+	{name: "_id", kind: Text, about: "the document's id"},
+	{name: "_type", kind: Text, about: "array, or hash if the entries are unordered"},
+	{name: "_head", kind: Text, about: "the id of the first document in a linked list"},
+	{name: "_next", kind: Text, about: "the id of the next document"},
+	{name: "_prev", kind: Text, about: "the id of the previous document"},
+	{name: "_hash", kind: Text, about: "ignored; the hash is computed from the document"},
+	{name: "__index", kind: Any, about: "ignored; the index is computed from the entries"},
 }
 
-// created is a document that got its id from the node.
-type created struct {
+// createResult is a document that got its id from the node.
+type createResult struct {
 	ID string `json:"id"`
 	client.Edited
 }
@@ -73,30 +73,30 @@ var documentCodes = []message.Code{message.Missing, message.Conflict, message.Re
 
 func documentRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/namespaces", name: "listNamespaces", scope: full, role: message.ReadOnly, about: "list the document namespaces",
-			status: http.StatusOK, handle: handleSimple(listNamespaces)},
-		{method: "PUT", path: "/v1/namespaces/{ns}", name: "makeNamespace", scope: full, role: message.ReadWrite, keyed: true, catalog: true, about: "create a namespace, or change its pager",
-			body: []field{{name: "pager", kind: text, example: `"cluster"`, about: "the pager, which determines how documents are stored: cluster (the default), live, readonly, remote, sim or custom"},
-				{name: "options", kind: anything, about: "an object with options for the pager"}},
-			requestName: "CreateNamespaceRequest", status: http.StatusOK, codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, handle: handle(decodeNamespace, makeNamespace)},
-		{method: "DELETE", path: "/v1/namespaces/{ns}", name: "dropNamespace", scope: full, role: message.ReadWrite, keyed: true, catalog: true, about: "delete a namespace and all its documents",
-			status: http.StatusNoContent, codes: documentCodes[:1], patience: maxTimeout, handle: handleAction(dropNamespace)},
-		{method: "GET", path: "/v1/documents/{ns}", name: "listDocuments", scope: reader, role: message.ReadOnly, about: "list the documents in a namespace in id order, one page at a time. The ETag covers the ids and revs on the page", versioned: true,
+		{method: "GET", path: "/v1/namespaces", name: "listNamespaces", scope: scopeFull, role: message.ReadOnly, about: "list the document namespaces",
+			status: http.StatusOK, handler: handleSimple(listNamespaces)},
+		{method: "PUT", path: "/v1/namespaces/{ns}", name: "makeNamespace", scope: scopeFull, role: message.ReadWrite, keyed: true, directoryKey: true, about: "create a namespace, or change its pager",
+			body: []field{{name: "pager", kind: Text, example: `"cluster"`, about: "the pager, which determines how documents are stored: cluster (the default), live, readonly, remote, sim or custom"},
+				{name: "options", kind: Any, about: "an object with options for the pager"}},
+			requestName: "CreateNamespaceRequest", status: http.StatusOK, codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, handler: handle(decodeNamespace, makeNamespace)},
+		{method: "DELETE", path: "/v1/namespaces/{ns}", name: "dropNamespace", scope: scopeFull, role: message.ReadWrite, keyed: true, directoryKey: true, about: "delete a namespace and all its documents",
+			status: http.StatusNoContent, codes: documentCodes[:1], timeout: maxTimeout, handler: handleAction(dropNamespace)},
+		{method: "GET", path: "/v1/documents/{ns}", name: "listDocuments", scope: scopeRead, role: message.ReadOnly, about: "list the documents in a namespace in id order, one page at a time. The ETag covers the ids and revs on the page", versioned: true,
 			query:  []param{{"from", "the id or id prefix to start from"}, {"limit", "the maximum number of results, from 1 to 1000 (default 100)"}},
-			status: http.StatusOK, codes: documentCodes[:1], handle: handle(decodePageLimit, listDocuments)},
-		{method: "POST", path: "/v1/documents/{ns}", name: "postDocument", scope: editor, role: message.ReadWrite, provable: true, about: "create a document with a generated id, which is returned in the response body and the Location header", keyed: true, most: mostDocument,
-			body: documentFields, requestName: "DocumentInput", status: http.StatusCreated, codes: documentCodes, handle: handle(decodeDocument, postDocument)},
-		{method: "GET", path: "/v1/documents/{ns}/{id}", name: "getDocument", scope: reader, role: message.ReadOnly, about: "read a document. The ETag consists of its hash and version, and the Rev header contains the version alone", versioned: true,
-			status: http.StatusOK, answer: client.Document{}, codes: documentCodes, handle: handleRaw((*call).getDocument)},
-		{method: "PUT", path: "/v1/documents/{ns}/{id}", name: "putDocument", scope: editor, role: message.ReadWrite, about: "create or replace a document. A missing _id or _sig in an entry is generated", versioned: true, keyed: true, most: mostDocument,
-			body: documentFields, requestName: "DocumentInput", status: http.StatusOK, codes: documentCodes, handle: handle(decodeDocument, putDocument)},
-		{method: "PATCH", path: "/v1/documents/{ns}/{id}", name: "patchDocument", scope: editor, role: message.ReadWrite, about: "merge changes into a document. If it does not exist and rev is omitted, it is created. In the response, met lists conflicts with changes that the caller had not seen, and dropped lists the changes that could not be applied", versioned: true, keyed: true, most: mostDocument,
-			body: []field{{name: "changes", kind: anything, must: true, about: "an array of changes: [\"+\",at,entry], [\"-\",id], [\"M\",entry], [\">\",at,id], [\"HEAD_M\",id] or [\"NEXT_M\",id]"},
-				{name: "rev", kind: revision, about: "the version of the document that the changes are based on"},
-				{name: "changes_id", kind: text, about: "a random string of up to 64 bytes. A retry with the same value is applied only once"}},
-			requestName: "DocumentEdit", status: http.StatusOK, codes: documentCodes, handle: handle(decodeEdit, patchDocument)},
-		{method: "DELETE", path: "/v1/documents/{ns}/{id}", name: "dropDocument", scope: editor, role: message.ReadWrite, about: "delete a document", versioned: true, keyed: true,
-			status: http.StatusNoContent, codes: documentCodes, handle: handleAction(dropDocument)},
+			status: http.StatusOK, codes: documentCodes[:1], handler: handle(decodePageLimit, listDocuments)},
+		{method: "POST", path: "/v1/documents/{ns}", name: "postDocument", scope: scopeEdit, role: message.ReadWrite, receipts: true, about: "create a document with a generated id, which is returned in the response body and the Location header", keyed: true, maxBody: maxDocumentBody,
+			body: documentFields, requestName: "DocumentInput", status: http.StatusCreated, codes: documentCodes, handler: handle(decodeDocument, postDocument)},
+		{method: "GET", path: "/v1/documents/{ns}/{id}", name: "getDocument", scope: scopeRead, role: message.ReadOnly, about: "read a document. The ETag consists of its hash and version, and the Rev header contains the version alone", versioned: true,
+			status: http.StatusOK, response: client.Document{}, codes: documentCodes, handler: handleRaw((*call).getDocument)},
+		{method: "PUT", path: "/v1/documents/{ns}/{id}", name: "putDocument", scope: scopeEdit, role: message.ReadWrite, about: "create or replace a document. A missing _id or _sig in an entry is generated", versioned: true, keyed: true, maxBody: maxDocumentBody,
+			body: documentFields, requestName: "DocumentInput", status: http.StatusOK, codes: documentCodes, handler: handle(decodeDocument, putDocument)},
+		{method: "PATCH", path: "/v1/documents/{ns}/{id}", name: "patchDocument", scope: scopeEdit, role: message.ReadWrite, about: "merge changes into a document. If it does not exist and rev is omitted, it is created. In the response, met lists conflicts with changes that the caller had not seen, and dropped lists the changes that could not be applied", versioned: true, keyed: true, maxBody: maxDocumentBody,
+			body: []field{{name: "changes", kind: Any, required: true, about: "an array of changes: [\"+\",at,entry], [\"-\",id], [\"M\",entry], [\">\",at,id], [\"HEAD_M\",id] or [\"NEXT_M\",id]"},
+				{name: "rev", kind: Revision, about: "the version of the document that the changes are based on"},
+				{name: "changes_id", kind: Text, about: "a random string of up to 64 bytes. A retry with the same value is applied only once"}},
+			requestName: "DocumentEdit", status: http.StatusOK, codes: documentCodes, handler: handle(decodeEdit, patchDocument)},
+		{method: "DELETE", path: "/v1/documents/{ns}/{id}", name: "dropDocument", scope: scopeEdit, role: message.ReadWrite, about: "delete a document", versioned: true, keyed: true,
+			status: http.StatusNoContent, codes: documentCodes, handler: handleAction(dropDocument)},
 	}
 }
 
@@ -120,7 +120,7 @@ func listNamespaces(ctx context.Context, _ *call, h Heap) (namespaceList, error)
 
 func decodeNamespace(d *decoder) message.Pager {
 	p := message.Pager{Options: slices.Clone(d.fields()["options"]), Kind: d.text("pager")}
-	d.check(d.requires(p.Needs(), "the pager "+p.Kind))
+	d.check(d.requireRole(p.Needs(), "the pager "+p.Kind))
 	d.bindKey(p.Kind, string(p.Options))
 	return p
 }
@@ -139,18 +139,18 @@ func decodePageLimit(d *decoder) int { return int(d.queryNumber("limit", default
 func listDocuments(ctx context.Context, c *call, h Heap, limit int) (documentPage, error) {
 	rows, next, err := h.Documents(ctx, c.vars[0], c.query.Get("from"), limit)
 	if err == nil {
-		_, err = c.readAllowed(resource{kind: "listing", version: never, tags: []string{documents.PageETag(rows, next)}})
+		_, err = c.readAllowed(resource{kind: "listing", version: impossibleVersion, tags: []string{documents.PageETag(rows, next)}})
 	}
-	return documentPage{list(rows), next}, err
+	return documentPage{nonNil(rows), next}, err
 }
 
 // documentName is the name of the document that the path names.
 func (c *call) documentName() string { return c.vars[0] + "/" + c.vars[1] }
 
-// tells puts what is known of a document into the header.
-func (c *call) tells(rev uint64, hash string) {
-	c.answer.Header().Set("ETag", documentETag(rev, hash))
-	c.answer.Header().Set(revHeader, fmt.Sprint(rev))
+// setVersionHeaders puts what is known of a document into the header.
+func (c *call) setVersionHeaders(rev uint64, hash string) {
+	c.w.Header().Set("ETag", documentETag(rev, hash))
+	c.w.Header().Set(revHeader, fmt.Sprint(rev))
 }
 
 func (c *call) getDocument() error { return c.withMemory(c.sendDocument) }
@@ -163,7 +163,7 @@ func (c *call) sendDocument() (need int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	c.answer.Header().Set(revHeader, fmt.Sprint(rev))
+	c.w.Header().Set(revHeader, fmt.Sprint(rev))
 	if ok, err := c.readAllowed(documentResource(d, rev)); !ok {
 		return 0, err
 	}
@@ -171,7 +171,7 @@ func (c *call) sendDocument() (need int, err error) {
 	if !c.tryReserve(len(b)) {
 		return len(b), nil
 	}
-	return 0, writeWhole(c.answer, http.StatusOK, "application/json", b)
+	return 0, writeBody(c.w, http.StatusOK, "application/json", b)
 }
 
 // changeDocument changes the document in the path under the request's preconditions.
@@ -189,9 +189,9 @@ func (c *call) changeDocument(ctx context.Context, apply func(when uint64) error
 	})
 }
 
-// draws gives ids for entries. Where a request has an Idempotency-Key, its repetition gets the same.
-func (c *call) draws(body []byte) (func() string, error) {
-	key, err := c.key()
+// idGenerator gives ids for entries. Where a request has an Idempotency-Key, its repetition gets the same.
+func (c *call) idGenerator(body []byte) (func() string, error) {
+	key, err := c.idempotencyKey()
 	if err != nil || key == "" {
 		return client.NewDocumentID, err
 	}
@@ -213,7 +213,7 @@ func decodeDocument(d *decoder) (in documentRequest) {
 	b := d.rawBody()
 	var err error
 	if in.Document, err = document.Parse(b); err == nil {
-		in.newID, err = d.draws(b)
+		in.newID, err = d.idGenerator(b)
 	}
 	d.check(err)
 	d.bindKey(string(b))
@@ -227,31 +227,31 @@ func putDocument(ctx context.Context, c *call, h Heap, in documentRequest) (done
 		return err
 	})
 	if err == nil {
-		c.tells(done.Rev, done.Hash)
+		c.setVersionHeaders(done.Rev, done.Hash)
 	}
 	return done, err
 }
 
 // postDocument creates a document with a generated id.
-func postDocument(ctx context.Context, c *call, h Heap, in documentRequest) (created, error) {
+func postDocument(ctx context.Context, c *call, h Heap, in documentRequest) (createResult, error) {
 	if in.ID != "" {
-		return created{}, message.Errorf(message.InvalidArgument, "the document has the _id %s, but POST generates the id; nothing was changed; omit _id, or use PUT /v1/documents/%s/%[1]s", message.Quote(in.ID), c.vars[0])
+		return createResult{}, message.Errorf(message.InvalidArgument, "the document has the _id %s, but POST generates the id; nothing was changed; omit _id, or use PUT /v1/documents/%s/%[1]s", message.Quote(in.ID), c.vars[0])
 	}
 	id := in.newID()
 	done, err := h.PutDocument(ctx, c.vars[0]+"/"+id, document.Sign(in.Document, nil, in.newID), client.NoVersion)
 	if err != nil {
-		return created{}, err
+		return createResult{}, err
 	}
-	c.tells(done.Rev, done.Hash)
-	c.answer.Header().Set("Location", "/v1/documents/"+c.vars[0]+"/"+id)
-	return created{id, done}, nil
+	c.setVersionHeaders(done.Rev, done.Hash)
+	c.w.Header().Set("Location", "/v1/documents/"+c.vars[0]+"/"+id)
+	return createResult{id, done}, nil
 }
 
 func decodeEdit(d *decoder) *client.DocumentEdit {
 	b := d.rawBody()
 	e, err := document.ParseRequest(b)
 	d.check(err)
-	if key, err := d.key(); d.check(err) && key != "" && e.ID == "" { // the document stores the edit's result under this id
+	if key, err := d.idempotencyKey(); d.check(err) && key != "" && e.ID == "" { // the document stores the edit's result under this id
 		sum := sha256.Sum256(fmt.Appendf(nil, "%q %x", key, sha256.Sum256(b)))
 		e.ID = fmt.Sprintf("%x", sum[:16])
 	}
@@ -265,7 +265,7 @@ func patchDocument(ctx context.Context, c *call, h Heap, e *client.DocumentEdit)
 		return err
 	})
 	if err == nil {
-		c.tells(done.Rev, done.Hash)
+		c.setVersionHeaders(done.Rev, done.Hash)
 	}
 	return done, err
 }

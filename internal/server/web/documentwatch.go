@@ -26,27 +26,27 @@ type DocumentWatch interface {
 	Close()
 }
 
-// mostWatched is the length of a list of documents to watch, in bytes.
-const mostWatched = 4 << 20
+// maxWatchList is the length of a list of documents to watch, in bytes.
+const maxWatchList = 4 << 20
 
 var (
-	watchedField  = field{name: "documents", kind: anything, must: true, example: `["todo/groceries"]`, about: `the documents to watch. Each is a name, or an array of the name and the hash and rev of your copy, such as ["todo/groceries","1064589209","812"]. The limit is ` + strconv.Itoa(client.MaxWatched)}
+	watchedField  = field{name: "documents", kind: Any, required: true, example: `["todo/groceries"]`, about: `the documents to watch. Each is a name, or an array of the name and the hash and rev of your copy, such as ["todo/groceries","1064589209","812"]. The limit is ` + strconv.Itoa(client.MaxWatched)}
 	errEndOfWatch = errors.New("end of watch")
 )
 
 func documentWatchRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/documents/{ns}/{id}/watch", name: "watchDocument", scope: reader, role: message.ReadOnly, about: "watch a document as server-sent events: a document event first, then a changes event when it changes or a gone event when it is deleted. Each event's data is a JSON object that includes the document's rev and hash. If timeout is set, the stream ends after that time",
+		{method: "GET", path: "/v1/documents/{ns}/{id}/watch", name: "watchDocument", scope: scopeRead, role: message.ReadOnly, about: "watch a document as server-sent events: a document event first, then a changes event when it changes or a gone event when it is deleted. Each event's data is a JSON object that includes the document's rev and hash. If timeout is set, the stream ends after that time",
 			query:  []param{{"rev", "the version of your copy; if it is up to date, the first event is a current event"}, {"hash", "the hash of your copy"}, {"sync", "if true, never send a state that may be stale, and return 404 if the document does not exist"}},
-			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Missing, message.Busy}, patience: watchTime, streams: true, events: &documentStreamSchema, handle: handleRaw((*call).watchDocument)},
-		{method: "POST", path: "/v1/watch", name: "watchDocuments", scope: bearer, role: message.ReadOnly, unkeyed: changesNothing, about: "watch several documents in one stream. The events are the same as for GET /v1/documents/{ns}/{id}/watch, and each includes the name of its document", most: mostWatched,
+			status: http.StatusOK, contentType: eventStream, codes: []message.Code{message.Missing, message.Busy}, timeout: maxStreamTimeout, streams: true, events: &documentStreamSchema, handler: handleRaw((*call).watchDocument)},
+		{method: "POST", path: "/v1/watch", name: "watchDocuments", scope: scopeAny, role: message.ReadOnly, unkeyed: changesNothing, about: "watch several documents in one stream. The events are the same as for GET /v1/documents/{ns}/{id}/watch, and each includes the name of its document", maxBody: maxWatchList,
 			query: []param{{"sync", "if true, never send a state that may be stale"}}, body: []field{watchedField},
-			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Missing, message.Busy}, patience: watchTime, streams: true, events: &documentStreamSchema, handle: handleRaw((*call).watchDocuments)},
+			status: http.StatusOK, contentType: eventStream, codes: []message.Code{message.Missing, message.Busy}, timeout: maxStreamTimeout, streams: true, events: &documentStreamSchema, handler: handleRaw((*call).watchDocuments)},
 	}
 }
 
-// wantsNow says whether nothing old may be told.
-func (c *call) wantsNow() (bool, error) {
+// syncParameter says whether nothing old may be told.
+func (c *call) syncParameter() (bool, error) {
 	switch v := c.query.Get("sync"); v {
 	case "", "false":
 		return false, nil
@@ -61,7 +61,7 @@ func (c *call) wantsNow() (bool, error) {
 func (c *call) watchDocument() error {
 	s := client.Seen{Name: c.vars[0] + "/" + c.vars[1], Hash: c.query.Get("hash")}
 	var err error
-	if s.Sync, err = c.wantsNow(); err != nil {
+	if s.Sync, err = c.syncParameter(); err != nil {
 		return err
 	}
 	rev := c.query.Get("rev")
@@ -71,16 +71,16 @@ func (c *call) watchDocument() error {
 	if s.Rev, err = parseRev(rev); err != nil {
 		return err
 	}
-	return c.watch([]client.Seen{s})
+	return c.streamDocuments([]client.Seen{s})
 }
 
 // watchDocuments streams what becomes of many.
 func (c *call) watchDocuments() error {
-	all, err := c.wantsNow()
+	all, err := c.syncParameter()
 	if err != nil {
 		return err
 	}
-	got, err := c.members()
+	got, err := c.readFields()
 	if err != nil {
 		return err
 	}
@@ -94,12 +94,12 @@ func (c *call) watchDocuments() error {
 		seen[i].Sync = all
 		if ns, _, _ := strings.Cut(seen[i].Name, "/"); !spaces[ns] {
 			spaces[ns] = true
-			if err := c.mayRead(ns); err != nil {
+			if err := c.requireReadScope(ns); err != nil {
 				return err
 			}
 		}
 	}
-	return c.watch(seen)
+	return c.streamDocuments(seen)
 }
 
 // parseSeen reads what is to be watched.
@@ -115,7 +115,7 @@ func parseSeen(b []byte) ([]client.Seen, error) {
 			parts, ok = elements(x, 3)
 		}
 		if !ok || len(parts) == 0 {
-			return nil, message.Errorf(message.InvalidArgument, `invalid document to watch, %s: expected a name or ["todo/groceries","HASH","REV"]`, shown(x))
+			return nil, message.Errorf(message.InvalidArgument, `invalid document to watch, %s: expected a name or ["todo/groceries","HASH","REV"]`, describe(x))
 		}
 		words := [3]string{}
 		for j, p := range parts {
@@ -126,7 +126,7 @@ func parseSeen(b []byte) ([]client.Seen, error) {
 			case j > 0 && p[0] >= '0' && p[0] <= '9':
 				words[j] = string(p)
 			default:
-				return nil, message.Errorf(message.InvalidArgument, `invalid document to watch, %s: expected a name or ["todo/groceries","HASH","REV"]`, shown(x))
+				return nil, message.Errorf(message.InvalidArgument, `invalid document to watch, %s: expected a name or ["todo/groceries","HASH","REV"]`, describe(x))
 			}
 		}
 		rev, err := parseRev(words[2])
@@ -149,12 +149,12 @@ func parseRev(s string) (uint64, error) {
 	return rev, nil
 }
 
-// watch streams events until the caller leaves, its timeout is over, or the server stops. A watcher that takes nothing is cut off
+// streamDocuments streams events until the caller leaves, its timeout is over, or the server stops. A watcher that takes nothing is cut off
 // (WEB2), and until then has one event a document waiting.
-func (c *call) watch(seen []client.Seen) error {
+func (c *call) streamDocuments(seen []client.Seen) error {
 	if c.r.Method == http.MethodHead {
-		c.answer.Header().Set("Content-Type", eventStream)
-		c.answer.WriteHeader(http.StatusOK)
+		c.w.Header().Set("Content-Type", eventStream)
+		c.w.WriteHeader(http.StatusOK)
 		return nil
 	}
 	if err := c.beginStream(); err != nil {
@@ -190,9 +190,9 @@ func (c *call) watch(seen []client.Seen) error {
 		}
 	}
 	if c.r.ProtoMajor == 1 { // under HTTP/2 a connection has many streams
-		c.answer.Header().Set("Connection", "close")
+		c.w.Header().Set("Connection", "close")
 	}
-	s, err := c.events(w.Wake)
+	s, err := c.startEvents(w.Wake)
 	if err != nil {
 		return err
 	}

@@ -57,7 +57,7 @@ func (w *stubWatch) Next() (e client.DocumentEvent, ok bool) {
 	}
 }
 
-func (w *stubWatch) tell(all ...client.DocumentEvent) {
+func (w *stubWatch) send(all ...client.DocumentEvent) {
 	for _, e := range all {
 		w.events <- e
 	}
@@ -91,7 +91,7 @@ func anEvent(kind string, rev uint64) client.DocumentEvent {
 
 // A stream of documents has an event for each, with an id by which a browser goes on where it was, and a comment when nothing happens.
 func TestDocumentStream(t *testing.T) {
-	slowly(t, func(t *testing.T, h *stubHeap, p *pipes) {
+	inVirtualTime(t, func(t *testing.T, h *stubHeap, p *pipes) {
 		c := p.dial()
 		defer c.Close()
 		go func() {
@@ -105,7 +105,7 @@ func TestDocumentStream(t *testing.T) {
 		if got := fmt.Sprint(w.seen); got != "[{todo/a 9 6 false}]" {
 			t.Errorf("the heap is asked for %s", got)
 		}
-		w.tell(anEvent(client.DocumentWhole, 7), anEvent(client.DocumentGone, 8), client.DocumentEvent{Kind: client.DocumentState, SinceMS: 5})
+		w.send(anEvent(client.DocumentWhole, 7), anEvent(client.DocumentGone, 8), client.DocumentEvent{Kind: client.DocumentState, SinceMS: 5})
 		lines := bufio.NewReader(a.Body)
 		read := func(blocks int) string {
 			var all strings.Builder
@@ -133,14 +133,14 @@ func TestDocumentStream(t *testing.T) {
 		}
 		_ = c.Close()
 		synctest.Wait()
-		w.tell(anEvent(client.DocumentWhole, 9))
+		w.send(anEvent(client.DocumentWhole, 9))
 		<-w.closed
 	})
 }
 
 // A crowd of streams that skip states takes turns, and each is told the last state. One that keeps up is told at once. The clock is not the real one.
 func TestDocumentStreamsTakeTurns(t *testing.T) {
-	slowly(t, func(t *testing.T, h *stubHeap, p *pipes) {
+	inVirtualTime(t, func(t *testing.T, h *stubHeap, p *pipes) {
 		crowd := make([]*stubWatch, min(1000, 4*time.Millisecond/newStreams(1).gap))
 		for i := range crowd {
 			c := p.dial()
@@ -154,7 +154,7 @@ func TestDocumentStreamsTakeTurns(t *testing.T) {
 		untold := func(events ...client.DocumentEvent) (n int) {
 			for _, e := range events {
 				for _, w := range crowd {
-					w.tell(e)
+					w.send(e)
 				}
 				synctest.Wait()
 			}
@@ -179,10 +179,10 @@ func TestDocumentStreamsTakeTurns(t *testing.T) {
 }
 
 // Who asks for what is there now gets an error if there is nothing. V11
-func TestDocumentStreamNow(t *testing.T) {
+func TestDocumentStreamSync(t *testing.T) {
 	_, h, address := listen(t, nil)
 	for i, kind := range []string{client.DocumentGone, client.DocumentWhole} {
-		go func() { h.last(t, i+1).tell(anEvent(kind, 7)) }()
+		go func() { h.last(t, i+1).send(anEvent(kind, 7)) }()
 		ctx, cancel := context.WithCancel(t.Context())
 		r, _ := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/v1/documents/todo/a/watch?sync=true", nil)
 		a, err := http.DefaultClient.Do(r)
@@ -243,7 +243,7 @@ func (r *recorder) WriteHeader(int)             {}
 func (r *recorder) Flush()                      {}
 
 // Streams have a bound of their own, and take neither connections nor requests from others. They end with the server.
-func TestMostDocumentStreams(t *testing.T) {
+func TestDocumentStreamLimit(t *testing.T) {
 	s, h, address := listen(t, func(c *Config) { c.Limits = Limits{Open: 1, Connections: 2, Streams: 3} })
 	var open []net.Conn
 	stream := func() string {

@@ -36,7 +36,7 @@ const (
 	largeDoc     = "/v1/documents/n/large"
 )
 
-func withCrowd(t *testing.T, story func(c *crowd)) {
+func withCrowd(t *testing.T, test func(c *crowd)) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newStubHeap()
 		if _, err := h.Malloc(t.Context(), 4*message.MaxData); err != nil {
@@ -48,13 +48,13 @@ func withCrowd(t *testing.T, story func(c *crowd)) {
 			t.Fatal(err)
 		}
 		c.wg.Go(func() { _ = c.s.Serve() })
-		story(c)
+		test(c)
 		for _, conn := range c.conns {
 			_ = conn.Close()
 		}
 		_ = c.s.Close(context.Background())
 		c.wg.Wait()
-		for _, p := range []*pool{c.s.open, c.s.transfers, c.s.streams.places, c.s.routes[slices.IndexFunc(c.s.routes, func(rt route) bool { return rt.name == "watchPicture" })].streamPool} {
+		for _, p := range []*pool{c.s.open, c.s.transfers, c.s.streams.slots, c.s.routes[slices.IndexFunc(c.s.routes, func(rt route) bool { return rt.name == "watchPicture" })].streamPool} {
 			if p.inUse() != 0 {
 				t.Errorf("%d of a pool of %d were not released", p.inUse(), p.limit)
 			}
@@ -105,8 +105,8 @@ func (c *crowd) expect(status int, within time.Duration, from byte, token, line,
 // WEB11: uploads that send little are charged nothing, whatever length they declare.
 func TestDeclaredLengthsCostNoMemory(t *testing.T) {
 	for line, length := range map[string]int{
-		"PUT /v1/tables/t/s": 5, "POST /v1/tables/t": 1 << 30, "PUT " + largeAddress: 4 * message.MaxData, "PUT /v1/documents/n/s": mostDocument,
-		"POST /v1/snapshots/file": 1 << 30, "POST /write": maxWrite, "POST /v1/watch": mostWatched, "PUT /v1/jobs/m": message.MaxJobModule,
+		"PUT /v1/tables/t/s": 5, "POST /v1/tables/t": 1 << 30, "PUT " + largeAddress: 4 * message.MaxData, "PUT /v1/documents/n/s": maxDocumentBody,
+		"POST /v1/snapshots/file": 1 << 30, "POST /write": maxEscapedBody, "POST /v1/watch": maxWatchList, "PUT /v1/jobs/m": message.MaxJobModule,
 	} {
 		withCrowd(t, func(c *crowd) {
 			for range 16 {
@@ -143,7 +143,7 @@ func TestStalledRequestsLeaveRoom(t *testing.T) {
 				}
 				c.expect(200, connectionGrace*2, 2, "a", "GET "+largeValue, "")
 				c.expect(200, connectionGrace*2, 1, "b", "PUT "+largeAddress, part)
-				time.Sleep(openPatience)
+				time.Sleep(openGrace)
 				c.expect(200, connectionGrace*2, 1, "a", "GET /v1/tables/t/k", "")
 			})
 		})
@@ -167,21 +167,21 @@ func TestOnlySlowTransfersAreEvicted(t *testing.T) {
 		var wg sync.WaitGroup
 		for _, conn := range steady {
 			wg.Go(func() {
-				for range len(half) / progress {
-					time.Sleep(transferPatience / 2)
-					_, _ = io.WriteString(conn, half[:progress])
+				for range len(half) / progressBytes {
+					time.Sleep(transferGrace / 2)
+					_, _ = io.WriteString(conn, half[:progressBytes])
 				}
 				expectStatus(conn, http.StatusOK)
 			})
 		}
 		wg.Go(func() { expectStatus(stalled, http.StatusServiceUnavailable) })
-		c.expect(200, transferPatience*3/2, 1, "a", "GET "+largeAddress, "")
+		c.expect(200, transferGrace*3/2, 1, "a", "GET "+largeAddress, "")
 		wg.Wait()
 	})
 }
 
 // WEB11: callers without a token cannot keep connections, and do not cost a caller with a token its own.
-func TestStrangersHoldNothing(t *testing.T) {
+func TestAnonymousCallersHoldNothing(t *testing.T) {
 	slow.Skip(t)
 	for name, text := range map[string]string{
 		"silent":        "",
@@ -235,7 +235,7 @@ func TestOldestIdleConnectionIsClosed(t *testing.T) {
 }
 
 func TestStreamsLeaveRoom(t *testing.T) {
-	for line, limit := range map[string]int{"GET /v1/documents/n/d/watch": crowdLimits.Streams, "GET /v1/picture/watch": mostViewers} {
+	for line, limit := range map[string]int{"GET /v1/documents/n/d/watch": crowdLimits.Streams, "GET /v1/picture/watch": maxViewers} {
 		withCrowd(t, func(c *crowd) {
 			for range limit {
 				conn := c.send(1, head(line, "a", 0))

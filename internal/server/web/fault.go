@@ -18,8 +18,8 @@ type healedList struct {
 	Healed []client.Fault `json:"healed"`
 }
 
-// damaged is what corrupt has done.
-type damaged struct {
+// corruptResult is what corrupt has done.
+type corruptResult struct {
 	Node  message.NodeID `json:"node"`
 	Seed  uint64         `json:"seed"`
 	Flips []client.Flip  `json:"flips"`
@@ -29,25 +29,25 @@ var faultCodes = []message.Code{message.Unsupported}
 
 func faultRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/nodes/{id}/corrupt", name: "corrupt", scope: full, role: message.Admin, unkeyed: launcherState, about: "flip bits in the files of a node that is down",
-			body:        []field{{name: "seed", kind: word, about: "the random seed; the same seed flips the same bits in the same files (default: random)"}},
-			requestName: "CorruptNodeRequest", status: http.StatusOK, codes: nodeCodes, handle: handle(decodeCorrupt, corrupt)},
-		{method: "GET", path: "/v1/faults", name: "listFaults", scope: full, role: message.ReadOnly, about: "list the active faults",
-			status: http.StatusOK, codes: faultCodes, handle: handle(requireLauncher, listFaults)},
-		{method: "POST", path: "/v1/faults", name: "beginFault", scope: full, role: message.Admin, unkeyed: launcherState, about: "inject a fault, and wait until the nodes have applied it",
-			body: []field{{name: "fault", kind: text, must: true, example: `"slow 0 1 50ms"`, about: "the fault in shell syntax, such as slow 0 1 50ms, partition 0,1|2,3 or disk full 2; `h` in the shell lists the faults"},
-				{name: "for", kind: text, example: `"5s"`, about: "heal the fault after this duration, such as 5s"}},
-			requestName: "InjectFaultRequest", status: http.StatusCreated, codes: append(faultCodes, message.NoSuchNode), handle: handle(decodeFault, beginFault)},
-		{method: "DELETE", path: "/v1/faults", name: "healAll", scope: full, role: message.Admin, unkeyed: launcherState, about: "heal all faults",
-			status: http.StatusOK, codes: faultCodes, handle: handle(decodeHeal, heal)},
-		{method: "DELETE", path: "/v1/faults/{id}", name: "heal", scope: full, role: message.Admin, unkeyed: launcherState, about: "heal one fault",
-			status: http.StatusOK, codes: faultCodes, handle: handle(decodeHeal, heal)},
+		{method: "POST", path: "/v1/nodes/{id}/corrupt", name: "corrupt", scope: scopeFull, role: message.Admin, unkeyed: launcherState, about: "flip bits in the files of a node that is down",
+			body:        []field{{name: "seed", kind: Word, about: "the random seed; the same seed flips the same bits in the same files (default: random)"}},
+			requestName: "CorruptNodeRequest", status: http.StatusOK, codes: nodeCodes, handler: handle(decodeCorrupt, corrupt)},
+		{method: "GET", path: "/v1/faults", name: "listFaults", scope: scopeFull, role: message.ReadOnly, about: "list the active faults",
+			status: http.StatusOK, codes: faultCodes, handler: handle(requireLauncher, listFaults)},
+		{method: "POST", path: "/v1/faults", name: "beginFault", scope: scopeFull, role: message.Admin, unkeyed: launcherState, about: "inject a fault, and wait until the nodes have applied it",
+			body: []field{{name: "fault", kind: Text, required: true, example: `"slow 0 1 50ms"`, about: "the fault in shell syntax, such as slow 0 1 50ms, partition 0,1|2,3 or disk full 2; `h` in the shell lists the faults"},
+				{name: "for", kind: Text, example: `"5s"`, about: "heal the fault after this duration, such as 5s"}},
+			requestName: "InjectFaultRequest", status: http.StatusCreated, codes: append(faultCodes, message.NoSuchNode), handler: handle(decodeFault, beginFault)},
+		{method: "DELETE", path: "/v1/faults", name: "healAll", scope: scopeFull, role: message.Admin, unkeyed: launcherState, about: "heal all faults",
+			status: http.StatusOK, codes: faultCodes, handler: handle(decodeHeal, heal)},
+		{method: "DELETE", path: "/v1/faults/{id}", name: "heal", scope: scopeFull, role: message.Admin, unkeyed: launcherState, about: "heal one fault",
+			status: http.StatusOK, codes: faultCodes, handler: handle(decodeHeal, heal)},
 	}
 }
 
 func listFaults(ctx context.Context, c *call, _ Heap, _ none) (faultList, error) {
 	all, err := c.config().Control.Faults(ctx)
-	return faultList{list(all)}, err
+	return faultList{nonNil(all)}, err
 }
 
 type faultRequest struct {
@@ -91,7 +91,7 @@ func decodeHeal(d *decoder) (id string) {
 
 func heal(ctx context.Context, c *call, _ Heap, id string) (healedList, error) {
 	ended, err := c.config().Control.Heal(ctx, id)
-	return healedList{list(ended)}, err
+	return healedList{nonNil(ended)}, err
 }
 
 type corruptRequest struct {
@@ -106,7 +106,7 @@ func decodeCorrupt(d *decoder) corruptRequest {
 	return in
 }
 
-func corrupt(ctx context.Context, c *call, _ Heap, in corruptRequest) (damaged, error) {
+func corrupt(ctx context.Context, c *call, _ Heap, in corruptRequest) (corruptResult, error) {
 	x, err := c.config().Control.Corrupt(ctx, in.node, in.seed)
-	return damaged{in.node, x.Seed, list(x.Flips)}, err
+	return corruptResult{in.node, x.Seed, nonNil(x.Flips)}, err
 }

@@ -13,15 +13,15 @@ func memoryFeature() feature {
 	return feature{
 		routes: slices.Concat(allocationRoutes(), memoryRoutes()),
 		typeNames: map[string]string{
-			"message.Allocation": "Allocation",
-			"message.Block":      "Block",
-			"web.allocated":      "MallocResult",
-			"web.page":           "AllocationPage",
-			"web.described":      "AllocationDetails",
-			"web.behind":         "AllocationCompany",
-			"web.written":        "WriteResult",
-			"web.swapped":        "CompareAndSwapResult",
-			"web.added":          "FetchAddResult",
+			"message.Allocation":    "Allocation",
+			"message.Block":         "Block",
+			"web.mallocResult":      "MallocResult",
+			"web.allocationPage":    "AllocationPage",
+			"web.allocationDetails": "AllocationDetails",
+			"web.allocationCompany": "AllocationCompany",
+			"web.writeResult":       "WriteResult",
+			"web.swapResult":        "CompareAndSwapResult",
+			"web.addResult":         "FetchAddResult",
 		},
 	}
 }
@@ -31,8 +31,8 @@ func transactionsFeature() feature {
 	return feature{
 		routes: transactionRoutes(),
 		typeNames: map[string]string{
-			"web.transacted":  "TransactionResult",
-			"client.TxResult": "TransactionChangeResult",
+			"web.transactionResult": "TransactionResult",
+			"client.TxResult":       "TransactionChangeResult",
 		},
 		properties: map[string]object{
 			"TransactionPut.value": schemaRef("JSONValue"),
@@ -86,9 +86,9 @@ func snapshotsFeature() feature {
 			"snapshots.Status":   "Snapshot",
 			"web.snapshotList":   "SnapshotList",
 			"message.Schedule":   "SnapshotSchedule",
-			"web.snapped":        "CreateSnapshotResult",
+			"web.snapshotResult": "CreateSnapshotResult",
 			"web.loadedSnapshot": "LoadSnapshotResult",
-			"web.restored":       "RestoreSnapshotResult",
+			"web.restoreResult":  "RestoreSnapshotResult",
 		},
 	}
 }
@@ -98,9 +98,9 @@ func leasesFeature() feature {
 	return feature{
 		routes: leaseRoutes(),
 		typeNames: map[string]string{
-			"message.Lease": "Lease",
-			"web.leaseList": "LeaseList",
-			"web.synced":    "SyncResult",
+			"message.Lease":  "Lease",
+			"web.leaseList":  "LeaseList",
+			"web.syncResult": "SyncResult",
 		},
 	}
 }
@@ -110,16 +110,16 @@ func registersFeature() feature {
 	return feature{
 		routes: registerRoutes(),
 		typeNames: map[string]string{
-			"web.register":      "Register",
-			"message.Tag":       "RegisterTag",
-			"web.tagged":        "WriteRegisterResult",
-			"web.registerPage":  "RegisterPage",
-			"web.registerRow":   "RegisterSummary",
-			"web.registerPlace": "RegisterPlacement",
-			"health.Liar":       "ByzantineNode",
-			"message.Registers": "RegisterMembership",
-			"message.Member":    "RegisterMember",
-			"web.spread":        "SetRegisterMembersResult",
+			"web.register":            "Register",
+			"message.Tag":             "RegisterTag",
+			"web.registerWriteResult": "WriteRegisterResult",
+			"web.registerPage":        "RegisterPage",
+			"web.registerRow":         "RegisterSummary",
+			"web.registerPlace":       "RegisterPlacement",
+			"health.Liar":             "ByzantineNode",
+			"message.Registers":       "RegisterMembership",
+			"message.Member":          "RegisterMember",
+			"web.moveResult":          "SetRegisterMembersResult",
 		},
 		properties: map[string]object{
 			"ByzantineNode.evidence": schemaRef("JSONValue"),
@@ -152,10 +152,10 @@ func documentsFeature() feature {
 			"web.documentPage":      "DocumentPage",
 			"documents.DocumentRow": "DocumentSummary",
 			"documents.Edited":      "DocumentEditResult",
-			"web.created":           "CreateDocumentResult",
+			"web.createResult":      "CreateDocumentResult",
 			"web.pagerCalls":        "PagerCallList",
 			"web.pagerCall":         "PagerCall",
-			"web.toolAnswer":        "DocumentToolResult",
+			"web.toolResult":        "DocumentToolResult",
 		},
 		properties: map[string]object{
 			"CreateNamespaceRequest.options":  schemaRef("PagerOptions"),
@@ -260,7 +260,7 @@ func jobsFeature() feature {
 
 // statusFeature returns the package's routes and their schemas.
 func statusFeature() feature {
-	p := new(pictures)
+	p := new(broadcaster)
 	return feature{
 		routes: statusRoutes(p),
 		typeNames: map[string]string{
@@ -295,16 +295,16 @@ func nodesFeature() feature {
 	return feature{
 		routes: slices.Concat(memberRoutes(), controlRoutes(), faultRoutes(), monkeyRoutes()),
 		typeNames: map[string]string{
-			"message.Removal": "RemoveNodeResult",
-			"web.downed":      "StopNodeResult",
-			"web.ordered":     "StartNodeResult",
-			"admin.Successor": "LeaderFailover",
-			"health.Fault":    "Fault",
-			"web.faultList":   "FaultList",
-			"web.healedList":  "HealResult",
-			"web.damaged":     "CorruptNodeResult",
-			"message.Flip":    "BitFlip",
-			"message.Monkey":  "ChaosMonkeyStatus",
+			"message.Removal":   "RemoveNodeResult",
+			"web.stopResult":    "StopNodeResult",
+			"web.nodeResult":    "StartNodeResult",
+			"admin.Successor":   "LeaderFailover",
+			"health.Fault":      "Fault",
+			"web.faultList":     "FaultList",
+			"web.healedList":    "HealResult",
+			"web.corruptResult": "CorruptNodeResult",
+			"message.Flip":      "BitFlip",
+			"message.Monkey":    "ChaosMonkeyStatus",
 		},
 		neverDropped: []string{"/v1/faults", "/v1/nodes", "/v1/monkey"}, // users need these responses to end the fault
 	}
@@ -315,15 +315,15 @@ func companiesFeature() feature {
 	return feature{
 		routes: slices.Concat(companyRoutes(), recoveryRoutes(), masterRoutes(), historyRoutes()),
 		typeNames: map[string]string{
-			"admin.Company":   "Company",
-			"web.companyList": "CompanyList",
-			"admin.Moving":    "ReplicaMove",
-			"admin.Recovery":  "RecoverCompanyResult",
-			"admin.Survivor":  "SurvivingReplica",
-			"web.leading":     "TransferLeadershipResult",
-			"admin.Mastery":   "SetMasterResult",
-			"message.Tenure":  "LeaderTerm",
-			"web.leaderList":  "LeaderHistory",
+			"admin.Company":      "Company",
+			"web.companyList":    "CompanyList",
+			"admin.Moving":       "ReplicaMove",
+			"admin.Recovery":     "RecoverCompanyResult",
+			"admin.Survivor":     "SurvivingReplica",
+			"web.leaderTransfer": "TransferLeadershipResult",
+			"admin.Mastery":      "SetMasterResult",
+			"message.Tenure":     "LeaderTerm",
+			"web.leaderList":     "LeaderHistory",
 		},
 	}
 }
@@ -340,13 +340,13 @@ func serverFeature() feature {
 	return feature{
 		routes: slices.Concat(originRoutes(), serverRoutes()),
 		typeNames: map[string]string{
-			"json.RawMessage": "JSONValue",
-			"message.Addr":    "Address",
-			"web.vital":       "HealthCheck",
-			"web.Thin":        "UnderReplicatedCompany",
-			"web.nodeOrigins": "OriginList",
-			"web.index":       "RouteList",
-			"web.indexRow":    "Route",
+			"json.RawMessage":     "JSONValue",
+			"message.Addr":        "Address",
+			"web.healthCheck":     "HealthCheck",
+			"web.UnderReplicated": "UnderReplicatedCompany",
+			"web.nodeOrigins":     "OriginList",
+			"web.index":           "RouteList",
+			"web.indexRow":        "Route",
 		},
 		schemas: explicitSchemas(),
 	}

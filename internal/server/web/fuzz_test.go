@@ -66,7 +66,7 @@ func TestScanIsBounded(t *testing.T) {
 		a := message.Addr(message.HeapBase + message.PageSize*(i+10))
 		h.all = append(h.all, message.Allocation{Address: a, Size: 1, State: message.Allocated})
 	}
-	var p page
+	var p allocationPage
 	if err := json.Unmarshal(ask(s, "GET", "/v1/allocations?state=part", "").Body.Bytes(), &p); err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +79,7 @@ func TestScanIsBounded(t *testing.T) {
 func FuzzObject(f *testing.F) {
 	f.Add([]byte(`{"old":1,"new":2}`))
 	f.Add([]byte(`{"new":0,"old":18446744073709551615}`))
-	fields := []field{{name: "old", kind: word, must: true}, {name: "new", kind: word, must: true}}
+	fields := []field{{name: "old", kind: Word, required: true}, {name: "new", kind: Word, required: true}}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		got, err := parseObject(b, fields)
 		if err != nil {
@@ -103,7 +103,7 @@ func parseObject(b []byte, fields []field) (map[string]uint64, error) {
 	}
 	out := make(map[string]uint64, len(fields))
 	for i := range fields {
-		if out[fields[i].name], err = fields[i].bits(got); err != nil {
+		if out[fields[i].name], err = fields[i].uint(got); err != nil {
 			return nil, err
 		}
 	}

@@ -25,7 +25,7 @@ func handle[H, In, Out any](decode func(*decoder) In, run func(context.Context, 
 	h.serve = func(c *call) error {
 		d := &decoder{call: c, backend: c.s.cfg.Heap}
 		in := decode(d)
-		if c.route.most == 0 { // see decoder
+		if c.route.maxBody == 0 { // see decoder
 			c.releaseMemory()
 		}
 		if c.route.keyed && !d.bound {
@@ -67,7 +67,7 @@ func handleRaw(serve func(*call) error) handler { return handler{serve: serve} }
 
 // respond sends the output of a typed handler.
 func (c *call) respond(out any) error {
-	if c.answer.status != 0 { // readAllowed has sent 304
+	if c.w.status != 0 { // readAllowed has sent 304
 		return nil
 	}
 	if c.undo != nil && c.r.Context().Err() != nil {
@@ -75,10 +75,10 @@ func (c *call) respond(out any) error {
 	}
 	switch out := out.(type) {
 	case none:
-		c.answer.WriteHeader(c.route.status)
+		c.w.WriteHeader(c.route.status)
 		return nil
 	case []byte:
-		return writeWhole(c.answer, c.route.status, c.route.kind, out)
+		return writeBody(c.w, c.route.status, c.route.contentType, out)
 	}
-	return c.json(c.route.status, out)
+	return c.writeJSON(c.route.status, out)
 }

@@ -58,7 +58,7 @@ type Heap interface {
 	// RegisterAt is only what that very node stores: NotWritten also where it is none of the replicas.
 	RegisterAt(ctx context.Context, node message.NodeID, address uint64) (client.Register, error)
 	// ListRegisters lists what the node stores, by address, from `from` on, at most `most`; fewer mean the end.
-	ListRegisters(ctx context.Context, node message.NodeID, from uint64, most int) ([]client.RegisterEntry, error)
+	ListRegisters(ctx context.Context, node message.NodeID, from uint64, limit int) ([]client.RegisterEntry, error)
 	RegisterPlace(ctx context.Context, address uint64) (client.RegisterPlace, error)
 	RegisterMembers(ctx context.Context) (message.Registers, error)
 	// SpreadRegisters keeps the registers on exactly these nodes from now on, and returns when they are there.

@@ -18,7 +18,7 @@ func sampleBody(fields []field) string {
 	var members []string
 	for _, f := range fields {
 		value := f.example
-		if f.must {
+		if f.required {
 			value = cmp.Or(value, kinds[f.kind].example)
 		}
 		if value != "" {

@@ -18,7 +18,7 @@ import (
 func http2Client(t *testing.T, dir string) *http.Client {
 	with := loaded(t, dir, certs.Client).Client()
 	with.NextProtos = protocols
-	tr := &http.Transport{TLSClientConfig: with, ForceAttemptHTTP2: true, HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: progress}}
+	tr := &http.Transport{TLSClientConfig: with, ForceAttemptHTTP2: true, HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: progressBytes}}
 	t.Cleanup(tr.CloseIdleConnections)
 	return &http.Client{Transport: tr, Timeout: time.Minute}
 }
@@ -50,7 +50,7 @@ func TestStalledHTTP2StreamsGiveWay(t *testing.T) {
 			if refusals == 500 {
 				t.Fatal("the stalled streams keep their places")
 			}
-			time.Sleep(openPatience / 4)
+			time.Sleep(openGrace / 4)
 		}
 	}
 }

@@ -43,8 +43,8 @@ func Operations() []Operation {
 	return all
 }
 
-// key is the Idempotency-Key, "" if there is none.
-func (c *call) key() (string, error) {
+// idempotencyKey is the Idempotency-Key, "" if there is none.
+func (c *call) idempotencyKey() (string, error) {
 	keys := c.r.Header.Values("Idempotency-Key")
 	if len(keys) == 0 {
 		return "", nil
@@ -58,7 +58,7 @@ func (c *call) key() (string, error) {
 // attempt describes a keyed request by its Idempotency-Age. The caller is the client's IP address together with its token.
 func (c *call) attempt() (client.Attempt, error) {
 	host, _, _ := net.SplitHostPort(c.r.RemoteAddr)
-	a, ages := client.Attempt{Caller: host + " " + string(c.holder.digest)}, c.r.Header.Values(ageHeader)
+	a, ages := client.Attempt{Caller: host + " " + string(c.credential.digest)}, c.r.Header.Values(ageHeader)
 	if len(ages) == 0 {
 		return a, nil
 	}
@@ -72,17 +72,17 @@ func (c *call) attempt() (client.Attempt, error) {
 	return a, nil
 }
 
-// heap returns the heap that the request's changes go to. With an Idempotency-Key, its client id is a hash of the key, the
+// keyedHeap returns the heap that the request's changes go to. With an Idempotency-Key, its client id is a hash of the key, the
 // method, the path and the arguments, so a key that is reused for another request does not get this one's answer.
 //
 // A handler calls it before it looks anything up: see lookups.
-func (c *call) heap(arguments ...any) (Heap, error) {
-	key, err := c.key()
+func (c *call) keyedHeap(arguments ...any) (Heap, error) {
+	key, err := c.idempotencyKey()
 	if err != nil || key == "" {
 		return c.s.cfg.Heap, err
 	}
-	if c.route.catalog {
-		if err := c.directoryKeepsKey(); err != nil {
+	if c.route.directoryKey {
+		if err := c.checkDirectoryKey(); err != nil {
 			return nil, err
 		}
 	}
@@ -101,8 +101,8 @@ func (c *call) heap(arguments ...any) (Heap, error) {
 	return heap, nil
 }
 
-// directoryKeepsKey refuses a key that this cluster would not remember, because the sender relies on it.
-func (c *call) directoryKeepsKey() error {
+// checkDirectoryKey refuses a key that this cluster would not remember, because the sender relies on it.
+func (c *call) checkDirectoryKey() error {
 	ctx, cancel := c.context()
 	defer cancel()
 	return c.s.cfg.Heap.CanRemember(ctx, c.route.registerKey)
@@ -141,7 +141,7 @@ func pin[T any](ctx context.Context, c *call, label string, f func() (T, error))
 func (c *call) bodyPrefix() ([sha256.Size]byte, error) {
 	body := c.upload(c.s.cfg.Limits.Body)
 	body.sums = nil // the second reader checks them
-	prefix, err := io.ReadAll(io.LimitReader(body, progress))
+	prefix, err := io.ReadAll(io.LimitReader(body, progressBytes))
 	if err != nil {
 		return [sha256.Size]byte{}, bodyError(err)
 	}

@@ -13,12 +13,12 @@ func TestKeyedRequestsDifferInEveryPart(t *testing.T) {
 	s, h := newServer(t, nil)
 	identify := func(key, method, path, argument string) (message.ClientID, string) {
 		t.Helper()
-		c := &call{s: s, r: httptest.NewRequest(method, path, nil), route: &route{keyed: true}, holder: anybody}
+		c := &call{s: s, r: httptest.NewRequest(method, path, nil), route: &route{keyed: true}, credential: anonymous}
 		c.r.Header.Set("Idempotency-Key", key)
-		if _, err := c.heap(argument); err != nil {
+		if _, err := c.keyedHeap(argument); err != nil {
 			t.Fatal(err)
 		}
-		draw, err := c.draws([]byte(argument))
+		draw, err := c.idGenerator([]byte(argument))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -41,7 +41,7 @@ func TestEveryChangeIsKeyedOrSaysWhyNot(t *testing.T) {
 
 // The first bytes of a keyed write are read before its allocation is looked up.
 func TestKeyedWriteKeepsItsPrefix(t *testing.T) {
-	for _, size := range []int{1, progress - 1, progress, progress + 1, 3 * progress} {
+	for _, size := range []int{1, progressBytes - 1, progressBytes, progressBytes + 1, 3 * progressBytes} {
 		s, h := newServer(t, nil)
 		x, err := h.Malloc(context.Background(), uint64(size))
 		if err != nil {

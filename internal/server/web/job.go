@@ -15,8 +15,8 @@ import (
 const (
 	// maxJob bounds the body that asks for a job: its arguments, its addresses, each as a string, and the rest.
 	maxJob = message.MaxJobArgs + 64*message.MaxJobAddresses + 4<<10
-	// jobTime is longer than a job may take by itself, so that one that does not end is told as that.
-	jobTime = 10 * time.Second
+	// jobTimeout is longer than a job may take by itself, so that one that does not end is told as that.
+	jobTimeout = 10 * time.Second
 )
 
 // jobRow is a job that can be run: one that each node knows, or a module. Size and sum are those of a module.
@@ -36,18 +36,18 @@ var jobCodes = []message.Code{message.NoSuchJob}
 
 func jobRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/jobs", name: "listJobs", scope: full, role: message.ReadOnly, about: "list the built-in jobs and uploaded modules",
-			status: http.StatusOK, handle: handleSimple(listJobs)},
-		{method: "POST", path: "/v1/jobs", name: "runJob", scope: full, role: message.ReadWrite, unkeyed: "a job's writes take effect one at a time, so a retry always runs the job again",
-			about: "run a job on the node that holds most of its input", most: maxJob,
-			body: []field{{name: "job", kind: text, must: true, example: `"sum"`, about: "the name of a job, as listed by GET /v1/jobs"},
-				{name: "addresses", kind: addresses, must: true, example: `[1]`, about: "the job's input: register numbers, heap addresses and allocation names. The job cannot access anything else"},
-				{name: "args", kind: anything, about: "job-specific arguments, up to 64 KiB"}},
-			status: http.StatusOK, codes: append(jobCodes, message.JobFailed), patience: jobTime, handle: handle(decodeRun, runJob)},
-		{method: "PUT", path: "/v1/jobs/{name}", name: "addJob", scope: full, role: message.ReadWrite, keyed: true, catalog: true, about: "add or replace a job; the body is a WebAssembly module", bytes: true, most: message.MaxJobModule,
-			status: http.StatusOK, patience: maxTimeout, handle: handle(decodeModule, addJob)},
-		{method: "DELETE", path: "/v1/jobs/{name}", name: "dropJob", scope: full, role: message.ReadWrite, keyed: true, catalog: true, about: "remove an uploaded job",
-			status: http.StatusNoContent, codes: jobCodes, handle: handle(decodeDropJob, dropJob)},
+		{method: "GET", path: "/v1/jobs", name: "listJobs", scope: scopeFull, role: message.ReadOnly, about: "list the built-in jobs and uploaded modules",
+			status: http.StatusOK, handler: handleSimple(listJobs)},
+		{method: "POST", path: "/v1/jobs", name: "runJob", scope: scopeFull, role: message.ReadWrite, unkeyed: "a job's writes take effect one at a time, so a retry always runs the job again",
+			about: "run a job on the node that holds most of its input", maxBody: maxJob,
+			body: []field{{name: "job", kind: Text, required: true, example: `"sum"`, about: "the name of a job, as listed by GET /v1/jobs"},
+				{name: "addresses", kind: JobAddresses, required: true, example: `[1]`, about: "the job's input: register numbers, heap addresses and allocation names. The job cannot access anything else"},
+				{name: "args", kind: Any, about: "job-specific arguments, up to 64 KiB"}},
+			status: http.StatusOK, codes: append(jobCodes, message.JobFailed), timeout: jobTimeout, handler: handle(decodeRun, runJob)},
+		{method: "PUT", path: "/v1/jobs/{name}", name: "addJob", scope: scopeFull, role: message.ReadWrite, keyed: true, directoryKey: true, about: "add or replace a job; the body is a WebAssembly module", rawBody: true, maxBody: message.MaxJobModule,
+			status: http.StatusOK, timeout: maxTimeout, handler: handle(decodeModule, addJob)},
+		{method: "DELETE", path: "/v1/jobs/{name}", name: "dropJob", scope: scopeFull, role: message.ReadWrite, keyed: true, directoryKey: true, about: "remove an uploaded job",
+			status: http.StatusNoContent, codes: jobCodes, handler: handle(decodeDropJob, dropJob)},
 	}
 }
 
@@ -67,11 +67,11 @@ func decodeRun(d *decoder) message.JobRequest {
 	defer d.releaseMemory() // the result does not refer to the body
 	args := d.fields()["args"]
 	if len(args) > message.MaxJobArgs {
-		d.check(&failure{http.StatusRequestEntityTooLarge, "too_large", fmt.Sprintf("args is %s, but the limit is %s; write the data to a register and pass the register's number instead", message.SizeText(uint64(len(args))), message.SizeText(message.MaxJobArgs))})
+		d.check(&statusError{http.StatusRequestEntityTooLarge, "too_large", fmt.Sprintf("args is %s, but the limit is %s; write the data to a register and pass the register's number instead", message.SizeText(uint64(len(args))), message.SizeText(message.MaxJobArgs))})
 	}
 	q := message.JobRequest{Job: d.text("job"), Args: slices.Clone(args)}
 	d.check(message.CheckJobName(q.Job))
-	q.Addresses = decodeField(d, "addresses", func(f *field, got members) ([]message.JobAddress, error) { return f.addresses(got, d.named) })
+	q.Addresses = decodeField(d, "addresses", func(f *field, got members) ([]message.JobAddress, error) { return f.addresses(got, d.resolveAddress) })
 	return q
 }
 

@@ -19,17 +19,17 @@ import (
 func checkJSON(b []byte, fields []field) error {
 	switch {
 	case !json.Valid(b):
-		return message.Errorf(message.InvalidArgument, "the body is not valid JSON: %s; send %s", flaw(b), sampleBody(fields))
+		return message.Errorf(message.InvalidArgument, "the body is not valid JSON: %s; send %s", syntaxError(b), sampleBody(fields))
 	case !utf8.Valid(b):
 		return message.Errorf(message.InvalidArgument, "the body is not valid UTF-8; encode text as UTF-8 and binary data as base64")
-	case halfPair(b):
+	case hasUnpairedSurrogate(b):
 		return message.Errorf(message.InvalidArgument, `the body contains an unpaired surrogate, such as \ud800; encode binary data as base64`)
 	}
 	return nil
 }
 
-// flaw says where invalid JSON ceases to be JSON, and why.
-func flaw(b []byte) string {
+// syntaxError says where invalid JSON ceases to be JSON, and why.
+func syntaxError(b []byte) string {
 	var whole json.RawMessage
 	var at *json.SyntaxError
 	switch err := json.Unmarshal(b, &whole); {
@@ -42,8 +42,8 @@ func flaw(b []byte) string {
 	}
 }
 
-// halfPair finds an escaped surrogate without its other half. b is valid JSON, so a backslash is in a string.
-func halfPair(b []byte) bool {
+// hasUnpairedSurrogate finds an escaped surrogate without its other half. b is valid JSON, so a backslash is in a string.
+func hasUnpairedSurrogate(b []byte) bool {
 	for {
 		i := bytes.IndexByte(b, '\\')
 		if i < 0 {
@@ -55,15 +55,15 @@ func halfPair(b []byte) bool {
 			continue
 		}
 		r, n := escaped(b)
-		if r == utf8.RuneError && utf16.IsSurrogate(unit(b)) {
+		if r == utf8.RuneError && utf16.IsSurrogate(codeUnit(b)) {
 			return true
 		}
 		b = b[n:]
 	}
 }
 
-// unit is the 16 bits that an escape \uXXXX at the beginning of b stands for.
-func unit(b []byte) rune {
+// codeUnit is the 16 bits that an escape \uXXXX at the beginning of b stands for.
+func codeUnit(b []byte) rune {
 	n, err := strconv.ParseUint(string(b[2:6]), 16, 16)
 	if err != nil {
 		return utf8.RuneError // not in valid JSON
@@ -73,12 +73,12 @@ func unit(b []byte) rune {
 
 // escaped is the character that b begins with an escape \uXXXX of, or with two of a pair, and their length.
 func escaped(b []byte) (rune, int) {
-	r := unit(b)
+	r := codeUnit(b)
 	if !utf16.IsSurrogate(r) {
 		return r, 6
 	}
 	if len(b) >= 12 && b[6] == '\\' && b[7] == 'u' {
-		if r = utf16.DecodeRune(r, unit(b[6:])); r != utf8.RuneError {
+		if r = utf16.DecodeRune(r, codeUnit(b[6:])); r != utf8.RuneError {
 			return r, 12
 		}
 	}
@@ -110,16 +110,16 @@ func unquote(s []byte) []byte {
 	}
 }
 
-// values walks over the JSON values in valid JSON.
-type values struct{ left []byte }
+// scanner walks over the JSON values in valid JSON.
+type scanner struct{ rest []byte }
 
 const spaces = " \t\r\n"
 
 // skip steps over spaces and the characters between values, and says whether a value follows.
-func (v *values) skip() bool {
-	for i, c := range v.left {
+func (v *scanner) skip() bool {
+	for i, c := range v.rest {
 		if c > ' ' && c != ',' && c != ':' {
-			v.left = v.left[i:]
+			v.rest = v.rest[i:]
 			return c != '}' && c != ']'
 		}
 	}
@@ -127,8 +127,8 @@ func (v *values) skip() bool {
 }
 
 // next takes the value that follows, whole.
-func (v *values) next() []byte {
-	b, n := v.left, 0
+func (v *scanner) next() []byte {
+	b, n := v.rest, 0
 	for depth := 0; n == 0 || depth > 0; {
 		switch b[n] {
 		case '"':
@@ -146,7 +146,7 @@ func (v *values) next() []byte {
 			}
 		}
 	}
-	v.left = b[n:]
+	v.rest = b[n:]
 	return b[:n:n]
 }
 
@@ -169,7 +169,7 @@ func elements(array []byte, most int) (all [][]byte, ok bool) {
 	if array[0] != '[' {
 		return nil, false
 	}
-	for v := (values{array[1:]}); v.skip(); {
+	for v := (scanner{array[1:]}); v.skip(); {
 		if len(all) == most {
 			return nil, false
 		}

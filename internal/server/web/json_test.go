@@ -17,7 +17,7 @@ func FuzzMembers(f *testing.F) {
 		`{"a":"\\ud800"}`, `{"a":"\ud83d\u0041"}`, `{"\u0061":1,"b":"�\ufffd"}`, "{\"a\":\"\xc3\"}", `{}`, `[{}]`, `"\u0000"`} {
 		f.Add([]byte(s))
 	}
-	fields := []field{{name: "a", kind: anything}, {name: "b", kind: anything}, {name: "c", kind: anything}}
+	fields := []field{{name: "a", kind: Any}, {name: "b", kind: Any}, {name: "c", kind: Any}}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var plain map[string]json.RawMessage
 		plainErr := json.Unmarshal(b, &plain)
@@ -74,8 +74,8 @@ func FuzzHalfPairs(f *testing.F) {
 			}
 			rest = rest[2:]
 		}
-		if found := bytes.Count([]byte(plain), []byte("\ufffd")); halfPair(b) != (found > meant) {
-			t.Errorf("%s: half a pair: %v; %d of %d replacements were meant", b, halfPair(b), meant, found)
+		if found := bytes.Count([]byte(plain), []byte("\ufffd")); hasUnpairedSurrogate(b) != (found > meant) {
+			t.Errorf("%s: half a pair: %v; %d of %d replacements were meant", b, hasUnpairedSurrogate(b), meant, found)
 		}
 	})
 }

@@ -13,8 +13,8 @@ type leaseList struct {
 	Leases []message.Lease `json:"leases"`
 }
 
-// synced is the answer to sync: how many bytes were written back.
-type synced struct {
+// syncResult is the answer to sync: how many bytes were written back.
+type syncResult struct {
 	Bytes uint64 `json:"bytes"`
 }
 
@@ -23,24 +23,24 @@ const nodeLeases = "leases and cached writes are local to the node that receives
 
 func leaseRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/leases", name: "listLeases", scope: full, role: message.ReadOnly, about: "list the leases of all nodes in address order",
-			status: http.StatusOK, handle: handleSimple(listLeases)},
-		{method: "POST", path: "/v1/leases", name: "lease", scope: full, role: message.ReadWrite, unkeyed: nodeLeases, about: "acquire a lease that lets this node cache the block containing an address: r for shared reading, w for exclusive writing",
-			body: []field{{name: "address", kind: spot, must: true, about: "a heap address or an allocation name"},
-				{name: "mode", kind: text, must: true, example: `"r"`, about: "r or w"},
-				{name: "length_ms", kind: count, about: "the duration of the lease in milliseconds, up to 30000 (default 10000)"}},
-			requestName: "AcquireLeaseRequest", status: http.StatusCreated, codes: []message.Code{message.NotAllocated, message.Leased, message.Fenced, message.Lost}, handle: handle(decodeLease, acquireLease)},
-		{method: "DELETE", path: "/v1/leases/{addr}", name: "release", scope: full, role: message.ReadWrite, unkeyed: nodeLeases, about: "release this node's lease on the page at an address",
-			status: http.StatusOK, codes: []message.Code{message.Fenced}, handle: handle(decodeRelease, releaseLease)},
-		{method: "POST", path: "/v1/sync", name: "sync", scope: full, role: message.ReadWrite, unkeyed: nodeLeases, about: "write back the changes that this node has cached under its leases",
-			body:   []field{{name: "address", kind: spot, example: sampleAddress, about: "write back only the block that contains this address or allocation name"}},
-			status: http.StatusOK, codes: []message.Code{message.NotAllocated, message.Fenced}, handle: handle(decodeSync, writeBack)},
+		{method: "GET", path: "/v1/leases", name: "listLeases", scope: scopeFull, role: message.ReadOnly, about: "list the leases of all nodes in address order",
+			status: http.StatusOK, handler: handleSimple(listLeases)},
+		{method: "POST", path: "/v1/leases", name: "lease", scope: scopeFull, role: message.ReadWrite, unkeyed: nodeLeases, about: "acquire a lease that lets this node cache the block containing an address: r for shared reading, w for exclusive writing",
+			body: []field{{name: "address", kind: Address, required: true, about: "a heap address or an allocation name"},
+				{name: "mode", kind: Text, required: true, example: `"r"`, about: "r or w"},
+				{name: "length_ms", kind: Count, about: "the duration of the lease in milliseconds, up to 30000 (default 10000)"}},
+			requestName: "AcquireLeaseRequest", status: http.StatusCreated, codes: []message.Code{message.NotAllocated, message.Leased, message.Fenced, message.Lost}, handler: handle(decodeLease, acquireLease)},
+		{method: "DELETE", path: "/v1/leases/{addr}", name: "release", scope: scopeFull, role: message.ReadWrite, unkeyed: nodeLeases, about: "release this node's lease on the page at an address",
+			status: http.StatusOK, codes: []message.Code{message.Fenced}, handler: handle(decodeRelease, releaseLease)},
+		{method: "POST", path: "/v1/sync", name: "sync", scope: scopeFull, role: message.ReadWrite, unkeyed: nodeLeases, about: "write back the changes that this node has cached under its leases",
+			body:   []field{{name: "address", kind: Address, example: sampleAddress, about: "write back only the block that contains this address or allocation name"}},
+			status: http.StatusOK, codes: []message.Code{message.NotAllocated, message.Fenced}, handler: handle(decodeSync, writeBack)},
 	}
 }
 
 func listLeases(ctx context.Context, _ *call, h Heap) (leaseList, error) {
 	all, err := h.Leases(ctx)
-	return leaseList{list(all)}, err
+	return leaseList{nonNil(all)}, err
 }
 
 type leaseRequest struct {
@@ -50,7 +50,7 @@ type leaseRequest struct {
 }
 
 func decodeLease(d *decoder) leaseRequest {
-	a, mode := d.resolve(decodeField(d, "address", (*field).spot)), d.text("mode")
+	a, mode := d.resolve(decodeField(d, "address", (*field).address)), d.text("mode")
 	if mode != "r" && mode != "w" {
 		d.invalidf("invalid lease mode %s: expected r (read) or w (write)", message.Quote(mode))
 	}
@@ -64,7 +64,7 @@ func decodeLease(d *decoder) leaseRequest {
 func acquireLease(ctx context.Context, c *call, h Heap, in leaseRequest) (message.Lease, error) {
 	l, err := h.Lease(ctx, in.address, in.mode, in.length)
 	if err == nil {
-		c.answer.Header().Set("Location", "/v1/leases/"+l.Address.String())
+		c.w.Header().Set("Location", "/v1/leases/"+l.Address.String())
 	}
 	return l, err
 }
@@ -85,14 +85,14 @@ func decodeSync(d *decoder) message.Addr {
 	if !d.has("address") {
 		return 0
 	}
-	a := d.resolve(decodeField(d, "address", (*field).spot))
+	a := d.resolve(decodeField(d, "address", (*field).address))
 	if a == 0 {
 		d.invalidf("0x0 is not allocated; omit the address to write back everything")
 	}
 	return a
 }
 
-func writeBack(ctx context.Context, _ *call, h Heap, a message.Addr) (synced, error) {
+func writeBack(ctx context.Context, _ *call, h Heap, a message.Addr) (syncResult, error) {
 	n, err := h.Sync(ctx, a)
-	return synced{n}, err
+	return syncResult{n}, err
 }

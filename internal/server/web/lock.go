@@ -49,17 +49,17 @@ type lockList struct {
 	Next  string     `json:"next,omitempty"`
 }
 
-// lockObstacle is what the error of a refused acquisition adds to its code and message.
-type lockObstacle struct {
+// lockHeldDetails is what the error of a refused acquisition adds to its code and message.
+type lockHeldDetails struct {
 	Holder string `json:"holder,omitempty"`
 	LeftMS int64  `json:"ms_left,omitempty"`
 }
 
-func obstacleOf(err error) lockObstacle {
+func lockDetailsOf(err error) lockHeldDetails {
 	if held, ok := errors.AsType[*client.LockHeldError](err); ok {
-		return lockObstacle{held.Holder, max(held.Left.Milliseconds(), 1)}
+		return lockHeldDetails{held.Holder, max(held.Left.Milliseconds(), 1)}
 	}
-	return lockObstacle{}
+	return lockHeldDetails{}
 }
 
 func describeLock(l client.LockInfo) heldLock {
@@ -67,32 +67,32 @@ func describeLock(l client.LockInfo) heldLock {
 }
 
 var (
-	lockTTL    = field{name: "ttl", kind: duration, about: "how long the lock lasts unless it is renewed, from 100ms to 24h (default 10s)"}
-	lockWait   = field{name: "wait", kind: duration, about: "how long to wait if the lock is held, up to 5m (default 0s). It is added to the request's timeout"}
-	lockHolder = field{name: "holder", kind: text, about: "who holds the lock, for people to read (default: the caller's IP address)"}
-	lockToken  = field{name: "token", kind: word, must: true, example: `"100"`, about: "the token that the acquisition returned"}
+	lockTTL    = field{name: "ttl", kind: Duration, about: "how long the lock lasts unless it is renewed, from 100ms to 24h (default 10s)"}
+	lockWait   = field{name: "wait", kind: Duration, about: "how long to wait if the lock is held, up to 5m (default 0s). It is added to the request's timeout"}
+	lockHolder = field{name: "holder", kind: Text, about: "who holds the lock, for people to read (default: the caller's IP address)"}
+	lockToken  = field{name: "token", kind: Word, required: true, example: `"100"`, about: "the token that the acquisition returned"}
 	// lockCondition is the condition of a transaction that requires a lock.
-	lockCondition = []field{{name: "lock", kind: text, about: "the name of a lock that must be held; use this with token instead of address"},
-		{name: "token", kind: word, about: "the token that must hold the lock"}}
+	lockCondition = []field{{name: "lock", kind: Text, about: "the name of a lock that must be held; use this with token instead of address"},
+		{name: "token", kind: Word, about: "the token that must hold the lock"}}
 )
 
 func lockRoutes() []route {
 	lost := []message.Code{message.Fenced, message.Unsupported}
 	return []route{
-		{method: "GET", path: "/v1/locks", name: "listLocks", scope: full, role: message.ReadOnly, about: "list the held locks in the order of their names",
+		{method: "GET", path: "/v1/locks", name: "listLocks", scope: scopeFull, role: message.ReadOnly, about: "list the held locks in the order of their names",
 			query:  []param{{"from", "the name to start at, such as the next field of the previous page"}, {"limit", "the maximum number of locks, up to 1000 (the default)"}},
-			status: http.StatusOK, codes: []message.Code{message.Unsupported}, handle: handle(decodeLimit, listLocks)},
-		{method: "GET", path: "/v1/locks/{lock}", name: "getLock", scope: full, role: message.ReadOnly, about: "show who holds a lock, and the time left",
-			status: http.StatusOK, codes: []message.Code{message.Missing, message.Unsupported}, handle: handleSimple(getLock)},
-		{method: "POST", path: "/v1/locks/{lock}", name: "acquireLock", scope: full, role: message.ReadWrite, keyed: true, about: "acquire a lock and get its fencing token. If the lock is held, the error has the fields holder and ms_left",
+			status: http.StatusOK, codes: []message.Code{message.Unsupported}, handler: handle(decodeLimit, listLocks)},
+		{method: "GET", path: "/v1/locks/{lock}", name: "getLock", scope: scopeFull, role: message.ReadOnly, about: "show who holds a lock, and the time left",
+			status: http.StatusOK, codes: []message.Code{message.Missing, message.Unsupported}, handler: handleSimple(getLock)},
+		{method: "POST", path: "/v1/locks/{lock}", name: "acquireLock", scope: scopeFull, role: message.ReadWrite, keyed: true, about: "acquire a lock and get its fencing token. If the lock is held, the error has the fields holder and ms_left",
 			body:   []field{lockTTL, lockWait, lockHolder},
-			status: http.StatusOK, codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, handle: handle(decodeAcquire, acquireLock)},
-		{method: "PUT", path: "/v1/locks/{lock}", name: "renewLock", scope: full, role: message.ReadWrite, keyed: true, about: "renew a lock, so that it expires ttl from now",
+			status: http.StatusOK, codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, handler: handle(decodeAcquire, acquireLock)},
+		{method: "PUT", path: "/v1/locks/{lock}", name: "renewLock", scope: scopeFull, role: message.ReadWrite, keyed: true, about: "renew a lock, so that it expires ttl from now",
 			body:   []field{lockToken, lockTTL},
-			status: http.StatusOK, codes: lost, handle: handle(decodeRenew, renewLock)},
-		{method: "DELETE", path: "/v1/locks/{lock}", name: "releaseLock", scope: full, role: message.ReadWrite, keyed: true, about: "release a lock",
+			status: http.StatusOK, codes: lost, handler: handle(decodeRenew, renewLock)},
+		{method: "DELETE", path: "/v1/locks/{lock}", name: "releaseLock", scope: scopeFull, role: message.ReadWrite, keyed: true, about: "release a lock",
 			query:  []param{{"token", "the token that the acquisition returned; required"}},
-			status: http.StatusNoContent, codes: lost, handle: handle(decodeToken, releaseLock)},
+			status: http.StatusNoContent, codes: lost, handler: handle(decodeToken, releaseLock)},
 	}
 }
 
@@ -140,7 +140,7 @@ func acquireLock(ctx context.Context, c *call, h Heap, o client.LockOptions) (ac
 		err = errStopping
 	}
 	c.undo = func() {
-		if key, _ := c.key(); key == "" { // the caller is gone, and has no way to learn the token
+		if key, _ := c.idempotencyKey(); key == "" { // the caller is gone, and has no way to learn the token
 			cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 			defer cancel()
 			_ = h.ReleaseLock(cleanup, l.Name, l.Token) // otherwise it expires
@@ -179,12 +179,12 @@ func releaseLock(ctx context.Context, c *call, h Heap, token uint64) (none, erro
 
 // lockCheck reads a condition that requires a lock.
 func lockCheck(got members) (x client.TxCheck, err error) {
-	name, err := lockCondition[0].string(got)
+	name, err := lockCondition[0].text(got)
 	if err == nil && len(name) == 0 {
 		err = message.Errorf(message.InvalidArgument, `"lock" is empty; give the name of the lock`)
 	}
 	if err == nil {
-		x.Token, err = lockCondition[1].bits(got)
+		x.Token, err = lockCondition[1].uint(got)
 	}
 	x.Lock = string(name)
 	return x, err

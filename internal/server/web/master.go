@@ -9,23 +9,23 @@ import (
 	"dmalloc/message"
 )
 
-// leading is the answer when a node was made the leader of a company.
-type leading struct {
+// leaderTransfer is the answer when a node was made the leader of a company.
+type leaderTransfer struct {
 	Company message.CompanyID `json:"company"`
 	Node    message.NodeID    `json:"node"`
 }
 
 func masterRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/companies/{id}/lead", name: "lead", scope: full, role: message.Admin, unkeyed: "leadership is not stored data and can change at any time",
+		{method: "POST", path: "/v1/companies/{id}/lead", name: "lead", scope: scopeFull, role: message.Admin, unkeyed: "leadership is not stored data and can change at any time",
 			about:       "transfer the leadership of a company to one of its owners",
-			body:        []field{{name: "node", kind: count, must: true, example: "0", about: "the id of the node"}},
-			requestName: "TransferLeadershipRequest", status: http.StatusOK, codes: memberCodes[:1], handle: handle(decodeLead, lead)},
-		{method: "PUT", path: "/v1/master", name: "setMaster", scope: full, role: message.Admin, keyed: true, catalog: true, about: "set the master (preferred leader): it leads every company that it owns, and takes leadership back whenever it returns",
-			body:   []field{{name: "node", kind: count, must: true, example: "0", about: "the id of the node"}},
-			status: http.StatusOK, codes: memberCodes, handle: handle(decodeLeader, setMaster)},
-		{method: "DELETE", path: "/v1/master", name: "dropMaster", scope: full, role: message.Admin, keyed: true, catalog: true, about: "unset the master; the current leaders remain until the next election",
-			status: http.StatusNoContent, codes: memberCodes[1:], handle: handleSimple(dropMaster)},
+			body:        []field{{name: "node", kind: Count, required: true, example: "0", about: "the id of the node"}},
+			requestName: "TransferLeadershipRequest", status: http.StatusOK, codes: memberCodes[:1], handler: handle(decodeLead, lead)},
+		{method: "PUT", path: "/v1/master", name: "setMaster", scope: scopeFull, role: message.Admin, keyed: true, directoryKey: true, about: "set the master (preferred leader): it leads every company that it owns, and takes leadership back whenever it returns",
+			body:   []field{{name: "node", kind: Count, required: true, example: "0", about: "the id of the node"}},
+			status: http.StatusOK, codes: memberCodes, handler: handle(decodeLeader, setMaster)},
+		{method: "DELETE", path: "/v1/master", name: "dropMaster", scope: scopeFull, role: message.Admin, keyed: true, directoryKey: true, about: "unset the master; the current leaders remain until the next election",
+			status: http.StatusNoContent, codes: memberCodes[1:], handler: handleSimple(dropMaster)},
 	}
 }
 
@@ -46,9 +46,9 @@ func decodeLeader(d *decoder) message.NodeID {
 	return message.NodeID(n)
 }
 
-func decodeLead(d *decoder) leading { return leading{companyInPath(d), decodeLeader(d)} }
+func decodeLead(d *decoder) leaderTransfer { return leaderTransfer{companyInPath(d), decodeLeader(d)} }
 
-func lead(ctx context.Context, _ *call, h Heap, in leading) (leading, error) {
+func lead(ctx context.Context, _ *call, h Heap, in leaderTransfer) (leaderTransfer, error) {
 	return in, h.Lead(ctx, in.Company, in.Node)
 }
 

@@ -9,18 +9,18 @@ import (
 	"dmalloc/message"
 )
 
-// memberTime is for nodes that come and go: what they hold is copied.
-const memberTime = 2 * time.Minute
+// membershipTimeout is for nodes that come and go: what they hold is copied.
+const membershipTimeout = 2 * time.Minute
 
 var memberCodes = []message.Code{message.NoSuchNode, message.Unsupported}
 
 func memberRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/nodes", name: "addNode", scope: full, role: message.Admin, unkeyed: launcherState, about: "start a new node, and wait until it has joined. Replicas move to it in the background",
-			body:   []field{{name: "host", kind: text, about: "the host on which to start the node (default: a host with a free slot)"}},
-			status: http.StatusCreated, codes: memberCodes, patience: memberTime, handle: handle(decodeHost, addNode)},
-		{method: "DELETE", path: "/v1/nodes/{id}", name: "removeNode", scope: full, role: message.Admin, unkeyed: launcherState, about: "move a node's data to the other nodes, stop the node, and wait until both are done. The removal continues even if the request ends early",
-			status: http.StatusOK, codes: memberCodes, patience: memberTime, handle: handle(decodeNode, removeNode)},
+		{method: "POST", path: "/v1/nodes", name: "addNode", scope: scopeFull, role: message.Admin, unkeyed: launcherState, about: "start a new node, and wait until it has joined. Replicas move to it in the background",
+			body:   []field{{name: "host", kind: Text, about: "the host on which to start the node (default: a host with a free slot)"}},
+			status: http.StatusCreated, codes: memberCodes, timeout: membershipTimeout, handler: handle(decodeHost, addNode)},
+		{method: "DELETE", path: "/v1/nodes/{id}", name: "removeNode", scope: scopeFull, role: message.Admin, unkeyed: launcherState, about: "move a node's data to the other nodes, stop the node, and wait until both are done. The removal continues even if the request ends early",
+			status: http.StatusOK, codes: memberCodes, timeout: membershipTimeout, handler: handle(decodeNode, removeNode)},
 	}
 }
 
@@ -33,7 +33,7 @@ func decodeHost(d *decoder) string {
 
 func addNode(ctx context.Context, c *call, _ Heap, host string) (client.Node, error) {
 	n, err := c.config().Control.AddNode(ctx, host, func(string) {}) // HTTP has nowhere to show progress
-	n.Leads, n.Owns = list(n.Leads), list(n.Owns)
+	n.Leads, n.Owns = nonNil(n.Leads), nonNil(n.Owns)
 	return n, err
 }
 

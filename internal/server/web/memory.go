@@ -12,24 +12,24 @@ import (
 	"dmalloc/message"
 )
 
-// written is the answer to a write. Index is the log index of its last piece; WriteBack says that some of it was
+// writeResult is the answer to a write. Index is the log index of its last piece; WriteBack says that some of it was
 // only absorbed by the node that holds a lease.
-type written struct {
+type writeResult struct {
 	Address   message.Addr `json:"address"`
 	Size      uint64       `json:"size"`
 	Index     uint64       `json:"index"`
 	WriteBack bool         `json:"write_back,omitempty"`
 }
 
-// swapped is the answer to compare-and-swap. The 64 bits are a string, for a JSON number holds only 53.
-type swapped struct {
+// swapResult is the answer to compare-and-swap. The 64 bits are a string, for a JSON number holds only 53.
+type swapResult struct {
 	Address message.Addr `json:"address"`
 	Swapped bool         `json:"swapped"`
 	Current uint64       `json:"current,string"` // what stands there now, or what stood there if nothing was swapped
 }
 
-// added is the answer to fetch-add: what stood there before.
-type added struct {
+// addResult is the answer to fetch-add: what stood there before.
+type addResult struct {
 	Address message.Addr `json:"address"`
 	Old     uint64       `json:"old,string"`
 }
@@ -46,30 +46,30 @@ var memoryCodes = []message.Code{message.NotAllocated, message.OutOfBounds, mess
 
 func memoryRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/memory/{addr}", name: "read", scope: full, role: message.ReadOnly, about: "read bytes; each 1 MiB piece is linearizable. With a Range header, the response is 206 and contains only that range", ranged: true,
+		{method: "GET", path: "/v1/memory/{addr}", name: "read", scope: scopeFull, role: message.ReadOnly, about: "read bytes; each 1 MiB piece is linearizable. With a Range header, the response is 206 and contains only that range", ranged: true,
 			query:  []param{{"size", "the number of bytes, such as 100, 4k or 1MiB (default: to the end of the allocation)"}},
-			status: http.StatusOK, kind: "application/octet-stream", codes: memoryCodes, handle: handleRaw((*call).read)},
-		{method: "PUT", path: "/v1/memory/{addr}", name: "write", scope: full, role: message.ReadWrite, provable: true, about: "write the request body; each 1 MiB piece is linearizable. A body larger than 1 MiB requires Content-Length. With Content-Range, the write starts at that offset from the address", keyed: true, ranged: true,
-			bytes: true, status: http.StatusOK, answer: written{}, codes: memoryCodes, handle: handleRaw((*call).write)},
-		{method: "POST", path: "/v1/memory/{addr}/cas", name: "compareAndSwap", scope: full, role: message.ReadWrite, provable: true, about: "compare and swap: set a 64-bit little-endian integer to new if it equals old. The address must be a multiple of 8", keyed: true,
-			body: []field{{name: "old", kind: word, must: true, about: "the expected current value"},
-				{name: "new", kind: word, must: true, about: "the value to write"}},
-			status: http.StatusOK, codes: memoryCodes, checkWith: "GET /v1/memory/{addr}?size=8", handle: handle(decodeAtomic, compareAndSwap)},
-		{method: "POST", path: "/v1/memory/{addr}/add", name: "fetchAdd", scope: full, role: message.ReadWrite, provable: true, about: "atomically add to a 64-bit little-endian integer, wrapping around on overflow. The address must be a multiple of 8", keyed: true,
-			body:   []field{{name: "delta", kind: delta, must: true, about: "the number to add; it may be negative"}},
-			status: http.StatusOK, codes: memoryCodes, checkWith: "GET /v1/memory/{addr}?size=8", handle: handle(decodeAtomic, fetchAdd)},
+			status: http.StatusOK, contentType: "application/octet-stream", codes: memoryCodes, handler: handleRaw((*call).read)},
+		{method: "PUT", path: "/v1/memory/{addr}", name: "write", scope: scopeFull, role: message.ReadWrite, receipts: true, about: "write the request body; each 1 MiB piece is linearizable. A body larger than 1 MiB requires Content-Length. With Content-Range, the write starts at that offset from the address", keyed: true, ranged: true,
+			rawBody: true, status: http.StatusOK, response: writeResult{}, codes: memoryCodes, handler: handleRaw((*call).write)},
+		{method: "POST", path: "/v1/memory/{addr}/cas", name: "compareAndSwap", scope: scopeFull, role: message.ReadWrite, receipts: true, about: "compare and swap: set a 64-bit little-endian integer to new if it equals old. The address must be a multiple of 8", keyed: true,
+			body: []field{{name: "old", kind: Word, required: true, about: "the expected current value"},
+				{name: "new", kind: Word, required: true, about: "the value to write"}},
+			status: http.StatusOK, codes: memoryCodes, checkWith: "GET /v1/memory/{addr}?size=8", handler: handle(decodeAtomic, compareAndSwap)},
+		{method: "POST", path: "/v1/memory/{addr}/add", name: "fetchAdd", scope: scopeFull, role: message.ReadWrite, receipts: true, about: "atomically add to a 64-bit little-endian integer, wrapping around on overflow. The address must be a multiple of 8", keyed: true,
+			body:   []field{{name: "delta", kind: Delta, required: true, about: "the number to add; it may be negative"}},
+			status: http.StatusOK, codes: memoryCodes, checkWith: "GET /v1/memory/{addr}?size=8", handler: handle(decodeAtomic, fetchAdd)},
 	}
 }
 
-// allocation is what holds an address.
-func (c *call) allocation(a message.Addr) (message.Allocation, error) {
+// lookUp is what holds an address.
+func (c *call) lookUp(a message.Addr) (message.Allocation, error) {
 	ctx, cancel := c.context()
 	defer cancel()
 	return heapOf[Heap](c).Lookup(ctx, a)
 }
 
 func (c *call) read() error {
-	a, err := c.named(c.vars[0])
+	a, err := c.resolveAddress(c.vars[0])
 	if err != nil {
 		return err
 	}
@@ -83,15 +83,15 @@ func (c *call) read() error {
 			return message.Errorf(message.InvalidArgument, "cannot read 0 bytes at %s; the size must be at least 1 byte", a)
 		}
 	}
-	asked := c.rangeAsked()
-	if given != "" && size <= message.MaxData && c.r.Method == http.MethodGet && asked == "" {
+	requested := c.requestedRange()
+	if given != "" && size <= message.MaxData && c.r.Method == http.MethodGet && requested == "" {
 		switch err := c.readShort(a, size); message.CodeOf(err) {
 		case message.OutOfBounds, message.NotAllocated: // what is there says more
 		default:
 			return err
 		}
 	}
-	x, err := c.allocation(a)
+	x, err := c.lookUp(a)
 	if err != nil {
 		return err
 	}
@@ -101,22 +101,22 @@ func (c *call) read() error {
 	if err := client.Fits(x, "read", a, size); err != nil {
 		return err
 	}
-	if asked != "" {
-		part, whole, err := parseRange(asked, size)
+	if requested != "" {
+		part, whole, err := parseRange(requested, size)
 		if err != nil {
-			c.answer.Header().Set("Content-Range", fmt.Sprintf("bytes */%d", size))
+			c.w.Header().Set("Content-Range", fmt.Sprintf("bytes */%d", size))
 			return err
 		}
 		if !whole {
-			return c.stream(a+message.Addr(part.first), part.n, fmt.Sprintf("bytes %d-%d/%d", part.first, part.last(), size))
+			return c.streamBytes(a+message.Addr(part.first), part.length, fmt.Sprintf("bytes %d-%d/%d", part.first, part.last(), size))
 		}
 	}
 	if c.r.Method == http.MethodHead {
-		c.ofBytes(size)
-		c.answer.WriteHeader(http.StatusOK)
+		c.setByteHeaders(size)
+		c.w.WriteHeader(http.StatusOK)
 		return nil
 	}
-	return c.stream(a, size, "")
+	return c.streamBytes(a, size, "")
 }
 
 // readShort sends what one message brings, or what this node keeps under a lease, without asking first what is there.
@@ -128,20 +128,20 @@ func (c *call) readShort(a message.Addr, size uint64) error {
 	if err := c.readPiece(p, a); err != nil {
 		return err
 	}
-	c.ofBytes(size)
-	_, err := c.answer.Write(p)
+	c.setByteHeaders(size)
+	_, err := c.w.Write(p)
 	return err
 }
 
-func (c *call) ofBytes(size uint64) {
-	c.answer.Header().Set("Accept-Ranges", "bytes")
-	c.answer.Header().Set("Content-Type", "application/octet-stream")
-	c.answer.Header().Set("Content-Length", strconv.FormatUint(size, 10))
+func (c *call) setByteHeaders(size uint64) {
+	c.w.Header().Set("Accept-Ranges", "bytes")
+	c.w.Header().Set("Content-Type", "application/octet-stream")
+	c.w.Header().Set("Content-Length", strconv.FormatUint(size, 10))
 }
 
-// stream sends bytes piece by piece. The header waits for the first piece, which may still fail. A part of what was
+// streamBytes sends bytes piece by piece. The header waits for the first piece, which may still fail. A part of what was
 // asked for has its Content-Range.
-func (c *call) stream(a message.Addr, size uint64, part string) error {
+func (c *call) streamBytes(a message.Addr, size uint64, part string) error {
 	n := int(min(size, message.MaxData))
 	if err := c.reserve(n); err != nil {
 		return err
@@ -151,14 +151,14 @@ func (c *call) stream(a message.Addr, size uint64, part string) error {
 		if err := c.readPiece(piece, a); err != nil {
 			return err
 		}
-		if c.answer.status == 0 {
-			c.ofBytes(size)
+		if c.w.status == 0 {
+			c.setByteHeaders(size)
 			if part != "" {
-				c.answer.Header().Set("Content-Range", part)
-				c.answer.WriteHeader(http.StatusPartialContent)
+				c.w.Header().Set("Content-Range", part)
+				c.w.WriteHeader(http.StatusPartialContent)
 			}
 		}
-		if _, err := c.answer.Write(piece); err != nil {
+		if _, err := c.w.Write(piece); err != nil {
 			return err
 		}
 		a, size = a+message.Addr(len(piece)), size-uint64(len(piece))
@@ -175,31 +175,31 @@ func (c *call) readPiece(p []byte, a message.Addr) error {
 // write takes a body of known length, or one that fits into a piece: otherwise what is too long would be found
 // out only after its first pieces were written (WEB1).
 func (c *call) write() error {
-	length, most := c.r.ContentLength, c.config().Limits.Body
+	length, limit := c.r.ContentLength, c.config().Limits.Body
 	switch {
 	case length == 0:
 		return message.Errorf(message.InvalidArgument, "cannot write at %s: the request body is empty; send at least 1 byte", message.Quote(c.vars[0]))
-	case length > most:
-		return tooLarge(most)
+	case length > limit:
+		return tooLarge(limit)
 	}
 	a, x, err := c.writeTarget()
 	if err != nil {
 		return err
 	}
-	at, want, err := c.placed(x, a, length)
+	at, want, err := c.writeRange(x, a, length)
 	if err != nil {
 		return err
 	}
 	if length < 0 {
-		return c.writeUnknown(x, a, at, want)
+		return c.writeChunked(x, a, at, want)
 	}
-	return c.writeKnown(a, at, uint64(length))
+	return c.writeSized(a, at, uint64(length))
 }
 
 // writeTarget returns the address in the path and the allocation that the write must fit into. A repetition must reach the
 // companies that remember the first attempt, even if the allocation has been freed since.
 func (c *call) writeTarget() (a message.Addr, x message.Allocation, err error) {
-	key, err := c.key()
+	key, err := c.idempotencyKey()
 	if err != nil {
 		return 0, x, err
 	}
@@ -216,7 +216,7 @@ func (c *call) writeTarget() (a message.Addr, x message.Allocation, err error) {
 			return 0, x, err
 		}
 	}
-	if a, err = c.named(c.vars[0]); err != nil {
+	if a, err = c.resolveAddress(c.vars[0]); err != nil {
 		return 0, x, err
 	}
 	ctx, cancel := c.context()
@@ -225,22 +225,22 @@ func (c *call) writeTarget() (a message.Addr, x message.Allocation, err error) {
 	return a, x, err
 }
 
-// writeUnknown writes a body that did not tell its length, if it fits into one piece and, where a Content-Range named
+// writeChunked writes a body that did not tell its length, if it fits into one piece and, where a Content-Range named
 // one, has the length that it must have.
-func (c *call) writeUnknown(x message.Allocation, begin, a message.Addr, want int64) error {
-	most := min(c.config().Limits.Body, message.MaxData)
-	b, err := c.receiveAll(c.upload(c.config().Limits.Body), most)
+func (c *call) writeChunked(x message.Allocation, begin, a message.Addr, want int64) error {
+	limit := min(c.config().Limits.Body, message.MaxData)
+	b, err := c.receiveAll(c.upload(c.config().Limits.Body), limit)
 	n := len(b)
 	switch {
 	case err != nil:
 		return err
 	case n == 0:
 		return message.Errorf(message.InvalidArgument, "cannot write at %s: the request body is empty; send at least 1 byte", a)
-	case int64(n) > most:
-		return &failure{http.StatusLengthRequired, "length_required", "a body larger than " + message.SizeText(uint64(most)) + " requires Content-Length, so that its size can be checked before writing; nothing was changed"}
+	case int64(n) > limit:
+		return &statusError{http.StatusLengthRequired, "length_required", "a body larger than " + message.SizeText(uint64(limit)) + " requires Content-Length, so that its size can be checked before writing; nothing was changed"}
 	}
 	if want >= 0 && int64(n) != want {
-		return unequal(c.r.Header.Get("Content-Range"), uint64(want), uint64(n))
+		return lengthMismatch(c.r.Header.Get("Content-Range"), uint64(want), uint64(n))
 	}
 	if err := client.Fits(x, "write", a, uint64(n)); err != nil {
 		return err
@@ -249,14 +249,14 @@ func (c *call) writeUnknown(x message.Allocation, begin, a message.Addr, want in
 	if err != nil {
 		return err
 	}
-	return c.json(http.StatusOK, written{a, uint64(n), w.Index, w.WriteBack})
+	return c.writeJSON(http.StatusOK, writeResult{a, uint64(n), w.Index, w.WriteBack})
 }
 
-// writeKnown writes a body of the given length piece by piece.
-func (c *call) writeKnown(begin, a message.Addr, length uint64) error {
+// writeSized writes a body of the given length piece by piece.
+func (c *call) writeSized(begin, a message.Addr, length uint64) error {
 	body := c.upload(int64(length))
 	var done uint64
-	all := written{Address: a, Size: length}
+	all := writeResult{Address: a, Size: length}
 	var p []byte
 	for done < length {
 		n := int(min(message.MaxData, length-done))
@@ -273,27 +273,27 @@ func (c *call) writeKnown(begin, a message.Addr, length uint64) error {
 			all.Index, all.WriteBack = max(all.Index, w.Index), all.WriteBack || w.WriteBack
 		}
 		if err != nil {
-			return c.partly(err, done, length)
+			return c.partialWriteError(err, done, length)
 		}
 		done += uint64(len(p))
 	}
-	return c.json(http.StatusOK, all)
+	return c.writeJSON(http.StatusOK, all)
 }
 
-// partly says how much of a write stands when its rest failed.
-func (c *call) partly(err error, done, length uint64) error {
+// partialWriteError says how much of a write stands when its rest failed.
+func (c *call) partialWriteError(err error, done, length uint64) error {
 	if done == 0 {
 		return err
 	}
 	f := c.classify(err)
-	return &failure{f.status, f.code, fmt.Sprintf("only the first %s of %s were written: %s", message.SizeText(uint64(done)), message.SizeText(uint64(length)), f.text)}
+	return &statusError{f.status, f.code, fmt.Sprintf("only the first %s of %s were written: %s", message.SizeText(uint64(done)), message.SizeText(uint64(length)), f.text)}
 }
 
 // writePiece writes one piece. Under an Idempotency-Key each is a request of its own, named by how far it lies behind
 // the address in the path, and by its bytes.
 func (c *call) writePiece(p []byte, begin, a message.Addr) (client.Written, error) {
 	var sum [sha256.Size]byte
-	if key, _ := c.key(); key != "" {
+	if key, _ := c.idempotencyKey(); key != "" {
 		sum = sha256.Sum256(p)
 	}
 	heap, err := bind[Heap](c, uint64(a-begin), len(p), sum)
@@ -324,12 +324,12 @@ func decodeAtomic(d *decoder) (in atomicRequest) {
 	return in
 }
 
-func compareAndSwap(ctx context.Context, _ *call, h Heap, in atomicRequest) (swapped, error) {
+func compareAndSwap(ctx context.Context, _ *call, h Heap, in atomicRequest) (swapResult, error) {
 	current, ok, err := h.CompareAndSwap(ctx, in.address, in.operands[0], in.operands[1])
-	return swapped{in.address, ok, current}, err
+	return swapResult{in.address, ok, current}, err
 }
 
-func fetchAdd(ctx context.Context, _ *call, h Heap, in atomicRequest) (added, error) {
+func fetchAdd(ctx context.Context, _ *call, h Heap, in atomicRequest) (addResult, error) {
 	old, err := h.FetchAdd(ctx, in.address, in.operands[0])
-	return added{in.address, old}, err
+	return addResult{in.address, old}, err
 }

@@ -25,17 +25,17 @@ type leaderList struct {
 	Leaders []message.Tenure `json:"leaders"`
 }
 
-// vital is the answer of /healthz and /readyz. Status and UnderReplicated are of /readyz only, and say that all is
+// healthCheck is the answer of /healthz and /readyz. Status and UnderReplicated are of /readyz only, and say that all is
 // served, but can lose less than usual.
-type vital struct {
-	OK              bool           `json:"ok"`
-	Node            message.NodeID `json:"node"`
-	Status          string         `json:"status,omitempty"` // under_replicated
-	UnderReplicated []Thin         `json:"under_replicated,omitempty"`
+type healthCheck struct {
+	OK              bool              `json:"ok"`
+	Node            message.NodeID    `json:"node"`
+	Status          string            `json:"status,omitempty"` // under_replicated
+	UnderReplicated []UnderReplicated `json:"under_replicated,omitempty"`
 }
 
-// Thin is a company with fewer live owners than it should have; 0 is the directory.
-type Thin struct {
+// UnderReplicated is a company with fewer live owners than it should have; 0 is the directory.
+type UnderReplicated struct {
 	Company message.CompanyID `json:"company"`
 	Missing int               `json:"missing"`
 }
@@ -52,50 +52,50 @@ type indexRow struct {
 	About  string `json:"about"`
 }
 
-func statusRoutes(p *pictures) []route {
+func statusRoutes(p *broadcaster) []route {
 	return []route{
-		{method: "GET", path: "/v1/nodes", name: "listNodes", scope: full, role: message.ReadOnly, about: "list the nodes and their states",
-			status: http.StatusOK, handle: handleSimple(listNodes)},
-		{method: "GET", path: "/v1/status", name: "clusterStatus", scope: full, role: message.ReadOnly, about: "report whether the cluster is healthy, what is missing, and which nodes to bring back. This works without a quorum",
-			status: http.StatusOK, always: true, handle: handleSimple(clusterStatus)},
-		{method: "GET", path: "/v1/picture", name: "picture", scope: full, role: message.ReadOnly, about: "get the cluster view that the web page draws: verdict, nodes, companies, links, faults and recent events. This works without a quorum",
-			status: http.StatusOK, always: true, handle: handleSimple(getPicture)},
-		{method: "GET", path: "/v1/picture/watch", name: "watchPicture", scope: full, role: message.ReadOnly, about: "watch the cluster view as server-sent events: a state event with the response of GET /v1/picture, then a change event for each update. A change is a JSON merge patch (RFC 7386), except that nodes, companies and events are merged by id. A new state event follows any gap. If timeout is set, the stream ends after that time",
-			status: http.StatusOK, kind: eventStream, codes: []message.Code{message.Busy}, patience: watchTime, always: true, events: &pictureStreamSchema, maxStreams: mostViewers, handle: handleRaw(p.watchPicture)},
+		{method: "GET", path: "/v1/nodes", name: "listNodes", scope: scopeFull, role: message.ReadOnly, about: "list the nodes and their states",
+			status: http.StatusOK, handler: handleSimple(listNodes)},
+		{method: "GET", path: "/v1/status", name: "clusterStatus", scope: scopeFull, role: message.ReadOnly, about: "report whether the cluster is healthy, what is missing, and which nodes to bring back. This works without a quorum",
+			status: http.StatusOK, unlimited: true, handler: handleSimple(clusterStatus)},
+		{method: "GET", path: "/v1/picture", name: "picture", scope: scopeFull, role: message.ReadOnly, about: "get the cluster view that the web page draws: verdict, nodes, companies, links, faults and recent events. This works without a quorum",
+			status: http.StatusOK, unlimited: true, handler: handleSimple(getPicture)},
+		{method: "GET", path: "/v1/picture/watch", name: "watchPicture", scope: scopeFull, role: message.ReadOnly, about: "watch the cluster view as server-sent events: a state event with the response of GET /v1/picture, then a change event for each update. A change is a JSON merge patch (RFC 7386), except that nodes, companies and events are merged by id. A new state event follows any gap. If timeout is set, the stream ends after that time",
+			status: http.StatusOK, contentType: eventStream, codes: []message.Code{message.Busy}, timeout: maxStreamTimeout, unlimited: true, events: &pictureStreamSchema, maxStreams: maxViewers, handler: handleRaw(p.watchPicture)},
 	}
 }
 
 func companyRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/companies", name: "listCompanies", scope: full, role: message.ReadOnly, about: "list the companies with their address ranges, owners, leaders, terms and usage",
-			status: http.StatusOK, handle: handleSimple(listCompanies)},
+		{method: "GET", path: "/v1/companies", name: "listCompanies", scope: scopeFull, role: message.ReadOnly, about: "list the companies with their address ranges, owners, leaders, terms and usage",
+			status: http.StatusOK, handler: handleSimple(listCompanies)},
 	}
 }
 
 func historyRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/leaders", name: "listLeaders", scope: full, role: message.ReadOnly, about: "list the election history: which node led each company, and when",
-			status: http.StatusOK, handle: handleSimple(listLeaders)},
-		{method: "GET", path: "/v1/graph.dot", name: "graph", scope: full, role: message.ReadOnly, about: "get a graph of the heap or the cluster in the DOT language",
+		{method: "GET", path: "/v1/leaders", name: "listLeaders", scope: scopeFull, role: message.ReadOnly, about: "list the election history: which node led each company, and when",
+			status: http.StatusOK, handler: handleSimple(listLeaders)},
+		{method: "GET", path: "/v1/graph.dot", name: "graph", scope: scopeFull, role: message.ReadOnly, about: "get a graph of the heap or the cluster in the DOT language",
 			query:  []param{{"what", "allocations (the default), cluster or elections"}},
-			status: http.StatusOK, kind: "text/vnd.graphviz; charset=utf-8", handle: handle(decodeGraph, graph)},
+			status: http.StatusOK, contentType: "text/vnd.graphviz; charset=utf-8", handler: handle(decodeGraph, graph)},
 	}
 }
 
 func serverRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1", name: "index", scope: full, role: message.ReadOnly, about: "list all routes", status: http.StatusOK, handle: handleSimple(listRoutes)},
-		{method: "GET", path: "/metrics", name: "metrics", scope: full, role: message.ReadOnly, about: "get this node's metrics in the Prometheus text format",
-			status: http.StatusOK, kind: "text/plain; version=0.0.4; charset=utf-8", always: true, handle: handleSimple(getMetrics)},
-		{method: "GET", path: openPath, name: "healthz", scope: public, about: "check that the process is alive (liveness probe)", status: http.StatusOK, always: true, handle: handleSimple(healthz)},
-		{method: "GET", path: "/status/", name: "status", scope: full, role: message.ReadOnly, about: "check that the process is alive; the response is one word of plain text", status: http.StatusOK, kind: "text/plain; charset=utf-8", always: true, handle: handleSimple(pong)},
-		{method: "GET", path: "/readyz", name: "readyz", scope: full, role: message.ReadOnly, about: "check that every company on this node has a leader, and that the node is neither catching up after a start nor shutting down; return 503 if not (readiness probe). Under-replicated companies are listed but count as ready", status: http.StatusOK, always: true, handle: handleSimple(readyz)},
-		{method: "GET", path: "/openapi.json", name: "openapi", scope: full, role: message.ReadOnly, about: "get the OpenAPI description of this API", status: http.StatusOK, kind: "application/json", always: true, responseName: "OpenAPIDescription", handle: handleRaw((*call).openapi)},
+		{method: "GET", path: "/v1", name: "index", scope: scopeFull, role: message.ReadOnly, about: "list all routes", status: http.StatusOK, handler: handleSimple(listRoutes)},
+		{method: "GET", path: "/metrics", name: "metrics", scope: scopeFull, role: message.ReadOnly, about: "get this node's metrics in the Prometheus text format",
+			status: http.StatusOK, contentType: "text/plain; version=0.0.4; charset=utf-8", unlimited: true, handler: handleSimple(getMetrics)},
+		{method: "GET", path: openPath, name: "healthz", scope: scopePublic, about: "check that the process is alive (liveness probe)", status: http.StatusOK, unlimited: true, handler: handleSimple(healthz)},
+		{method: "GET", path: "/status/", name: "status", scope: scopeFull, role: message.ReadOnly, about: "check that the process is alive; the response is one word of plain text", status: http.StatusOK, contentType: "text/plain; charset=utf-8", unlimited: true, handler: handleSimple(pong)},
+		{method: "GET", path: "/readyz", name: "readyz", scope: scopeFull, role: message.ReadOnly, about: "check that every company on this node has a leader, and that the node is neither catching up after a start nor shutting down; return 503 if not (readiness probe). Under-replicated companies are listed but count as ready", status: http.StatusOK, unlimited: true, handler: handleSimple(readyz)},
+		{method: "GET", path: "/openapi.json", name: "openapi", scope: scopeFull, role: message.ReadOnly, about: "get the OpenAPI description of this API", status: http.StatusOK, contentType: "application/json", unlimited: true, responseName: "OpenAPIDescription", handler: handleRaw((*call).openapi)},
 	}
 }
 
-// list makes an absent list an empty one.
-func list[T any](all []T) []T {
+// nonNil makes an absent list an empty one.
+func nonNil[T any](all []T) []T {
 	if all == nil {
 		return []T{}
 	}
@@ -104,9 +104,9 @@ func list[T any](all []T) []T {
 
 func listNodes(ctx context.Context, _ *call, h Heap) (nodeList, error) {
 	all, err := h.Nodes(ctx)
-	all = list(all)
+	all = nonNil(all)
 	for i := range all {
-		all[i].Leads, all[i].Owns = list(all[i].Leads), list(all[i].Owns)
+		all[i].Leads, all[i].Owns = nonNil(all[i].Leads), nonNil(all[i].Owns)
 	}
 	return nodeList{all}, err
 }
@@ -122,16 +122,16 @@ func getPicture(ctx context.Context, _ *call, h Heap) (client.Picture, error) {
 
 func listCompanies(ctx context.Context, _ *call, h Heap) (companyList, error) {
 	all, err := h.Companies(ctx)
-	all = list(all)
+	all = nonNil(all)
 	for i := range all {
-		all[i].Owners = list(all[i].Owners)
+		all[i].Owners = nonNil(all[i].Owners)
 	}
 	return companyList{all}, err
 }
 
 func listLeaders(ctx context.Context, _ *call, h Heap) (leaderList, error) {
 	all, err := h.Elections(ctx)
-	return leaderList{list(all)}, err
+	return leaderList{nonNil(all)}, err
 }
 
 func decodeGraph(d *decoder) string {
@@ -169,22 +169,22 @@ func getMetrics(_ context.Context, c *call, _ Heap) ([]byte, error) {
 	return Families(b.Bytes()), nil
 }
 
-func healthz(_ context.Context, c *call, _ Heap) (vital, error) {
-	return vital{OK: true, Node: c.s.cfg.Node}, nil
+func healthz(_ context.Context, c *call, _ Heap) (healthCheck, error) {
+	return healthCheck{OK: true, Node: c.s.cfg.Node}, nil
 }
 
 // pong is the liveness probe of older clients.
 func pong(context.Context, *call, Heap) ([]byte, error) { return []byte("pong"), nil }
 
-func readyz(_ context.Context, c *call, _ Heap) (vital, error) {
+func readyz(_ context.Context, c *call, _ Heap) (healthCheck, error) {
 	if c.s.cfg.Ready != nil {
 		if err := c.s.cfg.Ready(); err != nil {
-			return vital{}, &failure{http.StatusServiceUnavailable, message.Unavailable.String(), "not ready: " + err.Error()}
+			return healthCheck{}, &statusError{http.StatusServiceUnavailable, message.Unavailable.String(), "not ready: " + err.Error()}
 		}
 	}
-	v := vital{OK: true, Node: c.s.cfg.Node}
-	if c.s.cfg.Thin != nil {
-		if v.UnderReplicated = c.s.cfg.Thin(); len(v.UnderReplicated) > 0 {
+	v := healthCheck{OK: true, Node: c.s.cfg.Node}
+	if c.s.cfg.UnderReplicated != nil {
+		if v.UnderReplicated = c.s.cfg.UnderReplicated(); len(v.UnderReplicated) > 0 {
 			v.Status = "under_replicated"
 		}
 	}
@@ -203,6 +203,6 @@ func profiles() http.Handler {
 }
 
 func (c *call) profile() error {
-	c.s.debug.ServeHTTP(c.answer, c.r)
+	c.s.debug.ServeHTTP(c.w, c.r)
 	return nil
 }

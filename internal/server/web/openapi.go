@@ -22,7 +22,7 @@ func (c *call) openapi() error {
 	if err != nil {
 		return fmt.Errorf("encode the OpenAPI description: %w", err)
 	}
-	return writeWhole(c.answer, http.StatusOK, c.route.kind, append(b, '\n'))
+	return writeBody(c.w, http.StatusOK, c.route.contentType, append(b, '\n'))
 }
 
 // describe returns the OpenAPI 3.1 description of the routes, without servers.
@@ -53,7 +53,7 @@ func (s *schemaSet) operation(rt *route) object {
 		op["x-role"] = rt.access().String()
 	}
 	switch {
-	case rt.bytes:
+	case rt.rawBody:
 		content := object{"application/octet-stream": object{}}
 		if name := rt.requestName; name != "" {
 			content["application/json"] = object{"schema": schemaRef(name)}
@@ -88,7 +88,7 @@ func parameters(rt *route) []object {
 			all = append(all, object{"name": strings.Trim(s, "{}"), "in": "path", "required": true, "schema": p.schema, "description": p.about})
 		}
 	}
-	for _, p := range append(slices.Clone(rt.query), param{"timeout", "the time limit for the request, such as 2s or 500ms; at most " + rt.longest().String()}) {
+	for _, p := range append(slices.Clone(rt.query), param{"timeout", "the time limit for the request, such as 2s or 500ms; at most " + rt.timeoutLimit().String()}) {
 		all = append(all, object{"name": p.name, "in": "query", "schema": object{"type": "string"}, "description": p.about})
 	}
 	if rt.keyed {
@@ -97,7 +97,7 @@ func parameters(rt *route) []object {
 			object{"name": ageHeader, "in": "header", "schema": object{"type": "number", "minimum": 0, "maximum": maxAge},
 				"description": "the seconds since the first attempt with this Idempotency-Key, and 0 in that attempt. A retry whose result may have been evicted then always fails with too_old"})
 	}
-	if rt.proves() {
+	if rt.issuesReceipts() {
 		all = append(all, object{"name": receiptHeader, "in": "header", "schema": object{"type": "string", "enum": []string{"yes"}},
 			"description": "request receipts for the change. The Receipt header of the response then contains their ids, for use with GET /v1/receipts/{receipt}"})
 	}
@@ -132,28 +132,28 @@ func (s *schemaSet) responses(rt *route) object {
 	if rt.keyed {
 		add(message.TooOld.HTTPStatus(), message.TooOld.String())
 	}
-	if rt.bytes || rt.body != nil {
+	if rt.rawBody || rt.body != nil {
 		add(http.StatusRequestEntityTooLarge, "too_large")
 		add(http.StatusRequestTimeout, message.Timeout.String())
 	}
-	if rt.bytes {
+	if rt.rawBody {
 		add(http.StatusLengthRequired, "length_required")
 	}
 	if rt.versioned && rt.method == http.MethodGet {
 		out[fmt.Sprint(http.StatusNotModified)] = object{"description": http.StatusText(http.StatusNotModified)}
 	}
 	if rt.ranged && rt.method == http.MethodGet {
-		out[fmt.Sprint(http.StatusPartialContent)] = object{"description": http.StatusText(http.StatusPartialContent), "content": object{rt.kind: object{}}}
+		out[fmt.Sprint(http.StatusPartialContent)] = object{"description": http.StatusText(http.StatusPartialContent), "content": object{rt.contentType: object{}}}
 		add(http.StatusRequestedRangeNotSatisfiable, message.OutOfBounds.String())
 	}
-	if !rt.always {
+	if !rt.unlimited {
 		add(http.StatusPreconditionFailed, conflict)
 	}
 	if rt.method != http.MethodGet {
 		add(http.StatusUnsupportedMediaType, message.Unsupported.String())
 	}
 	add(message.Unavailable.HTTPStatus(), message.Unavailable.String())
-	if !rt.always {
+	if !rt.unlimited {
 		add(message.Busy.HTTPStatus(), message.Busy.String())
 		add(message.Timeout.HTTPStatus(), message.Timeout.String())
 	}
@@ -166,16 +166,16 @@ func (s *schemaSet) responses(rt *route) object {
 // successContent describes the body of a successful response, by media type.
 func (s *schemaSet) successContent(rt *route) object {
 	content := object{}
-	if rt.kind != "" {
-		content[rt.kind] = object{}
+	if rt.contentType != "" {
+		content[rt.contentType] = object{}
 	}
 	switch name := rt.responseName; {
-	case rt.answer != nil:
-		content["application/json"] = object{"schema": s.ofType(reflect.TypeOf(rt.answer))}
+	case rt.response != nil:
+		content["application/json"] = object{"schema": s.ofType(reflect.TypeOf(rt.response))}
 	case name != "":
 		content["application/json"] = object{"schema": schemaRef(name)}
 	}
-	if rt.kind == eventStream || rt.takes(watchParameter) {
+	if rt.contentType == eventStream || rt.takes(watchParameter) {
 		content[eventStream] = s.stream(rt)
 	}
 	return content

@@ -73,12 +73,12 @@ func (s *schemaSet) ofFields(name string, fields []field) object {
 	}
 	properties, required := object{}, []string{}
 	for _, f := range fields {
-		schema := s.override(name, f.name, f.kind == anything)
+		schema := s.override(name, f.name, f.kind == Any)
 		if schema == nil {
 			schema = s.ofField(f)
 		}
 		properties[f.name] = withDescription(schema, f.about)
-		if f.must {
+		if f.required {
 			required = append(required, f.name)
 		}
 	}
@@ -86,14 +86,14 @@ func (s *schemaSet) ofFields(name string, fields []field) object {
 }
 
 func (s *schemaSet) ofField(f field) object {
-	if f.kind != inner && f.kind != several && f.kind != batchOf {
+	if f.kind != Nested && f.kind != Steps && f.kind != Batch {
 		return kinds[f.kind].schema
 	}
 	if f.of.name == "" {
 		s.problem(`the object in the request field %q has no schema name; set the Name of its Of`, f.name)
 	}
 	part := s.ofFields(f.of.name, f.of.fields)
-	if f.kind != inner {
+	if f.kind != Nested {
 		return withKeyword(kinds[f.kind].schema, "items", part)
 	}
 	return part
@@ -137,7 +137,7 @@ func (s *schemaSet) derive(name string, t reflect.Type) object {
 	case kind == reflect.Pointer:
 		return nullableSchema(s.ofType(t.Elem()))
 	case kind == reflect.Slice && t.Elem().Kind() == reflect.Uint8:
-		return kinds[coded].schema
+		return kinds[Base64].schema
 	case kind == reflect.Slice, kind == reflect.Array:
 		return arraySchema(s.ofType(t.Elem()))
 	case kind == reflect.Map:

@@ -90,9 +90,9 @@ func TestSchemasOfANewRoute(t *testing.T) {
 	type widget struct{}
 	s := newSchemaSet()
 	s.describe([]route{
-		{name: "addWidget", body: []field{{name: "spec", kind: anything, must: true}, {name: "size", kind: inner, of: &fieldSet{}}}, answer: widget{}},
-		{name: "addWidget", body: []field{}, answer: []any{}},
-		{name: "watchWidgets", kind: eventStream},
+		{name: "addWidget", body: []field{{name: "spec", kind: Any, required: true}, {name: "size", kind: Nested, of: &fieldSet{}}}, response: widget{}},
+		{name: "addWidget", body: []field{}, response: []any{}},
+		{name: "watchWidgets", contentType: eventStream},
 	})
 	got := strings.Join(s.problems, "\n")
 	for _, want := range []string{`add "web.widget": `, `add "AddWidgetRequest.spec": `, `field "size" has no schema name`, "the events of watchWidgets have no schemas",

@@ -42,7 +42,7 @@ func TestDescriptionIsComplete(t *testing.T) {
 			t.Errorf("%s: %+v", rt.label(), op)
 		}
 		names[op.OperationID] = true
-		if (op.RequestBody != nil) != (rt.bytes || rt.body != nil) {
+		if (op.RequestBody != nil) != (rt.rawBody || rt.body != nil) {
 			t.Errorf("%s: body %v", rt.label(), op.RequestBody)
 		}
 		in := map[string]int{}
@@ -50,7 +50,7 @@ func TestDescriptionIsComplete(t *testing.T) {
 			in[p.In]++
 		}
 		headers := 0
-		for _, takes := range []bool{rt.keyed, rt.keyed, rt.ranged, rt.proves()} {
+		for _, takes := range []bool{rt.keyed, rt.keyed, rt.ranged, rt.issuesReceipts()} {
 			if takes {
 				headers++
 			}

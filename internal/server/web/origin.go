@@ -30,21 +30,21 @@ var (
 //
 // Pages of Config.PublicURLs are the cluster's own, whatever Host a proxy sends. Pages of Config.Origins and of the cluster's
 // other nodes may use the routes for documents, and read the responses. Forwarded and X-Forwarded-* are not trusted.
-func (s *Server) sameSite(a *answer, r *http.Request, rt *route) error {
+func (s *Server) sameSite(a *response, r *http.Request, rt *route) error {
 	direct := r.Host == "" || s.knownHost(r.Host)
 	if !direct && !s.publicHost(r.Host) {
 		return message.Errorf(message.Forbidden, "host %s is not a name of this node; use the node's IP address, or start dmalloc with `--public-url` set to the URL that clients use", message.Quote(r.Host))
 	}
-	if rt.foreign() {
+	if rt.crossOrigin() {
 		a.Header().Add("Vary", "Origin")
 	}
 	for _, origin := range r.Header.Values("Origin") {
 		u, err := url.Parse(origin)
 		switch {
 		case direct && err == nil && u.Host != "" && strings.EqualFold(u.Host, r.Host):
-		case !s.allows(r, origin):
+		case !s.allowsOrigin(r, origin):
 			return message.Errorf(message.Forbidden, "cross-origin request from %s to %s is not allowed; if that origin is a proxy for this cluster, start dmalloc with `--public-url`; to let another site use documents, start it with `--allow-origin`", message.Quote(origin), message.Quote(r.Host))
-		case rt.foreign():
+		case rt.crossOrigin():
 			a.Header().Set("Access-Control-Allow-Origin", origin)
 			a.Header().Set("Access-Control-Expose-Headers", corsResponseHeaders)
 		case !slices.Contains(s.cfg.PublicURLs, origin):
@@ -63,22 +63,22 @@ func (s *Server) publicHost(host string) bool {
 	})
 }
 
-// allows says whether pages of an origin may use documents.
-func (s *Server) allows(r *http.Request, origin string) bool {
-	return slices.Contains(s.origins, origin) || slices.Contains(s.cfg.PublicURLs, origin) || s.peer(r, origin)
+// allowsOrigin says whether pages of an origin may use documents.
+func (s *Server) allowsOrigin(r *http.Request, origin string) bool {
+	return slices.Contains(s.origins, origin) || slices.Contains(s.cfg.PublicURLs, origin) || s.isPeerOrigin(r, origin)
 }
 
-// asks says whether a browser asks for permission to send a request for a page of another site, and with which method.
-func (s *Server) asks(r *http.Request) (method string, asks bool) {
+// isPreflight says whether a browser asks for permission to send a request for a page of another site, and with which method.
+func (s *Server) isPreflight(r *http.Request) (method string, preflight bool) {
 	wants := r.Header.Get("Access-Control-Request-Method")
-	if r.Method != http.MethodOptions || wants == "" || !s.allows(r, r.Header.Get("Origin")) {
+	if r.Method != http.MethodOptions || wants == "" || !s.allowsOrigin(r, r.Header.Get("Origin")) {
 		return r.Method, false
 	}
 	return wants, true
 }
 
-// permit answers a browser that asks. What the request itself may do is judged when it comes, for only then it shows its token.
-func (s *Server) permit(a *answer, method string) error {
+// allowPreflight answers a browser that asks. What the request itself may do is judged when it comes, for only then it shows its token.
+func (s *Server) allowPreflight(a *response, method string) error {
 	h := a.Header()
 	h.Set("Access-Control-Allow-Methods", method)
 	h.Set("Access-Control-Allow-Headers", corsRequestHeaders)

@@ -45,13 +45,13 @@ var pageFiles = sync.OnceValue(func() map[string]*pageFile {
 
 func pageRoutes() []route {
 	return []route{
-		{method: "GET", path: "/", name: "page", scope: public, about: "get the dashboard, a web page for watching the cluster and injecting faults", status: http.StatusOK, kind: "text/html; charset=utf-8", always: true, handle: handleRaw((*call).page)},
-		{method: "GET", path: "/page/page.css", name: "pageStyle", scope: public, about: "get the dashboard's style sheet", status: http.StatusOK, kind: "text/css; charset=utf-8", always: true, handle: handleRaw((*call).page)},
-		{method: "GET", path: "/page/page.js", name: "pageScript", scope: public, about: "get the dashboard's script", status: http.StatusOK, kind: "text/javascript; charset=utf-8", always: true, handle: handleRaw((*call).page)},
-		{method: "GET", path: "/client.js", name: "client", scope: shared, about: "get the JavaScript client for documents, which also works offline", status: http.StatusOK, kind: "text/javascript; charset=utf-8", always: true, handle: handleRaw((*call).page)},
-		{method: "GET", path: "/list", name: "list", scope: public, about: "get the shared list, an example application of /client.js", status: http.StatusOK, kind: "text/html; charset=utf-8", always: true, handle: handleRaw((*call).page)},
-		{method: "GET", path: "/list.css", name: "listStyle", scope: public, about: "get the example's style sheet", status: http.StatusOK, kind: "text/css; charset=utf-8", always: true, handle: handleRaw((*call).page)},
-		{method: "GET", path: "/list-worker.js", name: "listWorker", scope: public, about: "get the service worker that lets the example load offline", status: http.StatusOK, kind: "text/javascript; charset=utf-8", always: true, handle: handleRaw((*call).page)},
+		{method: "GET", path: "/", name: "page", scope: scopePublic, about: "get the dashboard, a web page for watching the cluster and injecting faults", status: http.StatusOK, contentType: "text/html; charset=utf-8", unlimited: true, handler: handleRaw((*call).serveFile)},
+		{method: "GET", path: "/page/page.css", name: "pageStyle", scope: scopePublic, about: "get the dashboard's style sheet", status: http.StatusOK, contentType: "text/css; charset=utf-8", unlimited: true, handler: handleRaw((*call).serveFile)},
+		{method: "GET", path: "/page/page.js", name: "pageScript", scope: scopePublic, about: "get the dashboard's script", status: http.StatusOK, contentType: "text/javascript; charset=utf-8", unlimited: true, handler: handleRaw((*call).serveFile)},
+		{method: "GET", path: "/client.js", name: "client", scope: scopeShared, about: "get the JavaScript client for documents, which also works offline", status: http.StatusOK, contentType: "text/javascript; charset=utf-8", unlimited: true, handler: handleRaw((*call).serveFile)},
+		{method: "GET", path: "/list", name: "list", scope: scopePublic, about: "get the shared list, an example application of /client.js", status: http.StatusOK, contentType: "text/html; charset=utf-8", unlimited: true, handler: handleRaw((*call).serveFile)},
+		{method: "GET", path: "/list.css", name: "listStyle", scope: scopePublic, about: "get the example's style sheet", status: http.StatusOK, contentType: "text/css; charset=utf-8", unlimited: true, handler: handleRaw((*call).serveFile)},
+		{method: "GET", path: "/list-worker.js", name: "listWorker", scope: scopePublic, about: "get the service worker that lets the example load offline", status: http.StatusOK, contentType: "text/javascript; charset=utf-8", unlimited: true, handler: handleRaw((*call).serveFile)},
 	}
 }
 
@@ -75,9 +75,9 @@ func newPageFile(kind string, b []byte) *pageFile {
 }
 
 var (
-	remarks = regexp.MustCompile(`(?m)^\s*(//.*|/\*\*(?s:.*?)\*/)\n`)
-	imports = regexp.MustCompile(`(?m)^import [^;]*;\n`)
-	exports = regexp.MustCompile(`(?m)^export `)
+	comments = regexp.MustCompile(`(?m)^\s*(//.*|/\*\*(?s:.*?)\*/)\n`)
+	imports  = regexp.MustCompile(`(?m)^import [^;]*;\n`)
+	exports  = regexp.MustCompile(`(?m)^export `)
 )
 
 // bundle is all modules as one, without the comments that stand in lines of their own: one request fetches it, and the page can
@@ -86,16 +86,16 @@ func bundle(from embed.FS, folder string, modules []string) []byte {
 	var all bytes.Buffer
 	for _, m := range modules {
 		b := embedded(from, folder+"/"+m+".js")
-		b = remarks.ReplaceAll(b, nil)
+		b = comments.ReplaceAll(b, nil)
 		b = imports.ReplaceAll(b, nil)
 		all.Write(exports.ReplaceAll(b, nil))
 	}
 	return all.Bytes()
 }
 
-func (c *call) page() error {
+func (c *call) serveFile() error {
 	f := pageFiles()[c.route.path]
-	h := c.answer.Header()
+	h := c.w.Header()
 	h.Set("Cache-Control", "no-cache") // kept, and asked for again: a newer version comes at once
 	h.Set("Content-Security-Policy", pagePolicy)
 	if f.inline != ([sha256.Size]byte{}) {
@@ -113,5 +113,5 @@ func (c *call) page() error {
 		h.Set("Content-Encoding", "gzip")
 		b = f.zipped
 	}
-	return writeWhole(c.answer, http.StatusOK, f.kind, b)
+	return writeBody(c.w, http.StatusOK, f.kind, b)
 }

@@ -19,7 +19,7 @@ import (
 	"dmalloc/message"
 )
 
-func TestPageIsKept(t *testing.T) {
+func TestPageIsCacheable(t *testing.T) {
 	s, _ := newServer(t, nil)
 	size := 0
 	for path := range pageFiles() {

@@ -44,37 +44,37 @@ type pagerCall struct {
 }
 
 var (
-	pagerCursor  = field{name: "cursor", kind: text, about: "the cursor of the last response. Without it, all open calls are returned"}
-	pagerWait    = field{name: "wait", kind: duration, about: "how long to wait if there is no call, up to 1m (default 0s). It is added to the request's timeout"}
-	pagerWatched = field{name: "watched", kind: anything, about: "after a response with reset: the ids of up to 1000 documents that have had a watch call and no unwatch call"}
+	pagerCursor  = field{name: "cursor", kind: Text, about: "the cursor of the last response. Without it, all open calls are returned"}
+	pagerWait    = field{name: "wait", kind: Duration, about: "how long to wait if there is no call, up to 1m (default 0s). It is added to the request's timeout"}
+	pagerWatched = field{name: "watched", kind: Any, about: "after a response with reset: the ids of up to 1000 documents that have had a watch call and no unwatch call"}
 
 	// The document has no example, because one would replace the client's write with an empty document.
-	pagerDocument = field{name: "document", kind: anything, about: "the document to store. Its entries need no _id or _sig"}
-	pagerRemove   = field{name: "remove", kind: flag, about: "if true, the document does not exist, and is removed from the cache"}
-	pagerReject   = field{name: "reject", kind: text, about: "refuse the request for this reason; its client gets the error rejected"}
-	pagerError    = field{name: "error", kind: text, about: "report a temporary failure; the client gets the error pager_unavailable"}
+	pagerDocument = field{name: "document", kind: Any, about: "the document to store. Its entries need no _id or _sig"}
+	pagerRemove   = field{name: "remove", kind: Bool, about: "if true, the document does not exist, and is removed from the cache"}
+	pagerReject   = field{name: "reject", kind: Text, about: "refuse the request for this reason; its client gets the error rejected"}
+	pagerError    = field{name: "error", kind: Text, about: "report a temporary failure; the client gets the error pager_unavailable"}
 )
 
 func pagerRoutes() []route {
 	token := []param{{"token", "the token that holds the lock pager:{ns}; required"}}
 	codes := func(more ...message.Code) []message.Code { return append(more, message.Missing, message.Fenced) }
 	return []route{
-		{method: "POST", path: "/v1/pagers/{ns}/calls", name: "pollPager", scope: full, role: message.ReadWrite, unkeyed: changesNothing, most: message.MaxData,
+		{method: "POST", path: "/v1/pagers/{ns}/calls", name: "pollPager", scope: scopeFull, role: message.ReadWrite, unkeyed: changesNothing, maxBody: message.MaxData,
 			about: "fetch the open calls to the namespace's custom pager",
 			query: token, body: []field{pagerWait, pagerCursor, pagerWatched},
-			status: http.StatusOK, codes: codes(), handle: handle(decodePoll, pollPager)},
-		{method: "PUT", path: "/v1/pagers/{ns}/calls/{handle}", name: "answerPager", scope: full, role: message.ReadWrite, unkeyed: "only the first answer to a call counts, so it is always safe to retry",
-			most:  mostDocument,
-			about: "answer a call with at most one field. An empty object accepts a write, or keeps what is cached",
-			query: token, body: []field{pagerReject, pagerError, pagerDocument, pagerRemove},
-			status: http.StatusNoContent, codes: codes(message.TooOld), handle: handle(decodeAnswer, answerPager)},
-		{method: "PUT", path: "/v1/pagers/{ns}/documents/{id}", name: "pushDocument", scope: full, role: message.ReadWrite, keyed: true, most: mostDocument,
+			status: http.StatusOK, codes: codes(), handler: handle(decodePoll, pollPager)},
+		{method: "PUT", path: "/v1/pagers/{ns}/calls/{handle}", name: "answerPager", scope: scopeFull, role: message.ReadWrite, unkeyed: "only the first answer to a call counts, so it is always safe to retry",
+			maxBody: maxDocumentBody,
+			about:   "answer a call with at most one field. An empty object accepts a write, or keeps what is cached",
+			query:   token, body: []field{pagerReject, pagerError, pagerDocument, pagerRemove},
+			status: http.StatusNoContent, codes: codes(message.TooOld), handler: handle(decodeAnswer, answerPager)},
+		{method: "PUT", path: "/v1/pagers/{ns}/documents/{id}", name: "pushDocument", scope: scopeFull, role: message.ReadWrite, keyed: true, maxBody: maxDocumentBody,
 			about: "store the pager's version of a document. If the content is unchanged, watchers get no event",
 			query: token, body: documentFields,
-			requestName: "DocumentInput", status: http.StatusOK, codes: codes(message.OutOfMemory), handle: handle(decodePush, pushDocument)},
-		{method: "DELETE", path: "/v1/pagers/{ns}/documents/{id}", name: "evictDocument", scope: full, role: message.ReadWrite, keyed: true,
+			requestName: "DocumentInput", status: http.StatusOK, codes: codes(message.OutOfMemory), handler: handle(decodePush, pushDocument)},
+		{method: "DELETE", path: "/v1/pagers/{ns}/documents/{id}", name: "evictDocument", scope: scopeFull, role: message.ReadWrite, keyed: true,
 			about: "remove a document from the cache, if it is there", query: token,
-			status: http.StatusNoContent, codes: codes(), handle: handle(decodeEvict, evictDocument)},
+			status: http.StatusNoContent, codes: codes(), handler: handle(decodeEvict, evictDocument)},
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 // port differs. So the nodes of a cluster take requests for documents from each other's pages, and tell a page where they are.
 
 const (
-	peersKept = 2 * time.Second        // that a directory is good for
+	peersTTL  = 2 * time.Second        // that a directory is good for
 	peersWait = 500 * time.Millisecond // for a newer one; where it cannot be read, the last one is good
 )
 
@@ -31,14 +31,14 @@ type peers struct {
 
 func originRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/origins", name: "origins", scope: bearer, role: message.ReadOnly, about: "list the URLs of the nodes, which a web page uses to fail over when its node goes down", status: http.StatusOK, always: true, handle: handleSimple(listOrigins)},
+		{method: "GET", path: "/v1/origins", name: "origins", scope: scopeAny, role: message.ReadOnly, about: "list the URLs of the nodes, which a web page uses to fail over when its node goes down", status: http.StatusOK, unlimited: true, handler: handleSimple(listOrigins)},
 	}
 }
 
-func (s *Server) peersNow(ctx context.Context) *message.Directory {
+func (s *Server) cachedDirectory(ctx context.Context) *message.Directory {
 	s.peers.mu.Lock()
 	defer s.peers.mu.Unlock()
-	if now := time.Now(); s.peers.directory == nil || now.Sub(s.peers.read) > peersKept {
+	if now := time.Now(); s.peers.directory == nil || now.Sub(s.peers.read) > peersTTL {
 		ctx, cancel := context.WithTimeout(ctx, peersWait)
 		defer cancel()
 		if d, _ := s.cfg.Heap.Directory(ctx); d != nil { // with an error, it is the last one that the node knows
@@ -49,18 +49,18 @@ func (s *Server) peersNow(ctx context.Context) *message.Directory {
 	return s.peers.directory
 }
 
-// peer says whether an Origin is that of a page of this cluster.
-func (s *Server) peer(r *http.Request, origin string) bool {
+// isPeerOrigin says whether an Origin is that of a page of this cluster.
+func (s *Server) isPeerOrigin(r *http.Request, origin string) bool {
 	u, err := url.Parse(origin)
 	if err != nil || u.Scheme != scheme(r) || r.Host == "" {
 		return false
 	}
 	used := hostname(r.Host)
-	if isHere(used) && isHere(u.Hostname()) {
+	if isLoopback(used) && isLoopback(u.Hostname()) {
 		used = u.Hostname() // localhost and 127.0.0.1 are the same machine
 	}
-	d := s.peersNow(r.Context())
-	return d != nil && slices.ContainsFunc(d.Present(), func(n message.Node) bool { return strings.EqualFold(address(d, n, s.cfg.Node, used), u.Host) })
+	d := s.cachedDirectory(r.Context())
+	return d != nil && slices.ContainsFunc(d.Present(), func(n message.Node) bool { return strings.EqualFold(browserAddress(d, n, s.cfg.Node, used), u.Host) })
 }
 
 // nodeOrigins is what a page needs to go on at another node.
@@ -77,13 +77,13 @@ func listOrigins(_ context.Context, c *call, _ Heap) (nodeOrigins, error) {
 // address, such as 127.0.0.1:8000, may be something else on the browser's machine, which would then receive the page's token.
 func (c *call) nodeOrigins() nodeOrigins {
 	out := nodeOrigins{Origins: append([]string{}, c.s.cfg.PublicURLs...)}
-	if d := c.s.peersNow(c.r.Context()); d != nil {
+	if d := c.s.cachedDirectory(c.r.Context()); d != nil {
 		out.Cluster = d.Settings.Cluster
 		if len(out.Origins) > 0 {
 			return out
 		}
 		for _, n := range d.Present() {
-			if a := address(d, n, c.s.cfg.Node, hostname(c.r.Host)); a != "" {
+			if a := browserAddress(d, n, c.s.cfg.Node, hostname(c.r.Host)); a != "" {
 				out.Origins = append(out.Origins, scheme(c.r)+"://"+a)
 			}
 		}
@@ -98,14 +98,14 @@ func scheme(r *http.Request) string {
 	return "http"
 }
 
-// address is where a browser finds a node's HTTP if it has reached the node `from` under the name `used`; "" if there is none. A
+// browserAddress is where a browser finds a node's HTTP if it has reached the node `from` under the name `used`; "" if there is none. A
 // node that listens everywhere does not say under which name, and one that only its own machine can reach goes there by several.
-func address(d *message.Directory, n message.Node, from message.NodeID, used string) string {
+func browserAddress(d *message.Directory, n message.Node, from message.NodeID, used string) string {
 	host, port, err := net.SplitHostPort(n.HTTP)
 	if err != nil {
 		return ""
 	}
-	if ip, err := netip.ParseAddr(host); host == "" || err == nil && ip.IsUnspecified() || isHere(host) && isHere(used) {
+	if ip, err := netip.ParseAddr(host); host == "" || err == nil && ip.IsUnspecified() || isLoopback(host) && isLoopback(used) {
 		host = used
 		if f := d.Node(from); f != nil && f.Host != n.Host {
 			host = n.Host
@@ -117,8 +117,8 @@ func address(d *message.Directory, n message.Node, from message.NodeID, used str
 // hostname is a Host header without its port.
 func hostname(host string) string { return (&url.URL{Host: host}).Hostname() }
 
-// isHere says whether only this machine reaches itself by the name.
-func isHere(name string) bool {
+// isLoopback says whether only this machine reaches itself by the name.
+func isLoopback(name string) bool {
 	ip, err := netip.ParseAddr(name)
 	return strings.EqualFold(name, "localhost") || err == nil && ip.IsLoopback()
 }

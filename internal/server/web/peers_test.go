@@ -34,7 +34,7 @@ func TestPeersOfPages(t *testing.T) {
 	} {
 		s.peers.keep(&message.Directory{Nodes: c.nodes})
 		r := httptest.NewRequest("GET", "http://"+c.host+"/", nil)
-		if got := s.peer(r, c.origin); got != c.want {
+		if got := s.isPeerOrigin(r, c.origin); got != c.want {
 			t.Errorf("%s: %v", c.name, got)
 		}
 	}

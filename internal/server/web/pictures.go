@@ -17,19 +17,19 @@ import (
 )
 
 const (
-	mostViewers = 64              // of a node
-	mostChanges = 32              // that are kept for viewers that are a little late
-	lingers     = 5 * time.Second // that a node goes on watching without viewers: a page that is loaded again finds the picture
+	maxViewers  = 64              // of a node
+	maxChanges  = 32              // that are kept for viewers that are a little late
+	watchLinger = 5 * time.Second // that a node goes on watching without viewers: a page that is loaded again finds the picture
 )
 
-// pictures has one goroutine watch the cluster for all viewers of this node, while there are any.
+// broadcaster has one goroutine watch the cluster for all viewers of this node, while there are any.
 //
 //	join (the first) ──▶ watch: WatchPicture ─▶ show ─▶ event ──┬──▶ viewer
 //	                                          encoded once      └──▶ viewer
 //	leave (the last) ──▶ 5 s later: the goroutine ends
-type pictures struct {
+type broadcaster struct {
 	mu      sync.Mutex // guards what follows
-	now     *watch     // nil: nobody looks
+	current *watch     // nil: nobody looks
 	viewers int        // of all watches
 	last    uint64     // id of the last event, so that the next watch counts on
 	closed  bool
@@ -43,27 +43,27 @@ type watch struct {
 	viewers int         // guarded by pictures.mu
 	idle    *time.Timer // the same: ends the watch; nil while there are viewers
 
-	mu      sync.Mutex // guards what follows
-	shown   client.Picture
-	id      uint64        // of the last event; that of shown
-	begun   bool          // something was shown
-	whole   []byte        // shown as an event; nil until a viewer needs it
-	changes [][]byte      // the last events; the last one led to shown
-	next    chan struct{} // closed by the next event
+	mu        sync.Mutex // guards what follows
+	latest    client.Picture
+	id        uint64        // of the last event; that of shown
+	started   bool          // something was shown
+	fullState []byte        // shown as an event; nil until a viewer needs it
+	changes   [][]byte      // the last events; the last one led to shown
+	next      chan struct{} // closed by the next event
 }
 
 // join adds a viewer, which must leave.
-func (p *pictures) join(h Heap, report func(error, []byte)) (*watch, error) {
+func (p *broadcaster) join(h Heap, report func(error, []byte)) (*watch, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
 		return nil, message.Errorf(message.Unavailable, "this node is shutting down; try another node")
 	}
-	w := p.now
+	w := p.current
 	if w == nil || w.ctx.Err() != nil {
 		w = &watch{id: p.last, next: make(chan struct{})}
 		w.ctx, w.end = context.WithCancel(context.Background())
-		p.now = w
+		p.current = w
 		p.running.Go(func() { p.run(w, h, report) })
 	}
 	if w.idle != nil {
@@ -75,14 +75,14 @@ func (p *pictures) join(h Heap, report func(error, []byte)) (*watch, error) {
 	return w, nil
 }
 
-func (p *pictures) leave(w *watch) {
+func (p *broadcaster) leave(w *watch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.viewers--
 	if w.viewers--; w.viewers > 0 || p.closed {
 		return
 	}
-	w.idle = time.AfterFunc(lingers, func() {
+	w.idle = time.AfterFunc(watchLinger, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if w.viewers == 0 { // nobody has come while the timer ran out
@@ -92,14 +92,14 @@ func (p *pictures) leave(w *watch) {
 }
 
 // open is how many viewers there are.
-func (p *pictures) open() int {
+func (p *broadcaster) open() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.viewers
 }
 
 // run shows what the heap shows, until the watch ends. WEB6 holds for it, too.
-func (p *pictures) run(w *watch, h Heap, report func(error, []byte)) {
+func (p *broadcaster) run(w *watch, h Heap, report func(error, []byte)) {
 	defer w.end()
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -107,7 +107,7 @@ func (p *pictures) run(w *watch, h Heap, report func(error, []byte)) {
 		}
 	}()
 	err := h.WatchPicture(w.ctx, func(now client.Picture) {
-		if err := w.show(now); err != nil {
+		if err := w.publish(now); err != nil {
 			report(err, nil)
 			w.end()
 		}
@@ -121,10 +121,10 @@ func (p *pictures) run(w *watch, h Heap, report func(error, []byte)) {
 }
 
 // close ends all streams, and returns when the goroutine has ended.
-func (p *pictures) close() {
+func (p *broadcaster) close() {
 	p.mu.Lock()
 	p.closed = true
-	if w := p.now; w != nil {
+	if w := p.current; w != nil {
 		if w.idle != nil {
 			w.idle.Stop()
 		}
@@ -134,11 +134,11 @@ func (p *pictures) close() {
 	p.running.Wait()
 }
 
-// show makes an event of what has changed.
-func (w *watch) show(now client.Picture) error {
+// publish makes an event of what has changed.
+func (w *watch) publish(now client.Picture) error {
 	var change []byte
-	if w.begun { // which only this goroutine changes, as it does shown
-		b, err := picture.Diff(w.shown, now)
+	if w.started { // which only this goroutine changes, as it does shown
+		b, err := picture.Diff(w.latest, now)
 		if err != nil {
 			return fmt.Errorf("encode a cluster state change: %w", err)
 		}
@@ -149,10 +149,10 @@ func (w *watch) show(now client.Picture) error {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.shown, w.begun, w.whole = now, true, nil
+	w.latest, w.started, w.fullState = now, true, nil
 	w.id++
 	if change != nil {
-		if len(w.changes) == mostChanges {
+		if len(w.changes) == maxChanges {
 			w.changes = append(w.changes[:0], w.changes[1:]...)
 		}
 		w.changes = append(w.changes, change)
@@ -169,16 +169,16 @@ func (w *watch) since(seen uint64) (events [][]byte, id uint64, next <-chan stru
 	defer w.mu.Unlock()
 	missed := w.id - seen
 	switch {
-	case !w.begun || missed == 0:
+	case !w.started || missed == 0:
 	case seen > 0 && missed <= uint64(len(w.changes)):
 		events = append(events, w.changes[len(w.changes)-int(missed):]...)
 	default:
-		if w.whole == nil {
-			if w.whole, err = encode("state", w.id, w.shown); err != nil {
+		if w.fullState == nil {
+			if w.fullState, err = encode("state", w.id, w.latest); err != nil {
 				return nil, 0, nil, err
 			}
 		}
-		events = [][]byte{w.whole}
+		events = [][]byte{w.fullState}
 	}
 	return events, w.id, w.next, nil
 }
@@ -190,14 +190,14 @@ var pictureStreamSchema = streamSchema{"ClusterViewEvent", map[string]any{
 
 // watchPicture sends the whole picture first, and then its changes. A viewer that has missed more changes than are kept gets
 // the whole picture again.
-func (p *pictures) watchPicture(c *call) error {
+func (p *broadcaster) watchPicture(c *call) error {
 	if c.r.Method == http.MethodHead {
-		c.answer.Header().Set("Content-Type", eventStream)
-		c.answer.WriteHeader(http.StatusOK)
+		c.w.Header().Set("Content-Type", eventStream)
+		c.w.WriteHeader(http.StatusOK)
 		return nil
 	}
 	if !c.becomeStream() {
-		return message.Errorf(message.Busy, "this node has reached its limit of %d cluster view streams; try another node, or poll GET /v1/picture", mostViewers)
+		return message.Errorf(message.Busy, "this node has reached its limit of %d cluster view streams; try another node, or poll GET /v1/picture", maxViewers)
 	}
 	ctx := c.r.Context()
 	if c.query.Get("timeout") != "" {
@@ -210,7 +210,7 @@ func (p *pictures) watchPicture(c *call) error {
 		return err
 	}
 	defer p.leave(w)
-	s, err := c.events(nil)
+	s, err := c.startEvents(nil)
 	if err != nil {
 		return err
 	}

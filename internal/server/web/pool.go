@@ -20,12 +20,12 @@ const reserveDivisor = 4
 // One caller may use the whole limit, because it may be a proxy. The reserves beyond it admit only addresses and tokens that hold
 // little. When a request still does not fit, it takes the place of one that has been blocked for too long.
 type pool struct {
-	limit    int64
-	patience time.Duration // how long a holder may be blocked before it can be evicted
+	limit int64
+	grace time.Duration // how long a holder may be blocked before it can be evicted
 
 	mu        sync.Mutex // guards what follows, and the fields of all shares
 	used      int64
-	byToken   map[*holder]int64
+	byToken   map[*credential]int64
 	byCaller  map[identity]int64
 	holders   []*share // in no order
 	queue     []*share // those in grow, oldest first
@@ -42,8 +42,8 @@ type share struct {
 	granted chan struct{} // closed when it has that size
 }
 
-func newPool(limit int64, patience time.Duration) *pool {
-	return &pool{limit: limit, patience: patience, byToken: map[*holder]int64{}, byCaller: map[identity]int64{}}
+func newPool(limit int64, grace time.Duration) *pool {
+	return &pool{limit: limit, grace: grace, byToken: map[*credential]int64{}, byCaller: map[identity]int64{}}
 }
 
 // newShare returns an empty share, which must be released.
@@ -97,7 +97,7 @@ func (s *share) grow(ctx context.Context, size int64) error {
 	p.queue = append(p.queue, s)
 	p.dispatch()
 	p.mu.Unlock()
-	tick := time.NewTicker(p.patience / 16)
+	tick := time.NewTicker(p.grace / 16)
 	defer tick.Stop()
 	for {
 		p.evictFor(s)
@@ -239,16 +239,16 @@ func (p *pool) evictFor(s *share) {
 
 // victim chooses among the holders that have been blocked for too long: first by what their token holds, then their address, and
 // then the one that has been blocked longest. It returns nil if there is none that the asker may evict.
-func (p *pool) victim(asker identity, alsoQueued bool) (best *share) {
+func (p *pool) victim(caller identity, alsoQueued bool) (best *share) {
 	var bestSince time.Time
-	cutoff := time.Now().Add(-p.patience)
+	cutoff := time.Now().Add(-p.grace)
 	for _, s := range p.holders {
 		doing, since, evicted := s.request.state()
 		if evicted || doing == working || doing == queued && !alsoQueued || since.After(cutoff) {
 			continue
 		}
 		who := s.request.caller
-		if p.compare(who, asker) < 0 && (who.token != asker.token || !p.light(p.byCaller[asker])) { // it holds less than the asker
+		if p.compare(who, caller) < 0 && (who.token != caller.token || !p.light(p.byCaller[caller])) { // it holds less than the asker
 			continue
 		}
 		if best == nil || cmp.Or(p.compare(who, best.request.caller), bestSince.Compare(since)) > 0 {

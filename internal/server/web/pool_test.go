@@ -13,7 +13,7 @@ import (
 // occupy holds a part of a pool for a working request of the caller that ask uses.
 func occupy(t *testing.T, p *pool, n int64) *share {
 	t.Helper()
-	s := p.newShare(&request{caller: identity{token: anybody}})
+	s := p.newShare(&request{caller: identity{token: anonymous}})
 	if !s.tryGrow(n) {
 		t.Fatalf("the pool has no room for %d", n)
 	}
@@ -23,7 +23,7 @@ func occupy(t *testing.T, p *pool, n int64) *share {
 func TestPoolReserves(t *testing.T) {
 	p := newPool(64, time.Second)
 	var shares []*share
-	fill := func(token *holder, address byte) (n int) {
+	fill := func(token *credential, address byte) (n int) {
 		for {
 			s := p.newShare(&request{caller: identity{token, netip.AddrFrom4([4]byte{10, 0, 0, address})}})
 			if !s.tryGrow(1) {
@@ -32,9 +32,9 @@ func TestPoolReserves(t *testing.T) {
 			shares, n = append(shares, s), n+1
 		}
 	}
-	a, b, c, d := &holder{}, &holder{}, &holder{}, &holder{}
+	a, b, c, d := &credential{}, &credential{}, &credential{}, &credential{}
 	for i, step := range []struct {
-		token   *holder
+		token   *credential
 		address byte
 		want    int
 	}{{a, 1, 64}, {a, 2, 8}, {a, 3, 8}, {a, 4, 0}, {b, 1, 8}, {c, 1, 8}, {d, 1, 0}} {
@@ -61,7 +61,7 @@ func TestGrowingSharesDoNotDeadlock(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 100 {
 			wg.Go(func() {
-				s := p.newShare(&request{caller: identity{token: anybody}})
+				s := p.newShare(&request{caller: identity{token: anonymous}})
 				defer s.release()
 				for size := int64(1); size <= largest; size *= growth {
 					if err := s.grow(ctx, size); err != nil || p.inUse() > limit+largest {

@@ -74,7 +74,7 @@ type preconditions struct{ match, noneMatch tagList }
 func parsePreconditions(h http.Header) preconditions {
 	p := preconditions{parseTagList(h["If-Match"]), parseTagList(h["If-None-Match"])}
 	if p.match.unusable() { // a shell removes the quotes from -H "If-Match: "812""
-		if _, err := digits(plainVersion(p.match.text)); err == nil {
+		if _, err := parseDigits(plainVersion(p.match.text)); err == nil {
 			p.match.tags = []string{`"` + p.match.text + `"`}
 		}
 	}
@@ -122,7 +122,7 @@ func (p preconditions) refusal(r resource) error {
 	if r.ambiguous != "" && slices.Contains(list.tags, r.ambiguous) {
 		state += " (its hash alone does not identify its content, so send the ETag)"
 	}
-	return preconditionFailed("the condition " + header(name, list.text) + " failed: the " + r.kind + " " + state + "; nothing was changed; read it again")
+	return preconditionFailed("the condition " + formatHeader(name, list.text) + " failed: the " + r.kind + " " + state + "; nothing was changed; read it again")
 }
 
 func (p preconditions) unusableMatch() error {
@@ -141,7 +141,7 @@ func (p preconditions) checkForChange() error {
 }
 
 func describeUnusable(name string, l tagList) string {
-	what := header(name, l.text) + " is malformed"
+	what := formatHeader(name, l.text) + " is malformed"
 	if strings.Trim(l.text, " \t,") == "" {
 		what = "the header " + name + " is empty"
 	}
@@ -149,5 +149,5 @@ func describeUnusable(name string, l tagList) string {
 }
 
 func preconditionFailed(text string) error {
-	return &failure{http.StatusPreconditionFailed, conflict, text}
+	return &statusError{http.StatusPreconditionFailed, conflict, text}
 }

@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// progress is how many bytes must pass within Limits.Stall, in either direction.
-const progress = 64 << 10
+// progressBytes is how many bytes must pass within Limits.Stall, in either direction.
+const progressBytes = 64 << 10
 
 // upload reads a body as long as it makes progress (WEB2).
 type upload struct {
@@ -34,7 +34,7 @@ func (u *upload) Read(p []byte) (int, error) {
 	if u.ended {
 		return 0, io.EOF
 	}
-	if !u.started || u.since >= progress {
+	if !u.started || u.since >= progressBytes {
 		u.started, u.since, u.mark = true, 0, time.Now()
 		_ = u.control.SetReadDeadline(u.mark.Add(u.stall)) // a test's recorder has no deadlines
 	}
@@ -66,17 +66,17 @@ func bodyError(err error) error {
 	case errors.As(err, &over):
 		return tooLarge(over.Limit)
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return &failure{http.StatusRequestTimeout, message.Timeout.String(), fmt.Sprintf("the request body stalled: each 64 KiB must arrive within %v; the remainder was not written; send the request again", defaultStall)}
+		return &statusError{http.StatusRequestTimeout, message.Timeout.String(), fmt.Sprintf("the request body stalled: each 64 KiB must arrive within %v; the remainder was not written; send the request again", defaultStall)}
 	}
 	return message.Errorf(message.InvalidArgument, "cannot read the complete request body: %v", err)
 }
 
 func tooLarge(limit int64) error {
-	return &failure{http.StatusRequestEntityTooLarge, "too_large", "the body exceeds the limit of " + message.SizeText(uint64(limit)) + " for this route; send smaller requests"}
+	return &statusError{http.StatusRequestEntityTooLarge, "too_large", "the body exceeds the limit of " + message.SizeText(uint64(limit)) + " for this route; send smaller requests"}
 }
 
-// answer is a ResponseWriter that remembers what was sent and gives up on a reader that takes nothing (WEB2).
-type answer struct {
+// response is a ResponseWriter that remembers what was sent and gives up on a reader that takes nothing (WEB2).
+type response struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
 	stall   time.Duration
@@ -88,27 +88,27 @@ type answer struct {
 	unpinEarly bool        // only until the header is sent
 }
 
-func newAnswer(w http.ResponseWriter, stall time.Duration) *answer {
-	a := &answer{w: w, control: http.NewResponseController(w), stall: stall}
+func newResponse(w http.ResponseWriter, stall time.Duration) *response {
+	a := &response{w: w, control: http.NewResponseController(w), stall: stall}
 	a.extend() // also for "100 Continue", under a deadline that the connection's last request has left
 	return a
 }
 
 // extend gives twice the time: before an answer, net/http waits for the rest of a body that nobody read.
-func (a *answer) extend() (now time.Time) {
+func (a *response) extend() (now time.Time) {
 	now = time.Now()
 	_ = a.control.SetWriteDeadline(now.Add(2 * a.stall))
 	return now
 }
 
-func (a *answer) unpin() {
+func (a *response) unpin() {
 	a.pinned.unpin()
 	a.pinned = nil
 }
 
-func (a *answer) Header() http.Header { return a.w.Header() }
+func (a *response) Header() http.Header { return a.w.Header() }
 
-func (a *answer) WriteHeader(status int) {
+func (a *response) WriteHeader(status int) {
 	if a.status == 0 {
 		a.status = status
 		if a.begin != nil {
@@ -122,18 +122,18 @@ func (a *answer) WriteHeader(status int) {
 	}
 }
 
-func (a *answer) Write(p []byte) (n int, err error) {
+func (a *response) Write(p []byte) (n int, err error) {
 	a.WriteHeader(http.StatusOK)
 	for len(p) > 0 && err == nil {
 		var k int
 		if err = a.request.block(sending, a.extend(), nil); err != nil {
 			break
 		}
-		k, err = a.w.Write(p[:min(len(p), progress)])
+		k, err = a.w.Write(p[:min(len(p), progressBytes)])
 		n, p, err = n+k, p[k:], a.request.unblock(err)
 	}
 	return n, err
 }
 
 // Unwrap lets an http.ResponseController find the connection.
-func (a *answer) Unwrap() http.ResponseWriter { return a.w }
+func (a *response) Unwrap() http.ResponseWriter { return a.w }

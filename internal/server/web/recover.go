@@ -10,10 +10,10 @@ import (
 
 func recoveryRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/companies/{id}/recover", name: "recover", scope: full, role: message.Admin, unkeyed: "a company without a majority cannot store a key, and a retry after the recovery is rejected and changes nothing",
+		{method: "POST", path: "/v1/companies/{id}/recover", name: "recover", scope: scopeFull, role: message.Admin, unkeyed: "a company without a majority cannot store a key, and a retry after the recovery is rejected and changes nothing",
 			about:       "rebuild a company from its surviving replicas after it has permanently lost a majority of its owners. Unless yes is true, the request is rejected with a message that describes what may be lost",
-			body:        []field{{name: "yes", kind: flag, about: "accept the possible data loss"}},
-			requestName: "RecoverCompanyRequest", status: http.StatusOK, codes: faultCodes, patience: maxTimeout, handle: handle(decodeRecover, recoverCompany)},
+			body:        []field{{name: "yes", kind: Bool, about: "accept the possible data loss"}},
+			requestName: "RecoverCompanyRequest", status: http.StatusOK, codes: faultCodes, timeout: maxTimeout, handler: handle(decodeRecover, recoverCompany)},
 	}
 }
 

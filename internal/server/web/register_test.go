@@ -26,7 +26,7 @@ import (
 )
 
 // Any bytes come back as they were written, however their text is escaped, and at any length up to the largest.
-func TestValuesComeBack(t *testing.T) {
+func TestValuesRoundTrip(t *testing.T) {
 	slow.Skip(t)
 	s, h := newServer(t, nil)
 	check := func(t rapid.TB, body string, value []byte) {
@@ -84,7 +84,7 @@ func TestBodiesOfUnknownLength(t *testing.T) {
 		{"POST", "/write", `{"addr":1,"value":"x"}`, 200},
 		{"POST", "/write", `{"addr":2,"value":"` + value + `"}`, 200},
 		{"POST", "/write", `{"addr":3,"value":"` + value + `x"}`, 413},
-		{"POST", "/write", `{"addr":3,"value":"x"}` + strings.Repeat(" ", maxWrite), 413},
+		{"POST", "/write", `{"addr":3,"value":"x"}` + strings.Repeat(" ", maxEscapedBody), 413},
 		{"PUT", "/v1/jobs/m", strings.Repeat("m", message.MaxJobModule), 200},
 		{"PUT", "/v1/jobs/m", strings.Repeat("m", message.MaxJobModule+1), 413},
 	} {
@@ -100,7 +100,7 @@ func TestBodiesOfUnknownLength(t *testing.T) {
 		t.Errorf("%d bytes were not given back", s.transfers.inUse())
 	}
 	// Only what proves to be large needs a slot.
-	loopback := &request{caller: identity{anybody, netip.MustParseAddr("127.0.0.1")}}
+	loopback := &request{caller: identity{anonymous, netip.MustParseAddr("127.0.0.1")}}
 	s.transfers.newShare(loopback).tryGrow(s.transfers.limit)
 	for body, want := range map[string]int{`{"addr":1,"value":"y"}`: 200, `{"addr":1,"value":"` + value + `"}`: 503} {
 		if status, _, err := do(t, "POST", "http://"+address+"/write?timeout=100ms", struct{ io.Reader }{strings.NewReader(body)}); status != want {
@@ -243,12 +243,12 @@ func TestLargeBodiesAreChargedBySize(t *testing.T) {
 }
 
 // Moves and jobs have more time than other requests, by themselves and if they ask for it.
-func TestPatience(t *testing.T) {
+func TestRouteTimeouts(t *testing.T) {
 	s, _ := newServer(t, nil)
 	for name, want := range map[string]time.Duration{"spreadRegisters": 10 * time.Minute, "runJob": 10 * time.Second, "addJob": 30 * time.Second, "readRegister": 0} {
 		i := slices.IndexFunc(s.routes, func(rt route) bool { return rt.name == name })
-		if s.routes[i].patience != want {
-			t.Errorf("%s waits %v", name, s.routes[i].patience)
+		if s.routes[i].timeout != want {
+			t.Errorf("%s waits %v", name, s.routes[i].timeout)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 // identity is the caller among whom a node's limits are shared. Behind a proxy, only the token tells callers apart.
 type identity struct {
-	token   *holder
+	token   *credential
 	address netip.Addr // see networkOf
 }
 
@@ -39,11 +39,11 @@ type request struct {
 	conn    *connection // nil without a listener
 	control *http.ResponseController
 
-	mu      sync.Mutex // guards what follows
-	doing   activity
-	since   time.Time // of the last progress, unless it is working
-	wake    func()    // ends the wait for memory
-	evicted bool
+	mu       sync.Mutex // guards what follows
+	activity activity
+	since    time.Time // of the last progress, unless it is working
+	wake     func()    // ends the wait for memory
+	evicted  bool
 }
 
 // block records that the request starts to wait. It must call unblock afterwards, unless block fails.
@@ -56,7 +56,7 @@ func (r *request) block(doing activity, since time.Time, wake func()) error {
 	if r.evicted {
 		return errEvicted
 	}
-	r.doing, r.since, r.wake = doing, since, wake
+	r.activity, r.since, r.wake = doing, since, wake
 	return nil
 }
 
@@ -67,7 +67,7 @@ func (r *request) unblock(err error) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.doing = working; r.evicted {
+	if r.activity = working; r.evicted {
 		return errEvicted
 	}
 	return err
@@ -76,7 +76,7 @@ func (r *request) unblock(err error) error {
 func (r *request) state() (doing activity, since time.Time, evicted bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.doing, r.since, r.evicted
+	return r.activity, r.since, r.evicted
 }
 
 // evict makes the request's wait fail. It reports false if the request is working again.
@@ -84,7 +84,7 @@ func (r *request) evict() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	past := time.Unix(1, 0)
-	switch r.doing {
+	switch r.activity {
 	case working:
 		return false
 	case receiving:

@@ -13,21 +13,23 @@ import (
 type scope uint8
 
 const (
-	unsaid scope = iota
-	full         // a token without scopes, whose role is at least that in routeAccess
-	editor       // one with documents:NS, where NS is {ns} of the path
-	reader       // one with documents:NS:read, too
-	bearer       // any token: the route tells nothing of the cluster, or its handler asks mayRead about what the body names
-	shared       // no token is needed, and pages of allowed origins may load it
-	public       // no token is needed
+	scopeUnset  scope = iota
+	scopeFull         // a token without scopes, whose role is at least that in routeAccess
+	scopeEdit         // one with documents:NS, where NS is {ns} of the path
+	scopeRead         // one with documents:NS:read, too
+	scopeAny          // any token: the route tells nothing of the cluster, or its handler asks requireReadScope about what the body names
+	scopeShared       // no token is needed, and pages of allowed origins may load it
+	scopePublic       // no token is needed
 )
 
-// foreign says whether pages of allowed origins may use a route: those for documents, and what such a page needs.
-func (rt *route) foreign() bool {
-	return rt != nil && slices.Contains([]scope{editor, reader, bearer, shared}, rt.scope)
+// crossOrigin says whether pages of allowed origins may use a route: those for documents, and what such a page needs.
+func (rt *route) crossOrigin() bool {
+	return rt != nil && slices.Contains([]scope{scopeEdit, scopeRead, scopeAny, scopeShared}, rt.scope)
 }
 
-func (rt *route) needsToken() bool { return rt == nil || rt.scope != public && rt.scope != shared }
+func (rt *route) needsToken() bool {
+	return rt == nil || rt.scope != scopePublic && rt.scope != scopeShared
+}
 
 // A scope in a token file, and behind the digest of its token in Config.Tokens.
 const (
@@ -44,18 +46,18 @@ func parseScope(s string) error {
 	return nil
 }
 
-// holder is a token as a Server knows it: its SHA-256, and its role or scopes. With neither it may do everything.
-type holder struct {
+// credential is a token as a Server knows it: its SHA-256, and its role or scopes. With neither it may do everything.
+type credential struct {
 	digest []byte
 	access message.Access // Admin for a token with scopes, which limit it instead
 	scopes []string
 }
 
-// anybody is who asks a node that has no tokens.
-var anybody = &holder{access: message.Admin}
+// anonymous is who asks a node that has no tokens.
+var anonymous = &credential{access: message.Admin}
 
-// lacks is the scope that a holder would need to read or edit the documents of a namespace, "" if it may.
-func (h *holder) lacks(ns string, edit bool) string {
+// missingScope is the scope that a holder would need to read or edit the documents of a namespace, "" if it may.
+func (h *credential) missingScope(ns string, edit bool) string {
 	need := documentScope + ns
 	switch {
 	case len(h.scopes) == 0 || slices.Contains(h.scopes, need):
@@ -68,52 +70,52 @@ func (h *holder) lacks(ns string, edit bool) string {
 	return need + readScope
 }
 
-// may refuses a holder whose scopes do not reach as far as the route.
-func (h *holder) may(rt *route, vars []string) error {
-	if len(h.scopes) == 0 || !rt.needsToken() || rt.scope == bearer {
+// checkRoute refuses a holder whose scopes do not reach as far as the route.
+func (h *credential) checkRoute(rt *route, vars []string) error {
+	if len(h.scopes) == 0 || !rt.needsToken() || rt.scope == scopeAny {
 		return nil
 	}
-	if rt.scope != editor && rt.scope != reader {
+	if rt.scope != scopeEdit && rt.scope != scopeRead {
 		return h.refusal(rt.label() + " requires a token without scopes")
 	}
-	return h.within(rt.label(), rt.value("{ns}", vars), rt.scope == editor)
+	return h.checkNamespace(rt.label(), rt.pathValue("{ns}", vars), rt.scope == scopeEdit)
 }
 
-func (h *holder) within(what, ns string, edit bool) error {
-	if need := h.lacks(ns, edit); need != "" {
+func (h *credential) checkNamespace(what, ns string, edit bool) error {
+	if need := h.missingScope(ns, edit); need != "" {
 		return h.refusal(what + " requires the scope " + message.Quote(need))
 	}
 	return nil
 }
 
-func (h *holder) refusal(need string) error {
+func (h *credential) refusal(need string) error {
 	return message.Errorf(message.Forbidden, "this token is limited to %s, but %s; nothing was changed; scopes are set in the node's token file", strings.Join(h.scopes, " "), need)
 }
 
-// mayRead refuses a request that names a document in its body, if its token does not reach there.
-func (c *call) mayRead(ns string) error {
-	return c.holder.within("reading "+message.Quote(ns), ns, false)
+// requireReadScope refuses a request that names a document in its body, if its token does not reach there.
+func (c *call) requireReadScope(ns string) error {
+	return c.credential.checkNamespace("reading "+message.Quote(ns), ns, false)
 }
 
-// value is what stands in a path for a segment of its route.
-func (rt *route) value(segment string, vars []string) string {
+// pathValue is what stands in a path for a segment of its route.
+func (rt *route) pathValue(segment string, vars []string) string {
 	n := 0
 	for _, s := range rt.segments {
 		if s == segment {
 			return vars[n]
 		}
-		if rt.variable(s) {
+		if rt.isPlaceholder(s) {
 			n++
 		}
 	}
 	return ""
 }
 
-// admit finds whose token a request shows, and refuses one that shows none where one is needed (WEB7). All tokens are
+// authenticate finds whose token a request shows, and refuses one that shows none where one is needed (WEB7). All tokens are
 // compared, so that the time it takes says nothing.
-func (s *Server) admit(a *answer, r *http.Request, rt *route) (*holder, error) {
+func (s *Server) authenticate(a *response, r *http.Request, rt *route) (*credential, error) {
 	if len(s.tokens) == 0 || !rt.needsToken() {
-		return anybody, nil
+		return anonymous, nil
 	}
 	shown := r.Header.Values("Authorization")
 	if len(shown) == 1 {
@@ -131,5 +133,5 @@ func (s *Server) admit(a *answer, r *http.Request, rt *route) (*holder, error) {
 	if len(shown) > 0 {
 		problem = "the request's credentials were not accepted"
 	}
-	return nil, &failure{status: http.StatusUnauthorized, code: unauthorized, text: problem + ": send the header Authorization: Bearer TOKEN, with a token from the node's token file"}
+	return nil, &statusError{status: http.StatusUnauthorized, code: unauthorized, text: problem + ": send the header Authorization: Bearer TOKEN, with a token from the node's token file"}
 }

@@ -14,13 +14,13 @@ func TestScopesOfRoutes(t *testing.T) {
 	for _, rt := range routes() {
 		about := strings.Contains(rt.path, "document")
 		switch rt.scope {
-		case unsaid:
+		case scopeUnset:
 			t.Errorf("%s does not say whose tokens it takes", rt.label())
-		case editor, reader:
-			if !slices.Contains(rt.segments, "{ns}") || !about || rt.scope == reader && rt.method != http.MethodGet {
+		case scopeEdit, scopeRead:
+			if !slices.Contains(rt.segments, "{ns}") || !about || rt.scope == scopeRead && rt.method != http.MethodGet {
 				t.Errorf("%s cannot have the scope of a namespace", rt.label())
 			}
-		case public, shared:
+		case scopePublic, scopeShared:
 			if rt.method != http.MethodGet || strings.HasPrefix(rt.path, "/v1") {
 				t.Errorf("%s takes requests without a token", rt.label())
 			}
@@ -30,17 +30,17 @@ func TestScopesOfRoutes(t *testing.T) {
 
 // documentRows are routes with each of the scopes.
 func documentRows(s *Server) {
-	done := handleRaw(func(c *call) error { return c.json(http.StatusOK, vital{OK: true}) })
+	done := handleRaw(func(c *call) error { return c.writeJSON(http.StatusOK, healthCheck{OK: true}) })
 	s.routes = append([]route{
-		{method: "GET", path: "/v1/documents/{ns}/{id}", scope: reader, handle: done},
-		{method: "PUT", path: "/v1/documents/{ns}/{id}", scope: editor, handle: done},
-		{method: "POST", path: "/v1/some", scope: bearer, body: []field{{name: "ns", kind: text, must: true, about: "a namespace"}}, handle: handleRaw(func(c *call) error {
-			if err := c.mayRead("todo"); err != nil {
+		{method: "GET", path: "/v1/documents/{ns}/{id}", scope: scopeRead, handler: done},
+		{method: "PUT", path: "/v1/documents/{ns}/{id}", scope: scopeEdit, handler: done},
+		{method: "POST", path: "/v1/some", scope: scopeAny, body: []field{{name: "ns", kind: Text, required: true, about: "a namespace"}}, handler: handleRaw(func(c *call) error {
+			if err := c.requireReadScope("todo"); err != nil {
 				return err
 			}
 			return done.serve(c)
 		})},
-		{method: "GET", path: "/script.js", scope: shared, handle: done},
+		{method: "GET", path: "/script.js", scope: scopeShared, handler: done},
 	}, s.routes...)
 	for i := range s.routes {
 		s.routes[i].segments = strings.Split(s.routes[i].path, "/")
@@ -97,7 +97,7 @@ func TestScopes(t *testing.T) {
 	for i := range s.routes { // whatever a route does, no token gets there whose scopes do not name it
 		rt := &s.routes[i]
 		path := strings.NewReplacer("{ns}", "todo", "{", "", "}", "").Replace(rt.path)
-		for token, may := range map[string][]scope{"edits": {editor, reader, bearer, shared, public}, "reads": {reader, bearer, shared, public}, "other": {bearer, shared, public}, "": {shared, public}} {
+		for token, may := range map[string][]scope{"edits": {scopeEdit, scopeRead, scopeAny, scopeShared, scopePublic}, "reads": {scopeRead, scopeAny, scopeShared, scopePublic}, "other": {scopeAny, scopeShared, scopePublic}, "": {scopeShared, scopePublic}} {
 			status := ask(s, rt.method, path, "{", "Authorization: Bearer "+token).Code // a body that no handler takes
 			if refused := status == http.StatusForbidden || status == http.StatusUnauthorized; refused == slices.Contains(may, rt.scope) && path != "/v1/some" {
 				t.Errorf("%s with the token %q: %d", rt.label(), token, status)

@@ -15,14 +15,14 @@ import (
 	"dmalloc/message"
 )
 
-// failure is an error that HTTP knows and the heap does not.
-type failure struct {
+// statusError is an error that HTTP knows and the heap does not.
+type statusError struct {
 	status int
 	code   string
 	text   string
 }
 
-func (f *failure) Error() string { return f.text }
+func (f *statusError) Error() string { return f.text }
 
 // ServeHTTP answers one request.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -31,7 +31,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if dropped {
 		w = discarded{w}
 	}
-	a := newAnswer(w, s.cfg.Limits.Stall)
+	a := newResponse(w, s.cfg.Limits.Stall)
 	a.Header().Set("X-Content-Type-Options", "nosniff")
 	a.Header().Set("Cache-Control", "no-store")
 	rt, err := s.serve(a, r)
@@ -48,8 +48,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // serve judges a request and runs its route, which is nil where there is none. Nobody without a token learns which.
-func (s *Server) serve(a *answer, r *http.Request) (*route, error) {
-	method, asks := s.asks(r)
+func (s *Server) serve(a *response, r *http.Request) (*route, error) {
+	method, preflight := s.isPreflight(r)
 	rt, vars, allowed := s.find(method, r.URL)
 	if err := s.sameSite(a, r, rt); err != nil {
 		return nil, err
@@ -57,35 +57,35 @@ func (s *Server) serve(a *answer, r *http.Request) (*route, error) {
 	if err := checkHeaderSize(r); err != nil {
 		return nil, err
 	}
-	if asks {
-		return nil, s.permit(a, method)
+	if preflight {
+		return nil, s.allowPreflight(a, method)
 	}
-	who, err := s.admit(a, r, rt)
+	who, err := s.authenticate(a, r, rt)
 	if err != nil {
 		return nil, err
 	}
 	if s.debug != nil && strings.HasPrefix(r.URL.Path, "/debug/pprof/") {
-		profile := &route{method: http.MethodGet, path: "/debug/pprof/", scope: full, always: true, handle: handleRaw((*call).profile)}
-		c := &call{s: s, route: profile, answer: a, r: r, holder: who}
+		profile := &route{method: http.MethodGet, path: "/debug/pprof/", scope: scopeFull, unlimited: true, handler: handleRaw((*call).profile)}
+		c := &call{s: s, route: profile, w: a, r: r, credential: who}
 		if err := c.authorize(); err != nil {
 			return nil, err
 		}
 		return nil, s.run(c)
 	}
 	if rt == nil {
-		return nil, missing(a, r, allowed)
+		return nil, noSuchRoute(a, r, allowed)
 	}
-	c := &call{s: s, route: rt, answer: a, r: r.WithContext(client.WithRestoreFence(r.Context())), vars: vars, holder: who, began: time.Now()}
+	c := &call{s: s, route: rt, w: a, r: r.WithContext(client.WithRestoreFence(r.Context())), vars: vars, credential: who, began: time.Now()}
 	if err := c.authorize(); err != nil {
 		return rt, err
 	}
 	if err := c.parseQuery(); err != nil {
 		return rt, err
 	}
-	if err := c.heed(); err != nil {
+	if err := c.checkHeaders(); err != nil {
 		return rt, err
 	}
-	if err := c.prove(); err != nil {
+	if err := c.collectReceipts(); err != nil {
 		return rt, err
 	}
 	return rt, s.run(c)
@@ -102,7 +102,7 @@ func checkHeaderSize(r *http.Request) error {
 	if size <= maxHeader {
 		return nil
 	}
-	return &failure{http.StatusRequestHeaderFieldsTooLarge, "too_large",
+	return &statusError{http.StatusRequestHeaderFieldsTooLarge, "too_large",
 		fmt.Sprintf("the URL and headers total %d bytes, but the limit is %d; nothing was changed; send fewer or shorter headers", size, maxHeader)}
 }
 
@@ -126,8 +126,8 @@ func (s *Server) run(c *call) (err error) {
 		s.cfg.Report(err, debug.Stack())
 	}()
 	before := s.cfg.Heap.InDoubt()
-	if err = c.doubted(before, c.route.handle.serve(c)); message.CodeOf(err) == message.Internal {
-		var known *failure
+	if err = c.withRetryHint(before, c.route.handler.serve(c)); message.CodeOf(err) == message.Internal {
+		var known *statusError
 		if !errors.As(err, &known) && c.r.Context().Err() == nil && !errors.Is(err, context.DeadlineExceeded) {
 			s.cfg.Report(err, nil)
 		}
@@ -136,8 +136,8 @@ func (s *Server) run(c *call) (err error) {
 }
 
 // fail writes the answer to a request that did not succeed.
-func (s *Server) fail(a *answer, err error) {
-	f := s.judge(err)
+func (s *Server) fail(a *response, err error) {
+	f := s.classify(err)
 	a.Header().Del("ETag") // a read may fail after it has found its resource
 	if f.status == http.StatusServiceUnavailable {
 		a.Header().Set("Retry-After", "1")
@@ -146,16 +146,16 @@ func (s *Server) fail(a *answer, err error) {
 		Error struct {
 			Code    string `json:"code"`
 			Message string `json:"message"`
-			lockObstacle
+			lockHeldDetails
 		} `json:"error"`
 	}
-	body.Error.Code, body.Error.Message, body.Error.lockObstacle = f.code, f.text, obstacleOf(err)
+	body.Error.Code, body.Error.Message, body.Error.lockHeldDetails = f.code, f.text, lockDetailsOf(err)
 	_ = writeJSON(a, f.status, body) // who does not take an error cannot be told one
 }
 
-// judge finds the status, the code and the words of an error.
-func (s *Server) judge(err error) *failure {
-	var f *failure
+// classify finds the status, the code and the words of an error.
+func (s *Server) classify(err error) *statusError {
+	var f *statusError
 	if errors.As(err, &f) {
 		return f
 	}
@@ -170,19 +170,19 @@ func (s *Server) judge(err error) *failure {
 			err = errors.New("internal error: this is a bug in dmalloc; please report it, and include the request")
 		}
 	}
-	return &failure{code.HTTPStatus(), code.String(), err.Error()}
+	return &statusError{code.HTTPStatus(), code.String(), err.Error()}
 }
 
 // writeJSON sends a value whole: its length is known before the first byte.
-func writeJSON(a *answer, status int, v any) error {
+func writeJSON(a *response, status int, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return fmt.Errorf("encode the response: %w", err)
 	}
-	return writeWhole(a, status, "application/json", append(b, '\n'))
+	return writeBody(a, status, "application/json", append(b, '\n'))
 }
 
-func writeWhole(a *answer, status int, contentType string, b []byte) error {
+func writeBody(a *response, status int, contentType string, b []byte) error {
 	a.Header().Set("Content-Type", contentType)
 	a.Header().Set("Content-Length", strconv.Itoa(len(b)))
 	a.WriteHeader(status)

@@ -130,7 +130,7 @@ func (h firstPieceAbsorbed) Write(_ context.Context, _ []byte, a message.Addr) (
 }
 
 // A large write says that some of it was absorbed, whichever piece that was.
-func TestAbsorbedPiece(t *testing.T) {
+func TestWriteBackPiece(t *testing.T) {
 	s, _ := newServer(t, func(c *Config) { c.Heap = firstPieceAbsorbed{c.Heap.(*stubHeap)} })
 	ask(s, "POST", "/v1/malloc", `{"size":2097152}`)
 	w := ask(s, "PUT", "/v1/memory/0x500000002000", strings.Repeat("x", 2<<20))
@@ -158,7 +158,7 @@ func TestBodyOverTheLimit(t *testing.T) {
 }
 
 // What fails half-way says how much stands, and bytes that break off do not look whole.
-func TestHalfWay(t *testing.T) {
+func TestPartialTransfers(t *testing.T) {
 	_, h, address := listen(t, nil)
 	if _, err := h.Malloc(context.Background(), 2*message.MaxData); err != nil {
 		t.Fatal(err)

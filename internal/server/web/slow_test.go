@@ -48,8 +48,8 @@ func (p *pipes) dial() net.Conn {
 	return here
 }
 
-// slowly runs a story with a server whose hours pass in no time.
-func slowly(t *testing.T, story func(t *testing.T, h *stubHeap, p *pipes)) {
+// inVirtualTime runs a story with a server whose hours pass in no time.
+func inVirtualTime(t *testing.T, test func(t *testing.T, h *stubHeap, p *pipes)) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pipes{make(chan net.Conn), make(chan struct{})}
 		h := newStubHeap()
@@ -62,7 +62,7 @@ func slowly(t *testing.T, story func(t *testing.T, h *stubHeap, p *pipes)) {
 		}
 		served := make(chan error)
 		go func() { served <- s.Serve() }()
-		story(t, h, p)
+		test(t, h, p)
 		ended, cancel := context.WithCancel(context.Background())
 		cancel()
 		_ = s.Close(ended) // there may be clients that still hang on
@@ -82,12 +82,12 @@ func TestBodiesOfAllSpeeds(t *testing.T) {
 		piece, count int
 		status       int
 	}{
-		{"slow", 9 * time.Second, progress, 40, 200},
-		{"stops", 11 * time.Second, progress, 3, 408},
+		{"slow", 9 * time.Second, progressBytes, 40, 200},
+		{"stops", 11 * time.Second, progressBytes, 3, 408},
 		{"trickles", 4 * time.Second, 100, 40, 408},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			slowly(t, func(t *testing.T, h *stubHeap, p *pipes) {
+			inVirtualTime(t, func(t *testing.T, h *stubHeap, p *pipes) {
 				c := p.dial()
 				defer c.Close()
 				sent := make(chan struct{})
@@ -124,7 +124,7 @@ func TestIdleClientsAreCut(t *testing.T) {
 		"keeps the line": "HEAD /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			slowly(t, func(t *testing.T, _ *stubHeap, p *pipes) {
+			inVirtualTime(t, func(t *testing.T, _ *stubHeap, p *pipes) {
 				c := p.dial()
 				defer c.Close()
 				if _, err := io.WriteString(c, request); err != nil {
@@ -148,7 +148,7 @@ func TestIdleClientsAreCut(t *testing.T) {
 // A request gives the heap the time that it says, and an answer may take longer than a body may stall.
 func TestTimeouts(t *testing.T) {
 	for query, want := range map[string]time.Duration{"": 5 * time.Second, "?timeout=1": time.Second, "?timeout=250ms": 250 * time.Millisecond, "?timeout=30s": 30 * time.Second} {
-		slowly(t, func(t *testing.T, h *stubHeap, p *pipes) {
+		inVirtualTime(t, func(t *testing.T, h *stubHeap, p *pipes) {
 			h.waiting, h.ended = make(chan struct{}, 1), make(chan error, 1)
 			c := p.dial()
 			defer c.Close()

@@ -21,10 +21,10 @@ type SnapshotFiles interface {
 }
 
 const (
-	fileTime        = 24 * time.Hour      // a file may be as large as all memory; who makes no progress is cut off sooner (WEB2)
-	mostFile        = 1 << 42             // bytes of one; the nodes' disks refuse what they have no room for
+	fileTimeout     = 24 * time.Hour      // a file may be as large as all memory; who makes no progress is cut off sooner (WEB2)
+	maxFile         = 1 << 42             // bytes of one; the nodes' disks refuse what they have no room for
 	streamingMemory = 2 * message.MaxData // what the heap buffers of a file while it stores it
-	bodyReadSoon    = 100 * time.Millisecond
+	readPause       = 100 * time.Millisecond
 )
 
 // loadedSnapshot is the answer to a file of a snapshot.
@@ -46,15 +46,15 @@ type fileWriter struct {
 }
 
 func (w fileWriter) Write(p []byte) (int, error) {
-	if w.c.answer.status == 0 {
+	if w.c.w.status == 0 {
 		w.begin()
 	}
-	return w.c.answer.Write(p)
+	return w.c.w.Write(p)
 }
 
 func (w fileWriter) begin() {
-	w.c.answer.Header().Set("Content-Type", "application/octet-stream")
-	w.c.answer.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%.8s.snap"`, w.id))
+	w.c.w.Header().Set("Content-Type", "application/octet-stream")
+	w.c.w.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%.8s.snap"`, w.id))
 }
 
 func (c *call) saveSnapshot() error {
@@ -67,7 +67,7 @@ func (c *call) saveSnapshot() error {
 	since := c.query.Get("since")
 	if c.r.Method == http.MethodHead {
 		fileWriter{c, id}.begin()
-		c.answer.WriteHeader(http.StatusOK)
+		c.w.WriteHeader(http.StatusOK)
 		return nil
 	}
 	if err := c.reserve(message.MaxData); err != nil {
@@ -85,7 +85,7 @@ type fileReader struct {
 }
 
 func (r *fileReader) Read(p []byte) (int, error) {
-	if time.Since(r.last) > bodyReadSoon {
+	if time.Since(r.last) > readPause {
 		r.resume()
 	}
 	n, err := r.upload.Read(p)
@@ -105,11 +105,11 @@ func (r *fileReader) Read(p []byte) (int, error) {
 }
 
 func (c *call) loadSnapshot() error {
-	if c.r.ContentLength > mostFile {
-		return tooLarge(mostFile)
+	if c.r.ContentLength > maxFile {
+		return tooLarge(maxFile)
 	}
-	body := &fileReader{upload: c.upload(mostFile)}
-	start, err := c.receiveAll(body.upload, progress-1)
+	body := &fileReader{upload: c.upload(maxFile)}
+	start, err := c.receiveAll(body.upload, progressBytes-1)
 	if err == nil {
 		err = c.reserve(streamingMemory)
 	}
@@ -127,10 +127,10 @@ func (c *call) loadSnapshot() error {
 	case body.err != nil:
 		return body.err
 	case message.CodeOf(err) == message.Corrupt: // the sender's file, and not one of ours
-		return &failure{http.StatusBadRequest, message.Corrupt.String(), err.Error()}
+		return &statusError{http.StatusBadRequest, message.Corrupt.String(), err.Error()}
 	}
 	if err != nil {
 		return err
 	}
-	return c.json(http.StatusCreated, loadedSnapshot{x.ID, time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339), x.Note, x.Allocations, x.Size, x.Companies, x.Known, x.Registers})
+	return c.writeJSON(http.StatusCreated, loadedSnapshot{x.ID, time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339), x.Note, x.Allocations, x.Size, x.Companies, x.Known, x.Registers})
 }

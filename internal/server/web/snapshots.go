@@ -22,8 +22,8 @@ type Snapshots interface {
 	Schedule(ctx context.Context, s message.Schedule) error
 }
 
-// snapTime is what taking and restoring a snapshot get: nodes write all that has changed.
-const snapTime = 10 * time.Minute
+// snapshotTimeout is what taking and restoring a snapshot get: nodes write all that has changed.
+const snapshotTimeout = 10 * time.Minute
 
 // snapshotList is the answer to GET /v1/snapshots.
 type snapshotList struct {
@@ -31,8 +31,8 @@ type snapshotList struct {
 	Schedule  *message.Schedule     `json:"schedule"` // null: the cluster takes none by itself
 }
 
-// snapped is the answer to POST /v1/snapshots.
-type snapped struct {
+// snapshotResult is the answer to POST /v1/snapshots.
+type snapshotResult struct {
 	ID          string `json:"id"`
 	Taken       string `json:"taken"`
 	Note        string `json:"note,omitempty"`
@@ -44,8 +44,8 @@ type snapped struct {
 	Registers   uint64 `json:"registers,omitempty"`
 }
 
-// restored is the answer to a restore: undo is what the heap was until then.
-type restored struct {
+// restoreResult is the answer to a restore: undo is what the heap was until then.
+type restoreResult struct {
 	Restored string `json:"restored"`
 	Undo     string `json:"undo"`
 	WaitedMS int64  `json:"waited_ms"`
@@ -55,30 +55,30 @@ var snapshotCodes = []message.Code{message.Missing, message.OutOfMemory, message
 
 func snapshotRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/snapshots", name: "listSnapshots", scope: full, role: message.ReadOnly, about: "list the heap snapshots, oldest first, with the number of copies of each",
-			status: http.StatusOK, handle: handleSimple(listSnapshots)},
-		{method: "POST", path: "/v1/snapshots", name: "snap", scope: full, role: message.Admin, keyed: true, catalog: true, about: "take a point-in-time snapshot of the whole heap",
-			body:        []field{{name: "note", kind: text, example: `"before the upgrade"`, about: "a description, up to 200 bytes"}},
-			requestName: "CreateSnapshotRequest", status: http.StatusCreated, codes: snapshotCodes[1:], patience: snapTime, handle: handle(decodeNote, takeSnapshot)},
-		{method: "PUT", path: "/v1/snapshot-schedule", name: "scheduleSnapshots", scope: full, role: message.Admin, keyed: true, catalog: true, about: "schedule automatic snapshots; the oldest automatic snapshots are deleted",
-			body: []field{{name: "every_ms", kind: count, must: true, example: "3600000", about: "the interval between snapshots in milliseconds; 0 disables the schedule"},
-				{name: "keep", kind: count, must: true, example: "24", about: "the number of automatic snapshots to keep"},
-				{name: "to", kind: text, about: "an absolute path: every node also writes the snapshots as files into this directory on its own host"}},
-			status: http.StatusOK, codes: []message.Code{message.Unsupported}, handle: handle(decodeSchedule, setSchedule)},
-		{method: "GET", path: "/v1/snapshots/{id}", name: "getSnapshot", scope: full, role: message.ReadOnly, about: "show one snapshot",
-			status: http.StatusOK, codes: snapshotCodes[:1], handle: handleSimple(getSnapshot)},
-		{method: "DELETE", path: "/v1/snapshots/{id}", name: "dropSnapshot", scope: full, role: message.Admin, keyed: true, catalog: true, about: "delete a snapshot",
-			status: http.StatusNoContent, codes: snapshotCodes[:1], handle: handleAction(dropSnapshot)},
-		{method: "GET", path: "/v1/snapshots/{id}/memory/{addr}", name: "readSnapshot", scope: full, role: message.ReadOnly, about: "read bytes from a snapshot. With a Range header, the response is 206 and contains only that range", ranged: true,
+		{method: "GET", path: "/v1/snapshots", name: "listSnapshots", scope: scopeFull, role: message.ReadOnly, about: "list the heap snapshots, oldest first, with the number of copies of each",
+			status: http.StatusOK, handler: handleSimple(listSnapshots)},
+		{method: "POST", path: "/v1/snapshots", name: "snap", scope: scopeFull, role: message.Admin, keyed: true, directoryKey: true, about: "take a point-in-time snapshot of the whole heap",
+			body:        []field{{name: "note", kind: Text, example: `"before the upgrade"`, about: "a description, up to 200 bytes"}},
+			requestName: "CreateSnapshotRequest", status: http.StatusCreated, codes: snapshotCodes[1:], timeout: snapshotTimeout, handler: handle(decodeNote, takeSnapshot)},
+		{method: "PUT", path: "/v1/snapshot-schedule", name: "scheduleSnapshots", scope: scopeFull, role: message.Admin, keyed: true, directoryKey: true, about: "schedule automatic snapshots; the oldest automatic snapshots are deleted",
+			body: []field{{name: "every_ms", kind: Count, required: true, example: "3600000", about: "the interval between snapshots in milliseconds; 0 disables the schedule"},
+				{name: "keep", kind: Count, required: true, example: "24", about: "the number of automatic snapshots to keep"},
+				{name: "to", kind: Text, about: "an absolute path: every node also writes the snapshots as files into this directory on its own host"}},
+			status: http.StatusOK, codes: []message.Code{message.Unsupported}, handler: handle(decodeSchedule, setSchedule)},
+		{method: "GET", path: "/v1/snapshots/{id}", name: "getSnapshot", scope: scopeFull, role: message.ReadOnly, about: "show one snapshot",
+			status: http.StatusOK, codes: snapshotCodes[:1], handler: handleSimple(getSnapshot)},
+		{method: "DELETE", path: "/v1/snapshots/{id}", name: "dropSnapshot", scope: scopeFull, role: message.Admin, keyed: true, directoryKey: true, about: "delete a snapshot",
+			status: http.StatusNoContent, codes: snapshotCodes[:1], handler: handleAction(dropSnapshot)},
+		{method: "GET", path: "/v1/snapshots/{id}/memory/{addr}", name: "readSnapshot", scope: scopeFull, role: message.ReadOnly, about: "read bytes from a snapshot. With a Range header, the response is 206 and contains only that range", ranged: true,
 			query:  []param{{"size", "the number of bytes, such as 100, 4k or 1MiB (default: to the end of the allocation)"}},
-			status: http.StatusOK, kind: "application/octet-stream", codes: []message.Code{message.Missing, message.NotAllocated, message.OutOfBounds}, patience: snapTime, handle: handleRaw((*call).readSnapshot)},
-		{method: "GET", path: "/v1/snapshots/{id}/file", name: "saveSnapshot", scope: full, role: message.ReadOnly, about: "download a snapshot as a file that another cluster can load",
+			status: http.StatusOK, contentType: "application/octet-stream", codes: []message.Code{message.Missing, message.NotAllocated, message.OutOfBounds}, timeout: snapshotTimeout, handler: handleRaw((*call).readSnapshot)},
+		{method: "GET", path: "/v1/snapshots/{id}/file", name: "saveSnapshot", scope: scopeFull, role: message.ReadOnly, about: "download a snapshot as a file that another cluster can load",
 			query:  []param{{"since", "create an incremental file that omits the data in this base snapshot; it can be loaded only by a cluster that has the base"}},
-			status: http.StatusOK, kind: "application/octet-stream", codes: snapshotCodes[:1], patience: fileTime, handle: handleRaw((*call).saveSnapshot)},
-		{method: "POST", path: "/v1/snapshots/file", name: "loadSnapshot", scope: full, role: message.Admin, keyed: true, catalog: true, about: "upload a snapshot file and add it to the cluster's snapshots", bytes: true, most: mostFile,
-			status: http.StatusCreated, answer: loadedSnapshot{}, codes: snapshotCodes, patience: fileTime, handle: handleRaw((*call).loadSnapshot)},
-		{method: "POST", path: "/v1/snapshots/{id}/restore", name: "restoreSnapshot", scope: full, role: message.Admin, keyed: true, catalog: true, about: "restore the whole heap from a snapshot. The current state is saved as a new snapshot first, so the restore can be undone",
-			status: http.StatusOK, codes: snapshotCodes, patience: snapTime, handle: handle(noBody, restore)},
+			status: http.StatusOK, contentType: "application/octet-stream", codes: snapshotCodes[:1], timeout: fileTimeout, handler: handleRaw((*call).saveSnapshot)},
+		{method: "POST", path: "/v1/snapshots/file", name: "loadSnapshot", scope: scopeFull, role: message.Admin, keyed: true, directoryKey: true, about: "upload a snapshot file and add it to the cluster's snapshots", rawBody: true, maxBody: maxFile,
+			status: http.StatusCreated, response: loadedSnapshot{}, codes: snapshotCodes, timeout: fileTimeout, handler: handleRaw((*call).loadSnapshot)},
+		{method: "POST", path: "/v1/snapshots/{id}/restore", name: "restoreSnapshot", scope: scopeFull, role: message.Admin, keyed: true, directoryKey: true, about: "restore the whole heap from a snapshot. The current state is saved as a new snapshot first, so the restore can be undone",
+			status: http.StatusOK, codes: snapshotCodes, timeout: snapshotTimeout, handler: handle(noBody, restore)},
 	}
 }
 
@@ -93,7 +93,7 @@ func listSnapshots(ctx context.Context, _ *call, h Heap) (snapshotList, error) {
 	if err != nil {
 		return snapshotList{}, err
 	}
-	return snapshotList{list(all), d.Schedule}, nil
+	return snapshotList{nonNil(all), d.Schedule}, nil
 }
 
 func decodeNote(d *decoder) string {
@@ -101,9 +101,9 @@ func decodeNote(d *decoder) string {
 	return d.text("note")
 }
 
-func takeSnapshot(ctx context.Context, _ *call, h Heap, note string) (snapped, error) {
+func takeSnapshot(ctx context.Context, _ *call, h Heap, note string) (snapshotResult, error) {
 	x, err := h.Snap(ctx, note)
-	return snapped{x.ID, time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339), x.Note, x.Allocations, x.Size, x.Added, x.Companies, milliseconds(x.WaitedUS), x.Registers}, err
+	return snapshotResult{x.ID, time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339), x.Note, x.Allocations, x.Size, x.Added, x.Companies, milliseconds(x.WaitedUS), x.Registers}, err
 }
 
 // snapshotID is the id of the snapshot that the path names: by its first digits, or as the newest.
@@ -139,16 +139,16 @@ func dropSnapshot(ctx context.Context, c *call, h Heap) error {
 	return h.DropSnapshot(ctx, id)
 }
 
-func restore(ctx context.Context, c *call, h Heap, _ none) (restored, error) {
+func restore(ctx context.Context, c *call, h Heap, _ none) (restoreResult, error) {
 	id, err := c.snapshotID(ctx)
 	if err != nil {
-		return restored{}, err
+		return restoreResult{}, err
 	}
 	r, err := h.Restore(ctx, id)
 	if err != nil {
-		return restored{}, err
+		return restoreResult{}, err
 	}
-	return restored{id, r.Undo.ID, milliseconds(r.WaitedUS)}, nil
+	return restoreResult{id, r.Undo.ID, milliseconds(r.WaitedUS)}, nil
 }
 
 func decodeSchedule(d *decoder) message.Schedule {
@@ -165,8 +165,8 @@ func setSchedule(ctx context.Context, _ *call, h Heap, s message.Schedule) (mess
 	return s, h.Schedule(ctx, s)
 }
 
-// pastAt opens the snapshot that the path names, and finds the address behind it: a name is what it was then.
-func (c *call) pastAt(ctx context.Context) (p *client.Past, a message.Addr, err error) {
+// openAt opens the snapshot that the path names, and finds the address behind it: a name is what it was then.
+func (c *call) openAt(ctx context.Context) (p *client.Past, a message.Addr, err error) {
 	id, err := c.snapshotID(ctx)
 	if err != nil {
 		return nil, 0, err
@@ -188,7 +188,7 @@ func (c *call) pastAt(ctx context.Context) (p *client.Past, a message.Addr, err 
 func (c *call) readSnapshot() error {
 	ctx, cancel := c.context()
 	defer cancel()
-	past, a, err := c.pastAt(ctx)
+	past, a, err := c.openAt(ctx)
 	if err != nil {
 		return err
 	}
@@ -208,41 +208,41 @@ func (c *call) readSnapshot() error {
 	if err := client.Fits(x, "read", a, size); err != nil {
 		return err
 	}
-	part := span{0, size}
-	asked := c.rangeAsked()
-	if asked != "" {
+	part := byteRange{0, size}
+	requested := c.requestedRange()
+	if requested != "" {
 		var whole bool
-		if part, whole, err = parseRange(asked, size); err != nil {
-			c.answer.Header().Set("Content-Range", fmt.Sprintf("bytes */%d", size))
+		if part, whole, err = parseRange(requested, size); err != nil {
+			c.w.Header().Set("Content-Range", fmt.Sprintf("bytes */%d", size))
 			return err
 		}
 		if whole {
-			part, asked = span{0, size}, ""
+			part, requested = byteRange{0, size}, ""
 		}
 	}
-	if err := c.reserve(int(min(part.n, message.MaxData))); err != nil {
+	if err := c.reserve(int(min(part.length, message.MaxData))); err != nil {
 		return err
 	}
-	p := make([]byte, min(part.n, message.MaxData))
-	for done := uint64(0); done < part.n; done += uint64(len(p)) {
-		p = p[:min(uint64(len(p)), part.n-done)]
+	p := make([]byte, min(part.length, message.MaxData))
+	for done := uint64(0); done < part.length; done += uint64(len(p)) {
+		p = p[:min(uint64(len(p)), part.length-done)]
 		if c.r.Method != http.MethodHead {
 			if err := past.ReadAt(p, a+message.Addr(part.first+done)); err != nil {
 				return err
 			}
 		}
 		if done == 0 {
-			c.ofBytes(part.n)
-			if asked != "" {
-				c.answer.Header().Set("Content-Range", "bytes "+strconv.FormatUint(part.first, 10)+"-"+strconv.FormatUint(part.last(), 10)+"/"+strconv.FormatUint(size, 10))
-				c.answer.WriteHeader(http.StatusPartialContent)
+			c.setByteHeaders(part.length)
+			if requested != "" {
+				c.w.Header().Set("Content-Range", "bytes "+strconv.FormatUint(part.first, 10)+"-"+strconv.FormatUint(part.last(), 10)+"/"+strconv.FormatUint(size, 10))
+				c.w.WriteHeader(http.StatusPartialContent)
 			}
 		}
 		if c.r.Method == http.MethodHead {
-			c.answer.WriteHeader(http.StatusOK)
+			c.w.WriteHeader(http.StatusOK)
 			return nil
 		}
-		if _, err := c.answer.Write(p); err != nil {
+		if _, err := c.w.Write(p); err != nil {
 			return err
 		}
 	}

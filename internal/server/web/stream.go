@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	watchParameter = "watch" // watch=true turns a route that has this parameter into a stream
-	eventStream    = "text/event-stream"
-	watchTime      = 24 * time.Hour   // the most that ?timeout= may give a stream; without it a stream has no end
-	keepAlive      = 10 * time.Second // of silence, after which a comment shows that the stream lives
+	watchParameter   = "watch" // watch=true turns a route that has this parameter into a stream
+	eventStream      = "text/event-stream"
+	maxStreamTimeout = 24 * time.Hour   // the most that ?timeout= may give a stream; without it a stream has no end
+	keepAlive        = 10 * time.Second // of silence, after which a comment shows that the stream lives
 )
 
 // stream sends server-sent events as an answer. Each write has the deadline of WEB2, so a reader that takes nothing is cut off.
@@ -23,22 +23,22 @@ const (
 // One change can cause an event in thousands of streams, so an event moves no timer: neither the one for keepalives nor, unless it
 // is getting old, the write deadline.
 type stream struct {
-	answer   *answer
+	response *response
 	written  time.Time     // when the last write began
 	extended time.Time     // when the write deadline was last moved
-	quiet    *time.Timer   // runs out no later than a keepalive is due
+	idle     *time.Timer   // runs out no later than a keepalive is due
 	expired  atomic.Bool   // quiet has run out
 	alarm    chan struct{} // receives a value when quiet has run out, unless events was given a function to call instead
 }
 
-// events begins an answer of events. The first bytes leave at once, so that a client sees that it is connected. When a keepalive
+// startEvents begins an answer of events. The first bytes leave at once, so that a client sees that it is connected. When a keepalive
 // may be due, the stream calls wake from another goroutine, or signals its alarm if wake is nil.
-func (c *call) events(wake func()) (*stream, error) {
-	_ = c.answer.control.SetReadDeadline(time.Time{}) // nothing more is read; a deadline would end the request
-	c.answer.Header().Set("Content-Type", eventStream)
-	c.answer.Header().Set("X-Accel-Buffering", "no") // or nginx holds events back until its buffer is full
-	c.answer.WriteHeader(http.StatusOK)
-	s := &stream{answer: c.answer}
+func (c *call) startEvents(wake func()) (*stream, error) {
+	_ = c.w.control.SetReadDeadline(time.Time{}) // nothing more is read; a deadline would end the request
+	c.w.Header().Set("Content-Type", eventStream)
+	c.w.Header().Set("X-Accel-Buffering", "no") // or nginx holds events back until its buffer is full
+	c.w.WriteHeader(http.StatusOK)
+	s := &stream{response: c.w}
 	if err := s.send([]byte("retry: 1000\n\n")); err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func (c *call) events(wake func()) (*stream, error) {
 		s.alarm = make(chan struct{}, 1)
 		wake = func() { wait.Signal(s.alarm) }
 	}
-	s.quiet = time.AfterFunc(keepAlive, func() {
+	s.idle = time.AfterFunc(keepAlive, func() {
 		s.expired.Store(true)
 		wake()
 	})
@@ -56,13 +56,13 @@ func (c *call) events(wake func()) (*stream, error) {
 // put writes bytes without flushing them.
 func (s *stream) put(p []byte) (err error) {
 	if s.written = time.Now(); len(p) > smallEvent {
-		_, err = s.answer.Write(p) // which moves the deadline as the reader makes progress
+		_, err = s.response.Write(p) // which moves the deadline as the reader makes progress
 		return err
 	}
-	if s.written.Sub(s.extended) > s.answer.stall/8 {
-		s.extended = s.answer.extend()
+	if s.written.Sub(s.extended) > s.response.stall/8 {
+		s.extended = s.response.extend()
 	}
-	_, err = s.answer.w.Write(p)
+	_, err = s.response.w.Write(p)
 	return err
 }
 
@@ -73,7 +73,7 @@ func (s *stream) send(events ...[]byte) error {
 			return err
 		}
 	}
-	return s.answer.control.Flush()
+	return s.response.control.Flush()
 }
 
 // keepAlive sends a comment if one is due. If position is not nil, the comment also sets the stream's last event ID.
@@ -83,10 +83,10 @@ func (s *stream) keepAlive(position func() string) error {
 	}
 	s.expired.Store(false)
 	if left := keepAlive - time.Since(s.written); left > 0 {
-		s.quiet.Reset(left)
+		s.idle.Reset(left)
 		return nil
 	}
-	s.quiet.Reset(keepAlive)
+	s.idle.Reset(keepAlive)
 	comment := ": alive, " + strconv.FormatInt(time.Now().UnixMilli(), 10) + "\n"
 	if position != nil {
 		comment += idLine(position())
@@ -94,7 +94,7 @@ func (s *stream) keepAlive(position func() string) error {
 	return s.send([]byte(comment + "\n"))
 }
 
-func (s *stream) end() { s.quiet.Stop() }
+func (s *stream) end() { s.idle.Stop() }
 
 // writeEvent writes an event and reports whether the stream goes on. If the node has no memory for another large event, the stream
 // ends: waiting would hold that memory too, and the client resumes from its last id.

@@ -81,7 +81,7 @@ func pictureAt(h *stubHeap, at int) client.Picture {
 
 // The state and its changes are the pictures that the heap shows, for viewers who come late, too.
 func TestWatch(t *testing.T) {
-	slowly(t, func(t *testing.T, h *stubHeap, p *pipes) {
+	inVirtualTime(t, func(t *testing.T, h *stubHeap, p *pipes) {
 		h.pictures = make(chan client.Picture)
 		a := watching(t, p)
 		defer a.close()
@@ -113,14 +113,14 @@ func TestWatch(t *testing.T) {
 
 // A viewer that does not read holds up nobody, and gets a state when it reads on.
 func TestSlowViewer(t *testing.T) {
-	slowly(t, func(t *testing.T, h *stubHeap, p *pipes) {
+	inVirtualTime(t, func(t *testing.T, h *stubHeap, p *pipes) {
 		h.pictures = make(chan client.Picture)
 		slow, quick := watching(t, p), watching(t, p)
 		defer slow.close()
 		defer quick.close()
 		slow.event()
 		quick.event()
-		last := 2*mostChanges + 10
+		last := 2*maxChanges + 10
 		for i := range last {
 			h.pictures <- pictureAt(h, 100+i)
 			quick.event()
@@ -129,7 +129,7 @@ func TestSlowViewer(t *testing.T) {
 		for slow.now.AtMS != quick.now.AtMS {
 			kinds[slow.event()]++
 		}
-		if kinds["state"] != 1 || kinds["change"] > mostChanges || !reflect.DeepEqual(slow.now, quick.now) {
+		if kinds["state"] != 1 || kinds["change"] > maxChanges || !reflect.DeepEqual(slow.now, quick.now) {
 			t.Errorf("after %d changes: %v", last, kinds)
 		}
 	})
@@ -137,7 +137,7 @@ func TestSlowViewer(t *testing.T) {
 
 // The first viewer has the cluster watched, and the last one ends it, but not at once.
 func TestWatchEnds(t *testing.T) {
-	slowly(t, func(t *testing.T, h *stubHeap, p *pipes) {
+	inVirtualTime(t, func(t *testing.T, h *stubHeap, p *pipes) {
 		h.pictures = make(chan client.Picture)
 		at := 100
 		watched := func() bool {
@@ -157,20 +157,20 @@ func TestWatchEnds(t *testing.T) {
 		v := watching(t, p)
 		v.event()
 		v.close()
-		time.Sleep(lingers - time.Second)
+		time.Sleep(watchLinger - time.Second)
 		if !watched() {
 			t.Error("a page that is loaded again finds nothing")
 		}
 		v = watching(t, p)
 		v.event()
-		time.Sleep(2 * lingers)
+		time.Sleep(2 * watchLinger)
 		if !watched() {
 			t.Error("the new viewer sees nothing any more")
 		}
 		v.event()
 		id := v.id
 		v.close()
-		time.Sleep(lingers + time.Second)
+		time.Sleep(watchLinger + time.Second)
 		if watched() {
 			t.Error("still watched without viewers")
 		}
@@ -182,9 +182,9 @@ func TestWatchEnds(t *testing.T) {
 	})
 }
 
-func TestMostViewers(t *testing.T) {
-	slowly(t, func(t *testing.T, _ *stubHeap, p *pipes) {
-		for range mostViewers {
+func TestViewerLimit(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, _ *stubHeap, p *pipes) {
+		for range maxViewers {
 			v := watching(t, p)
 			defer v.close()
 			v.event()
@@ -194,7 +194,7 @@ func TestMostViewers(t *testing.T) {
 		go func() { _, _ = c.Write([]byte(watchRequest)) }()
 		w, err := http.ReadResponse(bufio.NewReader(c), nil)
 		if err != nil || w.StatusCode != http.StatusServiceUnavailable {
-			t.Errorf("one viewer more than %d: %+v, %v", mostViewers, w, err)
+			t.Errorf("one viewer more than %d: %+v, %v", maxViewers, w, err)
 		}
 	})
 }
@@ -234,7 +234,7 @@ func TestCloseEndsStreams(t *testing.T) {
 
 // A quiet stream says that it lives, for hours.
 func TestQuietStream(t *testing.T) {
-	slowly(t, func(t *testing.T, _ *stubHeap, p *pipes) {
+	inVirtualTime(t, func(t *testing.T, _ *stubHeap, p *pipes) {
 		v := watching(t, p)
 		defer v.close()
 		v.event()

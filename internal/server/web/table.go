@@ -47,27 +47,27 @@ var valueCodes = []message.Code{message.Missing, message.Conflict, message.OutOf
 
 func tableRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/tables", name: "listTables", scope: full, role: message.ReadOnly, about: "list the key-value tables",
-			status: http.StatusOK, handle: handleSimple(listTables)},
-		{method: "PUT", path: "/v1/tables/{name}", name: "makeTable", scope: full, role: message.ReadWrite, keyed: true, catalog: true, about: "create a table, or extend its value type with optional fields",
-			body: []field{{name: "keys", kind: text, must: true, example: `"text"`, about: "the key type: text, int, bytes, several columns such as name:text,revision:int, or content (the SHA-256 of the value)"},
-				{name: "type", kind: anything, must: true, example: `"any"`, about: "the value type, such as {\"balance\":\"int\",\"note\":\"text?\"}"}},
-			requestName: "CreateTableRequest", status: http.StatusOK, codes: []message.Code{message.Taken, message.Missing, message.OutOfMemory, message.Unsupported}, handle: handle(decodeTable, makeTable)},
-		{method: "GET", path: "/v1/tables/{name}", name: "listKeys", scope: full, role: message.ReadOnly, about: "list the keys of a table in order, one page at a time, count them, or watch them",
+		{method: "GET", path: "/v1/tables", name: "listTables", scope: scopeFull, role: message.ReadOnly, about: "list the key-value tables",
+			status: http.StatusOK, handler: handleSimple(listTables)},
+		{method: "PUT", path: "/v1/tables/{name}", name: "makeTable", scope: scopeFull, role: message.ReadWrite, keyed: true, directoryKey: true, about: "create a table, or extend its value type with optional fields",
+			body: []field{{name: "keys", kind: Text, required: true, example: `"text"`, about: "the key type: text, int, bytes, several columns such as name:text,revision:int, or content (the SHA-256 of the value)"},
+				{name: "type", kind: Any, required: true, example: `"any"`, about: "the value type, such as {\"balance\":\"int\",\"note\":\"text?\"}"}},
+			requestName: "CreateTableRequest", status: http.StatusOK, codes: []message.Code{message.Taken, message.Missing, message.OutOfMemory, message.Unsupported}, handler: handle(decodeTable, makeTable)},
+		{method: "GET", path: "/v1/tables/{name}", name: "listKeys", scope: scopeFull, role: message.ReadOnly, about: "list the keys of a table in order, one page at a time, count them, or watch them",
 			query:  listParams(),
-			status: http.StatusOK, answer: tablePage{}, codes: tableCodes, events: &tableStreamSchema, handle: handleRaw((*call).listOrWatchKeys)},
+			status: http.StatusOK, response: tablePage{}, codes: tableCodes, events: &tableStreamSchema, handler: handleRaw((*call).listOrWatchKeys)},
 		removePrefixRoute(),
-		{method: "POST", path: "/v1/tables/{name}", name: "putContent", scope: full, role: message.ReadWrite, keyed: true, about: "store a value in a content-addressed table and return its key. The body is raw bytes if the table's value type is bytes, and JSON otherwise", bytes: true,
-			requestName: "JSONValue", status: http.StatusCreated, answer: client.TableRow{}, codes: valueCodes, patience: fileTime, handle: handleRaw((*call).putValue)},
-		{method: "DELETE", path: "/v1/tables/{name}", name: "dropTable", scope: full, role: message.ReadWrite, keyed: true, catalog: true, about: "delete a table and all its keys",
-			rejects: map[string]error{"prefix": errDropWithPrefix}, status: http.StatusNoContent, codes: tableCodes[:1], patience: maxTimeout, handle: handleAction(dropTable)},
-		{method: "GET", path: "/v1/tables/{name}/{key}", name: "getValue", scope: full, role: message.ReadOnly, about: "read a value: raw bytes if the table's value type is bytes, and JSON otherwise. The ETag is the value's version. If the key expires, the Ms-Left header has the milliseconds that are left", versioned: true,
-			status: http.StatusOK, kind: "*/*", codes: valueCodes[:2], patience: fileTime, responseName: "JSONValue", handle: handleRaw((*call).getValue)},
-		{method: "PUT", path: "/v1/tables/{name}/{key}", name: "putValue", scope: full, role: message.ReadWrite, keyed: true, about: "set a key to the value in the body. With If-Match, the key must still have that version; with If-None-Match: *, it must not exist", versioned: true, bytes: true,
+		{method: "POST", path: "/v1/tables/{name}", name: "putContent", scope: scopeFull, role: message.ReadWrite, keyed: true, about: "store a value in a content-addressed table and return its key. The body is raw bytes if the table's value type is bytes, and JSON otherwise", rawBody: true,
+			requestName: "JSONValue", status: http.StatusCreated, response: client.TableRow{}, codes: valueCodes, timeout: fileTimeout, handler: handleRaw((*call).putValue)},
+		{method: "DELETE", path: "/v1/tables/{name}", name: "dropTable", scope: scopeFull, role: message.ReadWrite, keyed: true, directoryKey: true, about: "delete a table and all its keys",
+			rejects: map[string]error{"prefix": errDropWithPrefix}, status: http.StatusNoContent, codes: tableCodes[:1], timeout: maxTimeout, handler: handleAction(dropTable)},
+		{method: "GET", path: "/v1/tables/{name}/{key}", name: "getValue", scope: scopeFull, role: message.ReadOnly, about: "read a value: raw bytes if the table's value type is bytes, and JSON otherwise. The ETag is the value's version. If the key expires, the Ms-Left header has the milliseconds that are left", versioned: true,
+			status: http.StatusOK, contentType: "*/*", codes: valueCodes[:2], timeout: fileTimeout, responseName: "JSONValue", handler: handleRaw((*call).getValue)},
+		{method: "PUT", path: "/v1/tables/{name}/{key}", name: "putValue", scope: scopeFull, role: message.ReadWrite, keyed: true, about: "set a key to the value in the body. With If-Match, the key must still have that version; with If-None-Match: *, it must not exist", versioned: true, rawBody: true,
 			query:       []param{{"ttl", ttlAbout}},
-			requestName: "JSONValue", status: http.StatusOK, answer: client.TableRow{}, codes: append([]message.Code{message.Unsupported}, valueCodes...), handle: handleRaw((*call).putValue)},
-		{method: "DELETE", path: "/v1/tables/{name}/{key}", name: "removeKey", scope: full, role: message.ReadWrite, keyed: true, about: "delete a key. With If-Match, the key must still have that version", versioned: true,
-			status: http.StatusNoContent, codes: valueCodes[:2], handle: handle(decodeRemove, removeKey)},
+			requestName: "JSONValue", status: http.StatusOK, response: client.TableRow{}, codes: append([]message.Code{message.Unsupported}, valueCodes...), handler: handleRaw((*call).putValue)},
+		{method: "DELETE", path: "/v1/tables/{name}/{key}", name: "removeKey", scope: scopeFull, role: message.ReadWrite, keyed: true, about: "delete a key. With If-Match, the key must still have that version", versioned: true,
+			status: http.StatusNoContent, codes: valueCodes[:2], handler: handle(decodeRemove, removeKey)},
 	}
 }
 
@@ -99,7 +99,7 @@ func etag(version uint64) string { return `"` + strconv.FormatUint(version, 10) 
 func versionOfTag(tag string) uint64 {
 	version, err := strconv.ParseUint(strings.Trim(tag, `"`), 10, 64)
 	if err != nil || version == client.NoVersion || version >= client.ExistingVersion || etag(version) != tag {
-		return never
+		return impossibleVersion
 	}
 	return version
 }
@@ -126,11 +126,11 @@ func (c *call) sendValue() (need int, err error) {
 	send := true
 	_, err = heapOf[Heap](c).TableSend(ctx, c.vars[0], c.vars[1], func(found client.TableRow) {
 		if row = found; row.LeftMS != 0 {
-			c.answer.Header().Set(timeLeftHeader, strconv.FormatUint(row.LeftMS, 10))
+			c.w.Header().Set(timeLeftHeader, strconv.FormatUint(row.LeftMS, 10))
 		}
 		send, refused = c.readAllowed(valueResource(row))
 	}, writerFunc(func(p []byte) (int, error) {
-		if send && c.answer.status == 0 {
+		if send && c.w.status == 0 {
 			if c.r.Method != http.MethodHead && !c.tryReserve(len(p)) { // no later piece is larger
 				need = len(p)
 				return 0, errSkipValue
@@ -140,12 +140,12 @@ func (c *call) sendValue() (need int, err error) {
 		if send = send && c.r.Method != http.MethodHead; !send {
 			return 0, errSkipValue
 		}
-		return c.answer.Write(p)
+		return c.w.Write(p)
 	}))
 	switch {
 	case !send:
 		return 0, refused
-	case err == nil && c.answer.status == 0:
+	case err == nil && c.w.status == 0:
 		c.beginValue(row, 0)
 	}
 	return need, err
@@ -157,9 +157,9 @@ func (c *call) beginValue(row client.TableRow, n int) {
 	if row.Bytes != nil {
 		kind, size = "application/octet-stream", row.Size
 	}
-	c.answer.Header().Set("Content-Type", kind)
-	c.answer.Header().Set("Content-Length", strconv.FormatUint(size, 10))
-	c.answer.WriteHeader(http.StatusOK)
+	c.w.Header().Set("Content-Type", kind)
+	c.w.Header().Set("Content-Length", strconv.FormatUint(size, 10))
+	c.w.WriteHeader(http.StatusOK)
 }
 
 // changeValue changes the value in the path under the request's preconditions.
@@ -203,7 +203,7 @@ func (c *call) putValue() error {
 	}
 	body := &fileReader{upload: c.upload(client.MaxContentSize)}
 	start, err := c.receiveAll(body.upload, message.MaxValue)
-	if err == nil && len(start) > progress { // TableLoad makes a copy
+	if err == nil && len(start) > progressBytes { // TableLoad makes a copy
 		err = c.reserve(2 * len(start))
 	}
 	if err != nil {
@@ -234,8 +234,8 @@ func (c *call) putValue() error {
 	if err != nil {
 		return explainNoTable(err, c.vars[0], key == "")
 	}
-	c.answer.Header().Set("ETag", etag(row.Version))
-	return c.json(status, row)
+	c.w.Header().Set("ETag", etag(row.Version))
+	return c.writeJSON(status, row)
 }
 
 func decodeRemove(d *decoder) none {

@@ -42,10 +42,10 @@ func listParams() []param {
 
 // removePrefixRoute is not a parameter of DELETE /v1/tables/{name}, because forgetting the parameter would delete the table.
 func removePrefixRoute() route {
-	return route{method: "POST", path: "/v1/tables/{name}/remove", name: "removePrefix", scope: full, role: message.ReadWrite, keyed: true, catalog: true,
+	return route{method: "POST", path: "/v1/tables/{name}/remove", name: "removePrefix", scope: scopeFull, role: message.ReadWrite, keyed: true, directoryKey: true,
 		about:  "delete the keys that begin with a prefix, which must not be empty. It is not atomic: after a failure, send the request again",
-		body:   []field{{name: "prefix", kind: text, must: true, about: prefixAbout}},
-		status: http.StatusOK, codes: tableCodes, patience: maxTimeout, handle: handle(decodePrefix, removePrefix)}
+		body:   []field{{name: "prefix", kind: Text, required: true, about: prefixAbout}},
+		status: http.StatusOK, codes: tableCodes, timeout: maxTimeout, handler: handle(decodePrefix, removePrefix)}
 }
 
 var errDropWithPrefix = message.Errorf(message.InvalidArgument, `DELETE /v1/tables/{name} deletes a whole table and takes no prefix; nothing was changed; `+
@@ -104,7 +104,7 @@ func (c *call) sendKeys(q client.TableQuery) (need int, err error) {
 	if !c.tryReserve(need) {
 		return need, nil
 	}
-	return 0, c.json(http.StatusOK, tablePage{Keys: list(rows), Next: next})
+	return 0, c.writeJSON(http.StatusOK, tablePage{Keys: nonNil(rows), Next: next})
 }
 
 func (c *call) countKeys(prefix string) error {
@@ -114,7 +114,7 @@ func (c *call) countKeys(prefix string) error {
 	if err != nil {
 		return err
 	}
-	return c.json(http.StatusOK, tablePage{Keys: []client.TableRow{}, Count: &n})
+	return c.writeJSON(http.StatusOK, tablePage{Keys: []client.TableRow{}, Count: &n})
 }
 
 func decodePrefix(d *decoder) string { return d.text("prefix") }

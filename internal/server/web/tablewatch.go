@@ -65,8 +65,8 @@ func (c *call) watchKeys(o client.WatchOptions) error {
 	}
 	defer w.Close()
 	if c.r.Method == http.MethodHead {
-		c.answer.Header().Set("Content-Type", eventStream)
-		c.answer.WriteHeader(http.StatusOK)
+		c.w.Header().Set("Content-Type", eventStream)
+		c.w.WriteHeader(http.StatusOK)
 		return nil
 	}
 	ctx, cancel := context.WithCancel(c.r.Context())
@@ -76,9 +76,9 @@ func (c *call) watchKeys(o client.WatchOptions) error {
 		defer time.AfterFunc(c.timeout, cancel).Stop()
 	}
 	if c.r.ProtoMajor == 1 { // under HTTP/2 a connection has many streams
-		c.answer.Header().Set("Connection", "close")
+		c.w.Header().Set("Connection", "close")
 	}
-	s, err := c.events(nil)
+	s, err := c.startEvents(nil)
 	if err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func (c *call) watchKeys(o client.WatchOptions) error {
 		}
 		news, turn := w.News(), (<-chan time.Time)(nil)
 		if sent > 1 { // changes arrive faster than this stream sends them, so busy streams take turns
-			if d := c.rest(); d > 0 {
+			if d := c.nextTurn(); d > 0 {
 				news, turn = nil, time.After(d)
 			}
 		}

@@ -179,14 +179,14 @@ func digest(token string) []byte {
 	return key[:]
 }
 
-// holders takes apart what parseTokens has put together.
-func holders(tokens [][]byte) ([]holder, error) {
-	out := make([]holder, len(tokens))
+// parseCredentials takes apart what parseTokens has put together.
+func parseCredentials(tokens [][]byte) ([]credential, error) {
+	out := make([]credential, len(tokens))
 	for i, t := range tokens {
 		if len(t) < sha256.Size {
 			return nil, message.Errorf(message.InvalidArgument, "a token in Config.Tokens has a %d-byte digest, but a SHA-256 digest is %d bytes", len(t), sha256.Size)
 		}
-		out[i] = holder{digest: t[:sha256.Size], access: auth.RoleIn(t)}
+		out[i] = credential{digest: t[:sha256.Size], access: auth.RoleIn(t)}
 		if out[i].access == message.Admin {
 			out[i].scopes = strings.Fields(string(t[sha256.Size:]))
 		}

@@ -165,7 +165,7 @@ func FuzzTokens(f *testing.F) {
 		if len(tokens) == 0 || len(tokens) > maxTokens {
 			t.Fatalf("%d tokens", len(tokens))
 		}
-		if s.tokens, err = holders(tokens); err != nil {
+		if s.tokens, err = parseCredentials(tokens); err != nil {
 			t.Fatalf("%q is read, and not taken: %v", file, err)
 		}
 		status := ask(s, "GET", "/v1/nodes", "", "Authorization: "+header).Code

@@ -12,42 +12,42 @@ import (
 	"dmalloc/message"
 )
 
-// mostSteps is how many checks, and how many changes, a transaction takes here.
-const mostSteps = message.MaxItems
+// maxSteps is how many checks, and how many changes, a transaction takes here.
+const maxSteps = message.MaxItems
 
 var (
-	place   = field{name: "address", kind: spot, must: true, about: "a heap address, an allocation name, or the \"as\" label of an earlier malloc; append +N for an offset of N bytes"}
-	bytesOf = []field{{name: "value", kind: text, example: `"text"`, about: "the bytes as UTF-8 text"},
-		{name: "data", kind: coded, about: "the bytes as base64; use this instead of value for binary data"}}
-	entry = []field{{name: "table", kind: text, must: true, example: `"accounts"`, about: "the name of a table"},
-		{name: "key", kind: text, must: true, example: `"alice"`, about: "the key in text form"}}
-	number  = field{name: "word", kind: word, about: "a 64-bit little-endian integer; use this instead of value"}
-	version = field{name: "version", kind: revision, about: "the expected version of the key, or 0 if the key must not exist"}
+	addressField = field{name: "address", kind: Address, required: true, about: "a heap address, an allocation name, or the \"as\" label of an earlier malloc; append +N for an offset of N bytes"}
+	bytesFields  = []field{{name: "value", kind: Text, example: `"text"`, about: "the bytes as UTF-8 text"},
+		{name: "data", kind: Base64, about: "the bytes as base64; use this instead of value for binary data"}}
+	keyFields = []field{{name: "table", kind: Text, required: true, example: `"accounts"`, about: "the name of a table"},
+		{name: "key", kind: Text, required: true, example: `"alice"`, about: "the key in text form"}}
+	wordField    = field{name: "word", kind: Word, about: "a 64-bit little-endian integer; use this instead of value"}
+	versionField = field{name: "version", kind: Revision, about: "the expected version of the key, or 0 if the key must not exist"}
 )
 
-var conditionObject = &fieldSet{name: "TransactionCondition", fields: []field{{name: "address", kind: spot, example: sampleAddress, about: "the location of the bytes to compare: a heap address or an allocation name; append +N for an offset of N bytes"}, bytesOf[0], bytesOf[1], number,
-	{name: "table", kind: text, about: "the table of the key to check; use this with key and version instead of address"},
-	{name: "key", kind: text, about: "the key in text form"}, version, lockCondition[0], lockCondition[1]}}
+var conditionObject = &fieldSet{name: "TransactionCondition", fields: []field{{name: "address", kind: Address, example: sampleAddress, about: "the location of the bytes to compare: a heap address or an allocation name; append +N for an offset of N bytes"}, bytesFields[0], bytesFields[1], wordField,
+	{name: "table", kind: Text, about: "the table of the key to check; use this with key and version instead of address"},
+	{name: "key", kind: Text, about: "the key in text form"}, versionField, lockCondition[0], lockCondition[1]}}
 
 var changeObject = &fieldSet{name: "TransactionChange", fields: []field{
-	{name: "write", kind: inner, about: "write bytes",
-		of: &fieldSet{name: "TransactionWrite", fields: []field{place, bytesOf[0], bytesOf[1]}}},
-	{name: "add", kind: inner, about: "add to a 64-bit little-endian integer. The address must be a multiple of 8",
-		of: &fieldSet{name: "TransactionAdd", fields: []field{place, {name: "delta", kind: delta, must: true, about: "the number to add; it may be negative"}}}},
-	{name: "malloc", kind: inner, example: `{"size": 100}`, about: "allocate zero-filled memory within one company",
-		of: &fieldSet{name: "TransactionMalloc", fields: []field{{name: "size", kind: count, must: true, about: "the number of bytes, at least 1"},
-			{name: "as", kind: text, about: "a label that later changes can use in place of the address"}}}},
-	{name: "free", kind: inner, about: "free the allocation that starts at an address",
-		of: &fieldSet{name: "TransactionFree", fields: []field{place}}},
-	{name: "put", kind: inner, about: "set a key in a table",
-		of: &fieldSet{name: "TransactionPut", fields: []field{entry[0], entry[1], {name: "value", kind: anything, must: true, example: `{"balance": 100}`, about: "the new value"},
-			{name: "ttl", kind: text, about: ttlAbout}}}},
-	{name: "remove", kind: inner, about: "delete a key from a table",
-		of: &fieldSet{name: "TransactionRemove", fields: entry}},
+	{name: "write", kind: Nested, about: "write bytes",
+		of: &fieldSet{name: "TransactionWrite", fields: []field{addressField, bytesFields[0], bytesFields[1]}}},
+	{name: "add", kind: Nested, about: "add to a 64-bit little-endian integer. The address must be a multiple of 8",
+		of: &fieldSet{name: "TransactionAdd", fields: []field{addressField, {name: "delta", kind: Delta, required: true, about: "the number to add; it may be negative"}}}},
+	{name: "malloc", kind: Nested, example: `{"size": 100}`, about: "allocate zero-filled memory within one company",
+		of: &fieldSet{name: "TransactionMalloc", fields: []field{{name: "size", kind: Count, required: true, about: "the number of bytes, at least 1"},
+			{name: "as", kind: Text, about: "a label that later changes can use in place of the address"}}}},
+	{name: "free", kind: Nested, about: "free the allocation that starts at an address",
+		of: &fieldSet{name: "TransactionFree", fields: []field{addressField}}},
+	{name: "put", kind: Nested, about: "set a key in a table",
+		of: &fieldSet{name: "TransactionPut", fields: []field{keyFields[0], keyFields[1], {name: "value", kind: Any, required: true, example: `{"balance": 100}`, about: "the new value"},
+			{name: "ttl", kind: Text, about: ttlAbout}}}},
+	{name: "remove", kind: Nested, about: "delete a key from a table",
+		of: &fieldSet{name: "TransactionRemove", fields: keyFields}},
 }}
 
-// transacted is the answer to a transaction.
-type transacted struct {
+// transactionResult is the answer to a transaction.
+type transactionResult struct {
 	Changes   int                 `json:"changes"`
 	Companies []message.CompanyID `json:"companies"`
 	Done      []client.TxResult   `json:"done"` // one for each change
@@ -55,16 +55,16 @@ type transacted struct {
 
 func transactionRoutes() []route {
 	return []route{
-		{method: "POST", path: "/v1/transactions", name: "transact", scope: full, role: message.ReadWrite, provable: true, about: "apply several changes atomically, across companies, if all conditions hold. The limits are 4096 pieces and 1 MiB per company", keyed: true, most: maxWrite,
-			body: []field{{name: "if", kind: several, about: "the conditions; each compares bytes or the version of a key, or requires a lock", of: conditionObject},
-				{name: "do", kind: several, example: `[{"malloc": {"size": 100}}]`, about: "the changes, in order; each is an object with exactly one field", of: changeObject}},
-			requestName: "TransactionRequest", status: http.StatusOK, codes: append([]message.Code{message.Conflict, message.Missing, message.OutOfMemory, message.AlreadyFree, message.InUse}, memoryCodes...), handle: handle(decodeTransaction, transact)},
+		{method: "POST", path: "/v1/transactions", name: "transact", scope: scopeFull, role: message.ReadWrite, receipts: true, about: "apply several changes atomically, across companies, if all conditions hold. The limits are 4096 pieces and 1 MiB per company", keyed: true, maxBody: maxEscapedBody,
+			body: []field{{name: "if", kind: Steps, about: "the conditions; each compares bytes or the version of a key, or requires a lock", of: conditionObject},
+				{name: "do", kind: Steps, example: `[{"malloc": {"size": 100}}]`, about: "the changes, in order; each is an object with exactly one field", of: changeObject}},
+			requestName: "TransactionRequest", status: http.StatusOK, codes: append([]message.Code{message.Conflict, message.Missing, message.OutOfMemory, message.AlreadyFree, message.InUse}, memoryCodes...), handler: handle(decodeTransaction, transact)},
 	}
 }
 
 func decodeTransaction(d *decoder) client.Transaction {
 	d.bindKey(sha256.Sum256(d.fields()["if"]), sha256.Sum256(d.fields()["do"]))
-	l := &txList{c: d.call, labels: map[string]int{}}
+	l := &transactionParser{c: d.call, labels: map[string]int{}}
 	each := func(name string, parse func(members) error) {
 		for i, x := range decodeField(d, name, (*field).objects) {
 			if err := parse(x); err != nil {
@@ -78,25 +78,25 @@ func decodeTransaction(d *decoder) client.Transaction {
 	return l.Transaction
 }
 
-func transact(ctx context.Context, _ *call, h Heap, t client.Transaction) (transacted, error) {
+func transact(ctx context.Context, _ *call, h Heap, t client.Transaction) (transactionResult, error) {
 	done, results, err := h.Transact(ctx, t)
-	return transacted{done.Changes, list(done.Companies), list(results)}, err
+	return transactionResult{done.Changes, nonNil(done.Companies), nonNil(results)}, err
 }
 
-// txList is a transaction that is being read.
-type txList struct {
+// transactionParser is a transaction that is being read.
+type transactionParser struct {
 	client.Transaction
 	c      *call
 	labels map[string]int // changes that allocate, from 1, by their "as"
 }
 
 // check reads an element of "if".
-func (l *txList) check(got members) (err error) {
+func (l *transactionParser) check(got members) (err error) {
 	var x client.TxCheck
 	switch {
 	case got["table"] != nil && got["key"] != nil && got["version"] != nil && len(got) == 3:
 		if x.Table, x.Key, err = l.entry(got); err == nil {
-			x.Version, err = version.bits(got)
+			x.Version, err = versionField.uint(got)
 		}
 	case got["lock"] != nil && got["token"] != nil && len(got) == 2:
 		x, err = lockCheck(got)
@@ -108,7 +108,7 @@ func (l *txList) check(got members) (err error) {
 		}
 		if got["word"] != nil {
 			var n uint64
-			n, err = number.bits(got)
+			n, err = wordField.uint(got)
 			x.Data = binary.LittleEndian.AppendUint64(nil, n)
 		} else {
 			x.Data, err = bytesIn(got)
@@ -119,7 +119,7 @@ func (l *txList) check(got members) (err error) {
 }
 
 // change reads an element of "do".
-func (l *txList) change(got members) error {
+func (l *transactionParser) change(got members) error {
 	if len(got) != 1 {
 		return message.Errorf(message.InvalidArgument, "a change must have exactly one field, not %d: write, add, malloc, free, put or remove", len(got))
 	}
@@ -141,7 +141,7 @@ func (l *txList) change(got members) error {
 }
 
 // read reads one change, of which the fields are known.
-func (l *txList) read(f *field, got members) (x client.TxChange, err error) {
+func (l *transactionParser) read(f *field, got members) (x client.TxChange, err error) {
 	if got["address"] != nil {
 		if x.Address, x.Of, err = l.address(got, true); err != nil {
 			return x, err
@@ -153,19 +153,19 @@ func (l *txList) read(f *field, got members) (x client.TxChange, err error) {
 		x.Data, err = bytesIn(got)
 	case "add":
 		x.Kind = client.TxAdd
-		x.Delta, err = f.of.fields[1].bits(got)
+		x.Delta, err = f.of.fields[1].uint(got)
 	case "free":
 		x.Kind = client.TxFree
 	case "malloc":
 		x.Kind = client.TxMalloc
-		if x.Size, err = f.of.fields[0].bits(got); err == nil && got["as"] != nil {
+		if x.Size, err = f.of.fields[0].uint(got); err == nil && got["as"] != nil {
 			err = l.label(f.of.fields[1], got)
 		}
 	case "put":
 		x.Kind, x.Data = client.TxPut, got["value"]
 		if x.Table, x.Key, err = l.entry(got); err == nil && got["ttl"] != nil {
 			var ttl []byte
-			if ttl, err = f.of.fields[3].string(got); err == nil {
+			if ttl, err = f.of.fields[3].text(got); err == nil {
 				x.TTL, err = message.ParseTTL(string(ttl))
 			}
 		}
@@ -177,8 +177,8 @@ func (l *txList) read(f *field, got members) (x client.TxChange, err error) {
 }
 
 // label notes the word of a change that allocates, which is the next one.
-func (l *txList) label(f field, got members) error {
-	word, err := f.string(got)
+func (l *transactionParser) label(f field, got members) error {
+	word, err := f.text(got)
 	if err == nil {
 		err = message.CheckName(string(word))
 	}
@@ -189,12 +189,12 @@ func (l *txList) label(f field, got members) error {
 	return err
 }
 
-func (l *txList) entry(got members) (table, key string, err error) {
-	t, err := entry[0].string(got)
+func (l *transactionParser) entry(got members) (table, key string, err error) {
+	t, err := keyFields[0].text(got)
 	if err != nil {
 		return "", "", err
 	}
-	k, err := entry[1].string(got)
+	k, err := keyFields[1].text(got)
 	return string(t), string(k), err
 }
 
@@ -204,14 +204,14 @@ func bytesIn(got members) ([]byte, error) {
 	case (got["value"] == nil) == (got["data"] == nil):
 		return nil, message.Errorf(message.InvalidArgument, `exactly one of "value" (a string) and "data" (base64) is required`)
 	case got["value"] != nil:
-		return bytesOf[0].string(got)
+		return bytesFields[0].text(got)
 	}
-	return bytesOf[1].bytes(got)
+	return bytesFields[1].bytes(got)
 }
 
 // address reads where a check or a change is. of is the change that allocates there, 0 for an address of the heap.
-func (l *txList) address(got members, change bool) (a message.Addr, of int, err error) {
-	word, err := place.spot(got)
+func (l *transactionParser) address(got members, change bool) (a message.Addr, of int, err error) {
+	word, err := addressField.address(got)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -222,7 +222,7 @@ func (l *txList) address(got members, change bool) (a message.Addr, of int, err 
 	if of = l.labels[base]; of != 0 && change {
 		return message.Addr(offset), of, nil
 	}
-	if a, err = l.c.named(base); err == nil {
+	if a, err = l.c.resolveAddress(base); err == nil {
 		a, err = addOffset(a, offset)
 	}
 	return a, 0, err

@@ -32,15 +32,15 @@ var errTruncated = errors.New("the response is incomplete")
 
 func transferRoutes() []route {
 	return []route{
-		{method: "GET", path: "/v1/export/{name}", name: "exportTable", scope: full, role: message.ReadOnly,
+		{method: "GET", path: "/v1/export/{name}", name: "exportTable", scope: scopeFull, role: message.ReadOnly,
 			about:  "export a table or a namespace as of one instant, in key order. If the export fails after it has begun, the connection is aborted",
 			query:  []param{{"format", "csv (the default for a table) or jsonl"}, {"snapshot", "export from this snapshot: its ID, a prefix of it, or last"}},
-			status: http.StatusOK, kind: "*/*", codes: []message.Code{message.Missing, message.Unsupported}, patience: fileTime, handle: handleRaw((*call).exportTable)},
-		{method: "POST", path: "/v1/import/{name}", name: "importTable", scope: full, role: message.ReadWrite, keyed: true, catalog: true, bytes: true,
+			status: http.StatusOK, contentType: "*/*", codes: []message.Code{message.Missing, message.Unsupported}, timeout: fileTimeout, handler: handleRaw((*call).exportTable)},
+		{method: "POST", path: "/v1/import/{name}", name: "importTable", scope: scopeFull, role: message.ReadWrite, keyed: true, directoryKey: true, rawBody: true,
 			about: "import the CSV or JSON Lines in the body into a table or a namespace. Nothing is written unless the whole body is valid",
 			query: []param{{"create", "true creates a missing table, with types that fit the body"}, {"key", "the columns that hold the key, separated by commas"},
 				{"decimal", "the decimal mark of numbers in CSV: point or comma"}, {"encoding", "the encoding of a body that is not Unicode, such as windows-1252"}},
-			status: http.StatusOK, answer: client.Imported{}, codes: []message.Code{message.Missing, message.OutOfMemory, message.Unsupported}, patience: fileTime, handle: handleRaw((*call).importTable)},
+			status: http.StatusOK, response: client.Imported{}, codes: []message.Code{message.Missing, message.OutOfMemory, message.Unsupported}, timeout: fileTimeout, handler: handleRaw((*call).importTable)},
 	}
 }
 
@@ -54,7 +54,7 @@ func (c *call) exportTable() error {
 	ctx, cancel := c.context()
 	defer cancel()
 	if c.query.Has("snapshot") {
-		past, err := c.openPast(ctx, c.query.Get("snapshot"))
+		past, err := c.openSnapshot(ctx, c.query.Get("snapshot"))
 		if err != nil {
 			return err
 		}
@@ -65,27 +65,27 @@ func (c *call) exportTable() error {
 		if format == transfer.JSONLines {
 			kind = "application/x-ndjson"
 		}
-		c.answer.Header().Set("Content-Type", kind)
-		c.answer.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%s.%s"`, c.vars[0], format))
-		c.answer.WriteHeader(http.StatusOK)
+		c.w.Header().Set("Content-Type", kind)
+		c.w.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%s.%s"`, c.vars[0], format))
+		c.w.WriteHeader(http.StatusOK)
 	}}
 	_, err := heapOf[Heap](c).ExportTable(ctx, c.vars[0], writerFunc(func(p []byte) (int, error) {
 		if c.r.Method == http.MethodHead {
 			return 0, errHeadersOnly
 		}
-		return c.answer.Write(p)
+		return c.w.Write(p)
 	}), o)
 	switch {
 	case errors.Is(err, errHeadersOnly):
 		return nil
-	case err != nil && c.answer.status != 0:
+	case err != nil && c.w.status != 0:
 		return errors.Join(err, errTruncated)
 	}
 	return err
 }
 
-// openPast opens a snapshot for as long as ctx lasts.
-func (c *call) openPast(ctx context.Context, id string) (*client.Past, error) {
+// openSnapshot opens a snapshot for as long as ctx lasts.
+func (c *call) openSnapshot(ctx context.Context, id string) (*client.Past, error) {
 	lookup, cancel := context.WithTimeout(ctx, defaultTimeout)
 	defer cancel()
 	x, err := heapOf[Heap](c).FindSnapshot(lookup, id)
@@ -142,7 +142,7 @@ func (c *call) importTable() (err error) {
 	case err != nil:
 		return message.Errorf(message.CodeOf(err), "%s", parameterNames.Replace(err.Error()))
 	}
-	return c.json(http.StatusOK, x)
+	return c.writeJSON(http.StatusOK, x)
 }
 
 const joinedLines = "the body has no line end; `curl -d` removes line ends, so send a file with `--data-binary @FILE`"

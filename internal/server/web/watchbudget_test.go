@@ -43,7 +43,7 @@ func openStream(t *testing.T, p *pipes, seen []client.Seen) (net.Conn, *http.Res
 
 func TestWatchedDocumentsAreBounded(t *testing.T) {
 	slow.Skip(t)
-	slowly(t, func(t *testing.T, h *stubHeap, p *pipes) {
+	inVirtualTime(t, func(t *testing.T, h *stubHeap, p *pipes) {
 		status := func(prefix int) (net.Conn, int, string) {
 			c, a := openStream(t, p, manyDocuments(prefix))
 			t.Cleanup(func() { c.Close() })
@@ -68,7 +68,7 @@ func TestWatchedDocumentsAreBounded(t *testing.T) {
 		}
 		last.Close()
 		synctest.Wait()
-		h.last(t, 3).tell(anEvent(client.DocumentWhole, 1)) // the stream notices that its reader has left
+		h.last(t, 3).send(anEvent(client.DocumentWhole, 1)) // the stream notices that its reader has left
 		synctest.Wait()
 		if _, code, text := status(3); code != http.StatusOK {
 			t.Errorf("after a stream has ended: %d %s", code, text)
@@ -78,7 +78,7 @@ func TestWatchedDocumentsAreBounded(t *testing.T) {
 
 func TestWatchBudgetLeavesRoomForOthers(t *testing.T) {
 	slow.Skip(t)
-	b, greedy, other := newWatchBudget(), identity{token: &holder{}}, identity{token: &holder{}}
+	b, greedy, other := newWatchBudget(), identity{token: &credential{}}, identity{token: &credential{}}
 	var releases []func()
 	for i := 0; ; i++ {
 		release, err := b.subscribe(greedy, manyDocuments(i)[:1000])
@@ -106,7 +106,7 @@ func TestWatchBudgetLeavesRoomForOthers(t *testing.T) {
 
 // Streams that do not read cannot make a node hold a large event each. The one that finds no room is ended, and its client reconnects.
 func TestStalledStreamsHoldBoundedEvents(t *testing.T) {
-	slowly(t, func(t *testing.T, h *stubHeap, p *pipes) {
+	inVirtualTime(t, func(t *testing.T, h *stubHeap, p *pipes) {
 		const size = 2 << 20
 		const fit = maxEventBytes/(2*size) - 1 // each event is a little larger than size
 		e := anEvent(client.DocumentWhole, 1)
@@ -114,7 +114,7 @@ func TestStalledStreamsHoldBoundedEvents(t *testing.T) {
 		for i := range fit + 1 {
 			c, a := openStream(t, p, []client.Seen{{Name: "todo/a"}})
 			defer c.Close()
-			h.last(t, i+1).tell(e)
+			h.last(t, i+1).send(e)
 			if synctest.Wait(); i < fit {
 				continue
 			}

@@ -65,17 +65,17 @@ func setDefault[T int | int64 | time.Duration](v *T, d T) {
 
 // Config is what a Server needs. Only Heap must be there.
 type Config struct {
-	Heap     Heap
-	Control  client.Launcher                                        // nil: kill, revive, pause and resume are unsupported
-	Graph    func(ctx context.Context, what string) (string, error) // nil: unsupported
-	Thin     func() []Thin                                          // companies with fewer live owners than they should have; may be nil
-	Ready    func() error                                           // nil error: ready; otherwise which company has no leader
-	Metrics  func(io.Writer)                                        // the node's numbers in the Prometheus text format
-	Listener net.Listener                                           // Serve accepts here, and Close closes it
-	Names    []string                                               // host names that requests may be for, besides IP addresses and localhost
-	TLS      *tls.Config                                            // of what Serve accepts; nil: plain HTTP
-	Tokens   [][]byte                                               // what ReadTokens has read: a request must show one of the tokens; empty: it needs none
-	Origins  []string                                               // sites whose pages may use documents, as ParseOrigin has them
+	Heap            Heap
+	Control         client.Launcher                                        // nil: kill, revive, pause and resume are unsupported
+	Graph           func(ctx context.Context, what string) (string, error) // nil: unsupported
+	UnderReplicated func() []UnderReplicated                               // companies with fewer live owners than they should have; may be nil
+	Ready           func() error                                           // nil error: ready; otherwise which company has no leader
+	Metrics         func(io.Writer)                                        // the node's numbers in the Prometheus text format
+	Listener        net.Listener                                           // Serve accepts here, and Close closes it
+	Names           []string                                               // host names that requests may be for, besides IP addresses and localhost
+	TLS             *tls.Config                                            // of what Serve accepts; nil: plain HTTP
+	Tokens          [][]byte                                               // what ReadTokens has read: a request must show one of the tokens; empty: it needs none
+	Origins         []string                                               // sites whose pages may use documents, as ParseOrigin has them
 	// PublicURLs are the addresses at which a reverse proxy serves this cluster, such as https://heap.example. Requests may name
 	// their hosts, and their pages are the cluster's own.
 	PublicURLs []string
@@ -93,7 +93,7 @@ type Server struct {
 	cfg       Config
 	routes    []route
 	names     map[string]bool
-	tokens    []holder
+	tokens    []credential
 	origins   []string
 	gate      *gate
 	open      *pool // of requests
@@ -113,7 +113,7 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Heap == nil {
 		return nil, message.Errorf(message.InvalidArgument, "web.New requires Config.Heap")
 	}
-	tokens, err := holders(cfg.Tokens)
+	tokens, err := parseCredentials(cfg.Tokens)
 	if err != nil {
 		return nil, err
 	}
@@ -136,7 +136,7 @@ func New(cfg Config) (*Server, error) {
 		cfg.Report = func(error, []byte) {}
 	}
 	s := &Server{cfg: cfg, features: newFeatures(), names: map[string]bool{"localhost": true}, tokens: tokens, origins: origins, gate: newGate(),
-		open: newPool(int64(cfg.Limits.Open), openPatience), transfers: newPool(int64(cfg.Limits.Transfers)<<20, transferPatience)}
+		open: newPool(int64(cfg.Limits.Open), openGrace), transfers: newPool(int64(cfg.Limits.Transfers)<<20, transferGrace)}
 	for _, name := range cfg.Names {
 		s.names[strings.ToLower(strings.TrimSuffix(name, "."))] = true
 	}
@@ -157,7 +157,7 @@ func New(cfg Config) (*Server, error) {
 		IdleTimeout:    time.Minute,
 		MaxHeaderBytes: 2 * maxHeader, // a backstop: checkHeaderSize gives the better answer
 		BaseContext:    func(net.Listener) context.Context { return base },
-		ConnContext:    known,
+		ConnContext:    withConnection,
 		ConnState:      trackIdle,
 		HTTP2:          &http.HTTP2Config{WriteByteTimeout: 2 * cfg.Limits.Stall}, // a stream's deadline does not end a blocked write
 		ErrorLog:       log.New(io.Discard, "", 0),                                // strangers' bad handshakes are not the node's news
@@ -170,7 +170,7 @@ func (s *Server) Serve() error {
 	if s.cfg.Listener == nil {
 		return message.Errorf(message.InvalidArgument, "web.Serve requires Config.Listener")
 	}
-	l := net.Listener(newSlots(s.cfg.Listener, s.cfg.Limits.Connections))
+	l := net.Listener(newLimitListener(s.cfg.Listener, s.cfg.Limits.Connections))
 	if s.cfg.TLS != nil {
 		l = tls.NewListener(l, withProtocols(s.cfg.TLS)) // which shakes hands in the connection's goroutine, within the time for a header
 	}

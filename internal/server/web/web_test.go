@@ -163,8 +163,8 @@ func TestErrorsOfTheHeap(t *testing.T) {
 
 // A node whose companies lack owners serves, and says which.
 func TestUnderReplicated(t *testing.T) {
-	thin := []Thin{{Company: 0, Missing: 1}, {Company: 3, Missing: 2}}
-	s, _ := newServer(t, func(c *Config) { c.Thin = func() []Thin { return thin } })
+	thin := []UnderReplicated{{Company: 0, Missing: 1}, {Company: 3, Missing: 2}}
+	s, _ := newServer(t, func(c *Config) { c.UnderReplicated = func() []UnderReplicated { return thin } })
 	for range 2 {
 		want := `{"ok":true,"node":2,"status":"under_replicated","under_replicated":[{"company":0,"missing":1},{"company":3,"missing":2}]}`
 		if len(thin) == 0 {

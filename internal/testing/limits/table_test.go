@@ -108,7 +108,7 @@ func snapshotLimits() area {
 				return u.shell("snap")
 			})
 		}},
-		{what: "size of a snapshot file uploaded over HTTP", source: "internal/server/web mostFile", unit: inBytes, beyond: tooLarge, onlyBeyond: true, try: func(u *user, n int) refusal {
+		{what: "size of a snapshot file uploaded over HTTP", source: "internal/server/web maxFile", unit: inBytes, beyond: tooLarge, onlyBeyond: true, try: func(u *user, n int) refusal {
 			return u.upload("POST", "/v1/snapshots/file", n)
 		}},
 	}}
@@ -220,7 +220,7 @@ func documentLimits() area {
 		{what: "length of an edit ID", source: "internal/core/document MaxEditID", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.http("PATCH", "/v1/documents/d/named", `{"changes_id":"`+letters(n)+`","changes":[["+",0,{}]]}`)
 		}},
-		{what: "JSON size of a document or edit in a request", source: "internal/server/web mostDocument", unit: inBytes, beyond: tooLarge, try: func(u *user, n int) refusal {
+		{what: "JSON size of a document or edit in a request", source: "internal/server/web maxDocumentBody", unit: inBytes, beyond: tooLarge, try: func(u *user, n int) refusal {
 			return u.http("PUT", "/v1/documents/d/put", padded("[]", n))
 		}},
 		{what: "size of pager options", source: "message MaxOptions", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
@@ -332,7 +332,7 @@ func httpLimits() area {
 		{what: "number of connections", source: "internal/server/web defaultConnections", beyond: "the oldest idle connection is closed", provedBy: "internal/server/web TestOldestIdleConnectionIsClosed"},
 		{what: "memory for watch lists per caller", source: "internal/server/web maxWatchBytes", unit: inBytes, beyond: "503 `busy`", provedBy: "internal/server/web TestWatchedDocumentsAreBounded"},
 		{what: "memory for large unread events per caller", source: "internal/server/web maxEventBytes", unit: inBytes, beyond: "the stream is closed", provedBy: "internal/server/web TestStalledStreamsHoldBoundedEvents"},
-		{what: "cluster state streams (`/v1/picture/watch`) per caller", source: "internal/server/web mostViewers", beyond: "503 busy", try: func(u *user, n int) refusal {
+		{what: "cluster state streams (`/v1/picture/watch`) per caller", source: "internal/server/web maxViewers", beyond: "503 busy", try: func(u *user, n int) refusal {
 			return u.upTo("viewers", n, func(int) refusal { return u.stream("/v1/picture/watch") })
 		}},
 		{what: "event streams and waiting lock requests per caller", source: "internal/server/web defaultStreams", beyond: "503 busy", try: func(u *user, n int) refusal {

@@ -16,8 +16,8 @@ func TestCallerWaits(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, l := range map[string]net.Listener{
-		"plain": newSlots(inner, 10),
-		"TLS":   tls.NewListener(newSlots(inner, 10), &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return nil, nil }}),
+		"plain": newLimitListener(inner, 10),
+		"TLS":   tls.NewListener(newLimitListener(inner, 10), &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return nil, nil }}),
 	} {
 		t.Run(name, func(t *testing.T) {
 			client, err := net.Dial("tcp", inner.Addr().String())
@@ -29,8 +29,8 @@ func TestCallerWaits(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.Close()
-			ctx, stop := context.WithCancel(known(t.Context(), c))
-			ctx = waited(ctx, stop)
+			ctx, stop := context.WithCancel(withConnection(t.Context(), c))
+			ctx = withCallerCheck(ctx, stop)
 			defer stop()
 			if _, err := client.Write([]byte("a request")); err != nil {
 				t.Fatal(err)

@@ -10,8 +10,8 @@ import (
 
 type connectionKey struct{}
 
-// known puts a connection into the context of its requests.
-func known(ctx context.Context, c net.Conn) context.Context {
+// withConnection puts a connection into the context of its requests.
+func withConnection(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connectionKey{}, connectionOf(c))
 }
 
@@ -21,9 +21,9 @@ func connectionIn(ctx context.Context) *connection {
 	return c
 }
 
-// waited is for what is done for the caller: who gives up closes the connection. net/http notices that, too, but later, when this
+// withCallerCheck is for what is done for the caller: who gives up closes the connection. net/http notices that, too, but later, when this
 // process was stopped and goes on.
-func waited(ctx context.Context, cancel context.CancelFunc) context.Context {
+func withCallerCheck(ctx context.Context, cancel context.CancelFunc) context.Context {
 	if c := connectionIn(ctx); c != nil {
 		if tcp, ok := c.Conn.(*net.TCPConn); ok {
 			return stall.WithCallerCancel(ctx, cancel, func() bool { return isEstablished(tcp) })

@@ -8,7 +8,7 @@ import (
 )
 
 // If nobody knows whether a change happened, the answer says how to repeat it; if it did not happen, nothing is to be said.
-func TestDoubt(t *testing.T) {
+func TestRetryHints(t *testing.T) {
 	s, h := newServer(t, nil)
 	unknown := message.Errorf(message.Timeout, "whether it happened cannot be known yet")
 	for _, c := range []struct {

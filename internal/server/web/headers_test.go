@@ -10,7 +10,7 @@ import (
 )
 
 // WEB8: what a header asks for is refused where it is not done, and nothing has changed then.
-func TestHeadersAreNotPassedOver(t *testing.T) {
+func TestHeadersAreNotIgnored(t *testing.T) {
 	put, malloc := "PUT /v1/memory/"+first, "POST /v1/malloc"
 	for _, row := range []struct {
 		request, header string

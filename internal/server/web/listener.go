@@ -13,15 +13,15 @@ const (
 	// connectionGrace is how long a connection is safe from eviction, so that it can complete a handshake and a request header, or
 	// deliver the end of an answer.
 	connectionGrace = 250 * time.Millisecond
-	// strangerDivisor is the part of the connections that callers without a token keep when others compete for them.
-	strangerDivisor = 8
+	// anonymousDivisor is the part of the connections that callers without a token keep when others compete for them.
+	anonymousDivisor = 8
 )
 
-// slots is a listener with a limit on its connections. At the limit it closes one that has no request in progress (WEB11).
+// limitListener is a listener with a limit on its connections. At the limit it closes one that has no request in progress (WEB11).
 // Connections that carry a stream do not count, because streams have limits of their own.
-type slots struct {
+type limitListener struct {
 	net.Listener
-	most   int
+	limit  int
 	freed  chan struct{} // signalled when a connection stops counting
 	closed chan struct{}
 	once   sync.Once
@@ -30,12 +30,12 @@ type slots struct {
 	counted map[*connection]struct{}
 }
 
-func newSlots(l net.Listener, most int) *slots {
-	return &slots{Listener: l, most: most, freed: make(chan struct{}, 1), closed: make(chan struct{}), counted: map[*connection]struct{}{}}
+func newLimitListener(l net.Listener, limit int) *limitListener {
+	return &limitListener{Listener: l, limit: limit, freed: make(chan struct{}, 1), closed: make(chan struct{}), counted: map[*connection]struct{}{}}
 }
 
 // Accept returns the next connection once there is room for it. Later ones wait in the system's queue.
-func (l *slots) Accept() (net.Conn, error) {
+func (l *limitListener) Accept() (net.Conn, error) {
 	raw, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
@@ -49,23 +49,23 @@ func (l *slots) Accept() (net.Conn, error) {
 			return nil, net.ErrClosed
 		}
 	}
-	c := &connection{Conn: raw, of: l, address: networkOf(raw.RemoteAddr()), since: time.Now()}
+	c := &connection{Conn: raw, listener: l, address: networkOf(raw.RemoteAddr()), since: time.Now()}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.counted[c] = struct{}{}
 	return c, nil
 }
 
-func (l *slots) Close() error {
+func (l *limitListener) Close() error {
 	l.once.Do(func() { close(l.closed) })
 	return l.Listener.Close()
 }
 
 // makeRoom closes connections until another one fits. It reports false if none can be closed yet.
-func (l *slots) makeRoom() bool {
+func (l *limitListener) makeRoom() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for len(l.counted) >= l.most {
+	for len(l.counted) >= l.limit {
 		c := l.victim()
 		if c == nil {
 			return false
@@ -79,14 +79,14 @@ func (l *slots) makeRoom() bool {
 
 // victim chooses the connection to close, or returns nil. While callers without a token hold more than their part, it is one of
 // theirs. It belongs to the token, and then to the address, with the most connections, and is the one that has been unused longest.
-func (l *slots) victim() *connection {
+func (l *limitListener) victim() *connection {
 	type candidate struct {
 		conn  *connection
 		who   identity
 		since time.Time
 	}
 	var all []candidate
-	byToken, byCaller, now := map[*holder]int{}, map[identity]int{}, time.Now()
+	byToken, byCaller, now := map[*credential]int{}, map[identity]int{}, time.Now()
 	for c := range l.counted {
 		who, since, evictable := c.state(now)
 		byToken[who.token]++
@@ -95,10 +95,10 @@ func (l *slots) victim() *connection {
 			all = append(all, candidate{c, who, since})
 		}
 	}
-	onlyStrangers := byToken[nil] > max(1, l.most/strangerDivisor)
+	onlyAnonymous := byToken[nil] > max(1, l.limit/anonymousDivisor)
 	var best candidate
 	for _, x := range all {
-		if onlyStrangers && x.who.token != nil {
+		if onlyAnonymous && x.who.token != nil {
 			continue
 		}
 		if best.conn == nil || cmp.Or(byToken[x.who.token]-byToken[best.who.token], byCaller[x.who]-byCaller[best.who], best.since.Compare(x.since)) > 0 {
@@ -109,7 +109,7 @@ func (l *slots) victim() *connection {
 }
 
 // update changes a connection, and counts it afterwards if it is open and carries no stream.
-func (l *slots) update(c *connection, change func()) {
+func (l *limitListener) update(c *connection, change func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c.mu.Lock()
