@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"syscall"
 
-	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/exposition"
 	"dmalloc/message"
 )
 
@@ -23,7 +23,7 @@ func answerMetrics(n *Node, m *message.Message, reply func(*message.Message)) {
 	n.replyText(m, reply, func() []byte {
 		var b bytes.Buffer
 		n.writeMetrics(&b)
-		return web.Families(b.Bytes())
+		return exposition.Families(b.Bytes())
 	})
 }
 

@@ -13,6 +13,9 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/server/owner"
 	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/documents"
+	"dmalloc/internal/server/web/features"
+	"dmalloc/internal/server/web/tables"
 	"dmalloc/message"
 )
 
@@ -49,11 +52,13 @@ func (n *Node) openWeb() (err error) {
 // webHeap is the node's client as package web sees it.
 type webHeap struct{ *client.Heap }
 
+var _ features.Heap = webHeap{}
+
 func (w webHeap) Idempotent(id message.ClientID, a client.Attempt) web.Heap {
 	return webHeap{w.IdempotentAttempt(id, a)}
 }
 
-func (w webHeap) Watch(ctx context.Context, seen []client.Seen) (web.DocumentWatch, error) {
+func (w webHeap) Watch(ctx context.Context, seen []client.Seen) (documents.DocumentWatch, error) {
 	d, err := w.Heap.OpenDocuments(ctx, seen)
 	if err != nil { // a nil *DocumentWatch would make a non-nil interface
 		return nil, err
@@ -61,7 +66,7 @@ func (w webHeap) Watch(ctx context.Context, seen []client.Seen) (web.DocumentWat
 	return d, nil
 }
 
-func (w webHeap) WatchKeys(ctx context.Context, table string, o client.WatchOptions) (web.TableWatch, error) {
+func (w webHeap) WatchKeys(ctx context.Context, table string, o client.WatchOptions) (tables.TableWatch, error) {
 	t, err := w.Heap.OpenTableWatch(ctx, table, o)
 	if err != nil {
 		return nil, err
@@ -80,7 +85,7 @@ func (n *Node) counters() []message.Counter {
 	return append(out, n.transport.Stats()...)
 }
 
-// writeMetrics writes this node's samples in the Prometheus text format, unordered. web.Families groups them and adds help and
+// writeMetrics writes this node's samples in the Prometheus text format, unordered. exposition.Families groups them and adds help and
 // types.
 func (n *Node) writeMetrics(w io.Writer) {
 	n.stats.WritePrometheus(w)

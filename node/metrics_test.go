@@ -47,7 +47,7 @@ func TestMetricsAreInFamilies(t *testing.T) {
 				}
 				families[name], family, kind = true, name, ""
 				if short, ok := strings.CutPrefix(name, "dmalloc_"); ok && text == strings.ReplaceAll(strings.TrimSuffix(short, "_total"), "_", " ")+"." {
-					t.Errorf("%s has no help: write it into internal/server/web/help.go", name)
+					t.Errorf("%s has no help: write it into internal/server/web/exposition/help.go", name)
 				}
 				continue
 			}

@@ -12,6 +12,9 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/documents"
+	"dmalloc/internal/server/web/features"
+	"dmalloc/internal/server/web/tables"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -23,11 +26,11 @@ func (h httpHeap) Idempotent(id message.ClientID, a client.Attempt) web.Heap {
 	return httpHeap{h.IdempotentAttempt(id, a)}
 }
 
-func (h httpHeap) Watch(ctx context.Context, seen []client.Seen) (web.DocumentWatch, error) {
+func (h httpHeap) Watch(ctx context.Context, seen []client.Seen) (documents.DocumentWatch, error) {
 	return h.OpenDocuments(ctx, seen)
 }
 
-func (h httpHeap) WatchKeys(ctx context.Context, table string, o client.WatchOptions) (web.TableWatch, error) {
+func (h httpHeap) WatchKeys(ctx context.Context, table string, o client.WatchOptions) (tables.TableWatch, error) {
 	return h.OpenTableWatch(ctx, table, o)
 }
 
@@ -47,7 +50,7 @@ type httpServer struct {
 // httpFirst is the address of the 100 bytes that newHTTPServer allocates.
 const httpFirst = shellFirst
 
-func newHTTPServer(t *testing.T, l *shellLauncher, heap web.Heap, node message.NodeID) *httpServer {
+func newHTTPServer(t *testing.T, l *shellLauncher, heap features.Heap, node message.NodeID) *httpServer {
 	t.Helper()
 	l.do("m 100")
 	s := testcluster.Must[*web.Server](t)(web.New(web.Config{Node: node, Heap: heap, Control: l, Graph: l.conn.Graph,

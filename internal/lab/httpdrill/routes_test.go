@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"dmalloc/internal/server/web"
+	_ "dmalloc/internal/server/web/features"
 )
 
 // exemptions are the changing routes that no scenario uses, each with the reason (HTTPDRILL6).

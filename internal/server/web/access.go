@@ -8,31 +8,31 @@ import (
 )
 
 // access returns the role that the route needs.
-func (rt *route) access() message.Access {
+func (rt *Route) access() message.Access {
 	if !rt.needsToken() {
 		return message.ReadOnly
 	}
-	return cmp.Or(rt.role, message.Admin)
+	return cmp.Or(rt.Role, message.Admin)
 }
 
 // authorize refuses a request that the caller's scopes or role do not permit.
-func (c *call) authorize() error {
-	if err := c.credential.checkRoute(c.route, c.vars); err != nil {
+func (c *Call) authorize() error {
+	if err := c.credential.checkRoute(c.Route, c.Vars); err != nil {
 		return err
 	}
-	if need := c.route.access(); need > message.ReadOnly {
-		return c.requireRole(need, c.route.label())
+	if need := c.Route.access(); need > message.ReadOnly {
+		return c.RequireRole(need, c.Route.label())
 	}
 	return nil
 }
 
-// requireRole refuses a caller unless both its token and its certificate have a role.
-func (c *call) requireRole(need message.Access, what string) error {
+// RequireRole refuses a caller unless both its token and its certificate have a role.
+func (c *Call) RequireRole(need message.Access, what string) error {
 	if err := c.credential.access.Permit(need, "token", what); err != nil {
 		return err
 	}
-	if c.r.TLS == nil || len(c.r.TLS.PeerCertificates) == 0 {
+	if c.R.TLS == nil || len(c.R.TLS.PeerCertificates) == 0 {
 		return nil
 	}
-	return certs.AccessOf(c.r.TLS.PeerCertificates[0]).Permit(need, "certificate", what)
+	return certs.AccessOf(c.R.TLS.PeerCertificates[0]).Permit(need, "certificate", what)
 }

@@ -12,11 +12,11 @@ import (
 // WEB13
 func TestEveryRouteHasARole(t *testing.T) {
 	for _, rt := range routes() {
-		access, listed := rt.role, rt.role != 0
+		access, listed := rt.Role, rt.Role != 0
 		switch {
 		case listed != rt.needsToken():
-			t.Errorf("%s (%s): a route must state a role if, and only if, it needs a token", rt.label(), rt.name)
-		case access == message.ReadOnly && rt.method != http.MethodGet && rt.unkeyed != changesNothing:
+			t.Errorf("%s (%s): a route must state a role if, and only if, it needs a token", rt.label(), rt.Name)
+		case access == message.ReadOnly && rt.Method != http.MethodGet && rt.Unkeyed != ChangesNothing:
 			t.Errorf("%s may change something, but is open to the role read-only", rt.label())
 		}
 	}
@@ -29,12 +29,12 @@ func TestRolesOfTokens(t *testing.T) {
 	}
 	s, _ := newServer(t, func(c *Config) { c.Tokens, c.Debug = tokens, true })
 	for i := range s.routes {
-		s.routes[i].handler = handleRaw(func(c *call) error { return c.writeJSON(http.StatusOK, healthCheck{OK: true}) })
+		s.routes[i].Handler = HandleRaw(func(c *Call) error { return c.WriteJSON(http.StatusOK, healthCheck{OK: true}) })
 	}
-	all := append(routes(), route{method: "GET", path: "/debug/pprof/cmdline", scope: scopeFull})
+	all := append(routes(), Route{Method: "GET", Path: "/debug/pprof/cmdline", Scope: ScopeFull})
 	for token, has := range map[string]message.Access{"r": message.ReadOnly, "w": message.ReadWrite, "a": message.Admin} {
 		for _, rt := range all {
-			w := ask(s, rt.method, strings.NewReplacer("{", "", "}", "").Replace(rt.path), "", "Authorization: Bearer "+token)
+			w := ask(s, rt.Method, strings.NewReplacer("{", "", "}", "").Replace(rt.Path), "", "Authorization: Bearer "+token)
 			refused := w.Code == http.StatusForbidden && strings.Contains(w.Body.String(), "this token has the role "+has.String()) &&
 				strings.Contains(w.Body.String(), "requires "+rt.access().String())
 			if permitted := has >= rt.access(); permitted && w.Code != http.StatusOK || !permitted && !refused {

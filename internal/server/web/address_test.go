@@ -4,17 +4,19 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"dmalloc/internal/server/web/internal/input"
 )
 
 // takesHeapAddress recognizes the routes with a heap address in their path, query or body. Registers have numbers, not addresses.
-func takesHeapAddress(rt route) bool {
-	if strings.Contains(rt.name, "egister") {
+func takesHeapAddress(rt Route) bool {
+	if strings.Contains(rt.Name, "egister") {
 		return false
 	}
-	return strings.Contains(rt.path, "{addr}") ||
-		slices.ContainsFunc(rt.query, func(p param) bool { return strings.Contains(p.about, "address") }) ||
-		slices.ContainsFunc(rt.body, func(f field) bool { return strings.HasPrefix(f.name, "addr") || f.kind == Steps }) ||
-		slices.ContainsFunc(rt.body, func(f field) bool { return f.kind == Batch && f.of.fields[0].kind == Address })
+	return strings.Contains(rt.Path, "{addr}") ||
+		slices.ContainsFunc(rt.Query, func(p Param) bool { return strings.Contains(p.About, "address") }) ||
+		slices.ContainsFunc(rt.Body, func(f input.Field) bool { return strings.HasPrefix(f.Name, "addr") || f.Kind == input.Steps }) ||
+		slices.ContainsFunc(rt.Body, func(f input.Field) bool { return f.Kind == input.Batch && f.Of.Fields[0].Kind == input.Address })
 }
 
 // A name gives the same answer as its address, on every route that takes one.
@@ -38,10 +40,10 @@ func TestNamesStandForAddresses(t *testing.T) {
 		"runJob":          `/v1/jobs {"job":"sum","addresses":[1,"@","heap:@"]}`,
 	}
 	for _, rt := range routes() {
-		if !takesHeapAddress(rt) || rt.name == "readSnapshot" { // which uses the snapshot's names, not the present ones
+		if !takesHeapAddress(rt) || rt.Name == "readSnapshot" { // which uses the snapshot's names, not the present ones
 			continue
 		}
-		if requests[rt.name] == "" {
+		if requests[rt.Name] == "" {
 			t.Errorf("%s takes an address, and has no request in this test", rt.label())
 			continue
 		}
@@ -49,9 +51,9 @@ func TestNamesStandForAddresses(t *testing.T) {
 		for _, word := range []string{first, "config", "nobody"} {
 			s, h := newServer(t, nil)
 			h.names["config"] = h.all[0].Address
-			path, body, _ := strings.Cut(strings.ReplaceAll(requests[rt.name], "@", word), " ")
-			w := ask(s, rt.method, path, body)
-			succeeded := w.Code == rt.status && !strings.Contains(w.Body.String(), `"error"`)
+			path, body, _ := strings.Cut(strings.ReplaceAll(requests[rt.Name], "@", word), " ")
+			w := ask(s, rt.Method, path, body)
+			succeeded := w.Code == rt.Status && !strings.Contains(w.Body.String(), `"error"`)
 			if reachedHeap := succeeded || strings.Contains(w.Body.String(), "the stub refuses"); reachedHeap == (word == "nobody") {
 				t.Errorf("%s with %s: %d %s", rt.label(), word, w.Code, w.Body)
 			}

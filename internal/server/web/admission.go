@@ -14,27 +14,27 @@ const (
 	transferGrace = 2 * time.Second
 )
 
-var errStopping = message.Errorf(message.Unavailable, "this node is shutting down; try another node")
+var ErrStopping = message.Errorf(message.Unavailable, "this node is shutting down; try another node")
 
 // enter admits a request within the limit on open requests. The call must leave afterwards, even if it was refused.
-func (c *call) enter() error {
+func (c *Call) enter() error {
 	r := &c.request
-	r.conn, r.control, r.caller.token = connectionIn(c.r.Context()), c.w.control, c.credential
+	r.conn, r.control, r.caller.token = connectionIn(c.R.Context()), c.W.control, c.credential
 	if r.conn != nil {
 		r.caller.address = r.conn.address
 	}
-	c.w.request = r
-	if len(c.s.tokens) > 0 && !c.route.needsToken() { // a caller without a token holds nothing
+	c.W.request = r
+	if len(c.s.tokens) > 0 && !c.Route.needsToken() { // a caller without a token holds nothing
 		return nil
 	}
 	if !r.conn.pin(c.credential) {
 		return message.Errorf(message.Unavailable, "the connection was closed before the request started; nothing was changed")
 	}
-	if c.route.unlimited { // nothing limits these, so they must not keep a connection for a slow reader
-		c.w.unpinEarly = true
+	if c.Route.Unlimited { // nothing limits these, so they must not keep a connection for a slow reader
+		c.W.unpinEarly = true
 	}
-	c.w.pinned = r.conn
-	if c.route.unlimited || c.route.streams && c.r.ContentLength == 0 { // a stream counts only while its body arrives
+	c.W.pinned = r.conn
+	if c.Route.Unlimited || c.Route.Streams && c.R.ContentLength == 0 { // a stream counts only while its body arrives
 		return nil
 	}
 	if c.slot = c.s.open.newShare(r); c.slot.tryGrow(1) || c.slot.displace() {
@@ -44,19 +44,19 @@ func (c *call) enter() error {
 }
 
 // leave releases everything that the request holds.
-func (c *call) leave() {
+func (c *Call) leave() {
 	if c.streaming {
 		c.request.conn.addStreams(-1)
 	}
 	c.memory.release()
 	c.slot.release()
-	c.w.unpin()
-	c.w.request = nil // the refusal of an evicted request can still be sent
+	c.W.unpin()
+	c.W.request = nil // the refusal of an evicted request can still be sent
 }
 
-// becomeStream moves the request from the open requests to its route's pool of streams, until it ends. It reports false if that is full.
-func (c *call) becomeStream() bool {
-	place := cmp.Or(c.route.streamPool, c.s.streams.slots).newShare(&c.request)
+// BecomeStream moves the request from the open requests to its route's pool of streams, until it ends. It reports false if that is full.
+func (c *Call) BecomeStream() bool {
+	place := cmp.Or(c.Route.streamPool, c.s.streams.slots).newShare(&c.request)
 	if !place.tryGrow(1) {
 		return false
 	}
@@ -66,12 +66,12 @@ func (c *call) becomeStream() bool {
 	return true
 }
 
-// beginStream admits a watch or a long poll.
-func (c *call) beginStream() error {
+// BeginStream admits a watch or a long poll.
+func (c *Call) BeginStream() error {
 	if c.s.streams.ctx.Err() != nil {
-		return errStopping
+		return ErrStopping
 	}
-	if !c.becomeStream() {
+	if !c.BecomeStream() {
 		return message.Errorf(message.Busy, "this node has reached its limit of %d watch streams; watch several documents or a prefix of keys in one stream, or try another node", c.s.streams.slots.limit)
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/tables"
+	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/message"
 )
 
@@ -144,7 +145,7 @@ func TestBatchesAreRefusedWhole(t *testing.T) {
 		{"malloc", `{"mallocs":[{"size":1},{"size":1,"size":1}]}`, 400, invalid, `mallocs[1]: duplicate field "size"`},
 		{"malloc", `{"mallocs":[{"size":1},{}]}`, 400, invalid, `mallocs[1]: "size" is missing`},
 		{"malloc", `{"mallocs":[{"size":1},`, 400, invalid, "not valid JSON"},
-		{"malloc", `{"mallocs":` + repeated(`{"size":1}`, maxBatchElements+1) + `}`, 413, "too_large", "limit of 10000 elements"},
+		{"malloc", `{"mallocs":` + repeated(`{"size":1}`, input.MaxBatchElements+1) + `}`, 413, "too_large", "limit of 10000 elements"},
 		{"malloc", `{"mallocs":[]}` + strings.Repeat(" ", maxBatchBody), 413, "too_large", "8 MiB"},
 		{"free", `{"frees":[{"address":"` + first + `"},{"address":"0xg"}]}`, 400, invalid, `frees[1]: invalid address "0xg"`},
 		{"free", `{"frees":[{"address":"a+b"}]}`, 400, invalid, `frees[0]: invalid size "b"`},
@@ -202,7 +203,7 @@ func TestBatchPutOptions(t *testing.T) {
 	if p := r.puts[0]; p.Key != "a\n" || string(p.Value) != `{"b":"\n"}` || p.TTL != 2*time.Second || p.When != nil {
 		t.Errorf("the first put is %+v", p)
 	}
-	for i, want := range []uint64{0, 2199023255563, impossibleVersion} {
+	for i, want := range []uint64{0, 2199023255563, ImpossibleVersion} {
 		if p := r.puts[1+i]; *p.When != want || p.TTL != 0 {
 			t.Errorf("put %d has the condition %d and the TTL %v", 1+i, *p.When, p.TTL)
 		}
@@ -302,7 +303,12 @@ func FuzzBatches(f *testing.F) {
 				Value json.RawMessage
 				Data  []byte
 			}
-			var got batchResponse[elementResult]
+			var got struct {
+				Failed  int
+				Results []struct {
+					Error *struct{ Code, Message string }
+				}
+			}
 			if json.Unmarshal([]byte(list), &asked) != nil || json.Unmarshal(w.Body.Bytes(), &got) != nil || len(got.Results) != len(asked) {
 				t.Fatalf("%s: %s", body, w.Body)
 			}

@@ -10,9 +10,9 @@ import (
 // growth is the factor by which the buffer of a body grows. It bounds what a request is charged beyond the bytes that have arrived.
 const growth = 4
 
-// tryReserve is reserve without waiting.
-func (c *call) tryReserve(n int) bool {
-	if n <= progressBytes {
+// TryReserve is reserve without waiting.
+func (c *Call) TryReserve(n int) bool {
+	if n <= ProgressBytes {
 		return true
 	}
 	if c.memory == nil {
@@ -21,13 +21,13 @@ func (c *call) tryReserve(n int) bool {
 	return c.memory.tryGrow(int64(n))
 }
 
-// reserve waits until the request may hold n bytes in total, so that many large transfers do not fill the node's memory (WEB3).
-// Small buffers are not charged. The reservation ends with releaseMemory, or with the request.
-func (c *call) reserve(n int) error {
-	if c.tryReserve(n) {
+// Reserve waits until the request may hold n bytes in total, so that many large transfers do not fill the node's memory (WEB3).
+// Small buffers are not charged. The reservation ends with ReleaseMemory, or with the request.
+func (c *Call) Reserve(n int) error {
+	if c.TryReserve(n) {
 		return nil
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
 	err := c.memory.grow(ctx, int64(n))
 	if err == nil || errors.Is(err, errEvicted) {
@@ -36,34 +36,34 @@ func (c *call) reserve(n int) error {
 	return message.Errorf(message.Busy, "this node has reached its limit of %d MiB for large transfers; nothing was changed; retry later or try another node", c.s.cfg.Limits.Transfers)
 }
 
-func (c *call) releaseMemory() { c.memory.release() }
+func (c *Call) ReleaseMemory() { c.memory.release() }
 
-// withMemory runs read, which loads an answer of unknown size. If there is no room for what it found, read drops it and returns its
+// WithMemory runs read, which loads an answer of unknown size. If there is no room for what it found, read drops it and returns its
 // size. It then runs again once that much is reserved, so that waiting requests hold nothing.
-func (c *call) withMemory(read func() (need int, err error)) error {
+func (c *Call) WithMemory(read func() (need int, err error)) error {
 	for {
 		need, err := read()
 		if need == 0 {
 			return err
 		}
-		if err := c.reserve(need); err != nil {
+		if err := c.Reserve(need); err != nil {
 			return err
 		}
 	}
 }
 
-// receive reads from a body until it has n bytes or the body ends, and reuses buffer if that is large enough. Memory is allocated
+// Receive reads from a body until it has n bytes or the body ends, and reuses buffer if that is large enough. Memory is allocated
 // and charged as the bytes arrive, so a declared length alone costs nothing.
-func (c *call) receive(body *upload, buffer []byte, n int) ([]byte, error) {
+func (c *Call) Receive(body *Upload, buffer []byte, n int) ([]byte, error) {
 	b := buffer[:0]
 	for len(b) < n {
 		if len(b) == cap(b) {
-			size := nextSize(len(b), n, c.r.ContentLength >= 0)
-			if err := c.reserve(size); err != nil {
+			size := nextSize(len(b), n, c.R.ContentLength >= 0)
+			if err := c.Reserve(size); err != nil {
 				return nil, err
 			}
-			if size > progressBytes { // the time in the queue was not the sender's
-				body.resume()
+			if size > ProgressBytes { // the time in the queue was not the sender's
+				body.Resume()
 			}
 			b = append(make([]byte, 0, size), b...)
 		}
@@ -71,7 +71,7 @@ func (c *call) receive(body *upload, buffer []byte, n int) ([]byte, error) {
 		if b = b[:len(b)+k]; err == io.EOF {
 			break
 		} else if err != nil {
-			return nil, bodyError(err)
+			return nil, BodyError(err)
 		}
 	}
 	return b, nil
@@ -83,26 +83,26 @@ func nextSize(have, n int, expected bool) int {
 	if !expected {
 		return min(n, max(growth*have, 1<<10))
 	}
-	for n > progressBytes && (n+growth-1)/growth > have {
+	for n > ProgressBytes && (n+growth-1)/growth > have {
 		n = (n + growth - 1) / growth
 	}
 	return n
 }
 
-// receiveAll reads the body to its end, or its first n+1 bytes if it has more than n. It verifies the checksums of a whole body.
-func (c *call) receiveAll(body *upload, n int64) ([]byte, error) {
-	length := c.r.ContentLength
+// ReceiveAll reads the body to its end, or its first n+1 bytes if it has more than n. It verifies the checksums of a whole body.
+func (c *Call) ReceiveAll(body *Upload, n int64) ([]byte, error) {
+	length := c.R.ContentLength
 	if length < 0 || length > n {
 		length = n + 1
 	}
-	b, err := c.receive(body, nil, int(length))
+	b, err := c.Receive(body, nil, int(length))
 	if err != nil || int64(len(b)) > n {
 		return b, err
 	}
 	if !body.ended { // upload must see the end, to clear its deadline
 		if _, err := io.Copy(io.Discard, body); err != nil {
-			return nil, bodyError(err)
+			return nil, BodyError(err)
 		}
 	}
-	return b, body.verify()
+	return b, body.Verify()
 }

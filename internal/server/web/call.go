@@ -9,28 +9,29 @@ import (
 	"time"
 
 	saved "dmalloc/internal/core/text"
+	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/message"
 )
 
 const (
-	defaultTimeout = 5 * time.Second  // what a request gives the heap
-	maxTimeout     = 30 * time.Second // what ?timeout= may ask for, unless the request has more by itself
+	DefaultTimeout = 5 * time.Second  // what a request gives the heap
+	MaxTimeout     = 30 * time.Second // what ?timeout= may ask for, unless the request has more by itself
 )
 
-// call is one request on its way through a handler.
-type call struct {
+// Call is one request on its way through a handler.
+type Call struct {
 	s          *Server
-	route      *route
-	w          *response
-	r          *http.Request
-	vars       []string    // what the braces of the pattern stand for, in order
+	Route      *Route
+	W          *response
+	R          *http.Request
+	Vars       []string    // what the braces of the pattern stand for, in order
 	credential *credential // whose token the request shows
-	query      url.Values
-	timeout    time.Duration
+	Query      url.Values
+	Timeout    time.Duration
 	sums       []checksum // that the body must have
 	keyed      Heap       // for lookups; nil without an Idempotency-Key
 	began      time.Time
-	undo       func() // a typed handler may set it; it runs if a successful response cannot be delivered
+	Undo       func() // a typed handler may set it; it runs if a successful response cannot be delivered
 
 	request   request
 	slot      *share // among the open requests; nil if the route does not count
@@ -39,34 +40,34 @@ type call struct {
 }
 
 // parseQuery takes the parameters that the route knows, each at most once.
-func (c *call) parseQuery() (err error) {
-	rt := c.route
-	if c.query, err = url.ParseQuery(c.r.URL.RawQuery); err != nil {
-		return message.Errorf(message.InvalidArgument, "invalid query string %s: %v", message.Quote(c.r.URL.RawQuery), err)
+func (c *Call) parseQuery() (err error) {
+	rt := c.Route
+	if c.Query, err = url.ParseQuery(c.R.URL.RawQuery); err != nil {
+		return message.Errorf(message.InvalidArgument, "invalid query string %s: %v", message.Quote(c.R.URL.RawQuery), err)
 	}
-	for name, err := range rt.rejects {
-		if c.query.Has(name) {
+	for name, err := range rt.Rejects {
+		if c.Query.Has(name) {
 			return err
 		}
 	}
-	for name, values := range c.query {
+	for name, values := range c.Query {
 		if name != "timeout" && !rt.takes(name) {
-			return message.Errorf(message.InvalidArgument, "%s does not accept the parameter %s; valid parameters: %s", rt.path, message.Quote(name), rt.parameters())
+			return message.Errorf(message.InvalidArgument, "%s does not accept the parameter %s; valid parameters: %s", rt.Path, message.Quote(name), rt.parameters())
 		}
 		if len(values) > 1 {
 			return message.Errorf(message.InvalidArgument, "parameter %s appears %d times; specify it only once", message.Quote(name), len(values))
 		}
 	}
-	c.timeout = defaultTimeout
-	if rt.timeout > 0 {
-		c.timeout = rt.timeout
+	c.Timeout = DefaultTimeout
+	if rt.Timeout > 0 {
+		c.Timeout = rt.Timeout
 	}
-	if v := c.query.Get("timeout"); v != "" {
+	if v := c.Query.Get("timeout"); v != "" {
 		longest := rt.timeoutLimit()
-		if c.query.Get(watchParameter) == "true" {
-			longest = maxStreamTimeout
+		if c.Query.Get(WatchParameter) == "true" {
+			longest = MaxStreamTimeout
 		}
-		if c.timeout, err = parseTimeout(v, longest); err != nil {
+		if c.Timeout, err = parseTimeout(v, longest); err != nil {
 			return err
 		}
 	}
@@ -85,16 +86,16 @@ func parseTimeout(s string, most time.Duration) (time.Duration, error) {
 	return d, nil
 }
 
-// context is for what the request asks of the heap. It is asked for after the body was read, whose time is
+// Context is for what the request asks of the heap. It is asked for after the body was read, whose time is
 // bounded by progress.
-func (c *call) context() (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(c.r.Context(), c.timeout)
+func (c *Call) Context() (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(c.R.Context(), c.Timeout)
 	return withCallerCheck(ctx, cancel), cancel
 }
 
-// number reads a parameter that is a whole number; what is not given is absent.
-func (c *call) number(name string, absent, least, most uint64) (uint64, error) {
-	v := c.query.Get(name)
+// Number reads a parameter that is a whole number; what is not given is absent.
+func (c *Call) Number(name string, absent, least, most uint64) (uint64, error) {
+	v := c.Query.Get(name)
 	if v == "" {
 		return absent, nil
 	}
@@ -105,22 +106,22 @@ func (c *call) number(name string, absent, least, most uint64) (uint64, error) {
 	return n, nil
 }
 
-// upload is the request's body, up to most bytes.
-func (c *call) upload(most int64) *upload {
-	return &upload{from: http.MaxBytesReader(c.w.w, c.r.Body, most), control: c.w.control, stall: c.s.cfg.Limits.Stall, sums: c.sums, request: &c.request}
+// Upload is the request's body, up to most bytes.
+func (c *Call) Upload(most int64) *Upload {
+	return &Upload{from: http.MaxBytesReader(c.W.w, c.R.Body, most), control: c.W.control, stall: c.s.cfg.Limits.Stall, sums: c.sums, request: &c.request}
 }
 
-// readFields reads a body that is a JSON object of the route's fields.
-func (c *call) readFields() (members, error) {
-	b, err := c.readText()
+// ReadFields reads a body that is a JSON object of the route's fields.
+func (c *Call) ReadFields() (input.Members, error) {
+	b, err := c.ReadText()
 	if err != nil {
 		return nil, err
 	}
-	return parseMembers(b, c.route.body)
+	return input.ParseMembers(b, c.Route.Body)
 }
 
-// readText reads a text body as UTF-8. It drops a byte-order mark, and converts UTF-16 into a copy.
-func (c *call) readText() ([]byte, error) {
+// ReadText reads a text body as UTF-8. It drops a byte-order mark, and converts UTF-16 into a copy.
+func (c *Call) ReadText() ([]byte, error) {
 	b, err := c.readBody()
 	if err != nil {
 		return nil, err
@@ -131,28 +132,28 @@ func (c *call) readText() ([]byte, error) {
 	return b, nil
 }
 
-// readBody reads the whole body, up to the route's limit. Its memory stays reserved until releaseMemory or the end of the request.
-func (c *call) readBody() ([]byte, error) {
-	most := cmp.Or(c.route.maxBody, c.s.cfg.Limits.JSON)
-	if c.r.ContentLength > most {
-		return nil, tooLarge(most)
+// readBody reads the whole body, up to the route's limit. Its memory stays reserved until ReleaseMemory or the end of the request.
+func (c *Call) readBody() ([]byte, error) {
+	most := cmp.Or(c.Route.MaxBody, c.s.cfg.Limits.JSON)
+	if c.R.ContentLength > most {
+		return nil, TooLarge(most)
 	}
-	return c.receiveAll(c.upload(most), most)
+	return c.ReceiveAll(c.Upload(most), most)
 }
 
-func (c *call) writeJSON(status int, v any) error { return writeJSON(c.w, status, v) }
+func (c *Call) WriteJSON(status int, v any) error { return writeJSON(c.W, status, v) }
 
-// config returns the server's configuration, with its defaults. The caller must not modify it.
-func (c *call) config() *Config { return &c.s.cfg }
+// Config returns the server's configuration, with its defaults. The caller must not modify it.
+func (c *Call) Config() *Config { return &c.s.cfg }
 
-// stopping returns a context that ends when the server begins to shut down. Streams and long polls must end with it.
-func (c *call) stopping() context.Context { return c.s.streams.ctx }
+// Stopping returns a context that ends when the server begins to shut down. Streams and long polls must end with it.
+func (c *Call) Stopping() context.Context { return c.s.streams.ctx }
 
-// heapOf returns the heap as a feature's interface H, without an Idempotency-Key.
-func heapOf[H any](c *call) H { return c.s.cfg.Heap.(H) }
+// HeapOf returns the heap as a feature's interface H, without an Idempotency-Key.
+func HeapOf[H any](c *Call) H { return c.s.cfg.Heap.(H) }
 
-// bind is decoder.bindKey for a raw handler. It returns the heap that the request's changes must go to.
-func bind[H any](c *call, arguments ...any) (h H, err error) {
+// Bind is decoder.BindKey for a raw handler. It returns the heap that the request's changes must go to.
+func Bind[H any](c *Call, arguments ...any) (h H, err error) {
 	heap, err := c.keyedHeap(arguments...)
 	if err != nil {
 		return h, err
@@ -160,20 +161,41 @@ func bind[H any](c *call, arguments ...any) (h H, err error) {
 	return heap.(H), nil
 }
 
-// classify returns the status, code and message with which the server would report err.
-func (c *call) classify(err error) *statusError { return c.s.classify(err) }
+// Classify returns the status, code and message with which the server would report err.
+func (c *Call) Classify(err error) *StatusError { return c.s.classify(err) }
 
-// resolveAddress resolves an address or the name of an allocation. Every heap address in a path, a query or a body goes through it.
-func (c *call) resolveAddress(word string) (message.Addr, error) {
+// ResolveAddress resolves an address or the name of an allocation. Every heap address in a path, a query or a body goes through it.
+func (c *Call) ResolveAddress(word string) (message.Addr, error) {
 	a, err := message.ParseAddr(word)
 	if err == nil || !message.IsName(word) {
 		return a, err
 	}
-	ctx, cancel := c.context()
+	ctx, cancel := c.Context()
 	defer cancel()
-	named, nerr := c.lookups().Named(ctx, word)
+	named, nerr := c.Lookups().Named(ctx, word)
 	if message.CodeOf(nerr) == message.NotAllocated {
 		return 0, message.Errorf(message.CodeOf(err), "%v; no allocation has this name either; GET /v1/names lists the names", err)
 	}
 	return named, nerr
+}
+
+// DefaultPage is the number of rows in a page of a listing.
+const DefaultPage = 100
+
+// MaxPage is the largest page that ?limit= may request.
+const MaxPage = 1000
+
+// MaxEscapedBody is enough for a JSON body with 1 MiB of data, even if each byte is escaped as \u0000.
+const MaxEscapedBody = 6*message.MaxData + 4<<10
+
+// Boolean reads a parameter that is true or false, and false if it is absent.
+func (c *Call) Boolean(name string) (bool, error) {
+	switch v := c.Query.Get(name); {
+	case v == "true":
+		return true, nil
+	case v == "false" || !c.Query.Has(name):
+		return false, nil
+	default:
+		return false, message.Errorf(message.InvalidArgument, "invalid parameter %s=%s: expected true or false", name, message.Quote(v))
+	}
 }

@@ -2,7 +2,6 @@ package web
 
 import (
 	"bufio"
-	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -15,20 +14,9 @@ import (
 // /client.js is one module without dependencies.
 func TestClientScript(t *testing.T) {
 	s, _ := newServer(t, nil)
-	checkModules(t, clientSource, "client", clientModules)
 	w := ask(s, "GET", "/client.js", "")
 	if plain := w.Body.String(); w.Code != 200 || strings.Count(plain, "export") != 1 || strings.Contains(plain, "import ") {
 		t.Errorf("status %d; want 200 and one module with one export:\n%s", w.Code, plain)
-	}
-}
-
-// client.js refuses at the call what a node would refuse, so it repeats the node's limits.
-func TestClientLimits(t *testing.T) {
-	source := string(embedded(clientSource, "client/values.js"))
-	for name, n := range map[string]int{"maxEntries": document.MaxEntries, "maxContentBytes": document.MaxContent, "maxIdBytes": document.MaxID, "maxDepth": document.MaxDepth} {
-		if line := fmt.Sprintf("const %s = %d;", name, n); !strings.Contains(source, line) {
-			t.Errorf("values.js lacks %s", line)
-		}
 	}
 }
 

@@ -5,122 +5,123 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/message"
 )
 
-// decoder reads the arguments of a request. It keeps the first error, which becomes the response, so the order of the calls is the
+// Decoder reads the arguments of a request. It keeps the first error, which becomes the response, so the order of the calls is the
 // order of validation. After an error it neither reads the body nor contacts the cluster.
 //
 // The first access to a field reads the body and checks it against the route's fields. An absent field has the zero value. Strings
 // are decoded in place, so read each field only once. On a route with its own body limit, the input may refer to the body, whose
-// memory therefore stays reserved until releaseMemory or the end of the request.
-type decoder struct {
-	*call
-	got     members // nil until the body is read
+// memory therefore stays reserved until ReleaseMemory or the end of the request.
+type Decoder struct {
+	*Call
+	got     input.Members // nil until the body is read
 	backend Heap
 	bound   bool
 	err     error
 }
 
-// check records err unless there is an earlier error, and reports whether the request is still valid.
-func (d *decoder) check(err error) bool {
+// Check records err unless there is an earlier error, and reports whether the request is still valid.
+func (d *Decoder) Check(err error) bool {
 	if d.err == nil {
 		d.err = err
 	}
 	return d.err == nil
 }
 
-// valid reports whether there has been no error.
-func (d *decoder) valid() bool { return d.err == nil }
+// Valid reports whether there has been no error.
+func (d *Decoder) Valid() bool { return d.err == nil }
 
-// invalidf records an error with the code InvalidArgument.
-func (d *decoder) invalidf(format string, args ...any) {
-	d.check(message.Errorf(message.InvalidArgument, format, args...))
+// Invalidf records an error with the code InvalidArgument.
+func (d *Decoder) Invalidf(format string, args ...any) {
+	d.Check(message.Errorf(message.InvalidArgument, format, args...))
 }
 
-// bindKey binds the Idempotency-Key to these arguments instead of the whole input. Call it before resolve, so that a retry gets the
+// BindKey binds the Idempotency-Key to these arguments instead of the whole input. Call it before resolve, so that a retry gets the
 // address that the name had in the first attempt. The arguments of a released route must not change: a retry may reach a node of
 // another version.
-func (d *decoder) bindKey(arguments ...any) {
-	if d.bound = true; d.valid() {
+func (d *Decoder) BindKey(arguments ...any) {
+	if d.bound = true; d.Valid() {
 		d.backend, d.err = d.keyedHeap(arguments...)
 	}
 }
 
-// resolve returns the address that an address or an allocation name stands for.
-func (d *decoder) resolve(word string) (a message.Addr) {
-	if d.valid() {
-		a, d.err = d.resolveAddress(word)
+// Resolve returns the address that an address or an allocation name stands for.
+func (d *Decoder) Resolve(word string) (a message.Addr) {
+	if d.Valid() {
+		a, d.err = d.ResolveAddress(word)
 	}
 	return a
 }
 
-// queryNumber returns an integer parameter from least to most, or absent if it is not given.
-func (d *decoder) queryNumber(name string, absent, least, most uint64) uint64 {
-	n, err := d.number(name, absent, least, most)
-	d.check(err)
+// QueryNumber returns an integer parameter from least to most, or absent if it is not given.
+func (d *Decoder) QueryNumber(name string, absent, least, most uint64) uint64 {
+	n, err := d.Number(name, absent, least, most)
+	d.Check(err)
 	return n
 }
 
-// rawBody reads the whole body without parsing it.
-func (d *decoder) rawBody() (b []byte) {
-	if d.valid() {
+// RawBody reads the whole body without parsing it.
+func (d *Decoder) RawBody() (b []byte) {
+	if d.Valid() {
 		b, d.err = d.readBody()
 	}
 	return b
 }
 
-// noBody requires a body that is empty or {}.
-func noBody(d *decoder) none {
-	if d.valid() {
-		b, err := d.readText()
-		if d.check(err) && len(bytes.TrimSpace(b)) > 0 {
-			_, d.err = parseMembers(b, nil)
+// NoBody requires a body that is empty or {}.
+func NoBody(d *Decoder) None {
+	if d.Valid() {
+		b, err := d.ReadText()
+		if d.Check(err) && len(bytes.TrimSpace(b)) > 0 {
+			_, d.err = input.ParseMembers(b, nil)
 		}
 	}
-	return none{}
+	return None{}
 }
 
-// allowEmptyBody treats a request without a body as if it had sent {}.
-func (d *decoder) allowEmptyBody() {
-	if d.r.ContentLength == 0 {
-		d.got = members{}
+// AllowEmptyBody treats a request without a body as if it had sent {}.
+func (d *Decoder) AllowEmptyBody() {
+	if d.R.ContentLength == 0 {
+		d.got = input.Members{}
 	}
 }
 
-// fields returns the raw JSON of the body's fields, or nil after an error.
-func (d *decoder) fields() members {
-	if d.valid() && d.got == nil {
-		d.got, d.err = d.readFields()
+// Fields returns the raw JSON of the body's fields, or nil after an error.
+func (d *Decoder) Fields() input.Members {
+	if d.Valid() && d.got == nil {
+		d.got, d.err = d.ReadFields()
 	}
-	if !d.valid() {
+	if !d.Valid() {
 		return nil
 	}
 	return d.got
 }
 
-// has reports whether the body has a field.
-func (d *decoder) has(name string) bool { return d.fields()[name] != nil }
+// Has reports whether the body has a field.
+func (d *Decoder) Has(name string) bool { return d.Fields()[name] != nil }
 
-// decodeField returns the result of read for one of the route's fields.
-func decodeField[T any](d *decoder, name string, read func(*field, members) (T, error)) (v T) {
-	f := &d.route.body[slices.IndexFunc(d.route.body, func(f field) bool { return f.name == name })]
-	if d.has(name) {
+// DecodeField returns the result of read for one of the route's fields.
+func DecodeField[T any](d *Decoder, name string, read func(*input.Field, input.Members) (T, error)) (v T) {
+	f := &d.Route.Body[slices.IndexFunc(d.Route.Body, func(f input.Field) bool { return f.Name == name })]
+	if d.Has(name) {
 		v, d.err = read(f, d.got)
 	}
 	return v
 }
 
-// uint returns a numeric field.
-func (d *decoder) uint(name string) uint64 { return decodeField(d, name, (*field).uint) }
+// Uint returns a numeric field.
+func (d *Decoder) Uint(name string) uint64 { return DecodeField(d, name, (*input.Field).Uint) }
 
-// text returns a copy of a string field.
-func (d *decoder) text(name string) string { return string(decodeField(d, name, (*field).text)) }
+// Text returns a copy of a string field.
+func (d *Decoder) Text(name string) string { return string(DecodeField(d, name, (*input.Field).Text)) }
 
-// flag returns a Boolean field.
-func (d *decoder) flag(name string) bool { return decodeField(d, name, (*field).bool) }
+// Flag returns a Boolean field.
+func (d *Decoder) Flag(name string) bool { return DecodeField(d, name, (*input.Field).Bool) }
 
-// duration returns a duration field from least to most.
-func (d *decoder) duration(name string, least, most time.Duration) time.Duration {
-	return decodeField(d, name, func(f *field, got members) (time.Duration, error) { return f.duration(got, least, most) })
+// Duration returns a duration field from least to most.
+func (d *Decoder) Duration(name string, least, most time.Duration) time.Duration {
+	return DecodeField(d, name, func(f *input.Field, got input.Members) (time.Duration, error) { return f.Duration(got, least, most) })
 }

@@ -25,13 +25,13 @@ var digests = []string{"Content-Digest", "Repr-Digest", "Digest", "Content-Md5"}
 var hashes = map[string]func() hash.Hash{"sha-256": sha256.New, "sha-512": sha512.New, "md5": md5.New}
 
 // checksums reads the headers. One that names only algorithms that nobody here knows is refused: its sender relies on it.
-func (c *call) checksums() (all []checksum, err error) {
+func (c *Call) checksums() (all []checksum, err error) {
 	for _, name := range digests {
-		value := strings.Join(c.r.Header.Values(name), ",")
+		value := strings.Join(c.R.Header.Values(name), ",")
 		if value == "" {
 			continue
 		}
-		if name != "Content-Digest" && name != "Content-Md5" && c.r.Header.Get("Content-Range") != "" {
+		if name != "Content-Digest" && name != "Content-Md5" && c.R.Header.Get("Content-Range") != "" {
 			return nil, message.Errorf(message.InvalidArgument, "%s covers the whole resource, but the body is only a part of it; nothing was changed; use Content-Digest, which covers the body", name)
 		}
 		if name == "Content-Md5" {
@@ -47,19 +47,19 @@ func (c *call) checksums() (all []checksum, err error) {
 			sum := checksum{header: name, hash: start()}
 			sum.want, err = base64.StdEncoding.DecodeString(strings.Trim(strings.TrimSpace(text), ":"))
 			if err != nil || len(sum.want) != sum.hash.Size() {
-				return nil, message.Errorf(message.InvalidArgument, "%s is not a valid checksum; nothing was changed; use the form Content-Digest: sha-256=:BASE64:", formatHeader(name, value))
+				return nil, message.Errorf(message.InvalidArgument, "%s is not a valid checksum; nothing was changed; use the form Content-Digest: sha-256=:BASE64:", FormatHeader(name, value))
 			}
 			all = append(all, sum)
 		}
 		if len(all) == known {
-			return nil, message.Errorf(message.InvalidArgument, "unsupported checksum algorithm in %s; nothing was changed; use sha-256 or sha-512", formatHeader(name, value))
+			return nil, message.Errorf(message.InvalidArgument, "unsupported checksum algorithm in %s; nothing was changed; use sha-256 or sha-512", FormatHeader(name, value))
 		}
 	}
 	return all, nil
 }
 
-// verify compares a body that was read to its end with its checksums.
-func (u *upload) verify() error {
+// Verify compares a body that was read to its end with its checksums.
+func (u *Upload) Verify() error {
 	for _, sum := range u.sums {
 		if !bytes.Equal(sum.hash.Sum(nil), sum.want) {
 			return message.Errorf(message.InvalidArgument, "the body does not match the checksum in %s: either the body was corrupted in transit or the checksum is wrong; send the request again", sum.header)

@@ -98,7 +98,7 @@ func TestDocumentStream(t *testing.T) {
 			_, _ = c.Write([]byte("GET /v1/documents/todo/a/watch?hash=9 HTTP/1.1\r\nHost: localhost\r\nLast-Event-ID: 6\r\n\r\n"))
 		}()
 		a, err := http.ReadResponse(bufio.NewReader(c), nil)
-		if err != nil || a.StatusCode != 200 || a.Header.Get("Content-Type") != eventStream || !a.Close {
+		if err != nil || a.StatusCode != 200 || a.Header.Get("Content-Type") != EventStream || !a.Close {
 			t.Fatalf("%+v, %v", a, err)
 		}
 		w := h.last(t, 1)

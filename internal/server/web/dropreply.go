@@ -11,8 +11,8 @@ func (s *Server) dropsReply(r *http.Request) bool {
 	if s.cfg.DropReply == nil || r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions {
 		return false
 	}
-	return s.cfg.DropReply() && !slices.ContainsFunc(s.features, func(f feature) bool {
-		return slices.ContainsFunc(f.neverDropped, func(p string) bool { return strings.HasPrefix(r.URL.Path, p) })
+	return s.cfg.DropReply() && !slices.ContainsFunc(s.features, func(f Feature) bool {
+		return slices.ContainsFunc(f.NeverDropped, func(p string) bool { return strings.HasPrefix(r.URL.Path, p) })
 	})
 }
 

@@ -54,7 +54,7 @@ func withCrowd(t *testing.T, test func(c *crowd)) {
 		}
 		_ = c.s.Close(context.Background())
 		c.wg.Wait()
-		for _, p := range []*pool{c.s.open, c.s.transfers, c.s.streams.slots, c.s.routes[slices.IndexFunc(c.s.routes, func(rt route) bool { return rt.name == "watchPicture" })].streamPool} {
+		for _, p := range []*pool{c.s.open, c.s.transfers, c.s.streams.slots, c.s.routes[slices.IndexFunc(c.s.routes, func(rt Route) bool { return rt.Name == "watchPicture" })].streamPool} {
 			if p.inUse() != 0 {
 				t.Errorf("%d of a pool of %d were not released", p.inUse(), p.limit)
 			}
@@ -94,7 +94,7 @@ func (c *crowd) expect(status int, within time.Duration, from byte, token, line,
 	if err != nil {
 		c.t.Fatalf("%s: %v", line, err)
 	}
-	if w.Header.Get("Content-Type") != eventStream {
+	if w.Header.Get("Content-Type") != EventStream {
 		_, err = io.Copy(io.Discard, w.Body)
 	}
 	if took := time.Since(begin); w.StatusCode != status || err != nil || took > within {
@@ -106,7 +106,7 @@ func (c *crowd) expect(status int, within time.Duration, from byte, token, line,
 func TestDeclaredLengthsCostNoMemory(t *testing.T) {
 	for line, length := range map[string]int{
 		"PUT /v1/tables/t/s": 5, "POST /v1/tables/t": 1 << 30, "PUT " + largeAddress: 4 * message.MaxData, "PUT /v1/documents/n/s": maxDocumentBody,
-		"POST /v1/snapshots/file": 1 << 30, "POST /write": maxEscapedBody, "POST /v1/watch": maxWatchList, "PUT /v1/jobs/m": message.MaxJobModule,
+		"POST /v1/snapshots/file": 1 << 30, "POST /write": MaxEscapedBody, "POST /v1/watch": maxWatchList, "PUT /v1/jobs/m": message.MaxJobModule,
 	} {
 		withCrowd(t, func(c *crowd) {
 			for range 16 {
@@ -167,9 +167,9 @@ func TestOnlySlowTransfersAreEvicted(t *testing.T) {
 		var wg sync.WaitGroup
 		for _, conn := range steady {
 			wg.Go(func() {
-				for range len(half) / progressBytes {
+				for range len(half) / ProgressBytes {
 					time.Sleep(transferGrace / 2)
-					_, _ = io.WriteString(conn, half[:progressBytes])
+					_, _ = io.WriteString(conn, half[:ProgressBytes])
 				}
 				expectStatus(conn, http.StatusOK)
 			})

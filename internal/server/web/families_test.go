@@ -3,10 +3,12 @@ package web
 import (
 	"strings"
 	"testing"
+
+	"dmalloc/internal/server/web/exposition"
 )
 
 func TestFamilies(t *testing.T) {
-	got := string(Families([]byte(`b_total{x="1"} 1
+	got := string(exposition.Families([]byte(`b_total{x="1"} 1
 a_seconds_bucket{op="r",le="1"} 1
 z_count 4
 b_total{x="2"} 2
@@ -59,7 +61,7 @@ func TestMetricsOfHTTP(t *testing.T) {
 	s, _ := newServer(t, nil)
 	ask(s, "GET", "/v1/nodes", "")
 	got := ask(s, "GET", "/metrics", "").Body.String()
-	for _, want := range []string{"# TYPE dmalloc_http_request_seconds histogram\n", "# TYPE dmalloc_http_requests_total counter\n", "# HELP dmalloc_http_requests_open " + help["dmalloc_http_requests_open"] + "\n", "# TYPE node_says gauge\nnode_says 1\n"} {
+	for _, want := range []string{"# TYPE dmalloc_http_request_seconds histogram\n", "# TYPE dmalloc_http_requests_total counter\n", "# HELP dmalloc_http_requests_open " + exposition.Help["dmalloc_http_requests_open"] + "\n", "# TYPE node_says gauge\nnode_says 1\n"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%q is missing", want)
 		}

@@ -1,35 +1,59 @@
 package web
 
-// feature is what a package contributes to the server. Schema names become type names in generated clients, so they must not
+import (
+	"context"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+// Feature is what a package contributes to the server. Schema names become type names in generated clients, so they must not
 // change. TestSchemasAreNamed says which ones a new route has to add.
-type feature struct {
-	routes     []route
-	pathParams map[string]pathParam // by placeholder; {addr}, {id} and {name} have defaults
+type Feature struct {
+	Routes     []Route
+	PathParams map[string]PathParam // by placeholder; {addr}, {id} and {name} have defaults
 
 	// These three are merged over all features, so one feature names a type that several return.
-	typeNames  map[string]string // the schema names of the Go types in responses, as %T prints them
-	schemas    map[string]object // by name: those that cannot be derived, because of a custom encoder or parser
-	properties map[string]object // overrides by SCHEMA.PROPERTY; every property that holds raw JSON needs one
+	TypeNames  map[string]string // the schema names of the Go types in responses, as %T prints them
+	Schemas    map[string]object // by name: those that cannot be derived, because of a custom encoder or parser
+	Properties map[string]object // overrides by SCHEMA.PROPERTY; every property that holds raw JSON needs one
 
-	neverDropped []string                  // path prefixes that are exempt from the fault `drop replies`
-	gauges       map[string]func() float64 // by metric name
-	close        func()                    // stops the feature's goroutines and waits for them; it may be nil, and may be called twice
+	NeverDropped []string                  // path prefixes that are exempt from the fault `drop replies`
+	Gauges       map[string]func() float64 // by metric name
+	Close        func()                    // stops the feature's goroutines and waits for them; it may be nil, and may be called twice
 }
 
-// pathParam describes a placeholder in a path.
-type pathParam struct {
-	schema object
-	about  string
+// Heap is what the server itself needs of the node's client. Each feature declares its own interface, which Config.Heap and the
+// results of Idempotent must implement too; features.Heap combines them. Errors carry a message.Code, which determines the status.
+// Every method returns soon after its context ends.
+type Heap interface {
+	// InDoubt numbers the last allocation, add or compare-and-swap of which nobody knows whether it happened; 0: there is none.
+	InDoubt() uint64
+	Named(ctx context.Context, name string) (message.Addr, error)
+	Directory(ctx context.Context) (*message.Directory, error)
+	// Idempotent is the same heap, whose next request is known to the cluster as the first of client id:
+	// done once, however often it is asked.
+	Idempotent(id message.ClientID, a client.Attempt) Heap
+	// CanRemember fails if the directory cannot remember the key of one of its changes, or of a register write.
+	CanRemember(ctx context.Context, register bool) error
+	// Pin calls lookUp. On a heap from Idempotent it returns the first result that any repetition had under the label.
+	Pin(ctx context.Context, label string, lookUp func() ([]byte, error)) ([]byte, error)
 }
 
-var registered []func() feature
+// PathParam describes a placeholder in a path.
+type PathParam struct {
+	Schema object
+	About  string
+}
+
+var registered []func() Feature
 
 // Register adds features, in the order of the index. Call it only during initialization. Every Server calls the functions
 // again, so a feature can keep state for one server.
-func Register(features ...func() feature) { registered = append(registered, features...) }
+func Register(features ...func() Feature) { registered = append(registered, features...) }
 
 // newFeatures instantiates the registered features, followed by the server's own routes.
-func newFeatures() (all []feature) {
+func newFeatures() (all []Feature) {
 	for _, f := range registered {
 		all = append(all, f())
 	}

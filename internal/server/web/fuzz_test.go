@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	saved "dmalloc/internal/core/text"
+	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/message"
 )
 
@@ -66,7 +67,10 @@ func TestScanIsBounded(t *testing.T) {
 		a := message.Addr(message.HeapBase + message.PageSize*(i+10))
 		h.all = append(h.all, message.Allocation{Address: a, Size: 1, State: message.Allocated})
 	}
-	var p allocationPage
+	var p struct {
+		Allocations []message.Allocation
+		Next        *message.Addr
+	}
 	if err := json.Unmarshal(ask(s, "GET", "/v1/allocations?state=part", "").Body.Bytes(), &p); err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +83,7 @@ func TestScanIsBounded(t *testing.T) {
 func FuzzObject(f *testing.F) {
 	f.Add([]byte(`{"old":1,"new":2}`))
 	f.Add([]byte(`{"new":0,"old":18446744073709551615}`))
-	fields := []field{{name: "old", kind: Word, required: true}, {name: "new", kind: Word, required: true}}
+	fields := []input.Field{{Name: "old", Kind: input.Word, Required: true}, {Name: "new", Kind: input.Word, Required: true}}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		got, err := parseObject(b, fields)
 		if err != nil {
@@ -96,14 +100,14 @@ func FuzzObject(f *testing.F) {
 }
 
 // parseObject reads a JSON object of which each field is a number.
-func parseObject(b []byte, fields []field) (map[string]uint64, error) {
-	got, err := parseMembers(b, fields)
+func parseObject(b []byte, fields []input.Field) (map[string]uint64, error) {
+	got, err := input.ParseMembers(b, fields)
 	if err != nil {
 		return nil, err
 	}
 	out := make(map[string]uint64, len(fields))
 	for i := range fields {
-		if out[fields[i].name], err = fields[i].uint(got); err != nil {
+		if out[fields[i].Name], err = fields[i].Uint(got); err != nil {
 			return nil, err
 		}
 	}

@@ -21,7 +21,7 @@ func (g *gate) enter() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.closed {
-		return errStopping
+		return ErrStopping
 	}
 	g.running++
 	return nil

@@ -21,30 +21,30 @@ var (
 
 // checkHeaders refuses a request whose headers ask for what its route does not do. To ignore them would do something else than
 // was asked, and say that all went well.
-func (c *call) checkHeaders() error {
-	if c.route.unlimited { // probes and metrics only tell, whatever comes with the request
+func (c *Call) checkHeaders() error {
+	if c.Route.Unlimited { // probes and metrics only tell, whatever comes with the request
 		return nil
 	}
-	if c.route.method == http.MethodGet {
+	if c.Route.Method == http.MethodGet {
 		return c.checkReadHeaders()
 	}
-	h, where := c.r.Header, c.route.method+" "+c.route.path
+	h, where := c.R.Header, c.Route.Method+" "+c.Route.Path
 	if err := c.checkConditions(); err != nil {
 		return err
 	}
 	for _, name := range overrides {
-		if v := h.Get(name); v != "" && !strings.EqualFold(v, c.r.Method) {
-			return message.Errorf(message.InvalidArgument, "%s is not supported; nothing was changed; send the request with that method instead", formatHeader(name, v))
+		if v := h.Get(name); v != "" && !strings.EqualFold(v, c.R.Method) {
+			return message.Errorf(message.InvalidArgument, "%s is not supported; nothing was changed; send the request with that method instead", FormatHeader(name, v))
 		}
 	}
 	if v := h.Get("Range"); v != "" {
-		return message.Errorf(message.InvalidArgument, "%s applies only to reads; nothing was changed; to write a range, use PUT /v1/memory/{addr} with Content-Range, such as bytes 20-99/100", formatHeader("Range", v))
+		return message.Errorf(message.InvalidArgument, "%s applies only to reads; nothing was changed; to write a range, use PUT /v1/memory/{addr} with Content-Range, such as bytes 20-99/100", FormatHeader("Range", v))
 	}
-	if v := h.Get("Content-Range"); v != "" && !c.route.ranged {
-		return message.Errorf(message.InvalidArgument, "%s does not accept a partial body (%s); nothing was changed", where, formatHeader("Content-Range", v))
+	if v := h.Get("Content-Range"); v != "" && !c.Route.Ranged {
+		return message.Errorf(message.InvalidArgument, "%s does not accept a partial body (%s); nothing was changed", where, FormatHeader("Content-Range", v))
 	}
-	if !c.route.keyed && len(h.Values("Idempotency-Key")) > 0 { // whoever sends one relies on it
-		return message.Errorf(message.InvalidArgument, "%s does not accept an Idempotency-Key: %s; send the request without the key", where, c.route.unkeyed)
+	if !c.Route.Keyed && len(h.Values("Idempotency-Key")) > 0 { // whoever sends one relies on it
+		return message.Errorf(message.InvalidArgument, "%s does not accept an Idempotency-Key: %s; send the request without the key", where, c.Route.Unkeyed)
 	}
 	if len(h.Values(ageHeader)) > 0 && len(h.Values("Idempotency-Key")) == 0 {
 		return message.Errorf(message.InvalidArgument, "%s has no effect without an Idempotency-Key; nothing was changed; send both headers", ageHeader)
@@ -56,51 +56,51 @@ func (c *call) checkHeaders() error {
 var superseded = map[string]string{"If-Unmodified-Since": "If-Match", "If-Modified-Since": "If-None-Match"}
 
 // checkConditions refuses a change with a condition that its route cannot evaluate, even if the header is empty.
-func (c *call) checkConditions() error {
-	h := c.r.Header
+func (c *Call) checkConditions() error {
+	h := c.R.Header
 	for _, name := range conditions {
 		if len(h[name]) == 0 {
 			continue
 		}
 		why := "only table values and documents have versions, and this resource has no ETag or modification date; nothing was changed; " +
 			"omit the header, or use POST /v1/memory/{addr}/cas to compare and swap 8 bytes"
-		if c.route.versioned {
+		if c.Route.Versioned {
 			if strings.HasSuffix(name, "-Match") || len(h[superseded[name]]) > 0 {
 				continue
 			}
 			why = "table values and documents have no modification date and are always written whole; nothing was changed; use If-Match with the ETag"
 		}
-		return preconditionFailed("cannot evaluate the condition " + formatHeader(name, strings.Join(h[name], ", ")) + ": " + why)
+		return preconditionFailed("cannot evaluate the condition " + FormatHeader(name, strings.Join(h[name], ", ")) + ": " + why)
 	}
 	return parsePreconditions(h).checkForChange()
 }
 
 // checkReadHeaders refuses what would give a reader something else than it asked for.
-func (c *call) checkReadHeaders() error {
-	if match := parseTagList(c.r.Header["If-Match"]); match.present && !match.any && !c.route.versioned {
-		return preconditionFailed(formatHeader("If-Match", match.text) + " cannot match, because this resource has no ETag; omit the header")
+func (c *Call) checkReadHeaders() error {
+	if match := parseTagList(c.R.Header["If-Match"]); match.present && !match.any && !c.Route.Versioned {
+		return preconditionFailed(FormatHeader("If-Match", match.text) + " cannot match, because this resource has no ETag; omit the header")
 	}
-	if c.r.ContentLength != 0 {
-		return message.Errorf(message.InvalidArgument, "GET %s does not accept a request body; use the query parameters: %s", c.route.path, c.route.parameters())
+	if c.R.ContentLength != 0 {
+		return message.Errorf(message.InvalidArgument, "GET %s does not accept a request body; use the query parameters: %s", c.Route.Path, c.Route.parameters())
 	}
 	return nil
 }
 
 // checkBodyHeaders refuses a body that is wrapped into something that the heap would keep as if it were the data.
-func (c *call) checkBodyHeaders() error {
-	for _, v := range c.r.Header.Values("Content-Encoding") {
+func (c *Call) checkBodyHeaders() error {
+	for _, v := range c.R.Header.Values("Content-Encoding") {
 		if v = strings.TrimSpace(v); v != "" && !strings.EqualFold(v, "identity") {
-			return &statusError{http.StatusUnsupportedMediaType, message.Unsupported.String(), "unsupported encoding in " + formatHeader("Content-Encoding", v) +
+			return &StatusError{http.StatusUnsupportedMediaType, message.Unsupported.String(), "unsupported encoding in " + FormatHeader("Content-Encoding", v) +
 				"; nothing was changed; send the body unencoded, or omit the header to store the encoded bytes"}
 		}
 	}
-	kind, _, _ := strings.Cut(c.r.Header.Get("Content-Type"), "/")
+	kind, _, _ := strings.Cut(c.R.Header.Get("Content-Type"), "/")
 	if strings.EqualFold(strings.TrimSpace(kind), "multipart") {
-		return &statusError{http.StatusUnsupportedMediaType, message.Unsupported.String(), "multipart bodies are not supported; nothing was changed; send the raw data (with curl, use -T FILE or --data-binary @FILE instead of -F)"}
+		return &StatusError{http.StatusUnsupportedMediaType, message.Unsupported.String(), "multipart bodies are not supported; nothing was changed; send the raw data (with curl, use -T FILE or --data-binary @FILE instead of -F)"}
 	}
-	if len(c.r.Trailer) > 0 {
-		names := make([]string, 0, len(c.r.Trailer))
-		for name := range c.r.Trailer {
+	if len(c.R.Trailer) > 0 {
+		names := make([]string, 0, len(c.R.Trailer))
+		for name := range c.R.Trailer {
 			names = append(names, name)
 		}
 		slices.Sort(names)
@@ -111,8 +111,8 @@ func (c *call) checkBodyHeaders() error {
 	return err
 }
 
-// formatHeader is a header as an error shows it: as it was sent, unless it is long or has what a terminal must not see.
-func formatHeader(name, value string) string {
+// FormatHeader is a header as an error shows it: as it was sent, unless it is long or has what a terminal must not see.
+func FormatHeader(name, value string) string {
 	if len(value) > 60 || strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r > '~' }) {
 		value = message.Quote(value)
 	}

@@ -18,7 +18,7 @@ import (
 func http2Client(t *testing.T, dir string) *http.Client {
 	with := loaded(t, dir, certs.Client).Client()
 	with.NextProtos = protocols
-	tr := &http.Transport{TLSClientConfig: with, ForceAttemptHTTP2: true, HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: progressBytes}}
+	tr := &http.Transport{TLSClientConfig: with, ForceAttemptHTTP2: true, HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: ProgressBytes}}
 	t.Cleanup(tr.CloseIdleConnections)
 	return &http.Client{Transport: tr, Timeout: time.Minute}
 }

@@ -24,8 +24,8 @@ const (
 	maxAge    = 100_000_000 // seconds; a Unix time is larger
 )
 
-// changesNothing is the reason why a route that only reads takes no Idempotency-Key, although its method is not GET (WEB10).
-const changesNothing = "it changes nothing, so it is always safe to retry"
+// ChangesNothing is the reason why a route that only reads takes no Idempotency-Key, although its method is not GET (WEB10).
+const ChangesNothing = "it changes nothing, so it is always safe to retry"
 
 // Operation describes a route to those who must cover all of them, such as a drill.
 type Operation struct {
@@ -38,14 +38,14 @@ type Operation struct {
 func Operations() []Operation {
 	var all []Operation
 	for _, rt := range routes() {
-		all = append(all, Operation{rt.name, rt.method, rt.path, rt.method != http.MethodGet && rt.unkeyed != changesNothing, rt.keyed})
+		all = append(all, Operation{rt.Name, rt.Method, rt.Path, rt.Method != http.MethodGet && rt.Unkeyed != ChangesNothing, rt.Keyed})
 	}
 	return all
 }
 
-// idempotencyKey is the Idempotency-Key, "" if there is none.
-func (c *call) idempotencyKey() (string, error) {
-	keys := c.r.Header.Values("Idempotency-Key")
+// IdempotencyKey is the Idempotency-Key, "" if there is none.
+func (c *Call) IdempotencyKey() (string, error) {
+	keys := c.R.Header.Values("Idempotency-Key")
 	if len(keys) == 0 {
 		return "", nil
 	}
@@ -56,9 +56,9 @@ func (c *call) idempotencyKey() (string, error) {
 }
 
 // attempt describes a keyed request by its Idempotency-Age. The caller is the client's IP address together with its token.
-func (c *call) attempt() (client.Attempt, error) {
-	host, _, _ := net.SplitHostPort(c.r.RemoteAddr)
-	a, ages := client.Attempt{Caller: host + " " + string(c.credential.digest)}, c.r.Header.Values(ageHeader)
+func (c *Call) attempt() (client.Attempt, error) {
+	host, _, _ := net.SplitHostPort(c.R.RemoteAddr)
+	a, ages := client.Attempt{Caller: host + " " + string(c.credential.digest)}, c.R.Header.Values(ageHeader)
 	if len(ages) == 0 {
 		return a, nil
 	}
@@ -76,12 +76,12 @@ func (c *call) attempt() (client.Attempt, error) {
 // method, the path and the arguments, so a key that is reused for another request does not get this one's answer.
 //
 // A handler calls it before it looks anything up: see lookups.
-func (c *call) keyedHeap(arguments ...any) (Heap, error) {
-	key, err := c.idempotencyKey()
+func (c *Call) keyedHeap(arguments ...any) (Heap, error) {
+	key, err := c.IdempotencyKey()
 	if err != nil || key == "" {
 		return c.s.cfg.Heap, err
 	}
-	if c.route.directoryKey {
+	if c.Route.DirectoryKey {
 		if err := c.checkDirectoryKey(); err != nil {
 			return nil, err
 		}
@@ -91,7 +91,7 @@ func (c *call) keyedHeap(arguments ...any) (Heap, error) {
 		return nil, err
 	}
 	h := sha256.New()
-	for _, part := range append([]any{key, c.r.Method, c.r.URL.Path}, arguments...) {
+	for _, part := range append([]any{key, c.R.Method, c.R.URL.Path}, arguments...) {
 		fmt.Fprintf(h, "%q\n", fmt.Sprint(part))
 	}
 	heap := c.s.cfg.Heap.Idempotent(message.ClientID(h.Sum(nil)[:len(message.ClientID{})]), attempt)
@@ -102,28 +102,28 @@ func (c *call) keyedHeap(arguments ...any) (Heap, error) {
 }
 
 // checkDirectoryKey refuses a key that this cluster would not remember, because the sender relies on it.
-func (c *call) checkDirectoryKey() error {
-	ctx, cancel := c.context()
+func (c *Call) checkDirectoryKey() error {
+	ctx, cancel := c.Context()
 	defer cancel()
-	return c.s.cfg.Heap.CanRemember(ctx, c.route.registerKey)
+	return c.s.cfg.Heap.CanRemember(ctx, c.Route.RegisterKey)
 }
 
-// lookups returns the heap for lookups that decide where the request goes: the one from the first call of heap. It gives a
+// Lookups returns the heap for lookups that decide where the request goes: the one from the first call of heap. It gives a
 // repetition the results that the first attempt had.
-func (c *call) lookups() Heap {
+func (c *Call) Lookups() Heap {
 	if c.keyed != nil {
 		return c.keyed
 	}
 	return c.s.cfg.Heap
 }
 
-// conditions returns the conditional headers as an argument of heap.
-func (c *call) conditions() string {
-	return fmt.Sprintf("%q %q", strings.Join(c.r.Header["If-Match"], ", "), strings.Join(c.r.Header["If-None-Match"], ", "))
+// Conditions returns the conditional headers as an argument of heap.
+func (c *Call) Conditions() string {
+	return fmt.Sprintf("%q %q", strings.Join(c.R.Header["If-Match"], ", "), strings.Join(c.R.Header["If-None-Match"], ", "))
 }
 
-// pin calls f. In a keyed request it returns the first result that f had in any attempt.
-func pin[T any](ctx context.Context, c *call, label string, f func() (T, error)) (v T, err error) {
+// Pin calls f. In a keyed request it returns the first result that f had in any attempt.
+func Pin[T any](ctx context.Context, c *Call, label string, f func() (T, error)) (v T, err error) {
 	if c.keyed == nil {
 		return f()
 	}
@@ -137,15 +137,15 @@ func pin[T any](ctx context.Context, c *call, label string, f func() (T, error))
 	return v, err
 }
 
-// bodyPrefix returns a hash of the body's first bytes, and leaves the body to be read from its start.
-func (c *call) bodyPrefix() ([sha256.Size]byte, error) {
-	body := c.upload(c.s.cfg.Limits.Body)
+// BodyPrefix returns a hash of the body's first bytes, and leaves the body to be read from its start.
+func (c *Call) BodyPrefix() ([sha256.Size]byte, error) {
+	body := c.Upload(c.s.cfg.Limits.Body)
 	body.sums = nil // the second reader checks them
-	prefix, err := io.ReadAll(io.LimitReader(body, progressBytes))
+	prefix, err := io.ReadAll(io.LimitReader(body, ProgressBytes))
 	if err != nil {
-		return [sha256.Size]byte{}, bodyError(err)
+		return [sha256.Size]byte{}, BodyError(err)
 	}
-	c.r.Body = &rewound{bytes.NewReader(prefix), c.r.Body, body.ended}
+	c.R.Body = &rewound{bytes.NewReader(prefix), c.R.Body, body.ended}
 	return sha256.Sum256(prefix), nil
 }
 
@@ -165,4 +165,22 @@ func (r *rewound) Read(p []byte) (int, error) {
 		return r.ReadCloser.Read(p)
 	}
 	return n, err
+}
+
+// WithRetryHint adds to the error of a change how to repeat it, if it may have happened. before is what was in doubt when it began.
+// While others use the same node it may say so once too often, which does no harm.
+func (c *Call) WithRetryHint(before uint64, err error) error {
+	code := message.CodeOf(err)
+	if !c.Route.Keyed || code != message.Timeout && code != message.Unavailable {
+		return err
+	}
+	hint := "; retry with the same Idempotency-Key, and the request will be applied only once"
+	if key, _ := c.IdempotencyKey(); key == "" {
+		now, check := c.s.cfg.Heap.InDoubt(), c.Route.CheckWith
+		if check == "" || now == 0 || now == before {
+			return err
+		}
+		hint = "; a retry could apply the request twice, so check with " + check + " first; requests with an Idempotency-Key are safe to retry"
+	}
+	return &message.Error{Code: code, Text: err.Error() + hint}
 }

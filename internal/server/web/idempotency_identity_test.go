@@ -2,7 +2,10 @@ package web
 
 import (
 	"net/http/httptest"
+	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"dmalloc/message"
 )
@@ -13,16 +16,15 @@ func TestKeyedRequestsDifferInEveryPart(t *testing.T) {
 	s, h := newServer(t, nil)
 	identify := func(key, method, path, argument string) (message.ClientID, string) {
 		t.Helper()
-		c := &call{s: s, r: httptest.NewRequest(method, path, nil), route: &route{keyed: true}, credential: anonymous}
-		c.r.Header.Set("Idempotency-Key", key)
-		if _, err := c.keyedHeap(argument); err != nil {
+		// This handler both binds the key and derives ids from it. Calling it directly lets the test vary the method and the path.
+		rt := &s.routes[slices.IndexFunc(s.routes, func(rt Route) bool { return rt.Name == "postDocument" })]
+		c := &Call{s: s, Route: rt, Vars: []string{"todo"}, credential: anonymous, W: newResponse(httptest.NewRecorder(), time.Second),
+			R: httptest.NewRequest(method, path, strings.NewReader(`[{"n":`+argument+`}]`))}
+		c.R.Header.Set("Idempotency-Key", key)
+		if err := rt.Handler.serve(c); err != nil {
 			t.Fatal(err)
 		}
-		draw, err := c.idGenerator([]byte(argument))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return h.ids[len(h.ids)-1], draw()
+		return h.ids[len(h.ids)-1], c.W.Header().Get("Location")
 	}
 	firstClient, firstEntry := identify("k", "PUT", "/v1/names/a", "1")
 	for change, request := range map[string][4]string{

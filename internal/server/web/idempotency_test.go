@@ -23,25 +23,25 @@ func (h *stubHeap) CanRemember(context.Context, bool) error { return nil }
 func TestEveryChangeIsKeyedOrSaysWhyNot(t *testing.T) {
 	s, _ := newServer(t, nil)
 	for _, rt := range routes() {
-		if rt.method == http.MethodGet {
+		if rt.Method == http.MethodGet {
 			continue
 		}
-		if rt.keyed == (rt.unkeyed != "") {
-			t.Errorf("%s %s must either be keyed or give the reason in unkeyed", rt.method, rt.path)
+		if rt.Keyed == (rt.Unkeyed != "") {
+			t.Errorf("%s %s must either be keyed or give the reason in unkeyed", rt.Method, rt.Path)
 		}
-		if rt.keyed {
+		if rt.Keyed {
 			continue
 		}
-		path := strings.NewReplacer("{", "", "}", "").Replace(rt.path)
-		if w := ask(s, rt.method, path, "", "Idempotency-Key: k"); w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), rt.unkeyed) {
-			t.Errorf("%s %s with a key: %d %s", rt.method, rt.path, w.Code, w.Body)
+		path := strings.NewReplacer("{", "", "}", "").Replace(rt.Path)
+		if w := ask(s, rt.Method, path, "", "Idempotency-Key: k"); w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), rt.Unkeyed) {
+			t.Errorf("%s %s with a key: %d %s", rt.Method, rt.Path, w.Code, w.Body)
 		}
 	}
 }
 
 // The first bytes of a keyed write are read before its allocation is looked up.
 func TestKeyedWriteKeepsItsPrefix(t *testing.T) {
-	for _, size := range []int{1, progressBytes - 1, progressBytes, progressBytes + 1, 3 * progressBytes} {
+	for _, size := range []int{1, ProgressBytes - 1, ProgressBytes, ProgressBytes + 1, 3 * ProgressBytes} {
 		s, h := newServer(t, nil)
 		x, err := h.Malloc(context.Background(), uint64(size))
 		if err != nil {
@@ -52,6 +52,28 @@ func TestKeyedWriteKeepsItsPrefix(t *testing.T) {
 		w := ask(s, "PUT", "/v1/memory/target", body, "Idempotency-Key: k")
 		if got := ask(s, "GET", "/v1/memory/target", "").Body.String(); w.Code != http.StatusOK || got != body {
 			t.Errorf("a write of %d bytes answered %d, and other bytes were read", size, w.Code)
+		}
+	}
+}
+
+// If nobody knows whether a change happened, the answer says how to repeat it; if it did not happen, nothing is to be said.
+func TestRetryHints(t *testing.T) {
+	s, h := newServer(t, nil)
+	unknown := message.Errorf(message.Timeout, "whether it happened cannot be known yet")
+	for _, c := range []struct {
+		err     error
+		headers []string
+		want    string
+	}{
+		{unknown, nil, "check with GET /v1/allocations first"},
+		{unknown, []string{"Idempotency-Key: k"}, "retry with the same Idempotency-Key"},
+		{message.Errorf(message.Unavailable, "nothing was changed"), nil, ""},
+		{message.Errorf(message.OutOfMemory, "it does not fit"), []string{"Idempotency-Key: k"}, ""},
+	} {
+		h.failures["malloc"] = []error{c.err}
+		w := ask(s, "POST", "/v1/malloc", `{"size":8}`, c.headers...)
+		if _, text := refusal(t, w); !strings.Contains(text, c.want) || (text != c.err.Error()) != (c.want != "") {
+			t.Errorf("%v with %v: %s", c.err, c.headers, text)
 		}
 	}
 }

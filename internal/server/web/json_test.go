@@ -9,21 +9,23 @@ import (
 	"testing"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"dmalloc/internal/server/web/internal/input"
 )
 
-// What checkJSON passes is read as encoding/json reads it, and what it refuses encoding/json refuses or changes.
+// What CheckJSON passes is read as encoding/json reads it, and what it refuses encoding/json refuses or changes.
 func FuzzMembers(f *testing.F) {
 	for _, s := range []string{`{"a":"\u00e9\ud83d\ude00\n\\\"\/","b":[1,{"x":"]}"},"[\""],"c":-1.5e3}`, ` { "a" : {} , "b":null,"c":[ ] } `, `{"a":"\ud800"}`,
 		`{"a":"\\ud800"}`, `{"a":"\ud83d\u0041"}`, `{"\u0061":1,"b":"�\ufffd"}`, "{\"a\":\"\xc3\"}", `{}`, `[{}]`, `"\u0000"`} {
 		f.Add([]byte(s))
 	}
-	fields := []field{{name: "a", kind: Any}, {name: "b", kind: Any}, {name: "c", kind: Any}}
+	fields := []input.Field{{Name: "a", Kind: input.Any}, {Name: "b", Kind: input.Any}, {Name: "c", Kind: input.Any}}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var plain map[string]json.RawMessage
 		plainErr := json.Unmarshal(b, &plain)
-		got, err := parseMembers(slices.Clone(b), fields)
+		got, err := input.ParseMembers(slices.Clone(b), fields)
 		if err != nil {
-			if err := checkJSON(b, nil); err == nil && plainErr == nil && plain != nil && len(plain) == 0 {
+			if err := input.CheckJSON(b, nil); err == nil && plainErr == nil && plain != nil && len(plain) == 0 {
 				t.Errorf("%q is refused", b)
 			}
 			return
@@ -37,12 +39,12 @@ func FuzzMembers(f *testing.F) {
 			}
 			var s *string
 			if v[0] == '"' {
-				if err := json.Unmarshal(v, &s); err != nil || string(unquote(slices.Clone(v))) != *s {
-					t.Errorf("%q is read as %q", v, unquote(slices.Clone(v)))
+				if err := json.Unmarshal(v, &s); err != nil || string(input.Unquote(slices.Clone(v))) != *s {
+					t.Errorf("%q is read as %q", v, input.Unquote(slices.Clone(v)))
 				}
 			}
 			var array []json.RawMessage
-			if all, ok := elements(v, len(v)); ok != (v[0] == '[') {
+			if all, ok := input.Elements(v, len(v)); ok != (v[0] == '[') {
 				t.Errorf("%q is an array: %v", v, ok)
 			} else if ok && (json.Unmarshal(v, &array) != nil || !slices.EqualFunc(all, array, func(x []byte, y json.RawMessage) bool { return bytes.Equal(x, y) })) {
 				t.Errorf("%q has the elements %q", v, all)
@@ -74,8 +76,8 @@ func FuzzHalfPairs(f *testing.F) {
 			}
 			rest = rest[2:]
 		}
-		if found := bytes.Count([]byte(plain), []byte("\ufffd")); hasUnpairedSurrogate(b) != (found > meant) {
-			t.Errorf("%s: half a pair: %v; %d of %d replacements were meant", b, hasUnpairedSurrogate(b), meant, found)
+		if found := bytes.Count([]byte(plain), []byte("\ufffd")); input.HasUnpairedSurrogate(b) != (found > meant) {
+			t.Errorf("%s: half a pair: %v; %d of %d replacements were meant", b, input.HasUnpairedSurrogate(b), meant, found)
 		}
 	})
 }

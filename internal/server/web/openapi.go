@@ -9,31 +9,32 @@ import (
 	"slices"
 	"strings"
 
+	"dmalloc/internal/server/web/internal/jsonschema"
 	"dmalloc/message"
 )
 
 type object = map[string]any
 
 // openapi serves GET /openapi.json.
-func (c *call) openapi() error {
+func (c *Call) openapi() error {
 	description := newSchemaSet().describe(c.s.routes)
-	description["servers"] = c.s.servers(c.r)
+	description["servers"] = c.s.servers(c.R)
 	b, err := json.MarshalIndent(description, "", " ")
 	if err != nil {
 		return fmt.Errorf("encode the OpenAPI description: %w", err)
 	}
-	return writeBody(c.w, http.StatusOK, c.route.contentType, append(b, '\n'))
+	return WriteBody(c.W, http.StatusOK, c.Route.ContentType, append(b, '\n'))
 }
 
 // describe returns the OpenAPI 3.1 description of the routes, without servers.
-func (s *schemaSet) describe(routes []route) object {
+func (s *schemaSet) describe(routes []Route) object {
 	paths := map[string]object{}
 	for i := range routes {
 		rt := &routes[i]
-		if paths[rt.path] == nil {
-			paths[rt.path] = object{}
+		if paths[rt.Path] == nil {
+			paths[rt.Path] = object{}
 		}
-		paths[rt.path][strings.ToLower(rt.method)] = s.operation(rt)
+		paths[rt.Path][strings.ToLower(rt.Method)] = s.operation(rt)
 	}
 	return object{
 		"openapi": "3.1.0",
@@ -47,51 +48,51 @@ func (s *schemaSet) describe(routes []route) object {
 }
 
 // operation describes one route.
-func (s *schemaSet) operation(rt *route) object {
-	op := object{"operationId": rt.name, "summary": rt.about, "responses": s.responses(rt), "parameters": parameters(rt)}
+func (s *schemaSet) operation(rt *Route) object {
+	op := object{"operationId": rt.Name, "summary": rt.About, "responses": s.responses(rt), "parameters": parameters(rt)}
 	if rt.needsToken() {
 		op["x-role"] = rt.access().String()
 	}
 	switch {
-	case rt.rawBody:
+	case rt.RawBody:
 		content := object{"application/octet-stream": object{}}
-		if name := rt.requestName; name != "" {
-			content["application/json"] = object{"schema": schemaRef(name)}
+		if name := rt.RequestName; name != "" {
+			content["application/json"] = object{"schema": jsonschema.Ref(name)}
 		}
 		op["requestBody"] = object{"required": true, "content": content}
-	case rt.body != nil:
+	case rt.Body != nil:
 		op["requestBody"] = object{"required": true, "content": object{"application/json": object{"schema": s.request(rt)}}}
 	}
 	return op
 }
 
-// pathParam describes the placeholder in segment i of the path. It reports false for any other segment.
-func (rt *route) pathParam(i int) (pathParam, bool) {
+// PathParam describes the placeholder in segment i of the path. It reports false for any other segment.
+func (rt *Route) pathParam(i int) (PathParam, bool) {
 	if p, ok := rt.pathParams[rt.segments[i]]; ok {
 		return p, true
 	}
 	switch rt.segments[i] {
 	case "{addr}":
-		return pathParam{object{"type": "string"}, "a heap address or register number, in decimal or in hexadecimal with 0x. An allocation name can be used in place of a heap address"}, true
+		return PathParam{object{"type": "string"}, "a heap address or register number, in decimal or in hexadecimal with 0x. An allocation name can be used in place of a heap address"}, true
 	case "{id}":
-		return pathParam{object{"type": "integer", "minimum": 0}, "the id, as listed by GET /v1/" + rt.segments[i-1]}, true
+		return PathParam{object{"type": "integer", "minimum": 0}, "the id, as listed by GET /v1/" + rt.segments[i-1]}, true
 	case "{name}":
-		return pathParam{object{"type": "string", "minLength": 1, "maxLength": message.MaxJobName}, "the name, as listed by GET /v1/" + rt.segments[i-1]}, true
+		return PathParam{object{"type": "string", "minLength": 1, "maxLength": message.MaxJobName}, "the name, as listed by GET /v1/" + rt.segments[i-1]}, true
 	}
-	return pathParam{}, false
+	return PathParam{}, false
 }
 
-func parameters(rt *route) []object {
+func parameters(rt *Route) []object {
 	all := []object{}
 	for i, s := range rt.segments {
 		if p, ok := rt.pathParam(i); ok {
-			all = append(all, object{"name": strings.Trim(s, "{}"), "in": "path", "required": true, "schema": p.schema, "description": p.about})
+			all = append(all, object{"name": strings.Trim(s, "{}"), "in": "path", "required": true, "schema": p.Schema, "description": p.About})
 		}
 	}
-	for _, p := range append(slices.Clone(rt.query), param{"timeout", "the time limit for the request, such as 2s or 500ms; at most " + rt.timeoutLimit().String()}) {
-		all = append(all, object{"name": p.name, "in": "query", "schema": object{"type": "string"}, "description": p.about})
+	for _, p := range append(slices.Clone(rt.Query), Param{"timeout", "the time limit for the request, such as 2s or 500ms; at most " + rt.timeoutLimit().String()}) {
+		all = append(all, object{"name": p.Name, "in": "query", "schema": object{"type": "string"}, "description": p.About})
 	}
-	if rt.keyed {
+	if rt.Keyed {
 		all = append(all, object{"name": "Idempotency-Key", "in": "header", "schema": object{"type": "string", "minLength": 1, "maxLength": maxKey},
 			"description": "a random string. A retry with the same key is applied only once"},
 			object{"name": ageHeader, "in": "header", "schema": object{"type": "number", "minimum": 0, "maximum": maxAge},
@@ -101,14 +102,14 @@ func parameters(rt *route) []object {
 		all = append(all, object{"name": receiptHeader, "in": "header", "schema": object{"type": "string", "enum": []string{"yes"}},
 			"description": "request receipts for the change. The Receipt header of the response then contains their ids, for use with GET /v1/receipts/{receipt}"})
 	}
-	if rt.versioned {
+	if rt.Versioned {
 		all = append(all, object{"name": "If-Match", "in": "header", "schema": object{"type": "string"}, "description": "proceed only if the resource has one of these ETags or, with *, if it exists"},
 			object{"name": "If-None-Match", "in": "header", "schema": object{"type": "string"}, "description": "proceed only if the resource has none of these ETags or, with *, if it does not exist; otherwise a read returns 304 and a write returns 412"})
 	}
-	if rt.ranged {
+	if rt.Ranged {
 		p := object{"name": "Content-Range", "in": "header", "schema": object{"type": "string", "pattern": "^bytes [0-9]+-[0-9]+/([0-9]+|\\*)$"},
 			"description": "the byte range to write, relative to the address: with bytes 20-99/100 or bytes 20-99/*, the body is written at the address + 20"}
-		if rt.method == http.MethodGet {
+		if rt.Method == http.MethodGet {
 			p = object{"name": "Range", "in": "header", "schema": object{"type": "string"}, "description": "the byte range to read, such as bytes=20-99, bytes=20- or bytes=-80"}
 		}
 		all = append(all, p)
@@ -117,43 +118,43 @@ func parameters(rt *route) []object {
 }
 
 // responses describes success, each refusal that is the route's own, and the others together.
-func (s *schemaSet) responses(rt *route) object {
-	success := object{"description": http.StatusText(rt.status)}
+func (s *schemaSet) responses(rt *Route) object {
+	success := object{"description": http.StatusText(rt.Status)}
 	if content := s.successContent(rt); len(content) > 0 {
 		success["content"] = content
 	}
-	failed := object{"application/json": object{"schema": schemaRef("Error")}}
-	out := object{fmt.Sprint(rt.status): success, "default": object{"description": "the request was rejected or failed", "content": failed}}
+	failed := object{"application/json": object{"schema": jsonschema.Ref("Error")}}
+	out := object{fmt.Sprint(rt.Status): success, "default": object{"description": "the request was rejected or failed", "content": failed}}
 	words := map[int][]string{}
 	add := func(status int, word string) { words[status] = append(words[status], word) }
-	for _, c := range append([]message.Code{message.InvalidArgument, message.Forbidden}, rt.codes...) {
+	for _, c := range append([]message.Code{message.InvalidArgument, message.Forbidden}, rt.Codes...) {
 		add(c.HTTPStatus(), c.String())
 	}
-	if rt.keyed {
+	if rt.Keyed {
 		add(message.TooOld.HTTPStatus(), message.TooOld.String())
 	}
-	if rt.rawBody || rt.body != nil {
+	if rt.RawBody || rt.Body != nil {
 		add(http.StatusRequestEntityTooLarge, "too_large")
 		add(http.StatusRequestTimeout, message.Timeout.String())
 	}
-	if rt.rawBody {
+	if rt.RawBody {
 		add(http.StatusLengthRequired, "length_required")
 	}
-	if rt.versioned && rt.method == http.MethodGet {
+	if rt.Versioned && rt.Method == http.MethodGet {
 		out[fmt.Sprint(http.StatusNotModified)] = object{"description": http.StatusText(http.StatusNotModified)}
 	}
-	if rt.ranged && rt.method == http.MethodGet {
-		out[fmt.Sprint(http.StatusPartialContent)] = object{"description": http.StatusText(http.StatusPartialContent), "content": object{rt.contentType: object{}}}
+	if rt.Ranged && rt.Method == http.MethodGet {
+		out[fmt.Sprint(http.StatusPartialContent)] = object{"description": http.StatusText(http.StatusPartialContent), "content": object{rt.ContentType: object{}}}
 		add(http.StatusRequestedRangeNotSatisfiable, message.OutOfBounds.String())
 	}
-	if !rt.unlimited {
+	if !rt.Unlimited {
 		add(http.StatusPreconditionFailed, conflict)
 	}
-	if rt.method != http.MethodGet {
+	if rt.Method != http.MethodGet {
 		add(http.StatusUnsupportedMediaType, message.Unsupported.String())
 	}
 	add(message.Unavailable.HTTPStatus(), message.Unavailable.String())
-	if !rt.unlimited {
+	if !rt.Unlimited {
 		add(message.Busy.HTTPStatus(), message.Busy.String())
 		add(message.Timeout.HTTPStatus(), message.Timeout.String())
 	}
@@ -164,19 +165,19 @@ func (s *schemaSet) responses(rt *route) object {
 }
 
 // successContent describes the body of a successful response, by media type.
-func (s *schemaSet) successContent(rt *route) object {
+func (s *schemaSet) successContent(rt *Route) object {
 	content := object{}
-	if rt.contentType != "" {
-		content[rt.contentType] = object{}
+	if rt.ContentType != "" {
+		content[rt.ContentType] = object{}
 	}
-	switch name := rt.responseName; {
-	case rt.response != nil:
-		content["application/json"] = object{"schema": s.ofType(reflect.TypeOf(rt.response))}
+	switch name := rt.ResponseName; {
+	case rt.Response != nil:
+		content["application/json"] = object{"schema": s.ofType(reflect.TypeOf(rt.Response))}
 	case name != "":
-		content["application/json"] = object{"schema": schemaRef(name)}
+		content["application/json"] = object{"schema": jsonschema.Ref(name)}
 	}
-	if rt.contentType == eventStream || rt.takes(watchParameter) {
-		content[eventStream] = s.stream(rt)
+	if rt.ContentType == EventStream || rt.takes(WatchParameter) {
+		content[EventStream] = s.stream(rt)
 	}
 	return content
 }

@@ -5,38 +5,40 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+
+	"dmalloc/internal/server/web/internal/jsonschema"
 )
 
-// streamSchema describes a stream of server-sent events.
-type streamSchema struct {
-	name string // of the union of all payloads
-	// payloads has the data of each event type: the name of a schema, a mergePatchOf, or a value of the Go type that is sent.
-	payloads map[string]any
+// StreamSchema describes a stream of server-sent events.
+type StreamSchema struct {
+	Name string // of the union of all payloads
+	// Payloads has the data of each event type: the name of a schema, a MergePatchOf, or a value of the Go type that is sent.
+	Payloads map[string]any
 }
 
-// mergePatchOf stands for a JSON merge patch (RFC 7386) of a Go type. The arrays named in byID are patched as objects whose keys
+// MergePatchOf stands for a JSON merge patch (RFC 7386) of a Go type. The arrays named in ByID are patched as objects whose keys
 // are the ids of the elements.
-type mergePatchOf struct {
-	value any
-	byID  []string
+type MergePatchOf struct {
+	Value any
+	ByID  []string
 }
 
 // stream describes the events of a route. OpenAPI 3.1 has no notation for them, so schema describes the data of one event, and
 // x-events has the schema for each event type.
-func (s *schemaSet) stream(rt *route) object {
-	stream := rt.events
+func (s *schemaSet) stream(rt *Route) object {
+	stream := rt.Events
 	if stream == nil {
-		s.problem("the events of %s have no schemas; set the route's Events", rt.name)
+		s.problem("the events of %s have no schemas; set the route's Events", rt.Name)
 		return object{}
 	}
 	events, union := object{}, []object{}
-	for _, event := range slices.Sorted(maps.Keys(stream.payloads)) {
+	for _, event := range slices.Sorted(maps.Keys(stream.Payloads)) {
 		var schema object
-		switch payload := stream.payloads[event].(type) {
+		switch payload := stream.Payloads[event].(type) {
 		case string:
-			schema = schemaRef(payload)
-		case mergePatchOf:
-			schema = s.mergePatch(s.ofType(reflect.TypeOf(payload.value)), payload.byID)
+			schema = jsonschema.Ref(payload)
+		case MergePatchOf:
+			schema = s.mergePatch(s.ofType(reflect.TypeOf(payload.Value)), payload.ByID)
 		default:
 			schema = s.ofType(reflect.TypeOf(payload))
 		}
@@ -45,13 +47,13 @@ func (s *schemaSet) stream(rt *route) object {
 			union = append(union, schema)
 		}
 	}
-	return object{"schema": s.define(stream.name, withDescription(unionSchema(union...), "the data of one server-sent event")), "x-events": events}
+	return object{"schema": s.define(stream.Name, jsonschema.WithDescription(jsonschema.Union(union...), "the data of one server-sent event")), "x-events": events}
 }
 
 // mergePatch describes a patch of the schema that target refers to. A patch replaces values other than objects entirely.
 func (s *schemaSet) mergePatch(target object, byID []string) object {
 	path, _ := target["$ref"].(string)
-	name := strings.TrimPrefix(path, schemaPrefix)
+	name := strings.TrimPrefix(path, jsonschema.RefPrefix)
 	properties, ok := s.named[name]["properties"].(object)
 	if !ok {
 		return target
@@ -61,12 +63,12 @@ func (s *schemaSet) mergePatch(target object, byID []string) object {
 	for property, value := range properties {
 		schema := s.mergePatch(value.(object), nil)
 		if items, ok := schema["items"].(object); ok && slices.Contains(byID, property) {
-			schema = withDescription(mapSchema(nullableSchema(s.mergePatch(items, nil))), "the changed elements by id; null removes one")
+			schema = jsonschema.WithDescription(jsonschema.Map(jsonschema.Nullable(s.mergePatch(items, nil))), "the changed elements by id; null removes one")
 		}
 		if !slices.Contains(required, property) {
-			schema = nullableSchema(schema)
+			schema = jsonschema.Nullable(schema)
 		}
 		patched[property] = schema
 	}
-	return s.define(name+"Patch", withDescription(objectSchema(patched), "a JSON merge patch (RFC 7386) of "+name))
+	return s.define(name+"Patch", jsonschema.WithDescription(jsonschema.Object(patched), "a JSON merge patch (RFC 7386) of "+name))
 }

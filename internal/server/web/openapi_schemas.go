@@ -9,6 +9,10 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+
+	"dmalloc/internal/server/web/internal/input"
+	"dmalloc/internal/server/web/internal/jsonschema"
+	"dmalloc/message"
 )
 
 // schemaSet derives the named schemas of the OpenAPI description from the routes: responses from their Go types, and requests
@@ -25,9 +29,9 @@ type schemaSet struct {
 func newSchemaSet() *schemaSet {
 	s := &schemaSet{explicit: map[string]object{}, typeNames: map[string]string{}, properties: map[string]object{}, types: map[string]reflect.Type{}}
 	for _, f := range newFeatures() {
-		merge(s, s.explicit, f.schemas)
-		merge(s, s.typeNames, f.typeNames)
-		merge(s, s.properties, f.properties)
+		merge(s, s.explicit, f.Schemas)
+		merge(s, s.typeNames, f.TypeNames)
+		merge(s, s.properties, f.Properties)
 	}
 	s.named = maps.Clone(s.explicit)
 	return s
@@ -58,43 +62,43 @@ func (s *schemaSet) define(name string, schema object) object {
 		return schema
 	}
 	s.named[name] = schema
-	return schemaRef(name)
+	return jsonschema.Ref(name)
 }
 
 // request describes the JSON body of a route.
-func (s *schemaSet) request(rt *route) object {
-	return s.ofFields(cmp.Or(rt.requestName, strings.ToUpper(rt.name[:1])+rt.name[1:]+"Request"), rt.body)
+func (s *schemaSet) request(rt *Route) object {
+	return s.ofFields(cmp.Or(rt.RequestName, strings.ToUpper(rt.Name[:1])+rt.Name[1:]+"Request"), rt.Body)
 }
 
 // ofFields describes an object in a request.
-func (s *schemaSet) ofFields(name string, fields []field) object {
+func (s *schemaSet) ofFields(name string, fields []input.Field) object {
 	if s.explicit[name] != nil {
-		return schemaRef(name)
+		return jsonschema.Ref(name)
 	}
 	properties, required := object{}, []string{}
 	for _, f := range fields {
-		schema := s.override(name, f.name, f.kind == Any)
+		schema := s.override(name, f.Name, f.Kind == input.Any)
 		if schema == nil {
 			schema = s.ofField(f)
 		}
-		properties[f.name] = withDescription(schema, f.about)
-		if f.required {
-			required = append(required, f.name)
+		properties[f.Name] = jsonschema.WithDescription(schema, f.About)
+		if f.Required {
+			required = append(required, f.Name)
 		}
 	}
-	return s.define(name, withKeyword(objectSchema(properties, required...), "additionalProperties", false))
+	return s.define(name, jsonschema.WithKeyword(jsonschema.Object(properties, required...), "additionalProperties", false))
 }
 
-func (s *schemaSet) ofField(f field) object {
-	if f.kind != Nested && f.kind != Steps && f.kind != Batch {
-		return kinds[f.kind].schema
+func (s *schemaSet) ofField(f input.Field) object {
+	if f.Kind != input.Nested && f.Kind != input.Steps && f.Kind != input.Batch {
+		return input.Kinds[f.Kind].Schema
 	}
-	if f.of.name == "" {
-		s.problem(`the object in the request field %q has no schema name; set the Name of its Of`, f.name)
+	if f.Of.Name == "" {
+		s.problem(`the object in the request field %q has no schema name; set the Name of its Of`, f.Name)
 	}
-	part := s.ofFields(f.of.name, f.of.fields)
-	if f.kind != Nested {
-		return withKeyword(kinds[f.kind].schema, "items", part)
+	part := s.ofFields(f.Of.Name, f.Of.Fields)
+	if f.Kind != input.Nested {
+		return jsonschema.WithKeyword(input.Kinds[f.Kind].Schema, "items", part)
 	}
 	return part
 }
@@ -119,7 +123,7 @@ func (s *schemaSet) ofType(t reflect.Type) object {
 		return s.derive("", t)
 	}
 	if s.explicit[name] != nil || s.types[name] == t {
-		return schemaRef(name)
+		return jsonschema.Ref(name)
 	}
 	s.types[name] = t // before derive, because a type may contain itself
 	return s.define(name, s.derive(name, t))
@@ -132,29 +136,29 @@ func typeImplements[I any](t reflect.Type) bool {
 func (s *schemaSet) derive(name string, t reflect.Type) object {
 	switch kind := t.Kind(); {
 	case typeImplements[encoding.TextMarshaler](t):
-		return stringSchema
+		return jsonschema.String
 	case typeImplements[json.Marshaler](t): // its fields say nothing about its encoding
 	case kind == reflect.Pointer:
-		return nullableSchema(s.ofType(t.Elem()))
+		return jsonschema.Nullable(s.ofType(t.Elem()))
 	case kind == reflect.Slice && t.Elem().Kind() == reflect.Uint8:
-		return kinds[Base64].schema
+		return input.Kinds[input.Base64].Schema
 	case kind == reflect.Slice, kind == reflect.Array:
-		return arraySchema(s.ofType(t.Elem()))
+		return jsonschema.Array(s.ofType(t.Elem()))
 	case kind == reflect.Map:
-		return mapSchema(s.ofType(t.Elem()))
+		return jsonschema.Map(s.ofType(t.Elem()))
 	case kind == reflect.Struct:
 		properties := object{}
-		return objectSchema(properties, s.addProperties(properties, name, t)...)
+		return jsonschema.Object(properties, s.addProperties(properties, name, t)...)
 	case kind == reflect.Bool:
-		return booleanSchema
+		return jsonschema.Boolean
 	case kind == reflect.String:
-		return stringSchema
+		return jsonschema.String
 	case reflect.Zero(t).CanFloat():
 		return object{"type": "number"}
 	case reflect.Zero(t).CanInt():
 		return object{"type": "integer"}
 	case reflect.Zero(t).CanUint():
-		return unsignedSchema
+		return jsonschema.Unsigned
 	}
 	s.problem("the schema of %s cannot be derived; name it in the feature's TypeNames, and add it to its Schemas", t)
 	return object{}
@@ -177,7 +181,7 @@ func (s *schemaSet) addProperties(properties object, parent string, t reflect.Ty
 		case schema != nil:
 			properties[name] = schema
 		case strings.Contains(options, "string"):
-			properties[name] = decimalSchema
+			properties[name] = jsonschema.Decimal
 		case optional && f.Type.Kind() == reflect.Pointer:
 			properties[name] = s.ofType(f.Type.Elem())
 		default:
@@ -188,4 +192,28 @@ func (s *schemaSet) addProperties(properties object, parent string, t reflect.Ty
 		}
 	}
 	return required
+}
+
+// explicitSchemas returns the shared schemas that cannot be derived, because their values have custom encoders or parsers.
+func explicitSchemas() map[string]object {
+	codes := []string{unauthorized, "not_found", "method_not_allowed", "too_large", "length_required"}
+	for _, c := range message.Codes()[1:] {
+		codes = append(codes, c.String())
+	}
+	return map[string]object{
+		"JSONValue":          {"description": "any JSON value"},
+		"OpenAPIDescription": jsonschema.Map(jsonschema.Ref("JSONValue")),
+		"Address":            jsonschema.WithDescription(jsonschema.String, "a heap address in hexadecimal, such as 0x500000001000"),
+		"WatchStateEvent": jsonschema.Object(object{"fresh": jsonschema.WithDescription(jsonschema.Boolean, "false if the state may be stale"),
+			"since_ms": object{"type": "integer", "description": "how long the owners have been unreachable"}}, "fresh"),
+
+		"Error":     jsonschema.Object(object{"error": jsonschema.Ref("ErrorDetails")}, "error"),
+		"ErrorCode": jsonschema.Enum(codes...),
+		"ErrorDetails": jsonschema.Object(object{
+			"code":    jsonschema.Ref("ErrorCode"),
+			"message": jsonschema.String,
+			"holder":  jsonschema.WithDescription(jsonschema.String, "who holds the lock that could not be acquired"),
+			"ms_left": object{"type": "integer", "description": "when that lock expires, unless it is renewed"},
+		}, "code", "message"),
+	}
 }

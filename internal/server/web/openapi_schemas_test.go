@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/server/web/internal/input"
+	"dmalloc/internal/server/web/internal/jsonschema"
 	"dmalloc/message"
 )
 
@@ -19,7 +21,7 @@ func TestSchemasAreNamed(t *testing.T) {
 		t.Fatal(strings.Join(s.problems, "\n"))
 	}
 	used := map[string]bool{}
-	for _, match := range regexp.MustCompile(schemaPrefix+`([^"]*)`).FindAllStringSubmatch(encoded, -1) {
+	for _, match := range regexp.MustCompile(jsonschema.RefPrefix+`([^"]*)`).FindAllStringSubmatch(encoded, -1) {
 		if used[match[1]] = true; s.named[match[1]] == nil {
 			t.Errorf("the schema %s is used but not defined", match[1])
 		}
@@ -89,10 +91,10 @@ func TestSchemaNamesAreStable(t *testing.T) {
 func TestSchemasOfANewRoute(t *testing.T) {
 	type widget struct{}
 	s := newSchemaSet()
-	s.describe([]route{
-		{name: "addWidget", body: []field{{name: "spec", kind: Any, required: true}, {name: "size", kind: Nested, of: &fieldSet{}}}, response: widget{}},
-		{name: "addWidget", body: []field{}, response: []any{}},
-		{name: "watchWidgets", contentType: eventStream},
+	s.describe([]Route{
+		{Name: "addWidget", Body: []input.Field{{Name: "spec", Kind: input.Any, Required: true}, {Name: "size", Kind: input.Nested, Of: &input.Object{}}}, Response: widget{}},
+		{Name: "addWidget", Body: []input.Field{}, Response: []any{}},
+		{Name: "watchWidgets", ContentType: EventStream},
 	})
 	got := strings.Join(s.problems, "\n")
 	for _, want := range []string{`add "web.widget": `, `add "AddWidgetRequest.spec": `, `field "size" has no schema name`, "the events of watchWidgets have no schemas",

@@ -33,7 +33,7 @@ func TestDescriptionIsComplete(t *testing.T) {
 		t.Errorf("%d operations for %d routes", operations, len(s.routes))
 	}
 	for _, rt := range s.routes {
-		op, ok := doc.Paths[rt.path][strings.ToLower(rt.method)]
+		op, ok := doc.Paths[rt.Path][strings.ToLower(rt.Method)]
 		if !ok {
 			t.Errorf("%s is missing", rt.label())
 			continue
@@ -42,7 +42,7 @@ func TestDescriptionIsComplete(t *testing.T) {
 			t.Errorf("%s: %+v", rt.label(), op)
 		}
 		names[op.OperationID] = true
-		if (op.RequestBody != nil) != (rt.rawBody || rt.body != nil) {
+		if (op.RequestBody != nil) != (rt.RawBody || rt.Body != nil) {
 			t.Errorf("%s: body %v", rt.label(), op.RequestBody)
 		}
 		in := map[string]int{}
@@ -50,15 +50,15 @@ func TestDescriptionIsComplete(t *testing.T) {
 			in[p.In]++
 		}
 		headers := 0
-		for _, takes := range []bool{rt.keyed, rt.keyed, rt.ranged, rt.issuesReceipts()} {
+		for _, takes := range []bool{rt.Keyed, rt.Keyed, rt.Ranged, rt.issuesReceipts()} {
 			if takes {
 				headers++
 			}
 		}
-		if rt.versioned {
+		if rt.Versioned {
 			headers += 2
 		}
-		if in["path"] != strings.Count(rt.path, "{") || in["query"] != len(rt.query)+1 || in["header"] != headers {
+		if in["path"] != strings.Count(rt.Path, "{") || in["query"] != len(rt.Query)+1 || in["header"] != headers {
 			t.Errorf("%s: parameters %+v", rt.label(), op.Parameters)
 		}
 	}

@@ -21,7 +21,7 @@ var (
 		[]string{"Authorization", "Cache-Control", "Content-Encoding", "Content-Range", "Content-Type", ageHeader, "Idempotency-Key", "Last-Event-ID", "Range", receiptHeader},
 		conditions, digests, overrides), ", ")
 	// corsResponseHeaders are the response headers of those routes that a browser hides from other sites by default.
-	corsResponseHeaders = strings.Join([]string{"ETag", "Location", "Retry-After", revHeader, receiptHeader, "WWW-Authenticate"}, ", ")
+	corsResponseHeaders = strings.Join([]string{"ETag", "Location", "Retry-After", RevHeader, receiptHeader, "WWW-Authenticate"}, ", ")
 )
 
 // sameSite refuses requests that a page of another site makes its visitor's browser send (WEB5). Origin names the site of the
@@ -30,7 +30,7 @@ var (
 //
 // Pages of Config.PublicURLs are the cluster's own, whatever Host a proxy sends. Pages of Config.Origins and of the cluster's
 // other nodes may use the routes for documents, and read the responses. Forwarded and X-Forwarded-* are not trusted.
-func (s *Server) sameSite(a *response, r *http.Request, rt *route) error {
+func (s *Server) sameSite(a *response, r *http.Request, rt *Route) error {
 	direct := r.Host == "" || s.knownHost(r.Host)
 	if !direct && !s.publicHost(r.Host) {
 		return message.Errorf(message.Forbidden, "host %s is not a name of this node; use the node's IP address, or start dmalloc with `--public-url` set to the URL that clients use", message.Quote(r.Host))

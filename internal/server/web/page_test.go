@@ -3,7 +3,6 @@ package web
 import (
 	"bytes"
 	"compress/gzip"
-	"embed"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -22,7 +21,11 @@ import (
 func TestPageIsCacheable(t *testing.T) {
 	s, _ := newServer(t, nil)
 	size := 0
-	for path := range pageFiles() {
+	for _, rt := range s.routes {
+		path := rt.Path
+		if rt.needsToken() || path == openPath {
+			continue
+		}
 		w := ask(s, "GET", path, "")
 		tag := w.Header().Get("ETag")
 		if w.Code != 200 || tag == "" || w.Header().Get("Cache-Control") != "no-cache" {
@@ -64,42 +67,6 @@ func TestPagePolicy(t *testing.T) {
 	// What the policy would refuse at run time: handlers and styles in the HTML itself.
 	if found := regexp.MustCompile(`(?i)<[^>]*\s(on[a-z]+|style)=|<script>|<style`).FindString(w.Body.String()); found != "" {
 		t.Errorf("the page has %s, which its policy refuses", found)
-	}
-	for _, m := range modules {
-		if found := regexp.MustCompile(`innerHTML|outerHTML|insertAdjacentHTML|document\.write|DOMParser|\beval\(|new Function`).Find(source(m + ".js")); found != nil {
-			t.Errorf("%s.js uses %s: users' text must stay text", m, found)
-		}
-	}
-}
-
-// All modules become one, so a name that two of them declare would stop the page.
-func TestPageModules(t *testing.T) {
-	checkModules(t, pageSource, "page", modules)
-	if all, err := pageSource.ReadDir("page"); err != nil || len(all) != len(modules)+2 {
-		t.Errorf("%d files are embedded, %v; the page has %d modules, its HTML and its style", len(all), err, len(modules))
-	}
-}
-
-func checkModules(t *testing.T, from embed.FS, folder string, modules []string) {
-	t.Helper()
-	declared := map[string]string{}
-	for _, m := range modules {
-		b := embedded(from, folder+"/"+m+".js")
-		for _, name := range regexp.MustCompile(`(?m)^(?:export )?(?:async )?(?:const|let|function|class) (\w+)`).FindAllSubmatch(b, -1) {
-			if other := declared[string(name[1])]; other != "" {
-				t.Errorf("%s.js and %s.js both declare %s", other, m, name[1])
-			}
-			declared[string(name[1])] = m
-		}
-		for _, imported := range regexp.MustCompile(`(?m)^import [^;]* from "\./(\w+)\.js";$`).FindAllSubmatch(b, -1) {
-			before := strings.Index(strings.Join(modules, " ")+" ", string(imported[1])+" ")
-			if before < 0 || before > strings.Index(strings.Join(modules, " ")+" ", m+" ") {
-				t.Errorf("%s.js imports %s.js, which does not stand before it in modules", m, imported[1])
-			}
-		}
-	}
-	if left := regexp.MustCompile(`(?m)^(import|export|/\*\*|//).*`).Find(bundle(from, folder, modules)); left != nil {
-		t.Errorf("the bundle still has %s", left)
 	}
 }
 

@@ -29,9 +29,9 @@ type peers struct {
 	read      time.Time
 }
 
-func originRoutes() []route {
-	return []route{
-		{method: "GET", path: "/v1/origins", name: "origins", scope: scopeAny, role: message.ReadOnly, about: "list the URLs of the nodes, which a web page uses to fail over when its node goes down", status: http.StatusOK, unlimited: true, handler: handleSimple(listOrigins)},
+func originRoutes() []Route {
+	return []Route{
+		{Method: "GET", Path: "/v1/origins", Name: "origins", Scope: ScopeAny, Role: message.ReadOnly, About: "list the URLs of the nodes, which a web page uses to fail over when its node goes down", Status: http.StatusOK, Unlimited: true, Handler: HandleSimple(listOrigins)},
 	}
 }
 
@@ -63,28 +63,28 @@ func (s *Server) isPeerOrigin(r *http.Request, origin string) bool {
 	return d != nil && slices.ContainsFunc(d.Present(), func(n message.Node) bool { return strings.EqualFold(browserAddress(d, n, s.cfg.Node, used), u.Host) })
 }
 
-// nodeOrigins is what a page needs to go on at another node.
+// NodeOrigins is what a page needs to go on at another node.
 type nodeOrigins struct {
 	Cluster string   `json:"cluster"` // its id: another cluster at the same address has other documents
 	Origins []string `json:"origins"`
 }
 
-func listOrigins(_ context.Context, c *call, _ Heap) (nodeOrigins, error) {
-	return c.nodeOrigins(), nil
+func listOrigins(_ context.Context, c *Call, _ Heap) (nodeOrigins, error) {
+	return c.NodeOrigins(), nil
 }
 
-// nodeOrigins says where the nodes are for a browser that has found this one. Behind a proxy these are the public URLs: a node's own
+// NodeOrigins says where the nodes are for a browser that has found this one. Behind a proxy these are the public URLs: a node's own
 // address, such as 127.0.0.1:8000, may be something else on the browser's machine, which would then receive the page's token.
-func (c *call) nodeOrigins() nodeOrigins {
+func (c *Call) NodeOrigins() nodeOrigins {
 	out := nodeOrigins{Origins: append([]string{}, c.s.cfg.PublicURLs...)}
-	if d := c.s.cachedDirectory(c.r.Context()); d != nil {
+	if d := c.s.cachedDirectory(c.R.Context()); d != nil {
 		out.Cluster = d.Settings.Cluster
 		if len(out.Origins) > 0 {
 			return out
 		}
 		for _, n := range d.Present() {
-			if a := browserAddress(d, n, c.s.cfg.Node, hostname(c.r.Host)); a != "" {
-				out.Origins = append(out.Origins, scheme(c.r)+"://"+a)
+			if a := browserAddress(d, n, c.s.cfg.Node, hostname(c.R.Host)); a != "" {
+				out.Origins = append(out.Origins, scheme(c.R)+"://"+a)
 			}
 		}
 	}

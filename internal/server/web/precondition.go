@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/message"
 )
 
@@ -74,7 +75,7 @@ type preconditions struct{ match, noneMatch tagList }
 func parsePreconditions(h http.Header) preconditions {
 	p := preconditions{parseTagList(h["If-Match"]), parseTagList(h["If-None-Match"])}
 	if p.match.unusable() { // a shell removes the quotes from -H "If-Match: "812""
-		if _, err := parseDigits(plainVersion(p.match.text)); err == nil {
+		if _, err := parseDigits(input.PlainVersion(p.match.text)); err == nil {
 			p.match.tags = []string{`"` + p.match.text + `"`}
 		}
 	}
@@ -107,22 +108,22 @@ func (p preconditions) evaluate(current []string) verdict {
 }
 
 // refusal is the answer to a request whose preconditions do not hold for r.
-func (p preconditions) refusal(r resource) error {
+func (p preconditions) refusal(r Resource) error {
 	if p.match.unusable() {
 		return p.unusableMatch()
 	}
 	name, list := "If-Match", p.match
-	if !list.present || p.evaluate(r.tags) == noneMatchFailed {
+	if !list.present || p.evaluate(r.Tags) == noneMatchFailed {
 		name, list = "If-None-Match", p.noneMatch
 	}
 	state := "does not exist"
-	if len(r.tags) > 0 {
-		state = "has the ETag " + r.tags[0]
+	if len(r.Tags) > 0 {
+		state = "has the ETag " + r.Tags[0]
 	}
-	if r.ambiguous != "" && slices.Contains(list.tags, r.ambiguous) {
+	if r.Ambiguous != "" && slices.Contains(list.tags, r.Ambiguous) {
 		state += " (its hash alone does not identify its content, so send the ETag)"
 	}
-	return preconditionFailed("the condition " + formatHeader(name, list.text) + " failed: the " + r.kind + " " + state + "; nothing was changed; read it again")
+	return preconditionFailed("the condition " + FormatHeader(name, list.text) + " failed: the " + r.Kind + " " + state + "; nothing was changed; read it again")
 }
 
 func (p preconditions) unusableMatch() error {
@@ -141,7 +142,7 @@ func (p preconditions) checkForChange() error {
 }
 
 func describeUnusable(name string, l tagList) string {
-	what := formatHeader(name, l.text) + " is malformed"
+	what := FormatHeader(name, l.text) + " is malformed"
 	if strings.Trim(l.text, " \t,") == "" {
 		what = "the header " + name + " is empty"
 	}
@@ -149,5 +150,14 @@ func describeUnusable(name string, l tagList) string {
 }
 
 func preconditionFailed(text string) error {
-	return &statusError{http.StatusPreconditionFailed, conflict, text}
+	return &StatusError{http.StatusPreconditionFailed, conflict, text}
 }
+
+// plainTag applies PlainVersion to a quoted entity tag: "VERSION" for a table value, or "HASH-VERSION" for a document.
+func plainTag(tag string) string {
+	start := max(strings.LastIndexByte(tag, '-'), 0) + 1
+	return tag[:start] + input.PlainVersion(tag[start:len(tag)-1]) + `"`
+}
+
+// RevHeader has a document's version, in addition to its ETag.
+const RevHeader = "Rev"

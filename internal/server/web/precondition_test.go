@@ -10,12 +10,12 @@ import (
 func TestNoChangeIgnoresACondition(t *testing.T) {
 	s, _ := newServer(t, nil)
 	for _, rt := range routes() {
-		if rt.method == http.MethodGet || rt.versioned {
+		if rt.Method == http.MethodGet || rt.Versioned {
 			continue
 		}
 		for _, name := range conditions {
 			for _, value := range []string{"", "*", `"1"`} {
-				if w := ask(s, rt.method, rt.path, "", name+": "+value); w.Code != http.StatusPreconditionFailed {
+				if w := ask(s, rt.Method, rt.Path, "", name+": "+value); w.Code != http.StatusPreconditionFailed {
 					t.Errorf("%s with %s: %s: %d", rt.label(), name, value, w.Code)
 				}
 			}

@@ -11,11 +11,11 @@ import (
 	"dmalloc/message"
 )
 
-// progressBytes is how many bytes must pass within Limits.Stall, in either direction.
-const progressBytes = 64 << 10
+// ProgressBytes is how many bytes must pass within Limits.Stall, in either direction.
+const ProgressBytes = 64 << 10
 
-// upload reads a body as long as it makes progress (WEB2).
-type upload struct {
+// Upload reads a body as long as it makes progress (WEB2).
+type Upload struct {
 	from    io.Reader
 	control *http.ResponseController
 	stall   time.Duration
@@ -27,14 +27,14 @@ type upload struct {
 	ended   bool
 }
 
-// resume starts the deadline anew, after the body had to wait for the heap.
-func (u *upload) resume() { u.started = false }
+// Resume starts the deadline anew, after the body had to wait for the heap.
+func (u *Upload) Resume() { u.started = false }
 
-func (u *upload) Read(p []byte) (int, error) {
+func (u *Upload) Read(p []byte) (int, error) {
 	if u.ended {
 		return 0, io.EOF
 	}
-	if !u.started || u.since >= progressBytes {
+	if !u.started || u.since >= ProgressBytes {
 		u.started, u.since, u.mark = true, 0, time.Now()
 		_ = u.control.SetReadDeadline(u.mark.Add(u.stall)) // a test's recorder has no deadlines
 	}
@@ -57,22 +57,22 @@ func (u *upload) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// bodyError says what went wrong while a body was read.
-func bodyError(err error) error {
+// BodyError says what went wrong while a body was read.
+func BodyError(err error) error {
 	var over *http.MaxBytesError
 	switch {
 	case errors.Is(err, errEvicted):
 		return errEvicted
 	case errors.As(err, &over):
-		return tooLarge(over.Limit)
+		return TooLarge(over.Limit)
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return &statusError{http.StatusRequestTimeout, message.Timeout.String(), fmt.Sprintf("the request body stalled: each 64 KiB must arrive within %v; the remainder was not written; send the request again", defaultStall)}
+		return &StatusError{http.StatusRequestTimeout, message.Timeout.String(), fmt.Sprintf("the request body stalled: each 64 KiB must arrive within %v; the remainder was not written; send the request again", defaultStall)}
 	}
 	return message.Errorf(message.InvalidArgument, "cannot read the complete request body: %v", err)
 }
 
-func tooLarge(limit int64) error {
-	return &statusError{http.StatusRequestEntityTooLarge, "too_large", "the body exceeds the limit of " + message.SizeText(uint64(limit)) + " for this route; send smaller requests"}
+func TooLarge(limit int64) error {
+	return &StatusError{http.StatusRequestEntityTooLarge, "too_large", "the body exceeds the limit of " + message.SizeText(uint64(limit)) + " for this route; send smaller requests"}
 }
 
 // response is a ResponseWriter that remembers what was sent and gives up on a reader that takes nothing (WEB2).
@@ -80,7 +80,7 @@ type response struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
 	stall   time.Duration
-	status  int               // 0 until the header is sent
+	Status  int               // 0 until the header is sent
 	begin   func(http.Header) // adds what is known only when all is done; nil: nothing
 
 	request    *request    // nil while no handler runs
@@ -109,8 +109,8 @@ func (a *response) unpin() {
 func (a *response) Header() http.Header { return a.w.Header() }
 
 func (a *response) WriteHeader(status int) {
-	if a.status == 0 {
-		a.status = status
+	if a.Status == 0 {
+		a.Status = status
 		if a.begin != nil {
 			a.begin(a.w.Header())
 		}
@@ -129,7 +129,7 @@ func (a *response) Write(p []byte) (n int, err error) {
 		if err = a.request.block(sending, a.extend(), nil); err != nil {
 			break
 		}
-		k, err = a.w.Write(p[:min(len(p), progressBytes)])
+		k, err = a.w.Write(p[:min(len(p), ProgressBytes)])
 		n, p, err = n+k, p[k:], a.request.unblock(err)
 	}
 	return n, err
@@ -137,3 +137,36 @@ func (a *response) Write(p []byte) (n int, err error) {
 
 // Unwrap lets an http.ResponseController find the connection.
 func (a *response) Unwrap() http.ResponseWriter { return a.w }
+
+// FileTimeout is the timeout of routes that transfer files, which may be as large as the heap. A stall ends one sooner (WEB2).
+const FileTimeout = 24 * time.Hour
+
+// readPause is the gap between two reads after which a FileReader restarts its deadline.
+const readPause = 100 * time.Millisecond
+
+// FileReader is a body that is read while its snapshot is being written: the time that this takes is not the sender's.
+type FileReader struct {
+	*Upload
+	last time.Time // of the last Read's end
+	Err  error     // what was wrong with the body
+}
+
+func (r *FileReader) Read(p []byte) (int, error) {
+	if time.Since(r.last) > readPause {
+		r.Resume()
+	}
+	n, err := r.Upload.Read(p)
+	r.last = time.Now()
+	switch {
+	case err == nil:
+		return n, nil
+	case errors.Is(err, io.EOF):
+		r.Err = r.Verify() // before anything is kept (WEB1)
+	default:
+		r.Err = BodyError(err)
+	}
+	if r.Err != nil {
+		return n, r.Err
+	}
+	return n, io.EOF
+}

@@ -122,10 +122,10 @@ func FuzzSpans(f *testing.F) {
 		f.Add(s, uint64(100))
 	}
 	f.Fuzz(func(t *testing.T, s string, size uint64) {
-		if part, err := parseContentRange(s); err == nil && (part.length == 0 || part.last() < part.first) {
+		if part, err := ParseContentRange(s); err == nil && (part.Length == 0 || part.Last() < part.First) {
 			t.Errorf("Content-Range %q: %+v", s, part)
 		}
-		if part, whole, err := parseRange(s, size); err == nil && !whole && (part.length == 0 || part.last() < part.first || part.last() >= size) {
+		if part, whole, err := ParseRange(s, size); err == nil && !whole && (part.Length == 0 || part.Last() < part.First || part.Last() >= size) {
 			t.Errorf("Range %q of %d: %+v", s, size, part)
 		}
 	})

@@ -84,7 +84,7 @@ func TestBodiesOfUnknownLength(t *testing.T) {
 		{"POST", "/write", `{"addr":1,"value":"x"}`, 200},
 		{"POST", "/write", `{"addr":2,"value":"` + value + `"}`, 200},
 		{"POST", "/write", `{"addr":3,"value":"` + value + `x"}`, 413},
-		{"POST", "/write", `{"addr":3,"value":"x"}` + strings.Repeat(" ", maxEscapedBody), 413},
+		{"POST", "/write", `{"addr":3,"value":"x"}` + strings.Repeat(" ", MaxEscapedBody), 413},
 		{"PUT", "/v1/jobs/m", strings.Repeat("m", message.MaxJobModule), 200},
 		{"PUT", "/v1/jobs/m", strings.Repeat("m", message.MaxJobModule+1), 413},
 	} {
@@ -246,9 +246,9 @@ func TestLargeBodiesAreChargedBySize(t *testing.T) {
 func TestRouteTimeouts(t *testing.T) {
 	s, _ := newServer(t, nil)
 	for name, want := range map[string]time.Duration{"spreadRegisters": 10 * time.Minute, "runJob": 10 * time.Second, "addJob": 30 * time.Second, "readRegister": 0} {
-		i := slices.IndexFunc(s.routes, func(rt route) bool { return rt.name == name })
-		if s.routes[i].timeout != want {
-			t.Errorf("%s waits %v", name, s.routes[i].timeout)
+		i := slices.IndexFunc(s.routes, func(rt Route) bool { return rt.Name == name })
+		if s.routes[i].Timeout != want {
+			t.Errorf("%s waits %v", name, s.routes[i].Timeout)
 		}
 	}
 }

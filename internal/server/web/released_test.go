@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/server/web/internal/jsonschema"
 	"dmalloc/message"
 )
 
@@ -45,10 +46,10 @@ func TestBreakingChangesAreFound(t *testing.T) {
 		{put + " responses", "418", object{}, false},
 		{put + " responses 409", "description", "taken", true},
 		{"components schemas Lock properties", "holder", nil, true},
-		{"components schemas Lock properties", "holder", booleanSchema, true},
-		{"components schemas Lock properties", "new", booleanSchema, false},
+		{"components schemas Lock properties", "holder", jsonschema.Boolean, true},
+		{"components schemas Lock properties", "new", jsonschema.Boolean, false},
 		{"components schemas Lock", "required", "new", false},
-		{request + " properties", "new", unsignedSchema, false},
+		{request + " properties", "new", jsonschema.Unsigned, false},
 		{request + " properties size", "maxLength", 1.0, true},
 		{request, "required", "new", true},
 	} {
@@ -188,7 +189,7 @@ func (f apiFacts) requestSchemas() map[string]bool {
 		before = len(used)
 		for at := range f {
 			if words := strings.Fields(at); strings.HasSuffix(at, " $ref") && (words[3] == "requestBody" || used[words[2]]) {
-				used[strings.TrimPrefix(f[at].(string), schemaPrefix)] = true
+				used[strings.TrimPrefix(f[at].(string), jsonschema.RefPrefix)] = true
 			}
 		}
 	}

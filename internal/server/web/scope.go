@@ -14,21 +14,21 @@ type scope uint8
 
 const (
 	scopeUnset  scope = iota
-	scopeFull         // a token without scopes, whose role is at least that in routeAccess
-	scopeEdit         // one with documents:NS, where NS is {ns} of the path
-	scopeRead         // one with documents:NS:read, too
-	scopeAny          // any token: the route tells nothing of the cluster, or its handler asks requireReadScope about what the body names
-	scopeShared       // no token is needed, and pages of allowed origins may load it
-	scopePublic       // no token is needed
+	ScopeFull         // a token without scopes, whose role is at least that in routeAccess
+	ScopeEdit         // one with documents:NS, where NS is {ns} of the path
+	ScopeRead         // one with documents:NS:read, too
+	ScopeAny          // any token: the route tells nothing of the cluster, or its handler asks RequireReadScope about what the body names
+	ScopeShared       // no token is needed, and pages of allowed origins may load it
+	ScopePublic       // no token is needed
 )
 
 // crossOrigin says whether pages of allowed origins may use a route: those for documents, and what such a page needs.
-func (rt *route) crossOrigin() bool {
-	return rt != nil && slices.Contains([]scope{scopeEdit, scopeRead, scopeAny, scopeShared}, rt.scope)
+func (rt *Route) crossOrigin() bool {
+	return rt != nil && slices.Contains([]scope{ScopeEdit, ScopeRead, ScopeAny, ScopeShared}, rt.Scope)
 }
 
-func (rt *route) needsToken() bool {
-	return rt == nil || rt.scope != scopePublic && rt.scope != scopeShared
+func (rt *Route) needsToken() bool {
+	return rt == nil || rt.Scope != ScopePublic && rt.Scope != ScopeShared
 }
 
 // A scope in a token file, and behind the digest of its token in Config.Tokens.
@@ -71,14 +71,14 @@ func (h *credential) missingScope(ns string, edit bool) string {
 }
 
 // checkRoute refuses a holder whose scopes do not reach as far as the route.
-func (h *credential) checkRoute(rt *route, vars []string) error {
-	if len(h.scopes) == 0 || !rt.needsToken() || rt.scope == scopeAny {
+func (h *credential) checkRoute(rt *Route, vars []string) error {
+	if len(h.scopes) == 0 || !rt.needsToken() || rt.Scope == ScopeAny {
 		return nil
 	}
-	if rt.scope != scopeEdit && rt.scope != scopeRead {
+	if rt.Scope != ScopeEdit && rt.Scope != ScopeRead {
 		return h.refusal(rt.label() + " requires a token without scopes")
 	}
-	return h.checkNamespace(rt.label(), rt.pathValue("{ns}", vars), rt.scope == scopeEdit)
+	return h.checkNamespace(rt.label(), rt.pathValue("{ns}", vars), rt.Scope == ScopeEdit)
 }
 
 func (h *credential) checkNamespace(what, ns string, edit bool) error {
@@ -92,13 +92,13 @@ func (h *credential) refusal(need string) error {
 	return message.Errorf(message.Forbidden, "this token is limited to %s, but %s; nothing was changed; scopes are set in the node's token file", strings.Join(h.scopes, " "), need)
 }
 
-// requireReadScope refuses a request that names a document in its body, if its token does not reach there.
-func (c *call) requireReadScope(ns string) error {
+// RequireReadScope refuses a request that names a document in its body, if its token does not reach there.
+func (c *Call) RequireReadScope(ns string) error {
 	return c.credential.checkNamespace("reading "+message.Quote(ns), ns, false)
 }
 
 // pathValue is what stands in a path for a segment of its route.
-func (rt *route) pathValue(segment string, vars []string) string {
+func (rt *Route) pathValue(segment string, vars []string) string {
 	n := 0
 	for _, s := range rt.segments {
 		if s == segment {
@@ -113,7 +113,7 @@ func (rt *route) pathValue(segment string, vars []string) string {
 
 // authenticate finds whose token a request shows, and refuses one that shows none where one is needed (WEB7). All tokens are
 // compared, so that the time it takes says nothing.
-func (s *Server) authenticate(a *response, r *http.Request, rt *route) (*credential, error) {
+func (s *Server) authenticate(a *response, r *http.Request, rt *Route) (*credential, error) {
 	if len(s.tokens) == 0 || !rt.needsToken() {
 		return anonymous, nil
 	}
@@ -133,5 +133,5 @@ func (s *Server) authenticate(a *response, r *http.Request, rt *route) (*credent
 	if len(shown) > 0 {
 		problem = "the request's credentials were not accepted"
 	}
-	return nil, &statusError{status: http.StatusUnauthorized, code: unauthorized, text: problem + ": send the header Authorization: Bearer TOKEN, with a token from the node's token file"}
+	return nil, &StatusError{Status: http.StatusUnauthorized, Code: unauthorized, Text: problem + ": send the header Authorization: Bearer TOKEN, with a token from the node's token file"}
 }

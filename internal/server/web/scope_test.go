@@ -6,22 +6,23 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/message"
 )
 
 // Every row of the table says who may use it. What is about documents has their scopes, and what needs no token tells nothing.
 func TestScopesOfRoutes(t *testing.T) {
 	for _, rt := range routes() {
-		about := strings.Contains(rt.path, "document")
-		switch rt.scope {
+		about := strings.Contains(rt.Path, "document")
+		switch rt.Scope {
 		case scopeUnset:
 			t.Errorf("%s does not say whose tokens it takes", rt.label())
-		case scopeEdit, scopeRead:
-			if !slices.Contains(rt.segments, "{ns}") || !about || rt.scope == scopeRead && rt.method != http.MethodGet {
+		case ScopeEdit, ScopeRead:
+			if !slices.Contains(rt.segments, "{ns}") || !about || rt.Scope == ScopeRead && rt.Method != http.MethodGet {
 				t.Errorf("%s cannot have the scope of a namespace", rt.label())
 			}
-		case scopePublic, scopeShared:
-			if rt.method != http.MethodGet || strings.HasPrefix(rt.path, "/v1") {
+		case ScopePublic, ScopeShared:
+			if rt.Method != http.MethodGet || strings.HasPrefix(rt.Path, "/v1") {
 				t.Errorf("%s takes requests without a token", rt.label())
 			}
 		}
@@ -30,20 +31,20 @@ func TestScopesOfRoutes(t *testing.T) {
 
 // documentRows are routes with each of the scopes.
 func documentRows(s *Server) {
-	done := handleRaw(func(c *call) error { return c.writeJSON(http.StatusOK, healthCheck{OK: true}) })
-	s.routes = append([]route{
-		{method: "GET", path: "/v1/documents/{ns}/{id}", scope: scopeRead, handler: done},
-		{method: "PUT", path: "/v1/documents/{ns}/{id}", scope: scopeEdit, handler: done},
-		{method: "POST", path: "/v1/some", scope: scopeAny, body: []field{{name: "ns", kind: Text, required: true, about: "a namespace"}}, handler: handleRaw(func(c *call) error {
-			if err := c.requireReadScope("todo"); err != nil {
+	done := HandleRaw(func(c *Call) error { return c.WriteJSON(http.StatusOK, healthCheck{OK: true}) })
+	s.routes = append([]Route{
+		{Method: "GET", Path: "/v1/documents/{ns}/{id}", Scope: ScopeRead, Handler: done},
+		{Method: "PUT", Path: "/v1/documents/{ns}/{id}", Scope: ScopeEdit, Handler: done},
+		{Method: "POST", Path: "/v1/some", Scope: ScopeAny, Body: []input.Field{{Name: "ns", Kind: input.Text, Required: true, About: "a namespace"}}, Handler: HandleRaw(func(c *Call) error {
+			if err := c.RequireReadScope("todo"); err != nil {
 				return err
 			}
 			return done.serve(c)
 		})},
-		{method: "GET", path: "/script.js", scope: scopeShared, handler: done},
+		{Method: "GET", Path: "/script.js", Scope: ScopeShared, Handler: done},
 	}, s.routes...)
 	for i := range s.routes {
-		s.routes[i].segments = strings.Split(s.routes[i].path, "/")
+		s.routes[i].segments = strings.Split(s.routes[i].Path, "/")
 	}
 }
 
@@ -96,10 +97,10 @@ func TestScopes(t *testing.T) {
 	}
 	for i := range s.routes { // whatever a route does, no token gets there whose scopes do not name it
 		rt := &s.routes[i]
-		path := strings.NewReplacer("{ns}", "todo", "{", "", "}", "").Replace(rt.path)
-		for token, may := range map[string][]scope{"edits": {scopeEdit, scopeRead, scopeAny, scopeShared, scopePublic}, "reads": {scopeRead, scopeAny, scopeShared, scopePublic}, "other": {scopeAny, scopeShared, scopePublic}, "": {scopeShared, scopePublic}} {
-			status := ask(s, rt.method, path, "{", "Authorization: Bearer "+token).Code // a body that no handler takes
-			if refused := status == http.StatusForbidden || status == http.StatusUnauthorized; refused == slices.Contains(may, rt.scope) && path != "/v1/some" {
+		path := strings.NewReplacer("{ns}", "todo", "{", "", "}", "").Replace(rt.Path)
+		for token, may := range map[string][]scope{"edits": {ScopeEdit, ScopeRead, ScopeAny, ScopeShared, ScopePublic}, "reads": {ScopeRead, ScopeAny, ScopeShared, ScopePublic}, "other": {ScopeAny, ScopeShared, ScopePublic}, "": {ScopeShared, ScopePublic}} {
+			status := ask(s, rt.Method, path, "{", "Authorization: Bearer "+token).Code // a body that no handler takes
+			if refused := status == http.StatusForbidden || status == http.StatusUnauthorized; refused == slices.Contains(may, rt.Scope) && path != "/v1/some" {
 				t.Errorf("%s with the token %q: %d", rt.label(), token, status)
 			}
 		}

@@ -15,14 +15,14 @@ import (
 	"dmalloc/message"
 )
 
-// statusError is an error that HTTP knows and the heap does not.
-type statusError struct {
-	status int
-	code   string
-	text   string
+// StatusError is an error that HTTP knows and the heap does not.
+type StatusError struct {
+	Status int
+	Code   string
+	Text   string
 }
 
-func (f *statusError) Error() string { return f.text }
+func (f *StatusError) Error() string { return f.Text }
 
 // ServeHTTP answers one request.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -37,18 +37,18 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rt, err := s.serve(a, r)
 	// What fails after its first bytes were sent is cut: fewer bytes came than Content-Length said, so net/http
 	// closes the connection, and the client knows.
-	cut := err != nil && a.status != 0
+	cut := err != nil && a.Status != 0
 	if err != nil && !cut {
 		s.fail(a, err)
 	}
-	s.stats.observe(rt, a.status, time.Since(begin), cut)
-	if dropped || errors.Is(err, errTruncated) {
+	s.stats.observe(rt, a.Status, time.Since(begin), cut)
+	if dropped || errors.Is(err, ErrTruncated) {
 		panic(http.ErrAbortHandler) // net/http closes the connection, or resets the stream of HTTP/2
 	}
 }
 
 // serve judges a request and runs its route, which is nil where there is none. Nobody without a token learns which.
-func (s *Server) serve(a *response, r *http.Request) (*route, error) {
+func (s *Server) serve(a *response, r *http.Request) (*Route, error) {
 	method, preflight := s.isPreflight(r)
 	rt, vars, allowed := s.find(method, r.URL)
 	if err := s.sameSite(a, r, rt); err != nil {
@@ -65,8 +65,8 @@ func (s *Server) serve(a *response, r *http.Request) (*route, error) {
 		return nil, err
 	}
 	if s.debug != nil && strings.HasPrefix(r.URL.Path, "/debug/pprof/") {
-		profile := &route{method: http.MethodGet, path: "/debug/pprof/", scope: scopeFull, unlimited: true, handler: handleRaw((*call).profile)}
-		c := &call{s: s, route: profile, w: a, r: r, credential: who}
+		profile := &Route{Method: http.MethodGet, Path: "/debug/pprof/", Scope: ScopeFull, Unlimited: true, Handler: HandleRaw((*Call).profile)}
+		c := &Call{s: s, Route: profile, W: a, R: r, credential: who}
 		if err := c.authorize(); err != nil {
 			return nil, err
 		}
@@ -75,7 +75,7 @@ func (s *Server) serve(a *response, r *http.Request) (*route, error) {
 	if rt == nil {
 		return nil, noSuchRoute(a, r, allowed)
 	}
-	c := &call{s: s, route: rt, w: a, r: r.WithContext(client.WithRestoreFence(r.Context())), vars: vars, credential: who, began: time.Now()}
+	c := &Call{s: s, Route: rt, W: a, R: r.WithContext(client.WithRestoreFence(r.Context())), Vars: vars, credential: who, began: time.Now()}
 	if err := c.authorize(); err != nil {
 		return rt, err
 	}
@@ -102,12 +102,12 @@ func checkHeaderSize(r *http.Request) error {
 	if size <= maxHeader {
 		return nil
 	}
-	return &statusError{http.StatusRequestHeaderFieldsTooLarge, "too_large",
+	return &StatusError{http.StatusRequestHeaderFieldsTooLarge, "too_large",
 		fmt.Sprintf("the URL and headers total %d bytes, but the limit is %d; nothing was changed; send fewer or shorter headers", size, maxHeader)}
 }
 
 // run lets a handler work, within the bounds of WEB3 and with what WEB6 promises.
-func (s *Server) run(c *call) (err error) {
+func (s *Server) run(c *Call) (err error) {
 	if err := s.gate.enter(); err != nil {
 		return err
 	}
@@ -126,9 +126,9 @@ func (s *Server) run(c *call) (err error) {
 		s.cfg.Report(err, debug.Stack())
 	}()
 	before := s.cfg.Heap.InDoubt()
-	if err = c.withRetryHint(before, c.route.handler.serve(c)); message.CodeOf(err) == message.Internal {
-		var known *statusError
-		if !errors.As(err, &known) && c.r.Context().Err() == nil && !errors.Is(err, context.DeadlineExceeded) {
+	if err = c.WithRetryHint(before, c.Route.Handler.serve(c)); message.CodeOf(err) == message.Internal {
+		var known *StatusError
+		if !errors.As(err, &known) && c.R.Context().Err() == nil && !errors.Is(err, context.DeadlineExceeded) {
 			s.cfg.Report(err, nil)
 		}
 	}
@@ -139,7 +139,7 @@ func (s *Server) run(c *call) (err error) {
 func (s *Server) fail(a *response, err error) {
 	f := s.classify(err)
 	a.Header().Del("ETag") // a read may fail after it has found its resource
-	if f.status == http.StatusServiceUnavailable {
+	if f.Status == http.StatusServiceUnavailable {
 		a.Header().Set("Retry-After", "1")
 	}
 	var body struct {
@@ -149,13 +149,13 @@ func (s *Server) fail(a *response, err error) {
 			lockHeldDetails
 		} `json:"error"`
 	}
-	body.Error.Code, body.Error.Message, body.Error.lockHeldDetails = f.code, f.text, lockDetailsOf(err)
-	_ = writeJSON(a, f.status, body) // who does not take an error cannot be told one
+	body.Error.Code, body.Error.Message, body.Error.lockHeldDetails = f.Code, f.Text, lockDetailsOf(err)
+	_ = writeJSON(a, f.Status, body) // who does not take an error cannot be told one
 }
 
 // classify finds the status, the code and the words of an error.
-func (s *Server) classify(err error) *statusError {
-	var f *statusError
+func (s *Server) classify(err error) *StatusError {
+	var f *StatusError
 	if errors.As(err, &f) {
 		return f
 	}
@@ -170,22 +170,38 @@ func (s *Server) classify(err error) *statusError {
 			err = errors.New("internal error: this is a bug in dmalloc; please report it, and include the request")
 		}
 	}
-	return &statusError{code.HTTPStatus(), code.String(), err.Error()}
+	return &StatusError{code.HTTPStatus(), code.String(), err.Error()}
 }
 
-// writeJSON sends a value whole: its length is known before the first byte.
+// WriteJSON sends a value whole: its length is known before the first byte.
 func writeJSON(a *response, status int, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return fmt.Errorf("encode the response: %w", err)
 	}
-	return writeBody(a, status, "application/json", append(b, '\n'))
+	return WriteBody(a, status, "application/json", append(b, '\n'))
 }
 
-func writeBody(a *response, status int, contentType string, b []byte) error {
+func WriteBody(a *response, status int, contentType string, b []byte) error {
 	a.Header().Set("Content-Type", contentType)
 	a.Header().Set("Content-Length", strconv.Itoa(len(b)))
 	a.WriteHeader(status)
 	_, err := a.Write(b)
 	return err
 }
+
+// lockHeldDetails is what the error of a refused acquisition adds to its code and message.
+type lockHeldDetails struct {
+	Holder string `json:"holder,omitempty"`
+	LeftMS int64  `json:"ms_left,omitempty"`
+}
+
+func lockDetailsOf(err error) lockHeldDetails {
+	if held, ok := errors.AsType[*client.LockHeldError](err); ok {
+		return lockHeldDetails{held.Holder, max(held.Left.Milliseconds(), 1)}
+	}
+	return lockHeldDetails{}
+}
+
+// ErrTruncated marks a failure in a response without a Content-Length. Only an aborted connection tells the client about it.
+var ErrTruncated = errors.New("the response is incomplete")

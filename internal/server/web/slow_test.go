@@ -82,8 +82,8 @@ func TestBodiesOfAllSpeeds(t *testing.T) {
 		piece, count int
 		status       int
 	}{
-		{"slow", 9 * time.Second, progressBytes, 40, 200},
-		{"stops", 11 * time.Second, progressBytes, 3, 408},
+		{"slow", 9 * time.Second, ProgressBytes, 40, 200},
+		{"stops", 11 * time.Second, ProgressBytes, 3, 408},
 		{"trickles", 4 * time.Second, 100, 40, 408},
 	} {
 		t.Run(row.name, func(t *testing.T) {

@@ -24,7 +24,7 @@ type stats struct {
 
 // outcome is a route and the status of its response; 0 if the response was cut.
 type outcome struct {
-	route  *route // an element of Server.routes, or nil
+	route  *Route // an element of Server.routes, or nil
 	status int
 }
 
@@ -33,12 +33,12 @@ type series struct {
 	time  *metrics.PrometheusHistogram // nil without a route
 }
 
-func newStats(routes []route, g *gate, features []feature, d *streams) *stats {
+func newStats(routes []Route, g *gate, features []Feature, d *streams) *stats {
 	s := &stats{set: metrics.NewSet(), times: map[string]*metrics.PrometheusHistogram{}}
 	s.panics = s.set.NewCounter("dmalloc_http_panics_total")
 	s.set.NewGauge("dmalloc_http_requests_open", func() float64 { return float64(g.open()) })
 	for _, f := range features {
-		for name, value := range f.gauges {
+		for name, value := range f.Gauges {
 			s.set.NewGauge(name, value)
 		}
 	}
@@ -52,15 +52,15 @@ func newStats(routes []route, g *gate, features []feature, d *streams) *stats {
 }
 
 // label is what metrics call the route; nil is the one for requests that have none.
-func (rt *route) label() string {
+func (rt *Route) label() string {
 	if rt == nil {
 		return noRoute
 	}
-	return rt.method + " " + rt.path
+	return rt.Method + " " + rt.Path
 }
 
 // observe counts a request. One that was cut after its status was sent counts as a status of its own.
-func (s *stats) observe(rt *route, status int, took time.Duration, cut bool) {
+func (s *stats) observe(rt *Route, status int, took time.Duration, cut bool) {
 	o := outcome{rt, status}
 	switch {
 	case cut:

@@ -12,39 +12,39 @@ import (
 )
 
 const (
-	watchParameter   = "watch" // watch=true turns a route that has this parameter into a stream
-	eventStream      = "text/event-stream"
-	maxStreamTimeout = 24 * time.Hour   // the most that ?timeout= may give a stream; without it a stream has no end
+	WatchParameter   = "watch" // watch=true turns a route that has this parameter into a stream
+	EventStream      = "text/event-stream"
+	MaxStreamTimeout = 24 * time.Hour   // the most that ?timeout= may give a stream; without it a stream has no end
 	keepAlive        = 10 * time.Second // of silence, after which a comment shows that the stream lives
 )
 
-// stream sends server-sent events as an answer. Each write has the deadline of WEB2, so a reader that takes nothing is cut off.
+// Stream sends server-sent events as an answer. Each write has the deadline of WEB2, so a reader that takes nothing is cut off.
 //
 // One change can cause an event in thousands of streams, so an event moves no timer: neither the one for keepalives nor, unless it
 // is getting old, the write deadline.
-type stream struct {
+type Stream struct {
 	response *response
 	written  time.Time     // when the last write began
 	extended time.Time     // when the write deadline was last moved
 	idle     *time.Timer   // runs out no later than a keepalive is due
 	expired  atomic.Bool   // quiet has run out
-	alarm    chan struct{} // receives a value when quiet has run out, unless events was given a function to call instead
+	Alarm    chan struct{} // receives a value when quiet has run out, unless events was given a function to call instead
 }
 
-// startEvents begins an answer of events. The first bytes leave at once, so that a client sees that it is connected. When a keepalive
+// StartEvents begins an answer of events. The first bytes leave at once, so that a client sees that it is connected. When a keepalive
 // may be due, the stream calls wake from another goroutine, or signals its alarm if wake is nil.
-func (c *call) startEvents(wake func()) (*stream, error) {
-	_ = c.w.control.SetReadDeadline(time.Time{}) // nothing more is read; a deadline would end the request
-	c.w.Header().Set("Content-Type", eventStream)
-	c.w.Header().Set("X-Accel-Buffering", "no") // or nginx holds events back until its buffer is full
-	c.w.WriteHeader(http.StatusOK)
-	s := &stream{response: c.w}
-	if err := s.send([]byte("retry: 1000\n\n")); err != nil {
+func (c *Call) StartEvents(wake func()) (*Stream, error) {
+	_ = c.W.control.SetReadDeadline(time.Time{}) // nothing more is read; a deadline would end the request
+	c.W.Header().Set("Content-Type", EventStream)
+	c.W.Header().Set("X-Accel-Buffering", "no") // or nginx holds events back until its buffer is full
+	c.W.WriteHeader(http.StatusOK)
+	s := &Stream{response: c.W}
+	if err := s.Send([]byte("retry: 1000\n\n")); err != nil {
 		return nil, err
 	}
 	if wake == nil {
-		s.alarm = make(chan struct{}, 1)
-		wake = func() { wait.Signal(s.alarm) }
+		s.Alarm = make(chan struct{}, 1)
+		wake = func() { wait.Signal(s.Alarm) }
 	}
 	s.idle = time.AfterFunc(keepAlive, func() {
 		s.expired.Store(true)
@@ -54,7 +54,7 @@ func (c *call) startEvents(wake func()) (*stream, error) {
 }
 
 // put writes bytes without flushing them.
-func (s *stream) put(p []byte) (err error) {
+func (s *Stream) put(p []byte) (err error) {
 	if s.written = time.Now(); len(p) > smallEvent {
 		_, err = s.response.Write(p) // which moves the deadline as the reader makes progress
 		return err
@@ -66,8 +66,8 @@ func (s *stream) put(p []byte) (err error) {
 	return err
 }
 
-// send writes events, and flushes them with all that was written before.
-func (s *stream) send(events ...[]byte) error {
+// Send writes events, and flushes them with all that was written before.
+func (s *Stream) Send(events ...[]byte) error {
 	for _, e := range events {
 		if err := s.put(e); err != nil {
 			return err
@@ -76,8 +76,8 @@ func (s *stream) send(events ...[]byte) error {
 	return s.response.control.Flush()
 }
 
-// keepAlive sends a comment if one is due. If position is not nil, the comment also sets the stream's last event ID.
-func (s *stream) keepAlive(position func() string) error {
+// KeepAlive sends a comment if one is due. If position is not nil, the comment also sets the stream's last event ID.
+func (s *Stream) KeepAlive(position func() string) error {
 	if !s.expired.Load() {
 		return nil
 	}
@@ -89,20 +89,20 @@ func (s *stream) keepAlive(position func() string) error {
 	s.idle.Reset(keepAlive)
 	comment := ": alive, " + strconv.FormatInt(time.Now().UnixMilli(), 10) + "\n"
 	if position != nil {
-		comment += idLine(position())
+		comment += IDLine(position())
 	}
-	return s.send([]byte(comment + "\n"))
+	return s.Send([]byte(comment + "\n"))
 }
 
-func (s *stream) end() { s.idle.Stop() }
+func (s *Stream) End() { s.idle.Stop() }
 
-// writeEvent writes an event and reports whether the stream goes on. If the node has no memory for another large event, the stream
+// WriteEvent writes an event and reports whether the stream goes on. If the node has no memory for another large event, the stream
 // ends: waiting would hold that memory too, and the client resumes from its last id.
-func (c *call) writeEvent(s *stream, kind, id string, text []byte) (open bool, err error) {
+func (c *Call) WriteEvent(s *Stream, kind, id string, text []byte) (open bool, err error) {
 	if len(text) > smallEvent {
 		release, ok := c.s.watches.holdEvent(c.request.caller, text)
 		if !ok {
-			return false, s.send([]byte(": busy, this node is buffering too many large events for slow readers; reconnect\n\n"))
+			return false, s.Send([]byte(": busy, this node is buffering too many large events for slow readers; reconnect\n\n"))
 		}
 		defer release()
 	}
@@ -111,7 +111,7 @@ func (c *call) writeEvent(s *stream, kind, id string, text []byte) (open bool, e
 }
 
 // write writes an event without flushing it. Streams share text, so a long one is not copied.
-func (s *stream) write(kind, id string, text []byte) error {
+func (s *Stream) write(kind, id string, text []byte) error {
 	b := eventBuffers.Get().(*bytes.Buffer)
 	defer eventBuffers.Put(b)
 	b.Reset()
@@ -141,3 +141,11 @@ func (s *stream) write(kind, id string, text []byte) error {
 const smallEvent = 4 << 10
 
 var eventBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+
+// IDLine returns the field that sets a stream's last event ID. It does so even in a block without data, which is not an event.
+func IDLine(position string) string {
+	if position == "" {
+		return ""
+	}
+	return "id: " + position + "\n"
+}

@@ -33,7 +33,7 @@ func watching(t *testing.T, p *pipes) *viewer {
 	c := p.dial()
 	go func() { _, _ = c.Write([]byte(watchRequest)) }()
 	w, err := http.ReadResponse(bufio.NewReader(c), nil)
-	if err != nil || w.StatusCode != 200 || w.Header.Get("Content-Type") != eventStream {
+	if err != nil || w.StatusCode != 200 || w.Header.Get("Content-Type") != EventStream {
 		t.Fatalf("%+v, %v", w, err)
 	}
 	return &viewer{t: t, lines: bufio.NewReader(w.Body), close: c.Close}

@@ -5,8 +5,6 @@ import (
 	"runtime"
 	"sync"
 	"time"
-
-	"dmalloc/client"
 )
 
 // streams counts the streams of documents, has busy ones take turns, and ends them with the server.
@@ -31,9 +29,9 @@ func (s *streams) count() int { return int(s.slots.inUse()) }
 // turnsPerProcessor is how many turns streams get in a second. An event takes about 30 µs, so this leaves most of the time to writers.
 const turnsPerProcessor = 4000
 
-// nextTurn says how long a stream waits that has skipped states. Thousands of them would otherwise take all of the node's time to chase a document
+// NextTurn says how long a stream waits that has skipped states. Thousands of them would otherwise take all of the node's time to chase a document
 // that changes faster than they can tell. They take turns, and a few do not wait at all.
-func (c *call) nextTurn() time.Duration {
+func (c *Call) NextTurn() time.Duration {
 	s, now := c.s.streams, time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -43,9 +41,9 @@ func (c *call) nextTurn() time.Duration {
 	return s.turn.Sub(now).Truncate(time.Millisecond)
 }
 
-// awaitTurn makes a stream that has skipped states wait for its turn, unless ctx ends or the server stops first.
-func (c *call) awaitTurn(ctx context.Context) {
-	d := c.nextTurn()
+// AwaitTurn makes a stream that has skipped states wait for its turn, unless ctx ends or the server stops first.
+func (c *Call) AwaitTurn(ctx context.Context) {
+	d := c.NextTurn()
 	if d <= 0 {
 		return
 	}
@@ -54,9 +52,6 @@ func (c *call) awaitTurn(ctx context.Context) {
 	select {
 	case <-turn.C:
 	case <-ctx.Done():
-	case <-c.stopping().Done():
+	case <-c.Stopping().Done():
 	}
 }
-
-// skips says whether an event may stand for several states of its document.
-func skips(e *client.DocumentEvent) bool { return e.Kind == client.DocumentWhole || len(e.Edits) > 1 }

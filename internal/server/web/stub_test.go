@@ -304,3 +304,26 @@ func (h *stubHeap) WatchPicture(ctx context.Context, show func(client.Picture)) 
 		}
 	}
 }
+
+// These repeat declarations of the feature packages, which this package cannot import.
+const (
+	maxBatchBody, maxBatchNames   = 8 << 20, 1000
+	maxDocumentBody, maxWatchList = 8 << 20, 4 << 20
+	maxScan                       = 10 * MaxPage
+	maxViewers, maxChanges        = 64, 32
+	watchLinger                   = 5 * time.Second
+)
+
+type DocumentWatch = interface {
+	News() <-chan struct{}
+	Next() (client.DocumentEvent, bool)
+	Wake()
+	Close()
+}
+
+type TableWatch = interface {
+	News() <-chan struct{}
+	Next(ctx context.Context) (client.TableEvent, bool, error)
+	Position() string
+	Close()
+}

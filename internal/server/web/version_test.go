@@ -29,10 +29,10 @@ func TestConditionsAcceptGenerations(t *testing.T) {
 
 func TestRequestsAcceptGenerations(t *testing.T) {
 	const want = 2199023255563
-	if got, err := parseRev("2:11"); got != want || err != nil {
-		t.Errorf("rev=2:11: %d, %v", got, err)
-	}
 	s, heap := newServer(t, nil)
+	if w := ask(s, "GET", "/v1/documents/todo/a/watch?rev=2:11&timeout=1ms", ""); w.Code != http.StatusOK || heap.last(t, 1).seen[0].Rev != want {
+		t.Errorf("rev=2:11: %d %s", w.Code, w.Body)
+	}
 	w := ask(s, "POST", "/v1/transactions", `{"if":[{"table":"t","key":"k","version":"2:11"}],"do":[{"malloc":{"size":1}}]}`)
 	if w.Code != http.StatusOK || heap.transaction.If[0].Version != want {
 		t.Errorf("%d %s; conditions %+v", w.Code, w.Body, heap.transaction.If)

@@ -114,7 +114,7 @@ func (s *share) shrink(by int64) {
 	s.pool.dispatch()
 }
 
-// reserveWatches charges the caller for watching documents, until it calls release.
-func (c *call) reserveWatches(seen []client.Seen) (release func(), err error) {
+// ReserveWatches charges the caller for watching documents, until it calls release.
+func (c *Call) ReserveWatches(seen []client.Seen) (release func(), err error) {
 	return c.s.watches.subscribe(c.request.caller, seen)
 }

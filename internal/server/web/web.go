@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -91,7 +92,7 @@ type Config struct {
 // Server answers HTTP requests. It is an http.Handler.
 type Server struct {
 	cfg       Config
-	routes    []route
+	routes    []Route
 	names     map[string]bool
 	tokens    []credential
 	origins   []string
@@ -100,7 +101,7 @@ type Server struct {
 	transfers *pool // of bytes in large buffers
 	watches   *watchBudget
 	stats     *stats
-	features  []feature
+	features  []Feature
 	streams   *streams
 	peers     peers
 	debug     http.Handler // nil unless Config.Debug
@@ -201,8 +202,24 @@ func (s *Server) Close(ctx context.Context) error {
 func (s *Server) endStreams() {
 	s.streams.end()
 	for _, f := range s.features {
-		if f.close != nil {
-			f.close()
+		if f.Close != nil {
+			f.Close()
 		}
 	}
+}
+
+const (
+	lingerTime = time.Second // for which a draining server that is still busy accepts requests and probes
+	lingerPoll = 5 * time.Millisecond
+)
+
+// Drain is Close for a planned stop. It first ends the streams and tells clients to close their connections, but keeps
+// serving until it is idle, so that a busy client does not send a request on a connection that is just being closed.
+func (s *Server) Drain(ctx context.Context) error {
+	s.endStreams()
+	s.http.SetKeepAlivesEnabled(false)
+	for begin := time.Now(); s.gate.open() > 0 && time.Since(begin) < lingerTime && ctx.Err() == nil; {
+		wait.Sleep(ctx, lingerPoll)
+	}
+	return s.Close(ctx)
 }

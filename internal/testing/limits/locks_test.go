@@ -10,7 +10,7 @@ func lockLimits() area {
 		{what: "TTL of a lock", source: "client MaxLockTTL", unit: inNanoseconds, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("lock ttl%d --ttl %[1]dms", n)
 		}},
-		{what: "time that an HTTP request may wait for a lock", source: "internal/server/web maxLockWait", unit: inNanoseconds, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "time that an HTTP request may wait for a lock", source: "internal/server/web/locks maxLockWait", unit: inNanoseconds, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.http("POST", fmt.Sprint("/v1/locks/wait", n), fmt.Sprintf(`{"wait":"%dms"}`, n))
 		}},
 		{what: "requests waiting for locks, per client or node", source: "client MaxLockWaiters", beyond: "`busy`", provedBy: "client/locks TestWaitersAreBounded"},

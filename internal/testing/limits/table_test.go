@@ -108,7 +108,7 @@ func snapshotLimits() area {
 				return u.shell("snap")
 			})
 		}},
-		{what: "size of a snapshot file uploaded over HTTP", source: "internal/server/web maxFile", unit: inBytes, beyond: tooLarge, onlyBeyond: true, try: func(u *user, n int) refusal {
+		{what: "size of a snapshot file uploaded over HTTP", source: "internal/server/web/snapshots maxFile", unit: inBytes, beyond: tooLarge, onlyBeyond: true, try: func(u *user, n int) refusal {
 			return u.upload("POST", "/v1/snapshots/file", n)
 		}},
 	}}
@@ -174,7 +174,7 @@ func tableLimits() area {
 		{what: "size of a row in an imported file", source: "internal/core/tablefile MaxRow", unit: inBytes, beyond: invalid, onlyBeyond: true, try: func(u *user, n int) refusal {
 			return u.http("POST", "/v1/import/anything", "key,value\n"+letters(n))
 		}},
-		{what: "size of a file imported over HTTP", source: "internal/server/web maxImport", unit: inBytes, beyond: tooLarge, onlyBeyond: true, try: func(u *user, n int) refusal {
+		{what: "size of a file imported over HTTP", source: "internal/server/web/tables maxImport", unit: inBytes, beyond: tooLarge, onlyBeyond: true, try: func(u *user, n int) refusal {
 			return u.upload("POST", "/v1/import/anything", n)
 		}},
 		{what: "type versions per table", source: "message MaxTableTypes", beyond: noSpace, try: func(u *user, n int) refusal {
@@ -220,7 +220,7 @@ func documentLimits() area {
 		{what: "length of an edit ID", source: "internal/core/document MaxEditID", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.http("PATCH", "/v1/documents/d/named", `{"changes_id":"`+letters(n)+`","changes":[["+",0,{}]]}`)
 		}},
-		{what: "JSON size of a document or edit in a request", source: "internal/server/web maxDocumentBody", unit: inBytes, beyond: tooLarge, try: func(u *user, n int) refusal {
+		{what: "JSON size of a document or edit in a request", source: "internal/server/web/documents maxDocumentBody", unit: inBytes, beyond: tooLarge, try: func(u *user, n int) refusal {
 			return u.http("PUT", "/v1/documents/d/put", padded("[]", n))
 		}},
 		{what: "size of pager options", source: "message MaxOptions", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
@@ -320,10 +320,10 @@ func httpLimits() area {
 		{what: "length of `Idempotency-Key`", source: "internal/server/web maxKey", unit: inBytes, beyond: "400 " + invalid, try: func(u *user, n int) refusal {
 			return u.http("POST", "/v1/malloc", `{"size":1}`, "Idempotency-Key: "+letters(n))
 		}},
-		{what: "`?timeout=`, except for table values, snapshots and other long operations", source: "internal/server/web maxTimeout", unit: inNanoseconds, beyond: "400 " + invalid, try: func(u *user, n int) refusal {
+		{what: "`?timeout=`, except for table values, snapshots and other long operations", source: "internal/server/web MaxTimeout", unit: inNanoseconds, beyond: "400 " + invalid, try: func(u *user, n int) refusal {
 			return u.http("GET", fmt.Sprintf("/v1/nodes?timeout=%dms", n), "")
 		}},
-		{what: "rows per page of a listing", source: "internal/server/web maxPage", beyond: "400 " + invalid, try: func(u *user, n int) refusal {
+		{what: "rows per page of a listing", source: "internal/server/web MaxPage", beyond: "400 " + invalid, try: func(u *user, n int) refusal {
 			return u.http("GET", fmt.Sprintf("/v1/allocations?limit=%d", n), "")
 		}},
 		{what: "time to transfer each 64 KiB of a request or response body", source: "internal/server/web defaultStall", unit: inNanoseconds, beyond: "408 `timeout`, or the connection is closed", provedBy: "internal/server/web TestBodiesOfAllSpeeds"},
@@ -332,7 +332,7 @@ func httpLimits() area {
 		{what: "number of connections", source: "internal/server/web defaultConnections", beyond: "the oldest idle connection is closed", provedBy: "internal/server/web TestOldestIdleConnectionIsClosed"},
 		{what: "memory for watch lists per caller", source: "internal/server/web maxWatchBytes", unit: inBytes, beyond: "503 `busy`", provedBy: "internal/server/web TestWatchedDocumentsAreBounded"},
 		{what: "memory for large unread events per caller", source: "internal/server/web maxEventBytes", unit: inBytes, beyond: "the stream is closed", provedBy: "internal/server/web TestStalledStreamsHoldBoundedEvents"},
-		{what: "cluster state streams (`/v1/picture/watch`) per caller", source: "internal/server/web maxViewers", beyond: "503 busy", try: func(u *user, n int) refusal {
+		{what: "cluster state streams (`/v1/picture/watch`) per caller", source: "internal/server/web/status maxViewers", beyond: "503 busy", try: func(u *user, n int) refusal {
 			return u.upTo("viewers", n, func(int) refusal { return u.stream("/v1/picture/watch") })
 		}},
 		{what: "event streams and waiting lock requests per caller", source: "internal/server/web defaultStreams", beyond: "503 busy", try: func(u *user, n int) refusal {

@@ -1,0 +1,234 @@
+package batches
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"sync"
+
+	"dmalloc/client"
+	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/internal/input"
+	"dmalloc/message"
+)
+
+const (
+	// elementMemory estimates what one element takes besides its data: its parsed form, the client's state, and its result or error.
+	elementMemory = 256
+	// resultSize is enough for most results, without their data.
+	resultSize = 32
+	// maxLookups is how many names one request looks up at a time.
+	maxLookups = 32
+)
+
+// batch is what the routes under /v1/batch share: parsing the elements, resolving their names, and encoding their results.
+type batch struct {
+	c      *web.Call
+	heap   Heap
+	table  string // "" in a batch of memory operations
+	length int    // the number of elements parsed so far
+	memory int    // the bytes that are reserved for the body and the elements
+
+	names map[string]*batchName
+	uses  []nameUse     // in the order of the elements
+	fails map[int]error // the elements that were not passed to the heap, by index
+}
+
+// batchName is the result of looking up one name.
+type batchName struct {
+	address message.Addr
+	err     error
+}
+
+// nameUse is an element whose address is an offset from a name.
+type nameUse struct {
+	element int
+	name    *batchName
+}
+
+func batchTooLarge(why string) error {
+	return &web.StatusError{Status: http.StatusRequestEntityTooLarge, Code: "too_large", Text: why + "; nothing was changed; split the batch"}
+}
+
+// parseBatch reads the body, and calls parse for each element of the route's last field. The elements may refer to the body, whose
+// memory stays reserved until the request ends.
+func parseBatch[E any](c *web.Call, parse func(*batch, input.Members) (E, error)) (*batch, []E, error) {
+	body, err := c.ReadText()
+	if err != nil {
+		return nil, nil, err
+	}
+	got, err := input.ParseMembers(body, c.Route.Body)
+	if err != nil {
+		return nil, nil, err
+	}
+	b, list := &batch{c: c}, &c.Route.Body[len(c.Route.Body)-1]
+	array := got[list.Name]
+	if array[0] != '[' {
+		return nil, nil, list.TypeError(array)
+	}
+	if got[input.KeyFields[0].Name] != nil {
+		table, err := input.KeyFields[0].Text(got)
+		if err != nil {
+			return nil, nil, err
+		}
+		b.table = string(table)
+	}
+	var sum [sha256.Size]byte
+	if key, _ := c.IdempotencyKey(); key != "" {
+		sum = sha256.Sum256(array) // before its strings are decoded in place
+	}
+	if b.heap, err = web.Bind[Heap](c, b.table, sum); err != nil {
+		return nil, nil, err
+	}
+	n := 0
+	for v := (input.Scanner{Rest: array[1:]}); v.Skip(); v.Next() {
+		if n++; n > input.MaxBatchElements {
+			return nil, nil, batchTooLarge(fmt.Sprintf("%q exceeds the limit of %d elements", list.Name, input.MaxBatchElements))
+		}
+	}
+	b.memory = 2*len(body) + n*elementMemory // the client copies the data into its messages
+	if err := c.Reserve(b.memory); err != nil {
+		return nil, nil, err
+	}
+	all, fields, element := make([]E, n), list.Of.Fields, input.Members{}
+	for v := (input.Scanner{Rest: array[1:]}); v.Skip(); b.length++ {
+		clear(element)
+		if err = v.Object(fields, element); err == nil {
+			all[b.length], err = parse(b, element)
+		}
+		if err != nil {
+			return nil, nil, fmt.Errorf("%s[%d]: %w", list.Name, b.length, err)
+		}
+	}
+	return b, all, nil
+}
+
+// address parses the address of the current element. For a name it returns only the offset, which resolveNames completes.
+func (b *batch) address(got input.Members) (message.Addr, error) {
+	word, err := batchAddress.Address(got)
+	if err != nil {
+		return 0, err
+	}
+	base, offset, err := input.CutOffset(word)
+	if err != nil {
+		return 0, err
+	}
+	if !message.IsName(base) {
+		a, err := message.ParseAddr(base)
+		if err != nil {
+			return 0, err
+		}
+		return input.AddOffset(a, offset)
+	}
+	name := b.names[base]
+	if name == nil {
+		if len(b.names) == maxBatchNames {
+			return 0, batchTooLarge(fmt.Sprintf("the batch exceeds the limit of %d different names", maxBatchNames))
+		}
+		if name = new(batchName); b.names == nil {
+			b.names = map[string]*batchName{}
+		}
+		b.names[base] = name
+	}
+	b.uses = append(b.uses, nameUse{b.length, name})
+	return message.Addr(offset), nil
+}
+
+// resolveNames completes the addresses that have names, and returns the elements without those whose names do not exist.
+//
+// Every attempt of a keyed request must pass the same elements to the heap, or the heap would not recognize them. A lookup is
+// pinned if it finds the name or finds that it does not exist. Any other outcome therefore fails the whole request.
+func resolveNames[E any](ctx context.Context, b *batch, all []E, address func(*E) *message.Addr) ([]E, error) {
+	if len(b.names) == 0 {
+		return all, nil
+	}
+	b.lookUpNames(ctx)
+	b.fails = map[int]error{}
+	for _, use := range b.uses {
+		a, err := address(&all[use.element]), use.name.err
+		if err == nil {
+			*a, err = input.AddOffset(use.name.address, uint64(*a))
+		} else if message.CodeOf(err) != message.InvalidArgument { // the code for a name that does not exist
+			return nil, err
+		}
+		if err != nil {
+			b.fails[use.element] = err
+		}
+	}
+	kept := all[:0]
+	for i := range all {
+		if b.fails[i] == nil {
+			kept = append(kept, all[i])
+		}
+	}
+	return kept, nil
+}
+
+func (b *batch) lookUpNames(ctx context.Context) {
+	var wg sync.WaitGroup
+	running := make(chan struct{}, maxLookups)
+	for word, name := range b.names {
+		running <- struct{}{}
+		wg.Go(func() {
+			if name.err = ctx.Err(); name.err == nil {
+				name.address, name.err = b.c.ResolveAddress(word)
+			}
+			<-running
+		})
+	}
+	wg.Wait()
+}
+
+// respond sends the results of a batch for which the heap returned err. If an element has succeeded, appendResult appends the members
+// of its result; it gets the index at which the element was passed to the heap, and may be nil. size is that of the results' data.
+func (b *batch) respond(err error, size int, appendResult func(out []byte, i int) []byte) error {
+	some, _ := errors.AsType[*client.BatchError](err)
+	if err != nil && some == nil {
+		return err
+	}
+	failed := len(b.fails)
+	if some != nil {
+		var bug error
+		for _, err := range some.Errors {
+			if err != nil {
+				failed++
+			}
+			if message.CodeOf(err) == message.Internal && !errors.Is(err, context.DeadlineExceeded) && b.c.R.Context().Err() == nil {
+				bug = err
+			}
+		}
+		if bug != nil {
+			b.c.Config().Report(bug, nil)
+		}
+	}
+	out := make([]byte, 0, (b.length+1)*resultSize+size)
+	out = append(strconv.AppendInt(append(out, `{"failed":`...), int64(failed), 10), `,"results":[`...)
+	passed := 0
+	for i := range b.length {
+		if i > 0 {
+			out = append(out, ',')
+		}
+		if err := b.fails[i]; err != nil {
+			out = b.appendError(out, err)
+			continue
+		}
+		switch {
+		case some != nil && some.Errors[passed] != nil:
+			out = b.appendError(out, some.Errors[passed])
+		case appendResult == nil:
+			out = append(out, "{}"...)
+		default:
+			out = append(appendResult(append(out, '{'), passed), '}')
+		}
+		passed++
+	}
+	return web.WriteBody(b.c.W, http.StatusOK, "application/json", append(out, "]}\n"...))
+}
+
+func (b *batch) appendError(out []byte, err error) []byte {
+	f := b.c.Classify(b.c.WithRetryHint(0, err))
+	return append(out, message.JSON(elementResult{&elementError{f.Code, f.Text}})...)
+}

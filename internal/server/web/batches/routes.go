@@ -1,0 +1,265 @@
+package batches
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+
+	"dmalloc/client"
+	"dmalloc/client/tables"
+	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/internal/input"
+	"dmalloc/message"
+)
+
+// Limits of one request.
+const (
+	maxBatchBody  = 8 << 20
+	maxBatchRead  = 4 << 20 // bytes of memory, or of table values in JSON
+	maxBatchNames = 1000    // distinct ones; with an Idempotency-Key, the directory stores a result for each
+)
+
+// The fields of the elements.
+var (
+	batchAddress = input.Field{Name: "address", Kind: input.Address, Required: true, About: "a heap address or an allocation name; append +N for an offset of N bytes"}
+	batchSize    = input.Field{Name: "size", Kind: input.Count, Required: true, About: "the number of bytes, at least 1"}
+	batchKey     = input.Field{Name: "key", Kind: input.Text, About: "the key in text form. Omit it in a content-addressed table, and the result contains it"}
+	batchValue   = input.Field{Name: "value", Kind: input.Any, Required: true, Example: `{"balance": 100}`, About: "the new value, in base64 if the table's value type is bytes"}
+	batchTTL     = input.Field{Name: "ttl", Kind: input.Text, About: input.TTLAbout}
+)
+
+// These types describe the responses for OpenAPI. The handlers append the same JSON directly, without reflection.
+type (
+	batchResponse[R any] struct {
+		Failed  int `json:"failed"`
+		Results []R `json:"results"`
+	}
+	elementError struct {
+		Code    string `json:"code"`
+		Message string `json:"message"`
+	}
+	elementResult struct {
+		Error *elementError `json:"error,omitempty"`
+	}
+	mallocElement struct {
+		elementResult
+		Address message.Addr `json:"address,omitempty"`
+	}
+	readElement struct {
+		elementResult
+		Data []byte `json:"data,omitempty"`
+	}
+	putElement struct {
+		elementResult
+		Key     string `json:"key,omitempty"`
+		Version uint64 `json:"version,omitempty"`
+	}
+	getElement struct {
+		elementResult
+		Value   json.RawMessage `json:"value,omitempty"`
+		Version uint64          `json:"version,omitempty"`
+		LeftMS  uint64          `json:"ms_left,omitempty"`
+	}
+)
+
+func batchRoutes() []web.Route {
+	all := []web.Route{
+		{Path: "/v1/batch/malloc", Name: "mallocBatch", Role: message.ReadWrite, Keyed: true, About: "make many zero-filled allocations",
+			Body: []input.Field{{Name: "mallocs", Kind: input.Batch, Required: true, Example: `[{"size": 100}]`, About: "the allocations to make",
+				Of: &input.Object{Name: "MallocElement", Fields: []input.Field{batchSize}}}},
+			Response: batchResponse[mallocElement]{}, Handler: web.HandleRaw(mallocBatch)},
+		{Path: "/v1/batch/free", Name: "freeBatch", Role: message.ReadWrite, Keyed: true, About: "free many allocations",
+			Body: []input.Field{{Name: "frees", Kind: input.Batch, Required: true, Example: `[{"address": ` + input.SampleAddress + `}]`, About: "the start addresses of the allocations",
+				Of: &input.Object{Name: "FreeElement", Fields: []input.Field{batchAddress}}}},
+			Response: batchResponse[elementResult]{}, Handler: web.HandleRaw(freeBatch)},
+		{Path: "/v1/batch/write", Name: "writeBatch", Role: message.ReadWrite, Keyed: true, About: "write many ranges of memory",
+			Body: []input.Field{{Name: "writes", Kind: input.Batch, Required: true, Example: `[{"address": ` + input.SampleAddress + `, "value": "text"}]`, About: "the writes; those that overlap are applied in this order",
+				Of: &input.Object{Name: "WriteElement", Fields: []input.Field{batchAddress, input.BytesFields[0], input.BytesFields[1]}}}},
+			Response: batchResponse[elementResult]{}, Handler: web.HandleRaw(writeBatch)},
+		{Path: "/v1/batch/read", Name: "readBatch", Role: message.ReadOnly, Unkeyed: web.ChangesNothing, About: "read many ranges of memory",
+			Body: []input.Field{{Name: "reads", Kind: input.Batch, Required: true, Example: `[{"address": ` + input.SampleAddress + `, "size": 100}]`, About: "the ranges, which may total " + message.SizeText(maxBatchRead),
+				Of: &input.Object{Name: "ReadElement", Fields: []input.Field{batchAddress, batchSize}}}},
+			Response: batchResponse[readElement]{}, Handler: web.HandleRaw(readBatch)},
+		{Path: "/v1/batch/put", Name: "putBatch", Role: message.ReadWrite, Keyed: true, About: "set many keys of a table",
+			Body: []input.Field{input.KeyFields[0], {Name: "puts", Kind: input.Batch, Required: true, Example: `[{"key": "alice", "value": {"balance": 100}}]`, About: "the puts; those of the same key are applied in this order",
+				Of: &input.Object{Name: "PutElement", Fields: []input.Field{batchKey, batchValue, batchTTL, input.VersionField}}}},
+			Response: batchResponse[putElement]{}, Codes: []message.Code{message.Missing}, Handler: web.HandleRaw(putBatch)},
+		{Path: "/v1/batch/get", Name: "getBatch", Role: message.ReadOnly, Unkeyed: web.ChangesNothing, About: "read many keys of a table",
+			Body: []input.Field{input.KeyFields[0], {Name: "gets", Kind: input.Batch, Required: true, Example: `[{"key": "alice"}]`, About: "the keys, whose values may total " + message.SizeText(maxBatchRead) + " in JSON",
+				Of: &input.Object{Name: "GetElement", Fields: []input.Field{input.KeyFields[1]}}}},
+			Response: batchResponse[getElement]{}, Codes: []message.Code{message.Missing}, Handler: web.HandleRaw(getBatch)},
+	}
+	for i := range all {
+		rt := &all[i]
+		rt.Method, rt.Scope, rt.MaxBody, rt.Status = http.MethodPost, web.ScopeFull, maxBatchBody, http.StatusOK
+		rt.Codes = append(rt.Codes, message.Unsupported)
+		rt.About += ". The batch is not atomic: each element has its own result or error, and the status is 200 even if elements fail"
+	}
+	return all
+}
+
+func mallocBatch(c *web.Call) error {
+	b, sizes, err := parseBatch(c, func(_ *batch, got input.Members) (uint64, error) { return batchSize.Uint(got) })
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	addresses, err := b.heap.MallocBatch(ctx, sizes)
+	return b.respond(err, 0, func(out []byte, i int) []byte {
+		return append(strconv.AppendUint(append(out, `"address":"0x`...), uint64(addresses[i]), 16), '"')
+	})
+}
+
+func freeBatch(c *web.Call) error {
+	b, addresses, err := parseBatch(c, (*batch).address)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	if addresses, err = resolveNames(ctx, b, addresses, func(a *message.Addr) *message.Addr { return a }); err != nil {
+		return err
+	}
+	return b.respond(b.heap.FreeBatch(ctx, addresses), 0, nil)
+}
+
+func addressOfRange(r *client.Range) *message.Addr { return &r.Address }
+
+func writeBatch(c *web.Call) error {
+	b, writes, err := parseBatch(c, func(b *batch, got input.Members) (w client.Range, err error) {
+		if w.Address, err = b.address(got); err == nil {
+			w.Data, err = input.BytesIn(got)
+		}
+		return w, err
+	})
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	if writes, err = resolveNames(ctx, b, writes, addressOfRange); err != nil {
+		return err
+	}
+	return b.respond(b.heap.WriteBatch(ctx, writes), 0, nil)
+}
+
+func readBatch(c *web.Call) error {
+	type read struct {
+		address message.Addr
+		size    uint64
+	}
+	total := 0
+	b, requested, err := parseBatch(c, func(b *batch, got input.Members) (r read, err error) {
+		if r.address, err = b.address(got); err == nil {
+			r.size, err = batchSize.Uint(got)
+		}
+		if r.size > uint64(maxBatchRead-total) {
+			return r, batchTooLarge("the total size of the reads exceeds the limit of " + message.SizeText(maxBatchRead))
+		}
+		total += int(r.size)
+		return r, err
+	})
+	if err != nil {
+		return err
+	}
+	encoded := base64.StdEncoding.EncodedLen(total)
+	if err := c.Reserve(b.memory + total + encoded); err != nil {
+		return err
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	if requested, err = resolveNames(ctx, b, requested, func(r *read) *message.Addr { return &r.address }); err != nil {
+		return err
+	}
+	reads, buffer := make([]client.Range, len(requested)), make([]byte, total)
+	for i, r := range requested {
+		reads[i], buffer = client.Range{Address: r.address, Data: buffer[:r.size:r.size]}, buffer[r.size:]
+	}
+	return b.respond(b.heap.ReadBatch(ctx, reads), encoded, func(out []byte, i int) []byte {
+		return append(base64.StdEncoding.AppendEncode(append(out, `"data":"`...), reads[i].Data), '"')
+	})
+}
+
+func putBatch(c *web.Call) error {
+	b, puts, err := parseBatch(c, parsePut)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	rows, err := b.heap.TablePutBatch(ctx, b.table, puts)
+	return b.respond(err, 0, func(out []byte, i int) []byte {
+		if puts[i].Key == "" {
+			out = fmt.Appendf(out, `"key":%s,`, message.JSON(rows[i].Key))
+		}
+		return strconv.AppendUint(append(out, `"version":`...), rows[i].Version, 10)
+	})
+}
+
+func parsePut(_ *batch, got input.Members) (p client.Put, err error) {
+	p.Value = got[batchValue.Name]
+	if got[batchKey.Name] != nil {
+		key, err := batchKey.Text(got)
+		if err != nil {
+			return p, err
+		}
+		p.Key = string(key)
+	}
+	if got[batchTTL.Name] != nil {
+		ttl, err := batchTTL.Text(got)
+		if err == nil {
+			p.TTL, err = message.ParseTTL(string(ttl))
+		}
+		if err != nil {
+			return p, err
+		}
+	}
+	if got[input.VersionField.Name] != nil {
+		when, err := input.VersionField.Uint(got)
+		if err != nil {
+			return p, err
+		}
+		if when >= client.ExistingVersion { // the client gives these numbers other meanings
+			when = web.ImpossibleVersion
+		}
+		p.When = &when
+	}
+	return p, nil
+}
+
+func getBatch(c *web.Call) error {
+	b, keys, err := parseBatch(c, func(_ *batch, got input.Members) (string, error) {
+		key, err := input.KeyFields[1].Text(got)
+		return string(key), err
+	})
+	if err != nil {
+		return err
+	}
+	return c.WithMemory(func() (need int, err error) {
+		ctx, cancel := c.Context()
+		defer cancel()
+		rows, err := b.heap.TableGetBatchUpTo(ctx, b.table, keys, maxBatchRead)
+		if errors.Is(err, tables.ErrBatchTooLarge) {
+			return 0, batchTooLarge("the total size of the values exceeds the limit of " + message.SizeText(maxBatchRead))
+		}
+		total := 0
+		for i := range rows {
+			total += len(rows[i].Value)
+		}
+		if need = b.memory + 2*total; !c.TryReserve(need) {
+			return need, nil
+		}
+		return 0, b.respond(err, total, func(out []byte, i int) []byte {
+			out = append(append(out, `"value":`...), rows[i].Value...)
+			out = strconv.AppendUint(append(out, `,"version":`...), rows[i].Version, 10)
+			if rows[i].LeftMS != 0 {
+				out = strconv.AppendUint(append(out, `,"ms_left":`...), rows[i].LeftMS, 10)
+			}
+			return out
+		})
+	})
+}

@@ -1,0 +1,125 @@
+package web
+
+import (
+	"bytes"
+	"context"
+	"net/http"
+	"net/http/pprof"
+	"slices"
+
+	"dmalloc/internal/server/web/exposition"
+	"dmalloc/message"
+)
+
+// healthCheck is the answer of /healthz and /readyz. Status and UnderReplicated are of /readyz only, and say that all is
+// served, but can lose less than usual.
+type healthCheck struct {
+	OK              bool              `json:"ok"`
+	Node            message.NodeID    `json:"node"`
+	Status          string            `json:"status,omitempty"` // under_replicated
+	UnderReplicated []UnderReplicated `json:"under_replicated,omitempty"`
+}
+
+// UnderReplicated is a company with fewer live owners than it should have; 0 is the directory.
+type UnderReplicated struct {
+	Company message.CompanyID `json:"company"`
+	Missing int               `json:"missing"`
+}
+
+// index is the answer of /v1: what can be asked.
+type index struct {
+	Node   message.NodeID `json:"node"`
+	Routes []indexRow     `json:"routes"`
+}
+
+type indexRow struct {
+	Method string `json:"method"`
+	Path   string `json:"path"`
+	About  string `json:"about"`
+}
+
+func serverRoutes() []Route {
+	return []Route{
+		{Method: "GET", Path: "/v1", Name: "index", Scope: ScopeFull, Role: message.ReadOnly, About: "list all routes", Status: http.StatusOK, Handler: HandleSimple(listRoutes)},
+		{Method: "GET", Path: "/metrics", Name: "metrics", Scope: ScopeFull, Role: message.ReadOnly, About: "get this node's metrics in the Prometheus text format",
+			Status: http.StatusOK, ContentType: "text/plain; version=0.0.4; charset=utf-8", Unlimited: true, Handler: HandleSimple(getMetrics)},
+		{Method: "GET", Path: openPath, Name: "healthz", Scope: ScopePublic, About: "check that the process is alive (liveness probe)", Status: http.StatusOK, Unlimited: true, Handler: HandleSimple(healthz)},
+		{Method: "GET", Path: "/status/", Name: "status", Scope: ScopeFull, Role: message.ReadOnly, About: "check that the process is alive; the response is one word of plain text", Status: http.StatusOK, ContentType: "text/plain; charset=utf-8", Unlimited: true, Handler: HandleSimple(pong)},
+		{Method: "GET", Path: "/readyz", Name: "readyz", Scope: ScopeFull, Role: message.ReadOnly, About: "check that every company on this node has a leader, and that the node is neither catching up after a start nor shutting down; return 503 if not (readiness probe). Under-replicated companies are listed but count as ready", Status: http.StatusOK, Unlimited: true, Handler: HandleSimple(readyz)},
+		{Method: "GET", Path: "/openapi.json", Name: "openapi", Scope: ScopeFull, Role: message.ReadOnly, About: "get the OpenAPI description of this API", Status: http.StatusOK, ContentType: "application/json", Unlimited: true, ResponseName: "OpenAPIDescription", Handler: HandleRaw((*Call).openapi)},
+	}
+}
+
+func listRoutes(_ context.Context, c *Call, _ Heap) (index, error) {
+	out := index{Node: c.s.cfg.Node, Routes: []indexRow{}}
+	for i := range c.s.routes {
+		rt := &c.s.routes[i]
+		out.Routes = append(out.Routes, indexRow{rt.Method, rt.Path, rt.About})
+	}
+	return out, nil
+}
+
+// getMetrics collects all samples before any is sent, so that the response is either complete or an error.
+func getMetrics(_ context.Context, c *Call, _ Heap) ([]byte, error) {
+	var b bytes.Buffer
+	c.s.stats.set.WritePrometheus(&b)
+	if c.s.cfg.Metrics != nil {
+		c.s.cfg.Metrics(&b)
+	}
+	return exposition.Families(b.Bytes()), nil
+}
+
+func healthz(_ context.Context, c *Call, _ Heap) (healthCheck, error) {
+	return healthCheck{OK: true, Node: c.s.cfg.Node}, nil
+}
+
+// pong is the liveness probe of older clients.
+func pong(context.Context, *Call, Heap) ([]byte, error) { return []byte("pong"), nil }
+
+func readyz(_ context.Context, c *Call, _ Heap) (healthCheck, error) {
+	if c.s.cfg.Ready != nil {
+		if err := c.s.cfg.Ready(); err != nil {
+			return healthCheck{}, &StatusError{http.StatusServiceUnavailable, message.Unavailable.String(), "not ready: " + err.Error()}
+		}
+	}
+	v := healthCheck{OK: true, Node: c.s.cfg.Node}
+	if c.s.cfg.UnderReplicated != nil {
+		if v.UnderReplicated = c.s.cfg.UnderReplicated(); len(v.UnderReplicated) > 0 {
+			v.Status = "under_replicated"
+		}
+	}
+	return v, nil
+}
+
+// profiles serves Go's profiles of this process. They tell much about it, so only Config.Debug shows them.
+func profiles() http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("/debug/pprof/", pprof.Index)
+	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
+	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
+	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
+	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
+	return mux
+}
+
+func (c *Call) profile() error {
+	c.s.debug.ServeHTTP(c.W, c.R)
+	return nil
+}
+
+// serverFeature returns the routes that describe the server itself, and the schemas that all features share.
+func serverFeature() Feature {
+	return Feature{
+		Routes: slices.Concat(originRoutes(), serverRoutes()),
+		TypeNames: map[string]string{
+			"json.RawMessage":     "JSONValue",
+			"message.Addr":        "Address",
+			"web.healthCheck":     "HealthCheck",
+			"web.UnderReplicated": "UnderReplicatedCompany",
+			"web.nodeOrigins":     "OriginList",
+			"web.index":           "RouteList",
+			"web.indexRow":        "Route",
+		},
+		Schemas: explicitSchemas(),
+	}
+}

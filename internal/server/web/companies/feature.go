@@ -1,0 +1,41 @@
+package companies
+
+import (
+	"context"
+	"slices"
+
+	"dmalloc/client"
+	"dmalloc/internal/server/web"
+	"dmalloc/message"
+)
+
+// Heap is what these routes need of the node's client.
+type Heap interface {
+	Companies(ctx context.Context) ([]client.Company, error)
+	Elections(ctx context.Context) ([]message.Tenure, error)
+	// Lead makes a node lead a company; LeadAll makes it the master, and LeadFreely ends that.
+	Lead(ctx context.Context, company message.CompanyID, node message.NodeID) error
+	LeadAll(ctx context.Context, node message.NodeID) (client.Mastery, error)
+	LeadFreely(ctx context.Context) error
+	// Recover has a company that has no majority begin anew from what survives; without yes it refuses and says what
+	// may be lost.
+	Recover(ctx context.Context, company message.CompanyID, yes bool) (client.Recovery, error)
+}
+
+// Feature returns the package's routes and their schemas.
+func Feature() web.Feature {
+	return web.Feature{
+		Routes: slices.Concat(companyRoutes(), recoveryRoutes(), masterRoutes(), historyRoutes()),
+		TypeNames: map[string]string{
+			"admin.Company":            "Company",
+			"companies.companyList":    "CompanyList",
+			"admin.Moving":             "ReplicaMove",
+			"admin.Recovery":           "RecoverCompanyResult",
+			"admin.Survivor":           "SurvivingReplica",
+			"companies.leaderTransfer": "TransferLeadershipResult",
+			"admin.Mastery":            "SetMasterResult",
+			"message.Tenure":           "LeaderTerm",
+			"companies.leaderList":     "LeaderHistory",
+		},
+	}
+}

@@ -1,0 +1,2 @@
+// Package documents has the HTTP routes for namespaces, documents, watches, document tools and custom pagers.
+package documents

@@ -1,0 +1,282 @@
+package documents
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/base32"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"dmalloc/client"
+	"dmalloc/client/documents"
+	"dmalloc/internal/core/document"
+	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/internal/input"
+	"dmalloc/message"
+)
+
+const maxDocumentBody = 8 << 20 // bytes of a document or an edit in a request: more than any has as JSON that people lay out
+
+type namespace struct {
+	Name    string          `json:"name"`
+	Pager   string          `json:"pager"`
+	Options json.RawMessage `json:"options,omitempty"`
+
+	Placement *message.Placement `json:"placement,omitempty"` // only in listings
+}
+
+type namespaceList struct {
+	Namespaces []namespace `json:"namespaces"`
+}
+
+// documentPage is a part of a namespace's documents. Next is where to go on, and empty at the end.
+type documentPage struct {
+	Documents []client.DocumentRow `json:"documents"`
+	Next      string               `json:"next"`
+}
+
+// documentFields are what a document has in a request: also what its reader gets and a writer need not send.
+var documentFields = []input.Field{
+	{Name: "entries", Kind: input.Any, About: "an array of objects. Each may have an _id and a _sig, which must change whenever the entry changes"},
+	{Name: "_id", Kind: input.Text, About: "the document's id"},
+	{Name: "_type", Kind: input.Text, About: "array, or hash if the entries are unordered"},
+	{Name: "_head", Kind: input.Text, About: "the id of the first document in a linked list"},
+	{Name: "_next", Kind: input.Text, About: "the id of the next document"},
+	{Name: "_prev", Kind: input.Text, About: "the id of the previous document"},
+	{Name: "_hash", Kind: input.Text, About: "ignored; the hash is computed from the document"},
+	{Name: "__index", Kind: input.Any, About: "ignored; the index is computed from the entries"},
+}
+
+// createResult is a document that got its id from the node.
+type createResult struct {
+	ID string `json:"id"`
+	client.Edited
+}
+
+var documentCodes = []message.Code{message.Missing, message.Conflict, message.Rejected, message.PagerUnavailable, message.OutOfMemory}
+
+func documentRoutes() []web.Route {
+	return []web.Route{
+		{Method: "GET", Path: "/v1/namespaces", Name: "listNamespaces", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the document namespaces",
+			Status: http.StatusOK, Handler: web.HandleSimple(listNamespaces)},
+		{Method: "PUT", Path: "/v1/namespaces/{ns}", Name: "makeNamespace", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, About: "create a namespace, or change its pager",
+			Body: []input.Field{{Name: "pager", Kind: input.Text, Example: `"cluster"`, About: "the pager, which determines how documents are stored: cluster (the default), live, readonly, remote, sim or custom"},
+				{Name: "options", Kind: input.Any, About: "an object with options for the pager"}},
+			RequestName: "CreateNamespaceRequest", Status: http.StatusOK, Codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, Handler: web.Handle(decodeNamespace, makeNamespace)},
+		{Method: "DELETE", Path: "/v1/namespaces/{ns}", Name: "dropNamespace", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, About: "delete a namespace and all its documents",
+			Status: http.StatusNoContent, Codes: documentCodes[:1], Timeout: web.MaxTimeout, Handler: web.HandleAction(dropNamespace)},
+		{Method: "GET", Path: "/v1/documents/{ns}", Name: "listDocuments", Scope: web.ScopeRead, Role: message.ReadOnly, About: "list the documents in a namespace in id order, one page at a time. The ETag covers the ids and revs on the page", Versioned: true,
+			Query:  []web.Param{{Name: "from", About: "the id or id prefix to start from"}, {Name: "limit", About: "the maximum number of results, from 1 to 1000 (default 100)"}},
+			Status: http.StatusOK, Codes: documentCodes[:1], Handler: web.Handle(decodePageLimit, listDocuments)},
+		{Method: "POST", Path: "/v1/documents/{ns}", Name: "postDocument", Scope: web.ScopeEdit, Role: message.ReadWrite, Receipts: true, About: "create a document with a generated id, which is returned in the response body and the Location header", Keyed: true, MaxBody: maxDocumentBody,
+			Body: documentFields, RequestName: "DocumentInput", Status: http.StatusCreated, Codes: documentCodes, Handler: web.Handle(decodeDocument, postDocument)},
+		{Method: "GET", Path: "/v1/documents/{ns}/{id}", Name: "getDocument", Scope: web.ScopeRead, Role: message.ReadOnly, About: "read a document. The ETag consists of its hash and version, and the Rev header contains the version alone", Versioned: true,
+			Status: http.StatusOK, Response: client.Document{}, Codes: documentCodes, Handler: web.HandleRaw(getDocument)},
+		{Method: "PUT", Path: "/v1/documents/{ns}/{id}", Name: "putDocument", Scope: web.ScopeEdit, Role: message.ReadWrite, About: "create or replace a document. A missing _id or _sig in an entry is generated", Versioned: true, Keyed: true, MaxBody: maxDocumentBody,
+			Body: documentFields, RequestName: "DocumentInput", Status: http.StatusOK, Codes: documentCodes, Handler: web.Handle(decodeDocument, putDocument)},
+		{Method: "PATCH", Path: "/v1/documents/{ns}/{id}", Name: "patchDocument", Scope: web.ScopeEdit, Role: message.ReadWrite, About: "merge changes into a document. If it does not exist and rev is omitted, it is created. In the response, met lists conflicts with changes that the caller had not seen, and dropped lists the changes that could not be applied", Versioned: true, Keyed: true, MaxBody: maxDocumentBody,
+			Body: []input.Field{{Name: "changes", Kind: input.Any, Required: true, About: "an array of changes: [\"+\",at,entry], [\"-\",id], [\"M\",entry], [\">\",at,id], [\"HEAD_M\",id] or [\"NEXT_M\",id]"},
+				{Name: "rev", Kind: input.Revision, About: "the version of the document that the changes are based on"},
+				{Name: "changes_id", Kind: input.Text, About: "a random string of up to 64 bytes. A retry with the same value is applied only once"}},
+			RequestName: "DocumentEdit", Status: http.StatusOK, Codes: documentCodes, Handler: web.Handle(decodeEdit, patchDocument)},
+		{Method: "DELETE", Path: "/v1/documents/{ns}/{id}", Name: "dropDocument", Scope: web.ScopeEdit, Role: message.ReadWrite, About: "delete a document", Versioned: true, Keyed: true,
+			Status: http.StatusNoContent, Codes: documentCodes, Handler: web.HandleAction(dropDocument)},
+	}
+}
+
+func namespaceOf(t message.Table) namespace {
+	n := namespace{Name: t.Name}
+	if t.Pager != nil {
+		n.Pager, n.Options = t.Pager.Kind, t.Pager.Options
+	}
+	return n
+}
+
+func listNamespaces(ctx context.Context, _ *web.Call, h Heap) (namespaceList, error) {
+	all, err := h.Namespaces(ctx)
+	out := namespaceList{make([]namespace, len(all))}
+	for i, t := range all {
+		out.Namespaces[i] = namespaceOf(t)
+		out.Namespaces[i].Placement = new(t.Placement())
+	}
+	return out, err
+}
+
+func decodeNamespace(d *web.Decoder) message.Pager {
+	p := message.Pager{Options: slices.Clone(d.Fields()["options"]), Kind: d.Text("pager")}
+	d.Check(d.RequireRole(p.Needs(), "the pager "+p.Kind))
+	d.BindKey(p.Kind, string(p.Options))
+	return p
+}
+
+func makeNamespace(ctx context.Context, c *web.Call, h Heap, p message.Pager) (namespace, error) {
+	t, err := h.MakeNamespace(ctx, c.Vars[0], p)
+	return namespaceOf(t), err
+}
+
+func dropNamespace(ctx context.Context, c *web.Call, h Heap) error {
+	return h.DropNamespace(ctx, c.Vars[0])
+}
+
+func decodePageLimit(d *web.Decoder) int {
+	return int(d.QueryNumber("limit", web.DefaultPage, 1, web.MaxPage))
+}
+
+func listDocuments(ctx context.Context, c *web.Call, h Heap, limit int) (documentPage, error) {
+	rows, next, err := h.Documents(ctx, c.Vars[0], c.Query.Get("from"), limit)
+	if err == nil {
+		_, err = c.ReadAllowed(web.Resource{Kind: "listing", Version: web.ImpossibleVersion, Tags: []string{documents.PageETag(rows, next)}})
+	}
+	return documentPage{web.NonNil(rows), next}, err
+}
+
+// documentName is the name of the document that the path names.
+func documentName(c *web.Call) string { return c.Vars[0] + "/" + c.Vars[1] }
+
+// setVersionHeaders puts what is known of a document into the header.
+func setVersionHeaders(c *web.Call, rev uint64, hash string) {
+	c.W.Header().Set("ETag", documentETag(rev, hash))
+	c.W.Header().Set(web.RevHeader, fmt.Sprint(rev))
+}
+
+func getDocument(c *web.Call) error {
+	return c.WithMemory(func() (int, error) { return sendDocument(c) })
+}
+
+// sendDocument sends the document, or returns how much memory it needs for that.
+func sendDocument(c *web.Call) (need int, err error) {
+	ctx, cancel := c.Context()
+	defer cancel()
+	d, rev, err := web.HeapOf[Heap](c).Document(ctx, documentName(c))
+	if err != nil {
+		return 0, err
+	}
+	c.W.Header().Set(web.RevHeader, fmt.Sprint(rev))
+	if ok, err := c.ReadAllowed(documentResource(d, rev)); !ok {
+		return 0, err
+	}
+	b := append(d.AppendJSON(nil, true), '\n')
+	if !c.TryReserve(len(b)) {
+		return len(b), nil
+	}
+	return 0, web.WriteBody(c.W, http.StatusOK, "application/json", b)
+}
+
+// changeDocument changes the document in the path under the request's preconditions.
+func changeDocument(ctx context.Context, c *web.Call, apply func(when uint64) error) error {
+	return c.Change(ctx, web.ConditionalChange{
+		Kind:  "document",
+		Apply: apply,
+		Read: func() (web.Resource, error) {
+			d, rev, err := web.HeapOf[Heap](c).Document(ctx, documentName(c))
+			if err != nil {
+				return web.Resource{}, err
+			}
+			return documentResource(d, rev), nil
+		},
+	})
+}
+
+// idGenerator gives ids for entries. Where a request has an Idempotency-Key, its repetition gets the same.
+func idGenerator(c *web.Call, body []byte) (func() string, error) {
+	key, err := c.IdempotencyKey()
+	if err != nil || key == "" {
+		return client.NewDocumentID, err
+	}
+	n, seed := 0, sha256.Sum256(body)
+	return func() string {
+		n++
+		sum := sha256.Sum256(fmt.Appendf(nil, "%q %s %q %x %d", key, c.R.Method, c.R.URL.Path, seed, n))
+		return strings.ToLower(base32.StdEncoding.EncodeToString(sum[:])[:len(client.NewDocumentID())])
+	}, nil
+}
+
+// documentRequest is a document to store.
+type documentRequest struct {
+	*client.Document
+	newID func() string // generates ids for it and its entries
+}
+
+func decodeDocument(d *web.Decoder) (in documentRequest) {
+	b := d.RawBody()
+	var err error
+	if in.Document, err = document.Parse(b); err == nil {
+		in.newID, err = idGenerator(d.Call, b)
+	}
+	d.Check(err)
+	d.BindKey(string(b))
+	return in
+}
+
+func putDocument(ctx context.Context, c *web.Call, h Heap, in documentRequest) (done client.Edited, err error) {
+	signed := document.Sign(in.Document, nil, in.newID)
+	err = changeDocument(ctx, c, func(when uint64) (err error) {
+		done, err = h.PutDocument(ctx, documentName(c), signed, when)
+		return err
+	})
+	if err == nil {
+		setVersionHeaders(c, done.Rev, done.Hash)
+	}
+	return done, err
+}
+
+// postDocument creates a document with a generated id.
+func postDocument(ctx context.Context, c *web.Call, h Heap, in documentRequest) (createResult, error) {
+	if in.ID != "" {
+		return createResult{}, message.Errorf(message.InvalidArgument, "the document has the _id %s, but POST generates the id; nothing was changed; omit _id, or use PUT /v1/documents/%s/%[1]s", message.Quote(in.ID), c.Vars[0])
+	}
+	id := in.newID()
+	done, err := h.PutDocument(ctx, c.Vars[0]+"/"+id, document.Sign(in.Document, nil, in.newID), client.NoVersion)
+	if err != nil {
+		return createResult{}, err
+	}
+	setVersionHeaders(c, done.Rev, done.Hash)
+	c.W.Header().Set("Location", "/v1/documents/"+c.Vars[0]+"/"+id)
+	return createResult{id, done}, nil
+}
+
+func decodeEdit(d *web.Decoder) *client.DocumentEdit {
+	b := d.RawBody()
+	e, err := document.ParseRequest(b)
+	d.Check(err)
+	if key, err := d.IdempotencyKey(); d.Check(err) && key != "" && e.ID == "" { // the document stores the edit's result under this id
+		sum := sha256.Sum256(fmt.Appendf(nil, "%q %x", key, sha256.Sum256(b)))
+		e.ID = fmt.Sprintf("%x", sum[:16])
+	}
+	d.BindKey(string(b))
+	return e
+}
+
+func patchDocument(ctx context.Context, c *web.Call, h Heap, e *client.DocumentEdit) (done client.Edited, err error) {
+	err = changeDocument(ctx, c, func(when uint64) (err error) {
+		done, err = h.EditDocument(ctx, documentName(c), e, when)
+		return err
+	})
+	if err == nil {
+		setVersionHeaders(c, done.Rev, done.Hash)
+	}
+	return done, err
+}
+
+func dropDocument(ctx context.Context, c *web.Call, h Heap) error {
+	return changeDocument(ctx, c, func(when uint64) error { return h.DropDocument(ctx, documentName(c), when) })
+}
+
+// documentETag is the ETag of a document. The hash alone would not do, because different documents can share it; no two share a
+// version.
+func documentETag(rev uint64, hash string) string { return fmt.Sprintf(`"%s-%d"`, hash, rev) }
+
+// documentResource returns what preconditions see of a document. Its bare hash counts as a tag only if it covers the whole content.
+func documentResource(d *client.Document, rev uint64) web.Resource {
+	hash := client.DocumentHash(d)
+	r := web.Resource{Kind: "document", Version: rev, Tags: []string{documentETag(rev, hash)}}
+	if bare := `"` + hash + `"`; document.HashCovers(d) {
+		r.Tags = append(r.Tags, bare)
+	} else {
+		r.Ambiguous = bare
+	}
+	return r
+}

@@ -1,0 +1,285 @@
+package documents
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/internal/input"
+	"dmalloc/message"
+)
+
+// DocumentWatch is what client.Heap.OpenDocuments returns.
+type DocumentWatch = interface {
+	News() <-chan struct{}
+	Next() (client.DocumentEvent, bool)
+	Wake()
+	Close()
+}
+
+// maxWatchList is the length of a list of documents to watch, in bytes.
+const maxWatchList = 4 << 20
+
+var (
+	watchedField  = input.Field{Name: "documents", Kind: input.Any, Required: true, Example: `["todo/groceries"]`, About: `the documents to watch. Each is a name, or an array of the name and the hash and rev of your copy, such as ["todo/groceries","1064589209","812"]. The limit is ` + strconv.Itoa(client.MaxWatched)}
+	errEndOfWatch = errors.New("end of watch")
+)
+
+func documentWatchRoutes() []web.Route {
+	return []web.Route{
+		{Method: "GET", Path: "/v1/documents/{ns}/{id}/watch", Name: "watchDocument", Scope: web.ScopeRead, Role: message.ReadOnly, About: "watch a document as server-sent events: a document event first, then a changes event when it changes or a gone event when it is deleted. Each event's data is a JSON object that includes the document's rev and hash. If timeout is set, the stream ends after that time",
+			Query:  []web.Param{{Name: "rev", About: "the version of your copy; if it is up to date, the first event is a current event"}, {Name: "hash", About: "the hash of your copy"}, {Name: "sync", About: "if true, never send a state that may be stale, and return 404 if the document does not exist"}},
+			Status: http.StatusOK, ContentType: web.EventStream, Codes: []message.Code{message.Missing, message.Busy}, Timeout: web.MaxStreamTimeout, Streams: true, Events: &documentStreamSchema, Handler: web.HandleRaw(watchDocument)},
+		{Method: "POST", Path: "/v1/watch", Name: "watchDocuments", Scope: web.ScopeAny, Role: message.ReadOnly, Unkeyed: web.ChangesNothing, About: "watch several documents in one stream. The events are the same as for GET /v1/documents/{ns}/{id}/watch, and each includes the name of its document", MaxBody: maxWatchList,
+			Query: []web.Param{{Name: "sync", About: "if true, never send a state that may be stale"}}, Body: []input.Field{watchedField},
+			Status: http.StatusOK, ContentType: web.EventStream, Codes: []message.Code{message.Missing, message.Busy}, Timeout: web.MaxStreamTimeout, Streams: true, Events: &documentStreamSchema, Handler: web.HandleRaw(watchDocuments)},
+	}
+}
+
+// syncParameter says whether nothing old may be told.
+func syncParameter(c *web.Call) (bool, error) {
+	switch v := c.Query.Get("sync"); v {
+	case "", "false":
+		return false, nil
+	case "true":
+		return true, nil
+	default:
+		return false, message.Errorf(message.InvalidArgument, "invalid parameter sync=%s: expected true or false", message.Quote(v))
+	}
+}
+
+// watchDocument streams what becomes of one document.
+func watchDocument(c *web.Call) error {
+	s := client.Seen{Name: c.Vars[0] + "/" + c.Vars[1], Hash: c.Query.Get("hash")}
+	var err error
+	if s.Sync, err = syncParameter(c); err != nil {
+		return err
+	}
+	rev := c.Query.Get("rev")
+	if last := c.R.Header.Get("Last-Event-ID"); last != "" { // an EventSource that connects again says what it has
+		rev = last
+	}
+	if s.Rev, err = parseRev(rev); err != nil {
+		return err
+	}
+	return streamDocuments(c, []client.Seen{s})
+}
+
+// watchDocuments streams what becomes of many.
+func watchDocuments(c *web.Call) error {
+	all, err := syncParameter(c)
+	if err != nil {
+		return err
+	}
+	got, err := c.ReadFields()
+	if err != nil {
+		return err
+	}
+	seen, err := parseSeen(got["documents"])
+	c.ReleaseMemory()
+	if err != nil {
+		return err
+	}
+	spaces := map[string]bool{}
+	for i := range seen {
+		seen[i].Sync = all
+		if ns, _, _ := strings.Cut(seen[i].Name, "/"); !spaces[ns] {
+			spaces[ns] = true
+			if err := c.RequireReadScope(ns); err != nil {
+				return err
+			}
+		}
+	}
+	return streamDocuments(c, seen)
+}
+
+// parseSeen reads what is to be watched.
+func parseSeen(b []byte) ([]client.Seen, error) {
+	all, ok := input.Elements(b, client.MaxWatched)
+	if !ok {
+		return nil, message.Errorf(message.InvalidArgument, `"documents" must be an array of up to %d documents, such as [["todo/groceries","1064589209","812"],"todo/tools"]`, client.MaxWatched)
+	}
+	seen := make([]client.Seen, len(all))
+	for i, x := range all {
+		parts := [][]byte{x}
+		if x[0] == '[' {
+			parts, ok = input.Elements(x, 3)
+		}
+		if !ok || len(parts) == 0 {
+			return nil, message.Errorf(message.InvalidArgument, `invalid document to watch, %s: expected a name or ["todo/groceries","HASH","REV"]`, input.Describe(x))
+		}
+		words := [3]string{}
+		for j, p := range parts {
+			switch {
+			case p[0] == '"':
+				words[j] = string(input.Unquote(p))
+			case j > 0 && string(p) == "null":
+			case j > 0 && p[0] >= '0' && p[0] <= '9':
+				words[j] = string(p)
+			default:
+				return nil, message.Errorf(message.InvalidArgument, `invalid document to watch, %s: expected a name or ["todo/groceries","HASH","REV"]`, input.Describe(x))
+			}
+		}
+		rev, err := parseRev(words[2])
+		if err != nil {
+			return nil, err
+		}
+		seen[i] = client.Seen{Name: words[0], Hash: words[1], Rev: rev}
+	}
+	return seen, nil
+}
+
+func parseRev(s string) (uint64, error) {
+	if s == "" {
+		return 0, nil
+	}
+	rev, err := strconv.ParseUint(input.PlainVersion(s), 10, 64)
+	if err != nil {
+		return 0, message.Errorf(message.InvalidArgument, "invalid rev %s: expected a string of digits, as in an event or the %s header", message.Quote(s), web.RevHeader)
+	}
+	return rev, nil
+}
+
+// streamDocuments streams events until the caller leaves, its timeout is over, or the server stops. A watcher that takes nothing is cut off
+// (WEB2), and until then has one event a document waiting.
+func streamDocuments(c *web.Call, seen []client.Seen) error {
+	if c.R.Method == http.MethodHead {
+		c.W.Header().Set("Content-Type", web.EventStream)
+		c.W.WriteHeader(http.StatusOK)
+		return nil
+	}
+	if err := c.BeginStream(); err != nil {
+		return err
+	}
+	release, err := c.ReserveWatches(seen)
+	if err != nil {
+		return err
+	}
+	defer release()
+	ctx := c.R.Context()
+	if c.Query.Get("timeout") != "" {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.Timeout)
+		defer cancel()
+	}
+	w, err := web.HeapOf[Heap](c).Watch(ctx, seen)
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	var first client.DocumentEvent
+	if len(seen) == 1 && seen[0].Sync { // V11: who asks for what is there now, and there is nothing, gets an error
+		first, err = firstEvent(ctx, c, w)
+		if errors.Is(err, errEndOfWatch) {
+			return message.Errorf(message.Unavailable, "no owner of the document, or its custom pager, responded in time; try again, or watch without sync=true")
+		}
+		if err != nil {
+			return err
+		}
+		if first.Kind == client.DocumentGone {
+			return message.Errorf(message.Missing, "document %s does not exist; watch without sync=true to be notified when it is created", message.Quote(seen[0].Name))
+		}
+	}
+	if c.R.ProtoMajor == 1 { // under HTTP/2 a connection has many streams
+		c.W.Header().Set("Connection", "close")
+	}
+	s, err := c.StartEvents(w.Wake)
+	if err != nil {
+		return err
+	}
+	defer s.End()
+	if first.Kind != "" {
+		if open, err := sendEvent(c, s, &first, true); !open {
+			return err
+		}
+		if err := s.Send(); err != nil {
+			return err
+		}
+	}
+	return relay(ctx, c, s, w, len(seen) == 1)
+}
+
+// relay sends the events of a watch until ctx ends or the server stops; the client then connects again, here or to another node.
+//
+// Everything that needs the stream's attention wakes it through the watch. A select on several channels, one of them shared by all
+// streams, would cost a fifth as much as the system call that sends the event.
+func relay(ctx context.Context, c *web.Call, s *web.Stream, w DocumentWatch, alone bool) error {
+	var ended atomic.Bool
+	end := func() {
+		ended.Store(true)
+		w.Wake()
+	}
+	defer context.AfterFunc(ctx, end)()
+	defer context.AfterFunc(c.Stopping(), end)()
+	for news := w.News(); !ended.Load(); {
+		sent, skipped := false, false
+		for {
+			e, ok := w.Next()
+			if !ok {
+				break
+			}
+			sent, skipped = true, skipped || skips(&e)
+			if open, err := sendEvent(c, s, &e, alone); !open {
+				return err
+			}
+		}
+		if sent {
+			if err := s.Send(); err != nil {
+				return err
+			}
+		}
+		if err := s.KeepAlive(nil); err != nil {
+			return err
+		}
+		if skipped {
+			c.AwaitTurn(ctx)
+		}
+		<-news
+	}
+	return nil
+}
+
+// firstEvent waits for the first event about a document, as long as any other read may take.
+func firstEvent(ctx context.Context, c *web.Call, w DocumentWatch) (client.DocumentEvent, error) {
+	late := time.NewTimer(web.DefaultTimeout)
+	defer late.Stop()
+	for {
+		for e, ok := w.Next(); ok; e, ok = w.Next() {
+			if e.Kind != client.DocumentState {
+				return e, nil
+			}
+		}
+		select {
+		case <-w.News():
+		case <-late.C:
+			return client.DocumentEvent{}, errEndOfWatch
+		case <-c.Stopping().Done():
+			return client.DocumentEvent{}, errEndOfWatch
+		case <-ctx.Done():
+			return client.DocumentEvent{}, ctx.Err()
+		}
+	}
+}
+
+// sendEvent writes the event of a document. If the stream watches only that one, the event has an id, with which an EventSource
+// resumes.
+func sendEvent(c *web.Call, s *web.Stream, e *client.DocumentEvent, alone bool) (open bool, err error) {
+	text, err := e.MarshalJSON()
+	if err != nil {
+		return false, err
+	}
+	var id []byte
+	if alone && e.Rev != 0 && e.Kind != client.DocumentGone && e.Kind != client.DocumentFell {
+		id = strconv.AppendUint(make([]byte, 0, 20), e.Rev, 10)
+	}
+	return c.WriteEvent(s, e.Kind, string(id), text)
+}
+
+// skips says whether an event may stand for several states of its document.
+func skips(e *client.DocumentEvent) bool { return e.Kind == client.DocumentWhole || len(e.Edits) > 1 }

@@ -1,0 +1,105 @@
+package exposition
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// family is one metric: all of its samples, which the Prometheus text format wants together, behind its type and its help.
+type family struct {
+	kind    string // counter, gauge, histogram, summary, or untyped
+	samples bytes.Buffer
+}
+
+// Families sorts samples in the Prometheus text format into families, by name, and says of each what it is. The rooms that
+// count only write their samples, in any order; the samples of one family keep theirs.
+func Families(samples []byte) []byte {
+	all := map[string]*family{}
+	get := func(name string) *family {
+		if all[name] == nil {
+			all[name] = &family{}
+		}
+		return all[name]
+	}
+	// Histograms and summaries show by their samples what they are. Their sums and counts have names of their own.
+	for line := range bytes.Lines(samples) {
+		name, labels := splitSample(line)
+		if base, ok := strings.CutSuffix(name, "_bucket"); ok && bytes.Contains(labels, []byte(`le="`)) {
+			get(base).kind = "histogram"
+		} else if bytes.Contains(labels, []byte(`quantile="`)) {
+			get(name).kind = "summary"
+		}
+	}
+	for line := range bytes.Lines(samples) {
+		name, _ := splitSample(line)
+		if name == "" {
+			continue
+		}
+		for _, suffix := range []string{"_bucket", "_sum", "_count"} {
+			if base, ok := strings.CutSuffix(name, suffix); ok && all[base] != nil && all[base].kind != "" {
+				name = base
+				break
+			}
+		}
+		f := get(name)
+		f.samples.Write(line)
+		if line[len(line)-1] != '\n' {
+			f.samples.WriteByte('\n')
+		}
+	}
+	var out bytes.Buffer
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		f := all[name]
+		out.WriteString("# HELP " + name + " " + helpOf(name) + "\n# TYPE " + name + " " + kindOf(name, f.kind) + "\n")
+		out.Write(f.samples.Bytes())
+	}
+	return out.Bytes()
+}
+
+// splitSample gives a sample's name and its labels. Comments and empty lines have no name.
+func splitSample(line []byte) (name string, labels []byte) {
+	line = bytes.TrimSpace(line)
+	if len(line) == 0 || line[0] == '#' {
+		return "", nil
+	}
+	end := bytes.IndexAny(line, "{ ")
+	if end < 0 {
+		return "", nil
+	}
+	if line[end] == '{' {
+		labels = line[end:]
+	}
+	return string(line[:end]), labels
+}
+
+// kindOf is what a name says of a metric that is no histogram and no summary. A gauge whose name ends as a counter's does,
+// or as a histogram's, is untyped: its name is relied on, and its type would be a lie.
+func kindOf(name, shown string) string {
+	switch {
+	case shown != "":
+		return shown
+	case slices.Contains(misnamed, name), strings.HasSuffix(name, "_count"), strings.HasSuffix(name, "_sum"), strings.HasSuffix(name, "_bucket"):
+		return "untyped"
+	case strings.HasSuffix(name, "_total"):
+		return "counter"
+	}
+	return "gauge"
+}
+
+// misnamed are gauges with the name of a counter.
+var misnamed = []string{"dmalloc_transport_connections_open_total"}
+
+// helpOf says what a metric counts. The Go runtime's and the process's explain themselves by their names.
+func helpOf(name string) string {
+	if text, ok := Help[name]; ok {
+		return text
+	}
+	for prefix, of := range map[string]string{"go_": "Go runtime metric: ", "process_": "Process metric: "} {
+		if rest, ok := strings.CutPrefix(name, prefix); ok {
+			return of + strings.ReplaceAll(strings.TrimSuffix(rest, "_total"), "_", " ") + "."
+		}
+	}
+	return strings.ReplaceAll(strings.TrimSuffix(strings.TrimPrefix(name, "dmalloc_"), "_total"), "_", " ") + "."
+}

@@ -1,0 +1,60 @@
+package input
+
+import (
+	"strconv"
+	"strings"
+
+	"dmalloc/message"
+)
+
+// TTLAbout describes a time to live.
+const TTLAbout = "the time after which the key expires, such as 500ms, 30s, 12h or 7d. Without it, the key does not expire"
+
+// The fields that transactions and batches share.
+var (
+	BytesFields = []Field{{Name: "value", Kind: Text, Example: `"text"`, About: "the bytes as UTF-8 text"},
+		{Name: "data", Kind: Base64, About: "the bytes as base64; use this instead of value for binary data"}}
+	KeyFields = []Field{{Name: "table", Kind: Text, Required: true, Example: `"accounts"`, About: "the name of a table"},
+		{Name: "key", Kind: Text, Required: true, Example: `"alice"`, About: "the key in text form"}}
+	VersionField = Field{Name: "version", Kind: Revision, About: "the expected version of the key, or 0 if the key must not exist"}
+)
+
+// BytesIn returns the bytes in "value" or "data".
+func BytesIn(got Members) ([]byte, error) {
+	switch {
+	case (got["value"] == nil) == (got["data"] == nil):
+		return nil, message.Errorf(message.InvalidArgument, `exactly one of "value" (a string) and "data" (base64) is required`)
+	case got["value"] != nil:
+		return BytesFields[0].Text(got)
+	}
+	return BytesFields[1].Bytes(got)
+}
+
+// CutOffset splits BASE+N. The offset is optional.
+func CutOffset(word string) (base string, offset uint64, err error) {
+	base, n, plus := strings.Cut(word, "+")
+	if plus {
+		offset, err = message.ParseSize(n)
+	}
+	return base, offset, err
+}
+
+func AddOffset(a message.Addr, offset uint64) (message.Addr, error) {
+	if uint64(a)+offset < offset {
+		return 0, message.Errorf(message.InvalidArgument, "%s+%d is beyond the end of the address space", a, offset)
+	}
+	return a + message.Addr(offset), nil
+}
+
+// PlainVersion rewrites a version in the form GENERATION:NUMBER, which error messages use, as the single number that ETags and
+// JSON use. It returns any other text unchanged.
+func PlainVersion(s string) string {
+	if !strings.Contains(s, ":") {
+		return s
+	}
+	n, err := message.ParseIndex(s)
+	if err != nil {
+		return s
+	}
+	return strconv.FormatUint(n, 10)
+}

@@ -1,0 +1,324 @@
+package input
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"dmalloc/internal/server/web/internal/jsonschema"
+	"dmalloc/message"
+)
+
+// kind is what a field of a request's JSON object holds.
+type kind int
+
+const (
+	Count        kind = iota // a whole JSON number from 0 on, of 64 bits
+	Word                     // the same, or a string with it in decimal or in hexadecimal with 0x
+	Delta                    // a word that may be negative; it wraps around
+	Revision                 // a word, or a string with GENERATION:NUMBER
+	Bool                     // true or false
+	Text                     // a string
+	Base64                   // a string with bytes in base64
+	NodeIDs                  // an array of counts, none twice
+	JobAddresses             // an array of what message.ParseJobAddress reads
+	Any                      // any JSON value
+	Address                  // an address in the heap, or a word for one
+	Duration                 // a string such as "10s"
+	Nested                   // an object of fields of its own
+	Steps                    // an array of such objects
+	Batch                    // the same, as the elements of a batch
+)
+
+// Kinds says of each how it is described, what an error calls it, and an example.
+var Kinds = [...]struct {
+	Schema        jsonschema.Schema
+	name, example string
+}{
+	Count:        {jsonschema.Schema{"type": "integer", "minimum": 0}, "an integer from 0 to 18446744073709551615", "100"},
+	Word:         {jsonschema.Schema{"type": []string{"integer", "string"}, "minimum": 0, "pattern": "^([0-9]+|0[xX][0-9a-fA-F]+)$"}, "an integer from 0 to 18446744073709551615", "100"},
+	Delta:        {jsonschema.Schema{"type": []string{"integer", "string"}, "pattern": "^(-?[0-9]+|0[xX][0-9a-fA-F]+)$"}, "an integer from -9223372036854775808 to 18446744073709551615", "100"},
+	Revision:     {jsonschema.Schema{"type": []string{"integer", "string"}, "minimum": 0, "pattern": "^([0-9]+(:[0-9]+)?|0[xX][0-9a-fA-F]+)$"}, `a version, such as 812 or "1:17"`, "100"},
+	Bool:         {jsonschema.Schema{"type": "boolean"}, "true or false", "true"},
+	Text:         {jsonschema.Schema{"type": "string"}, "a string", `"text"`},
+	Base64:       {jsonschema.Schema{"type": "string", "contentEncoding": "base64"}, "a base64 string", `"Ynl0ZXM="`},
+	NodeIDs:      {jsonschema.Schema{"type": "array", "items": jsonschema.Schema{"type": "integer", "minimum": 0}, "minItems": 1, "uniqueItems": true}, "an array of node ids", "[0, 1, 2]"},
+	JobAddresses: {jsonschema.Schema{"type": "array", "items": jsonschema.Schema{"type": []string{"integer", "string"}}, "maxItems": message.MaxJobAddresses}, "an array of up to " + strconv.Itoa(message.MaxJobAddresses) + " addresses", `[1, "heap:0x500000001000"]`},
+	Any:          {jsonschema.Schema{}, "any JSON value", "null"},
+	Address:      {jsonschema.Schema{"type": []string{"integer", "string"}}, "an address or a name", `"0x500000001000"`},
+	Duration:     {jsonschema.Schema{"type": "string"}, `a duration with a unit, such as "10s" or "500ms"`, `"10s"`},
+	Nested:       {jsonschema.Schema{"type": "object"}, "an object", "{}"},
+	Steps:        {jsonschema.Schema{"type": "array", "maxItems": MaxSteps}, "an array of up to " + strconv.Itoa(MaxSteps) + " objects", "[{}]"},
+	Batch:        {jsonschema.Schema{"type": "array", "maxItems": MaxBatchElements}, "an array of up to " + strconv.Itoa(MaxBatchElements) + " objects", "[{}]"},
+}
+
+// Field is one member of a request's JSON object.
+type Field struct {
+	Name     string
+	Kind     kind
+	Required bool
+	About    string
+	// Example is the field's JSON in the sample bodies that errors show. A required field defaults to the example of its kind. An
+	// optional one is left out by default, because many exclude each other.
+	Example string
+	Of      *Object // the nested object, or each element of an array of objects
+}
+
+// Object describes an object that is nested in a request.
+type Object struct {
+	Name   string // of its schema
+	Fields []Field
+}
+
+// Members are the values of an object by name, each the bytes that it has in the body.
+type Members map[string]json.RawMessage
+
+// ParseMembers reads a JSON object of the given fields. Unlike encoding/json it compares names by letter and
+// refuses what stands there twice. The members are parts of b.
+func ParseMembers(b []byte, fields []Field) (Members, error) {
+	if err := CheckJSON(b, fields); err != nil {
+		return nil, err
+	}
+	b = bytes.TrimLeft(b, spaces)
+	if b[0] != '{' {
+		return nil, message.Errorf(message.InvalidArgument, "the body is not a JSON object; send %s", SampleBody(fields))
+	}
+	got := make(Members, len(fields))
+	if err := (&Scanner{b}).Object(fields, got); err != nil {
+		return nil, err
+	}
+	return got, nil
+}
+
+// Object takes the value that follows, which must be an object of the given fields, and adds its members to the empty map got.
+func (v *Scanner) Object(fields []Field, got Members) error {
+	if v.Rest[0] != '{' {
+		return message.Errorf(message.InvalidArgument, "%s is not a JSON object; send %s", Describe(v.Next()), SampleBody(fields))
+	}
+	var seen uint64 // by index in fields
+	for v.Rest = v.Rest[1:]; v.Skip(); {
+		name, i := Unquote(v.Next()), 0
+		for i < len(fields) && fields[i].Name != string(name) {
+			i++
+		}
+		if i == len(fields) {
+			return message.Errorf(message.InvalidArgument, "unknown field %s: %s; send %s", message.Quote(string(name)), knownFields(fields), SampleBody(fields))
+		}
+		if seen&(1<<i) != 0 {
+			return message.Errorf(message.InvalidArgument, "duplicate field %s; send %s", message.Quote(string(name)), SampleBody(fields))
+		}
+		seen |= 1 << i
+		v.Skip()
+		got[fields[i].Name] = v.Next()
+	}
+	v.Rest = v.Rest[1:]
+	for i := range fields {
+		if fields[i].Required && seen&(1<<i) == 0 {
+			return message.Errorf(message.InvalidArgument, "%q is missing; send %s", fields[i].Name, SampleBody(fields))
+		}
+	}
+	return nil
+}
+
+// Uint is the value of a count, a word, a delta or a revision.
+func (f *Field) Uint(got Members) (uint64, error) {
+	v := got[f.Name]
+	s := string(v)
+	if v[0] == '"' && f.Kind != Count {
+		s = string(Unquote(slices.Clone(v)))
+	}
+	n, ok := f.number(s)
+	if !ok {
+		return 0, f.TypeError(v)
+	}
+	return n, nil
+}
+
+func (f *Field) number(s string) (uint64, bool) {
+	if f.Kind == Delta && strings.HasPrefix(s, "-") {
+		n, err := strconv.ParseInt(s, 10, 64)
+		return uint64(n), err == nil
+	}
+	if f.Kind == Revision {
+		s = PlainVersion(s)
+	}
+	base := 10
+	if f.Kind != Count && len(s) > 2 && (s[:2] == "0x" || s[:2] == "0X") {
+		s, base = s[2:], 16
+	}
+	n, err := strconv.ParseUint(s, base, 64)
+	return n, err == nil
+}
+
+// Text is the value of a text, decoded in its place. It is asked for once.
+func (f *Field) Text(got Members) ([]byte, error) {
+	v := got[f.Name]
+	if v[0] != '"' {
+		return nil, f.TypeError(v)
+	}
+	return Unquote(v), nil
+}
+
+// Address is the value of a spot as text: a number, or the content of a string. It is asked for once.
+func (f *Field) Address(got Members) (string, error) {
+	v := got[f.Name]
+	if v[0] == '"' {
+		return string(Unquote(v)), nil
+	}
+	if _, err := message.ParseNumber(string(v)); err != nil {
+		return "", f.TypeError(v)
+	}
+	return string(v), nil
+}
+
+// Bytes is the value of a coded field. It is asked for once.
+func (f *Field) Bytes(got Members) ([]byte, error) {
+	s, err := f.Text(got)
+	if err != nil {
+		return nil, err
+	}
+	out := make([]byte, base64.StdEncoding.DecodedLen(len(s)))
+	n, err := base64.StdEncoding.Strict().Decode(out, s)
+	if err != nil {
+		return nil, message.Errorf(message.InvalidArgument, "%q is not valid padded base64: %v", f.Name, err)
+	}
+	return out[:n], nil
+}
+
+// Nodes is the value of NodeIDs.
+func (f *Field) Nodes(got Members) ([]message.NodeID, error) {
+	all, ok := Elements(got[f.Name], message.MaxNodes)
+	if !ok {
+		return nil, f.TypeError(got[f.Name])
+	}
+	var out []message.NodeID
+	for _, e := range all {
+		n, err := strconv.ParseUint(string(e), 10, 64)
+		if err != nil {
+			return nil, message.Errorf(message.InvalidArgument, "invalid node id %s in %q; GET /v1/nodes lists the nodes", Describe(e), f.Name)
+		}
+		id := message.NodeID(min(n, message.MaxNodes))
+		switch {
+		case id == message.MaxNodes:
+			return nil, message.Errorf(message.NoSuchNode, "node %d does not exist; GET /v1/nodes lists the nodes", n)
+		case slices.Contains(out, id):
+			return nil, message.Errorf(message.InvalidArgument, "node %d appears twice in %q", n, f.Name)
+		}
+		out = append(out, id)
+	}
+	if len(out) == 0 {
+		return nil, message.Errorf(message.InvalidArgument, "%q is empty; specify at least one node", f.Name)
+	}
+	return out, nil
+}
+
+// Addresses is the value of addresses. named resolves the names of allocations among them.
+func (f *Field) Addresses(got Members, named func(string) (message.Addr, error)) ([]message.JobAddress, error) {
+	all, ok := Elements(got[f.Name], message.MaxJobAddresses)
+	if !ok && got[f.Name][0] == '[' {
+		return nil, message.Errorf(message.InvalidArgument, "%q is too long: it must be %s; split the input across several runs of the job", f.Name, Kinds[f.Kind].name)
+	}
+	if !ok {
+		return nil, f.TypeError(got[f.Name])
+	}
+	out := make([]message.JobAddress, len(all))
+	for i, e := range all {
+		s := string(e)
+		if e[0] == '"' {
+			s = string(Unquote(e))
+		}
+		if name := strings.TrimPrefix(s, "heap:"); e[0] == '"' && message.IsName(name) {
+			a, err := named(name)
+			if err != nil {
+				return nil, err
+			}
+			s = "heap:" + a.String()
+		}
+		var err error
+		if out[i], err = message.ParseJobAddress(s); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+// Objects is the value of several: the members of each.
+func (f *Field) Objects(got Members) ([]Members, error) {
+	all, ok := Elements(got[f.Name], MaxSteps)
+	if !ok && got[f.Name][0] == '[' {
+		return nil, message.Errorf(message.InvalidArgument, "%q exceeds the limit of %d elements; nothing was changed; split the transaction", f.Name, MaxSteps)
+	}
+	if !ok {
+		return nil, f.TypeError(got[f.Name])
+	}
+	out := make([]Members, len(all))
+	for i, e := range all {
+		var err error
+		if out[i], err = f.Object(e); err != nil {
+			return nil, fmt.Errorf("%s[%d]: %w", f.Name, i, err)
+		}
+	}
+	return out, nil
+}
+
+// Object reads the members of an inner, or of one of several.
+func (f *Field) Object(v []byte) (Members, error) {
+	got := Members{}
+	return got, (&Scanner{v}).Object(f.Of.Fields, got)
+}
+
+// TypeError says what a field must be and what stands there.
+func (f *Field) TypeError(v []byte) error {
+	return message.Errorf(message.InvalidArgument, "%q must be %s, not %s", f.Name, Kinds[f.Kind].name, Describe(v))
+}
+
+// Describe is a JSON value as an error shows it.
+func Describe(v []byte) string {
+	switch v[0] {
+	case '{':
+		return "an object"
+	case '[':
+		return "an array"
+	case '"':
+		return message.Quote(string(Unquote(slices.Clone(v))))
+	}
+	if len(v) > 80 {
+		return string(v[:80]) + "…"
+	}
+	return string(v)
+}
+
+// Duration returns the value of a duration field, which must be from least to most.
+func (f *Field) Duration(got Members, least, most time.Duration) (time.Duration, error) {
+	v := got[f.Name]
+	var s string
+	_ = json.Unmarshal(v, &s) // other values leave it empty
+	d, err := message.ParseDuration(s)
+	if err != nil {
+		return 0, f.TypeError(v)
+	}
+	if d < least || d > most {
+		return 0, message.Errorf(message.InvalidArgument, "%q must be from %v to %v, not %s", f.Name, least, most, Describe(v))
+	}
+	return d, nil
+}
+
+// Bool returns the value of a Boolean field.
+func (f *Field) Bool(got Members) (bool, error) {
+	v := got[f.Name]
+	if string(v) != "true" && string(v) != "false" {
+		return false, f.TypeError(v)
+	}
+	return v[0] == 't', nil
+}
+
+// MaxBatchElements is the maximum length of a Batch.
+const MaxBatchElements = 10_000
+
+// MaxSteps is how many checks, and how many changes, a transaction takes here.
+const MaxSteps = message.MaxItems

@@ -1,0 +1,176 @@
+package input
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"dmalloc/message"
+)
+
+// CheckJSON says whether the bytes are one JSON value whose strings are text. An error shows an example with the fields.
+func CheckJSON(b []byte, fields []Field) error {
+	switch {
+	case !json.Valid(b):
+		return message.Errorf(message.InvalidArgument, "the body is not valid JSON: %s; send %s", syntaxError(b), SampleBody(fields))
+	case !utf8.Valid(b):
+		return message.Errorf(message.InvalidArgument, "the body is not valid UTF-8; encode text as UTF-8 and binary data as base64")
+	case HasUnpairedSurrogate(b):
+		return message.Errorf(message.InvalidArgument, `the body contains an unpaired surrogate, such as \ud800; encode binary data as base64`)
+	}
+	return nil
+}
+
+// syntaxError says where invalid JSON ceases to be JSON, and why.
+func syntaxError(b []byte) string {
+	var whole json.RawMessage
+	var at *json.SyntaxError
+	switch err := json.Unmarshal(b, &whole); {
+	case len(bytes.TrimLeft(b, spaces)) == 0:
+		return "it is empty"
+	case errors.As(err, &at):
+		return fmt.Sprintf("line %d: %v", 1+bytes.Count(b[:min(at.Offset, int64(len(b)))], []byte("\n")), err)
+	default:
+		return fmt.Sprint(err)
+	}
+}
+
+// HasUnpairedSurrogate finds an escaped surrogate without its other half. b is valid JSON, so a backslash is in a string.
+func HasUnpairedSurrogate(b []byte) bool {
+	for {
+		i := bytes.IndexByte(b, '\\')
+		if i < 0 {
+			return false
+		}
+		b = b[i:]
+		if b[1] != 'u' {
+			b = b[2:]
+			continue
+		}
+		r, n := escaped(b)
+		if r == utf8.RuneError && utf16.IsSurrogate(codeUnit(b)) {
+			return true
+		}
+		b = b[n:]
+	}
+}
+
+// codeUnit is the 16 bits that an escape \uXXXX at the beginning of b stands for.
+func codeUnit(b []byte) rune {
+	n, err := strconv.ParseUint(string(b[2:6]), 16, 16)
+	if err != nil {
+		return utf8.RuneError // not in valid JSON
+	}
+	return rune(n)
+}
+
+// escaped is the character that b begins with an escape \uXXXX of, or with two of a pair, and their length.
+func escaped(b []byte) (rune, int) {
+	r := codeUnit(b)
+	if !utf16.IsSurrogate(r) {
+		return r, 6
+	}
+	if len(b) >= 12 && b[6] == '\\' && b[7] == 'u' {
+		if r = utf16.DecodeRune(r, codeUnit(b[6:])); r != utf8.RuneError {
+			return r, 12
+		}
+	}
+	return utf8.RuneError, 6
+}
+
+// Unquote decodes a JSON string that CheckJSON has passed. The text takes the place of the string, and is never
+// longer.
+func Unquote(s []byte) []byte {
+	s = s[1 : len(s)-1]
+	out := s[:0]
+	for {
+		i := bytes.IndexByte(s, '\\')
+		if i < 0 {
+			return append(out, s...)
+		}
+		out = append(out, s[:i]...)
+		s = s[i:]
+		if s[1] == 'u' {
+			r, n := escaped(s)
+			out, s = utf8.AppendRune(out, r), s[n:]
+			continue
+		}
+		c := s[1]
+		if at := bytes.IndexByte([]byte("bfnrt"), c); at >= 0 {
+			c = "\b\f\n\r\t"[at]
+		}
+		out, s = append(out, c), s[2:]
+	}
+}
+
+// Scanner walks over the JSON values in valid JSON.
+type Scanner struct{ Rest []byte }
+
+const spaces = " \t\r\n"
+
+// Skip steps over spaces and the characters between values, and says whether a value follows.
+func (v *Scanner) Skip() bool {
+	for i, c := range v.Rest {
+		if c > ' ' && c != ',' && c != ':' {
+			v.Rest = v.Rest[i:]
+			return c != '}' && c != ']'
+		}
+	}
+	return false
+}
+
+// Next takes the value that follows, whole.
+func (v *Scanner) Next() []byte {
+	b, n := v.Rest, 0
+	for depth := 0; n == 0 || depth > 0; {
+		switch b[n] {
+		case '"':
+			n += stringLength(b[n:])
+		case '{', '[':
+			depth++
+			n++
+		case '}', ']':
+			depth--
+			n++
+		default:
+			n++
+			for depth == 0 && n < len(b) && b[n] > ' ' && b[n] != ',' && b[n] != ']' && b[n] != '}' { // a number or a word
+				n++
+			}
+		}
+	}
+	v.Rest = b[n:]
+	return b[:n:n]
+}
+
+// stringLength is the length of the JSON string at the beginning of b, with its quotes.
+func stringLength(b []byte) int {
+	for n := 1; ; n++ {
+		n += bytes.IndexByte(b[n:], '"')
+		backslashes := 0
+		for b[n-1-backslashes] == '\\' {
+			backslashes++
+		}
+		if backslashes%2 == 0 {
+			return n + 1
+		}
+	}
+}
+
+// Elements are the values of an array, and false if it is none or has more than most.
+func Elements(array []byte, most int) (all [][]byte, ok bool) {
+	if array[0] != '[' {
+		return nil, false
+	}
+	for v := (Scanner{array[1:]}); v.Skip(); {
+		if len(all) == most {
+			return nil, false
+		}
+		all = append(all, v.Next())
+	}
+	return all, true
+}

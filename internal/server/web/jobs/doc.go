@@ -1,0 +1,2 @@
+// Package jobs has the HTTP routes for running jobs and uploading their WebAssembly modules.
+package jobs

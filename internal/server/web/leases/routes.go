@@ -1,0 +1,123 @@
+package leases
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/internal/input"
+	"dmalloc/message"
+)
+
+// Heap is what these routes need of the node's client.
+type Heap interface {
+	// Lease has this very node lease the pages of the block that holds a; a length of 0 is the usual one. Release
+	// gives a lease of this node back, Fenced if it has none there.
+	Lease(ctx context.Context, a message.Addr, mode string, length time.Duration) (message.Lease, error)
+	Release(ctx context.Context, a message.Addr) (message.Lease, error)
+	// Sync writes back what this node has absorbed of the block that holds a, or everything if a is 0.
+	Sync(ctx context.Context, a message.Addr) (bytes uint64, err error)
+	Leases(ctx context.Context) ([]message.Lease, error) // of all nodes
+}
+
+// Feature returns the package's routes and their schemas.
+func Feature() web.Feature {
+	return web.Feature{
+		Routes: leaseRoutes(),
+		TypeNames: map[string]string{
+			"message.Lease":     "Lease",
+			"leases.leaseList":  "LeaseList",
+			"leases.syncResult": "SyncResult",
+		},
+	}
+}
+
+// leaseList is the answer of GET /v1/leases.
+type leaseList struct {
+	Leases []message.Lease `json:"leases"`
+}
+
+// syncResult is the answer to sync: how many bytes were written back.
+type syncResult struct {
+	Bytes uint64 `json:"bytes"`
+}
+
+// nodeLeases is why these routes take no Idempotency-Key.
+const nodeLeases = "leases and cached writes are local to the node that receives the request, which does not store keys for them"
+
+func leaseRoutes() []web.Route {
+	return []web.Route{
+		{Method: "GET", Path: "/v1/leases", Name: "listLeases", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the leases of all nodes in address order",
+			Status: http.StatusOK, Handler: web.HandleSimple(listLeases)},
+		{Method: "POST", Path: "/v1/leases", Name: "lease", Scope: web.ScopeFull, Role: message.ReadWrite, Unkeyed: nodeLeases, About: "acquire a lease that lets this node cache the block containing an address: r for shared reading, w for exclusive writing",
+			Body: []input.Field{{Name: "address", Kind: input.Address, Required: true, About: "a heap address or an allocation name"},
+				{Name: "mode", Kind: input.Text, Required: true, Example: `"r"`, About: "r or w"},
+				{Name: "length_ms", Kind: input.Count, About: "the duration of the lease in milliseconds, up to 30000 (default 10000)"}},
+			RequestName: "AcquireLeaseRequest", Status: http.StatusCreated, Codes: []message.Code{message.NotAllocated, message.Leased, message.Fenced, message.Lost}, Handler: web.Handle(decodeLease, acquireLease)},
+		{Method: "DELETE", Path: "/v1/leases/{addr}", Name: "release", Scope: web.ScopeFull, Role: message.ReadWrite, Unkeyed: nodeLeases, About: "release this node's lease on the page at an address",
+			Status: http.StatusOK, Codes: []message.Code{message.Fenced}, Handler: web.Handle(decodeRelease, releaseLease)},
+		{Method: "POST", Path: "/v1/sync", Name: "sync", Scope: web.ScopeFull, Role: message.ReadWrite, Unkeyed: nodeLeases, About: "write back the changes that this node has cached under its leases",
+			Body:   []input.Field{{Name: "address", Kind: input.Address, Example: input.SampleAddress, About: "write back only the block that contains this address or allocation name"}},
+			Status: http.StatusOK, Codes: []message.Code{message.NotAllocated, message.Fenced}, Handler: web.Handle(decodeSync, writeBack)},
+	}
+}
+
+func listLeases(ctx context.Context, _ *web.Call, h Heap) (leaseList, error) {
+	all, err := h.Leases(ctx)
+	return leaseList{web.NonNil(all)}, err
+}
+
+type leaseRequest struct {
+	address message.Addr
+	mode    string
+	length  time.Duration
+}
+
+func decodeLease(d *web.Decoder) leaseRequest {
+	a, mode := d.Resolve(web.DecodeField(d, "address", (*input.Field).Address)), d.Text("mode")
+	if mode != "r" && mode != "w" {
+		d.Invalidf("invalid lease mode %s: expected r (read) or w (write)", message.Quote(mode))
+	}
+	ms := d.Uint("length_ms")
+	if d.Has("length_ms") && (ms == 0 || ms > message.MaxLease) {
+		d.Invalidf("invalid lease duration %d ms: \"length_ms\" must be from 1 to %d; to hold a lease longer, renew it before it expires", ms, message.MaxLease)
+	}
+	return leaseRequest{a, mode, time.Duration(ms) * time.Millisecond}
+}
+
+func acquireLease(ctx context.Context, c *web.Call, h Heap, in leaseRequest) (message.Lease, error) {
+	l, err := h.Lease(ctx, in.address, in.mode, in.length)
+	if err == nil {
+		c.W.Header().Set("Location", "/v1/leases/"+l.Address.String())
+	}
+	return l, err
+}
+
+func decodeRelease(d *web.Decoder) message.Addr {
+	a := d.Resolve(d.Vars[0])
+	web.NoBody(d)
+	return a
+}
+
+func releaseLease(ctx context.Context, _ *web.Call, h Heap, a message.Addr) (message.Lease, error) {
+	return h.Release(ctx, a)
+}
+
+// decodeSync returns the address to write back, or 0 for everything.
+func decodeSync(d *web.Decoder) message.Addr {
+	d.AllowEmptyBody()
+	if !d.Has("address") {
+		return 0
+	}
+	a := d.Resolve(web.DecodeField(d, "address", (*input.Field).Address))
+	if a == 0 {
+		d.Invalidf("0x0 is not allocated; omit the address to write back everything")
+	}
+	return a
+}
+
+func writeBack(ctx context.Context, _ *web.Call, h Heap, a message.Addr) (syncResult, error) {
+	n, err := h.Sync(ctx, a)
+	return syncResult{n}, err
+}

@@ -1,0 +1,2 @@
+// Package locks has the HTTP routes for named locks with fencing tokens.
+package locks

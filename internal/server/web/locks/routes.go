@@ -1,0 +1,180 @@
+package locks
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"net/http"
+	"strconv"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/internal/input"
+	"dmalloc/internal/server/web/internal/jsonschema"
+	"dmalloc/message"
+)
+
+// Heap is what these routes need of the node's client.
+type Heap interface {
+	AcquireLock(ctx context.Context, name string, o client.LockOptions) (client.LockInfo, error)
+	RenewLock(ctx context.Context, name string, token uint64, ttl time.Duration) error
+	ReleaseLock(ctx context.Context, name string, token uint64) error
+	GetLock(ctx context.Context, name string) (client.LockInfo, error)
+	Locks(ctx context.Context, from string, limit int) (all []client.LockInfo, next string, err error)
+}
+
+// Feature returns the package's routes and their schemas.
+func Feature() web.Feature {
+	return web.Feature{
+		Routes: lockRoutes(),
+		PathParams: map[string]web.PathParam{
+			"{lock}": {Schema: jsonschema.Schema{"type": "string", "minLength": 1, "maxLength": client.MaxLockName}, About: "the lock's name: any text without control characters"},
+		},
+		TypeNames: map[string]string{
+			"locks.heldLock":     "Lock",
+			"locks.lockList":     "LockList",
+			"locks.acquiredLock": "AcquireLockResult",
+			"locks.lockTerm":     "RenewLockResult",
+		},
+	}
+}
+
+// maxLockWait is how long one request may wait for a lock.
+const maxLockWait = 5 * time.Minute
+
+// lockTerm is the answer to a renewal.
+type lockTerm struct {
+	Name   string `json:"name"`
+	Token  uint64 `json:"token,string"`
+	LeftMS int64  `json:"ms_left"` // the time left
+}
+
+// heldLock describes a lock.
+type heldLock struct {
+	lockTerm
+	Holder string `json:"holder"`
+}
+
+// acquiredLock is the answer to an acquisition. The lock lasts at least until waited_ms + ms_left after the request was sent.
+type acquiredLock struct {
+	heldLock
+	WaitedMS int64 `json:"waited_ms"`
+}
+
+type lockList struct {
+	Locks []heldLock `json:"locks"`
+	Next  string     `json:"next,omitempty"`
+}
+
+func describeLock(l client.LockInfo) heldLock {
+	return heldLock{lockTerm{l.Name, l.Token, l.Left.Milliseconds()}, l.Holder}
+}
+
+var (
+	lockTTL    = input.Field{Name: "ttl", Kind: input.Duration, About: "how long the lock lasts unless it is renewed, from 100ms to 24h (default 10s)"}
+	lockWait   = input.Field{Name: "wait", Kind: input.Duration, About: "how long to wait if the lock is held, up to 5m (default 0s). It is added to the request's timeout"}
+	lockHolder = input.Field{Name: "holder", Kind: input.Text, About: "who holds the lock, for people to read (default: the caller's IP address)"}
+	lockToken  = input.Field{Name: "token", Kind: input.Word, Required: true, Example: `"100"`, About: "the token that the acquisition returned"}
+)
+
+func lockRoutes() []web.Route {
+	lost := []message.Code{message.Fenced, message.Unsupported}
+	return []web.Route{
+		{Method: "GET", Path: "/v1/locks", Name: "listLocks", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the held locks in the order of their names",
+			Query:  []web.Param{{Name: "from", About: "the name to start at, such as the next field of the previous page"}, {Name: "limit", About: "the maximum number of locks, up to 1000 (the default)"}},
+			Status: http.StatusOK, Codes: []message.Code{message.Unsupported}, Handler: web.Handle(decodeLimit, listLocks)},
+		{Method: "GET", Path: "/v1/locks/{lock}", Name: "getLock", Scope: web.ScopeFull, Role: message.ReadOnly, About: "show who holds a lock, and the time left",
+			Status: http.StatusOK, Codes: []message.Code{message.Missing, message.Unsupported}, Handler: web.HandleSimple(getLock)},
+		{Method: "POST", Path: "/v1/locks/{lock}", Name: "acquireLock", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, About: "acquire a lock and get its fencing token. If the lock is held, the error has the fields holder and ms_left",
+			Body:   []input.Field{lockTTL, lockWait, lockHolder},
+			Status: http.StatusOK, Codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, Handler: web.Handle(decodeAcquire, acquireLock)},
+		{Method: "PUT", Path: "/v1/locks/{lock}", Name: "renewLock", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, About: "renew a lock, so that it expires ttl from now",
+			Body:   []input.Field{lockToken, lockTTL},
+			Status: http.StatusOK, Codes: lost, Handler: web.Handle(decodeRenew, renewLock)},
+		{Method: "DELETE", Path: "/v1/locks/{lock}", Name: "releaseLock", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, About: "release a lock",
+			Query:  []web.Param{{Name: "token", About: "the token that the acquisition returned; required"}},
+			Status: http.StatusNoContent, Codes: lost, Handler: web.Handle(decodeToken, releaseLock)},
+	}
+}
+
+func decodeLimit(d *web.Decoder) int {
+	return int(d.QueryNumber("limit", client.MaxLockList, 1, client.MaxLockList))
+}
+
+func listLocks(ctx context.Context, c *web.Call, h Heap, limit int) (lockList, error) {
+	all, next, err := h.Locks(ctx, c.Query.Get("from"), limit)
+	out := lockList{make([]heldLock, len(all)), next}
+	for i, l := range all {
+		out.Locks[i] = describeLock(l)
+	}
+	return out, err
+}
+
+func getLock(ctx context.Context, c *web.Call, h Heap) (heldLock, error) {
+	l, err := h.GetLock(ctx, c.Vars[0])
+	return describeLock(l), err
+}
+
+func decodeAcquire(d *web.Decoder) client.LockOptions {
+	d.AllowEmptyBody()
+	o := client.LockOptions{TTL: d.Duration("ttl", client.MinLockTTL, client.MaxLockTTL), Wait: d.Duration("wait", 0, maxLockWait), Holder: d.Text("holder")}
+	d.BindKey(o.TTL, o.Wait, o.Holder)
+	d.Timeout += o.Wait
+	return o
+}
+
+func acquireLock(ctx context.Context, c *web.Call, h Heap, o client.LockOptions) (acquiredLock, error) {
+	address, _, _ := net.SplitHostPort(c.R.RemoteAddr)
+	o.Holder = cmp.Or(o.Holder, address, "http")
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if o.Wait == 0 {
+		o.Wait = client.NoWait
+	} else { // it counts as a stream, or waiters could crowd out the request that releases their lock
+		if !c.BecomeStream() {
+			return acquiredLock{}, message.Errorf(message.Busy, "this node has reached its limit of %d streams and waiting requests; nothing was changed; retry later or try another node", c.Config().Limits.Streams)
+		}
+		defer context.AfterFunc(c.Stopping(), cancel)()
+	}
+	l, err := h.AcquireLock(ctx, c.Vars[0], o)
+	if message.CodeOf(err) == message.Canceled && c.Stopping().Err() != nil {
+		err = web.ErrStopping
+	}
+	c.Undo = func() {
+		if key, _ := c.IdempotencyKey(); key == "" { // the caller is gone, and has no way to learn the token
+			cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+			defer cancel()
+			_ = h.ReleaseLock(cleanup, l.Name, l.Token) // otherwise it expires
+		}
+	}
+	return acquiredLock{describeLock(l), l.Waited.Milliseconds()}, err
+}
+
+type renewRequest struct {
+	token uint64
+	ttl   time.Duration
+}
+
+func decodeRenew(d *web.Decoder) renewRequest {
+	in := renewRequest{d.Uint("token"), cmp.Or(d.Duration("ttl", client.MinLockTTL, client.MaxLockTTL), client.DefaultLockTTL)}
+	d.BindKey(in.token, in.ttl)
+	return in
+}
+
+func renewLock(ctx context.Context, c *web.Call, h Heap, in renewRequest) (lockTerm, error) {
+	return lockTerm{c.Vars[0], in.token, in.ttl.Milliseconds()}, h.RenewLock(ctx, c.Vars[0], in.token, in.ttl)
+}
+
+func decodeToken(d *web.Decoder) uint64 {
+	token, err := strconv.ParseUint(d.Query.Get("token"), 10, 64)
+	if err != nil {
+		d.Invalidf("missing or invalid parameter token: add ?token= and the token that the acquisition returned")
+	}
+	web.NoBody(d)
+	return token
+}
+
+func releaseLock(ctx context.Context, c *web.Call, h Heap, token uint64) (web.None, error) {
+	return web.None{}, h.ReleaseLock(ctx, c.Vars[0], token)
+}

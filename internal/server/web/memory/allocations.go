@@ -1,0 +1,204 @@
+package memory
+
+import (
+	"context"
+	"net/http"
+	"slices"
+
+	"dmalloc/client"
+	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/internal/input"
+	"dmalloc/message"
+)
+
+// maxScan bounds the allocations that one filtered page looks at; the next page goes on behind them.
+const maxScan = 10 * web.MaxPage
+
+// mallocResult is the answer to malloc.
+type mallocResult struct {
+	Address message.Addr    `json:"address"`
+	Size    uint64          `json:"size"`
+	Blocks  []message.Block `json:"blocks"`
+	Name    string          `json:"name,omitempty"`
+	Acks    message.Acks    `json:"acks,omitempty"`
+}
+
+// allocationPage is a part of the list of allocations. Next is where to go on, and absent at the end.
+type allocationPage struct {
+	Allocations []message.Allocation `json:"allocations"`
+	Next        *message.Addr        `json:"next,omitempty"`
+}
+
+// allocationDetails is an allocation and the companies behind it.
+type allocationDetails struct {
+	message.Allocation
+	Companies []allocationCompany `json:"companies"`
+}
+
+// allocationCompany is a company that holds a block. Leader is null while nobody leads.
+type allocationCompany struct {
+	ID     message.CompanyID `json:"id"`
+	Owners []message.NodeID  `json:"owners"`
+	Leader *message.NodeID   `json:"leader"`
+	Term   uint64            `json:"term"`
+}
+
+func allocationRoutes() []web.Route {
+	return []web.Route{
+		{Method: "POST", Path: "/v1/malloc", Name: "malloc", Scope: web.ScopeFull, Role: message.ReadWrite, Receipts: true, About: "allocate zero-filled memory", Keyed: true,
+			Body: []input.Field{{Name: "size", Kind: input.Count, Required: true, About: "the number of bytes, at least 1"},
+				{Name: "name", Kind: input.Text, About: "a name for the allocation, which can be used in place of its address"},
+				{Name: "acks", Kind: input.Text, About: "how many owners must store each change to this allocation before it is acknowledged: majority or all (default: the cluster's setting)"}}, Status: http.StatusCreated, Response: mallocResult{},
+			Codes: []message.Code{message.OutOfMemory, message.Taken, message.Unsupported}, CheckWith: "GET /v1/allocations", Handler: web.Handle(decodeMalloc, malloc)},
+		{Method: "GET", Path: "/v1/allocations", Name: "listAllocations", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list allocations in address order, one page at a time",
+			Query: []web.Param{{Name: "from", About: "the address or allocation name to start from"}, {Name: "limit", About: "the maximum number of results, from 1 to 1000 (default 100)"},
+				{Name: "company", About: "only allocations with a block in this company"}, {Name: "node", About: "only allocations with a block on this node"},
+				{Name: "state", About: "only allocations in this state: allocated, reserved, part or freeing"}},
+			Status: http.StatusOK, Handler: web.Handle(decodeFilter, listAllocations)},
+		{Method: "GET", Path: "/v1/allocations/{addr}", Name: "getAllocation", Scope: web.ScopeFull, Role: message.ReadOnly, About: "show the allocation that contains an address, with its companies and their owners and leaders",
+			Status: http.StatusOK, Codes: memoryCodes[:1], Handler: web.Handle(decodeAddress, getAllocation)},
+		{Method: "DELETE", Path: "/v1/allocations/{addr}", Name: "free", Scope: web.ScopeFull, Role: message.ReadWrite, Receipts: true, About: "free the allocation that starts at an address", Keyed: true,
+			Status: http.StatusNoContent, Codes: []message.Code{message.NotAllocated, message.AlreadyFree, message.Leased, message.InUse}, Handler: web.Handle(decodeFree, free)},
+	}
+}
+
+// nonNilBlocks makes absent lists empty ones, for JSON has a word for each.
+func nonNilBlocks(blocks []message.Block) []message.Block {
+	out := web.NonNil(blocks)
+	for i := range out {
+		out[i].Nodes = web.NonNil(out[i].Nodes)
+	}
+	return out
+}
+
+type mallocRequest struct {
+	size uint64
+	client.MallocOptions
+}
+
+func decodeMalloc(d *web.Decoder) (in mallocRequest) {
+	in.size = d.Uint("size")
+	arguments := []any{in.size}
+	if d.Has("name") {
+		in.Name = d.Text("name")
+		d.Check(message.CheckName(in.Name))
+		arguments = append(arguments, in.Name)
+	}
+	if d.Has("acks") {
+		var err error
+		if in.Acks, err = message.ParseAcks(d.Text("acks")); d.Check(err) && in.Acks != message.AcksAsSet {
+			arguments = append(arguments, in.Acks)
+		}
+	}
+	if in.size == 0 {
+		d.Invalidf("the size of an allocation must be at least 1 byte")
+	}
+	d.BindKey(arguments...)
+	return in
+}
+
+func malloc(ctx context.Context, c *web.Call, h Heap, in mallocRequest) (mallocResult, error) {
+	x, err := h.MallocWith(ctx, in.size, in.MallocOptions)
+	if err != nil {
+		return mallocResult{}, err
+	}
+	c.W.Header().Set("Location", "/v1/allocations/"+x.Address.String())
+	return mallocResult{x.Address, x.Size, nonNilBlocks(x.Blocks), in.Name, in.Acks}, nil
+}
+
+func decodeAddress(d *web.Decoder) message.Addr { return d.Resolve(d.Vars[0]) }
+
+func decodeFree(d *web.Decoder) message.Addr {
+	d.BindKey() // before the lookup, so that a retry frees the address that the name had the first time
+	a := decodeAddress(d)
+	web.NoBody(d)
+	return a
+}
+
+func free(ctx context.Context, _ *web.Call, h Heap, a message.Addr) (web.None, error) {
+	return web.None{}, h.Free(ctx, a)
+}
+
+func getAllocation(ctx context.Context, _ *web.Call, h Heap, a message.Addr) (allocationDetails, error) {
+	x, err := h.Lookup(ctx, a)
+	if err != nil {
+		return allocationDetails{}, err
+	}
+	companies, err := h.Companies(ctx)
+	x.Blocks = nonNilBlocks(x.Blocks)
+	out := allocationDetails{Allocation: x, Companies: []allocationCompany{}}
+	for _, company := range companies {
+		if slices.ContainsFunc(x.Blocks, func(b message.Block) bool { return b.Company == company.ID }) {
+			out.Companies = append(out.Companies, allocationCompany{company.ID, web.NonNil(company.Owners), company.Leader, company.Term})
+		}
+	}
+	return out, err
+}
+
+// filter is what a list of allocations is narrowed to.
+type filter struct {
+	from    message.Addr
+	limit   int
+	company message.CompanyID
+	node    message.NodeID
+	state   message.State
+	by      struct{ company, node, state bool }
+}
+
+func decodeFilter(d *web.Decoder) (f filter) {
+	f.company = message.CompanyID(d.QueryNumber("company", 0, 1, message.MaxCompany))
+	f.node = message.NodeID(d.QueryNumber("node", 0, 0, message.MaxNodes-1))
+	f.by.company, f.by.node = d.Query.Get("company") != "", d.Query.Get("node") != ""
+	if v := d.Query.Get("state"); v != "" {
+		f.by.state = true
+		d.Check(f.state.UnmarshalText([]byte(v)))
+	}
+	f.limit = int(d.QueryNumber("limit", web.DefaultPage, 1, web.MaxPage))
+	if v := d.Query.Get("from"); v != "" {
+		f.from = d.Resolve(v)
+	}
+	return f
+}
+
+func (f *filter) matches(x *message.Allocation) bool {
+	if f.by.state && x.State != f.state {
+		return false
+	}
+	if !f.by.company && !f.by.node {
+		return true
+	}
+	return slices.ContainsFunc(x.Blocks, func(b message.Block) bool {
+		return (!f.by.company || b.Company == f.company) && (!f.by.node || slices.Contains(b.Nodes, f.node))
+	})
+}
+
+// listAllocations returns one page. It fetches one allocation more than fits, to know whether there is a next page.
+func listAllocations(ctx context.Context, _ *web.Call, h Heap, f filter) (allocationPage, error) {
+	out := allocationPage{Allocations: []message.Allocation{}}
+	for scanned := 0; ; {
+		ask := min(f.limit+1, web.MaxPage)
+		if f.by.company || f.by.node || f.by.state {
+			ask = web.MaxPage
+		}
+		rows, err := h.Table(ctx, f.from, ask)
+		if err != nil {
+			return out, err
+		}
+		for i := range rows {
+			x := rows[i]
+			if len(out.Allocations) == f.limit || scanned == maxScan {
+				out.Next = &x.Address
+				return out, nil
+			}
+			scanned++
+			f.from = x.Address + 1
+			if f.matches(&x) {
+				x.Blocks = nonNilBlocks(x.Blocks)
+				out.Allocations = append(out.Allocations, x)
+			}
+		}
+		if len(rows) < ask {
+			return out, nil
+		}
+	}
+}

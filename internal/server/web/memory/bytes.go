@@ -1,0 +1,350 @@
+package memory
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+
+	"dmalloc/client"
+	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/internal/input"
+	"dmalloc/message"
+)
+
+// writeResult is the answer to a write. Index is the log index of its last piece; WriteBack says that some of it was
+// only absorbed by the node that holds a lease.
+type writeResult struct {
+	Address   message.Addr `json:"address"`
+	Size      uint64       `json:"size"`
+	Index     uint64       `json:"index"`
+	WriteBack bool         `json:"write_back,omitempty"`
+}
+
+// swapResult is the answer to compare-and-swap. The 64 bits are a string, for a JSON number holds only 53.
+type swapResult struct {
+	Address message.Addr `json:"address"`
+	Swapped bool         `json:"swapped"`
+	Current uint64       `json:"current,string"` // what stands there now, or what stood there if nothing was swapped
+}
+
+// addResult is the answer to fetch-add: what stood there before.
+type addResult struct {
+	Address message.Addr `json:"address"`
+	Old     uint64       `json:"old,string"`
+}
+
+var memoryCodes = []message.Code{message.NotAllocated, message.OutOfBounds, message.Leased, message.Lost}
+
+func memoryRoutes() []web.Route {
+	return []web.Route{
+		{Method: "GET", Path: "/v1/memory/{addr}", Name: "read", Scope: web.ScopeFull, Role: message.ReadOnly, About: "read bytes; each 1 MiB piece is linearizable. With a Range header, the response is 206 and contains only that range", Ranged: true,
+			Query:  []web.Param{{Name: "size", About: "the number of bytes, such as 100, 4k or 1MiB (default: to the end of the allocation)"}},
+			Status: http.StatusOK, ContentType: "application/octet-stream", Codes: memoryCodes, Handler: web.HandleRaw(read)},
+		{Method: "PUT", Path: "/v1/memory/{addr}", Name: "write", Scope: web.ScopeFull, Role: message.ReadWrite, Receipts: true, About: "write the request body; each 1 MiB piece is linearizable. A body larger than 1 MiB requires Content-Length. With Content-Range, the write starts at that offset from the address", Keyed: true, Ranged: true,
+			RawBody: true, Status: http.StatusOK, Response: writeResult{}, Codes: memoryCodes, Handler: web.HandleRaw(write)},
+		{Method: "POST", Path: "/v1/memory/{addr}/cas", Name: "compareAndSwap", Scope: web.ScopeFull, Role: message.ReadWrite, Receipts: true, About: "compare and swap: set a 64-bit little-endian integer to new if it equals old. The address must be a multiple of 8", Keyed: true,
+			Body: []input.Field{{Name: "old", Kind: input.Word, Required: true, About: "the expected current value"},
+				{Name: "new", Kind: input.Word, Required: true, About: "the value to write"}},
+			Status: http.StatusOK, Codes: memoryCodes, CheckWith: "GET /v1/memory/{addr}?size=8", Handler: web.Handle(decodeAtomic, compareAndSwap)},
+		{Method: "POST", Path: "/v1/memory/{addr}/add", Name: "fetchAdd", Scope: web.ScopeFull, Role: message.ReadWrite, Receipts: true, About: "atomically add to a 64-bit little-endian integer, wrapping around on overflow. The address must be a multiple of 8", Keyed: true,
+			Body:   []input.Field{{Name: "delta", Kind: input.Delta, Required: true, About: "the number to add; it may be negative"}},
+			Status: http.StatusOK, Codes: memoryCodes, CheckWith: "GET /v1/memory/{addr}?size=8", Handler: web.Handle(decodeAtomic, fetchAdd)},
+	}
+}
+
+// lookUp is what holds an address.
+func lookUp(c *web.Call, a message.Addr) (message.Allocation, error) {
+	ctx, cancel := c.Context()
+	defer cancel()
+	return web.HeapOf[Heap](c).Lookup(ctx, a)
+}
+
+func read(c *web.Call) error {
+	a, err := c.ResolveAddress(c.Vars[0])
+	if err != nil {
+		return err
+	}
+	var size uint64
+	given := c.Query.Get("size")
+	if given != "" {
+		if size, err = message.ParseSize(given); err != nil {
+			return err
+		}
+		if size == 0 {
+			return message.Errorf(message.InvalidArgument, "cannot read 0 bytes at %s; the size must be at least 1 byte", a)
+		}
+	}
+	requested := c.RequestedRange()
+	if given != "" && size <= message.MaxData && c.R.Method == http.MethodGet && requested == "" {
+		switch err := readShort(c, a, size); message.CodeOf(err) {
+		case message.OutOfBounds, message.NotAllocated: // what is there says more
+		default:
+			return err
+		}
+	}
+	x, err := lookUp(c, a)
+	if err != nil {
+		return err
+	}
+	if given == "" {
+		size = x.Size - uint64(a-x.Address)
+	}
+	if err := client.Fits(x, "read", a, size); err != nil {
+		return err
+	}
+	if requested != "" {
+		part, whole, err := web.ParseRange(requested, size)
+		if err != nil {
+			c.W.Header().Set("Content-Range", fmt.Sprintf("bytes */%d", size))
+			return err
+		}
+		if !whole {
+			return streamBytes(c, a+message.Addr(part.First), part.Length, fmt.Sprintf("bytes %d-%d/%d", part.First, part.Last(), size))
+		}
+	}
+	if c.R.Method == http.MethodHead {
+		c.SetByteHeaders(size)
+		c.W.WriteHeader(http.StatusOK)
+		return nil
+	}
+	return streamBytes(c, a, size, "")
+}
+
+// readShort sends what one message brings, or what this node keeps under a lease, without asking first what is there.
+func readShort(c *web.Call, a message.Addr, size uint64) error {
+	if err := c.Reserve(int(size)); err != nil {
+		return err
+	}
+	p := make([]byte, size)
+	if err := readPiece(c, p, a); err != nil {
+		return err
+	}
+	c.SetByteHeaders(size)
+	_, err := c.W.Write(p)
+	return err
+}
+
+// streamBytes sends bytes piece by piece. The header waits for the first piece, which may still fail. A part of what was
+// asked for has its Content-Range.
+func streamBytes(c *web.Call, a message.Addr, size uint64, part string) error {
+	n := int(min(size, message.MaxData))
+	if err := c.Reserve(n); err != nil {
+		return err
+	}
+	for buffer := make([]byte, n); size > 0; {
+		piece := buffer[:min(size, uint64(len(buffer)))]
+		if err := readPiece(c, piece, a); err != nil {
+			return err
+		}
+		if c.W.Status == 0 {
+			c.SetByteHeaders(size)
+			if part != "" {
+				c.W.Header().Set("Content-Range", part)
+				c.W.WriteHeader(http.StatusPartialContent)
+			}
+		}
+		if _, err := c.W.Write(piece); err != nil {
+			return err
+		}
+		a, size = a+message.Addr(len(piece)), size-uint64(len(piece))
+	}
+	return nil
+}
+
+func readPiece(c *web.Call, p []byte, a message.Addr) error {
+	ctx, cancel := c.Context()
+	defer cancel()
+	return web.HeapOf[Heap](c).ReadAt(ctx, p, a)
+}
+
+// write takes a body of known length, or one that fits into a piece: otherwise what is too long would be found
+// out only after its first pieces were written (WEB1).
+func write(c *web.Call) error {
+	length, limit := c.R.ContentLength, c.Config().Limits.Body
+	switch {
+	case length == 0:
+		return message.Errorf(message.InvalidArgument, "cannot write at %s: the request body is empty; send at least 1 byte", message.Quote(c.Vars[0]))
+	case length > limit:
+		return web.TooLarge(limit)
+	}
+	a, x, err := writeTarget(c)
+	if err != nil {
+		return err
+	}
+	at, want, err := writeRange(c, x, a, length)
+	if err != nil {
+		return err
+	}
+	if length < 0 {
+		return writeChunked(c, x, a, at, want)
+	}
+	return writeSized(c, a, at, uint64(length))
+}
+
+// writeTarget returns the address in the path and the allocation that the write must fit into. A repetition must reach the
+// companies that remember the first attempt, even if the allocation has been freed since.
+func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) {
+	key, err := c.IdempotencyKey()
+	if err != nil {
+		return 0, x, err
+	}
+	if key != "" {
+		ranges := c.R.Header.Values("Content-Range")
+		if a, err = message.ParseAddr(c.Vars[0]); err == nil && len(ranges) == 0 && c.R.ContentLength <= message.MaxData {
+			return a, message.Allocation{Address: a, Size: message.MaxData}, nil // one piece: its company checks that it fits
+		}
+		prefix, err := c.BodyPrefix()
+		if err == nil {
+			_, err = web.Bind[Heap](c, "lookups", ranges, prefix)
+		}
+		if err != nil {
+			return 0, x, err
+		}
+	}
+	if a, err = c.ResolveAddress(c.Vars[0]); err != nil {
+		return 0, x, err
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	x, err = c.Lookups().(Heap).PinAllocation(ctx, a)
+	return a, x, err
+}
+
+// writeChunked writes a body that did not tell its length, if it fits into one piece and, where a Content-Range named
+// one, has the length that it must have.
+func writeChunked(c *web.Call, x message.Allocation, begin, a message.Addr, want int64) error {
+	limit := min(c.Config().Limits.Body, message.MaxData)
+	b, err := c.ReceiveAll(c.Upload(c.Config().Limits.Body), limit)
+	n := len(b)
+	switch {
+	case err != nil:
+		return err
+	case n == 0:
+		return message.Errorf(message.InvalidArgument, "cannot write at %s: the request body is empty; send at least 1 byte", a)
+	case int64(n) > limit:
+		return &web.StatusError{Status: http.StatusLengthRequired, Code: "length_required", Text: "a body larger than " + message.SizeText(uint64(limit)) + " requires Content-Length, so that its size can be checked before writing; nothing was changed"}
+	}
+	if want >= 0 && int64(n) != want {
+		return lengthMismatch(c.R.Header.Get("Content-Range"), uint64(want), uint64(n))
+	}
+	if err := client.Fits(x, "write", a, uint64(n)); err != nil {
+		return err
+	}
+	w, err := writePiece(c, b, begin, a)
+	if err != nil {
+		return err
+	}
+	return c.WriteJSON(http.StatusOK, writeResult{a, uint64(n), w.Index, w.WriteBack})
+}
+
+// writeSized writes a body of the given length piece by piece.
+func writeSized(c *web.Call, begin, a message.Addr, length uint64) error {
+	body := c.Upload(int64(length))
+	var done uint64
+	all := writeResult{Address: a, Size: length}
+	var p []byte
+	for done < length {
+		n := int(min(message.MaxData, length-done))
+		body.Resume()
+		var err error
+		if p, err = c.Receive(body, p, n); err == nil && len(p) < n {
+			err = web.BodyError(io.ErrUnexpectedEOF)
+		} else if err == nil && done+uint64(n) == length {
+			err = body.Verify()
+		}
+		if err == nil {
+			var w client.Written
+			w, err = writePiece(c, p, begin, a+message.Addr(done))
+			all.Index, all.WriteBack = max(all.Index, w.Index), all.WriteBack || w.WriteBack
+		}
+		if err != nil {
+			return partialWriteError(c, err, done, length)
+		}
+		done += uint64(len(p))
+	}
+	return c.WriteJSON(http.StatusOK, all)
+}
+
+// partialWriteError says how much of a write stands when its rest failed.
+func partialWriteError(c *web.Call, err error, done, length uint64) error {
+	if done == 0 {
+		return err
+	}
+	f := c.Classify(err)
+	return &web.StatusError{Status: f.Status, Code: f.Code, Text: fmt.Sprintf("only the first %s of %s were written: %s", message.SizeText(uint64(done)), message.SizeText(uint64(length)), f.Text)}
+}
+
+// writePiece writes one piece. Under an Idempotency-Key each is a request of its own, named by how far it lies behind
+// the address in the path, and by its bytes.
+func writePiece(c *web.Call, p []byte, begin, a message.Addr) (client.Written, error) {
+	var sum [sha256.Size]byte
+	if key, _ := c.IdempotencyKey(); key != "" {
+		sum = sha256.Sum256(p)
+	}
+	heap, err := web.Bind[Heap](c, uint64(a-begin), len(p), sum)
+	if err != nil {
+		return client.Written{}, err
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	return heap.Write(ctx, p, a)
+}
+
+// atomicRequest is an operation on 8 bytes. The operands are in the order of the route's fields.
+type atomicRequest struct {
+	address  message.Addr
+	operands [2]uint64
+}
+
+func decodeAtomic(d *web.Decoder) (in atomicRequest) {
+	arguments := make([]any, len(d.Route.Body))
+	for i, f := range d.Route.Body {
+		in.operands[i] = d.Uint(f.Name)
+		arguments[i] = in.operands[i]
+	}
+	d.BindKey(arguments...)
+	if in.address = decodeAddress(d); in.address%8 != 0 {
+		d.Invalidf("address %s is not aligned: cas and add require a multiple of 8", in.address)
+	}
+	return in
+}
+
+func compareAndSwap(ctx context.Context, _ *web.Call, h Heap, in atomicRequest) (swapResult, error) {
+	current, ok, err := h.CompareAndSwap(ctx, in.address, in.operands[0], in.operands[1])
+	return swapResult{in.address, ok, current}, err
+}
+
+func fetchAdd(ctx context.Context, _ *web.Call, h Heap, in atomicRequest) (addResult, error) {
+	old, err := h.FetchAdd(ctx, in.address, in.operands[0])
+	return addResult{in.address, old}, err
+}
+
+// writeRange is where the body of a write goes, and how long it must be: -1 if nobody knows. It goes to the address in the
+// path, or behind it if Content-Range says so.
+func writeRange(c *web.Call, x message.Allocation, a message.Addr, length int64) (message.Addr, int64, error) {
+	all := c.R.Header.Values("Content-Range")
+	if len(all) == 0 {
+		return a, length, client.Fits(x, "write", a, uint64(max(length, 1)))
+	}
+	part, err := web.ParseContentRange(strings.Join(all, ", "))
+	if err == nil {
+		err = client.Fits(x, "write", a, 1)
+	}
+	if err != nil {
+		return 0, 0, err
+	}
+	if length >= 0 && uint64(length) != part.Length {
+		return 0, 0, lengthMismatch(all[0], part.Length, uint64(length))
+	}
+	if room := x.Size - uint64(a-x.Address); part.First >= room || part.Length > room-part.First {
+		return 0, 0, message.Errorf(message.OutOfBounds, "%s extends past the end of the allocation: %s is %d bytes long, with %d remaining from %s; nothing was changed", web.FormatHeader("Content-Range", all[0]), x.Address, x.Size, room, a)
+	}
+	return a + message.Addr(part.First), int64(part.Length), nil
+}
+
+func lengthMismatch(requested string, want, have uint64) error {
+	return message.Errorf(message.InvalidArgument, "%s specifies %d bytes, but the body has %d; nothing was changed", web.FormatHeader("Content-Range", requested), want, have)
+}

@@ -1,0 +1,114 @@
+package names
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+
+	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/internal/input"
+	"dmalloc/message"
+)
+
+// Heap is what these routes need of the node's client.
+type Heap interface {
+	// The names of allocations. Named answers NotAllocated if nothing has the name.
+	Name(ctx context.Context, name string, a message.Addr) error
+	Unname(ctx context.Context, name string) error
+	NamesFrom(ctx context.Context, from string, limit int) (names []message.Name, next string, err error)
+}
+
+// Feature returns the package's routes and their schemas.
+func Feature() web.Feature {
+	return web.Feature{
+		Routes: nameRoutes(),
+		TypeNames: map[string]string{
+			"message.Name":   "AllocationName",
+			"names.nameList": "AllocationNameList",
+		},
+	}
+}
+
+// nameList is the answer to GET /v1/names.
+type nameList struct {
+	Names []message.Name `json:"names"`
+	Next  string         `json:"next,omitempty"` // only with limit: where the next page starts
+}
+
+func nameRoutes() []web.Route {
+	return []web.Route{
+		{Method: "GET", Path: "/v1/names", Name: "listNames", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list allocation names in alphabetical order",
+			Query: []web.Param{{Name: "from", About: "the name to start at, such as the next field of the previous page"},
+				{Name: "limit", About: "the maximum number of names, up to 4096. Without it, the response has all names"}},
+			Status: http.StatusOK, Response: nameList{}, Handler: web.HandleRaw(listNames)},
+		{Method: "PUT", Path: "/v1/names/{name}", Name: "setName", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, About: "name the allocation that starts at an address. The name is removed when the allocation is freed",
+			Body:   []input.Field{{Name: "address", Kind: input.Address, Required: true, About: "the allocation's start address or current name"}},
+			Status: http.StatusOK, Codes: []message.Code{message.NotAllocated, message.Taken, message.Unsupported}, Handler: web.Handle(decodeTarget, setName)},
+		{Method: "DELETE", Path: "/v1/names/{name}", Name: "dropName", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, About: "remove a name without freeing the allocation",
+			Status: http.StatusNoContent, Codes: []message.Code{message.NotAllocated}, Handler: web.HandleAction(dropName)},
+	}
+}
+
+func listNames(c *web.Call) error {
+	limit, err := c.Number("limit", 0, 1, message.MaxNameBatch)
+	if err != nil {
+		return err
+	}
+	page, next, err := namePage(c, c.Query.Get("from"), int(cmp.Or(limit, message.MaxNameBatch)))
+	if err != nil {
+		return err
+	}
+	if limit > 0 || next == "" {
+		return c.WriteJSON(http.StatusOK, nameList{web.NonNil(page), next})
+	}
+	if err := streamNames(c, page, next); err != nil {
+		return fmt.Errorf("%w: %w", web.ErrTruncated, err)
+	}
+	return nil
+}
+
+// namePage reads one page of names. The request's timeout applies to each page.
+func namePage(c *web.Call, from string, limit int) ([]message.Name, string, error) {
+	ctx, cancel := c.Context()
+	defer cancel()
+	return web.HeapOf[Heap](c).NamesFrom(ctx, from, limit)
+}
+
+// streamNames sends a page and all that follow it as one nameList, and holds only one page in memory.
+func streamNames(c *web.Call, page []message.Name, next string) (err error) {
+	c.W.Header().Set("Content-Type", "application/json")
+	c.W.WriteHeader(http.StatusOK)
+	for b, separator := []byte(`{"names":[`), ""; ; b = b[:0] {
+		if len(page) > 0 {
+			array := message.JSON(page)
+			b, separator = append(append(b, separator...), array[1:len(array)-1]...), ","
+		}
+		if next == "" {
+			_, err = c.W.Write(append(b, "]}\n"...))
+			return err
+		}
+		if _, err = c.W.Write(b); err == nil {
+			page, next, err = namePage(c, next, message.MaxNameBatch)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func decodeTarget(d *web.Decoder) message.Addr {
+	word := web.DecodeField(d, "address", (*input.Field).Address)
+	if a, err := message.ParseAddr(word); err == nil { // every notation of an address is the same request
+		d.BindKey(uint64(a))
+	} else {
+		d.BindKey(word)
+	}
+	return d.Resolve(word)
+}
+
+func setName(ctx context.Context, c *web.Call, h Heap, a message.Addr) (message.Name, error) {
+	return message.Name{Name: c.Vars[0], Address: a}, h.Name(ctx, c.Vars[0], a)
+}
+
+func dropName(ctx context.Context, c *web.Call, h Heap) error { return h.Unname(ctx, c.Vars[0]) }

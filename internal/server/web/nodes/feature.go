@@ -1,0 +1,36 @@
+package nodes
+
+import (
+	"context"
+	"slices"
+
+	"dmalloc/client"
+	"dmalloc/internal/server/web"
+	"dmalloc/message"
+)
+
+// Heap is what these routes need of the node's client.
+type Heap interface {
+	// Failover takes a node down by calling down, whose error it returns, and waits until others lead what it led.
+	Failover(ctx context.Context, node message.NodeID, down func(context.Context) error) (client.Failover, error)
+}
+
+// Feature returns the package's routes and their schemas.
+func Feature() web.Feature {
+	return web.Feature{
+		Routes: slices.Concat(memberRoutes(), controlRoutes(), faultRoutes(), monkeyRoutes()),
+		TypeNames: map[string]string{
+			"message.Removal":     "RemoveNodeResult",
+			"nodes.stopResult":    "StopNodeResult",
+			"nodes.nodeResult":    "StartNodeResult",
+			"admin.Successor":     "LeaderFailover",
+			"health.Fault":        "Fault",
+			"nodes.faultList":     "FaultList",
+			"nodes.healedList":    "HealResult",
+			"nodes.corruptResult": "CorruptNodeResult",
+			"message.Flip":        "BitFlip",
+			"message.Monkey":      "ChaosMonkeyStatus",
+		},
+		NeverDropped: []string{"/v1/faults", "/v1/nodes", "/v1/monkey"}, // users need these responses to end the fault
+	}
+}

@@ -1,0 +1,44 @@
+package nodes
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/internal/input"
+	"dmalloc/message"
+)
+
+// membershipTimeout is for nodes that come and go: what they hold is copied.
+const membershipTimeout = 2 * time.Minute
+
+var memberCodes = []message.Code{message.NoSuchNode, message.Unsupported}
+
+func memberRoutes() []web.Route {
+	return []web.Route{
+		{Method: "POST", Path: "/v1/nodes", Name: "addNode", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "start a new node, and wait until it has joined. Replicas move to it in the background",
+			Body:   []input.Field{{Name: "host", Kind: input.Text, About: "the host on which to start the node (default: a host with a free slot)"}},
+			Status: http.StatusCreated, Codes: memberCodes, Timeout: membershipTimeout, Handler: web.Handle(decodeHost, addNode)},
+		{Method: "DELETE", Path: "/v1/nodes/{id}", Name: "removeNode", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "move a node's data to the other nodes, stop the node, and wait until both are done. The removal continues even if the request ends early",
+			Status: http.StatusOK, Codes: memberCodes, Timeout: membershipTimeout, Handler: web.Handle(decodeNode, removeNode)},
+	}
+}
+
+func decodeHost(d *web.Decoder) string {
+	d.AllowEmptyBody()
+	host := d.Text("host")
+	requireLauncher(d)
+	return host
+}
+
+func addNode(ctx context.Context, c *web.Call, _ Heap, host string) (client.Node, error) {
+	n, err := c.Config().Control.AddNode(ctx, host, func(string) {}) // HTTP has nowhere to show progress
+	n.Leads, n.Owns = web.NonNil(n.Leads), web.NonNil(n.Owns)
+	return n, err
+}
+
+func removeNode(ctx context.Context, c *web.Call, _ Heap, id message.NodeID) (client.Removal, error) {
+	return c.Config().Control.RemoveNode(ctx, id, func(string) {})
+}

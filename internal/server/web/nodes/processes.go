@@ -1,0 +1,141 @@
+package nodes
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/internal/input"
+	"dmalloc/message"
+)
+
+// nodeResult is the answer when a node's process was told something.
+type nodeResult struct {
+	Node message.NodeID `json:"node"`
+	MS   int64          `json:"ms"` // how long it took
+}
+
+// stopResult is the answer when a node was killed or frozen: also who leads now what it led.
+type stopResult struct {
+	nodeResult
+	client.Failover
+}
+
+var nodeCodes = []message.Code{message.NoSuchNode, message.AlreadyDead, message.AlreadyAlive, message.Unsupported}
+
+// launcherState is why these routes take no Idempotency-Key.
+const launcherState = "nodes and faults are managed by the launcher, which has no replicated log in which to store keys"
+
+func controlRoutes() []web.Route {
+	return []web.Route{
+		{Method: "POST", Path: "/v1/nodes/{id}/kill", Name: "kill", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "kill a node's process with SIGKILL, and report the new leaders of the companies it led",
+			Body:        []input.Field{downtimeField, powerField},
+			RequestName: "KillNodeRequest", Status: http.StatusOK, Codes: nodeCodes, Handler: web.Handle(decodeKill, stopNode)},
+		{Method: "POST", Path: "/v1/nodes/{id}/revive", Name: "revive", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "restart a node that is down, and wait until it has caught up",
+			Status: http.StatusOK, Codes: nodeCodes, Timeout: web.MaxTimeout, Handler: web.Handle(decodeNode, revive)},
+		{Method: "POST", Path: "/v1/nodes/{id}/pause", Name: "pause", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "pause a node's process with SIGSTOP, and report the new leaders of the companies it led",
+			Body:        []input.Field{downtimeField},
+			RequestName: "PauseNodeRequest", Status: http.StatusOK, Codes: nodeCodes, Handler: web.Handle(decodePause, stopNode)},
+		{Method: "POST", Path: "/v1/nodes/{id}/resume", Name: "resume", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "resume a paused node with SIGCONT",
+			Status: http.StatusOK, Codes: nodeCodes, Handler: web.Handle(decodeNode, resume)},
+	}
+}
+
+// nodeInPath returns the node that the path names.
+func nodeInPath(d *web.Decoder) message.NodeID {
+	n, err := strconv.ParseUint(d.Vars[0], 10, 32)
+	if err != nil {
+		d.Invalidf("invalid node id %s; GET /v1/nodes lists the nodes", message.Quote(d.Vars[0]))
+	} else if n >= message.MaxNodes {
+		d.Check(message.Errorf(message.NoSuchNode, "node %d does not exist; GET /v1/nodes lists the nodes", n))
+	}
+	return message.NodeID(n)
+}
+
+// requireLauncher refuses the request if the cluster has no launcher.
+func requireLauncher(d *web.Decoder) web.None {
+	if d.Config().Control == nil {
+		d.Check(message.Errorf(message.Unsupported, "this cluster has no launcher, which is required to control node processes; start the cluster with `dmalloc up`"))
+	}
+	return web.None{}
+}
+
+func decodeNode(d *web.Decoder) message.NodeID {
+	id := nodeInPath(d)
+	web.NoBody(d)
+	requireLauncher(d)
+	return id
+}
+
+// downtimeField is the member of kill and pause that says when the node is brought back.
+var downtimeField = input.Field{Name: "for", Kind: input.Text, Example: `"5s"`, About: "revive or resume the node after this duration, such as 5s (default: never)"}
+
+// powerField is the member of kill that makes it a power failure.
+var powerField = input.Field{Name: "power", Kind: input.Bool, About: "simulate a power failure: writes that the node has not fsynced are dropped or torn"}
+
+// failPower is Kill by a power failure.
+func failPower(control client.Launcher, ctx context.Context, id message.NodeID) error {
+	p, ok := control.(interface {
+		FailPower(ctx context.Context, id message.NodeID, machine bool) error
+	})
+	if !ok {
+		return message.Errorf(message.Unsupported, "this launcher cannot simulate a power failure; omit the field power")
+	}
+	return p.FailPower(ctx, id, false)
+}
+
+// stopRequest kills or pauses a node.
+type stopRequest struct {
+	node     message.NodeID
+	stop     func(client.Launcher, context.Context, message.NodeID) error
+	downtime time.Duration // 0 leaves the node down
+}
+
+func decodeKill(d *web.Decoder) stopRequest {
+	return decodeStop(d, stopRequest{stop: client.Launcher.Kill})
+}
+func decodePause(d *web.Decoder) stopRequest {
+	return decodeStop(d, stopRequest{stop: client.Launcher.Pause})
+}
+
+func decodeStop(d *web.Decoder, in stopRequest) stopRequest {
+	in.node = nodeInPath(d)
+	d.AllowEmptyBody()
+	if d.Has("power") && d.Flag("power") { // only kill has the field
+		in.stop = failPower
+	}
+	in.downtime = faultDuration(d, "for")
+	requireLauncher(d)
+	return in
+}
+
+// stopNode takes a node down, schedules its return, and waits for the failover.
+func stopNode(ctx context.Context, c *web.Call, h Heap, in stopRequest) (stopResult, error) {
+	begin := time.Now()
+	after, err := h.Failover(ctx, in.node, func(ctx context.Context) error {
+		if err := in.stop(c.Config().Control, ctx, in.node); err != nil || in.downtime == 0 {
+			return err
+		}
+		if err := c.Config().Control.Return(ctx, in.node, in.downtime); err != nil {
+			return fmt.Errorf("node %s is down, but its automatic return could not be scheduled: %w", in.node, err)
+		}
+		return nil
+	})
+	return stopResult{nodeResult{in.node, time.Since(begin).Milliseconds()}, after}, err
+}
+
+func resume(ctx context.Context, c *web.Call, _ Heap, id message.NodeID) (nodeResult, error) {
+	begin := time.Now()
+	err := c.Config().Control.Resume(ctx, id)
+	return nodeResult{id, time.Since(begin).Milliseconds()}, err
+}
+
+func revive(ctx context.Context, c *web.Call, _ Heap, id message.NodeID) (nodeResult, error) {
+	begin := time.Now()
+	err := c.Config().Control.Revive(ctx, id, false, func(string) {}) // HTTP has nowhere to show progress
+	return nodeResult{id, time.Since(begin).Milliseconds()}, err
+}

@@ -1,0 +1,127 @@
+package page
+
+import (
+	"bytes"
+	"compress/gzip"
+	"crypto/sha256"
+	"embed"
+	"encoding/hex"
+	"fmt"
+	"net/http"
+	"regexp"
+	"strings"
+	"sync"
+
+	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/client"
+)
+
+// Feature returns the package's routes and their schemas.
+func Feature() web.Feature {
+	return web.Feature{
+		Routes: pageRoutes(),
+	}
+}
+
+// pagePolicy lets the page load its own files and nothing else, and send nothing to others: of other addresses it may only ask
+// whether a node lives there, for the case that its own node dies. Nobody can put it into a frame and have a visitor click there.
+const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; connect-src 'self' http://*:*/healthz https://*:*/healthz; " +
+	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+
+//go:embed index.html page.css *.js
+var pageSource embed.FS
+
+// modules are the page's scripts, each after those that it uses.
+var modules = []string{"state", "dom", "layout", "figure", "companies", "stream", "breaker", "data", "timeline", "save", "page"}
+
+// pageFile is a file of the page as it is served.
+type pageFile struct {
+	kind          string
+	plain, zipped []byte
+	tag           string
+	inline        [sha256.Size]byte // of the script that stands in it, if there is one
+}
+
+// pageFiles are the files of the page by their path. They are the same for every cluster and tell nothing of it, so they need no
+// token (WEB7).
+var pageFiles = sync.OnceValue(func() map[string]*pageFile {
+	files := clientFiles()
+	files["/"] = newPageFile("text/html; charset=utf-8", source("index.html"))
+	files["/page/page.css"] = newPageFile("text/css; charset=utf-8", source("page.css"))
+	script := append(bundle(client.Source, []string{"events"}), bundle(pageSource, modules)...) // one event parser for both
+	files["/page/page.js"] = newPageFile("text/javascript; charset=utf-8", script)
+	return files
+})
+
+func pageRoutes() []web.Route {
+	return []web.Route{
+		{Method: "GET", Path: "/", Name: "page", Scope: web.ScopePublic, About: "get the dashboard, a web page for watching the cluster and injecting faults", Status: http.StatusOK, ContentType: "text/html; charset=utf-8", Unlimited: true, Handler: web.HandleRaw(serveFile)},
+		{Method: "GET", Path: "/page/page.css", Name: "pageStyle", Scope: web.ScopePublic, About: "get the dashboard's style sheet", Status: http.StatusOK, ContentType: "text/css; charset=utf-8", Unlimited: true, Handler: web.HandleRaw(serveFile)},
+		{Method: "GET", Path: "/page/page.js", Name: "pageScript", Scope: web.ScopePublic, About: "get the dashboard's script", Status: http.StatusOK, ContentType: "text/javascript; charset=utf-8", Unlimited: true, Handler: web.HandleRaw(serveFile)},
+		{Method: "GET", Path: "/client.js", Name: "client", Scope: web.ScopeShared, About: "get the JavaScript client for documents, which also works offline", Status: http.StatusOK, ContentType: "text/javascript; charset=utf-8", Unlimited: true, Handler: web.HandleRaw(serveFile)},
+		{Method: "GET", Path: "/list", Name: "list", Scope: web.ScopePublic, About: "get the shared list, an example application of /client.js", Status: http.StatusOK, ContentType: "text/html; charset=utf-8", Unlimited: true, Handler: web.HandleRaw(serveFile)},
+		{Method: "GET", Path: "/list.css", Name: "listStyle", Scope: web.ScopePublic, About: "get the example's style sheet", Status: http.StatusOK, ContentType: "text/css; charset=utf-8", Unlimited: true, Handler: web.HandleRaw(serveFile)},
+		{Method: "GET", Path: "/list-worker.js", Name: "listWorker", Scope: web.ScopePublic, About: "get the service worker that lets the example load offline", Status: http.StatusOK, ContentType: "text/javascript; charset=utf-8", Unlimited: true, Handler: web.HandleRaw(serveFile)},
+	}
+}
+
+func source(name string) []byte { return embedded(pageSource, name) }
+
+func embedded(from embed.FS, name string) []byte {
+	b, err := from.ReadFile(name)
+	if err != nil {
+		panic(fmt.Sprintf("read an embedded file of the web page: %v", err)) // a programmer's mistake, which every test meets
+	}
+	return b
+}
+
+func newPageFile(kind string, b []byte) *pageFile {
+	sum := sha256.Sum256(b)
+	var zipped bytes.Buffer
+	z := gzip.NewWriter(&zipped)
+	_, _ = z.Write(b) // into memory
+	_ = z.Close()
+	return &pageFile{kind: kind, plain: b, zipped: zipped.Bytes(), tag: `"` + hex.EncodeToString(sum[:16]) + `"`}
+}
+
+var (
+	comments = regexp.MustCompile(`(?m)^\s*(//.*|/\*\*(?s:.*?)\*/)\n`)
+	imports  = regexp.MustCompile(`(?m)^import [^;]*;\n`)
+	exports  = regexp.MustCompile(`(?m)^export `)
+)
+
+// bundle is all modules as one, without the comments that stand in lines of their own: one request fetches it, and the page can
+// write itself into a single file. Names are unique over all modules, which the linter checks.
+func bundle(from embed.FS, modules []string) []byte {
+	var all bytes.Buffer
+	for _, m := range modules {
+		b := embedded(from, m+".js")
+		b = comments.ReplaceAll(b, nil)
+		b = imports.ReplaceAll(b, nil)
+		all.Write(exports.ReplaceAll(b, nil))
+	}
+	return all.Bytes()
+}
+
+func serveFile(c *web.Call) error {
+	f := pageFiles()[c.Route.Path]
+	h := c.W.Header()
+	h.Set("Cache-Control", "no-cache") // kept, and asked for again: a newer version comes at once
+	h.Set("Content-Security-Policy", pagePolicy)
+	if f.inline != ([sha256.Size]byte{}) {
+		h.Set("Content-Security-Policy", listPolicy(c, f))
+	}
+	h.Set("Referrer-Policy", "no-referrer")
+	h.Set("Cross-Origin-Opener-Policy", "same-origin")
+	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	h.Add("Vary", "Accept-Encoding")
+	if ok, err := c.ReadAllowed(web.Resource{Kind: "file", Tags: []string{f.tag}}); !ok {
+		return err
+	}
+	b := f.plain
+	if strings.Contains(c.R.Header.Get("Accept-Encoding"), "gzip") {
+		h.Set("Content-Encoding", "gzip")
+		b = f.zipped
+	}
+	return web.WriteBody(c.W, http.StatusOK, f.kind, b)
+}

@@ -1,0 +1,291 @@
+package registers
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"math"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"dmalloc/client"
+	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/internal/input"
+	"dmalloc/internal/server/web/internal/jsonschema"
+	"dmalloc/message"
+)
+
+// Heap is what these routes need of the node's client.
+type Heap interface {
+	ReadRegister(ctx context.Context, address uint64) (client.Register, error) // NotWritten if it never was
+	// WriteRegister writes up to message.MaxData bytes.
+	WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error)
+	// RegisterAt is only what that very node stores: NotWritten also where it is none of the replicas.
+	RegisterAt(ctx context.Context, node message.NodeID, address uint64) (client.Register, error)
+	// ListRegisters lists what the node stores, by address, from `from` on, at most `most`; fewer mean the end.
+	ListRegisters(ctx context.Context, node message.NodeID, from uint64, limit int) ([]client.RegisterEntry, error)
+	RegisterPlace(ctx context.Context, address uint64) (client.RegisterPlace, error)
+	RegisterMembers(ctx context.Context) (message.Registers, error)
+	// SpreadRegisters keeps the registers on exactly these nodes from now on, and returns when they are there.
+	SpreadRegisters(ctx context.Context, nodes []message.NodeID, progress func(string)) error
+}
+
+// Feature returns the package's routes and their schemas.
+func Feature() web.Feature {
+	return web.Feature{
+		Routes: registerRoutes(),
+		TypeNames: map[string]string{
+			"registers.register":            "Register",
+			"message.Tag":                   "RegisterTag",
+			"registers.registerWriteResult": "WriteRegisterResult",
+			"registers.registerPage":        "RegisterPage",
+			"registers.registerRow":         "RegisterSummary",
+			"registers.registerPlace":       "RegisterPlacement",
+			"health.Liar":                   "ByzantineNode",
+			"message.Registers":             "RegisterMembership",
+			"message.Member":                "RegisterMember",
+			"registers.moveResult":          "SetRegisterMembersResult",
+		},
+		Properties: map[string]jsonschema.Schema{
+			"ByzantineNode.evidence": jsonschema.Ref("JSONValue"),
+		},
+		Schemas: map[string]jsonschema.Schema{
+			"RegisterTag": jsonschema.Object(jsonschema.Schema{"ts": jsonschema.Unsigned, "op": jsonschema.Unsigned,
+				"writer": jsonschema.WithKeyword(jsonschema.String, "pattern", "^[0-9a-f]{32}$")}, "ts", "writer", "op"),
+		},
+	}
+}
+
+// moveTimeout is what a move of registers gets, which copies those that change their place.
+const moveTimeout = 10 * time.Minute
+
+// A register's number has 64 bits, and a JSON number in JavaScript and jq 53. So answers give it twice: as the number
+// addr, and in the same digits as the string address. Requests take either.
+
+// register is a register's value: as text where it is one, else in base64.
+type register struct {
+	Address uint64      `json:"addr"`
+	Value   *string     `json:"value,omitempty"`
+	Data    *[]byte     `json:"data,omitempty"`
+	Tag     message.Tag `json:"tag"`
+	Text    uint64      `json:"address,string"`
+}
+
+// registerWriteResult is the answer to a write.
+type registerWriteResult struct {
+	Address uint64      `json:"addr"`
+	Tag     message.Tag `json:"tag"`
+	Text    uint64      `json:"address,string"`
+}
+
+// registerPage is a part of what a node stores. Next is where to go on, and absent at the end.
+type registerPage struct {
+	Node      message.NodeID `json:"node"`
+	Registers []registerRow  `json:"registers"`
+	Next      *uint64        `json:"next,omitempty"`
+	NextText  *uint64        `json:"next_address,string,omitempty"`
+}
+
+type registerRow struct {
+	client.RegisterEntry
+	Text uint64 `json:"address,string"`
+}
+
+// registerPlace says which nodes keep a register.
+type registerPlace struct {
+	client.RegisterPlace
+	Text uint64 `json:"address,string"`
+}
+
+// moveResult is the answer when the registers are where they shall be.
+type moveResult struct {
+	Nodes []message.NodeID `json:"nodes"`
+	MS    int64            `json:"ms"` // how long it took
+}
+
+var registerCodes = []message.Code{message.NotWritten}
+
+func registerRoutes() []web.Route {
+	return []web.Route{
+		{Method: "GET", Path: "/read/{addr}", Name: "readRegister", Scope: web.ScopeFull, Role: message.ReadOnly, About: "read a register's value and tag. A value that is not valid UTF-8 is returned in data, encoded as base64",
+			Status: http.StatusOK, Codes: registerCodes, Handler: web.Handle(decodeRegister, readRegister)},
+		{Method: "POST", Path: "/write", Name: "writeRegister", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, RegisterKey: true, About: "write a register (linearizable)", MaxBody: web.MaxEscapedBody,
+			Body: []input.Field{{Name: "addr", Kind: input.Word, Required: true, About: "the register's number"},
+				{Name: "value", Kind: input.Text, Example: `"text"`, About: "the value as UTF-8 text, up to 1 MiB"},
+				{Name: "data", Kind: input.Base64, About: "the value as base64; use this instead of value for binary data"}},
+			Status: http.StatusOK, Handler: web.Handle(decodeWrite, writeRegister)},
+		{Method: "GET", Path: "/registers/{addr}", Name: "storedRegister", Scope: web.ScopeFull, Role: message.ReadOnly, About: "show this node's local copy of a register",
+			Status: http.StatusOK, Codes: registerCodes, Handler: web.Handle(decodeRegister, storedRegister)},
+		{Method: "GET", Path: "/v1/registers", Name: "listRegisters", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the registers stored on one node in numerical order, one page at a time",
+			Query:  []web.Param{{Name: "from", About: "the register number to start from"}, {Name: "limit", About: "the maximum number of results, from 1 to 1000 (default 100)"}, {Name: "node", About: "the node whose registers to list (default: the node that receives the request)"}},
+			Status: http.StatusOK, Codes: []message.Code{message.NoSuchNode}, Handler: web.Handle(decodeList, listRegisters)},
+		{Method: "GET", Path: "/v1/registers/{addr}/place", Name: "registerPlace", Scope: web.ScopeFull, Role: message.ReadOnly, About: "show which nodes store a register",
+			Status: http.StatusOK, Handler: web.Handle(decodeRegister, getPlacement)},
+		{Method: "GET", Path: "/v1/register-members", Name: "registerMembers", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the nodes that store registers",
+			Status: http.StatusOK, Handler: web.HandleSimple(getMembers)},
+		{Method: "PUT", Path: "/v1/register-members", Name: "spreadRegisters", Scope: web.ScopeFull, Role: message.Admin, Keyed: true, DirectoryKey: true, About: "move all registers to exactly these nodes, and wait until the move is complete",
+			Body:        []input.Field{{Name: "nodes", Kind: input.NodeIDs, Required: true, About: "the nodes that should store the registers"}},
+			RequestName: "SetRegisterMembersRequest", Status: http.StatusOK, Codes: []message.Code{message.NoSuchNode}, Timeout: moveTimeout, Handler: web.Handle(decodeMembers, setMembers)},
+	}
+}
+
+// decodeRegister returns the register in the path.
+func decodeRegister(d *web.Decoder) uint64 {
+	a, err := message.ParseAddr(d.Vars[0])
+	d.Check(err)
+	return uint64(a)
+}
+
+func readRegister(ctx context.Context, c *web.Call, h Heap, address uint64) (register, error) {
+	got, err := h.ReadRegister(ctx, address)
+	if err != nil {
+		return register{}, err
+	}
+	return describeRegister(c, got)
+}
+
+// describeRegister answers with a register. A large value waits for memory before it is encoded.
+func describeRegister(c *web.Call, got client.Register) (register, error) {
+	out := register{Address: got.Address, Tag: got.Tag, Text: got.Address}
+	isText := utf8.Valid(got.Value)
+	if err := c.Reserve(encodedSize(got.Value, isText)); err != nil {
+		return out, err
+	}
+	if isText {
+		s := string(got.Value)
+		out.Value = &s
+	} else {
+		out.Data = &got.Value
+	}
+	return out, nil
+}
+
+// encodedSize is about how many bytes a value has in JSON.
+func encodedSize(value []byte, isText bool) int {
+	n := len(value)
+	if !isText {
+		return n / 3 * 4
+	}
+	for _, b := range value {
+		if b < ' ' || b == '<' || b == '>' || b == '&' {
+			n += 5
+		}
+	}
+	return n
+}
+
+func decodeWrite(d *web.Decoder) client.Register {
+	in := client.Register{Address: d.Uint("addr")}
+	switch {
+	case d.Has("value") == d.Has("data"):
+		d.Invalidf(`a write requires exactly one of "value" (a string) and "data" (base64); send %s`, input.SampleBody(d.Route.Body))
+	case d.Has("value"):
+		in.Value = web.DecodeField(d, "value", (*input.Field).Text)
+	default:
+		in.Value = web.DecodeField(d, "data", (*input.Field).Bytes)
+	}
+	if len(in.Value) > message.MaxData {
+		d.Check(&web.StatusError{Status: http.StatusRequestEntityTooLarge, Code: "too_large", Text: fmt.Sprintf("the value is %s, but the limit for a register is %s; use the heap for larger values", message.SizeText(uint64(len(in.Value))), message.SizeText(message.MaxData))})
+	}
+	var sum [sha256.Size]byte
+	if key, _ := d.IdempotencyKey(); key != "" { // BindKey reports an invalid key
+		sum = sha256.Sum256(in.Value)
+	}
+	d.BindKey(in.Address, sum)
+	return in
+}
+
+func writeRegister(ctx context.Context, _ *web.Call, h Heap, in client.Register) (registerWriteResult, error) {
+	tag, err := h.WriteRegister(ctx, in.Address, in.Value)
+	return registerWriteResult{in.Address, tag, in.Address}, err
+}
+
+func storedRegister(ctx context.Context, c *web.Call, h Heap, address uint64) (register, error) {
+	got, err := h.RegisterAt(ctx, c.Config().Node, address)
+	if err == nil {
+		return describeRegister(c, got)
+	}
+	if message.CodeOf(err) == message.NotWritten {
+		if place, other := h.RegisterPlace(ctx, address); other == nil { // otherwise err is still correct, only less helpful
+			err = message.Errorf(message.NotWritten, "%s", explainAbsence(c, place))
+		}
+	}
+	return register{}, err
+}
+
+// explainAbsence says why this node stores nothing of a register, and who does.
+func explainAbsence(c *web.Call, place client.RegisterPlace) string {
+	replicas := slices.Concat(place.Nodes, place.Next)
+	slices.Sort(replicas)
+	replicas = slices.Compact(replicas)
+	why := "it is not a replica; the replicas are on"
+	if slices.Contains(replicas, c.Config().Node) {
+		why = "it is a replica, but has not received a value; the replicas are on"
+	}
+	words := make([]string, len(replicas))
+	for i, n := range replicas {
+		words[i] = n.String()
+	}
+	return fmt.Sprintf("node %s does not store register %d: %s nodes %s; GET /read/%d reads from a quorum of them",
+		c.Config().Node, place.Address, why, strings.Join(words, ", "), place.Address)
+}
+
+type listRequest struct {
+	node        message.NodeID
+	from, limit uint64
+}
+
+func decodeList(d *web.Decoder) listRequest {
+	limit := d.QueryNumber("limit", web.DefaultPage, 1, web.MaxPage)
+	node := d.QueryNumber("node", uint64(d.Config().Node), 0, message.MaxNodes-1)
+	from, err := message.ParseAddr(cmp.Or(d.Query.Get("from"), "0"))
+	d.Check(err)
+	return listRequest{message.NodeID(node), uint64(from), limit}
+}
+
+func listRegisters(ctx context.Context, _ *web.Call, h Heap, in listRequest) (registerPage, error) {
+	fetch := min(in.limit+1, web.MaxPage) // one more shows whether there is a next page
+	rows, err := h.ListRegisters(ctx, in.node, in.from, int(fetch))
+	out := registerPage{Node: in.node, Registers: []registerRow{}}
+	for _, r := range rows[:min(in.limit, uint64(len(rows)))] {
+		out.Registers = append(out.Registers, registerRow{r, r.Address})
+	}
+	switch n := uint64(len(rows)); {
+	case n > in.limit:
+		out.Next = &rows[in.limit].Address
+	case n == fetch && rows[n-1].Address < math.MaxUint64: // the largest page cannot fetch one more
+		out.Next = new(rows[n-1].Address + 1)
+	}
+	out.NextText = out.Next
+	return out, err
+}
+
+func getPlacement(ctx context.Context, _ *web.Call, h Heap, address uint64) (registerPlace, error) {
+	place, err := h.RegisterPlace(ctx, address)
+	place.Nodes = web.NonNil(place.Nodes)
+	return registerPlace{place, place.Address}, err
+}
+
+func getMembers(ctx context.Context, _ *web.Call, h Heap) (message.Registers, error) {
+	all, err := h.RegisterMembers(ctx)
+	all.Members = web.NonNil(all.Members)
+	return all, err
+}
+
+func decodeMembers(d *web.Decoder) []message.NodeID {
+	return web.DecodeField(d, "nodes", (*input.Field).Nodes)
+}
+
+func setMembers(ctx context.Context, c *web.Call, h Heap, nodes []message.NodeID) (moveResult, error) {
+	begin := time.Now()
+	err := h.SpreadRegisters(ctx, nodes, func(string) {}) // HTTP has nowhere to show progress
+	if err != nil {
+		return moveResult{}, err
+	}
+	took, err := web.Pin(ctx, c, "duration", func() (int64, error) { return time.Since(begin).Milliseconds(), nil })
+	return moveResult{nodes, took}, err
+}

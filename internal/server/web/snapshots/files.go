@@ -1,0 +1,98 @@
+package snapshots
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"dmalloc/internal/server/web"
+	"dmalloc/message"
+)
+
+const (
+	maxFile         = 1 << 42             // bytes of one; the nodes' disks refuse what they have no room for
+	streamingMemory = 2 * message.MaxData // what the heap buffers of a file while it stores it
+)
+
+// loadedSnapshot is the answer to a file of a snapshot.
+type loadedSnapshot struct {
+	ID          string `json:"id"`
+	Taken       string `json:"taken"`
+	Note        string `json:"note,omitempty"`
+	Allocations uint64 `json:"allocations"`
+	Size        uint64 `json:"size"`
+	Companies   int    `json:"companies"`
+	Known       bool   `json:"known"` // the cluster had it already
+	Registers   uint64 `json:"registers,omitempty"`
+}
+
+// fileWriter sends the header with the first bytes: until then a failure can be told.
+type fileWriter struct {
+	c  *web.Call
+	id string
+}
+
+func (w fileWriter) Write(p []byte) (int, error) {
+	if w.c.W.Status == 0 {
+		w.begin()
+	}
+	return w.c.W.Write(p)
+}
+
+func (w fileWriter) begin() {
+	w.c.W.Header().Set("Content-Type", "application/octet-stream")
+	w.c.W.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%.8s.snap"`, w.id))
+}
+
+func saveSnapshot(c *web.Call) error {
+	ctx, cancel := c.Context()
+	defer cancel()
+	id, err := snapshotID(ctx, c)
+	if err != nil {
+		return err
+	}
+	since := c.Query.Get("since")
+	if c.R.Method == http.MethodHead {
+		fileWriter{c, id}.begin()
+		c.W.WriteHeader(http.StatusOK)
+		return nil
+	}
+	if err := c.Reserve(message.MaxData); err != nil {
+		return err
+	}
+	_, err = web.HeapOf[Heap](c).SaveSnapshot(ctx, fileWriter{c, id}, id, since, nil)
+	return err
+}
+
+func loadSnapshot(c *web.Call) error {
+	if c.R.ContentLength > maxFile {
+		return web.TooLarge(maxFile)
+	}
+	body := &web.FileReader{Upload: c.Upload(maxFile)}
+	start, err := c.ReceiveAll(body.Upload, web.ProgressBytes-1)
+	if err == nil {
+		err = c.Reserve(streamingMemory)
+	}
+	if err != nil {
+		return err
+	}
+	heap, err := web.Bind[Heap](c)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	x, err := heap.LoadSnapshot(ctx, io.MultiReader(bytes.NewReader(start), body), nil)
+	switch {
+	case body.Err != nil:
+		return body.Err
+	case message.CodeOf(err) == message.Corrupt: // the sender's file, and not one of ours
+		return &web.StatusError{Status: http.StatusBadRequest, Code: message.Corrupt.String(), Text: err.Error()}
+	}
+	if err != nil {
+		return err
+	}
+	return c.WriteJSON(http.StatusCreated, loadedSnapshot{x.ID, time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339), x.Note, x.Allocations, x.Size, x.Companies, x.Known, x.Registers})
+}

@@ -1,0 +1,52 @@
+package status
+
+import (
+	"context"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/health"
+	"dmalloc/internal/server/web"
+)
+
+// Heap is what these routes need of the node's client.
+type Heap interface {
+	Nodes(ctx context.Context) ([]client.Node, error)
+	// Status asks every node directly and needs no quorum; an error only means that ctx ended.
+	Status(ctx context.Context) (health.Report, error)
+	// Picture does the same, and shows more.
+	Picture(ctx context.Context) (client.Picture, error)
+	// WatchPicture shows the picture at once, and again when it changes, until ctx ends. It calls show from one goroutine.
+	WatchPicture(ctx context.Context, show func(client.Picture)) error
+}
+
+// Feature returns the package's routes and their schemas.
+func Feature() web.Feature {
+	p := new(broadcaster)
+	return web.Feature{
+		Routes: statusRoutes(p),
+		TypeNames: map[string]string{
+			"control.Node":         "ClusterNode",
+			"status.nodeList":      "ClusterNodeList",
+			"message.MemoryUse":    "MemoryUsage",
+			"health.Report":        "ClusterStatus",
+			"health.Cluster":       "ClusterSummary",
+			"health.Node":          "NodeStatus",
+			"health.Clock":         "ClockOffset",
+			"health.Company":       "CompanyStatus",
+			"health.Registers":     "RegisterStatus",
+			"health.Expiry":        "CertificateExpiry",
+			"health.Backup":        "BackupStatus",
+			"health.BackupFailure": "BackupFailure",
+			"picture.State":        "ClusterView",
+			"picture.Node":         "NodeView",
+			"picture.Company":      "CompanyView",
+			"picture.Owner":        "ReplicaView",
+			"picture.Votes":        "ElectionView",
+			"picture.Link":         "LinkView",
+			"picture.Event":        "TimelineEvent",
+			"message.Layout":       "MemoryLayout",
+		},
+		Gauges: map[string]func() float64{"dmalloc_http_picture_viewers": func() float64 { return float64(p.open()) }},
+		Close:  p.close,
+	}
+}

@@ -1,0 +1,261 @@
+package status
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/picture"
+	"dmalloc/internal/server/web"
+	"dmalloc/message"
+)
+
+const (
+	maxViewers  = 64              // of a node
+	maxChanges  = 32              // that are kept for viewers that are a little late
+	watchLinger = 5 * time.Second // that a node goes on watching without viewers: a page that is loaded again finds the picture
+)
+
+// broadcaster has one goroutine watch the cluster for all viewers of this node, while there are any.
+//
+//	join (the first) ──▶ watch: WatchPicture ─▶ show ─▶ event ──┬──▶ viewer
+//	                                          encoded once      └──▶ viewer
+//	leave (the last) ──▶ 5 s later: the goroutine ends
+type broadcaster struct {
+	mu      sync.Mutex // guards what follows
+	current *watch     // nil: nobody looks
+	viewers int        // of all watches
+	last    uint64     // id of the last event, so that the next watch counts on
+	closed  bool
+	running sync.WaitGroup
+}
+
+// watch is one run of that goroutine.
+type watch struct {
+	ctx     context.Context // ends with the goroutine
+	end     context.CancelFunc
+	viewers int         // guarded by pictures.mu
+	idle    *time.Timer // the same: ends the watch; nil while there are viewers
+
+	mu        sync.Mutex // guards what follows
+	latest    client.Picture
+	id        uint64        // of the last event; that of shown
+	started   bool          // something was shown
+	fullState []byte        // shown as an event; nil until a viewer needs it
+	changes   [][]byte      // the last events; the last one led to shown
+	next      chan struct{} // closed by the next event
+}
+
+// join adds a viewer, which must leave.
+func (p *broadcaster) join(h Heap, report func(error, []byte)) (*watch, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closed {
+		return nil, message.Errorf(message.Unavailable, "this node is shutting down; try another node")
+	}
+	w := p.current
+	if w == nil || w.ctx.Err() != nil {
+		w = &watch{id: p.last, next: make(chan struct{})}
+		w.ctx, w.end = context.WithCancel(context.Background())
+		p.current = w
+		p.running.Go(func() { p.run(w, h, report) })
+	}
+	if w.idle != nil {
+		w.idle.Stop()
+		w.idle = nil
+	}
+	w.viewers++
+	p.viewers++
+	return w, nil
+}
+
+func (p *broadcaster) leave(w *watch) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.viewers--
+	if w.viewers--; w.viewers > 0 || p.closed {
+		return
+	}
+	w.idle = time.AfterFunc(watchLinger, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if w.viewers == 0 { // nobody has come while the timer ran out
+			w.end()
+		}
+	})
+}
+
+// open is how many viewers there are.
+func (p *broadcaster) open() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.viewers
+}
+
+// run shows what the heap shows, until the watch ends. WEB6 holds for it, too.
+func (p *broadcaster) run(w *watch, h Heap, report func(error, []byte)) {
+	defer w.end()
+	defer func() {
+		if cause := recover(); cause != nil {
+			report(fmt.Errorf("panic: %v", cause), debug.Stack())
+		}
+	}()
+	err := h.WatchPicture(w.ctx, func(now client.Picture) {
+		if err := w.publish(now); err != nil {
+			report(err, nil)
+			w.end()
+		}
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.last = max(p.last, w.id) // which only this goroutine changes
+	})
+	if err != nil && !errors.Is(err, context.Canceled) {
+		report(fmt.Errorf("watch the cluster: %w", err), nil)
+	}
+}
+
+// close ends all streams, and returns when the goroutine has ended.
+func (p *broadcaster) close() {
+	p.mu.Lock()
+	p.closed = true
+	if w := p.current; w != nil {
+		if w.idle != nil {
+			w.idle.Stop()
+		}
+		w.end()
+	}
+	p.mu.Unlock()
+	p.running.Wait()
+}
+
+// publish makes an event of what has changed.
+func (w *watch) publish(now client.Picture) error {
+	var change []byte
+	if w.started { // which only this goroutine changes, as it does shown
+		b, err := picture.Diff(w.latest, now)
+		if err != nil {
+			return fmt.Errorf("encode a cluster state change: %w", err)
+		}
+		if string(b) == "{}" {
+			return nil
+		}
+		change = event("change", w.id+1, b)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.latest, w.started, w.fullState = now, true, nil
+	w.id++
+	if change != nil {
+		if len(w.changes) == maxChanges {
+			w.changes = append(w.changes[:0], w.changes[1:]...)
+		}
+		w.changes = append(w.changes, change)
+	}
+	close(w.next)
+	w.next = make(chan struct{})
+	return nil
+}
+
+// since are the events that follow the one that a viewer has seen last, and what is closed by the next one. If they are not
+// kept, the one event is the whole picture.
+func (w *watch) since(seen uint64) (events [][]byte, id uint64, next <-chan struct{}, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	missed := w.id - seen
+	switch {
+	case !w.started || missed == 0:
+	case seen > 0 && missed <= uint64(len(w.changes)):
+		events = append(events, w.changes[len(w.changes)-int(missed):]...)
+	default:
+		if w.fullState == nil {
+			if w.fullState, err = encode("state", w.id, w.latest); err != nil {
+				return nil, 0, nil, err
+			}
+		}
+		events = [][]byte{w.fullState}
+	}
+	return events, w.id, w.next, nil
+}
+
+var pictureStreamSchema = web.StreamSchema{Name: "ClusterViewEvent", Payloads: map[string]any{
+	"state":  client.Picture{},
+	"change": web.MergePatchOf{Value: client.Picture{}, ByID: []string{"nodes", "companies", "events"}},
+}}
+
+// watchPicture sends the whole picture first, and then its changes. A viewer that has missed more changes than are kept gets
+// the whole picture again.
+func (p *broadcaster) watchPicture(c *web.Call) error {
+	if c.R.Method == http.MethodHead {
+		c.W.Header().Set("Content-Type", web.EventStream)
+		c.W.WriteHeader(http.StatusOK)
+		return nil
+	}
+	if !c.BecomeStream() {
+		return message.Errorf(message.Busy, "this node has reached its limit of %d cluster view streams; try another node, or poll GET /v1/picture", maxViewers)
+	}
+	ctx := c.R.Context()
+	if c.Query.Get("timeout") != "" {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.Timeout)
+		defer cancel()
+	}
+	w, err := p.join(web.HeapOf[Heap](c), c.Config().Report)
+	if err != nil {
+		return err
+	}
+	defer p.leave(w)
+	s, err := c.StartEvents(nil)
+	if err != nil {
+		return err
+	}
+	defer s.End()
+	var seen uint64
+	for {
+		events, id, next, err := w.since(seen)
+		if err != nil {
+			return err
+		}
+		if len(events) > 0 {
+			if err := s.Send(events...); err != nil {
+				return err
+			}
+			seen = id
+		}
+		select {
+		case <-next:
+		case <-s.Alarm:
+			if err := s.KeepAlive(nil); err != nil {
+				return err
+			}
+		case <-w.ctx.Done():
+			return nil // the client connects again, here or to another node
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// event is an event as it travels. JSON of package json has no line breaks.
+func event(kind string, id uint64, data []byte) []byte {
+	b := bytes.NewBuffer(make([]byte, 0, len(data)+64))
+	fmt.Fprintf(b, "event: %s\nid: %d\ndata: ", kind, id)
+	b.Write(data)
+	b.WriteString("\n\n")
+	return b.Bytes()
+}
+
+// encode makes an event of a value.
+func encode(kind string, id uint64, v any) ([]byte, error) {
+	b, err := json.Marshal(v)
+	if err != nil {
+		return nil, fmt.Errorf("encode the cluster view: %w", err)
+	}
+	return event(kind, id, b), nil
+}

@@ -1,0 +1,120 @@
+package tables
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"dmalloc/client"
+	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/internal/input"
+	"dmalloc/message"
+)
+
+// tablePage is a part of a table's keys. Next is where to go on, and empty at the end. A count has no keys.
+type tablePage struct {
+	Keys  []client.TableRow `json:"keys"`
+	Next  string            `json:"next"`
+	Count *uint64           `json:"count,omitempty"`
+}
+
+type removedKeys struct {
+	Removed uint64 `json:"removed"`
+}
+
+const prefixAbout = "the beginning of the keys: text, hexadecimal digits, or the leading columns of a composite key"
+
+func listParams() []web.Param {
+	return []web.Param{
+		{Name: "prefix", About: prefixAbout},
+		{Name: "from", About: "the key or partial key to start from"},
+		{Name: "limit", About: "the maximum number of results, from 1 to 1000 (default 100)"},
+		{Name: "values", About: "true adds each key's value. A page then ends before its values exceed 4 MiB"},
+		{Name: "count", About: "true returns the number of keys in the field \"count\", instead of the keys"},
+		watchParam, watchKeyParam,
+	}
+}
+
+// removePrefixRoute is not a parameter of DELETE /v1/tables/{name}, because forgetting the parameter would delete the table.
+func removePrefixRoute() web.Route {
+	return web.Route{Method: "POST", Path: "/v1/tables/{name}/remove", Name: "removePrefix", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true,
+		About:  "delete the keys that begin with a prefix, which must not be empty. It is not atomic: after a failure, send the request again",
+		Body:   []input.Field{{Name: "prefix", Kind: input.Text, Required: true, About: prefixAbout}},
+		Status: http.StatusOK, Codes: tableCodes, Timeout: web.MaxTimeout, Handler: web.Handle(decodePrefix, removePrefix)}
+}
+
+var errDropWithPrefix = message.Errorf(message.InvalidArgument, `DELETE /v1/tables/{name} deletes a whole table and takes no prefix; nothing was changed; `+
+	`to delete the keys that have a prefix, send POST /v1/tables/{name}/remove with a body such as {"prefix":"user/"}`)
+
+func listKeys(c *web.Call) error {
+	counting, err := c.Boolean("count")
+	if err != nil {
+		return err
+	}
+	q := client.TableQuery{Prefix: c.Query.Get("prefix"), From: c.Query.Get("from")}
+	if q.Values, err = c.Boolean("values"); err != nil {
+		return err
+	}
+	if counting && (q.Values || q.From != "" || c.Query.Get("limit") != "") {
+		return message.Errorf(message.InvalidArgument, "count=true cannot be combined with values, from or limit; it counts all keys that have the prefix")
+	}
+	if counting {
+		return countKeys(c, q.Prefix)
+	}
+	limit, err := c.Number("limit", 100, 1, 1000)
+	if err != nil {
+		return err
+	}
+	q.Limit = int(limit)
+	return c.WithMemory(func() (int, error) { return sendKeys(c, q) })
+}
+
+// sendKeys sends a page, or returns how much memory it needs for that.
+func sendKeys(c *web.Call, q client.TableQuery) (need int, err error) {
+	ctx, cancel := c.Context()
+	defer cancel()
+	rows, next, err := web.HeapOf[Heap](c).TableScan(ctx, c.Vars[0], q)
+	if err != nil {
+		return 0, err
+	}
+	for i, row := range rows {
+		if i > 0 && need+len(row.Value) > c.Config().Limits.Transfers<<20/8 { // one page must leave memory for other requests
+			rows, next = rows[:i], row.Key
+			break
+		}
+		need += len(row.Value)
+	}
+	if !c.TryReserve(need) {
+		return need, nil
+	}
+	return 0, c.WriteJSON(http.StatusOK, tablePage{Keys: web.NonNil(rows), Next: next})
+}
+
+func countKeys(c *web.Call, prefix string) error {
+	ctx, cancel := c.Context()
+	defer cancel()
+	n, err := web.HeapOf[Heap](c).TableCount(ctx, c.Vars[0], prefix)
+	if err != nil {
+		return err
+	}
+	return c.WriteJSON(http.StatusOK, tablePage{Keys: []client.TableRow{}, Count: &n})
+}
+
+func decodePrefix(d *web.Decoder) string { return d.Text("prefix") }
+
+func removePrefix(ctx context.Context, c *web.Call, h Heap, prefix string) (removedKeys, error) {
+	n, err := h.TableRemovePrefix(ctx, c.Vars[0], prefix)
+	return removedKeys{n}, err
+}
+
+// explainNoTable says how to create the table if a put failed because there is none. Other errors pass unchanged.
+func explainNoTable(err error, name string, byContent bool) error {
+	if !errors.Is(err, client.ErrNoTable) || !message.IsName(name) {
+		return err
+	}
+	definition := `{"keys":"text","type":"any"}`
+	if byContent {
+		definition = `{"keys":"content","type":"bytes"}`
+	}
+	return message.Errorf(message.Missing, "table %s does not exist; create it with PUT /v1/tables/%s and a body such as %s, or list the tables with GET /v1/tables", message.Quote(name), name, definition)
+}

@@ -1,0 +1,235 @@
+package tables
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/internal/input"
+	"dmalloc/message"
+)
+
+type tableList struct {
+	Tables []message.PlacedTable `json:"tables"`
+}
+
+// timeLeftHeader has the milliseconds until the key of a value expires.
+const timeLeftHeader = "Ms-Left"
+
+var tableCodes = []message.Code{message.Missing, message.Unsupported}
+
+var valueCodes = []message.Code{message.Missing, message.Conflict, message.OutOfMemory}
+
+func tableRoutes() []web.Route {
+	return []web.Route{
+		{Method: "GET", Path: "/v1/tables", Name: "listTables", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the key-value tables",
+			Status: http.StatusOK, Handler: web.HandleSimple(listTables)},
+		{Method: "PUT", Path: "/v1/tables/{name}", Name: "makeTable", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, About: "create a table, or extend its value type with optional fields",
+			Body: []input.Field{{Name: "keys", Kind: input.Text, Required: true, Example: `"text"`, About: "the key type: text, int, bytes, several columns such as name:text,revision:int, or content (the SHA-256 of the value)"},
+				{Name: "type", Kind: input.Any, Required: true, Example: `"any"`, About: "the value type, such as {\"balance\":\"int\",\"note\":\"text?\"}"}},
+			RequestName: "CreateTableRequest", Status: http.StatusOK, Codes: []message.Code{message.Taken, message.Missing, message.OutOfMemory, message.Unsupported}, Handler: web.Handle(decodeTable, makeTable)},
+		{Method: "GET", Path: "/v1/tables/{name}", Name: "listKeys", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the keys of a table in order, one page at a time, count them, or watch them",
+			Query:  listParams(),
+			Status: http.StatusOK, Response: tablePage{}, Codes: tableCodes, Events: &tableStreamSchema, Handler: web.HandleRaw(listOrWatchKeys)},
+		removePrefixRoute(),
+		{Method: "POST", Path: "/v1/tables/{name}", Name: "putContent", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, About: "store a value in a content-addressed table and return its key. The body is raw bytes if the table's value type is bytes, and JSON otherwise", RawBody: true,
+			RequestName: "JSONValue", Status: http.StatusCreated, Response: client.TableRow{}, Codes: valueCodes, Timeout: web.FileTimeout, Handler: web.HandleRaw(putValue)},
+		{Method: "DELETE", Path: "/v1/tables/{name}", Name: "dropTable", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, About: "delete a table and all its keys",
+			Rejects: map[string]error{"prefix": errDropWithPrefix}, Status: http.StatusNoContent, Codes: tableCodes[:1], Timeout: web.MaxTimeout, Handler: web.HandleAction(dropTable)},
+		{Method: "GET", Path: "/v1/tables/{name}/{key}", Name: "getValue", Scope: web.ScopeFull, Role: message.ReadOnly, About: "read a value: raw bytes if the table's value type is bytes, and JSON otherwise. The ETag is the value's version. If the key expires, the Ms-Left header has the milliseconds that are left", Versioned: true,
+			Status: http.StatusOK, ContentType: "*/*", Codes: valueCodes[:2], Timeout: web.FileTimeout, ResponseName: "JSONValue", Handler: web.HandleRaw(getValue)},
+		{Method: "PUT", Path: "/v1/tables/{name}/{key}", Name: "putValue", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, About: "set a key to the value in the body. With If-Match, the key must still have that version; with If-None-Match: *, it must not exist", Versioned: true, RawBody: true,
+			Query:       []web.Param{{Name: "ttl", About: input.TTLAbout}},
+			RequestName: "JSONValue", Status: http.StatusOK, Response: client.TableRow{}, Codes: append([]message.Code{message.Unsupported}, valueCodes...), Handler: web.HandleRaw(putValue)},
+		{Method: "DELETE", Path: "/v1/tables/{name}/{key}", Name: "removeKey", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, About: "delete a key. With If-Match, the key must still have that version", Versioned: true,
+			Status: http.StatusNoContent, Codes: valueCodes[:2], Handler: web.Handle(decodeRemove, removeKey)},
+	}
+}
+
+func listTables(ctx context.Context, _ *web.Call, h Heap) (tableList, error) {
+	all, err := h.Tables(ctx)
+	return tableList{message.Placed(all)}, err
+}
+
+func decodeTable(d *web.Decoder) message.Table {
+	valueType := slices.Clone(d.Fields()["type"])
+	if string(valueType) == "null" {
+		d.Invalidf(`"type" cannot be null; use "any" for a table that accepts all JSON values, or the string "null" for one that accepts only null`)
+	}
+	t := message.Table{Name: d.Vars[0], Key: d.Text("keys"), Types: []json.RawMessage{valueType}}
+	d.BindKey(t.Key, string(valueType))
+	return t
+}
+
+func makeTable(ctx context.Context, _ *web.Call, h Heap, t message.Table) (message.Table, error) {
+	return h.MakeTable(ctx, t)
+}
+
+func dropTable(ctx context.Context, c *web.Call, h Heap) error { return h.DropTable(ctx, c.Vars[0]) }
+
+// The ETag of a value is its version.
+func etag(version uint64) string { return `"` + strconv.FormatUint(version, 10) + `"` }
+
+// versionOfTag is the inverse of etag. It returns never for a tag that no value has.
+func versionOfTag(tag string) uint64 {
+	version, err := strconv.ParseUint(strings.Trim(tag, `"`), 10, 64)
+	if err != nil || version == client.NoVersion || version >= client.ExistingVersion || etag(version) != tag {
+		return web.ImpossibleVersion
+	}
+	return version
+}
+
+func valueResource(row client.TableRow) web.Resource {
+	return web.Resource{Kind: "value", Version: row.Version, Tags: []string{etag(row.Version)}}
+}
+
+// errSkipValue stops TableSend when the value's bytes are not needed.
+var errSkipValue = errors.New("the value is not needed")
+
+type writerFunc func(p []byte) (int, error)
+
+func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
+
+func getValue(c *web.Call) error {
+	return c.WithMemory(func() (int, error) { return sendValue(c) })
+}
+
+// sendValue sends the value, or returns how much memory it needs for that.
+func sendValue(c *web.Call) (need int, err error) {
+	ctx, cancel := c.Context()
+	defer cancel()
+	var row client.TableRow
+	var refused error
+	send := true
+	_, err = web.HeapOf[Heap](c).TableSend(ctx, c.Vars[0], c.Vars[1], func(found client.TableRow) {
+		if row = found; row.LeftMS != 0 {
+			c.W.Header().Set(timeLeftHeader, strconv.FormatUint(row.LeftMS, 10))
+		}
+		send, refused = c.ReadAllowed(valueResource(row))
+	}, writerFunc(func(p []byte) (int, error) {
+		if send && c.W.Status == 0 {
+			if c.R.Method != http.MethodHead && !c.TryReserve(len(p)) { // no later piece is larger
+				need = len(p)
+				return 0, errSkipValue
+			}
+			beginValue(c, row, len(p))
+		}
+		if send = send && c.R.Method != http.MethodHead; !send {
+			return 0, errSkipValue
+		}
+		return c.W.Write(p)
+	}))
+	switch {
+	case !send:
+		return 0, refused
+	case err == nil && c.W.Status == 0:
+		beginValue(c, row, 0)
+	}
+	return need, err
+}
+
+// beginValue sends the header of a value. JSON arrives in one piece of n bytes.
+func beginValue(c *web.Call, row client.TableRow, n int) {
+	kind, size := "application/json", uint64(n)
+	if row.Bytes != nil {
+		kind, size = "application/octet-stream", row.Size
+	}
+	c.W.Header().Set("Content-Type", kind)
+	c.W.Header().Set("Content-Length", strconv.FormatUint(size, 10))
+	c.W.WriteHeader(http.StatusOK)
+}
+
+// changeValue changes the value in the path under the request's preconditions.
+func changeValue(ctx context.Context, c *web.Call, apply func(when uint64) error) error {
+	return c.Change(ctx, web.ConditionalChange{
+		Kind:      "value",
+		Apply:     apply,
+		VersionOf: versionOfTag,
+		Read: func() (r web.Resource, err error) {
+			skip := writerFunc(func([]byte) (int, error) { return 0, errSkipValue })
+			_, err = web.HeapOf[Heap](c).TableSend(ctx, c.Vars[0], c.Vars[1], func(row client.TableRow) { r = valueResource(row) }, skip)
+			if errors.Is(err, errSkipValue) {
+				err = nil
+			}
+			return r, err
+		},
+	})
+}
+
+// putValue is PUT with a key, and POST where the key follows from the content.
+func putValue(c *web.Call) error {
+	if c.R.ContentLength > client.MaxContentSize {
+		return web.TooLarge(client.MaxContentSize)
+	}
+	key, status := "", http.StatusCreated
+	if len(c.Vars) > 1 {
+		key, status = c.Vars[1], http.StatusOK
+	}
+	var ttl time.Duration
+	arguments := []any{c.Conditions()}
+	if c.Query.Has("ttl") {
+		var err error
+		if ttl, err = message.ParseTTL(c.Query.Get("ttl")); err != nil {
+			return err
+		}
+		arguments = append(arguments, ttl)
+	}
+	heap, err := web.Bind[Heap](c, arguments...)
+	if err != nil {
+		return err
+	}
+	body := &web.FileReader{Upload: c.Upload(client.MaxContentSize)}
+	start, err := c.ReceiveAll(body.Upload, message.MaxValue)
+	if err == nil && len(start) > web.ProgressBytes { // TableLoad makes a copy
+		err = c.Reserve(2 * len(start))
+	}
+	if err != nil {
+		return err
+	}
+	var row client.TableRow
+	streamed := false
+	ctx, cancel := c.Context()
+	defer cancel()
+	err = changeValue(ctx, c, func(when uint64) (err error) {
+		if streamed {
+			return message.Errorf(message.Busy, "the key was modified while the value was being uploaded; nothing was changed; send the request again")
+		}
+		value := io.Reader(bytes.NewReader(start))
+		if streamed = len(start) > message.MaxValue; streamed { // the rest cannot be read twice
+			value, start = io.MultiReader(value, body), nil
+		}
+		if ttl == 0 {
+			row, err = heap.TableLoad(ctx, c.Vars[0], key, value, when)
+		} else {
+			row, err = heap.TableLoadTTL(ctx, c.Vars[0], key, value, when, ttl)
+		}
+		return err
+	})
+	if body.Err != nil {
+		return body.Err
+	}
+	if err != nil {
+		return explainNoTable(err, c.Vars[0], key == "")
+	}
+	c.W.Header().Set("ETag", etag(row.Version))
+	return c.WriteJSON(status, row)
+}
+
+func decodeRemove(d *web.Decoder) web.None {
+	web.NoBody(d)
+	d.BindKey(d.Conditions())
+	return web.None{}
+}
+
+func removeKey(ctx context.Context, c *web.Call, h Heap, _ web.None) (web.None, error) {
+	return web.None{}, changeValue(ctx, c, func(when uint64) error { return h.TableRemove(ctx, c.Vars[0], c.Vars[1], when) })
+}

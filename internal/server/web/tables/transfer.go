@@ -1,0 +1,174 @@
+package tables
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+
+	"dmalloc/client"
+	"dmalloc/client/transfer"
+	"dmalloc/internal/server/web"
+	"dmalloc/message"
+)
+
+const (
+	// maxImport limits the body of an import, which the node keeps in a temporary file.
+	maxImport = 4 << 30
+	// transferMemory is about what an import or export holds: the buffer of its sort, and its batches.
+	transferMemory = 12 << 20
+)
+
+func transferRoutes() []web.Route {
+	return []web.Route{
+		{Method: "GET", Path: "/v1/export/{name}", Name: "exportTable", Scope: web.ScopeFull, Role: message.ReadOnly,
+			About:  "export a table or a namespace as of one instant, in key order. If the export fails after it has begun, the connection is aborted",
+			Query:  []web.Param{{Name: "format", About: "csv (the default for a table) or jsonl"}, {Name: "snapshot", About: "export from this snapshot: its ID, a prefix of it, or last"}},
+			Status: http.StatusOK, ContentType: "*/*", Codes: []message.Code{message.Missing, message.Unsupported}, Timeout: web.FileTimeout, Handler: web.HandleRaw(exportTable)},
+		{Method: "POST", Path: "/v1/import/{name}", Name: "importTable", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, RawBody: true,
+			About: "import the CSV or JSON Lines in the body into a table or a namespace. Nothing is written unless the whole body is valid",
+			Query: []web.Param{{Name: "create", About: "true creates a missing table, with types that fit the body"}, {Name: "key", About: "the columns that hold the key, separated by commas"},
+				{Name: "decimal", About: "the decimal mark of numbers in CSV: point or comma"}, {Name: "encoding", About: "the encoding of a body that is not Unicode, such as windows-1252"}},
+			Status: http.StatusOK, Response: client.Imported{}, Codes: []message.Code{message.Missing, message.OutOfMemory, message.Unsupported}, Timeout: web.FileTimeout, Handler: web.HandleRaw(importTable)},
+	}
+}
+
+// errHeadersOnly ends the export for a HEAD request.
+var errHeadersOnly = errors.New("the body is not needed")
+
+func exportTable(c *web.Call) error {
+	if err := c.Reserve(transferMemory); err != nil {
+		return err
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	if c.Query.Has("snapshot") {
+		past, err := openSnapshot(ctx, c, c.Query.Get("snapshot"))
+		if err != nil {
+			return err
+		}
+		ctx = client.WithPast(ctx, past)
+	}
+	o := client.ExportOptions{Format: c.Query.Get("format"), Timeout: 2 * web.DefaultTimeout, Begin: func(format string) {
+		kind := "text/csv; charset=utf-8"
+		if format == transfer.JSONLines {
+			kind = "application/x-ndjson"
+		}
+		c.W.Header().Set("Content-Type", kind)
+		c.W.Header().Set("Content-Disposition", fmt.Sprintf(`attachment; filename="%s.%s"`, c.Vars[0], format))
+		c.W.WriteHeader(http.StatusOK)
+	}}
+	_, err := web.HeapOf[Heap](c).ExportTable(ctx, c.Vars[0], writerFunc(func(p []byte) (int, error) {
+		if c.R.Method == http.MethodHead {
+			return 0, errHeadersOnly
+		}
+		return c.W.Write(p)
+	}), o)
+	switch {
+	case errors.Is(err, errHeadersOnly):
+		return nil
+	case err != nil && c.W.Status != 0:
+		return errors.Join(err, web.ErrTruncated)
+	}
+	return err
+}
+
+// openSnapshot opens a snapshot for as long as ctx lasts.
+func openSnapshot(ctx context.Context, c *web.Call, id string) (*client.Past, error) {
+	lookup, cancel := context.WithTimeout(ctx, web.DefaultTimeout)
+	defer cancel()
+	x, err := web.HeapOf[Heap](c).FindSnapshot(lookup, id)
+	if err != nil {
+		return nil, err
+	}
+	return web.HeapOf[Heap](c).Past(ctx, x.ID)
+}
+
+var parameterNames = strings.NewReplacer(`the option "key"`, "the parameter key", `the option "create"`, "the parameter create=true",
+	`the option "decimal"`, "the parameter decimal", `the option "encoding"`, "the parameter encoding")
+
+func importTable(c *web.Call) (err error) {
+	if c.R.ContentLength > maxImport {
+		return web.TooLarge(maxImport)
+	}
+	if strings.HasPrefix(c.R.Header.Get("Content-Type"), "multipart/") {
+		return message.Errorf(message.InvalidArgument, "the body is a multipart form; send the file itself, as curl does with --data-binary @FILE")
+	}
+	o := client.ImportOptions{Decimal: c.Query.Get("decimal"), Encoding: c.Query.Get("encoding"), Timeout: 2 * web.DefaultTimeout}
+	if o.Create, err = c.Boolean("create"); err != nil {
+		return err
+	}
+	if c.Query.Has("key") {
+		o.Key = strings.Split(c.Query.Get("key"), ",")
+	}
+	heap, err := web.Bind[Heap](c, o.Create, o.Key, o.Decimal, o.Encoding)
+	if err != nil {
+		return err
+	}
+	body := &web.FileReader{Upload: c.Upload(maxImport)}
+	lines := lineCheck{form: strings.HasPrefix(strings.ToLower(c.R.Header.Get("Content-Type")), "application/x-www-form-urlencoded")}
+	ctx, cancel := c.Context()
+	defer cancel()
+	// The upload goes to a file, so the memory is needed only when it has ended. A slow sender then holds none.
+	x, err := heap.ImportTable(ctx, c.Vars[0], readerFunc(func(p []byte) (int, error) {
+		n, err := body.Read(p)
+		lines.add(p[:n])
+		if errors.Is(err, io.EOF) {
+			if body.Err = lines.end(); body.Err == nil {
+				body.Err = c.Reserve(transferMemory)
+			}
+			if body.Err != nil {
+				err = body.Err
+			}
+		}
+		return n, err
+	}), o)
+	switch {
+	case body.Err != nil:
+		return body.Err
+	case err != nil && lines.joined && message.CodeOf(err) == message.InvalidArgument:
+		return message.Errorf(message.InvalidArgument, "%s; %s", parameterNames.Replace(err.Error()), joinedLines)
+	case err != nil:
+		return message.Errorf(message.CodeOf(err), "%s", parameterNames.Replace(err.Error()))
+	}
+	return c.WriteJSON(http.StatusOK, x)
+}
+
+const joinedLines = "the body has no line end; `curl -d` removes line ends, so send a file with `--data-binary @FILE`"
+
+// lineCheck detects a file whose lines `curl -d` has joined. The content type alone proves nothing, because --data-binary sends
+// the same one.
+type lineCheck struct {
+	form    bool // the body is labeled as a form
+	lineEnd bool
+	first   byte // the first printable ASCII character, which follows any byte-order mark
+	joined  bool // the whole body has been read, and is suspect
+}
+
+func (l *lineCheck) add(p []byte) {
+	if !l.form || l.lineEnd {
+		return
+	}
+	l.lineEnd = bytes.ContainsAny(p, "\r\n")
+	for i := 0; l.first == 0 && i < len(p); i++ {
+		if p[i] > ' ' && p[i] <= '~' {
+			l.first = p[i]
+		}
+	}
+}
+
+// end refuses joined CSV, which would pass as a header without rows. It leaves JSON Lines to the import, because a single object
+// is a valid file and joined objects are a syntax error.
+func (l *lineCheck) end() error {
+	if l.joined = l.first != 0 && !l.lineEnd; l.joined && l.first != '{' {
+		return message.Errorf(message.InvalidArgument, "nothing was imported: %s", joinedLines)
+	}
+	return nil
+}
+
+type readerFunc func(p []byte) (int, error)
+
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }

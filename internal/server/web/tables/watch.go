@@ -1,0 +1,142 @@
+package tables
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/server/web"
+	"dmalloc/message"
+)
+
+// TableWatch is what client.Heap.OpenTableWatch returns.
+type TableWatch = interface {
+	News() <-chan struct{}
+	Next(ctx context.Context) (client.TableEvent, bool, error)
+	Position() string
+	Close()
+}
+
+var (
+	watchParam = web.Param{Name: web.WatchParameter, About: "if true, stream the keys and then their changes as server-sent events: reset, a put for each key, ready, and then put, remove and expire. " +
+		"Send the last event id as Last-Event-ID to resume at any node. If timeout is set, the stream ends after that time"}
+	watchKeyParam = web.Param{Name: "key", About: "with watch=true, the single key to watch"}
+)
+
+// eventsPerFlush bounds a batch, so that a stream that never catches up still notices its end.
+const eventsPerFlush = 256
+
+// listOrWatchKeys serves GET /v1/tables/{name}.
+func listOrWatchKeys(c *web.Call) error {
+	watching, err := c.Boolean("watch")
+	switch {
+	case err != nil:
+		return err
+	case !watching && c.Query.Has("key"):
+		return message.Errorf(message.InvalidArgument, "the parameter key requires watch=true; to read a key, use GET /v1/tables/{name}/{key}")
+	case !watching:
+		return listKeys(c)
+	case c.Query.Has("key") && c.Query.Get("key") == "":
+		return message.Errorf(message.InvalidArgument, "the parameter key is empty; omit it to watch the whole table")
+	}
+	for _, name := range []string{"from", "limit", "count", "values"} {
+		if c.Query.Has(name) && (name != "values" || c.Query.Get(name) != "true") {
+			return message.Errorf(message.InvalidArgument, "watch=true cannot be combined with %s; a watch sends all keys that prefix or key selects, with their values", name)
+		}
+	}
+	return watchKeys(c, client.WatchOptions{Prefix: c.Query.Get("prefix"), Key: c.Query.Get("key"), Resume: c.R.Header.Get("Last-Event-ID")})
+}
+
+// watchKeys streams events until the caller leaves, its timeout is over, the table is dropped or the server stops. A watcher that
+// takes nothing is cut off (WEB2).
+func watchKeys(c *web.Call, o client.WatchOptions) error {
+	if err := c.BeginStream(); err != nil {
+		return err
+	}
+	opening, cancel := context.WithTimeout(c.R.Context(), web.DefaultTimeout)
+	w, err := web.HeapOf[Heap](c).WatchKeys(opening, c.Vars[0], o)
+	if cancel(); err != nil {
+		return err
+	}
+	defer w.Close()
+	if c.R.Method == http.MethodHead {
+		c.W.Header().Set("Content-Type", web.EventStream)
+		c.W.WriteHeader(http.StatusOK)
+		return nil
+	}
+	ctx, cancel := context.WithCancel(c.R.Context())
+	defer cancel()
+	defer context.AfterFunc(c.Stopping(), cancel)() // the client connects again, here or to another node
+	if c.Query.Get("timeout") != "" {
+		defer time.AfterFunc(c.Timeout, cancel).Stop()
+	}
+	if c.R.ProtoMajor == 1 { // under HTTP/2 a connection has many streams
+		c.W.Header().Set("Connection", "close")
+	}
+	s, err := c.StartEvents(nil)
+	if err != nil {
+		return err
+	}
+	defer s.End()
+	for ctx.Err() == nil {
+		sent, open, err := sendKeyEvents(ctx, c, s, w)
+		if !open {
+			return err
+		}
+		if sent == eventsPerFlush {
+			continue
+		}
+		news, turn := w.News(), (<-chan time.Time)(nil)
+		if sent > 1 { // changes arrive faster than this stream sends them, so busy streams take turns
+			if d := c.NextTurn(); d > 0 {
+				news, turn = nil, time.After(d)
+			}
+		}
+		select {
+		case <-news:
+		case <-turn:
+		case <-ctx.Done():
+		case <-s.Alarm:
+			if err := s.KeepAlive(w.Position); err != nil {
+				return err
+			}
+		}
+	}
+	if id := web.IDLine(w.Position()); id != "" && c.R.Context().Err() == nil {
+		return s.Send([]byte(id + "\n"))
+	}
+	return nil
+}
+
+// sendKeyEvents sends a batch of the events that are ready, and reports whether the stream goes on.
+func sendKeyEvents(ctx context.Context, c *web.Call, s *web.Stream, w TableWatch) (sent int, open bool, err error) {
+	for ; sent < eventsPerFlush; sent++ {
+		e, ok, err := w.Next(ctx)
+		if err != nil && ctx.Err() == nil { // the status has been sent, so the error becomes the last event
+			data := message.JSON(map[string]any{"error": map[string]any{"code": message.CodeOf(err).String(), "message": err.Error()}})
+			return sent, false, s.Send([]byte("event: error\ndata: "), data, []byte("\n\n"))
+		}
+		if !ok {
+			break
+		}
+		text, _ := e.MarshalJSON() // it cannot fail
+		if open, err := c.WriteEvent(s, e.Kind, e.Position, text); !open {
+			return sent, false, err
+		}
+	}
+	if sent > 0 {
+		err = s.Send()
+	}
+	return sent, err == nil, err
+}
+
+var tableStreamSchema = web.StreamSchema{Name: "TableEvent", Payloads: map[string]any{
+	client.WatchReset:  "EmptyEvent",
+	client.WatchReady:  "EmptyEvent",
+	client.WatchPut:    client.TableRow{},
+	client.WatchRemove: "KeyRemovedEvent",
+	client.WatchExpire: "KeyRemovedEvent",
+	client.WatchState:  "WatchStateEvent",
+	"error":            "Error",
+}}

@@ -1,0 +1,249 @@
+package transactions
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"net/http"
+
+	"dmalloc/client"
+	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/internal/input"
+	"dmalloc/internal/server/web/internal/jsonschema"
+	"dmalloc/message"
+)
+
+// Heap is what these routes need of the node's client.
+type Heap interface {
+	// Transact makes all changes at one instant if all checks hold then; otherwise the error is a *client.FailedCheck.
+	Transact(ctx context.Context, t client.Transaction) (client.Committed, []client.TxResult, error)
+}
+
+// Feature returns the package's routes and their schemas.
+func Feature() web.Feature {
+	return web.Feature{
+		Routes: transactionRoutes(),
+		TypeNames: map[string]string{
+			"transactions.transactionResult": "TransactionResult",
+			"client.TxResult":                "TransactionChangeResult",
+		},
+		Properties: map[string]jsonschema.Schema{
+			"TransactionPut.value": jsonschema.Ref("JSONValue"),
+		},
+	}
+}
+
+var (
+	addressField = input.Field{Name: "address", Kind: input.Address, Required: true, About: "a heap address, an allocation name, or the \"as\" label of an earlier malloc; append +N for an offset of N bytes"}
+	// lockCondition is the condition of a transaction that requires a lock.
+	lockCondition = []input.Field{{Name: "lock", Kind: input.Text, About: "the name of a lock that must be held; use this with token instead of address"},
+		{Name: "token", Kind: input.Word, About: "the token that must hold the lock"}}
+	wordField = input.Field{Name: "word", Kind: input.Word, About: "a 64-bit little-endian integer; use this instead of value"}
+)
+
+var conditionObject = &input.Object{Name: "TransactionCondition", Fields: []input.Field{{Name: "address", Kind: input.Address, Example: input.SampleAddress, About: "the location of the bytes to compare: a heap address or an allocation name; append +N for an offset of N bytes"}, input.BytesFields[0], input.BytesFields[1], wordField,
+	{Name: "table", Kind: input.Text, About: "the table of the key to check; use this with key and version instead of address"},
+	{Name: "key", Kind: input.Text, About: "the key in text form"}, input.VersionField, lockCondition[0], lockCondition[1]}}
+
+var changeObject = &input.Object{Name: "TransactionChange", Fields: []input.Field{
+	{Name: "write", Kind: input.Nested, About: "write bytes",
+		Of: &input.Object{Name: "TransactionWrite", Fields: []input.Field{addressField, input.BytesFields[0], input.BytesFields[1]}}},
+	{Name: "add", Kind: input.Nested, About: "add to a 64-bit little-endian integer. The address must be a multiple of 8",
+		Of: &input.Object{Name: "TransactionAdd", Fields: []input.Field{addressField, {Name: "delta", Kind: input.Delta, Required: true, About: "the number to add; it may be negative"}}}},
+	{Name: "malloc", Kind: input.Nested, Example: `{"size": 100}`, About: "allocate zero-filled memory within one company",
+		Of: &input.Object{Name: "TransactionMalloc", Fields: []input.Field{{Name: "size", Kind: input.Count, Required: true, About: "the number of bytes, at least 1"},
+			{Name: "as", Kind: input.Text, About: "a label that later changes can use in place of the address"}}}},
+	{Name: "free", Kind: input.Nested, About: "free the allocation that starts at an address",
+		Of: &input.Object{Name: "TransactionFree", Fields: []input.Field{addressField}}},
+	{Name: "put", Kind: input.Nested, About: "set a key in a table",
+		Of: &input.Object{Name: "TransactionPut", Fields: []input.Field{input.KeyFields[0], input.KeyFields[1], {Name: "value", Kind: input.Any, Required: true, Example: `{"balance": 100}`, About: "the new value"},
+			{Name: "ttl", Kind: input.Text, About: input.TTLAbout}}}},
+	{Name: "remove", Kind: input.Nested, About: "delete a key from a table",
+		Of: &input.Object{Name: "TransactionRemove", Fields: input.KeyFields}},
+}}
+
+// transactionResult is the answer to a transaction.
+type transactionResult struct {
+	Changes   int                 `json:"changes"`
+	Companies []message.CompanyID `json:"companies"`
+	Done      []client.TxResult   `json:"done"` // one for each change
+}
+
+func transactionRoutes() []web.Route {
+	return []web.Route{
+		{Method: "POST", Path: "/v1/transactions", Name: "transact", Scope: web.ScopeFull, Role: message.ReadWrite, Receipts: true, About: "apply several changes atomically, across companies, if all conditions hold. The limits are 4096 pieces and 1 MiB per company", Keyed: true, MaxBody: web.MaxEscapedBody,
+			Body: []input.Field{{Name: "if", Kind: input.Steps, About: "the conditions; each compares bytes or the version of a key, or requires a lock", Of: conditionObject},
+				{Name: "do", Kind: input.Steps, Example: `[{"malloc": {"size": 100}}]`, About: "the changes, in order; each is an object with exactly one field", Of: changeObject}},
+			RequestName: "TransactionRequest", Status: http.StatusOK, Codes: []message.Code{message.Conflict, message.Missing, message.OutOfMemory, message.AlreadyFree, message.InUse,
+				message.NotAllocated, message.OutOfBounds, message.Leased, message.Lost}, Handler: web.Handle(decodeTransaction, transact)},
+	}
+}
+
+func decodeTransaction(d *web.Decoder) client.Transaction {
+	d.BindKey(sha256.Sum256(d.Fields()["if"]), sha256.Sum256(d.Fields()["do"]))
+	l := &transactionParser{c: d.Call, labels: map[string]int{}}
+	each := func(name string, parse func(input.Members) error) {
+		for i, x := range web.DecodeField(d, name, (*input.Field).Objects) {
+			if err := parse(x); err != nil {
+				d.Check(fmt.Errorf("%s[%d]: %w", name, i, err))
+				return
+			}
+		}
+	}
+	each("if", l.check)
+	each("do", l.change)
+	return l.Transaction
+}
+
+func transact(ctx context.Context, _ *web.Call, h Heap, t client.Transaction) (transactionResult, error) {
+	done, results, err := h.Transact(ctx, t)
+	return transactionResult{done.Changes, web.NonNil(done.Companies), web.NonNil(results)}, err
+}
+
+// transactionParser is a transaction that is being read.
+type transactionParser struct {
+	client.Transaction
+	c      *web.Call
+	labels map[string]int // changes that allocate, from 1, by their "as"
+}
+
+// check reads an element of "if".
+func (l *transactionParser) check(got input.Members) (err error) {
+	var x client.TxCheck
+	switch {
+	case got["table"] != nil && got["key"] != nil && got["version"] != nil && len(got) == 3:
+		if x.Table, x.Key, err = l.entry(got); err == nil {
+			x.Version, err = input.VersionField.Uint(got)
+		}
+	case got["lock"] != nil && got["token"] != nil && len(got) == 2:
+		x, err = lockCheck(got)
+	case got["address"] == nil || len(got) != 2:
+		return message.Errorf(message.InvalidArgument, `a condition requires either "address" with one of "value", "data" and "word", or "table" with "key" and "version", or "lock" with "token"`)
+	default:
+		if x.Address, _, err = l.address(got, false); err != nil {
+			return err
+		}
+		if got["word"] != nil {
+			var n uint64
+			n, err = wordField.Uint(got)
+			x.Data = binary.LittleEndian.AppendUint64(nil, n)
+		} else {
+			x.Data, err = input.BytesIn(got)
+		}
+	}
+	l.If = append(l.If, x)
+	return err
+}
+
+// change reads an element of "do".
+func (l *transactionParser) change(got input.Members) error {
+	if len(got) != 1 {
+		return message.Errorf(message.InvalidArgument, "a change must have exactly one field, not %d: write, add, malloc, free, put or remove", len(got))
+	}
+	for i := range changeObject.Fields {
+		f := &changeObject.Fields[i]
+		v := got[f.Name]
+		if v == nil {
+			continue
+		}
+		of, err := f.Object(v)
+		if err != nil {
+			return err
+		}
+		x, err := l.read(f, of)
+		l.Do = append(l.Do, x)
+		return err
+	}
+	return nil
+}
+
+// read reads one change, of which the fields are known.
+func (l *transactionParser) read(f *input.Field, got input.Members) (x client.TxChange, err error) {
+	if got["address"] != nil {
+		if x.Address, x.Of, err = l.address(got, true); err != nil {
+			return x, err
+		}
+	}
+	switch f.Name {
+	case "write":
+		x.Kind = client.TxWrite
+		x.Data, err = input.BytesIn(got)
+	case "add":
+		x.Kind = client.TxAdd
+		x.Delta, err = f.Of.Fields[1].Uint(got)
+	case "free":
+		x.Kind = client.TxFree
+	case "malloc":
+		x.Kind = client.TxMalloc
+		if x.Size, err = f.Of.Fields[0].Uint(got); err == nil && got["as"] != nil {
+			err = l.label(f.Of.Fields[1], got)
+		}
+	case "put":
+		x.Kind, x.Data = client.TxPut, got["value"]
+		if x.Table, x.Key, err = l.entry(got); err == nil && got["ttl"] != nil {
+			var ttl []byte
+			if ttl, err = f.Of.Fields[3].Text(got); err == nil {
+				x.TTL, err = message.ParseTTL(string(ttl))
+			}
+		}
+	case "remove":
+		x.Kind = client.TxRemove
+		x.Table, x.Key, err = l.entry(got)
+	}
+	return x, err
+}
+
+// label notes the word of a change that allocates, which is the next one.
+func (l *transactionParser) label(f input.Field, got input.Members) error {
+	word, err := f.Text(got)
+	if err == nil {
+		err = message.CheckName(string(word))
+	}
+	if err == nil && l.labels[string(word)] != 0 {
+		err = message.Errorf(message.InvalidArgument, "label %s is already used by an earlier malloc", message.Quote(string(word)))
+	}
+	l.labels[string(word)] = len(l.Do) + 1
+	return err
+}
+
+func (l *transactionParser) entry(got input.Members) (table, key string, err error) {
+	t, err := input.KeyFields[0].Text(got)
+	if err != nil {
+		return "", "", err
+	}
+	k, err := input.KeyFields[1].Text(got)
+	return string(t), string(k), err
+}
+
+// address reads where a check or a change is. of is the change that allocates there, 0 for an address of the heap.
+func (l *transactionParser) address(got input.Members, change bool) (a message.Addr, of int, err error) {
+	word, err := addressField.Address(got)
+	if err != nil {
+		return 0, 0, err
+	}
+	base, offset, err := input.CutOffset(word)
+	if err != nil {
+		return 0, 0, err
+	}
+	if of = l.labels[base]; of != 0 && change {
+		return message.Addr(offset), of, nil
+	}
+	if a, err = l.c.ResolveAddress(base); err == nil {
+		a, err = input.AddOffset(a, offset)
+	}
+	return a, 0, err
+}
+
+// lockCheck reads a condition that requires a lock.
+func lockCheck(got input.Members) (x client.TxCheck, err error) {
+	name, err := lockCondition[0].Text(got)
+	if err == nil && len(name) == 0 {
+		err = message.Errorf(message.InvalidArgument, `"lock" is empty; give the name of the lock`)
+	}
+	if err == nil {
+		x.Token, err = lockCondition[1].Uint(got)
+	}
+	x.Lock = string(name)
+	return x, err
+}
