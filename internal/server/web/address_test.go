@@ -19,7 +19,7 @@ func takesHeapAddress(rt Route) bool {
 		slices.ContainsFunc(rt.Body, func(f input.Field) bool { return f.Kind == input.Batch && f.Of.Fields[0].Kind == input.Address })
 }
 
-// A name gives the same answer as its address, on every route that takes one.
+// A name gives the same response as its address, on every route that takes one.
 func TestNamesStandForAddresses(t *testing.T) {
 	requests := map[string]string{ // @ is the address
 		"listAllocations": "/v1/allocations?from=@",

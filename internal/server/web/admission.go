@@ -8,12 +8,13 @@ import (
 )
 
 // How long a request may take for its next 64 KiB before it can be evicted, if another request needs what it holds. A request that
-// finds no free place is refused at once, whereas one that needs memory can wait, so its holders get more time.
+// finds no free slot is refused at once, whereas one that needs memory can wait, so its holders get more time.
 const (
 	openGrace     = 250 * time.Millisecond
 	transferGrace = 2 * time.Second
 )
 
+// ErrStopping refuses a request during shutdown.
 var ErrStopping = message.Errorf(message.Unavailable, "this node is shutting down; try another node")
 
 // enter admits a request within the limit on open requests. The call must leave afterwards, even if it was refused.

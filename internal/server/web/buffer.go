@@ -10,7 +10,7 @@ import (
 // growth is the factor by which the buffer of a body grows. It bounds what a request is charged beyond the bytes that have arrived.
 const growth = 4
 
-// TryReserve is reserve without waiting.
+// TryReserve is Reserve without waiting.
 func (c *Call) TryReserve(n int) bool {
 	if n <= ProgressBytes {
 		return true
@@ -38,8 +38,8 @@ func (c *Call) Reserve(n int) error {
 
 func (c *Call) ReleaseMemory() { c.memory.release() }
 
-// WithMemory runs read, which loads an answer of unknown size. If there is no room for what it found, read drops it and returns its
-// size. It then runs again once that much is reserved, so that waiting requests hold nothing.
+// WithMemory runs read, which loads a response of unknown size. If read cannot reserve the memory, it drops the response and returns
+// its size. It then runs again once that much is reserved, so that waiting requests hold nothing.
 func (c *Call) WithMemory(read func() (need int, err error)) error {
 	for {
 		need, err := read()
@@ -62,7 +62,7 @@ func (c *Call) Receive(body *Upload, buffer []byte, n int) ([]byte, error) {
 			if err := c.Reserve(size); err != nil {
 				return nil, err
 			}
-			if size > ProgressBytes { // the time in the queue was not the sender's
+			if size > ProgressBytes { // time in the queue does not count against the sender
 				body.Resume()
 			}
 			b = append(make([]byte, 0, size), b...)

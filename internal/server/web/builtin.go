@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// healthCheck is the answer of /healthz and /readyz. Status and UnderReplicated are of /readyz only, and say that all is
-// served, but can lose less than usual.
+// healthCheck is the response of /healthz and /readyz. Only /readyz sets Status and UnderReplicated, which mean that all data is
+// available, but tolerates fewer failures than usual.
 type healthCheck struct {
 	OK              bool              `json:"ok"`
 	Node            message.NodeID    `json:"node"`
@@ -26,7 +26,7 @@ type UnderReplicated struct {
 	Missing int               `json:"missing"`
 }
 
-// index is the answer of /v1: what can be asked.
+// index is the response of GET /v1.
 type index struct {
 	Node   message.NodeID `json:"node"`
 	Routes []indexRow     `json:"routes"`
@@ -91,7 +91,7 @@ func readyz(_ context.Context, c *Call, _ Heap) (healthCheck, error) {
 	return v, nil
 }
 
-// profiles serves Go's profiles of this process. They tell much about it, so only Config.Debug shows them.
+// profiles serves pprof. Profiles reveal much about the process, so they require Config.Debug.
 func profiles() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/debug/pprof/", pprof.Index)

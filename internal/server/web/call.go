@@ -14,21 +14,21 @@ import (
 )
 
 const (
-	DefaultTimeout = 5 * time.Second  // what a request gives the heap
-	MaxTimeout     = 30 * time.Second // what ?timeout= may ask for, unless the request has more by itself
+	DefaultTimeout = 5 * time.Second  // for a request's calls to the heap
+	MaxTimeout     = 30 * time.Second // the limit of ?timeout=, unless the route's default is longer
 )
 
-// Call is one request on its way through a handler.
+// Call is the state of one request.
 type Call struct {
 	s          *Server
 	Route      *Route
 	W          *response
 	R          *http.Request
-	Vars       []string    // what the braces of the pattern stand for, in order
-	credential *credential // whose token the request shows
+	Vars       []string    // the values of the path's placeholders, in order
+	credential *credential // the request's token
 	Query      url.Values
 	Timeout    time.Duration
-	sums       []checksum // that the body must have
+	sums       []checksum // the body must match these
 	keyed      Heap       // for lookups; nil without an Idempotency-Key
 	began      time.Time
 	Undo       func() // a typed handler may set it; it runs if a successful response cannot be delivered
@@ -39,7 +39,7 @@ type Call struct {
 	streaming bool   // the request counts as a stream
 }
 
-// parseQuery takes the parameters that the route knows, each at most once.
+// parseQuery parses the query string, and refuses unknown and repeated parameters.
 func (c *Call) parseQuery() (err error) {
 	rt := c.Route
 	if c.Query, err = url.ParseQuery(c.R.URL.RawQuery); err != nil {
@@ -74,7 +74,7 @@ func (c *Call) parseQuery() (err error) {
 	return nil
 }
 
-// parseTimeout reads 2s, 500ms, or a number of seconds.
+// parseTimeout parses a duration, or a whole number of seconds.
 func parseTimeout(s string, most time.Duration) (time.Duration, error) {
 	d, err := message.ParseDuration(s)
 	if n, e := strconv.ParseUint(s, 10, 16); e == nil {
@@ -86,14 +86,14 @@ func parseTimeout(s string, most time.Duration) (time.Duration, error) {
 	return d, nil
 }
 
-// Context is for what the request asks of the heap. It is asked for after the body was read, whose time is
-// bounded by progress.
+// Context returns a context with the request's timeout, for calls to the heap. Call it after reading the body, whose time is limited
+// separately, by Limits.Stall.
 func (c *Call) Context() (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(c.R.Context(), c.Timeout)
 	return withCallerCheck(ctx, cancel), cancel
 }
 
-// Number reads a parameter that is a whole number; what is not given is absent.
+// Number returns an integer parameter from least to most, or absent if it is not given.
 func (c *Call) Number(name string, absent, least, most uint64) (uint64, error) {
 	v := c.Query.Get(name)
 	if v == "" {
@@ -106,7 +106,7 @@ func (c *Call) Number(name string, absent, least, most uint64) (uint64, error) {
 	return n, nil
 }
 
-// Upload is the request's body, up to most bytes.
+// Upload returns a reader of the body that fails after most bytes.
 func (c *Call) Upload(most int64) *Upload {
 	return &Upload{from: http.MaxBytesReader(c.W.w, c.R.Body, most), control: c.W.control, stall: c.s.cfg.Limits.Stall, sums: c.sums, request: &c.request}
 }
@@ -141,6 +141,7 @@ func (c *Call) readBody() ([]byte, error) {
 	return c.ReceiveAll(c.Upload(most), most)
 }
 
+// WriteJSON sends v as the whole response.
 func (c *Call) WriteJSON(status int, v any) error { return writeJSON(c.W, status, v) }
 
 // Config returns the server's configuration, with its defaults. The caller must not modify it.
@@ -152,7 +153,7 @@ func (c *Call) Stopping() context.Context { return c.s.streams.ctx }
 // HeapOf returns the heap as a feature's interface H, without an Idempotency-Key.
 func HeapOf[H any](c *Call) H { return c.s.cfg.Heap.(H) }
 
-// Bind is decoder.BindKey for a raw handler. It returns the heap that the request's changes must go to.
+// Bind is Decoder.BindKey for a raw handler. It returns the heap that the request's changes must go to.
 func Bind[H any](c *Call, arguments ...any) (h H, err error) {
 	heap, err := c.keyedHeap(arguments...)
 	if err != nil {

@@ -42,7 +42,7 @@ func TestEventsEscapeLineSeparators(t *testing.T) {
 	})
 }
 
-// The example runs its own script, and speaks with the nodes of its cluster alone.
+// The example may run only its own script, and connect only to the nodes of its cluster.
 func TestListPolicy(t *testing.T) {
 	s, _ := newServer(t, nil)
 	s.peers.keep(&message.Directory{Nodes: []message.Node{{ID: 2, HTTP: "127.0.0.1:8000"}, {ID: 3, HTTP: "127.0.0.1:8001"}}})

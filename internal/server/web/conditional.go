@@ -44,8 +44,8 @@ type ConditionalChange struct {
 	VersionOf func(tag string) uint64
 }
 
-// Change makes a change atomically with the check of the request's preconditions, which heed has validated. The common forms are
-// conditions that the company checks itself.
+// Change applies a change atomically with the check of the request's preconditions, which checkHeaders has validated. The company
+// checks the common forms itself.
 func (c *Call) Change(ctx context.Context, x ConditionalChange) error {
 	p := parsePreconditions(c.R.Header)
 	switch {
@@ -84,7 +84,7 @@ func (c *Call) compareAndChange(ctx context.Context, p preconditions, x Conditio
 	if err != nil {
 		return err
 	}
-	// A keyed request or an edit may be a repetition whose first attempt has changed the version. Only the company knows.
+	// A keyed request or an edit may be a retry whose first attempt has changed the version. Only the company knows.
 	if when == ImpossibleVersion && c.keyed == nil && c.Route.Method != http.MethodPatch {
 		return p.refusal(r)
 	}
@@ -96,7 +96,7 @@ func (c *Call) compareAndChange(ctx context.Context, p preconditions, x Conditio
 		}
 		tried := when
 		if when = ImpossibleVersion; c.mayTryAgain(ctx, p) {
-			// A repetition must make the same number of attempts as the first request, whatever it reads.
+			// A retry must make the same number of attempts as the first request, whatever it reads.
 			when, err = Pin(ctx, c, "precondition "+strconv.Itoa(round), func() (uint64, error) {
 				next, err := evaluate()
 				if next == tried { // the refusal had another cause

@@ -9,18 +9,19 @@ import (
 	"time"
 )
 
-// connection is an accepted connection, with what slots needs to choose one to close. Methods for requests accept a nil connection.
+// connection is an accepted connection, with the state that limitListener needs to choose one to close. The methods that requests call
+// accept a nil connection.
 type connection struct {
 	net.Conn
 	listener *limitListener
 	address  netip.Addr
 
-	mu      sync.Mutex  // guards what follows
+	mu      sync.Mutex  // guards the fields below
 	token   *credential // of its last admitted request; nil if it has had none
 	since   time.Time   // when it was accepted, or when its last admitted request ended
 	pins    int         // requests in progress that keep it open
 	streams int
-	idle    bool // net/http has sent every answer, and waits for another request
+	idle    bool // net/http has sent every response, and waits for another request
 	closed  bool
 }
 

@@ -39,7 +39,7 @@ func (d *Decoder) Invalidf(format string, args ...any) {
 	d.Check(message.Errorf(message.InvalidArgument, format, args...))
 }
 
-// BindKey binds the Idempotency-Key to these arguments instead of the whole input. Call it before resolve, so that a retry gets the
+// BindKey binds the Idempotency-Key to these arguments instead of the whole input. Call it before Resolve, so that a retry gets the
 // address that the name had in the first attempt. The arguments of a released route must not change: a retry may reach a node of
 // another version.
 func (d *Decoder) BindKey(arguments ...any) {

@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// checksum is what the sender of a body says of it, and what came.
+// checksum pairs a digest from a header with the running hash of the body.
 type checksum struct {
 	header string
 	hash   hash.Hash
@@ -24,7 +24,7 @@ var digests = []string{"Content-Digest", "Repr-Digest", "Digest", "Content-Md5"}
 
 var hashes = map[string]func() hash.Hash{"sha-256": sha256.New, "sha-512": sha512.New, "md5": md5.New}
 
-// checksums reads the headers. One that names only algorithms that nobody here knows is refused: its sender relies on it.
+// checksums parses the digest headers. It refuses one that has only unknown algorithms, because the sender relies on the check.
 func (c *Call) checksums() (all []checksum, err error) {
 	for _, name := range digests {
 		value := strings.Join(c.R.Header.Values(name), ",")

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// A body that is not the one of which its sender made a checksum is refused, and nothing is written (WEB1, WEB8).
+// A body that does not match its checksum is refused, and nothing is written (WEB1, WEB8).
 func TestChecksums(t *testing.T) {
 	sha, old := sha256.Sum256([]byte("hello")), md5.Sum([]byte("hello"))
 	b64 := base64.StdEncoding.EncodeToString
@@ -54,7 +54,7 @@ func TestChecksums(t *testing.T) {
 	if w := ask(s, "PUT", "/v1/memory/"+first, "hello", "Repr-Digest: sha-256=:"+b64(sha[:])+":", "Content-Range: bytes 0-4/10"); w.Code != 400 || !strings.Contains(w.Body.String(), "Content-Digest") {
 		t.Errorf("a part: %d %s", w.Code, w.Body)
 	}
-	// The end of a long body is not written, and the answer says what was.
+	// The last piece of a long body is not written, and the response says how much was.
 	if w := ask(s, "POST", "/v1/malloc", `{"size":2097152}`); w.Code != 201 {
 		t.Fatal(w.Body)
 	}

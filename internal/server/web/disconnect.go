@@ -21,8 +21,8 @@ func connectionIn(ctx context.Context) *connection {
 	return c
 }
 
-// withCallerCheck is for what is done for the caller: who gives up closes the connection. net/http notices that, too, but later, when this
-// process was stopped and goes on.
+// withCallerCheck lets work under ctx check whether the caller has given up and closed its connection. net/http detects that too, but
+// too late when this process resumes after a pause.
 func withCallerCheck(ctx context.Context, cancel context.CancelFunc) context.Context {
 	if c := connectionIn(ctx); c != nil {
 		if tcp, ok := c.Conn.(*net.TCPConn); ok {

@@ -9,7 +9,7 @@ import (
 	"dmalloc/internal/sys/stall"
 )
 
-// Whatever wraps the connection, it is known whether the caller has closed it, without a goroutine that had to notice.
+// A closed connection is detected through any wrapper, without a goroutine that reads from it.
 func TestCallerWaits(t *testing.T) {
 	inner, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -41,7 +41,7 @@ func TestCallerWaits(t *testing.T) {
 			if err := client.Close(); err != nil {
 				t.Fatal(err)
 			}
-			for stall.CallerWaiting(ctx) { // the kernel has yet to take the end to the other side
+			for stall.CallerWaiting(ctx) { // the kernel has not delivered the FIN yet
 			}
 			if ctx.Err() == nil {
 				t.Error("the context goes on")

@@ -1,58 +1,40 @@
-// Package web serves the heap over HTTP and JSON on every node. It is for curl, browsers, probes, and languages that
-// have no client of their own. Any node serves any request, with the same client that the shell uses.
+// Package web is the HTTP server of a node, for curl, browsers, probes, and languages that have no client of their own. Any node
+// serves any request, with the same client that the shell uses.
 //
-//	request ─▶ same site? ─▶ token? ─▶ find the route ─▶ room? ─▶ strict parsing ─▶ handler ─▶ Heap, Control
-//	             403           401        404, 405         503        400, 413, 408      │
-//	answer  ◀── status by message.Code, or {"error":{"code":…,"message":…}} ◀────────────┘
+// This package does routing, access control, admission, idempotency, streams and the OpenAPI description. The routes are in the
+// packages below it. Each contributes a Feature, package features registers them, and none imports another.
+//
+//	request ─▶ origin ─▶ token ─▶ route ─▶ admission ─▶ decode ─▶ bind key ─▶ handler ─▶ Heap, Control
+//	            403       401    404, 405     503    400, 408, 413               │
+//	response ◀── JSON, or {"error":{"code":…,"message":…}} by message.Code ◀─────┘
 //
 //	WEB1  A refused request has changed nothing.
-//	WEB2  Every wait ends: for headers, for a body that makes no progress, for a reader that takes nothing, and for
-//	    the heap.
-//	WEB3  Everything that is kept has a limit: connections, open requests, large buffers, headers, bodies.
-//	WEB4  One table of routes feeds dispatch, the index, the OpenAPI description and the metrics. Each feature keeps its
-//	    rows in its own file, and routes.go joins them.
-//	WEB5  A page of another site cannot reach the heap through a visitor's browser: Host and Origin are checked before
-//	    anything else. Pages of Config.Origins may use documents, and nothing else. Pages of Config.PublicURLs are the cluster's own.
-//	WEB6  No input makes a handler panic. If one does panic, the answer is 500 without a stack, and it is counted.
-//	WEB7  With Config.Tokens, a request without a token gets nothing but /healthz and the files of the page, which are the
-//	    same for every cluster. It does not learn which other paths exist. With a Config.TLS that requires certificates, no
-//	    byte of HTTP is read from a client that has none.
-//	WEB9  A token with scopes may do what they say. Each route says which scope it takes, and without one it takes only
-//	    tokens without scopes.
-//	WEB13 A request needs the role that access.go lists for its route, in both its token and its certificate. A route that is
-//	    not listed needs admin, and fails a test.
-//	WEB8  What a request asks for in its headers, its query or its body is done or refused, and never passed over if
-//	    the result would differ.
-//	WEB10 A route that changes something takes an Idempotency-Key, or its row says why it cannot.
+//	WEB2  Every wait has a timeout: for headers, for a stalled body, for a client that stops reading, and for the heap.
+//	WEB3  Every resource has a limit: connections, open requests, large buffers, headers and bodies.
+//	WEB4  Dispatch, the index, the OpenAPI description and the metrics all derive from the same Route values.
+//	WEB5  Another site cannot reach the heap through a visitor's browser: Host and Origin are checked before anything else.
+//	    Pages of Config.Origins may use only documents. Pages of Config.PublicURLs are the cluster's own.
+//	WEB6  No input makes a handler panic. If one does panic, the response is 500 without a stack, and the panic is counted.
+//	WEB7  With Config.Tokens, a request without a token gets only /healthz and the static files, which are the same for every
+//	    cluster. It does not learn which other paths exist. If Config.TLS requires certificates, the server reads no HTTP from
+//	    a client that has none.
+//	WEB8  A header, parameter or field that would affect the result is honored or refused, and never ignored.
+//	WEB9  A token with scopes may use only the routes that they cover. A route without a Scope accepts only unscoped tokens.
+//	WEB10 A route that changes something takes an Idempotency-Key, or gives the reason in Unkeyed.
 //	WEB11 No token or address can starve the others. Memory is charged as bytes arrive (buffer.go). Requests, memory and streams
-//	    have reserves for callers that hold little, and a stalled request gives way (pool.go). A connection without a request in
-//	    progress is closed when another needs its place (listener.go). A caller without a token holds only such connections.
+//	    have reserves for callers that hold little, and a stalled request can be evicted (pool.go). An idle connection is closed
+//	    when another needs its slot (listener.go). A caller without a token holds only such connections.
 //	WEB12 If-Match and If-None-Match are parsed and evaluated in one place (precondition.go), atomically with the change (conditional.go).
+//	WEB13 A request needs its route's Role, in both its token and its certificate. A route without one needs admin, and fails a test.
 //
-// Bytes of the heap travel in pieces of 1 MiB. Each piece is linearizable; the whole is not. Before its first piece, a
-// write is compared with its allocation, so a write that does not fit changes nothing (WEB1). A write that fails half-way
-// says how much was written.
+// With an Idempotency-Key, a change can be retried safely at any node (idempotency.go). A hash of the key, method, path and
+// arguments is the client id under which the cluster stores the result, so a key that is reused for a different request does not
+// get the first result. A route that cannot store a key refuses it, because the sender relies on it.
 //
-// With an Idempotency-Key, a change can be repeated safely, at any node (idempotency.go). Key, method, path and arguments
-// together make the client id under which the cluster remembers the answer, so a key that is reused for a different request
-// does not get the answer of the first. A route that cannot remember a key refuses it, because the sender relies on it.
+// Streams have their own limit, and their connections do not count towards the connection limit. With TLS, nodes also speak HTTP/2,
+// so one connection carries all streams of a browser. Close stops the goroutines of net/http and of the features, and waits for them.
 //
-// The JSON of a request is parsed in place (json.go). A body may be megabytes of one string, and a request holds only one
-// copy of it. The parser refuses what encoding/json would silently replace or merge: bytes that are not UTF-8, half of a
-// surrogate pair, a name that is there twice.
+// The server ignores Accept. It also ignores Content-Type, except to refuse multipart bodies.
 //
-// The page (GET /, page.go) is HTML, CSS and JavaScript from the folder page. It has no rules of its own: it draws the
-// picture that /v1/picture/watch sends, and breaks and heals through the same routes as everybody.
-//
-// Pages of others use documents through /client.js (client.go), whose parts are in the folder client. Such a page goes on at another
-// node if its own dies, and peers.go tells it where the others are. GET /list is an example.
-//
-// While somebody watches the picture (pictures.go), one goroutine follows the cluster for all viewers. Close ends it and those
-// of net/http, and waits for them. Accept is ignored, and so is Content-Type, unless it says that the body is a form of several
-// parts.
-//
-// Streams of documents (documentwatch.go) have a bound of their own, and their connections do not count among the others. With TLS, nodes
-// also speak HTTP/2, where one connection has all streams of a browser.
-//
-// Next: routes.go, then package client, which does the work.
+// Next: routes.go and handler.go, then package locks as an example of a feature.
 package web

@@ -20,13 +20,13 @@ import (
 	"dmalloc/message"
 )
 
-// stubWatches has those who watch documents.
+// stubWatches records the document watches.
 type stubWatches struct {
 	watchMu sync.Mutex
 	watches []*stubWatch
 }
 
-// stubWatch is told what a test tells it.
+// stubWatch delivers the events that a test sends.
 type stubWatch struct {
 	seen   []client.Seen
 	events chan client.DocumentEvent
@@ -71,7 +71,7 @@ func (w *stubWatch) Wake() {
 	}
 }
 
-// watch is the newest one, once it is there.
+// last waits for the nth watch and returns it.
 func (f *stubWatches) last(t *testing.T, n int) *stubWatch {
 	t.Helper()
 	for {
@@ -89,7 +89,7 @@ func anEvent(kind string, rev uint64) client.DocumentEvent {
 	return client.DocumentEvent{Name: "todo/a", Kind: kind, Rev: rev, Hash: "1", Document: &client.Document{ID: "a"}, Edits: []string{"g1"}}
 }
 
-// A stream of documents has an event for each, with an id by which a browser goes on where it was, and a comment when nothing happens.
+// A document stream sends events with ids from which a browser can resume, and a comment when it is idle.
 func TestDocumentStream(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, h *stubHeap, p *pipes) {
 		c := p.dial()
@@ -138,7 +138,7 @@ func TestDocumentStream(t *testing.T) {
 	})
 }
 
-// A crowd of streams that skip states takes turns, and each is told the last state. One that keeps up is told at once. The clock is not the real one.
+// Streams that skip states take turns, and each gets the latest state. One that keeps up is not delayed. Time is virtual.
 func TestDocumentStreamsTakeTurns(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, h *stubHeap, p *pipes) {
 		crowd := make([]*stubWatch, min(1000, 4*time.Millisecond/newStreams(1).gap))
@@ -178,7 +178,7 @@ func TestDocumentStreamsTakeTurns(t *testing.T) {
 	})
 }
 
-// Who asks for what is there now gets an error if there is nothing. V11
+// V11: with sync=true, a missing document is an error.
 func TestDocumentStreamSync(t *testing.T) {
 	_, h, address := listen(t, nil)
 	for i, kind := range []string{client.DocumentGone, client.DocumentWhole} {
@@ -230,7 +230,7 @@ func TestParseSeen(t *testing.T) {
 	}
 }
 
-// recorder is an answer of which one reads when the handler has ended.
+// recorder is a ResponseWriter to inspect after the handler has returned.
 type recorder struct {
 	header http.Header
 	body   bytes.Buffer

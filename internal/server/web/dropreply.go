@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// dropsReply decides whether the fault `drop replies` takes the response to a request.
+// dropsReply decides whether the fault `drop replies` discards the response to a request.
 func (s *Server) dropsReply(r *http.Request) bool {
 	if s.cfg.DropReply == nil || r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions {
 		return false

@@ -56,7 +56,7 @@ z_count 4
 	}
 }
 
-// What HTTP itself counts is there, each with its help.
+// The server's own metrics are present, with their help.
 func TestMetricsOfHTTP(t *testing.T) {
 	s, _ := newServer(t, nil)
 	ask(s, "GET", "/v1/nodes", "")

@@ -27,16 +27,16 @@ type Feature struct {
 // results of Idempotent must implement too; features.Heap combines them. Errors carry a message.Code, which determines the status.
 // Every method returns soon after its context ends.
 type Heap interface {
-	// InDoubt numbers the last allocation, add or compare-and-swap of which nobody knows whether it happened; 0: there is none.
+	// InDoubt returns the sequence number of the last allocation, add or compare-and-swap with an unknown outcome, or 0.
 	InDoubt() uint64
-	Named(ctx context.Context, name string) (message.Addr, error)
+	Named(ctx context.Context, name string) (message.Addr, error) // NotAllocated if no allocation has the name
 	Directory(ctx context.Context) (*message.Directory, error)
-	// Idempotent is the same heap, whose next request is known to the cluster as the first of client id:
-	// done once, however often it is asked.
+	// Idempotent returns a view of the heap that sends its next request as the first request of the client id. The cluster applies that
+	// request only once, however often it is retried.
 	Idempotent(id message.ClientID, a client.Attempt) Heap
 	// CanRemember fails if the directory cannot remember the key of one of its changes, or of a register write.
 	CanRemember(ctx context.Context, register bool) error
-	// Pin calls lookUp. On a heap from Idempotent it returns the first result that any repetition had under the label.
+	// Pin calls lookUp. On a heap from Idempotent it returns the first result that any retry had under the label.
 	Pin(ctx context.Context, label string, lookUp func() ([]byte, error)) ([]byte, error)
 }
 

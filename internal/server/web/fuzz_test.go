@@ -10,8 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// Whatever the body is, the answer is a success or an error object of the caller's fault, and an object that is
-// taken is one that encoding/json takes too.
+// Any body results in success or a client error, and every accepted body is also valid for encoding/json.
 func FuzzBodies(f *testing.F) {
 	for _, body := range []string{`{"size":100}`, `{"old":1,"new":"0x2"}`, `{"delta":"-1"}`, `{}`, `[`, "\ufeff{\"size\":1}", "{\x00}\x00", `{"size":1,"size":2}`, `{"size":1e3}`, "\xff", `{"\u0073ize":1}`,
 		`{"addr":1,"value":"\ud83d\ude00"}`, `{"addr":"0x1","data":"AA=="}`, `{"addr":1,"value":"\udc00"}`, `{"nodes":[0,1]}`,
@@ -26,7 +25,7 @@ func FuzzBodies(f *testing.F) {
 			w := ask(s, cmp.Or(methods[path], "POST"), path, body)
 			switch w.Code {
 			case 200, 201:
-				text, _ := saved.Decode([]byte(body)) // what cannot be decoded is no JSON either
+				text, _ := saved.Decode([]byte(body)) // an undecodable body is not valid JSON either
 				if path != paths[6] && !json.Valid(text) {
 					t.Errorf("%s takes %q", path, body)
 				}
@@ -39,7 +38,7 @@ func FuzzBodies(f *testing.F) {
 	})
 }
 
-// Whatever the request line is, the answer is JSON, or what a route answers, and never 500.
+// Any request line results in a route's response or a JSON error, and never in 500.
 func FuzzRequests(f *testing.F) {
 	f.Add("GET", "/v1/memory/"+first, "size=1", "127.0.0.1", "")
 	f.Add("DELETE", "/v1/allocations/0x", "timeout=1ns", "[::1]:1", "http://[::1]:1")
@@ -60,7 +59,7 @@ func FuzzRequests(f *testing.F) {
 	})
 }
 
-// A filter that nothing passes does not look at more than its bound, and says where to go on.
+// A filter that matches nothing stops at the scan limit, and returns where to continue.
 func TestScanIsBounded(t *testing.T) {
 	s, h := newServer(t, nil)
 	for i := range maxScan + 5 {
@@ -79,7 +78,7 @@ func TestScanIsBounded(t *testing.T) {
 	}
 }
 
-// Objects are read as encoding/json reads them, where both take them.
+// If both parsers accept an object, this one agrees with encoding/json.
 func FuzzObject(f *testing.F) {
 	f.Add([]byte(`{"old":1,"new":2}`))
 	f.Add([]byte(`{"new":0,"old":18446744073709551615}`))

@@ -4,7 +4,7 @@ import "sync"
 
 // gate counts the handlers that run, and lets Close wait for the last.
 type gate struct {
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	running int
 	closed  bool
 	empty   *sync.Cond
@@ -16,7 +16,7 @@ func newGate() *gate {
 	return g
 }
 
-// enter admits a handler unless the server is stopping. Each that was admitted must leave.
+// enter admits a handler unless the server is stopping. An admitted handler must call leave.
 func (g *gate) enter() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -41,7 +41,7 @@ func (g *gate) open() int {
 	return g.running
 }
 
-// close admits nobody any more and waits for those inside.
+// close stops admitting handlers, and waits for the running ones.
 func (g *gate) close() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Handler serves a route. Make one with handle, HandleSimple, HandleAction or HandleRaw.
+// Handler serves a route. Make one with Handle, HandleSimple, HandleAction or HandleRaw.
 type Handler struct {
 	serve    func(*Call) error
 	response any // a value of the JSON response's type; nil if there is none, or the handler is raw
@@ -18,7 +18,7 @@ type None struct{}
 // context with the request's timeout, and the heap as the feature's interface H.
 //
 // On a keyed route, that heap is bound to the Idempotency-Key and to the input as fmt.Sprint prints it, unless decode has called
-// BindKey. The output is sent with the route's status: a []byte as it is, none without a body, and anything else as JSON.
+// BindKey. The output is sent with the route's status: a []byte as it is, None without a body, and anything else as JSON.
 func Handle[H, In, Out any](decode func(*Decoder) In, run func(context.Context, *Call, H, In) (Out, error)) Handler {
 	h := Handler{response: *new(Out)}
 	switch h.response.(type) {
@@ -28,7 +28,7 @@ func Handle[H, In, Out any](decode func(*Decoder) In, run func(context.Context, 
 	h.serve = func(c *Call) error {
 		d := &Decoder{Call: c, backend: c.s.cfg.Heap}
 		in := decode(d)
-		if c.Route.MaxBody == 0 { // see decoder
+		if c.Route.MaxBody == 0 { // see Decoder
 			c.ReleaseMemory()
 		}
 		if c.Route.Keyed && !d.bound {
@@ -55,12 +55,12 @@ func Handle[H, In, Out any](decode func(*Decoder) In, run func(context.Context, 
 	return h
 }
 
-// HandleSimple is handle for a route that has nothing to decode. It does not read the body.
+// HandleSimple is Handle for a route that has nothing to decode. It does not read the body.
 func HandleSimple[H, Out any](run func(context.Context, *Call, H) (Out, error)) Handler {
 	return Handle(func(*Decoder) None { return None{} }, func(ctx context.Context, c *Call, h H, _ None) (Out, error) { return run(ctx, c, h) })
 }
 
-// HandleAction is handle for a route whose request and response have no body.
+// HandleAction is Handle for a route whose request and response have no body.
 func HandleAction[H any](run func(context.Context, *Call, H) error) Handler {
 	return Handle(NoBody, func(ctx context.Context, c *Call, h H, _ None) (None, error) { return None{}, run(ctx, c, h) })
 }
@@ -86,7 +86,7 @@ func (c *Call) respond(out any) error {
 	return c.WriteJSON(c.Route.Status, out)
 }
 
-// NonNil makes an absent list an empty one.
+// NonNil returns a copy of a slice that encodes as [] instead of null if it is empty.
 func NonNil[T any](all []T) []T {
 	if all == nil {
 		return []T{}

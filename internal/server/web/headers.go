@@ -8,21 +8,20 @@ import (
 	"dmalloc/message"
 )
 
-var conflict = message.Conflict.String() // a condition does not hold, or cannot be judged
+var conflict = message.Conflict.String() // a precondition failed, or cannot be evaluated
 
-// A header that asks for something is obeyed or refused (WEB8). These are refused on every route that changes
-// something.
+// A header that affects the result is either honored or refused (WEB8). Routes that change something refuse these.
 var (
 	// conditions make a request depend on a version that its sender has seen. Only versioned routes evaluate the first two.
 	conditions = []string{"If-Match", "If-None-Match", "If-Modified-Since", "If-Unmodified-Since", "If-Range"}
-	// overrides ask for another method than the one in the request line.
+	// overrides request a different method from the one in the request line.
 	overrides = []string{"X-Http-Method-Override", "X-Http-Method", "X-Method-Override"}
 )
 
-// checkHeaders refuses a request whose headers ask for what its route does not do. To ignore them would do something else than
-// was asked, and say that all went well.
+// checkHeaders refuses headers that the route does not support. Ignoring one would report success for an operation that the caller did
+// not request.
 func (c *Call) checkHeaders() error {
-	if c.Route.Unlimited { // probes and metrics only tell, whatever comes with the request
+	if c.Route.Unlimited { // probes and metrics only report, and ignore such headers
 		return nil
 	}
 	if c.Route.Method == http.MethodGet {
@@ -43,7 +42,7 @@ func (c *Call) checkHeaders() error {
 	if v := h.Get("Content-Range"); v != "" && !c.Route.Ranged {
 		return message.Errorf(message.InvalidArgument, "%s does not accept a partial body (%s); nothing was changed", where, FormatHeader("Content-Range", v))
 	}
-	if !c.Route.Keyed && len(h.Values("Idempotency-Key")) > 0 { // whoever sends one relies on it
+	if !c.Route.Keyed && len(h.Values("Idempotency-Key")) > 0 { // the sender relies on deduplication
 		return message.Errorf(message.InvalidArgument, "%s does not accept an Idempotency-Key: %s; send the request without the key", where, c.Route.Unkeyed)
 	}
 	if len(h.Values(ageHeader)) > 0 && len(h.Values("Idempotency-Key")) == 0 {
@@ -75,7 +74,7 @@ func (c *Call) checkConditions() error {
 	return parsePreconditions(h).checkForChange()
 }
 
-// checkReadHeaders refuses what would give a reader something else than it asked for.
+// checkReadHeaders refuses a read with a condition or a body that the route would ignore.
 func (c *Call) checkReadHeaders() error {
 	if match := parseTagList(c.R.Header["If-Match"]); match.present && !match.any && !c.Route.Versioned {
 		return preconditionFailed(FormatHeader("If-Match", match.text) + " cannot match, because this resource has no ETag; omit the header")
@@ -86,7 +85,7 @@ func (c *Call) checkReadHeaders() error {
 	return nil
 }
 
-// checkBodyHeaders refuses a body that is wrapped into something that the heap would keep as if it were the data.
+// checkBodyHeaders refuses an encoded or multipart body, whose wrapping the heap would store as data.
 func (c *Call) checkBodyHeaders() error {
 	for _, v := range c.R.Header.Values("Content-Encoding") {
 		if v = strings.TrimSpace(v); v != "" && !strings.EqualFold(v, "identity") {
@@ -111,7 +110,7 @@ func (c *Call) checkBodyHeaders() error {
 	return err
 }
 
-// FormatHeader is a header as an error shows it: as it was sent, unless it is long or has what a terminal must not see.
+// FormatHeader formats a header for an error message. It quotes a value that is long, or unsafe to print on a terminal.
 func FormatHeader(name, value string) string {
 	if len(value) > 60 || strings.ContainsFunc(value, func(r rune) bool { return r < ' ' || r > '~' }) {
 		value = message.Quote(value)

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// WEB8: what a header asks for is refused where it is not done, and nothing has changed then.
+// WEB8: an unsupported header is refused, and nothing changes.
 func TestHeadersAreNotIgnored(t *testing.T) {
 	put, malloc := "PUT /v1/memory/"+first, "POST /v1/malloc"
 	for _, row := range []struct {
@@ -57,7 +57,7 @@ func TestHeadersAreNotIgnored(t *testing.T) {
 			t.Errorf("%s with %s changed something", row.request, row.header)
 		}
 	}
-	// What asks for nothing is no reason to refuse.
+	// Headers without an effect are accepted.
 	s, _ := newServer(t, nil)
 	for _, header := range []string{"Content-Encoding: identity", "X-HTTP-Method-Override: PUT", "Content-Type: application/x-www-form-urlencoded", "Prefer: wait=5"} {
 		if w := ask(s, "PUT", "/v1/memory/"+first, "hello", header); w.Code != 200 {
@@ -69,7 +69,7 @@ func TestHeadersAreNotIgnored(t *testing.T) {
 	}
 }
 
-// A trailer comes when the body was read, and nobody looks for it: a request that announces one is refused.
+// Trailers arrive after the body and would be ignored, so a request that declares one is refused.
 func TestTrailersAreRefused(t *testing.T) {
 	_, h, address := listen(t, nil)
 	c, err := net.Dial("tcp", address)

@@ -6,11 +6,12 @@ import (
 	"sync/atomic"
 )
 
-// protocols are those of HTTP over TLS. With HTTP/2 a browser has all its streams in one connection, and of others it opens six at most.
+// protocols are offered with ALPN. With HTTP/2, a browser multiplexes all its streams over one connection. With HTTP/1.1, it opens at
+// most six connections.
 var protocols = []string{"h2", "http/1.1"}
 
-// withProtocols offers them in handshakes. What c chooses for a handshake stays the same value as long as c chooses the same, so that
-// clients can resume their sessions.
+// withProtocols adds protocols to a TLS configuration. It reuses its copy for as long as GetConfigForClient returns the same
+// configuration, so that clients can resume their sessions.
 func withProtocols(c *tls.Config) *tls.Config {
 	offer := func(c *tls.Config) *tls.Config {
 		c = c.Clone()

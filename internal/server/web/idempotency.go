@@ -27,7 +27,7 @@ const (
 // ChangesNothing is the reason why a route that only reads takes no Idempotency-Key, although its method is not GET (WEB10).
 const ChangesNothing = "it changes nothing, so it is always safe to retry"
 
-// Operation describes a route to those who must cover all of them, such as a drill.
+// Operation describes a route to code that must cover all routes, such as a drill.
 type Operation struct {
 	ID, Method, Path string
 	Changes          bool // it can change data or the cluster
@@ -43,7 +43,7 @@ func Operations() []Operation {
 	return all
 }
 
-// IdempotencyKey is the Idempotency-Key, "" if there is none.
+// IdempotencyKey returns the request's Idempotency-Key, or "" if there is none.
 func (c *Call) IdempotencyKey() (string, error) {
 	keys := c.R.Header.Values("Idempotency-Key")
 	if len(keys) == 0 {
@@ -73,9 +73,9 @@ func (c *Call) attempt() (client.Attempt, error) {
 }
 
 // keyedHeap returns the heap that the request's changes go to. With an Idempotency-Key, its client id is a hash of the key, the
-// method, the path and the arguments, so a key that is reused for another request does not get this one's answer.
+// method, the path and the arguments, so a key that is reused for another request does not get this one's response.
 //
-// A handler calls it before it looks anything up: see lookups.
+// A handler calls it before it looks anything up: see Lookups.
 func (c *Call) keyedHeap(arguments ...any) (Heap, error) {
 	key, err := c.IdempotencyKey()
 	if err != nil || key == "" {
@@ -108,8 +108,8 @@ func (c *Call) checkDirectoryKey() error {
 	return c.s.cfg.Heap.CanRemember(ctx, c.Route.RegisterKey)
 }
 
-// Lookups returns the heap for lookups that decide where the request goes: the one from the first call of heap. It gives a
-// repetition the results that the first attempt had.
+// Lookups returns the heap for lookups that decide where the request goes: the first one that was bound to the key. It gives a retry
+// the results of the first attempt.
 func (c *Call) Lookups() Heap {
 	if c.keyed != nil {
 		return c.keyed
@@ -117,7 +117,7 @@ func (c *Call) Lookups() Heap {
 	return c.s.cfg.Heap
 }
 
-// Conditions returns the conditional headers as an argument of heap.
+// Conditions returns the conditional headers as an argument for Bind or BindKey.
 func (c *Call) Conditions() string {
 	return fmt.Sprintf("%q %q", strings.Join(c.R.Header["If-Match"], ", "), strings.Join(c.R.Header["If-None-Match"], ", "))
 }
@@ -167,8 +167,8 @@ func (r *rewound) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// WithRetryHint adds to the error of a change how to repeat it, if it may have happened. before is what was in doubt when it began.
-// While others use the same node it may say so once too often, which does no harm.
+// WithRetryHint adds advice on retrying to the error of a change whose outcome is unknown. before is Heap.InDoubt from the start of
+// the request. Concurrent requests on this node can cause an unnecessary hint, which is harmless.
 func (c *Call) WithRetryHint(before uint64, err error) error {
 	code := message.CodeOf(err)
 	if !c.Route.Keyed || code != message.Timeout && code != message.Unavailable {

@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// A key that is reused for another request must not get the first request's answer. The path often is the only difference,
+// A key that is reused for another request must not get the first request's response. The path often is the only difference,
 // as between the removal of two names.
 func TestKeyedRequestsDifferInEveryPart(t *testing.T) {
 	s, h := newServer(t, nil)

@@ -56,7 +56,7 @@ func TestKeyedWriteKeepsItsPrefix(t *testing.T) {
 	}
 }
 
-// If nobody knows whether a change happened, the answer says how to repeat it; if it did not happen, nothing is to be said.
+// An error explains how to retry only if the outcome of the change is unknown.
 func TestRetryHints(t *testing.T) {
 	s, h := newServer(t, nil)
 	unknown := message.Errorf(message.Timeout, "whether it happened cannot be known yet")

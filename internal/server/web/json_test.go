@@ -13,7 +13,7 @@ import (
 	"dmalloc/internal/server/web/internal/input"
 )
 
-// What CheckJSON passes is read as encoding/json reads it, and what it refuses encoding/json refuses or changes.
+// Input that CheckJSON accepts parses as in encoding/json. Input that it refuses, encoding/json refuses or alters.
 func FuzzMembers(f *testing.F) {
 	for _, s := range []string{`{"a":"\u00e9\ud83d\ude00\n\\\"\/","b":[1,{"x":"]}"},"[\""],"c":-1.5e3}`, ` { "a" : {} , "b":null,"c":[ ] } `, `{"a":"\ud800"}`,
 		`{"a":"\\ud800"}`, `{"a":"\ud83d\u0041"}`, `{"\u0061":1,"b":"�\ufffd"}`, "{\"a\":\"\xc3\"}", `{}`, `[{}]`, `"\u0000"`} {
@@ -53,7 +53,7 @@ func FuzzMembers(f *testing.F) {
 	})
 }
 
-// A string with half of a pair is what encoding/json would silently replace.
+// Unpaired surrogates are exactly what encoding/json would silently replace.
 func FuzzHalfPairs(f *testing.F) {
 	for _, s := range []string{`\ud800`, `\udbff\udfff`, `\udc00\ud800`, `\\ud800`, `\\\ud800x`, `\ufffd`, `\uD83D\uDE00\ud83d`} {
 		f.Add(s)
@@ -64,7 +64,7 @@ func FuzzHalfPairs(f *testing.F) {
 		if !utf8.Valid(b) || json.Unmarshal(b, &plain) != nil {
 			return
 		}
-		// Each character that stands for itself or is escaped as U+FFFD is meant; more of them were put in.
+		// Count the literal and escaped U+FFFD in the input. Any others are replacements.
 		meant := bytes.Count(b, []byte("\ufffd"))
 		for rest := b; ; {
 			i := bytes.IndexByte(rest, '\\')
@@ -82,7 +82,7 @@ func FuzzHalfPairs(f *testing.F) {
 	})
 }
 
-// A body is read as people's programs save it, and a module as it is.
+// A JSON body may have the encodings that editors save. A module is not decoded.
 func TestSavedBodies(t *testing.T) {
 	wide := func(order binary.AppendByteOrder, mark string, s string) string {
 		var b []byte

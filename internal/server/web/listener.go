@@ -11,7 +11,7 @@ import (
 
 const (
 	// connectionGrace is how long a connection is safe from eviction, so that it can complete a handshake and a request header, or
-	// deliver the end of an answer.
+	// deliver the end of a response.
 	connectionGrace = 250 * time.Millisecond
 	// anonymousDivisor is the part of the connections that callers without a token keep when others compete for them.
 	anonymousDivisor = 8

@@ -66,7 +66,7 @@ func (s *schemaSet) operation(rt *Route) object {
 	return op
 }
 
-// PathParam describes the placeholder in segment i of the path. It reports false for any other segment.
+// pathParam describes the placeholder in segment i of the path. It reports false for any other segment.
 func (rt *Route) pathParam(i int) (PathParam, bool) {
 	if p, ok := rt.pathParams[rt.segments[i]]; ok {
 		return p, true
@@ -117,7 +117,7 @@ func parameters(rt *Route) []object {
 	return all
 }
 
-// responses describes success, each refusal that is the route's own, and the others together.
+// responses describes success, the route's specific errors, and a default for all others.
 func (s *schemaSet) responses(rt *Route) object {
 	success := object{"description": http.StatusText(rt.Status)}
 	if content := s.successContent(rt); len(content) > 0 {

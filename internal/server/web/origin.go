@@ -63,12 +63,12 @@ func (s *Server) publicHost(host string) bool {
 	})
 }
 
-// allowsOrigin says whether pages of an origin may use documents.
+// allowsOrigin reports whether pages of an origin may use documents.
 func (s *Server) allowsOrigin(r *http.Request, origin string) bool {
 	return slices.Contains(s.origins, origin) || slices.Contains(s.cfg.PublicURLs, origin) || s.isPeerOrigin(r, origin)
 }
 
-// isPreflight says whether a browser asks for permission to send a request for a page of another site, and with which method.
+// isPreflight reports whether r is a CORS preflight request from an allowed origin, and returns the method to route by.
 func (s *Server) isPreflight(r *http.Request) (method string, preflight bool) {
 	wants := r.Header.Get("Access-Control-Request-Method")
 	if r.Method != http.MethodOptions || wants == "" || !s.allowsOrigin(r, r.Header.Get("Origin")) {
@@ -77,7 +77,7 @@ func (s *Server) isPreflight(r *http.Request) (method string, preflight bool) {
 	return wants, true
 }
 
-// allowPreflight answers a browser that asks. What the request itself may do is judged when it comes, for only then it shows its token.
+// allowPreflight responds to a preflight request. Authorization is left to the actual request, because only that has a token.
 func (s *Server) allowPreflight(a *response, method string) error {
 	h := a.Header()
 	h.Set("Access-Control-Allow-Methods", method)
@@ -87,7 +87,7 @@ func (s *Server) allowPreflight(a *response, method string) error {
 	return nil
 }
 
-// ParseOrigin reads the address of a site, and writes it as browsers do in the header Origin.
+// ParseOrigin parses the URL of a site, and normalizes it as browsers do for the Origin header.
 func ParseOrigin(s string) (string, error) {
 	u, err := url.Parse(strings.TrimSpace(s))
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || strings.Contains(s, "*") {
@@ -114,8 +114,8 @@ func ParseOrigin(s string) (string, error) {
 	return origin, nil
 }
 
-// knownHost says whether a Host header names this node: an IP address, localhost, a configured name, or a name that this
-// machine has by its own settings. What a name server says does not count, for a stranger's may say anything.
+// knownHost reports whether a Host header names this node: an IP address, localhost, a configured name, or a name from this machine's
+// own settings. It does not trust DNS, because an attacker's name server can return any address.
 func (s *Server) knownHost(host string) bool {
 	name := host
 	if h, _, err := net.SplitHostPort(host); err == nil {

@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// A browser on another machine names this one by its host name, and that is no stranger's.
+// The machine's host name is accepted, because browsers on other machines use it.
 func TestOwnNameIsKnown(t *testing.T) {
 	own, err := os.Hostname()
 	if err != nil {
@@ -26,7 +26,7 @@ func TestOwnNameIsKnown(t *testing.T) {
 	}
 }
 
-// WEB5: pages of other sites get nothing, but for documents those that Config.Origins names.
+// WEB5: cross-origin requests are refused, except document requests from Config.Origins.
 func TestOrigins(t *testing.T) {
 	const app = "https://app.example"
 	s, _ := newServer(t, func(c *Config) {
@@ -43,7 +43,7 @@ func TestOrigins(t *testing.T) {
 		method, path string
 		headers      []string
 		status       int
-		origin       string // that the answer allows
+		origin       string // that the response allows
 	}{
 		{s, "GET", "/v1/documents/todo/a", []string{"Origin: " + app, "Authorization: Bearer all"}, 200, app},
 		{s, "GET", "/v1/documents/todo/a", []string{"Origin: http://localhost:5173", "Authorization: Bearer all"}, 200, "http://localhost:5173"},

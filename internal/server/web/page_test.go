@@ -73,7 +73,7 @@ func TestPagePolicy(t *testing.T) {
 // pageChanges is what the tests of the page's JavaScript read: the cluster's picture in steps, as a node sends them.
 const pageChanges = "page/testdata/changes.json"
 
-// pageSteps is what the file has.
+// pageSteps is the content of that file.
 type pageSteps struct {
 	First picture.State `json:"first"`
 	Steps []struct {
@@ -82,7 +82,7 @@ type pageSteps struct {
 	} `json:"steps"`
 }
 
-// The changes in the file are those that picture.Diff makes. DMALLOC_REWRITE=1 writes the file anew.
+// The changes in the file are those that picture.Diff makes. DMALLOC_REWRITE=1 writes the file again.
 func TestPageChanges(t *testing.T) {
 	if os.Getenv("DMALLOC_REWRITE") != "" {
 		writePageSteps(t)
@@ -131,7 +131,7 @@ func writePageSteps(t *testing.T) {
 	}
 }
 
-// randomPicture is any picture: nodes and companies come and go, and so do fields.
+// randomPicture returns a picture with a random subset of nodes, companies and fields.
 func randomPicture(rng *rand.Rand) picture.State {
 	some := func(n int) bool { return rng.IntN(n) == 0 }
 	states := []health.State{health.Healthy, health.Degraded, health.Unavailable}

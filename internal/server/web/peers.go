@@ -14,17 +14,17 @@ import (
 	"dmalloc/message"
 )
 
-// A page that has come from one node goes on at another when that one dies. To a browser the other node is another site, for its
-// port differs. So the nodes of a cluster take requests for documents from each other's pages, and tell a page where they are.
+// A page fails over to another node when its own dies. To a browser, that node is a different origin, because its port differs. So
+// nodes accept cross-origin document requests from each other's pages, and tell pages their addresses.
 
 const (
-	peersTTL  = 2 * time.Second        // that a directory is good for
-	peersWait = 500 * time.Millisecond // for a newer one; where it cannot be read, the last one is good
+	peersTTL  = 2 * time.Second        // how long the cached directory is used
+	peersWait = 500 * time.Millisecond // the timeout of a refresh; if that fails, the old directory stays in use
 )
 
-// peers keeps the directory for these questions, so that pages of strangers cannot make a node ask for it again and again.
+// peers caches the directory, so that untrusted pages cannot make a node fetch it repeatedly.
 type peers struct {
-	mu        sync.Mutex // guards what follows
+	mu        sync.Mutex // guards the fields below
 	directory *message.Directory
 	read      time.Time
 }
@@ -49,7 +49,7 @@ func (s *Server) cachedDirectory(ctx context.Context) *message.Directory {
 	return s.peers.directory
 }
 
-// isPeerOrigin says whether an Origin is that of a page of this cluster.
+// isPeerOrigin reports whether an Origin is that of a page of this cluster.
 func (s *Server) isPeerOrigin(r *http.Request, origin string) bool {
 	u, err := url.Parse(origin)
 	if err != nil || u.Scheme != scheme(r) || r.Host == "" {
@@ -63,7 +63,7 @@ func (s *Server) isPeerOrigin(r *http.Request, origin string) bool {
 	return d != nil && slices.ContainsFunc(d.Present(), func(n message.Node) bool { return strings.EqualFold(browserAddress(d, n, s.cfg.Node, used), u.Host) })
 }
 
-// NodeOrigins is what a page needs to go on at another node.
+// nodeOrigins is what a page needs to fail over to another node.
 type nodeOrigins struct {
 	Cluster string   `json:"cluster"` // its id: another cluster at the same address has other documents
 	Origins []string `json:"origins"`
@@ -98,8 +98,8 @@ func scheme(r *http.Request) string {
 	return "http"
 }
 
-// browserAddress is where a browser finds a node's HTTP if it has reached the node `from` under the name `used`; "" if there is none. A
-// node that listens everywhere does not say under which name, and one that only its own machine can reach goes there by several.
+// browserAddress returns the HTTP address of n for a browser that reached the node from under the host name used, or "" if n has none.
+// The listen address is not enough: a wildcard has no host name, and a loopback address has several.
 func browserAddress(d *message.Directory, n message.Node, from message.NodeID, used string) string {
 	host, port, err := net.SplitHostPort(n.HTTP)
 	if err != nil {
@@ -117,7 +117,7 @@ func browserAddress(d *message.Directory, n message.Node, from message.NodeID, u
 // hostname is a Host header without its port.
 func hostname(host string) string { return (&url.URL{Host: host}).Hostname() }
 
-// isLoopback says whether only this machine reaches itself by the name.
+// isLoopback reports whether a name is localhost or a loopback address.
 func isLoopback(name string) bool {
 	ip, err := netip.ParseAddr(name)
 	return strings.EqualFold(name, "localhost") || err == nil && ip.IsLoopback()

@@ -40,7 +40,7 @@ func TestPeersOfPages(t *testing.T) {
 	}
 }
 
-// keep has a server believe in a directory for the rest of a test.
+// keep fixes the cached directory for the rest of a test.
 func (p *peers) keep(d *message.Directory) {
 	p.directory, p.read = d, p.read.AddDate(9999, 0, 0)
 }

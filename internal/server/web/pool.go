@@ -23,7 +23,7 @@ type pool struct {
 	limit int64
 	grace time.Duration // how long a holder may be blocked before it can be evicted
 
-	mu        sync.Mutex // guards what follows, and the fields of all shares
+	mu        sync.Mutex // guards the fields below, and the fields of all shares
 	used      int64
 	byToken   map[*credential]int64
 	byCaller  map[identity]int64
@@ -238,7 +238,7 @@ func (p *pool) evictFor(s *share) {
 }
 
 // victim chooses among the holders that have been blocked for too long: first by what their token holds, then their address, and
-// then the one that has been blocked longest. It returns nil if there is none that the asker may evict.
+// then the one that has been blocked longest. It returns nil if there is none that the caller may evict.
 func (p *pool) victim(caller identity, alsoQueued bool) (best *share) {
 	var bestSince time.Time
 	cutoff := time.Now().Add(-p.grace)
@@ -248,7 +248,7 @@ func (p *pool) victim(caller identity, alsoQueued bool) (best *share) {
 			continue
 		}
 		who := s.request.caller
-		if p.compare(who, caller) < 0 && (who.token != caller.token || !p.light(p.byCaller[caller])) { // it holds less than the asker
+		if p.compare(who, caller) < 0 && (who.token != caller.token || !p.light(p.byCaller[caller])) { // it holds less than the caller
 			continue
 		}
 		if best == nil || cmp.Or(p.compare(who, best.request.caller), bestSince.Compare(since)) > 0 {

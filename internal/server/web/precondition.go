@@ -107,7 +107,7 @@ func (p preconditions) evaluate(current []string) verdict {
 	return proceed
 }
 
-// refusal is the answer to a request whose preconditions do not hold for r.
+// refusal is the response to a request whose preconditions do not hold for r.
 func (p preconditions) refusal(r Resource) error {
 	if p.match.unusable() {
 		return p.unusableMatch()

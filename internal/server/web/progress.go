@@ -27,7 +27,7 @@ type Upload struct {
 	ended   bool
 }
 
-// Resume starts the deadline anew, after the body had to wait for the heap.
+// Resume restarts the deadline, after the server itself has delayed reading.
 func (u *Upload) Resume() { u.started = false }
 
 func (u *Upload) Read(p []byte) (int, error) {
@@ -57,7 +57,7 @@ func (u *Upload) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// BodyError says what went wrong while a body was read.
+// BodyError converts an error from reading a body into the error for the client.
 func BodyError(err error) error {
 	var over *http.MaxBytesError
 	switch {
@@ -71,17 +71,18 @@ func BodyError(err error) error {
 	return message.Errorf(message.InvalidArgument, "cannot read the complete request body: %v", err)
 }
 
+// TooLarge returns the error for a body that exceeds a limit.
 func TooLarge(limit int64) error {
 	return &StatusError{http.StatusRequestEntityTooLarge, "too_large", "the body exceeds the limit of " + message.SizeText(uint64(limit)) + " for this route; send smaller requests"}
 }
 
-// response is a ResponseWriter that remembers what was sent and gives up on a reader that takes nothing (WEB2).
+// response is a ResponseWriter that records the status, and times out if the client stops reading (WEB2).
 type response struct {
 	w       http.ResponseWriter
 	control *http.ResponseController
 	stall   time.Duration
 	Status  int               // 0 until the header is sent
-	begin   func(http.Header) // adds what is known only when all is done; nil: nothing
+	begin   func(http.Header) // adds headers just before they are sent; may be nil
 
 	request    *request    // nil while no handler runs
 	pinned     *connection // that the request keeps open; may be nil
@@ -90,11 +91,11 @@ type response struct {
 
 func newResponse(w http.ResponseWriter, stall time.Duration) *response {
 	a := &response{w: w, control: http.NewResponseController(w), stall: stall}
-	a.extend() // also for "100 Continue", under a deadline that the connection's last request has left
+	a.extend() // or "100 Continue" would be written under the deadline of the connection's previous request
 	return a
 }
 
-// extend gives twice the time: before an answer, net/http waits for the rest of a body that nobody read.
+// extend moves the write deadline. It allows twice the stall limit, because net/http drains an unread body before it responds.
 func (a *response) extend() (now time.Time) {
 	now = time.Now()
 	_ = a.control.SetWriteDeadline(now.Add(2 * a.stall))
@@ -144,11 +145,11 @@ const FileTimeout = 24 * time.Hour
 // readPause is the gap between two reads after which a FileReader restarts its deadline.
 const readPause = 100 * time.Millisecond
 
-// FileReader is a body that is read while its snapshot is being written: the time that this takes is not the sender's.
+// FileReader reads a body that is stored while it arrives. The time spent storing does not count against the sender.
 type FileReader struct {
 	*Upload
 	last time.Time // of the last Read's end
-	Err  error     // what was wrong with the body
+	Err  error     // the error of the body itself, if any
 }
 
 func (r *FileReader) Read(p []byte) (int, error) {
@@ -161,7 +162,7 @@ func (r *FileReader) Read(p []byte) (int, error) {
 	case err == nil:
 		return n, nil
 	case errors.Is(err, io.EOF):
-		r.Err = r.Verify() // before anything is kept (WEB1)
+		r.Err = r.Verify() // before anything is committed (WEB1)
 	default:
 		r.Err = BodyError(err)
 	}

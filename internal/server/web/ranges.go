@@ -9,13 +9,12 @@ import (
 	"dmalloc/message"
 )
 
-// ByteRange is a part of a whole: the bytes from first on, n of them.
+// ByteRange is Length bytes, starting at the offset First.
 type ByteRange struct{ First, Length uint64 }
 
 func (s ByteRange) Last() uint64 { return s.First + s.Length - 1 }
 
-// ParseContentRange reads which part of a whole a body is: bytes 20-99/100, or bytes 20-99/* where nobody knows the
-// whole (RFC 9110, 14.4).
+// ParseContentRange parses bytes 20-99/100, or bytes 20-99/* for an unknown total length (RFC 9110, 14.4).
 func ParseContentRange(s string) (ByteRange, error) {
 	wrong := message.Errorf(message.InvalidArgument, "invalid header %s: expected bytes FIRST-LAST/LENGTH, such as bytes 20-99/100 or bytes 20-99/*; nothing was changed", FormatHeader("Content-Range", s))
 	unit, rest, _ := strings.Cut(strings.TrimSpace(s), " ")
@@ -45,8 +44,8 @@ func parseDigits(s string) (uint64, error) {
 	return strconv.ParseUint(s, 10, 64)
 }
 
-// ParseRange reads which part of size bytes is asked for: bytes=20-99, bytes=20- or bytes=-80 (RFC 9110, 14.1.2). What
-// asks for several parts, or in another unit, is answered with the whole, as the RFC allows: the status tells the reader.
+// ParseRange parses bytes=20-99, bytes=20- or bytes=-80 for a resource of size bytes (RFC 9110, 14.1.2). Multiple ranges and other
+// units select the whole resource, as the RFC allows; the client can tell from the status.
 func ParseRange(s string, size uint64) (part ByteRange, whole bool, err error) {
 	unit, set, ok := strings.Cut(strings.TrimSpace(s), "=")
 	if !ok || !strings.EqualFold(strings.TrimSpace(unit), "bytes") || strings.Contains(set, ",") {
@@ -72,8 +71,8 @@ func ParseRange(s string, size uint64) (part ByteRange, whole bool, err error) {
 	return part, false, nil
 }
 
-// RequestedRange is the Range of a read, "" if all of it is asked for. If-Range names a version that its sender has a part
-// of, and what is here has no versions to compare: it gets the whole.
+// RequestedRange returns the Range header of a GET, or "" for the whole resource. A request with If-Range gets the whole resource,
+// because memory has no version to compare.
 func (c *Call) RequestedRange() string {
 	if c.R.Method != http.MethodGet || len(c.R.Header["If-Range"]) > 0 {
 		return ""
@@ -81,6 +80,7 @@ func (c *Call) RequestedRange() string {
 	return c.R.Header.Get("Range")
 }
 
+// SetByteHeaders sets the headers of a response with size bytes of memory.
 func (c *Call) SetByteHeaders(size uint64) {
 	c.W.Header().Set("Accept-Ranges", "bytes")
 	c.W.Header().Set("Content-Type", "application/octet-stream")

@@ -7,13 +7,13 @@ import (
 	"testing"
 )
 
-// A write with a Content-Range goes to its place, whether its length is known or not.
+// A write with a Content-Range goes to that offset, with or without a Content-Length.
 func TestContentRange(t *testing.T) {
 	old := strings.Repeat("a", 100)
 	for _, row := range []struct {
 		at, value, body string
 		status          int
-		says            string // on success: the address that the answer names
+		says            string // on success: the address that the response names
 	}{
 		{first, "bytes 20-24/100", "hello", 200, "0x500000001014"},
 		{first, "bytes 20-24/*", "hello", 200, "0x500000001014"},
@@ -64,7 +64,7 @@ func TestContentRange(t *testing.T) {
 	}
 }
 
-// The same key for another place is another request.
+// The same key with a different range is a different request.
 func TestContentRangeIsPartOfTheRequest(t *testing.T) {
 	s, h := newServer(t, nil)
 	for _, value := range []string{"bytes 0-4/10", "bytes 5-9/10", "bytes 0-4/10"} {
@@ -77,7 +77,7 @@ func TestContentRangeIsPartOfTheRequest(t *testing.T) {
 	}
 }
 
-// A read with a Range gets that part of what it would get without.
+// A read with a Range returns that part of the full response.
 func TestRange(t *testing.T) {
 	s, h := newServer(t, nil)
 	copy(h.bytes[h.all[0].Address], "0123456789")
@@ -116,7 +116,7 @@ func TestRange(t *testing.T) {
 	}
 }
 
-// Whatever stands in the headers, a part that is taken lies within what it is a part of.
+// Every accepted range is within the resource.
 func FuzzSpans(f *testing.F) {
 	for _, s := range []string{"bytes 20-99/100", "bytes 0-0/*", "bytes=2-4", "bytes=-5", "bytes=3-", "bytes 0-18446744073709551615/*", "bytes=-18446744073709551615"} {
 		f.Add(s, uint64(100))

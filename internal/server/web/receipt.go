@@ -8,13 +8,13 @@ import (
 	"dmalloc/message"
 )
 
-// receiptHeader asks for receipts in a request, and names them in the answer.
+// receiptHeader requests receipts, and carries their ids in the response.
 const receiptHeader = "Receipt"
 
-// maxReceiptBody is how many bytes one request can change with receipts: each MiB has one, and the answer names them all.
+// maxReceiptBody limits a request with receipts, because each MiB has one, and the response lists them all.
 const maxReceiptBody = 64 * message.MaxData
 
-// collectReceipts has what the request changes have receipts, if it asks for that, and the answer name them.
+// collectReceipts enables receipts if the request asks for them, and adds their ids to the response.
 func (c *Call) collectReceipts() error {
 	v := c.R.Header.Get(receiptHeader)
 	switch {
@@ -37,7 +37,7 @@ func (c *Call) collectReceipts() error {
 	return nil
 }
 
-// issuesReceipts says whether what the route does can have a receipt.
+// issuesReceipts reports whether the route's changes can have receipts.
 func (rt *Route) issuesReceipts() bool {
 	return rt.Method != http.MethodGet && (rt.Receipts || rt.Versioned)
 }

@@ -99,7 +99,7 @@ func TestBodiesOfUnknownLength(t *testing.T) {
 	if s.transfers.inUse() != 0 {
 		t.Errorf("%d bytes were not given back", s.transfers.inUse())
 	}
-	// Only what proves to be large needs a slot.
+	// Only a body that turns out to be large reserves memory.
 	loopback := &request{caller: identity{anonymous, netip.MustParseAddr("127.0.0.1")}}
 	s.transfers.newShare(loopback).tryGrow(s.transfers.limit)
 	for body, want := range map[string]int{`{"addr":1,"value":"y"}`: 200, `{"addr":1,"value":"` + value + `"}`: 503} {
@@ -182,14 +182,14 @@ func TestErrorsOfRegisters(t *testing.T) {
 			t.Errorf("%s %s: %d %s", row.method, row.path, w.Code, w.Body)
 		}
 	}
-	// A node that has nothing says so, also when it cannot find out who has.
+	// A node without a copy says so, even if it cannot find the replicas.
 	h.err = message.Errorf(message.NotWritten, "nothing is here")
 	if w := ask(s, "GET", "/registers/1", ""); w.Code != 404 || !strings.Contains(w.Body.String(), "nothing is here") {
 		t.Errorf("a stored register without its place: %d %s", w.Code, w.Body)
 	}
 }
 
-// WEB3: the routes of registers and jobs count among the requests under way.
+// WEB3: the routes of registers and jobs count among the requests in progress.
 func TestTooManyRegisterRequests(t *testing.T) {
 	s, h := newServer(t, func(c *Config) { c.Limits.Open = 1 })
 	h.held, h.letGo = make(chan struct{}), make(chan struct{})
@@ -211,7 +211,7 @@ func TestTooManyRegisterRequests(t *testing.T) {
 	}
 }
 
-// WEB3: a body is charged by its size. Large ones do not wait for each other with a part each.
+// WEB3: a body is charged by its size. Large ones do not deadlock on partial reservations.
 func TestLargeBodiesAreChargedBySize(t *testing.T) {
 	slow.Skip(t)
 	s, h := newServer(t, func(c *Config) { c.Limits.Transfers = 3 })
@@ -233,7 +233,7 @@ func TestLargeBodiesAreChargedBySize(t *testing.T) {
 			t.Errorf("at once with others: %d", code)
 		}
 	}
-	// What is larger than all slots together takes them all.
+	// A body that exceeds the whole pool is admitted alone.
 	if w := ask(s, "PUT", "/v1/jobs/m", strings.Repeat("m", 5<<20)); w.Code != 200 {
 		t.Errorf("5 MiB: %d %s", w.Code, w.Body)
 	}
@@ -242,7 +242,7 @@ func TestLargeBodiesAreChargedBySize(t *testing.T) {
 	}
 }
 
-// Moves and jobs have more time than other requests, by themselves and if they ask for it.
+// Moves and jobs have longer timeouts than other requests.
 func TestRouteTimeouts(t *testing.T) {
 	s, _ := newServer(t, nil)
 	for name, want := range map[string]time.Duration{"spreadRegisters": 10 * time.Minute, "runJob": 10 * time.Second, "addJob": 30 * time.Second, "readRegister": 0} {
@@ -275,7 +275,7 @@ func TestSlowAndLongWrites(t *testing.T) {
 	}
 }
 
-// A client that hangs up ends what its request waits for.
+// A client that disconnects cancels its request.
 func TestHangingUpEndsARead(t *testing.T) {
 	s, h, address := listen(t, nil)
 	h.held = make(chan struct{})

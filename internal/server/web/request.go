@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// identity is the caller among whom a node's limits are shared. Behind a proxy, only the token tells callers apart.
+// identity identifies a caller, for sharing a node's limits fairly. Behind a proxy, only the token tells callers apart.
 type identity struct {
 	token   *credential
 	address netip.Addr // see networkOf
@@ -21,7 +21,7 @@ type activity int
 const (
 	working   activity = iota
 	receiving          // it waits for the caller to send more of the body
-	sending            // it waits for the caller to read more of the answer
+	sending            // it waits for the caller to read more of the response
 	queued             // it waits for memory
 )
 
@@ -39,7 +39,7 @@ type request struct {
 	conn    *connection // nil without a listener
 	control *http.ResponseController
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	activity activity
 	since    time.Time // of the last progress, unless it is working
 	wake     func()    // ends the wait for memory

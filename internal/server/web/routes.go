@@ -78,7 +78,7 @@ func routes() []Route { return routesOf(newFeatures()) }
 
 func (rt *Route) isPlaceholder(segment string) bool { return strings.HasPrefix(segment, "{") }
 
-// match says whether the path is the route's, and what stands for its braces.
+// match reports whether a path matches the route, and returns the values of the placeholders.
 func (rt *Route) match(segments []string) (vars []string, ok bool) {
 	if len(segments) != len(rt.segments) {
 		return nil, false
@@ -94,7 +94,7 @@ func (rt *Route) match(segments []string) (vars []string, ok bool) {
 	return vars, true
 }
 
-// timeoutLimit is what ?timeout= may ask for.
+// timeoutLimit returns the maximum of ?timeout=.
 func (rt *Route) timeoutLimit() time.Duration { return max(MaxTimeout, rt.Timeout) }
 
 func (rt *Route) takes(parameter string) bool {
@@ -109,10 +109,10 @@ func (rt *Route) parameters() string {
 	return names
 }
 
-// find picks the route of a request. Without one, allowed are the methods that the path takes.
+// find returns the route of a request. If there is none, allowed lists the methods that the path supports.
 func (s *Server) find(method string, u *url.URL) (rt *Route, vars, allowed []string) {
 	segments := strings.Split(u.EscapedPath(), "/")
-	for i, s := range segments { // a key may have a /, which is %2F then
+	for i, s := range segments { // a key may contain a /, escaped as %2F
 		if plain, err := url.PathUnescape(s); err == nil {
 			segments[i] = plain
 		}

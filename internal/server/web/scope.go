@@ -9,20 +9,20 @@ import (
 	"dmalloc/message"
 )
 
-// scope is who may use a route. A row of the table that says nothing fails a test, and until then it is full.
+// scope determines which tokens may use a route. An unset scope fails a test, and is treated as ScopeFull.
 type scope uint8
 
 const (
 	scopeUnset  scope = iota
-	ScopeFull         // a token without scopes, whose role is at least that in routeAccess
-	ScopeEdit         // one with documents:NS, where NS is {ns} of the path
-	ScopeRead         // one with documents:NS:read, too
-	ScopeAny          // any token: the route tells nothing of the cluster, or its handler asks RequireReadScope about what the body names
+	ScopeFull         // a token without scopes that has at least the route's Role
+	ScopeEdit         // also a token with documents:NS, where NS is {ns} in the path
+	ScopeRead         // also a token with documents:NS or documents:NS:read
+	ScopeAny          // any token: the route reveals no data, or its handler calls RequireReadScope
 	ScopeShared       // no token is needed, and pages of allowed origins may load it
 	ScopePublic       // no token is needed
 )
 
-// crossOrigin says whether pages of allowed origins may use a route: those for documents, and what such a page needs.
+// crossOrigin reports whether pages of allowed origins may use a route: those for documents, and what such a page needs.
 func (rt *Route) crossOrigin() bool {
 	return rt != nil && slices.Contains([]scope{ScopeEdit, ScopeRead, ScopeAny, ScopeShared}, rt.Scope)
 }
@@ -31,13 +31,13 @@ func (rt *Route) needsToken() bool {
 	return rt == nil || rt.Scope != ScopePublic && rt.Scope != ScopeShared
 }
 
-// A scope in a token file, and behind the digest of its token in Config.Tokens.
+// The syntax of a scope, in a token file and after the token's digest in Config.Tokens.
 const (
 	documentScope = "documents:"
 	readScope     = ":read"
 )
 
-// parseScope judges a scope as a token file has it.
+// parseScope validates a scope from a token file.
 func parseScope(s string) error {
 	ns, ok := strings.CutPrefix(strings.TrimSuffix(s, readScope), documentScope)
 	if !ok || !message.IsName(ns) {
@@ -46,17 +46,17 @@ func parseScope(s string) error {
 	return nil
 }
 
-// credential is a token as a Server knows it: its SHA-256, and its role or scopes. With neither it may do everything.
+// credential is a token's SHA-256 digest, and its role or scopes. With neither, it has full access.
 type credential struct {
 	digest []byte
 	access message.Access // Admin for a token with scopes, which limit it instead
 	scopes []string
 }
 
-// anonymous is who asks a node that has no tokens.
+// anonymous is the credential of a request that needs no token.
 var anonymous = &credential{access: message.Admin}
 
-// missingScope is the scope that a holder would need to read or edit the documents of a namespace, "" if it may.
+// missingScope returns the scope that the token lacks to read or edit a namespace, or "" if it has access.
 func (h *credential) missingScope(ns string, edit bool) string {
 	need := documentScope + ns
 	switch {
@@ -70,7 +70,7 @@ func (h *credential) missingScope(ns string, edit bool) string {
 	return need + readScope
 }
 
-// checkRoute refuses a holder whose scopes do not reach as far as the route.
+// checkRoute refuses a token whose scopes do not cover the route.
 func (h *credential) checkRoute(rt *Route, vars []string) error {
 	if len(h.scopes) == 0 || !rt.needsToken() || rt.Scope == ScopeAny {
 		return nil
@@ -92,12 +92,12 @@ func (h *credential) refusal(need string) error {
 	return message.Errorf(message.Forbidden, "this token is limited to %s, but %s; nothing was changed; scopes are set in the node's token file", strings.Join(h.scopes, " "), need)
 }
 
-// RequireReadScope refuses a request that names a document in its body, if its token does not reach there.
+// RequireReadScope refuses the request unless its token may read a namespace. It is for namespaces that the body names.
 func (c *Call) RequireReadScope(ns string) error {
 	return c.credential.checkNamespace("reading "+message.Quote(ns), ns, false)
 }
 
-// pathValue is what stands in a path for a segment of its route.
+// pathValue returns the value of a placeholder.
 func (rt *Route) pathValue(segment string, vars []string) string {
 	n := 0
 	for _, s := range rt.segments {
@@ -111,8 +111,8 @@ func (rt *Route) pathValue(segment string, vars []string) string {
 	return ""
 }
 
-// authenticate finds whose token a request shows, and refuses one that shows none where one is needed (WEB7). All tokens are
-// compared, so that the time it takes says nothing.
+// authenticate returns the credential for the request's token, and refuses a request that lacks a required token (WEB7). It compares
+// all tokens in constant time, to avoid a timing side channel.
 func (s *Server) authenticate(a *response, r *http.Request, rt *Route) (*credential, error) {
 	if len(s.tokens) == 0 || !rt.needsToken() {
 		return anonymous, nil

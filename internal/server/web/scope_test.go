@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// Every row of the table says who may use it. What is about documents has their scopes, and what needs no token tells nothing.
+// Every route has a scope. Only document routes have document scopes, and routes without a token reveal nothing.
 func TestScopesOfRoutes(t *testing.T) {
 	for _, rt := range routes() {
 		about := strings.Contains(rt.Path, "document")
@@ -95,7 +95,7 @@ func TestScopes(t *testing.T) {
 			t.Errorf("%s %s: %s", x.method, x.path, w.Body)
 		}
 	}
-	for i := range s.routes { // whatever a route does, no token gets there whose scopes do not name it
+	for i := range s.routes { // no route admits a token whose scopes do not cover it
 		rt := &s.routes[i]
 		path := strings.NewReplacer("{ns}", "todo", "{", "", "}", "").Replace(rt.Path)
 		for token, may := range map[string][]scope{"edits": {ScopeEdit, ScopeRead, ScopeAny, ScopeShared, ScopePublic}, "reads": {ScopeRead, ScopeAny, ScopeShared, ScopePublic}, "other": {ScopeAny, ScopeShared, ScopePublic}, "": {ScopeShared, ScopePublic}} {

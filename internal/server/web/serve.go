@@ -15,7 +15,7 @@ import (
 	"dmalloc/message"
 )
 
-// StatusError is an error that HTTP knows and the heap does not.
+// StatusError is an HTTP error that a message.Code alone cannot express.
 type StatusError struct {
 	Status int
 	Code   string
@@ -35,8 +35,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.Header().Set("X-Content-Type-Options", "nosniff")
 	a.Header().Set("Cache-Control", "no-store")
 	rt, err := s.serve(a, r)
-	// What fails after its first bytes were sent is cut: fewer bytes came than Content-Length said, so net/http
-	// closes the connection, and the client knows.
+	// A failure after the header was sent truncates the response. It is then shorter than its Content-Length, so net/http closes the
+	// connection, and the client notices.
 	cut := err != nil && a.Status != 0
 	if err != nil && !cut {
 		s.fail(a, err)
@@ -47,7 +47,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serve judges a request and runs its route, which is nil where there is none. Nobody without a token learns which.
+// serve validates a request and runs its handler. It returns the route, or nil if there is none. A caller without a token does not
+// learn which routes exist.
 func (s *Server) serve(a *response, r *http.Request) (*Route, error) {
 	method, preflight := s.isPreflight(r)
 	rt, vars, allowed := s.find(method, r.URL)
@@ -106,7 +107,7 @@ func checkHeaderSize(r *http.Request) error {
 		fmt.Sprintf("the URL and headers total %d bytes, but the limit is %d; nothing was changed; send fewer or shorter headers", size, maxHeader)}
 }
 
-// run lets a handler work, within the bounds of WEB3 and with what WEB6 promises.
+// run calls a handler within the server's limits (WEB3), and recovers from a panic (WEB6).
 func (s *Server) run(c *Call) (err error) {
 	if err := s.gate.enter(); err != nil {
 		return err
@@ -135,7 +136,7 @@ func (s *Server) run(c *Call) (err error) {
 	return err
 }
 
-// fail writes the answer to a request that did not succeed.
+// fail writes the response to a request that did not succeed.
 func (s *Server) fail(a *response, err error) {
 	f := s.classify(err)
 	a.Header().Del("ETag") // a read may fail after it has found its resource
@@ -150,10 +151,10 @@ func (s *Server) fail(a *response, err error) {
 		} `json:"error"`
 	}
 	body.Error.Code, body.Error.Message, body.Error.lockHeldDetails = f.Code, f.Text, lockDetailsOf(err)
-	_ = writeJSON(a, f.Status, body) // who does not take an error cannot be told one
+	_ = writeJSON(a, f.Status, body) // the client is not reading, so there is nobody to report to
 }
 
-// classify finds the status, the code and the words of an error.
+// classify returns the status, the code and the message for an error.
 func (s *Server) classify(err error) *StatusError {
 	var f *StatusError
 	if errors.As(err, &f) {
@@ -173,7 +174,7 @@ func (s *Server) classify(err error) *StatusError {
 	return &StatusError{code.HTTPStatus(), code.String(), err.Error()}
 }
 
-// WriteJSON sends a value whole: its length is known before the first byte.
+// writeJSON encodes a value before it sends anything, so that the response has a Content-Length.
 func writeJSON(a *response, status int, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
@@ -182,6 +183,7 @@ func writeJSON(a *response, status int, v any) error {
 	return WriteBody(a, status, "application/json", append(b, '\n'))
 }
 
+// WriteBody sends b as the whole response.
 func WriteBody(a *response, status int, contentType string, b []byte) error {
 	a.Header().Set("Content-Type", contentType)
 	a.Header().Set("Content-Length", strconv.Itoa(len(b)))

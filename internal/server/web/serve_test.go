@@ -43,7 +43,7 @@ func listen(t *testing.T, change func(*Config)) (*Server, *stubHeap, string) {
 	return s, h, l.Addr().String()
 }
 
-// raw sends bytes and reads the status line of the answer, "" if there is none.
+// raw sends bytes and reads the status line of the response, "" if there is none.
 func raw(t *testing.T, address, request string) string {
 	t.Helper()
 	c, err := net.Dial("tcp", address)
@@ -129,7 +129,7 @@ func (h firstPieceAbsorbed) Write(_ context.Context, _ []byte, a message.Addr) (
 	return client.Written{Index: 1}, nil
 }
 
-// A large write says that some of it was absorbed, whichever piece that was.
+// A large write reports write_back if any of its pieces was only cached.
 func TestWriteBackPiece(t *testing.T) {
 	s, _ := newServer(t, func(c *Config) { c.Heap = firstPieceAbsorbed{c.Heap.(*stubHeap)} })
 	ask(s, "POST", "/v1/malloc", `{"size":2097152}`)
@@ -157,7 +157,7 @@ func TestBodyOverTheLimit(t *testing.T) {
 	}
 }
 
-// What fails half-way says how much stands, and bytes that break off do not look whole.
+// A partial write reports how much was written, and a truncated read is detectable.
 func TestPartialTransfers(t *testing.T) {
 	_, h, address := listen(t, nil)
 	if _, err := h.Malloc(context.Background(), 2*message.MaxData); err != nil {
@@ -181,10 +181,10 @@ func TestPartialTransfers(t *testing.T) {
 	}
 }
 
-// WEB2: who sends no more of a body is told so.
+// WEB2: a stalled upload gets 408.
 func TestSlowBody(t *testing.T) {
 	slow.Skip(t)
-	// The answer, too, must be written within this time, also on a busy machine.
+	// The response, too, must be written within this time, also on a busy machine.
 	_, h, address := listen(t, func(c *Config) { c.Limits.Stall = 500 * time.Millisecond })
 	for _, request := range []string{
 		"PUT /v1/memory/" + first + " HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\nabc",
@@ -210,7 +210,7 @@ func TestSlowBody(t *testing.T) {
 	}
 }
 
-// What is no HTTP costs only its connection.
+// Invalid HTTP affects only its own connection.
 func TestRandomBytes(t *testing.T) {
 	slow.Skip(t)
 	_, _, address := listen(t, nil)
@@ -291,7 +291,7 @@ func TestTooManyAtOnceAndClose(t *testing.T) {
 	}
 }
 
-// WEB3: large buffers are few; who gets none in time is told to come again.
+// WEB3: transfer memory is limited, and a request that gets none in time is told to retry.
 func TestTooManyTransfers(t *testing.T) {
 	s, h := newServer(t, func(c *Config) { c.Limits.Transfers = 1 })
 	if _, err := h.Malloc(context.Background(), message.MaxData); err != nil {
@@ -316,7 +316,7 @@ func TestTooManyTransfers(t *testing.T) {
 	}
 }
 
-// Each piece of a keyed write has its own client ID, which a repetition gets again. A malformed key is refused.
+// Each piece of a keyed write has its own client ID, which a retry gets again. A malformed key is refused.
 func TestIdempotencyKey(t *testing.T) {
 	s, h := newServer(t, nil)
 	if _, err := h.Malloc(context.Background(), 2*message.MaxData); err != nil {

@@ -48,7 +48,7 @@ func (p *pipes) dial() net.Conn {
 	return here
 }
 
-// inVirtualTime runs a story with a server whose hours pass in no time.
+// inVirtualTime runs a test against a server in virtual time.
 func inVirtualTime(t *testing.T, test func(t *testing.T, h *stubHeap, p *pipes)) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pipes{make(chan net.Conn), make(chan struct{})}
@@ -74,7 +74,7 @@ func inVirtualTime(t *testing.T, test func(t *testing.T, h *stubHeap, p *pipes))
 
 const putHead = "PUT /v1/memory/" + first + " HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n"
 
-// WEB2: a body that moves is taken, however long it takes, and one that stops or trickles is not.
+// WEB2: a body that makes progress is accepted however long it takes, and one that stalls or trickles is not.
 func TestBodiesOfAllSpeeds(t *testing.T) {
 	for _, row := range []struct {
 		name         string
@@ -115,7 +115,7 @@ func TestBodiesOfAllSpeeds(t *testing.T) {
 	}
 }
 
-// WEB2: who takes nothing of an answer, says nothing, or stops in the middle of a header is cut off.
+// WEB2: a client is disconnected if it stops reading, sends nothing, or stalls within a header.
 func TestIdleClientsAreCut(t *testing.T) {
 	for name, request := range map[string]string{
 		"silent":         "",
@@ -136,7 +136,7 @@ func TestIdleClientsAreCut(t *testing.T) {
 					}
 				}
 				time.Sleep(2 * time.Minute)
-				// A write reaches nobody once the server has closed its end.
+				// A write fails once the server has closed its end.
 				if _, err := c.Write([]byte("x")); !errors.Is(err, io.ErrClosedPipe) {
 					t.Errorf("after two minutes: %v", err)
 				}
@@ -145,7 +145,7 @@ func TestIdleClientsAreCut(t *testing.T) {
 	}
 }
 
-// A request gives the heap the time that it says, and an answer may take longer than a body may stall.
+// ?timeout= applies to calls to the heap, and may exceed the stall limit.
 func TestTimeouts(t *testing.T) {
 	for query, want := range map[string]time.Duration{"": 5 * time.Second, "?timeout=1": time.Second, "?timeout=250ms": 250 * time.Millisecond, "?timeout=30s": 30 * time.Second} {
 		inVirtualTime(t, func(t *testing.T, h *stubHeap, p *pipes) {

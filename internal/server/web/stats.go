@@ -10,11 +10,10 @@ import (
 	"github.com/VictoriaMetrics/metrics"
 )
 
-// noRoute is where requests are counted that no route answers.
+// noRoute is the label of requests that match no route.
 const noRoute = "none"
 
-// stats counts requests by route and status, and times them. Routes and statuses are few, so the names are too:
-// nothing that a stranger sends becomes one.
+// stats counts and times requests by route and status. No label comes from client input, so cardinality is bounded.
 type stats struct {
 	set    *metrics.Set
 	panics *metrics.Counter
@@ -22,7 +21,7 @@ type stats struct {
 	series sync.Map                                // *series by outcome, which saves formatting a name for each request
 }
 
-// outcome is a route and the status of its response; 0 if the response was cut.
+// outcome is a route and the status of its response; 0 if the response was truncated.
 type outcome struct {
 	route  *Route // an element of Server.routes, or nil
 	status int
@@ -51,7 +50,7 @@ func newStats(routes []Route, g *gate, features []Feature, d *streams) *stats {
 	return s
 }
 
-// label is what metrics call the route; nil is the one for requests that have none.
+// label returns the route's name in metrics. The route may be nil.
 func (rt *Route) label() string {
 	if rt == nil {
 		return noRoute
@@ -59,7 +58,7 @@ func (rt *Route) label() string {
 	return rt.Method + " " + rt.Path
 }
 
-// observe counts a request. One that was cut after its status was sent counts as a status of its own.
+// observe records a request. A truncated response counts under the code "cut".
 func (s *stats) observe(rt *Route, status int, took time.Duration, cut bool) {
 	o := outcome{rt, status}
 	switch {

@@ -14,11 +14,11 @@ import (
 const (
 	WatchParameter   = "watch" // watch=true turns a route that has this parameter into a stream
 	EventStream      = "text/event-stream"
-	MaxStreamTimeout = 24 * time.Hour   // the most that ?timeout= may give a stream; without it a stream has no end
-	keepAlive        = 10 * time.Second // of silence, after which a comment shows that the stream lives
+	MaxStreamTimeout = 24 * time.Hour   // the limit of ?timeout= for a stream, which otherwise has no time limit
+	keepAlive        = 10 * time.Second // the idle time after which a stream sends a comment
 )
 
-// Stream sends server-sent events as an answer. Each write has the deadline of WEB2, so a reader that takes nothing is cut off.
+// Stream sends server-sent events as a response. Each write has the deadline of WEB2, so a reader that stops reading is disconnected.
 //
 // One change can cause an event in thousands of streams, so an event moves no timer: neither the one for keepalives nor, unless it
 // is getting old, the write deadline.
@@ -26,13 +26,13 @@ type Stream struct {
 	response *response
 	written  time.Time     // when the last write began
 	extended time.Time     // when the write deadline was last moved
-	idle     *time.Timer   // runs out no later than a keepalive is due
-	expired  atomic.Bool   // quiet has run out
-	Alarm    chan struct{} // receives a value when quiet has run out, unless events was given a function to call instead
+	idle     *time.Timer   // fires no later than a keepalive is due
+	expired  atomic.Bool   // idle has fired
+	Alarm    chan struct{} // signaled when idle fires, unless StartEvents was given a function to call instead
 }
 
-// StartEvents begins an answer of events. The first bytes leave at once, so that a client sees that it is connected. When a keepalive
-// may be due, the stream calls wake from another goroutine, or signals its alarm if wake is nil.
+// StartEvents starts a response of server-sent events. It flushes immediately, so that the client sees that it is connected. When a
+// keepalive may be due, the stream calls wake from another goroutine, or signals Alarm if wake is nil.
 func (c *Call) StartEvents(wake func()) (*Stream, error) {
 	_ = c.W.control.SetReadDeadline(time.Time{}) // nothing more is read; a deadline would end the request
 	c.W.Header().Set("Content-Type", EventStream)
@@ -94,9 +94,10 @@ func (s *Stream) KeepAlive(position func() string) error {
 	return s.Send([]byte(comment + "\n"))
 }
 
+// End stops the keepalive timer.
 func (s *Stream) End() { s.idle.Stop() }
 
-// WriteEvent writes an event and reports whether the stream goes on. If the node has no memory for another large event, the stream
+// WriteEvent writes an event and reports whether the stream continues. If the node has no memory for another large event, the stream
 // ends: waiting would hold that memory too, and the client resumes from its last id.
 func (c *Call) WriteEvent(s *Stream, kind, id string, text []byte) (open bool, err error) {
 	if len(text) > smallEvent {
@@ -137,7 +138,7 @@ func (s *Stream) write(kind, id string, text []byte) error {
 	return s.put(b.Bytes())
 }
 
-// smallEvent is up to how many bytes an event is copied to be written at once.
+// smallEvent is the size up to which an event is copied into a buffer for a single write.
 const smallEvent = 4 << 10
 
 var eventBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}

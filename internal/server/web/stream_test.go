@@ -79,7 +79,7 @@ func pictureAt(h *stubHeap, at int) client.Picture {
 	return now
 }
 
-// The state and its changes are the pictures that the heap shows, for viewers who come late, too.
+// The state and its changes reproduce the heap's pictures, also for viewers that join late.
 func TestWatch(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, h *stubHeap, p *pipes) {
 		h.pictures = make(chan client.Picture)
@@ -111,7 +111,7 @@ func TestWatch(t *testing.T) {
 	})
 }
 
-// A viewer that does not read holds up nobody, and gets a state when it reads on.
+// A viewer that stops reading delays no other, and gets a full state when it resumes.
 func TestSlowViewer(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, h *stubHeap, p *pipes) {
 		h.pictures = make(chan client.Picture)
@@ -135,7 +135,7 @@ func TestSlowViewer(t *testing.T) {
 	})
 }
 
-// The first viewer has the cluster watched, and the last one ends it, but not at once.
+// The first viewer starts the watch, which ends some time after the last viewer leaves.
 func TestWatchEnds(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, h *stubHeap, p *pipes) {
 		h.pictures = make(chan client.Picture)
@@ -199,7 +199,7 @@ func TestViewerLimit(t *testing.T) {
 	})
 }
 
-// WEB6 holds for the goroutine that watches: the stream ends, and the next one begins anew.
+// WEB6 holds for the goroutine that watches: the stream ends, and the next one begins again.
 func TestWatchPanics(t *testing.T) {
 	var reported error
 	s, h := newServer(t, func(c *Config) { c.Report = func(err error, _ []byte) { reported = err } })
@@ -232,7 +232,7 @@ func TestCloseEndsStreams(t *testing.T) {
 	}
 }
 
-// A quiet stream says that it lives, for hours.
+// An idle stream sends keepalives for hours.
 func TestQuietStream(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, _ *stubHeap, p *pipes) {
 		v := watching(t, p)

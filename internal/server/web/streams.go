@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// streams counts the streams of documents, has busy ones take turns, and ends them with the server.
+// streams limits the number of streams, rate-limits the busy ones, and ends them when the server stops.
 type streams struct {
 	slots *pool
 	ctx   context.Context // ends with the server
@@ -15,7 +15,7 @@ type streams struct {
 	gap   time.Duration // between two turns
 
 	mu   sync.Mutex
-	turn time.Time // the last one that was given out
+	turn time.Time // the last turn that was assigned
 }
 
 func newStreams(limit int) *streams {
@@ -29,8 +29,8 @@ func (s *streams) count() int { return int(s.slots.inUse()) }
 // turnsPerProcessor is how many turns streams get in a second. An event takes about 30 µs, so this leaves most of the time to writers.
 const turnsPerProcessor = 4000
 
-// NextTurn says how long a stream waits that has skipped states. Thousands of them would otherwise take all of the node's time to chase a document
-// that changes faster than they can tell. They take turns, and a few do not wait at all.
+// NextTurn returns how long a stream that has skipped states must wait. Without this rate limit, thousands of streams would use all of
+// the node's CPU time to follow a document that changes faster than they can send. If there are only a few, they do not wait.
 func (c *Call) NextTurn() time.Duration {
 	s, now := c.s.streams, time.Now()
 	s.mu.Lock()

@@ -25,7 +25,7 @@ type stubHeap struct {
 	*client.Heap
 	stubWatches
 
-	mu          sync.Mutex // guards what follows
+	mu          sync.Mutex // guards the fields below
 	all         []message.Allocation
 	bytes       map[message.Addr][]byte
 	next        message.Addr

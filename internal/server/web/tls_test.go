@@ -54,7 +54,7 @@ func get(t *testing.T, url string, with *tls.Config) (string, error) {
 	return string(b), err
 }
 
-// WEB7: with a certificate of the heap one is served, without one, or in plain words, not.
+// WEB7: only a TLS client with a certificate of the cluster is served.
 func TestSecure(t *testing.T) {
 	dir, address := secured(t, nil)
 	url := "https://" + address + "/v1/nodes"
@@ -93,7 +93,7 @@ func TestSecure(t *testing.T) {
 	}
 }
 
-// WEB2, WEB3: a handshake that does not come ends, without anybody else waiting for it.
+// WEB2, WEB3: a stalled handshake times out, and blocks no other client.
 func TestSilentHandshake(t *testing.T) {
 	slow.Skip(t)
 	dir, address := secured(t, func(c *Config) { c.Limits.Stall = 500 * time.Millisecond })

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	openPath     = "/healthz" // needs no token: who asks whether a process lives has none
+	openPath     = "/healthz" // needs no token, because liveness probes have none
 	maxTokens    = 1000
 	maxTokenFile = 1 << 20 // bytes
 	unauthorized = "unauthorized"
@@ -179,7 +179,7 @@ func digest(token string) []byte {
 	return key[:]
 }
 
-// parseCredentials takes apart what parseTokens has put together.
+// parseCredentials decodes the result of parseTokens.
 func parseCredentials(tokens [][]byte) ([]credential, error) {
 	out := make([]credential, len(tokens))
 	for i, t := range tokens {

@@ -92,7 +92,7 @@ func TestTokenFileComments(t *testing.T) {
 	}
 }
 
-// WEB7: without one of the tokens nothing is told but that the process lives.
+// WEB7: without a token, a caller learns only that the process is alive.
 func TestTokens(t *testing.T) {
 	s, h := newServer(t, func(c *Config) {
 		c.Tokens = [][]byte{digest("first"), digest("second")}
@@ -143,8 +143,7 @@ func TestTokens(t *testing.T) {
 	}
 }
 
-// Whatever the file and the header hold, only who shows the first word of one of the file's lines is let in, and only who shows
-// a line without a scope may do everything.
+// For any file and header, only the first word of a line authenticates, and only a line without a scope grants full access.
 func FuzzTokens(f *testing.F) {
 	f.Add([]byte("one\ntwo\n"), "Bearer two")
 	f.Add([]byte("one two"), "Bearer one")

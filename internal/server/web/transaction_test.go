@@ -69,7 +69,7 @@ func TestTransact(t *testing.T) {
 	}
 }
 
-// Transact remembers what it is asked for. A check of text does not hold.
+// Transact records the transaction. A check for the text "x" fails.
 func (h *stubHeap) Transact(_ context.Context, t client.Transaction) (client.Committed, []client.TxResult, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -34,16 +34,16 @@ const maxHeader = 16 << 10
 // Limits bound what callers can make a node hold. Zero means the default. Open, Streams and Transfers have reserves of up to half
 // their size, for callers that hold little (see pool).
 type Limits struct {
-	Open        int           // requests under way, 256; beyond it the answer is 503. Probes and metrics do not count
+	Open        int           // requests in progress, 256; beyond it the response is 503. Probes and metrics do not count
 	Connections int           // 1024; at the limit, a new one replaces one without a request in progress
-	Streams     int           // of documents, 4096; beyond it the answer is 503. Their connections do not count
+	Streams     int           // of documents, 4096; beyond it the response is 503. Their connections do not count
 	Transfers   int           // MiB of the buffers over 64 KiB that requests hold, 32; beyond it they wait as long as their timeout
-	JSON        int64         // bytes of a JSON body, 64 KiB, where the route has no limit of its own; beyond it the answer is 413
-	Body        int64         // bytes of one write, 64 MiB; beyond it the answer is 413
-	Stall       time.Duration // time for the next 64 KiB of a body or an answer, 10 s; then the connection ends
+	JSON        int64         // bytes of a JSON body, 64 KiB, where the route has no limit of its own; beyond it the response is 413
+	Body        int64         // bytes of one write, 64 MiB; beyond it the response is 413
+	Stall       time.Duration // time for the next 64 KiB of a body or a response, 10 s; then the connection ends
 }
 
-// WithDefaults fills in what is zero and judges the rest.
+// WithDefaults validates the limits, and replaces zeros with the defaults.
 func (l Limits) WithDefaults() (Limits, error) {
 	if l.Open < 0 || l.Connections < 0 || l.Streams < 0 || l.Transfers < 0 || l.JSON < 0 || l.Body < 0 || l.Stall < 0 {
 		return l, message.Errorf(message.InvalidArgument, "negative HTTP limit in %+v; use 0 for the default", l)
@@ -64,25 +64,25 @@ func setDefault[T int | int64 | time.Duration](v *T, d T) {
 	}
 }
 
-// Config is what a Server needs. Only Heap must be there.
+// Config configures a Server. Only Heap is required.
 type Config struct {
 	Heap            Heap
 	Control         client.Launcher                                        // nil: kill, revive, pause and resume are unsupported
 	Graph           func(ctx context.Context, what string) (string, error) // nil: unsupported
 	UnderReplicated func() []UnderReplicated                               // companies with fewer live owners than they should have; may be nil
 	Ready           func() error                                           // nil error: ready; otherwise which company has no leader
-	Metrics         func(io.Writer)                                        // the node's numbers in the Prometheus text format
+	Metrics         func(io.Writer)                                        // writes the node's samples in the Prometheus text format
 	Listener        net.Listener                                           // Serve accepts here, and Close closes it
 	Names           []string                                               // host names that requests may be for, besides IP addresses and localhost
-	TLS             *tls.Config                                            // of what Serve accepts; nil: plain HTTP
-	Tokens          [][]byte                                               // what ReadTokens has read: a request must show one of the tokens; empty: it needs none
-	Origins         []string                                               // sites whose pages may use documents, as ParseOrigin has them
+	TLS             *tls.Config                                            // nil: plain HTTP
+	Tokens          [][]byte                                               // from ReadTokens; if there are any, a request must present one
+	Origins         []string                                               // sites whose pages may use documents; see ParseOrigin
 	// PublicURLs are the addresses at which a reverse proxy serves this cluster, such as https://heap.example. Requests may name
 	// their hosts, and their pages are the cluster's own.
 	PublicURLs []string
 	Limits     Limits
 	Debug      bool                          // serve /debug/pprof/ and show internal errors to clients
-	Report     func(err error, stack []byte) // told of each error that is dmalloc's own fault, with a stack if it was a panic; may be nil
+	Report     func(err error, stack []byte) // called for each internal error, with a stack if it was a panic; may be nil
 	Node       message.NodeID
 	// DropReply is asked for each request that may change something. If it returns true, the request is done, and its connection is
 	// closed without a response. It may be nil.
@@ -106,7 +106,7 @@ type Server struct {
 	peers     peers
 	debug     http.Handler // nil unless Config.Debug
 	http      *http.Server
-	end       context.CancelFunc // ends what handlers wait for
+	end       context.CancelFunc // cancels the contexts of all requests
 }
 
 // New makes a Server. It accepts nothing before Serve.
@@ -153,15 +153,15 @@ func New(cfg Config) (*Server, error) {
 	s.http = &http.Server{
 		Handler:           s,
 		ReadHeaderTimeout: 5 * time.Second,
-		// A handler that reads a body moves this deadline with its progress. It stands for bodies that nobody reads.
+		// A handler extends this deadline as it reads the body, so it limits only bodies that no handler reads.
 		ReadTimeout:    cfg.Limits.Stall,
 		IdleTimeout:    time.Minute,
-		MaxHeaderBytes: 2 * maxHeader, // a backstop: checkHeaderSize gives the better answer
+		MaxHeaderBytes: 2 * maxHeader, // a backstop: checkHeaderSize gives the better response
 		BaseContext:    func(net.Listener) context.Context { return base },
 		ConnContext:    withConnection,
 		ConnState:      trackIdle,
 		HTTP2:          &http.HTTP2Config{WriteByteTimeout: 2 * cfg.Limits.Stall}, // a stream's deadline does not end a blocked write
-		ErrorLog:       log.New(io.Discard, "", 0),                                // strangers' bad handshakes are not the node's news
+		ErrorLog:       log.New(io.Discard, "", 0),                                // failed handshakes of arbitrary clients do not belong in the node's log
 	}
 	return s, nil
 }
@@ -173,7 +173,7 @@ func (s *Server) Serve() error {
 	}
 	l := net.Listener(newLimitListener(s.cfg.Listener, s.cfg.Limits.Connections))
 	if s.cfg.TLS != nil {
-		l = tls.NewListener(l, withProtocols(s.cfg.TLS)) // which shakes hands in the connection's goroutine, within the time for a header
+		l = tls.NewListener(l, withProtocols(s.cfg.TLS)) // the handshake runs in the connection's goroutine, within ReadHeaderTimeout
 	}
 	err := s.http.Serve(l)
 	if errors.Is(err, http.ErrServerClosed) {
@@ -182,14 +182,14 @@ func (s *Server) Serve() error {
 	return err
 }
 
-// Close stops accepting, ends streams, lets requests end until ctx does, cuts those that are left, and returns when the last
-// handler has. It may be called without Serve, and again.
+// Close stops accepting connections and ends streams. It lets requests finish until ctx ends, aborts the rest, and waits for their
+// handlers. It may be called without Serve, and more than once.
 func (s *Server) Close(ctx context.Context) error {
 	s.endStreams()
 	err := s.http.Shutdown(ctx)
 	s.end()
 	if err != nil {
-		_ = s.http.Close() // the error of interest is that requests were cut
+		_ = s.http.Close() // the error to report is that requests were aborted
 	}
 	if s.cfg.Listener != nil {
 		_ = s.cfg.Listener.Close() // Serve may never have run
@@ -209,7 +209,7 @@ func (s *Server) endStreams() {
 }
 
 const (
-	lingerTime = time.Second // for which a draining server that is still busy accepts requests and probes
+	lingerTime = time.Second // how long a draining server that is still busy accepts requests and probes
 	lingerPoll = 5 * time.Millisecond
 )
 

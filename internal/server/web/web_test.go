@@ -62,7 +62,7 @@ func ask(s *Server, method, path, body string, headers ...string) *httptest.Resp
 	return w
 }
 
-// refusal reads an error's answer.
+// refusal reads an error's response.
 func refusal(t testing.TB, w *httptest.ResponseRecorder) (code, text string) {
 	t.Helper()
 	var body struct {

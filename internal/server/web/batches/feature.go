@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// Heap is what these routes need of the node's client.
+// Heap is what these routes need of the node's client. If only some elements fail, the error is a *client.BatchError.
 type Heap interface {
 	MallocBatch(ctx context.Context, sizes []uint64) ([]message.Addr, error)
 	FreeBatch(ctx context.Context, addresses []message.Addr) error

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// leaderTransfer is the answer when a node was made the leader of a company.
+// leaderTransfer is both the request and the response of a leadership transfer.
 type leaderTransfer struct {
 	Company message.CompanyID `json:"company"`
 	Node    message.NodeID    `json:"node"`

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// Heap is what these routes need of the node's client.
+// Heap is what these routes need of the node's client. The name of a document is NAMESPACE/ID.
 type Heap interface {
 	MakeNamespace(ctx context.Context, name string, p message.Pager) (message.Table, error)
 	DropNamespace(ctx context.Context, name string) error

@@ -18,7 +18,7 @@ import (
 	"dmalloc/message"
 )
 
-const maxDocumentBody = 8 << 20 // bytes of a document or an edit in a request: more than any has as JSON that people lay out
+const maxDocumentBody = 8 << 20 // bytes; enough for the largest document or edit as indented JSON
 
 type namespace struct {
 	Name    string          `json:"name"`
@@ -32,13 +32,13 @@ type namespaceList struct {
 	Namespaces []namespace `json:"namespaces"`
 }
 
-// documentPage is a part of a namespace's documents. Next is where to go on, and empty at the end.
+// documentPage is one page of a namespace's documents. Next is the start of the next page, and empty on the last.
 type documentPage struct {
 	Documents []client.DocumentRow `json:"documents"`
 	Next      string               `json:"next"`
 }
 
-// documentFields are what a document has in a request: also what its reader gets and a writer need not send.
+// documentFields are the fields of a document in a request. They include those that a read returns and a write may omit.
 var documentFields = []input.Field{
 	{Name: "entries", Kind: input.Any, About: "an array of objects. Each may have an _id and a _sig, which must change whenever the entry changes"},
 	{Name: "_id", Kind: input.Text, About: "the document's id"},
@@ -50,7 +50,7 @@ var documentFields = []input.Field{
 	{Name: "__index", Kind: input.Any, About: "ignored; the index is computed from the entries"},
 }
 
-// createResult is a document that got its id from the node.
+// createResult is the response to a POST, with the generated id.
 type createResult struct {
 	ID string `json:"id"`
 	client.Edited
@@ -133,10 +133,10 @@ func listDocuments(ctx context.Context, c *web.Call, h Heap, limit int) (documen
 	return documentPage{web.NonNil(rows), next}, err
 }
 
-// documentName is the name of the document that the path names.
+// documentName returns NAMESPACE/ID from the path.
 func documentName(c *web.Call) string { return c.Vars[0] + "/" + c.Vars[1] }
 
-// setVersionHeaders puts what is known of a document into the header.
+// setVersionHeaders sets the ETag and Rev headers.
 func setVersionHeaders(c *web.Call, rev uint64, hash string) {
 	c.W.Header().Set("ETag", documentETag(rev, hash))
 	c.W.Header().Set(web.RevHeader, fmt.Sprint(rev))
@@ -180,7 +180,7 @@ func changeDocument(ctx context.Context, c *web.Call, apply func(when uint64) er
 	})
 }
 
-// idGenerator gives ids for entries. Where a request has an Idempotency-Key, its repetition gets the same.
+// idGenerator returns a generator of ids. With an Idempotency-Key it is deterministic, so that a retry gets the same ids.
 func idGenerator(c *web.Call, body []byte) (func() string, error) {
 	key, err := c.IdempotencyKey()
 	if err != nil || key == "" {

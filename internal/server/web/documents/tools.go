@@ -17,7 +17,7 @@ import (
 
 const sampleDocument = `{"entries": []}`
 
-// toolFields are all that document tools take; each takes some of them.
+// toolFields are the inputs of all document tools. Each tool takes a subset.
 var toolFields = []input.Field{
 	{Name: "document", Kind: input.Any, Example: sampleDocument, About: "for hash, index, annotate, replay and synced: a document"},
 	{Name: "from", Kind: input.Any, Example: sampleDocument, About: "for diff: the first document"},
@@ -28,7 +28,7 @@ var toolFields = []input.Field{
 	{Name: "id", Kind: input.Text, Example: `"edit1"`, About: "for commit, rebase and synced: the id of the edit (changes_id)"},
 }
 
-// toolResult has what the tool gives.
+// toolResult describes the outputs of all tools for OpenAPI.
 type toolResult struct {
 	Hash     string          `json:"hash,omitempty"`
 	Index    map[string]int  `json:"index,omitempty"`

@@ -15,7 +15,8 @@ import (
 	"dmalloc/message"
 )
 
-// DocumentWatch is what client.Heap.OpenDocuments returns.
+// DocumentWatch is implemented by the result of client.Heap.OpenDocuments. It is an alias, so that the stub in the tests of package
+// web can return it without an import cycle.
 type DocumentWatch = interface {
 	News() <-chan struct{}
 	Next() (client.DocumentEvent, bool)
@@ -23,7 +24,7 @@ type DocumentWatch = interface {
 	Close()
 }
 
-// maxWatchList is the length of a list of documents to watch, in bytes.
+// maxWatchList limits the size of a list of documents to watch, in bytes.
 const maxWatchList = 4 << 20
 
 var (
@@ -42,7 +43,7 @@ func documentWatchRoutes() []web.Route {
 	}
 }
 
-// syncParameter says whether nothing old may be told.
+// syncParameter reports whether the watch must not send stale states.
 func syncParameter(c *web.Call) (bool, error) {
 	switch v := c.Query.Get("sync"); v {
 	case "", "false":
@@ -54,7 +55,7 @@ func syncParameter(c *web.Call) (bool, error) {
 	}
 }
 
-// watchDocument streams what becomes of one document.
+// watchDocument streams the changes of one document.
 func watchDocument(c *web.Call) error {
 	s := client.Seen{Name: c.Vars[0] + "/" + c.Vars[1], Hash: c.Query.Get("hash")}
 	var err error
@@ -62,7 +63,7 @@ func watchDocument(c *web.Call) error {
 		return err
 	}
 	rev := c.Query.Get("rev")
-	if last := c.R.Header.Get("Last-Event-ID"); last != "" { // an EventSource that connects again says what it has
+	if last := c.R.Header.Get("Last-Event-ID"); last != "" { // a reconnecting EventSource sends the last version that it received
 		rev = last
 	}
 	if s.Rev, err = parseRev(rev); err != nil {
@@ -71,7 +72,7 @@ func watchDocument(c *web.Call) error {
 	return streamDocuments(c, []client.Seen{s})
 }
 
-// watchDocuments streams what becomes of many.
+// watchDocuments streams the changes of several documents.
 func watchDocuments(c *web.Call) error {
 	all, err := syncParameter(c)
 	if err != nil {
@@ -99,7 +100,7 @@ func watchDocuments(c *web.Call) error {
 	return streamDocuments(c, seen)
 }
 
-// parseSeen reads what is to be watched.
+// parseSeen parses the list of documents to watch.
 func parseSeen(b []byte) ([]client.Seen, error) {
 	all, ok := input.Elements(b, client.MaxWatched)
 	if !ok {
@@ -146,8 +147,8 @@ func parseRev(s string) (uint64, error) {
 	return rev, nil
 }
 
-// streamDocuments streams events until the caller leaves, its timeout is over, or the server stops. A watcher that takes nothing is cut off
-// (WEB2), and until then has one event a document waiting.
+// streamDocuments streams events until the caller disconnects, its timeout expires, or the server stops. A watcher that stops reading
+// is disconnected (WEB2). Until then, at most one event per document is pending.
 func streamDocuments(c *web.Call, seen []client.Seen) error {
 	if c.R.Method == http.MethodHead {
 		c.W.Header().Set("Content-Type", web.EventStream)
@@ -174,7 +175,7 @@ func streamDocuments(c *web.Call, seen []client.Seen) error {
 	}
 	defer w.Close()
 	var first client.DocumentEvent
-	if len(seen) == 1 && seen[0].Sync { // V11: who asks for what is there now, and there is nothing, gets an error
+	if len(seen) == 1 && seen[0].Sync { // V11: with sync=true, a missing document is an error
 		first, err = firstEvent(ctx, c, w)
 		if errors.Is(err, errEndOfWatch) {
 			return message.Errorf(message.Unavailable, "no owner of the document, or its custom pager, responded in time; try again, or watch without sync=true")
@@ -205,7 +206,7 @@ func streamDocuments(c *web.Call, seen []client.Seen) error {
 	return relay(ctx, c, s, w, len(seen) == 1)
 }
 
-// relay sends the events of a watch until ctx ends or the server stops; the client then connects again, here or to another node.
+// relay sends the events of a watch until ctx ends or the server stops; the client then reconnects, here or to another node.
 //
 // Everything that needs the stream's attention wakes it through the watch. A select on several channels, one of them shared by all
 // streams, would cost a fifth as much as the system call that sends the event.
@@ -281,5 +282,5 @@ func sendEvent(c *web.Call, s *web.Stream, e *client.DocumentEvent, alone bool) 
 	return c.WriteEvent(s, e.Kind, string(id), text)
 }
 
-// skips says whether an event may stand for several states of its document.
+// skips reports whether an event may stand for several states of its document.
 func skips(e *client.DocumentEvent) bool { return e.Kind == client.DocumentWhole || len(e.Edits) > 1 }

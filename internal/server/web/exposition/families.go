@@ -7,14 +7,14 @@ import (
 	"strings"
 )
 
-// family is one metric: all of its samples, which the Prometheus text format wants together, behind its type and its help.
+// family is one metric. The Prometheus text format requires its samples to be adjacent, after its help and type.
 type family struct {
 	kind    string // counter, gauge, histogram, summary, or untyped
 	samples bytes.Buffer
 }
 
-// Families sorts samples in the Prometheus text format into families, by name, and says of each what it is. The rooms that
-// count only write their samples, in any order; the samples of one family keep theirs.
+// Families groups samples in the Prometheus text format by metric name, and adds HELP and TYPE lines. Other packages can therefore
+// write bare samples in any order. The samples of one family keep their order.
 func Families(samples []byte) []byte {
 	all := map[string]*family{}
 	get := func(name string) *family {
@@ -23,7 +23,7 @@ func Families(samples []byte) []byte {
 		}
 		return all[name]
 	}
-	// Histograms and summaries show by their samples what they are. Their sums and counts have names of their own.
+	// Find histograms and summaries first, by their labels, because their sums and counts have different names.
 	for line := range bytes.Lines(samples) {
 		name, labels := splitSample(line)
 		if base, ok := strings.CutSuffix(name, "_bucket"); ok && bytes.Contains(labels, []byte(`le="`)) {
@@ -74,8 +74,8 @@ func splitSample(line []byte) (name string, labels []byte) {
 	return string(line[:end]), labels
 }
 
-// kindOf is what a name says of a metric that is no histogram and no summary. A gauge whose name ends as a counter's does,
-// or as a histogram's, is untyped: its name is relied on, and its type would be a lie.
+// kindOf returns shown if the samples have revealed the type, and otherwise infers it from the name. A gauge with the suffix of a
+// counter or histogram is untyped: users rely on its name, and the type that the name implies would be wrong.
 func kindOf(name, shown string) string {
 	switch {
 	case shown != "":
@@ -91,7 +91,7 @@ func kindOf(name, shown string) string {
 // misnamed are gauges with the name of a counter.
 var misnamed = []string{"dmalloc_transport_connections_open_total"}
 
-// helpOf says what a metric counts. The Go runtime's and the process's explain themselves by their names.
+// helpOf returns the help text of a metric. For runtime and process metrics, it derives the text from the name.
 func helpOf(name string) string {
 	if text, ok := Help[name]; ok {
 		return text

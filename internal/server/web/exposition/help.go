@@ -1,6 +1,6 @@
 package exposition
 
-// Help says what each metric of dmalloc counts. A test compares it with what a node serves.
+// Help has the help text of each dmalloc metric. A test compares it with the metrics that a node serves.
 var Help = map[string]string{
 	"dmalloc_answers_total":            "Replies sent by this node to clients and other nodes, by result code.",
 	"dmalloc_boot":                     "Number of times this node has started.",

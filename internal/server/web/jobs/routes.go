@@ -18,9 +18,9 @@ import (
 // Heap is what these routes need of the node's client.
 type Heap interface {
 	RunJob(ctx context.Context, q message.JobRequest) (message.JobResult, error)
-	AddJob(ctx context.Context, name string, module []byte) (message.Job, error) // in place of one of that name
+	AddJob(ctx context.Context, name string, module []byte) (message.Job, error) // replaces a job of the same name
 	DropJob(ctx context.Context, name string) error
-	Jobs(ctx context.Context) ([]message.Job, error) // those that were added
+	Jobs(ctx context.Context) ([]message.Job, error) // only uploaded jobs
 }
 
 // Feature returns the package's routes and their schemas.
@@ -41,13 +41,13 @@ func Feature() web.Feature {
 }
 
 const (
-	// maxJob bounds the body that asks for a job: its arguments, its addresses, each as a string, and the rest.
+	// maxJob limits the body of a run: the arguments, the addresses as strings, and some overhead.
 	maxJob = message.MaxJobArgs + 64*message.MaxJobAddresses + 4<<10
-	// jobTimeout is longer than a job may take by itself, so that one that does not end is told as that.
+	// jobTimeout exceeds a job's own time limit, so that a runaway job is reported as such, and not as a request timeout.
 	jobTimeout = 10 * time.Second
 )
 
-// jobRow is a job that can be run: one that each node knows, or a module. Size and sum are those of a module.
+// jobRow describes a built-in job or an uploaded module. Only modules have a size and a hash.
 type jobRow struct {
 	Name    string `json:"name"`
 	BuiltIn bool   `json:"built_in"`

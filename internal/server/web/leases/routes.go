@@ -12,11 +12,11 @@ import (
 
 // Heap is what these routes need of the node's client.
 type Heap interface {
-	// Lease has this very node lease the pages of the block that holds a; a length of 0 is the usual one. Release
-	// gives a lease of this node back, Fenced if it has none there.
+	// Lease acquires a lease for this node on the block that contains a. A length of 0 means the default. Release fails with Fenced if
+	// this node has no lease there.
 	Lease(ctx context.Context, a message.Addr, mode string, length time.Duration) (message.Lease, error)
 	Release(ctx context.Context, a message.Addr) (message.Lease, error)
-	// Sync writes back what this node has absorbed of the block that holds a, or everything if a is 0.
+	// Sync writes back this node's cached changes to the block that contains a, or to all blocks if a is 0.
 	Sync(ctx context.Context, a message.Addr) (bytes uint64, err error)
 	Leases(ctx context.Context) ([]message.Lease, error) // of all nodes
 }
@@ -33,12 +33,12 @@ func Feature() web.Feature {
 	}
 }
 
-// leaseList is the answer of GET /v1/leases.
+// leaseList is the response of GET /v1/leases.
 type leaseList struct {
 	Leases []message.Lease `json:"leases"`
 }
 
-// syncResult is the answer to sync: how many bytes were written back.
+// syncResult is the response to sync: how many bytes were written back.
 type syncResult struct {
 	Bytes uint64 `json:"bytes"`
 }

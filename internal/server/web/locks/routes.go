@@ -43,7 +43,7 @@ func Feature() web.Feature {
 // maxLockWait is how long one request may wait for a lock.
 const maxLockWait = 5 * time.Minute
 
-// lockTerm is the answer to a renewal.
+// lockTerm is the response to a renewal.
 type lockTerm struct {
 	Name   string `json:"name"`
 	Token  uint64 `json:"token,string"`
@@ -56,7 +56,7 @@ type heldLock struct {
 	Holder string `json:"holder"`
 }
 
-// acquiredLock is the answer to an acquisition. The lock lasts at least until waited_ms + ms_left after the request was sent.
+// acquiredLock is the response to an acquisition. The lock lasts at least until waited_ms + ms_left after the request was sent.
 type acquiredLock struct {
 	heldLock
 	WaitedMS int64 `json:"waited_ms"`

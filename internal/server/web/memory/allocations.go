@@ -11,10 +11,10 @@ import (
 	"dmalloc/message"
 )
 
-// maxScan bounds the allocations that one filtered page looks at; the next page goes on behind them.
+// maxScan limits the allocations that one filtered page scans. The next page continues after them.
 const maxScan = 10 * web.MaxPage
 
-// mallocResult is the answer to malloc.
+// mallocResult is the response to malloc.
 type mallocResult struct {
 	Address message.Addr    `json:"address"`
 	Size    uint64          `json:"size"`
@@ -23,19 +23,19 @@ type mallocResult struct {
 	Acks    message.Acks    `json:"acks,omitempty"`
 }
 
-// allocationPage is a part of the list of allocations. Next is where to go on, and absent at the end.
+// allocationPage is one page of allocations. Next is the start of the next page, and absent on the last.
 type allocationPage struct {
 	Allocations []message.Allocation `json:"allocations"`
 	Next        *message.Addr        `json:"next,omitempty"`
 }
 
-// allocationDetails is an allocation and the companies behind it.
+// allocationDetails is an allocation and the companies that store it.
 type allocationDetails struct {
 	message.Allocation
 	Companies []allocationCompany `json:"companies"`
 }
 
-// allocationCompany is a company that holds a block. Leader is null while nobody leads.
+// allocationCompany is a company that stores a block. Leader is null while it has no leader.
 type allocationCompany struct {
 	ID     message.CompanyID `json:"id"`
 	Owners []message.NodeID  `json:"owners"`
@@ -62,7 +62,7 @@ func allocationRoutes() []web.Route {
 	}
 }
 
-// nonNilBlocks makes absent lists empty ones, for JSON has a word for each.
+// nonNilBlocks replaces nil slices with empty ones, because JSON distinguishes null from [].
 func nonNilBlocks(blocks []message.Block) []message.Block {
 	out := web.NonNil(blocks)
 	for i := range out {
@@ -135,7 +135,7 @@ func getAllocation(ctx context.Context, _ *web.Call, h Heap, a message.Addr) (al
 	return out, err
 }
 
-// filter is what a list of allocations is narrowed to.
+// filter selects a page of allocations.
 type filter struct {
 	from    message.Addr
 	limit   int

@@ -14,8 +14,8 @@ import (
 	"dmalloc/message"
 )
 
-// writeResult is the answer to a write. Index is the log index of its last piece; WriteBack says that some of it was
-// only absorbed by the node that holds a lease.
+// writeResult is the response to a write. Index is the log index of its last piece. WriteBack is set if a part of it is only in the
+// cache of the node that holds a lease.
 type writeResult struct {
 	Address   message.Addr `json:"address"`
 	Size      uint64       `json:"size"`
@@ -23,14 +23,14 @@ type writeResult struct {
 	WriteBack bool         `json:"write_back,omitempty"`
 }
 
-// swapResult is the answer to compare-and-swap. The 64 bits are a string, for a JSON number holds only 53.
+// swapResult is the response to compare-and-swap. The value is a string, because a JSON number is exact only up to 53 bits.
 type swapResult struct {
 	Address message.Addr `json:"address"`
 	Swapped bool         `json:"swapped"`
-	Current uint64       `json:"current,string"` // what stands there now, or what stood there if nothing was swapped
+	Current uint64       `json:"current,string"` // the new value, or the one that did not match
 }
 
-// addResult is the answer to fetch-add: what stood there before.
+// addResult is the response to fetch-add, with the previous value.
 type addResult struct {
 	Address message.Addr `json:"address"`
 	Old     uint64       `json:"old,string"`
@@ -55,7 +55,7 @@ func memoryRoutes() []web.Route {
 	}
 }
 
-// lookUp is what holds an address.
+// lookUp returns the allocation that contains an address.
 func lookUp(c *web.Call, a message.Addr) (message.Allocation, error) {
 	ctx, cancel := c.Context()
 	defer cancel()
@@ -80,7 +80,7 @@ func read(c *web.Call) error {
 	requested := c.RequestedRange()
 	if given != "" && size <= message.MaxData && c.R.Method == http.MethodGet && requested == "" {
 		switch err := readShort(c, a, size); message.CodeOf(err) {
-		case message.OutOfBounds, message.NotAllocated: // what is there says more
+		case message.OutOfBounds, message.NotAllocated: // the lookup below gives a better error
 		default:
 			return err
 		}
@@ -113,7 +113,7 @@ func read(c *web.Call) error {
 	return streamBytes(c, a, size, "")
 }
 
-// readShort sends what one message brings, or what this node keeps under a lease, without asking first what is there.
+// readShort serves a read that fits into one message, possibly from this node's lease cache, without looking up the allocation.
 func readShort(c *web.Call, a message.Addr, size uint64) error {
 	if err := c.Reserve(int(size)); err != nil {
 		return err
@@ -127,8 +127,8 @@ func readShort(c *web.Call, a message.Addr, size uint64) error {
 	return err
 }
 
-// streamBytes sends bytes piece by piece. The header waits for the first piece, which may still fail. A part of what was
-// asked for has its Content-Range.
+// streamBytes sends bytes piece by piece. It delays the header until the first piece is read, because that may fail. part is the
+// Content-Range of a partial response, or "".
 func streamBytes(c *web.Call, a message.Addr, size uint64, part string) error {
 	n := int(min(size, message.MaxData))
 	if err := c.Reserve(n); err != nil {
@@ -160,8 +160,8 @@ func readPiece(c *web.Call, p []byte, a message.Addr) error {
 	return web.HeapOf[Heap](c).ReadAt(ctx, p, a)
 }
 
-// write takes a body of known length, or one that fits into a piece: otherwise what is too long would be found
-// out only after its first pieces were written (WEB1).
+// write accepts a body of known length, or one that fits into one piece. Otherwise an oversized body would be detected only after its
+// first pieces were written (WEB1).
 func write(c *web.Call) error {
 	length, limit := c.R.ContentLength, c.Config().Limits.Body
 	switch {
@@ -184,7 +184,7 @@ func write(c *web.Call) error {
 	return writeSized(c, a, at, uint64(length))
 }
 
-// writeTarget returns the address in the path and the allocation that the write must fit into. A repetition must reach the
+// writeTarget returns the address in the path and the allocation that the write must fit into. A retry must reach the
 // companies that remember the first attempt, even if the allocation has been freed since.
 func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) {
 	key, err := c.IdempotencyKey()
@@ -213,8 +213,7 @@ func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) 
 	return a, x, err
 }
 
-// writeChunked writes a body that did not tell its length, if it fits into one piece and, where a Content-Range named
-// one, has the length that it must have.
+// writeChunked writes a body without a Content-Length. It must fit into one piece, and match any Content-Range.
 func writeChunked(c *web.Call, x message.Allocation, begin, a message.Addr, want int64) error {
 	limit := min(c.Config().Limits.Body, message.MaxData)
 	b, err := c.ReceiveAll(c.Upload(c.Config().Limits.Body), limit)
@@ -268,7 +267,7 @@ func writeSized(c *web.Call, begin, a message.Addr, length uint64) error {
 	return c.WriteJSON(http.StatusOK, all)
 }
 
-// partialWriteError says how much of a write stands when its rest failed.
+// partialWriteError adds to an error how many bytes were already written.
 func partialWriteError(c *web.Call, err error, done, length uint64) error {
 	if done == 0 {
 		return err
@@ -277,8 +276,8 @@ func partialWriteError(c *web.Call, err error, done, length uint64) error {
 	return &web.StatusError{Status: f.Status, Code: f.Code, Text: fmt.Sprintf("only the first %s of %s were written: %s", message.SizeText(uint64(done)), message.SizeText(uint64(length)), f.Text)}
 }
 
-// writePiece writes one piece. Under an Idempotency-Key each is a request of its own, named by how far it lies behind
-// the address in the path, and by its bytes.
+// writePiece writes one piece. With an Idempotency-Key, each piece is a separate request, identified by its content and its offset
+// from the address in the path.
 func writePiece(c *web.Call, p []byte, begin, a message.Addr) (client.Written, error) {
 	var sum [sha256.Size]byte
 	if key, _ := c.IdempotencyKey(); key != "" {
@@ -322,8 +321,8 @@ func fetchAdd(ctx context.Context, _ *web.Call, h Heap, in atomicRequest) (addRe
 	return addResult{in.address, old}, err
 }
 
-// writeRange is where the body of a write goes, and how long it must be: -1 if nobody knows. It goes to the address in the
-// path, or behind it if Content-Range says so.
+// writeRange returns the target address of a write, including any offset from Content-Range, and the required length of the body, or
+// -1 if that is unknown.
 func writeRange(c *web.Call, x message.Allocation, a message.Addr, length int64) (message.Addr, int64, error) {
 	all := c.R.Header.Values("Content-Range")
 	if len(all) == 0 {

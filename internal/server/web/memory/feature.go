@@ -14,7 +14,7 @@ type Heap interface {
 	MallocWith(ctx context.Context, size uint64, o client.MallocOptions) (message.Allocation, error)
 	Free(ctx context.Context, a message.Addr) error
 	Lookup(ctx context.Context, a message.Addr) (message.Allocation, error)
-	// Table lists allocations by address, from `from` on, at most limit; fewer mean the end.
+	// Table lists up to limit allocations in address order, starting at from. A shorter result is the last.
 	Table(ctx context.Context, from message.Addr, limit int) ([]message.Allocation, error)
 	Companies(ctx context.Context) ([]client.Company, error)
 	// PinAllocation is Pin for Lookup. It fails if the heap has been restored since the first result.

@@ -13,7 +13,6 @@ import (
 
 // Heap is what these routes need of the node's client.
 type Heap interface {
-	// The names of allocations. Named answers NotAllocated if nothing has the name.
 	Name(ctx context.Context, name string, a message.Addr) error
 	Unname(ctx context.Context, name string) error
 	NamesFrom(ctx context.Context, from string, limit int) (names []message.Name, next string, err error)
@@ -30,7 +29,7 @@ func Feature() web.Feature {
 	}
 }
 
-// nameList is the answer to GET /v1/names.
+// nameList is the response to GET /v1/names.
 type nameList struct {
 	Names []message.Name `json:"names"`
 	Next  string         `json:"next,omitempty"` // only with limit: where the next page starts

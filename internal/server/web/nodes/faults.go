@@ -20,7 +20,7 @@ type healedList struct {
 	Healed []client.Fault `json:"healed"`
 }
 
-// corruptResult is what corrupt has done.
+// corruptResult lists the bits that were flipped.
 type corruptResult struct {
 	Node  message.NodeID `json:"node"`
 	Seed  uint64         `json:"seed"`

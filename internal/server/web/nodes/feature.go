@@ -11,7 +11,7 @@ import (
 
 // Heap is what these routes need of the node's client.
 type Heap interface {
-	// Failover takes a node down by calling down, whose error it returns, and waits until others lead what it led.
+	// Failover calls down to stop a node, returns its error if any, and waits until the node's companies have new leaders.
 	Failover(ctx context.Context, node message.NodeID, down func(context.Context) error) (client.Failover, error)
 }
 

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// membershipTimeout is for nodes that come and go: what they hold is copied.
+// membershipTimeout allows for copying data when a node joins or leaves.
 const membershipTimeout = 2 * time.Minute
 
 var memberCodes = []message.Code{message.NoSuchNode, message.Unsupported}

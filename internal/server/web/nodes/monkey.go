@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// monkeyLauncher is a launcher that has a monkey.
+// monkeyLauncher is a launcher that supports the chaos monkey.
 type monkeyLauncher interface {
 	Monkey(ctx context.Context, q message.MonkeyRequest) (message.Monkey, error)
 }

@@ -13,13 +13,13 @@ import (
 	"dmalloc/message"
 )
 
-// nodeResult is the answer when a node's process was told something.
+// nodeResult is the response to an operation on a node's process.
 type nodeResult struct {
 	Node message.NodeID `json:"node"`
 	MS   int64          `json:"ms"` // how long it took
 }
 
-// stopResult is the answer when a node was killed or frozen: also who leads now what it led.
+// stopResult is the response to kill and pause. It includes the new leaders of the companies that the node led.
 type stopResult struct {
 	nodeResult
 	client.Failover
@@ -71,13 +71,11 @@ func decodeNode(d *web.Decoder) message.NodeID {
 	return id
 }
 
-// downtimeField is the member of kill and pause that says when the node is brought back.
 var downtimeField = input.Field{Name: "for", Kind: input.Text, Example: `"5s"`, About: "revive or resume the node after this duration, such as 5s (default: never)"}
 
-// powerField is the member of kill that makes it a power failure.
 var powerField = input.Field{Name: "power", Kind: input.Bool, About: "simulate a power failure: writes that the node has not fsynced are dropped or torn"}
 
-// failPower is Kill by a power failure.
+// failPower is Kill with a simulated power failure.
 func failPower(control client.Launcher, ctx context.Context, id message.NodeID) error {
 	p, ok := control.(interface {
 		FailPower(ctx context.Context, id message.NodeID, machine bool) error

@@ -9,10 +9,10 @@ import (
 	"dmalloc/internal/server/web/client"
 )
 
-// clientModules are the parts of /client.js, each after those that it uses.
+// clientModules are the modules of /client.js, in dependency order.
 var clientModules = []string{"document", "values", "arguments", "copy", "keeper", "events", "link", "client"}
 
-// clientFiles are what a page needs to use documents, and an example that does.
+// clientFiles returns the browser library and its example, by path.
 func clientFiles() map[string]*pageFile {
 	read := func(name string) []byte { return embedded(client.Source, name) }
 	html := read("list/list.html")
@@ -33,8 +33,8 @@ func clientScript() []byte {
 	return append(bundle(client.Source, clientModules), "export { open };\n"...)
 }
 
-// listPolicy is pagePolicy for the example. It is one file that people can copy, so its script stands in it, and this very script may
-// run. It goes on at another node if its own dies, so it may reach those, and nothing else.
+// listPolicy is pagePolicy for the example. That is a single file for people to copy, so its script is inline, and is allowed by its
+// hash. The example fails over to other nodes, so it may connect to them, and to nothing else.
 func listPolicy(c *web.Call, f *pageFile) string {
 	nodes := ""
 	for _, o := range c.NodeOrigins().Origins {

@@ -23,15 +23,15 @@ func Feature() web.Feature {
 	}
 }
 
-// pagePolicy lets the page load its own files and nothing else, and send nothing to others: of other addresses it may only ask
-// whether a node lives there, for the case that its own node dies. Nobody can put it into a frame and have a visitor click there.
+// pagePolicy is the dashboard's Content-Security-Policy. The page may load only its own files. At other addresses it may request only
+// /healthz, to find a live node if its own fails. It cannot be framed, which prevents clickjacking.
 const pagePolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; connect-src 'self' http://*:*/healthz https://*:*/healthz; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
 //go:embed index.html page.css *.js
 var pageSource embed.FS
 
-// modules are the page's scripts, each after those that it uses.
+// modules are the dashboard's scripts, in dependency order.
 var modules = []string{"state", "dom", "layout", "figure", "companies", "stream", "breaker", "data", "timeline", "save", "page"}
 
 // pageFile is a file of the page as it is served.
@@ -39,11 +39,11 @@ type pageFile struct {
 	kind          string
 	plain, zipped []byte
 	tag           string
-	inline        [sha256.Size]byte // of the script that stands in it, if there is one
+	inline        [sha256.Size]byte // the hash of its inline script, if it has one
 }
 
-// pageFiles are the files of the page by their path. They are the same for every cluster and tell nothing of it, so they need no
-// token (WEB7).
+// pageFiles returns the static files by path. They are the same for every cluster and reveal nothing about it, so they need no token
+// (WEB7).
 var pageFiles = sync.OnceValue(func() map[string]*pageFile {
 	files := clientFiles()
 	files["/"] = newPageFile("text/html; charset=utf-8", source("index.html"))
@@ -70,7 +70,7 @@ func source(name string) []byte { return embedded(pageSource, name) }
 func embedded(from embed.FS, name string) []byte {
 	b, err := from.ReadFile(name)
 	if err != nil {
-		panic(fmt.Sprintf("read an embedded file of the web page: %v", err)) // a programmer's mistake, which every test meets
+		panic(fmt.Sprintf("read an embedded file of the web page: %v", err)) // a programming error, which any test would hit
 	}
 	return b
 }
@@ -90,8 +90,8 @@ var (
 	exports  = regexp.MustCompile(`(?m)^export `)
 )
 
-// bundle is all modules as one, without the comments that stand in lines of their own: one request fetches it, and the page can
-// write itself into a single file. Names are unique over all modules, which the linter checks.
+// bundle concatenates modules and strips their full-line comments, so that one request fetches them, and the page can save itself as a
+// single file. The linter checks that names are unique across modules.
 func bundle(from embed.FS, modules []string) []byte {
 	var all bytes.Buffer
 	for _, m := range modules {
@@ -106,7 +106,7 @@ func bundle(from embed.FS, modules []string) []byte {
 func serveFile(c *web.Call) error {
 	f := pageFiles()[c.Route.Path]
 	h := c.W.Header()
-	h.Set("Cache-Control", "no-cache") // kept, and asked for again: a newer version comes at once
+	h.Set("Cache-Control", "no-cache") // cached but revalidated, so that an upgrade takes effect immediately
 	h.Set("Content-Security-Policy", pagePolicy)
 	if f.inline != ([sha256.Size]byte{}) {
 		h.Set("Content-Security-Policy", listPolicy(c, f))

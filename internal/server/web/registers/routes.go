@@ -21,16 +21,16 @@ import (
 
 // Heap is what these routes need of the node's client.
 type Heap interface {
-	ReadRegister(ctx context.Context, address uint64) (client.Register, error) // NotWritten if it never was
+	ReadRegister(ctx context.Context, address uint64) (client.Register, error) // NotWritten if it was never written
 	// WriteRegister writes up to message.MaxData bytes.
 	WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error)
-	// RegisterAt is only what that very node stores: NotWritten also where it is none of the replicas.
+	// RegisterAt returns one node's local copy. It also fails with NotWritten if the node is not a replica.
 	RegisterAt(ctx context.Context, node message.NodeID, address uint64) (client.Register, error)
-	// ListRegisters lists what the node stores, by address, from `from` on, at most `most`; fewer mean the end.
+	// ListRegisters lists up to most of a node's registers in order, starting at from. A shorter result is the last.
 	ListRegisters(ctx context.Context, node message.NodeID, from uint64, limit int) ([]client.RegisterEntry, error)
 	RegisterPlace(ctx context.Context, address uint64) (client.RegisterPlace, error)
 	RegisterMembers(ctx context.Context) (message.Registers, error)
-	// SpreadRegisters keeps the registers on exactly these nodes from now on, and returns when they are there.
+	// SpreadRegisters moves the registers to exactly these nodes, and returns when the move is complete.
 	SpreadRegisters(ctx context.Context, nodes []message.NodeID, progress func(string)) error
 }
 
@@ -60,13 +60,13 @@ func Feature() web.Feature {
 	}
 }
 
-// moveTimeout is what a move of registers gets, which copies those that change their place.
+// moveTimeout allows for copying the registers whose replicas change.
 const moveTimeout = 10 * time.Minute
 
-// A register's number has 64 bits, and a JSON number in JavaScript and jq 53. So answers give it twice: as the number
-// addr, and in the same digits as the string address. Requests take either.
+// A register's number has 64 bits, but JSON numbers in JavaScript and jq have 53. So responses have it twice: as the number addr, and
+// as the decimal string address. Requests accept both forms.
 
-// register is a register's value: as text where it is one, else in base64.
+// register has a register's value as text if it is valid UTF-8, and otherwise in base64.
 type register struct {
 	Address uint64      `json:"addr"`
 	Value   *string     `json:"value,omitempty"`
@@ -75,14 +75,14 @@ type register struct {
 	Text    uint64      `json:"address,string"`
 }
 
-// registerWriteResult is the answer to a write.
+// registerWriteResult is the response to a write.
 type registerWriteResult struct {
 	Address uint64      `json:"addr"`
 	Tag     message.Tag `json:"tag"`
 	Text    uint64      `json:"address,string"`
 }
 
-// registerPage is a part of what a node stores. Next is where to go on, and absent at the end.
+// registerPage is one page of a node's registers. Next is the start of the next page, and absent on the last.
 type registerPage struct {
 	Node      message.NodeID `json:"node"`
 	Registers []registerRow  `json:"registers"`
@@ -95,13 +95,13 @@ type registerRow struct {
 	Text uint64 `json:"address,string"`
 }
 
-// registerPlace says which nodes keep a register.
+// registerPlace lists the replicas of a register.
 type registerPlace struct {
 	client.RegisterPlace
 	Text uint64 `json:"address,string"`
 }
 
-// moveResult is the answer when the registers are where they shall be.
+// moveResult is the response to a completed move of the registers.
 type moveResult struct {
 	Nodes []message.NodeID `json:"nodes"`
 	MS    int64            `json:"ms"` // how long it took
@@ -148,7 +148,7 @@ func readRegister(ctx context.Context, c *web.Call, h Heap, address uint64) (reg
 	return describeRegister(c, got)
 }
 
-// describeRegister answers with a register. A large value waits for memory before it is encoded.
+// describeRegister builds the response for a register. It waits for the memory to encode a large value.
 func describeRegister(c *web.Call, got client.Register) (register, error) {
 	out := register{Address: got.Address, Tag: got.Tag, Text: got.Address}
 	isText := utf8.Valid(got.Value)
@@ -217,7 +217,7 @@ func storedRegister(ctx context.Context, c *web.Call, h Heap, address uint64) (r
 	return register{}, err
 }
 
-// explainAbsence says why this node stores nothing of a register, and who does.
+// explainAbsence explains why this node has no copy of a register, and names the replicas.
 func explainAbsence(c *web.Call, place client.RegisterPlace) string {
 	replicas := slices.Concat(place.Nodes, place.Next)
 	slices.Sort(replicas)

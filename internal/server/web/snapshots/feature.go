@@ -13,7 +13,7 @@ import (
 // Heap is what these routes need of the node's client.
 type Heap interface {
 	Directory(ctx context.Context) (*message.Directory, error)
-	// SaveSnapshot writes one; since is "" or another one, which the file then needs.
+	// SaveSnapshot writes a snapshot file. If since is not "", the file is incremental and requires that snapshot.
 	SaveSnapshot(ctx context.Context, w io.Writer, id, since string, progress func(string)) (client.SnapFile, error)
 	LoadSnapshot(ctx context.Context, r io.Reader, progress func(string)) (client.SnapFile, error)
 	Snap(ctx context.Context, note string) (client.Snapped, error)

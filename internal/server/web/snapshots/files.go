@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	maxFile         = 1 << 42             // bytes of one; the nodes' disks refuse what they have no room for
+	maxFile         = 1 << 42             // bytes; the nodes' free disk space is the practical limit
 	streamingMemory = 2 * message.MaxData // what the heap buffers of a file while it stores it
 )
 
-// loadedSnapshot is the answer to a file of a snapshot.
+// loadedSnapshot is the response to an upload.
 type loadedSnapshot struct {
 	ID          string `json:"id"`
 	Taken       string `json:"taken"`
@@ -28,7 +28,7 @@ type loadedSnapshot struct {
 	Registers   uint64 `json:"registers,omitempty"`
 }
 
-// fileWriter sends the header with the first bytes: until then a failure can be told.
+// fileWriter delays the header until the first write, so that an earlier failure can still get an error response.
 type fileWriter struct {
 	c  *web.Call
 	id string
@@ -88,7 +88,7 @@ func loadSnapshot(c *web.Call) error {
 	switch {
 	case body.Err != nil:
 		return body.Err
-	case message.CodeOf(err) == message.Corrupt: // the sender's file, and not one of ours
+	case message.CodeOf(err) == message.Corrupt: // the uploaded file is corrupt, not the node's data
 		return &web.StatusError{Status: http.StatusBadRequest, Code: message.Corrupt.String(), Text: err.Error()}
 	}
 	if err != nil {

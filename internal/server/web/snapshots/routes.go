@@ -13,29 +13,29 @@ import (
 	"dmalloc/message"
 )
 
-// snapshotTimeout is what taking and restoring a snapshot get: nodes write all that has changed.
+// snapshotTimeout is for taking or restoring a snapshot, during which nodes write all changed data.
 const snapshotTimeout = 10 * time.Minute
 
-// snapshotList is the answer to GET /v1/snapshots.
+// snapshotList is the response to GET /v1/snapshots.
 type snapshotList struct {
 	Snapshots []client.KeptSnapshot `json:"snapshots"`
-	Schedule  *message.Schedule     `json:"schedule"` // null: the cluster takes none by itself
+	Schedule  *message.Schedule     `json:"schedule"` // null without automatic snapshots
 }
 
-// snapshotResult is the answer to POST /v1/snapshots.
+// snapshotResult is the response to POST /v1/snapshots.
 type snapshotResult struct {
 	ID          string `json:"id"`
 	Taken       string `json:"taken"`
 	Note        string `json:"note,omitempty"`
 	Allocations uint64 `json:"allocations"`
 	Size        uint64 `json:"size"`
-	New         uint64 `json:"new"` // bytes that it added to what is kept
+	New         uint64 `json:"new"` // the bytes that it added to storage
 	Companies   int    `json:"companies"`
 	WaitedMS    int64  `json:"waited_ms"` // for how long writers may have waited
 	Registers   uint64 `json:"registers,omitempty"`
 }
 
-// restoreResult is the answer to a restore: undo is what the heap was until then.
+// restoreResult is the response to a restore. Undo is a snapshot of the previous state.
 type restoreResult struct {
 	Restored string `json:"restored"`
 	Undo     string `json:"undo"`
@@ -97,7 +97,7 @@ func takeSnapshot(ctx context.Context, _ *web.Call, h Heap, note string) (snapsh
 	return snapshotResult{x.ID, time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339), x.Note, x.Allocations, x.Size, x.Added, x.Companies, milliseconds(x.WaitedUS), x.Registers}, err
 }
 
-// snapshotID is the id of the snapshot that the path names: by its first digits, or as the newest.
+// snapshotID resolves the snapshot in the path, which is a prefix of an id or "last".
 func snapshotID(ctx context.Context, c *web.Call) (string, error) {
 	return web.Pin(ctx, c, "snapshot", func() (string, error) {
 		x, err := web.HeapOf[Heap](c).FindSnapshot(ctx, c.Vars[0])
@@ -156,7 +156,7 @@ func setSchedule(ctx context.Context, _ *web.Call, h Heap, s message.Schedule) (
 	return s, h.Schedule(ctx, s)
 }
 
-// openAt opens the snapshot that the path names, and finds the address behind it: a name is what it was then.
+// openAt opens the snapshot in the path, and resolves the address in the path with the snapshot's allocation names.
 func openAt(ctx context.Context, c *web.Call) (p *client.Past, a message.Addr, err error) {
 	id, err := snapshotID(ctx, c)
 	if err != nil {
@@ -175,7 +175,7 @@ func openAt(ctx context.Context, c *web.Call) (p *client.Past, a message.Addr, e
 	return p, a, err
 }
 
-// readSnapshot sends what was at an address, as read does for what is there.
+// readSnapshot is like GET /v1/memory/{addr}, but reads from a snapshot.
 func readSnapshot(c *web.Call) error {
 	ctx, cancel := c.Context()
 	defer cancel()

@@ -13,9 +13,9 @@ type Heap interface {
 	Nodes(ctx context.Context) ([]client.Node, error)
 	// Status asks every node directly and needs no quorum; an error only means that ctx ended.
 	Status(ctx context.Context) (health.Report, error)
-	// Picture does the same, and shows more.
+	// Picture is like Status, with more detail.
 	Picture(ctx context.Context) (client.Picture, error)
-	// WatchPicture shows the picture at once, and again when it changes, until ctx ends. It calls show from one goroutine.
+	// WatchPicture calls show immediately and after each change, from one goroutine, until ctx ends.
 	WatchPicture(ctx context.Context, show func(client.Picture)) error
 }
 

@@ -18,21 +18,21 @@ import (
 )
 
 const (
-	maxViewers  = 64              // of a node
-	maxChanges  = 32              // that are kept for viewers that are a little late
-	watchLinger = 5 * time.Second // that a node goes on watching without viewers: a page that is loaded again finds the picture
+	maxViewers  = 64              // per node
+	maxChanges  = 32              // retained for viewers that lag
+	watchLinger = 5 * time.Second // how long a watch outlives its last viewer, so that a reloaded page can reuse it
 )
 
 // broadcaster has one goroutine watch the cluster for all viewers of this node, while there are any.
 //
-//	join (the first) ──▶ watch: WatchPicture ─▶ show ─▶ event ──┬──▶ viewer
+//	join (the first) ──▶ watch: WatchPicture ▶ publish ▶ event ─┬──▶ viewer
 //	                                          encoded once      └──▶ viewer
 //	leave (the last) ──▶ 5 s later: the goroutine ends
 type broadcaster struct {
-	mu      sync.Mutex // guards what follows
-	current *watch     // nil: nobody looks
+	mu      sync.Mutex // guards the fields below
+	current *watch     // nil before the first viewer
 	viewers int        // of all watches
-	last    uint64     // id of the last event, so that the next watch counts on
+	last    uint64     // the id of the last event, from which the next watch continues
 	closed  bool
 	running sync.WaitGroup
 }
@@ -41,15 +41,15 @@ type broadcaster struct {
 type watch struct {
 	ctx     context.Context // ends with the goroutine
 	end     context.CancelFunc
-	viewers int         // guarded by pictures.mu
-	idle    *time.Timer // the same: ends the watch; nil while there are viewers
+	viewers int         // guarded by broadcaster.mu
+	idle    *time.Timer // ends the watch; nil while there are viewers; guarded by broadcaster.mu
 
-	mu        sync.Mutex // guards what follows
+	mu        sync.Mutex // guards the fields below
 	latest    client.Picture
-	id        uint64        // of the last event; that of shown
-	started   bool          // something was shown
-	fullState []byte        // shown as an event; nil until a viewer needs it
-	changes   [][]byte      // the last events; the last one led to shown
+	id        uint64        // of the event that produced latest
+	started   bool          // latest is set
+	fullState []byte        // latest as an event; nil until a viewer needs it
+	changes   [][]byte      // the recent events, ending with the one that produced latest
 	next      chan struct{} // closed by the next event
 }
 
@@ -86,20 +86,20 @@ func (p *broadcaster) leave(w *watch) {
 	w.idle = time.AfterFunc(watchLinger, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if w.viewers == 0 { // nobody has come while the timer ran out
+		if w.viewers == 0 { // no viewer joined while the timer fired
 			w.end()
 		}
 	})
 }
 
-// open is how many viewers there are.
+// open returns the number of viewers.
 func (p *broadcaster) open() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.viewers
 }
 
-// run shows what the heap shows, until the watch ends. WEB6 holds for it, too.
+// run publishes the heap's pictures until the watch ends. Like a handler, it recovers from a panic (WEB6).
 func (p *broadcaster) run(w *watch, h Heap, report func(error, []byte)) {
 	defer w.end()
 	defer func() {
@@ -114,7 +114,7 @@ func (p *broadcaster) run(w *watch, h Heap, report func(error, []byte)) {
 		}
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.last = max(p.last, w.id) // which only this goroutine changes
+		p.last = max(p.last, w.id) // only this goroutine writes w.id
 	})
 	if err != nil && !errors.Is(err, context.Canceled) {
 		report(fmt.Errorf("watch the cluster: %w", err), nil)
@@ -135,10 +135,10 @@ func (p *broadcaster) close() {
 	p.running.Wait()
 }
 
-// publish makes an event of what has changed.
+// publish encodes the difference from the previous picture as an event, and wakes the viewers.
 func (w *watch) publish(now client.Picture) error {
 	var change []byte
-	if w.started { // which only this goroutine changes, as it does shown
+	if w.started { // only this goroutine writes started and latest
 		b, err := picture.Diff(w.latest, now)
 		if err != nil {
 			return fmt.Errorf("encode a cluster state change: %w", err)
@@ -163,8 +163,8 @@ func (w *watch) publish(now client.Picture) error {
 	return nil
 }
 
-// since are the events that follow the one that a viewer has seen last, and what is closed by the next one. If they are not
-// kept, the one event is the whole picture.
+// since returns the events after seen, and a channel that the next event closes. If those events are no longer retained, it returns
+// one event with the whole picture.
 func (w *watch) since(seen uint64) (events [][]byte, id uint64, next <-chan struct{}, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -235,14 +235,14 @@ func (p *broadcaster) watchPicture(c *web.Call) error {
 				return err
 			}
 		case <-w.ctx.Done():
-			return nil // the client connects again, here or to another node
+			return nil // the client reconnects, here or to another node
 		case <-ctx.Done():
 			return nil
 		}
 	}
 }
 
-// event is an event as it travels. JSON of package json has no line breaks.
+// event formats a server-sent event. The data fits on one line, because encoding/json writes no line breaks.
 func event(kind string, id uint64, data []byte) []byte {
 	b := bytes.NewBuffer(make([]byte, 0, len(data)+64))
 	fmt.Fprintf(b, "event: %s\nid: %d\ndata: ", kind, id)
@@ -251,7 +251,7 @@ func event(kind string, id uint64, data []byte) []byte {
 	return b.Bytes()
 }
 
-// encode makes an event of a value.
+// encode formats a value as an event.
 func encode(kind string, id uint64, v any) ([]byte, error) {
 	b, err := json.Marshal(v)
 	if err != nil {

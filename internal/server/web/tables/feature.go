@@ -19,7 +19,7 @@ type Heap interface {
 	MakeTable(ctx context.Context, t message.Table) (message.Table, error)
 	DropTable(ctx context.Context, name string) error
 	Tables(ctx context.Context) ([]message.Table, error)
-	// TableLoad puts a value as a file has it. Its key is empty where that follows from the content.
+	// TableLoad stores a value that it reads in its file format. The key is empty in a content-addressed table.
 	TableLoad(ctx context.Context, table, key string, from io.Reader, when uint64) (client.TableRow, error)
 	TableLoadTTL(ctx context.Context, table, key string, from io.Reader, when uint64, ttl time.Duration) (client.TableRow, error)
 	// TableSend calls begin before it writes the value.

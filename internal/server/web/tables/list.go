@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// tablePage is a part of a table's keys. Next is where to go on, and empty at the end. A count has no keys.
+// tablePage is one page of keys. Next is the start of the next page, and empty on the last. A count has no keys.
 type tablePage struct {
 	Keys  []client.TableRow `json:"keys"`
 	Next  string            `json:"next"`

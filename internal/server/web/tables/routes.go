@@ -79,7 +79,7 @@ func dropTable(ctx context.Context, c *web.Call, h Heap) error { return h.DropTa
 // The ETag of a value is its version.
 func etag(version uint64) string { return `"` + strconv.FormatUint(version, 10) + `"` }
 
-// versionOfTag is the inverse of etag. It returns never for a tag that no value has.
+// versionOfTag is the inverse of etag. It returns web.ImpossibleVersion for a tag that no value has.
 func versionOfTag(tag string) uint64 {
 	version, err := strconv.ParseUint(strings.Trim(tag, `"`), 10, 64)
 	if err != nil || version == client.NoVersion || version >= client.ExistingVersion || etag(version) != tag {
@@ -165,7 +165,7 @@ func changeValue(ctx context.Context, c *web.Call, apply func(when uint64) error
 	})
 }
 
-// putValue is PUT with a key, and POST where the key follows from the content.
+// putValue serves PUT with a key, and POST to a content-addressed table.
 func putValue(c *web.Call) error {
 	if c.R.ContentLength > client.MaxContentSize {
 		return web.TooLarge(client.MaxContentSize)

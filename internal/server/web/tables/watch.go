@@ -10,7 +10,8 @@ import (
 	"dmalloc/message"
 )
 
-// TableWatch is what client.Heap.OpenTableWatch returns.
+// TableWatch is implemented by the result of client.Heap.OpenTableWatch. It is an alias, so that the stub in the tests of package web
+// can return it without an import cycle.
 type TableWatch = interface {
 	News() <-chan struct{}
 	Next(ctx context.Context) (client.TableEvent, bool, error)
@@ -49,7 +50,7 @@ func listOrWatchKeys(c *web.Call) error {
 }
 
 // watchKeys streams events until the caller leaves, its timeout is over, the table is dropped or the server stops. A watcher that
-// takes nothing is cut off (WEB2).
+// stops reading is disconnected (WEB2).
 func watchKeys(c *web.Call, o client.WatchOptions) error {
 	if err := c.BeginStream(); err != nil {
 		return err
@@ -67,7 +68,7 @@ func watchKeys(c *web.Call, o client.WatchOptions) error {
 	}
 	ctx, cancel := context.WithCancel(c.R.Context())
 	defer cancel()
-	defer context.AfterFunc(c.Stopping(), cancel)() // the client connects again, here or to another node
+	defer context.AfterFunc(c.Stopping(), cancel)() // the client reconnects, here or to another node
 	if c.Query.Get("timeout") != "" {
 		defer time.AfterFunc(c.Timeout, cancel).Stop()
 	}
@@ -109,7 +110,7 @@ func watchKeys(c *web.Call, o client.WatchOptions) error {
 	return nil
 }
 
-// sendKeyEvents sends a batch of the events that are ready, and reports whether the stream goes on.
+// sendKeyEvents sends a batch of the events that are ready, and reports whether the stream continues.
 func sendKeyEvents(ctx context.Context, c *web.Call, s *web.Stream, w TableWatch) (sent int, open bool, err error) {
 	for ; sent < eventsPerFlush; sent++ {
 		e, ok, err := w.Next(ctx)

@@ -16,7 +16,7 @@ import (
 
 // Heap is what these routes need of the node's client.
 type Heap interface {
-	// Transact makes all changes at one instant if all checks hold then; otherwise the error is a *client.FailedCheck.
+	// Transact applies all changes atomically if all checks hold. Otherwise the error is a *client.FailedCheck.
 	Transact(ctx context.Context, t client.Transaction) (client.Committed, []client.TxResult, error)
 }
 
@@ -63,7 +63,7 @@ var changeObject = &input.Object{Name: "TransactionChange", Fields: []input.Fiel
 		Of: &input.Object{Name: "TransactionRemove", Fields: input.KeyFields}},
 }}
 
-// transactionResult is the answer to a transaction.
+// transactionResult is the response to a transaction.
 type transactionResult struct {
 	Changes   int                 `json:"changes"`
 	Companies []message.CompanyID `json:"companies"`
@@ -101,11 +101,11 @@ func transact(ctx context.Context, _ *web.Call, h Heap, t client.Transaction) (t
 	return transactionResult{done.Changes, web.NonNil(done.Companies), web.NonNil(results)}, err
 }
 
-// transactionParser is a transaction that is being read.
+// transactionParser builds a transaction from a request.
 type transactionParser struct {
 	client.Transaction
 	c      *web.Call
-	labels map[string]int // changes that allocate, from 1, by their "as"
+	labels map[string]int // the position of each malloc, from 1, by its "as" label
 }
 
 // check reads an element of "if".
@@ -158,7 +158,7 @@ func (l *transactionParser) change(got input.Members) error {
 	return nil
 }
 
-// read reads one change, of which the fields are known.
+// read parses the fields of one change.
 func (l *transactionParser) read(f *input.Field, got input.Members) (x client.TxChange, err error) {
 	if got["address"] != nil {
 		if x.Address, x.Of, err = l.address(got, true); err != nil {
@@ -194,7 +194,7 @@ func (l *transactionParser) read(f *input.Field, got input.Members) (x client.Tx
 	return x, err
 }
 
-// label notes the word of a change that allocates, which is the next one.
+// label records the label of the malloc that is about to be appended.
 func (l *transactionParser) label(f input.Field, got input.Members) error {
 	word, err := f.Text(got)
 	if err == nil {
@@ -216,7 +216,8 @@ func (l *transactionParser) entry(got input.Members) (table, key string, err err
 	return string(t), string(k), err
 }
 
-// address reads where a check or a change is. of is the change that allocates there, 0 for an address of the heap.
+// address parses the address of a check or a change. For a label, of is the position of its malloc, and a is an offset. For a heap
+// address, of is 0.
 func (l *transactionParser) address(got input.Members, change bool) (a message.Addr, of int, err error) {
 	word, err := addressField.Address(got)
 	if err != nil {

@@ -14,28 +14,28 @@ import (
 	"dmalloc/message"
 )
 
-// kind is what a field of a request's JSON object holds.
+// kind is the type of a field.
 type kind int
 
 const (
-	Count        kind = iota // a whole JSON number from 0 on, of 64 bits
-	Word                     // the same, or a string with it in decimal or in hexadecimal with 0x
-	Delta                    // a word that may be negative; it wraps around
-	Revision                 // a word, or a string with GENERATION:NUMBER
+	Count        kind = iota // an unsigned 64-bit JSON integer
+	Word                     // a Count, or a string with one in decimal or in hexadecimal with 0x
+	Delta                    // a Word that may be negative; it wraps around
+	Revision                 // a Word, or a string with GENERATION:NUMBER
 	Bool                     // true or false
 	Text                     // a string
 	Base64                   // a string with bytes in base64
-	NodeIDs                  // an array of counts, none twice
+	NodeIDs                  // an array of distinct node ids
 	JobAddresses             // an array of what message.ParseJobAddress reads
 	Any                      // any JSON value
-	Address                  // an address in the heap, or a word for one
+	Address                  // a heap address or an allocation name
 	Duration                 // a string such as "10s"
-	Nested                   // an object of fields of its own
-	Steps                    // an array of such objects
-	Batch                    // the same, as the elements of a batch
+	Nested                   // an object, which Field.Of describes
+	Steps                    // an array of such objects in a transaction
+	Batch                    // an array of such objects in a batch
 )
 
-// Kinds says of each how it is described, what an error calls it, and an example.
+// Kinds has the schema of each kind, its name in errors, and an example.
 var Kinds = [...]struct {
 	Schema        jsonschema.Schema
 	name, example string
@@ -75,11 +75,11 @@ type Object struct {
 	Fields []Field
 }
 
-// Members are the values of an object by name, each the bytes that it has in the body.
+// Members maps the names in a JSON object to their raw values.
 type Members map[string]json.RawMessage
 
-// ParseMembers reads a JSON object of the given fields. Unlike encoding/json it compares names by letter and
-// refuses what stands there twice. The members are parts of b.
+// ParseMembers parses a JSON object of the given fields. Unlike encoding/json, it is case-sensitive and refuses duplicates. The
+// members are slices of b.
 func ParseMembers(b []byte, fields []Field) (Members, error) {
 	if err := CheckJSON(b, fields); err != nil {
 		return nil, err
@@ -125,7 +125,7 @@ func (v *Scanner) Object(fields []Field, got Members) error {
 	return nil
 }
 
-// Uint is the value of a count, a word, a delta or a revision.
+// Uint returns the value of a Count, Word, Delta or Revision.
 func (f *Field) Uint(got Members) (uint64, error) {
 	v := got[f.Name]
 	s := string(v)
@@ -155,7 +155,7 @@ func (f *Field) number(s string) (uint64, bool) {
 	return n, err == nil
 }
 
-// Text is the value of a text, decoded in its place. It is asked for once.
+// Text returns the value of a string field. It decodes in place, so call it only once.
 func (f *Field) Text(got Members) ([]byte, error) {
 	v := got[f.Name]
 	if v[0] != '"' {
@@ -164,7 +164,7 @@ func (f *Field) Text(got Members) ([]byte, error) {
 	return Unquote(v), nil
 }
 
-// Address is the value of a spot as text: a number, or the content of a string. It is asked for once.
+// Address returns an Address field as text, from a number or a string. Call it only once.
 func (f *Field) Address(got Members) (string, error) {
 	v := got[f.Name]
 	if v[0] == '"' {
@@ -176,7 +176,7 @@ func (f *Field) Address(got Members) (string, error) {
 	return string(v), nil
 }
 
-// Bytes is the value of a coded field. It is asked for once.
+// Bytes returns the value of a Base64 field. Call it only once.
 func (f *Field) Bytes(got Members) ([]byte, error) {
 	s, err := f.Text(got)
 	if err != nil {
@@ -190,7 +190,7 @@ func (f *Field) Bytes(got Members) ([]byte, error) {
 	return out[:n], nil
 }
 
-// Nodes is the value of NodeIDs.
+// Nodes returns the value of a NodeIDs field.
 func (f *Field) Nodes(got Members) ([]message.NodeID, error) {
 	all, ok := Elements(got[f.Name], message.MaxNodes)
 	if !ok {
@@ -217,7 +217,7 @@ func (f *Field) Nodes(got Members) ([]message.NodeID, error) {
 	return out, nil
 }
 
-// Addresses is the value of addresses. named resolves the names of allocations among them.
+// Addresses returns the value of a JobAddresses field. named resolves allocation names.
 func (f *Field) Addresses(got Members, named func(string) (message.Addr, error)) ([]message.JobAddress, error) {
 	all, ok := Elements(got[f.Name], message.MaxJobAddresses)
 	if !ok && got[f.Name][0] == '[' {
@@ -247,7 +247,7 @@ func (f *Field) Addresses(got Members, named func(string) (message.Addr, error))
 	return out, nil
 }
 
-// Objects is the value of several: the members of each.
+// Objects returns the members of each element of a Steps field.
 func (f *Field) Objects(got Members) ([]Members, error) {
 	all, ok := Elements(got[f.Name], MaxSteps)
 	if !ok && got[f.Name][0] == '[' {
@@ -266,18 +266,18 @@ func (f *Field) Objects(got Members) ([]Members, error) {
 	return out, nil
 }
 
-// Object reads the members of an inner, or of one of several.
+// Object parses a Nested field, or one element of a Steps field.
 func (f *Field) Object(v []byte) (Members, error) {
 	got := Members{}
 	return got, (&Scanner{v}).Object(f.Of.Fields, got)
 }
 
-// TypeError says what a field must be and what stands there.
+// TypeError returns the error for a value of the wrong type.
 func (f *Field) TypeError(v []byte) error {
 	return message.Errorf(message.InvalidArgument, "%q must be %s, not %s", f.Name, Kinds[f.Kind].name, Describe(v))
 }
 
-// Describe is a JSON value as an error shows it.
+// Describe formats a JSON value for an error message.
 func Describe(v []byte) string {
 	switch v[0] {
 	case '{':
@@ -320,5 +320,5 @@ func (f *Field) Bool(got Members) (bool, error) {
 // MaxBatchElements is the maximum length of a Batch.
 const MaxBatchElements = 10_000
 
-// MaxSteps is how many checks, and how many changes, a transaction takes here.
+// MaxSteps limits the conditions of a transaction, and separately its changes.
 const MaxSteps = message.MaxItems

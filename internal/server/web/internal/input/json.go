@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// CheckJSON says whether the bytes are one JSON value whose strings are text. An error shows an example with the fields.
+// CheckJSON checks that b is one JSON value whose strings are valid Unicode. A syntax error includes an example with the fields.
 func CheckJSON(b []byte, fields []Field) error {
 	switch {
 	case !json.Valid(b):
@@ -25,7 +25,7 @@ func CheckJSON(b []byte, fields []Field) error {
 	return nil
 }
 
-// syntaxError says where invalid JSON ceases to be JSON, and why.
+// syntaxError returns the line and the cause of a syntax error.
 func syntaxError(b []byte) string {
 	var whole json.RawMessage
 	var at *json.SyntaxError
@@ -59,7 +59,7 @@ func HasUnpairedSurrogate(b []byte) bool {
 	}
 }
 
-// codeUnit is the 16 bits that an escape \uXXXX at the beginning of b stands for.
+// codeUnit decodes the escape \uXXXX at the start of b.
 func codeUnit(b []byte) rune {
 	n, err := strconv.ParseUint(string(b[2:6]), 16, 16)
 	if err != nil {
@@ -68,7 +68,7 @@ func codeUnit(b []byte) rune {
 	return rune(n)
 }
 
-// escaped is the character that b begins with an escape \uXXXX of, or with two of a pair, and their length.
+// escaped decodes the escape \uXXXX or the surrogate pair at the start of b, and returns the character and the bytes consumed.
 func escaped(b []byte) (rune, int) {
 	r := codeUnit(b)
 	if !utf16.IsSurrogate(r) {
@@ -82,8 +82,7 @@ func escaped(b []byte) (rune, int) {
 	return utf8.RuneError, 6
 }
 
-// Unquote decodes a JSON string that CheckJSON has passed. The text takes the place of the string, and is never
-// longer.
+// Unquote decodes a JSON string that has passed CheckJSON. It works in place, because the result is never longer.
 func Unquote(s []byte) []byte {
 	s = s[1 : len(s)-1]
 	out := s[:0]
@@ -112,7 +111,7 @@ type Scanner struct{ Rest []byte }
 
 const spaces = " \t\r\n"
 
-// Skip steps over spaces and the characters between values, and says whether a value follows.
+// Skip steps over spaces and the characters between values, and reports whether a value follows.
 func (v *Scanner) Skip() bool {
 	for i, c := range v.Rest {
 		if c > ' ' && c != ',' && c != ':' {
@@ -123,7 +122,7 @@ func (v *Scanner) Skip() bool {
 	return false
 }
 
-// Next takes the value that follows, whole.
+// Next consumes and returns the next value.
 func (v *Scanner) Next() []byte {
 	b, n := v.Rest, 0
 	for depth := 0; n == 0 || depth > 0; {
@@ -138,7 +137,7 @@ func (v *Scanner) Next() []byte {
 			n++
 		default:
 			n++
-			for depth == 0 && n < len(b) && b[n] > ' ' && b[n] != ',' && b[n] != ']' && b[n] != '}' { // a number or a word
+			for depth == 0 && n < len(b) && b[n] > ' ' && b[n] != ',' && b[n] != ']' && b[n] != '}' { // a number, true, false or null
 				n++
 			}
 		}
@@ -161,7 +160,7 @@ func stringLength(b []byte) int {
 	}
 }
 
-// Elements are the values of an array, and false if it is none or has more than most.
+// Elements splits an array. It reports false for any other value, and for more than most elements.
 func Elements(array []byte, most int) (all [][]byte, ok bool) {
 	if array[0] != '[' {
 		return nil, false

@@ -6,11 +6,12 @@ import (
 	"strings"
 )
 
-// People paste the example in an error into their next request, so it has to work. TestHintsWork in cmd/dmalloc sends each.
+// SampleAddress is the address in examples.
 
 const SampleAddress = `"0x500000001000"`
 
-// SampleBody returns an object of the fields that a request may send as it is.
+// SampleBody returns an example of a body with the fields. People paste it from an error into their next request, so it has to work.
+// TestHintsWork in cmd/dmalloc sends each one.
 func SampleBody(fields []Field) string {
 	if len(fields) == 0 {
 		return "no body, or {}"
