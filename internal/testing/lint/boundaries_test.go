@@ -13,11 +13,12 @@ import (
 const maxPackageLines = 3000
 
 // packageLimits replaces maxPackageLines for the packages that features must not grow into.
-var packageLimits = map[string]int{"client": 7000, "node": 5000, "repl": 7645, "internal/core/company": 7900, "internal/lab/drill": 6100}
+var packageLimits = map[string]int{"client": 7000, "node": 5000, "repl": 7645, "internal/core/company": 7900, "internal/lab/drill": 6100,
+	"internal/server/web": 5190}
 
 // largePackages are older than maxPackageLines and exempt from it. Do not add to this list.
 var largePackages = []string{"cmd/dmalloc", "message", "internal/cluster", "internal/transport", "internal/lab/sim",
-	"internal/server/mapd", "internal/server/owner", "internal/server/web"}
+	"internal/server/mapd", "internal/server/owner"}
 
 func sizes(all []source) (complaints []string) {
 	lines := map[string]int{}
@@ -151,22 +152,22 @@ func clusterTests(all []source) (complaints []string) {
 	return complaints
 }
 
-// shellFeatures reports imports of a shell feature by the rest of the shell. The features are the packages below repl that
-// repl/features imports, except the internal ones.
-func shellFeatures(all []source) (complaints []string) {
-	const list = "repl/features"
+// featureImports reports imports of a feature by another package below parent. The features are the packages directly below
+// parent that parent/features imports.
+func featureImports(all []source, parent string) (complaints []string) {
+	list := parent + "/features"
 	isFeature := map[string]bool{}
 	for _, s := range all {
 		if !s.test && path.Dir(s.path) == list {
 			for _, imported := range s.imports() {
-				isFeature[imported] = path.Dir(imported) == module+"/repl"
+				isFeature[imported] = path.Dir(imported) == module+"/"+parent
 			}
 		}
 	}
 	for _, s := range all {
 		for _, imported := range s.imports() {
-			if isFeature[imported] && !s.test && s.unit == "repl" && path.Dir(s.path) != list {
-				complaints = append(complaints, fmt.Sprintf("%s: imports the feature %s; move what both need to repl or below repl/internal", s.path, imported))
+			if isFeature[imported] && !s.test && within(s.path, parent) && path.Dir(s.path) != list {
+				complaints = append(complaints, fmt.Sprintf("%s: imports the feature %s; move what both need to %s or below %[3]s/internal", s.path, imported, parent))
 			}
 		}
 	}

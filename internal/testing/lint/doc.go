@@ -16,6 +16,7 @@
 //	LINT11  node     No type but the adapter for service.Host holds a *Node.
 //	LINT12  tests    Only four test binaries contain a node: cmd/dmalloc, internal/daemon, internal/integration and node.
 //	LINT13  shell    Below repl, only package features imports a package that contributes commands.
+//	LINT14  routes   Below internal/server/web, only package features imports a package that contributes routes.
 //
 // Otherwise test files may import anything, and their lines and methods do not count. Each complaint says how to fix it.
 //

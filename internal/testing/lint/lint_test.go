@@ -64,6 +64,8 @@ func validTree() map[string]string {
 		"internal/testing/lint/x_test.go":  "package lint\nimport _ \"dmalloc/client\"\n",
 		"internal/daemon/doc.go":           "// Package daemon hosts.\npackage daemon\nimport _ \"dmalloc/node\"\n",
 		"internal/integration/x_test.go":   "package integration_test\nimport _ \"dmalloc/internal/daemon\"\n",
+
+		"internal/server/web/features/doc.go": "// Package features lists.\npackage features\nimport _ \"dmalloc/internal/server/web/tables\"\n",
 	}
 }
 
@@ -129,6 +131,7 @@ func TestRulesFire(t *testing.T) {
 		{"node", "node/x.go", "package node\ntype cache struct{ n *Node }\n", "cache holds the whole Node"},
 		{"node", "node/x.go", "package node\ntype cache struct{ host }\n", "cache holds the whole Node"},
 		{"tests", "client/x_test.go", "package client_test\nimport _ \"dmalloc/node\"\n", "move the tests to internal/integration"},
+		{"routes", "internal/server/web/locks/doc.go", "// Package locks locks.\npackage locks\nimport _ \"dmalloc/internal/server/web/tables\"\n", "imports the feature"},
 		{"shell", "repl/locks/doc.go", "// Package locks locks.\npackage locks\nimport _ \"dmalloc/repl/tables\"\n", "imports the feature"},
 		{"tests", "repl/x_test.go", "package repl\nimport _ \"dmalloc/internal/daemon\"\n", "the test binary of repl contains a node"},
 		{"node", "node/x.go", "package node\ntype cache Node\n", "cache holds the whole Node"},

@@ -123,7 +123,8 @@ func rules() []rule {
 		{"methods", methods},
 		{"node", nodeHolders},
 		{"tests", clusterTests},
-		{"shell", shellFeatures},
+		{"shell", func(all []source) []string { return featureImports(all, "repl") }},
+		{"routes", func(all []source) []string { return featureImports(all, "internal/server/web") }},
 	}
 }
 
