@@ -7,6 +7,7 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/paging"
 	"dmalloc/message"
 )
@@ -91,8 +92,14 @@ func (d *CachedDocument) Swap(ctx context.Context, was paging.Cached, next []byt
 // refusalLabel names the directory's record of a refusal. The company's stored reply to Abandon has no space for a reason.
 const refusalLabel = "refusal"
 
+// CachedRefusal is the reason why a write to a CachedDocument was refused.
+type CachedRefusal = paging.Refusal
+
 // RecordRefusal stores why the write under this idempotency key is refused, and returns the first reason that any attempt stored.
 func (d *CachedDocument) RecordRefusal(ctx context.Context, why paging.Refusal) (paging.Refusal, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return why, err
+	}
 	if _, err := idempotency.ConfirmCanPin(ctx, d.store); err != nil {
 		return why, err
 	}
@@ -101,6 +108,12 @@ func (d *CachedDocument) RecordRefusal(ctx context.Context, why paging.Refusal) 
 
 // RecordedRefusal returns the reason that RecordRefusal has stored, if there is one.
 func (d *CachedDocument) RecordedRefusal(ctx context.Context) (why paging.Refusal, found bool, err error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return why, false, err
+	}
+	if can, err := idempotency.ConfirmCanPin(ctx, d.store); !can {
+		return why, false, err
+	}
 	return idempotency.Recall[paging.Refusal](ctx, d.store, refusalLabel)
 }
 
