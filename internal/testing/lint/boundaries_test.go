@@ -12,13 +12,22 @@ import (
 // maxPackageLines limits the size of a package, without its tests.
 const maxPackageLines = 3000
 
-// packageLimits replaces maxPackageLines for the packages that features must not grow into.
-var packageLimits = map[string]int{"client": 7000, "node": 5000, "repl": 7645, "internal/core/company": 7900, "internal/lab/drill": 6100,
-	"internal/server/web": 5190}
-
-// largePackages are older than maxPackageLines and exempt from it. Do not add to this list.
-var largePackages = []string{"cmd/dmalloc", "message", "internal/cluster", "internal/transport", "internal/lab/sim",
-	"internal/server/mapd", "internal/server/owner"}
+// packageLimits replaces maxPackageLines for the larger packages. Do not add to this list, and do not raise a limit.
+var packageLimits = map[string]int{
+	"client":                7000,
+	"cmd/dmalloc":           7240,
+	"internal/cluster":      8570,
+	"internal/core/company": 7900,
+	"internal/lab/drill":    6100,
+	"internal/lab/sim":      8750,
+	"internal/server/mapd":  3520,
+	"internal/server/owner": 6980,
+	"internal/server/web":   5190,
+	"internal/transport":    4210,
+	"message":               7625,
+	"node":                  5000,
+	"repl":                  7645,
+}
 
 func sizes(all []source) (complaints []string) {
 	lines := map[string]int{}
@@ -32,7 +41,7 @@ func sizes(all []source) (complaints []string) {
 		if !ok {
 			limit = maxPackageLines
 		}
-		if lines[dir] > limit && !slices.Contains(largePackages, dir) {
+		if lines[dir] > limit {
 			complaints = append(complaints, fmt.Sprintf("%s: has %d lines, over %d; move a feature into a package of its own", dir, lines[dir], limit))
 		}
 	}

@@ -10,8 +10,8 @@
 //	LINT6   labels   The label of an invariant in a doc.go begins with the package's name, and is unique.
 //	LINT7   name     No package is called util.
 //	LINT8   length   No file has more than 600 lines.
-//	LINT9   size     A package has at most 3,000 lines; client has at most 7,000 and node 5,000. boundaries_test.go
-//	                 lists the other exceptions.
+//	LINT9   size     A package has at most 3,000 lines. Thirteen larger packages have limits of their own, which
+//	                 boundaries_test.go lists.
 //	LINT10  methods  Heap declares at most 130 methods, service.Host 15, and rpc.Caller 8.
 //	LINT11  node     No type but the adapter for service.Host holds a *Node.
 //	LINT12  tests    Only four test binaries contain a node: cmd/dmalloc, internal/daemon, internal/integration and node.
