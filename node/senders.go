@@ -42,7 +42,7 @@ func byHolder(m *message.Message) bool {
 	case message.RUN, message.CLAIM, message.SETTLE:
 		return true
 	case message.FREE:
-		return m.Value != 0
+		return m.FreeRequest().Session != 0
 	}
 	return m.Op == message.LEASE && m.Value != 0 || m.Op == message.RELEASE && (m.Token != 0 || m.Value != 0)
 }

@@ -77,7 +77,7 @@ func (d *CachedDocument) Swap(ctx context.Context, was paging.Cached, next []byt
 		case err != nil, failed == 0 && next == nil:
 			return 0, err == nil, err
 		case failed == 0:
-			return cmp.Or(a.Length, was.Rev), true, nil
+			return cmp.Or(a.ChangeReply().Version, was.Rev), true, nil
 		case failed == checkAbandoned:
 			return 0, false, ErrAbandoned
 		case failed == checkRev: // the reply may be the stored one of an earlier attempt
@@ -130,7 +130,7 @@ func (d *CachedDocument) Abandon(ctx context.Context) (rev uint64, applied bool,
 		case err != nil || failed == checkAbandoned:
 			return 0, false, err
 		case failed == 0:
-			return a.Length, true, nil
+			return a.ChangeReply().Version, true, nil
 		}
 	}
 }

@@ -20,9 +20,9 @@ type CommitPoint struct {
 	attempt uint64 // random; the answer has that of the attempt that was applied
 }
 
-// Matches reports whether m commits the change. A RESTORE with value 1 only cancels earlier plans. p may be nil.
+// Matches reports whether m commits the change. A RestoreCancel only cancels earlier plans. p may be nil.
 func (p *CommitPoint) Matches(m *message.Message) bool {
-	return p != nil && m.Op == p.op && (m.Op != message.RESTORE || m.Value == 0)
+	return p != nil && m.Op == p.op && (m.Op != message.RESTORE || m.Value == message.RestoreApply)
 }
 
 // Send sends m under the key. It fails if a concurrent attempt has committed, so that this attempt releases what it has prepared.

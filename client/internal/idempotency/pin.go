@@ -7,22 +7,23 @@ import (
 	"dmalloc/message"
 )
 
-func newRecord(c Caller, label string, step uint64, data []byte) *message.Message {
+func newRecord(c Caller, label string, q message.RecordRequest, data []byte) *message.Message {
 	m := message.New(message.RECORD)
-	m.Client, m.Seq, m.Low, m.Value, m.Data = c.Key().stepID(label), 1, 1, step, data
+	m.Client, m.Seq, m.Low, m.Data = c.Key().stepID(label), 1, 1, data
+	message.Set(m, q)
 	return m
 }
 
 // Record sends a RECORD for one step of the request. It returns the stored answer, which may be a refusal, or nil if a query
 // found none.
 func Record(ctx context.Context, c Caller, label string, step uint64, data []byte, refusal error) (*message.Message, error) {
-	m := newRecord(c, label, step, data)
+	m := newRecord(c, label, message.RecordRequest{Step: step}, data)
 	if refusal != nil {
 		a := m.Fail(refusal)
-		m.Value, m.Size, m.Data = message.RecordRefusal, uint64(a.Status), []byte(a.Text)
+		m = newRecord(c, label, message.RecordRequest{Step: message.RecordRefusal, Subject: uint64(a.Status)}, []byte(a.Text))
 	}
 	a, err := c.DoNumbered(ctx, m)
-	if err != nil || a.Status == message.Done && a.Length == 1 {
+	if err != nil || a.Status == message.Done && a.RecordReply().Absent {
 		return nil, err
 	}
 	return a, nil
@@ -69,9 +70,8 @@ func PinLookup[T any](ctx context.Context, c Caller, label string, f func() (T, 
 	if err != nil || company == nil || !CanPin(c) {
 		return Pin(ctx, c, label, func() (T, error) { return v, err })
 	}
-	m := newRecord(c, label, message.RecordLookup, message.JSON(v))
-	m.Size, m.Length = uint64(company.ID), company.Generation
-	a, err := c.DoNumbered(ctx, m)
+	q := message.RecordRequest{Step: message.RecordLookup, Subject: uint64(company.ID), Generation: company.Generation}
+	a, err := c.DoNumbered(ctx, newRecord(c, label, q, message.JSON(v)))
 	if err != nil {
 		return v, err
 	}
