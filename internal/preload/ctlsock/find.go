@@ -36,8 +36,8 @@ func directory() string {
 	return "/tmp/.dmalloc." + strconv.Itoa(os.Getuid())
 }
 
-// own refuses a directory in which somebody else could have put a socket (CTLSOCK1).
-func own(dir string) error {
+// checkPrivate refuses a directory in which somebody else could have put a socket (CTLSOCK1).
+func checkPrivate(dir string) error {
 	var s unix.Stat_t
 	if err := unix.Lstat(dir, &s); err == nil && (int(s.Uid) != os.Getuid() || s.Mode&(unix.S_IFMT|0o077) != unix.S_IFDIR) {
 		return message.Errorf(message.Forbidden, "cannot use %s for control sockets: it is not a directory private to this user; remove it, or set XDG_RUNTIME_DIR", dir)
@@ -67,7 +67,7 @@ func Find(cluster string, node message.NodeID) (string, error) {
 	if path := os.Getenv(Variable); path != "" && cluster == "" && node == message.NoNode {
 		return path, nil
 	}
-	if err := own(directory()); err != nil {
+	if err := checkPrivate(directory()); err != nil {
 		return "", err
 	}
 	here := map[string][]message.NodeID{}

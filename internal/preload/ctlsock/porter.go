@@ -44,7 +44,7 @@ type Porter struct {
 	path     string
 	lock     int
 	listener *os.File
-	news     chan struct{} // has room for one
+	changed  chan struct{} // has room for one
 	quit     chan struct{}
 	done     chan struct{}
 
@@ -58,8 +58,8 @@ func Listen(b Brief) (_ *Porter, err error) {
 	if !platform.Native {
 		return nil, ErrPlatform
 	}
-	p := &Porter{path: Path(b.Cluster, b.Node), brief: b, news: make(chan struct{}, 1), quit: make(chan struct{}), done: make(chan struct{})}
-	if err := errors.Join(os.MkdirAll(directory(), 0o700), own(directory())); err != nil {
+	p := &Porter{path: Path(b.Cluster, b.Node), brief: b, changed: make(chan struct{}, 1), quit: make(chan struct{}), done: make(chan struct{})}
+	if err := errors.Join(os.MkdirAll(directory(), 0o700), checkPrivate(directory())); err != nil {
 		return nil, err
 	}
 	if p.lock, err = unix.Open(p.path+".lock", unix.O_RDWR|unix.O_CREAT|unix.O_CLOEXEC, 0o600); err != nil {
@@ -92,13 +92,13 @@ func listen(path string) (*os.File, error) {
 func (p *Porter) run() {
 	defer close(p.done)
 	raw, err := p.listener.SyscallConn()
-	knocked := func(fd uintptr) bool {
+	hasPending := func(fd uintptr) bool {
 		n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
 		return n != 0
 	}
-	for err == nil && raw.Read(knocked) == nil {
+	for err == nil && raw.Read(hasPending) == nil {
 		_ = Lock(p.lock, running, unix.F_WRLCK) // the other byte is ours
-		if err := p.keep(); err != nil {
+		if err := p.runMapd(); err != nil {
 			p.refuse(message.Errorf(message.Unavailable, "cannot start mapd on this node: %v", err))
 		}
 		_ = Lock(p.lock, running, unix.F_UNLCK)
@@ -139,8 +139,8 @@ func Self(args ...string) *exec.Cmd {
 	return cmd
 }
 
-// keep runs a mapd until it ends.
-func (p *Porter) keep() error {
+// runMapd runs a mapd until it ends.
+func (p *Porter) runMapd() error {
 	cmd := Self("mapd")
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // for its worker, too: waking a second thread costs more than a fault
 	cmd.ExtraFiles, cmd.SysProcAttr = []*os.File{p.listener}, &syscall.SysProcAttr{Setpgid: true}
@@ -170,7 +170,7 @@ func (p *Porter) keep() error {
 			break
 		}
 		select {
-		case <-p.news:
+		case <-p.changed:
 		case <-p.quit:
 			quit = true
 		case <-ended:
@@ -194,7 +194,7 @@ func (p *Porter) Tell(change func(*Brief)) {
 	p.mu.Lock()
 	change(&p.brief)
 	p.mu.Unlock()
-	wait.Signal(p.news)
+	wait.Signal(p.changed)
 }
 
 // Leave waits until mapd needs the cluster no more. It still keeps pages for other nodes.

@@ -20,13 +20,13 @@ import (
 )
 
 const (
-	maxClaims   = 4096 // on one memory
-	sweptClaims = 64   // in use, that one routine sweep tests
-	scanBegins  = 16   // pages that a program touches in order before the next ones are fetched ahead
-	scanAhead   = 4 * grant.MaxRun
+	maxClaims     = 4096 // on one memory
+	sweepLimit    = 64   // in use, that one routine sweep tests
+	scanThreshold = 16   // pages that a program touches in order before the next ones are fetched ahead
+	maxPrefetch   = 4 * grant.MaxRun
 )
 
-type claimNote struct {
+type claimRecord struct {
 	ID     uint64 // the byte of the file that is locked: MAPD3
 	Memory message.Addr
 	Pid    int
@@ -40,22 +40,22 @@ type claimNote struct {
 
 // claim is a program's file of a shared memory, and its mapping of it.
 type claim struct {
-	claimNote
+	claimRecord
 	uffd   uffd.FD
 	faults *os.File // the same, for reading
 	next   int      // the page behind those that it was given last
 	streak int      // pages that it has touched in order
 }
 
-// where is the addresses at which the program has some of the pages.
-func (c *claim) where(first, n int) (start, size uint64) {
+// addressRange is the addresses at which the program has some of the pages.
+func (c *claim) addressRange(first, n int) (start, size uint64) {
 	from, to := max(first, c.First), min(first+n, c.First+c.Pages)
 	return c.Start + uint64(from-c.First)*pageSize, uint64(max(to-from, 0)) * pageSize
 }
 
 func (c *claim) wake() {
 	if c.Pages > 0 {
-		c.uffd.Wake(c.where(c.First, c.Pages))
+		c.uffd.Wake(c.addressRange(c.First, c.Pages))
 	}
 }
 
@@ -70,7 +70,7 @@ func (m *memory) claim(pid int, flags uint64) (a ctlsock.Letter, err error) {
 			return a, err
 		}
 	}
-	c := &claim{claimNote: claimNote{ID: rand.Uint64() >> 2, Memory: m.Address, Pid: pid, Handle: flags&ctlsock.Handle != 0}}
+	c := &claim{claimRecord: claimRecord{ID: rand.Uint64() >> 2, Memory: m.Address, Pid: pid, Handle: flags&ctlsock.Handle != 0}}
 	var f memfile.File
 	if c.Handle {
 		f, err = m.openHandle(flags&ctlsock.ReadOnly != 0)
@@ -91,9 +91,9 @@ func (m *memory) claim(pid int, flags uint64) (a ctlsock.Letter, err error) {
 
 func (m *memory) note(c *claim) {
 	if c.Pages > 0 {
-		m.w.keep(keptClaim, c.ID, c.claimNote, int(c.uffd))
+		m.w.keep(keptClaim, c.ID, c.claimRecord, int(c.uffd))
 	} else {
-		m.w.keep(keptClaim, c.ID, c.claimNote)
+		m.w.keep(keptClaim, c.ID, c.claimRecord)
 	}
 }
 
@@ -136,14 +136,14 @@ func (m *memory) sweep(inUse int) {
 			file = m.inode
 		}
 		if !ctlsock.Locked(int(file), c.ID) {
-			m.dismiss(c)
+			m.dropClaim(c)
 		} else if inUse--; inUse == 0 {
 			return
 		}
 	}
 }
 
-func (m *memory) dismiss(c *claim) {
+func (m *memory) dropClaim(c *claim) {
 	m.waiters = slices.DeleteFunc(m.waiters, func(w *waiter) bool { return w.claim == c })
 	if c.faults != nil {
 		_ = c.faults.Close()
@@ -154,7 +154,7 @@ func (m *memory) dismiss(c *claim) {
 }
 
 func (m *memory) programs() (all []message.Program) {
-	m.sweep(sweptClaims)
+	m.sweep(sweepLimit)
 	for _, c := range m.claims {
 		all = append(all, message.Program{Node: m.w.self.Node, Pid: c.Pid})
 	}
@@ -177,8 +177,8 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 		c.streak = 0
 	}
 	ahead := 0
-	if c.streak >= scanBegins {
-		ahead = min(c.streak, scanAhead)
+	if c.streak >= scanThreshold {
+		ahead = min(c.streak, maxPrefetch)
 	}
 	if m.usable(page, f.Write) {
 		m.allow(c, page)
@@ -191,8 +191,8 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 		return // a signal has interrupted the thread, or another one waits for the same
 	}
 	began := time.Now()
-	u := m.missedPage(page, c.Pid, f, began)
-	first, n := m.fought(page, f, began)
+	u := m.recordFault(page, c.Pid, f, began)
+	first, n := m.contendedRange(page, f, began)
 	// A thread keeps lower pages while it waits, so one instruction gets both of its pages, and no two threads wait for each other.
 	m.release(func(h *hold) bool { return h.thread == f.Thread && h.first+h.n > first })
 	h, w := &hold{first: first, n: n, write: f.Write, thread: f.Thread}, &waiter{claim: c, thread: f.Thread, first: first, n: n, ahead: ahead, write: f.Write}
@@ -212,8 +212,8 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 		if n > 1 { // if one of them is lost, the thread asks again for its page alone
 			c.wake()
 		}
-		if h.growing = false; n > 1 || u.stay > 0 {
-			m.hold(h, u.stay)
+		if h.growing = false; n > 1 || u.holdTime > 0 {
+			m.hold(h, u.holdTime)
 		}
 	}
 	m.wait(w)
@@ -225,7 +225,7 @@ func (m *memory) allow(c *claim, page int) {
 	for n < grant.MaxRun && page+n < len(m.table) && m.usable(page+n, false) && m.usable(page+n, true) == write {
 		n++
 	}
-	if start, size := c.where(page, n); size > 0 {
+	if start, size := c.addressRange(page, n); size > 0 {
 		c.uffd.Allow(start, size, write)
 	}
 	if page == c.next {
@@ -236,17 +236,17 @@ func (m *memory) allow(c *claim, page int) {
 
 func (m *memory) poison(c *claim, page int, why error) {
 	if len(c.Poisoned) == 0 {
-		say(c.Pid, why.Error())
+		warnProgram(c.Pid, why.Error())
 	}
 	c.Poisoned = append(c.Poisoned, page)
 	m.note(c)
-	start, _ := c.where(page, 1)
+	start, _ := c.addressRange(page, 1)
 	c.uffd.Poison(start)
 }
 
-// heal tries to bring the pages that are poisoned, for these cause no more faults.
-func (m *memory) heal() {
-	m.waiters = slices.DeleteFunc(m.waiters, (*waiter).heals)
+// retryPoisoned tries to bring the pages that are poisoned, for these cause no more faults.
+func (m *memory) retryPoisoned() {
+	m.waiters = slices.DeleteFunc(m.waiters, (*waiter).isPoisonRetry)
 	for _, c := range m.claims {
 		for _, page := range c.Poisoned {
 			m.waiters = append(m.waiters, &waiter{claim: c, first: page, n: 1, then: func(err error) {

@@ -33,7 +33,7 @@ func newCluster(w *worker) (*cluster, error) {
 // SetDirectory is for client.Carrier.
 func (c *cluster) SetDirectory(d *message.Directory) {
 	c.dir.Store(d)
-	c.follow()
+	c.updatePeers()
 }
 
 // nodes are those of the directory, and behind them those of the brief, whose addresses are newer.
@@ -44,7 +44,7 @@ func (c *cluster) nodes() (all []message.Node) {
 	return append(all, c.w.brief.Load().Peers...)
 }
 
-func (c *cluster) follow() {
+func (c *cluster) updatePeers() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	peers := map[message.NodeID]transport.Peer{}
@@ -68,14 +68,14 @@ func (w *worker) fault(to message.NodeID) fault.Link {
 // client waits until a node has told the directory.
 func (c *cluster) client(ctx context.Context) (*client.Heap, error) {
 	for i := int(c.w.self.Node); c.heap.Load() == nil; i++ {
-		if nodes := c.nodes(); (len(nodes) == 0 || !c.meet(ctx, nodes[i%len(nodes)].ID)) && !wait.Sleep(ctx, 10*time.Millisecond) {
+		if nodes := c.nodes(); (len(nodes) == 0 || !c.bootstrapFrom(ctx, nodes[i%len(nodes)].ID)) && !wait.Sleep(ctx, 10*time.Millisecond) {
 			return nil, message.Errorf(message.Unavailable, "the mapd of node %s cannot reach any node of its cluster; run `status` in the shell to see why", c.w.self.Node)
 		}
 	}
 	return c.heap.Load(), nil
 }
 
-func (c *cluster) meet(ctx context.Context, n message.NodeID) bool {
+func (c *cluster) bootstrapFrom(ctx context.Context, n message.NodeID) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	var d message.Directory
@@ -86,8 +86,8 @@ func (c *cluster) meet(ctx context.Context, n message.NodeID) bool {
 	return err == nil && c.heap.CompareAndSwap(nil, h)
 }
 
-// ask has the leader of the company answer that has the message's address.
-func (c *cluster) ask(ctx context.Context, m *message.Message) (*message.Message, error) {
+// callLeader has the leader of the company answer that has the message's address.
+func (c *cluster) callLeader(ctx context.Context, m *message.Message) (*message.Message, error) {
 	h, err := c.client(ctx)
 	if err != nil {
 		return nil, err

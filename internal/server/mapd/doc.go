@@ -7,7 +7,7 @@
 //
 //	MAPD1  All that must not be lost is in files of which the keeper has a descriptor. A worker may be killed at any moment; one that
 //	       meets an error which it cannot handle ends itself.
-//	MAPD2  Programs use shared pages for at most useTime after the last answered RENEW was sent. Then the worker freezes the memory.
+//	MAPD2  Programs use shared pages for at most usableLease after the last answered RENEW was sent. Then the worker freezes the memory.
 //	       The keeper replaces a worker that is late with this, and the next one does it first.
 //	MAPD3  A program has a memory for as long as it has the file open or mapped: a lock on the file says so, and no connection.
 //	MAPD4  A shared memory that can no longer be served is cut to no bytes, so that each access is a SIGBUS. Its programs get a line.

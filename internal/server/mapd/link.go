@@ -42,10 +42,10 @@ type hello struct {
 }
 
 const (
-	helloTime = 3 * time.Second
-	frameHead = 20
-	maxQueued = 256 << 20             // bytes on a link; beyond them it breaks
-	resend    = 20 * time.Millisecond // that a dropped packet costs
+	handshakeTimeout = 3 * time.Second
+	frameHead        = 20
+	maxQueued        = 256 << 20             // bytes on a link; beyond them it breaks
+	retransmitDelay  = 20 * time.Millisecond // that a dropped packet costs
 )
 
 var (
@@ -54,7 +54,7 @@ var (
 	challengeMagic = [4]byte{'M', 'A', 'P', '?'}
 )
 
-var errStranger = errors.New("connected to an unexpected mapd")
+var errWrongPeer = errors.New("connected to an unexpected mapd")
 
 func (w *worker) hello(to message.NodeID, stash bool) hello {
 	h := hello{Magic: helloMagic, From: w.self.Node, To: to, Session: w.self.Session, Stash: stash}
@@ -71,11 +71,11 @@ func (h hello) binding() []byte {
 // checkHello checks that a hello is for this node and, with certificates, from the node that it names.
 func (w *worker) checkHello(c net.Conn, h hello) error {
 	if own := w.hello(0, false); h.Magic != own.Magic || h.Cluster != own.Cluster || h.To != own.From || h.From >= message.MaxNodes {
-		return errStranger
+		return errWrongPeer
 	}
 	if s, ok := c.(*tls.Conn); ok {
 		if n, err := certs.NodeIDOf(s.ConnectionState().PeerCertificates[0]); err != nil || n != h.From {
-			return errStranger
+			return errWrongPeer
 		}
 	}
 	return nil
@@ -83,7 +83,7 @@ func (w *worker) checkHello(c net.Conn, h hello) error {
 
 // greet is the dialer's side of the handshake. It returns the listener's hello.
 func (w *worker) greet(c net.Conn, own hello) (h hello, err error) {
-	if err := errors.Join(c.SetDeadline(time.Now().Add(helloTime)), binary.Write(c, order, own)); err != nil {
+	if err := errors.Join(c.SetDeadline(time.Now().Add(handshakeTimeout)), binary.Write(c, order, own)); err != nil {
 		return h, err
 	}
 	err = binary.Read(c, order, &h)
@@ -104,7 +104,7 @@ func (w *worker) greet(c net.Conn, own hello) (h hello, err error) {
 
 // admit is the listener's side of the handshake. It returns the dialer's hello.
 func (w *worker) admit(c net.Conn) (h hello, err error) {
-	if err := errors.Join(c.SetDeadline(time.Now().Add(helloTime)), binary.Read(c, order, &h)); err != nil {
+	if err := errors.Join(c.SetDeadline(time.Now().Add(handshakeTimeout)), binary.Read(c, order, &h)); err != nil {
 		return h, err
 	}
 	if err := w.checkHello(c, h); err != nil {
@@ -124,7 +124,7 @@ func (w *worker) admit(c net.Conn) (h hello, err error) {
 
 // dial connects to the mapd of a node, and says its session.
 func (w *worker) dial(to message.NodeID, address string, stash bool) (net.Conn, uint64, error) {
-	c, err := net.DialTimeout("tcp", address, helloTime)
+	c, err := net.DialTimeout("tcp", address, handshakeTimeout)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -136,7 +136,7 @@ func (w *worker) dial(to message.NodeID, address string, stash bool) (net.Conn, 
 	h, err := w.greet(c, w.hello(to, stash))
 	if err != nil || h.From != to {
 		_ = c.Close()
-		return nil, 0, cmp.Or(err, errStranger)
+		return nil, 0, cmp.Or(err, errWrongPeer)
 	}
 	return c, h.Session, nil
 }
@@ -156,7 +156,7 @@ func (w *worker) servePeer(raw net.Conn) {
 	default:
 		readFrames(nonblock.Wrap(c), func(a message.Addr, token uint64, x grant.Message) {
 			if m := w.memory(a); m != nil && m.Token == token {
-				m.do(func() { m.hear(h.From, x) })
+				m.do(func() { m.receive(h.From, x) })
 			}
 		})
 	}
@@ -200,22 +200,22 @@ type links struct {
 // link is one connection. Once it has broken it swallows what is sent, so nothing arrives behind a loss. Memories take a new one
 // with their next epoch.
 type link struct {
-	w     *worker
-	to    message.Mapper
-	users int
-	ctx   context.Context // ends when it is broken
-	snap  context.CancelFunc
-	wake  chan struct{} // has room for one
+	w          *worker
+	to         message.Mapper
+	users      int
+	ctx        context.Context // ends when it is broken
+	disconnect context.CancelFunc
+	wake       chan struct{} // has room for one
 
 	mu       sync.Mutex      // guards what follows
 	raw      syscall.RawConn // nil with TLS, and until it is connected
 	next     []byte
 	deferred time.Time // since when next has been waiting for another message
-	queue    []parcel
+	queue    []queuedWrite
 	queued   int // bytes, with those that are being written
 }
 
-type parcel struct {
+type queuedWrite struct {
 	bytes []byte
 	due   time.Time
 }
@@ -226,7 +226,7 @@ func (s *links) take(to message.Mapper) *link {
 	l := s.all[to.Listens]
 	if l == nil || l.ctx.Err() != nil || l.to.Session != to.Session {
 		l = &link{w: s.w, to: to, wake: make(chan struct{}, 1)}
-		l.ctx, l.snap = context.WithCancel(context.Background())
+		l.ctx, l.disconnect = context.WithCancel(context.Background())
 		if s.all == nil {
 			s.all = map[string]*link{}
 		}
@@ -242,7 +242,7 @@ func (s *links) give(all map[message.NodeID]*link) {
 	defer s.mu.Unlock()
 	for _, l := range all {
 		if l.users--; l.users == 0 {
-			if l.snap(); s.all[l.to.Listens] == l {
+			if l.disconnect(); s.all[l.to.Listens] == l {
 				delete(s.all, l.to.Listens)
 			}
 		}
@@ -296,16 +296,16 @@ func (l *link) flush() {
 		return
 	}
 	if l.queued += len(b); l.queued > maxQueued {
-		l.snap()
+		l.disconnect()
 	}
-	l.queue = append(l.queue, parcel{bytes.Clone(b), time.Now().Add(lag(f))})
+	l.queue = append(l.queue, queuedWrite{bytes.Clone(b), time.Now().Add(lag(f))})
 	wait.Signal(l.wake)
 }
 
 // lag is what a fault costs a connection, which sends again what was dropped.
 func lag(f fault.Link) time.Duration {
 	for f.Drop < 1 && rand.Float64() < f.Drop {
-		f.Delay += resend
+		f.Delay += retransmitDelay
 	}
 	return f.Delay
 }
@@ -317,17 +317,17 @@ func (w *worker) Cut(to message.NodeID) bool {
 }
 
 func (l *link) run() {
-	defer l.snap()
+	defer l.disconnect()
 	c, _, err := l.w.dial(l.to.Node, l.to.Listens, false)
 	for ; err != nil; c, _, err = l.w.dial(l.to.Node, l.to.Listens, false) { // nothing is lost yet
-		if !wait.Sleep(l.ctx, tickTime) {
+		if !wait.Sleep(l.ctx, tickInterval) {
 			return
 		}
 	}
 	context.AfterFunc(l.ctx, func() { _ = c.Close() })
 	go func() { // nothing ever comes, but the end
 		_, _ = c.Read(make([]byte, 1))
-		l.snap()
+		l.disconnect()
 	}()
 	l.mu.Lock()
 	if plain, ok := c.(*net.TCPConn); ok {
@@ -352,7 +352,7 @@ func (l *link) drain(c net.Conn) bool {
 	for _, p := range queue {
 		time.Sleep(time.Until(p.due))
 		for l.w.Cut(l.to.Node) {
-			if !wait.Sleep(l.ctx, resend) {
+			if !wait.Sleep(l.ctx, retransmitDelay) {
 				return false
 			}
 		}

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// useTime leaves a second of the lease to take the pages from the programs: MAPD2.
-	useTime = message.MapperLease*time.Millisecond - time.Second
+	// usableLease leaves a second of the lease to take the pages from the programs: MAPD2.
+	usableLease = message.MapperLease*time.Millisecond - time.Second
 	// idleTime is how long a node keeps a memory without programs.
 	idleTime = 10 * time.Second
 	// lostTime is how long programs wait for a member that the log has given up, before its pages are a SIGBUS.
@@ -27,14 +27,14 @@ const (
 
 // membership is where a node stands in a mapping.
 type membership struct {
-	view    *message.Mapping
-	epoch   uint64 // 0: the node is in none
-	home    *grant.Home
-	links   map[message.NodeID]*link
-	turn    uint64
-	closing bool      // somebody waits for the mapping's end
-	missed  uint64    // the last epoch in which a member went away
-	hope    time.Time // until then it may come back
+	view         *message.Mapping
+	epoch        uint64 // 0: the node is in none
+	home         *grant.Home
+	links        map[message.NodeID]*link
+	turn         uint64
+	closing      bool      // somebody waits for the mapping's end
+	missed       uint64    // the last epoch in which a member went away
+	lostDeadline time.Time // until then it may come back
 
 	joined    bool // false: it has to ask for a new epoch
 	flushing  bool // in order to leave
@@ -57,16 +57,16 @@ func (m *memory) message(op message.Op, step uint64, data []byte) *message.Messa
 	return x
 }
 
-// attend joins, renews and leaves, one after the other, until the memory ends.
-func (m *memory) attend() {
+// runMembership joins, renews and leaves, one after the other, until the memory ends.
+func (m *memory) runMembership() {
 	for m.ctx.Err() == nil {
 		var q *message.Message
-		ctx, cancel := context.WithTimeout(m.ctx, useTime)
+		ctx, cancel := context.WithTimeout(m.ctx, usableLease)
 		if m.do(func() { q, m.interrupt = m.due(), cancel }) {
 			sent := boottime.Exact()
-			a, err := m.w.cluster.ask(ctx, q)
-			if m.do(func() { m.answered(q, a, err, sent) }); err != nil {
-				wait.Sleep(ctx, tickTime)
+			a, err := m.w.cluster.callLeader(ctx, q)
+			if m.do(func() { m.handleReply(q, a, err, sent) }); err != nil {
+				wait.Sleep(ctx, tickInterval)
 			}
 		}
 		cancel()
@@ -94,7 +94,7 @@ func (m *memory) due() *message.Message {
 	return m.message(message.RENEW, 0, message.JSON(r))
 }
 
-func (m *memory) answered(q, a *message.Message, err error, sent time.Duration) {
+func (m *memory) handleReply(q, a *message.Message, err error, sent time.Duration) {
 	m.expire()
 	var news message.Renewed
 	switch code := message.CodeOf(err); {
@@ -108,11 +108,11 @@ func (m *memory) answered(q, a *message.Message, err error, sent time.Duration) 
 		m.leaving = false
 	case q.Value == message.MapLeave || code == message.Fenced:
 		m.freeze()
-	case err == nil && m.joined && !m.leaving && boottime.Exact() < sent+useTime && json.Unmarshal(a.Data, &news) == nil:
+	case err == nil && m.joined && !m.leaving && boottime.Exact() < sent+usableLease && json.Unmarshal(a.Data, &news) == nil:
 		if news.Mapping != nil && !m.enter(news.Mapping) {
 			return
 		}
-		m.until, m.turn = sent+useTime, news.Turn
+		m.until, m.turn = sent+usableLease, news.Turn
 		m.closing = slices.ContainsFunc(news.Recalls, func(r message.Recall) bool { return r.Close })
 		if m.home != nil {
 			m.home.Recall(news.Recalls)
@@ -133,7 +133,7 @@ func (m *memory) enter(v *message.Mapping) bool {
 	m.view, m.epoch, m.links, m.home, m.held = v, v.Epoch, map[message.NodeID]*link{}, nil, nil
 	for _, x := range v.Members {
 		if x.Left > m.missed {
-			m.missed, m.hope = x.Left, time.Now().Add(lostTime)
+			m.missed, m.lostDeadline = x.Left, time.Now().Add(lostTime)
 		}
 		if x.Left == 0 && x.Node != m.w.self.Node {
 			m.links[x.Node] = m.w.links.take(x)
@@ -166,12 +166,12 @@ func (m *memory) freeze() {
 // tick does what is due, and says until when programs may use the pages. late ends a memory that has not left in time.
 func (m *memory) tick(late bool) time.Duration {
 	m.expire()
-	if m.w.leaving.Load() && (late || m.until == 0 && time.Since(m.used) > useTime) {
+	if m.w.leaving.Load() && (late || m.until == 0 && time.Since(m.used) > usableLease) {
 		m.close("its node stopped before it could save the memory")
 		return math.MaxInt64
 	}
 	m.checkInode()
-	if m.sweep(sweptClaims); len(m.claims) > 0 && !m.w.leaving.Load() {
+	if m.sweep(sweepLimit); len(m.claims) > 0 && !m.w.leaving.Load() {
 		m.used = time.Now()
 	}
 	for _, l := range m.links {
@@ -239,11 +239,11 @@ func (m *memory) Load(first, n int, then func(data []byte)) {
 func (m *memory) log(q *message.Message, then func(data []byte)) {
 	epoch := m.epoch
 	go func() { // the home has a bounded number of jobs
-		ctx, cancel := context.WithTimeout(m.ctx, askTime)
+		ctx, cancel := context.WithTimeout(m.ctx, requestTimeout)
 		defer cancel()
-		a, err := m.w.cluster.ask(ctx, q)
+		a, err := m.w.cluster.callLeader(ctx, q)
 		if err != nil {
-			wait.Sleep(ctx, tickTime) // most likely there is a new epoch already
+			wait.Sleep(ctx, tickInterval) // most likely there is a new epoch already
 		}
 		m.do(func() {
 			switch {

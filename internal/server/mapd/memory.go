@@ -18,7 +18,7 @@ import (
 
 const pageSize = message.PageSize
 
-type memoryNote struct {
+type memoryRecord struct {
 	Address     message.Addr
 	Size, Token uint64 // Size is the length of the pages file: that of the allocation, or 0 for an empty File
 	Name        string
@@ -27,10 +27,10 @@ type memoryNote struct {
 }
 
 // count is the number of pages in the allocation.
-func (n memoryNote) count() int { return max(1, int((n.Size+pageSize-1)/pageSize)) }
+func (n memoryRecord) count() int { return max(1, int((n.Size+pageSize-1)/pageSize)) }
 
 // has reports whether programs can access a page.
-func (n memoryNote) has(page int) bool { return uint64(page)*pageSize < n.Size }
+func (n memoryRecord) has(page int) bool { return uint64(page)*pageSize < n.Size }
 
 // The spares file is sparse. It has a page with the standing, then the table, then the spares, each with space for the largest
 // possible memory, so that a resize moves nothing.
@@ -39,15 +39,15 @@ const (
 	sparesOffset = pageSize + 8*maxPages
 )
 
-// standing is what outlives a worker of its membership.
-type standing struct {
+// leaseState is what outlives a worker of its membership.
+type leaseState struct {
 	until time.Duration // programs may use the pages until then; 0: the memory is frozen
 	since uint64        // the epoch in which the log got to know this node
 }
 
 // memory is a shared memory on this node. All that happens to it happens in do.
 type memory struct {
-	memoryNote
+	memoryRecord
 	w      *worker
 	pages  memfile.File    // programs map it
 	spares memfile.File    // see sparesOffset
@@ -56,7 +56,7 @@ type memory struct {
 	end    context.CancelFunc
 
 	mu sync.Mutex // guards what follows
-	*standing
+	*leaseState
 	membership
 	table     []grant.Entry
 	holder    *grant.Holder
@@ -75,11 +75,11 @@ type memory struct {
 	flushes   map[uint64]*flush
 	serial    uint64
 	sleeps    []*sleep
-	uses      map[int]*use
+	stats     map[int]*pageStats
 }
 
-// makeMemory makes the files of a mapping that this node has just joined.
-func makeMemory(w *worker, note memoryNote) (*memory, error) {
+// createMemory makes the files of a mapping that this node has just joined.
+func createMemory(w *worker, note memoryRecord) (*memory, error) {
 	pages, err := memfile.NewSealed(fmt.Sprintf("dmalloc-shared-%x-%x", uint64(note.Address), note.Token), int(note.Size), 0)
 	if err != nil {
 		return nil, err
@@ -95,17 +95,17 @@ func makeMemory(w *worker, note memoryNote) (*memory, error) {
 		spares.Close()
 		return nil, err
 	}
-	m.keepNote(note)
+	m.saveRecord(note)
 	return m, nil
 }
 
-func newMemory(w *worker, note memoryNote, pages, spares memfile.File) (m *memory, err error) {
-	m = &memory{memoryNote: note, w: w, pages: pages, spares: spares, inode: -1, used: time.Now(),
-		claims: map[uint64]*claim{}, lost: map[int]bool{}, flushes: map[uint64]*flush{}, uses: map[int]*use{}}
+func newMemory(w *worker, note memoryRecord, pages, spares memfile.File) (m *memory, err error) {
+	m = &memory{memoryRecord: note, w: w, pages: pages, spares: spares, inode: -1, used: time.Now(),
+		claims: map[uint64]*claim{}, lost: map[int]bool{}, flushes: map[uint64]*flush{}, stats: map[int]*pageStats{}}
 	if err := m.mapTable(note.count()); err != nil {
 		return nil, err
 	}
-	m.dropNote(1 - note.Slot) // left over if the previous worker died during a resize
+	m.dropRecord(1 - note.Slot) // left over if the previous worker died during a resize
 	m.ctx, m.end = context.WithCancel(context.Background())
 	return m, nil
 }
@@ -119,7 +119,7 @@ func (m *memory) mapTable(n int) error {
 	if m.mapped != nil {
 		_ = unix.Munmap(m.mapped)
 	}
-	m.mapped, m.standing, m.table = mapped, &memfile.As[standing](mapped)[0], memfile.As[grant.Entry](mapped[pageSize:])
+	m.mapped, m.leaseState, m.table = mapped, &memfile.As[leaseState](mapped)[0], memfile.As[grant.Entry](mapped[pageSize:])
 	m.holder = grant.NewHolder(m.w.self.Node, m.table, m, m)
 	return nil
 }
@@ -133,7 +133,7 @@ func (m *memory) do(f func()) bool {
 	}
 	f()
 	for i := 0; i < len(m.own) && m.holder != nil; i++ {
-		m.hear(m.w.self.Node, m.own[i])
+		m.receive(m.w.self.Node, m.own[i])
 	}
 	clear(m.own)
 	for _, l := range m.unsent {
@@ -156,8 +156,8 @@ func (m *memory) Send(to message.NodeID, x grant.Message) {
 	}
 }
 
-// hear takes a message.
-func (m *memory) hear(from message.NodeID, x grant.Message) {
+// receive takes a message.
+func (m *memory) receive(from message.NodeID, x grant.Message) {
 	switch {
 	case x.Kind == grant.Wake:
 		m.wake(x.Stamp, x.Pages)
@@ -166,7 +166,7 @@ func (m *memory) hear(from message.NodeID, x grant.Message) {
 		if m.home != nil {
 			m.home.Handle(from, x)
 		}
-	case x.Kind.Takes() && m.keeps(x):
+	case x.Kind.Takes() && m.blockedByHold(x):
 		x.Data = nil
 		m.held = append(m.held, x)
 	case m.handle(x):
@@ -176,7 +176,7 @@ func (m *memory) hear(from message.NodeID, x grant.Message) {
 
 // handle passes a message to the holder. The acknowledgement of a page that nobody contends for can wait for the next request.
 func (m *memory) handle(x grant.Message) bool {
-	u := m.uses[x.First]
+	u := m.stats[x.First]
 	m.deferDone = x.Kind == grant.Bytes && x.Pages == 1 && u != nil && u.rate(time.Now()) == 0
 	defer func() { m.deferDone = false }()
 	return m.holder.Handle(x)
@@ -217,7 +217,7 @@ func (m *memory) Forget(first, n int) { m.spares.Punch(sparesOffset+first*pageSi
 
 func (m *memory) Protect(first, n int) {
 	for _, c := range m.claims {
-		if start, size := c.where(first, n); size > 0 {
+		if start, size := c.addressRange(first, n); size > 0 {
 			must("protect pages", c.uffd.Protect(start, size))
 		}
 	}
@@ -237,16 +237,16 @@ func (m *memory) Stow(first, n int) []byte {
 
 // close ends the memory on this node, and tells its programs why: MAPD4.
 func (m *memory) close(why string) {
-	var notes []claimNote
+	var notes []claimRecord
 	for _, c := range m.claims {
-		notes = append(notes, c.claimNote)
+		notes = append(notes, c.claimRecord)
 	}
-	abandon(m.pages, m.memoryNote, notes, why)
+	abandon(m.pages, m.memoryRecord, notes, why)
 	for _, c := range m.claims {
 		c.wake()
-		m.dismiss(c)
+		m.dropClaim(c)
 	}
-	m.dropNote(m.Slot)
+	m.dropRecord(m.Slot)
 	m.closeInode()
 	m.w.links.give(m.links)
 	m.end()

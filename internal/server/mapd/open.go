@@ -15,8 +15,8 @@ import (
 	"dmalloc/message"
 )
 
-// pollTime is how often a request looks for a change that needs a round trip to the company's leader.
-const pollTime = time.Millisecond
+// pollInterval is how often a request looks for a change that needs a round trip to the company's leader.
+const pollInterval = time.Millisecond
 
 // nameOf returns the cluster name in an Open or Unlink request.
 func nameOf(q ctlsock.Letter) string {
@@ -43,13 +43,13 @@ func posixName(text []byte) string {
 	return fmt.Sprintf("shm-%.40s-%x", plain, sum[:8])
 }
 
-func (g *guest) String() string {
+func (g *programConn) String() string {
 	return fmt.Sprintf("%s (%d) on node %s", programName(g.pid), g.pid, g.w.self.Node)
 }
 
 // open answers Open.
-func (g *guest) open(ctx context.Context, h *client.Heap, q ctlsock.Letter) (a ctlsock.Letter, err error) {
-	note, flags := memoryNote{Address: message.Addr(q.Args[0]), Token: q.Args[1], Size: q.Args[2], Name: nameOf(q)}, q.Args[3]
+func (g *programConn) open(ctx context.Context, h *client.Heap, q ctlsock.Letter) (a ctlsock.Letter, err error) {
+	note, flags := memoryRecord{Address: message.Addr(q.Args[0]), Token: q.Args[1], Size: q.Args[2], Name: nameOf(q)}, q.Args[3]
 	switch {
 	case note.Address != 0:
 	case strings.HasPrefix(note.Name, "0x"):
@@ -72,7 +72,7 @@ func (g *guest) open(ctx context.Context, h *client.Heap, q ctlsock.Letter) (a c
 }
 
 // attach joins a mapping and opens it for the program. For a handle, it waits for the current attributes and returns them.
-func (g *guest) attach(ctx context.Context, h *client.Heap, note memoryNote, flags uint64) (a ctlsock.Letter, f message.File, err error) {
+func (g *programConn) attach(ctx context.Context, h *client.Heap, note memoryRecord, flags uint64) (a ctlsock.Letter, f message.File, err error) {
 	for err == nil && len(a.FDs) == 0 {
 		var m *memory
 		if m, err = g.w.join(ctx, h, note); m != nil {
@@ -91,7 +91,7 @@ func (g *guest) attach(ctx context.Context, h *client.Heap, note memoryNote, fla
 				}
 			})
 		}
-		if err == nil && len(a.FDs) == 0 && !wait.Sleep(ctx, pollTime) {
+		if err == nil && len(a.FDs) == 0 && !wait.Sleep(ctx, pollInterval) {
 			err = message.Errorf(message.Timeout, "the company of the memory at %s is not responding; run `status` in the shell to see why", note.Address)
 		}
 	}
@@ -99,7 +99,7 @@ func (g *guest) attach(ctx context.Context, h *client.Heap, note memoryNote, fla
 }
 
 // join makes this node a member of a mapping, unless it is one. Nil without an error means that somebody else is at it.
-func (w *worker) join(ctx context.Context, h *client.Heap, note memoryNote) (m *memory, err error) {
+func (w *worker) join(ctx context.Context, h *client.Heap, note memoryRecord) (m *memory, err error) {
 	if w.leaving.Load() {
 		return nil, message.Errorf(message.Unavailable, "node %s is stopping", w.self.Node)
 	}
@@ -115,7 +115,7 @@ func (w *worker) join(ctx context.Context, h *client.Heap, note memoryNote) (m *
 		defer w.mu.Unlock()
 		if delete(w.opening, note.Address); m != nil {
 			m.joined, w.memories[note.Address] = true, m
-			go m.attend()
+			go m.runMembership()
 		}
 	}()
 	if x, err := h.Lookup(ctx, note.Address); err != nil {
@@ -128,11 +128,11 @@ func (w *worker) join(ctx context.Context, h *client.Heap, note memoryNote) (m *
 		return nil, err
 	}
 	note.Size, note.Exact, note.Token = x.Size, x.Size, x.Token
-	return makeMemory(w, note)
+	return createMemory(w, note)
 }
 
 // unlink answers Unlink: the name goes, and the memory stays until its last program has left.
-func (g *guest) unlink(ctx context.Context, h *client.Heap, name string) error {
+func (g *programConn) unlink(ctx context.Context, h *client.Heap, name string) error {
 	a, err := h.Named(ctx, name)
 	var x *message.Mapping
 	if err == nil { // the name of what cannot be mapped stays

@@ -16,8 +16,8 @@ import (
 // This file connects the worker to packages swap and stash, which page private heaps. The exported methods are for their interfaces.
 
 const (
-	reliefTime = 200 * time.Millisecond
-	roomyShare = 0.10 // of the memory: with less free, this node accepts no pages from others
+	pressureInterval = 200 * time.Millisecond
+	minFreeShare     = 0.10 // of the memory: with less free, this node accepts no pages from others
 )
 
 func (w *worker) Leaving() bool                      { return w.leaving.Load() }
@@ -69,11 +69,11 @@ func (w *worker) Others(ctx context.Context, refresh bool) (far, near []message.
 	return far, near
 }
 
-// relieve frees memory where it is short, for as long as the worker runs.
-func (w *worker) relieve() {
+// watchMemoryPressure frees memory where it is short, for as long as the worker runs.
+func (w *worker) watchMemoryPressure() {
 	root, pid := os.DirFS("/"), uint64(os.Getpid())
-	for range time.Tick(reliefTime) {
-		if w.full.Store(swap.Spare(root, pid, roomyShare) < 0); w.full.Load() && swap.Spare(root, pid, swap.ShortShare) < 0 {
+	for range time.Tick(pressureInterval) {
+		if w.full.Store(swap.Spare(root, pid, minFreeShare) < 0); w.full.Load() && swap.Spare(root, pid, swap.ShortShare) < 0 {
 			for _, m := range w.all() {
 				m.do(m.shed)
 			}

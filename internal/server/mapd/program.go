@@ -12,7 +12,7 @@ import (
 
 // serveProgram answers the requests on one connection of a program. It passes a line on to package swap.
 func (w *worker) serveProgram(c net.Conn) {
-	g := &guest{Conn: &ctlsock.Conn{UnixConn: c.(*net.UnixConn)}, w: w}
+	g := &programConn{Conn: &ctlsock.Conn{UnixConn: c.(*net.UnixConn)}, w: w}
 	g.control(func(fd int) {
 		if who, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
 			g.pid = int(who.Pid)
@@ -46,6 +46,6 @@ func (w *worker) ServeSocket(fd int) {
 	if domain, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_DOMAIN); domain != unix.AF_UNIX {
 		_ = unix.Close(fd)
 	} else if c, err := ctlsock.Socket(fd); err == nil {
-		w.guests.serve(c.UnixConn, w.serveProgram)
+		w.programSlots.serve(c.UnixConn, w.serveProgram)
 	}
 }

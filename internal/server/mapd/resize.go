@@ -13,13 +13,13 @@ import (
 
 // This file applies a mapping's size, mode and owner to the memory's local files at the start of each epoch.
 
-// keepNote stores a note and the memory's files with the supervisor.
-func (m *memory) keepNote(n memoryNote) {
+// saveRecord stores a note and the memory's files with the supervisor.
+func (m *memory) saveRecord(n memoryRecord) {
 	m.w.keep(keptSpares, uint64(n.Address)+n.Slot, true, int(m.spares))
 	m.w.keep(keptMemory, uint64(n.Address)+n.Slot, n, int(m.pages))
 }
 
-func (m *memory) dropNote(slot uint64) {
+func (m *memory) dropRecord(slot uint64) {
 	m.w.keep(keptMemory, uint64(m.Address)+slot, nil)
 	m.w.keep(keptSpares, uint64(m.Address)+slot, nil)
 }
@@ -29,11 +29,11 @@ func (m *memory) dropNote(slot uint64) {
 // A new worker adopts a note only if its size is that of the pages file. The supervisor therefore holds both the old note and
 // the new one, in different slots, while the file changes.
 func (m *memory) resize(v *message.Mapping) {
-	next := m.memoryNote
+	next := m.memoryRecord
 	if next.Size, next.Exact = v.Size, v.Attributes().Size; next.Exact == 0 {
 		next.Size = 0
 	}
-	if next == m.memoryNote {
+	if next == m.memoryRecord {
 		return
 	}
 	if end := int(min(m.Exact, next.Exact)); end%pageSize != 0 { // programs may have stored bytes after the end
@@ -41,19 +41,19 @@ func (m *memory) resize(v *message.Mapping) {
 		m.spares.Punch(sparesOffset+end, pageSize-end%pageSize)
 	}
 	if next.Size == m.Size {
-		m.keepNote(next)
+		m.saveRecord(next)
 		m.Exact = next.Exact
 		return
 	}
 	if kept := int((next.Size + pageSize - 1) / pageSize); kept < len(m.table) {
 		clear(m.table[kept:])
-		clear(m.uses)
+		clear(m.stats)
 		m.Forget(kept, len(m.table)-kept)
 	}
 	next.Slot = 1 - m.Slot
-	m.keepNote(next)
+	m.saveRecord(next)
 	m.pages.Resize(int(next.Size))
-	m.dropNote(m.Slot)
+	m.dropRecord(m.Slot)
 	m.Size, m.Exact, m.Slot = next.Size, next.Exact, next.Slot
 	must("resize a page table", m.mapTable(m.count()))
 }
@@ -72,7 +72,7 @@ func (m *memory) openHandle(readOnly bool) (memfile.File, error) {
 			return -1, err
 		}
 		m.inode = f
-		m.w.keep(keptClaim, m.inodeID(), claimNote{ID: m.inodeID(), Memory: m.Address, Inode: true}, int(f))
+		m.w.keep(keptClaim, m.inodeID(), claimRecord{ID: m.inodeID(), Memory: m.Address, Inode: true}, int(f))
 		m.publish()
 	}
 	flags := unix.O_WRONLY
@@ -110,7 +110,7 @@ func (m *memory) checkInode() {
 	}
 	m.publish()
 	for _, p := range m.programs() {
-		say(p.Pid, fmt.Sprintf("a direct system call tried to resize the shared memory at %s, which still has %d bytes; use libc's ftruncate under `dmalloc run --shm`", m.Address, m.Exact))
+		warnProgram(p.Pid, fmt.Sprintf("a direct system call tried to resize the shared memory at %s, which still has %d bytes; use libc's ftruncate under `dmalloc run --shm`", m.Address, m.Exact))
 	}
 }
 

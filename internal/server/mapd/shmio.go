@@ -14,13 +14,13 @@ import (
 // This file implements ftruncate, fchmod, fchown, read and write for the descriptors of shm_open.
 
 const (
-	maxTransfer = 1 << 20     // bytes in one ReadFile or WriteFile
-	changeTime  = time.Minute // for a resize, which may first have to save all modified pages
+	maxTransfer   = 1 << 20     // bytes in one ReadFile or WriteFile
+	changeTimeout = time.Minute // for a resize, which may first have to save all modified pages
 )
 
 // file answers ChangeFile, ReadFile and WriteFile.
-func (g *guest) file(q *ctlsock.Letter) (a ctlsock.Letter, err error) {
-	r := request{guest: g, m: g.w.memory(message.Addr(q.Args[0]))}
+func (g *programConn) file(q *ctlsock.Letter) (a ctlsock.Letter, err error) {
+	r := request{programConn: g, m: g.w.memory(message.Addr(q.Args[0]))}
 	if r.m == nil || r.m.Token != q.Args[1] {
 		return a, gone(message.Addr(q.Args[0]))
 	}
@@ -62,7 +62,7 @@ func fileChange(what, value, id uint64) message.FileChange {
 // change logs a change, and waits until every member has applied it: an epoch begins only after all of them have entered it.
 func (r request) change(c message.FileChange) error {
 	m := r.m
-	ctx, cancel := context.WithTimeout(m.ctx, changeTime)
+	ctx, cancel := context.WithTimeout(m.ctx, changeTimeout)
 	defer cancel()
 	h, err := r.w.cluster.client(ctx)
 	if err == nil {
@@ -75,12 +75,12 @@ func (r request) change(c message.FileChange) error {
 	if err != nil {
 		return err
 	}
-	return r.until(askTime, func() bool { return m.epoch >= x.Epoch && m.holder.Begun() })
+	return r.until(requestTimeout, func() bool { return m.epoch >= x.Epoch && m.holder.Begun() })
 }
 
 // exactSize returns the size of the object, once the node's lease guarantees that it is current.
 func (r request) exactSize() (size uint64, err error) {
-	err = r.until(askTime, func() bool {
+	err = r.until(requestTimeout, func() bool {
 		r.m.expire()
 		size = r.m.Exact
 		return r.m.until != 0

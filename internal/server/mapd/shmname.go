@@ -20,8 +20,8 @@ import (
 
 // This file implements shm_open and shm_unlink. The C library checks permissions, with the attributes that it gets from here.
 
-// surveyTime limits how long a creation waits for unreachable nodes while it looks for the company with the most free space.
-const surveyTime = 500 * time.Millisecond
+// surveyTimeout limits how long a creation waits for unreachable nodes while it looks for the company with the most free space.
+const surveyTimeout = 500 * time.Millisecond
 
 // creating maps each name that this node is creating to a channel that is closed when the attempt ends. Other programs wait for
 // it, because each creator that loses the race occupies a mapping for idleTime.
@@ -40,7 +40,7 @@ func needsFiles(ctx context.Context, h *client.Heap, cached *message.Directory) 
 }
 
 // openFile answers OpenFile. It starts again if another program creates or removes the name at the same time.
-func (g *guest) openFile(ctx context.Context, h *client.Heap, q *ctlsock.Letter) (ctlsock.Letter, error) {
+func (g *programConn) openFile(ctx context.Context, h *client.Heap, q *ctlsock.Letter) (ctlsock.Letter, error) {
 	name, flags, id := posixName(q.Data), q.Args[3]|ctlsock.Handle, q.Args[4]
 	for {
 		var a ctlsock.Letter
@@ -62,7 +62,7 @@ func (g *guest) openFile(ctx context.Context, h *client.Heap, q *ctlsock.Letter)
 		case flags&ctlsock.Only != 0 && !createdBy(ctx, h, at, id):
 			err = cmp.Or(ctx.Err(), error(message.Errorf(message.Taken, "the shared memory %s already exists", name)))
 		default:
-			a, f, err = g.attach(ctx, h, memoryNote{Address: at, Name: name}, flags)
+			a, f, err = g.attach(ctx, h, memoryRecord{Address: at, Name: name}, flags)
 			if now, lookup := h.Named(ctx, name); now != at && ctx.Err() == nil && (lookup == nil || message.CodeOf(lookup) == message.NotAllocated) {
 				a.Close() // the address may belong to another allocation by now
 				continue
@@ -98,7 +98,7 @@ func attributesAt(ctx context.Context, h *client.Heap, at message.Addr) (message
 
 // createFile creates an empty object, opens it, and only then names it. The directory thus decides which of several creators
 // wins, and no program sees an object without its attributes.
-func (g *guest) createFile(ctx context.Context, h *client.Heap, name string, q *ctlsock.Letter) (a ctlsock.Letter, f message.File, err error) {
+func (g *programConn) createFile(ctx context.Context, h *client.Heap, name string, q *ctlsock.Letter) (a ctlsock.Letter, f message.File, err error) {
 	if err := needsFiles(ctx, h, g.w.cluster.dir.Load()); err != nil {
 		return a, f, err
 	}
@@ -107,7 +107,7 @@ func (g *guest) createFile(ctx context.Context, h *client.Heap, name string, q *
 	if err != nil {
 		return a, f, fmt.Errorf("cannot create the shared memory %s: %w", name, err)
 	}
-	if a, f, err = g.attach(ctx, h, memoryNote{Address: x.Address, Token: x.Token, Name: name}, q.Args[3]|ctlsock.Handle); err == nil {
+	if a, f, err = g.attach(ctx, h, memoryRecord{Address: x.Address, Token: x.Token, Name: name}, q.Args[3]|ctlsock.Handle); err == nil {
 		err = h.SetName(ctx, message.Name{Name: name, Address: x.Address}, false)
 	}
 	if err != nil {
@@ -120,8 +120,8 @@ func (g *guest) createFile(ctx context.Context, h *client.Heap, name string, q *
 }
 
 // allocateFile creates an object in the company with the most free space, because it can grow only within its company.
-func (g *guest) allocateFile(ctx context.Context, h *client.Heap, c message.FileChange) (x *message.Mapping, err error) {
-	short, cancel := context.WithTimeout(ctx, surveyTime)
+func (g *programConn) allocateFile(ctx context.Context, h *client.Heap, c message.FileChange) (x *message.Mapping, err error) {
+	short, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	all, err := h.Companies(short)
 	if err != nil {
@@ -148,7 +148,7 @@ func (g *guest) allocateFile(ctx context.Context, h *client.Heap, c message.File
 
 // findFile answers FindFile, the first half of shm_unlink. The second half names the object by its token, so a request that is
 // resent cannot remove a newer object of the same name.
-func (g *guest) findFile(ctx context.Context, h *client.Heap, name string) (a ctlsock.Letter, err error) {
+func (g *programConn) findFile(ctx context.Context, h *client.Heap, name string) (a ctlsock.Letter, err error) {
 	at, err := h.Named(ctx, name)
 	if err != nil {
 		return a, err
@@ -162,7 +162,7 @@ func (g *guest) findFile(ctx context.Context, h *client.Heap, name string) (a ct
 }
 
 // unlinkFile answers UnlinkFile. Fenced tells the program to start again with FindFile.
-func (g *guest) unlinkFile(ctx context.Context, h *client.Heap, q *ctlsock.Letter) error {
+func (g *programConn) unlinkFile(ctx context.Context, h *client.Heap, q *ctlsock.Letter) error {
 	x := &message.Mapping{Address: message.Addr(q.Args[0]), Token: q.Args[1]}
 	resent := q.Args[2] != uint64(os.Getpid()) // the previous worker may have done some or all of the steps
 	switch _, err := h.MapStep(ctx, x, message.MapOpen, message.MapStep{Member: g.w.self}); {

@@ -23,7 +23,7 @@ type waiter struct {
 	then     func(error)
 }
 
-func (w *waiter) heals() bool { return w.claim != nil && w.thread == 0 }
+func (w *waiter) isPoisonRetry() bool { return w.claim != nil && w.thread == 0 }
 
 // hold keeps pages on this node for a while.
 type hold struct {
@@ -37,8 +37,8 @@ type hold struct {
 
 func (h *hold) touches(first, n int) bool { return h.first < first+n && first < h.first+h.n }
 
-// growTime is how long a hold that lacks pages keeps others waiting for those that it has.
-const growTime = 100 * time.Millisecond
+// partialHoldTime is how long a hold that lacks pages keeps others waiting for those that it has.
+const partialHoldTime = 100 * time.Millisecond
 
 // usable says whether a program may have a page now.
 func (m *memory) usable(page int, write bool) bool {
@@ -81,8 +81,8 @@ func (m *memory) try(w *waiter) bool {
 		w.then(nil)
 		return true
 	case !m.lost[page]:
-		m.want(page, min(max(w.n-w.done, w.ahead), scanAhead), w.write)
-	case time.Now().After(m.hope):
+		m.want(page, min(max(w.n-w.done, w.ahead), maxPrefetch), w.write)
+	case time.Now().After(m.lostDeadline):
 		w.then(grant.LostPageError(m.view, m.Name, page, time.Now().UnixMilli()))
 		return true
 	}
@@ -101,12 +101,12 @@ func (m *memory) hold(h *hold, d time.Duration) {
 	h.timer = timer
 }
 
-// keeps says whether a hold stands against a message that takes pages.
-func (m *memory) keeps(x grant.Message) (kept bool) {
+// blockedByHold says whether a hold stands against a message that takes pages.
+func (m *memory) blockedByHold(x grant.Message) (kept bool) {
 	for _, h := range m.holds {
 		if h.n > 0 && h.touches(x.First, x.Pages) && (h.write || x.Write || x.Kind == grant.Drop) {
 			if kept = true; h.growing && h.timer == nil {
-				m.hold(h, growTime)
+				m.hold(h, partialHoldTime)
 			}
 		}
 	}
@@ -130,7 +130,7 @@ func (m *memory) release(over func(*hold) bool) bool {
 	held := m.held
 	m.held = nil
 	for _, x := range held {
-		m.hear(m.view.Home, x)
+		m.receive(m.view.Home, x)
 	}
 	m.serve()
 	return true
@@ -146,11 +146,11 @@ type flush struct {
 func (m *memory) flush(f *flush) {
 	m.serial++
 	if m.flushes[m.serial] = f; m.holder.Begun() {
-		m.askFlush(m.serial, f)
+		m.sendFlush(m.serial, f)
 	}
 }
 
-func (m *memory) askFlush(id uint64, f *flush) {
+func (m *memory) sendFlush(id uint64, f *flush) {
 	first := min(f.first, m.count()-1) // the memory may have shrunk
 	m.holder.SendToHome(grant.Message{Kind: grant.Flush, First: first, Pages: min(f.n, m.count()-first), Write: f.drop, Stamp: id})
 }
@@ -169,12 +169,12 @@ func (m *memory) flushed(id uint64, lost bool) {
 // begun asks again for all that the last epoch has not answered. A Wake may have been lost, too.
 func (m *memory) begun() {
 	for id, f := range m.flushes {
-		m.askFlush(id, f)
+		m.sendFlush(id, f)
 	}
 	for len(m.sleeps) > 0 {
 		m.wake(m.sleeps[0].offset, math.MaxInt)
 	}
-	m.heal()
+	m.retryPoisoned()
 }
 
 // sleep is a program that waits for Wake.

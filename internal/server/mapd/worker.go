@@ -31,32 +31,32 @@ import (
 )
 
 const (
-	tickTime   = 50 * time.Millisecond
-	guardTime  = 300 * time.Millisecond // by which a worker may be late with freezing
-	askTime    = 10 * time.Second       // for the cluster to answer
-	maxGuests  = 4096                   // connections at one listener; more wait
-	maxPending = 256                    // connections of peers before their hello; beyond them the oldest is closed
+	tickInterval   = 50 * time.Millisecond
+	watchdogGrace  = 300 * time.Millisecond // by which a worker may be late with freezing
+	requestTimeout = 10 * time.Second       // for the cluster to answer
+	maxConns       = 4096                   // connections at one listener; more wait
+	maxPending     = 256                    // connections of peers before their hello; beyond them the oldest is closed
 )
 
 // worker is the process that does the work. Its goroutines end with it.
 type worker struct {
 	nonblock.Poller
-	self    message.Mapper
-	brief   atomic.Pointer[brief]
-	full    atomic.Bool // this machine is short of memory
-	leaving atomic.Bool
-	pulse   *pulse
-	certs   *certs.Config
-	guard   *auth.Guard // nil with certificates, and without tokens
-	pending auth.Pending
-	cluster *cluster
-	links   links
-	heaps   *swap.Heaps
-	stash   *stash.Server
-	guests  crowd
+	self         message.Mapper
+	brief        atomic.Pointer[brief]
+	full         atomic.Bool // this machine is short of memory
+	leaving      atomic.Bool
+	heartbeat    *heartbeat
+	certs        *certs.Config
+	guard        *auth.Guard // nil with certificates, and without tokens
+	pending      auth.Pending
+	cluster      *cluster
+	links        links
+	heaps        *swap.Heaps
+	stash        *stash.Server
+	programSlots connLimiter
 
-	shelfMu sync.Mutex
-	shelf   *ctlsock.Conn
+	stateMu sync.Mutex
+	state   *ctlsock.Conn
 
 	mu       sync.Mutex // guards what follows
 	memories map[message.Addr]*memory
@@ -67,7 +67,7 @@ type worker struct {
 func Work() (err error) {
 	briefs := readBriefs(os.Stdin)
 	b := <-briefs
-	w := &worker{memories: map[message.Addr]*memory{}, opening: map[message.Addr]bool{}, guests: make(crowd, maxGuests), pending: auth.Pending{Max: maxPending}}
+	w := &worker{memories: map[message.Addr]*memory{}, opening: map[message.Addr]bool{}, programSlots: make(connLimiter, maxConns), pending: auth.Pending{Max: maxPending}}
 	if b.Certs != "" {
 		if w.certs, err = certs.Load(b.Certs, certs.Node(b.Node)); err != nil {
 			return err
@@ -75,17 +75,17 @@ func Work() (err error) {
 	} else {
 		w.guard = auth.NewGuard(b.Tokens)
 	}
-	programs, programsErr := net.FileListener(os.NewFile(doorFD, "door"))
+	programs, programsErr := net.FileListener(os.NewFile(controlFD, "door"))
 	peers, peersErr := net.FileListener(os.NewFile(peersFD, "peers"))
-	if w.shelf, err = ctlsock.Socket(shelfFD); errors.Join(err, programsErr, peersErr) != nil {
+	if w.state, err = ctlsock.Socket(stateFD); errors.Join(err, programsErr, peersErr) != nil {
 		return errors.New("a mapd worker must be started by its supervisor")
 	}
-	page, err := memfile.File(pulseFD).Mapped()
+	page, err := memfile.File(heartbeatFD).Mapped()
 	if err != nil {
 		return err
 	}
-	w.pulse = &memfile.As[pulse](page)[0]
-	w.self = message.Mapper{Node: b.Node, Session: w.pulse.session, Listens: peers.Addr().String()}
+	w.heartbeat = &memfile.As[heartbeat](page)[0]
+	w.self = message.Mapper{Node: b.Node, Session: w.heartbeat.session, Listens: peers.Addr().String()}
 	if at := peers.Addr().(*net.TCPAddr); at.IP.IsUnspecified() && b.Called != "" {
 		w.self.Listens = net.JoinHostPort(b.Called, fmt.Sprint(at.Port))
 	}
@@ -95,18 +95,18 @@ func Work() (err error) {
 	w.links.w, w.heaps, w.stash = w, swap.New(w, w.self), stash.NewServer(w)
 	w.take(b)
 	w.inherit()
-	hurry()
+	raisePriority()
 	w.heaps.Start()
-	go w.guests.accept(programs, w.serveProgram)
-	go make(crowd, maxGuests).accept(peers, w.servePeer)
-	go w.relieve()
+	go w.programSlots.accept(programs, w.serveProgram)
+	go make(connLimiter, maxConns).accept(peers, w.servePeer)
+	go w.watchMemoryPressure()
 	go func() { must("poll", w.Poller.Run(w.links.flushDeferred)) }()
 	w.run(briefs)
 	return nil
 }
 
-// hurry puts the worker before programs that spin while they wait for a page, where it may. New threads inherit that.
-func hurry() {
+// raisePriority puts the worker before programs that spin while they wait for a page, where it may. New threads inherit that.
+func raisePriority() {
 	threads, _ := os.ReadDir("/proc/self/task")
 	for _, t := range threads {
 		if id, err := strconv.Atoi(t.Name()); err == nil {
@@ -129,13 +129,13 @@ func (w *worker) take(b ctlsock.Brief) {
 	}
 	w.brief.Store(next)
 	w.leaving.Store(b.Leave)
-	w.cluster.follow()
+	w.cluster.updatePeers()
 }
 
 // run ticks until the worker has left and its keeper has no more to say.
 func (w *worker) run(briefs <-chan ctlsock.Brief) {
 	stayed, left := time.Now(), false
-	for tick := time.Tick(tickTime); briefs != nil || !left; {
+	for tick := time.Tick(tickInterval); briefs != nil || !left; {
 		select {
 		case b, more := <-briefs:
 			if more {
@@ -146,11 +146,11 @@ func (w *worker) run(briefs <-chan ctlsock.Brief) {
 			}
 		case <-tick:
 		}
-		late, due := time.Since(stayed) > ctlsock.LeaveTime, boottime.Exact()+useTime
+		late, due := time.Since(stayed) > ctlsock.LeaveTime, boottime.Exact()+usableLease
 		for _, m := range w.all() {
 			m.do(func() { due = min(due, m.tick(late)) })
 		}
-		w.pulse.due.Store(int64(due + guardTime))
+		w.heartbeat.due.Store(int64(due + watchdogGrace))
 		switch {
 		case !w.leaving.Load():
 			stayed = time.Now()
@@ -179,12 +179,12 @@ func (w *worker) keep(kind uint32, id uint64, note any, fds ...int) {
 	if note != nil {
 		l.Data = message.JSON(note)
 	}
-	w.shelfMu.Lock()
-	defer w.shelfMu.Unlock()
-	_ = w.shelf.Send(l) // without a keeper the worker is leaving
+	w.stateMu.Lock()
+	defer w.stateMu.Unlock()
+	_ = w.state.Send(l) // without a keeper the worker is leaving
 }
 
-func noteOf[T any](l ctlsock.Letter) (note T) {
+func decodeRecord[T any](l ctlsock.Letter) (note T) {
 	must("decode the supervisor's state", json.Unmarshal(l.Data, &note))
 	return note
 }
@@ -194,20 +194,20 @@ func (w *worker) inherit() {
 	spares := map[uint64]memfile.File{}
 	var claims []*claim
 	for {
-		l, err := w.shelf.Receive()
+		l, err := w.state.Receive()
 		must("receive from the supervisor", err)
 		f := memfile.File(append(l.FDs, -1)[0])
 		switch l.Op {
 		case keptSpares:
 			spares[l.Args[0]] = f
 		case keptMemory:
-			if note := noteOf[memoryNote](l); uint64(f.Stat().Size) == note.Size { // or it was being abandoned
+			if note := decodeRecord[memoryRecord](l); uint64(f.Stat().Size) == note.Size { // or it was being abandoned
 				w.memories[note.Address], err = newMemory(w, note, f, spares[l.Args[0]])
 			}
 		case keptClaim:
-			claims = append(claims, &claim{claimNote: noteOf[claimNote](l), uffd: uffd.FD(f)})
+			claims = append(claims, &claim{claimRecord: decodeRecord[claimRecord](l), uffd: uffd.FD(f)})
 		case keptStash:
-			w.stash.Restore(message.NodeID(l.Args[0]), noteOf[uint64](l), f)
+			w.stash.Restore(message.NodeID(l.Args[0]), decodeRecord[uint64](l), f)
 		case 0:
 			w.resume(claims)
 			return
@@ -229,7 +229,7 @@ func (w *worker) resume(claims []*claim) {
 			}
 			m.tick(false)
 		})
-		go m.attend()
+		go m.runMembership()
 	}
 	for _, c := range claims {
 		if w.memory(c.Memory) == nil {
@@ -239,24 +239,24 @@ func (w *worker) resume(claims []*claim) {
 	}
 }
 
-// crowd bounds the connections that are served at a time.
-type crowd chan struct{}
+// connLimiter bounds the connections that are served at a time.
+type connLimiter chan struct{}
 
 // serve waits for a free place, and then serves the connection in a goroutine.
-func (places crowd) serve(c net.Conn, f func(net.Conn)) {
-	places <- struct{}{}
+func (slots connLimiter) serve(c net.Conn, f func(net.Conn)) {
+	slots <- struct{}{}
 	go func() {
-		defer func() { _ = c.Close(); <-places }()
+		defer func() { _ = c.Close(); <-slots }()
 		f(c)
 	}()
 }
 
-func (places crowd) accept(l net.Listener, f func(net.Conn)) {
+func (slots connLimiter) accept(l net.Listener, f func(net.Conn)) {
 	for {
 		if c, err := l.Accept(); err == nil {
-			places.serve(c, f)
+			slots.serve(c, f)
 		} else {
-			time.Sleep(tickTime) // no descriptor is left
+			time.Sleep(tickInterval) // no descriptor is left
 		}
 	}
 }

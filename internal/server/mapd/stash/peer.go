@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	requestTime = 3 * time.Second
-	maxReaders  = 8 // connections for concurrent gets
+	requestTimeout = 3 * time.Second
+	maxReaders     = 8 // connections for concurrent gets
 )
 
 // ErrFull means that the node refuses new pages.
@@ -62,9 +62,9 @@ type Peer struct {
 
 // pool is a bounded set of connections. It reuses the most recent one first, whose buffers are still in the cache.
 type pool struct {
-	turns chan struct{}
-	mu    sync.Mutex
-	idle  []*conn
+	semaphore chan struct{}
+	mu        sync.Mutex
+	idle      []*conn
 }
 
 type conn struct {
@@ -78,7 +78,7 @@ type conn struct {
 // in a new session, it calls moved before it sends a request there.
 func NewPeer(host PeerHost, n message.NodeID, at Location, moved func(before, now Location)) *Peer {
 	return &Peer{Node: n, host: host, location: at, moved: moved,
-		writer: pool{turns: make(chan struct{}, 1)}, readers: pool{turns: make(chan struct{}, maxReaders)}}
+		writer: pool{semaphore: make(chan struct{}, 1)}, readers: pool{semaphore: make(chan struct{}, maxReaders)}}
 }
 
 // Silent reports whether the node has been failing to answer for at least d.
@@ -89,18 +89,18 @@ func (p *Peer) Silent(d time.Duration) bool {
 
 // Put stores at most MaxPages pages, which are the concatenation of the parts.
 func (p *Peer) Put(slots []uint32, parts ...[]byte) error {
-	return p.ask(&p.writer, request{put, slots}, parts, nil)
+	return p.call(&p.writer, request{put, slots}, parts, nil)
 }
 
 // Get reads at most MaxPages pages.
 func (p *Peer) Get(slots []uint32, into []byte) error {
-	return p.ask(&p.readers, request{get, slots}, nil, into)
+	return p.call(&p.readers, request{get, slots}, nil, into)
 }
 
 // Drop releases the memory of slots.
 func (p *Peer) Drop(slots []uint32) error {
 	for some := range slices.Chunk(slots, maxDropped) {
-		if err := p.ask(&p.writer, request{drop, some}, nil, nil); err != nil {
+		if err := p.call(&p.writer, request{drop, some}, nil, nil); err != nil {
 			return err
 		}
 	}
@@ -110,9 +110,9 @@ func (p *Peer) Drop(slots []uint32) error {
 // Ping checks whether the node answers.
 func (p *Peer) Ping() { _ = p.Get(nil, nil) } // Silent reports the result
 
-func (p *Peer) ask(from *pool, q request, body [][]byte, answer []byte) (err error) {
-	from.turns <- struct{}{} // each request has a deadline
-	defer func() { <-from.turns }()
+func (p *Peer) call(from *pool, q request, body [][]byte, answer []byte) (err error) {
+	from.semaphore <- struct{}{} // each request has a deadline
+	defer func() { <-from.semaphore }()
 	for retry := true; retry; {
 		c := from.take()
 		reused := c != nil
@@ -156,7 +156,7 @@ func (p *Peer) exchange(c *conn, q request, body [][]byte, answer []byte) (_ *co
 	}
 	time.Sleep(p.host.Lag(p.Node))
 	c.head = q.append(c.head[:0])
-	_ = c.SetDeadline(time.Now().Add(requestTime)) // it fails only on a closed connection, and so does the write
+	_ = c.SetDeadline(time.Now().Add(requestTimeout)) // it fails only on a closed connection, and so does the write
 	if body == nil {
 		_, err = c.out.Write(c.head)
 	} else {
@@ -190,7 +190,7 @@ func (p *Peer) connect() (_ *conn, err error) {
 		c, now.Session, err = p.host.DialStash(p.Node, now.Listens)
 	}
 	if c == nil {
-		ctx, cancel := context.WithTimeout(context.Background(), requestTime)
+		ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 		defer cancel()
 		var silent error
 		if now.Listens, silent = p.host.Locate(ctx, p.Node); silent != nil {

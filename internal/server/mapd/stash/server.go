@@ -18,8 +18,8 @@ import (
 	"dmalloc/message"
 )
 
-// forgetTime is how long pages are stored for a node that sends no requests.
-const forgetTime = time.Hour
+// retention is how long pages are stored for a node that sends no requests.
+const retention = time.Hour
 
 // ServerHost is what a Server needs from mapd.
 type ServerHost interface {
@@ -41,10 +41,10 @@ type Server struct {
 }
 
 type store struct {
-	file    memfile.File // negative once it is forgotten
-	session uint64
-	writer  uint64 // the number of the newest connection that has changed it: STASH1
-	heard   time.Time
+	file        memfile.File // negative once it is forgotten
+	session     uint64
+	writer      uint64 // the number of the newest connection that has changed it: STASH1
+	lastRequest time.Time
 }
 
 // NewServer returns a Server without pages.
@@ -54,7 +54,7 @@ func NewServer(host ServerHost) *Server { return &Server{host: host, of: map[mes
 func (s *Server) Restore(n message.NodeID, session uint64, f memfile.File) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.of[n] = &store{file: f, session: session, heard: time.Now()}
+	s.of[n] = &store{file: f, session: session, lastRequest: time.Now()}
 }
 
 // Bytes returns the memory that the stored pages use.
@@ -72,7 +72,7 @@ func (s *Server) Expire() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for n, x := range s.of {
-		if time.Since(x.heard) > forgetTime {
+		if time.Since(x.lastRequest) > retention {
 			s.forget(n)
 		}
 	}
@@ -96,7 +96,7 @@ func (s *Server) open(from message.NodeID, session uint64) (x *store, connection
 		if err != nil {
 			return nil, 0
 		}
-		s.of[from] = &store{file: f, session: session, heard: time.Now()}
+		s.of[from] = &store{file: f, session: session, lastRequest: time.Now()}
 		s.host.KeepStash(from, session, f)
 	}
 	s.connections++
@@ -147,7 +147,7 @@ func (s *Server) do(x *store, connection uint64, q *request, reply []byte) bool 
 	if x.file < 0 || q.op != get && connection < x.writer {
 		return false
 	}
-	if reply[0], x.heard = 0, time.Now(); q.op != get {
+	if reply[0], x.lastRequest = 0, time.Now(); q.op != get {
 		x.writer = connection
 	}
 	if q.op == put && s.host.Full() {

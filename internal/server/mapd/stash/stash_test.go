@@ -40,7 +40,7 @@ func pages(fills ...byte) (b []byte) {
 	return b
 }
 
-func ask(op byte, data []byte, slots ...uint32) io.Reader {
+func call(op byte, data []byte, slots ...uint32) io.Reader {
 	return bytes.NewReader(append((&request{op, slots}).append(nil), data...))
 }
 
@@ -56,15 +56,15 @@ func TestServer(t *testing.T) {
 		reply    []byte
 		stored   uint64 // pages
 	}{
-		{"put", 1, false, ask(put, pages(1, 2, 3), 5, 6, 2), []byte{0}, 3},
-		{"get", 1, true, ask(get, nil, 2, 5, 6), append([]byte{0}, pages(3, 1, 2)...), 3},
-		{"put when full", 1, true, ask(put, pages(9), 7), []byte{1}, 3},
-		{"drop", 1, false, ask(drop, nil, 5, 6), []byte{0}, 1},
-		{"slot out of range", 1, false, ask(put, pages(9), MaxSlots), nil, 1},
-		{"too many pages", 1, false, ask(get, nil, make([]uint32, MaxPages+1)...), nil, 1},
+		{"put", 1, false, call(put, pages(1, 2, 3), 5, 6, 2), []byte{0}, 3},
+		{"get", 1, true, call(get, nil, 2, 5, 6), append([]byte{0}, pages(3, 1, 2)...), 3},
+		{"put when full", 1, true, call(put, pages(9), 7), []byte{1}, 3},
+		{"drop", 1, false, call(drop, nil, 5, 6), []byte{0}, 1},
+		{"slot out of range", 1, false, call(put, pages(9), MaxSlots), nil, 1},
+		{"too many pages", 1, false, call(get, nil, make([]uint32, MaxPages+1)...), nil, 1},
 		{"put of an older version, in a new session", 2, false, bytes.NewReader(append([]byte{putChunk, 3, 0, 0, 0}, chunk...)), []byte{0}, 8},
 		{"get of an older version", 2, false, bytes.NewReader([]byte{getChunk, 3, 0, 0, 0}), append([]byte{0}, chunk...), 8},
-		{"drop of an older version", 2, false, ask(dropChunks, nil, 3), []byte{0}, 0},
+		{"drop of an older version", 2, false, call(dropChunks, nil, 3), []byte{0}, 0},
 	} {
 		h.full = step.full
 		if got := serve(s, step.session, step.requests); !bytes.Equal(got, step.reply) || s.Bytes() != step.stored*pageSize {
@@ -77,13 +77,13 @@ func TestServer(t *testing.T) {
 func TestLatePutIsRefused(t *testing.T) {
 	s := NewServer(new(host))
 	overtake := readerFunc(func([]byte) (int, error) {
-		serve(s, 1, ask(put, pages(2), 1))
+		serve(s, 1, call(put, pages(2), 1))
 		return 0, io.EOF
 	})
-	if reply := serve(s, 1, io.MultiReader(overtake, ask(put, pages(1), 1))); len(reply) != 0 {
+	if reply := serve(s, 1, io.MultiReader(overtake, call(put, pages(1), 1))); len(reply) != 0 {
 		t.Errorf("the old connection got the reply %v", reply)
 	}
-	if got := serve(s, 1, ask(get, nil, 1)); !bytes.Equal(got[1:], pages(2)) {
+	if got := serve(s, 1, call(get, nil, 1)); !bytes.Equal(got[1:], pages(2)) {
 		t.Errorf("the slot has %.4x", got[1:])
 	}
 }

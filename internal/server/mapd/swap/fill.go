@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	jobPages  = 64
-	maxComing = 4096
-	fetchTime = time.Minute // for which a fault waits for nodes that do not answer
+	jobPages    = 64
+	maxInFlight = 4096
+	fetchTime   = time.Minute // for which a fault waits for nodes that do not answer
 
 	coldLives, hotLives = 1, 7
 )
@@ -87,7 +87,7 @@ func (h *heap) fault(at uint64) {
 	var e entry
 	ready := func() bool {
 		e = h.entry(page)
-		return e&leaving == 0 && len(h.fetching) < maxComing
+		return e&leaving == 0 && len(h.fetching) < maxInFlight
 	}
 	for !ready() {
 		if !h.awaitEvictor(ready) {
@@ -196,7 +196,7 @@ func (h *heap) fetch(j *job) bool {
 		}
 		h.s.mu.Unlock()
 		if final || time.Now().After(end) {
-			h.say("lost", fmt.Sprintf("pages of this program's heap at %#x are lost: the machines that stored them are down or unreachable (nodes %v)", address(j.pages[0]), first.list()))
+			h.warn("lost", fmt.Sprintf("pages of this program's heap at %#x are lost: the machines that stored them are down or unreachable (nodes %v)", address(j.pages[0]), first.list()))
 			return false
 		}
 		if !wait.Sleep(h.ctx, 50*time.Millisecond) {
@@ -265,8 +265,8 @@ func (h *heap) settle(first int, entries []entry, present bool, hot bool) {
 	h.resident.Add(added)
 }
 
-// bringBack returns all pages to the program, and tells it when it no longer needs mapd.
-func (h *heap) bringBack() {
+// recallPages returns all pages to the program, and tells it when it no longer needs mapd.
+func (h *heap) recallPages() {
 	if h.recalled.Load() != 0 {
 		return
 	}

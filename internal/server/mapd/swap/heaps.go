@@ -90,12 +90,12 @@ type heap struct {
 	progress chan struct{} // closed when the evictor has finished a batch; nil if nobody waits
 	stalled  uint64        // left + 1 when eviction was last found stalled
 	unstored bool          // no node accepted the last batch of the outbox
-	said     map[string]bool
+	warned   map[string]bool
 }
 
 // New returns Heaps without programs. The caller restores the previous worker's state, and then calls Start.
 func New(host Host, self message.Mapper) *Heaps {
-	return &Heaps{host: host, self: self, heaps: map[uint64]*heap{}, slots: slots{peers: map[message.NodeID]*peer{}, damaged: true}}
+	return &Heaps{host: host, self: self, heaps: map[uint64]*heap{}, slots: slots{peers: map[message.NodeID]*peer{}, needsRepair: true}}
 }
 
 // Restore takes over what the previous worker passed to KeepSwap.
@@ -150,7 +150,7 @@ func (s *Heaps) open(f memfile.File) (*heap, error) {
 	}
 	h := &heap{head: &memfile.As[head](b)[0], s: s, id: f.Stat().Ino, file: f, mapped: b, nudged: make(chan struct{}, 1)}
 	if int64(len(b)) == tableSize {
-		h.table, h.fetching, h.said = &memfile.As[table](b)[0], map[int]bool{}, map[string]bool{}
+		h.table, h.fetching, h.warned = &memfile.As[table](b)[0], map[int]bool{}, map[string]bool{}
 	}
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	return h, nil
@@ -206,7 +206,7 @@ func (s *Heaps) with(id uint64, f func(*heap)) bool {
 // each calls f for the heaps of running programs.
 func (s *Heaps) each(f func(*heap)) {
 	s.mu.Lock()
-	s.bury()
+	s.reapExited()
 	ids := slices.Collect(maps.Keys(s.heaps))
 	s.mu.Unlock()
 	for _, id := range ids {
@@ -214,14 +214,14 @@ func (s *Heaps) each(f func(*heap)) {
 	}
 }
 
-// bury forgets the heaps whose tables no process has mapped any more. The caller holds s.mu.
-func (s *Heaps) bury() {
+// reapExited forgets the heaps whose tables no process has mapped any more. The caller holds s.mu.
+func (s *Heaps) reapExited() {
 	for id, h := range s.heaps {
 		if ctlsock.Locked(int(h.file), 0) {
 			continue
 		}
 		if delete(s.heaps, id); h.table != nil {
-			s.littered = true
+			s.needsSweep = true
 			s.host.KeepSwap(keptFaults, id, nil)
 		}
 		s.host.KeepSwap(keptTable, id, nil)
@@ -258,7 +258,7 @@ func (s *Heaps) Report(name func(pid int) string) (all []message.Mapped) {
 				x.Here += pageSize
 			} else if !e.remote() {
 				continue
-			} else if copies := s.answering(s.slot(e.slot()), 0).count(); copies == 0 {
+			} else if copies := s.reachable(s.slot(e.slot()), 0).count(); copies == 0 {
 				x.Lost += pageSize
 			} else {
 				x.Elsewhere, x.Copies = x.Elsewhere+pageSize, min(cmp.Or(x.Copies, copies), copies)
@@ -271,12 +271,12 @@ func (s *Heaps) Report(name func(pid int) string) (all []message.Mapped) {
 	return all
 }
 
-// say has the evictor write a line to the program's standard error, once for each topic. It waits briefly for that, because the
+// warn has the evictor write a line to the program's standard error, once for each topic. It waits briefly for that, because the
 // program may be about to die.
-func (h *heap) say(topic, text string) {
+func (h *heap) warn(topic, text string) {
 	h.mu.Lock()
-	if !h.said[topic] && h.unsaid.Load() == 0 {
-		h.said[topic] = true
+	if !h.warned[topic] && h.unsaid.Load() == 0 {
+		h.warned[topic] = true
 		h.unsaid.Store(uint64(copy(h.text[:len(h.text)-1], "dmalloc: "+text+"\n")))
 		h.wakeEvictor()
 	}

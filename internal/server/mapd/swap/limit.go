@@ -19,15 +19,15 @@ const (
 	// ShortShare is the share of a machine's or a cgroup's memory that paging keeps free.
 	ShortShare = 0.05
 
-	leastKept = 256                 // pages
-	pagedFrom = 64 << 20 / pageSize // a smaller heap is never asked to shrink
-	stallTime = 5 * time.Second     // without an eviction, after which faults no longer wait for one
+	minResident  = 256                 // pages
+	minPagedSize = 64 << 20 / pageSize // a smaller heap is never asked to shrink
+	stallTime    = 5 * time.Second     // without an eviction, after which faults no longer wait for one
 )
 
 // capacity returns how many pages may be resident. The limit also covers the outbox and the evictor's staging area.
 func (h *heap) capacity() int {
 	limit := min(cmp.Or(h.keep.Load(), heapPages), cmp.Or(h.wish.Load(), heapPages), heapPages)
-	return max(int(limit)-int(h.ringSize()), leastKept-32) - evictSize
+	return max(int(limit)-int(h.ringSize()), minResident-32) - evictSize
 }
 
 // reserve returns how many pages the evictor keeps free, so that a fault does not have to wait for it.
@@ -75,7 +75,7 @@ func (h *heap) admit(n int) {
 		} else if time.Since(since) > stallTime {
 			if h.stalled = left + 1; h.unstored {
 				h.mu.Unlock()
-				h.say("stalled", "the heap exceeds its limit on this machine, because no other node accepts its pages; run `status` and `memory` in the shell to see why")
+				h.warn("stalled", "the heap exceeds its limit on this machine, because no other node accepts its pages; run `status` and `memory` in the shell to see why")
 				h.mu.Lock()
 			}
 		}
@@ -85,7 +85,7 @@ func (h *heap) admit(n int) {
 // Relieve tells large heaps how much memory their machine or cgroup has for them.
 func (s *Heaps) Relieve() {
 	s.each(func(h *heap) {
-		if h.wish.Load() != 0 || h.used.Load() > pagedFrom {
+		if h.wish.Load() != 0 || h.used.Load() > minPagedSize {
 			h.updateWish()
 		}
 	})
@@ -107,7 +107,7 @@ func (h *heap) updateWish() {
 // wish returns the limit for a heap with some resident pages, given the bytes that it could still take. Several programs may see the
 // same shortage, so each gives up at most a sixteenth at a time.
 func wish(resident uint64, spare int64) uint64 {
-	return uint64(max(int64(resident)+spare/pageSize, int64(resident-resident/16), pagedFrom))
+	return uint64(max(int64(resident)+spare/pageSize, int64(resident-resident/16), minPagedSize))
 }
 
 // number returns the number that follows a word at the start of a line in a file of the kernel, or 0.

@@ -73,7 +73,7 @@ func (s *Heaps) add(theirs memfile.File, prepare func(*heap) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.heaps) >= maxHeaps {
-		s.bury()
+		s.reapExited()
 	}
 	switch {
 	case s.heaps[h.id] != nil:
@@ -91,11 +91,11 @@ func (s *Heaps) add(theirs memfile.File, prepare func(*heap) bool) {
 }
 
 // inherit copies a table for a child that is about to be forked. The parent has paused its evictor.
-func (s *Heaps) inherit(id uint64, childs memfile.File) {
+func (s *Heaps) inherit(id uint64, childFile memfile.File) {
 	found := s.with(id, func(parent *heap) {
 		parent.mu.Lock()
 		defer parent.mu.Unlock()
-		s.add(childs, func(h *heap) bool {
+		s.add(childFile, func(h *heap) bool {
 			if h.table == nil || parent.pages() == 0 {
 				return false
 			}
@@ -104,7 +104,7 @@ func (s *Heaps) inherit(id uint64, childs memfile.File) {
 		})
 	})
 	if !found {
-		s.add(childs, func(*heap) bool { return false })
+		s.add(childFile, func(*heap) bool { return false })
 	}
 }
 

@@ -15,7 +15,7 @@ func (h *heap) drain() {
 	defer tick.Stop()
 	for {
 		if h.recall.Load() != 0 {
-			h.bringBack()
+			h.recallPages()
 		}
 		for h.stored.Load() != h.queued.Load() && h.recall.Load() == 0 && h.ctx.Err() == nil && h.storeBatch() {
 		}

@@ -68,14 +68,14 @@ func (s nodes) only(keep func(message.NodeID) bool) (rest nodes) {
 
 // slots is the part of Heaps that knows where pages are stored. Its methods need Heaps.mu.
 type slots struct {
-	words    []slot   // the first counts those that were ever used
-	free     []uint32 // in descending order as far as possible, so that a batch gets consecutive slots
-	marks    []uint64 // a bit for each slot, during a sweep
-	peers    map[message.NodeID]*peer
-	strikes  int  // how often a node was found to have lost its pages
-	littered bool // some slots may be unused
-	damaged  bool // some slots may have too few copies
-	repaired uint32
+	words        []slot   // the first counts those that were ever used
+	free         []uint32 // in descending order as far as possible, so that a batch gets consecutive slots
+	marks        []uint64 // a bit for each slot, during a sweep
+	peers        map[message.NodeID]*peer
+	nodeLosses   int  // how often a node was found to have lost its pages
+	needsSweep   bool // some slots may be unused
+	needsRepair  bool // some slots may have too few copies
+	repairCursor uint32
 }
 
 type peer struct {
@@ -89,7 +89,7 @@ func (s *slots) useSlots(f memfile.File) error {
 	if err != nil {
 		return err
 	}
-	s.words, s.littered = memfile.As[slot](b), true
+	s.words, s.needsSweep = memfile.As[slot](b), true
 	for i := s.top(); i > 0; i-- {
 		if s.words[i] == 0 {
 			s.free = append(s.free, i)
@@ -112,9 +112,9 @@ func (s *slots) slot(i uint32) slot {
 	return s.words[i]
 }
 
-// answering returns the nodes of a slot, without those that have been silent for longer than patience.
-func (s *Heaps) answering(x slot, patience time.Duration) nodes {
-	return x.nodes().only(func(n message.NodeID) bool { return !s.peer(n).Silent(patience) })
+// reachable returns the nodes of a slot, without those that have been silent for longer than patience.
+func (s *Heaps) reachable(x slot, grace time.Duration) nodes {
+	return x.nodes().only(func(n message.NodeID) bool { return !s.peer(n).Silent(grace) })
 }
 
 func (s *Heaps) peer(n message.NodeID) *peer {
@@ -127,7 +127,7 @@ func (s *Heaps) peer(n message.NodeID) *peer {
 func (s *Heaps) addPeer(n message.NodeID, at stash.Location) {
 	s.peers[n] = &peer{Peer: stash.NewPeer(s.host, n, at, func(before, now stash.Location) {
 		if before.Session != 0 && before.Session != now.Session {
-			s.strike(n)
+			s.markNodeLost(n)
 		}
 		s.host.KeepSwap(keptPeer, uint64(n), now)
 	})}
@@ -140,11 +140,11 @@ func (s *Heaps) restorePeer(n message.NodeID, note []byte) error {
 	return err
 }
 
-// strike records that a node has lost all the pages that it stored.
-func (s *Heaps) strike(node message.NodeID) {
+// markNodeLost records that a node has lost all the pages that it stored.
+func (s *Heaps) markNodeLost(node message.NodeID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.strikes, s.littered, s.damaged = s.strikes+1, true, true
+	s.nodeLosses, s.needsSweep, s.needsRepair = s.nodeLosses+1, true, true
 	for i := s.top(); i > 0; i-- {
 		if x := s.words[i]; x != 0 {
 			s.words[i] = slotOf(x.sum(), x.nodes().only(func(n message.NodeID) bool { return n != node }))
@@ -192,8 +192,8 @@ func (s *Heaps) candidates(ctx context.Context, i uint32, refresh bool) (all []*
 	return all
 }
 
-// spread puts pages to further nodes, in parallel, until they have enough copies. It returns all the nodes that have them.
-func (s *Heaps) spread(ctx context.Context, slots []uint32, parts [][]byte, have nodes) nodes {
+// replicate puts pages to further nodes, in parallel, until they have enough copies. It returns all the nodes that have them.
+func (s *Heaps) replicate(ctx context.Context, slots []uint32, parts [][]byte, have nodes) nodes {
 	rest := slices.DeleteFunc(s.candidates(ctx, slots[0], false), func(p *peer) bool { return slices.Contains(have.list(), p.Node) })
 	for have.count() < copies && len(rest) > 0 {
 		errs := make([]error, min(copies-have.count(), len(rest)))
@@ -216,12 +216,12 @@ func (s *Heaps) spread(ctx context.Context, slots []uint32, parts [][]byte, have
 // sweep sees the slots without their entries.
 func (s *Heaps) store(ctx context.Context, sums []uint32, parts [][]byte, outer *sync.Mutex, publish func(slots []uint32)) bool {
 	s.mu.Lock()
-	taken, strikes := s.take(len(sums)), s.strikes
+	taken, nodeLosses := s.take(len(sums)), s.nodeLosses
 	s.mu.Unlock()
 	if taken == nil {
 		return false
 	}
-	on := s.spread(ctx, taken, parts, 0)
+	on := s.replicate(ctx, taken, parts, 0)
 	outer.Lock()
 	defer outer.Unlock()
 	s.mu.Lock()
@@ -230,8 +230,8 @@ func (s *Heaps) store(ctx context.Context, sums []uint32, parts [][]byte, outer 
 		s.words[slot] = slotOf(sums[i], on)
 		s.mark(slot)
 	}
-	s.littered, s.damaged = true, s.damaged || on.count() < copies
-	if on == 0 || s.strikes != strikes { // a node may have restarted after it answered
+	s.needsSweep, s.needsRepair = true, s.needsRepair || on.count() < copies
+	if on == 0 || s.nodeLosses != nodeLosses { // a node may have restarted after it answered
 		return false
 	}
 	publish(taken)

@@ -152,7 +152,7 @@ func TestResidentPageLosesAnUnreachableSlot(t *testing.T) {
 		c.cut[n] = n > 0
 		c.mu.Unlock()
 		p.loads(2)
-		s.littered = true
+		s.needsSweep = true
 		if s.sweep(); (p.entry(1).slot() == 0) != (n == 2) || !p.entry(2).remote() {
 			t.Fatalf("with %d unreachable nodes, the entries are %x and %x", n, p.entry(1), p.entry(2))
 		}
@@ -189,7 +189,7 @@ func TestWish(t *testing.T) {
 		resident uint64
 		spare    int64
 		want     uint64
-	}{{32000, 1000, 33000}, {32000, -1000, 31000}, {32000, -9000, 30000}, {100, -50, pagedFrom}} {
+	}{{32000, 1000, 33000}, {32000, -1000, 31000}, {32000, -9000, 30000}, {100, -50, minPagedSize}} {
 		if got := wish(c.resident, c.spare*pageSize); got != c.want {
 			t.Errorf("%+v: got %d", c, got)
 		}

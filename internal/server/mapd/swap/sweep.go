@@ -22,9 +22,9 @@ func (s *Heaps) ping() {
 	defer s.mu.Unlock()
 	for _, p := range s.peers {
 		if p.Silent(0) != p.silent {
-			p.silent, s.littered = !p.silent, true
+			p.silent, s.needsSweep = !p.silent, true
 		}
-		s.damaged = s.damaged || p.Silent(downTime)
+		s.needsRepair = s.needsRepair || p.Silent(downTime)
 		if (p.silent || len(s.free) < int(s.top())) && p.pinging.CompareAndSwap(false, true) {
 			go func() { // ends with the request
 				defer p.pinging.Store(false)
@@ -52,20 +52,20 @@ func (s *Heaps) pause(steps *int) {
 // sweep frees the slots that no table names: SWAP4.
 func (s *Heaps) sweep() {
 	s.mu.Lock()
-	s.bury()
+	s.reapExited()
 	for _, h := range s.heaps {
 		if now := h.left.Load() + h.discards.Load(); now != h.swept {
-			h.swept, s.littered = now, true
+			h.swept, s.needsSweep = now, true
 		}
 	}
 	var dead []uint32
 	drops := map[*peer][]uint32{}
-	if top := s.top(); s.littered {
-		s.littered, s.marks = false, make([]uint64, top/64+1)
+	if top := s.top(); s.needsSweep {
+		s.needsSweep, s.marks = false, make([]uint64, top/64+1)
 		s.markAll()
 		for i, steps := uint32(1), 0; i <= top; i++ {
 			if x := s.words[i]; x != 0 && s.marks[i/64]&(1<<(i%64)) == 0 {
-				for n := range s.answering(x, 0).each {
+				for n := range s.reachable(x, 0).each {
 					drops[s.peer(n)] = append(drops[s.peer(n)], i)
 				}
 				s.words[i], dead = 0, append(dead, i)
@@ -101,10 +101,10 @@ func (s *Heaps) markAll() {
 				s.mark(e.slot())
 				if x := s.slot(e.slot()); x != 0 && e.state() != absent {
 					if x.nodes() != checked {
-						checked, usable = x.nodes(), s.answering(x, 0) != 0
+						checked, usable = x.nodes(), s.reachable(x, 0) != 0
 					}
 					if !usable && (e&(filling|leaving) != 0 || !h.swap(page, e, e-entry(e.slot()))) {
-						s.littered = true
+						s.needsSweep = true
 					}
 				}
 				s.pause(&steps)
@@ -117,27 +117,27 @@ func (s *Heaps) markAll() {
 // repair adds copies of some slots that have too few. No sweep runs meanwhile.
 func (s *Heaps) repair() {
 	s.mu.Lock()
-	needed := s.damaged && len(s.free) < int(s.top())
+	needed := s.needsRepair && len(s.free) < int(s.top())
 	s.mu.Unlock()
 	ctx := context.Background()
 	if !needed || len(s.candidates(ctx, 0, false)) < copies && len(s.candidates(ctx, 0, true)) < copies {
 		return
 	}
 	data := make([]byte, stash.MaxPages*pageSize)
-	for have, all := range s.lacking() {
+	for have, all := range s.underReplicated() {
 		for slots := range slices.Chunk(all, stash.MaxPages) {
 			s.mu.Lock()
-			stored, strikes := make([]slot, len(slots)), s.strikes
+			stored, nodeLosses := make([]slot, len(slots)), s.nodeLosses
 			for i, slot := range slots {
 				stored[i] = slotOf(s.words[slot].sum(), have)
 			}
 			s.mu.Unlock()
 			on, pages := have, data[:len(slots)*pageSize]
 			if ok, _ := s.load(slots, stored, pages); ok {
-				on = s.spread(ctx, slots, [][]byte{pages}, have)
+				on = s.replicate(ctx, slots, [][]byte{pages}, have)
 			}
 			s.mu.Lock()
-			for i := 0; i < len(slots) && on != have && s.strikes == strikes; i++ {
+			for i := 0; i < len(slots) && on != have && s.nodeLosses == nodeLosses; i++ {
 				s.words[slots[i]] = slotOf(stored[i].sum(), on)
 			}
 			s.mu.Unlock()
@@ -148,16 +148,16 @@ func (s *Heaps) repair() {
 	}
 }
 
-// lacking returns some of the slots that have a single copy, by its node.
-func (s *Heaps) lacking() map[nodes][]uint32 {
+// underReplicated returns some of the slots that have a single copy, by its node.
+func (s *Heaps) underReplicated() map[nodes][]uint32 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all, found := map[nodes][]uint32{}, 0
-	s.damaged = false
+	s.needsRepair = false
 	for steps, top := 0, s.top(); steps < int(top) && found < repairPages; s.pause(&steps) {
-		s.repaired = s.repaired%top + 1
-		if have := s.answering(s.words[s.repaired], downTime); have.count() == copies-1 {
-			all[have], found, s.damaged = append(all[have], s.repaired), found+1, true
+		s.repairCursor = s.repairCursor%top + 1
+		if have := s.reachable(s.words[s.repairCursor], downTime); have.count() == copies-1 {
+			all[have], found, s.needsRepair = append(all[have], s.repairCursor), found+1, true
 		}
 	}
 	return all

@@ -16,18 +16,18 @@ import (
 )
 
 const (
-	maxUses  = 4096 // pages of a memory whose faults are remembered
-	mostHot  = 32   // that a node reports
-	missSoon = 300 * time.Microsecond
-	minStay  = 50 * time.Microsecond
-	maxStay  = time.Millisecond
+	maxPageStats  = 4096 // pages of a memory whose faults are remembered
+	maxHotPages   = 32   // that a node reports
+	refaultWindow = 300 * time.Microsecond
+	minHold       = 50 * time.Microsecond
+	maxHold       = time.Millisecond
 
-	foughtRate = 4  // arrivals a second
-	maxFought  = 32 // pages
+	contendedRate = 4  // arrivals a second
+	maxContended  = 32 // pages
 )
 
-// use is what programs of this node have had to wait for a page.
-type use struct {
+// pageStats is what programs of this node have had to wait for a page.
+type pageStats struct {
 	faults      uint64
 	waits       [15]time.Duration // the last ones
 	second      int64
@@ -35,48 +35,48 @@ type use struct {
 	pid, thread int    // of the last writer
 	offset      int
 	taken       time.Time
-	// stay is how long the page is kept after it has come. It grows while the page is missed as soon as it is taken.
-	stay time.Duration
+	// holdTime is how long the page is kept after it has come. It grows while the page is missed as soon as it is taken.
+	holdTime time.Duration
 }
 
-func (m *memory) missedPage(page, pid int, f uffd.Fault, now time.Time) *use {
-	u := m.uses[page]
+func (m *memory) recordFault(page, pid int, f uffd.Fault, now time.Time) *pageStats {
+	u := m.stats[page]
 	if u == nil {
-		if len(m.uses) >= maxUses {
-			if maps.DeleteFunc(m.uses, func(_ int, u *use) bool { return u.rate(now) < 2 }); len(m.uses) > maxUses/2 {
-				clear(m.uses)
+		if len(m.stats) >= maxPageStats {
+			if maps.DeleteFunc(m.stats, func(_ int, u *pageStats) bool { return u.rate(now) < 2 }); len(m.stats) > maxPageStats/2 {
+				clear(m.stats)
 			}
 		}
-		u = new(use)
-		m.uses[page] = u
+		u = new(pageStats)
+		m.stats[page] = u
 	}
 	if f.Write {
 		u.pid, u.thread, u.offset = pid, f.Thread, int(f.Address%pageSize)
 	}
-	if now.Sub(u.taken) < missSoon {
-		u.stay = min(max(2*u.stay, minStay), maxStay)
-	} else if u.stay /= 2; u.stay < minStay {
-		u.stay = 0
+	if now.Sub(u.taken) < refaultWindow {
+		u.holdTime = min(max(2*u.holdTime, minHold), maxHold)
+	} else if u.holdTime /= 2; u.holdTime < minHold {
+		u.holdTime = 0
 	}
 	return u
 }
 
 func (m *memory) taken(first, n int) {
-	for page := first; page < first+min(n, maxFought); page++ {
-		if u := m.uses[page]; u != nil {
+	for page := first; page < first+min(n, maxContended); page++ {
+		if u := m.stats[page]; u != nil {
 			u.taken = time.Now()
 		}
 	}
 }
 
-// fought is the pages that a thread gets at once: that of its fault, and the neighbours which it has to fetch again and again, too.
+// contendedRange is the pages that a thread gets at once: that of its fault, and the neighbours which it has to fetch again and again, too.
 // One by one it would lose each before it has the next.
-func (m *memory) fought(page int, f uffd.Fault, now time.Time) (first, n int) {
+func (m *memory) contendedRange(page int, f uffd.Fault, now time.Time) (first, n int) {
 	is := func(page int) bool {
-		u := m.uses[page]
-		return u != nil && u.pid != 0 && u.rate(now) >= foughtRate && n < maxFought
+		u := m.stats[page]
+		return u != nil && u.pid != 0 && u.rate(now) >= contendedRate && n < maxContended
 	}
-	if first, n = page, 1; !f.Write || len(m.lost) > 0 || m.uses[page].stay == 0 {
+	if first, n = page, 1; !f.Write || len(m.lost) > 0 || m.stats[page].holdTime == 0 {
 		return first, n
 	}
 	for ; is(first - 1); n++ {
@@ -88,7 +88,7 @@ func (m *memory) fought(page int, f uffd.Fault, now time.Time) (first, n int) {
 	return first, n
 }
 
-func (u *use) arrived(asked time.Time) {
+func (u *pageStats) arrived(asked time.Time) {
 	u.rate(asked)
 	u.waits[u.faults%uint64(len(u.waits))] = time.Since(asked)
 	u.faults++
@@ -96,7 +96,7 @@ func (u *use) arrived(asked time.Time) {
 }
 
 // rate is the arrivals in the last whole second, or in this one if they are more.
-func (u *use) rate(now time.Time) uint64 {
+func (u *pageStats) rate(now time.Time) uint64 {
 	if s := now.Unix(); s == u.second+1 {
 		u.second, u.before, u.now = s, u.now, 0
 	} else if s > u.second {
@@ -115,7 +115,7 @@ func (m *memory) pageUse(page int) message.PageUse {
 	case m.home != nil && m.epoch != 0 && m.home.IsLost(page):
 		p.State = "lost"
 	}
-	if u := m.uses[page]; u != nil && u.faults > 0 {
+	if u := m.stats[page]; u != nil && u.faults > 0 {
 		waits := slices.Sorted(slices.Values(u.waits[:min(u.faults, uint64(len(u.waits)))]))
 		p.Faults, p.Rate, p.WaitUS, p.Offset = u.faults, u.rate(time.Now()), waits[len(waits)/2].Microseconds(), u.offset
 		if u.pid != 0 {
@@ -139,7 +139,7 @@ func (w *worker) report(page message.Addr) message.MapdReport {
 			if r.Memories = append(r.Memories, x); uint64(page-m.Address) < m.Size {
 				r.Pages = append(r.Pages, m.pageUse(int((page-m.Address)/pageSize)))
 			}
-			for i, u := range m.uses {
+			for i, u := range m.stats {
 				if page == 0 && u.rate(time.Now()) > 2 { // a page that is read and then written has come twice
 					r.Pages = append(r.Pages, m.pageUse(i))
 				}
@@ -147,6 +147,6 @@ func (w *worker) report(page message.Addr) message.MapdReport {
 		})
 	}
 	slices.SortFunc(r.Pages, func(a, b message.PageUse) int { return cmp.Compare(b.Rate, a.Rate) })
-	r.Pages = r.Pages[:min(len(r.Pages), mostHot)]
+	r.Pages = r.Pages[:min(len(r.Pages), maxHotPages)]
 	return r
 }

@@ -31,8 +31,8 @@ func programName(pid int) string {
 	}, string(name))
 }
 
-// say writes a line to the standard error of a program, if that can be done without waiting.
-func say(pid int, text string) {
+// warnProgram writes a line to the standard error of a program, if that can be done without waiting.
+func warnProgram(pid int, text string) {
 	fd := -1
 	process, err := unix.PidfdOpen(pid, 0)
 	if err == nil {

@@ -16,8 +16,8 @@ import (
 	"dmalloc/message"
 )
 
-// guest is a connection of a program.
-type guest struct {
+// programConn is a connection of a program.
+type programConn struct {
 	*ctlsock.Conn
 	w   *worker
 	pid int
@@ -26,20 +26,20 @@ type guest struct {
 
 // request is one about some bytes of a shared memory.
 type request struct {
-	*guest
+	*programConn
 	m            *memory
 	offset, size uint64
 	first, n     int // pages
 }
 
-func (g *guest) control(f func(fd int)) {
+func (g *programConn) control(f func(fd int)) {
 	if raw, err := g.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { f(int(fd)) })
 	}
 }
 
 // left says whether the program has hung up.
-func (g *guest) left() (is bool) {
+func (g *programConn) left() (is bool) {
 	g.control(func(fd int) {
 		n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
 		is = n > 0
@@ -47,14 +47,14 @@ func (g *guest) left() (is bool) {
 	return is
 }
 
-func (g *guest) answer(q *ctlsock.Letter) (a ctlsock.Letter, err error) {
+func (g *programConn) answer(q *ctlsock.Letter) (a ctlsock.Letter, err error) {
 	switch {
 	case g.put != nil && q.Op == ctlsock.Put:
 		err, g.put = g.put(q.Data), nil
 	case q.Op == ctlsock.ReadFile || q.Op == ctlsock.WriteFile || q.Op == ctlsock.ChangeFile:
 		return g.file(q)
 	case q.Op == ctlsock.Open || q.Op == ctlsock.Unlink || q.Op >= ctlsock.OpenFile && q.Op <= ctlsock.UnlinkFile:
-		ctx, cancel := context.WithTimeout(context.Background(), askTime)
+		ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 		defer cancel()
 		h, err := g.w.cluster.client(ctx)
 		if err != nil {
@@ -88,10 +88,10 @@ func (g *guest) answer(q *ctlsock.Letter) (a ctlsock.Letter, err error) {
 }
 
 // shared answers the requests about a shared memory.
-func (g *guest) shared(q *ctlsock.Letter) ([]byte, error) {
+func (g *programConn) shared(q *ctlsock.Letter) ([]byte, error) {
 	var c *claim
 	var size uint64
-	r := request{guest: g, m: g.w.memory(message.Addr(q.Args[0])), offset: q.Args[2], size: q.Args[3]}
+	r := request{programConn: g, m: g.w.memory(message.Addr(q.Args[0])), offset: q.Args[2], size: q.Args[3]}
 	m := r.m
 	if m == nil || !m.do(func() { c, size = m.claims[q.Args[1]], m.Size }) || c == nil {
 		return nil, gone(message.Addr(q.Args[0]))
@@ -114,7 +114,7 @@ func (g *guest) shared(q *ctlsock.Letter) ([]byte, error) {
 	case ctlsock.Sync:
 		return nil, r.await(nil, func(done func(error)) { m.flush(&flush{first: r.first, n: r.n, then: done}) })
 	case ctlsock.Fence:
-		return nil, r.until(useTime, func() bool { m.expire(); return m.until != 0 })
+		return nil, r.until(usableLease, func() bool { m.expire(); return m.until != 0 })
 	case ctlsock.Wait:
 		return nil, r.sleep(uint32(q.Args[4]), int64(q.Args[5]))
 	case ctlsock.Wake:
@@ -148,7 +148,7 @@ func (r request) watch(c *claim, q *ctlsock.Letter) error {
 func (r request) await(timeout <-chan time.Time, begin func(done func(error))) error {
 	result := make(chan error, 1)
 	r.m.do(func() { begin(func(err error) { result <- err }) })
-	for look := time.Tick(2 * tickTime); ; {
+	for look := time.Tick(2 * tickInterval); ; {
 		select {
 		case err := <-result:
 			return err
@@ -242,7 +242,7 @@ func (r request) sleep(value uint32, ms int64) error {
 
 // until waits for something that needs an answer of the company's leader.
 func (r request) until(most time.Duration, so func() bool) error {
-	for end, is := time.Now().Add(most), false; time.Now().Before(end); time.Sleep(pollTime) {
+	for end, is := time.Now().Add(most), false; time.Now().Before(end); time.Sleep(pollInterval) {
 		if !r.m.do(func() { is = so() }) {
 			return gone(r.m.Address)
 		}
@@ -255,15 +255,15 @@ func (r request) until(most time.Duration, so func() bool) error {
 
 // accept returns when the programs of this node can touch the pages again.
 func (r request) accept() error {
-	ctx, cancel := context.WithTimeout(r.m.ctx, askTime)
+	ctx, cancel := context.WithTimeout(r.m.ctx, requestTimeout)
 	defer cancel()
 	m, q := r.m, message.New(message.MAP)
 	q.Address, q.Token, q.Value, q.Data = m.Address, m.Token, message.MapAccept, []byte("{}")
-	a, err := r.w.cluster.ask(ctx, q)
+	a, err := r.w.cluster.callLeader(ctx, q)
 	if err != nil {
 		return err
 	}
-	return r.until(askTime, func() bool {
-		return m.epoch >= a.MapReply().Epoch && m.holder.Begun() && !slices.ContainsFunc(m.waiters, (*waiter).heals)
+	return r.until(requestTimeout, func() bool {
+		return m.epoch >= a.MapReply().Epoch && m.holder.Begun() && !slices.ContainsFunc(m.waiters, (*waiter).isPoisonRetry)
 	})
 }

@@ -28,21 +28,21 @@ import (
 
 // The descriptors that a worker starts with. A keeper starts with the first.
 const (
-	doorFD = 3 + iota
+	controlFD = 3 + iota
 	peersFD
-	pulseFD
-	shelfFD
+	heartbeatFD
+	stateFD
 )
 
-// pulse is a page that keeper and worker share.
-type pulse struct {
+// heartbeat is a page that keeper and worker share.
+type heartbeat struct {
 	due     atomic.Int64 // on the clock of leases: the worker is replaced then (MAPD2)
 	session uint64
 }
 
 const (
-	guardLook = 100 * time.Millisecond
-	startTime = 5 * time.Second // of a worker, until its first pulse
+	watchdogInterval = 100 * time.Millisecond
+	startTimeout     = 5 * time.Second // of a worker, until its first pulse
 )
 
 // kept is something that outlives workers (MAPD1). Its kind is the Op of its letter, and the first argument tells it from others of
@@ -61,13 +61,13 @@ const (
 	keptSwap // plus a swap.Kind
 )
 
-type keeper struct {
-	brief  ctlsock.Brief
-	briefs <-chan ctlsock.Brief
-	ended  time.Time // when briefs did; pages may still have to be returned to programs
-	files  []*os.File
-	pulse  *pulse
-	shelf  map[kept]ctlsock.Letter
+type supervisor struct {
+	brief     ctlsock.Brief
+	briefs    <-chan ctlsock.Brief
+	ended     time.Time // when briefs did; pages may still have to be returned to programs
+	files     []*os.File
+	heartbeat *heartbeat
+	state     map[kept]ctlsock.Letter
 }
 
 // readBriefs reads until in ends.
@@ -89,7 +89,7 @@ func readBriefs(in io.Reader) <-chan ctlsock.Brief {
 // Keep is the keeper's process. It ends after its standard input has.
 func Keep() error {
 	signal.Ignore(unix.SIGTERM, unix.SIGHUP, unix.SIGINT, unix.SIGTTOU, unix.SIGPIPE) // also for workers: whoever started the node says when to go
-	k := &keeper{briefs: readBriefs(os.Stdin), shelf: map[kept]ctlsock.Letter{}}
+	k := &supervisor{briefs: readBriefs(os.Stdin), state: map[kept]ctlsock.Letter{}}
 	k.brief = <-k.briefs
 	if err := k.open(); err != nil {
 		return err
@@ -111,7 +111,7 @@ func Keep() error {
 	}
 }
 
-func (k *keeper) open() error {
+func (k *supervisor) open() error {
 	host, _, err := net.SplitHostPort(k.brief.Listen)
 	if err != nil {
 		return fmt.Errorf("mapd must be started by its node, which supplies the listening address: %w", err)
@@ -133,14 +133,14 @@ func (k *keeper) open() error {
 	if err != nil {
 		return err
 	}
-	k.pulse = &memfile.As[pulse](page)[0]
-	k.pulse.session = rand.Uint64()>>12 + 1 // JSON carries it whole
-	k.files = []*os.File{os.NewFile(doorFD, "door"), peers, os.NewFile(uintptr(f), "pulse")}
+	k.heartbeat = &memfile.As[heartbeat](page)[0]
+	k.heartbeat.session = rand.Uint64()>>12 + 1 // JSON carries it whole
+	k.files = []*os.File{os.NewFile(controlFD, "door"), peers, os.NewFile(uintptr(f), "pulse")}
 	return nil
 }
 
 // watch runs one worker until it ends.
-func (k *keeper) watch() error {
+func (k *supervisor) watch() error {
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return err
@@ -158,7 +158,7 @@ func (k *keeper) watch() error {
 	if err != nil {
 		return err
 	}
-	k.pulse.due.Store(int64(boottime.Exact() + startTime))
+	k.heartbeat.due.Store(int64(boottime.Exact() + startTimeout))
 	if err := cmd.Start(); err != nil {
 		return err
 	}
@@ -166,7 +166,7 @@ func (k *keeper) watch() error {
 	ended := make(chan struct{})
 	go func() { // ends with the worker
 		defer close(ended)
-		k.serveShelf(line)
+		k.serveState(line)
 	}()
 	go k.guard(cmd.Process, ended)
 	for {
@@ -190,23 +190,23 @@ func (k *keeper) watch() error {
 }
 
 // guard kills a worker that is late: MAPD2.
-func (k *keeper) guard(worker *os.Process, ended <-chan struct{}) {
-	for look := time.Tick(guardLook); ; {
+func (k *supervisor) guard(worker *os.Process, ended <-chan struct{}) {
+	for look := time.Tick(watchdogInterval); ; {
 		select {
 		case <-ended:
 			return
 		case <-look:
-			if int64(boottime.Exact()) > k.pulse.due.Load() {
+			if int64(boottime.Exact()) > k.heartbeat.due.Load() {
 				_ = worker.Kill()
 			}
 		}
 	}
 }
 
-// serveShelf hands a worker all that is kept, and then keeps what the worker sends.
-func (k *keeper) serveShelf(line *ctlsock.Conn) {
-	for _, key := range slices.SortedFunc(maps.Keys(k.shelf), func(a, b kept) int { return cmp.Compare(a.kind, b.kind) }) {
-		_ = line.Send(k.shelf[key]) // Receive notices a worker that has ended
+// serveState hands a worker all that is kept, and then keeps what the worker sends.
+func (k *supervisor) serveState(line *ctlsock.Conn) {
+	for _, key := range slices.SortedFunc(maps.Keys(k.state), func(a, b kept) int { return cmp.Compare(a.kind, b.kind) }) {
+		_ = line.Send(k.state[key]) // Receive notices a worker that has ended
 	}
 	_ = line.Send(ctlsock.Letter{})
 	for {
@@ -215,25 +215,25 @@ func (k *keeper) serveShelf(line *ctlsock.Conn) {
 			return
 		}
 		key := kept{l.Op, l.Args[0]}
-		old := k.shelf[key]
+		old := k.state[key]
 		old.Close()
-		if delete(k.shelf, key); len(l.Data) > 0 {
+		if delete(k.state, key); len(l.Data) > 0 {
 			l.Data = slices.Clone(l.Data)
-			k.shelf[key] = l
+			k.state[key] = l
 		}
 	}
 }
 
 // abandon ends the shared memories that no worker has ended: MAPD4.
-func (k *keeper) abandon() {
-	for key, l := range k.shelf {
-		var m memoryNote
+func (k *supervisor) abandon() {
+	for key, l := range k.state {
+		var m memoryRecord
 		if key.kind != keptMemory || len(l.FDs) == 0 || json.Unmarshal(l.Data, &m) != nil {
 			continue
 		}
-		var claims []claimNote
-		for key, c := range k.shelf {
-			var note claimNote
+		var claims []claimRecord
+		for key, c := range k.state {
+			var note claimRecord
 			if key.kind == keptClaim && json.Unmarshal(c.Data, &note) == nil && note.Memory == m.Address {
 				if claims = append(claims, note); len(c.FDs) > 0 {
 					defer uffd.FD(c.FDs[0]).Wake(note.Start, uint64(note.Pages)*message.PageSize)
@@ -245,12 +245,12 @@ func (k *keeper) abandon() {
 }
 
 // abandon is MAPD4. The caller wakes the threads that wait.
-func abandon(pages memfile.File, m memoryNote, claims []claimNote, why string) {
+func abandon(pages memfile.File, m memoryRecord, claims []claimRecord, why string) {
 	told := map[int]bool{}
 	for _, c := range claims {
 		if !told[c.Pid] && ctlsock.Locked(int(pages), c.ID) {
 			told[c.Pid] = true
-			say(c.Pid, fmt.Sprintf("the shared memory %s is no longer available to this program, because %s; the next access will raise SIGBUS", cmp.Or(m.Name, m.Address.String()), why))
+			warnProgram(c.Pid, fmt.Sprintf("the shared memory %s is no longer available to this program, because %s; the next access will raise SIGBUS", cmp.Or(m.Name, m.Address.String()), why))
 		}
 	}
 	_ = unix.Ftruncate(int(pages), 0) // fails only if a program has sealed the file
