@@ -25,7 +25,7 @@ func pair(t *testing.T) (ends [2]*Conn) {
 	return ends
 }
 
-// A letter that is received is what the bytes begin with.
+// A received message encodes back to a prefix of the input.
 func FuzzLetter(f *testing.F) {
 	f.Add(append([]byte{0: Open, 4: 2, headSize - 1: 7}, "hi"...))
 	f.Fuzz(func(t *testing.T, b []byte) {

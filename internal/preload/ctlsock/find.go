@@ -23,7 +23,7 @@ const Variable = "DMALLOC_SOCKET"
 // ErrPlatform is returned on systems that have no mapd.
 var ErrPlatform error = message.Errorf(message.Unsupported, "mapped memory and `dmalloc run` require Linux; on this system, use the shell, HTTP or the Go client")
 
-// The bytes that are locked: CTLSOCK2.
+// The offsets of the locked bytes in the lock file (CTLSOCK2).
 const (
 	listening = iota
 	running
@@ -36,7 +36,7 @@ func directory() string {
 	return "/tmp/.dmalloc." + strconv.Itoa(os.Getuid())
 }
 
-// checkPrivate refuses a directory in which somebody else could have put a socket (CTLSOCK1).
+// checkPrivate rejects a directory in which another user could have created a socket (CTLSOCK1).
 func checkPrivate(dir string) error {
 	var s unix.Stat_t
 	if err := unix.Lstat(dir, &s); err == nil && (int(s.Uid) != os.Getuid() || s.Mode&(unix.S_IFMT|0o077) != unix.S_IFDIR) {
@@ -45,7 +45,7 @@ func checkPrivate(dir string) error {
 	return nil
 }
 
-// Path is where the socket of a node lies.
+// Path returns the path of a node's socket.
 func Path(cluster string, node message.NodeID) string {
 	return filepath.Join(directory(), fmt.Sprintf("%s-%s.sock", cluster, node))
 }
@@ -59,7 +59,8 @@ func locked(path string, at uint64) bool {
 	return Locked(fd, at)
 }
 
-// Find is the socket of a node on this machine. Without a cluster it means the only one here, and with NoNode its lowest node here.
+// Find returns the socket of a node on this machine. An empty cluster selects the only running one, and NoNode selects its
+// local node with the lowest ID.
 func Find(cluster string, node message.NodeID) (string, error) {
 	if !platform.Native {
 		return "", ErrPlatform
@@ -71,7 +72,7 @@ func Find(cluster string, node message.NodeID) (string, error) {
 		return "", err
 	}
 	here := map[string][]message.NodeID{}
-	files, _ := os.ReadDir(directory()) // none, if no node has ever run
+	files, _ := os.ReadDir(directory()) // the directory is missing if no node has ever run
 	for _, f := range files {
 		id, rest, _ := strings.Cut(strings.TrimSuffix(f.Name(), ".sock"), "-")
 		if n, err := strconv.ParseUint(rest, 10, 16); err == nil && locked(Path(id, message.NodeID(n)), listening) && (cluster == "" || id == cluster) {

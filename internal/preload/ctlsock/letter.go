@@ -18,22 +18,22 @@ import (
 	"dmalloc/message"
 )
 
-// What a request asks. Those from Watch to Accept have the address of a shared memory and a claim as their first two arguments,
-// and an offset and a size as the next. Numbers are shared with the C library: append only.
+// The operations. Those from Watch to Accept start with four arguments, shown as "…": the address of a shared memory, a
+// claim, an offset and a size. The C library uses the same numbers, so only append to the list.
 const (
-	Open   = iota + 1 // address, token, size, flags; data: the name. Answers address, token, size, a claim, and the memory's file
-	Watch             // …, where the program has mapped them; with its userfaultfd
-	Get               // …, flags: bring the pages here
-	Hold              // …, flags: and keep them here until Put, HoldTime at most. With Copy it answers their bytes
-	Put               // behind Hold; data: the bytes, if they were copied to be written
-	Sync              // bring the pages to the log
-	Fence             // does this node still have what it was granted?
-	Wait              // …, value, milliseconds or -1: until Wake, if the 4 bytes have the value
-	Wake              // …, how many
-	Accept            // lost pages go on with what is left
+	Open   = iota + 1 // address, token, size, flags; data: the name. Returns address, token, size, a claim, and the memory's file
+	Watch             // …, the address of the program's mapping; with its userfaultfd
+	Get               // …, flags: fetch the pages to this node
+	Hold              // …, flags: fetch and pin them until Put, for at most HoldTime. With Copy, returns their contents
+	Put               // ends a Hold; data: the new contents, if the hold had Copy and Write
+	Sync              // save the pages to the log
+	Fence             // check that this node's lease on the mapping is still valid
+	Wait              // …, value, milliseconds or -1: if the 4-byte word equals value, wait for Wake
+	Wake              // …, the number of waiters to wake
+	Accept            // accept the loss of pages, and continue with their older contents
 	Unlink            // data: the name
-	Device            // answers /dev/userfaultfd
-	Tell              // address of a page, or 0. Answers a message.MapdReport
+	Device            // returns a descriptor of /dev/userfaultfd
+	Tell              // the address of a page, or 0. Returns a message.MapdReport
 	// Older libraries send 14 to 16 for their private heaps, and are refused.
 )
 
@@ -60,31 +60,31 @@ const (
 const (
 	Write    = 1 << iota
 	Copy     // Hold: the program has no userfaultfd
-	Create   // Open: make the memory if it is not there
-	Only     // Open: and refuse if it is
+	Create   // Open: create the memory if it does not exist
+	Only     // Open: with Create, fail if it exists
 	Handle   // Open: return a handle, which has the attributes of the memory but cannot be read, written or mapped
-	Nameless // Open: make a memory that ends with its last program
-	POSIX    // Open, Unlink: the name is one of shm_open
+	Nameless // Open: create an anonymous memory, which is freed when its last program closes it
+	POSIX    // Open, Unlink: the name comes from shm_open
 	ReadOnly // Open, OpenFile: mark the handle as opened with O_RDONLY
 )
 
 const (
-	// MaxData bounds the data of a letter, and so what is held at once.
+	// MaxData limits the data of a message, and thus the size of one Hold.
 	MaxData = 64 << 20
-	// HoldTime is how long pages are held at most.
+	// HoldTime is the longest time for which Hold pins pages.
 	HoldTime = time.Second
 	headSize = 56
 )
 
-// Letter is a request or an answer.
+// Letter is a message on the control socket: a request or a reply.
 type Letter struct {
 	Op   uint32
 	Args [6]uint64
 	Data []byte
-	FDs  []int // at most one. Its receiver closes it
+	FDs  []int // at most one; the receiver closes it
 }
 
-// errnos are what C programs hear of errors.
+// errnos maps error codes to the errno that C programs see.
 var errnos = map[message.Code]unix.Errno{
 	message.InvalidArgument: unix.EINVAL, message.OutOfBounds: unix.EINVAL, message.NotAllocated: unix.ENOENT, message.Missing: unix.ENOENT,
 	message.Taken: unix.EEXIST, message.OutOfMemory: unix.ENOMEM, message.Timeout: unix.ETIMEDOUT, message.Unsupported: unix.ENOTSUP,
@@ -100,7 +100,7 @@ type WithErrno struct {
 func (e WithErrno) Error() string { return e.Err.Error() }
 func (e WithErrno) Unwrap() error { return e.Err }
 
-// Refusal is the answer that carries an error. Its first argument is an errno.
+// Refusal returns the reply for an error. Its first argument is an errno.
 func Refusal(err error) Letter {
 	code := message.CodeOf(err)
 	var chosen WithErrno
@@ -108,7 +108,7 @@ func Refusal(err error) Letter {
 	return Letter{Op: uint32(code), Args: [6]uint64{uint64(cmp.Or(chosen.Errno, errnos[code], unix.EIO))}, Data: []byte(err.Error())}
 }
 
-// Close closes the letter's descriptor.
+// Close closes the message's descriptor.
 func (l *Letter) Close() {
 	for _, fd := range l.FDs {
 		_ = unix.Close(fd)
@@ -116,13 +116,13 @@ func (l *Letter) Close() {
 	l.FDs = nil
 }
 
-// Conn is a connection at a door, from either side.
+// Conn is either end of a connection to the control socket.
 type Conn struct {
 	*net.UnixConn
 	in, out []byte
 }
 
-// Send writes a letter.
+// Send writes a message.
 func (c *Conn) Send(l Letter) error {
 	b := binary.LittleEndian.AppendUint32(c.out[:0], l.Op)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(l.Data)))
@@ -141,7 +141,7 @@ func (c *Conn) Send(l Letter) error {
 	return err
 }
 
-// Receive reads a letter. Its Data is good until the next call.
+// Receive reads a message. Its Data is valid until the next call.
 func (c *Conn) Receive() (l Letter, err error) {
 	head, control := make([]byte, headSize), make([]byte, unix.CmsgSpace(4))
 	n, controls, _, _, err := c.ReadMsgUnix(head, control)
@@ -173,9 +173,9 @@ func (c *Conn) Receive() (l Letter, err error) {
 	return l, err
 }
 
-// Rights are the descriptors in the control data of a socket.
+// Rights returns the descriptors in a socket's control data (SCM_RIGHTS).
 func Rights(control []byte) (fds []int) {
-	all, _ := unix.ParseSocketControlMessage(control) // the kernel has written it
+	all, _ := unix.ParseSocketControlMessage(control) // the kernel wrote it, so it is well-formed
 	for i := range all {
 		more, _ := unix.ParseUnixRights(&all[i])
 		fds = append(fds, more...)
@@ -183,10 +183,10 @@ func Rights(control []byte) (fds []int) {
 	return fds
 }
 
-// ErrBroken is a connection that has ended before its answer.
+// ErrBroken means that the connection closed before the reply arrived.
 var ErrBroken = errors.New("mapd closed the connection")
 
-// Ask sends a request and waits for its answer.
+// Ask sends a request and waits for the reply.
 func (c *Conn) Ask(ctx context.Context, q Letter) (a Letter, err error) {
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 	if err = c.Send(q); err == nil {
@@ -203,7 +203,7 @@ func (c *Conn) Ask(ctx context.Context, q Letter) (a Letter, err error) {
 	return a, nil
 }
 
-// Begin connects and asks, again where the connection breaks (CTLSOCK3). The caller closes the connection.
+// Begin connects and sends a request, and retries if the connection breaks (CTLSOCK3). The caller closes the connection.
 func Begin(ctx context.Context, path string, q Letter) (*Conn, Letter, error) {
 	for {
 		nc, err := new(net.Dialer).DialContext(ctx, "unix", path)
@@ -225,7 +225,7 @@ func Begin(ctx context.Context, path string, q Letter) (*Conn, Letter, error) {
 	}
 }
 
-// Call is Begin for one request.
+// Call is like Begin, but closes the connection after the reply.
 func Call(ctx context.Context, path string, q Letter) (Letter, error) {
 	c, a, err := Begin(ctx, path, q)
 	if err == nil {
@@ -234,7 +234,7 @@ func Call(ctx context.Context, path string, q Letter) (Letter, error) {
 	return a, err
 }
 
-// DeviceOf is for uffd.New: it asks mapd, which may have more rights than the program.
+// DeviceOf returns an opener for uffd.New that gets the device from mapd, which may have more privileges than the program.
 func DeviceOf(ctx context.Context, path string) func() (int, error) {
 	return func() (int, error) {
 		a, err := Call(ctx, path, Letter{Op: Device})
@@ -245,7 +245,8 @@ func DeviceOf(ctx context.Context, path string) func() (int, error) {
 	}
 }
 
-// Report asks a mapd what it has. Without start, one that does not run has nothing.
+// Report returns the state of a mapd. If mapd is not running, Report starts it if start is set, and otherwise returns an
+// empty report.
 func Report(ctx context.Context, path string, start bool, page message.Addr) (r message.MapdReport, err error) {
 	if start && !platform.Native {
 		return r, ErrPlatform

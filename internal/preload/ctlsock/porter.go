@@ -22,38 +22,40 @@ import (
 	"dmalloc/message"
 )
 
-// Brief is all that a mapd is told, as a line of JSON on its standard input. Each line replaces the one before.
+// Brief is mapd's configuration. It is sent as a line of JSON on mapd's standard input, and each line replaces the previous
+// one.
 type Brief struct {
 	Cluster string
 	Node    message.NodeID
-	Listen  string // where the node listens; mapd takes a free port at the same host
-	Called  string // this machine to others, where that is all of its addresses
+	Listen  string // the node's listening address; mapd uses a free port on the same host
+	Called  string // the host to advertise if Listen is a wildcard address
 	Certs   string
 	Tokens  [][]byte // guard the port of mapd if there are no certificates; see package auth
-	Told    string   // the node's last line of peers and faults, which only a mapd that runs has to parse
-	Frozen  bool     // the machine plays dead for a while
-	Dead    bool     // and for good: all pages go, and nothing is saved
-	Leave   bool     // save shared pages, bring private ones back, and then print a line
+	Told    string   // the node's latest peers and faults, as JSON; only a running mapd parses it
+	Frozen  bool     // injected fault: the machine is temporarily unreachable
+	Dead    bool     // injected fault: the machine has failed, so all pages are lost and nothing is saved
+	Leave   bool     // shut down: save shared pages, return private ones to their programs, and then print a line
 }
 
-// LeaveTime is how long a mapd takes at most to save and bring back pages.
+// LeaveTime limits how long a stopping mapd may take to save and return pages.
 const LeaveTime = 30 * time.Second
 
-// Porter listens at the socket of a node, and starts mapd when a program comes. So a cluster without programs pays nothing.
+// Porter implements socket activation. It listens on a node's control socket and starts mapd when a program connects, so a
+// cluster without programs pays nothing for it.
 type Porter struct {
 	path     string
 	lock     int
 	listener *os.File
-	changed  chan struct{} // has room for one
+	changed  chan struct{} // capacity 1
 	quit     chan struct{}
 	done     chan struct{}
 
 	mu    sync.Mutex // guards what follows
 	brief Brief
-	left  chan struct{} // closed when the last mapd has left; nil if none has run
+	left  chan struct{} // closed when the latest mapd has saved its pages or exited; nil if none has run
 }
 
-// Listen opens the door of a node.
+// Listen creates a node's control socket and starts to listen on it.
 func Listen(b Brief) (_ *Porter, err error) {
 	if !platform.Native {
 		return nil, ErrPlatform
@@ -77,7 +79,7 @@ func Listen(b Brief) (_ *Porter, err error) {
 }
 
 func listen(path string) (*os.File, error) {
-	_ = os.Remove(path) // of a Porter that was killed
+	_ = os.Remove(path) // left by a Porter that was killed
 	fd, err := newSocket()
 	if err != nil {
 		return nil, err
@@ -97,7 +99,7 @@ func (p *Porter) run() {
 		return n != 0
 	}
 	for err == nil && raw.Read(hasPending) == nil {
-		_ = Lock(p.lock, running, unix.F_WRLCK) // the other byte is ours
+		_ = Lock(p.lock, running, unix.F_WRLCK) // cannot conflict, because we hold the listening lock
 		if err := p.runMapd(); err != nil {
 			p.refuse(message.Errorf(message.Unavailable, "cannot start mapd on this node: %v", err))
 		}
@@ -105,7 +107,7 @@ func (p *Porter) run() {
 	}
 }
 
-// refuse answers the program that waits.
+// refuse accepts a pending connection and replies with an error.
 func (p *Porter) refuse(why error) {
 	fd, err := accept(int(p.listener.Fd()))
 	if err != nil {
@@ -120,7 +122,7 @@ func (p *Porter) refuse(why error) {
 	}
 }
 
-// Socket makes a Conn of a descriptor, which it takes.
+// Socket returns a Conn for a descriptor, and takes ownership of the descriptor.
 func Socket(fd int) (*Conn, error) {
 	f := os.NewFile(uintptr(fd), "socket")
 	defer f.Close()
@@ -131,7 +133,7 @@ func Socket(fd int) (*Conn, error) {
 	return &Conn{UnixConn: c.(*net.UnixConn)}, nil
 }
 
-// Self is a command that runs this very program, also after its file has been replaced.
+// Self returns a command that runs the current executable, even if its file has been replaced.
 func Self(args ...string) *exec.Cmd {
 	self, _ := platform.Executable() // without a path, Start fails
 	cmd := exec.Command(self, args...)
@@ -139,10 +141,10 @@ func Self(args ...string) *exec.Cmd {
 	return cmd
 }
 
-// runMapd runs a mapd until it ends.
+// runMapd starts mapd and sends it every change of the Brief, until it exits.
 func (p *Porter) runMapd() error {
 	cmd := Self("mapd")
-	cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // for its worker, too: waking a second thread costs more than a fault
+	cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // the worker inherits it; waking a second thread costs more than a fault
 	cmd.ExtraFiles, cmd.SysProcAttr = []*os.File{p.listener}, &syscall.SysProcAttr{Setpgid: true}
 	in, inErr := cmd.StdinPipe()
 	out, outErr := cmd.StdoutPipe()
@@ -156,7 +158,7 @@ func (p *Porter) runMapd() error {
 	p.mu.Lock()
 	p.left = left
 	p.mu.Unlock()
-	go func() { // ends with both processes of mapd
+	go func() { // ends when both of mapd's processes have exited
 		defer close(ended)
 		_, _ = bufio.NewReader(out).ReadString('\n')
 		close(left)
@@ -166,7 +168,7 @@ func (p *Porter) runMapd() error {
 		p.mu.Lock()
 		b := p.brief
 		p.mu.Unlock()
-		if _ = json.NewEncoder(in).Encode(b); quit { // it fails when mapd has ended
+		if _ = json.NewEncoder(in).Encode(b); quit { // the write fails if mapd has exited
 			break
 		}
 		select {
@@ -181,12 +183,13 @@ func (p *Porter) runMapd() error {
 	select {
 	case <-ended:
 	case <-time.After(LeaveTime + time.Second):
-		_ = unix.Kill(-cmd.Process.Pid, unix.SIGKILL) // nobody has waited for it, so the group is still its own
+		_ = unix.Kill(-cmd.Process.Pid, unix.SIGKILL) // it has not been reaped, so the process group ID cannot have been reused
 	}
 	return cmd.Wait()
 }
 
-// Tell changes what mapd is told. Like Leave and Close it does nothing on a nil Porter, which is a node without a door.
+// Tell updates mapd's configuration. Like Leave and Close, it does nothing on a nil Porter, which stands for a node without a
+// control socket.
 func (p *Porter) Tell(change func(*Brief)) {
 	if p == nil {
 		return
@@ -197,7 +200,7 @@ func (p *Porter) Tell(change func(*Brief)) {
 	wait.Signal(p.changed)
 }
 
-// Leave waits until mapd needs the cluster no more. It still keeps pages for other nodes.
+// Leave starts mapd's shutdown and waits until it no longer needs the cluster. mapd still stores pages for other nodes.
 func (p *Porter) Leave() {
 	var left chan struct{}
 	if p.Tell(func(b *Brief) { b.Leave, left = true, p.left }); left == nil {
@@ -209,7 +212,7 @@ func (p *Porter) Leave() {
 	}
 }
 
-// Close ends mapd and removes the socket.
+// Close stops mapd and removes the socket.
 func (p *Porter) Close() {
 	if p == nil {
 		return
@@ -217,5 +220,5 @@ func (p *Porter) Close() {
 	_ = p.listener.SetReadDeadline(time.Unix(1, 0))
 	close(p.quit)
 	<-p.done
-	_ = errors.Join(os.Remove(p.path), os.Remove(p.path+".lock"), p.listener.Close(), unix.Close(p.lock)) // nothing depends on these
+	_ = errors.Join(os.Remove(p.path), os.Remove(p.path+".lock"), p.listener.Close(), unix.Close(p.lock)) // best-effort cleanup
 }

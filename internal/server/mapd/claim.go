@@ -20,34 +20,34 @@ import (
 )
 
 const (
-	maxClaims     = 4096 // on one memory
-	sweepLimit    = 64   // in use, that one routine sweep tests
-	scanThreshold = 16   // pages that a program touches in order before the next ones are fetched ahead
+	maxClaims     = 4096 // per memory
+	sweepLimit    = 64   // a routine sweep stops after finding this many claims in use
+	scanThreshold = 16   // sequential page accesses after which prefetching starts
 	maxPrefetch   = 4 * grant.MaxRun
 )
 
 type claimRecord struct {
-	ID     uint64 // the byte of the file that is locked: MAPD3
+	ID     uint64 // the offset of the locked byte in the file (MAPD3)
 	Memory message.Addr
 	Pid    int
 	Handle bool // the lock is on the memory's inode file instead
 	Inode  bool // this is not a claim: the note carries the inode file to the next worker
 
-	Start        uint64 // where the program has mapped pages
-	First, Pages int    // and which; none without a userfaultfd
+	Start        uint64 // the address of the program's mapping
+	First, Pages int    // the mapped pages; none without a userfaultfd
 	Poisoned     []int
 }
 
-// claim is a program's file of a shared memory, and its mapping of it.
+// claim is a program's reference to a shared memory: its open file, and its mapping of that file.
 type claim struct {
 	claimRecord
 	uffd   uffd.FD
-	faults *os.File // the same, for reading
-	next   int      // the page behind those that it was given last
-	streak int      // pages that it has touched in order
+	faults *os.File // uffd, as a file for reading
+	next   int      // the page after the last ones made accessible
+	streak int      // the length of the current sequential scan, in pages
 }
 
-// addressRange is the addresses at which the program has some of the pages.
+// addressRange returns the program's addresses for those of the given pages that it has mapped.
 func (c *claim) addressRange(first, n int) (start, size uint64) {
 	from, to := max(first, c.First), min(first+n, c.First+c.Pages)
 	return c.Start + uint64(from-c.First)*pageSize, uint64(max(to-from, 0)) * pageSize
@@ -97,7 +97,7 @@ func (m *memory) note(c *claim) {
 	}
 }
 
-// adopt begins to serve a claim. Faults that a worker before has read come again when their threads are woken.
+// adopt starts to serve a claim. It wakes the program's threads, so that faults which a previous worker had read occur again.
 func (m *memory) adopt(c *claim) {
 	if c.Inode {
 		m.inode = memfile.File(c.uffd)
@@ -108,7 +108,7 @@ func (m *memory) adopt(c *claim) {
 	}
 	c.faults = os.NewFile(uintptr(c.uffd), "userfaultfd")
 	c.wake()
-	go func() { // ends when the claim is dismissed
+	go func() { // ends when the claim is dropped
 		in, b := nonblock.Wrap(c.faults), make([]byte, 16*uffd.MessageSize)
 		for {
 			n, err := in.Read(b)
@@ -127,8 +127,8 @@ func (m *memory) adopt(c *claim) {
 	}()
 }
 
-// sweep dismisses the claims of programs that have ended, or have closed the memory. It tests them in random order, and
-// stops after it has found a number of them in use, because the kernel searches all locks of the file for each test.
+// sweep drops the claims of programs that have exited or closed the memory. It tests claims in random order and stops after
+// finding inUse live ones, because each test makes the kernel search all locks of the file.
 func (m *memory) sweep(inUse int) {
 	for _, c := range m.claims {
 		file := m.pages
@@ -166,14 +166,14 @@ func (m *memory) programs() (all []message.Program) {
 	return all
 }
 
-// fault answers a thread, at once or when its page has come.
+// fault handles a page fault. It resumes the thread immediately, or when the page has arrived.
 func (m *memory) fault(c *claim, f uffd.Fault) {
 	page := c.First + int((f.Address-c.Start)/pageSize)
 	if !m.has(page) { // truncated since the fault; when the thread retries, the kernel raises SIGBUS
 		c.wake()
 		return
 	}
-	if page != c.next && page != c.next-1 { // the latter writes what it has just read
+	if page != c.next && page != c.next-1 { // next-1 is a write to the page that was just read
 		c.streak = 0
 	}
 	ahead := 0
@@ -188,12 +188,13 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 	if slices.ContainsFunc(m.waiters, func(w *waiter) bool {
 		return w.claim == c && uint(page-w.first) < uint(w.n) && w.write == f.Write && w.thread != 0
 	}) {
-		return // a signal has interrupted the thread, or another one waits for the same
+		return // a duplicate: a signal interrupted the thread, or another thread waits for the same page
 	}
 	began := time.Now()
 	u := m.recordFault(page, c.Pid, f, began)
 	first, n := m.contendedRange(page, f, began)
-	// A thread keeps lower pages while it waits, so one instruction gets both of its pages, and no two threads wait for each other.
+	// A waiting thread holds only lower pages. This ordering prevents deadlock, and still lets an instruction that spans two
+	// pages get both.
 	m.release(func(h *hold) bool { return h.thread == f.Thread && h.first+h.n > first })
 	h, w := &hold{first: first, n: n, write: f.Write, thread: f.Thread}, &waiter{claim: c, thread: f.Thread, first: first, n: n, ahead: ahead, write: f.Write}
 	if h.growing = n > 1; h.growing {
@@ -209,7 +210,7 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 		case n == 1:
 			m.poison(c, page, err)
 		}
-		if n > 1 { // if one of them is lost, the thread asks again for its page alone
+		if n > 1 { // if one of the pages is lost, the thread faults again for its own page only
 			c.wake()
 		}
 		if h.growing = false; n > 1 || u.holdTime > 0 {
@@ -219,7 +220,7 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 	m.wait(w)
 }
 
-// allow lets a program reach a page, and those behind it that are alike.
+// allow gives a program access to a page, and to the following pages that have the same permission.
 func (m *memory) allow(c *claim, page int) {
 	write, n := m.usable(page, true), 1
 	for n < grant.MaxRun && page+n < len(m.table) && m.usable(page+n, false) && m.usable(page+n, true) == write {
@@ -244,7 +245,7 @@ func (m *memory) poison(c *claim, page int, why error) {
 	c.uffd.Poison(start)
 }
 
-// retryPoisoned tries to bring the pages that are poisoned, for these cause no more faults.
+// retryPoisoned tries again to fetch the poisoned pages. Accesses to them cause no faults, so nothing else would.
 func (m *memory) retryPoisoned() {
 	m.waiters = slices.DeleteFunc(m.waiters, (*waiter).isPoisonRetry)
 	for _, c := range m.claims {

@@ -16,13 +16,13 @@ import (
 	"dmalloc/message"
 )
 
-// cluster is the worker's way to the nodes. It has the faults of its node's links, as it would on a real machine.
+// cluster is the worker's client of the cluster. Faults injected into the node's links apply to it too, as real ones would.
 type cluster struct {
 	*transport.Transport
 	w    *worker
 	heap atomic.Pointer[client.Heap]
 	dir  atomic.Pointer[message.Directory]
-	mu   sync.Mutex // one follow at a time
+	mu   sync.Mutex // serializes updatePeers
 }
 
 func newCluster(w *worker) (*cluster, error) {
@@ -30,13 +30,13 @@ func newCluster(w *worker) (*cluster, error) {
 	return &cluster{Transport: t, w: w}, err
 }
 
-// SetDirectory is for client.Carrier.
+// SetDirectory implements client.Carrier.
 func (c *cluster) SetDirectory(d *message.Directory) {
 	c.dir.Store(d)
 	c.updatePeers()
 }
 
-// nodes are those of the directory, and behind them those of the brief, whose addresses are newer.
+// nodes returns the directory's nodes followed by the peers in the brief, whose addresses are newer and take precedence.
 func (c *cluster) nodes() (all []message.Node) {
 	if d := c.dir.Load(); d != nil {
 		all = append(all, d.Nodes...)
@@ -56,7 +56,7 @@ func (c *cluster) updatePeers() {
 	c.SetPeers(peers)
 }
 
-// fault is what is wrong on purpose with the way to a node.
+// fault returns the injected fault on the link to a node.
 func (w *worker) fault(to message.NodeID) fault.Link {
 	b := w.brief.Load()
 	if b.Frozen {
@@ -65,7 +65,7 @@ func (w *worker) fault(to message.NodeID) fault.Link {
 	return b.Faults.Links[to]
 }
 
-// client waits until a node has told the directory.
+// client returns the heap client. It first has to fetch the directory from any reachable node.
 func (c *cluster) client(ctx context.Context) (*client.Heap, error) {
 	for i := int(c.w.self.Node); c.heap.Load() == nil; i++ {
 		if nodes := c.nodes(); (len(nodes) == 0 || !c.bootstrapFrom(ctx, nodes[i%len(nodes)].ID)) && !wait.Sleep(ctx, 10*time.Millisecond) {
@@ -86,7 +86,7 @@ func (c *cluster) bootstrapFrom(ctx context.Context, n message.NodeID) bool {
 	return err == nil && c.heap.CompareAndSwap(nil, h)
 }
 
-// callLeader has the leader of the company answer that has the message's address.
+// callLeader sends m to the leader of the company that stores m's address, and returns the reply.
 func (c *cluster) callLeader(ctx context.Context, m *message.Message) (*message.Message, error) {
 	h, err := c.client(ctx)
 	if err != nil {

@@ -16,26 +16,27 @@ import (
 )
 
 const (
-	maxPageStats  = 4096 // pages of a memory whose faults are remembered
-	maxHotPages   = 32   // that a node reports
+	maxPageStats  = 4096 // pages per memory for which fault statistics are kept
+	maxHotPages   = 32   // pages in a node's report
 	refaultWindow = 300 * time.Microsecond
 	minHold       = 50 * time.Microsecond
 	maxHold       = time.Millisecond
 
-	contendedRate = 4  // arrivals a second
-	maxContended  = 32 // pages
+	contendedRate = 4  // arrivals per second from which a page counts as contended
+	maxContended  = 32 // pages fetched together
 )
 
-// pageStats is what programs of this node have had to wait for a page.
+// pageStats records the faults of this node's programs on one page.
 type pageStats struct {
 	faults      uint64
-	waits       [15]time.Duration // the last ones
+	waits       [15]time.Duration // the most recent fault latencies
 	second      int64
-	now, before uint64 // arrivals in that second, and in the one before
+	now, before uint64 // arrivals of the page in that second, and in the previous one
 	pid, thread int    // of the last writer
 	offset      int
 	taken       time.Time
-	// holdTime is how long the page is kept after it has come. It grows while the page is missed as soon as it is taken.
+	// holdTime is how long this node holds the page after it arrives, to limit thrashing. It doubles if a fault follows right
+	// after another node takes the page, and halves otherwise.
 	holdTime time.Duration
 }
 
@@ -69,8 +70,8 @@ func (m *memory) taken(first, n int) {
 	}
 }
 
-// contendedRange is the pages that a thread gets at once: that of its fault, and the neighbours which it has to fetch again and again, too.
-// One by one it would lose each before it has the next.
+// contendedRange returns the pages to fetch together for a fault: the faulting page and its contended neighbors. A thread
+// that fetched them one at a time would lose each page before it got the next.
 func (m *memory) contendedRange(page int, f uffd.Fault, now time.Time) (first, n int) {
 	is := func(page int) bool {
 		u := m.stats[page]
@@ -95,7 +96,7 @@ func (u *pageStats) arrived(asked time.Time) {
 	u.now++
 }
 
-// rate is the arrivals in the last whole second, or in this one if they are more.
+// rate returns the number of arrivals in the last full second, or in the current one if that is higher.
 func (u *pageStats) rate(now time.Time) uint64 {
 	if s := now.Unix(); s == u.second+1 {
 		u.second, u.before, u.now = s, u.now, 0
@@ -125,7 +126,8 @@ func (m *memory) pageUse(page int) message.PageUse {
 	return p
 }
 
-// report is what this node has, with the page at an address or, for 0, the busiest.
+// report returns the state of this node's memories, with statistics for the page at an address, or for the hottest pages if
+// the address is 0.
 func (w *worker) report(page message.Addr) message.MapdReport {
 	r := message.MapdReport{Pid: os.Getpid(), Session: w.self.Session, Listens: w.self.Listens, Stashed: w.stash.Bytes(), Memories: w.heaps.Report(programName)}
 	for _, m := range w.all() {
@@ -140,7 +142,7 @@ func (w *worker) report(page message.Addr) message.MapdReport {
 				r.Pages = append(r.Pages, m.pageUse(int((page-m.Address)/pageSize)))
 			}
 			for i, u := range m.stats {
-				if page == 0 && u.rate(time.Now()) > 2 { // a page that is read and then written has come twice
+				if page == 0 && u.rate(time.Now()) > 2 { // a read followed by a write already counts as two arrivals
 					r.Pages = append(r.Pages, m.pageUse(i))
 				}
 			}

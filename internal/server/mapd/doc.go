@@ -1,16 +1,22 @@
-// Package mapd serves the programs of one node: it answers their faults in shared memory, and keeps the cold parts of their private
-// heaps on other nodes. It is a client of the cluster, in two processes beside the node's. docs/design/mapped-memory.md explains it.
+// Package mapd is the paging daemon for the programs of one node. It handles their page faults in shared memory, and evicts the
+// cold pages of their private heaps to other nodes. It is a client of the cluster, and runs as two processes next to the node: a
+// worker and its supervisor. docs/design/mapped-memory.md explains the design.
 //
-//	program ──letters, faults──▶ worker ──links──▶ other workers
-//	                              │  └──MAP, RENEW──▶ the leader of a company
-//	                           keeper: has a copy of each descriptor, and starts the next worker
+//	program ──requests, faults──▶ worker ──links──▶ other workers
+//	                               │  └──MAP, RENEW──▶ the leader of a company
+//	                           supervisor: holds a duplicate of each descriptor, and restarts the worker
 //
-//	MAPD1  All that must not be lost is in files of which the keeper has a descriptor. A worker may be killed at any moment; one that
-//	       meets an error which it cannot handle ends itself.
-//	MAPD2  Programs use shared pages for at most usableLease after the last answered RENEW was sent. Then the worker freezes the memory.
-//	       The keeper replaces a worker that is late with this, and the next one does it first.
-//	MAPD3  A program has a memory for as long as it has the file open or mapped: a lock on the file says so, and no connection.
-//	MAPD4  A shared memory that can no longer be served is cut to no bytes, so that each access is a SIGBUS. Its programs get a line.
+// Package grant implements the coherence protocol for shared pages. This package connects it to userfaultfd (claim.go), to the
+// other workers (link.go) and to the company's log, which records the members of a mapping and their leases (member.go).
+//
+//	MAPD1  All state that must survive a crash is in files that the supervisor holds open. A worker may be killed at any moment,
+//	       and exits on any error that it cannot handle.
+//	MAPD2  Programs may access shared pages for at most usableLease after the last successful RENEW was sent. The worker then
+//	       freezes the memory, which revokes their access. If it is late, the supervisor replaces it, and the new worker freezes
+//	       the memory first.
+//	MAPD3  A program uses a memory for as long as it has the file open or mapped. A lock on the file shows this, not a connection.
+//	MAPD4  A shared memory that can no longer be served is truncated to zero bytes, so every access raises SIGBUS. Its programs
+//	       get a message on their standard error.
 //
 // Packages swap and stash implement the paging of private heaps.
 package mapd

@@ -26,8 +26,8 @@ import (
 	"dmalloc/message"
 )
 
-// Workers talk over connections of their own, which lose nothing and are read by the goroutine that does the work. Both sides
-// begin with a hello. On a link, frames follow in one direction:
+// Workers communicate over dedicated TCP connections, which are reliable and are read by the goroutine that handles the
+// messages. Each side first sends a hello. On a link, frames then follow in one direction:
 //
 //	u32 length of the rest    u64 address and u64 token of the mapping    a grant.Message
 
@@ -44,8 +44,8 @@ type hello struct {
 const (
 	handshakeTimeout = 3 * time.Second
 	frameHead        = 20
-	maxQueued        = 256 << 20             // bytes on a link; beyond them it breaks
-	retransmitDelay  = 20 * time.Millisecond // that a dropped packet costs
+	maxQueued        = 256 << 20             // bytes per link; a link that exceeds this is closed
+	retransmitDelay  = 20 * time.Millisecond // the simulated cost of a dropped packet
 )
 
 var (
@@ -122,7 +122,7 @@ func (w *worker) admit(c net.Conn) (h hello, err error) {
 	return h, errors.Join(binary.Write(c, order, w.hello(h.From, h.Stash)), c.SetDeadline(time.Time{}))
 }
 
-// dial connects to the mapd of a node, and says its session.
+// dial connects to the mapd of a node, and returns the connection and that mapd's session.
 func (w *worker) dial(to message.NodeID, address string, stash bool) (net.Conn, uint64, error) {
 	c, err := net.DialTimeout("tcp", address, handshakeTimeout)
 	if err != nil {
@@ -164,7 +164,7 @@ func (w *worker) servePeer(raw net.Conn) {
 
 // readFrames reads until the connection ends, or a frame is malformed.
 func readFrames(c io.Reader, f func(a message.Addr, token uint64, x grant.Message)) {
-	var body bytes.Buffer // grows with what arrives, whatever length was claimed
+	var body bytes.Buffer // grows as data arrives, because the declared length is untrusted
 	in, head := &io.LimitedReader{R: bufio.NewReaderSize(c, 32<<10)}, make([]byte, frameHead)
 	for {
 		if _, err := io.ReadFull(in.R, head); err != nil || order.Uint32(head) > maxQueued {
@@ -193,26 +193,26 @@ func appendFrame(b []byte, a message.Addr, token uint64, x *grant.Message) []byt
 // links has one link to each worker that shares a memory with this one.
 type links struct {
 	w   *worker
-	mu  sync.Mutex // guards all, and the users of each
+	mu  sync.Mutex // guards all, and each link's users
 	all map[string]*link
 }
 
-// link is one connection. Once it has broken it swallows what is sent, so nothing arrives behind a loss. Memories take a new one
-// with their next epoch.
+// link is an outgoing connection to another worker. A broken link discards all further messages, so none is delivered after a
+// lost one. A memory gets a new link in its next epoch.
 type link struct {
 	w          *worker
 	to         message.Mapper
 	users      int
-	ctx        context.Context // ends when it is broken
+	ctx        context.Context // canceled when the link breaks
 	disconnect context.CancelFunc
-	wake       chan struct{} // has room for one
+	wake       chan struct{} // capacity 1
 
 	mu       sync.Mutex      // guards what follows
-	raw      syscall.RawConn // nil with TLS, and until it is connected
+	raw      syscall.RawConn // nil with TLS, and until connected
 	next     []byte
-	deferred time.Time // since when next has been waiting for another message
+	deferred time.Time // when next began to wait for another message; zero if it is not waiting
 	queue    []queuedWrite
-	queued   int // bytes, with those that are being written
+	queued   int // bytes, including those being written
 }
 
 type queuedWrite struct {
@@ -231,7 +231,7 @@ func (s *links) take(to message.Mapper) *link {
 			s.all = map[string]*link{}
 		}
 		s.all[to.Listens] = l
-		go l.run() // ends when the link breaks, or its last user gives it back
+		go l.run() // ends when the link breaks or its last user releases it
 	}
 	l.users++
 	return l
@@ -262,7 +262,8 @@ func (s *links) flushDeferred(all bool) {
 	}
 }
 
-// deferFlush lets what was put wait briefly for the next message, which saves a packet. False means that the caller must flush.
+// deferFlush lets the buffered frames wait briefly for the next message, which saves a packet. If it returns false, the
+// caller must flush.
 func (l *link) deferFlush() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -278,7 +279,7 @@ func (l *link) put(a message.Addr, token uint64, x *grant.Message) {
 	l.next = appendFrame(l.next, a, token, x)
 }
 
-// flush sends what was put, and never waits. Where the socket has room, no other goroutine has to be woken.
+// flush sends the buffered frames without blocking. If the socket has space, it writes directly and wakes no other goroutine.
 func (l *link) flush() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -287,7 +288,7 @@ func (l *link) flush() {
 		return
 	}
 	if l.raw != nil && l.queued == 0 && f == (fault.Link{}) {
-		_ = l.raw.Write(func(fd uintptr) bool { // run meets the same error
+		_ = l.raw.Write(func(fd uintptr) bool { // run will see the same error
 			b = b[nonblock.TryWrite(fd, b):]
 			return true
 		})
@@ -302,7 +303,7 @@ func (l *link) flush() {
 	wait.Signal(l.wake)
 }
 
-// lag is what a fault costs a connection, which sends again what was dropped.
+// lag returns the delay that an injected fault adds to a TCP connection, which retransmits dropped packets.
 func lag(f fault.Link) time.Duration {
 	for f.Drop < 1 && rand.Float64() < f.Drop {
 		f.Delay += retransmitDelay
@@ -319,13 +320,13 @@ func (w *worker) Cut(to message.NodeID) bool {
 func (l *link) run() {
 	defer l.disconnect()
 	c, _, err := l.w.dial(l.to.Node, l.to.Listens, false)
-	for ; err != nil; c, _, err = l.w.dial(l.to.Node, l.to.Listens, false) { // nothing is lost yet
+	for ; err != nil; c, _, err = l.w.dial(l.to.Node, l.to.Listens, false) { // no message has been lost yet
 		if !wait.Sleep(l.ctx, tickInterval) {
 			return
 		}
 	}
 	context.AfterFunc(l.ctx, func() { _ = c.Close() })
-	go func() { // nothing ever comes, but the end
+	go func() { // the peer sends nothing, so this only detects a closed connection
 		_, _ = c.Read(make([]byte, 1))
 		l.disconnect()
 	}()
@@ -343,7 +344,7 @@ func (l *link) run() {
 	}
 }
 
-// drain writes what waits; false if the link is broken.
+// drain writes the queued frames. It returns false if the link is broken.
 func (l *link) drain(c net.Conn) bool {
 	l.mu.Lock()
 	queue := l.queue

@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// The frames that are read are those that the bytes begin with.
+// The frames that are read encode back to a prefix of the input.
 func FuzzFrames(f *testing.F) {
 	one := appendFrame(nil, message.HeapBase, 9, &grant.Message{Kind: grant.Bytes, Epoch: 2, Pages: 1, Data: []byte("page")})
 	two := bytes.Repeat(one, 2)
@@ -26,7 +26,7 @@ func FuzzFrames(f *testing.F) {
 	})
 }
 
-// Every name of shm_open has a name of its own in the cluster.
+// Every shm_open name maps to a distinct name in the cluster.
 func FuzzNames(f *testing.F) {
 	for _, name := range []string{"psm_1a2b", "12", "0x500000000000", "node", "a b", "\x1b[2J", strings.Repeat("ü", 120)} {
 		f.Add(name)

@@ -17,32 +17,32 @@ import (
 )
 
 const (
-	// usableLease leaves a second of the lease to take the pages from the programs: MAPD2.
+	// usableLease reserves the last second of the lease for revoking the programs' access (MAPD2).
 	usableLease = message.MapperLease*time.Millisecond - time.Second
-	// idleTime is how long a node keeps a memory without programs.
+	// idleTime is how long a node keeps a memory that no program uses.
 	idleTime = 10 * time.Second
-	// lostTime is how long programs wait for a member that the log has given up, before its pages are a SIGBUS.
+	// lostTime is how long programs wait for an expired member to return, before accesses to its pages raise SIGBUS.
 	lostTime = 5 * time.Second
 )
 
-// membership is where a node stands in a mapping.
+// membership is a node's state as a member of a mapping.
 type membership struct {
 	view         *message.Mapping
-	epoch        uint64 // 0: the node is in none
+	epoch        uint64 // 0 if the node is not in an epoch
 	home         *grant.Home
 	links        map[message.NodeID]*link
 	turn         uint64
-	closing      bool      // somebody waits for the mapping's end
-	missed       uint64    // the last epoch in which a member went away
-	lostDeadline time.Time // until then it may come back
+	closing      bool      // a request is waiting for the mapping to end
+	missed       uint64    // the last epoch in which a member left
+	lostDeadline time.Time // programs wait for that member until then
 
-	joined    bool // false: it has to ask for a new epoch
-	flushing  bool // in order to leave
-	leaving   bool // it holds nothing, and takes no more programs
+	joined    bool // false if the node must request a new epoch
+	flushing  bool // a flush is running, to drop the node's pages
+	leaving   bool // the node has no pages and accepts no new programs
 	interrupt context.CancelFunc
 }
 
-// rejoin asks for a new epoch, which is the cure for whatever was lost on its way.
+// rejoin requests a new epoch, which is how the protocol recovers from any lost message.
 func (m *memory) rejoin() {
 	if m.joined && m.interrupt != nil {
 		m.interrupt()
@@ -57,7 +57,7 @@ func (m *memory) message(op message.Op, step uint64, data []byte) *message.Messa
 	return x
 }
 
-// runMembership joins, renews and leaves, one after the other, until the memory ends.
+// runMembership sends join, renew and leave requests, one at a time, until the memory is closed.
 func (m *memory) runMembership() {
 	for m.ctx.Err() == nil {
 		var q *message.Message
@@ -73,7 +73,7 @@ func (m *memory) runMembership() {
 	}
 }
 
-// due is what the log is asked next.
+// due returns the next membership request for the company's leader.
 func (m *memory) due() *message.Message {
 	me := message.MapStep{Member: m.w.self}
 	switch {
@@ -120,7 +120,7 @@ func (m *memory) handleReply(q, a *message.Message, err error, sent time.Duratio
 	}
 }
 
-// enter begins an epoch. False means that the memory has ended instead.
+// enter starts an epoch. It returns false if it had to close the memory instead.
 func (m *memory) enter(v *message.Mapping) bool {
 	if since := v.Member(m.w.self.Node).Since; since != m.since {
 		if m.holder.Freeze(); m.holder.Wipe() {
@@ -149,7 +149,7 @@ func (m *memory) enter(v *message.Mapping) bool {
 	return true
 }
 
-// expire freezes the memory if its time is over: MAPD2.
+// expire freezes the memory if its lease has run out (MAPD2).
 func (m *memory) expire() {
 	if m.until != 0 && boottime.Exact() >= m.until {
 		m.freeze()
@@ -163,7 +163,8 @@ func (m *memory) freeze() {
 	m.rejoin()
 }
 
-// tick does what is due, and says until when programs may use the pages. late ends a memory that has not left in time.
+// tick does the periodic work, and returns the time until which programs may access the pages. late means that the shutdown
+// deadline has passed, and closes the memory.
 func (m *memory) tick(late bool) time.Duration {
 	m.expire()
 	if m.w.leaving.Load() && (late || m.until == 0 && time.Since(m.used) > usableLease) {
@@ -176,7 +177,7 @@ func (m *memory) tick(late bool) time.Duration {
 	}
 	for _, l := range m.links {
 		if l.ctx.Err() != nil && m.epoch != 0 {
-			m.epoch = 0 // so that one break asks for one epoch
+			m.epoch = 0 // so that a broken link requests only one new epoch
 			m.rejoin()
 		}
 	}
@@ -201,7 +202,8 @@ func (m *memory) idle() bool {
 	return m.w.leaving.Load() || len(m.claims) == 0 && (m.closing || time.Since(m.used) >= idleTime)
 }
 
-// leave follows the flush of an idle memory. A node stays as long as it has bytes of a unit with lost pages, unless the memory is to end.
+// leave runs after an idle memory is flushed. A node remains a member while it has data of a unit with lost pages, unless the
+// memory is being closed.
 func (m *memory) leave(err error) {
 	m.flushing = false
 	switch valid, spares := m.holder.Holds(); {
@@ -210,13 +212,13 @@ func (m *memory) leave(err error) {
 		m.leaving = true
 		m.interrupt()
 	case err != nil && (m.closing || m.w.leaving.Load()):
-		go m.do(func() { m.close("its node stopped") }) // not in the middle of a message
+		go m.do(func() { m.close("its node stopped") }) // deferred, because a message is being handled
 	case err != nil:
 		m.used = time.Now()
 	}
 }
 
-// Step and the next are for grant.Log.
+// Step, Save and Load implement grant.Log.
 func (m *memory) Step(step uint64, s message.MapStep, then func()) {
 	s.Unit.AtMS = time.Now().UnixMilli()
 	m.log(m.message(message.MAP, step, message.JSON(s)), func([]byte) { then() })
@@ -238,12 +240,12 @@ func (m *memory) Load(first, n int, then func(data []byte)) {
 
 func (m *memory) log(q *message.Message, then func(data []byte)) {
 	epoch := m.epoch
-	go func() { // the home has a bounded number of jobs
+	go func() { // bounded, because the home limits its jobs
 		ctx, cancel := context.WithTimeout(m.ctx, requestTimeout)
 		defer cancel()
 		a, err := m.w.cluster.callLeader(ctx, q)
 		if err != nil {
-			wait.Sleep(ctx, tickInterval) // most likely there is a new epoch already
+			wait.Sleep(ctx, tickInterval) // a new epoch has most likely begun already
 		}
 		m.do(func() {
 			switch {

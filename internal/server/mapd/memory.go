@@ -32,27 +32,27 @@ func (n memoryRecord) count() int { return max(1, int((n.Size+pageSize-1)/pageSi
 // has reports whether programs can access a page.
 func (n memoryRecord) has(page int) bool { return uint64(page)*pageSize < n.Size }
 
-// The spares file is sparse. It has a page with the standing, then the table, then the spares, each with space for the largest
-// possible memory, so that a resize moves nothing.
+// The spares file is sparse. It contains a page with the leaseState, the page table, and the spare copies of pages. Each part
+// has space for the largest possible memory, so a resize moves nothing.
 const (
 	maxPages     = message.WindowSize / pageSize
 	sparesOffset = pageSize + 8*maxPages
 )
 
-// leaseState is what outlives a worker of its membership.
+// leaseState is the part of the membership that survives a crash of the worker.
 type leaseState struct {
-	until time.Duration // programs may use the pages until then; 0: the memory is frozen
-	since uint64        // the epoch in which the log got to know this node
+	until time.Duration // programs may access the pages until then; 0 if the memory is frozen
+	since uint64        // the epoch in which the log added this node as a member
 }
 
-// memory is a shared memory on this node. All that happens to it happens in do.
+// memory is this node's state of one shared memory. All access to it goes through do.
 type memory struct {
 	memoryRecord
 	w      *worker
-	pages  memfile.File    // programs map it
+	pages  memfile.File    // the file that programs map
 	spares memfile.File    // see sparesOffset
-	mapped []byte          // the standing and the table
-	ctx    context.Context // ends with the memory
+	mapped []byte          // the leaseState and the page table
+	ctx    context.Context // canceled when the memory is closed
 	end    context.CancelFunc
 
 	mu sync.Mutex // guards what follows
@@ -60,25 +60,25 @@ type memory struct {
 	membership
 	table     []grant.Entry
 	holder    *grant.Holder
-	own       []grant.Message // to this node
+	own       []grant.Message // messages from this node to itself
 	deferDone bool            // during handle
 	unsent    []*link
 	buffer    []byte
 	claims    map[uint64]*claim
 	inode     memfile.File // the file behind handles; -1 until the first is opened
-	used      time.Time    // when it last had a program
+	used      time.Time    // when a program last used it
 	shedAt    time.Time
 	waiters   []*waiter
 	holds     []*hold
-	held      []grant.Message // that wait for holds to end
-	lost      map[int]bool    // in this epoch
+	held      []grant.Message // messages that wait for holds to end
+	lost      map[int]bool    // pages reported lost in this epoch
 	flushes   map[uint64]*flush
 	serial    uint64
 	sleeps    []*sleep
 	stats     map[int]*pageStats
 }
 
-// createMemory makes the files of a mapping that this node has just joined.
+// createMemory creates the files for a mapping that this node has just joined.
 func createMemory(w *worker, note memoryRecord) (*memory, error) {
 	pages, err := memfile.NewSealed(fmt.Sprintf("dmalloc-shared-%x-%x", uint64(note.Address), note.Token), int(note.Size), 0)
 	if err != nil {
@@ -110,7 +110,7 @@ func newMemory(w *worker, note memoryRecord, pages, spares memfile.File) (m *mem
 	return m, nil
 }
 
-// mapTable maps the standing and a table of n pages, and starts a holder that continues from the table.
+// mapTable maps the leaseState and a table of n pages, and starts a holder that continues from the table.
 func (m *memory) mapTable(n int) error {
 	mapped, err := unix.Mmap(int(m.spares), 0, pageSize+8*n, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	if err != nil {
@@ -124,7 +124,8 @@ func (m *memory) mapTable(n int) error {
 	return nil
 }
 
-// do runs f and all that follows from it on this node. False means that the memory has ended.
+// do runs f under the lock, then handles the resulting local messages and sends the remote ones. It returns false without
+// running f if the memory is closed.
 func (m *memory) do(f func()) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -143,7 +144,7 @@ func (m *memory) do(f func()) bool {
 	return true
 }
 
-// Send is for grant.Sender.
+// Send implements grant.Sender.
 func (m *memory) Send(to message.NodeID, x grant.Message) {
 	if to == m.w.self.Node {
 		x.Data = slices.Clone(x.Data)
@@ -156,7 +157,7 @@ func (m *memory) Send(to message.NodeID, x grant.Message) {
 	}
 }
 
-// receive takes a message.
+// receive dispatches a message of the coherence protocol.
 func (m *memory) receive(from message.NodeID, x grant.Message) {
 	switch {
 	case x.Kind == grant.Wake:
@@ -182,7 +183,7 @@ func (m *memory) handle(x grant.Message) bool {
 	return m.holder.Handle(x)
 }
 
-// handled does what programs need after the holder has done a message.
+// handled updates waiters and statistics after the holder has processed a message.
 func (m *memory) handled(x grant.Message) {
 	switch x.Kind {
 	case grant.Give, grant.Drop, grant.Downgrade:
@@ -198,7 +199,7 @@ func (m *memory) handled(x grant.Message) {
 	m.serve()
 }
 
-// clip leaves out what lies behind the end of the memory.
+// clip removes the part of b that is past the end of the memory.
 func (m *memory) clip(b []byte, first int) []byte { return b[:min(len(b), int(m.Size)-first*pageSize)] }
 
 // scratch returns a buffer of n pages, which is valid until the next call.
@@ -207,7 +208,7 @@ func (m *memory) scratch(n int) []byte {
 	return m.buffer
 }
 
-// Fill and the next are for grant.Memory.
+// Fill and the methods up to Stow implement grant.Memory.
 func (m *memory) Fill(first int, data []byte) { m.pages.Write(m.clip(data, first), first*pageSize) }
 func (m *memory) Punch(first, n int)          { m.pages.Punch(first*pageSize, n*pageSize) }
 func (m *memory) Unstow(first, n int) {
@@ -235,7 +236,7 @@ func (m *memory) Stow(first, n int) []byte {
 	return b
 }
 
-// close ends the memory on this node, and tells its programs why: MAPD4.
+// close releases the memory on this node, and tells its programs why (MAPD4).
 func (m *memory) close(why string) {
 	var notes []claimRecord
 	for _, c := range m.claims {

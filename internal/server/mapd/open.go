@@ -15,7 +15,7 @@ import (
 	"dmalloc/message"
 )
 
-// pollInterval is how often a request looks for a change that needs a round trip to the company's leader.
+// pollInterval is how often a request checks for a change that needs a round trip to the company's leader.
 const pollInterval = time.Millisecond
 
 // nameOf returns the cluster name in an Open or Unlink request.
@@ -47,7 +47,7 @@ func (g *programConn) String() string {
 	return fmt.Sprintf("%s (%d) on node %s", programName(g.pid), g.pid, g.w.self.Node)
 }
 
-// open answers Open.
+// open handles Open.
 func (g *programConn) open(ctx context.Context, h *client.Heap, q ctlsock.Letter) (a ctlsock.Letter, err error) {
 	note, flags := memoryRecord{Address: message.Addr(q.Args[0]), Token: q.Args[1], Size: q.Args[2], Name: nameOf(q)}, q.Args[3]
 	switch {
@@ -98,7 +98,7 @@ func (g *programConn) attach(ctx context.Context, h *client.Heap, note memoryRec
 	return a, f, err
 }
 
-// join makes this node a member of a mapping, unless it is one. Nil without an error means that somebody else is at it.
+// join makes this node a member of a mapping, unless it already is. It returns nil, nil if another goroutine is joining.
 func (w *worker) join(ctx context.Context, h *client.Heap, note memoryRecord) (m *memory, err error) {
 	if w.leaving.Load() {
 		return nil, message.Errorf(message.Unavailable, "node %s is stopping", w.self.Node)
@@ -131,11 +131,11 @@ func (w *worker) join(ctx context.Context, h *client.Heap, note memoryRecord) (m
 	return createMemory(w, note)
 }
 
-// unlink answers Unlink: the name goes, and the memory stays until its last program has left.
+// unlink handles Unlink. It removes the name; the memory remains until its last program closes it.
 func (g *programConn) unlink(ctx context.Context, h *client.Heap, name string) error {
 	a, err := h.Named(ctx, name)
 	var x *message.Mapping
-	if err == nil { // the name of what cannot be mapped stays
+	if err == nil { // an allocation that cannot be mapped keeps its name
 		x, err = h.MapStep(ctx, &message.Mapping{Address: a}, message.MapOpen, message.MapStep{Member: g.w.self})
 	}
 	if err == nil {

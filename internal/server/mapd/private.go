@@ -17,7 +17,7 @@ import (
 
 const (
 	pressureInterval = 200 * time.Millisecond
-	minFreeShare     = 0.10 // of the memory: with less free, this node accepts no pages from others
+	minFreeShare     = 0.10 // with a smaller share of its memory free, this node accepts no pages from others
 )
 
 func (w *worker) Leaving() bool                      { return w.leaving.Load() }
@@ -51,7 +51,7 @@ func (w *worker) Locate(ctx context.Context, n message.NodeID) (string, error) {
 
 func (w *worker) Others(ctx context.Context, refresh bool) (far, near []message.NodeID) {
 	if h, err := w.cluster.client(ctx); err == nil && refresh {
-		_, _ = h.Decided(ctx) // the caller asks again
+		_, _ = h.Decided(ctx) // the caller retries
 	}
 	d := w.cluster.dir.Load()
 	if d == nil || d.Node(w.self.Node) == nil {
@@ -69,7 +69,7 @@ func (w *worker) Others(ctx context.Context, refresh bool) (far, near []message.
 	return far, near
 }
 
-// watchMemoryPressure frees memory where it is short, for as long as the worker runs.
+// watchMemoryPressure frees memory whenever it is scarce, for as long as the worker runs.
 func (w *worker) watchMemoryPressure() {
 	root, pid := os.DirFS("/"), uint64(os.Getpid())
 	for range time.Tick(pressureInterval) {
@@ -83,7 +83,7 @@ func (w *worker) watchMemoryPressure() {
 	}
 }
 
-// shed returns this node's shared pages to the log, at most once in idleTime. Programs fetch again what they use.
+// shed saves this node's shared pages to the log and drops them, at most once per idleTime. Programs refetch what they use.
 func (m *memory) shed() {
 	if !m.flushing && time.Since(m.shedAt) >= idleTime {
 		m.flushing = true

@@ -13,16 +13,16 @@ import (
 	"dmalloc/internal/sys/memfile"
 )
 
-// must ends the worker: MAPD1.
+// must crashes the worker if err is not nil. The supervisor then restarts it (MAPD1).
 func must(what string, err error) {
 	if err != nil {
 		panic(fmt.Sprintf("mapd cannot %s: %v", what, err))
 	}
 }
 
-// programName is what ps calls a process. A program can choose it, so it loses what a terminal would act on.
+// programName returns the name that ps shows for a process. A program can choose its name, so control characters are removed.
 func programName(pid int) string {
-	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)) // one that has ended has none
+	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)) // empty if the process has exited
 	return strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
 			return -1
@@ -31,7 +31,7 @@ func programName(pid int) string {
 	}, string(name))
 }
 
-// warnProgram writes a line to the standard error of a program, if that can be done without waiting.
+// warnProgram writes a line to a program's standard error, unless that would block.
 func warnProgram(pid int, text string) {
 	fd := -1
 	process, err := unix.PidfdOpen(pid, 0)
@@ -39,7 +39,7 @@ func warnProgram(pid int, text string) {
 		fd, err = unix.PidfdGetfd(process, 2, 0)
 		memfile.File(process).Close()
 	}
-	if err != nil { // Yama forbids that between strangers, and this fails only for sockets
+	if err != nil { // Yama forbids it between unrelated processes; the fallback fails only for sockets
 		if fd, err = unix.Open(fmt.Sprintf("/proc/%d/fd/2", pid), unix.O_WRONLY|unix.O_APPEND|unix.O_NONBLOCK|unix.O_NOCTTY|unix.O_CLOEXEC, 0); err != nil {
 			return
 		}

@@ -10,7 +10,8 @@ import (
 	"dmalloc/internal/preload/ctlsock"
 )
 
-// serveProgram answers the requests on one connection of a program. It passes a line on to package swap.
+// serveProgram handles the requests on one connection of a program. If the connection is a line (see ctlsock.Announce), it
+// passes it to package swap.
 func (w *worker) serveProgram(c net.Conn) {
 	g := &programConn{Conn: &ctlsock.Conn{UnixConn: c.(*net.UnixConn)}, w: w}
 	g.control(func(fd int) {
@@ -33,7 +34,7 @@ func (w *worker) serveProgram(c net.Conn) {
 			a.Close()
 			a = ctlsock.Refusal(err)
 		}
-		_ = g.Send(a) // Receive notices a program that has gone
+		_ = g.Send(a) // Receive detects a program that has disconnected
 		a.Close()
 	}
 	if g.put != nil {

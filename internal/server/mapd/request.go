@@ -16,20 +16,20 @@ import (
 	"dmalloc/message"
 )
 
-// programConn is a connection of a program.
+// programConn is a program's connection to the control socket.
 type programConn struct {
 	*ctlsock.Conn
 	w   *worker
 	pid int
-	put func(data []byte) error // ends what it holds; nil if that is nothing
+	put func(data []byte) error // releases the connection's hold; nil if it has none
 }
 
-// request is one about some bytes of a shared memory.
+// request is a program's request for a byte range of a shared memory.
 type request struct {
 	*programConn
 	m            *memory
 	offset, size uint64
-	first, n     int // pages
+	first, n     int // the pages of the range
 }
 
 func (g *programConn) control(f func(fd int)) {
@@ -38,7 +38,7 @@ func (g *programConn) control(f func(fd int)) {
 	}
 }
 
-// left says whether the program has hung up.
+// left reports whether the program has closed the connection.
 func (g *programConn) left() (is bool) {
 	g.control(func(fd int) {
 		n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
@@ -87,7 +87,7 @@ func (g *programConn) answer(q *ctlsock.Letter) (a ctlsock.Letter, err error) {
 	return a, err
 }
 
-// shared answers the requests about a shared memory.
+// shared handles the requests for a shared memory.
 func (g *programConn) shared(q *ctlsock.Letter) ([]byte, error) {
 	var c *claim
 	var size uint64
@@ -135,7 +135,7 @@ func (r request) watch(c *claim, q *ctlsock.Letter) error {
 		return message.Errorf(message.InvalidArgument, "mapd did not receive the program's userfaultfd; it may have too many open files")
 	}
 	r.m.do(func() {
-		if c.faults == nil && r.m.claims[c.ID] == c { // or the request came twice
+		if c.faults == nil && r.m.claims[c.ID] == c { // otherwise the request is a duplicate
 			c.Start, c.First, c.Pages, c.uffd, q.FDs = q.Args[4], r.first, r.n, uffd.FD(q.FDs[0]), nil
 			r.m.note(c)
 			r.m.adopt(c)
@@ -144,7 +144,7 @@ func (r request) watch(c *claim, q *ctlsock.Letter) error {
 	return nil
 }
 
-// await begins something in the memory, and waits until that calls done.
+// await calls begin under the memory's lock and waits until done is called, the timeout expires or the program disconnects.
 func (r request) await(timeout <-chan time.Time, begin func(done func(error))) error {
 	result := make(chan error, 1)
 	r.m.do(func() { begin(func(err error) { result <- err }) })
@@ -164,7 +164,7 @@ func (r request) await(timeout <-chan time.Time, begin func(done func(error))) e
 	}
 }
 
-// pages waits for the request's pages, and calls here when the last has come.
+// pages waits for the request's pages, and calls here when the last one has arrived.
 func (r request) pages(w *waiter, timeout <-chan time.Time, here func(done func(error))) error {
 	defer r.m.do(func() { r.m.waiters = slices.DeleteFunc(r.m.waiters, func(x *waiter) bool { return x == w }) })
 	return r.await(timeout, func(done func(error)) {
@@ -213,7 +213,8 @@ func (r request) hold(h *hold) (data []byte, err error) {
 	return data, nil
 }
 
-// sleep looks at the word and lies down in one step, so a Wake that follows a write is not missed.
+// sleep implements a futex wait. It compares the word and enqueues the sleeper atomically, so it cannot miss a Wake that
+// follows a write.
 func (r request) sleep(value uint32, ms int64) error {
 	if r.size != 4 || r.offset%4 != 0 {
 		return message.Errorf(message.InvalidArgument, "invalid wait address: expected a 4-byte word at a multiple of 4")
@@ -234,13 +235,13 @@ func (r request) sleep(value uint32, ms int64) error {
 		if i := slices.Index(m.sleeps, s); i >= 0 {
 			m.sleeps = slices.Delete(m.sleeps, i, i+1)
 		} else if err != nil && s.then != nil {
-			m.wake(r.offset, 1) // it has used up a Wake without hearing it
+			m.wake(r.offset, 1) // it consumed a Wake but is failing, so pass the Wake on
 		}
 	})
 	return err
 }
 
-// until waits for something that needs an answer of the company's leader.
+// until polls a condition that depends on a reply from the company's leader. It fails with Fenced on timeout.
 func (r request) until(most time.Duration, so func() bool) error {
 	for end, is := time.Now().Add(most), false; time.Now().Before(end); time.Sleep(pollInterval) {
 		if !r.m.do(func() { is = so() }) {
@@ -253,7 +254,7 @@ func (r request) until(most time.Duration, so func() bool) error {
 	return message.Errorf(message.Fenced, "node %s cannot reach the company of the memory at %s, so other nodes may continue without this node's writes", r.w.self.Node, r.m.Address)
 }
 
-// accept returns when the programs of this node can touch the pages again.
+// accept accepts the loss of pages, and returns when this node's programs can access them again.
 func (r request) accept() error {
 	ctx, cancel := context.WithTimeout(r.m.ctx, requestTimeout)
 	defer cancel()

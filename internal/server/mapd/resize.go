@@ -13,7 +13,7 @@ import (
 
 // This file applies a mapping's size, mode and owner to the memory's local files at the start of each epoch.
 
-// saveRecord stores a note and the memory's files with the supervisor.
+// saveRecord stores a record and the memory's files with the supervisor.
 func (m *memory) saveRecord(n memoryRecord) {
 	m.w.keep(keptSpares, uint64(n.Address)+n.Slot, true, int(m.spares))
 	m.w.keep(keptMemory, uint64(n.Address)+n.Slot, n, int(m.pages))
@@ -26,8 +26,8 @@ func (m *memory) dropRecord(slot uint64) {
 
 // resize gives the pages file and the table the size of a mapping. The node has no valid page that this removes (GRANT8).
 //
-// A new worker adopts a note only if its size is that of the pages file. The supervisor therefore holds both the old note and
-// the new one, in different slots, while the file changes.
+// A new worker adopts a record only if its size matches the pages file. While the file changes, the supervisor therefore
+// holds both the old record and the new one, in different slots.
 func (m *memory) resize(v *message.Mapping) {
 	next := m.memoryRecord
 	if next.Size, next.Exact = v.Size, v.Attributes().Size; next.Exact == 0 {

@@ -26,7 +26,7 @@ import (
 	"dmalloc/message"
 )
 
-// The descriptors that a worker starts with. A keeper starts with the first.
+// The descriptors that a worker inherits. The supervisor inherits only the first.
 const (
 	controlFD = 3 + iota
 	peersFD
@@ -34,25 +34,25 @@ const (
 	stateFD
 )
 
-// heartbeat is a page that keeper and worker share.
+// heartbeat is a page of memory that the supervisor and the worker share.
 type heartbeat struct {
-	due     atomic.Int64 // on the clock of leases: the worker is replaced then (MAPD2)
+	due     atomic.Int64 // the supervisor replaces the worker at this time, on the lease clock (MAPD2)
 	session uint64
 }
 
 const (
 	watchdogInterval = 100 * time.Millisecond
-	startTimeout     = 5 * time.Second // of a worker, until its first pulse
+	startTimeout     = 5 * time.Second // for a new worker's first heartbeat
 )
 
-// kept is something that outlives workers (MAPD1). Its kind is the Op of its letter, and the first argument tells it from others of
-// the kind. A letter without data takes it off the shelf.
+// kept is the key of a piece of state that the supervisor saves for the next worker (MAPD1). In the worker's message, Op is
+// the kind and the first argument is the ID. A message without data deletes the state.
 type kept struct {
 	kind uint32
 	id   uint64
 }
 
-// The kinds, in the order in which a worker gets them.
+// The kinds of saved state, in the order in which a new worker receives them.
 const (
 	keptSpares = iota + 1
 	keptMemory
@@ -64,13 +64,13 @@ const (
 type supervisor struct {
 	brief     ctlsock.Brief
 	briefs    <-chan ctlsock.Brief
-	ended     time.Time // when briefs did; pages may still have to be returned to programs
+	ended     time.Time // when briefs was closed; pages may still have to be returned to programs
 	files     []*os.File
 	heartbeat *heartbeat
 	state     map[kept]ctlsock.Letter
 }
 
-// readBriefs reads until in ends.
+// readBriefs decodes configuration updates from in until it ends.
 func readBriefs(in io.Reader) <-chan ctlsock.Brief {
 	all := make(chan ctlsock.Brief)
 	go func() { // ends with in, or with the process
@@ -86,9 +86,9 @@ func readBriefs(in io.Reader) <-chan ctlsock.Brief {
 	return all
 }
 
-// Keep is the keeper's process. It ends after its standard input has.
+// Keep is the main function of the supervisor process. It returns after its standard input is closed.
 func Keep() error {
-	signal.Ignore(unix.SIGTERM, unix.SIGHUP, unix.SIGINT, unix.SIGTTOU, unix.SIGPIPE) // also for workers: whoever started the node says when to go
+	signal.Ignore(unix.SIGTERM, unix.SIGHUP, unix.SIGINT, unix.SIGTTOU, unix.SIGPIPE) // workers inherit this; only the process that started the node stops mapd
 	k := &supervisor{briefs: readBriefs(os.Stdin), state: map[kept]ctlsock.Letter{}}
 	k.brief = <-k.briefs
 	if err := k.open(); err != nil {
@@ -134,12 +134,12 @@ func (k *supervisor) open() error {
 		return err
 	}
 	k.heartbeat = &memfile.As[heartbeat](page)[0]
-	k.heartbeat.session = rand.Uint64()>>12 + 1 // JSON carries it whole
+	k.heartbeat.session = rand.Uint64()>>12 + 1 // small enough for a JSON number
 	k.files = []*os.File{os.NewFile(controlFD, "door"), peers, os.NewFile(uintptr(f), "pulse")}
 	return nil
 }
 
-// watch runs one worker until it ends.
+// watch runs one worker until it exits.
 func (k *supervisor) watch() error {
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -170,7 +170,7 @@ func (k *supervisor) watch() error {
 	}()
 	go k.guard(cmd.Process, ended)
 	for {
-		if _ = json.NewEncoder(in).Encode(k.brief); k.brief.Dead { // it fails when the worker has ended
+		if _ = json.NewEncoder(in).Encode(k.brief); k.brief.Dead { // the write fails if the worker has exited
 			_ = cmd.Process.Kill()
 		}
 		if k.briefs == nil {
@@ -189,7 +189,7 @@ func (k *supervisor) watch() error {
 	}
 }
 
-// guard kills a worker that is late: MAPD2.
+// guard is the watchdog. It kills a worker that misses its heartbeat deadline (MAPD2).
 func (k *supervisor) guard(worker *os.Process, ended <-chan struct{}) {
 	for look := time.Tick(watchdogInterval); ; {
 		select {
@@ -203,10 +203,10 @@ func (k *supervisor) guard(worker *os.Process, ended <-chan struct{}) {
 	}
 }
 
-// serveState hands a worker all that is kept, and then keeps what the worker sends.
+// serveState sends all saved state to a new worker, and then stores the worker's updates.
 func (k *supervisor) serveState(line *ctlsock.Conn) {
 	for _, key := range slices.SortedFunc(maps.Keys(k.state), func(a, b kept) int { return cmp.Compare(a.kind, b.kind) }) {
-		_ = line.Send(k.state[key]) // Receive notices a worker that has ended
+		_ = line.Send(k.state[key]) // Receive detects a worker that has exited
 	}
 	_ = line.Send(ctlsock.Letter{})
 	for {
@@ -224,7 +224,7 @@ func (k *supervisor) serveState(line *ctlsock.Conn) {
 	}
 }
 
-// abandon ends the shared memories that no worker has ended: MAPD4.
+// abandon revokes the shared memories that no worker has closed (MAPD4).
 func (k *supervisor) abandon() {
 	for key, l := range k.state {
 		var m memoryRecord
@@ -244,7 +244,7 @@ func (k *supervisor) abandon() {
 	}
 }
 
-// abandon is MAPD4. The caller wakes the threads that wait.
+// abandon warns a memory's programs and truncates its file (MAPD4). The caller wakes the threads blocked in faults.
 func abandon(pages memfile.File, m memoryRecord, claims []claimRecord, why string) {
 	told := map[int]bool{}
 	for _, c := range claims {

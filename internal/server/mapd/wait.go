@@ -11,36 +11,36 @@ import (
 	"dmalloc/message"
 )
 
-// waiter waits until each of its pages has been here, in rising order.
+// waiter is a fault or a request that needs a range of pages. It acquires them in ascending order.
 type waiter struct {
-	claim    *claim // nil: a request waits, and no fault
+	claim    *claim // nil for a request, as opposed to a fault
 	thread   int
 	first, n int
 	done     int
-	ahead    int // pages behind them that are asked for, too
+	ahead    int // the number of following pages to prefetch
 	write    bool
-	hold     *hold // keeps the pages that have come; nil: they may go again
+	hold     *hold // pins the pages that have arrived; if nil, other nodes may take them again
 	then     func(error)
 }
 
 func (w *waiter) isPoisonRetry() bool { return w.claim != nil && w.thread == 0 }
 
-// hold keeps pages on this node for a while.
+// hold pins pages to this node for a limited time.
 type hold struct {
 	first, n int
 	write    bool
-	copied   bool // a program works on a copy, so the other programs here must not write
-	growing  bool // its waiter has not all pages yet
-	thread   int  // that has just got the page, and may not have run yet
+	copied   bool // a program works on a copy, so other local programs must not write
+	growing  bool // its waiter does not have all its pages yet
+	thread   int  // the thread that just got the page, and may not have run yet
 	timer    *time.Timer
 }
 
 func (h *hold) touches(first, n int) bool { return h.first < first+n && first < h.first+h.n }
 
-// partialHoldTime is how long a hold that lacks pages keeps others waiting for those that it has.
+// partialHoldTime is how long an incomplete hold may keep other nodes waiting for the pages that it has.
 const partialHoldTime = 100 * time.Millisecond
 
-// usable says whether a program may have a page now.
+// usable reports whether a program may access a page now.
 func (m *memory) usable(page int, write bool) bool {
 	return m.holder.State(page).Allows(write) &&
 		!slices.ContainsFunc(m.holds, func(h *hold) bool { return h.copied && (write || h.write) && h.touches(page, 1) })
@@ -58,10 +58,10 @@ func (m *memory) wait(w *waiter) {
 	}
 }
 
-// serve goes on with all waiters, first come first.
+// serve retries all waiters in order of arrival.
 func (m *memory) serve() { m.waiters = slices.DeleteFunc(m.waiters, m.try) }
 
-// try says whether a waiter has its answer.
+// try advances a waiter, and reports whether it has completed or failed.
 func (m *memory) try(w *waiter) bool {
 	if !m.has(w.first + w.n - 1) {
 		w.then(message.Errorf(message.OutOfBounds, "the memory at %s was truncated to %d bytes during the request", m.Address, m.Exact))
@@ -89,7 +89,7 @@ func (m *memory) try(w *waiter) bool {
 	return false
 }
 
-// hold lets a hold last from now on.
+// hold activates h, and releases it after d.
 func (m *memory) hold(h *hold, d time.Duration) {
 	if !slices.Contains(m.holds, h) {
 		m.holds = append(m.holds, h)
@@ -101,7 +101,7 @@ func (m *memory) hold(h *hold, d time.Duration) {
 	h.timer = timer
 }
 
-// blockedByHold says whether a hold stands against a message that takes pages.
+// blockedByHold reports whether a hold conflicts with a message that takes pages away.
 func (m *memory) blockedByHold(x grant.Message) (kept bool) {
 	for _, h := range m.holds {
 		if h.n > 0 && h.touches(x.First, x.Pages) && (h.write || x.Write || x.Kind == grant.Drop) {
@@ -113,7 +113,7 @@ func (m *memory) blockedByHold(x grant.Message) (kept bool) {
 	return kept
 }
 
-// release ends holds, and says whether there were any. Other nodes go before the waiters here.
+// release ends the holds that over selects, and reports whether there were any. Other nodes are served before local waiters.
 func (m *memory) release(over func(*hold) bool) bool {
 	before := len(m.holds)
 	m.holds = slices.DeleteFunc(m.holds, func(h *hold) bool {
@@ -136,7 +136,7 @@ func (m *memory) release(over func(*hold) bool) bool {
 	return true
 }
 
-// flush is a request that the home bring pages to the log.
+// flush is a pending request for the home to save pages to the log.
 type flush struct {
 	first, n int
 	drop     bool
@@ -166,7 +166,8 @@ func (m *memory) flushed(id uint64, lost bool) {
 	}
 }
 
-// begun asks again for all that the last epoch has not answered. A Wake may have been lost, too.
+// begun runs when an epoch has begun. It resends the requests that the last epoch left unanswered, and wakes all sleepers,
+// because a Wake may have been lost too.
 func (m *memory) begun() {
 	for id, f := range m.flushes {
 		m.sendFlush(id, f)

@@ -32,13 +32,13 @@ import (
 
 const (
 	tickInterval   = 50 * time.Millisecond
-	watchdogGrace  = 300 * time.Millisecond // by which a worker may be late with freezing
-	requestTimeout = 10 * time.Second       // for the cluster to answer
-	maxConns       = 4096                   // connections at one listener; more wait
-	maxPending     = 256                    // connections of peers before their hello; beyond them the oldest is closed
+	watchdogGrace  = 300 * time.Millisecond // how late a worker may be in freezing a memory
+	requestTimeout = 10 * time.Second       // for a request to the cluster
+	maxConns       = 4096                   // per listener; further connections wait
+	maxPending     = 256                    // peer connections before their hello; beyond this the oldest is closed
 )
 
-// worker is the process that does the work. Its goroutines end with it.
+// worker is the process that serves programs and peers. Its goroutines end when the process exits.
 type worker struct {
 	nonblock.Poller
 	self         message.Mapper
@@ -63,7 +63,7 @@ type worker struct {
 	opening  map[message.Addr]bool
 }
 
-// Work is a worker's process. It ends after its standard input has.
+// Work is the main function of the worker process. It returns after its standard input is closed.
 func Work() (err error) {
 	briefs := readBriefs(os.Stdin)
 	b := <-briefs
@@ -105,7 +105,8 @@ func Work() (err error) {
 	return nil
 }
 
-// raisePriority puts the worker before programs that spin while they wait for a page, where it may. New threads inherit that.
+// raisePriority tries to schedule the worker ahead of programs that spin while they wait for a page. New threads inherit the
+// priority.
 func raisePriority() {
 	threads, _ := os.ReadDir("/proc/self/task")
 	for _, t := range threads {
@@ -115,7 +116,7 @@ func raisePriority() {
 	}
 }
 
-// brief is a ctlsock.Brief with what its node was told.
+// brief is a ctlsock.Brief together with the peers and faults decoded from its Told field.
 type brief struct {
 	ctlsock.Brief `json:"-"`
 	Peers         []message.Node
@@ -124,7 +125,7 @@ type brief struct {
 
 func (w *worker) take(b ctlsock.Brief) {
 	next := &brief{Brief: b}
-	if _ = json.Unmarshal([]byte(b.Told), next); b.Leave { // the node may have been told nothing yet
+	if _ = json.Unmarshal([]byte(b.Told), next); b.Leave { // Told may still be empty
 		next.Frozen, next.Faults = false, fault.View{}
 	}
 	w.brief.Store(next)
@@ -132,7 +133,7 @@ func (w *worker) take(b ctlsock.Brief) {
 	w.cluster.updatePeers()
 }
 
-// run ticks until the worker has left and its keeper has no more to say.
+// run does the periodic work until the worker has left all mappings and the supervisor has closed its input.
 func (w *worker) run(briefs <-chan ctlsock.Brief) {
 	stayed, left := time.Now(), false
 	for tick := time.Tick(tickInterval); briefs != nil || !left; {
@@ -173,7 +174,7 @@ func (w *worker) memory(a message.Addr) *memory {
 	return w.memories[a]
 }
 
-// keep puts something on the keeper's shelf; without a note it takes it off.
+// keep saves a record and descriptors with the supervisor. A nil note deletes them.
 func (w *worker) keep(kind uint32, id uint64, note any, fds ...int) {
 	l := ctlsock.Letter{Op: kind, Args: [6]uint64{id}, FDs: fds}
 	if note != nil {
@@ -181,7 +182,7 @@ func (w *worker) keep(kind uint32, id uint64, note any, fds ...int) {
 	}
 	w.stateMu.Lock()
 	defer w.stateMu.Unlock()
-	_ = w.state.Send(l) // without a keeper the worker is leaving
+	_ = w.state.Send(l) // if the supervisor is gone, the worker is shutting down
 }
 
 func decodeRecord[T any](l ctlsock.Letter) (note T) {
@@ -189,7 +190,7 @@ func decodeRecord[T any](l ctlsock.Letter) (note T) {
 	return note
 }
 
-// inherit goes on with what the worker before has left on the shelf.
+// inherit restores the state that the previous worker saved with the supervisor.
 func (w *worker) inherit() {
 	spares := map[uint64]memfile.File{}
 	var claims []*claim
@@ -201,7 +202,7 @@ func (w *worker) inherit() {
 		case keptSpares:
 			spares[l.Args[0]] = f
 		case keptMemory:
-			if note := decodeRecord[memoryRecord](l); uint64(f.Stat().Size) == note.Size { // or it was being abandoned
+			if note := decodeRecord[memoryRecord](l); uint64(f.Stat().Size) == note.Size { // otherwise it was being abandoned or resized
 				w.memories[note.Address], err = newMemory(w, note, f, spares[l.Args[0]])
 			}
 		case keptClaim:
@@ -218,7 +219,7 @@ func (w *worker) inherit() {
 	}
 }
 
-// resume serves the inherited memories again, each with all its programs at once.
+// resume starts to serve the inherited memories. It adopts all claims of a memory in one step.
 func (w *worker) resume(claims []*claim) {
 	for _, m := range w.all() {
 		m.do(func() {
@@ -239,10 +240,10 @@ func (w *worker) resume(claims []*claim) {
 	}
 }
 
-// connLimiter bounds the connections that are served at a time.
+// connLimiter is a semaphore that limits the number of connections served at a time.
 type connLimiter chan struct{}
 
-// serve waits for a free place, and then serves the connection in a goroutine.
+// serve waits for a free slot, and then serves the connection in a new goroutine.
 func (slots connLimiter) serve(c net.Conn, f func(net.Conn)) {
 	slots <- struct{}{}
 	go func() {
@@ -256,7 +257,7 @@ func (slots connLimiter) accept(l net.Listener, f func(net.Conn)) {
 		if c, err := l.Accept(); err == nil {
 			slots.serve(c, f)
 		} else {
-			time.Sleep(tickInterval) // no descriptor is left
+			time.Sleep(tickInterval) // out of file descriptors
 		}
 	}
 }

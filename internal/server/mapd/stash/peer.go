@@ -52,7 +52,7 @@ type Peer struct {
 
 	host  PeerHost
 	moved func(before, now Location)
-	down  atomic.Int64 // since when it has not answered, in Unix nanoseconds; 0 while it does
+	down  atomic.Int64 // when requests began to fail, in Unix nanoseconds; 0 while the node answers
 
 	writer, readers pool
 
@@ -119,7 +119,7 @@ func (p *Peer) call(from *pool, q request, body [][]byte, answer []byte) (err er
 		if c, err = p.exchange(c, q, body, answer); c != nil {
 			from.give(c)
 		}
-		retry = reused && (errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, unix.ECONNRESET) || errors.Is(err, unix.EPIPE)) // it has a new worker
+		retry = reused && (errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, unix.ECONNRESET) || errors.Is(err, unix.EPIPE)) // its worker was restarted
 	}
 	if err == nil || err == ErrFull {
 		p.down.Store(0)

@@ -41,7 +41,7 @@ type Server struct {
 }
 
 type store struct {
-	file        memfile.File // negative once it is forgotten
+	file        memfile.File // negative once the store is dropped
 	session     uint64
 	writer      uint64 // the number of the newest connection that has changed it: STASH1
 	lastRequest time.Time
@@ -168,7 +168,7 @@ func (s *Server) do(x *store, connection uint64, q *request, reply []byte) bool 
 }
 
 func inLongRuns(slots []uint32) bool {
-	const long = 8 // pages, from which a system call costs less than two copies
+	const long = 8 // the run length in pages from which a system call costs less than two copies
 	count := 0
 	runs(slots, func(int, int) { count++ })
 	return count > 0 && len(slots) >= long*count

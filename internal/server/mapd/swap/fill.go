@@ -20,14 +20,14 @@ import (
 const (
 	jobPages    = 64
 	maxInFlight = 4096
-	fetchTime   = time.Minute // for which a fault waits for nodes that do not answer
+	fetchTime   = time.Minute // how long a fault waits for unreachable nodes
 
 	coldLives, hotLives = 1, 7
 )
 
 var zeros [jobPages * pageSize]byte
 
-// job brings pages into a heap. They are all zeros, or all stored on the same nodes.
+// job fetches and installs pages of a heap. They are all zeros, or all stored on the same nodes.
 type job struct {
 	pages   []int
 	entries []entry // as they were when the job was made; a page whose entry has changed is skipped
@@ -74,7 +74,7 @@ func (h *heap) readFaults() {
 	}
 }
 
-// fault answers a thread, or starts the jobs that will.
+// fault handles a page fault. It resumes the thread, or starts the jobs that will.
 func (h *heap) fault(at uint64) {
 	if at-address(0) >= message.PrivateSize { // mlockall populates the evictor's staging area
 		_, _ = h.uffd.Copy(at, zeros[:pageSize])
@@ -119,7 +119,7 @@ func (h *heap) fault(at uint64) {
 	}
 }
 
-// plan makes the jobs for those of the pages that are neither resident nor on their way. The caller holds h.mu.
+// plan creates jobs for the pages that are neither resident nor being fetched. The caller holds h.mu.
 func (h *heap) plan(pages []int, hot bool) (all []*job) {
 	h.s.mu.Lock()
 	defer h.s.mu.Unlock()

@@ -76,9 +76,9 @@ type heap struct {
 
 	ctx       context.Context // ends with the program
 	cancel    context.CancelFunc
-	users     sync.WaitGroup // of mapped and faults
-	nudged    chan struct{}  // has room for one
-	recalling time.Time      // since when; used only by drain
+	users     sync.WaitGroup // goroutines that use mapped or faults
+	nudged    chan struct{}  // capacity 1
+	recalling time.Time      // when the recall began; used only by drain
 	swept     uint64         // left + discards at the last sweep; guarded by s.mu
 
 	mu       sync.Mutex // guards what follows
@@ -214,7 +214,7 @@ func (s *Heaps) each(f func(*heap)) {
 	}
 }
 
-// reapExited forgets the heaps whose tables no process has mapped any more. The caller holds s.mu.
+// reapExited releases the heaps whose tables no process has mapped any more. The caller holds s.mu.
 func (s *Heaps) reapExited() {
 	for id, h := range s.heaps {
 		if ctlsock.Locked(int(h.file), 0) {

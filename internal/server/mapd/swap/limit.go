@@ -35,7 +35,7 @@ func reserve(capacity int) int { return min(max(capacity/16, 32), 2*maxWindow) }
 
 func (h *heap) setTarget() { h.target.Store(uint64(h.capacity() - reserve(h.capacity()))) }
 
-// makeRoom wakes the evictor once it has a batch to do.
+// makeRoom wakes the evictor if there is a full batch to evict.
 func (h *heap) makeRoom() {
 	if h.resident.Load()+h.coming.Load()-int64(h.target.Load()) >= int64(min(reserve(h.capacity())/2, evictSize)) {
 		h.wakeEvictor()

@@ -14,7 +14,7 @@ import (
 // a line, or nil.
 func (s *Heaps) Line(fd int, first *ctlsock.Letter) {
 	id := memfile.File(fd).Stat().Ino
-	s.host.KeepSwap(keptLine, id, true, fd) // a paging program takes the end of its line for the end of mapd
+	s.host.KeepSwap(keptLine, id, true, fd) // a paging program assumes that mapd has exited if its line closes
 	c, err := ctlsock.Socket(fd)
 	admitted := s.lines.Add(1) <= maxHeaps && err == nil
 	if admitted && first != nil {
@@ -35,7 +35,7 @@ func (s *Heaps) Line(fd int, first *ctlsock.Letter) {
 	}()
 }
 
-// handle executes a message, which may be a repetition. It removes the descriptor from q if it takes it.
+// handle executes a message, which may be a duplicate. If it keeps the descriptor, it removes it from q.
 func (s *Heaps) handle(q *ctlsock.Letter) {
 	switch id := q.Args[0]; {
 	case q.Op == ctlsock.Nudge:
@@ -136,7 +136,7 @@ func (h *heap) copyFrom(parent *heap) {
 	h.away.Store(uint64(away))
 }
 
-// nudge wakes all that waits for a change in the table.
+// nudge wakes everything that waits for a change in the table.
 func (h *heap) nudge() {
 	if h.table == nil {
 		h.updateWish()

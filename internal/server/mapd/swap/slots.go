@@ -68,7 +68,7 @@ func (s nodes) only(keep func(message.NodeID) bool) (rest nodes) {
 
 // slots is the part of Heaps that knows where pages are stored. Its methods need Heaps.mu.
 type slots struct {
-	words        []slot   // the first counts those that were ever used
+	words        []slot   // words[0] is the number of slots ever used
 	free         []uint32 // in descending order as far as possible, so that a batch gets consecutive slots
 	marks        []uint64 // a bit for each slot, during a sweep
 	peers        map[message.NodeID]*peer
@@ -112,7 +112,7 @@ func (s *slots) slot(i uint32) slot {
 	return s.words[i]
 }
 
-// reachable returns the nodes of a slot, without those that have been silent for longer than patience.
+// reachable returns the nodes of a slot, except those that have failed to answer for at least grace.
 func (s *Heaps) reachable(x slot, grace time.Duration) nodes {
 	return x.nodes().only(func(n message.NodeID) bool { return !s.peer(n).Silent(grace) })
 }
@@ -192,7 +192,7 @@ func (s *Heaps) candidates(ctx context.Context, i uint32, refresh bool) (all []*
 	return all
 }
 
-// replicate puts pages to further nodes, in parallel, until they have enough copies. It returns all the nodes that have them.
+// replicate stores pages on further nodes, in parallel, until they have enough copies. It returns all nodes that have them.
 func (s *Heaps) replicate(ctx context.Context, slots []uint32, parts [][]byte, have nodes) nodes {
 	rest := slices.DeleteFunc(s.candidates(ctx, slots[0], false), func(p *peer) bool { return slices.Contains(have.list(), p.Node) })
 	for have.count() < copies && len(rest) > 0 {

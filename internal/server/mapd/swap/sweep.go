@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	downTime    = 3 * time.Second // after which a node's copies are made again elsewhere
-	sweepStep   = 1 << 16         // entries or slots after which a sweep lets faults run
-	repairPages = 1 << 14         // in one round
+	downTime    = 3 * time.Second // after this time, an unreachable node's pages are replicated elsewhere
+	sweepStep   = 1 << 16         // a sweep yields to faults after this many entries or slots
+	repairPages = 1 << 14         // per round
 )
 
 // ping finds out which nodes answer.

@@ -32,7 +32,7 @@ type head struct {
 
 	known, served atomic.Uint64 // the answers to Announce or Inherit, and to Attach
 	away          atomic.Uint64 // when Inherit copied the table
-	wish          atomic.Uint64 // how many the machine has memory for; 0 if unknown
+	wish          atomic.Uint64 // the limit that the available memory imposes; 0 if unknown
 	target        atomic.Uint64 // the evictor works while resident and coming exceed it
 
 	resident, coming atomic.Int64 // pinned pages are not counted as resident
@@ -40,7 +40,7 @@ type head struct {
 	left, discards   atomic.Uint64 // counters of evicted pages, and of discarded ranges
 
 	paused, evicting atomic.Uint64
-	recall, recalled atomic.Uint64 // all pages are to return, and have returned
+	recall, recalled atomic.Uint64 // mapd has started, and has finished, returning all pages to the program
 
 	bell, asleep atomic.Uint64 // the evictor's futex, and whether it needs waking
 	awaited      atomic.Uint64 // the evictor is to send Nudge after its batch
