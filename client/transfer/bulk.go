@@ -25,15 +25,15 @@ const (
 // bulkWriter sets many keys of a table, in large batches that go to all companies in parallel. Each batch is atomic. Put and Close
 // must be called from one goroutine.
 type bulkWriter struct {
-	st       *kv.Store
-	schema   *kv.Schema
-	ctx      context.Context
-	patience time.Duration
-	batches  map[message.CompanyID]*batch
-	size     int // of a full batch, in bytes
-	senders  sync.WaitGroup
-	written  atomic.Uint64
-	failure  atomic.Pointer[error]
+	st           *kv.Store
+	schema       *kv.Schema
+	ctx          context.Context
+	batchTimeout time.Duration
+	batches      map[message.CompanyID]*batch
+	size         int // of a full batch, in bytes
+	senders      sync.WaitGroup
+	written      atomic.Uint64
+	failure      atomic.Pointer[error]
 }
 
 // batch collects the next keys of a company while the previous ones are being sent.
@@ -44,8 +44,8 @@ type batch struct {
 }
 
 // newBulkWriter returns a writer whose batches may each take up to patience. It must be closed.
-func newBulkWriter(ctx context.Context, st *kv.Store, s *kv.Schema, patience time.Duration) *bulkWriter {
-	return &bulkWriter{st: st, schema: s, ctx: ctx, patience: patience, batches: map[message.CompanyID]*batch{},
+func newBulkWriter(ctx context.Context, st *kv.Store, s *kv.Schema, batchTimeout time.Duration) *bulkWriter {
+	return &bulkWriter{st: st, schema: s, ctx: ctx, batchTimeout: batchTimeout, batches: map[message.CompanyID]*batch{},
 		size: min(bulkBytes, bulkMemory/len(s.CompanyIDs()))}
 }
 
@@ -82,7 +82,7 @@ func (w *bulkWriter) flush(c message.CompanyID, b *batch) {
 		if w.err() != nil {
 			return
 		}
-		ctx, cancel := context.WithTimeout(w.ctx, w.patience)
+		ctx, cancel := context.WithTimeout(w.ctx, w.batchTimeout)
 		defer cancel()
 		marker := w.schema.MarkerCheck()
 		if err := w.send(ctx, c, slices.Concat([]message.Item{marker}, items)); err != nil {

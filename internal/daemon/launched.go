@@ -42,7 +42,7 @@ func (p Process) Launched(ctx context.Context, cfg cluster.NodeConfig, in *bufio
 	failPower := node.WatchPower(cfg.Dir, cfg.Temporary)
 	// next reads the next line that is not a power failure.
 	next := func() (cluster.NodeInput, error) {
-		line, err := readTold(in)
+		line, err := readLauncherInput(in)
 		if err == nil && line.PowerFails {
 			if err := failPower(); err != nil {
 				_ = fail(err)
@@ -129,8 +129,8 @@ func injected(p cluster.Peers) fault.View {
 	return *p.Faults
 }
 
-// readTold reads the launcher's next line.
-func readTold(in *bufio.Reader) (p cluster.NodeInput, err error) {
+// readLauncherInput reads the launcher's next line.
+func readLauncherInput(in *bufio.Reader) (p cluster.NodeInput, err error) {
 	line, err := in.ReadBytes('\n')
 	if err != nil && len(line) == 0 {
 		return p, err

@@ -10,18 +10,18 @@ import (
 )
 
 const (
-	// startPatience is how long a service manager waits for a node to catch up. A node that copies a large heap may take
+	// startTimeout is how long a service manager waits for a node to catch up. A node that copies a large heap may take
 	// much longer, and must not be killed for that.
-	startPatience = 30 * time.Second
-	notifyTime    = time.Second // for the service manager to accept a message
-	maxStatus     = 1024        // characters; systemd drops long messages
+	startTimeout = 30 * time.Second
+	notifyTime   = time.Second // for the service manager to accept a message
+	maxStatus    = 1024        // characters; systemd drops long messages
 )
 
 // Notifier reports a node's state to a service manager, by the protocol of sd_notify(3).
 type Notifier struct {
-	socket   string
-	log      *slog.Logger
-	patience time.Duration
+	socket       string
+	log          *slog.Logger
+	readyTimeout time.Duration
 
 	mu       sync.Mutex // guards what follows, and orders the messages
 	timer    *time.Timer
@@ -31,16 +31,16 @@ type Notifier struct {
 
 // NewNotifier returns a notifier for the value of NOTIFY_SOCKET. If that is empty, the notifier does nothing.
 func NewNotifier(socket string, log *slog.Logger) *Notifier {
-	return &Notifier{socket: socket, log: log, patience: startPatience}
+	return &Notifier{socket: socket, log: log, readyTimeout: startTimeout}
 }
 
-// Status is a [Config.Status]. It reports readiness when it is told to, or startPatience after its first call.
+// Status is a [Config.Status]. It reports readiness when it is told to, or startTimeout after its first call.
 func (n *Notifier) Status(text string, ready bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.send(statusLine(text), ready)
 	if n.timer == nil && !n.ready && !n.stopping {
-		n.timer = time.AfterFunc(n.patience, func() { // Stopping ends it
+		n.timer = time.AfterFunc(n.readyTimeout, func() { // Stopping ends it
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			n.send("", true)

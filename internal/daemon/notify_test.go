@@ -35,7 +35,7 @@ func TestNotifier(t *testing.T) {
 	expect("STATUS=a MAINPID=1\n", "STATUS=b\nREADY=1\n", "STATUS=c\n", "STOPPING=1\n")
 
 	n = NewNotifier("notify", log)
-	n.patience = time.Millisecond
+	n.readyTimeout = time.Millisecond
 	n.Status("catching up", false)
 	expect("STATUS=catching up\n", "READY=1\n")
 

@@ -226,15 +226,15 @@ func (s *standalone) serve(ctx context.Context) error {
 	}
 }
 
-// rejoinPatience is how long a service manager waits for a node that may depend on other hosts to catch up.
-const rejoinPatience = 2 * time.Second
+// rejoinTimeout is how long a service manager waits for a node that may depend on other hosts to catch up.
+const rejoinTimeout = 2 * time.Second
 
 // awaitReady reports when the node has caught up.
 func (s *standalone) awaitReady(ctx context.Context, n *node.Node, me membership) {
 	if n.Ready(ctx) != nil {
 		return
 	}
-	short, cancel := context.WithTimeout(ctx, rejoinPatience)
+	short, cancel := context.WithTimeout(ctx, rejoinTimeout)
 	defer cancel()
 	if n.Rejoin(short) != nil {
 		if ctx.Err() != nil {
@@ -294,14 +294,14 @@ var launcherAdvice = []struct {
 	{regexp.MustCompile("run `revive \\w+`"), "start the node again"},
 }
 
-// advised wraps an error and replaces its text.
-type advised struct {
+// rewordedError wraps an error and replaces its text.
+type rewordedError struct {
 	error
 	text string
 }
 
-func (a advised) Error() string { return a.text }
-func (a advised) Unwrap() error { return a.error }
+func (a rewordedError) Error() string { return a.text }
+func (a rewordedError) Unwrap() error { return a.error }
 
 // withoutLauncher replaces the advice for damaged files and failed disks, which names a command of the launcher. Some of these texts come from
 // the replicated directory, which does not know how a node was started.
@@ -316,5 +316,5 @@ func withoutLauncher(err error) error {
 	if text == err.Error() {
 		return err
 	}
-	return Failure{advised{err, text}}
+	return Failure{rewordedError{err, text}}
 }

@@ -9,47 +9,47 @@ import (
 	"dmalloc/message"
 )
 
-// generation is how many signatures are remembered at least.
-const generation = 8192
+// generationSize is how many signatures are remembered at least.
+const generationSize = 8192
 
-type name [sha256.Size]byte
+type cacheKey [sha256.Size]byte
 
-var memory struct {
+var cache struct {
 	sync.Mutex
-	young, old map[name]struct{}
+	young, old map[cacheKey]struct{}
 }
 
-func nameOf(key message.PublicKey, d signed.Digest, s signed.Signature) name {
+func keyOf(key message.PublicKey, d signed.Digest, s signed.Signature) cacheKey {
 	return sha256.Sum256(slices.Concat(key[:], d[:], s[:]))
 }
 
-// known says whether a signature is remembered. With learn it is from now on.
-func known(n name, learn bool) bool {
-	memory.Lock()
-	defer memory.Unlock()
-	if _, is := memory.young[n]; is {
+// lookUp says whether a signature is remembered. With learn it is from now on.
+func lookUp(n cacheKey, insert bool) bool {
+	cache.Lock()
+	defer cache.Unlock()
+	if _, is := cache.young[n]; is {
 		return true
 	}
-	_, is := memory.old[n]
-	if is || learn {
-		if memory.young == nil || len(memory.young) == generation {
-			memory.old, memory.young = memory.young, map[name]struct{}{}
+	_, is := cache.old[n]
+	if is || insert {
+		if cache.young == nil || len(cache.young) == generationSize {
+			cache.old, cache.young = cache.young, map[cacheKey]struct{}{}
 		}
-		memory.young[n] = struct{}{}
+		cache.young[n] = struct{}{}
 	}
 	return is
 }
 
 // Verify is signed.Verify.
 func Verify(key message.PublicKey, d signed.Digest, s signed.Signature) bool {
-	n := nameOf(key, d, s)
-	if known(n, false) {
+	n := keyOf(key, d, s)
+	if lookUp(n, false) {
 		return true
 	}
 	if !signed.Verify(key, d, s) {
 		return false
 	}
-	known(n, true)
+	lookUp(n, true)
 	return true
 }
 
@@ -59,6 +59,6 @@ type Key struct{ signed.PrivateKey }
 // Sign signs a digest.
 func (k Key) Sign(d signed.Digest) signed.Signature {
 	s := k.PrivateKey.Sign(d)
-	known(nameOf(k.Public(), d, s), true)
+	lookUp(keyOf(k.Public(), d, s), true)
 	return s
 }

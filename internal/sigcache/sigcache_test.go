@@ -7,7 +7,7 @@ import (
 	"dmalloc/internal/core/signed"
 )
 
-func TestOnlyRightSignaturesAreRemembered(t *testing.T) {
+func TestOnlyValidSignaturesAreCached(t *testing.T) {
 	k := Key{signed.NewKey(make([]byte, 32))}
 	d, other := signed.Digest{1}, signed.Digest{2}
 	s := k.Sign(d)
@@ -18,17 +18,17 @@ func TestOnlyRightSignaturesAreRemembered(t *testing.T) {
 	}
 }
 
-func TestMemoryIsBoundedAndKeepsWhatIsUsed(t *testing.T) {
-	used := name{31: 1}
-	known(used, true)
-	for i := range uint64(5 * generation) {
-		var n name
+func TestCacheIsBoundedAndKeepsUsedEntries(t *testing.T) {
+	used := cacheKey{31: 1}
+	lookUp(used, true)
+	for i := range uint64(5 * generationSize) {
+		var n cacheKey
 		binary.LittleEndian.PutUint64(n[:], i)
-		if known(n, true); i%(generation/2) == 0 && !known(used, false) {
+		if lookUp(n, true); i%(generationSize/2) == 0 && !lookUp(used, false) {
 			t.Fatalf("forgotten after %d others", i)
 		}
 	}
-	if n := len(memory.young) + len(memory.old); n > 2*generation || known(name{}, false) {
+	if n := len(cache.young) + len(cache.old); n > 2*generationSize || lookUp(cacheKey{}, false) {
 		t.Errorf("%d are remembered", n)
 	}
 }

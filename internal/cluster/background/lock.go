@@ -28,7 +28,7 @@ const (
 	logFile    = "launcher.log"
 
 	pollInterval = 10 * time.Millisecond
-	exitPatience = 5 * time.Second // for the process of a launcher that has already released the data directory
+	exitTimeout  = 5 * time.Second // for the process of a launcher that has already released the data directory
 )
 
 // Owns reports whether this package creates files with that name in a data directory.
@@ -80,7 +80,7 @@ func NewClaim(ctx context.Context, dir string) (_ *Claim, err error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, exitPatience)
+	ctx, cancel := context.WithTimeout(ctx, exitTimeout)
 	defer cancel()
 	for {
 		if err = unix.FcntlFlock(uintptr(fd), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}); err == nil {

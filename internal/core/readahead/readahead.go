@@ -6,12 +6,12 @@ import (
 )
 
 const (
-	maxScans    = 16
-	maxRecent   = 8
-	firstWindow = 4
-	growth      = 4
-	patience    = 2 // stray faults for each page of its window, after which a scan has ended
-	slack       = 8 // strides, or a quarter of its window, by which a scan may have skipped past its last window
+	maxScans      = 16
+	maxRecent     = 8
+	firstWindow   = 4
+	growth        = 4
+	straysPerPage = 2 // stray faults for each page of its window, after which a scan has ended
+	slack         = 8 // strides, or a quarter of its window, by which a scan may have skipped past its last window
 )
 
 // Plan is a run of pages to prefetch. They may be outside the caller's address range.
@@ -64,7 +64,7 @@ func (t *Tracker) Miss(page, maxWindow int) Plan {
 	}
 	s.next = p.First + p.Count*s.stride
 	s.trigger = s.next - s.window*s.stride
-	p.Trigger, s.last, s.expires = s.trigger, page, t.strays+patience*s.window
+	p.Trigger, s.last, s.expires = s.trigger, page, t.strays+straysPerPage*s.window
 	t.scans = push(t.scans, s, maxScans)
 	return p
 }

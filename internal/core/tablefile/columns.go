@@ -172,7 +172,7 @@ func (l *layout) mayBeKey(at int, s Schema, key []string) bool {
 
 // unknownError names the cells that keep a header from matching. A first cell that may be the key is not one of them.
 func (l *layout) unknownError(header []string, line int, unknown []int, firstMayBeKey bool) error {
-	const mostNames = 5
+	const maxNames = 5
 	advice := `, or name the column that holds the key with the option "key"`
 	if firstMayBeKey && len(unknown) > 1 {
 		unknown, advice = unknown[1:], fmt.Sprintf(", and the first column, %s, will be the key", message.Quote(header[0]))
@@ -180,7 +180,7 @@ func (l *layout) unknownError(header []string, line int, unknown []int, firstMay
 		advice = ""
 	}
 	var names []string
-	for _, i := range unknown[:min(len(unknown), mostNames)] {
+	for _, i := range unknown[:min(len(unknown), maxNames)] {
 		if slices.ContainsFunc(header[:i], func(h string) bool { return loosely(h) == loosely(header[i]) }) {
 			return invalid("%s: the header has %s twice; remove one of the two columns", Position(line, i+1), message.Quote(header[i]))
 		}
@@ -190,8 +190,8 @@ func (l *layout) unknownError(header []string, line int, unknown []int, firstMay
 	if len(names) > 1 {
 		what, them = "columns "+strings.Join(names, ", "), "them"
 	}
-	if len(unknown) > mostNames {
-		what += fmt.Sprintf(" and %d more", len(unknown)-mostNames)
+	if len(unknown) > maxNames {
+		what += fmt.Sprintf(" and %d more", len(unknown)-maxNames)
 	}
 	return invalid("%s: the table has no %s (its columns are %s); rename or remove %s%s", Position(line, unknown[0]+1), what, l.names(), them, advice)
 }

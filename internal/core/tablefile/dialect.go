@@ -16,8 +16,8 @@ import (
 const (
 	// sampleRows is how many rows are searched for the header.
 	sampleRows = 100
-	// mostCells bounds the memory of a row. It is the width of an Excel sheet.
-	mostCells = 16384
+	// maxCells bounds the memory of a row. It is the width of an Excel sheet.
+	maxCells = 16384
 )
 
 var separatorLine = regexp.MustCompile(`^"?(?i:sep)=([,;\t|:^~ ])"?[,;\t]*\r?\n`)
@@ -256,8 +256,8 @@ func (l *rowLimiter) Read(p []byte) (int, error) {
 				l.size, l.cells, l.start = 0, 0, l.line
 			}
 		case c == l.delimiter && !l.quoted:
-			if l.cells++; l.cells >= mostCells {
-				return i, invalid("line %d: the row has more than %d cells", l.start, mostCells)
+			if l.cells++; l.cells >= maxCells {
+				return i, invalid("line %d: the row has more than %d cells", l.start, maxCells)
 			}
 		}
 	}

@@ -60,7 +60,7 @@ func TestErrorsNameThePlace(t *testing.T) {
 		{header + "a,x,1,1\n" + header, `line 3: the row repeats the header`},
 		{header + strings.Repeat("k", 1014) + ",x,1,1\n", `line 2, column 1: the key is 1016 bytes long`},
 		{header + "a," + strings.Repeat("x", message.MaxValue) + ",1,1\n", `line 2: the value is 1000`},
-		{header + strings.Repeat(",", mostCells), `line 2: the row has more than 16384 cells`},
+		{header + strings.Repeat(",", maxCells), `line 2: the row has more than 16384 cells`},
 		{"key,first_name,pay,agee\n", `line 1, column 4: the table has no column "agee"`},
 		{"sku,first_name,pay,Remarks\n", `line 1, column 4: the table has no column "Remarks" (its columns are "key", "age", "first_name", "on", "pay"); rename or remove it, and the first column, "sku", will be the key`},
 		{"first_name,sku,pay,Remarks\n", `line 1, column 2: the table has no columns "sku", "Remarks" (`},

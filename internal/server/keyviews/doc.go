@@ -4,7 +4,7 @@
 // replace. It stays on its node if the leadership moves, and is lost with the process.
 //
 //	KEYVIEWS1  A view contains every change that was committed before it was requested.
-//	KEYVIEWS2  A node keeps at most mostViews views of each company, and releases a view that has not been read for idleLimit.
+//	KEYVIEWS2  A node keeps at most maxViews views of each company, and releases a view that has not been read for idleLimit.
 //
 // The client makes the views of several companies agree: see Store.ReadAll in client/internal/kv. Each request has a goroutine, and
 // their number is bounded.

@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	mostViews = 4
-	// mostRequests lets an export open the views of all companies at once. The node has too few query slots for that.
-	mostRequests = 128
-	idleLimit    = 30 * time.Second
+	maxViews = 4
+	// maxRequests lets an export open the views of all companies at once. The node has too few query slots for that.
+	maxRequests = 128
+	idleLimit   = 30 * time.Second
 )
 
 type viewID struct {
@@ -38,7 +38,7 @@ type server struct {
 
 // New returns the service of a node.
 func New(host service.Host) service.Service {
-	s := &server{host: host, requests: make(chan struct{}, mostRequests), views: map[viewID]*view{}}
+	s := &server{host: host, requests: make(chan struct{}, maxRequests), views: map[viewID]*view{}}
 	return service.Service{
 		Name:     "key views",
 		Handlers: map[message.Op]service.Handler{message.PIN: s.handle},
@@ -114,8 +114,8 @@ func (s *server) open(r *owner.Replica, m *message.Message) (*message.Message, e
 			open++
 		}
 	}
-	if open == mostViews {
-		return nil, message.Errorf(message.OutOfMemory, "%d other exports are reading company %s", mostViews, m.Company)
+	if open == maxViews {
+		return nil, message.Errorf(message.OutOfMemory, "%d other exports are reading company %s", maxViews, m.Company)
 	}
 	v, refused := r.ViewKeys(&items[0])
 	if refused != nil {

@@ -62,8 +62,8 @@ func addressOf(u *url.URL) string {
 // Dialer connects to HOST:PORT.
 type Dialer = func(ctx context.Context, address string) (net.Conn, error)
 
-// caller is an HTTP client that calls only some addresses. MIRROR3
-func caller(nodes []*url.URL, connect Dialer) *http.Client {
+// restrictedClient is an HTTP client that calls only some addresses. MIRROR3
+func restrictedClient(nodes []*url.URL, connect Dialer) *http.Client {
 	allowed := make([]string, len(nodes))
 	for i, u := range nodes {
 		allowed[i] = addressOf(u)
@@ -99,7 +99,7 @@ func dial(ctx context.Context, network, address string) (net.Conn, error) {
 	}
 	var failed error
 	for _, ip := range all {
-		if failed = inside(host, ip); failed != nil {
+		if failed = rejectLocalAddress(host, ip); failed != nil {
 			continue
 		}
 		c, err := d.DialContext(ctx, network, net.JoinHostPort(ip.String(), port))
@@ -111,8 +111,8 @@ func dial(ctx context.Context, network, address string) (net.Conn, error) {
 	return nil, failed
 }
 
-// inside refuses an address that only this machine or its link has: a name that leads there was changed after it was allowed.
-func inside(host string, ip netip.Addr) error {
+// rejectLocalAddress refuses an address that only this machine or its link has: a name that leads there was changed after it was allowed.
+func rejectLocalAddress(host string, ip netip.Addr) error {
 	if ip = ip.Unmap(); ip.IsLoopback() || ip.IsLinkLocalUnicast() || ip.IsMulticast() || ip.IsUnspecified() {
 		return message.Errorf(message.Forbidden, "%s resolves to %s, which is a loopback, link-local, multicast or unspecified address; if that is intended, use the IP address instead of the name", host, ip)
 	}

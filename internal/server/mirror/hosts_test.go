@@ -56,7 +56,7 @@ func TestJudge(t *testing.T) {
 }
 
 // Neither a redirect nor a name leads a node anywhere else. MIRROR3
-func TestCaller(t *testing.T) {
+func TestRestrictedClient(t *testing.T) {
 	called := false
 	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { called = true }))
 	defer other.Close()
@@ -66,7 +66,7 @@ func TestCaller(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := caller([]*url.URL{u}, nil)
+	c := restrictedClient([]*url.URL{u}, nil)
 	a, err := c.Get(s.URL)
 	if err != nil || a.StatusCode != http.StatusTemporaryRedirect {
 		t.Fatalf("a redirect: %v %v", a, err)
@@ -76,7 +76,7 @@ func TestCaller(t *testing.T) {
 		t.Errorf("another host was called: %v", err)
 	}
 	for ip, bad := range map[string]bool{"127.0.0.1": true, "::1": true, "169.254.169.254": true, "fe80::1": true, "0.0.0.0": true, "::ffff:127.0.0.1": true, "224.0.0.1": true, "10.0.0.1": false, "192.0.2.1": false} {
-		if err := inside("hq.example", netip.MustParseAddr(ip)); (err != nil) != bad {
+		if err := rejectLocalAddress("hq.example", netip.MustParseAddr(ip)); (err != nil) != bad {
 			t.Errorf("a name that leads to %s: %v", ip, err)
 		}
 	}

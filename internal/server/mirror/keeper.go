@@ -19,7 +19,7 @@ type keeper struct {
 	company message.CompanyID
 }
 
-const answerMost = 10 * time.Second // for a transaction
+const txnTimeout = 10 * time.Second // for a transaction
 
 // A note is a byte with its version, a byte with the length of a hash, the hash of the document as it was when the note was written, and a
 // copy. Bodies of entries that the document has are left out.
@@ -55,7 +55,7 @@ func (k *keeper) Do(name string, _ *offline.Copy, s *offline.Step, _ bool) (afte
 	if s.Kind == offline.Kept { // the note knows more
 		s = &offline.Step{Kind: offline.LossSeen}
 	}
-	ctx, cancel := context.WithTimeout(k.ctx, answerMost)
+	ctx, cancel := context.WithTimeout(k.ctx, txnTimeout)
 	defer cancel()
 	err = k.heap.Mirror(ctx, name, func(d *client.Document, note []byte) (*client.Document, []byte, bool, error) {
 		x, was, err := parseNote(name[strings.Index(name, "/")+1:], note)
@@ -83,7 +83,7 @@ func step(x *offline.Copy, was string, d *client.Document, s *offline.Step, now 
 	}
 	x = x.Fill(beside(d))
 	if hashOf(d) != was || d != nil && !sameLinks(x.Shown(), d) {
-		x = x.Do(edited(x, d, now))
+		x = x.Do(localEdit(x, d, now))
 	}
 	x = x.Do(s)
 	switch next = x.Shown(); {
@@ -100,8 +100,8 @@ func step(x *offline.Copy, was string, d *client.Document, s *offline.Step, now 
 // sameLinks compares what the hash cannot tell apart: it is the same whether a link is in _head or in _next.
 func sameLinks(a, b *client.Document) bool { return a.Head == b.Head && a.Next == b.Next }
 
-// edited is the step that users have done here.
-func edited(x *offline.Copy, d *client.Document, now int64) *offline.Step {
+// localEdit is the step that users have done here.
+func localEdit(x *offline.Copy, d *client.Document, now int64) *offline.Step {
 	switch {
 	case d == nil:
 		return &offline.Step{Kind: offline.Dropped}
@@ -113,7 +113,7 @@ func edited(x *offline.Copy, d *client.Document, now int64) *offline.Step {
 
 // Belong notes whose documents these are, for the next leader.
 func (k *keeper) Belong(cluster string) error {
-	ctx, cancel := context.WithTimeout(k.ctx, answerMost)
+	ctx, cancel := context.WithTimeout(k.ctx, txnTimeout)
 	defer cancel()
 	return k.heap.NoteMirror(ctx, k.ns, k.company, []byte(cluster))
 }

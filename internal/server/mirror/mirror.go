@@ -30,14 +30,14 @@ type Config struct {
 }
 
 const (
-	looks     = 16                     // documents that are looked at at once
-	nextStart = 500 * time.Millisecond // after one that did not work out; it doubles
-	lastStart = 30 * time.Second
+	scanWorkers     = 16                     // documents that are looked at at once
+	minRestartDelay = 500 * time.Millisecond // after one that did not work out; it doubles
+	maxRestartDelay = 30 * time.Second
 )
 
 // Run mirrors the documents of a namespace that a company has, until ctx ends.
 func Run(ctx context.Context, cfg Config) {
-	for wait := nextStart; ctx.Err() == nil; wait = min(2*wait, lastStart) {
+	for wait := minRestartDelay; ctx.Err() == nil; wait = min(2*wait, maxRestartDelay) {
 		err := run(ctx, &cfg)
 		if ctx.Err() != nil {
 			return
@@ -73,7 +73,7 @@ func run(ctx context.Context, cfg *Config) error {
 			}
 		}
 		if all {
-			has, err := kept(ctx, cfg)
+			has, err := loadState(ctx, cfg)
 			if err != nil {
 				return err
 			}
@@ -82,21 +82,21 @@ func run(ctx context.Context, cfg *Config) error {
 			}
 			if c == nil {
 				k := &keeper{ctx: ctx, heap: cfg.Heap.ForNodes, ns: cfg.Table.Name, company: cfg.Company}
-				c = copy.OpenIn(ctx, k, has, up, copy.Options{Event: func(e copy.Event) { tell(ctx, cfg, &e) }})
+				c = copy.OpenIn(ctx, k, has, up, copy.Options{Event: func(e copy.Event) { logEvent(ctx, cfg, &e) }})
 				defer c.Close()
 				defer tasks.Wait()
 				defer cancel()
 				tasks.Go(func() { seek(ctx, cfg, c) })
 			}
 		}
-		if err := look(c, names); err != nil {
+		if err := scanLocalEdits(c, names); err != nil {
 			return err
 		}
 	}
 }
 
-// kept reads what the leaders before this one have noted.
-func kept(ctx context.Context, cfg *Config) (has copy.Kept, err error) {
+// loadState reads what the leaders before this one have noted.
+func loadState(ctx context.Context, cfg *Config) (has copy.Kept, err error) {
 	ns := cfg.Table.Name
 	notes, err := cfg.Heap.Mirrored(ctx, ns, cfg.Company)
 	if err != nil {
@@ -112,14 +112,14 @@ func kept(ctx context.Context, cfg *Config) (has copy.Kept, err error) {
 	return has, nil
 }
 
-// look has the copy see what users have done to documents.
-func look(c *copy.Copy, names []string) error {
+// scanLocalEdits has the copy see what users have done to documents.
+func scanLocalEdits(c *copy.Copy, names []string) error {
 	var (
 		all   sync.WaitGroup
 		next  = make(chan string)
-		fails = make(chan error, looks)
+		fails = make(chan error, scanWorkers)
 	)
-	for range min(looks, len(names)) {
+	for range min(scanWorkers, len(names)) {
 		all.Go(func() {
 			for name := range next {
 				if err := c.Look(name); err != nil {
@@ -144,8 +144,8 @@ func look(c *copy.Copy, names []string) error {
 	}
 }
 
-// tell writes down what users would want to know.
-func tell(ctx context.Context, cfg *Config, e *copy.Event) {
+// logEvent writes down what users would want to know.
+func logEvent(ctx context.Context, cfg *Config, e *copy.Event) {
 	log := cfg.Log.With("namespace", cfg.Table.Name, "company", cfg.Company)
 	switch e.Kind {
 	case copy.Online:
@@ -156,7 +156,7 @@ func tell(ctx context.Context, cfg *Config, e *copy.Event) {
 		log.Warn("the remote namespace rejected edits", "document", e.Name, "error", e.Err)
 	case copy.Lost:
 		log.Warn("edits of a document conflicted with remote edits", "document", e.Name, "met", len(e.Loss.Met), "dropped", len(e.Loss.Dropped), "gone", e.Loss.Gone != nil, "stays", e.Loss.Stays != nil)
-		if err := keepLoss(ctx, cfg.Heap, e.Name, &e.Loss); err != nil {
+		if err := recordConflict(ctx, cfg.Heap, e.Name, &e.Loss); err != nil {
 			log.Warn("cannot save the record of conflicting edits", "document", e.Name, "loss", string(message.JSON(&e.Loss)), "error", err)
 		}
 	}
@@ -165,15 +165,15 @@ func tell(ctx context.Context, cfg *Config, e *copy.Event) {
 // upstream is the other side, whose namespace may have another name. It has only the documents that belong to the company.
 type upstream struct {
 	copy.Upstream
-	cfg         *Config
-	here, there string // names of namespaces, with a /
+	cfg           *Config
+	local, remote string // names of namespaces, with a /
 }
 
 func newUpstream(cfg *Config) (*upstream, error) {
-	here := cfg.Table.Name
+	local := cfg.Table.Name
 	if cfg.Table.Pager.Kind == "sim" {
-		far, delay, loss, err := client.ParseSimulated(here, cfg.Table.Pager.Options)
-		return &upstream{&line{cfg.Heap, delay, loss}, cfg, here + "/", far + "/"}, err
+		far, delay, loss, err := client.ParseSimulated(local, cfg.Table.Pager.Options)
+		return &upstream{&lossyLink{cfg.Heap, delay, loss}, cfg, local + "/", far + "/"}, err
 	}
 	r, nodes, err := client.ParseRemote(cfg.Table.Pager.Options)
 	if err != nil {
@@ -188,16 +188,16 @@ func newUpstream(cfg *Config) (*upstream, error) {
 		urls[i] = u.Scheme + "://" + u.Host
 	}
 	w := copy.HTTP(urls, token)
-	w.Client = caller(nodes, cfg.Dial)
-	return &upstream{w, cfg, here + "/", cmp.Or(r.Namespace, here) + "/"}, nil
+	w.Client = restrictedClient(nodes, cfg.Dial)
+	return &upstream{w, cfg, local + "/", cmp.Or(r.Namespace, local) + "/"}, nil
 }
 
-func (u *upstream) name(here string) string { return u.there + strings.TrimPrefix(here, u.here) }
+func (u *upstream) name(local string) string { return u.remote + strings.TrimPrefix(local, u.local) }
 
 func (u *upstream) Documents(ctx context.Context, _, from string, most int) (rows []client.DocumentRow, next string, err error) {
-	all, next, err := u.Upstream.Documents(ctx, strings.TrimSuffix(u.there, "/"), from, most)
+	all, next, err := u.Upstream.Documents(ctx, strings.TrimSuffix(u.remote, "/"), from, most)
 	for _, r := range all {
-		c, err := u.cfg.Heap.MirrorPlace(ctx, u.here+r.ID)
+		c, err := u.cfg.Heap.MirrorPlace(ctx, u.local+r.ID)
 		if err != nil {
 			return nil, "", err
 		}
@@ -221,13 +221,13 @@ func (u *upstream) DropDocument(ctx context.Context, name string, when uint64) e
 }
 
 func (u *upstream) WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error {
-	there := make([]client.Seen, len(seen))
+	remote := make([]client.Seen, len(seen))
 	for i, s := range seen {
 		s.Name = u.name(s.Name)
-		there[i] = s
+		remote[i] = s
 	}
-	return u.Upstream.WatchDocuments(ctx, there, func(e client.DocumentEvent) error {
-		e.Name = u.here + strings.TrimPrefix(e.Name, u.there)
+	return u.Upstream.WatchDocuments(ctx, remote, func(e client.DocumentEvent) error {
+		e.Name = u.local + strings.TrimPrefix(e.Name, u.remote)
 		return f(e)
 	})
 }

@@ -6,8 +6,8 @@ import (
 	"dmalloc/client/copy"
 )
 
-// mostSought is how many documents are followed that are on neither side. The oldest go first.
-const mostSought = 1000
+// maxSought is how many documents are followed that are on neither side. The oldest go first.
+const maxSought = 1000
 
 // seek follows documents on the other side as soon as somebody watches them here. All others come with the next list.
 func seek(ctx context.Context, cfg *Config, c *copy.Copy) {
@@ -30,7 +30,7 @@ func seek(ctx context.Context, cfg *Config, c *copy.Copy) {
 		case <-ctx.Done():
 			return
 		}
-		for len(sought) > mostSought {
+		for len(sought) > maxSought {
 			if _, err := c.Document(sought[0]); err != nil {
 				_ = c.Forget(sought[0]) // it fails if there is something to be sent, and then it has to stay
 			}

@@ -34,9 +34,9 @@ type protection struct {
 // never is the unlistedAt of a protection that no directory ends.
 const never = math.MaxUint64
 
-// learn takes in a new directory. A newly listed snapshot loses its protection, so that it is collected as soon as it leaves
+// onDirectory takes in a new directory. A newly listed snapshot loses its protection, so that it is collected as soon as it leaves
 // the list.
-func (s *Service) learn(d *message.Directory) {
+func (s *Service) onDirectory(d *message.Directory) {
 	s.mu.Lock()
 	for _, x := range d.Snapshots {
 		if d.Epoch > s.recent[snapshotPrefix+x.ID].unlistedAt {

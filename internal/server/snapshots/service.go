@@ -85,7 +85,7 @@ func (s *Service) Service() service.Service {
 		},
 		Run:      s.run,
 		Applied:  s.enqueueCuts,
-		Learn:    s.learn,
+		Learn:    s.onDirectory,
 		Tick:     s.runSchedule,
 		Counters: s.counters,
 		Gauges:   s.gauges,

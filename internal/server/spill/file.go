@@ -21,12 +21,12 @@ const (
 	blockSize  = blockPages * pageSize
 	words      = blockPages / 64
 
-	longest  = 1 << 42 // bytes that the file may grow to, if the system gives as many addresses
-	shortest = 1 << 30 // fewer addresses are of no use
+	maxMapping = 1 << 42 // bytes that the file may grow to, if the system gives as many addresses
+	minMapping = 1 << 30 // fewer addresses are of no use
 
-	reserved = 16 // blocks that the file grows by
-	spare    = 32 // blocks that are free as a whole and stay reserved
-	worth    = 64 // free pages of a block that make it worth taking pages from
+	growBlocks     = 16 // blocks that the file grows by
+	spare          = 32 // blocks that are free as a whole and stay reserved
+	minFreeToReuse = 64 // free pages of a block that make it worth taking pages from
 )
 
 // Config is what a File needs.
@@ -48,25 +48,25 @@ type File struct {
 
 	copyOnWrite bool // it could not be turned off
 
-	mu     sync.Mutex // guards what follows
-	blocks []block    // of the file
-	listed []int      // blocks that may have free pages; the last are taken first
-	holes  []int
-	empty  int // blocks that are reserved and free as a whole
-	out    int // pages
-	full   bool
-	spares []int // blocks that were free as a whole, and may be still
+	mu        sync.Mutex // guards what follows
+	blocks    []block    // of the file
+	listed    []int      // blocks that may have free pages; the last are taken first
+	holes     []int
+	empty     int // blocks that are reserved and free as a whole
+	allocated int // pages
+	full      bool
+	spares    []int // blocks that were free as a whole, and may be still
 
 	shrinking bool           // a task makes holes
 	tasks     sync.WaitGroup // which ends by itself
 }
 
 type block struct {
-	free   [words]uint64 // a bit for each page
-	new    [words]bool   // no page of that word was taken since the block was a hole
-	left   int           // bits that are set in free
-	listed bool
-	spare  bool // it is in spares
+	free      [words]uint64 // a bit for each page
+	untouched [words]bool   // no page of that word was taken since the block was a hole
+	freeCount int           // bits that are set in free
+	listed    bool
+	spare     bool // it is in spares
 }
 
 // Open makes a file in a directory, which it makes, too.
@@ -86,13 +86,13 @@ func Open(cfg Config) (*File, error) {
 	if err := os.Remove(file.Name()); err != nil {
 		return refuse("unlink scratch file", errors.Join(err, file.Close()))
 	}
-	size := longest
+	size := maxMapping
 	for ; ; size /= 2 {
 		f.memory, err = unix.Mmap(int(file.Fd()), 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 		if err == nil {
 			break
 		}
-		if size <= shortest {
+		if size <= minMapping {
 			return refuse("map scratch file", errors.Join(err, file.Close()))
 		}
 	}
@@ -135,7 +135,7 @@ func (a *Arena) take() (p, around []byte) {
 	f := a.f
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if a.at < 0 || f.blocks[a.at].left == 0 {
+	if a.at < 0 || f.blocks[a.at].freeCount == 0 {
 		at, err := f.next()
 		if err != nil {
 			if !f.full && f.cfg.Full != nil {
@@ -147,17 +147,17 @@ func (a *Arena) take() (p, around []byte) {
 		a.at, f.full = at, false
 	}
 	b := &f.blocks[a.at]
-	if b.left == blockPages {
+	if b.freeCount == blockPages {
 		f.empty--
 	}
-	b.left--
-	f.out++
+	b.freeCount--
+	f.allocated++
 	for i, word := range b.free {
 		if word != 0 {
 			b.free[i] = word & (word - 1)
 			first := a.at*blockSize + 64*i*pageSize
-			if b.new[i] {
-				b.new[i], around = false, f.memory[first:first+64*pageSize]
+			if b.untouched[i] {
+				b.untouched[i], around = false, f.memory[first:first+64*pageSize]
 			}
 			from := first + bits.TrailingZeros64(word)*pageSize
 			return f.memory[from : from+pageSize : from+pageSize], around
@@ -189,9 +189,9 @@ func (a *Arena) Give(p *[pageSize]byte) {
 		panic("spill: SPILL2: a page was freed twice")
 	}
 	b.free[i/64] |= 1 << (i % 64)
-	b.left++
-	f.out--
-	if b.left == blockPages {
+	b.freeCount++
+	f.allocated--
+	if b.freeCount == blockPages {
 		f.empty++
 		if !b.spare {
 			b.spare = true
@@ -202,7 +202,7 @@ func (a *Arena) Give(p *[pageSize]byte) {
 			f.tasks.Go(f.shrink) // whoever frees a large allocation does not wait for it
 		}
 	}
-	if b.left >= worth {
+	if b.freeCount >= minFreeToReuse {
 		f.list(k)
 	}
 }
@@ -222,7 +222,7 @@ func (f *File) next() (int, error) {
 			k := f.listed[n-1]
 			f.listed = f.listed[:n-1]
 			b := &f.blocks[k]
-			if b.listed = false; b.left > 0 {
+			if b.listed = false; b.freeCount > 0 {
 				return k, nil
 			}
 		}
@@ -244,14 +244,14 @@ func (f *File) grow() error {
 		return nil
 	}
 	first := len(f.blocks)
-	if (first+reserved)*blockSize > len(f.memory) {
+	if (first+growBlocks)*blockSize > len(f.memory) {
 		return fmt.Errorf("the scratch file has reached %s, the limit of its address range", message.RoughSize(uint64(first)*blockSize))
 	}
-	if err := f.reserve(first, reserved); err != nil {
+	if err := f.reserve(first, growBlocks); err != nil {
 		return err
 	}
-	f.blocks = append(f.blocks, make([]block, reserved)...)
-	for k := first + reserved - 1; k >= first; k-- { // the first is taken first
+	f.blocks = append(f.blocks, make([]block, growBlocks)...)
+	for k := first + growBlocks - 1; k >= first; k-- { // the first is taken first
 		f.open(k)
 	}
 	return nil
@@ -260,9 +260,9 @@ func (f *File) grow() error {
 // open makes all pages of a block free.
 func (f *File) open(k int) {
 	b := &f.blocks[k]
-	b.left = blockPages
+	b.freeCount = blockPages
 	for i := range b.free {
-		b.free[i], b.new[i] = 1<<64-1, true
+		b.free[i], b.untouched[i] = 1<<64-1, true
 	}
 	f.empty++
 	f.list(k)
@@ -290,10 +290,10 @@ func (f *File) shrink() {
 		k := f.spares[n-1]
 		f.spares = f.spares[:n-1]
 		b := &f.blocks[k]
-		if b.spare = false; b.left < blockPages {
+		if b.spare = false; b.freeCount < blockPages {
 			continue
 		}
-		b.left, b.free = 0, [words]uint64{}
+		b.freeCount, b.free = 0, [words]uint64{}
 		f.empty--
 		f.mu.Unlock()
 		err := platform.PunchHole(f.file.Fd(), int64(k)*blockSize, blockSize)
@@ -308,8 +308,8 @@ func (f *File) shrink() {
 }
 
 // Use says how many bytes of pages are out, and how many of the disk are taken for them.
-func (f *File) Use() (out, disk uint64) {
+func (f *File) Use() (allocated, disk uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return uint64(f.out) * pageSize, uint64(len(f.blocks)-len(f.holes)) * blockSize
+	return uint64(f.allocated) * pageSize, uint64(len(f.blocks)-len(f.holes)) * blockSize
 }

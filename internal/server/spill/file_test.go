@@ -45,8 +45,8 @@ func (f *File) evict(t testing.TB) {
 	}
 }
 
-// room is what the file takes of the disk.
-func (f *File) room(t testing.TB) uint64 {
+// diskUsage is what the file takes of the disk.
+func (f *File) diskUsage(t testing.TB) uint64 {
 	t.Helper()
 	f.tasks.Wait()
 	var s unix.Stat_t
@@ -57,15 +57,15 @@ func (f *File) room(t testing.TB) uint64 {
 }
 
 // Whoever takes a page has it alone, and what is in it stays, in any order of taking and giving.
-func TestPagesStay(t *testing.T) {
+func TestPagesKeepTheirContents(t *testing.T) {
 	f := open(t, Config{})
 	rapid.Check(t, func(t *rapid.T) {
 		arenas := []*Arena{f.Arena(), f.Arena(), f.Arena()}
-		type out struct {
+		type allocated struct {
 			p    []byte
 			mark uint64
 		}
-		var all []out
+		var all []allocated
 		mark := uint64(0)
 		give := func(i int) {
 			o := all[i]
@@ -84,7 +84,7 @@ func TestPagesStay(t *testing.T) {
 					mark++
 					binary.LittleEndian.PutUint64(p, mark)
 					binary.LittleEndian.PutUint64(p[pageSize-8:], mark)
-					all = append(all, out{p, mark})
+					all = append(all, allocated{p, mark})
 				}
 			},
 			"give": func(t *rapid.T) {
@@ -104,8 +104,8 @@ func TestPagesStay(t *testing.T) {
 		}
 	})
 	f.tasks.Wait()
-	if _, disk := f.Use(); f.room(t)-disk > blockSize || disk > (spare+reserved)*blockSize { // the file system counts a little of its own
-		t.Errorf("%d bytes are reserved for nothing, and the file takes %d", disk, f.room(t))
+	if _, disk := f.Use(); f.diskUsage(t)-disk > blockSize || disk > (spare+growBlocks)*blockSize { // the file system counts a little of its own
+		t.Errorf("%d bytes are reserved for nothing, and the file takes %d", disk, f.diskUsage(t))
 	}
 }
 
@@ -114,8 +114,8 @@ func TestShrinks(t *testing.T) {
 	slow.Skip(t)
 	dir := filepath.Join(t.TempDir(), "made")
 	f := open(t, Config{Dir: dir})
-	if left, err := os.ReadDir(dir); err != nil || len(left) != 0 {
-		t.Errorf("the directory has %v %v", left, err)
+	if freeCount, err := os.ReadDir(dir); err != nil || len(freeCount) != 0 {
+		t.Errorf("the directory has %v %v", freeCount, err)
 	}
 	a := f.Arena()
 	const blocks = 100
@@ -125,19 +125,19 @@ func TestShrinks(t *testing.T) {
 		p[0] = 1
 		all = append(all, p)
 	}
-	if n := f.room(t); n < blocks*blockSize || n > (blocks+reserved)*blockSize {
+	if n := f.diskUsage(t); n < blocks*blockSize || n > (blocks+growBlocks)*blockSize {
 		t.Errorf("the file takes %d bytes for %d", n, blocks*blockSize)
 	}
 	for _, p := range all {
 		a.Give((*[pageSize]byte)(p))
 	}
-	if n := f.room(t); n > (spare+1)*blockSize {
+	if n := f.diskUsage(t); n > (spare+1)*blockSize {
 		t.Errorf("the file takes %d bytes for nothing", n)
 	}
 	for range blocks * blockPages { // also in the holes
 		a.Take()[0] = 1
 	}
-	if n := f.room(t); n < blocks*blockSize || n > (blocks+reserved)*blockSize {
+	if n := f.diskUsage(t); n < blocks*blockSize || n > (blocks+growBlocks)*blockSize {
 		t.Errorf("the file takes %d bytes for %d after it was empty", n, blocks*blockSize)
 	}
 }
@@ -151,7 +151,7 @@ func TestHalfFull(t *testing.T) {
 	for range 64 * blockPages {
 		all = append(all, a.Take())
 	}
-	before := f.room(t)
+	before := f.diskUsage(t)
 	for range 10 {
 		for i := 0; i < len(all); i += 2 {
 			a.Give((*[pageSize]byte)(all[i]))
@@ -160,7 +160,7 @@ func TestHalfFull(t *testing.T) {
 			all[i] = a.Take()
 		}
 	}
-	if n := f.room(t); n > before+reserved*blockSize {
+	if n := f.diskUsage(t); n > before+growBlocks*blockSize {
 		t.Errorf("the file grew from %d to %d bytes", before, n)
 	}
 }
@@ -178,13 +178,13 @@ func TestFullDisk(t *testing.T) {
 		}
 		return all
 	}
-	first := take(reserved * blockPages)
+	first := take(growBlocks * blockPages)
 	f.cfg.Least = math.MaxInt64
 	second := take(100)
 	if len(told) != 1 || !strings.Contains(told[0], "free") {
 		t.Errorf("the node heard %q", told)
 	}
-	if n, _ := f.Use(); n != reserved*blockSize {
+	if n, _ := f.Use(); n != growBlocks*blockSize {
 		t.Errorf("%d bytes are out", n)
 	}
 	for _, p := range append(second, first[:blockPages]...) {
@@ -198,7 +198,7 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-func TestRefuses(t *testing.T) {
+func TestOpenErrors(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)

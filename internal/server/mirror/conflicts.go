@@ -18,12 +18,12 @@ const (
 	// LostIn stands behind the name of a namespace: what edits have cost is there, in documents of the same names.
 	LostIn = "-lost"
 
-	mostLosses = 100 // of a document; the oldest go
+	maxConflicts = 100 // of a document; the oldest go
 )
 
-// keepLoss writes what edits of a document have cost into another one, where people find it. Nothing is written twice: an entry's id is the
+// recordConflict writes what edits of a document have cost into another one, where people find it. Nothing is written twice: an entry's id is the
 // sum of what it says.
-func keepLoss(ctx context.Context, heap *client.Heap, name string, l *copy.Loss) error {
+func recordConflict(ctx context.Context, heap *client.Heap, name string, l *copy.Loss) error {
 	text, err := json.Marshal(l)
 	if err != nil {
 		return err
@@ -36,9 +36,9 @@ func keepLoss(ctx context.Context, heap *client.Heap, name string, l *copy.Loss)
 	entry := client.DocumentEntry{ID: hex.EncodeToString(sum[:8]), Body: body}
 	ns, id, _ := strings.Cut(name, "/")
 	name = ns + LostIn + "/" + id
-	ctx, cancel := context.WithTimeout(ctx, answerMost)
+	ctx, cancel := context.WithTimeout(ctx, txnTimeout)
 	defer cancel()
-	for _, rest := range [...]int{mostLosses - 1, 0} { // if all are too long, the others go
+	for _, rest := range [...]int{maxConflicts - 1, 0} { // if all are too long, the others go
 		d, _, err := heap.Document(ctx, name)
 		if message.CodeOf(err) == message.Missing {
 			var all *message.Directory

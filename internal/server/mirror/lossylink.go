@@ -10,21 +10,21 @@ import (
 	"dmalloc/message"
 )
 
-// line is the way to the other side of a namespace with the pager sim: a slow one that loses messages. As over TCP, questions are repeated and
+// lossyLink is the way to the other side of a namespace with the pager sim: a slow one that loses messages. As over TCP, questions are repeated and
 // events come late. Edits and their answers get lost, so that whoever sends them has to find out what was done.
-type line struct {
+type lossyLink struct {
 	up    copy.Upstream
 	delay time.Duration
 	loss  float64 // between 0 and 1
 }
 
 const (
-	lineHolds = 1024 // events that are under way at once. Until there is room for more, the other side waits
-	lineTries = 5    // for a question or its answer
+	maxEventsInFlight = 1024 // events that are under way at once. Until there is room for more, the other side waits
+	linkAttempts      = 5    // for a question or its answer
 )
 
-// carry takes a message over the line, one way.
-func (l *line) carry(ctx context.Context, tries int) error {
+// transmit takes a message over the line, one way.
+func (l *lossyLink) transmit(ctx context.Context, tries int) error {
 	for range tries {
 		if err := sleep(ctx, l.delay); err != nil {
 			return err
@@ -48,52 +48,52 @@ func sleep(ctx context.Context, d time.Duration) error {
 }
 
 // send has the other side do something, and brings the answer back.
-func send[T any](ctx context.Context, l *line, tries int, f func() (T, error)) (answer T, err error) {
+func send[T any](ctx context.Context, l *lossyLink, tries int, f func() (T, error)) (answer T, err error) {
 	var none T
-	if err := l.carry(ctx, tries); err != nil {
+	if err := l.transmit(ctx, tries); err != nil {
 		return none, err
 	}
 	answer, err = f()
-	if lost := l.carry(ctx, tries); lost != nil {
+	if lost := l.transmit(ctx, tries); lost != nil {
 		return none, lost
 	}
 	return answer, err
 }
 
-func (l *line) Directory(ctx context.Context) (*message.Directory, error) {
-	return send(ctx, l, lineTries, func() (*message.Directory, error) { return l.up.Directory(ctx) })
+func (l *lossyLink) Directory(ctx context.Context) (*message.Directory, error) {
+	return send(ctx, l, linkAttempts, func() (*message.Directory, error) { return l.up.Directory(ctx) })
 }
 
-func (l *line) Documents(ctx context.Context, ns, from string, most int) (rows []client.DocumentRow, next string, err error) {
-	rows, err = send(ctx, l, lineTries, func() (rows []client.DocumentRow, err error) {
+func (l *lossyLink) Documents(ctx context.Context, ns, from string, most int) (rows []client.DocumentRow, next string, err error) {
+	rows, err = send(ctx, l, linkAttempts, func() (rows []client.DocumentRow, err error) {
 		rows, next, err = l.up.Documents(ctx, ns, from, most)
 		return rows, err
 	})
 	return rows, next, err
 }
 
-func (l *line) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (client.Edited, error) {
+func (l *lossyLink) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (client.Edited, error) {
 	return send(ctx, l, 1, func() (client.Edited, error) { return l.up.EditDocument(ctx, name, e, when) })
 }
 
-func (l *line) PutDocument(ctx context.Context, name string, d *client.Document, when uint64) (client.Edited, error) {
+func (l *lossyLink) PutDocument(ctx context.Context, name string, d *client.Document, when uint64) (client.Edited, error) {
 	return send(ctx, l, 1, func() (client.Edited, error) { return l.up.PutDocument(ctx, name, d, when) })
 }
 
-func (l *line) DropDocument(ctx context.Context, name string, when uint64) error {
+func (l *lossyLink) DropDocument(ctx context.Context, name string, when uint64) error {
 	_, err := send(ctx, l, 1, func() (struct{}, error) { return struct{}{}, l.up.DropDocument(ctx, name, when) })
 	return err
 }
 
-func (l *line) WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error {
-	if err := l.carry(ctx, lineTries); err != nil {
+func (l *lossyLink) WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error {
+	if err := l.transmit(ctx, linkAttempts); err != nil {
 		return err
 	}
 	type sent struct {
 		client.DocumentEvent
 		arrives time.Time
 	}
-	way := make(chan sent, lineHolds)
+	way := make(chan sent, maxEventsInFlight)
 	ctx, cancel := context.WithCancelCause(ctx)
 	ended := make(chan struct{})
 	go func() {
