@@ -47,7 +47,7 @@ func (c *fakeCarrier) Heard(to message.NodeID) time.Time {
 func (*fakeCarrier) Forget(uint64)                   {}
 func (*fakeCarrier) SetDirectory(*message.Directory) {}
 
-// three returns a directory in which three nodes own companies 0 and 1.
+// threeNodes returns a directory in which three nodes own companies 0 and 1.
 func threeNodes() *message.Directory {
 	d := &message.Directory{Epoch: 1, Nodes: []message.Node{{ID: 0}, {ID: 1}, {ID: 2}}}
 	for id := range message.CompanyID(2) {

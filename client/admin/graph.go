@@ -163,7 +163,7 @@ func (r *renderer) refreshAllocations(ctx context.Context, s picture.State) erro
 	begin := time.Now()
 	defer func() { r.nextRead = time.Now().Add(graphIdleFactor * time.Since(begin)) }()
 	var (
-		mu sync.Mutex // guards d.rows
+		mu sync.Mutex // guards r.rows
 		wg sync.WaitGroup
 	)
 	slots := make(chan struct{}, graphReaders)

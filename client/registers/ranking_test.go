@@ -67,7 +67,7 @@ func TestRank(t *testing.T) {
 	}
 }
 
-// The caller is woken when there are as many answers as a round takes, or by one that needs something done.
+// The caller is woken when there are enough replies for a round, or by a reply that needs handling.
 func TestMailbox(t *testing.T) {
 	rc := offlineClient(3)
 	begin := func() *coordinator {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// The journal keeps whole lines, the last ones, within its bound.
+// The journal keeps the most recent whole lines, within its limit.
 func TestJournal(t *testing.T) {
 	j := &journal{}
 	for i := range 20_000 {

@@ -31,7 +31,8 @@ type Failure struct{ error }
 // Unwrap returns the cause.
 func (f Failure) Unwrap() error { return f.error }
 
-// limitThreads sets how many threads run Go code at once. One that waits for a page from the disk of --spill counts, too.
+// limitThreads sets GOMAXPROCS. It is higher with --spill, because a thread that is blocked in a page fault counts as
+// running.
 func limitThreads(spill string) {
 	threads := max(2, min(4, runtime.NumCPU()))
 	if spill != "" {

@@ -1,5 +1,6 @@
-// Package sigcache remembers the signatures of signed registers that this process has made or checked. A certificate is shown again with
-// each read, and checking one signature takes as long as several reads without.
+// Package sigcache caches the valid signatures of signed registers that this process has created or verified. Every read
+// presents the register's certificate again, and verifying one signature costs as much as several unsigned reads.
 //
-// Whether a signature is right depends on nothing but itself, so all nodes and clients of a process share one memory, of about 1 MiB.
+// A signature's validity depends only on the key, the digest and the signature, so all nodes and clients in a process share one
+// cache of about 1 MiB.
 package sigcache

@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// generationSize is how many signatures are remembered at least.
+// generationSize is the capacity of each of the cache's two generations. When the young one is full, it replaces the old one.
 const generationSize = 8192
 
 type cacheKey [sha256.Size]byte
@@ -23,7 +23,8 @@ func keyOf(key message.PublicKey, d signed.Digest, s signed.Signature) cacheKey 
 	return sha256.Sum256(slices.Concat(key[:], d[:], s[:]))
 }
 
-// lookUp says whether a signature is remembered. With learn it is from now on.
+// lookUp reports whether a signature is cached, and moves a hit to the young generation. With insert, it also adds a missing
+// one.
 func lookUp(n cacheKey, insert bool) bool {
 	cache.Lock()
 	defer cache.Unlock()
@@ -40,7 +41,7 @@ func lookUp(n cacheKey, insert bool) bool {
 	return is
 }
 
-// Verify is signed.Verify.
+// Verify is signed.Verify with a cache.
 func Verify(key message.PublicKey, d signed.Digest, s signed.Signature) bool {
 	n := keyOf(key, d, s)
 	if lookUp(n, false) {
@@ -53,7 +54,7 @@ func Verify(key message.PublicKey, d signed.Digest, s signed.Signature) bool {
 	return true
 }
 
-// Key is a signed.Key whose signatures need not be checked when they come back.
+// Key is a signed.Key that caches its own signatures, so that this process need not verify them.
 type Key struct{ signed.PrivateKey }
 
 // Sign signs a digest.

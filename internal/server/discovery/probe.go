@@ -19,7 +19,7 @@ import (
 // probeTimeout bounds one probe, including the name lookup and the handshakes.
 const probeTimeout = 3 * time.Second
 
-// Prober asks who listens at an address. It has the credentials of the node that asks.
+// Prober identifies the node that listens at an address. It has the calling node's credentials.
 type Prober struct {
 	TLS   *transport.TLS
 	Guard *auth.Guard

@@ -142,7 +142,7 @@ func (s *server) read(m *message.Message) (*message.Message, error) {
 	return a, nil
 }
 
-// release needs the lock.
+// release ends a view. The caller holds s.mu.
 func (s *server) release(id viewID) {
 	if v := s.views[id]; v != nil {
 		v.End()

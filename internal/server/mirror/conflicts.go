@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	// LostIn stands behind the name of a namespace: what edits have cost is there, in documents of the same names.
+	// LostIn is the suffix of the namespace that records conflicts. Its documents have the same IDs as those in conflict.
 	LostIn = "-lost"
 
-	maxConflicts = 100 // of a document; the oldest go
+	maxConflicts = 100 // per document; the oldest are dropped
 )
 
-// recordConflict writes what edits of a document have cost into another one, where people find it. Nothing is written twice: an entry's id is the
-// sum of what it says.
+// recordConflict appends a conflict to the document of the same ID in the LostIn namespace, where users can find it. The
+// entry's ID is a hash of the conflict, so it is never recorded twice.
 func recordConflict(ctx context.Context, heap *client.Heap, name string, l *copy.Loss) error {
 	text, err := json.Marshal(l)
 	if err != nil {
@@ -38,7 +38,7 @@ func recordConflict(ctx context.Context, heap *client.Heap, name string, l *copy
 	name = ns + LostIn + "/" + id
 	ctx, cancel := context.WithTimeout(ctx, txnTimeout)
 	defer cancel()
-	for _, rest := range [...]int{maxConflicts - 1, 0} { // if all are too long, the others go
+	for _, rest := range [...]int{maxConflicts - 1, 0} { // if the document would be too large, drop all older records
 		d, _, err := heap.Document(ctx, name)
 		if message.CodeOf(err) == message.Missing {
 			var all *message.Directory

@@ -1,19 +1,21 @@
-// Package mirror keeps a namespace equal to one of another cluster, or of another service that speaks the same protocol: the pager remote. Users
-// edit here as in any namespace, also while the other side cannot be reached.
+// Package mirror implements the pager "remote": asynchronous two-way replication between a local namespace and one in another
+// cluster, or in any service with the same protocol. Users edit the local namespace like any other, even while the remote side
+// is unreachable.
 //
-//	a user ──▶ the document ◀──┐  one transaction  ┌──▶ the note: what the other side has, and what is under way
+//	a user ──▶ the document ◀──┐  one transaction  ┌──▶ its note: the remote state, and the pending edits
 //	                           └── keeper.Do ──────┘
 //	                                  ▲
-//	                       client/copy ──▶ HTTP, to hosts that were named at the start ──▶ the other side
+//	                       client/copy ──▶ HTTP, to the hosts in --pager-hosts ──▶ the remote side
 //
-//	MIRROR1  An edit here is durable when it is acknowledged, whatever becomes of the other side, and arrives there once.
-//	MIRROR2  When the link works again and nobody edits, both sides are equal.
-//	MIRROR3  A node calls no host but those that it was started with. It follows no redirect and uses no proxy, and names do not lead it into
-//	    its own network.
-//	MIRROR4  What edits from here have replaced on the other side, or could not do, is kept with the entries as they were.
+//	MIRROR1  A local edit is durable once it is acknowledged, whatever happens to the remote side, and is applied there once.
+//	MIRROR2  Both sides converge when the link works and nobody edits.
+//	MIRROR3  A node connects only to the hosts that it was started with. It follows no redirect, uses no proxy, and rejects a
+//	    host name that resolves to a loopback or link-local address.
+//	MIRROR4  Remote entries that local edits have overwritten, and local edits that could not be applied, are recorded with
+//	    their original contents.
 //
-// The leader of a company does this for the documents that the company has. Two that believe to lead do no harm: a note changes in a
-// transaction, and edits have ids.
+// Each company's leader mirrors the documents that the company stores. A deposed leader that still does so is harmless, because
+// a note changes only in a transaction, and edits are deduplicated by their IDs.
 //
-// Next: package client/copy, which decides and talks; internal/server/documents, which starts and stops mirrors.
+// Next: package client/copy, which runs the protocol; internal/server/documents, which starts and stops mirrors.
 package mirror

@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// ParseHost judges HOST:PORT.
+// ParseHost parses and validates HOST:PORT.
 func ParseHost(address string) (message.PagerHost, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || host == "" || port == "" || strings.ContainsAny(host, "/@*") {
@@ -23,7 +23,7 @@ func ParseHost(address string) (message.PagerHost, error) {
 	return message.PagerHost{Address: strings.ToLower(address)}, nil
 }
 
-// Judge says why nodes that were started with these hosts may not serve a pager; nil: they may.
+// Judge returns an error unless the allowlist hosts permits a node to serve the pager p.
 func Judge(p *message.Pager, hosts []message.PagerHost) error {
 	if p == nil || p.Kind != "remote" {
 		return nil
@@ -36,7 +36,7 @@ func Judge(p *message.Pager, hosts []message.PagerHost) error {
 	return err
 }
 
-// tokenOf finds the token for addresses, all of which have to be allowed.
+// tokenOf checks that all addresses are on the allowlist, and returns the token for them.
 func tokenOf(nodes []*url.URL, hosts []message.PagerHost) (token string, err error) {
 	for _, u := range nodes {
 		address := addressOf(u)
@@ -62,7 +62,7 @@ func addressOf(u *url.URL) string {
 // Dialer connects to HOST:PORT.
 type Dialer = func(ctx context.Context, address string) (net.Conn, error)
 
-// restrictedClient is an HTTP client that calls only some addresses. MIRROR3
+// restrictedClient returns an HTTP client that connects only to the given addresses, and follows no redirect (MIRROR3).
 func restrictedClient(nodes []*url.URL, connect Dialer) *http.Client {
 	allowed := make([]string, len(nodes))
 	for i, u := range nodes {
@@ -83,14 +83,14 @@ func restrictedClient(nodes []*url.URL, connect Dialer) *http.Client {
 	return &http.Client{Transport: t, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
 
-// dial resolves a name once, and judges what it stands for.
+// dial resolves a host name once, and connects to a resulting address that rejectLocalAddress allows.
 func dial(ctx context.Context, network, address string) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err
 	}
 	d := &net.Dialer{Timeout: 5 * time.Second}
-	if _, err := netip.ParseAddr(host); err == nil || host == "localhost" { // it was named as what it is
+	if _, err := netip.ParseAddr(host); err == nil || host == "localhost" { // the operator allowed this address explicitly
 		return d.DialContext(ctx, network, address)
 	}
 	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
@@ -111,7 +111,8 @@ func dial(ctx context.Context, network, address string) (net.Conn, error) {
 	return nil, failed
 }
 
-// rejectLocalAddress refuses an address that only this machine or its link has: a name that leads there was changed after it was allowed.
+// rejectLocalAddress guards against DNS rebinding. If an allowed name resolves to an address of this machine or its link, the
+// name has presumably been changed since it was allowed.
 func rejectLocalAddress(host string, ip netip.Addr) error {
 	if ip = ip.Unmap(); ip.IsLoopback() || ip.IsLinkLocalUnicast() || ip.IsMulticast() || ip.IsUnspecified() {
 		return message.Errorf(message.Forbidden, "%s resolves to %s, which is a loopback, link-local, multicast or unspecified address; if that is intended, use the IP address instead of the name", host, ip)

@@ -23,7 +23,7 @@ func TestParseHost(t *testing.T) {
 	}
 }
 
-// A namespace is served only if all its hosts were named at the start. MIRROR3
+// MIRROR3: a namespace is served only if all its hosts are on the allowlist.
 func TestJudge(t *testing.T) {
 	hosts := []message.PagerHost{{Address: "hq.example:8000"}, {Address: "hq.example:443", Token: "t"}}
 	for options, want := range map[string]message.Code{
@@ -55,7 +55,7 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-// Neither a redirect nor a name leads a node anywhere else. MIRROR3
+// MIRROR3: neither a redirect nor a host name leads a node to another address.
 func TestRestrictedClient(t *testing.T) {
 	called := false
 	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { called = true }))

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// keeper keeps the copies of a company's documents beside the documents themselves, which users edit. It is a copy.Keeper.
+// keeper implements copy.Keeper. It stores each document's replication state in a note, next to the document that users edit.
 type keeper struct {
 	ctx     context.Context //nolint:containedctx // it lives as long as the mirror
 	heap    client.ForNodes
@@ -19,10 +19,10 @@ type keeper struct {
 	company message.CompanyID
 }
 
-const txnTimeout = 10 * time.Second // for a transaction
+const txnTimeout = 10 * time.Second // for one transaction
 
-// A note is a byte with its version, a byte with the length of a hash, the hash of the document as it was when the note was written, and a
-// copy. Bodies of entries that the document has are left out.
+// noteVersion is the first byte of a note. It is followed by a byte with the length of a hash, the document's hash when the
+// note was written, and an offline.Copy. The copy omits the bodies of the entries that the document has.
 const noteVersion = 1
 
 func appendNote(d *client.Document, x *offline.Copy) []byte {
@@ -42,7 +42,7 @@ func parseNote(id string, note []byte) (x *offline.Copy, hash string, err error)
 	return x, string(note[2:n]), err
 }
 
-// hashOf is the hash of a document, and empty if there is none.
+// hashOf returns the hash of a document, or "" for nil.
 func hashOf(d *client.Document) string {
 	if d == nil {
 		return ""
@@ -50,9 +50,9 @@ func hashOf(d *client.Document) string {
 	return document.Hash(d)
 }
 
-// Do has a step happen to a document, after what users have done to it since the last one.
+// Do applies a step to a document and its note in one transaction. It first applies the users' edits since the last step.
 func (k *keeper) Do(name string, _ *offline.Copy, s *offline.Step, _ bool) (after *offline.Copy, err error) {
-	if s.Kind == offline.Kept { // the note knows more
+	if s.Kind == offline.Kept { // ignore a checkpoint, because the stored note is more up to date
 		s = &offline.Step{Kind: offline.LossSeen}
 	}
 	ctx, cancel := context.WithTimeout(k.ctx, txnTimeout)
@@ -64,7 +64,7 @@ func (k *keeper) Do(name string, _ *offline.Copy, s *offline.Step, _ bool) (afte
 		}
 		next := d
 		after, next = step(x, was, d, s, time.Now().UnixMilli())
-		if len(note) == 0 && next == nil && after.Unsent() == 0 { // somebody watches what nobody has made: that changes nothing here
+		if len(note) == 0 && next == nil && after.Unsent() == 0 { // a watch on a document that does not exist stores nothing
 			return nil, nil, false, nil
 		}
 		return next, appendNote(next, after), after.Unsent() > 0, nil
@@ -72,8 +72,8 @@ func (k *keeper) Do(name string, _ *offline.Copy, s *offline.Step, _ bool) (afte
 	return after, err
 }
 
-// step has a step happen to a copy whose document is kept beside it, and returns both as they are then. was is the hash that the document had
-// when the copy was kept.
+// step applies the users' edits and then s to the copy x, whose document d is stored separately. It returns the new copy and
+// the new document. was is the hash that the document had when x was stored.
 func step(x *offline.Copy, was string, d *client.Document, s *offline.Step, now int64) (after *offline.Copy, next *client.Document) {
 	beside := func(d *client.Document) *client.Document {
 		if d == nil {
@@ -89,7 +89,7 @@ func step(x *offline.Copy, was string, d *client.Document, s *offline.Step, now 
 	switch next = x.Shown(); {
 	case !x.There():
 		next = nil
-	case !x.Whole(): // an entry is back that nobody here has any more: it comes with the whole document
+	case !x.Whole(): // an entry has reappeared whose body is no longer here, so refetch the whole document
 		x, next = x.Do(&offline.Step{Kind: offline.Reset}), d
 	case d != nil && document.Hash(next) == document.Hash(d) && sameLinks(next, d):
 		next = d
@@ -97,28 +97,28 @@ func step(x *offline.Copy, was string, d *client.Document, s *offline.Step, now 
 	return x.Strip(beside(next)), next
 }
 
-// sameLinks compares what the hash cannot tell apart: it is the same whether a link is in _head or in _next.
+// sameLinks compares the links in _head and _next, which the hash does not tell apart.
 func sameLinks(a, b *client.Document) bool { return a.Head == b.Head && a.Next == b.Next }
 
-// localEdit is the step that users have done here.
+// localEdit returns the step that describes the users' changes to d since x was stored.
 func localEdit(x *offline.Copy, d *client.Document, now int64) *offline.Step {
 	switch {
 	case d == nil:
 		return &offline.Step{Kind: offline.Dropped}
-	case x.Gone || !x.There() && d.Keyed: // who edits what others have removed wants it back
+	case x.Gone || !x.There() && d.Keyed: // editing a document that was removed remotely restores it
 		return &offline.Step{Kind: offline.Put, Document: d, When: now}
 	}
 	return &offline.Step{Kind: offline.Edited, Changes: offline.Changes(x.Shown(), d), When: now}
 }
 
-// Belong notes whose documents these are, for the next leader.
+// Belong records which remote cluster the documents belong to, for the next leader.
 func (k *keeper) Belong(cluster string) error {
 	ctx, cancel := context.WithTimeout(k.ctx, txnTimeout)
 	defer cancel()
 	return k.heap.NoteMirror(ctx, k.ns, k.company, []byte(cluster))
 }
 
-// Forget and Follow have nothing to note: the namespace says what is kept.
+// Forget and Follow store nothing, because the namespace's definition determines what is mirrored.
 func (k *keeper) Forget(string) error { return nil }
 func (k *keeper) Follow(string) error { return nil }
 func (k *keeper) Close() error        { return nil }

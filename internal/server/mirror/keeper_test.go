@@ -13,12 +13,12 @@ import (
 	"dmalloc/message"
 )
 
-// side is a cluster with a document, in one goroutine.
+// side is a single-threaded model of a cluster with one document.
 type side struct {
 	t       *testing.T
-	stored  []byte // nil: there is none
+	stored  []byte // nil if the document does not exist
 	version uint64
-	came    map[string]int // how often an entry was inserted
+	came    map[string]int // how often each entry was inserted
 }
 
 func (s *side) document() *document.Document {
@@ -55,7 +55,7 @@ func (s *side) edit(e *document.Edit) *offline.Step {
 	return &offline.Step{Kind: offline.Answered, ID: e.ID, Rev: s.version, Hash: r.Hash, Met: r.Met, Dropped: r.Dropped}
 }
 
-// users edit a document as those of any namespace do.
+// users makes random edits to the document, as users of any namespace would.
 func (s *side) users(r *rand.Rand, draw func() string, removed map[string]bool) {
 	d := s.document()
 	if d == nil {
@@ -85,8 +85,8 @@ func text(d *document.Document) string {
 	return string(b)
 }
 
-// Two sites mirror a document, and users edit it on all three sides while answers and events come late or never. In the end all are equal, with
-// whole entries, and none was lost or came back. MIRROR1, MIRROR2
+// MIRROR1, MIRROR2: two sites mirror a document, and users edit it on all three sides while replies and events are delayed or
+// lost. All sides must converge, with complete entries, and no entry may be lost or resurrected.
 func TestMirrors(t *testing.T) {
 	slow.Skip(t)
 	for seed := range uint64(300) {

@@ -10,20 +10,20 @@ import (
 	"dmalloc/message"
 )
 
-// lossyLink is the way to the other side of a namespace with the pager sim: a slow one that loses messages. As over TCP, questions are repeated and
-// events come late. Edits and their answers get lost, so that whoever sends them has to find out what was done.
+// lossyLink simulates a slow, lossy link to the remote side, for the pager sim. As over TCP, reads are retransmitted and
+// events are only delayed. Edits and their replies can be lost, so the sender must find out whether an edit was applied.
 type lossyLink struct {
 	up    copy.Upstream
 	delay time.Duration
-	loss  float64 // between 0 and 1
+	loss  float64 // the probability that a message is lost
 }
 
 const (
-	maxEventsInFlight = 1024 // events that are under way at once. Until there is room for more, the other side waits
-	linkAttempts      = 5    // for a question or its answer
+	maxEventsInFlight = 1024 // beyond this, the remote side waits
+	linkAttempts      = 5    // for a read request or its reply
 )
 
-// transmit takes a message over the line, one way.
+// transmit simulates sending one message in one direction.
 func (l *lossyLink) transmit(ctx context.Context, tries int) error {
 	for range tries {
 		if err := sleep(ctx, l.delay); err != nil {
@@ -47,7 +47,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// send has the other side do something, and brings the answer back.
+// send runs f as a remote call: it transmits the request, calls f and transmits the reply.
 func send[T any](ctx context.Context, l *lossyLink, tries int, f func() (T, error)) (answer T, err error) {
 	var none T
 	if err := l.transmit(ctx, tries); err != nil {

@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// Config says what is mirrored.
+// Config describes one mirror: a namespace in one company.
 type Config struct {
 	Heap    *client.Heap
 	Table   message.Table // with the pager remote or sim
@@ -22,20 +22,20 @@ type Config struct {
 	Hosts   []message.PagerHost
 	Dial    Dialer // connects to Hosts; nil means TCP
 	Log     *slog.Logger
-	// Changed waits until keys of the table have changed in the company, and returns them. all says that nobody knows which; so does the first call,
-	// which does not wait.
+	// Changed waits until keys of the table have changed in the company, and returns them. all means that any key may have
+	// changed. The first call sets it and does not wait.
 	Changed func(ctx context.Context) (keys [][]byte, all bool, err error)
-	// Sought has keys of documents that somebody watches here. Those that are not here may be on the other side.
+	// Sought delivers the keys of documents that local clients watch. Those that do not exist locally may exist remotely.
 	Sought <-chan [][]byte
 }
 
 const (
-	scanWorkers     = 16                     // documents that are looked at at once
-	minRestartDelay = 500 * time.Millisecond // after one that did not work out; it doubles
+	scanWorkers     = 16                     // documents that are checked for local edits concurrently
+	minRestartDelay = 500 * time.Millisecond // after a failed run; it doubles
 	maxRestartDelay = 30 * time.Second
 )
 
-// Run mirrors the documents of a namespace that a company has, until ctx ends.
+// Run mirrors a company's documents of a namespace until ctx ends. It restarts after errors, with exponential backoff.
 func Run(ctx context.Context, cfg Config) {
 	for wait := minRestartDelay; ctx.Err() == nil; wait = min(2*wait, maxRestartDelay) {
 		err := run(ctx, &cfg)
@@ -95,7 +95,7 @@ func run(ctx context.Context, cfg *Config) error {
 	}
 }
 
-// loadState reads what the leaders before this one have noted.
+// loadState reads the notes that earlier leaders have stored.
 func loadState(ctx context.Context, cfg *Config) (has copy.Kept, err error) {
 	ns := cfg.Table.Name
 	notes, err := cfg.Heap.Mirrored(ctx, ns, cfg.Company)
@@ -112,7 +112,7 @@ func loadState(ctx context.Context, cfg *Config) (has copy.Kept, err error) {
 	return has, nil
 }
 
-// scanLocalEdits has the copy see what users have done to documents.
+// scanLocalEdits makes c check the named documents for edits by local users.
 func scanLocalEdits(c *copy.Copy, names []string) error {
 	var (
 		all   sync.WaitGroup
@@ -144,7 +144,7 @@ func scanLocalEdits(c *copy.Copy, names []string) error {
 	}
 }
 
-// logEvent writes down what users would want to know.
+// logEvent logs changes of connectivity, refusals and conflicts. It also stores conflicts for users.
 func logEvent(ctx context.Context, cfg *Config, e *copy.Event) {
 	log := cfg.Log.With("namespace", cfg.Table.Name, "company", cfg.Company)
 	switch e.Kind {
@@ -162,11 +162,11 @@ func logEvent(ctx context.Context, cfg *Config, e *copy.Event) {
 	}
 }
 
-// upstream is the other side, whose namespace may have another name. It has only the documents that belong to the company.
+// upstream is the remote side. It translates the namespace's name, and lists only the documents that belong to this company.
 type upstream struct {
 	copy.Upstream
 	cfg           *Config
-	local, remote string // names of namespaces, with a /
+	local, remote string // the names of the namespaces, each followed by a slash
 }
 
 func newUpstream(cfg *Config) (*upstream, error) {

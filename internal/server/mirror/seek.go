@@ -6,10 +6,10 @@ import (
 	"dmalloc/client/copy"
 )
 
-// maxSought is how many documents are followed that are on neither side. The oldest go first.
+// maxSought limits the watched documents that exist on neither side. The oldest are dropped first.
 const maxSought = 1000
 
-// seek follows documents on the other side as soon as somebody watches them here. All others come with the next list.
+// seek starts to watch a remote document as soon as a local client watches it. Other documents are found by the next listing.
 func seek(ctx context.Context, cfg *Config, c *copy.Copy) {
 	var sought []string
 	for {
@@ -25,14 +25,14 @@ func seek(ctx context.Context, cfg *Config, c *copy.Copy) {
 					more = append(more, name)
 				}
 			}
-			_ = c.Watch(more...) // it fails if there are too many documents, or if the cluster does not answer
+			_ = c.Watch(more...) // fails if there are too many documents, or if the cluster is unreachable
 			sought = append(sought, more...)
 		case <-ctx.Done():
 			return
 		}
 		for len(sought) > maxSought {
 			if _, err := c.Document(sought[0]); err != nil {
-				_ = c.Forget(sought[0]) // it fails if there is something to be sent, and then it has to stay
+				_ = c.Forget(sought[0]) // fails if the document has unsent edits, and then it must stay
 			}
 			sought = sought[1:]
 		}

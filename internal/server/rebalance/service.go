@@ -130,7 +130,7 @@ type schedule struct {
 	target        balance.Load // of the last move that this leader planned
 }
 
-// due takes in the present state, and reports whether a review must start now.
+// due records the current state, and reports whether a review must start now.
 func (x *schedule) due(now time.Time, l layout, load balance.Load, index uint64) bool {
 	grown := max(load.Stored, x.stored)-min(load.Stored, x.stored) > load.Capacity/usageSteps
 	switch {

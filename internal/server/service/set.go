@@ -24,7 +24,7 @@ type Service struct {
 	// Restored is called when a snapshot has replaced the state of a heap company's replica. [Host.Replica] may not
 	// return that replica yet.
 	Restored func(message.CompanyID)
-	// Learn is called when the node has taken in a directory of a new epoch, also during start. It must not block.
+	// Learn is called when the node has received a directory of a new epoch, also during startup. It must not block.
 	Learn func(*message.Directory)
 	// Tick is called from the node's reconcile loop, at least twice a second unless that loop is busy.
 	Tick func()

@@ -34,8 +34,8 @@ type protection struct {
 // never is the unlistedAt of a protection that no directory ends.
 const never = math.MaxUint64
 
-// onDirectory takes in a new directory. A newly listed snapshot loses its protection, so that it is collected as soon as it leaves
-// the list.
+// onDirectory handles a new directory. A newly listed snapshot loses its protection, so that it is collected as soon as it
+// leaves the list.
 func (s *Service) onDirectory(d *message.Directory) {
 	s.mu.Lock()
 	for _, x := range d.Snapshots {

@@ -1,19 +1,19 @@
-// Package spill keeps the pages of a node's companies in a mapped file, for a heap that is larger than memory: the system
-// writes out what nobody has touched for long, and reads it again when somebody does.
+// Package spill is a page allocator backed by a memory-mapped scratch file, for heaps that are larger than memory. The kernel
+// writes cold pages to the file, and reads them back when they are accessed.
 //
 //	mapping  [ 2 MiB | 2 MiB | 2 MiB | 2 MiB | not yet part of the file … ]
-//	             \        \        a hole: free, and no room of the disk is taken
-//	              \        reserved: some pages are out, others are free
-//	               the block that a company's next pages come from
+//	             \        \        a hole: free, and uses no disk space
+//	              \        preallocated: some pages are in use, others are free
+//	               the block from which a company allocates its next pages
 //
-// The file is scratch. It has no name, so nothing of it is left, however the process ends; log and snapshots are what is
-// durable. Each company takes its pages from a block of its own, so pages that were written one after the other lie so, too.
+// The file is unlinked, so nothing remains of it however the process ends. Durability comes from the log and the snapshots.
+// Each company allocates from its own block, so pages that were written in sequence are also adjacent in the file.
 //
-//	SPILL1  Room of the disk is reserved before it is touched. Touching what is not would end the process by a signal once the
-//	    disk is full. On btrfs, copy-on-write is turned off for the file, so that the reservation also covers overwrites.
-//	SPILL2  A page is out once at most.
-//	SPILL3  If there is no room on the disk, pages come from Go's memory, and the node hears of it.
-//	SPILL4  What is free is used again. All but a few blocks that are free as a whole become holes.
+//	SPILL1  Disk space is preallocated before it is accessed. Otherwise an access would raise SIGBUS once the disk is full. On
+//	    btrfs, copy-on-write is turned off for the file, so that the preallocation also covers overwrites.
+//	SPILL2  A page is never handed out again before it is freed.
+//	SPILL3  If the disk is full, pages come from the Go heap, and the node is notified.
+//	SPILL4  Free pages are reused. Entirely free blocks become holes, except for a few spare ones.
 //
-// Next: package page, which says when a page is not needed any more.
+// Next: package page, which decides when a page is freed.
 package spill

@@ -21,55 +21,55 @@ const (
 	blockSize  = blockPages * pageSize
 	words      = blockPages / 64
 
-	maxMapping = 1 << 42 // bytes that the file may grow to, if the system gives as many addresses
-	minMapping = 1 << 30 // fewer addresses are of no use
+	maxMapping = 1 << 42 // the largest size of the file, if that much address space is available
+	minMapping = 1 << 30 // a smaller address range is useless
 
-	growBlocks     = 16 // blocks that the file grows by
-	spare          = 32 // blocks that are free as a whole and stay reserved
-	minFreeToReuse = 64 // free pages of a block that make it worth taking pages from
+	growBlocks     = 16 // blocks added to the file at a time
+	spare          = 32 // entirely free blocks that stay preallocated
+	minFreeToReuse = 64 // free pages that a block needs before it is allocated from again
 )
 
-// Config is what a File needs.
+// Config configures a File.
 type Config struct {
 	Dir string
-	// Least is how many bytes of the disk stay free for others.
+	// Least is the number of bytes of the disk to leave free for other uses.
 	Least uint64
-	// Full hears that there is no more room on the disk, from whoever takes a page: it must not wait. Then it hears nothing until
-	// there was room again. nil: nobody does.
+	// Full, if not nil, is called when the disk becomes full, and not again until it has had space. It runs on the goroutine
+	// that allocates a page, so it must not block.
 	Full func(error)
 }
 
-// File has pages for the companies of a node.
+// File is the scratch file from which a node's companies allocate pages.
 type File struct {
 	cfg    Config
 	file   *os.File
-	memory []byte // the mapping, of which the file's end is far
+	memory []byte // the mapping, which extends far past the end of the file
 	base   uintptr
 
-	copyOnWrite bool // it could not be turned off
+	copyOnWrite bool // copy-on-write could not be turned off
 
 	mu        sync.Mutex // guards what follows
-	blocks    []block    // of the file
-	listed    []int      // blocks that may have free pages; the last are taken first
+	blocks    []block    // all blocks of the file
+	listed    []int      // a stack of blocks that may have free pages
 	holes     []int
-	empty     int // blocks that are reserved and free as a whole
-	allocated int // pages
+	empty     int // preallocated blocks that are entirely free
+	allocated int // pages in use
 	full      bool
-	spares    []int // blocks that were free as a whole, and may be still
+	spares    []int // blocks that were entirely free, and may still be
 
-	shrinking bool           // a task makes holes
-	tasks     sync.WaitGroup // which ends by itself
+	shrinking bool           // shrink is running
+	tasks     sync.WaitGroup // the goroutine of shrink, which ends by itself
 }
 
 type block struct {
 	free      [words]uint64 // a bit for each page
-	untouched [words]bool   // no page of that word was taken since the block was a hole
-	freeCount int           // bits that are set in free
+	untouched [words]bool   // no page of that word has been allocated since the block was a hole
+	freeCount int           // the number of bits set in free
 	listed    bool
 	spare     bool // it is in spares
 }
 
-// Open makes a file in a directory, which it makes, too.
+// Open creates a scratch file in cfg.Dir, and creates that directory if necessary.
 func Open(cfg Config) (*File, error) {
 	refuse := func(what string, err error) (*File, error) {
 		return nil, message.Errorf(message.InvalidArgument, "cannot store heap pages in %s: %s: %v; choose another directory for --spill", cfg.Dir, what, err)
@@ -96,7 +96,7 @@ func Open(cfg Config) (*File, error) {
 			return refuse("map scratch file", errors.Join(err, file.Close()))
 		}
 	}
-	_ = unix.Madvise(f.memory, unix.MADV_RANDOM) // else each page that is read brings 31 others; Ahead says which are needed
+	_ = unix.Madvise(f.memory, unix.MADV_RANDOM) // otherwise each fault reads 31 more pages; Ahead prefetches those that are needed
 	runtime.AddCleanup(f, func(memory []byte) { _ = unix.Munmap(memory) }, f.memory)
 	f.base = uintptr(unsafe.Pointer(unsafe.SliceData(f.memory)))
 	if err := f.grow(); err != nil {
@@ -105,32 +105,32 @@ func Open(cfg Config) (*File, error) {
 	return f, nil
 }
 
-// InMemory says whether a directory lies in memory, so that nothing is gained by moving pages there.
+// InMemory reports whether a directory is on a memory file system, where spilling gains nothing.
 func InMemory(dir string) bool { return platform.MemoryFileSystem(dir) != "" }
 
 // CopyOnWrite reports whether the file system needs new space for every overwrite. A full disk then ends the process.
 func (f *File) CopyOnWrite() bool { return f.copyOnWrite }
 
-// Arena is where one company takes its pages from.
+// Arena allocates the pages of one company.
 type Arena struct {
 	f  *File
-	at int // the block that the last page came from; -1: there was none
+	at int // the block of the last allocation; -1 before the first
 }
 
-// Arena is for one company.
+// Arena returns a new arena, for one company.
 func (f *File) Arena() *Arena { return &Arena{f, -1} }
 
-// Take gives a page that nobody has. Anything may be in it.
+// Take allocates a page. Its contents are undefined.
 func (a *Arena) Take() []byte {
 	p, around := a.take()
 	if around != nil {
-		// The system makes 64 pages at once for a third of what it takes by one fault for each. Where it cannot, it does that.
+		// Prefaulting 64 pages costs a third as much as faulting them in one by one, which is the fallback.
 		platform.Prefault(around)
 	}
 	return p
 }
 
-// take gives a page, and those around it if none of them was touched yet.
+// take allocates a page. It also returns the surrounding 64 pages if none of them has been touched yet.
 func (a *Arena) take() (p, around []byte) {
 	f := a.f
 	f.mu.Lock()
@@ -166,7 +166,7 @@ func (a *Arena) take() (p, around []byte) {
 	panic("spill: a block has a nonzero free count but no free pages")
 }
 
-// Ahead has the system begin to read pages from the disk, where they are not in memory.
+// Ahead asks the kernel to prefetch n pages, if they are not in memory.
 func (a *Arena) Ahead(first *[pageSize]byte, n int) {
 	at := uintptr(unsafe.Pointer(first)) - a.f.base
 	if end := at + uintptr(n)*pageSize; end <= uintptr(len(a.f.memory)) && at < end {
@@ -174,12 +174,12 @@ func (a *Arena) Ahead(first *[pageSize]byte, n int) {
 	}
 }
 
-// Give takes a page back that nobody reads or writes any more.
+// Give frees a page. Nobody may read or write it afterwards.
 func (a *Arena) Give(p *[pageSize]byte) {
 	f := a.f
 	at := uintptr(unsafe.Pointer(p)) - f.base
 	if at >= uintptr(len(f.memory)) {
-		return // Go's
+		return // the page is from the Go heap
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -199,7 +199,7 @@ func (a *Arena) Give(p *[pageSize]byte) {
 		}
 		if f.empty > spare && !f.shrinking {
 			f.shrinking = true
-			f.tasks.Go(f.shrink) // whoever frees a large allocation does not wait for it
+			f.tasks.Go(f.shrink) // in the background, so that freeing a large allocation does not wait
 		}
 	}
 	if b.freeCount >= minFreeToReuse {
@@ -207,7 +207,7 @@ func (a *Arena) Give(p *[pageSize]byte) {
 	}
 }
 
-// list notes that a block has free pages. f.mu is held, as below.
+// list records that a block has free pages. The caller holds f.mu, as for next, grow, open and reserve.
 func (f *File) list(k int) {
 	if b := &f.blocks[k]; !b.listed {
 		b.listed = true
@@ -215,7 +215,7 @@ func (f *File) list(k int) {
 	}
 }
 
-// next finds a block with free pages.
+// next returns a block with free pages, and grows the file if there is none.
 func (f *File) next() (int, error) {
 	for {
 		for n := len(f.listed); n > 0; n = len(f.listed) {
@@ -232,7 +232,7 @@ func (f *File) next() (int, error) {
 	}
 }
 
-// grow reserves more room: that of a hole, or behind the file's end.
+// grow preallocates more disk space, by filling a hole or by extending the file.
 func (f *File) grow() error {
 	if n := len(f.holes); n > 0 {
 		k := f.holes[n-1]
@@ -251,13 +251,13 @@ func (f *File) grow() error {
 		return err
 	}
 	f.blocks = append(f.blocks, make([]block, growBlocks)...)
-	for k := first + growBlocks - 1; k >= first; k-- { // the first is taken first
+	for k := first + growBlocks - 1; k >= first; k-- { // in reverse, so that the lowest block is used first
 		f.open(k)
 	}
 	return nil
 }
 
-// open makes all pages of a block free.
+// open marks all pages of a block as free.
 func (f *File) open(k int) {
 	b := &f.blocks[k]
 	b.freeCount = blockPages
@@ -268,7 +268,7 @@ func (f *File) open(k int) {
 	f.list(k)
 }
 
-// reserve takes room of the disk for n blocks (SPILL1).
+// reserve preallocates disk space for n blocks, starting at block k (SPILL1).
 func (f *File) reserve(k, n int) error {
 	size := uint64(n) * blockSize
 	var s unix.Statfs_t
@@ -282,7 +282,8 @@ func (f *File) reserve(k, n int) error {
 	return err
 }
 
-// shrink makes holes of blocks that are free as a whole, but for a few. Where the file system cannot, they stay as they are.
+// shrink punches holes in entirely free blocks, except for a few spare ones. If the file system cannot punch holes, the
+// blocks stay preallocated.
 func (f *File) shrink() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -300,14 +301,14 @@ func (f *File) shrink() {
 		f.mu.Lock()
 		if err != nil {
 			f.open(k)
-			return // and nobody tries again
+			return // shrinking stays set, so there is no further attempt
 		}
 		f.holes = append(f.holes, k)
 	}
 	f.shrinking = false
 }
 
-// Use says how many bytes of pages are out, and how many of the disk are taken for them.
+// Use returns the bytes of allocated pages, and the bytes of disk space that the file uses.
 func (f *File) Use() (allocated, disk uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

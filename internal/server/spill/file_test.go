@@ -33,7 +33,7 @@ func open(t testing.TB, cfg Config) *File {
 	return f
 }
 
-// evict has the system write all pages to the disk and forget them, as far as it will.
+// evict asks the kernel to write all pages to disk and drop them from memory.
 func (f *File) evict(t testing.TB) {
 	t.Helper()
 	all := f.memory[:len(f.blocks)*blockSize]
@@ -45,7 +45,7 @@ func (f *File) evict(t testing.TB) {
 	}
 }
 
-// diskUsage is what the file takes of the disk.
+// diskUsage returns the disk space that the file uses.
 func (f *File) diskUsage(t testing.TB) uint64 {
 	t.Helper()
 	f.tasks.Wait()
@@ -56,7 +56,7 @@ func (f *File) diskUsage(t testing.TB) uint64 {
 	return uint64(s.Blocks) * 512
 }
 
-// Whoever takes a page has it alone, and what is in it stays, in any order of taking and giving.
+// An allocated page has one owner and keeps its contents, in any order of allocations and frees.
 func TestPagesKeepTheirContents(t *testing.T) {
 	f := open(t, Config{})
 	rapid.Check(t, func(t *rapid.T) {
@@ -104,12 +104,12 @@ func TestPagesKeepTheirContents(t *testing.T) {
 		}
 	})
 	f.tasks.Wait()
-	if _, disk := f.Use(); f.diskUsage(t)-disk > blockSize || disk > (spare+growBlocks)*blockSize { // the file system counts a little of its own
+	if _, disk := f.Use(); f.diskUsage(t)-disk > blockSize || disk > (spare+growBlocks)*blockSize { // the file system adds a little overhead
 		t.Errorf("%d bytes are reserved for nothing, and the file takes %d", disk, f.diskUsage(t))
 	}
 }
 
-// The file has no name, and gives room back when it is not needed.
+// The file is unlinked, and releases disk space that it no longer needs.
 func TestShrinks(t *testing.T) {
 	slow.Skip(t)
 	dir := filepath.Join(t.TempDir(), "made")
@@ -134,7 +134,7 @@ func TestShrinks(t *testing.T) {
 	if n := f.diskUsage(t); n > (spare+1)*blockSize {
 		t.Errorf("the file takes %d bytes for nothing", n)
 	}
-	for range blocks * blockPages { // also in the holes
+	for range blocks * blockPages { // reuses the holes too
 		a.Take()[0] = 1
 	}
 	if n := f.diskUsage(t); n < blocks*blockSize || n > (blocks+growBlocks)*blockSize {
@@ -142,7 +142,7 @@ func TestShrinks(t *testing.T) {
 	}
 }
 
-// A page that comes back is used again, also where its neighbours stay.
+// A freed page is reused even if its neighbors are still allocated.
 func TestHalfFull(t *testing.T) {
 	slow.Skip(t)
 	f := open(t, Config{})
@@ -165,7 +165,7 @@ func TestHalfFull(t *testing.T) {
 	}
 }
 
-// Without room on the disk pages come from Go's memory, and there is one message.
+// When the disk is full, pages come from the Go heap, and Full is called once.
 func TestFullDisk(t *testing.T) {
 	var told []string
 	f := open(t, Config{Full: func(err error) { told = append(told, err.Error()) }})
@@ -219,7 +219,7 @@ func TestOpenErrors(t *testing.T) {
 	}
 }
 
-// What was written to a store comes back from the disk, also to a snapshot.
+// A store and its snapshots read back evicted pages correctly.
 func TestStoreFromDisk(t *testing.T) {
 	slow.Skip(t)
 	f := open(t, Config{})
@@ -256,7 +256,7 @@ func TestStoreFromDisk(t *testing.T) {
 	}
 }
 
-// Run with -race: several companies at once.
+// Several companies use one file concurrently. Run it with -race.
 func TestSeveralStores(t *testing.T) {
 	f := open(t, Config{})
 	var wg sync.WaitGroup
