@@ -15,23 +15,23 @@ import (
 	"dmalloc/message"
 )
 
-// piece is a block with the allocation that it is part of.
+// piece is a block and the allocation that it belongs to.
 type piece struct {
 	message.Block
-	n     int // its number in its allocation, from 0
+	n     int // index in its allocation
 	whole *message.Allocation
 }
 
-// stack is a company with its boxes, whose places are found when all of them are known.
+// stack is a company and its boxes. They are positioned once all of them are known.
 type stack struct {
 	company picture.Company
 	frame   *dot.Graph
 	boxes   []dot.Node
-	letters int // in the longest line; a death makes none longer, if it is the first
-	lines   int // in the highest box
+	letters int // characters in the longest line; starts large enough that one dead node does not change it
+	lines   int // in the tallest box
 }
 
-// drawBoxes draws each company as a frame, each block as a box, and each allocation over several companies as arrows.
+// drawBoxes draws each company as a frame and each block as a box. Arrows link the blocks of an allocation that spans companies.
 func drawBoxes(in Heap) string {
 	g := newGraph("allocations")
 	pieces := piecesOf(in.Rows)
@@ -64,7 +64,7 @@ func drawBoxes(in Heap) string {
 	}
 	place(all)
 	corner(g, boxesFrame, 0)
-	// Every box has its place: graphviz itself would put all companies below each other, in an order of its own.
+	// Use our own positions. Graphviz would stack all companies vertically, in an order of its own.
 	g.Attr("layout", dot.Literal("nop"))
 	g.Attr("splines", dot.Literal("true"))
 	title := "no allocations"
@@ -76,7 +76,7 @@ func drawBoxes(in Heap) string {
 	return write(g, "allocations")
 }
 
-// add draws a box of the company.
+// add adds a box to the company's frame.
 func (s *stack) add(id, colour string, lines ...string) dot.Node {
 	n := box(s.frame, id, colour, lines...)
 	for _, l := range lines {
@@ -87,27 +87,27 @@ func (s *stack) add(id, colour string, lines ...string) dot.Node {
 	return n
 }
 
-// Points that a picture of boxes is made of. Its letters are as wide as each other.
+// Dimensions of the box layout, in points. The font is monospaced.
 const (
 	letterWide = 8.5
 	lineHigh   = 17
 	space      = 16
 	titleHigh  = 24
-	boxesFrame = 1220 // as wide as a picture of lines
-	boxesWide  = 1300 // after this, companies begin a new row; many companies get more
+	boxesFrame = 1220 // the width of the line layout
+	boxesWide  = 1300 // companies wrap at this width, which place increases if there are many
 )
 
-// place finds the place of every frame and box, and keeps the picture in the shape of a screen.
+// place positions every frame and box, and widens the picture until it has roughly the aspect ratio of a screen.
 func place(all []*stack) {
 	for wide := float64(boxesWide); placeWithin(all, wide) > wide*3/4 && wide < 3*boxesWide; {
 		wide *= 1.2
 	}
 }
 
-// placeWithin puts companies from left to right and then down, and boxes the same inside. It returns the height.
+// placeWithin lays out the companies in rows of limited width, and the boxes in rows within each company. It returns the total height.
 func placeWithin(all []*stack, most float64) float64 {
 	x, y, rowHigh := 0.0, 0.0, 0.0
-	least := max(1, 5/max(len(all), 1)) // columns of a company, where few companies share the width
+	least := max(1, 5/max(len(all), 1)) // minimum columns per company, so that a few companies fill the width
 	for _, s := range all {
 		wide, high := float64(s.letters)*letterWide+20, float64(s.lines)*lineHigh+10
 		columns := min(max(len(s.boxes), least), max(least, int(math.Sqrt(float64(len(s.boxes))*1.6*(high+space)/(wide+space)))))
@@ -130,7 +130,7 @@ func placeWithin(all []*stack, most float64) float64 {
 	return rowHigh - y
 }
 
-// frames are the companies of the state, and those that only blocks name.
+// frames returns the companies in the state, plus any that only a block refers to.
 func frames(s picture.State, pieces []piece) []picture.Company {
 	all := shards(s)
 	for _, p := range pieces {
@@ -156,7 +156,7 @@ func frameOf(g *dot.Graph, c picture.Company) *dot.Graph {
 	return f
 }
 
-// emptyText is what stands in a company without a box.
+// emptyText returns the placeholder for a company that has no boxes.
 func emptyText(c picture.Company, r *Row) string {
 	switch {
 	case r != nil || c.Allocations == 0:
@@ -181,7 +181,7 @@ func piecesOf(rows map[message.CompanyID]*Row) (out []piece) {
 	return out
 }
 
-// tidy sorts an allocation's blocks and their nodes. Without blocks it is its own one.
+// tidy returns an allocation's blocks, sorted and with sorted nodes. An allocation that lists no blocks counts as one block.
 func tidy(a *message.Allocation) []message.Block {
 	if len(a.Blocks) == 0 {
 		company, _ := a.Address.Company()
@@ -195,7 +195,7 @@ func tidy(a *message.Allocation) []message.Block {
 	return blocks
 }
 
-// describe is the text of a block's box.
+// describe returns the lines of a block's label.
 func describe(p piece, name, nodes string) []string {
 	lines := []string{p.Address.String(), message.SizeText(p.Size)}
 	if total := len(p.whole.Blocks); total > 1 {
@@ -219,7 +219,7 @@ func describe(p piece, name, nodes string) []string {
 	return lines
 }
 
-// ownersOf names the nodes of a block, as the state has them, or else as the allocation says.
+// ownersOf lists the nodes that hold a block. It takes them from the company's state if possible, and otherwise from the block.
 func ownersOf(c picture.Company, b message.Block, said map[message.NodeID]string) string {
 	if len(c.Owners) == 0 {
 		for _, n := range b.Nodes {

@@ -118,7 +118,7 @@ func drawNetwork(g *dot.Graph, s picture.State, hops map[message.NodeID]int) {
 	}
 }
 
-// linkText says what is special about a link.
+// linkText describes a link's cut, delay or loss. It returns "" for a normal link.
 func linkText(l picture.Link) string {
 	if l.Cut {
 		return "cut"
@@ -133,7 +133,7 @@ func linkText(l picture.Link) string {
 	return strings.Join(words, ", ")
 }
 
-// tidyLinks turns each link the same way round. A node needs none to itself.
+// tidyLinks orders the ends of each link, sorts the links, and drops duplicates and self-links.
 func tidyLinks(all []picture.Link) []picture.Link {
 	var out []picture.Link
 	for _, l := range all {

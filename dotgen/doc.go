@@ -1,23 +1,23 @@
-// Package dotgen draws what a cluster holds, how it stands and who has led it, as DOT for graphviz and xdot. It draws
-// a picture.State, as the web page and `top` do, and judges nothing itself.
+// Package dotgen draws a cluster's allocations, state and leader history as DOT, for Graphviz and xdot. Like the web page and
+// `top`, it renders a picture.State and does not assess the cluster's health itself.
 //
-//	             up to 30 allocations    a frame a company, a box a block, an arrow along each allocation over several companies
-//	DrawHeap     more                    a line a company: its nodes, and its blocks by address; neighbours fold into one cell
+//	             up to 30 allocations    a frame per company, a box per block, and arrows for allocations that span companies
+//	DrawHeap     more                    a line per company: its nodes, and its blocks by address; neighbours merge into one cell
 //	DrawCluster                          a table of companies and nodes, with a mark for each replica; a sparse network as a graph next to it
-//	DrawElections                        one axis of time, with a line a company, and what happened to nodes across all lines
+//	DrawElections                        a timeline with a lane per company, and node events across all lanes
 //
-//	DOTGEN1  Equal states give equal bytes, in whatever order the state is told: everything is sorted and
-//	    deduplicated by all that is drawn, before the first id is given out.
-//	DOTGEN2  Whatever a name or a state says, it is shown and never obeyed: text goes through quote, or through plain
-//	    and hint inside a table, and no shape reads its label's text as a record.
-//	DOTGEN3  Everything is bounded, and fits on a screen: what is left out is counted or named in a note.
+//	DOTGEN1  Output is deterministic, whatever the order of the input lists. Everything is sorted and deduplicated by all
+//	    the fields that are drawn, before any id is assigned.
+//	DOTGEN2  Names and other input are displayed, never interpreted. Text is escaped by quote, or by plain and hint
+//	    inside a table, and no shape parses its label as a record.
+//	DOTGEN3  Every picture is bounded and fits on a screen. A note counts or names whatever is omitted.
 //
-// Each box, ellipse, frame and cell of a node, a company or a block carries an attribute id of our own, such as
-// block_0x500000001000, by which a script finds it in the DOT file or in an SVG made of it; the numbers n1, n2 are
-// github.com/emicklei/dot's. Colour never stands alone: a word or a sign says the same.
+// Each box, ellipse, frame and cell of a node, a company or a block has an id attribute, such as block_0x500000001000,
+// so that scripts can find it in the DOT file or in a rendered SVG. The names n1, n2 come from github.com/emicklei/dot.
+// Colour is never the only cue: a word or a symbol carries the same information.
 //
-// It knows no time and no cluster: what is to be drawn comes in. A Row takes the allocations of a company as they are
-// read, and keeps no more of them than a picture shows.
+// The package reads no clock and contacts no cluster: the caller supplies all data. A Row receives a company's allocations as they
+// are read, and keeps only as much as a picture can show.
 //
-// Next: package client, which collects it.
+// Next: package client, which collects the data.
 package dotgen

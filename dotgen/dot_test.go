@@ -15,7 +15,7 @@ import (
 // token is a word of DOT: a quoted string, an id or a sign.
 var token = regexp.MustCompile(`^(?:"(?:[^"\\\n]|\\[^\n])*"|[A-Za-z_][A-Za-z_0-9]*|-?[0-9.]+|->|[{}\[\];,=])`)
 
-// word reads the next word of DOT; "" is none. What stands in angle brackets is XML, and must be that.
+// word returns the next DOT token, or "" if there is none. Text in angle brackets must be well-formed XML.
 func word(text string) string {
 	if !strings.HasPrefix(text, "<") {
 		return token.FindString(text)

@@ -144,7 +144,7 @@ func TestIDs(t *testing.T) {
 	}
 }
 
-// What is wrong stands in each picture as a word.
+// Every picture states problems in words.
 func TestTroubleIsNamed(t *testing.T) {
 	all := pictures()
 	for name, words := range map[string][]string{
@@ -169,7 +169,7 @@ func shuffled[T any](t *rapid.T, all []T) []T {
 	return rapid.Permutation(all).Draw(t, "order")
 }
 
-// drawState is any state: its lists have each id once, and anybody's words.
+// drawState generates an arbitrary state, with unique ids and arbitrary text.
 func drawState(t *rapid.T) picture.State {
 	word := rapid.OneOf(rapid.String(), rapid.SampledFrom([]string{"", "alive", "dead", "paused", nasty}))
 	node := rapid.Custom(func(t *rapid.T) message.NodeID { return message.NodeID(rapid.IntRange(0, 8).Draw(t, "node")) })
@@ -233,7 +233,7 @@ func drawTenure(t *rapid.T) message.Tenure {
 		FromMS: rapid.OneOf(rapid.Int64Range(0, 2), rapid.Int64()).Draw(t, "from"), ToMS: int64(rapid.IntRange(0, 2).Draw(t, "to")), GapMS: int64(rapid.IntRange(0, 2).Draw(t, "gap"))}
 }
 
-// DOTGEN1: the order of what is told changes no byte. DOTGEN2: whatever the words are, it is DOT. The caller's state stays as it is.
+// DOTGEN1: the order of the input does not affect the output. DOTGEN2: any text gives valid DOT. The caller's state is not modified.
 func TestOrderDoesNotCount(t *testing.T) {
 	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
@@ -261,7 +261,7 @@ func equal(t *rapid.T, a, b string) {
 	}
 }
 
-// A row forgets nothing that it counts, and keeps what is large or has a name apart.
+// Merging cells preserves a row's totals, and keeps large and named blocks separate.
 func TestFolding(t *testing.T) {
 	const n = 100_000
 	base := message.CompanyID(1).Base()

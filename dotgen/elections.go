@@ -16,13 +16,13 @@ import (
 )
 
 const (
-	// DefaultTenures is how many tenures of each company a picture shows at most, unless it is told otherwise.
+	// DefaultTenures is the default limit on the tenures (leader terms) shown for each company.
 	DefaultTenures = 50
 
-	maxMoments = 120  // beginnings, ends and events on the axis; earlier ones are left out
+	maxMoments = 120  // term starts, term ends and events on the axis; earlier ones are omitted
 	maxEvents  = 24   // events that have a line; earlier ones are left out
-	axis       = 1000 // points that the time takes
-	rest       = 60   // points for what lasts
+	axis       = 1000 // width of the time axis, in points
+	rest       = 60   // extra width for terms that have not ended
 	levels     = 7    // lines of text for events
 )
 
@@ -30,11 +30,11 @@ const (
 type Elections struct {
 	State   picture.State // its companies, also those of which no election is known, and its events
 	Tenures []message.Tenure
-	Limit   int // of tenures a company, the last ones; 0 means DefaultTenures
+	Limit   int // most recent tenures per company; 0 means DefaultTenures
 }
 
-// DrawElections draws one axis of time for all companies: who led each, and how long nobody did. Where much happened the axis is
-// wide, and where nothing did it is narrow: a gap of 0.3 s can be read beside a reign of an hour.
+// DrawElections draws a timeline of each company's leaders and leaderless periods. The axis stretches where much happened and shrinks where
+// nothing did, so that a gap of 0.3 s is legible next to a term of an hour.
 func DrawElections(in Elections) string {
 	all := uniqueFunc(in.Tenures, func(a, b message.Tenure) int {
 		return cmp.Or(cmp.Compare(a.Company, b.Company), cmp.Compare(a.Term, b.Term), cmp.Compare(a.FromMS, b.FromMS), cmp.Compare(a.Leader, b.Leader),
@@ -50,7 +50,7 @@ func DrawElections(in Elections) string {
 	events := eventsOf(in.State, all)
 	x := newScale(all, events)
 	g := newGraph("elections")
-	g.Attr("layout", dot.Literal("nop")) // every node has its place
+	g.Attr("layout", dot.Literal("nop")) // use our own positions
 	g.Attr("labelloc", dot.Literal("t"))
 	lanes := lanesOf(in.State, all)
 	pitch := min(max(1300/len(lanes), 18), 26) // points from one company to the next
@@ -69,7 +69,7 @@ func DrawElections(in Elections) string {
 	return write(g, "elections")
 }
 
-// lastTenures keeps the last ones of each company, and counts the others.
+// lastTenures keeps the last limit tenures of each company, and counts the others.
 func lastTenures(all []message.Tenure, limit int) (out []message.Tenure, hidden int) {
 	for i, t := range all {
 		if i+limit < len(all) && all[i+limit].Company == t.Company {
@@ -81,7 +81,7 @@ func lastTenures(all []message.Tenure, limit int) (out []message.Tenure, hidden 
 	return out, hidden
 }
 
-// lanesOf are the companies that have a line.
+// lanesOf returns the companies that get a lane.
 func lanesOf(s picture.State, all []message.Tenure) (ids []message.CompanyID) {
 	for _, c := range s.Companies {
 		ids = append(ids, c.ID)
@@ -92,7 +92,7 @@ func lanesOf(s picture.State, all []message.Tenure) (ids []message.CompanyID) {
 	return unique(ids)
 }
 
-// eventsOf are what happened to nodes and links since the first tenure: what explains an election.
+// eventsOf returns the node and fault events since the first tenure, which may explain an election.
 func eventsOf(s picture.State, all []message.Tenure) (out []picture.Event) {
 	first := begin(slices.MinFunc(all, func(a, b message.Tenure) int { return cmp.Compare(begin(a), begin(b)) }))
 	for _, e := range s.Events {
@@ -106,13 +106,13 @@ func eventsOf(s picture.State, all []message.Tenure) (out []picture.Event) {
 	return out[max(len(out)-maxEvents, 0):]
 }
 
-// begin is when a tenure's company lost the leader before it.
+// begin returns the time at which the company lost the leader that preceded a tenure.
 func begin(t message.Tenure) int64 { return t.FromMS - max(t.GapMS, 0) }
 
-// scale says where a moment stands on the axis.
+// scale maps times to positions on the axis.
 type scale struct {
 	moments []int64   // Unix milliseconds, at which something happened
-	at      []float64 // where each stands
+	at      []float64 // position of each moment
 	hidden  int       // tenures that ended before the first moment
 }
 
@@ -146,30 +146,30 @@ func newScale(all []message.Tenure, events []picture.Event) scale {
 	return s
 }
 
-// x is the place of a moment; what came before the axis begins there.
+// x returns the position of a time. Times before the start of the axis map to its start.
 func (s scale) x(ms int64) float64 {
 	i, _ := slices.BinarySearch(s.moments, ms)
 	return s.at[min(i, len(s.at)-1)]
 }
 
-// since writes a moment in seconds from the beginning of the axis.
+// since formats a time as seconds since the start of the axis.
 func (s scale) since(ms int64) string { return seconds(ms - s.moments[0]) }
 
-// drawing puts boxes where they belong.
+// drawing places boxes at explicit positions.
 type drawing struct {
 	g   *dot.Graph
 	x   scale
 	ids once
-	bar int // how high a tenure is drawn
+	bar int // height of a tenure's bar
 }
 
-// put draws a box from left to right around a height, all in points.
+// put draws a box that spans from left to right and is centred on y. All values are in points.
 func (d *drawing) put(id, colour, label, hint string, left, right float64, y, tall int) dot.Node {
 	n := box(d.g, d.ids.id(id), colour, label)
 	n.Attr("pos", quote(fmt.Sprintf("%.1f,%d", (left+right)/2, y)))
 	n.Attr("width", quote(fmt.Sprintf("%.3f", max(right-left, 1)/72)))
 	n.Attr("height", quote(fmt.Sprintf("%.3f", float64(tall)/72)))
-	n.Attr("fixedsize", dot.Literal("shape")) // a text that is wider than expected is no warning
+	n.Attr("fixedsize", dot.Literal("shape")) // avoids a warning if the text is wider than expected
 	n.Attr("fontsize", dot.Literal("10"))
 	if hint != "" {
 		n.Attr("tooltip", quote(hint))
@@ -177,7 +177,7 @@ func (d *drawing) put(id, colour, label, hint string, left, right float64, y, ta
 	return n
 }
 
-// write puts text somewhere, without a box.
+// write draws text without a box.
 func (d *drawing) write(id, text, colour string, left, right float64, y int) {
 	n := d.put(id, white, text, text, left, right, y, 14)
 	n.Attr("shape", dot.Literal("plaintext"))
@@ -185,7 +185,7 @@ func (d *drawing) write(id, text, colour string, left, right float64, y int) {
 	n.Attr("fontcolor", quote(colour))
 }
 
-// fits is a text if a box is wide enough for it, or else the shorter one, or nothing.
+// fits returns the first of the texts that fits into width, or "" if none does.
 func fits(width float64, texts ...string) string {
 	for _, t := range texts {
 		if float64(len(t))*6.3 <= width {
@@ -230,7 +230,7 @@ func (d *drawing) lane(id message.CompanyID, y int, all []message.Tenure, s pict
 	}
 }
 
-// gap draws a time without a leader.
+// gap draws a period without a leader.
 func (d *drawing) gap(id, text string, left, right float64, y int) {
 	n := d.put(id, red, fits(right-left, text, fmt.Sprintf("%.4s", text)), text+" without a leader", left, right, y, 10)
 	n.Attr("fillcolor", quote("#e57373"))
@@ -238,13 +238,13 @@ func (d *drawing) gap(id, text string, left, right float64, y int) {
 	n.Attr("fontsize", dot.Literal("8"))
 }
 
-// hue is the colour of a leader. Its number stands in the box.
+// hue returns the colour of a leader. Its box also shows the node's number.
 func hue(n message.NodeID) string {
 	all := []string{"#bfe3c9", "#c6cdf0", "#ffe6a8", "#d9c7e8", "#b8e0e6", "#f3d3b4", "#dfe3b0", "#d5d5d5"}
 	return all[int(n)%len(all)]
 }
 
-// ticks writes the seconds below the lanes, where there is room.
+// ticks labels the axis in seconds, skipping labels that would overlap.
 func (d *drawing) ticks(y int) {
 	free := math.Inf(-1)
 	for i, ms := range d.x.moments {
@@ -256,8 +256,8 @@ func (d *drawing) ticks(y int) {
 	}
 }
 
-// events draws a line through all lanes for each event, and its text above them, so high that no later line runs through it. Boxes are
-// drawn in the order of their ids, and these come first, so that a line covers no box.
+// events draws a vertical line through all lanes for each event. Its label goes above the lanes, high enough that no later line crosses it.
+// Boxes are drawn in id order and these ids sort first, so a line never covers a box.
 func (d *drawing) events(all []picture.Event, tall int) {
 	type flag struct {
 		at    float64
@@ -275,7 +275,7 @@ func (d *drawing) events(all []picture.Event, tall int) {
 				f.level = max(f.level, l.level+1)
 			}
 		}
-		if f.level >= levels { // the line has its text as a hint
+		if f.level >= levels { // no space for a label; the line's tooltip has the text
 			f.level = 0
 		} else {
 			d.write(id+"_text", text, inkRed, f.at, end, 20+f.level*13)

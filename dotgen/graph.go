@@ -19,7 +19,7 @@ const (
 	grey   = "grey85"
 )
 
-// newGraph begins a picture. Its boxes are plain ones, whose labels mean nothing to graphviz (DOTGEN2).
+// newGraph starts a graph. Its nodes are plain boxes, whose labels Graphviz does not parse (DOTGEN2).
 func newGraph(name string, options ...string) *dot.Graph {
 	g := dot.NewGraph(dot.Directed)
 	g.ID(name)
@@ -37,12 +37,12 @@ func newGraph(name string, options ...string) *dot.Graph {
 	return g
 }
 
-// write finishes a picture with a header that says what it is, and nothing that changes by itself.
+// write returns a graph's DOT text after a header that describes it. The header has nothing volatile, such as a timestamp.
 func write(g *dot.Graph, what string) string {
 	return "// dmalloc: " + what + ". View this file with xdot, or render it with dot -Tsvg.\n" + g.String()
 }
 
-// box adds a node of a picture: id is unique in it, and comes out as an attribute.
+// box adds a graph node. id must be unique in the graph, and is also written as an attribute.
 func box(g *dot.Graph, id, colour string, lines ...string) dot.Node {
 	n := g.Node(id)
 	n.Attr("id", quote(id))
@@ -54,7 +54,7 @@ func box(g *dot.Graph, id, colour string, lines ...string) dot.Node {
 	return n
 }
 
-// frame adds a cluster of a picture.
+// frame adds a Graphviz cluster.
 func frame(g *dot.Graph, id, label string) *dot.Graph {
 	f := g.Subgraph(id, dot.ClusterOption{})
 	f.Attr("id", quote(id))
@@ -62,7 +62,7 @@ func frame(g *dot.Graph, id, label string) *dot.Graph {
 	return f
 }
 
-// corner keeps a picture at least so wide, whatever is in it: xdot keeps its zoom when it reloads a file.
+// corner adds an invisible point that gives the picture a minimum size, because xdot keeps its zoom when it reloads a file.
 func corner(g *dot.Graph, x, y int) {
 	n := g.Node("corner")
 	n.Attr("shape", dot.Literal("point"))
@@ -77,7 +77,7 @@ func note(g *dot.Graph, id, text string) dot.Node {
 	return n
 }
 
-// list writes numbers, sorted and once each; "none" for none of them.
+// list formats ids in order and without duplicates. It returns "none" for an empty list.
 func list[T ~uint32](ids []T) string {
 	if len(ids) == 0 {
 		return "none"
@@ -89,21 +89,21 @@ func list[T ~uint32](ids []T) string {
 	return strings.Join(words, ", ")
 }
 
-// unique sorts a copy and drops what is there twice.
+// unique returns a sorted copy without duplicates.
 func unique[T cmp.Ordered](all []T) []T {
 	all = slices.Clone(all)
 	slices.Sort(all)
 	return slices.Compact(all)
 }
 
-// uniqueFunc is unique by an order that compares all that is drawn.
+// uniqueFunc is unique with a comparison function, which must cover every field that is drawn.
 func uniqueFunc[T any](all []T, order func(a, b T) int) []T {
 	all = slices.Clone(all)
 	slices.SortFunc(all, order)
 	return slices.CompactFunc(all, func(a, b T) bool { return order(a, b) == 0 })
 }
 
-// once makes ids unique that would be the same: a state that names one thing twice is drawn as it is told.
+// once makes ids unique by adding a suffix to repeats, so that input that names a thing twice is still drawn in full.
 type once map[string]int
 
 func (o once) id(id string) string {
@@ -114,13 +114,13 @@ func (o once) id(id string) string {
 	return id
 }
 
-// seconds writes milliseconds as seconds.
+// seconds formats milliseconds as seconds.
 func seconds(ms int64) string {
 	sign := ""
 	if ms < 0 {
 		sign = "-"
 	}
-	n := max(ms, -ms) // also right for the least, read as unsigned
+	n := max(ms, -ms) // also correct for MinInt64, once converted to unsigned
 	rest := strconv.FormatUint(uint64(n)%1000, 10)
 	return sign + strconv.FormatUint(uint64(n)/1000, 10) + "." + strings.Repeat("0", 3-len(rest)) + rest + " s"
 }

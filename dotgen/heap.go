@@ -30,7 +30,7 @@ func (in Heap) names() map[message.Addr]string {
 	return all
 }
 
-// DrawHeap draws the allocations: each as a box as long as there are few, and else in a line for each company.
+// DrawHeap draws the allocations: as boxes if there are few, and otherwise as one line per company.
 func DrawHeap(in Heap) string {
 	in.State = ordered(in.State)
 	total := uint64(0)
@@ -51,7 +51,7 @@ func DrawHeap(in Heap) string {
 	return drawLines(in)
 }
 
-// heading says how much there is, and what of it is not drawn.
+// heading summarizes the number and size of the allocations, and how many were not loaded.
 func heading(in Heap) string {
 	n, bytes, hidden := 0, uint64(0), uint64(0)
 	for _, r := range in.Rows {
@@ -73,7 +73,7 @@ func heading(in Heap) string {
 	return text
 }
 
-// ordered puts the lists of a state in order, which package picture does, too.
+// ordered sorts the lists of a state, as package picture does.
 func ordered(s picture.State) picture.State {
 	s.Nodes = slices.Clone(s.Nodes)
 	slices.SortStableFunc(s.Nodes, func(a, b picture.Node) int { return int(a.ID) - int(b.ID) })
@@ -91,12 +91,12 @@ func ordered(s picture.State) picture.State {
 	return s
 }
 
-// shards are the companies that hold memory.
+// shards returns the companies that hold memory: all but the directory.
 func shards(s picture.State) []picture.Company {
 	return slices.DeleteFunc(slices.Clone(s.Companies), func(c picture.Company) bool { return c.ID == 0 })
 }
 
-// states says what each node is.
+// states maps each node to its state.
 func states(s picture.State) map[message.NodeID]string {
 	all := map[message.NodeID]string{}
 	for _, n := range s.Nodes {
@@ -105,7 +105,7 @@ func states(s picture.State) map[message.NodeID]string {
 	return all
 }
 
-// troubled counts the nodes that are not alive, as words: 2 dead, 1 paused.
+// troubled counts the nodes that are not alive, as in ", 2 dead, 1 paused".
 func troubled(s picture.State) string {
 	counts := map[string]int{}
 	var order []string
@@ -131,7 +131,7 @@ func stateWord(s string) string {
 	return s
 }
 
-// verdict is how the cluster is, in lines of so many letters.
+// verdict wraps the cluster's health verdict to a width, in at most four lines.
 func verdict(s picture.State, letters int) (lines []string) {
 	for _, word := range strings.Fields(s.Verdict) {
 		if last := len(lines) - 1; last >= 0 && len(lines[last])+len(word) < letters {
@@ -143,7 +143,7 @@ func verdict(s picture.State, letters int) (lines []string) {
 	return lines[:min(len(lines), 4)]
 }
 
-// titled is a title of a table with the verdict below it.
+// titled returns a table's title with the verdict below it.
 func titled(title string, s picture.State) string {
 	colour := inkRed
 	if s.State == health.Healthy {
@@ -155,7 +155,7 @@ func titled(title string, s picture.State) string {
 	return title
 }
 
-// ownership says what an owner is to its company in words, "" for a plain one.
+// ownership describes an owner's condition. It returns "" for a healthy leader or follower.
 func ownership(o picture.Owner, states map[message.NodeID]string) string {
 	switch o.Mark {
 	case picture.Owns, picture.Leads, "":
@@ -181,7 +181,7 @@ func ownership(o picture.Owner, states map[message.NodeID]string) string {
 	return string(o.Mark)
 }
 
-// ownersText names the owners of a company: nodes 0 (leads), 1, 2 (dead).
+// ownersText lists the owners of a company, as in "nodes 0, 1, 2 (dead)".
 func ownersText(c picture.Company, states map[message.NodeID]string) string {
 	if len(c.Owners) == 0 {
 		return "no node"

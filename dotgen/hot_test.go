@@ -18,7 +18,7 @@ func hot(testing.TB) []allocs.Operation {
 	}
 }
 
-// What this package is asked again and again allocates no more than it did.
+// The frequently called operations allocate no more than they did before.
 func TestAllocations(t *testing.T) {
 	slow.Long(t)
 	allocs.Test(t, hot(t)...)

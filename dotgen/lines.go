@@ -14,17 +14,17 @@ import (
 )
 
 const (
-	wide     = 900 // points that a line of blocks takes at most
-	high     = 26  // lines of two rows of text that fit on a screen; above that, a line has one
-	maxNamed = 12  // allocations over several companies that are explained below the picture
+	wide     = 900 // maximum width of a line of blocks, in points
+	high     = 26  // two-row lines that fit on a screen; with more companies, a line has one row of text
+	maxNamed = 12  // allocations spanning companies that the legend lists
 )
 
 // page is what all lines of a picture share.
 type page struct {
 	said    map[message.NodeID]string
-	letters map[message.Addr]string      // of the allocations over several companies
-	parts   map[message.CompanyID][]cell // of those, by the company in which they lie
-	lines   int                          // that a company may have
+	letters map[message.Addr]string      // labels of the allocations that span companies
+	parts   map[message.CompanyID][]cell // their blocks outside the home company, by company
+	lines   int                          // maximum per company
 	thin    bool                         // a line has one row of text
 }
 
@@ -70,7 +70,7 @@ func drawLines(in Heap) string {
 	return write(sheet("allocations", titled(title, in.State), t), "allocations")
 }
 
-// legend explains the allocations that lie in several companies.
+// legend lists the allocations that span companies.
 func (t *table) legend(spans []message.Allocation, names map[message.Addr]string) {
 	for i, a := range spans {
 		text := letter(i) + ": "
@@ -95,7 +95,7 @@ func (t *table) legend(spans []message.Allocation, names map[message.Addr]string
 	}
 }
 
-// letter names the allocations over several companies: A to Z, then A1 to Z1.
+// letter returns the label of the i-th allocation that spans companies: A to Z, then A1 to Z1, and so on.
 func letter(i int) string {
 	s := string(rune('A' + i%26))
 	if i >= 26 {
@@ -104,7 +104,7 @@ func letter(i int) string {
 	return s
 }
 
-// owners names a company's nodes: the leader with its sign, the others with what is wrong with them.
+// owners lists a company's nodes, and marks the leader and any node that has a problem.
 func (p *page) owners(c picture.Company) (content, attributes string) {
 	words := []string{}
 	for _, o := range c.Owners {
@@ -125,7 +125,7 @@ func (p *page) owners(c picture.Company) (content, attributes string) {
 	return strings.Join(words, "  "), attributes
 }
 
-// spread lists the allocations over several companies, and the parts of them that lie in each company but their own.
+// spread returns the allocations that span companies and, by company, their blocks outside the home company.
 func spread(rows map[message.CompanyID]*Row) (map[message.CompanyID][]cell, []message.Allocation) {
 	parts, spans := map[message.CompanyID][]cell{}, []message.Allocation{}
 	for _, id := range slices.Sorted(maps.Keys(rows)) {
@@ -140,8 +140,8 @@ func spread(rows map[message.CompanyID]*Row) (map[message.CompanyID][]cell, []me
 	return parts, spans
 }
 
-// blocks draws the blocks of a company, its own by address and then the parts of allocations whose home is elsewhere.
-// Neighbours fold until they fit into the lines.
+// blocks draws a company's own blocks in address order, followed by its blocks of allocations whose home is elsewhere. It merges
+// neighbouring cells until they fit into the available lines.
 func (p *page) blocks(c picture.Company, r *Row) string {
 	if r == nil {
 		text := emptyText(c, r)
@@ -203,7 +203,7 @@ func (p *page) width(c cell) int {
 	return w
 }
 
-// maxName is how many letters of a name are shown; the cell's hint has them all.
+// maxName is the number of characters of a name that a cell shows. Its tooltip has the full name.
 const maxName = 14
 
 // wrap puts cells into lines.
@@ -285,7 +285,7 @@ func shade(bytes uint64) string {
 	return "#74bd91"
 }
 
-// short writes a size with at most four digits or so.
+// short formats a size with at most about four digits.
 func short(n uint64) string {
 	for i, unit := range []string{"TiB", "GiB", "MiB", "KiB"} {
 		one := float64(uint64(1) << (40 - 10*i))

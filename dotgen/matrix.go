@@ -20,8 +20,8 @@ const (
 	maxFaults  = 12 // faults that are named
 )
 
-// drawMatrix draws a line a company and a column a node, with a mark where the node owns the company. With
-// withLinks, the links follow as further rows.
+// drawMatrix draws a row per company and a column per node, with a mark where the node owns the company. If withLinks is set, the links
+// follow as further rows.
 func drawMatrix(s picture.State, withLinks bool) *dot.Graph {
 	said := states(s)
 	t := &table{}
@@ -71,7 +71,7 @@ func drawMatrix(s picture.State, withLinks bool) *dot.Graph {
 	return sheet("cluster", titled(title, s), t)
 }
 
-// head is the top of a node's column.
+// head draws the header of a node's column.
 func (t *table) head(n picture.Node) {
 	fill, text := "", bold(n.ID.String())
 	if n.State != alive {
@@ -85,7 +85,7 @@ func (t *table) head(n picture.Node) {
 	t.cell(attr("id", "node_"+n.ID.String())+attr("TITLE", about)+`HREF="#" BORDER="0" WIDTH="20"`+fill, text)
 }
 
-// marks are a company's cells, one a node.
+// marks draws a company's cells, one per node.
 func (t *table) marks(c picture.Company, nodes []picture.Node, said map[message.NodeID]string) {
 	at := map[message.NodeID]picture.Owner{}
 	for _, o := range c.Owners {
@@ -113,7 +113,7 @@ func (t *table) marks(c picture.Company, nodes []picture.Node, said map[message.
 	}
 }
 
-// sign is a short word for a mark.
+// sign returns a short label for a mark.
 func sign(m picture.Mark) string {
 	switch m {
 	case picture.Asks:
@@ -137,7 +137,7 @@ func used(c picture.Company) string {
 	return plain("  " + short(c.Used) + " of " + short(c.Capacity))
 }
 
-// lacks says what is wrong with a company.
+// lacks describes a company's problem, if it has one.
 func lacks(c picture.Company) string {
 	if c.Why != "" {
 		return coloured(inkRed, plain(c.Why))
@@ -162,8 +162,8 @@ func lacks(c picture.Company) string {
 	return ""
 }
 
-// links draws a line for each node with links to tell of: those of a topology, or of a mesh those that are not as they should
-// be. Its columns are those of the nodes.
+// links draws a row for each node that has links to show: all links of a custom topology, or the impaired links of a full mesh. It shares
+// the node columns.
 func (t *table) links(s picture.State) {
 	at := map[[2]message.NodeID]picture.Link{}
 	rows := map[message.NodeID]bool{}
@@ -204,7 +204,7 @@ func (t *table) links(s picture.State) {
 	}
 }
 
-// linkList names links where nodes have no columns.
+// linkList lists the impaired links, for tables that have no node columns.
 func (t *table) linkList(s picture.State) {
 	links := slices.DeleteFunc(tidyLinks(s.Links), func(l picture.Link) bool { return linkText(l) == "" })
 	for i, l := range links {
@@ -216,7 +216,7 @@ func (t *table) linkList(s picture.State) {
 	}
 }
 
-// faults names what is broken on purpose.
+// faults lists the injected faults.
 func (t *table) faults(s picture.State) {
 	for i, f := range s.Faults {
 		if i == maxFaults {
@@ -227,7 +227,7 @@ func (t *table) faults(s picture.State) {
 	}
 }
 
-// remark is a line of text below the table.
+// remark adds a line of text below the table.
 func (t *table) remark(s picture.State, text string) {
 	span := min(len(s.Nodes), maxColumns) + 4
 	if len(s.Nodes) > maxColumns {

@@ -12,8 +12,8 @@ import (
 // maxLine is how many characters of a line are shown; the rest is cut.
 const maxLine = 200
 
-// quote makes lines of text a quoted DOT string that shows exactly them. DOT itself knows only \" as an
-// escape, but labels read \N, \l and the like, and entities such as &lt;, wherever they come from.
+// quote returns a DOT string that displays the lines literally. DOT's only escape is \", but labels also interpret \N, \l and the like, and
+// entities such as &lt;, so those must be escaped too.
 func quote(lines ...string) dot.Literal {
 	var b strings.Builder
 	b.WriteByte('"')
@@ -36,10 +36,10 @@ func quote(lines ...string) dot.Literal {
 	return dot.Literal(b.String())
 }
 
-// escaped is how a label spells a character that was read from n bytes.
+// escaped returns the label syntax for a rune that was decoded from n bytes.
 func escaped(r rune, n int, bytes string) string {
 	switch {
-	case r == utf8.RuneError && n == 1: // no UTF-8, which graphviz would refuse
+	case r == utf8.RuneError && n == 1: // invalid UTF-8, which Graphviz would reject
 		return `\\x` + strconv.FormatUint(uint64(bytes[0]), 16)
 	case r == '"':
 		return `\"`

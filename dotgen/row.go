@@ -10,14 +10,14 @@ import (
 const (
 	// MaxBoxes is how many allocations are drawn as boxes; more than these are drawn in lines.
 	MaxBoxes = 30
-	// maxSpans is how many allocations over several companies a Row remembers; the others are only counted.
+	// maxSpans is the number of allocations spanning companies that a Row keeps. It only counts the others.
 	maxSpans = 64
-	// maxCells is how many cells a Row has while it is filled. Drawing folds them further.
+	// maxCells bounds the cells of a Row while it is filled. Drawing merges them further.
 	maxCells = 512
 )
 
-// Row is what a picture shows of the allocations whose home is one company. However many are added, it stays small:
-// neighbours fold into one cell, the smallest first, and named ones last.
+// Row summarizes the allocations whose home is one company. Its size is bounded however many are added, because it merges neighbouring
+// cells: the smallest first, and named ones last.
 type Row struct {
 	Partly bool // there are more allocations than were added
 
@@ -32,18 +32,18 @@ type Row struct {
 
 // cell is one block, or several neighbours.
 type cell struct {
-	from, to message.Addr // its first address, and the one behind it
+	from, to message.Addr // address range; to is exclusive
 	bytes    uint64       // in blocks
 	count    int          // of blocks
 	name     string       // of the first block that has one
 	names    int          // blocks with a name
 	state    message.State
 	span     *message.Allocation // of which this is a part
-	part     int                 // which one, from 0 on
+	part     int                 // index in span's blocks
 	away     bool                // the home of its allocation is another company
 }
 
-// NewRow begins a row. The names are those of the cluster.
+// NewRow returns an empty row. names are the cluster's allocation names.
 func NewRow(names []message.Name) *Row {
 	r := &Row{names: map[message.Addr]string{}}
 	for _, n := range names {
@@ -52,7 +52,7 @@ func NewRow(names []message.Name) *Row {
 	return r
 }
 
-// Add takes the next allocation. They come by address; one that came before is ignored.
+// Add adds the next allocation. Allocations must arrive in address order; a repeated or earlier address is ignored.
 func (r *Row) Add(a message.Allocation) { r.AddNamed(a, r.names[a.Address]) }
 
 // AddNamed is Add for an allocation whose name NewRow was not given. The row keeps only the names that it can show.
@@ -88,8 +88,8 @@ func (r *Row) AddNamed(a message.Allocation, name string) {
 	}
 }
 
-// fold joins neighbours until at most this many cells are left. The pair with the fewest bytes goes first, so that what
-// is large or has a name stays to be seen, and many small blocks fall into parts of about equal size.
+// fold merges neighbours until at most the given number of cells remain. It always merges the pair with the fewest bytes, so large or named
+// blocks stay visible, and runs of small blocks form cells of similar size.
 func fold(cells []cell, most int) []cell {
 	cells = slices.Clone(cells)
 	for len(cells) > max(most, 1) {
@@ -105,7 +105,7 @@ func fold(cells []cell, most int) []cell {
 	return cells
 }
 
-// weight is how much a cell should stay alone.
+// weight ranks a cell for fold. Heavier cells are merged later.
 func (c *cell) weight() float64 {
 	w := float64(c.bytes)
 	if c.names > 0 || c.span != nil {

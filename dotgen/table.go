@@ -9,7 +9,7 @@ import (
 	"github.com/emicklei/dot"
 )
 
-// What a table is drawn with. Print shows the difference between the fills, and each has a word or a sign beside it.
+// Colours and symbols for tables. The fills remain distinct in print, and each comes with a word or a symbol.
 const (
 	inkRed    = "#b3261e"
 	inkGrey   = "#666666"
@@ -27,14 +27,14 @@ const (
 	pointSize = "11"
 )
 
-// table writes one of graphviz's tables: cells of text in rows. Attributes come as they are written, text as it is to be read.
+// table builds a Graphviz HTML-like table. Its methods write attributes and content verbatim, so callers must escape text.
 type table struct{ strings.Builder }
 
 func (t *table) open(attributes string) { fmt.Fprintf(t, "<TABLE %s>", attributes) }
 func (t *table) close()                 { t.WriteString("</TABLE>") }
 func (t *table) row(f func())           { t.WriteString("<TR>"); f(); t.WriteString("</TR>") }
 
-// cell adds a cell whose content is written already.
+// cell adds a cell whose content is already escaped.
 func (t *table) cell(attributes, content string) {
 	t.WriteString("<TD")
 	if attributes != "" {
@@ -46,7 +46,7 @@ func (t *table) cell(attributes, content string) {
 	t.WriteString("</TD>")
 }
 
-// attr is an attribute of a cell whose value may be anybody's words.
+// attr formats a cell attribute whose value may be untrusted text.
 func attr(name, value string) string { return name + `="` + hint(value) + `" ` }
 
 func bold(s string) string { return tagged("B", s) }
@@ -55,7 +55,7 @@ func coloured(colour, s string) string { return tagged(`FONT COLOR="`+colour+`"`
 
 func small(colour, s string) string { return tagged(`FONT POINT-SIZE="8" COLOR="`+colour+`"`, s) }
 
-// tagged puts content between tags. Graphviz does not take them around nothing.
+// tagged wraps content in a tag. It omits the tag for empty content, which Graphviz would reject.
 func tagged(tag, content string) string {
 	if content == "" {
 		return ""
@@ -64,13 +64,13 @@ func tagged(tag, content string) string {
 	return "<" + tag + ">" + content + "</" + name + ">"
 }
 
-// plain is text inside a table that shows exactly itself.
+// plain escapes text for a table cell.
 func plain(s string) string { return marked(s, `\`) }
 
-// hint is plain for an attribute, in which graphviz reads \N and the like.
+// hint escapes text for an attribute, where Graphviz also interprets \N and the like.
 func hint(s string) string { return marked(s, `\\`) }
 
-// marked spells text for a table, where graphviz reads XML.
+// marked escapes text for a table, which Graphviz parses as XML.
 func marked(s, backslash string) string {
 	var b strings.Builder
 	for shown := 0; s != ""; shown++ {
@@ -94,7 +94,7 @@ func marked(s, backslash string) string {
 	return b.String()
 }
 
-// sheet is a graph that holds one table, with a title above it.
+// sheet returns a graph that consists of one table and its title.
 func sheet(name, title string, t *table) *dot.Graph {
 	g := dot.NewGraph(dot.Directed)
 	g.ID(name)
@@ -110,7 +110,7 @@ func sheet(name, title string, t *table) *dot.Graph {
 	return g
 }
 
-// cut shortens a word to so many characters.
+// cut truncates a string to the given number of characters, including an ellipsis.
 func cut(s string, most int) string {
 	if utf8.RuneCountInString(s) <= most {
 		return s
@@ -118,7 +118,7 @@ func cut(s string, most int) string {
 	return string([]rune(s)[:most-1]) + "…"
 }
 
-// count writes a number with its thing, such as 1 node and 20 nodes.
+// count formats a number with a singular or plural noun, such as "1 node" or "20 nodes".
 func count(n int, one, more string) string {
 	if n == 1 {
 		return "1 " + one

@@ -20,13 +20,12 @@ import (
 	"dmalloc/message"
 )
 
-// tellerVariable has this program be a teller: the address of a node, and those of accounts.
+// tellerVariable makes the test binary act as a teller. It holds the address of a node and the addresses of the accounts.
 const tellerVariable = "DMALLOC_TELLER"
 
 func init() { roles[tellerVariable] = teller }
 
-// teller moves money between accounts, one transaction after the other, and prints a line for each that is done. It ends with
-// its standard input.
+// teller transfers money between accounts in sequential transactions, and prints a line for each commit. It exits when its input closes.
 func teller(task string) int {
 	go func() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
@@ -67,7 +66,7 @@ func teller(task string) int {
 	}
 }
 
-// desk is a process that is a teller.
+// desk is a running teller process.
 type desk struct {
 	cmd *exec.Cmd
 	in  io.Closer
@@ -92,7 +91,7 @@ func openDesk(t *testing.T, task string) *desk {
 	return &desk{cmd, in, bufio.NewScanner(out)}
 }
 
-// works waits for a transaction of the teller's, or of its next one's.
+// works waits until the teller, or its replacement, commits a transaction.
 func (d *desk) works(t *testing.T) {
 	t.Helper()
 	if !d.out.Scan() {
@@ -107,8 +106,8 @@ func (d *desk) kill() {
 	_ = d.in.Close()
 }
 
-// A bank whose accounts lie in several companies keeps its sum while leaders are killed, links are cut, and clients are killed in the
-// middle of a commit. What these had begun ends without them.
+// A bank whose accounts span several companies keeps its total while leaders are killed, links are cut, and clients are killed mid-commit.
+// The cluster resolves the dead clients' transactions by itself.
 func TestBankKeepsItsSum(t *testing.T) {
 	t.Parallel()
 	const deposit = 1 << 20

@@ -34,7 +34,7 @@ type benchFlags struct {
 	sizeGiven bool
 }
 
-// benchCommand measures a heap: one that is up, or one that it starts for the purpose.
+// benchCommand benchmarks a running cluster, or one that it starts itself.
 func benchCommand() *cobra.Command {
 	f := benchFlags{size: 16, transfer: 256 << 20}
 	cmd := &cobra.Command{
@@ -121,7 +121,7 @@ func benchCommand() *cobra.Command {
 	return cmd
 }
 
-// open connects to the heap that is measured, and starts it if no address is given.
+// open connects to the cluster to be measured. Without --connect, it starts one first.
 func (f *benchFlags) open(ctx context.Context, mix bench.Mix) (*rig.Session, error) {
 	own, err := as(f.up.certs, certs.Client)
 	if err != nil {

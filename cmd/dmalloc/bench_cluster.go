@@ -9,13 +9,13 @@ import (
 	"dmalloc/message"
 )
 
-// measured is a cluster as package rig wants it: the launcher, with what startCluster put around it.
+// measured adapts a launcher, and the client that startCluster connected to it, to rig.Cluster.
 type measured struct {
 	*cluster.Launcher
 	around *running
 }
 
-// startMeasured starts one that says nothing.
+// startMeasured starts a cluster for a benchmark, without startup messages.
 func startMeasured(ctx context.Context, s rig.Shape) (rig.Cluster, error) {
 	cfg := cluster.Config{Nodes: s.Nodes, Companies: s.Companies, Replicas: s.Replicas, RegisterReplicas: s.RegisterReplicas, Signed: &s.Signed, Runs: &s.Runs, Spill: s.Spill}
 	if s.Memory > 0 {

@@ -21,9 +21,9 @@ import (
 	"dmalloc/repl"
 )
 
-const longest = 20 * time.Second // of a measurement: a lease lasts a little longer
+const longest = 20 * time.Second // limit of --for; a lease lasts slightly longer
 
-// compareFlags are those of bench compare.
+// compareFlags are the flags of `bench compare`.
 type compareFlags struct {
 	rounds   int
 	length   time.Duration
@@ -39,7 +39,7 @@ type compareFlags struct {
 	quiet    bool
 }
 
-// benchCompareCommand measures a heap beside other systems.
+// benchCompareCommand compares dmalloc with other systems.
 func benchCompareCommand() *cobra.Command {
 	f := compareFlags{size: 1 << 30, held: 256 << 20}
 	cmd := &cobra.Command{
@@ -77,7 +77,7 @@ and the exit status is 1. All processes stop when the command exits, even if it 
 	return cmd
 }
 
-// compareRows is the part of the help that lists them.
+// compareRows returns the list of rows for the help text.
 func compareRows() string {
 	var b strings.Builder
 	b.WriteString("Rows:\n")
@@ -91,7 +91,7 @@ func compareRows() string {
 	return b.String()
 }
 
-// checkRounds judges how often and for how long is measured.
+// checkRounds validates --rounds, --for and --warmup.
 func checkRounds(rounds int, length, warmup time.Duration) error {
 	switch {
 	case rounds < 1:
@@ -104,7 +104,7 @@ func checkRounds(rounds int, length, warmup time.Duration) error {
 	return nil
 }
 
-// check judges the command line.
+// check validates the flags and returns the selected rows.
 func (f *compareFlags) check() ([]compare.Row, error) {
 	if err := checkRounds(f.rounds, f.length, f.warmup); err != nil {
 		return nil, err
@@ -153,7 +153,7 @@ func (f *compareFlags) run(ctx context.Context, out io.Writer) error {
 	defer c.End()
 	r.Outcomes, err = compare.Run(ctx, c, rows, f.rounds, f.told)
 	if err != nil {
-		f.write = "" // the page is of whole comparisons
+		f.write = "" // only a complete run may replace the page
 		return exit{exitFailed, errors.Join(fmt.Errorf("benchmark aborted: %w", err), f.say(&r, out))}
 	}
 	if err := f.say(&r, out); err != nil {
@@ -167,8 +167,8 @@ func (f *compareFlags) run(ctx context.Context, out io.Writer) error {
 	return nil
 }
 
-// writePages writes a report as Markdown. The manual has it as two pages; any other file gets both. A page NAME.md has its
-// chart in NAME-summary.svg.
+// writePages writes a report as Markdown. The manual splits it into two pages; any other file gets both parts. The chart of NAME.md goes
+// into NAME-summary.svg.
 func writePages(file string, r *compare.Report) error {
 	var chart string
 	var chartErr error
@@ -189,7 +189,7 @@ func writePages(file string, r *compare.Report) error {
 	}))
 }
 
-// say prints the report, and writes the page if one is wanted.
+// say prints the report, and also writes it as Markdown if --write was given.
 func (f *compareFlags) say(r *compare.Report, out io.Writer) error {
 	if err := map[string]func(io.Writer) error{"table": r.Table, "csv": r.CSV, "json": r.JSON}[f.output](out); err != nil {
 		return exit{exitFailed, err}
@@ -202,7 +202,7 @@ func (f *compareFlags) say(r *compare.Report, out io.Writer) error {
 	return nil
 }
 
-// told says on standard error how far it is.
+// told prints the result of one round of a row to standard error.
 func (f *compareFlags) told(o *compare.Outcome, round int) {
 	if f.quiet {
 		return

@@ -14,7 +14,7 @@ import (
 	"dmalloc/node"
 )
 
-// nodeInside starts a cluster of one node in this process. Its files lie below a directory, and end deletes them.
+// nodeInside starts a one-node cluster in this process. It stores its files under the directory in, and end deletes them.
 func nodeInside(ctx context.Context, in string) (_ *client.Heap, end func(), err error) {
 	dir, err := os.MkdirTemp(in, "dmalloc-bench-")
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"dmalloc/internal/server/owner"
 )
 
-// A program that has a node in it is a cluster that works.
+// A node embedded in a process is a working cluster.
 func TestNodeInside(t *testing.T) {
 	owner.LogTo(slog.New(slog.DiscardHandler))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

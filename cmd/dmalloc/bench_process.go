@@ -16,9 +16,9 @@ import (
 	"dmalloc/internal/server/owner/raw"
 )
 
-// The commands of this file are hidden: measurements start them as processes of their own.
+// The commands in this file are hidden. Benchmarks run them as child processes.
 
-// benchClientCommand does one measurement.
+// benchClientCommand runs one measurement.
 func benchClientCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "client", Short: "run one measurement (started by bench compare)", Hidden: true, Args: cobra.NoArgs,
@@ -42,7 +42,7 @@ func probeCommand() *cobra.Command {
 	}
 }
 
-// rawNodeCommand is a replica of raw Dragonboat.
+// rawNodeCommand runs a replica of raw Dragonboat.
 func rawNodeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "raw-node CONFIG", Short: "run a raw Dragonboat replica (started by bench compare)", Hidden: true, Args: cobra.ExactArgs(1),
@@ -61,7 +61,7 @@ func rawNodeCommand() *cobra.Command {
 	}
 }
 
-// tidyCommand deletes what a comparison leaves, when that has ended.
+// tidyCommand deletes a comparison's temporary files after the comparison has exited.
 func tidyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "tidy DIR", Short: "delete the temporary files of a finished comparison", Hidden: true, Args: cobra.ExactArgs(1),

@@ -22,7 +22,7 @@ import (
 	"dmalloc/repl"
 )
 
-// scaleFlags are those of bench scale.
+// scaleFlags are the flags of `bench scale`.
 type scaleFlags struct {
 	rows   []string
 	most   int
@@ -35,7 +35,7 @@ type scaleFlags struct {
 	quiet  bool
 }
 
-// benchScaleCommand measures how the cost of a heap grows.
+// benchScaleCommand measures how a cluster scales.
 func benchScaleCommand() *cobra.Command {
 	f := scaleFlags{}
 	cmd := &cobra.Command{
@@ -68,11 +68,11 @@ A full run takes about ten minutes. Use --rows to select rows, and --most to ski
 	pathVar(fl, &f.write, "write", "", "also write "+scale.PageFile+" and its plots to this directory")
 	fl.StringVarP(&f.output, "output", "o", "table", "output format: table, or json (one line per row)")
 	fl.BoolVarP(&f.quiet, "quiet", "q", false, "do not print progress")
-	fl.Lookup("most").DefValue = "0" // which is not shown
+	fl.Lookup("most").DefValue = "0" // hides the default in the help
 	return cmd
 }
 
-// scaleRows is the part of the help that lists them.
+// scaleRows returns the list of rows for the help text.
 func scaleRows() string {
 	var b strings.Builder
 	for _, s := range scale.Sweeps() {
@@ -85,7 +85,7 @@ func scaleRows() string {
 	return b.String()
 }
 
-// check judges the command line.
+// check validates the flags and returns the selected sweeps.
 func (f *scaleFlags) check() ([]scale.Sweep, error) {
 	if err := checkRounds(f.rounds, f.length, f.warmup); err != nil {
 		return nil, err
@@ -154,7 +154,7 @@ func (f *scaleFlags) print(r *scale.Report, out io.Writer) error {
 	return r.Table(out)
 }
 
-// keep writes the page and the pictures, if they are wanted.
+// keep writes the page and its plots if --write was given.
 func (f *scaleFlags) keep(r *scale.Report) error {
 	if f.write == "" {
 		return nil
@@ -167,7 +167,7 @@ func (f *scaleFlags) keep(r *scale.Report) error {
 	return repl.ReplaceFile(filepath.Join(f.write, scale.PageFile), r.Page)
 }
 
-// told says on standard error how far it is.
+// told prints the outcome of one point to standard error.
 func (f *scaleFlags) told(r *scale.Result) {
 	if f.quiet {
 		return

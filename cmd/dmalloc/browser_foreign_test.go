@@ -13,7 +13,7 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// A page of another site uses documents if its site is allowed, as far as its token goes, and nothing if it is not.
+// A cross-origin page can use documents within its token's scopes if its origin is allowed, and not at all otherwise.
 func TestBrowserForeignPage(t *testing.T) {
 	node := ""
 	page := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -52,13 +52,13 @@ func (b *tab) add(text string) {
 	b.do("add "+text, js(fmt.Sprintf(`{ const input = document.querySelector("#more input"); input.value = %q; input.form.requestSubmit(); }`, text)))
 }
 
-// edit changes the entry with a text as somebody does who types.
+// edit changes the entry with the given text by typing, as a user would.
 func (b *tab) edit(old, text string) {
 	b.t.Helper()
 	b.do("edit "+old, js(fmt.Sprintf(`{ const input = [...document.querySelectorAll("#entries textarea")].find((x) => x.value === %q); input.focus(); input.value = %q; input.dispatchEvent(new Event("change")); input.blur(); }`, old, text)))
 }
 
-// shows waits for these entries, and for a state that begins so.
+// shows waits until the list has these entries and its status starts with state.
 func (b *tab) shows(state string, texts ...string) {
 	b.t.Helper()
 	want, err := json.Marshal(texts)
@@ -77,7 +77,7 @@ func (b *tab) offline(cut bool) {
 	}
 }
 
-// The first visitor of a cluster makes the namespace, and is told nothing of it.
+// The first visitor creates the namespace without noticing it.
 func TestBrowserListBegins(t *testing.T) {
 	_, pages := pageOf(t, "-n", "3", "--memory", "64MiB")
 	b := openTab(t)
@@ -120,8 +120,8 @@ func TestBrowserListIsShared(t *testing.T) {
 	b.quiet(true)
 }
 
-// Who is offline goes on, also after loading the page again. When the connection is back, both have the same, and an entry that was
-// replaced unseen can be brought back.
+// An offline user can keep editing, even after a reload. After reconnecting, both sides converge, and an entry that was overwritten unseen
+// can be restored.
 func TestBrowserListOffline(t *testing.T) {
 	_, pages := listsOf(t, "-n", "3", "--memory", "64MiB")
 	a, b := openTab(t), openTab(t)

@@ -87,7 +87,7 @@ func (b *tab) do(what string, steps ...step) {
 	}
 }
 
-// text is what stands on the page, for errors.
+// text returns the page's text, for error messages.
 func (b *tab) text() string {
 	text, err := chromedp.Run(b.ctx, chromedp.Evaluate[string]("document.body.innerText"))
 	if err != nil {
@@ -132,7 +132,7 @@ func (b *tab) open(url string) {
 	b.until("a first picture", isLive)
 }
 
-// quiet fails if the console has something; with calls to dead nodes it may have those.
+// quiet fails if the browser console has messages. With dead set, it tolerates failed requests to dead nodes.
 func (b *tab) quiet(dead bool) {
 	b.t.Helper()
 	b.mu.Lock()
@@ -203,7 +203,7 @@ func TestBrowserBreaksAndHeals(t *testing.T) {
 	b.quiet(false)
 }
 
-// The page goes on at another node when its own is killed, and takes its view along.
+// The page fails over to another node when its own is killed, and keeps its view.
 func TestBrowserMovesToALivingNode(t *testing.T) {
 	l, pages := pageOf(t, "-n", "5", "--memory", "64MiB")
 	b := openTab(t)
@@ -382,7 +382,7 @@ func TestBrowserAsksForToken(t *testing.T) {
 	}
 }
 
-// A saved page opens without a server, and words that look like HTML stay words.
+// A saved page opens without a server, and text that looks like HTML is escaped.
 func TestBrowserSaves(t *testing.T) {
 	_, pages := pageOf(t, "-n", "3", "--memory", "64MiB")
 	b := openTab(t)

@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// certsCommand makes, renews and lists the certificates of a heap.
+// certsCommand creates, renews and lists the certificates of a cluster.
 func certsCommand() *cobra.Command {
 	var hosts []string
 	var nodes int
@@ -59,7 +59,7 @@ this machine. Store ca.key somewhere safe: anyone who has it can issue certifica
 			switch {
 			case show:
 			case renew:
-				err = certs.Renew(args[0], hosts, nodes) // 0: as many as there are
+				err = certs.Renew(args[0], hosts, nodes) // 0 keeps the current number
 			default:
 				if nodes == 0 {
 					nodes = cluster.DefaultNodes
@@ -86,7 +86,7 @@ this machine. Store ca.key somewhere safe: anyone who has it can issue certifica
 	return cmd
 }
 
-// forRole issues a client certificate with a role, and says how to use it.
+// forRole issues a client certificate with a role, and prints how to use it.
 func forRole(dir, role string) error {
 	access, err := message.ParseAccess(role)
 	if err != nil {
@@ -100,7 +100,7 @@ func forRole(dir, role string) error {
 	return nil
 }
 
-// forBrowser writes what a browser imports, and says how.
+// forBrowser exports the client certificate for a browser, and prints how to import it.
 func forBrowser(dir string) error {
 	path, password, err := certs.Browser(dir)
 	if err != nil {

@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	askTime   = 2 * time.Second // for a node to say over HTTP where it takes messages
-	maxAnswer = 4 << 20         // bytes of what it says
+	askTime   = 2 * time.Second // time limit for asking a node over HTTP for its message address
+	maxAnswer = 4 << 20         // bytes in that reply
 )
 
-// connect reaches a cluster by any of its nodes.
+// connect connects to a cluster through any of its nodes.
 func connect(ctx context.Context, address string, own client.Options) (*client.Conn, error) {
 	c, _, err := find(ctx, address, own)
 	return c, err
@@ -59,7 +59,7 @@ func find(ctx context.Context, list string, own client.Options) (c *client.Conn,
 	return c, first.at, err
 }
 
-// withUsualPort completes an address that has no port.
+// withUsualPort adds the default port to an address that has none.
 func withUsualPort(address string) string {
 	if _, _, err := net.SplitHostPort(address); err != nil && !strings.HasSuffix(address, ":") {
 		return net.JoinHostPort(strings.Trim(address, "[]"), strconv.Itoa(cluster.DefaultPort))
@@ -90,7 +90,7 @@ func findOne(ctx context.Context, address string, own client.Options) (c *client
 	at, bad := messagesAt(ctx, scheme, address, own)
 	switch {
 	case message.CodeOf(bad) == message.InvalidArgument:
-		return nil, "", bad // it speaks HTTP, but does not say more
+		return nil, "", bad // it is an HTTP server, but did not reveal a message address
 	case bad != nil:
 		return nil, "", err
 	}
@@ -98,7 +98,7 @@ func findOne(ctx context.Context, address string, own client.Options) (c *client
 	return c, at, err
 }
 
-// messagesAt asks a node by HTTP where it takes messages.
+// messagesAt asks a node over HTTP for its message address.
 func messagesAt(ctx context.Context, scheme, host string, own client.Options) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
@@ -114,7 +114,7 @@ func messagesAt(ctx context.Context, scheme, host string, own client.Options) (s
 	if own.Token != "" {
 		r.Header.Set("Authorization", "Bearer "+own.Token)
 	}
-	a, err := web.RoundTrip(r) // no redirections: only the address that was given is asked
+	a, err := web.RoundTrip(r) // do not follow redirects: contact only the given address
 	if err != nil {
 		return "", message.Errorf(message.Unavailable, "cannot reach a node at %s://%s: %v", scheme, host, err)
 	}

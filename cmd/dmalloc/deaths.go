@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	heirsWait  = 5 * time.Second // for other nodes to lead what a dead one led
+	heirsWait  = 5 * time.Second // for the companies that a dead node led to elect new leaders
 	mostHeirs  = 4               // companies that a notice names
 	newsWait   = 10 * time.Second
 	newsFailed = time.Second
 )
 
-// succession says who leads what a node led that died by itself, as the shell does after a kill. That the node is dead, the
-// launcher has said already. It ends with ctx.
+// succession reports the new leaders after each node crash, as the shell does after `kill`. The launcher has already reported the crash
+// itself. It returns when ctx ends.
 func succession(ctx context.Context, chronicle func(context.Context, uint64, time.Duration) ([]message.LauncherEvent, error), heap *client.Heap, say func(string)) {
 	last := uint64(0)
 	for ctx.Err() == nil {
@@ -42,7 +42,7 @@ func succession(ctx context.Context, chronicle func(context.Context, uint64, tim
 	}
 }
 
-// heirs is a line for a person, "" if the node led nothing.
+// heirs describes a failover in one line. It returns "" if the node led no company.
 func heirs(f client.Failover) string {
 	var words []string
 	for _, x := range f.TookOver {

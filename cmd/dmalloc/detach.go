@@ -48,7 +48,7 @@ func detach(s *sessionFlags) error {
 	return nil
 }
 
-// presence makes the launcher of a persistent cluster known in its data directory.
+// presence records the launcher of a persistent cluster in its data directory, so that other commands can find it.
 type presence struct {
 	child *background.Child // nil in the foreground
 	claim *background.Claim // nil without a data directory

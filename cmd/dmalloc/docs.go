@@ -11,7 +11,7 @@ import (
 	"dmalloc/repl"
 )
 
-// docsCommand writes the manual from the tables that the program itself uses, so that it cannot lag behind.
+// docsCommand generates reference pages from the tables that the program itself uses, so that they cannot become outdated.
 func docsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "docs man|markdown DIR, or docs commands|errors",

@@ -13,7 +13,7 @@ import (
 	"dmalloc/repl/documents"
 )
 
-// docCommand is for documents in files.
+// docCommand groups the commands that work on document files.
 func docCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "doc",
@@ -47,7 +47,7 @@ func docToolCommand() *cobra.Command {
 			var e exit
 			if err != nil && !errors.As(err, &e) {
 				if output == "json" {
-					err = nil // it is said
+					err = nil // already printed as JSON
 				}
 				return exit{exitFailed, err}
 			}

@@ -23,14 +23,14 @@ import (
 )
 
 const (
-	hostTime  = 5 * time.Second  // that reaching a host may take
-	hostsOnce = 8                // hosts that are tried at a time
+	hostTime  = 5 * time.Second  // time limit for reaching a host
+	hostsOnce = 8                // hosts tested concurrently
 	albumTime = 10 * time.Second // for reading the snapshots in the data directory
-	// firstPort is tried where no port is asked for; any will do, and up finds others by itself.
+	// firstPort is checked if the user names no port. Any port will do, because `up` finds free ones itself.
 	firstPort = "127.0.0.1:0"
 )
 
-// doctorFlags say what is to be looked at.
+// doctorFlags select what to check.
 type doctorFlags struct {
 	certs    string
 	nodes    int
@@ -44,7 +44,7 @@ type doctorFlags struct {
 	output   string
 }
 
-// doctorCommand checks what a cluster stands on.
+// doctorCommand checks the prerequisites of a cluster.
 func doctorCommand() *cobra.Command {
 	var f doctorFlags
 	cmd := &cobra.Command{
@@ -88,7 +88,7 @@ The checks leave no files behind. The exit status is 1 if any check fails.`,
 	return cmd
 }
 
-// facts measures what was asked for. Its error is the command line's.
+// facts takes the requested measurements. It returns an error only for invalid flags.
 func (f *doctorFlags) facts(ctx context.Context, given bool) (facts doctor.Facts, err error) {
 	switch {
 	case f.output != "table" && f.output != "json":
@@ -127,7 +127,7 @@ func (f *doctorFlags) facts(ctx context.Context, given bool) (facts doctor.Facts
 	return facts, nil
 }
 
-// lookAtAlbums reads the snapshots that are in a data directory.
+// lookAtAlbums inspects the snapshot stores in a data directory.
 func lookAtAlbums(ctx context.Context, dir string) (all []doctor.Album) {
 	if dir == "" {
 		return nil
@@ -153,7 +153,7 @@ func (f *doctorFlags) ports(nodes int) (all []doctor.Port) {
 	return all
 }
 
-// slotsHere is how many nodes a hostfile puts on this machine.
+// slotsHere returns the number of slots that a hostfile assigns to this machine.
 func slotsHere(hosts []cluster.Host) (slots int) {
 	for _, h := range hosts {
 		if h.Local() {
@@ -163,7 +163,7 @@ func slotsHere(hosts []cluster.Host) (slots int) {
 	return slots
 }
 
-// reach has the agent run `true` on each host that is not this machine.
+// reach tests each remote host by running `true` on it through the remote shell.
 func reach(ctx context.Context, agent string, hosts []cluster.Host) []doctor.Host {
 	out := make([]doctor.Host, len(hosts))
 	slots := make(chan struct{}, hostsOnce)
@@ -207,7 +207,7 @@ func runAgent(ctx context.Context, agent, host string) error {
 	return fmt.Errorf("%s: %w", words[0], err)
 }
 
-// askCluster asks a cluster that is up how it is.
+// askCluster queries the status of a running cluster.
 func askCluster(ctx context.Context, address, dir string) *doctor.Cluster {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -243,7 +243,7 @@ func askCluster(ctx context.Context, address, dir string) *doctor.Cluster {
 	return out
 }
 
-// printFindings prints a line a finding, or one JSON object.
+// printFindings prints one line per finding, or a single JSON object.
 func printFindings(all []doctor.Finding, output string) error {
 	worst := doctor.Worst(all)
 	if output == "json" {

@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// Documents over HTTP: each request goes to the next node. A change with an Idempotency-Key is done once, also after its condition has
-// ceased to hold by it, tokens reach as far as their scopes, and the page of an allowed site may read the answers.
+// Documents over HTTP, with each request going to the next node. A change with an Idempotency-Key is applied once, even if it invalidated
+// its own condition. Tokens are limited to their scopes, and pages from an allowed origin can read the replies.
 func TestDocumentsHTTP(t *testing.T) {
 	t.Parallel()
 	tokens := filepath.Join(t.TempDir(), "tokens")

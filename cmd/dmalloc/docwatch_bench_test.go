@@ -25,8 +25,7 @@ func needsMeasuring(t *testing.T) {
 	}
 }
 
-// Documents are edited through one node and watched at another: go test -tags long ./cmd/dmalloc -run TestWatchSpeed -v, with DMALLOC_MEASURE=1. It says
-// how long after its acknowledgement an edit is seen, what thousands of streams of one document cost, and what they cost its writers.
+// Documents are edited through one node and watched at another: go test -tags long ./cmd/dmalloc -run TestWatchSpeed -v, with DMALLOC_MEASURE=1. It reports the delay from an edit's acknowledgement to its event, what thousands of streams of one document cost, and what they cost its writers.
 func TestWatchSpeed(t *testing.T) {
 	needsMeasuring(t)
 	l := start(t, "-n", "3")
@@ -142,7 +141,7 @@ func TestWatchSpeed(t *testing.T) {
 	l.until("all streams have begun", func() bool { return count.Load() >= streams })
 	time.Sleep(time.Second)
 	after := memory()
-	// cpu is the processor time of node 1: it says more than the clock where other programs run, too.
+	// cpu returns the CPU time of node 1, which is more reliable than wall time on a busy machine.
 	cpu := func() time.Duration {
 		nodes, err := writer.Nodes(t.Context())
 		if err != nil {

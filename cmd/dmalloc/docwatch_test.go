@@ -18,7 +18,7 @@ import (
 	"dmalloc/message"
 )
 
-// onlooker makes copies of documents by what it is told, and complains about revs that do not grow.
+// onlooker maintains copies of documents from watch events, and fails the test if a revision does not increase.
 type onlooker struct {
 	t    *testing.T
 	name string
@@ -67,8 +67,8 @@ func (o *onlooker) has(name, hash string) bool {
 	return hash == "" && d == nil || d != nil && client.DocumentHash(d) == hash
 }
 
-// stream reads events over HTTP until the stream ends, and then goes on at the next node, saying what it has. What it has of a document that
-// is gone is only the rev.
+// stream reads events over HTTP until the stream ends, and then resumes at the next node from the state that it has. For a deleted
+// document, that is only the revision.
 func (o *onlooker) stream(ctx context.Context, names, nodes []string) {
 	for n := 0; ctx.Err() == nil; n++ {
 		seen := make([]client.Seen, len(names))
@@ -84,8 +84,8 @@ func (o *onlooker) stream(ctx context.Context, names, nodes []string) {
 	}
 }
 
-// D5 to D8, V9, V17, V20: documents are edited at several nodes while nodes are killed, frozen and cut off, and while the heap is restored from a
-// snapshot. Whoever watches, at whichever node, is told revs that grow, and at the end has what there is.
+// D5 to D8, V9, V17, V20: documents are edited at several nodes while nodes are killed, frozen and cut off, and while the heap is restored
+// from a snapshot. Every watcher, at any node, sees increasing revisions and converges on the final state.
 func TestLongWatchDocumentsThroughFaults(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "5")

@@ -20,14 +20,14 @@ import (
 	"dmalloc/repl/drills"
 )
 
-// dialer makes further clients of the cluster that a heap belongs to, each with connections of its own.
+// dialer returns a function that creates more clients of heap's cluster, each with its own connections.
 func dialer(heap *client.Heap, own client.Options) repl.Dialer {
 	return func(ctx context.Context, node message.NodeID) (drill.Heap, func(), error) {
 		d, err := heap.Directory(ctx)
 		if err != nil {
 			return nil, nil, err
 		}
-		nodes, err := heap.Nodes(ctx) // where they are now, from the launcher
+		nodes, err := heap.Nodes(ctx) // current addresses, from the launcher
 		if err != nil {
 			return nil, nil, err
 		}
@@ -47,7 +47,7 @@ func dialer(heap *client.Heap, own client.Options) repl.Dialer {
 	}
 }
 
-// drillCommand starts a cluster, drills it and stops it.
+// drillCommand starts a cluster, runs a drill on it and stops it.
 func drillCommand() *cobra.Command {
 	var up upFlags
 	var output string
@@ -138,17 +138,17 @@ type namedValue struct {
 
 func (v namedValue) Type() string { return v.placeholder }
 
-// soonReplaced is --replace-after, in milliseconds, of a drill that replaces nodes and is not given one.
+// soonReplaced is the default --replace-after, in milliseconds, for a drill that replaces nodes.
 const soonReplaced = 1000
 
-// names says whether a list of faults has a kind.
+// names reports whether a list of faults includes a kind.
 func names(list string, k drill.Kind) bool {
-	kinds, _ := drill.ParseKinds(list) // it was read before
+	kinds, _ := drill.ParseKinds(list) // already validated
 	return slices.Contains(kinds, k)
 }
 
-// quoted is a value as one word of a shell's line.
+// quoted quotes a value as one word of a dmalloc shell command.
 func quoted(s string) string { return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(s) + `"` }
 
-// drillNodes is how many nodes a drill starts by default: each company and register leaves some of them out.
+// drillNodes is a drill's default number of nodes. It is large enough that no company or register has a replica on every node.
 const drillNodes = 5

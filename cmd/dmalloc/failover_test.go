@@ -25,7 +25,7 @@ func (l *live) failover(line string) (f takenOver) {
 	return f
 }
 
-// Whoever takes a leader down is told who leads instead. Without a majority nobody can, and the answer says so.
+// `kill` and `pause` report the new leaders. Without a majority there is none, and the result says so.
 func TestFailoverIsTold(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "3")

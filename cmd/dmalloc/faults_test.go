@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// Two of five nodes are cut off: they refuse in time, and the other three go on. Healed, all have what the three wrote.
+// Two of five nodes are cut off. They reject requests in time, while the other three continue. After healing, all nodes have the majority's
+// writes.
 func TestPartition(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "5", "--replicas", "5", "--register-replicas", "5")
@@ -34,7 +35,7 @@ func TestPartition(t *testing.T) {
 	if status, b := l.http(0, "GET", "/v1/memory/"+at+"?size=5&timeout=2s", ""); status == 200 {
 		t.Errorf("the minority reads %q", b)
 	}
-	// Without --for it lasts, whoever comes back.
+	// Without --for, the fault persists even when a node restarts.
 	l.must("kill 4")
 	l.must("revive 4")
 	if status, b := l.http(0, "GET", "/v1/memory/"+at+"?size=5&timeout=1s", ""); status == 200 {
@@ -53,7 +54,7 @@ func TestPartition(t *testing.T) {
 	}
 }
 
-// What one direction loses, both need: of two nodes, neither can write. It ends by itself.
+// A one-way cut blocks both directions, so neither of two nodes can write. The fault expires by itself.
 func TestOneWayEndsByItself(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "2", "--replicas", "2")
@@ -71,7 +72,7 @@ func TestOneWayEndsByItself(t *testing.T) {
 	}
 }
 
-// A node whose disk is full ends with a line that says so, and stays dead until there is room; the others go on.
+// A node whose disk is full exits with a message, and stays down until there is free space. The others continue.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "3")

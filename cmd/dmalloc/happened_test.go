@@ -11,7 +11,7 @@ import (
 	"dmalloc/client"
 )
 
-// Those who look later see what happened before: deaths, new leaders, faults, and what a drill said.
+// Clients that connect later see earlier events: node deaths, new leaders, faults and drill verdicts.
 func TestWhatHappened(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -90,9 +90,9 @@ func newMachines(t *testing.T, n int) machines {
 	return m
 }
 
-// named gives the machines names as Debian's installer does: to itself each is 127.0.1.1, and to the others it is its address.
-// What it returns runs a command on a machine, which then knows its name. The agent also takes NAME-alias, which is known to
-// nobody else, as in the configuration of ssh; then it says where it went, as ssh does.
+// named names the machines as Debian's installer does: each name resolves to 127.0.1.1 on its own machine, and to the real address
+// elsewhere. on runs a command on a machine, under that host name. The agent also accepts NAME-alias, which nothing else can resolve, like
+// a Host entry in ssh's configuration. It then reports the real destination, as ssh does.
 func (m machines) named(t *testing.T, names ...string) (on func(i int, args ...string) *exec.Cmd, agent string) {
 	t.Helper()
 	script := "#!/bin/sh\ncase $1 in\n"
@@ -159,7 +159,7 @@ func TestHostsByName(t *testing.T) {
 	}
 }
 
-// Hosts that the launcher reaches, and that do not reach each other, are named. Before, there were two clusters.
+// The error names hosts that the launcher can reach but that cannot reach each other. They once formed two clusters.
 func TestHostsThatCannotMeet(t *testing.T) {
 	t.Parallel()
 	m := newMachines(t, 4)

@@ -99,8 +99,8 @@ func TestKeptFormats(t *testing.T) {
 	}
 }
 
-// A cluster of an older format has no names until it is raised. What it keeps then is there at the next start, a name goes with
-// its allocation, and its first directory is still computed as it was.
+// A cluster with an older format has no names until it is upgraded. Data stored after the upgrade survives a restart, a name is removed
+// with its allocation, and the initial directory is still computed as before.
 func TestUpgradeOfAKeptCluster(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -14,9 +14,9 @@ import (
 	"dmalloc/message"
 )
 
-// Requests go to a node that is frozen, and their clients give up. Others then do something newer on the living nodes. When
-// the frozen one goes on, it finds what is old in its sockets: none of that is done any more. Who still waits is served. Each round has another node,
-// another kind of request and another moment, by a seed.
+// Requests go to a frozen node, and their clients time out. Other clients then make newer changes through the live nodes. When the frozen
+// node resumes, it must not execute the abandoned requests in its sockets, but must serve the clients that still wait. A seed picks the
+// node, the kind of request and the timing of each round.
 func TestNothingIsDoneLate(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "3", "--memory", "64MiB")
@@ -24,7 +24,7 @@ func TestNothingIsDoneLate(t *testing.T) {
 	for _, n := range l.do("nodes").Nodes {
 		http3[n.ID] = n.HTTP
 	}
-	// give sends a request over HTTP and gives it up after a time, as curl -m does. It says whether an answer came.
+	// give sends an HTTP request with a timeout, as curl -m does, and reports whether a reply arrived.
 	give := func(node int, after time.Duration, verb, path, body string) bool {
 		ctx, cancel := context.WithTimeout(t.Context(), after)
 		defer cancel()
@@ -54,7 +54,7 @@ func TestNothingIsDoneLate(t *testing.T) {
 		register := fmt.Sprintf(`{"addr":%d,"value":"%%s"}`, seed)
 		l.must(fmt.Sprintf("pause %d", frozen))
 
-		// Those who still wait get what they ask for, once.
+		// Clients that are still waiting are served, exactly once.
 		patient := make(chan string, 2)
 		go func() {
 			status, said := l.askWithin(time.Minute, "POST", http3[frozen], "/v1/memory/"+counter.String()+"/add?timeout=30s", `{"delta":1}`)

@@ -14,8 +14,8 @@ import (
 	"dmalloc/message"
 )
 
-// Clients on three nodes take leases of pages that they share, to read and to write, give them back or let them end,
-// and work on the words there while holders and leaders are killed and frozen: nobody ever sees old bytes.
+// Clients on three nodes take read and write leases on shared pages, release them or let them expire, and access the words there, while
+// holders and leaders are killed and frozen. No client ever reads stale data.
 func TestLinearizableUnderLeases(t *testing.T) {
 	t.Parallel()
 	var taken, given atomic.Int64
@@ -168,8 +168,8 @@ func TestLeaseGoesRound(t *testing.T) {
 	reads(t, clients[0], a, last)
 }
 
-// A holder that dies makes a write wait for the length of its lease at most, and one that is frozen for longer than
-// that does not answer from its copy when it is back.
+// A dead holder blocks a write for at most the length of its lease. A holder that was frozen for longer than its lease does not serve reads
+// from its cache when it resumes.
 func TestHolderDiesOrFreezes(t *testing.T) {
 	t.Parallel()
 	for _, fault := range [][2]string{{"kill", "revive"}, {"pause", "resume"}} {
@@ -203,8 +203,8 @@ func TestHolderDiesOrFreezes(t *testing.T) {
 	}
 }
 
-// A holder that is cut off from all others hears of nothing; when its lease is over by its own clock it stops to
-// answer from its copy, and it does so before anybody else may write.
+// A partitioned holder receives no revocation. It stops serving from its cache when its lease expires by its own clock, which is before any
+// other client may write.
 func TestHolderIsCutOff(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "4", "--replicas", "3")
@@ -234,8 +234,8 @@ func TestHolderIsCutOff(t *testing.T) {
 	l.reads(holder, a, "new")
 }
 
-// What a holder has only absorbed is read by others, for it is written back first; what it has not written back when
-// it dies is lost, and the answer said so.
+// Other clients see a holder's buffered writes, because they are written back first. Writes that are still buffered when the holder dies
+// are lost, as their replies warned.
 func TestWriteBackIsSaid(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "4", "--replicas", "3", "--write-back")
@@ -263,8 +263,8 @@ func TestWriteBackIsSaid(t *testing.T) {
 	reads(t, o, a, "two")
 }
 
-// What a holder has absorbed is not lost when it takes a lease anew: it is written back before, for the new lease
-// fences what comes under the old one.
+// Buffered writes survive when the holder takes a new lease. They are written back first, because the new lease fences requests made under
+// the old one.
 func TestLeaseAgainKeepsAbsorbed(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "4", "--replicas", "3", "--write-back")
@@ -283,8 +283,8 @@ func TestLeaseAgainKeepsAbsorbed(t *testing.T) {
 	reads(t, o, a, "one")
 }
 
-// A holder that leads the company shows what it has absorbed to nobody else before it is in the log: what was seen
-// elsewhere does not die with it.
+// A holder that also leads the company shows its buffered writes to no other client before they are in the log, so its death cannot lose a
+// value that another client has seen.
 func TestLeaderShowsNothingAbsorbed(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "4", "--replicas", "3", "--write-back")

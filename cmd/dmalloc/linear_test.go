@@ -16,16 +16,16 @@ import (
 	"dmalloc/message"
 )
 
-// Clients read, write, swap and add while leaders are killed, frozen, handed over and healed: the whole
-// history must be one that a single memory could have had, and nothing may be done twice.
+// Clients read, write, swap and add while leaders are killed, frozen, transferred and healed. The history must be linearizable, and no
+// operation may be applied twice.
 func TestLinearizable(t *testing.T) {
 	t.Parallel()
 	linearizable(t, [][2]string{{"kill 0", "revive 0"}, {"pause 1", "resume 1"}, {"lead 1 2", "lead 2 0"}, {"kill 1", "revive 1"}, {"pause 0", "resume 0"}, {"kill 2", "revive 2"}},
 		func(*rand.Rand, *client.Heap, message.Addr) bool { return false })
 }
 
-// linearizable has clients on three nodes work on the same words during faults, each with its end. Before each
-// operation lease may do something else with its word, and says whether it did.
+// linearizable runs clients on three nodes on the same words during faults, each paired with the command that ends it. Before each
+// operation, lease may act on the word instead, and reports whether it did.
 func linearizable(t *testing.T, faults [][2]string, lease func(rng *rand.Rand, c *client.Heap, a message.Addr) bool) {
 	t.Helper()
 	l := start(t, "-n", "3")
@@ -79,7 +79,7 @@ func linearizable(t *testing.T, faults [][2]string, lease func(rng *rand.Rand, c
 	judge(t, ops)
 }
 
-// underFaults has each fault come when the clients have done some more, and so its end.
+// underFaults injects and ends each fault in turn, waiting for the clients to make progress before each step.
 func (l *live) underFaults(faults [][2]string, done *atomic.Int64) {
 	progress := func(n int64) {
 		for target, deadline := done.Load()+n, time.Now().Add(30*time.Second); done.Load() < target && time.Now().Before(deadline); {

@@ -15,8 +15,8 @@ import (
 	"dmalloc/client/copy"
 )
 
-// V20: leaders of live documents hang, are cut off and die while a copy edits, and each time the last second may be lost, though it was
-// acknowledged. The copy hears of it, and has the cluster get its edits all the same.
+// V20: the leaders of live documents hang, are cut off and die while an offline copy makes edits. Each fault may lose the last second of
+// acknowledged edits. The copy detects the loss and resends its edits.
 func TestLongLiveCopyThroughFaults(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "5")

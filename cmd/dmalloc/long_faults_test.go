@@ -1,6 +1,6 @@
 //go:build long
 
-// Searches for what faults break. long_test.go says how they are run.
+// These tests search for failures under injected faults. long_test.go explains how to run them.
 
 package main
 
@@ -25,8 +25,8 @@ import (
 	"dmalloc/message"
 )
 
-// Clients write and read a few registers over HTTP, each request at another node, while nodes are killed,
-// frozen and wiped and the registers move: the whole history is one that a single memory could have had.
+// Clients write and read a few registers over HTTP, each request at another node, while nodes are killed, frozen and wiped and the
+// registers move. The history must be linearizable.
 func TestLongRegistersLinearizableOverHTTP(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "5")

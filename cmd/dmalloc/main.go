@@ -1,6 +1,5 @@
-// Command dmalloc starts, shows, breaks and heals a heap that a whole cluster shares. Each subcommand is
-// a file: it turns flags into a configuration, builds, runs and maps errors to the exit status. The rest
-// is elsewhere.
+// Command dmalloc runs, inspects and tests a heap that is replicated across a cluster. Each subcommand has its own file, which turns flags
+// into a configuration, calls other packages to do the work, and maps errors to an exit status.
 package main
 
 import (
@@ -17,7 +16,7 @@ import (
 	"dmalloc/message"
 )
 
-// Exit statuses, as docs/shell.md promises them.
+// Exit statuses, as documented in docs/shell.md.
 const (
 	exitOK     = 0
 	exitFailed = 1 // a command of the script failed
@@ -28,7 +27,7 @@ const (
 	exitUnavailable = 4 // `dmalloc status`: some data is not
 )
 
-// exit carries a status through cobra.
+// exit is an error that carries an exit status through cobra.
 type exit struct {
 	status int
 	err    error
@@ -91,7 +90,7 @@ type group struct {
 	commands []*cobra.Command
 }
 
-// manuals is the title of the group to which cobra's own commands belong, too.
+// manuals is the title of the group that also holds cobra's built-in commands.
 const manuals = "Documentation"
 
 func groups() []group {
@@ -127,13 +126,13 @@ func run(args []string) int {
 		}
 		return e.status
 	}
-	// Whatever cobra itself refuses is the command line's fault.
+	// Any other error comes from cobra, and is a usage error.
 	text := strings.ReplaceAll(err.Error(), "\n\nDid you mean this?", "; did you mean")
 	fmt.Fprintf(os.Stderr, "dmalloc: %s; see %s --help\n", strings.Join(strings.Fields(text), " "), asked.CommandPath())
 	return exitUsage
 }
 
-// usage makes an error of the command line.
+// usage returns a usage error.
 func usage(format string, args ...any) error { return exit{exitUsage, fmt.Errorf(format, args...)} }
 
 // size is a flag that takes 100, 4k or 1GiB.
@@ -147,7 +146,7 @@ func (s *size) Set(text string) error {
 	return err
 }
 
-// patience is for how many milliseconds a node may be dead before others take its place; negative is for ever.
+// patience is the value of --replace-after: the milliseconds that a node may be down before it is replaced. Negative means never.
 type patience int
 
 func (p *patience) String() string {
@@ -176,6 +175,6 @@ func (p *patience) Set(text string) error {
 }
 
 const (
-	minPatience = 500 * time.Millisecond // below it a slow election would pass for a death
+	minPatience = 500 * time.Millisecond // with less, a slow election would look like a dead node
 	maxPatience = 24 * 24 * time.Hour    // what fits in 32 bits of milliseconds
 )

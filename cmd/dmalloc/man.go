@@ -14,8 +14,8 @@ import (
 	"dmalloc/repl"
 )
 
-// manCommand writes a page for each command of the program, and one for the commands of the shell. It has a writer of
-// its own, because cobra's loses the examples of a description and prints each switch as --name[=false].
+// manCommand writes a man page for each subcommand, and one for the shell's commands. It does not use cobra's generator, which drops the
+// examples in a description and prints each boolean flag as --name[=false].
 func manCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "man DIR", Short: "write the man pages to a directory", Hidden: true, Args: cobra.ExactArgs(1),
@@ -41,10 +41,10 @@ func manCommand() *cobra.Command {
 	}
 }
 
-// shellPage is the page of the shell's commands.
+// shellPage is the name of the man page for the shell's commands.
 const shellPage = "dmalloc-commands"
 
-// pageDate is today, or the day that whoever builds a package sets, so that the same source gives the same pages.
+// pageDate returns today's date, or the date in SOURCE_DATE_EPOCH, which packagers set for reproducible builds.
 func pageDate() (string, error) {
 	now := time.Now()
 	if text := os.Getenv("SOURCE_DATE_EPOCH"); text != "" {
@@ -60,7 +60,7 @@ func pageDate() (string, error) {
 // roff is the text of a man page.
 type roff struct{ strings.Builder }
 
-// plain keeps a text from being read as requests of roff.
+// plain escapes text so that roff does not interpret it.
 var plain = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "^", `\(ha`, "~", `\(ti`, "\n.", "\n\\&.")
 
 func (r *roff) title(name string, section int, date string) {
@@ -69,7 +69,7 @@ func (r *roff) title(name string, section int, date string) {
 
 func (r *roff) section(name string) { fmt.Fprintf(r, ".SH %s\n", name) }
 
-// line writes a line that is filled with its neighbours; what stands in `…` is bold.
+// line writes a line of filled text. Text in backticks becomes bold.
 func (r *roff) line(text string) {
 	parts := strings.Split(strings.TrimSpace(text), "`")
 	for i, part := range parts {
@@ -85,10 +85,10 @@ func (r *roff) line(text string) {
 	r.WriteString("\n")
 }
 
-// term begins an entry of a list; what follows is its text.
+// term starts a list entry. The text written next is its description.
 func (r *roff) term(text string) { fmt.Fprintf(r, ".TP\n\\fB%s\\fR\n", plain.Replace(text)) }
 
-// example writes lines as they stand.
+// example writes preformatted lines.
 func (r *roff) example(lines []string) {
 	r.WriteString(".PP\n.RS 4\n.nf\n")
 	for _, line := range lines {
@@ -97,7 +97,7 @@ func (r *roff) example(lines []string) {
 	r.WriteString(".fi\n.RE\n")
 }
 
-// text writes a description as --help shows it: paragraphs, and indented lines that stay as they are.
+// text writes a description as --help shows it: paragraphs are filled, and indented lines are preformatted.
 func (r *roff) text(text string) {
 	for i, paragraph := range strings.Split(strings.TrimSpace(text), "\n\n") {
 		lines := strings.Split(paragraph, "\n")
@@ -117,12 +117,12 @@ func (r *roff) text(text string) {
 	}
 }
 
-// commandManuals are the pages of a command and of all below it, by their names.
+// commandManuals returns the pages of a command and all its subcommands, keyed by page name.
 func commandManuals(cmd *cobra.Command, date string) map[string]string {
 	pages := map[string]string{pageName(cmd): commandManual(cmd, date)}
 	for _, c := range cmd.Commands() {
 		if c.Hidden || c.Name() == "help" || c.Name() == "completion" {
-			continue // help is these pages; the package brings what completion writes
+			continue // these pages replace help, and the package ships the completion scripts
 		}
 		for name, text := range commandManuals(c, date) {
 			pages[name] = text

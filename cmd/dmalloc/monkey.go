@@ -14,21 +14,21 @@ import (
 )
 
 const (
-	monkeyRound   = 40                     // mean times between faults that are planned at once
-	monkeyShort   = 500 * time.Millisecond // that a fault of a monkey lasts at least
+	monkeyRound   = 40                     // length of one plan, in mean intervals between faults
+	monkeyShort   = 500 * time.Millisecond // minimum duration of a fault
 	monkeyLongest = 10 * time.Second
 )
 
-// monkeyDefaults are the faults of a monkey unless the user names some.
+// monkeyDefaults returns the faults that the monkey injects unless the user chooses others.
 func monkeyDefaults() []drill.Kind {
 	return []drill.Kind{drill.Kill, drill.Pause, drill.Partition, drill.OneWay, drill.Slow, drill.Drop}
 }
 
-// monkeyKinds are the faults that people can work beside.
+// monkeyKinds returns the faults that are safe to inject while the cluster is in use.
 func monkeyKinds() []drill.Kind { return append(monkeyDefaults(), drill.DiskSlow) }
 
-// planMonkeyFaults plans a monkey's faults as a drill would, with the same seed the same ones. They last half as long as in a drill,
-// because people work meanwhile.
+// planMonkeyFaults plans the monkey's faults with the drill's planner, so the same seed gives the same faults. They last half as long as in
+// a drill, because the cluster is in use.
 func planMonkeyFaults(q message.MonkeyRequest, round int, r health.Report) ([]cluster.PlannedFault, error) {
 	kinds := monkeyDefaults()
 	if q.Faults != "" {
@@ -78,7 +78,7 @@ func monkeyList() string {
 	return strings.Join(words, ",")
 }
 
-// checkFaultKinds refuses a word that is no kind of fault at all, and names only what a monkey can do.
+// checkFaultKinds rejects unknown fault kinds. Its error suggests only the kinds that the monkey supports.
 func checkFaultKinds(list string) error {
 	for word := range strings.SplitSeq(list, ",") {
 		name, _, _ := strings.Cut(strings.TrimSpace(word), ":")
@@ -94,7 +94,7 @@ func checkFaultKinds(list string) error {
 	return nil
 }
 
-// plannedFault is a planned command without its time.
+// plannedFault converts a drill command to a fault. The caller sets its start time and duration.
 func plannedFault(c drill.Command, at string, companies int) cluster.PlannedFault {
 	var who drill.NodeRef
 	if len(c.Groups) > 0 {
@@ -124,7 +124,7 @@ func plannedFault(c drill.Command, at string, companies int) cluster.PlannedFaul
 	return p
 }
 
-// lasts is how long the fault of the first step lasts.
+// lasts returns the duration of the first step's fault.
 func lasts(steps []drill.Step) (d time.Duration) {
 	c := steps[0].Command
 	if c.For > 0 {

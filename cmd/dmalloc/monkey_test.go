@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// What a monkey cannot do is refused with what it can do, and no more.
+// The monkey rejects faults that it does not support, and suggests only those that it does.
 func TestMonkeyRefusesInvalidFaults(t *testing.T) {
 	for faults, want := range map[string]string{
 		"kil":         `unknown fault kind "kil"; did you mean kill? choose from kill,pause,partition,oneway,slow,drop,disk-slow`,

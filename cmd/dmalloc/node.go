@@ -23,7 +23,7 @@ import (
 	"dmalloc/message"
 )
 
-// nodeFlags are those of a single node.
+// nodeFlags are the flags of `dmalloc node`.
 type nodeFlags struct {
 	settingsFlags
 	peers, join                   string
@@ -141,7 +141,7 @@ func (f *nodeFlags) run(cmd *cobra.Command) error {
 	return f.runLaunched(cmd.Context())
 }
 
-// logOptions returns the options of the log, with a level for the case that none was asked for.
+// logOptions returns the log options. level applies unless --log-level is set.
 func (f *nodeFlags) logOptions(level slog.Level) daemon.LogOptions {
 	_ = level.UnmarshalText([]byte(f.logLevel.value)) // the empty text leaves it unchanged
 	return daemon.LogOptions{Level: level, JSON: f.logFormat.value == "json", Launched: f.sources.launched}
@@ -278,7 +278,7 @@ func (f *nodeFlags) runLaunched(ctx context.Context) error {
 	}
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	signal.Ignore(syscall.SIGINT) // the terminal's Ctrl-C is the shell's
+	signal.Ignore(syscall.SIGINT) // Ctrl-C on the terminal is meant for the shell
 	return nodeExit(f.process(slog.LevelWarn).Launched(ctx, cfg, lines, os.Stdout), f.certs)
 }
 

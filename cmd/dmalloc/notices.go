@@ -11,13 +11,13 @@ import (
 	"dmalloc/repl"
 )
 
-// notices print what the launcher says of its own accord: through the shell, once there is one, for the shell knows what
-// stands on the terminal's last line.
+// notices prints the launcher's asynchronous messages. Once a shell runs, they go through it, because only the shell knows what is on the
+// terminal's last line.
 type notices struct {
 	say atomic.Pointer[func(string)]
 }
 
-// spoken are those of this process, which has one launcher.
+// spoken is global because a process has only one launcher.
 var spoken notices
 
 func (n *notices) print(text string) {
@@ -29,8 +29,7 @@ func (n *notices) print(text string) {
 	tell("%s", text)
 }
 
-// tell prints a line for people, without a shell. A terminal gets it broken between words, in the place of a progress that
-// stands there.
+// tell prints a message to standard error, bypassing the shell. On a terminal, it wraps the message and overwrites any progress line.
 func tell(format string, args ...any) {
 	text := repl.Escape(fmt.Sprintf(format, args...)) + "\n"
 	if width := columns(os.Stderr); width > 0 {
@@ -39,7 +38,7 @@ func tell(format string, args ...any) {
 	fmt.Fprint(os.Stderr, text)
 }
 
-// columns is the width of a terminal on which lines can be drawn over, 0 for anything else.
+// columns returns the width of a terminal that supports rewriting a line, and 0 for any other file.
 func columns(f *os.File) int {
 	width, _, err := term.GetSize(int(f.Fd()))
 	if err != nil || os.Getenv("TERM") == "dumb" {

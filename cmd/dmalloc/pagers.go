@@ -12,7 +12,7 @@ import (
 
 const pagersUsage = "comma-separated HOST:PORT addresses that nodes may contact for namespaces that use the remote pager; with HOST:PORT=FILE, the first line of FILE is sent as the token"
 
-// readPagerHosts judges what --pager-hosts was given.
+// readPagerHosts parses the values of --pager-hosts.
 func readPagerHosts(given []string) (all []message.PagerHost, err error) {
 	for _, s := range given {
 		address, file, hasToken := strings.Cut(strings.TrimSpace(s), "=")

@@ -10,8 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// path is a flag for a file or a directory. A shell leaves ~ alone in --data=~/d and in quotes, and means the home
-// directory all the same.
+// path is a flag for a file or directory. It expands a leading ~, which Unix shells leave alone in --data=~/d and inside quotes.
 type path string
 
 func (p *path) String() string { return string(*p) }

@@ -18,8 +18,8 @@ import (
 	"dmalloc/node"
 )
 
-// A build with the tag planted has the bug that DMALLOC_PLANT names, in the launcher's clients and in all of its
-// nodes, which inherit the variable. It exists to show that a drill finds the bug.
+// A build with the tag planted enables the bug that DMALLOC_PLANT names, in the launcher's clients and in all its nodes, which inherit the
+// variable. Its purpose is to show that a drill finds the bug.
 func init() {
 	name := os.Getenv("DMALLOC_PLANT")
 	if name == "" || owner.Plant(name) || node.Plant(name) || company.Plant(name) || transport.Plant(name) || client.Plant(name) || cluster.Plant(name) ||

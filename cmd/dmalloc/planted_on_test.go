@@ -2,5 +2,5 @@
 
 package main
 
-// buildTags are those of the program under test: without a bug named to it, it has none.
+// buildTags are the tags of the program under test. It has no bug unless DMALLOC_PLANT names one.
 const buildTags = "planted"

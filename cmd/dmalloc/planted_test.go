@@ -22,26 +22,25 @@ type plant struct {
 	options string // of drill
 }
 
-// A drill of real processes is a search by chance. So each of these asks for what the bug needs many times over:
-// clients at work in each of several moments in which it matters. The bugs that a drill need not show are
-// found by tests of their rooms, which leave nothing to chance: register, company, transport, quorum and sim. A sync that
-// answers early and a flush that is not fenced show in sim at once, and in drills by luck.
+// A drill of real processes is a random search, so each of these plans creates the conditions for its bug many times, with clients active
+// each time. Bugs that a drill need not find are covered by deterministic tests in their packages: register, company, transport, quorum and
+// sim. A sync that replies early and an unfenced flush fail in sim at once, but in drills only by luck.
 func plants() []plant {
 	const cuts = "--replay cuts.txt --clients 24 --leases off"
 	const deadlines = "--replay deadlines.txt --clients 1 --leases off"
 	return []plant{
-		// A leader that is cut off goes on acknowledging until it notices. None of it is ever done.
+		// A partitioned leader keeps acknowledging writes until it notices. None of them ever commits.
 		{"early-ack", "-n 3", "", cuts},
-		// A leader that is cut off does not see what its successor writes, and goes on answering who has not noticed.
+		// A partitioned leader misses its successor's writes, and keeps serving reads to clients that have not noticed.
 		{"stale-read", "-n 3", "", cuts},
-		// What is written is on the fast disk long before it is on another: who reads there sees it, and who reads from
-		// the other two afterwards does not. Heap writes wait for the slow disks, so it takes many clients.
+		// A write reaches the fast disk long before the others. A read that includes that replica sees it, and a later read of the other two does
+		// not. Heap writes wait for the slow disks, so this takes many clients.
 		{"no-write-back", "-n 3", "", "--replay disks.txt --clients 64 --leases off"},
-		// A frozen leader does not answer what its followers have; the client asks again.
+		// A frozen leader does not reply to a request that its followers have already received, so the client retries it.
 		{"double-apply", "-n 3", "", "--replay pauses.txt --clients 12 --leases off"},
-		// Whoever looks at what another has absorbed has it called back, and sees that it is gone.
+		// Reading another node's buffered write revokes its lease, and shows that the write was lost.
 		{"revoke-drops", "-n 4 --write-back", "", "--replay deaths.txt --clients 12"},
-		// Whoever began before the move goes on with the nodes of before, and who comes later asks the others.
+		// Operations that started before the move keep using the old replicas, while later ones use the new replicas.
 		{"no-fence", "-n 4 --register-replicas 2", "reg spread 0 1; ", "--replay spread.txt --clients 12 --leases off"},
 		// After a power failure of all nodes, no replica has what was acknowledged last.
 		{"unsynced-registers", "-n 3", "", "--replay blackout.txt --leases off"},
@@ -52,8 +51,8 @@ func plants() []plant {
 	}
 }
 
-// broken says whether a drill has failed because a promise was broken, and not for what may happen on a machine that
-// is too busy: a cluster that is not whole in time, a fault that could not be injected, or too little that was done.
+// broken reports whether a drill failed because a guarantee was violated. It ignores failures that a busy machine can cause: slow recovery,
+// a fault that could not be injected, or too few operations.
 func (v verdict) broken() bool {
 	promises := []string{history.NotLinear, history.Lost, history.Stale, history.Invented, history.Twice, history.Overlap, history.Reused, history.Tagged,
 		keydrill.CheckLock, keydrill.CheckExpiry, keydrill.CheckWatch, keydrill.CheckTorn}
@@ -80,7 +79,7 @@ func TestPlantedBugsFail(t *testing.T) {
 			t.Errorf("%+v", v)
 		}
 	})
-	// The same drills of the same program without a bug break no promise, so that it is the bugs that are found.
+	// Without a bug, the same drills violate no guarantee, which shows that the bugs cause the failures.
 	seen := map[string]bool{}
 	for _, p := range plants() {
 		if seen[p.options] {

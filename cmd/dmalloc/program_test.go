@@ -150,7 +150,7 @@ func (h hosting) signalWorker(node int, s syscall.Signal) {
 	_ = syscall.Kill(r.Pid, s) // on a busy machine its keeper may have been first
 }
 
-// memory waits until maps has one of a name that is as wanted.
+// memory waits until `maps` lists a region with the name that satisfies wanted.
 func (h hosting) memory(name string, wanted func(message.Mapped) bool) (m message.Mapped) {
 	h.t.Helper()
 	var all []message.Mapped

@@ -16,8 +16,8 @@ import (
 	"dmalloc/message"
 )
 
-// remarks are what a user should know of a cluster before it is said to be up: what `status` has against it, and which host
-// would take a majority with it.
+// remarks returns the warnings to print before a cluster is reported as up: the problems that `status` finds, and any host whose loss would
+// cost a majority.
 func remarks(ctx context.Context, heap *client.Heap, d *message.Directory, hosts []cluster.Host) (all []string) {
 	if r, err := heap.Status(ctx); err == nil {
 		if r.State != health.Healthy && r.Cluster.Answering < r.Cluster.Nodes {
@@ -31,8 +31,8 @@ func remarks(ctx context.Context, heap *client.Heap, d *message.Directory, hosts
 	return all
 }
 
-// hostsAtStake says what the loss of one host would cost, where there is more than one: who takes several hosts wants to
-// survive that. Nodes fill a host before they go to the next, so it depends on the hostfile.
+// hostsAtStake returns a warning if losing one host would lose a majority of some company's replicas. It applies only with several hosts,
+// whose user presumably wants to survive that. The result depends on the hostfile, because nodes fill one host before the next.
 func hostsAtStake(d *message.Directory, hosts []cluster.Host) string {
 	machine := func(host string) string {
 		if (cluster.Host{Name: host}).Local() {
@@ -82,7 +82,7 @@ func hostsAtStake(d *message.Directory, hosts []cluster.Host) string {
 	return text
 }
 
-// pageAddress is what to open in a browser on this machine, and what the browser needs first.
+// pageAddress returns the URL of the web page for a browser on this machine, with a hint if the browser needs a certificate.
 func pageAddress(http string, cfg cluster.Config) string {
 	if host, port, err := net.SplitHostPort(http); err == nil {
 		if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {

@@ -21,7 +21,7 @@ import (
 	"dmalloc/message"
 )
 
-// The exit statuses of a program that does not start, as shells have them.
+// Exit statuses for a program that cannot be started, as in Unix shells.
 const (
 	exitCannotRun = 126
 	exitNotFound  = 127
@@ -121,7 +121,7 @@ func (f runFlags) run(ctx context.Context, args []string) error {
 	return exit{exitCannotRun, fmt.Errorf("cannot run %s: %w", message.Quote(args[0]), err)}
 }
 
-// options are those of the library.
+// options returns the options for the preloaded library.
 func (f runFlags) options() string {
 	var words []string
 	if f.keep > 0 {
@@ -133,7 +133,7 @@ func (f runFlags) options() string {
 	return strings.Join(words, ",")
 }
 
-// socket finds that of the node which serves the program.
+// socket returns the control socket of the node that will serve the program.
 func (f runFlags) socket(ctx context.Context) (string, error) {
 	cluster := ""
 	if f.connect != "" {
@@ -162,8 +162,8 @@ func (f runFlags) socket(ctx context.Context) (string, error) {
 	return path, nil
 }
 
-// try starts the node's mapd, and refuses options that this machine cannot serve. Falling back to local memory would make two
-// memories of one name.
+// try starts the node's mapd, and rejects options that this machine does not support. Falling back to local memory would let one name refer
+// to two different shared memory regions.
 func (f runFlags) try(ctx context.Context, socket string) error {
 	ctx, cancel := context.WithTimeout(ctx, runTime)
 	defer cancel()

@@ -57,8 +57,8 @@ func until(t *testing.T, what string, ready func() bool) {
 	}
 }
 
-// A node hands small blocks out by itself and is killed in the middle of it: whatever it handed out is there, and can be
-// read, written and freed by others; whatever it had besides comes back when it starts again.
+// A node is killed while it hands out preallocated blocks. Every block that it handed out exists, and other clients can read, write and
+// free it. The unused blocks are reclaimed when the node restarts.
 func TestRuns(t *testing.T) {
 	t.Parallel()
 	const blocks, size = 200, 100
@@ -156,7 +156,7 @@ func TestRuns(t *testing.T) {
 	if a := l.do("revive 1"); !a.OK {
 		t.Fatal(a.Error)
 	}
-	// Of what was asked for when the node died, and when its client gave up, nobody knows whether it was done.
+	// Requests in flight when the node died, or when their client gave up, have an unknown outcome.
 	const lost = 2 * size
 	live := uint64(0)
 	for i := range len(all) + len(more) {

@@ -58,7 +58,7 @@ func request(t *testing.T, verb, url, body, token string, with *tls.Config) (int
 	return a.StatusCode, string(b), err
 }
 
-// With certificates and tokens a cluster serves its friends on every port, and nobody else on any.
+// With certificates and tokens, a cluster serves authorized clients on every port, and rejects everyone else.
 func TestSecure(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -109,7 +109,7 @@ func TestSecure(t *testing.T) {
 	if r, err := c.ReadRegister(t.Context(), 1); err != nil || string(r.Value) != "one" {
 		t.Errorf("%q %v", r.Value, err)
 	}
-	// A client's certificate makes no nodes, and lets none go.
+	// A client certificate can neither add nor remove nodes.
 	if id, err := c.Admit(t.Context(), message.Node{Key: 1}); message.CodeOf(err) != message.Forbidden {
 		t.Errorf("admitted as %s, %v", id, err)
 	}
@@ -206,7 +206,7 @@ func TestTokensAlone(t *testing.T) {
 	}
 }
 
-// What would give more rights than it seems to is refused before anything starts.
+// Options that would grant more access than they appear to are rejected before anything starts.
 func TestUnclearRights(t *testing.T) {
 	t.Parallel()
 	tokens := filepath.Join(t.TempDir(), "tokens")

@@ -20,7 +20,7 @@ import (
 	_ "dmalloc/repl/features" // registers the shell's commands
 )
 
-// sessionFlags are those of a shell, whoever started the cluster.
+// sessionFlags are the shell's flags, which `up` and `shell` share.
 type sessionFlags struct {
 	commands []string
 	script   string
@@ -31,7 +31,7 @@ type sessionFlags struct {
 	color    string
 	graphs   drawings
 
-	own          client.Options // by which further clients connect
+	own          client.Options // for additional clients
 	tokenFile    string         // of the cluster, if this process started it with one
 	drillCommand []string       // the user's program, which a drill runs
 }
@@ -48,7 +48,7 @@ func (f *sessionFlags) add(cmd *cobra.Command) {
 	fl.Var(&f.graphs, "graph", "keep a DOT file up to date, for viewing with xdot: FILE (allocations), cluster=FILE or elections=FILE; repeatable")
 }
 
-// check judges the flags before anything is started.
+// check validates the flags before anything is started.
 func (f *sessionFlags) check() error {
 	if f.script != "" && f.script != "-" {
 		if _, err := os.Stat(f.script); err != nil {
@@ -66,22 +66,22 @@ func (f *sessionFlags) check() error {
 	return nil
 }
 
-// interactive says whether a person sits at the terminal and no script is given.
+// interactive reports whether the shell runs on a terminal, with no commands or script given.
 func (f *sessionFlags) interactive() bool {
 	return len(f.commands) == 0 && f.script == "" && term.IsTerminal(int(os.Stdin.Fd())) && term.IsTerminal(int(os.Stdout.Fd()))
 }
 
-// ended says whether a terminal's input has ended: the kernel forgets a Ctrl-D that came during the start as soon as the
-// shell reads single keys, and the shell would wait for ever.
+// ended reports whether an end-of-file is pending on a terminal. The kernel discards a Ctrl-D typed during startup when the shell switches
+// to raw mode, and the shell would then wait forever.
 func ended(terminal *os.File) bool {
 	if ready, _ := platform.Readable(0, int(terminal.Fd())); ready < 0 {
 		return false
 	}
 	waiting, err := platform.Unread(terminal.Fd())
-	return err == nil && waiting == 0 // there is something to read, and it is nothing
+	return err == nil && waiting == 0 // readable with no data means end-of-file
 }
 
-// run is the shell itself, with the picture kept current beside it.
+// run runs the shell, and keeps the --graph files up to date meanwhile.
 func (f *sessionFlags) run(ctx context.Context, heap *client.Heap, control client.Launcher) error {
 	if f.interactive() && ended(os.Stdin) {
 		return nil
@@ -107,10 +107,10 @@ func (f *sessionFlags) run(ctx context.Context, heap *client.Heap, control clien
 	return nil
 }
 
-// drawing is a picture that follows the cluster, and its file.
+// drawing is one --graph value: a kind of graph, and the file to keep up to date.
 type drawing struct{ what, file string }
 
-// drawings is a flag that may be given several times.
+// drawings is the repeatable --graph flag.
 type drawings []drawing
 
 func (d *drawings) String() string {
@@ -123,10 +123,10 @@ func (d *drawings) String() string {
 
 func (d *drawings) Type() string { return "string" }
 
-// pictures are those that can follow the cluster.
+// pictures are the kinds of graph that --graph accepts.
 var pictures = []string{"allocations", "cluster", "elections"}
 
-// Set takes FILE or WHAT=FILE. A file whose own name begins like that is given as ./cluster=FILE.
+// Set accepts FILE or WHAT=FILE. A file name that looks like the latter must be written as ./cluster=FILE.
 func (d *drawings) Set(text string) error {
 	g := drawing{pictures[0], text}
 	if what, file, ok := strings.Cut(text, "="); ok {

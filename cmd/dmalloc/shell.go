@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// shellCommand opens a shell on a cluster that is up.
+// shellCommand opens a shell on a running cluster.
 func shellCommand() *cobra.Command {
 	var f sessionFlags
 	var where target
@@ -48,8 +48,7 @@ With --data, the shell uses the addresses, certificates and token file of the la
 	return cmd
 }
 
-// attach connects a person's command to a cluster, with the certificates in dir if there are any. The launcher is nil where
-// there is none.
+// attach connects a command to a cluster, using the certificates in dir if it is set. The launcher is nil if the cluster has none.
 func attach(ctx context.Context, address, dir string, patience time.Duration) (*client.Conn, client.Launcher, client.Options, error) {
 	own, err := as(dir, certs.Client)
 	if err != nil {
@@ -72,7 +71,7 @@ func attachAs(ctx context.Context, address, dir string, own client.Options, pati
 	return c, c.Control, c.Options(), nil
 }
 
-// unreached says why there is no cluster, and what to do where certificates are wanted.
+// unreached maps a connection error to an exit status, and adds a hint if the cluster requires certificates.
 func unreached(err error, dir string) error {
 	if dir == "" && message.CodeOf(err) == message.Forbidden && !needsToken(err) {
 		err = fmt.Errorf("%w; pass the certificates with --certs DIR", err)

@@ -20,7 +20,7 @@ func (l *live) says(line string) string {
 	return l.out.Text()
 }
 
-// A node lies, reads stay right, the liar is named, and the evidence holds outside the cluster and over its restart.
+// A replica lies, reads stay correct, and the replica is identified. The evidence can be verified offline, and survives a restart.
 func TestSignedRegisters(t *testing.T) {
 	t.Parallel()
 	data := filepath.Join(t.TempDir(), "data")

@@ -13,7 +13,7 @@ import (
 	"dmalloc/internal/lab/sim"
 )
 
-// again is the command that tells one history.
+// again returns the command line that replays one history and prints its events.
 func again(c sim.Config) string {
 	s := fmt.Sprintf("dmalloc sim --story --seed %d", c.Seed)
 	for _, o := range []struct {
@@ -30,7 +30,7 @@ func again(c sim.Config) string {
 	return s
 }
 
-// simCommand plays histories of the pure core of a cluster, in this process and without a network.
+// simCommand runs deterministic simulations of the cluster's pure core, in this process and without a network.
 func simCommand() *cobra.Command {
 	var (
 		count, from uint64

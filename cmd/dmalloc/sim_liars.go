@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// simLiars is sim --liars.
+// simLiars implements `sim --liars`.
 func simLiars(ctx context.Context, from, count uint64, workers int, without string, story, asJSON bool) (err error) {
 	cfg, option := liars.Config{Seed: from, Tell: story}, ""
 	if without != "" {

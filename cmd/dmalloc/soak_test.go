@@ -13,9 +13,9 @@ import (
 	"dmalloc/internal/lab/drill"
 )
 
-// A long drill: 30 minutes, or DMALLOC_SOAK, in rounds of at most five minutes with a seed each, so that the
-// checker has the time that it needs and a failure names a short run. All kinds of faults come, unless
-// DMALLOC_SOAK_FAULTS lists some, to clusters of one size after the other. Run it with -timeout 0.
+// A long drill: 30 minutes, or DMALLOC_SOAK. It runs in rounds of at most five minutes, each with its own seed, so that checking stays fast
+// and a failure identifies a short run. The rounds vary the cluster size, and use all kinds of faults unless DMALLOC_SOAK_FAULTS lists
+// some. Run it with -timeout 0.
 func TestSoak(t *testing.T) {
 	length := 30 * time.Minute
 	if text := os.Getenv("DMALLOC_SOAK"); text != "" {

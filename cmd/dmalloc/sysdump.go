@@ -14,7 +14,7 @@ import (
 	"dmalloc/repl"
 )
 
-// sysdumpCommand collects an archive from a cluster that is up, as far as it is.
+// sysdumpCommand collects diagnostics from the reachable nodes of a cluster into an archive.
 func sysdumpCommand() *cobra.Command {
 	var address, dir string
 	cmd := &cobra.Command{

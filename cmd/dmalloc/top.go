@@ -13,7 +13,7 @@ import (
 	"dmalloc/repl/admin"
 )
 
-// topCommand shows a cluster that is up.
+// topCommand shows a live view of a running cluster.
 func topCommand() *cobra.Command {
 	f := sessionFlags{timeout: 5 * time.Second}
 	var address, dir string

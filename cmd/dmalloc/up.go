@@ -29,7 +29,7 @@ import (
 	"dmalloc/message"
 )
 
-// upFlags are those of a cluster.
+// upFlags are the flags of the commands that start a cluster.
 type upFlags struct {
 	settingsFlags
 	nodes    int
@@ -226,7 +226,7 @@ func (f *upFlags) config(dot string) (cluster.Config, error) {
 			for _, h := range cfg.Hosts {
 				slots += h.Slots
 			}
-			if cfg.Nodes == 0 { // as many as there is room for, up to what a hostfile usually starts
+			if cfg.Nodes == 0 { // one per slot, up to the default number
 				cfg.Nodes = min(slots, cluster.DefaultNodes)
 			}
 			if _, err := cluster.Assign(cfg.Hosts, cfg.Nodes); err != nil {
@@ -247,7 +247,7 @@ type topologyError struct{ error }
 
 func (e topologyError) Unwrap() error { return e.error }
 
-// network reads the links from a DOT file, and the number of nodes, where nothing else says it.
+// network reads the topology from a DOT file. The file also sets the number of nodes, unless -n or the data directory does.
 func (f *upFlags) network(cfg *cluster.Config, dot string) error {
 	if count, err := strconv.ParseUint(dot, 10, 64); err == nil {
 		if _, err := os.Stat(dot); errors.Is(err, os.ErrNotExist) {
@@ -297,7 +297,7 @@ func readOrigins(flag string, given []string) ([]string, error) {
 	return out, nil
 }
 
-// notStarted is the exit for a cluster that was not started: what the command line asked for is its fault.
+// notStarted maps a failure to start a cluster to an exit status. A configuration that would expose the cluster is a usage error.
 func notStarted(err error) error {
 	var e exit
 	var open *cluster.ExposureError
@@ -310,7 +310,7 @@ func notStarted(err error) error {
 	return exit{exitNone, err}
 }
 
-// running is a cluster of ours and a heap on it.
+// running is a cluster that this process started, and a client connected to it.
 type running struct {
 	own      client.Options
 	launcher *cluster.Launcher
@@ -319,14 +319,14 @@ type running struct {
 	registry atomic.Pointer[client.Heap] // the same, for the launcher's own goroutines
 	control  *cluster.Port
 	once     sync.Once
-	listen   context.CancelFunc // ends the goroutine that tells of deaths; nil before it begins
+	listen   context.CancelFunc // stops the goroutine that reports failovers; nil before it starts
 	listens  sync.WaitGroup
 }
 
-// startCluster starts the nodes, shows how it goes, and returns when every company has a leader or cannot get one.
+// startCluster starts the nodes, shows progress, and returns when every company has a leader or cannot elect one.
 func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *running, err error) {
 	begin := time.Now()
-	_, old, _ := cluster.StoredSettings(cfg.Data) // what is wrong with it, the launcher says
+	_, old, _ := cluster.StoredSettings(cfg.Data) // the launcher reports any error
 	show := newProgress(os.Stderr, quiet)
 	defer show.done()
 	c := &running{}
@@ -429,7 +429,7 @@ func entryNode(d *message.Directory) message.Node {
 	return nodes[max(slices.IndexFunc(nodes, func(n message.Node) bool { return n.Address != "" }), 0)]
 }
 
-// fewReplicas says what registers with so few replicas do not survive.
+// fewReplicas returns the warning for registers with only one or two replicas.
 func fewReplicas(r int) string {
 	if r == 1 {
 		return "each register has 1 replica: it is unavailable while its node is down, and is lost if that node's disk fails"
@@ -444,7 +444,7 @@ func count(n int, one, more string) string {
 	return fmt.Sprintf("%d %s", n, more)
 }
 
-// kept says what becomes of the data. A directory that is new may be a misspelt one, whose user looks for older data.
+// kept describes where the data is stored. It points out a new cluster, in case the user misspelled an existing directory.
 func kept(cfg cluster.Config, old bool) string {
 	switch {
 	case cfg.Data == "":
@@ -455,7 +455,7 @@ func kept(cfg cluster.Config, old bool) string {
 	return "data is stored in " + cfg.Data + " (new cluster)"
 }
 
-// Close stops the cluster. Nothing of it is left behind.
+// Close stops the cluster and releases all its resources.
 func (c *running) Close() {
 	c.once.Do(func() {
 		if c.listen != nil {
@@ -474,7 +474,7 @@ func (c *running) Close() {
 	})
 }
 
-// progress shows one line that is rewritten on a terminal, and nothing elsewhere: scripts want results.
+// progress shows a status line that is rewritten in place on a terminal. Elsewhere it prints nothing, because scripts want only results.
 type progress struct {
 	w     io.Writer
 	tty   bool

@@ -16,14 +16,14 @@ import (
 	"dmalloc/message"
 )
 
-// verified is what verify says of a file, as JSON.
+// verified is the JSON result of verifying a snapshot file.
 type verified struct {
 	File        string   `json:"file"`
 	OK          bool     `json:"ok"`
 	ID          string   `json:"id,omitempty"`
 	Taken       string   `json:"taken,omitempty"`
 	Note        string   `json:"note,omitempty"`
-	Since       string   `json:"since,omitempty"` // the snapshot without which the file is of no use
+	Since       string   `json:"since,omitempty"` // the base of an incremental snapshot
 	Cluster     string   `json:"cluster,omitempty"`
 	Allocations uint64   `json:"allocations"`
 	Size        uint64   `json:"size"`
@@ -39,7 +39,7 @@ type refusal struct {
 	Message string `json:"message"`
 }
 
-// verifyCommand reads a file from beginning to end.
+// verifyCommand verifies a snapshot file, a receipt or evidence, without a cluster.
 func verifyCommand() *cobra.Command {
 	var output, keys, data string
 	cmd := &cobra.Command{
@@ -99,7 +99,8 @@ The exit status is 0 if the file is valid, and 1 if it is not.`,
 	return cmd
 }
 
-// check finds out what a file is, and what it is worth: for JSON and for people. An exit says that it was asked wrongly.
+// check detects the type of a file and verifies it. It returns the result as a JSON value and as text. An error of type exit is a usage
+// error.
 func check(f io.Reader, name, keys, data string) (said any, text string, err error) {
 	r := bufio.NewReader(f)
 	begin, _ := r.Peek(128)

@@ -17,7 +17,7 @@ import (
 	snapcmd "dmalloc/repl/snapshots"
 )
 
-// snapCommand reaches the snapshots of a cluster that does not run, and perhaps never will again.
+// snapCommand reads the snapshots of a stopped cluster, which may be unable to start again.
 func snapCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "snap ls|save --data DIR",
@@ -43,7 +43,7 @@ For a running cluster, use the shell's snap command instead:
 	return cmd
 }
 
-// albums opens the directories of the flag --data.
+// albums opens the snapshot stores in the --data directories.
 func albums(dirs []string) (*snapshots.Offline, error) {
 	if len(dirs) == 0 {
 		return nil, usage("--data DIR is required: specify the data directory of a stopped cluster; for a running cluster, use `dmalloc shell --connect HOST:PORT -c 'snap ls'`")
@@ -87,7 +87,7 @@ func snapListCommand() *cobra.Command {
 	return cmd
 }
 
-// printableNote keeps a note from moving the cursor of a terminal.
+// printableNote quotes a note that contains special characters, so that it cannot control the terminal.
 func printableNote(note string) string {
 	if q := message.Quote(note); len(q) != len(note)+2 {
 		return q
@@ -126,7 +126,7 @@ func snapSaveCommand() *cobra.Command {
 	return cmd
 }
 
-// saveDead writes a snapshot into a file, or to standard output for -.
+// saveDead exports a snapshot to a file, or to standard output for -.
 func saveDead(a *snapshots.Offline, n image.Name, since, file string) (err error) {
 	var base image.Name
 	var known image.Names

@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// convicted is what verify says of evidence, as JSON.
+// convicted is the JSON result of verifying evidence.
 type convicted struct {
 	File    string          `json:"file"`
 	OK      bool            `json:"ok"`
@@ -21,21 +21,21 @@ type convicted struct {
 	What    string          `json:"what,omitempty"`
 	Cluster string          `json:"cluster,omitempty"`
 	Key     string          `json:"key,omitempty"`
-	Known   bool            `json:"key_checked"` // a file of keys says that the key is the node's
+	Known   bool            `json:"key_checked"` // a key file confirms that the key belongs to the node
 	Error   *refusal        `json:"error,omitempty"`
 }
 
-// mostEvidence is more bytes than any evidence has, in any encoding.
+// mostEvidence exceeds the size of any valid evidence file, in any text encoding.
 const mostEvidence = 64 << 10
 
-// isEvidence looks at the beginning of a file, which may have been saved in any way that text is.
+// isEvidence reports whether a file starts like evidence, in any supported text encoding.
 func isEvidence(r *bufio.Reader) bool {
 	begin, _ := r.Peek(r.Size())
 	plain, err := text.Decode(begin[:len(begin)&^1])
 	return err == nil && signed.IsEvidence(plain)
 }
 
-// convict checks evidence against a replica of signed registers.
+// convict verifies evidence against a replica of signed registers.
 func convict(r io.Reader, name, keyFile string) (c convicted, err error) {
 	c.File = name
 	b, err := io.ReadAll(io.LimitReader(r, mostEvidence))
@@ -59,7 +59,7 @@ func convict(r io.Reader, name, keyFile string) (c convicted, err error) {
 	return c, nil
 }
 
-// isKeyOf is nil if a file of keys has the key that signed the evidence, as that of the accused node.
+// isKeyOf returns an error unless the key file lists the key that signed the evidence as the accused node's key.
 func isKeyOf(e *signed.Evidence, file string) error {
 	keys, err := readKeys(file)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// proved is what verify says of a receipt, as JSON.
+// proved is the JSON result of verifying a receipt.
 type proved struct {
 	File      string              `json:"file"`
 	OK        bool                `json:"ok"`
@@ -26,10 +26,10 @@ type proved struct {
 	Answer    string              `json:"answer,omitempty"`
 	Result    uint64              `json:"result"`
 	Client    string              `json:"client,omitempty"`
-	Number    uint64              `json:"number"` // of the request, as its client counts
+	Number    uint64              `json:"number"` // the client's sequence number for the request
 	Entry     uint64              `json:"entry"`
 	Leaf      int64               `json:"leaf"`
-	Tree      int64               `json:"tree"` // leaves that it had when it was signed
+	Tree      int64               `json:"tree"` // number of leaves in the signed tree
 	Root      string              `json:"root,omitempty"`
 	Company   uint32              `json:"company"`
 	Origin    string              `json:"origin,omitempty"`
@@ -43,16 +43,16 @@ type proved struct {
 	Error     *refusal            `json:"error,omitempty"`
 }
 
-// isReceipt tells a receipt from a snapshot by its first bytes. It may have been saved in any way that text is.
+// isReceipt distinguishes a receipt, in any supported text encoding, from a snapshot by its first bytes.
 func isReceipt(begin []byte) bool {
 	line, err := text.Decode(begin[:len(begin)&^1])
 	return err == nil && strings.HasPrefix(strings.TrimSpace(string(line)), "c2sp.org/")
 }
 
-// mostReceipt is more bytes than any receipt has. A longer file is refused without being read to its end.
+// mostReceipt exceeds the size of any valid receipt. A longer file is rejected without being read to its end.
 const mostReceipt = 1 << 20
 
-// prove checks a receipt: with whose keys, and whether its operation had the data of a file, if one is named.
+// prove verifies a receipt against a key file. If dataFile is set, it also checks that the operation wrote that file's data.
 func prove(r io.Reader, name, keyFile, dataFile string) (p proved, _ *chain.Receipt, err error) {
 	p.File = name
 	if keyFile == "" {
@@ -105,8 +105,8 @@ func (p *proved) fill(r *chain.Receipt) {
 	}
 }
 
-// wrote says what of a file the operation wrote, and how many other bytes the file has.
-// A file of more than a MiB is written in several operations.
+// wrote returns which part of a file the receipt's operation wrote, and how many bytes of the file the receipt does not cover. A file
+// larger than 1 MiB is written in several operations.
 func wrote(r *chain.Receipt, file string) (part string, unproved int64, err error) {
 	if r.Leaf == nil || r.Leaf.Op != message.WRITE {
 		return "", 0, message.Errorf(message.InvalidArgument, "--data requires a receipt for a write, but this receipt is for: %s", r)
@@ -135,7 +135,7 @@ func wrote(r *chain.Receipt, file string) (part string, unproved int64, err erro
 	}
 }
 
-// text is for people: what is proved, and by whom.
+// text describes what the receipt proves, and who signed it.
 func (p proved) text(r *chain.Receipt) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s is valid: %s\n", p.File, p.What)

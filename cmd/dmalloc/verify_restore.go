@@ -14,7 +14,7 @@ import (
 	snapcmd "dmalloc/repl/snapshots"
 )
 
-// openRestore opens the file of --restore and looks at its beginning, before any node is started. nil: there is none.
+// openRestore opens the --restore file and validates its header, before any node is started. It returns nil without --restore.
 func (f *upFlags) openRestore(s *sessionFlags) (*os.File, error) {
 	if f.restore == "" {
 		return nil, nil
@@ -42,7 +42,7 @@ func (f *upFlags) openRestore(s *sessionFlags) (*os.File, error) {
 	return file, nil
 }
 
-// restore makes a new cluster's heap that of a file.
+// restore loads a snapshot file into a new cluster and restores the heap from it.
 func (c *running) restore(ctx context.Context, file *os.File, quiet bool) error {
 	if file == nil {
 		return nil

@@ -5,8 +5,7 @@ import (
 	"strings"
 )
 
-// version is what `go build` knows of this program: the version of the module that it was built from. A module that is
-// fetched in place of dmalloc has a version of its own.
+// version returns the module version that `go build` recorded. If the module was replaced, it returns the replacement's version.
 func version() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
@@ -19,11 +18,11 @@ func version() string {
 	return packaged(m.Version)
 }
 
-// unversioned is the version of a program that was built outside a git checkout, or without asking git.
+// unversioned is the version of a binary that was built outside a git checkout, or without VCS stamping.
 const unversioned = "devel"
 
-// packaged writes a module's version so that .deb and .rpm can carry it as it stands. They allow no "-", and sort what
-// comes behind "~" before the release itself, as Go does with what comes behind "-".
+// packaged converts a module version to one that is valid in .deb and .rpm packages. They do not allow "-", and they sort a
+// version with "~" before its release, as Go does for a version with "-".
 //
 //	v1.2.0                                1.2.0
 //	v1.2.1-0.20261218163637-7e04293b197d  1.2.1~0.20261218163637.7e04293b197d

@@ -8,8 +8,7 @@ import (
 	"dmalloc/internal/cluster"
 )
 
-// wardenCommand runs the helper that starts, signals and reaps the nodes of one host. The launcher starts
-// it; people do not.
+// wardenCommand runs the host agent, which starts, signals and reaps the nodes of one host. Only the launcher runs this command.
 func wardenCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "warden",

@@ -13,8 +13,8 @@ import (
 	"dmalloc/internal/core/picture"
 )
 
-// A viewer of one node sees another one die and who leads instead, and then that the last one alone is not enough. What it has
-// at the end is what the node answers to a single question.
+// A watcher on one node sees another node die and the new leaders, and then that the last node has no majority. Its final state equals the
+// result of a single query.
 func TestKillsAreWatched(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "3")
@@ -76,7 +76,7 @@ func TestKillsAreWatched(t *testing.T) {
 	if now.Nodes[1].State != "dead" {
 		t.Errorf("asked once: %+v", now)
 	}
-	// What was asked first may be what is watched last: that a kill was on purpose comes from the launcher.
+	// The watch may lag behind the query, because only the launcher can report that a kill was deliberate.
 	until("what is answered to a single question: "+now.Verdict, func() bool {
 		return now.Verdict == s.Verdict && reflect.DeepEqual(now.Revive, s.Revive) && len(now.Companies) == len(s.Companies)
 	})

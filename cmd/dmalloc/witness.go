@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// witnessCommand watches a cluster for people who do not run it.
+// witnessCommand audits a cluster's receipt logs on behalf of people who do not operate the cluster.
 func witnessCommand() *cobra.Command {
 	var w watch
 	var address, dir, keys, name string
@@ -90,19 +90,19 @@ The exit status is 1 if the history has forked or, with --once, if a company cou
 	return cmd
 }
 
-// witnessed is what a witness says of a company's tree, as JSON.
+// witnessed is the JSON result of checking one company's checkpoint.
 type witnessed struct {
 	Company message.CompanyID `json:"company"`
 	OK      bool              `json:"ok"`
-	File    string            `json:"file,omitempty"` // that was compared
+	File    string            `json:"file,omitempty"` // from --compare
 	Origin  string            `json:"origin,omitempty"`
 	Size    int64             `json:"size"`
-	Before  int64             `json:"before"` // leaves that were seen the last time, of the same generation or an earlier one
+	Before  int64             `json:"before"` // tree size at the previous check, in this generation or an earlier one
 	Root    string            `json:"root,omitempty"`
 	Signed  string            `json:"signed,omitempty"` // by the owners and the witness
 	Error   *refusal          `json:"error,omitempty"`
-	Seen    string            `json:"seen,omitempty"`  // of two histories: what the witness had signed,
-	Shown   string            `json:"shown,omitempty"` // and what does not continue it
+	Seen    string            `json:"seen,omitempty"`  // after a fork: the checkpoint that the witness had signed
+	Shown   string            `json:"shown,omitempty"` // after a fork: the conflicting checkpoint
 }
 
 func (s witnessed) text() string {

@@ -18,7 +18,7 @@ import (
 	"dmalloc/message"
 )
 
-// ledgers is what a witness needs of a cluster. client.Heap has it.
+// ledgers is the part of client.Heap that a witness uses.
 type ledgers interface {
 	Directory(ctx context.Context) (*message.Directory, error)
 	Keys(ctx context.Context) ([]byte, error)
@@ -27,7 +27,7 @@ type ledgers interface {
 	Continues(ctx context.Context, c message.CompanyID, generation uint64, size, old int64) (tlog.TreeProof, error)
 }
 
-// asked is the heap as package chain asks it.
+// asked adapts ledgers to the interface that package chain queries.
 type asked struct {
 	ctx  context.Context
 	heap ledgers
@@ -43,18 +43,18 @@ func (a asked) Continues(of chain.Origin, size, old int64) (tlog.TreeProof, erro
 	return a.heap.Continues(a.ctx, of.Company, of.Generation, size, old)
 }
 
-// watch is a witness at work.
+// watch is the state of a running witness.
 type watch struct {
-	file     string // what it remembers
+	file     string // the state file
 	output   string
 	patience time.Duration
 	heap     ledgers
-	keys     *chain.Keys    // that were given; nil: none were
-	witness  *chain.Witness // nil before begin: there is no file yet
+	keys     *chain.Keys    // from --keys; nil if not given
+	witness  *chain.Witness // nil until begin, if there is no state file yet
 	forks    int
 }
 
-// open reads what the witness remembers, and keeps others from writing it until unlock.
+// open locks the state file against other witnesses, and loads it if it exists.
 func (w *watch) open(keys string) (unlock func(), err error) {
 	if keys != "" {
 		if w.keys, err = readKeys(keys); err != nil {
@@ -87,7 +87,7 @@ func (w *watch) open(keys string) (unlock func(), err error) {
 	return unlock, nil
 }
 
-// begin makes a witness that was never there before.
+// begin creates a new witness, unless open has loaded one.
 func (w *watch) begin(ctx context.Context, name string) error {
 	if w.witness != nil {
 		return nil
@@ -125,7 +125,7 @@ func (w *watch) save() error {
 	return nil
 }
 
-// round looks at all companies, and says whether all of them could be checked.
+// round checks every company, and reports whether all checks succeeded.
 func (w *watch) round(ctx context.Context) bool {
 	d, err := w.heap.Directory(ctx)
 	if err != nil {
@@ -165,7 +165,7 @@ func (w *watch) look(ctx context.Context, c message.CompanyID) bool {
 	return true
 }
 
-// compare looks whether a receipt or a signed tree is part of what was seen.
+// compare reports whether a receipt or a signed checkpoint belongs to the witnessed history.
 func (w *watch) compare(ctx context.Context, file string) bool {
 	ctx, cancel := context.WithTimeout(ctx, w.patience)
 	defer cancel()
@@ -198,7 +198,8 @@ func (w *watch) say(s witnessed) {
 	fmt.Println(s.text())
 }
 
-// complain says why a tree was not signed. Two histories are shown with their signatures, and kept in a file: nobody can deny them.
+// complain reports why a checkpoint was not signed. For a fork, it prints both signed checkpoints and saves them in a file, as evidence
+// that cannot be repudiated.
 func (w *watch) complain(s witnessed, err error) bool {
 	s.Error = &refusal{message.CodeOf(err).String(), err.Error()}
 	var f *chain.Fork

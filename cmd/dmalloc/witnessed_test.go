@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// A witness follows a cluster over restarts and a restore. It cries out when the cluster goes on from an older copy of its files, as
-// people would do who want to undo what has a receipt.
+// A witness follows a cluster across restarts and a restore. It reports a fork when the cluster is rolled back to an older copy of its
+// files, as an operator would do to undo an operation that has a receipt.
 func TestWitnessOfACluster(t *testing.T) {
 	t.Parallel()
 	data, old, dir := filepath.Join(t.TempDir(), "d"), filepath.Join(t.TempDir(), "old"), t.TempDir()

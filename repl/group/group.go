@@ -24,7 +24,7 @@ const (
 	maxValues = 8 << 20     // bytes that the gets of a group may return
 	leasePart = 10          // the list of leases needs every company, and gets only this fraction of the timeout
 	grace     = time.Second // for a transaction to finish after an interrupt, so that its outcome is known
-	pauseBy   = 20          // after waiting in vain, no group is tried for this many times as long
+	pauseBy   = 20          // backoff: after a slow failure, no group is tried for this multiple of its duration
 )
 
 // Cluster is what a Runner needs of a heap.
@@ -45,7 +45,7 @@ type Kind uint8
 const (
 	Read  Kind = iota // of memory or of a key
 	Store             // a write or a put
-	Free              // apart from puts, which would not find the freed space in the same transaction
+	Free              // separate from Store, because a put cannot reuse space freed in the same transaction
 )
 
 // Op is the request of one line. It is about a key if it has a Table, and about memory otherwise.

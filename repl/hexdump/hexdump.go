@@ -11,19 +11,19 @@ import (
 // PerLine is how many bytes a line of a hex dump shows.
 const PerLine = 16
 
-// dumpBuffer is how many bytes of text a dump gathers before it writes them.
+// dumpBuffer is the number of bytes of output that a Writer buffers.
 const dumpBuffer = 64 << 10
 
-// Writer writes bytes as `hexdump -C` does, with heap addresses (or offsets): hexadecimal, then text; lines that repeat
-// the one before become a single *, and the end address closes the dump. Write writes all full lines before it returns.
+// Writer formats bytes as `hexdump -C` does, with heap addresses or offsets. Each line has hexadecimal and then text. A run of repeated
+// lines becomes a single *, and the last line is the end address. Write flushes all complete lines before it returns.
 type Writer struct {
 	w       io.Writer
 	at      message.Addr
-	offsets bool   // at counts from the beginning of what is dumped, and is no address
-	pending []byte // begins a line that is not yet full
-	before  []byte // the last line printed or passed over
+	offsets bool   // at is an offset into the data, not an address
+	pending []byte // the bytes of an incomplete line
+	before  []byte // the previous line, whether printed or suppressed
 	starred bool
-	out     []byte // lines to write: w may be a file, which would take each as a call of the system
+	out     []byte // buffered output, to avoid one system call per line
 	err     error
 }
 
@@ -33,7 +33,7 @@ func New(w io.Writer, at message.Addr) *Writer { return &Writer{w: w, at: at} }
 // NewOffsets returns a Writer for bytes that have no heap address. Its lines begin with offsets.
 func NewOffsets(w io.Writer) *Writer { return &Writer{w: w, offsets: true} }
 
-// where begins a line with its address, as the address prints itself.
+// where starts a line with its offset, or with its address in the format of message.Addr.
 func (h *Writer) where() {
 	if !h.offsets {
 		h.out = strconv.AppendUint(append(h.out, "0x"...), uint64(h.at), 16)
@@ -66,7 +66,7 @@ func (h *Writer) Write(p []byte) (int, error) {
 	return n, h.err
 }
 
-// End prints what is left, and where the dump ends.
+// End prints the last partial line and the end address.
 func (h *Writer) End() error {
 	if len(h.pending) > 0 {
 		h.show(h.pending)
@@ -119,7 +119,7 @@ func (h *Writer) show(p []byte) {
 	}
 }
 
-// flush writes the lines that were gathered.
+// flush writes the buffered lines.
 func (h *Writer) flush() {
 	if h.err == nil && len(h.out) > 0 {
 		_, h.err = h.w.Write(h.out)

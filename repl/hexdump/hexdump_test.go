@@ -87,7 +87,7 @@ func (c *calls) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// A file takes each Write as a call of the system: a dump makes few of them, and holds little text (REPL6).
+// Each Write to a file is a system call, so a dump makes few of them, while buffering little (REPL6).
 func TestDumpsWriteLargePieces(t *testing.T) {
 	data := make([]byte, 1<<20)
 	for i := range data {

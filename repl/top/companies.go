@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// signs are the marks of owners, with what they mean. They are letters, so that they are the same on every terminal.
+// signs are the symbols for owners, and their meanings. They are ASCII, so that they look the same on every terminal.
 var signs = []struct {
 	mark  picture.Mark
 	sign  string
@@ -33,16 +33,16 @@ func signOf(m picture.Mark) span {
 			return span{s.sign, s.style}
 		}
 	}
-	return span{"o", plain} // a mark of a newer version: at least it owns
+	return span{"o", plain} // an unknown mark from a newer version; the node is still an owner
 }
 
 const (
-	barWidth    = 20  // of how much is used
-	spaceCells  = 512 // that a company's addresses are shown as
-	matrixShare = 3   // of five parts of the screen's width: beyond it owners are listed
+	barWidth    = 20  // of the usage bar
+	spaceCells  = 512 // maximum width of an address space map
+	matrixShare = 3   // fifths of the screen's width, beyond which the node columns are packed closer
 )
 
-// companyTable has a row for each company, in no more than room lines; 0: all of them.
+// companyTable draws one row per company, in at most room lines. A room of 0 means no limit.
 func (f *frame) companyTable(room int, all []picture.Company, whole bool) {
 	if room == 1 || len(all) == 0 {
 		return
@@ -82,7 +82,7 @@ func (f *frame) companyTable(room int, all []picture.Company, whole bool) {
 			row[4] = word(full(c.Used, c.Capacity, barWidth))
 		}
 		if whole {
-			row[5] = nil // it is said below
+			row[5] = nil // the details below include the note
 		}
 		rows = append(rows, row)
 	}
@@ -94,7 +94,7 @@ func (f *frame) companyTable(room int, all []picture.Company, whole bool) {
 	f.more(len(all), first, last, "companies", how)
 }
 
-// matrix says how the owners of a company are shown: below their nodes, or as a list where there are too many nodes.
+// matrix chooses how to show a company's owners: in one column per node, or as a list if there are too many nodes.
 func (f *frame) matrix() (owners func(picture.Company) cell, title string) {
 	widest := 1
 	for _, n := range f.Nodes {
@@ -146,7 +146,7 @@ func list(c picture.Company) (row cell) {
 	return row
 }
 
-// note is what is to be said of a company that is not well, above all who asks whom for votes.
+// note describes an unhealthy company. During an election, it shows the candidate and the votes.
 func (f *frame) note(c picture.Company) cell {
 	if v := c.Votes; v != nil {
 		said := fmt.Sprintf("candidate n%s", v.Asks)
@@ -173,7 +173,7 @@ func (f *frame) note(c picture.Company) cell {
 	return nil
 }
 
-// companies is the tab of companies: all of them with their addresses, and the chosen one in words.
+// companies draws the companies tab: every company with its address space, and details of the selected one.
 func (f *frame) companies(room int) {
 	all := f.State.Companies
 	if len(all) == 0 {
@@ -195,7 +195,7 @@ func (f *frame) companies(room int) {
 	}
 }
 
-// about says all there is to say of a company.
+// about returns the detailed description of a company.
 func (f *frame) about(c picture.Company) (lines []string) {
 	leader := "no leader"
 	if c.Leader != nil {
@@ -229,13 +229,13 @@ func cmpState(s health.State) string {
 	return string(s)
 }
 
-// space draws how full a company's addresses are.
+// space draws the occupancy of a company's address space.
 func (f *frame) space(c picture.Company, width int) string {
 	if c.ID == 0 {
 		return ""
 	}
 	if c.Space == nil {
-		return full(c.Used, c.Capacity, min(barWidth, width)) // nobody has looked where the allocations are
+		return full(c.Used, c.Capacity, min(barWidth, width)) // the layout has not been measured
 	}
 	cells := c.Space.Used
 	all := max(len(cells), 1) // fragmentation can place allocations beyond the capacity
@@ -255,7 +255,7 @@ func (f *frame) space(c picture.Company, width int) string {
 		}
 		shade := sum * len(shades) / (10 * max(to-from, 1))
 		if any {
-			shade = max(shade, 1) // a small allocation is seen, too
+			shade = max(shade, 1) // keep small allocations visible
 		}
 		out[i] = shades[max(min(shade, len(shades)-1), 0)]
 	}

@@ -1,20 +1,20 @@
-// Package top is the full-screen view of a cluster. All it shows is in a picture.State, and it judges nothing by itself.
+// Package top is the full-screen view of a cluster. It renders a picture.State, and does not assess the cluster's health itself.
 //
 //	WatchPicture ─▶ past ─▶ State ─┐                     ┌─▶ the terminal, by bubbletea
 //	keys ─▶ model ─▶ View ─────────┴─▶ Frame ─▶ text ────┴─▶ `top --once`
-//	          └─▶ a command of the shell, such as `kill 2 --for 30s`, whose answer is shown in a line
+//	          └─▶ a shell command, such as `kill 2 --for 30s`, whose result appears in the footer
 //
-// Frame is a pure function, so its pictures are golden files. One table of keys (keys.go) is the foot of the screen, the
-// list of keys, and what the keys do.
+// Frame is a pure function, so it is tested with golden files. One table of key bindings (keys.go) defines the footer, the help
+// screen and the keys' actions.
 //
 //	TOP1  No state makes a frame wider or higher than its screen.
-//	TOP2  What nodes say reaches the terminal as text: control characters are escaped.
-//	TOP3  The terminal is given back as it was, however the view ends.
-//	TOP4  The last ten minutes can be wound back. They are kept as changes, in 32 MiB at the most.
-//	TOP5  Nothing is broken before the user switches that on, and what costs a company its majority asks first.
+//	TOP2  Control characters in text from nodes are escaped before they reach the terminal.
+//	TOP3  The terminal is restored, however the view ends.
+//	TOP4  The last ten minutes can be rewound. They are stored as deltas, in at most 32 MiB.
+//	TOP5  The fault keys are disabled until the user enables them. A fault that costs a company its majority needs confirmation.
 //
-// Run starts one goroutine for the pictures and one for each command under way, and waits for all of them. The library has
+// Run starts one goroutine that watches the cluster and one per running command, and waits for all of them. Bubbletea has
 // goroutines of its own, and only this package imports it.
 //
-// Next: package picture, which has the State.
+// Next: package picture, which defines the State.
 package top

@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// Tab is what fills the screen.
+// Tab selects the content of the screen.
 type Tab int
 
 // The tabs, in the order of the Tab key.
@@ -24,35 +24,35 @@ const (
 	tabs
 )
 
-// View is how a state is looked at.
+// View holds the display settings and the UI state with which a state is drawn.
 type View struct {
-	Width, Height int // of the screen; 0: as much as there is to say
+	Width, Height int // of the screen; 0: unlimited
 	Colour, UTF8  bool
 	Zone          *time.Location // for times of day
 
 	Tab     Tab
-	Node    message.NodeID              // the one that keys act on
+	Node    message.NodeID              // the selected node
 	Row     int                         // the chosen company or fault, or how many lines the events are scrolled back
 	NowMS   int64                       // by the clock of State.AtMS
-	PastMS  int64                       // how long ago the state was, if it is wound back; 0: it is the present
-	Break   bool                        // keys that break things are switched on
-	Lasts   time.Duration               // of a fault from here; 0: until it is healed
+	PastMS  int64                       // age of the state if the view is rewound; 0: live
+	Break   bool                        // the fault keys are enabled
+	Lasts   time.Duration               // duration of new faults; 0: until healed
 	Said    string                      // the result of the last key, or a question
-	Failed  bool                        // and it was bad news
+	Failed  bool                        // Said is an error or a warning
 	Keys    bool                        // the list of keys is shown
-	Trends  map[message.NodeID][]uint64 // operations a second, the oldest first
+	Trends  map[message.NodeID][]uint64 // operations per second, oldest first
 	History []picture.Event             // more events than the state has; nil: the state's
 }
 
 const (
-	oldAfter   = 3 * time.Second // without news a picture is marked as old
+	oldAfter   = 3 * time.Second // a state is marked as stale after this long without an update
 	mostWords  = 3               // lines of the verdict
 	fewEvents  = 3               // lines of events that an overview has, if it can
-	narrow     = 60              // columns below which the foot says less
-	leastShown = 3               // rows of a table that are worth its title
+	narrow     = 60              // width below which the layout is compact
+	leastShown = 3               // minimum lines to reserve for a table
 )
 
-// Frame draws a state. It has no more lines than the view is high, and none is wider than the view (TOP1).
+// Frame renders a state. The result never exceeds the view's height or width (TOP1).
 func Frame(s picture.State, v View) string {
 	if v.Zone == nil {
 		v.Zone = time.UTC
@@ -92,7 +92,7 @@ type frame struct {
 	sheet
 }
 
-// everything is what fits on no screen: for scripts, logs and screen readers.
+// everything draws all sections without a height limit, for scripts, logs and screen readers.
 func (f *frame) everything() {
 	f.head()
 	f.blank()
@@ -126,7 +126,7 @@ func (f *frame) overview(room int) {
 
 var banners = map[health.State]style{health.Healthy: fine, health.Degraded: warn, health.Unavailable: alarm}
 
-// head is the verdict, with what to do, and what the cluster does for its users.
+// head draws the header: the health verdict with its advice, and the cluster's throughput and latency.
 func (f *frame) head() {
 	state := strings.ToUpper(string(f.State.State))
 	if state == "" {
@@ -174,7 +174,7 @@ func (f *frame) head() {
 	}
 }
 
-// indent puts the further lines of a verdict below the first.
+// indent aligns the continuation lines of a verdict with the first line.
 func indent(begin []span, used, line int) []span {
 	if line == 0 {
 		return begin
@@ -182,8 +182,8 @@ func indent(begin []span, used, line int) []span {
 	return []span{{strings.Repeat(" ", used), plain}}
 }
 
-// fit breaks a verdict into lines, the first of which is shorter. If there is no room for all, the part in the middle that only
-// explains is left out, so that what to do is still there.
+// fit wraps a verdict to the width room, or to the width first on its first line. If it needs more than most lines, fit shortens the
+// explanation in the middle, so that the advice at the end stays visible.
 func fit(verdict string, room, first, most int) (lines []string) {
 	broken := func(text string) []string {
 		lines := folded(text, max(room, 1))
@@ -220,7 +220,7 @@ func fit(verdict string, room, first, most int) (lines []string) {
 	return append(lines[:most-1:most-1], string(last)+"…")
 }
 
-// nodes is the table of nodes, in no more than room lines; 0: all of them.
+// nodes draws the table of nodes, in at most room lines. A room of 0 means no limit.
 func (f *frame) nodes(room int) {
 	columns := []column{{title: " node", least: 5}, {title: "state", least: 11, most: 15}, {title: "leads", least: 6, most: 14, last: 3}, {title: "mem", least: 4, right: true, last: 5},
 		{title: "ops/s", least: 5, right: true, last: 2}, {title: "", least: 4, most: mostTrend, rest: true, last: 6}, {title: "p99", least: 6, right: true, last: 4}, {title: "links", least: 5, most: 32, last: 1}}
@@ -254,7 +254,7 @@ func (f *frame) nodes(room int) {
 	f.more(len(f.Nodes), first, last, "nodes", "↑↓ scroll")
 }
 
-// more says how many rows there is no room for, at the end of the table's title.
+// more appends the range of visible rows to the table's title, if some rows do not fit.
 func (f *frame) more(all, first, last int, what, how string) {
 	at := len(f.lines) - 1 - (last - first)
 	if last-first == all || f.width == 0 || at < 0 {
@@ -275,7 +275,7 @@ func (f *frame) more(all, first, last int, what, how string) {
 	}
 }
 
-// window chooses which of n rows are shown where there is room for some, so that the chosen one is among them.
+// window returns the range of at most room rows, out of n, that keeps the selected row visible.
 func window(n, chosen, room int) (first, last int) {
 	room = max(min(room, n), 0)
 	first = min(max(chosen-room/2, 0), n-room)
@@ -289,7 +289,7 @@ func (f *frame) name(n picture.Node) cell {
 	return word(" " + n.ID.String())
 }
 
-// condition is a node's state, for how long it lasts, and what is to be said about it.
+// condition formats a node's state, with a qualifier or the time for which it has been in that state.
 func (f *frame) condition(n picture.Node) cell {
 	how := warn
 	switch n.State {
@@ -301,7 +301,7 @@ func (f *frame) condition(n picture.Node) cell {
 	c := styled(n.State, how)
 	switch {
 	case n.State == "alive" && (n.Detector == "suspect" || n.Detector == "dead"):
-		return c.and(", ", plain).and("suspect", warn) // the others doubt it
+		return c.and(", ", plain).and("suspect", warn) // according to the failure detector
 	case n.State == "alive" && n.CatchingUp:
 		return c.and(", lagging", plain)
 	case n.State == "alive" && n.Master: // there is no room for more
@@ -312,7 +312,7 @@ func (f *frame) condition(n picture.Node) cell {
 	return c
 }
 
-// troubled are the links that are not as they should be.
+// troubled returns the links that are cut, lossy or slow.
 func (f *frame) troubled() (all []picture.Link) {
 	for _, l := range f.State.Links {
 		if l.Cut || l.Loss > 0 || l.SlowUS > 0 {
@@ -322,7 +322,7 @@ func (f *frame) troubled() (all []picture.Link) {
 	return all
 }
 
-// links says what is wrong with a node's links: "cut to n2, slow to n0 n3".
+// links describes a node's impaired links, as in "cut to n2, slow to n0 n3".
 func (f *frame) links(id message.NodeID) cell {
 	peers := map[string][]string{}
 	for _, l := range f.troubled() {
@@ -374,7 +374,7 @@ func (f *frame) busiest() (most uint64) {
 	return most
 }
 
-// past are the events to show, the oldest first.
+// past returns the events to show, oldest first.
 func (f *frame) past() []picture.Event {
 	if f.History != nil {
 		return f.History
@@ -382,7 +382,7 @@ func (f *frame) past() []picture.Event {
 	return f.State.Events
 }
 
-// events lists what happened, the newest last, in no more than room lines; 0: all of it.
+// events draws the events, newest last, in at most room lines (0 means no limit), scrolled up by back lines.
 func (f *frame) events(room, back int) {
 	all := f.past()
 	var lines [][]span
@@ -417,13 +417,13 @@ func (f *frame) events(room, back int) {
 
 func (f *frame) clock(ms int64) string { return time.UnixMilli(ms).In(f.Zone).Format("15:04:05.000") }
 
-// ranks are the states of companies that are not well, the worst first.
+// ranks orders the unhealthy states, worst first.
 var ranks = map[health.State]int{health.Unavailable: -2, health.Degraded: -1}
 
-// byTrouble has companies that are not well first.
+// byTrouble sorts unhealthy companies first.
 func byTrouble(a, b picture.Company) int { return cmp.Compare(ranks[a.State], ranks[b.State]) }
 
-// ordered are the companies as they are listed: by number, or, if there is no room for all, those that are not well first.
+// ordered returns the companies in display order: by id if all of them fit, and otherwise with the unhealthy ones first.
 func (f *frame) ordered(room int) []picture.Company {
 	if room == 0 || len(f.State.Companies) <= room {
 		return f.State.Companies

@@ -11,18 +11,18 @@ import (
 	"dmalloc/internal/core/picture"
 )
 
-// key is a row of the table that the foot of the screen, the list of keys and the keys themselves come from.
+// key is a key binding. The footer, the help screen and key handling all use the same table of bindings.
 type key struct {
-	names []string              // as the library calls them
-	sign  string                // as people call them
-	rank  int                   // where the foot has no room, the keys with the greatest go first; 0: never
-	about string                // in the list of keys
-	foot  func(f *frame) string // what it does now, in few words; "" where it matters less
-	not   func(f *frame) string // why it does nothing now; nil: it always works
+	names []string              // bubbletea's key names
+	sign  string                // the displayed name
+	rank  int                   // a narrow footer drops the highest ranks first; 0: never dropped
+	about string                // description on the help screen
+	foot  func(f *frame) string // short label for the footer; "" hides the key
+	not   func(f *frame) string // why the key is disabled now, or ""; nil: always enabled
 	press func(m *model, name string)
 }
 
-// keys is a function, because what they do walks the table.
+// keys returns the bindings. It is a function, not a variable, because code that the actions call reads the table too.
 func keys() []key {
 	always := func(text string) func(*frame) string { return func(*frame) string { return text } }
 	return []key{
@@ -90,7 +90,7 @@ func breaks(what string) func(f *frame) string {
 	}
 }
 
-// noLauncher says why nothing can be broken or healed from here.
+// noLauncher returns the reason why faults cannot be injected or healed now, or "" if they can.
 func noLauncher(f *frame) string {
 	switch {
 	case f.PastMS > 0:
@@ -111,7 +111,7 @@ func cannotBreak(f *frame) string {
 	return ""
 }
 
-// chosen is the node that keys act on.
+// chosen returns the selected node, or nil.
 func (f *frame) chosen() *picture.Node {
 	i := slices.IndexFunc(f.Nodes, func(n picture.Node) bool { return n.ID == f.Node })
 	if i < 0 {
@@ -120,7 +120,7 @@ func (f *frame) chosen() *picture.Node {
 	return &f.Nodes[i]
 }
 
-// back is the command that brings a node back.
+// back returns the command that resumes or revives a node.
 func back(n *picture.Node) string {
 	if n.State == "paused" {
 		return "resume " + n.ID.String()
@@ -135,7 +135,7 @@ func lasts(d time.Duration) string {
 	return "for " + age(d.Milliseconds())
 }
 
-// foot has the result of the last key, or else a line about the chosen node; then the keys that matter now.
+// foot draws the footer: the result of the last key or details of the selected node, and then the keys that currently apply.
 func (f *frame) foot(s *sheet) {
 	said, how := f.Said, plain
 	if f.Failed {
@@ -181,7 +181,7 @@ func (f *frame) foot(s *sheet) {
 	s.add(line...)
 }
 
-// aboutNode is what the table has no room for.
+// aboutNode returns the details of the selected node that do not fit into the table.
 func (f *frame) aboutNode() string {
 	n := f.chosen()
 	if n == nil {
@@ -203,7 +203,7 @@ func (f *frame) aboutNode() string {
 	return text
 }
 
-// keyList is the list of keys, with what the marks mean. Frame leaves out what does not fit.
+// keyList draws the help screen: the keys, and the legend of the owner symbols. Frame drops the lines that do not fit.
 func (f *frame) keyList() {
 	widest := 0
 	all := keys()
@@ -231,7 +231,7 @@ func (f *frame) keyList() {
 	f.add(span{legend, plain})
 }
 
-// faults is the tab of faults.
+// faults draws the faults tab.
 func (f *frame) faults(room int) {
 	all := f.State.Faults
 	f.Row = max(min(f.Row, len(all)-1), 0)
@@ -241,7 +241,7 @@ func (f *frame) faults(room int) {
 	f.rest()
 }
 
-// troubles are all faults, links and warnings, for people who cannot scroll.
+// troubles draws all faults, impaired links and warnings, for output that cannot be scrolled.
 func (f *frame) troubles() {
 	f.faultTable(f.State.Faults, -1)
 	f.rest()
@@ -267,7 +267,7 @@ func (f *frame) faultTable(all []health.Fault, chosen int) {
 	f.table([]column{{title: " fault", least: 20}, {title: "duration", least: 12}, {title: "end with", last: 1}}, rows, nil)
 }
 
-// ends is the command that ends one fault.
+// ends returns the command that heals one fault.
 func ends(x health.Fault) string {
 	if x.ID != 0 {
 		return fmt.Sprintf("heal %d", x.ID)
@@ -275,7 +275,7 @@ func ends(x health.Fault) string {
 	return x.Ends()
 }
 
-// rest are links that are not as they should be, and warnings.
+// rest draws the impaired links and the warnings.
 func (f *frame) rest() {
 	if links := f.troubled(); len(links) > 0 {
 		if f.Height > 0 {

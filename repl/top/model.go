@@ -12,44 +12,44 @@ import (
 )
 
 const (
-	usualLasts = 30 * time.Second // of a fault that is made here
-	present    = -1               // the moment that is shown unless somebody winds back
-	page       = 10               // rows that page up and page down go
-	mostWork   = 8                // commands under way at once
+	usualLasts = 30 * time.Second // default duration of a fault
+	present    = -1               // the history index of the live view
+	page       = 10               // rows that PgUp and PgDn move
+	mostWork   = 8                // concurrent commands
 	mostTrend  = 60
 )
 
-// lengths are what a fault from here may last; 0 is until it is healed.
+// lengths are the selectable durations of a fault. 0 means until it is healed.
 var lengths = []time.Duration{10 * time.Second, usualLasts, 2 * time.Minute, 10 * time.Minute, 0}
 
-// model is what the library shows and tells about keys. Its one goroutine owns it.
+// model is the bubbletea model. Only bubbletea's event loop accesses it.
 type model struct {
-	run   func(line string) // begins a command of the shell; its end is told as a done
+	run   func(line string) // starts a shell command, which sends a message when it finishes
 	clock func() time.Time
 	jobs  bool // a shell with job control can continue the program
 	view  View
 
 	past    past
 	now     picture.State // the newest
-	came    time.Time     // when it came; zero: none did
+	came    time.Time     // when it arrived; zero before the first state
 	shown   picture.State // now, or a state of the past
-	at      int           // its moment in the past, or present
-	asked   string        // the command that waits for a yes
+	at      int           // its index in the history, or present
+	asked   string        // the command that awaits confirmation
 	working []string      // the commands that run
 	leaving bool
 }
 
 type (
-	// news is a newer picture.
+	// news delivers a new state.
 	news picture.State
-	// done is the end of a command.
+	// done reports that a command has finished.
 	done struct {
 		line, said string
 		failed     bool
 	}
-	// second passes.
+	// second is the clock tick.
 	second struct{}
-	// gone means that no newer picture will come.
+	// gone reports that the watch has ended, so no more states will arrive.
 	gone struct{ err error }
 )
 
@@ -109,7 +109,7 @@ func (m *model) frame() string {
 	return Frame(f.State, f.View)
 }
 
-// seen is what is on the screen.
+// seen returns the state and the view that are on the screen.
 func (m *model) seen() *frame {
 	v := m.view
 	v.NowMS = m.now.AtMS + max(m.clock().Sub(m.came).Milliseconds(), 0)
@@ -121,7 +121,7 @@ func (m *model) seen() *frame {
 	return &frame{State: m.shown, View: v}
 }
 
-// take shows a newer state, unless somebody looks at the past.
+// take records a new state, and shows it unless the view is rewound.
 func (m *model) take(s picture.State) {
 	forgotten, err := m.past.add(s)
 	if err != nil {
@@ -142,7 +142,7 @@ func (m *model) say(failed bool, format string, args ...any) {
 	m.view.Said, m.view.Failed = fmt.Sprintf(format, args...), failed
 }
 
-// press does what a key says.
+// press handles a key press.
 func (m *model) press(name string) {
 	asked := m.asked
 	m.asked, m.view.Said, m.view.Failed = "", "", false
@@ -169,7 +169,7 @@ func (m *model) press(name string) {
 	}
 }
 
-// do runs a command of the shell.
+// do starts a shell command.
 func (m *model) do(line string) {
 	if len(m.working) >= mostWork {
 		m.say(true, "%d commands are already running; wait for one to finish", len(m.working))
@@ -184,12 +184,12 @@ func (m *model) ended(d done) {
 	if i := slices.Index(m.working, d.line); i >= 0 {
 		m.working = slices.Delete(m.working, i, i+1)
 	}
-	if m.asked == "" { // a question stays
+	if m.asked == "" { // do not overwrite a confirmation prompt
 		m.say(d.failed, "%s", strings.ReplaceAll(strings.TrimSpace(d.said), "\n", "; "))
 	}
 }
 
-// lasting is the end of a command that breaks something.
+// lasting returns the --for option for a command that injects a fault.
 func (m *model) lasting() string {
 	if m.view.Lasts == 0 {
 		return ""
@@ -197,7 +197,7 @@ func (m *model) lasting() string {
 	return " --for " + m.view.Lasts.String()
 }
 
-// harm takes the chosen node away, by a command. It asks first if a company loses its majority.
+// harm runs a command that takes the selected node down. It asks for confirmation if a company would lose its majority.
 func (m *model) harm(verb, line string) {
 	line += m.lasting()
 	if n := m.seen().chosen(); n != nil && n.KillCosts != "" {
@@ -245,7 +245,7 @@ func (m *model) revive(string) {
 	}
 }
 
-// turn goes to the next view, or the one before.
+// turn switches to the next or the previous tab.
 func (m *model) turn(name string) {
 	step := Tab(1)
 	if name == "shift+tab" {
@@ -274,7 +274,7 @@ func (m *model) move(name string) {
 	}
 }
 
-// show goes to a moment of the past; behind the last one is the present.
+// show displays the recorded state with the given index. The last index, or any later one, returns to the live view.
 func (m *model) show(at, of int) {
 	at = max(at, 0)
 	if at >= of-1 {
@@ -289,7 +289,7 @@ func (m *model) show(at, of int) {
 	m.at, m.shown = at, s
 }
 
-// wind goes a second back or forth.
+// wind steps one second back or forward.
 func (m *model) wind(name string) {
 	all := m.past.moments()
 	at := m.at
@@ -310,7 +310,7 @@ func (m *model) wind(name string) {
 	m.show(at, len(all))
 }
 
-// leap goes to where something changed beside numbers, such as a vote.
+// leap jumps to the previous or next state in which more than metrics changed, such as a vote.
 func (m *model) leap(name string) {
 	all := m.past.moments()
 	at := m.at

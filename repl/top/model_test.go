@@ -118,7 +118,7 @@ func TestQuestion(t *testing.T) {
 	}
 }
 
-// TOP4: winding back shows what was, and news do not end it.
+// TOP4: rewinding shows the earlier state, and new states do not end the rewind.
 func TestWindingBack(t *testing.T) {
 	p := play(t, broken())
 	next := func(leads uint64, event uint64) {

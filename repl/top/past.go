@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	remembered = 10 * 60 * 1000 // milliseconds that can be wound back
-	mostPast   = 32 << 20       // bytes of them
-	partLength = 32             // changes behind a whole state: what it takes to draw a moment
-	soonest    = 50             // milliseconds between two moments
-	sampled    = 900            // between two numbers of operations
+	remembered = 10 * 60 * 1000 // milliseconds of history
+	mostPast   = 32 << 20       // bytes of history
+	partLength = 32             // deltas per full state, which bounds the cost of reconstructing one
+	soonest    = 50             // minimum milliseconds between states with the same fingerprint
+	sampled    = 900            // milliseconds between throughput samples
 	mostEvents = 1000
 )
 
-// past remembers what was shown, as changes (TOP4).
+// past is the history of displayed states, stored as deltas (TOP4).
 type past struct {
 	parts   []part // the oldest first; none is empty
 	last    picture.State
@@ -29,7 +29,7 @@ type past struct {
 	events  []picture.Event // the oldest first
 }
 
-// part is a whole state, and the changes that lead on from it.
+// part is a full state and the deltas that follow it.
 type part struct {
 	first   []byte
 	changes [][]byte
@@ -37,7 +37,7 @@ type part struct {
 	size    int
 }
 
-// moment is when a state was, and what it was like but for its numbers: two that are alike have the same looks.
+// moment is the time of a state and its fingerprint. States that differ only in metrics have the same fingerprint.
 type moment struct {
 	at    int64
 	looks uint64
@@ -63,8 +63,7 @@ func looks(s picture.State) uint64 {
 	return h.Sum64()
 }
 
-// add remembers a state, and says how many older ones it forgets. States that follow one another at once are one, unless
-// something happened.
+// add records a state, and returns how many old ones it evicted. It skips a state that closely follows one with the same fingerprint.
 func (p *past) add(s picture.State) (forgotten int, err error) {
 	p.note(s)
 	now, end := moment{s.AtMS, looks(s)}, len(p.parts)-1
@@ -86,7 +85,7 @@ func (p *past) add(s picture.State) (forgotten int, err error) {
 		if err != nil {
 			return 0, err
 		}
-		if s.AtMS < p.last.AtMS { // a clock was set back: what is behind cannot be told apart
+		if s.AtMS < p.last.AtMS { // the clock was set back, so earlier timestamps are ambiguous
 			forgotten = len(p.moments())
 			p.parts, p.size = nil, 0
 		}
@@ -102,7 +101,7 @@ func (p *past) add(s picture.State) (forgotten int, err error) {
 	return forgotten, nil
 }
 
-// note keeps the numbers and events of a state.
+// note records a state's throughput sample and its events.
 func (p *past) note(s picture.State) {
 	if n := len(p.samples); n == 0 || s.AtMS-p.samples[n-1].at >= sampled || s.AtMS < p.samples[n-1].at {
 		x := sample{s.AtMS, make(map[message.NodeID]uint64, len(s.Nodes))}
@@ -114,7 +113,7 @@ func (p *past) note(s picture.State) {
 			p.samples = slices.Delete(p.samples, 0, 1)
 		}
 	}
-	for _, e := range s.Events { // what is learnt late has its place in the middle
+	for _, e := range s.Events { // events may arrive out of order
 		if i, known := slices.BinarySearchFunc(p.events, e.ID, func(e picture.Event, id uint64) int { return cmp.Compare(e.ID, id) }); !known {
 			p.events = slices.Insert(p.events, i, e)
 		}
@@ -124,7 +123,7 @@ func (p *past) note(s picture.State) {
 	}
 }
 
-// moments are all that can be shown, the oldest first.
+// moments lists all recorded states, oldest first.
 func (p *past) moments() (all []moment) {
 	for _, x := range p.parts {
 		all = append(all, x.moments...)
@@ -132,7 +131,7 @@ func (p *past) moments() (all []moment) {
 	return all
 }
 
-// state is how it was at a moment.
+// state reconstructs the state with the given index.
 func (p *past) state(at int) (picture.State, error) {
 	for _, x := range p.parts {
 		if at >= len(x.moments) {
@@ -155,7 +154,7 @@ func (p *past) state(at int) (picture.State, error) {
 	return p.last, nil
 }
 
-// trends are the operations of each node a second, up to a time.
+// trends returns each node's recent operations per second, up to a time.
 func (p *past) trends(until int64, most int) map[message.NodeID][]uint64 {
 	end := len(p.samples)
 	for end > 0 && p.samples[end-1].at > until {
@@ -170,7 +169,7 @@ func (p *past) trends(until int64, most int) map[message.NodeID][]uint64 {
 	return out
 }
 
-// happened are the events up to a time.
+// happened returns the events up to a time.
 func (p *past) happened(until int64) []picture.Event {
 	end := len(p.events)
 	for end > 0 && p.events[end-1].AtMS > until {

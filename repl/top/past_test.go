@@ -50,7 +50,7 @@ func TestPast(t *testing.T) {
 	})
 }
 
-// However much a cluster has to say, its past takes no more memory than it may (TOP4), but for the last part.
+// However large the states are, the history stays within its memory limit (TOP4), except for its last part.
 func TestPastIsBounded(t *testing.T) {
 	slow.Skip(t)
 	var p past
@@ -65,7 +65,7 @@ func TestPastIsBounded(t *testing.T) {
 	}
 }
 
-// What happened is told once and in its order, also if it is learnt late.
+// Each event is listed once and in order, even if it arrives late.
 func TestEventsAreToldOnce(t *testing.T) {
 	var p past
 	tell := func(ids ...uint64) {

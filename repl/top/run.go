@@ -17,21 +17,21 @@ import (
 )
 
 const (
-	mostFrames = 20              // a second
-	grace      = 3 * time.Second // for commands that run when the user leaves: a node that was killed is also to come back
+	mostFrames = 20              // per second
+	grace      = 3 * time.Second // for commands still running at exit, so that a killed node is still revived
 )
 
-// Options say what is shown, and where.
+// Options configure the terminal and the source of data.
 type Options struct {
 	In, Out *os.File // a terminal
-	// Watch calls show at once and whenever the picture changes, from one goroutine, until ctx ends.
+	// Watch calls show immediately and after every change of the state, from one goroutine, until ctx ends.
 	Watch func(ctx context.Context, show func(picture.State)) error
-	// Do runs a command of the shell, and returns what it said. Several run at once.
+	// Do runs a shell command and returns its output. It is called concurrently.
 	Do           func(ctx context.Context, line string) (said string, ok bool)
 	Colour, UTF8 bool
 }
 
-// Run shows a cluster until its user leaves or ctx ends; only the latter is an error, and what the terminal refuses.
+// Run shows a cluster until the user quits or ctx ends. It returns an error if ctx ends or the terminal fails.
 func Run(ctx context.Context, o Options) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -42,7 +42,7 @@ func Run(ctx context.Context, o Options) error {
 		wait.Go(func() {
 			defer func() {
 				if r := recover(); r != nil {
-					// The process may be the launcher's, so only the view ends. It restores the terminal as it does.
+					// The launcher may run in this process, so a panic ends only the view, which then restores the terminal.
 					panicked.CompareAndSwap(nil, &r)
 					cancel()
 				}

@@ -2,19 +2,19 @@ package top
 
 import "strings"
 
-// column is one of a table.
+// column describes a table column. Widths are in terminal cells.
 type column struct {
 	title string
-	least int  // columns of the screen that it has at any rate, so that it stays where it is while numbers change
-	most  int  // columns that it has at the most; 0: as many as its text
+	least int  // minimum width, which keeps the layout stable as numbers change
+	most  int  // maximum width; 0: unlimited
 	right bool // numbers
-	rest  bool // takes what the others leave, but no less than least
-	last  int  // columns are left out in the order of this number, the greatest first; 0: never
+	rest  bool // flexible: takes the remaining width, but keeps its minimum
+	last  int  // a narrow table drops the highest values first; 0: never dropped
 }
 
 const gap = 2 // between columns
 
-// widths says how wide each column is; 0: there is no room for it.
+// widths returns the width of each column, or 0 for a column that does not fit.
 func widths(columns []column, rows [][]cell, width int) []int {
 	out := make([]int, len(columns))
 	total := -gap
@@ -53,7 +53,7 @@ func widths(columns []column, rows [][]cell, width int) []int {
 	return out
 }
 
-// table writes the titles and the rows. fill draws what stands in the column that takes the rest, once its width is known.
+// table draws the titles and the rows. fill draws the cells of the flexible column, once its width is known.
 func (s *sheet) table(columns []column, rows [][]cell, fill func(row, width int) cell) {
 	room := widths(append([]column(nil), columns...), rows, s.width)
 	for k, c := range columns {
@@ -82,7 +82,7 @@ func (s *sheet) table(columns []column, rows [][]cell, fill func(row, width int)
 	}
 }
 
-// place puts a cell into so many columns.
+// place clips and pads a cell to a width.
 func (s *sheet) place(c cell, width int, right bool) (line []span) {
 	left := width
 	for _, x := range c {

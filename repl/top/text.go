@@ -6,8 +6,8 @@ import (
 	tty "dmalloc/internal/core/terminal"
 )
 
-// style is how words look where there are colours. The words say the same without it. All of them can be read on a dark
-// background and on a light one, with 16 colours.
+// style is an ANSI SGR sequence. The text conveys the same information without colour. Every style is legible on dark and light
+// backgrounds, with 16 colours.
 type style string
 
 const (
@@ -26,7 +26,7 @@ type span struct {
 	style style
 }
 
-// cell is what stands in one place of a table.
+// cell is the content of one table cell.
 type cell []span
 
 func word(text string) cell                  { return cell{{text, plain}} }
@@ -40,8 +40,7 @@ func (c cell) width() (w int) {
 	return w
 }
 
-// sheet is a picture that grows line by line. Whatever is written reaches the terminal as text (TOP2), and no line is wider
-// than the sheet (TOP1).
+// sheet accumulates the lines of a frame. It escapes control characters (TOP2), and clips lines to its width (TOP1).
 type sheet struct {
 	width        int // 0: as wide as its text
 	colour, utf8 bool
@@ -81,7 +80,7 @@ func (s *sheet) draw(spans []span) string {
 	return b.String()
 }
 
-// clip makes a text harmless, and cuts it to so many columns. The last of them shows that something is missing.
+// clip escapes a text and truncates it to a width. The last column of a truncated text shows a marker.
 func (s *sheet) clip(text string, width int) string {
 	width = max(width, 0)
 	if simple(text) && len(text) <= width {
@@ -102,16 +101,16 @@ func (s *sheet) clip(text string, width int) string {
 	return cut(text, width-1) + sign
 }
 
-// cut is what fits into so many columns.
+// cut returns the longest prefix that fits into a width.
 func cut(text string, width int) string {
 	out := tty.Clip(text, width)
-	for runes := []rune(out); tty.Width(out) > width; out = string(runes) { // pictures of several runes
+	for runes := []rune(out); tty.Width(out) > width; out = string(runes) { // emoji that consist of several runes
 		runes = runes[:len(runes)-1]
 	}
 	return out
 }
 
-// simple says whether each byte of a text is a character that takes one column, as nearly all are.
+// simple reports whether a text is printable ASCII, so that each byte takes one column. This is the common case.
 func simple(text string) bool {
 	for i := range len(text) {
 		if text[i] < ' ' || text[i] > '~' {
@@ -121,7 +120,7 @@ func simple(text string) bool {
 	return true
 }
 
-// cols is how many columns of the screen a text takes.
+// cols returns the display width of a text.
 func cols(text string) int {
 	if simple(text) {
 		return len(text)
@@ -132,7 +131,7 @@ func cols(text string) int {
 	return tty.Width(text)
 }
 
-// bars is how many columns a text of blanks and bars takes, and -1 for any other text.
+// bars returns the width of a text that consists of spaces and block characters, and -1 for any other text.
 func bars(text string) (n int) {
 	for _, r := range text {
 		if r != ' ' && (r < '▀' || r > '▟') {
@@ -143,10 +142,10 @@ func bars(text string) (n int) {
 	return n
 }
 
-// ascii has words for what this package writes beyond ASCII.
+// ascii replaces the non-ASCII characters that this package writes.
 var ascii = strings.NewReplacer("↑↓", "up/down", "←→", "left/right", "µ", "u", "…", "...", "█", "#", "▓", "+", "▒", "-", "░", ".")
 
-// say replaces what the terminal has no characters for.
+// say converts a text to ASCII unless the terminal supports UTF-8.
 func (s *sheet) say(text string) string {
 	if s.utf8 {
 		return text
@@ -159,7 +158,7 @@ func (s *sheet) say(text string) string {
 	}, ascii.Replace(text))
 }
 
-// folded breaks a text into lines of a width.
+// folded wraps a text to a width.
 func folded(text string, width int) []string {
 	return strings.Split(strings.TrimRight(tty.Fold(strings.ReplaceAll(text, "\n", " "), width), "\n"), "\n")
 }

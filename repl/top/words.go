@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// rate writes a number of things a second.
+// rate formats a per-second rate.
 func rate(n uint64) string { return short(n, 1000, 100, "", "k", "M", "G", "T", "P", "E") }
 
-// size writes a number of bytes.
+// size formats a number of bytes.
 func size(n uint64) string {
 	if n == 0 {
 		return "-"
@@ -18,7 +18,7 @@ func size(n uint64) string {
 	return short(n, 1024, 10, "", "K", "M", "G", "T", "P", "E")
 }
 
-// short writes a number with a unit, and with a tenth below so many of that.
+// short formats a number with a unit suffix. It adds one decimal if the scaled value is below tenths.
 func short(n, step, tenths uint64, units ...string) string {
 	unit, whole := 0, n
 	rest := uint64(0)
@@ -32,7 +32,7 @@ func short(n, step, tenths uint64, units ...string) string {
 	return strconv.FormatUint(whole, 10) + units[unit]
 }
 
-// latency writes how long something took, in microseconds; 0: nothing was measured.
+// latency formats a latency that is given in microseconds. 0 means that nothing was measured.
 func latency(us uint64) string {
 	switch {
 	case us == 0:
@@ -47,7 +47,7 @@ func latency(us uint64) string {
 	return fmt.Sprintf("%d s", us/1_000_000)
 }
 
-// age writes for how long something has lasted.
+// age formats a duration that is given in milliseconds.
 func age(ms int64) string {
 	switch d := time.Duration(max(ms, 0)) * time.Millisecond; {
 	case d < 2*time.Minute:
@@ -80,7 +80,7 @@ func count(n uint64, thing string) string {
 	return strconv.FormatUint(n, 10) + " " + thing
 }
 
-// share is how many of width stand for part of all; a small part is one, too.
+// share scales part/all to a width. A non-zero part gets at least one column.
 func share(part, all uint64, width int) int {
 	if part == 0 || all == 0 {
 		return 0
@@ -95,13 +95,13 @@ func percent(part, all uint64) string {
 	return fmt.Sprintf("%.0f%%", 100*float64(part)/float64(all))
 }
 
-// full draws how much is used.
+// full draws a usage bar.
 func full(part, all uint64, width int) string {
 	n := share(part, all, width)
 	return strings.Repeat("#", n) + strings.Repeat(".", width-n)
 }
 
-// sparks draws numbers as small bars, the newest at the right.
+// sparks draws a sparkline, with the newest value on the right.
 func sparks(all []uint64, most uint64, width int, utf8 bool) string {
 	levels := []rune("▁▂▃▄▅▆▇█")
 	if !utf8 {

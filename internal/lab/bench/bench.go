@@ -15,7 +15,7 @@ import (
 	"dmalloc/message"
 )
 
-// Heap is what is measured.
+// Heap is the client interface under test.
 type Heap interface {
 	Malloc(ctx context.Context, size uint64) (message.Allocation, error)
 	Free(ctx context.Context, a message.Addr) error
@@ -25,15 +25,13 @@ type Heap interface {
 	WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error)
 }
 
-// Mix says how many parts of the operations are of which kind.
+// Mix maps each kind of operation to its relative weight.
 type Mix map[string]int
 
-// Kinds of operations, in the order of reports. "pair" is a malloc and the free of what it gave; "regwrite"
-// and "regread" are about registers.
+// Kinds lists the operations in report order. "pair" is a malloc followed by its free; "regwrite" and "regread" use registers.
 var Kinds = []string{"malloc", "free", "write", "read", "pair", "regwrite", "regread"}
 
-// FirstRegister is the first of the registers that measurements write. Registers cannot be deleted, so
-// each measurement takes the same ones.
+// FirstRegister is the first register that benchmarks write. Registers cannot be deleted, so all benchmarks reuse the same ones.
 const FirstRegister = 1 << 63
 
 // ParseMix reads "write=70,read=30".
@@ -74,10 +72,10 @@ func (m Mix) String() string {
 type Config struct {
 	Mix     Mix
 	Size    uint64        // bytes of each allocation, write and read
-	Clients int           // operations under way at once
+	Clients int           // operations in flight
 	Warmup  time.Duration // not counted
 	Length  time.Duration // counted
-	Blocks  int           // allocations that writes and reads are spread over; 0 means 4 a client
+	Blocks  int           // allocations that writes and reads are spread over; 0 means 4 per client
 	Heaps   []Heap        // client i uses Heaps[i mod len]
 }
 
@@ -118,7 +116,7 @@ type worker struct {
 	first  error
 }
 
-// Run measures. It leaves the heap as it found it, as far as frees succeed.
+// Run runs one measurement. It frees what it allocated, unless a free fails.
 func Run(ctx context.Context, cfg Config) (Report, error) {
 	if cfg.Clients < 1 || len(cfg.Heaps) == 0 || len(cfg.Mix) == 0 {
 		return Report{}, message.Errorf(message.InvalidArgument, "a measurement requires a mix and at least one client")
@@ -163,7 +161,7 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 	return report(cfg, workers, length), ctx.Err()
 }
 
-// take allocates what is shared, as many at once as there are clients. What was allocated is returned with an error, too.
+// take allocates the shared blocks, cfg.Clients at a time. On error it still returns the blocks that it allocated.
 func take(ctx context.Context, cfg Config) (all []message.Addr, first error) {
 	var mu sync.Mutex // guards the results
 	atOnce(cfg, cfg.Blocks, func(i int) bool {
@@ -180,7 +178,7 @@ func take(ctx context.Context, cfg Config) (all []message.Addr, first error) {
 	return all, first
 }
 
-// Fill allocates count blocks, so many at once, and leaves them.
+// Fill allocates count blocks, clients at a time, and leaves them allocated.
 func Fill(ctx context.Context, heaps []Heap, clients, count int, size uint64) error {
 	_, err := take(ctx, Config{Clients: clients, Blocks: count, Size: size, Heaps: heaps})
 	return err
@@ -194,7 +192,7 @@ func giveBack(ctx context.Context, cfg Config, all []message.Addr) {
 	})
 }
 
-// atOnce calls f for each number below n, for as many at once as there are clients; a false ends it.
+// atOnce calls f for each index below n, from cfg.Clients goroutines. It stops once f returns false.
 func atOnce(cfg Config, n int, f func(i int) bool) {
 	var wg sync.WaitGroup
 	var next atomic.Int64
@@ -211,7 +209,7 @@ func atOnce(cfg Config, n int, f func(i int) bool) {
 	wg.Wait()
 }
 
-// run lets all workers work for a while.
+// run runs all workers for a period. They record results only if count is set.
 func run(ctx context.Context, workers []*worker, length time.Duration, count bool) {
 	end := time.Now().Add(length)
 	var wg sync.WaitGroup
@@ -324,7 +322,7 @@ func report(cfg Config, workers []*worker, length time.Duration) Report {
 	return r
 }
 
-// Sum makes a row of latencies. It sorts them.
+// Sum summarizes latencies as a Row. It sorts took in place.
 func Sum(name string, took []time.Duration, errors, bytes int, length time.Duration) Row {
 	sort.Slice(took, func(i, j int) bool { return took[i] < took[j] })
 	at := func(q float64) float64 {

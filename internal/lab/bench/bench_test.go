@@ -65,7 +65,7 @@ func (h *mapHeap) WriteRegister(_ context.Context, address uint64, value []byte)
 	return message.Tag{}, nil
 }
 
-// A client that loses nothing is still measured, and one that reads what was not written is found out.
+// Lost measures a client that never stalls, and detects a read that returns the wrong value.
 func TestLost(t *testing.T) {
 	h := &mapHeap{all: map[message.Addr][]byte{}}
 	away := 0

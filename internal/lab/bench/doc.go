@@ -1,8 +1,8 @@
-// Package bench measures a running heap from the outside: any mix of operations, sizes and numbers of
-// clients, with a warm-up that does not count and percentiles of what does.
+// Package bench is a load generator for a running cluster. It runs any mix of operations, sizes and client counts, discards a
+// warm-up period, and reports throughput and latency percentiles.
 //
 //	clients ──▶ op drawn from the mix ──▶ Heap ──▶ latency into a recorder ──▶ Report
 //
-// Each client waits for its answer before it asks again, so with K clients K operations are under way.
-// Latencies are kept exactly, not in buckets. Nothing here knows how a heap works.
+// The load is closed-loop: each client waits for a reply before its next request, so K clients keep K operations in flight.
+// Latencies are recorded exactly, not in histogram buckets. The package treats the heap as a black box.
 package bench

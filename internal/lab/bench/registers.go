@@ -9,10 +9,10 @@ import (
 	"dmalloc/message"
 )
 
-// register draws one of those that the measurement is about.
+// register picks one of the measurement's registers at random.
 func (w *worker) register() uint64 { return FirstRegister + uint64(w.rng.IntN(w.cfg.Blocks)) }
 
-// fillRegisters writes what is read later.
+// fillRegisters writes the registers that the measurement will read.
 func fillRegisters(ctx context.Context, cfg Config) error {
 	value := make([]byte, cfg.Size)
 	var wg sync.WaitGroup
@@ -33,15 +33,15 @@ func fillRegisters(ctx context.Context, cfg Config) error {
 	return nil
 }
 
-// Breaker takes a node away from a client for a while, and gives it back.
+// Breaker injects a fault that makes a node unavailable, and repairs it.
 type Breaker struct {
 	Name  string
 	Break func(ctx context.Context, id message.NodeID) error
 	Mend  func(ctx context.Context, id message.NodeID) error
 }
 
-// Lost measures what a client loses when a replica goes: one client reads and writes a register without
-// a pause, the node goes and comes back, rounds times, and each round gives the longest operation.
+// Lost measures how long a client stalls when a register replica fails. In each round, it takes one replica down, writes and reads the
+// register continuously for the time away, and restores the replica. Each round contributes its slowest operation.
 func Lost(ctx context.Context, h Heap, address uint64, replicas []message.NodeID, b Breaker, rounds int, away time.Duration) (Row, error) {
 	var worst []time.Duration
 	begin := time.Now()

@@ -11,7 +11,7 @@ import (
 	"dmalloc/message"
 )
 
-// Killer ends, freezes and starts nodes; a launcher is one.
+// Killer kills, revives, pauses and resumes nodes. A launcher implements it.
 type Killer interface {
 	Kill(ctx context.Context, id message.NodeID) error
 	Revive(ctx context.Context, id message.NodeID, wipe bool, progress func(string)) error
@@ -19,8 +19,7 @@ type Killer interface {
 	Resume(ctx context.Context, id message.NodeID) error
 }
 
-// Failover kills the node that leads the company of one allocation, again and again, and measures the
-// time from the kill to the next write that is acknowledged.
+// Failover repeatedly kills the leader of an allocation's company, and measures the time from each kill to the next acknowledged write.
 func Failover(ctx context.Context, h Heap, leader func(ctx context.Context, a message.Addr) (message.NodeID, error), k Killer, rounds int) (Row, error) {
 	a, err := h.Malloc(ctx, 16)
 	if err != nil {
@@ -57,8 +56,8 @@ func Failover(ctx context.Context, h Heap, leader func(ctx context.Context, a me
 	return Sum("kill of the leader to the next write", took, 0, 0, time.Since(begin)), nil
 }
 
-// Allocations makes total allocations of size bytes, clients at a time, and measures MALLOC when there
-// are few and when there are many. It leaves them live; the caller looks at memory and frees.
+// Allocations makes total allocations of size bytes, clients at a time, and measures malloc latency with few and with all of them live. It
+// leaves them allocated, so that the caller can measure memory use before freeing them.
 func Allocations(ctx context.Context, h Heap, total, few, clients int, size uint64, progress func(done int)) (early, late Row, live []message.Addr, err error) {
 	live = make([]message.Addr, total)
 	var done atomic.Int64
@@ -105,7 +104,7 @@ func Allocations(ctx context.Context, h Heap, total, few, clients int, size uint
 	return early, late, live, err
 }
 
-// sample measures one client's MALLOC, freeing what it got.
+// sample measures the malloc latency of a single client. It frees each allocation.
 func sample(ctx context.Context, h Heap, name string, size uint64) (Row, error) {
 	const rounds = 1000
 	var took []time.Duration

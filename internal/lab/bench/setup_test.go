@@ -22,7 +22,7 @@ func (f *full) Malloc(ctx context.Context, size uint64) (message.Allocation, err
 	return f.mapHeap.Malloc(ctx, size)
 }
 
-// A measurement that cannot be set up gives back what it took.
+// A measurement whose setup fails frees what it allocated.
 func TestRunGivesBack(t *testing.T) {
 	h := &full{mapHeap: &mapHeap{all: map[message.Addr][]byte{}}}
 	h.left.Store(10)

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// together is how many operations are timed at once where one takes less than looking at the clock.
+// together is the number of operations timed as one batch, for operations that are faster than reading the clock.
 const together = 64
 
-// Spin has so many goroutines call f again and again, for operations that are too quick to be timed one by one. f is
-// told who calls and for which time. A row's latencies are means of many calls.
+// Spin calls f in a loop on several goroutines, for operations that are too fast to time individually. f receives the goroutine's index and
+// the iteration number. The latencies in the row are averages over batches of calls.
 func Spin(ctx context.Context, name string, goroutines, size int, warmup, length time.Duration, f func(who, turn int) error) (Row, error) {
 	var (
 		wg    sync.WaitGroup

@@ -6,7 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// albums judges the snapshots in the data directory. None of what it finds keeps a cluster from starting.
+// albums checks the snapshot stores in the data directory. Damaged snapshots are only a warning, since they do not prevent a start.
 func albums(f Facts) (out []Finding) {
 	const check = "snapshots"
 	var bytes uint64

@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// Level is how bad a finding is.
+// Level is the severity of a finding.
 type Level string
 
 const (
@@ -27,9 +27,9 @@ type Finding struct {
 	Do    string `json:"do,omitempty"`
 }
 
-// Facts are what was measured. A nil pointer or an empty list was not asked for (DOCTOR3).
+// Facts are the measurements. A nil pointer or an empty list means that the measurement was not requested (DOCTOR3).
 type Facts struct {
-	Nodes   int // that are to run on this machine
+	Nodes   int // that will run on this machine
 	Memory  uint64
 	Ports   []Port
 	Disk    *Disk
@@ -45,48 +45,48 @@ type Facts struct {
 	Certificates *Certificates
 }
 
-// Port is an address that is to be listened at.
+// Port is an address that a node would listen on.
 type Port struct {
 	Address string
-	Err     string // why it cannot be
+	Err     string // why listening failed
 }
 
-// Disk is the directory that keeps the data.
+// Disk describes the data directory and its file system.
 type Disk struct {
 	Dir         string
 	Err         string // why nothing can be written there
 	Free, Total uint64
-	Temporary   bool // nobody named it: it is where data goes that is not kept
+	Temporary   bool // no --data was given, so Dir is the system's temporary directory
 	InMemory    bool // it is on tmpfs or ramfs
 	Syncs       []time.Duration
 }
 
-// Album is what a node has of snapshots on its disk, while it does not run.
+// Album describes the snapshot store on a stopped node's disk.
 type Album struct {
 	Dir       string
 	Bytes     uint64
 	Snapshots int
-	Read      int    // of those, before the time was over
+	Read      int    // snapshots checked before the time limit
 	Damaged   int    // pieces
 	Err       string // why nothing could be read
-	Broken    bool   // because the lists of pieces are damaged
+	Broken    bool   // Err is due to a damaged chunk index
 	Busy      bool   // the node runs
 }
 
-// Clock is how this machine's clock goes.
+// Clock describes the behaviour of this machine's clock.
 type Clock struct {
-	Backwards int           // how often it went back while it was watched
+	Backwards int           // number of backward steps observed
 	Drift     time.Duration // of the wall clock against the monotonic one, while the disk was measured
 }
 
-// Limits are what the system allows this process.
+// Limits are the resources available to this process.
 type Limits struct {
 	Files  uint64 // open files
 	Memory uint64 // bytes that are available; 0 if it is not known
 	Cores  int
 }
 
-// Tool is a program beside dmalloc.
+// Tool is an optional external program.
 type Tool struct {
 	Name, For string
 	Found     bool
@@ -101,9 +101,9 @@ type Host struct {
 	Err  string // why it cannot be reached
 }
 
-// Cluster is what a running cluster said.
+// Cluster is the status that a running cluster reported.
 type Cluster struct {
-	Err      string // why it did not
+	Err      string // why the query failed
 	Denied   bool   // Err is about certificates or tokens
 	Verdict  string
 	State    string // of package health
@@ -118,24 +118,24 @@ type Cluster struct {
 // Offset is how far a node's clock is ahead of this machine's.
 type Offset struct{ Ahead, Within time.Duration }
 
-// LittleDisk is how many free bytes are too few to go on for long.
+// LittleDisk is the number of free bytes below which disk space counts as low.
 const LittleDisk = 1 << 30
 
 const (
 	slowSync    = 20 * time.Millisecond
 	noDisk      = 64 << 20  // bytes
-	nodeMemory  = 128 << 20 // bytes that a node takes with little in it
-	nodeDisk    = 512 << 10 // bytes of disk that such a node takes at most
-	diskTimes   = 4         // its state: a log of twice its size, a snapshot, and the next one
-	logsDisk    = 512 << 20 // bytes: four logs that are not yet shortened, of two files each
+	nodeMemory  = 128 << 20 // bytes of memory that a nearly empty node uses
+	nodeDisk    = 512 << 10 // the most disk space that such a node uses
+	diskTimes   = 4         // disk use relative to the data: a log of twice its size, and two snapshots
+	logsDisk    = 512 << 20 // bytes: four uncompacted logs of two files each
 	filesBase   = 256
 	filesANode  = 8 // connections, logs and pipes that grow with the number of nodes
 	clockApart  = 500 * time.Millisecond
-	crowded     = 8 // nodes a core
+	crowded     = 8 // nodes per core
 	jumpedClock = 100 * time.Millisecond
 )
 
-// Judge makes findings of facts.
+// Judge evaluates the facts and returns the findings.
 func Judge(f Facts) []Finding {
 	var out []Finding
 	for _, part := range []func(Facts) []Finding{ports, disk, albums, clock, limits, paging, tools, hosts, certificates, cluster} {
@@ -222,7 +222,7 @@ func disk(f Facts) (out []Finding) {
 	return out
 }
 
-// Quantile of durations, by rank.
+// Quantile returns the q-quantile of the durations, without interpolation.
 func Quantile(all []time.Duration, q float64) time.Duration {
 	if len(all) == 0 {
 		return 0
@@ -346,7 +346,7 @@ func cluster(f Facts) (out []Finding) {
 	return out
 }
 
-// versions compares the nodes' programs with each other and with this one.
+// versions compares the nodes' versions with each other and with this binary's.
 func versions(c *Cluster) Finding {
 	by := map[string][]string{}
 	for _, n := range order(c.Versions) {

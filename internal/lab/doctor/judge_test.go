@@ -24,7 +24,7 @@ func durations(n int, d time.Duration, slow time.Duration) []time.Duration {
 	return out
 }
 
-// Each case is one world and what is said of it; testdata/findings.txt has the words.
+// Each case is a set of facts. testdata/findings.txt has the expected findings.
 func TestJudge(t *testing.T) {
 	type ids = map[message.NodeID]string
 	type offs = map[message.NodeID]Offset

@@ -24,8 +24,8 @@ const (
 	syncBytes = 4096
 )
 
-// MeasureDisk writes to a directory as a node would. One that is not there yet is judged by the nearest one
-// above it, where it would be made. What was written is gone afterwards (DOCTOR4).
+// MeasureDisk writes to a directory as a node would, and then removes its file (DOCTOR4). If the directory does not exist yet, it measures
+// the nearest existing ancestor.
 func MeasureDisk(dir string) *Disk {
 	d := &Disk{Dir: dir}
 	if dir == "" {
@@ -46,7 +46,7 @@ func MeasureDisk(dir string) *Disk {
 	return d
 }
 
-// existing is the directory itself, or the nearest one above that is there.
+// existing returns dir, or its nearest existing ancestor.
 func existing(dir string) (string, error) {
 	for at := filepath.Clean(dir); ; at = filepath.Dir(at) {
 		info, err := os.Stat(at)
@@ -81,7 +81,7 @@ func measureSyncs(dir string) (took []time.Duration, err error) {
 	return took, nil
 }
 
-// MeasureClock watches the clock while f runs, and for some readings besides.
+// MeasureClock measures clock drift while f runs, and then checks a series of readings for backward steps.
 func MeasureClock(f func()) *Clock {
 	c := &Clock{}
 	begin := time.Now()
@@ -98,7 +98,7 @@ func MeasureClock(f func()) *Clock {
 	return c
 }
 
-// MeasureLimits asks the system.
+// MeasureLimits queries the system's resource limits.
 func MeasureLimits() *Limits {
 	l := &Limits{Cores: runtime.NumCPU(), Memory: availableMemory("/proc/meminfo")}
 	var files syscall.Rlimit
@@ -108,7 +108,7 @@ func MeasureLimits() *Limits {
 	return l
 }
 
-// availableMemory reads MemAvailable, 0 where the system does not say.
+// availableMemory returns MemAvailable in bytes, or 0 if the system does not report it.
 func availableMemory(file string) uint64 {
 	f, err := os.Open(file)
 	if err != nil {
@@ -127,7 +127,7 @@ func availableMemory(file string) uint64 {
 	return 0
 }
 
-// MeasurePorts tries to listen at consecutive ports from the one of address on, one a node.
+// MeasurePorts tries to listen on one port per node, counting up from the port of address.
 func MeasurePorts(address string, nodes int) []Port {
 	host, text, err := net.SplitHostPort(address)
 	first, perr := strconv.Atoi(text)
@@ -159,7 +159,7 @@ func MeasurePaging() *Paging {
 	return &Paging{}
 }
 
-// MeasureTools looks for programs that show pictures.
+// MeasureTools looks for the programs that display graphs.
 func MeasureTools() []Tool {
 	all := []Tool{{Name: "graphviz", For: "render graphs as SVG or PNG (dot)"}, {Name: "xdot", For: "view the live graphs that --graph writes"}}
 	for i, program := range []string{"dot", "xdot"} {
@@ -169,7 +169,7 @@ func MeasureTools() []Tool {
 	return all
 }
 
-// short is an error without what the finding says already.
+// short returns an error's cause without the operation and the path or address, which the finding already names.
 func short(err error) string {
 	var op *net.OpError
 	if errors.As(err, &op) {

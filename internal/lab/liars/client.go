@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-// client is an honest one. It has one operation under way at a time.
+// client is an honest client. It has one operation in flight at a time.
 type client struct {
 	w      *world
 	name   string
@@ -15,14 +15,14 @@ type client struct {
 	writes bool
 	left   int // operations
 
-	trust *signed.Trust // may be old
+	trust *signed.Trust // may be stale
 	op    *signed.Operation
 	began int
 	then  func(signed.Record)
 	dies  bool // in the last round of a write
 }
 
-// next begins an operation, if one is left.
+// next starts the next operation, if any remain.
 func (c *client) next() {
 	w := c.w
 	if c.left--; c.left < 0 {
@@ -86,7 +86,7 @@ func (c *client) ended(r signed.Record) {
 	}
 }
 
-// run drives an operation. One without then is an audit, which a liar may keep waiting for ever.
+// run drives an operation. If then is nil, the operation is an audit, which a Byzantine replica may block forever.
 func (c *client) run(op *signed.Operation, then func(signed.Record)) {
 	c.op, c.began, c.then = op, c.w.now, then
 	c.send()

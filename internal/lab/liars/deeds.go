@@ -9,20 +9,21 @@ import (
 	"dmalloc/message"
 )
 
-// deeds are what the lying client does to a register. It reaches each replica at once.
+// deeds returns the Byzantine client's attacks on a register. Its messages reach the replicas without delay.
 func deeds() []func(p *plot, number int) {
 	return []func(*plot, int){(*plot).hoard, (*plot).writeSome, (*plot).twice, (*plot).twice, (*plot).exhaust, (*plot).forge, (*plot).smuggle, (*plot).frame}
 }
 
-// attempt is a tag for which the lying client asks permits, and the record that it names as its base.
+// attempt is a tag for which the Byzantine client requests permits, and the record that it claims as its base.
 type attempt struct {
 	base signed.Record
 	ts   uint64
-	name message.PublicKey // of the writer that it claims to be
+	name message.PublicKey // the writer that it claims to be
 	bare bool              // only liars have signed the base
 }
 
-// ask has a request answered by replicas of the register, the liars first, until take has enough.
+// ask sends a request to the register's replicas, the Byzantine ones first, until take returns true. Each honest replica receives it with a
+// probability of share percent.
 func (p *plot) ask(number int, q signed.Request, share int, take func(signed.Reply) (enough bool)) {
 	w := p.w
 	q.Register, q.Epoch, q.Nonce, q.Most = idOf(number), w.trust.Registers.Epoch, w.nonce(), message.MaxSigned
@@ -56,7 +57,7 @@ func (p *plot) ask(number int, q signed.Request, share int, take func(signed.Rep
 	}
 }
 
-// store sends a record to a share of the honest replicas, and returns the acknowledgements.
+// store sends a record to about share percent of the honest replicas, and returns the acknowledgements.
 func (p *plot) store(number int, r signed.Record, share int) (said []signed.Statement) {
 	p.ask(number, signed.Request{Op: message.REGSTORE, Record: r}, share, func(a signed.Reply) bool {
 		said = append(said, a.Statement)
@@ -78,7 +79,7 @@ func (p *plot) next(number int) *attempt {
 	return x
 }
 
-// certify asks for permits, of as few honest replicas as it can. A certified write is kept in reserve.
+// certify requests permits from as few honest replicas as possible. It keeps a certified write in reserve for later use.
 func (p *plot) certify(number int, x *attempt) (r signed.Record, ok bool) {
 	w, t := p.w, p.w.trust
 	r.Value = p.fresh(number)
@@ -110,20 +111,20 @@ func (p *plot) certify(number int, x *attempt) (r signed.Record, ok bool) {
 	return r, true
 }
 
-// try stores what gets a certificate, on a share of the honest replicas.
+// try certifies an attempt and, if that succeeds, stores it on about share percent of the honest replicas.
 func (p *plot) try(number int, x *attempt, share int) {
 	if r, ok := p.certify(number, x); ok {
 		p.store(number, r, share)
 	}
 }
 
-// hoard gets a certificate, and stores nothing.
+// hoard obtains a certificate without storing the write.
 func (p *plot) hoard(number int) { p.certify(number, p.next(number)) }
 
 // writeSome writes to some of the replicas only.
 func (p *plot) writeSome(number int) { p.try(number, p.next(number), 40) }
 
-// twice asks for the tag of its last attempt again, with another value.
+// twice equivocates: it reuses the tag of an earlier attempt with different values.
 func (p *plot) twice(number int) {
 	if p.last[number] == nil {
 		p.last[number] = p.next(number)
@@ -133,7 +134,7 @@ func (p *plot) twice(number int) {
 	}
 }
 
-// exhaust asks for the last timestamp.
+// exhaust tries to exhaust the timestamps by requesting the largest one.
 func (p *plot) exhaust(number int) {
 	x := p.next(number)
 	if x.ts, x.bare = math.MaxUint64, p.w.chance(50); x.bare {
@@ -149,7 +150,7 @@ func (p *plot) forge(number int) {
 	p.try(number, x, 100)
 }
 
-// smuggle stores a record that has the permit of one liar, as often as a quorum has replicas, or no permit at all.
+// smuggle stores a record with an invalid certificate: one Byzantine replica's permit repeated to the size of a quorum, or no permits.
 func (p *plot) smuggle(number int) {
 	x := p.next(number)
 	x.ts += 1000
@@ -160,7 +161,7 @@ func (p *plot) smuggle(number int) {
 	p.store(number, r, 100)
 }
 
-// frame makes evidence of what honest replicas have answered: LIARS5.
+// frame tries to fabricate evidence from the replies of honest replicas (LIARS5).
 func (p *plot) frame(number int) {
 	w, all := p.w, p.answers[number]
 	for i := 0; i < len(all) && i < 12; i++ {

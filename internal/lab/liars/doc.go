@@ -1,18 +1,18 @@
-// Package liars plays histories of signed registers in one goroutine, under a seed. f of the 3f+1 replicas lie, and one client does.
-// They work together, hear all that is sent, and only cannot sign for others. Messages are late, lost and doubled, replicas restart, and
-// members change.
+// Package liars is a deterministic, single-goroutine simulation of signed registers under Byzantine faults. f of the 3f+1 replicas
+// and one client are Byzantine (liars). They collude and see every message, but cannot forge signatures. Messages are delayed,
+// lost and duplicated, replicas restart, and the membership changes.
 //
-//	honest clients read, write and audit ──▶ the lying client hoards writes ──▶ it is shut out ──▶ its friends use what it has left
+//	honest clients read, write and audit ──▶ the Byzantine client hoards writes ──▶ its key is revoked ──▶ accomplices store them
 //
-// A history passes if all this holds:
+// A history passes if these invariants hold:
 //
-//	LIARS1  What honest clients have seen is linearizable, and each value was written by the key that it is ascribed to.
-//	LIARS2  No timestamp is greater than the number of writes that were begun.
-//	LIARS3  A client that was shut out changes a register once at most, and once more for each change of members.
-//	LIARS4  Each operation of an honest client ends.
-//	LIARS5  No evidence convicts an honest replica, and all that operations find convicts a liar.
+//	LIARS1  The honest clients' history is linearizable, and each value was written by the key that it is attributed to.
+//	LIARS2  No timestamp is greater than the number of writes that were started.
+//	LIARS3  After its key is revoked, a client changes a register at most once, plus once per membership change.
+//	LIARS4  Every operation of an honest client terminates.
+//	LIARS5  No evidence convicts an honest replica, and all evidence that operations collect convicts a Byzantine one.
 //	LIARS6  A tag is certified for one value only, as long as no greater tag is on a quorum.
 //
-// Config.Without leaves a rule of package signed out. The tests find each of them. Signatures are stand-ins that cost nothing; package
-// signed tests Ed25519. Next: package sim, which plays whole clusters without liars.
+// Config.Without disables one rule of package signed, and the tests check that each omission is detected. Signatures are cheap
+// fakes; package signed tests Ed25519. Next: package sim, which simulates whole clusters without Byzantine faults.
 package liars

@@ -5,13 +5,13 @@ import (
 	"sync"
 )
 
-// Totals is what many histories add up to.
+// Totals are the sums over many histories.
 type Totals struct {
 	Histories, Operations, Lies, Convicted, Left int
-	Failed                                       *Result // the failure with the least seed, with its story
+	Failed                                       *Result // the failure with the lowest seed, with its trace
 }
 
-// Many plays count histories from cfg.Seed on, until one fails. progress may be nil; it is called by one goroutine at a time.
+// Many simulates count histories, starting at cfg.Seed, and stops once one fails. progress may be nil; calls to it are serialized.
 func Many(ctx context.Context, cfg Config, count uint64, workers int, progress func(Totals)) (Totals, error) {
 	var (
 		mu    sync.Mutex // guards total and next

@@ -9,18 +9,18 @@ import (
 	"dmalloc/message"
 )
 
-// plot is what the lying replicas and the lying client know together.
+// plot is the adversary: the state that the Byzantine replicas and the Byzantine client share.
 type plot struct {
 	w       *world
 	key     key   // of the client
-	lies    []lie // that the replicas tell in this history
+	lies    []lie // the replicas' strategies in this history
 	records [registers][]signed.Record
 	answers [registers][]signed.Reply // of honest replicas
 	reserve [registers][]signed.Record
 	last    [registers]*attempt
 }
 
-// lie is one way to answer a request that shows a register.
+// lie is one Byzantine strategy for answering a REGSHOW request.
 type lie func(p *plot, r *replica, q *signed.Request, say func(signed.Reply))
 
 func lies() []lie {
@@ -60,7 +60,7 @@ func (p *plot) overhear(q *signed.Request, a signed.Reply) {
 	}
 }
 
-// answer is what a lying replica does with a request. It permits and acknowledges everything.
+// answer handles a request as a Byzantine replica, which grants every permit and acknowledges every store.
 func (p *plot) answer(r *replica, q *signed.Request, say func(signed.Reply)) {
 	switch q.Op {
 	case message.REGSHOW:
@@ -74,7 +74,7 @@ func (p *plot) answer(r *replica, q *signed.Request, say func(signed.Reply)) {
 	}
 }
 
-// anyRecord is one that the register has had, or that somebody tried to give it.
+// anyRecord returns a recent record that some client stored, or tried to store, in the register.
 func (p *plot) anyRecord(number uint64) signed.Record {
 	all := p.records[number]
 	if len(all) == 0 {
@@ -102,7 +102,7 @@ func (p *plot) showElsewhere(r *replica, q *signed.Request, say func(signed.Repl
 	say(r.judge().Shown(q, p.anyRecord(1-q.Register.Address)))
 }
 
-// speakForAll answers in the names of the other replicas, too.
+// speakForAll sends a reply in the name of every replica.
 func (p *plot) speakForAll(r *replica, q *signed.Request, say func(signed.Reply)) {
 	a := r.judge().Shown(q, p.anyRecord(q.Register.Address))
 	for _, other := range p.w.replicas {
@@ -111,7 +111,7 @@ func (p *plot) speakForAll(r *replica, q *signed.Request, say func(signed.Reply)
 	}
 }
 
-// replay repeats what honest replicas have answered earlier.
+// replay resends earlier replies of honest replicas.
 func (p *plot) replay(r *replica, q *signed.Request, say func(signed.Reply)) {
 	say(r.judge().Shown(q, signed.Record{}))
 	all := p.answers[q.Register.Address]
@@ -120,7 +120,8 @@ func (p *plot) replay(r *replica, q *signed.Request, say func(signed.Reply)) {
 	}
 }
 
-// end has the client hoard writes and be shut out. Then its friends bring out one after the other, and the last client looks: LIARS3.
+// end checks LIARS3. The Byzantine client hoards certified writes, and its key is revoked. Its accomplices then store the writes one by
+// one, and c reads the register after each.
 func (p *plot) end(c *client) {
 	w := p.w
 	now := func() (r signed.Record) {
@@ -161,7 +162,7 @@ func (p *plot) end(c *client) {
 	}
 }
 
-// fresh is a value that the lying client may be said to write from now on.
+// fresh returns a new value, and records a pending write of it by the Byzantine client.
 func (p *plot) fresh(number int) []byte {
 	text := fmt.Sprint("the lying client, value ", p.w.history.writes)
 	p.w.history.write(number, text, p.key.Public().Writer())

@@ -5,7 +5,7 @@ import (
 	"dmalloc/message"
 )
 
-// replica is a node's part of the registers. Its disk takes no time.
+// replica is one node's replica of the registers. Its disk writes are instantaneous.
 type replica struct {
 	w    *world
 	self message.Member
@@ -29,7 +29,7 @@ func (r *replica) judge() signed.Replica {
 	return signed.Replica{Trust: r.trust, Self: r.self, Key: r.key}
 }
 
-// answer is what an honest replica does with a request.
+// answer handles a request as an honest replica.
 func (r *replica) answer(q *signed.Request) (a signed.Reply, err error) {
 	j, at := r.judge(), q.Register.Address
 	if err := j.Validate(q); err != nil {

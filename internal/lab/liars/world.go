@@ -12,33 +12,33 @@ import (
 	"dmalloc/message"
 )
 
-// Config chooses a history.
+// Config selects a history.
 type Config struct {
 	Seed    uint64
 	Without signed.Rule
-	Tell    bool // keep the story
+	Tell    bool // record a trace in Result.Story
 }
 
 // Result is the verdict on a history.
 type Result struct {
 	Config     Config
-	Err        error // the first promise that was broken
+	Err        error // the first violated invariant
 	Story      []string
 	Operations int // of honest clients
-	Lies       int // answers of liars
+	Lies       int // replies of Byzantine replicas
 	Convicted  int // pieces of evidence against liars
-	Left       int // writes of the lying client that took effect after it was shut out
+	Left       int // writes of the Byzantine client that took effect after its key was revoked
 }
 
 const (
 	spares    = 3   // nodes that keep no registers at first
 	registers = 2   // that are used
-	busyTime  = 600 // ticks in which things are set off
+	busyTime  = 600 // ticks during which operations and faults start
 	resendIn  = 120
-	patience  = 100 * resendIn // of an operation: LIARS4
+	patience  = 100 * resendIn // time limit of an operation (LIARS4)
 )
 
-// key is a stand-in for Ed25519. Whoever has one can sign, so the liars are given only their own.
+// key is a fake Ed25519 key. Anyone who has it can sign, so the adversary is given only its own keys.
 type key message.PublicKey
 
 func (k key) Public() message.PublicKey { return message.PublicKey(k) }
@@ -52,7 +52,7 @@ func verify(k message.PublicKey, d signed.Digest, s signed.Signature) bool {
 	return key(k).Sign(d) == s
 }
 
-// event is something that happens at a time.
+// event is an action scheduled at a simulated time.
 type event struct {
 	at, order int
 	do        func()
@@ -83,13 +83,13 @@ type world struct {
 
 	directory *directory.State
 	trust     *signed.Trust // the newest
-	moves     int           // changes of members that were begun
+	moves     int           // membership changes started
 	replicas  []*replica    // by node
 	plot      plot
 	history   recorder
 }
 
-// Run plays one history.
+// Run simulates one history.
 func Run(cfg Config) Result {
 	w := &world{Result: Result{Config: cfg}, dice: rand.New(rand.NewPCG(cfg.Seed, 0x6c69617273))}
 	w.found([]int{signed.MinReplicas, signed.MinReplicas, signed.MaxReplicas}[w.dice.IntN(3)])
@@ -113,7 +113,7 @@ func Run(cfg Config) Result {
 	return w.Result
 }
 
-// found makes the cluster.
+// found creates a cluster with n register replicas, and chooses the Byzantine ones.
 func (w *world) found(n int) {
 	d := ring.Plan(message.Settings{Cluster: "liars", Version: directory.Latest, Nodes: n, Replicas: 1, Companies: 1, RegisterReplicas: n, Signed: true}, nil)
 	for id := range message.NodeID(n + spares) {
@@ -130,7 +130,7 @@ func (w *world) found(n int) {
 	}
 }
 
-// decide has the directory do a change. Replicas hear of it one by one.
+// decide applies a change to the directory. Replicas learn of a new key at once, and of other changes after individual delays.
 func (w *world) decide(op message.Op, value uint64, what any) bool {
 	m := message.New(op)
 	m.Value, m.Data = value, message.JSON(what)
@@ -147,7 +147,7 @@ func (w *world) decide(op message.Op, value uint64, what any) bool {
 	return done
 }
 
-// writer makes a key, and has it listed.
+// writer creates a writer's key and registers it in the directory.
 func (w *world) writer() key {
 	k := key{0: 2, 1: byte(w.directory.Index()), 2: byte(w.dice.Uint32())}
 	w.decide(message.REGKEY, message.KeyRegister, message.Writer{Key: k.Public()})
@@ -179,7 +179,7 @@ func (w *world) move() {
 	w.copyFrom(0)
 }
 
-// copyFrom copies the registers from one on, and ends the change.
+// copyFrom copies the registers from the given number onwards, and then completes the membership change.
 func (w *world) copyFrom(number int) {
 	if number == registers {
 		w.decide(message.REGDONE, w.trust.Registers.Epoch, nil)
@@ -192,7 +192,7 @@ func (w *world) copyFrom(number int) {
 
 func idOf(number int) message.RegisterID { return message.RegisterID{Address: uint64(number)} }
 
-// register is mostly the first, so that operations meet.
+// register picks a register. It usually picks the first, so that operations conflict.
 func (w *world) register() int {
 	if w.chance(80) {
 		return 0
@@ -213,7 +213,7 @@ func (w *world) after(ticks int, do func()) {
 	heap.Push(&w.agenda, event{w.now + ticks, w.events, do})
 }
 
-// carry has a message arrive soon, late, twice or never.
+// carry delivers a message promptly, late, twice or never.
 func (w *world) carry(arrive func()) {
 	switch luck := w.dice.IntN(100); {
 	case luck < 68:
@@ -226,7 +226,7 @@ func (w *world) carry(arrive func()) {
 	}
 }
 
-// play goes on until nothing is left to happen.
+// play runs events until none remain or a check fails.
 func (w *world) play() {
 	for len(w.agenda) > 0 && w.Err == nil {
 		e := heap.Pop(&w.agenda).(event)
@@ -247,7 +247,7 @@ func (w *world) tell(format string, args ...any) {
 	}
 }
 
-// weigh is LIARS5 for one piece of evidence, and says whether it convicts.
+// weigh checks LIARS5 for one piece of evidence, and reports whether the evidence convicts a replica.
 func (w *world) weigh(e signed.Evidence) bool {
 	what, err := w.trust.Convicts(&e)
 	if err == nil && !w.replicas[e.Member.Node].lies {

@@ -79,7 +79,7 @@ func (s *server) measure(o Order) (r Result, err error) {
 	return r, err
 }
 
-// timeEach calls f with the numbers below n, in no order.
+// timeEach calls f for each index below n in random order, and returns the latency percentiles.
 func timeEach(n int, f func(i int) error) (Result, error) {
 	times := make([]time.Duration, 0, n)
 	for _, i := range rand.Perm(n) {
@@ -119,7 +119,7 @@ func spin(p *page, length time.Duration) (loads uint64) {
 	return loads
 }
 
-// Both ends of a trip have one processor, as workers have.
+// listen serves the round trips that trips makes. Both ends use one CPU, as mapd workers do.
 func listen() (port uint64, err error) {
 	runtime.GOMAXPROCS(1)
 	l, err := net.Listen("tcp", "127.0.0.1:0")

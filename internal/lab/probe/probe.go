@@ -13,36 +13,36 @@ import (
 	"dmalloc/message"
 )
 
-// Verb is what an order asks.
+// Verb is the operation that an Order requests.
 type Verb string
 
 const (
 	open Verb = "open"
 
-	// Of the word at Address. Value is what was there.
+	// Operations on the word at Address. Result.Value is the word's previous value.
 	Load  Verb = "load"
 	Store Verb = "store" // Arg
 	Add   Verb = "add"   // Arg
-	Swap  Verb = "swap"  // Arg, if it has Old
+	Swap  Verb = "swap"  // stores Arg if the word equals Old
 
-	// Of the first word of each page. All that read fail unless they find Arg.
+	// Operations on the first word of each page. Reads fail unless they find Arg.
 	Fill    Verb = "fill"    // stores Arg
 	Scan    Verb = "scan"    // reads in order
-	Skip    Verb = "skip"    // reads in no order, and times each
+	Skip    Verb = "skip"    // reads in random order, and times each read
 	Touch   Verb = "touch"   // reads from eight goroutines on one processor
 	Acquire Verb = "acquire" // likewise, each page after Acquire
 
-	// For Length. Value is how many were done.
+	// Operations that repeat for Length. Result.Value is the number of repetitions.
 	Spin      Verb = "spin"       // loads from the first page
 	SpinLocal Verb = "spin local" // the same on the kernel's own shared memory
 	Count     Verb = "count"      // adds 1 on random pages
 
-	// Without shared memory.
+	// Baselines that do not use shared memory.
 	Listen Verb = "listen" // answers one connection's requests with a page each. Value is its port on loopback
-	Trips  Verb = "trips"  // asks at the port Arg as often as the memory has pages, and times each
+	Trips  Verb = "trips"  // sends one request per page of the memory to port Arg, and times each
 )
 
-// Order is something to do.
+// Order is a command for a probe.
 type Order struct {
 	Verb     Verb
 	Address  message.Addr
@@ -59,15 +59,15 @@ type Result struct {
 	Lost     bool
 }
 
-// Probe is the process. One goroutine uses it at a time.
+// Probe is a handle to a probe process. It is not safe for concurrent use.
 type Probe struct {
 	cmd     *exec.Cmd
 	orders  *json.Encoder
-	results chan Result // has room for one; closed when the process has ended
+	results chan Result // capacity 1; closed when the process has exited
 	busy    bool
 }
 
-// Start has a new process of this program map the allocation at an address, through a node of this machine.
+// Start starts a probe process, which maps the allocation at an address through a node on this machine.
 func Start(ctx context.Context, cluster string, node message.NodeID, a message.Addr) (*Probe, error) {
 	socket, err := ctlsock.Find(cluster, node)
 	if err != nil {
@@ -97,7 +97,7 @@ func Start(ctx context.Context, cluster string, node message.NodeID, a message.A
 	return p, nil
 }
 
-// Do has an order done. Busy means that it was not sent: PROBE1.
+// Do runs an order. The error message.Busy means that the order was not sent, because the previous one is still running (PROBE1).
 func (p *Probe) Do(ctx context.Context, o Order) (Result, error) {
 	if p.busy {
 		if _, _ = p.await(ctx); p.busy {
@@ -125,7 +125,7 @@ func (p *Probe) await(ctx context.Context) (Result, error) {
 	}
 }
 
-// Close ends the process. It may be called again.
+// Close kills the process. It is idempotent.
 func (p *Probe) Close() {
 	_ = p.cmd.Process.Kill()
 	_ = p.cmd.Wait()

@@ -12,7 +12,7 @@ import (
 	"dmalloc/client/mem"
 )
 
-// Serve is the process. It ends with its input.
+// Serve is the main loop of the probe process. It returns at the end of its input.
 func Serve(in io.Reader, out io.Writer) error {
 	debug.SetPanicOnFault(true)
 	var s server

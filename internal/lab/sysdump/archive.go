@@ -14,14 +14,14 @@ import (
 	"dmalloc/message"
 )
 
-// Options are what a dump says about itself.
+// Options hold the metadata of a dump, and a progress callback.
 type Options struct {
-	Now      time.Time    // stands in the archive
+	Now      time.Time    // timestamp of the archive
 	Version  string       // of the program that collects
-	Progress func(string) // called with words for a person; may be nil
+	Progress func(string) // receives progress messages; may be nil
 }
 
-// Summary is what came together.
+// Summary describes what was collected.
 type Summary struct {
 	Files    int      `json:"files"`
 	Bytes    int64    `json:"bytes"` // before compression
@@ -34,7 +34,7 @@ type Summary struct {
 type archive struct {
 	gz    *gzip.Writer
 	tar   *tar.Writer
-	root  string // the directory in which everything lies
+	root  string // the archive's top-level directory
 	now   time.Time
 	sum   Summary
 	index bytes.Buffer
@@ -74,8 +74,8 @@ func Write(ctx context.Context, s Source, w io.Writer, o Options) (Summary, erro
 	return a.sum, a.finish(o)
 }
 
-// eachNode asks the nodes side by side and hands over what came of each, in their order. A slot is free again
-// when its part was handed over, so that no more than width parts are in memory.
+// eachNode queries the nodes concurrently, and passes their results to f in node order. A slot is released only after f has consumed its
+// result, so at most width results are in memory.
 func eachNode(ctx context.Context, s Source, d *message.Directory, f func(*part) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var tasks sync.WaitGroup
@@ -111,7 +111,7 @@ func eachNode(ctx context.Context, s Source, d *message.Directory, f func(*part)
 	return nil
 }
 
-// part writes what came of one source.
+// part writes the files of one source, and records its problems.
 func (a *archive) part(p *part) error {
 	for _, f := range p.files {
 		if a.sum.Bytes+int64(len(f.data)) > maxAll {
@@ -142,7 +142,7 @@ func (a *archive) file(name string, data []byte) error {
 	return nil
 }
 
-// finish adds what is missing and what is there, and ends the archive.
+// finish adds problems.txt and index.txt, and closes the archive.
 func (a *archive) finish(o Options) error {
 	problems := strings.Join(a.sum.Problems, "\n")
 	if problems == "" {

@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// Source is what a dump is made from. client.Heap has it.
+// Source is the part of client.Heap that a dump uses.
 type Source interface {
 	Directory(ctx context.Context) (*message.Directory, error)
 	Nodes(ctx context.Context) ([]client.Node, error)
@@ -24,14 +24,14 @@ type Source interface {
 }
 
 const (
-	NodeTime = 5 * time.Second // that one node may take
-	firstSay = time.Second     // within which a node must give a sign of life
+	NodeTime = 5 * time.Second // time limit per node
+	firstSay = time.Second     // time limit for a node's first reply
 
-	width    = 32        // nodes that are asked at a time
+	width    = 32        // nodes queried concurrently
 	logLines = 200       // of each company
-	maxFile  = 1 << 20   // bytes of one file; what is longer is cut
+	maxFile  = 1 << 20   // bytes per file; longer files are truncated
 	maxNode  = 4 << 20   // bytes of one node's files
-	maxAll   = 256 << 20 // bytes of all
+	maxAll   = 256 << 20 // bytes in the whole archive
 )
 
 // file is one member of the archive.
@@ -45,7 +45,7 @@ type problem struct{ what, why string }
 
 func (p problem) String() string { return p.what + ": " + p.why }
 
-// part is what came of one source: a node, or the cluster as a whole.
+// part holds what was collected from one source: a node, or the cluster as a whole.
 type part struct {
 	dir      string
 	files    []file
@@ -58,7 +58,7 @@ func (p *part) fail(what string, err error) {
 	p.problems = append(p.problems, problem{p.dir + what, strings.ReplaceAll(err.Error(), "\n", "; ")})
 }
 
-// add keeps a file within the bounds (SYSDUMP2).
+// add adds a file, and truncates or omits it to stay within the size limits (SYSDUMP2).
 func (p *part) add(name string, data []byte) {
 	if len(data) > maxFile {
 		data = append(bytes.Clone(data[:maxFile]), "\n… truncated\n"...)
@@ -72,7 +72,7 @@ func (p *part) add(name string, data []byte) {
 	p.files = append(p.files, file{p.dir + name, data})
 }
 
-// addJSON keeps a value without its secrets (SYSDUMP3), in lines.
+// addJSON adds a JSON file, indented and with its secrets redacted (SYSDUMP3).
 func (p *part) addJSON(name string, data []byte) {
 	clean, err := withoutSecrets(data)
 	if err != nil {
@@ -82,7 +82,7 @@ func (p *part) addJSON(name string, data []byte) {
 	p.add(name, clean)
 }
 
-// collectCluster asks for the cluster as this client sees it.
+// collectCluster collects this client's view of the cluster.
 func collectCluster(ctx context.Context, s Source) (*part, *message.Directory) {
 	ctx, cancel := context.WithTimeout(ctx, NodeTime)
 	defer cancel()
@@ -118,7 +118,7 @@ func collectCluster(ctx context.Context, s Source) (*part, *message.Directory) {
 	return p, d
 }
 
-// question is one thing that each node is asked.
+// question is a request that each node receives, and the file name for its reply.
 type question struct {
 	name string
 	ask  *message.Message
@@ -131,7 +131,7 @@ func query(sql string) *message.Message {
 	return m
 }
 
-// questions lists what a node is asked: what tells most first, for its time may end.
+// questions lists the requests for a node. The most useful come first, because the node may run out of time.
 func questions(d *message.Directory, n message.NodeID) []question {
 	all := []question{
 		{"goroutines.txt", message.New(message.GOROUTINES), true},
@@ -144,7 +144,7 @@ func questions(d *message.Directory, n message.NodeID) []question {
 		{"tables/owners.json", query("SELECT * FROM owners ORDER BY company, replica"), false},
 		{"tables/nodes.json", query("SELECT * FROM nodes ORDER BY id"), false},
 	}
-	if len(d.Snapshots) > 0 { // a node that never had one need not open files for them
+	if len(d.Snapshots) > 0 { // otherwise the request could make a node open its snapshot store needlessly
 		all = append(all, question{"snapshots.json", message.New(message.KEPT), false})
 	}
 	for i := range d.Companies {
@@ -161,7 +161,7 @@ func questions(d *message.Directory, n message.NodeID) []question {
 	return all
 }
 
-// collectNode asks one node for everything. One that gives no sign of life is asked no more.
+// collectNode collects everything from one node. It gives up on a node that does not respond to the first request.
 func collectNode(ctx context.Context, s Source, d *message.Directory, n message.NodeID) *part {
 	ctx, cancel := context.WithTimeout(ctx, NodeTime)
 	defer cancel()
@@ -171,7 +171,7 @@ func collectNode(ctx context.Context, s Source, d *message.Directory, n message.
 	end()
 	if err != nil {
 		p.fail("status.json", err)
-		// A node that still opens its files answers nothing else, and these say what it does.
+		// A node that is still opening its files answers only the first two requests, which show what it is doing.
 		if message.CodeOf(err) != message.Unavailable || first.Err() != nil {
 			return p
 		}
@@ -188,7 +188,7 @@ func collectNode(ctx context.Context, s Source, d *message.Directory, n message.
 	return p
 }
 
-// take asks one question and keeps the answer.
+// take sends one request and adds the reply as a file.
 func (p *part) take(ctx context.Context, s Source, n message.NodeID, q question) {
 	if ctx.Err() != nil {
 		p.fail(q.name, fmt.Errorf("skipped: the node exceeded its time limit of %v", NodeTime))
@@ -207,7 +207,7 @@ func (p *part) take(ctx context.Context, s Source, n message.NodeID, q question)
 	}
 }
 
-// addLog writes the lines of a company's log as people read them.
+// addLog adds the entries of a company's log as readable text.
 func (p *part) addLog(name string, data []byte) {
 	var lines []message.LogLine
 	if err := json.Unmarshal(data, &lines); err != nil {

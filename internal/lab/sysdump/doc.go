@@ -1,17 +1,17 @@
-// Package sysdump collects what a cluster says of itself into one archive, so that an engineer can look into a failure
-// later and elsewhere.
+// Package sysdump collects a cluster's diagnostics into one archive (a support bundle), so that an engineer can investigate a
+// failure offline.
 //
 //	Source ── STATUS STATS METRICS ELECTIONS SQL LOG GOROUTINES JOURNAL ──▶ each node, 5 s, all at once
 //	   │  └── Status, Nodes, Companies, Directory ────────────────────────▶ the cluster as this client sees it
 //	   ▼
 //	archive: index.txt  problems.txt  cluster/…  nodes/0/…  nodes/1/…      .tar.gz
 //
-//	SYSDUMP1  Whatever cannot be collected is listed in problems.txt with the reason. It never ends the collecting.
-//	SYSDUMP2  Collecting ends: each node gets NodeTime; a file has at most maxFile bytes, a node maxNode, the archive maxAll.
-//	SYSDUMP3  No secrets: values of JSON members that are called token, secret, password or key are left out, and no
-//	    environment, command line or byte of the heap and of registers is asked for.
+//	SYSDUMP1  Whatever cannot be collected is listed in problems.txt with the reason. It never aborts the dump.
+//	SYSDUMP2  Collection is bounded: each node gets NodeTime; a file has at most maxFile bytes, a node maxNode, the archive maxAll.
+//	SYSDUMP3  The archive has no secrets. JSON members with names such as token, secret, password or key are redacted, and
+//	    the dump never requests environment variables, command lines, or heap or register data.
 //
-// The package asks nothing that needs a majority, so it works when the cluster does not.
+// No request needs a majority, so a dump works even when the cluster is unavailable.
 //
-// Goroutines: one a node that is being asked, at most width of them; Write waits for all.
+// Goroutines: one per node being queried, at most width at a time. Write waits for all of them.
 package sysdump

@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-// removed stands in place of a secret.
+// removed is the placeholder for a redacted value.
 const removed = "(removed)"
 
-// withoutSecrets writes JSON in lines, without the values of members that are called like secrets (SYSDUMP3).
+// withoutSecrets indents JSON, and redacts the members whose names suggest a secret (SYSDUMP3).
 func withoutSecrets(data []byte) ([]byte, error) {
 	if len(bytes.TrimSpace(data)) == 0 {
 		return []byte("null\n"), nil
@@ -49,15 +49,15 @@ func redact(v any) any {
 	return v
 }
 
-// secretText finds what stands behind such names in logs: token=…, "password": …, Bearer ….
+// secretText matches secrets in log text: token=…, "password": …, Bearer ….
 var secretText = regexp.MustCompile(`(?i)((?:token|secret|password|passphrase|private|credential|authorization)[\w-]*["']?\s*[=:]\s*(?:bearer\s+)?|\bbearer\s+)("[^"]*"|\S+)`)
 
-// withoutSecretText is the same for lines of text.
+// withoutSecretText redacts the secrets in plain text.
 func withoutSecretText(data []byte) []byte {
 	return secretText.ReplaceAll(data, []byte("${1}"+removed))
 }
 
-// secret says whether a member is called like something that must not leave the cluster.
+// secret reports whether a member's name suggests a value that must not leave the cluster.
 func secret(name string) bool {
 	name = strings.ToLower(name)
 	for _, word := range []string{"token", "secret", "password", "passphrase", "private", "credential", "authorization"} {

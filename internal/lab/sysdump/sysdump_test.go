@@ -162,7 +162,7 @@ func TestNoSecrets(t *testing.T) {
 	}
 }
 
-// SYSDUMP1: nothing that fails ends the collecting. SYSDUMP2: what is too long is cut, and said.
+// SYSDUMP1: no failure aborts the dump. SYSDUMP2: oversized files are truncated and reported.
 func TestProblems(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		files, sum := dump(t, source{nodes: 2, broken: errors.New("nobody is there"), answer: func(n message.NodeID, m *message.Message) ([]byte, error) {

@@ -84,7 +84,7 @@ func TestReport(t *testing.T) {
 	}
 }
 
-// script is a Bench of numbers.
+// script is a Bench that returns scripted numbers.
 type script struct {
 	said   []string
 	give   map[string][]float64 // of a peer, in order
@@ -253,7 +253,7 @@ func TestLook(t *testing.T) {
 	}
 }
 
-// Waiting for a disk is no use of a processor; what a guest is given is counted as its user's already.
+// iowait counts as idle, and guest time is already included in user time.
 func TestTicks(t *testing.T) {
 	for stat, want := range map[string][2]uint64{
 		"cpu  10 1 20 60 5 2 1 1 7 0\ncpu0 5 1 10 30 2 1 1 0 3 0\n": {65, 100},

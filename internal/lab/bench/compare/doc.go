@@ -1,12 +1,12 @@
-// Package compare lists what a heap is compared with, makes one ratio of the numbers of several rounds, and says whether
-// that ratio meets its aim.
+// Package compare defines the benchmarks that compare dmalloc with other systems. It reduces the rounds of each one to a ratio,
+// and reports whether the ratio meets its target.
 //
 //	Rows ──▶ Run: each round, each row: ours, theirs (the next round: theirs, ours) ──▶ Outcomes ──▶ Table, CSV, JSON
-//	             └─ Bench: starts servers, measures one Task                                └──▶ Page, Details, Chart (without aims)
+//	             └─ Bench: starts servers, measures one Task                                └──▶ Page, Details, Chart (without targets)
 //
-//	COMPARE1  Ours and theirs of one ratio were measured next to each other, in the same round.
-//	COMPARE2  A ratio is the median of the rounds' ratios, and never shown without the least and the greatest of them.
-//	COMPARE3  Nothing is left out: a row that was not measured says why, one that missed its aim says so.
+//	COMPARE1  The two sides of a ratio are measured back to back, in the same round.
+//	COMPARE2  A ratio is the median of the rounds' ratios, and is always shown with their minimum and maximum.
+//	COMPARE3  No row is omitted. An unmeasured row gives the reason, and a row that missed its target says so.
 //
-// The package starts nothing itself: its caller hands in a Bench. Only machine*.go do I/O: they look at the machine.
+// The package starts no processes: the caller supplies a Bench. Only machine*.go do I/O, to inspect the machine.
 package compare

@@ -2,7 +2,7 @@ package compare
 
 import "dmalloc/internal/lab/bench/peer"
 
-// featureRows say what single features cost, most of them beside the heap without them.
+// featureRows measure the cost of individual features, mostly against dmalloc without the feature.
 func featureRows() []Row {
 	const heap, word, page = peer.Heap, 16, 4096
 	row := func(name, work, against string, unit Unit, ours, theirs Task) Row {

@@ -10,25 +10,25 @@ import (
 	"time"
 )
 
-// Machine is what was measured on.
+// Machine describes the machine that ran the benchmarks.
 type Machine struct {
 	CPU    string  `json:"cpu"`
 	Cores  int     `json:"cores"`
 	Memory uint64  `json:"memory_bytes"`
 	Kernel string  `json:"kernel"`
 	Files  string  `json:"file_system"`
-	Sync   float64 `json:"fsync_p50_us"` // of 4 KiB that were appended
+	Sync   float64 `json:"fsync_p50_us"` // after appending 4 KiB
 	Go     string  `json:"go"`
-	Others float64 `json:"others"` // part of the processors' time that was in use just before
+	Others float64 `json:"others"` // CPU utilization just before the run, from 0 to 1
 }
 
 const (
-	syncs = 200 // that the median is of
+	syncs = 200 // fsyncs to sample
 	watch = time.Second
-	quiet = 0.15 // part of the processors' time, up to which a machine has nothing else to do
+	quiet = 0.15 // the highest CPU utilization that counts as idle
 )
 
-// Busy says that others use the machine, "" if they do not: what is measured then is as much about them.
+// Busy returns a warning if other programs were loading the machine, which distorts the results. Otherwise it returns "".
 func (m *Machine) Busy() string {
 	if m.Others <= quiet {
 		return ""
@@ -40,13 +40,13 @@ func (m *Machine) String() string {
 	return fmt.Sprintf("%s, %d cores, %.0f GiB of memory, %s, %s, fsync p50 %.0f µs", m.CPU, m.Cores, float64(m.Memory)/(1<<30), m.Kernel, m.Files, m.Sync)
 }
 
-// Rows begins a page's table of what was measured on.
+// Rows writes the header and the machine's rows of a page's test environment table.
 func (m *Machine) Rows(w io.Writer) {
 	fmt.Fprintf(w, "| item | value |\n| --- | --- |\n| machine | %s, %d cores, %.0f GiB of memory |\n", m.CPU, m.Cores, float64(m.Memory)/(1<<30))
 	fmt.Fprintf(w, "| system | %s, %s file system |\n| disk | median fsync latency of %.0f µs for 4 KiB |\n", m.Kernel, m.Files, m.Sync)
 }
 
-// Look looks at the machine, and writes into dir to see how long a sync takes.
+// Look inspects the machine. It measures fsync latency with a temporary file in dir.
 func Look(dir string) (Machine, error) {
 	m := Machine{Cores: runtime.NumCPU(), Go: runtime.Version(), CPU: runtime.GOARCH, Kernel: runtime.GOOS}
 	if b, err := os.ReadFile("/proc/cpuinfo"); err == nil {
@@ -70,7 +70,7 @@ func Look(dir string) (Machine, error) {
 	return m, err
 }
 
-// inUse watches for a while what part of all processors' time is used, 0 where the system does not tell.
+// inUse returns the CPU utilization over a period, as a fraction of all CPUs, or 0 if the system does not report it.
 func inUse(during time.Duration) float64 {
 	idle, all := processorTime()
 	time.Sleep(during)
@@ -81,7 +81,7 @@ func inUse(during time.Duration) float64 {
 	return 1 - float64(idleThen-idle)/float64(allThen-all)
 }
 
-// processorTime is ticks as they are now, zeros where the system does not tell.
+// processorTime returns the current idle and total CPU ticks, or zeros if the system does not report them.
 func processorTime() (idle, all uint64) {
 	b, err := os.ReadFile("/proc/stat")
 	if err != nil {
@@ -90,10 +90,10 @@ func processorTime() (idle, all uint64) {
 	return ticks(string(b))
 }
 
-// ticks reads how long all processors have had nothing to do, and how long they have been there: proc_stat(5).
+// ticks parses the idle and total time of all CPUs from /proc/stat; see proc_stat(5).
 func ticks(stat string) (idle, all uint64) {
 	line, _, _ := strings.Cut(stat, "\n")
-	var t [8]uint64 // user, nice, system, idle, waiting for the disk, interrupts, those put off, taken by the host
+	var t [8]uint64 // user, nice, system, idle, iowait, irq, softirq, steal
 	n, _ := fmt.Sscanf(line, "cpu %d %d %d %d %d %d %d %d", &t[0], &t[1], &t[2], &t[3], &t[4], &t[5], &t[6], &t[7])
 	for _, v := range t[:n] {
 		all += v

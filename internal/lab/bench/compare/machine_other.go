@@ -2,5 +2,5 @@
 
 package compare
 
-// fileSystem is not known here.
+// fileSystem cannot determine the type on this platform.
 func fileSystem(string) string { return "an unknown file system" }

@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// Works of programs, each named as the page describes it. Node 0 is the home of their shared memory.
+// Workloads for programs on shared memory. Each value is the description on the page. Node 0 is the home of the memory.
 const (
 	Held     = "a Go program loads from a page resident on its node"
 	HeldShm  = "the same program loads from ordinary shared memory"

@@ -210,7 +210,7 @@ func (t Task) shape() string {
 		Plural(t.Connections, "connection"), (t.InFlight+t.Connections-1)/t.Connections)
 }
 
-// Plural is a number of things in words.
+// Plural formats a count with a noun, adding "s" unless the count is 1.
 func Plural(n int, what string) string {
 	if n == 1 {
 		return "1 " + what

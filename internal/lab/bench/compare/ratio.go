@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// Ratio is that of several rounds: ours by theirs.
+// Ratio summarizes the per-round ratios of dmalloc's result to the baseline's.
 type Ratio struct{ Median, Min, Max float64 }
 
-// Ratio gives the zero Ratio where no round was measured.
+// Ratio returns the zero Ratio if no round was measured.
 func (o *Outcome) Ratio() Ratio {
 	var all []float64
 	for i := range o.Us {
@@ -21,7 +21,7 @@ func (o *Outcome) Ratio() Ratio {
 	return Ratio{Median(all), slices.Min(all), slices.Max(all)}
 }
 
-// Median of values that there are.
+// Median returns the median of a non-empty slice.
 func Median(of []float64) float64 {
 	sorted := slices.Sorted(slices.Values(of))
 	n := len(sorted)
@@ -39,7 +39,7 @@ func medianOf(samples []Sample) float64 {
 	return Median(all)
 }
 
-// Verdict says whether the median is what was aimed at, and names what makes it doubtful.
+// Verdict states whether the median meets the target, with any caveats.
 func (o *Outcome) Verdict() string {
 	r := o.Ratio()
 	text := "no aim"

@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-// Report is all of a comparison.
+// Report holds the results of a comparison run.
 type Report struct {
 	Date     time.Time
 	Version  string // of dmalloc
@@ -22,7 +22,7 @@ type Report struct {
 	Outcomes []Outcome
 }
 
-// line is a row of a report as machines read it.
+// line is the machine-readable form of a row.
 type line struct {
 	Row         string   `json:"row"`
 	Work        string   `json:"work"`
@@ -50,7 +50,7 @@ func (r *Report) lines() []line {
 	return all
 }
 
-// JSON writes the machine in one line and each row in one.
+// JSON writes one line that describes the run and the machine, and then one line per row.
 func (r *Report) JSON(w io.Writer) error {
 	e := json.NewEncoder(w)
 	if err := e.Encode(map[string]any{"date": r.Date.UTC().Format(time.RFC3339), "dmalloc": r.Version, "machine": r.Machine, "replicas": r.Replicas,
@@ -65,7 +65,7 @@ func (r *Report) JSON(w io.Writer) error {
 	return nil
 }
 
-// CSV writes a head and a line a row, with medians.
+// CSV writes a header and one line per row, with medians.
 func (r *Report) CSV(w io.Writer) error {
 	c := csv.NewWriter(w)
 	_ = c.Write([]string{"row", "work", "against", "peer_version", "unit", "aim", "ratio", "ratio_min", "ratio_max", "rounds", "ours", "theirs", "verdict"})
@@ -80,7 +80,7 @@ func (r *Report) CSV(w io.Writer) error {
 
 var columns = []string{"workload", "compared with", "target", "ratio", "range", "dmalloc", "baseline", "result"}
 
-// cells are a row as people read it.
+// cells formats a row for the terminal table.
 func (o *Outcome) cells() []string {
 	against := o.Against
 	if o.Version != "" {
@@ -122,7 +122,7 @@ func (r *Report) Table(w io.Writer) error {
 	return err
 }
 
-// head says what was measured on, and how often.
+// head returns the header lines, which describe the machine and the schedule.
 func (r *Report) head() []string {
 	m := &r.Machine
 	head := []string{

@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// Unit is what a task gives.
+// Unit is the unit of a task's result.
 type Unit string
 
 const (
@@ -21,19 +21,19 @@ const (
 	Percent      Unit = "% of a core"
 )
 
-// Works that are not those of package peer.
+// Workloads in addition to those of package peer.
 const (
-	Inside   = "leased read in a node" // by a program that has a node in it
+	Inside   = "leased read in a node" // by a process with an embedded node
 	Upload   = "write a file"          // through the shell; the peer copies and syncs it
 	Download = "read into a file"      // through the shell; the peer gets it through a connection
-	Receive  = "receive"               // through a connection, into nothing
+	Receive  = "receive"               // over a connection, discarding the data
 	Failover = "failover"
 	Idle     = "idle"
-	Start    = "start" // of another system of the kind
+	Start    = "start" // of a second instance of the system
 
 	EventFailover = "failover to the next event"
 
-	SnapWait   = "writers' wait for a snapshot" // under the load that the peer's side has without snapshots
+	SnapWait   = "writers' wait for a snapshot" // the baseline is the same load without snapshots
 	SnapFirst  = "first snapshot"               // through the shell; the peer makes as many backups of a file with the same bytes
 	SnapNext   = "next snapshot"                // likewise, with 1 % changed
 	SnapRemove = "remove a snapshot"            // likewise: the oldest of SnapsKept
@@ -55,30 +55,30 @@ type Task struct {
 // Row is one comparison.
 type Row struct {
 	Name    string
-	Work    string // as the table says it
+	Work    string // description for the table
 	Against string
 	Group   string // of --peers
-	Server  string // of package peer, that has to be up; "" for none
-	Heap    string // likewise, of ours
+	Server  string // the server of package peer that must be running; "" for none
+	Heap    string // the dmalloc cluster that must be running
 	Unit    Unit
 	Aim     float64 // 0: none
-	Most    bool    // the ratio is to be at most the aim, not at least
+	Most    bool    // Aim is an upper bound instead of a lower bound
 	Ours    Task
 	Theirs  Task
-	Rounds  int  // at most; 0: as many as there are
-	Asked   bool // it is measured only if it, or its group, is named
+	Rounds  int  // limit on rounds; 0: no limit
+	Asked   bool // measured only if the row or its group is requested
 }
 
-// Groups are what --peers takes.
+// Groups lists the valid values of --peers.
 var Groups = []string{"etcd", "raw", "redis", "machine", "dmalloc", "restic", "borg", "pouchdb", "mapped"}
 
-// crowd is almost as many watchers as a node takes.
+// crowd is just below a node's limit on watchers.
 const crowd = 4000
 
-// fewRounds is for work that takes long.
+// fewRounds limits the rounds of slow workloads.
 const fewRounds = 3
 
-// in is a task of 16 bytes with so many operations under way.
+// in returns a task with the given size and concurrency.
 func in(who, work string, size uint64, connections, inFlight int) Task {
 	return Task{Peer: who, Work: work, Size: size, Connections: connections, InFlight: inFlight}
 }
@@ -88,7 +88,7 @@ func batched(who, work string, batch, inFlight int) Task {
 	return Task{Peer: who, Work: work, Size: 16, Connections: 8, InFlight: inFlight, Batch: batch}
 }
 
-// Rows are all comparisons; bulk is the size of the file, and held that of a heap of which snapshots are taken.
+// Rows returns all comparisons. bulk is the size of the transferred file, and held is the size of the heap in the snapshot rows.
 func Rows(bulk, held uint64) []Row {
 	const heap, word = peer.Heap, 16
 	rate := func(name, work, against, group, server string, aim float64, ours, theirs Task) Row {
@@ -198,7 +198,7 @@ func Rows(bulk, held uint64) []Row {
 	rows = append(rows, snapRows(held, peer.Restic, "restic backup", "restic forget --prune")...)
 	rows = append(rows, snapRows(held, peer.Borg, "borg create", "borg delete, compact")...)
 	rows = append(rows,
-		// Last, for it leaves other leaders behind than the rest was measured with.
+		// The failover rows come after the other cluster rows, because they move the leaders.
 		Row{Name: "failover-etcd", Work: "failover: leader killed to next acknowledged write, default settings", Against: "etcd", Group: "etcd", Server: peer.Etcd,
 			Unit: Seconds, Aim: 0.5, Most: true, Ours: in(heap, Failover, word, 1, 1), Theirs: in(peer.Etcd, Failover, word, 1, 1)},
 		Row{Name: "event-failover-etcd", Work: "failover: leader killed to next notification, default settings", Against: "etcd watch", Group: "etcd", Server: peer.Etcd,
@@ -222,7 +222,7 @@ func signedRow(name, text, work string, unit Unit, inFlight int) Row {
 		Ours: in(peer.HeapSigned, work, 16, connections, inFlight), Theirs: in(peer.Heap, work, 16, connections, inFlight)}
 }
 
-// syncRow compares how documents come to a device.
+// syncRow compares the synchronization of documents to a local copy.
 func syncRow(name, text, work string, aim float64) Row {
 	const size = peer.SyncedSize
 	return Row{Name: name + "-pouchdb", Work: text, Against: "PouchDB with its own server", Group: peer.PouchDB, Server: peer.PouchDB, Unit: Seconds, Aim: aim, Most: true,
@@ -243,7 +243,7 @@ func snapRows(held uint64, program, backup, remove string) []Row {
 	}
 }
 
-// Select keeps the rows with these names and groups; none means all but those that have to be asked for.
+// Select returns the rows with the given names and groups. With neither, it returns all rows except those that run only on request.
 func Select(all []Row, names, groups []string) ([]Row, error) {
 	var known []string
 	for _, r := range all {
@@ -268,7 +268,7 @@ func Select(all []Row, names, groups []string) ([]Row, error) {
 	return kept, nil
 }
 
-// aim says what a ratio should be.
+// aim formats the row's target ratio.
 func (r *Row) aim() string {
 	switch {
 	case r.Aim == 0:

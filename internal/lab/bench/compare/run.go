@@ -10,13 +10,13 @@ import (
 	"dmalloc/message"
 )
 
-// Bench measures. Its caller makes it of processes, a test of numbers.
+// Bench runs measurements. The real implementation starts processes; tests return fixed numbers.
 type Bench interface {
-	// Open starts a server of package peer and says its version; a *peer.Missing means that it is not installed.
+	// Open starts a server of package peer and returns its version. A *peer.Missing error means that it is not installed.
 	Open(ctx context.Context, server string) (version string, err error)
-	// Close ends it.
+	// Close stops the server.
 	Close(server string)
-	// Measure does one task and gives what the row's unit says.
+	// Measure runs one task and returns its result in the given unit.
 	Measure(ctx context.Context, t Task, u Unit) (Sample, error)
 }
 
@@ -27,18 +27,18 @@ type Sample struct {
 	Error  string  `json:"first_error,omitempty"`
 }
 
-// Outcome is what came of a row.
+// Outcome holds the results of a row.
 type Outcome struct {
 	Row
 	Version string   // of the peer, where it has one
-	Us      []Sample // what Ours gave
-	Them    []Sample // what Theirs gave, in the same rounds
-	Skipped string   // why nothing was measured, or no more
+	Us      []Sample // results of Ours
+	Them    []Sample // results of Theirs, from the same rounds
+	Skipped string   // why the measurement was skipped or ended early
 	Missing bool     // because the peer is not installed
 }
 
-// Run measures all rows, neighbours of one server while it is up, round by round. What fails is in the outcomes; an
-// error is the end of ctx, with the outcomes until then. progress is told of each round.
+// Run measures all rows. Adjacent rows that need the same servers share them, and run round by round. Failures are recorded in the
+// outcomes. Run returns an error only if ctx ends, along with the outcomes so far. It calls progress after each round of each row.
 func Run(ctx context.Context, b Bench, rows []Row, rounds int, progress func(o *Outcome, round int)) ([]Outcome, error) {
 	all := make([]Outcome, len(rows))
 	for i := range rows {
@@ -62,7 +62,7 @@ func Run(ctx context.Context, b Bench, rows []Row, rounds int, progress func(o *
 	return all, nil
 }
 
-// Plan is what Run would give if it measured nothing.
+// Plan returns outcomes for the rows without measuring them.
 func Plan(rows []Row) []Outcome {
 	all := make([]Outcome, len(rows))
 	for i, r := range rows {
@@ -114,7 +114,7 @@ func runServers(ctx context.Context, b Bench, heap, server string, of []*Outcome
 			}
 			if err := o.measure(ctx, b, round); err != nil {
 				if o.stop(err); o.Failed() {
-					closeAll() // the failure may have left a server dead or its data half made, which would fail the other rows
+					closeAll() // the failure may have left a server dead or its data incomplete, which would fail the other rows
 				}
 			}
 			if err := context.Cause(ctx); err != nil {
@@ -129,10 +129,10 @@ func runServers(ctx context.Context, b Bench, heap, server string, of []*Outcome
 // due reports whether the row takes part in a round.
 func (o *Outcome) due(round int) bool { return o.Skipped == "" && (o.Rounds == 0 || round < o.Rounds) }
 
-// stop records why the row is measured no more.
+// stop excludes the row from further rounds, and records why.
 func (o *Outcome) stop(err error) { o.Skipped, o.Missing = err.Error(), missing(err) }
 
-// measure does both sides once. Who is first changes from round to round.
+// measure runs both sides once. Their order alternates between rounds.
 func (o *Outcome) measure(ctx context.Context, b Bench, round int) error {
 	tasks := []Task{o.Ours, o.Theirs}
 	var got [2]Sample
@@ -156,5 +156,5 @@ func missing(err error) bool {
 	return errors.As(err, &m)
 }
 
-// Failed says whether a row was cut short by something else than a peer that is not installed.
+// Failed reports whether a row ended early for any reason other than an uninstalled peer.
 func (o *Outcome) Failed() bool { return o.Skipped != "" && !o.Missing }

@@ -15,12 +15,12 @@ import (
 	"dmalloc/internal/sys/platform"
 )
 
-const backupGrace = 2 * time.Second // for a program that was told to end
+const backupGrace = 2 * time.Second // for a canceled tool to exit
 
-// repositories are what a program that makes backups has instead of processes: one for each replica, with a copy of everything.
+// repositories is the state of a backup tool, which has no server processes. There is one full repository per replica.
 type repositories struct {
 	copies         int
-	oldest, newest int // numbers of the backups that there are; newest is 0 if there is none
+	oldest, newest int // numbers of the existing backups; newest is 0 if there are none
 }
 
 func launchRepositories(s *Server, cfg Config) error {
@@ -38,7 +38,7 @@ func secondWord(out string) string {
 	return ""
 }
 
-// Renew makes empty repositories in the place of those that there are.
+// Renew replaces the repositories with empty ones.
 func (s *Server) Renew(ctx context.Context) error {
 	s.repositories.oldest, s.repositories.newest = 1, 0
 	return s.everywhere(func(dir string) error {
@@ -58,7 +58,7 @@ func (s *Server) Renew(ctx context.Context) error {
 	})
 }
 
-// Backup puts a file into all repositories at once.
+// Backup backs up a file to all repositories in parallel.
 func (s *Server) Backup(ctx context.Context, file string) error {
 	s.repositories.newest++
 	return s.everywhere(func(dir string) error {
@@ -69,7 +69,7 @@ func (s *Server) Backup(ctx context.Context, file string) error {
 	})
 }
 
-// RemoveOldest removes the oldest backup from all repositories, and gives the room back that it took.
+// RemoveOldest removes the oldest backup from all repositories, and reclaims its space.
 func (s *Server) RemoveOldest(ctx context.Context) error {
 	r := &s.repositories
 	err := s.everywhere(func(dir string) error {
@@ -85,7 +85,7 @@ func (s *Server) RemoveOldest(ctx context.Context) error {
 	return err
 }
 
-// everywhere does something with the directories of all repositories, at once.
+// everywhere calls do for each repository's directory, in parallel.
 func (s *Server) everywhere(do func(dir string) error) error {
 	failures := make([]error, s.repositories.copies)
 	var wg sync.WaitGroup
@@ -96,7 +96,7 @@ func (s *Server) everywhere(do func(dir string) error) error {
 	return errors.Join(failures...)
 }
 
-// tool runs the program once. Its caches, settings and passwords are in dir, and nothing of the user's own reaches it.
+// tool runs the backup tool once. Its caches, settings and passwords are in dir, isolated from the user's own.
 func (s *Server) tool(ctx context.Context, dir string, args ...string) error {
 	if s.kind.name == Restic {
 		args = append([]string{"--repo", "repository", "--password-file", "password", "--cache-dir", "cache", "--quiet"}, args...)

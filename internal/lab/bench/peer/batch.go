@@ -14,7 +14,7 @@ import (
 	"dmalloc/message"
 )
 
-// Works that write Order.Batch elements in each call. On etcd, both are a Txn of puts.
+// Workloads that write Order.Batch elements in each call. On etcd, both are a Txn of puts.
 const (
 	BatchWrite = "batched write"
 	BatchPut   = "batched table put"

@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// Fields are found where they are, and nothing in what is cut short.
+// find locates fields, and finds nothing in a truncated message.
 func TestFind(t *testing.T) {
 	inner := field(nil, 5, []byte("value"))
 	whole := append(field(field(nil, 1, []byte("head")), 2, inner), 4<<3, 0x96, 0x01)

@@ -16,15 +16,15 @@ import (
 	"dmalloc/message"
 )
 
-// Crowd is the work of telling many watchers of one thing at one member what has become of it. InFlight is how many they are.
+// Crowd is the fan-out workload: InFlight watchers, all connected to one member, watch the same object.
 const Crowd = "crowd"
 
 const (
 	joinAtOnce  = 64  // watchers that connect at the same time
-	streamsEach = 100 // of a connection that they share
+	streamsEach = 100 // gRPC streams per connection
 )
 
-// crowdStation is a station with watchers that are all connected to one member.
+// crowdStation returns a station whose watchers all connect to one member.
 func crowdStation(ctx context.Context, o *Order, conns []Conn) (s station, release func(), err error) {
 	if e, ok := conns[0].(*etcdConn); ok {
 		x := &etcdCrowd{etcdStation: etcdStation{writer: e, at: e.take(16).Address}}
@@ -51,7 +51,7 @@ func crowdStation(ctx context.Context, o *Order, conns []Conn) (s station, relea
 	return &httpCrowd{documentStation{writer: h, name: measuredDocuments + "/" + client.NewDocumentID()}, d.Present()[0].HTTP}, release, err
 }
 
-// etcdCrowd has watchers with a stream each, which share connections, as gRPC's do.
+// etcdCrowd gives each watcher its own gRPC stream. The streams share connections.
 type etcdCrowd struct {
 	etcdStation
 	shared []*etcdConn
@@ -63,7 +63,7 @@ func (s *etcdCrowd) watch(ctx context.Context, told func(rev uint64)) error {
 	return (&etcdStation{watcher: c, at: s.at}).watch(ctx, told)
 }
 
-// httpCrowd has watchers that read a stream of events, as browsers do.
+// httpCrowd has watchers that read server-sent events, as browsers do.
 type httpCrowd struct {
 	documentStation
 	address string
@@ -96,7 +96,7 @@ func (s *httpCrowd) watch(ctx context.Context, told func(rev uint64)) error {
 	return ctx.Err()
 }
 
-// crowd makes one change after the other, and measures how long each takes until the last watcher knows of it.
+// crowd makes sequential changes, and measures the time until the last watcher is notified of each.
 func crowd(ctx context.Context, o *Order, conns []Conn) (r Result, err error) {
 	s, release, err := crowdStation(ctx, o, conns)
 	if err != nil {

@@ -9,24 +9,24 @@ import (
 	"dmalloc/message"
 )
 
-// Works that edit one entry of a document, as writes do to bytes.
+// Workloads that edit one entry of a document in place of each write.
 const (
 	DocumentEdit      = "document edit"       // of 10 entries
 	DocumentEditLarge = "large document edit" // of 1000 entries
-	DocumentEditLive  = "live document edit"  // of 10 entries, under that pager
+	DocumentEditLive  = "live document edit"  // of 10 entries, with the live pager
 	DocumentEditFar   = "mirrored document edit"
 )
 
 const measuredDocuments = "measured-documents" // name of the namespace
 
-// documentConn has a document where others have an address.
+// documentConn maps each address to a document.
 type documentConn struct {
 	clientConn
 	keys    *keys
 	entries int
 }
 
-// documents has connections edit documents as one of these works says.
+// documents creates the namespace for a document workload, and returns a function that adapts connections to it.
 func documents(ctx context.Context, conns []Conn, work string) (as func(Conn) Conn, release func(), err error) {
 	entries, pager := 10, message.Pager{}
 	switch work {
@@ -60,7 +60,7 @@ func (c *documentConn) Malloc(ctx context.Context, size uint64) (message.Allocat
 
 func (c *documentConn) Free(context.Context, message.Addr) error { return nil } // with its namespace
 
-// WriteAt edits an entry, as a client does that has a copy of the document.
+// WriteAt edits an entry, as a client with a local copy of the document would.
 func (c *documentConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64, error) {
 	e := &client.DocumentEdit{Changes: []client.DocumentChange{{Kind: client.DocumentModify, Entry: entryOf(int(p[0])%c.entries, p)}}}
 	done, err := c.heap.EditDocument(ctx, measuredDocuments+"/"+name(a), e, client.AnyVersion)
@@ -70,7 +70,7 @@ func (c *documentConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (u
 	return done.Rev, err
 }
 
-// entryOf is an entry with as many letters as there are bytes.
+// entryOf returns an entry whose text has one letter per byte of p.
 func entryOf(i int, p []byte) client.DocumentEntry {
 	return client.DocumentEntry{ID: "e" + strconv.Itoa(i), Body: json.RawMessage(`{"text":` + string(letters(p)) + `}`)}
 }

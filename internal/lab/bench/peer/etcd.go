@@ -16,8 +16,8 @@ import (
 	"dmalloc/message"
 )
 
-// etcd's calls, of its file rpc.proto. Their messages have few fields, so they are put together here: the official
-// client would bring forty modules for three calls, and do more work for each of them.
+// Methods from etcd's rpc.proto. Their messages have few fields, so this package encodes them by hand. The official client would add forty
+// modules for three calls, and do more work per call.
 const (
 	etcdPut    = "/etcdserverpb.KV/Put"
 	etcdRange  = "/etcdserverpb.KV/Range"
@@ -25,7 +25,7 @@ const (
 	etcdStatus = "/etcdserverpb.Maintenance/Status"
 )
 
-// asBytes has gRPC send and give bytes as they are.
+// asBytes is a gRPC codec that passes encoded messages through unchanged.
 type asBytes struct{}
 
 func (asBytes) Marshal(v any) ([]byte, error) { return *v.(*[]byte), nil }
@@ -35,7 +35,7 @@ func (asBytes) Unmarshal(data []byte, v any) error {
 }
 func (asBytes) Name() string { return "proto" }
 
-// etcdConn is one HTTP/2 connection to one member, which carries many calls at once.
+// etcdConn is one HTTP/2 connection to one member. It multiplexes concurrent calls.
 type etcdConn struct {
 	*keys
 	noRegisters
@@ -62,10 +62,10 @@ func dialMember(ctx context.Context, address string) (*etcdConn, error) {
 
 func (c *etcdConn) Close() error { return c.conn.Close() }
 
-// key is an address as a key of 8 bytes.
+// key encodes an address as an 8-byte key.
 func key(a message.Addr) []byte { return binary.BigEndian.AppendUint64(nil, uint64(a)) }
 
-// field appends one of bytes to a message.
+// field appends a bytes field to a protobuf message.
 func field(b []byte, number protowire.Number, value []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(b, number, protowire.BytesType), value)
 }
@@ -94,7 +94,7 @@ func (c *etcdConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint6
 	return 0, c.put(ctx, a, p)
 }
 
-// ReadAt reads linearizably, as a range does unless it is asked for less.
+// ReadAt reads linearizably, which is the default for a Range request.
 func (c *etcdConn) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	answer, err := c.call(ctx, etcdRange, field(nil, 1, key(a)))
 	if err != nil {
@@ -109,13 +109,13 @@ func (c *etcdConn) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 	return nil
 }
 
-// part is the value of a field.
+// part is the value of a protobuf field.
 type part struct {
 	bytes  []byte
 	number uint64
 }
 
-// find looks for a field of a message.
+// find returns the first field with the given number in a protobuf message.
 func find(b []byte, want protowire.Number) (part, bool) {
 	for len(b) > 0 {
 		number, kind, n := protowire.ConsumeField(b)
@@ -139,7 +139,7 @@ func find(b []byte, want protowire.Number) (part, bool) {
 	return part{}, false
 }
 
-// status asks a member who it is and who leads, both by the members' ids, 0 for nobody.
+// status returns the ids of the member and of its leader. leader is 0 if there is none.
 func (c *etcdConn) status(ctx context.Context) (self, leader uint64, err error) {
 	answer, err := c.call(ctx, etcdStatus, nil)
 	if err != nil {
@@ -151,7 +151,7 @@ func (c *etcdConn) status(ctx context.Context) (self, leader uint64, err error) 
 	return id.number, l.number, nil
 }
 
-// launchEtcd starts members that know of each other, with etcd's own defaults for all that matters here.
+// launchEtcd starts a static cluster, with etcd's defaults for every setting that affects the results.
 func launchEtcd(s *Server, cfg Config) error {
 	ports, err := freeAddresses(2 * cfg.Replicas)
 	if err != nil {
@@ -176,7 +176,7 @@ func launchEtcd(s *Server, cfg Config) error {
 	return nil
 }
 
-// readyEtcd has each member answer a linearizable read, which takes a leader.
+// readyEtcd requires a linearizable read from each member, which succeeds only if there is a leader.
 func readyEtcd(ctx context.Context, s *Server) error {
 	for _, a := range s.Addresses {
 		if err := memberReady(ctx, a); err != nil {

@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	tryFor   = 100 * time.Millisecond // a member that does not answer is left for the next
+	tryFor   = 100 * time.Millisecond // time limit for one member, before the next is tried
 	tryAgain = 2 * time.Millisecond   // after a refusal
 )
 
-// members connects to all members of etcd, and says which of them leads.
+// members connects to all etcd members, and returns the index of the leader.
 func (s *Server) members(ctx context.Context) (conns []*etcdConn, at int, err error) {
 	if s.kind.name != Etcd {
 		return nil, 0, message.Errorf(message.Unsupported, "failover is not supported for %s", s.kind.name)
@@ -38,7 +38,7 @@ func (s *Server) members(ctx context.Context) (conns []*etcdConn, at int, err er
 	return conns, at, nil
 }
 
-// again starts a member that was killed.
+// again restarts a killed member and waits until it is ready.
 func (s *Server) again(ctx context.Context, at int) error {
 	if err := s.processes[at].start(); err != nil {
 		return err
@@ -46,7 +46,7 @@ func (s *Server) again(ctx context.Context, at int) error {
 	return s.await(ctx, func(ctx context.Context) error { return memberReady(ctx, s.Addresses[at]) })
 }
 
-// NextEvent kills the member that leads, measures the time until a watcher at another one is told of a change, and starts the member again.
+// NextEvent kills the leader, measures the time until a watcher on another member is notified of a change, and restarts the member.
 func (s *Server) NextEvent(ctx context.Context) (time.Duration, error) {
 	conns, at, err := s.members(ctx)
 	defer closeAll(conns)
@@ -67,8 +67,8 @@ func closeAll(conns []*etcdConn) {
 	}
 }
 
-// Failover kills the member that leads, measures the time until a write is acknowledged, and starts the
-// member again. The client knows all members and asks one after the other.
+// Failover kills the leader, measures the time until a write is acknowledged, and restarts the member. The client knows all members and
+// tries them in turn.
 func (s *Server) Failover(ctx context.Context) (time.Duration, error) {
 	conns, at, err := s.members(ctx)
 	defer closeAll(conns)

@@ -16,25 +16,25 @@ import (
 	"dmalloc/message"
 )
 
-// Works that change something through one member while a client of another member watches it. For etcd, both are a put.
+// Workloads that change something through one member while a client of another member watches it. For etcd, both are a put.
 const (
 	Event    = "event"     // an edit of a document
 	KeyEvent = "key event" // a put into a table
 )
 
 const (
-	eventsEvery = time.Millisecond // a change begins
+	eventsEvery = time.Millisecond // interval between changes
 	eventsLast  = 10 * time.Second // for the last event, once the changes are over
 )
 
-// station is a thing that is changed at one member and watched at another. Each change gives it a greater revision.
+// station is an object that is changed through one member and watched through another. Each change increases its revision.
 type station interface {
 	change(ctx context.Context, n int) (rev uint64, err error)
-	// watch tells the revision that there is, and then those that follow, some of which it may skip, until ctx ends.
+	// watch reports the current revision and then later ones, until ctx ends. It may skip revisions.
 	watch(ctx context.Context, told func(rev uint64)) error
 }
 
-// stationOf has one connection change and the next one watch.
+// stationOf returns a station that writes through the first connection and watches through the second.
 func stationOf(ctx context.Context, work string, conns []Conn) (s station, release func(), err error) {
 	if len(conns) < 2 {
 		return nil, nil, message.Errorf(message.InvalidArgument, "measuring events requires two connections")
@@ -113,7 +113,7 @@ func (s *etcdStation) change(ctx context.Context, _ int) (uint64, error) {
 	return revisionOf(answer), err
 }
 
-// revisionOf is the revision in the header of an answer.
+// revisionOf returns the revision in a response header.
 func revisionOf(answer []byte) uint64 {
 	header, _ := find(answer, 1)
 	revision, _ := find(header.bytes, 3)
@@ -145,7 +145,7 @@ func (s *etcdStation) watch(ctx context.Context, told func(rev uint64)) error {
 	}
 }
 
-// findAll are the values of a field that may be there several times.
+// findAll returns the values of a repeated field.
 func findAll(b []byte, want protowire.Number) (all [][]byte) {
 	for len(b) > 0 {
 		number, kind, n := protowire.ConsumeField(b)
@@ -162,12 +162,12 @@ func findAll(b []byte, want protowire.Number) (all [][]byte) {
 	return all
 }
 
-// heard is when a watcher was told of revisions.
+// heard records when a watcher was notified of each revision.
 type heard struct {
 	mu   sync.Mutex // guards what follows
-	revs []uint64   // they grow
+	revs []uint64   // increasing
 	at   []time.Time
-	news chan struct{} // has something after each
+	news chan struct{} // signalled after each revision
 }
 
 func (h *heard) told(rev uint64) {
@@ -180,7 +180,7 @@ func (h *heard) told(rev uint64) {
 	wait.Signal(h.news)
 }
 
-// when is the time at which the watcher knew of a revision: it was told of it, or of a later one.
+// when returns the time at which the watcher was first notified of rev or a later revision.
 func (h *heard) when(rev uint64) (at time.Time, told bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -191,7 +191,7 @@ func (h *heard) when(rev uint64) (at time.Time, told bool) {
 	return h.at[i], true
 }
 
-// await waits until the watcher knows of a revision.
+// await waits until the watcher has been notified of rev or a later revision.
 func (h *heard) await(ctx context.Context, rev uint64) (time.Time, error) {
 	for {
 		if at, told := h.when(rev); told {
@@ -205,7 +205,7 @@ func (h *heard) await(ctx context.Context, rev uint64) (time.Time, error) {
 	}
 }
 
-// listen has a watcher begin, and waits until it hears of all that follows.
+// listen starts a watcher, and waits until the watch is established.
 func listen(ctx context.Context, s station) (h *heard, end func() error, err error) {
 	h = &heard{news: make(chan struct{}, 1)}
 	if _, err := s.change(ctx, 0); err != nil {
@@ -236,7 +236,7 @@ type changed struct {
 	rev   uint64
 }
 
-// events makes a change each millisecond, and measures how long each takes until a watcher at another member knows of it.
+// events makes a change every millisecond, and measures the time until a watcher on another member is notified of each.
 func events(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	s, release, err := stationOf(ctx, o.Work, conns)
 	if err != nil {
@@ -301,8 +301,8 @@ func follow(ctx context.Context, o *Order, s station) (Result, error) {
 	return r, nil
 }
 
-// NextEvent has a member killed, and measures how long it takes until a watcher at another member is told of a change that was begun after
-// that. conns are to others than the one that is killed: the first changes, the second watches.
+// NextEvent calls kill, and measures the time until a watcher is notified of a change that started afterwards. conns must lead to surviving
+// members: the first writes, and the second watches.
 func NextEvent(ctx context.Context, conns []Conn, kill func() error) (time.Duration, error) {
 	s, release, err := stationOf(ctx, Event, conns)
 	if err != nil {
@@ -320,7 +320,7 @@ func NextEvent(ctx context.Context, conns []Conn, kill func() error) (time.Durat
 	}
 	for {
 		try, cancel := context.WithTimeout(ctx, tryFor)
-		if _, ours := s.(*documentStation); ours { // which asks all members by itself
+		if _, ours := s.(*documentStation); ours { // the dmalloc client fails over by itself
 			try, cancel = context.WithCancel(ctx)
 		}
 		rev, err := s.change(try, 1)

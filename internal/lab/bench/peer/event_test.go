@@ -33,7 +33,7 @@ func (s *lateStation) watch(ctx context.Context, told func(uint64)) error {
 	return ctx.Err()
 }
 
-// A change counts until its watcher knows of it or of a later one, and one of which it never hears is an error.
+// A change is timed until the watcher sees it or a later one. A change that the watcher never sees is an error.
 func TestEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := &Order{InFlight: 4, Length: 100 * time.Millisecond, Warmup: 10 * time.Millisecond}

@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// Works that are one feature of the heap each. They are measured as writes and reads.
+// Workloads that each exercise one dmalloc feature. They are measured as writes or reads.
 const (
 	WriteAll      = "write acknowledged by all owners"
 	WriteProvable = "provable write"
@@ -24,7 +24,7 @@ const (
 	ReadPast      = "snapshot read"
 )
 
-// features says of each such work whether it is measured as a write or a read, and what it does differently.
+// features maps each of these workloads to the operation that it is measured as, and to its connection adapter.
 var features = map[string]struct {
 	kind string
 	as   func(*client.Conn) featureConn
@@ -55,7 +55,7 @@ var features = map[string]struct {
 	})},
 }
 
-// featureConn does instead, where there is one, as its write and its read.
+// featureConn replaces reads and writes with the function instead, if that is set.
 type featureConn struct {
 	clientConn
 	options client.MallocOptions
@@ -81,7 +81,7 @@ func proving(c *client.Conn, fetch bool) featureConn {
 	}}
 }
 
-// Malloc writes the block, for pages that were never written cost nothing to read.
+// Malloc also writes the block, because reading pages that were never written costs nothing.
 func (c featureConn) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
 	a, err := c.heap.MallocWith(ctx, size, c.options)
 	if err == nil {
@@ -123,8 +123,8 @@ func (c namingConn) ReadAt(ctx context.Context, _ []byte, a message.Addr) error 
 	return err
 }
 
-// snapped has connections read from a snapshot, which the first read takes: then all blocks are there. Each read opens it anew, so
-// that its pieces come from the nodes.
+// snapped adapts connections to read from a snapshot. The first read takes the snapshot, when all blocks exist. Each read reopens it, so
+// that its chunks come from the nodes.
 func snapped(ctx context.Context, h *client.Conn) (as func(Conn) Conn, release func()) {
 	take := sync.OnceValues(func() (client.CreatedSnapshot, error) { return h.Snap(ctx, "") })
 	read := reading(func(ctx context.Context, c *client.Conn, p []byte, a message.Addr) error {

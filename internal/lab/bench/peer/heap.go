@@ -11,7 +11,7 @@ import (
 
 const leasedBlock = 1 << 20 // bytes that leased reads are spread over
 
-// dialHeap connects to a heap: each connection is a client instance with TCP connections of its own.
+// dialHeap connects to a dmalloc cluster. Each Conn is a separate client with its own TCP connections.
 func dialHeap(ctx context.Context, o *Order, i int) (Conn, error) {
 	c, err := client.DialWith(ctx, o.Addresses[i%len(o.Addresses)], client.Options{Confirm: o.Work == ConfirmedRead, Dial: o.Dial})
 	if err != nil {
@@ -20,21 +20,20 @@ func dialHeap(ctx context.Context, o *Order, i int) (Conn, error) {
 	return c, nil
 }
 
-// leasedConn reads within one block. Its allocations are places in that block, so that a measurement can be told to
-// read as it reads anything.
+// leasedConn reads within one leased block. Its Malloc returns addresses inside that block, so the ordinary read workload can use it.
 type leasedConn struct {
 	Conn
 	places *places
 }
 
-// places gives out the parts of a block, again and again.
+// places hands out addresses within a block, wrapping around at its end.
 type places struct {
 	block message.Addr
 	next  atomic.Uint64
 }
 
-// lease has the nodes of all connections take a lease on one new block, which release frees. A lease lasts
-// longer than a measurement may.
+// lease allocates a block, which release frees, and has each connection's node take a read lease on it. The lease outlasts the longest
+// allowed measurement.
 func lease(ctx context.Context, o *Order, conns []Conn) (under []Conn, release func(), err error) {
 	h, ok := conns[0].(*client.Conn)
 	if !ok || o.Size > leasedBlock {

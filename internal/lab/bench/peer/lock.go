@@ -11,9 +11,9 @@ import (
 	"dmalloc/message"
 )
 
-// Works on locks.
+// Lock workloads.
 const (
-	LockPair    = "lock and unlock" // of locks that nobody else wants
+	LockPair    = "lock and unlock" // without contention
 	LockHandoff = "lock handoff"    // from the start of an unlock until a waiter on another connection has the lock
 )
 
@@ -31,7 +31,7 @@ type locker interface {
 	close(ctx context.Context)
 }
 
-// locks measures one of the works on locks.
+// locks runs one of the lock workloads.
 func locks(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	var lockers []locker
 	for _, c := range conns {

@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// memcachedConn speaks the meta commands, one at a time.
+// memcachedConn uses memcached's meta commands, one at a time.
 type memcachedConn struct {
 	*keys
 	noRegisters
@@ -30,7 +30,7 @@ func dialMemcached(ctx context.Context, o *Order, _ int) (Conn, error) {
 	return &memcachedConn{keys: newKeys(), Conn: c, in: bufio.NewReader(c)}, nil
 }
 
-// do sends a command, and reads the value of its answer into a buffer, if there is one.
+// do sends a command. If the reply carries a value, it reads the value into the buffer.
 func (c *memcachedConn) do(into []byte, format string, args ...any) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -17,42 +17,42 @@ import (
 	"dmalloc/message"
 )
 
-// Conn is a connection to a peer. All but register operations work with every one, concurrently where the peer can,
-// one after the other where not.
+// Conn is a connection to a peer. Every peer supports all but the register operations. Concurrent calls are serialized if the peer's
+// protocol requires it.
 type Conn interface {
 	bench.Heap
 	Close() error
 }
 
-// Names of what can be dialed.
+// Names of the peers.
 const (
 	Heap          = "dmalloc"
-	HeapOne       = "dmalloc, one company" // all of it in one Raft group, as peers that have only one
+	HeapOne       = "dmalloc, one company" // a single Raft group, like the peers
 	HeapFive      = "dmalloc, five companies"
 	HeapSigned    = "dmalloc, signed registers"
 	HeapRuns      = "dmalloc, runs"
 	HeapSpill     = "dmalloc, spill"
 	Etcd          = "etcd"
-	Redis         = "redis"          // durable: append-only files, synced at once, and replicas that are waited for
+	Redis         = "redis"          // durable: appendfsync always, and WAIT for the replicas
 	RedisVolatile = "redis-volatile" // one process without files
 	Memcached     = "memcached"
-	Raw           = "raw"            // Dragonboat, a process a replica
-	RawGroups     = "raw-groups"     // as many groups of it as replicas, led by different ones
+	Raw           = "raw"            // Dragonboat, one process per replica
+	RawGroups     = "raw-groups"     // the same with one group per replica, each with a different leader
 	RawInside     = "raw-in-process" // the same in the client's process; needs no server
 	Disk          = "disk"           // files, written and synced
 	TCP           = "tcp"            // bytes through a connection
 	Restic        = "restic"         // repositories, as many as replicas; it cannot be dialed
 	Borg          = "borg"           // likewise
-	PouchDB       = "pouchdb"        // with the server of its makers; it cannot be dialed
+	PouchDB       = "pouchdb"        // with PouchDB's own server; it cannot be dialed
 )
 
-// Works that are reads under other conditions; all others are the kinds of package bench.
+// Variants of the read workload. The basic workloads are bench.Kinds.
 const (
 	LeasedRead    = "leased read"    // of one block, under a lease that the connections' nodes hold
-	ConfirmedRead = "confirmed read" // which a majority confirms, whatever lease the leader has
+	ConfirmedRead = "confirmed read" // confirmed by a majority, regardless of the leader's lease
 )
 
-// Order is one measurement, as a client process is told it.
+// Order describes one measurement to a client process.
 type Order struct {
 	Peer        string        `json:"peer"`
 	Work        string        `json:"work"`
@@ -65,20 +65,20 @@ type Order struct {
 	Warmup      time.Duration `json:"warmup"`
 	Length      time.Duration `json:"length"`
 	Dir         string        `json:"dir,omitempty"`  // for files of the measurement
-	File        string        `json:"file,omitempty"` // what disk copies, or where tcp puts what it gets; "": nowhere
+	File        string        `json:"file,omitempty"` // the source for Disk, or the destination for TCP ("" discards the data)
 	Raft        Raft          `json:"raft"`
 
 	Dial func(ctx context.Context, address string) (net.Conn, error) `json:"-"` // connects to dmalloc; nil means TCP
 }
 
-// Raft has the times of raw Dragonboat: ms, ticks, ticks.
+// Raft holds raw Dragonboat's timing. Tick is in milliseconds, and the other fields are in ticks.
 type Raft struct {
 	Tick      int `json:"tick"`
 	Election  int `json:"election"`
 	Heartbeat int `json:"heartbeat"`
 }
 
-// Result is what a client process answers.
+// Result is the reply of a client process.
 type Result struct {
 	PerSecond float64 `json:"per_second"`
 	P50       float64 `json:"p50_us"`
@@ -88,7 +88,7 @@ type Result struct {
 	Error     string  `json:"first_error,omitempty"`
 }
 
-// dialers make the i-th connection of an order.
+// dialers maps each peer to a function that opens the i-th connection of an order.
 func dialers() map[string]func(ctx context.Context, o *Order, i int) (Conn, error) {
 	return map[string]func(context.Context, *Order, int) (Conn, error){
 		Heap: dialHeap, HeapOne: dialHeap, HeapFive: dialHeap, HeapSigned: dialHeap, HeapRuns: dialHeap, HeapSpill: dialHeap,
@@ -96,7 +96,7 @@ func dialers() map[string]func(ctx context.Context, o *Order, i int) (Conn, erro
 	}
 }
 
-// Do measures as ordered.
+// Do runs the measurement that an order describes.
 func Do(ctx context.Context, o Order) (Result, error) {
 	switch o.Peer {
 	case Disk:
@@ -148,7 +148,7 @@ func Do(ctx context.Context, o Order) (Result, error) {
 	return measure(ctx, &o, kind, under)
 }
 
-// measure does work of package bench.
+// measure runs one of bench.Kinds.
 func measure(ctx context.Context, o *Order, work string, conns []Conn) (Result, error) {
 	if !slices.Contains(bench.Kinds, work) {
 		return Result{}, message.Errorf(message.InvalidArgument, "unknown workload %s", message.Quote(work))
@@ -169,7 +169,7 @@ func measure(ctx context.Context, o *Order, work string, conns []Conn) (Result, 
 	return Result{PerSecond: row.PerSecond, P50: row.P50, P99: row.P99, Count: row.Count, Errors: row.Errors, Error: r.Error}, nil
 }
 
-// dialAll makes the connections, a few at a time. Those that were made are returned with an error, too.
+// dialAll opens the connections, a few at a time. On error it still returns those that it opened.
 func dialAll(ctx context.Context, o *Order, dial func(context.Context, *Order, int) (Conn, error)) ([]Conn, error) {
 	var (
 		mu    sync.Mutex // guards what follows
@@ -200,7 +200,7 @@ func dialAll(ctx context.Context, o *Order, dial func(context.Context, *Order, i
 	return made, first
 }
 
-// keys gives out addresses as a peer without any needs them: numbers that no other connection gives.
+// keys generates addresses for peers that have no allocator. A random start keeps them distinct between connections.
 type keys struct{ next atomic.Uint64 }
 
 func newKeys() *keys {
@@ -213,7 +213,7 @@ func (k *keys) take(size uint64) message.Allocation {
 	return message.Allocation{Address: message.Addr(k.next.Add(1)), Size: size}
 }
 
-// noRegisters is for peers that have none.
+// noRegisters implements the register operations for peers that do not support them.
 type noRegisters struct{}
 
 func (noRegisters) ReadRegister(context.Context, uint64) (client.Register, error) {

@@ -162,7 +162,7 @@ func TestDoRefuses(t *testing.T) {
 	}
 }
 
-// What is not installed is said to be so, with the package that has it.
+// The error for an uninstalled peer names the package to install.
 func TestMissing(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	dir := t.TempDir()

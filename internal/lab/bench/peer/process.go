@@ -9,19 +9,19 @@ import (
 	"dmalloc/internal/sys/platform"
 )
 
-// process is one that a peer is made of. It can be started again after it was killed.
+// process is one process of a peer. It can be restarted after it was killed.
 type process struct {
 	name    string
 	program string
 	args    []string
-	log     string // a file that gets what it says
+	log     string // file for its output
 
 	cmd  *exec.Cmd
 	gone chan struct{} // closed when it has ended
-	err  error         // how; written before gone is closed
+	err  error         // the result of Wait; written before gone is closed
 }
 
-// endedError is the end of a process that was meant to stay.
+// endedError reports that a process exited unexpectedly.
 type endedError struct {
 	name string
 	how  error
@@ -52,13 +52,13 @@ func (p *process) start() error {
 	return nil
 }
 
-// kill ends the process, whatever it does, and waits until it is gone.
+// kill sends SIGKILL and waits for the process to exit.
 func (p *process) kill() {
 	_ = p.cmd.Process.Kill()
 	<-p.gone
 }
 
-// ended says how the process ended, nil if it has not.
+// ended returns an *endedError if the process has exited, and nil otherwise.
 func (p *process) ended() error {
 	select {
 	case <-p.gone:

@@ -11,13 +11,13 @@ import (
 	"dmalloc/message"
 )
 
-// group is what both ways to run raw Dragonboat have.
+// group is the interface that in-process and multi-process raw Dragonboat share.
 type group interface {
 	Write(ctx context.Context, p []byte) error
 	Confirm(ctx context.Context) error
 }
 
-// rawConn is raw Dragonboat as a heap: whatever changes something is a proposal, which nobody applies.
+// rawConn adapts raw Dragonboat to Conn. Every change is a proposal whose content the state machine ignores.
 type rawConn struct {
 	group
 	*keys
@@ -25,12 +25,12 @@ type rawConn struct {
 	close func() error
 }
 
-// dialRaw connects to replicas in processes of their own.
+// dialRaw connects to replicas that run in separate processes.
 func dialRaw(ctx context.Context, o *Order, _ int) (Conn, error) {
 	return dialGroups(ctx, o, 1)
 }
 
-// dialRawGroups is for as many groups as there are replicas.
+// dialRawGroups is dialRaw with one Raft group per replica.
 func dialRawGroups(ctx context.Context, o *Order, _ int) (Conn, error) {
 	return dialGroups(ctx, o, len(o.Addresses))
 }
@@ -43,7 +43,7 @@ func dialGroups(ctx context.Context, o *Order, groups int) (Conn, error) {
 	return &rawConn{group: c, keys: newKeys(), close: c.Close}, nil
 }
 
-// startRaw starts the replicas in this process, for one connection that is none.
+// startRaw starts the replicas in this process. The single Conn calls them directly.
 func startRaw(ctx context.Context, o *Order, _ int) (Conn, error) {
 	if o.Connections != 1 {
 		return nil, message.Errorf(message.InvalidArgument, "in-process Dragonboat requires 1 connection, not %d", o.Connections)
@@ -75,7 +75,7 @@ func launchRaw(s *Server, cfg Config) error { return launchGroups(s, cfg, 1) }
 
 func launchRawGroups(s *Server, cfg Config) error { return launchGroups(s, cfg, cfg.Replicas) }
 
-// launchGroups runs this program once a replica.
+// launchGroups starts one process of this program per replica.
 func launchGroups(s *Server, cfg Config, groups int) error {
 	ports, err := freeAddresses(2 * cfg.Replicas)
 	if err != nil {

@@ -18,13 +18,12 @@ import (
 )
 
 const (
-	redisPatience = 10 * time.Second // for an answer where the caller has no limit
+	redisPatience = 10 * time.Second // reply timeout if the context has no deadline
 	redisWait     = "5000"           // ms that WAIT waits for replicas
 	redisMost     = 64 << 20         // bytes of an answer
 )
 
-// redisConn is a connection on which one operation at a time is under way: Redis answers in order, and WAIT holds up
-// whatever comes behind it.
+// redisConn has one operation in flight at a time, because Redis replies in order and WAIT blocks all later commands.
 type redisConn struct {
 	*keys
 	noRegisters
@@ -54,7 +53,7 @@ func dialOneRedis(ctx context.Context, address string, replicas int) (*redisConn
 
 func (c *redisConn) Close() error { return c.conn.Close() }
 
-// command appends one in Redis' protocol.
+// command appends a command in the Redis protocol (RESP).
 func command(b []byte, words ...string) []byte {
 	b = fmt.Appendf(b, "*%d\r\n", len(words))
 	for _, w := range words {
@@ -64,7 +63,7 @@ func command(b []byte, words ...string) []byte {
 	return b
 }
 
-// answer is one of Redis: a string, nil where there is none, or a number.
+// answer is a Redis reply: a string, a null or an integer.
 type answer struct {
 	text   []byte
 	number int64
@@ -101,7 +100,7 @@ func (c *redisConn) answer() (a answer, err error) {
 	return a, err
 }
 
-// do sends a command, for a write with WAIT behind it in the same packet, and takes the answer.
+// do sends a command and reads the reply. If there are replicas, a write is followed by WAIT in the same packet.
 func (c *redisConn) do(ctx context.Context, write bool, words ...string) (answer, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -168,7 +167,7 @@ func launchRedis(s *Server, cfg Config) error {
 	return launchRedisAs(s, cfg.Replicas, "--appendonly", "yes", "--appendfsync", "always", "--repl-diskless-sync-delay", "0")
 }
 
-// launchVolatile starts one process that keeps nothing.
+// launchVolatile starts one process without persistence.
 func launchVolatile(s *Server, _ Config) error { return launchRedisAs(s, 1, "--appendonly", "no") }
 
 func launchRedisAs(s *Server, count int, words ...string) error {

@@ -23,19 +23,19 @@ const (
 
 // Config is what a peer needs to start.
 type Config struct {
-	Dir      string   // in which it gets one of its own
+	Dir      string   // the peer gets a subdirectory of it
 	Replicas int      // at least 1
-	Program  string   // that is this one
-	RawArgs  []string // which make it a replica of raw Dragonboat; a raw.ServerConfig in JSON follows
-	Raft     Raft     // its times
-	Before   []string // a command that runs each of the peer's, such as dmalloc run
+	Program  string   // path of this executable
+	RawArgs  []string // arguments that run Program as a raw Dragonboat replica; a raw.ServerConfig in JSON follows
+	Raft     Raft     // timing of raw Dragonboat
+	Before   []string // prefix for each of the peer's command lines, such as dmalloc run
 }
 
-// kind is a peer that can be started.
+// kind describes how to start one type of peer.
 type kind struct {
 	name    string
 	program string // that must be installed; "" where this program is enough
-	ask     string // what makes it say its version
+	ask     string // the argument that prints its version
 	install string // the package that has it
 	version func(output string) string
 	launch  func(*Server, Config) error
@@ -56,12 +56,12 @@ func kinds() []kind {
 	}
 }
 
-// Missing is a peer that is not installed.
+// Missing is the error for a peer that is not installed.
 type Missing struct {
 	Peer    string
 	Program string
 	Package string // of Debian
-	Why     string // instead of these: what else the measurement lacks
+	Why     string // if set, replaces the message: some other prerequisite is missing
 }
 
 func (m *Missing) Error() string {
@@ -71,7 +71,7 @@ func (m *Missing) Error() string {
 	return fmt.Sprintf("%s is not installed: %s not found in PATH; on Debian, run apt-get install %s", m.Peer, m.Program, m.Package)
 }
 
-// Server is a peer that is up.
+// Server is a running peer.
 type Server struct {
 	Version   string
 	Addresses []string      // where clients connect
@@ -82,7 +82,7 @@ type Server struct {
 	dir       string
 	processes []*process
 
-	repositories repositories // of restic and borg, which have no processes that stay
+	repositories repositories // of restic and borg, which have no server processes
 }
 
 // Start starts a peer by its name and waits until it can be used.
@@ -95,7 +95,7 @@ func Start(ctx context.Context, name string, cfg Config) (*Server, error) {
 	return nil, message.Errorf(message.InvalidArgument, "cannot start unknown peer %s", message.Quote(name))
 }
 
-// Processes are the ids of the peer's.
+// Processes returns the ids of the peer's processes.
 func (s *Server) Processes() (pids []int) {
 	for _, p := range s.processes {
 		pids = append(pids, p.cmd.Process.Pid)
@@ -103,7 +103,7 @@ func (s *Server) Processes() (pids []int) {
 	return pids
 }
 
-// start tries again where a process ends: its port was free, and somebody else may have taken it.
+// start retries if a process exits during startup, because another program may have taken a port that was free.
 func (k kind) start(ctx context.Context, cfg Config) (*Server, error) {
 	version, err := k.installed(ctx)
 	if err != nil {
@@ -123,7 +123,7 @@ func (k kind) start(ctx context.Context, cfg Config) (*Server, error) {
 	}
 }
 
-// installed says which version of a peer there is.
+// installed returns the installed version of the peer.
 func (k kind) installed(ctx context.Context) (string, error) {
 	if k.program == "" {
 		return k.version(""), nil
@@ -155,7 +155,7 @@ func (k kind) startOnce(ctx context.Context, cfg Config) (s *Server, err error) 
 	return s, s.await(ctx, func(ctx context.Context) error { return k.ready(ctx, s) })
 }
 
-// await tries until it works, a process of the peer ends, or it takes too long.
+// await polls ready until it succeeds, one of the peer's processes exits, or startLimit has passed.
 func (s *Server) await(ctx context.Context, ready func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
@@ -190,7 +190,7 @@ func (s *Server) run(name, program string, args ...string) error {
 	return nil
 }
 
-// Close ends the peer and deletes its files.
+// Close stops the peer and deletes its files.
 func (s *Server) Close() {
 	for _, p := range s.processes {
 		p.kill()
@@ -198,7 +198,7 @@ func (s *Server) Close() {
 	_ = os.RemoveAll(s.dir)
 }
 
-// freeAddresses are ports of loopback that were free a moment ago.
+// freeAddresses returns loopback addresses whose ports were free a moment ago.
 func freeAddresses(n int) ([]string, error) {
 	var all []string
 	for range n {
@@ -229,7 +229,7 @@ func redisVersion(out string) string {
 	return ""
 }
 
-// readyRaw waits for a proposal.
+// readyRaw succeeds once a proposal commits.
 func readyRaw(ctx context.Context, s *Server) error { return readyGroups(ctx, s, 1) }
 
 func readyRawGroups(ctx context.Context, s *Server) error {

@@ -20,7 +20,7 @@ import (
 	"dmalloc/message"
 )
 
-// Works that bring documents to a device which keeps them in a file.
+// Workloads that synchronize documents to a local copy in a file.
 const (
 	SyncFirst = "first sync"
 	SyncNext  = "next sync" // with nothing new
@@ -29,7 +29,7 @@ const (
 	SyncedSize      = 3000 // bytes of each
 )
 
-// What npm installs for it, in the versions of its lock file.
+// The PouchDB script, and the manifest and lock file from which npm installs its dependencies.
 //
 //go:embed pouchdb/package.json pouchdb/package-lock.json pouchdb/sync.js
 var pouchFiles embed.FS
@@ -71,7 +71,7 @@ func launchPouch(s *Server, _ Config) error {
 	return s.run("pouchdb", "node", filepath.Join(s.dir, "sync.js"), "serve", port, fmt.Sprint(SyncedDocuments), fmt.Sprint(SyncedSize))
 }
 
-// readyPouch waits until it listens, which is when it has all documents.
+// readyPouch succeeds once the server listens, which it does only after storing all documents.
 func readyPouch(ctx context.Context, s *Server) error {
 	c, err := (&net.Dialer{}).DialContext(ctx, "tcp", s.Addresses[0])
 	if err != nil {
@@ -80,7 +80,7 @@ func readyPouch(ctx context.Context, s *Server) error {
 	return c.Close()
 }
 
-// Sync copies all documents of PouchDB into a new database, and then again, when there is nothing new.
+// Sync times the replication of all PouchDB documents into a new database, and then a second replication with no changes.
 func (s *Server) Sync(ctx context.Context) (first, next time.Duration, err error) {
 	if s.kind.name != PouchDB {
 		return 0, 0, message.Errorf(message.Unsupported, "%s does not support documents", s.kind.name)
@@ -105,7 +105,7 @@ func (s *Server) Sync(ctx context.Context) (first, next time.Duration, err error
 	return seconds(took.First), seconds(took.Next), nil
 }
 
-// FillDocuments gives a heap the documents that PouchDB has.
+// FillDocuments stores the equivalent of PouchDB's documents in a heap.
 func FillDocuments(ctx context.Context, h *client.Heap) error {
 	if _, err := h.MakeNamespace(ctx, syncedSpace, message.Pager{}); err != nil {
 		return err
@@ -132,7 +132,7 @@ func FillDocuments(ctx context.Context, h *client.Heap) error {
 	return context.Cause(ctx)
 }
 
-// syncCopy has a new file get all documents, and then a copy that has them ask again. The time is that of what was ordered.
+// syncCopy times the synchronization of all documents into a new file. For SyncNext, it times a second synchronization instead.
 func syncCopy(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	h, ok := conns[0].(*client.Conn)
 	if !ok {

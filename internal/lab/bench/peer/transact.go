@@ -12,17 +12,18 @@ import (
 	"dmalloc/message"
 )
 
-// Works that are transactions, and keys of tables. They are measured as writes and reads.
+// Transaction and table workloads. They are measured as writes or reads.
 const (
-	Change    = "change"                  // reads some bytes, and writes there if nobody has since
-	ChangeTwo = "change in two companies" // writes in two companies at one instant
+	Change    = "change"                  // an optimistic read-modify-write
+	ChangeTwo = "change in two companies" // an atomic write to two companies
 	TablePut  = "table put"
 	TableGet  = "table get"
 )
 
 const measured = "measured" // the name of the table, and the prefix of the names of allocations
 
-// differently has connections do as writes or reads what an order asks for, and says which. Other work stays what it is.
+// differently adapts connections so that their writes or reads perform the order's workload, and returns which of the two to measure. It
+// leaves the basic workloads unchanged.
 func differently(ctx context.Context, o *Order, conns []Conn) (under []Conn, kind string, release func(), err error) {
 	as := func(c Conn) Conn { return c }
 	kind, release = "write", func() {}
@@ -84,7 +85,7 @@ type clientConn struct {
 
 func asClient(c Conn) clientConn { return clientConn{c, c.(*client.Conn)} }
 
-// txConn writes where nobody has written since it read.
+// txConn turns each write into an optimistic read-modify-write transaction.
 type txConn struct{ clientConn }
 
 func (c txConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64, error) {
@@ -96,13 +97,13 @@ func (c txConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64, 
 	})
 }
 
-// apart are addresses in several companies.
+// apart holds one allocated address per company.
 type apart struct {
 	mu sync.Mutex // guards what follows
 	at map[message.CompanyID]message.Addr
 }
 
-// twoConn writes at an address, and at another one in another company.
+// twoConn writes atomically to the given address and to one in another company.
 type twoConn struct {
 	clientConn
 	known *apart
@@ -139,7 +140,7 @@ func (c twoConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64,
 	})
 }
 
-// tableConn has a key of a table where others have an address.
+// tableConn maps each address to a table key.
 type tableConn struct {
 	clientConn
 	keys *keys
@@ -155,13 +156,13 @@ func (c *tableConn) Malloc(ctx context.Context, size uint64) (message.Allocation
 
 func (c *tableConn) Free(context.Context, message.Addr) error { return nil } // with its table
 
-// WriteAt puts as many letters as there are bytes.
+// WriteAt puts a text with one letter per byte of p.
 func (c *tableConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64, error) {
 	row, err := c.heap.TablePut(ctx, measured, name(a), letters(p), client.AnyVersion)
 	return row.Version, err
 }
 
-// letters is a text in JSON.
+// letters returns a JSON string with one letter per byte of p.
 func letters(p []byte) []byte {
 	text := make([]byte, 0, len(p)+2)
 	text = append(text, '"')

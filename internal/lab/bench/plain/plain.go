@@ -13,11 +13,10 @@ import (
 
 const step = 1 << 20 // bytes at a time
 
-// stream hides everything but reading and writing, so that bytes are copied as programs do and not by the kernel alone.
+// stream hides all methods but Read and Write, so that io.Copy goes through user space instead of using sendfile or splice.
 type stream struct{ io.ReadWriter }
 
-// Copy does what dd conv=fsync does, for several copies of a file at once.
-// The copies stay in dir: deleting them is no part of the work.
+// Copy makes several copies of a file in parallel, each as dd conv=fsync would. It leaves them in dir, so that deletion is not timed.
 func Copy(ctx context.Context, file, dir string, copies int) error {
 	failures := make([]error, copies)
 	var wg sync.WaitGroup
@@ -73,14 +72,14 @@ func Receive(ctx context.Context, address, file string, size uint64) error {
 	return err
 }
 
-// Sender gives a file to everyone who connects, once each, until it is closed.
+// Sender sends a file once to each client that connects, until it is closed.
 type Sender struct {
 	listener net.Listener
 	file     string
 	wg       sync.WaitGroup
 }
 
-// Send starts one.
+// Send starts a Sender on a loopback port.
 func Send(file string) (*Sender, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -93,7 +92,7 @@ func Send(file string) (*Sender, error) {
 			if err != nil {
 				return
 			}
-			s.give(c) // one after the other: nothing else is measured meanwhile
+			s.give(c) // sequentially, since only one transfer is measured at a time
 		}
 	})
 	return s, nil
@@ -103,16 +102,16 @@ func (s *Sender) give(c net.Conn) {
 	defer c.Close()
 	f, err := os.Open(s.file)
 	if err != nil {
-		return // the receiver says that nothing came
+		return // the receiver reports the missing data
 	}
 	defer f.Close()
 	_, _ = io.CopyBuffer(stream{c}, stream{f}, make([]byte, step))
 }
 
-// Address is where to connect.
+// Address returns the address that the Sender listens on.
 func (s *Sender) Address() string { return s.listener.Addr().String() }
 
-// Close ends it, and waits for a receiver that is being served.
+// Close stops the Sender, and waits for a transfer in progress.
 func (s *Sender) Close() {
 	_ = s.listener.Close()
 	s.wg.Wait()

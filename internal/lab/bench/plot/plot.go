@@ -10,19 +10,19 @@ import (
 	"strings"
 )
 
-// Series is one line. X and Y have the same length; points that are not above zero, which no logarithm has, are left
-// out, and so is the line to them.
+// Series is one line of a plot. X and Y have the same length. The axes are logarithmic, so points that are not positive are omitted, along
+// with the segments that lead to them.
 type Series struct {
 	Name   string
 	X, Y   []float64
-	Colour int  // of palette; series of one colour belong together
-	Dashed bool // tells apart those of one colour
+	Colour int  // palette index; related series share a colour
+	Dashed bool // distinguishes series that share a colour
 }
 
 // Panel is one pair of axes.
 type Panel struct {
 	Title  string
-	X, Y   string // what the axes are, with their units
+	X, Y   string // axis labels, with units
 	Series []Series
 }
 
@@ -36,7 +36,7 @@ const (
 	legendStep = 18 // height of a line of the legend
 )
 
-// style has the colours, for light and for dark.
+// style is the CSS for light and dark mode.
 const style = `
 text { font: 12px system-ui, sans-serif; fill: #24292f; }
 .title { font-weight: 600; font-size: 14px; }
@@ -59,7 +59,7 @@ text { fill: #e6edf3; }
 }
 `
 
-// colours is how many the style has.
+// colours is the number of series colours in style.
 const colours = 3
 
 // SVG draws panels side by side under a title.
@@ -86,7 +86,7 @@ func begin(b *bytes.Buffer, title, moreStyle string, width, height, x int) {
 	fmt.Fprintf(b, `<text class="title" x="%d" y="24">%s</text>`+"\n", x, escape(title))
 }
 
-// axis places values between two ends.
+// axis maps values to coordinates on a logarithmic scale.
 type axis struct {
 	from, to float64 // decimal logarithms
 	at, end  float64 // where these are in the picture
@@ -96,7 +96,7 @@ func (a axis) place(v float64) float64 {
 	return a.at + (math.Log10(v)-a.from)/(a.to-a.from)*(a.end-a.at)
 }
 
-// drawn says whether a point can be: a logarithm needs something above zero.
+// drawn reports whether a point can be drawn on logarithmic axes.
 func drawn(x, y float64) bool {
 	return x > 0 && y > 0 && !math.IsInf(x, 0) && !math.IsInf(y, 0)
 }
@@ -143,7 +143,7 @@ func (p *Panel) draw(b *bytes.Buffer, x float64) {
 	}
 }
 
-// grid draws the axes: a line for each decade of y with those between at 2 and 5, and each value of x.
+// grid draws the axes, with grid lines at 1, 2 and 5 times each power of ten on y, and a tick at each value of x.
 func (p *Panel) grid(b *bytes.Buffer, xs []float64, across, up axis, l, r float64) {
 	for e := up.from; e <= up.to; e++ {
 		for _, m := range []float64{1, 2, 5} {
@@ -164,7 +164,7 @@ func (p *Panel) grid(b *bytes.Buffer, xs []float64, across, up axis, l, r float6
 	for _, v := range xs {
 		at := across.place(v)
 		fmt.Fprintf(b, `<path class="axis" d="M%.1f %.1fv4"/>`, at, up.at)
-		if at-last >= 24 { // else the numbers would run into each other
+		if at-last >= 24 { // otherwise the labels would overlap
 			fmt.Fprintf(b, `<text x="%.1f" y="%.1f" text-anchor="middle">%s</text>`, at, up.at+18, Short(v))
 			last = at
 		}
@@ -209,7 +209,7 @@ func (s *Series) draw(b *bytes.Buffer, across, up axis) {
 	}
 }
 
-// mark draws a point: a disc, a square or a triangle, so that colours need not be told apart.
+// mark draws a point as a disc, a square or a triangle, so that series are distinguishable without colour.
 func (s *Series) mark(b *bytes.Buffer, x, y float64) {
 	switch c := s.Colour % colours; c {
 	case 0:
@@ -221,7 +221,7 @@ func (s *Series) mark(b *bytes.Buffer, x, y float64) {
 	}
 }
 
-// Short writes a number as an axis does: 10k for 10000, and 1024 as it is.
+// Short formats an axis label: 10000 becomes 10k, while 1024 stays as it is.
 func Short(v float64) string {
 	switch {
 	case v >= 1e9:
@@ -238,6 +238,6 @@ func trim(v float64) string { return fmt.Sprintf("%.4g", v) }
 
 func escape(s string) string {
 	var b bytes.Buffer
-	_ = xml.EscapeText(&b, []byte(s)) // a buffer takes everything
+	_ = xml.EscapeText(&b, []byte(s)) // writing to a buffer cannot fail
 	return b.String()
 }

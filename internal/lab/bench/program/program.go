@@ -15,7 +15,7 @@ import (
 	"dmalloc/internal/sys/platform"
 )
 
-// Works of unmodified programs, which time themselves.
+// Workloads of unmodified programs, which time themselves.
 const (
 	RedisSets   = "redis-benchmark sets random keys, 50 connections × 16 in flight"
 	RedisCounts = "redis-benchmark increments 16 keys, 3 connections"
@@ -23,7 +23,7 @@ const (
 	PythonJSON  = "python3 encodes and decodes JSON, allocating all objects with malloc"
 )
 
-// Workloads are these works.
+// Workloads lists the workloads of Run.
 var Workloads = []string{RedisSets, RedisCounts, RedisForks, PythonJSON}
 
 const pythonJSON = `
@@ -35,8 +35,8 @@ for _ in range(3):
 print(time.perf_counter() - began)
 `
 
-// Run does one of Workloads after the words of cfg.Before, and gives seconds or operations a second. size is what Redis holds when it
-// forks, and length about how long redis-benchmark runs.
+// Run runs one of Workloads with the command prefix cfg.Before, and returns seconds or operations per second. size is the amount of data
+// that Redis holds when it forks, and length is roughly how long redis-benchmark runs.
 func Run(ctx context.Context, work string, cfg peer.Config, size uint64, length time.Duration) (float64, error) {
 	if work == PythonJSON {
 		if _, err := exec.LookPath("python3"); err != nil {
@@ -77,7 +77,7 @@ func command(ctx context.Context, words []string) *exec.Cmd {
 	return cmd
 }
 
-// figure runs a command, and finds a number in what it prints.
+// figure runs a command and extracts a number from its output.
 func figure(ctx context.Context, pattern string, words ...string) (float64, error) {
 	cmd := command(ctx, words)
 	out, err := cmd.CombinedOutput()

@@ -20,7 +20,7 @@ import (
 	"dmalloc/message"
 )
 
-// bulk is the file that is written and read, and where it is on the heap.
+// bulk is the file of the transfer benchmarks, and its address on the heap.
 type bulk struct {
 	name   string
 	sender *plain.Sender
@@ -33,7 +33,7 @@ func (b *bulk) close() {
 	}
 }
 
-// bulk does a task about the file and says how long its process took, from its start to its end.
+// bulk runs a file transfer task, and returns the time from the start of its process to its exit.
 func (c *Comparison) bulk(ctx context.Context, t compare.Task) (took time.Duration, err error) {
 	if c.file.name == "" {
 		name := filepath.Join(c.dir, "file")
@@ -72,14 +72,14 @@ func (c *Comparison) bulk(ctx context.Context, t compare.Task) (took time.Durati
 	return took, err
 }
 
-// shell runs lines in a shell of its own.
+// shell runs commands in a new `dmalloc shell` process.
 func (c *Comparison) shell(ctx context.Context, lines string) (out []byte, took time.Duration, err error) {
 	begin := time.Now()
 	out, err = c.process(ctx, c.dir, nil, "shell", "--connect", c.addresses(peer.Heap)[0], "-o", "json", "--timeout", "10m", "-c", lines)
 	return out, time.Since(begin), err
 }
 
-// unload takes the file off the heap, where it fills a company.
+// unload frees the file's allocation, which would otherwise fill a company.
 func (c *Comparison) unload(ctx context.Context) error {
 	if c.file.at != 0 {
 		if err := c.heaps[peer.Heap].Heap().Free(ctx, c.file.at); err != nil {
@@ -127,7 +127,7 @@ func (c *Comparison) download(ctx context.Context, to string) (time.Duration, er
 	return took, same(c.file.name, to)
 }
 
-// same compares files.
+// same returns an error unless two files have the same contents.
 func same(name, other string) error {
 	a, err := os.Open(name)
 	if err != nil {
@@ -159,7 +159,7 @@ func (c *Comparison) failover(ctx context.Context, t compare.Task) (time.Duratio
 	if t.Peer != peer.Heap {
 		return c.servers[t.Peer].Failover(ctx)
 	}
-	// Not the launcher's own client: the launcher tells that one which node was killed.
+	// Use a new client. The launcher's own client has an advantage, because the launcher tells it which node was killed.
 	conn, err := client.Dial(ctx, c.addresses(peer.Heap)[0])
 	if err != nil {
 		return 0, err
@@ -169,7 +169,7 @@ func (c *Comparison) failover(ctx context.Context, t compare.Task) (time.Duratio
 	return time.Duration(row.Max * float64(time.Microsecond)), err
 }
 
-// nextEvent kills the leader of a system, and measures the time until somebody who watches at another node is told of a change.
+// nextEvent kills a system's leader, and measures the time until a watcher on another node is notified of a change.
 func (c *Comparison) nextEvent(ctx context.Context, t compare.Task) (time.Duration, error) {
 	heap := c.heaps[t.Peer]
 	if heap == nil {
@@ -203,7 +203,7 @@ func (c *Comparison) nextEvent(ctx context.Context, t compare.Task) (time.Durati
 	return took, heap.Revive(ctx, node, false, func(string) {})
 }
 
-// fill makes a file of bytes that nothing can make smaller.
+// fill creates a file of incompressible data.
 func fill(name string, bytes uint64) error {
 	f, err := os.Create(name)
 	if err != nil {
@@ -213,5 +213,5 @@ func fill(name string, bytes uint64) error {
 	if _, err := io.CopyN(f, rand.NewChaCha8([32]byte{1}), int64(bytes)); err != nil {
 		return err
 	}
-	return f.Sync() // else it would be written while something is measured
+	return f.Sync() // otherwise writeback would disturb a measurement
 }

@@ -9,11 +9,11 @@ import (
 	"dmalloc/message"
 )
 
-// Cluster is a cluster that was started to be measured.
+// Cluster is a cluster that was started for a benchmark.
 type Cluster interface {
 	bench.Killer
 	Heap() *client.Heap
-	Directory() *message.Directory // with the nodes and addresses of now
+	Directory() *message.Directory // with the current nodes and addresses
 	Settings() message.Settings
 	Processes() map[message.NodeID]int // the process of each node; 0 for a dead one
 	Dirs() []string                    // of the nodes
@@ -22,7 +22,7 @@ type Cluster interface {
 	Close()
 }
 
-// Shape is what a cluster is to have. A zero stands for the default.
+// Shape is the configuration of a cluster. A zero field means the default.
 type Shape struct {
 	Nodes, Companies, Replicas int
 	RegisterReplicas           int
@@ -35,10 +35,10 @@ type Shape struct {
 // Start starts a cluster and returns when every company has a leader.
 type Start func(ctx context.Context, s Shape) (Cluster, error)
 
-// Inside starts a cluster of one node in this very process. Its files lie below dir, and end deletes them.
+// Inside starts a one-node cluster in this process. It stores its files under dir, and end deletes them.
 type Inside func(ctx context.Context, dir string) (heap *client.Heap, end func(), err error)
 
-// addresses are where the nodes of a cluster listen.
+// addresses returns the message addresses of a cluster's nodes.
 func addresses(c Cluster) (all []string) {
 	for _, n := range c.Directory().Present() {
 		all = append(all, n.Address)
@@ -46,7 +46,7 @@ func addresses(c Cluster) (all []string) {
 	return all
 }
 
-// leaderOf finds the node that leads the company of an address, and waits until there is one.
+// leaderOf returns a function that finds the leader of an address's company, waiting until there is one.
 func leaderOf(h *client.Heap) func(ctx context.Context, a message.Addr) (message.NodeID, error) {
 	return func(ctx context.Context, a message.Addr) (message.NodeID, error) {
 		company, _ := a.Company()
@@ -64,7 +64,7 @@ func leaderOf(h *client.Heap) func(ctx context.Context, a message.Addr) (message
 	}
 }
 
-// pause waits, or ends with ctx.
+// pause sleeps for d, or until ctx ends.
 func pause(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):

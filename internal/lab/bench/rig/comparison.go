@@ -11,7 +11,7 @@ import (
 	"dmalloc/internal/lab/bench/peer"
 )
 
-// ComparisonConfig is what a heap is compared by.
+// ComparisonConfig holds the parameters of a comparison.
 type ComparisonConfig struct {
 	Replicas int    // of each system
 	Size     uint64 // bytes of the file that is written and read
@@ -19,11 +19,11 @@ type ComparisonConfig struct {
 	Warmup   time.Duration
 	Length   time.Duration
 	Version  string    // of this program
-	Raft     peer.Raft // the heap's own times, for raw Dragonboat
+	Raft     peer.Raft // dmalloc's Raft timing, which raw Dragonboat also uses
 	Start    Start
 }
 
-// Comparison is a compare.Bench of processes.
+// Comparison implements compare.Bench with real processes.
 type Comparison struct {
 	Program
 	cfg     ComparisonConfig
@@ -36,7 +36,7 @@ type Comparison struct {
 	filled  bool             // the heap has the documents that are synced
 }
 
-// Compare makes room for what is going to run. The caller ends it with End.
+// Compare prepares a comparison and creates its temporary directory. The caller must call End.
 func Compare(cfg ComparisonConfig) (_ *Comparison, err error) {
 	c := &Comparison{cfg: cfg, heaps: map[string]Cluster{}, servers: map[string]*peer.Server{}, kept: map[string]*kept{}}
 	defer func() {
@@ -56,7 +56,7 @@ func Compare(cfg ComparisonConfig) (_ *Comparison, err error) {
 	return c, nil
 }
 
-// End closes what is still up, and deletes the files.
+// End stops everything that still runs, and deletes the files.
 func (c *Comparison) End() {
 	for name := range c.servers {
 		c.Close(name)
@@ -94,9 +94,9 @@ func (c *Comparison) startPeer(ctx context.Context, name string) (*peer.Server, 
 	return peer.Start(ctx, name, peer.Config{Dir: c.dir, Replicas: c.cfg.Replicas, Program: string(c.Program), RawArgs: []string{"bench", "raw-node"}, Raft: c.cfg.Raft})
 }
 
-// shape is that of a heap by its name; false for a peer.
+// shape returns the configuration of a dmalloc cluster by name. It returns false for any other peer.
 func (c *Comparison) shape(name string) (Shape, bool) {
-	// The file has to fit beside what else is written; memory that is not written takes none.
+	// Leave space for the file in addition to other data. Heap memory that is never written uses no RAM.
 	s := Shape{Nodes: c.cfg.Replicas, Replicas: c.cfg.Replicas, RegisterReplicas: c.cfg.Replicas, Memory: 3 * max(c.cfg.Size, c.cfg.Held)}
 	switch name {
 	case peer.Heap:
@@ -116,7 +116,7 @@ func (c *Comparison) shape(name string) (Shape, bool) {
 	return s, true
 }
 
-// Close ends it.
+// Close stops a peer or a heap.
 func (c *Comparison) Close(server string) {
 	delete(c.kept, server)
 	if h := c.heaps[server]; h != nil {
@@ -126,13 +126,13 @@ func (c *Comparison) Close(server string) {
 		c.file.at = 0
 		return
 	}
-	if s := c.servers[server]; s != nil { // a heap that could not be started anew is neither
+	if s := c.servers[server]; s != nil { // a heap that failed to restart is in neither map
 		s.Close()
 		delete(c.servers, server)
 	}
 }
 
-// addresses are where the clients of a peer connect.
+// addresses returns the client addresses of a peer or a heap.
 func (c *Comparison) addresses(who string) []string {
 	if s := c.servers[who]; s != nil {
 		return s.Addresses
@@ -146,7 +146,7 @@ func (c *Comparison) addresses(who string) []string {
 // measureLimit bounds one measurement with its preparation, so that a row that hangs does not hold up the run for good.
 const measureLimit = 10 * time.Minute
 
-// Measure has a process do one task.
+// Measure runs one task in a separate process.
 func (c *Comparison) Measure(ctx context.Context, t compare.Task, u compare.Unit) (compare.Sample, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Length+measureLimit)
 	defer cancel()
@@ -207,7 +207,7 @@ func (c *Comparison) overHTTP(ctx context.Context, t compare.Task) (perSecond fl
 		Size: int(t.Size), Dir: c.dir, Warmup: c.cfg.Warmup, Length: c.cfg.Length})
 }
 
-// sync has a device get documents that it does not have, or ask whether there is anything new.
+// sync times the first synchronization of the documents to a local copy, or a second one with no changes.
 func (c *Comparison) sync(ctx context.Context, t compare.Task) (time.Duration, error) {
 	if s := c.servers[t.Peer]; s != nil {
 		first, next, err := s.Sync(ctx)
@@ -226,7 +226,7 @@ func (c *Comparison) sync(ctx context.Context, t compare.Task) (time.Duration, e
 	return time.Duration(r.P50 * float64(time.Microsecond)), err
 }
 
-// order tells a client process to do some work as a task has it.
+// order builds the request for a client process to run a workload with a task's parameters.
 func (c *Comparison) order(t compare.Task, work string) peer.Order {
 	return peer.Order{Peer: t.Peer, Work: work, Addresses: c.addresses(t.Peer), Replicas: c.cfg.Replicas, Size: t.Size,
 		Connections: t.Connections, InFlight: t.InFlight, Batch: t.Batch, Warmup: c.cfg.Warmup, Length: c.cfg.Length, Dir: c.dir, Raft: c.cfg.Raft}

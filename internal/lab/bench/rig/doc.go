@@ -1,17 +1,17 @@
-// Package rig measures clusters of real processes: a heap from outside, beside other systems, and as it grows. The
-// command bench has the flags and starts the clusters; what is measured, and how, is here.
+// Package rig is the harness that benchmarks clusters of real processes: alone, against other systems, and at increasing scale.
+// The bench command parses the flags and starts the clusters, and this package runs the measurements.
 //
-//	Session      bench mix, failover, allocations, file, registers, leases, growth: rows as they come
-//	Comparison   bench compare: a compare.Bench of processes
-//	Scaling      bench scale: a scale.Bench of processes
-//	Program      this program, which does single measurements in processes of its own
+//	Session      bench mix, failover, allocations, file, registers, leases, growth: prints rows as they finish
+//	Comparison   bench compare: implements compare.Bench
+//	Scaling      bench scale: implements scale.Bench
+//	Program      this executable, which runs each measurement in a child process
 //
-//	RIG1  Whatever ends a measurement: its processes end, and its files are deleted.
+//	RIG1  However a measurement ends, its processes exit and its files are deleted.
 //
-// The package starts no cluster itself. Its callers hand in a Start, and get a Cluster closed that they gave.
+// The package starts no cluster itself. Callers supply a Start function, or a Cluster, which the package then closes.
 //
-// Goroutines: clients of a measurement, and the renewal of a lease. Both end before the function that began them returns,
-// or with the function that it returned.
+// Goroutines: a measurement's clients, and lease renewal. They end before the function that started them returns, or when the
+// stop function that it returned is called.
 //
-// Next: packages compare and scale, which say what is measured and judge it.
+// Next: packages compare and scale, which define the benchmarks and evaluate the results.
 package rig

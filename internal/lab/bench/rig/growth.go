@@ -17,14 +17,14 @@ import (
 
 const (
 	growthPiece = 4 << 20                 // bytes of each allocation that is moved
-	settledFor  = 1500 * time.Millisecond // without a change of owners: it is over
+	settledFor  = 1500 * time.Millisecond // the cluster has settled after this long without a change of owners
 	growthLimit = 10 * time.Minute        // for each phase
-	settledSeen = 20                      // looks at least at which nothing changed: the machine may have been asleep
-	growthStall = 300 * time.Millisecond  // longer ones are counted
+	settledSeen = 20                      // minimum number of unchanged polls, in case the machine was suspended
+	growthStall = 300 * time.Millisecond  // slower operations count as stalls
 )
 
-// growth lets a cluster grow, shrink and heal: first idle, to count what is moved, then under load,
-// to see what its users notice.
+// growth adds, removes and replaces nodes. It first adds one to an idle cluster to count the bytes moved, and then makes each change under
+// load to measure the effect on clients.
 func (s *Session) growth(ctx context.Context) error {
 	if s.cluster == nil {
 		return message.Errorf(message.Unsupported, "the growth benchmark adds, removes and kills nodes, so it must start its own cluster; omit --connect")
@@ -69,7 +69,7 @@ func (s *Session) growth(ctx context.Context) error {
 		{"kill and replace", func() error { return c.Kill(ctx, message.NodeID(nodes-1)) }},
 	} {
 		took, err := w.loaded(ctx, phase.name, clients, phase.do)
-		if err == nil { // what the same clients see on this machine now, for as long
+		if err == nil { // baseline: the same load for the same time, with no change
 			_, err = w.loaded(ctx, "nothing", clients, func() error { return pause(ctx, took) })
 		}
 		if err != nil {
@@ -79,14 +79,14 @@ func (s *Session) growth(ctx context.Context) error {
 	return nil
 }
 
-// growthWatch looks on while nodes come and go.
+// growthWatch observes the cluster during membership changes.
 type growthWatch struct {
 	s     *Session
-	nodes int // that there were at the beginning
+	nodes int // initial count
 	data  []message.Addr
 }
 
-// The counters that say what was sent: all that nodes have got from others, and what Raft sent of it, by kind.
+// Traffic counters: the total bytes that nodes received, and Raft's share of them by kind.
 const (
 	gotBytes      = "transport_bytes_in"
 	logBytes      = "raft_log_bytes_out"
@@ -94,7 +94,7 @@ const (
 	snapshotBytes = "raft_snapshot_bytes_out"
 )
 
-// counters are those of all nodes together.
+// counters returns each counter summed over all nodes.
 func (w *growthWatch) counters(ctx context.Context) (map[string]float64, error) {
 	all, err := w.s.heap.Stats(ctx)
 	sum := map[string]float64{}
@@ -106,7 +106,7 @@ func (w *growthWatch) counters(ctx context.Context) (map[string]float64, error) 
 	return sum, err
 }
 
-// held is what each node's replicas of each company hold.
+// held returns each company's owners and used bytes.
 func (w *growthWatch) held(ctx context.Context) (map[message.CompanyID]client.Company, error) {
 	all, err := w.s.heap.Companies(ctx)
 	held := map[message.CompanyID]client.Company{}
@@ -116,12 +116,12 @@ func (w *growthWatch) held(ctx context.Context) (map[message.CompanyID]client.Co
 	return held, err
 }
 
-// settle waits until every company has all its owners and none moves, and says how long that was after since.
+// settle waits until every company is fully replicated and no replica is moving. Unless since is zero, it prints the time since then.
 func (w *growthWatch) settle(ctx context.Context, since time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, growthLimit)
 	defer cancel()
 	quiet := time.Now()
-	seen := 0 // looks since then
+	seen := 0 // polls since the last change
 	for last := ""; time.Since(quiet) < settledFor || seen < settledSeen; time.Sleep(20 * time.Millisecond) {
 		seen++
 		if err := ctx.Err(); err != nil {
@@ -143,8 +143,8 @@ func (w *growthWatch) settle(ctx context.Context, since time.Time) error {
 	return nil
 }
 
-// moved adds a node while the heap is idle, and counts the bytes. The least that can be sent is what the replicas
-// hold that came to other nodes; the fair share is what the new node would hold if bytes, not replicas, were dealt out.
+// moved adds a node to the idle cluster and counts the bytes sent. It compares them with the minimum, which is the size of the moved
+// replicas, and with the fair share, which the new node would hold if bytes were spread evenly instead of replicas.
 func (w *growthWatch) moved(ctx context.Context) error {
 	const look = 3 * time.Second
 	idle, err := w.counters(ctx)
@@ -178,7 +178,7 @@ func (w *growthWatch) moved(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	sent := func(name string) float64 { // beyond what goes on all the time
+	sent := func(name string) float64 { // excluding background traffic
 		usual := (before[name] - idle[name]) / look.Seconds()
 		return max(0, after[name]-before[name]-usual*seconds)
 	}
@@ -206,8 +206,8 @@ func (w *growthWatch) moved(ctx context.Context) error {
 	return nil
 }
 
-// times is how many times something another is; nil of nothing, which JSON has no number for. Replicas that hold nothing
-// may be all that move.
+// times returns the ratio of two values, or nil if the divisor is zero, since JSON cannot represent infinity. That happens if only empty
+// replicas move.
 func times(something, of float64) any {
 	if of <= 0 {
 		return nil
@@ -215,8 +215,8 @@ func times(something, of float64) any {
 	return something / of
 }
 
-// loaded has clients write and read while something is done and until all is settled, and says what they noticed. It
-// returns how long the something took.
+// loaded calls do under a read and write load, waits for the cluster to settle, and prints the clients' latencies and errors. It returns
+// how long the change took.
 func (w *growthWatch) loaded(ctx context.Context, name string, clients int, do func() error) (time.Duration, error) {
 	load, stop := context.WithCancel(ctx)
 	defer stop()

@@ -13,10 +13,10 @@ import (
 	"dmalloc/internal/sys/platform"
 )
 
-// restAfter is how long after its start, or its last work, a system counts as idle.
+// restAfter is how long after its start or its last operation a system counts as idle.
 const restAfter = 3 * time.Second
 
-// idle is what the processes of a system take while nobody uses it, in percent of a core.
+// idle returns the CPU use of an idle system's processes, in percent of a core.
 func (c *Comparison) idle(ctx context.Context, who string) (float64, error) {
 	var pids []int
 	if h := c.heaps[who]; h != nil {
@@ -30,7 +30,7 @@ func (c *Comparison) idle(ctx context.Context, who string) (float64, error) {
 	return share(ctx, pids, c.cfg.Length)
 }
 
-// share watches processes for a time, and says how many percent of a core they took.
+// share measures the CPU use of processes over a period, in percent of a core.
 func share(ctx context.Context, pids []int, length time.Duration) (float64, error) {
 	begin := time.Now()
 	from, err := processorTime(pids)
@@ -44,7 +44,7 @@ func share(ctx context.Context, pids []int, length time.Duration) (float64, erro
 	return 100 * (to - from).Seconds() / time.Since(begin).Seconds(), err
 }
 
-// startTime starts another system of a kind, and ends it again.
+// startTime measures the startup time of a second instance of a system, and stops that instance.
 func (c *Comparison) startTime(ctx context.Context, who string) (time.Duration, error) {
 	begin := time.Now()
 	if shape, ours := c.shape(who); ours {
@@ -63,7 +63,7 @@ func (c *Comparison) startTime(ctx context.Context, who string) (time.Duration, 
 	return s.Started, nil
 }
 
-// processorTime is what processes of this machine have used together.
+// processorTime returns the total CPU time of some local processes.
 func processorTime(pids []int) (sum time.Duration, err error) {
 	for _, pid := range pids {
 		used, err := platform.ProcessorTime(pid)
@@ -75,7 +75,7 @@ func processorTime(pids []int) (sum time.Duration, err error) {
 	return sum, nil
 }
 
-// diskUse is how many bytes of the disk all below some directories takes. What is deleted meanwhile takes none.
+// diskUse returns the disk space used under some directories. It ignores files that are deleted during the walk.
 func diskUse(dirs []string) (sum uint64) {
 	count := func(_ string, e fs.DirEntry, err error) error {
 		if err == nil {

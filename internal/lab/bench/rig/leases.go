@@ -18,11 +18,11 @@ import (
 const (
 	leasedBytes = 1 << 20 // that are read
 	renewEvery  = message.MaxLease * time.Millisecond / 3
-	Readers     = 4 // whose leases a write has revoked
+	Readers     = 4 // the most nodes whose leases one write must revoke
 )
 
-// leases measures reads of leased pages: by a process that is a node, over a connection, and over HTTP, against
-// copying memory and against reads that a quorum confirms; and what it costs a write to have readers give back.
+// leases measures reads of leased pages from an embedded node, over a connection and over HTTP. The baselines are memory copies and
+// quorum-confirmed reads. It also measures writes that must revoke read leases.
 func (s *Session) leases(ctx context.Context) error {
 	if s.Size == 0 || s.Size > leasedBytes {
 		return message.Errorf(message.InvalidArgument, "invalid --size %d: leased reads must be 1 to %d bytes", s.Size, leasedBytes)
@@ -43,7 +43,7 @@ func (s *Session) leases(ctx context.Context) error {
 	return s.revoking(ctx)
 }
 
-// spin measures reads of random places.
+// spin measures reads at random offsets.
 func (s *Session) spin(ctx context.Context, system, name string, n int, read func(p []byte, at int) error) error {
 	type state struct {
 		rng *rand.Rand
@@ -62,7 +62,7 @@ func (s *Session) spin(ctx context.Context, system, name string, n int, read fun
 	return err
 }
 
-// inProcess measures a program that has a node in it.
+// inProcess measures leased reads from a node embedded in this process.
 func (s *Session) inProcess(ctx context.Context) error {
 	heap, end, err := s.Inside(ctx, "")
 	if err != nil {
@@ -84,7 +84,7 @@ func (s *Session) inProcess(ctx context.Context) error {
 	return nil
 }
 
-// renew takes a lease and takes it again before it ends, until the function that it returns is called.
+// renew takes a read lease and keeps renewing it until stop is called.
 func (s *Session) renew(ctx context.Context, h *client.Heap, a message.Addr) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -107,7 +107,7 @@ func (s *Session) renew(ctx context.Context, h *client.Heap, a message.Addr) (st
 	return func() { cancel(); wg.Wait() }
 }
 
-// overConnections measures clients of the cluster, with and without a lease of their node.
+// overConnections measures reads by remote clients, with and without a lease on their node.
 func (s *Session) overConnections(ctx context.Context) error {
 	a, err := s.heap.Malloc(ctx, leasedBytes)
 	if err != nil {
@@ -136,7 +136,7 @@ func (s *Session) overConnections(ctx context.Context) error {
 	if err := measure("read, leased, over a connection"); err != nil {
 		return err
 	}
-	if s.Options.Certs != nil { // HTTP would want them, too
+	if s.Options.Certs != nil { // HTTP would need certificates too
 		return nil
 	}
 	nodes, err := s.heap.Nodes(ctx)

@@ -79,7 +79,7 @@ func (c *Comparison) paging(ctx context.Context, t compare.Task, h Cluster) (flo
 	return keep.Run(ctx, t.Work, launch, c.dir, t.Size, c.cfg.Length)
 }
 
-// sharing is a memory with a program on each of three nodes.
+// sharing is a shared memory region with a probe process on each of three nodes.
 type sharing struct {
 	*Comparison
 	cluster Cluster

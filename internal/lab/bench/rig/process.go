@@ -24,20 +24,20 @@ import (
 )
 
 const (
-	endLimit    = 30 * time.Second // for a client beyond what it measures
-	clientGrace = 2 * time.Second  // for one that was told to end
+	endLimit    = 30 * time.Second // time allowed to a client process in addition to its measurement
+	clientGrace = 2 * time.Second  // for a canceled process to exit
 )
 
-// Program is the file of this program. Its processes do the measurements, each one of its own.
+// Program is the path of this executable. Each measurement runs in a new process of it.
 type Program string
 
-// This finds the program that runs.
+// This returns the running executable.
 func This() (Program, error) {
 	name, err := os.Executable()
 	return Program(name), err
 }
 
-// client has one measurement done by a process of its own.
+// client runs one measurement in a child process.
 func (p Program) client(ctx context.Context, o peer.Order) (r peer.Result, err error) {
 	told, err := json.Marshal(o)
 	if err != nil {
@@ -58,14 +58,14 @@ func (p Program) client(ctx context.Context, o peer.Order) (r peer.Result, err e
 	return r, nil
 }
 
-// process runs this program and returns what it prints; its last words on standard error are in the error.
+// process runs this executable and returns its standard output. An error includes the end of its standard error.
 func (p Program) process(ctx context.Context, dir string, in io.Reader, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, string(p), args...)
 	var out, said bytes.Buffer
 	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr, cmd.WaitDelay = dir, in, &out, &said, platform.ChildAttr(), clientGrace
 	if err := cmd.Run(); err != nil {
 		if cause := context.Cause(ctx); cause != nil {
-			err = cause // that it was killed is only how it ended
+			err = cause // more informative than "signal: killed"
 		}
 		text := strings.TrimSpace(said.String())
 		return nil, fmt.Errorf("%w: %s", err, text[max(0, len(text)-500):])
@@ -73,7 +73,7 @@ func (p Program) process(ctx context.Context, dir string, in io.Reader, args ...
 	return out.Bytes(), nil
 }
 
-// Serve does one measurement and writes its result to out: the other side of client.
+// Serve runs one measurement and writes its result to out. It is the child side of Program.client.
 func Serve(ctx context.Context, o peer.Order, out io.Writer, start Inside) error {
 	owner.LogTo(slog.New(slog.DiscardHandler))
 	var r peer.Result
@@ -82,7 +82,7 @@ func Serve(ctx context.Context, o peer.Order, out io.Writer, start Inside) error
 		r, err = readInside(ctx, o, start)
 	} else {
 		if o.Peer != peer.RawInside {
-			runtime.GOMAXPROCS(1) // a client only: it is not to fight with the servers for all processors
+			runtime.GOMAXPROCS(1) // keep the client from competing with the servers for every CPU
 		}
 		r, err = peer.Do(ctx, o)
 	}
@@ -92,14 +92,14 @@ func Serve(ctx context.Context, o peer.Order, out io.Writer, start Inside) error
 	return json.NewEncoder(out).Encode(r)
 }
 
-// ServeRaw runs a replica of Dragonboat alone until ctx ends.
+// ServeRaw runs a replica of raw Dragonboat until ctx ends.
 func ServeRaw(ctx context.Context, cfg raw.ServerConfig) error {
 	owner.LogTo(slog.New(slog.DiscardHandler))
-	runtime.GOMAXPROCS(max(2, min(4, runtime.NumCPU()))) // as a node's
+	runtime.GOMAXPROCS(max(2, min(4, runtime.NumCPU()))) // as on a node
 	return raw.Serve(ctx, cfg)
 }
 
-// readInside measures reads of leased pages by a program that has a node in it.
+// readInside measures reads of leased pages from a node embedded in this process.
 func readInside(ctx context.Context, o peer.Order, start Inside) (peer.Result, error) {
 	heap, end, err := start(ctx, o.Dir)
 	if err != nil {
@@ -116,7 +116,7 @@ func readInside(ctx context.Context, o peer.Order, start Inside) (peer.Result, e
 	type state struct {
 		rng *rand.Rand
 		p   []byte
-		_   [128]byte // or they would share a line of the processor's cache
+		_   [128]byte // prevents false sharing
 	}
 	all := make([]state, runtime.NumCPU())
 	for i := range all {

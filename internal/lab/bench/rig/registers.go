@@ -9,8 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// registers measures registers beside the heap, in one run: each number of clients does the same with
-// both before the next number comes.
+// registers compares registers with heap memory. It measures both at each client count before moving to the next count.
 func (s *Session) registers(ctx context.Context) error {
 	for _, size := range s.Sizes {
 		s.Size = size
@@ -42,10 +41,10 @@ func (s *Session) registers(ctx context.Context) error {
 	return s.lost(ctx)
 }
 
-// share says how many of the reads took one round.
+// share prints the percentage of register reads that took one round trip.
 func (s *Session) share(ctx context.Context) error {
 	one, two := 0.0, 0.0
-	for _, c := range s.conns { // each reports the reads of its own
+	for _, c := range s.conns { // makes each client report its own reads
 		if _, err := c.Stats(ctx); err != nil {
 			return err
 		}
@@ -67,7 +66,7 @@ func (s *Session) share(ctx context.Context) error {
 	return err
 }
 
-// lost measures the pause of a client whose register loses a replica.
+// lost measures how long a client stalls when its register loses a replica.
 func (s *Session) lost(ctx context.Context) error {
 	if s.control == nil || s.Rounds == 0 {
 		return nil

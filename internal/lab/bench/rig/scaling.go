@@ -12,11 +12,11 @@ import (
 
 const (
 	scaleConns = 8               // connections that operations in flight share
-	restFor    = 3 * time.Second // at least, that an idle cluster is watched
-	fillers    = 256             // allocations under way at once
+	restFor    = 3 * time.Second // minimum time for which an idle cluster is measured
+	fillers    = 256             // allocations in flight
 )
 
-// Scaling is a scale.Bench of processes.
+// Scaling implements scale.Bench with real processes.
 type Scaling struct {
 	Program
 	Warmup time.Duration
@@ -40,7 +40,7 @@ func (s *Scaling) Open(ctx context.Context, shape scale.Shape) (err error) {
 	return err
 }
 
-// Close ends it.
+// Close stops the cluster.
 func (s *Scaling) Close() {
 	if s.cluster != nil {
 		s.cluster.Close()
@@ -48,7 +48,7 @@ func (s *Scaling) Close() {
 	}
 }
 
-// Rest watches the cluster while it is idle.
+// Rest measures the resource use of the idle cluster.
 func (s *Scaling) Rest(ctx context.Context) (scale.Rest, error) {
 	if err := pause(ctx, restAfter); err != nil {
 		return scale.Rest{}, err
@@ -70,7 +70,7 @@ func (s *Scaling) Rest(ctx context.Context) (scale.Rest, error) {
 		Bytes: float64(to.bytes-from.bytes) / seconds, Resident: float64(to.resident) / float64(to.nodes)}, nil
 }
 
-// Fill allocates.
+// Fill allocates until live allocations exist, and returns the memory per allocation and replica.
 func (s *Scaling) Fill(ctx context.Context, live int) (scale.Memory, error) {
 	var heaps []bench.Heap
 	for _, n := range s.cluster.Directory().Present() {
@@ -93,10 +93,10 @@ func (s *Scaling) Fill(ctx context.Context, live int) (scale.Memory, error) {
 	return scale.Memory{Counted: grown(s.empty.counted, now.counted) / each, Resident: grown(s.empty.resident, now.resident) / each}, nil
 }
 
-// grown is by how much something grew that may have shrunk.
+// grown returns the increase of a value, or 0 if it decreased.
 func grown(from, to uint64) float64 { return float64(to - min(from, to)) }
 
-// Measure has a process do one task, and sees what the nodes spend on it.
+// Measure runs one task in a client process, and measures the resources that the nodes use for it.
 func (s *Scaling) Measure(ctx context.Context, t scale.Task) (scale.Sample, error) {
 	from, err := s.spent(ctx)
 	if err != nil {
@@ -107,7 +107,7 @@ func (s *Scaling) Measure(ctx context.Context, t scale.Task) (scale.Sample, erro
 	if err != nil {
 		return scale.Sample{}, err
 	}
-	used, err := s.processors() // before the nodes are asked
+	used, err := s.processors() // before querying the nodes, which uses CPU time
 	if err != nil {
 		return scale.Sample{}, err
 	}

@@ -17,12 +17,12 @@ import (
 	"dmalloc/message"
 )
 
-// Config is what a session measures, and how. The zero of Address means the cluster's first node.
+// Config holds the parameters of a session. An empty Address means the cluster's first node.
 type Config struct {
 	Mix      bench.Mix
 	Size     uint64   // bytes of each allocation, write and read
 	Sizes    []uint64 // of registers, where both small and large ones are measured
-	Clients  []int    // operations under way at once, one measurement each
+	Clients  []int    // operations in flight; each value is one measurement
 	Conns    int      // client instances that these share
 	Warmup   time.Duration
 	Length   time.Duration
@@ -35,21 +35,21 @@ type Config struct {
 	Options client.Options // they connect with these
 	Inside  Inside
 
-	JSON     bool // a line a row, instead of a table
+	JSON     bool // one JSON line per row, instead of a table
 	Out, Err io.Writer
 }
 
-// Session is a heap that is measured, with the clients that measure it.
+// Session is a cluster under test and the clients that measure it.
 type Session struct {
 	Config
-	cluster Cluster // nil if it was up already
+	cluster Cluster // nil if another process started it
 	heap    *client.Heap
 	heaps   []bench.Heap
 	conns   []*client.Conn
 	control bench.Killer // nil if nodes cannot be killed
 }
 
-// measurement is a way to measure a heap, by the name that the command line has for it.
+// measurement is a benchmark and its name on the command line.
 type measurement struct {
 	name string
 	do   func(s *Session, ctx context.Context) error
@@ -67,7 +67,7 @@ func measurements() []measurement {
 	}
 }
 
-// Names are what Measure takes.
+// Names returns the benchmarks that Measure accepts.
 func Names() (all []string) {
 	for _, m := range measurements() {
 		all = append(all, m.name)
@@ -75,8 +75,8 @@ func Names() (all []string) {
 	return all
 }
 
-// Open connects as several client instances, each with connections of its own. The session closes the cluster, which is
-// nil where another process has started it.
+// Open creates cfg.Conns clients, each with its own connections. The session takes ownership of c, which is nil if another process started
+// the cluster.
 func Open(ctx context.Context, cfg Config, c Cluster) (*Session, error) {
 	s := &Session{Config: cfg, cluster: c}
 	if c != nil {
@@ -101,7 +101,7 @@ func Open(ctx context.Context, cfg Config, c Cluster) (*Session, error) {
 	return s, nil
 }
 
-// Close ends the clients, and the cluster if it was started for them.
+// Close closes the clients, and stops the cluster if the session owns it.
 func (s *Session) Close() {
 	for _, c := range s.conns {
 		_ = c.Close()
@@ -111,7 +111,7 @@ func (s *Session) Close() {
 	}
 }
 
-// Measure does the measurement with this name and prints its rows.
+// Measure runs the named benchmark and prints its rows.
 func (s *Session) Measure(ctx context.Context, name string) error {
 	for _, m := range measurements() {
 		if m.name == name {
@@ -121,7 +121,7 @@ func (s *Session) Measure(ctx context.Context, name string) error {
 	return message.Errorf(message.InvalidArgument, "unknown benchmark %s; choose from %s", message.Quote(name), strings.Join(Names(), ", "))
 }
 
-// mix measures operations of a mix, and raw Dragonboat beside them.
+// mix measures a mix of operations, with raw Dragonboat as the baseline.
 func (s *Session) mix(ctx context.Context) error {
 	s.head()
 	for _, clients := range s.Clients {
@@ -161,7 +161,7 @@ func (s *Session) mix(ctx context.Context) error {
 	return nil
 }
 
-// failover measures how long no write succeeds after a leader was killed.
+// failover measures the time from killing a leader to the next successful write.
 func (s *Session) failover(ctx context.Context) error {
 	if s.control == nil {
 		return message.Errorf(message.Unsupported, "the failover benchmark kills nodes, but this cluster's launcher is unreachable; omit --connect to start a new cluster")
@@ -206,7 +206,7 @@ func (s *Session) allocations(ctx context.Context) error {
 	return nil
 }
 
-// resident sums up the nodes' memory.
+// resident returns the total resident memory of all nodes.
 func resident(ctx context.Context, h *client.Heap) (uint64, error) {
 	nodes, err := h.Nodes(ctx)
 	var sum uint64
@@ -228,7 +228,7 @@ func (s *Session) file(ctx context.Context) error {
 	return nil
 }
 
-// head begins a report with what was measured on.
+// head prints a description of the machine, and the table header.
 func (s *Session) head() {
 	if s.JSON {
 		return
@@ -249,7 +249,7 @@ func (s *Session) row(system string, clients int, r bench.Row) {
 	fmt.Fprintf(s.Out, "%-16s %-34s %8d %10.0f %8.1f %10s %10s %10s %10.0f %7d\n", system, r.Operation, clients, r.PerSecond, r.MBs, micros(r.P50), micros(r.P90), micros(r.P99), r.Max, r.Errors)
 }
 
-// micros shows microseconds, with their parts where there are few.
+// micros formats microseconds, with decimals for values below 10.
 func micros(us float64) string {
 	if us < 10 {
 		return fmt.Sprintf("%.3f", us)

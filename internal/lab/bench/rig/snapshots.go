@@ -15,21 +15,21 @@ import (
 
 const (
 	snapPause  = 50 * time.Millisecond // between snapshots under load
-	snapMost   = 50                    // of them in one measurement; a cluster keeps 256
-	snapChange = 100                   // one part of so many changes between two snapshots
+	snapMost   = 50                    // snapshots per measurement; a cluster keeps at most 256
+	snapChange = 100                   // 1/snapChange of the data changes between two snapshots
 )
 
-// keeper keeps snapshots of some bytes. All keepers get the same bytes and the same changes.
+// keeper is a system that takes snapshots of some data. All keepers get the same data and the same changes.
 type keeper interface {
-	// renew begins anew, with bytes as fill makes them and without snapshots.
+	// renew resets the data to the output of fill, and discards all snapshots.
 	renew(ctx context.Context) error
 	change(ctx context.Context, p []byte, at uint64) error
 	snap(ctx context.Context) (took time.Duration, err error)
-	// remove removes the oldest.
+	// remove removes the oldest snapshot.
 	remove(ctx context.Context) (took time.Duration, err error)
 }
 
-// kept is a keeper with what it has.
+// kept tracks the changes and snapshots of a keeper.
 type kept struct {
 	keeper
 	size      uint64
@@ -37,7 +37,7 @@ type kept struct {
 	snapshots int
 }
 
-// do does one task, and before it whatever it needs, which does not count.
+// do runs one task, after any setup that it needs. The setup is not timed.
 func (k *kept) do(ctx context.Context, work string) (took time.Duration, err error) {
 	if work == compare.SnapFirst || k.snapshots == 0 {
 		k.snapshots, k.changes = 0, 0
@@ -78,7 +78,7 @@ func (k *kept) next(ctx context.Context) (time.Duration, error) {
 	return took, err
 }
 
-// keeps finds who does a task.
+// keeps returns the keeper for a task's peer, creating it on first use.
 func (c *Comparison) keeps(t compare.Task) *kept {
 	if c.kept[t.Peer] == nil {
 		var who keeper = &heapKeeper{c: c, size: t.Size}
@@ -98,7 +98,7 @@ type heapKeeper struct {
 }
 
 func (k *heapKeeper) renew(ctx context.Context) error {
-	if k.at != 0 { // a heap that has had snapshots is not one that takes its first
+	if k.at != 0 { // restart, because earlier snapshots would affect the time of the first one
 		self := k.c.kept[peer.Heap]
 		k.c.Close(peer.Heap)
 		if _, err := k.c.Open(ctx, peer.Heap); err != nil {
@@ -139,7 +139,7 @@ func (k *heapKeeper) remove(ctx context.Context) (time.Duration, error) {
 	if _, _, err := k.c.shell(ctx, "snap rm "+all[0].ID); err != nil {
 		return 0, err
 	}
-	for { // the list is shorter; the nodes delete what was on it
+	for { // the snapshot is unlisted now; wait until the nodes have deleted its data
 		_, err := h.Past(ctx, all[0].ID)
 		if message.CodeOf(err) == message.Missing {
 			return time.Since(begin), nil
@@ -150,7 +150,7 @@ func (k *heapKeeper) remove(ctx context.Context) (time.Duration, error) {
 	}
 }
 
-// fileKeeper is a program that makes backups of a file.
+// fileKeeper is a backup tool that backs up one file.
 type fileKeeper struct {
 	server *peer.Server
 	file   string
@@ -188,7 +188,7 @@ func (k *fileKeeper) remove(ctx context.Context) (time.Duration, error) {
 	return time.Since(begin), err
 }
 
-// snapWait takes snapshots while a client process writes, and gives the median of the times in which writers may have waited.
+// snapWait takes snapshots while a client process writes, and returns the median time for which a snapshot blocked writes.
 func (c *Comparison) snapWait(ctx context.Context, t compare.Task) (s compare.Sample, err error) {
 	h := c.heaps[t.Peer].Heap()
 	wrote := make(chan error, 1)

@@ -10,7 +10,7 @@ import (
 	"dmalloc/internal/lab/bench/compare"
 )
 
-// noted is a keeper that notes what it is told.
+// noted is a keeper that records its calls.
 type noted struct {
 	said  strings.Builder
 	bytes [1000]byte
@@ -38,7 +38,7 @@ func (n *noted) remove(context.Context) (time.Duration, error) {
 	return time.Duration(n.said.Len()), nil
 }
 
-// A task finds what it needs, whatever was done before, and only its own step counts.
+// Each task does the setup that it needs, whatever ran before, and only its own step is timed.
 func TestKeptPrepares(t *testing.T) {
 	for _, c := range []struct {
 		works []string

@@ -11,21 +11,21 @@ import (
 	"dmalloc/message"
 )
 
-// spent is what all nodes have done until now.
+// spent is a reading of the nodes' resource counters, summed over all nodes.
 type spent struct {
 	at       time.Time
 	cpu      time.Duration
 	frames   uint64
 	bytes    uint64
 	done     uint64 // operations, of all kinds that change or read the heap
-	changes  uint64 // those of them that need an entry
+	changes  uint64 // operations that need a log entry
 	entries  uint64 // of companies' logs
 	resident uint64
 	counted  uint64 // tables and pages
 	nodes    int
 }
 
-// spent asks the nodes, which costs them something, and looks at their processor time at last.
+// spent reads the counters. It reads CPU time last, because the queries themselves use some.
 func (s *Scaling) spent(ctx context.Context) (x spent, err error) {
 	h := s.cluster.Heap()
 	for _, c := range s.cluster.Directory().Companies[1:] {
@@ -69,7 +69,7 @@ func (s *Scaling) spent(ctx context.Context) (x spent, err error) {
 	return x, err
 }
 
-// patiently asks again, for nodes that have just had much to do may be slow to answer.
+// patiently retries a query, because nodes may respond slowly just after heavy load.
 func patiently(ctx context.Context, what string, ask func() bool) error {
 	for range 10 {
 		if ask() {
@@ -82,7 +82,7 @@ func patiently(ctx context.Context, what string, ask func() bool) error {
 	return message.Errorf(message.Unavailable, "cannot read %s", what)
 }
 
-// processors is what all nodes have used of processors' time.
+// processors returns the total CPU time of all nodes.
 func (s *Scaling) processors() (time.Duration, error) { return processorTime(s.pids()) }
 
 func (s *Scaling) pids() []int { return slices.Collect(maps.Values(s.cluster.Processes())) }

@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// ComparePrefix begins the name of the directory that a comparison has for its files.
+// ComparePrefix is the name prefix of a comparison's temporary directory.
 const ComparePrefix = "dmalloc-compare-"
 
-// tidying is a process that deletes a directory when this one is gone, however it went.
+// tidying is a helper process that deletes a directory after this process exits, even if it is killed.
 type tidying struct {
 	cmd   *exec.Cmd
 	alive io.Closer
@@ -20,7 +20,7 @@ type tidying struct {
 
 func tidyAfter(program, dir string) (*tidying, error) {
 	cmd := exec.Command(program, "bench", "tidy", dir)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // it is not to get the terminal's Ctrl-C, and outlives us
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // it must not receive the terminal's Ctrl-C, and must outlive this process
 	alive, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err
@@ -36,9 +36,9 @@ func (t *tidying) end() {
 	_ = t.cmd.Wait()
 }
 
-// Tidy is the other side of tidyAfter: it waits for the end of alive, then deletes the directory.
+// Tidy is the child side of tidyAfter. It waits for end-of-file on alive, and then deletes the directory.
 func Tidy(alive io.Reader, dir string) error {
-	_, _ = io.Copy(io.Discard, alive) // ends with the process that has the other end
+	_, _ = io.Copy(io.Discard, alive) // returns when the parent exits and the pipe closes
 	for range 100 {                   // the kernel may still be ending processes that write there
 		if err := os.RemoveAll(dir); err == nil {
 			return nil

@@ -1,14 +1,14 @@
-// Package scale says how the cost of a heap grows: with clients, companies, nodes, replicas and live allocations.
+// Package scale measures how a cluster scales with the number of clients, companies, nodes, replicas and live allocations.
 //
-//	Sweeps ──▶ Run: each point: a cluster of its shape, at rest, filled, at work ──▶ Results ──▶ Table, JSON
+//	Sweeps ──▶ Run: each point: a cluster of its shape, idle, filled, under load ──▶ Results ──▶ Table, JSON
 //	              └─ Bench: starts clusters, measures one Task in one               └──▶ Page (Markdown), Pictures (SVG)
 //
-//	SCALE1  Between the points of a sweep one thing differs. Points of one shape share a cluster, others never do, and one
-//	    cluster is up at a time.
-//	SCALE2  A measurement that failed says why in its place, and the others go on.
-//	SCALE3  A rate and a latency at rest are measured apart: with many operations in flight a latency says no more than how
-//	    many wait. Only the sweep of clients, which is about that, has both of the same measurement.
-//	SCALE4  What does not depend on how busy the machine is stands beside: the nodes' processor time, frames and entries.
+//	SCALE1  The points of a sweep differ in one parameter. Only points with the same shape share a cluster, and only one
+//	    cluster runs at a time.
+//	SCALE2  A failed measurement shows the reason in place of its result, and the others continue.
+//	SCALE3  Throughput and unloaded latency are measured separately, because latency under load only reflects queueing.
+//	    The clients sweep, which studies queueing, is the only one that takes both from the same measurement.
+//	SCALE4  Results include figures that do not depend on the machine's load: the nodes' CPU time, frames and log entries.
 //
-// The package starts nothing itself: its caller hands in a Bench. docs/design/scaling.md explains why the curves bend.
+// The package starts no processes: the caller supplies a Bench. docs/design/scaling.md explains why the curves bend.
 package scale

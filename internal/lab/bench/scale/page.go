@@ -11,10 +11,10 @@ import (
 	"dmalloc/internal/lab/bench/plot"
 )
 
-// PageFile is the page's name, in the directory where the pictures are, too.
+// PageFile is the file name of the page. The plots go into the same directory.
 const PageFile = "scaling.md"
 
-// Picture is the name of a sweep's.
+// Picture returns the file name of the sweep's plot.
 func (s *Sweep) Picture() string { return "scaling-" + s.Name + ".svg" }
 
 const pageIntro = `# Scaling
@@ -109,7 +109,7 @@ func (r *Report) Pictures(f func(name string, svg []byte) error) (err error) {
 	return err
 }
 
-// panels are throughput, latency, and what else a sweep is about.
+// panels returns a sweep's plots: throughput, latency and, if they were measured, idle CPU use and memory.
 func panels(s *Sweep, results []Result) []plot.Panel {
 	busy, lone := fmt.Sprintf(", %d in flight", many), ", 1 in flight"
 	if s.Points[0].Loads[0].Lone == (Task{}) {

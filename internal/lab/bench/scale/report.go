@@ -11,20 +11,20 @@ import (
 	"dmalloc/internal/lab/bench/compare"
 )
 
-// Report is all of a measurement.
+// Report holds the results of a run.
 type Report struct {
 	Date    time.Time
 	Version string // of dmalloc
-	Command string // that measured
+	Command string // the command line of the run
 	Machine compare.Machine
 	Rounds  int
 	Length  time.Duration // of a measurement
 	Warmup  time.Duration
-	Took    time.Duration // all of it
+	Took    time.Duration // the whole run
 	Results []Result
 }
 
-// of is the median of one number of several rounds; 0 without any.
+// of returns the median of one field over the samples, or 0 if there are none.
 func of(samples []Sample, number func(*Sample) float64) float64 {
 	if len(samples) == 0 {
 		return 0
@@ -43,7 +43,7 @@ func cpu(s *Sample) float64      { return s.CPU }
 func frames(s *Sample) float64   { return s.Frames }
 func perEntry(s *Sample) float64 { return s.PerEntry }
 
-// alone are the samples whose latency counts (SCALE3).
+// alone returns the samples from which latency is reported (SCALE3).
 func (row *Row) alone() []Sample {
 	if row.Lone == (Task{}) {
 		return row.Many
@@ -51,7 +51,7 @@ func (row *Row) alone() []Sample {
 	return row.Few
 }
 
-// remark is what is to be said of a row.
+// remark describes a row's failures for the notes column.
 func (row *Row) remark() string {
 	errors, first := 0, ""
 	for _, all := range [][]Sample{row.Many, row.Few} {
@@ -72,7 +72,7 @@ func (row *Row) remark() string {
 	return strings.Join(words, "; ")
 }
 
-// columns of a sweep's table, behind its value.
+// columns are the columns of a sweep's table that follow the swept value.
 var columns = []string{"workload", "ops/s", "range", "p50 µs", "p99 µs", "CPU µs/op", "frames/op", "ops/entry", "notes"}
 
 func (row *Row) cells() []string {
@@ -91,7 +91,7 @@ func (row *Row) cells() []string {
 		compare.Number(of(row.alone(), p50)), compare.Number(of(row.alone(), p99)), compare.Number(of(row.Many, cpu)), compare.Number(of(row.Many, frames)), entry, row.remark()}
 }
 
-// table is a sweep's, with its head.
+// table returns a sweep's table, including its header.
 func table(s *Sweep, results []Result) [][]string {
 	rows := [][]string{append([]string{s.Axis}, columns...)}
 	for i := range results {
@@ -107,7 +107,7 @@ func table(s *Sweep, results []Result) [][]string {
 	return rows
 }
 
-// rest is a sweep's table of what is taken by clusters that do nothing, and of memory. It is nil without any.
+// rest returns a sweep's table of idle costs or memory use, or nil if neither was measured.
 func rest(s *Sweep, results []Result) [][]string {
 	var rows [][]string
 	for i := range results {
@@ -130,7 +130,7 @@ func rest(s *Sweep, results []Result) [][]string {
 	return rows
 }
 
-// restTitle says what the table of rest is about.
+// restTitle returns the title for the table that rest returns.
 func restTitle(results []Result) string {
 	for i := range results {
 		if results[i].Memory != nil {
@@ -140,7 +140,7 @@ func restTitle(results []Result) string {
 	return "Cost of the idle cluster (totals for all nodes, except memory)"
 }
 
-// sweeps gives the results of each sweep.
+// sweeps calls f with the results of each sweep.
 func (r *Report) sweeps(f func(s *Sweep, results []Result)) {
 	for i := 0; i < len(r.Results); {
 		from := i
@@ -173,7 +173,7 @@ func (r *Report) how() string {
 	return compare.Schedule(r.Rounds, r.Length, r.Warmup)
 }
 
-// align writes rows with columns below each other.
+// align writes rows in aligned columns.
 func align(b *strings.Builder, rows [][]string) {
 	width := make([]int, len(rows[0]))
 	for _, row := range rows {
@@ -190,7 +190,7 @@ func align(b *strings.Builder, rows [][]string) {
 	}
 }
 
-// line is a load at a point, as machines read it.
+// line is the JSON form of one load at one point.
 type line struct {
 	Row       string   `json:"row"`
 	Value     int      `json:"value"`
@@ -207,7 +207,7 @@ type line struct {
 	Failed    string   `json:"failed,omitempty"`
 }
 
-// about is a point as a whole.
+// about is the JSON form of the results that apply to a whole point.
 type about struct {
 	Row    string  `json:"row"`
 	Value  int     `json:"value"`
@@ -218,7 +218,7 @@ type about struct {
 	Failed string  `json:"failed,omitempty"`
 }
 
-// JSON writes the machine in one line, each point in one, and each of its loads in one.
+// JSON writes one line for the run and the machine, one per point, and one per load of each point.
 func (r *Report) JSON(w io.Writer) error {
 	e := json.NewEncoder(w)
 	if err := e.Encode(map[string]any{"date": r.Date.UTC().Format(time.RFC3339), "dmalloc": r.Version, "machine": r.Machine,

@@ -9,19 +9,19 @@ import (
 	"dmalloc/message"
 )
 
-// Bench measures. Its caller makes it of processes, a test of numbers.
+// Bench runs measurements. The real implementation starts processes; tests return fixed numbers.
 type Bench interface {
-	// Open starts a cluster, after the one before has been closed.
+	// Open starts a cluster. The previous one must have been closed.
 	Open(ctx context.Context, s Shape) error
 	Close()
-	// Rest looks at a cluster that nobody uses.
+	// Rest measures the idle cluster.
 	Rest(ctx context.Context) (Rest, error)
-	// Fill allocates until so many allocations are live, and says what memory each takes in each replica.
+	// Fill allocates until live allocations exist, and returns the memory per allocation and replica.
 	Fill(ctx context.Context, live int) (Memory, error)
 	Measure(ctx context.Context, t Task) (Sample, error)
 }
 
-// Rest is what a cluster takes that does nothing.
+// Rest is the resource use of an idle cluster.
 type Rest struct {
 	CPU      float64 `json:"cpu_percent"` // of a core, all nodes together
 	Frames   float64 `json:"frames_per_second"`
@@ -30,51 +30,51 @@ type Rest struct {
 	Disk     float64 `json:"disk_bytes"` // all nodes together
 }
 
-// Memory is what one allocation takes in one replica.
+// Memory is the memory use of one allocation on one replica.
 type Memory struct {
 	Counted  float64 `json:"counted_bytes"`  // by the node itself: tables and pages
-	Resident float64 `json:"resident_bytes"` // by which processes grew: garbage and room to grow, too
+	Resident float64 `json:"resident_bytes"` // growth of the processes, including garbage and spare capacity
 }
 
-// Sample is one measurement. What nodes spent is divided by what they were asked for, warm-up and preparation included.
+// Sample is one measurement. Per-operation costs are averaged over all requests to the nodes, including warm-up and setup.
 type Sample struct {
 	PerSecond float64 `json:"per_second"`
 	P50       float64 `json:"p50_us"`
 	P99       float64 `json:"p99_us"`
-	CPU       float64 `json:"node_cpu_us"`      // of all nodes, for an operation
-	Frames    float64 `json:"frames"`           // sent by all nodes, for an operation
+	CPU       float64 `json:"node_cpu_us"`      // of all nodes, per operation
+	Frames    float64 `json:"frames"`           // sent by all nodes, per operation
 	PerEntry  float64 `json:"per_entry"`        // operations in one entry of a log
 	Errors    int     `json:"errors,omitempty"` // operations that failed; they do not count
 	Error     string  `json:"first_error,omitempty"`
 }
 
-// Row is what came of a load.
+// Row holds the results of a load.
 type Row struct {
 	Load
 	Many   []Sample // of Busy
 	Few    []Sample // of Lone
-	Failed string   // why nothing was measured, or no more
+	Failed string   // why the measurement was skipped or ended early
 }
 
-// Result is what came of a point.
+// Result holds the results of a point.
 type Result struct {
 	Sweep  *Sweep
 	Point  Point
-	Start  time.Duration // from nothing to a leader of every company; 0 where a cluster was up
+	Start  time.Duration // until every company has a leader; 0 if a cluster was reused
 	Rest   *Rest
 	Memory *Memory
 	Rows   []Row
-	Failed string // why there is nothing at all
+	Failed string // why the point has no results
 }
 
-// Plan has how often and how long.
+// Plan sets the rounds, the deadline and the progress callback of a run.
 type Plan struct {
 	Rounds int
-	Until  time.Time // no point is begun later; zero: no limit
+	Until  time.Time // no point starts after this time; zero: no limit
 	Told   func(r *Result)
 }
 
-// Run measures all points. What fails is in the results; an error is the end of ctx, with the results until then.
+// Run measures all points. Failures are recorded in the results. It returns an error only if ctx ends, along with the results so far.
 func Run(ctx context.Context, b Bench, sweeps []Sweep, plan Plan) ([]Result, error) {
 	var all []Result
 	for i := range sweeps {
@@ -99,7 +99,7 @@ func Run(ctx context.Context, b Bench, sweeps []Sweep, plan Plan) ([]Result, err
 			continue
 		}
 		if i == 0 || !open || all[i-1].Sweep != r.Sweep || all[i-1].Point.Shape != r.Point.Shape || all[i-1].troubled() {
-			shut() // SCALE1; and who troubled one point is not to trouble the next
+			shut() // SCALE1; also, a failure at one point must not affect the next
 			begin := time.Now()
 			if err := b.Open(ctx, r.Point.Shape); err != nil {
 				r.Failed = words(err)
@@ -118,7 +118,7 @@ func Run(ctx context.Context, b Bench, sweeps []Sweep, plan Plan) ([]Result, err
 	return all, nil
 }
 
-// measure does all of a point in a cluster that is up.
+// measure takes all measurements of a point on a running cluster.
 func (r *Result) measure(ctx context.Context, b Bench, rounds int) {
 	if r.Sweep.Rest {
 		rest, err := b.Rest(ctx)
@@ -177,10 +177,10 @@ func (row *Row) measure(ctx context.Context, b Bench) error {
 	return nil
 }
 
-// words are an error in one line: what a process said may have several.
+// words formats an error on one line. It may contain several lines of a process's output.
 func words(err error) string { return strings.Join(strings.Fields(err.Error()), " ") }
 
-// troubled says whether something of the point failed.
+// troubled reports whether any measurement of the point failed.
 func (r *Result) troubled() bool {
 	for i := range r.Rows {
 		if r.Rows[i].Failed != "" {
@@ -190,7 +190,7 @@ func (r *Result) troubled() bool {
 	return r.Failed != ""
 }
 
-// Failures says what failed, in words.
+// Failures describes each failure of the point.
 func (r *Result) Failures() (all []string) {
 	if r.Failed != "" {
 		all = append(all, fmt.Sprintf("%s %d: %s", r.Sweep.Name, r.Point.Value, r.Failed))

@@ -19,7 +19,7 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "write the golden files anew")
 
-// play is a Bench of numbers, which says what it was asked.
+// play is a Bench that returns fixed numbers and records its calls.
 type play struct {
 	said   []string
 	open   bool
@@ -201,7 +201,7 @@ func TestSelect(t *testing.T) {
 	}
 }
 
-// golden is a report with what there can be.
+// golden is a report with every kind of result.
 func golden(t *testing.T) *Report {
 	p := &play{}
 	u := under{t, p}

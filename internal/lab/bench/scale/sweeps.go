@@ -6,44 +6,44 @@ import (
 	"dmalloc/message"
 )
 
-// Shape is the cluster that a point needs. Without a number of companies there are as many as a new cluster gets.
+// Shape is the cluster configuration for a point. If Companies is 0, the cluster gets the default number.
 type Shape struct {
 	Nodes     int `json:"nodes"`
 	Companies int `json:"companies,omitempty"`
 	Replicas  int `json:"replicas"`
 }
 
-// Pair is the work of allocating and freeing, after which as much is live as before.
+// Pair is the workload of a malloc and its free, which keeps the number of live allocations constant.
 const Pair = "pair"
 
-// Task is a work of package peer, done by so many at once.
+// Task is a workload of package peer, with its size and concurrency.
 type Task struct {
 	Work     string
 	Size     uint64
 	InFlight int
 }
 
-// Point is one value of what a sweep changes.
+// Point is one value of a sweep's parameter.
 type Point struct {
 	Value int
 	Shape Shape
-	Live  int // allocations that there are meanwhile
+	Live  int // live allocations during the measurement
 	Loads []Load
 }
 
-// Load is what a point is measured with.
+// Load is a workload that is measured at a point.
 type Load struct {
 	Name string
 	Busy Task // gives the rate
 	Lone Task // gives the latency; none: Busy gives it, too
 }
 
-// Sweep is a row of plots and tables.
+// Sweep varies one parameter over a series of points. Each sweep has its own plots and tables.
 type Sweep struct {
 	Name   string
 	Title  string
-	Axis   string // what its values are
-	Rest   bool   // what a cluster costs that nobody uses is measured, too
+	Axis   string // name of the swept parameter
+	Rest   bool   // also measure the idle cluster
 	Points []Point
 }
 
@@ -53,7 +53,7 @@ const (
 	three = 3
 )
 
-// Sweeps are all of them, in the order in which they are measured.
+// Sweeps returns all sweeps, in the order in which they run.
 func Sweeps() []Sweep {
 	both := func(busy int, lone bool) (all []Load) {
 		for _, l := range []Load{{Name: "write"}, {Name: "read"}} {
@@ -94,7 +94,7 @@ func Sweeps() []Sweep {
 	}
 }
 
-// Select are the sweeps with these names, all without any, and of them the points up to most.
+// Select returns the named sweeps, or all of them if names is empty. It drops the points whose value exceeds most.
 func Select(all []Sweep, names []string, most int) (some []Sweep, err error) {
 	known := map[string]bool{}
 	for _, s := range all {
@@ -128,7 +128,7 @@ func Select(all []Sweep, names []string, most int) (some []Sweep, err error) {
 	return some, nil
 }
 
-// Names are those of all sweeps.
+// Names returns the names of all sweeps.
 func Names() (all []string) {
 	for _, s := range Sweeps() {
 		all = append(all, s.Name)
