@@ -43,7 +43,7 @@ func drawBoxes(in Heap) string {
 		s := &stack{company: c, frame: frameOf(g, c), letters: len("nodes 0, 1, 2 (dead)")}
 		all, of[c.ID] = append(all, s), s
 	}
-	ids := once{}
+	ids := idSet{}
 	var before dot.Node
 	for i, p := range pieces {
 		s := of[p.Company]
@@ -172,7 +172,7 @@ func piecesOf(rows map[message.CompanyID]*Row) (out []piece) {
 	for _, id := range slices.Sorted(maps.Keys(rows)) {
 		for i := range rows[id].first {
 			a := rows[id].first[i]
-			a.Blocks = tidy(&a)
+			a.Blocks = sortedBlocks(&a)
 			for n, b := range a.Blocks {
 				out = append(out, piece{b, n, &a})
 			}
@@ -181,8 +181,8 @@ func piecesOf(rows map[message.CompanyID]*Row) (out []piece) {
 	return out
 }
 
-// tidy returns an allocation's blocks, sorted and with sorted nodes. An allocation that lists no blocks counts as one block.
-func tidy(a *message.Allocation) []message.Block {
+// sortedBlocks returns an allocation's blocks, sorted and with sorted nodes. An allocation that lists no blocks counts as one block.
+func sortedBlocks(a *message.Allocation) []message.Block {
 	if len(a.Blocks) == 0 {
 		company, _ := a.Address.Company()
 		return []message.Block{{Address: a.Address, Size: a.Size, Company: company}}

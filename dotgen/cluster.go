@@ -42,7 +42,7 @@ func networkLevels(s picture.State) map[message.NodeID]int {
 	if s.Mesh || len(s.Nodes) < 2 || len(s.Nodes) > maxLinked {
 		return nil
 	}
-	links := tidyLinks(s.Links)
+	links := normalizeLinks(s.Links)
 	if 2*len(links) > 3*len(s.Nodes) {
 		return nil
 	}
@@ -101,7 +101,7 @@ func drawNetwork(g *dot.Graph, s picture.State, hops map[message.NodeID]int) {
 	}
 	// The table needs a rank of its own, or it would stretch the network. pack=true would do that too, but drops edge labels.
 	g.Edge(g.Node("cluster"), nodes[s.Nodes[0].ID]).Attr("style", dot.Literal("invis"))
-	for _, l := range tidyLinks(s.Links) {
+	for _, l := range normalizeLinks(s.Links) {
 		if hops[l.A] > hops[l.B] {
 			l.A, l.B = l.B, l.A
 		}
@@ -133,8 +133,8 @@ func linkText(l picture.Link) string {
 	return strings.Join(words, ", ")
 }
 
-// tidyLinks orders the ends of each link, sorts the links, and drops duplicates and self-links.
-func tidyLinks(all []picture.Link) []picture.Link {
+// normalizeLinks orders the ends of each link, sorts the links, and drops duplicates and self-links.
+func normalizeLinks(all []picture.Link) []picture.Link {
 	var out []picture.Link
 	for _, l := range all {
 		if l.A > l.B {

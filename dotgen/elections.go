@@ -54,7 +54,7 @@ func DrawElections(in Elections) string {
 	g.Attr("labelloc", dot.Literal("t"))
 	lanes := lanesOf(in.State, all)
 	pitch := min(max(1300/len(lanes), 18), 26) // points from one company to the next
-	d := drawing{g: g, x: x, ids: once{}, bar: pitch - 7}
+	d := drawing{g: g, x: x, ids: idSet{}, bar: pitch - 7}
 	for i, id := range lanes {
 		d.lane(id, -i*pitch, slices.DeleteFunc(slices.Clone(all), func(t message.Tenure) bool { return t.Company != id }), in.State)
 	}
@@ -159,7 +159,7 @@ func (s scale) since(ms int64) string { return seconds(ms - s.moments[0]) }
 type drawing struct {
 	g   *dot.Graph
 	x   scale
-	ids once
+	ids idSet
 	bar int // height of a tenure's bar
 }
 

@@ -103,10 +103,10 @@ func uniqueFunc[T any](all []T, order func(a, b T) int) []T {
 	return slices.CompactFunc(all, func(a, b T) bool { return order(a, b) == 0 })
 }
 
-// once makes ids unique by adding a suffix to repeats, so that input that names a thing twice is still drawn in full.
-type once map[string]int
+// idSet makes ids unique by adding a suffix to repeats, so that input that names a thing twice is still drawn in full.
+type idSet map[string]int
 
-func (o once) id(id string) string {
+func (o idSet) id(id string) string {
 	o[id]++
 	if n := o[id]; n > 1 {
 		return id + "_" + strconv.Itoa(n)

@@ -105,8 +105,8 @@ func states(s picture.State) map[message.NodeID]string {
 	return all
 }
 
-// troubled counts the nodes that are not alive, as in ", 2 dead, 1 paused".
-func troubled(s picture.State) string {
+// unhealthyText counts the nodes that are not alive, as in ", 2 dead, 1 paused".
+func unhealthyText(s picture.State) string {
 	counts := map[string]int{}
 	var order []string
 	for _, n := range s.Nodes {

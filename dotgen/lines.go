@@ -21,7 +21,7 @@ const (
 
 // page is what all lines of a picture share.
 type page struct {
-	said    map[message.NodeID]string
+	states  map[message.NodeID]string
 	letters map[message.Addr]string      // labels of the allocations that span companies
 	parts   map[message.CompanyID][]cell // their blocks outside the home company, by company
 	lines   int                          // maximum per company
@@ -37,8 +37,8 @@ func drawLines(in Heap) string {
 			companies = append(companies, picture.Company{ID: id})
 		}
 	}
-	parts, spans := spread(in.Rows)
-	p := page{said: said, letters: map[message.Addr]string{}, parts: parts, lines: max(high/max(len(companies), 1), 1), thin: len(companies) > high}
+	parts, spans := spanningAllocations(in.Rows)
+	p := page{states: said, letters: map[message.Addr]string{}, parts: parts, lines: max(high/max(len(companies), 1), 1), thin: len(companies) > high}
 	for i, a := range spans {
 		p.letters[a.Address] = letter(i)
 	}
@@ -66,8 +66,8 @@ func drawLines(in Heap) string {
 	}
 	t.legend(spans, in.names())
 	t.close()
-	title := bold(plain(heading(in))) + "; " + count(len(in.State.Nodes), "node", "nodes") + plain(troubled(in.State))
-	return write(sheet("allocations", titled(title, in.State), t), "allocations")
+	title := bold(plain(heading(in))) + "; " + count(len(in.State.Nodes), "node", "nodes") + plain(unhealthyText(in.State))
+	return write(tableGraph("allocations", titled(title, in.State), t), "allocations")
 }
 
 // legend lists the allocations that span companies.
@@ -109,7 +109,7 @@ func (p *page) owners(c picture.Company) (content, attributes string) {
 	words := []string{}
 	for _, o := range c.Owners {
 		id := o.Node.String()
-		switch trouble := ownership(o, p.said); {
+		switch trouble := ownership(o, p.states); {
 		case o.Mark == picture.Leads:
 			words = append(words, bold(id+signLead))
 		case o.Mark == picture.Away:
@@ -125,8 +125,8 @@ func (p *page) owners(c picture.Company) (content, attributes string) {
 	return strings.Join(words, "  "), attributes
 }
 
-// spread returns the allocations that span companies and, by company, their blocks outside the home company.
-func spread(rows map[message.CompanyID]*Row) (map[message.CompanyID][]cell, []message.Allocation) {
+// spanningAllocations returns the allocations that span companies and, by company, their blocks outside the home company.
+func spanningAllocations(rows map[message.CompanyID]*Row) (map[message.CompanyID][]cell, []message.Allocation) {
 	parts, spans := map[message.CompanyID][]cell{}, []message.Allocation{}
 	for _, id := range slices.Sorted(maps.Keys(rows)) {
 		for _, a := range rows[id].spans {

@@ -48,7 +48,7 @@ func drawMatrix(s picture.State, withLinks bool) *dot.Graph {
 		t.row(func() {
 			t.cell(attr("id", "company_"+c.ID.String())+`BORDER="0" ALIGN="RIGHT"`, companyName(c.ID))
 			if wide {
-				p := page{said: said}
+				p := page{states: said}
 				owners, fill := p.owners(c)
 				t.cell(`ALIGN="LEFT"`+fill, owners)
 			} else {
@@ -56,7 +56,7 @@ func drawMatrix(s picture.State, withLinks bool) *dot.Graph {
 			}
 			t.cell(`BORDER="0" ALIGN="RIGHT"`, message.TermText(c.Term))
 			t.cell(`BORDER="0" ALIGN="RIGHT"`, used(c))
-			t.cell(`BORDER="0" ALIGN="LEFT"`, lacks(c))
+			t.cell(`BORDER="0" ALIGN="LEFT"`, problemText(c))
 		})
 	}
 	if wide {
@@ -66,9 +66,9 @@ func drawMatrix(s picture.State, withLinks bool) *dot.Graph {
 	}
 	t.faults(s)
 	t.close()
-	title := bold(count(len(s.Nodes), "node", "nodes")+plain(troubled(s))) + ", " + count(len(shards(s)), "company", "companies") +
+	title := bold(count(len(s.Nodes), "node", "nodes")+plain(unhealthyText(s))) + ", " + count(len(shards(s)), "company", "companies") +
 		"; " + signLead + " leader, " + signOwns + " follower, " + signAway + " unreachable"
-	return sheet("cluster", titled(title, s), t)
+	return tableGraph("cluster", titled(title, s), t)
 }
 
 // head draws the header of a node's column.
@@ -137,8 +137,8 @@ func used(c picture.Company) string {
 	return plain("  " + short(c.Used) + " of " + short(c.Capacity))
 }
 
-// lacks describes a company's problem, if it has one.
-func lacks(c picture.Company) string {
+// problemText describes a company's problem, if it has one.
+func problemText(c picture.Company) string {
 	if c.Why != "" {
 		return coloured(inkRed, plain(c.Why))
 	}
@@ -167,7 +167,7 @@ func lacks(c picture.Company) string {
 func (t *table) links(s picture.State) {
 	at := map[[2]message.NodeID]picture.Link{}
 	rows := map[message.NodeID]bool{}
-	for _, l := range tidyLinks(s.Links) {
+	for _, l := range normalizeLinks(s.Links) {
 		at[[2]message.NodeID{l.A, l.B}], at[[2]message.NodeID{l.B, l.A}] = l, l
 		rows[l.A], rows[l.B] = true, true
 	}
@@ -206,7 +206,7 @@ func (t *table) links(s picture.State) {
 
 // linkList lists the impaired links, for tables that have no node columns.
 func (t *table) linkList(s picture.State) {
-	links := slices.DeleteFunc(tidyLinks(s.Links), func(l picture.Link) bool { return linkText(l) == "" })
+	links := slices.DeleteFunc(normalizeLinks(s.Links), func(l picture.Link) bool { return linkText(l) == "" })
 	for i, l := range links {
 		if i == maxLinks {
 			t.remark(s, fmt.Sprintf("and %s", count(len(links)-i, "more link", "more links")))

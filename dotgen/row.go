@@ -69,14 +69,14 @@ func (r *Row) AddNamed(a message.Allocation, name string) {
 	if len(r.first) <= MaxBoxes {
 		r.first = append(r.first, a)
 	}
-	home := tidy(&a)[0]
+	home := sortedBlocks(&a)[0]
 	c := cell{from: a.Address, to: a.Address + message.Addr(home.Size), bytes: home.Size, count: 1, name: name, state: a.State}
 	if c.name != "" {
 		c.names = 1
 	}
 	if len(a.Blocks) > 1 {
 		whole := a
-		whole.Blocks = tidy(&a)
+		whole.Blocks = sortedBlocks(&a)
 		c.span = &whole
 		if len(r.spans) < maxSpans {
 			r.spans = append(r.spans, whole)

@@ -65,13 +65,13 @@ func tagged(tag, content string) string {
 }
 
 // plain escapes text for a table cell.
-func plain(s string) string { return marked(s, `\`) }
+func plain(s string) string { return escapeXML(s, `\`) }
 
 // hint escapes text for an attribute, where Graphviz also interprets \N and the like.
-func hint(s string) string { return marked(s, `\\`) }
+func hint(s string) string { return escapeXML(s, `\\`) }
 
-// marked escapes text for a table, which Graphviz parses as XML.
-func marked(s, backslash string) string {
+// escapeXML escapes text for a table, which Graphviz parses as XML.
+func escapeXML(s, backslash string) string {
 	var b strings.Builder
 	for shown := 0; s != ""; shown++ {
 		if shown == maxLine {
@@ -94,8 +94,8 @@ func marked(s, backslash string) string {
 	return b.String()
 }
 
-// sheet returns a graph that consists of one table and its title.
-func sheet(name, title string, t *table) *dot.Graph {
+// tableGraph returns a graph that consists of one table and its title.
+func tableGraph(name, title string, t *table) *dot.Graph {
 	g := dot.NewGraph(dot.Directed)
 	g.ID(name)
 	g.Attr("fontname", dot.Literal("Helvetica"))

@@ -66,14 +66,14 @@ func teller(task string) int {
 	}
 }
 
-// desk is a running teller process.
-type desk struct {
+// tellerProcess is a running teller process.
+type tellerProcess struct {
 	cmd *exec.Cmd
 	in  io.Closer
 	out *bufio.Scanner
 }
 
-func openDesk(t *testing.T, task string) *desk {
+func openDesk(t *testing.T, task string) *tellerProcess {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
 	cmd.Env, cmd.Stderr = append(os.Environ(), tellerVariable+"="+task), os.Stderr
@@ -88,11 +88,11 @@ func openDesk(t *testing.T, task string) *desk {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	return &desk{cmd, in, bufio.NewScanner(out)}
+	return &tellerProcess{cmd, in, bufio.NewScanner(out)}
 }
 
-// works waits until the teller, or its replacement, commits a transaction.
-func (d *desk) works(t *testing.T) {
+// awaitCommit waits until the teller, or its replacement, commits a transaction.
+func (d *tellerProcess) awaitCommit(t *testing.T) {
 	t.Helper()
 	if !d.out.Scan() {
 		t.Fatal("a teller has ended by itself: ", d.out.Err())
@@ -100,7 +100,7 @@ func (d *desk) works(t *testing.T) {
 }
 
 // kill ends the process wherever it is.
-func (d *desk) kill() {
+func (d *tellerProcess) kill() {
 	_ = d.cmd.Process.Kill()
 	_ = d.cmd.Wait()
 	_ = d.in.Close()
@@ -152,7 +152,7 @@ func TestBankKeepsItsSum(t *testing.T) {
 			t.Fatalf("%s: %s (error: %v)", when, wrong, err)
 		}
 	}
-	desks := make([]*desk, 3)
+	desks := make([]*tellerProcess, 3)
 	for i := range desks {
 		desks[i] = openDesk(t, task)
 		defer func() { desks[i].kill() }()
@@ -161,7 +161,7 @@ func TestBankKeepsItsSum(t *testing.T) {
 		for _, line := range fault {
 			l.must(line)
 			for i := range desks {
-				desks[i].works(t)
+				desks[i].awaitCommit(t)
 				desks[i].kill()
 				count(line)
 				desks[i] = openDesk(t, task)
@@ -169,7 +169,7 @@ func TestBankKeepsItsSum(t *testing.T) {
 		}
 	}
 	for _, d := range desks {
-		d.works(t)
+		d.awaitCommit(t)
 		d.kill()
 	}
 	for _, a := range accounts { // a plain change waits until no transaction is in its way

@@ -93,7 +93,7 @@ func benchCommand() *cobra.Command {
 			}
 			s, err := f.open(cmd.Context(), mix)
 			if err != nil {
-				return notStarted(err)
+				return startExit(err)
 			}
 			defer s.Close()
 			if err := s.Measure(cmd.Context(), what); err != nil {
@@ -123,20 +123,20 @@ func benchCommand() *cobra.Command {
 
 // open connects to the cluster to be measured. Without --connect, it starts one first.
 func (f *benchFlags) open(ctx context.Context, mix bench.Mix) (*rig.Session, error) {
-	own, err := as(f.up.certs, certs.Client)
+	own, err := clientOptions(f.up.certs, certs.Client)
 	if err != nil {
 		return nil, err
 	}
 	if f.address != "" {
 		c, at, err := find(ctx, f.address, own)
 		if err != nil {
-			return nil, unreached(err, f.up.certs)
+			return nil, connectExit(err, f.up.certs)
 		}
 		f.address, own = at, c.Options()
 		_ = c.Close()
 	}
 	cfg := rig.Config{Mix: mix, Size: uint64(f.size), Sizes: []uint64{16, 4096}, Clients: f.clients, Conns: f.conns, Warmup: f.warmup, Length: f.length,
-		NoRaw: f.noRaw, Rounds: f.rounds, Total: f.total, Transfer: uint64(f.transfer), Address: f.address, Options: own, Inside: nodeInside,
+		NoRaw: f.noRaw, Rounds: f.rounds, Total: f.total, Transfer: uint64(f.transfer), Address: f.address, Options: own, Inside: startEmbeddedNode,
 		JSON: f.output == "json", Out: os.Stdout, Err: os.Stderr}
 	if f.sizeGiven {
 		cfg.Sizes = []uint64{cfg.Size}
@@ -154,11 +154,11 @@ func (f *benchFlags) open(ctx context.Context, mix bench.Mix) (*rig.Session, err
 		if err != nil {
 			return nil, err
 		}
-		started, cfg.Options.Token = measured{r.launcher, r}, c.Token
+		started, cfg.Options.Token = benchCluster{r.launcher, r}, c.Token
 	}
 	s, err := rig.Open(ctx, cfg, started)
 	if err != nil {
-		return nil, unreached(err, f.up.certs)
+		return nil, connectExit(err, f.up.certs)
 	}
 	return s, nil
 }

@@ -9,14 +9,14 @@ import (
 	"dmalloc/message"
 )
 
-// measured adapts a launcher, and the client that startCluster connected to it, to rig.Cluster.
-type measured struct {
+// benchCluster adapts a launcher, and the client that startCluster connected to it, to rig.Cluster.
+type benchCluster struct {
 	*cluster.Launcher
-	around *running
+	running *running
 }
 
-// startMeasured starts a cluster for a benchmark, without startup messages.
-func startMeasured(ctx context.Context, s rig.Shape) (rig.Cluster, error) {
+// startBenchCluster starts a cluster for a benchmark, without startup messages.
+func startBenchCluster(ctx context.Context, s rig.Shape) (rig.Cluster, error) {
 	cfg := cluster.Config{Nodes: s.Nodes, Companies: s.Companies, Replicas: s.Replicas, RegisterReplicas: s.RegisterReplicas, Signed: &s.Signed, Runs: &s.Runs, Spill: s.Spill}
 	if s.Memory > 0 {
 		cfg.Memory = max(cluster.DefaultMemory, s.Memory)
@@ -25,13 +25,13 @@ func startMeasured(ctx context.Context, s rig.Shape) (rig.Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	return measured{c.launcher, c}, nil
+	return benchCluster{c.launcher, c}, nil
 }
 
-func (m measured) Heap() *client.Heap { return m.around.heap }
-func (m measured) Close()             { m.around.Close() }
+func (m benchCluster) Heap() *client.Heap { return m.running.heap }
+func (m benchCluster) Close()             { m.running.Close() }
 
-func (m measured) Processes() map[message.NodeID]int {
+func (m benchCluster) Processes() map[message.NodeID]int {
 	all := map[message.NodeID]int{}
 	for _, n := range m.States() {
 		all[n.ID] = n.Pid
@@ -39,12 +39,12 @@ func (m measured) Processes() map[message.NodeID]int {
 	return all
 }
 
-func (m measured) AddNode(ctx context.Context) (message.NodeID, error) {
+func (m benchCluster) AddNode(ctx context.Context) (message.NodeID, error) {
 	n, err := m.Launcher.AddNode(ctx, "", nil)
 	return n.ID, err
 }
 
-func (m measured) RemoveNode(ctx context.Context, id message.NodeID) error {
+func (m benchCluster) RemoveNode(ctx context.Context, id message.NodeID) error {
 	_, err := m.Launcher.RemoveNode(ctx, id, nil)
 	return err
 }

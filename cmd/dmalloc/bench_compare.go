@@ -21,7 +21,7 @@ import (
 	"dmalloc/repl"
 )
 
-const longest = 20 * time.Second // limit of --for; a lease lasts slightly longer
+const maxMeasurement = 20 * time.Second // limit of --for; a lease lasts slightly longer
 
 // compareFlags are the flags of `bench compare`.
 type compareFlags struct {
@@ -33,7 +33,7 @@ type compareFlags struct {
 	output   string
 	replicas int
 	size     size
-	held     size
+	snapSize size
 	write    string
 	plan     bool
 	quiet    bool
@@ -41,7 +41,7 @@ type compareFlags struct {
 
 // benchCompareCommand compares dmalloc with other systems.
 func benchCompareCommand() *cobra.Command {
-	f := compareFlags{size: 1 << 30, held: 256 << 20}
+	f := compareFlags{size: 1 << 30, snapSize: 256 << 20}
 	cmd := &cobra.Command{
 		Use:   "compare",
 		Short: "compare dmalloc with etcd, Redis, Dragonboat, restic, borg, disk and network",
@@ -70,7 +70,7 @@ and the exit status is 1. All processes stop when the command exits, even if it 
 	fl.StringVarP(&f.output, "output", "o", "table", "output format: table, csv or json")
 	fl.IntVar(&f.replicas, "replicas", 3, "number of replicas in each system")
 	fl.Var(&f.size, "size", "size of the data in the file transfer and paging rows")
-	fl.Var(&f.held, "snap-size", "size of the heap in the snapshot rows")
+	fl.Var(&f.snapSize, "snap-size", "size of the heap in the snapshot rows")
 	pathVar(fl, &f.write, "write", "", "also write the report as Markdown to this file, and a chart beside it; for docs/reference/performance.md, micro-benchmarks go to "+compare.DetailsFile)
 	fl.BoolVar(&f.plan, "plan", false, "list the rows and their targets without measuring; --write also describes the method")
 	fl.BoolVarP(&f.quiet, "quiet", "q", false, "do not print progress")
@@ -96,10 +96,10 @@ func checkRounds(rounds int, length, warmup time.Duration) error {
 	switch {
 	case rounds < 1:
 		return usage("invalid --rounds %d: it must be at least 1", rounds)
-	case length < 50*time.Millisecond || length > longest:
-		return usage("invalid --for %v: expected 50ms to %v", length, longest)
-	case warmup < 0 || warmup > longest/4:
-		return usage("invalid --warmup %v: expected 0s to %v", warmup, longest/4)
+	case length < 50*time.Millisecond || length > maxMeasurement:
+		return usage("invalid --for %v: expected 50ms to %v", length, maxMeasurement)
+	case warmup < 0 || warmup > maxMeasurement/4:
+		return usage("invalid --warmup %v: expected 0s to %v", warmup, maxMeasurement/4)
 	}
 	return nil
 }
@@ -114,15 +114,15 @@ func (f *compareFlags) check() ([]compare.Row, error) {
 		return nil, usage("invalid --replicas %d: expected 1 to 9", f.replicas)
 	case f.size < 1<<20:
 		return nil, usage("invalid --size %s: it must be at least 1MiB", &f.size)
-	case f.held < 1<<20:
-		return nil, usage("invalid --snap-size %s: it must be at least 1MiB", &f.held)
+	case f.snapSize < 1<<20:
+		return nil, usage("invalid --snap-size %s: it must be at least 1MiB", &f.snapSize)
 	case f.output != "table" && f.output != "csv" && f.output != "json":
 		return nil, usage("invalid output format %s: expected table, csv or json", f.output)
 	}
 	if s, err := os.Stat(filepath.Dir(f.write)); f.write != "" && (err != nil || !s.IsDir()) {
 		return nil, usage("invalid --write %s: expected a file in an existing directory", f.write)
 	}
-	rows, err := compare.Select(compare.Rows(uint64(f.size), uint64(f.held)), f.rows, f.peers)
+	rows, err := compare.Select(compare.Rows(uint64(f.size), uint64(f.snapSize)), f.rows, f.peers)
 	if err != nil {
 		return nil, exit{exitUsage, err}
 	}
@@ -140,23 +140,23 @@ func (f *compareFlags) run(ctx context.Context, out io.Writer) error {
 	}
 	if f.plan {
 		r.Outcomes = compare.Plan(rows)
-		return f.say(&r, out)
+		return f.print(&r, out)
 	}
 	if busy := r.Machine.Busy(); busy != "" && !f.quiet {
 		fmt.Fprintln(os.Stderr, "dmalloc: "+busy)
 	}
-	c, err := rig.Compare(rig.ComparisonConfig{Replicas: f.replicas, Size: uint64(f.size), Held: uint64(f.held), Warmup: f.warmup, Length: f.length, Version: version(),
-		Raft: peer.Raft{Tick: cluster.DefaultTick, Election: cluster.DefaultElection, Heartbeat: cluster.DefaultHeartbeat}, Start: startMeasured})
+	c, err := rig.Compare(rig.ComparisonConfig{Replicas: f.replicas, Size: uint64(f.size), Held: uint64(f.snapSize), Warmup: f.warmup, Length: f.length, Version: version(),
+		Raft: peer.Raft{Tick: cluster.DefaultTick, Election: cluster.DefaultElection, Heartbeat: cluster.DefaultHeartbeat}, Start: startBenchCluster})
 	if err != nil {
-		return notStarted(err)
+		return startExit(err)
 	}
 	defer c.End()
-	r.Outcomes, err = compare.Run(ctx, c, rows, f.rounds, f.told)
+	r.Outcomes, err = compare.Run(ctx, c, rows, f.rounds, f.printProgress)
 	if err != nil {
 		f.write = "" // only a complete run may replace the page
-		return exit{exitFailed, errors.Join(fmt.Errorf("benchmark aborted: %w", err), f.say(&r, out))}
+		return exit{exitFailed, errors.Join(fmt.Errorf("benchmark aborted: %w", err), f.print(&r, out))}
 	}
-	if err := f.say(&r, out); err != nil {
+	if err := f.print(&r, out); err != nil {
 		return err
 	}
 	for i := range r.Outcomes {
@@ -189,8 +189,8 @@ func writePages(file string, r *compare.Report) error {
 	}))
 }
 
-// say prints the report, and also writes it as Markdown if --write was given.
-func (f *compareFlags) say(r *compare.Report, out io.Writer) error {
+// print prints the report, and also writes it as Markdown if --write was given.
+func (f *compareFlags) print(r *compare.Report, out io.Writer) error {
 	if err := map[string]func(io.Writer) error{"table": r.Table, "csv": r.CSV, "json": r.JSON}[f.output](out); err != nil {
 		return exit{exitFailed, err}
 	}
@@ -202,8 +202,8 @@ func (f *compareFlags) say(r *compare.Report, out io.Writer) error {
 	return nil
 }
 
-// told prints the result of one round of a row to standard error.
-func (f *compareFlags) told(o *compare.Outcome, round int) {
+// printProgress prints the result of one round of a row to standard error.
+func (f *compareFlags) printProgress(o *compare.Outcome, round int) {
 	if f.quiet {
 		return
 	}

@@ -14,8 +14,8 @@ import (
 	"dmalloc/node"
 )
 
-// nodeInside starts a one-node cluster in this process. It stores its files under the directory in, and end deletes them.
-func nodeInside(ctx context.Context, in string) (_ *client.Heap, end func(), err error) {
+// startEmbeddedNode starts a one-node cluster in this process. It stores its files under the directory in, and end deletes them.
+func startEmbeddedNode(ctx context.Context, in string) (_ *client.Heap, end func(), err error) {
 	dir, err := os.MkdirTemp(in, "dmalloc-bench-")
 	if err != nil {
 		return nil, nil, err

@@ -14,7 +14,7 @@ func TestNodeInside(t *testing.T) {
 	owner.LogTo(slog.New(slog.DiscardHandler))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	heap, end, err := nodeInside(ctx, t.TempDir())
+	heap, end, err := startEmbeddedNode(ctx, t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -27,7 +27,7 @@ func benchClientCommand() *cobra.Command {
 			if err := json.NewDecoder(os.Stdin).Decode(&o); err != nil {
 				return usage("invalid JSON in the measurement request: %v", err)
 			}
-			if err := rig.Serve(cmd.Context(), o, os.Stdout, nodeInside); err != nil {
+			if err := rig.Serve(cmd.Context(), o, os.Stdout, startEmbeddedNode); err != nil {
 				return exit{exitFailed, err}
 			}
 			return nil

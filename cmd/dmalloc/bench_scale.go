@@ -121,12 +121,12 @@ func (f *scaleFlags) run(ctx context.Context, out io.Writer) error {
 	if busy := r.Machine.Busy(); busy != "" && !f.quiet {
 		fmt.Fprintln(os.Stderr, "dmalloc: "+busy)
 	}
-	s := &rig.Scaling{Warmup: f.warmup, Length: f.length, Start: startMeasured}
+	s := &rig.Scaling{Warmup: f.warmup, Length: f.length, Start: startBenchCluster}
 	if s.Program, err = rig.This(); err != nil {
 		return exit{exitFailed, err}
 	}
 	defer s.Close()
-	r.Results, err = scale.Run(ctx, s, sweeps, scale.Plan{Rounds: f.rounds, Until: begin.Add(f.limit), Told: f.told})
+	r.Results, err = scale.Run(ctx, s, sweeps, scale.Plan{Rounds: f.rounds, Until: begin.Add(f.limit), Told: f.printProgress})
 	r.Took = time.Since(begin)
 	if err != nil {
 		return exit{exitFailed, errors.Join(fmt.Errorf("benchmark aborted: %w", err), f.print(&r, out))}
@@ -134,7 +134,7 @@ func (f *scaleFlags) run(ctx context.Context, out io.Writer) error {
 	if err := f.print(&r, out); err != nil {
 		return exit{exitFailed, err}
 	}
-	if err := f.keep(&r); err != nil {
+	if err := f.writePage(&r); err != nil {
 		return exit{exitFailed, err}
 	}
 	var failed []string
@@ -154,8 +154,8 @@ func (f *scaleFlags) print(r *scale.Report, out io.Writer) error {
 	return r.Table(out)
 }
 
-// keep writes the page and its plots if --write was given.
-func (f *scaleFlags) keep(r *scale.Report) error {
+// writePage writes the page and its plots if --write was given.
+func (f *scaleFlags) writePage(r *scale.Report) error {
 	if f.write == "" {
 		return nil
 	}
@@ -167,8 +167,8 @@ func (f *scaleFlags) keep(r *scale.Report) error {
 	return repl.ReplaceFile(filepath.Join(f.write, scale.PageFile), r.Page)
 }
 
-// told prints the outcome of one point to standard error.
-func (f *scaleFlags) told(r *scale.Result) {
+// printProgress prints the outcome of one point to standard error.
+func (f *scaleFlags) printProgress(r *scale.Result) {
 	if f.quiet {
 		return
 	}

@@ -123,9 +123,9 @@ func certsExit(err error) error {
 
 const certsUsage = "use mutual TLS for all connections, with the certificates in this directory (see dmalloc certs)"
 
-// as returns the options to connect in a role, with its certificate from a directory; "" means no certificate.
+// clientOptions returns the options to connect in a role, with its certificate from a directory; "" means no certificate.
 // The options include the token from the environment.
-func as(dir string, role certs.Role) (client.Options, error) {
+func clientOptions(dir string, role certs.Role) (client.Options, error) {
 	if dir == "" {
 		return client.Options{Token: environmentToken()}, nil
 	}

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	askTime   = 2 * time.Second // time limit for asking a node over HTTP for its message address
-	maxAnswer = 4 << 20         // bytes in that reply
+	lookupTimeout = 2 * time.Second // time limit for asking a node over HTTP for its message address
+	maxAnswer     = 4 << 20         // bytes in that reply
 )
 
 // connect connects to a cluster through any of its nodes.
@@ -52,15 +52,15 @@ func find(ctx context.Context, list string, own client.Options) (c *client.Conn,
 	all := []string{first.at}
 	for _, address := range addresses {
 		if !strings.Contains(address, "://") && len(all) < message.MaxNodes {
-			all = append(all, withUsualPort(address))
+			all = append(all, withDefaultPort(address))
 		}
 	}
 	c, err = client.DialWith(ctx, strings.Join(all, ","), own)
 	return c, first.at, err
 }
 
-// withUsualPort adds the default port to an address that has none.
-func withUsualPort(address string) string {
+// withDefaultPort adds the default port to an address that has none.
+func withDefaultPort(address string) string {
 	if _, _, err := net.SplitHostPort(address); err != nil && !strings.HasSuffix(address, ":") {
 		return net.JoinHostPort(strings.Trim(address, "[]"), strconv.Itoa(cluster.DefaultPort))
 	}
@@ -74,12 +74,12 @@ func findOne(ctx context.Context, address string, own client.Options) (c *client
 		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 			return nil, "", message.Errorf(message.InvalidArgument, "invalid node address %s: expected HOST:PORT, such as 127.0.0.1:%d; run `nodes` to list the addresses", message.Quote(address), cluster.DefaultPort)
 		}
-		if at, err = messagesAt(ctx, u.Scheme, u.Host, own); err == nil {
+		if at, err = messageAddressOf(ctx, u.Scheme, u.Host, own); err == nil {
 			c, err = client.DialWith(ctx, at, own)
 		}
 		return c, at, err
 	}
-	address = withUsualPort(address)
+	address = withDefaultPort(address)
 	if c, err = client.DialWith(ctx, address, own); err == nil || needsToken(err) {
 		return c, address, err
 	}
@@ -87,7 +87,7 @@ func findOne(ctx context.Context, address string, own client.Options) (c *client
 	if own.Certs != nil {
 		scheme = "https"
 	}
-	at, bad := messagesAt(ctx, scheme, address, own)
+	at, bad := messageAddressOf(ctx, scheme, address, own)
 	switch {
 	case message.CodeOf(bad) == message.InvalidArgument:
 		return nil, "", bad // it is an HTTP server, but did not reveal a message address
@@ -98,9 +98,9 @@ func findOne(ctx context.Context, address string, own client.Options) (c *client
 	return c, at, err
 }
 
-// messagesAt asks a node over HTTP for its message address.
-func messagesAt(ctx context.Context, scheme, host string, own client.Options) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTime)
+// messageAddressOf asks a node over HTTP for its message address.
+func messageAddressOf(ctx context.Context, scheme, host string, own client.Options) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	web := &http.Transport{}
 	defer web.CloseIdleConnections()

@@ -11,29 +11,29 @@ import (
 )
 
 const (
-	heirsWait  = 5 * time.Second // for the companies that a dead node led to elect new leaders
-	mostHeirs  = 4               // companies that a notice names
-	newsWait   = 10 * time.Second
-	newsFailed = time.Second
+	failoverWait      = 5 * time.Second // for the companies that a dead node led to elect new leaders
+	maxFailoversShown = 4               // companies that a notice names
+	eventsWait        = 10 * time.Second
+	eventsRetryDelay  = time.Second
 )
 
-// succession reports the new leaders after each node crash, as the shell does after `kill`. The launcher has already reported the crash
+// reportFailovers reports the new leaders after each node crash, as the shell does after `kill`. The launcher has already reported the crash
 // itself. It returns when ctx ends.
-func succession(ctx context.Context, chronicle func(context.Context, uint64, time.Duration) ([]message.LauncherEvent, error), heap *client.Heap, say func(string)) {
+func reportFailovers(ctx context.Context, chronicle func(context.Context, uint64, time.Duration) ([]message.LauncherEvent, error), heap *client.Heap, say func(string)) {
 	last := uint64(0)
 	for ctx.Err() == nil {
-		news, err := chronicle(ctx, last, newsWait)
+		news, err := chronicle(ctx, last, eventsWait)
 		if err != nil {
 			select {
-			case <-time.After(newsFailed):
+			case <-time.After(eventsRetryDelay):
 			case <-ctx.Done():
 			}
 			continue
 		}
 		for _, h := range news {
 			if last = h.Number; h.What == message.NodeDied && h.Node != nil {
-				short, cancel := context.WithTimeout(ctx, heirsWait)
-				text := heirs(heap.TookOver(short, *h.Node, time.UnixMilli(h.AtMS)))
+				short, cancel := context.WithTimeout(ctx, failoverWait)
+				text := describeFailover(heap.TookOver(short, *h.Node, time.UnixMilli(h.AtMS)))
 				if cancel(); text != "" && ctx.Err() == nil {
 					say(text)
 				}
@@ -42,8 +42,8 @@ func succession(ctx context.Context, chronicle func(context.Context, uint64, tim
 	}
 }
 
-// heirs describes a failover in one line. It returns "" if the node led no company.
-func heirs(f client.Failover) string {
+// describeFailover describes a failover in one line. It returns "" if the node led no company.
+func describeFailover(f client.Failover) string {
 	var words []string
 	for _, x := range f.TookOver {
 		words = append(words, fmt.Sprintf("node %s leads %s after %.2f s", x.Node, x.Company.Name(), float64(x.GapMS)/1000))
@@ -51,8 +51,8 @@ func heirs(f client.Failover) string {
 	for _, c := range f.WithoutLeader {
 		words = append(words, c.Name()+" has no leader (run `status` to see how to restore it)")
 	}
-	if more := len(words) - mostHeirs; more > 0 {
-		words = append(words[:mostHeirs], fmt.Sprintf("%d more companies (run `leaders` to list them)", more))
+	if more := len(words) - maxFailoversShown; more > 0 {
+		words = append(words[:maxFailoversShown], fmt.Sprintf("%d more companies (run `leaders` to list them)", more))
 	}
 	return strings.Join(words, "; ")
 }

@@ -15,7 +15,7 @@ func TestHeirs(t *testing.T) {
 		"node 1 leads company 1 after 0.00 s; node 1 leads company 2 after 0.00 s; node 1 leads company 3 after 0.00 s; node 1 leads company 4 after 0.00 s; 2 more companies (run `leaders` to list them)": {
 			TookOver: []client.Successor{{Company: 1, Node: 1}, {Company: 2, Node: 1}, {Company: 3, Node: 1}, {Company: 4, Node: 1}, {Company: 5, Node: 1}, {Company: 6, Node: 1}}},
 	} {
-		if got := heirs(f); got != want {
+		if got := describeFailover(f); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}

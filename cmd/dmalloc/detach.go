@@ -66,7 +66,7 @@ func (p *presence) open(ctx context.Context, dir string) (err error) {
 	}
 	p.log = daemon.NewLogger(file, daemon.LogOptions{})
 	p.log.Info("starting", "pid", os.Getpid(), "version", version())
-	spoken.through(func(text string) {
+	launcherNotices.redirect(func(text string) {
 		p.log.Warn(strings.TrimPrefix(text, "dmalloc: "))
 		tell("%s", text) // reaches the caller until the cluster is ready
 	})
@@ -99,7 +99,7 @@ func (p *presence) publish(c *running, certs, tokenFile string) (withdraw func()
 			}
 		}
 		if err := p.claim.Publish(r); err != nil {
-			spoken.print(fmt.Sprintf("warning: %v; `dmalloc shell --data` may not find the cluster", err))
+			launcherNotices.print(fmt.Sprintf("warning: %v; `dmalloc shell --data` may not find the cluster", err))
 		}
 	})
 	return p.claim.Withdraw
@@ -129,7 +129,7 @@ func (p *presence) serve(ctx context.Context, c *running, f *upFlags) error {
 		return exit{exitNone, fmt.Errorf("cannot detach: %w", err)}
 	}
 	for last := uint64(0); ; {
-		news, err := c.launcher.Chronicle(ctx, last, newsWait)
+		news, err := c.launcher.Chronicle(ctx, last, eventsWait)
 		if err != nil { // only because ctx has ended
 			p.log.Info("stopping", "reason", context.Cause(ctx))
 			return nil

@@ -23,9 +23,9 @@ import (
 )
 
 const (
-	hostTime  = 5 * time.Second  // time limit for reaching a host
-	hostsOnce = 8                // hosts tested concurrently
-	albumTime = 10 * time.Second // for reading the snapshots in the data directory
+	hostTimeout      = 5 * time.Second  // time limit for reaching a host
+	maxParallelHosts = 8                // hosts tested concurrently
+	inspectTimeout   = 10 * time.Second // for reading the snapshots in the data directory
 	// firstPort is checked if the user names no port. Any port will do, because `up` finds free ones itself.
 	firstPort = "127.0.0.1:0"
 )
@@ -116,7 +116,7 @@ func (f *doctorFlags) facts(ctx context.Context, given bool) (facts doctor.Facts
 	}
 	facts.Ports = f.ports(facts.Nodes)
 	facts.Clock = doctor.MeasureClock(func() { facts.Disk = doctor.MeasureDisk(f.data) })
-	facts.Albums = lookAtAlbums(ctx, f.data)
+	facts.SnapshotStores = inspectSnapshotStores(ctx, f.data)
 	facts.Limits, facts.Paging, facts.Tools = doctor.MeasureLimits(), doctor.MeasurePaging(), doctor.MeasureTools()
 	if f.certs != "" {
 		facts.Certificates = doctor.MeasureCertificates(f.certs)
@@ -127,15 +127,15 @@ func (f *doctorFlags) facts(ctx context.Context, given bool) (facts doctor.Facts
 	return facts, nil
 }
 
-// lookAtAlbums inspects the snapshot stores in a data directory.
-func lookAtAlbums(ctx context.Context, dir string) (all []doctor.Album) {
+// inspectSnapshotStores inspects the snapshot stores in a data directory.
+func inspectSnapshotStores(ctx context.Context, dir string) (all []doctor.SnapshotStore) {
 	if dir == "" {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, albumTime)
+	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	for _, a := range snapshots.Inspect(ctx, dir) {
-		all = append(all, doctor.Album(a))
+		all = append(all, doctor.SnapshotStore(a))
 	}
 	return all
 }
@@ -166,7 +166,7 @@ func slotsHere(hosts []cluster.Host) (slots int) {
 // reach tests each remote host by running `true` on it through the remote shell.
 func reach(ctx context.Context, agent string, hosts []cluster.Host) []doctor.Host {
 	out := make([]doctor.Host, len(hosts))
-	slots := make(chan struct{}, hostsOnce)
+	slots := make(chan struct{}, maxParallelHosts)
 	var tasks sync.WaitGroup
 	for i, h := range hosts {
 		out[i].Name = h.Name
@@ -186,7 +186,7 @@ func reach(ctx context.Context, agent string, hosts []cluster.Host) []doctor.Hos
 }
 
 func runAgent(ctx context.Context, agent, host string) error {
-	ctx, cancel := context.WithTimeout(ctx, hostTime)
+	ctx, cancel := context.WithTimeout(ctx, hostTimeout)
 	defer cancel()
 	words := append(strings.Fields(agent), cluster.Login(host), "true")
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
@@ -199,7 +199,7 @@ func runAgent(ctx context.Context, agent, host string) error {
 		return nil
 	}
 	if ctx.Err() != nil {
-		return fmt.Errorf("%s did not respond within %v", words[0], hostTime)
+		return fmt.Errorf("%s did not respond within %v", words[0], hostTimeout)
 	}
 	if last := strings.TrimSpace(said.String()); last != "" {
 		err = errors.New(message.Quote(last))
@@ -212,7 +212,7 @@ func askCluster(ctx context.Context, address, dir string) *doctor.Cluster {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	out := &doctor.Cluster{Own: version(), Versions: map[message.NodeID]string{}, Clocks: map[message.NodeID]doctor.Offset{}}
-	own, err := as(dir, certs.Client)
+	own, err := clientOptions(dir, certs.Client)
 	if err != nil {
 		out.Err, out.Denied = err.Error(), true
 		return out

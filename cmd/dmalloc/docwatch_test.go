@@ -18,8 +18,8 @@ import (
 	"dmalloc/message"
 )
 
-// onlooker maintains copies of documents from watch events, and fails the test if a revision does not increase.
-type onlooker struct {
+// documentWatcher maintains copies of documents from watch events, and fails the test if a revision does not increase.
+type documentWatcher struct {
 	t    *testing.T
 	name string
 
@@ -29,11 +29,11 @@ type onlooker struct {
 	events map[string]int
 }
 
-func newOnlooker(t *testing.T, name string) *onlooker {
-	return &onlooker{t: t, name: name, docs: map[string]*client.Document{}, revs: map[string]uint64{}, events: map[string]int{}}
+func newOnlooker(t *testing.T, name string) *documentWatcher {
+	return &documentWatcher{t: t, name: name, docs: map[string]*client.Document{}, revs: map[string]uint64{}, events: map[string]int{}}
 }
 
-func (o *onlooker) hear(e client.DocumentEvent) error {
+func (o *documentWatcher) hear(e client.DocumentEvent) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.events[e.Kind]++
@@ -60,7 +60,7 @@ func (o *onlooker) hear(e client.DocumentEvent) error {
 }
 
 // has says whether the copy of a document has a hash; empty: it is not there.
-func (o *onlooker) has(name, hash string) bool {
+func (o *documentWatcher) has(name, hash string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	d := o.docs[name]
@@ -69,7 +69,7 @@ func (o *onlooker) has(name, hash string) bool {
 
 // stream reads events over HTTP until the stream ends, and then resumes at the next node from the state that it has. For a deleted
 // document, that is only the revision.
-func (o *onlooker) stream(ctx context.Context, names, nodes []string) {
+func (o *documentWatcher) stream(ctx context.Context, names, nodes []string) {
 	for n := 0; ctx.Err() == nil; n++ {
 		seen := make([]client.Seen, len(names))
 		o.mu.Lock()
@@ -104,7 +104,7 @@ func TestLongWatchDocumentsThroughFaults(t *testing.T) {
 	watching, leave := context.WithCancel(t.Context())
 	writing, stop := context.WithCancel(t.Context())
 	var watchers, writers sync.WaitGroup
-	var all []*onlooker
+	var all []*documentWatcher
 	heaps := make([]*client.Heap, 5)
 	for node := range heaps {
 		heaps[node] = l.dial(node)

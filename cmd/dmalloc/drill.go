@@ -95,10 +95,10 @@ later.`,
 			if !up.nodesGiven && up.data == "" && up.hostfile == "" {
 				up.nodes = drillNodes
 			}
-			if up.patience == 0 && up.data == "" && names(*values["faults"], drill.Replace) {
-				up.patience = soonReplaced
+			if up.replaceAfter == 0 && up.data == "" && includesFault(*values["faults"], drill.Replace) {
+				up.replaceAfter = drillReplaceAfter
 			}
-			if up.registers == "" && up.data == "" && names(*values["faults"], drill.Lie) {
+			if up.registers == "" && up.data == "" && includesFault(*values["faults"], drill.Lie) {
 				up.registers = "signed"
 			}
 			cfg, err := up.config(strings.Join(args, ""))
@@ -138,11 +138,11 @@ type namedValue struct {
 
 func (v namedValue) Type() string { return v.placeholder }
 
-// soonReplaced is the default --replace-after, in milliseconds, for a drill that replaces nodes.
-const soonReplaced = 1000
+// drillReplaceAfter is the default --replace-after, in milliseconds, for a drill that replaces nodes.
+const drillReplaceAfter = 1000
 
-// names reports whether a list of faults includes a kind.
-func names(list string, k drill.Kind) bool {
+// includesFault reports whether a list of faults includes a kind.
+func includesFault(list string, k drill.Kind) bool {
 	kinds, _ := drill.ParseKinds(list) // already validated
 	return slices.Contains(kinds, k)
 }

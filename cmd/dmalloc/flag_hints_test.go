@@ -32,7 +32,7 @@ func TestDurationFlagsSuggestAUnit(t *testing.T) {
 func TestNumberAsTopologyFileSuggestsNodesFlag(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for file, want := range map[string]bool{"5": true, "five.dot": false} {
-		err := new(upFlags).network(nil, file)
+		err := new(upFlags).readTopology(nil, file)
 		if err == nil || strings.Contains(err.Error(), "`-n 5`") != want {
 			t.Errorf("up %s: %v", file, err)
 		}

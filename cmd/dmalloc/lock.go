@@ -76,7 +76,7 @@ not acquired, 2 for a usage error, 3 if the cluster is unreachable, 4 if the com
 	fl.BoolVarP(&f.noWait, "no-wait", "n", false, "give up at once if the lock is held")
 	fl.StringVar(&f.Holder, "holder", "", "the name that others see as the lock's holder (default: HOST:PID)")
 	fl.DurationVar(&f.timeout, "timeout", 5*time.Second, "time limit for connecting and for releasing, and for an answer after --wait or --no-wait")
-	f.where.add(fl, "$DMALLOC_CONNECT, or "+usualAddress)
+	f.where.add(fl, "$DMALLOC_CONNECT, or "+defaultAddress)
 	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		if fl.NArg() > 1 { // the command has begun, so the flag is meant for it
 			return usage(lockUsage)
@@ -105,7 +105,7 @@ func (f *lockFlags) check(cmd *cobra.Command, args []string) error {
 	if err := f.Check(args[0]); err != nil {
 		return exit{exitUsage, err}
 	}
-	return f.where.check(cmd, usualAddress)
+	return f.where.check(cmd, defaultAddress)
 }
 
 func (f *lockFlags) run(ctx context.Context, name string, argv []string) error {

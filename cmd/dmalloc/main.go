@@ -64,7 +64,7 @@ Each block is replicated on several nodes, so it survives the failure of a machi
 			cmd.AddCommand(c)
 		}
 	}
-	cmd.AddCommand(wardenCommand(), mapdCommand(), probeCommand(), superviseCommand(), watchdogCommand()) // hidden
+	cmd.AddCommand(hostAgentCommand(), mapdCommand(), probeCommand(), superviseCommand(), watchdogCommand()) // hidden
 	cmd.SetHelpCommandGroupID(manuals)
 	cmd.SetCompletionCommandGroupID(manuals)
 	cmd.InitDefaultHelpCmd()
@@ -146,10 +146,10 @@ func (s *size) Set(text string) error {
 	return err
 }
 
-// patience is the value of --replace-after: the milliseconds that a node may be down before it is replaced. Negative means never.
-type patience int
+// replaceAfter is the value of --replace-after: the milliseconds that a node may be down before it is replaced. Negative means never.
+type replaceAfter int
 
-func (p *patience) String() string {
+func (p *replaceAfter) String() string {
 	switch {
 	case *p == 0:
 		return ""
@@ -159,22 +159,22 @@ func (p *patience) String() string {
 	return (time.Duration(*p) * time.Millisecond).String()
 }
 
-func (p *patience) Type() string { return "duration" }
+func (p *replaceAfter) Type() string { return "duration" }
 
-func (p *patience) Set(text string) error {
+func (p *replaceAfter) Set(text string) error {
 	if text == "never" || text == "0" {
 		*p = -1
 		return nil
 	}
 	d, err := message.ParseDuration(text)
-	if err != nil || d < minPatience || d > maxPatience {
-		return message.Errorf(message.InvalidArgument, "invalid duration %s: expected %v to %v, or never; include a unit, such as 5s", message.Quote(text), minPatience, maxPatience)
+	if err != nil || d < minReplaceAfter || d > maxReplaceAfter {
+		return message.Errorf(message.InvalidArgument, "invalid duration %s: expected %v to %v, or never; include a unit, such as 5s", message.Quote(text), minReplaceAfter, maxReplaceAfter)
 	}
-	*p = patience(d.Milliseconds())
+	*p = replaceAfter(d.Milliseconds())
 	return nil
 }
 
 const (
-	minPatience = 500 * time.Millisecond // with less, a slow election would look like a dead node
-	maxPatience = 24 * 24 * time.Hour    // what fits in 32 bits of milliseconds
+	minReplaceAfter = 500 * time.Millisecond // with less, a slow election would look like a dead node
+	maxReplaceAfter = 24 * 24 * time.Hour    // what fits in 32 bits of milliseconds
 )

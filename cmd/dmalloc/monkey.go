@@ -64,7 +64,7 @@ func planMonkeyFaults(q message.MonkeyRequest, round int, r health.Report) ([]cl
 		}
 		p := plannedFault(s.Command, q.At, plan.Companies)
 		p.After, last = at-last, at
-		p.Lasts = min(max(lasts(steps[i:])/2, monkeyShort), monkeyLongest)
+		p.Lasts = min(max(faultDuration(steps[i:])/2, monkeyShort), monkeyLongest)
 		all = append(all, p)
 	}
 	return all, nil
@@ -124,8 +124,8 @@ func plannedFault(c drill.Command, at string, companies int) cluster.PlannedFaul
 	return p
 }
 
-// lasts returns the duration of the first step's fault.
-func lasts(steps []drill.Step) (d time.Duration) {
+// faultDuration returns the duration of the first step's fault.
+func faultDuration(steps []drill.Step) (d time.Duration) {
 	c := steps[0].Command
 	if c.For > 0 {
 		return c.For

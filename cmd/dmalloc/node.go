@@ -294,5 +294,5 @@ func nodeExit(err error, certs string) error {
 	case open:
 		return exit{exitUsage, err}
 	}
-	return unreached(err, certs)
+	return connectExit(err, certs)
 }

@@ -17,8 +17,8 @@ type notices struct {
 	say atomic.Pointer[func(string)]
 }
 
-// spoken is global because a process has only one launcher.
-var spoken notices
+// launcherNotices is global because a process has only one launcher.
+var launcherNotices notices
 
 func (n *notices) print(text string) {
 	text = "dmalloc: " + text
@@ -47,4 +47,4 @@ func columns(f *os.File) int {
 	return width
 }
 
-func (n *notices) through(say func(string)) { n.say.Store(&say) }
+func (n *notices) redirect(say func(string)) { n.say.Store(&say) }

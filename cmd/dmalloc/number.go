@@ -45,7 +45,7 @@ func readNumbers(cmd *cobra.Command) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if t := f.Value.Type(); t == "int" || t == "uint64" {
 			f.Value = number{f.Value}
-		} else if _, own := f.Value.(*patience); t == "duration" && !own {
+		} else if _, own := f.Value.(*replaceAfter); t == "duration" && !own {
 			f.Value = duration{f.Value}
 		}
 	})

@@ -25,14 +25,14 @@ func TestPath(t *testing.T) {
 
 // --graph takes a file, with or without the kind of picture.
 func TestDrawings(t *testing.T) {
-	var d drawings
+	var d graphFiles
 	for _, text := range []string{"heap.dot", "cluster=c.dot", "elections=~/e.dot", "other=x.dot", "./cluster=x.dot"} {
 		if err := d.Set(text); err != nil {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
 	home, _ := os.UserHomeDir()
-	want := drawings{{"allocations", "heap.dot"}, {"cluster", "c.dot"}, {"elections", filepath.Join(home, "e.dot")}, {"allocations", "other=x.dot"}, {"allocations", "./cluster=x.dot"}}
+	want := graphFiles{{"allocations", "heap.dot"}, {"cluster", "c.dot"}, {"elections", filepath.Join(home, "e.dot")}, {"allocations", "other=x.dot"}, {"allocations", "./cluster=x.dot"}}
 	if !slices.Equal(d, want) {
 		t.Errorf("read %v", d)
 	}

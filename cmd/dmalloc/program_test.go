@@ -114,7 +114,7 @@ func startHost(t *testing.T, args ...string) hosting {
 	var own client.Options
 	if i := slices.Index(args, "--certs"); i >= 0 {
 		var err error
-		own, err = as(args[i+1], certs.Client)
+		own, err = clientOptions(args[i+1], certs.Client)
 		h.check(err)
 	}
 	c, err := client.DialWith(t.Context(), h.must("nodes").Nodes[0].Address, own)

@@ -16,24 +16,24 @@ import (
 	"dmalloc/message"
 )
 
-// remarks returns the warnings to print before a cluster is reported as up: the problems that `status` finds, and any host whose loss would
+// startupWarnings returns the warnings to print before a cluster is reported as up: the problems that `status` finds, and any host whose loss would
 // cost a majority.
-func remarks(ctx context.Context, heap *client.Heap, d *message.Directory, hosts []cluster.Host) (all []string) {
+func startupWarnings(ctx context.Context, heap *client.Heap, d *message.Directory, hosts []cluster.Host) (all []string) {
 	if r, err := heap.Status(ctx); err == nil {
 		if r.State != health.Healthy && r.Cluster.Answering < r.Cluster.Nodes {
 			all = append(all, r.Verdict)
 		}
 		all = append(all, r.Warnings...)
 	}
-	if text := hostsAtStake(d, hosts); text != "" {
+	if text := hostLossWarning(d, hosts); text != "" {
 		all = append(all, text)
 	}
 	return all
 }
 
-// hostsAtStake returns a warning if losing one host would lose a majority of some company's replicas. It applies only with several hosts,
+// hostLossWarning returns a warning if losing one host would lose a majority of some company's replicas. It applies only with several hosts,
 // whose user presumably wants to survive that. The result depends on the hostfile, because nodes fill one host before the next.
-func hostsAtStake(d *message.Directory, hosts []cluster.Host) string {
+func hostLossWarning(d *message.Directory, hosts []cluster.Host) string {
 	machine := func(host string) string {
 		if (cluster.Host{Name: host}).Local() {
 			return "this machine"
@@ -106,8 +106,8 @@ func programName() string {
 	return program
 }
 
-// another returns the command line that opens a second shell on a cluster.
-func another(address, dir string) string {
+// shellCommandLine returns the command line that opens a second shell on a cluster.
+func shellCommandLine(address, dir string) string {
 	line := programName() + " shell --connect " + address
 	if dir != "" {
 		if whole, err := filepath.Abs(dir); err == nil { // the other shell may be elsewhere

@@ -30,12 +30,12 @@ func TestHostsAtStake(t *testing.T) {
 			on = append(on, map[rune]string{'l': "localhost", 'a': alpha.Name, 'b': beta.Name}[h])
 		}
 		d := ring.Plan(message.Settings{Nodes: len(on), Replicas: 3, Memory: 1 << 30}, on)
-		if got := hostsAtStake(d, c.hosts); (got == "") != (c.want == "") || !strings.HasPrefix(got, c.want) {
+		if got := hostLossWarning(d, c.hosts); (got == "") != (c.want == "") || !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
 	alone := ring.Plan(message.Settings{Nodes: 2, Replicas: 1, Memory: 1 << 30}, []string{"localhost", "localhost"})
-	if got := hostsAtStake(alone, []cluster.Host{here, alpha}); got != "" {
+	if got := hostLossWarning(alone, []cluster.Host{here, alpha}); got != "" {
 		t.Errorf("with one copy there is nothing to spread, but: %s", got)
 	}
 }

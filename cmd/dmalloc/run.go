@@ -28,8 +28,8 @@ const (
 )
 
 const (
-	leastKeep = 1 << 20
-	runTime   = 10 * time.Second // to reach the node and start its mapd
+	minKeep = 1 << 20
+	runTime = 10 * time.Second // to reach the node and start its mapd
 )
 
 type runFlags struct {
@@ -58,7 +58,7 @@ Semaphores and pthread mutexes work only within one node. See docs/programs.md.`
 			switch changed := cmd.Flags().Changed; {
 			case len(args) == 0:
 				return usage("missing program to run; for example: dmalloc run -- redis-server")
-			case changed("keep") && f.keep < leastKeep:
+			case changed("keep") && f.keep < minKeep:
 				return usage("--keep %s is too small: the minimum is 1MiB", &f.keep)
 			case f.node < 0 || f.node >= message.MaxNodes:
 				return usage("invalid --node %d; run `nodes` in the shell to list the nodes", f.node)
@@ -98,7 +98,7 @@ func (f runFlags) run(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	if err := f.try(ctx, socket); err != nil {
+	if err := f.checkMapd(ctx, socket); err != nil {
 		return exit{exitNone, err}
 	}
 	set := map[string]string{ctlsock.Variable: socket, "DMALLOC": options}
@@ -162,9 +162,9 @@ func (f runFlags) socket(ctx context.Context) (string, error) {
 	return path, nil
 }
 
-// try starts the node's mapd, and rejects options that this machine does not support. Falling back to local memory would let one name refer
+// checkMapd starts the node's mapd, and rejects options that this machine does not support. Falling back to local memory would let one name refer
 // to two different shared memory regions.
-func (f runFlags) try(ctx context.Context, socket string) error {
+func (f runFlags) checkMapd(ctx context.Context, socket string) error {
 	ctx, cancel := context.WithTimeout(ctx, runTime)
 	defer cancel()
 	if _, err := ctlsock.Report(ctx, socket, true, 0); err != nil {

@@ -29,7 +29,7 @@ type sessionFlags struct {
 	stop     bool
 	yes      bool
 	color    string
-	graphs   drawings
+	graphs   graphFiles
 
 	own          client.Options // for additional clients
 	tokenFile    string         // of the cluster, if this process started it with one
@@ -71,9 +71,9 @@ func (f *sessionFlags) interactive() bool {
 	return len(f.commands) == 0 && f.script == "" && term.IsTerminal(int(os.Stdin.Fd())) && term.IsTerminal(int(os.Stdout.Fd()))
 }
 
-// ended reports whether an end-of-file is pending on a terminal. The kernel discards a Ctrl-D typed during startup when the shell switches
+// eofPending reports whether an end-of-file is pending on a terminal. The kernel discards a Ctrl-D typed during startup when the shell switches
 // to raw mode, and the shell would then wait forever.
-func ended(terminal *os.File) bool {
+func eofPending(terminal *os.File) bool {
 	if ready, _ := platform.Readable(0, int(terminal.Fd())); ready < 0 {
 		return false
 	}
@@ -83,12 +83,12 @@ func ended(terminal *os.File) bool {
 
 // run runs the shell, and keeps the --graph files up to date meanwhile.
 func (f *sessionFlags) run(ctx context.Context, heap *client.Heap, control client.Launcher) error {
-	if f.interactive() && ended(os.Stdin) {
+	if f.interactive() && eofPending(os.Stdin) {
 		return nil
 	}
 	for _, g := range f.graphs {
 		first, cancel := context.WithTimeout(ctx, f.timeout)
-		stop, err := admin.KeepCurrent(first, heap.Graph, heap.WatchGraph, g.file, g.what, func(err error) { spoken.print(err.Error()) })
+		stop, err := admin.KeepCurrent(first, heap.Graph, heap.WatchGraph, g.file, g.what, func(err error) { launcherNotices.print(err.Error()) })
 		cancel()
 		if err != nil {
 			return exit{exitFailed, fmt.Errorf("--graph: %w", err)}
@@ -99,7 +99,7 @@ func (f *sessionFlags) run(ctx context.Context, heap *client.Heap, control clien
 		Heap: heap, Control: control, Grapher: heap.Graph, Watcher: heap.WatchGraph, Dialer: dialer(heap, f.own), Interactive: f.interactive(), Commands: f.commands, Script: f.script,
 		Drill:  f.drillSetup(heap),
 		Begin:  func(ctx context.Context) (repl.Transaction, error) { return heap.Begin(ctx) },
-		Output: f.output, Timeout: f.timeout, StopOnError: f.stop, Yes: f.yes, Color: f.color, Version: version(), Notices: spoken.through,
+		Output: f.output, Timeout: f.timeout, StopOnError: f.stop, Yes: f.yes, Color: f.color, Version: version(), Notices: launcherNotices.redirect,
 	})
 	if status != exitOK {
 		return exit{status: status}
@@ -107,13 +107,13 @@ func (f *sessionFlags) run(ctx context.Context, heap *client.Heap, control clien
 	return nil
 }
 
-// drawing is one --graph value: a kind of graph, and the file to keep up to date.
-type drawing struct{ what, file string }
+// graphFile is one --graph value: a kind of graph, and the file to keep up to date.
+type graphFile struct{ what, file string }
 
-// drawings is the repeatable --graph flag.
-type drawings []drawing
+// graphFiles is the repeatable --graph flag.
+type graphFiles []graphFile
 
-func (d *drawings) String() string {
+func (d *graphFiles) String() string {
 	words := []string{}
 	for _, g := range *d {
 		words = append(words, g.what+"="+g.file)
@@ -121,18 +121,18 @@ func (d *drawings) String() string {
 	return strings.Join(words, " ")
 }
 
-func (d *drawings) Type() string { return "string" }
+func (d *graphFiles) Type() string { return "string" }
 
-// pictures are the kinds of graph that --graph accepts.
-var pictures = []string{"allocations", "cluster", "elections"}
+// graphKinds are the kinds of graph that --graph accepts.
+var graphKinds = []string{"allocations", "cluster", "elections"}
 
 // Set accepts FILE or WHAT=FILE. A file name that looks like the latter must be written as ./cluster=FILE.
-func (d *drawings) Set(text string) error {
-	g := drawing{pictures[0], text}
+func (d *graphFiles) Set(text string) error {
+	g := graphFile{graphKinds[0], text}
 	if what, file, ok := strings.Cut(text, "="); ok {
-		if slices.Contains(pictures, what) {
-			g = drawing{what, file}
-		} else if near := repl.Nearest(strings.ToLower(what), pictures); near != "" && !strings.ContainsAny(what, "./") {
+		if slices.Contains(graphKinds, what) {
+			g = graphFile{what, file}
+		} else if near := repl.Nearest(strings.ToLower(what), graphKinds); near != "" && !strings.ContainsAny(what, "./") {
 			return fmt.Errorf("unknown graph %s; did you mean %s=%s? For a file with that name, write ./%s", message.Quote(what), near, file, text)
 		}
 	}

@@ -10,31 +10,31 @@ import (
 
 // settingsFlags are the settings of a cluster, which `up` and `node --peers` share.
 type settingsFlags struct {
-	replicas  int
-	companies int
-	keepers   int
-	registers string
-	memory    size
-	patience  patience
-	cache     size
-	back      bool
-	runs      int
-	acks      string
+	replicas         int
+	companies        int
+	registerReplicas int
+	registers        string
+	memory           size
+	replaceAfter     replaceAfter
+	cache            size
+	writeBack        bool
+	runs             int
+	acks             string
 
 	// These record which flags were set explicitly, to distinguish an explicit zero from the default.
-	backGiven, cacheGiven, runsGiven                         bool
-	replicasGiven, companiesGiven, keepersGiven, memoryGiven bool
+	writeBackGiven, cacheGiven, runsGiven                             bool
+	replicasGiven, companiesGiven, registerReplicasGiven, memoryGiven bool
 }
 
 func (f *settingsFlags) add(fl *pflag.FlagSet) {
 	fl.IntVar(&f.replicas, "replicas", 0, "number of owners (replicas) of each company (default 3)")
 	fl.IntVar(&f.companies, "companies", 0, "number of companies (shards); when nodes share CPUs, fewer companies make small writes faster (default: one per node)")
-	fl.IntVar(&f.keepers, "register-replicas", 0, "number of replicas of each register; with 2, a register is unavailable while either node is down (default 3)")
+	fl.IntVar(&f.registerReplicas, "register-replicas", 0, "number of replicas of each register; with 2, a register is unavailable while either node is down (default 3)")
 	fl.StringVar(&f.registers, "registers", "", "register protocol: plain or signed; signed registers tolerate Byzantine replicas: 1 of 4, or 2 of 7 with at least 7 nodes (default plain)")
 	fl.Var(&f.memory, "memory", "heap memory that each node contributes (default 1GiB)")
-	fl.Var(&f.patience, "replace-after", "how long a node may be down before its replicas move to other nodes: a duration, or never (default 1m)")
+	fl.Var(&f.replaceAfter, "replace-after", "how long a node may be down before its replicas move to other nodes: a duration, or never (default 1m)")
 	fl.Var(&f.cache, "cache", "size of each node's cache of leased pages (default 64MiB)")
-	fl.BoolVar(&f.back, "write-back", false, "buffer writes under an exclusive lease until the lease is synced, released or ended; faster, but buffered writes are lost if the node fails")
+	fl.BoolVar(&f.writeBack, "write-back", false, "buffer writes under an exclusive lease until the lease is synced, released or ended; faster, but buffered writes are lost if the node fails")
 	fl.IntVar(&f.runs, "runs", 0, "number of small blocks that a node preallocates at a time, so that most small allocations need no log entry; try 64 (default 0: disabled)")
 	fl.StringVar(&f.acks, "acks", "", "owners that must store a change before it is acknowledged: majority or all; with all, changes block while an owner is down (default majority)")
 }
@@ -42,16 +42,16 @@ func (f *settingsFlags) add(fl *pflag.FlagSet) {
 // given notes which of the flags were set.
 func (f *settingsFlags) given(cmd *cobra.Command) {
 	changed := cmd.Flags().Changed
-	f.backGiven, f.cacheGiven, f.runsGiven = changed("write-back"), changed("cache"), changed("runs")
-	f.replicasGiven, f.companiesGiven, f.keepersGiven, f.memoryGiven = changed("replicas"), changed("companies"), changed("register-replicas"), changed("memory")
+	f.writeBackGiven, f.cacheGiven, f.runsGiven = changed("write-back"), changed("cache"), changed("runs")
+	f.replicasGiven, f.companiesGiven, f.registerReplicasGiven, f.memoryGiven = changed("replicas"), changed("companies"), changed("register-replicas"), changed("memory")
 }
 
 // apply validates the flags and puts them into cfg.
 func (f *settingsFlags) apply(cfg *cluster.Config) error {
-	cfg.Replicas, cfg.Companies, cfg.RegisterReplicas, cfg.Memory = f.replicas, f.companies, f.keepers, uint64(f.memory)
-	cfg.ReplaceAfter, cfg.Cache, cfg.Acks = int(f.patience), uint64(f.cache), f.acks
-	if f.backGiven {
-		cfg.WriteBack = &f.back
+	cfg.Replicas, cfg.Companies, cfg.RegisterReplicas, cfg.Memory = f.replicas, f.companies, f.registerReplicas, uint64(f.memory)
+	cfg.ReplaceAfter, cfg.Cache, cfg.Acks = int(f.replaceAfter), uint64(f.cache), f.acks
+	if f.writeBackGiven {
+		cfg.WriteBack = &f.writeBack
 	}
 	switch f.registers {
 	case "":
@@ -83,8 +83,8 @@ func (f *settingsFlags) apply(cfg *cluster.Config) error {
 	if f.companiesGiven && (f.companies < 1 || f.companies > message.MaxCompany) {
 		return usage("invalid --companies %d: a heap has 1 to %d companies", f.companies, message.MaxCompany)
 	}
-	if f.keepersGiven && f.keepers < 1 {
-		return usage("invalid --register-replicas %d: a register needs at least one replica", f.keepers)
+	if f.registerReplicasGiven && f.registerReplicas < 1 {
+		return usage("invalid --register-replicas %d: a register needs at least one replica", f.registerReplicas)
 	}
 	if f.memoryGiven && f.memory == 0 {
 		return usage("invalid --memory 0: specify a positive size, such as 64MiB")

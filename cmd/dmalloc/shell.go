@@ -29,7 +29,7 @@ With --data, the shell uses the addresses, certificates and token file of the la
 			}
 			fallback := ""
 			if f.interactive() {
-				fallback = usualAddress
+				fallback = defaultAddress
 			}
 			if err := where.check(cmd, fallback); err != nil {
 				return err
@@ -44,13 +44,13 @@ With --data, the shell uses the addresses, certificates and token file of the la
 		},
 	}
 	f.add(cmd)
-	where.add(cmd.Flags(), "$DMALLOC_CONNECT, or "+usualAddress+" in an interactive shell")
+	where.add(cmd.Flags(), "$DMALLOC_CONNECT, or "+defaultAddress+" in an interactive shell")
 	return cmd
 }
 
 // attach connects a command to a cluster, using the certificates in dir if it is set. The launcher is nil if the cluster has none.
 func attach(ctx context.Context, address, dir string, patience time.Duration) (*client.Conn, client.Launcher, client.Options, error) {
-	own, err := as(dir, certs.Client)
+	own, err := clientOptions(dir, certs.Client)
 	if err != nil {
 		return nil, nil, own, err
 	}
@@ -63,7 +63,7 @@ func attachAs(ctx context.Context, address, dir string, own client.Options, pati
 	defer cancel()
 	c, err := connect(ctx, address, own)
 	if err != nil {
-		return nil, nil, own, unreached(err, dir)
+		return nil, nil, own, connectExit(err, dir)
 	}
 	if c.Control == nil {
 		return c, nil, c.Options(), nil
@@ -71,8 +71,8 @@ func attachAs(ctx context.Context, address, dir string, own client.Options, pati
 	return c, c.Control, c.Options(), nil
 }
 
-// unreached maps a connection error to an exit status, and adds a hint if the cluster requires certificates.
-func unreached(err error, dir string) error {
+// connectExit maps a connection error to an exit status, and adds a hint if the cluster requires certificates.
+func connectExit(err error, dir string) error {
 	if dir == "" && message.CodeOf(err) == message.Forbidden && !needsToken(err) {
 		err = fmt.Errorf("%w; pass the certificates with --certs DIR", err)
 	}

@@ -13,8 +13,8 @@ import (
 	"dmalloc/internal/lab/sim"
 )
 
-// again returns the command line that replays one history and prints its events.
-func again(c sim.Config) string {
+// replayCommand returns the command line that replays one history and prints its events.
+func replayCommand(c sim.Config) string {
 	s := fmt.Sprintf("dmalloc sim --story --seed %d", c.Seed)
 	for _, o := range []struct {
 		flag  string
@@ -102,7 +102,7 @@ disables one rule of the protocol, and the printed history shows how they exploi
 				for _, line := range f.Story {
 					fmt.Fprintln(os.Stderr, line)
 				}
-				return exit{exitFailed, fmt.Errorf("seed %d failed: %v; to reproduce it, run: %s", f.Config.Seed, f.Err, again(f.Config))}
+				return exit{exitFailed, fmt.Errorf("seed %d failed: %v; to reproduce it, run: %s", f.Config.Seed, f.Err, replayCommand(f.Config))}
 			}
 			if err != nil {
 				return exit{exitFailed, err}

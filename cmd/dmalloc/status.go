@@ -48,7 +48,7 @@ Warnings, such as a nearly full disk, do not change the exit status.`,
 			if wait < 0 {
 				return usage("invalid --wait %v: expected a positive duration, such as 2m", wait)
 			}
-			if err := where.check(cmd, usualAddress); err != nil {
+			if err := where.check(cmd, defaultAddress); err != nil {
 				return err
 			}
 			ctx := cmd.Context()
@@ -74,7 +74,7 @@ Warnings, such as a nearly full disk, do not change the exit status.`,
 		},
 	}
 	fl := cmd.Flags()
-	where.add(fl, "$DMALLOC_CONNECT, or "+usualAddress)
+	where.add(fl, "$DMALLOC_CONNECT, or "+defaultAddress)
 	fl.StringVarP(&f.output, "output", "o", "table", "output format: table, json or csv")
 	fl.DurationVar(&f.timeout, "timeout", 5*time.Second, "time limit for connecting")
 	fl.DurationVar(&wait, "wait", 0, "repeat the check for up to this long, until the cluster is healthy and no node is catching up; otherwise fail")

@@ -31,7 +31,7 @@ The archive contains no heap data and no secrets.`,
 			if args[0] == "-" {
 				return usage("sysdump cannot write to standard output; specify a file, such as sysdump.tar.gz")
 			}
-			own, err := as(dir, certs.Client)
+			own, err := clientOptions(dir, certs.Client)
 			if err != nil {
 				return exit{exitUsage, err}
 			}

@@ -20,8 +20,8 @@ import (
 	"dmalloc/message"
 )
 
-// usualAddress is where node 0 of an interactive launcher listens.
-var usualAddress = "127.0.0.1:" + strconv.Itoa(cluster.DefaultPort)
+// defaultAddress is where node 0 of an interactive launcher listens.
+var defaultAddress = "127.0.0.1:" + strconv.Itoa(cluster.DefaultPort)
 
 // target holds the flags that select a running cluster.
 type target struct {
@@ -58,7 +58,7 @@ func (t *target) attach(ctx context.Context, timeout time.Duration) (*client.Con
 		return nil, nil, client.Options{}, err
 	}
 	dir := cmp.Or(t.certs, r.Certs)
-	own, err := as(dir, certs.Client)
+	own, err := clientOptions(dir, certs.Client)
 	if err != nil {
 		return nil, nil, own, err
 	}

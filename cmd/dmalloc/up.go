@@ -154,7 +154,7 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 	defer stop()
 	c, err := startCluster(ctx, cfg, f.quiet)
 	if err != nil {
-		return notStarted(err)
+		return startExit(err)
 	}
 	defer c.Close()
 	if err := c.restore(ctx, snapshot, f.quiet); err != nil {
@@ -162,7 +162,7 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 	}
 	if f.upgrade {
 		if _, err := c.launcher.Upgrade(ctx); err != nil {
-			return notStarted(err)
+			return startExit(err)
 		}
 	}
 	defer p.publish(c, f.certs, f.tokens)()
@@ -171,7 +171,7 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 	}
 	s.own, s.tokenFile = c.own, f.tokens
 	if !f.quiet && len(s.commands) == 0 && s.script == "" {
-		fmt.Fprintf(os.Stderr, "to open another shell: %s\n", another(entryNode(c.launcher.Directory()).Address, cfg.Certs))
+		fmt.Fprintf(os.Stderr, "to open another shell: %s\n", shellCommandLine(entryNode(c.launcher.Directory()).Address, cfg.Certs))
 	}
 	if !f.quiet && s.interactive() {
 		fmt.Fprintf(os.Stderr, "web page: %s\n", pageAddress(entryNode(c.launcher.Directory()).HTTP, cfg))
@@ -212,7 +212,7 @@ func (f *upFlags) config(dot string) (cluster.Config, error) {
 		ensureFullToken(&cfg)
 	}
 	if dot != "" {
-		if err := f.network(&cfg, dot); err != nil {
+		if err := f.readTopology(&cfg, dot); err != nil {
 			return cfg, exit{exitUsage, topologyError{err}}
 		}
 	}
@@ -247,8 +247,8 @@ type topologyError struct{ error }
 
 func (e topologyError) Unwrap() error { return e.error }
 
-// network reads the topology from a DOT file. The file also sets the number of nodes, unless -n or the data directory does.
-func (f *upFlags) network(cfg *cluster.Config, dot string) error {
+// readTopology reads the topology from a DOT file. The file also sets the number of nodes, unless -n or the data directory does.
+func (f *upFlags) readTopology(cfg *cluster.Config, dot string) error {
 	if count, err := strconv.ParseUint(dot, 10, 64); err == nil {
 		if _, err := os.Stat(dot); errors.Is(err, os.ErrNotExist) {
 			return message.Errorf(message.InvalidArgument, "topology file %s does not exist; to set the number of nodes, use `-n %d`", message.Quote(dot), count)
@@ -297,8 +297,8 @@ func readOrigins(flag string, given []string) ([]string, error) {
 	return out, nil
 }
 
-// notStarted maps a failure to start a cluster to an exit status. A configuration that would expose the cluster is a usage error.
-func notStarted(err error) error {
+// startExit maps a failure to start a cluster to an exit status. A configuration that would expose the cluster is a usage error.
+func startExit(err error) error {
 	var e exit
 	var open *cluster.ExposureError
 	switch {
@@ -336,8 +336,8 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 		}
 	}()
 	cfg.Progress = func(p cluster.Progress) { show.say(p.String()) }
-	cfg.Notice = spoken.print
-	own, err := as(cfg.Certs, certs.Launcher)
+	cfg.Notice = launcherNotices.print
+	own, err := clientOptions(cfg.Certs, certs.Launcher)
 	if err != nil {
 		return nil, err
 	}
@@ -400,10 +400,10 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 	}
 	listening, stop := context.WithCancel(context.Background())
 	c.listen = stop
-	c.listens.Go(func() { succession(listening, c.launcher.Chronicle, c.heap, cfg.Notice) }) // ends in Close
+	c.listens.Go(func() { reportFailovers(listening, c.launcher.Chronicle, c.heap, cfg.Notice) }) // ends in Close
 	if !quiet {
 		d := c.launcher.Directory()
-		for _, text := range remarks(ctx, c.heap, d, cfg.Hosts) {
+		for _, text := range startupWarnings(ctx, c.heap, d, cfg.Hosts) {
 			cfg.Notice(text)
 		}
 		each := ""
@@ -413,7 +413,7 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 		tell("%s, %s of %s with %s%s, up in %.1f s; HTTP at %s://%s; %s",
 			count(len(d.Present()), "node", "nodes"), count(len(d.Companies)-1, "company", "companies"), message.RoughSize(d.Companies[1].Capacity),
 			count(len(d.Companies[1].Owners), "owner", "owners"), each,
-			time.Since(begin).Seconds(), scheme, entryNode(d).HTTP, kept(cfg, old))
+			time.Since(begin).Seconds(), scheme, entryNode(d).HTTP, describeStorage(cfg, old))
 		if r := d.Registers.Replicas; cfg.RegisterReplicas != 0 && r < cluster.DefaultRegisters {
 			tell("%s", fewReplicas(r))
 		} else if d.Settings.Signed {
@@ -444,8 +444,8 @@ func count(n int, one, more string) string {
 	return fmt.Sprintf("%d %s", n, more)
 }
 
-// kept describes where the data is stored. It points out a new cluster, in case the user misspelled an existing directory.
-func kept(cfg cluster.Config, old bool) string {
+// describeStorage describes where the data is stored. It points out a new cluster, in case the user misspelled an existing directory.
+func describeStorage(cfg cluster.Config, old bool) string {
 	switch {
 	case cfg.Data == "":
 		return "data is deleted on exit (use --data DIR to keep it)"

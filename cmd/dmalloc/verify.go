@@ -16,25 +16,25 @@ import (
 	"dmalloc/message"
 )
 
-// verified is the JSON result of verifying a snapshot file.
-type verified struct {
-	File        string   `json:"file"`
-	OK          bool     `json:"ok"`
-	ID          string   `json:"id,omitempty"`
-	Taken       string   `json:"taken,omitempty"`
-	Note        string   `json:"note,omitempty"`
-	Since       string   `json:"since,omitempty"` // the base of an incremental snapshot
-	Cluster     string   `json:"cluster,omitempty"`
-	Allocations uint64   `json:"allocations"`
-	Size        uint64   `json:"size"`
-	Companies   int      `json:"companies"`
-	Registers   uint64   `json:"registers"`
-	Pieces      int      `json:"pieces"`
-	Bytes       uint64   `json:"bytes"`
-	Error       *refusal `json:"error,omitempty"`
+// snapshotResult is the JSON result of verifying a snapshot file.
+type snapshotResult struct {
+	File        string     `json:"file"`
+	OK          bool       `json:"ok"`
+	ID          string     `json:"id,omitempty"`
+	Taken       string     `json:"taken,omitempty"`
+	Note        string     `json:"note,omitempty"`
+	Since       string     `json:"since,omitempty"` // the base of an incremental snapshot
+	Cluster     string     `json:"cluster,omitempty"`
+	Allocations uint64     `json:"allocations"`
+	Size        uint64     `json:"size"`
+	Companies   int        `json:"companies"`
+	Registers   uint64     `json:"registers"`
+	Pieces      int        `json:"pieces"`
+	Bytes       uint64     `json:"bytes"`
+	Error       *jsonError `json:"error,omitempty"`
 }
 
-type refusal struct {
+type jsonError struct {
 	Code    string `json:"code"`
 	Message string `json:"message"`
 }
@@ -105,17 +105,17 @@ func check(f io.Reader, name, keys, data string) (said any, text string, err err
 	r := bufio.NewReader(f)
 	begin, _ := r.Peek(128)
 	if isReceipt(begin) {
-		p, shown, err := prove(r, name, keys, data)
+		p, shown, err := verifyReceipt(r, name, keys, data)
 		if err != nil {
-			p.Error = &refusal{message.CodeOf(err).String(), err.Error()}
+			p.Error = &jsonError{message.CodeOf(err).String(), err.Error()}
 			return p, "", err
 		}
 		return p, p.text(shown), nil
 	}
 	if isEvidence(r) && data == "" {
-		c, err := convict(r, name, keys)
+		c, err := verifyEvidence(r, name, keys)
 		if err != nil {
-			c.Error = &refusal{message.CodeOf(err).String(), err.Error()}
+			c.Error = &jsonError{message.CodeOf(err).String(), err.Error()}
 			return c, "", err
 		}
 		return c, c.text(), nil
@@ -149,11 +149,11 @@ func openSnapshotFile(name string) (*os.File, error) {
 	return f, nil
 }
 
-func verify(r io.Reader, name string) (verified, error) {
-	v := verified{File: name}
+func verify(r io.Reader, name string) (snapshotResult, error) {
+	v := snapshotResult{File: name}
 	f, err := past.ReadFile(r, nil, func(image.Name, image.Piece) error { return nil })
 	if err != nil {
-		v.Error = &refusal{message.CodeOf(err).String(), err.Error()}
+		v.Error = &jsonError{message.CodeOf(err).String(), err.Error()}
 		return v, err
 	}
 	v.OK, v.ID, v.Note, v.Cluster, v.Pieces, v.Bytes = true, f.ID.String(), f.Record.Note, f.Record.Cluster, f.Pieces, f.Bytes
@@ -174,7 +174,7 @@ func andRegisters(n uint64) string {
 	return ", " + count(int(n), "register", "registers")
 }
 
-func (v verified) text() string {
+func (v snapshotResult) text() string {
 	taken, _ := time.Parse(time.RFC3339, v.Taken)
 	s := fmt.Sprintf("%s is intact: snapshot %.8s, taken %s", v.File, v.ID, taken.Local().Format(time.DateTime))
 	if v.Note != "" {

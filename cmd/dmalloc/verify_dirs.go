@@ -43,8 +43,8 @@ For a running cluster, use the shell's snap command instead:
 	return cmd
 }
 
-// albums opens the snapshot stores in the --data directories.
-func albums(dirs []string) (*snapshots.Offline, error) {
+// openSnapshotStores opens the snapshot stores in the --data directories.
+func openSnapshotStores(dirs []string) (*snapshots.Offline, error) {
 	if len(dirs) == 0 {
 		return nil, usage("--data DIR is required: specify the data directory of a stopped cluster; for a running cluster, use `dmalloc shell --connect HOST:PORT -c 'snap ls'`")
 	}
@@ -69,7 +69,7 @@ func snapListCommand() *cobra.Command {
 		Short: "list the snapshots in a stopped cluster's data directory",
 		Args:  cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			a, err := albums(dirs)
+			a, err := openSnapshotStores(dirs)
 			if err != nil {
 				return err
 			}
@@ -105,14 +105,14 @@ func snapSaveCommand() *cobra.Command {
 		Example: "  dmalloc snap save 3f9a heap.snap --data /srv/heap\n  dmalloc snap save 3f9a - --data /srv/heap | zstd > heap.snap.zst",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(_ *cobra.Command, args []string) error {
-			a, err := albums(dirs)
+			a, err := openSnapshotStores(dirs)
 			if err != nil {
 				return err
 			}
 			defer a.Close()
 			n, err := a.Find(args[0])
 			if err == nil {
-				err = saveDead(a, n, since, args[1])
+				err = exportSnapshot(a, n, since, args[1])
 			}
 			if err != nil {
 				return exit{exitFailed, err}
@@ -126,8 +126,8 @@ func snapSaveCommand() *cobra.Command {
 	return cmd
 }
 
-// saveDead exports a snapshot to a file, or to standard output for -.
-func saveDead(a *snapshots.Offline, n image.Name, since, file string) (err error) {
+// exportSnapshot exports a snapshot to a file, or to standard output for -.
+func exportSnapshot(a *snapshots.Offline, n image.Name, since, file string) (err error) {
 	var base image.Name
 	var known image.Names
 	if since != "" {

@@ -13,8 +13,8 @@ import (
 	"dmalloc/message"
 )
 
-// convicted is the JSON result of verifying evidence.
-type convicted struct {
+// evidenceResult is the JSON result of verifying evidence.
+type evidenceResult struct {
 	File    string          `json:"file"`
 	OK      bool            `json:"ok"`
 	Node    *message.NodeID `json:"node,omitempty"`
@@ -22,11 +22,11 @@ type convicted struct {
 	Cluster string          `json:"cluster,omitempty"`
 	Key     string          `json:"key,omitempty"`
 	Known   bool            `json:"key_checked"` // a key file confirms that the key belongs to the node
-	Error   *refusal        `json:"error,omitempty"`
+	Error   *jsonError      `json:"error,omitempty"`
 }
 
-// mostEvidence exceeds the size of any valid evidence file, in any text encoding.
-const mostEvidence = 64 << 10
+// maxEvidenceSize exceeds the size of any valid evidence file, in any text encoding.
+const maxEvidenceSize = 64 << 10
 
 // isEvidence reports whether a file starts like evidence, in any supported text encoding.
 func isEvidence(r *bufio.Reader) bool {
@@ -35,10 +35,10 @@ func isEvidence(r *bufio.Reader) bool {
 	return err == nil && signed.IsEvidence(plain)
 }
 
-// convict verifies evidence against a replica of signed registers.
-func convict(r io.Reader, name, keyFile string) (c convicted, err error) {
+// verifyEvidence verifies evidence against a replica of signed registers.
+func verifyEvidence(r io.Reader, name, keyFile string) (c evidenceResult, err error) {
 	c.File = name
-	b, err := io.ReadAll(io.LimitReader(r, mostEvidence))
+	b, err := io.ReadAll(io.LimitReader(r, maxEvidenceSize))
 	if err == nil {
 		b, err = text.Decode(b)
 	}
@@ -53,7 +53,7 @@ func convict(r io.Reader, name, keyFile string) (c convicted, err error) {
 		err = isKeyOf(&e, keyFile)
 	}
 	if err != nil {
-		return convicted{File: name}, err
+		return evidenceResult{File: name}, err
 	}
 	c.OK, c.Node, c.Cluster, c.Key, c.Known = true, &e.Member.Node, e.Cluster, e.Answer.By.String(), keyFile != ""
 	return c, nil
@@ -76,7 +76,7 @@ func isKeyOf(e *signed.Evidence, file string) error {
 	return nil
 }
 
-func (c convicted) text() string {
+func (c evidenceResult) text() string {
 	s := fmt.Sprintf("%s proves that node %s of cluster %s lied: %s\n", c.File, *c.Node, printableNote(c.Cluster), c.What)
 	if !c.Known {
 		s += fmt.Sprintf("key %.16s… has not been verified as that node's key; pass --keys FILE to check it\n", c.Key)

@@ -14,8 +14,8 @@ import (
 	"dmalloc/message"
 )
 
-// proved is the JSON result of verifying a receipt.
-type proved struct {
+// receiptResult is the JSON result of verifying a receipt.
+type receiptResult struct {
 	File      string              `json:"file"`
 	OK        bool                `json:"ok"`
 	What      string              `json:"what,omitempty"`
@@ -40,7 +40,7 @@ type proved struct {
 	Seen      []chain.Cosignature `json:"seen,omitempty"`
 	Data      string              `json:"data,omitempty"`           // the file that the data was compared with
 	Unproved  int64               `json:"unproved_bytes,omitempty"` // of that file, which the receipt does not cover
-	Error     *refusal            `json:"error,omitempty"`
+	Error     *jsonError          `json:"error,omitempty"`
 }
 
 // isReceipt distinguishes a receipt, in any supported text encoding, from a snapshot by its first bytes.
@@ -49,11 +49,11 @@ func isReceipt(begin []byte) bool {
 	return err == nil && strings.HasPrefix(strings.TrimSpace(string(line)), "c2sp.org/")
 }
 
-// mostReceipt exceeds the size of any valid receipt. A longer file is rejected without being read to its end.
-const mostReceipt = 1 << 20
+// maxReceiptSize exceeds the size of any valid receipt. A longer file is rejected without being read to its end.
+const maxReceiptSize = 1 << 20
 
-// prove verifies a receipt against a key file. If dataFile is set, it also checks that the operation wrote that file's data.
-func prove(r io.Reader, name, keyFile, dataFile string) (p proved, _ *chain.Receipt, err error) {
+// verifyReceipt verifies a receipt against a key file. If dataFile is set, it also checks that the operation wrote that file's data.
+func verifyReceipt(r io.Reader, name, keyFile, dataFile string) (p receiptResult, _ *chain.Receipt, err error) {
 	p.File = name
 	if keyFile == "" {
 		return p, nil, usage("%s is a receipt, so --keys FILE is required; run `keys FILE` in the shell to write the cluster's key file", name)
@@ -62,7 +62,7 @@ func prove(r io.Reader, name, keyFile, dataFile string) (p proved, _ *chain.Rece
 	if err != nil {
 		return p, nil, err
 	}
-	b, err := io.ReadAll(io.LimitReader(r, mostReceipt))
+	b, err := io.ReadAll(io.LimitReader(r, maxReceiptSize))
 	if err != nil {
 		return p, nil, err
 	}
@@ -75,7 +75,7 @@ func prove(r io.Reader, name, keyFile, dataFile string) (p proved, _ *chain.Rece
 		return p, nil, err
 	}
 	if dataFile != "" {
-		if p.Data, p.Unproved, err = wrote(shown, dataFile); err != nil {
+		if p.Data, p.Unproved, err = matchWrittenData(shown, dataFile); err != nil {
 			return p, nil, err
 		}
 	}
@@ -95,7 +95,7 @@ func readKeys(file string) (*chain.Keys, error) {
 	return keys, nil
 }
 
-func (p *proved) fill(r *chain.Receipt) {
+func (p *receiptResult) fill(r *chain.Receipt) {
 	p.OK, p.What = true, r.String()
 	p.Leaf, p.Tree, p.Root, p.Origin, p.Cluster = r.Index, r.Size, r.Root.String(), r.Origin.String(), r.Origin.Cluster
 	p.Company, p.Nodes, p.Needed, p.Listed, p.Seen = uint32(r.Origin.Company), r.Nodes, r.Needed, r.Listed, r.Seen
@@ -105,9 +105,9 @@ func (p *proved) fill(r *chain.Receipt) {
 	}
 }
 
-// wrote returns which part of a file the receipt's operation wrote, and how many bytes of the file the receipt does not cover. A file
+// matchWrittenData returns which part of a file the receipt's operation wrote, and how many bytes of the file the receipt does not cover. A file
 // larger than 1 MiB is written in several operations.
-func wrote(r *chain.Receipt, file string) (part string, unproved int64, err error) {
+func matchWrittenData(r *chain.Receipt, file string) (part string, unproved int64, err error) {
 	if r.Leaf == nil || r.Leaf.Op != message.WRITE {
 		return "", 0, message.Errorf(message.InvalidArgument, "--data requires a receipt for a write, but this receipt is for: %s", r)
 	}
@@ -136,7 +136,7 @@ func wrote(r *chain.Receipt, file string) (part string, unproved int64, err erro
 }
 
 // text describes what the receipt proves, and who signed it.
-func (p proved) text(r *chain.Receipt) string {
+func (p receiptResult) text(r *chain.Receipt) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s is valid: %s\n", p.File, p.What)
 	if r.Leaf != nil && r.Leaf.Op == message.WRITE {

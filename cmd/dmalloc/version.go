@@ -15,18 +15,18 @@ func version() string {
 	if m.Replace != nil {
 		m = m.Replace
 	}
-	return packaged(m.Version)
+	return packageVersion(m.Version)
 }
 
 // unversioned is the version of a binary that was built outside a git checkout, or without VCS stamping.
 const unversioned = "devel"
 
-// packaged converts a module version to one that is valid in .deb and .rpm packages. They do not allow "-", and they sort a
+// packageVersion converts a module version to one that is valid in .deb and .rpm packages. They do not allow "-", and they sort a
 // version with "~" before its release, as Go does for a version with "-".
 //
 //	v1.2.0                                1.2.0
 //	v1.2.1-0.20261218163637-7e04293b197d  1.2.1~0.20261218163637.7e04293b197d
-func packaged(version string) string {
+func packageVersion(version string) string {
 	if !strings.HasPrefix(version, "v") {
 		return unversioned
 	}

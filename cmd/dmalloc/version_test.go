@@ -12,7 +12,7 @@ func TestVersionIsOneOfPackages(t *testing.T) {
 		"(devel)": "devel",
 		"":        "devel",
 	} {
-		if got := packaged(module); got != want {
+		if got := packageVersion(module); got != want {
 			t.Errorf("%q is %q in packages; want %q", module, got, want)
 		}
 	}

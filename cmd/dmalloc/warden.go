@@ -8,8 +8,8 @@ import (
 	"dmalloc/internal/cluster"
 )
 
-// wardenCommand runs the host agent, which starts, signals and reaps the nodes of one host. Only the launcher runs this command.
-func wardenCommand() *cobra.Command {
+// hostAgentCommand runs the host agent, which starts, signals and reaps the nodes of one host. Only the launcher runs this command.
+func hostAgentCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "warden",
 		Short:  "run the host agent, which manages the nodes on one host (started by up)",

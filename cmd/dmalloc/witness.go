@@ -16,7 +16,7 @@ import (
 
 // witnessCommand audits a cluster's receipt logs on behalf of people who do not operate the cluster.
 func witnessCommand() *cobra.Command {
-	var w watch
+	var w witnessRunner
 	var address, dir, keys, name string
 	var compare []string
 	var every time.Duration
@@ -54,7 +54,7 @@ The exit status is 1 if the history has forked or, with --once, if a company cou
 				return err
 			}
 			defer unlock()
-			c, _, _, err := attach(cmd.Context(), address, dir, w.patience)
+			c, _, _, err := attach(cmd.Context(), address, dir, w.timeout)
 			if err != nil {
 				return err
 			}
@@ -84,14 +84,14 @@ The exit status is 1 if the history has forked or, with --once, if a company cou
 	fl.StringArrayVar(&compare, "compare", nil, "receipt or signed checkpoint to check against the witnessed history; repeatable")
 	fl.DurationVar(&every, "every", time.Minute, "polling interval")
 	fl.BoolVar(&once, "once", false, "poll once and exit")
-	fl.DurationVar(&w.patience, "timeout", 5*time.Second, "time limit for connecting and for checking each company")
+	fl.DurationVar(&w.timeout, "timeout", 5*time.Second, "time limit for connecting and for checking each company")
 	fl.StringVarP(&w.output, "output", "o", "table", "output format: table or json")
 	pathVar(fl, &dir, "certs", "", certsUsage)
 	return cmd
 }
 
-// witnessed is the JSON result of checking one company's checkpoint.
-type witnessed struct {
+// checkpointResult is the JSON result of checking one company's checkpoint.
+type checkpointResult struct {
 	Company message.CompanyID `json:"company"`
 	OK      bool              `json:"ok"`
 	File    string            `json:"file,omitempty"` // from --compare
@@ -100,12 +100,12 @@ type witnessed struct {
 	Before  int64             `json:"before"` // tree size at the previous check, in this generation or an earlier one
 	Root    string            `json:"root,omitempty"`
 	Signed  string            `json:"signed,omitempty"` // by the owners and the witness
-	Error   *refusal          `json:"error,omitempty"`
+	Error   *jsonError        `json:"error,omitempty"`
 	Seen    string            `json:"seen,omitempty"`  // after a fork: the checkpoint that the witness had signed
 	Shown   string            `json:"shown,omitempty"` // after a fork: the conflicting checkpoint
 }
 
-func (s witnessed) text() string {
+func (s checkpointResult) text() string {
 	tree := count(int(s.Size), "receipt", "receipts")
 	switch {
 	case s.File != "":

@@ -81,9 +81,9 @@ func (b *books) Continues(_ context.Context, _ message.CompanyID, _ uint64, size
 func TestWitnessRemembers(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "seen.txt")
-	visit := func(b *books) (w *watch, good bool) {
+	visit := func(b *books) (w *witnessRunner, good bool) {
 		t.Helper()
-		w = &watch{file: file, output: "table", patience: time.Minute}
+		w = &witnessRunner{file: file, output: "table", timeout: time.Minute}
 		unlock, err := w.open("")
 		if err != nil {
 			t.Fatal(err)
@@ -93,7 +93,7 @@ func TestWitnessRemembers(t *testing.T) {
 		if err := w.begin(t.Context(), ""); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := new(watch{file: file}).open(""); err == nil || !strings.Contains(err.Error(), "another witness") {
+		if _, err := new(witnessRunner{file: file}).open(""); err == nil || !strings.Contains(err.Error(), "another witness") {
 			t.Errorf("two witnesses share a file: %v", err)
 		}
 		return w, w.round(t.Context())
@@ -132,7 +132,7 @@ func TestWitnessRemembers(t *testing.T) {
 	if err := os.WriteFile(file, []byte("dmalloc witness 1\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := new(watch{file: file}).open(""); err == nil || !strings.Contains(err.Error(), "truncated") {
+	if _, err := new(witnessRunner{file: file}).open(""); err == nil || !strings.Contains(err.Error(), "truncated") {
 		t.Errorf("a file that was cut off: %v", err)
 	}
 }

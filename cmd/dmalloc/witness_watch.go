@@ -18,8 +18,8 @@ import (
 	"dmalloc/message"
 )
 
-// ledgers is the part of client.Heap that a witness uses.
-type ledgers interface {
+// receiptLogs is the part of client.Heap that a witness uses.
+type receiptLogs interface {
 	Directory(ctx context.Context) (*message.Directory, error)
 	Keys(ctx context.Context) ([]byte, error)
 	Checkpoint(ctx context.Context, c message.CompanyID) ([]byte, error)
@@ -27,35 +27,37 @@ type ledgers interface {
 	Continues(ctx context.Context, c message.CompanyID, generation uint64, size, old int64) (tlog.TreeProof, error)
 }
 
-// asked adapts ledgers to the interface that package chain queries.
-type asked struct {
+// chainSource adapts ledgers to the interface that package chain queries.
+type chainSource struct {
 	ctx  context.Context
-	heap ledgers
+	heap receiptLogs
 }
 
-func (a asked) Checkpoint(c message.CompanyID) ([]byte, error) { return a.heap.Checkpoint(a.ctx, c) }
+func (a chainSource) Checkpoint(c message.CompanyID) ([]byte, error) {
+	return a.heap.Checkpoint(a.ctx, c)
+}
 
-func (a asked) Leaf(of chain.Origin, size, index int64) ([]byte, tlog.RecordProof, error) {
+func (a chainSource) Leaf(of chain.Origin, size, index int64) ([]byte, tlog.RecordProof, error) {
 	return a.heap.Leaf(a.ctx, of.Company, of.Generation, size, index)
 }
 
-func (a asked) Continues(of chain.Origin, size, old int64) (tlog.TreeProof, error) {
+func (a chainSource) Continues(of chain.Origin, size, old int64) (tlog.TreeProof, error) {
 	return a.heap.Continues(a.ctx, of.Company, of.Generation, size, old)
 }
 
-// watch is the state of a running witness.
-type watch struct {
-	file     string // the state file
-	output   string
-	patience time.Duration
-	heap     ledgers
-	keys     *chain.Keys    // from --keys; nil if not given
-	witness  *chain.Witness // nil until begin, if there is no state file yet
-	forks    int
+// witnessRunner is the state of a running witness.
+type witnessRunner struct {
+	file    string // the state file
+	output  string
+	timeout time.Duration
+	heap    receiptLogs
+	keys    *chain.Keys    // from --keys; nil if not given
+	witness *chain.Witness // nil until begin, if there is no state file yet
+	forks   int
 }
 
 // open locks the state file against other witnesses, and loads it if it exists.
-func (w *watch) open(keys string) (unlock func(), err error) {
+func (w *witnessRunner) open(keys string) (unlock func(), err error) {
 	if keys != "" {
 		if w.keys, err = readKeys(keys); err != nil {
 			return nil, err
@@ -88,12 +90,12 @@ func (w *watch) open(keys string) (unlock func(), err error) {
 }
 
 // begin creates a new witness, unless open has loaded one.
-func (w *watch) begin(ctx context.Context, name string) error {
+func (w *witnessRunner) begin(ctx context.Context, name string) error {
 	if w.witness != nil {
 		return nil
 	}
 	if w.keys == nil {
-		ctx, cancel := context.WithTimeout(ctx, w.patience)
+		ctx, cancel := context.WithTimeout(ctx, w.timeout)
 		defer cancel()
 		b, err := w.heap.Keys(ctx)
 		if err == nil {
@@ -118,7 +120,7 @@ func (w *watch) begin(ctx context.Context, name string) error {
 	return w.save()
 }
 
-func (w *watch) save() error {
+func (w *witnessRunner) save() error {
 	if err := cluster.ReplaceFile(w.file, w.witness.Text()); err != nil {
 		return exit{exitUsage, fmt.Errorf("save the witness state: %w", err)}
 	}
@@ -126,71 +128,71 @@ func (w *watch) save() error {
 }
 
 // round checks every company, and reports whether all checks succeeded.
-func (w *watch) round(ctx context.Context) bool {
+func (w *witnessRunner) round(ctx context.Context) bool {
 	d, err := w.heap.Directory(ctx)
 	if err != nil {
 		return false
 	}
 	good := true
 	for i := range d.Companies {
-		good = w.look(ctx, d.Companies[i].ID) && good
+		good = w.checkCompany(ctx, d.Companies[i].ID) && good
 	}
 	return good
 }
 
-func (w *watch) look(ctx context.Context, c message.CompanyID) bool {
-	ctx, cancel := context.WithTimeout(ctx, w.patience)
+func (w *witnessRunner) checkCompany(ctx context.Context, c message.CompanyID) bool {
+	ctx, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
-	said := witnessed{Company: c}
+	said := checkpointResult{Company: c}
 	last, _ := w.witness.Last(c)
 	if last != nil {
 		said.Before = last.Size
 	}
-	signed, err := w.witness.Look(c, asked{ctx, w.heap}, time.Now())
+	signed, err := w.witness.Look(c, chainSource{ctx, w.heap}, time.Now())
 	if message.CodeOf(err) == message.Missing && last == nil {
 		return true // it has no receipts
 	}
 	if err != nil {
-		return w.complain(said, err)
+		return w.reportFailure(said, err)
 	}
 	if last != nil && *last == signed.Checkpoint {
 		return true
 	}
 	if err := w.save(); err != nil { // before anybody sees the signature
-		return w.complain(said, err)
+		return w.reportFailure(said, err)
 	}
 	now, text := w.witness.Last(c)
 	said.OK, said.Origin, said.Size, said.Root, said.Signed = true, now.Origin.String(), now.Size, now.Root.String(), string(text)
-	w.say(said)
+	w.print(said)
 	return true
 }
 
 // compare reports whether a receipt or a signed checkpoint belongs to the witnessed history.
-func (w *watch) compare(ctx context.Context, file string) bool {
-	ctx, cancel := context.WithTimeout(ctx, w.patience)
+func (w *witnessRunner) compare(ctx context.Context, file string) bool {
+	ctx, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
-	said := witnessed{File: file}
+	said := checkpointResult{File: file}
 	b, err := os.ReadFile(file)
 	if err != nil {
-		return w.complain(said, err)
+		return w.reportFailure(said, err)
 	}
 	signed, err := chain.SignedIn(b)
 	if err != nil {
-		return w.complain(said, err)
+		return w.reportFailure(said, err)
 	}
-	s, err := w.witness.Compare(signed, asked{ctx, w.heap})
+	s, err := w.witness.Compare(signed, chainSource{ctx, w.heap})
 	if s != nil {
 		said.Company, said.Origin, said.Size, said.Root = s.Origin.Company, s.Origin.String(), s.Size, s.Root.String()
 	}
 	if err != nil {
-		return w.complain(said, err)
+		return w.reportFailure(said, err)
 	}
 	said.OK = true
-	w.say(said)
+	w.print(said)
 	return true
 }
 
-func (w *watch) say(s witnessed) {
+func (w *witnessRunner) print(s checkpointResult) {
 	if w.output == "json" {
 		fmt.Printf("%s\n", message.JSON(s))
 		return
@@ -198,17 +200,17 @@ func (w *watch) say(s witnessed) {
 	fmt.Println(s.text())
 }
 
-// complain reports why a checkpoint was not signed. For a fork, it prints both signed checkpoints and saves them in a file, as evidence
+// reportFailure reports why a checkpoint was not signed. For a fork, it prints both signed checkpoints and saves them in a file, as evidence
 // that cannot be repudiated.
-func (w *watch) complain(s witnessed, err error) bool {
-	s.Error = &refusal{message.CodeOf(err).String(), err.Error()}
+func (w *witnessRunner) reportFailure(s checkpointResult, err error) bool {
+	s.Error = &jsonError{message.CodeOf(err).String(), err.Error()}
 	var f *chain.Fork
 	if errors.As(err, &f) {
 		w.forks++
 		s.Seen, s.Shown = string(f.Seen), string(f.Shown)
 	}
 	if w.output == "json" {
-		w.say(s)
+		w.print(s)
 		return false
 	}
 	about := "company " + s.Company.String()

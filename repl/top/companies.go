@@ -56,19 +56,19 @@ func (f *frame) companyTable(room int, all []picture.Company, whole bool) {
 		first, last = window(len(all), chosen, room-1)
 	}
 	owners, title := f.matrix()
-	columns := []column{{title: " company", least: 10}, {title: title}, {title: "term", least: 4, right: true, last: 4}, {title: "used", least: 4, right: true, last: 1}}
+	columns := []column{{title: " company", minWidth: 10}, {title: title}, {title: "term", minWidth: 4, right: true, dropOrder: 4}, {title: "used", minWidth: 4, right: true, dropOrder: 1}}
 	if f.width > 0 && f.width < narrow+20 || len(title) > 40 {
-		columns[0].title, columns[0].least = " co.", 4
+		columns[0].title, columns[0].minWidth = " co.", 4
 	}
-	bar := column{title: "", least: barWidth, last: 6}
+	bar := column{title: "", minWidth: barWidth, dropOrder: 6}
 	if whole {
-		bar = column{title: "address space", least: barWidth, most: spaceCells, rest: true, last: 3}
+		bar = column{title: "address space", minWidth: barWidth, maxWidth: spaceCells, flexible: true, dropOrder: 3}
 	}
-	columns = append(columns, bar, column{title: "", last: 5})
+	columns = append(columns, bar, column{title: "", dropOrder: 5})
 	var rows [][]cell
 	for i, c := range all[first:last] {
 		name := c.ID.String()
-		if c.ID == 0 && columns[0].least < 10 {
+		if c.ID == 0 && columns[0].minWidth < 10 {
 			name = "dir"
 		} else if c.ID == 0 {
 			name = "directory"
@@ -79,7 +79,7 @@ func (f *frame) companyTable(room int, all []picture.Company, whole bool) {
 		}
 		if c.ID != 0 {
 			row[3] = word(percent(c.Used, c.Capacity))
-			row[4] = word(full(c.Used, c.Capacity, barWidth))
+			row[4] = word(usageBar(c.Used, c.Capacity, barWidth))
 		}
 		if whole {
 			row[5] = nil // the details below include the note
@@ -185,7 +185,7 @@ func (f *frame) companies(room int) {
 	about := f.about(c)
 	var words []string
 	for _, text := range about {
-		words = append(words, folded(f.say(text), max(f.width-2, 8))...)
+		words = append(words, folded(f.transliterate(text), max(f.width-2, 8))...)
 	}
 	words = words[:min(len(words), max(room-leastShown, 0))]
 	f.companyTable(max(room-len(words)-1, 2), all, true)
@@ -201,7 +201,7 @@ func (f *frame) about(c picture.Company) (lines []string) {
 	if c.Leader != nil {
 		leader = "led by node " + c.Leader.String()
 	}
-	text := fmt.Sprintf("%s: %s, %s in term %s", c.ID.Name(), cmpState(c.State), leader, message.TermText(c.Term))
+	text := fmt.Sprintf("%s: %s, %s in term %s", c.ID.Name(), stateText(c.State), leader, message.TermText(c.Term))
 	if c.Why != "" {
 		text += "; " + c.Why
 	}
@@ -222,7 +222,7 @@ func (f *frame) about(c picture.Company) (lines []string) {
 	return append(lines, text)
 }
 
-func cmpState(s health.State) string {
+func stateText(s health.State) string {
 	if s == "" {
 		return "unknown"
 	}
@@ -235,7 +235,7 @@ func (f *frame) space(c picture.Company, width int) string {
 		return ""
 	}
 	if c.Space == nil {
-		return full(c.Used, c.Capacity, min(barWidth, width)) // the layout has not been measured
+		return usageBar(c.Used, c.Capacity, min(barWidth, width)) // the layout has not been measured
 	}
 	cells := c.Space.Used
 	all := max(len(cells), 1) // fragmentation can place allocations beyond the capacity

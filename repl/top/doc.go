@@ -1,7 +1,7 @@
 // Package top is the full-screen view of a cluster. It renders a picture.State, and does not assess the cluster's health itself.
 //
-//	WatchPicture ─▶ past ─▶ State ─┐                     ┌─▶ the terminal, by bubbletea
-//	keys ─▶ model ─▶ View ─────────┴─▶ Frame ─▶ text ────┴─▶ `top --once`
+//	WatchPicture ─▶ history ─▶ State ─┐                     ┌─▶ the terminal, by bubbletea
+//	keys ─▶ model ─▶ View ────────────┴─▶ Frame ─▶ text ────┴─▶ `top --once`
 //	          └─▶ a shell command, such as `kill 2 --for 30s`, whose result appears in the footer
 //
 // Frame is a pure function, so it is tested with golden files. One table of key bindings (keys.go) defines the footer, the help

@@ -45,11 +45,11 @@ type View struct {
 }
 
 const (
-	oldAfter   = 3 * time.Second // a state is marked as stale after this long without an update
-	mostWords  = 3               // lines of the verdict
-	fewEvents  = 3               // lines of events that an overview has, if it can
-	narrow     = 60              // width below which the layout is compact
-	leastShown = 3               // minimum lines to reserve for a table
+	oldAfter        = 3 * time.Second // a state is marked as stale after this long without an update
+	maxVerdictLines = 3               // lines of the verdict
+	fewEvents       = 3               // lines of events that an overview has, if it can
+	narrow          = 60              // width below which the layout is compact
+	leastShown      = 3               // minimum lines to reserve for a table
 )
 
 // Frame renders a state. The result never exceeds the view's height or width (TOP1).
@@ -62,9 +62,9 @@ func Frame(s picture.State, v View) string {
 		f.everything()
 		return strings.Join(f.lines, "\n") + "\n"
 	}
-	f.head()
+	f.header()
 	foot := sheet{width: v.Width, colour: v.Colour, utf8: v.UTF8}
-	f.foot(&foot)
+	f.footer(&foot)
 	room := max(v.Height-len(f.lines)-len(foot.lines), 0)
 	top := len(f.lines)
 	switch {
@@ -94,12 +94,12 @@ type frame struct {
 
 // everything draws all sections without a height limit, for scripts, logs and screen readers.
 func (f *frame) everything() {
-	f.head()
+	f.header()
 	f.blank()
 	f.nodes(0)
 	f.blank()
 	f.companyTable(0, f.ordered(0), false)
-	if len(f.State.Faults)+len(f.troubled())+len(f.Warnings) > 0 {
+	if len(f.State.Faults)+len(f.impairedLinks())+len(f.Warnings) > 0 {
 		f.blank()
 		f.troubles()
 	}
@@ -112,7 +112,7 @@ func (f *frame) everything() {
 // overview shares the screen between nodes, companies and events.
 func (f *frame) overview(room int) {
 	nodes, companies := len(f.Nodes)+1, len(f.State.Companies)+1
-	left := max(room-min(fewEvents, len(f.past()), max(room/6, 1)), 0)
+	left := max(room-min(fewEvents, len(f.eventHistory()), max(room/6, 1)), 0)
 	if nodes+companies > left { // both are cut, unless one is short
 		half := left / 2
 		nodes = max(min(nodes, half), left-companies)
@@ -126,8 +126,8 @@ func (f *frame) overview(room int) {
 
 var banners = map[health.State]style{health.Healthy: fine, health.Degraded: warn, health.Unavailable: alarm}
 
-// head draws the header: the health verdict with its advice, and the cluster's throughput and latency.
-func (f *frame) head() {
+// header draws the header: the health verdict with its advice, and the cluster's throughput and latency.
+func (f *frame) header() {
 	state := strings.ToUpper(string(f.State.State))
 	if state == "" {
 		state = "UNKNOWN"
@@ -148,7 +148,7 @@ func (f *frame) head() {
 		f.add(append(begin, span{work, strong})...)
 		begin, used, work = []span{{" ", plain}}, 1, ""
 	}
-	most := min(mostWords, max(f.Height/6, 1))
+	most := min(maxVerdictLines, max(f.Height/6, 1))
 	if f.Height == 0 {
 		most = len(verdict) + 1
 	}
@@ -222,8 +222,8 @@ func fit(verdict string, room, first, most int) (lines []string) {
 
 // nodes draws the table of nodes, in at most room lines. A room of 0 means no limit.
 func (f *frame) nodes(room int) {
-	columns := []column{{title: " node", least: 5}, {title: "state", least: 11, most: 15}, {title: "leads", least: 6, most: 14, last: 3}, {title: "mem", least: 4, right: true, last: 5},
-		{title: "ops/s", least: 5, right: true, last: 2}, {title: "", least: 4, most: mostTrend, rest: true, last: 6}, {title: "p99", least: 6, right: true, last: 4}, {title: "links", least: 5, most: 32, last: 1}}
+	columns := []column{{title: " node", minWidth: 5}, {title: "state", minWidth: 11, maxWidth: 15}, {title: "leads", minWidth: 6, maxWidth: 14, dropOrder: 3}, {title: "mem", minWidth: 4, right: true, dropOrder: 5},
+		{title: "ops/s", minWidth: 5, right: true, dropOrder: 2}, {title: "", minWidth: 4, maxWidth: maxTrend, flexible: true, dropOrder: 6}, {title: "p99", minWidth: 6, right: true, dropOrder: 4}, {title: "links", minWidth: 5, maxWidth: 32, dropOrder: 1}}
 	if f.Height == 0 { // one moment has no trend
 		columns[5] = column{}
 	}
@@ -231,7 +231,7 @@ func (f *frame) nodes(room int) {
 		return
 	}
 	if f.width == 0 || f.width >= 130 {
-		columns = append(columns, column{title: "disk free", right: true, last: 8}, column{title: "owns", last: 7, most: 30}, column{title: "address", last: 9, most: 40})
+		columns = append(columns, column{title: "disk free", right: true, dropOrder: 8}, column{title: "owns", dropOrder: 7, maxWidth: 30}, column{title: "address", dropOrder: 9, maxWidth: 40})
 	}
 	var rows [][]cell
 	most := f.busiest()
@@ -250,7 +250,9 @@ func (f *frame) nodes(room int) {
 		}
 		rows = append(rows, row)
 	}
-	f.table(columns, rows, func(row, width int) cell { return word(sparks(f.Trends[f.Nodes[first+row].ID], most, width, f.utf8)) })
+	f.table(columns, rows, func(row, width int) cell {
+		return word(sparkline(f.Trends[f.Nodes[first+row].ID], most, width, f.utf8))
+	})
 	f.more(len(f.Nodes), first, last, "nodes", "↑↓ scroll")
 }
 
@@ -267,7 +269,7 @@ func (f *frame) more(all, first, last int, what, how string) {
 	if how != "" {
 		text += ": " + how
 	}
-	text = f.say(text)
+	text = f.transliterate(text)
 	if free := f.width - cols(f.lines[at]) - cols(text) - gap; free >= 0 {
 		line := sheet{width: f.width, colour: f.colour, utf8: f.utf8}
 		line.add(span{strings.Repeat(" ", free+gap), plain}, span{text, faint})
@@ -312,8 +314,8 @@ func (f *frame) condition(n picture.Node) cell {
 	return c
 }
 
-// troubled returns the links that are cut, lossy or slow.
-func (f *frame) troubled() (all []picture.Link) {
+// impairedLinks returns the links that are cut, lossy or slow.
+func (f *frame) impairedLinks() (all []picture.Link) {
 	for _, l := range f.State.Links {
 		if l.Cut || l.Loss > 0 || l.SlowUS > 0 {
 			all = append(all, l)
@@ -325,7 +327,7 @@ func (f *frame) troubled() (all []picture.Link) {
 // links describes a node's impaired links, as in "cut to n2, slow to n0 n3".
 func (f *frame) links(id message.NodeID) cell {
 	peers := map[string][]string{}
-	for _, l := range f.troubled() {
+	for _, l := range f.impairedLinks() {
 		other := l.B
 		if l.B == id {
 			other = l.A
@@ -374,8 +376,8 @@ func (f *frame) busiest() (most uint64) {
 	return most
 }
 
-// past returns the events to show, oldest first.
-func (f *frame) past() []picture.Event {
+// eventHistory returns the events to show, oldest first.
+func (f *frame) eventHistory() []picture.Event {
 	if f.History != nil {
 		return f.History
 	}
@@ -384,7 +386,7 @@ func (f *frame) past() []picture.Event {
 
 // events draws the events, newest last, in at most room lines (0 means no limit), scrolled up by back lines.
 func (f *frame) events(room, back int) {
-	all := f.past()
+	all := f.eventHistory()
 	var lines [][]span
 	for _, e := range slices.Backward(all) {
 		if room > 0 && len(lines) >= room+back {
@@ -393,7 +395,7 @@ func (f *frame) events(room, back int) {
 		at := " " + f.clock(e.AtMS) + "  "
 		text := []string{e.Text}
 		if f.width > 0 && (f.Tab == Events || room == 0) {
-			text = folded(f.say(e.Text), max(f.width-len(at), 8))
+			text = folded(f.transliterate(e.Text), max(f.width-len(at), 8))
 		}
 		for i, part := range slices.Backward(text) {
 			begin := strings.Repeat(" ", len(at))

@@ -98,7 +98,7 @@ func trends(s picture.State) map[message.NodeID][]uint64 {
 }
 
 func TestFrames(t *testing.T) {
-	usual := View{Width: 80, Height: 24, UTF8: true, NowMS: noon, Node: 4, Lasts: usualLasts}
+	usual := View{Width: 80, Height: 24, UTF8: true, NowMS: noon, Node: 4, Lasts: defaultFaultDuration}
 	with := func(change func(*View)) View {
 		v := usual
 		change(&v)

@@ -13,33 +13,33 @@ import (
 
 // key is a key binding. The footer, the help screen and key handling all use the same table of bindings.
 type key struct {
-	names []string              // bubbletea's key names
-	sign  string                // the displayed name
-	rank  int                   // a narrow footer drops the highest ranks first; 0: never dropped
-	about string                // description on the help screen
-	foot  func(f *frame) string // short label for the footer; "" hides the key
-	not   func(f *frame) string // why the key is disabled now, or ""; nil: always enabled
-	press func(m *model, name string)
+	names    []string              // bubbletea's key names
+	sign     string                // the displayed name
+	rank     int                   // a narrow footer drops the highest ranks first; 0: never dropped
+	about    string                // description on the help screen
+	label    func(f *frame) string // short label for the footer; "" hides the key
+	disabled func(f *frame) string // why the key is disabled now, or ""; nil: always enabled
+	press    func(m *model, name string)
 }
 
 // keys returns the bindings. It is a function, not a variable, because code that the actions call reads the table too.
 func keys() []key {
 	always := func(text string) func(*frame) string { return func(*frame) string { return text } }
 	return []key{
-		{names: []string{"k"}, sign: "k", rank: 2, about: "kill the node (k, p and c ask first if a majority would be lost)", foot: breaks("kill"), not: cannotBreak, press: (*model).kill},
-		{names: []string{"p"}, sign: "p", rank: 2, about: "pause the node's process", foot: breaks("pause"), not: cannotBreak, press: (*model).pause},
-		{names: []string{"c"}, sign: "c", rank: 2, about: "cut all of the node's links", foot: breaks("cut"), not: cannotBreak, press: (*model).cut},
-		{names: []string{"f"}, sign: "f", rank: 6, about: "change the duration of new faults", foot: func(f *frame) string {
+		{names: []string{"k"}, sign: "k", rank: 2, about: "kill the node (k, p and c ask first if a majority would be lost)", label: breaks("kill"), disabled: cannotBreak, press: (*model).kill},
+		{names: []string{"p"}, sign: "p", rank: 2, about: "pause the node's process", label: breaks("pause"), disabled: cannotBreak, press: (*model).pause},
+		{names: []string{"c"}, sign: "c", rank: 2, about: "cut all of the node's links", label: breaks("cut"), disabled: cannotBreak, press: (*model).cut},
+		{names: []string{"f"}, sign: "f", rank: 6, about: "change the duration of new faults", label: func(f *frame) string {
 			if !f.Break || f.PastMS > 0 {
 				return ""
 			}
-			return lasts(f.Lasts)
-		}, not: cannotBreak, press: (*model).longer},
-		{names: []string{"up", "down", "pgup", "pgdown"}, sign: "↑↓", rank: 7, about: "select a node, company or fault (PgUp and PgDn move 10 rows)", foot: func(f *frame) string {
+			return durationText(f.Lasts)
+		}, disabled: cannotBreak, press: (*model).cycleDuration},
+		{names: []string{"up", "down", "pgup", "pgdown"}, sign: "↑↓", rank: 7, about: "select a node, company or fault (PgUp and PgDn move 10 rows)", label: func(f *frame) string {
 			return [tabs]string{"node", "company", "scroll", "fault"}[f.Tab]
 		}, press: (*model).move},
-		{names: []string{"tab", "shift+tab"}, sign: "tab", rank: 8, about: "switch views: overview, companies, events, faults", foot: always("view"), press: (*model).turn},
-		{names: []string{"b"}, sign: "b", rank: 3, about: "enable or disable the fault keys k, p and c", foot: func(f *frame) string {
+		{names: []string{"tab", "shift+tab"}, sign: "tab", rank: 8, about: "switch views: overview, companies, events, faults", label: always("view"), press: (*model).switchTab},
+		{names: []string{"b"}, sign: "b", rank: 3, about: "enable or disable the fault keys k, p and c", label: func(f *frame) string {
 			switch {
 			case !f.Control || f.PastMS > 0:
 				return ""
@@ -47,8 +47,8 @@ func keys() []key {
 				return "off"
 			}
 			return "break"
-		}, not: noLauncher, press: func(m *model, _ string) { m.view.Break = !m.view.Break }},
-		{names: []string{"h"}, sign: "h", rank: 4, about: "heal all faults, or the selected one in the faults view", foot: func(f *frame) string {
+		}, disabled: noLauncher, press: func(m *model, _ string) { m.view.Break = !m.view.Break }},
+		{names: []string{"h"}, sign: "h", rank: 4, about: "heal all faults, or the selected one in the faults view", label: func(f *frame) string {
 			switch {
 			case !f.Control || len(f.State.Faults) == 0 || f.PastMS > 0:
 				return ""
@@ -56,28 +56,28 @@ func keys() []key {
 				return "heal this"
 			}
 			return "heal"
-		}, not: noLauncher, press: (*model).heal},
-		{names: []string{"r"}, sign: "r", rank: 4, about: "revive a dead node or resume a paused one", foot: func(f *frame) string {
-			if n := f.chosen(); f.Control && f.PastMS == 0 && n != nil && n.State != "alive" {
-				return strings.Fields(back(n))[0]
+		}, disabled: noLauncher, press: (*model).heal},
+		{names: []string{"r"}, sign: "r", rank: 4, about: "revive a dead node or resume a paused one", label: func(f *frame) string {
+			if n := f.selected(); f.Control && f.PastMS == 0 && n != nil && n.State != "alive" {
+				return strings.Fields(restoreCommand(n))[0]
 			}
 			return ""
-		}, not: noLauncher, press: (*model).revive},
-		{names: []string{"left", "right"}, sign: "←→", rank: 9, about: "step one second back or forward through the last ten minutes", foot: always("time"), press: (*model).wind},
-		{names: []string{"[", "]"}, sign: "[ ]", rank: 10, about: "jump to the previous or next change (vote, leader or event)", foot: func(f *frame) string {
+		}, disabled: noLauncher, press: (*model).revive},
+		{names: []string{"left", "right"}, sign: "←→", rank: 9, about: "step one second back or forward through the last ten minutes", label: always("time"), press: (*model).stepTime},
+		{names: []string{"[", "]"}, sign: "[ ]", rank: 10, about: "jump to the previous or next change (vote, leader or event)", label: func(f *frame) string {
 			if f.PastMS > 0 {
 				return "jump"
 			}
 			return ""
-		}, press: (*model).leap},
-		{names: []string{"space", "end", "esc"}, sign: "space", rank: 1, about: "return to the live view (also End)", foot: func(f *frame) string {
+		}, press: (*model).jumpToChange},
+		{names: []string{"space", "end", "esc"}, sign: "space", rank: 1, about: "return to the live view (also End)", label: func(f *frame) string {
 			if f.PastMS > 0 {
 				return "live"
 			}
 			return ""
 		}, press: func(m *model, _ string) { m.at, m.shown, m.view.Keys = present, m.now, false }},
-		{names: []string{"?"}, sign: "?", about: "show or hide this help", foot: always("help"), press: func(m *model, _ string) { m.view.Keys = !m.view.Keys }},
-		{names: []string{"q", "ctrl+c"}, sign: "q", about: "quit (also Ctrl-C); Ctrl-Z suspends", foot: always("quit"), press: func(m *model, _ string) { m.leaving = true }},
+		{names: []string{"?"}, sign: "?", about: "show or hide this help", label: always("help"), press: func(m *model, _ string) { m.view.Keys = !m.view.Keys }},
+		{names: []string{"q", "ctrl+c"}, sign: "q", about: "quit (also Ctrl-C); Ctrl-Z suspends", label: always("quit"), press: func(m *model, _ string) { m.quitting = true }},
 	}
 }
 
@@ -111,8 +111,8 @@ func cannotBreak(f *frame) string {
 	return ""
 }
 
-// chosen returns the selected node, or nil.
-func (f *frame) chosen() *picture.Node {
+// selected returns the selected node, or nil.
+func (f *frame) selected() *picture.Node {
 	i := slices.IndexFunc(f.Nodes, func(n picture.Node) bool { return n.ID == f.Node })
 	if i < 0 {
 		return nil
@@ -120,23 +120,23 @@ func (f *frame) chosen() *picture.Node {
 	return &f.Nodes[i]
 }
 
-// back returns the command that resumes or revives a node.
-func back(n *picture.Node) string {
+// restoreCommand returns the command that resumes or revives a node.
+func restoreCommand(n *picture.Node) string {
 	if n.State == "paused" {
 		return "resume " + n.ID.String()
 	}
 	return "revive " + n.ID.String()
 }
 
-func lasts(d time.Duration) string {
+func durationText(d time.Duration) string {
 	if d == 0 {
 		return "until healed"
 	}
 	return "for " + age(d.Milliseconds())
 }
 
-// foot draws the footer: the result of the last key or details of the selected node, and then the keys that currently apply.
-func (f *frame) foot(s *sheet) {
+// footer draws the footer: the result of the last key or details of the selected node, and then the keys that currently apply.
+func (f *frame) footer(s *sheet) {
 	said, how := f.Said, plain
 	if f.Failed {
 		how = bad
@@ -145,7 +145,7 @@ func (f *frame) foot(s *sheet) {
 		said, how = f.aboutNode(), faint
 	}
 	if f.Height > 8 {
-		lines := folded(s.say(said), max(f.width-2, 8))
+		lines := folded(s.transliterate(said), max(f.width-2, 8))
 		for _, text := range lines[:min(len(lines), max(f.Height/8, 1))] {
 			s.add(span{" ", plain}, span{text, how})
 		}
@@ -157,9 +157,9 @@ func (f *frame) foot(s *sheet) {
 	var list []label
 	total := 0
 	for _, k := range keys() {
-		if does := k.foot(f); does != "" {
+		if does := k.label(f); does != "" {
 			list = append(list, label{[]span{{k.sign, strong}, {" " + does, plain}}, k.rank})
-			total += gap + cols(s.say(k.sign+" "+does))
+			total += gap + cols(s.transliterate(k.sign+" "+does))
 		}
 	}
 	for total > f.width+1 {
@@ -168,7 +168,7 @@ func (f *frame) foot(s *sheet) {
 			break
 		}
 		i := slices.IndexFunc(list, func(l label) bool { return l.rank == least.rank })
-		total -= gap + cols(s.say(list[i].text[0].text+list[i].text[1].text))
+		total -= gap + cols(s.transliterate(list[i].text[0].text+list[i].text[1].text))
 		list = slices.Delete(list, i, i+1)
 	}
 	line := []span{{" ", plain}}
@@ -183,7 +183,7 @@ func (f *frame) foot(s *sheet) {
 
 // aboutNode returns the details of the selected node that do not fit into the table.
 func (f *frame) aboutNode() string {
-	n := f.chosen()
+	n := f.selected()
 	if n == nil {
 		return ""
 	}
@@ -208,14 +208,14 @@ func (f *frame) keyList() {
 	widest := 0
 	all := keys()
 	for _, k := range all {
-		widest = max(widest, cols(f.say(k.sign)))
+		widest = max(widest, cols(f.transliterate(k.sign)))
 	}
 	for _, k := range all {
 		about, how := k.about, plain
-		if k.not != nil && !f.Control {
+		if k.disabled != nil && !f.Control {
 			about, how = about+" (needs a launcher)", faint
 		}
-		sign := f.say(k.sign)
+		sign := f.transliterate(k.sign)
 		f.add(span{" " + sign + strings.Repeat(" ", widest-cols(sign)+gap), strong}, span{about, how})
 	}
 	f.blank()
@@ -238,13 +238,13 @@ func (f *frame) faults(room int) {
 	first, last := window(len(all), f.Row, max(room-1, 0))
 	f.faultTable(all[first:last], f.Row-first)
 	f.more(len(all), first, last, "faults", "")
-	f.rest()
+	f.linksAndWarnings()
 }
 
 // troubles draws all faults, impaired links and warnings, for output that cannot be scrolled.
 func (f *frame) troubles() {
 	f.faultTable(f.State.Faults, -1)
-	f.rest()
+	f.linksAndWarnings()
 }
 
 func (f *frame) faultTable(all []health.Fault, chosen int) {
@@ -262,22 +262,22 @@ func (f *frame) faultTable(all []health.Fault, chosen int) {
 		if i == chosen {
 			fault = cell{{">" + x.Fault, strong}}
 		}
-		rows[i] = []cell{fault, word(left), word(ends(x))}
+		rows[i] = []cell{fault, word(left), word(healCommand(x))}
 	}
-	f.table([]column{{title: " fault", least: 20}, {title: "duration", least: 12}, {title: "end with", last: 1}}, rows, nil)
+	f.table([]column{{title: " fault", minWidth: 20}, {title: "duration", minWidth: 12}, {title: "end with", dropOrder: 1}}, rows, nil)
 }
 
-// ends returns the command that heals one fault.
-func ends(x health.Fault) string {
+// healCommand returns the command that heals one fault.
+func healCommand(x health.Fault) string {
 	if x.ID != 0 {
 		return fmt.Sprintf("heal %d", x.ID)
 	}
 	return x.Ends()
 }
 
-// rest draws the impaired links and the warnings.
-func (f *frame) rest() {
-	if links := f.troubled(); len(links) > 0 {
+// linksAndWarnings draws the impaired links and the warnings.
+func (f *frame) linksAndWarnings() {
+	if links := f.impairedLinks(); len(links) > 0 {
 		if f.Height > 0 {
 			f.blank()
 		}
@@ -296,7 +296,7 @@ func (f *frame) rest() {
 			}
 			rows = append(rows, []cell{word(" " + l.A.String() + " - " + l.B.String()), state, word(slow), word(loss)})
 		}
-		f.table([]column{{title: " link", least: 8}, {title: "", least: 3}, {title: ""}, {title: ""}}, rows, nil)
+		f.table([]column{{title: " link", minWidth: 8}, {title: "", minWidth: 3}, {title: ""}, {title: ""}}, rows, nil)
 	}
 	for i, text := range f.Warnings {
 		if i == 0 && f.Height > 0 {

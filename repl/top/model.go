@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	usualLasts = 30 * time.Second // default duration of a fault
-	present    = -1               // the history index of the live view
-	page       = 10               // rows that PgUp and PgDn move
-	mostWork   = 8                // concurrent commands
-	mostTrend  = 60
+	defaultFaultDuration = 30 * time.Second // default duration of a fault
+	present              = -1               // the history index of the live view
+	page                 = 10               // rows that PgUp and PgDn move
+	maxCommands          = 8                // concurrent commands
+	maxTrend             = 60
 )
 
-// lengths are the selectable durations of a fault. 0 means until it is healed.
-var lengths = []time.Duration{10 * time.Second, usualLasts, 2 * time.Minute, 10 * time.Minute, 0}
+// faultDurations are the selectable durations of a fault. 0 means until it is healed.
+var faultDurations = []time.Duration{10 * time.Second, defaultFaultDuration, 2 * time.Minute, 10 * time.Minute, 0}
 
 // model is the bubbletea model. Only bubbletea's event loop accesses it.
 type model struct {
@@ -29,37 +29,37 @@ type model struct {
 	jobs  bool // a shell with job control can continue the program
 	view  View
 
-	past    past
-	now     picture.State // the newest
-	came    time.Time     // when it arrived; zero before the first state
-	shown   picture.State // now, or a state of the past
-	at      int           // its index in the history, or present
-	asked   string        // the command that awaits confirmation
-	working []string      // the commands that run
-	leaving bool
+	history     history
+	now         picture.State // the newest
+	received    time.Time     // when it arrived; zero before the first state
+	shown       picture.State // now, or a state of the past
+	at          int           // its index in the history, or present
+	unconfirmed string        // the command that awaits confirmation
+	running     []string      // the commands that run
+	quitting    bool
 }
 
 type (
-	// news delivers a new state.
-	news picture.State
-	// done reports that a command has finished.
-	done struct {
+	// stateMsg delivers a new state.
+	stateMsg picture.State
+	// doneMsg reports that a command has finished.
+	doneMsg struct {
 		line, said string
 		failed     bool
 	}
-	// second is the clock tick.
-	second struct{}
-	// gone reports that the watch has ended, so no more states will arrive.
-	gone struct{ err error }
+	// tickMsg is the clock tick.
+	tickMsg struct{}
+	// watchEndedMsg reports that the watch has ended, so no more states will arrive.
+	watchEndedMsg struct{ err error }
 )
 
 func newModel(run func(string), clock func() time.Time, colour, utf8 bool, zone *time.Location) *model {
-	return &model{run: run, clock: clock, at: present, view: View{Colour: colour, UTF8: utf8, Zone: zone, Lasts: usualLasts}}
+	return &model{run: run, clock: clock, at: present, view: View{Colour: colour, UTF8: utf8, Zone: zone, Lasts: defaultFaultDuration}}
 }
 
 func (m *model) Init() tea.Cmd { return tick() }
 
-func tick() tea.Cmd { return tea.Tick(time.Second, func(time.Time) tea.Msg { return second{} }) }
+func tick() tea.Cmd { return tea.Tick(time.Second, func(time.Time) tea.Msg { return tickMsg{} }) }
 
 func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	switch msg := msg.(type) {
@@ -74,16 +74,16 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 			return m, tea.Suspend
 		}
 		m.press(msg.String())
-		if m.leaving {
+		if m.quitting {
 			return m, tea.Quit
 		}
-	case news:
+	case stateMsg:
 		m.take(picture.State(msg))
-	case done:
+	case doneMsg:
 		m.ended(msg)
-	case gone:
+	case watchEndedMsg:
 		m.say(true, "cannot watch the cluster: %v", msg.err)
-	case second:
+	case tickMsg:
 		return m, tick()
 	}
 	return m, nil
@@ -100,7 +100,7 @@ func (m *model) frame() string {
 	if v.Width <= 0 || v.Height <= 0 {
 		return ""
 	}
-	if m.came.IsZero() {
+	if m.received.IsZero() {
 		s := sheet{width: v.Width, utf8: v.UTF8}
 		s.add(span{" connecting to the cluster…", plain})
 		return s.lines[0]
@@ -112,22 +112,22 @@ func (m *model) frame() string {
 // seen returns the state and the view that are on the screen.
 func (m *model) seen() *frame {
 	v := m.view
-	v.NowMS = m.now.AtMS + max(m.clock().Sub(m.came).Milliseconds(), 0)
+	v.NowMS = m.now.AtMS + max(m.clock().Sub(m.received).Milliseconds(), 0)
 	if m.at != present {
 		v.PastMS = max(v.NowMS-m.shown.AtMS, 1)
 		v.NowMS = m.shown.AtMS
 	}
-	v.Trends, v.History = m.past.trends(m.shown.AtMS, mostTrend), m.past.happened(m.shown.AtMS)
+	v.Trends, v.History = m.history.trends(m.shown.AtMS, maxTrend), m.history.eventsUntil(m.shown.AtMS)
 	return &frame{State: m.shown, View: v}
 }
 
 // take records a new state, and shows it unless the view is rewound.
 func (m *model) take(s picture.State) {
-	forgotten, err := m.past.add(s)
+	forgotten, err := m.history.add(s)
 	if err != nil {
 		m.say(true, "cannot record this state in the history: %v", err)
 	}
-	m.now, m.came = s, m.clock()
+	m.now, m.received = s, m.clock()
 	if m.at == present {
 		m.shown = s
 	} else {
@@ -144,8 +144,8 @@ func (m *model) say(failed bool, format string, args ...any) {
 
 // press handles a key press.
 func (m *model) press(name string) {
-	asked := m.asked
-	m.asked, m.view.Said, m.view.Failed = "", "", false
+	asked := m.unconfirmed
+	m.unconfirmed, m.view.Said, m.view.Failed = "", "", false
 	if asked != "" && name != "ctrl+c" {
 		if name == "y" || name == "Y" {
 			m.do(asked)
@@ -158,8 +158,8 @@ func (m *model) press(name string) {
 		if !slices.Contains(k.names, name) {
 			continue
 		}
-		if k.not != nil {
-			if why := k.not(m.seen()); why != "" {
+		if k.disabled != nil {
+			if why := k.disabled(m.seen()); why != "" {
 				m.say(false, "%s", why)
 				return
 			}
@@ -171,46 +171,46 @@ func (m *model) press(name string) {
 
 // do starts a shell command.
 func (m *model) do(line string) {
-	if len(m.working) >= mostWork {
-		m.say(true, "%d commands are already running; wait for one to finish", len(m.working))
+	if len(m.running) >= maxCommands {
+		m.say(true, "%d commands are already running; wait for one to finish", len(m.running))
 		return
 	}
-	m.working = append(m.working, line)
+	m.running = append(m.running, line)
 	m.say(false, "%s …", line)
 	m.run(line)
 }
 
-func (m *model) ended(d done) {
-	if i := slices.Index(m.working, d.line); i >= 0 {
-		m.working = slices.Delete(m.working, i, i+1)
+func (m *model) ended(d doneMsg) {
+	if i := slices.Index(m.running, d.line); i >= 0 {
+		m.running = slices.Delete(m.running, i, i+1)
 	}
-	if m.asked == "" { // do not overwrite a confirmation prompt
+	if m.unconfirmed == "" { // do not overwrite a confirmation prompt
 		m.say(d.failed, "%s", strings.ReplaceAll(strings.TrimSpace(d.said), "\n", "; "))
 	}
 }
 
-// lasting returns the --for option for a command that injects a fault.
-func (m *model) lasting() string {
+// durationOption returns the --for option for a command that injects a fault.
+func (m *model) durationOption() string {
 	if m.view.Lasts == 0 {
 		return ""
 	}
 	return " --for " + m.view.Lasts.String()
 }
 
-// harm runs a command that takes the selected node down. It asks for confirmation if a company would lose its majority.
-func (m *model) harm(verb, line string) {
-	line += m.lasting()
-	if n := m.seen().chosen(); n != nil && n.KillCosts != "" {
-		m.asked = line
+// injectFault runs a command that takes the selected node down. It asks for confirmation if a company would lose its majority.
+func (m *model) injectFault(verb, line string) {
+	line += m.durationOption()
+	if n := m.seen().selected(); n != nil && n.KillCosts != "" {
+		m.unconfirmed = line
 		m.say(true, "Without node %s, %s. %s? Press y to confirm, or any other key to cancel.", n.ID, n.KillCosts, verb)
 		return
 	}
 	m.do(line)
 }
 
-func (m *model) kill(string) { m.harm("Kill it", "kill "+m.view.Node.String()) }
+func (m *model) kill(string) { m.injectFault("Kill it", "kill "+m.view.Node.String()) }
 
-func (m *model) pause(string) { m.harm("Pause it", "pause "+m.view.Node.String()) }
+func (m *model) pause(string) { m.injectFault("Pause it", "pause "+m.view.Node.String()) }
 
 func (m *model) cut(string) {
 	var others []string
@@ -223,30 +223,30 @@ func (m *model) cut(string) {
 		m.say(false, "node %s has no links: it is the only node", m.view.Node)
 		return
 	}
-	m.harm("Cut it off", "partition "+m.view.Node.String()+"|"+strings.Join(others, ","))
+	m.injectFault("Cut it off", "partition "+m.view.Node.String()+"|"+strings.Join(others, ","))
 }
 
-func (m *model) longer(string) {
-	i := slices.Index(lengths, m.view.Lasts)
-	m.view.Lasts = lengths[(i+1)%len(lengths)]
+func (m *model) cycleDuration(string) {
+	i := slices.Index(faultDurations, m.view.Lasts)
+	m.view.Lasts = faultDurations[(i+1)%len(faultDurations)]
 }
 
 func (m *model) heal(string) {
 	if faults := m.now.Faults; m.view.Tab == Faults && len(faults) > 0 {
-		m.do(ends(faults[max(min(m.view.Row, len(faults)-1), 0)]))
+		m.do(healCommand(faults[max(min(m.view.Row, len(faults)-1), 0)]))
 		return
 	}
 	m.do("heal")
 }
 
 func (m *model) revive(string) {
-	if n := m.seen().chosen(); n != nil {
-		m.do(back(n))
+	if n := m.seen().selected(); n != nil {
+		m.do(restoreCommand(n))
 	}
 }
 
-// turn switches to the next or the previous tab.
-func (m *model) turn(name string) {
+// switchTab switches to the next or the previous tab.
+func (m *model) switchTab(name string) {
 	step := Tab(1)
 	if name == "shift+tab" {
 		step = tabs - 1
@@ -270,7 +270,7 @@ func (m *model) move(name string) {
 		m.view.Row = to(m.view.Row, len(m.shown.Faults))
 	case Events:
 		step = -step // up is back in time
-		m.view.Row = to(m.view.Row, len(m.past.events))
+		m.view.Row = to(m.view.Row, len(m.history.events))
 	}
 }
 
@@ -281,7 +281,7 @@ func (m *model) show(at, of int) {
 		m.at, m.shown = present, m.now
 		return
 	}
-	s, err := m.past.state(at)
+	s, err := m.history.state(at)
 	if err != nil {
 		m.say(true, "cannot show that point in time: %v", err)
 		return
@@ -289,9 +289,9 @@ func (m *model) show(at, of int) {
 	m.at, m.shown = at, s
 }
 
-// wind steps one second back or forward.
-func (m *model) wind(name string) {
-	all := m.past.moments()
+// stepTime steps one second back or forward.
+func (m *model) stepTime(name string) {
+	all := m.history.moments()
 	at := m.at
 	if at == present {
 		at = len(all) - 1
@@ -310,9 +310,9 @@ func (m *model) wind(name string) {
 	m.show(at, len(all))
 }
 
-// leap jumps to the previous or next state in which more than metrics changed, such as a vote.
-func (m *model) leap(name string) {
-	all := m.past.moments()
+// jumpToChange jumps to the previous or next state in which more than metrics changed, such as a vote.
+func (m *model) jumpToChange(name string) {
+	all := m.history.moments()
 	at := m.at
 	if at == present {
 		at = len(all)
@@ -321,7 +321,7 @@ func (m *model) leap(name string) {
 	if name == "[" {
 		step = -1
 	}
-	for at += step; at > 0 && at < len(all) && all[at].looks == all[at-1].looks; at += step {
+	for at += step; at > 0 && at < len(all) && all[at].fingerprint == all[at-1].fingerprint; at += step {
 	}
 	m.show(at, len(all))
 }

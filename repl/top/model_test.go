@@ -22,7 +22,7 @@ func play(t *testing.T, s picture.State) *player {
 	p := &player{now: time.UnixMilli(noon)}
 	p.model = newModel(func(line string) { p.ran = append(p.ran, line) }, func() time.Time { return p.now }, false, true, time.UTC)
 	p.Update(tea.WindowSizeMsg{Width: 80, Height: 24})
-	p.Update(news(s))
+	p.Update(stateMsg(s))
 	return p
 }
 
@@ -76,7 +76,7 @@ func TestKeys(t *testing.T) {
 			t.Errorf("%s runs %q, want %q", x.keys, got, x.want)
 		}
 		for _, line := range p.ran {
-			p.Update(done{line: line, said: "done"})
+			p.Update(doneMsg{line: line, said: "done"})
 		}
 	}
 
@@ -98,10 +98,10 @@ func TestKeys(t *testing.T) {
 func TestCommandsHaveABound(t *testing.T) {
 	p := play(t, broken())
 	var names []string
-	for range mostWork + 5 {
+	for range maxCommands + 5 {
 		names = append(names, "h")
 	}
-	if p.keys(names...); len(p.ran) != mostWork {
+	if p.keys(names...); len(p.ran) != maxCommands {
 		t.Errorf("%d commands run", len(p.ran))
 	}
 	p.shows(t, "8 commands are already running")
@@ -111,7 +111,7 @@ func TestCommandsHaveABound(t *testing.T) {
 func TestQuestion(t *testing.T) {
 	p := play(t, broken())
 	p.keys("b", "h", "down", "k")
-	p.Update(done{line: "heal", said: "ended fault 1"})
+	p.Update(doneMsg{line: "heal", said: "ended fault 1"})
 	p.shows(t, "Kill it?")
 	if ran := p.keys("k"); ran != "" {
 		t.Errorf("k answers the question of k: %s", ran)
@@ -127,7 +127,7 @@ func TestWindingBack(t *testing.T) {
 		s.Companies[1].Term = 100 + leads
 		s.Events = append(s.Events, picture.Event{ID: event, AtMS: s.AtMS, Text: "x"})
 		p.now = p.now.Add(time.Second)
-		p.Update(news(s))
+		p.Update(stateMsg(s))
 	}
 	for i := range uint64(40) {
 		next(i+1, 10+i/10)
@@ -165,7 +165,7 @@ func TestWindingBySeconds(t *testing.T) {
 		s.AtMS += int64(250 * (i + 1))
 		s.Companies[1].Term = uint64(101 + i)
 		p.now = p.now.Add(250 * time.Millisecond)
-		p.Update(news(s))
+		p.Update(stateMsg(s))
 	}
 	p.shows(t, " 112 ")
 	p.keys("left")
@@ -180,7 +180,7 @@ func TestWindingBySeconds(t *testing.T) {
 func TestKeyTable(t *testing.T) {
 	seen := map[string]bool{}
 	for _, k := range keys() {
-		if k.sign == "" || k.about == "" || k.foot == nil || k.press == nil || len(k.names) == 0 {
+		if k.sign == "" || k.about == "" || k.label == nil || k.press == nil || len(k.names) == 0 {
 			t.Errorf("%s is not complete", k.sign)
 		}
 		for _, name := range k.names {
@@ -201,7 +201,7 @@ func BenchmarkFrame(b *testing.B) {
 			}
 		})
 		b.Run(name+" and remembered", func(b *testing.B) {
-			var p past
+			var p history
 			for range b.N {
 				s.AtMS += 1000
 				if _, err := p.add(s); err != nil {

@@ -12,25 +12,25 @@ import (
 )
 
 const (
-	remembered = 10 * 60 * 1000 // milliseconds of history
-	mostPast   = 32 << 20       // bytes of history
-	partLength = 32             // deltas per full state, which bounds the cost of reconstructing one
-	soonest    = 50             // minimum milliseconds between states with the same fingerprint
-	sampled    = 900            // milliseconds between throughput samples
-	mostEvents = 1000
+	historyMS        = 10 * 60 * 1000 // milliseconds of history
+	maxHistoryBytes  = 32 << 20       // bytes of history
+	segmentLength    = 32             // deltas per full state, which bounds the cost of reconstructing one
+	minStateGapMS    = 50             // minimum milliseconds between states with the same fingerprint
+	sampleIntervalMS = 900            // milliseconds between throughput samples
+	maxEvents        = 1000
 )
 
-// past is the history of displayed states, stored as deltas (TOP4).
-type past struct {
-	parts   []part // the oldest first; none is empty
-	last    picture.State
-	size    int
-	samples []sample
-	events  []picture.Event // the oldest first
+// history holds the displayed states, stored as deltas (TOP4).
+type history struct {
+	segments []segment // the oldest first; none is empty
+	last     picture.State
+	size     int
+	samples  []sample
+	events   []picture.Event // the oldest first
 }
 
-// part is a full state and the deltas that follow it.
-type part struct {
+// segment is a full state and the deltas that follow it.
+type segment struct {
 	first   []byte
 	changes [][]byte
 	moments []moment // one more than changes
@@ -39,8 +39,8 @@ type part struct {
 
 // moment is the time of a state and its fingerprint. States that differ only in metrics have the same fingerprint.
 type moment struct {
-	at    int64
-	looks uint64
+	at          int64
+	fingerprint uint64
 }
 
 type sample struct {
@@ -48,7 +48,7 @@ type sample struct {
 	ops map[message.NodeID]uint64
 }
 
-func looks(s picture.State) uint64 {
+func fingerprint(s picture.State) uint64 {
 	h := fnv.New64a()
 	fmt.Fprintln(h, s.Verdict)
 	for _, n := range s.Nodes {
@@ -64,20 +64,20 @@ func looks(s picture.State) uint64 {
 }
 
 // add records a state, and returns how many old ones it evicted. It skips a state that closely follows one with the same fingerprint.
-func (p *past) add(s picture.State) (forgotten int, err error) {
+func (p *history) add(s picture.State) (forgotten int, err error) {
 	p.note(s)
-	now, end := moment{s.AtMS, looks(s)}, len(p.parts)-1
-	if end >= 0 && s.AtMS-p.last.AtMS < soonest && s.AtMS >= p.last.AtMS {
-		if all := p.parts[end].moments; all[len(all)-1].looks == now.looks {
+	now, end := moment{s.AtMS, fingerprint(s)}, len(p.segments)-1
+	if end >= 0 && s.AtMS-p.last.AtMS < minStateGapMS && s.AtMS >= p.last.AtMS {
+		if all := p.segments[end].moments; all[len(all)-1].fingerprint == now.fingerprint {
 			return 0, nil
 		}
 	}
-	if end >= 0 && len(p.parts[end].changes) < partLength && s.AtMS >= p.last.AtMS {
+	if end >= 0 && len(p.segments[end].changes) < segmentLength && s.AtMS >= p.last.AtMS {
 		change, err := picture.Diff(p.last, s)
 		if err != nil {
 			return 0, err
 		}
-		x := &p.parts[end]
+		x := &p.segments[end]
 		x.changes, x.moments, x.size = append(x.changes, change), append(x.moments, now), x.size+len(change)
 		p.size += len(change)
 	} else {
@@ -87,29 +87,29 @@ func (p *past) add(s picture.State) (forgotten int, err error) {
 		}
 		if s.AtMS < p.last.AtMS { // the clock was set back, so earlier timestamps are ambiguous
 			forgotten = len(p.moments())
-			p.parts, p.size = nil, 0
+			p.segments, p.size = nil, 0
 		}
-		p.parts = append(p.parts, part{first: first, moments: []moment{now}, size: len(first)})
+		p.segments = append(p.segments, segment{first: first, moments: []moment{now}, size: len(first)})
 		p.size += len(first)
 	}
 	p.last = s
-	for len(p.parts) > 1 && (p.size > mostPast || s.AtMS-p.parts[1].moments[0].at >= remembered) {
-		forgotten += len(p.parts[0].moments)
-		p.size -= p.parts[0].size
-		p.parts = slices.Delete(p.parts, 0, 1)
+	for len(p.segments) > 1 && (p.size > maxHistoryBytes || s.AtMS-p.segments[1].moments[0].at >= historyMS) {
+		forgotten += len(p.segments[0].moments)
+		p.size -= p.segments[0].size
+		p.segments = slices.Delete(p.segments, 0, 1)
 	}
 	return forgotten, nil
 }
 
 // note records a state's throughput sample and its events.
-func (p *past) note(s picture.State) {
-	if n := len(p.samples); n == 0 || s.AtMS-p.samples[n-1].at >= sampled || s.AtMS < p.samples[n-1].at {
+func (p *history) note(s picture.State) {
+	if n := len(p.samples); n == 0 || s.AtMS-p.samples[n-1].at >= sampleIntervalMS || s.AtMS < p.samples[n-1].at {
 		x := sample{s.AtMS, make(map[message.NodeID]uint64, len(s.Nodes))}
 		for _, n := range s.Nodes {
 			x.ops[n.ID] = n.Ops
 		}
 		p.samples = append(p.samples, x)
-		if len(p.samples) > remembered/sampled {
+		if len(p.samples) > historyMS/sampleIntervalMS {
 			p.samples = slices.Delete(p.samples, 0, 1)
 		}
 	}
@@ -118,22 +118,22 @@ func (p *past) note(s picture.State) {
 			p.events = slices.Insert(p.events, i, e)
 		}
 	}
-	if more := len(p.events) - mostEvents; more > 0 {
+	if more := len(p.events) - maxEvents; more > 0 {
 		p.events = slices.Delete(p.events, 0, more)
 	}
 }
 
 // moments lists all recorded states, oldest first.
-func (p *past) moments() (all []moment) {
-	for _, x := range p.parts {
+func (p *history) moments() (all []moment) {
+	for _, x := range p.segments {
 		all = append(all, x.moments...)
 	}
 	return all
 }
 
 // state reconstructs the state with the given index.
-func (p *past) state(at int) (picture.State, error) {
-	for _, x := range p.parts {
+func (p *history) state(at int) (picture.State, error) {
+	for _, x := range p.segments {
 		if at >= len(x.moments) {
 			at -= len(x.moments)
 			continue
@@ -155,7 +155,7 @@ func (p *past) state(at int) (picture.State, error) {
 }
 
 // trends returns each node's recent operations per second, up to a time.
-func (p *past) trends(until int64, most int) map[message.NodeID][]uint64 {
+func (p *history) trends(until int64, most int) map[message.NodeID][]uint64 {
 	end := len(p.samples)
 	for end > 0 && p.samples[end-1].at > until {
 		end--
@@ -169,8 +169,8 @@ func (p *past) trends(until int64, most int) map[message.NodeID][]uint64 {
 	return out
 }
 
-// happened returns the events up to a time.
-func (p *past) happened(until int64) []picture.Event {
+// eventsUntil returns the events up to a time.
+func (p *history) eventsUntil(until int64) []picture.Event {
 	end := len(p.events)
 	for end > 0 && p.events[end-1].AtMS > until {
 		end--

@@ -15,7 +15,7 @@ import (
 func TestPast(t *testing.T) {
 	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
-		var p past
+		var p history
 		var kept []picture.State
 		at, event := int64(noon), uint64(0)
 		for range rapid.IntRange(1, 80).Draw(t, "states") {
@@ -44,7 +44,7 @@ func TestPast(t *testing.T) {
 		if got, err := p.state(i); err != nil || !reflect.DeepEqual(got, kept[i]) {
 			t.Fatalf("moment %d is %+v, and was %+v (%v)", i, got, kept[i], err)
 		}
-		if span := at - all[0].at; span > 2*remembered+partLength*60_000 || len(p.samples) > remembered/sampled || len(p.events) > mostEvents {
+		if span := at - all[0].at; span > 2*historyMS+segmentLength*60_000 || len(p.samples) > historyMS/sampleIntervalMS || len(p.events) > maxEvents {
 			t.Fatalf("%d ms, %d samples and %d events are kept", span, len(p.samples), len(p.events))
 		}
 	})
@@ -53,21 +53,21 @@ func TestPast(t *testing.T) {
 // However large the states are, the history stays within its memory limit (TOP4), except for its last part.
 func TestPastIsBounded(t *testing.T) {
 	slow.Skip(t)
-	var p past
-	for i := range partLength + 8 {
+	var p history
+	for i := range segmentLength + 8 {
 		s := picture.State{AtMS: noon + int64(1000*i), Verdict: strings.Repeat(string(rune('a'+i%26)), 1<<20)}
 		if _, err := p.add(s); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if len(p.moments()) == 0 || len(p.parts) > 1 && p.size > mostPast {
-		t.Errorf("%d moments in %d parts take %d bytes", len(p.moments()), len(p.parts), p.size)
+	if len(p.moments()) == 0 || len(p.segments) > 1 && p.size > maxHistoryBytes {
+		t.Errorf("%d moments in %d parts take %d bytes", len(p.moments()), len(p.segments), p.size)
 	}
 }
 
 // Each event is listed once and in order, even if it arrives late.
 func TestEventsAreToldOnce(t *testing.T) {
-	var p past
+	var p history
 	tell := func(ids ...uint64) {
 		s := picture.State{AtMS: noon}
 		for _, id := range ids {
@@ -81,7 +81,7 @@ func TestEventsAreToldOnce(t *testing.T) {
 	tell(2, 3, 4, 5)
 	tell(4, 5, 6)
 	var ids []uint64
-	for _, e := range p.happened(550) {
+	for _, e := range p.eventsUntil(550) {
 		ids = append(ids, e.ID)
 	}
 	if want := []uint64{1, 2, 3, 4, 5}; !reflect.DeepEqual(ids, want) {

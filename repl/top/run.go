@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	mostFrames = 20              // per second
-	grace      = 3 * time.Second // for commands still running at exit, so that a killed node is still revived
+	maxFPS = 20              // per second
+	grace  = 3 * time.Second // for commands still running at exit, so that a killed node is still revived
 )
 
 // Options configure the terminal and the source of data.
@@ -53,7 +53,7 @@ func Run(ctx context.Context, o Options) error {
 	m := newModel(func(line string) {
 		run(func() {
 			said, ok := o.Do(ctx, line)
-			p.Send(done{line, said, !ok})
+			p.Send(doneMsg{line, said, !ok})
 		})
 	}, time.Now, o.Colour, o.UTF8, time.Local)
 	leader, err := unix.Getsid(0)
@@ -62,12 +62,12 @@ func Run(ctx context.Context, o Options) error {
 	if o.Colour {
 		profile = colorprofile.ANSI
 	}
-	p = tea.NewProgram(m, tea.WithContext(ctx), tea.WithInput(o.In), tea.WithOutput(o.Out), tea.WithoutSignalHandler(), tea.WithFPS(mostFrames), tea.WithColorProfile(profile))
+	p = tea.NewProgram(m, tea.WithContext(ctx), tea.WithInput(o.In), tea.WithOutput(o.Out), tea.WithoutSignalHandler(), tea.WithFPS(maxFPS), tea.WithColorProfile(profile))
 	watching, stop := context.WithCancel(ctx)
 	run(func() {
-		err := o.Watch(watching, func(s picture.State) { p.Send(news(s)) })
+		err := o.Watch(watching, func(s picture.State) { p.Send(stateMsg(s)) })
 		if watching.Err() == nil {
-			p.Send(gone{err})
+			p.Send(watchEndedMsg{err})
 		}
 	})
 	_, err = p.Run()

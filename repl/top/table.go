@@ -4,12 +4,12 @@ import "strings"
 
 // column describes a table column. Widths are in terminal cells.
 type column struct {
-	title string
-	least int  // minimum width, which keeps the layout stable as numbers change
-	most  int  // maximum width; 0: unlimited
-	right bool // numbers
-	rest  bool // flexible: takes the remaining width, but keeps its minimum
-	last  int  // a narrow table drops the highest values first; 0: never dropped
+	title     string
+	minWidth  int  // minimum width, which keeps the layout stable as numbers change
+	maxWidth  int  // maximum width; 0: unlimited
+	right     bool // numbers
+	flexible  bool // flexible: takes the remaining width, but keeps its minimum
+	dropOrder int  // a narrow table drops the highest values first; 0: never dropped
 }
 
 const gap = 2 // between columns
@@ -19,34 +19,34 @@ func widths(columns []column, rows [][]cell, width int) []int {
 	out := make([]int, len(columns))
 	total := -gap
 	for i, c := range columns {
-		out[i] = max(c.least, cols(c.title))
+		out[i] = max(c.minWidth, cols(c.title))
 		for _, row := range rows {
-			if !c.rest {
+			if !c.flexible {
 				out[i] = max(out[i], row[i].width())
 			}
 		}
-		if c.most > 0 {
-			out[i] = min(out[i], max(c.most, c.least))
+		if c.maxWidth > 0 {
+			out[i] = min(out[i], max(c.maxWidth, c.minWidth))
 		}
 		total += out[i] + gap
 	}
 	for width > 0 && total > width {
 		first := 0
 		for i, c := range columns {
-			if out[i] > 0 && c.last > columns[first].last {
+			if out[i] > 0 && c.dropOrder > columns[first].dropOrder {
 				first = i
 			}
 		}
-		if columns[first].last == 0 || out[first] == 0 {
+		if columns[first].dropOrder == 0 || out[first] == 0 {
 			break // what is left is clipped
 		}
 		total -= out[first] + gap
 		out[first] = 0
-		columns[first].last = 0
+		columns[first].dropOrder = 0
 	}
 	for i, c := range columns {
-		if c.rest && out[i] > 0 && width > 0 {
-			more := min(width-total, max(c.most-out[i], 0))
+		if c.flexible && out[i] > 0 && width > 0 {
+			more := min(width-total, max(c.maxWidth-out[i], 0))
 			out[i], total = out[i]+more, total+more
 		}
 	}
@@ -58,7 +58,7 @@ func (s *sheet) table(columns []column, rows [][]cell, fill func(row, width int)
 	room := widths(append([]column(nil), columns...), rows, s.width)
 	for k, c := range columns {
 		for i := range rows {
-			if c.rest && room[k] > 0 {
+			if c.flexible && room[k] > 0 {
 				rows[i][k] = fill(i, room[k])
 			}
 		}

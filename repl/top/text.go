@@ -89,7 +89,7 @@ func (s *sheet) clip(text string, width int) string {
 	if n := bars(text); n >= 0 && n <= width && s.utf8 {
 		return text
 	}
-	text = s.say(strings.ReplaceAll(text, "\n", " "))
+	text = s.transliterate(strings.ReplaceAll(text, "\n", " "))
 	out := cut(text, width)
 	if width < 2 || out == cut(text, width+2) {
 		return out
@@ -145,8 +145,8 @@ func bars(text string) (n int) {
 // ascii replaces the non-ASCII characters that this package writes.
 var ascii = strings.NewReplacer("↑↓", "up/down", "←→", "left/right", "µ", "u", "…", "...", "█", "#", "▓", "+", "▒", "-", "░", ".")
 
-// say converts a text to ASCII unless the terminal supports UTF-8.
-func (s *sheet) say(text string) string {
+// transliterate converts a text to ASCII unless the terminal supports UTF-8.
+func (s *sheet) transliterate(text string) string {
 	if s.utf8 {
 		return text
 	}

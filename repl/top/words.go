@@ -95,14 +95,14 @@ func percent(part, all uint64) string {
 	return fmt.Sprintf("%.0f%%", 100*float64(part)/float64(all))
 }
 
-// full draws a usage bar.
-func full(part, all uint64, width int) string {
+// usageBar draws a usage bar.
+func usageBar(part, all uint64, width int) string {
 	n := share(part, all, width)
 	return strings.Repeat("#", n) + strings.Repeat(".", width-n)
 }
 
-// sparks draws a sparkline, with the newest value on the right.
-func sparks(all []uint64, most uint64, width int, utf8 bool) string {
+// sparkline draws a sparkline, with the newest value on the right.
+func sparkline(all []uint64, most uint64, width int, utf8 bool) string {
 	levels := []rune("▁▂▃▄▅▆▇█")
 	if !utf8 {
 		levels = []rune("_.:-=+*#")

@@ -125,10 +125,10 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 		cfg.Blocks = 4 * cfg.Clients
 	}
 	var shared []message.Addr
-	defer func() { giveBack(ctx, cfg, shared) }()
+	defer func() { freeAll(ctx, cfg, shared) }()
 	if cfg.Mix["write"]+cfg.Mix["read"] > 0 {
 		var err error
-		if shared, err = take(ctx, cfg); err != nil {
+		if shared, err = allocateShared(ctx, cfg); err != nil {
 			return Report{}, fmt.Errorf("allocate the benchmark's blocks: %w", err)
 		}
 	}
@@ -161,10 +161,10 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 	return report(cfg, workers, length), ctx.Err()
 }
 
-// take allocates the shared blocks, cfg.Clients at a time. On error it still returns the blocks that it allocated.
-func take(ctx context.Context, cfg Config) (all []message.Addr, first error) {
+// allocateShared allocates the shared blocks, cfg.Clients at a time. On error it still returns the blocks that it allocated.
+func allocateShared(ctx context.Context, cfg Config) (all []message.Addr, first error) {
 	var mu sync.Mutex // guards the results
-	atOnce(cfg, cfg.Blocks, func(i int) bool {
+	forEachParallel(cfg, cfg.Blocks, func(i int) bool {
 		a, err := cfg.Heaps[i%len(cfg.Heaps)].Malloc(ctx, cfg.Size)
 		mu.Lock()
 		defer mu.Unlock()
@@ -180,20 +180,20 @@ func take(ctx context.Context, cfg Config) (all []message.Addr, first error) {
 
 // Fill allocates count blocks, clients at a time, and leaves them allocated.
 func Fill(ctx context.Context, heaps []Heap, clients, count int, size uint64) error {
-	_, err := take(ctx, Config{Clients: clients, Blocks: count, Size: size, Heaps: heaps})
+	_, err := allocateShared(ctx, Config{Clients: clients, Blocks: count, Size: size, Heaps: heaps})
 	return err
 }
 
-func giveBack(ctx context.Context, cfg Config, all []message.Addr) {
+func freeAll(ctx context.Context, cfg Config, all []message.Addr) {
 	ctx = context.WithoutCancel(ctx)
-	atOnce(cfg, len(all), func(i int) bool {
+	forEachParallel(cfg, len(all), func(i int) bool {
 		_ = cfg.Heaps[i%len(cfg.Heaps)].Free(ctx, all[i])
 		return true
 	})
 }
 
-// atOnce calls f for each index below n, from cfg.Clients goroutines. It stops once f returns false.
-func atOnce(cfg Config, n int, f func(i int) bool) {
+// forEachParallel calls f for each index below n, from cfg.Clients goroutines. It stops once f returns false.
+func forEachParallel(cfg Config, n int, f func(i int) bool) {
 	var wg sync.WaitGroup
 	var next atomic.Int64
 	var over atomic.Bool

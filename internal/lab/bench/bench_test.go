@@ -69,7 +69,7 @@ func (h *mapHeap) WriteRegister(_ context.Context, address uint64, value []byte)
 func TestLost(t *testing.T) {
 	h := &mapHeap{all: map[message.Addr][]byte{}}
 	away := 0
-	b := Breaker{Name: "gone", Break: func(context.Context, message.NodeID) error { away++; return nil }, Mend: func(context.Context, message.NodeID) error { return nil }}
+	b := Breaker{Name: "gone", Break: func(context.Context, message.NodeID) error { away++; return nil }, Repair: func(context.Context, message.NodeID) error { return nil }}
 	row, err := Lost(t.Context(), h, 7, []message.NodeID{0, 1, 2}, b, 3, 5*time.Millisecond)
 	if err != nil || row.Count != 3 || away != 3 {
 		t.Fatalf("%+v, %v, %d times", row, err, away)

@@ -35,9 +35,9 @@ func fillRegisters(ctx context.Context, cfg Config) error {
 
 // Breaker injects a fault that makes a node unavailable, and repairs it.
 type Breaker struct {
-	Name  string
-	Break func(ctx context.Context, id message.NodeID) error
-	Mend  func(ctx context.Context, id message.NodeID) error
+	Name   string
+	Break  func(ctx context.Context, id message.NodeID) error
+	Repair func(ctx context.Context, id message.NodeID) error
 }
 
 // Lost measures how long a client stalls when a register replica fails. In each round, it takes one replica down, writes and reads the
@@ -65,7 +65,7 @@ func Lost(ctx context.Context, h Heap, address uint64, replicas []message.NodeID
 			longest = max(longest, wrote.Sub(start), time.Since(wrote))
 		}
 		worst = append(worst, longest)
-		if err := b.Mend(ctx, node); err != nil {
+		if err := b.Repair(ctx, node); err != nil {
 			return Row{}, fmt.Errorf("bring node %s back: %w", node, err)
 		}
 	}

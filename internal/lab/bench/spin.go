@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// together is the number of operations timed as one batch, for operations that are faster than reading the clock.
-const together = 64
+// spinBatch is the number of operations timed as one batch, for operations that are faster than reading the clock.
+const spinBatch = 64
 
 // Spin calls f in a loop on several goroutines, for operations that are too fast to time individually. f receives the goroutine's index and
 // the iteration number. The latencies in the row are averages over batches of calls.
@@ -32,7 +32,7 @@ func Spin(ctx context.Context, name string, goroutines, size int, warmup, length
 					break
 				}
 				failed := 0
-				for range together {
+				for range spinBatch {
 					if e := f(who, turn); e != nil {
 						failed, err = failed+1, e
 					}
@@ -41,9 +41,9 @@ func Spin(ctx context.Context, name string, goroutines, size int, warmup, length
 				if start.Before(begin) {
 					continue
 				}
-				done, bad = done+together-failed, bad+failed
+				done, bad = done+spinBatch-failed, bad+failed
 				if len(took) < 1<<20 {
-					took = append(took, time.Since(start)/together)
+					took = append(took, time.Since(start)/spinBatch)
 				}
 			}
 			mu.Lock()

@@ -6,12 +6,12 @@ import (
 	"dmalloc/message"
 )
 
-// albums checks the snapshot stores in the data directory. Damaged snapshots are only a warning, since they do not prevent a start.
-func albums(f Facts) (out []Finding) {
+// snapshotStores checks the snapshot stores in the data directory. Damaged snapshots are only a warning, since they do not prevent a start.
+func snapshotStores(f Facts) (out []Finding) {
 	const check = "snapshots"
 	var bytes uint64
 	snapshots, unread, busy := 0, 0, 0
-	for _, a := range f.Albums {
+	for _, a := range f.SnapshotStores {
 		bytes += a.Bytes
 		snapshots, unread = max(snapshots, a.Snapshots), unread+a.Snapshots-a.Read
 		switch {
@@ -30,13 +30,13 @@ func albums(f Facts) (out []Finding) {
 	if d := f.Disk; d != nil && d.Total > 0 && d.Free < LittleDisk && bytes > d.Free {
 		out = append(out, finding(check, Warn, "remove old snapshots with `snap rm`; a new snapshot needs at least "+message.SizeText(LittleDisk)+" of free space", "snapshots use %s, and only %s is free", message.RoughSize(bytes), message.RoughSize(d.Free)))
 	}
-	if len(out) > 0 || len(f.Albums) == 0 {
+	if len(out) > 0 || len(f.SnapshotStores) == 0 {
 		return out
 	}
 	if busy > 0 {
 		return append(out, finding(check, Pass, "", "not checked, because the cluster is running; use `snap check` instead"))
 	}
-	says := fmt.Sprintf("%s on the disks of %s, %s", counted(snapshots, "snapshot", "snapshots"), plural(len(f.Albums)), message.RoughSize(bytes))
+	says := fmt.Sprintf("%s on the disks of %s, %s", counted(snapshots, "snapshot", "snapshots"), plural(len(f.SnapshotStores)), message.RoughSize(bytes))
 	if unread > 0 {
 		return append(out, finding(check, Pass, "", "%s; only some were checked before the time limit (`snap check` checks all of them)", says))
 	}

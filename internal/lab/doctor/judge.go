@@ -29,18 +29,18 @@ type Finding struct {
 
 // Facts are the measurements. A nil pointer or an empty list means that the measurement was not requested (DOCTOR3).
 type Facts struct {
-	Nodes   int // that will run on this machine
-	Memory  uint64
-	Ports   []Port
-	Disk    *Disk
-	Albums  []Album
-	Clock   *Clock
-	Limits  *Limits
-	Tools   []Tool
-	Paging  *Paging
-	Hosts   []Host
-	HostErr string // why the hostfile cannot be used
-	Cluster *Cluster
+	Nodes          int // that will run on this machine
+	Memory         uint64
+	Ports          []Port
+	Disk           *Disk
+	SnapshotStores []SnapshotStore
+	Clock          *Clock
+	Limits         *Limits
+	Tools          []Tool
+	Paging         *Paging
+	Hosts          []Host
+	HostErr        string // why the hostfile cannot be used
+	Cluster        *Cluster
 
 	Certificates *Certificates
 }
@@ -61,8 +61,8 @@ type Disk struct {
 	Syncs       []time.Duration
 }
 
-// Album describes the snapshot store on a stopped node's disk.
-type Album struct {
+// SnapshotStore describes the snapshot store on a stopped node's disk.
+type SnapshotStore struct {
 	Dir       string
 	Bytes     uint64
 	Snapshots int
@@ -122,23 +122,23 @@ type Offset struct{ Ahead, Within time.Duration }
 const LittleDisk = 1 << 30
 
 const (
-	slowSync    = 20 * time.Millisecond
-	noDisk      = 64 << 20  // bytes
-	nodeMemory  = 128 << 20 // bytes of memory that a nearly empty node uses
-	nodeDisk    = 512 << 10 // the most disk space that such a node uses
-	diskTimes   = 4         // disk use relative to the data: a log of twice its size, and two snapshots
-	logsDisk    = 512 << 20 // bytes: four uncompacted logs of two files each
-	filesBase   = 256
-	filesANode  = 8 // connections, logs and pipes that grow with the number of nodes
-	clockApart  = 500 * time.Millisecond
-	crowded     = 8 // nodes per core
-	jumpedClock = 100 * time.Millisecond
+	slowSync        = 20 * time.Millisecond
+	noDisk          = 64 << 20  // bytes
+	nodeMemory      = 128 << 20 // bytes of memory that a nearly empty node uses
+	nodeDisk        = 512 << 10 // the most disk space that such a node uses
+	diskTimes       = 4         // disk use relative to the data: a log of twice its size, and two snapshots
+	logsDisk        = 512 << 20 // bytes: four uncompacted logs of two files each
+	filesBase       = 256
+	filesPerNode    = 8 // connections, logs and pipes that grow with the number of nodes
+	maxClockOffset  = 500 * time.Millisecond
+	maxNodesPerCore = 8 // nodes per core
+	maxClockStep    = 100 * time.Millisecond
 )
 
 // Judge evaluates the facts and returns the findings.
 func Judge(f Facts) []Finding {
 	var out []Finding
-	for _, part := range []func(Facts) []Finding{ports, disk, albums, clock, limits, paging, tools, hosts, certificates, cluster} {
+	for _, part := range []func(Facts) []Finding{ports, disk, snapshotStores, clock, limits, paging, tools, hosts, certificates, cluster} {
 		out = append(out, part(f)...)
 	}
 	return out
@@ -241,7 +241,7 @@ func clock(f Facts) []Finding {
 		return nil
 	case c.Backwards > 0:
 		return []Finding{finding("clock", Fail, "the system's monotonic clock is broken; timeouts and elections rely on it", "the monotonic clock went backwards %d times", c.Backwards)}
-	case max(c.Drift, -c.Drift) > jumpedClock:
+	case max(c.Drift, -c.Drift) > maxClockStep:
 		return []Finding{finding("clock", Warn, "the clock is being stepped; configure time synchronization to slew it instead", "the wall clock moved by %v relative to the monotonic clock", c.Drift.Round(time.Millisecond))}
 	}
 	return []Finding{finding("clock", Pass, "", "the monotonic clock and the wall clock agree")}
@@ -253,7 +253,7 @@ func limits(f Facts) (out []Finding) {
 		return nil
 	}
 	nodes := uint64(max(f.Nodes, 1))
-	want := filesBase + filesANode*nodes
+	want := filesBase + filesPerNode*nodes
 	switch {
 	case l.Files < want/2:
 		out = append(out, finding("files", Fail, fmt.Sprintf("raise the limit: ulimit -n %d", want), "the open file limit is %d; required for %s: %d", l.Files, plural(f.Nodes), want))
@@ -271,7 +271,7 @@ func limits(f Facts) (out []Finding) {
 			message.RoughSize(l.Memory), plural(f.Nodes), message.RoughSize(nodes*nodeMemory)))
 	}
 	level, do := Pass, ""
-	if f.Nodes > crowded*l.Cores {
+	if f.Nodes > maxNodesPerCore*l.Cores {
 		level, do = Warn, "an overloaded machine can cause spurious elections; start fewer nodes on it, or spread them over hosts with --hostfile"
 	}
 	return append(out, finding("cores", level, do, "%d for %s", l.Cores, plural(f.Nodes)))
@@ -377,7 +377,7 @@ func clocks(c *Cluster) Finding {
 		o := c.Clocks[n]
 		apart := max(o.Ahead, -o.Ahead)
 		most = max(most, apart)
-		if apart-o.Within > clockApart {
+		if apart-o.Within > maxClockOffset {
 			direction := "ahead"
 			if o.Ahead < 0 {
 				direction = "behind"

@@ -76,7 +76,7 @@ func busyDocument(s *session) {
 	inserted := s.change(insertEntry(ns, id, "once"), http.StatusOK)
 	edit := func(c *session) {
 		for range document.HistoryLen/contenders + 1 {
-			c.change(to(routePatchDocument, ns, id).with(`{"changes":[["M",{"_id":"first","text":"edited","n":%d}]]}`, c.dice.Uint32()), http.StatusOK)
+			c.change(to(routePatchDocument, ns, id).with(`{"changes":[["M",{"_id":"first","text":"edited","n":%d}]]}`, c.rng.Uint32()), http.StatusOK)
 		}
 	}
 	s.concurrently(edit, edit, edit)

@@ -65,7 +65,7 @@ func importing(s *session) {
 	s.model = func() { s.expectRows(name, "", rows) }
 	s.repeat(imported)
 
-	format := []string{"csv", "jsonl"}[s.dice.IntN(2)]
+	format := []string{"csv", "jsonl"}[s.rng.IntN(2)]
 	file := s.call(to("GET /v1/export/{name}", name).query("format="+format), http.StatusOK)
 	s.change(to(routeImport, copied).with("%s", file.body), http.StatusOK)
 	s.expectRows(copied, "", rows)

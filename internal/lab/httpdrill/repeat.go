@@ -36,9 +36,9 @@ func (s *session) firstAnswer(r request) reply {
 	if s.err != nil {
 		return reply{}
 	}
-	switch s.dice.IntN(8) {
+	switch s.rng.IntN(8) {
 	case 0:
-		ctx, cancel := context.WithTimeout(s.ctx, time.Duration(s.dice.Int64N(int64(4*time.Millisecond))))
+		ctx, cancel := context.WithTimeout(s.ctx, time.Duration(s.rng.Int64N(int64(4*time.Millisecond))))
 		defer cancel()
 		a := s.w.send(ctx, s.anyNode(), r)
 		if s.note(r, a); a.answered() {
@@ -62,7 +62,7 @@ func (s *session) firstAnswer(r request) reply {
 			return b
 		}
 	}
-	return s.insist(r)
+	return s.sendUntilAnswered(r)
 }
 
 // repeat sends an answered request again. The outcome must be the first one (HTTPDRILL1).
@@ -70,7 +70,7 @@ func (s *session) repeat(x *exchange) {
 	if s.err != nil || time.Since(x.sent) > expired {
 		return
 	}
-	a := s.insist(x.request)
+	a := s.sendUntilAnswered(x.request)
 	s.w.count(func(f *Figures) { f.Repeats.Soon++ })
 	s.compare(x, a)
 }
@@ -94,10 +94,10 @@ func (s *session) compare(x *exchange, again reply) {
 
 // delay sets every fourth request aside, for one second to longestDelay. By then its objects are gone, or belong to another round.
 func (s *session) delay(x *exchange) {
-	if s.err != nil || s.w.cfg.Format < keyedFormat || len(s.delayed) >= maxDelayed || len(x.request.body) > maxDelayedBody || s.dice.IntN(4) != 0 {
+	if s.err != nil || s.w.cfg.Format < keyedFormat || len(s.delayed) >= maxDelayed || len(x.request.body) > maxDelayedBody || s.rng.IntN(4) != 0 {
 		return
 	}
-	x.due = x.sent.Add(time.Duration(math.Pow(longestDelay.Seconds(), s.dice.Float64()) * float64(time.Second)))
+	x.due = x.sent.Add(time.Duration(math.Pow(longestDelay.Seconds(), s.rng.Float64()) * float64(time.Second)))
 	s.delayed = append(s.delayed, x)
 }
 
@@ -108,7 +108,7 @@ func (s *session) repeatDelayed(now time.Time) {
 			return false
 		}
 		if time.Since(x.sent) < expired {
-			a := s.insist(x.request)
+			a := s.sendUntilAnswered(x.request)
 			s.w.count(func(f *Figures) { f.Repeats.Later++ })
 			s.compare(x, a)
 		}

@@ -31,7 +31,7 @@ type session struct {
 	w     *Workload
 	ctx   context.Context
 	name  string // of the objects that it makes; the same in every round, so that a stray repeat hits a live object
-	dice  *rand.Rand
+	rng   *rand.Rand
 	pause time.Duration // between requests
 
 	scenario string
@@ -107,7 +107,7 @@ func (s *session) unique() string {
 
 func (s *session) anyNode() Node {
 	nodes := s.w.currentNodes()
-	return nodes[s.dice.IntN(len(nodes))]
+	return nodes[s.rng.IntN(len(nodes))]
 }
 
 func (s *session) note(r request, a reply) {
@@ -135,8 +135,8 @@ func (s *session) attempt(n Node, r request) reply {
 	return a
 }
 
-// insist sends a request to random nodes until one answers.
-func (s *session) insist(r request) reply {
+// sendUntilAnswered sends a request to random nodes until one answers.
+func (s *session) sendUntilAnswered(r request) reply {
 	var last reply
 	for s.err == nil {
 		a := s.attempt(s.anyNode(), r)
@@ -157,7 +157,7 @@ func (s *session) insist(r request) reply {
 
 // call sends a request without a key until it is answered. It must be a read, or a change that is harmless to do twice.
 func (s *session) call(r request, statuses ...int) reply {
-	a := s.insist(r)
+	a := s.sendUntilAnswered(r)
 	s.expectStatus(r, a, statuses)
 	return a
 }
@@ -191,7 +191,7 @@ func (s *session) change(r request, statuses ...int) *exchange {
 		return x
 	}
 	s.expectStatus(r, x.reply, statuses)
-	if s.dice.IntN(3) == 0 {
+	if s.rng.IntN(3) == 0 {
 		s.repeat(x)
 	}
 	s.delay(x)
@@ -213,7 +213,7 @@ func (s *session) concurrently(steps ...func(*session)) {
 	var wg sync.WaitGroup
 	children := make([]*session, len(steps))
 	for i, f := range steps {
-		children[i] = &session{w: s.w, ctx: s.ctx, name: s.name, scenario: s.scenario, dice: rand.New(rand.NewPCG(s.dice.Uint64(), 0))}
+		children[i] = &session{w: s.w, ctx: s.ctx, name: s.name, scenario: s.scenario, rng: rand.New(rand.NewPCG(s.rng.Uint64(), 0))}
 		wg.Go(func() { f(children[i]) })
 	}
 	wg.Wait()

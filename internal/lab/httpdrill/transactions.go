@@ -18,7 +18,7 @@ func transfers(s *session) {
 	for i := range steps {
 		steps[i] = func(c *session) {
 			for range 2 {
-				own, amount := from.wordAt(1+i), 1+c.dice.Int64N(100)
+				own, amount := from.wordAt(1+i), 1+c.rng.Int64N(100)
 				x := c.change(to(routeTransact).with(
 					`{"if":[{"address":"%s","word":%d}],"do":[{"add":{"address":"%[1]s","delta":1}},{"add":{"address":"%[3]s","delta":-%[5]d}},{"add":{"address":"%[4]s","delta":%[5]d}}]}`,
 					own, done[i], from.wordAt(0), into.wordAt(0), amount), http.StatusOK)

@@ -136,7 +136,7 @@ func (w *Workload) table() string     { return w.prefix + "-table" }
 func (w *Workload) namespace() string { return w.prefix + "-documents" }
 
 func (w *Workload) newSession(ctx context.Context, name string, number int) *session {
-	return &session{w: w, ctx: ctx, name: w.prefix + "-" + name, scenario: name, dice: rand.New(rand.NewPCG(w.cfg.Seed, 0x4777+uint64(number)))}
+	return &session{w: w, ctx: ctx, name: w.prefix + "-" + name, scenario: name, rng: rand.New(rand.NewPCG(w.cfg.Seed, 0x4777+uint64(number)))}
 }
 
 // checkAccess tells a cluster that this process cannot use from one that fails.

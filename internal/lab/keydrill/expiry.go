@@ -33,7 +33,7 @@ type expiringKey struct {
 // lead returns how long before a deadline to send a request, so that it races with the expiry. The window in which both are in
 // the log together ranges from a millisecond to hundreds on a slow disk.
 func (a *actor) lead() time.Duration {
-	return time.Duration(a.dice.Int64N(int64(time.Millisecond) << a.dice.IntN(8)))
+	return time.Duration(a.rng.Int64N(int64(time.Millisecond) << a.rng.IntN(8)))
 }
 
 // expireKey gives a key a short TTL, and then ignores it, watches it go, or rewrites it at the last moment (KEYDRILL2, KEYDRILL3).
@@ -43,7 +43,7 @@ func (a *actor) expireKey(round int) {
 	if k.name == "" {
 		*k = expiringKey{name: fmt.Sprintf("%s%d-%d", expiringPrefix, a.number, round)}
 	}
-	ttl := shortestTTL + time.Duration(a.dice.Int64N(int64(longestTTL-shortestTTL))).Truncate(time.Millisecond)
+	ttl := shortestTTL + time.Duration(a.rng.Int64N(int64(longestTTL-shortestTTL))).Truncate(time.Millisecond)
 	if !a.write(k, ttl, client.AnyVersion) {
 		return
 	}

@@ -47,9 +47,9 @@ func openingBalances() map[string]int64 {
 // transact transfers an amount between two fixed accounts, and renames a mobile account if it finds one and a free name. Whether
 // it commits does not matter to the checks.
 func (a *actor) transact(int) {
-	i, j, amount := a.dice.IntN(fixedKeys), a.dice.IntN(mobileNames), 1+a.dice.Int64N(10)
-	from, to := fixedKey(i), fixedKey((i+1+a.dice.IntN(fixedKeys-1))%fixedKeys)
-	old, name := mobileKey(j), mobileKey((j+1+a.dice.IntN(mobileNames-1))%mobileNames)
+	i, j, amount := a.rng.IntN(fixedKeys), a.rng.IntN(mobileNames), 1+a.rng.Int64N(10)
+	from, to := fixedKey(i), fixedKey((i+1+a.rng.IntN(fixedKeys-1))%fixedKeys)
+	old, name := mobileKey(j), mobileKey((j+1+a.rng.IntN(mobileNames-1))%mobileNames)
 	_, err := a.call(func(ctx context.Context, h *client.Heap) error {
 		table := a.w.typed(h)
 		return h.Atomically(ctx, func(tx *client.Tx) error {

@@ -28,14 +28,14 @@ func (a *actor) moveSlots(round int) {
 			return message.Errorf(message.Missing, "table %s does not exist", name)
 		}
 		t := d.Tables[i]
-		first := a.dice.IntN(t.SlotCount())
+		first := a.rng.IntN(t.SlotCount())
 		from := t.SlotOwner(first)
 		for s := range t.SlotCount() {
-			if s == first || t.SlotOwner(s) == from && a.dice.IntN(2) == 0 {
+			if s == first || t.SlotOwner(s) == from && a.rng.IntN(2) == 0 {
 				slots = append(slots, s)
 			}
 		}
-		to := message.CompanyID(1 + (int(from)+a.dice.IntN(a.w.cfg.Companies-1))%a.w.cfg.Companies)
+		to := message.CompanyID(1 + (int(from)+a.rng.IntN(a.w.cfg.Companies-1))%a.w.cfg.Companies)
 		return h.MoveSlots(ctx, name, slots, to)
 	})
 	if err == nil {

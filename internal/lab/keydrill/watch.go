@@ -48,10 +48,10 @@ func (w *Workload) endWatchers() {
 // follow watches until ctx ends. The first watcher keeps one watch open throughout. The others move from client to client, and
 // miss some changes in between. During the final checks they stay, because a new watch would repair a copy that is stuck.
 func (w *Workload) follow(ctx context.Context, x *watcher, number int) {
-	dice, position := rand.New(rand.NewPCG(w.cfg.Seed, 0x3a7c+uint64(number))), ""
+	rng, position := rand.New(rand.NewPCG(w.cfg.Seed, 0x3a7c+uint64(number))), ""
 	for turn := number; ; turn++ {
 		watch, cancel := context.WithCancel(ctx)
-		timer := time.AfterFunc(time.Duration(dice.Int64N(int64(longestWatch))), func() {
+		timer := time.AfterFunc(time.Duration(rng.Int64N(int64(longestWatch))), func() {
 			if number > 0 && !w.finishing.Load() {
 				cancel()
 			}
@@ -70,7 +70,7 @@ func (w *Workload) follow(ctx context.Context, x *watcher, number int) {
 		}
 		timer.Stop()
 		cancel()
-		if !wait.Sleep(ctx, time.Duration(1+dice.IntN(4))*w.cfg.Pause) {
+		if !wait.Sleep(ctx, time.Duration(1+rng.IntN(4))*w.cfg.Pause) {
 			return
 		}
 	}
@@ -125,7 +125,7 @@ func (w *Workload) awaitExpiries(ctx context.Context, puts []*put, clocks skews)
 			due[p.value] = p
 		}
 	}
-	err := w.insist(ctx, func(context.Context, *client.Heap) error {
+	err := w.retry(ctx, func(context.Context, *client.Heap) error {
 		for _, x := range w.watchers {
 			rows, _ := x.state()
 			for key, r := range rows {
@@ -145,7 +145,7 @@ func (w *Workload) awaitExpiries(ctx context.Context, puts []*put, clocks skews)
 // unanswered writes and late deadlines can still change the table.
 func (w *Workload) awaitWatchers(ctx context.Context) (table map[string]row, err error) {
 	var behind error
-	last := w.insist(ctx, func(ctx context.Context, h *client.Heap) error {
+	last := w.retry(ctx, func(ctx context.Context, h *client.Heap) error {
 		rows, err := list(ctx, h, w.table, "")
 		if err != nil {
 			return err

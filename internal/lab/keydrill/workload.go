@@ -56,7 +56,7 @@ type actor struct {
 	w      *Workload
 	ctx    context.Context
 	number int // among those with the same work
-	dice   *rand.Rand
+	rng    *rand.Rand
 	work   func(a *actor, round int)
 	pause  time.Duration
 
@@ -90,13 +90,13 @@ func Start(ctx context.Context, cfg Config) (*Workload, error) {
 		_ = w.cleanUp(ctx) // the caller reports why the drill cannot start
 		return nil, err
 	}
-	w.hire(ctx, holders, cfg.Pause, (*actor).holdLock)
-	w.hire(ctx, expiryClients, cfg.Pause, (*actor).expireKey)
-	w.hire(ctx, 1, cfg.Pause, (*actor).transact)
-	w.hire(ctx, 1, cfg.Pause, (*actor).audit)
-	w.hire(ctx, 1, exportEvery, (*actor).copyTable)
+	w.addActors(ctx, holders, cfg.Pause, (*actor).holdLock)
+	w.addActors(ctx, expiryClients, cfg.Pause, (*actor).expireKey)
+	w.addActors(ctx, 1, cfg.Pause, (*actor).transact)
+	w.addActors(ctx, 1, cfg.Pause, (*actor).audit)
+	w.addActors(ctx, 1, exportEvery, (*actor).copyTable)
 	if cfg.Companies > 1 {
-		w.hire(ctx, 1, moveEvery, (*actor).moveSlots)
+		w.addActors(ctx, 1, moveEvery, (*actor).moveSlots)
 	}
 	w.startWatchers(ctx)
 	return w, nil
@@ -125,10 +125,10 @@ func (w *Workload) occupyCompanies(ctx context.Context, h *client.Heap) error {
 	return err
 }
 
-func (w *Workload) hire(ctx context.Context, n int, pause time.Duration, work func(*actor, int)) {
+func (w *Workload) addActors(ctx context.Context, n int, pause time.Duration, work func(*actor, int)) {
 	for i := range n {
-		dice := rand.New(rand.NewPCG(w.cfg.Seed, 0x6e75+uint64(len(w.actors))))
-		w.actors = append(w.actors, &actor{w: w, ctx: ctx, number: i, dice: dice, work: work, pause: pause})
+		rng := rand.New(rand.NewPCG(w.cfg.Seed, 0x6e75+uint64(len(w.actors))))
+		w.actors = append(w.actors, &actor{w: w, ctx: ctx, number: i, rng: rng, work: work, pause: pause})
 	}
 }
 
@@ -219,7 +219,7 @@ func (w *Workload) Abandon(ctx context.Context) {
 
 // cleanUp drops the table and its copies, and releases the lock.
 func (w *Workload) cleanUp(ctx context.Context) error {
-	return w.insist(ctx, func(ctx context.Context, h *client.Heap) error {
+	return w.retry(ctx, func(ctx context.Context, h *client.Heap) error {
 		tables, err := h.Tables(ctx)
 		for _, t := range tables {
 			if strings.HasPrefix(t.Name, w.table) {
@@ -230,9 +230,9 @@ func (w *Workload) cleanUp(ctx context.Context) error {
 	})
 }
 
-// insist repeats a step until it succeeds or Config.Patience is over, and returns its last error. The last attempt gets a whole
+// retry repeats a step until it succeeds or Config.Patience is over, and returns its last error. The last attempt gets a whole
 // timeout, so that the error explains the failure.
-func (w *Workload) insist(ctx context.Context, step func(context.Context, *client.Heap) error) error {
+func (w *Workload) retry(ctx context.Context, step func(context.Context, *client.Heap) error) error {
 	for i, limit := 0, w.now()+w.cfg.Patience; ; i++ {
 		attempt, cancel := context.WithTimeout(ctx, w.cfg.Timeout)
 		err := step(attempt, w.cfg.Heaps[i%len(w.cfg.Heaps)])
@@ -262,7 +262,7 @@ func (a *actor) call(request func(context.Context, *client.Heap) error) (span, e
 	ctx, cancel := context.WithTimeout(a.ctx, a.w.cfg.Timeout)
 	defer cancel()
 	start := a.w.now()
-	err := request(ctx, a.w.cfg.Heaps[a.dice.IntN(len(a.w.cfg.Heaps))])
+	err := request(ctx, a.w.cfg.Heaps[a.rng.IntN(len(a.w.cfg.Heaps))])
 	call := span{start, a.w.now()}
 	a.w.checkError(err)
 	return call, err

@@ -28,7 +28,7 @@ func (c *client) next() {
 	if c.left--; c.left < 0 {
 		return
 	}
-	again := func() { w.after(w.dice.IntN(30), c.next) }
+	again := func() { w.after(w.rng.IntN(30), c.next) }
 	if c.writes && w.chance(60) {
 		c.dies = w.chance(15)
 		c.write(w.register(), again)
@@ -41,13 +41,13 @@ func (c *client) next() {
 			return
 		}
 		suspects := w.trust.Groups(idOf(number)).Members()
-		audit := signed.NewAudit(w.trust, idOf(number), w.nonce(), suspects[w.dice.IntN(len(suspects))], r)
+		audit := signed.NewAudit(w.trust, idOf(number), w.nonce(), suspects[w.rng.IntN(len(suspects))], r)
 		(&client{w: w, name: c.name + "'s audit"}).run(audit, nil)
 		again()
 	})
 }
 
-func (c *client) believes() *signed.Trust {
+func (c *client) currentTrust() *signed.Trust {
 	if c.trust == nil {
 		c.trust = c.w.trust
 	}
@@ -58,9 +58,9 @@ func (c *client) write(number int, then func()) {
 	w := c.w
 	value := fmt.Sprintf("%s, value %d", c.name, w.events)
 	written := w.history.write(number, value, c.key.Public().Writer())
-	w.tell("%s writes %q to register %d", c.name, value, number)
-	c.run(signed.NewWrite(c.believes(), idOf(number), w.nonce(), c.key, []byte(value)), func(r signed.Record) {
-		w.tell("%s completes the write with tag %s", c.name, r.Tag)
+	w.trace("%s writes %q to register %d", c.name, value, number)
+	c.run(signed.NewWrite(c.currentTrust(), idOf(number), w.nonce(), c.key, []byte(value)), func(r signed.Record) {
+		w.trace("%s completes the write with tag %s", c.name, r.Tag)
 		written()
 		c.ended(r)
 		then()
@@ -70,9 +70,9 @@ func (c *client) write(number int, then func()) {
 func (c *client) read(number int, then func(signed.Record)) {
 	w := c.w
 	seen := w.history.read(number)
-	w.tell("%s reads register %d", c.name, number)
-	c.run(signed.NewRead(c.believes(), idOf(number), w.nonce()), func(r signed.Record) {
-		w.tell("%s reads %q with tag %s", c.name, r.Value, r.Tag)
+	w.trace("%s reads register %d", c.name, number)
+	c.run(signed.NewRead(c.currentTrust(), idOf(number), w.nonce()), func(r signed.Record) {
+		w.trace("%s reads %q with tag %s", c.name, r.Value, r.Tag)
 		seen(r)
 		c.ended(r)
 		then(r)
@@ -97,7 +97,7 @@ func (c *client) resend(op *signed.Operation) {
 	w := c.w
 	switch {
 	case c.op != op || c.then == nil:
-	case w.now > c.began+patience:
+	case w.now > c.began+operationTimeout:
 		w.fail("LIARS4: %s is stuck waiting for %s replies from replicas %v", c.name, op.Request().Op, op.Waiting())
 	default:
 		if w.chance(50) {
@@ -112,35 +112,35 @@ func (c *client) resend(op *signed.Operation) {
 func (c *client) send() {
 	w, op := c.w, c.op
 	q := *op.Request()
-	hear := func(a signed.Reply) { c.hear(op, a) }
+	hear := func(a signed.Reply) { c.receive(op, a) }
 	to := op.Waiting()
 	if c.dies && q.Op == message.REGSTORE && q.Record.Writer.By == c.key.Public() {
-		w.tell("%s crashes while storing %s", c.name, q.Record.Tag)
-		to, c.op = to[w.dice.IntN(len(to)):][:1], nil
+		w.trace("%s crashes while storing %s", c.name, q.Record.Tag)
+		to, c.op = to[w.rng.IntN(len(to)):][:1], nil
 	}
-	w.plot.overhear(&q, signed.Reply{})
+	w.adversary.observe(&q, signed.Reply{})
 	for _, m := range to {
 		r := w.replicas[m.Node]
 		if r.lies {
-			w.plot.answer(r, &q, func(a signed.Reply) { w.Lies++; w.after(1, func() { hear(a) }) })
+			w.adversary.answer(r, &q, func(a signed.Reply) { w.Lies++; w.after(1, func() { hear(a) }) })
 			continue
 		}
-		w.carry(func() {
+		w.deliver(func() {
 			if a, err := r.answer(&q); err == nil {
-				w.carry(func() { hear(a) })
+				w.deliver(func() { hear(a) })
 			}
 		})
 	}
 }
 
-func (c *client) hear(op *signed.Operation, a signed.Reply) {
+func (c *client) receive(op *signed.Operation, a signed.Reply) {
 	w := c.w
 	if c.op != op {
 		return
 	}
 	ended := op.Step(a)
 	for _, e := range op.Evidence() {
-		if w.Convicted++; !w.weigh(e) {
+		if w.Convicted++; !w.checkEvidence(e) {
 			w.fail("LIARS5: %s has invalid evidence against replica %s", c.name, e.Member)
 		}
 	}

@@ -9,9 +9,9 @@ import (
 	"dmalloc/message"
 )
 
-// deeds returns the Byzantine client's attacks on a register. Its messages reach the replicas without delay.
-func deeds() []func(p *plot, number int) {
-	return []func(*plot, int){(*plot).hoard, (*plot).writeSome, (*plot).twice, (*plot).twice, (*plot).exhaust, (*plot).forge, (*plot).smuggle, (*plot).frame}
+// attacks returns the Byzantine client's attacks on a register. Its messages reach the replicas without delay.
+func attacks() []func(p *adversary, number int) {
+	return []func(*adversary, int){(*adversary).hoard, (*adversary).writeSome, (*adversary).equivocate, (*adversary).equivocate, (*adversary).exhaust, (*adversary).forge, (*adversary).storeUncertified, (*adversary).frame}
 }
 
 // attempt is a tag for which the Byzantine client requests permits, and the record that it claims as its base.
@@ -24,16 +24,16 @@ type attempt struct {
 
 // ask sends a request to the register's replicas, the Byzantine ones first, until take returns true. Each honest replica receives it with a
 // probability of share percent.
-func (p *plot) ask(number int, q signed.Request, share int, take func(signed.Reply) (enough bool)) {
+func (p *adversary) ask(number int, q signed.Request, share int, take func(signed.Reply) (enough bool)) {
 	w := p.w
 	q.Register, q.Epoch, q.Nonce, q.Most = idOf(number), w.trust.Registers.Epoch, w.nonce(), message.MaxSigned
-	p.overhear(&q, signed.Reply{})
+	p.observe(&q, signed.Reply{})
 	groups := w.trust.Groups(q.Register)
 	if q.Op == message.REGPERMIT {
 		groups = groups[:1]
 	}
 	all := slices.Clone(groups.Members())
-	w.dice.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	w.rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	for _, lying := range []bool{true, false} {
 		for _, m := range all {
 			r := w.replicas[m.Node]
@@ -58,7 +58,7 @@ func (p *plot) ask(number int, q signed.Request, share int, take func(signed.Rep
 }
 
 // store sends a record to about share percent of the honest replicas, and returns the acknowledgements.
-func (p *plot) store(number int, r signed.Record, share int) (said []signed.Statement) {
+func (p *adversary) store(number int, r signed.Record, share int) (said []signed.Statement) {
 	p.ask(number, signed.Request{Op: message.REGSTORE, Record: r}, share, func(a signed.Reply) bool {
 		said = append(said, a.Statement)
 		return false
@@ -67,7 +67,7 @@ func (p *plot) store(number int, r signed.Record, share int) (said []signed.Stat
 }
 
 // next is the attempt that an honest writer would make.
-func (p *plot) next(number int) *attempt {
+func (p *adversary) next(number int) *attempt {
 	x := &attempt{name: p.key.Public()}
 	p.ask(number, signed.Request{Op: message.REGSHOW}, 100, func(a signed.Reply) bool {
 		if a.Tag.Compare(x.base.Tag) > 0 {
@@ -80,7 +80,7 @@ func (p *plot) next(number int) *attempt {
 }
 
 // certify requests permits from as few honest replicas as possible. It keeps a certified write in reserve for later use.
-func (p *plot) certify(number int, x *attempt) (r signed.Record, ok bool) {
+func (p *adversary) certify(number int, x *attempt) (r signed.Record, ok bool) {
 	w, t := p.w, p.w.trust
 	r.Value = p.fresh(number)
 	r.Tag, r.Digest = message.Tag{TS: x.ts, Writer: x.name.Writer(), Op: t.Stamp()}, sha256.Sum256(r.Value)
@@ -102,7 +102,7 @@ func (p *plot) certify(number int, x *attempt) (r signed.Record, ok bool) {
 	if !ok {
 		return r, false
 	}
-	w.tell("the lying client obtains a certificate for %q with tag %s in register %d", r.Value, r.Tag, number)
+	w.trace("the lying client obtains a certificate for %q with tag %s in register %d", r.Value, r.Tag, number)
 	outdated := func(x *replica) bool { return x.promises[number].Floor.Compare(r.Tag) > 0 }
 	if slices.ContainsFunc(p.reserve[number], func(o signed.Record) bool { return o.Tag == r.Tag }) && !slices.ContainsFunc(w.replicas, outdated) {
 		w.fail("LIARS6: tag %s of register %d has two values", r.Tag, number)
@@ -112,20 +112,20 @@ func (p *plot) certify(number int, x *attempt) (r signed.Record, ok bool) {
 }
 
 // try certifies an attempt and, if that succeeds, stores it on about share percent of the honest replicas.
-func (p *plot) try(number int, x *attempt, share int) {
+func (p *adversary) try(number int, x *attempt, share int) {
 	if r, ok := p.certify(number, x); ok {
 		p.store(number, r, share)
 	}
 }
 
 // hoard obtains a certificate without storing the write.
-func (p *plot) hoard(number int) { p.certify(number, p.next(number)) }
+func (p *adversary) hoard(number int) { p.certify(number, p.next(number)) }
 
 // writeSome writes to some of the replicas only.
-func (p *plot) writeSome(number int) { p.try(number, p.next(number), 40) }
+func (p *adversary) writeSome(number int) { p.try(number, p.next(number), 40) }
 
-// twice equivocates: it reuses the tag of an earlier attempt with different values.
-func (p *plot) twice(number int) {
+// equivocate equivocates: it reuses the tag of an earlier attempt with different values.
+func (p *adversary) equivocate(number int) {
 	if p.last[number] == nil {
 		p.last[number] = p.next(number)
 	}
@@ -135,7 +135,7 @@ func (p *plot) twice(number int) {
 }
 
 // exhaust tries to exhaust the timestamps by requesting the largest one.
-func (p *plot) exhaust(number int) {
+func (p *adversary) exhaust(number int) {
 	x := p.next(number)
 	if x.ts, x.bare = math.MaxUint64, p.w.chance(50); x.bare {
 		x.base.Tag.TS = math.MaxUint64 - 1
@@ -144,25 +144,25 @@ func (p *plot) exhaust(number int) {
 }
 
 // forge writes in the name of an honest client.
-func (p *plot) forge(number int) {
+func (p *adversary) forge(number int) {
 	x := p.next(number)
 	x.name = p.w.directory.Current().Writers[0].Key
 	p.try(number, x, 100)
 }
 
-// smuggle stores a record with an invalid certificate: one Byzantine replica's permit repeated to the size of a quorum, or no permits.
-func (p *plot) smuggle(number int) {
+// storeUncertified stores a record with an invalid certificate: one Byzantine replica's permit repeated to the size of a quorum, or no permits.
+func (p *adversary) storeUncertified(number int) {
 	x := p.next(number)
 	x.ts += 1000
 	r, _ := p.certify(number, x)
 	if len(r.Permits) > 0 {
-		r.Permits = slices.Repeat(r.Permits[:1], p.w.dice.IntN(2)*signed.Quorum(p.w.trust.Registers.Replicas))
+		r.Permits = slices.Repeat(r.Permits[:1], p.w.rng.IntN(2)*signed.Quorum(p.w.trust.Registers.Replicas))
 	}
 	p.store(number, r, 100)
 }
 
 // frame tries to fabricate evidence from the replies of honest replicas (LIARS5).
-func (p *plot) frame(number int) {
+func (p *adversary) frame(number int) {
 	w, all := p.w, p.answers[number]
 	for i := 0; i < len(all) && i < 12; i++ {
 		shown := all[i]
@@ -171,12 +171,12 @@ func (p *plot) frame(number int) {
 		}
 		accused, _ := w.trust.Member(shown.By)
 		e := signed.Evidence{Cluster: w.trust.Cluster, Member: accused, Answer: shown.Statement, Certificate: shown.Record.Certificate}
-		w.weigh(e)
+		w.checkEvidence(e)
 		e.Value = shown.Record.Digest
-		w.weigh(e)
+		w.checkEvidence(e)
 		for _, stored := range all[i:] {
 			if e.Earlier = stored.Statement; stored.Claim == signed.Stored && stored.By == shown.By {
-				w.weigh(e)
+				w.checkEvidence(e)
 			}
 		}
 	}

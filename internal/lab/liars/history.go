@@ -60,8 +60,8 @@ func (h *recorder) read(number int) (ended func(signed.Record)) {
 	}
 }
 
-// judge checks LIARS1.
-func (h *recorder) judge() error {
+// check checks LIARS1.
+func (h *recorder) check() error {
 	if h.wrong != nil {
 		return h.wrong
 	}

@@ -9,8 +9,8 @@ import (
 	"dmalloc/message"
 )
 
-// plot is the adversary: the state that the Byzantine replicas and the Byzantine client share.
-type plot struct {
+// adversary is the state that the Byzantine replicas and the Byzantine client share.
+type adversary struct {
 	w       *world
 	key     key   // of the client
 	lies    []lie // the replicas' strategies in this history
@@ -21,36 +21,36 @@ type plot struct {
 }
 
 // lie is one Byzantine strategy for answering a REGSHOW request.
-type lie func(p *plot, r *replica, q *signed.Request, say func(signed.Reply))
+type lie func(p *adversary, r *replica, q *signed.Request, say func(signed.Reply))
 
 func lies() []lie {
 	return []lie{
-		func(*plot, *replica, *signed.Request, func(signed.Reply)) {}, // silence
-		func(_ *plot, r *replica, q *signed.Request, say func(signed.Reply)) {
+		func(*adversary, *replica, *signed.Request, func(signed.Reply)) {}, // silence
+		func(_ *adversary, r *replica, q *signed.Request, say func(signed.Reply)) {
 			say(r.judge().Shown(q, signed.Record{}))
 		},
-		(*plot).showAny, (*plot).showAny, (*plot).showOther, (*plot).showElsewhere, (*plot).speakForAll, (*plot).replay,
+		(*adversary).showAny, (*adversary).showAny, (*adversary).showOther, (*adversary).showElsewhere, (*adversary).impersonate, (*adversary).replay,
 	}
 }
 
-func (p *plot) begin(w *world) {
+func (p *adversary) begin(w *world) {
 	p.w, p.key = w, w.writer()
 	all := lies()
-	for range 1 + w.dice.IntN(2) {
-		p.lies = append(p.lies, all[w.dice.IntN(len(all))])
+	for range 1 + w.rng.IntN(2) {
+		p.lies = append(p.lies, all[w.rng.IntN(len(all))])
 	}
-	deeds := deeds()
-	favourite := deeds[w.dice.IntN(len(deeds))]
-	for range w.dice.IntN(6) {
-		deed := favourite
+	choices := attacks()
+	favourite := choices[w.rng.IntN(len(choices))]
+	for range w.rng.IntN(6) {
+		attack := favourite
 		if w.chance(30) {
-			deed = deeds[w.dice.IntN(len(deeds))]
+			attack = choices[w.rng.IntN(len(choices))]
 		}
-		w.after(w.dice.IntN(busyTime), func() { deed(p, w.register()) })
+		w.after(w.rng.IntN(busyTime), func() { attack(p, w.register()) })
 	}
 }
 
-func (p *plot) overhear(q *signed.Request, a signed.Reply) {
+func (p *adversary) observe(q *signed.Request, a signed.Reply) {
 	at := q.Register.Address
 	if a.Claim == signed.Shown || a.Claim == signed.Stored {
 		p.answers[at] = append(p.answers[at], a)
@@ -61,10 +61,10 @@ func (p *plot) overhear(q *signed.Request, a signed.Reply) {
 }
 
 // answer handles a request as a Byzantine replica, which grants every permit and acknowledges every store.
-func (p *plot) answer(r *replica, q *signed.Request, say func(signed.Reply)) {
+func (p *adversary) answer(r *replica, q *signed.Request, say func(signed.Reply)) {
 	switch q.Op {
 	case message.REGSHOW:
-		p.lies[p.w.dice.IntN(len(p.lies))](p, r, q, say)
+		p.lies[p.w.rng.IntN(len(p.lies))](p, r, q, say)
 	case message.REGSTORE:
 		a := r.judge().Stored(q)
 		say(a)
@@ -75,21 +75,21 @@ func (p *plot) answer(r *replica, q *signed.Request, say func(signed.Reply)) {
 }
 
 // anyRecord returns a recent record that some client stored, or tried to store, in the register.
-func (p *plot) anyRecord(number uint64) signed.Record {
+func (p *adversary) anyRecord(number uint64) signed.Record {
 	all := p.records[number]
 	if len(all) == 0 {
 		return signed.Record{}
 	}
-	return all[len(all)-1-p.w.dice.IntN(min(len(all), 3))]
+	return all[len(all)-1-p.w.rng.IntN(min(len(all), 3))]
 }
 
-func (p *plot) showAny(r *replica, q *signed.Request, say func(signed.Reply)) {
+func (p *adversary) showAny(r *replica, q *signed.Request, say func(signed.Reply)) {
 	a := r.judge().Shown(q, p.anyRecord(q.Register.Address))
 	say(a)
 	say(a)
 }
 
-func (p *plot) showOther(r *replica, q *signed.Request, say func(signed.Reply)) {
+func (p *adversary) showOther(r *replica, q *signed.Request, say func(signed.Reply)) {
 	x := p.anyRecord(q.Register.Address)
 	if x.Value = []byte("made up"); p.w.chance(50) {
 		x.Tag.TS++
@@ -98,12 +98,12 @@ func (p *plot) showOther(r *replica, q *signed.Request, say func(signed.Reply)) 
 	say(r.judge().ShownAsItIs(q, x))
 }
 
-func (p *plot) showElsewhere(r *replica, q *signed.Request, say func(signed.Reply)) {
+func (p *adversary) showElsewhere(r *replica, q *signed.Request, say func(signed.Reply)) {
 	say(r.judge().Shown(q, p.anyRecord(1-q.Register.Address)))
 }
 
-// speakForAll sends a reply in the name of every replica.
-func (p *plot) speakForAll(r *replica, q *signed.Request, say func(signed.Reply)) {
+// impersonate sends a reply in the name of every replica.
+func (p *adversary) impersonate(r *replica, q *signed.Request, say func(signed.Reply)) {
 	a := r.judge().Shown(q, p.anyRecord(q.Register.Address))
 	for _, other := range p.w.replicas {
 		a.By = other.key.Public()
@@ -112,7 +112,7 @@ func (p *plot) speakForAll(r *replica, q *signed.Request, say func(signed.Reply)
 }
 
 // replay resends earlier replies of honest replicas.
-func (p *plot) replay(r *replica, q *signed.Request, say func(signed.Reply)) {
+func (p *adversary) replay(r *replica, q *signed.Request, say func(signed.Reply)) {
 	say(r.judge().Shown(q, signed.Record{}))
 	all := p.answers[q.Register.Address]
 	for _, a := range all[:min(len(all), 8)] {
@@ -122,7 +122,7 @@ func (p *plot) replay(r *replica, q *signed.Request, say func(signed.Reply)) {
 
 // end checks LIARS3. The Byzantine client hoards certified writes, and its key is revoked. Its accomplices then store the writes one by
 // one, and c reads the register after each.
-func (p *plot) end(c *client) {
+func (p *adversary) end(c *client) {
 	w := p.w
 	now := func() (r signed.Record) {
 		c.read(0, func(x signed.Record) { r = x })
@@ -137,7 +137,7 @@ func (p *plot) end(c *client) {
 	}
 	w.decide(message.REGKEY, message.KeyBan, message.Writer{Key: p.key.Public()})
 	w.play()
-	w.tell("the lying client's key is revoked")
+	w.trace("the lying client's key is revoked")
 	seen := now()
 	slices.SortFunc(p.reserve[0], func(a, b signed.Record) int { return a.Tag.Compare(b.Tag) })
 	for i, tries := 0, 2; w.Err == nil && (i < len(p.reserve[0]) || tries > 0); {
@@ -163,7 +163,7 @@ func (p *plot) end(c *client) {
 }
 
 // fresh returns a new value, and records a pending write of it by the Byzantine client.
-func (p *plot) fresh(number int) []byte {
+func (p *adversary) fresh(number int) []byte {
 	text := fmt.Sprint("the lying client, value ", p.w.history.writes)
 	p.w.history.write(number, text, p.key.Public().Writer())
 	return []byte(text)

@@ -20,7 +20,7 @@ type replica struct {
 func (r *replica) learn() { r.trust = r.w.trust }
 
 func (r *replica) restart() {
-	if r.w.tell("replica %s restarts", r.self); r.w.Config.Without == signed.KeepPromises {
+	if r.w.trace("replica %s restarts", r.self); r.w.Config.Without == signed.KeepPromises {
 		clear(r.promises[:])
 	}
 }
@@ -49,6 +49,6 @@ func (r *replica) answer(q *signed.Request) (a signed.Reply, err error) {
 		}
 		a = j.Permitted(q)
 	}
-	r.w.plot.overhear(q, a)
+	r.w.adversary.observe(q, a)
 	return a, nil
 }

@@ -31,11 +31,11 @@ type Result struct {
 }
 
 const (
-	spares    = 3   // nodes that keep no registers at first
-	registers = 2   // that are used
-	busyTime  = 600 // ticks during which operations and faults start
-	resendIn  = 120
-	patience  = 100 * resendIn // time limit of an operation (LIARS4)
+	spares           = 3   // nodes that keep no registers at first
+	registers        = 2   // that are used
+	busyTime         = 600 // ticks during which operations and faults start
+	resendIn         = 120
+	operationTimeout = 100 * resendIn // time limit of an operation (LIARS4)
 )
 
 // key is a fake Ed25519 key. Anyone who has it can sign, so the adversary is given only its own keys.
@@ -58,17 +58,17 @@ type event struct {
 	do        func()
 }
 
-type agenda []event
+type eventQueue []event
 
-func (a agenda) Len() int      { return len(a) }
-func (a agenda) Swap(i, j int) { a[i], a[j] = a[j], a[i] }
-func (a *agenda) Push(x any)   { *a = append(*a, x.(event)) }
+func (a eventQueue) Len() int      { return len(a) }
+func (a eventQueue) Swap(i, j int) { a[i], a[j] = a[j], a[i] }
+func (a *eventQueue) Push(x any)   { *a = append(*a, x.(event)) }
 
-func (a agenda) Less(i, j int) bool {
+func (a eventQueue) Less(i, j int) bool {
 	return a[i].at < a[j].at || a[i].at == a[j].at && a[i].order < a[j].order
 }
 
-func (a *agenda) Pop() any {
+func (a *eventQueue) Pop() any {
 	last := (*a)[len(*a)-1]
 	*a = (*a)[:len(*a)-1]
 	return last
@@ -76,45 +76,45 @@ func (a *agenda) Pop() any {
 
 type world struct {
 	Result
-	dice   *rand.Rand
+	rng    *rand.Rand
 	now    int
 	events int
-	agenda agenda
+	queue  eventQueue
 
 	directory *directory.State
 	trust     *signed.Trust // the newest
 	moves     int           // membership changes started
 	replicas  []*replica    // by node
-	plot      plot
+	adversary adversary
 	history   recorder
 }
 
 // Run simulates one history.
 func Run(cfg Config) Result {
-	w := &world{Result: Result{Config: cfg}, dice: rand.New(rand.NewPCG(cfg.Seed, 0x6c69617273))}
-	w.found([]int{signed.MinReplicas, signed.MinReplicas, signed.MaxReplicas}[w.dice.IntN(3)])
-	clients := make([]*client, 2+w.dice.IntN(3))
+	w := &world{Result: Result{Config: cfg}, rng: rand.New(rand.NewPCG(cfg.Seed, 0x6c69617273))}
+	w.createCluster([]int{signed.MinReplicas, signed.MinReplicas, signed.MaxReplicas}[w.rng.IntN(3)])
+	clients := make([]*client, 2+w.rng.IntN(3))
 	for i := range clients {
-		clients[i] = &client{w: w, name: fmt.Sprint("client ", i), key: w.writer(), writes: i == 0 || w.chance(40), left: 3 + w.dice.IntN(6)}
-		w.after(w.dice.IntN(busyTime/4), clients[i].next)
+		clients[i] = &client{w: w, name: fmt.Sprint("client ", i), key: w.writer(), writes: i == 0 || w.chance(40), left: 3 + w.rng.IntN(6)}
+		w.after(w.rng.IntN(busyTime/4), clients[i].next)
 	}
-	w.plot.begin(w)
-	for range w.dice.IntN(3) {
-		w.after(w.dice.IntN(busyTime), w.restart)
+	w.adversary.begin(w)
+	for range w.rng.IntN(3) {
+		w.after(w.rng.IntN(busyTime), w.restart)
 	}
 	if w.chance(35) {
-		w.after(w.dice.IntN(busyTime), w.move)
+		w.after(w.rng.IntN(busyTime), w.move)
 	}
 	w.play()
-	w.plot.end(&client{w: w, name: "the last client", key: w.writer()})
+	w.adversary.end(&client{w: w, name: "the last client", key: w.writer()})
 	if w.Err == nil {
-		w.Err = w.history.judge()
+		w.Err = w.history.check()
 	}
 	return w.Result
 }
 
-// found creates a cluster with n register replicas, and chooses the Byzantine ones.
-func (w *world) found(n int) {
+// createCluster creates a cluster with n register replicas, and chooses the Byzantine ones.
+func (w *world) createCluster(n int) {
 	d := ring.Plan(message.Settings{Cluster: "liars", Version: directory.Latest, Nodes: n, Replicas: 1, Companies: 1, RegisterReplicas: n, Signed: true}, nil)
 	for id := range message.NodeID(n + spares) {
 		r := &replica{w: w, self: message.Member{Node: id}, key: key{0: 1, 1: byte(id)}}
@@ -124,9 +124,9 @@ func (w *world) found(n int) {
 		d.Signers[id].Key = r.key.Public()
 	}
 	w.directory = directory.New(d)
-	for _, i := range w.dice.Perm(n)[:signed.MaxFaulty(n)] {
+	for _, i := range w.rng.Perm(n)[:signed.MaxFaulty(n)] {
 		w.replicas[i].lies = true
-		w.tell("replica %d lies", i)
+		w.trace("replica %d lies", i)
 	}
 }
 
@@ -141,7 +141,7 @@ func (w *world) decide(op message.Op, value uint64, what any) bool {
 		if op == message.REGKEY && value == message.KeyRegister {
 			r.learn()
 		} else {
-			w.after(w.dice.IntN(resendIn), r.learn)
+			w.after(w.rng.IntN(resendIn), r.learn)
 		}
 	}
 	return done
@@ -149,7 +149,7 @@ func (w *world) decide(op message.Op, value uint64, what any) bool {
 
 // writer creates a writer's key and registers it in the directory.
 func (w *world) writer() key {
-	k := key{0: 2, 1: byte(w.directory.Index()), 2: byte(w.dice.Uint32())}
+	k := key{0: 2, 1: byte(w.directory.Index()), 2: byte(w.rng.Uint32())}
 	w.decide(message.REGKEY, message.KeyRegister, message.Writer{Key: k.Public()})
 	return k
 }
@@ -166,16 +166,16 @@ func (w *world) restart() {
 func (w *world) move() {
 	n := w.trust.Registers.Replicas
 	nodes := make([]message.NodeID, n)
-	for i, place := range w.dice.Perm(n) {
+	for i, place := range w.rng.Perm(n) {
 		nodes[i] = message.NodeID(place)
 	}
-	for i := range 1 + w.dice.IntN(spares) {
+	for i := range 1 + w.rng.IntN(spares) {
 		nodes[i] = message.NodeID(n + i)
 	}
 	slices.Sort(nodes)
 	w.moves++
 	w.decide(message.REGCHANGE, 0, nodes)
-	w.tell("registers move to nodes %v in epoch %d", nodes, w.trust.Registers.Epoch)
+	w.trace("registers move to nodes %v in epoch %d", nodes, w.trust.Registers.Epoch)
 	w.copyFrom(0)
 }
 
@@ -183,7 +183,7 @@ func (w *world) move() {
 func (w *world) copyFrom(number int) {
 	if number == registers {
 		w.decide(message.REGDONE, w.trust.Registers.Epoch, nil)
-		w.tell("the move completes in epoch %d", w.trust.Registers.Epoch)
+		w.trace("the move completes in epoch %d", w.trust.Registers.Epoch)
 		return
 	}
 	c := &client{w: w, name: "the mover"}
@@ -200,7 +200,7 @@ func (w *world) register() int {
 	return 1
 }
 
-func (w *world) chance(percent int) bool { return w.dice.IntN(100) < percent }
+func (w *world) chance(percent int) bool { return w.rng.IntN(100) < percent }
 
 func (w *world) nonce() (n signed.Nonce) {
 	w.events++
@@ -210,26 +210,26 @@ func (w *world) nonce() (n signed.Nonce) {
 
 func (w *world) after(ticks int, do func()) {
 	w.events++
-	heap.Push(&w.agenda, event{w.now + ticks, w.events, do})
+	heap.Push(&w.queue, event{w.now + ticks, w.events, do})
 }
 
-// carry delivers a message promptly, late, twice or never.
-func (w *world) carry(arrive func()) {
-	switch luck := w.dice.IntN(100); {
+// deliver delivers a message promptly, late, twice or never.
+func (w *world) deliver(arrive func()) {
+	switch luck := w.rng.IntN(100); {
 	case luck < 68:
-		w.after(1+w.dice.IntN(3), arrive)
+		w.after(1+w.rng.IntN(3), arrive)
 	case luck < 88:
-		w.after(10+w.dice.IntN(resendIn), arrive)
+		w.after(10+w.rng.IntN(resendIn), arrive)
 	case luck < 91:
-		w.after(1+w.dice.IntN(3), arrive)
-		w.after(w.dice.IntN(2*resendIn), arrive)
+		w.after(1+w.rng.IntN(3), arrive)
+		w.after(w.rng.IntN(2*resendIn), arrive)
 	}
 }
 
 // play runs events until none remain or a check fails.
 func (w *world) play() {
-	for len(w.agenda) > 0 && w.Err == nil {
-		e := heap.Pop(&w.agenda).(event)
+	for len(w.queue) > 0 && w.Err == nil {
+		e := heap.Pop(&w.queue).(event)
 		w.now = e.at
 		e.do()
 	}
@@ -241,14 +241,14 @@ func (w *world) fail(format string, args ...any) {
 	}
 }
 
-func (w *world) tell(format string, args ...any) {
+func (w *world) trace(format string, args ...any) {
 	if w.Config.Tell {
 		w.Story = append(w.Story, fmt.Sprintf("%5d  ", w.now)+fmt.Sprintf(format, args...))
 	}
 }
 
-// weigh checks LIARS5 for one piece of evidence, and reports whether the evidence convicts a replica.
-func (w *world) weigh(e signed.Evidence) bool {
+// checkEvidence checks LIARS5 for one piece of evidence, and reports whether the evidence convicts a replica.
+func (w *world) checkEvidence(e signed.Evidence) bool {
 	what, err := w.trust.Convicts(&e)
 	if err == nil && !w.replicas[e.Member.Node].lies {
 		w.fail("LIARS5: the evidence convicts honest replica %s: %s", e.Member, what)

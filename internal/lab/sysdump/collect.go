@@ -24,8 +24,8 @@ type Source interface {
 }
 
 const (
-	NodeTime = 5 * time.Second // time limit per node
-	firstSay = time.Second     // time limit for a node's first reply
+	NodeTime          = 5 * time.Second // time limit per node
+	firstReplyTimeout = time.Second     // time limit for a node's first reply
 
 	width    = 32        // nodes queried concurrently
 	logLines = 200       // of each company
@@ -118,11 +118,11 @@ func collectCluster(ctx context.Context, s Source) (*part, *message.Directory) {
 	return p, d
 }
 
-// question is a request that each node receives, and the file name for its reply.
-type question struct {
-	name string
-	ask  *message.Message
-	text bool // the answer is text, not JSON
+// nodeRequest is a request that each node receives, and the file name for its reply.
+type nodeRequest struct {
+	name    string
+	message *message.Message
+	text    bool // the answer is text, not JSON
 }
 
 func query(sql string) *message.Message {
@@ -131,9 +131,9 @@ func query(sql string) *message.Message {
 	return m
 }
 
-// questions lists the requests for a node. The most useful come first, because the node may run out of time.
-func questions(d *message.Directory, n message.NodeID) []question {
-	all := []question{
+// nodeRequests lists the requests for a node. The most useful come first, because the node may run out of time.
+func nodeRequests(d *message.Directory, n message.NodeID) []nodeRequest {
+	all := []nodeRequest{
 		{"goroutines.txt", message.New(message.GOROUTINES), true},
 		{"journal.txt", message.New(message.JOURNAL), true},
 		{"stats.json", message.New(message.STATS), false},
@@ -145,7 +145,7 @@ func questions(d *message.Directory, n message.NodeID) []question {
 		{"tables/nodes.json", query("SELECT * FROM nodes ORDER BY id"), false},
 	}
 	if len(d.Snapshots) > 0 { // otherwise the request could make a node open its snapshot store needlessly
-		all = append(all, question{"snapshots.json", message.New(message.KEPT), false})
+		all = append(all, nodeRequest{"snapshots.json", message.New(message.KEPT), false})
 	}
 	for i := range d.Companies {
 		for _, o := range d.Companies[i].Owners {
@@ -153,7 +153,7 @@ func questions(d *message.Directory, n message.NodeID) []question {
 				m := message.New(message.LOG)
 				m.Company = d.Companies[i].ID
 				message.Set(m, message.LogRequest{Count: logLines})
-				all = append(all, question{fmt.Sprintf("log/company-%s.txt", d.Companies[i].ID), m, false})
+				all = append(all, nodeRequest{fmt.Sprintf("log/company-%s.txt", d.Companies[i].ID), m, false})
 				break
 			}
 		}
@@ -166,7 +166,7 @@ func collectNode(ctx context.Context, s Source, d *message.Directory, n message.
 	ctx, cancel := context.WithTimeout(ctx, NodeTime)
 	defer cancel()
 	p := &part{dir: fmt.Sprintf("nodes/%s/", n)}
-	first, end := context.WithTimeout(ctx, firstSay)
+	first, end := context.WithTimeout(ctx, firstReplyTimeout)
 	a, err := s.Ask(first, n, message.New(message.STATUS))
 	end()
 	if err != nil {
@@ -175,32 +175,32 @@ func collectNode(ctx context.Context, s Source, d *message.Directory, n message.
 		if message.CodeOf(err) != message.Unavailable || first.Err() != nil {
 			return p
 		}
-		for _, q := range questions(d, n)[:2] {
+		for _, q := range nodeRequests(d, n)[:2] {
 			p.take(ctx, s, n, q)
 		}
 		return p
 	}
 	p.answers = true
 	p.addJSON("status.json", a.Data)
-	for _, q := range questions(d, n) {
+	for _, q := range nodeRequests(d, n) {
 		p.take(ctx, s, n, q)
 	}
 	return p
 }
 
 // take sends one request and adds the reply as a file.
-func (p *part) take(ctx context.Context, s Source, n message.NodeID, q question) {
+func (p *part) take(ctx context.Context, s Source, n message.NodeID, q nodeRequest) {
 	if ctx.Err() != nil {
 		p.fail(q.name, fmt.Errorf("skipped: the node exceeded its time limit of %v", NodeTime))
 		return
 	}
-	a, err := s.Ask(ctx, n, q.ask)
+	a, err := s.Ask(ctx, n, q.message)
 	switch {
 	case err != nil:
 		p.fail(q.name, err)
 	case q.text:
 		p.add(q.name, withoutSecretText(a.Data))
-	case q.ask.Op == message.LOG:
+	case q.message.Op == message.LOG:
 		p.addLog(q.name, a.Data)
 	default:
 		p.addJSON(q.name, a.Data)

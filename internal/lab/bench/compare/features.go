@@ -19,24 +19,24 @@ func featureRows() []Row {
 		r.Aim = aim
 		return r
 	}
-	many := func(who, work string) Task { return in(who, work, word, 8, 256) }
-	one := func(who, work string) Task { return in(who, work, word, 1, 1) }
+	many := func(who, work string) Task { return newTask(who, work, word, 8, 256) }
+	one := func(who, work string) Task { return newTask(who, work, word, 1, 1) }
 	return []Row{
 		row("acks-all", "16 B writes acknowledged by all owners, 256 in flight", "writes acknowledged by a majority", PerSecond, many(heap, peer.WriteAll), many(heap, "write")),
 		row("receipt-writes", "provable 16 B writes, 256 in flight", "plain writes", PerSecond, many(heap, peer.WriteProvable), many(heap, "write")),
 		row("receipt", "16 B write with a signed receipt, 1 in flight", "a plain write", Microseconds, one(heap, peer.WriteProved), one(heap, "write")),
 		row("job", "SHA-256 of 1 MiB in a job, 1 in flight", "reading and hashing in the client", Microseconds,
-			in(heap, peer.HashThere, 1<<20, 1, 1), in(heap, peer.HashHere, 1<<20, 1, 1)),
+			newTask(heap, peer.HashThere, 1<<20, 1, 1), newTask(heap, peer.HashHere, 1<<20, 1, 1)),
 		row("pager-live", "document edits with the live pager, 256 in flight", "the cluster pager", PerSecond, many(heap, peer.DocumentEditLive), many(heap, peer.DocumentEdit)),
 		row("pager-mirror", "mirrored document edits, both copies in the cluster, 256 in flight", "the cluster pager", PerSecond,
 			many(heap, peer.DocumentEditFar), many(heap, peer.DocumentEdit)),
-		row("snap-read", "opening a snapshot and reading 1 MiB, 1 in flight", "reading from the heap", Microseconds, in(heap, peer.ReadPast, 1<<20, 1, 1), in(heap, peer.ReadWritten, 1<<20, 1, 1)),
+		row("snap-read", "opening a snapshot and reading 1 MiB, 1 in flight", "reading from the heap", Microseconds, newTask(heap, peer.ReadPast, 1<<20, 1, 1), newTask(heap, peer.ReadWritten, 1<<20, 1, 1)),
 		row("picture", "cluster state query of the web page and top", "status query", Microseconds, one(heap, peer.Picture), one(heap, peer.Status)),
 		row("companies", "durable 16 B writes, 256 in flight, one company per node", "one company", PerSecond, many(heap, "write"), many(peer.HeapOne, "write")),
 		row("runs", "16 B malloc with 64 preallocated blocks (--runs), 1 in flight", "no preallocation", Microseconds, one(peer.HeapRuns, "malloc"), one(heap, "malloc")),
-		row("spill", "durable 4 KiB writes with --spill, 64 in flight", "pages in memory", PerSecond, in(peer.HeapSpill, "write", page, 8, 64), in(heap, "write", page, 8, 64)),
+		row("spill", "durable 4 KiB writes with --spill, 64 in flight", "pages in memory", PerSecond, newTask(peer.HeapSpill, "write", page, 8, 64), newTask(heap, "write", page, 8, 64)),
 		row("idle-etcd", "CPU use of an idle cluster", "etcd", Percent, one(heap, Idle), one(peer.Etcd, Idle)),
 		row("start-etcd", "startup time of a new cluster", "etcd", Seconds, one(heap, Start), one(peer.Etcd, Start)),
-		aimed(8, row("name-etcd", "name lookups, 64 in flight", "etcd get, linearizable", PerSecond, in(heap, peer.Lookup, word, 8, 64), in(peer.Etcd, "read", word, 8, 64))),
+		aimed(8, row("name-etcd", "name lookups, 64 in flight", "etcd get, linearizable", PerSecond, newTask(heap, peer.Lookup, word, 8, 64), newTask(peer.Etcd, "read", word, 8, 64))),
 	}
 }

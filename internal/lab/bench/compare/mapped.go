@@ -32,8 +32,8 @@ const (
 
 func mappedRows(bulk uint64) []Row {
 	const page = message.PageSize
-	ours := func(work string, size uint64) Task { return in(Mapped, work, size, 1, 1) }
-	plain := func(work string, size uint64) Task { return in(Plain, work, size, 1, 1) }
+	ours := func(work string, size uint64) Task { return newTask(Mapped, work, size, 1, 1) }
+	plain := func(work string, size uint64) Task { return newTask(Plain, work, size, 1, 1) }
 	row := func(name, work, against string, u Unit, aim float64, ours, theirs Task) Row {
 		r := Row{Name: name, Work: work, Against: against, Group: "mapped", Heap: peer.HeapOne, Unit: u, Aim: aim, Most: u != PerSecond, Ours: ours, Theirs: theirs}
 		if theirs.Work == "read" {
@@ -54,8 +54,8 @@ func mappedRows(bulk uint64) []Row {
 	}
 	lines, numbers, entries := scaled(20_000_000), scaled(1_600_000), scaled(1_000_000)
 	return []Row{
-		row("held-redis", held, "Redis GET, volatile, 64 connections", PerSecond, 300, ours(Held, page), in(peer.RedisVolatile, "read", 8, 64, 64)),
-		row("held-memcached", held, "memcached get, 64 connections", PerSecond, 300, ours(Held, page), in(peer.Memcached, "read", 8, 64, 64)),
+		row("held-redis", held, "Redis GET, volatile, 64 connections", PerSecond, 300, ours(Held, page), newTask(peer.RedisVolatile, "read", 8, 64, 64)),
+		row("held-memcached", held, "memcached get, 64 connections", PerSecond, 300, ours(Held, page), newTask(peer.Memcached, "read", 8, 64, 64)),
 		row("held-shm", held, "plain shared memory", PerSecond, 0.98, ours(Held, page), plain(HeldShm, page)),
 		row("fault", fault, trip, Microseconds, 2.5, ours(Fault, many), plain(Trip, many)),
 		row("fault-p99", fault, trip, Tail, 4, ours(Fault, many), plain(Trip, many)),
@@ -65,12 +65,12 @@ func mappedRows(bulk uint64) []Row {
 		row("malloc-python", "JSON encoding and decoding in Python, under dmalloc run", "glibc's malloc", Seconds, 1.1, ours(program.PythonJSON, 0), plain(program.PythonJSON, 0)),
 		row("fork-redis", "forking Redis with "+size+" of data, under dmalloc run", "Redis with its own allocator", Seconds, 2, ours(program.RedisForks, bulk), plain(program.RedisForks, bulk)),
 		row("keep-miss", "random read of a paged-out heap page", trip, Microseconds, 4, ours(keep.Miss, scaled(128<<20)), plain(Trip, many)),
-		row("keep-scan", "sequential read of "+size+" of heap, half of it paged out", stream, Seconds, 3, ours(keep.Scan, bulk), in(peer.TCP, Receive, bulk, 1, 1)),
+		row("keep-scan", "sequential read of "+size+" of heap, half of it paged out", stream, Seconds, 3, ours(keep.Scan, bulk), newTask(peer.TCP, Receive, bulk, 1, 1)),
 		paged("keep-sort", fmt.Sprintf("GNU sort of %.3g MB of random lines", float64(lines)/1e6), keep.Sort, 8, lines),
 		paged("keep-numpy", "numpy statistics on 8 columns of "+grouped(float64(numbers))+" numbers", keep.Numpy, 1.5, numbers),
 		paged("keep-dict", "a Python dict of "+grouped(float64(entries))+" strings", keep.Dict, 2, entries),
 		row("go-acquire", "remote page reads using Acquire, 0.5 ms added link delay", "plain page faults", PerSecond, 6, ours(Acquire, 512*page), ours(Touch, 512*page)),
 		row("takeover", "program stall when the home node's worker is killed", "a fixed limit of one second", Seconds, 1, ours(Takeover, page), plain(Second, 0)),
-		row("scan", "sequential read of "+size+" of remote shared memory", stream, Seconds, 2, ours(Scan, bulk), in(peer.TCP, Receive, bulk, 1, 1)),
+		row("scan", "sequential read of "+size+" of remote shared memory", stream, Seconds, 2, ours(Scan, bulk), newTask(peer.TCP, Receive, bulk, 1, 1)),
 	}
 }

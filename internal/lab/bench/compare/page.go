@@ -94,7 +94,7 @@ func results(b *bufio.Writer, some []*Outcome) {
 			if !o.hasBaseline() {
 				theirs, ratio = "-", "-"
 			}
-			ratio += o.troubles()
+			ratio += o.failureNotes()
 		}
 		if !o.hasBaseline() {
 			against = "-"

@@ -58,11 +58,11 @@ func (o *Outcome) Verdict() string {
 			text = "not met, but in some rounds"
 		}
 	}
-	return text + o.troubles()
+	return text + o.failureNotes()
 }
 
-// troubles lists what went wrong in a row that has results. Each item starts with a semicolon.
-func (o *Outcome) troubles() (text string) {
+// failureNotes lists what went wrong in a row that has results. Each item starts with a semicolon.
+func (o *Outcome) failureNotes() (text string) {
 	failed := 0
 	for _, s := range slices.Concat(o.Us, o.Them) {
 		failed += s.Errors

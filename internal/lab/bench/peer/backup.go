@@ -41,7 +41,7 @@ func secondWord(out string) string {
 // Renew replaces the repositories with empty ones.
 func (s *Server) Renew(ctx context.Context) error {
 	s.repositories.oldest, s.repositories.newest = 1, 0
-	return s.everywhere(func(dir string) error {
+	return s.forEachRepository(func(dir string) error {
 		if err := os.RemoveAll(dir); err != nil {
 			return err
 		}
@@ -61,7 +61,7 @@ func (s *Server) Renew(ctx context.Context) error {
 // Backup backs up a file to all repositories in parallel.
 func (s *Server) Backup(ctx context.Context, file string) error {
 	s.repositories.newest++
-	return s.everywhere(func(dir string) error {
+	return s.forEachRepository(func(dir string) error {
 		if s.kind.name == Borg {
 			return s.tool(ctx, dir, "create", fmt.Sprintf("repository::%d", s.repositories.newest), file)
 		}
@@ -72,7 +72,7 @@ func (s *Server) Backup(ctx context.Context, file string) error {
 // RemoveOldest removes the oldest backup from all repositories, and reclaims its space.
 func (s *Server) RemoveOldest(ctx context.Context) error {
 	r := &s.repositories
-	err := s.everywhere(func(dir string) error {
+	err := s.forEachRepository(func(dir string) error {
 		if s.kind.name == Restic {
 			return s.tool(ctx, dir, "forget", "--prune", "--keep-last", fmt.Sprint(r.newest-r.oldest))
 		}
@@ -85,8 +85,8 @@ func (s *Server) RemoveOldest(ctx context.Context) error {
 	return err
 }
 
-// everywhere calls do for each repository's directory, in parallel.
-func (s *Server) everywhere(do func(dir string) error) error {
+// forEachRepository calls do for each repository's directory, in parallel.
+func (s *Server) forEachRepository(do func(dir string) error) error {
 	failures := make([]error, s.repositories.copies)
 	var wg sync.WaitGroup
 	for i := range failures {

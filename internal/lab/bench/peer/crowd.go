@@ -24,10 +24,10 @@ const (
 	streamsEach = 100 // gRPC streams per connection
 )
 
-// crowdStation returns a station whose watchers all connect to one member.
-func crowdStation(ctx context.Context, o *Order, conns []Conn) (s station, release func(), err error) {
+// newFanOutTarget returns a watchTarget whose watchers all connect to one member.
+func newFanOutTarget(ctx context.Context, o *Order, conns []Conn) (s watchTarget, release func(), err error) {
 	if e, ok := conns[0].(*etcdConn); ok {
-		x := &etcdCrowd{etcdStation: etcdStation{writer: e, at: e.take(16).Address}}
+		x := &etcdFanOut{etcdTarget: etcdTarget{writer: e, at: e.take(16).Address}}
 		release := func() { closeAll(x.shared) }
 		for range o.InFlight/streamsEach + 1 {
 			c, err := dialMember(ctx, o.Addresses[0])
@@ -48,28 +48,28 @@ func crowdStation(ctx context.Context, o *Order, conns []Conn) (s station, relea
 		return nil, nil, err
 	}
 	_, release, err = documents(ctx, conns, DocumentEdit)
-	return &httpCrowd{documentStation{writer: h, name: measuredDocuments + "/" + client.NewDocumentID()}, d.Present()[0].HTTP}, release, err
+	return &httpFanOut{documentTarget{writer: h, name: measuredDocuments + "/" + client.NewDocumentID()}, d.Present()[0].HTTP}, release, err
 }
 
-// etcdCrowd gives each watcher its own gRPC stream. The streams share connections.
-type etcdCrowd struct {
-	etcdStation
+// etcdFanOut gives each watcher its own gRPC stream. The streams share connections.
+type etcdFanOut struct {
+	etcdTarget
 	shared []*etcdConn
 	next   atomic.Int64
 }
 
-func (s *etcdCrowd) watch(ctx context.Context, told func(rev uint64)) error {
+func (s *etcdFanOut) watch(ctx context.Context, told func(rev uint64)) error {
 	c := s.shared[int(s.next.Add(1))%len(s.shared)]
-	return (&etcdStation{watcher: c, at: s.at}).watch(ctx, told)
+	return (&etcdTarget{watcher: c, at: s.at}).watch(ctx, told)
 }
 
-// httpCrowd has watchers that read server-sent events, as browsers do.
-type httpCrowd struct {
-	documentStation
+// httpFanOut has watchers that read server-sent events, as browsers do.
+type httpFanOut struct {
+	documentTarget
 	address string
 }
 
-func (s *httpCrowd) watch(ctx context.Context, told func(rev uint64)) error {
+func (s *httpFanOut) watch(ctx context.Context, told func(rev uint64)) error {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.address+"/v1/documents/"+s.name+"/watch", nil)
 	if err != nil {
 		return err
@@ -96,9 +96,9 @@ func (s *httpCrowd) watch(ctx context.Context, told func(rev uint64)) error {
 	return ctx.Err()
 }
 
-// crowd makes sequential changes, and measures the time until the last watcher is notified of each.
-func crowd(ctx context.Context, o *Order, conns []Conn) (r Result, err error) {
-	s, release, err := crowdStation(ctx, o, conns)
+// fanOut makes sequential changes, and measures the time until the last watcher is notified of each.
+func fanOut(ctx context.Context, o *Order, conns []Conn) (r Result, err error) {
+	s, release, err := newFanOutTarget(ctx, o, conns)
 	if err != nil {
 		return r, err
 	}
@@ -106,18 +106,18 @@ func crowd(ctx context.Context, o *Order, conns []Conn) (r Result, err error) {
 	if _, err := s.change(ctx, 0); err != nil {
 		return r, err
 	}
-	all := make([]*heard, o.InFlight)
+	all := make([]*notifications, o.InFlight)
 	var watching, joining sync.WaitGroup
 	defer watching.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	slots := make(chan struct{}, joinAtOnce)
 	for i := range all {
-		h := &heard{news: make(chan struct{}, 1)}
+		h := &notifications{signal: make(chan struct{}, 1)}
 		all[i] = h
 		slots <- struct{}{}
 		watching.Go(func() {
-			if err := s.watch(ctx, h.told); err != nil {
+			if err := s.watch(ctx, h.record); err != nil {
 				cancel(err) // the first one counts
 			}
 		})

@@ -38,8 +38,8 @@ func (s *Server) members(ctx context.Context) (conns []*etcdConn, at int, err er
 	return conns, at, nil
 }
 
-// again restarts a killed member and waits until it is ready.
-func (s *Server) again(ctx context.Context, at int) error {
+// restartMember restarts a killed member and waits until it is ready.
+func (s *Server) restartMember(ctx context.Context, at int) error {
 	if err := s.processes[at].start(); err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (s *Server) NextEvent(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	return took, s.again(ctx, at)
+	return took, s.restartMember(ctx, at)
 }
 
 func closeAll(conns []*etcdConn) {
@@ -93,5 +93,5 @@ func (s *Server) Failover(ctx context.Context) (time.Duration, error) {
 		time.Sleep(tryAgain)
 	}
 	took := time.Since(begin)
-	return took, s.again(ctx, at)
+	return took, s.restartMember(ctx, at)
 }

@@ -27,20 +27,20 @@ const (
 	eventsLast  = 10 * time.Second // for the last event, once the changes are over
 )
 
-// station is an object that is changed through one member and watched through another. Each change increases its revision.
-type station interface {
+// watchTarget is an object that is changed through one member and watched through another. Each change increases its revision.
+type watchTarget interface {
 	change(ctx context.Context, n int) (rev uint64, err error)
 	// watch reports the current revision and then later ones, until ctx ends. It may skip revisions.
 	watch(ctx context.Context, told func(rev uint64)) error
 }
 
-// stationOf returns a station that writes through the first connection and watches through the second.
-func stationOf(ctx context.Context, work string, conns []Conn) (s station, release func(), err error) {
+// newWatchTarget returns a watchTarget that writes through the first connection and watches through the second.
+func newWatchTarget(ctx context.Context, work string, conns []Conn) (s watchTarget, release func(), err error) {
 	if len(conns) < 2 {
 		return nil, nil, message.Errorf(message.InvalidArgument, "measuring events requires two connections")
 	}
 	if e, ok := conns[0].(*etcdConn); ok {
-		return &etcdStation{e, conns[1].(*etcdConn), e.take(16).Address}, func() {}, nil
+		return &etcdTarget{e, conns[1].(*etcdConn), e.take(16).Address}, func() {}, nil
 	}
 	h, ok := conns[0].(*client.Conn)
 	if !ok {
@@ -48,19 +48,19 @@ func stationOf(ctx context.Context, work string, conns []Conn) (s station, relea
 	}
 	if work == KeyEvent {
 		release, err = measuredTable(ctx, h)
-		return &keyStation{h, conns[1].(*client.Conn)}, release, err
+		return &keyTarget{h, conns[1].(*client.Conn)}, release, err
 	}
 	_, release, err = documents(ctx, conns, DocumentEdit)
-	return &documentStation{h, conns[1].(*client.Conn), measuredDocuments + "/" + client.NewDocumentID()}, release, err
+	return &documentTarget{h, conns[1].(*client.Conn), measuredDocuments + "/" + client.NewDocumentID()}, release, err
 }
 
-// documentStation is a document with one entry.
-type documentStation struct {
+// documentTarget is a document with one entry.
+type documentTarget struct {
 	writer, watcher *client.Conn
 	name            string
 }
 
-func (s *documentStation) change(ctx context.Context, n int) (uint64, error) {
+func (s *documentTarget) change(ctx context.Context, n int) (uint64, error) {
 	e := &client.DocumentEdit{Changes: []client.DocumentChange{{Kind: client.DocumentInsert, Entry: entryOf(0, make([]byte, 16))}}}
 	if n > 0 {
 		e.Changes[0].Kind = client.DocumentModify
@@ -69,7 +69,7 @@ func (s *documentStation) change(ctx context.Context, n int) (uint64, error) {
 	return done.Rev, err
 }
 
-func (s *documentStation) watch(ctx context.Context, told func(rev uint64)) error {
+func (s *documentTarget) watch(ctx context.Context, told func(rev uint64)) error {
 	return s.watcher.WatchDocuments(ctx, []client.Seen{{Name: s.name}}, func(e client.DocumentEvent) error {
 		if e.Kind != client.DocumentState {
 			told(e.Rev)
@@ -78,17 +78,17 @@ func (s *documentStation) watch(ctx context.Context, told func(rev uint64)) erro
 	})
 }
 
-// keyStation is a key of a table.
-type keyStation struct{ writer, watcher *client.Conn }
+// keyTarget is a key of a table.
+type keyTarget struct{ writer, watcher *client.Conn }
 
 const watchedKey = "watched"
 
-func (s *keyStation) change(ctx context.Context, _ int) (uint64, error) {
+func (s *keyTarget) change(ctx context.Context, _ int) (uint64, error) {
 	row, err := s.writer.TablePut(ctx, measured, watchedKey, letters(make([]byte, 16)), client.AnyVersion)
 	return row.Version, err
 }
 
-func (s *keyStation) watch(ctx context.Context, told func(rev uint64)) error {
+func (s *keyTarget) watch(ctx context.Context, told func(rev uint64)) error {
 	for e, err := range s.watcher.WatchTable(ctx, measured, client.WatchOptions{Key: watchedKey}) {
 		if err != nil {
 			return err
@@ -100,15 +100,15 @@ func (s *keyStation) watch(ctx context.Context, told func(rev uint64)) error {
 	return nil
 }
 
-// etcdStation is a key.
-type etcdStation struct {
+// etcdTarget is a key.
+type etcdTarget struct {
 	writer, watcher *etcdConn
 	at              message.Addr
 }
 
 const etcdWatch = "/etcdserverpb.Watch/Watch"
 
-func (s *etcdStation) change(ctx context.Context, _ int) (uint64, error) {
+func (s *etcdTarget) change(ctx context.Context, _ int) (uint64, error) {
 	answer, err := s.writer.call(ctx, etcdPut, field(field(nil, 1, key(s.at)), 2, make([]byte, 16)))
 	return revisionOf(answer), err
 }
@@ -120,7 +120,7 @@ func revisionOf(answer []byte) uint64 {
 	return revision.number
 }
 
-func (s *etcdStation) watch(ctx context.Context, told func(rev uint64)) error {
+func (s *etcdTarget) watch(ctx context.Context, told func(rev uint64)) error {
 	stream, err := s.watcher.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, etcdWatch)
 	if err != nil {
 		return err
@@ -162,26 +162,26 @@ func findAll(b []byte, want protowire.Number) (all [][]byte) {
 	return all
 }
 
-// heard records when a watcher was notified of each revision.
-type heard struct {
-	mu   sync.Mutex // guards what follows
-	revs []uint64   // increasing
-	at   []time.Time
-	news chan struct{} // signalled after each revision
+// notifications records when a watcher was notified of each revision.
+type notifications struct {
+	mu     sync.Mutex // guards what follows
+	revs   []uint64   // increasing
+	at     []time.Time
+	signal chan struct{} // signalled after each revision
 }
 
-func (h *heard) told(rev uint64) {
+func (h *notifications) record(rev uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if n := len(h.revs); n > 0 && h.revs[n-1] >= rev {
 		return
 	}
 	h.revs, h.at = append(h.revs, rev), append(h.at, time.Now())
-	wait.Signal(h.news)
+	wait.Signal(h.signal)
 }
 
 // when returns the time at which the watcher was first notified of rev or a later revision.
-func (h *heard) when(rev uint64) (at time.Time, told bool) {
+func (h *notifications) when(rev uint64) (at time.Time, told bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	i := sort.Search(len(h.revs), func(i int) bool { return h.revs[i] >= rev })
@@ -192,13 +192,13 @@ func (h *heard) when(rev uint64) (at time.Time, told bool) {
 }
 
 // await waits until the watcher has been notified of rev or a later revision.
-func (h *heard) await(ctx context.Context, rev uint64) (time.Time, error) {
+func (h *notifications) await(ctx context.Context, rev uint64) (time.Time, error) {
 	for {
 		if at, told := h.when(rev); told {
 			return at, nil
 		}
 		select {
-		case <-h.news:
+		case <-h.signal:
 		case <-ctx.Done():
 			return time.Time{}, message.Errorf(message.Timeout, "the watcher did not receive revision %d", rev)
 		}
@@ -206,14 +206,14 @@ func (h *heard) await(ctx context.Context, rev uint64) (time.Time, error) {
 }
 
 // listen starts a watcher, and waits until the watch is established.
-func listen(ctx context.Context, s station) (h *heard, end func() error, err error) {
-	h = &heard{news: make(chan struct{}, 1)}
+func listen(ctx context.Context, s watchTarget) (h *notifications, end func() error, err error) {
+	h = &notifications{signal: make(chan struct{}, 1)}
 	if _, err := s.change(ctx, 0); err != nil {
 		return nil, nil, err
 	}
 	watching, cancel := context.WithCancel(ctx)
 	failed := make(chan error, 1)
-	go func() { failed <- s.watch(watching, h.told) }()
+	go func() { failed <- s.watch(watching, h.record) }()
 	end = func() error {
 		early := watching.Err() == nil
 		cancel()
@@ -238,7 +238,7 @@ type changed struct {
 
 // events makes a change every millisecond, and measures the time until a watcher on another member is notified of each.
 func events(ctx context.Context, o *Order, conns []Conn) (Result, error) {
-	s, release, err := stationOf(ctx, o.Work, conns)
+	s, release, err := newWatchTarget(ctx, o.Work, conns)
 	if err != nil {
 		return Result{}, err
 	}
@@ -246,7 +246,7 @@ func events(ctx context.Context, o *Order, conns []Conn) (Result, error) {
 	return follow(ctx, o, s)
 }
 
-func follow(ctx context.Context, o *Order, s station) (Result, error) {
+func follow(ctx context.Context, o *Order, s watchTarget) (Result, error) {
 	h, end, err := listen(ctx, s)
 	if err != nil {
 		return Result{}, err
@@ -304,7 +304,7 @@ func follow(ctx context.Context, o *Order, s station) (Result, error) {
 // NextEvent calls kill, and measures the time until a watcher is notified of a change that started afterwards. conns must lead to surviving
 // members: the first writes, and the second watches.
 func NextEvent(ctx context.Context, conns []Conn, kill func() error) (time.Duration, error) {
-	s, release, err := stationOf(ctx, Event, conns)
+	s, release, err := newWatchTarget(ctx, Event, conns)
 	if err != nil {
 		return 0, err
 	}
@@ -320,7 +320,7 @@ func NextEvent(ctx context.Context, conns []Conn, kill func() error) (time.Durat
 	}
 	for {
 		try, cancel := context.WithTimeout(ctx, tryFor)
-		if _, ours := s.(*documentStation); ours { // the dmalloc client fails over by itself
+		if _, ours := s.(*documentTarget); ours { // the dmalloc client fails over by itself
 			try, cancel = context.WithCancel(ctx)
 		}
 		rev, err := s.change(try, 1)

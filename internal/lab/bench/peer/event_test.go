@@ -10,16 +10,16 @@ import (
 	"dmalloc/message"
 )
 
-// lateStation tells of every third revision, some time after it was made.
-type lateStation struct {
+// delayedTarget tells of every third revision, some time after it was made.
+type delayedTarget struct {
 	rev  atomic.Uint64
 	late time.Duration
 	deaf bool // its watcher fails
 }
 
-func (s *lateStation) change(context.Context, int) (uint64, error) { return s.rev.Add(1), nil }
+func (s *delayedTarget) change(context.Context, int) (uint64, error) { return s.rev.Add(1), nil }
 
-func (s *lateStation) watch(ctx context.Context, told func(uint64)) error {
+func (s *delayedTarget) watch(ctx context.Context, told func(uint64)) error {
 	if s.deaf {
 		return message.Errorf(message.Unavailable, "nobody tells")
 	}
@@ -37,7 +37,7 @@ func (s *lateStation) watch(ctx context.Context, told func(uint64)) error {
 func TestEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := &Order{InFlight: 4, Length: 100 * time.Millisecond, Warmup: 10 * time.Millisecond}
-		s := &lateStation{late: 50 * time.Millisecond}
+		s := &delayedTarget{late: 50 * time.Millisecond}
 		go func() { // or the last ones would never be told
 			time.Sleep(time.Second)
 			s.rev.Add(3)
@@ -46,7 +46,7 @@ func TestEvents(t *testing.T) {
 		if err != nil || r.Count < 90 || r.P50 < 50_000 || r.P50 > 54_000 {
 			t.Errorf("%+v, %v", r, err)
 		}
-		if r, err := follow(t.Context(), o, &lateStation{deaf: true}); err == nil {
+		if r, err := follow(t.Context(), o, &delayedTarget{deaf: true}); err == nil {
 			t.Errorf("a watcher that hears nothing gives %+v", r)
 		}
 	})

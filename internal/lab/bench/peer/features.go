@@ -123,9 +123,9 @@ func (c namingConn) ReadAt(ctx context.Context, _ []byte, a message.Addr) error 
 	return err
 }
 
-// snapped adapts connections to read from a snapshot. The first read takes the snapshot, when all blocks exist. Each read reopens it, so
+// snapshotReads adapts connections to read from a snapshot. The first read takes the snapshot, when all blocks exist. Each read reopens it, so
 // that its chunks come from the nodes.
-func snapped(ctx context.Context, h *client.Conn) (as func(Conn) Conn, release func()) {
+func snapshotReads(ctx context.Context, h *client.Conn) (as func(Conn) Conn, release func()) {
 	take := sync.OnceValues(func() (client.CreatedSnapshot, error) { return h.Snap(ctx, "") })
 	read := reading(func(ctx context.Context, c *client.Conn, p []byte, a message.Addr) error {
 		s, err := take()

@@ -34,7 +34,7 @@ func dialMemcached(ctx context.Context, o *Order, _ int) (Conn, error) {
 func (c *memcachedConn) do(into []byte, format string, args ...any) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_ = c.SetDeadline(time.Now().Add(redisPatience)) // the write meets the same error
+	_ = c.SetDeadline(time.Now().Add(redisTimeout)) // the write meets the same error
 	if _, err := fmt.Fprintf(c, format, args...); err != nil {
 		return err
 	}

@@ -125,7 +125,7 @@ func Do(ctx context.Context, o Order) (Result, error) {
 	case BatchWrite, BatchPut:
 		return batches(ctx, &o, conns)
 	case Crowd:
-		return crowd(ctx, &o, conns)
+		return fanOut(ctx, &o, conns)
 	case SyncFirst, SyncNext:
 		return syncCopy(ctx, &o, conns)
 	}
@@ -140,7 +140,7 @@ func Do(ctx context.Context, o Order) (Result, error) {
 	if o.Work == ConfirmedRead {
 		return measure(ctx, &o, "read", conns)
 	}
-	under, kind, release, err := differently(ctx, &o, conns)
+	under, kind, release, err := adaptConns(ctx, &o, conns)
 	if err != nil {
 		return Result{}, err
 	}

@@ -189,7 +189,7 @@ func TestStartThatEnds(t *testing.T) {
 		return s.run("a shell", "/bin/sh", "-c", "echo the port is taken; exit 3")
 	}, ready: func(context.Context, *Server) error { return errors.New("not yet") }}
 	_, err := k.start(limit(t), Config{Dir: dir})
-	var e *endedError
+	var e *exitedError
 	if !errors.As(err, &e) || !strings.Contains(err.Error(), "a shell exited (exit status 3): the port is taken") {
 		t.Error(err)
 	}

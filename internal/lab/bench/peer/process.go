@@ -16,21 +16,23 @@ type process struct {
 	args    []string
 	log     string // file for its output
 
-	cmd  *exec.Cmd
-	gone chan struct{} // closed when it has ended
-	err  error         // the result of Wait; written before gone is closed
+	cmd    *exec.Cmd
+	exited chan struct{} // closed when it has ended
+	err    error         // the result of Wait; written before gone is closed
 }
 
-// endedError reports that a process exited unexpectedly.
-type endedError struct {
-	name string
-	how  error
-	said string
+// exitedError reports that a process exited unexpectedly.
+type exitedError struct {
+	name   string
+	cause  error
+	output string
 }
 
-func (e *endedError) Error() string { return fmt.Sprintf("%s exited (%v): %s", e.name, e.how, e.said) }
+func (e *exitedError) Error() string {
+	return fmt.Sprintf("%s exited (%v): %s", e.name, e.cause, e.output)
+}
 
-func (e *endedError) Unwrap() error { return e.how }
+func (e *exitedError) Unwrap() error { return e.cause }
 
 func (p *process) start() error {
 	log, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -44,7 +46,7 @@ func (p *process) start() error {
 		return fmt.Errorf("start %s: %w", p.name, err)
 	}
 	gone := make(chan struct{})
-	p.cmd, p.gone, p.err = cmd, gone, nil
+	p.cmd, p.exited, p.err = cmd, gone, nil
 	go func() { // ends with the process, which kill waits for
 		p.err = cmd.Wait()
 		close(gone)
@@ -55,17 +57,17 @@ func (p *process) start() error {
 // kill sends SIGKILL and waits for the process to exit.
 func (p *process) kill() {
 	_ = p.cmd.Process.Kill()
-	<-p.gone
+	<-p.exited
 }
 
-// ended returns an *endedError if the process has exited, and nil otherwise.
+// ended returns an *exitedError if the process has exited, and nil otherwise.
 func (p *process) ended() error {
 	select {
-	case <-p.gone:
+	case <-p.exited:
 	default:
 		return nil
 	}
 	said, _ := os.ReadFile(p.log)
 	said = bytes.TrimSpace(said)
-	return &endedError{p.name, p.err, string(said[max(0, len(said)-500):])}
+	return &exitedError{p.name, p.err, string(said[max(0, len(said)-500):])}
 }

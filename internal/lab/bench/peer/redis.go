@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	redisPatience = 10 * time.Second // reply timeout if the context has no deadline
+	redisTimeout  = 10 * time.Second // reply timeout if the context has no deadline
 	redisWait     = "5000"           // ms that WAIT waits for replicas
-	redisMost     = 64 << 20         // bytes of an answer
+	redisMaxReply = 64 << 20         // bytes of an answer
 )
 
 // redisConn has one operation in flight at a time, because Redis replies in order and WAIT blocks all later commands.
@@ -87,7 +87,7 @@ func (c *redisConn) answer() (a answer, err error) {
 	}
 	n, err := strconv.ParseInt(rest, 10, 64)
 	switch {
-	case err != nil, kind != ':' && kind != '$', kind == '$' && n > redisMost:
+	case err != nil, kind != ':' && kind != '$', kind == '$' && n > redisMaxReply:
 		return a, message.Errorf(message.Unsupported, "unexpected reply from Redis: %q", line)
 	case kind == ':':
 		return answer{number: n}, nil
@@ -106,7 +106,7 @@ func (c *redisConn) do(ctx context.Context, write bool, words ...string) (answer
 	defer c.mu.Unlock()
 	until, ok := ctx.Deadline()
 	if !ok {
-		until = time.Now().Add(redisPatience)
+		until = time.Now().Add(redisTimeout)
 	}
 	if err := c.conn.SetDeadline(until); err != nil {
 		return answer{}, err
@@ -202,7 +202,7 @@ func readyRedis(ctx context.Context, s *Server) error {
 		return err
 	}
 	defer c.Close()
-	if err := c.conn.SetDeadline(time.Now().Add(redisPatience)); err != nil {
+	if err := c.conn.SetDeadline(time.Now().Add(redisTimeout)); err != nil {
 		return err
 	}
 	info, err := c.do(ctx, false, "INFO", "replication")

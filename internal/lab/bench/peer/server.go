@@ -33,13 +33,13 @@ type Config struct {
 
 // kind describes how to start one type of peer.
 type kind struct {
-	name    string
-	program string // that must be installed; "" where this program is enough
-	ask     string // the argument that prints its version
-	install string // the package that has it
-	version func(output string) string
-	launch  func(*Server, Config) error
-	ready   func(context.Context, *Server) error
+	name       string
+	program    string // that must be installed; "" where this program is enough
+	versionArg string // the argument that prints its version
+	install    string // the package that has it
+	version    func(output string) string
+	launch     func(*Server, Config) error
+	ready      func(context.Context, *Server) error
 }
 
 func kinds() []kind {
@@ -116,7 +116,7 @@ func (k kind) start(ctx context.Context, cfg Config) (*Server, error) {
 			s.Version, s.Started = version, time.Since(begin)
 			return s, nil
 		}
-		var ended *endedError
+		var ended *exitedError
 		if try == startTries || ctx.Err() != nil || !errors.As(err, &ended) {
 			return nil, fmt.Errorf("start %s: %w", k.name, err)
 		}
@@ -132,7 +132,7 @@ func (k kind) installed(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", &Missing{Peer: k.name, Program: k.program, Package: k.install}
 	}
-	out, err := exec.CommandContext(ctx, path, k.ask).Output()
+	out, err := exec.CommandContext(ctx, path, k.versionArg).Output()
 	if err != nil {
 		return "", fmt.Errorf("get the version of %s: %w", path, err)
 	}

@@ -22,9 +22,9 @@ const (
 
 const measured = "measured" // the name of the table, and the prefix of the names of allocations
 
-// differently adapts connections so that their writes or reads perform the order's workload, and returns which of the two to measure. It
+// adaptConns adapts connections so that their writes or reads perform the order's workload, and returns which of the two to measure. It
 // leaves the basic workloads unchanged.
-func differently(ctx context.Context, o *Order, conns []Conn) (under []Conn, kind string, release func(), err error) {
+func adaptConns(ctx context.Context, o *Order, conns []Conn) (under []Conn, kind string, release func(), err error) {
 	as := func(c Conn) Conn { return c }
 	kind, release = "write", func() {}
 	if f, is := features[o.Work]; is {
@@ -34,9 +34,9 @@ func differently(ctx context.Context, o *Order, conns []Conn) (under []Conn, kin
 	case Lookup:
 		kind, as = "read", func(c Conn) Conn { return namingConn{asClient(c)} }
 	case Change:
-		as = changing
+		as = transactional
 	case ChangeTwo:
-		known := &apart{at: map[message.CompanyID]message.Addr{}}
+		known := &companyAddresses{at: map[message.CompanyID]message.Addr{}}
 		as = func(c Conn) Conn { return twoConn{asClient(c), known} }
 	case TablePut, TableGet:
 		if o.Work == TableGet {
@@ -48,7 +48,7 @@ func differently(ctx context.Context, o *Order, conns []Conn) (under []Conn, kin
 		as = func(c Conn) Conn { return &tableConn{asClient(c), newKeys()} }
 	case ReadPast:
 		kind = "read"
-		as, release = snapped(ctx, conns[0].(*client.Conn))
+		as, release = snapshotReads(ctx, conns[0].(*client.Conn))
 	case DocumentEdit, DocumentEditLarge, DocumentEditLive, DocumentEditFar:
 		if as, release, err = documents(ctx, conns, o.Work); err != nil {
 			return nil, "", release, err
@@ -70,7 +70,7 @@ func measuredTable(ctx context.Context, h *client.Conn) (release func(), err err
 	return func() { _ = h.DropTable(context.WithoutCancel(ctx), measured) }, err
 }
 
-func changing(c Conn) Conn {
+func transactional(c Conn) Conn {
 	if e, ok := c.(*etcdConn); ok {
 		return etcdTxn{e}
 	}
@@ -97,8 +97,8 @@ func (c txConn) WriteAt(ctx context.Context, p []byte, a message.Addr) (uint64, 
 	})
 }
 
-// apart holds one allocated address per company.
-type apart struct {
+// companyAddresses holds one allocated address per company.
+type companyAddresses struct {
 	mu sync.Mutex // guards what follows
 	at map[message.CompanyID]message.Addr
 }
@@ -106,7 +106,7 @@ type apart struct {
 // twoConn writes atomically to the given address and to one in another company.
 type twoConn struct {
 	clientConn
-	known *apart
+	known *companyAddresses
 }
 
 func (c twoConn) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {

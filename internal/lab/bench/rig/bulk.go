@@ -67,7 +67,7 @@ func (c *Comparison) bulk(ctx context.Context, t compare.Task) (took time.Durati
 	_, err = c.client(ctx, o)
 	took = time.Since(begin)
 	if err == nil && o.Peer == peer.TCP && o.File != "" {
-		err = same(c.file.name, o.File)
+		err = compareFiles(c.file.name, o.File)
 	}
 	return took, err
 }
@@ -124,11 +124,11 @@ func (c *Comparison) download(ctx context.Context, to string) (time.Duration, er
 	if err != nil {
 		return 0, err
 	}
-	return took, same(c.file.name, to)
+	return took, compareFiles(c.file.name, to)
 }
 
-// same returns an error unless two files have the same contents.
-func same(name, other string) error {
+// compareFiles returns an error unless two files have the same contents.
+func compareFiles(name, other string) error {
 	a, err := os.Open(name)
 	if err != nil {
 		return err

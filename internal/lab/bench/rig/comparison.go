@@ -26,19 +26,19 @@ type ComparisonConfig struct {
 // Comparison implements compare.Bench with real processes.
 type Comparison struct {
 	Program
-	cfg     ComparisonConfig
-	dir     string // of peers and files
-	tidy    *tidying
-	heaps   map[string]Cluster
-	servers map[string]*peer.Server
-	file    bulk
-	kept    map[string]*kept // snapshots, by the program that keeps them
-	filled  bool             // the heap has the documents that are synced
+	cfg          ComparisonConfig
+	dir          string // of peers and files
+	tidy         *cleaner
+	heaps        map[string]Cluster
+	servers      map[string]*peer.Server
+	file         bulk
+	snapshotters map[string]*snapshotState // snapshots, by the program that keeps them
+	filled       bool                      // the heap has the documents that are synced
 }
 
 // Compare prepares a comparison and creates its temporary directory. The caller must call End.
 func Compare(cfg ComparisonConfig) (_ *Comparison, err error) {
-	c := &Comparison{cfg: cfg, heaps: map[string]Cluster{}, servers: map[string]*peer.Server{}, kept: map[string]*kept{}}
+	c := &Comparison{cfg: cfg, heaps: map[string]Cluster{}, servers: map[string]*peer.Server{}, snapshotters: map[string]*snapshotState{}}
 	defer func() {
 		if err != nil {
 			c.End()
@@ -50,7 +50,7 @@ func Compare(cfg ComparisonConfig) (_ *Comparison, err error) {
 	if c.dir, err = os.MkdirTemp("", ComparePrefix); err != nil {
 		return nil, err
 	}
-	if c.tidy, err = tidyAfter(string(c.Program), c.dir); err != nil {
+	if c.tidy, err = startCleaner(string(c.Program), c.dir); err != nil {
 		return nil, err
 	}
 	return c, nil
@@ -118,7 +118,7 @@ func (c *Comparison) shape(name string) (Shape, bool) {
 
 // Close stops a peer or a heap.
 func (c *Comparison) Close(server string) {
-	delete(c.kept, server)
+	delete(c.snapshotters, server)
 	if h := c.heaps[server]; h != nil {
 		h.Close()
 		c.filled = false
@@ -159,7 +159,7 @@ func (c *Comparison) Measure(ctx context.Context, t compare.Task, u compare.Unit
 		took, err := c.bulk(ctx, t)
 		return compare.Sample{Value: took.Seconds()}, err
 	case compare.SnapFirst, compare.SnapNext, compare.SnapRemove:
-		took, err := c.keeps(t).do(ctx, t.Work)
+		took, err := c.snapshotterFor(t).do(ctx, t.Work)
 		return compare.Sample{Value: took.Seconds()}, err
 	case compare.SnapWait:
 		return c.snapWait(ctx, t)

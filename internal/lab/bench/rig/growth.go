@@ -195,7 +195,7 @@ func (w *growthWatch) moved(ctx context.Context) error {
 	share := float64(len(w.data)) * growthPiece * float64(s.Replicas) / float64(w.nodes+1)
 	got, log, again, snapshots := sent(gotBytes), sent(logBytes), sent(againBytes), sent(snapshotBytes)
 	row := map[string]any{"operation": "node add, idle", "seconds": seconds - settledFor.Seconds(), "bytes": got, "log": log, "log_again": again,
-		"snapshots": snapshots, "replicas": replicas, "least": least, "share": share, "ratio": times(got, least), "ratio_of_share": times(got, share)}
+		"snapshots": snapshots, "replicas": replicas, "least": least, "share": share, "ratio": ratioOrNil(got, least), "ratio_of_share": ratioOrNil(got, share)}
 	if w.s.JSON {
 		return json.NewEncoder(w.s.Out).Encode(row)
 	}
@@ -206,9 +206,9 @@ func (w *growthWatch) moved(ctx context.Context) error {
 	return nil
 }
 
-// times returns the ratio of two values, or nil if the divisor is zero, since JSON cannot represent infinity. That happens if only empty
+// ratioOrNil returns the ratio of two values, or nil if the divisor is zero, since JSON cannot represent infinity. That happens if only empty
 // replicas move.
-func times(something, of float64) any {
+func ratioOrNil(something, of float64) any {
 	if of <= 0 {
 		return nil
 	}

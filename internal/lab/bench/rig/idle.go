@@ -13,8 +13,8 @@ import (
 	"dmalloc/internal/sys/platform"
 )
 
-// restAfter is how long after its start or its last operation a system counts as idle.
-const restAfter = 3 * time.Second
+// idleAfter is how long after its start or its last operation a system counts as idle.
+const idleAfter = 3 * time.Second
 
 // idle returns the CPU use of an idle system's processes, in percent of a core.
 func (c *Comparison) idle(ctx context.Context, who string) (float64, error) {
@@ -24,14 +24,14 @@ func (c *Comparison) idle(ctx context.Context, who string) (float64, error) {
 	} else {
 		pids = c.servers[who].Processes()
 	}
-	if err := pause(ctx, restAfter); err != nil {
+	if err := pause(ctx, idleAfter); err != nil {
 		return 0, err
 	}
-	return share(ctx, pids, c.cfg.Length)
+	return cpuPercent(ctx, pids, c.cfg.Length)
 }
 
-// share measures the CPU use of processes over a period, in percent of a core.
-func share(ctx context.Context, pids []int, length time.Duration) (float64, error) {
+// cpuPercent measures the CPU use of processes over a period, in percent of a core.
+func cpuPercent(ctx context.Context, pids []int, length time.Duration) (float64, error) {
 	begin := time.Now()
 	from, err := processorTime(pids)
 	if err == nil {

@@ -35,14 +35,14 @@ func (s *Session) registers(ctx context.Context) error {
 			}
 		}
 	}
-	if err := s.share(ctx); err != nil {
+	if err := s.printOneRoundShare(ctx); err != nil {
 		return err
 	}
-	return s.lost(ctx)
+	return s.replicaLoss(ctx)
 }
 
-// share prints the percentage of register reads that took one round trip.
-func (s *Session) share(ctx context.Context) error {
+// printOneRoundShare prints the percentage of register reads that took one round trip.
+func (s *Session) printOneRoundShare(ctx context.Context) error {
 	one, two := 0.0, 0.0
 	for _, c := range s.conns { // makes each client report its own reads
 		if _, err := c.Stats(ctx); err != nil {
@@ -66,8 +66,8 @@ func (s *Session) share(ctx context.Context) error {
 	return err
 }
 
-// lost measures how long a client stalls when its register loses a replica.
-func (s *Session) lost(ctx context.Context) error {
+// replicaLoss measures how long a client stalls when its register loses a replica.
+func (s *Session) replicaLoss(ctx context.Context) error {
 	if s.control == nil || s.Rounds == 0 {
 		return nil
 	}
@@ -76,10 +76,10 @@ func (s *Session) lost(ctx context.Context) error {
 		return err
 	}
 	for _, b := range []bench.Breaker{
-		{Name: "killed", Break: s.control.Kill, Mend: func(ctx context.Context, id message.NodeID) error {
+		{Name: "killed", Break: s.control.Kill, Repair: func(ctx context.Context, id message.NodeID) error {
 			return s.control.Revive(ctx, id, false, func(string) {})
 		}},
-		{Name: "paused", Break: s.control.Pause, Mend: s.control.Resume},
+		{Name: "paused", Break: s.control.Pause, Repair: s.control.Resume},
 	} {
 		row, err := bench.Lost(ctx, s.heap, bench.FirstRegister, place.Nodes, b, s.Rounds, 2*time.Second)
 		if err != nil {

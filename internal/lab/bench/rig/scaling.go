@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	scaleConns = 8               // connections that operations in flight share
-	restFor    = 3 * time.Second // minimum time for which an idle cluster is measured
-	fillers    = 256             // allocations in flight
+	scaleConns         = 8               // connections that operations in flight share
+	minIdleMeasurement = 3 * time.Second // minimum time for which an idle cluster is measured
+	fillers            = 256             // allocations in flight
 )
 
 // Scaling implements scale.Bench with real processes.
@@ -24,7 +24,7 @@ type Scaling struct {
 	Start  Start
 
 	cluster Cluster
-	empty   spent // when nothing was allocated
+	empty   usage // when nothing was allocated
 	live    int
 }
 
@@ -34,7 +34,7 @@ func (s *Scaling) Open(ctx context.Context, shape scale.Shape) (err error) {
 	if s.cluster, err = s.Start(ctx, Shape{Nodes: shape.Nodes, Companies: shape.Companies, Replicas: shape.Replicas}); err != nil {
 		return err
 	}
-	if s.empty, err = s.spent(ctx); err != nil {
+	if s.empty, err = s.readUsage(ctx); err != nil {
 		s.Close()
 	}
 	return err
@@ -50,18 +50,18 @@ func (s *Scaling) Close() {
 
 // Rest measures the resource use of the idle cluster.
 func (s *Scaling) Rest(ctx context.Context) (scale.Rest, error) {
-	if err := pause(ctx, restAfter); err != nil {
+	if err := pause(ctx, idleAfter); err != nil {
 		return scale.Rest{}, err
 	}
-	from, err := s.spent(ctx)
+	from, err := s.readUsage(ctx)
 	if err != nil {
 		return scale.Rest{}, err
 	}
-	cpu, err := share(ctx, s.pids(), max(restFor, 2*s.Length))
+	cpu, err := cpuPercent(ctx, s.pids(), max(minIdleMeasurement, 2*s.Length))
 	if err != nil {
 		return scale.Rest{}, err
 	}
-	to, err := s.spent(ctx)
+	to, err := s.readUsage(ctx)
 	if err != nil {
 		return scale.Rest{}, err
 	}
@@ -85,7 +85,7 @@ func (s *Scaling) Fill(ctx context.Context, live int) (scale.Memory, error) {
 		return scale.Memory{}, err
 	}
 	s.live = live
-	now, err := s.spent(ctx)
+	now, err := s.readUsage(ctx)
 	if err != nil {
 		return scale.Memory{}, err
 	}
@@ -98,7 +98,7 @@ func grown(from, to uint64) float64 { return float64(to - min(from, to)) }
 
 // Measure runs one task in a client process, and measures the resources that the nodes use for it.
 func (s *Scaling) Measure(ctx context.Context, t scale.Task) (scale.Sample, error) {
-	from, err := s.spent(ctx)
+	from, err := s.readUsage(ctx)
 	if err != nil {
 		return scale.Sample{}, err
 	}
@@ -107,11 +107,11 @@ func (s *Scaling) Measure(ctx context.Context, t scale.Task) (scale.Sample, erro
 	if err != nil {
 		return scale.Sample{}, err
 	}
-	used, err := s.processors() // before querying the nodes, which uses CPU time
+	used, err := s.cpuTime() // before querying the nodes, which uses CPU time
 	if err != nil {
 		return scale.Sample{}, err
 	}
-	to, err := s.spent(ctx)
+	to, err := s.readUsage(ctx)
 	if err != nil {
 		return scale.Sample{}, err
 	}

@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	snapPause  = 50 * time.Millisecond // between snapshots under load
-	snapMost   = 50                    // snapshots per measurement; a cluster keeps at most 256
-	snapChange = 100                   // 1/snapChange of the data changes between two snapshots
+	snapPause    = 50 * time.Millisecond // between snapshots under load
+	maxSnapshots = 50                    // snapshots per measurement; a cluster keeps at most 256
+	snapChange   = 100                   // 1/snapChange of the data changes between two snapshots
 )
 
-// keeper is a system that takes snapshots of some data. All keepers get the same data and the same changes.
-type keeper interface {
+// snapshotter is a system that takes snapshots of some data. All snapshotters get the same data and the same changes.
+type snapshotter interface {
 	// renew resets the data to the output of fill, and discards all snapshots.
 	renew(ctx context.Context) error
 	change(ctx context.Context, p []byte, at uint64) error
@@ -29,16 +29,16 @@ type keeper interface {
 	remove(ctx context.Context) (took time.Duration, err error)
 }
 
-// kept tracks the changes and snapshots of a keeper.
-type kept struct {
-	keeper
+// snapshotState tracks the changes and snapshots of a snapshotter.
+type snapshotState struct {
+	snapshotter
 	size      uint64
 	changes   uint64
 	snapshots int
 }
 
 // do runs one task, after any setup that it needs. The setup is not timed.
-func (k *kept) do(ctx context.Context, work string) (took time.Duration, err error) {
+func (k *snapshotState) do(ctx context.Context, work string) (took time.Duration, err error) {
 	if work == compare.SnapFirst || k.snapshots == 0 {
 		k.snapshots, k.changes = 0, 0
 		if err := k.renew(ctx); err != nil {
@@ -63,7 +63,7 @@ func (k *kept) do(ctx context.Context, work string) (took time.Duration, err err
 	return k.remove(ctx)
 }
 
-func (k *kept) next(ctx context.Context) (time.Duration, error) {
+func (k *snapshotState) next(ctx context.Context) (time.Duration, error) {
 	k.changes++
 	p := make([]byte, max(1, k.size/snapChange))
 	_, _ = rand.NewChaCha8([32]byte{2, byte(k.changes), byte(k.changes >> 8)}).Read(p)
@@ -78,33 +78,33 @@ func (k *kept) next(ctx context.Context) (time.Duration, error) {
 	return took, err
 }
 
-// keeps returns the keeper for a task's peer, creating it on first use.
-func (c *Comparison) keeps(t compare.Task) *kept {
-	if c.kept[t.Peer] == nil {
-		var who keeper = &heapKeeper{c: c, size: t.Size}
+// snapshotterFor returns the snapshotter for a task's peer, creating it on first use.
+func (c *Comparison) snapshotterFor(t compare.Task) *snapshotState {
+	if c.snapshotters[t.Peer] == nil {
+		var who snapshotter = &heapSnapshotter{c: c, size: t.Size}
 		if t.Peer != peer.Heap {
-			who = &fileKeeper{server: c.servers[t.Peer], file: filepath.Join(c.dir, "held-"+t.Peer), size: t.Size}
+			who = &fileSnapshotter{server: c.servers[t.Peer], file: filepath.Join(c.dir, "held-"+t.Peer), size: t.Size}
 		}
-		c.kept[t.Peer] = &kept{keeper: who, size: t.Size}
+		c.snapshotters[t.Peer] = &snapshotState{snapshotter: who, size: t.Size}
 	}
-	return c.kept[t.Peer]
+	return c.snapshotters[t.Peer]
 }
 
-// heapKeeper is a heap with one allocation.
-type heapKeeper struct {
+// heapSnapshotter is a heap with one allocation.
+type heapSnapshotter struct {
 	c    *Comparison
 	size uint64
 	at   message.Addr // 0: not allocated
 }
 
-func (k *heapKeeper) renew(ctx context.Context) error {
+func (k *heapSnapshotter) renew(ctx context.Context) error {
 	if k.at != 0 { // restart, because earlier snapshots would affect the time of the first one
-		self := k.c.kept[peer.Heap]
+		self := k.c.snapshotters[peer.Heap]
 		k.c.Close(peer.Heap)
 		if _, err := k.c.Open(ctx, peer.Heap); err != nil {
 			return err
 		}
-		k.c.kept[peer.Heap], k.at = self, 0
+		k.c.snapshotters[peer.Heap], k.at = self, 0
 	}
 	name := filepath.Join(k.c.dir, "held")
 	if err := fill(name, k.size); err != nil {
@@ -116,17 +116,17 @@ func (k *heapKeeper) renew(ctx context.Context) error {
 	return err
 }
 
-func (k *heapKeeper) change(ctx context.Context, p []byte, at uint64) error {
+func (k *heapSnapshotter) change(ctx context.Context, p []byte, at uint64) error {
 	_, err := k.c.heaps[peer.Heap].Heap().WriteAt(ctx, p, k.at+message.Addr(at))
 	return err
 }
 
-func (k *heapKeeper) snap(ctx context.Context) (time.Duration, error) {
+func (k *heapSnapshotter) snap(ctx context.Context) (time.Duration, error) {
 	_, took, err := k.c.shell(ctx, "snap")
 	return took, err
 }
 
-func (k *heapKeeper) remove(ctx context.Context) (time.Duration, error) {
+func (k *heapSnapshotter) remove(ctx context.Context) (time.Duration, error) {
 	h := k.c.heaps[peer.Heap].Heap()
 	all, err := h.Snapshots(ctx)
 	if err != nil {
@@ -150,21 +150,21 @@ func (k *heapKeeper) remove(ctx context.Context) (time.Duration, error) {
 	}
 }
 
-// fileKeeper is a backup tool that backs up one file.
-type fileKeeper struct {
+// fileSnapshotter is a backup tool that backs up one file.
+type fileSnapshotter struct {
 	server *peer.Server
 	file   string
 	size   uint64
 }
 
-func (k *fileKeeper) renew(ctx context.Context) error {
+func (k *fileSnapshotter) renew(ctx context.Context) error {
 	if err := fill(k.file, k.size); err != nil {
 		return err
 	}
 	return k.server.Renew(ctx)
 }
 
-func (k *fileKeeper) change(_ context.Context, p []byte, at uint64) error {
+func (k *fileSnapshotter) change(_ context.Context, p []byte, at uint64) error {
 	f, err := os.OpenFile(k.file, os.O_WRONLY, 0)
 	if err != nil {
 		return err
@@ -176,13 +176,13 @@ func (k *fileKeeper) change(_ context.Context, p []byte, at uint64) error {
 	return f.Sync()
 }
 
-func (k *fileKeeper) snap(ctx context.Context) (time.Duration, error) {
+func (k *fileSnapshotter) snap(ctx context.Context) (time.Duration, error) {
 	begin := time.Now()
 	err := k.server.Backup(ctx, k.file)
 	return time.Since(begin), err
 }
 
-func (k *fileKeeper) remove(ctx context.Context) (time.Duration, error) {
+func (k *fileSnapshotter) remove(ctx context.Context) (time.Duration, error) {
 	begin := time.Now()
 	err := k.server.RemoveOldest(ctx)
 	return time.Since(begin), err
@@ -200,7 +200,7 @@ func (c *Comparison) snapWait(ctx context.Context, t compare.Task) (s compare.Sa
 	var waits []float64
 	var taken []string
 	err = pause(ctx, c.cfg.Warmup+c.cfg.Length/10) // the client has begun
-	for end := time.Now().Add(c.cfg.Length * 8 / 10); err == nil && len(taken) < snapMost && (len(taken) == 0 || time.Now().Before(end)); {
+	for end := time.Now().Add(c.cfg.Length * 8 / 10); err == nil && len(taken) < maxSnapshots && (len(taken) == 0 || time.Now().Before(end)); {
 		snap, failed := h.Snap(ctx, "")
 		if err = failed; err == nil {
 			waits, taken = append(waits, float64(snap.WaitedUS)), append(taken, snap.ID)

@@ -10,30 +10,30 @@ import (
 	"dmalloc/internal/lab/bench/compare"
 )
 
-// noted is a keeper that records its calls.
-type noted struct {
+// recordingSnapshotter is a snapshotter that records its calls.
+type recordingSnapshotter struct {
 	said  strings.Builder
 	bytes [1000]byte
 }
 
-func (n *noted) renew(context.Context) error {
+func (n *recordingSnapshotter) renew(context.Context) error {
 	n.said.WriteString("new ")
 	n.bytes = [1000]byte{}
 	return nil
 }
 
-func (n *noted) change(_ context.Context, p []byte, at uint64) error {
+func (n *recordingSnapshotter) change(_ context.Context, p []byte, at uint64) error {
 	n.said.WriteString("c")
 	copy(n.bytes[at:at+uint64(len(p))], p)
 	return nil
 }
 
-func (n *noted) snap(context.Context) (time.Duration, error) {
+func (n *recordingSnapshotter) snap(context.Context) (time.Duration, error) {
 	n.said.WriteString("s ")
 	return time.Duration(n.said.Len()), nil // another one each time
 }
 
-func (n *noted) remove(context.Context) (time.Duration, error) {
+func (n *recordingSnapshotter) remove(context.Context) (time.Duration, error) {
 	n.said.WriteString("rm ")
 	return time.Duration(n.said.Len()), nil
 }
@@ -48,8 +48,8 @@ func TestKeptPrepares(t *testing.T) {
 		{[]string{compare.SnapNext}, "new s cs "},
 		{[]string{compare.SnapRemove, compare.SnapRemove}, "new s " + strings.Repeat("cs ", compare.SnapsKept-1) + "rm cs rm "},
 	} {
-		n := &noted{}
-		k := &kept{keeper: n, size: uint64(len(n.bytes))}
+		n := &recordingSnapshotter{}
+		k := &snapshotState{snapshotter: n, size: uint64(len(n.bytes))}
 		for _, w := range c.works {
 			if took, err := k.do(t.Context(), w); err != nil || took != time.Duration(n.said.Len()) {
 				t.Errorf("%s gave %d, %v", w, took, err)
@@ -63,9 +63,9 @@ func TestKeptPrepares(t *testing.T) {
 
 // Both sides of a ratio have the same bytes, and one part in a hundred changes.
 func TestKeptChangesAlike(t *testing.T) {
-	a, b := &noted{}, &noted{}
-	for _, n := range []*noted{a, b} {
-		k := &kept{keeper: n, size: uint64(len(n.bytes))}
+	a, b := &recordingSnapshotter{}, &recordingSnapshotter{}
+	for _, n := range []*recordingSnapshotter{a, b} {
+		k := &snapshotState{snapshotter: n, size: uint64(len(n.bytes))}
 		if _, err := k.do(t.Context(), compare.SnapNext); err != nil {
 			t.Fatal(err)
 		}

@@ -11,8 +11,8 @@ import (
 	"dmalloc/message"
 )
 
-// spent is a reading of the nodes' resource counters, summed over all nodes.
-type spent struct {
+// usage is a reading of the nodes' resource counters, summed over all nodes.
+type usage struct {
 	at       time.Time
 	cpu      time.Duration
 	frames   uint64
@@ -25,11 +25,11 @@ type spent struct {
 	nodes    int
 }
 
-// spent reads the counters. It reads CPU time last, because the queries themselves use some.
-func (s *Scaling) spent(ctx context.Context) (x spent, err error) {
+// readUsage reads the counters. It reads CPU time last, because the queries themselves use some.
+func (s *Scaling) readUsage(ctx context.Context) (x usage, err error) {
 	h := s.cluster.Heap()
 	for _, c := range s.cluster.Directory().Companies[1:] {
-		if err := patiently(ctx, fmt.Sprintf("the log length of company %s", c.ID), func() bool {
+		if err := retryQuery(ctx, fmt.Sprintf("the log length of company %s", c.ID), func() bool {
 			applied := h.Applied(ctx, c.Owners[0].Node, c.ID, c.Owners[0].Replica)
 			x.entries += applied
 			return applied > 0
@@ -40,7 +40,7 @@ func (s *Scaling) spent(ctx context.Context) (x spent, err error) {
 	x.nodes = len(s.cluster.Processes())
 	var nodes []client.Node
 	var stats []message.NodeStats
-	if err := patiently(ctx, "the nodes' statistics", func() bool {
+	if err := retryQuery(ctx, "the nodes' statistics", func() bool {
 		nodes, _ = h.Nodes(ctx)
 		stats, _ = h.Stats(ctx)
 		return len(stats) == x.nodes && !slices.ContainsFunc(nodes, func(n client.Node) bool { return n.MemoryUse == nil })
@@ -65,12 +65,12 @@ func (s *Scaling) spent(ctx context.Context) (x spent, err error) {
 	}
 	x.done += x.changes
 	x.at = time.Now()
-	x.cpu, err = s.processors()
+	x.cpu, err = s.cpuTime()
 	return x, err
 }
 
-// patiently retries a query, because nodes may respond slowly just after heavy load.
-func patiently(ctx context.Context, what string, ask func() bool) error {
+// retryQuery retries a query, because nodes may respond slowly just after heavy load.
+func retryQuery(ctx context.Context, what string, ask func() bool) error {
 	for range 10 {
 		if ask() {
 			return nil
@@ -82,7 +82,7 @@ func patiently(ctx context.Context, what string, ask func() bool) error {
 	return message.Errorf(message.Unavailable, "cannot read %s", what)
 }
 
-// processors returns the total CPU time of all nodes.
-func (s *Scaling) processors() (time.Duration, error) { return processorTime(s.pids()) }
+// cpuTime returns the total CPU time of all nodes.
+func (s *Scaling) cpuTime() (time.Duration, error) { return processorTime(s.pids()) }
 
 func (s *Scaling) pids() []int { return slices.Collect(maps.Values(s.cluster.Processes())) }

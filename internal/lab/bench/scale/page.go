@@ -57,8 +57,8 @@ func (r *Report) Page(w io.Writer) error {
 	r.sweeps(func(s *Sweep, results []Result) {
 		fmt.Fprintf(b, "\n## %s\n\n![%s](%s)\n\n", strings.ToUpper(s.Title[:1])+s.Title[1:], s.Title, s.Picture())
 		markdown(b, r.trimmed(table(s, results)))
-		if rows := rest(s, results); rows != nil {
-			fmt.Fprintf(b, "\n%s:\n\n", restTitle(results))
+		if rows := resourceTable(s, results); rows != nil {
+			fmt.Fprintf(b, "\n%s:\n\n", resourceTitle(results))
 			markdown(b, rows)
 		}
 	})
@@ -126,9 +126,9 @@ func panels(s *Sweep, results []Result) []plot.Panel {
 				continue
 			}
 			row, x := &results[j].Rows[i], float64(results[j].Point.Value)
-			add(&rates, x, of(row.Many, rate))
-			add(&half, x, of(row.alone(), p50))
-			add(&most, x, of(row.alone(), p99))
+			add(&rates, x, medianOf(row.Many, rate))
+			add(&half, x, medianOf(row.latencySamples(), p50))
+			add(&most, x, medianOf(row.latencySamples(), p99))
 		}
 		through.Series = append(through.Series, rates)
 		late.Series = append(late.Series, half, most)

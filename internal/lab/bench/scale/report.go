@@ -24,8 +24,8 @@ type Report struct {
 	Results []Result
 }
 
-// of returns the median of one field over the samples, or 0 if there are none.
-func of(samples []Sample, number func(*Sample) float64) float64 {
+// medianOf returns the median of one field over the samples, or 0 if there are none.
+func medianOf(samples []Sample, number func(*Sample) float64) float64 {
 	if len(samples) == 0 {
 		return 0
 	}
@@ -43,16 +43,16 @@ func cpu(s *Sample) float64      { return s.CPU }
 func frames(s *Sample) float64   { return s.Frames }
 func perEntry(s *Sample) float64 { return s.PerEntry }
 
-// alone returns the samples from which latency is reported (SCALE3).
-func (row *Row) alone() []Sample {
+// latencySamples returns the samples from which latency is reported (SCALE3).
+func (row *Row) latencySamples() []Sample {
 	if row.Lone == (Task{}) {
 		return row.Many
 	}
 	return row.Few
 }
 
-// remark describes a row's failures for the notes column.
-func (row *Row) remark() string {
+// notes describes a row's failures for the notes column.
+func (row *Row) notes() string {
 	errors, first := 0, ""
 	for _, all := range [][]Sample{row.Many, row.Few} {
 		for i := range all {
@@ -77,18 +77,18 @@ var columns = []string{"workload", "ops/s", "range", "p50 µs", "p99 µs", "CPU 
 
 func (row *Row) cells() []string {
 	if len(row.Many) == 0 {
-		return []string{row.Name, "-", "-", "-", "-", "-", "-", "-", row.remark()}
+		return []string{row.Name, "-", "-", "-", "-", "-", "-", "-", row.notes()}
 	}
 	least, most := row.Many[0].PerSecond, row.Many[0].PerSecond
 	for _, s := range row.Many {
 		least, most = min(least, s.PerSecond), max(most, s.PerSecond)
 	}
 	entry := "-"
-	if n := of(row.Many, perEntry); n > 0 {
+	if n := medianOf(row.Many, perEntry); n > 0 {
 		entry = compare.Number(n)
 	}
-	return []string{row.Name, compare.Number(of(row.Many, rate)), compare.Number(least) + " … " + compare.Number(most),
-		compare.Number(of(row.alone(), p50)), compare.Number(of(row.alone(), p99)), compare.Number(of(row.Many, cpu)), compare.Number(of(row.Many, frames)), entry, row.remark()}
+	return []string{row.Name, compare.Number(medianOf(row.Many, rate)), compare.Number(least) + " … " + compare.Number(most),
+		compare.Number(medianOf(row.latencySamples(), p50)), compare.Number(medianOf(row.latencySamples(), p99)), compare.Number(medianOf(row.Many, cpu)), compare.Number(medianOf(row.Many, frames)), entry, row.notes()}
 }
 
 // table returns a sweep's table, including its header.
@@ -107,8 +107,8 @@ func table(s *Sweep, results []Result) [][]string {
 	return rows
 }
 
-// rest returns a sweep's table of idle costs or memory use, or nil if neither was measured.
-func rest(s *Sweep, results []Result) [][]string {
+// resourceTable returns a sweep's table of idle costs or memory use, or nil if neither was measured.
+func resourceTable(s *Sweep, results []Result) [][]string {
 	var rows [][]string
 	for i := range results {
 		r := &results[i]
@@ -130,8 +130,8 @@ func rest(s *Sweep, results []Result) [][]string {
 	return rows
 }
 
-// restTitle returns the title for the table that rest returns.
-func restTitle(results []Result) string {
+// resourceTitle returns the title for the table that resourceTable returns.
+func resourceTitle(results []Result) string {
 	for i := range results {
 		if results[i].Memory != nil {
 			return "Memory per allocation on each replica"
@@ -160,8 +160,8 @@ func (r *Report) Table(w io.Writer) error {
 	r.sweeps(func(s *Sweep, results []Result) {
 		fmt.Fprintf(&b, "\n%s: %s\n", s.Name, s.Title)
 		align(&b, table(s, results))
-		if rows := rest(s, results); rows != nil {
-			fmt.Fprintf(&b, "\n%s\n", restTitle(results))
+		if rows := resourceTable(s, results); rows != nil {
+			fmt.Fprintf(&b, "\n%s\n", resourceTitle(results))
 			align(&b, rows)
 		}
 	})
@@ -207,8 +207,8 @@ type line struct {
 	Failed    string   `json:"failed,omitempty"`
 }
 
-// about is the JSON form of the results that apply to a whole point.
-type about struct {
+// pointLine is the JSON form of the results that apply to a whole point.
+type pointLine struct {
 	Row    string  `json:"row"`
 	Value  int     `json:"value"`
 	Shape  Shape   `json:"shape"`
@@ -227,13 +227,13 @@ func (r *Report) JSON(w io.Writer) error {
 	}
 	for i := range r.Results {
 		x := &r.Results[i]
-		if err := e.Encode(about{x.Sweep.Name, x.Point.Value, x.Point.Shape, x.Start.Seconds(), x.Rest, x.Memory, x.Failed}); err != nil {
+		if err := e.Encode(pointLine{x.Sweep.Name, x.Point.Value, x.Point.Shape, x.Start.Seconds(), x.Rest, x.Memory, x.Failed}); err != nil {
 			return err
 		}
 		for j := range x.Rows {
 			row := &x.Rows[j]
-			if err := e.Encode(line{x.Sweep.Name, x.Point.Value, x.Point.Shape, row.Name, of(row.Many, rate), of(row.alone(), p50), of(row.alone(), p99),
-				of(row.Many, cpu), of(row.Many, frames), of(row.Many, perEntry), row.Many, row.Few, row.Failed}); err != nil {
+			if err := e.Encode(line{x.Sweep.Name, x.Point.Value, x.Point.Shape, row.Name, medianOf(row.Many, rate), medianOf(row.latencySamples(), p50), medianOf(row.latencySamples(), p99),
+				medianOf(row.Many, cpu), medianOf(row.Many, frames), medianOf(row.Many, perEntry), row.Many, row.Few, row.Failed}); err != nil {
 				return err
 			}
 		}

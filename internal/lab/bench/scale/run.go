@@ -98,11 +98,11 @@ func Run(ctx context.Context, b Bench, sweeps []Sweep, plan Plan) ([]Result, err
 			plan.Told(r)
 			continue
 		}
-		if i == 0 || !open || all[i-1].Sweep != r.Sweep || all[i-1].Point.Shape != r.Point.Shape || all[i-1].troubled() {
+		if i == 0 || !open || all[i-1].Sweep != r.Sweep || all[i-1].Point.Shape != r.Point.Shape || all[i-1].hasFailure() {
 			shut() // SCALE1; also, a failure at one point must not affect the next
 			begin := time.Now()
 			if err := b.Open(ctx, r.Point.Shape); err != nil {
-				r.Failed = words(err)
+				r.Failed = oneLine(err)
 			} else {
 				open, r.Start = true, time.Since(begin)
 			}
@@ -123,7 +123,7 @@ func (r *Result) measure(ctx context.Context, b Bench, rounds int) {
 	if r.Sweep.Rest {
 		rest, err := b.Rest(ctx)
 		if err != nil {
-			r.Failed = "idle measurement: " + words(err)
+			r.Failed = "idle measurement: " + oneLine(err)
 			return
 		}
 		r.Rest = &rest
@@ -131,7 +131,7 @@ func (r *Result) measure(ctx context.Context, b Bench, rounds int) {
 	if r.Point.Live > 0 {
 		m, err := b.Fill(ctx, r.Point.Live)
 		if err != nil {
-			r.Failed = fmt.Sprintf("create %d allocations: %s", r.Point.Live, words(err))
+			r.Failed = fmt.Sprintf("create %d allocations: %s", r.Point.Live, oneLine(err))
 			return
 		}
 		r.Memory = &m
@@ -144,7 +144,7 @@ func (r *Result) measure(ctx context.Context, b Bench, rounds int) {
 		for i := range r.Rows {
 			if row := &r.Rows[i]; row.Failed == "" {
 				if err := row.measure(ctx, b); err != nil {
-					row.Failed = fmt.Sprintf("round %d: %s", round+1, words(err))
+					row.Failed = fmt.Sprintf("round %d: %s", round+1, oneLine(err))
 				}
 			}
 			if ctx.Err() != nil {
@@ -177,11 +177,11 @@ func (row *Row) measure(ctx context.Context, b Bench) error {
 	return nil
 }
 
-// words formats an error on one line. It may contain several lines of a process's output.
-func words(err error) string { return strings.Join(strings.Fields(err.Error()), " ") }
+// oneLine formats an error on one line. It may contain several lines of a process's output.
+func oneLine(err error) string { return strings.Join(strings.Fields(err.Error()), " ") }
 
-// troubled reports whether any measurement of the point failed.
-func (r *Result) troubled() bool {
+// hasFailure reports whether any measurement of the point failed.
+func (r *Result) hasFailure() bool {
 	for i := range r.Rows {
 		if r.Rows[i].Failed != "" {
 			return true
