@@ -131,7 +131,7 @@ func graphviz(t *testing.T, text, format string) string {
 	return string(out)
 }
 
-func TestGraphvizTakesThem(t *testing.T) {
+func TestGraphvizAcceptsOutput(t *testing.T) {
 	for name, text := range pictures() {
 		t.Run(name, func(t *testing.T) { graphviz(t, text, "svg") })
 	}

@@ -234,7 +234,7 @@ func drawTenure(t *rapid.T) message.Tenure {
 }
 
 // DOTGEN1: the order of the input does not affect the output. DOTGEN2: any text gives valid DOT. The caller's state is not modified.
-func TestOrderDoesNotCount(t *testing.T) {
+func TestInputOrderIsIrrelevant(t *testing.T) {
 	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
 		s := drawState(t)

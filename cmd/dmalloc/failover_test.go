@@ -26,7 +26,7 @@ func (l *live) failover(line string) (f takenOver) {
 }
 
 // `kill` and `pause` report the new leaders. Without a majority there is none, and the result says so.
-func TestFailoverIsTold(t *testing.T) {
+func TestFailoverIsReported(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "3")
 	for _, fault := range [][2]string{{"kill 0", "revive 0"}, {"pause 0", "resume 0"}, {"kill 0 --for 1h", "revive 0"}} {

@@ -217,7 +217,7 @@ func (m machines) command(t *testing.T, dir string, args ...string) *exec.Cmd {
 
 // A client that reaches any node can have nodes killed, revived and added, from any machine, although the launcher's port is open
 // to its own machine only.
-func TestOrdersFromOtherHosts(t *testing.T) {
+func TestLauncherCommandsFromOtherHosts(t *testing.T) {
 	t.Parallel()
 	m := newMachines(t, 4)
 	dir := filepath.Join(t.TempDir(), "certs")

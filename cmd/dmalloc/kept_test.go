@@ -62,7 +62,7 @@ func unpack(t *testing.T, file, dir string) {
 // and opened once more for add 0x500000001010 1. FILE begins with "dmalloc keeps".
 // Format 5 has more, and its small allocations have other addresses: see released_test.go. Format 6 has other data: see
 // released6_test.go.
-func TestKeptFormats(t *testing.T) {
+func TestStoredFormats(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/kept/format-[345].tar.gz")
 	if err != nil || len(files) < 2 {
@@ -101,7 +101,7 @@ func TestKeptFormats(t *testing.T) {
 
 // A cluster with an older format has no names until it is upgraded. Data stored after the upgrade survives a restart, a name is removed
 // with its allocation, and the initial directory is still computed as before.
-func TestUpgradeOfAKeptCluster(t *testing.T) {
+func TestUpgradeOfAPersistentCluster(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	unpack(t, "testdata/kept/format-4.tar.gz", dir)

@@ -151,7 +151,7 @@ func TestWriteRevokesReaders(t *testing.T) {
 }
 
 // An exclusive lease goes from one node to the next that wants it, and what was written under it is seen.
-func TestLeaseGoesRound(t *testing.T) {
+func TestExclusiveLeaseMovesBetweenNodes(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "3")
 	a := l.alloc()
@@ -236,7 +236,7 @@ func TestHolderIsCutOff(t *testing.T) {
 
 // Other clients see a holder's buffered writes, because they are written back first. Writes that are still buffered when the holder dies
 // are lost, as their replies warned.
-func TestWriteBackIsSaid(t *testing.T) {
+func TestWriteBackLossIsAnnounced(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "4", "--replicas", "3", "--write-back")
 	a := l.alloc()
@@ -265,7 +265,7 @@ func TestWriteBackIsSaid(t *testing.T) {
 
 // Buffered writes survive when the holder takes a new lease. They are written back first, because the new lease fences requests made under
 // the old one.
-func TestLeaseAgainKeepsAbsorbed(t *testing.T) {
+func TestNewLeaseKeepsBufferedWrites(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "4", "--replicas", "3", "--write-back")
 	a := l.alloc()
@@ -285,7 +285,7 @@ func TestLeaseAgainKeepsAbsorbed(t *testing.T) {
 
 // A holder that also leads the company shows its buffered writes to no other client before they are in the log, so its death cannot lose a
 // value that another client has seen.
-func TestLeaderShowsNothingAbsorbed(t *testing.T) {
+func TestLeaderHidesBufferedWrites(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "4", "--replicas", "3", "--write-back")
 	a := l.alloc()

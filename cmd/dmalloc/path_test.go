@@ -24,7 +24,7 @@ func TestPath(t *testing.T) {
 }
 
 // --graph takes a file, with or without the kind of picture.
-func TestDrawings(t *testing.T) {
+func TestGraphFlag(t *testing.T) {
 	var d graphFiles
 	for _, text := range []string{"heap.dot", "cluster=c.dot", "elections=~/e.dot", "other=x.dot", "./cluster=x.dot"} {
 		if err := d.Set(text); err != nil {

@@ -104,7 +104,7 @@ func TestPeers(t *testing.T) {
 }
 
 // Two founders that have lost their disks are a majority, but must not start an empty heap.
-func TestLostDisksFoundNothing(t *testing.T) {
+func TestLostDisksDoNotBootstrap(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 3, "--memory", "16MiB")
 	f.start(0, 1, 2)

@@ -42,7 +42,7 @@ func TestPrivatePagesSurvive(t *testing.T) {
 	p.finishes()
 }
 
-func TestLostPrivatePagesAreNoZeros(t *testing.T) {
+func TestLostPrivatePagesDoNotReadAsZeros(t *testing.T) {
 	h := host(t, "-n", "3")
 	p := h.paged()
 	h.must("kill 1 --machine")

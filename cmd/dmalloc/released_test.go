@@ -13,7 +13,7 @@ import (
 )
 
 // The files testdata/kept/format-5.* were written by the release with format 5, all from one cluster. In addition to the
-// data that TestKeptFormats lists, that cluster has:
+// data that TestStoredFormats lists, that cluster has:
 //
 //   - the names second, savings and wallet, and a transaction that added 95 to savings and 5 to wallet;
 //   - the tables accounts and files, and the documents todo/groceries and cursors/a (live);

@@ -207,7 +207,7 @@ func TestTokensAlone(t *testing.T) {
 }
 
 // Options that would grant more access than they appear to are rejected before anything starts.
-func TestUnclearRights(t *testing.T) {
+func TestAmbiguousAccessIsRejected(t *testing.T) {
 	t.Parallel()
 	tokens := filepath.Join(t.TempDir(), "tokens")
 	if err := os.WriteFile(tokens, []byte("secret\nlist documnets:todo\n"), 0o600); err != nil {

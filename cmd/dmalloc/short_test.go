@@ -12,8 +12,8 @@ import (
 // quickTests are the tests that -short runs. The others need the built program, and most start a cluster of processes.
 var quickTests = []string{
 	"TestArchitectureListsEveryPackage", "TestLinks", "TestProtocolNumbers",
-	"TestCommandsDocument", "TestDrawings", "TestErrorsDocument", "TestHostsAtStake", "TestMessagesNameRealCommands",
-	"TestNumberFlags", "TestPageAddress", "TestPagesFlags", "TestPagesKinds", "TestPath", "TestVersionIsOneOfPackages", "TestWitnessRemembers",
+	"TestCommandsDocument", "TestGraphFlag", "TestErrorsDocument", "TestHostLossWarning", "TestMessagesNameRealCommands",
+	"TestNumberFlags", "TestPageAddress", "TestPagesFlags", "TestPagesKinds", "TestPath", "TestPackageVersion", "TestWitnessRemembers",
 }
 
 // selectQuickTests restricts a run with -short to quickTests, and reports whether it did. An explicit -run has priority.

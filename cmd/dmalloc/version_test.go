@@ -3,7 +3,7 @@ package main
 import "testing"
 
 // Versions are legal in packages, and go up as the module's do.
-func TestVersionIsOneOfPackages(t *testing.T) {
+func TestPackageVersion(t *testing.T) {
 	for module, want := range map[string]string{
 		"v1.2.0":                             "1.2.0",
 		"v1.3.0-rc.1":                        "1.3.0~rc.1",

@@ -108,7 +108,7 @@ func TestCommandsHaveABound(t *testing.T) {
 }
 
 // A question stays while other commands end, and another key than y is a no.
-func TestQuestion(t *testing.T) {
+func TestConfirmation(t *testing.T) {
 	p := play(t, broken())
 	p.keys("b", "h", "down", "k")
 	p.Update(doneMsg{line: "heal", said: "ended fault 1"})
@@ -119,7 +119,7 @@ func TestQuestion(t *testing.T) {
 }
 
 // TOP4: rewinding shows the earlier state, and new states do not end the rewind.
-func TestWindingBack(t *testing.T) {
+func TestRewind(t *testing.T) {
 	p := play(t, broken())
 	next := func(leads uint64, event uint64) {
 		s := broken()
@@ -158,7 +158,7 @@ func TestWindingBack(t *testing.T) {
 }
 
 // A key winds back by a second, however many pictures came in it.
-func TestWindingBySeconds(t *testing.T) {
+func TestRewindBySeconds(t *testing.T) {
 	p := play(t, broken())
 	for i := range 12 {
 		s := broken()

@@ -23,7 +23,7 @@ func (f *full) Malloc(ctx context.Context, size uint64) (message.Allocation, err
 }
 
 // A measurement whose setup fails frees what it allocated.
-func TestRunGivesBack(t *testing.T) {
+func TestRunFreesAfterFailedSetup(t *testing.T) {
 	h := &full{mapHeap: &mapHeap{all: map[message.Addr][]byte{}}}
 	h.left.Store(10)
 	_, err := Run(t.Context(), Config{Mix: Mix{"write": 1}, Size: 16, Clients: 4, Length: time.Millisecond, Heaps: []Heap{h}})

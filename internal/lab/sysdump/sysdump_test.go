@@ -188,7 +188,7 @@ func TestProblems(t *testing.T) {
 }
 
 // SYSDUMP2: one node's files have a bound together, too.
-func TestBoundOfANode(t *testing.T) {
+func TestNodeSizeLimit(t *testing.T) {
 	p := &part{dir: "nodes/0/"}
 	for range 6 {
 		p.add("x", make([]byte, maxFile))

@@ -182,7 +182,7 @@ func TestMissing(t *testing.T) {
 }
 
 // A peer that ends instead of starting says why, and is tried again, for its port may have been taken.
-func TestStartThatEnds(t *testing.T) {
+func TestPeerExitsDuringStart(t *testing.T) {
 	dir, times := t.TempDir(), 0
 	k := kind{name: "sh", version: func(string) string { return "" }, launch: func(s *Server, _ Config) error {
 		times++

@@ -39,7 +39,7 @@ func (n *recordingSnapshotter) remove(context.Context) (time.Duration, error) {
 }
 
 // Each task does the setup that it needs, whatever ran before, and only its own step is timed.
-func TestKeptPrepares(t *testing.T) {
+func TestSnapshotTaskSetup(t *testing.T) {
 	for _, c := range []struct {
 		works []string
 		want  string
@@ -62,7 +62,7 @@ func TestKeptPrepares(t *testing.T) {
 }
 
 // Both sides of a ratio have the same bytes, and one part in a hundred changes.
-func TestKeptChangesAlike(t *testing.T) {
+func TestSnapshottersGetTheSameChanges(t *testing.T) {
 	a, b := &recordingSnapshotter{}, &recordingSnapshotter{}
 	for _, n := range []*recordingSnapshotter{a, b} {
 		k := &snapshotState{snapshotter: n, size: uint64(len(n.bytes))}

@@ -10,7 +10,7 @@ import (
 )
 
 // A node embedded in a process is a working cluster.
-func TestNodeInside(t *testing.T) {
+func TestEmbeddedNode(t *testing.T) {
 	owner.LogTo(slog.New(slog.DiscardHandler))
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

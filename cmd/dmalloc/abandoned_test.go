@@ -17,7 +17,7 @@ import (
 // Requests go to a frozen node, and their clients time out. Other clients then make newer changes through the live nodes. When the frozen
 // node resumes, it must not execute the abandoned requests in its sockets, but must serve the clients that still wait. A seed picks the
 // node, the kind of request and the timing of each round.
-func TestNothingIsDoneLate(t *testing.T) {
+func TestAbandonedRequestsAreNotExecuted(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "3", "--memory", "64MiB")
 	http3 := make([]string, 3)

@@ -12,7 +12,7 @@ import (
 )
 
 // A moment of the past is shown as it was, and what is remembered has its bounds (TOP4).
-func TestPast(t *testing.T) {
+func TestHistory(t *testing.T) {
 	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
 		var p history
@@ -51,7 +51,7 @@ func TestPast(t *testing.T) {
 }
 
 // However large the states are, the history stays within its memory limit (TOP4), except for its last part.
-func TestPastIsBounded(t *testing.T) {
+func TestHistoryIsBounded(t *testing.T) {
 	slow.Skip(t)
 	var p history
 	for i := range segmentLength + 8 {
@@ -66,7 +66,7 @@ func TestPastIsBounded(t *testing.T) {
 }
 
 // Each event is listed once and in order, even if it arrives late.
-func TestEventsAreToldOnce(t *testing.T) {
+func TestEventsAreListedOnce(t *testing.T) {
 	var p history
 	tell := func(ids ...uint64) {
 		s := picture.State{AtMS: noon}

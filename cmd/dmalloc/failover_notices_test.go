@@ -7,7 +7,7 @@ import (
 	"dmalloc/message"
 )
 
-func TestHeirs(t *testing.T) {
+func TestDescribeFailover(t *testing.T) {
 	for want, f := range map[string]client.Failover{
 		"": {},
 		"node 2 leads the directory after 0.43 s; company 3 has no leader (run `status` to see how to restore it)": {

@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-func TestHostsAtStake(t *testing.T) {
+func TestHostLossWarning(t *testing.T) {
 	here, alpha, beta := cluster.Host{Name: "localhost"}, cluster.Host{Name: "alpha.example"}, cluster.Host{Name: "beta.example"}
 	for name, c := range map[string]struct {
 		hosts []cluster.Host

@@ -12,7 +12,7 @@ import (
 )
 
 // Clients that connect later see earlier events: node deaths, new leaders, faults and drill verdicts.
-func TestWhatHappened(t *testing.T) {
+func TestEventHistory(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	cmd := exec.Command(binary, "up", "-q", "-n", "3", "-o", "json", "-c", "m 50000000; kill 0; revive 0; slow 0 1 1ms; heal; drill --seed 3 --for 1s --faults slow; top")
