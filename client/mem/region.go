@@ -71,7 +71,7 @@ func Open(ctx context.Context, name string, size uint64) (*Region, error) {
 	if err != nil {
 		return nil, err
 	}
-	q := ctlsock.Letter{Op: ctlsock.Open, Data: []byte(name)}
+	q := ctlsock.Message{Op: ctlsock.Open, Data: []byte(name)}
 	if size > 0 {
 		q.Args[2], q.Args[3] = size, ctlsock.Create
 	}
@@ -133,11 +133,11 @@ func (r *Region) Bytes() []byte { return r.bytes }
 // Explicit returns the reason why the region needs Acquire and Release on this machine, or nil if it does not.
 func (r *Region) Explicit() error { return r.explicit }
 
-func (r *Region) letter(op uint32, offset, size, value uint64) ctlsock.Letter {
-	return ctlsock.Letter{Op: op, Args: [6]uint64{uint64(r.address), r.claim, offset, size, value, math.MaxUint64}}
+func (r *Region) letter(op uint32, offset, size, value uint64) ctlsock.Message {
+	return ctlsock.Message{Op: op, Args: [6]uint64{uint64(r.address), r.claim, offset, size, value, math.MaxUint64}}
 }
 
-func (r *Region) call(ctx context.Context, q ctlsock.Letter) error {
+func (r *Region) call(ctx context.Context, q ctlsock.Message) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
@@ -212,7 +212,7 @@ func (r *Region) Release(ctx context.Context) error {
 		return message.Errorf(message.InvalidArgument, "no part of the region at %s has been acquired", r.address)
 	}
 	defer func() { _ = h.conn.Close(); <-r.acquireSlot }()
-	q, pages := ctlsock.Letter{Op: ctlsock.Put}, r.pages(h.offset, h.size)
+	q, pages := ctlsock.Message{Op: ctlsock.Put}, r.pages(h.offset, h.size)
 	if h.mode == Write {
 		q.Data = r.bytes[h.offset:][:h.size]
 	}

@@ -14,7 +14,7 @@ import (
 
 // controlSockets holds, for each node of a host agent, the control socket through which programs reach the node's mapd (its
 // shared memory daemon). A socket survives restarts of its node, but not a simulated failure of the node's machine.
-type controlSockets map[message.NodeID]*ctlsock.Porter
+type controlSockets map[message.NodeID]*ctlsock.Activator
 
 // open creates the socket of a node that starts with the given configuration, unless it already exists.
 func (d controlSockets) open(node message.NodeID, config string) {
@@ -23,17 +23,17 @@ func (d controlSockets) open(node message.NodeID, config string) {
 		return
 	}
 	// Without a socket, the node still serves everything but programs, and `dmalloc run` reports the problem.
-	d[node], _ = ctlsock.Listen(ctlsock.Brief{Cluster: c.Settings.Cluster, Node: node, Listen: c.Listen, Called: c.Advertise, Certs: c.Certs, Tokens: c.Tokens})
+	d[node], _ = ctlsock.Listen(ctlsock.Config{Cluster: c.Settings.Cluster, Node: node, Listen: c.Listen, Called: c.Advertise, Certs: c.Certs, Tokens: c.Tokens})
 }
 
 // sendPeers forwards a line of Peers to the node's mapd.
 func (d controlSockets) sendPeers(node message.NodeID, line string) {
-	d[node].Tell(func(b *ctlsock.Brief) { b.Told = line })
+	d[node].Update(func(b *ctlsock.Config) { b.Told = line })
 }
 
 // signal simulates for a node's mapd that its whole machine is stopped, continued or killed.
 func (d controlSockets) signal(node message.NodeID, signal string) {
-	d[node].Tell(func(b *ctlsock.Brief) { b.Frozen, b.Dead = signal == "STOP", signal == "KILL" })
+	d[node].Update(func(b *ctlsock.Config) { b.Frozen, b.Dead = signal == "STOP", signal == "KILL" })
 	if signal == "KILL" {
 		d.close(node)
 	}
@@ -45,7 +45,7 @@ func (d controlSockets) close(node message.NodeID) {
 }
 
 // each calls f for all sockets concurrently, and waits.
-func (d controlSockets) each(f func(*ctlsock.Porter)) {
+func (d controlSockets) each(f func(*ctlsock.Activator)) {
 	var all sync.WaitGroup
 	for _, p := range d {
 		all.Go(func() { f(p) })
@@ -58,13 +58,13 @@ func (h *hostAgent) unmap(agentRequest) (agentReport, error) {
 	for _, c := range h.nodes {
 		_ = c.cmd.Process.Signal(syscall.SIGCONT)
 	}
-	h.sockets.each((*ctlsock.Porter).Leave)
+	h.sockets.each((*ctlsock.Activator).Leave)
 	return agentReport{}, nil
 }
 
 func (h *hostAgent) closeSockets() {
-	h.sockets.each((*ctlsock.Porter).Leave)
-	h.sockets.each((*ctlsock.Porter).Close)
+	h.sockets.each((*ctlsock.Activator).Leave)
+	h.sockets.each((*ctlsock.Activator).Close)
 	clear(h.sockets)
 }
 

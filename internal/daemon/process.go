@@ -76,9 +76,9 @@ func (p Process) nodeConfig(c cluster.NodeConfig, at ports, own *certs.Config, g
 
 // openControlSocket lets `dmalloc run` reach a node that has no host agent. If that fails, it returns nil: the node serves
 // everything else, and `dmalloc run` reports the problem.
-func openControlSocket(c cluster.NodeConfig, at ports, guard *auth.Guard) *ctlsock.Porter {
+func openControlSocket(c cluster.NodeConfig, at ports, guard *auth.Guard) *ctlsock.Activator {
 	address := at.messages.Addr().String()
-	b := ctlsock.Brief{Cluster: c.Settings.Cluster, Node: c.ID, Listen: at.messages.TCPListener.Addr().String(), Certs: c.Certs, Tokens: guard.Tokens(),
+	b := ctlsock.Config{Cluster: c.Settings.Cluster, Node: c.ID, Listen: at.messages.TCPListener.Addr().String(), Certs: c.Certs, Tokens: guard.Tokens(),
 		Told: string(message.JSON(cluster.Peers{Peers: []message.Node{{ID: c.ID, Address: address}}}))}
 	if address != b.Listen {
 		b.Called, _, _ = net.SplitHostPort(address)

@@ -74,7 +74,7 @@ func (x *site) lost(name, text string) {
 	x.t.Helper()
 	ctx, cancel := context.WithTimeout(x.t.Context(), 20*time.Second)
 	defer cancel()
-	name = strings.Replace(name, "/", mirror.LostIn+"/", 1)
+	name = strings.Replace(name, "/", mirror.ConflictSuffix+"/", 1)
 	for {
 		d, _, err := x.Heap().Document(ctx, name)
 		if err == nil && len(d.Entries) == 1 && strings.Contains(string(d.Entries[0].Body), `"text":"`+text+`"`) {

@@ -215,7 +215,7 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err := q.readScript(); err != nil {
 		return repl.Result{}, err
 	}
-	album, err := describeCluster(s, c, &q.cfg)
+	snapshots, err := describeCluster(s, c, &q.cfg)
 	if err == nil {
 		err = canDrill(s, c, q.cfg)
 	}
@@ -224,12 +224,12 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	c.Progress.Set("seed %d", q.cfg.Seed)
 	announce(c.Ctx, s, fmt.Sprintf("drill: started with seed %d", q.cfg.Seed))
-	cluster := drill.Cluster{Faults: drillFaults{s, c}, View: s.Heap, Dial: drill.Dial(s.Options.Dialer), Snapshots: album,
+	cluster := drill.Cluster{Faults: drillFaults{s, c}, View: s.Heap, Dial: drill.Dial(s.Options.Dialer), Snapshots: snapshots,
 		Verify: func(ctx context.Context) error { return awaitEqualReplicas(ctx, s) },
 		Losses: func(ctx context.Context, n message.NodeID) (drill.LossReport, error) { return holding(ctx, s, n) },
 		HTTP:   s.Options.Drill.HTTP, Command: s.Options.Drill.Command,
 		Announce: func(line string) { announce(c.Ctx, s, "drill: "+line) }}
-	if album != nil { // the format that added snapshots also added these
+	if snapshots != nil { // the format that added snapshots also added these
 		start := func(ctx context.Context, n message.NodeID, a message.Addr) (drill.Program, error) {
 			return startProbe(ctx, s, n, a)
 		}
@@ -291,7 +291,7 @@ func announce(ctx context.Context, s *repl.Shell, text string) {
 const withSnapshots = 5
 
 // describeCluster fills cfg with the cluster's properties. It returns the snapshot service if the format supports snapshots.
-func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) (album drill.SnapshotStore, err error) {
+func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) (snapshots drill.SnapshotStore, err error) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	d, err := s.Heap.Directory(ctx)
@@ -314,9 +314,9 @@ func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) (album dril
 		cfg.Active = append(cfg.Active, f.Fault)
 	}
 	if d.Format() >= withSnapshots {
-		album = drill.SnapshotStoreOf(heap(s))
+		snapshots = drill.SnapshotStoreOf(heap(s))
 	}
-	return album, nil
+	return snapshots, nil
 }
 
 // drillFaults injects the faults of a script by running the shell's own commands.

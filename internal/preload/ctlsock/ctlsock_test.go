@@ -26,7 +26,7 @@ func pair(t *testing.T) (ends [2]*Conn) {
 }
 
 // A received message encodes back to a prefix of the input.
-func FuzzLetter(f *testing.F) {
+func FuzzMessage(f *testing.F) {
 	f.Add(append([]byte{0: Open, 4: 2, headSize - 1: 7}, "hi"...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		ends := pair(t)
@@ -54,7 +54,7 @@ func TestFind(t *testing.T) {
 		}
 	}
 	open := func(cluster string, node message.NodeID) {
-		p, err := Listen(Brief{Cluster: cluster, Node: node})
+		p, err := Listen(Config{Cluster: cluster, Node: node})
 		if err != nil {
 			t.Fatal(err)
 		}

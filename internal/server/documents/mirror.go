@@ -174,7 +174,7 @@ func (f *localFeed) changed(ctx context.Context) (keys [][]byte, all bool, err e
 func (s *Service) handleTableAdd(m *message.Message, reply service.Reply) {
 	var t message.Table
 	if json.Unmarshal(m.Data, &t) == nil { // the directory validates the rest
-		if err := mirror.Judge(t.Pager, s.cfg.Pagers); err != nil {
+		if err := mirror.CheckAllowed(t.Pager, s.cfg.Pagers); err != nil {
 			reply(m.Answer(message.CodeOf(err), err.Error()))
 			return
 		}

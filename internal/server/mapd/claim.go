@@ -60,7 +60,7 @@ func (c *claim) wake() {
 }
 
 // claim opens the memory's pages for a program, or with the flag Handle, its inode file.
-func (m *memory) claim(pid int, flags uint64) (a ctlsock.Letter, err error) {
+func (m *memory) claim(pid int, flags uint64) (a ctlsock.Message, err error) {
 	if len(m.claims) >= maxClaims {
 		if m.sweep(maxClaims); len(m.claims) >= maxClaims {
 			err = message.Errorf(message.OutOfMemory, "the memory at %s is already open or mapped %d times on this node, which is the limit; close or unmap some of these", m.Address, maxClaims)
@@ -86,7 +86,7 @@ func (m *memory) claim(pid int, flags uint64) (a ctlsock.Letter, err error) {
 	}
 	m.note(c)
 	m.adopt(c)
-	return ctlsock.Letter{Args: [6]uint64{uint64(m.Address), m.Token, m.Size, c.ID}, FDs: []int{int(f)}}, nil
+	return ctlsock.Message{Args: [6]uint64{uint64(m.Address), m.Token, m.Size, c.ID}, FDs: []int{int(f)}}, nil
 }
 
 func (m *memory) note(c *claim) {

@@ -36,12 +36,12 @@ func (c *cluster) SetDirectory(d *message.Directory) {
 	c.updatePeers()
 }
 
-// nodes returns the directory's nodes followed by the peers in the brief, whose addresses are newer and take precedence.
+// nodes returns the directory's nodes followed by the peers in the config, whose addresses are newer and take precedence.
 func (c *cluster) nodes() (all []message.Node) {
 	if d := c.dir.Load(); d != nil {
 		all = append(all, d.Nodes...)
 	}
-	return append(all, c.w.brief.Load().Peers...)
+	return append(all, c.w.config.Load().Peers...)
 }
 
 func (c *cluster) updatePeers() {
@@ -58,7 +58,7 @@ func (c *cluster) updatePeers() {
 
 // fault returns the injected fault on the link to a node.
 func (w *worker) fault(to message.NodeID) fault.Link {
-	b := w.brief.Load()
+	b := w.config.Load()
 	if b.Frozen {
 		return fault.Link{Cut: true}
 	}
@@ -79,7 +79,7 @@ func (c *cluster) bootstrapFrom(ctx context.Context, n message.NodeID) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	var d message.Directory
-	if a, err := c.Call(ctx, n, message.New(message.DIRECTORY), nil); err != nil || json.Unmarshal(a.Data, &d) != nil || d.Settings.Cluster != c.w.brief.Load().Cluster {
+	if a, err := c.Call(ctx, n, message.New(message.DIRECTORY), nil); err != nil || json.Unmarshal(a.Data, &d) != nil || d.Settings.Cluster != c.w.config.Load().Cluster {
 		return false
 	}
 	h, err := client.New(client.Config{Carrier: c, Home: c.w.self.Node, Directory: &d})

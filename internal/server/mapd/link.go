@@ -58,7 +58,7 @@ var errWrongPeer = errors.New("connected to an unexpected mapd")
 
 func (w *worker) hello(to message.NodeID, stash bool) hello {
 	h := hello{Magic: helloMagic, From: w.self.Node, To: to, Session: w.self.Session, Stash: stash}
-	copy(h.Cluster[:], w.brief.Load().Cluster)
+	copy(h.Cluster[:], w.config.Load().Cluster)
 	return h
 }
 

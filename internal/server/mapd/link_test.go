@@ -17,7 +17,7 @@ func workerWithToken(node message.NodeID, token string) *worker {
 	if key := auth.KeyOf(token); token != "" {
 		w.guard = auth.NewGuard([][]byte{key[:]})
 	}
-	w.brief.Store(&brief{Brief: ctlsock.Brief{Cluster: "0123456789abcdef"}})
+	w.config.Store(&config{Config: ctlsock.Config{Cluster: "0123456789abcdef"}})
 	return w
 }
 

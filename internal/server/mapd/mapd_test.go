@@ -32,7 +32,7 @@ func FuzzNames(f *testing.F) {
 		f.Add(name)
 	}
 	posix := func(name string) string {
-		return nameOf(ctlsock.Letter{Args: [6]uint64{3: ctlsock.POSIX}, Data: []byte(name)})
+		return nameOf(ctlsock.Message{Args: [6]uint64{3: ctlsock.POSIX}, Data: []byte(name)})
 	}
 	f.Fuzz(func(t *testing.T, name string) {
 		if err := message.CheckName(posix(name)); name != "" && (err != nil || posix(name+" ") == posix(name+"!")) {

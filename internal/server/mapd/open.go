@@ -19,7 +19,7 @@ import (
 const pollInterval = time.Millisecond
 
 // nameOf returns the cluster name in an Open or Unlink request.
-func nameOf(q ctlsock.Letter) string {
+func nameOf(q ctlsock.Message) string {
 	if q.Args[3]&ctlsock.POSIX == 0 {
 		return string(q.Data)
 	}
@@ -48,7 +48,7 @@ func (g *programConn) String() string {
 }
 
 // open handles Open.
-func (g *programConn) open(ctx context.Context, h *client.Heap, q ctlsock.Letter) (a ctlsock.Letter, err error) {
+func (g *programConn) open(ctx context.Context, h *client.Heap, q ctlsock.Message) (a ctlsock.Message, err error) {
 	note, flags := memoryRecord{Address: message.Addr(q.Args[0]), Token: q.Args[1], Size: q.Args[2], Name: nameOf(q)}, q.Args[3]
 	switch {
 	case note.Address != 0:
@@ -72,7 +72,7 @@ func (g *programConn) open(ctx context.Context, h *client.Heap, q ctlsock.Letter
 }
 
 // attach joins a mapping and opens it for the program. For a handle, it waits for the current attributes and returns them.
-func (g *programConn) attach(ctx context.Context, h *client.Heap, note memoryRecord, flags uint64) (a ctlsock.Letter, f message.File, err error) {
+func (g *programConn) attach(ctx context.Context, h *client.Heap, note memoryRecord, flags uint64) (a ctlsock.Message, f message.File, err error) {
 	for err == nil && len(a.FDs) == 0 {
 		var m *memory
 		if m, err = g.w.join(ctx, h, note); m != nil {

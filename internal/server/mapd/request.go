@@ -47,7 +47,7 @@ func (g *programConn) left() (is bool) {
 	return is
 }
 
-func (g *programConn) answer(q *ctlsock.Letter) (a ctlsock.Letter, err error) {
+func (g *programConn) answer(q *ctlsock.Message) (a ctlsock.Message, err error) {
 	switch {
 	case g.put != nil && q.Op == ctlsock.Put:
 		err, g.put = g.put(q.Data), nil
@@ -79,7 +79,7 @@ func (g *programConn) answer(q *ctlsock.Letter) (a ctlsock.Letter, err error) {
 			return a, message.Errorf(message.Unsupported, "%v", err)
 		}
 		a.FDs = []int{fd}
-	case q.Op == ctlsock.Tell:
+	case q.Op == ctlsock.Status:
 		a.Data = message.JSON(g.w.report(message.Addr(q.Args[0])))
 	default:
 		err = message.Errorf(message.Unsupported, "mapd does not support request %d here; use the library from the same dmalloc version as the node", q.Op)
@@ -88,7 +88,7 @@ func (g *programConn) answer(q *ctlsock.Letter) (a ctlsock.Letter, err error) {
 }
 
 // shared handles the requests for a shared memory.
-func (g *programConn) shared(q *ctlsock.Letter) ([]byte, error) {
+func (g *programConn) shared(q *ctlsock.Message) ([]byte, error) {
 	var c *claim
 	var size uint64
 	r := request{programConn: g, m: g.w.memory(message.Addr(q.Args[0])), offset: q.Args[2], size: q.Args[3]}
@@ -130,7 +130,7 @@ func (g *programConn) shared(q *ctlsock.Letter) ([]byte, error) {
 	return nil, r.accept()
 }
 
-func (r request) watch(c *claim, q *ctlsock.Letter) error {
+func (r request) watch(c *claim, q *ctlsock.Message) error {
 	if len(q.FDs) != 1 || q.Args[4]%pageSize != 0 || uffd.FD(q.FDs[0]).Protect(q.Args[4], pageSize) != nil {
 		return message.Errorf(message.InvalidArgument, "mapd did not receive the program's userfaultfd; it may have too many open files")
 	}

@@ -19,7 +19,7 @@ const (
 )
 
 // file answers ChangeFile, ReadFile and WriteFile.
-func (g *programConn) file(q *ctlsock.Letter) (a ctlsock.Letter, err error) {
+func (g *programConn) file(q *ctlsock.Message) (a ctlsock.Message, err error) {
 	r := request{programConn: g, m: g.w.memory(message.Addr(q.Args[0]))}
 	if r.m == nil || r.m.Token != q.Args[1] {
 		return a, gone(message.Addr(q.Args[0]))

@@ -40,10 +40,10 @@ func needsFiles(ctx context.Context, h *client.Heap, cached *message.Directory) 
 }
 
 // openFile answers OpenFile. It starts again if another program creates or removes the name at the same time.
-func (g *programConn) openFile(ctx context.Context, h *client.Heap, q *ctlsock.Letter) (ctlsock.Letter, error) {
+func (g *programConn) openFile(ctx context.Context, h *client.Heap, q *ctlsock.Message) (ctlsock.Message, error) {
 	name, flags, id := posixName(q.Data), q.Args[3]|ctlsock.Handle, q.Args[4]
 	for {
-		var a ctlsock.Letter
+		var a ctlsock.Message
 		var f message.File
 		at, err := h.Named(ctx, name)
 		switch {
@@ -98,7 +98,7 @@ func attributesAt(ctx context.Context, h *client.Heap, at message.Addr) (message
 
 // createFile creates an empty object, opens it, and only then names it. The directory thus decides which of several creators
 // wins, and no program sees an object without its attributes.
-func (g *programConn) createFile(ctx context.Context, h *client.Heap, name string, q *ctlsock.Letter) (a ctlsock.Letter, f message.File, err error) {
+func (g *programConn) createFile(ctx context.Context, h *client.Heap, name string, q *ctlsock.Message) (a ctlsock.Message, f message.File, err error) {
 	if err := needsFiles(ctx, h, g.w.cluster.dir.Load()); err != nil {
 		return a, f, err
 	}
@@ -148,7 +148,7 @@ func (g *programConn) allocateFile(ctx context.Context, h *client.Heap, c messag
 
 // findFile answers FindFile, the first half of shm_unlink. The second half names the object by its token, so a request that is
 // resent cannot remove a newer object of the same name.
-func (g *programConn) findFile(ctx context.Context, h *client.Heap, name string) (a ctlsock.Letter, err error) {
+func (g *programConn) findFile(ctx context.Context, h *client.Heap, name string) (a ctlsock.Message, err error) {
 	at, err := h.Named(ctx, name)
 	if err != nil {
 		return a, err
@@ -158,11 +158,11 @@ func (g *programConn) findFile(ctx context.Context, h *client.Heap, name string)
 		return a, err
 	}
 	f, err := attributesAt(ctx, h, at)
-	return ctlsock.Letter{Args: [6]uint64{uint64(at), x.Token, uint64(os.Getpid()), uint64(f.UID)}}, err
+	return ctlsock.Message{Args: [6]uint64{uint64(at), x.Token, uint64(os.Getpid()), uint64(f.UID)}}, err
 }
 
 // unlinkFile answers UnlinkFile. Fenced tells the program to start again with FindFile.
-func (g *programConn) unlinkFile(ctx context.Context, h *client.Heap, q *ctlsock.Letter) error {
+func (g *programConn) unlinkFile(ctx context.Context, h *client.Heap, q *ctlsock.Message) error {
 	x := &message.Mapping{Address: message.Addr(q.Args[0]), Token: q.Args[1]}
 	resent := q.Args[2] != uint64(os.Getpid()) // the previous worker may have done some or all of the steps
 	switch _, err := h.MapStep(ctx, x, message.MapOpen, message.MapStep{Member: g.w.self}); {

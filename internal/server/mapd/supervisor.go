@@ -62,21 +62,21 @@ const (
 )
 
 type supervisor struct {
-	brief     ctlsock.Brief
-	briefs    <-chan ctlsock.Brief
-	ended     time.Time // when briefs was closed; pages may still have to be returned to programs
+	config    ctlsock.Config
+	configs   <-chan ctlsock.Config
+	ended     time.Time // when configs was closed; pages may still have to be returned to programs
 	files     []*os.File
 	heartbeat *heartbeat
-	state     map[kept]ctlsock.Letter
+	state     map[kept]ctlsock.Message
 }
 
 // readBriefs decodes configuration updates from in until it ends.
-func readBriefs(in io.Reader) <-chan ctlsock.Brief {
-	all := make(chan ctlsock.Brief)
+func readBriefs(in io.Reader) <-chan ctlsock.Config {
+	all := make(chan ctlsock.Config)
 	go func() { // ends with in, or with the process
 		defer close(all)
 		for d := json.NewDecoder(in); ; {
-			var b ctlsock.Brief
+			var b ctlsock.Config
 			if d.Decode(&b) != nil {
 				return
 			}
@@ -89,8 +89,8 @@ func readBriefs(in io.Reader) <-chan ctlsock.Brief {
 // Keep is the main function of the supervisor process. It returns after its standard input is closed.
 func Keep() error {
 	signal.Ignore(unix.SIGTERM, unix.SIGHUP, unix.SIGINT, unix.SIGTTOU, unix.SIGPIPE) // workers inherit this; only the process that started the node stops mapd
-	k := &supervisor{briefs: readBriefs(os.Stdin), state: map[kept]ctlsock.Letter{}}
-	k.brief = <-k.briefs
+	k := &supervisor{configs: readBriefs(os.Stdin), state: map[kept]ctlsock.Message{}}
+	k.config = <-k.configs
 	if err := k.open(); err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func Keep() error {
 	for failures := 0; ; {
 		began := time.Now()
 		err := k.watch()
-		if err == nil || k.brief.Dead || k.briefs == nil && time.Since(k.ended) > ctlsock.LeaveTime {
+		if err == nil || k.config.Dead || k.configs == nil && time.Since(k.ended) > ctlsock.LeaveTime {
 			return nil
 		}
 		var exit interface{ ExitCode() int }
@@ -112,7 +112,7 @@ func Keep() error {
 }
 
 func (k *supervisor) open() error {
-	host, _, err := net.SplitHostPort(k.brief.Listen)
+	host, _, err := net.SplitHostPort(k.config.Listen)
 	if err != nil {
 		return fmt.Errorf("mapd must be started by its node, which supplies the listening address: %w", err)
 	}
@@ -170,20 +170,20 @@ func (k *supervisor) watch() error {
 	}()
 	go k.guard(cmd.Process, ended)
 	for {
-		if _ = json.NewEncoder(in).Encode(k.brief); k.brief.Dead { // the write fails if the worker has exited
+		if _ = json.NewEncoder(in).Encode(k.config); k.config.Dead { // the write fails if the worker has exited
 			_ = cmd.Process.Kill()
 		}
-		if k.briefs == nil {
+		if k.configs == nil {
 			_ = in.Close()
 		}
 		select {
 		case <-ended:
 			return cmd.Wait()
-		case b, more := <-k.briefs:
+		case b, more := <-k.configs:
 			if more {
-				k.brief = b
+				k.config = b
 			} else {
-				k.briefs, k.ended = nil, time.Now()
+				k.configs, k.ended = nil, time.Now()
 			}
 		}
 	}
@@ -208,7 +208,7 @@ func (k *supervisor) serveState(line *ctlsock.Conn) {
 	for _, key := range slices.SortedFunc(maps.Keys(k.state), func(a, b kept) int { return cmp.Compare(a.kind, b.kind) }) {
 		_ = line.Send(k.state[key]) // Receive detects a worker that has exited
 	}
-	_ = line.Send(ctlsock.Letter{})
+	_ = line.Send(ctlsock.Message{})
 	for {
 		l, err := line.Receive()
 		if err != nil {
@@ -240,7 +240,7 @@ func (k *supervisor) abandon() {
 				}
 			}
 		}
-		abandon(memfile.File(l.FDs[0]), m, claims, fmt.Sprintf("the machine of node %s failed", k.brief.Node))
+		abandon(memfile.File(l.FDs[0]), m, claims, fmt.Sprintf("the machine of node %s failed", k.config.Node))
 	}
 }
 

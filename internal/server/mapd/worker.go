@@ -42,7 +42,7 @@ const (
 type worker struct {
 	nonblock.Poller
 	self         message.Mapper
-	brief        atomic.Pointer[brief]
+	config       atomic.Pointer[config]
 	full         atomic.Bool // this machine is short of memory
 	leaving      atomic.Bool
 	heartbeat    *heartbeat
@@ -65,8 +65,8 @@ type worker struct {
 
 // Work is the main function of the worker process. It returns after its standard input is closed.
 func Work() (err error) {
-	briefs := readBriefs(os.Stdin)
-	b := <-briefs
+	configs := readBriefs(os.Stdin)
+	b := <-configs
 	w := &worker{memories: map[message.Addr]*memory{}, opening: map[message.Addr]bool{}, programSlots: make(connLimiter, maxConns), pending: auth.Pending{Max: maxPending}}
 	if b.Certs != "" {
 		if w.certs, err = certs.Load(b.Certs, certs.Node(b.Node)); err != nil {
@@ -101,7 +101,7 @@ func Work() (err error) {
 	go make(connLimiter, maxConns).accept(peers, w.servePeer)
 	go w.watchMemoryPressure()
 	go func() { must("poll", w.Poller.Run(w.links.flushDeferred)) }()
-	w.run(briefs)
+	w.run(configs)
 	return nil
 }
 
@@ -116,33 +116,33 @@ func raisePriority() {
 	}
 }
 
-// brief is a ctlsock.Brief together with the peers and faults decoded from its Told field.
-type brief struct {
-	ctlsock.Brief `json:"-"`
-	Peers         []message.Node
-	Faults        fault.View
+// config is a ctlsock.Config together with the peers and faults decoded from its Told field.
+type config struct {
+	ctlsock.Config `json:"-"`
+	Peers          []message.Node
+	Faults         fault.View
 }
 
-func (w *worker) take(b ctlsock.Brief) {
-	next := &brief{Brief: b}
+func (w *worker) take(b ctlsock.Config) {
+	next := &config{Config: b}
 	if _ = json.Unmarshal([]byte(b.Told), next); b.Leave { // Told may still be empty
 		next.Frozen, next.Faults = false, fault.View{}
 	}
-	w.brief.Store(next)
+	w.config.Store(next)
 	w.leaving.Store(b.Leave)
 	w.cluster.updatePeers()
 }
 
 // run does the periodic work until the worker has left all mappings and the supervisor has closed its input.
-func (w *worker) run(briefs <-chan ctlsock.Brief) {
+func (w *worker) run(configs <-chan ctlsock.Config) {
 	stayed, left := time.Now(), false
-	for tick := time.Tick(tickInterval); briefs != nil || !left; {
+	for tick := time.Tick(tickInterval); configs != nil || !left; {
 		select {
-		case b, more := <-briefs:
+		case b, more := <-configs:
 			if more {
 				w.take(b)
 			} else {
-				briefs = nil
+				configs = nil
 				w.leaving.Store(true)
 			}
 		case <-tick:
@@ -176,7 +176,7 @@ func (w *worker) memory(a message.Addr) *memory {
 
 // keep saves a record and descriptors with the supervisor. A nil note deletes them.
 func (w *worker) keep(kind uint32, id uint64, note any, fds ...int) {
-	l := ctlsock.Letter{Op: kind, Args: [6]uint64{id}, FDs: fds}
+	l := ctlsock.Message{Op: kind, Args: [6]uint64{id}, FDs: fds}
 	if note != nil {
 		l.Data = message.JSON(note)
 	}
@@ -185,7 +185,7 @@ func (w *worker) keep(kind uint32, id uint64, note any, fds ...int) {
 	_ = w.state.Send(l) // if the supervisor is gone, the worker is shutting down
 }
 
-func decodeRecord[T any](l ctlsock.Letter) (note T) {
+func decodeRecord[T any](l ctlsock.Message) (note T) {
 	must("decode the supervisor's state", json.Unmarshal(l.Data, &note))
 	return note
 }

@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	// LostIn is the suffix of the namespace that records conflicts. Its documents have the same IDs as those in conflict.
-	LostIn = "-lost"
+	// ConflictSuffix is the suffix of the namespace that records conflicts. Its documents have the same IDs as those in conflict.
+	ConflictSuffix = "-lost"
 
 	maxConflicts = 100 // per document; the oldest are dropped
 )
 
-// recordConflict appends a conflict to the document of the same ID in the LostIn namespace, where users can find it. The
+// recordConflict appends a conflict to the document of the same ID in the ConflictSuffix namespace, where users can find it. The
 // entry's ID is a hash of the conflict, so it is never recorded twice.
 func recordConflict(ctx context.Context, heap *client.Heap, name string, l *copy.Loss) error {
 	text, err := json.Marshal(l)
@@ -35,7 +35,7 @@ func recordConflict(ctx context.Context, heap *client.Heap, name string, l *copy
 	}{time.Now().UTC().Truncate(time.Second), l})
 	entry := client.DocumentEntry{ID: hex.EncodeToString(sum[:8]), Body: body}
 	ns, id, _ := strings.Cut(name, "/")
-	name = ns + LostIn + "/" + id
+	name = ns + ConflictSuffix + "/" + id
 	ctx, cancel := context.WithTimeout(ctx, txnTimeout)
 	defer cancel()
 	for _, rest := range [...]int{maxConflicts - 1, 0} { // if the document would be too large, drop all older records
@@ -43,8 +43,8 @@ func recordConflict(ctx context.Context, heap *client.Heap, name string, l *copy
 		if message.CodeOf(err) == message.Missing {
 			var all *message.Directory
 			d = &client.Document{}
-			if all, err = heap.Directory(ctx); err == nil && all.Table(ns+LostIn) == nil {
-				_, err = heap.MakeNamespace(ctx, ns+LostIn, message.Pager{})
+			if all, err = heap.Directory(ctx); err == nil && all.Table(ns+ConflictSuffix) == nil {
+				_, err = heap.MakeNamespace(ctx, ns+ConflictSuffix, message.Pager{})
 			}
 		}
 		if err != nil {

@@ -23,8 +23,8 @@ func ParseHost(address string) (message.PagerHost, error) {
 	return message.PagerHost{Address: strings.ToLower(address)}, nil
 }
 
-// Judge returns an error unless the allowlist hosts permits a node to serve the pager p.
-func Judge(p *message.Pager, hosts []message.PagerHost) error {
+// CheckAllowed returns an error unless the allowlist hosts permits a node to serve the pager p.
+func CheckAllowed(p *message.Pager, hosts []message.PagerHost) error {
 	if p == nil || p.Kind != "remote" {
 		return nil
 	}

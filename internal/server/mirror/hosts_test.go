@@ -42,7 +42,7 @@ func TestJudge(t *testing.T) {
 		`{"url":"http://hq.example:8000","token_file":"/etc/passwd"}`: message.InvalidArgument,
 		`{}`: message.InvalidArgument, `[]`: message.InvalidArgument, ``: message.InvalidArgument,
 	} {
-		err := Judge(&message.Pager{Kind: "remote", Options: []byte(options)}, hosts)
+		err := CheckAllowed(&message.Pager{Kind: "remote", Options: []byte(options)}, hosts)
 		if message.CodeOf(err) != want {
 			t.Errorf("%s: %v, not %s", options, err, want)
 		}
@@ -50,7 +50,7 @@ func TestJudge(t *testing.T) {
 			t.Errorf("%s: %v does not say what to do", options, err)
 		}
 	}
-	if err := Judge(&message.Pager{Kind: "cluster"}, nil); err != nil {
+	if err := CheckAllowed(&message.Pager{Kind: "cluster"}, nil); err != nil {
 		t.Error(err)
 	}
 }

@@ -275,13 +275,13 @@ func (s *Heaps) Report(name func(pid int) string) (all []message.Mapped) {
 // program may be about to die.
 func (h *heap) warn(topic, text string) {
 	h.mu.Lock()
-	if !h.warned[topic] && h.unsaid.Load() == 0 {
+	if !h.warned[topic] && h.textLength.Load() == 0 {
 		h.warned[topic] = true
-		h.unsaid.Store(uint64(copy(h.text[:len(h.text)-1], "dmalloc: "+text+"\n")))
+		h.textLength.Store(uint64(copy(h.text[:len(h.text)-1], "dmalloc: "+text+"\n")))
 		h.wakeEvictor()
 	}
 	h.mu.Unlock()
-	for end := time.Now().Add(time.Second); h.unsaid.Load() != 0 && time.Now().Before(end); {
+	for end := time.Now().Add(time.Second); h.textLength.Load() != 0 && time.Now().Before(end); {
 		time.Sleep(time.Millisecond)
 	}
 }

@@ -26,7 +26,7 @@ const (
 
 // capacity returns how many pages may be resident. The limit also covers the outbox and the evictor's staging area.
 func (h *heap) capacity() int {
-	limit := min(cmp.Or(h.keep.Load(), heapPages), cmp.Or(h.wish.Load(), heapPages), heapPages)
+	limit := min(cmp.Or(h.keep.Load(), heapPages), cmp.Or(h.budget.Load(), heapPages), heapPages)
 	return max(int(limit)-int(h.ringSize()), minResident-32) - evictSize
 }
 
@@ -85,7 +85,7 @@ func (h *heap) admit(n int) {
 // Relieve tells large heaps how much memory their machine or cgroup has for them.
 func (s *Heaps) Relieve() {
 	s.each(func(h *heap) {
-		if h.wish.Load() != 0 || h.used.Load() > minPagedSize {
+		if h.budget.Load() != 0 || h.used.Load() > minPagedSize {
 			h.updateWish()
 		}
 	})
@@ -97,16 +97,16 @@ func (h *heap) updateWish() {
 	if h.pages() > 0 {
 		resident = uint64(max(h.resident.Load(), 0)) + h.ringSize() + evictSize
 	}
-	answer(&h.wish, wish(resident, Spare(root, pid, ShortShare)))
+	answer(&h.budget, budgetFor(resident, Spare(root, pid, ShortShare)))
 	if h.table != nil {
 		h.setTarget()
 		h.makeRoom()
 	}
 }
 
-// wish returns the limit for a heap with some resident pages, given the bytes that it could still take. Several programs may see the
+// budgetFor returns the limit for a heap with some resident pages, given the bytes that it could still take. Several programs may see the
 // same shortage, so each gives up at most a sixteenth at a time.
-func wish(resident uint64, spare int64) uint64 {
+func budgetFor(resident uint64, spare int64) uint64 {
 	return uint64(max(int64(resident)+spare/pageSize, int64(resident-resident/16), minPagedSize))
 }
 

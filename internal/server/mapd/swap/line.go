@@ -12,7 +12,7 @@ import (
 
 // Line takes the socket of a line, and serves it until the last process has closed it. first is the message that identified it as
 // a line, or nil.
-func (s *Heaps) Line(fd int, first *ctlsock.Letter) {
+func (s *Heaps) Line(fd int, first *ctlsock.Message) {
 	id := memfile.File(fd).Stat().Ino
 	s.host.KeepSwap(keptLine, id, true, fd) // a paging program assumes that mapd has exited if its line closes
 	c, err := ctlsock.Socket(fd)
@@ -36,7 +36,7 @@ func (s *Heaps) Line(fd int, first *ctlsock.Letter) {
 }
 
 // handle executes a message, which may be a duplicate. If it keeps the descriptor, it removes it from q.
-func (s *Heaps) handle(q *ctlsock.Letter) {
+func (s *Heaps) handle(q *ctlsock.Message) {
 	switch id := q.Args[0]; {
 	case q.Op == ctlsock.Nudge:
 		s.with(id, (*heap).nudge)
@@ -110,7 +110,7 @@ func (s *Heaps) inherit(id uint64, childFile memfile.File) {
 
 func (h *heap) copyFrom(parent *heap) {
 	h.keep.Store(parent.keep.Load())
-	h.wish.Store(parent.wish.Load())
+	h.budget.Store(parent.budget.Load())
 	h.ring.Store(parent.ring.Load())
 	h.spent.Store(parent.spent.Load())
 	h.left.Store(parent.left.Load())

@@ -77,7 +77,7 @@ func start(t *testing.T, s *Heaps, parent *program) *program {
 	if err != nil {
 		t.Fatal(err)
 	}
-	q := ctlsock.Letter{Op: ctlsock.Announce, FDs: []int{int(f)}}
+	q := ctlsock.Message{Op: ctlsock.Announce, FDs: []int{int(f)}}
 	if parent != nil {
 		q.Op, q.Args[0] = ctlsock.Inherit, parent.id
 	}
@@ -184,13 +184,13 @@ func TestSpare(t *testing.T) {
 	}
 }
 
-func TestWish(t *testing.T) {
+func TestBudgetLeavesMemoryForOthers(t *testing.T) {
 	for _, c := range []struct {
 		resident uint64
 		spare    int64
 		want     uint64
 	}{{32000, 1000, 33000}, {32000, -1000, 31000}, {32000, -9000, 30000}, {100, -50, minPagedSize}} {
-		if got := wish(c.resident, c.spare*pageSize); got != c.want {
+		if got := budgetFor(c.resident, c.spare*pageSize); got != c.want {
 			t.Errorf("%+v: got %d", c, got)
 		}
 	}

@@ -32,7 +32,7 @@ type head struct {
 
 	known, served atomic.Uint64 // the answers to Announce or Inherit, and to Attach
 	away          atomic.Uint64 // when Inherit copied the table
-	wish          atomic.Uint64 // the limit that the available memory imposes; 0 if unknown
+	budget        atomic.Uint64 // the limit that the available memory imposes; 0 if unknown
 	target        atomic.Uint64 // the evictor works while resident and coming exceed it
 
 	resident, coming atomic.Int64 // pinned pages are not counted as resident
@@ -42,10 +42,10 @@ type head struct {
 	paused, evicting atomic.Uint64
 	recall, recalled atomic.Uint64 // mapd has started, and has finished, returning all pages to the program
 
-	bell, asleep atomic.Uint64 // the evictor's futex, and whether it needs waking
-	awaited      atomic.Uint64 // the evictor is to send Nudge after its batch
-	unsaid       atomic.Uint64 // the length of text, which the evictor writes to standard error
-	text         [512]byte
+	wakeups, asleep atomic.Uint64 // the evictor's futex, and whether it needs waking
+	awaited         atomic.Uint64 // the evictor is to send Nudge after its batch
+	textLength      atomic.Uint64 // the length of text, which the evictor writes to standard error
+	text            [512]byte
 
 	spent  atomic.Uint64     // counts the ranges that have been added to behind
 	behind [16]atomic.Uint64 // ranges that are to be evicted first: a page number, and above it a count
@@ -161,7 +161,7 @@ func answer(word *atomic.Uint64, value uint64) {
 }
 
 func (h *head) wakeEvictor() {
-	if h.bell.Add(1); h.asleep.Swap(0) != 0 {
-		wake(&h.bell)
+	if h.wakeups.Add(1); h.asleep.Swap(0) != 0 {
+		wake(&h.wakeups)
 	}
 }

@@ -33,7 +33,7 @@ const (
 	Accept            // accept the loss of pages, and continue with their older contents
 	Unlink            // data: the name
 	Device            // returns a descriptor of /dev/userfaultfd
-	Tell              // the address of a page, or 0. Returns a message.MapdReport
+	Status            // the address of a page, or 0. Returns a message.MapdReport
 	// Older libraries send 14 to 16 for their private heaps, and are refused.
 )
 
@@ -76,8 +76,8 @@ const (
 	headSize = 56
 )
 
-// Letter is a message on the control socket: a request or a reply.
-type Letter struct {
+// Message is a message on the control socket: a request or a reply.
+type Message struct {
 	Op   uint32
 	Args [6]uint64
 	Data []byte
@@ -101,15 +101,15 @@ func (e WithErrno) Error() string { return e.Err.Error() }
 func (e WithErrno) Unwrap() error { return e.Err }
 
 // Refusal returns the reply for an error. Its first argument is an errno.
-func Refusal(err error) Letter {
+func Refusal(err error) Message {
 	code := message.CodeOf(err)
 	var chosen WithErrno
 	errors.As(err, &chosen)
-	return Letter{Op: uint32(code), Args: [6]uint64{uint64(cmp.Or(chosen.Errno, errnos[code], unix.EIO))}, Data: []byte(err.Error())}
+	return Message{Op: uint32(code), Args: [6]uint64{uint64(cmp.Or(chosen.Errno, errnos[code], unix.EIO))}, Data: []byte(err.Error())}
 }
 
 // Close closes the message's descriptor.
-func (l *Letter) Close() {
+func (l *Message) Close() {
 	for _, fd := range l.FDs {
 		_ = unix.Close(fd)
 	}
@@ -123,7 +123,7 @@ type Conn struct {
 }
 
 // Send writes a message.
-func (c *Conn) Send(l Letter) error {
+func (c *Conn) Send(l Message) error {
 	b := binary.LittleEndian.AppendUint32(c.out[:0], l.Op)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(l.Data)))
 	for _, a := range l.Args {
@@ -142,7 +142,7 @@ func (c *Conn) Send(l Letter) error {
 }
 
 // Receive reads a message. Its Data is valid until the next call.
-func (c *Conn) Receive() (l Letter, err error) {
+func (c *Conn) Receive() (l Message, err error) {
 	head, control := make([]byte, headSize), make([]byte, unix.CmsgSpace(4))
 	n, controls, _, _, err := c.ReadMsgUnix(head, control)
 	if err != nil {
@@ -187,7 +187,7 @@ func Rights(control []byte) (fds []int) {
 var ErrBroken = errors.New("mapd closed the connection")
 
 // Ask sends a request and waits for the reply.
-func (c *Conn) Ask(ctx context.Context, q Letter) (a Letter, err error) {
+func (c *Conn) Ask(ctx context.Context, q Message) (a Message, err error) {
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 	if err = c.Send(q); err == nil {
 		a, err = c.Receive()
@@ -204,14 +204,14 @@ func (c *Conn) Ask(ctx context.Context, q Letter) (a Letter, err error) {
 }
 
 // Begin connects and sends a request, and retries if the connection breaks (CTLSOCK3). The caller closes the connection.
-func Begin(ctx context.Context, path string, q Letter) (*Conn, Letter, error) {
+func Begin(ctx context.Context, path string, q Message) (*Conn, Message, error) {
 	for {
 		nc, err := new(net.Dialer).DialContext(ctx, "unix", path)
 		if err != nil {
 			if ctx.Err() != nil {
-				return nil, Letter{}, ctx.Err()
+				return nil, Message{}, ctx.Err()
 			}
-			return nil, Letter{}, message.Errorf(message.Unavailable, "cannot connect to mapd at %s: %v; start the cluster, or revive the node", path, errors.Unwrap(err))
+			return nil, Message{}, message.Errorf(message.Unavailable, "cannot connect to mapd at %s: %v; start the cluster, or revive the node", path, errors.Unwrap(err))
 		}
 		c := &Conn{UnixConn: nc.(*net.UnixConn)}
 		a, err := c.Ask(ctx, q)
@@ -226,7 +226,7 @@ func Begin(ctx context.Context, path string, q Letter) (*Conn, Letter, error) {
 }
 
 // Call is like Begin, but closes the connection after the reply.
-func Call(ctx context.Context, path string, q Letter) (Letter, error) {
+func Call(ctx context.Context, path string, q Message) (Message, error) {
 	c, a, err := Begin(ctx, path, q)
 	if err == nil {
 		_ = c.Close()
@@ -237,7 +237,7 @@ func Call(ctx context.Context, path string, q Letter) (Letter, error) {
 // DeviceOf returns an opener for uffd.New that gets the device from mapd, which may have more privileges than the program.
 func DeviceOf(ctx context.Context, path string) func() (int, error) {
 	return func() (int, error) {
-		a, err := Call(ctx, path, Letter{Op: Device})
+		a, err := Call(ctx, path, Message{Op: Device})
 		if err != nil || len(a.FDs) == 0 {
 			return -1, cmp.Or(err, error(unix.EMFILE))
 		}
@@ -254,7 +254,7 @@ func Report(ctx context.Context, path string, start bool, page message.Addr) (r 
 	if !start && !locked(path, running) {
 		return r, nil
 	}
-	a, err := Call(ctx, path, Letter{Op: Tell, Args: [6]uint64{uint64(page)}})
+	a, err := Call(ctx, path, Message{Op: Status, Args: [6]uint64{uint64(page)}})
 	if err == nil {
 		err = json.Unmarshal(a.Data, &r)
 	}

@@ -22,9 +22,9 @@ import (
 	"dmalloc/message"
 )
 
-// Brief is mapd's configuration. It is sent as a line of JSON on mapd's standard input, and each line replaces the previous
+// Config is mapd's configuration. It is sent as a line of JSON on mapd's standard input, and each line replaces the previous
 // one.
-type Brief struct {
+type Config struct {
 	Cluster string
 	Node    message.NodeID
 	Listen  string // the node's listening address; mapd uses a free port on the same host
@@ -40,9 +40,9 @@ type Brief struct {
 // LeaveTime limits how long a stopping mapd may take to save and return pages.
 const LeaveTime = 30 * time.Second
 
-// Porter implements socket activation. It listens on a node's control socket and starts mapd when a program connects, so a
+// Activator implements socket activation. It listens on a node's control socket and starts mapd when a program connects, so a
 // cluster without programs pays nothing for it.
-type Porter struct {
+type Activator struct {
 	path     string
 	lock     int
 	listener *os.File
@@ -50,17 +50,17 @@ type Porter struct {
 	quit     chan struct{}
 	done     chan struct{}
 
-	mu    sync.Mutex // guards what follows
-	brief Brief
-	left  chan struct{} // closed when the latest mapd has saved its pages or exited; nil if none has run
+	mu     sync.Mutex // guards what follows
+	config Config
+	left   chan struct{} // closed when the latest mapd has saved its pages or exited; nil if none has run
 }
 
 // Listen creates a node's control socket and starts to listen on it.
-func Listen(b Brief) (_ *Porter, err error) {
+func Listen(b Config) (_ *Activator, err error) {
 	if !platform.Native {
 		return nil, ErrPlatform
 	}
-	p := &Porter{path: Path(b.Cluster, b.Node), brief: b, changed: make(chan struct{}, 1), quit: make(chan struct{}), done: make(chan struct{})}
+	p := &Activator{path: Path(b.Cluster, b.Node), config: b, changed: make(chan struct{}, 1), quit: make(chan struct{}), done: make(chan struct{})}
 	if err := errors.Join(os.MkdirAll(directory(), 0o700), checkPrivate(directory())); err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func Listen(b Brief) (_ *Porter, err error) {
 }
 
 func listen(path string) (*os.File, error) {
-	_ = os.Remove(path) // left by a Porter that was killed
+	_ = os.Remove(path) // left by an Activator that was killed
 	fd, err := newSocket()
 	if err != nil {
 		return nil, err
@@ -91,7 +91,7 @@ func listen(path string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), path), nil
 }
 
-func (p *Porter) run() {
+func (p *Activator) run() {
 	defer close(p.done)
 	raw, err := p.listener.SyscallConn()
 	hasPending := func(fd uintptr) bool {
@@ -108,7 +108,7 @@ func (p *Porter) run() {
 }
 
 // refuse accepts a pending connection and replies with an error.
-func (p *Porter) refuse(why error) {
+func (p *Activator) refuse(why error) {
 	fd, err := accept(int(p.listener.Fd()))
 	if err != nil {
 		return
@@ -141,8 +141,8 @@ func Self(args ...string) *exec.Cmd {
 	return cmd
 }
 
-// runMapd starts mapd and sends it every change of the Brief, until it exits.
-func (p *Porter) runMapd() error {
+// runMapd starts mapd and sends it every change of the Config, until it exits.
+func (p *Activator) runMapd() error {
 	cmd := Self("mapd")
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // the worker inherits it; waking a second thread costs more than a fault
 	cmd.ExtraFiles, cmd.SysProcAttr = []*os.File{p.listener}, &syscall.SysProcAttr{Setpgid: true}
@@ -166,7 +166,7 @@ func (p *Porter) runMapd() error {
 	}()
 	for quit := false; ; {
 		p.mu.Lock()
-		b := p.brief
+		b := p.config
 		p.mu.Unlock()
 		if _ = json.NewEncoder(in).Encode(b); quit { // the write fails if mapd has exited
 			break
@@ -188,22 +188,22 @@ func (p *Porter) runMapd() error {
 	return cmd.Wait()
 }
 
-// Tell updates mapd's configuration. Like Leave and Close, it does nothing on a nil Porter, which stands for a node without a
+// Update updates mapd's configuration. Like Leave and Close, it does nothing on a nil Activator, which stands for a node without a
 // control socket.
-func (p *Porter) Tell(change func(*Brief)) {
+func (p *Activator) Update(change func(*Config)) {
 	if p == nil {
 		return
 	}
 	p.mu.Lock()
-	change(&p.brief)
+	change(&p.config)
 	p.mu.Unlock()
 	wait.Signal(p.changed)
 }
 
 // Leave starts mapd's shutdown and waits until it no longer needs the cluster. mapd still stores pages for other nodes.
-func (p *Porter) Leave() {
+func (p *Activator) Leave() {
 	var left chan struct{}
-	if p.Tell(func(b *Brief) { b.Leave, left = true, p.left }); left == nil {
+	if p.Update(func(b *Config) { b.Leave, left = true, p.left }); left == nil {
 		return
 	}
 	select {
@@ -213,7 +213,7 @@ func (p *Porter) Leave() {
 }
 
 // Close stops mapd and removes the socket.
-func (p *Porter) Close() {
+func (p *Activator) Close() {
 	if p == nil {
 		return
 	}
