@@ -139,8 +139,8 @@ func (k kind) installed(ctx context.Context) (string, error) {
 	return k.version(string(out)), nil
 }
 
-func (k kind) startOnce(ctx context.Context, cfg Config) (s *Server, err error) {
-	s = &Server{kind: k, before: cfg.Before}
+func (k kind) startOnce(ctx context.Context, cfg Config) (_ *Server, err error) {
+	s := &Server{kind: k, before: cfg.Before}
 	if s.dir, err = os.MkdirTemp(cfg.Dir, k.name+"-"); err != nil {
 		return nil, err
 	}
