@@ -2,8 +2,10 @@ package integration_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -97,4 +99,95 @@ func TestRecoveryFromAReplicaThatMissedAFreeOfAName(t *testing.T) {
 			t.Errorf("the freed name resolves to %s, %v", a, err)
 		}
 	})
+}
+
+// Company 3 applies a change, but its reply is lost, and so is the stored reply in a recovery. The effect survives in another company.
+// The client is still retrying, and must not apply the change a second time.
+func TestRetryAcrossARecovery(t *testing.T) {
+	// change is the request. overwrite waits for its effect, takes that out of company 3, and replaces it with 7. read returns the value.
+	type scenario struct {
+		change    func(*client.Conn) error
+		overwrite func()
+		read      func() uint64
+	}
+	movedKey := func(ctx context.Context, t *testing.T, c *testcluster.Cluster, h *client.Conn) scenario {
+		makeTable(ctx, t, h, "t")
+		key := "k"
+		for ok(h.TablePlace(ctx, "t", key))(t) != 3 {
+			key += "k"
+		}
+		return scenario{
+			change: func(h *client.Conn) error {
+				_, err := h.TablePut(ctx, "t", key, []byte("1"), client.AnyVersion)
+				return err
+			},
+			overwrite: func() {
+				c.Wait("the put", func() bool { _, err := h.TableGet(ctx, "t", key); return err == nil })
+				check(t, h.MoveSlots(ctx, "t", ok(h.Decided(ctx))(t).Table("t").SlotsOf(3), 1))
+				ok(h.TablePut(ctx, "t", key, []byte("7"), client.AnyVersion))(t)
+			},
+			read: func() uint64 {
+				return ok(strconv.ParseUint(string(ok(h.TableGet(ctx, "t", key))(t).Value), 10, 64))(t)
+			},
+		}
+	}
+	transaction := func(ctx context.Context, t *testing.T, c *testcluster.Cluster, h *client.Conn) scenario {
+		words := map[message.CompanyID]message.Addr{}
+		for words[3] == 0 || words[5] == 0 {
+			a := ok(h.Malloc(ctx, 1<<16))(t).Address
+			home, _ := a.Company()
+			words[home] = a
+		}
+		check(t, h.Lead(ctx, 5, 0)) // its reply to PREPARE must arrive
+		read := func() uint64 { return ok(h.FetchAdd(ctx, words[5], 0))(t) }
+		return scenario{
+			change: func(h *client.Conn) error {
+				return h.Atomically(ctx, func(tx *client.Tx) error { return errors.Join(tx.Add(words[3], 1), tx.Add(words[5], 1)) })
+			},
+			overwrite: func() {
+				c.Wait("the commit", func() bool { return read() == 1 })
+				ok(h.FetchAdd(ctx, words[5], 6))(t)
+			},
+			read: read,
+		}
+	}
+	for name, prepare := range map[string]func(context.Context, *testing.T, *testcluster.Cluster, *client.Conn) scenario{
+		"a key that has moved": movedKey, "a transaction's other company": transaction,
+	} {
+		t.Run(name, func(t *testing.T) {
+			testcluster.Run(t, func(t *testing.T) {
+				c := testcluster.New(t, 5, testcluster.Companies(5), testcluster.ReplaceAfter(time.Hour))
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				h := c.Dial(0)
+				s := prepare(ctx, t, c, h)
+				host, options := c.Network.NewHost(), c.Options()
+				options.Dial = host.Dial
+				writer := ok(client.DialWith(ctx, c.Address(0), options))(t)
+				defer writer.Close()
+				time.Sleep(time.Second)
+				c.Kill(2) // company 3 is owned by nodes 2, 3 and 4
+				check(t, h.Lead(ctx, 3, 3))
+				ok(writer.Companies(ctx))(t) // connects to every node
+				c.Network.Block(c.Host(3), host, true)
+				c.Network.Block(c.Host(4), host, true)
+				result := make(chan error, 1)
+				go func() { result <- s.change(writer) }()
+				s.overwrite()
+				c.Kill(3, 4)
+				c.Restart(2)
+				c.Wait("the recovery", func() bool {
+					_, err := h.Recover(ctx, 3, true)
+					return err == nil
+				})
+				if err := <-result; message.CodeOf(err) != message.TooOld {
+					t.Errorf("the retried change returned %v, want too_old", err)
+				}
+				if got := s.read(); got != 7 {
+					t.Errorf("the value is %d, want 7: the change was applied twice", got)
+				}
+				check(t, s.change(writer)) // a new request is not affected
+			})
+		})
+	}
 }

@@ -16,6 +16,18 @@ func (c *Company) RetryWindows() (replies, keys uint64, ok bool) {
 	return c.clients.evicted.Replies.Window(c.clock), c.clients.evicted.Keys.Window(c.clock), c.clients.format7
 }
 
+// NoteLostReplies is called after a recovery, which may have lost any recent reply. The change itself can survive in another
+// company, as a moved key or as part of a transaction. Retries are therefore refused as if all those replies had just been evicted.
+func (c *Company) NoteLostReplies() {
+	if !c.clients.format7 { // the Raft snapshot would not carry the horizon to the other replicas
+		return
+	}
+	c.clients.evicted.Add(message.Attempt{}, c.clock, c.clock)
+	for e := c.clients.lru.Front(); e != nil; e = e.Next() {
+		e.Value.(*client).since = c.clients.evicted.Replies
+	}
+}
+
 func (s *Snapshot) writeFormat7(w *writer) {
 	for _, c := range s.clients {
 		w.num(uint64(c.since), c.attempt.Key, uint64(c.attempt.ID))

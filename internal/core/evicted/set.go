@@ -163,8 +163,8 @@ func (s *Set) Refuses(a message.Attempt, since Horizon, clock uint64) bool {
 }
 
 // Refusal is the text of the TooOld for such a request.
-const Refusal = "the request was first sent too long ago, and the cluster no longer has its result; it was not applied again, " +
-	"but an earlier attempt may have succeeded; check the data before you send it as a new request"
+const Refusal = "the cluster no longer has the result of this request, which was first sent too long ago or before a recovery; " +
+	"it was not applied again, but an earlier attempt may have succeeded; check the data before you send it as a new request"
 
 // Clone returns a copy for Append, which may run while s changes. It costs a few words for each caller.
 func (s *Set) Clone() *Set {

@@ -128,6 +128,7 @@ func (h *Host) loadSeed(seat Assignment, state Machine) error {
 			if seat.Seed != nil {
 				return h.SetReceiptTree(seat.Tree)
 			}
+			h.NoteLostReplies() // a restore does not need this, because it rolls back every company
 		}
 		return nil
 	})
