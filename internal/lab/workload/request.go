@@ -137,6 +137,7 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (a reply, answered bo
 	case by.key != "" && dice.IntN(8) == 0:
 		ignore = true
 	}
+	deadline := time.Now().Add(timeout)
 	a, err := r.attempt(q, by, timeout, dice)
 	attempts := 1
 	for ; retry && (ignore || transient(err)) && r.serving.Err() == nil; attempts++ {
@@ -157,7 +158,8 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (a reply, answered bo
 		}
 	case code == message.OutOfMemory && !r.cfg.Fills:
 		r.find(history.Defect, "%s of %s (%s) was refused although the heap has free space: %v", q.name, q.cells[0].name, by, err)
-	case code == message.OutOfMemory && len(q.cells) == 1 && attempts == 1:
+	case code == message.OutOfMemory && len(q.cells) == 1 && attempts == 1,
+		code == message.Conflict && !retry && !time.Now().Before(deadline): // locked until its deadline
 		return a, false // it had no effect
 	case code == message.OutOfMemory, code == message.TooOld && r.forgotten(q, op.Call):
 	default:
