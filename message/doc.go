@@ -130,7 +130,8 @@
 // request has one of the following fields (see Attempt). Otherwise it applies the request again.
 //
 //   - Age, in every copy that follows one which may have been applied. The request is refused if it is at least as old as the
-//     newest evicted reply, less one second for its time in transit. A recovery counts as an eviction at that moment.
+//     newest evicted reply, less one second for its time in transit. A request that changes keys other than locks, or decides a
+//     transaction, is also refused if it is at least as old as the company's last recovery.
 //   - Key and attempt, in a request with an idempotency key. An evicted reply leaves a tombstone with both for 15 minutes, which
 //     refuses other attempts with that key. Beyond 262144 tombstones, those of requests that state their age are dropped first,
 //     and then the oldest of the caller that has the most. A node supplies both fields if a client sends neither, and low is 1.

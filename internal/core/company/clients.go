@@ -102,7 +102,7 @@ func (s *clients) mayHaveEvicted(m *message.Message, clock uint64) bool {
 	if e := s.byID[m.Client]; e != nil {
 		since = e.Value.(*client).since
 	}
-	return s.evicted.Refuses(m.Attempt, since, clock)
+	return s.evicted.Refuses(m.Attempt, since, clock) || s.evicted.MayHaveLost(m, clock)
 }
 
 func (s *clients) evict(e *list.Element, clock uint64) {

@@ -16,15 +16,10 @@ func (c *Company) RetryWindows() (replies, keys uint64, ok bool) {
 	return c.clients.evicted.Replies.Window(c.clock), c.clients.evicted.Keys.Window(c.clock), c.clients.format7
 }
 
-// NoteLostReplies is called after a recovery, which may have lost any recent reply. The change itself can survive in another
-// company, as a moved key or as part of a transaction. Retries are therefore refused as if all those replies had just been evicted.
+// NoteLostReplies is called after a recovery, which may have lost any recent reply (EVICTED5).
 func (c *Company) NoteLostReplies() {
-	if !c.clients.format7 { // the Raft snapshot would not carry the horizon to the other replicas
-		return
-	}
-	c.clients.evicted.Add(message.Attempt{}, c.clock, c.clock)
-	for e := c.clients.lru.Front(); e != nil; e = e.Next() {
-		e.Value.(*client).since = c.clients.evicted.Replies
+	if c.clients.format7 { // otherwise the Raft snapshot would not carry the horizon to the other replicas
+		c.clients.evicted.Recovery = evicted.Horizon(c.clock + 1)
 	}
 }
 

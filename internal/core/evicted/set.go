@@ -1,6 +1,7 @@
 package evicted
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"math"
@@ -23,7 +24,7 @@ const (
 	// several, with a caller in its low byte, is the ID of no attempt.
 	several = math.MaxUint32 &^ (callers - 1)
 
-	headSize, tombstoneSize = 16, 20
+	headSize, tombstoneSize = 24, 20
 )
 
 // AtMostOnce reports whether an operation relies on its stored reply. The other logged operations are safe to apply twice, because
@@ -88,8 +89,9 @@ type tally struct{ count, attempts uint32 }
 
 // Set is what is known about the evicted replies of one table. The zero value is empty.
 type Set struct {
-	Replies Horizon // of the table
-	Keys    Horizon // of the tombstones that are not Timed
+	Replies  Horizon // of the table
+	Keys     Horizon // of the tombstones that are not Timed
+	Recovery Horizon // of the replies that the last recovery may have lost
 
 	queues [][]tombstone // by caller, oldest first; only appended to and cut at the front, so clones share the arrays
 	byKey  map[uint64]tally
@@ -162,19 +164,39 @@ func (s *Set) Refuses(a message.Attempt, since Horizon, clock uint64) bool {
 	return t.count != 0 && t != tally{1, a.ID} // EVICTED4
 }
 
+// MayHaveLost reports whether a request without a stored reply may have been applied before a recovery, and still be in effect
+// (EVICTED5). The age needs no margin for transit, because the company was down for some time before it was recovered.
+func (s *Set) MayHaveLost(m *message.Message, clock uint64) bool {
+	return s.Recovery != 0 && m.Attempt.Age != 0 && uint64(m.Attempt.Age) >= clock-uint64(s.Recovery-1) && leavesCompany(m)
+}
+
+// leavesCompany reports whether the effect of a request can reach another company: a transaction's decision is applied there, and
+// all keys except locks can move there. Other effects are lost together with their replies, so those requests may run again.
+func leavesCompany(m *message.Message) bool {
+	if m.Op != message.CHANGE {
+		return m.Op == message.BATCH && m.Value == uint64(message.CHANGE)
+	}
+	items, _ := message.ParseItems(m.Data) // the company refuses invalid items anyway
+	return !m.Txn.IsZero() || slices.ContainsFunc(items, func(x message.Item) bool {
+		return len(x.Key) > 0 && !bytes.HasPrefix(x.Key, []byte(message.LockTable))
+	})
+}
+
 // Refusal is the text of the TooOld for such a request.
 const Refusal = "the cluster no longer has the result of this request, which was first sent too long ago or before a recovery; " +
 	"it was not applied again, but an earlier attempt may have succeeded; check the data before you send it as a new request"
 
 // Clone returns a copy for Append, which may run while s changes. It costs a few words for each caller.
 func (s *Set) Clone() *Set {
-	return &Set{Replies: s.Replies, Keys: s.Keys, queues: slices.Clone(s.queues)}
+	return &Set{Replies: s.Replies, Keys: s.Keys, Recovery: s.Recovery, queues: slices.Clone(s.queues)}
 }
 
-// Append encodes both horizons, and then the key, time and attempt of each tombstone, by caller and age. Numbers are little endian.
+// Append encodes the three horizons, and then the key, time and attempt of each tombstone, by caller and age. Numbers are little endian.
 func (s *Set) Append(b []byte) []byte {
 	le := binary.LittleEndian
-	b = le.AppendUint64(le.AppendUint64(b, uint64(s.Replies)), uint64(s.Keys))
+	for _, h := range []Horizon{s.Replies, s.Keys, s.Recovery} {
+		b = le.AppendUint64(b, uint64(h))
+	}
 	for _, q := range s.queues {
 		for _, x := range q {
 			b = le.AppendUint32(le.AppendUint64(le.AppendUint64(b, x.key), x.used), x.attempt)
@@ -190,8 +212,8 @@ func Parse(b []byte, clock uint64) (s Set, err error) {
 		return s, corrupt
 	}
 	le, caller := binary.LittleEndian, uint32(0)
-	s.Replies, s.Keys = Horizon(le.Uint64(b)), Horizon(le.Uint64(b[8:]))
-	if newest := max(s.Replies, s.Keys); newest != 0 && uint64(newest-1) > clock {
+	s.Replies, s.Keys, s.Recovery = Horizon(le.Uint64(b)), Horizon(le.Uint64(b[8:])), Horizon(le.Uint64(b[16:]))
+	if newest := max(s.Replies, s.Keys, s.Recovery); newest != 0 && uint64(newest-1) > clock {
 		return Set{}, corrupt
 	}
 	for p := range slices.Chunk(b[headSize:], tombstoneSize) {

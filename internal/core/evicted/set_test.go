@@ -112,3 +112,35 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestRetriesAfterARecovery(t *testing.T) {
+	change := func(key string, txn message.Txn) message.Message {
+		return message.Message{Op: message.CHANGE, Txn: txn, Data: message.AppendItem(nil, &message.Item{Kind: message.DropKey, Key: []byte(key)})}
+	}
+	put, lock := change("tableID.key", message.Txn{}), message.LockTable+"kname"
+	s, err := Parse((&Set{Recovery: 5001}).Clone().Append(nil), 5000)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, c := range map[string]struct {
+		m    message.Message
+		age  uint32
+		want bool
+	}{
+		"a key from before":    {put, 300, true},
+		"a key from afterward": {put, 299, false},
+		"a first copy":         {put, 0, false},
+		"a batch of keys":      {message.Message{Op: message.BATCH, Value: uint64(message.CHANGE)}, 300, true},
+		"a batch of writes":    {message.Message{Op: message.BATCH, Value: uint64(message.WRITE)}, 300, false},
+		"a write":              {message.Message{Op: message.WRITE}, 300, false},
+		"a lock":               {change(lock, message.Txn{}), 300, false},
+		"a transaction's home": {change(lock, message.Txn{Seq: 1}), 300, true},
+	} {
+		if c.m.Attempt.Age = c.age; s.MayHaveLost(&c.m, 5300) != c.want {
+			t.Errorf("%s: want %t", name, c.want)
+		}
+		if new(Set).MayHaveLost(&c.m, 0) {
+			t.Errorf("%s is refused without a recovery", name)
+		}
+	}
+}

@@ -161,7 +161,7 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (a reply, answered bo
 	case code == message.OutOfMemory && len(q.cells) == 1 && attempts == 1,
 		code == message.Conflict && !retry && !time.Now().Before(deadline): // locked until its deadline
 		return a, false // it had no effect
-	case code == message.OutOfMemory, code == message.TooOld && r.forgotten(q, op.Call):
+	case code == message.OutOfMemory, code == message.TooOld && (r.forgotten(q, op.Call) || r.justRecovered(op.Call)):
 	default:
 		r.find(history.Defect, "%s of %s (%s) failed with %s, which no fault explains: %v", q.name, q.cells[0].name, by, code, err)
 	}

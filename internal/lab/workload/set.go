@@ -53,8 +53,9 @@ type Set struct {
 	stopLoad, stopDelays, stopServing context.CancelFunc
 	requests, servers                 sync.WaitGroup
 
-	mu      sync.Mutex // guards what follows, and the mutable fields of runs and cells
-	windows []*window
+	mu         sync.Mutex // guards what follows, and the mutable fields of runs and cells
+	windows    []*window
+	recoveries []int64 // when each one ended
 }
 
 // run is one workload in progress.

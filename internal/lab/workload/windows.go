@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/history"
@@ -17,6 +18,10 @@ type window struct {
 	// forgets says that the cluster may lose the stored outcomes of any requests, and not only of those on these cells.
 	forgets bool
 }
+
+// clockLag bounds the time for which a company has no leader just after its recovery. Its clock stands still meanwhile, so it may
+// take a retry that began this much later for one from before the recovery.
+const clockLag = 5 * time.Second
 
 // announce begins a window. effect says what it does to a cell, and is false if it does nothing.
 func (s *Set) announce(forgets bool, effect func(*cell) (history.Action, bool)) (end func()) {
@@ -70,7 +75,20 @@ func (s *Set) MayLose(ctx context.Context, h *client.Heap, company message.Compa
 			}
 		}
 	}
-	return s.announce(true, func(c *cell) (history.Action, bool) { return history.Discard, stored[c] }), nil
+	endWindow := s.announce(true, func(c *cell) (history.Action, bool) { return history.Discard, stored[c] })
+	return func() {
+		endWindow()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.recoveries = append(s.recoveries, s.clock.Stamp())
+	}, nil
+}
+
+// justRecovered reports whether a recovery ended less than clockLag before a time.
+func (s *Set) justRecovered(at int64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.recoveries, func(end int64) bool { return end <= at && at-end < int64(clockLag) })
 }
 
 // forgotten reports whether the cluster may have lost the outcome of a request that began at a time.
