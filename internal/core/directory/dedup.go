@@ -66,8 +66,7 @@ func (a *storedReply) size() int     { return len(a.Text) + len(a.Data) }
 
 func (a *storedReply) result(d *message.Directory) company.Result {
 	if a.Basis != (basis{}) && a.Basis.generations(d) != a.Basis.Generations {
-		return refuse(message.TooOld, "the first attempt with this idempotency key is out of date, because the heap has since been restored or a company recovered; "+
-			"nothing was changed; check the data, and send the request again with a new key")
+		return refuse(message.TooOld, "the first attempt with this idempotency key is out of date, because the heap has since been restored or a company recovered; nothing was changed; check the data, and send the request again with a new key")
 	}
 	return company.Result{Code: message.Code(a.Code), Text: string(a.Text), Value: a.Value, Token: a.Token, Data: a.Data, Index: a.Index}
 }

@@ -100,6 +100,11 @@ var catalog = [...][]rule{
 		reword("the registers of this cluster are not signed, and have no keys; start one with --registers signed",
 			"this cluster's registers are not signed, so they have no keys; start a cluster with --registers signed"),
 	},
+	message.TooOld: {
+		reword("the first attempt with this idempotency key is out of date, because the heap has since been restored or a company recovered; nothing was changed; check the data, and send the request again with a new key",
+			"the heap was restored or a company recovered after the first attempt with this idempotency key; this retry was not applied, "+
+				"but an earlier attempt may still be in effect; check the data before you send the request with a new key"),
+	},
 	message.Stale: {
 		reword("the hold of company %s has ended, so it may have changed since; nothing was done, hold it again",
 			"the snapshot's hold on company %s has expired, so its data may have changed; nothing was changed; try again"),
