@@ -76,3 +76,16 @@ def test_without_a_majority(own_cluster):
             waiting = pool.submit(block.fetch_add, 0, 1)
             own_cluster.do("revive 1")
         assert (waiting.result(), block.load()) == (0, 1)
+
+
+def test_another_cluster_at_the_same_address(cluster, own_cluster, proxy, proxied, name):
+    table = proxied.create_table(name)
+    with own_cluster.connect() as other:
+        theirs = other.create_table(name)
+        proxy.nodes = own_cluster.addresses
+        for call in (lambda: table.put("k", 1), lambda: table.get("k"), lambda: proxied.with_timeout(60).malloc(8)):
+            with pytest.raises(dmalloc.Unavailable, match="another cluster now answers .*; nothing was changed"):
+                call()
+        assert "k" not in theirs
+    proxy.nodes = cluster.addresses
+    table["k"] = 2

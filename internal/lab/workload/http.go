@@ -85,9 +85,6 @@ func (q httpRequest) reading(parse func(*response) reply) httpRequest {
 // open sends a request to a random node, and returns the response with its body unread.
 func (s *Set) open(ctx context.Context, q httpRequest, by caller, dice *rand.Rand) (*http.Response, error) {
 	urls := s.cfg.URLs()
-	if len(urls) == 0 {
-		return nil, message.Errorf(message.Unavailable, "no node serves HTTP")
-	}
 	method, path, _ := strings.Cut(q.route, " ")
 	request, err := http.NewRequestWithContext(ctx, method, urls[dice.IntN(len(urls))]+path, strings.NewReader(q.body))
 	if err != nil {
@@ -97,7 +94,7 @@ func (s *Set) open(ctx context.Context, q httpRequest, by caller, dice *rand.Ran
 	if a := by.attempt(); a.Timed {
 		age = fmt.Sprintf("%.9f", a.Age.Seconds())
 	}
-	for _, h := range [][2]string{q.header, {"Idempotency-Key", by.key}, {"Idempotency-Age", age}} {
+	for _, h := range [][2]string{q.header, {"Idempotency-Key", by.key}, {"Idempotency-Age", age}, {"Cluster-Id", s.cluster}} {
 		if h[1] != "" {
 			request.Header.Set(h[0], h[1])
 		}

@@ -27,7 +27,7 @@ const (
 type Config struct {
 	Dial func() *client.Heap // connects a Go client, which the caller closes after the Set
 	HTTP *http.Client        // for the HTTP clients
-	URLs func() []string     // of the nodes, dead or alive. While there are none, the HTTP clients wait
+	URLs func() []string     // of the nodes, dead or alive
 	Only []string            // the workloads to run; nil means all
 	Seed uint64
 
@@ -43,6 +43,7 @@ type Config struct {
 type Set struct {
 	cfg           Config
 	clock         *history.Recorder
+	cluster       string // its ID, which the HTTP clients name
 	clusterFormat atomic.Int64
 	values        atomic.Uint64   // makes each written value unique
 	heaps         [2]*client.Heap // the Go clients that all workloads share
@@ -79,6 +80,8 @@ type run struct {
 func Start(ctx context.Context, cfg Config) (*Set, error) {
 	begin := time.Now()
 	s := &Set{cfg: cfg, heaps: [2]*client.Heap{cfg.Dial(), cfg.Dial()}, clock: history.NewRecorder(func() time.Duration { return time.Since(begin) }, 0)}
+	d, _ := s.heaps[0].Directory(ctx) // with an error, it is the one that Dial has read
+	s.cluster = d.Settings.Cluster
 	s.serving, s.stopServing = context.WithCancel(context.WithoutCancel(ctx))
 	s.loading, s.stopLoad = context.WithCancel(s.serving)
 	s.delaying, s.stopDelays = context.WithCancel(s.serving)

@@ -131,7 +131,7 @@ func (r *run) stream(w *watcher, q httpRequest, dice *rand.Rand) {
 		return
 	}
 	defer a.Body.Close()
-	if a.StatusCode != http.StatusOK && a.StatusCode < http.StatusInternalServerError {
+	if a.StatusCode != http.StatusOK && a.StatusCode != http.StatusMisdirectedRequest && a.StatusCode < http.StatusInternalServerError {
 		r.find(history.Defect, "%s was refused with status %d", q.route, a.StatusCode)
 	}
 	fields := map[string]string{}

@@ -18,7 +18,7 @@ var (
 	// corsRequestHeaders are the request headers that the routes for documents read, also those that they only refuse: a page
 	// can read the reason for a refusal, but not that for a failed preflight request.
 	corsRequestHeaders = strings.Join(slices.Concat(
-		[]string{"Authorization", "Cache-Control", "Content-Encoding", "Content-Range", "Content-Type", ageHeader, "Idempotency-Key", "Last-Event-ID", "Range", receiptHeader},
+		[]string{"Authorization", "Cache-Control", clusterHeader, "Content-Encoding", "Content-Range", "Content-Type", ageHeader, "Idempotency-Key", "Last-Event-ID", "Range", receiptHeader},
 		conditions, digests, overrides), ", ")
 	// corsResponseHeaders are the response headers of those routes that a browser hides from other sites by default.
 	corsResponseHeaders = strings.Join([]string{"ETag", "Location", "Retry-After", RevHeader, receiptHeader, "WWW-Authenticate"}, ", ")

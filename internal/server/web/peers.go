@@ -76,7 +76,7 @@ func listOrigins(_ context.Context, c *Call, _ Heap) (nodeOrigins, error) {
 // NodeOrigins says where the nodes are for a browser that has found this one. Behind a proxy these are the public URLs: a node's own
 // address, such as 127.0.0.1:8000, may be something else on the browser's machine, which would then receive the page's token.
 func (c *Call) NodeOrigins() nodeOrigins {
-	out := nodeOrigins{Origins: append([]string{}, c.s.cfg.PublicURLs...)}
+	out := nodeOrigins{Cluster: c.s.cfg.Cluster, Origins: append([]string{}, c.s.cfg.PublicURLs...)}
 	if d := c.s.cachedDirectory(c.R.Context()); d != nil {
 		out.Cluster = d.Settings.Cluster
 		if len(out.Origins) > 0 {
@@ -89,6 +89,21 @@ func (c *Call) NodeOrigins() nodeOrigins {
 		}
 	}
 	return out
+}
+
+// clusterHeader names the cluster that a request is meant for, by the ID that /v1/origins has returned.
+const clusterHeader = "Cluster-Id"
+
+// checkCluster refuses a request for another cluster. It runs before authentication, because that cluster had its own tokens.
+func (s *Server) checkCluster(r *http.Request) error {
+	for _, id := range r.Header[clusterHeader] {
+		if id != s.cfg.Cluster {
+			return &StatusError{http.StatusMisdirectedRequest, message.Unavailable.String(), "the request is for cluster " + message.Quote(id) +
+				", but another cluster now answers at this address; nothing was changed; " +
+				"restart the original nodes with their data directories, or connect again to use the new cluster"}
+		}
+	}
+	return nil
 }
 
 func scheme(r *http.Request) string {

@@ -61,6 +61,9 @@ func (s *Server) serve(a *response, r *http.Request) (*Route, error) {
 	if preflight {
 		return nil, s.allowPreflight(a, method)
 	}
+	if err := s.checkCluster(r); err != nil {
+		return nil, err
+	}
 	who, err := s.authenticate(a, r, rt)
 	if err != nil {
 		return nil, err

@@ -84,6 +84,7 @@ type Config struct {
 	Debug      bool                          // serve /debug/pprof/ and show internal errors to clients
 	Report     func(err error, stack []byte) // called for each internal error, with a stack if it was a panic; may be nil
 	Node       message.NodeID
+	Cluster    string // the cluster's ID; a request that names another is refused
 	// DropReply is asked for each request that may change something. If it returns true, the request is done, and its connection is
 	// closed without a response. It may be nil.
 	DropReply func() bool

@@ -99,10 +99,9 @@ func (r *run) shuffleSlots(c message.CompanyID) {
 }
 
 // anotherCluster has a new cluster answer at the addresses for a while, as when the hosts boot without their volumes. It has users
-// of its own, whose histories are checked too. The HTTP clients wait meanwhile, because they have no way to notice.
+// of its own, whose histories are checked too.
 func anotherCluster(r *run) {
 	ids := r.running()
-	r.urls.Store(new([]string))
 	r.fault("kill all nodes, and start another cluster at their addresses")
 	r.Kill(ids...)
 	time.Sleep(time.Second)

@@ -23,6 +23,7 @@ from ._pool import Pool
 _T = TypeVar("_T")
 
 _MAX_ATTEMPT = 30.0  # the largest ?timeout= that all routes accept
+_OTHER_CLUSTER = 421  # the status with which a node refuses a request for another cluster
 _RETRY_WINDOW = 600.0  # the cluster remembers an idempotency key for 15 minutes
 TRANSIENT = {"unavailable", "timeout", "busy", "leased", "not_leader", "stale", "retry", "elsewhere", "canceled"}
 MAYBE_APPLIED = {"unavailable", "timeout", "retry", "canceled", "internal"}
@@ -83,6 +84,11 @@ class Transport:
     timeout: float
     attempt_timeout: float
     thread: _ThreadState = dataclasses.field(default_factory=_ThreadState)
+    cluster: str = ""  # the ID that every request names
+
+    def for_cluster(self, origins: object) -> Transport:
+        """Return a transport whose requests fail in any cluster but the one that gave this response to /v1/origins."""
+        return dataclasses.replace(self, cluster=str(origins.get("cluster", "")) if isinstance(origins, dict) else "")
 
     def with_timeout(self, timeout: float) -> Transport:
         return dataclasses.replace(self, timeout=timeout)
@@ -178,7 +184,8 @@ class Transport:
                 error = _network_error(cause)
             except errors.Error as refusal:
                 error = refusal
-            if connection is not None and repeat is not Repeat.SAFE and error.code in MAYBE_APPLIED:
+            sent = connection is not None and error.status != _OTHER_CLUSTER
+            if sent and repeat is not Repeat.SAFE and error.code in MAYBE_APPLIED:
                 in_doubt, deadline = True, min(deadline, started + _RETRY_WINDOW)
             if error.code not in TRANSIENT and not isinstance(error, errors.TLSError):
                 if in_doubt and error.code in _INCONCLUSIVE:
@@ -190,7 +197,7 @@ class Transport:
             attempts += 1
             if time.monotonic() - started >= 0.75 * limit:  # the cluster may be slow rather than broken
                 limit *= 2
-            rejected = sum(isinstance(failure, errors.TLSError) for failure in failures.values()) == len(nodes)
+            rejected = sum(map(_wrong_peer, failures.values())) == len(nodes)
             if rejected or in_doubt and repeat is Repeat.NEVER:
                 break
             if attempts % len(nodes) == 0:
@@ -203,6 +210,8 @@ class Transport:
         headers = {"User-Agent": "dmalloc-python", **(extra or {})}
         if self.token:
             headers["Authorization"] = "Bearer " + self.token
+        if self.cluster:
+            headers["Cluster-Id"] = self.cluster
         if repeat is Repeat.KEYED:
             headers.setdefault("Idempotency-Key", os.urandom(16).hex())
         for name, value in headers.items():
@@ -267,6 +276,10 @@ def _network_error(cause: OSError) -> errors.Error:
     return error
 
 
+def _wrong_peer(error: errors.Error) -> bool:
+    return isinstance(error, errors.TLSError) or error.status == _OTHER_CLUSTER
+
+
 def _unknown(what: str, reason: str) -> errors.Error:
     # A node describes only one attempt, and addresses callers that manage their own idempotency keys.
     reason = re.sub("; (nothing was changed|retry with the same Idempotency-Key[^;]*)", "", reason)
@@ -281,6 +294,8 @@ def _exhausted(what: str, failures: Mapping[Endpoint, errors.Error], elapsed: fl
     if in_doubt:
         return _unknown(what, reasons)
     best = max(failures.values(), key=lambda failure: failure.status is not None)  # a node knows more than a socket
+    if best.status == _OTHER_CLUSTER:  # every node says the same, including what to do
+        return best
     advice = "check that these are the nodes' HTTP addresses, and run `dmalloc status`"
     if isinstance(best, errors.TLSError):
         advice = "check that the cluster uses TLS, and that certs= or DMALLOC_CERTS names its certificates"

@@ -71,11 +71,11 @@ def connect(
         _positive(attempt_timeout, "attempt_timeout"),
     )
     try:
-        transport.json("GET", "/v1/origins")  # every token may use this route, and it needs no majority
+        origins = transport.json("GET", "/v1/origins")  # every token may use this route, and it needs no majority
     except BaseException:
         transport.pool.close()
         raise
-    return Heap(transport, set())
+    return Heap(transport.for_cluster(origins), set())
 
 
 def _positive(value: _wire.Duration, what: str) -> float:
