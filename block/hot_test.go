@@ -34,13 +34,13 @@ func hot(tb testing.TB) []allocs.Operation {
 	}
 	i := 1
 	return []allocs.Operation{
-		{Name: "give and take", Most: 0, Do: func() {
+		{Name: "give and take", MaxAllocs: 0, Do: func() {
 			give(i)
 			take(i)
 			i = (i + 2) % len(taken)
 		}},
-		{Name: "Opens", Most: 0, Do: func() { s.Opens(4096) }},
-		{Name: "Contains", Most: 0, Do: func() { s.Contains(taken[i].Addr) }},
+		{Name: "Opens", MaxAllocs: 0, Do: func() { s.Opens(4096) }},
+		{Name: "Contains", MaxAllocs: 0, Do: func() { s.Contains(taken[i].Addr) }},
 	}
 }
 

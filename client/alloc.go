@@ -124,9 +124,9 @@ func (h *Heap) keyedTooLarge(size uint64) error {
 	if free < size { // the key is not the obstacle
 		return outOfMemoryError(size, all)
 	}
-	most := all[0]
+	largest := all[0]
 	return message.Errorf(message.OutOfMemory, "cannot allocate %s: a request with an idempotency key must fit in one company, and the largest free range is about %s, in company %s (nodes %s); request less, or send the request without the key",
-		message.SizeText(size), message.SizeText(most.bytes), most.id, rpc.NodeList(most.nodes))
+		message.SizeText(size), message.SizeText(largest.bytes), largest.id, rpc.NodeList(largest.nodes))
 }
 
 // emptiestCompany returns the company with the most estimated free space, at least size bytes. Ties go to the lowest ID. Companies

@@ -9,23 +9,23 @@ import (
 )
 
 // Fits checks that the n bytes at address a are within the allocation x. OutOfBounds means that they extend past its end, and
-// NotAllocated that x does not contain a. what names the operation in the error text: "read" or "write".
-func Fits(x message.Allocation, what string, a message.Addr, n uint64) error {
+// NotAllocated that x does not contain a. action names the operation in the error text: "read" or "write".
+func Fits(x message.Allocation, action string, a message.Addr, n uint64) error {
 	if a < x.Address || uint64(a-x.Address) >= x.Size {
 		return message.Errorf(message.NotAllocated, "%s is outside the allocation of %s at %s; run `t` to list the allocations", a, message.SizeText(x.Size), x.Address)
 	}
 	if left := x.Size - uint64(a-x.Address); n > left {
 		return message.Errorf(message.OutOfBounds, "cannot %s %s at %s: the allocation of %s at %s has only %s left from that address",
-			what, message.SizeText(n), a, message.SizeText(x.Size), x.Address, message.SizeText(left))
+			action, message.SizeText(n), a, message.SizeText(x.Size), x.Address, message.SizeText(left))
 	}
 	return nil
 }
 
 // checkBounds looks up the allocation that contains a, and checks that a transfer of n bytes stays within it.
-func (h *Heap) checkBounds(ctx context.Context, what string, n int, a message.Addr) error {
+func (h *Heap) checkBounds(ctx context.Context, action string, n int, a message.Addr) error {
 	x, err := h.Lookup(ctx, a)
 	if err == nil {
-		err = Fits(x, what, a, uint64(n))
+		err = Fits(x, action, a, uint64(n))
 	}
 	if err == nil {
 		h.transfers.begin(x, a+message.Addr(n))
@@ -35,11 +35,11 @@ func (h *Heap) checkBounds(ctx context.Context, what string, n int, a message.Ad
 
 // checkBoundsCached is checkBounds for a call that may be one of a series, as when a file is copied in parts. It looks up the
 // allocation only for the first call.
-func (h *Heap) checkBoundsCached(ctx context.Context, what string, n int, a message.Addr) error {
+func (h *Heap) checkBoundsCached(ctx context.Context, action string, n int, a message.Addr) error {
 	if h.transfers.continues(a, uint64(n), time.Now()) {
 		return nil
 	}
-	return h.checkBounds(ctx, what, n, a)
+	return h.checkBounds(ctx, action, n, a)
 }
 
 // recentTransfers remembers where the client's last large transfers ended. A call that starts where another ended continues that

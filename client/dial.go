@@ -83,12 +83,12 @@ func dialOne(ctx context.Context, address string, o Options) (*Conn, error) {
 }
 
 func dial(ctx context.Context, t *transport.Transport, address string, o Options) (*Conn, error) {
-	who, err := t.Identify(ctx, address)
+	identity, err := t.Identify(ctx, address)
 	if err != nil {
 		return nil, err
 	}
-	t.Pin(who.Cluster)
-	home := who.Node
+	t.Pin(identity.Cluster)
+	home := identity.Node
 	t.SetPeers(map[message.NodeID]transport.Peer{home: {Address: address}})
 	var d message.Directory
 	var s message.NodeStatus
@@ -113,7 +113,7 @@ func dial(ctx context.Context, t *transport.Transport, address string, o Options
 	}
 	o.learned = t.Keys()
 	given := o
-	control := newControl(port, who.Cluster, o)
+	control := newControl(port, identity.Cluster, o)
 	o.Chronicle = control.Chronicle
 	c, err := connect(t, &d, home, control, control.States, control.Faults, o)
 	if err != nil {

@@ -148,12 +148,12 @@ func (r *request) giveUpHolder(ctx context.Context, outcome string) error {
 
 // leasedText is the error text for a request that timed out waiting for leases. It lists their holders and expiry times.
 func leasedText(company message.CompanyID, m *message.Message, all []message.Lease, outcome string) string {
-	what := fmt.Sprintf("company %s", company)
+	subject := fmt.Sprintf("company %s", company)
 	if m.Address != 0 {
-		what = m.Address.String()
+		subject = m.Address.String()
 	}
 	if len(all) == 0 {
-		return fmt.Sprintf("%s is leased by another node, which did not release it in time; %s; run `leases` to see the holder", what, outcome)
+		return fmt.Sprintf("%s is leased by another node, which did not release it in time; %s; run `leases` to see the holder", subject, outcome)
 	}
 	if l := all[0]; l.Mapped {
 		return fmt.Sprintf("programs have mapped the allocation at %s, and its home node, %s, did not recall their pages in time; %s; run `maps` to list the programs, or `faults` to check for cut links", l.Address, l.Holder, outcome)
@@ -171,7 +171,7 @@ func leasedText(company message.CompanyID, m *message.Message, all []message.Lea
 		}
 		words = append(words, fmt.Sprintf("node %s holds %s at %s %s (token %d, expires within %v)", l.Holder, message.SizeText(l.Size), l.Address, doing, l.Token, time.Duration(l.LeftMS)*time.Millisecond))
 	}
-	return fmt.Sprintf("%s is leased and was not released in time: %s; %s; try again after the lease expires, or run `release` on the holder", what, strings.Join(words, ", "), outcome)
+	return fmt.Sprintf("%s is leased and was not released in time: %s; %s; try again after the lease expires, or run `release` on the holder", subject, strings.Join(words, ", "), outcome)
 }
 
 // accessedBytes returns how many bytes at m.Address an operation accesses, and whether it changes them. ok is false for operations

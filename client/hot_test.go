@@ -51,11 +51,11 @@ func hot(tb testing.TB) []allocs.Operation {
 		}
 	}
 	return []allocs.Operation{
-		{Name: "read", Most: 2, Do: do(func() error { return h.ReadAt(tb.Context(), p, at) })},
-		{Name: "write", Most: 1, Do: do(func() error { _, err := h.WriteAt(tb.Context(), p, at); return err })},
-		{Name: "a keyed write", Most: 7, Do: do(func() error { _, err := h.Idempotent(message.ClientID{1}).WriteAt(tb.Context(), p, at); return err })},
-		{Name: "add", Most: 1, Do: do(func() error { _, err := h.FetchAdd(tb.Context(), at, 1); return err })},
-		{Name: "malloc and free", Most: 4, Do: do(func() error {
+		{Name: "read", MaxAllocs: 2, Do: do(func() error { return h.ReadAt(tb.Context(), p, at) })},
+		{Name: "write", MaxAllocs: 1, Do: do(func() error { _, err := h.WriteAt(tb.Context(), p, at); return err })},
+		{Name: "a keyed write", MaxAllocs: 7, Do: do(func() error { _, err := h.Idempotent(message.ClientID{1}).WriteAt(tb.Context(), p, at); return err })},
+		{Name: "add", MaxAllocs: 1, Do: do(func() error { _, err := h.FetchAdd(tb.Context(), at, 1); return err })},
+		{Name: "malloc and free", MaxAllocs: 4, Do: do(func() error {
 			a, err := h.Malloc(tb.Context(), 16)
 			if err != nil {
 				return err

@@ -436,9 +436,9 @@ const tablePage = 1000
 
 // tablePage lists allocations of one company, starting at from. It also returns where the next page starts, or 0 after the last
 // page. A page may be short without being the last.
-func (h *Heap) tablePage(ctx context.Context, id message.CompanyID, from message.Addr, most int) ([]message.Allocation, message.Addr, error) {
+func (h *Heap) tablePage(ctx context.Context, id message.CompanyID, from message.Addr, limit int) ([]message.Allocation, message.Addr, error) {
 	m := message.New(message.TABLE)
-	m.Address, m.Value = from, uint64(most)
+	m.Address, m.Value = from, uint64(limit)
 	answer, err := rpc.Ask(ctx, caller{h}, id, m)
 	if err != nil {
 		return nil, 0, err

@@ -172,7 +172,7 @@ func (s *Session) hold(n int) error {
 }
 
 // checkChange refuses a change immediately if it could not be committed.
-func (s *Session) checkChange(tx *Tx, what string, a message.Addr, n uint64) error {
+func (s *Session) checkChange(tx *Tx, action string, a message.Addr, n uint64) error {
 	if err := tx.checkNotFreed(a, n); err != nil {
 		return err
 	}
@@ -180,7 +180,7 @@ func (s *Session) checkChange(tx *Tx, what string, a message.Addr, n uint64) err
 	if err != nil {
 		return err
 	}
-	if err := Fits(x, what, a, n); err != nil || len(x.Blocks) != 1 {
+	if err := Fits(x, action, a, n); err != nil || len(x.Blocks) != 1 {
 		return err
 	}
 	c := x.Blocks[0].Company
@@ -291,12 +291,12 @@ func (tx *Tx) explain(x txItem, err error) error {
 	if tx.h.ReadAt(tx.ctx, now, x.at) != nil || string(now) == string(x.Data) {
 		return err
 	}
-	what := message.SizeText(uint64(len(now))) + " at " + x.at.String()
+	subject := message.SizeText(uint64(len(now))) + " at " + x.at.String()
 	was, is := formatPair(x.Data, now)
 	if was == "" {
-		return message.Errorf(message.Conflict, "the range of %s was modified after the transaction read it; nothing was changed", what)
+		return message.Errorf(message.Conflict, "the range of %s was modified after the transaction read it; nothing was changed", subject)
 	}
-	return message.Errorf(message.Conflict, "the range of %s contained %s when the transaction read it, but now contains %s; nothing was changed", what, was, is)
+	return message.Errorf(message.Conflict, "the range of %s contained %s when the transaction read it, but now contains %s; nothing was changed", subject, was, is)
 }
 
 // quoteIfText returns p in quotes if it is short printable text, and "" otherwise.

@@ -318,15 +318,15 @@ func (tx *Tx) checkFailure(ctx context.Context, c TxCheck) error {
 		return message.Errorf(message.Conflict, "%s/%s %s, but version %s was expected; nothing was changed", c.Table, c.Key, is, message.IndexText(c.Version))
 	}
 	now := make([]byte, len(c.Data))
-	what := fmt.Sprintf("%s at %s", message.SizeText(uint64(len(now))), c.Address)
+	subject := fmt.Sprintf("%s at %s", message.SizeText(uint64(len(now))), c.Address)
 	if tx.h.ReadAt(ctx, now, c.Address) != nil || bytes.Equal(now, c.Data) { // it did differ at the time of the commit
-		return message.Errorf(message.Conflict, "the range of %s did not contain the expected value; nothing was changed", what)
+		return message.Errorf(message.Conflict, "the range of %s did not contain the expected value; nothing was changed", subject)
 	}
 	is, want := formatPair(now, c.Data)
 	if is == "" {
-		return message.Errorf(message.Conflict, "the range of %s does not contain the expected value; nothing was changed", what)
+		return message.Errorf(message.Conflict, "the range of %s does not contain the expected value; nothing was changed", subject)
 	}
-	return message.Errorf(message.Conflict, "the range of %s contains %s, not %s; nothing was changed", what, is, want)
+	return message.Errorf(message.Conflict, "the range of %s contains %s, not %s; nothing was changed", subject, is, want)
 }
 
 // formatPair formats two values of equal length in the same way: as text, as numbers, or as "" if neither is possible.

@@ -36,7 +36,7 @@ func drawBoxes(in Heap) string {
 	g := newGraph("allocations")
 	pieces := piecesOf(in.Rows)
 	names := in.names()
-	said := states(in.State)
+	nodeStates := states(in.State)
 	var all []*stack
 	of := map[message.CompanyID]*stack{}
 	for _, c := range frames(in.State, pieces) {
@@ -51,7 +51,7 @@ func drawBoxes(in Heap) string {
 		if s.company.State == health.Unavailable {
 			colour = red
 		}
-		n := s.add(ids.id("block_"+p.Address.String()), colour, describe(p, names[p.Address], ownersOf(s.company, p.Block, said))...)
+		n := s.add(ids.id("block_"+p.Address.String()), colour, describe(p, names[p.Address], ownersOf(s.company, p.Block, nodeStates))...)
 		if p.n > 0 && i > 0 {
 			g.Edge(before, n)
 		}
@@ -59,7 +59,7 @@ func drawBoxes(in Heap) string {
 	}
 	for _, s := range all {
 		if len(s.boxes) == 0 {
-			s.add("empty_"+s.company.ID.String(), white, emptyText(s.company, in.Rows[s.company.ID]), ownersText(s.company, said)).Attr("style", dot.Literal("dotted"))
+			s.add("empty_"+s.company.ID.String(), white, emptyText(s.company, in.Rows[s.company.ID]), ownersText(s.company, nodeStates)).Attr("style", dot.Literal("dotted"))
 		}
 	}
 	place(all)
@@ -105,16 +105,16 @@ func place(all []*stack) {
 }
 
 // placeWithin lays out the companies in rows of limited width, and the boxes in rows within each company. It returns the total height.
-func placeWithin(all []*stack, most float64) float64 {
+func placeWithin(all []*stack, maxWidth float64) float64 {
 	x, y, rowHigh := 0.0, 0.0, 0.0
-	least := max(1, 5/max(len(all), 1)) // minimum columns per company, so that a few companies fill the width
+	minColumns := max(1, 5/max(len(all), 1)) // minimum columns per company, so that a few companies fill the width
 	for _, s := range all {
 		wide, high := float64(s.letters)*letterWide+20, float64(s.lines)*lineHigh+10
-		columns := min(max(len(s.boxes), least), max(least, int(math.Sqrt(float64(len(s.boxes))*1.6*(high+space)/(wide+space)))))
+		columns := min(max(len(s.boxes), minColumns), max(minColumns, int(math.Sqrt(float64(len(s.boxes))*1.6*(high+space)/(wide+space)))))
 		rows := (len(s.boxes) + columns - 1) / columns
 		frameWide := float64(columns)*(wide+space) + space
 		frameHigh := float64(rows)*(high+space) + space + titleHigh
-		if x > 0 && x+frameWide > most {
+		if x > 0 && x+frameWide > maxWidth {
 			x, y, rowHigh = 0, y-rowHigh-space, 0
 		}
 		s.frame.Attr("bb", quote(fmt.Sprintf("%.0f,%.0f,%.0f,%.0f", x, y-frameHigh, x+frameWide, y)))
@@ -220,7 +220,7 @@ func describe(p piece, name, nodes string) []string {
 }
 
 // ownersOf lists the nodes that hold a block. It takes them from the company's state if possible, and otherwise from the block.
-func ownersOf(c picture.Company, b message.Block, said map[message.NodeID]string) string {
+func ownersOf(c picture.Company, b message.Block, nodeStates map[message.NodeID]string) string {
 	if len(c.Owners) == 0 {
 		for _, n := range b.Nodes {
 			c.Owners = append(c.Owners, picture.Owner{Node: n, Mark: picture.Owns})
@@ -229,7 +229,7 @@ func ownersOf(c picture.Company, b message.Block, said map[message.NodeID]string
 	if len(c.Owners) == 0 {
 		return ""
 	}
-	return ownersText(c, said)
+	return ownersText(c, nodeStates)
 }
 
 func colourOf(s message.State) string {

@@ -12,9 +12,9 @@ func hot(testing.TB) []allocs.Operation {
 	s := cluster(20, map[int]string{3: "dead"})
 	few, many := filled(&s, 25, nil), filled(&s, 1000, nil)
 	return []allocs.Operation{
-		{Name: "25 allocations", Most: 3080, Do: func() { DrawHeap(Heap{State: s, Rows: few}) }},
-		{Name: "1000 allocations", Most: 7960, Do: func() { DrawHeap(Heap{State: s, Rows: many}) }},
-		{Name: "20 nodes", Most: 1340, Do: func() { DrawCluster(s) }},
+		{Name: "25 allocations", MaxAllocs: 3080, Do: func() { DrawHeap(Heap{State: s, Rows: few}) }},
+		{Name: "1000 allocations", MaxAllocs: 7960, Do: func() { DrawHeap(Heap{State: s, Rows: many}) }},
+		{Name: "20 nodes", MaxAllocs: 1340, Do: func() { DrawCluster(s) }},
 	}
 }
 

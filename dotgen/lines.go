@@ -30,7 +30,7 @@ type page struct {
 
 // drawLines draws a line for each company: its nodes, and its blocks by address.
 func drawLines(in Heap) string {
-	said := states(in.State)
+	nodeStates := states(in.State)
 	companies := frames(in.State, nil)
 	for _, id := range slices.Sorted(maps.Keys(in.Rows)) {
 		if !slices.ContainsFunc(companies, func(c picture.Company) bool { return c.ID == id }) {
@@ -38,7 +38,7 @@ func drawLines(in Heap) string {
 		}
 	}
 	parts, spans := spanningAllocations(in.Rows)
-	p := page{states: said, letters: map[message.Addr]string{}, parts: parts, lines: max(high/max(len(companies), 1), 1), thin: len(companies) > high}
+	p := page{states: nodeStates, letters: map[message.Addr]string{}, parts: parts, lines: max(high/max(len(companies), 1), 1), thin: len(companies) > high}
 	for i, a := range spans {
 		p.letters[a.Address] = letter(i)
 	}
@@ -155,10 +155,10 @@ func (p *page) blocks(c picture.Company, r *Row) string {
 		return coloured(inkGrey, "empty")
 	}
 	var wrapped [][]cell
-	for most := p.lines * wide / 40; ; most = most*9/10 - 1 {
-		parts = fold(parts, max(most/3, 1))
-		own = fold(own, max(most-len(parts), 1))
-		if wrapped = p.wrap(append(slices.Clone(own), parts...)); len(wrapped) <= p.lines || most <= 1 {
+	for maxBlocks := p.lines * wide / 40; ; maxBlocks = maxBlocks*9/10 - 1 {
+		parts = fold(parts, max(maxBlocks/3, 1))
+		own = fold(own, max(maxBlocks-len(parts), 1))
+		if wrapped = p.wrap(append(slices.Clone(own), parts...)); len(wrapped) <= p.lines || maxBlocks <= 1 {
 			break
 		}
 	}

@@ -23,7 +23,7 @@ const (
 // drawMatrix draws a row per company and a column per node, with a mark where the node owns the company. If withLinks is set, the links
 // follow as further rows.
 func drawMatrix(s picture.State, withLinks bool) *dot.Graph {
-	said := states(s)
+	nodeStates := states(s)
 	t := &table{}
 	wide, padding := len(s.Nodes) > maxColumns, 3
 	if len(s.Nodes) > 32 && !wide {
@@ -48,11 +48,11 @@ func drawMatrix(s picture.State, withLinks bool) *dot.Graph {
 		t.row(func() {
 			t.cell(attr("id", "company_"+c.ID.String())+`BORDER="0" ALIGN="RIGHT"`, companyName(c.ID))
 			if wide {
-				p := page{states: said}
+				p := page{states: nodeStates}
 				owners, fill := p.owners(c)
 				t.cell(`ALIGN="LEFT"`+fill, owners)
 			} else {
-				t.marks(c, s.Nodes, said)
+				t.marks(c, s.Nodes, nodeStates)
 			}
 			t.cell(`BORDER="0" ALIGN="RIGHT"`, message.TermText(c.Term))
 			t.cell(`BORDER="0" ALIGN="RIGHT"`, used(c))
@@ -86,7 +86,7 @@ func (t *table) head(n picture.Node) {
 }
 
 // marks draws a company's cells, one per node.
-func (t *table) marks(c picture.Company, nodes []picture.Node, said map[message.NodeID]string) {
+func (t *table) marks(c picture.Company, nodes []picture.Node, nodeStates map[message.NodeID]string) {
 	at := map[message.NodeID]picture.Owner{}
 	for _, o := range c.Owners {
 		at[o.Node] = o
@@ -97,7 +97,7 @@ func (t *table) marks(c picture.Company, nodes []picture.Node, said map[message.
 			t.cell("", "")
 			continue
 		}
-		fill, text := fillWarn, ownership(o, said)
+		fill, text := fillWarn, ownership(o, nodeStates)
 		about := text
 		switch o.Mark {
 		case picture.Leads:

@@ -90,13 +90,13 @@ func (r *Row) AddNamed(a message.Allocation, name string) {
 
 // fold merges neighbours until at most the given number of cells remain. It always merges the pair with the fewest bytes, so large or named
 // blocks stay visible, and runs of small blocks form cells of similar size.
-func fold(cells []cell, most int) []cell {
+func fold(cells []cell, maxCells int) []cell {
 	cells = slices.Clone(cells)
-	for len(cells) > max(most, 1) {
-		best, least := 0, math.Inf(1)
+	for len(cells) > max(maxCells, 1) {
+		best, bestCost := 0, math.Inf(1)
 		for i := range len(cells) - 1 {
-			if w := cells[i].weight() + cells[i+1].weight(); w < least {
-				best, least = i, w
+			if w := cells[i].weight() + cells[i+1].weight(); w < bestCost {
+				best, bestCost = i, w
 			}
 		}
 		cells[best] = join(cells[best], cells[best+1])

@@ -111,11 +111,11 @@ func tableGraph(name, title string, t *table) *dot.Graph {
 }
 
 // cut truncates a string to the given number of characters, including an ellipsis.
-func cut(s string, most int) string {
-	if utf8.RuneCountInString(s) <= most {
+func cut(s string, maxLength int) string {
+	if utf8.RuneCountInString(s) <= maxLength {
 		return s
 	}
-	return string([]rune(s)[:most-1]) + "…"
+	return string([]rune(s)[:maxLength-1]) + "…"
 }
 
 // count formats a number with a singular or plural noun, such as "1 node" or "20 nodes".

@@ -33,12 +33,12 @@ func ParseAccess(name string) (Access, error) {
 }
 
 // Permit returns nil if the role a includes need, and otherwise an error with the code Forbidden. credential is "token" or
-// "certificate", and what names the request.
-func (a Access) Permit(need Access, credential, what string) error {
+// "certificate", and action names the request.
+func (a Access) Permit(need Access, credential, action string) error {
 	if a >= need {
 		return nil
 	}
-	return Errorf(Forbidden, "this %s has the role %s, but %s requires %s; nothing was changed; ask an administrator for a %[1]s with the role %[4]s", credential, a, what, need)
+	return Errorf(Forbidden, "this %s has the role %s, but %s requires %s; nothing was changed; ask an administrator for a %[1]s with the role %[4]s", credential, a, action, need)
 }
 
 // Needs returns the role that a client needs to send m. It is that of the operation's Spec, with the exceptions below.

@@ -32,18 +32,18 @@ func hotPathOperations(tb testing.TB) []allocs.Operation {
 	}
 	var reader BatchReader
 	return []allocs.Operation{
-		{Name: "encode a write", Most: 0, Do: func() { encode(request.Append) }},
-		{Name: "decode a write", Most: 1, Do: decode(encoded)},
-		{Name: "answer a write", Most: 1, Do: func() { replySink = request.Answer(Done, "") }},
-		{Name: "encode an answer", Most: 0, Do: func() { encode(answer.Append) }},
-		{Name: "decode an answer", Most: 1, Do: decode(answered)},
-		{Name: "encode an entry of 16 writes", Most: 0, Do: func() { encode(batch.Append) }},
-		{Name: "decode an entry of 16 writes", Most: 3, Do: func() {
+		{Name: "encode a write", MaxAllocs: 0, Do: func() { encode(request.Append) }},
+		{Name: "decode a write", MaxAllocs: 1, Do: decode(encoded)},
+		{Name: "answer a write", MaxAllocs: 1, Do: func() { replySink = request.Answer(Done, "") }},
+		{Name: "encode an answer", MaxAllocs: 0, Do: func() { encode(answer.Append) }},
+		{Name: "decode an answer", MaxAllocs: 1, Do: decode(answered)},
+		{Name: "encode an entry of 16 writes", MaxAllocs: 0, Do: func() { encode(batch.Append) }},
+		{Name: "decode an entry of 16 writes", MaxAllocs: 3, Do: func() {
 			if _, err := DecodeBatch(entry); err != nil {
 				tb.Fatal(err)
 			}
 		}},
-		{Name: "decode entries of 16 writes", Most: 0, Do: func() {
+		{Name: "decode entries of 16 writes", MaxAllocs: 0, Do: func() {
 			if _, err := reader.Read(entry); err != nil {
 				tb.Fatal(err)
 			}

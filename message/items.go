@@ -180,8 +180,8 @@ func ParseItems(b []byte) ([]Item, error) {
 // ParseItemsInto is like ParseItems, but overwrites buffer and allocates only if that is too small.
 func ParseItemsInto(buffer []Item, b []byte) ([]Item, error) {
 	all, length := buffer[:0], len(b)
-	invalid := func(what string) ([]Item, error) {
-		return nil, Errorf(InvalidArgument, "item %d of the transaction has %s", len(all)+1, what)
+	invalid := func(problem string) ([]Item, error) {
+		return nil, Errorf(InvalidArgument, "item %d of the transaction has %s", len(all)+1, problem)
 	}
 	for len(b) > 0 {
 		if len(all) == MaxItems {

@@ -103,8 +103,8 @@ func CheckSnapshotOutput(stdout, stderr io.Writer) error {
 // Stdio stands for standard output, or standard input, in the place of a file.
 const Stdio = "-"
 
-// OpenStream opens a file, or standard input for -. what and example describe the content and the command in an error.
-func (s *Shell) OpenStream(c *Call, name string, quoted bool, what, example string) (io.Reader, func(), error) {
+// OpenStream opens a file, or standard input for -. subject and example describe the content and the command in an error.
+func (s *Shell) OpenStream(c *Call, name string, quoted bool, subject, example string) (io.Reader, func(), error) {
 	if name != Stdio || quoted {
 		f, err := userfile.Open(name)
 		if err != nil {
@@ -113,14 +113,14 @@ func (s *Shell) OpenStream(c *Call, name string, quoted bool, what, example stri
 		return f, func() { _ = f.Close() }, nil
 	}
 	if s.Options.Interactive || s.Options.Script == Stdio || s.Options.Script == "" && len(s.Options.Commands) == 0 {
-		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read %s from standard input, which is in use for commands; specify a file, or pass the command with -c: … | dmalloc shell -c '%s'", what, example)
+		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read %s from standard input, which is in use for commands; specify a file, or pass the command with -c: … | dmalloc shell -c '%s'", subject, example)
 	}
 	f, ok := s.Options.In.(*os.File)
 	if !ok {
 		return s.Options.In, func() {}, nil
 	}
 	if IsTerminal(f) {
-		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read %s from a terminal; specify a file, or use a pipe", what)
+		return nil, nil, message.Errorf(message.InvalidArgument, "cannot read %s from a terminal; specify a file, or use a pipe", subject)
 	}
 	in, err := newInput(c.Ctx, f)
 	if err != nil {

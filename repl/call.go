@@ -23,11 +23,11 @@ func (c *Call) ForDuration() (time.Duration, error) {
 	if !ok {
 		return 0, nil
 	}
-	lasts, err := message.ParseDuration(w.Text)
-	if err != nil || lasts <= 0 {
+	duration, err := message.ParseDuration(w.Text)
+	if err != nil || duration <= 0 {
 		return 0, message.Errorf(message.InvalidArgument, "invalid duration %s for --for: expected a positive number with a unit, such as 5s", message.Quote(w.Text))
 	}
-	return lasts, nil
+	return duration, nil
 }
 
 // SetLastAddress remembers the address that `_` stands for.
@@ -67,8 +67,8 @@ func (s *Shell) QuickTable(c *Call, name string) *message.Table {
 const QuickTimeout = 500 * time.Millisecond
 
 // NoLauncher returns the error for an action on a node that requires a launcher.
-func NoLauncher(what string) error {
-	return message.Errorf(message.Unsupported, "cannot %s a node: this shell is not connected to a launcher; use the shell that `dmalloc up` opens", what)
+func NoLauncher(action string) error {
+	return message.Errorf(message.Unsupported, "cannot %s a node: this shell is not connected to a launcher; use the shell that `dmalloc up` opens", action)
 }
 
 // CostOf returns what of derives from a health report, for a confirmation. It returns "" if Confirm would not ask.
@@ -101,7 +101,7 @@ func (s *Shell) printTrace(e client.Event) {
 }
 
 // RunCaptured runs a line without asking for confirmation, and returns all of its output. Calls may run concurrently.
-func (s *Shell) RunCaptured(ctx context.Context, line string) (said string, ok bool) {
+func (s *Shell) RunCaptured(ctx context.Context, line string) (output string, ok bool) {
 	var out, errs bytes.Buffer
 	inner := *s
 	inner.Console, inner.history, inner.interrupts, inner.Ask = newConsole(&out, &errs, nil, nil), &history.History{}, nil, nil

@@ -30,11 +30,11 @@ type Heap interface {
 	// Leases lists the leases of all nodes. With an error, it returns those that it could get.
 	Leases(ctx context.Context) ([]message.Lease, error)
 	TableGet(ctx context.Context, table, key string) (client.TableRow, error)
-	TablePut(ctx context.Context, table, key string, value []byte, when uint64) (client.TableRow, error)
+	TablePut(ctx context.Context, table, key string, value []byte, ifVersion uint64) (client.TableRow, error)
 	TableScan(ctx context.Context, table string, q client.TableQuery) (rows []client.TableRow, next string, err error)
 	TableSave(ctx context.Context, table, key string, w io.Writer) (client.TableRow, error)
 	Document(ctx context.Context, name string) (d *client.Document, rev uint64, err error)
-	Documents(ctx context.Context, ns, from string, most int) (rows []client.DocumentRow, next string, err error)
+	Documents(ctx context.Context, ns, from string, limit int) (rows []client.DocumentRow, next string, err error)
 	Directory(ctx context.Context) (*message.Directory, error)
 
 	NamesFrom(ctx context.Context, from string, limit int) (names []message.Name, next string, err error)
@@ -52,10 +52,10 @@ type Heap interface {
 }
 
 // Grapher renders "allocations", "cluster" or "elections" as DOT.
-type Grapher func(ctx context.Context, what string) (dot string, err error)
+type Grapher func(ctx context.Context, view string) (dot string, err error)
 
 // GraphWatcher calls show with a Grapher's output, immediately and after every change, until ctx ends or show fails.
-type GraphWatcher func(ctx context.Context, what string, show func(dot string) error) error
+type GraphWatcher func(ctx context.Context, view string, show func(dot string) error) error
 
 // Dialer creates another client of the cluster, which sends its requests to node first, or to any node for NoNode. Each client has
 // its own state for deduplicating retries. The caller calls close once.

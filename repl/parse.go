@@ -232,11 +232,11 @@ func (w Word) IsNumber() bool {
 	return err == nil || errors.Is(err, strconv.ErrRange)
 }
 
-// ParseSize parses a size that must not be zero. what names the operation in the error, such as "a read".
-func ParseSize(w, what string) (uint64, error) {
+// ParseSize parses a size that must not be zero. action names the operation in the error, such as "a read".
+func ParseSize(w, action string) (uint64, error) {
 	n, err := message.ParseSize(w)
 	if err == nil && n == 0 {
-		return 0, message.Errorf(message.InvalidArgument, "%s of 0 bytes is not allowed; the minimum is 1 byte", what)
+		return 0, message.Errorf(message.InvalidArgument, "%s of 0 bytes is not allowed; the minimum is 1 byte", action)
 	}
 	return n, err
 }

@@ -94,13 +94,13 @@ func prompt(home message.NodeID, leaderless, begun bool, con *Console) string {
 }
 
 // Confirm asks the user before an action that is hard to undo. It does not ask in a script, with --yes, or after `set yes on`.
-func (s *Shell) Confirm(c *Call, what string) error {
+func (s *Shell) Confirm(c *Call, description string) error {
 	if !s.Asks(c) {
 		return nil
 	}
 	c.Progress.Pause()
 	defer c.Progress.Resume()
-	s.Console.Say(format.Yellow, what)
+	s.Console.Say(format.Yellow, description)
 	answer, err := s.Ask("Type yes to continue: ") // short, because the prompt is redrawn for every key
 	if answer = strings.ToLower(strings.TrimSpace(answer)); err == nil && (answer == "yes" || answer == "y") {
 		return nil

@@ -92,7 +92,7 @@ func (s *Shell) ConfirmAbbreviation(c *Call) error {
 
 // SizeHint returns advice to append to an error of `w` if the user seems to have given text without its size, and otherwise "".
 func (c *Command) SizeHint() string {
-	const most, hint = 100, "; to write text, give its size first: "
+	const maxLength, hint = 100, "; to write text, give its size first: "
 	if c.Verb.Name != "w" || len(c.Args) < 2 || c.Args[1].IsNumber() || strings.Contains(c.Args[1].Text, "/") {
 		return ""
 	}
@@ -101,7 +101,7 @@ func (c *Command) SizeHint() string {
 	if c.Args[1].Quoted && len(c.Args) == 2 {
 		text = c.Args[1].Text
 	}
-	if len(text) > most {
+	if len(text) > maxLength {
 		return hint + "w ADDRESS SIZE TEXT"
 	}
 	return fmt.Sprintf("%sw ADDRESS %d %s", hint, len(text), text)
@@ -109,13 +109,13 @@ func (c *Command) SizeHint() string {
 
 // Nearest returns the candidate of which word is most likely a typo, or "". One letter in four may be wrong.
 func Nearest(word string, candidates []string) string {
-	best, least := "", 3
+	best, bestDistance := "", 3
 	if len(word) > 40 {
 		return ""
 	}
 	for _, c := range candidates {
-		if d := format.Distance(word, c); d < least && 4*d <= max(len(word), len(c)) {
-			best, least = c, d
+		if d := format.Distance(word, c); d < bestDistance && 4*d <= max(len(word), len(c)) {
+			best, bestDistance = c, d
 		}
 	}
 	return best

@@ -91,8 +91,8 @@ func (b *OpenTx) Free(ctx context.Context, a message.Addr) error {
 }
 
 // NotInTransaction returns the error for an action that `abort` could not undo.
-func NotInTransaction(what string) error {
-	return message.Errorf(message.Unsupported, "cannot %s inside a transaction; run `commit` or `abort` first", what)
+func NotInTransaction(action string) error {
+	return message.Errorf(message.Unsupported, "cannot %s inside a transaction; run `commit` or `abort` first", action)
 }
 
 // EnterTransaction makes the following commands part of tx. The transaction stays open even if a feature's Begin function fails.
@@ -178,9 +178,9 @@ func (b *OpenTx) TableGet(ctx context.Context, table, key string) (row client.Ta
 	return row, err
 }
 
-func (b *OpenTx) TablePut(ctx context.Context, table, key string, value []byte, when uint64) (row client.TableRow, err error) {
+func (b *OpenTx) TablePut(ctx context.Context, table, key string, value []byte, ifVersion uint64) (row client.TableRow, err error) {
 	err = b.Within(ctx, true, func(ctx context.Context) error {
-		row, err = b.Heap.TablePut(ctx, table, key, value, when)
+		row, err = b.Heap.TablePut(ctx, table, key, value, ifVersion)
 		return err
 	})
 	return row, err
@@ -210,9 +210,9 @@ func (b *OpenTx) Document(ctx context.Context, name string) (d *client.Document,
 	return d, rev, err
 }
 
-func (b *OpenTx) Documents(ctx context.Context, ns, from string, most int) (rows []client.DocumentRow, next string, err error) {
+func (b *OpenTx) Documents(ctx context.Context, ns, from string, limit int) (rows []client.DocumentRow, next string, err error) {
 	err = b.Within(ctx, false, func(ctx context.Context) error {
-		rows, next, err = b.Heap.Documents(ctx, ns, from, most)
+		rows, next, err = b.Heap.Documents(ctx, ns, from, limit)
 		return err
 	})
 	return rows, next, err

@@ -27,13 +27,13 @@ const (
 	electionSettleTime = 5 * time.Second
 )
 
-// Graph renders the cluster in Graphviz's DOT language. what is "allocations" (the default), "cluster" or "elections". Equal
+// Graph renders the cluster in Graphviz's DOT language. view is "allocations" (the default), "cluster" or "elections". Equal
 // states give identical output. Graph needs no majority: the drawing marks the companies that could not be read.
-func (ac AdminClient) Graph(ctx context.Context, what string) (string, error) {
+func (ac AdminClient) Graph(ctx context.Context, view string) (string, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return "", err
 	}
-	r, err := ac.newRenderer(what)
+	r, err := ac.newRenderer(view)
 	if err != nil {
 		return "", err
 	}
@@ -46,11 +46,11 @@ func (ac AdminClient) Graph(ctx context.Context, what string) (string, error) {
 
 // WatchGraph calls show with the output of Graph, and again whenever it changes. It rereads the allocations of changed
 // companies only. It returns the error of ctx when that ends, or the first error of show.
-func (ac AdminClient) WatchGraph(ctx context.Context, what string, show func(dot string) error) error {
+func (ac AdminClient) WatchGraph(ctx context.Context, view string, show func(dot string) error) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
-	r, err := ac.newRenderer(what)
+	r, err := ac.newRenderer(view)
 	if err != nil {
 		return err
 	}
@@ -92,15 +92,15 @@ type cachedRow struct {
 	epoch   uint64 // epoch of the directory that supplied the names
 }
 
-func (ac AdminClient) newRenderer(what string) (*renderer, error) {
-	switch what {
+func (ac AdminClient) newRenderer(view string) (*renderer, error) {
+	switch view {
 	case "":
-		what = "allocations"
+		view = "allocations"
 	case "allocations", "cluster", "elections":
 	default:
-		return nil, message.Errorf(message.InvalidArgument, "unknown graph %s: expected allocations, cluster or elections", message.Quote(what))
+		return nil, message.Errorf(message.InvalidArgument, "unknown graph %s: expected allocations, cluster or elections", message.Quote(view))
 	}
-	return &renderer{admin: ac, kind: what, rows: map[message.CompanyID]*cachedRow{}, terms: map[message.CompanyID]uint64{}}, nil
+	return &renderer{admin: ac, kind: view, rows: map[message.CompanyID]*cachedRow{}, terms: map[message.CompanyID]uint64{}}, nil
 }
 
 // render returns the graph of s.

@@ -33,8 +33,8 @@ type Launcher interface {
 	Resume(ctx context.Context, id message.NodeID) error
 	// Return revives a killed node, or resumes a paused one, after a delay, unless the node is back by then.
 	Return(ctx context.Context, id message.NodeID, after time.Duration) error
-	// Fault injects a fault that is described in the syntax of the shell. It heals after lasts, unless lasts is 0.
-	Fault(ctx context.Context, words string, lasts time.Duration) (health.Fault, error)
+	// Fault injects a fault that is described in the syntax of the shell. It heals after duration, unless duration is 0.
+	Fault(ctx context.Context, words string, duration time.Duration) (health.Fault, error)
 	// Heal ends the faults that words selects by number or kind, or all if words is empty.
 	Heal(ctx context.Context, words string) (ended []health.Fault, err error)
 	Faults(ctx context.Context) ([]health.Fault, error)

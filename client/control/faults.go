@@ -8,11 +8,11 @@ import (
 	"dmalloc/message"
 )
 
-// Fault injects a fault that is described in the syntax of the shell, such as "slow 0 1 50ms". The fault heals after lasts,
-// or stays until Heal if lasts is 0. Fault returns when all running nodes have applied it.
-func (c *Client) Fault(ctx context.Context, words string, lasts time.Duration) (f health.Fault, err error) {
+// Fault injects a fault that is described in the syntax of the shell, such as "slow 0 1 50ms". The fault heals after duration,
+// or stays until Heal if duration is 0. Fault returns when all running nodes have applied it.
+func (c *Client) Fault(ctx context.Context, words string, duration time.Duration) (f health.Fault, err error) {
 	m := message.New(message.FAULT)
-	m.Data = message.JSON(message.FaultRequest{Fault: words, ForMS: ceilMillis(lasts)})
+	m.Data = message.JSON(message.FaultRequest{Fault: words, ForMS: ceilMillis(duration)})
 	err = c.query(ctx, m, &f)
 	return f, err
 }

@@ -24,11 +24,11 @@ import (
 type Upstream interface {
 	// Directory identifies the cluster, in Settings.Cluster.
 	Directory(ctx context.Context) (*message.Directory, error)
-	Documents(ctx context.Context, ns, from string, most int) (rows []client.DocumentRow, next string, err error)
+	Documents(ctx context.Context, ns, from string, limit int) (rows []client.DocumentRow, next string, err error)
 	WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error
-	EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (client.Edited, error)
-	PutDocument(ctx context.Context, name string, d *client.Document, when uint64) (client.Edited, error)
-	DropDocument(ctx context.Context, name string, when uint64) error
+	EditDocument(ctx context.Context, name string, e *client.DocumentEdit, ifVersion uint64) (client.Edited, error)
+	PutDocument(ctx context.Context, name string, d *client.Document, ifVersion uint64) (client.Edited, error)
+	DropDocument(ctx context.Context, name string, ifVersion uint64) error
 }
 
 // Options configure a copy. The zero value is valid.

@@ -169,8 +169,8 @@ func pathOf(name string) string {
 }
 
 // EditDocument is Heap.EditDocument with the condition client.AnyVersion.
-func (w *Web) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (done client.Edited, err error) {
-	if when != client.AnyVersion {
+func (w *Web) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, ifVersion uint64) (done client.Edited, err error) {
+	if ifVersion != client.AnyVersion {
 		return done, message.Errorf(message.Unsupported, "this HTTP client does not support conditional edits")
 	}
 	id, _ := json.Marshal(e.ID)
@@ -181,9 +181,9 @@ func (w *Web) EditDocument(ctx context.Context, name string, e *client.DocumentE
 }
 
 // PutDocument is Heap.PutDocument with the condition client.AnyVersion or client.NoVersion.
-func (w *Web) PutDocument(ctx context.Context, name string, d *client.Document, when uint64) (done client.Edited, err error) {
+func (w *Web) PutDocument(ctx context.Context, name string, d *client.Document, ifVersion uint64) (done client.Edited, err error) {
 	head := http.Header{}
-	switch when {
+	switch ifVersion {
 	case client.AnyVersion:
 	case client.NoVersion:
 		head.Set("If-None-Match", "*")
@@ -194,16 +194,16 @@ func (w *Web) PutDocument(ctx context.Context, name string, d *client.Document, 
 }
 
 // DropDocument is Heap.DropDocument.
-func (w *Web) DropDocument(ctx context.Context, name string, when uint64) error {
+func (w *Web) DropDocument(ctx context.Context, name string, ifVersion uint64) error {
 	head := http.Header{}
-	if when != client.AnyVersion {
+	if ifVersion != client.AnyVersion {
 		a, err := w.request(ctx, http.MethodGet, pathOf(name), nil, nil)
 		if err != nil {
 			return err
 		}
 		a.Body.Close()
-		if rev := a.Header.Get("Rev"); rev != strconv.FormatUint(when, 10) {
-			return message.Errorf(message.Conflict, "document %s is at version %s, not %d; nothing was changed", message.Quote(name), message.Quote(rev), when)
+		if rev := a.Header.Get("Rev"); rev != strconv.FormatUint(ifVersion, 10) {
+			return message.Errorf(message.Conflict, "document %s is at version %s, not %d; nothing was changed", message.Quote(name), message.Quote(rev), ifVersion)
 		}
 		head.Set("If-Match", a.Header.Get("ETag"))
 	}
@@ -215,17 +215,17 @@ func (w *Web) DropDocument(ctx context.Context, name string, when uint64) error 
 }
 
 // Documents is Heap.Documents.
-func (w *Web) Documents(ctx context.Context, ns, from string, most int) (rows []client.DocumentRow, next string, err error) {
+func (w *Web) Documents(ctx context.Context, ns, from string, limit int) (rows []client.DocumentRow, next string, err error) {
 	var a struct {
 		Documents []client.DocumentRow
 		Next      string
 	}
-	err = w.get(ctx, http.MethodGet, pagePath(ns, from, most), nil, nil, &a)
+	err = w.get(ctx, http.MethodGet, pagePath(ns, from, limit), nil, nil, &a)
 	return a.Documents, a.Next, err
 }
 
-func pagePath(ns, from string, most int) string {
-	q := url.Values{"limit": {strconv.Itoa(most)}}
+func pagePath(ns, from string, limit int) string {
+	q := url.Values{"limit": {strconv.Itoa(limit)}}
 	if from != "" {
 		q.Set("from", from)
 	}

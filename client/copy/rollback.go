@@ -22,20 +22,20 @@ type ackedEdits struct {
 }
 
 type ackedEdit struct {
-	name string
-	sent *offline.Sent
-	rev  uint64 // the version that it created
-	when time.Time
-	size int
+	name    string
+	sent    *offline.Sent
+	rev     uint64 // the version that it created
+	ackedAt time.Time
+	size    int
 }
 
 func (d *ackedEdits) add(name string, s *offline.Sent, rev uint64) {
-	e := ackedEdit{name: name, sent: s, rev: rev, when: time.Now()}
+	e := ackedEdit{name: name, sent: s, rev: rev, ackedAt: time.Now()}
 	for i := range s.Changes {
 		e.size += len(s.Changes[i].Entry.Body) + 2*document.MaxID
 	}
 	d.all, d.bytes = append(d.all, e), d.bytes+e.size
-	for len(d.all) > maxAckedEdits || len(d.all) > 1 && d.bytes > maxAckedBytes || time.Since(d.all[0].when) > ackedRetention {
+	for len(d.all) > maxAckedEdits || len(d.all) > 1 && d.bytes > maxAckedBytes || time.Since(d.all[0].ackedAt) > ackedRetention {
 		d.bytes -= d.all[0].size
 		d.all[0] = ackedEdit{}
 		d.all = d.all[1:]

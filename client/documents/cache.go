@@ -42,12 +42,12 @@ func (d *CachedDocument) Read(ctx context.Context) (paging.Cached, error) {
 }
 
 // Check returns the error of a write whose condition a state does not meet, or nil.
-func (d *CachedDocument) Check(c paging.Cached, kind paging.Kind, when uint64) error {
+func (d *CachedDocument) Check(c paging.Cached, kind paging.Kind, ifVersion uint64) error {
 	switch {
 	case kind == paging.Delete && c.Rev == 0:
 		return d.at.missingError()
-	case !kv.Value{Version: c.Rev}.Meets(when):
-		return d.at.conflictError(c.Rev, when)
+	case !kv.Value{Version: c.Rev}.Meets(ifVersion):
+		return d.at.conflictError(c.Rev, ifVersion)
 	}
 	return nil
 }

@@ -73,7 +73,7 @@ func (dc *DocumentClient) write(ctx context.Context, name string, direct, paged 
 	}
 }
 
-func (dc *DocumentClient) putPaged(ctx context.Context, x *location, d *document.Document, when uint64) (Edited, error) {
+func (dc *DocumentClient) putPaged(ctx context.Context, x *location, d *document.Document, ifVersion uint64) (Edited, error) {
 	next, err := signed(ctx, dc.store, x, d, nil)
 	if err != nil {
 		return Edited{}, err
@@ -82,16 +82,16 @@ func (dc *DocumentClient) putPaged(ctx context.Context, x *location, d *document
 	if err != nil {
 		return Edited{}, err
 	}
-	out, err := dc.submit(ctx, x, paging.Put, body, when)
+	out, err := dc.submit(ctx, x, paging.Put, body, ifVersion)
 	return out.Edited, err
 }
 
-func (dc *DocumentClient) editPaged(ctx context.Context, x *location, asked *document.Edit, when uint64) (Edited, error) {
+func (dc *DocumentClient) editPaged(ctx context.Context, x *location, asked *document.Edit, ifVersion uint64) (Edited, error) {
 	e, err := dc.signedEdit(ctx, x, asked)
 	if err != nil {
 		return Edited{}, err
 	}
-	out, err := dc.submit(ctx, x, paging.Edit, document.AppendEdit(nil, e), when)
+	out, err := dc.submit(ctx, x, paging.Edit, document.AppendEdit(nil, e), ifVersion)
 	if err != nil || out.Report == nil {
 		return out.Edited, err
 	}
@@ -109,8 +109,8 @@ type submitted struct {
 
 // submit has the broker call the pager and store the result. The document's company makes sure that all attempts change the
 // document only once. The directory's copy of the outcome also spares the pager a repeated call, and outlasts the pager.
-func (dc *DocumentClient) submit(ctx context.Context, x *location, kind paging.Kind, body []byte, when uint64) (out submitted, err error) {
-	q := paging.Request{Namespace: x.Name, Document: x.id, ID: idempotency.NewID(), Kind: kind, When: when, Receipt: proofs.Requested(ctx), Body: body}
+func (dc *DocumentClient) submit(ctx context.Context, x *location, kind paging.Kind, body []byte, ifVersion uint64) (out submitted, err error) {
+	q := paging.Request{Namespace: x.Name, Document: x.id, ID: idempotency.NewID(), Kind: kind, IfVersion: ifVersion, Receipt: proofs.Requested(ctx), Body: body}
 	st, found := idempotency.Subkey(dc.store, "pager"), false
 	if q.First = st.Key() == nil; !q.First {
 		q.ID = st.Key().ID

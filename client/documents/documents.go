@@ -107,34 +107,34 @@ func (x *location) missingError() error {
 }
 
 // conflictError describes a failed version condition.
-func (x *location) conflictError(actual, when uint64) error {
+func (x *location) conflictError(actual, ifVersion uint64) error {
 	switch {
-	case when == kv.ExistingVersion:
+	case ifVersion == kv.ExistingVersion:
 		return message.Errorf(message.Conflict, "document %s does not exist, but the change requires an existing document; nothing was changed", message.Quote(x.name))
 	case actual == kv.NoVersion:
-		return message.Errorf(message.Conflict, "document %s does not exist, but version %s was expected; nothing was changed", message.Quote(x.name), message.IndexText(when))
-	case when == kv.NoVersion:
+		return message.Errorf(message.Conflict, "document %s does not exist, but version %s was expected; nothing was changed", message.Quote(x.name), message.IndexText(ifVersion))
+	case ifVersion == kv.NoVersion:
 		return message.Errorf(message.Conflict, "document %s already exists, at version %s; nothing was changed; edit it or choose another id", message.Quote(x.name), message.IndexText(actual))
 	}
-	return message.Errorf(message.Conflict, "document %s is at version %s, not %s; nothing was changed; read it again", message.Quote(x.name), message.IndexText(actual), message.IndexText(when))
+	return message.Errorf(message.Conflict, "document %s is at version %s, not %s; nothing was changed; read it again", message.Quote(x.name), message.IndexText(actual), message.IndexText(ifVersion))
 }
 
-// PutDocument creates or replaces a document if it meets the condition when: client.AnyVersion, client.NoVersion,
+// PutDocument creates or replaces a document if it meets the condition ifVersion: client.AnyVersion, client.NoVersion,
 // client.ExistingVersion, or a version that was read. Entries that lack an ID or a sig get one, and an entry whose body has
 // changed gets a new sig. A put that changes nothing keeps the document's version.
-func (dc *DocumentClient) PutDocument(ctx context.Context, name string, d *document.Document, when uint64) (Edited, error) {
+func (dc *DocumentClient) PutDocument(ctx context.Context, name string, d *document.Document, ifVersion uint64) (Edited, error) {
 	if _, id, err := document.SplitName(name); err == nil && d.ID != "" && d.ID != id {
 		return Edited{}, message.Errorf(message.InvalidArgument, "the document's _id %s does not match the name %s; omit _id, or make the two match", message.Quote(d.ID), message.Quote(name))
 	}
 	return dc.write(ctx, name,
-		func(x *location) (Edited, error) { return dc.put(ctx, x, d, when) },
-		func(x *location) (Edited, error) { return dc.putPaged(ctx, x, d, when) })
+		func(x *location) (Edited, error) { return dc.put(ctx, x, d, ifVersion) },
+		func(x *location) (Edited, error) { return dc.putPaged(ctx, x, d, ifVersion) })
 }
 
-func (dc *DocumentClient) put(ctx context.Context, x *location, d *document.Document, when uint64) (Edited, error) {
+func (dc *DocumentClient) put(ctx context.Context, x *location, d *document.Document, ifVersion uint64) (Edited, error) {
 	for {
-		e, err := replace(ctx, dc.store, x, d, when)
-		retry := when == kv.AnyVersion && message.CodeOf(err) == message.Conflict || errors.Is(err, kv.ErrConcurrentChange)
+		e, err := replace(ctx, dc.store, x, d, ifVersion)
+		retry := ifVersion == kv.AnyVersion && message.CodeOf(err) == message.Conflict || errors.Is(err, kv.ErrConcurrentChange)
 		if !retry || dc.store.InTx(ctx) {
 			return e, err
 		}
@@ -156,14 +156,14 @@ func signed(ctx context.Context, st *kv.Store, x *location, d, old *document.Doc
 	return next, next.Check()
 }
 
-func replace(ctx context.Context, st *kv.Store, x *location, d *document.Document, when uint64) (Edited, error) {
+func replace(ctx context.Context, st *kv.Store, x *location, d *document.Document, ifVersion uint64) (Edited, error) {
 	k, was, err := load(ctx, st, x)
 	if err != nil {
 		return Edited{}, err
 	}
 	mayRepeat := st.MayRepeat(ctx)
-	if !k.Meets(when) && !mayRepeat {
-		return Edited{Rev: k.Version}, x.conflictError(k.Version, when)
+	if !k.Meets(ifVersion) && !mayRepeat {
+		return Edited{Rev: k.Version}, x.conflictError(k.Version, ifVersion)
 	}
 	var old *document.Document
 	if was != nil {
@@ -185,17 +185,17 @@ func replace(ctx context.Context, st *kv.Store, x *location, d *document.Documen
 	}
 	switch {
 	case st.InTx(ctx): // the transaction already checks the version that was read
-		when = kv.AnyVersion
-	case when == kv.AnyVersion:
-		when = k.Version
+		ifVersion = kv.AnyVersion
+	case ifVersion == kv.AnyVersion:
+		ifVersion = k.Version
 	}
-	if when == kv.ExistingVersion { // value keeps the edit history of the version that was read
+	if ifVersion == kv.ExistingVersion { // value keeps the edit history of the version that was read
 		e.Rev, _, err = st.SwapExisting(ctx, x.company, x.Schema, k.Version, message.Item{Kind: message.SetKey, Key: x.key, Value: 1, Data: value})
 	} else {
-		e.Rev, err = st.Put(ctx, x.Schema, x.key, value, 1, when)
+		e.Rev, err = st.Put(ctx, x.Schema, x.key, value, 1, ifVersion)
 	}
 	if message.CodeOf(err) == message.Conflict && !st.InTx(ctx) && !errors.Is(err, kv.ErrConcurrentChange) {
-		err = x.conflictError(e.Rev, when)
+		err = x.conflictError(e.Rev, ifVersion)
 	}
 	if err == nil && was != nil && mayRepeat && e.Rev <= k.Version { // an earlier attempt was applied before the read
 		if e.Repeated = true; e.Rev == k.Version {
@@ -205,12 +205,12 @@ func replace(ctx context.Context, st *kv.Store, x *location, d *document.Documen
 	return e, err
 }
 
-// EditDocument merges changes into a document if it meets the condition when. It creates the document if that does not exist and
+// EditDocument merges changes into a document if it meets the condition ifVersion. It creates the document if that does not exist and
 // the edit has no Rev.
 //
 // A retry of an edit with an ID is deduplicated while the edit is among the document's last 64. Under an idempotency key
 // (client.Heap.Idempotent), it is deduplicated however many edits came in between.
-func (dc *DocumentClient) EditDocument(ctx context.Context, name string, e *document.Edit, when uint64) (done Edited, err error) {
+func (dc *DocumentClient) EditDocument(ctx context.Context, name string, e *document.Edit, ifVersion uint64) (done Edited, err error) {
 	if e.ID == "" {
 		named := *e
 		named.ID, named.Fresh = NewDocumentID(), true
@@ -220,8 +220,8 @@ func (dc *DocumentClient) EditDocument(ctx context.Context, name string, e *docu
 		e = &named
 	}
 	return dc.write(ctx, name,
-		func(x *location) (Edited, error) { return dc.applyEdit(ctx, x, e, when) },
-		func(x *location) (Edited, error) { return dc.editPaged(ctx, x, e, when) })
+		func(x *location) (Edited, error) { return dc.applyEdit(ctx, x, e, ifVersion) },
+		func(x *location) (Edited, error) { return dc.editPaged(ctx, x, e, ifVersion) })
 }
 
 // signedEdit returns a validated copy of an edit with all IDs and sigs.
@@ -242,18 +242,18 @@ func (dc *DocumentClient) signedEdit(ctx context.Context, x *location, asked *do
 	return &e, e.Check()
 }
 
-func (dc *DocumentClient) applyEdit(ctx context.Context, x *location, asked *document.Edit, when uint64) (Edited, error) {
+func (dc *DocumentClient) applyEdit(ctx context.Context, x *location, asked *document.Edit, ifVersion uint64) (Edited, error) {
 	e, err := dc.signedEdit(ctx, x, asked)
 	if err != nil {
 		return Edited{}, err
 	}
 	st, edit := dc.store, document.AppendEdit(nil, e)
 	if tx := st.Tx(ctx); tx != nil {
-		return editInTx(ctx, st, tx, x, e, edit, when)
+		return editInTx(ctx, st, tx, x, e, edit, ifVersion)
 	}
-	version, report, err := st.ChangeKey(ctx, x.company, x.Schema, when, message.Item{Kind: message.EditKey, Key: x.key, Value: 1, Data: edit})
-	if message.CodeOf(err) == message.Conflict && when != kv.AnyVersion && version != when {
-		err = x.conflictError(version, when)
+	version, report, err := st.ChangeKey(ctx, x.company, x.Schema, ifVersion, message.Item{Kind: message.EditKey, Key: x.key, Value: 1, Data: edit})
+	if message.CodeOf(err) == message.Conflict && ifVersion != kv.AnyVersion && version != ifVersion {
+		err = x.conflictError(version, ifVersion)
 	}
 	if err != nil {
 		return Edited{Rev: version}, err
@@ -291,13 +291,13 @@ func mayHaveStaleSigs(changes []document.Change) bool {
 }
 
 // editInTx merges an edit on the client, and buffers the result in the transaction.
-func editInTx(ctx context.Context, st *kv.Store, tx *kv.Tx, x *location, e *document.Edit, edit []byte, when uint64) (Edited, error) {
+func editInTx(ctx context.Context, st *kv.Store, tx *kv.Tx, x *location, e *document.Edit, edit []byte, ifVersion uint64) (Edited, error) {
 	k, err := st.Get(ctx, x.Schema, x.key)
 	if err != nil {
 		return Edited{}, err
 	}
-	if !k.Meets(when) {
-		return Edited{Rev: k.Version}, x.conflictError(k.Version, when)
+	if !k.Meets(ifVersion) {
+		return Edited{Rev: k.Version}, x.conflictError(k.Version, ifVersion)
 	}
 	if k.Version == 0 && !k.Pending {
 		k.Data = nil
@@ -312,23 +312,23 @@ func editInTx(ctx context.Context, st *kv.Store, tx *kv.Tx, x *location, e *docu
 	return parseEditReport(0, report, e)
 }
 
-// DropDocument deletes a document if it meets the condition when. It fails with Missing if the document does not exist.
-func (dc *DocumentClient) DropDocument(ctx context.Context, name string, when uint64) error {
-	if when == kv.ExistingVersion { // a removal always requires that
-		when = kv.AnyVersion
+// DropDocument deletes a document if it meets the condition ifVersion. It fails with Missing if the document does not exist.
+func (dc *DocumentClient) DropDocument(ctx context.Context, name string, ifVersion uint64) error {
+	if ifVersion == kv.ExistingVersion { // a removal always requires that
+		ifVersion = kv.AnyVersion
 	}
 	_, err := dc.write(ctx, name,
-		func(x *location) (Edited, error) { return Edited{}, dc.drop(ctx, x, when) },
+		func(x *location) (Edited, error) { return Edited{}, dc.drop(ctx, x, ifVersion) },
 		func(x *location) (Edited, error) {
-			out, err := dc.submit(ctx, x, paging.Delete, nil, when)
+			out, err := dc.submit(ctx, x, paging.Delete, nil, ifVersion)
 			return out.Edited, err
 		})
 	return err
 }
 
-func (dc *DocumentClient) drop(ctx context.Context, x *location, when uint64) error {
+func (dc *DocumentClient) drop(ctx context.Context, x *location, ifVersion uint64) error {
 	if dc.store.MayRepeat(ctx) {
-		_, err := dc.store.RemoveIdempotent(ctx, x.Schema, x.key, when, x.missingError())
+		_, err := dc.store.RemoveIdempotent(ctx, x.Schema, x.key, ifVersion, x.missingError())
 		return err
 	}
 	for {
@@ -339,8 +339,8 @@ func (dc *DocumentClient) drop(ctx context.Context, x *location, when uint64) er
 			return err
 		case gone:
 			return x.missingError()
-		case when != kv.AnyVersion && (k.Version != when || k.Pending):
-			return x.conflictError(k.Version, when)
+		case ifVersion != kv.AnyVersion && (k.Version != ifVersion || k.Pending):
+			return x.conflictError(k.Version, ifVersion)
 		case k.Pending:
 			expected = kv.AnyVersion
 		}
@@ -348,8 +348,8 @@ func (dc *DocumentClient) drop(ctx context.Context, x *location, when uint64) er
 		switch {
 		case message.CodeOf(err) != message.Conflict || ctx.Err() != nil:
 			return err
-		case when != kv.AnyVersion:
-			return x.conflictError(k.Version, when)
+		case ifVersion != kv.AnyVersion:
+			return x.conflictError(k.Version, ifVersion)
 		}
 	}
 }

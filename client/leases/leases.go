@@ -318,11 +318,11 @@ func DecodeList(data []byte) (all []message.Lease) {
 
 // formatLeases formats the first few leases for an error text.
 func formatLeases(all []message.Lease) string {
-	const most = 4
+	const maxListed = 4
 	var words []string
 	for i, l := range all {
-		if i == most {
-			words = append(words, fmt.Sprintf("%d more", len(all)-most))
+		if i == maxListed {
+			words = append(words, fmt.Sprintf("%d more", len(all)-maxListed))
 			break
 		}
 		words = append(words, fmt.Sprintf("%s at %s (mode %s, token %d)", message.SizeText(l.Size), l.Address, l.Mode, l.Token))

@@ -91,9 +91,9 @@ func Lost(name string, token uint64) error {
 
 func checkName(name string) error { return checkText("lock name", name) }
 
-func checkText(what, s string) error {
+func checkText(field, s string) error {
 	if s == "" || len(s) > MaxName || !utf8.ValidString(s) || strings.ContainsFunc(s, unicode.IsControl) {
-		return message.Errorf(message.InvalidArgument, "invalid %s %s: expected 1 to %d bytes of UTF-8 text without control characters", what, message.Quote(s), MaxName)
+		return message.Errorf(message.InvalidArgument, "invalid %s %s: expected 1 to %d bytes of UTF-8 text without control characters", field, message.Quote(s), MaxName)
 	}
 	return nil
 }

@@ -57,8 +57,8 @@ func (rc RegisterClient) collectLiars(ctx context.Context, id *message.RegisterI
 			!slices.Contains(t.Registers.Members, e.Member) && !slices.Contains(t.Registers.Next, e.Member) {
 			continue
 		}
-		if what, err := t.Convicts(&e); err == nil {
-			all = append(all, health.Liar{Node: e.Member.Node, What: what, Evidence: message.JSON(e)})
+		if offense, err := t.Convicts(&e); err == nil {
+			all = append(all, health.Liar{Node: e.Member.Node, What: offense, Evidence: message.JSON(e)})
 		}
 	}
 	slices.SortFunc(all, func(a, b health.Liar) int { return cmp.Compare(a.Node, b.Node) })

@@ -462,8 +462,8 @@ func hotRegisters(tb testing.TB) []allocs.Operation {
 		}
 	}
 	return []allocs.Operation{
-		{Name: "read a register", Most: 4, Do: func() { _, err := h.ReadRegister(tb.Context(), 3); must(err) }},
-		{Name: "write a register", Most: 8, Do: func() { _, err := h.WriteRegister(tb.Context(), 3, nil); must(err) }},
+		{Name: "read a register", MaxAllocs: 4, Do: func() { _, err := h.ReadRegister(tb.Context(), 3); must(err) }},
+		{Name: "write a register", MaxAllocs: 8, Do: func() { _, err := h.WriteRegister(tb.Context(), 3, nil); must(err) }},
 	}
 }
 

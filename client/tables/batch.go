@@ -30,11 +30,11 @@ func (tc *TableClient) TablePutBatch(ctx context.Context, name string, puts []Pu
 		if err != nil {
 			return c, err
 		}
-		when := uint64(kv.AnyVersion)
+		ifVersion := uint64(kv.AnyVersion)
 		if puts[i].When != nil {
-			when = *puts[i].When
+			ifVersion = *puts[i].When
 		}
-		c, rows[i], err = prepareValue(s, puts[i].Key, v, kind, when, puts[i].TTL)
+		c, rows[i], err = prepareValue(s, puts[i].Key, v, kind, ifVersion, puts[i].TTL)
 		return c, err
 	}, func(i int, version uint64) { rows[i].Version = version })
 	return rows, err
@@ -82,7 +82,7 @@ func putBatch(ctx context.Context, st *kv.Store, name string, n int, prepare fun
 			}
 			to.Company = s.CompanyOf(c.stored)
 			x.Key, x.Data, x.Type, x.Route = c.stored, c.value, c.kind, st.RouteOf(to.Company, c.stored)
-			x.Conditional, x.Version = c.when != kv.AnyVersion, c.when
+			x.Conditional, x.Version = c.ifVersion != kv.AnyVersion, c.ifVersion
 			return to, nil
 		},
 		Applied: func(run []int, version uint64) {

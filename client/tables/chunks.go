@@ -84,12 +84,12 @@ func checkFileSize(from io.Reader) error {
 
 // TableLoad is TablePut for a value that is read from a stream. The stream holds raw bytes if the table's values have the type
 // bytes, and JSON otherwise. In a content-addressed table of bytes, a value may have up to [MaxContentSize] bytes (31 GB).
-func (tc *TableClient) TableLoad(ctx context.Context, name, key string, from io.Reader, when uint64) (TableRow, error) {
-	return tc.load(ctx, name, key, from, when, 0)
+func (tc *TableClient) TableLoad(ctx context.Context, name, key string, from io.Reader, ifVersion uint64) (TableRow, error) {
+	return tc.load(ctx, name, key, from, ifVersion, 0)
 }
 
 // load is TableLoad with a TTL, or 0 for none.
-func (tc *TableClient) load(ctx context.Context, name, key string, from io.Reader, when uint64, ttl time.Duration) (row TableRow, err error) {
+func (tc *TableClient) load(ctx context.Context, name, key string, from io.Reader, ifVersion uint64, ttl time.Duration) (row TableRow, err error) {
 	if err := checkFileSize(from); err != nil {
 		return row, err
 	}
@@ -122,24 +122,24 @@ func (tc *TableClient) load(ctx context.Context, name, key string, from io.Reade
 			if err != nil {
 				return err
 			}
-			row, err = putValue(ctx, st, s, key, v, kind, when, ttl)
+			row, err = putValue(ctx, st, s, key, v, kind, ifVersion, ttl)
 			return err
 		case len(first) > message.MaxValue:
 			if begun {
 				return message.Errorf(message.Conflict, "the definition of table %s changed during the upload; send the value again", name)
 			}
 			begun = true
-			row, err = putChunked(ctx, st, s, key, io.MultiReader(bytes.NewReader(first), from), kind, when)
+			row, err = putChunked(ctx, st, s, key, io.MultiReader(bytes.NewReader(first), from), kind, ifVersion)
 			return err
 		}
-		row, err = putValue(ctx, st, s, key, first, kind, when, ttl)
+		row, err = putValue(ctx, st, s, key, first, kind, ifVersion, ttl)
 		return err
 	})
 	return row, err
 }
 
 // putChunked uploads a value in chunks, and then stores its manifest.
-func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, from io.Reader, kind, when uint64) (row TableRow, err error) {
+func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, from io.Reader, kind, ifVersion uint64) (row TableRow, err error) {
 	if st.InTx(ctx) {
 		return row, message.Errorf(message.InvalidArgument, "cannot store a value larger than %d bytes inside a transaction; store it first, then use its key in the transaction", message.MaxValue)
 	}
@@ -210,8 +210,8 @@ func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, fro
 		}
 		switch err = probes.check(ctx, idempotency.Unkeyed(st), s); {
 		case err != nil:
-		case when != kv.AnyVersion:
-			version, err = putManifestIf(ctx, k, s, stored, &m, kind, when)
+		case ifVersion != kv.AnyVersion:
+			version, err = putManifestIf(ctx, k, s, stored, &m, kind, ifVersion)
 		default:
 			version, err = putContent(ctx, k, s, stored, m.encode(), kind|chunkedFlag)
 		}
@@ -224,13 +224,13 @@ func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, fro
 }
 
 // putManifestIf is putContent with a condition. An existing value is equal to the new one, so it stays, with its chunks.
-func putManifestIf(ctx context.Context, st *kv.Store, s *kv.Schema, stored []byte, m *manifest, kind, when uint64) (uint64, error) {
-	if when == kv.NoVersion {
+func putManifestIf(ctx context.Context, st *kv.Store, s *kv.Schema, stored []byte, m *manifest, kind, ifVersion uint64) (uint64, error) {
+	if ifVersion == kv.NoVersion {
 		return st.Put(ctx, s, stored, m.encode(), kind|chunkedFlag, kv.NoVersion)
 	}
 	k, err := st.Get(ctx, s, stored)
-	if err == nil && !k.Meets(when) {
-		err = kv.VersionConflict(k.Version, when)
+	if err == nil && !k.Meets(ifVersion) {
+		err = kv.VersionConflict(k.Version, ifVersion)
 	}
 	return k.Version, err
 }

@@ -12,19 +12,19 @@ import (
 // TablePutTTL is TablePut for a key that expires after ttl, which must be positive and at most message.MaxTTL. The time counts
 // from when the key's leader logs the change; in a transaction, from the start of the commit. A later put without a TTL clears the
 // deadline. Content-addressed tables do not support TTLs.
-func (tc *TableClient) TablePutTTL(ctx context.Context, name, key string, value []byte, when uint64, ttl time.Duration) (TableRow, error) {
+func (tc *TableClient) TablePutTTL(ctx context.Context, name, key string, value []byte, ifVersion uint64, ttl time.Duration) (TableRow, error) {
 	if _, err := message.TTLMillis(ttl); err != nil {
 		return TableRow{}, err
 	}
-	return tc.putJSON(ctx, name, key, value, when, ttl)
+	return tc.putJSON(ctx, name, key, value, ifVersion, ttl)
 }
 
 // TableLoadTTL is TableLoad for a key that expires after ttl. See TablePutTTL.
-func (tc *TableClient) TableLoadTTL(ctx context.Context, name, key string, from io.Reader, when uint64, ttl time.Duration) (TableRow, error) {
+func (tc *TableClient) TableLoadTTL(ctx context.Context, name, key string, from io.Reader, ifVersion uint64, ttl time.Duration) (TableRow, error) {
 	if _, err := message.TTLMillis(ttl); err != nil {
 		return TableRow{}, err
 	}
-	return tc.load(ctx, name, key, from, when, ttl)
+	return tc.load(ctx, name, key, from, ifVersion, ttl)
 }
 
 // PutTTL sets a key that expires after ttl. A later Put clears the deadline.
@@ -34,11 +34,11 @@ func (t *Table[K, V]) PutTTL(ctx context.Context, key K, v V, ttl time.Duration)
 }
 
 // PutIfTTL is PutIf for a key that expires after ttl. An expired key does not exist, so it meets client.NoVersion.
-func (t *Table[K, V]) PutIfTTL(ctx context.Context, key K, v V, when uint64, ttl time.Duration) (version uint64, err error) {
+func (t *Table[K, V]) PutIfTTL(ctx context.Context, key K, v V, ifVersion uint64, ttl time.Duration) (version uint64, err error) {
 	if _, err := message.TTLMillis(ttl); err != nil {
 		return 0, err
 	}
-	return t.put(ctx, key, v, when, ttl)
+	return t.put(ctx, key, v, ifVersion, ttl)
 }
 
 // TTL returns the time that a key has left, or 0 if it does not expire. It fails with Missing if the key does not exist.
@@ -61,12 +61,12 @@ func checkExpirable(s *kv.Schema, ttl time.Duration) error {
 }
 
 // setKey stores an encoded value. A ttl of 0 means none.
-func setKey(ctx context.Context, st *kv.Store, s *kv.Schema, stored, value []byte, kind, when uint64, ttl time.Duration) (version uint64, err error) {
+func setKey(ctx context.Context, st *kv.Store, s *kv.Schema, stored, value []byte, kind, ifVersion uint64, ttl time.Duration) (version uint64, err error) {
 	if ttl == 0 {
-		return st.Put(ctx, s, stored, value, kind, when)
+		return st.Put(ctx, s, stored, value, kind, ifVersion)
 	}
 	if err := checkExpirable(s, ttl); err != nil {
 		return 0, err
 	}
-	return st.PutExpiring(ctx, s, stored, value, kind, when, ttl)
+	return st.PutExpiring(ctx, s, stored, value, kind, ifVersion, ttl)
 }

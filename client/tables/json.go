@@ -104,15 +104,15 @@ func getRow(ctx context.Context, st *kv.Store, s *kv.Schema, key string) (k kv.V
 	return k, row, err
 }
 
-// TablePut sets a key to a JSON value if the key meets the condition when: client.AnyVersion, client.ExistingVersion,
+// TablePut sets a key to a JSON value if the key meets the condition ifVersion: client.AnyVersion, client.ExistingVersion,
 // client.NoVersion, or a version that was read. Otherwise it fails with Conflict, and the row has the key's actual version. In a
 // content-addressed table, key must be empty or the hash of the value.
-func (tc *TableClient) TablePut(ctx context.Context, name, key string, value []byte, when uint64) (TableRow, error) {
-	return tc.putJSON(ctx, name, key, value, when, 0)
+func (tc *TableClient) TablePut(ctx context.Context, name, key string, value []byte, ifVersion uint64) (TableRow, error) {
+	return tc.putJSON(ctx, name, key, value, ifVersion, 0)
 }
 
 // putJSON is TablePut with a TTL, or 0 for none.
-func (tc *TableClient) putJSON(ctx context.Context, name, key string, value []byte, when uint64, ttl time.Duration) (row TableRow, err error) {
+func (tc *TableClient) putJSON(ctx context.Context, name, key string, value []byte, ifVersion uint64, ttl time.Duration) (row TableRow, err error) {
 	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
 		if err := s.RefuseNamespace(); err != nil {
 			return err
@@ -122,7 +122,7 @@ func (tc *TableClient) putJSON(ctx context.Context, name, key string, value []by
 		if err != nil {
 			return err
 		}
-		row, err = putValue(ctx, tc.store, s, key, v, kind, when, ttl)
+		row, err = putValue(ctx, tc.store, s, key, v, kind, ifVersion, ttl)
 		return err
 	})
 	return row, err
@@ -134,10 +134,10 @@ func valueTooLargeError(size int) error {
 
 // change is a put whose key and value are encoded.
 type change struct {
-	stored, value []byte
-	kind, when    uint64
-	ttl           time.Duration // 0 for none
-	content       bool          // the key is the hash of the value, so it is no conflict if it exists
+	stored, value   []byte
+	kind, ifVersion uint64
+	ttl             time.Duration // 0 for none
+	content         bool          // the key is the hash of the value, so it is no conflict if it exists
 }
 
 // apply performs the put, and returns the key's version.
@@ -145,12 +145,12 @@ func (c *change) apply(ctx context.Context, st *kv.Store, s *kv.Schema) (uint64,
 	if c.content {
 		return putContent(ctx, st, s, c.stored, c.value, c.kind)
 	}
-	return setKey(ctx, st, s, c.stored, c.value, c.kind, c.when, c.ttl)
+	return setKey(ctx, st, s, c.stored, c.value, c.kind, c.ifVersion, c.ttl)
 }
 
 // putValue stores a value that is already encoded.
-func putValue(ctx context.Context, st *kv.Store, s *kv.Schema, key string, v []byte, kind, when uint64, ttl time.Duration) (TableRow, error) {
-	c, row, err := prepareValue(s, key, v, kind, when, ttl)
+func putValue(ctx context.Context, st *kv.Store, s *kv.Schema, key string, v []byte, kind, ifVersion uint64, ttl time.Duration) (TableRow, error) {
+	c, row, err := prepareValue(s, key, v, kind, ifVersion, ttl)
 	if err == nil {
 		row.Version, err = c.apply(ctx, st, s)
 	}
@@ -158,7 +158,7 @@ func putValue(ctx context.Context, st *kv.Store, s *kv.Schema, key string, v []b
 }
 
 // prepareValue validates a put, and returns its row without the version.
-func prepareValue(s *kv.Schema, key string, v []byte, kind, when uint64, ttl time.Duration) (c change, row TableRow, err error) {
+func prepareValue(s *kv.Schema, key string, v []byte, kind, ifVersion uint64, ttl time.Duration) (c change, row TableRow, err error) {
 	if len(v) > message.MaxValue {
 		return c, row, valueTooLargeError(len(v))
 	}
@@ -176,9 +176,9 @@ func prepareValue(s *kv.Schema, key string, v []byte, kind, when uint64, ttl tim
 	if err != nil {
 		return c, row, err
 	}
-	c = change{stored: stored, value: nonNil(v), kind: kind, when: when, ttl: ttl}
-	if s.KeyCodec.Content && when == kv.AnyVersion && ttl == 0 { // equal values are stored once
-		c.content, c.when = true, kv.NoVersion
+	c = change{stored: stored, value: nonNil(v), kind: kind, ifVersion: ifVersion, ttl: ttl}
+	if s.KeyCodec.Content && ifVersion == kv.AnyVersion && ttl == 0 { // equal values are stored once
+		c.content, c.ifVersion = true, kv.NoVersion
 	}
 	return c, TableRow{Key: key, Type: kind, Size: uint64(len(v)), LeftMS: uint64((ttl + time.Millisecond - 1).Milliseconds())}, nil
 }
@@ -200,17 +200,17 @@ func putContent(ctx context.Context, st *kv.Store, s *kv.Schema, stored, value [
 	})
 }
 
-// TableRemove deletes a key if it meets the condition when. It fails with Missing if the key does not exist.
-func (tc *TableClient) TableRemove(ctx context.Context, name, key string, when uint64) error {
-	if when == kv.ExistingVersion { // a removal always requires that
-		when = kv.AnyVersion
+// TableRemove deletes a key if it meets the condition ifVersion. It fails with Missing if the key does not exist.
+func (tc *TableClient) TableRemove(ctx context.Context, name, key string, ifVersion uint64) error {
+	if ifVersion == kv.ExistingVersion { // a removal always requires that
+		ifVersion = kv.AnyVersion
 	}
 	return tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
 		if err := s.RefuseNamespace(); err != nil {
 			return err
 		}
 		if tc.store.MayRepeat(ctx) {
-			return removeRowIdempotent(ctx, tc.store, s, key, when)
+			return removeRowIdempotent(ctx, tc.store, s, key, ifVersion)
 		}
 		for {
 			k, row, err := getRow(ctx, tc.store, s, key)
@@ -219,8 +219,8 @@ func (tc *TableClient) TableRemove(ctx context.Context, name, key string, when u
 			}
 			b, _ := s.KeyCodec.Parse(key) // getRow has validated the key
 			stored, _ := s.StoredKey(kv.SpaceKeys, b)
-			if when != kv.AnyVersion && k.Version != when {
-				return kv.VersionConflict(k.Version, when)
+			if ifVersion != kv.AnyVersion && k.Version != ifVersion {
+				return kv.VersionConflict(k.Version, ifVersion)
 			}
 			if k.Pending {
 				_, err = tc.store.Put(ctx, s, stored, nil, 0, kv.AnyVersion)
@@ -232,7 +232,7 @@ func (tc *TableClient) TableRemove(ctx context.Context, name, key string, when u
 			if _, err = tc.store.Put(ctx, s, stored, nil, 0, k.Version); err == nil && row.manifest != nil {
 				return deleteChunks(ctx, tc.store, s, row.manifest)
 			}
-			if message.CodeOf(err) != message.Conflict || when != kv.AnyVersion {
+			if message.CodeOf(err) != message.Conflict || ifVersion != kv.AnyVersion {
 				return err
 			}
 		}
@@ -259,7 +259,7 @@ func (tc *TableClient) TablePlace(ctx context.Context, name, key string) (c mess
 }
 
 // removeRowIdempotent is TableRemove for a keyed request.
-func removeRowIdempotent(ctx context.Context, st *kv.Store, s *kv.Schema, key string, when uint64) error {
+func removeRowIdempotent(ctx context.Context, st *kv.Store, s *kv.Schema, key string, ifVersion uint64) error {
 	b, err := s.KeyCodec.Parse(key)
 	if err != nil {
 		return err
@@ -268,7 +268,7 @@ func removeRowIdempotent(ctx context.Context, st *kv.Store, s *kv.Schema, key st
 	if err != nil {
 		return err
 	}
-	k, err := st.RemoveIdempotent(ctx, s, stored, when, missingKeyError(s.Name, key))
+	k, err := st.RemoveIdempotent(ctx, s, stored, ifVersion, missingKeyError(s.Name, key))
 	if err != nil || k.Version == 0 || k.Kind&chunkedFlag == 0 {
 		return err
 	}

@@ -79,16 +79,16 @@ func (t *Table[K, V]) Put(ctx context.Context, key K, v V) error {
 	return err
 }
 
-// PutIf sets a key if it has the version when, or if it does not exist and when is client.NoVersion. It returns the new version,
+// PutIf sets a key if it has the version ifVersion, or if it does not exist and ifVersion is client.NoVersion. It returns the new version,
 // or fails with Conflict. In a transaction it returns 0, because versions are assigned at commit.
-func (t *Table[K, V]) PutIf(ctx context.Context, key K, v V, when uint64) (version uint64, err error) {
-	return t.put(ctx, key, v, when, 0)
+func (t *Table[K, V]) PutIf(ctx context.Context, key K, v V, ifVersion uint64) (version uint64, err error) {
+	return t.put(ctx, key, v, ifVersion, 0)
 }
 
 // put is PutIf with a TTL, or 0 for none.
-func (t *Table[K, V]) put(ctx context.Context, key K, v V, when uint64, ttl time.Duration) (version uint64, err error) {
+func (t *Table[K, V]) put(ctx context.Context, key K, v V, ifVersion uint64, ttl time.Duration) (version uint64, err error) {
 	err = t.tc.store.WithTable(ctx, t.name, func(s *kv.Schema) error {
-		c, err := t.prepare(s, key, v, when, ttl)
+		c, err := t.prepare(s, key, v, ifVersion, ttl)
 		if err == nil {
 			version, err = c.apply(ctx, t.tc.store, s)
 		}
@@ -98,7 +98,7 @@ func (t *Table[K, V]) put(ctx context.Context, key K, v V, when uint64, ttl time
 }
 
 // prepare validates and encodes a put.
-func (t *Table[K, V]) prepare(s *kv.Schema, key K, v V, when uint64, ttl time.Duration) (change, error) {
+func (t *Table[K, V]) prepare(s *kv.Schema, key K, v V, ifVersion uint64, ttl time.Duration) (change, error) {
 	stored, err := storedKey(s, key)
 	if err = cmp.Or(err, s.RefuseNamespace()); err != nil {
 		return change{}, err
@@ -111,7 +111,7 @@ func (t *Table[K, V]) prepare(s *kv.Schema, key K, v V, when uint64, ttl time.Du
 	if len(b) > message.MaxValue {
 		return change{}, valueTooLargeError(len(b))
 	}
-	return change{stored: stored, value: nonNil(b), kind: kind, when: when, ttl: ttl}, nil
+	return change{stored: stored, value: nonNil(b), kind: kind, ifVersion: ifVersion, ttl: ttl}, nil
 }
 
 // Remove deletes a key if it exists.

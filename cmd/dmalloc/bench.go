@@ -58,9 +58,9 @@ func benchCommand() *cobra.Command {
                see "dmalloc bench scale --help"`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			what := "mix"
+			workload := "mix"
 			if len(args) == 1 {
-				what = args[0]
+				workload = args[0]
 			}
 			f.up.given(cmd)
 			mix, err := bench.ParseMix(f.mix)
@@ -71,13 +71,13 @@ func benchCommand() *cobra.Command {
 				return usage("invalid output format %s: expected table or json", f.output)
 			}
 			f.sizeGiven = cmd.Flags().Changed("size")
-			if !slices.Contains(rig.Names(), what) {
-				return usage("unknown benchmark %s: expected mix, failover, allocations, file, registers, leases, growth, compare or scale", what)
+			if !slices.Contains(rig.Names(), workload) {
+				return usage("unknown benchmark %s: expected mix, failover, allocations, file, registers, leases, growth, compare or scale", workload)
 			}
-			if what == "leases" && f.up.nodes == 0 {
+			if workload == "leases" && f.up.nodes == 0 {
 				f.up.nodes = 1 + rig.Readers
 			}
-			if what == "growth" && f.up.nodes == 0 {
+			if workload == "growth" && f.up.nodes == 0 {
 				f.up.nodes = 5
 			}
 			if f.profile != "" {
@@ -96,7 +96,7 @@ func benchCommand() *cobra.Command {
 				return startExit(err)
 			}
 			defer s.Close()
-			if err := s.Measure(cmd.Context(), what); err != nil {
+			if err := s.Measure(cmd.Context(), workload); err != nil {
 				return exit{exitFailed, err}
 			}
 			return nil

@@ -24,15 +24,15 @@ import (
 
 // scaleFlags are the flags of `bench scale`.
 type scaleFlags struct {
-	rows   []string
-	most   int
-	rounds int
-	length time.Duration
-	warmup time.Duration
-	limit  time.Duration
-	write  string
-	output string
-	quiet  bool
+	rows     []string
+	maxNodes int
+	rounds   int
+	length   time.Duration
+	warmup   time.Duration
+	limit    time.Duration
+	write    string
+	output   string
+	quiet    bool
 }
 
 // benchScaleCommand measures how a cluster scales.
@@ -60,7 +60,7 @@ A full run takes about ten minutes. Use --rows to select rows, and --most to ski
 	}
 	fl := cmd.Flags()
 	fl.StringSliceVar(&f.rows, "rows", nil, "measure only these rows: "+strings.Join(scale.Names(), ", "))
-	fl.IntVar(&f.most, "most", math.MaxInt, "skip points whose value is greater than this")
+	fl.IntVar(&f.maxNodes, "most", math.MaxInt, "skip points whose value is greater than this")
 	fl.IntVar(&f.rounds, "rounds", 3, "number of times to measure each point")
 	fl.DurationVar(&f.length, "for", time.Second, "duration of each measurement")
 	fl.DurationVar(&f.warmup, "warmup", 300*time.Millisecond, "warm-up time before each measurement, excluded from the results")
@@ -101,7 +101,7 @@ func (f *scaleFlags) check() ([]scale.Sweep, error) {
 			return nil, usage("invalid --write %s: expected an existing directory for the page and its plots", f.write)
 		}
 	}
-	sweeps, err := scale.Select(scale.Sweeps(), f.rows, f.most)
+	sweeps, err := scale.Select(scale.Sweeps(), f.rows, f.maxNodes)
 	if err != nil {
 		return nil, exit{exitUsage, err}
 	}
@@ -126,7 +126,7 @@ func (f *scaleFlags) run(ctx context.Context, out io.Writer) error {
 		return exit{exitFailed, err}
 	}
 	defer s.Close()
-	r.Results, err = scale.Run(ctx, s, sweeps, scale.Plan{Rounds: f.rounds, Until: begin.Add(f.limit), Told: f.printProgress})
+	r.Results, err = scale.Run(ctx, s, sweeps, scale.Plan{Rounds: f.rounds, Until: begin.Add(f.limit), Progress: f.printProgress})
 	r.Took = time.Since(begin)
 	if err != nil {
 		return exit{exitFailed, errors.Join(fmt.Errorf("benchmark aborted: %w", err), f.print(&r, out))}

@@ -122,10 +122,10 @@ func messageAddressOf(ctx context.Context, scheme, host string, own client.Optio
 	if a.StatusCode == http.StatusUnauthorized || a.StatusCode == http.StatusForbidden && own.Token != "" {
 		return "", message.Errorf(message.InvalidArgument, "%s is an HTTP address that requires a token without scopes; set %s to such a token, or use the node's message address, such as 127.0.0.1:%d (`nodes` lists both addresses)", host, tokenVariable, cluster.DefaultPort)
 	}
-	var said struct{ Nodes []client.Node }
-	if a.StatusCode == http.StatusOK && json.NewDecoder(io.LimitReader(a.Body, maxAnswer)).Decode(&said) == nil {
+	var reply struct{ Nodes []client.Node }
+	if a.StatusCode == http.StatusOK && json.NewDecoder(io.LimitReader(a.Body, maxAnswer)).Decode(&reply) == nil {
 		_, port, _ := net.SplitHostPort(host)
-		for _, n := range said.Nodes {
+		for _, n := range reply.Nodes {
 			if _, its, err := net.SplitHostPort(n.HTTP); err == nil && its == port && n.Address != "" {
 				return n.Address, nil
 			}

@@ -68,9 +68,9 @@ func readDocument(name string) ([]byte, error) {
 		}
 		defer f.Close()
 	}
-	b, err := io.ReadAll(io.LimitReader(f, documents.MostDocumentText+1))
-	if err == nil && len(b) > documents.MostDocumentText {
-		return nil, message.Errorf(message.InvalidArgument, "%s exceeds the limit of %s for a document file", name, message.SizeText(documents.MostDocumentText))
+	b, err := io.ReadAll(io.LimitReader(f, documents.MaxDocumentText+1))
+	if err == nil && len(b) > documents.MaxDocumentText {
+		return nil, message.Errorf(message.InvalidArgument, "%s exceeds the limit of %s for a document file", name, message.SizeText(documents.MaxDocumentText))
 	}
 	return b, err
 }

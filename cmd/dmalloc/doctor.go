@@ -192,8 +192,8 @@ func runAgent(ctx context.Context, agent, host string) error {
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // an agent without a terminal cannot ask for a password
 	cmd.WaitDelay = time.Second
-	var said bytes.Buffer
-	cmd.Stderr = &said
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
 	err := cmd.Run()
 	if err == nil {
 		return nil
@@ -201,7 +201,7 @@ func runAgent(ctx context.Context, agent, host string) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("%s did not respond within %v", words[0], hostTimeout)
 	}
-	if last := strings.TrimSpace(said.String()); last != "" {
+	if last := strings.TrimSpace(stderr.String()); last != "" {
 		err = errors.New(message.Quote(last))
 	}
 	return fmt.Errorf("%s: %w", words[0], err)

@@ -64,7 +64,7 @@ func planMonkeyFaults(q message.MonkeyRequest, round int, r health.Report) ([]cl
 		}
 		p := plannedFault(s.Command, q.At, plan.Companies)
 		p.After, last = at-last, at
-		p.Lasts = min(max(faultDuration(steps[i:])/2, monkeyShort), monkeyLongest)
+		p.Duration = min(max(faultDuration(steps[i:])/2, monkeyShort), monkeyLongest)
 		all = append(all, p)
 	}
 	return all, nil
@@ -96,14 +96,14 @@ func checkFaultKinds(list string) error {
 
 // plannedFault converts a drill command to a fault. The caller sets its start time and duration.
 func plannedFault(c drill.Command, at string, companies int) cluster.PlannedFault {
-	var who drill.NodeRef
+	var target drill.NodeRef
 	if len(c.Groups) > 0 {
-		who = c.Groups[0][0]
+		target = c.Groups[0][0]
 	} else {
-		who = c.Who[0]
+		target = c.Nodes[0]
 	}
-	p := cluster.PlannedFault{Kind: string(c.Kind()), Company: who.Company, Pick: who.Victim, All: c.Rest}
-	switch who.Role {
+	p := cluster.PlannedFault{Kind: string(c.Kind()), Company: target.Company, Pick: target.Victim, All: c.Rest}
+	switch target.Role {
 	case drill.Leader:
 		p.At = message.MonkeyLeaders
 	case drill.Backup:
@@ -113,7 +113,7 @@ func plannedFault(c drill.Command, at string, companies int) cluster.PlannedFaul
 		p.At = at
 	}
 	if p.Company == 0 && companies > 0 {
-		p.Company = message.CompanyID(1 + who.Victim%companies)
+		p.Company = message.CompanyID(1 + target.Victim%companies)
 	}
 	switch c.Kind() {
 	case drill.Drop:
@@ -132,7 +132,7 @@ func faultDuration(steps []drill.Step) (d time.Duration) {
 	}
 	for _, s := range steps[1:] {
 		d += s.After
-		if len(s.Command.Who) == 1 && s.Command.Kind() == "" && s.Command.Who[0].Victim == c.Who[0].Victim {
+		if len(s.Command.Nodes) == 1 && s.Command.Kind() == "" && s.Command.Nodes[0].Victim == c.Nodes[0].Victim {
 			break
 		}
 	}

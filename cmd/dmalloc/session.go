@@ -88,7 +88,7 @@ func (f *sessionFlags) run(ctx context.Context, heap *client.Heap, control clien
 	}
 	for _, g := range f.graphs {
 		first, cancel := context.WithTimeout(ctx, f.timeout)
-		stop, err := admin.KeepCurrent(first, heap.Graph, heap.WatchGraph, g.file, g.what, func(err error) { launcherNotices.print(err.Error()) })
+		stop, err := admin.KeepCurrent(first, heap.Graph, heap.WatchGraph, g.file, g.view, func(err error) { launcherNotices.print(err.Error()) })
 		cancel()
 		if err != nil {
 			return exit{exitFailed, fmt.Errorf("--graph: %w", err)}
@@ -108,7 +108,7 @@ func (f *sessionFlags) run(ctx context.Context, heap *client.Heap, control clien
 }
 
 // graphFile is one --graph value: a kind of graph, and the file to keep up to date.
-type graphFile struct{ what, file string }
+type graphFile struct{ view, file string }
 
 // graphFiles is the repeatable --graph flag.
 type graphFiles []graphFile
@@ -116,7 +116,7 @@ type graphFiles []graphFile
 func (d *graphFiles) String() string {
 	words := []string{}
 	for _, g := range *d {
-		words = append(words, g.what+"="+g.file)
+		words = append(words, g.view+"="+g.file)
 	}
 	return strings.Join(words, " ")
 }
@@ -129,11 +129,11 @@ var graphKinds = []string{"allocations", "cluster", "elections"}
 // Set accepts FILE or WHAT=FILE. A file name that looks like the latter must be written as ./cluster=FILE.
 func (d *graphFiles) Set(text string) error {
 	g := graphFile{graphKinds[0], text}
-	if what, file, ok := strings.Cut(text, "="); ok {
-		if slices.Contains(graphKinds, what) {
-			g = graphFile{what, file}
-		} else if near := repl.Nearest(strings.ToLower(what), graphKinds); near != "" && !strings.ContainsAny(what, "./") {
-			return fmt.Errorf("unknown graph %s; did you mean %s=%s? For a file with that name, write ./%s", message.Quote(what), near, file, text)
+	if view, file, ok := strings.Cut(text, "="); ok {
+		if slices.Contains(graphKinds, view) {
+			g = graphFile{view, file}
+		} else if near := repl.Nearest(strings.ToLower(view), graphKinds); near != "" && !strings.ContainsAny(view, "./") {
+			return fmt.Errorf("unknown graph %s; did you mean %s=%s? For a file with that name, write ./%s", message.Quote(view), near, file, text)
 		}
 	}
 	if g.file == "" {

@@ -75,13 +75,13 @@ The exit status is 0 if the file is valid, and 1 if it is not.`,
 			if name == "-" {
 				name = "standard input"
 			}
-			said, text, err := check(f, name, keys, data)
+			result, text, err := check(f, name, keys, data)
 			var e exit
 			switch {
 			case errors.As(err, &e):
 				return err
 			case output == "json":
-				fmt.Printf("%s\n", message.JSON(said))
+				fmt.Printf("%s\n", message.JSON(result))
 				if err != nil {
 					return exit{status: exitFailed}
 				}
@@ -101,7 +101,7 @@ The exit status is 0 if the file is valid, and 1 if it is not.`,
 
 // check detects the type of a file and verifies it. It returns the result as a JSON value and as text. An error of type exit is a usage
 // error.
-func check(f io.Reader, name, keys, data string) (said any, text string, err error) {
+func check(f io.Reader, name, keys, data string) (result any, text string, err error) {
 	r := bufio.NewReader(f)
 	begin, _ := r.Peek(128)
 	if isReceipt(begin) {
@@ -180,9 +180,9 @@ func (v snapshotResult) text() string {
 	if v.Note != "" {
 		s += ", " + message.Quote(v.Note)
 	}
-	what := count(int(v.Allocations), "allocation", "allocations") + ", " + message.RoughSize(v.Size) + " in " + count(v.Companies, "company", "companies") + andRegisters(v.Registers)
+	summary := count(int(v.Allocations), "allocation", "allocations") + ", " + message.RoughSize(v.Size) + " in " + count(v.Companies, "company", "companies") + andRegisters(v.Registers)
 	if v.Since == "" {
-		return fmt.Sprintf("%s\ncontents: %s; file size: %s\n", s, what, message.RoughSize(v.Bytes))
+		return fmt.Sprintf("%s\ncontents: %s; file size: %s\n", s, summary, message.RoughSize(v.Bytes))
 	}
 	return fmt.Sprintf("%s\nincremental: contains only the changes since snapshot %.8s, which must be loaded first; %s; file size: %s\n", s, v.Since, count(v.Companies, "company", "companies"), message.RoughSize(v.Bytes))
 }

@@ -15,14 +15,14 @@ import (
 
 // evidenceResult is the JSON result of verifying evidence.
 type evidenceResult struct {
-	File    string          `json:"file"`
-	OK      bool            `json:"ok"`
-	Node    *message.NodeID `json:"node,omitempty"`
-	What    string          `json:"what,omitempty"`
-	Cluster string          `json:"cluster,omitempty"`
-	Key     string          `json:"key,omitempty"`
-	Known   bool            `json:"key_checked"` // a key file confirms that the key belongs to the node
-	Error   *jsonError      `json:"error,omitempty"`
+	File        string          `json:"file"`
+	OK          bool            `json:"ok"`
+	Node        *message.NodeID `json:"node,omitempty"`
+	Description string          `json:"what,omitempty"`
+	Cluster     string          `json:"cluster,omitempty"`
+	Key         string          `json:"key,omitempty"`
+	Known       bool            `json:"key_checked"` // a key file confirms that the key belongs to the node
+	Error       *jsonError      `json:"error,omitempty"`
 }
 
 // maxEvidenceSize exceeds the size of any valid evidence file, in any text encoding.
@@ -47,7 +47,7 @@ func verifyEvidence(r io.Reader, name, keyFile string) (c evidenceResult, err er
 		err = e.UnmarshalJSON(b)
 	}
 	if err == nil {
-		c.What, err = e.Proves(signed.Verify)
+		c.Description, err = e.Proves(signed.Verify)
 	}
 	if err == nil && keyFile != "" {
 		err = isKeyOf(&e, keyFile)
@@ -77,7 +77,7 @@ func isKeyOf(e *signed.Evidence, file string) error {
 }
 
 func (c evidenceResult) text() string {
-	s := fmt.Sprintf("%s proves that node %s of cluster %s lied: %s\n", c.File, *c.Node, printableNote(c.Cluster), c.What)
+	s := fmt.Sprintf("%s proves that node %s of cluster %s lied: %s\n", c.File, *c.Node, printableNote(c.Cluster), c.Description)
 	if !c.Known {
 		s += fmt.Sprintf("key %.16s… has not been verified as that node's key; pass --keys FILE to check it\n", c.Key)
 	}

@@ -16,31 +16,31 @@ import (
 
 // receiptResult is the JSON result of verifying a receipt.
 type receiptResult struct {
-	File      string              `json:"file"`
-	OK        bool                `json:"ok"`
-	What      string              `json:"what,omitempty"`
-	Operation string              `json:"operation,omitempty"`
-	Address   string              `json:"address,omitempty"`
-	Size      uint64              `json:"size"`
-	SHA256    string              `json:"sha256,omitempty"`
-	Answer    string              `json:"answer,omitempty"`
-	Result    uint64              `json:"result"`
-	Client    string              `json:"client,omitempty"`
-	Number    uint64              `json:"number"` // the client's sequence number for the request
-	Entry     uint64              `json:"entry"`
-	Leaf      int64               `json:"leaf"`
-	Tree      int64               `json:"tree"` // number of leaves in the signed tree
-	Root      string              `json:"root,omitempty"`
-	Company   uint32              `json:"company"`
-	Origin    string              `json:"origin,omitempty"`
-	Cluster   string              `json:"cluster,omitempty"`
-	Nodes     []message.NodeID    `json:"signed_by,omitempty"`
-	Needed    int                 `json:"majority,omitempty"`
-	Listed    int                 `json:"listed_nodes,omitempty"` // in the key file; any Needed of them can sign a receipt
-	Seen      []chain.Cosignature `json:"seen,omitempty"`
-	Data      string              `json:"data,omitempty"`           // the file that the data was compared with
-	Unproved  int64               `json:"unproved_bytes,omitempty"` // of that file, which the receipt does not cover
-	Error     *jsonError          `json:"error,omitempty"`
+	File        string              `json:"file"`
+	OK          bool                `json:"ok"`
+	Description string              `json:"what,omitempty"`
+	Operation   string              `json:"operation,omitempty"`
+	Address     string              `json:"address,omitempty"`
+	Size        uint64              `json:"size"`
+	SHA256      string              `json:"sha256,omitempty"`
+	Answer      string              `json:"answer,omitempty"`
+	Result      uint64              `json:"result"`
+	Client      string              `json:"client,omitempty"`
+	Number      uint64              `json:"number"` // the client's sequence number for the request
+	Entry       uint64              `json:"entry"`
+	Leaf        int64               `json:"leaf"`
+	Tree        int64               `json:"tree"` // number of leaves in the signed tree
+	Root        string              `json:"root,omitempty"`
+	Company     uint32              `json:"company"`
+	Origin      string              `json:"origin,omitempty"`
+	Cluster     string              `json:"cluster,omitempty"`
+	Nodes       []message.NodeID    `json:"signed_by,omitempty"`
+	Needed      int                 `json:"majority,omitempty"`
+	Listed      int                 `json:"listed_nodes,omitempty"` // in the key file; any Needed of them can sign a receipt
+	Seen        []chain.Cosignature `json:"seen,omitempty"`
+	Data        string              `json:"data,omitempty"`           // the file that the data was compared with
+	Unproved    int64               `json:"unproved_bytes,omitempty"` // of that file, which the receipt does not cover
+	Error       *jsonError          `json:"error,omitempty"`
 }
 
 // isReceipt distinguishes a receipt, in any supported text encoding, from a snapshot by its first bytes.
@@ -96,7 +96,7 @@ func readKeys(file string) (*chain.Keys, error) {
 }
 
 func (p *receiptResult) fill(r *chain.Receipt) {
-	p.OK, p.What = true, r.String()
+	p.OK, p.Description = true, r.String()
 	p.Leaf, p.Tree, p.Root, p.Origin, p.Cluster = r.Index, r.Size, r.Root.String(), r.Origin.String(), r.Origin.Cluster
 	p.Company, p.Nodes, p.Needed, p.Listed, p.Seen = uint32(r.Origin.Company), r.Nodes, r.Needed, r.Listed, r.Seen
 	if l := r.Leaf; l != nil {
@@ -138,7 +138,7 @@ func matchWrittenData(r *chain.Receipt, file string) (part string, unproved int6
 // text describes what the receipt proves, and who signed it.
 func (p receiptResult) text(r *chain.Receipt) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s is valid: %s\n", p.File, p.What)
+	fmt.Fprintf(&b, "%s is valid: %s\n", p.File, p.Description)
 	if r.Leaf != nil && r.Leaf.Op == message.WRITE {
 		fmt.Fprintf(&b, "the data has SHA-256 %s", p.SHA256)
 		if p.Data != "" {

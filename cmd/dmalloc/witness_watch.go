@@ -143,27 +143,27 @@ func (w *witnessRunner) round(ctx context.Context) bool {
 func (w *witnessRunner) checkCompany(ctx context.Context, c message.CompanyID) bool {
 	ctx, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
-	said := checkpointResult{Company: c}
+	result := checkpointResult{Company: c}
 	last, _ := w.witness.Last(c)
 	if last != nil {
-		said.Before = last.Size
+		result.Before = last.Size
 	}
 	signed, err := w.witness.Look(c, chainSource{ctx, w.heap}, time.Now())
 	if message.CodeOf(err) == message.Missing && last == nil {
 		return true // it has no receipts
 	}
 	if err != nil {
-		return w.reportFailure(said, err)
+		return w.reportFailure(result, err)
 	}
 	if last != nil && *last == signed.Checkpoint {
 		return true
 	}
 	if err := w.save(); err != nil { // before anybody sees the signature
-		return w.reportFailure(said, err)
+		return w.reportFailure(result, err)
 	}
 	now, text := w.witness.Last(c)
-	said.OK, said.Origin, said.Size, said.Root, said.Signed = true, now.Origin.String(), now.Size, now.Root.String(), string(text)
-	w.print(said)
+	result.OK, result.Origin, result.Size, result.Root, result.Signed = true, now.Origin.String(), now.Size, now.Root.String(), string(text)
+	w.print(result)
 	return true
 }
 
@@ -171,24 +171,24 @@ func (w *witnessRunner) checkCompany(ctx context.Context, c message.CompanyID) b
 func (w *witnessRunner) compare(ctx context.Context, file string) bool {
 	ctx, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
-	said := checkpointResult{File: file}
+	result := checkpointResult{File: file}
 	b, err := os.ReadFile(file)
 	if err != nil {
-		return w.reportFailure(said, err)
+		return w.reportFailure(result, err)
 	}
 	signed, err := chain.SignedIn(b)
 	if err != nil {
-		return w.reportFailure(said, err)
+		return w.reportFailure(result, err)
 	}
 	s, err := w.witness.Compare(signed, chainSource{ctx, w.heap})
 	if s != nil {
-		said.Company, said.Origin, said.Size, said.Root = s.Origin.Company, s.Origin.String(), s.Size, s.Root.String()
+		result.Company, result.Origin, result.Size, result.Root = s.Origin.Company, s.Origin.String(), s.Size, s.Root.String()
 	}
 	if err != nil {
-		return w.reportFailure(said, err)
+		return w.reportFailure(result, err)
 	}
-	said.OK = true
-	w.print(said)
+	result.OK = true
+	w.print(result)
 	return true
 }
 

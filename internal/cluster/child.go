@@ -68,14 +68,14 @@ func (h *hostAgent) start(req agentRequest) (agentReport, error) {
 // reap waits for a node's process to exit, and reports how it ended.
 func (h *hostAgent) reap(c *child) {
 	err := c.cmd.Wait()
-	how := "exited with status 0"
+	exitText := "exited with status 0"
 	var status *exec.ExitError
 	if errors.As(err, &status) {
-		how = status.Error()
+		exitText = status.Error()
 	}
 	c.input.close()
 	close(c.reaped)
-	h.report(agentReport{Says: eventExited, Node: c.node, Run: c.run, Text: how, Last: c.stderr.String()})
+	h.report(agentReport{Says: eventExited, Node: c.node, Run: c.run, Text: exitText, Last: c.stderr.String()})
 	close(c.reported)
 }
 

@@ -284,16 +284,16 @@ func (l *Launcher) launchAndListen(ctx context.Context, m *member, run uint64, l
 	return l.awaitStage(ctx, m, run, "start", func() bool { return m.listening })
 }
 
-// awaitStage waits until reached returns true, and fails if the given run of the node ends first. what names the stage in errors.
-func (l *Launcher) awaitStage(ctx context.Context, m *member, run uint64, what string, reached func() bool) error {
+// awaitStage waits until reached returns true, and fails if the given run of the node ends first. stageName names the stage in errors.
+func (l *Launcher) awaitStage(ctx context.Context, m *member, run uint64, stageName string, reached func() bool) error {
 	err := l.await(ctx, func() (bool, error) {
 		switch {
 		case m.run != run:
-			return false, message.Errorf(message.AlreadyDead, "node %s was killed before it could %s", m.id, what)
+			return false, message.Errorf(message.AlreadyDead, "node %s was killed before it could %s", m.id, stageName)
 		case m.state == Dead && m.failure != nil:
-			return false, &message.Error{Code: message.CodeOf(m.failure), Text: fmt.Sprintf("node %s did not %s: %s", m.id, what, m.reason)}
+			return false, &message.Error{Code: message.CodeOf(m.failure), Text: fmt.Sprintf("node %s did not %s: %s", m.id, stageName, m.reason)}
 		case m.state == Dead:
-			return false, message.Errorf(message.Unavailable, "node %s did not %s: %s", m.id, what, m.reason)
+			return false, message.Errorf(message.Unavailable, "node %s did not %s: %s", m.id, stageName, m.reason)
 		}
 		return reached(), nil
 	})

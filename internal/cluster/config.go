@@ -313,9 +313,9 @@ func or[T comparable](a, b T) T {
 // checkImmutable returns an error if c conflicts with a setting that the existing cluster's files depend on.
 func (c *Config) checkImmutable(found *clusterState) error {
 	s := &found.Settings
-	differ := func(what string, created, asked any) error {
+	differ := func(field string, created, asked any) error {
 		return message.Errorf(message.InvalidArgument, "the cluster in %s was created with %s %v, which cannot be changed to %v; omit the option or choose another directory",
-			c.Data, what, created, asked)
+			c.Data, field, created, asked)
 	}
 	switch {
 	case c.Nodes != 0 && c.Nodes != len(found.ids()):

@@ -23,12 +23,12 @@ func (d controlSockets) open(node message.NodeID, config string) {
 		return
 	}
 	// Without a socket, the node still serves everything but programs, and `dmalloc run` reports the problem.
-	d[node], _ = ctlsock.Listen(ctlsock.Config{Cluster: c.Settings.Cluster, Node: node, Listen: c.Listen, Called: c.Advertise, Certs: c.Certs, Tokens: c.Tokens})
+	d[node], _ = ctlsock.Listen(ctlsock.Config{Cluster: c.Settings.Cluster, Node: node, Listen: c.Listen, AdvertiseHost: c.Advertise, Certs: c.Certs, Tokens: c.Tokens})
 }
 
 // sendPeers forwards a line of Peers to the node's mapd.
 func (d controlSockets) sendPeers(node message.NodeID, line string) {
-	d[node].Update(func(b *ctlsock.Config) { b.Told = line })
+	d[node].Update(func(b *ctlsock.Config) { b.NodeState = line })
 }
 
 // signal simulates for a node's mapd that its whole machine is stopped, continued or killed.

@@ -355,12 +355,12 @@ func resemblesLatency(name string) bool {
 	if strings.Contains(name, latencyName) {
 		return true
 	}
-	begin, most := 0, min(len(name), len(latencyName))
-	for begin < most && name[begin] == latencyName[begin] {
+	begin, maxPrefix := 0, min(len(name), len(latencyName))
+	for begin < maxPrefix && name[begin] == latencyName[begin] {
 		begin++
 	}
 	tail := 0
-	for tail < most-begin && name[len(name)-1-tail] == latencyName[len(latencyName)-1-tail] {
+	for tail < maxPrefix-begin && name[len(name)-1-tail] == latencyName[len(latencyName)-1-tail] {
 		tail++
 	}
 	return max(len(name), len(latencyName))-begin-tail <= 2

@@ -33,13 +33,13 @@ type observedState struct {
 	wasAlive    bool // it has been Alive at some point
 }
 
-func (c *eventLog) add(at time.Time, what message.LauncherEventKind, node message.NodeID, text string) {
+func (c *eventLog) add(at time.Time, kind message.LauncherEventKind, node message.NodeID, text string) {
 	c.last++
 	text = strings.Join(strings.Fields(text), " ") // a process's error output may have several lines
 	if len(text) > message.MaxAnnounced {
 		text = strings.ToValidUTF8(text[:message.MaxAnnounced-3], "") + "..."
 	}
-	h := message.LauncherEvent{Number: c.last, AtMS: at.UnixMilli(), What: what, Text: text}
+	h := message.LauncherEvent{Number: c.last, AtMS: at.UnixMilli(), What: kind, Text: text}
 	if node != message.NoNode {
 		h.Node = &node
 	}

@@ -101,16 +101,16 @@ func (l *Launcher) Faults(context.Context) ([]client.Fault, error) {
 	defer l.mu.Unlock()
 	now, all := time.Now(), []client.Fault{}
 	for _, m := range l.nodes {
-		what := ""
+		state := ""
 		switch {
 		case m.state == Paused:
-			what = "pause"
+			state = "pause"
 		case m.state == Dead && m.reason == reasonKilled:
-			what = "kill"
+			state = "kill"
 		default:
 			continue
 		}
-		all = append(all, client.Fault{Kind: what, Fault: what + " " + m.id.String(), LeftMS: health.LeftMS(m.restoreAt, now)})
+		all = append(all, client.Fault{Kind: state, Fault: state + " " + m.id.String(), LeftMS: health.LeftMS(m.restoreAt, now)})
 	}
 	for _, f := range l.faults.List() {
 		all = append(all, health.FaultOf(f, now))
@@ -171,13 +171,13 @@ func (l *Launcher) nextExpiry() (time.Time, bool) {
 	return next, some
 }
 
-// checkDamageAllowed returns an error if the cluster is persistent and was not started for drills (CLUSTER9). what names the
+// checkDamageAllowed returns an error if the cluster is persistent and was not started for drills (CLUSTER9). action names the
 // damaging action.
-func (l *Launcher) checkDamageAllowed(what string) error {
+func (l *Launcher) checkDamageAllowed(action string) error {
 	if l.store.dir == "" || l.cfg.Drills {
 		return nil
 	}
-	return message.Errorf(message.Unsupported, "the cluster in %s is persistent, and %s could damage its data; to allow this, start the cluster with --drills or without --data", l.store.dir, what)
+	return message.Errorf(message.Unsupported, "the cluster in %s is persistent, and %s could damage its data; to allow this, start the cluster with --drills or without --data", l.store.dir, action)
 }
 
 // bumpFaultVersion records a change of the faults, wakes expire, and returns the new version. l.mu is held.

@@ -205,11 +205,11 @@ func summary(status message.Monkey) string {
 	return text
 }
 
-func plural(n int, what string) string {
+func plural(n int, noun string) string {
 	if n != 1 {
-		what += "s"
+		noun += "s"
 	}
-	return strconv.Itoa(n) + " " + what
+	return strconv.Itoa(n) + " " + noun
 }
 
 // formatDuration rounds a duration for display: 7m, 1m30s, 4.2s.
@@ -231,8 +231,8 @@ func (k *monkey) update(change func(*message.Monkey)) {
 	change(&k.status)
 }
 
-func (k *monkey) setActivity(what string) {
-	k.update(func(status *message.Monkey) { status.Now = what })
+func (k *monkey) setActivity(activity string) {
+	k.update(func(status *message.Monkey) { status.Now = activity })
 }
 
 // run injects faults until ctx ends, and then compares the replicas.
@@ -322,7 +322,7 @@ func (k *monkey) runFault(ctx context.Context, p PlannedFault) {
 		return
 	}
 	k.setActivity(words)
-	k.hold(ctx, p.Lasts)
+	k.hold(ctx, p.Duration)
 	heal, cancel := context.WithTimeout(k.l.stopping, monkeyCleanupTimeout) // heal even if the monkey was told to stop
 	defer cancel()
 	end(heal)
@@ -403,14 +403,14 @@ func (k *monkey) inject(ctx context.Context, p PlannedFault, words string, victi
 			return nil, err
 		}
 	default:
-		f, err := l.fault(ctx, words, p.Lasts+grace)
+		f, err := l.fault(ctx, words, p.Duration+grace)
 		if err != nil && f.ID == 0 {
 			return nil, err
 		}
 		k.record(p, words, begins)
 		return func(ctx context.Context) { _, _ = l.Heal(ctx, strconv.FormatUint(f.ID, 10)) }, nil // it may already have ended
 	}
-	_ = l.Return(ctx, victim, p.Lasts+grace) // a user may already have brought it back
+	_ = l.Return(ctx, victim, p.Duration+grace) // a user may already have brought it back
 	run := l.runOf(victim)
 	k.record(p, words, begins)
 	return func(ctx context.Context) {
@@ -440,7 +440,7 @@ func (l *Launcher) runOf(id message.NodeID) uint64 {
 
 // record appends a fault to the replay script, as a shell command.
 func (k *monkey) record(p PlannedFault, words string, at time.Time) {
-	line := fmt.Sprintf("%s --for %s", words, p.Lasts.Round(time.Millisecond))
+	line := fmt.Sprintf("%s --for %s", words, p.Duration.Round(time.Millisecond))
 	k.update(func(status *message.Monkey) {
 		from := k.began
 		if status.Faults > 0 {

@@ -13,14 +13,14 @@ import (
 
 // PlannedFault is a fault that the monkey plans to inject. Its target node is chosen at injection time.
 type PlannedFault struct {
-	After   time.Duration // the delay from the start of the previous fault
-	Lasts   time.Duration
-	Kind    string            // kill, pause, partition, oneway, slow, drop, disk-slow
-	At      string            // message.MonkeyLeaders or MonkeyBackups; empty: any node
-	Company message.CompanyID // the company whose leader or follower is targeted, if possible
-	Pick    int               // selects among equivalent targets
-	All     bool              // oneway: drop the node's messages to all other nodes, not just to one
-	Amount  string            // for slow, drop and disk-slow, such as 50ms or 10%
+	After    time.Duration // the delay from the start of the previous fault
+	Duration time.Duration
+	Kind     string            // kill, pause, partition, oneway, slow, drop, disk-slow
+	At       string            // message.MonkeyLeaders or MonkeyBackups; empty: any node
+	Company  message.CompanyID // the company whose leader or follower is targeted, if possible
+	Pick     int               // selects among equivalent targets
+	All      bool              // oneway: drop the node's messages to all other nodes, not just to one
+	Amount   string            // for slow, drop and disk-slow, such as 50ms or 10%
 }
 
 // removesNode reports whether the fault makes its target unavailable to its companies.

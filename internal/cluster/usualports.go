@@ -74,9 +74,9 @@ func firstTaken(first, count int) int {
 
 // portsNeeded returns the length of the port range for these nodes: the highest ID plus one.
 func portsNeeded(ids []message.NodeID) int {
-	most := 0
+	maxPorts := 0
 	for _, id := range ids {
-		most = max(most, int(id)+1)
+		maxPorts = max(maxPorts, int(id)+1)
 	}
-	return most
+	return maxPorts
 }

@@ -40,33 +40,33 @@ func (p ports) close() {
 	_ = p.http.Close()
 }
 
-// openPorts listens on both addresses. A port that listens on all interfaces advertises the host name called. who names
+// openPorts listens on both addresses. A port that listens on all interfaces advertises the host name advertiseHost. nodeName names
 // the node in errors.
-func openPorts(who, messages, http, called string) (p ports, err error) {
-	if p.messages, err = listen(who, "messages", messages, called); err != nil {
+func openPorts(nodeName, messages, http, advertiseHost string) (p ports, err error) {
+	if p.messages, err = listen(nodeName, "messages", messages, advertiseHost); err != nil {
 		return p, err
 	}
-	if p.http, err = listen(who, "HTTP", http, called); err != nil {
+	if p.http, err = listen(nodeName, "HTTP", http, advertiseHost); err != nil {
 		_ = p.messages.Close()
 	}
 	return p, err
 }
 
-func listen(who, what, on, called string) (port, error) {
+func listen(nodeName, protocol, on, advertiseHost string) (port, error) {
 	l, err := localhost.Listen(on)
 	if err != nil {
-		return port{}, message.Errorf(message.InvalidArgument, "%s cannot listen on %s for %s: %v", who, on, what, cause(err))
+		return port{}, message.Errorf(message.InvalidArgument, "%s cannot listen on %s for %s: %v", nodeName, on, protocol, cause(err))
 	}
 	p := port{l.(*net.TCPListener), l.Addr().String()}
-	if host, number, _ := net.SplitHostPort(p.advertised); called != "" && unspecified(host) {
-		p.advertised = net.JoinHostPort(called, number)
+	if host, number, _ := net.SplitHostPort(p.advertised); advertiseHost != "" && unspecified(host) {
+		p.advertised = net.JoinHostPort(advertiseHost, number)
 	}
 	return p, nil
 }
 
 // advertise makes the port report another address. Port 0 stands for the port that it listens on.
-func (p *port) advertise(as string) {
-	host, number, _ := net.SplitHostPort(as)
+func (p *port) advertise(hostPort string) {
+	host, number, _ := net.SplitHostPort(hostPort)
 	if number == "0" {
 		_, number, _ = net.SplitHostPort(p.advertised)
 	}

@@ -79,9 +79,9 @@ func (p Process) nodeConfig(c cluster.NodeConfig, at ports, own *certs.Config, g
 func openControlSocket(c cluster.NodeConfig, at ports, guard *auth.Guard) *ctlsock.Activator {
 	address := at.messages.Addr().String()
 	b := ctlsock.Config{Cluster: c.Settings.Cluster, Node: c.ID, Listen: at.messages.TCPListener.Addr().String(), Certs: c.Certs, Tokens: guard.Tokens(),
-		Told: string(message.JSON(cluster.Peers{Peers: []message.Node{{ID: c.ID, Address: address}}}))}
+		NodeState: string(message.JSON(cluster.Peers{Peers: []message.Node{{ID: c.ID, Address: address}}}))}
 	if address != b.Listen {
-		b.Called, _, _ = net.SplitHostPort(address)
+		b.AdvertiseHost, _, _ = net.SplitHostPort(address)
 	}
 	p, _ := ctlsock.Listen(b)
 	return p

@@ -102,11 +102,11 @@ func TestRepliesLostWithTheBroker(t *testing.T) {
 		body := testcluster.Must[[]byte](t)(paging.Supply(list("first")))
 		edit := document.AppendEdit(nil, &document.Edit{ID: "e", Of: "a", Changes: []document.Change{{Kind: document.Insert, Entry: fixture.EntryWithSig("x", "edit")}}})
 		requests := []paging.Request{
-			{Kind: paging.Put, When: client.ExistingVersion, Body: body}, // refused now, and possible later
-			{Kind: paging.Put, When: client.NoVersion, Body: body},       // the reverse
-			{Kind: paging.Edit, When: client.AnyVersion, Body: edit},
-			{Kind: paging.Put, When: client.AnyVersion, Body: body},
-			{Kind: paging.Delete, When: client.AnyVersion},
+			{Kind: paging.Put, IfVersion: client.ExistingVersion, Body: body}, // refused now, and possible later
+			{Kind: paging.Put, IfVersion: client.NoVersion, Body: body},       // the reverse
+			{Kind: paging.Edit, IfVersion: client.AnyVersion, Body: edit},
+			{Kind: paging.Put, IfVersion: client.AnyVersion, Body: body},
+			{Kind: paging.Delete, IfVersion: client.AnyVersion},
 		}
 		var first []paging.Reply
 		for i := range requests {
@@ -134,7 +134,7 @@ func TestRefusedWritesNeverReachThePager(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		s := newScene(t, testcluster.New(t, 3), "refused")
 		p := s.serve(client.PagerConfig{})
-		q := paging.Request{Namespace: s.ns, Document: "a", ID: newClientID(), First: true, Kind: paging.Delete, When: client.AnyVersion}
+		q := paging.Request{Namespace: s.ns, Document: "a", ID: newClientID(), First: true, Kind: paging.Delete, IfVersion: client.AnyVersion}
 		first := s.send(message.PagerWrite, q)
 		s.fails(first.Err(), message.Missing)
 		s.push(p, "a", list("later"))
@@ -164,7 +164,7 @@ func TestWriteRefusedDuringItsCall(t *testing.T) {
 			return nil, err
 		}})
 		s.push(p, "a", list("later"))
-		r := s.send(message.PagerWrite, paging.Request{Namespace: s.ns, Document: "a", ID: id, Kind: paging.Delete, When: client.AnyVersion})
+		r := s.send(message.PagerWrite, paging.Request{Namespace: s.ns, Document: "a", ID: id, Kind: paging.Delete, IfVersion: client.AnyVersion})
 		s.fails(r.Err(), message.Missing, "accepted the write", "no such document")
 		if s.expect("a", "later"); strings.Contains(r.Text, "nothing was changed") {
 			t.Error(r.Text)

@@ -77,12 +77,12 @@ func Library(ctx context.Context) (string, error) {
 func compile(ctx context.Context, dir string, args ...string) error {
 	cc := exec.CommandContext(ctx, "cc", args...)
 	cc.Dir = dir
-	said, err := cc.CombinedOutput()
+	output, err := cc.CombinedOutput()
 	switch {
 	case errors.Is(err, exec.ErrNotFound):
 		return errors.New("a C compiler is required to build the preload library on first use: apt-get install gcc libc6-dev")
 	case err != nil:
-		return fmt.Errorf("cannot compile the preload library (it requires glibc 2.32 or newer, with headers): %w\n%s", err, said)
+		return fmt.Errorf("cannot compile the preload library (it requires glibc 2.32 or newer, with headers): %w\n%s", err, output)
 	}
 	return nil
 }

@@ -98,7 +98,7 @@ func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool
 	h, err := readHello(nc)
 	var why *message.Error
 	var bad *FrameError
-	var who credentials
+	var creds credentials
 	switch {
 	case errors.As(err, &bad):
 		why = message.Errorf(message.InvalidArgument, "%s; this port accepts only dmalloc nodes and clients", bad.Why)
@@ -106,15 +106,15 @@ func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool
 		t.count(hellosRefused)
 		return nil, acceptedHello{}, false
 	default:
-		if who, err = t.authenticate(nc, h); err != nil { // the peer has been told why
+		if creds, err = t.authenticate(nc, h); err != nil { // the peer has been told why
 			t.count(hellosRefused)
 			return nil, acceptedHello{}, false
 		}
 		if why = t.checkHello(h); why == nil {
 			why = t.checkDialerCertificate(nc, h)
 		}
-		if why == nil && who.access != message.Admin && h.from != message.NoNode {
-			why = message.Errorf(message.Forbidden, "the token has the role %s, but a node requires admin; use a token without a role", who.access)
+		if why == nil && creds.access != message.Admin && h.from != message.NoNode {
+			why = message.Errorf(message.Forbidden, "the token has the role %s, but a node requires admin; use a token without a role", creds.access)
 		}
 	}
 	if why == nil && int(t.numAccepted.Add(1)) > t.cfg.Limits.Connections {
@@ -128,7 +128,7 @@ func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool
 	}
 	own := hello{from: t.cfg.Self, to: h.from, version: Version, class: h.class, cluster: t.cfg.Cluster, incarnation: t.cfg.Incarnation}
 	var tokens []byte
-	if who.sameUser && h.from == message.NoNode && h.to == message.NoNode { // Identify
+	if creds.sameUser && h.from == message.NoNode && h.to == message.NoNode { // Identify
 		own.class |= tokensFollow
 		tokens = appendTokens(nil, t.cfg.Guard.Tokens())
 	}
@@ -140,7 +140,7 @@ func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool
 		t.numAccepted.Add(-1)
 		return nil, acceptedHello{}, false
 	}
-	return nc, acceptedHello{h, t.peerRole(nc, h, who.access)}, true
+	return nc, acceptedHello{h, t.peerRole(nc, h, creds.access)}, true
 }
 
 // refuse sends the refusal f, and drains the connection so that the peer receives it.

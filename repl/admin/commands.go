@@ -61,7 +61,7 @@ func kill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if c.Args[0].Text == "all" {
 		return failAllPower(s, c)
 	}
-	id, lasts, err := nodeArguments(s, c, "kill")
+	id, duration, err := nodeArguments(s, c, "kill")
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -75,32 +75,32 @@ func kill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	if c.Flag("--power") {
-		return failPower(ctx, s, id, lasts, c.Flag("--machine"))
+		return failPower(ctx, s, id, duration, c.Flag("--machine"))
 	}
-	return takeDown(ctx, s, id, "killed", lasts, stopFunc(s, c, s.Options.Control.Kill, machines.KillMachine))
+	return takeDown(ctx, s, id, "killed", duration, stopFunc(s, c, s.Options.Control.Kill, machines.KillMachine))
 }
 
-// takeDown kills or pauses a node, schedules its return if lasts is positive, and reports the new leaders of its companies.
-func takeDown(ctx context.Context, s *repl.Shell, id message.NodeID, what string, lasts time.Duration, down func(context.Context, message.NodeID) error) (repl.Result, error) {
+// takeDown kills or pauses a node, schedules its return if duration is positive, and reports the new leaders of its companies.
+func takeDown(ctx context.Context, s *repl.Shell, id message.NodeID, action string, duration time.Duration, down func(context.Context, message.NodeID) error) (repl.Result, error) {
 	f, err := heap(s).Failover(ctx, id, func(ctx context.Context) error {
-		if err := down(ctx, id); err != nil || lasts == 0 {
+		if err := down(ctx, id); err != nil || duration == 0 {
 			return err
 		}
-		if err := s.Options.Control.Return(ctx, id, lasts); err != nil {
-			return fmt.Errorf("node %s %s, but scheduling its return failed: %w", id, what, err)
+		if err := s.Options.Control.Return(ctx, id, duration); err != nil {
+			return fmt.Errorf("node %s %s, but scheduling its return failed: %w", id, action, err)
 		}
 		return nil
 	})
 	if err != nil {
 		return repl.Result{}, err
 	}
-	if lasts > 0 {
-		what = fmt.Sprintf("%s for %v", what, lasts)
+	if duration > 0 {
+		action = fmt.Sprintf("%s for %v", action, duration)
 	}
-	r := onNode(id, what)
+	r := onNode(id, action)
 	r.Fields = append(r.Fields, repl.Field{"took_over", format.NonNil(f.TookOver)}, repl.Field{"without_leader", format.NonNil(f.WithoutLeader)})
-	if lasts > 0 {
-		r.Fields = append(r.Fields, repl.Field{"left_ms", lasts.Milliseconds()})
+	if duration > 0 {
+		r.Fields = append(r.Fields, repl.Field{"left_ms", duration.Milliseconds()})
 	}
 	for _, x := range f.TookOver {
 		r.Text += fmt.Sprintf("%s: node %s took over as leader after %.2f s\n", companyName(x.Company), x.Node, float64(x.GapMS)/1000)
@@ -137,8 +137,8 @@ func killCost(s *repl.Shell, c *repl.Call, id message.NodeID) string {
 	})
 }
 
-func onNode(id message.NodeID, what string) repl.Result {
-	return repl.Result{Text: "node " + id.String() + " " + what + "\n", Fields: []repl.Field{{"node", id}}}
+func onNode(id message.NodeID, action string) repl.Result {
+	return repl.Result{Text: "node " + id.String() + " " + action + "\n", Fields: []repl.Field{{"node", id}}}
 }
 
 func revive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
@@ -156,9 +156,9 @@ func revive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	begin := s.Now()
 	c.Progress.Set("waiting for node %s", id)
-	told := reportWaiting(s, c, "node "+id.String()+" waits", 0, func(n health.Node) bool { return n.ID == id })
+	stopReporting := reportWaiting(s, c, "node "+id.String()+" waits", 0, func(n health.Node) bool { return n.ID == id })
 	err = s.Options.Control.Revive(c.Ctx, id, c.Flag("--wipe"), c.Progress.Step)
-	told()
+	stopReporting()
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -172,13 +172,13 @@ const waitCheckInterval = 2 * time.Second
 
 // reportWaiting tells the user when the nodes that are starting cannot form a majority, and so cannot catch up, until others are
 // revived. It begins to check after delay, and ends when stop is called.
-func reportWaiting(s *repl.Shell, c *repl.Call, who string, delay time.Duration, starting func(health.Node) bool) (stop func()) {
+func reportWaiting(s *repl.Shell, c *repl.Call, subject string, delay time.Duration, starting func(health.Node) bool) (stop func()) {
 	ctx, cancel := context.WithCancel(c.Ctx)
 	var looking sync.WaitGroup
 	looking.Go(func() {
 		tick := time.NewTimer(delay + waitCheckInterval)
 		defer tick.Stop()
-		for said := ""; ; tick.Reset(waitCheckInterval) {
+		for lastText := ""; ; tick.Reset(waitCheckInterval) {
 			select {
 			case <-tick.C:
 			case <-ctx.Done():
@@ -189,9 +189,9 @@ func reportWaiting(s *repl.Shell, c *repl.Call, who string, delay time.Duration,
 			enough := slices.ContainsFunc(r.Revive, func(set []message.NodeID) bool {
 				return !slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return slices.Contains(set, n.ID) && !starting(n) })
 			})
-			if err == nil && len(r.Revive) > 0 && !enough && r.Verdict != said {
-				said = r.Verdict
-				s.Console.Say(format.Gray, fmt.Sprintf("%s: %s for other nodes: %s", c.Verb.Name, who, said))
+			if err == nil && len(r.Revive) > 0 && !enough && r.Verdict != lastText {
+				lastText = r.Verdict
+				s.Console.Say(format.Gray, fmt.Sprintf("%s: %s for other nodes: %s", c.Verb.Name, subject, lastText))
 			}
 		}
 	})
@@ -199,7 +199,7 @@ func reportWaiting(s *repl.Shell, c *repl.Call, who string, delay time.Duration,
 }
 
 func pause(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	id, lasts, err := nodeArguments(s, c, "pause")
+	id, duration, err := nodeArguments(s, c, "pause")
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -208,7 +208,7 @@ func pause(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			return repl.Result{}, err
 		}
 	}
-	return takeDown(c.Ctx, s, id, "paused", lasts, stopFunc(s, c, s.Options.Control.Pause, machines.PauseMachine))
+	return takeDown(c.Ctx, s, id, "paused", duration, stopFunc(s, c, s.Options.Control.Pause, machines.PauseMachine))
 }
 
 func resume(s *repl.Shell, c *repl.Call) (repl.Result, error) {
@@ -231,15 +231,15 @@ func refreshNodes(s *repl.Shell, c *repl.Call) {
 }
 
 // nodeArguments parses the arguments of a command that acts on a node's process.
-func nodeArguments(s *repl.Shell, c *repl.Call, what string) (id message.NodeID, lasts time.Duration, err error) {
-	lasts, err = c.ForDuration()
+func nodeArguments(s *repl.Shell, c *repl.Call, action string) (id message.NodeID, duration time.Duration, err error) {
+	duration, err = c.ForDuration()
 	if err == nil {
 		id, err = repl.ParseNode(c.Args[0].Text)
 	}
 	if err == nil && s.Options.Control == nil {
-		err = repl.NoLauncher(what)
+		err = repl.NoLauncher(action)
 	}
-	return id, lasts, err
+	return id, duration, err
 }
 
 func nodes(s *repl.Shell, c *repl.Call) (repl.Result, error) {

@@ -24,11 +24,11 @@ func graphVerb() repl.Verb {
 }
 
 func graph(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	name, what := c.Args[0].Text, "allocations"
+	name, view := c.Args[0].Text, "allocations"
 	if len(c.Args) > 1 {
-		what = c.Args[1].Text
+		view = c.Args[1].Text
 	}
-	if err := repl.OneOf("the graph", what, strings.Split(graphKinds, "|")); err != nil {
+	if err := repl.OneOf("the graph", view, strings.Split(graphKinds, "|")); err != nil {
 		return repl.Result{}, err
 	}
 	if s.Options.Grapher == nil {
@@ -38,26 +38,26 @@ func graph(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		stop()
 		delete(repl.StateOf[followed](s), name)
 	}
-	fields := []repl.Field{{"file", name}, {"what", what}}
+	fields := []repl.Field{{"file", name}, {"what", view}}
 	if !c.Flag("--follow") {
-		dot, err := s.Options.Grapher(c.Ctx, what)
+		dot, err := s.Options.Grapher(c.Ctx, view)
 		if err != nil {
 			return repl.Result{}, err
 		}
 		if err := userfile.Write(name, []byte(dot)); err != nil {
 			return repl.Result{}, err
 		}
-		return repl.Result{Text: fmt.Sprintf("wrote the %s graph to %s\n", what, format.Escape(name, false)), Note: renderHint(name), Fields: append(fields, repl.Field{"size", len(dot)})}, nil
+		return repl.Result{Text: fmt.Sprintf("wrote the %s graph to %s\n", view, format.Escape(name, false)), Note: renderHint(name), Fields: append(fields, repl.Field{"size", len(dot)})}, nil
 	}
 	if len(repl.StateOf[followed](s)) == maxFollowed {
 		return repl.Result{}, message.Errorf(message.Busy, "this shell is already updating %d files, which is the limit; to stop updating one, run `graph` on it without --follow", maxFollowed)
 	}
-	stop, err := KeepCurrent(c.Ctx, s.Options.Grapher, s.Options.Watcher, name, what, func(err error) { s.Console.Say("", err.Error()) })
+	stop, err := KeepCurrent(c.Ctx, s.Options.Grapher, s.Options.Watcher, name, view, func(err error) { s.Console.Say("", err.Error()) })
 	if err != nil {
 		return repl.Result{}, err
 	}
 	repl.StateOf[followed](s)[name] = stop
-	return repl.Result{Text: fmt.Sprintf("wrote the %s graph to %s; it will be updated until this shell exits\n", what, format.Escape(name, false)), Note: renderHint(name), Fields: append(fields, repl.Field{"follow", true})}, nil
+	return repl.Result{Text: fmt.Sprintf("wrote the %s graph to %s; it will be updated until this shell exits\n", view, format.Escape(name, false)), Note: renderHint(name), Fields: append(fields, repl.Field{"follow", true})}, nil
 }
 
 // renderHint returns a note for a file name that suggests an image, and "" for any other name.
@@ -72,11 +72,11 @@ func renderHint(name string) string {
 // KeepCurrent writes a graph to a file, and replaces the file atomically after every change until stop is called. stop waits for
 // that, and writes the final state. If a later update fails, KeepCurrent calls lost and gives up. ctx applies only to the first
 // graph.
-func KeepCurrent(ctx context.Context, draw repl.Grapher, watch repl.GraphWatcher, file, what string, lost func(error)) (stop func(), err error) {
+func KeepCurrent(ctx context.Context, draw repl.Grapher, watch repl.GraphWatcher, file, view string, lost func(error)) (stop func(), err error) {
 	if draw == nil || watch == nil {
 		return nil, message.Errorf(message.Unsupported, "this shell cannot keep a graph up to date; use the shell that `dmalloc up` opens")
 	}
-	last, err := draw(ctx, what)
+	last, err := draw(ctx, view)
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +94,7 @@ func KeepCurrent(ctx context.Context, draw repl.Grapher, watch repl.GraphWatcher
 	done := make(chan struct{})
 	go func() { // the only writer until done is closed
 		defer close(done)
-		if err := repl.CatchPanic(func() error { return watch(ctx, what, write) }); err != nil && ctx.Err() == nil {
+		if err := repl.CatchPanic(func() error { return watch(ctx, view, write) }); err != nil && ctx.Err() == nil {
 			cancel()
 			lost(fmt.Errorf("stopped updating %s: %w", file, err))
 		}
@@ -108,7 +108,7 @@ func KeepCurrent(ctx context.Context, draw repl.Grapher, watch repl.GraphWatcher
 		}
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
-		if dot, err := draw(ctx, what); err == nil { // if the cluster does not reply, the file stays as it is
+		if dot, err := draw(ctx, view); err == nil { // if the cluster does not reply, the file stays as it is
 			if err := write(dot); err != nil {
 				lost(err)
 			}

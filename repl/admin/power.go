@@ -17,12 +17,12 @@ type powerSwitch interface {
 }
 
 // failPower is `kill ID --power`.
-func failPower(ctx context.Context, s *repl.Shell, id message.NodeID, lasts time.Duration, machine bool) (repl.Result, error) {
+func failPower(ctx context.Context, s *repl.Shell, id message.NodeID, duration time.Duration, machine bool) (repl.Result, error) {
 	p, ok := s.Options.Control.(powerSwitch)
 	if !ok {
 		return repl.Result{}, repl.NoLauncher("cut the power of")
 	}
-	return takeDown(ctx, s, id, "lost power", lasts, func(ctx context.Context, id message.NodeID) error { return p.FailPower(ctx, id, machine) })
+	return takeDown(ctx, s, id, "lost power", duration, func(ctx context.Context, id message.NodeID) error { return p.FailPower(ctx, id, machine) })
 }
 
 // failAllPower is `kill all --power`.
@@ -40,9 +40,9 @@ func failAllPower(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	begin := s.Now()
 	c.Progress.Set("waiting for the nodes to restart and catch up")
-	told := reportWaiting(s, c, "the restarted nodes wait", off, func(n health.Node) bool { return n.State != "dead" })
+	stopReporting := reportWaiting(s, c, "the restarted nodes wait", off, func(n health.Node) bool { return n.State != "dead" })
 	err = p.FailPowerAll(c.Ctx, off)
-	told()
+	stopReporting()
 	if err != nil {
 		return repl.Result{}, err
 	}

@@ -49,12 +49,12 @@ func statusText(r health.Report) string {
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	well := 0
 	for _, n := range r.Nodes {
-		said := nodeProblems(n)
-		if said == "" {
+		problems := nodeProblems(n)
+		if problems == "" {
 			well++
 			continue
 		}
-		fmt.Fprintf(w, "node %s\t%s\t%s\n", n.ID, n.State, said)
+		fmt.Fprintf(w, "node %s\t%s\t%s\n", n.ID, n.State, problems)
 	}
 	fine := 0
 	for _, x := range r.Companies {
@@ -83,21 +83,21 @@ func statusText(r health.Report) string {
 
 // nodeProblems describes the problems of a node, or returns "" if it is healthy.
 func nodeProblems(n health.Node) string {
-	var said []string
+	var problems []string
 	switch {
 	case n.Answers:
 	case n.State == "silent":
-		said = append(said, "running but unreachable (partitioned or overloaded)")
+		problems = append(problems, "running but unreachable (partitioned or overloaded)")
 	default:
-		said = append(said, "unreachable")
+		problems = append(problems, "unreachable")
 	}
 	if n.Detector == "suspect" || n.Detector == "dead" {
-		said = append(said, "the failure detector reports it as "+n.Detector)
+		problems = append(problems, "the failure detector reports it as "+n.Detector)
 	}
 	if n.CatchingUp {
-		said = append(said, "catching up, or waiting for a leader")
+		problems = append(problems, "catching up, or waiting for a leader")
 	}
-	return strings.Join(said, "; ")
+	return strings.Join(problems, "; ")
 }
 
 func statusRows(r health.Report) (rows [][]string) {

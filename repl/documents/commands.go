@@ -129,9 +129,9 @@ func documentFields(name string, rev uint64, hash string) []repl.Field {
 
 // describeConflict describes a concurrent change by another client, and which change won.
 func describeConflict(m client.DocumentMet) string {
-	what, was := "entry "+message.Quote(m.Change.Entry.ID), string(m.Entry.Body)
+	subject, was := "entry "+message.Quote(m.Change.Entry.ID), string(m.Entry.Body)
 	if m.Change.Kind == client.DocumentSetHead || m.Change.Kind == client.DocumentSetNext {
-		what, was = "the link", message.Quote(m.Link)
+		subject, was = "the link", message.Quote(m.Link)
 	}
 	if was == "" {
 		was = "{}"
@@ -143,7 +143,7 @@ func describeConflict(m client.DocumentMet) string {
 	case m.Change.Kind == client.DocumentRemove:
 		done = "your change removed it"
 	}
-	return fmt.Sprintf("another client had changed %s to %s; %s", what, was, done)
+	return fmt.Sprintf("another client had changed %s to %s; %s", subject, was, done)
 }
 
 func addEntry(s *repl.Shell, c *repl.Call) (repl.Result, error) {
@@ -255,13 +255,13 @@ func dropDocument(s *repl.Shell, c *repl.Call, name string) (repl.Result, error)
 			return repl.Result{}, err
 		}
 	}
-	when := rev
+	ifVersion := rev
 	if rev == 0 { // the open transaction has changed it
-		when = client.AnyVersion
+		ifVersion = client.AnyVersion
 	}
 	ctx, cancel = c.RequestContext()
 	defer cancel()
-	if err := heap(s).DropDocument(ctx, name, when); err != nil {
+	if err := heap(s).DropDocument(ctx, name, ifVersion); err != nil {
 		return repl.Result{}, err
 	}
 	r := repl.Result{Text: fmt.Sprintf("removed %s (%s)\n", format.Escape(name, false), size), Fields: append(documentFields(name, rev, client.DocumentHash(d)), repl.Field{"document", d})}
@@ -281,15 +281,15 @@ func writeDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return putDocument(s, c, []byte(c.Args[2].JSON()))
 }
 
-// mostDocumentFile exceeds the size of any document as indented JSON.
-const mostDocumentFile = 8 << 20
+// maxDocumentFile exceeds the size of any document as indented JSON.
+const maxDocumentFile = 8 << 20
 
 func loadDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	file, err := c.FileArg(2)
 	if err != nil {
 		return repl.Result{}, err
 	}
-	b, err := userfile.Read(file, "a document", mostDocumentFile)
+	b, err := userfile.Read(file, "a document", maxDocumentFile)
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -382,7 +382,7 @@ func links(name string, d *client.Document) (text string) {
 }
 
 func listDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	from, most, err := keyed.FromAndCount(c)
+	from, limit, err := keyed.FromAndCount(c)
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -410,11 +410,11 @@ func listDocuments(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	next := ""
 	for _, ns := range in {
-		if len(all) >= most {
+		if len(all) >= limit {
 			next = ns + "/"
 			break
 		}
-		rows, more, err := s.Heap.Documents(ctx, ns, from, min(most-len(all), client.MaxTableList))
+		rows, more, err := s.Heap.Documents(ctx, ns, from, min(limit-len(all), client.MaxTableList))
 		if err != nil {
 			return repl.Result{}, err
 		}

@@ -81,7 +81,7 @@ func edited(s *repl.Shell, c *repl.Call, file string, text []byte, was *client.D
 		if err := runEditor(s, c, file); err != nil {
 			return nil, err
 		}
-		b, err := userfile.Read(file, "a document", mostDocumentFile)
+		b, err := userfile.Read(file, "a document", maxDocumentFile)
 		if err != nil || bytes.Equal(b, text) {
 			return was, err
 		}

@@ -43,9 +43,9 @@ type Heap interface {
 	DropNamespace(ctx context.Context, name string) error
 	Namespaces(ctx context.Context) ([]message.Table, error)
 	Unsent(ctx context.Context, ns string) (documents int, err error)
-	PutDocument(ctx context.Context, name string, d *client.Document, when uint64) (client.Edited, error)
-	EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (client.Edited, error)
-	DropDocument(ctx context.Context, name string, when uint64) error
+	PutDocument(ctx context.Context, name string, d *client.Document, ifVersion uint64) (client.Edited, error)
+	EditDocument(ctx context.Context, name string, e *client.DocumentEdit, ifVersion uint64) (client.Edited, error)
+	DropDocument(ctx context.Context, name string, ifVersion uint64) error
 	ListWatchers(ctx context.Context, name string) ([]client.DocumentWatchers, error)
 	WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error
 }

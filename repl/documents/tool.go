@@ -18,8 +18,8 @@ import (
 	"dmalloc/repl/internal/userfile"
 )
 
-// MostDocumentText limits an input file of a tool, which may contain two documents and a change for every entry.
-const MostDocumentText = 16 << 20
+// MaxDocumentText limits an input file of a tool, which may contain two documents and a change for every entry.
+const MaxDocumentText = 16 << 20
 
 // runDocumentTool is `doc tool`.
 func runDocumentTool(s *repl.Shell, c *repl.Call) (repl.Result, error) {
@@ -27,7 +27,7 @@ func runDocumentTool(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	for i := range words {
 		words[i] = c.Args[i+1].Text
 	}
-	return documentTool(c.Ctx, words, func(name string) ([]byte, error) { return userfile.Read(name, "a document file", MostDocumentText) })
+	return documentTool(c.Ctx, words, func(name string) ([]byte, error) { return userfile.Read(name, "a document file", MaxDocumentText) })
 }
 
 // toolForms lists the tools and their arguments.
@@ -81,7 +81,7 @@ func runTool(ctx context.Context, t *document.Tool, words []string, read func(na
 			if err != nil {
 				return nil, err
 			}
-			in[name] = document.Input{Called: format.Escape(words[i], false), Text: b}
+			in[name] = document.Input{Label: format.Escape(words[i], false), Text: b}
 		}
 	}
 	if len(words) > len(t.Takes) {

@@ -16,22 +16,22 @@ func (b inTransaction) DropNamespace(context.Context, string) error {
 	return repl.NotInTransaction("remove a namespace")
 }
 
-func (b inTransaction) PutDocument(ctx context.Context, name string, d *client.Document, when uint64) (done client.Edited, err error) {
+func (b inTransaction) PutDocument(ctx context.Context, name string, d *client.Document, ifVersion uint64) (done client.Edited, err error) {
 	err = b.tx.Within(ctx, true, func(ctx context.Context) error {
-		done, err = b.Heap.PutDocument(ctx, name, d, when)
+		done, err = b.Heap.PutDocument(ctx, name, d, ifVersion)
 		return err
 	})
 	return done, err
 }
 
-func (b inTransaction) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (done client.Edited, err error) {
+func (b inTransaction) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, ifVersion uint64) (done client.Edited, err error) {
 	err = b.tx.Within(ctx, true, func(ctx context.Context) error {
-		done, err = b.Heap.EditDocument(ctx, name, e, when)
+		done, err = b.Heap.EditDocument(ctx, name, e, ifVersion)
 		return err
 	})
 	return done, err
 }
 
-func (b inTransaction) DropDocument(ctx context.Context, name string, when uint64) error {
-	return b.tx.Within(ctx, true, func(ctx context.Context) error { return b.Heap.DropDocument(ctx, name, when) })
+func (b inTransaction) DropDocument(ctx context.Context, name string, ifVersion uint64) error {
+	return b.tx.Within(ctx, true, func(ctx context.Context) error { return b.Heap.DropDocument(ctx, name, ifVersion) })
 }

@@ -35,11 +35,11 @@ type monkeyOption struct {
 }
 
 func allMonkeyOptions() []monkeyOption {
-	span := func(name string, most time.Duration, to func(q *message.MonkeyRequest) *int64) func(*message.MonkeyRequest, string) error {
+	span := func(name string, maximum time.Duration, to func(q *message.MonkeyRequest) *int64) func(*message.MonkeyRequest, string) error {
 		return func(q *message.MonkeyRequest, v string) error {
 			d, err := message.ParseDuration(v)
-			if err != nil || d < time.Second || d > most {
-				return message.Errorf(message.InvalidArgument, "invalid %s value %s: expected 1s to %s, such as 30s", name, message.Quote(v), format.Duration(most))
+			if err != nil || d < time.Second || d > maximum {
+				return message.Errorf(message.InvalidArgument, "invalid %s value %s: expected 1s to %s, such as 30s", name, message.Quote(v), format.Duration(maximum))
 			}
 			*to(q) = d.Milliseconds()
 			return nil

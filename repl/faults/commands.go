@@ -71,7 +71,7 @@ const (
 // injectFault injects the fault that the command and its arguments describe.
 func injectFault(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	words := format.Map(c.Args, func(w repl.Word) string { return w.Text })
-	lasts, err := c.ForDuration()
+	duration, err := c.ForDuration()
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -89,7 +89,7 @@ func injectFault(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			}
 		}
 	}
-	f, err := s.Options.Control.Fault(c.Ctx, fault, lasts)
+	f, err := s.Options.Control.Fault(c.Ctx, fault, duration)
 	if err != nil {
 		return repl.Result{}, err
 	}

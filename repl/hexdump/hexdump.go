@@ -39,7 +39,7 @@ func (h *Writer) where() {
 		h.out = strconv.AppendUint(append(h.out, "0x"...), uint64(h.at), 16)
 		return
 	}
-	for least := uint64(1) << 28; least > max(uint64(h.at), 1); least >>= 4 {
+	for threshold := uint64(1) << 28; threshold > max(uint64(h.at), 1); threshold >>= 4 {
 		h.out = append(h.out, '0')
 	}
 	h.out = strconv.AppendUint(h.out, uint64(h.at), 16)

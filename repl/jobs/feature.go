@@ -26,8 +26,8 @@ func Feature() repl.Feature {
 
 // Heap is what these commands need of a cluster, in addition to repl.Heap.
 type Heap interface {
-	// ListRegisters lists by address. Fewer than most means that there are no more.
-	ListRegisters(ctx context.Context, node message.NodeID, from uint64, most int) ([]client.RegisterEntry, error)
+	// ListRegisters lists by address. Fewer than limit means that there are no more.
+	ListRegisters(ctx context.Context, node message.NodeID, from uint64, limit int) ([]client.RegisterEntry, error)
 	RunJob(ctx context.Context, q message.JobRequest) (message.JobResult, error)
 	AddJob(ctx context.Context, name string, module []byte) (message.Job, error)
 	DropJob(ctx context.Context, name string) error

@@ -80,13 +80,13 @@ func leaseResult(l message.Lease) repl.Result {
 
 // parseLength parses the duration of a lease.
 func parseLength(w string) (time.Duration, error) {
-	const most = message.MaxLease * time.Millisecond
+	const maxLease = message.MaxLease * time.Millisecond
 	d, err := message.ParseDuration(w)
 	switch {
 	case err != nil || d < time.Millisecond:
-		return 0, message.Errorf(message.InvalidArgument, "invalid lease length %s: expected a duration from 1ms to %v, such as 500ms or 10s", message.Quote(w), most)
-	case d > most:
-		return 0, message.Errorf(message.InvalidArgument, "lease length %s exceeds the limit of %v; take a shorter lease and renew it before it expires", message.Quote(w), most)
+		return 0, message.Errorf(message.InvalidArgument, "invalid lease length %s: expected a duration from 1ms to %v, such as 500ms or 10s", message.Quote(w), maxLease)
+	case d > maxLease:
+		return 0, message.Errorf(message.InvalidArgument, "lease length %s exceeds the limit of %v; take a shorter lease and renew it before it expires", message.Quote(w), maxLease)
 	}
 	return d, nil
 }

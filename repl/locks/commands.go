@@ -64,13 +64,13 @@ func lockOptions(c *repl.Call) (o client.LockOptions, err error) {
 	holder, _ := c.Option("--holder")
 	o.Holder = holder.Text
 	for _, x := range []struct {
-		name  string
-		to    *time.Duration
-		least time.Duration
+		name    string
+		to      *time.Duration
+		minimum time.Duration
 	}{{"--ttl", &o.TTL, client.MinLockTTL}, {"--wait", &o.Wait, 0}} {
 		if w, given := c.Option(x.name); given {
-			if *x.to, err = message.ParseDuration(w.Text); err != nil || *x.to < x.least || *x.to > client.MaxLockTTL {
-				return o, message.Errorf(message.InvalidArgument, "invalid %s %s: expected a duration from %v to %v, such as 30s", x.name, message.Quote(w.Text), x.least, client.MaxLockTTL)
+			if *x.to, err = message.ParseDuration(w.Text); err != nil || *x.to < x.minimum || *x.to > client.MaxLockTTL {
+				return o, message.Errorf(message.InvalidArgument, "invalid %s %s: expected a duration from %v to %v, such as 30s", x.name, message.Quote(w.Text), x.minimum, client.MaxLockTTL)
 			}
 		}
 	}

@@ -196,7 +196,7 @@ func who(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 // filter holds the arguments of `t`.
 type filter struct {
 	from    message.Addr
-	most    int // 0 means all
+	limit   int // 0 means all
 	company *message.CompanyID
 	node    *message.NodeID
 	onPage  func([]message.Allocation) // sees each page before its allocations are filtered; may be nil
@@ -229,7 +229,7 @@ func parseFilter(s *repl.Shell, c *repl.Call) (f filter, err error) {
 		}
 	}
 	if len(args) > 0 {
-		f.most, err = repl.ParseCount(args[0].Text)
+		f.limit, err = repl.ParseCount(args[0].Text)
 	}
 	return f, err
 }
@@ -248,8 +248,8 @@ func eachAllocation(s *repl.Shell, c *repl.Call, f filter, do func(message.Alloc
 	given := 0
 	for from := f.from; ; {
 		limit := repl.PageRows
-		if f.most > 0 && f.company == nil && f.node == nil {
-			limit = min(limit, f.most-given)
+		if f.limit > 0 && f.company == nil && f.node == nil {
+			limit = min(limit, f.limit-given)
 		}
 		page, err := allocationPage(s, c, from, limit)
 		if err != nil {
@@ -265,7 +265,7 @@ func eachAllocation(s *repl.Shell, c *repl.Call, f filter, do func(message.Alloc
 			if err := do(a); err != nil {
 				return err
 			}
-			if given++; given == f.most {
+			if given++; given == f.limit {
 				return nil
 			}
 		}

@@ -119,12 +119,12 @@ func writeFile(s *repl.Shell, c *repl.Call, a message.Addr) (repl.Result, error)
 }
 
 // fits returns an error if a transfer extends beyond its allocation.
-func fits(s *repl.Shell, c *repl.Call, a message.Addr, size uint64, what string) error {
+func fits(s *repl.Shell, c *repl.Call, a message.Addr, size uint64, action string) error {
 	x, err := lookup(s, c, a)
 	if err != nil {
 		return err
 	}
-	return client.Fits(x, what, a, size)
+	return client.Fits(x, action, a, size)
 }
 
 func lookup(s *repl.Shell, c *repl.Call, a message.Addr) (message.Allocation, error) {

@@ -30,8 +30,8 @@ type Heap interface {
 	WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error)
 	// RegisterAt returns the copy on one node. It also fails with NotWritten if that node is not a replica.
 	RegisterAt(ctx context.Context, node message.NodeID, address uint64) (client.Register, error)
-	// ListRegisters lists by address. Fewer than most means that there are no more.
-	ListRegisters(ctx context.Context, node message.NodeID, from uint64, most int) ([]client.RegisterEntry, error)
+	// ListRegisters lists by address. Fewer than limit means that there are no more.
+	ListRegisters(ctx context.Context, node message.NodeID, from uint64, limit int) ([]client.RegisterEntry, error)
 	RegisterPlace(ctx context.Context, address uint64) (client.RegisterPlace, error)
 	RegisterMembers(ctx context.Context) (message.Registers, error)
 	// SpreadRegisters moves the registers to exactly these nodes, and returns when the move is complete.

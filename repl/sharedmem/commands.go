@@ -105,11 +105,11 @@ func listMaps(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 }
 
 func programsOf(m message.Mapped) string {
-	const most = 4
+	const maxListed = 4
 	var words []string
 	for i, p := range m.Programs {
-		if i == most {
-			return fmt.Sprintf("%s and %d more", strings.Join(words, ", "), len(m.Programs)-most)
+		if i == maxListed {
+			return fmt.Sprintf("%s and %d more", strings.Join(words, ", "), len(m.Programs)-maxListed)
 		}
 		if words = append(words, fmt.Sprintf("%s (%d)", p.Name, p.Pid)); p.Node != m.Home {
 			words[i] += " on node " + p.Node.String()

@@ -258,11 +258,11 @@ func restoreSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	begin := s.Now()
 	ago := formatAge(begin.Sub(time.UnixMilli(x.TakenMS)))
-	what := "the heap"
+	subject := "the heap"
 	if x.Registers > 0 {
-		what += " and to " + format.Count(int(x.Registers), "register")
+		subject += " and to " + format.Count(int(x.Registers), "register")
 	}
-	err = s.Confirm(c, fmt.Sprintf("This rolls back every change made to %s since %s (%s ago). The current heap is saved as a snapshot first.", what, time.UnixMilli(x.TakenMS).Format(time.DateTime), ago))
+	err = s.Confirm(c, fmt.Sprintf("This rolls back every change made to %s since %s (%s ago). The current heap is saved as a snapshot first.", subject, time.UnixMilli(x.TakenMS).Format(time.DateTime), ago))
 	if err != nil {
 		return repl.Result{}, err
 	}

@@ -135,10 +135,10 @@ func diffRow(x client.PastChange) []string {
 	if x.Detail != "" {
 		facts = append(facts, x.Detail+" changed")
 	}
-	what, size := thing+" "+x.Name, ""
+	subject, size := thing+" "+x.Name, ""
 	switch thing {
 	case "allocation":
-		what, size = x.Address.String(), format.Plain(x.Size)
+		subject, size = x.Address.String(), format.Plain(x.Size)
 		if x.Differ == 1 {
 			facts = append(facts, "1 of "+format.Count(int(x.Pages), "page")+" differs")
 		} else if x.Differ > 1 {
@@ -147,15 +147,15 @@ func diffRow(x client.PastChange) []string {
 	case "name":
 		facts = []string{fmt.Sprintf("%s (%s)", action, x.Address)}
 	case "register":
-		what, facts = "register "+x.Key, []string{action}
+		subject, facts = "register "+x.Key, []string{action}
 	case "table":
 		facts = append(facts, diffCounts(x, "key")...)
 	case "namespace":
 		facts = append(facts, diffCounts(x, "document")...)
 	default: // indented below its table or namespace
-		what, facts = "  "+thing+" "+message.Quote(x.Key), []string{action}
+		subject, facts = "  "+thing+" "+message.Quote(x.Key), []string{action}
 	}
-	return []string{mark + what, size, strings.Join(facts, ", ")}
+	return []string{mark + subject, size, strings.Join(facts, ", ")}
 }
 
 func diffCounts(x client.PastChange, thing string) (facts []string) {

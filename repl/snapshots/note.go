@@ -33,8 +33,8 @@ const (
 	// neverNotes is the number of leading rows of snapSynonyms whose words never begin a note: other tools address a
 	// snapshot by its name, so any words may follow them.
 	neverNotes = 2
-	// mostSnapWords is the usual length of a subcommand with its arguments. More words are a sentence.
-	mostSnapWords = 3
+	// maxSnapWords is the usual length of a subcommand with its arguments. More words are a sentence.
+	maxSnapWords = 3
 )
 
 // ordinaryWords are not typos, although each is one letter away from a subcommand or a synonym.
@@ -52,7 +52,7 @@ func checkNote(s *repl.Shell, c *repl.Call, words []repl.Word) error {
 		return checkNoFileName(words)
 	}
 	first := strings.ToLower(words[0].Text)
-	short := len(words) <= mostSnapWords
+	short := len(words) <= maxSnapWords
 	namesSnapshot := len(words) > 1 && isSnapshotID(s, c, words[1])
 	own, certain := meantSubcommand(first)
 	if short && len(words) > 1 && own == "" && isSnapshotID(s, c, words[0]) { // snap last restore
@@ -91,7 +91,7 @@ func checkNoFileName(words []repl.Word) error {
 		if len(words) == 1 && strings.ContainsAny(w.Text, repl.Spaces) { // a whole note in quotes
 			break
 		}
-		isDestination := len(words) == 1 || i > 0 && len(words) <= mostSnapWords && slices.Contains(destinationWords, strings.ToLower(words[i-1].Text))
+		isDestination := len(words) == 1 || i > 0 && len(words) <= maxSnapWords && slices.Contains(destinationWords, strings.ToLower(words[i-1].Text))
 		if snapshotFileName.MatchString(w.Text) || isDestination && backupFileName.MatchString(w.Text) {
 			return message.Errorf(message.InvalidArgument, "%s looks like a file name, but the words after `snap` are only a note; to write a file, run `snap` and then `snap save last FILE`. "+
 				"No snapshot was taken; to take one with this note, use `snap as TEXT`", message.Quote(w.Text))
@@ -133,15 +133,15 @@ func isTypo(w, command string) bool {
 	return nearestOf(w, []string{command}, 1) != ""
 }
 
-// nearestOf returns the candidate that is the fewest edits away from w, or "" if that takes more than most edits or
+// nearestOf returns the candidate that is the fewest edits away from w, or "" if that takes more than maxDistance edits or
 // replaces the whole word.
-func nearestOf(w string, candidates []string, most int) (best string) {
+func nearestOf(w string, candidates []string, maxDistance int) (best string) {
 	for _, c := range candidates {
-		if len(w) > len(c)+most {
+		if len(w) > len(c)+maxDistance {
 			continue
 		}
-		if d := format.Distance(w, c); d <= most && d < max(len(w), len(c)) {
-			best, most = c, d-1
+		if d := format.Distance(w, c); d <= maxDistance && d < max(len(w), len(c)) {
+			best, maxDistance = c, d-1
 		}
 	}
 	return best

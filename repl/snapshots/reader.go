@@ -125,10 +125,10 @@ func (t *snapshotHeap) Document(ctx context.Context, name string) (*client.Docum
 	return d, rev, t.wrap(err)
 }
 
-func (t *snapshotHeap) Documents(ctx context.Context, ns, from string, most int) ([]client.DocumentRow, string, error) {
+func (t *snapshotHeap) Documents(ctx context.Context, ns, from string, limit int) ([]client.DocumentRow, string, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	rows, next, err := t.Heap.Documents(client.WithPast(ctx, t.past), ns, from, most)
+	rows, next, err := t.Heap.Documents(client.WithPast(ctx, t.past), ns, from, limit)
 	return rows, next, t.wrap(err)
 }
 

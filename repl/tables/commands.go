@@ -100,11 +100,11 @@ func version(c *repl.Call) (uint64, error) {
 	if !ok {
 		return client.AnyVersion, nil
 	}
-	when, err := message.ParseIndex(strings.TrimPrefix(w.Text, "@"))
+	ifVersion, err := message.ParseIndex(strings.TrimPrefix(w.Text, "@"))
 	if err != nil {
 		return 0, c.Usage("invalid version %s: expected a version as `kv put` prints it, such as 812 or 1:17", message.Quote(w.Text))
 	}
-	return when, nil
+	return ifVersion, nil
 }
 
 // inKey says which key a conflict is about.
@@ -192,7 +192,7 @@ func removeKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return removePrefix(s, c)
 	}
 	name := c.Args[1].Text
-	when, err := version(c)
+	ifVersion, err := version(c)
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -202,7 +202,7 @@ func removeKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	if err := heap(s).TableRemove(ctx, name, key, when); err != nil {
+	if err := heap(s).TableRemove(ctx, name, key, ifVersion); err != nil {
 		return repl.Result{}, inKey(err, name, key)
 	}
 	return repl.Result{Text: fmt.Sprintf("removed %s/%s\n", name, format.Escape(key, false)), Fields: []repl.Field{{"table", name}, {"key", key}}}, nil

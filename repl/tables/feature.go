@@ -45,10 +45,10 @@ type Heap interface {
 	MakeTable(ctx context.Context, t message.Table) (message.Table, error)
 	DropTable(ctx context.Context, name string) error
 	Tables(ctx context.Context) ([]message.Table, error)
-	TablePutTTL(ctx context.Context, table, key string, value []byte, when uint64, ttl time.Duration) (client.TableRow, error)
-	TableLoadTTL(ctx context.Context, table, key string, from io.Reader, when uint64, ttl time.Duration) (client.TableRow, error)
-	TableRemove(ctx context.Context, table, key string, when uint64) error
-	TableLoad(ctx context.Context, table, key string, from io.Reader, when uint64) (client.TableRow, error)
+	TablePutTTL(ctx context.Context, table, key string, value []byte, ifVersion uint64, ttl time.Duration) (client.TableRow, error)
+	TableLoadTTL(ctx context.Context, table, key string, from io.Reader, ifVersion uint64, ttl time.Duration) (client.TableRow, error)
+	TableRemove(ctx context.Context, table, key string, ifVersion uint64) error
+	TableLoad(ctx context.Context, table, key string, from io.Reader, ifVersion uint64) (client.TableRow, error)
 	TablePlace(ctx context.Context, table, key string) (message.CompanyID, error)
 	TableTidy(ctx context.Context, table string) (gone int, err error)
 	TableCount(ctx context.Context, table, prefix string) (uint64, error)

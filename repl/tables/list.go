@@ -26,11 +26,11 @@ func listKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if len(c.Args) > 2 && c.Args[2].IsPattern() {
 		return repl.Result{}, c.NoPatterns(c.Args[2], "to list the keys that begin with some text, use --prefix and omit the *")
 	}
-	from, most, err := keyed.FromAndCount(c)
+	from, limit, err := keyed.FromAndCount(c)
 	if err != nil {
 		return repl.Result{}, err
 	}
-	q := client.TableQuery{From: from, Limit: min(most, client.MaxTableList), Values: c.Flag("--values")}
+	q := client.TableQuery{From: from, Limit: min(limit, client.MaxTableList), Values: c.Flag("--values")}
 	if q.Prefix, err = keyPrefix(c); err != nil {
 		return repl.Result{}, err
 	}

@@ -20,7 +20,7 @@ import (
 // putKey is `kv put`.
 func putKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name, key, value := c.Args[1].Text, "", c.Args[len(c.Args)-1]
-	when, err := version(c)
+	ifVersion, err := version(c)
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -54,11 +54,11 @@ func putKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	defer cancel()
 	switch {
 	case file != "":
-		row, err = putFile(s, c, name, key, file, when, ttl)
+		row, err = putFile(s, c, name, key, file, ifVersion, ttl)
 	case ttl == 0:
-		row, err = s.Heap.TablePut(ctx, name, key, []byte(value.JSON()), when)
+		row, err = s.Heap.TablePut(ctx, name, key, []byte(value.JSON()), ifVersion)
 	default:
-		row, err = heap(s).TablePutTTL(ctx, name, key, []byte(value.JSON()), when, ttl)
+		row, err = heap(s).TablePutTTL(ctx, name, key, []byte(value.JSON()), ifVersion, ttl)
 	}
 	if errors.Is(err, client.ErrNoTable) && message.IsName(name) {
 		return repl.Result{}, noTableError(name, key != "", file != "")
@@ -128,7 +128,7 @@ func valueSource(w repl.Word, stringsFit bool) (file, note string, err error) {
 }
 
 // putFile stores the contents of a file.
-func putFile(s *repl.Shell, c *repl.Call, table, key, file string, when uint64, ttl time.Duration) (client.TableRow, error) {
+func putFile(s *repl.Shell, c *repl.Call, table, key, file string, ifVersion uint64, ttl time.Duration) (client.TableRow, error) {
 	f, err := userfile.Open(file)
 	if err != nil {
 		return client.TableRow{}, err
@@ -142,9 +142,9 @@ func putFile(s *repl.Shell, c *repl.Call, table, key, file string, when uint64, 
 	defer cancel()
 	var row client.TableRow
 	if ttl == 0 {
-		row, err = heap(s).TableLoad(ctx, table, key, f, when)
+		row, err = heap(s).TableLoad(ctx, table, key, f, ifVersion)
 	} else {
-		row, err = heap(s).TableLoadTTL(ctx, table, key, f, when, ttl)
+		row, err = heap(s).TableLoadTTL(ctx, table, key, f, ifVersion, ttl)
 	}
 	return row, userfile.InFile(file, err)
 }

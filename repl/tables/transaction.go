@@ -23,24 +23,24 @@ func (b inTransaction) TableTidy(context.Context, string) (int, error) {
 	return 0, repl.NotInTransaction("garbage-collect a table")
 }
 
-func (b inTransaction) TablePutTTL(ctx context.Context, table, key string, value []byte, when uint64, ttl time.Duration) (row client.TableRow, err error) {
+func (b inTransaction) TablePutTTL(ctx context.Context, table, key string, value []byte, ifVersion uint64, ttl time.Duration) (row client.TableRow, err error) {
 	err = b.tx.Within(ctx, true, func(ctx context.Context) error {
-		row, err = b.Heap.TablePutTTL(ctx, table, key, value, when, ttl)
+		row, err = b.Heap.TablePutTTL(ctx, table, key, value, ifVersion, ttl)
 		return err
 	})
 	return row, err
 }
 
-func (b inTransaction) TableLoadTTL(ctx context.Context, table, key string, from io.Reader, when uint64, ttl time.Duration) (row client.TableRow, err error) {
+func (b inTransaction) TableLoadTTL(ctx context.Context, table, key string, from io.Reader, ifVersion uint64, ttl time.Duration) (row client.TableRow, err error) {
 	err = b.tx.Within(ctx, true, func(ctx context.Context) error {
-		row, err = b.Heap.TableLoadTTL(ctx, table, key, from, when, ttl)
+		row, err = b.Heap.TableLoadTTL(ctx, table, key, from, ifVersion, ttl)
 		return err
 	})
 	return row, err
 }
 
-func (b inTransaction) TableRemove(ctx context.Context, table, key string, when uint64) error {
-	return b.tx.Within(ctx, true, func(ctx context.Context) error { return b.Heap.TableRemove(ctx, table, key, when) })
+func (b inTransaction) TableRemove(ctx context.Context, table, key string, ifVersion uint64) error {
+	return b.tx.Within(ctx, true, func(ctx context.Context) error { return b.Heap.TableRemove(ctx, table, key, ifVersion) })
 }
 
 func (b inTransaction) TableCount(ctx context.Context, table, prefix string) (n uint64, err error) {
@@ -59,9 +59,9 @@ func (b inTransaction) TableRemovePrefix(ctx context.Context, table, prefix stri
 	return n, err
 }
 
-func (b inTransaction) TableLoad(ctx context.Context, table, key string, from io.Reader, when uint64) (row client.TableRow, err error) {
+func (b inTransaction) TableLoad(ctx context.Context, table, key string, from io.Reader, ifVersion uint64) (row client.TableRow, err error) {
 	err = b.tx.Within(ctx, true, func(ctx context.Context) error {
-		row, err = b.Heap.TableLoad(ctx, table, key, from, when)
+		row, err = b.Heap.TableLoad(ctx, table, key, from, ifVersion)
 		return err
 	})
 	return row, err

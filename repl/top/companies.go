@@ -87,11 +87,11 @@ func (f *frame) companyTable(room int, all []picture.Company, whole bool) {
 		rows = append(rows, row)
 	}
 	f.table(columns, rows, func(row, width int) cell { return word(f.space(all[first+row], width)) })
-	how := "tab shows all"
+	hint := "tab shows all"
 	if whole {
-		how = ""
+		hint = ""
 	}
-	f.more(len(all), first, last, "companies", how)
+	f.more(len(all), first, last, "companies", hint)
 }
 
 // matrix chooses how to show a company's owners: in one column per node, or as a list if there are too many nodes.
@@ -149,14 +149,14 @@ func list(c picture.Company) (row cell) {
 // note describes an unhealthy company. During an election, it shows the candidate and the votes.
 func (f *frame) note(c picture.Company) cell {
 	if v := c.Votes; v != nil {
-		said := fmt.Sprintf("candidate n%s", v.Asks)
+		text := fmt.Sprintf("candidate n%s", v.Asks)
 		if len(v.Yes) > 0 {
-			said += ", yes: " + ids(v.Yes)
+			text += ", yes: " + ids(v.Yes)
 		}
 		if len(v.No) > 0 {
-			said += ", no: " + ids(v.No)
+			text += ", no: " + ids(v.No)
 		}
-		return styled(said, warn)
+		return styled(text, warn)
 	}
 	switch {
 	case c.Leader == nil && c.LostMS > 0 && f.NowMS >= c.LostMS:
@@ -187,7 +187,7 @@ func (f *frame) companies(room int) {
 	for _, text := range about {
 		words = append(words, folded(f.transliterate(text), max(f.width-2, 8))...)
 	}
-	words = words[:min(len(words), max(room-leastShown, 0))]
+	words = words[:min(len(words), max(room-minTableLines, 0))]
 	f.companyTable(max(room-len(words)-1, 2), all, true)
 	f.blank()
 	for _, text := range words {

@@ -102,7 +102,7 @@ func usageBar(part, all uint64, width int) string {
 }
 
 // sparkline draws a sparkline, with the newest value on the right.
-func sparkline(all []uint64, most uint64, width int, utf8 bool) string {
+func sparkline(all []uint64, peak uint64, width int, utf8 bool) string {
 	levels := []rune("▁▂▃▄▅▆▇█")
 	if !utf8 {
 		levels = []rune("_.:-=+*#")
@@ -112,7 +112,7 @@ func sparkline(all []uint64, most uint64, width int, utf8 bool) string {
 	}
 	out := []rune(strings.Repeat(" ", width-len(all)))
 	for _, x := range all {
-		out = append(out, levels[min(share(x, most, len(levels)), len(levels)-1)])
+		out = append(out, levels[min(share(x, peak, len(levels)), len(levels)-1)])
 	}
 	return string(out)
 }

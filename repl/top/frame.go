@@ -30,18 +30,18 @@ type View struct {
 	Colour, UTF8  bool
 	Zone          *time.Location // for times of day
 
-	Tab     Tab
-	Node    message.NodeID              // the selected node
-	Row     int                         // the chosen company or fault, or how many lines the events are scrolled back
-	NowMS   int64                       // by the clock of State.AtMS
-	PastMS  int64                       // age of the state if the view is rewound; 0: live
-	Break   bool                        // the fault keys are enabled
-	Lasts   time.Duration               // duration of new faults; 0: until healed
-	Said    string                      // the result of the last key, or a question
-	Failed  bool                        // Said is an error or a warning
-	Keys    bool                        // the list of keys is shown
-	Trends  map[message.NodeID][]uint64 // operations per second, oldest first
-	History []picture.Event             // more events than the state has; nil: the state's
+	Tab      Tab
+	Node     message.NodeID              // the selected node
+	Row      int                         // the chosen company or fault, or how many lines the events are scrolled back
+	NowMS    int64                       // by the clock of State.AtMS
+	PastMS   int64                       // age of the state if the view is rewound; 0: live
+	Break    bool                        // the fault keys are enabled
+	Duration time.Duration               // duration of new faults; 0: until healed
+	Message  string                      // the result of the last key, or a question
+	Failed   bool                        // Message is an error or a warning
+	Keys     bool                        // the list of keys is shown
+	Trends   map[message.NodeID][]uint64 // operations per second, oldest first
+	History  []picture.Event             // more events than the state has; nil: the state's
 }
 
 const (
@@ -49,7 +49,7 @@ const (
 	maxVerdictLines = 3               // lines of the verdict
 	fewEvents       = 3               // lines of events that an overview has, if it can
 	narrow          = 60              // width below which the layout is compact
-	leastShown      = 3               // minimum lines to reserve for a table
+	minTableLines   = 3               // minimum lines to reserve for a table
 )
 
 // Frame renders a state. The result never exceeds the view's height or width (TOP1).
@@ -148,16 +148,16 @@ func (f *frame) header() {
 		f.add(append(begin, span{work, strong})...)
 		begin, used, work = []span{{" ", plain}}, 1, ""
 	}
-	most := min(maxVerdictLines, max(f.Height/6, 1))
+	maxLines := min(maxVerdictLines, max(f.Height/6, 1))
 	if f.Height == 0 {
-		most = len(verdict) + 1
+		maxLines = len(verdict) + 1
 	}
 	room := f.width - used - 1
 	first := room
 	if work != "" {
 		first -= len([]rune(work)) + gap
 	}
-	lines := fit(verdict, room, first, most)
+	lines := fit(verdict, room, first, maxLines)
 	for i, text := range lines {
 		if i == 0 && work != "" {
 			text += strings.Repeat(" ", max(room-len([]rune(work))-cols(text), 1))
@@ -182,9 +182,9 @@ func indent(begin []span, used, line int) []span {
 	return []span{{strings.Repeat(" ", used), plain}}
 }
 
-// fit wraps a verdict to the width room, or to the width first on its first line. If it needs more than most lines, fit shortens the
+// fit wraps a verdict to the width room, or to the width first on its first line. If it needs more than maxLines lines, fit shortens the
 // explanation in the middle, so that the advice at the end stays visible.
-func fit(verdict string, room, first, most int) (lines []string) {
+func fit(verdict string, room, first, maxLines int) (lines []string) {
 	broken := func(text string) []string {
 		lines := folded(text, max(room, 1))
 		if len(lines) > 0 && cols(lines[0]) > first {
@@ -195,11 +195,11 @@ func fit(verdict string, room, first, most int) (lines []string) {
 		}
 		return lines
 	}
-	if lines = broken(verdict); len(lines) <= most {
+	if lines = broken(verdict); len(lines) <= maxLines {
 		return lines
 	}
 	text, _, _ := strings.Cut(verdict, "; "+health.InjectedPrefix)
-	if lines = broken(text); len(lines) <= most {
+	if lines = broken(text); len(lines) <= maxLines {
 		return lines
 	}
 	if at := strings.LastIndex(text, "; "); at >= 0 {
@@ -207,17 +207,17 @@ func fit(verdict string, room, first, most int) (lines []string) {
 		why := []rune(text[:at])
 		for len(why) > 0 {
 			why = why[:len(why)-1]
-			if lines = broken(string(why) + "…; " + advice); len(lines) <= most {
+			if lines = broken(string(why) + "…; " + advice); len(lines) <= maxLines {
 				return lines
 			}
 		}
 		lines = broken(advice)
 	}
-	last := []rune(lines[most-1])
+	last := []rune(lines[maxLines-1])
 	for cols(string(last)) >= room && len(last) > 0 {
 		last = last[:len(last)-1]
 	}
-	return append(lines[:most-1:most-1], string(last)+"…")
+	return append(lines[:maxLines-1:maxLines-1], string(last)+"…")
 }
 
 // nodes draws the table of nodes, in at most room lines. A room of 0 means no limit.
@@ -234,7 +234,7 @@ func (f *frame) nodes(room int) {
 		columns = append(columns, column{title: "disk free", right: true, dropOrder: 8}, column{title: "owns", dropOrder: 7, maxWidth: 30}, column{title: "address", dropOrder: 9, maxWidth: 40})
 	}
 	var rows [][]cell
-	most := f.busiest()
+	peak := f.busiest()
 	first, last := window(len(f.Nodes), slices.IndexFunc(f.Nodes, func(n picture.Node) bool { return n.ID == f.Node }), room-1)
 	if room == 0 {
 		first, last = 0, len(f.Nodes)
@@ -251,23 +251,23 @@ func (f *frame) nodes(room int) {
 		rows = append(rows, row)
 	}
 	f.table(columns, rows, func(row, width int) cell {
-		return word(sparkline(f.Trends[f.Nodes[first+row].ID], most, width, f.utf8))
+		return word(sparkline(f.Trends[f.Nodes[first+row].ID], peak, width, f.utf8))
 	})
 	f.more(len(f.Nodes), first, last, "nodes", "↑↓ scroll")
 }
 
 // more appends the range of visible rows to the table's title, if some rows do not fit.
-func (f *frame) more(all, first, last int, what, how string) {
+func (f *frame) more(all, first, last int, noun, hint string) {
 	at := len(f.lines) - 1 - (last - first)
 	if last-first == all || f.width == 0 || at < 0 {
 		return
 	}
-	text := fmt.Sprintf("%d to %d of %d %s", first+1, last, all, what)
+	text := fmt.Sprintf("%d to %d of %d %s", first+1, last, all, noun)
 	if last == first {
-		text = fmt.Sprintf("%d %s", all, what)
+		text = fmt.Sprintf("%d %s", all, noun)
 	}
-	if how != "" {
-		text += ": " + how
+	if hint != "" {
+		text += ": " + hint
 	}
 	text = f.transliterate(text)
 	if free := f.width - cols(f.lines[at]) - cols(text) - gap; free >= 0 {
@@ -293,14 +293,14 @@ func (f *frame) name(n picture.Node) cell {
 
 // condition formats a node's state, with a qualifier or the time for which it has been in that state.
 func (f *frame) condition(n picture.Node) cell {
-	how := warn
+	textStyle := warn
 	switch n.State {
 	case "alive":
-		how = plain
+		textStyle = plain
 	case "dead":
-		how = bad
+		textStyle = bad
 	}
-	c := styled(n.State, how)
+	c := styled(n.State, textStyle)
 	switch {
 	case n.State == "alive" && (n.Detector == "suspect" || n.Detector == "dead"):
 		return c.and(", ", plain).and("suspect", warn) // according to the failure detector
@@ -347,7 +347,7 @@ func (f *frame) links(id message.NodeID) cell {
 	}
 	var parts cell
 	for _, kind := range []string{"cut", "lossy", "slow"} {
-		text, how := kind+" to "+strings.Join(peers[kind], " "), plain
+		text, textStyle := kind+" to "+strings.Join(peers[kind], " "), plain
 		switch n := len(peers[kind]); {
 		case n == 0:
 			continue
@@ -357,23 +357,23 @@ func (f *frame) links(id message.NodeID) cell {
 			text = fmt.Sprintf("%s to %d nodes", kind, n)
 		}
 		if kind == "cut" {
-			how = bad
+			textStyle = bad
 		}
 		if parts != nil {
 			parts = parts.and(", ", plain)
 		}
-		parts = parts.and(text, how)
+		parts = parts.and(text, textStyle)
 	}
 	return parts
 }
 
-func (f *frame) busiest() (most uint64) {
+func (f *frame) busiest() (peak uint64) {
 	for _, n := range f.Nodes {
 		for _, x := range f.Trends[n.ID] {
-			most = max(most, x)
+			peak = max(peak, x)
 		}
 	}
-	return most
+	return peak
 }
 
 // eventHistory returns the events to show, oldest first.

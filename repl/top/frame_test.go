@@ -98,7 +98,7 @@ func trends(s picture.State) map[message.NodeID][]uint64 {
 }
 
 func TestFrames(t *testing.T) {
-	usual := View{Width: 80, Height: 24, UTF8: true, NowMS: noon, Node: 4, Lasts: defaultFaultDuration}
+	usual := View{Width: 80, Height: 24, UTF8: true, NowMS: noon, Node: 4, Duration: defaultFaultDuration}
 	with := func(change func(*View)) View {
 		v := usual
 		change(&v)
@@ -179,7 +179,7 @@ func TestEveryFrameFits(t *testing.T) {
 		s.Faults = append(s.Faults, health.Fault{Fault: text("fault"), Kind: "kill", LeftMS: int64(number("left"))})
 		v := View{Width: rapid.IntRange(1, 240).Draw(t, "width"), Height: rapid.IntRange(1, 70).Draw(t, "height"), Colour: rapid.Bool().Draw(t, "colour"), UTF8: rapid.Bool().Draw(t, "utf8"),
 			Tab: Tab(rapid.IntRange(0, int(tabs)-1).Draw(t, "tab")), Node: message.NodeID(rapid.IntRange(0, 21).Draw(t, "node")), Row: rapid.IntRange(0, 100).Draw(t, "row"), NowMS: int64(number("now")), PastMS: int64(rapid.IntRange(0, 1).Draw(t, "past")),
-			Break: rapid.Bool().Draw(t, "break"), Said: text("said"), Keys: rapid.Bool().Draw(t, "keys"), Trends: trends(s)}
+			Break: rapid.Bool().Draw(t, "break"), Message: text("said"), Keys: rapid.Bool().Draw(t, "keys"), Trends: trends(s)}
 		got := Frame(s, v)
 		lines := strings.Split(got, "\n")
 		if len(lines) != v.Height {

@@ -155,13 +155,13 @@ func (p *history) state(at int) (picture.State, error) {
 }
 
 // trends returns each node's recent operations per second, up to a time.
-func (p *history) trends(until int64, most int) map[message.NodeID][]uint64 {
+func (p *history) trends(until int64, limit int) map[message.NodeID][]uint64 {
 	end := len(p.samples)
 	for end > 0 && p.samples[end-1].at > until {
 		end--
 	}
 	out := map[message.NodeID][]uint64{}
-	for _, x := range p.samples[max(end-most, 0):end] {
+	for _, x := range p.samples[max(end-limit, 0):end] {
 		for id, ops := range x.ops {
 			out[id] = append(out[id], ops)
 		}

@@ -33,7 +33,7 @@ func keys() []key {
 			if !f.Break || f.PastMS > 0 {
 				return ""
 			}
-			return durationText(f.Lasts)
+			return durationText(f.Duration)
 		}, disabled: cannotBreak, press: (*model).cycleDuration},
 		{names: []string{"up", "down", "pgup", "pgdown"}, sign: "↑↓", rank: 7, about: "select a node, company or fault (PgUp and PgDn move 10 rows)", label: func(f *frame) string {
 			return [tabs]string{"node", "company", "scroll", "fault"}[f.Tab]
@@ -81,12 +81,12 @@ func keys() []key {
 	}
 }
 
-func breaks(what string) func(f *frame) string {
+func breaks(action string) func(f *frame) string {
 	return func(f *frame) string {
 		if cannotBreak(f) != "" {
 			return ""
 		}
-		return what
+		return action
 	}
 }
 
@@ -137,17 +137,17 @@ func durationText(d time.Duration) string {
 
 // footer draws the footer: the result of the last key or details of the selected node, and then the keys that currently apply.
 func (f *frame) footer(s *sheet) {
-	said, how := f.Said, plain
+	statusText, textStyle := f.Message, plain
 	if f.Failed {
-		how = bad
+		textStyle = bad
 	}
-	if said == "" && f.Tab == Overview && !f.Keys {
-		said, how = f.aboutNode(), faint
+	if statusText == "" && f.Tab == Overview && !f.Keys {
+		statusText, textStyle = f.aboutNode(), faint
 	}
 	if f.Height > 8 {
-		lines := folded(s.transliterate(said), max(f.width-2, 8))
+		lines := folded(s.transliterate(statusText), max(f.width-2, 8))
 		for _, text := range lines[:min(len(lines), max(f.Height/8, 1))] {
-			s.add(span{" ", plain}, span{text, how})
+			s.add(span{" ", plain}, span{text, textStyle})
 		}
 	}
 	type label struct {
@@ -163,11 +163,11 @@ func (f *frame) footer(s *sheet) {
 		}
 	}
 	for total > f.width+1 {
-		least := slices.MaxFunc(list, func(a, b label) int { return cmp.Compare(a.rank, b.rank) })
-		if least.rank == 0 {
+		lowest := slices.MaxFunc(list, func(a, b label) int { return cmp.Compare(a.rank, b.rank) })
+		if lowest.rank == 0 {
 			break
 		}
-		i := slices.IndexFunc(list, func(l label) bool { return l.rank == least.rank })
+		i := slices.IndexFunc(list, func(l label) bool { return l.rank == lowest.rank })
 		total -= gap + cols(s.transliterate(list[i].text[0].text+list[i].text[1].text))
 		list = slices.Delete(list, i, i+1)
 	}
@@ -211,12 +211,12 @@ func (f *frame) keyList() {
 		widest = max(widest, cols(f.transliterate(k.sign)))
 	}
 	for _, k := range all {
-		about, how := k.about, plain
+		about, textStyle := k.about, plain
 		if k.disabled != nil && !f.Control {
-			about, how = about+" (needs a launcher)", faint
+			about, textStyle = about+" (needs a launcher)", faint
 		}
 		sign := f.transliterate(k.sign)
-		f.add(span{" " + sign + strings.Repeat(" ", widest-cols(sign)+gap), strong}, span{about, how})
+		f.add(span{" " + sign + strings.Repeat(" ", widest-cols(sign)+gap), strong}, span{about, textStyle})
 	}
 	f.blank()
 	legend := " owners of a company:"

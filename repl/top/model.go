@@ -44,8 +44,8 @@ type (
 	stateMsg picture.State
 	// doneMsg reports that a command has finished.
 	doneMsg struct {
-		line, said string
-		failed     bool
+		line, output string
+		failed       bool
 	}
 	// tickMsg is the clock tick.
 	tickMsg struct{}
@@ -54,7 +54,7 @@ type (
 )
 
 func newModel(run func(string), clock func() time.Time, colour, utf8 bool, zone *time.Location) *model {
-	return &model{run: run, clock: clock, at: present, view: View{Colour: colour, UTF8: utf8, Zone: zone, Lasts: defaultFaultDuration}}
+	return &model{run: run, clock: clock, at: present, view: View{Colour: colour, UTF8: utf8, Zone: zone, Duration: defaultFaultDuration}}
 }
 
 func (m *model) Init() tea.Cmd { return tick() }
@@ -139,13 +139,13 @@ func (m *model) take(s picture.State) {
 }
 
 func (m *model) say(failed bool, format string, args ...any) {
-	m.view.Said, m.view.Failed = fmt.Sprintf(format, args...), failed
+	m.view.Message, m.view.Failed = fmt.Sprintf(format, args...), failed
 }
 
 // press handles a key press.
 func (m *model) press(name string) {
 	asked := m.unconfirmed
-	m.unconfirmed, m.view.Said, m.view.Failed = "", "", false
+	m.unconfirmed, m.view.Message, m.view.Failed = "", "", false
 	if asked != "" && name != "ctrl+c" {
 		if name == "y" || name == "Y" {
 			m.do(asked)
@@ -185,16 +185,16 @@ func (m *model) ended(d doneMsg) {
 		m.running = slices.Delete(m.running, i, i+1)
 	}
 	if m.unconfirmed == "" { // do not overwrite a confirmation prompt
-		m.say(d.failed, "%s", strings.ReplaceAll(strings.TrimSpace(d.said), "\n", "; "))
+		m.say(d.failed, "%s", strings.ReplaceAll(strings.TrimSpace(d.output), "\n", "; "))
 	}
 }
 
 // durationOption returns the --for option for a command that injects a fault.
 func (m *model) durationOption() string {
-	if m.view.Lasts == 0 {
+	if m.view.Duration == 0 {
 		return ""
 	}
-	return " --for " + m.view.Lasts.String()
+	return " --for " + m.view.Duration.String()
 }
 
 // injectFault runs a command that takes the selected node down. It asks for confirmation if a company would lose its majority.
@@ -227,8 +227,8 @@ func (m *model) cut(string) {
 }
 
 func (m *model) cycleDuration(string) {
-	i := slices.Index(faultDurations, m.view.Lasts)
-	m.view.Lasts = faultDurations[(i+1)%len(faultDurations)]
+	i := slices.Index(faultDurations, m.view.Duration)
+	m.view.Duration = faultDurations[(i+1)%len(faultDurations)]
 }
 
 func (m *model) heal(string) {
@@ -256,7 +256,7 @@ func (m *model) switchTab(name string) {
 
 func (m *model) move(name string) {
 	step := map[string]int{"up": -1, "down": 1, "pgup": -page, "pgdown": page}[name]
-	to := func(now, most int) int { return max(min(now+step, most-1), 0) }
+	to := func(now, count int) int { return max(min(now+step, count-1), 0) }
 	switch m.view.Tab {
 	case Overview:
 		nodes := m.shown.Nodes

@@ -76,7 +76,7 @@ func TestKeys(t *testing.T) {
 			t.Errorf("%s runs %q, want %q", x.keys, got, x.want)
 		}
 		for _, line := range p.ran {
-			p.Update(doneMsg{line: line, said: "done"})
+			p.Update(doneMsg{line: line, output: "done"})
 		}
 	}
 
@@ -111,7 +111,7 @@ func TestCommandsHaveABound(t *testing.T) {
 func TestConfirmation(t *testing.T) {
 	p := play(t, broken())
 	p.keys("b", "h", "down", "k")
-	p.Update(doneMsg{line: "heal", said: "ended fault 1"})
+	p.Update(doneMsg{line: "heal", output: "ended fault 1"})
 	p.shows(t, "Kill it?")
 	if ran := p.keys("k"); ran != "" {
 		t.Errorf("k answers the question of k: %s", ran)

@@ -27,7 +27,7 @@ type Options struct {
 	// Watch calls show immediately and after every change of the state, from one goroutine, until ctx ends.
 	Watch func(ctx context.Context, show func(picture.State)) error
 	// Do runs a shell command and returns its output. It is called concurrently.
-	Do           func(ctx context.Context, line string) (said string, ok bool)
+	Do           func(ctx context.Context, line string) (output string, ok bool)
 	Colour, UTF8 bool
 }
 
@@ -52,8 +52,8 @@ func Run(ctx context.Context, o Options) error {
 	}
 	m := newModel(func(line string) {
 		run(func() {
-			said, ok := o.Do(ctx, line)
-			p.Send(doneMsg{line, said, !ok})
+			output, ok := o.Do(ctx, line)
+			p.Send(doneMsg{line, output, !ok})
 		})
 	}, time.Now, o.Colour, o.UTF8, time.Local)
 	leader, err := unix.Getsid(0)

@@ -29,9 +29,9 @@ type span struct {
 // cell is the content of one table cell.
 type cell []span
 
-func word(text string) cell                  { return cell{{text, plain}} }
-func styled(text string, how style) cell     { return cell{{text, how}} }
-func (c cell) and(text string, s style) cell { return append(c, span{text, s}) }
+func word(text string) cell                    { return cell{{text, plain}} }
+func styled(text string, textStyle style) cell { return cell{{text, textStyle}} }
+func (c cell) and(text string, s style) cell   { return append(c, span{text, s}) }
 
 func (c cell) width() (w int) {
 	for _, s := range c {

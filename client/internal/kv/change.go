@@ -15,14 +15,14 @@ import (
 const conflictBackoff = 10 * time.Millisecond
 
 // Meets reports whether a key satisfies the condition of a change.
-func (k Value) Meets(when uint64) bool {
-	switch when {
+func (k Value) Meets(ifVersion uint64) bool {
+	switch ifVersion {
 	case AnyVersion:
 		return true
 	case ExistingVersion:
 		return k.Version != 0 || k.Pending
 	}
-	return k.Version == when && !k.Pending
+	return k.Version == ifVersion && !k.Pending
 }
 
 var (
@@ -71,19 +71,19 @@ func (st *Store) SwapExisting(ctx context.Context, c message.CompanyID, s *Schem
 	return 0, nil, st.explainOutOfMemory(s, err, a, change.Key)
 }
 
-// ChangeKey applies one change to a key that meets the condition when. It returns the new version, and the company's report if
+// ChangeKey applies one change to a key that meets the condition ifVersion. It returns the new version, and the company's report if
 // the change is a document edit. With Conflict it returns the version that it found.
-func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, when uint64, change message.Item) (version uint64, report []byte, err error) {
-	if when == ExistingVersion {
+func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, ifVersion uint64, change message.Item) (version uint64, report []byte, err error) {
+	if ifVersion == ExistingVersion {
 		return st.changeExisting(ctx, c, s, change)
 	}
 	items := append(make([]message.Item, 0, 3), s.MarkerCheck())
-	if when != AnyVersion {
-		items = append(items, message.Item{Kind: message.CheckKey, Key: change.Key, Value: when})
+	if ifVersion != AnyVersion {
+		items = append(items, message.Item{Kind: message.CheckKey, Key: change.Key, Value: ifVersion})
 	}
 	items = append(items, change)
 	if st.MayRepeat(ctx) {
-		return st.changeKeyIdempotent(ctx, c, s, when, items)
+		return st.changeKeyIdempotent(ctx, c, s, ifVersion, items)
 	}
 	for {
 		a, err := st.ChangeKeys(ctx, c, items...)
@@ -100,7 +100,7 @@ func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, 
 			case readErr != nil:
 				return 0, nil, readErr
 			case k.Version != x.Value && string(x.Key) == string(change.Key):
-				return k.Version, nil, VersionConflict(k.Version, when)
+				return k.Version, nil, VersionConflict(k.Version, ifVersion)
 			case k.Version != x.Value && k.Kind == markerReadOnly:
 				return 0, nil, s.readOnlyError()
 			case k.Version != x.Value:
@@ -130,15 +130,15 @@ func (st *Store) GrowthAdvice() string {
 	return "add nodes"
 }
 
-// VersionConflict returns the error for a key that has the version actual and so does not meet the condition when.
-func VersionConflict(actual, when uint64) error {
+// VersionConflict returns the error for a key that has the version actual and so does not meet the condition ifVersion.
+func VersionConflict(actual, ifVersion uint64) error {
 	switch {
-	case when == ExistingVersion:
+	case ifVersion == ExistingVersion:
 		return errAbsent
 	case actual == NoVersion:
-		return message.Errorf(message.Conflict, "expected version %s, but the key does not exist; nothing was changed", message.IndexText(when))
-	case when == NoVersion:
+		return message.Errorf(message.Conflict, "expected version %s, but the key does not exist; nothing was changed", message.IndexText(ifVersion))
+	case ifVersion == NoVersion:
 		return message.Errorf(message.Conflict, "the key already exists, at version %s; nothing was changed", message.IndexText(actual))
 	}
-	return message.Errorf(message.Conflict, "the key is at version %s, not %s; nothing was changed", message.IndexText(actual), message.IndexText(when))
+	return message.Errorf(message.Conflict, "the key is at version %s, not %s; nothing was changed", message.IndexText(actual), message.IndexText(ifVersion))
 }

@@ -124,7 +124,7 @@ func (st *Store) changeUnblocked(ctx context.Context, c message.CompanyID, items
 }
 
 // changeKeyIdempotent is ChangeKey for a keyed request.
-func (st *Store) changeKeyIdempotent(ctx context.Context, c message.CompanyID, s *Schema, when uint64, items []message.Item) (version uint64, report []byte, err error) {
+func (st *Store) changeKeyIdempotent(ctx context.Context, c message.CompanyID, s *Schema, ifVersion uint64, items []message.Item) (version uint64, report []byte, err error) {
 	key := items[len(items)-1].Key
 	a, failed, err := st.ChangeChecked(ctx, c, s, items)
 	switch {
@@ -137,17 +137,17 @@ func (st *Store) changeKeyIdempotent(ctx context.Context, c message.CompanyID, s
 	switch {
 	case err != nil:
 		return 0, nil, err
-	case k.Version == when:
+	case k.Version == ifVersion:
 		return k.Version, nil, errFirstAttemptConflict
 	}
-	return k.Version, nil, VersionConflict(k.Version, when)
+	return k.Version, nil, VersionConflict(k.Version, ifVersion)
 }
 
 var errFirstAttemptConflict = message.Errorf(message.Conflict, "the key did not have the expected version when this request was first received; nothing was changed; to try again, use a new idempotency key")
 
-// RemoveIdempotent removes a key for a keyed request, if it has the version when. It returns what it last read of the key, and
+// RemoveIdempotent removes a key for a keyed request, if it has the version ifVersion. It returns what it last read of the key, and
 // absent if the key did not exist.
-func (st *Store) RemoveIdempotent(ctx context.Context, s *Schema, stored []byte, when uint64, absent error) (Value, error) {
+func (st *Store) RemoveIdempotent(ctx context.Context, s *Schema, stored []byte, ifVersion uint64, absent error) (Value, error) {
 	c := s.CompanyOf(stored)
 	for {
 		k, err := st.ReadKey(ctx, c, stored)
@@ -158,8 +158,8 @@ func (st *Store) RemoveIdempotent(ctx context.Context, s *Schema, stored []byte,
 		switch {
 		case k.Version == 0: // perhaps removed by the first attempt; otherwise check 3 fails, and the company remembers that
 			items = append(items, message.Item{Kind: message.CheckKey, Key: stored, Value: impossibleVersion})
-		case when != AnyVersion:
-			items[1].Value = when
+		case ifVersion != AnyVersion:
+			items[1].Value = ifVersion
 		}
 		_, failed, err := st.ChangeChecked(ctx, c, s, append(items, message.Item{Kind: message.DropKey, Key: stored}))
 		switch {
@@ -167,10 +167,10 @@ func (st *Store) RemoveIdempotent(ctx context.Context, s *Schema, stored []byte,
 			return k, err
 		case failed == 3:
 			return k, absent
-		case when == k.Version:
+		case ifVersion == k.Version:
 			return k, errFirstAttemptConflict
-		case when != AnyVersion:
-			return k, VersionConflict(k.Version, when)
+		case ifVersion != AnyVersion:
+			return k, VersionConflict(k.Version, ifVersion)
 		}
 	}
 }

@@ -25,8 +25,8 @@ const (
 	pinBackoff = 100 * time.Millisecond
 	// parallelReads is the number of pages that are requested at once.
 	parallelReads = 2
-	// mostRestarts is how often a read begins again because a node lost its view.
-	mostRestarts = 3
+	// maxRestarts is how often a read begins again because a node lost its view.
+	maxRestarts = 3
 )
 
 // RowSink receives the rows of a table, in no particular order. Calls do not overlap.
@@ -59,7 +59,7 @@ func (st *Store) ReadAll(ctx context.Context, s *Schema, patience time.Duration,
 			err = v.read(ctx, patience, sink)
 		}
 		v.close(ctx)
-		if !errors.As(err, new(lostView)) || restarts == mostRestarts {
+		if !errors.As(err, new(lostView)) || restarts == maxRestarts {
 			return v.schema, err
 		}
 	}

@@ -50,19 +50,19 @@ func (tx *Tx) get(_ context.Context, s *Schema, key []byte) (Value, error) {
 	return tx.ReadKey(c, key)
 }
 
-func (tx *Tx) put(_ context.Context, s *Schema, x message.Item, when uint64) (uint64, error) {
+func (tx *Tx) put(_ context.Context, s *Schema, x message.Item, ifVersion uint64) (uint64, error) {
 	if err := s.CheckDirectWrite(); err != nil {
 		return 0, err
 	}
 	c := s.CompanyOf(x.Key)
 	tx.checkMarker(c, s)
-	if when != AnyVersion {
+	if ifVersion != AnyVersion {
 		k, err := tx.ReadKey(c, x.Key)
 		if err != nil {
 			return 0, err
 		}
-		if !k.Meets(when) {
-			return k.Version, VersionConflict(k.Version, when)
+		if !k.Meets(ifVersion) {
+			return k.Version, VersionConflict(k.Version, ifVersion)
 		}
 	}
 	tx.add(c, x)

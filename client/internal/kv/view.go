@@ -15,8 +15,8 @@ import (
 // view is the state that a call sees: the current heap, a transaction or a snapshot.
 type view interface {
 	get(ctx context.Context, s *Schema, key []byte) (Value, error)
-	// put applies a SetKey or a DropKey to a key that meets the condition when.
-	put(ctx context.Context, s *Schema, x message.Item, when uint64) (version uint64, err error)
+	// put applies a SetKey or a DropKey to a key that meets the condition ifVersion.
+	put(ctx context.Context, s *Schema, x message.Item, ifVersion uint64) (version uint64, err error)
 }
 
 // viewOf returns the view that ctx selects (SCOPE1).
@@ -35,23 +35,23 @@ func (st *Store) Get(ctx context.Context, s *Schema, key []byte) (Value, error) 
 	return st.viewOf(ctx).get(ctx, s, key)
 }
 
-// Put sets a stored key in the view of ctx, or deletes it if value is nil, provided that the key meets the condition when. It
+// Put sets a stored key in the view of ctx, or deletes it if value is nil, provided that the key meets the condition ifVersion. It
 // returns the new version, which is 0 in a transaction. With Conflict it returns the version that it found.
-func (st *Store) Put(ctx context.Context, s *Schema, key, value []byte, kind, when uint64) (uint64, error) {
+func (st *Store) Put(ctx context.Context, s *Schema, key, value []byte, kind, ifVersion uint64) (uint64, error) {
 	x := message.Item{Kind: message.SetKey, Key: key, Value: kind, Data: value}
 	if value == nil {
 		x = message.Item{Kind: message.DropKey, Key: key}
 	}
-	return st.viewOf(ctx).put(ctx, s, x, when)
+	return st.viewOf(ctx).put(ctx, s, x, ifVersion)
 }
 
 // PutExpiring is Put of a key that expires after ttl.
-func (st *Store) PutExpiring(ctx context.Context, s *Schema, key, value []byte, kind, when uint64, ttl time.Duration) (uint64, error) {
+func (st *Store) PutExpiring(ctx context.Context, s *Schema, key, value []byte, kind, ifVersion uint64, ttl time.Duration) (uint64, error) {
 	ms, err := st.CheckTTL(ctx, ttl)
 	if err != nil {
 		return 0, err
 	}
-	return st.viewOf(ctx).put(ctx, s, message.Item{Kind: message.SetKey, Key: key, Value: kind, Data: value, TTL: ms}, when)
+	return st.viewOf(ctx).put(ctx, s, message.Item{Kind: message.SetKey, Key: key, Value: kind, Data: value, TTL: ms}, ifVersion)
 }
 
 // CheckTTL returns the Item.TTL for ttl. It fails if ttl is out of range, or if the cluster's format has no expiring keys.
@@ -78,8 +78,8 @@ func (v heapView) get(ctx context.Context, s *Schema, key []byte) (Value, error)
 	return k, err
 }
 
-func (v heapView) put(ctx context.Context, s *Schema, x message.Item, when uint64) (uint64, error) {
-	version, _, err := v.st.ChangeKey(ctx, s.CompanyOf(x.Key), s, when, x)
+func (v heapView) put(ctx context.Context, s *Schema, x message.Item, ifVersion uint64) (uint64, error) {
+	version, _, err := v.st.ChangeKey(ctx, s.CompanyOf(x.Key), s, ifVersion, x)
 	return version, err
 }
 

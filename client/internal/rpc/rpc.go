@@ -64,11 +64,11 @@ func Ask(ctx context.Context, c Caller, company message.CompanyID, m *message.Me
 
 // AskNode sends m to one node and waits until ctx ends. It returns a refusal as an error, and Unavailable if there is no reply.
 func AskNode(ctx context.Context, c Caller, n message.NodeID, m *message.Message) (*message.Message, error) {
-	most := 24 * time.Hour
+	maxWait := 24 * time.Hour
 	if end, ok := ctx.Deadline(); ok {
-		most = time.Until(end)
+		maxWait = time.Until(end)
 	}
-	a, err := c.Call(ctx, n, m, most)
+	a, err := c.Call(ctx, n, m, maxWait)
 	if errors.Is(err, ErrSilent) || errors.Is(err, context.DeadlineExceeded) {
 		return nil, message.Errorf(message.Unavailable, "node %s is unreachable", n)
 	}

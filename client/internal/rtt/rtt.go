@@ -27,9 +27,9 @@ func (t Estimate) Add(d time.Duration) Estimate {
 	return t
 }
 
-// Timeout returns the mean plus four deviations, clamped to the bounds. If they conflict, least wins.
-func (t Estimate) Timeout(least, most time.Duration) time.Duration {
-	return min(max(least, t.mean+4*t.deviation), max(least, most))
+// Timeout returns the mean plus four deviations, clamped to the bounds. If they conflict, minimum wins.
+func (t Estimate) Timeout(minimum, maximum time.Duration) time.Duration {
+	return min(max(minimum, t.mean+4*t.deviation), max(minimum, maximum))
 }
 
 // Min returns the mean minus four deviations, a likely lower bound. It is 0 while the samples vary widely.

@@ -9,7 +9,7 @@ import (
 
 const (
 	fullShare = 0.75 // the fraction of its capacity at which a company needs relief
-	leastGap  = 0.10 // by how much the target of a relief must be emptier
+	minGap    = 0.10 // by how much the target of a relief must be emptier
 	// A table is large in a company if it has largeTable bytes there, or one largeDivisor-th of the capacity.
 	largeTable   = 1 << 20
 	largeDivisor = 16
@@ -31,7 +31,7 @@ func (l Load) Free() uint64 {
 }
 
 // canRelieve reports whether the company may be the target of the relief rule.
-func (l Load) canRelieve(from Load) bool { return l.Free() > 0 && from.fill()-l.fill() >= leastGap }
+func (l Load) canRelieve(from Load) bool { return l.Free() > 0 && from.fill()-l.fill() >= minGap }
 
 func (l Load) fill() float64 { return float64(l.Stored) / float64(max(l.Capacity, 1)) }
 

@@ -11,16 +11,16 @@ func hot(tb testing.TB) []allocs.Operation {
 	c, p, i := filled(tb, 1024), make([]byte, 16), 0
 	next := func() int { i = (i + 7) % 50; return i } // few pages, so that first-use allocations do not count
 	return []allocs.Operation{
-		{Name: "read 16 bytes", Most: 0, Do: func() {
+		{Name: "read 16 bytes", MaxAllocs: 0, Do: func() {
 			if !c.Read(addr(next(), 64), none, p, stoppedClock) {
 				tb.Fatal("missed")
 			}
 		}},
-		{Name: "write 16 bytes through", Most: 4, Do: func() {
+		{Name: "write 16 bytes through", MaxAllocs: 4, Do: func() {
 			w, _, _ := c.Begin(addr(next(), 64), 16, 0)
 			c.End(w, Written, p)
 		}},
-		{Name: "absorb 16 bytes", Most: 3, Do: func() {
+		{Name: "absorb 16 bytes", MaxAllocs: 3, Do: func() {
 			if c.Buffer(addr(next(), 64), none, p, stoppedClock) != Buffered {
 				tb.Fatal("not absorbed")
 			}

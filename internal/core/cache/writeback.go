@@ -310,15 +310,15 @@ func (c *Cache) Next() (at time.Duration, ok bool) {
 			if h.closing {
 				continue
 			}
-			when := h.until
+			deadline := h.until
 			for _, p := range h.dirty {
 				if len(p.dirty) > 0 {
-					when = h.flushAt()
+					deadline = h.flushAt()
 					break
 				}
 			}
-			if !ok || when < at {
-				at, ok = when, true
+			if !ok || deadline < at {
+				at, ok = deadline, true
 			}
 		}
 	}

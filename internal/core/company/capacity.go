@@ -60,11 +60,11 @@ func (c *Company) largestAllocation(format int) uint64 {
 
 // ClampCapacity is the capacity that CAPACITY would set now, in a cluster of the given format. Pages in the reserve do not raise it.
 func (c *Company) ClampCapacity(to uint64, format int) uint64 {
-	least := c.pagesHeld()
+	minPages := c.pagesHeld()
 	if format >= keyCostsFormat {
-		least = min(least, c.pageBudget())
+		minPages = min(minPages, c.pageBudget())
 	}
-	return max(min(to, c.cfg.windowSize()), least)
+	return max(min(to, c.cfg.windowSize()), minPages)
 }
 
 // capacity applies CAPACITY. Allocations stay, so the capacity never drops below their pages. Value is the new capacity.

@@ -46,24 +46,24 @@ func hotOperations(tb testing.TB) []allocs.Operation {
 	look, asked := read(a+64, 16), write(a, []byte("sixteen bytes..."))
 	asked.Company = 1
 	return []allocs.Operation{
-		{Name: "precheck a write", Most: 0, Do: func() {
+		{Name: "precheck a write", MaxAllocs: 0, Do: func() {
 			if wrong := Precheck(asked); wrong != nil {
 				tb.Fatal(wrong)
 			}
 		}},
-		{Name: "apply 16 writes", Most: 1, Do: func() { entry(writes) }},
-		{Name: "apply 16 adds", Most: 1, Do: func() { entry(adds) }},
-		{Name: "apply 16 mallocs and 16 frees", Most: 20, Do: func() {
+		{Name: "apply 16 writes", MaxAllocs: 1, Do: func() { entry(writes) }},
+		{Name: "apply 16 adds", MaxAllocs: 1, Do: func() { entry(adds) }},
+		{Name: "apply 16 mallocs and 16 frees", MaxAllocs: 20, Do: func() {
 			entry(mallocs)
 			for i, r := range out.Results {
 				frees[i].Address = r.Address
 			}
 			entry(frees)
 		}},
-		{Name: "apply 16 puts", Most: 1 + 2*many, Do: func() { entry(puts) }}, // a KeyChange's key, and a stored reply
-		{Name: "get a key", Most: 2, Do: func() { d.Read(get) }},
-		{Name: "a write twice", Most: 6, Do: func() { batch.Messages = writes[:1]; d.next++; d.ApplyTo(&out, d.next, batch) }},
-		{Name: "read 16 bytes", Most: 2, Do: func() { d.Read(look) }},
+		{Name: "apply 16 puts", MaxAllocs: 1 + 2*many, Do: func() { entry(puts) }}, // a KeyChange's key, and a stored reply
+		{Name: "get a key", MaxAllocs: 2, Do: func() { d.Read(get) }},
+		{Name: "a write twice", MaxAllocs: 6, Do: func() { batch.Messages = writes[:1]; d.next++; d.ApplyTo(&out, d.next, batch) }},
+		{Name: "read 16 bytes", MaxAllocs: 2, Do: func() { d.Read(look) }},
 	}
 }
 

@@ -25,8 +25,8 @@ func hot(tb testing.TB) []allocs.Operation {
 	}
 	ask := message.New(message.DIRECTORY)
 	return []allocs.Operation{
-		{Name: "answer with all of it", Most: 82, Do: func() { s.Read(ask) }},
-		{Name: "a node starts", Most: 115, Do: func() {
+		{Name: "answer with all of it", MaxAllocs: 82, Do: func() { s.Read(ask) }},
+		{Name: "a node starts", MaxAllocs: 115, Do: func() {
 			boot++
 			if r := change(bootMessage(7, boot, 0, "127.0.0.1:7007")); r.Code != message.Done {
 				tb.Fatal(r)

@@ -20,22 +20,22 @@ const (
 
 // tooLarge refuses a change that exceeds the size limit (DIRECTORY10), unless it does not make the directory larger.
 func tooLarge(before, after *message.Directory, op message.Op) company.Result {
-	most := maxDirectorySize
+	maxSize := maxDirectorySize
 	if op == message.ADMIT || op == message.JOBADD || op == message.NAME || op == message.TABLEADD || op == message.REGKEY {
-		most = maxUserSize
+		maxSize = maxUserSize
 	}
 	size := len(message.JSON(after))
-	if size <= most || size <= len(message.JSON(before)) {
+	if size <= maxSize || size <= len(message.JSON(before)) {
 		return company.Result{}
 	}
-	return refuse(message.OutOfMemory, "the directory is full: it would have %d bytes, and at most %d are possible; remove tables and modules of jobs that nobody needs", size, most) // DIRECTORY10
+	return refuse(message.OutOfMemory, "the directory is full: it would have %d bytes, and at most %d are possible; remove tables and modules of jobs that nobody needs", size, maxSize) // DIRECTORY10
 }
 
 // tooLong refuses a node whose host, addresses or public key exceed maxName.
 func tooLong(n message.Node) company.Result {
-	for _, x := range []struct{ what, is string }{{"host", n.Host}, {"address", n.Address}, {"HTTP address", n.HTTP}, {"public key", n.Signs}} {
+	for _, x := range []struct{ subject, is string }{{"host", n.Host}, {"address", n.Address}, {"HTTP address", n.HTTP}, {"public key", n.Signs}} {
 		if len(x.is) > maxName {
-			return refuse(message.InvalidArgument, "the %s of a node has %d bytes, and at most %d are possible; use a shorter one", x.what, len(x.is), maxName)
+			return refuse(message.InvalidArgument, "the %s of a node has %d bytes, and at most %d are possible; use a shorter one", x.subject, len(x.is), maxName)
 		}
 	}
 	return company.Result{}

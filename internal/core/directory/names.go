@@ -18,11 +18,11 @@ const (
 )
 
 // lacks refuses a feature that needs a newer format than the cluster's (DIRECTORY13).
-func lacks(d *message.Directory, what string, needs int) company.Result {
+func lacks(d *message.Directory, subject string, needs int) company.Result {
 	if d.Format() >= needs {
 		return company.Result{}
 	}
-	return refuse(message.Unsupported, "this cluster keeps format %d, which has no %s; the command upgrade raises it to %d", d.Format(), what, Latest)
+	return refuse(message.Unsupported, "this cluster keeps format %d, which has no %s; the command upgrade raises it to %d", d.Format(), subject, Latest)
 }
 
 // HasTags reports whether the cluster ties names to allocations with tags.

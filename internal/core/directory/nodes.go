@@ -28,9 +28,9 @@ func admit(d *message.Directory, data []byte) company.Result {
 	if why := tooLong(req); why.Code != message.Done {
 		return why
 	}
-	if least := min(minNodeMemory, d.Settings.Memory); req.Memory != 0 && req.Memory < least {
+	if minMemory := min(minNodeMemory, d.Settings.Memory); req.Memory != 0 && req.Memory < minMemory {
 		return refuse(message.InvalidArgument, "a node with %s of memory is too small: the companies that it owns would have no room; give it at least %s, or leave the size to the cluster",
-			message.SizeText(req.Memory), message.SizeText(least))
+			message.SizeText(req.Memory), message.SizeText(minMemory))
 	}
 	if len(d.Nodes) >= message.MaxNodes {
 		return refuse(message.OutOfMemory, "the cluster has used all %d node ids, those of nodes that left among them; no further node can join", len(d.Nodes))

@@ -58,10 +58,10 @@ func (p *parser) num() uint64 {
 	return v
 }
 
-// count decodes a number that must not exceed most.
-func (p *parser) count(most int) int {
+// count decodes a number that must not exceed limit.
+func (p *parser) count(limit int) int {
 	v := p.num()
-	if v > uint64(most) {
+	if v > uint64(limit) {
 		p.fail()
 		return 0
 	}

@@ -75,9 +75,9 @@ func diff(from, to *Document, g *guard) []Change {
 }
 
 // moves sorts a permutation and returns the elements that it moved, each to its final position. It always moves the element that
-// is furthest from its position, the first one on a tie. After most moves, it sorts the rest from left to right, which always
+// is furthest from its position, the first one on a tie. After limit moves, it sorts the rest from left to right, which always
 // terminates.
-func moves(p []int32, most int, g *guard) (moved []int32) {
+func moves(p []int32, limit int, g *guard) (moved []int32) {
 	move := func(at int) {
 		x := p[at]
 		if to := int(x); to > at {
@@ -88,7 +88,7 @@ func moves(p []int32, most int, g *guard) (moved []int32) {
 		p[x] = x
 		moved = append(moved, x)
 	}
-	for len(moved) < most && g.step(len(p)) {
+	for len(moved) < limit && g.step(len(p)) {
 		far, furthest := int32(0), 0
 		for i, x := range p {
 			if d := max(x-int32(i), int32(i)-x); d > far {

@@ -183,23 +183,23 @@ func invalid(format string, args ...any) *message.Error {
 }
 
 // invalidID validates an id, a link or a sig outside the state machine.
-func invalidID(what, s string) error {
+func invalidID(field, s string) error {
 	switch {
 	case len(s) > MaxID:
-		return invalid("%s %s is %d bytes long, but the limit is %d", what, message.Quote(s), len(s), MaxID)
+		return invalid("%s %s is %d bytes long, but the limit is %d", field, message.Quote(s), len(s), MaxID)
 	case !utf8.ValidString(s):
-		return invalid("%s %s is not valid UTF-8", what, message.Quote(s))
+		return invalid("%s %s is not valid UTF-8", field, message.Quote(s))
 	}
 	return nil
 }
 
 // wrongID is invalidID for MergeTo. Companies store its texts, so they must not change; package refusal rewords them for display.
-func wrongID(what, s string) error {
+func wrongID(field, s string) error {
 	switch {
 	case len(s) > MaxID:
-		return invalid("%s %s has %d bytes; %d are the most", what, message.Quote(s), len(s), MaxID)
+		return invalid("%s %s has %d bytes; %d are the most", field, message.Quote(s), len(s), MaxID)
 	case !utf8.ValidString(s):
-		return invalid("%s %s is no text in UTF-8", what, message.Quote(s))
+		return invalid("%s %s is no text in UTF-8", field, message.Quote(s))
 	}
 	return nil
 }

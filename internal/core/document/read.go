@@ -194,8 +194,8 @@ func (w *walker) change(size *quota) (c Change) {
 		w.part(&c, i, size)
 		i++
 	})
-	if least := c.parts(); i < least {
-		w.fail("a %s change requires %d elements, not %d", c.Kind, least, i)
+	if minParts := c.parts(); i < minParts {
+		w.fail("a %s change requires %d elements, not %d", c.Kind, minParts, i)
 	}
 	return c
 }

@@ -249,8 +249,8 @@ func (d *Document) bounds() error {
 	if d.ID == "" {
 		return invalid("the document has no _id")
 	}
-	for _, x := range [...]struct{ what, id string }{{"the document's _id", d.ID}, {"_head", d.Head}, {"_next", d.Next}, {"_prev", d.Prev}} {
-		if err := invalidID(x.what, x.id); err != nil {
+	for _, x := range [...]struct{ field, id string }{{"the document's _id", d.ID}, {"_head", d.Head}, {"_next", d.Next}, {"_prev", d.Prev}} {
+		if err := invalidID(x.field, x.id); err != nil {
 			return err
 		}
 	}

@@ -66,8 +66,8 @@ func (t *Tool) Form() string {
 
 // Input is a JSON text or an ID, and its name in error messages.
 type Input struct {
-	Called string
-	Text   []byte
+	Label string
+	Text  []byte
 }
 
 // Run runs the tool and returns JSON. in holds its inputs by name, and draw generates an ID.
@@ -109,7 +109,7 @@ func (f *toolRun) read(name string, parse func(*walker), wrappers ...string) boo
 		parse(&w)
 		err = w.err
 	}
-	f.fail(f.in[name].Called, err)
+	f.fail(f.in[name].Label, err)
 	return err == nil
 }
 

@@ -254,9 +254,9 @@ func (w *walker) unit() rune {
 }
 
 // text reads a string, or null as an empty string.
-func (w *walker) text(what string) (s string) {
+func (w *walker) text(field string) (s string) {
 	if w.peek() != '"' {
-		w.expectNull(what, "a string")
+		w.expectNull(field, "a string")
 		return ""
 	}
 	from := w.at
@@ -266,33 +266,33 @@ func (w *walker) text(what string) (s string) {
 	}
 	if err := json.Unmarshal(b, &s); err != nil || strings.Contains(string(b), `\ud`) && strings.ContainsRune(s, utf8.RuneError) {
 		w.at = from
-		w.fail("%s contains an unpaired surrogate", what)
+		w.fail("%s contains an unpaired surrogate", field)
 	}
 	return s
 }
 
 // id reads an id or a sig.
-func (w *walker) id(what string) string {
+func (w *walker) id(field string) string {
 	w.peek()
 	from := w.at
-	s := w.text(what)
-	w.checkID(what, s, from)
+	s := w.text(field)
+	w.checkID(field, s, from)
 	return s
 }
 
-func (w *walker) checkID(what, s string, at int) {
-	if err := invalidID("the "+what, s); err != nil && w.err == nil {
+func (w *walker) checkID(field, s string, at int) {
+	if err := invalidID("the "+field, s); err != nil && w.err == nil {
 		w.at = at
 		w.fail("%v", err)
 	}
 }
 
 // expectNull reads null, and reports any other value as not being of the type is.
-func (w *walker) expectNull(what, is string) {
+func (w *walker) expectNull(field, is string) {
 	w.peek()
 	from := w.at
 	if got := w.skip(); string(got) != "null" {
 		w.at = from
-		w.fail("%s must be %s, not %s", what, is, excerpt(got))
+		w.fail("%s must be %s, not %s", field, is, excerpt(got))
 	}
 }

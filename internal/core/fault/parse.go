@@ -64,11 +64,11 @@ func Parse(words []string, nodes int) (Fault, error) {
 		return fault, nil
 	}
 	if words[0] == "disk" {
-		what := "nothing"
+		found := "nothing"
 		if len(words) > 1 {
-			what = message.Quote(words[1])
+			found = message.Quote(words[1])
 		}
-		return Fault{}, message.Errorf(message.InvalidArgument, "expected full or slow after disk, but got %s; use `disk full NODE` or `disk slow NODE DURATION`", what)
+		return Fault{}, message.Errorf(message.InvalidArgument, "expected full or slow after disk, but got %s; use `disk full NODE` or `disk slow NODE DURATION`", found)
 	}
 	return Fault{}, message.Errorf(message.InvalidArgument, "unknown fault %s: expected one of %s", message.Quote(words[0]), strings.Join(Usages(), "; "))
 }

@@ -101,8 +101,8 @@ func Next(self Report, address string, now Survey) Step {
 			return conflict("%s and %s lead to the same node, or to copies of one data directory; list each node once, and start each with an empty directory", other, a.Address)
 		}
 		seen[a.Report.Nonce], nonces = a.Address, append(nonces, a.Report.Nonce)
-		if what, theirs, ours := difference(*a.Report, self); what != "" {
-			return conflict("the node at %s has %s %s, but this node has %s; start all nodes with the same settings", a.Address, what, theirs, ours)
+		if field, theirs, ours := difference(*a.Report, self); field != "" {
+			return conflict("the node at %s has %s %s, but this node has %s; start all nodes with the same settings", a.Address, field, theirs, ours)
 		}
 	}
 	switch {
@@ -177,7 +177,7 @@ func HostOf(address string) string {
 }
 
 // difference names the first setting in which two new nodes disagree, with the value of each.
-func difference(a, b Report) (what, first, second string) {
+func difference(a, b Report) (field, first, second string) {
 	x, y := describe(a), describe(b)
 	for i := range x {
 		if x[i] != y[i] {

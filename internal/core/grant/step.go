@@ -61,29 +61,29 @@ func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message
 	return &m, nil
 }
 
-func join(m *message.Mapping, who message.Mapper) *message.Error {
-	x := m.Member(who.Node)
+func join(m *message.Mapping, member message.Mapper) *message.Error {
+	x := m.Member(member.Node)
 	switch {
 	case Exhausted(m):
 		return message.Errorf(message.OutOfMemory, "nodes have joined the memory at %s too often; end its programs, and unmap it", m.Address)
 	case x == nil && len(m.Members) == message.MaxMappers:
 		return message.Errorf(message.OutOfMemory, "%d nodes have the memory at %s mapped, as many as can; use one of them", len(m.Members), m.Address)
-	case x != nil && x.Session != who.Session && x.Left == 0:
+	case x != nil && x.Session != member.Session && x.Left == 0:
 		return message.Errorf(message.Busy, "a previous mapd on node %s may still be using the mapping at %s; try again in 3 s", x.Node, m.Address)
 	}
 	m.Epoch++
-	m.Awaited = slices.DeleteFunc(slices.Clone(m.Awaited), func(n message.NodeID) bool { return n == who.Node })
-	who.Since, who.Joined, who.Left = m.Epoch, m.Epoch, 0
+	m.Awaited = slices.DeleteFunc(slices.Clone(m.Awaited), func(n message.NodeID) bool { return n == member.Node })
+	member.Since, member.Joined, member.Left = m.Epoch, m.Epoch, 0
 	switch {
 	case x == nil:
-		m.Members = append(m.Members, who)
+		m.Members = append(m.Members, member)
 		return nil
-	case x.Session == who.Session:
-		who.Since = x.Since
+	case x.Session == member.Session:
+		member.Since = x.Since
 	case m.Dead == nil || m.Dead.Left < x.Left:
 		m.Dead = &message.Mapper{Node: x.Node, Left: x.Left}
 	}
-	*x = who
+	*x = member
 	return nil
 }
 

@@ -53,7 +53,7 @@ func greedy(needs []need) []message.NodeID {
 	set := map[message.NodeID]bool{}
 	for {
 		wanted := map[message.NodeID]int{}
-		best, most := message.NoNode, 0
+		best, bestCount := message.NoNode, 0
 		for _, n := range needs {
 			if satisfied(n, set) {
 				continue
@@ -63,12 +63,12 @@ func greedy(needs []need) []message.NodeID {
 					continue
 				}
 				wanted[x]++
-				if c := wanted[x]; c > most || c == most && x < best {
-					best, most = x, c
+				if c := wanted[x]; c > bestCount || c == bestCount && x < best {
+					best, bestCount = x, c
 				}
 			}
 		}
-		if most == 0 {
+		if bestCount == 0 {
 			return sorted(set)
 		}
 		set[best] = true

@@ -80,9 +80,9 @@ func Digest(t *Tree, x *message.Item) []byte { return tally(t.Range, x).Digest }
 // tally counts and hashes the first x.Size keys of a range.
 func tally(keys func(from, before []byte, f func([]byte, Entry) bool), x *message.Item) (t message.Tally) {
 	var row []byte
-	sum, most := sha256.New(), x.Size
+	sum, limit := sha256.New(), x.Size
 	keys(x.Key, x.Last, func(key []byte, e Entry) bool {
-		if t.Count == most {
+		if t.Count == limit {
 			t.Next = bytes.Clone(key)
 			return false
 		}

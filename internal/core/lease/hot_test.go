@@ -18,13 +18,13 @@ func hot(testing.TB) []allocs.Operation {
 	i := uint64(0)
 	next := func() uint64 { i += 7919; return i % (3 * many) }
 	return []allocs.Operation{
-		{Name: "find the leases on a page", Most: 0, Do: func() {
+		{Name: "find the leases on a page", MaxAllocs: 0, Do: func() {
 			for range table.Overlapping(next(), 1) {
 			}
 		}},
-		{Name: "check a write token", Most: 0, Do: func() { table.MayWrite(next()%many, next(), 1) }},
-		{Name: "check the queue", Most: 0, Do: func() { queue.Free(next(), 1, true) }},
-		{Name: "grant and end", Most: 18, Do: func() {
+		{Name: "check a write token", MaxAllocs: 0, Do: func() { table.MayWrite(next()%many, next(), 1) }},
+		{Name: "check the queue", MaxAllocs: 0, Do: func() { queue.Free(next(), 1, true) }},
+		{Name: "grant and end", MaxAllocs: 18, Do: func() {
 			o := table.Grant(0, Lease{First: 4 * many, Pages: 1, Node: 1, Session: 1, Length: 1})
 			table.End(o.Lease.Token)
 		}},

@@ -135,9 +135,9 @@ func (s *Set) forget(d *doc) {
 	s.bytes -= d.size()
 }
 
-// NextWriteBack returns documents that are not in the log yet, the oldest changes first: up to most bytes, and at least one document. The caller
+// NextWriteBack returns documents that are not in the log yet, the oldest changes first: up to limit bytes, and at least one document. The caller
 // reports the outcome to WriteBackDone or Failed before it calls NextWriteBack again.
-func (s *Set) NextWriteBack(most int) (rows []byte, n int) {
+func (s *Set) NextWriteBack(limit int) (rows []byte, n int) {
 	s.sending = 0
 	for _, d := range s.queue {
 		r := message.FeedRow{Key: []byte(d.key), Version: d.version, Before: d.logged}
@@ -145,7 +145,7 @@ func (s *Set) NextWriteBack(most int) (rows []byte, n int) {
 			r.Edit = d.value
 		}
 		row := company.AppendWriteBack(nil, r, d.answers.all)
-		if n > 0 && len(rows)+len(row) > most {
+		if n > 0 && len(rows)+len(row) > limit {
 			break
 		}
 		rows = append(rows, row...)

@@ -130,9 +130,9 @@ func (c *Copy) normalize() *Copy {
 }
 
 // edit adds changes that were made to the visible document.
-func (c *Copy) edit(changes []document.Change, when int64) {
+func (c *Copy) edit(changes []document.Change, timeMS int64) {
 	before, was := c.Next, c.shown
-	if !c.add(changes, when) {
+	if !c.add(changes, timeMS) {
 		return
 	}
 	if c.normalize(); document.Hash(c.shown) != document.Hash(document.Replay(was, changes)) { // coalescing gave another result because of others' changes, so keep the changes separate
@@ -142,9 +142,9 @@ func (c *Copy) edit(changes []document.Change, when int64) {
 
 // add appends changes to Next, and reports whether it coalesced any. Repeated changes of an entry become one, which retains the
 // content that the writer saw first. An unsent insertion and its removal cancel out.
-func (c *Copy) add(changes []document.Change, when int64) (coalesced bool) {
+func (c *Copy) add(changes []document.Change, timeMS int64) (coalesced bool) {
 	if len(c.Next) == 0 {
-		c.Since = when
+		c.Since = timeMS
 	}
 	c.Next = slices.Clone(c.Next)
 	for _, x := range changes {

@@ -22,10 +22,10 @@ func hot(tb testing.TB) []allocs.Operation {
 	i := uint64(0)
 	next := func() uint64 { i = (i + 7) % 1024; return i * size }
 	return []allocs.Operation{
-		{Name: "write 16 bytes", Most: 0, Do: func() { write(next()+64, small) }},
-		{Name: "write a page", Most: 0, Do: func() { write(next(), whole) }},
-		{Name: "read 16 bytes", Most: 0, Do: func() { s.ReadAt(next()+64, small) }},
-		{Name: "write 16 bytes after a snapshot", Most: 3, Do: func() {
+		{Name: "write 16 bytes", MaxAllocs: 0, Do: func() { write(next()+64, small) }},
+		{Name: "write a page", MaxAllocs: 0, Do: func() { write(next(), whole) }},
+		{Name: "read 16 bytes", MaxAllocs: 0, Do: func() { s.ReadAt(next()+64, small) }},
+		{Name: "write 16 bytes after a snapshot", MaxAllocs: 3, Do: func() {
 			s.Snapshot()
 			write(next()+64, []byte("sixteen bytes..."))
 		}},

@@ -54,13 +54,13 @@ type Request struct {
 	Namespace string
 
 	// PagerRead and PagerWrite.
-	Document string           `json:",omitzero"`
-	Continue bool             `json:",omitzero"` // the last reply was Pending
-	ID       message.ClientID `json:",omitzero"` // the same in all attempts at a write
-	First    bool             `json:",omitzero"` // no other request has had this ID, so no broker can have refused it
-	Kind     Kind             `json:",omitzero"`
-	When     uint64           `json:",omitzero"` // the write's condition
-	Receipt  bool             `json:",omitzero"`
+	Document  string           `json:",omitzero"`
+	Continue  bool             `json:",omitzero"` // the last reply was Pending
+	ID        message.ClientID `json:",omitzero"` // the same in all attempts at a write
+	First     bool             `json:",omitzero"` // no other request has had this ID, so no broker can have refused it
+	Kind      Kind             `json:",omitzero"`
+	IfVersion uint64           `json:"When,omitzero"` // the write's condition
+	Receipt   bool             `json:",omitzero"`
 
 	// PagerWatch. The broker applies Ack, Remove and Add in that order, and ignores a request whose Seq it has passed.
 	Session, Seq uint64   `json:",omitzero"`

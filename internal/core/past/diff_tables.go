@@ -101,12 +101,12 @@ func (d *differ) report(t *tableDiff, yield func(Change) error) error {
 
 // definition names what differs about a table itself.
 func (d *differ) definition(t *tableDiff) (string, error) {
-	var what []string
+	var differences []string
 	if !slices.EqualFunc(t.from.Types, t.to.Types, func(a, b json.RawMessage) bool { return bytes.Equal(a, b) }) {
-		what = append(what, "type")
+		differences = append(differences, "type")
 	}
 	if a, b := t.from.Pager, t.to.Pager; a != nil && (a.Kind != b.Kind || !bytes.Equal(a.Options, b.Options)) {
-		what = append(what, "pager")
+		differences = append(differences, "pager")
 	}
 	was, err := d.from.beingRemoved(t.from)
 	if err != nil {
@@ -114,9 +114,9 @@ func (d *differ) definition(t *tableDiff) (string, error) {
 	}
 	is, err := d.to.beingRemoved(t.to)
 	if was != is {
-		what = append(what, "unfinished removal")
+		differences = append(differences, "unfinished removal")
 	}
-	return strings.Join(what, ", "), err
+	return strings.Join(differences, ", "), err
 }
 
 // The client marks a table that it has begun to remove with a value of the kind markRemoved, in the key space spaceMark.

@@ -94,8 +94,8 @@ func (t *Tracker) stride(page int) int {
 }
 
 // push appends x, and drops the oldest element of a full list.
-func push[T any](list []T, x T, most int) []T {
-	if len(list) == most {
+func push[T any](list []T, x T, limit int) []T {
+	if len(list) == limit {
 		list = slices.Delete(list, 0, 1)
 	}
 	return append(list, x)

@@ -46,7 +46,7 @@ func (o *Operation) targets() []message.Member {
 // missing returns the minimum number of further replies that a phase of kind k needs, considering only the replies for which
 // counts returns true.
 func (o *Operation) missing(k Kind, counts func(*Reply) bool) int {
-	most := 0
+	maxMissing := 0
 	for i, group := range o.call.Groups {
 		need := o.need(k, i)
 		for j := range o.replies {
@@ -54,9 +54,9 @@ func (o *Operation) missing(k Kind, counts func(*Reply) bool) int {
 				need--
 			}
 		}
-		most = max(most, need)
+		maxMissing = max(maxMissing, need)
 	}
-	return most
+	return maxMissing
 }
 
 // anyReply is the filter for missing that accepts every reply.

@@ -15,9 +15,9 @@ func hot(testing.TB) []allocs.Operation {
 	}
 	p, nodes, key := Place(message.Registers{Epoch: 1, Replicas: 3, Members: members}), ids(20), uint64(0)
 	return []allocs.Operation{
-		{Name: "who keeps a register", Most: 0, Do: func() { key++; p.Groups(Shard(message.RegisterID{Address: key})) }},
-		{Name: "weigh 20 nodes", Most: 1, Do: func() { key++; Owners(key, nodes, 3) }},
-		{Name: "replicas of a shard among 20", Most: 6, Do: func() { key++; Replicas(int(key%Shards), members, 3) }},
+		{Name: "who keeps a register", MaxAllocs: 0, Do: func() { key++; p.Groups(Shard(message.RegisterID{Address: key})) }},
+		{Name: "weigh 20 nodes", MaxAllocs: 1, Do: func() { key++; Owners(key, nodes, 3) }},
+		{Name: "replicas of a shard among 20", MaxAllocs: 6, Do: func() { key++; Replicas(int(key%Shards), members, 3) }},
 	}
 }
 

@@ -123,15 +123,15 @@ func capacity(d *message.Directory, c *message.Company, held []uint64) uint64 {
 	if len(c.Owners) == 0 {
 		return 0
 	}
-	least := uint64(math.MaxUint64)
+	smallest := uint64(math.MaxUint64)
 	for _, o := range c.Owners {
 		memory := d.Settings.Memory
 		if n := d.Node(o.Node); n != nil && n.Memory > 0 {
 			memory = n.Memory
 		}
-		least = min(least, memory/held[o.Node])
+		smallest = min(smallest, memory/held[o.Node])
 	}
-	return min(least/message.PageSize*message.PageSize, MaxCapacity)
+	return min(smallest/message.PageSize*message.PageSize, MaxCapacity)
 }
 
 // circle orders the nodes so that neighbors are on different hosts where possible. It spaces the nodes of each host evenly around

@@ -14,7 +14,7 @@ func hot(tb testing.TB) []allocs.Operation {
 	s, now, number := New(most), time.Duration(0), uint64(0)
 	pieces := []message.Block{{Address: 4096, Size: most * size}}
 	return []allocs.Operation{
-		{Name: "take", Most: 0, Do: func() {
+		{Name: "take", MaxAllocs: 0, Do: func() {
 			if _, ok, _ := s.Take(size, now); ok {
 				return
 			}
@@ -31,7 +31,7 @@ func hot(tb testing.TB) []allocs.Operation {
 				s.Done(a, Did, a.End, now)
 			}
 		}},
-		{Name: "is it handed out", Most: 0, Do: func() { s.Handed(4096) }},
+		{Name: "is it handed out", MaxAllocs: 0, Do: func() { s.Handed(4096) }},
 	}
 }
 

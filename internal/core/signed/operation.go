@@ -170,7 +170,9 @@ func (o *Operation) startRound(q Request, got []Reply) {
 	o.request, o.replies = q, got
 }
 
-func (o *Operation) show(most uint64) { o.startRound(Request{Op: message.REGSHOW, Most: most}, nil) }
+func (o *Operation) show(maxSize uint64) {
+	o.startRound(Request{Op: message.REGSHOW, MaxSize: maxSize}, nil)
+}
 
 func (o *Operation) store(r Record, has []Reply) {
 	o.startRound(Request{Op: message.REGSTORE, Record: r}, has)
@@ -246,7 +248,7 @@ func (o *Operation) verifyShown(from message.Member, a *Reply) bool {
 		o.done = o.kind == auditing
 		return false
 	}
-	if !a.Whole && o.request.Most == message.MaxSigned || a.Whole && len(a.Record.Value) > message.MaxSigned {
+	if !a.Whole && o.request.MaxSize == message.MaxSigned || a.Whole && len(a.Record.Value) > message.MaxSigned {
 		return false
 	}
 	return o.t.certified(o.id, c)

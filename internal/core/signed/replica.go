@@ -71,7 +71,7 @@ func (r Replica) ShownAsItIs(q *Request, have Record) Reply {
 }
 
 func (r Replica) shown(q *Request, have Record, value Digest) Reply {
-	a := Reply{Record: have, Whole: !have.Tag.IsZero() && uint64(len(have.Value)) <= q.Most}
+	a := Reply{Record: have, Whole: !have.Tag.IsZero() && uint64(len(have.Value)) <= q.MaxSize}
 	if !a.Whole {
 		a.Record.Value, value = nil, have.Digest
 	}

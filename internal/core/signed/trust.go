@@ -102,7 +102,7 @@ func (t *Trust) quorum(group []message.Member) int {
 }
 
 // missingVotes returns the largest number of keys that any group still lacks for a quorum.
-func (t *Trust) missingVotes(groups register.Groups, keys []message.PublicKey) (most int) {
+func (t *Trust) missingVotes(groups register.Groups, keys []message.PublicKey) (maxMissing int) {
 	for _, group := range groups {
 		need := t.quorum(group)
 		for i, key := range keys {
@@ -110,9 +110,9 @@ func (t *Trust) missingVotes(groups register.Groups, keys []message.PublicKey) (
 				need--
 			}
 		}
-		most = max(most, need)
+		maxMissing = max(maxMissing, need)
 	}
-	return most
+	return maxMissing
 }
 
 // certifiers returns the replicas that could issue permits for a register in an epoch.

@@ -11,10 +11,10 @@ type Request struct {
 	Epoch    uint64
 	Nonce    Nonce
 
-	Most   uint64      // REGSHOW: a larger value is left out of the answer
-	Write  Statement   // REGPERMIT: the writer's statement
-	Base   []Statement // REGPERMIT: proof that a quorum has one tag; empty for a register that was never written
-	Record Record      // REGSTORE
+	MaxSize uint64      // REGSHOW: a larger value is left out of the answer
+	Write   Statement   // REGPERMIT: the writer's statement
+	Base    []Statement // REGPERMIT: proof that a quorum has one tag; empty for a register that was never written
+	Record  Record      // REGSTORE
 }
 
 // maxBase bounds the statements of a base. The old and the new replicas may be disjoint.
@@ -25,7 +25,7 @@ func (q *Request) Message() *message.Message {
 	m := message.New(q.Op)
 	m.SetRegister(q.Register)
 	m.SetReplica(q.Epoch, 0)
-	m.Size, m.Data = q.Most, append(make([]byte, 0, 1024+len(q.Record.Value)), q.Nonce[:]...)
+	m.Size, m.Data = q.MaxSize, append(make([]byte, 0, 1024+len(q.Record.Value)), q.Nonce[:]...)
 	switch q.Op {
 	case message.REGPERMIT:
 		m.Data = q.Write.append(m.Data)
@@ -41,7 +41,7 @@ func (q *Request) Message() *message.Message {
 // ParseRequest is the inverse of Message. The record's value aliases m.Data.
 func ParseRequest(m *message.Message) (Request, error) {
 	r := reader{rest: m.Data}
-	q := Request{Op: m.Op, Register: m.Register(), Epoch: m.RegisterEpoch(), Most: m.Size, Nonce: r.nonce()}
+	q := Request{Op: m.Op, Register: m.Register(), Epoch: m.RegisterEpoch(), MaxSize: m.Size, Nonce: r.nonce()}
 	switch m.Op {
 	case message.REGPERMIT:
 		q.Write = r.statement()

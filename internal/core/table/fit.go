@@ -86,7 +86,7 @@ func (m *mismatch) refusal() error {
 
 // abbreviate abbreviates a value for an error message.
 func abbreviate(v any) string {
-	const most = 60
+	const maxLength = 60
 	if n, ok := v.(big.Int); ok {
 		v = &n
 	}
@@ -94,7 +94,7 @@ func abbreviate(v any) string {
 	if err != nil { // NaN or an infinity
 		text = fmt.Append(nil, v)
 	}
-	if short := fmt.Sprintf("%.*s", most, text); len(short) < len(text) {
+	if short := fmt.Sprintf("%.*s", maxLength, text); len(short) < len(text) {
 		return short + "…"
 	}
 	return string(text)

@@ -299,10 +299,10 @@ func (k Key) String() string {
 func Place(key []byte, companies int) (at message.CompanyID) {
 	h := fnv.New64a()
 	h.Write(key)
-	sum, most := h.Sum64(), uint64(0)
+	sum, bestScore := h.Sum64(), uint64(0)
 	for c := 1; c < companies; c++ {
-		if w := mix(sum ^ mix(uint64(c))); w >= most {
-			at, most = message.CompanyID(c), w
+		if w := mix(sum ^ mix(uint64(c))); w >= bestScore {
+			at, bestScore = message.CompanyID(c), w
 		}
 	}
 	return at

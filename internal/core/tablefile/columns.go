@@ -186,14 +186,14 @@ func (l *layout) unknownError(header []string, line int, unknown []int, firstMay
 		}
 		names = append(names, message.Quote(header[i]))
 	}
-	what, them := "column "+names[0], "it"
+	subject, them := "column "+names[0], "it"
 	if len(names) > 1 {
-		what, them = "columns "+strings.Join(names, ", "), "them"
+		subject, them = "columns "+strings.Join(names, ", "), "them"
 	}
 	if len(unknown) > maxNames {
-		what += fmt.Sprintf(" and %d more", len(unknown)-maxNames)
+		subject += fmt.Sprintf(" and %d more", len(unknown)-maxNames)
 	}
-	return invalid("%s: the table has no %s (its columns are %s); rename or remove %s%s", Position(line, unknown[0]+1), what, l.names(), them, advice)
+	return invalid("%s: the table has no %s (its columns are %s); rename or remove %s%s", Position(line, unknown[0]+1), subject, l.names(), them, advice)
 }
 
 // matchRest assigns the only unknown cell to a column that the table gives no name: the first cell to the key, or else any to the value.
@@ -202,13 +202,13 @@ func (l *layout) matchRest(header []string, s Schema, key []string) {
 	if l.matches == 0 || len(unknown) != 1 {
 		return
 	}
-	at, c, what := unknown[0], slices.IndexFunc(l.columns, func(c column) bool { return c.role == wholeValue }), "value"
+	at, c, subject := unknown[0], slices.IndexFunc(l.columns, func(c column) bool { return c.role == wholeValue }), "value"
 	if l.mayBeKey(at, s, key) {
-		c, what = 0, "key"
+		c, subject = 0, "key"
 	}
 	if c >= 0 && l.at[c] < 0 {
 		l.at[c], l.used[at] = at, true
-		l.notes = append(l.notes, fmt.Sprintf("used the column %s as the %s", message.Quote(header[at]), what))
+		l.notes = append(l.notes, fmt.Sprintf("used the column %s as the %s", message.Quote(header[at]), subject))
 	}
 }
 

@@ -82,11 +82,11 @@ func UnmarshalJSON(b []byte, v any) error {
 	}
 	err = json.Unmarshal(b, v)
 	if wrong := (*json.UnmarshalTypeError)(nil); errors.As(err, &wrong) {
-		what := "the value"
+		subject := "the value"
 		if wrong.Field != "" {
-			what = message.Quote(wrong.Field)
+			subject = message.Quote(wrong.Field)
 		}
-		return ErrorAt(b, int(wrong.Offset)-1, fmt.Sprintf("%s cannot be a JSON %s", what, wrong.Value))
+		return ErrorAt(b, int(wrong.Offset)-1, fmt.Sprintf("%s cannot be a JSON %s", subject, wrong.Value))
 	}
 	return err
 }

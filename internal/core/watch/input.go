@@ -245,10 +245,10 @@ func (b *Board) HasRequests() bool {
 	return asks
 }
 
-// Reads returns up to most documents to read now. The caller reports each outcome to Got or Failed.
-func (b *Board) Reads(id message.CompanyID, most int) (all []*Copy) {
+// Reads returns up to limit documents to read now. The caller reports each outcome to Got or Failed.
+func (b *Board) Reads(id message.CompanyID, limit int) (all []*Copy) {
 	f := b.feed(id)
-	for len(f.reads) > 0 && len(all) < most {
+	for len(f.reads) > 0 && len(all) < limit {
 		c := f.reads[0]
 		f.reads[0] = nil
 		f.reads = f.reads[1:]
@@ -341,10 +341,10 @@ type Check struct {
 	request uint64
 }
 
-// Checks returns up to most documents to revalidate. The caller sends the requests and reports each outcome to Checked.
-func (b *Board) Checks(id message.CompanyID, most int) (all []Check) {
+// Checks returns up to limit documents to revalidate. The caller sends the requests and reports each outcome to Checked.
+func (b *Board) Checks(id message.CompanyID, limit int) (all []Check) {
 	f := b.feed(id)
-	for len(f.checks) > 0 && len(all) < most {
+	for len(f.checks) > 0 && len(all) < limit {
 		c := f.checks[0]
 		f.checks[0] = nil
 		f.checks = f.checks[1:]

@@ -11,7 +11,7 @@ const spinBatch = 64
 
 // Spin calls f in a loop on several goroutines, for operations that are too fast to time individually. f receives the goroutine's index and
 // the iteration number. The latencies in the row are averages over batches of calls.
-func Spin(ctx context.Context, name string, goroutines, size int, warmup, length time.Duration, f func(who, turn int) error) (Row, error) {
+func Spin(ctx context.Context, name string, goroutines, size int, warmup, length time.Duration, f func(worker, turn int) error) (Row, error) {
 	var (
 		wg    sync.WaitGroup
 		mu    sync.Mutex // guards what follows
@@ -21,7 +21,7 @@ func Spin(ctx context.Context, name string, goroutines, size int, warmup, length
 	count, errors := 0, 0
 	begin := time.Now().Add(warmup)
 	end := begin.Add(length)
-	for who := range goroutines {
+	for worker := range goroutines {
 		wg.Go(func() {
 			var took []time.Duration
 			var err error
@@ -33,7 +33,7 @@ func Spin(ctx context.Context, name string, goroutines, size int, warmup, length
 				}
 				failed := 0
 				for range spinBatch {
-					if e := f(who, turn); e != nil {
+					if e := f(worker, turn); e != nil {
 						failed, err = failed+1, e
 					}
 					turn++

@@ -372,11 +372,11 @@ func versions(c *Cluster) Finding {
 // clocks compares the nodes' clocks with this machine's.
 func clocks(c *Cluster) Finding {
 	var off []string
-	most := time.Duration(0)
+	maxSkew := time.Duration(0)
 	for _, n := range order(c.Clocks) {
 		o := c.Clocks[n]
 		apart := max(o.Ahead, -o.Ahead)
-		most = max(most, apart)
+		maxSkew = max(maxSkew, apart)
 		if apart-o.Within > maxClockOffset {
 			direction := "ahead"
 			if o.Ahead < 0 {
@@ -388,7 +388,7 @@ func clocks(c *Cluster) Finding {
 	if len(off) > 0 {
 		return finding("clocks", Warn, "synchronize the clocks with NTP; log timestamps and certificate validity depend on them", "%s", strings.Join(off, ", "))
 	}
-	return finding("clocks", Pass, "", "%s, within %v of this machine's clock", plural(len(c.Clocks)), most)
+	return finding("clocks", Pass, "", "%s, within %v of this machine's clock", plural(len(c.Clocks)), maxSkew)
 }
 
 func order[T any](m map[message.NodeID]T) []message.NodeID {

@@ -18,11 +18,11 @@ func snapshotStores(f Facts) (out []Finding) {
 		case a.Busy:
 			busy++
 		case a.Broken || a.Damaged > 0:
-			what := a.Err
+			problem := a.Err
 			if a.Damaged > 0 {
-				what = counted(a.Damaged, "chunk is", "chunks are") + " damaged"
+				problem = counted(a.Damaged, "chunk is", "chunks are") + " damaged"
 			}
-			out = append(out, finding(check, Warn, "keep this directory, start the cluster, and run `snap check` to repair the snapshots from other nodes", "%s: %s", a.Dir, what))
+			out = append(out, finding(check, Warn, "keep this directory, start the cluster, and run `snap check` to repair the snapshots from other nodes", "%s: %s", a.Dir, problem))
 		case a.Err != "":
 			out = append(out, finding(check, Fail, "make the directory and its files readable and writable for the user who starts the cluster", "cannot read %s: %s", a.Dir, a.Err))
 		}

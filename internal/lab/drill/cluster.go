@@ -180,7 +180,7 @@ func (c Config) steps() ([]Step, error) {
 
 // nodes lists every node that a command names.
 func (c Command) nodes() []NodeRef {
-	all := append([]NodeRef(nil), c.Who...)
+	all := append([]NodeRef(nil), c.Nodes...)
 	for _, g := range c.Groups {
 		all = append(all, g...)
 	}

@@ -83,7 +83,7 @@ func parseWho(s string) (NodeRef, error) {
 // Command is one line of a script, in the shell's syntax.
 type Command struct {
 	Verb   string        // one of the verbs in syntaxes
-	Who    []NodeRef     // the nodes it names, in order
+	Nodes  []NodeRef     // the nodes it names, in order
 	Groups [][]NodeRef   // the sides of a partition; for reg spread, one group with the new register replicas
 	Rest   bool          // all other nodes form the last group; only in plans
 	Inward bool          // with Rest and OneWay: all other nodes form the first group instead
@@ -151,12 +151,12 @@ func syntaxOf(verb string) (syntax, bool) {
 func (c Command) String() string {
 	words := []string{c.Verb}
 	f, _ := syntaxOf(c.Verb)
-	who := c.Who
+	nodes := c.Nodes
 	for _, o := range f.operands {
 		switch o {
 		case nodeOperand:
-			if len(who) > 0 {
-				words, who = append(words, who[0].String()), who[1:]
+			if len(nodes) > 0 {
+				words, nodes = append(words, nodes[0].String()), nodes[1:]
 			}
 		case groupsOperand, nodeListOperand:
 			words = append(words, c.groups())
@@ -241,8 +241,8 @@ func ParseCommand(line string) (Command, error) {
 			return Command{}, err
 		}
 	}
-	if len(c.Who) == 2 && c.Who[0] == c.Who[1] {
-		return Command{}, message.Errorf(message.InvalidArgument, "%s %s: a node has no link to itself; specify two different nodes", verb, c.Who[0])
+	if len(c.Nodes) == 2 && c.Nodes[0] == c.Nodes[1] {
+		return Command{}, message.Errorf(message.InvalidArgument, "%s %s: a node has no link to itself; specify two different nodes", verb, c.Nodes[0])
 	}
 	return c, nil
 }
@@ -277,7 +277,7 @@ func (c *Command) parseOperand(o operand, s string) (err error) {
 	case nodeOperand:
 		var w NodeRef
 		w, err = parseWho(s)
-		c.Who = append(c.Who, w)
+		c.Nodes = append(c.Nodes, w)
 	case groupsOperand:
 		err = c.parseGroups(s)
 	case nodeListOperand:

@@ -19,7 +19,7 @@ type Documents interface {
 	MakeNamespace(ctx context.Context, name string, p message.Pager) (message.Table, error)
 	DropNamespace(ctx context.Context, name string) error
 	Document(ctx context.Context, name string) (d *client.Document, rev uint64, err error)
-	EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (client.Edited, error)
+	EditDocument(ctx context.Context, name string, e *client.DocumentEdit, ifVersion uint64) (client.Edited, error)
 	WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error
 }
 
@@ -330,7 +330,7 @@ func (d *docWorkload) checkFeed(w *docWatcher) {
 			if h == nil || h.incomplete {
 				continue
 			}
-			if at, told := h.edits[e.id]; !told {
+			if at, notified := h.edits[e.id]; !notified {
 				d.report(history.Lost, "edit %s of document %s was acknowledged, but node %s never reported it", e.id, e.name, w.node)
 			} else {
 				d.result.LongestMS = max(d.result.LongestMS, at.Sub(e.begun).Milliseconds())

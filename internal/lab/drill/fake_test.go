@@ -149,24 +149,24 @@ func (w *fakeCluster) Do(ctx context.Context, line string) error {
 	}
 	switch c.Verb {
 	case "kill":
-		if w.dead[c.Who[0].Node] {
+		if w.dead[c.Nodes[0].Node] {
 			return message.Errorf(message.AlreadyDead, "dead")
 		}
-		w.dead[c.Who[0].Node] = true
-		w.crash(c.Who[0].Node)
+		w.dead[c.Nodes[0].Node] = true
+		w.crash(c.Nodes[0].Node)
 	case "kill all":
 		for n := range message.NodeID(w.nodes) {
 			w.crash(n)
 		}
 	case "revive":
-		if !w.dead[c.Who[0].Node] {
+		if !w.dead[c.Nodes[0].Node] {
 			return message.Errorf(message.AlreadyAlive, "alive")
 		}
-		delete(w.dead, c.Who[0].Node)
+		delete(w.dead, c.Nodes[0].Node)
 	case "pause":
-		w.paused[c.Who[0].Node] = true
+		w.paused[c.Nodes[0].Node] = true
 	case "resume":
-		delete(w.paused, c.Who[0].Node)
+		delete(w.paused, c.Nodes[0].Node)
 	}
 	return nil
 }

@@ -103,10 +103,10 @@ func (w *worker) toggleLease(ctx context.Context) error {
 		return nil
 	}
 	mode, length := w.randomLease()
-	lasts, err := w.lease(ctx, t, mode, length)
+	granted, err := w.lease(ctx, t, mode, length)
 	keys.done(i, t, readOnly, false)
-	if lasts > 0 {
-		w.held = heldLease{i, t, time.Now().Add(lasts)}
+	if granted > 0 {
+		w.held = heldLease{i, t, time.Now().Add(granted)}
 	}
 	return err
 }

@@ -47,8 +47,8 @@ func (r *run) checkLiars(ctx context.Context, known []client.Liar) {
 	}
 	r.lies = &Lies{Lied: []message.NodeID{}, Caught: []message.NodeID{}}
 	for _, d := range r.player.spans() {
-		if c := d.Command; c.Kind() == Lie && c.Lie != "silent" && !slices.Contains(r.lies.Lied, c.Who[0].Node) {
-			r.lies.Lied = append(r.lies.Lied, c.Who[0].Node)
+		if c := d.Command; c.Kind() == Lie && c.Lie != "silent" && !slices.Contains(r.lies.Lied, c.Nodes[0].Node) {
+			r.lies.Lied = append(r.lies.Lied, c.Nodes[0].Node)
 		}
 	}
 	slices.Sort(r.lies.Lied)

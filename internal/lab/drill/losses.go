@@ -138,7 +138,7 @@ func lossWindows(n message.NodeID, all []lossSample, end int64) (out []history.W
 
 // stops reports whether the command may end the process of node n.
 func (c Command) stops(n message.NodeID) bool {
-	return c.Verb == "kill all" || (c.Verb == "kill" || c.Verb == "disk full" || c.Verb == "corrupt" || c.Verb == "node remove") && c.Who[0].Node == n
+	return c.Verb == "kill all" || (c.Verb == "kill" || c.Verb == "disk full" || c.Verb == "corrupt" || c.Verb == "node remove") && c.Nodes[0].Node == n
 }
 
 // faultsOf describes the commands of a run for the checker.

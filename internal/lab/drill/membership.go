@@ -65,7 +65,7 @@ func (c Command) damages(later []Step) bool {
 		return false
 	}
 	for _, s := range later {
-		if s.Command.ends() && s.Command.targets(c.Who[0]) {
+		if s.Command.ends() && s.Command.targets(c.Nodes[0]) {
 			return s.Command.Wipe || s.Command.Verb == "corrupt"
 		}
 	}
@@ -74,7 +74,7 @@ func (c Command) damages(later []Step) bool {
 
 // targets reports whether the command's first node is w.
 func (c Command) targets(w NodeRef) bool {
-	return len(c.Who) > 0 && c.Who[0].Victim == w.Victim && (w.Victim != 0 || c.Who[0].Node == w.Node)
+	return len(c.Nodes) > 0 && c.Nodes[0].Victim == w.Victim && (w.Victim != 0 || c.Nodes[0].Node == w.Node)
 }
 
 // underReplicated names a company that lacks more owners than the number of nodes that are out, or returns "". If strict is set, a
@@ -90,7 +90,7 @@ func underReplicated(companies []client.Company, out int, strict bool) string {
 
 // refuse records that a command was not run because it was unsafe.
 func (p *player) refuse(c Command, err error) {
-	p.failed[c.Who[0].Node] = true
+	p.failed[c.Nodes[0].Node] = true
 	p.done = append(p.done, Done{At: p.now(), Until: p.now(), Command: c, Err: err})
 }
 
@@ -111,7 +111,7 @@ func deadFor(steps []Step) (d time.Duration) {
 	}
 	for _, s := range steps[1:] {
 		d += s.After
-		if s.Command.Verb == "revive" && s.Command.targets(c.Who[0]) {
+		if s.Command.Verb == "revive" && s.Command.targets(c.Nodes[0]) {
 			return d
 		}
 	}
@@ -127,7 +127,7 @@ func checkNodesExist(steps []Step, s *State) error {
 				return message.Errorf(message.NoSuchNode, "%s: node %s does not exist at that point in the script; the nodes are %s", c, w, nodeList(s.nodes))
 			}
 		}
-		if c.changesMembership() && (len(c.Who) == 0 || c.Who[0].Victim == 0) {
+		if c.changesMembership() && (len(c.Nodes) == 0 || c.Nodes[0].Victim == 0) {
 			s.Do(0, c)
 		}
 		if len(s.nodes) == 0 {

@@ -116,8 +116,8 @@ func (t *timetable) done(c Command, now time.Duration) {
 }
 
 func (t *timetable) note(m stepTime) {
-	const most = 64 // far fewer ends can be pending
-	if len(t.ends) == most {
+	const maxEnds = 64 // far fewer ends can be pending
+	if len(t.ends) == maxEnds {
 		t.ends = t.ends[1:]
 	}
 	t.ends = append(t.ends, m)
@@ -125,10 +125,10 @@ func (t *timetable) note(m stepTime) {
 
 // victim returns the number of the command's first victim, or 0 if it has none.
 func (c Command) victim() int {
-	if len(c.Who) == 0 {
+	if len(c.Nodes) == 0 {
 		return 0
 	}
-	return c.Who[0].Victim
+	return c.Nodes[0].Victim
 }
 
 // ends reports whether the command ends or continues a fault that an earlier command started.

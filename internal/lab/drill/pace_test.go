@@ -81,16 +81,16 @@ func TestTimetable(t *testing.T) {
 		due     time.Duration
 		done    time.Duration
 	}{
-		{1000 * ms, Command{Verb: "kill", Who: who(1)}, 1000 * ms, 1300 * ms},
-		{500 * ms, Command{Verb: "revive", Who: who(1)}, 1800 * ms, 2200 * ms},                                   // down as long as planned
+		{1000 * ms, Command{Verb: "kill", Nodes: who(1)}, 1000 * ms, 1300 * ms},
+		{500 * ms, Command{Verb: "revive", Nodes: who(1)}, 1800 * ms, 2200 * ms},                                 // down as long as planned
 		{200 * ms, Command{Verb: "partition", Groups: [][]NodeRef{who(2)}, For: 500 * ms}, 2300 * ms, 2300 * ms}, // after the revive
-		{100 * ms, Command{Verb: "slow", Who: append(who(3), who(4)...), For: 100 * ms}, 2300 * ms, 2300 * ms},   // overlaps the partition
-		{500 * ms, Command{Verb: "pause", Who: who(5)}, 2900 * ms, 2900 * ms},                                    // after the partition
-		{2000 * ms, Command{Verb: "resume", Who: who(5)}, 4900 * ms, 4900 * ms},
-		{1000 * ms, Command{Verb: "kill", Who: who(6)}, 5300 * ms, 5300 * ms}, // on time again
+		{100 * ms, Command{Verb: "slow", Nodes: append(who(3), who(4)...), For: 100 * ms}, 2300 * ms, 2300 * ms}, // overlaps the partition
+		{500 * ms, Command{Verb: "pause", Nodes: who(5)}, 2900 * ms, 2900 * ms},                                  // after the partition
+		{2000 * ms, Command{Verb: "resume", Nodes: who(5)}, 4900 * ms, 4900 * ms},
+		{1000 * ms, Command{Verb: "kill", Nodes: who(6)}, 5300 * ms, 5300 * ms}, // on time again
 		{1 * ms, Command{Verb: "heal"}, 5301 * ms, 5301 * ms},
-		{1000 * ms, Command{Verb: "disk full", Who: who(7), For: 400 * ms}, 6301 * ms, 6501 * ms},
-		{600 * ms, Command{Verb: "revive", Who: who(7)}, 7101 * ms, 7101 * ms}, // not before the disk has space
+		{1000 * ms, Command{Verb: "disk full", Nodes: who(7), For: 400 * ms}, 6301 * ms, 6501 * ms},
+		{600 * ms, Command{Verb: "revive", Nodes: who(7)}, 7101 * ms, 7101 * ms}, // not before the disk has space
 	} {
 		if due := tt.due(Step{After: c.after, Command: c.command}); due != c.due {
 			t.Errorf("step %d is due at %v, want %v", i, due, c.due)

@@ -89,7 +89,7 @@ func (p *player) play(ctx context.Context, steps []Step, limit time.Duration) {
 
 // do runs one command. If a revived node rejects its files, do revives it again with --wipe.
 func (p *player) do(ctx context.Context, c Command) {
-	if c.ends() && p.failed[c.Who[0].Node] {
+	if c.ends() && p.failed[c.Nodes[0].Node] {
 		return
 	}
 	at := p.now()
@@ -99,14 +99,14 @@ func (p *player) do(ctx context.Context, c Command) {
 	case c.Verb == "revive" && message.CodeOf(err) == message.AlreadyAlive:
 		err = nil // a full disk did not stop the node, or this replays the case below
 	case c.Verb == "revive" && !c.Wipe && message.CodeOf(err) == message.Corrupt:
-		if p.state.onlyLostPower(c.Who[0].Node) {
+		if p.state.onlyLostPower(c.Nodes[0].Node) {
 			p.restartFailures = append(p.restartFailures, history.Finding{Check: Unrecovered, Text: fmt.Sprintf("after a power failure, %v", err)})
 		}
 		p.say(fmt.Sprintf("%s: %v; deleting the node's files", c, err))
 		c.Wipe = true
 		err = p.run(ctx, c)
-	case len(c.Who) == 1:
-		p.failed[c.Who[0].Node] = true
+	case len(c.Nodes) == 1:
+		p.failed[c.Nodes[0].Node] = true
 	}
 	until := at
 	if c.blocks() {
@@ -132,8 +132,8 @@ func (p *player) afterBlackout(ctx context.Context, err error) {
 	for _, n := range p.state.nodes {
 		p.state.end(n, "pause") // it has a new process
 		if err != nil && !slices.Contains(p.state.Out(p.now()), n) {
-			p.state.Do(p.now(), Command{Verb: "kill", Who: []NodeRef{nodeWho(n)}, Power: true})
-			p.do(context.WithoutCancel(ctx), Command{Verb: "revive", Who: []NodeRef{nodeWho(n)}})
+			p.state.Do(p.now(), Command{Verb: "kill", Nodes: []NodeRef{nodeWho(n)}, Power: true})
+			p.do(context.WithoutCancel(ctx), Command{Verb: "revive", Nodes: []NodeRef{nodeWho(n)}})
 		}
 	}
 }
@@ -168,9 +168,9 @@ func (p *player) resolve(ctx context.Context, c Command) Command {
 		taken = append(taken, n)
 		return nodeWho(n)
 	}
-	c.Who = slices.Clone(c.Who)
-	for i, w := range c.Who {
-		c.Who[i] = node(w)
+	c.Nodes = slices.Clone(c.Nodes)
+	for i, w := range c.Nodes {
+		c.Nodes[i] = node(w)
 	}
 	groups := make([][]NodeRef, len(c.Groups))
 	var named []message.NodeID
@@ -264,7 +264,7 @@ func (p *player) spans() []Done {
 		}
 		for _, e := range p.done[i+1:] {
 			if e.Command.Verb == "heal" && !needsRevive(d.Command.Verb) || (e.Command.Verb == "revive" || e.Command.Verb == "resume") &&
-				len(d.Command.Who) == 1 && d.Command.Who[0] == e.Command.Who[0] && d.Command.Kind() != "" {
+				len(d.Command.Nodes) == 1 && d.Command.Nodes[0] == e.Command.Nodes[0] && d.Command.Kind() != "" {
 				d.Until = e.At
 				break
 			}

@@ -29,8 +29,8 @@ func (w *worker) usePrivate(ctx context.Context) error {
 	d := w.rng.IntN(20)
 	if now := time.Now(); now.After(t.leased) || d == 0 {
 		length := minPrivateLease + time.Duration(w.rng.Int64N(int64(maxPrivateLease-minPrivateLease)))
-		lasts, err := w.lease(ctx, t, "w", length)
-		t.leased = now.Add(lasts)
+		granted, err := w.lease(ctx, t, "w", length)
+		t.leased = now.Add(granted)
 		return err
 	}
 	switch {

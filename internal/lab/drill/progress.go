@@ -85,7 +85,7 @@ func impaired(out []message.NodeID, lasting []Done, all []message.NodeID) int {
 	for _, d := range lasting {
 		switch d.Command.Verb {
 		case "slow", "drop", "disk slow", "drop replies", "kill":
-			out = append(out, d.Command.Who[0].Node)
+			out = append(out, d.Command.Nodes[0].Node)
 		case "kill all":
 			out = append(out, all...)
 		}

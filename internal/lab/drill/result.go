@@ -207,11 +207,11 @@ func (r *Result) Story() string {
 	return b.String()
 }
 
-func count(n int, what string) string {
+func count(n int, noun string) string {
 	if n == 1 {
-		return "1 " + what
+		return "1 " + noun
 	}
-	return fmt.Sprintf("%d %ss", n, what)
+	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 func (r *Result) faultList() string { return kindCounts(r.Faults) }

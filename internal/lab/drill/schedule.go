@@ -233,8 +233,8 @@ func (p Plan) Steps() ([]Step, error) {
 			again = nil
 			continue
 		}
-		if when, fits := g.fits(row); !fits {
-			g.at = max(when, g.at) + g.pace.scaleGap(g.between(10*time.Millisecond, 200*time.Millisecond))
+		if start, fits := g.fits(row); !fits {
+			g.at = max(start, g.at) + g.pace.scaleGap(g.between(10*time.Millisecond, 200*time.Millisecond))
 			if p.Pace > 0 {
 				again = &row // keep its turn, or kinds that always fit would exceed their weight
 			}
@@ -295,7 +295,7 @@ func (p Plan) specs() ([]kindSpec, error) {
 }
 
 // fits reports whether the fault may start now and, if not, when to try again.
-func (g *planner) fits(row kindSpec) (when time.Duration, fits bool) {
+func (g *planner) fits(row kindSpec) (start time.Duration, fits bool) {
 	g.ongoing = slices.DeleteFunc(g.ongoing, func(f plannedFault) bool { return f.ends+g.pace.margin <= g.at })
 	out, lying, slow, next := 0, 0, 0, time.Duration(0)
 	for _, f := range g.ongoing {

@@ -10,30 +10,30 @@ import (
 
 func (g *planner) kill(hold time.Duration) {
 	v := g.victim()
-	g.event(g.at, Command{Verb: "kill", Who: []NodeRef{v}})
-	g.event(g.at+hold, Command{Verb: "revive", Who: []NodeRef{sameVictim(v)}})
+	g.event(g.at, Command{Verb: "kill", Nodes: []NodeRef{v}})
+	g.event(g.at+hold, Command{Verb: "revive", Nodes: []NodeRef{sameVictim(v)}})
 	g.markOngoing(hold, 1, false)
 }
 
 func (g *planner) wipe(hold time.Duration) {
 	v := g.victim()
-	g.event(g.at, Command{Verb: "kill", Who: []NodeRef{v}})
-	g.event(g.at+hold, Command{Verb: "revive", Who: []NodeRef{sameVictim(v)}, Wipe: true})
+	g.event(g.at, Command{Verb: "kill", Nodes: []NodeRef{v}})
+	g.event(g.at+hold, Command{Verb: "revive", Nodes: []NodeRef{sameVictim(v)}, Wipe: true})
 	g.markOngoing(hold, 1, true)
 }
 
 func (g *planner) corrupt(hold time.Duration) {
 	v := g.victim()
-	g.event(g.at, Command{Verb: "kill", Who: []NodeRef{v}})
-	g.event(g.at+(hold/2).Truncate(time.Millisecond), Command{Verb: "corrupt", Who: []NodeRef{sameVictim(v)}})
-	g.event(g.at+hold, Command{Verb: "revive", Who: []NodeRef{sameVictim(v)}})
+	g.event(g.at, Command{Verb: "kill", Nodes: []NodeRef{v}})
+	g.event(g.at+(hold/2).Truncate(time.Millisecond), Command{Verb: "corrupt", Nodes: []NodeRef{sameVictim(v)}})
+	g.event(g.at+hold, Command{Verb: "revive", Nodes: []NodeRef{sameVictim(v)}})
 	g.markOngoing(hold, 1, true)
 }
 
 func (g *planner) pause(hold time.Duration) {
 	v := g.victim()
-	g.event(g.at, Command{Verb: "pause", Who: []NodeRef{v}})
-	g.event(g.at+hold, Command{Verb: "resume", Who: []NodeRef{sameVictim(v)}})
+	g.event(g.at, Command{Verb: "pause", Nodes: []NodeRef{v}})
+	g.event(g.at+hold, Command{Verb: "resume", Nodes: []NodeRef{sameVictim(v)}})
 	g.markOngoing(hold, 1, false)
 }
 
@@ -54,12 +54,12 @@ func (g *planner) oneWay(hold time.Duration) {
 
 func (g *planner) slow(hold time.Duration) {
 	late := g.between(5*time.Millisecond, 200*time.Millisecond)
-	g.event(g.at, Command{Verb: "slow", Who: g.link(), Amount: late, For: hold})
+	g.event(g.at, Command{Verb: "slow", Nodes: g.link(), Amount: late, For: hold})
 	g.markOngoing(hold, 0, false)
 }
 
 func (g *planner) drop(hold time.Duration) {
-	g.event(g.at, Command{Verb: "drop", Who: g.link(), Lose: 5 + g.rng.IntN(46), For: hold})
+	g.event(g.at, Command{Verb: "drop", Nodes: g.link(), Lose: 5 + g.rng.IntN(46), For: hold})
 	g.markOngoing(hold, 0, false)
 }
 
@@ -68,14 +68,14 @@ func (g *planner) diskFull(hold time.Duration) {
 	v := g.victim()
 	spare := g.pace.margin
 	full := max(hold-spare, g.pace.scaleHold(minHold)/2).Truncate(time.Millisecond)
-	g.event(g.at, Command{Verb: "disk full", Who: []NodeRef{v}, For: full})
-	g.event(g.at+full+spare, Command{Verb: "revive", Who: []NodeRef{sameVictim(v)}})
+	g.event(g.at, Command{Verb: "disk full", Nodes: []NodeRef{v}, For: full})
+	g.event(g.at+full+spare, Command{Verb: "revive", Nodes: []NodeRef{sameVictim(v)}})
 	g.markOngoing(full+spare, 1, false)
 }
 
 func (g *planner) diskSlow(hold time.Duration) {
 	late := g.between(20*time.Millisecond, 300*time.Millisecond)
-	g.event(g.at, Command{Verb: "disk slow", Who: []NodeRef{g.victim()}, Amount: late, For: hold})
+	g.event(g.at, Command{Verb: "disk slow", Nodes: []NodeRef{g.victim()}, Amount: late, For: hold})
 	g.markOngoing(hold, 0, false)
 }
 
@@ -84,13 +84,13 @@ func (g *planner) clock(hold time.Duration) {
 	if g.rng.IntN(2) == 0 {
 		shift = -shift
 	}
-	g.event(g.at, Command{Verb: "clock", Who: []NodeRef{g.victim()}, Amount: shift, For: hold})
+	g.event(g.at, Command{Verb: "clock", Nodes: []NodeRef{g.victim()}, Amount: shift, For: hold})
 	g.markOngoing(hold, 0, false)
 }
 
 func (g *planner) lie(hold time.Duration) {
 	all := fault.Lies()
-	g.event(g.at, Command{Verb: "lie", Who: []NodeRef{g.victim()}, Lie: all[g.rng.IntN(len(all))], For: hold})
+	g.event(g.at, Command{Verb: "lie", Nodes: []NodeRef{g.victim()}, Lie: all[g.rng.IntN(len(all))], For: hold})
 	g.ongoing = append(g.ongoing, plannedFault{ends: g.at + hold, out: 1, lies: true})
 }
 
@@ -100,18 +100,18 @@ func (g *planner) majority(hold time.Duration) {
 	for range g.Minority() + 1 {
 		v := g.victim()
 		all = append(all, v)
-		g.event(g.at, Command{Verb: "kill", Who: []NodeRef{v}})
+		g.event(g.at, Command{Verb: "kill", Nodes: []NodeRef{v}})
 	}
 	for i := range all {
-		g.event(g.at+hold, Command{Verb: "revive", Who: []NodeRef{sameVictim(all[i])}})
+		g.event(g.at+hold, Command{Verb: "revive", Nodes: []NodeRef{sameVictim(all[i])}})
 	}
 	g.markOngoing(hold, len(all), true)
 }
 
 func (g *planner) power(hold time.Duration) {
 	v := g.victim()
-	g.event(g.at, Command{Verb: "kill", Who: []NodeRef{v}, Power: true})
-	g.event(g.at+hold, Command{Verb: "revive", Who: []NodeRef{sameVictim(v)}})
+	g.event(g.at, Command{Verb: "kill", Nodes: []NodeRef{v}, Power: true})
+	g.event(g.at+hold, Command{Verb: "revive", Nodes: []NodeRef{sameVictim(v)}})
 	g.markOngoing(hold, 1, false)
 }
 
@@ -132,7 +132,7 @@ func (g *planner) blackout(hold time.Duration) {
 
 // dropReplies lets some replies through, so that a client that retries eventually gets one.
 func (g *planner) dropReplies(hold time.Duration) {
-	g.event(g.at, Command{Verb: "drop replies", Who: []NodeRef{g.victim()}, Lose: 10 + g.rng.IntN(61), For: hold})
+	g.event(g.at, Command{Verb: "drop replies", Nodes: []NodeRef{g.victim()}, Lose: 10 + g.rng.IntN(61), For: hold})
 	g.markOngoing(hold, 0, false)
 }
 

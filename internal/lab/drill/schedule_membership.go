@@ -73,7 +73,7 @@ func (g *planner) leave(hold time.Duration) {
 		v.Role, v.Company = Newest, 0
 	}
 	g.nodes--
-	g.event(g.at, Command{Verb: "node remove", Who: []NodeRef{v}})
+	g.event(g.at, Command{Verb: "node remove", Nodes: []NodeRef{v}})
 	g.markOngoing(hold, 0, true)
 }
 
@@ -86,7 +86,7 @@ const (
 func (g *planner) replace(time.Duration) {
 	v := g.victim()
 	hold := min(g.ReplaceAfter+g.between(minReplaceTime, maxReplaceTime), g.Length-g.at-2*g.pace.margin).Truncate(time.Millisecond)
-	g.event(g.at, Command{Verb: "kill", Who: []NodeRef{v}})
-	g.event(g.at+hold, Command{Verb: "revive", Who: []NodeRef{sameVictim(v)}})
+	g.event(g.at, Command{Verb: "kill", Nodes: []NodeRef{v}})
+	g.event(g.at+hold, Command{Verb: "revive", Nodes: []NodeRef{sameVictim(v)}})
 	g.markOngoing(hold, 1, true)
 }

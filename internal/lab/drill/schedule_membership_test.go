@@ -39,13 +39,13 @@ func TestPlanRemovesNodesOnlyWhileNoneIsOut(t *testing.T) {
 				}
 			}
 			if c.Verb == "kill" && slices.Contains(p.Kinds, Replace) && deadFor(played[i:]) > p.ReplaceAfter+minReplaceTime && len(alone) == 0 && !slices.ContainsFunc(p.Kinds, keepsNodeDead) {
-				alone[c.Who[0].Node] = true
+				alone[c.Nodes[0].Node] = true
 				if out := state.Out(at); len(out) > 0 {
 					t.Fatalf("%s for long while %v are out\n%s", c, out, Script(played))
 				}
 			}
 			if c.Verb == "revive" {
-				delete(alone, c.Who[0].Node)
+				delete(alone, c.Nodes[0].Node)
 			}
 			state.Do(at, c)
 			if len(state.nodes) < p.minNodes() || len(state.nodes) > p.Nodes+maxJoined {

@@ -116,15 +116,15 @@ func TestPlanKeepsItsBounds(t *testing.T) {
 				t.Fatalf("%s cannot be done: %v", c, err)
 			}
 			if c.Verb == "corrupt" || c.Wipe {
-				if out := state.Out(at); !slices.Equal(out, []message.NodeID{c.Who[0].Node}) {
+				if out := state.Out(at); !slices.Equal(out, []message.NodeID{c.Nodes[0].Node}) {
 					t.Fatalf("DRILL3: %s while %v are out", c, out)
 				}
-				damaged[c.Who[0].Node] = true
+				damaged[c.Nodes[0].Node] = true
 			}
 			if c.Verb == "revive" {
-				delete(damaged, c.Who[0].Node)
+				delete(damaged, c.Nodes[0].Node)
 			}
-			if before := state.Out(at); c.Verb == "kill" && slices.Contains(before, c.Who[0].Node) {
+			if before := state.Out(at); c.Verb == "kill" && slices.Contains(before, c.Nodes[0].Node) {
 				t.Fatalf("%s, and it is out already", c)
 			}
 			if c.Verb == "kill all" { // it is over when the command returns

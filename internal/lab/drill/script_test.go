@@ -41,8 +41,8 @@ func TestParseCommandRefuses(t *testing.T) {
 
 func TestParseScript(t *testing.T) {
 	steps, err := ParseScript("# a drill\n\n  sleep 1.25\nsleep 0.5\nkill 1 \nrevive 1\nsleep 2\n")
-	want := []Step{{1750 * time.Millisecond, Command{Verb: "kill", Who: []NodeRef{nodeWho(1)}}},
-		{0, Command{Verb: "revive", Who: []NodeRef{nodeWho(1)}}}, {After: 2 * time.Second}}
+	want := []Step{{1750 * time.Millisecond, Command{Verb: "kill", Nodes: []NodeRef{nodeWho(1)}}},
+		{0, Command{Verb: "revive", Nodes: []NodeRef{nodeWho(1)}}}, {After: 2 * time.Second}}
 	if err != nil || !reflect.DeepEqual(steps, want) {
 		t.Errorf("%v %v", steps, err)
 	}
@@ -81,7 +81,7 @@ func drawCommand(t *rapid.T) Command {
 	for _, o := range f.operands {
 		switch o {
 		case nodeOperand:
-			c.Who = append(c.Who, drawWho(t, used))
+			c.Nodes = append(c.Nodes, drawWho(t, used))
 		case durationOperand:
 			c.Amount = span()
 		case offsetOperand:

@@ -46,13 +46,13 @@ func (s *State) Do(at time.Duration, c Command) {
 		s.nodes = append(s.nodes, s.next)
 		s.next++ // IDs are not reused
 	case "node remove":
-		n := c.Who[0].Node
+		n := c.Nodes[0].Node
 		s.nodes = slices.DeleteFunc(s.nodes, func(x message.NodeID) bool { return x == n })
-		s.active = slices.DeleteFunc(s.active, func(a activeFault) bool { return len(a.command.Who) == 1 && a.command.Who[0].Node == n })
+		s.active = slices.DeleteFunc(s.active, func(a activeFault) bool { return len(a.command.Nodes) == 1 && a.command.Nodes[0].Node == n })
 	case "revive":
-		s.end(c.Who[0].Node, "kill", "disk full", "corrupt", "pause")
+		s.end(c.Nodes[0].Node, "kill", "disk full", "corrupt", "pause")
 	case "resume":
-		s.end(c.Who[0].Node, "pause")
+		s.end(c.Nodes[0].Node, "pause")
 	case "heal":
 		s.active = slices.DeleteFunc(s.active, func(a activeFault) bool { return !needsRevive(a.command.Verb) })
 	default:
@@ -80,7 +80,7 @@ func (s *State) expire(at time.Duration) {
 
 func (s *State) end(n message.NodeID, verbs ...string) {
 	s.active = slices.DeleteFunc(s.active, func(a activeFault) bool {
-		return slices.Contains(verbs, a.command.Verb) && a.command.Who[0].Node == n
+		return slices.Contains(verbs, a.command.Verb) && a.command.Nodes[0].Node == n
 	})
 }
 
@@ -88,23 +88,23 @@ func (s *State) end(n message.NodeID, verbs ...string) {
 func (s *State) outOf(c Command) []message.NodeID {
 	switch c.Verb {
 	case "kill", "pause", "disk full", "corrupt", "lie":
-		return []message.NodeID{c.Who[0].Node}
+		return []message.NodeID{c.Nodes[0].Node}
 	case "kill all":
 		return slices.Clone(s.nodes)
 	case "partition":
 		if len(c.Groups) == 0 {
 			return nil
 		}
-		most := 0
+		largest := 0
 		for i, g := range c.Groups {
-			if len(g) > len(c.Groups[most]) || c.OneWay && i > 0 && len(g) == len(c.Groups[most]) {
-				most = i
+			if len(g) > len(c.Groups[largest]) || c.OneWay && i > 0 && len(g) == len(c.Groups[largest]) {
+				largest = i
 			}
 		}
 		var out []message.NodeID
 		for i, g := range c.Groups {
 			for _, w := range g {
-				if i != most {
+				if i != largest {
 					out = append(out, w.Node)
 				}
 			}
@@ -143,14 +143,14 @@ func (s *State) HealCommands() []Command {
 	var first, last []Command
 	for _, n := range s.nodes {
 		for _, a := range s.active {
-			if len(a.command.Who) != 1 || a.command.Who[0].Node != n {
+			if len(a.command.Nodes) != 1 || a.command.Nodes[0].Node != n {
 				continue
 			}
 			if a.command.Verb == "pause" {
-				first = append(first, Command{Verb: "resume", Who: []NodeRef{nodeWho(n)}})
+				first = append(first, Command{Verb: "resume", Nodes: []NodeRef{nodeWho(n)}})
 			}
 			if needsRevive(a.command.Verb) {
-				last = append(last, Command{Verb: "revive", Who: []NodeRef{nodeWho(n)}})
+				last = append(last, Command{Verb: "revive", Nodes: []NodeRef{nodeWho(n)}})
 				break
 			}
 		}

@@ -49,9 +49,9 @@ const (
 )
 
 // size returns the next cell number and a nearly unique allocation size, by which the allocation can be recognized in the table.
-func (w *workload) size(least uint64) (number, size uint64) {
+func (w *workload) size(minSize uint64) (number, size uint64) {
 	number = w.numbers.Add(1)
-	size = least + number%sizePeriod
+	size = minSize + number%sizePeriod
 	if number%4 == 0 {
 		size += bigBlock
 	}

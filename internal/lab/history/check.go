@@ -73,9 +73,9 @@ type Evidence struct {
 }
 
 const (
-	mostFindings = 20 // listed; more are counted
-	mostShrunk   = 3  // findings whose counterexamples are shrunk, smallest history first
-	shrinkTime   = 500 * time.Millisecond
+	maxFindings = 20 // listed; more are counted
+	maxShrunk   = 3  // findings whose counterexamples are shrunk, smallest history first
+	shrinkTime  = 500 * time.Millisecond
 )
 
 // Check checks a run within a time limit. Keys for which no time remains are reported as Undecided.
@@ -88,8 +88,8 @@ func Check(e Evidence, limit time.Duration) []Finding {
 	for _, k := range keys {
 		ops := parts[k]
 		plain := plainly(k, ops)
-		said, shown, why := judge(k.Space, ops, deadline)
-		switch said {
+		verdict, shown, why := judge(k.Space, ops, deadline)
+		switch verdict {
 		case porcupine.Unknown:
 			found = append(found, orUndecided(plain, k, ops, why)...)
 		case porcupine.Illegal:
@@ -106,7 +106,7 @@ func Check(e Evidence, limit time.Duration) []Finding {
 		}
 	}
 	slices.SortStableFunc(illegal, func(a, b Finding) int { return cmp.Compare(len(a.Ops), len(b.Ops)) })
-	for i := range illegal[:min(len(illegal), mostShrunk)] {
+	for i := range illegal[:min(len(illegal), maxShrunk)] {
 		illegal[i].Ops = Shrink(illegal[i].space, illegal[i].Ops, deadline.Add(limit/2))
 	}
 	slices.SortStableFunc(illegal, func(a, b Finding) int { return cmp.Compare(len(a.Ops), len(b.Ops)) })
@@ -115,12 +115,12 @@ func Check(e Evidence, limit time.Duration) []Finding {
 
 // judge returns the verdict on one key, and the calls that support it. If the verdict is Unknown, why names the limit that was
 // exceeded, unless that was time.
-func judge(s Space, ops []Op, deadline time.Time) (said porcupine.CheckResult, shown []Op, why string) {
+func judge(s Space, ops []Op, deadline time.Time) (verdict porcupine.CheckResult, shown []Op, why string) {
 	parts := [][]Op{ops}
 	if s == Table {
 		parts = pieces(ops)
 	}
-	said = porcupine.Ok
+	verdict = porcupine.Ok
 	for _, part := range parts {
 		left := time.Until(deadline)
 		if left <= 0 {
@@ -130,14 +130,14 @@ func judge(s Space, ops []Op, deadline time.Time) (said porcupine.CheckResult, s
 		case porcupine.Illegal:
 			return porcupine.Illegal, part, ""
 		case porcupine.Unknown:
-			said, why = porcupine.Unknown, reason
+			verdict, why = porcupine.Unknown, reason
 		}
 	}
-	return said, ops, why
+	return verdict, ops, why
 }
 
 // judgeOne checks one history with the search that suits it.
-func judgeOne(s Space, ops []Op, limit time.Duration) (said porcupine.CheckResult, why string) {
+func judgeOne(s Space, ops []Op, limit time.Duration) (verdict porcupine.CheckResult, why string) {
 	if s == Cells && slices.ContainsFunc(ops, func(o Op) bool { return o.Back }) {
 		return searchLosses(ops, time.Now().Add(limit))
 	}
@@ -170,11 +170,11 @@ func unknowns(ops []Op) (n int) {
 
 // AtMost limits the length of a list of findings. Its last entry counts those that were omitted.
 func AtMost(all []Finding) []Finding {
-	if len(all) <= mostFindings {
+	if len(all) <= maxFindings {
 		return all
 	}
 	more := map[string]int{}
-	for _, f := range all[mostFindings:] {
+	for _, f := range all[maxFindings:] {
 		more[f.Check]++
 	}
 	var words []string
@@ -182,8 +182,8 @@ func AtMost(all []Finding) []Finding {
 		words = append(words, fmt.Sprintf("%d %s", n, c))
 	}
 	slices.Sort(words)
-	last := Finding{Check: all[mostFindings].Check, Text: "further findings: " + strings.Join(words, ", ")}
-	return append(slices.Clip(all[:mostFindings]), last)
+	last := Finding{Check: all[maxFindings].Check, Text: "further findings: " + strings.Join(words, ", ")}
+	return append(slices.Clip(all[:maxFindings]), last)
 }
 
 // Picture writes a finding's calls, and the faults around them, as an HTML page.

@@ -139,25 +139,25 @@ func settled(ops []Op) []Op {
 	return out
 }
 
-// mostTried bounds how many later allocations are looked at to settle one free.
-const mostTried = 16
+// maxTried bounds how many later allocations are looked at to settle one free.
+const maxTried = 16
 
 // endOf returns the latest time by which the free at index i must have happened, if there is one. That is the return of an overlapping
 // malloc, if the other frees are too few to have freed all earlier allocations at the address.
 func endOf(ops []Op, here []int, i int) (end int64, sure bool) {
 	from, tried := ops[i].Addr, 0
-	for m := i + 1; m < len(ops) && tried < mostTried; m++ {
+	for m := i + 1; m < len(ops) && tried < maxTried; m++ {
 		over := ops[m]
 		if over.Do != Malloc || over.Addr+message.Addr(max(over.Size, 1)) <= from || over.Addr >= from+message.Addr(ops[i].Size) {
 			continue
 		}
 		tried++
-		lives, frees, least := 0, 0, uint64(1<<63)
+		lives, frees, smallest := 0, 0, uint64(1<<63)
 		alone := true
 		for _, j := range here {
 			switch o := ops[j]; {
 			case o.Do == Malloc && o.Return < over.Call:
-				lives, least = lives+1, min(least, max(o.Size, 1))
+				lives, smallest = lives+1, min(smallest, max(o.Size, 1))
 			case o.Do == Malloc || j == i || o.Call > over.Return || o.Code != message.Done:
 			case o.Unknown:
 				alone = false
@@ -165,7 +165,7 @@ func endOf(ops []Op, here []int, i int) (end int64, sure bool) {
 				frees++
 			}
 		}
-		if alone && lives > frees && over.Addr < from+message.Addr(least) {
+		if alone && lives > frees && over.Addr < from+message.Addr(smallest) {
 			return over.Return, true
 		}
 	}

@@ -14,13 +14,13 @@ import (
 
 // Recorder records the calls of clients. Each client has its own Log, which needs no lock.
 type Recorder struct {
-	now     func() time.Duration
-	last    atomic.Int64
-	clients atomic.Int64
-	kept    atomic.Int64
-	healed  atomic.Int64 // the stamp of Heal; 0 before it
-	seen    sync.Map     // the groups in which a call has succeeded since Heal
-	most    int64
+	now      func() time.Duration
+	last     atomic.Int64
+	clients  atomic.Int64
+	kept     atomic.Int64
+	healed   atomic.Int64 // the stamp of Heal; 0 before it
+	seen     sync.Map     // the groups in which a call has succeeded since Heal
+	maxCalls int64
 
 	mu   sync.Mutex
 	logs []*Log
@@ -28,8 +28,8 @@ type Recorder struct {
 
 // NewRecorder returns a recorder that keeps at most the given number of calls. After that, Log.Begin refuses and its client must stop.
 // The function now returns the monotonic time since the start.
-func NewRecorder(now func() time.Duration, most int) *Recorder {
-	return &Recorder{now: now, most: int64(most)}
+func NewRecorder(now func() time.Duration, maxCalls int) *Recorder {
+	return &Recorder{now: now, maxCalls: int64(maxCalls)}
 }
 
 // Stamp returns the current time, adjusted to increase strictly across all clients (HISTORY1).
@@ -108,7 +108,7 @@ func (l *Log) Value() uint64 {
 
 // Begin stamps a call. It returns false if the recorder is full, and then the call must not be made.
 func (l *Log) Begin(o Op) (Op, bool) {
-	if !l.room && l.r.kept.Add(1) > l.r.most {
+	if !l.room && l.r.kept.Add(1) > l.r.maxCalls {
 		return o, false
 	}
 	return l.Start(o), true
@@ -149,7 +149,7 @@ const (
 	Unknown                 // it may have happened, or may yet
 )
 
-const mostDefects = 8 // internal errors that one log keeps
+const maxDefects = 8 // internal errors that one log keeps
 
 // End records the result of a call. If there was a reply, the caller has already set the result fields of o.
 func (l *Log) End(o Op, err error) Outcome {
@@ -170,7 +170,7 @@ func (l *Log) End(o Op, err error) Outcome {
 		l.unknown(o)
 	}
 	var e *message.Error
-	if errors.As(err, &e) && e.Code == message.Internal && len(l.defects) < mostDefects {
+	if errors.As(err, &e) && e.Code == message.Internal && len(l.defects) < maxDefects {
 		l.defects = append(l.defects, o.String()+": "+err.Error())
 	}
 	return out
@@ -241,7 +241,7 @@ type History struct {
 func (r *Recorder) History() History {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	h := History{Full: r.kept.Load() > r.most}
+	h := History{Full: r.kept.Load() > r.maxCalls}
 	var tries []try
 	for _, l := range r.logs {
 		h.Ops = append(h.Ops, l.ops...)

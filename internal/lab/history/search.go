@@ -21,9 +21,9 @@ import (
 // The search is complete, because in a legal order a call is preceded only by calls that began before it returned. It is fast because
 // resolve keeps writes with an unknown outcome from staying in flight.
 const (
-	mostCases  = 1 << 13 // cases kept at once, and explored for one return
-	mostKnown  = 1 << 20 // bytes of states remembered
-	mostAtOnce = 64      // calls in flight; a case has one bit for each
+	maxCases     = 1 << 13 // cases kept at once, and explored for one return
+	maxMemoBytes = 1 << 20 // bytes of states remembered
+	maxInFlight  = 64      // calls in flight; a case has one bit for each
 )
 
 // situation is one case: the calls in flight that have taken effect, and the resulting state.
@@ -35,7 +35,7 @@ type situation struct {
 // search is the state of the search through one history.
 type search struct {
 	ops    []Op
-	slots  [mostAtOnce]int // the calls in flight; -1 marks a free slot
+	slots  [maxInFlight]int // the calls in flight; -1 marks a free slot
 	cases  map[situation]bool
 	states []backState
 	known  map[string]int // the index of each state
@@ -48,7 +48,7 @@ type step struct{ state, op int }
 
 // searchLosses checks the calls, sorted by Call, to a cell whose writes may be lost. If the verdict is Unknown, why names the limit
 // that was exceeded, unless that was time.
-func searchLosses(ops []Op, deadline time.Time) (said porcupine.CheckResult, why string) {
+func searchLosses(ops []Op, deadline time.Time) (verdict porcupine.CheckResult, why string) {
 	s := &search{ops: resolve(ops), cases: map[situation]bool{}}
 	for i := range s.slots {
 		s.slots[i] = -1
@@ -61,19 +61,19 @@ func searchLosses(ops []Op, deadline time.Time) (said porcupine.CheckResult, why
 		case !e.end:
 			free := slices.Index(s.slots[:], -1)
 			if free < 0 {
-				return porcupine.Unknown, fmt.Sprintf("more than %d calls were in flight at %s", mostAtOnce, seconds(o.Call))
+				return porcupine.Unknown, fmt.Sprintf("more than %d calls were in flight at %s", maxInFlight, seconds(o.Call))
 			}
 			s.slots[free] = e.op
 			continue
 		case time.Now().After(deadline):
 			return porcupine.Unknown, ""
 		case !s.end(slices.Index(s.slots[:], e.op)):
-			return porcupine.Unknown, fmt.Sprintf("at %s, more than %d states were possible", seconds(o.Return), mostCases)
+			return porcupine.Unknown, fmt.Sprintf("at %s, more than %d states were possible", seconds(o.Return), maxCases)
 		}
 		if len(s.cases) == 0 {
 			return porcupine.Illegal, ""
 		}
-		if s.bytes > mostKnown {
+		if s.bytes > maxMemoBytes {
 			s.forget()
 		}
 	}
@@ -141,7 +141,7 @@ func (s *search) end(slot int) bool {
 			if to < 0 || to == c.state && optional(s.ops[op]) {
 				continue // illegal, or optional and without effect
 			}
-			if reach(situation{c.happened | 1<<i, to}); len(seen)+len(next) > mostCases {
+			if reach(situation{c.happened | 1<<i, to}); len(seen)+len(next) > maxCases {
 				return false
 			}
 		}

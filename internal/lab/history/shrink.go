@@ -18,8 +18,8 @@ func Shrink(s Space, ops []Op, deadline time.Time) []Op {
 		if !time.Now().Before(deadline) {
 			return false
 		}
-		said, _ := judgeOne(s, ops, shrinkTime)
-		return said == porcupine.Illegal
+		verdict, _ := judgeOne(s, ops, shrinkTime)
+		return verdict == porcupine.Illegal
 	}
 	ops = beginning(ops, illegal)
 	for size := len(units(s, ops)); size >= 1; size /= 2 {

@@ -20,14 +20,14 @@ func tags(ops []Op) []Finding {
 	}
 	byTag, byValue := map[tagged]Op{}, map[valued]Op{}
 	var out []Finding
-	told := map[Key]bool{} // one finding for each register is enough
+	reported := map[Key]bool{} // one finding for each register is enough
 	for _, o := range ops {
-		v, ok := o.told()
-		if !ok || told[o.Key] {
+		v, ok := o.taggedValue()
+		if !ok || reported[o.Key] {
 			continue
 		}
 		find := func(other Op, format string, args ...any) {
-			told[o.Key] = true
+			reported[o.Key] = true
 			out = append(out, Finding{Check: Tagged, Key: o.Key.String(), Ops: []Op{other, o}, space: o.Key.Space, Text: fmt.Sprintf(format, args...)})
 		}
 		t, w := tagged{o.Key, o.Tag}, valued{o.Key, v}
@@ -44,8 +44,8 @@ func tags(ops []Op) []Finding {
 	return out
 }
 
-// told returns the value of a register call whose reply included a tag.
-func (o Op) told() (uint64, bool) {
+// taggedValue returns the value of a register call whose reply included a tag.
+func (o Op) taggedValue() (uint64, bool) {
 	if o.Key.Space != Registers || o.Unknown || o.Code != message.Done || o.Torn != "" || o.Tag.IsZero() {
 		return 0, false
 	}

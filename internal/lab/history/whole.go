@@ -88,7 +88,7 @@ func lostOrStale(ops []Op, read, write Op, finding namer) *Finding {
 
 // plainSum checks a counter. Its value is at least the sum of the earlier acknowledged additions, and at most the sum of all.
 func plainSum(ops []Op, finding namer) *Finding {
-	var most uint64
+	var maxSum uint64
 	type ended struct {
 		at  int64
 		sum uint64
@@ -99,7 +99,7 @@ func plainSum(ops []Op, finding namer) *Finding {
 		case Write, Swap:
 			return nil // the model checks additions to written values
 		case Add:
-			most += o.Arg
+			maxSum += o.Arg
 			if !o.Unknown {
 				acked = append(acked, ended{o.Return, o.Arg})
 			}
@@ -113,8 +113,8 @@ func plainSum(ops []Op, finding namer) *Finding {
 		if o.Unknown {
 			continue
 		}
-		if o.Got > most || o.Do == Add && o.Got+o.Arg > most {
-			return finding(Twice, "%s, but all %d operations together add only %d", o, len(ops), most)
+		if o.Got > maxSum || o.Do == Add && o.Got+o.Arg > maxSum {
+			return finding(Twice, "%s, but all %d operations together add only %d", o, len(ops), maxSum)
 		}
 		i, _ := slices.BinarySearchFunc(acked, o.Call, func(e ended, t int64) int { return cmp.Compare(e.at, t) })
 		if i > 0 && o.Got < acked[i-1].sum {

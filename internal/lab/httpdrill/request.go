@@ -85,13 +85,13 @@ func (r request) String() string {
 
 // excerpt is the beginning of a body, safe to print.
 func excerpt(s string) string {
-	const most = 240
+	const maxLength = 240
 	s = strings.TrimSpace(s)
 	if strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' }) {
-		return fmt.Sprintf("%q", s[:min(len(s), most/4)])
+		return fmt.Sprintf("%q", s[:min(len(s), maxLength/4)])
 	}
-	if len(s) > most {
-		return s[:most] + "..."
+	if len(s) > maxLength {
+		return s[:maxLength] + "..."
 	}
 	return s
 }

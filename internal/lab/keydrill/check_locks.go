@@ -37,20 +37,20 @@ func checkLocks(all []tenure, clocks skews) (found findings) {
 // checkCounter finds lost updates (KEYDRILL1). The tenures are sorted by token, and the counter started at 0.
 func checkCounter(all []tenure, final int64) (found findings) {
 	var last *tenure // the latest with an acknowledged increment
-	var least, most int64
+	var minCount, maxCount int64
 	for i := range all {
 		switch t := &all[i]; t.outcome {
 		case committed:
 			if last != nil && t.counter <= last.counter {
 				found.add(CheckLock, "lost update: the holder of token %d set the counter to %d, and the holder of token %d set it to %d", last.token, last.counter+1, t.token, t.counter+1)
 			}
-			last, least, most = t, max(least+1, t.counter+1), most+1
+			last, minCount, maxCount = t, max(minCount+1, t.counter+1), maxCount+1
 		case unknown:
-			most++
+			maxCount++
 		}
 	}
-	if final < least || final > most {
-		found.add(CheckLock, "the counter is %d, but the increments under the lock should leave at least %d and at most %d", final, least, most)
+	if final < minCount || final > maxCount {
+		found.add(CheckLock, "the counter is %d, but the increments under the lock should leave at least %d and at most %d", final, minCount, maxCount)
 	}
 	return found
 }

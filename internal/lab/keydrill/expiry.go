@@ -99,19 +99,19 @@ func (a *actor) removeSurvivor(k *expiringKey) {
 
 // write puts a new value, and reports whether that was acknowledged. If the outcome is unknown, the write may still arrive at any
 // time, so the client gives up the key.
-func (a *actor) write(k *expiringKey, ttl time.Duration, when uint64) bool {
+func (a *actor) write(k *expiringKey, ttl time.Duration, ifVersion uint64) bool {
 	p := &put{key: k.name, value: a.w.nextValue.Add(1), ttl: ttl, removal: Never}
 	var stored client.TableRow
 	var err error
 	p.call, err = a.call(func(ctx context.Context, h *client.Heap) (err error) {
 		if value := strconv.AppendInt(nil, p.value, 10); ttl == 0 {
-			stored, err = h.TablePut(ctx, a.w.table, p.key, value, when)
+			stored, err = h.TablePut(ctx, a.w.table, p.key, value, ifVersion)
 		} else {
-			stored, err = h.TablePutTTL(ctx, a.w.table, p.key, value, when, ttl)
+			stored, err = h.TablePutTTL(ctx, a.w.table, p.key, value, ifVersion, ttl)
 		}
 		return err
 	})
-	conditional := when != client.AnyVersion
+	conditional := ifVersion != client.AnyVersion
 	switch {
 	case conditional && message.CodeOf(err) == message.Conflict:
 		k.last.reads = append(k.last.reads, read{call: p.call})

@@ -26,7 +26,7 @@ type attempt struct {
 // probability of share percent.
 func (p *adversary) ask(number int, q signed.Request, share int, take func(signed.Reply) (enough bool)) {
 	w := p.w
-	q.Register, q.Epoch, q.Nonce, q.Most = idOf(number), w.trust.Registers.Epoch, w.nonce(), message.MaxSigned
+	q.Register, q.Epoch, q.Nonce, q.MaxSize = idOf(number), w.trust.Registers.Epoch, w.nonce(), message.MaxSigned
 	p.observe(&q, signed.Reply{})
 	groups := w.trust.Groups(q.Register)
 	if q.Op == message.REGPERMIT {
@@ -48,7 +48,7 @@ func (p *adversary) ask(number int, q signed.Request, share int, take func(signe
 			case q.Op == message.REGSHOW:
 				continue
 			default:
-				p.answer(r, &q, func(said signed.Reply) { a = said })
+				p.answer(r, &q, func(reply signed.Reply) { a = reply })
 			}
 			if err == nil && take(a) {
 				return
@@ -58,12 +58,12 @@ func (p *adversary) ask(number int, q signed.Request, share int, take func(signe
 }
 
 // store sends a record to about share percent of the honest replicas, and returns the acknowledgements.
-func (p *adversary) store(number int, r signed.Record, share int) (said []signed.Statement) {
+func (p *adversary) store(number int, r signed.Record, share int) (statements []signed.Statement) {
 	p.ask(number, signed.Request{Op: message.REGSTORE, Record: r}, share, func(a signed.Reply) bool {
-		said = append(said, a.Statement)
+		statements = append(statements, a.Statement)
 		return false
 	})
-	return said
+	return statements
 }
 
 // next is the attempt that an honest writer would make.

@@ -131,9 +131,9 @@ func (w *world) createCluster(n int) {
 }
 
 // decide applies a change to the directory. Replicas learn of a new key at once, and of other changes after individual delays.
-func (w *world) decide(op message.Op, value uint64, what any) bool {
+func (w *world) decide(op message.Op, value uint64, payload any) bool {
 	m := message.New(op)
-	m.Value, m.Data = value, message.JSON(what)
+	m.Value, m.Data = value, message.JSON(payload)
 	done := w.directory.Apply(w.directory.Index()+1, &message.Batch{Messages: []*message.Message{m}}).Results[0].Code == message.Done
 	w.trust = signed.NewTrust(w.directory.Current(), verify)
 	w.trust.Without = w.Config.Without
@@ -249,9 +249,9 @@ func (w *world) trace(format string, args ...any) {
 
 // checkEvidence checks LIARS5 for one piece of evidence, and reports whether the evidence convicts a replica.
 func (w *world) checkEvidence(e signed.Evidence) bool {
-	what, err := w.trust.Convicts(&e)
+	offense, err := w.trust.Convicts(&e)
 	if err == nil && !w.replicas[e.Member.Node].lies {
-		w.fail("LIARS5: the evidence convicts honest replica %s: %s", e.Member, what)
+		w.fail("LIARS5: the evidence convicts honest replica %s: %s", e.Member, offense)
 	}
 	return err == nil
 }

@@ -33,11 +33,11 @@ func (w *world) addAllocation(h *allocation) {
 // audit reads everything once more, frees everything, and checks that nothing is left.
 func (w *world) audit() {
 	c := w.newClient("the auditor", 0)
-	rest := func(what string) bool {
+	rest := func(description string) bool {
 		if w.run(w.clientsIdle) && w.run(w.clusterIdle) {
 			return true
 		}
-		w.stuck(what + " did not finish: " + w.pendingWork())
+		w.stuck(description + " did not finish: " + w.pendingWork())
 		return false
 	}
 	if w.faults&Documents != 0 {
@@ -221,11 +221,11 @@ func (w *world) checkEmpty() {
 			if n := len(o.heap.AllLeases()); n > 0 {
 				w.fail("SIM5", w.companyName(g.id), "everything was freed, but company %s still has %d leases", g.id, n)
 			}
-			said := o.heap.String()
+			summary := o.heap.String()
 			if first == "" {
-				first = said
+				first = summary
 			}
-			if said != first {
+			if summary != first {
 				w.fail("SIM4", "", "node %s differs from the previous owner in its reported status of company %s after entry %d", o.n.id, g.id, o.applied)
 			}
 		}

@@ -83,11 +83,11 @@ func (x *cell) locate() {
 }
 
 // maxCapacity returns the largest capacity of any company.
-func (w *world) maxCapacity() (most uint64) {
+func (w *world) maxCapacity() (largest uint64) {
 	for _, c := range w.plan.Companies[1:] {
-		most = max(most, c.Capacity)
+		largest = max(largest, c.Capacity)
 	}
-	return most
+	return largest
 }
 
 // Limits per cell that keep the linearizability check fast. Each operation with an unknown outcome may double its work.
@@ -157,17 +157,17 @@ func (c *client) cell(x *cell, r record, timeout int64) {
 	}
 	end := c.begin(open)
 	if w.cfg.Tell {
-		w.say(x.name, "%s begins: %s", c.name, r.what())
+		w.say(x.name, "%s begins: %s", c.name, r.describe())
 	}
 	c.s.doViaHolder(x, company, m, timeout, func(a *message.Message, sent bool) {
 		switch {
 		case a == nil && !sent:
 		case a == nil:
 			w.unknown++
-			w.say(x.name, "%s gives up: %s", c.name, r.what())
+			w.say(x.name, "%s gives up: %s", c.name, r.describe())
 			open()
 		case a.Status != message.Done:
-			w.fail("SIM9", x.name, "%s tried to %s and got %s: %s", c.name, r.what(), a.Status, a.Text)
+			w.fail("SIM9", x.name, "%s tried to %s and got %s: %s", c.name, r.describe(), a.Status, a.Text)
 		default:
 			r.ret, r.out, r.yes = w.stamp(), a.WordReply().Old, a.WordReply().Changed
 			if r.kind == opRead {

@@ -33,7 +33,7 @@ type record struct {
 	call, ret int64  // ret 0: never returned
 }
 
-func (r record) what() string {
+func (r record) describe() string {
 	switch r.kind {
 	case opWrite:
 		return fmt.Sprintf("write %d to %s", r.in, r.about)
@@ -50,15 +50,15 @@ func (r record) what() string {
 func (r record) String() string {
 	switch {
 	case r.ret == 0:
-		return r.what() + " (outcome unknown)"
+		return r.describe() + " (outcome unknown)"
 	case r.kind == opWrite, r.kind == opRevert:
-		return r.what() + ", done"
+		return r.describe() + ", done"
 	case r.kind == opSwap && !r.yes:
-		return fmt.Sprintf("%s, which held %d", r.what(), r.out)
+		return fmt.Sprintf("%s, which held %d", r.describe(), r.out)
 	case r.kind == opSwap:
-		return r.what() + ", done"
+		return r.describe() + ", done"
 	}
-	return fmt.Sprintf("%s, which held %d", r.what(), r.out)
+	return fmt.Sprintf("%s, which held %d", r.describe(), r.out)
 }
 
 func (w *world) addRecord(r record) { w.history = append(w.history, r) }

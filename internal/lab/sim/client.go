@@ -149,7 +149,7 @@ func (c *client) register(id message.RegisterID, value uint64, timeout int64) {
 	}
 	end := c.begin(lost)
 	if w.cfg.Tell {
-		w.say(r.about, "%s begins: %s", c.name, r.what())
+		w.say(r.about, "%s begins: %s", c.name, r.describe())
 	}
 	run = c.s.runRegister(id, value, timeout, func(out uint64, ok bool) {
 		if ok {
@@ -160,7 +160,7 @@ func (c *client) register(id message.RegisterID, value uint64, timeout int64) {
 			}
 		} else {
 			w.unknown++
-			w.say(r.about, "%s gives up: %s", c.name, r.what())
+			w.say(r.about, "%s gives up: %s", c.name, r.describe())
 			lost()
 		}
 		end()

@@ -185,8 +185,8 @@ func editMessage(e *document.Edit) *message.Message {
 	return m
 }
 
-// answered handles the reply to edit id. The cluster knows the edit under the ID as, which differs only with a planted bug.
-func (v *device) answered(id, as string, rev uint64, r *document.Report) {
+// answered handles the reply to edit id. The cluster knows the edit as sentID, which differs only with a planted bug.
+func (v *device) answered(id, sentID string, rev uint64, r *document.Report) {
 	w := v.doc.w
 	if r.Repeated {
 		w.count(statDeviceEditDeduplicated)
@@ -194,14 +194,14 @@ func (v *device) answered(id, as string, rev uint64, r *document.Report) {
 			r.Met = nil
 		}
 	}
-	if edit := v.doc.edits[as]; edit == nil || edit.version > rev {
-		w.fail("SIM18", aboutDocument, "edit %s of %s was acknowledged at version %d, but is missing from that version", as, v.name, rev)
+	if edit := v.doc.edits[sentID]; edit == nil || edit.version > rev {
+		w.fail("SIM18", aboutDocument, "edit %s of %s was acknowledged at version %d, but is missing from that version", sentID, v.name, rev)
 	}
-	if v.reported[as] == nil {
-		v.reported[as] = map[string]bool{}
+	if v.reported[sentID] == nil {
+		v.reported[sentID] = map[string]bool{}
 	}
 	for i := range r.Met {
-		v.reported[as][entryName(&r.Met[i].Entry)] = true
+		v.reported[sentID][entryName(&r.Met[i].Entry)] = true
 	}
 	if v.copy = v.copy.answered(id, rev, r); v.copy.needsFullRead() {
 		v.read(nil)
@@ -209,7 +209,7 @@ func (v *device) answered(id, as string, rev uint64, r *document.Report) {
 }
 
 // recoverReply substitutes the current document for the reply to an edit whose conflict report is no longer available.
-func (v *device) recoverReply(id, as string) {
+func (v *device) recoverReply(id, sentID string) {
 	m := message.New(message.GET)
 	m.Data = documentKey
 	v.sending = true
@@ -222,8 +222,8 @@ func (v *device) recoverReply(id, as string) {
 			v.doc.w.fail("SIM9", aboutDocument, "%s cannot read the document: %v", v.name, err)
 			return
 		}
-		v.doc.edits[as].unseen = nil
-		v.answered(id, as, a.ChangeReply().Version, &document.Report{Hash: document.Hash(&s.Document), Repeated: true})
+		v.doc.edits[sentID].unseen = nil
+		v.answered(id, sentID, a.ChangeReply().Version, &document.Report{Hash: document.Hash(&s.Document), Repeated: true})
 	})
 }
 

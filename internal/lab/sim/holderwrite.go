@@ -11,14 +11,14 @@ import (
 func (h *holder) absorb(x *cell, m *message.Message, end func(*message.Message)) {
 	try := func() bool {
 		token := h.tokenOf(x)
-		what := h.cache.Buffer(m.Address, x.txn, m.Data, h.clock)
-		if what == cache.NotBuffered {
+		outcome := h.cache.Buffer(m.Address, x.txn, m.Data, h.clock)
+		if outcome == cache.NotBuffered {
 			return false
 		}
 		h.tried[requestID{m.Client, m.Seq}] = true
 		h.n.w.count(statWriteCached)
 		h.recordCachedWrite(x, decodeWord(m.Data), token)
-		if what == cache.Buffered {
+		if outcome == cache.Buffered {
 			end(h.absorbedAnswer(m))
 			return true
 		}

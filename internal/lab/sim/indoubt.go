@@ -33,14 +33,14 @@ func (c *call) askHomes(from message.NodeID, a *message.Message, doubts []messag
 	m := message.New(message.LOOK)
 	m.Txn = doubts[0].Txn
 	again := func() { c.attempt(from) }
-	c.s.do(doubts[0].Home, m, max(c.until-w.now, 1), func(said *message.Message, _ bool) {
+	c.s.do(doubts[0].Home, m, max(c.until-w.now, 1), func(reply *message.Message, _ bool) {
 		switch {
 		case c.finished:
-		case said == nil:
+		case reply == nil:
 			again()
-		case said.LookReply().State == message.TxnCommitted:
+		case reply.LookReply().State == message.TxnCommitted:
 			c.s.sendAll(message.COMMITPREPARED, m.Txn, []message.CompanyID{c.company}, max(c.until-w.now, 1), func(bool) { again() })
-		case said.LookReply().State == message.TxnEnded && w.cfg.planted != noRereadAfterFinish:
+		case reply.LookReply().State == message.TxnEnded && w.cfg.planted != noRereadAfterFinish:
 			c.ended = append(c.ended, m.Txn)
 			again()
 		default:

@@ -67,7 +67,7 @@ func (m *mallocCall) next() {
 	if m.s.closed {
 		return
 	}
-	to, ok := m.c.mostFree(m.size, m.tried)
+	to, ok := m.c.emptiestCompany(m.size, m.tried)
 	if !ok {
 		m.refreshFreeSpace()
 		return
@@ -111,7 +111,7 @@ func (m *mallocCall) refreshFreeSpace() {
 		}
 		m.tried = nil
 		m.try++
-		if _, ok := m.c.mostFree(m.size, nil); ok && m.try < 3 {
+		if _, ok := m.c.emptiestCompany(m.size, nil); ok && m.try < 3 {
 			m.next()
 			return
 		}
@@ -223,8 +223,8 @@ func (m *mallocCall) confirm(a *message.Message) {
 	}
 }
 
-// mostFree returns the company with the most estimated free space, if size fits there.
-func (c *client) mostFree(size uint64, except []message.CompanyID) (best message.CompanyID, found bool) {
+// emptiestCompany returns the company with the most estimated free space, if size fits there.
+func (c *client) emptiestCompany(size uint64, except []message.CompanyID) (best message.CompanyID, found bool) {
 	for id := message.CompanyID(1); int(id) < len(c.freeSpace); id++ {
 		if c.freeSpace[id] >= size && !slices.Contains(except, id) && (!found || c.freeSpace[id] > c.freeSpace[best]) {
 			best, found = id, true

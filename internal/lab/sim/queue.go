@@ -46,17 +46,17 @@ func (q *eventQueue) pop() event {
 		if first >= n {
 			break
 		}
-		least := first
+		smallest := first
 		for j := first + 1; j < min(first+4, n); j++ {
-			if a[j].before(&a[least]) {
-				least = j
+			if a[j].before(&a[smallest]) {
+				smallest = j
 			}
 		}
-		if !a[least].before(&last) {
+		if !a[smallest].before(&last) {
 			break
 		}
-		a[i] = a[least]
-		i = least
+		a[i] = a[smallest]
+		i = smallest
 	}
 	a[i] = last
 	return top

@@ -83,7 +83,7 @@ func (w *world) clientsIdle() bool {
 }
 
 // stuck reports a violation of SIM8, unless another failure came first.
-func (w *world) stuck(what string) { w.fail("SIM8", "", "%s", what) }
+func (w *world) stuck(problem string) { w.fail("SIM8", "", "%s", problem) }
 
 // pendingWork describes why the cluster is not idle.
 func (w *world) pendingWork() string {

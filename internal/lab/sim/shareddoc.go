@@ -133,9 +133,9 @@ func (d *sharedDoc) checkFinal() {
 		if is, want := docText(v.copy.shown()), docText(&d.last().Document); is != want {
 			d.w.fail("SIM20", aboutDocument, "%s ended with %s, but the document is %s", v.name, is, want)
 		}
-		for id, told := range v.reported {
+		for id, reported := range v.reported {
 			for _, x := range d.edits[id].unseen {
-				if !told[x] {
+				if !reported[x] {
 					d.w.fail("SIM18", aboutDocument, "edit %s of %s replaced %s without having seen it, and the device was not notified", id, v.name, x)
 				}
 			}

@@ -26,29 +26,29 @@ func attemptSuffix(try int) string {
 
 // describe formats a request for the story.
 func describe(m *message.Message) string {
-	what := m.Op.String()
+	description := m.Op.String()
 	if m.Address != 0 {
-		what += " at " + m.Address.String()
+		description += " at " + m.Address.String()
 	}
 	switch m.Op {
 	case message.ADD:
-		what += fmt.Sprintf(" of %d", m.Value)
+		description += fmt.Sprintf(" of %d", m.Value)
 	case message.CAS:
-		what += fmt.Sprintf(" from %d to %d", m.CASRequest().Old, m.CASRequest().New)
+		description += fmt.Sprintf(" from %d to %d", m.CASRequest().Old, m.CASRequest().New)
 	case message.WRITE:
-		what += fmt.Sprintf(" of %d", decodeWord(m.Data))
+		description += fmt.Sprintf(" of %d", decodeWord(m.Data))
 	case message.MALLOC, message.RESERVE, message.COMMIT:
-		what += fmt.Sprintf(" of %d bytes", m.Size)
+		description += fmt.Sprintf(" of %d bytes", m.Size)
 	case message.TERM:
 		return fmt.Sprintf("term %d begins", m.Term)
 	}
 	if !m.Txn.IsZero() {
-		what += " for transaction " + m.Txn.String()
+		description += " for transaction " + m.Txn.String()
 	}
 	if m.Seq != 0 {
-		what += fmt.Sprintf(" (request %x/%d)", m.Client[:2], m.Seq)
+		description += fmt.Sprintf(" (request %x/%d)", m.Client[:2], m.Seq)
 	}
-	return what
+	return description
 }
 
 func describeReply(a *message.Message) string {

@@ -41,7 +41,7 @@ func (d *bankTxn) chooseAllocs() {
 
 // reserve reserves the block, if any, in the company with the most estimated free space, and then commits.
 func (d *bankTxn) reserve() {
-	to, ok := d.c.mostFree(d.allocs.size, nil)
+	to, ok := d.c.emptiestCompany(d.allocs.size, nil)
 	if d.allocs.size == 0 || !ok {
 		d.commit()
 		return

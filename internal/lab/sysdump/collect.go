@@ -41,9 +41,9 @@ type file struct {
 }
 
 // problem is what could not be collected, and why.
-type problem struct{ what, why string }
+type problem struct{ subject, why string }
 
-func (p problem) String() string { return p.what + ": " + p.why }
+func (p problem) String() string { return p.subject + ": " + p.why }
 
 // part holds what was collected from one source: a node, or the cluster as a whole.
 type part struct {
@@ -54,8 +54,8 @@ type part struct {
 	answers  bool
 }
 
-func (p *part) fail(what string, err error) {
-	p.problems = append(p.problems, problem{p.dir + what, strings.ReplaceAll(err.Error(), "\n", "; ")})
+func (p *part) fail(subject string, err error) {
+	p.problems = append(p.problems, problem{p.dir + subject, strings.ReplaceAll(err.Error(), "\n", "; ")})
 }
 
 // add adds a file, and truncates or omits it to stay within the size limits (SYSDUMP2).

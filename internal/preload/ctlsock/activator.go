@@ -25,16 +25,16 @@ import (
 // Config is mapd's configuration. It is sent as a line of JSON on mapd's standard input, and each line replaces the previous
 // one.
 type Config struct {
-	Cluster string
-	Node    message.NodeID
-	Listen  string // the node's listening address; mapd uses a free port on the same host
-	Called  string // the host to advertise if Listen is a wildcard address
-	Certs   string
-	Tokens  [][]byte // guard the port of mapd if there are no certificates; see package auth
-	Told    string   // the node's latest peers and faults, as JSON; only a running mapd parses it
-	Frozen  bool     // injected fault: the machine is temporarily unreachable
-	Dead    bool     // injected fault: the machine has failed, so all pages are lost and nothing is saved
-	Leave   bool     // shut down: save shared pages, return private ones to their programs, and then print a line
+	Cluster       string
+	Node          message.NodeID
+	Listen        string // the node's listening address; mapd uses a free port on the same host
+	AdvertiseHost string `json:"Called"` // the host to advertise if Listen is a wildcard address
+	Certs         string
+	Tokens        [][]byte // guard the port of mapd if there are no certificates; see package auth
+	NodeState     string   `json:"Told"` // the node's latest peers and faults, as JSON; only a running mapd parses it
+	Frozen        bool     // injected fault: the machine is temporarily unreachable
+	Dead          bool     // injected fault: the machine has failed, so all pages are lost and nothing is saved
+	Leave         bool     // shut down: save shared pages, return private ones to their programs, and then print a line
 }
 
 // LeaveTime limits how long a stopping mapd may take to save and return pages.

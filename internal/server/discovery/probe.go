@@ -54,13 +54,13 @@ func (p Prober) ask(ctx context.Context, address string) (*founding.Report, erro
 		return nil, err
 	}
 	defer t.Close()
-	who, err := t.Identify(ctx, address)
+	identity, err := t.Identify(ctx, address)
 	if err != nil {
 		return nil, err
 	}
-	t.SetPeers(map[message.NodeID]transport.Peer{who.Node: {Address: address}})
+	t.SetPeers(map[message.NodeID]transport.Peer{identity.Node: {Address: address}})
 	call := func(op message.Op, into any) error {
-		a, err := t.Call(ctx, who.Node, message.New(op), nil)
+		a, err := t.Call(ctx, identity.Node, message.New(op), nil)
 		if err == nil {
 			err = a.Err()
 		}
@@ -73,7 +73,7 @@ func (p Prober) ask(ctx context.Context, address string) (*founding.Report, erro
 	if err = call(message.PEER, &report); message.CodeOf(err) == message.InvalidArgument { // an older binary
 		var s message.NodeStatus
 		err = call(message.STATUS, &s)
-		report = founding.Report{Cluster: fmt.Sprintf("%016x", who.Cluster), Node: message.Node{ID: s.ID, Address: s.Address, HTTP: s.HTTP, Boot: s.Boot, Incarnation: s.Incarnation}}
+		report = founding.Report{Cluster: fmt.Sprintf("%016x", identity.Cluster), Node: message.Node{ID: s.ID, Address: s.Address, HTTP: s.HTTP, Boot: s.Boot, Incarnation: s.Incarnation}}
 	}
 	return &report, err
 }

@@ -51,13 +51,13 @@ type Service struct {
 	unsaved bool
 	foreign map[string]bool // addresses of other clusters' nodes, which have been logged
 
-	told map[message.NodeID]bool // nodes that know this node's address; only Run uses it
-	turn int                     // counts the rounds, to take the members in turn; only Run uses it
+	notified map[message.NodeID]bool // nodes that know this node's address; only Run uses it
+	turn     int                     // counts the rounds, to take the members in turn; only Run uses it
 }
 
 // New returns the service.
 func New(host service.Host, cfg Config) *Service {
-	s := &Service{host: host, cfg: cfg, table: table{}, foreign: map[string]bool{}, told: map[message.NodeID]bool{}}
+	s := &Service{host: host, cfg: cfg, table: table{}, foreign: map[string]bool{}, notified: map[message.NodeID]bool{}}
 	s.table.merge([]message.Node{cfg.Self}, true)
 	return s
 }
@@ -141,15 +141,15 @@ func (s *Service) round(ctx context.Context, known []message.Node) {
 		}
 	}
 	var (
-		tasks sync.WaitGroup
-		mu    sync.Mutex
-		told  []message.NodeID
+		tasks    sync.WaitGroup
+		mu       sync.Mutex
+		notified []message.NodeID
 	)
 	exchange := func(id message.NodeID) {
 		if s.exchange(ctx, id) {
 			mu.Lock()
 			defer mu.Unlock()
-			told = append(told, id)
+			notified = append(notified, id)
 		}
 	}
 	s.turn++
@@ -158,10 +158,10 @@ func (s *Service) round(ctx context.Context, known []message.Node) {
 			delete(unclaimed, n.Address)
 			continue
 		}
-		if s.told[n.ID] { // gossip can work over the other side's connection, so only this proves the address
+		if s.notified[n.ID] { // gossip can work over the other side's connection, so only this proves the address
 			delete(unclaimed, n.Address)
 		}
-		if !s.told[n.ID] || i == s.turn%len(live) {
+		if !s.notified[n.ID] || i == s.turn%len(live) {
 			tasks.Go(func() { exchange(n.ID) })
 		}
 	}
@@ -173,8 +173,8 @@ func (s *Service) round(ctx context.Context, known []message.Node) {
 		})
 	}
 	tasks.Wait()
-	for _, id := range told {
-		s.told[id] = true
+	for _, id := range notified {
+		s.notified[id] = true
 	}
 }
 

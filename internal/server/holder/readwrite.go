@@ -178,14 +178,14 @@ func (h *Holder) withSession(reply func(*message.Message)) func(*message.Message
 
 // absorb applies a write to the cache only. It returns nil if the write must go through the log.
 func (h *Holder) absorb(ctx context.Context, m *message.Message) *message.Message {
-	what := h.cache.Buffer(m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
-	if what == cache.NotBuffered {
+	outcome := h.cache.Buffer(m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
+	if outcome == cache.NotBuffered {
 		if f, ok := h.cache.BeginFill(m.Address, uint64(len(m.Data))); ok && f.Size <= message.MaxData {
 			h.fill(ctx, m.Company, f)
-			what = h.cache.Buffer(m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
+			outcome = h.cache.Buffer(m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
 		}
 	}
-	switch what {
+	switch outcome {
 	case cache.Buffered:
 		h.dedup.markAbsorbed(m)
 		h.wakeUp()

@@ -96,14 +96,14 @@ func checkOffset(offset uint64) error {
 
 // guestSlice returns a range of the module's memory. If the range is out of bounds, it panics, which ends the module just as an
 // out-of-bounds load would.
-func guestSlice(mem api.Memory, what string, ptr, n uint64) []byte {
+func guestSlice(mem api.Memory, label string, ptr, n uint64) []byte {
 	p, n32 := uint32(ptr), uint32(n)
 	if n32 == 0 {
 		return nil
 	}
 	b, ok := mem.Read(p, n32)
 	if !ok {
-		panic(fmt.Errorf("the buffer passed to %s (%d bytes at %d) is outside the module's %d bytes of memory", what, n32, p, mem.Size()))
+		panic(fmt.Errorf("the buffer passed to %s (%d bytes at %d) is outside the module's %d bytes of memory", label, n32, p, mem.Size()))
 	}
 	return b
 }

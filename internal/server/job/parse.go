@@ -67,16 +67,16 @@ func (p *parser) skipLEB(limit int) {
 
 // count reads the length of a vector whose elements take at least size bytes each. It fails if the length exceeds limit or cannot
 // fit into the remaining input, so the result is safe to allocate by (JOB5).
-func (p *parser) count(what string, size, limit int) int {
+func (p *parser) count(noun string, size, limit int) int {
 	n := p.u32()
 	switch {
 	case p.err != nil:
 		return 0
 	case uint64(n)*uint64(size) > uint64(p.left()):
-		p.fail("%d %s are declared, but only %d bytes remain", n, what, p.left())
+		p.fail("%d %s are declared, but only %d bytes remain", n, noun, p.left())
 		return 0
 	case uint64(n) > uint64(limit):
-		p.fail("it has %d %s, but the limit is %d", n, what, limit)
+		p.fail("it has %d %s, but the limit is %d", n, noun, limit)
 		return 0
 	}
 	return int(n)

@@ -31,33 +31,33 @@ type accumulator struct {
 // sum is the built-in job that adds the numbers stored at the addresses.
 func sum(ctx context.Context, t *task) (any, error) {
 	args := struct {
-		As string `json:"as"`
+		WordType string `json:"as"`
 	}{}
 	if err := t.arguments(&args); err != nil {
 		return nil, err
 	}
-	switch args.As {
+	switch args.WordType {
 	case "", "text", "u64", "i64", "f64":
 	default:
-		return nil, message.Errorf(message.InvalidArgument, "unknown number format %s; set \"as\" to text, u64, i64 or f64", message.Quote(args.As))
+		return nil, message.Errorf(message.InvalidArgument, "unknown number format %s; set \"as\" to text, u64, i64 or f64", message.Quote(args.WordType))
 	}
-	all, buf := &accumulator{floats: args.As == "f64"}, make([]byte, chunkSize)
+	all, buf := &accumulator{floats: args.WordType == "f64"}, make([]byte, chunkSize)
 	for i, a := range t.request.Addresses {
-		as := args.As
-		if as == "" {
-			as = "text"
+		wordType := args.WordType
+		if wordType == "" {
+			wordType = "text"
 			if a.Heap {
-				as = "u64"
+				wordType = "u64"
 			}
 		}
 		var err error
-		if as == "text" {
+		if wordType == "text" {
 			w := wordSplitter{emit: all.addText}
 			if err = t.readChunks(ctx, i, buf, w.write); err == nil {
 				err = t.annotate(i, w.end())
 			}
 		} else {
-			c := uint64Splitter{emit: func(b []byte) { all.addWord(as, binary.LittleEndian.Uint64(b)) }}
+			c := uint64Splitter{emit: func(b []byte) { all.addWord(wordType, binary.LittleEndian.Uint64(b)) }}
 			if err = t.readChunks(ctx, i, buf, c.write); err == nil {
 				err = t.annotate(i, c.end())
 			}
@@ -72,9 +72,9 @@ func sum(ctx context.Context, t *task) (any, error) {
 	}{all.json(), all.numbers}, nil
 }
 
-func (t *accumulator) addWord(as string, w uint64) {
+func (t *accumulator) addWord(wordType string, w uint64) {
 	t.numbers++
-	switch as {
+	switch wordType {
 	case "f64":
 		t.addFloat(math.Float64frombits(w))
 		return

@@ -252,20 +252,20 @@ func (s *mappingManager) expireMembers(r *owner.Replica, t *companyMappings, now
 
 // renewResponse returns the response to a RENEW, or nil if the poll keeps waiting (LENDER1).
 func (t *companyMappings) renewResponse(p *longPoll, leads bool, now time.Time) *message.Message {
-	l, who := t.mappings[p.request.Address], p.renewal.Member
+	l, member := t.mappings[p.request.Address], p.renewal.Member
 	switch {
 	case !leads || p.term != t.term:
 		return p.request.Answer(message.NotLeader, fmt.Sprintf("this node is not the leader of company %s", p.request.Company))
 	case l == nil || l.Token != p.request.Token:
 		return p.request.Answer(message.Missing, fmt.Sprintf("the mapping at %s no longer exists", p.request.Address))
 	}
-	x := l.members[who.Node]
-	if x == nil || !x.expiryProposed.IsZero() || l.Member(who.Node).Session != who.Session {
-		return p.request.Answer(message.Fenced, fmt.Sprintf("the membership of node %s in the mapping at %s has expired; join again", who.Node, l.Address))
+	x := l.members[member.Node]
+	if x == nil || !x.expiryProposed.IsZero() || l.Member(member.Node).Session != member.Session {
+		return p.request.Answer(message.Fenced, fmt.Sprintf("the membership of node %s in the mapping at %s has expired; join again", member.Node, l.Address))
 	}
 	if p.deadline.IsZero() {
 		p.deadline, x.renewed, x.version, x.programs = now.Add(longPollTimeout), now, p.renewal.Turn, p.renewal.Programs
-		if who.Node == l.Home && p.request.MapRequest().Epoch == l.Epoch {
+		if member.Node == l.Home && p.request.MapRequest().Epoch == l.Epoch {
 			l.lost = p.renewal.Lost
 		}
 	}

@@ -122,9 +122,9 @@ func (s *mappingManager) permanentError(w *recallWaiter, l *mappingState, r mess
 		s.lastVersion++
 		w.version, l.version = s.lastVersion, s.lastVersion
 	}
-	for _, who := range l.Members {
-		if x := l.members[who.Node]; x != nil && w.version <= x.version && x.version <= l.version && len(x.programs) > 0 {
-			return message.Errorf(message.InUse, "the memory at %s is mapped by %s on node %s; nothing was changed; stop those programs first", l.Address, strings.Join(x.programs, ", "), who.Node)
+	for _, member := range l.Members {
+		if x := l.members[member.Node]; x != nil && w.version <= x.version && x.version <= l.version && len(x.programs) > 0 {
+			return message.Errorf(message.InUse, "the memory at %s is mapped by %s on node %s; nothing was changed; stop those programs first", l.Address, strings.Join(x.programs, ", "), member.Node)
 		}
 	}
 	return nil

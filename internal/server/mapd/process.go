@@ -14,9 +14,9 @@ import (
 )
 
 // must crashes the worker if err is not nil. The supervisor then restarts it (MAPD1).
-func must(what string, err error) {
+func must(action string, err error) {
 	if err != nil {
-		panic(fmt.Sprintf("mapd cannot %s: %v", what, err))
+		panic(fmt.Sprintf("mapd cannot %s: %v", action, err))
 	}
 }
 

@@ -15,8 +15,8 @@ import (
 func (w *worker) serveProgram(c net.Conn) {
 	g := &programConn{Conn: &ctlsock.Conn{UnixConn: c.(*net.UnixConn)}, w: w}
 	g.control(func(fd int) {
-		if who, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
-			g.pid = int(who.Pid)
+		if peerCred, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
+			g.pid = int(peerCred.Pid)
 		}
 	})
 	for q, err := g.Receive(); err == nil; q, err = g.Receive() {

@@ -242,8 +242,8 @@ func (r request) sleep(value uint32, ms int64) error {
 }
 
 // until polls a condition that depends on a reply from the company's leader. It fails with Fenced on timeout.
-func (r request) until(most time.Duration, so func() bool) error {
-	for end, is := time.Now().Add(most), false; time.Now().Before(end); time.Sleep(pollInterval) {
+func (r request) until(timeout time.Duration, so func() bool) error {
+	for end, is := time.Now().Add(timeout), false; time.Now().Before(end); time.Sleep(pollInterval) {
 		if !r.m.do(func() { is = so() }) {
 			return gone(r.m.Address)
 		}

@@ -41,11 +41,11 @@ func (g *programConn) file(q *ctlsock.Message) (a ctlsock.Message, err error) {
 	return a, err
 }
 
-func fileChange(what, value, id uint64) message.FileChange {
+func fileChange(kind, value, id uint64) message.FileChange {
 	c, low, high := message.FileChange{Request: id}, uint32(value), uint32(value>>32)
-	switch what {
+	switch kind {
 	case ctlsock.SetSize, ctlsock.SetMinimumSize:
-		c.Size, c.AtLeast = &value, what == ctlsock.SetMinimumSize
+		c.Size, c.AtLeast = &value, kind == ctlsock.SetMinimumSize
 	case ctlsock.SetMode:
 		c.Mode = &low
 	case ctlsock.SetOwner:

@@ -246,10 +246,10 @@ func (k *supervisor) abandon() {
 
 // abandon warns a memory's programs and truncates its file (MAPD4). The caller wakes the threads blocked in faults.
 func abandon(pages memfile.File, m memoryRecord, claims []claimRecord, why string) {
-	told := map[int]bool{}
+	notified := map[int]bool{}
 	for _, c := range claims {
-		if !told[c.Pid] && ctlsock.Locked(int(pages), c.ID) {
-			told[c.Pid] = true
+		if !notified[c.Pid] && ctlsock.Locked(int(pages), c.ID) {
+			notified[c.Pid] = true
 			warnProgram(c.Pid, fmt.Sprintf("the shared memory %s is no longer available to this program, because %s; the next access will raise SIGBUS", cmp.Or(m.Name, m.Address.String()), why))
 		}
 	}

@@ -86,8 +86,8 @@ func Work() (err error) {
 	}
 	w.heartbeat = &memfile.As[heartbeat](page)[0]
 	w.self = message.Mapper{Node: b.Node, Session: w.heartbeat.session, Listens: peers.Addr().String()}
-	if at := peers.Addr().(*net.TCPAddr); at.IP.IsUnspecified() && b.Called != "" {
-		w.self.Listens = net.JoinHostPort(b.Called, fmt.Sprint(at.Port))
+	if at := peers.Addr().(*net.TCPAddr); at.IP.IsUnspecified() && b.AdvertiseHost != "" {
+		w.self.Listens = net.JoinHostPort(b.AdvertiseHost, fmt.Sprint(at.Port))
 	}
 	if w.cluster, err = newCluster(w); err != nil {
 		return err
@@ -116,7 +116,7 @@ func raisePriority() {
 	}
 }
 
-// config is a ctlsock.Config together with the peers and faults decoded from its Told field.
+// config is a ctlsock.Config together with the peers and faults decoded from its NodeState field.
 type config struct {
 	ctlsock.Config `json:"-"`
 	Peers          []message.Node
@@ -125,7 +125,7 @@ type config struct {
 
 func (w *worker) take(b ctlsock.Config) {
 	next := &config{Config: b}
-	if _ = json.Unmarshal([]byte(b.Told), next); b.Leave { // Told may still be empty
+	if _ = json.Unmarshal([]byte(b.NodeState), next); b.Leave { // NodeState may still be empty
 		next.Frozen, next.Faults = false, fault.View{}
 	}
 	w.config.Store(next)

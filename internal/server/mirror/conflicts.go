@@ -30,7 +30,7 @@ func recordConflict(ctx context.Context, heap *client.Heap, name string, l *copy
 	}
 	sum := sha256.Sum256(text)
 	body := message.JSON(struct {
-		When time.Time `json:"when"`
+		Time time.Time `json:"when"`
 		*copy.Loss
 	}{time.Now().UTC().Truncate(time.Second), l})
 	entry := client.DocumentEntry{ID: hex.EncodeToString(sum[:8]), Body: body}

@@ -64,24 +64,24 @@ func (l *lossyLink) Directory(ctx context.Context) (*message.Directory, error) {
 	return send(ctx, l, linkAttempts, func() (*message.Directory, error) { return l.up.Directory(ctx) })
 }
 
-func (l *lossyLink) Documents(ctx context.Context, ns, from string, most int) (rows []client.DocumentRow, next string, err error) {
+func (l *lossyLink) Documents(ctx context.Context, ns, from string, limit int) (rows []client.DocumentRow, next string, err error) {
 	rows, err = send(ctx, l, linkAttempts, func() (rows []client.DocumentRow, err error) {
-		rows, next, err = l.up.Documents(ctx, ns, from, most)
+		rows, next, err = l.up.Documents(ctx, ns, from, limit)
 		return rows, err
 	})
 	return rows, next, err
 }
 
-func (l *lossyLink) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (client.Edited, error) {
-	return send(ctx, l, 1, func() (client.Edited, error) { return l.up.EditDocument(ctx, name, e, when) })
+func (l *lossyLink) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, ifVersion uint64) (client.Edited, error) {
+	return send(ctx, l, 1, func() (client.Edited, error) { return l.up.EditDocument(ctx, name, e, ifVersion) })
 }
 
-func (l *lossyLink) PutDocument(ctx context.Context, name string, d *client.Document, when uint64) (client.Edited, error) {
-	return send(ctx, l, 1, func() (client.Edited, error) { return l.up.PutDocument(ctx, name, d, when) })
+func (l *lossyLink) PutDocument(ctx context.Context, name string, d *client.Document, ifVersion uint64) (client.Edited, error) {
+	return send(ctx, l, 1, func() (client.Edited, error) { return l.up.PutDocument(ctx, name, d, ifVersion) })
 }
 
-func (l *lossyLink) DropDocument(ctx context.Context, name string, when uint64) error {
-	_, err := send(ctx, l, 1, func() (struct{}, error) { return struct{}{}, l.up.DropDocument(ctx, name, when) })
+func (l *lossyLink) DropDocument(ctx context.Context, name string, ifVersion uint64) error {
+	_, err := send(ctx, l, 1, func() (struct{}, error) { return struct{}{}, l.up.DropDocument(ctx, name, ifVersion) })
 	return err
 }
 
@@ -93,12 +93,12 @@ func (l *lossyLink) WatchDocuments(ctx context.Context, seen []client.Seen, f fu
 		client.DocumentEvent
 		arrives time.Time
 	}
-	way := make(chan sent, maxEventsInFlight)
+	inFlight := make(chan sent, maxEventsInFlight)
 	ctx, cancel := context.WithCancelCause(ctx)
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		for e := range way {
+		for e := range inFlight {
 			err := sleep(ctx, time.Until(e.arrives))
 			if err == nil {
 				err = f(e.DocumentEvent)
@@ -111,13 +111,13 @@ func (l *lossyLink) WatchDocuments(ctx context.Context, seen []client.Seen, f fu
 	}()
 	err := l.up.WatchDocuments(ctx, seen, func(e client.DocumentEvent) error {
 		select {
-		case way <- sent{e, time.Now().Add(l.delay)}:
+		case inFlight <- sent{e, time.Now().Add(l.delay)}:
 			return nil
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	})
-	close(way)
+	close(inFlight)
 	cancel(err)
 	<-ended
 	return context.Cause(ctx)

@@ -194,8 +194,8 @@ func newUpstream(cfg *Config) (*upstream, error) {
 
 func (u *upstream) name(local string) string { return u.remote + strings.TrimPrefix(local, u.local) }
 
-func (u *upstream) Documents(ctx context.Context, _, from string, most int) (rows []client.DocumentRow, next string, err error) {
-	all, next, err := u.Upstream.Documents(ctx, strings.TrimSuffix(u.remote, "/"), from, most)
+func (u *upstream) Documents(ctx context.Context, _, from string, limit int) (rows []client.DocumentRow, next string, err error) {
+	all, next, err := u.Upstream.Documents(ctx, strings.TrimSuffix(u.remote, "/"), from, limit)
 	for _, r := range all {
 		c, err := u.cfg.Heap.MirrorPlace(ctx, u.local+r.ID)
 		if err != nil {
@@ -208,16 +208,16 @@ func (u *upstream) Documents(ctx context.Context, _, from string, most int) (row
 	return rows, next, err
 }
 
-func (u *upstream) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (client.Edited, error) {
-	return u.Upstream.EditDocument(ctx, u.name(name), e, when)
+func (u *upstream) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, ifVersion uint64) (client.Edited, error) {
+	return u.Upstream.EditDocument(ctx, u.name(name), e, ifVersion)
 }
 
-func (u *upstream) PutDocument(ctx context.Context, name string, d *client.Document, when uint64) (client.Edited, error) {
-	return u.Upstream.PutDocument(ctx, u.name(name), d, when)
+func (u *upstream) PutDocument(ctx context.Context, name string, d *client.Document, ifVersion uint64) (client.Edited, error) {
+	return u.Upstream.PutDocument(ctx, u.name(name), d, ifVersion)
 }
 
-func (u *upstream) DropDocument(ctx context.Context, name string, when uint64) error {
-	return u.Upstream.DropDocument(ctx, u.name(name), when)
+func (u *upstream) DropDocument(ctx context.Context, name string, ifVersion uint64) error {
+	return u.Upstream.DropDocument(ctx, u.name(name), ifVersion)
 }
 
 func (u *upstream) WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error {

@@ -27,15 +27,15 @@ func readEntry(r *message.BatchReader, cmd []byte) (*message.Batch, error) {
 func entryName(index uint64) string { return fmt.Sprintf("log entry %d", index) }
 
 // cannotApply explains why this owner cannot follow its company past an entry or a snapshot.
-func (c *machine) cannotApply(what string, cause error) error {
+func (c *machine) cannotApply(action string, cause error) error {
 	return message.Errorf(message.Unsupported, "this node cannot apply %s of company %s: %v; skipping it would serve incorrect data. "+
-		"Start the node with the same dmalloc version as the others; if it already has that version, run `revive ID --wipe`", what, c.id, cause)
+		"Start the node with the same dmalloc version as the others; if it already has that version, run `revive ID --wipe`", action, c.id, cause)
 }
 
 // stop ends the node (OWNER7). It does not return if the Host has a Failed callback, because Dragonboat would either
 // count the entry as applied or panic.
-func (c *machine) stop(what string, cause error) error {
-	err := c.cannotApply(what, cause)
+func (c *machine) stop(action string, cause error) error {
+	err := c.cannotApply(action, cause)
 	if c.halt != nil {
 		c.halt(err)
 	}

@@ -38,7 +38,7 @@ type cluster interface {
 // cachedDocument is documents.CachedDocument.
 type cachedDocument interface {
 	Read(ctx context.Context) (paging.Cached, error)
-	Check(c paging.Cached, kind paging.Kind, when uint64) error
+	Check(c paging.Cached, kind paging.Kind, ifVersion uint64) error
 	Swap(ctx context.Context, was paging.Cached, next []byte) (rev uint64, swapped bool, err error)
 	RecordRefusal(ctx context.Context, why paging.Refusal) (paging.Refusal, error)
 	RecordedRefusal(ctx context.Context) (why paging.Refusal, found bool, err error)

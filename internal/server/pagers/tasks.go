@@ -143,7 +143,7 @@ func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err e
 			return r, true, err
 		}
 	default:
-		if unmet := w.document.Check(was, q.Kind, q.When); unmet != nil {
+		if unmet := w.document.Check(was, q.Kind, q.IfVersion); unmet != nil {
 			err = unmet
 		}
 		if err == nil {

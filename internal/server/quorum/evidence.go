@@ -17,16 +17,16 @@ func (k *Server) handleLiars(m *message.Message, reply func(*message.Message)) {
 	s, config := k.signing, k.Registers()
 	var e signed.Evidence
 	if m.Value == message.LiarsAccuse {
-		var what string
+		var offense string
 		err := json.Unmarshal(m.Data, &e)
 		if err == nil {
-			what, err = s.trust.Load().Convicts(&e)
+			offense, err = s.trust.Load().Convicts(&e)
 		}
 		if err != nil {
 			reply(m.Answer(message.InvalidArgument, err.Error()))
 			return
 		}
-		k.cfg.Log.Warn("a register replica was caught lying", "member", e.Member, "what", what)
+		k.cfg.Log.Warn("a register replica was caught lying", "member", e.Member, "what", offense)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -26,8 +26,8 @@ type liar struct {
 }
 
 // Lie injects a Byzantine fault of the given kind into the Server. The zero value removes the fault.
-func (k *Server) Lie(how fault.Lie) {
-	if l := &k.liar; l.lie.Swap(uint32(how)) != uint32(how) {
+func (k *Server) Lie(mode fault.Lie) {
+	if l := &k.liar; l.lie.Swap(uint32(mode)) != uint32(mode) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.old, l.bytes = map[message.RegisterID]disk.Record{}, 0

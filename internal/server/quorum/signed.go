@@ -216,7 +216,7 @@ func (k *Server) audit() {
 
 // fetchSigned fetches a register from a member and verifies its certificate. It returns the record in its stored encoding.
 func (k *Server) fetchSigned(ctx context.Context, peer message.Member, id message.RegisterID, epoch uint64) (message.Tag, []byte, error) {
-	q := signed.Request{Op: message.REGSHOW, Register: id, Epoch: epoch, Most: message.MaxSigned} // a certificate needs no nonce
+	q := signed.Request{Op: message.REGSHOW, Register: id, Epoch: epoch, MaxSize: message.MaxSigned} // a certificate needs no nonce
 	m, err := k.call(ctx, peer.Node, q.Message())
 	if err != nil {
 		return message.Tag{}, nil, err

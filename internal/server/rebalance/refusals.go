@@ -14,21 +14,21 @@ const refusalTTL = time.Hour
 type refusals map[message.CompanyID]refusal
 
 type refusal struct {
-	at        time.Time
-	leastFree uint64 // the lowest free space seen since the move was planned
+	at      time.Time
+	minFree uint64 // the lowest free space seen since the move was planned
 }
 
 // add records a refusal. planned is the company's load when the move was planned, so space freed since then counts.
 func (r refusals) add(now time.Time, planned balance.Load) {
-	r[planned.Company] = refusal{at: now, leastFree: planned.Free()}
+	r[planned.Company] = refusal{at: now, minFree: planned.Free()}
 }
 
 // mark sets Refuses in the loads of companies that would probably refuse again, and forgets the other refusals.
 func (r refusals) mark(now time.Time, loads []balance.Load) {
 	for i, l := range loads {
 		x, refused := r[l.Company]
-		x.leastFree = min(x.leastFree, l.Free())
-		if refused && l.Free()-x.leastFree <= l.Capacity/usageSteps && now.Sub(x.at) < refusalTTL {
+		x.minFree = min(x.minFree, l.Free())
+		if refused && l.Free()-x.minFree <= l.Capacity/usageSteps && now.Sub(x.at) < refusalTTL {
 			r[l.Company], loads[i].Refuses = x, true
 		} else {
 			delete(r, l.Company)

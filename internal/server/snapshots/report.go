@@ -28,10 +28,10 @@ func (a *attempts) reset() { *a = attempts{running: a.running} }
 
 // fail records a failed attempt. Retries are counted, but logged only once in each interval of the schedule. The caller holds
 // s.plan.mu.
-func (s *Service) fail(a *attempts, what string, err error, pause time.Duration) {
+func (s *Service) fail(a *attempts, action string, err error, pause time.Duration) {
 	now := time.Now()
 	if a.err == "" || now.Sub(a.loggedAt) >= max(minLogInterval, time.Duration(s.plan.schedule.EveryMS)*time.Millisecond) {
-		s.host.Log().Error(what, "error", err)
+		s.host.Log().Error(action, "error", err)
 		a.loggedAt = now
 	}
 	a.err, a.pause, a.retryAt = err.Error(), pause, now.Add(pause)

@@ -32,8 +32,8 @@ const (
 // Config configures a File.
 type Config struct {
 	Dir string
-	// Least is the number of bytes of the disk to leave free for other uses.
-	Least uint64
+	// MinFree is the number of bytes of the disk to leave free for other uses.
+	MinFree uint64
 	// Full, if not nil, is called when the disk becomes full, and not again until it has had space. It runs on the goroutine
 	// that allocates a page, so it must not block.
 	Full func(error)
@@ -71,8 +71,8 @@ type block struct {
 
 // Open creates a scratch file in cfg.Dir, and creates that directory if necessary.
 func Open(cfg Config) (*File, error) {
-	refuse := func(what string, err error) (*File, error) {
-		return nil, message.Errorf(message.InvalidArgument, "cannot store heap pages in %s: %s: %v; choose another directory for --spill", cfg.Dir, what, err)
+	refuse := func(action string, err error) (*File, error) {
+		return nil, message.Errorf(message.InvalidArgument, "cannot store heap pages in %s: %s: %v; choose another directory for --spill", cfg.Dir, action, err)
 	}
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return refuse("create directory", err)
@@ -272,8 +272,8 @@ func (f *File) open(k int) {
 func (f *File) reserve(k, n int) error {
 	size := uint64(n) * blockSize
 	var s unix.Statfs_t
-	if err := unix.Fstatfs(int(f.file.Fd()), &s); err == nil && s.Bavail*uint64(s.Bsize) < f.cfg.Least+size {
-		return fmt.Errorf("only %s is free, and %s must remain free for other uses", message.RoughSize(s.Bavail*uint64(s.Bsize)), message.RoughSize(f.cfg.Least))
+	if err := unix.Fstatfs(int(f.file.Fd()), &s); err == nil && s.Bavail*uint64(s.Bsize) < f.cfg.MinFree+size {
+		return fmt.Errorf("only %s is free, and %s must remain free for other uses", message.RoughSize(s.Bavail*uint64(s.Bsize)), message.RoughSize(f.cfg.MinFree))
 	}
 	err := platform.Allocate(f.file.Fd(), int64(k)*blockSize, int64(size))
 	if err == unix.EOPNOTSUPP {

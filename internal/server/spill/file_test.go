@@ -179,7 +179,7 @@ func TestFullDisk(t *testing.T) {
 		return all
 	}
 	first := take(growBlocks * blockPages)
-	f.cfg.Least = math.MaxInt64
+	f.cfg.MinFree = math.MaxInt64
 	second := take(100)
 	if len(told) != 1 || !strings.Contains(told[0], "free") {
 		t.Errorf("the node heard %q", told)
@@ -210,7 +210,7 @@ func TestOpenErrors(t *testing.T) {
 		{Config{Dir: file}, "create directory"},
 		{Config{Dir: filepath.Join(file, "below")}, "create directory"},
 		{Config{Dir: "/proc/self"}, "create scratch file"},
-		{Config{Dir: t.TempDir(), Least: math.MaxInt64}, "preallocate space"},
+		{Config{Dir: t.TempDir(), MinFree: math.MaxInt64}, "preallocate space"},
 	} {
 		_, err := Open(c.cfg)
 		if message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), "--spill") {

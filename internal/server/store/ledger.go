@@ -189,22 +189,22 @@ func (l *Ledger) Leaf(t Tree, number int64) ([]byte, error) {
 
 // row returns the text of a leaf and the hashes that the leaf added to the tree.
 func (l *Ledger) row(t Tree, number int64) (text, hashes []byte, err error) {
-	what := fmt.Sprintf("leaf %d of generation %d of company %s", number, t.Generation, t.Company)
-	b, err := l.get(t.key('r', number), what)
+	subject := fmt.Sprintf("leaf %d of generation %d of company %s", number, t.Generation, t.Company)
+	b, err := l.get(t.key('r', number), subject)
 	if err != nil {
 		return nil, nil, err
 	}
 	size, n := binary.Uvarint(b)
 	if n <= 0 || size > uint64(len(b)-n) || (uint64(len(b)-n)-size)%uint64(len(chain.Hash{})) != 0 {
-		return nil, nil, message.Errorf(message.Corrupt, "the receipts on this disk are damaged: %s", what)
+		return nil, nil, message.Errorf(message.Corrupt, "the receipts on this disk are damaged: %s", subject)
 	}
 	return b[n : n+int(size)], b[n+int(size):], nil
 }
 
-func (l *Ledger) get(k []byte, what string) ([]byte, error) {
+func (l *Ledger) get(k []byte, subject string) ([]byte, error) {
 	v, closer, err := dbOf(l.db).Get(k)
 	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, message.Errorf(message.Missing, "%s is not stored on this node", what)
+		return nil, message.Errorf(message.Missing, "%s is not stored on this node", subject)
 	}
 	if err != nil {
 		return nil, readError(err)

@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func must(what string, err error) {
+func must(action string, err error) {
 	if err != nil {
-		panic(fmt.Sprintf("cannot %s: %v", what, err))
+		panic(fmt.Sprintf("cannot %s: %v", action, err))
 	}
 }
 
@@ -68,7 +68,7 @@ func (f File) Read(b []byte, at int) []byte {
 func (f File) Write(b []byte, at int) { whole("write pages", unix.SYS_PWRITE64, f, b, at) }
 
 // whole repeats a read or write until it is complete. Memory files do not block, so it bypasses the scheduler, as package nonblock does.
-func whole(what string, number uintptr, f File, b []byte, at int) {
+func whole(action string, number uintptr, f File, b []byte, at int) {
 	for len(b) > 0 {
 		n, _, errno := unix.RawSyscall6(number, uintptr(f), uintptr(unsafe.Pointer(&b[0])), uintptr(min(len(b), 1<<20)), uintptr(at), 0, 0)
 		if n == 0 {
@@ -77,7 +77,7 @@ func whole(what string, number uintptr, f File, b []byte, at int) {
 		if errno == 0 {
 			b, at = b[n:], at+int(n)
 		} else if errno != unix.EINTR {
-			must(what, errno)
+			must(action, errno)
 		}
 	}
 }

@@ -4,9 +4,9 @@ import "testing"
 
 // Operation is something that is done again and again.
 type Operation struct {
-	Name string
-	Most float64 // allocations of a call, on average and rounded down
-	Do   func()
+	Name      string
+	MaxAllocs float64 // allocations of a call, on average and rounded down
+	Do        func()
 }
 
 // calls of which the average is taken: what grows now and then, a map or a tree, is spread over them.
@@ -19,8 +19,8 @@ func Test(t *testing.T, all ...Operation) {
 		t.Skip("the race detector allocates, too")
 	}
 	for _, o := range all {
-		if n := testing.AllocsPerRun(calls, o.Do); n > o.Most {
-			t.Errorf("%s allocates %v times, want at most %v", o.Name, n, o.Most)
+		if n := testing.AllocsPerRun(calls, o.Do); n > o.MaxAllocs {
+			t.Errorf("%s allocates %v times, want at most %v", o.Name, n, o.MaxAllocs)
 		}
 	}
 }

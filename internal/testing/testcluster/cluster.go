@@ -271,15 +271,15 @@ func (c *Cluster) Isolate(id message.NodeID, cut bool) {
 }
 
 // Wait polls until condition holds, and fails the test if it never does.
-func (c *Cluster) Wait(what string, condition func() bool) {
+func (c *Cluster) Wait(description string, condition func() bool) {
 	c.T.Helper()
 	if !poll(condition) {
-		c.T.Fatalf("timed out waiting for %s", what)
+		c.T.Fatalf("timed out waiting for %s", description)
 	}
 }
 
 // WaitDirectory polls until the directory satisfies condition, and returns that directory.
-func (c *Cluster) WaitDirectory(what string, condition func(*message.Directory) bool) (d *message.Directory) {
+func (c *Cluster) WaitDirectory(description string, condition func(*message.Directory) bool) (d *message.Directory) {
 	c.T.Helper()
 	if !poll(func() bool {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
@@ -288,7 +288,7 @@ func (c *Cluster) WaitDirectory(what string, condition func(*message.Directory) 
 		d, err = c.Heap().Directory(ctx)
 		return err == nil && condition(d)
 	}) {
-		c.T.Fatalf("timed out waiting for %s; the directory is %s", what, message.JSON(d))
+		c.T.Fatalf("timed out waiting for %s; the directory is %s", description, message.JSON(d))
 	}
 	return d
 }

@@ -35,8 +35,8 @@ func AddPlacement(s *repl.Shell, c *repl.Call, r *repl.Result, tables []message.
 const listedKeys = 100
 
 // FromAndCount parses FROM and COUNT, the third and fourth arguments of a listing.
-func FromAndCount(c *repl.Call) (from string, most int, err error) {
-	most = listedKeys
+func FromAndCount(c *repl.Call) (from string, limit int, err error) {
+	limit = listedKeys
 	if len(c.Args) > 2 {
 		if c.Args[2].IsPattern() {
 			return "", 0, c.NoPatterns(c.Args[2], "it lists keys in order starting at FROM, so omit the *")
@@ -44,7 +44,7 @@ func FromAndCount(c *repl.Call) (from string, most int, err error) {
 		from = c.Args[2].Text
 	}
 	if len(c.Args) > 3 {
-		most, err = repl.ParseCount(c.Args[3].Text)
+		limit, err = repl.ParseCount(c.Args[3].Text)
 	}
-	return from, most, err
+	return from, limit, err
 }

@@ -66,14 +66,14 @@ func (f *Cluster) Document(_ context.Context, name string) (*client.Document, ui
 	return &client.Document{Entries: format.Map(ids, func(id string) client.DocumentEntry { return client.DocumentEntry{ID: id} })}, 1, nil
 }
 
-func (f *Cluster) PutDocument(_ context.Context, name string, d *client.Document, when uint64) (client.Edited, error) {
-	f.record(when, "put", name, string(d.AppendJSON(nil, false)))
+func (f *Cluster) PutDocument(_ context.Context, name string, d *client.Document, ifVersion uint64) (client.Edited, error) {
+	f.record(ifVersion, "put", name, string(d.AppendJSON(nil, false)))
 	return client.Edited{}, nil
 }
 
-func (f *Cluster) EditDocument(_ context.Context, name string, e *client.DocumentEdit, when uint64) (client.Edited, error) {
+func (f *Cluster) EditDocument(_ context.Context, name string, e *client.DocumentEdit, ifVersion uint64) (client.Edited, error) {
 	for _, c := range e.Changes {
-		f.record(when, "edit", name, fmt.Sprint(c.Kind, c.Index, c.Link), c.Entry.ID, string(c.Entry.Body))
+		f.record(ifVersion, "edit", name, fmt.Sprint(c.Kind, c.Index, c.Link), c.Entry.ID, string(c.Entry.Body))
 	}
 	return client.Edited{}, nil
 }

@@ -102,9 +102,9 @@ func (f *Cluster) Return(_ context.Context, id message.NodeID, after time.Durati
 	return nil
 }
 
-func (f *Cluster) Fault(_ context.Context, words string, lasts time.Duration) (client.Fault, error) {
+func (f *Cluster) Fault(_ context.Context, words string, duration time.Duration) (client.Fault, error) {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
-	f.Injected = append(f.Injected, client.Fault{ID: uint64(len(f.Injected) + 1), Fault: words, LeftMS: lasts.Milliseconds()})
+	f.Injected = append(f.Injected, client.Fault{ID: uint64(len(f.Injected) + 1), Fault: words, LeftMS: duration.Milliseconds()})
 	return f.Injected[len(f.Injected)-1], nil
 }

@@ -84,9 +84,9 @@ func (f *Cluster) refuse(m *message.Message) *message.Message {
 	return m.Answer(message.Forbidden, "the stub refuses "+m.Op.String())
 }
 
-func (f *Cluster) record(when uint64, words ...string) {
-	if when != client.AnyVersion {
-		words = append(words, fmt.Sprintf("if %d", when))
+func (f *Cluster) record(ifVersion uint64, words ...string) {
+	if ifVersion != client.AnyVersion {
+		words = append(words, fmt.Sprintf("if %d", ifVersion))
 	}
 	f.Calls = append(f.Calls, strings.Join(words, "|"))
 }
@@ -243,8 +243,8 @@ func (t *Transaction) Tx(context.Context) (*client.Tx, error) {
 func (t *Transaction) Abort(context.Context) error { t.over = true; return nil }
 func (t *Transaction) Over() bool                  { return t.over }
 
-func Draw(_ context.Context, what string) (string, error) {
-	return "digraph " + what + " {\n}\n", nil
+func Draw(_ context.Context, view string) (string, error) {
+	return "digraph " + view + " {\n}\n", nil
 }
 
 // WriteFiles creates files with the given contents.

@@ -26,37 +26,37 @@ func (f *Cluster) MakeTable(_ context.Context, t message.Table) (message.Table, 
 	return t, nil
 }
 
-func (f *Cluster) TablePut(_ context.Context, table, key string, value []byte, when uint64) (client.TableRow, error) {
+func (f *Cluster) TablePut(_ context.Context, table, key string, value []byte, ifVersion uint64) (client.TableRow, error) {
 	if err := text.CheckJSON(value); err != nil {
 		return client.TableRow{}, err
 	}
-	f.record(when, "put", table, key, string(value))
+	f.record(ifVersion, "put", table, key, string(value))
 	return client.TableRow{Key: key}, nil
 }
 
-func (f *Cluster) TablePutTTL(ctx context.Context, table, key string, value []byte, when uint64, ttl time.Duration) (client.TableRow, error) {
+func (f *Cluster) TablePutTTL(ctx context.Context, table, key string, value []byte, ifVersion uint64, ttl time.Duration) (client.TableRow, error) {
 	defer f.record(client.AnyVersion, "ttl", ttl.String())
-	return f.TablePut(ctx, table, key, value, when)
+	return f.TablePut(ctx, table, key, value, ifVersion)
 }
 
-func (f *Cluster) TableLoadTTL(ctx context.Context, table, key string, from io.Reader, when uint64, ttl time.Duration) (client.TableRow, error) {
+func (f *Cluster) TableLoadTTL(ctx context.Context, table, key string, from io.Reader, ifVersion uint64, ttl time.Duration) (client.TableRow, error) {
 	defer f.record(client.AnyVersion, "ttl", ttl.String())
-	return f.TableLoad(ctx, table, key, from, when)
+	return f.TableLoad(ctx, table, key, from, ifVersion)
 }
 
-func (f *Cluster) TableLoad(_ context.Context, table, key string, from io.Reader, when uint64) (client.TableRow, error) {
+func (f *Cluster) TableLoad(_ context.Context, table, key string, from io.Reader, ifVersion uint64) (client.TableRow, error) {
 	b, err := io.ReadAll(from)
 	if err == nil && table != "files" {
 		err = text.CheckJSON(b)
 	}
 	if err == nil {
-		f.record(when, "load", table, key, string(b))
+		f.record(ifVersion, "load", table, key, string(b))
 	}
 	return client.TableRow{Key: key}, err
 }
 
-func (f *Cluster) TableRemove(_ context.Context, table, key string, when uint64) error {
-	f.record(when, "rm", table, key)
+func (f *Cluster) TableRemove(_ context.Context, table, key string, ifVersion uint64) error {
+	f.record(ifVersion, "rm", table, key)
 	return nil
 }
 

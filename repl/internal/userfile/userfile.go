@@ -40,19 +40,19 @@ func Open(name string) (*os.File, error) {
 	return f, nil
 }
 
-// Read reads a file of at most most bytes. what describes the contents in the error.
-func Read(name, what string, most int64) ([]byte, error) {
+// Read reads a file of at most maxSize bytes. subject describes the contents in the error.
+func Read(name, subject string, maxSize int64) ([]byte, error) {
 	f, err := Open(name)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, most+1)) // the file may be growing
+	data, err := io.ReadAll(io.LimitReader(f, maxSize+1)) // the file may be growing
 	if err != nil {
 		return nil, Error("read", name, err)
 	}
-	if int64(len(data)) > most {
-		return nil, message.Errorf(message.InvalidArgument, "%s is larger than %s, the limit for %s; nothing was changed", message.Quote(name), message.SizeText(uint64(most)), what)
+	if int64(len(data)) > maxSize {
+		return nil, message.Errorf(message.InvalidArgument, "%s is larger than %s, the limit for %s; nothing was changed", message.Quote(name), message.SizeText(uint64(maxSize)), subject)
 	}
 	return data, nil
 }

@@ -6,7 +6,7 @@ import "dmalloc/internal/lab/bench/peer"
 func featureRows() []Row {
 	const heap, word, page = peer.Heap, 16, 4096
 	row := func(name, work, against string, unit Unit, ours, theirs Task) Row {
-		r := Row{Name: name, Work: work, Against: against, Group: "dmalloc", Unit: unit, Most: unit != PerSecond, Ours: ours, Theirs: theirs}
+		r := Row{Name: name, Work: work, Against: against, Group: "dmalloc", Unit: unit, UpperBound: unit != PerSecond, Ours: ours, Theirs: theirs}
 		if theirs.Peer != ours.Peer {
 			r.Server = theirs.Peer
 		}
@@ -19,8 +19,8 @@ func featureRows() []Row {
 		r.Aim = aim
 		return r
 	}
-	many := func(who, work string) Task { return newTask(who, work, word, 8, 256) }
-	one := func(who, work string) Task { return newTask(who, work, word, 1, 1) }
+	many := func(system, work string) Task { return newTask(system, work, word, 8, 256) }
+	one := func(system, work string) Task { return newTask(system, work, word, 1, 1) }
 	return []Row{
 		row("acks-all", "16 B writes acknowledged by all owners, 256 in flight", "writes acknowledged by a majority", PerSecond, many(heap, peer.WriteAll), many(heap, "write")),
 		row("receipt-writes", "provable 16 B writes, 256 in flight", "plain writes", PerSecond, many(heap, peer.WriteProvable), many(heap, "write")),

@@ -211,9 +211,9 @@ func (t Task) shape() string {
 }
 
 // Plural formats a count with a noun, adding "s" unless the count is 1.
-func Plural(n int, what string) string {
+func Plural(n int, noun string) string {
 	if n == 1 {
-		return "1 " + what
+		return "1 " + noun
 	}
-	return fmt.Sprintf("%d %ss", n, what)
+	return fmt.Sprintf("%d %ss", n, noun)
 }

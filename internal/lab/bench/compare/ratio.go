@@ -89,7 +89,7 @@ func (o *Outcome) result() string {
 }
 
 func (o *Outcome) meets(ratio float64) bool {
-	if o.Most {
+	if o.UpperBound {
 		return ratio <= o.Aim
 	}
 	return ratio >= o.Aim

@@ -45,7 +45,7 @@ func (r *Report) lines() []line {
 	for i := range r.Outcomes {
 		o := &r.Outcomes[i]
 		x := o.Ratio()
-		all = append(all, line{o.Name, o.Work, o.Against, o.Version, o.Unit, o.Aim, o.Most, x.Median, x.Min, x.Max, len(o.Us), o.Us, o.Them, o.Verdict()})
+		all = append(all, line{o.Name, o.Work, o.Against, o.Version, o.Unit, o.Aim, o.UpperBound, x.Median, x.Min, x.Max, len(o.Us), o.Us, o.Them, o.Verdict()})
 	}
 	return all
 }

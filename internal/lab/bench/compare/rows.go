@@ -54,19 +54,19 @@ type Task struct {
 
 // Row is one comparison.
 type Row struct {
-	Name    string
-	Work    string // description for the table
-	Against string
-	Group   string // of --peers
-	Server  string // the server of package peer that must be running; "" for none
-	Heap    string // the dmalloc cluster that must be running
-	Unit    Unit
-	Aim     float64 // 0: none
-	Most    bool    // Aim is an upper bound instead of a lower bound
-	Ours    Task
-	Theirs  Task
-	Rounds  int  // limit on rounds; 0: no limit
-	Asked   bool // measured only if the row or its group is requested
+	Name       string
+	Work       string // description for the table
+	Against    string
+	Group      string // of --peers
+	Server     string // the server of package peer that must be running; "" for none
+	Heap       string // the dmalloc cluster that must be running
+	Unit       Unit
+	Aim        float64 // 0: none
+	UpperBound bool    // Aim is an upper bound instead of a lower bound
+	Ours       Task
+	Theirs     Task
+	Rounds     int  // limit on rounds; 0: no limit
+	Asked      bool // measured only if the row or its group is requested
 }
 
 // Groups lists the valid values of --peers.
@@ -79,13 +79,13 @@ const fanOutWatchers = 4000
 const fewRounds = 3
 
 // newTask returns a task with the given size and concurrency.
-func newTask(who, work string, size uint64, connections, inFlight int) Task {
-	return Task{Peer: who, Work: work, Size: size, Connections: connections, InFlight: inFlight}
+func newTask(system, work string, size uint64, connections, inFlight int) Task {
+	return Task{Peer: system, Work: work, Size: size, Connections: connections, InFlight: inFlight}
 }
 
 // batched is a task of batches of 16-byte elements, over 8 connections.
-func batched(who, work string, batch, inFlight int) Task {
-	return Task{Peer: who, Work: work, Size: 16, Connections: 8, InFlight: inFlight, Batch: batch}
+func batched(system, work string, batch, inFlight int) Task {
+	return Task{Peer: system, Work: work, Size: 16, Connections: 8, InFlight: inFlight, Batch: batch}
 }
 
 // Rows returns all comparisons. bulk is the size of the transferred file, and held is the size of the heap in the snapshot rows.
@@ -116,7 +116,7 @@ func Rows(bulk, held uint64) []Row {
 		rate("writes-raw", "durable 16 B writes, 256 in flight", "raw Dragonboat, one proposal per write", "raw", peer.Raw, 1.3,
 			newTask(heap, "write", word, 8, 256), newTask(peer.Raw, "write", word, 8, 256)),
 		{Name: "latency-raw", Work: "durable 16 B write, 1 in flight", Against: "raw Dragonboat", Group: "raw", Server: peer.Raw,
-			Unit: Microseconds, Aim: 1.25, Most: true, Ours: newTask(heap, "write", word, 1, 1), Theirs: newTask(peer.Raw, "write", word, 1, 1)},
+			Unit: Microseconds, Aim: 1.25, UpperBound: true, Ours: newTask(heap, "write", word, 1, 1), Theirs: newTask(peer.Raw, "write", word, 1, 1)},
 		rate("writes-raw-groups", "durable 16 B writes, 256 in flight", "raw Dragonboat, one group per company", "raw", peer.RawGroups, 1.3,
 			newTask(heap, "write", word, 8, 256), newTask(peer.RawGroups, "write", word, 8, 256)),
 		rate("writes-raw-one", "durable 16 B writes, 256 in flight, one company", "raw Dragonboat, one proposal per write", "raw", peer.Raw, 1.3,
@@ -124,7 +124,7 @@ func Rows(bulk, held uint64) []Row {
 		rate("writes-raw-in-process", "durable 16 B writes, 256 in flight", "raw Dragonboat, clients and replicas in one process", "raw", "", 0,
 			newTask(heap, "write", word, 8, 256), newTask(peer.RawInside, "write", word, 1, 256)),
 		{Name: "latency-raw-in-process", Work: "durable 16 B write, 1 in flight", Against: "raw Dragonboat, client and replicas in one process", Group: "raw",
-			Unit: Microseconds, Most: true, Ours: newTask(heap, "write", word, 1, 1), Theirs: newTask(peer.RawInside, "write", word, 1, 1)},
+			Unit: Microseconds, UpperBound: true, Ours: newTask(heap, "write", word, 1, 1), Theirs: newTask(peer.RawInside, "write", word, 1, 1)},
 
 		rate("writes-redis", "durable 16 B writes, 256 in flight", "Redis SET+WAIT, appendfsync always", "redis", peer.Redis, 0,
 			newTask(heap, "write", word, 8, 256), newTask(peer.Redis, "write", word, 256, 256)),
@@ -158,7 +158,7 @@ func Rows(bulk, held uint64) []Row {
 		rate("batch-writes-etcd", "durable 16 B writes in batches of 128, 64 batches in flight", "etcd Txn of 128 puts", "etcd", peer.Etcd, 8,
 			batched(heap, peer.BatchWrite, 128, 64), batched(peer.Etcd, peer.BatchPut, 128, 64)),
 		{Name: "change-two", Work: "atomic 16 B write across two companies, 1 in flight", Against: "a single write", Group: "dmalloc",
-			Unit: Microseconds, Aim: 2.5, Most: true, Ours: newTask(heap, peer.ChangeTwo, word, 1, 1), Theirs: newTask(heap, "write", word, 1, 1)},
+			Unit: Microseconds, Aim: 2.5, UpperBound: true, Ours: newTask(heap, peer.ChangeTwo, word, 1, 1), Theirs: newTask(heap, "write", word, 1, 1)},
 		rate("table-put-etcd", "table puts of 16 B values, 256 in flight", "etcd put", "etcd", peer.Etcd, 6,
 			newTask(heap, peer.TablePut, word, 8, 256), newTask(peer.Etcd, "write", word, 8, 256)),
 		rate("table-get-etcd", "table gets of 16 B values, 256 in flight", "etcd get, linearizable", "etcd", peer.Etcd, 10,
@@ -170,29 +170,29 @@ func Rows(bulk, held uint64) []Row {
 		rate("lock-etcd", "lock and unlock without contention, 256 in flight", "etcd mutex, one lease per connection", "etcd", peer.Etcd, 3,
 			newTask(heap, peer.LockPair, word, 8, 256), newTask(peer.Etcd, peer.LockPair, word, 8, 256)),
 		{Name: "lock-handoff-etcd", Work: "time from an unlock until a waiter has the lock", Against: "etcd mutex", Group: "etcd", Server: peer.Etcd,
-			Unit: Microseconds, Aim: 1, Most: true, Ours: newTask(heap, peer.LockHandoff, word, 2, 1), Theirs: newTask(peer.Etcd, peer.LockHandoff, word, 2, 1)},
+			Unit: Microseconds, Aim: 1, UpperBound: true, Ours: newTask(heap, peer.LockHandoff, word, 2, 1), Theirs: newTask(peer.Etcd, peer.LockHandoff, word, 2, 1)},
 		{Name: "table-event-etcd", Work: "time from a put to its notification, 1000 puts/s", Against: "etcd put and watch", Group: "etcd", Server: peer.Etcd,
-			Unit: Microseconds, Aim: 1, Most: true, Ours: newTask(heap, peer.KeyEvent, word, 2, 256), Theirs: newTask(peer.Etcd, peer.KeyEvent, word, 2, 256)},
+			Unit: Microseconds, Aim: 1, UpperBound: true, Ours: newTask(heap, peer.KeyEvent, word, 2, 256), Theirs: newTask(peer.Etcd, peer.KeyEvent, word, 2, 256)},
 		rate("document-edit", "single-entry edits of 10-entry documents, 256 in flight", "durable 16 B writes", "dmalloc", "", 0.6,
 			newTask(heap, peer.DocumentEdit, word, 8, 256), newTask(heap, "write", word, 8, 256)),
 		rate("document-edit-etcd", "single-entry edits of 10-entry documents, 256 in flight", "etcd put", "etcd", peer.Etcd, 2.5,
 			newTask(heap, peer.DocumentEdit, word, 8, 256), newTask(peer.Etcd, "write", word, 8, 256)),
 		{Name: "document-event-etcd", Work: "time from an edit to its notification, 1000 edits/s", Against: "etcd put and watch", Group: "etcd", Server: peer.Etcd,
-			Unit: Microseconds, Aim: 1, Most: true, Rounds: fewRounds, Ours: newTask(heap, peer.Event, word, 2, 256), Theirs: newTask(peer.Etcd, peer.Event, word, 2, 256)},
+			Unit: Microseconds, Aim: 1, UpperBound: true, Rounds: fewRounds, Ours: newTask(heap, peer.Event, word, 2, 256), Theirs: newTask(peer.Etcd, peer.Event, word, 2, 256)},
 		{Name: "document-crowd-etcd", Work: "time to notify 4000 watchers on one node of an edit", Against: "etcd put and watch", Group: "etcd", Server: peer.Etcd,
-			Unit: Microseconds, Aim: 1, Most: true, Rounds: fewRounds, Ours: newTask(heap, peer.Crowd, word, 1, fanOutWatchers), Theirs: newTask(peer.Etcd, peer.Crowd, word, 1, fanOutWatchers)},
+			Unit: Microseconds, Aim: 1, UpperBound: true, Rounds: fewRounds, Ours: newTask(heap, peer.Crowd, word, 1, fanOutWatchers), Theirs: newTask(peer.Etcd, peer.Crowd, word, 1, fanOutWatchers)},
 		rate("document-edit-large", "single-entry edits of 1000-entry documents, 64 in flight", "durable 16 B writes", "dmalloc", "", 0,
 			newTask(heap, peer.DocumentEditLarge, word, 8, 64), newTask(heap, "write", word, 8, 64)),
 
 		{Name: "file-write", Work: "writing a " + size + " file with the shell", Against: "dd conv=fsync, one copy per replica", Group: "machine",
-			Unit: Seconds, Aim: 2, Most: true, Rounds: fewRounds, Ours: newTask(heap, Upload, bulk, 1, 1), Theirs: newTask(peer.Disk, Upload, bulk, 1, 1)},
+			Unit: Seconds, Aim: 2, UpperBound: true, Rounds: fewRounds, Ours: newTask(heap, Upload, bulk, 1, 1), Theirs: newTask(peer.Disk, Upload, bulk, 1, 1)},
 		{Name: "file-read", Work: "reading " + size + " into a file with the shell", Against: "one loopback TCP connection, into a file", Group: "machine",
-			Unit: Seconds, Aim: 2, Most: true, Rounds: fewRounds, Ours: newTask(heap, Download, bulk, 1, 1), Theirs: newTask(peer.TCP, Download, bulk, 1, 1)},
+			Unit: Seconds, Aim: 2, UpperBound: true, Rounds: fewRounds, Ours: newTask(heap, Download, bulk, 1, 1), Theirs: newTask(peer.TCP, Download, bulk, 1, 1)},
 		{Name: "file-read-discard", Work: "reading " + size + " into a file with the shell", Against: "one loopback TCP connection, data discarded", Group: "machine",
-			Unit: Seconds, Most: true, Rounds: fewRounds, Ours: newTask(heap, Download, bulk, 1, 1), Theirs: newTask(peer.TCP, Receive, bulk, 1, 1)},
+			Unit: Seconds, UpperBound: true, Rounds: fewRounds, Ours: newTask(heap, Download, bulk, 1, 1), Theirs: newTask(peer.TCP, Receive, bulk, 1, 1)},
 
 		{Name: "snap-wait", Work: "write stall during a snapshot, five companies, 64 writes in flight", Against: "write latency at the same load, without snapshots", Group: "dmalloc",
-			Unit: Microseconds, Aim: 2.5, Most: true, Ours: newTask(peer.HeapFive, SnapWait, word, 8, 64), Theirs: newTask(peer.HeapFive, "write", word, 8, 64)},
+			Unit: Microseconds, Aim: 2.5, UpperBound: true, Ours: newTask(peer.HeapFive, SnapWait, word, 8, 64), Theirs: newTask(peer.HeapFive, "write", word, 8, 64)},
 	}
 	rows = append(rows, featureRows()...)
 	rows = append(rows, snapRows(held, peer.Restic, "restic backup", "restic forget --prune")...)
@@ -200,9 +200,9 @@ func Rows(bulk, held uint64) []Row {
 	rows = append(rows,
 		// The failover rows come after the other cluster rows, because they move the leaders.
 		Row{Name: "failover-etcd", Work: "failover: leader killed to next acknowledged write, default settings", Against: "etcd", Group: "etcd", Server: peer.Etcd,
-			Unit: Seconds, Aim: 0.5, Most: true, Ours: newTask(heap, Failover, word, 1, 1), Theirs: newTask(peer.Etcd, Failover, word, 1, 1)},
+			Unit: Seconds, Aim: 0.5, UpperBound: true, Ours: newTask(heap, Failover, word, 1, 1), Theirs: newTask(peer.Etcd, Failover, word, 1, 1)},
 		Row{Name: "event-failover-etcd", Work: "failover: leader killed to next notification, default settings", Against: "etcd watch", Group: "etcd", Server: peer.Etcd,
-			Unit: Seconds, Aim: 1, Most: true, Rounds: fewRounds, Ours: newTask(peer.HeapOne, EventFailover, word, 2, 1), Theirs: newTask(peer.Etcd, EventFailover, word, 2, 1)},
+			Unit: Seconds, Aim: 1, UpperBound: true, Rounds: fewRounds, Ours: newTask(peer.HeapOne, EventFailover, word, 2, 1), Theirs: newTask(peer.Etcd, EventFailover, word, 2, 1)},
 	)
 	rows = append(rows,
 		syncRow("documents-first", "initial sync of 10,000 documents of 3 KB to a file", peer.SyncFirst, 0.05),
@@ -218,21 +218,21 @@ func Rows(bulk, held uint64) []Row {
 // signedRow compares signed registers with plain ones.
 func signedRow(name, text, work string, unit Unit, inFlight int) Row {
 	connections := min(inFlight, 8)
-	return Row{Name: name, Work: text, Against: "plain registers", Group: "dmalloc", Server: peer.Heap, Unit: unit, Most: unit == Microseconds,
+	return Row{Name: name, Work: text, Against: "plain registers", Group: "dmalloc", Server: peer.Heap, Unit: unit, UpperBound: unit == Microseconds,
 		Ours: newTask(peer.HeapSigned, work, 16, connections, inFlight), Theirs: newTask(peer.Heap, work, 16, connections, inFlight)}
 }
 
 // syncRow compares the synchronization of documents to a local copy.
 func syncRow(name, text, work string, aim float64) Row {
 	const size = peer.SyncedSize
-	return Row{Name: name + "-pouchdb", Work: text, Against: "PouchDB with its own server", Group: peer.PouchDB, Server: peer.PouchDB, Unit: Seconds, Aim: aim, Most: true,
+	return Row{Name: name + "-pouchdb", Work: text, Against: "PouchDB with its own server", Group: peer.PouchDB, Server: peer.PouchDB, Unit: Seconds, Aim: aim, UpperBound: true,
 		Rounds: fewRounds, Asked: true, Ours: newTask(peer.Heap, work, size, 1, 1), Theirs: newTask(peer.PouchDB, work, size, 1, 1)}
 }
 
 // snapRows compare snapshots with the backups of another program.
 func snapRows(held uint64, program, backup, remove string) []Row {
 	row := func(name, work, text, against string, aim float64) Row {
-		return Row{Name: name + "-" + program, Work: text, Against: against, Group: program, Server: program, Unit: Seconds, Aim: aim, Most: true, Rounds: fewRounds,
+		return Row{Name: name + "-" + program, Work: text, Against: against, Group: program, Server: program, Unit: Seconds, Aim: aim, UpperBound: true, Rounds: fewRounds,
 			Ours: newTask(peer.Heap, work, held, 1, 1), Theirs: newTask(program, work, held, 1, 1)}
 	}
 	size := message.SizeText(held)
@@ -250,12 +250,12 @@ func Select(all []Row, names, groups []string) ([]Row, error) {
 		known = append(known, r.Name)
 	}
 	for _, c := range []struct {
-		what        string
+		label       string
 		asked, have []string
 	}{{"row", names, known}, {"peer", groups, Groups}} {
 		for _, a := range c.asked {
 			if !slices.Contains(c.have, a) {
-				return nil, message.Errorf(message.InvalidArgument, "unknown %s %s; choose from %s", c.what, message.Quote(a), strings.Join(c.have, ", "))
+				return nil, message.Errorf(message.InvalidArgument, "unknown %s %s; choose from %s", c.label, message.Quote(a), strings.Join(c.have, ", "))
 			}
 		}
 	}
@@ -273,7 +273,7 @@ func (r *Row) aim() string {
 	switch {
 	case r.Aim == 0:
 		return "-"
-	case r.Most:
+	case r.UpperBound:
 		return fmt.Sprintf("at most %g", r.Aim)
 	}
 	return fmt.Sprintf("at least %g", r.Aim)

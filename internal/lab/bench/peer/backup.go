@@ -102,14 +102,14 @@ func (s *Server) tool(ctx context.Context, dir string, args ...string) error {
 		args = append([]string{"--repo", "repository", "--password-file", "password", "--cache-dir", "cache", "--quiet"}, args...)
 	}
 	cmd := exec.CommandContext(ctx, s.kind.program, args...)
-	var said bytes.Buffer
-	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr, cmd.WaitDelay = dir, &said, &said, platform.ChildAttr(), backupGrace
+	var output bytes.Buffer
+	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr, cmd.WaitDelay = dir, &output, &output, platform.ChildAttr(), backupGrace
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "TMPDIR=" + dir, "BORG_BASE_DIR=" + dir, "BORG_UNKNOWN_UNENCRYPTED_REPO_ACCESS_IS_OK=yes"}
 	if err := cmd.Run(); err != nil {
 		if cause := context.Cause(ctx); cause != nil {
 			err = cause
 		}
-		text := bytes.TrimSpace(said.Bytes())
+		text := bytes.TrimSpace(output.Bytes())
 		return fmt.Errorf("%s %s: %w: %s", s.kind.name, strings.Join(args, " "), err, text[max(0, len(text)-500):])
 	}
 	return nil

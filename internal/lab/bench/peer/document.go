@@ -27,7 +27,7 @@ type documentConn struct {
 }
 
 // documents creates the namespace for a document workload, and returns a function that adapts connections to it.
-func documents(ctx context.Context, conns []Conn, work string) (as func(Conn) Conn, release func(), err error) {
+func documents(ctx context.Context, conns []Conn, work string) (adapt func(Conn) Conn, release func(), err error) {
 	entries, pager := 10, message.Pager{}
 	switch work {
 	case DocumentEditLarge:

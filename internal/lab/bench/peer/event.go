@@ -31,7 +31,7 @@ const (
 type watchTarget interface {
 	change(ctx context.Context, n int) (rev uint64, err error)
 	// watch reports the current revision and then later ones, until ctx ends. It may skip revisions.
-	watch(ctx context.Context, told func(rev uint64)) error
+	watch(ctx context.Context, notify func(rev uint64)) error
 }
 
 // newWatchTarget returns a watchTarget that writes through the first connection and watches through the second.
@@ -69,10 +69,10 @@ func (s *documentTarget) change(ctx context.Context, n int) (uint64, error) {
 	return done.Rev, err
 }
 
-func (s *documentTarget) watch(ctx context.Context, told func(rev uint64)) error {
+func (s *documentTarget) watch(ctx context.Context, notify func(rev uint64)) error {
 	return s.watcher.WatchDocuments(ctx, []client.Seen{{Name: s.name}}, func(e client.DocumentEvent) error {
 		if e.Kind != client.DocumentState {
-			told(e.Rev)
+			notify(e.Rev)
 		}
 		return nil
 	})
@@ -88,13 +88,13 @@ func (s *keyTarget) change(ctx context.Context, _ int) (uint64, error) {
 	return row.Version, err
 }
 
-func (s *keyTarget) watch(ctx context.Context, told func(rev uint64)) error {
+func (s *keyTarget) watch(ctx context.Context, notify func(rev uint64)) error {
 	for e, err := range s.watcher.WatchTable(ctx, measured, client.WatchOptions{Key: watchedKey}) {
 		if err != nil {
 			return err
 		}
 		if e.Kind == client.WatchPut {
-			told(e.Row.Version)
+			notify(e.Row.Version)
 		}
 	}
 	return nil
@@ -120,7 +120,7 @@ func revisionOf(answer []byte) uint64 {
 	return revision.number
 }
 
-func (s *etcdTarget) watch(ctx context.Context, told func(rev uint64)) error {
+func (s *etcdTarget) watch(ctx context.Context, notify func(rev uint64)) error {
 	stream, err := s.watcher.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, etcdWatch)
 	if err != nil {
 		return err
@@ -135,12 +135,12 @@ func (s *etcdTarget) watch(ctx context.Context, told func(rev uint64)) error {
 			return err
 		}
 		if created, _ := find(answer, 3); created.number == 1 {
-			told(revisionOf(answer))
+			notify(revisionOf(answer))
 		}
 		for _, e := range findAll(answer, 11) {
 			kv, _ := find(e, 2)
 			revision, _ := find(kv.bytes, 3)
-			told(revision.number)
+			notify(revision.number)
 		}
 	}
 }
@@ -180,8 +180,8 @@ func (h *notifications) record(rev uint64) {
 	wait.Signal(h.signal)
 }
 
-// when returns the time at which the watcher was first notified of rev or a later revision.
-func (h *notifications) when(rev uint64) (at time.Time, told bool) {
+// arrival returns the time at which the watcher was first notified of rev or a later revision.
+func (h *notifications) arrival(rev uint64) (at time.Time, notified bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	i := sort.Search(len(h.revs), func(i int) bool { return h.revs[i] >= rev })
@@ -194,7 +194,7 @@ func (h *notifications) when(rev uint64) (at time.Time, told bool) {
 // await waits until the watcher has been notified of rev or a later revision.
 func (h *notifications) await(ctx context.Context, rev uint64) (time.Time, error) {
 	for {
-		if at, told := h.when(rev); told {
+		if at, notified := h.arrival(rev); notified {
 			return at, nil
 		}
 		select {

@@ -58,9 +58,9 @@ type etcdFanOut struct {
 	next   atomic.Int64
 }
 
-func (s *etcdFanOut) watch(ctx context.Context, told func(rev uint64)) error {
+func (s *etcdFanOut) watch(ctx context.Context, notify func(rev uint64)) error {
 	c := s.shared[int(s.next.Add(1))%len(s.shared)]
-	return (&etcdTarget{watcher: c, at: s.at}).watch(ctx, told)
+	return (&etcdTarget{watcher: c, at: s.at}).watch(ctx, notify)
 }
 
 // httpFanOut has watchers that read server-sent events, as browsers do.
@@ -69,7 +69,7 @@ type httpFanOut struct {
 	address string
 }
 
-func (s *httpFanOut) watch(ctx context.Context, told func(rev uint64)) error {
+func (s *httpFanOut) watch(ctx context.Context, notify func(rev uint64)) error {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.address+"/v1/documents/"+s.name+"/watch", nil)
 	if err != nil {
 		return err
@@ -90,7 +90,7 @@ func (s *httpFanOut) watch(ctx context.Context, told func(rev uint64)) error {
 			if err != nil {
 				return err
 			}
-			told(rev)
+			notify(rev)
 		}
 	}
 	return ctx.Err()

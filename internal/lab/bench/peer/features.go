@@ -26,8 +26,8 @@ const (
 
 // features maps each of these workloads to the operation that it is measured as, and to its connection adapter.
 var features = map[string]struct {
-	kind string
-	as   func(*client.Conn) featureConn
+	kind  string
+	adapt func(*client.Conn) featureConn
 }{
 	WriteAll: {"write", func(c *client.Conn) featureConn {
 		return featureConn{clientConn: asClient(c), options: client.MallocOptions{Acks: message.AcksAll}}
@@ -125,7 +125,7 @@ func (c namingConn) ReadAt(ctx context.Context, _ []byte, a message.Addr) error 
 
 // snapshotReads adapts connections to read from a snapshot. The first read takes the snapshot, when all blocks exist. Each read reopens it, so
 // that its chunks come from the nodes.
-func snapshotReads(ctx context.Context, h *client.Conn) (as func(Conn) Conn, release func()) {
+func snapshotReads(ctx context.Context, h *client.Conn) (adapt func(Conn) Conn, release func()) {
 	take := sync.OnceValues(func() (client.CreatedSnapshot, error) { return h.Snap(ctx, "") })
 	read := reading(func(ctx context.Context, c *client.Conn, p []byte, a message.Addr) error {
 		s, err := take()

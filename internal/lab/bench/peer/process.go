@@ -67,7 +67,7 @@ func (p *process) ended() error {
 	default:
 		return nil
 	}
-	said, _ := os.ReadFile(p.log)
-	said = bytes.TrimSpace(said)
-	return &exitedError{p.name, p.err, string(said[max(0, len(said)-500):])}
+	output, _ := os.ReadFile(p.log)
+	output = bytes.TrimSpace(output)
+	return &exitedError{p.name, p.err, string(output[max(0, len(output)-500):])}
 }

@@ -83,12 +83,12 @@ func launchGroups(s *Server, cfg Config, groups int) error {
 	}
 	raft, clients := ports[:cfg.Replicas], ports[cfg.Replicas:]
 	for i := range cfg.Replicas {
-		told, err := json.Marshal(raw.ServerConfig{Index: i, Raft: raft, Listen: clients[i], Config: raw.Config{
+		configJSON, err := json.Marshal(raw.ServerConfig{Index: i, Raft: raft, Listen: clients[i], Config: raw.Config{
 			Dir: filepath.Join(s.dir, fmt.Sprint(i)), Groups: groups, Tick: cfg.Raft.Tick, Election: cfg.Raft.Election, Heartbeat: cfg.Raft.Heartbeat}})
 		if err != nil {
 			return err
 		}
-		if err := s.run(fmt.Sprintf("raw Dragonboat %d", i), cfg.Program, slices.Concat(cfg.RawArgs, []string{string(told)})...); err != nil {
+		if err := s.run(fmt.Sprintf("raw Dragonboat %d", i), cfg.Program, slices.Concat(cfg.RawArgs, []string{string(configJSON)})...); err != nil {
 			return err
 		}
 	}

@@ -91,11 +91,11 @@ func (s *Server) Sync(ctx context.Context) (first, next time.Duration, err error
 	}
 	defer os.RemoveAll(dir)
 	cmd := exec.CommandContext(ctx, "node", filepath.Join(s.dir, "sync.js"), "copy", "http://"+s.Addresses[0], dir)
-	var said strings.Builder
-	cmd.Dir, cmd.SysProcAttr, cmd.Stderr = s.dir, platform.ChildAttr(), &said
+	var stderr strings.Builder
+	cmd.Dir, cmd.SysProcAttr, cmd.Stderr = s.dir, platform.ChildAttr(), &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return 0, 0, fmt.Errorf("replicate PouchDB documents: %w: %.500s", err, said.String())
+		return 0, 0, fmt.Errorf("replicate PouchDB documents: %w: %.500s", err, stderr.String())
 	}
 	var took struct{ First, Next float64 }
 	if err := json.Unmarshal(out, &took); err != nil {

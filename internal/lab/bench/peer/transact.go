@@ -25,19 +25,19 @@ const measured = "measured" // the name of the table, and the prefix of the name
 // adaptConns adapts connections so that their writes or reads perform the order's workload, and returns which of the two to measure. It
 // leaves the basic workloads unchanged.
 func adaptConns(ctx context.Context, o *Order, conns []Conn) (under []Conn, kind string, release func(), err error) {
-	as := func(c Conn) Conn { return c }
+	adapt := func(c Conn) Conn { return c }
 	kind, release = "write", func() {}
 	if f, is := features[o.Work]; is {
-		kind, as = f.kind, func(c Conn) Conn { return f.as(c.(*client.Conn)) }
+		kind, adapt = f.kind, func(c Conn) Conn { return f.adapt(c.(*client.Conn)) }
 	}
 	switch o.Work {
 	case Lookup:
-		kind, as = "read", func(c Conn) Conn { return namingConn{asClient(c)} }
+		kind, adapt = "read", func(c Conn) Conn { return namingConn{asClient(c)} }
 	case Change:
-		as = transactional
+		adapt = transactional
 	case ChangeTwo:
 		known := &companyAddresses{at: map[message.CompanyID]message.Addr{}}
-		as = func(c Conn) Conn { return twoConn{asClient(c), known} }
+		adapt = func(c Conn) Conn { return twoConn{asClient(c), known} }
 	case TablePut, TableGet:
 		if o.Work == TableGet {
 			kind = "read"
@@ -45,12 +45,12 @@ func adaptConns(ctx context.Context, o *Order, conns []Conn) (under []Conn, kind
 		if release, err = measuredTable(ctx, conns[0].(*client.Conn)); err != nil {
 			return nil, "", release, err
 		}
-		as = func(c Conn) Conn { return &tableConn{asClient(c), newKeys()} }
+		adapt = func(c Conn) Conn { return &tableConn{asClient(c), newKeys()} }
 	case ReadPast:
 		kind = "read"
-		as, release = snapshotReads(ctx, conns[0].(*client.Conn))
+		adapt, release = snapshotReads(ctx, conns[0].(*client.Conn))
 	case DocumentEdit, DocumentEditLarge, DocumentEditLive, DocumentEditFar:
-		if as, release, err = documents(ctx, conns, o.Work); err != nil {
+		if adapt, release, err = documents(ctx, conns, o.Work); err != nil {
 			return nil, "", release, err
 		}
 	default:
@@ -59,7 +59,7 @@ func adaptConns(ctx context.Context, o *Order, conns []Conn) (under []Conn, kind
 		}
 	}
 	for _, c := range conns {
-		under = append(under, as(c))
+		under = append(under, adapt(c))
 	}
 	return under, kind, release, nil
 }

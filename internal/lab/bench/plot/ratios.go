@@ -34,12 +34,12 @@ const barStyle = `.name { font-size: 13px; }
 // Ratios draws one bar per ratio on a logarithmic axis. Bars start at 1, and point left or right. below and above name
 // the two sides, and caption goes under the axis.
 func Ratios(title, below, above, caption string, bars ...Bar) []byte {
-	least, most := 1/3.0, 3.0 // keeps both sides in the picture
+	minRatio, maxRatio := 1/3.0, 3.0 // keeps both sides in the picture
 	for _, bar := range bars {
-		least, most = min(least, bar.Min), max(most, bar.Max)
+		minRatio, maxRatio = min(minRatio, bar.Min), max(maxRatio, bar.Max)
 	}
 	const margin = 0.1 // of a decade
-	across := axis{math.Log10(least) - margin, math.Log10(most) + margin, barsLeft, barsRight}
+	across := axis{math.Log10(minRatio) - margin, math.Log10(maxRatio) + margin, barsLeft, barsRight}
 	one, floor := across.place(1), barsTop+barStep*len(bars)
 
 	var b bytes.Buffer
@@ -52,7 +52,7 @@ func Ratios(title, below, above, caption string, bars ...Bar) []byte {
 		}
 	}
 	tick(1, 1)
-	for decade := 1.0; decade <= max(most, 1/least); decade *= 10 {
+	for decade := 1.0; decade <= max(maxRatio, 1/minRatio); decade *= 10 {
 		for _, factor := range []float64{3 * decade, 10 * decade} {
 			tick(factor, factor)
 			tick(factor, 1/factor)

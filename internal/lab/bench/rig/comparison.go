@@ -133,11 +133,11 @@ func (c *Comparison) Close(server string) {
 }
 
 // addresses returns the client addresses of a peer or a heap.
-func (c *Comparison) addresses(who string) []string {
-	if s := c.servers[who]; s != nil {
+func (c *Comparison) addresses(system string) []string {
+	if s := c.servers[system]; s != nil {
 		return s.Addresses
 	}
-	if h := c.heaps[who]; h != nil {
+	if h := c.heaps[system]; h != nil {
 		return addresses(h)
 	}
 	return nil

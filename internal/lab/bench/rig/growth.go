@@ -182,12 +182,12 @@ func (w *growthWatch) moved(ctx context.Context) error {
 		usual := (before[name] - idle[name]) / look.Seconds()
 		return max(0, after[name]-before[name]-usual*seconds)
 	}
-	replicas, least := 0, 0.0
+	replicas, minMoves := 0, 0.0
 	for id, c := range owns {
 		for _, n := range c.Owners {
 			if old, was := owned[id]; was && id != 0 && !slices.Contains(old.Owners, n) {
 				replicas++
-				least += float64(c.Used)
+				minMoves += float64(c.Used)
 			}
 		}
 	}
@@ -195,14 +195,14 @@ func (w *growthWatch) moved(ctx context.Context) error {
 	share := float64(len(w.data)) * growthPiece * float64(s.Replicas) / float64(w.nodes+1)
 	got, log, again, snapshots := sent(gotBytes), sent(logBytes), sent(againBytes), sent(snapshotBytes)
 	row := map[string]any{"operation": "node add, idle", "seconds": seconds - settledFor.Seconds(), "bytes": got, "log": log, "log_again": again,
-		"snapshots": snapshots, "replicas": replicas, "least": least, "share": share, "ratio": ratioOrNil(got, least), "ratio_of_share": ratioOrNil(got, share)}
+		"snapshots": snapshots, "replicas": replicas, "least": minMoves, "share": share, "ratio": ratioOrNil(got, minMoves), "ratio_of_share": ratioOrNil(got, share)}
 	if w.s.JSON {
 		return json.NewEncoder(w.s.Out).Encode(row)
 	}
 	const mib = 1 << 20
 	fmt.Fprintf(w.s.Out, "  node add, idle cluster: sent %.0f MiB (Raft snapshots %.0f, log entries %.0f of which %.0f were resent, other %.1f)\n", got/mib, snapshots/mib, log/mib, again/mib, (got-snapshots-log)/mib)
 	fmt.Fprintf(w.s.Out, "  the %d moved replicas hold %.0f MiB, the minimum to send (sent %.2f times that); an even share for the new node is %.0f MiB (sent %.2f times that)\n",
-		replicas, least/mib, got/least, share/mib, got/share)
+		replicas, minMoves/mib, got/minMoves, share/mib, got/share)
 	return nil
 }
 

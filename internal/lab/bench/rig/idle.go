@@ -17,12 +17,12 @@ import (
 const idleAfter = 3 * time.Second
 
 // idle returns the CPU use of an idle system's processes, in percent of a core.
-func (c *Comparison) idle(ctx context.Context, who string) (float64, error) {
+func (c *Comparison) idle(ctx context.Context, system string) (float64, error) {
 	var pids []int
-	if h := c.heaps[who]; h != nil {
+	if h := c.heaps[system]; h != nil {
 		pids = slices.Collect(maps.Values(h.Processes()))
 	} else {
-		pids = c.servers[who].Processes()
+		pids = c.servers[system].Processes()
 	}
 	if err := pause(ctx, idleAfter); err != nil {
 		return 0, err
@@ -45,9 +45,9 @@ func cpuPercent(ctx context.Context, pids []int, length time.Duration) (float64,
 }
 
 // startTime measures the startup time of a second instance of a system, and stops that instance.
-func (c *Comparison) startTime(ctx context.Context, who string) (time.Duration, error) {
+func (c *Comparison) startTime(ctx context.Context, system string) (time.Duration, error) {
 	begin := time.Now()
-	if shape, ours := c.shape(who); ours {
+	if shape, ours := c.shape(system); ours {
 		h, err := c.cfg.Start(ctx, shape)
 		if err != nil {
 			return 0, err
@@ -55,7 +55,7 @@ func (c *Comparison) startTime(ctx context.Context, who string) (time.Duration, 
 		defer h.Close()
 		return time.Since(begin), nil
 	}
-	s, err := c.startPeer(ctx, who)
+	s, err := c.startPeer(ctx, system)
 	if err != nil {
 		return 0, err
 	}

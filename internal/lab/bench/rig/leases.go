@@ -54,8 +54,8 @@ func (s *Session) spin(ctx context.Context, system, name string, n int, read fun
 	for i := range all {
 		all[i].rng, all[i].p = rand.New(rand.NewPCG(1, uint64(i))), make([]byte, s.Size)
 	}
-	row, err := bench.Spin(ctx, name, n, int(s.Size), s.Warmup, s.Length, func(who, _ int) error {
-		s := &all[who]
+	row, err := bench.Spin(ctx, name, n, int(s.Size), s.Warmup, s.Length, func(worker, _ int) error {
+		s := &all[worker]
 		return read(s.p, s.rng.IntN(leasedBytes-len(s.p)+1))
 	})
 	s.row(system, n, row)
@@ -116,9 +116,9 @@ func (s *Session) overConnections(ctx context.Context) error {
 	defer func() { _ = s.heap.Free(context.WithoutCancel(ctx), a.Address) }()
 	measure := func(name string) error {
 		for _, clients := range s.Clients {
-			took, err := bench.Spin(ctx, name, clients, int(s.Size), s.Warmup, s.Length, func(who, turn int) error {
+			took, err := bench.Spin(ctx, name, clients, int(s.Size), s.Warmup, s.Length, func(worker, turn int) error {
 				p := make([]byte, s.Size)
-				return s.heaps[who%len(s.heaps)].ReadAt(ctx, p, a.Address+message.Addr((turn*7919+who*104729)%(leasedBytes-len(p)+1)))
+				return s.heaps[worker%len(s.heaps)].ReadAt(ctx, p, a.Address+message.Addr((turn*7919+worker*104729)%(leasedBytes-len(p)+1)))
 			})
 			s.row("dmalloc", clients, took)
 			if err != nil {

@@ -39,7 +39,7 @@ func This() (Program, error) {
 
 // client runs one measurement in a child process.
 func (p Program) client(ctx context.Context, o peer.Order) (r peer.Result, err error) {
-	told, err := json.Marshal(o)
+	configJSON, err := json.Marshal(o)
 	if err != nil {
 		return r, err
 	}
@@ -48,7 +48,7 @@ func (p Program) client(ctx context.Context, o peer.Order) (r peer.Result, err e
 		ctx, cancel = context.WithTimeout(ctx, o.Warmup+o.Length+endLimit)
 		defer cancel()
 	}
-	out, err := p.process(ctx, "", bytes.NewReader(told), "bench", "client")
+	out, err := p.process(ctx, "", bytes.NewReader(configJSON), "bench", "client")
 	if err != nil {
 		return r, err
 	}
@@ -61,13 +61,13 @@ func (p Program) client(ctx context.Context, o peer.Order) (r peer.Result, err e
 // process runs this executable and returns its standard output. An error includes the end of its standard error.
 func (p Program) process(ctx context.Context, dir string, in io.Reader, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, string(p), args...)
-	var out, said bytes.Buffer
-	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr, cmd.WaitDelay = dir, in, &out, &said, platform.ChildAttr(), clientGrace
+	var out, stderr bytes.Buffer
+	cmd.Dir, cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr, cmd.WaitDelay = dir, in, &out, &stderr, platform.ChildAttr(), clientGrace
 	if err := cmd.Run(); err != nil {
 		if cause := context.Cause(ctx); cause != nil {
 			err = cause // more informative than "signal: killed"
 		}
-		text := strings.TrimSpace(said.String())
+		text := strings.TrimSpace(stderr.String())
 		return nil, fmt.Errorf("%w: %s", err, text[max(0, len(text)-500):])
 	}
 	return out.Bytes(), nil
@@ -122,8 +122,8 @@ func readInside(ctx context.Context, o peer.Order, start Inside) (peer.Result, e
 	for i := range all {
 		all[i].rng, all[i].p = rand.New(rand.NewPCG(1, uint64(i))), make([]byte, o.Size)
 	}
-	row, err := bench.Spin(ctx, o.Work, len(all), int(o.Size), o.Warmup, o.Length, func(who, _ int) error {
-		s := &all[who]
+	row, err := bench.Spin(ctx, o.Work, len(all), int(o.Size), o.Warmup, o.Length, func(worker, _ int) error {
+		s := &all[worker]
 		return heap.ReadAt(ctx, s.p, a.Address+message.Addr(s.rng.IntN(leasedBytes-len(s.p)+1)))
 	})
 	return peer.Result{PerSecond: row.PerSecond, P50: row.P50, P99: row.P99, Count: row.Count, Errors: row.Errors}, err

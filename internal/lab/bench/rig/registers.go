@@ -15,19 +15,19 @@ func (s *Session) registers(ctx context.Context) error {
 		s.Size = size
 		s.head()
 		for _, clients := range s.Clients {
-			for _, what := range []struct{ system, kind string }{
+			for _, variant := range []struct{ system, kind string }{
 				{"quorum", "regwrite"}, {"raft", "write"}, {"quorum", "regread"}, {"raft", "read"},
 			} {
 				heaps := s.heaps
 				if clients == 1 {
 					heaps = heaps[:1]
 				}
-				r, err := bench.Run(ctx, bench.Config{Mix: bench.Mix{what.kind: 1}, Size: size, Clients: clients, Warmup: s.Warmup, Length: s.Length, Heaps: heaps})
+				r, err := bench.Run(ctx, bench.Config{Mix: bench.Mix{variant.kind: 1}, Size: size, Clients: clients, Warmup: s.Warmup, Length: s.Length, Heaps: heaps})
 				if err != nil {
 					return err
 				}
 				for _, row := range r.Rows {
-					s.row(what.system, clients, row)
+					s.row(variant.system, clients, row)
 				}
 				if r.Error != "" {
 					fmt.Fprintf(s.Err, "dmalloc: first error: %s\n", r.Error)

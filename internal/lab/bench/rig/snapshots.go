@@ -81,11 +81,11 @@ func (k *snapshotState) next(ctx context.Context) (time.Duration, error) {
 // snapshotterFor returns the snapshotter for a task's peer, creating it on first use.
 func (c *Comparison) snapshotterFor(t compare.Task) *snapshotState {
 	if c.snapshotters[t.Peer] == nil {
-		var who snapshotter = &heapSnapshotter{c: c, size: t.Size}
+		var taker snapshotter = &heapSnapshotter{c: c, size: t.Size}
 		if t.Peer != peer.Heap {
-			who = &fileSnapshotter{server: c.servers[t.Peer], file: filepath.Join(c.dir, "held-"+t.Peer), size: t.Size}
+			taker = &fileSnapshotter{server: c.servers[t.Peer], file: filepath.Join(c.dir, "held-"+t.Peer), size: t.Size}
 		}
-		c.snapshotters[t.Peer] = &snapshotState{snapshotter: who, size: t.Size}
+		c.snapshotters[t.Peer] = &snapshotState{snapshotter: taker, size: t.Size}
 	}
 	return c.snapshotters[t.Peer]
 }

@@ -70,7 +70,7 @@ func (s *Scaling) readUsage(ctx context.Context) (x usage, err error) {
 }
 
 // retryQuery retries a query, because nodes may respond slowly just after heavy load.
-func retryQuery(ctx context.Context, what string, ask func() bool) error {
+func retryQuery(ctx context.Context, action string, ask func() bool) error {
 	for range 10 {
 		if ask() {
 			return nil
@@ -79,7 +79,7 @@ func retryQuery(ctx context.Context, what string, ask func() bool) error {
 			return err
 		}
 	}
-	return message.Errorf(message.Unavailable, "cannot read %s", what)
+	return message.Errorf(message.Unavailable, "cannot read %s", action)
 }
 
 // cpuTime returns the total CPU time of all nodes.

@@ -65,7 +65,7 @@ func (r *Report) Page(w io.Writer) error {
 	b.WriteString("\n## Test environment\n\n")
 	r.Machine.Rows(b)
 	fmt.Fprintf(b, "| version | dmalloc %s, %s |\n| date | %s |\n| measurements | %s |\n| total time | %v |\n",
-		r.Version, r.Machine.Go, r.Date.UTC().Format(time.DateOnly), r.how(), r.Took.Round(time.Second))
+		r.Version, r.Machine.Go, r.Date.UTC().Format(time.DateOnly), r.schedule(), r.Took.Round(time.Second))
 	return b.Flush()
 }
 
@@ -120,7 +120,7 @@ func panels(s *Sweep, results []Result) []plot.Panel {
 	for i, l := range s.Points[0].Loads {
 		rates := plot.Series{Name: l.Name, Colour: i}
 		half := plot.Series{Name: l.Name + ", p50", Colour: i}
-		most := plot.Series{Name: l.Name + ", p99", Colour: i, Dashed: true}
+		p99Series := plot.Series{Name: l.Name + ", p99", Colour: i, Dashed: true}
 		for j := range results {
 			if i >= len(results[j].Rows) {
 				continue
@@ -128,10 +128,10 @@ func panels(s *Sweep, results []Result) []plot.Panel {
 			row, x := &results[j].Rows[i], float64(results[j].Point.Value)
 			add(&rates, x, medianOf(row.Many, rate))
 			add(&half, x, medianOf(row.latencySamples(), p50))
-			add(&most, x, medianOf(row.latencySamples(), p99))
+			add(&p99Series, x, medianOf(row.latencySamples(), p99))
 		}
 		through.Series = append(through.Series, rates)
-		late.Series = append(late.Series, half, most)
+		late.Series = append(late.Series, half, p99Series)
 	}
 	all := []plot.Panel{through, late}
 	cpu, counted, resident := plot.Series{Name: "all nodes", Colour: 2}, plot.Series{Name: "tables and pages", Colour: 2}, plot.Series{Name: "resident", Colour: 2, Dashed: true}

@@ -79,15 +79,15 @@ func (row *Row) cells() []string {
 	if len(row.Many) == 0 {
 		return []string{row.Name, "-", "-", "-", "-", "-", "-", "-", row.notes()}
 	}
-	least, most := row.Many[0].PerSecond, row.Many[0].PerSecond
+	minRate, maxRate := row.Many[0].PerSecond, row.Many[0].PerSecond
 	for _, s := range row.Many {
-		least, most = min(least, s.PerSecond), max(most, s.PerSecond)
+		minRate, maxRate = min(minRate, s.PerSecond), max(maxRate, s.PerSecond)
 	}
 	entry := "-"
 	if n := medianOf(row.Many, perEntry); n > 0 {
 		entry = compare.Number(n)
 	}
-	return []string{row.Name, compare.Number(medianOf(row.Many, rate)), compare.Number(least) + " … " + compare.Number(most),
+	return []string{row.Name, compare.Number(medianOf(row.Many, rate)), compare.Number(minRate) + " … " + compare.Number(maxRate),
 		compare.Number(medianOf(row.latencySamples(), p50)), compare.Number(medianOf(row.latencySamples(), p99)), compare.Number(medianOf(row.Many, cpu)), compare.Number(medianOf(row.Many, frames)), entry, row.notes()}
 }
 
@@ -153,7 +153,7 @@ func (r *Report) sweeps(f func(s *Sweep, results []Result)) {
 // Table writes tables for a terminal.
 func (r *Report) Table(w io.Writer) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "# %s\n# dmalloc %s, %s, %s\n# %s\n", r.Machine.String(), r.Version, r.Machine.Go, r.Date.UTC().Format(time.DateOnly), r.how())
+	fmt.Fprintf(&b, "# %s\n# dmalloc %s, %s, %s\n# %s\n", r.Machine.String(), r.Version, r.Machine.Go, r.Date.UTC().Format(time.DateOnly), r.schedule())
 	if busy := r.Machine.Busy(); busy != "" {
 		fmt.Fprintf(&b, "# %s\n", busy)
 	}
@@ -169,7 +169,7 @@ func (r *Report) Table(w io.Writer) error {
 	return err
 }
 
-func (r *Report) how() string {
+func (r *Report) schedule() string {
 	return compare.Schedule(r.Rounds, r.Length, r.Warmup)
 }
 

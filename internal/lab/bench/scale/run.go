@@ -69,9 +69,9 @@ type Result struct {
 
 // Plan sets the rounds, the deadline and the progress callback of a run.
 type Plan struct {
-	Rounds int
-	Until  time.Time // no point starts after this time; zero: no limit
-	Told   func(r *Result)
+	Rounds   int
+	Until    time.Time // no point starts after this time; zero: no limit
+	Progress func(r *Result)
 }
 
 // Run measures all points. Failures are recorded in the results. It returns an error only if ctx ends, along with the results so far.
@@ -95,7 +95,7 @@ func Run(ctx context.Context, b Bench, sweeps []Sweep, plan Plan) ([]Result, err
 		r.Failed = ""
 		if !plan.Until.IsZero() && time.Now().After(plan.Until) {
 			r.Failed = "skipped: the time limit was reached"
-			plan.Told(r)
+			plan.Progress(r)
 			continue
 		}
 		if i == 0 || !open || all[i-1].Sweep != r.Sweep || all[i-1].Point.Shape != r.Point.Shape || all[i-1].hasFailure() {
@@ -113,7 +113,7 @@ func Run(ctx context.Context, b Bench, sweeps []Sweep, plan Plan) ([]Result, err
 		if err := context.Cause(ctx); err != nil {
 			return all, err
 		}
-		plan.Told(r)
+		plan.Progress(r)
 	}
 	return all, nil
 }

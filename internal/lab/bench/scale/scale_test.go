@@ -85,7 +85,7 @@ func some(t *testing.T, most int, names ...string) []Sweep {
 	return all
 }
 
-func quietly(rounds int) Plan { return Plan{Rounds: rounds, Told: func(*Result) {}} }
+func quietly(rounds int) Plan { return Plan{Rounds: rounds, Progress: func(*Result) {}} }
 
 // SCALE1: a cluster for each shape, one at a time, and what is asked of it.
 func TestRunOpensClusters(t *testing.T) {

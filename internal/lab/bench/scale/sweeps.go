@@ -94,8 +94,8 @@ func Sweeps() []Sweep {
 	}
 }
 
-// Select returns the named sweeps, or all of them if names is empty. It drops the points whose value exceeds most.
-func Select(all []Sweep, names []string, most int) (some []Sweep, err error) {
+// Select returns the named sweeps, or all of them if names is empty. It drops the points whose value exceeds maxNodes.
+func Select(all []Sweep, names []string, maxNodes int) (some []Sweep, err error) {
 	known := map[string]bool{}
 	for _, s := range all {
 		known[s.Name] = true
@@ -113,7 +113,7 @@ func Select(all []Sweep, names []string, most int) (some []Sweep, err error) {
 		}
 		var points []Point
 		for _, p := range s.Points {
-			if p.Value <= most {
+			if p.Value <= maxNodes {
 				points = append(points, p)
 			}
 		}
@@ -123,7 +123,7 @@ func Select(all []Sweep, names []string, most int) (some []Sweep, err error) {
 		}
 	}
 	if len(some) == 0 {
-		return nil, message.Errorf(message.InvalidArgument, "--most %d excludes every point of the selected rows", most)
+		return nil, message.Errorf(message.InvalidArgument, "--most %d excludes every point of the selected rows", maxNodes)
 	}
 	return some, nil
 }

@@ -139,9 +139,9 @@ func Spare(root fs.FS, pid uint64, share float64) int64 {
 			continue
 		}
 		for dir := path.Join(top, fields[2]); strings.HasPrefix(dir, top); dir = path.Dir(dir) {
-			if most := number(root, dir+limit, ""); most > 0 && most < math.MaxInt64/2 {
+			if maxBytes := number(root, dir+limit, ""); maxBytes > 0 && maxBytes < math.MaxInt64/2 {
 				cache := number(root, dir+"/memory.stat", total+"inactive_file") + number(root, dir+"/memory.stat", total+"active_file")
-				spare = min(spare, (1-share)*most-number(root, dir+usage, "")+cache)
+				spare = min(spare, (1-share)*maxBytes-number(root, dir+usage, "")+cache)
 			}
 		}
 	}

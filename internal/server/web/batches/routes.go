@@ -219,14 +219,14 @@ func parsePut(_ *batch, got input.Members) (p client.Put, err error) {
 		}
 	}
 	if got[input.VersionField.Name] != nil {
-		when, err := input.VersionField.Uint(got)
+		ifVersion, err := input.VersionField.Uint(got)
 		if err != nil {
 			return p, err
 		}
-		if when >= client.ExistingVersion { // the client gives these numbers other meanings
-			when = web.ImpossibleVersion
+		if ifVersion >= client.ExistingVersion { // the client gives these numbers other meanings
+			ifVersion = web.ImpossibleVersion
 		}
-		p.When = &when
+		p.When = &ifVersion
 	}
 	return p, nil
 }

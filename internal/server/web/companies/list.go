@@ -51,17 +51,17 @@ func listLeaders(ctx context.Context, _ *web.Call, h Heap) (leaderList, error) {
 }
 
 func decodeGraph(d *web.Decoder) string {
-	what := cmp.Or(d.Query.Get("what"), "allocations")
-	if !slices.Contains([]string{"allocations", "cluster", "elections"}, what) {
-		d.Invalidf("unknown graph %s; use what=allocations, cluster or elections", message.Quote(what))
+	view := cmp.Or(d.Query.Get("what"), "allocations")
+	if !slices.Contains([]string{"allocations", "cluster", "elections"}, view) {
+		d.Invalidf("unknown graph %s; use what=allocations, cluster or elections", message.Quote(view))
 	}
-	return what
+	return view
 }
 
-func graph(ctx context.Context, c *web.Call, _ Heap, what string) ([]byte, error) {
+func graph(ctx context.Context, c *web.Call, _ Heap, view string) ([]byte, error) {
 	if c.Config().Graph == nil {
 		return nil, message.Errorf(message.Unsupported, "this node does not support graphs")
 	}
-	dot, err := c.Config().Graph(ctx, what)
+	dot, err := c.Config().Graph(ctx, view)
 	return []byte(dot), err
 }

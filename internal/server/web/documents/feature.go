@@ -17,9 +17,9 @@ type Heap interface {
 	DropNamespace(ctx context.Context, name string) error
 	Namespaces(ctx context.Context) ([]message.Table, error)
 	Document(ctx context.Context, name string) (d *client.Document, rev uint64, err error)
-	PutDocument(ctx context.Context, name string, d *client.Document, when uint64) (client.Edited, error)
-	EditDocument(ctx context.Context, name string, e *client.DocumentEdit, when uint64) (client.Edited, error)
-	DropDocument(ctx context.Context, name string, when uint64) error
+	PutDocument(ctx context.Context, name string, d *client.Document, ifVersion uint64) (client.Edited, error)
+	EditDocument(ctx context.Context, name string, e *client.DocumentEdit, ifVersion uint64) (client.Edited, error)
+	DropDocument(ctx context.Context, name string, ifVersion uint64) error
 	Documents(ctx context.Context, ns, from string, limit int) (rows []client.DocumentRow, next string, err error)
 	Watch(ctx context.Context, seen []client.Seen) (DocumentWatch, error)
 	PollPager(ctx context.Context, ns string, token uint64, p client.PagerPoll) (client.PagerBatch, error)

@@ -166,7 +166,7 @@ func sendDocument(c *web.Call) (need int, err error) {
 }
 
 // changeDocument changes the document in the path under the request's preconditions.
-func changeDocument(ctx context.Context, c *web.Call, apply func(when uint64) error) error {
+func changeDocument(ctx context.Context, c *web.Call, apply func(ifVersion uint64) error) error {
 	return c.Change(ctx, web.ConditionalChange{
 		Kind:  "document",
 		Apply: apply,
@@ -213,8 +213,8 @@ func decodeDocument(d *web.Decoder) (in documentRequest) {
 
 func putDocument(ctx context.Context, c *web.Call, h Heap, in documentRequest) (done client.Edited, err error) {
 	signed := document.Sign(in.Document, nil, in.newID)
-	err = changeDocument(ctx, c, func(when uint64) (err error) {
-		done, err = h.PutDocument(ctx, documentName(c), signed, when)
+	err = changeDocument(ctx, c, func(ifVersion uint64) (err error) {
+		done, err = h.PutDocument(ctx, documentName(c), signed, ifVersion)
 		return err
 	})
 	if err == nil {
@@ -251,8 +251,8 @@ func decodeEdit(d *web.Decoder) *client.DocumentEdit {
 }
 
 func patchDocument(ctx context.Context, c *web.Call, h Heap, e *client.DocumentEdit) (done client.Edited, err error) {
-	err = changeDocument(ctx, c, func(when uint64) (err error) {
-		done, err = h.EditDocument(ctx, documentName(c), e, when)
+	err = changeDocument(ctx, c, func(ifVersion uint64) (err error) {
+		done, err = h.EditDocument(ctx, documentName(c), e, ifVersion)
 		return err
 	})
 	if err == nil {
@@ -262,7 +262,7 @@ func patchDocument(ctx context.Context, c *web.Call, h Heap, e *client.DocumentE
 }
 
 func dropDocument(ctx context.Context, c *web.Call, h Heap) error {
-	return changeDocument(ctx, c, func(when uint64) error { return h.DropDocument(ctx, documentName(c), when) })
+	return changeDocument(ctx, c, func(ifVersion uint64) error { return h.DropDocument(ctx, documentName(c), ifVersion) })
 }
 
 // documentETag is the ETag of a document. The hash alone would not do, because different documents can share it; no two share a

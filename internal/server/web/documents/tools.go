@@ -67,7 +67,7 @@ func decodeTool(d *web.Decoder) toolRequest {
 		case d.Has(name) && name == "id":
 			in.inputs[name] = document.Input{Text: web.DecodeField(d, name, (*input.Field).Text)}
 		case d.Has(name):
-			in.inputs[name] = document.Input{Called: name, Text: d.Fields()[name]}
+			in.inputs[name] = document.Input{Label: name, Text: d.Fields()[name]}
 		case !optional:
 			d.Invalidf("%s requires the fields %s; %q is missing", in.tool.Name, strings.Join(in.tool.Takes, ", "), name)
 		}

@@ -26,7 +26,7 @@ type Heap interface {
 	WriteRegister(ctx context.Context, address uint64, value []byte) (message.Tag, error)
 	// RegisterAt returns one node's local copy. It also fails with NotWritten if the node is not a replica.
 	RegisterAt(ctx context.Context, node message.NodeID, address uint64) (client.Register, error)
-	// ListRegisters lists up to most of a node's registers in order, starting at from. A shorter result is the last.
+	// ListRegisters lists up to limit of a node's registers in order, starting at from. A shorter result is the last.
 	ListRegisters(ctx context.Context, node message.NodeID, from uint64, limit int) ([]client.RegisterEntry, error)
 	RegisterPlace(ctx context.Context, address uint64) (client.RegisterPlace, error)
 	RegisterMembers(ctx context.Context) (message.Registers, error)

@@ -20,11 +20,11 @@ type Heap interface {
 	DropTable(ctx context.Context, name string) error
 	Tables(ctx context.Context) ([]message.Table, error)
 	// TableLoad stores a value that it reads in its file format. The key is empty in a content-addressed table.
-	TableLoad(ctx context.Context, table, key string, from io.Reader, when uint64) (client.TableRow, error)
-	TableLoadTTL(ctx context.Context, table, key string, from io.Reader, when uint64, ttl time.Duration) (client.TableRow, error)
+	TableLoad(ctx context.Context, table, key string, from io.Reader, ifVersion uint64) (client.TableRow, error)
+	TableLoadTTL(ctx context.Context, table, key string, from io.Reader, ifVersion uint64, ttl time.Duration) (client.TableRow, error)
 	// TableSend calls begin before it writes the value.
 	TableSend(ctx context.Context, table, key string, begin func(client.TableRow), w io.Writer) (client.TableRow, error)
-	TableRemove(ctx context.Context, table, key string, when uint64) error
+	TableRemove(ctx context.Context, table, key string, ifVersion uint64) error
 	TableScan(ctx context.Context, table string, q client.TableQuery) (rows []client.TableRow, next string, err error)
 	TableCount(ctx context.Context, table, prefix string) (uint64, error)
 	TableRemovePrefix(ctx context.Context, table, prefix string) (removed uint64, err error)

@@ -149,7 +149,7 @@ func beginValue(c *web.Call, row client.TableRow, n int) {
 }
 
 // changeValue changes the value in the path under the request's preconditions.
-func changeValue(ctx context.Context, c *web.Call, apply func(when uint64) error) error {
+func changeValue(ctx context.Context, c *web.Call, apply func(ifVersion uint64) error) error {
 	return c.Change(ctx, web.ConditionalChange{
 		Kind:      "value",
 		Apply:     apply,
@@ -199,7 +199,7 @@ func putValue(c *web.Call) error {
 	streamed := false
 	ctx, cancel := c.Context()
 	defer cancel()
-	err = changeValue(ctx, c, func(when uint64) (err error) {
+	err = changeValue(ctx, c, func(ifVersion uint64) (err error) {
 		if streamed {
 			return message.Errorf(message.Busy, "the key was modified while the value was being uploaded; nothing was changed; send the request again")
 		}
@@ -208,9 +208,9 @@ func putValue(c *web.Call) error {
 			value, start = io.MultiReader(value, body), nil
 		}
 		if ttl == 0 {
-			row, err = heap.TableLoad(ctx, c.Vars[0], key, value, when)
+			row, err = heap.TableLoad(ctx, c.Vars[0], key, value, ifVersion)
 		} else {
-			row, err = heap.TableLoadTTL(ctx, c.Vars[0], key, value, when, ttl)
+			row, err = heap.TableLoadTTL(ctx, c.Vars[0], key, value, ifVersion, ttl)
 		}
 		return err
 	})
@@ -231,5 +231,5 @@ func decodeRemove(d *web.Decoder) web.None {
 }
 
 func removeKey(ctx context.Context, c *web.Call, h Heap, _ web.None) (web.None, error) {
-	return web.None{}, changeValue(ctx, c, func(when uint64) error { return h.TableRemove(ctx, c.Vars[0], c.Vars[1], when) })
+	return web.None{}, changeValue(ctx, c, func(ifVersion uint64) error { return h.TableRemove(ctx, c.Vars[0], c.Vars[1], ifVersion) })
 }

@@ -27,8 +27,8 @@ func write(i int32, offset int64, p unsafe.Pointer, n int32) int32
 
 func main() {
 	args := struct {
-		Least int  `json:"least"` // shorter lines are not counted
-		Store bool `json:"store"` // also write the result to the last address, a register
+		MinLength int  `json:"least"` // shorter lines are not counted
+		Store     bool `json:"store"` // also write the result to the last address, a register
 	}{}
 	if err := json.NewDecoder(os.Stdin).Decode(&args); err != nil {
 		fmt.Fprintln(os.Stderr, "arguments:", err)
@@ -41,7 +41,7 @@ func main() {
 	lengths := make(map[int]int)
 	for i := range n {
 		for _, length := range lines(i) {
-			if length >= args.Least {
+			if length >= args.MinLength {
 				lengths[length]++
 			}
 		}

@@ -293,8 +293,8 @@ func Describe(v []byte) string {
 	return string(v)
 }
 
-// Duration returns the value of a duration field, which must be from least to most.
-func (f *Field) Duration(got Members, least, most time.Duration) (time.Duration, error) {
+// Duration returns the value of a duration field, which must be from minimum to maximum.
+func (f *Field) Duration(got Members, minimum, maximum time.Duration) (time.Duration, error) {
 	v := got[f.Name]
 	var s string
 	_ = json.Unmarshal(v, &s) // other values leave it empty
@@ -302,8 +302,8 @@ func (f *Field) Duration(got Members, least, most time.Duration) (time.Duration,
 	if err != nil {
 		return 0, f.TypeError(v)
 	}
-	if d < least || d > most {
-		return 0, message.Errorf(message.InvalidArgument, "%q must be from %v to %v, not %s", f.Name, least, most, Describe(v))
+	if d < minimum || d > maximum {
+		return 0, message.Errorf(message.InvalidArgument, "%q must be from %v to %v, not %s", f.Name, minimum, maximum, Describe(v))
 	}
 	return d, nil
 }

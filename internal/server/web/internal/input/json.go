@@ -160,13 +160,13 @@ func stringLength(b []byte) int {
 	}
 }
 
-// Elements splits an array. It reports false for any other value, and for more than most elements.
-func Elements(array []byte, most int) (all [][]byte, ok bool) {
+// Elements splits an array. It reports false for any other value, and for more than limit elements.
+func Elements(array []byte, limit int) (all [][]byte, ok bool) {
 	if array[0] != '[' {
 		return nil, false
 	}
 	for v := (Scanner{array[1:]}); v.Skip(); {
-		if len(all) == most {
+		if len(all) == limit {
 			return nil, false
 		}
 		all = append(all, v.Next())
