@@ -33,17 +33,17 @@ func (s *Shell) lookAhead() {
 	defer f.Close()
 	for lines := newLines(text.NewReader(f)); ; {
 		line, err := lines.next()
-		if errors.Is(err, io.EOF) || errors.As(err, new(unreadable)) {
+		if errors.Is(err, io.EOF) || errors.As(err, new(fatalReadError)) {
 			return
 		}
 		s.reserveOutput(line)
-		s.keepLogPlain(line)
+		s.stopGroupingForLog(line)
 	}
 }
 
 // reserveOutput keeps text out of standard output if a command in line will write a file there.
 func (s *Shell) reserveOutput(line string) {
-	if s.Console.outTerm || !slices.ContainsFunc(stdoutWords, func(w string) bool { return strings.Contains(line, w) }) {
+	if s.Console.outIsTerminal || !slices.ContainsFunc(stdoutWords, func(w string) bool { return strings.Contains(line, w) }) {
 		return
 	}
 	for c := (Command{next: line, more: true}); c.more; {
@@ -132,7 +132,7 @@ func (s *Shell) OpenStream(c *Call, name string, quoted bool, subject, example s
 // WriteOutput calls write with standard output. Unless that is a terminal, nothing else is printed there.
 func (s *Shell) WriteOutput(write func(io.Writer) error) (err error) {
 	var out io.Writer = s.Console
-	if !s.Console.outTerm {
+	if !s.Console.outIsTerminal {
 		if out, err = s.Console.Binary(); err != nil {
 			return message.Errorf(message.InvalidArgument, "cannot export to standard output: an earlier command already wrote there; name a file, or pass the commands with -c")
 		}

@@ -160,7 +160,7 @@ func (s *Shell) exit(*Call) (Result, error) {
 
 // clear erases the screen and the scrollback of a terminal. It does nothing in a script.
 func (s *Shell) clear(*Call) (Result, error) {
-	if !s.Console.outTerm || IsDumbTerminal() {
+	if !s.Console.outIsTerminal || IsDumbTerminal() {
 		return Result{}, nil
 	}
 	_, err := s.Console.Write([]byte("\x1b[H\x1b[2J\x1b[3J"))

@@ -26,10 +26,10 @@ type Console struct {
 	written  bool // something has been written to out
 	reserved bool // out is reserved for a snapshot file, so results go to err
 
-	outTerm  bool
-	errTerm  bool       // err is a terminal that can redraw a line
-	Width    func() int // columns of the terminal, or 0 if out is not one
-	errWidth func() int // the same for err
+	outIsTerminal bool
+	errIsTerminal bool       // err is a terminal that can redraw a line
+	Width         func() int // columns of the terminal, or 0 if out is not one
+	errWidth      func() int // the same for err
 
 	outColor atomic.Bool // atomic, because the line reader reads it during a write
 	errColor atomic.Bool // the same for err
@@ -37,7 +37,7 @@ type Console struct {
 
 // newConsole prints to out and err, which may belong to a line reader. The underlying terminals determine color and width.
 func newConsole(out, err io.Writer, outTerminal, errTerminal any) *Console {
-	c := &Console{out: bufio.NewWriterSize(out, 1<<16), err: err, outTerm: IsTerminal(outTerminal), errTerm: IsTerminal(errTerminal) && !IsDumbTerminal()}
+	c := &Console{out: bufio.NewWriterSize(out, 1<<16), err: err, outIsTerminal: IsTerminal(outTerminal), errIsTerminal: IsTerminal(errTerminal) && !IsDumbTerminal()}
 	c.Width = func() int { return terminalWidth(outTerminal) }
 	c.errWidth = func() int { return terminalWidth(errTerminal) }
 	return c
@@ -65,8 +65,8 @@ func terminalSize(x any) (width, height int) {
 // setColor sets the color mode: on, off or auto. auto uses color on a terminal unless NO_COLOR is set.
 func (c *Console) setColor(mode string) {
 	allowed := os.Getenv("NO_COLOR") == "" && !IsDumbTerminal()
-	c.outColor.Store(mode == "on" || mode == "auto" && c.outTerm && allowed)
-	c.errColor.Store(mode == "on" || mode == "auto" && c.errTerm && allowed)
+	c.outColor.Store(mode == "on" || mode == "auto" && c.outIsTerminal && allowed)
+	c.errColor.Store(mode == "on" || mode == "auto" && c.errIsTerminal && allowed)
 }
 
 // Colors reports whether results may contain color.
@@ -143,7 +143,7 @@ func (c *Console) Say(colour, text string) {
 // print implements Say. The lock is held.
 func (c *Console) print(colour, text string) {
 	c.clearSpinner()
-	if c.outTerm {
+	if c.outIsTerminal {
 		c.recordError(c.out.Flush()) // both streams appear on the same screen, so order matters
 	}
 	text = tty.Fold(format.Escape(text, true), c.errWidth())

@@ -11,7 +11,7 @@ import (
 // runLines runs lines of a script that have all arrived. Where it can, it has package group perform their requests first.
 func (s *Shell) runLines(ctx context.Context, lines []string) {
 	for _, line := range lines {
-		s.keepLogPlain(line)
+		s.stopGroupingForLog(line)
 	}
 	for len(lines) > 0 && !s.finished(ctx) {
 		n, done := s.runGroup(ctx, lines)
@@ -24,8 +24,8 @@ func (s *Shell) runLines(ctx context.Context, lines []string) {
 	}
 }
 
-// keepLogPlain ends grouping if line has a `log` command, which would show transactions in place of the script's own operations.
-func (s *Shell) keepLogPlain(line string) {
+// stopGroupingForLog ends grouping if line has a `log` command, which would show transactions in place of the script's own operations.
+func (s *Shell) stopGroupingForLog(line string) {
 	for c := (Command{next: line, more: strings.Contains(line, "log")}); c.more; {
 		if c, _ = parseNext(c.next); c.Verb != nil && c.Verb.Name == "log" {
 			s.groups = nil

@@ -23,10 +23,10 @@ type LineReader interface {
 // errInterrupted is Ctrl-C at the prompt.
 var errInterrupted = errors.New("interrupted")
 
-// unreadable is an error after which no further line can be read.
-type unreadable struct{ error }
+// fatalReadError is an error after which no further line can be read.
+type fatalReadError struct{ error }
 
-func (u unreadable) Unwrap() error { return u.error }
+func (u fatalReadError) Unwrap() error { return u.error }
 
 // lines reads the lines of a pipe, a file or a string, and returns each as soon as it is complete. It reads ahead by at most its
 // buffer. The last line needs no newline, and \r\n counts as a newline.
@@ -36,7 +36,7 @@ type lines struct {
 
 func newLines(r io.Reader) *lines { return &lines{bufio.NewReaderSize(r, 1<<16)} }
 
-// next returns a line without its newline. It returns io.EOF after the last line, and unreadable if reading fails. Any other error
+// next returns a line without its newline. It returns io.EOF after the last line, and a fatalReadError if reading fails. Any other error
 // means that it has skipped a line that is too long.
 func (l *lines) next() (string, error) {
 	var line []byte
@@ -53,7 +53,7 @@ func (l *lines) next() (string, error) {
 		case errors.Is(err, bufio.ErrBufferFull):
 			continue
 		case err != nil && !errors.Is(err, io.EOF):
-			return "", unreadable{fmt.Errorf("read commands: %w", err)}
+			return "", fatalReadError{fmt.Errorf("read commands: %w", err)}
 		case long:
 			return "", tooLong()
 		case err != nil && len(line) == 0:

@@ -69,7 +69,7 @@ func printedAt(t *testing.T, heap Heap, width int, lines ...string) string {
 		t.Fatal(err)
 	}
 	s := newShell(o, newConsole(&out, &errs, nil, nil))
-	s.Console.outTerm, s.Console.Width = width > 0, func() int { return width }
+	s.Console.outIsTerminal, s.Console.Width = width > 0, func() int { return width }
 	for _, line := range lines {
 		out.Reset()
 		if s.runLine(t.Context(), line); s.failed {

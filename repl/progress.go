@@ -34,7 +34,7 @@ func newProgress(con *Console, v *Verb, cancelable bool) *Progress {
 	if cancelable {
 		m.hint = " (Ctrl-C cancels)"
 	}
-	if con.errTerm || v.Long {
+	if con.errIsTerminal || v.Long {
 		m.wait.Go(m.run)
 	}
 	return m
@@ -53,7 +53,7 @@ func (m *Progress) Step(text string) {
 	m.mu.Lock()
 	show := m.show
 	m.mu.Unlock()
-	if show && !m.con.errTerm {
+	if show && !m.con.errIsTerminal {
 		m.con.Say(format.Gray, m.name+": "+text)
 	}
 }
@@ -89,7 +89,7 @@ func (m *Progress) run() {
 	m.show = true
 	m.mu.Unlock()
 	every := sayEvery
-	if m.con.errTerm {
+	if m.con.errIsTerminal {
 		every = spinEvery
 	}
 	begin := time.Now().Add(-progressDelay)
@@ -115,7 +115,7 @@ func (m *Progress) draw(i int, took time.Duration) {
 	}
 	switch {
 	case m.silent:
-	case m.con.errTerm:
+	case m.con.errIsTerminal:
 		m.con.spin(fmt.Sprintf("%c %s: %s, %v%s", `|/-\`[i%4], m.name, text, took, m.hint))
 	default:
 		m.con.Say("", fmt.Sprintf("%s: %s, %v", m.name, text, took))

@@ -136,7 +136,7 @@ func (s *Shell) runAll(ctx context.Context, lines *lines) {
 		switch {
 		case errors.Is(err, io.EOF):
 			return
-		case errors.As(err, new(unreadable)):
+		case errors.As(err, new(fatalReadError)):
 			if ctx.Err() == nil {
 				s.fail("", err, 0)
 			}

@@ -61,7 +61,7 @@ func (s *Shell) startUp(ctx context.Context, interactive bool) {
 		if err != nil {
 			s.Console.Say(format.Yellow, fmt.Sprintf("%s:%d: %v", file, n, err))
 		}
-		if errors.As(err, new(unreadable)) {
+		if errors.As(err, new(fatalReadError)) {
 			break
 		}
 	}

@@ -116,7 +116,7 @@ func (s *Shell) SizeColumn() func(column, cell string) string {
 
 // OnTerminal returns show if the output is a terminal, and otherwise nil, so that a size stays one word for scripts.
 func (s *Shell) OnTerminal(show func(column, cell string) string) func(column, cell string) string {
-	if s.Console.outTerm {
+	if s.Console.outIsTerminal {
 		return show
 	}
 	return nil

@@ -199,7 +199,7 @@ func TestSizesInTables(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := newShell(o, newConsole(&out, &errs, nil, nil))
-		s.Console.outTerm = terminal
+		s.Console.outIsTerminal = terminal
 		for _, line := range []string{"m 1MiB", "t", "companies"} {
 			s.runLine(t.Context(), line)
 		}

@@ -126,7 +126,7 @@ type watchScreen struct {
 func (d *watchScreen) round(ctx context.Context, line string) {
 	var answer bytes.Buffer
 	con := newConsole(&answer, &answer, nil, nil)
-	con.outTerm = true // so that messages follow their result
+	con.outIsTerminal = true // so that messages follow their result
 	con.Width, con.errWidth = d.sh.Console.Width, d.sh.Console.Width
 	con.outColor.Store(d.sh.Console.Colors())
 	con.errColor.Store(d.sh.Console.Colors())

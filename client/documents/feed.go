@@ -41,7 +41,7 @@ type changeFeed struct {
 	pollers          map[message.CompanyID]*poller
 	stopping         []context.Context  // one for each canceled poller or session; it ends with their goroutines
 	checkedDirectory *message.Directory // the last directory that was compared with namespaces
-	namespaces       map[string]string  // the incarnation of each namespace that is or was watched, by name
+	namespaces       map[string]string  // the fingerprint of each namespace that is or was watched, by name
 	pagers           pagerNotifier
 	custom           customWatches
 }
@@ -83,7 +83,7 @@ func (cf *changeFeed) subscribe(w *DocumentWatch, seen []watch.Seen, namespaces 
 		if !known {
 			cf.namespaces[name] = id
 		}
-		if was != id { // this watcher or the existing ones may have an outdated incarnation
+		if was != id { // this watcher or the existing ones may have an outdated fingerprint
 			cf.checkedDirectory = nil
 		}
 	}
@@ -289,9 +289,9 @@ func (x *location) feedID() message.CompanyID {
 
 func isLiveNamespace(s *kv.Schema) bool { return s.Pager != nil && s.Pager.Kind == message.PagerLive }
 
-// incarnation returns a value that changes when a namespace is recreated, its changes move to the other feed, or it gains or
+// namespaceFingerprint returns a value that changes when a namespace is recreated, its changes move to the other feed, or it gains or
 // loses a custom pager.
-func incarnation(s *kv.Schema) string {
+func namespaceFingerprint(s *kv.Schema) string {
 	if isLiveNamespace(s) || s.Pager.IsCustom() {
 		return s.ID + s.Pager.Kind
 	}
@@ -445,7 +445,7 @@ func (p *poller) revalidate(all []watch.Check) {
 	})
 }
 
-// rebindNamespaces moves watches to their documents' new keys and feeds after a namespace has changed its incarnation.
+// rebindNamespaces moves watches to their documents' new keys and feeds after a namespace has changed its fingerprint.
 func (cf *changeFeed) rebindNamespaces() {
 	d := cf.store.Directory()
 	cf.mu.Lock()
@@ -456,10 +456,10 @@ func (cf *changeFeed) rebindNamespaces() {
 	cf.checkedDirectory = d
 	var changed []string
 	for name, id := range cf.namespaces {
-		if now, err := cf.store.FindNamespace(d, name); err == nil && incarnation(now) != id {
-			changed, cf.namespaces[name] = append(changed, name), incarnation(now)
+		if now, err := cf.store.FindNamespace(d, name); err == nil && namespaceFingerprint(now) != id {
+			changed, cf.namespaces[name] = append(changed, name), namespaceFingerprint(now)
 		} else if err != nil && cf.custom.sessions[name] != nil {
-			changed, cf.namespaces[name] = append(changed, name), "" // a restore may bring the same incarnation back
+			changed, cf.namespaces[name] = append(changed, name), "" // a restore may bring the same fingerprint back
 		}
 	}
 	if len(changed) == 0 {

@@ -114,7 +114,7 @@ func (dc *DocumentClient) OpenDocuments(ctx context.Context, seen []Seen) (*Docu
 		names[s.Name] = true
 		w.seen = append(w.seen, s)
 		err := withDocument(ctx, dc.store, s.Name, func(x *location) error {
-			namespaces[x.Name] = incarnation(x.Schema)
+			namespaces[x.Name] = namespaceFingerprint(x.Schema)
 			// A cached version of a live document may have been lost with its leader, so it is not reported until it is confirmed.
 			confirm := s.Sync || isLiveNamespace(x.Schema)
 			locations = append(locations, watch.Seen{Company: x.feedID(), Key: string(x.key), Name: s.Name, Rev: s.Rev, Hash: s.Hash, Sync: confirm})
@@ -143,13 +143,13 @@ func (w *DocumentWatch) Next() (DocumentEvent, bool) {
 	cf := w.feed
 	cf.mu.Lock()
 	e, ok := cf.board.Next(&w.watcher)
-	if cf.board.Sleep(&w.watcher) {
+	if cf.board.SuspendIfIdle(&w.watcher) {
 		w.pending.Store(false)
 	}
 	memo, _ := e.Memo.(*eventCache)
 	if ok && e.State != nil && memo == nil {
 		memo = &eventCache{}
-		cf.board.Keep(&e, memo)
+		cf.board.SetMemo(&e, memo)
 	}
 	if cf.board.HasRequests() {
 		cf.dispatch()
@@ -188,7 +188,7 @@ type sharedEvent struct {
 }
 
 func (s *eventCache) event(e *watch.Event) DocumentEvent {
-	if e.Kind == watch.Reach {
+	if e.Kind == watch.Reachability {
 		x := DocumentEvent{Kind: DocumentState, Fresh: e.Fresh, shared: &sharedEvent{}}
 		if !e.Fresh {
 			x.SinceMS = time.Now().UnixMilli() - e.Since

@@ -37,7 +37,7 @@ func TestPagesGo(t *testing.T) {
 			env := os.Environ()
 			if slices.ContainsFunc(blocks, func(b block) bool { return strings.Contains(b.text(), "mem.Open") }) {
 				h := host(t, "-n", "3")
-				l, env = h.live, append(env, ctlsock.Variable+"="+h.socket(0))
+				l, env = h.live, append(env, ctlsock.SocketEnv+"="+h.socket(0))
 			} else {
 				t.Parallel()
 				l = start(t, "-n", "3", "--timeout", "1m")

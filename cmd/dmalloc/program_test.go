@@ -201,7 +201,7 @@ func (h hosting) begin(node int, words ...string) *process {
 	h.check(err)
 	defer stderr.Close()
 	p.cmd.Dir, p.cmd.Stderr, p.cmd.SysProcAttr = filepath.Dir(p.stderr), stderr, &syscall.SysProcAttr{Setpgid: true}
-	p.cmd.Env = append(os.Environ(), ctlsock.Variable+"="+h.socket(node), "PATH="+systemPath+":/bin", "HOME="+p.cmd.Dir, "ASAN_OPTIONS=detect_leaks=0", libraryCache())
+	p.cmd.Env = append(os.Environ(), ctlsock.SocketEnv+"="+h.socket(node), "PATH="+systemPath+":/bin", "HOME="+p.cmd.Dir, "ASAN_OPTIONS=detect_leaks=0", libraryCache())
 	p.in, err = p.cmd.StdinPipe()
 	h.check(err)
 	out, err := p.cmd.StdoutPipe()

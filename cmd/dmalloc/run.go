@@ -101,7 +101,7 @@ func (f runFlags) run(ctx context.Context, args []string) error {
 	if err := f.checkMapd(ctx, socket); err != nil {
 		return exit{exitNone, err}
 	}
-	set := map[string]string{ctlsock.Variable: socket, "DMALLOC": options}
+	set := map[string]string{ctlsock.SocketEnv: socket, "DMALLOC": options}
 	if ignores == nil {
 		library, err := preload.Library(ctx)
 		if err != nil {

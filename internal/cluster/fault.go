@@ -130,7 +130,7 @@ func (l *Launcher) Return(_ context.Context, id message.NodeID, after time.Durat
 	case after <= 0:
 		return message.Errorf(message.InvalidArgument, "cannot bring node %s back after %s: expected a positive duration, such as 5s", id, after)
 	case m.selfStopping:
-		m.restoreAfter = after
+		m.returnDelay = after
 		return nil
 	case m.state != Paused && m.state != Dead || m.killing:
 		return message.Errorf(message.AlreadyAlive, "node %s is %s; only a killed or paused node can be brought back", id, m.state)

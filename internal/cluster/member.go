@@ -62,7 +62,7 @@ type member struct {
 	killing            bool          // a kill is in progress
 	powerFailed        bool          // this run was told to simulate a power failure
 	selfStopping       bool          // a kill or pause is waiting for the node to forward the reply (deferSelfStop)
-	restoreAfter       time.Duration // the delay from that kill or pause to restoreAt; 0: none
+	returnDelay        time.Duration // the delay from that kill or pause to restoreAt; 0: none
 	noticed            bool
 	restarts           restarts
 	waiters            int // callers that wait for this node and will report its failure themselves

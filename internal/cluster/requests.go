@@ -180,7 +180,7 @@ func (l *Launcher) deferSelfStop(m *message.Message, via message.NodeID, handler
 	if n == nil || n.state != Alive || n.killing || n.selfStopping || l.closing || m.Op == message.DIE && l.living() == 1 {
 		return false
 	}
-	n.selfStopping, n.restoreAfter = true, 0
+	n.selfStopping, n.returnDelay = true, 0
 	l.tasks.Go(func() { // ends with the request, or soon after the launcher starts closing
 		select {
 		case <-time.After(selfStopDelay):
@@ -189,7 +189,7 @@ func (l *Launcher) deferSelfStop(m *message.Message, via message.NodeID, handler
 		_, err := handler(l.stopping, l, m)
 		l.mu.Lock()
 		n.selfStopping = false
-		after := n.restoreAfter
+		after := n.returnDelay
 		l.mu.Unlock()
 		if err == nil && after > 0 {
 			err = l.Return(l.stopping, via, after)

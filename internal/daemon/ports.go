@@ -42,20 +42,20 @@ func (p ports) close() {
 
 // openPorts listens on both addresses. A port that listens on all interfaces advertises the host name advertiseHost. nodeName names
 // the node in errors.
-func openPorts(nodeName, messages, http, advertiseHost string) (p ports, err error) {
-	if p.messages, err = listen(nodeName, "messages", messages, advertiseHost); err != nil {
+func openPorts(nodeName, messageAddress, httpAddress, advertiseHost string) (p ports, err error) {
+	if p.messages, err = listen(nodeName, "messages", messageAddress, advertiseHost); err != nil {
 		return p, err
 	}
-	if p.http, err = listen(nodeName, "HTTP", http, advertiseHost); err != nil {
+	if p.http, err = listen(nodeName, "HTTP", httpAddress, advertiseHost); err != nil {
 		_ = p.messages.Close()
 	}
 	return p, err
 }
 
-func listen(nodeName, protocol, on, advertiseHost string) (port, error) {
-	l, err := localhost.Listen(on)
+func listen(nodeName, protocol, listenAddress, advertiseHost string) (port, error) {
+	l, err := localhost.Listen(listenAddress)
 	if err != nil {
-		return port{}, message.Errorf(message.InvalidArgument, "%s cannot listen on %s for %s: %v", nodeName, on, protocol, cause(err))
+		return port{}, message.Errorf(message.InvalidArgument, "%s cannot listen on %s for %s: %v", nodeName, listenAddress, protocol, cause(err))
 	}
 	p := port{l.(*net.TCPListener), l.Addr().String()}
 	if host, number, _ := net.SplitHostPort(p.advertised); advertiseHost != "" && unspecified(host) {

@@ -19,7 +19,7 @@ import (
 const pace = 5 * time.Millisecond
 
 func TestMain(m *testing.M) {
-	_ = os.Setenv(ctlsock.Variable, filepath.Join(os.DevNull, "none")) // never another cluster's mapd
+	_ = os.Setenv(ctlsock.SocketEnv, filepath.Join(os.DevNull, "none")) // never another cluster's mapd
 	m.Run()
 }
 

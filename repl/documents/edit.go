@@ -26,11 +26,11 @@ const defaultEditor = "vi"
 func editDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	name := c.Args[1].Text
 	ctx, cancel := c.RequestContext()
-	was, rev, err := s.Heap.Document(ctx, name)
+	original, rev, err := s.Heap.Document(ctx, name)
 	cancel()
 	if message.CodeOf(err) == message.Missing && strings.Contains(name, "/") {
 		_, id, _ := strings.Cut(name, "/")
-		was, rev, err = &client.Document{ID: id}, 0, nil
+		original, rev, err = &client.Document{ID: id}, 0, nil
 	}
 	if err != nil {
 		return repl.Result{}, err
@@ -39,28 +39,28 @@ func editDocument(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, userfile.Error("write", os.TempDir(), err)
 	}
-	file, text := f.Name(), documentFile(was)
+	file, text := f.Name(), documentFile(original)
 	_, err = f.Write(text)
 	if err = errors.Join(err, f.Close()); err != nil {
 		return repl.Result{}, userfile.Error("write", file, err)
 	}
-	r, err := mergeEdited(s, c, name, file, text, was, rev)
-	if b, lost := os.ReadFile(file); err != nil && lost == nil && !bytes.Equal(b, text) {
+	r, err := mergeEdited(s, c, name, file, text, original, rev)
+	if b, readErr := os.ReadFile(file); err != nil && readErr == nil && !bytes.Equal(b, text) {
 		return repl.Result{}, fmt.Errorf("%w; your edits are saved in %s", err, file)
 	}
 	_ = os.Remove(file)
 	return r, err
 }
 
-// mergeEdited lets the user edit the file, and applies the differences from was to the document.
-func mergeEdited(s *repl.Shell, c *repl.Call, name, file string, text []byte, was *client.Document, rev uint64) (repl.Result, error) {
-	now, err := edited(s, c, file, text, was)
+// mergeEdited lets the user edit the file, and applies the differences from original to the document.
+func mergeEdited(s *repl.Shell, c *repl.Call, name, file string, text []byte, original *client.Document, rev uint64) (repl.Result, error) {
+	updated, err := editUntilValid(s, c, file, text, original)
 	if err != nil {
 		return repl.Result{}, err
 	}
-	changes := client.DocumentChanges(was, now)
+	changes := client.DocumentChanges(original, updated)
 	if len(changes) == 0 {
-		return editResult(c.Ctx, s, name, client.Edited{Rev: rev, Hash: client.DocumentHash(was)}), nil
+		return editResult(c.Ctx, s, name, client.Edited{Rev: rev, Hash: client.DocumentHash(original)}), nil
 	}
 	ctx, cancel := c.RequestContext()
 	defer cancel()
@@ -75,27 +75,27 @@ func mergeEdited(s *repl.Shell, c *repl.Call, name, file string, text []byte, wa
 	return r, nil
 }
 
-// edited runs the editor until the file is a valid document or the user gives up.
-func edited(s *repl.Shell, c *repl.Call, file string, text []byte, was *client.Document) (*client.Document, error) {
+// editUntilValid runs the editor until the file is a valid document or the user gives up.
+func editUntilValid(s *repl.Shell, c *repl.Call, file string, text []byte, original *client.Document) (*client.Document, error) {
 	for {
 		if err := runEditor(s, c, file); err != nil {
 			return nil, err
 		}
 		b, err := userfile.Read(file, "a document", maxDocumentFile)
 		if err != nil || bytes.Equal(b, text) {
-			return was, err
+			return original, err
 		}
-		now, err := client.ParseDocument(b)
-		if err == nil && (now.ID != was.ID && now.ID != "" || now.Keyed != was.Keyed) {
+		updated, err := client.ParseDocument(b)
+		if err == nil && (updated.ID != original.ID && updated.ID != "" || updated.Keyed != original.Keyed) {
 			err = message.Errorf(message.InvalidArgument, "an edit cannot change the document's _id or _type, only its entries and links; use `doc w` to replace the whole document")
 		}
 		if err == nil {
-			now.ID = was.ID
-			now = document.Sign(now, was, client.NewDocumentID)
-			err = now.Check()
+			updated.ID = original.ID
+			updated = document.Sign(updated, original, client.NewDocumentID)
+			err = updated.Check()
 		}
 		if err == nil {
-			return now, nil
+			return updated, nil
 		}
 		if s.Ask == nil || s.Confirm(c, err.Error()+"\nGo back to the editor?") != nil {
 			return nil, err

@@ -17,11 +17,11 @@ func faultVerbs() []repl.Verb {
 	return []repl.Verb{
 		{Name: "partition", Forms: []string{"GROUPS [--for DURATION] [--yes]"}, Run: injectFault, Effects: []repl.Effect{repl.NoChange},
 			Does:     "cut the network between groups of nodes",
-			More:     "All messages between different groups are dropped. Nodes that are not listed in a group keep all their links. A>B is a one-way partition, which drops only the messages from A to B. " + asksFirst + outside,
+			More:     "All messages between different groups are dropped. Nodes that are not listed in a group keep all their links. A>B is a one-way partition, which drops only the messages from A to B. " + confirmationHelp + networkFaultHelp,
 			Examples: []string{"partition 0,1|2", "partition 0>1", "partition 0|1|2 --for 5s"}},
 		{Name: "slow", Forms: []string{"A B DURATION [--for DURATION]"}, Run: injectFault, Effects: []repl.Effect{repl.NoChange},
 			Does:     "delay messages between two nodes, both ways",
-			More:     outside,
+			More:     networkFaultHelp,
 			Examples: []string{"slow 0 1 50ms", "slow 0 1 50ms --for 5s"}},
 		{Name: "drop", Forms: []string{"A B PERCENT [--for DURATION] [--yes]", "replies ID SHARE [--for DURATION]"}, Run: injectFault, Effects: []repl.Effect{repl.NoChange},
 			Does: "drop messages between nodes, or replies to clients",
@@ -29,7 +29,7 @@ func faultVerbs() []repl.Verb {
 				"drop a percentage of messages between two nodes",
 				"drop a percentage of a node's replies to clients",
 			},
-			More:     "Messages between two nodes are dropped in both directions. " + asksFirst + outside + " `drop replies` affects clients instead: the node applies each requested change, but does not send the reply (over HTTP, it closes the connection). Reads, and commands that inject or heal faults, still get replies.",
+			More:     "Messages between two nodes are dropped in both directions. " + confirmationHelp + networkFaultHelp + " `drop replies` affects clients instead: the node applies each requested change, but does not send the reply (over HTTP, it closes the connection). Reads, and commands that inject or heal faults, still get replies.",
 			Examples: []string{"drop 0 1 10%", "drop 0 1 100% --for 5s", "drop replies 2 30% --for 5s"}},
 		{Name: "disk", Destructive: true, Forms: []string{"full ID [--for DURATION]", "slow ID DURATION [--for DURATION]"}, Run: injectFault, Effects: []repl.Effect{repl.NoChange},
 			Does: "simulate a full or slow disk on a node",
@@ -63,9 +63,9 @@ func faultVerbs() []repl.Verb {
 }
 
 const (
-	asksFirst      = "If a company would lose its majority, an interactive shell asks for confirmation. "
-	outside        = "The fault lasts until you run `heal`, even if a node is killed and revived. Faults can be combined. They end when the cluster stops, even with --data. Only traffic between nodes is affected, not traffic from this shell or the launcher. If the cluster has a topology, faults apply only to its links. Without a launcher, the nodes must have been started with --drills."
-	onlyWithDrills = "A persistent cluster (--data) rejects faults that can damage its data, unless it was started with --drills."
+	confirmationHelp = "If a company would lose its majority, an interactive shell asks for confirmation. "
+	networkFaultHelp = "The fault lasts until you run `heal`, even if a node is killed and revived. Faults can be combined. They end when the cluster stops, even with --data. Only traffic between nodes is affected, not traffic from this shell or the launcher. If the cluster has a topology, faults apply only to its links. Without a launcher, the nodes must have been started with --drills."
+	onlyWithDrills   = "A persistent cluster (--data) rejects faults that can damage its data, unless it was started with --drills."
 )
 
 // injectFault injects the fault that the command and its arguments describe.
@@ -83,7 +83,7 @@ func injectFault(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	fault := c.Verb.Name + " " + strings.Join(words, " ")
 	if c.Verb.Name == "partition" || c.Verb.Name == "drop" {
-		if lost := s.CostOf(c, func(r health.Report) string { return r.CutCosts(fault) }); lost != "" {
+		if lost := s.CostOf(c, func(r health.Report) string { return r.DescribeQuorumLoss(fault) }); lost != "" {
 			if err := s.Confirm(c, "With this fault, "+lost+"."); err != nil {
 				return repl.Result{}, err
 			}

@@ -185,7 +185,7 @@ func (f *frame) companies(room int) {
 	about := f.about(c)
 	var words []string
 	for _, text := range about {
-		words = append(words, folded(f.transliterate(text), max(f.width-2, 8))...)
+		words = append(words, wrapText(f.transliterate(text), max(f.width-2, 8))...)
 	}
 	words = words[:min(len(words), max(room-minTableLines, 0))]
 	f.companyTable(max(room-len(words)-1, 2), all, true)
@@ -215,7 +215,7 @@ func (f *frame) about(c picture.Company) (lines []string) {
 	}
 	if s := c.Space; s != nil {
 		text += fmt.Sprintf("; largest free range %s, %s between allocations", message.RoughSize(s.Free), count(uint64(max(s.Holes, 0)), "free range"))
-		if f.NowMS-s.AtMS > oldAfter.Milliseconds() {
+		if f.NowMS-s.AtMS > staleAfter.Milliseconds() {
 			text += ", measured " + age(f.NowMS-s.AtMS) + " ago"
 		}
 	}

@@ -45,11 +45,11 @@ type View struct {
 }
 
 const (
-	oldAfter        = 3 * time.Second // a state is marked as stale after this long without an update
-	maxVerdictLines = 3               // lines of the verdict
-	fewEvents       = 3               // lines of events that an overview has, if it can
-	narrow          = 60              // width below which the layout is compact
-	minTableLines   = 3               // minimum lines to reserve for a table
+	staleAfter         = 3 * time.Second // a state is marked as stale after this long without an update
+	maxVerdictLines    = 3               // lines of the verdict
+	overviewEventLines = 3               // lines of events that an overview has, if it can
+	narrow             = 60              // width below which the layout is compact
+	minTableLines      = 3               // minimum lines to reserve for a table
 )
 
 // Frame renders a state. The result never exceeds the view's height or width (TOP1).
@@ -57,13 +57,13 @@ func Frame(s picture.State, v View) string {
 	if v.Zone == nil {
 		v.Zone = time.UTC
 	}
-	f := frame{State: s, View: v, sheet: sheet{width: v.Width, colour: v.Colour, utf8: v.UTF8}}
+	f := frame{State: s, View: v, lineBuffer: lineBuffer{width: v.Width, colour: v.Colour, utf8: v.UTF8}}
 	if v.Height == 0 {
 		f.everything()
 		return strings.Join(f.lines, "\n") + "\n"
 	}
 	f.header()
-	foot := sheet{width: v.Width, colour: v.Colour, utf8: v.UTF8}
+	foot := lineBuffer{width: v.Width, colour: v.Colour, utf8: v.UTF8}
 	f.footer(&foot)
 	room := max(v.Height-len(f.lines)-len(foot.lines), 0)
 	top := len(f.lines)
@@ -89,7 +89,7 @@ func Frame(s picture.State, v View) string {
 type frame struct {
 	picture.State
 	View
-	sheet
+	lineBuffer
 }
 
 // everything draws all sections without a height limit, for scripts, logs and screen readers.
@@ -101,7 +101,7 @@ func (f *frame) everything() {
 	f.companyTable(0, f.ordered(0), false)
 	if len(f.State.Faults)+len(f.impairedLinks())+len(f.Warnings) > 0 {
 		f.blank()
-		f.troubles()
+		f.faultsAndWarnings()
 	}
 	if len(f.State.Events) > 0 {
 		f.blank()
@@ -112,7 +112,7 @@ func (f *frame) everything() {
 // overview shares the screen between nodes, companies and events.
 func (f *frame) overview(room int) {
 	nodes, companies := len(f.Nodes)+1, len(f.State.Companies)+1
-	left := max(room-min(fewEvents, len(f.eventHistory()), max(room/6, 1)), 0)
+	left := max(room-min(overviewEventLines, len(f.eventHistory()), max(room/6, 1)), 0)
 	if nodes+companies > left { // both are cut, unless one is short
 		half := left / 2
 		nodes = max(min(nodes, half), left-companies)
@@ -169,7 +169,7 @@ func (f *frame) header() {
 	switch silent := time.Duration(f.NowMS-f.AtMS) * time.Millisecond; {
 	case f.PastMS > 0:
 		f.add(span{" ", plain}, span{fmt.Sprintf(" REWOUND to %s (%s ago) ", f.clock(f.AtMS), age(f.PastMS)), warn})
-	case f.AtMS > 0 && silent > oldAfter:
+	case f.AtMS > 0 && silent > staleAfter:
 		f.add(span{" ", plain}, span{fmt.Sprintf(" STALE: no update for %s ", age(silent.Milliseconds())), warn})
 	}
 }
@@ -184,37 +184,37 @@ func indent(begin []span, used, line int) []span {
 
 // fit wraps a verdict to the width room, or to the width first on its first line. If it needs more than maxLines lines, fit shortens the
 // explanation in the middle, so that the advice at the end stays visible.
-func fit(verdict string, room, first, maxLines int) (lines []string) {
-	broken := func(text string) []string {
-		lines := folded(text, max(room, 1))
-		if len(lines) > 0 && cols(lines[0]) > first {
-			lines = folded(text, max(first, 1))
+func fit(verdict string, maxWidth, firstWidth, maxLines int) (lines []string) {
+	wrapVerdict := func(text string) []string {
+		lines := wrapText(text, max(maxWidth, 1))
+		if len(lines) > 0 && cols(lines[0]) > firstWidth {
+			lines = wrapText(text, max(firstWidth, 1))
 			if len(lines) > 1 {
-				lines = append(lines[:1], folded(strings.Join(lines[1:], " "), max(room, 1))...)
+				lines = append(lines[:1], wrapText(strings.Join(lines[1:], " "), max(maxWidth, 1))...)
 			}
 		}
 		return lines
 	}
-	if lines = broken(verdict); len(lines) <= maxLines {
+	if lines = wrapVerdict(verdict); len(lines) <= maxLines {
 		return lines
 	}
 	text, _, _ := strings.Cut(verdict, "; "+health.InjectedPrefix)
-	if lines = broken(text); len(lines) <= maxLines {
+	if lines = wrapVerdict(text); len(lines) <= maxLines {
 		return lines
 	}
 	if at := strings.LastIndex(text, "; "); at >= 0 {
 		advice := text[at+2:]
-		why := []rune(text[:at])
-		for len(why) > 0 {
-			why = why[:len(why)-1]
-			if lines = broken(string(why) + "…; " + advice); len(lines) <= maxLines {
+		explanation := []rune(text[:at])
+		for len(explanation) > 0 {
+			explanation = explanation[:len(explanation)-1]
+			if lines = wrapVerdict(string(explanation) + "…; " + advice); len(lines) <= maxLines {
 				return lines
 			}
 		}
-		lines = broken(advice)
+		lines = wrapVerdict(advice)
 	}
 	last := []rune(lines[maxLines-1])
-	for cols(string(last)) >= room && len(last) > 0 {
+	for cols(string(last)) >= maxWidth && len(last) > 0 {
 		last = last[:len(last)-1]
 	}
 	return append(lines[:maxLines-1:maxLines-1], string(last)+"…")
@@ -271,7 +271,7 @@ func (f *frame) more(all, first, last int, noun, hint string) {
 	}
 	text = f.transliterate(text)
 	if free := f.width - cols(f.lines[at]) - cols(text) - gap; free >= 0 {
-		line := sheet{width: f.width, colour: f.colour, utf8: f.utf8}
+		line := lineBuffer{width: f.width, colour: f.colour, utf8: f.utf8}
 		line.add(span{strings.Repeat(" ", free+gap), plain}, span{text, faint})
 		f.lines[at] += line.lines[0]
 	}
@@ -395,7 +395,7 @@ func (f *frame) events(room, back int) {
 		at := " " + f.clock(e.AtMS) + "  "
 		text := []string{e.Text}
 		if f.width > 0 && (f.Tab == Events || room == 0) {
-			text = folded(f.transliterate(e.Text), max(f.width-len(at), 8))
+			text = wrapText(f.transliterate(e.Text), max(f.width-len(at), 8))
 		}
 		for i, part := range slices.Backward(text) {
 			begin := strings.Repeat(" ", len(at))

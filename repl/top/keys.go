@@ -136,7 +136,7 @@ func durationText(d time.Duration) string {
 }
 
 // footer draws the footer: the result of the last key or details of the selected node, and then the keys that currently apply.
-func (f *frame) footer(s *sheet) {
+func (f *frame) footer(s *lineBuffer) {
 	statusText, textStyle := f.Message, plain
 	if f.Failed {
 		textStyle = bad
@@ -145,7 +145,7 @@ func (f *frame) footer(s *sheet) {
 		statusText, textStyle = f.aboutNode(), faint
 	}
 	if f.Height > 8 {
-		lines := folded(s.transliterate(statusText), max(f.width-2, 8))
+		lines := wrapText(s.transliterate(statusText), max(f.width-2, 8))
 		for _, text := range lines[:min(len(lines), max(f.Height/8, 1))] {
 			s.add(span{" ", plain}, span{text, textStyle})
 		}
@@ -241,8 +241,8 @@ func (f *frame) faults(room int) {
 	f.linksAndWarnings()
 }
 
-// troubles draws all faults, impaired links and warnings, for output that cannot be scrolled.
-func (f *frame) troubles() {
+// faultsAndWarnings draws all faults, impaired links and warnings, for output that cannot be scrolled.
+func (f *frame) faultsAndWarnings() {
 	f.faultTable(f.State.Faults, -1)
 	f.linksAndWarnings()
 }
@@ -302,7 +302,7 @@ func (f *frame) linksAndWarnings() {
 		if i == 0 && f.Height > 0 {
 			f.blank()
 		}
-		for k, part := range folded("warning: "+text, max(f.width-2, 0)) {
+		for k, part := range wrapText("warning: "+text, max(f.width-2, 0)) {
 			f.add(span{strings.Repeat(" ", 1+2*min(k, 1)), plain}, span{strings.TrimSpace(part), plain})
 		}
 	}

@@ -101,7 +101,7 @@ func (m *model) frame() string {
 		return ""
 	}
 	if m.received.IsZero() {
-		s := sheet{width: v.Width, utf8: v.UTF8}
+		s := lineBuffer{width: v.Width, utf8: v.UTF8}
 		s.add(span{" connecting to the cluster…", plain})
 		return s.lines[0]
 	}

@@ -54,7 +54,7 @@ func widths(columns []column, rows [][]cell, width int) []int {
 }
 
 // table draws the titles and the rows. fill draws the cells of the flexible column, once its width is known.
-func (s *sheet) table(columns []column, rows [][]cell, fill func(row, width int) cell) {
+func (s *lineBuffer) table(columns []column, rows [][]cell, fill func(row, width int) cell) {
 	room := widths(append([]column(nil), columns...), rows, s.width)
 	for k, c := range columns {
 		for i := range rows {
@@ -83,7 +83,7 @@ func (s *sheet) table(columns []column, rows [][]cell, fill func(row, width int)
 }
 
 // place clips and pads a cell to a width.
-func (s *sheet) place(c cell, width int, right bool) (line []span) {
+func (s *lineBuffer) place(c cell, width int, right bool) (line []span) {
 	left := width
 	for _, x := range c {
 		x.text = s.clip(x.text, left)

@@ -40,20 +40,20 @@ func (c cell) width() (w int) {
 	return w
 }
 
-// sheet accumulates the lines of a frame. It escapes control characters (TOP2), and clips lines to its width (TOP1).
-type sheet struct {
+// lineBuffer accumulates the lines of a frame. It escapes control characters (TOP2), and clips lines to its width (TOP1).
+type lineBuffer struct {
 	width        int // 0: as wide as its text
 	colour, utf8 bool
 	lines        []string
 }
 
 // add writes a line.
-func (s *sheet) add(spans ...span) { s.lines = append(s.lines, s.draw(spans)) }
+func (s *lineBuffer) add(spans ...span) { s.lines = append(s.lines, s.draw(spans)) }
 
 // blank leaves a line empty.
-func (s *sheet) blank() { s.lines = append(s.lines, "") }
+func (s *lineBuffer) blank() { s.lines = append(s.lines, "") }
 
-func (s *sheet) draw(spans []span) string {
+func (s *lineBuffer) draw(spans []span) string {
 	var b strings.Builder
 	left := s.width
 	if s.width == 0 {
@@ -81,7 +81,7 @@ func (s *sheet) draw(spans []span) string {
 }
 
 // clip escapes a text and truncates it to a width. The last column of a truncated text shows a marker.
-func (s *sheet) clip(text string, width int) string {
+func (s *lineBuffer) clip(text string, width int) string {
 	width = max(width, 0)
 	if simple(text) && len(text) <= width {
 		return text
@@ -146,7 +146,7 @@ func bars(text string) (n int) {
 var ascii = strings.NewReplacer("↑↓", "up/down", "←→", "left/right", "µ", "u", "…", "...", "█", "#", "▓", "+", "▒", "-", "░", ".")
 
 // transliterate converts a text to ASCII unless the terminal supports UTF-8.
-func (s *sheet) transliterate(text string) string {
+func (s *lineBuffer) transliterate(text string) string {
 	if s.utf8 {
 		return text
 	}
@@ -158,7 +158,7 @@ func (s *sheet) transliterate(text string) string {
 	}, ascii.Replace(text))
 }
 
-// folded wraps a text to a width.
-func folded(text string, width int) []string {
+// wrapText wraps a text to a width.
+func wrapText(text string, width int) []string {
 	return strings.Split(strings.TrimRight(tty.Fold(strings.ReplaceAll(text, "\n", " "), width), "\n"), "\n")
 }

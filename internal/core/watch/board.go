@@ -116,7 +116,7 @@ type Watcher struct {
 	reading         int     // number of items that are being read
 	size            int     // decaying maximum of the sizes of the documents that were read
 	unreachable     int     // number of items whose owners cannot be reached
-	toldUnreachable bool    // the last Reach event reported unreachable owners
+	toldUnreachable bool    // the last Reachability event reported unreachable owners
 	woken           bool    // it is running, or is in Board.woken
 }
 
@@ -391,8 +391,8 @@ func (b *Board) dropHistory(c *Copy) {
 	}
 }
 
-// Keep caches memo, a value derived from the event's state, for the other watchers that will get the same state.
-func (b *Board) Keep(e *Event, memo any) {
+// SetMemo caches memo, a value derived from the event's state, for the other watchers that will get the same state.
+func (b *Board) SetMemo(e *Event, memo any) {
 	if e.Shared {
 		e.State.Memo = memo
 	}

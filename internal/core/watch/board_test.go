@@ -38,7 +38,7 @@ func drainEvents(b *Board, w *Watcher) string {
 		if !ok {
 			return strings.Join(all, ", ")
 		}
-		words := [...]string{Whole: "whole", Changes: "changes", Current: "current", Gone: "gone", Reach: "reach"}[e.Kind]
+		words := [...]string{Whole: "whole", Changes: "changes", Current: "current", Gone: "gone", Reachability: "reach"}[e.Kind]
 		if e.State != nil {
 			words = fmt.Sprintf("%s %s %d", e.Name, words, e.State.Rev)
 		}

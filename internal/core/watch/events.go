@@ -4,12 +4,12 @@ package watch
 type Kind uint8
 
 const (
-	Whole      Kind = iota + 1 // State is the whole document
-	Changes                    // the document changed from From, which the watcher has, to State
-	Current                    // the watcher's content is up to date
-	Gone                       // the document does not exist
-	RolledBack                 // versions were lost, including the watcher's last; the actual state follows if its content differs
-	Reach                      // Fresh says whether the owners of all documents are reachable; if not, Since says since when
+	Whole        Kind = iota + 1 // State is the whole document
+	Changes                      // the document changed from From, which the watcher has, to State
+	Current                      // the watcher's content is up to date
+	Gone                         // the document does not exist
+	RolledBack                   // versions were lost, including the watcher's last; the actual state follows if its content differs
+	Reachability                 // Fresh says whether the owners of all documents are reachable; if not, Since says since when
 )
 
 // Event is a notification for a watcher.
@@ -60,7 +60,7 @@ func (b *Board) Woken() []*Watcher {
 func (b *Board) Next(w *Watcher) (Event, bool) {
 	if silent := w.unreachable > 0; silent != w.toldUnreachable {
 		w.toldUnreachable = silent
-		e := Event{Kind: Reach, Fresh: !silent}
+		e := Event{Kind: Reachability, Fresh: !silent}
 		for i := range w.items {
 			if f := b.feeds[w.items[i].c.Company]; f.unreachable && (e.Since == 0 || f.since < e.Since) {
 				e.Since = f.since
@@ -98,8 +98,8 @@ func (b *Board) Next(w *Watcher) (Event, bool) {
 	return Event{}, false
 }
 
-// Sleep reports whether Next has nothing more for a watcher. If so, the watcher need not call Next until it is among Woken again.
-func (b *Board) Sleep(w *Watcher) bool {
+// SuspendIfIdle reports whether Next has nothing more for a watcher. If so, the watcher need not call Next until it is among Woken again.
+func (b *Board) SuspendIfIdle(w *Watcher) bool {
 	if w.woken && ((w.unreachable > 0) != w.toldUnreachable || w.head < len(w.queue) || len(w.parked) > 0) {
 		return false
 	}

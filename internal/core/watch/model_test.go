@@ -229,7 +229,7 @@ func (w *world) tell(v *viewer, most int) {
 		if !ok {
 			return
 		}
-		asleep = w.b.Sleep(&v.Watcher) // as the client does, which saves the call that returns nothing
+		asleep = w.b.SuspendIfIdle(&v.Watcher) // as the client does, which saves the call that returns nothing
 		w.told[e.Kind]++
 		x, s := v.has[e.Name], e.State
 		switch e.Kind {

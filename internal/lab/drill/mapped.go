@@ -17,7 +17,7 @@ import (
 
 // Program is a process that has mapped a shared memory. probe.Probe implements it.
 type Program interface {
-	Do(ctx context.Context, o probe.Order) (probe.Result, error)
+	Do(ctx context.Context, o probe.Command) (probe.Result, error)
 	Close()
 }
 
@@ -159,7 +159,7 @@ type mappedHeap struct {
 	program Program
 }
 
-func (t mappedHeap) do(ctx context.Context, o probe.Order) (uint64, error) {
+func (t mappedHeap) do(ctx context.Context, o probe.Command) (uint64, error) {
 	r, err := t.program.Do(ctx, o)
 	if message.CodeOf(err) == message.Lost { // an instruction that raises SIGBUS has no effect
 		err = message.Errorf(message.Busy, "%v", err)
@@ -168,21 +168,21 @@ func (t mappedHeap) do(ctx context.Context, o probe.Order) (uint64, error) {
 }
 
 func (t mappedHeap) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
-	v, err := t.do(ctx, probe.Order{Verb: probe.Load, Address: a})
+	v, err := t.do(ctx, probe.Command{Verb: probe.Load, Address: a})
 	fill(p, v)
 	return err
 }
 
 func (t mappedHeap) Write(ctx context.Context, p []byte, a message.Addr) (client.Written, error) {
-	_, err := t.do(ctx, probe.Order{Verb: probe.Store, Address: a, Arg: binary.LittleEndian.Uint64(p)})
+	_, err := t.do(ctx, probe.Command{Verb: probe.Swap, Address: a, Arg: binary.LittleEndian.Uint64(p)})
 	return client.Written{}, err
 }
 
 func (t mappedHeap) CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (uint64, bool, error) {
-	v, err := t.do(ctx, probe.Order{Verb: probe.Swap, Address: a, Arg: new, Old: old})
+	v, err := t.do(ctx, probe.Command{Verb: probe.CompareAndSwap, Address: a, Arg: new, Old: old})
 	return v, v == old, err
 }
 
 func (t mappedHeap) FetchAdd(ctx context.Context, a message.Addr, delta uint64) (uint64, error) {
-	return t.do(ctx, probe.Order{Verb: probe.Add, Address: a, Arg: delta})
+	return t.do(ctx, probe.Command{Verb: probe.Add, Address: a, Arg: delta})
 }

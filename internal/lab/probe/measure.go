@@ -30,7 +30,7 @@ type page [pageSize / 8]atomic.Uint64
 
 func pagesOf(b []byte) []page { return unsafe.Slice((*page)(unsafe.Pointer(&b[0])), len(b)/pageSize) }
 
-func (s *server) measure(o Order) (r Result, err error) {
+func (s *server) measure(o Command) (r Result, err error) {
 	pages := pagesOf(s.Bytes())
 	read := func(i int) error {
 		if o.Verb == Acquire {

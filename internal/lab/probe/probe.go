@@ -13,17 +13,17 @@ import (
 	"dmalloc/message"
 )
 
-// Verb is the operation that an Order requests.
+// Verb is the operation that a Command requests.
 type Verb string
 
 const (
 	open Verb = "open"
 
 	// Operations on the word at Address. Result.Value is the word's previous value.
-	Load  Verb = "load"
-	Store Verb = "store" // Arg
-	Add   Verb = "add"   // Arg
-	Swap  Verb = "swap"  // stores Arg if the word equals Old
+	Load           Verb = "load"
+	Swap           Verb = "store" // Arg
+	Add            Verb = "add"   // Arg
+	CompareAndSwap Verb = "swap"  // stores Arg if the word equals Old
 
 	// Operations on the first word of each page. Reads fail unless they find Arg.
 	Fill    Verb = "fill"    // stores Arg
@@ -42,15 +42,15 @@ const (
 	Trips  Verb = "trips"  // sends one request per page of the memory to port Arg, and times each
 )
 
-// Order is a command for a probe.
-type Order struct {
+// Command is a command for a probe.
+type Command struct {
 	Verb     Verb
 	Address  message.Addr
 	Arg, Old uint64
 	Length   time.Duration
 }
 
-// Result is the outcome of an Order.
+// Result is the outcome of a Command.
 type Result struct {
 	Value    uint64
 	Took     time.Duration
@@ -74,7 +74,7 @@ func Start(ctx context.Context, cluster string, node message.NodeID, a message.A
 		return nil, err
 	}
 	cmd := ctlsock.Self("probe")
-	cmd.Env, cmd.Stderr, cmd.SysProcAttr = append(os.Environ(), ctlsock.Variable+"="+socket), nil, &syscall.SysProcAttr{Setpgid: true}
+	cmd.Env, cmd.Stderr, cmd.SysProcAttr = append(os.Environ(), ctlsock.SocketEnv+"="+socket), nil, &syscall.SysProcAttr{Setpgid: true}
 	in, inErr := cmd.StdinPipe()
 	out, outErr := cmd.StdoutPipe()
 	if err := errors.Join(inErr, outErr); err != nil {
@@ -90,15 +90,15 @@ func Start(ctx context.Context, cluster string, node message.NodeID, a message.A
 			p.results <- r
 		}
 	}()
-	if _, err := p.Do(ctx, Order{Verb: open, Address: a}); err != nil {
+	if _, err := p.Do(ctx, Command{Verb: open, Address: a}); err != nil {
 		p.Close()
 		return nil, err
 	}
 	return p, nil
 }
 
-// Do runs an order. The error message.Busy means that the order was not sent, because the previous one is still running (PROBE1).
-func (p *Probe) Do(ctx context.Context, o Order) (Result, error) {
+// Do runs a command. The error message.Busy means that the command was not sent, because the previous one is still running (PROBE1).
+func (p *Probe) Do(ctx context.Context, o Command) (Result, error) {
 	if p.busy {
 		if _, _ = p.await(ctx); p.busy {
 			return Result{}, message.Errorf(message.Busy, "the program is still waiting for a page")

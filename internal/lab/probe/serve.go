@@ -16,9 +16,9 @@ import (
 func Serve(in io.Reader, out io.Writer) error {
 	debug.SetPanicOnFault(true)
 	var s server
-	for orders, results := json.NewDecoder(in), json.NewEncoder(out); orders.More(); {
-		var o Order
-		if err := orders.Decode(&o); err != nil {
+	for commands, results := json.NewDecoder(in), json.NewEncoder(out); commands.More(); {
+		var o Command
+		if err := commands.Decode(&o); err != nil {
 			return err
 		}
 		if err := results.Encode(s.answer(o)); err != nil {
@@ -30,7 +30,7 @@ func Serve(in io.Reader, out io.Writer) error {
 
 type server struct{ *mem.Region }
 
-func (s *server) answer(o Order) (r Result) {
+func (s *server) answer(o Command) (r Result) {
 	defer func() { // PROBE2
 		p := recover()
 		if _, r.Lost = p.(interface{ Addr() uintptr }); p != nil && !r.Lost {
@@ -45,7 +45,7 @@ func (s *server) answer(o Order) (r Result) {
 	return r
 }
 
-func (s *server) do(o Order) (r Result, err error) {
+func (s *server) do(o Command) (r Result, err error) {
 	switch {
 	case o.Verb == open:
 		if s.Region, err = mem.Open(context.Background(), o.Address.String(), 0); err == nil {
@@ -64,11 +64,11 @@ func (s *server) do(o Order) (r Result, err error) {
 	switch word := p.Get(); o.Verb {
 	case Load:
 		r.Value = word.Load()
-	case Store:
+	case Swap:
 		r.Value = word.Swap(o.Arg)
 	case Add:
 		r.Value = word.Add(o.Arg) - o.Arg
-	case Swap:
+	case CompareAndSwap:
 		for r.Value = word.Load(); r.Value == o.Old && !word.CompareAndSwap(o.Old, o.Arg); {
 			r.Value = word.Load()
 		}

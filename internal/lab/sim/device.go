@@ -301,7 +301,7 @@ func (v *device) poll() {
 func (v *device) drive() {
 	v.board.Woken()
 	for e, ok := v.board.Next(&v.watcher); ok; e, ok = v.board.Next(&v.watcher) {
-		if e.Kind != watch.Reach {
+		if e.Kind != watch.Reachability {
 			v.onEvent(&e)
 		}
 	}

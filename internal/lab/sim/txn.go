@@ -13,9 +13,9 @@ type bankTxn struct {
 	s                *session
 	ops              []accountOp
 	singleRead       bool // it reads one account and commits nothing
-	checksOnly       bool // it changes one key and only checks another
-	until            int64
-	call             int64 // stamp
+	hasCheckOnlyKey  bool // it changes one key and only checks another
+	deadline         int64
+	callStamp        int64 // stamp
 	mayHaveCommitted bool  // the deciding request was sent to the home
 	end              func()
 	outcome          outcome
@@ -71,7 +71,7 @@ func (d *bankTxn) checkOneChangeOther(n uint64) {
 	if d.c.w.oneIn(2) {
 		checked, changed = changed, checked
 	}
-	d.checksOnly = true
+	d.hasCheckOnlyKey = true
 	d.ops = []accountOp{{x: checked, reads: true}, {x: changed, reads: true, add: n}}
 }
 
@@ -82,7 +82,7 @@ func (d *bankTxn) readAll() {
 }
 
 func (d *bankTxn) start(timeout int64) {
-	d.s, d.until = d.c.s, d.c.w.now+timeout
+	d.s, d.deadline = d.c.s, d.c.w.now+timeout
 	end := d.c.begin(func() {
 		d.recordUnknown()
 		d.finishAllocs()
@@ -94,7 +94,7 @@ func (d *bankTxn) start(timeout int64) {
 	d.begin()
 }
 
-func (d *bankTxn) timeout() int64 { return max(d.until-d.c.w.now, 1) }
+func (d *bankTxn) timeout() int64 { return max(d.deadline-d.c.w.now, 1) }
 
 // recordUnknown records a transaction whose client never learns the outcome, if it may have committed.
 func (d *bankTxn) recordUnknown() {
@@ -106,7 +106,7 @@ func (d *bankTxn) recordUnknown() {
 
 // record adds the transaction to the bank's history. A ret of 0 means that the outcome is unknown.
 func (d *bankTxn) record(ret int64) {
-	r := ledger.Txn{Call: d.call, Return: returnStamp(ret)}
+	r := ledger.Txn{Call: d.callStamp, Return: returnStamp(ret)}
 	if d.outcome = applied; ret == 0 {
 		d.outcome = maybeApplied
 	}
@@ -122,7 +122,7 @@ func (d *bankTxn) record(ret int64) {
 }
 
 func (d *bankTxn) begin() {
-	d.call, d.mayHaveCommitted = d.c.w.stamp(), false
+	d.callStamp, d.mayHaveCommitted = d.c.w.stamp(), false
 	d.read(0)
 }
 
@@ -130,7 +130,7 @@ func (d *bankTxn) begin() {
 func (d *bankTxn) retry() {
 	d.c.w.count(statTxnConflict)
 	d.abortReservation()
-	if d.c.w.now >= d.until {
+	if d.c.w.now >= d.deadline {
 		d.end()
 		return
 	}
@@ -148,7 +148,7 @@ func (d *bankTxn) read(i int) {
 		i++
 	}
 	if i == len(d.ops) {
-		d.reserve()
+		d.reserveAndCommit()
 		return
 	}
 	a := &d.ops[i]
@@ -179,8 +179,8 @@ func (d *bankTxn) sendAll(op message.Op, txn message.Txn, to []message.CompanyID
 	d.s.sendAll(op, txn, to, max(d.timeout(), 100), end)
 }
 
-// partition groups the checks and changes by company, and reports whether there are any changes.
-func (d *bankTxn) partition() (changes bool) {
+// groupByCompany groups the checks and changes by company, and reports whether there are any changes.
+func (d *bankTxn) groupByCompany() (changes bool) {
 	d.parts, d.order = map[message.CompanyID][]byte{}, nil
 	for _, a := range d.ops {
 		id := a.x.company
@@ -209,7 +209,7 @@ func (d *bankTxn) partition() (changes bool) {
 }
 
 func (d *bankTxn) commit() {
-	changes := d.partition()
+	changes := d.groupByCompany()
 	if len(d.order) > 1 && !changes {
 		d.validateReads(0, make([]uint64, len(d.order)))
 		return
@@ -387,7 +387,7 @@ func (d *bankTxn) committed() {
 	d.record(d.c.w.stamp())
 	d.mayHaveCommitted = false
 	d.c.w.count(statTxnMulti)
-	if d.checksOnly {
+	if d.hasCheckOnlyKey {
 		d.c.w.count(statTxnCheckOnly)
 	}
 	s, seq := d.s, d.txn.Seq

@@ -39,8 +39,8 @@ func (d *bankTxn) chooseAllocs() {
 	}
 }
 
-// reserve reserves the block, if any, in the company with the most estimated free space, and then commits.
-func (d *bankTxn) reserve() {
+// reserveAndCommit reserves the block, if any, in the company with the most estimated free space, and then commits.
+func (d *bankTxn) reserveAndCommit() {
 	to, ok := d.c.emptiestCompany(d.allocs.size, nil)
 	if d.allocs.size == 0 || !ok {
 		d.commit()

@@ -61,13 +61,13 @@ func Listen(b Config) (_ *Activator, err error) {
 		return nil, ErrPlatform
 	}
 	p := &Activator{path: Path(b.Cluster, b.Node), config: b, changed: make(chan struct{}, 1), quit: make(chan struct{}), done: make(chan struct{})}
-	if err := errors.Join(os.MkdirAll(directory(), 0o700), checkPrivate(directory())); err != nil {
+	if err := errors.Join(os.MkdirAll(socketDir(), 0o700), checkPrivate(socketDir())); err != nil {
 		return nil, err
 	}
 	if p.lock, err = unix.Open(p.path+".lock", unix.O_RDWR|unix.O_CREAT|unix.O_CLOEXEC, 0o600); err != nil {
 		return nil, fmt.Errorf("open %s.lock: %w", p.path, err)
 	}
-	if err = Lock(p.lock, listening, unix.F_WRLCK); err == nil {
+	if err = Lock(p.lock, listeningLockOffset, unix.F_WRLCK); err == nil {
 		p.listener, err = listen(p.path)
 	}
 	if err != nil {
@@ -99,11 +99,11 @@ func (p *Activator) run() {
 		return n != 0
 	}
 	for err == nil && raw.Read(hasPending) == nil {
-		_ = Lock(p.lock, running, unix.F_WRLCK) // cannot conflict, because we hold the listening lock
+		_ = Lock(p.lock, runningLockOffset, unix.F_WRLCK) // cannot conflict, because we hold the listening lock
 		if err := p.runMapd(); err != nil {
 			p.refuse(message.Errorf(message.Unavailable, "cannot start mapd on this node: %v", err))
 		}
-		_ = Lock(p.lock, running, unix.F_UNLCK)
+		_ = Lock(p.lock, runningLockOffset, unix.F_UNLCK)
 	}
 }
 

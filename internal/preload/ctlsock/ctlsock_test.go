@@ -46,7 +46,7 @@ func FuzzMessage(f *testing.F) {
 // CTLSOCK1, CTLSOCK2.
 func TestFind(t *testing.T) {
 	t.Setenv("XDG_RUNTIME_DIR", t.TempDir())
-	t.Setenv(Variable, "")
+	t.Setenv(SocketEnv, "")
 	finds := func(cluster string, node message.NodeID, path string, code message.Code) {
 		t.Helper()
 		if got, err := Find(cluster, node); got != path || message.CodeOf(err) != code {
@@ -74,7 +74,7 @@ func TestFind(t *testing.T) {
 	if r, err := Report(t.Context(), Path("a", 2), false, 0); err != nil || r.Pid != 0 {
 		t.Errorf("a look has started mapd: %+v, %v", r, err)
 	}
-	if err := os.Chmod(directory(), 0o777); err != nil {
+	if err := os.Chmod(socketDir(), 0o777); err != nil {
 		t.Fatal(err)
 	}
 	finds("a", 2, "", message.Forbidden)

@@ -17,19 +17,19 @@ import (
 	"dmalloc/message"
 )
 
-// Variable names the socket that a program is to use. `dmalloc run` sets it.
-const Variable = "DMALLOC_SOCKET"
+// SocketEnv names the socket that a program is to use. `dmalloc run` sets it.
+const SocketEnv = "DMALLOC_SOCKET"
 
 // ErrPlatform is returned on systems that have no mapd.
 var ErrPlatform error = message.Errorf(message.Unsupported, "mapped memory and `dmalloc run` require Linux; on this system, use the shell, HTTP or the Go client")
 
 // The offsets of the locked bytes in the lock file (CTLSOCK2).
 const (
-	listening = iota
-	running
+	listeningLockOffset = iota
+	runningLockOffset
 )
 
-func directory() string {
+func socketDir() string {
 	if run := os.Getenv("XDG_RUNTIME_DIR"); run != "" {
 		return filepath.Join(run, "dmalloc")
 	}
@@ -47,16 +47,16 @@ func checkPrivate(dir string) error {
 
 // Path returns the path of a node's socket.
 func Path(cluster string, node message.NodeID) string {
-	return filepath.Join(directory(), fmt.Sprintf("%s-%s.sock", cluster, node))
+	return filepath.Join(socketDir(), fmt.Sprintf("%s-%s.sock", cluster, node))
 }
 
-func locked(path string, at uint64) bool {
+func lockHeld(path string, offset uint64) bool {
 	fd, err := unix.Open(path+".lock", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return false
 	}
 	defer unix.Close(fd)
-	return Locked(fd, at)
+	return Locked(fd, offset)
 }
 
 // Find returns the socket of a node on this machine. An empty cluster selects the only running one, and NoNode selects its
@@ -65,21 +65,21 @@ func Find(cluster string, node message.NodeID) (string, error) {
 	if !platform.Native {
 		return "", ErrPlatform
 	}
-	if path := os.Getenv(Variable); path != "" && cluster == "" && node == message.NoNode {
+	if path := os.Getenv(SocketEnv); path != "" && cluster == "" && node == message.NoNode {
 		return path, nil
 	}
-	if err := checkPrivate(directory()); err != nil {
+	if err := checkPrivate(socketDir()); err != nil {
 		return "", err
 	}
-	here := map[string][]message.NodeID{}
-	files, _ := os.ReadDir(directory()) // the directory is missing if no node has ever run
+	localNodes := map[string][]message.NodeID{}
+	files, _ := os.ReadDir(socketDir()) // the directory is missing if no node has ever run
 	for _, f := range files {
 		id, rest, _ := strings.Cut(strings.TrimSuffix(f.Name(), ".sock"), "-")
-		if n, err := strconv.ParseUint(rest, 10, 16); err == nil && locked(Path(id, message.NodeID(n)), listening) && (cluster == "" || id == cluster) {
-			here[id] = append(here[id], message.NodeID(n))
+		if n, err := strconv.ParseUint(rest, 10, 16); err == nil && lockHeld(Path(id, message.NodeID(n)), listeningLockOffset) && (cluster == "" || id == cluster) {
+			localNodes[id] = append(localNodes[id], message.NodeID(n))
 		}
 	}
-	ids := slices.Sorted(maps.Keys(here))
+	ids := slices.Sorted(maps.Keys(localNodes))
 	switch {
 	case len(ids) == 0 && cluster != "":
 		return "", message.Errorf(message.Unavailable, "no node of cluster %s is running on this machine as this user; start one with `dmalloc node --join HOST:PORT`", cluster)
@@ -88,7 +88,7 @@ func Find(cluster string, node message.NodeID) (string, error) {
 	case len(ids) > 1:
 		return "", message.Errorf(message.InvalidArgument, "%d clusters are running on this machine (%s); choose one with `dmalloc run --connect HOST:PORT`", len(ids), strings.Join(ids, ", "))
 	}
-	nodes := slices.Sorted(slices.Values(here[ids[0]]))
+	nodes := slices.Sorted(slices.Values(localNodes[ids[0]]))
 	if node == message.NoNode {
 		node = nodes[0]
 	}

@@ -251,7 +251,7 @@ func Report(ctx context.Context, path string, start bool, page message.Addr) (r 
 	if start && !platform.Native {
 		return r, ErrPlatform
 	}
-	if !start && !locked(path, running) {
+	if !start && !lockHeld(path, runningLockOffset) {
 		return r, nil
 	}
 	a, err := Call(ctx, path, Message{Op: Status, Args: [6]uint64{uint64(page)}})

@@ -13,9 +13,9 @@ import (
 // lossyLink simulates a slow, lossy link to the remote side, for the pager sim. As over TCP, reads are retransmitted and
 // events are only delayed. Edits and their replies can be lost, so the sender must find out whether an edit was applied.
 type lossyLink struct {
-	up    copy.Upstream
-	delay time.Duration
-	loss  float64 // the probability that a message is lost
+	upstream copy.Upstream
+	delay    time.Duration
+	loss     float64 // the probability that a message is lost
 }
 
 const (
@@ -61,27 +61,27 @@ func send[T any](ctx context.Context, l *lossyLink, tries int, f func() (T, erro
 }
 
 func (l *lossyLink) Directory(ctx context.Context) (*message.Directory, error) {
-	return send(ctx, l, linkAttempts, func() (*message.Directory, error) { return l.up.Directory(ctx) })
+	return send(ctx, l, linkAttempts, func() (*message.Directory, error) { return l.upstream.Directory(ctx) })
 }
 
 func (l *lossyLink) Documents(ctx context.Context, ns, from string, limit int) (rows []client.DocumentRow, next string, err error) {
 	rows, err = send(ctx, l, linkAttempts, func() (rows []client.DocumentRow, err error) {
-		rows, next, err = l.up.Documents(ctx, ns, from, limit)
+		rows, next, err = l.upstream.Documents(ctx, ns, from, limit)
 		return rows, err
 	})
 	return rows, next, err
 }
 
 func (l *lossyLink) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, ifVersion uint64) (client.Edited, error) {
-	return send(ctx, l, 1, func() (client.Edited, error) { return l.up.EditDocument(ctx, name, e, ifVersion) })
+	return send(ctx, l, 1, func() (client.Edited, error) { return l.upstream.EditDocument(ctx, name, e, ifVersion) })
 }
 
 func (l *lossyLink) PutDocument(ctx context.Context, name string, d *client.Document, ifVersion uint64) (client.Edited, error) {
-	return send(ctx, l, 1, func() (client.Edited, error) { return l.up.PutDocument(ctx, name, d, ifVersion) })
+	return send(ctx, l, 1, func() (client.Edited, error) { return l.upstream.PutDocument(ctx, name, d, ifVersion) })
 }
 
 func (l *lossyLink) DropDocument(ctx context.Context, name string, ifVersion uint64) error {
-	_, err := send(ctx, l, 1, func() (struct{}, error) { return struct{}{}, l.up.DropDocument(ctx, name, ifVersion) })
+	_, err := send(ctx, l, 1, func() (struct{}, error) { return struct{}{}, l.upstream.DropDocument(ctx, name, ifVersion) })
 	return err
 }
 
@@ -109,7 +109,7 @@ func (l *lossyLink) WatchDocuments(ctx context.Context, seen []client.Seen, f fu
 			}
 		}
 	}()
-	err := l.up.WatchDocuments(ctx, seen, func(e client.DocumentEvent) error {
+	err := l.upstream.WatchDocuments(ctx, seen, func(e client.DocumentEvent) error {
 		select {
 		case inFlight <- sent{e, time.Now().Add(l.delay)}:
 			return nil

@@ -158,13 +158,13 @@ func (l *Ledger) Sync(message.CompanyID) error {
 
 // Adopt takes over the tree of a replica whose state came from a snapshot or seed, and schedules the backfill of its leaves.
 func (l *Ledger) Adopt(r *owner.Replica) {
-	now, edge := treeHead(r)
-	if now.Size == 0 {
+	checkpoint, edge := treeHead(r)
+	if checkpoint.Size == 0 {
 		return
 	}
 	s, err := l.openStore()
 	if err == nil {
-		err = s.Adopt(store.Tree{Company: r.ID, Generation: now.Origin.Generation}, edge)
+		err = s.Adopt(store.Tree{Company: r.ID, Generation: checkpoint.Origin.Generation}, edge)
 	}
 	if err != nil {
 		l.fail(fmt.Errorf("store the receipts of company %s: %w; free some disk space, or replace the disk", r.ID, err))
@@ -174,9 +174,9 @@ func (l *Ledger) Adopt(r *owner.Replica) {
 }
 
 // treeHead returns the current checkpoint and right edge of a replica's tree.
-func treeHead(r *owner.Replica) (now chain.Checkpoint, edge chain.Edge) {
-	service.View(r, func(c *company.Company) { now, edge = c.ReceiptCheckpoint() })
-	return now, edge
+func treeHead(r *owner.Replica) (checkpoint chain.Checkpoint, edge chain.Edge) {
+	service.View(r, func(c *company.Company) { checkpoint, edge = c.ReceiptCheckpoint() })
+	return checkpoint, edge
 }
 
 func (l *Ledger) requestBackfill() {

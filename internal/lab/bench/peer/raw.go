@@ -77,11 +77,11 @@ func launchRawGroups(s *Server, cfg Config) error { return launchGroups(s, cfg, 
 
 // launchGroups starts one process of this program per replica.
 func launchGroups(s *Server, cfg Config, groups int) error {
-	ports, err := freeAddresses(2 * cfg.Replicas)
+	addresses, err := freeAddresses(2 * cfg.Replicas)
 	if err != nil {
 		return err
 	}
-	raft, clients := ports[:cfg.Replicas], ports[cfg.Replicas:]
+	raft, clients := addresses[:cfg.Replicas], addresses[cfg.Replicas:]
 	for i := range cfg.Replicas {
 		configJSON, err := json.Marshal(raw.ServerConfig{Index: i, Raft: raft, Listen: clients[i], Config: raw.Config{
 			Dir: filepath.Join(s.dir, fmt.Sprint(i)), Groups: groups, Tick: cfg.Raft.Tick, Election: cfg.Raft.Election, Heartbeat: cfg.Raft.Heartbeat}})

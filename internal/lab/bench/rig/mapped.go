@@ -106,19 +106,19 @@ func (s *sharing) do(ctx context.Context, t compare.Task) (r probe.Result, err e
 	case compare.Count:
 		return s.count(ctx)
 	case compare.Trip:
-		if r, err = writer.Do(ctx, probe.Order{Verb: probe.Listen}); err != nil {
+		if r, err = writer.Do(ctx, probe.Command{Verb: probe.Listen}); err != nil {
 			return r, err
 		}
-		return reader.Do(ctx, probe.Order{Verb: probe.Trips, Arg: r.Value})
+		return reader.Do(ctx, probe.Command{Verb: probe.Trips, Arg: r.Value})
 	case compare.Handover:
 		writer = s.on[2]
 	case compare.Held:
 		writer = reader
 	}
-	if _, err := writer.Do(ctx, probe.Order{Verb: probe.Fill, Arg: mark}); err != nil {
+	if _, err := writer.Do(ctx, probe.Command{Verb: probe.Fill, Arg: mark}); err != nil {
 		return r, err
 	}
-	o := probe.Order{Arg: mark, Length: s.cfg.Length, Verb: map[string]probe.Verb{compare.Held: probe.Spin, compare.HeldShm: probe.SpinLocal, compare.Fault: probe.Skip,
+	o := probe.Command{Arg: mark, Length: s.cfg.Length, Verb: map[string]probe.Verb{compare.Held: probe.Spin, compare.HeldShm: probe.SpinLocal, compare.Fault: probe.Skip,
 		compare.Handover: probe.Skip, compare.Scan: probe.Scan, compare.Takeover: probe.Scan, compare.Acquire: probe.Acquire, compare.Touch: probe.Touch}[t.Work]}
 	switch t.Work {
 	case compare.Takeover:
@@ -148,7 +148,7 @@ func (s *sharing) count(ctx context.Context) (sum probe.Result, err error) {
 	var all sync.WaitGroup
 	for _, p := range s.on {
 		all.Go(func() {
-			r, failed := p.Do(ctx, probe.Order{Verb: probe.Count, Length: s.cfg.Length})
+			r, failed := p.Do(ctx, probe.Command{Verb: probe.Count, Length: s.cfg.Length})
 			mu.Lock()
 			defer mu.Unlock()
 			sum.Value, sum.Took, err = sum.Value+r.Value, max(sum.Took, r.Took), errors.Join(err, failed)

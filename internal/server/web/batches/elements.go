@@ -60,17 +60,17 @@ func parseBatch[E any](c *web.Call, parse func(*batch, input.Members) (E, error)
 	if err != nil {
 		return nil, nil, err
 	}
-	got, err := input.ParseMembers(body, c.Route.Body)
+	members, err := input.ParseMembers(body, c.Route.Body)
 	if err != nil {
 		return nil, nil, err
 	}
 	b, list := &batch{c: c}, &c.Route.Body[len(c.Route.Body)-1]
-	array := got[list.Name]
+	array := members[list.Name]
 	if array[0] != '[' {
 		return nil, nil, list.TypeError(array)
 	}
-	if got[input.KeyFields[0].Name] != nil {
-		table, err := input.KeyFields[0].Text(got)
+	if members[input.KeyFields[0].Name] != nil {
+		table, err := input.KeyFields[0].Text(members)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -107,8 +107,8 @@ func parseBatch[E any](c *web.Call, parse func(*batch, input.Members) (E, error)
 }
 
 // address parses the address of the current element. For a name it returns only the offset, which resolveNames completes.
-func (b *batch) address(got input.Members) (message.Addr, error) {
-	word, err := batchAddress.Address(got)
+func (b *batch) address(members input.Members) (message.Addr, error) {
+	word, err := batchAddress.Address(members)
 	if err != nil {
 		return 0, err
 	}
@@ -183,8 +183,9 @@ func (b *batch) lookUpNames(ctx context.Context) {
 }
 
 // respond sends the results of a batch for which the heap returned err. If an element has succeeded, appendResult appends the members
-// of its result; it gets the index at which the element was passed to the heap, and may be nil. size is that of the results' data.
-func (b *batch) respond(err error, size int, appendResult func(out []byte, i int) []byte) error {
+// of its result; it gets the index at which the element was passed to the heap, and may be nil. dataSize is the number of bytes of data in the results,
+// or 0 if they carry none.
+func (b *batch) respond(err error, dataSize int, appendResult func(out []byte, i int) []byte) error {
 	some, _ := errors.AsType[*client.BatchError](err)
 	if err != nil && some == nil {
 		return err
@@ -204,7 +205,7 @@ func (b *batch) respond(err error, size int, appendResult func(out []byte, i int
 			b.c.Config().Report(bug, nil)
 		}
 	}
-	out := make([]byte, 0, (b.length+1)*resultSize+size)
+	out := make([]byte, 0, (b.length+1)*resultSize+dataSize)
 	out = append(strconv.AppendInt(append(out, `{"failed":`...), int64(failed), 10), `,"results":[`...)
 	passed := 0
 	for i := range b.length {

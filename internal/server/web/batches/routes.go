@@ -102,7 +102,7 @@ func batchRoutes() []web.Route {
 }
 
 func mallocBatch(c *web.Call) error {
-	b, sizes, err := parseBatch(c, func(_ *batch, got input.Members) (uint64, error) { return batchSize.Uint(got) })
+	b, sizes, err := parseBatch(c, func(_ *batch, members input.Members) (uint64, error) { return batchSize.Uint(members) })
 	if err != nil {
 		return err
 	}
@@ -130,9 +130,9 @@ func freeBatch(c *web.Call) error {
 func addressOfRange(r *client.Range) *message.Addr { return &r.Address }
 
 func writeBatch(c *web.Call) error {
-	b, writes, err := parseBatch(c, func(b *batch, got input.Members) (w client.Range, err error) {
-		if w.Address, err = b.address(got); err == nil {
-			w.Data, err = input.BytesIn(got)
+	b, writes, err := parseBatch(c, func(b *batch, members input.Members) (w client.Range, err error) {
+		if w.Address, err = b.address(members); err == nil {
+			w.Data, err = input.BytesIn(members)
 		}
 		return w, err
 	})
@@ -153,9 +153,9 @@ func readBatch(c *web.Call) error {
 		size    uint64
 	}
 	total := 0
-	b, requested, err := parseBatch(c, func(b *batch, got input.Members) (r read, err error) {
-		if r.address, err = b.address(got); err == nil {
-			r.size, err = batchSize.Uint(got)
+	b, requested, err := parseBatch(c, func(b *batch, members input.Members) (r read, err error) {
+		if r.address, err = b.address(members); err == nil {
+			r.size, err = batchSize.Uint(members)
 		}
 		if r.size > uint64(maxBatchRead-total) {
 			return r, batchTooLarge("the total size of the reads exceeds the limit of " + message.SizeText(maxBatchRead))
@@ -200,17 +200,17 @@ func putBatch(c *web.Call) error {
 	})
 }
 
-func parsePut(_ *batch, got input.Members) (p client.Put, err error) {
-	p.Value = got[batchValue.Name]
-	if got[batchKey.Name] != nil {
-		key, err := batchKey.Text(got)
+func parsePut(_ *batch, members input.Members) (p client.Put, err error) {
+	p.Value = members[batchValue.Name]
+	if members[batchKey.Name] != nil {
+		key, err := batchKey.Text(members)
 		if err != nil {
 			return p, err
 		}
 		p.Key = string(key)
 	}
-	if got[batchTTL.Name] != nil {
-		ttl, err := batchTTL.Text(got)
+	if members[batchTTL.Name] != nil {
+		ttl, err := batchTTL.Text(members)
 		if err == nil {
 			p.TTL, err = message.ParseTTL(string(ttl))
 		}
@@ -218,8 +218,8 @@ func parsePut(_ *batch, got input.Members) (p client.Put, err error) {
 			return p, err
 		}
 	}
-	if got[input.VersionField.Name] != nil {
-		ifVersion, err := input.VersionField.Uint(got)
+	if members[input.VersionField.Name] != nil {
+		ifVersion, err := input.VersionField.Uint(members)
 		if err != nil {
 			return p, err
 		}
@@ -232,8 +232,8 @@ func parsePut(_ *batch, got input.Members) (p client.Put, err error) {
 }
 
 func getBatch(c *web.Call) error {
-	b, keys, err := parseBatch(c, func(_ *batch, got input.Members) (string, error) {
-		key, err := input.KeyFields[1].Text(got)
+	b, keys, err := parseBatch(c, func(_ *batch, members input.Members) (string, error) {
+		key, err := input.KeyFields[1].Text(members)
 		return string(key), err
 	})
 	if err != nil {

@@ -109,27 +109,27 @@ type transactionParser struct {
 }
 
 // check reads an element of "if".
-func (l *transactionParser) check(got input.Members) (err error) {
+func (l *transactionParser) check(members input.Members) (err error) {
 	var x client.TxCheck
 	switch {
-	case got["table"] != nil && got["key"] != nil && got["version"] != nil && len(got) == 3:
-		if x.Table, x.Key, err = l.entry(got); err == nil {
-			x.Version, err = input.VersionField.Uint(got)
+	case members["table"] != nil && members["key"] != nil && members["version"] != nil && len(members) == 3:
+		if x.Table, x.Key, err = l.entry(members); err == nil {
+			x.Version, err = input.VersionField.Uint(members)
 		}
-	case got["lock"] != nil && got["token"] != nil && len(got) == 2:
-		x, err = lockCheck(got)
-	case got["address"] == nil || len(got) != 2:
+	case members["lock"] != nil && members["token"] != nil && len(members) == 2:
+		x, err = lockCheck(members)
+	case members["address"] == nil || len(members) != 2:
 		return message.Errorf(message.InvalidArgument, `a condition requires either "address" with one of "value", "data" and "word", or "table" with "key" and "version", or "lock" with "token"`)
 	default:
-		if x.Address, _, err = l.address(got, false); err != nil {
+		if x.Address, _, err = l.address(members, false); err != nil {
 			return err
 		}
-		if got["word"] != nil {
+		if members["word"] != nil {
 			var n uint64
-			n, err = wordField.Uint(got)
+			n, err = wordField.Uint(members)
 			x.Data = binary.LittleEndian.AppendUint64(nil, n)
 		} else {
-			x.Data, err = input.BytesIn(got)
+			x.Data, err = input.BytesIn(members)
 		}
 	}
 	l.If = append(l.If, x)
@@ -137,13 +137,13 @@ func (l *transactionParser) check(got input.Members) (err error) {
 }
 
 // change reads an element of "do".
-func (l *transactionParser) change(got input.Members) error {
-	if len(got) != 1 {
-		return message.Errorf(message.InvalidArgument, "a change must have exactly one field, not %d: write, add, malloc, free, put or remove", len(got))
+func (l *transactionParser) change(members input.Members) error {
+	if len(members) != 1 {
+		return message.Errorf(message.InvalidArgument, "a change must have exactly one field, not %d: write, add, malloc, free, put or remove", len(members))
 	}
 	for i := range changeObject.Fields {
 		f := &changeObject.Fields[i]
-		v := got[f.Name]
+		v := members[f.Name]
 		if v == nil {
 			continue
 		}
@@ -159,44 +159,44 @@ func (l *transactionParser) change(got input.Members) error {
 }
 
 // read parses the fields of one change.
-func (l *transactionParser) read(f *input.Field, got input.Members) (x client.TxChange, err error) {
-	if got["address"] != nil {
-		if x.Address, x.Of, err = l.address(got, true); err != nil {
+func (l *transactionParser) read(f *input.Field, members input.Members) (x client.TxChange, err error) {
+	if members["address"] != nil {
+		if x.Address, x.Of, err = l.address(members, true); err != nil {
 			return x, err
 		}
 	}
 	switch f.Name {
 	case "write":
 		x.Kind = client.TxWrite
-		x.Data, err = input.BytesIn(got)
+		x.Data, err = input.BytesIn(members)
 	case "add":
 		x.Kind = client.TxAdd
-		x.Delta, err = f.Of.Fields[1].Uint(got)
+		x.Delta, err = f.Of.Fields[1].Uint(members)
 	case "free":
 		x.Kind = client.TxFree
 	case "malloc":
 		x.Kind = client.TxMalloc
-		if x.Size, err = f.Of.Fields[0].Uint(got); err == nil && got["as"] != nil {
-			err = l.label(f.Of.Fields[1], got)
+		if x.Size, err = f.Of.Fields[0].Uint(members); err == nil && members["as"] != nil {
+			err = l.label(f.Of.Fields[1], members)
 		}
 	case "put":
-		x.Kind, x.Data = client.TxPut, got["value"]
-		if x.Table, x.Key, err = l.entry(got); err == nil && got["ttl"] != nil {
+		x.Kind, x.Data = client.TxPut, members["value"]
+		if x.Table, x.Key, err = l.entry(members); err == nil && members["ttl"] != nil {
 			var ttl []byte
-			if ttl, err = f.Of.Fields[3].Text(got); err == nil {
+			if ttl, err = f.Of.Fields[3].Text(members); err == nil {
 				x.TTL, err = message.ParseTTL(string(ttl))
 			}
 		}
 	case "remove":
 		x.Kind = client.TxRemove
-		x.Table, x.Key, err = l.entry(got)
+		x.Table, x.Key, err = l.entry(members)
 	}
 	return x, err
 }
 
 // label records the label of the malloc that is about to be appended.
-func (l *transactionParser) label(f input.Field, got input.Members) error {
-	word, err := f.Text(got)
+func (l *transactionParser) label(f input.Field, members input.Members) error {
+	word, err := f.Text(members)
 	if err == nil {
 		err = message.CheckName(string(word))
 	}
@@ -207,19 +207,19 @@ func (l *transactionParser) label(f input.Field, got input.Members) error {
 	return err
 }
 
-func (l *transactionParser) entry(got input.Members) (table, key string, err error) {
-	t, err := input.KeyFields[0].Text(got)
+func (l *transactionParser) entry(members input.Members) (table, key string, err error) {
+	t, err := input.KeyFields[0].Text(members)
 	if err != nil {
 		return "", "", err
 	}
-	k, err := input.KeyFields[1].Text(got)
+	k, err := input.KeyFields[1].Text(members)
 	return string(t), string(k), err
 }
 
 // address parses the address of a check or a change. For a label, of is the position of its malloc, and a is an offset. For a heap
 // address, of is 0.
-func (l *transactionParser) address(got input.Members, change bool) (a message.Addr, of int, err error) {
-	word, err := addressField.Address(got)
+func (l *transactionParser) address(members input.Members, change bool) (a message.Addr, of int, err error) {
+	word, err := addressField.Address(members)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -237,13 +237,13 @@ func (l *transactionParser) address(got input.Members, change bool) (a message.A
 }
 
 // lockCheck reads a condition that requires a lock.
-func lockCheck(got input.Members) (x client.TxCheck, err error) {
-	name, err := lockCondition[0].Text(got)
+func lockCheck(members input.Members) (x client.TxCheck, err error) {
+	name, err := lockCondition[0].Text(members)
 	if err == nil && len(name) == 0 {
 		err = message.Errorf(message.InvalidArgument, `"lock" is empty; give the name of the lock`)
 	}
 	if err == nil {
-		x.Token, err = lockCondition[1].Uint(got)
+		x.Token, err = lockCondition[1].Uint(members)
 	}
 	x.Lock = string(name)
 	return x, err

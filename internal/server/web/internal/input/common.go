@@ -20,14 +20,14 @@ var (
 )
 
 // BytesIn returns the bytes in "value" or "data".
-func BytesIn(got Members) ([]byte, error) {
+func BytesIn(members Members) ([]byte, error) {
 	switch {
-	case (got["value"] == nil) == (got["data"] == nil):
+	case (members["value"] == nil) == (members["data"] == nil):
 		return nil, message.Errorf(message.InvalidArgument, `exactly one of "value" (a string) and "data" (base64) is required`)
-	case got["value"] != nil:
-		return BytesFields[0].Text(got)
+	case members["value"] != nil:
+		return BytesFields[0].Text(members)
 	}
-	return BytesFields[1].Bytes(got)
+	return BytesFields[1].Bytes(members)
 }
 
 // CutOffset splits BASE+N. The offset is optional.

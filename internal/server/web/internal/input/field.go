@@ -88,15 +88,15 @@ func ParseMembers(b []byte, fields []Field) (Members, error) {
 	if b[0] != '{' {
 		return nil, message.Errorf(message.InvalidArgument, "the body is not a JSON object; send %s", SampleBody(fields))
 	}
-	got := make(Members, len(fields))
-	if err := (&Scanner{b}).Object(fields, got); err != nil {
+	members := make(Members, len(fields))
+	if err := (&Scanner{b}).Object(fields, members); err != nil {
 		return nil, err
 	}
-	return got, nil
+	return members, nil
 }
 
-// Object takes the value that follows, which must be an object of the given fields, and adds its members to the empty map got.
-func (v *Scanner) Object(fields []Field, got Members) error {
+// Object takes the value that follows, which must be an object of the given fields, and adds its members to members, which must be empty.
+func (v *Scanner) Object(fields []Field, members Members) error {
 	if v.Rest[0] != '{' {
 		return message.Errorf(message.InvalidArgument, "%s is not a JSON object; send %s", Describe(v.Next()), SampleBody(fields))
 	}
@@ -114,7 +114,7 @@ func (v *Scanner) Object(fields []Field, got Members) error {
 		}
 		seen |= 1 << i
 		v.Skip()
-		got[fields[i].Name] = v.Next()
+		members[fields[i].Name] = v.Next()
 	}
 	v.Rest = v.Rest[1:]
 	for i := range fields {
@@ -126,8 +126,8 @@ func (v *Scanner) Object(fields []Field, got Members) error {
 }
 
 // Uint returns the value of a Count, Word, Delta or Revision.
-func (f *Field) Uint(got Members) (uint64, error) {
-	v := got[f.Name]
+func (f *Field) Uint(members Members) (uint64, error) {
+	v := members[f.Name]
 	s := string(v)
 	if v[0] == '"' && f.Kind != Count {
 		s = string(Unquote(slices.Clone(v)))
@@ -156,8 +156,8 @@ func (f *Field) number(s string) (uint64, bool) {
 }
 
 // Text returns the value of a string field. It decodes in place, so call it only once.
-func (f *Field) Text(got Members) ([]byte, error) {
-	v := got[f.Name]
+func (f *Field) Text(members Members) ([]byte, error) {
+	v := members[f.Name]
 	if v[0] != '"' {
 		return nil, f.TypeError(v)
 	}
@@ -165,8 +165,8 @@ func (f *Field) Text(got Members) ([]byte, error) {
 }
 
 // Address returns an Address field as text, from a number or a string. Call it only once.
-func (f *Field) Address(got Members) (string, error) {
-	v := got[f.Name]
+func (f *Field) Address(members Members) (string, error) {
+	v := members[f.Name]
 	if v[0] == '"' {
 		return string(Unquote(v)), nil
 	}
@@ -177,8 +177,8 @@ func (f *Field) Address(got Members) (string, error) {
 }
 
 // Bytes returns the value of a Base64 field. Call it only once.
-func (f *Field) Bytes(got Members) ([]byte, error) {
-	s, err := f.Text(got)
+func (f *Field) Bytes(members Members) ([]byte, error) {
+	s, err := f.Text(members)
 	if err != nil {
 		return nil, err
 	}
@@ -191,10 +191,10 @@ func (f *Field) Bytes(got Members) ([]byte, error) {
 }
 
 // Nodes returns the value of a NodeIDs field.
-func (f *Field) Nodes(got Members) ([]message.NodeID, error) {
-	all, ok := Elements(got[f.Name], message.MaxNodes)
+func (f *Field) Nodes(members Members) ([]message.NodeID, error) {
+	all, ok := Elements(members[f.Name], message.MaxNodes)
 	if !ok {
-		return nil, f.TypeError(got[f.Name])
+		return nil, f.TypeError(members[f.Name])
 	}
 	var out []message.NodeID
 	for _, e := range all {
@@ -218,13 +218,13 @@ func (f *Field) Nodes(got Members) ([]message.NodeID, error) {
 }
 
 // Addresses returns the value of a JobAddresses field. named resolves allocation names.
-func (f *Field) Addresses(got Members, named func(string) (message.Addr, error)) ([]message.JobAddress, error) {
-	all, ok := Elements(got[f.Name], message.MaxJobAddresses)
-	if !ok && got[f.Name][0] == '[' {
+func (f *Field) Addresses(members Members, named func(string) (message.Addr, error)) ([]message.JobAddress, error) {
+	all, ok := Elements(members[f.Name], message.MaxJobAddresses)
+	if !ok && members[f.Name][0] == '[' {
 		return nil, message.Errorf(message.InvalidArgument, "%q is too long: it must be %s; split the input across several runs of the job", f.Name, Kinds[f.Kind].name)
 	}
 	if !ok {
-		return nil, f.TypeError(got[f.Name])
+		return nil, f.TypeError(members[f.Name])
 	}
 	out := make([]message.JobAddress, len(all))
 	for i, e := range all {
@@ -248,13 +248,13 @@ func (f *Field) Addresses(got Members, named func(string) (message.Addr, error))
 }
 
 // Objects returns the members of each element of a Steps field.
-func (f *Field) Objects(got Members) ([]Members, error) {
-	all, ok := Elements(got[f.Name], MaxSteps)
-	if !ok && got[f.Name][0] == '[' {
+func (f *Field) Objects(members Members) ([]Members, error) {
+	all, ok := Elements(members[f.Name], MaxSteps)
+	if !ok && members[f.Name][0] == '[' {
 		return nil, message.Errorf(message.InvalidArgument, "%q exceeds the limit of %d elements; nothing was changed; split the transaction", f.Name, MaxSteps)
 	}
 	if !ok {
-		return nil, f.TypeError(got[f.Name])
+		return nil, f.TypeError(members[f.Name])
 	}
 	out := make([]Members, len(all))
 	for i, e := range all {
@@ -268,8 +268,8 @@ func (f *Field) Objects(got Members) ([]Members, error) {
 
 // Object parses a Nested field, or one element of a Steps field.
 func (f *Field) Object(v []byte) (Members, error) {
-	got := Members{}
-	return got, (&Scanner{v}).Object(f.Of.Fields, got)
+	members := Members{}
+	return members, (&Scanner{v}).Object(f.Of.Fields, members)
 }
 
 // TypeError returns the error for a value of the wrong type.
@@ -294,8 +294,8 @@ func Describe(v []byte) string {
 }
 
 // Duration returns the value of a duration field, which must be from minimum to maximum.
-func (f *Field) Duration(got Members, minimum, maximum time.Duration) (time.Duration, error) {
-	v := got[f.Name]
+func (f *Field) Duration(members Members, minimum, maximum time.Duration) (time.Duration, error) {
+	v := members[f.Name]
 	var s string
 	_ = json.Unmarshal(v, &s) // other values leave it empty
 	d, err := message.ParseDuration(s)
@@ -309,8 +309,8 @@ func (f *Field) Duration(got Members, minimum, maximum time.Duration) (time.Dura
 }
 
 // Bool returns the value of a Boolean field.
-func (f *Field) Bool(got Members) (bool, error) {
-	v := got[f.Name]
+func (f *Field) Bool(members Members) (bool, error) {
+	v := members[f.Name]
 	if string(v) != "true" && string(v) != "false" {
 		return false, f.TypeError(v)
 	}
