@@ -69,8 +69,8 @@ func parseBatch[E any](c *web.Call, parse func(*batch, input.Members) (E, error)
 	if array[0] != '[' {
 		return nil, nil, list.TypeError(array)
 	}
-	if members[input.KeyFields[0].Name] != nil {
-		table, err := input.KeyFields[0].Text(members)
+	if members[input.TableField.Name] != nil {
+		table, err := input.TableField.Text(members)
 		if err != nil {
 			return nil, nil, err
 		}

@@ -77,19 +77,19 @@ func batchRoutes() []web.Route {
 			Response: batchResponse[elementResult]{}, Handler: web.HandleRaw(freeBatch)},
 		{Path: "/v1/batch/write", Name: "writeBatch", Role: message.ReadWrite, Keyed: true, About: "write many ranges of memory",
 			Body: []input.Field{{Name: "writes", Kind: input.Batch, Required: true, Example: `[{"address": ` + input.SampleAddress + `, "value": "text"}]`, About: "the writes; those that overlap are applied in this order",
-				Of: &input.Object{Name: "WriteElement", Fields: []input.Field{batchAddress, input.BytesFields[0], input.BytesFields[1]}}}},
+				Of: &input.Object{Name: "WriteElement", Fields: []input.Field{batchAddress, input.TextValueField, input.Base64DataField}}}},
 			Response: batchResponse[elementResult]{}, Handler: web.HandleRaw(writeBatch)},
 		{Path: "/v1/batch/read", Name: "readBatch", Role: message.ReadOnly, Unkeyed: web.ChangesNothing, About: "read many ranges of memory",
 			Body: []input.Field{{Name: "reads", Kind: input.Batch, Required: true, Example: `[{"address": ` + input.SampleAddress + `, "size": 100}]`, About: "the ranges, which may total " + message.SizeText(maxBatchRead),
 				Of: &input.Object{Name: "ReadElement", Fields: []input.Field{batchAddress, batchSize}}}},
 			Response: batchResponse[readElement]{}, Handler: web.HandleRaw(readBatch)},
 		{Path: "/v1/batch/put", Name: "putBatch", Role: message.ReadWrite, Keyed: true, About: "set many keys of a table",
-			Body: []input.Field{input.KeyFields[0], {Name: "puts", Kind: input.Batch, Required: true, Example: `[{"key": "alice", "value": {"balance": 100}}]`, About: "the puts; those of the same key are applied in this order",
+			Body: []input.Field{input.TableField, {Name: "puts", Kind: input.Batch, Required: true, Example: `[{"key": "alice", "value": {"balance": 100}}]`, About: "the puts; those of the same key are applied in this order",
 				Of: &input.Object{Name: "PutElement", Fields: []input.Field{batchKey, batchValue, batchTTL, input.VersionField}}}},
 			Response: batchResponse[putElement]{}, Codes: []message.Code{message.Missing}, Handler: web.HandleRaw(putBatch)},
 		{Path: "/v1/batch/get", Name: "getBatch", Role: message.ReadOnly, Unkeyed: web.ChangesNothing, About: "read many keys of a table",
-			Body: []input.Field{input.KeyFields[0], {Name: "gets", Kind: input.Batch, Required: true, Example: `[{"key": "alice"}]`, About: "the keys, whose values may total " + message.SizeText(maxBatchRead) + " in JSON",
-				Of: &input.Object{Name: "GetElement", Fields: []input.Field{input.KeyFields[1]}}}},
+			Body: []input.Field{input.TableField, {Name: "gets", Kind: input.Batch, Required: true, Example: `[{"key": "alice"}]`, About: "the keys, whose values may total " + message.SizeText(maxBatchRead) + " in JSON",
+				Of: &input.Object{Name: "GetElement", Fields: []input.Field{input.KeyField}}}},
 			Response: batchResponse[getElement]{}, Codes: []message.Code{message.Missing}, Handler: web.HandleRaw(getBatch)},
 	}
 	for i := range all {
@@ -233,7 +233,7 @@ func parsePut(_ *batch, members input.Members) (p client.Put, err error) {
 
 func getBatch(c *web.Call) error {
 	b, keys, err := parseBatch(c, func(_ *batch, members input.Members) (string, error) {
-		key, err := input.KeyFields[1].Text(members)
+		key, err := input.KeyField.Text(members)
 		return string(key), err
 	})
 	if err != nil {

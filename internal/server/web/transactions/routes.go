@@ -42,13 +42,13 @@ var (
 	wordField = input.Field{Name: "word", Kind: input.Word, About: "a 64-bit little-endian integer; use this instead of value"}
 )
 
-var conditionObject = &input.Object{Name: "TransactionCondition", Fields: []input.Field{{Name: "address", Kind: input.Address, Example: input.SampleAddress, About: "the location of the bytes to compare: a heap address or an allocation name; append +N for an offset of N bytes"}, input.BytesFields[0], input.BytesFields[1], wordField,
+var conditionObject = &input.Object{Name: "TransactionCondition", Fields: []input.Field{{Name: "address", Kind: input.Address, Example: input.SampleAddress, About: "the location of the bytes to compare: a heap address or an allocation name; append +N for an offset of N bytes"}, input.TextValueField, input.Base64DataField, wordField,
 	{Name: "table", Kind: input.Text, About: "the table of the key to check; use this with key and version instead of address"},
 	{Name: "key", Kind: input.Text, About: "the key in text form"}, input.VersionField, lockCondition[0], lockCondition[1]}}
 
 var changeObject = &input.Object{Name: "TransactionChange", Fields: []input.Field{
 	{Name: "write", Kind: input.Nested, About: "write bytes",
-		Of: &input.Object{Name: "TransactionWrite", Fields: []input.Field{addressField, input.BytesFields[0], input.BytesFields[1]}}},
+		Of: &input.Object{Name: "TransactionWrite", Fields: []input.Field{addressField, input.TextValueField, input.Base64DataField}}},
 	{Name: "add", Kind: input.Nested, About: "add to a 64-bit little-endian integer. The address must be a multiple of 8",
 		Of: &input.Object{Name: "TransactionAdd", Fields: []input.Field{addressField, {Name: "delta", Kind: input.Delta, Required: true, About: "the number to add; it may be negative"}}}},
 	{Name: "malloc", Kind: input.Nested, Example: `{"size": 100}`, About: "allocate zero-filled memory within one company",
@@ -57,10 +57,10 @@ var changeObject = &input.Object{Name: "TransactionChange", Fields: []input.Fiel
 	{Name: "free", Kind: input.Nested, About: "free the allocation that starts at an address",
 		Of: &input.Object{Name: "TransactionFree", Fields: []input.Field{addressField}}},
 	{Name: "put", Kind: input.Nested, About: "set a key in a table",
-		Of: &input.Object{Name: "TransactionPut", Fields: []input.Field{input.KeyFields[0], input.KeyFields[1], {Name: "value", Kind: input.Any, Required: true, Example: `{"balance": 100}`, About: "the new value"},
+		Of: &input.Object{Name: "TransactionPut", Fields: []input.Field{input.TableField, input.KeyField, {Name: "value", Kind: input.Any, Required: true, Example: `{"balance": 100}`, About: "the new value"},
 			{Name: "ttl", Kind: input.Text, About: input.TTLAbout}}}},
 	{Name: "remove", Kind: input.Nested, About: "delete a key from a table",
-		Of: &input.Object{Name: "TransactionRemove", Fields: input.KeyFields}},
+		Of: &input.Object{Name: "TransactionRemove", Fields: []input.Field{input.TableField, input.KeyField}}},
 }}
 
 // transactionResult is the response to a transaction.
@@ -208,11 +208,11 @@ func (l *transactionParser) label(f input.Field, members input.Members) error {
 }
 
 func (l *transactionParser) entry(members input.Members) (table, key string, err error) {
-	t, err := input.KeyFields[0].Text(members)
+	t, err := input.TableField.Text(members)
 	if err != nil {
 		return "", "", err
 	}
-	k, err := input.KeyFields[1].Text(members)
+	k, err := input.KeyField.Text(members)
 	return string(t), string(k), err
 }
 

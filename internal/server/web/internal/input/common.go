@@ -12,11 +12,11 @@ const TTLAbout = "the time after which the key expires, such as 500ms, 30s, 12h 
 
 // The fields that transactions and batches share.
 var (
-	BytesFields = []Field{{Name: "value", Kind: Text, Example: `"text"`, About: "the bytes as UTF-8 text"},
-		{Name: "data", Kind: Base64, About: "the bytes as base64; use this instead of value for binary data"}}
-	KeyFields = []Field{{Name: "table", Kind: Text, Required: true, Example: `"accounts"`, About: "the name of a table"},
-		{Name: "key", Kind: Text, Required: true, Example: `"alice"`, About: "the key in text form"}}
-	VersionField = Field{Name: "version", Kind: Revision, About: "the expected version of the key, or 0 if the key must not exist"}
+	TextValueField  = Field{Name: "value", Kind: Text, Example: `"text"`, About: "the bytes as UTF-8 text"}
+	Base64DataField = Field{Name: "data", Kind: Base64, About: "the bytes as base64; use this instead of value for binary data"}
+	TableField      = Field{Name: "table", Kind: Text, Required: true, Example: `"accounts"`, About: "the name of a table"}
+	KeyField        = Field{Name: "key", Kind: Text, Required: true, Example: `"alice"`, About: "the key in text form"}
+	VersionField    = Field{Name: "version", Kind: Revision, About: "the expected version of the key, or 0 if the key must not exist"}
 )
 
 // BytesIn returns the bytes in "value" or "data".
@@ -25,9 +25,9 @@ func BytesIn(members Members) ([]byte, error) {
 	case (members["value"] == nil) == (members["data"] == nil):
 		return nil, message.Errorf(message.InvalidArgument, `exactly one of "value" (a string) and "data" (base64) is required`)
 	case members["value"] != nil:
-		return BytesFields[0].Text(members)
+		return TextValueField.Text(members)
 	}
-	return BytesFields[1].Bytes(members)
+	return Base64DataField.Bytes(members)
 }
 
 // CutOffset splits BASE+N. The offset is optional.
