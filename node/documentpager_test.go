@@ -18,7 +18,7 @@ import (
 	"dmalloc/node"
 )
 
-// recorder is a client.DocumentPager that records every call (V41).
+// recorder is a client.DocumentPager that records every call.
 type recorder struct {
 	t      testing.TB
 	mu     sync.Mutex // guards the fields below
@@ -63,7 +63,7 @@ func (r *recorder) expect(ctx context.Context, what string, want ...string) {
 	}
 }
 
-// D8, V12, V13, V39, V40: a pager is notified when a document gets its first watcher and when it loses its last one, whether that
+// A pager is notified when a document gets its first watcher and when it loses its last one, whether that
 // watcher unsubscribes or dies.
 func TestPagerIsNotifiedOfWatchers(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {

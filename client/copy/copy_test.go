@@ -119,7 +119,7 @@ func ids(d *client.Document) string {
 	return strings.Join(all, " ")
 }
 
-// Two copies edit a list. Each gets events for the other's edits, and none for its own. V16, V18
+// Two copies edit a list. Each gets events for the other's edits, and none for its own.
 func TestEdits(t *testing.T) {
 	h := newHub()
 	a, heardA := open(t, h)

@@ -6,7 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// V20: a new leader of live documents may answer a read before its feed has been polled. That reply must be ignored, or watchers
+// A new leader of live documents may answer a read before its feed has been polled. That reply must be ignored, or watchers
 // would see an older document without a fell_back event.
 func TestReadFromAnotherTermIsIgnored(t *testing.T) {
 	f := &poller{id: 1 | liveFeedFlag}

@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// DocumentPager is notified of which documents are watched through a client (V39, V40). Calls do not overlap, and they block the
+// DocumentPager is notified of which documents are watched through a client. Calls do not overlap, and they block the
 // watchers. A method must therefore return at once, and must not use the client. To serve reads and decide on writes, see
 // package pagers.
 type DocumentPager interface {

@@ -108,7 +108,7 @@ func (dc *DocumentClient) OpenDocuments(ctx context.Context, seen []Seen) (*Docu
 	locations := make([]watch.Seen, 0, len(seen))
 	names, namespaces := make(map[string]bool, len(seen)), map[string]string{}
 	for _, s := range seen {
-		if names[s.Name] { // V12: a duplicate name is watched once
+		if names[s.Name] { // a duplicate name is watched once
 			continue
 		}
 		names[s.Name] = true

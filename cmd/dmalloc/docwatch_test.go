@@ -84,7 +84,7 @@ func (o *documentWatcher) stream(ctx context.Context, names, nodes []string) {
 	}
 }
 
-// D5 to D8, V9, V17, V20: documents are edited at several nodes while nodes are killed, frozen and cut off, and while the heap is restored
+// Documents are edited at several nodes while nodes are killed, frozen and cut off, and while the heap is restored
 // from a snapshot. Every watcher, at any node, sees increasing revisions and converges on the final state.
 func TestLongWatchDocumentsThroughFaults(t *testing.T) {
 	t.Parallel()

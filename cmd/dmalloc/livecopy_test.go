@@ -15,7 +15,7 @@ import (
 	"dmalloc/client/copy"
 )
 
-// V20: the leaders of live documents hang, are cut off and die while an offline copy makes edits. Each fault may lose the last second of
+// The leaders of live documents hang, are cut off and die while an offline copy makes edits. Each fault may lose the last second of
 // acknowledged edits. The copy detects the loss and resends its edits.
 func TestLongLiveCopyThroughFaults(t *testing.T) {
 	t.Parallel()

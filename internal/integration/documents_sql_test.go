@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// V21: SQL lists the documents that a node has, also more than are read at once.
+// SQL lists the documents that a node has, also more than are read at once.
 func TestDocumentsInSQL(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)
@@ -47,7 +47,7 @@ func TestDocumentsInSQL(t *testing.T) {
 	})
 }
 
-// V19, V21: a live document is dirty at its leader until the log has it.
+// A live document is dirty at its leader until the log has it.
 func TestDirtyDocumentsInSQL(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h, ctx := testcluster.NewLive(t)

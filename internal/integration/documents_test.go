@@ -15,7 +15,7 @@ import (
 	"dmalloc/message"
 )
 
-// Documents are made, edited through any node, replaced and removed; what is refused changes nothing, and says what to do. V14, V22
+// Documents are made, edited through any node, replaced and removed; what is refused changes nothing, and says what to do.
 func TestDocuments(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 3)
@@ -55,11 +55,11 @@ func TestDocuments(t *testing.T) {
 		typed := *d
 		typed.Entries = []client.DocumentEntry{{ID: "x1", Sig: d.Entries[0].Sig, Body: json.RawMessage(`{"text":"no milk"}`)}, {Body: json.RawMessage(`{"text":"bread"}`)}}
 		put := testcluster.Must[client.Edited](t)(b.PutDocument(ctx, name, &typed, rev))
-		now, _, _ := a.Document(ctx, name) // V33: this counts, and not what was put
+		now, _, _ := a.Document(ctx, name) // this counts, and not what was put
 		if fixture.Texts(now) != "no milk bread" || now.Entries[0].Sig == d.Entries[0].Sig || now.Entries[1].ID == "" || put.Hash == client.DocumentHash(d) {
 			t.Errorf("%+v, %+v", now, put)
 		}
-		if same := testcluster.Must[client.Edited](t)(b.PutDocument(ctx, name, now, client.AnyVersion)); same.Rev != put.Rev { // V16
+		if same := testcluster.Must[client.Edited](t)(b.PutDocument(ctx, name, now, client.AnyVersion)); same.Rev != put.Rev {
 			t.Errorf("an equal document has a new version: %+v", same)
 		}
 
@@ -160,7 +160,7 @@ func TestDocumentManyEdit(t *testing.T) {
 				for i := range each {
 					id := fmt.Sprintf("w%d.%d", w, i)
 					e := &client.DocumentEdit{ID: id, Changes: []client.DocumentChange{{Kind: client.DocumentInsert, Entry: fixture.Entry(id, "x")}}}
-					for range 2 { // D4
+					for range 2 {
 						if _, err := heap.EditDocument(ctx, "todo/a", e, client.AnyVersion); err != nil {
 							t.Error(err)
 						}

@@ -16,7 +16,7 @@ import (
 )
 
 // Whoever watches at any node is told what becomes of documents: that they are made, edited, removed and made again, also if their
-// namespace is. V9, V12.
+// namespace is.
 func TestWatchDocuments(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h := testcluster.New(t, 4, func(s *message.Settings) { s.Replicas = 3 })
@@ -44,7 +44,7 @@ func TestWatchDocuments(t *testing.T) {
 			}
 		}
 		seen("the last edit", last)
-		who := testcluster.Must[[]client.DocumentWatchers](t)(heap.ListWatchers(ctx, "todo/a")) // V15, V21
+		who := testcluster.Must[[]client.DocumentWatchers](t)(heap.ListWatchers(ctx, "todo/a"))
 		for i, w := range who {
 			if *w.Node != message.NodeID(i) || w.Watchers != 2 || w.Rev != last.Rev || !w.Fresh {
 				t.Errorf("%+v watch at node %s; two do, at %d", w, w.Node, last.Rev)
@@ -76,7 +76,7 @@ func TestWatchDocuments(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if who := testcluster.Must[[]client.DocumentWatchers](t)(heap.ListWatchers(ctx, "todo/a")); len(who) != 0 { // V13
+		if who := testcluster.Must[[]client.DocumentWatchers](t)(heap.ListWatchers(ctx, "todo/a")); len(who) != 0 {
 			t.Errorf("all have left, and %+v watch", who)
 		}
 	})
@@ -108,7 +108,7 @@ func TestRevsGrowOverNamespaces(t *testing.T) {
 	})
 }
 
-// V43: watchers get what no list of changes can say: another link back, another type, or another body under an old sig.
+// Watchers get what no list of changes can say: another link back, another type, or another body under an old sig.
 func TestWatchWhatChangesCannotSay(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h, ctx := testcluster.NewLive(t)

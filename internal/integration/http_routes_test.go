@@ -249,7 +249,7 @@ func httpGoodRequests() []httpGoodRequest {
 		{"importTable", "POST", "/v1/import/t?create=true&key=a,b&decimal=comma&encoding=latin1", "a,b\n1,2\n", 200, `{"keys":1,"expired":0…}`},
 		{"dropTable", "DELETE", "/v1/tables/accounts", "", 204, ""},
 
-		{"documentTool", "POST", "/v1/document-tools/hash", `{"document":{"_id":"hello","entries":[{"_id":"x","_sig":"nohteunth"}]}}`, 200, `{"hash":"3629729099"}`}, // V5
+		{"documentTool", "POST", "/v1/document-tools/hash", `{"document":{"_id":"hello","entries":[{"_id":"x","_sig":"nohteunth"}]}}`, 200, `{"hash":"3629729099"}`},
 		{"documentTool", "POST", "/v1/document-tools/index", `{"document":` + oldPage + `}`, 200, `{"index":{"a":0}}`},
 		{"documentTool", "POST", "/v1/document-tools/diff", `{"from":` + oldPage + `,"to":` + newPage + `}`, 200, `{"changes":[["M",{"_id":"a","_sig":"2"}]]}`},
 		{"documentTool", "POST", "/v1/document-tools/replay", `{"document":` + oldPage + `,"changes":[["NEXT_M","q"]]}`, 200, `{"document":{"_id":"p",…"_next":"q",…9007199254740993…`},
@@ -258,7 +258,7 @@ func httpGoodRequests() []httpGoodRequest {
 		{"makeNamespace", "PUT", "/v1/namespaces/todo", `{}`, 200, `{"name":"todo","pager":"cluster"}`},
 		{"makeNamespace", "PUT", "/v1/namespaces/todo", `{"pager":"cluster","options":{"a":1}}`, 200, `{"name":"todo","pager":"cluster","options":{"a":1}}`},
 		{"listNamespaces", "GET", "/v1/namespaces", "", 200, `{"namespaces":[{"name":"todo",…}]}`},
-		{"putDocument", "PUT", "/v1/documents/todo/hello", `{"entries":[{"_id":"a","_sig":"nohteunth","text":"milk"}]}`, 200, `{"rev":"…","hash":"3629729099"}`}, // V5
+		{"putDocument", "PUT", "/v1/documents/todo/hello", `{"entries":[{"_id":"a","_sig":"nohteunth","text":"milk"}]}`, 200, `{"rev":"…","hash":"3629729099"}`},
 		{"getDocument", "GET", "/v1/documents/todo/hello", "", 200, `{"_id":"hello","_head":null,"_next":null,"_hash":"3629729099","entries":[{"_id":"a","_sig":"nohteunth","text":"milk"}],"__index":{"a":0}}`},
 		{"patchDocument", "PATCH", "/v1/documents/todo/hello", `{"rev":"$rev","changes":[["M",{"_id":"a","_sig":"b","text":"tea"},"seen"],["-","b"]],"changes_id":"g1"}`, 200, `{"rev":"…","hash":"…","met":[{"change":["M",{"_id":"a","_sig":"b","text":"tea"},"seen"],"entry":{"_id":"a","_sig":"nohteunth","text":"milk"}}],"dropped":[["-","b"]]}`},
 		{"patchDocument", "PATCH", "/v1/documents/todo/hello", `{"rev":"$rev","changes":[["M",{"_id":"a","_sig":"b","text":"tea"},"seen"],["-","b"]],"changes_id":"g1"}`, 200, `{"rev":"$rev",…"repeated":true}`},

@@ -27,7 +27,7 @@ import (
 func documentsOf(n *node.Node) *documents.Service { return testcluster.Private[*documents.Service](n) }
 
 // Live documents are edited, put, removed and read like others, by whatever node; the log has each a second later, at the very version
-// that was told (V19).
+// that was told.
 func TestLiveDocuments(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h, ctx := testcluster.NewLive(t)
@@ -133,7 +133,7 @@ func flushLive(h *testcluster.Cluster, name string) *node.Node {
 	return leaderOf(h, name)
 }
 
-// A leader that dies loses what it had not written back, and watchers hear of just that, under revs that grow. V19, V20.
+// A leader that dies loses what it had not written back, and watchers hear of just that, under revs that grow.
 func TestLiveLeaderDies(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h, ctx := testcluster.NewLive(t)

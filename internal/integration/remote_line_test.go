@@ -10,7 +10,7 @@ import (
 )
 
 // With the pager sim, the other side is a namespace of the same cluster behind a line that is slow and loses requests and answers. People who edit
-// on both sides have each entry once. V15, MIRROR1, MIRROR2
+// on both sides have each entry once. MIRROR1, MIRROR2
 func TestSimulatedLine(t *testing.T) {
 	slow.Skip(t)
 	testcluster.Run(t, func(t *testing.T) {

@@ -139,7 +139,7 @@ func (x *site) waits(ns string, want int) {
 	}
 }
 
-// seeks watches a document that nobody has made, until the other side is asked for it: V40.
+// seeks watches a document that nobody has made, until the other side is asked for it.
 func (x *site) seeks(name string, at *site, there string) {
 	x.t.Helper()
 	ctx, cancel := context.WithTimeout(x.t.Context(), 40*time.Second)

@@ -94,7 +94,7 @@ func (p *tap) until(t *testing.T, what string, seen func() bool) {
 	}
 }
 
-// V42: the pager remote needs a url. It repeats an unanswered edit unchanged and keeps later ones back, rebases them on what the other side
+// The pager remote needs a url. It repeats an unanswered edit unchanged and keeps later ones back, rebases them on what the other side
 // tells, and resumes with a list of what it has.
 func TestRemoteOnTheWire(t *testing.T) {
 	slow.Skip(t)

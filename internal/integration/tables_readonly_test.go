@@ -12,7 +12,7 @@ import (
 	"dmalloc/message"
 )
 
-// V24: a read-only namespace refuses every change and says what to do, also through nodes with a stale directory. Setting another
+// A read-only namespace refuses every change and says what to do, also through nodes with a stale directory. Setting another
 // pager makes it writable again, and no document is lost.
 func TestReadonlyNamespace(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {

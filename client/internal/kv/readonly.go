@@ -9,7 +9,7 @@ import (
 	"dmalloc/message"
 )
 
-// A namespace with the pager readonly refuses changes (V24). Each of its companies has a marker that every change checks. So once
+// A namespace with the pager readonly refuses changes. Each of its companies has a marker that every change checks. So once
 // MakeNamespace has returned, even a client with a stale directory cannot change a document. A namespace with a custom pager has
 // the same markers: see guarded.go.
 

@@ -91,7 +91,7 @@ func TestEdits(t *testing.T) {
 				}
 				all[key], versions[key], of[m], sent = next, r.Length, key, append(sent, m)
 			},
-			"again": func(t *rapid.T) { // V37, D4: resent by the same client, or through another node
+			"again": func(t *rapid.T) { // resent by the same client, or through another node
 				if len(sent) == 0 {
 					t.Skip("nothing was sent")
 				}

@@ -51,7 +51,7 @@ func TestTables(t *testing.T) {
 	want(t, apply(t, s, tableMessage(message.TABLEDROP, "a", "", `null`)), message.Missing)
 }
 
-// A namespace is a table of documents with a pager, which can change (DIRECTORY15, V23).
+// A namespace is a table of documents with a pager, which can change (DIRECTORY15).
 func TestNamespaces(t *testing.T) {
 	s := planned(3)
 	adding := func(name, key, typ string, p *message.Pager) *message.Message {

@@ -71,7 +71,7 @@ func (s *editor) send(t *testing.T, p *page) {
 	}
 }
 
-// hear rebases the copy on the cluster's document (V31).
+// hear rebases the copy on the cluster's document.
 func (s *editor) hear(t *testing.T, p *page) {
 	now, err := ParseStored(p.b)
 	if err != nil {
@@ -84,7 +84,7 @@ func (s *editor) hear(t *testing.T, p *page) {
 }
 
 // Independently edited copies converge once they are connected and editing stops. No insertion is lost or duplicated, and a sole
-// editor sees no change when the cluster replies (V18, V28, V29, V30, V31).
+// editor sees no change when the cluster replies.
 func TestCopiesBecomeEqual(t *testing.T) {
 	for seed := range int64(400) {
 		r := rand.New(rand.NewSource(seed))

@@ -9,7 +9,7 @@ import (
 	"unicode/utf16"
 )
 
-// V1, V2, V3, V4: the JSON field names, and an index that matches the entries.
+// The JSON field names, and an index that matches the entries.
 func TestNames(t *testing.T) {
 	d := New("p").InsertID(Entry{ID: "a", Sig: "1", Body: json.RawMessage(`{"text":"milk"}`)}).InsertAt(0, Entry{ID: "b", Sig: "1"}).SetNext("q").SetHead("h")
 	if got, want := string(d.AppendJSON(nil, true)), `{"_id":"p","_head":"h","_next":"q","_hash":"`+Hash(d)+`","entries":[{"_id":"b","_sig":"1"},{"_id":"a","_sig":"1","text":"milk"}],"__index":{"b":0,"a":1}}`; got != want {
@@ -20,7 +20,7 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// V43: Prev is stored but not hashed.
+// Prev is stored but not hashed.
 func TestPrev(t *testing.T) {
 	d, err := Parse([]byte(`{"_id":"p","_prev":"o","entries":[]}`))
 	if err != nil {
@@ -36,7 +36,7 @@ func TestPrev(t *testing.T) {
 	}
 }
 
-// V25, V26, V27, V32 and DOCUMENT7: each helper returns a new document and leaves the old one unchanged.
+// DOCUMENT7: each helper returns a new document and leaves the old one unchanged.
 func TestHelpers(t *testing.T) {
 	d := New("p")
 	steps := []struct {
@@ -69,7 +69,7 @@ func TestHelpers(t *testing.T) {
 	}
 }
 
-// V6: a document of type hash does not depend on the order of insertion.
+// A document of type hash does not depend on the order of insertion.
 func TestKeyed(t *testing.T) {
 	a, err := Parse([]byte(`{"_id":"p","_type":"hash","entries":{"c":{"_sig":"3"},"a":{"_sig":"1"}}}`))
 	if err != nil {

@@ -106,7 +106,7 @@ func equal(a, b *Document) bool {
 	return a.Head == b.Head && a.Next == b.Next && (len(a.Entries) == 0 && len(b.Entries) == 0 || reflect.DeepEqual(a.Entries, b.Entries))
 }
 
-// DOCUMENT1, DOCUMENT2, DOCUMENT7: V36, V37.
+// DOCUMENT1, DOCUMENT2, DOCUMENT7.
 func TestDiffAndReplay(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		keyed := rapid.Bool().Draw(t, "keyed")

@@ -62,7 +62,7 @@ func (b *fixture) load(key string) (uint64, []byte) {
 	return a.Length, a.Data[:a.Size]
 }
 
-// A completed write-back stores exactly the acknowledged version (V19), an older state never replaces it (V20), and versions
+// A completed write-back stores exactly the acknowledged version, an older state never replaces it, and versions
 // increase across leaders. LIVE1 to LIVE3, PAGEOUT1, PAGEOUT2.
 func TestSet(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {

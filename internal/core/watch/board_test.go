@@ -56,7 +56,7 @@ func expect(t *testing.T, what, got, want string) {
 	}
 }
 
-// WATCH4 (V8, V11, V12, D8): a document is read for its first watcher, and later ones get the copy immediately. No requests are
+// WATCH4: a document is read for its first watcher, and later ones get the copy immediately. No requests are
 // sent after all have left. A returning watcher gets the copy marked as possibly stale, and then the current state. A Sync
 // watcher gets only the latter.
 func TestWatchersShareOneCopy(t *testing.T) {
@@ -103,7 +103,7 @@ func TestWatchersShareOneCopy(t *testing.T) {
 	expect(t, "and sure", drainEvents(b, one), "a current 7")
 }
 
-// V16, V18: content that a watcher has is not sent again. V13: leaving ends all of a watcher's subscriptions.
+// Content that a watcher has is not sent again. V13: leaving ends all of a watcher's subscriptions.
 func TestUnchangedContentIsNotResent(t *testing.T) {
 	b := newBoard()
 	w := &Watcher{}
@@ -170,7 +170,7 @@ func TestWindow(t *testing.T) {
 	}
 }
 
-// WATCH5: a slow watcher has one event per document, however often it changed. V10 does not apply, because updates never wait for
+// WATCH5: a slow watcher has one event per document, however often it changed. Updates never wait for
 // watchers.
 func TestSlowWatcherGetsOneEventPerDocument(t *testing.T) {
 	b := newBoard()

@@ -7,7 +7,7 @@ import (
 )
 
 // After a failover, the new leader renumbers a live document from the logged version 20 to 200. A watcher with a version in
-// between is told that it is lost, even if it joins later. A watcher with the new leader's version is not (V20).
+// between is told that it is lost, even if it joins later. A watcher with the new leader's version is not.
 func TestLostVersionsAreReported(t *testing.T) {
 	rows := []message.FeedRow{{Key: []byte("k"), Before: 20, Version: 200}}
 	for _, x := range []struct {
@@ -37,7 +37,7 @@ func TestLostVersionsAreReported(t *testing.T) {
 }
 
 // A leader acknowledges an edit and dies before the feed reports it. Watchers learn of the loss whether the acknowledgment
-// arrives before or after the new leader's first reply (V20).
+// arrives before or after the new leader's first reply.
 func TestLostAcknowledgedEditIsReported(t *testing.T) {
 	rows := []message.FeedRow{{Key: []byte("k"), Before: 20, Version: 200}}
 	for _, x := range []struct {
@@ -62,7 +62,7 @@ func TestLostAcknowledgedEditIsReported(t *testing.T) {
 	}
 }
 
-// V20: a watcher that learned of a removal from another node, and resumes with only that rev, does not get the older cached
+// A watcher that learned of a removal from another node, and resumes with only that rev, does not get the older cached
 // document.
 func TestRemovedDocumentDoesNotReappear(t *testing.T) {
 	b := newBoard()

@@ -295,7 +295,7 @@ func (w *world) quiet() {
 	}
 }
 
-// WATCH1 to WATCH3 and WATCH6 (D5 to D7, V9, V16 to V18, V20): despite delays, losses and lagging owners, each watcher sees
+// WATCH1 to WATCH3 and WATCH6: despite delays, losses and lagging owners, each watcher sees
 // increasing revs of states that the document had, ending with the current one.
 func TestWatchersSeeTheLastState(t *testing.T) {
 	all := map[Kind]int{}

@@ -175,7 +175,7 @@ func streamDocuments(c *web.Call, seen []client.Seen) error {
 	}
 	defer w.Close()
 	var first client.DocumentEvent
-	if len(seen) == 1 && seen[0].Sync { // V11: with sync=true, a missing document is an error
+	if len(seen) == 1 && seen[0].Sync { // with sync=true, a missing document is an error
 		first, err = firstEvent(ctx, c, w)
 		if errors.Is(err, errEndOfWatch) {
 			return message.Errorf(message.Unavailable, "no owner of the document, or its custom pager, responded in time; try again, or watch without sync=true")
