@@ -7,21 +7,23 @@
 //	c, err := certs.Load(dir, certs.Node(0))                 // in each process
 //	listener = tls.NewListener(listener, c.Server())
 //
-//	Make ──▶ ca.key   signs the others: keep it off the hosts
-//	         ca.crt   the trusted root ──────────────────────────────────┐
-//	         node-0.crt, node-0.key   dmalloc://clusterless/node/0       │
-//	         node-1.crt, node-1.key   dmalloc://clusterless/node/1       ├──▶ Load(dir, role) ──▶ Config
-//	         launcher.crt, .key       dmalloc://clusterless/launcher     │      Server() for listeners
-//	         client.crt, .key         dmalloc://clusterless/client ──────┘      Client() for connections
-//	              │                        shells, programs, HTTP clients            │
-//	              ├── Renew signs the same keys again                package transport, package web
-//	              └── Browser packs client.crt and client.key into browser.p12, which browsers import
+// Make writes these files. Each role has a certificate (.crt), which contains the URI shown, and a private key (.key):
+//
+//	ca.key                       the CA's private key, which signs the certificates; keep it off the cluster's hosts
+//	ca.crt                       the CA's certificate, which every process trusts
+//	node-N.crt, node-N.key       dmalloc://clusterless/node/N     for node N
+//	launcher.crt, launcher.key   dmalloc://clusterless/launcher   for the launcher
+//	client.crt, client.key       dmalloc://clusterless/client     for shells, programs and HTTP clients
+//
+// Load returns a [Config]. Use its Server method for listeners and its Client method for outgoing connections, as the packages
+// transport and web do. [Browser] packs client.crt and client.key into browser.p12, which browsers can import.
 //
 // A host needs ca.crt and the two files of each role that runs there. Certificates are valid for one year, and the CA for ten.
 // Renew issues new certificates for the same keys, and running processes use them for their next connections.
 //
-// MakeClient writes a subdirectory for clients with the access read-only, read-write or admin. Load reads it with the role Client,
-// and AccessOf tells a listener what such a certificate permits. A listener that uses Server must check that itself.
+// [MakeClient] writes a client certificate to a subdirectory, with one of three access levels: read-only, read-write or admin.
+// To use it, call Load with that subdirectory and the role Client. The TLS settings from Server do not enforce access levels:
+// a listener must call [AccessOf] on the peer's certificate and check each request itself.
 //
 // The URI in a certificate identifies its role. It names no cluster, because certificates are created before the cluster chooses
 // its ID; only the CA ties them to one cluster. The certificates of nodes and of the launcher also list hosts, as browsers and
@@ -41,9 +43,11 @@
 //	    with an error that names the file and the remedy.
 //	CERTS4  A Config reloads changed files at the next connection. While they are invalid, it keeps the previous ones, and
 //	    Problem reports the reason.
-//	CERTS5  A certificate has exactly one URI, which determines its holder's only role. NodeIDOf never guesses.
-//	CERTS6  A certificate with limited access names an issuer that only programs which support such certificates trust. Older
-//	    programs refuse it in the handshake, on every port.
+//	CERTS5  A certificate has exactly one URI, which determines its holder's only role. NodeIDOf takes the node ID from
+//	    that URI and from no other field.
+//	CERTS6  A certificate with limited access is issued under a second name of the CA. Versions of dmalloc that do not
+//	    enforce access levels do not trust that name, so they reject the certificate in the TLS handshake, on every port,
+//	    instead of granting it full access.
 //
 // # Threat model
 //

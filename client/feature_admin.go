@@ -40,6 +40,7 @@ func (f ForNodes) CheckUpgrade(ctx context.Context) error {
 	return admin.CheckUpgrade(ctx, caller(f))
 }
 
+// bindAdmin connects the administration methods to h. They share no state with the Heap that h is derived from.
 func (h *Heap) bindAdmin(*Heap) { h.AdminClient = admin.New(caller{h}) }
 
 // The methods below complete admin.Backend.

@@ -18,6 +18,8 @@ func (f ForNodes) JobModule(ctx context.Context, job message.Job) ([]byte, error
 	return jobs.Module(ctx, f.h.JobClient, job)
 }
 
+// The methods of caller below implement jobs.Backend, which documents them.
+
 func (c caller) FirstNode() message.NodeID { return c.h.startNode() }
 
 func (c caller) ReadModulePiece(ctx context.Context, id message.RegisterID) ([]byte, error) {

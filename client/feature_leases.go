@@ -8,6 +8,8 @@ import (
 	"dmalloc/message"
 )
 
+// The methods of caller below implement leases.Backend, which documents them.
+
 func (c caller) LeaseCache() *leases.Cache   { return c.h.leases }
 func (c caller) ForgetBlocks(a message.Addr) { c.h.forgetSpan(a) }
 func (c caller) TransferWindow() int         { return c.h.cfg.Window }

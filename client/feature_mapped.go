@@ -35,6 +35,8 @@ func (f ForNodes) Mapds(ctx context.Context) map[message.NodeID]message.MapdRepo
 	return mapped.Mapds(ctx, f.h.MapClient)
 }
 
+// The methods of caller below implement mapped.Backend, which documents them.
+
 func (c caller) MallocInOneCompany(ctx context.Context, size uint64, name string, anonymous bool) (message.Allocation, error) {
 	ctx = context.WithValue(ctx, unspreadKey{}, true)
 	if anonymous {

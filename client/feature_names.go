@@ -60,6 +60,8 @@ func (f ForNodes) EndedNames(ctx context.Context, d *message.Directory, all []me
 	return names.Ended(ctx, f.h.NameClient, d, all)
 }
 
+// The methods of caller below implement names.Backend, which documents them.
+
 func (c caller) Snapshot(ctx context.Context) *Past { return snapshotOf(ctx) }
 
 func (c caller) ParentNames() (parent names.NameClient) {

@@ -7,6 +7,7 @@ import (
 	"dmalloc/message"
 )
 
+// bindRegisters connects the register methods to h. from is the Heap that h is derived from, or nil.
 func (h *Heap) bindRegisters(from *Heap) {
 	if from != nil {
 		h.RegisterClient = registers.Derive(from.RegisterClient, caller{h})
@@ -15,6 +16,8 @@ func (h *Heap) bindRegisters(from *Heap) {
 	h.RegisterClient = registers.New(caller{h}, registers.Config{Transport: h.cfg.Carrier, Home: h.cfg.Home,
 		HomeFirst: h.cfg.HomeFirst, InNode: h.cfg.Runs != nil, Suspected: h.cfg.Doubt, Hedge: h.cfg.Hedge})
 }
+
+// The methods of caller below implement registers.Backend, which documents them.
 
 func (c caller) Tracer() func(Event)                { return c.h.tracer() }
 func (c caller) Background(f func(context.Context)) { c.h.background.run(f) }

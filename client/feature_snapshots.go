@@ -10,17 +10,21 @@ import (
 	"dmalloc/message"
 )
 
-// The results of the snapshot methods, and the reader of chunks. Package snapshots documents them.
+// Aliases for the types of package [snapshots], which documents them. They keep the names under which this package released them.
 type (
 	CreatedSnapshot = snapshots.CreateResult
 	Restored        = snapshots.RestoreResult
 	SnapFile        = snapshots.File
 	SnapshotCheck   = snapshots.CheckResult
-	KeptSnapshot    = snapshots.Status
-	Pieces          = snapshots.ChunkReader
+	KeptSnapshot    = snapshots.Status      // a snapshot and the state of its stored copies
+	Pieces          = snapshots.ChunkReader // reads the chunks of snapshots from nodes
 )
 
+// bindSnapshots connects the snapshot methods to h. Like every bind method it receives the Heap that h is derived from, but
+// snapshots share no state with that Heap.
 func (h *Heap) bindSnapshots(*Heap) { h.SnapshotClient = snapshots.New(caller{h}) }
+
+// The methods of caller below implement snapshots.Backend, which documents them.
 
 func (c caller) Settle(ctx context.Context, company, home message.CompanyID, txn message.Txn) error {
 	return c.h.Settle(ctx, company, home, txn)
@@ -47,7 +51,7 @@ func (c caller) Overwrite(ctx context.Context, address uint64, tag message.Tag, 
 	return registers.Overwrite(ctx, c.h.RegisterClient, address, tag, value)
 }
 
-// Every formats the interval of a schedule, as in 1h, 1h30m or 20s.
+// Every returns the interval between the snapshots of a schedule as text, such as "1h", "1h30m" or "20s".
 func Every(s message.Schedule) string { return snapshots.FormatInterval(s) }
 
 // Pieces returns a reader that fetches the chunks of snapshots from these nodes, in order of preference.
@@ -55,7 +59,7 @@ func (f ForNodes) Pieces(ctx context.Context, nodes []message.NodeID) *Pieces {
 	return snapshots.NewChunkReader(ctx, f.h.SnapshotClient, nodes)
 }
 
-// KeptElsewhere is KeptSnapshots without the copies on one node.
+// KeptElsewhere reports the stored copies of each snapshot as KeptSnapshots does, but ignores the copies on the node except.
 func (f ForNodes) KeptElsewhere(ctx context.Context, except message.NodeID) ([]KeptSnapshot, error) {
 	return snapshots.StatusExcept(ctx, f.h.SnapshotClient, except)
 }

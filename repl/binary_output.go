@@ -12,9 +12,10 @@ import (
 	"dmalloc/repl/internal/userfile"
 )
 
-// `snap save SNAPSHOT -` and the exports to - turn standard output into a file, which any other byte would damage. The shell
-// looks ahead for such a command where it can, and then prints all other results to standard error. Where it cannot, as with
-// commands from a pipe, it refuses the command if something has been printed.
+// `snap save SNAPSHOT -` and the export commands with the file name "-" write a file to standard output. Any other output there
+// would corrupt that file. The shell therefore scans its commands in advance, and if it finds such a command, it prints all other
+// results to standard error. Commands from a pipe cannot be scanned, so such a command fails if the shell has already printed
+// to standard output.
 
 // lookAhead goes through the commands of -c, and through a script that is a regular file, before any of them runs.
 func (s *Shell) lookAhead() {
@@ -28,7 +29,7 @@ func (s *Shell) lookAhead() {
 	}
 	f, err := userfile.Open(s.Options.Script)
 	if err != nil {
-		return // a pipe can be read only once
+		return // Open also rejects pipes, which must not be scanned because they can be read only once
 	}
 	defer f.Close()
 	for lines := newLines(text.NewReader(f)); ; {
@@ -100,10 +101,11 @@ func CheckSnapshotOutput(stdout, stderr io.Writer) error {
 	return nil
 }
 
-// Stdio stands for standard output, or standard input, in the place of a file.
+// Stdio is the file name that selects standard input or standard output.
 const Stdio = "-"
 
-// OpenStream opens a file, or standard input for -. subject and example describe the content and the command in an error.
+// OpenStream opens the named file for reading, or standard input if name is an unquoted "-". It also returns a function that closes
+// the stream. Error messages use subject to name the expected content, and example as a sample command.
 func (s *Shell) OpenStream(c *Call, name string, quoted bool, subject, example string) (io.Reader, func(), error) {
 	if name != Stdio || quoted {
 		f, err := userfile.Open(name)

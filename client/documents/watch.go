@@ -23,12 +23,13 @@ import (
 // MaxWatched is the largest number of documents in one watch.
 const MaxWatched = 10_000
 
-// Seen names a document to watch. If the caller already has a version of it, Hash and Rev are those of that event or read.
+// Seen names a document to watch, and the version of it that the caller has already seen, if any. Take Hash and Rev from the
+// event or read that returned that version, or leave them zero.
 type Seen struct {
 	Name string // NAMESPACE/ID
-	Hash string
-	Rev  uint64
-	Sync bool // report only what is read from the cluster after the watch has started
+	Hash string // content hash of the caller's version
+	Rev  uint64 // revision of the caller's version
+	Sync bool   // do not start from a cached version: read the document from the cluster after the watch has started
 }
 
 // The kinds of a DocumentEvent.
@@ -51,7 +52,7 @@ type DocumentEvent struct {
 	Edits    []string // IDs of the document's last 64 edits, or of those among them that are new since From
 	Changes  []document.Change
 	Document *document.Document
-	Fresh    bool  // this is the newest version; if false it may be stale, and an event follows once that is known
+	Fresh    bool  // true if this version is known to be the newest; if false, a later event confirms or replaces it
 	SinceMS  int64 // for how many milliseconds the owners have been unreachable
 	// Cached is set if the event shows what the cluster has cached, which the namespace's custom pager has not confirmed yet.
 	Cached bool
@@ -93,7 +94,7 @@ type DocumentWatch struct {
 	watcher watch.Watcher
 	seen    []Seen // without duplicates
 	wake    chan struct{}
-	pending atomic.Bool // the Board may have events for this watcher; cleared only under the feed's lock
+	pending atomic.Bool // set when feed.board may have events for this watcher; cleared only while feed.mu is held
 }
 
 // OpenDocuments starts to watch documents. The caller must call Close.
@@ -129,7 +130,7 @@ func (dc *DocumentClient) OpenDocuments(ctx context.Context, seen []Seen) (*Docu
 	return w, nil
 }
 
-// News returns a channel that receives a value when Next may have an event.
+// News returns the watch's notification channel. It receives a value when Next may have an event; call Next until it returns false.
 func (w *DocumentWatch) News() <-chan struct{} { return w.wake }
 
 // Wake makes News receive a value, so that a caller can wait for other things on the same channel. Any goroutine may call it.
@@ -137,7 +138,7 @@ func (w *DocumentWatch) Wake() { wait.Signal(w.wake) }
 
 // Next returns the next event, or false if there is none yet. It does not block.
 func (w *DocumentWatch) Next() (DocumentEvent, bool) {
-	if !w.pending.Load() { // all watchers share the lock, so the call that ends a round of events does not take it
+	if !w.pending.Load() { // fast path: avoid feed.mu, which all watchers share, when there is no event
 		return DocumentEvent{}, false
 	}
 	cf := w.feed
@@ -249,7 +250,7 @@ func buildEvent(e *watch.Event) DocumentEvent {
 		return x
 	}
 	changes := document.Diff(&from.Document, &to.Document)
-	if !document.Equal(document.Replay(&from.Document, changes), &to.Document) { // changes cannot express another document type or back link
+	if !document.Equal(document.Replay(&from.Document, changes), &to.Document) { // a diff cannot express a change of the document's type or of its link to the previous document, so send it whole
 		return x
 	}
 	known := from.Edits()
@@ -335,8 +336,8 @@ type DocumentWatchers struct {
 	Fresh    bool            `json:"fresh"`      // that version is the newest
 }
 
-// ListWatchers asks every node how many watch a document through it. The result omits nodes that do not reply, and other programs,
-// which poll the owners directly.
+// ListWatchers returns the number of watchers of a document on each node, and in this client. It omits nodes that do not reply.
+// It cannot count the watchers in other Go programs, because those poll the document's owners (replicas) directly.
 func (dc *DocumentClient) ListWatchers(ctx context.Context, name string) (all []DocumentWatchers, err error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err

@@ -85,7 +85,7 @@ func (d *requestTable) evictOldest() {
 	}
 }
 
-// fromLauncher marks a reply as coming from the launcher.
+// fromLauncher sets the Value of a reply to show that it comes from the launcher, and not from a node that relayed the request.
 func fromLauncher(a *message.Message) *message.Message {
 	a.Value = message.FromLauncher
 	return a
@@ -93,6 +93,9 @@ func fromLauncher(a *message.Message) *message.Message {
 
 // handleRequest handles a client's request. via is the node whose pipe delivered it, or NoNode for the control port. reply may be
 // called before handleRequest returns.
+//
+// Requests to the launcher use three general fields of a message. Token is the ID of the cluster that the client expects, or 0 for
+// any cluster. Value is the ID of the target node. Size selects a variant of the operation, such as message.ReviveWipe.
 func (l *Launcher) handleRequest(m *message.Message, via message.NodeID, reply func(*message.Message)) {
 	if own, _ := strconv.ParseUint(l.Settings().Cluster, 16, 64); m.Token != 0 && m.Token != own {
 		reply(m.Answer(message.Forbidden, fmt.Sprintf("this launcher manages cluster %016x, but the request is for cluster %016x; connect to a node of that cluster", own, m.Token)))
@@ -189,7 +192,7 @@ func (l *Launcher) deferSelfStop(m *message.Message, via message.NodeID, handler
 		_, err := handler(l.stopping, l, m)
 		l.mu.Lock()
 		n.selfStopping = false
-		after := n.returnDelay
+		after := n.returnDelay // set by Return if a client scheduled the node's return in the meantime
 		l.mu.Unlock()
 		if err == nil && after > 0 {
 			err = l.Return(l.stopping, via, after)
@@ -292,7 +295,7 @@ func init() {
 	}
 }
 
-// die handles a DIE request.
+// die handles a DIE request. m.Value is the node or AllNodes, and m.Size holds the flags DieMachine and DiePower.
 func (l *Launcher) die(ctx context.Context, m *message.Message) error {
 	id, machine := message.NodeID(m.Value), m.Size&message.DieMachine != 0
 	switch {

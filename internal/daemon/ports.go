@@ -40,8 +40,8 @@ func (p ports) close() {
 	_ = p.http.Close()
 }
 
-// openPorts listens on both addresses. A port that listens on all interfaces advertises the host name advertiseHost. nodeName names
-// the node in errors.
+// openPorts opens the node's message port and HTTP port. If an address is a wildcard (all interfaces) and advertiseHost is not
+// empty, that port advertises advertiseHost as its host. nodeName identifies the node in error messages.
 func openPorts(nodeName, messageAddress, httpAddress, advertiseHost string) (p ports, err error) {
 	if p.messages, err = listen(nodeName, "messages", messageAddress, advertiseHost); err != nil {
 		return p, err

@@ -47,7 +47,7 @@ type View struct {
 const (
 	staleAfter         = 3 * time.Second // a state is marked as stale after this long without an update
 	maxVerdictLines    = 3               // lines of the verdict
-	overviewEventLines = 3               // lines of events that an overview has, if it can
+	overviewEventLines = 3               // lines that the overview reserves for events, if the screen is tall enough
 	narrow             = 60              // width below which the layout is compact
 	minTableLines      = 3               // minimum lines to reserve for a table
 )
@@ -182,8 +182,9 @@ func indent(begin []span, used, line int) []span {
 	return []span{{strings.Repeat(" ", used), plain}}
 }
 
-// fit wraps a verdict to the width room, or to the width first on its first line. If it needs more than maxLines lines, fit shortens the
-// explanation in the middle, so that the advice at the end stays visible.
+// fit wraps a verdict (the summary of the cluster's health) into lines of maxWidth columns, except that the first line has firstWidth
+// columns. If the text needs more than maxLines lines, fit shortens the explanation in the middle, so that the advice at
+// the end stays visible.
 func fit(verdict string, maxWidth, firstWidth, maxLines int) (lines []string) {
 	wrapVerdict := func(text string) []string {
 		lines := wrapText(text, max(maxWidth, 1))
@@ -224,7 +225,7 @@ func fit(verdict string, maxWidth, firstWidth, maxLines int) (lines []string) {
 func (f *frame) nodes(room int) {
 	columns := []column{{title: " node", minWidth: 5}, {title: "state", minWidth: 11, maxWidth: 15}, {title: "leads", minWidth: 6, maxWidth: 14, dropOrder: 3}, {title: "mem", minWidth: 4, right: true, dropOrder: 5},
 		{title: "ops/s", minWidth: 5, right: true, dropOrder: 2}, {title: "", minWidth: 4, maxWidth: maxTrend, flexible: true, dropOrder: 6}, {title: "p99", minWidth: 6, right: true, dropOrder: 4}, {title: "links", minWidth: 5, maxWidth: 32, dropOrder: 1}}
-	if f.Height == 0 { // one moment has no trend
+	if f.Height == 0 { // output for scripts shows a single sample, so it omits the trend column
 		columns[5] = column{}
 	}
 	if room == 1 {
@@ -306,7 +307,7 @@ func (f *frame) condition(n picture.Node) cell {
 		return c.and(", ", plain).and("suspect", warn) // according to the failure detector
 	case n.State == "alive" && n.CatchingUp:
 		return c.and(", lagging", plain)
-	case n.State == "alive" && n.Master: // there is no room for more
+	case n.State == "alive" && n.Master: // the column is too narrow to show the age as well
 		return c.and(", master", plain)
 	case n.SinceMS > 0 && f.NowMS >= n.SinceMS:
 		return c.and(" "+age(f.NowMS-n.SinceMS), plain)

@@ -20,7 +20,7 @@ type Caller interface {
 	rpc.Caller
 	// Key returns the request's key, or nil if it has none.
 	Key() *Key
-	// DoNumbered is Do for a message to the directory that already has its client ID and request number.
+	// DoNumbered sends m to the directory as Do does, but keeps the client ID and request number that are already set in m.
 	DoNumbered(ctx context.Context, m *message.Message) (*message.Message, error)
 	// WithoutKey returns the long-lived Caller that this one was derived from, or this one.
 	WithoutKey() Caller
@@ -35,7 +35,7 @@ type Key struct {
 	ID     message.ClientID
 	Tables sync.Map // pinned table definitions by name, each a *message.Directory with at most that table
 
-	stage     atomic.Uint64 // counts the calls of Subkey, so that several changes under one key do not share their pins
+	stage     atomic.Uint64 // number of Subkey calls so far; stepID hashes it, so each change under one key pins its own lookups
 	confirmed atomic.Bool   // ConfirmCanPin has read the directory
 }
 
@@ -54,8 +54,8 @@ func NewID() (id message.ClientID) {
 // Unkeyed returns the Caller for steps that must run again in each attempt.
 func Unkeyed[C Caller](c C) C { return c.WithoutKey().(C) }
 
-// Subkey returns a keyed Caller whose messages are numbered independently of the request's other steps. Without a key it
-// returns c.
+// Subkey starts the next sequential step of a keyed request. It returns a Caller with a client ID that is derived from the key and
+// label, so the step's request numbers do not depend on how many messages other steps sent. If c has no key, Subkey returns c.
 func Subkey[C Caller](c C, label string) C {
 	k := c.Key()
 	if k == nil {
@@ -66,8 +66,9 @@ func Subkey[C Caller](c C, label string) C {
 	return c.WithKey(k.stepID(label)).(C)
 }
 
-// Branch is Subkey for one of several steps that run concurrently, so it does not depend on the order of calls. The label and the
-// numbers must identify the step. The step keeps the tables that are pinned so far.
+// Branch is like Subkey, for one of several steps that run concurrently. The derived client ID does not depend on the order of the
+// Branch calls, so label and numbers together must be unique to the step. The step inherits the table definitions that the
+// request has pinned so far.
 func Branch[C Caller](c C, label string, numbers ...int) C {
 	k := c.Key()
 	if k == nil {

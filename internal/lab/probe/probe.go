@@ -21,8 +21,8 @@ const (
 
 	// Operations on the word at Address. Result.Value is the word's previous value.
 	Load           Verb = "load"
-	Swap           Verb = "store" // Arg
-	Add            Verb = "add"   // Arg
+	Swap           Verb = "store" // stores Arg
+	Add            Verb = "add"   // adds Arg
 	CompareAndSwap Verb = "swap"  // stores Arg if the word equals Old
 
 	// Operations on the first word of each page. Reads fail unless they find Arg.

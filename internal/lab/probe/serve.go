@@ -31,7 +31,7 @@ func Serve(in io.Reader, out io.Writer) error {
 type server struct{ *mem.Region }
 
 func (s *server) answer(o Command) (r Result) {
-	defer func() { // PROBE2
+	defer func() { // report a memory fault (SIGBUS) as Result.Lost and keep running (PROBE2)
 		p := recover()
 		if _, r.Lost = p.(interface{ Addr() uintptr }); p != nil && !r.Lost {
 			panic(p)
@@ -54,7 +54,7 @@ func (s *server) do(o Command) (r Result, err error) {
 		return r, err
 	case s.Region == nil:
 		return r, fmt.Errorf("%q must precede %q", open, o.Verb)
-	case o.Address == 0:
+	case o.Address == 0: // only the verbs for a single word have an address; the others are measurements
 		return s.measure(o)
 	}
 	p, err := mem.At[atomic.Uint64](s.Region, uint64(o.Address-s.Address()))

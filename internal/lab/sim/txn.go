@@ -12,10 +12,10 @@ type bankTxn struct {
 	c                *client
 	s                *session
 	ops              []accountOp
-	singleRead       bool // it reads one account and commits nothing
-	hasCheckOnlyKey  bool // it changes one key and only checks another
-	deadline         int64
-	callStamp        int64 // stamp
+	singleRead       bool  // it reads one account and commits nothing
+	hasCheckOnlyKey  bool  // it changes one key and only checks another
+	deadline         int64 // simulated time after which the client stops retrying
+	callStamp        int64 // the start of the current attempt, for the history
 	mayHaveCommitted bool  // the deciding request was sent to the home
 	end              func()
 	outcome          outcome
@@ -336,6 +336,7 @@ func (d *bankTxn) prepare() {
 // decide sends the home its part. Applying that entry is the commit point.
 func (d *bankTxn) decide() {
 	m := message.New(message.CHANGE)
+	// Index tells the home in which generation the transaction began. 1 is the first log index of the home's generation.
 	m.Txn, m.Data, m.Index = d.txn, d.parts[d.order[0]], 1
 	if d.c.w.cfg.planted == checksLeftOut {
 		m.Data = withoutChecks(m.Data)
@@ -395,11 +396,14 @@ func (d *bankTxn) committed() {
 	d.end()
 }
 
+// abortTimeout is the simulated time that a client waits for the home's reply to an abort, even after the transaction's deadline.
+const abortTimeout = 400
+
 // abort aborts the transaction, first at its home. It may turn out to have committed.
 func (d *bankTxn) abort(end func(committed bool)) {
 	m := message.New(message.OUTCOME)
 	m.Txn = d.txn
-	d.s.do(d.order[0], m, 400, func(a *message.Message, _ bool) {
+	d.s.do(d.order[0], m, abortTimeout, func(a *message.Message, _ bool) {
 		if a == nil || a.Status != message.Done || a.OutcomeReply().Committed {
 			end(a != nil && a.Status == message.Done)
 			return

@@ -17,18 +17,19 @@ import (
 	"dmalloc/message"
 )
 
-// SocketEnv names the socket that a program is to use. `dmalloc run` sets it.
+// SocketEnv is the environment variable that holds the path of the socket that a program must use. `dmalloc run` sets it.
 const SocketEnv = "DMALLOC_SOCKET"
 
 // ErrPlatform is returned on systems that have no mapd.
 var ErrPlatform error = message.Errorf(message.Unsupported, "mapped memory and `dmalloc run` require Linux; on this system, use the shell, HTTP or the Go client")
 
-// The offsets of the locked bytes in the lock file (CTLSOCK2).
+// Byte offsets in a socket's lock file. Each byte is a separate lock (CTLSOCK2).
 const (
-	listeningLockOffset = iota
-	runningLockOffset
+	listeningLockOffset = iota // locked while an Activator listens on the socket
+	runningLockOffset          // locked while mapd runs
 )
 
+// socketDir returns the directory that holds this user's control sockets.
 func socketDir() string {
 	if run := os.Getenv("XDG_RUNTIME_DIR"); run != "" {
 		return filepath.Join(run, "dmalloc")
@@ -50,6 +51,7 @@ func Path(cluster string, node message.NodeID) string {
 	return filepath.Join(socketDir(), fmt.Sprintf("%s-%s.sock", cluster, node))
 }
 
+// lockHeld reports whether a process has locked the byte at offset in the lock file of the socket at path.
 func lockHeld(path string, offset uint64) bool {
 	fd, err := unix.Open(path+".lock", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -71,8 +73,8 @@ func Find(cluster string, node message.NodeID) (string, error) {
 	if err := checkPrivate(socketDir()); err != nil {
 		return "", err
 	}
-	localNodes := map[string][]message.NodeID{}
-	files, _ := os.ReadDir(socketDir()) // the directory is missing if no node has ever run
+	localNodes := map[string][]message.NodeID{} // by cluster ID
+	files, _ := os.ReadDir(socketDir())         // the directory is missing if no node has ever run
 	for _, f := range files {
 		id, rest, _ := strings.Cut(strings.TrimSuffix(f.Name(), ".sock"), "-")
 		if n, err := strconv.ParseUint(rest, 10, 16); err == nil && lockHeld(Path(id, message.NodeID(n)), listeningLockOffset) && (cluster == "" || id == cluster) {

@@ -10,8 +10,9 @@ import (
 	"dmalloc/message"
 )
 
-// lossyLink simulates a slow, lossy link to the remote side, for the pager sim. As over TCP, reads are retransmitted and
-// events are only delayed. Edits and their replies can be lost, so the sender must find out whether an edit was applied.
+// lossyLink simulates a slow, lossy link to the remote side. Namespaces whose pager is "sim" use it.
+// As over TCP, reads are retransmitted and events are only delayed. Edits and their replies can be lost,
+// so the sender must find out whether an edit was applied.
 type lossyLink struct {
 	upstream copy.Upstream
 	delay    time.Duration

@@ -126,8 +126,9 @@ func (l *Ledger) close() error {
 	return l.files.Close()
 }
 
-// applied stores the leaves of applied entries. This is the only step of applying that waits for the disk, and only
-// entries with receipts take it. A failure stops the node (RECEIPTS3).
+// applied is the hook that runs after a replica has applied log entries. It stores the Merkle tree leaves that they produced.
+// No other part of applying an entry waits for the disk, and only entries with receipts have leaves. If the write fails, the
+// node stops (RECEIPTS3).
 func (l *Ledger) applied(id message.CompanyID, a *company.Applied) {
 	if len(a.Leaves) == 0 {
 		return

@@ -84,7 +84,7 @@ type Stats struct {
 	RegisterSync Histogram
 	codes        [256]atomic.Uint64
 	retried      [math.MaxUint8 + 1]atomic.Uint64 // by operation: replies that make the client retry
-	Refused      atomic.Uint64                    // requests refused as invalid, forbidden or late
+	Refused      atomic.Uint64                    // requests refused as invalid, forbidden or late (arrived before or during a process stall)
 	Settled      atomic.Uint64                    // abandoned transactions that this node resolved
 	MovesDone    atomic.Uint64                    // replica moves that this node completed
 	MovesPlanned atomic.Uint64                    // replica moves that this node planned as the directory's leader
@@ -167,7 +167,7 @@ func writeSummary(w io.Writer, name, label string, h *Histogram) {
 	fmt.Fprintf(w, "%s_sum{%s} %g\n%s_count{%s} %d\n", name, label, float64(h.sum.Load())/1e9, name, label, count)
 }
 
-// The buckets of a Prometheus histogram end at powers of two: 8.2 µs to 34 s, in nanoseconds.
+// The upper bounds of the Prometheus buckets are powers of two, from 2^firstPower ns (8.2 µs) to 2^lastPower ns (34 s).
 const firstPower, lastPower = 13, 35
 
 // writeBuckets sums the buckets instead of reading h.count: the two must be equal, and h may change meanwhile.

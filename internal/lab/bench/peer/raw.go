@@ -20,9 +20,9 @@ type group interface {
 // rawConn adapts raw Dragonboat to Conn. Every change is a proposal whose content the state machine ignores.
 type rawConn struct {
 	group
-	*keys
-	noRegisters
-	close func() error
+	*keys       // generates the addresses that Malloc returns
+	noRegisters // raw Dragonboat does not support the register operations
+	close       func() error
 }
 
 // dialRaw connects to replicas that run in separate processes.
@@ -30,7 +30,7 @@ func dialRaw(ctx context.Context, o *Order, _ int) (Conn, error) {
 	return dialGroups(ctx, o, 1)
 }
 
-// dialRawGroups is dialRaw with one Raft group per replica.
+// dialRawGroups is like dialRaw, for servers that run as many Raft groups as there are replicas.
 func dialRawGroups(ctx context.Context, o *Order, _ int) (Conn, error) {
 	return dialGroups(ctx, o, len(o.Addresses))
 }
@@ -58,7 +58,7 @@ func startRaw(ctx context.Context, o *Order, _ int) (Conn, error) {
 func (c *rawConn) Close() error { return c.close() }
 
 func (c *rawConn) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
-	return c.take(size), c.Write(ctx, make([]byte, 16))
+	return c.take(size), c.Write(ctx, make([]byte, 16)) // the address is local; a 16-byte proposal stands in for the request
 }
 
 func (c *rawConn) Free(ctx context.Context, _ message.Addr) error {
@@ -77,7 +77,7 @@ func launchRawGroups(s *Server, cfg Config) error { return launchGroups(s, cfg, 
 
 // launchGroups starts one process of this program per replica.
 func launchGroups(s *Server, cfg Config, groups int) error {
-	addresses, err := freeAddresses(2 * cfg.Replicas)
+	addresses, err := freeAddresses(2 * cfg.Replicas) // each replica needs one address for Raft and one for clients
 	if err != nil {
 		return err
 	}

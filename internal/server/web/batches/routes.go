@@ -22,6 +22,9 @@ const (
 	maxBatchNames = 1000    // distinct ones; with an Idempotency-Key, the directory stores a result for each
 )
 
+// noData is the dataSize argument of respond for results that contain no memory contents or table values.
+const noData = 0
+
 // The fields of the elements.
 var (
 	batchAddress = input.Field{Name: "address", Kind: input.Address, Required: true, About: "a heap address or an allocation name; append +N for an offset of N bytes"}
@@ -109,7 +112,7 @@ func mallocBatch(c *web.Call) error {
 	ctx, cancel := c.Context()
 	defer cancel()
 	addresses, err := b.heap.MallocBatch(ctx, sizes)
-	return b.respond(err, 0, func(out []byte, i int) []byte {
+	return b.respond(err, noData, func(out []byte, i int) []byte {
 		return append(strconv.AppendUint(append(out, `"address":"0x`...), uint64(addresses[i]), 16), '"')
 	})
 }
@@ -124,7 +127,7 @@ func freeBatch(c *web.Call) error {
 	if addresses, err = resolveNames(ctx, b, addresses, func(a *message.Addr) *message.Addr { return a }); err != nil {
 		return err
 	}
-	return b.respond(b.heap.FreeBatch(ctx, addresses), 0, nil)
+	return b.respond(b.heap.FreeBatch(ctx, addresses), noData, nil)
 }
 
 func addressOfRange(r *client.Range) *message.Addr { return &r.Address }
@@ -144,7 +147,7 @@ func writeBatch(c *web.Call) error {
 	if writes, err = resolveNames(ctx, b, writes, addressOfRange); err != nil {
 		return err
 	}
-	return b.respond(b.heap.WriteBatch(ctx, writes), 0, nil)
+	return b.respond(b.heap.WriteBatch(ctx, writes), noData, nil)
 }
 
 func readBatch(c *web.Call) error {
@@ -192,7 +195,7 @@ func putBatch(c *web.Call) error {
 	ctx, cancel := c.Context()
 	defer cancel()
 	rows, err := b.heap.TablePutBatch(ctx, b.table, puts)
-	return b.respond(err, 0, func(out []byte, i int) []byte {
+	return b.respond(err, noData, func(out []byte, i int) []byte {
 		if puts[i].Key == "" {
 			out = fmt.Appendf(out, `"key":%s,`, message.JSON(rows[i].Key))
 		}
@@ -251,7 +254,7 @@ func getBatch(c *web.Call) error {
 			total += len(rows[i].Value)
 		}
 		if need = b.memory + 2*total; !c.TryReserve(need) {
-			return need, nil
+			return need, nil // WithMemory waits until need bytes are reserved, and then calls this function again
 		}
 		return 0, b.respond(err, total, func(out []byte, i int) []byte {
 			out = append(append(out, `"value":`...), rows[i].Value...)
