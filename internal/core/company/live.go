@@ -10,7 +10,7 @@ import (
 
 // The leader serves live documents from its memory, and later writes them back to the log with PAGEOUT (package message, section 20).
 //
-//	PAGEOUT1  A written-back document gets the version that its readers saw, and replaces only the version that it was based on (V20).
+//	PAGEOUT1  A written-back document gets the version that its readers saw, and replaces only the version that it was based on.
 //	PAGEOUT2  The versions that a leader issues are reserved for it, and those of a later leader are greater.
 
 // MaxAhead is how many versions a leader can reserve at once.

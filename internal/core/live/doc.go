@@ -6,9 +6,9 @@
 //
 //	LIVE1  Versions increase across all documents of a Set, and each is issued once. They are reserved in the log, so a later
 //	    leader's versions are greater.
-//	LIVE2  A document stays in the queue until the log has exactly its cached version (V19).
+//	LIVE2  A document stays in the queue until the log has exactly its cached version.
 //	LIVE3  A document that was changed in the log by someone else is never overwritten with a state derived from an older
-//	    version (V20). It is evicted instead.
+//	    version. It is evicted instead.
 //	LIVE4  A retried request gets its first outcome. Replies reach the log's client table together with their document.
 //
 // Next: cache.go of internal/server/documents, which drives it.

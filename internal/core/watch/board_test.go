@@ -103,7 +103,7 @@ func TestWatchersShareOneCopy(t *testing.T) {
 	expect(t, "and sure", drainEvents(b, one), "a current 7")
 }
 
-// Content that a watcher has is not sent again. V13: leaving ends all of a watcher's subscriptions.
+// Content that a watcher has is not sent again. Leaving ends all of a watcher's subscriptions.
 func TestUnchangedContentIsNotResent(t *testing.T) {
 	b := newBoard()
 	w := &Watcher{}
