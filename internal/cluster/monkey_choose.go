@@ -103,7 +103,7 @@ func (p PlannedFault) choose(r health.Report, edges []message.Edge) (words strin
 			continue
 		}
 		for _, words := range p.commands(n, r, edges) {
-			if p.Kind == "kill" || p.Kind == "pause" || r.DescribeQuorumLoss(words) == "" {
+			if p.Kind == "kill" || p.Kind == "pause" || r.CutCosts(words) == "" {
 				return words, n, true
 			}
 		}

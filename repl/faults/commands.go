@@ -83,7 +83,8 @@ func injectFault(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	fault := c.Verb.Name + " " + strings.Join(words, " ")
 	if c.Verb.Name == "partition" || c.Verb.Name == "drop" {
-		if lost := s.CostOf(c, func(r health.Report) string { return r.DescribeQuorumLoss(fault) }); lost != "" {
+		// CutCosts names the companies that would lose their majority with this fault.
+		if lost := s.CostOf(c, func(r health.Report) string { return r.CutCosts(fault) }); lost != "" {
 			if err := s.Confirm(c, "With this fault, "+lost+"."); err != nil {
 				return repl.Result{}, err
 			}

@@ -38,9 +38,9 @@ func (j *evaluator) setKillCosts() {
 	}
 }
 
-// DescribeQuorumLoss describes the companies that would lose their majority with one more network fault, such as "partition 0|1|2". It
+// CutCosts describes the companies that would lose their majority with one more network fault, such as "partition 0|1|2". It
 // returns "" if there are none.
-func (r Report) DescribeQuorumLoss(fault string) string {
+func (r Report) CutCosts(fault string) string {
 	span := 0
 	for _, n := range r.Nodes {
 		span = max(span, int(n.ID)+1)

@@ -95,11 +95,11 @@ func TestCutCosts(t *testing.T) {
 		"slow 0 1 5s":                 false,
 		"partition 0|1,2,3,4 --for 5": false, // the launcher will refuse it
 	} {
-		if got := Evaluate(five).DescribeQuorumLoss(fault); (got != "") != want {
+		if got := Evaluate(five).CutCosts(fault); (got != "") != want {
 			t.Errorf("%s: %q", fault, got)
 		}
 	}
-	if got := Evaluate(without(healthyView(3), "dead", 2)).DescribeQuorumLoss("drop 0 1 100%"); !strings.Contains(got, "until the fault is healed") {
+	if got := Evaluate(without(healthyView(3), "dead", 2)).CutCosts("drop 0 1 100%"); !strings.Contains(got, "until the fault is healed") {
 		t.Errorf("the last link of two: %q", got)
 	}
 }
