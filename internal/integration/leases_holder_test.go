@@ -30,9 +30,12 @@ func TestRenewalLosesNoWrites(t *testing.T) {
 			t.Fatal(err)
 		}
 		// Requests to a node in the same process take no virtual time. All three loops wake on the same ticks, and race from there.
+		// A write can revoke a grant before the node has installed it. The renewal is then retried after a whole number of
+		// milliseconds, which must not be a tick, or it could lose that race every time.
+		const tick = 1009 * time.Microsecond
 		pace := func(i, perTick int) {
 			if i%perTick == 0 {
-				time.Sleep(coalesce.Until(time.Millisecond))
+				time.Sleep(coalesce.Until(tick))
 			}
 		}
 		stop := make(chan struct{})

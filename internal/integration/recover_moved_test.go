@@ -116,6 +116,10 @@ func TestRetryAcrossARecovery(t *testing.T) {
 		for ok(h.TablePlace(ctx, "t", key))(t) != 3 {
 			key += "k"
 		}
+		for range 2 { // a restarted replica may not know that its last entry was committed, and an empty one cannot be recovered
+			check(t, tableStore(h.Heap, "t").put(ctx, key))
+			check(t, tableStore(h.Heap, "t").remove(ctx, key))
+		}
 		return scenario{
 			change: func(h *client.Conn) error {
 				_, err := h.TablePut(ctx, "t", key, []byte("1"), client.AnyVersion)
