@@ -352,7 +352,7 @@ func shellLimits() area {
 		{what: "length of an `sql` query", source: "internal/server/pagetable maxValue", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("sql %s1", padded("select", min(n, 4<<20)-1))
 		}},
-		{what: "file size for `doc load`", source: "repl/documents mostDocumentFile", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "file size for `doc load`", source: "repl/documents maxDocumentFile", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("doc load d/a %s", u.file("document.json", padded("[]", n)))
 		}},
 		{what: "documents watched in the background by `doc watch`", source: "repl MaxWatched", beyond: "`busy`", provedBy: "repl TestTooManyWatchesAtThePrompt"},
