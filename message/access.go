@@ -64,7 +64,7 @@ func (m *Message) Needs() Access {
 			return ReadOnly
 		}
 	case MAPD:
-		if m.Value != 0 {
+		if m.Value != 0 { // MapdStart
 			return ReadWrite
 		}
 	case PAGER:
@@ -98,7 +98,7 @@ func (m *Message) Needs() Access {
 	return need
 }
 
-// Needs returns the role that may create a namespace with the pager, or a table if p is nil. The pager remote makes nodes
+// Needs returns the role that may create a namespace with the pager, or a table if p is nil. The "remote" pager makes nodes
 // call another cluster with their own credentials.
 func (p *Pager) Needs() Access {
 	if p != nil && p.Kind == "remote" {

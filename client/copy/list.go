@@ -90,7 +90,7 @@ func (c *Copy) compare(ctx context.Context, ns string) []span {
 		s := &spans[i]
 		all.Go(func() {
 			same, err := up.SameDocuments(ctx, ns, s.from, s.before, s.rows)
-			if s.same = same && err == nil; ctx.Err() != nil { // the listing meets any other error again, and decides what it means
+			if s.same = same && err == nil; ctx.Err() != nil { // other errors recur in the listing, which handles them
 				s.err = err
 			}
 		})

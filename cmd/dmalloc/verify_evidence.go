@@ -31,11 +31,11 @@ const maxEvidenceSize = 64 << 10
 // isEvidence reports whether a file starts like evidence, in any supported text encoding.
 func isEvidence(r *bufio.Reader) bool {
 	begin, _ := r.Peek(r.Size())
-	plain, err := text.Decode(begin[:len(begin)&^1])
+	plain, err := text.Decode(begin[:len(begin)&^1]) // UTF-16 needs an even length
 	return err == nil && signed.IsEvidence(plain)
 }
 
-// verifyEvidence verifies evidence against a replica of signed registers.
+// verifyEvidence verifies a proof that a replica of signed registers has misbehaved.
 func verifyEvidence(r io.Reader, name, keyFile string) (c evidenceResult, err error) {
 	c.File = name
 	b, err := io.ReadAll(io.LimitReader(r, maxEvidenceSize))

@@ -55,8 +55,8 @@ func listKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
-// keyTable lays out the rows of a listing. The released columns come first. The time left has a column only with the values or, on
-// a screen, if a key expires, so that a script always gets the same columns from the same command.
+// keyTable lays out the rows of a listing. The columns of earlier releases stay first. Table output adds the time left if any
+// key has a TTL. Other formats add it only with the values, so that a script always gets the same columns from the same command.
 func keyTable(s *repl.Shell, rows []client.TableRow, values bool) repl.Result {
 	r := repl.Result{Columns: []string{"key", "version", "size"}, Right: []bool{false, true, true}, Show: s.SizeColumn(), Empty: "no keys"}
 	expiring := slices.ContainsFunc(rows, func(x client.TableRow) bool { return x.LeftMS != 0 })

@@ -17,7 +17,7 @@ const (
 type CommitPoint struct {
 	op      message.Op
 	client  message.ClientID
-	attempt uint64 // random; the answer has that of the attempt that was applied
+	attempt uint64 // random; the reply echoes the number of the attempt that committed
 }
 
 // Matches reports whether m commits the change. A RestoreCancel only cancels earlier plans. p may be nil.
@@ -39,7 +39,7 @@ func (p *CommitPoint) Send(ctx context.Context, c Caller, m *message.Message) er
 }
 
 // Decide runs a change whose commit point is one directory message of op, sent with Caller.Commit. Under a key, all
-// attempts have one outcome: a refusal by run's own checks competes for the same answer slot as the commit message.
+// attempts have one outcome: if run refuses the change, the refusal is stored under the commit's request ID, and the first one wins.
 //
 // If another attempt has committed but has not stored its result, resume finishes the change. It gets the data of the
 // message that was applied.
@@ -47,7 +47,7 @@ func Decide[C Caller, T any](ctx context.Context, c C, op message.Op, run func(C
 	if keyed, err := ConfirmCanPin(ctx, c); err != nil {
 		return v, err
 	} else if !keyed {
-		return run(Unkeyed(c)) // a change inside another change is not that one's commit point
+		return run(Unkeyed(c)) // this also clears the commit point of any enclosing change
 	}
 	c = Subkey(c, "change")
 	if v, found, err := Recall[T](ctx, c, ResultLabel); found || err != nil {

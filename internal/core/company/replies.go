@@ -37,7 +37,7 @@ type replyExtra struct {
 	txn    message.Txn
 	blocks []message.Block
 	token  uint64
-	leaf   uint64
+	leaf   uint64 // the number of the receipt's leaf plus 1, or 0
 }
 
 func newStoredReply(here message.CompanyID, seq uint64, r *Result) storedReply {

@@ -42,7 +42,7 @@ type Request struct {
 	Kind         Kind
 	To           message.Member
 	Register     message.RegisterID
-	Epoch        uint64 // of the configuration by which To was chosen
+	Epoch        uint64 // of the configuration that selected To
 	ID           OpID
 	Tag          message.Tag // Put only
 	Value        []byte      // Put only; neither this package nor the recipient may modify it

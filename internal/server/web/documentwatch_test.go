@@ -178,7 +178,7 @@ func TestDocumentStreamsTakeTurns(t *testing.T) {
 	})
 }
 
-// V11: with sync=true, a missing document is an error.
+// With sync=true, a missing document is an error.
 func TestDocumentStreamSync(t *testing.T) {
 	_, h, address := listen(t, nil)
 	for i, kind := range []string{client.DocumentGone, client.DocumentWhole} {

@@ -25,7 +25,7 @@ type Network struct {
 	hosts   map[netip.Addr]*Host
 	blocked map[[2]*Host]bool // by sender and receiver
 	port    uint16
-	changed signal // of faults
+	changed signal // notified when a fault starts or ends
 }
 
 // New returns a network without hosts.
@@ -202,7 +202,7 @@ func (s *signal) notify() {
 	}
 }
 
-// wait releases n.mu until s is notified, a time comes, or done is closed. The zero time never comes.
+// wait releases n.mu until s is notified, the deadline passes, or done is closed. A zero deadline means none.
 func (n *Network) wait(s *signal, until time.Time, done <-chan struct{}) {
 	if s.c == nil {
 		s.c = make(chan struct{})
