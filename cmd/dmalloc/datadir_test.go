@@ -85,7 +85,7 @@ func TestDataInMemoryGetsAWarning(t *testing.T) {
 	}
 	defer os.RemoveAll(dir)
 	expect(t, exec.Command(binary, upArgs("m 8", "-n", "1", "--data", dir)...), exitOK, dir+" is on tmpfs")
-	expect(t, exec.Command(binary, "node", "--join", "127.0.0.1:0", "--data", filepath.Join(dir, "joined")), exitNone, "joined is on tmpfs")
+	expect(t, exec.Command(binary, "node", "--join", "127.0.0.1:0", "--data", filepath.Join(dir, "joined")), exitNoCluster, "joined is on tmpfs")
 	if out, _ := exec.Command(binary, "doctor", "-n", "1", "--data", dir).Output(); !strings.Contains(string(out), "WARN  data       "+dir+" is stored in memory") {
 		t.Errorf("doctor says:\n%s", out)
 	}

@@ -40,7 +40,7 @@ func detach(s *sessionFlags) error {
 		return exit{status: failed.ExitCode()} // it has printed its error
 	}
 	if err != nil {
-		return exit{exitNone, fmt.Errorf("the cluster was not started: %w", err)}
+		return exit{exitNoCluster, fmt.Errorf("the cluster was not started: %w", err)}
 	}
 	if s.output == "json" {
 		fmt.Printf("%s\n", report)
@@ -126,7 +126,7 @@ func (p *presence) serve(ctx context.Context, c *running, f *upFlags) error {
 	p.log.Info("ready", "cluster", c.launcher.Settings().Cluster, "address", entry.Address, "http", entry.HTTP)
 	report := map[string]any{"cmd": "up", "ok": true, "pid": os.Getpid(), "address": entry.Address, "http": entry.HTTP, "log": lastingPath(logPath)}
 	if err := p.child.Ready(message.JSON(report)); err != nil {
-		return exit{exitNone, fmt.Errorf("cannot detach: %w", err)}
+		return exit{exitNoCluster, fmt.Errorf("cannot detach: %w", err)}
 	}
 	for last := uint64(0); ; {
 		news, err := c.launcher.Chronicle(ctx, last, eventsWait)

@@ -62,11 +62,11 @@ func TestDetach(t *testing.T) {
 
 	expectRun(t, exitUsage, "requires --data", "up", "--detach")
 	expectRun(t, exitUsage, "opens no shell", "up", "--detach", "--data", data, "-c", "t")
-	expectRun(t, exitNone, "contains no cluster", "down", "--data", data)
+	expectRun(t, exitNoCluster, "contains no cluster", "down", "--data", data)
 	expectRun(t, exitUsage, "without certificates", "up", "--detach", "--data", data, "--listen", "0.0.0.0")
 
 	launcher := up(data)
-	expectRun(t, exitNone, fmt.Sprintf("process id %d", launcher), "up", "--detach", "--data", data)
+	expectRun(t, exitNoCluster, fmt.Sprintf("process id %d", launcher), "up", "--detach", "--data", data)
 	var block struct{ Address string }
 	decode(shell(data, "m 5", ""), &block)
 	shell(data, "w "+block.Address+" 5 hello; kill 0", "")
@@ -88,7 +88,7 @@ func TestDetach(t *testing.T) {
 	}
 	await("the launcher's end", func() bool {
 		said, status := command(t, "status", "--data", data)
-		return status == exitNone && strings.Contains(said, "is not running")
+		return status == exitNoCluster && strings.Contains(said, "is not running")
 	})
 	await("the nodes' end", func() bool {
 		locks, _ := filepath.Glob(filepath.Join(data, "warden-*.lock"))
@@ -115,7 +115,7 @@ func TestDetach(t *testing.T) {
 		}
 	}
 	expectRun(t, exitOK, "is not running", "down", "--data", moved)
-	expectRun(t, exitNone, "is not running", "shell", "--data", moved, "-c", "t")
+	expectRun(t, exitNoCluster, "is not running", "shell", "--data", moved, "-c", "t")
 
 	// The background process reads the caller's standard input.
 	if out, err := exec.Command("sh", "-c", `"$0" up -n 1 --detach --data "$1" --restore - < "$2"`, binary, restored, snapshot).CombinedOutput(); err != nil {

@@ -112,7 +112,7 @@ later.`,
 			defer stop()
 			c, err := startCluster(ctx, cfg, up.quiet)
 			if err != nil {
-				return exit{exitNone, err}
+				return exit{exitNoCluster, err}
 			}
 			defer c.Close()
 			s.own = c.own

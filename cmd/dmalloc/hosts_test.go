@@ -185,7 +185,7 @@ func TestHostsThatCannotMeet(t *testing.T) {
 	cmd := m.command(t, dir, "--insecure")
 	cmd.Env = append(os.Environ(), "HOME="+dir, "TMPDIR="+dir)
 	out, err := cmd.CombinedOutput()
-	if cmd.ProcessState.ExitCode() != exitNone || !strings.Contains(string(out), fmt.Sprintf("host %s cannot reach host %s at %[2]s:7000", m.address(3), m.address(2))) {
+	if cmd.ProcessState.ExitCode() != exitNoCluster || !strings.Contains(string(out), fmt.Sprintf("host %s cannot reach host %s at %[2]s:7000", m.address(3), m.address(2))) {
 		t.Errorf("%v\n%s", err, out)
 	}
 	if left := processes(dir); len(left) > 0 {

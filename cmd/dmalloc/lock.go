@@ -166,7 +166,7 @@ func (f *lockFlags) acquire(ctx context.Context, heap *client.Heap, name string,
 	case message.Done:
 		return lock, nil
 	case message.Unavailable:
-		return nil, exit{exitNone, err}
+		return nil, exit{exitNoCluster, err}
 	}
 	return nil, exit{exitFailed, err}
 }

@@ -18,10 +18,10 @@ import (
 
 // Exit statuses, as documented in docs/shell.md.
 const (
-	exitOK     = 0
-	exitFailed = 1 // a command of the script failed
-	exitUsage  = 2 // the command line was wrong
-	exitNone   = 3 // no cluster could be started or reached
+	exitOK        = 0
+	exitFailed    = 1 // a command of the script failed
+	exitUsage     = 2 // the command line was wrong
+	exitNoCluster = 3 // no cluster could be started or reached
 
 	exitDegraded    = 1 // `dmalloc status`: all data is available, but something needs attention
 	exitUnavailable = 4 // `dmalloc status`: some data is not

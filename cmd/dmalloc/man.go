@@ -178,7 +178,7 @@ func commandManual(cmd *cobra.Command, date string) string {
 			{strconv.Itoa(exitOK), "All commands succeeded."},
 			{strconv.Itoa(exitFailed), "A shell command failed. The remaining commands still ran, unless -e was given."},
 			{strconv.Itoa(exitUsage), "The command line was invalid."},
-			{strconv.Itoa(exitNone), "The cluster could not be started or reached."},
+			{strconv.Itoa(exitNoCluster), "The cluster could not be started or reached."},
 		} {
 			r.term(s.status)
 			r.line(s.means)

@@ -56,7 +56,7 @@ func TestPeers(t *testing.T) {
 	if alive, ready := f.probe(0, "/healthz"), f.probe(0, "/readyz"); alive != http.StatusOK || ready != http.StatusServiceUnavailable {
 		t.Errorf("while it waits, /healthz is %d and /readyz is %d", alive, ready)
 	}
-	expect(t, exec.Command(binary, "shell", "--connect", f.address(0), "-c", "t"), exitNone, "no reply from "+f.address(1))
+	expect(t, exec.Command(binary, "shell", "--connect", f.address(0), "-c", "t"), exitNoCluster, "no reply from "+f.address(1))
 
 	f.run(1, f.command(1, "--replicas", "2"))
 	f.awaitLog(0, f.address(1)+" has --replicas 2, but this node has 3")

@@ -80,7 +80,7 @@ Semaphores and pthread mutexes work only within one node. See docs/programs.md.`
 
 func (f runFlags) run(ctx context.Context, args []string) error {
 	if !platform.Native {
-		return exit{exitNone, ctlsock.ErrPlatform}
+		return exit{exitNoCluster, ctlsock.ErrPlatform}
 	}
 	program, err := exec.LookPath(args[0])
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
@@ -99,13 +99,13 @@ func (f runFlags) run(ctx context.Context, args []string) error {
 		return err
 	}
 	if err := f.checkMapd(ctx, socket); err != nil {
-		return exit{exitNone, err}
+		return exit{exitNoCluster, err}
 	}
 	set := map[string]string{ctlsock.SocketEnv: socket, "DMALLOC": options}
 	if ignores == nil {
 		library, err := preload.Library(ctx)
 		if err != nil {
-			return exit{exitNone, err}
+			return exit{exitNoCluster, err}
 		}
 		set["LD_PRELOAD"] = strings.TrimSuffix(library+":"+os.Getenv("LD_PRELOAD"), ":")
 	}
@@ -144,7 +144,7 @@ func (f runFlags) socket(ctx context.Context) (string, error) {
 		defer c.Close()
 		d, err := c.Directory(ctx)
 		if err != nil {
-			return "", exit{exitNone, err}
+			return "", exit{exitNoCluster, err}
 		}
 		cluster = d.Settings.Cluster
 		if path, err := ctlsock.Find(cluster, c.Home()); err == nil && f.node < 0 {
@@ -157,7 +157,7 @@ func (f runFlags) socket(ctx context.Context) (string, error) {
 	}
 	path, err := ctlsock.Find(cluster, node)
 	if err != nil {
-		return "", exit{exitNone, err}
+		return "", exit{exitNoCluster, err}
 	}
 	return path, nil
 }

@@ -222,7 +222,7 @@ func TestWithoutUserfaultfd(t *testing.T) {
 	confined := compiled(t, "confined")
 	for _, option := range []string{"--shm", "--keep=8MiB"} {
 		p := h.begin(0, confined, binary, "run", option, "true")
-		if _ = p.cmd.Wait(); p.cmd.ProcessState.ExitCode() != exitNone {
+		if _ = p.cmd.Wait(); p.cmd.ProcessState.ExitCode() != exitNoCluster {
 			t.Errorf("%s: %v", option, p.cmd.ProcessState)
 		}
 		p.complains("/dev/userfaultfd", "dm_get")

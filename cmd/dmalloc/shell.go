@@ -79,5 +79,5 @@ func connectExit(err error, dir string) error {
 	if message.CodeOf(err) == message.InvalidArgument {
 		return exit{exitUsage, err}
 	}
-	return exit{exitNone, err}
+	return exit{exitNoCluster, err}
 }

@@ -46,7 +46,7 @@ func TestSpill(t *testing.T) {
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("%v is left, %v", left, err)
 	}
-	if said, status = command(t, "up", "-n", "1", "--spill", file, "-c", "status"); status != exitNone || !strings.Contains(said, "choose another directory for --spill") {
+	if said, status = command(t, "up", "-n", "1", "--spill", file, "-c", "status"); status != exitNoCluster || !strings.Contains(said, "choose another directory for --spill") {
 		t.Errorf("status %d: %s", status, said)
 	}
 	if said, status = command(t, "node", "--spill", dir); status != exitUsage || !strings.Contains(said, "--spill requires --join") {

@@ -98,7 +98,7 @@ func examine(ctx context.Context, where *target, timeout time.Duration) (*client
 	report, err := c.Status(ctx)
 	if err != nil {
 		_ = c.Close()
-		return nil, report, exit{exitNone, message.Errorf(message.Unavailable, "cannot collect the cluster's status: %v", err)}
+		return nil, report, exit{exitNoCluster, message.Errorf(message.Unavailable, "cannot collect the cluster's status: %v", err)}
 	}
 	return c, report, nil
 }

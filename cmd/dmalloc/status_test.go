@@ -39,7 +39,7 @@ func TestStatusAndAddressLists(t *testing.T) {
 	newNetwork, newPeers := f.network, f.peers()
 	f.network = oldNetwork
 
-	said := expectRun(t, exitNone, `"code":"unavailable"`, "status", "--connect", oldPeers, "-o", "json")
+	said := expectRun(t, exitNoCluster, `"code":"unavailable"`, "status", "--connect", oldPeers, "-o", "json")
 	for i := range 3 {
 		if !strings.Contains(said, f.address(i)) {
 			t.Errorf("the error omits %s: %s", f.address(i), said)

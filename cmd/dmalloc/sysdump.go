@@ -39,7 +39,7 @@ The archive contains no heap data and no secrets.`,
 			c, err := connect(ctx, address, own)
 			cancel()
 			if err != nil {
-				return exit{exitNone, err}
+				return exit{exitNoCluster, err}
 			}
 			defer c.Close()
 			var sum sysdump.Summary

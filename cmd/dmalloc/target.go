@@ -74,7 +74,7 @@ func (t *target) attach(ctx context.Context, timeout time.Duration) (*client.Con
 	defer cancel()
 	if d, _ := c.Directory(ctx); d.Settings.Cluster != r.Cluster { // on failure, d is the one from connecting
 		_ = c.Close()
-		return nil, nil, own, exit{exitNone, message.Errorf(message.Unavailable, "an address of the cluster in %s now belongs to cluster %s; use --connect with the address of a running node", t.data, d.Settings.Cluster)}
+		return nil, nil, own, exit{exitNoCluster, message.Errorf(message.Unavailable, "an address of the cluster in %s now belongs to cluster %s; use --connect with the address of a running node", t.data, d.Settings.Cluster)}
 	}
 	return c, control, own, nil
 }
@@ -87,7 +87,7 @@ func lookUpCluster(dir string) (background.Record, error) {
 		if r.Cluster, r.Addresses, standalone = daemon.StoredCluster(dir); standalone {
 			err = nil
 		} else if err = checkStopped(dir); err != nil {
-			return r, exit{exitNone, message.Errorf(message.Unavailable, "%v", err)}
+			return r, exit{exitNoCluster, message.Errorf(message.Unavailable, "%v", err)}
 		} else {
 			err = message.Errorf(message.Unavailable, "the cluster in %s is not running; start it with `dmalloc up --detach --data %s`", dir, shellWord(dir))
 		}
@@ -96,7 +96,7 @@ func lookUpCluster(dir string) (background.Record, error) {
 		err = message.Errorf(message.Unavailable, "%s records no node addresses; use --connect HOST:PORT", dir)
 	}
 	if err != nil {
-		return r, exit{exitNone, err}
+		return r, exit{exitNoCluster, err}
 	}
 	return r, nil
 }

@@ -119,10 +119,10 @@ func TestOtherUsersNeedAToken(t *testing.T) {
 	expect(t, exec.Command(binary, shell(node.Address, "m 8 as shared; w _ 7 private")...), 0, "")
 
 	for token, says := range map[string]string{"": "set DMALLOC_TOKEN", "#revoked": "not in the node's token file", "page": "the token has scopes"} {
-		if out := expect(t, other.command(token, shell(node.Address, "r shared 7")...), exitNone, says); strings.Contains(out, "--certs") {
+		if out := expect(t, other.command(token, shell(node.Address, "r shared 7")...), exitNoCluster, says); strings.Contains(out, "--certs") {
 			t.Errorf("the refusal advises certificates: %s", out)
 		}
-		expect(t, other.command(token, shell(status.Control, "kill 0")...), exitNone, "refused the connection")
+		expect(t, other.command(token, shell(status.Control, "kill 0")...), exitNoCluster, "refused the connection")
 	}
 	expect(t, other.command("", "doctor", "-n", "1", "--connect", node.Address), exitFailed, "set DMALLOC_TOKEN")
 	expect(t, other.command("", shell("http://"+node.HTTP, "t")...), exitUsage, "set DMALLOC_TOKEN")
@@ -130,14 +130,14 @@ func TestOtherUsersNeedAToken(t *testing.T) {
 
 	// A node that the same user adds without a token file is no way around the tokens.
 	messages, pages := joinNode(t, exec.Command(binary, "node", "--join", node.Address, "--data", t.TempDir()))
-	expect(t, other.command("", shell(messages, "r shared 7")...), exitNone, "set DMALLOC_TOKEN")
+	expect(t, other.command("", shell(messages, "r shared 7")...), exitNoCluster, "set DMALLOC_TOKEN")
 	for token, want := range map[string]int{"": 401, "page": 403, "admin": 200} {
 		if got, body, err := request(t, "GET", pages+"/v1/nodes", "", token, nil); got != want {
 			t.Errorf("token %q at the joined node: %d %s %v", token, got, body, err)
 		}
 	}
 
-	expect(t, other.command("", "node", "--join", node.Address), exitNone, "--token-file")
+	expect(t, other.command("", "node", "--join", node.Address), exitNoCluster, "--token-file")
 	expect(t, other.command("admin", "node", "--join", node.Address), exitUsage, "a copy of its token file")
 	copied := writeTokens(t, other.home, file)
 	if err := os.Chown(copied, nobody, nobody); err != nil {
@@ -157,7 +157,7 @@ func TestTokensOnSeveralHosts(t *testing.T) {
 	}
 	shell := []string{binary, "shell", "--connect", m.address(3) + ":7002", "--timeout", "1m", "-c", "m 8; w _ 5 hello; r _ 5"}
 	expect(t, m.on(3, shell...), 0, "hello")
-	expect(t, m.on(1, shell...), exitNone, "set DMALLOC_TOKEN")
+	expect(t, m.on(1, shell...), exitNoCluster, "set DMALLOC_TOKEN")
 }
 
 // The mapd processes of a cluster with tokens reach the nodes and each other.

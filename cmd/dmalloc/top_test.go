@@ -36,7 +36,7 @@ func TestTopOnce(t *testing.T) {
 	if p.State != "unavailable" || len(p.Nodes) != 3 || p.Nodes[0].State != "dead" || len(p.Revive) == 0 {
 		t.Errorf("two of three nodes are dead, but %+v", p)
 	}
-	if _, status := top("--once", "--connect", nodes[0].Address); status != exitNone {
+	if _, status := top("--once", "--connect", nodes[0].Address); status != exitNoCluster {
 		t.Errorf("the node is dead, but the status is %d", status)
 	}
 	if _, status := top("-o", "xml"); status != exitUsage {

@@ -307,7 +307,7 @@ func startExit(err error) error {
 	case errors.As(err, &open):
 		return exit{exitUsage, err}
 	}
-	return exit{exitNone, err}
+	return exit{exitNoCluster, err}
 }
 
 // running is a cluster that this process started, and a client connected to it.

@@ -33,9 +33,9 @@ func (c *Company) checkByteLocks(m *message.Message, off, n uint64, change bool)
 	return refused
 }
 
-// appendByteDoubts appends the prepared transactions that will change the bytes of the reply a, and sets its status to Retry. The
+// markBytesInDoubt appends the prepared transactions that will change the bytes of the reply a, and sets its status to Retry. The
 // bytes are valid only if none of those transactions has committed.
-func (c *Company) appendByteDoubts(a *message.Message, off uint64) {
+func (c *Company) markBytesInDoubt(a *message.Message, off uint64) {
 	var last *preparedTxn
 	first, pages := pagesOf(off, a.Size)
 	doubts := map[*preparedTxn]bool{}

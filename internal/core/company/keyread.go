@@ -33,7 +33,7 @@ func (c *Company) get(m *message.Message) *message.Message {
 		a.Data = c.copyValue(k)
 	}
 	if c.anyKeyLocked() {
-		c.appendKeyDoubts(a, string(m.Data), string(m.Data)+"\x00")
+		c.markKeysInDoubt(a, string(m.Data), string(m.Data)+"\x00")
 	}
 	return a
 }
@@ -47,12 +47,12 @@ func (c *Company) scan(m *message.Message) *message.Message {
 	x, a := &items[0], (&Result{Index: c.index}).Answer(m)
 	read := func(at message.Addr, value []byte) { c.pages.ReadAt(c.off(at), value) }
 	stop := keytree.Scan(keytree.Source{Range: c.tables.keys.Range, Read: read}, m, x, a)
-	c.appendKeyDoubts(a, string(x.Key), cmp.Or(string(stop), string(x.Last)))
+	c.markKeysInDoubt(a, string(x.Key), cmp.Or(string(stop), string(x.Last)))
 	return a
 }
 
-// appendKeyDoubts is like appendByteDoubts for the keys in [from, before).
-func (c *Company) appendKeyDoubts(a *message.Message, from, before string) {
+// markKeysInDoubt is like markBytesInDoubt for the keys in [from, before).
+func (c *Company) markKeysInDoubt(a *message.Message, from, before string) {
 	doubts := map[*preparedTxn]bool{}
 	note := func(l keyLock) bool {
 		if l.changes && !doubts[l.owner] {

@@ -37,7 +37,7 @@ func (c *Company) read(m *message.Message) *message.Message {
 	a.Data = make([]byte, m.Size)
 	c.pages.ReadAt(off, a.Data)
 	if c.pageLocks.Len() > 0 {
-		c.appendByteDoubts(a, off)
+		c.markBytesInDoubt(a, off)
 	}
 	return a
 }

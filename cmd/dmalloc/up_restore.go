@@ -59,7 +59,7 @@ func (c *running) restore(ctx context.Context, file *os.File, quiet bool) error 
 		if ctx.Err() != nil {
 			err = errors.New("canceled")
 		}
-		return exit{exitNone, fmt.Errorf("--restore: %w", err)}
+		return exit{exitNoCluster, fmt.Errorf("--restore: %w", err)}
 	}
 	show.done()
 	if !quiet {
