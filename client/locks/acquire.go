@@ -49,6 +49,7 @@ type acquisition struct {
 	request uint64
 	keyed   bool          // other attempts at the same request may run, on any node
 	begin   time.Duration // on the clock of package boottime
+	since   uint64        // the log index of its first read; a reply from a later entry is not that of an earlier attempt
 }
 
 func (a *acquisition) run(ctx context.Context) (Info, error) {
@@ -121,10 +122,18 @@ func (a *acquisition) try(ctx context.Context, refused func()) (Info, error) {
 		case r.Token == 0: // it was released meanwhile
 		case r.request == a.request:
 			return a.won(r.Token, a.begin), nil
+		case a.mayBeReplay(reply, r.index): // the earlier attempt may have gone on and won, so the next step must be sent too
 		default:
 			return Info{}, &HeldError{r.Info}
 		}
 	}
+}
+
+// mayBeReplay reports whether a refusal may be the stored reply to an earlier attempt. readAt is the index of the read that followed.
+// A replay takes a log entry of its own, so a refusal from the last entry is new.
+func (a *acquisition) mayBeReplay(refusal *message.Message, readAt uint64) bool {
+	a.since = cmp.Or(a.since, readAt)
+	return a.keyed && refusal.Index <= a.since && refusal.Index < readAt
 }
 
 // won returns the result of a request that was sent at the given time.

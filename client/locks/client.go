@@ -106,7 +106,9 @@ func change(ctx context.Context, st *kv.Store, key []byte, expected uint64, do .
 // read returns the state of a lock. Its token is 0 if it is free.
 func read(ctx context.Context, st *kv.Store, name string) (record, error) {
 	v, err := st.ReadKey(ctx, message.LockCompany, keyOf(name))
-	return decode(name, v.Data, v.Version, v.TTL), err
+	r := decode(name, v.Data, v.Version, v.TTL)
+	r.index = v.Index
+	return r, err
 }
 
 // RenewLock makes a lock expire ttl from now; 0 means DefaultTTL. The token stays the same. It fails with [ErrLost] if the token

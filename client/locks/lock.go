@@ -136,6 +136,7 @@ func nameOf(key []byte) string { return string(key[len(keyPrefix):]) }
 type record struct {
 	Info
 	request uint64 // identifies the acquisition, so that a caller that has missed the reply can recognise its own lock
+	index   uint64 // the log index at which it was read
 }
 
 func encode(request uint64, holder string) []byte {

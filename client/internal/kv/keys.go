@@ -19,6 +19,7 @@ type Value struct {
 	Version uint64        // 0 if the key has no committed value
 	Pending bool          // the caller's transaction will set the key, so it has no version yet
 	TTL     time.Duration // the time that the key had left when it was read; 0 if it does not expire
+	Index   uint64        // the log index at which the company was read
 }
 
 // ReadKey sends a GET for a stored key. ctx must not carry a transaction or a snapshot.
@@ -39,7 +40,7 @@ func (st *Store) LocateKey(ctx context.Context, c message.CompanyID, key []byte)
 		return Value{}, c, err
 	}
 	got := a.GetReply()
-	k := Value{Data: a.Data, Kind: got.Type, Version: got.Version, TTL: time.Duration(got.LeftMS) * time.Millisecond}
+	k := Value{Data: a.Data, Kind: got.Type, Version: got.Version, TTL: time.Duration(got.LeftMS) * time.Millisecond, Index: a.Index}
 	if got.Version == 0 {
 		k.Kind = got.Newest
 	}
