@@ -24,8 +24,8 @@ func mountBtrfs(t *testing.T) (dir string) {
 		t.Fatal(err)
 	}
 	for _, command := range [][]string{{"mkfs.btrfs", "-q", image}, {"mount", "-o", "loop", image, dir}} {
-		if allocated, err := exec.Command(command[0], command[1:]...).CombinedOutput(); err != nil {
-			t.Skipf("this test needs root, mkfs.btrfs and a loop device: %v: %s", err, allocated)
+		if out, err := exec.Command(command[0], command[1:]...).CombinedOutput(); err != nil {
+			t.Skipf("this test needs root, mkfs.btrfs and a loop device: %v: %s", err, out)
 		}
 	}
 	t.Cleanup(func() {
@@ -62,8 +62,8 @@ func TestFullBtrfs(t *testing.T) {
 	t.Run("plain", func(t *testing.T) { overwriteOnFullDisk(t, mountBtrfs(t)) })
 	t.Run("compressed directory", func(t *testing.T) {
 		dir := mountBtrfs(t)
-		if allocated, err := exec.Command("chattr", "+c", dir).CombinedOutput(); err != nil {
-			t.Skipf("this test needs chattr: %v: %s", err, allocated)
+		if out, err := exec.Command("chattr", "+c", dir).CombinedOutput(); err != nil {
+			t.Skipf("this test needs chattr: %v: %s", err, out)
 		}
 		overwriteOnFullDisk(t, dir)
 	})

@@ -58,7 +58,7 @@ func startRaw(ctx context.Context, o *Order, _ int) (Conn, error) {
 func (c *rawConn) Close() error { return c.close() }
 
 func (c *rawConn) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
-	return c.take(size), c.Write(ctx, make([]byte, 16)) // the address is local; a 16-byte proposal stands in for the request
+	return c.take(size), c.Write(ctx, make([]byte, 16)) // the address is local; a 16-byte proposal represents the request
 }
 
 func (c *rawConn) Free(ctx context.Context, _ message.Addr) error {
