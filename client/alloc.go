@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/client/internal/plan"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/names"
@@ -344,6 +345,7 @@ func (h *Heap) Free(ctx context.Context, a message.Addr) error {
 	}
 	m := message.New(message.FREE)
 	m.Address, m.Epoch = a, h.directory().Epoch // this directory may have a name that the company's leader does not know yet
+	m.Data = plan.ExpectedName(ctx, a)
 	if h.preallocates() {
 		h.prepareRunFree(ctx, m)
 	}

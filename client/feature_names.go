@@ -18,7 +18,8 @@ func (h *Heap) MallocNamed(ctx context.Context, size uint64, name string) (messa
 }
 
 // WithRestoreFence returns a context for one operation that looks up names and then uses their addresses. If the heap is restored in
-// between, those addresses may belong to other allocations, so the requests fail with Unavailable and change nothing.
+// between, those addresses may belong to other allocations, so the requests fail with Unavailable and change nothing. Free fails with
+// NotAllocated if the allocation no longer has the name that was looked up last.
 func WithRestoreFence(ctx context.Context) context.Context { return plan.WithNames(ctx) }
 
 func (h *Heap) allocateNamed(ctx context.Context, size uint64, o MallocOptions) (message.Allocation, error) {

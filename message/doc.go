@@ -420,7 +420,8 @@
 //	 3  TEST         data, value, size             the same. With size 1, length is 1 if the node is shutting down
 //	 4  MALLOC       company, size, length         address, size, blocks. OutOfMemory: value is the largest size that
 //	                                               fits. Length: section 16
-//	 5  FREE         company, address              size. If it spans companies: txn and blocks, see section 5
+//	 5  FREE         company, address              size. If it spans companies: txn and blocks, see section 5.
+//	                                               Data, from format 7: the name that the allocation must have
 //	 6  WRITE        company, address, size, data  address, size. Size is the length of data: 1 byte to 1 MiB
 //	 7  READ         company, address, size        address, size, data. 1 byte to 1 MiB
 //	30  CAS          company, address, size: the   value: the old number; size: 1 if it was replaced. The number is the 8

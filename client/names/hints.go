@@ -57,21 +57,21 @@ func (h *hints) drop(name string) {
 	delete(h.byName, name)
 }
 
-// confirmHint returns the address and the company of a name if its hint is still true, and a nil company otherwise. One read is
+// confirmHint returns the entry and the company of a name if its hint is still true, and a nil company otherwise. One read is
 // enough for a linearizable result, because a name keeps its allocation for as long as the tag is live.
-func (nc NameClient) confirmHint(ctx context.Context, name string) (message.Addr, *message.Company) {
+func (nc NameClient) confirmHint(ctx context.Context, name string) (message.Name, *message.Company) {
 	x, ok := nc.hints.get(name)
 	if !ok {
-		return 0, nil
+		return message.Name{}, nil
 	}
 	d := nc.b.Directory()
 	if home := rpc.CompanyIn(d, x.Address); home != nil && home.Generation == x.generation {
 		ctx, cancel := context.WithTimeout(ctx, hintTimeout)
 		defer cancel()
 		if state, err := nc.askTags(ctx, d, home.ID, message.TagsState, x.Name); err == nil && message.TagState(state[0]) == message.TagLive {
-			return x.Address, home
+			return x.Name, home
 		}
 	}
 	nc.hints.drop(name)
-	return 0, nil
+	return message.Name{}, nil
 }

@@ -22,28 +22,34 @@ import (
 // belong to another allocation. NotAllocated means that nothing has this name. Under an idempotency key, retries get the first
 // result, or TooOld if the allocation's company has been restored or recovered since.
 func (nc NameClient) Named(ctx context.Context, name string) (message.Addr, error) {
+	untagged := false // the name is from format 5, so the company cannot check it
 	lookup := func() (message.Addr, *message.Company, error) {
-		a, home, err := nc.lookup(ctx, name)
+		n, home, err := nc.lookup(ctx, name)
 		if err != nil {
 			return 0, nil, fmt.Errorf("look up the name %s: %w", message.Quote(name), err)
 		}
 		plan.NoteName(ctx, nc.b.Directory(), home)
-		if a == 0 {
+		if n.Address == 0 {
 			return 0, nil, message.Errorf(message.NotAllocated, "name %s does not exist; run `name ls` to list the names", message.Quote(name))
 		}
-		return a, home, nil
+		untagged = n.Tag == 0
+		return n.Address, home, nil
 	}
-	return idempotency.PinLookup(ctx, nc.b, "name "+name, lookup)
+	a, err := idempotency.PinLookup(ctx, nc.b, "name "+name, lookup)
+	if err == nil && !untagged {
+		plan.NoteAddress(ctx, name, a)
+	}
+	return a, err
 }
 
-// lookup returns the address of a name, or 0, and the company that has confirmed it. The company is nil for a snapshot.
-func (nc NameClient) lookup(ctx context.Context, name string) (message.Addr, *message.Company, error) {
+// lookup returns the entry of a name, which is zero if there is none, and the company that has confirmed it. The company is nil for a snapshot.
+func (nc NameClient) lookup(ctx context.Context, name string) (message.Name, *message.Company, error) {
 	if p := nc.b.Snapshot(ctx); p != nil {
 		a, err := p.Named(name)
-		return a, nil, err
+		return message.Name{Name: name, Address: a}, nil, err
 	}
-	if a, home := nc.confirmHint(ctx, name); home != nil {
-		return a, home, nil
+	if n, home := nc.confirmHint(ctx, name); home != nil {
+		return n, home, nil
 	}
 	for {
 		page, err := nc.readIndex(ctx, name, 1)
@@ -57,14 +63,14 @@ func (nc NameClient) lookup(ctx context.Context, name string) (message.Addr, *me
 		switch {
 		case message.CodeOf(err) == message.Stale && wait.Sleep(ctx, maxPollInterval):
 		case err != nil || !found || len(ended) > 0:
-			return 0, nil, explainWait(err)
+			return message.Name{}, nil, explainWait(err)
 		default:
 			n := page.entries[0]
 			home := rpc.CompanyIn(page.dir, n.Address)
 			if n.Tag != 0 && home != nil {
 				nc.hints.put(hint{n, home.Generation})
 			}
-			return n.Address, home, nil
+			return n, home, nil
 		}
 	}
 }

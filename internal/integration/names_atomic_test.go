@@ -156,6 +156,21 @@ func TestRepeatedFreeKeepsALaterName(t *testing.T) {
 	})
 }
 
+func TestSlowFreeByNameKeepsTheNextAllocation(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c := newNameTest(t, directory.Latest)
+		a := c.malloc(1, "first")
+		slow := client.WithRestoreFence(c.ctx)
+		testcluster.Must[message.Addr](t)(c.heap.Named(slow, "first"))
+		c.Do(t, "DELETE /v1/allocations/first")
+		if reused := c.malloc(2, "later"); reused != a {
+			t.Fatalf("%s was not reused; the next allocation is at %s", a, reused)
+		}
+		c.expect(message.NotAllocated, c.heap.Free(slow, a))
+		c.resolves("later", a)
+	})
+}
+
 func TestNamesInTransactions(t *testing.T) {
 	inBothFormats(t, func(c *nameTest) {
 		words := fixture.NewCounters(c.ctx, c.t, c.heap)

@@ -14,27 +14,50 @@ import (
 
 type namesKey struct{}
 
-// WithNames returns a context that remembers the fence of its first name lookup.
+// lookups records the name lookups of one operation.
+type lookups struct {
+	fence atomic.Uint64                // of the first lookup
+	last  atomic.Pointer[message.Name] // the result of the latest one
+}
+
+// WithNames returns a context that remembers its name lookups.
 func WithNames(ctx context.Context) context.Context {
-	return context.WithValue(ctx, namesKey{}, new(atomic.Uint64))
+	return context.WithValue(ctx, namesKey{}, new(lookups))
 }
 
 func namesFence(ctx context.Context) uint64 {
-	if fence, ok := ctx.Value(namesKey{}).(*atomic.Uint64); ok {
-		return fence.Load()
+	if l, ok := ctx.Value(namesKey{}).(*lookups); ok {
+		return l.fence.Load()
 	}
 	return 0
 }
 
+// NoteAddress records that the operation got an address from a name that the allocation's company stores.
+func NoteAddress(ctx context.Context, name string, a message.Addr) {
+	if l, ok := ctx.Value(namesKey{}).(*lookups); ok {
+		l.last.Store(&message.Name{Name: name, Address: a})
+	}
+}
+
+// ExpectedName returns the name that the allocation at a must still have to be freed, or nil if a did not come from a name.
+func ExpectedName(ctx context.Context, a message.Addr) []byte {
+	if l, ok := ctx.Value(namesKey{}).(*lookups); ok {
+		if n := l.last.Load(); n != nil && n.Address == a {
+			return []byte(n.Name)
+		}
+	}
+	return nil
+}
+
 // NoteName records a lookup that home has confirmed. d is the client's directory afterwards, and home is nil if nothing was found.
 func NoteName(ctx context.Context, d *message.Directory, home *message.Company) {
-	fence, ok := ctx.Value(namesKey{}).(*atomic.Uint64)
+	l, ok := ctx.Value(namesKey{}).(*lookups)
 	switch {
 	case !ok || home == nil:
 	case d.Company(home.ID) != nil && d.Company(home.ID).Restored > home.Generation:
-		fence.CompareAndSwap(0, d.Fence()-1) // a restore has already followed
+		l.fence.CompareAndSwap(0, d.Fence()-1) // a restore has already followed
 	default:
-		fence.CompareAndSwap(0, d.Fence())
+		l.fence.CompareAndSwap(0, d.Fence())
 	}
 }
 

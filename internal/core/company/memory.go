@@ -49,6 +49,9 @@ func (c *Company) free(e *entry, m *message.Message) Result {
 	if m.FreeRequest().Session != 0 {
 		c.claimFromFree(e, m)
 	}
+	if x, _ := c.tagAt(m.Address); len(m.Data) > 0 && e.format >= message.FreeByNameFormat && x.Name != string(m.Data) {
+		return refuse(message.NotAllocated, "name %s no longer refers to %s; nothing was freed", message.Quote(string(m.Data)), m.Address)
+	}
 	r, ok := c.recordContaining(m.Address)
 	if !ok || !r.live() {
 		if m.Address < c.space.High() {

@@ -144,10 +144,10 @@ func mallocNamed(_ *run, c *cell, _ *rand.Rand) *request {
 		viaHTTP: to("POST /v1/malloc").with(`{"size":64,"name":%q}`, c.name).reading(address)}
 }
 
-// freeByName looks the name up and then frees the address. If two ran at once, the slower one could free the next allocation at that
-// address, so it starts only while nothing else is in progress on its cell.
-func freeByName(_ *run, c *cell, _ *rand.Rand) *request {
-	if c.open > 0 {
+// freeByName looks the name up and then frees the address. In a format that does not check the name again, the slower of two could
+// free the next allocation at that address, so there it starts only while nothing else is in progress on its cell.
+func freeByName(r *run, c *cell, _ *rand.Rand) *request {
+	if c.open > 0 && r.clusterFormat.Load() < message.FreeByNameFormat {
 		return nil
 	}
 	return &request{name: "free", cells: []*cell{c}, op: history.Op{Do: history.Write},
