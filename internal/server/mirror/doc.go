@@ -13,6 +13,7 @@
 //	    host name that resolves to a loopback or link-local address.
 //	MIRROR4  Remote entries that local edits have overwritten, and local edits that could not be applied, are recorded with
 //	    their original contents.
+//	MIRROR5  A token is sent only to the host for which it was given.
 //
 // Each company's leader mirrors the documents that the company stores. A deposed leader that still does so is harmless, because
 // a note changes only in a transaction, and edits are deduplicated by their IDs.

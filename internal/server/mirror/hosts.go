@@ -32,21 +32,22 @@ func CheckAllowed(p *message.Pager, hosts []message.PagerHost) error {
 	if err != nil {
 		return err
 	}
-	_, err = tokenOf(nodes, hosts)
+	_, err = tokensOf(nodes, hosts)
 	return err
 }
 
-// tokenOf checks that all addresses are on the allowlist, and returns the token for them.
-func tokenOf(nodes []*url.URL, hosts []message.PagerHost) (token string, err error) {
+// tokensOf checks that all addresses are on the allowlist, and returns the token of each, which may be empty.
+func tokensOf(nodes []*url.URL, hosts []message.PagerHost) (map[string]string, error) {
+	tokens := map[string]string{}
 	for _, u := range nodes {
 		address := addressOf(u)
 		i := slices.IndexFunc(hosts, func(h message.PagerHost) bool { return h.Address == address })
 		if i < 0 {
-			return "", message.Errorf(message.Forbidden, "%s is not an allowed pager host; start the cluster with --pager-hosts %s", address, address)
+			return nil, message.Errorf(message.Forbidden, "%s is not an allowed pager host; start the cluster with --pager-hosts %s", address, address)
 		}
-		token = hosts[i].Token
+		tokens[address] = hosts[i].Token
 	}
-	return token, nil
+	return tokens, nil
 }
 
 func addressOf(u *url.URL) string {
@@ -62,15 +63,25 @@ func addressOf(u *url.URL) string {
 // Dialer connects to HOST:PORT.
 type Dialer = func(ctx context.Context, address string) (net.Conn, error)
 
-// restrictedClient returns an HTTP client that connects only to the given addresses, and follows no redirect (MIRROR3).
-func restrictedClient(nodes []*url.URL, connect Dialer) *http.Client {
-	allowed := make([]string, len(nodes))
-	for i, u := range nodes {
-		allowed[i] = addressOf(u)
+// withTokens adds to each request the token of the host that it goes to (MIRROR5).
+type withTokens struct {
+	*http.Transport
+	tokens map[string]string // by address
+}
+
+func (t withTokens) RoundTrip(r *http.Request) (*http.Response, error) {
+	if token := t.tokens[addressOf(r.URL)]; token != "" {
+		r = r.Clone(r.Context())
+		r.Header.Set("Authorization", "Bearer "+token)
 	}
+	return t.Transport.RoundTrip(r)
+}
+
+// restrictedClient returns an HTTP client that connects only to the addresses in tokens, and follows no redirect (MIRROR3).
+func restrictedClient(tokens map[string]string, connect Dialer) *http.Client {
 	t := &http.Transport{
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-			if !slices.Contains(allowed, strings.ToLower(address)) {
+			if _, allowed := tokens[strings.ToLower(address)]; !allowed {
 				return nil, message.Errorf(message.Forbidden, "%s is not one of this namespace's hosts", address)
 			}
 			if connect != nil {
@@ -80,7 +91,7 @@ func restrictedClient(nodes []*url.URL, connect Dialer) *http.Client {
 		},
 		TLSHandshakeTimeout: 10 * time.Second, ResponseHeaderTimeout: 15 * time.Second, IdleConnTimeout: time.Minute, MaxResponseHeaderBytes: 64 << 10, ForceAttemptHTTP2: true,
 	}
-	return &http.Client{Transport: t, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	return &http.Client{Transport: withTokens{t, tokens}, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
 
 // dial resolves a host name once, and connects to a resulting address that rejectLocalAddress allows.

@@ -1,11 +1,13 @@
 package mirror
 
 import (
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
 	"net/url"
 	"strings"
+	"sync"
 	"testing"
 
 	"dmalloc/message"
@@ -66,7 +68,7 @@ func TestRestrictedClient(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := restrictedClient([]*url.URL{u}, nil)
+	c := restrictedClient(map[string]string{addressOf(u): ""}, nil)
 	a, err := c.Get(s.URL)
 	if err != nil || a.StatusCode != http.StatusTemporaryRedirect {
 		t.Fatalf("a redirect: %v %v", a, err)
@@ -79,5 +81,39 @@ func TestRestrictedClient(t *testing.T) {
 		if err := rejectLocalAddress("hq.example", netip.MustParseAddr(ip)); (err != nil) != bad {
 			t.Errorf("a name that leads to %s: %v", ip, err)
 		}
+	}
+}
+
+// MIRROR5: a mirror that fails over presents each host's own token, and none to a host that has none.
+func TestEachHostGetsItsOwnToken(t *testing.T) {
+	var mu sync.Mutex
+	var hosts []message.PagerHost
+	var urls []string
+	got := map[string]string{}
+	for _, token := range []string{"a", "", "b"} {
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			mu.Lock()
+			defer mu.Unlock()
+			got[token] = r.Header.Get("Authorization")
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}))
+		defer s.Close()
+		hosts, urls = append(hosts, message.PagerHost{Address: s.Listener.Addr().String(), Token: token}), append(urls, s.URL)
+	}
+	cfg := &Config{Hosts: hosts}
+	cfg.Table = message.Table{Name: "todo", Pager: &message.Pager{Kind: "remote", Options: message.JSON(map[string]string{"url": strings.Join(urls, ",")})}}
+	u, err := newUpstream(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range hosts {
+		if _, _, err := u.Documents(t.Context(), "todo", "", 1); err == nil {
+			t.Fatal("an unavailable host listed documents")
+		}
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	if want := map[string]string{"a": "Bearer a", "": "", "b": "Bearer b"}; !maps.Equal(got, want) {
+		t.Errorf("the hosts received %q, want %q", got, want)
 	}
 }

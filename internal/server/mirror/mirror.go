@@ -179,7 +179,7 @@ func newUpstream(cfg *Config) (*upstream, error) {
 	if err != nil {
 		return nil, err
 	}
-	token, err := tokenOf(nodes, cfg.Hosts)
+	tokens, err := tokensOf(nodes, cfg.Hosts)
 	if err != nil {
 		return nil, err
 	}
@@ -187,8 +187,8 @@ func newUpstream(cfg *Config) (*upstream, error) {
 	for i, u := range nodes {
 		urls[i] = u.Scheme + "://" + u.Host
 	}
-	w := copy.HTTP(urls, token)
-	w.Client = restrictedClient(nodes, cfg.Dial)
+	w := copy.HTTP(urls, "")
+	w.Client = restrictedClient(tokens, cfg.Dial)
 	return &upstream{w, cfg, local + "/", cmp.Or(r.Namespace, local) + "/"}, nil
 }
 
