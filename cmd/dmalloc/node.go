@@ -156,7 +156,19 @@ func (f *nodeFlags) process(level slog.Level) daemon.Process {
 			p.Log.Warn("lines from child processes will not be JSON", "error", err)
 		}
 	}
+	for _, warning := range exposedTokens(f.tokenFiles()) {
+		p.Log.Warn(warning)
+	}
 	return p
+}
+
+// tokenFiles returns the files from which the node has read tokens, other than --token-file.
+func (f *nodeFlags) tokenFiles() []string {
+	files := pagerTokenFiles(f.pagers)
+	if f.sources.values[tokenVariable] != "" {
+		files = append(files, f.sources.file)
+	}
+	return files
 }
 
 // refuse reports a mistake on the command line, as JSON if that is the log's format.

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -109,6 +111,35 @@ func TestNodeConfigErrors(t *testing.T) {
 		}
 		if e, ok := err.(exit); !ok || e.status != exitUsage || !strings.Contains(e.Error(), c.want) {
 			t.Errorf("%q: got %v, want %s", c.file, err, c.want)
+		}
+	}
+}
+
+func TestExposedTokensAreReported(t *testing.T) {
+	upstream := filepath.Join(t.TempDir(), "upstream")
+	if err := os.WriteFile(upstream, []byte("s3cret\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		config string
+		mode   os.FileMode
+		want   int
+	}{
+		{"DMALLOC_HOST=a\n", 0o644, 0},
+		{"DMALLOC_TOKEN=s3cret\n", 0o600, 0},
+		{"DMALLOC_TOKEN=s3cret\n", 0o644, 1},
+		{"DMALLOC_PAGER_HOSTS=a:1, b:1=" + upstream + "\n", 0o600, 0},
+		{"DMALLOC_PAGER_HOSTS=a:1, b:1=" + upstream + "\n", 0o644, 1},
+	} {
+		f, err := configure(t, c.config, nil)
+		if err = errors.Join(err, os.Chmod(f.config, c.mode), os.Chmod(upstream, c.mode)); err != nil {
+			t.Fatal(err)
+		}
+		var log strings.Builder
+		f.stderr = &log
+		f.process(slog.LevelWarn)
+		if got := log.String(); strings.Count(got, "accessible to other users") != c.want || strings.Contains(got, "s3cret") {
+			t.Errorf("%q with mode %04o: want %d warnings without the token, got %q", c.config, c.mode, c.want, got)
 		}
 	}
 }

@@ -37,3 +37,13 @@ func readPagerHosts(given []string) (all []message.PagerHost, err error) {
 	}
 	return all, nil
 }
+
+// pagerTokenFiles returns the files that the values of --pager-hosts name.
+func pagerTokenFiles(given []string) (files []string) {
+	for _, s := range given {
+		if _, file, ok := strings.Cut(strings.TrimSpace(s), "="); ok {
+			files = append(files, file)
+		}
+	}
+	return files
+}

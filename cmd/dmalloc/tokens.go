@@ -3,11 +3,13 @@ package main
 import (
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 
 	"dmalloc/internal/cluster"
 	"dmalloc/internal/server/web"
+	"dmalloc/internal/sys/secretfile"
 	"dmalloc/internal/transport/auth"
 )
 
@@ -31,6 +33,18 @@ func readTokens(path string) (tokens [][]byte, full string, err error) {
 		return nil, "", exit{exitUsage, err}
 	}
 	return tokens, full, nil
+}
+
+// exposedTokens returns a warning for each of these files with a token that other users can access. Unlike for --token-file, this
+// is not an error, because it would keep existing installations from starting.
+func exposedTokens(paths []string) (warnings []string) {
+	for _, path := range paths {
+		if info, err := os.Stat(path); err == nil && !secretfile.Private(info) {
+			warnings = append(warnings, fmt.Sprintf("%s contains a token, but is accessible to other users (mode %04o); "+
+				"give it to the node's user with mode 600, or to root and the node's group with mode 640, and replace the token", path, info.Mode().Perm()))
+		}
+	}
+	return warnings
 }
 
 // ensureFullToken adds a random token if all tokens have a limited role or scopes, so that hosts can still authenticate each other.

@@ -205,6 +205,9 @@ func (f *upFlags) config(dot string) (cluster.Config, error) {
 	if cfg.Pagers, err = readPagerHosts(f.pagers); err != nil {
 		return cfg, err
 	}
+	for _, warning := range exposedTokens(pagerTokenFiles(f.pagers)) {
+		tell("dmalloc: warning: %s", warning)
+	}
 	if f.tokens != "" {
 		if cfg.Tokens, cfg.Token, err = readTokens(f.tokens); err != nil {
 			return cfg, err

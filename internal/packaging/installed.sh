@@ -7,13 +7,17 @@ fi
 install -d -m 0700 -o dmalloc -g dmalloc /var/lib/dmalloc
 if [ ! -e /var/backups/dmalloc ]; then install -d -m 0700 -o dmalloc -g dmalloc /var/backups/dmalloc; fi
 
-# Earlier packages had only systemd read node.conf, so it may be private to root.
+# node.conf may hold a token, so only the node may read it. The group did not exist when the file was unpacked, and an earlier
+# package may have left the file readable by everyone, or only by root.
 conf=/etc/dmalloc/node.conf
-if [ -f "$conf" ] && [ -z "$(find -L "$conf" -perm -004 -o -user dmalloc -o -group dmalloc -perm -040)" ]; then
-	chgrp dmalloc "$conf"
-	chmod g=r "$conf"
+if [ -f "$conf" ]; then
+	if [ -z "$(find -L "$conf" -user dmalloc -o -group dmalloc -perm -040)" ]; then
+		chgrp dmalloc "$conf"
+		chmod g=r "$conf"
+	fi
+	chmod o= "$conf"
 fi
-# Their node.conf also had a default for JOIN, which an upgrade drops if the file was never edited. Only their nodes wrote a
+# The node.conf of earlier packages also had a default for JOIN, which an upgrade drops if the file was never edited. Only their nodes wrote a
 # join.json without "started".
 joined=/var/lib/dmalloc/join.json
 if [ -f "$conf" ] && [ -f "$joined" ] && grep -q '"known"' "$joined" && ! grep -q '"started"' "$joined" && ! grep -q '^[[:space:]]*[A-Z]' "$conf"; then

@@ -24,7 +24,7 @@ contents:
   - {src: "dist/files/share/doc/dmalloc/THIRD-PARTY-NOTICES", dst: /usr/share/doc/dmalloc/THIRD-PARTY-NOTICES, packager: deb}
   - {src: "dist/files/share/doc/dmalloc/THIRD-PARTY-NOTICES", dst: /usr/share/doc/dmalloc/THIRD-PARTY-NOTICES, packager: rpm, type: license}
   - {src: "dist/files/lib/systemd/system/dmalloc.service", dst: /usr/lib/systemd/system/dmalloc.service}
-  - {src: "dist/files/etc/dmalloc/node.conf", dst: /etc/dmalloc/node.conf, type: config|noreplace}
+  - {src: "dist/files/etc/dmalloc/node.conf", dst: /etc/dmalloc/node.conf, type: config|noreplace, file_info: {mode: 0640}}
 scripts:
   postinstall: internal/packaging/installed.sh
   preremove: internal/packaging/removing.sh

@@ -61,6 +61,12 @@ says '^hello$' "$out" "r _ 5"
 
 unit=/usr/lib/systemd/system/dmalloc.service
 conf=/etc/dmalloc/node.conf
+private() { [ "$(stat -c '%U:%G %a' "$conf")" = "root:dmalloc 640" ] || fail "$1 leaves $(ls -l "$conf")"; }
+private "the installation"
+chown root:root "$conf"
+chmod 644 "$conf"
+dpkg --install "$package" >"$log/install" 2>&1 || fail "the package cannot be upgraded: $(cat "$log/install")"
+private "an upgrade from a node.conf that everyone could read"
 value() { sed -n "s/^$1=//p" "$unit"; }
 service() { # what systemd does with the unit: user, directory, environment, command line
 	export "$(value Environment)"
