@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"strconv"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"dmalloc/client/documents"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/document"
+	"dmalloc/internal/sys/deadpeer"
 	"dmalloc/message"
 )
 
@@ -47,6 +49,13 @@ func HTTP(nodes []string, token string) *Web {
 		w.nodes = append(w.nodes, strings.TrimRight(node, "/"))
 	}
 	return w
+}
+
+// watchNewConnection detects a dead peer. As a trace hook, it also covers a Client that the caller has supplied.
+func watchNewConnection(c httptrace.GotConnInfo) {
+	if !c.Reused {
+		deadpeer.Watch(c.Conn)
+	}
 }
 
 func (w *Web) node() (string, error) {
@@ -106,7 +115,7 @@ func (w *Web) request(ctx context.Context, method, path string, head http.Header
 	if len(body) > 0 {
 		r.Header.Set("Content-Type", "application/json")
 	}
-	a, err := w.Client.Do(r)
+	a, err := w.Client.Do(r.WithContext(httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{GotConn: watchNewConnection})))
 	if err != nil {
 		w.skip(node)
 		return nil, err

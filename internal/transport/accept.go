@@ -7,6 +7,7 @@ import (
 	"net"
 	"time"
 
+	"dmalloc/internal/sys/deadpeer"
 	"dmalloc/message"
 )
 
@@ -43,6 +44,7 @@ func (t *Transport) acceptLoop() {
 // serve performs the handshake on an accepted connection, and then serves it until it closes.
 func (t *Transport) serve(raw net.Conn) {
 	since := t.cfg.Stalls.Now() // taken before the handshake, so it precedes every request
+	defer deadpeer.Watch(raw)()
 	nc, h, ok := t.serverHandshake(raw)
 	if !ok {
 		_ = raw.Close()
@@ -87,7 +89,6 @@ func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool
 			<-closed
 		}
 	}()
-	enableKeepAlive(raw)
 	if err := raw.SetDeadline(time.Now().Add(t.cfg.Limits.HandshakeTimeout)); err != nil {
 		return nil, acceptedHello{}, false
 	}

@@ -73,7 +73,9 @@ func (c *conn) run(ctx context.Context) error {
 // close closes the connection and records why. Only the first call has an effect.
 func (c *conn) close(why error) {
 	c.once.Do(func() {
-		c.closeErr = why
+		if c.closeErr = why; errors.Is(why, net.ErrClosed) { // nothing else closes it before this function does (TRANSPORT14)
+			c.closeErr = errors.New("the peer's machine has stopped answering")
+		}
 		_ = c.nc.Close()
 		c.queue.close()
 	})

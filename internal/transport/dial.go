@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/sys/deadpeer"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )
@@ -155,7 +156,7 @@ func (t *Transport) dial(ctx context.Context, address string, h hello) (net.Conn
 	if err != nil {
 		return nil, listenerHello{}, err
 	}
-	enableKeepAlive(raw)
+	deadpeer.Watch(raw)
 	// Both the deadline and the end of ctx abort a handshake with a silent peer.
 	_ = raw.SetDeadline(time.Now().Add(t.cfg.Limits.HandshakeTimeout))
 	closed := make(chan struct{})
@@ -212,13 +213,6 @@ var ErrOtherCluster = errors.New("the address now belongs to another cluster")
 // Pin makes a client refuse the nodes of all other clusters (TRANSPORT13). Config.Cluster cannot be used for that, because a
 // client that sends the cluster's ID acts as the launcher.
 func (t *Transport) Pin(cluster uint64) { t.pinned.Store(cluster) }
-
-// enableKeepAlive turns on TCP keepalive, to detect that the peer's machine is gone. Go already disables Nagle's algorithm.
-func enableKeepAlive(nc net.Conn) {
-	if tc, ok := nc.(*net.TCPConn); ok {
-		_ = tc.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3})
-	}
-}
 
 // Identity is a node's identity, as returned by Identify.
 type Identity struct {

@@ -72,6 +72,8 @@
 //	TRANSPORT12 A peer whose token or certificate has a limited role is a client, whatever its hello claims, and receives no
 //	    tokens. Handle gets only those of its requests that Message.Needs allows, even if a node has relayed them.
 //	TRANSPORT13 After Pin, a client sends no request to a node of another cluster.
+//	TRANSPORT14 A connection is closed within 10 s after the peer's machine has stopped answering (package deadpeer). Every dial
+//	    resolves the peer's name again.
 //
 // The package knows nothing of Dragonboat or of the directory's rules, and never retries a request. Package client retries,
 // and package owner connects Dragonboat to the transport. Next: package owner.

@@ -1,10 +1,16 @@
+import ctypes
+import errno
 import pickle
 import re
 import socket
+import struct
+import sys
 
 import pytest
 
 import dmalloc
+from dmalloc._config import Endpoint
+from dmalloc._http import Connection
 from dmalloc._transport import Repeat, backoff
 from harness import PATIENCE, Cluster, events_until, run
 from proxy import refusal, reply
@@ -76,6 +82,18 @@ def test_dead_and_silent_addresses_are_skipped(cluster):
             heap.malloc(1).free()
         pytest.raises(dmalloc.Unavailable, dmalloc.connect, bad[0], timeout=0.2).match(bad[0])
         pytest.raises(dmalloc.Timeout, dmalloc.connect, bad[1], timeout=0.2)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs a socket filter")
+def test_a_dead_machine_ends_a_long_wait():
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        connection = Connection.open(Endpoint(*server.getsockname(), False), None, PATIENCE)
+        with server.accept()[0] as peer:
+            drop_all = ctypes.create_string_buffer(struct.pack("HBBI", 6, 0, 0, 0))  # BPF: return 0
+            peer.setsockopt(socket.SOL_SOCKET, 26, struct.pack("HP", 1, ctypes.addressof(drop_all)))  # SO_ATTACH_FILTER
+            connection.silence = 120
+            assert pytest.raises(OSError, connection.exchange, "GET", "/", {}, b"").value.errno == errno.ETIMEDOUT
+        connection.close()
 
 
 def test_a_watch_can_continue_after_an_error(proxied, proxy, name):

@@ -20,6 +20,7 @@ import (
 	"dmalloc/certs"
 	"dmalloc/internal/core/fault"
 	"dmalloc/internal/core/grant"
+	"dmalloc/internal/sys/deadpeer"
 	"dmalloc/internal/sys/nonblock"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport/auth"
@@ -128,6 +129,7 @@ func (w *worker) dial(to message.NodeID, address string, stash bool) (net.Conn, 
 	if err != nil {
 		return nil, 0, err
 	}
+	deadpeer.Watch(c)
 	if w.certs != nil {
 		config := w.certs.Client().Clone()
 		config.ServerName, _, _ = net.SplitHostPort(address)
@@ -142,6 +144,7 @@ func (w *worker) dial(to message.NodeID, address string, stash bool) (net.Conn, 
 }
 
 func (w *worker) servePeer(raw net.Conn) {
+	defer deadpeer.Watch(raw)()
 	c := raw
 	if w.certs != nil {
 		c = tls.Server(raw, w.certs.Server())

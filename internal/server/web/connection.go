@@ -15,6 +15,7 @@ type connection struct {
 	net.Conn
 	listener *limitListener
 	address  netip.Addr
+	unwatch  func() // ends the watch for a dead peer
 
 	mu      sync.Mutex  // guards the fields below
 	token   *credential // of its last admitted request; nil if it has had none
@@ -58,6 +59,7 @@ func trackIdle(c net.Conn, state http.ConnState) {
 
 func (c *connection) Close() error {
 	c.listener.update(c, func() { c.closed = true })
+	c.unwatch()
 	return c.Conn.Close()
 }
 

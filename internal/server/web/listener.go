@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/sys/deadpeer"
 	"dmalloc/internal/sys/wait"
 )
 
@@ -49,7 +50,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 			return nil, net.ErrClosed
 		}
 	}
-	c := &connection{Conn: raw, listener: l, address: networkOf(raw.RemoteAddr()), since: time.Now()}
+	c := &connection{Conn: raw, listener: l, unwatch: deadpeer.Watch(raw), address: networkOf(raw.RemoteAddr()), since: time.Now()}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.counted[c] = struct{}{}

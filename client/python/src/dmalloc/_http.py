@@ -11,6 +11,7 @@ import math
 import re
 import socket
 import ssl
+import sys
 import time
 from collections.abc import Mapping
 
@@ -22,10 +23,24 @@ _RECEIVE = 64 << 10
 _SEND = 1 << 20  # a TLS send returns only when all is written, so its size must fit the silence limit
 _STATUS = re.compile(r"HTTP/1\.([01]) ([1-5][0-9][0-9])(?: .*)?")
 _CHUNK = re.compile(rb"([0-9a-fA-F]{1,15})[ \t]*(?:;.*)?")
+# TCP_USER_TIMEOUT in milliseconds, and TCP_RXT_CONNDROPTIME and TCP_MAXRT in seconds. Python lacks some of the names.
+_RETRANSMISSION_LIMIT = {"linux": (18, 8000), "darwin": (0x80, 8), "win32": (5, 8)}
 
 
 class ProtocolError(ConnectionError):
     """The peer sent something that is not a valid response."""
+
+
+def _detect_dead_peer(sock: socket.socket) -> None:
+    """Make the socket fail when the node's machine has not answered for 8 s, however long the request may wait."""
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    keepalive = {"TCP_KEEPIDLE": 4, "TCP_KEEPALIVE": 4, "TCP_KEEPINTVL": 1, "TCP_KEEPCNT": 4}
+    options = [(getattr(socket, name), value) for name, value in keepalive.items() if hasattr(socket, name)]
+    if sys.platform in _RETRANSMISSION_LIMIT:  # keepalive does not run while data is unacknowledged
+        options.append(_RETRANSMISSION_LIMIT[sys.platform])
+    for option, value in options:
+        with contextlib.suppress(OSError):  # without an option, the request's timeout still applies
+            sock.setsockopt(socket.IPPROTO_TCP, option, value)
 
 
 class Connection:
@@ -48,6 +63,7 @@ class Connection:
         sock = socket.create_connection((endpoint.host, endpoint.port), timeout)
         try:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            _detect_dead_peer(sock)
             if endpoint.secure:
                 assert tls is not None
                 sock = tls.wrap_socket(sock, server_hostname=endpoint.host)

@@ -1,0 +1,65 @@
+package deadpeer
+
+import (
+	"net"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/sys/coalesce"
+)
+
+func limitRetransmission(c *net.TCPConn, raw syscall.RawConn) (stop func()) {
+	var mu sync.Mutex // guards timer, which is nil after stop
+	var timer *time.Timer
+	check := func() {
+		var info *unix.TCPInfo
+		var err error
+		if raw.Control(func(fd uintptr) { info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) }) != nil || err != nil {
+			return // the connection is closed
+		}
+		if dead(info) {
+			_ = c.SetLinger(0) // discard the unsent data, so that a peer that returns does not get stale requests
+			_ = c.Close()
+			return
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if timer != nil {
+			timer.Reset(aligned(maxSilence - silence(info)))
+		}
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	timer = time.AfterFunc(aligned(maxSilence), check)
+	return func() {
+		mu.Lock()
+		defer mu.Unlock()
+		if timer != nil {
+			timer.Stop()
+			timer = nil
+		}
+	}
+}
+
+// aligned extends a wait to the next full second, so that the timers of all connections share a wakeup.
+func aligned(wait time.Duration) time.Duration {
+	wait = max(wait, 0)
+	return wait + coalesce.Next(coalesce.Now()+wait, time.Second)
+}
+
+// silence returns the time since the last packet from the peer.
+func silence(i *unix.TCPInfo) time.Duration {
+	return time.Duration(min(i.Last_ack_recv, i.Last_data_recv)) * time.Millisecond
+}
+
+// dead reports whether the peer has been silent for too long although it was asked. Silence alone proves nothing, because a peer
+// with a full buffer is asked less and less often.
+func dead(i *unix.TCPInfo) bool {
+	// A peer that has dropped data for lack of space is asked with retransmissions instead of probes. Before Linux 5.4, Snd_wnd is 0.
+	sent := time.Duration(i.Last_data_sent) * time.Millisecond
+	unanswered := i.Snd_wnd > 0 || sent >= time.Second && sent+time.Second < silence(i)
+	return silence(i) >= maxSilence && (i.Probes >= 2 || i.Retransmits > 0 && unanswered)
+}
