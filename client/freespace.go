@@ -18,6 +18,7 @@ type space struct {
 	capacity   uint64
 	nodes      []message.NodeID
 	leaderless bool // it recently had no leader, so its free space is unknown
+	diskAlarm  string
 }
 
 // spaces returns the estimated free space of every company, largest first. The caller holds h.mu.
@@ -27,7 +28,7 @@ func (h *Heap) spaces() []space {
 	d := h.directory()
 	for id := message.CompanyID(1); int(id) < len(d.Companies); id++ {
 		r := h.freeSpace[id]
-		all = append(all, space{id, r.bytes, d.Companies[id].Capacity, d.Companies[id].OwnerNodes(), now.Before(r.avoidUntil)})
+		all = append(all, space{id, r.bytes, d.Companies[id].Capacity, d.Companies[id].OwnerNodes(), now.Before(r.avoidUntil), d.DiskAlarm(id)})
 	}
 	sortSpaces(all)
 	return all
@@ -44,6 +45,9 @@ func outOfMemoryError(size uint64, all []space) error {
 	var largest space
 	var leaderless []string
 	for _, s := range all {
+		if s.diskAlarm != "" {
+			return message.Errorf(message.OutOfMemory, "cannot allocate %s: %s", message.SizeText(size), s.diskAlarm)
+		}
 		if s.leaderless {
 			leaderless = append(leaderless, s.id.String())
 			continue

@@ -92,3 +92,18 @@ func (d *Directory) Memory(id NodeID) uint64 {
 	}
 	return d.Settings.Memory
 }
+
+// DiskFullText explains an OutOfMemory that a node's nearly full disk has caused. Such a reply has the node in Final.
+func DiskFullText(id NodeID) string {
+	return "the disk of node " + id.String() + " is nearly full, so its companies refuse new data; nothing was changed; free some space on that disk, or delete data"
+}
+
+// DiskAlarm returns the DiskFullText of an owner of a company, or "" if all have enough disk space.
+func (d *Directory) DiskAlarm(id CompanyID) string {
+	for _, o := range d.Companies[id].Owners {
+		if n := d.Node(o.Node); n != nil && n.DiskFull {
+			return DiskFullText(n.ID)
+		}
+	}
+	return ""
+}

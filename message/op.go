@@ -187,6 +187,8 @@ const (
 
 	NAMES // read at most Value entries of the directory's name index, starting at the name in Data: section 23
 
+	RESOURCES // directory: record the memory and the disk alarm of the node described in Data
+
 	opEnd
 )
 
@@ -341,20 +343,21 @@ var specs = [math.MaxUint8 + 1]Spec{
 	APPLIED: unlogged("APPLIED", ToNode, FromNodes, Admin, sendOnce, allowLate),
 
 	// Membership and placement. Anyone may ask for a change; only nodes plan one or report its progress.
-	MASTER:   logged("MASTER", ToDirectory, FromAnyone, Admin, "choose a master", noReceipt, noDoubt, checkedOnApply),
-	RECOVER:  logged("RECOVER", ToDirectory, FromAnyone, Admin, "recover a company", noReceipt, noDoubt, anyFormat),
-	UPGRADE:  logged("UPGRADE", ToDirectory, FromAnyone, Admin, "upgrade", noReceipt, noDoubt, anyFormat),
-	RECORD:   logged("RECORD", ToDirectory, FromAnyone, ReadWrite, "RECORD", noReceipt, noDoubt, since(6, "deduplication in the directory")),
-	ADMIT:    logged("ADMIT", ToDirectory, FromJoinersOrNodes, Admin, "admit a node", noReceipt, noDoubt, anyFormat),
-	RETIRE:   logged("RETIRE", ToDirectory, FromLauncherOrNodes, Admin, "retire", noReceipt, noDoubt, anyFormat),
-	DISMISS:  logged("DISMISS", ToDirectory, FromLauncherOrNodes, Admin, "dismiss a node", noReceipt, noDoubt, anyFormat),
-	GONE:     logged("GONE", ToDirectory, FromLauncherOrNodes, Admin, "a node is gone", noReceipt, noDoubt, anyFormat),
-	BOOT:     logged("BOOT", ToDirectory, FromNodes, Admin, "boot", noReceipt, noDoubt, anyFormat),
-	MOVE:     logged("MOVE", ToDirectory, FromNodes, Admin, "move", noReceipt, noDoubt, anyFormat),
-	REPLACE:  logged("REPLACE", ToDirectory, FromNodes, Admin, "replace", noReceipt, noDoubt, anyFormat),
-	FOUND:    logged("FOUND", ToDirectory, FromNodes, Admin, "found a company", noReceipt, noDoubt, anyFormat),
-	CAPACITY: logged("CAPACITY", ToCompany, FromNodes, Admin, "set the capacity", noReceipt, noDoubt, anyFormat),
-	LEADER:   unlogged("LEADER", ToNode, FromAnyone, Admin, sendOnce, refuseLate),
+	MASTER:    logged("MASTER", ToDirectory, FromAnyone, Admin, "choose a master", noReceipt, noDoubt, checkedOnApply),
+	RECOVER:   logged("RECOVER", ToDirectory, FromAnyone, Admin, "recover a company", noReceipt, noDoubt, anyFormat),
+	UPGRADE:   logged("UPGRADE", ToDirectory, FromAnyone, Admin, "upgrade", noReceipt, noDoubt, anyFormat),
+	RECORD:    logged("RECORD", ToDirectory, FromAnyone, ReadWrite, "RECORD", noReceipt, noDoubt, since(6, "deduplication in the directory")),
+	ADMIT:     logged("ADMIT", ToDirectory, FromJoinersOrNodes, Admin, "admit a node", noReceipt, noDoubt, anyFormat),
+	RETIRE:    logged("RETIRE", ToDirectory, FromLauncherOrNodes, Admin, "retire", noReceipt, noDoubt, anyFormat),
+	DISMISS:   logged("DISMISS", ToDirectory, FromLauncherOrNodes, Admin, "dismiss a node", noReceipt, noDoubt, anyFormat),
+	GONE:      logged("GONE", ToDirectory, FromLauncherOrNodes, Admin, "a node is gone", noReceipt, noDoubt, anyFormat),
+	BOOT:      logged("BOOT", ToDirectory, FromNodes, Admin, "boot", noReceipt, noDoubt, anyFormat),
+	RESOURCES: logged("RESOURCES", ToDirectory, FromNodes, Admin, "change a node's resources", noReceipt, noDoubt, since(7, "changing the resources of nodes")),
+	MOVE:      logged("MOVE", ToDirectory, FromNodes, Admin, "move", noReceipt, noDoubt, anyFormat),
+	REPLACE:   logged("REPLACE", ToDirectory, FromNodes, Admin, "replace", noReceipt, noDoubt, anyFormat),
+	FOUND:     logged("FOUND", ToDirectory, FromNodes, Admin, "found a company", noReceipt, noDoubt, anyFormat),
+	CAPACITY:  logged("CAPACITY", ToCompany, FromNodes, Admin, "set the capacity", noReceipt, noDoubt, anyFormat),
+	LEADER:    unlogged("LEADER", ToNode, FromAnyone, Admin, sendOnce, refuseLate),
 
 	// Orders for the launcher, which checks the sender itself.
 	DIE:        unlogged("DIE", ToLauncher, FromAnyone, Admin, sendOnce, refuseLate),

@@ -1,6 +1,9 @@
 package message
 
-import "fmt"
+import (
+	"fmt"
+	"time"
+)
 
 // The types in this file are sent as JSON in the Data of replies. They serve diagnostics, and are not on the hot path.
 
@@ -23,9 +26,14 @@ type ReplicaStatus struct {
 	Changes uint64 `json:"changes,omitempty"` // changes applied since the process started
 	// Stored is the bytes that allocations, keys and values take. Unlike Used, it leaves out the gaps between values.
 	Stored uint64 `json:"stored,omitempty"`
+	// Earlier is an index that the replica had applied MaxLag ago. It is nil from an older program.
+	Earlier *uint64 `json:"earlier,omitempty"`
 	// Lacking lists the tables whose keys have moved to the company, but not all to this replica. It is set only while there is no leader.
 	Lacking []string `json:"lacking,omitempty"`
 }
+
+// MaxLag is the time by which a healthy replica may lag behind the others. It exceeds the time that collecting all statuses takes.
+const MaxLag = 2 * time.Second
 
 // NodeStatus is a node's own status: the reply to STATUS.
 type NodeStatus struct {
@@ -51,6 +59,8 @@ type NodeStatus struct {
 	// DiskFree and DiskTotal describe the file system that holds the node's files, in bytes. They are 0 if unknown.
 	DiskFree  uint64 `json:"disk_free"`
 	DiskTotal uint64 `json:"disk_total"`
+	// DiskStalledMS is how long the disk has not responded, or 0 if it works.
+	DiskStalledMS int64 `json:"disk_stalled_ms,omitempty"`
 	// Delays are the artificial delays that a topology or a fault adds to the frames that this node sends to its neighbors. They
 	// do not include the network's own latency.
 	Delays []Delay `json:"delays,omitempty"`

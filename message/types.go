@@ -397,6 +397,8 @@ type Node struct {
 	Memory      uint64 `json:"memory,omitempty"`  // bytes that it contributes to the heap; 0 means Settings.Memory
 	Leaving     bool   `json:"leaving,omitempty"` // being drained: it gets no new replicas, and its replicas move away
 	Gone        bool   `json:"gone,omitempty"`    // permanently removed; its ID is never reused
+	// DiskFull means that the node is short of disk space, so that its companies refuse new data.
+	DiskFull bool `json:"disk_full,omitempty"`
 	// Key is a random number that a joining node chose before it sent ADMIT, so that a retry gets the same ID.
 	Key uint64 `json:"key,omitempty"`
 	// Signs is the public key with which the node signs receipts, in the format of a key file.

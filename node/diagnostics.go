@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"runtime"
-	"syscall"
 
 	"dmalloc/internal/server/web/exposition"
 	"dmalloc/message"
@@ -46,13 +45,4 @@ func (n *Node) replyText(m *message.Message, reply func(*message.Message), f fun
 		reply(a)
 	}
 	n.query(m, answer, queryTimeout, func(context.Context) (any, error) { return nil, nil })
-}
-
-// diskSpace returns the free and the total bytes of the file system that holds dir, or zeros if they are unknown.
-func diskSpace(dir string) (free, total uint64) {
-	var s syscall.Statfs_t
-	if err := syscall.Statfs(dir, &s); err != nil {
-		return 0, 0
-	}
-	return s.Bavail * uint64(s.Bsize), s.Blocks * uint64(s.Bsize)
 }

@@ -13,6 +13,6 @@ func (n *Node) eventView() events.View {
 	for _, r := range n.owners.Replicas() {
 		v.Replicas = append(v.Replicas, r.Status())
 	}
-	v.DiskFree, v.DiskTotal = diskSpace(n.cfg.Dir)
+	v.DiskFree, v.DiskTotal = n.cfg.DiskSpace()
 	return v
 }

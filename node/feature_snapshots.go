@@ -21,7 +21,7 @@ func (n *Node) freeSpace() uint64 {
 	if full, _ := n.disk.State(); full {
 		return 0
 	}
-	free, _ := diskSpace(n.cfg.Dir)
+	free, _ := n.cfg.DiskSpace()
 	return free
 }
 

@@ -20,6 +20,9 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 		if m.Flags&message.Traced != 0 {
 			a.Path = m.Path
 		}
+		if a.Status == message.OutOfMemory && m.Op.Spec().Target == message.ToCompany {
+			n.resources.ExplainRefusal(a)
+		}
 		n.stats.Observe(m.Op, a.Status, time.Since(n.started)-begin)
 		reply(a)
 	}
@@ -154,7 +157,8 @@ func (n *Node) Status() message.NodeStatus {
 	}
 	s.CaughtUp, s.Stopping, s.Cache = n.checkLeaders() == nil && !n.starting.Load(), n.stopping.Load(), n.holder.Status()
 	s.TimeMS = time.Now().UnixMilli()
-	s.DiskFree, s.DiskTotal = diskSpace(n.cfg.Dir)
+	s.DiskFree, s.DiskTotal = n.cfg.DiskSpace()
+	s.DiskStalledMS = n.resources.DiskStalled().Milliseconds()
 	s.Detector, s.Jobs = n.detectorView(), n.jobs.Running()
 	for _, other := range n.directory.Load().Nodes {
 		if d := n.transport.Delay(other.ID); d > 0 {

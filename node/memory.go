@@ -74,7 +74,7 @@ func (n *Node) memoryUse() message.MemoryUse {
 
 // memoryLimits returns this node's memory limits for the heap and for the cache.
 func (n *Node) memoryLimits() (heap, cache uint64) {
-	return n.directory.Load().Memory(n.cfg.ID), cmp.Or(n.cfg.Settings.Cache, message.DefaultCache)
+	return cmp.Or(n.cfg.Memory, n.directory.Load().Memory(n.cfg.ID)), cmp.Or(n.cfg.Settings.Cache, message.DefaultCache)
 }
 
 // offHeap estimates the memory that the collector does not manage: the executable and its libraries.

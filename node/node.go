@@ -36,6 +36,7 @@ import (
 	"dmalloc/internal/server/pagetable"
 	"dmalloc/internal/server/quorum"
 	"dmalloc/internal/server/receipts"
+	"dmalloc/internal/server/resources"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/spill"
 	"dmalloc/internal/server/stats"
@@ -78,6 +79,7 @@ type Config struct {
 	Debug       bool          // serve profiles over HTTP
 	// SetGCLimits sets the garbage collector's memory limit in bytes, and the percentage by which the Go heap may grow. It may be nil.
 	SetGCLimits func(limit uint64, growth int)
+	Memory      uint64 // the --memory of this start; 0 keeps the node's last one
 	// Spill is a directory for the heap's pages, so that they need not fit into memory. If it is empty, they stay in memory.
 	Spill   string
 	Certs   *certs.Config       // for all listeners and connections; nil disables TLS
@@ -93,6 +95,8 @@ type Config struct {
 	// to run a cluster in virtual time.
 	Dial   func(ctx context.Context, address string) (net.Conn, error)
 	Uptime func() time.Duration
+	// DiskSpace returns the free and the total bytes of the disk that holds Dir. nil means those of the file system.
+	DiskSpace func() (free, total uint64)
 }
 
 // Node is one running node.
@@ -129,6 +133,7 @@ type Node struct {
 	fence       *fence.Guard
 	jobs        *job.Runner
 	statusWatch *statuswatch.Server
+	resources   *resources.Service
 
 	directory       atomic.Pointer[message.Directory]
 	directorySource atomic.Pointer[message.Directory] // the value from which directory was derived
@@ -188,6 +193,9 @@ const maxQueries = 8 // concurrent slow requests, such as SQL and LOG; further o
 func Start(cfg Config) (_ *Node, err error) {
 	if message.AcksDefault.All(cfg.Settings.Acks) {
 		cfg.Settings.Runs = 0 // no owner acknowledges an allocation from preallocated blocks
+	}
+	if cfg.DiskSpace == nil {
+		cfg.DiskSpace = func() (free, total uint64) { return resources.DiskSpace(cfg.Dir) }
 	}
 	n := &Node{cfg: cfg, stats: stats.New(), started: time.Now(), querySlots: make(chan struct{}, maxQueries),
 		election: election.New(), failure: make(chan error, 1), left: make(chan struct{}), announced: make(chan struct{}), preferredPending: map[message.CompanyID]bool{}, removable: map[replicaKey]bool{}, failedStarts: map[replicaKey]time.Time{}, sealing: map[replicaKey]bool{}, membershipChanges: membershipChanges{}, wake: make(chan struct{}, 1)}

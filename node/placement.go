@@ -35,7 +35,8 @@ func (n *Node) planPlacement() {
 		for ctx.Err() == nil && r.Leads() {
 			d := directoryOf(r)
 			lost := n.lostNodes()
-			c := ring.NextWith(d, ring.Liveness{Dead: func(id message.NodeID) bool { return lost[id] }, Down: n.deadOrUnknown, Away: n.notAlive, Stuck: n.membershipChanges.stuck(d, time.Now())})
+			down := func(id message.NodeID) bool { return n.deadOrUnknown(id) || d.Nodes[id].DiskFull } // the last choices for new replicas
+			c := ring.NextWith(d, ring.Liveness{Dead: func(id message.NodeID) bool { return lost[id] }, Down: down, Away: n.notAlive, Stuck: n.membershipChanges.stuck(d, time.Now())})
 			if c.Op == message.NONE {
 				return
 			}
@@ -174,12 +175,12 @@ func (n *Node) transferToPreferred(r *owner.Replica) {
 // are kept, so a reduction may have to wait.
 func (n *Node) reconcileCapacity(r *owner.Replica) {
 	c := n.directory.Load().Company(r.ID)
-	if r.ID == 0 || c == nil || !r.NeedsResize(c.Capacity) {
+	if r.ID == 0 || c == nil || !r.NeedsResize(n.resources.Capacity(c)) {
 		return
 	}
 	m := message.New(message.CAPACITY)
-	m.Company, m.Value = r.ID, c.Capacity
-	r.Do(m, func(*message.Message) {}) // a failure is retried at the next tick
+	m.Company, m.Value = r.ID, n.resources.Capacity(c)
+	n.documents.Propose(r, m, func(*message.Message) {}) // a failure is retried at the next tick
 }
 
 // awaitsCapacity reports whether a company is so new that reconcileCapacity has not given it a capacity. Clients already find it

@@ -42,6 +42,7 @@ func (n *Node) Ready(ctx context.Context) error {
 	short, cancel := context.WithTimeout(ctx, leaderlessTimeout)
 	defer cancel()
 	n.awaitStartRecorded(short) // the directory may have no majority
+	n.resources.AwaitMemory(short)
 	if n.identity.Boot == 1 && !n.cfg.Join && !n.addedLater() {
 		n.balanceInitialLeaders(ctx)
 	}

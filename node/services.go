@@ -1,6 +1,8 @@
 package node
 
 import (
+	"time"
+
 	"dmalloc/client"
 	"dmalloc/internal/server/fence"
 	"dmalloc/internal/server/job"
@@ -10,6 +12,7 @@ import (
 	"dmalloc/internal/server/pagers"
 	"dmalloc/internal/server/rebalance"
 	"dmalloc/internal/server/receipts"
+	"dmalloc/internal/server/resources"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/statuswatch"
 	"dmalloc/internal/sys/boottime"
@@ -35,6 +38,10 @@ func (n *Node) openServices() (err error) {
 		RegisterNodes: n.registerNodes, AskOnce: n.askOnce, Uptime: n.cfg.Uptime,
 	})
 	n.statusWatch = statuswatch.New(host{n}, statuswatch.Config{Stats: n.stats, Status: n.Status, ReportVotes: func(on bool) { n.owners.TraceVotes(on) }})
+	n.resources = resources.New(host{n}, resources.Config{
+		Memory: n.cfg.Memory, DiskSpace: n.cfg.DiskSpace, SyncDelay: func() time.Duration { _, slow := n.disk.State(); return slow },
+		Admitted: n.startRecorded, Down: n.dead, Refresh: n.refreshDirectory, Fail: n.fail,
+	})
 	commands, faults, err := n.newControlPlane()
 	if err != nil {
 		return err
@@ -55,6 +62,7 @@ func (n *Node) openServices() (err error) {
 		keyviews.New(host{n}),
 		pagers.New(host{n}),
 		n.statusWatch.Service(),
+		n.resources.Service(),
 		n.newDiscovery().Service(),
 		commands,
 		faults,

@@ -99,7 +99,7 @@ func (w *bulkWriter) send(ctx context.Context, c message.CompanyID, items []mess
 		w.written.Add(uint64(len(items) - 1))
 	case code == message.Elsewhere && a != nil:
 		return wait.Each(kv.Regroup(a, items), func(p kv.Part) error { return w.send(ctx, p.Company, p.Items) })
-	case code == message.OutOfMemory && a != nil:
+	case code == message.OutOfMemory && a != nil && a.Final == message.NoNode:
 		return message.Errorf(message.OutOfMemory, "company %s is full; free some space (`companies` shows the usage), or %s", a.Company, w.st.GrowthAdvice())
 	}
 	return err

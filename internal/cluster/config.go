@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/client"
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/core/signed"
@@ -121,6 +122,7 @@ type Config struct {
 type Registry interface {
 	Directory(ctx context.Context) (*message.Directory, error)
 	Admit(ctx context.Context, n message.Node) (message.NodeID, error) // idempotent for the same n.Key
+	Companies(ctx context.Context) ([]client.Company, error)
 	Dismiss(ctx context.Context, id message.NodeID) error
 	Gone(ctx context.Context, id message.NodeID) error
 	CheckUpgrade(ctx context.Context) error
@@ -331,8 +333,6 @@ func (c *Config) checkImmutable(found *clusterState) error {
 		return differ("--registers", kind[s.Signed], kind[*c.Signed])
 	case c.Companies != 0 && c.Companies != s.Companies:
 		return differ("--companies", s.Companies, c.Companies)
-	case c.Memory != 0 && c.Memory != s.Memory:
-		return differ("--memory", message.SizeText(s.Memory), message.SizeText(c.Memory))
 	case c.Tick != 0 && c.Tick != s.Tick:
 		return differ("tick", s.Tick, c.Tick)
 	case c.Election != 0 && c.Election != s.Election:

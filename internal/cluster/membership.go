@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/certs"
 	"dmalloc/client"
+	"dmalloc/client/admin"
 	"dmalloc/internal/core/ring"
 	"dmalloc/message"
 )
@@ -73,7 +74,7 @@ func (l *Launcher) AddNode(ctx context.Context, host string, progress func(strin
 		return client.Node{}, err
 	}
 	progress("registering the new node in the directory")
-	id, err := directory.Admit(ctx, message.Node{ID: message.NoNode, Host: admission.Host, Key: admission.Key})
+	id, err := directory.Admit(ctx, message.Node{ID: message.NoNode, Host: admission.Host, Key: admission.Key, Memory: l.memoryOfNewNode(ctx, directory)})
 	if err != nil {
 		return client.Node{}, fmt.Errorf("admit a node: %w", err)
 	}
@@ -345,7 +346,11 @@ func (l *Launcher) beginRemoval(ctx context.Context, id message.NodeID) error {
 	ours := l.find(id) != nil
 	l.mu.Unlock()
 	if n == nil || !n.Gone || !ours { // otherwise only its process and its files remain
-		if err := ring.CheckRemoval(d, id, l.running(ctx, d)); err != nil {
+		companies, err := directory.Companies(ctx)
+		if err != nil {
+			return err
+		}
+		if err := ring.CheckRemoval(d, id, l.running(ctx, d), admin.Usage(companies)); err != nil {
 			return err
 		}
 	}
@@ -355,6 +360,15 @@ func (l *Launcher) beginRemoval(ctx context.Context, id message.NodeID) error {
 		}
 	}
 	return l.drainNode(id, d)
+}
+
+// memoryOfNewNode returns the --memory that this launcher's nodes have now, or 0 if that is the cluster's original one.
+func (l *Launcher) memoryOfNewNode(ctx context.Context, directory Registry) uint64 {
+	d, err := directory.Directory(ctx)
+	if states := l.States(); err == nil && len(states) > 0 && d.Node(states[0].ID) != nil {
+		return d.Node(states[0].ID).Memory
+	}
+	return 0
 }
 
 // running returns a function that reports whether a node runs. Only the nodes that joined by themselves must be asked.

@@ -68,6 +68,8 @@ func (r *fakeRegistry) Gone(_ context.Context, id message.NodeID) error {
 	return nil
 }
 
+func (r *fakeRegistry) Companies(context.Context) ([]client.Company, error) { return nil, nil }
+
 func (r *fakeRegistry) CheckUpgrade(context.Context) error { return nil }
 
 func (r *fakeRegistry) Raise(context.Context) (int, error) {

@@ -32,6 +32,7 @@ type NodeConfig struct {
 	ForwardRequests bool     `json:"orders"`         // the launcher accepts requests through the node's pipes: see Pipe
 	Join            bool     `json:"join"`           // the node was added or wiped, and starts the replicas that the directory assigns to it
 	Debug           bool     `json:"debug"`
+	Memory          uint64   `json:"memory,omitempty"`   // the --memory of this start; 0 keeps the node's last one
 	Spill           string   `json:"spill,omitempty"`    // a directory for the heap's pages; empty: they are in memory
 	Certs           string   `json:"certs,omitempty"`    // directory with the node's certificate; empty: no TLS
 	Insecure        bool     `json:"insecure,omitempty"` // allow non-loopback addresses without certificates

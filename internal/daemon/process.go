@@ -67,7 +67,7 @@ func (p Process) nodeConfig(c cluster.NodeConfig, at ports, own *certs.Config, g
 	p.Log.Info("starting node", "version", p.Version, "node", c.ID, "cluster", c.Settings.Cluster, "address", at.messages.Addr().String(),
 		"listen", at.messages.TCPListener.Addr().String(), "http", at.http.Addr().String(), "tls", own != nil, "data", c.Dir, "pid", os.Getpid())
 	return node.Config{
-		ID: c.ID, Incarnation: c.Incarnation, Join: c.Join, Settings: c.Settings, Hosts: c.Hosts, Host: c.Host, Dir: c.Dir, Spill: c.Spill,
+		ID: c.ID, Incarnation: c.Incarnation, Join: c.Join, Settings: c.Settings, Hosts: c.Hosts, Host: c.Host, Dir: c.Dir, Spill: c.Spill, Memory: c.Memory,
 		Listener: at.messages, HTTP: at.http, Control: c.Control,
 		Certs: own, Tokens: c.Tokens, Guard: guard, Origins: c.Origins, PublicURLs: c.PublicURLs, Pagers: c.Pagers, Debug: c.Debug,
 		Version: p.Version, Log: p.Log, Journal: p.Journal, SetGCLimits: collectWithin, AlignTimers: true,

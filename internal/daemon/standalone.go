@@ -139,12 +139,6 @@ func (s *standalone) openPorts(ctx context.Context) error {
 func (s *standalone) settingsFor(me membership) (message.Settings, error) {
 	asked := s.Settings
 	asked.Data = s.Node.Dir
-	if int(me.ID) >= me.Settings.Nodes { // a node that joined has its own --memory
-		if has := cmp.Or(me.Memory, me.Settings.Memory); asked.Memory != 0 && asked.Memory != has {
-			return me.Settings, message.Errorf(message.InvalidArgument, "node %s joined with --memory %s, which cannot be changed; omit the option", me.ID, message.FormatSize(has))
-		}
-		asked.Memory = 0
-	}
 	return asked.Resume(me.Settings, max(me.Settings.Version, me.format))
 }
 
@@ -184,6 +178,7 @@ func (s *standalone) serve(ctx context.Context) error {
 		return err
 	}
 	s.Node.ID, s.Node.Incarnation, s.Node.Settings, s.Node.Hosts = me.ID, me.Incarnation, me.Settings, me.Hosts
+	s.Node.Memory = s.Settings.Memory
 	s.Node.Join = me.Incarnation > 0 || int(me.ID) >= me.Settings.Nodes
 	c := s.nodeConfig(s.Node, s.ports, own, s.guard)
 	c.Host, c.JoinDirectory, c.Founders, c.Drills = s.Host, s.found, me.Founders, s.Drills

@@ -36,9 +36,9 @@ func statusText(r health.Report) string {
 	var b strings.Builder
 	c := r.Cluster
 	fmt.Fprintf(&b, "%s\n\n", format.Escape(r.Verdict, false))
-	fmt.Fprintf(&b, "cluster %s: %d of %s reachable, version %s\nreplication: %s per company, %s per register, acks %s\nmemory per node: %s of heap, up to %s of cache%s\ndead nodes are %s\n",
+	fmt.Fprintf(&b, "cluster %s: %d of %s reachable, version %s\nreplication: %s per company, %s per register, acks %s\n%s\nmemory per node: %s of heap, up to %s of cache%s\ndead nodes are %s\n",
 		format.Escape(c.ID, false), c.Answering, format.Count(c.Nodes, "node"), format.Escape(strings.Join(c.Versions, ", "), false), format.Count(c.Replicas, "owner"), replicasText(c), format.Escape(c.Acks, false),
-		message.SizeText(c.Memory), message.SizeText(c.Cache), writeBackText(c.WriteBack)+preallocationText(c.Runs), replacedText(c.ReplaceAfterMS))
+		c.ToleranceText(), memoryText(c), message.SizeText(c.Cache), writeBackText(c.WriteBack)+preallocationText(c.Runs), replacedText(c.ReplaceAfterMS))
 	if c.Master != nil {
 		fmt.Fprintf(&b, "node %s is the master: it leads every company that it owns\n", *c.Master)
 	}
@@ -137,6 +137,14 @@ func replicasText(c health.Cluster) string {
 		return fmt.Sprintf("%d signing replicas", c.RegisterReplicas)
 	}
 	return format.Count(c.RegisterReplicas, "replica")
+}
+
+// memoryText gives the nodes' --memory, or its range.
+func memoryText(c health.Cluster) string {
+	if c.MaxMemory == 0 {
+		return message.SizeText(c.Memory)
+	}
+	return message.SizeText(c.Memory) + " to " + message.SizeText(c.MaxMemory)
 }
 
 // replacedText describes when a dead node is replaced.

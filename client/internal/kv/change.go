@@ -115,7 +115,7 @@ func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, 
 
 // explainOutOfMemory rewords a refusal for lack of space, because a change cannot choose another company. Other errors pass unchanged.
 func (st *Store) explainOutOfMemory(s *Schema, err error, a *message.Message, key []byte) error {
-	if message.CodeOf(err) != message.OutOfMemory || a == nil {
+	if message.CodeOf(err) != message.OutOfMemory || a == nil || a.Final != message.NoNode { // with Final, the node has explained that its disk is full
 		return err
 	}
 	return message.Errorf(message.OutOfMemory, "%s is stored in company %s, which has only %s free; nothing was changed; free some space in company %s (`companies` shows its usage), or %s, and keys will move to them",

@@ -147,7 +147,7 @@ func change(d *message.Directory, m *message.Message) company.Result {
 		return dropTable(d, m.Data)
 	case message.TABLEMOVE:
 		return moveSlots(d, m.Value, m.Data)
-	case message.BOOT, message.RETIRE, message.REPLACE:
+	case message.BOOT, message.RETIRE, message.REPLACE, message.RESOURCES:
 	default:
 		return refuse(message.Unsupported, "the directory does not know %s", m.Op)
 	}
@@ -165,6 +165,9 @@ func change(d *message.Directory, m *message.Message) company.Result {
 	n := d.Node(req.ID)
 	if n == nil {
 		return refuse(message.NoSuchNode, "node %s is not in the directory; it has %d nodes", req.ID, len(d.Nodes))
+	}
+	if m.Op == message.RESOURCES {
+		return setResources(d, n, req)
 	}
 	if m.Op == message.BOOT {
 		r := boot(n, req)

@@ -3,6 +3,7 @@
 // the log of company 0 change it:
 //
 //	BOOT    records a node's start: its address and its boot count
+//	RESOURCES  records a node's memory, and whether its disk is nearly full
 //	RETIRE  gives a node that lost its disk a new incarnation, and adds a joining replica for each lost one
 //	REPLACE records that a joining replica has become a voter, and unlists the replica that it replaces
 //	ADMIT, DISMISS, GONE  add a node; start its removal; finish its removal

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/ring"
 	"dmalloc/message"
 )
 
@@ -38,6 +39,24 @@ func admit(d *message.Directory, data []byte) company.Result {
 	id := message.NodeID(len(d.Nodes))
 	d.Nodes = append(d.Nodes, message.Node{ID: id, Host: req.Host, Address: req.Address, HTTP: req.HTTP, Memory: req.Memory, Key: req.Key})
 	return company.Result{Value: uint64(id)}
+}
+
+// setResources records a node's memory and disk alarm, unless the request is from an earlier start.
+func setResources(d *message.Directory, n *message.Node, req message.Node) company.Result {
+	if why := lacks(d, "changing the resources of nodes", message.RESOURCES.Spec().Format); why.Code != message.Done {
+		return why
+	}
+	if req.Incarnation != n.Incarnation || req.Boot != n.Boot {
+		return refuse(message.Conflict, "node %s has restarted since it reported its resources; nothing was changed", n.ID)
+	}
+	n.Memory, n.DiskFull = req.Memory, req.DiskFull
+	ring.SetCapacities(d)
+	return company.Result{}
+}
+
+// CanChangeResources returns an error if the cluster's data format does not support RESOURCES.
+func CanChangeResources(d *message.Directory) error {
+	return errorOf(lacks(d, "changing the resources of nodes", message.RESOURCES.Spec().Format))
 }
 
 // beginRemoval marks a node as leaving.

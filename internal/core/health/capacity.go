@@ -23,7 +23,7 @@ func (j *evaluator) capacities() {
 	var full []message.CompanyID
 	var fullest message.ReplicaStatus
 	for i := range j.d.Companies {
-		if r := j.newestReplica(&j.d.Companies[i]); r.Company != 0 && NearlyFull(r) {
+		if r := j.newestReplica(&j.d.Companies[i]); r.Company != 0 && NearlyFull(r) && !j.hasFullDisk(&j.d.Companies[i]) {
 			if full = append(full, r.Company); len(full) == 1 || r.Room < fullest.Room {
 				fullest = r
 			}

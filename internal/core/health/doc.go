@@ -9,8 +9,8 @@
 //	  ▼                                                      ▼
 //	Report: a one-line verdict and details     minimalSets: the smallest sets that satisfy every need
 //
-//	HEALTH1  Healthy means that every owner and replica is available, and that each company has a leader that all of its
-//	    owners can reach.
+//	HEALTH1  Healthy means that every owner and replica is available and up to date, that each company has a leader that
+//	    all of its owners can reach, and that no node is stopping or has a disk that hangs or is nearly full.
 //	HEALTH2  Unavailable means that some company or register cannot be used now. Any other state is degraded.
 //	HEALTH3  Each set in Revive restores everything that returning nodes can restore, and no smaller set does. If the search
 //	    would take too long, the report has one sufficient set and says so. If the network is not a full mesh, a node

@@ -9,7 +9,6 @@ import (
 )
 
 const (
-	maxLag       = 1024      // log entries; an owner that lags by more is catching up
 	lowDiskSpace = 256 << 20 // bytes
 	maxClockSkew = 500       // milliseconds
 	unknown      = "unknown" // the node does not respond, and no launcher knows its state
@@ -54,6 +53,7 @@ func Evaluate(v View) Report {
 	j.distances()
 	wants := j.registers()
 	j.verdict(append(needs, wants...))
+	j.report.Cluster.Tolerates = j.tolerates()
 	return j.report
 }
 
@@ -125,6 +125,16 @@ func (j *evaluator) cluster() {
 	s := j.d.Settings
 	c := Cluster{ID: s.Cluster, Nodes: len(j.d.Present()), Versions: []string{}, Epoch: j.d.Epoch, Replicas: s.Replicas,
 		RegisterReplicas: j.d.Registers.Replicas, Signed: s.Signed, Acks: s.Acks, Memory: s.Memory}
+	for i, n := range j.d.Present() {
+		if memory := j.d.Memory(n.ID); i == 0 {
+			c.Memory, c.MaxMemory = memory, memory
+		} else {
+			c.Memory, c.MaxMemory = min(c.Memory, memory), max(c.MaxMemory, memory)
+		}
+	}
+	if c.MaxMemory == c.Memory {
+		c.MaxMemory = 0
+	}
 	if id, some := j.d.ActiveMaster(); some {
 		c.Master = &id
 	}
@@ -224,8 +234,8 @@ func (j *evaluator) verdict(needs []need) {
 	if r.State == Degraded {
 		parts = j.degradedReasons(underReplicated, cutOff, behind, waiting)
 	}
-	if expired := j.expired(); len(expired) > 0 {
-		r.State, parts = worse(r.State, Degraded), append(parts, expired...)
+	if faults := append(j.nodeFaults(), j.expired()...); len(faults) > 0 {
+		r.State, parts = worse(r.State, Degraded), append(parts, faults...)
 	}
 	var failing []string
 	if r.Backup, failing = j.backups(); len(failing) > 0 {

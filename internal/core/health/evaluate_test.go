@@ -318,3 +318,39 @@ func BenchmarkJudgeCached(b *testing.B) {
 		Evaluate(v)
 	}
 }
+
+func TestTolerance(t *testing.T) {
+	fiveReplicas := healthyView(5)
+	fiveReplicas.Directory = ring.Plan(message.Settings{Nodes: 5, Replicas: 5, RegisterReplicas: 5, Companies: 1, Memory: 1 << 30}, nil)
+	for id, s := range fiveReplicas.Statuses {
+		s.Replicas = nil
+		for _, c := range fiveReplicas.Directory.Companies {
+			s.Replicas = append(s.Replicas, message.ReplicaStatus{Company: c.ID, Replica: c.Owners[id].Replica, Leader: new(message.NodeID(0))})
+		}
+		fiveReplicas.Statuses[id] = s
+	}
+	acksAll := healthyView(3)
+	acksAll.Directory.Settings.Acks = "all"
+	earlier := func(applied, earlier uint64) View {
+		return change(healthyView(3), 0, func(s *message.NodeStatus) { s.Replicas[1].Applied, s.Replicas[1].Earlier = applied, &earlier })
+	}
+	for name, c := range map[string]struct {
+		view  View
+		state State
+		text  string
+	}{
+		"one node":                {healthyView(1), Healthy, "tolerates no node failure now"},
+		"three nodes":             {healthyView(3), Healthy, "tolerates 1 node failure now"},
+		"five nodes":              {healthyView(5), Healthy, "tolerates 1 node failure now, because each company needs a majority of its 3 owners"},
+		"five replicas":           {fiveReplicas, Healthy, "tolerates 2 node failures now"},
+		"one of five is dead":     {without(healthyView(5), "dead", 1), Degraded, "tolerates no node failure now"},
+		"acks all":                {acksAll, Healthy, "tolerates no node failure now, because with acks all, writes need every owner"},
+		"one is stopping":         {change(healthyView(3), 1, func(s *message.NodeStatus) { s.Stopping = true }), Degraded, "tolerates no node failure now"},
+		"far behind, but brief":   {earlier(100_000, 100), Healthy, "tolerates 1 node failure now"},
+		"one entry, but for long": {earlier(101, 101), Degraded, "tolerates no node failure now"},
+	} {
+		if r := Evaluate(c.view); r.State != c.state || r.Cluster.ToleranceText() != c.text {
+			t.Errorf("%s: %s; %s", name, r.Verdict, r.Cluster.ToleranceText())
+		}
+	}
+}

@@ -39,7 +39,7 @@ func (j *evaluator) memory() *Memory {
 	fmt.Fprint(&b, j.d.Epoch, j.d.Registers.Epoch, len(j.d.Registers.Next))
 	for _, n := range j.d.Present() {
 		s, answers := j.answers(n.ID)
-		fmt.Fprint(&b, " ", n.ID, j.states[n.ID], answers, s.Incarnation)
+		fmt.Fprint(&b, " ", n.ID, j.states[n.ID], answers, s.Incarnation, s.DiskStalledMS > 0)
 	}
 	if key := b.String(); key != j.cache.key {
 		*j.cache = Memory{key: key, searches: map[string]searchResult{}}

@@ -34,6 +34,14 @@ func (j *evaluator) company(d *message.Company) (Company, []need) {
 			continue
 		}
 		r, ok := replica(s, d.ID, o.Replica)
+		// Trust only a node's claim about itself, because a follower may not have noticed the leader's death yet. A leader
+		// whose disk hangs stays until its next write, which causes an election.
+		if r.State == "" && r.Leader != nil && *r.Leader == o.Node && r.Term >= term {
+			c.Leader, term = new(o.Node), r.Term
+		}
+		if s.DiskStalledMS > 0 {
+			r.State = "its disk does not respond"
+		}
 		if !ok || r.State != "" {
 			c.Broken = append(c.Broken, o.Node)
 			if r.State != "" {
@@ -43,14 +51,9 @@ func (j *evaluator) company(d *message.Company) (Company, []need) {
 		}
 		serving[o.Node] = r
 		applied = max(applied, r.Applied)
-		// Trust only a node's claim about itself, because a follower may not have noticed the leader's death yet.
-		if r.Leader != nil && *r.Leader == o.Node && r.Term >= term {
-			node := o.Node
-			c.Leader, term = &node, r.Term
-		}
 	}
 	for _, n := range c.Owners {
-		if r, ok := serving[n]; ok && (applied-r.Applied > maxLag || applied > r.Applied && !j.v.Statuses[n].CaughtUp) && !slices.Contains(c.CatchingUp, n) {
+		if r, ok := serving[n]; ok && (lags(r, serving) || applied > r.Applied && !j.v.Statuses[n].CaughtUp) && !slices.Contains(c.CatchingUp, n) {
 			c.CatchingUp = append(c.CatchingUp, n)
 		}
 	}
@@ -62,7 +65,7 @@ func (j *evaluator) company(d *message.Company) (Company, []need) {
 func (j *evaluator) cutOff(c *Company, serving map[message.NodeID]message.ReplicaStatus) {
 	living := slices.Sorted(maps.Keys(serving))
 	able := MayLead(living, len(c.Owners), j.cuts)
-	if c.Leader != nil && !slices.Contains(able, *c.Leader) {
+	if c.Leader != nil && !slices.Contains(able, *c.Leader) && !slices.Contains(c.Broken, *c.Leader) {
 		c.Leader = nil // it has not yet noticed that it lost its majority
 	}
 	for _, n := range living {
@@ -142,17 +145,17 @@ func (j *evaluator) registers() (needs []need) {
 	up := map[message.Member]bool{}
 	for _, m := range append(slices.Clone(d.Members), d.Next...) {
 		s, ok := j.answers(m.Node)
-		if up[m] = ok && s.Incarnation == m.Incarnation; !up[m] && !slices.Contains(r.Down, m.Node) {
+		if up[m] = ok && s.Incarnation == m.Incarnation && s.DiskStalledMS == 0; !up[m] && !slices.Contains(r.Down, m.Node) {
 			r.Down = append(r.Down, m.Node)
 		}
 	}
 	slices.Sort(r.Down)
-	r.Shards = ring.Shards
+	r.Shards, r.spare = ring.Shards, len(d.Members)
 	for shard := range r.Shards {
 		state := Healthy
 		for _, group := range ring.Groups(d, shard) {
-			s, n := j.group(group, up)
-			state = worse(state, s)
+			s, spare, n := j.group(group, up)
+			state, r.spare = worse(state, s), min(r.spare, spare)
 			if n.k > 0 {
 				needs = append(needs, n)
 			}
@@ -171,9 +174,9 @@ func (j *evaluator) registers() (needs []need) {
 	return needs
 }
 
-// group evaluates one replica group of a shard. A member whose disk was lost cannot return, because its node is now a different
-// member.
-func (j *evaluator) group(group []message.Member, up map[message.Member]bool) (State, need) {
+// group evaluates one replica group of a shard, and counts its available replicas beyond the quorum. A member whose disk was lost
+// cannot return, because its node is now a different member.
+func (j *evaluator) group(group []message.Member, up map[message.Member]bool) (_ State, spare int, _ need) {
 	want := register.Quorum(len(group))
 	if j.d.Settings.Signed {
 		want = signed.Quorum(len(group))
@@ -192,11 +195,11 @@ func (j *evaluator) group(group []message.Member, up map[message.Member]bool) (S
 	slices.Sort(down)
 	switch {
 	case there < want && want-there <= len(down):
-		return Unavailable, need{want - there, down}
+		return Unavailable, 0, need{want - there, down}
 	case there < want:
-		return Unavailable, need{}
+		return Unavailable, 0, need{}
 	case there < len(group):
-		return Degraded, need{}
+		return Degraded, there - want, need{}
 	}
-	return Healthy, need{}
+	return Healthy, there - want, need{}
 }

@@ -92,7 +92,11 @@ type Cluster struct {
 	WriteBack        bool     `json:"write_back"`       // holders of exclusive leases may buffer writes
 	Runs             int      `json:"runs,omitempty"`   // how many small blocks a node reserves at once
 	Acks             string   `json:"acks"`
-	Memory           uint64   `json:"memory"`
+	// Memory is the smallest --memory of a node. MaxMemory is the largest, or 0 if all are equal.
+	Memory    uint64 `json:"memory"`
+	MaxMemory uint64 `json:"max_memory,omitempty"`
+	// Tolerates is how many more nodes may fail, whichever they are, before some data cannot be read or written.
+	Tolerates int `json:"tolerates"`
 	// Master leads all companies that it owns whenever it is up. It is nil if none was chosen.
 	Master *message.NodeID `json:"master,omitempty"`
 	// Snapshots is the number of heap snapshots, and SnapshotMS is when the newest was taken.
@@ -142,6 +146,8 @@ type Registers struct {
 	Down        []message.NodeID   `json:"down"`   // members that do not answer, or answer after their disk was lost
 	Revive      [][]message.NodeID `json:"revive"` // the smallest sets for the registers alone
 	Liars       []Liar             `json:"liars,omitempty"`
+
+	spare int // the fewest available replicas that any shard has beyond its quorum
 }
 
 // list formats IDs as "0,1,2".

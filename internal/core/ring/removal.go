@@ -8,8 +8,9 @@ import (
 	"dmalloc/message"
 )
 
-// CheckRemoval returns an error if a node cannot be removed. running reports whether a node is up.
-func CheckRemoval(d *message.Directory, id message.NodeID, running func(message.NodeID) bool) error {
+// CheckRemoval returns an error if a node cannot be removed. running reports whether a node is up, and used has the bytes that each
+// company uses.
+func CheckRemoval(d *message.Directory, id message.NodeID, running func(message.NodeID) bool, used map[message.CompanyID]uint64) error {
 	n, others := d.Node(id), stayingWithout(d, id)
 	switch {
 	case n == nil:
@@ -22,6 +23,9 @@ func CheckRemoval(d *message.Directory, id message.NodeID, running func(message.
 		return message.Errorf(message.InvalidArgument, "cannot remove node %s: it is the last remaining node, so no other node can take over its data; stop the cluster instead", id)
 	case !slices.ContainsFunc(others, running):
 		return message.Errorf(message.InvalidArgument, "cannot remove node %s: it is the last running node, so no other node can take over its data; start another node first", id)
+	}
+	if why := Shortfall(d, without(d, id), used); why != "" {
+		return message.Errorf(message.OutOfMemory, "cannot remove node %s: %s; nothing was changed; first add a node, restart the others with a larger --memory, or delete data", id, why)
 	}
 	return nil
 }

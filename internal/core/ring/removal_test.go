@@ -14,13 +14,13 @@ func TestRemovalChecksAndProgress(t *testing.T) {
 	}
 	refused := func(id, running message.NodeID, want string) {
 		t.Helper()
-		if err := CheckRemoval(d, id, only(running)); err == nil || !strings.Contains(err.Error(), want) {
+		if err := CheckRemoval(d, id, only(running), nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("node %s: got %v, want %q", id, err, want)
 		}
 	}
 	refused(3, 0, "does not exist")
 	refused(0, 0, "last running node")
-	if err := CheckRemoval(d, 2, only(0)); err != nil {
+	if err := CheckRemoval(d, 2, only(0), nil); err != nil {
 		t.Errorf("a node that is down: %v", err)
 	}
 
@@ -42,4 +42,27 @@ func TestRemovalChecksAndProgress(t *testing.T) {
 	}
 	refused(2, 0, "already left")
 	refused(0, 0, "last remaining node")
+}
+
+// The prediction ends for every size of cluster, moves all replicas off the node, and assigns no node more than its memory.
+func TestWithout(t *testing.T) {
+	for nodes := 2; nodes <= 12; nodes++ {
+		for replicas := 1; replicas <= 5; replicas++ {
+			d := Plan(message.Settings{Nodes: nodes, Replicas: replicas, Memory: 64 << 20}, nil)
+			next, assigned := without(d, 1), map[message.NodeID]uint64{}
+			for _, c := range next.Companies[1:] {
+				if len(c.Owners) != min(replicas, nodes-1) || ownerNodes(&c)[1] {
+					t.Fatalf("%d nodes, %d replicas: the owners are %v", nodes, replicas, c.Owners)
+				}
+				for _, o := range c.Owners {
+					if assigned[o.Node] += c.Capacity; assigned[o.Node] > 64<<20 {
+						t.Fatalf("%d nodes, %d replicas: node %s has too much", nodes, replicas, o.Node)
+					}
+				}
+			}
+			if d.Nodes[1].Leaving {
+				t.Fatal("the original directory was changed")
+			}
+		}
+	}
 }

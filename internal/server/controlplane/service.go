@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/client/admin"
 	"dmalloc/client/control"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/server/service"
@@ -142,7 +143,11 @@ func (s *Service) remove(ctx context.Context, m *message.Message) (message.Remov
 	if n := d.Node(id); n != nil && n.Leaving && (polls || !n.Gone) { // CONTROLPLANE2
 		return ring.Removal(d, id), nil
 	}
-	if err := ring.CheckRemoval(d, id, func(n message.NodeID) bool { return !s.cfg.Down(n) }); err != nil {
+	companies, err := s.host.Heap().Companies(ctx)
+	if err != nil {
+		return message.Removal{}, err
+	}
+	if err := ring.CheckRemoval(d, id, func(n message.NodeID) bool { return !s.cfg.Down(n) }, admin.Usage(companies)); err != nil {
 		return message.Removal{}, err
 	}
 	return ring.Removal(d, id), s.host.Heap().Dismiss(ctx, id)

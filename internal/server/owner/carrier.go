@@ -59,6 +59,9 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 		in.Refused.Add(1)
 		return
 	}
+	if t.pacer.h.diverged(batch.Requests) {
+		return
+	}
 	t.votes.trace(batch.Requests)
 	t.pacer.h.detectNewLeaders(batch.Requests)
 	if batch.Requests = t.pacer.filterIncoming(nodeAddr{from, incarnation}, batch.Requests); len(batch.Requests) > 0 {

@@ -73,8 +73,8 @@ type Config struct {
 	// BeforeCompact, if not nil, is called before a snapshot allows a company's log to be compacted. It must make durable whatever other
 	// components have derived from the entries. If it fails, the log is kept.
 	BeforeCompact func(message.CompanyID) error
-	// Failed is called once when the disk fails or an entry cannot be applied. The process must then exit. Failed must not block.
-	// If it is nil, Dragonboat panics.
+	// Failed is called when the disk fails, an entry cannot be applied or a log has diverged. The process must then exit. Failed
+	// must not block. If it is nil, Dragonboat panics.
 	Failed func(error)
 	// Leaving lists the replicas whose Drop has begun. It may have been interrupted at any step, so their files may be
 	// incomplete.
@@ -105,6 +105,8 @@ type Host struct {
 
 	closeMu sync.RWMutex // held for reading during info
 	closed  bool
+
+	contradicted atomic.Bool // a leader's log differs from a local one: see diverged
 
 	queued atomic.Int64 // bytes of data in the queues of all replicas
 

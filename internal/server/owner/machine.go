@@ -111,6 +111,7 @@ type machine struct {
 	configVersion   atomic.Uint64   // counts gaps in the applied indexes, each of which may be a membership change
 	recent          recentSizes     // under mu
 	log             retention       // under mu
+	progress        progress        // under mu
 	snapshotGap     time.Duration   // the constant, except in tests
 	idleTimer       *time.Timer     // calls compactIfIdle; may be nil
 	saving          activeSnapshots // under mu
@@ -209,6 +210,7 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 		size := uint64(len(e.Cmd)) + entryOverhead
 		c.recent.add(size)
 		c.log.add(size, now)
+		c.progress.add(index, now)
 		c.changes.Add(uint64(len(b.Messages)))
 		c.mu.Unlock()
 		c.applied.Store(e.Index)
@@ -300,6 +302,7 @@ func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, _ <-chan
 	c.log.complete(counted.n)
 	c.noteDeadline()
 	c.applied.Store(raftIndex(c.generation, c.state.Index()))
+	c.progress.add(globalIndex(c.generation, c.applied.Load()), time.Now())
 	c.mu.Unlock()
 	c.notifyApplied()
 	if c.observer != nil {

@@ -48,3 +48,14 @@ func (s *activeSnapshots) pinnedBytes(m company.Memory) uint64 {
 	}
 	return m.Left - min(m.Left, s.baseline)
 }
+
+// NextSnapshotSize returns the disk space that the replica's next Raft snapshot will take, or 0 while that is being written.
+func (r *Replica) NextSnapshotSize() uint64 {
+	c := r.machine
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if c.saving.count > 0 {
+		return 0
+	}
+	return c.log.size(c.state.Bytes())
+}

@@ -67,6 +67,9 @@ type Replica struct {
 	revokedTerm atomic.Uint64 // no lease is valid in this Raft term or an earlier one
 	renewal     chan struct{} // capacity 1; wakes renewLoop
 
+	newestTerm  atomic.Uint64 // the highest Raft term of a leader that has contacted this replica
+	matchedTerm atomic.Uint64 // the Raft term whose leader is known to have every entry that this replica has applied
+
 	elapsedMu sync.Mutex
 	lastBatch time.Time // when this leader last proposed
 }
@@ -426,6 +429,7 @@ func (r *Replica) Status() message.ReplicaStatus {
 		s.Leader = &node
 	}
 	r.View(func(m Machine) {
+		s.Earlier = new(r.machine.progress.earlier(time.Now()))
 		if h, ok := m.(*Heap); ok {
 			c := h.Company.StatusIn(r.host.cfg.Format())
 			s.Used, s.Capacity, s.Room, s.Count, s.Bytes = c.Used, c.Capacity, c.LargestFree, c.Count, c.Resident

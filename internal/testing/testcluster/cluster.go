@@ -8,6 +8,7 @@ import (
 	"net"
 	"path/filepath"
 	"runtime/debug"
+	"sync"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"dmalloc/internal/core/fault"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/server/powerfs"
+	"dmalloc/internal/server/resources"
 	"dmalloc/internal/testing/memnet"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
@@ -61,6 +63,8 @@ type Cluster struct {
 	Nodes    map[message.NodeID]*node.Node // those that are running
 	Network  *memnet.Network               // nil over TCP
 	Clients  *memnet.Host                  // where the test's clients run; nil over TCP
+	Memory   uint64                        // the --memory of the nodes that start from now on; 0 keeps their last one
+	LowDisks sync.Map                      // has the IDs of the nodes whose disks are nearly full
 
 	cfg      Config
 	dir      string
@@ -155,7 +159,13 @@ func (c *Cluster) Start(id message.NodeID) *node.Node {
 func (c *Cluster) StartOn(id message.NodeID, l net.Listener) *node.Node {
 	c.T.Helper()
 	cfg := node.Config{ID: id, Settings: c.Settings, Hosts: make([]string, c.Settings.Nodes), Dir: c.Dir(id), Listener: l,
-		Log: slog.New(slog.DiscardHandler), Peers: c.Peers(), Debug: c.cfg.HTTP}
+		Log: slog.New(slog.DiscardHandler), Peers: c.Peers(), Debug: c.cfg.HTTP, Memory: c.Memory}
+	cfg.DiskSpace = func() (free, total uint64) {
+		if _, low := c.LowDisks.Load(id); low {
+			return 200 << 20, 100 << 30
+		}
+		return resources.DiskSpace(cfg.Dir)
+	}
 	m := &machine{disk: powerfs.Watch(cfg.Dir)}
 	c.machines[id] = m
 	if c.Network != nil {

@@ -1,0 +1,85 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"dmalloc/message"
+)
+
+// lagWithoutHistory is the number of entries by which a replica may lag behind one whose program does not report Earlier.
+const lagWithoutHistory = 1024
+
+// lags reports whether r lacks an entry that another replica applied more than message.MaxLag ago.
+func lags(r message.ReplicaStatus, others map[message.NodeID]message.ReplicaStatus) bool {
+	for _, o := range others {
+		if o.Earlier != nil && r.Applied < *o.Earlier || o.Earlier == nil && r.Applied+lagWithoutHistory < o.Applied {
+			return true
+		}
+	}
+	return false
+}
+
+// nodeFaults describes the reachable nodes that cannot be relied on.
+func (j *evaluator) nodeFaults() (parts []string) {
+	for _, n := range j.d.Present() {
+		switch s, ok := j.answers(n.ID); {
+		case !ok:
+		case s.DiskStalledMS > 0:
+			parts = append(parts, fmt.Sprintf("the disk of node %s has not responded for %v", n.ID, (time.Duration(s.DiskStalledMS)*time.Millisecond).Round(time.Second)))
+		case s.Stopping:
+			parts = append(parts, fmt.Sprintf("node %s is shutting down", n.ID))
+		case n.DiskFull:
+			parts = append(parts, fmt.Sprintf("the disk of node %s is nearly full, so its companies refuse new data", n.ID))
+		}
+	}
+	return parts
+}
+
+// hasFullDisk reports whether a reachable owner of c is short of disk space.
+func (j *evaluator) hasFullDisk(c *message.Company) bool {
+	return slices.ContainsFunc(c.Owners, func(o message.Owner) bool {
+		_, ok := j.answers(o.Node)
+		return ok && j.d.Node(o.Node).DiskFull
+	})
+}
+
+// tolerates returns how many more nodes may fail, whichever they are, before some data cannot be read or written.
+func (j *evaluator) tolerates() int {
+	r := &j.report
+	if r.State == Unavailable || slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.KillCosts != "" }) {
+		return 0
+	}
+	least := len(r.Nodes)
+	if r.Registers.Shards > 0 {
+		least = r.Registers.spare
+	}
+	for _, c := range r.Companies {
+		reliable := slices.DeleteFunc(c.serving(), func(n message.NodeID) bool {
+			return slices.Contains(c.CutOff, n) || slices.Contains(c.CatchingUp, n) || j.v.Statuses[n].Stopping
+		})
+		needed := len(c.Owners)/2 + 1
+		if c.ID != 0 && j.d.Settings.Acks == "all" {
+			needed = len(c.Owners)
+		}
+		least = min(least, len(reliable)-needed)
+	}
+	return max(0, least)
+}
+
+// ToleranceText says how many node failures the cluster tolerates now. It explains a number that is lower than a majority of all
+// nodes would suggest.
+func (c Cluster) ToleranceText() string {
+	text := "tolerates no node failure now"
+	if c.Tolerates > 0 {
+		text = "tolerates " + count(c.Tolerates, "node failure") + " now"
+	}
+	switch {
+	case c.Acks == "all":
+		text += ", because with acks all, writes need every owner"
+	case c.Tolerates == (c.Replicas-1)/2 && c.Tolerates < (c.Answering-1)/2:
+		text += ", because each company needs a majority of its " + count(c.Replicas, "owner")
+	}
+	return text
+}

@@ -1,0 +1,13 @@
+// Package resources watches the memory and the disk that a node gives to the cluster.
+//
+// The directory records each node's --memory, and whether its disk is nearly full. The node keeps that record up to date, and each
+// company's leader derives the company's capacity from the records of its owners.
+//
+//	RESOURCES1  A smaller --memory is recorded only if the data of the node's companies fits. Otherwise the node stops.
+//	RESOURCES2  While a live owner's disk is nearly full, its company has no free capacity. Like any full company, it refuses new
+//	    data, and still serves reads, deletions and overwrites.
+//	RESOURCES3  A disk that stops responding shows in the node's status within 10 s, even if the cluster is idle.
+//	RESOURCES4  A node whose data directory was deleted or replaced stops within 5 s, because its writes are no longer durable.
+//
+// Next: package ring, which computes capacities.
+package resources

@@ -1,0 +1,80 @@
+package resources
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"dmalloc/internal/sys/coalesce"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	probeInterval = 5 * time.Second
+	stalledAfter  = 5 * time.Second // a probe that takes longer means that the disk hangs
+)
+
+// DiskStalled returns for how long the disk has not responded, or 0 if it works (RESOURCES3).
+func (s *Service) DiskStalled() time.Duration {
+	if began := s.probeBegan.Load(); began != nil && time.Since(*began) >= stalledAfter {
+		return time.Since(*began)
+	}
+	return 0
+}
+
+// probeLoop probes the disk until the node stops. It writes to the lock file, whose contents mean nothing.
+func (s *Service) probeLoop() {
+	ctx := s.host.Context()
+	lock, err := os.OpenFile(filepath.Join(s.host.Dir(), "lock"), os.O_WRONLY, 0)
+	if err == nil {
+		defer lock.Close()
+	}
+	for err == nil && wait.Sleep(ctx, coalesce.Until(probeInterval)) {
+		s.probeBegan.Store(new(time.Now()))
+		err = s.probe(ctx, lock)
+		s.probeBegan.Store(nil)
+	}
+	id, dir := s.host.ID(), s.host.Dir()
+	if errors.Is(err, fs.ErrNotExist) {
+		s.cfg.Fail(message.Errorf(message.Unavailable, "the files of node %s in %s were deleted or moved while it was running, so it cannot store changes; put them back, or run `revive %[1]s --wipe`", id, dir))
+	} else if err != nil {
+		s.cfg.Fail(message.Errorf(message.Unavailable, "the disk of node %s (directory %s) failed: %v; check the disk and run `revive %[1]s`, adding --wipe if the data is damaged", id, dir, err))
+	}
+}
+
+// probe checks that the node's files are still in place (RESOURCES4), and that the disk completes a write.
+func (s *Service) probe(ctx context.Context, lock *os.File) error {
+	opened, err1 := lock.Stat()
+	current, err2 := os.Stat(lock.Name())
+	_, err3 := os.Stat(filepath.Join(s.host.Dir(), "raft"))
+	if err := errors.Join(err1, err2, err3); err != nil {
+		return err
+	}
+	if !os.SameFile(opened, current) {
+		return fs.ErrNotExist
+	}
+	for began := time.Now(); time.Since(began) < s.cfg.SyncDelay() && wait.Sleep(ctx, coalesce.Beat); {
+	}
+	_, err := lock.WriteAt([]byte{'\n'}, 0)
+	if err == nil {
+		err = lock.Sync()
+	}
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) { // the logs may still have preallocated space
+		return nil
+	}
+	return err
+}
+
+// DiskSpace returns the free and the total bytes of the file system that holds dir, or zeros if they are unknown.
+func DiskSpace(dir string) (free, total uint64) {
+	var s syscall.Statfs_t
+	if err := syscall.Statfs(dir, &s); err != nil {
+		return 0, 0
+	}
+	return s.Bavail * uint64(s.Bsize), s.Blocks * uint64(s.Bsize)
+}

@@ -1,0 +1,44 @@
+package matrix
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"dmalloc/message"
+)
+
+// changeMemory restarts the nodes with more or less memory than they have.
+func changeMemory(r *run) {
+	r.Memory = uint64(48+r.dice.IntN(80)) << 20
+	r.note("the nodes get --memory %s", message.FormatSize(r.Memory))
+	rollingRestart(r)
+	r.await("wait for the new capacity", func(ctx context.Context) error {
+		report, err := r.admin.Status(ctx)
+		if c := report.Cluster; err == nil && (c.Memory != r.Memory || c.MaxMemory != 0) {
+			err = errors.New("some nodes still have their old memory")
+		}
+		return err
+	})
+}
+
+func nearlyFullDisk(r *run) {
+	id := r.running()[0]
+	r.fault("the disk of node %s is nearly full", id)
+	r.LowDisks.Store(id, true)
+	r.pass(2*time.Second + r.lasts())
+	r.LowDisks.Delete(id)
+	r.awaitHealth()
+	r.pass(time.Second) // the leaders raise the capacities
+}
+
+// hungDisk blocks a node's syncs, while its process and its network keep working.
+func hungDisk(r *run) {
+	id := r.running()[0]
+	r.fault("the disk of node %s hangs", id)
+	r.view(id).DiskSlow = time.Hour
+	r.inject()
+	r.pass(2 * r.lasts())
+	r.view(id).DiskSlow = 0
+	r.inject()
+}
