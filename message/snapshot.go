@@ -34,6 +34,24 @@ type Snapshot struct {
 	Registers   uint64 `json:"registers,omitempty"`  // the number of registers that it contains
 }
 
+// TableCount counts the tables and the document namespaces of a snapshot. It comes from the snapshot's manifest.
+type TableCount struct {
+	Tables     int `json:"tables,omitempty"`
+	Namespaces int `json:"namespaces,omitempty"`
+}
+
+// CountTables counts the tables and the namespaces in a list of both.
+func CountTables(all []Table) (c TableCount) {
+	for _, t := range all {
+		if t.Pager == nil {
+			c.Tables++
+		} else {
+			c.Namespaces++
+		}
+	}
+	return c
+}
+
 // RegisterPart stands for a snapshot's registers in a list of its companies. It is the ID of the directory, whose owners
 // store them.
 const RegisterPart CompanyID = 0
@@ -116,6 +134,7 @@ type Copy struct {
 	ID        string      `json:"id"`
 	Companies []CompanyID `json:"companies"` // the companies that the node stores completely
 	Alone     uint64      `json:"alone"`     // bytes that deleting the snapshot would free on the node
+	TableCount
 }
 
 // Checked is the result of scrubbing a snapshot on one node. It is the reply to CHECK.

@@ -27,6 +27,7 @@ import (
 type CreateResult struct {
 	message.Snapshot
 	WaitedUS int64 `json:"waited_us"` // the longest time that writers may have been blocked, in microseconds
+	message.TableCount
 }
 
 const (
@@ -97,7 +98,7 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 	if err != nil {
 		return CreateResult{}, fmt.Errorf("take snapshot: %w", err)
 	}
-	return CreateResult{Snapshot: row, WaitedUS: s.waited.Microseconds()}, nil
+	return CreateResult{Snapshot: row, WaitedUS: s.waited.Microseconds(), TableCount: message.CountTables(s.dir.Tables)}, nil
 }
 
 // consistentCut identifies the state of all companies at one instant, except for those that the caller omitted.

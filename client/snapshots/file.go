@@ -29,6 +29,8 @@ type File struct {
 	Bytes  uint64 `json:"bytes"`           // size of the file
 	Pieces int    `json:"pieces"`
 	Known  bool   `json:"known,omitempty"` // the cluster already had the snapshot
+	// TableCount is set only by an import.
+	message.TableCount
 }
 
 const (
@@ -173,6 +175,7 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 		return f, err
 	}
 	f.ID, f.Bytes, f.Pieces = file.ID.String(), file.Bytes, file.Pieces
+	f.TableCount = message.CountTables(file.Record.Tables)
 	if file.Base != nil {
 		f.Since = file.Base.String()
 	}

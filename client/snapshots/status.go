@@ -1,6 +1,7 @@
 package snapshots
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -16,6 +17,7 @@ type Status struct {
 	Copies int    `json:"copies"` // copies of its least replicated company, or of its registers
 	Wanted int    `json:"wanted"` // copies that each company should have
 	Alone  uint64 `json:"alone"`  // the most bytes that removing it would free on any one node
+	message.TableCount
 }
 
 // inventoryTimeout bounds a listing on slow links, where a call waits longer than it was asked to.
@@ -62,6 +64,7 @@ func summarizeCopies(d *message.Directory, inventory [][]message.Copy) []Status 
 				continue
 			}
 			k.Alone = max(k.Alone, copies[at].Alone)
+			k.TableCount = cmp.Or(k.TableCount, copies[at].TableCount) // older nodes do not report it
 			for _, c := range copies[at].Companies {
 				has[c]++
 			}

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"dmalloc/internal/core/chain"
-	"dmalloc/internal/core/image"
 	"dmalloc/internal/core/past"
 	"dmalloc/message"
+	"dmalloc/repl"
 )
 
 // snapshotResult is the JSON result of verifying a snapshot file.
@@ -32,6 +32,15 @@ type snapshotResult struct {
 	Pieces      int        `json:"pieces"`
 	Bytes       uint64     `json:"bytes"`
 	Error       *jsonError `json:"error,omitempty"`
+
+	Tables     []tableSummary `json:"tables,omitempty"`
+	Namespaces []tableSummary `json:"namespaces,omitempty"`
+}
+
+// tableSummary describes a table or a namespace in a snapshot file.
+type tableSummary struct {
+	Name  string  `json:"name"`
+	Count *uint64 `json:"count,omitempty"` // of its keys or documents; nil if the file does not show it
 }
 
 type jsonError struct {
@@ -151,7 +160,8 @@ func openSnapshotFile(name string) (*os.File, error) {
 
 func verify(r io.Reader, name string) (snapshotResult, error) {
 	v := snapshotResult{File: name}
-	f, err := past.ReadFile(r, nil, func(image.Name, image.Piece) error { return nil })
+	var census past.Census
+	f, err := past.ReadFile(r, nil, census.Take)
 	if err != nil {
 		v.Error = &jsonError{message.CodeOf(err).String(), err.Error()}
 		return v, err
@@ -163,7 +173,41 @@ func verify(r io.Reader, name string) (snapshotResult, error) {
 	if f.Base != nil {
 		v.Since = f.Base.String()
 	}
+	keys := census.Keys(f)
+	for _, t := range f.Record.Tables {
+		s := tableSummary{Name: t.Name}
+		if keys != nil {
+			s.Count = new(keys[t.ID])
+		}
+		if t.Pager == nil {
+			v.Tables = append(v.Tables, s)
+		} else {
+			v.Namespaces = append(v.Namespaces, s)
+		}
+	}
 	return v, nil
+}
+
+// tableLines returns a line for each table, or for each namespace.
+func tableLines(all []tableSummary, kind, item string) (text string) {
+	for _, t := range all {
+		if text += kind + " " + repl.Escape(t.Name); t.Count != nil {
+			text += ": " + count(int(*t.Count), item, item+"s")
+		}
+		text += "\n"
+	}
+	return text
+}
+
+// andTables continues the list of a snapshot's contents, if it has tables or namespaces.
+func andTables(c message.TableCount) (text string) {
+	if c.Tables > 0 {
+		text = ", " + count(c.Tables, "table", "tables")
+	}
+	if c.Namespaces > 0 {
+		text += ", " + count(c.Namespaces, "namespace", "namespaces")
+	}
+	return text
 }
 
 // andRegisters continues the list of a snapshot's contents, if it has registers.
@@ -180,9 +224,11 @@ func (v snapshotResult) text() string {
 	if v.Note != "" {
 		s += ", " + message.Quote(v.Note)
 	}
-	summary := count(int(v.Allocations), "allocation", "allocations") + ", " + message.RoughSize(v.Size) + " in " + count(v.Companies, "company", "companies") + andRegisters(v.Registers)
+	summary := count(int(v.Allocations), "allocation", "allocations") + ", " + message.RoughSize(v.Size) + " in " + count(v.Companies, "company", "companies") +
+		andTables(message.TableCount{Tables: len(v.Tables), Namespaces: len(v.Namespaces)}) + andRegisters(v.Registers)
+	tables := tableLines(v.Tables, "table", "key") + tableLines(v.Namespaces, "namespace", "document")
 	if v.Since == "" {
-		return fmt.Sprintf("%s\ncontents: %s; file size: %s\n", s, summary, message.RoughSize(v.Bytes))
+		return fmt.Sprintf("%s\ncontents: %s; file size: %s\n", s, summary, message.RoughSize(v.Bytes)) + tables
 	}
-	return fmt.Sprintf("%s\nincremental: contains only the changes since snapshot %.8s, which must be loaded first; %s; file size: %s\n", s, v.Since, count(v.Companies, "company", "companies"), message.RoughSize(v.Bytes))
+	return fmt.Sprintf("%s\nincremental: contains only the changes since snapshot %.8s, which must be loaded first; %s; file size: %s\n", s, v.Since, count(v.Companies, "company", "companies"), message.RoughSize(v.Bytes)) + tables
 }

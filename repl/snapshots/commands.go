@@ -98,7 +98,7 @@ func takeSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	waited := (x.WaitedUS + 999) / 1000
-	r := repl.Result{Text: fmt.Sprintf("%s: %s, %s new; writes paused for %d ms\n", shortID(x.ID), contents(x.Snapshot), message.RoughSize(x.Added), waited),
+	r := repl.Result{Text: fmt.Sprintf("%s: %s, %s new; writes paused for %d ms\n", shortID(x.ID), contents(x.Snapshot, x.TableCount), message.RoughSize(x.Added), waited),
 		Fields: []repl.Field{{"id", x.ID}, {"taken", time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339)}, {"allocations", x.Allocations}, {"size", x.Size}, {"new", x.Added}, {"companies", x.Companies}, {"waited_ms", waited}}}
 	if x.Note != "" {
 		r.Fields = append(r.Fields, repl.Field{"note", x.Note})
@@ -108,12 +108,23 @@ func takeSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 }
 
 // contents says what a snapshot contains.
-func contents(x message.Snapshot) string {
+func contents(x message.Snapshot, t message.TableCount) string {
 	text := fmt.Sprintf("%s, %s in %s", format.Count(int(x.Allocations), "allocation"), message.RoughSize(x.Size), companies(x.Companies))
-	if x.Registers > 0 {
-		text += ", " + format.Count(int(x.Registers), "register")
+	return strings.Join(append([]string{text}, otherContents(x, t)...), ", ")
+}
+
+// otherContents lists what a snapshot contains besides allocations.
+func otherContents(x message.Snapshot, t message.TableCount) (all []string) {
+	if t.Tables > 0 {
+		all = append(all, format.Count(t.Tables, "table"))
 	}
-	return text
+	if t.Namespaces > 0 {
+		all = append(all, format.Count(t.Namespaces, "namespace"))
+	}
+	if x.Registers > 0 {
+		all = append(all, format.Count(int(x.Registers), "register"))
+	}
+	return all
 }
 
 func companies(n int) string {
@@ -145,13 +156,13 @@ func listSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if s.Output == "csv" {
 			id, taken = x.ID, x.Taken
 		}
-		r.Rows = append(r.Rows, []string{id, taken, format.Plain(x.Allocations), format.Plain(x.Size), format.Plain(x.Alone), fmt.Sprintf("%d of %d", x.Copies, x.Wanted), listNote(x.Snapshot)})
+		r.Rows = append(r.Rows, []string{id, taken, format.Plain(x.Allocations), format.Plain(x.Size), format.Plain(x.Alone), fmt.Sprintf("%d of %d", x.Copies, x.Wanted), listNote(x.Snapshot, x.TableCount)})
 	}
 	return r, nil
 }
 
 // listNote returns the last column of `snap ls`: the snapshot's note or origin, and what it includes.
-func listNote(x message.Snapshot) string {
+func listNote(x message.Snapshot, t message.TableCount) string {
 	var words []string
 	switch {
 	case x.Note != "":
@@ -161,8 +172,8 @@ func listNote(x message.Snapshot) string {
 	case x.Scheduled:
 		words = append(words, "scheduled")
 	}
-	if x.Registers > 0 {
-		words = append(words, format.Count(int(x.Registers), "register"))
+	if other := otherContents(x, t); other != nil {
+		words = append(words, strings.Join(other, ", "))
 	}
 	if x.Incomplete {
 		words = append(words, "incomplete: unavailable companies were left out")

@@ -95,7 +95,7 @@ func loadSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	r := repl.Result{Text: fmt.Sprintf("loaded %s: %s, taken %s\n", shortID(f.ID), contents(f.Snapshot), time.UnixMilli(f.TakenMS).Format(time.DateTime)),
+	r := repl.Result{Text: fmt.Sprintf("loaded %s: %s, taken %s\n", shortID(f.ID), contents(f.Snapshot, f.TableCount), time.UnixMilli(f.TakenMS).Format(time.DateTime)),
 		Note:   "to restore it, run `snap restore " + shortID(f.ID) + "`",
 		Fields: []repl.Field{{"loaded", f.ID}, {"file", name}, {"bytes", f.Bytes}, {"allocations", f.Allocations}, {"size", f.Size}, {"companies", f.Companies}, {"known", f.Known}, {"registers", f.Registers}}}
 	if f.Known {

@@ -141,6 +141,14 @@ func (s *Stored) get(names []image.Name, depth int) (*parsed, error) {
 	return s.cache[names[0]], nil
 }
 
+// LeafKeys returns the keys in a chunk, or nil if it does not have the form of a leaf. They point into the chunk.
+func LeafKeys(piece image.Piece) [][]byte {
+	if p, err := parse(piece); err == nil {
+		return p.keys
+	}
+	return nil
+}
+
 func parse(piece image.Piece) (*parsed, error) {
 	p := new(parsed)
 	if piece.Kind != image.Bytes {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/past"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/server/service"
 	"dmalloc/message"
@@ -54,10 +55,12 @@ func (s *Service) listCopies() (all []message.Copy, err error) {
 			continue
 		}
 		c := message.Copy{ID: l.Name[len(snapshotPrefix):], Companies: []message.CompanyID{}}
-		parts, names, err := manifestParts(l.Value)
+		record, images, err := past.Parse(manifestChunk(l.Value))
 		if err != nil {
 			return nil, err
 		}
+		c.TableCount = message.CountTables(record.Tables)
+		parts, names := past.Parts(record, images)
 		here := map[image.Name]bool{}
 		for _, n := range l.Roots {
 			here[n] = true
