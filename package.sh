@@ -53,7 +53,7 @@ mkdir -p "$files"/share/{bash-completion/completions,fish/vendor_completions.d,z
 "$program" completion zsh >"$files/share/zsh/site-functions/_dmalloc"
 install -Dm644 -t "$files/lib/systemd/system" internal/packaging/dmalloc.service
 install -Dm644 -t "$files/etc/dmalloc" internal/packaging/node.conf
-install -Dm644 -t "$files/share/dmalloc" docs/grafana.json docs/nginx.conf
+install -Dm644 -t "$files/share/dmalloc" docs/alerts.yaml docs/grafana.json docs/nginx.conf
 mkdir -p "$files/share/doc/dmalloc"
 internal/packaging/notices.sh >"$files/share/doc/dmalloc/THIRD-PARTY-NOTICES"
 

@@ -11,6 +11,7 @@ import (
 	"github.com/VictoriaMetrics/metrics"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/directory"
 	"dmalloc/internal/server/owner"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/documents"
@@ -132,7 +133,8 @@ func (n *Node) writeMetrics(w io.Writer) {
 	if s.DiskTotal > 0 {
 		fmt.Fprintf(w, "dmalloc_disk_free_bytes %d\ndmalloc_disk_size_bytes %d\n", s.DiskFree, s.DiskTotal)
 	}
-	fmt.Fprintf(w, "dmalloc_boot %d\n", s.Boot)
+	fmt.Fprintf(w, "dmalloc_boot %d\ndmalloc_build_info{version=%q} 1\n", s.Boot, s.Version)
+	fmt.Fprintf(w, "dmalloc_data_format %d\ndmalloc_data_format_supported %d\n", n.directory.Load().Format(), directory.Latest)
 	for _, r := range s.Replicas {
 		leads := 0
 		if r.Leader != nil && *r.Leader == n.cfg.ID {

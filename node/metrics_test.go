@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/exposition"
 	"dmalloc/internal/testing/testcluster"
+	"dmalloc/message"
 	"dmalloc/node"
 )
 
@@ -153,4 +155,31 @@ func TestGrafanaDashboard(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The tests of the alerts feed them invented series, so this checks that nodes export those metrics, and have those operations.
+func TestAlertsUseRealMetrics(t *testing.T) {
+	rules, err := os.ReadFile("../docs/alerts.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	testcluster.Run(t, func(t *testing.T) {
+		served := scrape(t)
+		for _, name := range regexp.MustCompile(`dmalloc_\w+`).FindAllString(string(rules), -1) {
+			optional := exposition.Help[name] != "" && (strings.Contains(name, "_certificate_") || name == "dmalloc_backup_last_success_seconds")
+			if !optional && !strings.Contains(served, "\n"+name+" ") && !strings.Contains(served, "\n"+name+"{") {
+				t.Errorf("an alert uses %s, which a node does not serve", name)
+			}
+		}
+	})
+	var writes []string
+	for op := message.NONE; op.Valid(); op++ {
+		if s := op.Spec(); s.Target == message.ToCompany && s.Receipt || slices.Contains([]message.Op{message.BATCH, message.PREPARE, message.COMMITPREPARED, message.REGPUT}, op) {
+			writes = append(writes, op.String())
+		}
+	}
+	slices.Sort(writes)
+	if want := `op=~"` + strings.Join(writes, "|") + `"`; !strings.Contains(string(rules), want) {
+		t.Errorf("the alert on slow writes must select %s", want)
+	}
 }

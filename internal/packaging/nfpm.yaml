@@ -19,6 +19,7 @@ contents:
   - {src: "dist/files/share/fish/vendor_completions.d/dmalloc.fish", dst: /usr/share/fish/vendor_completions.d/dmalloc.fish}
   - {src: "dist/files/share/zsh/site-functions/_dmalloc", dst: /usr/share/zsh/vendor-completions/_dmalloc, packager: deb}
   - {src: "dist/files/share/zsh/site-functions/_dmalloc", dst: /usr/share/zsh/site-functions/_dmalloc, packager: rpm}
+  - {src: "dist/files/share/dmalloc/alerts.yaml", dst: /usr/share/dmalloc/alerts.yaml}
   - {src: "dist/files/share/dmalloc/grafana.json", dst: /usr/share/dmalloc/grafana.json}
   - {src: "dist/files/share/dmalloc/nginx.conf", dst: /usr/share/dmalloc/nginx.conf}
   - {src: "dist/files/share/doc/dmalloc/THIRD-PARTY-NOTICES", dst: /usr/share/doc/dmalloc/THIRD-PARTY-NOTICES, packager: deb}

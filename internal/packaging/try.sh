@@ -33,7 +33,7 @@ apt-get install -y -q "$package" >"$log/install" 2>&1 || fail "the package canno
 version=$(dpkg-query -W -f '${Version}' dmalloc)
 says "$version" "$(dmalloc --version)" "dmalloc --version"
 if [ -n "$(find /proc -maxdepth 1 -user dmalloc)" ]; then fail "installing the package started something"; fi
-for file in man/man1/dmalloc.1.gz man/man7/dmalloc-commands.7.gz bash-completion/completions/dmalloc fish/vendor_completions.d/dmalloc.fish zsh/vendor-completions/_dmalloc dmalloc/grafana.json dmalloc/nginx.conf; do
+for file in man/man1/dmalloc.1.gz man/man7/dmalloc-commands.7.gz bash-completion/completions/dmalloc fish/vendor_completions.d/dmalloc.fish zsh/vendor-completions/_dmalloc dmalloc/alerts.yaml dmalloc/grafana.json dmalloc/nginx.conf; do
 	[ -s "/usr/share/$file" ] || fail "/usr/share/$file is missing"
 done
 if command -v man >/dev/null && ! grep -qrs '^path-exclude.*/man' /etc/dpkg/dpkg.cfg.d; then

@@ -76,7 +76,10 @@ func (s *Service) counters() []message.Counter {
 
 // gauges omits the time of the last success if there is no schedule, so that an alert on its age does not fire.
 func (s *Service) gauges() []message.Counter {
-	all := []message.Counter{{Name: "backup_failing"}}
+	s.plan.mu.Lock()
+	schedule := s.plan.schedule
+	s.plan.mu.Unlock()
+	all := []message.Counter{{Name: "backup_failing"}, {Name: "backup_interval_seconds", Value: uint64(schedule.EveryMS / 1000)}}
 	b := s.Backup()
 	if b == nil {
 		return all

@@ -13,6 +13,10 @@ var Help = map[string]string{
 	"dmalloc_operation_duration_seconds": "Request latency on this node, by operation.",
 	"dmalloc_stage_duration_seconds":     "Latency of each stage of reads and writes: queue (waiting for the previous log entry), commit (replicating and applying), read_index (confirming leadership), register_sync (syncing registers to disk).",
 
+	"dmalloc_build_info":            "Always 1. The label has the version of dmalloc that this node runs.",
+	"dmalloc_data_format":           "Data format of the cluster, which `upgrade` raises.",
+	"dmalloc_data_format_supported": "Newest data format that this node's version supports.",
+
 	"dmalloc_disk_free_bytes": "Free space on the file system that holds the node's data directory.",
 	"dmalloc_disk_size_bytes": "Size of the file system that holds the node's data directory.",
 
@@ -67,6 +71,7 @@ var Help = map[string]string{
 
 	"dmalloc_backup_failing":              "1 if this node's last attempt to take a scheduled snapshot or write its file failed, otherwise 0.",
 	"dmalloc_backup_failures_total":       "Failed attempts to take a scheduled snapshot or write its file.",
+	"dmalloc_backup_interval_seconds":     "Interval of the snapshot schedule, or 0 if there is none.",
 	"dmalloc_backup_last_success_seconds": "Time of the newest scheduled snapshot, in seconds since the Unix epoch, or 0. If the schedule writes files, only snapshots that this node has as a file count.",
 
 	"dmalloc_register_compactions_total":      "Compactions of the register file, which remove old values.",

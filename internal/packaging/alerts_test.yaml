@@ -1,0 +1,206 @@
+# Tests of docs/alerts.yaml: promtool test rules internal/packaging/alerts_test.yaml
+# Each test compares all alerts that are firing, so it also shows that no other one does.
+rule_files: [../../docs/alerts.yaml]
+evaluation_interval: 1m
+tests:
+  - name: a healthy cluster
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dmalloc", instance="a"}', values: 1x400}
+      - {series: 'dmalloc_company_leads{job="dmalloc", instance="a", company="1"}', values: 1x90}
+      - {series: 'dmalloc_company_leads{job="dmalloc", instance="b", company="1"}', values: 0x90}
+      - {series: 'dmalloc_companies_under_replicated{job="dmalloc", instance="a"}', values: 0x90}
+      - {series: 'dmalloc_boot{job="dmalloc", instance="a"}', values: 1x30 2x60}
+      - {series: 'dmalloc_company_used_bytes{job="dmalloc", instance="a", company="0"}', values: 5x90}
+      - {series: 'dmalloc_company_capacity_bytes{job="dmalloc", instance="a", company="0"}', values: 0x90}
+      - {series: 'dmalloc_disk_free_bytes{job="dmalloc", instance="a"}', values: 50x90}
+      - {series: 'dmalloc_disk_size_bytes{job="dmalloc", instance="a"}', values: 100x90}
+      - {series: 'dmalloc_company_key_window_seconds{job="dmalloc", instance="a", company="1"}', values: 900x90}
+      - {series: 'dmalloc_certificate_expires_seconds{job="dmalloc", instance="a"}', values: 31536000x90}
+      - {series: 'dmalloc_certificate_usable{job="dmalloc", instance="a"}', values: 1x90}
+      - {series: 'dmalloc_backup_interval_seconds{job="dmalloc", instance="a"}', values: 3600x90}
+      - {series: 'dmalloc_backup_last_success_seconds{job="dmalloc", instance="a"}', values: 0+60x90}
+      - {series: 'dmalloc_backup_failing{job="dmalloc", instance="a"}', values: 0x90}
+      - {series: 'dmalloc_build_info{job="dmalloc", instance="a", version="1"}', values: 1x90}
+      - {series: 'dmalloc_operation_duration_seconds_bucket{job="dmalloc", instance="a", op="CHANGE", le="0.25"}', values: 0+100x30}
+      - {series: 'dmalloc_operation_duration_seconds_bucket{job="dmalloc", instance="a", op="CHANGE", le="1"}', values: 0+100x30}
+      - {series: 'dmalloc_operation_duration_seconds_bucket{job="dmalloc", instance="a", op="CHANGE", le="+Inf"}', values: 0+100x30}
+    promql_expr_test:
+      - expr: &firing 'count without (alertstate, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 20m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 80m
+        exp_samples: []
+
+  - name: one node dies, and then the other
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dmalloc", instance="a"}', values: 1x4 0x25}
+      - {series: 'up{job="dmalloc", instance="b"}', values: 1x14 0x15}
+      - {series: 'up{job="dmalloc-other", instance="c"}', values: 1x30}
+      - {series: 'up{job="web", instance="d"}', values: 0x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="DmallocNodeDown", job="dmalloc", instance="a"}', value: 1}
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="DmallocClusterDown", job="dmalloc"}', value: 1}
+
+  - name: no node is discovered
+    interval: 1m
+    input_series:
+      - {series: 'up{job="web", instance="d"}', values: 1x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="DmallocClusterDown"}', value: 1}
+
+  - name: replicas are lost
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dmalloc", instance="a"}', values: 1x400}
+      - {series: 'dmalloc_company_leads{job="dmalloc", instance="a", company="1"}', values: 1x20}
+      - {series: 'dmalloc_company_leads{job="dmalloc", instance="a", company="2"}', values: 1x9 0x10}
+      - {series: 'dmalloc_companies_under_replicated{job="dmalloc", instance="a"}', values: 0 1x19}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="DmallocUnderReplicated", job="dmalloc"}', value: 1}
+      - expr: *firing
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="DmallocUnderReplicated", job="dmalloc"}', value: 1}
+          - {labels: '{alertname="DmallocNoLeader", job="dmalloc", company="2"}', value: 1}
+
+  - name: a node crashes again and again
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dmalloc", instance="a"}', values: 1x400}
+      - {series: 'dmalloc_boot{job="dmalloc", instance="a"}', values: 1+1x5}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 2m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 4m
+        exp_samples:
+          - {labels: '{alertname="DmallocNodeRestarting", job="dmalloc", instance="a"}', value: 1}
+
+  - name: one company is full in a heap that is half empty, and a disk is full
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dmalloc", instance="a"}', values: 1x400}
+      - {series: 'dmalloc_company_used_bytes{job="dmalloc", instance="a", company="1"}', values: 95x10}
+      - {series: 'dmalloc_company_used_bytes{job="dmalloc", instance="a", company="2"}', values: 0x10}
+      - {series: 'dmalloc_company_capacity_bytes{job="dmalloc", instance="a", company="1"}', values: 100x10}
+      - {series: 'dmalloc_company_capacity_bytes{job="dmalloc", instance="a", company="2"}', values: 100x10}
+      - {series: 'dmalloc_disk_free_bytes{job="dmalloc", instance="a"}', values: 5x10}
+      - {series: 'dmalloc_disk_size_bytes{job="dmalloc", instance="a"}', values: 100x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="DmallocCompanyNearlyFull", job="dmalloc", company="1"}', value: 1}
+          - {labels: '{alertname="DmallocDiskNearlyFull", job="dmalloc", instance="a"}', value: 1}
+
+  - name: writes to tables are slow, and long polls do not count
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dmalloc", instance="a"}', values: 1x400}
+      - {series: 'dmalloc_operation_duration_seconds_bucket{job="dmalloc", instance="a", op="CHANGE", le="0.25"}', values: 0+90x30}
+      - {series: 'dmalloc_operation_duration_seconds_bucket{job="dmalloc", instance="a", op="CHANGE", le="1"}', values: 0+100x30}
+      - {series: 'dmalloc_operation_duration_seconds_bucket{job="dmalloc", instance="a", op="CHANGE", le="+Inf"}', values: 0+100x30}
+      - {series: 'dmalloc_operation_duration_seconds_bucket{job="dmalloc", instance="a", op="WRITE", le="0.25"}', values: 0+100x30}
+      - {series: 'dmalloc_operation_duration_seconds_bucket{job="dmalloc", instance="a", op="WRITE", le="1"}', values: 0+100x30}
+      - {series: 'dmalloc_operation_duration_seconds_bucket{job="dmalloc", instance="a", op="WRITE", le="+Inf"}', values: 0+100x30}
+      - {series: 'dmalloc_operation_duration_seconds_bucket{job="dmalloc", instance="a", op="FEED", le="0.25"}', values: 0+0x30}
+      - {series: 'dmalloc_operation_duration_seconds_bucket{job="dmalloc", instance="a", op="FEED", le="1"}', values: 0+100x30}
+      - {series: 'dmalloc_operation_duration_seconds_bucket{job="dmalloc", instance="a", op="FEED", le="+Inf"}', values: 0+100x30}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="DmallocSlowWrites", job="dmalloc", op="CHANGE"}', value: 1}
+
+  - name: idempotency keys are evicted early
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dmalloc", instance="a"}', values: 1x400}
+      - {series: 'dmalloc_company_key_window_seconds{job="dmalloc", instance="a", company="1"}', values: 20x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="DmallocShortRetryWindow", job="dmalloc"}', value: 1}
+
+  - name: certificates
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dmalloc", instance="a"}', values: 1x400}
+      - {series: 'dmalloc_certificate_expires_seconds{job="dmalloc", instance="a"}', values: 86400x10}
+      - {series: 'dmalloc_certificate_usable{job="dmalloc", instance="b"}', values: 0x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="DmallocCertificateExpiring", job="dmalloc", instance="a"}', value: 1}
+          - {labels: '{alertname="DmallocCertificateUnusable", job="dmalloc", instance="b"}', value: 1}
+
+  - name: there is no backup schedule
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dmalloc", instance="a"}', values: 1x400}
+      - {series: 'dmalloc_backup_interval_seconds{job="dmalloc", instance="a"}', values: 0x70}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 65m
+        exp_samples:
+          - {labels: '{alertname="DmallocNoBackupSchedule", job="dmalloc"}', value: 1}
+
+  - name: backups fail
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dmalloc", instance="a"}', values: 1x400}
+      - {series: 'dmalloc_backup_interval_seconds{job="dmalloc", instance="a"}', values: 600x70}
+      - {series: 'dmalloc_backup_last_success_seconds{job="dmalloc", instance="a"}', values: 0x70}
+      - {series: 'dmalloc_backup_failing{job="dmalloc", instance="a"}', values: 1x70}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="DmallocBackupFailing", job="dmalloc", instance="a"}', value: 1}
+      - expr: *firing
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="DmallocBackupFailing", job="dmalloc", instance="a"}', value: 1}
+          - {labels: '{alertname="DmallocBackupStale", job="dmalloc", instance="a"}', value: 1}
+
+  - name: an upgrade is left unfinished
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dmalloc", instance="a"}', values: 1x400}
+      - {series: 'dmalloc_build_info{job="dmalloc", instance="a", version="1"}', values: 1x400}
+      - {series: 'dmalloc_build_info{job="dmalloc", instance="b", version="2"}', values: 1x400}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1h
+        exp_samples: []
+      - expr: *firing
+        eval_time: 6h10m
+        exp_samples:
+          - {labels: '{alertname="DmallocMixedVersions", job="dmalloc"}', value: 1}
