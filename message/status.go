@@ -68,6 +68,8 @@ type NodeStatus struct {
 	Certificates *CertificateStatus `json:"certificates,omitempty"`
 	// Backup is nil without a snapshot schedule, and from an older program.
 	Backup *BackupStatus `json:"backup,omitempty"`
+	// Paging is nil unless programs on this node have paged out parts of their heaps.
+	Paging *PagingStatus `json:"paging,omitempty"`
 	// OldClient says that a client from before format 6 uses tables or snapshots through this node, or did a short time ago.
 	OldClient bool `json:"old_client,omitempty"`
 }

@@ -44,6 +44,15 @@ func (d controlSockets) close(node message.NodeID) {
 	delete(d, node)
 }
 
+// handOver closes the socket of a removed node, after its mapd has handed over the pages of programs. A mapd that needs longer
+// finishes by itself.
+func (d controlSockets) handOver(node message.NodeID) {
+	ctx, cancel := context.WithTimeout(context.Background(), ctlsock.LeaveTime)
+	defer cancel()
+	d[node].HandOver(ctx)
+	delete(d, node)
+}
+
 // each calls f for all sockets concurrently, and waits.
 func (d controlSockets) each(f func(*ctlsock.Activator)) {
 	var all sync.WaitGroup

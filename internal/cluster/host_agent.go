@@ -288,7 +288,7 @@ func (h *hostAgent) setAside(req agentRequest) (agentReport, error) {
 
 // remove stops a node that has left the cluster, and deletes its files. Only later requests are blocked while it waits.
 func (h *hostAgent) remove(req agentRequest) (agentReport, error) {
-	h.sockets.close(req.Node)
+	h.sockets.handOver(req.Node)
 	if c := h.nodes[req.Node]; c != nil {
 		_ = c.cmd.Process.Signal(syscall.SIGCONT)
 		_ = c.cmd.Process.Signal(syscall.SIGTERM)

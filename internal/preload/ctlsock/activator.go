@@ -4,6 +4,7 @@ package ctlsock
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -35,7 +36,16 @@ type Config struct {
 	Frozen        bool     // injected fault: the machine is temporarily unreachable
 	Dead          bool     // injected fault: the machine has failed, so all pages are lost and nothing is saved
 	Leave         bool     // shut down: save shared pages, return private ones to their programs, and then print a line
+	// Outlive lets mapd run without its node (CTLSOCK5). With Leave, it also hands over the pages that it stores for other nodes.
+	Outlive bool
+	Orphan  bool // the node has exited; set by Configs
 }
+
+// The lines with which mapd answers Config.Leave.
+const (
+	Left  = "left\n"
+	Stays = "stays\n" // a program's pages do not fit on this machine, so mapd must keep running
+)
 
 // LeaveTime limits how long a stopping mapd may take to save and return pages.
 const LeaveTime = 30 * time.Second
@@ -49,13 +59,22 @@ type Activator struct {
 	changed  chan struct{} // capacity 1
 	quit     chan struct{}
 	done     chan struct{}
+	closing  sync.Once
 
 	mu     sync.Mutex // guards what follows
 	config Config
-	left   chan struct{} // closed when the latest mapd has saved its pages or exited; nil if none has run
+	latest *process // nil if no mapd has run
 }
 
-// Listen creates a node's control socket and starts to listen on it.
+// process is a mapd that an Activator has started or adopted.
+type process struct {
+	answered chan struct{} // closed when it has answered Config.Leave or exited
+	stays    bool          // the answer was Stays; valid after answered
+	ended    chan struct{} // closed when both of its processes have exited
+}
+
+// Listen creates a node's control socket and starts to listen on it. If the node's previous process has left a mapd running, Listen
+// takes over that mapd and its socket instead.
 func Listen(b Config) (_ *Activator, err error) {
 	if !platform.Native {
 		return nil, ErrPlatform
@@ -67,14 +86,30 @@ func Listen(b Config) (_ *Activator, err error) {
 	if p.lock, err = unix.Open(p.path+".lock", unix.O_RDWR|unix.O_CREAT|unix.O_CLOEXEC, 0o600); err != nil {
 		return nil, fmt.Errorf("open %s.lock: %w", p.path, err)
 	}
+	var orphan *Conn
+	var output *os.File
 	if err = Lock(p.lock, listeningLockOffset, unix.F_WRLCK); err == nil {
-		p.listener, err = listen(p.path)
+		if orphan, p.listener, output = adopt(p.path); orphan == nil {
+			p.listener, err = listen(p.path)
+		}
 	}
 	if err != nil {
 		_ = unix.Close(p.lock)
 		return nil, fmt.Errorf("listen on %s: %w", p.path, err)
 	}
-	go p.run() // Close waits for it
+	var adopted *process
+	if orphan != nil {
+		_ = Lock(p.lock, runningLockOffset, unix.F_WRLCK) // cannot conflict, because we hold the listening lock
+		adopted = p.follow(output)
+	}
+	go func() { // Close waits for it
+		defer close(p.done)
+		if orphan != nil {
+			p.control(adopted, orphan)
+			_ = Lock(p.lock, runningLockOffset, unix.F_UNLCK)
+		}
+		p.run()
+	}()
 	return p, nil
 }
 
@@ -92,7 +127,6 @@ func listen(path string) (*os.File, error) {
 }
 
 func (p *Activator) run() {
-	defer close(p.done)
 	raw, err := p.listener.SyscallConn()
 	hasPending := func(fd uintptr) bool {
 		n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
@@ -141,32 +175,58 @@ func Self(args ...string) *exec.Cmd {
 	return cmd
 }
 
-// runMapd starts mapd and sends it every change of the Config, until it exits.
+// runMapd starts mapd, and returns when it has exited or the Activator is closed.
 func (p *Activator) runMapd() error {
+	output, stdout, err := os.Pipe()
+	if err != nil {
+		return err
+	}
 	cmd := Self("mapd")
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // the worker inherits it; waking a second thread costs more than a fault
-	cmd.ExtraFiles, cmd.SysProcAttr = []*os.File{p.listener}, &syscall.SysProcAttr{Setpgid: true}
-	in, inErr := cmd.StdinPipe()
-	out, outErr := cmd.StdoutPipe()
-	if err := errors.Join(inErr, outErr); err != nil {
+	cmd.Stdout, cmd.ExtraFiles, cmd.SysProcAttr = stdout, []*os.File{p.listener, output}, &syscall.SysProcAttr{Setpgid: true}
+	in, err := cmd.StdinPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if _ = stdout.Close(); err != nil {
+		_ = output.Close()
 		return err
 	}
-	if err := cmd.Start(); err != nil {
-		return err
+	ended, detached := p.control(p.follow(output), in)
+	if detached {
+		go func() { _ = cmd.Wait() }() // ends with mapd
+		return nil
 	}
-	left, ended := make(chan struct{}), make(chan struct{})
-	p.mu.Lock()
-	p.left = left
-	p.mu.Unlock()
+	if !ended {
+		_ = unix.Kill(-cmd.Process.Pid, unix.SIGKILL) // it has not been reaped, so the process group ID cannot have been reused
+	}
+	return cmd.Wait()
+}
+
+// follow makes the mapd that writes to output the latest one, and takes the file.
+func (p *Activator) follow(output *os.File) *process {
+	m := &process{answered: make(chan struct{}), ended: make(chan struct{})}
 	go func() { // ends when both of mapd's processes have exited
-		defer close(ended)
-		_, _ = bufio.NewReader(out).ReadString('\n')
-		close(left)
-		_, _ = io.Copy(io.Discard, out)
+		defer close(m.ended)
+		defer output.Close()
+		line, _ := bufio.NewReader(output).ReadString('\n')
+		m.stays = line == Stays
+		close(m.answered)
+		_, _ = io.Copy(io.Discard, output)
 	}()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.latest = m
+	return m
+}
+
+// control sends every change of the Config to mapd, until it exits or the Activator is closed. It then closes in.
+func (p *Activator) control(m *process, in io.WriteCloser) (ended, detached bool) {
+	defer in.Close()
+	var b Config
 	for quit := false; ; {
 		p.mu.Lock()
-		b := p.config
+		b = p.config
 		p.mu.Unlock()
 		if _ = json.NewEncoder(in).Encode(b); quit { // the write fails if mapd has exited
 			break
@@ -175,17 +235,19 @@ func (p *Activator) runMapd() error {
 		case <-p.changed:
 		case <-p.quit:
 			quit = true
-		case <-ended:
-			return cmd.Wait()
+		case <-m.ended:
+			return true, false
 		}
 	}
-	_ = in.Close()
-	select {
-	case <-ended:
-	case <-time.After(LeaveTime + time.Second):
-		_ = unix.Kill(-cmd.Process.Pid, unix.SIGKILL) // it has not been reaped, so the process group ID cannot have been reused
+	if _ = in.Close(); b.Outlive {
+		return false, true
 	}
-	return cmd.Wait()
+	select {
+	case <-m.ended:
+		return true, false
+	case <-time.After(LeaveTime + time.Second):
+		return false, false
+	}
 }
 
 // Update updates mapd's configuration. Like Leave and Close, it does nothing on a nil Activator, which stands for a node without a
@@ -202,23 +264,57 @@ func (p *Activator) Update(change func(*Config)) {
 
 // Leave starts mapd's shutdown and waits until it no longer needs the cluster. mapd still stores pages for other nodes.
 func (p *Activator) Leave() {
-	var left chan struct{}
-	if p.Update(func(b *Config) { b.Leave, left = true, p.left }); left == nil {
-		return
+	ctx, cancel := context.WithTimeout(context.Background(), LeaveTime+time.Second)
+	defer cancel()
+	p.leave(ctx, false)
+}
+
+// leave reports whether mapd has left before ctx ended.
+func (p *Activator) leave(ctx context.Context, outlive bool) bool {
+	var m *process
+	if p.Update(func(b *Config) { b.Leave, b.Outlive, m = true, outlive, p.latest }); m == nil {
+		return true
 	}
 	select {
-	case <-left:
-	case <-time.After(LeaveTime + time.Second):
+	case <-m.answered:
+		return !m.stays
+	case <-ctx.Done():
+		return false
 	}
 }
 
-// Close stops mapd and removes the socket.
-func (p *Activator) Close() {
+// HandOver closes the Activator of a node that stops while the cluster continues. It first waits until mapd has left and has
+// handed over the pages that it stores for other nodes. If programs still depend on mapd when ctx ends, HandOver returns false,
+// and mapd keeps running until they no longer do.
+func (p *Activator) HandOver(ctx context.Context) (stopped bool) {
+	if stopped = p.leave(ctx, true); stopped {
+		p.Close()
+	} else {
+		p.Detach()
+	}
+	return stopped
+}
+
+// Close stops mapd and removes the socket. Only the first call of Close or Detach has an effect.
+func (p *Activator) Close() { p.close(false) }
+
+// Detach is like Close, but leaves mapd running, as a crash of this process would (CTLSOCK5).
+func (p *Activator) Detach() { p.close(true) }
+
+func (p *Activator) close(outlive bool) {
 	if p == nil {
 		return
 	}
-	_ = p.listener.SetReadDeadline(time.Unix(1, 0))
-	close(p.quit)
-	<-p.done
-	_ = errors.Join(os.Remove(p.path), os.Remove(p.path+".lock"), p.listener.Close(), unix.Close(p.lock)) // best-effort cleanup
+	p.closing.Do(func() {
+		p.Update(func(b *Config) { b.Outlive = outlive })
+		_ = p.listener.SetReadDeadline(time.Unix(1, 0))
+		close(p.quit)
+		<-p.done
+		if !outlive || p.latest == nil {
+			for _, path := range []string{p.path, p.path + ".lock", adoptionPath(p.path), pagingPath(p.path)} {
+				_ = os.Remove(path) // best-effort cleanup
+			}
+		}
+		_ = errors.Join(p.listener.Close(), unix.Close(p.lock))
+	})
 }

@@ -13,4 +13,5 @@
 //	       therefore needs no connection, and does not start mapd.
 //	CTLSOCK3  A connection is stateless, except between Hold and Put. If it breaks, the client resends the request.
 //	CTLSOCK4  A line (see line.go) is held open by mapd's supervisor, so it ends only when mapd has exited.
+//	CTLSOCK5  With Config.Outlive, mapd keeps running when its Activator is gone, and the node's next Activator adopts it (adopt.go).
 package ctlsock

@@ -17,6 +17,8 @@
 //	MAPD3  A program uses a memory for as long as it has the file open or mapped. A lock on the file shows this, not a connection.
 //	MAPD4  A shared memory that can no longer be served is truncated to zero bytes, so every access raises SIGBUS. Its programs
 //	       get a message on their standard error.
+//	MAPD5  With Config.Outlive, mapd exits only when no program on any node depends on it. If its node stays down for orphanTime, it
+//	       hands over the pages that it stores for other nodes.
 //
 // Packages swap and stash implement the paging of private heaps.
 package mapd

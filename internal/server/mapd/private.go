@@ -8,6 +8,7 @@ import (
 	"os"
 	"time"
 
+	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/server/mapd/swap"
 	"dmalloc/internal/sys/memfile"
 	"dmalloc/message"
@@ -23,6 +24,8 @@ const (
 func (w *worker) Leaving() bool                      { return w.leaving.Load() }
 func (w *worker) Full() bool                         { return w.full.Load() || w.leaving.Load() }
 func (w *worker) Lag(n message.NodeID) time.Duration { return lag(w.fault(n)) }
+
+func (w *worker) HandingOver(n message.NodeID) bool { return w.handingOver.Load() && n != w.self.Node }
 
 func (w *worker) DialStash(n message.NodeID, address string) (net.Conn, uint64, error) {
 	return w.dial(n, address, true)
@@ -41,6 +44,9 @@ func (w *worker) KeepStash(n message.NodeID, session uint64, f memfile.File) {
 }
 
 func (w *worker) Locate(ctx context.Context, n message.NodeID) (string, error) {
+	if n == w.self.Node {
+		return w.self.Listens, nil
+	}
 	h, err := w.cluster.client(ctx)
 	if err != nil {
 		return "", err
@@ -69,11 +75,18 @@ func (w *worker) Others(ctx context.Context, refresh bool) (far, near []message.
 	return far, near
 }
 
-// watchMemoryPressure frees memory whenever it is scarce, for as long as the worker runs.
+// watchMemoryPressure frees memory whenever it is scarce, and publishes the state of paged-out pages, for as long as the
+// worker runs.
 func (w *worker) watchMemoryPressure() {
 	root, pid := os.DirFS("/"), uint64(os.Getpid())
+	var published *message.PagingStatus
 	for range time.Tick(pressureInterval) {
-		if w.full.Store(swap.Spare(root, pid, minFreeShare) < 0); w.full.Load() && swap.Spare(root, pid, swap.ShortShare) < 0 {
+		spare, now := swap.Spare(root, pid, minFreeShare), message.PagingStatus{Copies: w.heaps.Copies()}
+		now.NoRoom = int64(now.Copies[1]) > max(spare, 0)
+		if (published == nil || *published != now) && ctlsock.SetPaging(ctlsock.Path(w.config.Load().Cluster, w.self.Node), now) == nil {
+			published = &now
+		}
+		if w.full.Store(spare < 0); w.full.Load() && swap.Spare(root, pid, swap.ShortShare) < 0 {
 			for _, m := range w.all() {
 				m.do(m.shed)
 			}

@@ -7,12 +7,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"math/rand/v2"
 	"net"
 	"os"
 	"os/signal"
+	"reflect"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -26,7 +26,7 @@ import (
 	"dmalloc/message"
 )
 
-// The descriptors that a worker inherits. The supervisor inherits only the first.
+// The descriptors that a worker inherits. The supervisor has the first from its Activator.
 const (
 	controlFD = 3 + iota
 	peersFD
@@ -70,26 +70,10 @@ type supervisor struct {
 	state     map[kept]ctlsock.Message
 }
 
-// readBriefs decodes configuration updates from in until it ends.
-func readBriefs(in io.Reader) <-chan ctlsock.Config {
-	all := make(chan ctlsock.Config)
-	go func() { // ends with in, or with the process
-		defer close(all)
-		for d := json.NewDecoder(in); ; {
-			var b ctlsock.Config
-			if d.Decode(&b) != nil {
-				return
-			}
-			all <- b
-		}
-	}()
-	return all
-}
-
-// Keep is the main function of the supervisor process. It returns after its standard input is closed.
+// Keep is the main function of the supervisor process. It returns when its node stops it, or when nothing needs it (MAPD5).
 func Keep() error {
 	signal.Ignore(unix.SIGTERM, unix.SIGHUP, unix.SIGINT, unix.SIGTTOU, unix.SIGPIPE) // workers inherit this; only the process that started the node stops mapd
-	k := &supervisor{configs: readBriefs(os.Stdin), state: map[kept]ctlsock.Message{}}
+	k := &supervisor{configs: ctlsock.Configs(), state: map[kept]ctlsock.Message{}}
 	k.config = <-k.configs
 	if err := k.open(); err != nil {
 		return err
@@ -181,6 +165,9 @@ func (k *supervisor) watch() error {
 			return cmd.Wait()
 		case b, more := <-k.configs:
 			if more {
+				if b.Certs != k.config.Certs || b.AdvertiseHost != k.config.AdvertiseHost || !reflect.DeepEqual(b.Tokens, k.config.Tokens) {
+					_ = cmd.Process.Kill() // a worker reads these only when it starts
+				}
 				k.config = b
 			} else {
 				k.configs, k.ended = nil, time.Now()

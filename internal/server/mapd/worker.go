@@ -34,6 +34,8 @@ const (
 	tickInterval   = 50 * time.Millisecond
 	watchdogGrace  = 300 * time.Millisecond // how late a worker may be in freezing a memory
 	requestTimeout = 10 * time.Second       // for a request to the cluster
+	orphanTime     = time.Minute            // without its node, after which mapd hands over the pages of other nodes
+	unsavedTime    = time.Hour              // how long mapd, without its node, tries to save memories that no program uses
 	maxConns       = 4096                   // per listener; further connections wait
 	maxPending     = 256                    // peer connections before their hello; beyond this the oldest is closed
 )
@@ -45,6 +47,7 @@ type worker struct {
 	config       atomic.Pointer[config]
 	full         atomic.Bool // this machine is short of memory
 	leaving      atomic.Bool
+	handingOver  atomic.Bool // other nodes must move their pages away from this one
 	heartbeat    *heartbeat
 	certs        *certs.Config
 	guard        *auth.Guard // nil with certificates, and without tokens
@@ -63,9 +66,9 @@ type worker struct {
 	opening  map[message.Addr]bool
 }
 
-// Work is the main function of the worker process. It returns after its standard input is closed.
+// Work is the main function of the worker process. It returns after its standard input is closed, or when nothing needs it.
 func Work() (err error) {
-	configs := readBriefs(os.Stdin)
+	configs := ctlsock.ReadConfigs(os.Stdin)
 	b := <-configs
 	w := &worker{memories: map[message.Addr]*memory{}, opening: map[message.Addr]bool{}, programSlots: make(connLimiter, maxConns), pending: auth.Pending{Max: maxPending}}
 	if b.Certs != "" {
@@ -133,9 +136,11 @@ func (w *worker) take(b ctlsock.Config) {
 	w.cluster.updatePeers()
 }
 
-// run does the periodic work until the worker has left all mappings and the supervisor has closed its input.
+// run does the periodic work until the worker has left all mappings and the supervisor has closed its input. Without a node, it
+// returns as soon as nothing depends on the worker (MAPD5).
 func (w *worker) run(configs <-chan ctlsock.Config) {
-	stayed, left := time.Now(), false
+	stayed, attended, used := time.Now(), time.Now(), time.Now()
+	left, answered := false, false
 	for tick := time.Tick(tickInterval); configs != nil || !left; {
 		select {
 		case b, more := <-configs:
@@ -147,19 +152,57 @@ func (w *worker) run(configs <-chan ctlsock.Config) {
 			}
 		case <-tick:
 		}
-		late, due := time.Since(stayed) > ctlsock.LeaveTime, boottime.Exact()+usableLease
+		late, due, claimed := time.Since(stayed) > ctlsock.LeaveTime, boottime.Exact()+usableLease, false
 		for _, m := range w.all() {
-			m.do(func() { due = min(due, m.tick(late)) })
+			m.do(func() { due, claimed = min(due, m.tick(late)), claimed || len(m.claims) > 0 })
 		}
 		w.heartbeat.due.Store(int64(due + watchdogGrace))
+
+		b := w.config.Load()
+		outlive, orphan := b.Outlive && configs != nil, b.Orphan && configs != nil
+		if !orphan {
+			attended = time.Now()
+		}
+		if !orphan || claimed {
+			used = time.Now()
+		}
+		w.handingOver.Store(outlive && (b.Leave || time.Since(attended) > orphanTime))
 		switch {
-		case !w.leaving.Load():
-			stayed = time.Now()
-		case !left && len(w.all()) == 0 && (w.heaps.Recall() || late):
-			left = true
-			fmt.Println("left")
+		case !w.leaving.Load(): // also if the node was restarted before the worker had left
+			stayed, left, answered = time.Now(), false, false
+		case !left && len(w.all()) == 0:
+			answer := w.leave(outlive, late)
+			if left = answer == ctlsock.Left; answer != "" && !answered && !orphan {
+				answered = true
+				fmt.Print(answer)
+			}
+		}
+		if orphan && (left || w.unused(time.Since(used) > unsavedTime)) {
+			return
 		}
 	}
+}
+
+// leave continues the shutdown of private heaps. It returns the answer to Config.Leave, or "" if it needs more time.
+func (w *worker) leave(outlive, late bool) string {
+	if !outlive {
+		if w.heaps.Recall() || late {
+			return ctlsock.Left
+		}
+		return ""
+	}
+	switch done, stays := w.heaps.RecallFitting(func(pid uint64) int64 { return swap.Spare(os.DirFS("/"), pid, swap.ShortShare) }); {
+	case !done || !w.stash.Released():
+		return ""
+	case stays:
+		return ctlsock.Stays
+	}
+	return ctlsock.Left
+}
+
+// unused reports whether the worker serves no program on any node. Memories that it has yet to save count, unless giveUp is set.
+func (w *worker) unused(giveUp bool) bool {
+	return (giveUp || len(w.all()) == 0) && w.heaps.Empty() && (w.stash.Bytes() == 0 || w.handingOver.Load() && w.stash.Released())
 }
 
 func (w *worker) all() []*memory {

@@ -5,7 +5,15 @@
 //
 //	u8 operation    u32 count    count × u32 slot    for a put, count × 4096 bytes
 //
+// Requests without slots coordinate the handover of a node that stops. Older versions ignore them, and the reply 2.
+//
+//	get   a ping; the reply is 2 while the server is handing over
+//	put   the client still needs the server's pages
+//	drop  the client no longer needs them
+//
 //	STASH1  A put or drop that its client has abandoned never overtakes a later one. A client sends them on one connection at a
 //	        time, and the server refuses them from any connection older than the last that sent one.
 //	STASH2  The server's slots are in a memory file, which survives a crash of mapd's worker. A new session has lost them all.
+//	STASH3  A server that is handing over refuses new pages. It is released once each client has said that it no longer needs its
+//	        pages, or has not asked for more time for holdTime.
 package stash

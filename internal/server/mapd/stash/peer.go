@@ -8,12 +8,11 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"dmalloc/internal/sys/nonblock"
 	"dmalloc/message"
@@ -27,7 +26,10 @@ const (
 // ErrFull means that the node refuses new pages.
 var ErrFull = errors.New("the node has no free space")
 
-var errCut = errors.New("the link is partitioned")
+var (
+	errCut     = errors.New("the link is partitioned")
+	errLeaving = errors.New("the node is stopping")
+)
 
 // Location identifies the mapd of a node.
 type Location struct {
@@ -50,9 +52,10 @@ type PeerHost interface {
 type Peer struct {
 	Node message.NodeID
 
-	host  PeerHost
-	moved func(before, now Location)
-	down  atomic.Int64 // when requests began to fail, in Unix nanoseconds; 0 while the node answers
+	host    PeerHost
+	moved   func(before, now Location)
+	down    atomic.Int64 // when requests began to fail, in Unix nanoseconds; 0 while the node answers
+	leaving atomic.Bool
 
 	writer, readers pool
 
@@ -107,8 +110,21 @@ func (p *Peer) Drop(slots []uint32) error {
 	return nil
 }
 
-// Ping checks whether the node answers.
-func (p *Peer) Ping() { _ = p.Get(nil, nil) } // Silent reports the result
+// Ping checks whether the node answers, and whether it is handing over. Silent and Leaving report the result. Calls must not overlap.
+func (p *Peer) Ping() {
+	if err := p.Get(nil, nil); err == nil || err == errLeaving {
+		p.leaving.Store(err != nil)
+	}
+}
+
+// Leaving reports whether the node was handing over when it last answered a Ping.
+func (p *Peer) Leaving() bool { return p.leaving.Load() }
+
+// Hold asks a node that is handing over for more time: STASH3. The caller repeats it, so a failure does not matter.
+func (p *Peer) Hold() { _ = p.Put(nil) }
+
+// Release tells the node that it may stop. If that fails, the node stops after holdTime.
+func (p *Peer) Release() { _ = p.call(&p.writer, request{op: drop}, nil, nil) }
 
 func (p *Peer) call(from *pool, q request, body [][]byte, answer []byte) (err error) {
 	from.semaphore <- struct{}{} // each request has a deadline
@@ -119,9 +135,9 @@ func (p *Peer) call(from *pool, q request, body [][]byte, answer []byte) (err er
 		if c, err = p.exchange(c, q, body, answer); c != nil {
 			from.give(c)
 		}
-		retry = reused && (errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, unix.ECONNRESET) || errors.Is(err, unix.EPIPE)) // its worker was restarted
+		retry = reused && c == nil && !errors.Is(err, os.ErrDeadlineExceeded) // its worker or its machine was restarted
 	}
-	if err == nil || err == ErrFull {
+	if err == nil || err == ErrFull || err == errLeaving {
 		p.down.Store(0)
 	} else {
 		p.down.CompareAndSwap(0, time.Now().UnixNano())
@@ -174,7 +190,9 @@ func (p *Peer) exchange(c *conn, q request, body [][]byte, answer []byte) (_ *co
 	case err != nil:
 		_ = c.Close()
 		return nil, err
-	case status != 0:
+	case status == statusLeaving:
+		return c, errLeaving
+	case status != statusOK:
 		return c, ErrFull
 	}
 	return c, nil

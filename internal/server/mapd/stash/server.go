@@ -18,8 +18,10 @@ import (
 	"dmalloc/message"
 )
 
-// retention is how long pages are stored for a node that sends no requests.
-const retention = time.Hour
+const (
+	retention = time.Hour        // how long pages are stored for a node that sends no requests
+	holdTime  = 10 * time.Second // how long a handover waits for a node that does not ask for more time
+)
 
 // ServerHost is what a Server needs from mapd.
 type ServerHost interface {
@@ -27,6 +29,8 @@ type ServerHost interface {
 	Cut(message.NodeID) bool
 	// Full reports whether this node must refuse new pages.
 	Full() bool
+	// HandingOver reports whether a node must move its pages elsewhere, because this one is about to stop.
+	HandingOver(message.NodeID) bool
 	// KeepStash hands a node's file to the supervisor, or takes it back if f is negative.
 	KeepStash(n message.NodeID, session uint64, f memfile.File)
 }
@@ -45,6 +49,7 @@ type store struct {
 	session     uint64
 	writer      uint64 // the number of the newest connection that has changed it: STASH1
 	lastRequest time.Time
+	needed      time.Time // when the client last showed that it needs the pages; zero once it has released them
 }
 
 // NewServer returns a Server without pages.
@@ -54,7 +59,7 @@ func NewServer(host ServerHost) *Server { return &Server{host: host, of: map[mes
 func (s *Server) Restore(n message.NodeID, session uint64, f memfile.File) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.of[n] = &store{file: f, session: session, lastRequest: time.Now()}
+	s.of[n] = &store{file: f, session: session, lastRequest: time.Now(), needed: time.Now()}
 }
 
 // Bytes returns the memory that the stored pages use.
@@ -65,6 +70,18 @@ func (s *Server) Bytes() (n uint64) {
 		n += uint64(x.file.Stat().Blocks) * 512
 	}
 	return n
+}
+
+// Released reports whether the nodes that must move their pages elsewhere have done so: STASH3.
+func (s *Server) Released() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for n, x := range s.of {
+		if s.host.HandingOver(n) && time.Since(x.needed) < holdTime && x.file.Stat().Blocks > 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // Expire drops the pages of nodes that have been silent for an hour.
@@ -128,7 +145,7 @@ func (s *Server) Serve(c io.ReadWriter, from message.NodeID, session uint64) {
 				return
 			}
 		}
-		if s.host.Cut(from) || !s.do(x, connection, &q, reply) {
+		if s.host.Cut(from) || !s.do(from, x, connection, &q, reply) {
 			return
 		}
 		if q.op == put {
@@ -141,17 +158,26 @@ func (s *Server) Serve(c io.ReadWriter, from message.NodeID, session uint64) {
 }
 
 // do executes a request, and returns false if the connection is obsolete.
-func (s *Server) do(x *store, connection uint64, q *request, reply []byte) bool {
+func (s *Server) do(from message.NodeID, x *store, connection uint64, q *request, reply []byte) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if x.file < 0 || q.op != get && connection < x.writer {
 		return false
 	}
-	if reply[0], x.lastRequest = 0, time.Now(); q.op != get {
+	if reply[0], x.lastRequest = statusOK, time.Now(); q.op != get {
 		x.writer = connection
 	}
-	if q.op == put && s.host.Full() {
-		reply[0] = 1
+	leaving, empty := s.host.HandingOver(from), len(q.slots) == 0
+	switch {
+	case q.op == drop && empty:
+		x.needed = time.Time{}
+	case q.op == put && empty, q.op != drop && !leaving:
+		x.needed = x.lastRequest
+	case q.op == get && empty:
+		reply[0] = statusLeaving
+	}
+	if q.op == put && !empty && (leaving || s.host.Full()) {
+		reply[0] = statusFull
 		return true
 	}
 	runs(q.slots, func(i, n int) {

@@ -7,15 +7,18 @@ import (
 	"io"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"dmalloc/internal/sys/memfile"
 	"dmalloc/message"
 )
 
-type host struct{ full bool }
+type host struct{ full, leaving bool }
 
 func (*host) Cut(message.NodeID) bool                        { return false }
 func (h *host) Full() bool                                   { return h.full }
+func (h *host) HandingOver(message.NodeID) bool              { return h.leaving }
 func (*host) KeepStash(message.NodeID, uint64, memfile.File) {}
 
 // readerFunc lets a test act between two requests.
@@ -71,6 +74,35 @@ func TestServer(t *testing.T) {
 			t.Fatalf("%s: the reply has %d bytes (%.8x), and %d bytes are stored", step.name, len(got), got, s.Bytes())
 		}
 	}
+}
+
+// STASH3
+func TestHandover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := new(host)
+		s := NewServer(h)
+		serve(s, 1, call(put, pages(1), 1))
+		h.leaving = true
+		for _, step := range []struct {
+			name     string
+			after    time.Duration
+			request  io.Reader
+			status   byte
+			released bool
+		}{
+			{"put", 0, call(put, pages(2), 2), statusFull, false},
+			{"get", 0, call(get, nil, 1), statusOK, false},
+			{"ping", holdTime / 2, call(get, nil), statusLeaving, false},
+			{"ping of a version that cannot hand over", holdTime / 2, call(get, nil), statusLeaving, true},
+			{"hold", 0, call(put, nil), statusOK, false},
+			{"release", 0, call(drop, nil), statusOK, true},
+		} {
+			time.Sleep(step.after)
+			if got := serve(s, 1, step.request); got[0] != step.status || s.Released() != step.released {
+				t.Fatalf("%s: status %d, released %v", step.name, got[0], s.Released())
+			}
+		}
+	})
 }
 
 // STASH1

@@ -32,6 +32,13 @@ const (
 	chunkPages = 8
 )
 
+// The first byte of a reply.
+const (
+	statusOK = iota
+	statusFull
+	statusLeaving
+)
+
 var (
 	order        = binary.LittleEndian
 	errMalformed = errors.New("malformed stash request")

@@ -16,4 +16,6 @@
 //	SWAP4  A slot never changes, so a parent and its children share slots. A sweep frees those that no table names.
 //	SWAP5  A slot is stored on two other nodes if there are two, and is used only if its checksum matches.
 //	SWAP6  A fault waits while the heap is at its limit, unless eviction is paused or has stalled.
+//	SWAP7  A node that stops is released only when each of its slots has a copy on a node that stays. If no other node accepts a
+//	       slot, this node stores it until one does.
 package swap

@@ -59,9 +59,10 @@ type Heaps struct {
 	self  message.Mapper
 	lines atomic.Int32
 
-	mu      sync.Mutex       // guards what follows; it is taken after that of a heap
-	heaps   map[uint64]*heap // by the inode number of the table
-	resumed []func()         // what Start has to do for restored state
+	mu                  sync.Mutex       // guards what follows; it is taken after that of a heap
+	heaps               map[uint64]*heap // by the inode number of the table
+	resumed             []func()         // what Start has to do for restored state
+	recalling, recalled bool             // the pages of all heaps are returning to their programs; they have returned
 	slots
 }
 
@@ -95,7 +96,7 @@ type heap struct {
 
 // New returns Heaps without programs. The caller restores the previous worker's state, and then calls Start.
 func New(host Host, self message.Mapper) *Heaps {
-	return &Heaps{host: host, self: self, heaps: map[uint64]*heap{}, slots: slots{peers: map[message.NodeID]*peer{}, needsRepair: true}}
+	return &Heaps{host: host, self: self, heaps: map[uint64]*heap{}, slots: slots{peers: map[message.NodeID]*peer{}, stored: map[nodes]int{}}}
 }
 
 // Restore takes over what the previous worker passed to KeepSwap.
@@ -129,10 +130,14 @@ func (s *Heaps) Start() {
 		resume()
 	}
 	s.resumed = nil
+	go func() { // apart from the repair, which can take longer than a stopping node waits for a sign of life
+		for range time.Tick(tickTime) {
+			s.ping()
+		}
+	}()
 	go func() {
 		for {
 			began := time.Now()
-			s.ping()
 			s.sweep()
 			swept := time.Since(began)
 			s.repair()
@@ -229,17 +234,66 @@ func (s *Heaps) reapExited() {
 	}
 }
 
+// Empty reports whether no program is running.
+func (s *Heaps) Empty() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.reapExited()
+	return len(s.heaps) == 0
+}
+
 // Recall starts to return all pages to their programs, and reports whether that is complete.
 func (s *Heaps) Recall() bool {
 	done := true
 	s.each(func(h *heap) {
 		if h.table != nil { // also one that is about to begin paging
-			h.recall.Store(1)
-			h.nudge()
-			done = done && (h.pages() == 0 || h.recalled.Load() != 0)
+			done = h.startRecall() && done
 		}
 	})
 	return done
+}
+
+// startRecall reports whether the recall is complete.
+func (h *heap) startRecall() bool {
+	h.recall.Store(1)
+	h.nudge()
+	return h.pages() == 0 || h.recalled.Load() != 0
+}
+
+// RecallFitting is Recall for a mapd that can outlive its node. A heap stays paged out if its pages would take more than the
+// spare bytes of its process, which would get the program killed. If none stays, the other nodes are released.
+func (s *Heaps) RecallFitting(spare func(pid uint64) int64) (done, stays bool) {
+	s.mu.Lock()
+	used := int64(s.top()) - int64(len(s.free))
+	s.mu.Unlock()
+	away := func(h *heap) int64 { return max(min(int64(h.pages())-h.resident.Load(), used), 0) * pageSize } // an upper bound
+	var coming int64
+	s.each(func(h *heap) {
+		if h.recall.Load() != 0 && h.recalled.Load() == 0 {
+			coming += away(h)
+		}
+	})
+	done = true
+	s.each(func(h *heap) {
+		if h.table == nil {
+			return
+		}
+		if size := away(h); h.recall.Load() == 0 && size > 0 {
+			if coming+size > spare(h.pid.Load()) {
+				stays = true
+				return
+			}
+			coming += size
+		}
+		done = h.startRecall() && done
+	})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.recalling, s.recalled = !stays, done && !stays
+	for _, p := range s.peers {
+		done = done && (stays || p.released.Load() || p.Silent(0))
+	}
+	return done, stays
 }
 
 // Report lists the heaps by process ID. name returns the name of a process.

@@ -42,7 +42,7 @@ func (s *Heaps) handle(q *ctlsock.Message) {
 		s.with(id, (*heap).nudge)
 	case len(q.FDs) != 1:
 	case q.Op == ctlsock.Announce:
-		s.add(memfile.File(q.FDs[0]), func(*heap) bool { return true })
+		s.add(memfile.File(q.FDs[0]), func(*heap) bool { return !s.host.Leaving() })
 	case q.Op == ctlsock.Inherit:
 		s.inherit(id, memfile.File(q.FDs[0]))
 	case q.Op == ctlsock.Attach:
@@ -78,7 +78,7 @@ func (s *Heaps) add(theirs memfile.File, prepare func(*heap) bool) {
 	switch {
 	case s.heaps[h.id] != nil:
 		answer(&h.known, accepted)
-	case len(s.heaps) >= maxHeaps || s.host.Leaving() || !prepare(h):
+	case len(s.heaps) >= maxHeaps || !prepare(h):
 		answer(&h.known, refused)
 	default:
 		s.heaps[h.id] = h
@@ -96,7 +96,7 @@ func (s *Heaps) inherit(id uint64, childFile memfile.File) {
 		parent.mu.Lock()
 		defer parent.mu.Unlock()
 		s.add(childFile, func(h *heap) bool {
-			if h.table == nil || parent.pages() == 0 {
+			if h.table == nil || parent.pages() == 0 || parent.recall.Load() != 0 {
 				return false
 			}
 			h.copyFrom(parent)

@@ -55,6 +55,8 @@ func (s nodes) count() (n int) {
 	return n
 }
 
+func (s nodes) has(n message.NodeID) bool { return slices.Contains(s.list(), n) }
+
 func (s nodes) with(n message.NodeID) nodes { return s | nodes(n+1)<<(nodeBits*s.count()) }
 
 func (s nodes) only(keep func(message.NodeID) bool) (rest nodes) {
@@ -68,20 +70,22 @@ func (s nodes) only(keep func(message.NodeID) bool) (rest nodes) {
 
 // slots is the part of Heaps that knows where pages are stored. Its methods need Heaps.mu.
 type slots struct {
-	words        []slot   // words[0] is the number of slots ever used
-	free         []uint32 // in descending order as far as possible, so that a batch gets consecutive slots
-	marks        []uint64 // a bit for each slot, during a sweep
+	words        []slot         // words[0] is the number of slots ever used
+	free         []uint32       // in descending order as far as possible, so that a batch gets consecutive slots
+	marks        []uint64       // a bit for each slot, during a sweep
+	stored       map[nodes]int  // the number of slots on each set of nodes
+	stuck        map[nodes]bool // the sets to which the last repair could add no node
 	peers        map[message.NodeID]*peer
 	nodeLosses   int  // how often a node was found to have lost its pages
 	needsSweep   bool // some slots may be unused
-	needsRepair  bool // some slots may have too few copies
 	repairCursor uint32
 }
 
 type peer struct {
 	*stash.Peer
-	pinging atomic.Bool
-	silent  bool // at the last sweep
+	pinging  atomic.Bool
+	released atomic.Bool // it knows that all pages have returned to their programs
+	silent   bool        // at the last sweep
 }
 
 func (s *slots) useSlots(f memfile.File) error {
@@ -93,9 +97,23 @@ func (s *slots) useSlots(f memfile.File) error {
 	for i := s.top(); i > 0; i-- {
 		if s.words[i] == 0 {
 			s.free = append(s.free, i)
+		} else if on := s.words[i].nodes(); on != 0 {
+			s.stored[on]++
 		}
 	}
 	return nil
+}
+
+// set changes a slot.
+func (s *slots) set(i uint32, x slot) {
+	if old := s.words[i].nodes(); old != 0 {
+		if s.stored[old]--; s.stored[old] == 0 {
+			delete(s.stored, old)
+		}
+	}
+	if s.words[i] = x; x.nodes() != 0 {
+		s.stored[x.nodes()]++
+	}
 }
 
 func (s *slots) top() uint32 {
@@ -115,6 +133,19 @@ func (s *slots) slot(i uint32) slot {
 // reachable returns the nodes of a slot, except those that have failed to answer for at least grace.
 func (s *Heaps) reachable(x slot, grace time.Duration) nodes {
 	return x.nodes().only(func(n message.NodeID) bool { return !s.peer(n).Silent(grace) })
+}
+
+// staying returns the nodes of a set that count as copies: the other nodes, except those that are stopping or have failed to
+// answer for at least grace.
+func (s *Heaps) staying(on nodes, grace time.Duration) nodes {
+	return on.only(func(n message.NodeID) bool {
+		return n != s.self.Node && !s.peer(n).Leaving() && !s.peer(n).Silent(grace)
+	})
+}
+
+// anyLeaving reports whether a node of a set is stopping. It may have been released already, so no new slot may rely on it.
+func (s *Heaps) anyLeaving(on nodes) bool {
+	return on.only(func(n message.NodeID) bool { return s.peer(n).Leaving() }) != 0
 }
 
 func (s *Heaps) peer(n message.NodeID) *peer {
@@ -144,10 +175,12 @@ func (s *Heaps) restorePeer(n message.NodeID, note []byte) error {
 func (s *Heaps) markNodeLost(node message.NodeID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.nodeLosses, s.needsSweep, s.needsRepair = s.nodeLosses+1, true, true
+	s.nodeLosses, s.needsSweep = s.nodeLosses+1, true
 	for i := s.top(); i > 0; i-- {
 		if x := s.words[i]; x != 0 {
-			s.words[i] = slotOf(x.sum(), x.nodes().only(func(n message.NodeID) bool { return n != node }))
+			if rest := x.nodes().only(func(n message.NodeID) bool { return n != node }); rest != x.nodes() {
+				s.set(i, slotOf(x.sum(), rest))
+			}
 		}
 	}
 }
@@ -184,7 +217,7 @@ func (s *Heaps) candidates(ctx context.Context, i uint32, refresh bool) (all []*
 	defer s.mu.Unlock()
 	for _, group := range [][]message.NodeID{far, near} {
 		for k := range group {
-			if p := s.peer(group[(k+int(s.self.Node)+int(i/stripe))%len(group)]); !p.Silent(0) {
+			if p := s.peer(group[(k+int(s.self.Node)+int(i/stripe))%len(group)]); !p.Silent(0) && !p.Leaving() {
 				all = append(all, p)
 			}
 		}
@@ -194,7 +227,7 @@ func (s *Heaps) candidates(ctx context.Context, i uint32, refresh bool) (all []*
 
 // replicate stores pages on further nodes, in parallel, until they have enough copies. It returns all nodes that have them.
 func (s *Heaps) replicate(ctx context.Context, slots []uint32, parts [][]byte, have nodes) nodes {
-	rest := slices.DeleteFunc(s.candidates(ctx, slots[0], false), func(p *peer) bool { return slices.Contains(have.list(), p.Node) })
+	rest := slices.DeleteFunc(s.candidates(ctx, slots[0], false), func(p *peer) bool { return have.has(p.Node) })
 	for have.count() < copies && len(rest) > 0 {
 		errs := make([]error, min(copies-have.count(), len(rest)))
 		var puts sync.WaitGroup
@@ -227,11 +260,11 @@ func (s *Heaps) store(ctx context.Context, sums []uint32, parts [][]byte, outer 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i, slot := range taken {
-		s.words[slot] = slotOf(sums[i], on)
+		s.set(slot, slotOf(sums[i], on))
 		s.mark(slot)
 	}
-	s.needsSweep, s.needsRepair = true, s.needsRepair || on.count() < copies
-	if on == 0 || s.nodeLosses != nodeLosses { // a node may have restarted after it answered
+	s.needsSweep = true
+	if on == 0 || s.anyLeaving(on) || s.nodeLosses != nodeLosses { // a node may have restarted after it answered
 		return false
 	}
 	publish(taken)

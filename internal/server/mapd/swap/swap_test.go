@@ -7,6 +7,7 @@ import (
 	"context"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/fstest"
 	"time"
@@ -19,12 +20,38 @@ import (
 	"dmalloc/message"
 )
 
-// cluster is node 0's view of three nodes, whose servers run in this process.
+// cluster is node 0's view of its nodes, whose servers run in this process.
 type cluster struct {
-	t       *testing.T
-	mu      sync.Mutex
-	cut     map[message.NodeID]bool
-	servers map[message.NodeID]*stash.Server
+	t        *testing.T
+	mu       sync.Mutex
+	cut      map[message.NodeID]bool
+	others   []message.NodeID
+	machines map[message.NodeID]*machine
+}
+
+// machine is the stash of one node.
+type machine struct {
+	*stash.Server
+	session       uint64
+	full, leaving atomic.Bool
+	conns         []net.Conn
+}
+
+func (*machine) Cut(message.NodeID) bool                        { return false }
+func (m *machine) Full() bool                                   { return m.full.Load() }
+func (m *machine) HandingOver(message.NodeID) bool              { return m.leaving.Load() }
+func (*machine) KeepStash(message.NodeID, uint64, memfile.File) {}
+
+// restart replaces a node's stash with an empty one.
+func (c *cluster) restart(n message.NodeID) {
+	m := &machine{session: 1}
+	if old := c.machines[n]; old != nil {
+		m.session += old.session
+		for _, conn := range old.conns {
+			_ = conn.Close()
+		}
+	}
+	m.Server, c.machines[n] = stash.NewServer(m), m
 }
 
 func (c *cluster) Cut(n message.NodeID) bool {
@@ -36,21 +63,23 @@ func (c *cluster) Cut(n message.NodeID) bool {
 func (*cluster) Lag(message.NodeID) time.Duration                       { return 0 }
 func (*cluster) Locate(context.Context, message.NodeID) (string, error) { return "pipe", nil }
 func (*cluster) KeepSwap(Kind, uint64, any, ...int)                     {}
-func (*cluster) KeepStash(message.NodeID, uint64, memfile.File)         {}
 func (*cluster) Leaving() bool                                          { return false }
 func (*cluster) Expect() bool                                           { return false }
-func (*cluster) Full() bool                                             { return false }
 func (*cluster) ServeSocket(int)                                        {}
 
-func (*cluster) Others(context.Context, bool) (far, near []message.NodeID) {
-	return []message.NodeID{1, 2}, nil
+func (c *cluster) Others(context.Context, bool) (far, near []message.NodeID) {
+	return c.others, nil
 }
 
 func (c *cluster) DialStash(n message.NodeID, _ string) (net.Conn, uint64, error) {
 	ours, theirs := net.Pipe()
 	c.t.Cleanup(func() { _ = ours.Close() })
-	go c.servers[n].Serve(theirs, 0, 1)
-	return ours, 1, nil
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	m := c.machines[n]
+	m.conns = append(m.conns, theirs)
+	go m.Serve(theirs, 0, 1)
+	return ours, m.session, nil
 }
 
 // program plays the C library's part.
@@ -60,8 +89,10 @@ type program struct {
 }
 
 func newCluster(t *testing.T) (*cluster, *Heaps) {
-	c := &cluster{t: t, cut: map[message.NodeID]bool{}}
-	c.servers = map[message.NodeID]*stash.Server{1: stash.NewServer(c), 2: stash.NewServer(c)}
+	c := &cluster{t: t, cut: map[message.NodeID]bool{}, others: []message.NodeID{1, 2}, machines: map[message.NodeID]*machine{}}
+	for n := range message.NodeID(4) {
+		c.restart(n)
+	}
 	return c, New(c, message.Mapper{})
 }
 
@@ -123,7 +154,7 @@ func TestChildKeepsSlotsThatItsParentDrops(t *testing.T) {
 	}
 	child.file.Close()
 	s.sweep()
-	if got := c.servers[1].Bytes() + c.servers[2].Bytes(); got != copies*pageSize || !parent.loads(2) {
+	if got := c.machines[1].Bytes() + c.machines[2].Bytes(); got != copies*pageSize || !parent.loads(2) {
 		t.Fatalf("after the child's exit, %d bytes are stored", got)
 	}
 }
@@ -155,6 +186,73 @@ func TestResidentPageLosesAnUnreachableSlot(t *testing.T) {
 		s.needsSweep = true
 		if s.sweep(); (p.entry(1).slot() == 0) != (n == 2) || !p.entry(2).remote() {
 			t.Fatalf("with %d unreachable nodes, the entries are %x and %x", n, p.entry(1), p.entry(2))
+		}
+	}
+}
+
+// SWAP7
+func TestHandover(t *testing.T) {
+	c, s := newCluster(t)
+	p := start(t, s, nil)
+	p.evict(t, 1)
+	check := func() {
+		for _, n := range c.others {
+			s.check(s.peer(n))
+		}
+	}
+	// stops reports whether a node is released, after mapd has done what it can.
+	stops := func(n message.NodeID) bool {
+		c.machines[n].leaving.Store(true)
+		check()
+		s.repair()
+		check()
+		return c.machines[n].Released()
+	}
+	has := func(when string, copies int, local uint64) {
+		t.Helper()
+		if got := s.Copies(); got[copies] != pageSize || c.machines[0].Bytes() != local || !p.loads(1) {
+			t.Fatalf("%s: the sizes by copies are %v, and %d bytes are stored here", when, got, c.machines[0].Bytes())
+		}
+	}
+
+	if !stops(1) {
+		t.Fatal("node 1 must wait, although node 2 has a copy")
+	}
+	has("after one stop", 1, 0)
+	c.machines[0].full.Store(true)
+	if stops(2) {
+		t.Fatal("the last copy was released, although no node has room for it")
+	}
+	if c.machines[0].full.Store(false); !stops(2) {
+		t.Fatal("the last copy was not released, although this node has room for it")
+	}
+	c.restart(1)
+	c.restart(2)
+	has("after both stops", 0, pageSize)
+	check()
+	s.repair()
+	has("after both restarts", 2, 0)
+
+	c.others = append(c.others, 3)
+	c.machines[1].leaving.Store(true)
+	if check(); c.machines[1].Released() {
+		t.Fatal("node 1 was released before its copy had moved to node 3")
+	}
+	if !stops(1) {
+		t.Fatal("node 1 was not released")
+	}
+	has("with a spare node", 2, 0)
+}
+
+func TestHeapThatDoesNotFitIsNotRecalled(t *testing.T) {
+	_, s := newCluster(t)
+	p := start(t, s, nil)
+	p.evict(t, 1)
+	p.evict(t, 2)
+	for _, spare := range []int64{pageSize, 2 * pageSize} {
+		_, stays := s.RecallFitting(func(uint64) int64 { return spare })
+		if stays != (spare < 2*pageSize) || stays != (p.recall.Load() == 0) {
+			t.Errorf("with %d spare bytes: stays is %v, and recall is %d", spare, stays, p.recall.Load())
 		}
 	}
 }

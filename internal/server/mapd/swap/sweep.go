@@ -3,36 +3,12 @@
 package swap
 
 import (
-	"context"
 	"slices"
 	"time"
-
-	"dmalloc/internal/server/mapd/stash"
 )
 
-const (
-	downTime    = 3 * time.Second // after this time, an unreachable node's pages are replicated elsewhere
-	sweepStep   = 1 << 16         // a sweep yields to faults after this many entries or slots
-	repairPages = 1 << 14         // per round
-)
-
-// ping finds out which nodes answer.
-func (s *Heaps) ping() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, p := range s.peers {
-		if p.Silent(0) != p.silent {
-			p.silent, s.needsSweep = !p.silent, true
-		}
-		s.needsRepair = s.needsRepair || p.Silent(downTime)
-		if (p.silent || len(s.free) < int(s.top())) && p.pinging.CompareAndSwap(false, true) {
-			go func() { // ends with the request
-				defer p.pinging.Store(false)
-				p.Ping()
-			}()
-		}
-	}
-}
+// sweepStep is the number of entries or slots after which a sweep yields to faults.
+const sweepStep = 1 << 16
 
 func (s *slots) mark(i uint32) {
 	if int(i/64) < len(s.marks) {
@@ -68,7 +44,8 @@ func (s *Heaps) sweep() {
 				for n := range s.reachable(x, 0).each {
 					drops[s.peer(n)] = append(drops[s.peer(n)], i)
 				}
-				s.words[i], dead = 0, append(dead, i)
+				s.set(i, 0)
+				dead = append(dead, i)
 			}
 			s.pause(&steps)
 		}
@@ -112,53 +89,4 @@ func (s *Heaps) markAll() {
 			h.users.Done()
 		}
 	}
-}
-
-// repair adds copies of some slots that have too few. No sweep runs meanwhile.
-func (s *Heaps) repair() {
-	s.mu.Lock()
-	needed := s.needsRepair && len(s.free) < int(s.top())
-	s.mu.Unlock()
-	ctx := context.Background()
-	if !needed || len(s.candidates(ctx, 0, false)) < copies && len(s.candidates(ctx, 0, true)) < copies {
-		return
-	}
-	data := make([]byte, stash.MaxPages*pageSize)
-	for have, all := range s.underReplicated() {
-		for slots := range slices.Chunk(all, stash.MaxPages) {
-			s.mu.Lock()
-			stored, nodeLosses := make([]slot, len(slots)), s.nodeLosses
-			for i, slot := range slots {
-				stored[i] = slotOf(s.words[slot].sum(), have)
-			}
-			s.mu.Unlock()
-			on, pages := have, data[:len(slots)*pageSize]
-			if ok, _ := s.load(slots, stored, pages); ok {
-				on = s.replicate(ctx, slots, [][]byte{pages}, have)
-			}
-			s.mu.Lock()
-			for i := 0; i < len(slots) && on != have && s.nodeLosses == nodeLosses; i++ {
-				s.words[slots[i]] = slotOf(stored[i].sum(), on)
-			}
-			s.mu.Unlock()
-			if on == have {
-				break
-			}
-		}
-	}
-}
-
-// underReplicated returns some of the slots that have a single copy, by its node.
-func (s *Heaps) underReplicated() map[nodes][]uint32 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	all, found := map[nodes][]uint32{}, 0
-	s.needsRepair = false
-	for steps, top := 0, s.top(); steps < int(top) && found < repairPages; s.pause(&steps) {
-		s.repairCursor = s.repairCursor%top + 1
-		if have := s.reachable(s.words[s.repairCursor], downTime); have.count() == copies-1 {
-			all[have], found, s.needsRepair = append(all[have], s.repairCursor), found+1, true
-		}
-	}
-	return all
 }
