@@ -94,3 +94,11 @@ func (d *Directory) Table(name string) *Table {
 func (d *Directory) FindTable(name string) (int, bool) {
 	return slices.BinarySearchFunc(d.Tables, name, func(t Table, name string) int { return strings.Compare(t.Name, name) })
 }
+
+// TableDrop is the data of a TABLEDROP.
+type TableDrop struct {
+	Table
+	// Generations is [Directory.Generations] from before the client deleted the keys. From format 7 on, the directory refuses
+	// the drop with Stale if that has changed, because the keys may be back.
+	Generations *uint64 `json:"generations,omitempty"`
+}

@@ -89,15 +89,8 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, plan *messag
 	if err != nil {
 		return r, err
 	}
-	at := slices.IndexFunc(d.Snapshots, func(s message.Snapshot) bool { return s.ID == id })
-	if at < 0 {
-		return r, message.Errorf(message.Missing, "the snapshot does not exist; run `snap ls` to list the snapshots")
-	}
-	if d.Snapshots[at].Incomplete {
-		return r, message.Errorf(message.InvalidArgument, "the snapshot is incomplete, and restoring it would lose the companies that were left out; read it with `snap r`, or restore another snapshot")
-	}
-	if len(d.Snapshots) >= message.MaxSnapshots {
-		return r, message.Errorf(message.OutOfMemory, "the cluster has reached the limit of %d snapshots, and a restore needs one more for undo; remove one with `snap rm ID`", len(d.Snapshots))
+	if err := checkRestorable(d, id); err != nil {
+		return r, err
 	}
 	heap, err := sc.Past(ctx, id)
 	if err != nil {
@@ -111,19 +104,24 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, plan *messag
 		return r, err
 	}
 	defer registers.close()
-	if heap.Record.Registers != nil { // reading the registers may have taken long
-		if d, err = sc.backend.Decided(ctx); err != nil {
-			return r, err
+	if *plan, err = sc.planRestore(ctx, d, heap); err != nil {
+		return r, err
+	}
+	if err := sc.preflush(ctx); err != nil {
+		return r, err
+	}
+	// Any change of the directory invalidates the plan, and the steps above take long. Starting over would therefore never
+	// succeed while an application keeps creating tables.
+	if d, err = sc.backend.Decided(ctx); err == nil && d.Epoch != plan.Epoch {
+		if err = checkRestorable(d, id); err == nil {
+			*plan, err = sc.planRestore(ctx, d, heap)
 		}
 	}
-	if *plan, err = sc.planRestore(ctx, d, heap); err != nil {
+	if err != nil {
 		return r, err
 	}
 	if heap.Record.Registers != nil {
 		plan.RegisterTS = registers.maxTS + restoreLead
-	}
-	if err := sc.preflush(ctx); err != nil {
-		return r, err
 	}
 	begin := time.Now()
 	s, err := sc.cut(ctx, restoreCut)
@@ -152,6 +150,21 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, plan *messag
 	}
 	r.WaitedUS = time.Since(begin).Microseconds()
 	return r, err
+}
+
+// checkRestorable returns an error if the list of snapshots does not allow restoring this one.
+func checkRestorable(d *message.Directory, id string) error {
+	at := slices.IndexFunc(d.Snapshots, func(s message.Snapshot) bool { return s.ID == id })
+	if at < 0 {
+		return message.Errorf(message.Missing, "the snapshot does not exist; run `snap ls` to list the snapshots")
+	}
+	if d.Snapshots[at].Incomplete {
+		return message.Errorf(message.InvalidArgument, "the snapshot is incomplete, and restoring it would lose the companies that were left out; read it with `snap r`, or restore another snapshot")
+	}
+	if len(d.Snapshots) >= message.MaxSnapshots {
+		return message.Errorf(message.OutOfMemory, "the cluster has reached the limit of %d snapshots, and a restore needs one more for undo; remove one with `snap rm ID`", len(d.Snapshots))
+	}
+	return nil
 }
 
 // finishRestore completes a restore whose companies are serving: it writes the registers, and waits until the directory has loaded

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"testing"
 	"time"
@@ -209,5 +210,51 @@ func TestTableIsDroppedWhileItIsCreated(t *testing.T) {
 			}
 		})
 		makeTable(ctx, t, h, "t")
+	})
+}
+
+// A restore brings back the keys that a drop has deleted, just before the drop removes the table from the directory.
+func TestRestoreDuringADrop(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, directory.Latest, 1)
+		admin, h := c.Dial(0), c.Dial(0)
+		makeTable(ctx, t, admin, "t")
+		snapshot := ok(admin.Snap(ctx, ""))(t).ID
+		put := func() uint64 {
+			return ok(admin.Idempotent(message.ClientID{1}).TablePut(ctx, "t", "k", []byte("1"), client.AnyVersion))(t).Version
+		}
+		var first uint64
+		h.SetTrace(func(e client.Event) {
+			if e.Message != nil && e.Message.Op == message.TABLEDROP && first == 0 {
+				ok(admin.Restore(ctx, snapshot))(t)
+				first = put()
+			}
+		})
+		check(t, h.DropTable(ctx, "t"))
+		if stored := ok(admin.Companies(ctx))(t)[1].Stored; first == 0 || stored != 0 {
+			t.Errorf("the dropped table still takes %d bytes; the put had version %d", stored, first)
+		}
+		if again := put(); again != first {
+			t.Errorf("the retry returned version %d, want %d", again, first)
+		}
+	})
+}
+
+// Another client creates a table whenever a restore has the owners write their data, which takes long in a large heap.
+func TestRestoreWhileTablesAreCreated(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, directory.Latest, 1)
+		admin, other := c.Dial(0), c.Dial(0)
+		snapshot, created := ok(admin.Snap(ctx, ""))(t).ID, 0
+		admin.SetTrace(func(e client.Event) {
+			if m := e.Message; m != nil && m.Op == message.SNAP && m.Value == message.SnapCapture {
+				created++
+				makeTable(ctx, t, other, fmt.Sprint("t", created))
+			}
+		})
+		ok(admin.Restore(ctx, snapshot))(t)
+		if tables := ok(other.Tables(ctx))(t); created == 0 || len(tables) != 0 {
+			t.Errorf("%d of %d tables are left", len(tables), created)
+		}
 	})
 }

@@ -72,7 +72,7 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 			return err
 		}
 		for err == nil && s.ID == id {
-			if err := st.dropOnce(ctx, s); message.CodeOf(err) != message.Stale {
+			if err := st.dropOnce(ctx, s, d.Generations()); message.CodeOf(err) != message.Stale {
 				return err
 			}
 			if d, err = st.Decided(ctx); err != nil {
@@ -84,8 +84,9 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 	})
 }
 
-// dropOnce is one attempt at Drop. It fails with Stale if a move has begun since s was read.
-func (st *Store) dropOnce(ctx context.Context, s *Schema) error {
+// dropOnce is one attempt at Drop. It fails with Stale if a move has begun since s was read, or if a restore or a recovery
+// may have brought deleted keys back. generations is that of the directory that s is from.
+func (st *Store) dropOnce(ctx context.Context, s *Schema, generations uint64) error {
 	err := st.Covering(ctx, s, func(s *Schema) error {
 		return wait.Each(s.CompanyIDs(), func(c message.CompanyID) error { return st.deleteAllKeys(ctx, c, s) })
 	})
@@ -95,7 +96,10 @@ func (st *Store) dropOnce(ctx context.Context, s *Schema) error {
 	if err != nil {
 		return err
 	}
-	return rpc.Change(ctx, st, message.TABLEDROP, s.Table)
+	if st.Directory().Generations() > generations { // before format 7, the directory does not check this
+		return message.Errorf(message.Stale, "a company was restored or recovered while %s was being dropped; try again", s.Name)
+	}
+	return rpc.Change(ctx, st, message.TABLEDROP, message.TableDrop{Table: s.Table, Generations: &generations})
 }
 
 // deleteAllKeys sets a table's marker in one company, so that no key can be added, and then deletes its keys there.

@@ -131,7 +131,7 @@ func normalizePager(p *message.Pager, kinds []string) company.Result {
 }
 
 func dropTable(d *message.Directory, data []byte) company.Result {
-	var req message.Table
+	var req message.TableDrop
 	if err := json.Unmarshal(data, &req); err != nil {
 		return refuse(message.InvalidArgument, "the description of a table is not JSON")
 	}
@@ -141,6 +141,9 @@ func dropTable(d *message.Directory, data []byte) company.Result {
 	}
 	if t := &d.Tables[at]; t.Span != 0 && req.Moves != t.Moves { // DIRECTORY21
 		return refuse(message.Stale, "keys of %s have moved to other companies; remove it again, with a current version of dmalloc", req.Name)
+	}
+	if d.Format() >= 7 && req.Generations != nil && *req.Generations != d.Generations() {
+		return refuse(message.Stale, "a company was restored or recovered while %s was being dropped; try again", req.Name)
 	}
 	recordFormerNamespace(d, &d.Tables[at])
 	d.Tables = slices.Delete(d.Tables, at, at+1)

@@ -170,10 +170,14 @@ func (r *run) operate(what string, step func(context.Context) error) {
 func (r *run) await(what string, step func(context.Context) error) {
 	for limit := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
 		ctx, cancel := context.WithTimeout(r.ctx, patience/2)
+		began := time.Now()
 		err := step(ctx)
 		cancel()
 		if err == nil {
 			return
+		}
+		if time.Since(began) > time.Second { // quick failures are routine
+			r.note("%s: an attempt failed: %v", what, err)
 		}
 		if time.Now().After(limit) {
 			r.fail(history.Stuck, "%s: no success within %v: %v", what, patience, err)
