@@ -86,6 +86,14 @@ func (c *Config) Problem() error {
 	return withOp("certs.Load", checkValidity(filepath.Join(c.dir, c.role.certificate()), m.cert.Leaf, c.now()))
 }
 
+// Reload reads the files again even if they look unchanged, as they do after a change of their owner. It returns Problem.
+func (c *Config) Reload() error {
+	c.mu.Lock()
+	c.seen = fileStamps{}
+	c.mu.Unlock()
+	return c.Problem()
+}
+
 // Expires returns when the certificate in use expires.
 func (c *Config) Expires() time.Time { return c.current().cert.Leaf.NotAfter }
 

@@ -23,7 +23,9 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 		if a.Status == message.OutOfMemory && m.Op.Spec().Target == message.ToCompany {
 			n.resources.ExplainRefusal(a)
 		}
-		n.stats.Observe(m.Op, a.Status, time.Since(n.started)-begin)
+		took := time.Since(n.started) - begin
+		n.stats.Observe(m.Op, a.Status, took)
+		n.audit.Answered(m, a.Status, took)
 		reply(a)
 	}
 	defer func() {

@@ -34,7 +34,7 @@ func (n *Node) openWeb() (err error) {
 	n.web, err = web.New(web.Config{
 		Heap: webHeap{n.heap}, Control: n.control, Graph: n.heap.Graph, Ready: n.unready, UnderReplicated: n.underReplicated, Metrics: n.writeMetrics,
 		Listener: n.cfg.HTTP, Debug: n.cfg.Debug, Node: n.cfg.ID, Names: names, TLS: secure, Tokens: n.cfg.Tokens, Origins: n.cfg.Origins,
-		PublicURLs: n.cfg.PublicURLs, Cluster: n.cfg.Settings.Cluster, DropReply: n.dropsReply,
+		PublicURLs: n.cfg.PublicURLs, Cluster: n.cfg.Settings.Cluster, DropReply: n.dropsReply, Audit: n.audit,
 		Report: func(err error, stack []byte) {
 			n.cfg.Log.Error("HTTP request failed", "error", err, "stack", string(stack))
 		},
@@ -49,6 +49,9 @@ func (n *Node) openWeb() (err error) {
 	})
 	return nil
 }
+
+// SetTokens replaces Config.Tokens. The node must serve HTTP.
+func (n *Node) SetTokens(tokens [][]byte) error { return n.web.SetTokens(tokens) }
 
 // webHeap is the node's client as package web sees it.
 type webHeap struct{ *client.Heap }

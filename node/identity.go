@@ -130,7 +130,7 @@ func ReadStored(dir string) (*StoredIdentity, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, message.Errorf(message.InvalidArgument, "cannot read the node's identity file: %v", err)
+		return nil, &message.Error{Code: message.InvalidArgument, Text: "cannot read the node's identity file", Err: err}
 	}
 	found, err := decodeIdentity(b)
 	if err != nil {

@@ -26,6 +26,7 @@ import (
 	"dmalloc/internal/core/fault"
 	"dmalloc/internal/core/founding"
 	"dmalloc/internal/core/ring"
+	"dmalloc/internal/server/audit"
 	"dmalloc/internal/server/discovery"
 	"dmalloc/internal/server/faultfs"
 	"dmalloc/internal/server/fence"
@@ -113,6 +114,7 @@ type Node struct {
 	memory     memoryTuner
 	spill      *spill.File // holds the companies' pages; nil if they are in memory
 	stats      *stats.Stats
+	audit      *audit.Log
 	started    time.Time
 	querySlots chan struct{} // semaphore for runSlow
 	control    *client.Control
@@ -200,6 +202,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	n := &Node{cfg: cfg, stats: stats.New(), started: time.Now(), querySlots: make(chan struct{}, maxQueries),
 		election: election.New(), failure: make(chan error, 1), left: make(chan struct{}), announced: make(chan struct{}), preferredPending: map[message.CompanyID]bool{}, removable: map[replicaKey]bool{}, failedStarts: map[replicaKey]time.Time{}, sealing: map[replicaKey]bool{}, membershipChanges: membershipChanges{}, wake: make(chan struct{}, 1)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.audit = audit.New(cfg.Log, n.directory.Load)
 	n.starting.Store(cfg.Discovery != nil)
 	defer func() {
 		if err != nil {
@@ -295,7 +298,7 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 		Node: n.cfg.ID, Incarnation: n.cfg.Incarnation, Settings: n.cfg.Settings, Dir: n.cfg.Dir,
 		Carrier: n.transport, Inbox: &n.inbox, Observer: host{n}, OnLeader: n.onLeaderChange, OnVote: n.statusWatch.RecordVote,
 		ObserveEntry:     func(wait, commit time.Duration) { n.stats.Queue.Add(wait); n.stats.Commit.Add(commit) },
-		ObserveReadIndex: n.stats.ReadIndex.Add, Disk: &n.disk, Failed: n.fail, Now: n.now, Uptime: n.cfg.Uptime, Leaving: n.identity.beingDeleted(),
+		ObserveReadIndex: n.stats.ReadIndex.Add, ObserveStages: n.audit.Stages, Disk: &n.disk, Failed: n.fail, Now: n.now, Uptime: n.cfg.Uptime, Leaving: n.identity.beingDeleted(),
 		BatchReplies: n.transport.BatchReplies, Stalls: n.stalls, Ask: host{n}.send, BeforeCompact: n.receipts.Sync, Journal: n.identity.journal(), AlignTimers: n.cfg.AlignTimers, StartupGrace: n.startupGrace(),
 		Format: func() int { return max(stored, n.directory.Load().Format()) },
 	})

@@ -19,7 +19,7 @@ func (n *Node) openTransport() (err error) {
 				return
 			}
 			n.fence.AddKey(from, m)
-			n.handleRemote(from.Role, m, n.fence.ForClient(from.Release, m, n.withReplyLoss(m, reply)))
+			n.handleRemote(from.Role, m, n.fence.ForClient(from.Release, m, n.audit.Watch(from, m, n.withReplyLoss(m, reply))))
 		},
 		Raft:             n.inbox.Batch,
 		RaftDisconnected: n.inbox.ConnectionLost,
@@ -28,6 +28,7 @@ func (n *Node) openTransport() (err error) {
 		Format:           func() int { return max(stored, n.directory.Load().Format()) },
 		TLS:              client.Options{Certs: n.cfg.Certs}.TLS(),
 		Guard:            n.cfg.Guard,
+		Refused:          n.audit.RefusedPeer,
 		Dial:             n.cfg.Dial,
 	})
 	if err != nil {

@@ -19,6 +19,7 @@ import (
 	"dmalloc/internal/cluster"
 	"dmalloc/internal/core/text"
 	"dmalloc/internal/daemon"
+	"dmalloc/internal/server/web"
 	"dmalloc/internal/transport/seeds"
 	"dmalloc/message"
 )
@@ -91,6 +92,7 @@ func nodeCommand() *cobra.Command {
 		Use:   "node --peers A,B,C --data DIR | node --join HOST:PORT",
 		Short: "run a single node as a service",
 		Long: `Run a single node until it receives SIGTERM. It needs no launcher, so systemd or a container can run it.
+SIGHUP reloads the token file and the certificates.
 
 With --peers, run the same command on every host, in any order. Empty nodes wait until all listed nodes are up,
 and then create a cluster. A node with data starts immediately, and looks for the others at their last known
@@ -243,7 +245,13 @@ func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 	if cfg.Token, err = f.apply(&cfg.Node); err != nil {
 		return err
 	}
-	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGINT)
+	if f.tokens != "" {
+		cfg.ReadTokens = func() ([][]byte, error) { return web.ReadTokens(f.tokens) }
+	}
+	reload := make(chan os.Signal, 1)
+	signal.Notify(reload, syscall.SIGHUP) // for the rest of the process's life, so that it cannot interrupt a shutdown either
+	cfg.Reload = reload
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	if f.logFormat.value == "json" {
 		cfg.Out = io.Discard // supervisors merge the two streams

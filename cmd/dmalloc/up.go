@@ -25,6 +25,7 @@ import (
 	"dmalloc/internal/core/health"
 	"dmalloc/internal/core/signed"
 	tty "dmalloc/internal/core/terminal"
+	"dmalloc/internal/daemon"
 	"dmalloc/internal/server/web"
 	"dmalloc/message"
 )
@@ -407,6 +408,9 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 	if !quiet {
 		d := c.launcher.Directory()
 		for _, text := range startupWarnings(ctx, c.heap, d, cfg.Hosts) {
+			cfg.Notice(text)
+		}
+		if text := daemon.MemoryWarning(os.DirFS("/"), d.Memory(d.Present()[0].ID), cfg.Spill); text != "" && len(cfg.Hosts) == 0 {
 			cfg.Notice(text)
 		}
 		each := ""

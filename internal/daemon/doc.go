@@ -5,7 +5,7 @@
 //	Standalone  --peers: an empty node waits for the listed nodes, then creates or joins their cluster (enter.go)
 //	            --join:  an empty node asks a member for a new ID (join.go)
 //
-// log.go formats the log, and notify.go reports to systemd.
+// log.go formats the log, reload.go handles SIGHUP, and notify.go reports to systemd.
 //
 // A standalone node stores the outcome in join.json (membership.go). With that file, it starts immediately, and package
 // discovery looks for the others.
@@ -17,6 +17,8 @@
 //	DAEMON4  A node that joined a cluster with tokens does not start without tokens.
 //	DAEMON5  A node stores a boot number before it announces that start. If the directory has a later one, the files are an
 //	    older copy, and never start again (copies.go).
+//	DAEMON6  Only an error that a restart cannot fix counts as an invalid configuration. A disk error is a Failure, and a crash ends
+//	    the process with SIGABRT.
 //
 // While an empty node waits, a lobby (lobby.go) serves its two ports; closing the lobby waits for its goroutines.
 //

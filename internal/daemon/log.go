@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/server/audit"
 	"dmalloc/internal/server/events"
 )
 
@@ -77,8 +78,8 @@ func (h *logHandler) WithGroup(name string) slog.Handler {
 func (h *logHandler) level(level slog.Level) slog.Level {
 	switch {
 	case level != slog.LevelWarn:
-	case h.launched && h.part == events.Part:
-		return slog.LevelInfo // the launcher reports these itself, and they would bury the cause of a failure
+	case h.launched && (h.part == events.Part || h.part == audit.Part):
+		return slog.LevelInfo // they would bury the cause of a failure, and the launcher reports events itself
 	case !h.launched && strings.HasPrefix(h.part, "raft/"):
 		return slog.LevelDebug // Dragonboat warns about every vote and every message to a node that is down
 	}
@@ -91,7 +92,8 @@ func (h *logHandler) Enabled(ctx context.Context, level slog.Level) bool {
 
 func (h *logHandler) Handle(ctx context.Context, r slog.Record) error {
 	r.Level = h.level(r.Level)
-	if h.repeats != nil && r.Level >= slog.LevelWarn && h.part != events.Part { // events are changes, so none is a repetition
+	// Events are changes, so none is a repetition. Package audit limits its own lines.
+	if h.repeats != nil && r.Level >= slog.LevelWarn && h.part != events.Part && h.part != audit.Part {
 		key := r.Message + h.attrs
 		r.Attrs(func(a slog.Attr) bool {
 			key += " " + a.String()

@@ -51,13 +51,13 @@ func readMembership(dir string) (membership, error) {
 	stored, err := node.ReadStored(dir)
 	hasFiles := stored != nil
 	if err != nil {
-		return m, err
+		return m, failureIfDisk(err, err)
 	}
 	path := filepath.Join(dir, membershipFile)
 	switch b, err := os.ReadFile(path); {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
-		return m, message.Errorf(message.InvalidArgument, "cannot read %s: %v", path, err)
+		return m, failureIfDisk(err, message.Errorf(message.InvalidArgument, "cannot read %s: %v", path, err))
 	default:
 		m = membership{}
 		if err := text.UnmarshalJSON(b, &m); err != nil || m.Key == 0 {
@@ -97,7 +97,7 @@ func (m membership) save(dir string) error {
 		err = powerfs.ReplaceFile(path, append(b, '\n'))
 	}
 	if err != nil {
-		return message.Errorf(message.InvalidArgument, "cannot write %s: %v", path, err)
+		return failureIfDisk(err, message.Errorf(message.InvalidArgument, "cannot write %s: %v", path, err))
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func (m membership) save(dir string) error {
 func lockDirectory(dir string) (path string, release func(), err error) {
 	if dir == "" {
 		if path, err = os.MkdirTemp("", "dmalloc-*"); err != nil {
-			return "", nil, message.Errorf(message.InvalidArgument, "cannot create a temporary directory: %v; set TMPDIR or use --data", err)
+			return "", nil, failureIfDisk(err, message.Errorf(message.InvalidArgument, "cannot create a temporary directory: %v; set TMPDIR or use --data", err))
 		}
 		disk := powerfs.WatchTemporary(path)
 		return path, func() { disk.Close(); _ = os.RemoveAll(path) }, nil
@@ -120,7 +120,7 @@ func lockDirectory(dir string) (path string, release func(), err error) {
 		got, err = lock.TryLock()
 	}
 	if err != nil {
-		return "", nil, message.Errorf(message.InvalidArgument, "cannot use the data directory: %v; choose a writable directory", err)
+		return "", nil, failureIfDisk(err, message.Errorf(message.InvalidArgument, "cannot use the data directory: %v; choose a writable directory", err))
 	}
 	if !got {
 		return "", nil, message.Errorf(message.InvalidArgument, "%s is in use by another node; stop that node or choose another directory", path)

@@ -1,18 +1,24 @@
 package daemon
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
+	"io/fs"
 	"log/slog"
 	"math"
 	"net"
 	"os"
 	"runtime"
 	"runtime/debug"
+	"strconv"
 	"sync"
+	"syscall"
 
 	"dmalloc/certs"
 	"dmalloc/internal/cluster"
 	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/sys/cgroup"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 	"dmalloc/node"
@@ -31,14 +37,57 @@ type Failure struct{ error }
 // Unwrap returns the cause.
 func (f Failure) Unwrap() error { return f.error }
 
-// limitThreads sets GOMAXPROCS. It is higher with --spill, because a thread that is blocked in a page fault counts as
-// running.
-func limitThreads(spill string) {
-	threads := max(2, min(4, runtime.NumCPU()))
-	if spill != "" {
-		threads = 8
+// failureIfDisk makes err a Failure if its cause is a disk that is full, read-only or failing, which may recover. A wrong path or
+// owner remains a mistake in the configuration (DAEMON6).
+func failureIfDisk(cause, err error) error {
+	for _, passing := range []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EIO} {
+		if errors.Is(cause, passing) {
+			return Failure{err}
+		}
 	}
-	runtime.GOMAXPROCS(threads)
+	return err
+}
+
+// abortOnCrash makes a panic or a fatal error of the runtime, such as running out of memory, end the process with SIGABRT. Go would
+// exit with status 2, after which a supervisor does not restart a node (DAEMON6). Unless GOTRACEBACK asks for one, there is no core
+// file: it would hold the heap and the keys, and writing it would delay the restart.
+func abortOnCrash() {
+	debug.SetTraceback("crash")
+	if os.Getenv("GOTRACEBACK") != "crash" {
+		_ = syscall.Setrlimit(syscall.RLIMIT_CORE, &syscall.Rlimit{}) // lowering a limit cannot fail
+	}
+}
+
+// limitThreads sets GOMAXPROCS, unless the environment does.
+func limitThreads(spill string) {
+	if n, _ := strconv.Atoi(os.Getenv("GOMAXPROCS")); n <= 0 {
+		runtime.GOMAXPROCS(threadsFor(runtime.GOMAXPROCS(0), runtime.NumCPU(), spill != "")) // Go's default follows the cgroup's CPU limit
+	}
+}
+
+// threadsFor returns the GOMAXPROCS of a node that may use some of a machine's processors. It is higher with --spill, because a
+// thread that is blocked in a page fault counts as running.
+func threadsFor(allowed, processors int, spill bool) int {
+	switch {
+	case !spill:
+		return max(2, min(4, allowed))
+	case allowed < processors: // more threads would use up the quota early in each period, and then all of them would stall
+		return min(8, 2*allowed)
+	}
+	return 8
+}
+
+// MemoryWarning returns a warning if a node's heap cannot fit within the memory limit of this process's cgroup, and otherwise "".
+func MemoryWarning(root fs.FS, memory uint64, spill string) string {
+	limit := uint64(math.MaxUint64)
+	for _, g := range cgroup.Memory(root, uint64(os.Getpid())) {
+		limit = min(limit, g.Limit)
+	}
+	if memory <= limit || spill != "" {
+		return ""
+	}
+	return fmt.Sprintf("--memory is %s, but the cgroup's memory limit is %s, so the kernel will kill the node before its heap is full; raise the limit, lower --memory, or use --spill",
+		message.RoughSize(memory), message.RoughSize(limit))
 }
 
 // ballast keeps the garbage collector from running all the time while the heap is small. It is never touched, so it takes no
@@ -66,6 +115,9 @@ func loadCertificate(dir string, id message.NodeID) (*certs.Config, error) {
 func (p Process) nodeConfig(c cluster.NodeConfig, at ports, own *certs.Config, guard *auth.Guard) node.Config {
 	p.Log.Info("starting node", "version", p.Version, "node", c.ID, "cluster", c.Settings.Cluster, "address", at.messages.Addr().String(),
 		"listen", at.messages.TCPListener.Addr().String(), "http", at.http.Addr().String(), "tls", own != nil, "data", c.Dir, "pid", os.Getpid())
+	if warning := MemoryWarning(os.DirFS("/"), cmp.Or(c.Memory, c.Settings.Memory), c.Spill); warning != "" {
+		p.Log.Warn(warning)
+	}
 	return node.Config{
 		ID: c.ID, Incarnation: c.Incarnation, Join: c.Join, Settings: c.Settings, Hosts: c.Hosts, Host: c.Host, Dir: c.Dir, Spill: c.Spill, Memory: c.Memory,
 		Listener: at.messages, HTTP: at.http, Control: c.Control,

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
 	"os/signal"
 	"regexp"
 	"slices"
@@ -39,6 +40,10 @@ type Config struct {
 	Settings cluster.Config
 	// Token is a token without scopes that this node presents to others, or "".
 	Token string
+	// Reload receives a value when the node is to read its certificates and its token file again.
+	Reload <-chan os.Signal
+	// ReadTokens reads the token file. It is nil if the node has none.
+	ReadTokens func() ([][]byte, error)
 
 	// Connect reaches a cluster through one of Join, and returns the message address of the node that answered.
 	Connect func(ctx context.Context, address string, o client.Options) (*client.Conn, string, error)
@@ -64,6 +69,7 @@ type standalone struct {
 // Standalone runs a node until ctx ends or the node has been removed from its cluster.
 func (p Process) Standalone(ctx context.Context, cfg Config) error {
 	limitThreads(cfg.Node.Spill)
+	abortOnCrash()
 	s := &standalone{Process: p, Config: cfg, guard: auth.NewGuard(cfg.Node.Tokens)}
 	err := s.run(ctx)
 	if ctx.Err() != nil && !s.me.Started {
@@ -194,7 +200,8 @@ func (s *standalone) serve(ctx context.Context) error {
 	if err := s.update(func(m *membership) { m.Started, m.Boot = true, m.current }); err != nil {
 		return Failure{err}
 	}
-	defer openControlSocket(s.Node, s.ports, s.guard).Close()
+	mapd := openControlSocket(s.Node, s.ports, s.guard)
+	defer mapd.Close()
 	n.SetLauncher(nil)
 	scheme := "http"
 	if own != nil {
@@ -208,6 +215,7 @@ func (s *standalone) serve(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	tasks.Go(func() { s.awaitReady(ctx, n, me) })
+	tasks.Go(func() { s.reloadOnSignal(ctx, n, own, mapd) })
 	select {
 	case <-ctx.Done():
 		tasks.Wait()

@@ -52,7 +52,10 @@ func (t *Transport) serve(raw net.Conn) {
 	}
 	defer t.numAccepted.Add(-1)
 	c := &conn{t: t, nc: nc, node: h.from, role: h.role, incarnation: h.incarnation, class: h.class,
-		queue: newQueue(t.cfg.Limits.queueSize(h.class)), address: nc.RemoteAddr().String()}
+		queue: newQueue(t.cfg.Limits.queueSize(h.class)), address: nc.RemoteAddr().String(), credential: h.credentials.name}
+	if valid := h.credentials.valid; valid != nil { // AUTH4
+		defer context.AfterFunc(valid, func() { c.close(errRevoked) })()
+	}
 	c.since.Store(int64(since))
 	if isNode(h.from) {
 		c.link = t.link(h.from)
@@ -72,10 +75,11 @@ func (t *Transport) serve(raw net.Conn) {
 	t.oldClients.disconnected(c.release)
 }
 
-// acceptedHello is the hello of an accepted connection, with the role of its sender.
+// acceptedHello is the hello of an accepted connection, with the role and the credentials of its sender.
 type acceptedHello struct {
 	hello
-	role Role
+	role        Role
+	credentials credentials
 }
 
 // serverHandshake performs the listener's side of the handshake, within Limits.HandshakeTimeout: TLS if it is configured, authentication,
@@ -108,6 +112,9 @@ func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool
 		return nil, acceptedHello{}, false
 	default:
 		if creds, err = t.authenticate(nc, h); err != nil { // the peer has been told why
+			if message.CodeOf(err) == message.Forbidden {
+				t.refused(nc, "", err)
+			}
 			t.count(hellosRefused)
 			return nil, acceptedHello{}, false
 		}
@@ -123,7 +130,9 @@ func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool
 		why = message.Errorf(message.Busy, "node %s has reached its limit of %d connections; close some and try again", t.cfg.Self, t.cfg.Limits.Connections)
 	}
 	if why != nil {
-		t.count(hellosRefused)
+		if t.count(hellosRefused); why.Code == message.Forbidden {
+			t.refused(nc, creds.name, why)
+		}
 		refuse(nc, refusalFrame(t.cfg.Self, why))
 		return nil, acceptedHello{}, false
 	}
@@ -141,7 +150,7 @@ func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool
 		t.numAccepted.Add(-1)
 		return nil, acceptedHello{}, false
 	}
-	return nc, acceptedHello{h, t.peerRole(nc, h, creds.access)}, true
+	return nc, acceptedHello{h, t.peerRole(nc, h, creds.access), creds}, true
 }
 
 // refuse sends the refusal f, and drains the connection so that the peer receives it.

@@ -33,6 +33,7 @@ type conn struct {
 	link        *link // nil for a client
 	queue       *queue
 	address     string
+	credential  string       // see Peer.Credential
 	numProxied  atomic.Int32 // this client's proxied requests in flight
 	release     *Release     // a client's version; nil until it has been probed; owned by the reader
 	gotReply    bool         // the current batch of incoming frames included a reply; owned by the reader
@@ -43,7 +44,10 @@ type conn struct {
 	closeErr error // set once, before queue is closed
 }
 
-var errClosedLocally = errors.New("connection closed locally")
+var (
+	errClosedLocally = errors.New("connection closed locally")
+	errRevoked       = errors.New("the peer's token was revoked")
+)
 
 // run serves the connection until it fails or ctx ends, and returns the reason. The calling goroutine becomes the writer.
 func (c *conn) run(ctx context.Context) error {

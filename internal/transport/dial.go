@@ -239,6 +239,6 @@ func (t *Transport) Identify(ctx context.Context, address string) (Identity, err
 	}
 	_ = nc.Close()
 	guard := auth.NewGuard(h.tokens)
-	t.keys.Store(new(slices.Concat(t.cfg.Keys, t.cfg.Guard.Keys(), guard.Keys())))
+	t.keys.Store(new(slices.Concat(t.cfg.Keys, guard.Keys())))
 	return Identity{Node: h.from, Cluster: h.cluster, Incarnation: h.incarnation, Guarded: h.guarded, Guard: guard}, nil
 }

@@ -112,7 +112,14 @@ func (c *conn) handleRequest(f *frame, from message.NodeID, role Role, payload [
 		x.path = f.path()
 	}
 	m.Path = x.path
+	peer := Peer{Address: c.address, Incarnation: c.incarnation, Role: role, Since: c.earliestRequest(), Release: c.release, Credential: c.credential}
+	if f.kind == kindProxied {
+		peer.Credential = "unknown (relayed by a node)"
+	}
 	if err := t.authorize(role, m); err != nil {
+		if t.cfg.Refused != nil {
+			t.cfg.Refused(peer, m.Op.String(), err)
+		}
 		x.reply(m.Fail(err))
 		return nil
 	}
@@ -120,7 +127,7 @@ func (c *conn) handleRequest(f *frame, from message.NodeID, role Role, payload [
 		x.reply(m.Answer(message.Unsupported, "this endpoint does not serve requests"))
 		return nil
 	}
-	t.cfg.Handle(c.ctx, Peer{Address: c.address, Incarnation: c.incarnation, Role: role, Since: c.earliestRequest(), Release: c.release}, m, x.reply)
+	t.cfg.Handle(c.ctx, peer, m, x.reply)
 	return nil
 }
 

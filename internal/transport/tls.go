@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 
+	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )
 
@@ -55,7 +56,9 @@ func (t *Transport) serverTLS(nc net.Conn) (net.Conn, bool) {
 	if err == nil {
 		return s, true
 	}
-	t.count(tlsHandshakesFailed)
+	if t.count(tlsHandshakesFailed); auth.AboutCertificate(err.Error()) {
+		t.refused(nc, "", err)
+	}
 	var plain tls.RecordHeaderError
 	if errors.As(err, &plain) && plain.Conn != nil {
 		refuse(nc, refusalFrame(t.cfg.Self, message.Errorf(message.Forbidden,

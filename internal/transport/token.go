@@ -1,11 +1,13 @@
 package transport
 
 import (
+	"context"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"io"
 	"net"
+	"slices"
 
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
@@ -42,15 +44,21 @@ func (t *Transport) binding(h hello) []byte { return h.frame().append([]byte(t.c
 // credentials is what the handshake showed about the sender of a hello.
 type credentials struct {
 	access   message.Access
-	sameUser bool // it has full access, because it runs as this Unix user
+	sameUser bool            // it has full access, because it runs as this Unix user
+	name     string          // for Peer.Credential
+	valid    context.Context // ends when its token is revoked; nil if it needed none
 }
 
 // authenticate decides whether to admit the sender of a hello, and with which access.
 func (t *Transport) authenticate(nc net.Conn, h hello) (credentials, error) {
 	if t.cfg.Guard == nil {
-		return credentials{access: t.certifiedAccess(nc)}, nil
+		c := credentials{access: t.certifiedAccess(nc)}
+		if secure, ok := nc.(tlsConn); ok {
+			c.name = auth.CertificateName(new(secure.ConnectionState()))
+		}
+		return c, nil
 	}
-	own := credentials{access: message.Admin, sameUser: auth.SameUser(nc)}
+	own := credentials{access: message.Admin, sameUser: auth.SameUser(nc), name: "own Unix user"}
 	if own.sameUser && !h.offersKeys() {
 		return own, nil
 	}
@@ -59,11 +67,21 @@ func (t *Transport) authenticate(nc net.Conn, h hello) (credentials, error) {
 	if _, err := nc.Write(f.append(nil)); err != nil {
 		return credentials{}, err
 	}
-	access, err := t.cfg.Guard.Admit(nc, f.id, t.binding(h))
-	if own.sameUser && (access == message.Admin || rejectedKeys(err)) { // a token can only limit this user
+	grant, err := t.cfg.Guard.Admit(nc, f.id, t.binding(h))
+	if own.sameUser && (err == nil && grant.Access() == message.Admin || rejectedKeys(err)) { // a token can only limit this user
 		return own, nil
 	}
-	return credentials{access: access}, err
+	if errors.Is(err, io.EOF) { // a peer without keys hangs up
+		err = auth.ErrNoToken
+	}
+	return credentials{access: grant.Access(), name: grant.Name, valid: grant.Valid}, err
+}
+
+// refused reports a peer whose credentials were not accepted.
+func (t *Transport) refused(nc net.Conn, credential string, why error) {
+	if t.cfg.Refused != nil {
+		t.cfg.Refused(Peer{Address: nc.RemoteAddr().String(), Credential: credential}, "connect", why)
+	}
 }
 
 // keysOffered, as the incarnation in a client's hello, asks for a challenge even if the client runs as the listener's Unix
@@ -109,7 +127,7 @@ func (t *Transport) awaitHello(nc net.Conn, sent hello) (got listenerHello, err 
 }
 
 // Keys returns the keys with which this side answers challenges.
-func (t *Transport) Keys() []auth.Key { return *t.keys.Load() }
+func (t *Transport) Keys() []auth.Key { return slices.Concat(*t.keys.Load(), t.cfg.Guard.Keys()) }
 
 func appendTokens(b []byte, tokens [][]byte) []byte {
 	list := message.JSON(tokens)

@@ -108,3 +108,49 @@ func TestUnauthenticatedConnectionsLockNobodyOut(t *testing.T) {
 	c.SetPeers(w.peers)
 	mustCall(t, c, 1, request(1, ""))
 }
+
+// AUTH4: replacing the tokens closes the connections of those that are gone, and no others. Refusals name the caller.
+func TestReplacedTokens(t *testing.T) {
+	entry := func(token, role string) []byte { return append(new(auth.KeyOf(token))[:], role...) }
+	guard := auth.NewGuard([][]byte{entry("stays", ""), entry("leaves", ""), entry("demoted", "")})
+	seen, refused := make(chan context.Context, 8), make(chan string, 64)
+	w := newNetwork(t, 1, nil, func(c *Config) {
+		c.Guard, c.Listener = guard, farListener{c.Listener}
+		c.Handle = func(ctx context.Context, _ Peer, m *message.Message, reply func(*message.Message)) {
+			seen <- ctx
+			reply(m.Answer(message.Done, ""))
+		}
+		c.Refused = func(from Peer, request string, _ error) { refused <- from.Credential + "/" + request }
+	})
+	write := func(token string) error {
+		c := start(t, Config{Self: message.NoNode, Keys: []auth.Key{auth.KeyOf(token)}})
+		c.SetPeers(w.peers)
+		a, err := c.Call(testContext(t), 0, message.New(message.WRITE), nil)
+		if err != nil {
+			return err
+		}
+		return a.Err()
+	}
+	connections := map[string]context.Context{}
+	for _, token := range []string{"stays", "leaves", "demoted"} {
+		if err := write(token); err != nil {
+			t.Fatal(err)
+		}
+		connections[token] = <-seen
+	}
+	guard.Replace([][]byte{entry("new", ""), entry("demoted", "role:read-only"), entry("stays", "")})
+	<-connections["leaves"].Done()
+	<-connections["demoted"].Done()
+	if err := errors.Join(connections["stays"].Err(), write("stays"), write("new")); err != nil {
+		t.Errorf("a token in the new list does not work: %v", err)
+	}
+	if err := write("demoted"); message.CodeOf(err) != message.Forbidden || <-refused != "token 2/WRITE" {
+		t.Errorf("a token that is now read-only: %v", err)
+	}
+	if err := write("leaves"); !errors.Is(err, auth.ErrUnknownToken) || <-refused != "/connect" {
+		t.Errorf("a revoked token: %v", err)
+	}
+	if keys := w.nodes[0].Keys(); len(keys) != 2 || keys[0] != auth.KeyOf("new") {
+		t.Errorf("the node presents %d keys, or not the new one", len(keys))
+	}
+}

@@ -3,7 +3,6 @@ package transport
 import (
 	"context"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,6 +21,8 @@ type Peer struct {
 	Since stall.Moment
 	// Release is set for Handle if the sender is a directly connected client that has used tables or snapshots.
 	Release *Release
+	// Credential is set for Handle. It names the token or certificate of the peer at Address, and contains no secret.
+	Credential string
 }
 
 // Config configures a Transport.
@@ -53,8 +54,10 @@ type Config struct {
 	// Guard restricts who may connect, and whom this side accepts as a listener (TRANSPORT11). A nil Guard admits everyone. It is
 	// ignored if TLS is set.
 	Guard *auth.Guard
-	Keys  []auth.Key // used, with the keys of Guard, to answer a listener's challenge
-	Realm string     // distinguishes a listener from a node with the same id; both sides must agree on it
+	// Refused, if not nil, is called when a peer's credentials are not accepted, or do not permit a request. It must not block.
+	Refused func(from Peer, request string, why error)
+	Keys    []auth.Key // used, with the keys of Guard, to answer a listener's challenge
+	Realm   string     // distinguishes a listener from a node with the same id; both sides must agree on it
 }
 
 // Limits bounds the resources and waiting times of a Transport. A zero field selects the default, given in parentheses.
@@ -109,9 +112,9 @@ type Transport struct {
 	ctx         context.Context
 	cancel      context.CancelFunc
 	pending     *pendingTable
-	handshakes  auth.Pending // accepted connections whose handshake is in progress
-	keys        atomic.Pointer[[]auth.Key]
-	pinned      atomic.Uint64 // the only cluster that a client connects to; 0 means any
+	handshakes  auth.Pending               // accepted connections whose handshake is in progress
+	keys        atomic.Pointer[[]auth.Key] // besides those of the Guard, which may change
+	pinned      atomic.Uint64              // the only cluster that a client connects to; 0 means any
 	batch       replyBatch
 	numAccepted atomic.Int32 // accepted connections past the handshake
 	counters    counterValues
@@ -152,7 +155,7 @@ func New(cfg Config) (*Transport, error) {
 	t := &Transport{cfg: cfg, epoch: time.Now(), pending: newPendingTable(cfg.Limits.Pending), inbound: map[*conn]struct{}{}}
 	t.epoch = t.epoch.Add(-1) // timestamp 0 is reserved for "never"
 	t.handshakes.Max = cfg.Limits.Handshakes
-	t.keys.Store(new(slices.Concat(cfg.Keys, cfg.Guard.Keys())))
+	t.keys.Store(&cfg.Keys)
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.routes.Store(newRoutes(cfg.Self, 0, nil, nil))
 	if cfg.Listener != nil {

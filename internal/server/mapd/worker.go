@@ -132,6 +132,7 @@ func (w *worker) take(b ctlsock.Config) {
 		next.Frozen, next.Faults = false, fault.View{}
 	}
 	w.config.Store(next)
+	w.guard.Replace(b.Tokens)
 	w.leaving.Store(b.Leave)
 	w.cluster.updatePeers()
 }

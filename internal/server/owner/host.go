@@ -47,8 +47,10 @@ type Config struct {
 	// ReadIndex took.
 	ObserveEntry     func(wait, commit time.Duration)
 	ObserveReadIndex func(took time.Duration)
-	Files            vfs.FS       // holds Dir; nil means the OS file system, the only one whose files Open checks for damage
-	Disk             faultfs.Disk // injects disk faults; may be nil
+	// ObserveStages receives the same times for each request just before its reply, even if the request has failed. It may be nil.
+	ObserveStages func(m *message.Message, wait, raft time.Duration)
+	Files         vfs.FS       // holds Dir; nil means the OS file system, the only one whose files Open checks for damage
+	Disk          faultfs.Disk // injects disk faults; may be nil
 	// Journal is ignored unless Files is nil.
 	Journal Journal
 	// AlignTimers makes Open wait for a multiple of coalesce.Beat, so that Dragonboat's tickers wake an idle process only when other
@@ -408,6 +410,12 @@ func (h *Host) StoredReplicas() map[message.CompanyID]uint64 {
 func (h *Host) observeEntry(queued, begin, end time.Time) {
 	if h.cfg.ObserveEntry != nil {
 		h.cfg.ObserveEntry(begin.Sub(queued), end.Sub(begin))
+	}
+}
+
+func (h *Host) observeStages(q request, begin, end time.Time) {
+	if h.cfg.ObserveStages != nil {
+		h.cfg.ObserveStages(q.m, begin.Sub(q.at), end.Sub(begin))
 	}
 }
 

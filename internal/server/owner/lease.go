@@ -178,9 +178,12 @@ func (r *Replica) readBatch(batch []request) {
 			return
 		}
 	}
+	begin := time.Now()
 	ok := plantedStale || r.confirmLeadership(l)
+	end := time.Now()
 	r.host.cfg.BatchReplies(func() {
 		for _, q := range batch {
+			r.host.observeStages(q, begin, end)
 			switch {
 			case ok:
 				a, now := r.readNow(q.m)

@@ -250,6 +250,7 @@ func (r *Replica) propose(batch []request) {
 			r.acks.add(due)
 		}()
 		for i, q := range batch {
+			r.host.observeStages(q, begin, end)
 			if results == nil {
 				q.reply(q.m.Answer(message.Retry, fmt.Sprintf("company %s lost its leader while the request was in progress", r.ID)))
 				continue

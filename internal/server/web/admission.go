@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"context"
 	"time"
 
 	"dmalloc/message"
@@ -25,7 +26,7 @@ func (c *Call) enter() error {
 		r.caller.address = r.conn.address
 	}
 	c.W.request = r
-	if len(c.s.tokens) > 0 && !c.Route.needsToken() { // a caller without a token holds nothing
+	if len(*c.s.tokens.Load()) > 0 && !c.Route.needsToken() { // a caller without a token holds nothing
 		return nil
 	}
 	if !r.conn.pin(c.credential) {
@@ -48,6 +49,7 @@ func (c *Call) enter() error {
 func (c *Call) leave() {
 	if c.streaming {
 		c.request.conn.addStreams(-1)
+		c.unwatch()
 	}
 	c.memory.release()
 	c.slot.release()
@@ -64,6 +66,10 @@ func (c *Call) BecomeStream() bool {
 	c.slot.release()
 	c.slot, c.streaming = place, true
 	c.request.conn.addStreams(1)
+	c.unwatch = func() bool { return true }
+	if conn, valid := c.request.conn, c.credential.valid; conn != nil && valid != nil { // a stream would outlast its token (AUTH4)
+		c.unwatch = context.AfterFunc(valid, func() { _ = conn.Close() })
+	}
 	return true
 }
 

@@ -34,9 +34,10 @@ type Call struct {
 	Undo       func() // a typed handler may set it; it runs if a successful response cannot be delivered
 
 	request   request
-	slot      *share // among the open requests; nil if the route does not count
-	memory    *share // nil until it needs a large buffer
-	streaming bool   // the request counts as a stream
+	slot      *share      // among the open requests; nil if the route does not count
+	memory    *share      // nil until it needs a large buffer
+	streaming bool        // the request counts as a stream
+	unwatch   func() bool // of a stream: stops watching for the revocation of its token
 }
 
 // parseQuery parses the query string, and refuses unknown and repeated parameters.

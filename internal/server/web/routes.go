@@ -20,6 +20,8 @@ type Route struct {
 	Scope   scope          // which tokens may use it (WEB9)
 	Role    message.Access // the role that it needs, if it needs a token (WEB13)
 	Handler Handler
+	// Destructive is set if it deletes a whole table or the like. It is then logged, as every route for admins is.
+	Destructive bool
 
 	Query       []Param
 	Rejects     map[string]error // specific errors for parameters that it does not take

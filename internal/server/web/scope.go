@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"crypto/subtle"
 	"net/http"
 	"slices"
@@ -51,6 +52,8 @@ type credential struct {
 	digest []byte
 	access message.Access // Admin for a token with scopes, which limit it instead
 	scopes []string
+	name   string          // for the log
+	valid  context.Context // ends when the token is revoked; nil for anonymous
 }
 
 // anonymous is the credential of a request that needs no token.
@@ -114,18 +117,19 @@ func (rt *Route) pathValue(segment string, vars []string) string {
 // authenticate returns the credential for the request's token, and refuses a request that lacks a required token (WEB7). It compares
 // all tokens in constant time, to avoid a timing side channel.
 func (s *Server) authenticate(a *response, r *http.Request, rt *Route) (*credential, error) {
-	if len(s.tokens) == 0 || !rt.needsToken() {
+	tokens := *s.tokens.Load()
+	if len(tokens) == 0 || !rt.needsToken() {
 		return anonymous, nil
 	}
 	shown := r.Header.Values("Authorization")
 	if len(shown) == 1 {
 		scheme, token, _ := strings.Cut(shown[0], " ")
 		own, at := digest(strings.Trim(token, " ")), -1
-		for i := range s.tokens {
-			at = subtle.ConstantTimeSelect(subtle.ConstantTimeCompare(own, s.tokens[i].digest), i, at)
+		for i := range tokens {
+			at = subtle.ConstantTimeSelect(subtle.ConstantTimeCompare(own, tokens[i].digest), i, at)
 		}
 		if strings.EqualFold(scheme, "Bearer") && at >= 0 {
-			return &s.tokens[at], nil
+			return &tokens[at], nil
 		}
 	}
 	a.Header().Set("WWW-Authenticate", "Bearer")

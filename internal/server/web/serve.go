@@ -34,7 +34,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a := newResponse(w, s.cfg.Limits.Stall)
 	a.Header().Set("X-Content-Type-Options", "nosniff")
 	a.Header().Set("Cache-Control", "no-store")
-	rt, err := s.serve(a, r)
+	var who *credential
+	rt, err := s.serve(a, r, &who)
 	// A failure after the header was sent truncates the response. It is then shorter than its Content-Length, so net/http closes the
 	// connection, and the client notices.
 	cut := err != nil && a.Status != 0
@@ -42,14 +43,15 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.fail(a, err)
 	}
 	s.stats.observe(rt, a.Status, time.Since(begin), cut)
+	s.logRequest(r, rt, who, a.Status, err)
 	if dropped || errors.Is(err, ErrTruncated) {
 		panic(http.ErrAbortHandler) // net/http closes the connection, or resets the stream of HTTP/2
 	}
 }
 
-// serve validates a request and runs its handler. It returns the route, or nil if there is none. A caller without a token does not
-// learn which routes exist.
-func (s *Server) serve(a *response, r *http.Request) (*Route, error) {
+// serve validates a request and runs its handler. It returns the route, or nil if there is none, and sets caller once it has
+// accepted a token. A caller without a token does not learn which routes exist.
+func (s *Server) serve(a *response, r *http.Request, caller **credential) (*Route, error) {
 	method, preflight := s.isPreflight(r)
 	rt, vars, allowed := s.find(method, r.URL)
 	if err := s.sameSite(a, r, rt); err != nil {
@@ -68,6 +70,7 @@ func (s *Server) serve(a *response, r *http.Request) (*Route, error) {
 	if err != nil {
 		return nil, err
 	}
+	*caller = who
 	if s.debug != nil && strings.HasPrefix(r.URL.Path, "/debug/pprof/") {
 		profile := &Route{Method: http.MethodGet, Path: "/debug/pprof/", Scope: ScopeFull, Unlimited: true, Handler: HandleRaw((*Call).profile)}
 		c := &Call{s: s, Route: profile, W: a, R: r, credential: who}

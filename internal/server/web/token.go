@@ -198,3 +198,17 @@ func parseCredentials(tokens [][]byte) ([]credential, error) {
 	}
 	return out, nil
 }
+
+// SetTokens replaces Config.Tokens, and ends the streams of those that are no longer in the list. Calls must not overlap.
+func (s *Server) SetTokens(tokens [][]byte) error {
+	all, err := parseCredentials(tokens)
+	if err != nil {
+		return err
+	}
+	s.grants.Replace(tokens)
+	for i, g := range s.grants.Grants() {
+		all[i].name, all[i].valid = g.Name, g.Valid
+	}
+	s.tokens.Store(&all)
+	return nil
+}

@@ -164,7 +164,7 @@ func FuzzTokens(f *testing.F) {
 		if len(tokens) == 0 || len(tokens) > maxTokens {
 			t.Fatalf("%d tokens", len(tokens))
 		}
-		if s.tokens, err = parseCredentials(tokens); err != nil {
+		if err = s.SetTokens(tokens); err != nil {
 			t.Fatalf("%q is read, and not taken: %v", file, err)
 		}
 		status := ask(s, "GET", "/v1/nodes", "", "Authorization: "+header).Code

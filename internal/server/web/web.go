@@ -6,14 +6,18 @@ import (
 	"errors"
 	"io"
 	"log"
+	"log/slog"
 	"net"
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/server/audit"
 	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )
 
@@ -83,6 +87,7 @@ type Config struct {
 	Limits     Limits
 	Debug      bool                          // serve /debug/pprof/ and show internal errors to clients
 	Report     func(err error, stack []byte) // called for each internal error, with a stack if it was a panic; may be nil
+	Audit      *audit.Log                    // receives administrative, destructive and refused requests; may be nil
 	Node       message.NodeID
 	Cluster    string // the cluster's ID; a request that names another is refused
 	// DropReply is asked for each request that may change something. If it returns true, the request is done, and its connection is
@@ -95,7 +100,8 @@ type Server struct {
 	cfg       Config
 	routes    []Route
 	names     map[string]bool
-	tokens    []credential
+	tokens    atomic.Pointer[[]credential]
+	grants    auth.Guard // of the same tokens
 	origins   []string
 	gate      *gate
 	open      *pool // of requests
@@ -115,10 +121,7 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Heap == nil {
 		return nil, message.Errorf(message.InvalidArgument, "web.New requires Config.Heap")
 	}
-	tokens, err := parseCredentials(cfg.Tokens)
-	if err != nil {
-		return nil, err
-	}
+	var err error
 	origins := make([]string, len(cfg.Origins))
 	for i, o := range cfg.Origins {
 		if origins[i], err = ParseOrigin(o); err != nil {
@@ -137,8 +140,14 @@ func New(cfg Config) (*Server, error) {
 	if cfg.Report == nil {
 		cfg.Report = func(error, []byte) {}
 	}
-	s := &Server{cfg: cfg, features: newFeatures(), names: map[string]bool{"localhost": true}, tokens: tokens, origins: origins, gate: newGate(),
+	if cfg.Audit == nil {
+		cfg.Audit = audit.New(slog.New(slog.DiscardHandler), nil)
+	}
+	s := &Server{cfg: cfg, features: newFeatures(), names: map[string]bool{"localhost": true}, origins: origins, gate: newGate(),
 		open: newPool(int64(cfg.Limits.Open), openGrace), transfers: newPool(int64(cfg.Limits.Transfers)<<20, transferGrace)}
+	if err := s.SetTokens(cfg.Tokens); err != nil {
+		return nil, err
+	}
 	for _, name := range cfg.Names {
 		s.names[strings.ToLower(strings.TrimSuffix(name, "."))] = true
 	}
@@ -162,7 +171,7 @@ func New(cfg Config) (*Server, error) {
 		ConnContext:    withConnection,
 		ConnState:      trackIdle,
 		HTTP2:          &http.HTTP2Config{WriteByteTimeout: 2 * cfg.Limits.Stall}, // a stream's deadline does not end a blocked write
-		ErrorLog:       log.New(io.Discard, "", 0),                                // failed handshakes of arbitrary clients do not belong in the node's log
+		ErrorLog:       log.New(handshakeErrors{cfg.Audit}, "", 0),
 	}
 	return s, nil
 }

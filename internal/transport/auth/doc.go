@@ -17,6 +17,7 @@
 //	    a token with a limited role can be neither a node nor the listener that a node has dialed.
 //	AUTH2  No proof contains a token or a key, and none is valid for another challenge, side or binding.
 //	AUTH3  Only an open, established socket identifies a user. If the kernel cannot tell, the peer needs a key.
+//	AUTH4  Replace revokes the Grant of a token that has left the list or changed. Callers then end what that token has opened.
 //
 // The package neither encrypts a connection nor protects it after the handshake: that takes certificates. Callers set
 // the deadlines. Next: package transport.

@@ -1,12 +1,15 @@
 package auth
 
 import (
+	"context"
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
+	"fmt"
 	"io"
 	"slices"
+	"sync/atomic"
 
 	"dmalloc/message"
 )
@@ -37,17 +40,23 @@ func (r Refusal) Error() string { return string(r) }
 func (r Refusal) Unwrap() error { return &message.Error{Code: message.Forbidden} }
 
 // Guard decides which peers a listener admits. A nil Guard means that the port is open to all.
-type Guard struct {
-	tokens       [][]byte
-	full, scoped []Key
-	limited      []limitedKey
+type Guard struct{ list atomic.Pointer[[]Grant] }
+
+// Grant is one token of a Guard.
+type Grant struct {
+	Entry []byte          // its key, followed by its role or scopes
+	Name  string          // its position in the list, which identifies it in logs without revealing anything about it
+	Valid context.Context // ends when the token is removed, or its role or scopes change (AUTH4)
+
+	revoke context.CancelFunc
 }
 
-// limitedKey is the key of a token with the role read-only or read-write.
-type limitedKey struct {
-	key    Key
-	access message.Access
-}
+// Access returns the token's role.
+func (g Grant) Access() message.Access { return RoleIn(g.Entry) }
+
+func (g Grant) full() bool    { return len(g.Entry) == sha256.Size }
+func (g Grant) limited() bool { return g.Access() != message.Admin }
+func (g Grant) scoped() bool  { return len(g.Entry) > sha256.Size && !g.limited() }
 
 // RolePrefix introduces a role, in a token file and after a key in a list of tokens. Programs that predate roles treat it as a
 // scope, and refuse the token.
@@ -69,34 +78,64 @@ func NewGuard(tokens [][]byte) *Guard {
 	if len(tokens) == 0 {
 		return nil
 	}
-	g := &Guard{tokens: tokens}
-	for _, t := range tokens {
-		switch {
-		case RoleIn(t) != message.Admin:
-			g.limited = append(g.limited, limitedKey{Key(t), RoleIn(t)})
-		case len(t) > sha256.Size:
-			g.scoped = append(g.scoped, Key(t))
-		case len(t) == sha256.Size && !slices.Contains(g.full, Key(t)):
-			g.full = append(g.full, Key(t))
-		}
-	}
+	g := new(Guard)
+	g.Replace(tokens)
 	return g
 }
 
-// Tokens returns the list from which the guard was made.
-func (g *Guard) Tokens() [][]byte {
+// Replace changes the list of tokens, and revokes the grants of those that are no longer in it. Calls must not overlap. It does
+// nothing on a nil Guard, which stays open to all.
+func (g *Guard) Replace(tokens [][]byte) {
 	if g == nil {
+		return
+	}
+	known := map[string]Grant{}
+	for _, t := range g.Grants() {
+		known[string(t.Entry)] = t
+	}
+	next, kept := make([]Grant, len(tokens)), map[string]bool{}
+	for i, entry := range tokens {
+		t, ok := known[string(entry)]
+		if !ok {
+			t.Entry = entry
+			t.Valid, t.revoke = context.WithCancel(context.Background())
+			known[string(entry)] = t
+		}
+		t.Name = fmt.Sprint("token ", i+1)
+		next[i], kept[string(entry)] = t, true
+	}
+	g.list.Store(&next)
+	for entry, t := range known {
+		if !kept[entry] {
+			t.revoke()
+		}
+	}
+}
+
+// Grants returns the current tokens, in order. The caller must not change the list.
+func (g *Guard) Grants() []Grant {
+	if g == nil || g.list.Load() == nil {
 		return nil
 	}
-	return g.tokens
+	return *g.list.Load()
+}
+
+// Tokens returns the current list, in the form that NewGuard takes.
+func (g *Guard) Tokens() (all [][]byte) {
+	for _, t := range g.Grants() {
+		all = append(all, t.Entry)
+	}
+	return all
 }
 
 // Keys returns the keys that have full access. Nodes present them to each other.
-func (g *Guard) Keys() []Key {
-	if g == nil {
-		return nil
+func (g *Guard) Keys() (all []Key) {
+	for _, t := range g.Grants() {
+		if t.full() && !slices.Contains(all, Key(t.Entry)) {
+			all = append(all, Key(t.Entry))
+		}
 	}
-	return g.full
+	return all
 }
 
 // NewChallenge returns a random number other than 0.
@@ -145,42 +184,49 @@ type reply struct {
 // Verify reads the peer's answer to a challenge, and tells the peer the verdict. It returns nil if the peer has
 // proved a key with full access. Use it for a port that serves only nodes.
 func (g *Guard) Verify(peer io.ReadWriter, challenge uint64, binding []byte) error {
-	_, err := (&Guard{full: g.full, scoped: g.scoped}).Admit(peer, challenge, binding)
+	_, err := admit(slices.DeleteFunc(slices.Clone(g.Grants()), Grant.limited), peer, challenge, binding)
 	return err
 }
 
-// Admit is like Verify, but also accepts the keys of tokens with a role. The caller must enforce the role that it returns.
-func (g *Guard) Admit(peer io.ReadWriter, challenge uint64, binding []byte) (message.Access, error) {
+// Admit is like Verify, but also accepts the keys of tokens with a role. The caller must enforce the grant that it returns.
+func (g *Guard) Admit(peer io.ReadWriter, challenge uint64, binding []byte) (Grant, error) {
+	return admit(g.Grants(), peer, challenge, binding)
+}
+
+func admit(all []Grant, peer io.ReadWriter, challenge uint64, binding []byte) (Grant, error) {
 	var head proofHeader
 	if err := binary.Read(peer, binary.LittleEndian, &head); err != nil {
-		return 0, err
+		return Grant{}, err
 	}
 	if head.Count > maxKeys {
-		return 0, ErrUnknownToken
+		return Grant{}, ErrUnknownToken
 	}
 	// The timing of a lookup reveals nothing useful: the expected proofs differ with every challenge.
 	offered := map[proof]bool{}
 	for range head.Count {
 		var p proof
 		if _, err := io.ReadFull(peer, p[:]); err != nil {
-			return 0, err
+			return Grant{}, err
 		}
 		offered[p] = true
 	}
 	e := exchange{challenge, head.Nonce, binding}
-	matches := func(k Key) bool { return offered[e.sign(k, dialerSide)] }
-	r, access := reply{Verdict: verdictUnknown}, message.Access(0)
-	if i := slices.IndexFunc(g.full, matches); i >= 0 {
-		r, access = reply{verdictAccepted, e.sign(g.full[i], listenerSide)}, message.Admin
-	} else if i := slices.IndexFunc(g.limited, func(l limitedKey) bool { return matches(l.key) }); i >= 0 {
-		r, access = reply{verdictAccepted, e.sign(g.limited[i].key, listenerSide)}, g.limited[i].access
-	} else if slices.ContainsFunc(g.scoped, matches) {
+	find := func(kind func(Grant) bool) int {
+		return slices.IndexFunc(all, func(t Grant) bool { return kind(t) && offered[e.sign(Key(t.Entry), dialerSide)] })
+	}
+	r, grant, i := reply{Verdict: verdictUnknown}, Grant{}, find(Grant.full)
+	if i < 0 {
+		i = find(Grant.limited)
+	}
+	if i >= 0 {
+		r, grant = reply{verdictAccepted, e.sign(Key(all[i].Entry), listenerSide)}, all[i]
+	} else if find(Grant.scoped) >= 0 {
 		r.Verdict = verdictScoped
 	}
 	if err := binary.Write(peer, binary.LittleEndian, r); err != nil {
-		return 0, err
+		return Grant{}, err
 	}
-	return access, r.err()
+	return grant, r.err()
 }
 
 func (r reply) err() error {

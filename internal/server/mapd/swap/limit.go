@@ -8,11 +8,9 @@ import (
 	"io/fs"
 	"math"
 	"os"
-	"path"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
+
+	"dmalloc/internal/sys/cgroup"
 )
 
 const (
@@ -93,7 +91,7 @@ func (s *Heaps) Relieve() {
 
 func (h *heap) updateWish() {
 	root, pid := os.DirFS("/"), h.pid.Load()
-	resident := uint64(number(root, fmt.Sprintf("proc/%d/status", pid), "RssAnon:")) << 10 / pageSize
+	resident := uint64(cgroup.Number(root, fmt.Sprintf("proc/%d/status", pid), "RssAnon:")) << 10 / pageSize
 	if h.pages() > 0 {
 		resident = uint64(max(h.resident.Load(), 0)) + h.ringSize() + evictSize
 	}
@@ -110,40 +108,15 @@ func budgetFor(resident uint64, spare int64) uint64 {
 	return uint64(max(int64(resident)+spare/pageSize, int64(resident-resident/16), minPagedSize))
 }
 
-// number returns the number that follows a word at the start of a line in a file of the kernel, or 0.
-func number(root fs.FS, name, word string) float64 {
-	text, _ := fs.ReadFile(root, name)
-	_, rest, _ := strings.Cut("\n"+string(text), "\n"+word)
-	line, _, _ := strings.Cut(rest, "\n")
-	n, _ := strconv.ParseFloat(strings.Trim(line, " \tkB"), 64)
-	return n
-}
-
 // Spare returns how many bytes a process can allocate before less than a share of the memory is free, on the machine or in one of the
 // cgroups around it. It is negative if that is already the case.
 func Spare(root fs.FS, pid uint64, share float64) int64 {
 	spare := float64(math.MaxInt64 / 2)
-	if all := number(root, "proc/meminfo", "MemTotal:"); all > 0 {
-		spare = 1024 * (number(root, "proc/meminfo", "MemAvailable:") - share*all)
+	if all := cgroup.Number(root, "proc/meminfo", "MemTotal:"); all > 0 {
+		spare = 1024 * (cgroup.Number(root, "proc/meminfo", "MemAvailable:") - share*all)
 	}
-	groups, _ := fs.ReadFile(root, fmt.Sprintf("proc/%d/cgroup", pid))
-	for line := range strings.Lines(string(groups)) {
-		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if len(fields) < 3 {
-			continue
-		}
-		top, limit, usage, total := "sys/fs/cgroup", "/memory.max", "/memory.current", ""
-		if slices.Contains(strings.Split(fields[1], ","), "memory") { // cgroup v1
-			top, limit, usage, total = top+"/memory", "/memory.limit_in_bytes", "/memory.usage_in_bytes", "total_"
-		} else if fields[1] != "" {
-			continue
-		}
-		for dir := path.Join(top, fields[2]); strings.HasPrefix(dir, top); dir = path.Dir(dir) {
-			if maxBytes := number(root, dir+limit, ""); maxBytes > 0 && maxBytes < math.MaxInt64/2 {
-				cache := number(root, dir+"/memory.stat", total+"inactive_file") + number(root, dir+"/memory.stat", total+"active_file")
-				spare = min(spare, (1-share)*maxBytes-number(root, dir+usage, "")+cache)
-			}
-		}
+	for _, g := range cgroup.Memory(root, pid) {
+		spare = min(spare, (1-share)*float64(g.Limit)-float64(g.Used)+float64(g.Cache))
 	}
 	return int64(spare)
 }

@@ -66,7 +66,7 @@ func documentRoutes() []web.Route {
 			Body: []input.Field{{Name: "pager", Kind: input.Text, Example: `"cluster"`, About: "the pager, which determines how documents are stored: cluster (the default), live, readonly, remote, sim or custom"},
 				{Name: "options", Kind: input.Any, About: "an object with options for the pager"}},
 			RequestName: "CreateNamespaceRequest", Status: http.StatusOK, Codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, Handler: web.Handle(decodeNamespace, makeNamespace)},
-		{Method: "DELETE", Path: "/v1/namespaces/{ns}", Name: "dropNamespace", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, About: "delete a namespace and all its documents",
+		{Method: "DELETE", Path: "/v1/namespaces/{ns}", Name: "dropNamespace", Scope: web.ScopeFull, Role: message.ReadWrite, Destructive: true, Keyed: true, DirectoryKey: true, About: "delete a namespace and all its documents",
 			Status: http.StatusNoContent, Codes: documentCodes[:1], Timeout: web.MaxTimeout, Handler: web.HandleAction(dropNamespace)},
 		{Method: "GET", Path: "/v1/documents/{ns}", Name: "listDocuments", Scope: web.ScopeRead, Role: message.ReadOnly, About: "list the documents in a namespace in id order, one page at a time. The ETag covers the ids and revs on the page", Versioned: true,
 			Query:  []web.Param{{Name: "from", About: "the id or id prefix to start from"}, {Name: "limit", About: "the maximum number of results, from 1 to 1000 (default 100)"}},

@@ -74,7 +74,7 @@ func jobRoutes() []web.Route {
 			Status: http.StatusOK, Codes: append(jobCodes, message.JobFailed), Timeout: jobTimeout, Handler: web.Handle(decodeRun, runJob)},
 		{Method: "PUT", Path: "/v1/jobs/{name}", Name: "addJob", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, About: "add or replace a job; the body is a WebAssembly module", RawBody: true, MaxBody: message.MaxJobModule,
 			Status: http.StatusOK, Timeout: web.MaxTimeout, Handler: web.Handle(decodeModule, addJob)},
-		{Method: "DELETE", Path: "/v1/jobs/{name}", Name: "dropJob", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, About: "remove an uploaded job",
+		{Method: "DELETE", Path: "/v1/jobs/{name}", Name: "dropJob", Scope: web.ScopeFull, Role: message.ReadWrite, Destructive: true, Keyed: true, DirectoryKey: true, About: "remove an uploaded job",
 			Status: http.StatusNoContent, Codes: jobCodes, Handler: web.Handle(decodeDropJob, dropJob)},
 	}
 }

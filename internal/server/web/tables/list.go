@@ -37,7 +37,7 @@ func listParams() []web.Param {
 
 // removePrefixRoute is not a parameter of DELETE /v1/tables/{name}, because forgetting the parameter would delete the table.
 func removePrefixRoute() web.Route {
-	return web.Route{Method: "POST", Path: "/v1/tables/{name}/remove", Name: "removePrefix", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true,
+	return web.Route{Method: "POST", Path: "/v1/tables/{name}/remove", Name: "removePrefix", Scope: web.ScopeFull, Role: message.ReadWrite, Destructive: true, Keyed: true, DirectoryKey: true,
 		About:  "delete the keys that begin with a prefix, which must not be empty. It is not atomic: after a failure, send the request again",
 		Body:   []input.Field{{Name: "prefix", Kind: input.Text, Required: true, About: prefixAbout}},
 		Status: http.StatusOK, Codes: tableCodes, Timeout: web.MaxTimeout, Handler: web.Handle(decodePrefix, removePrefix)}

@@ -43,7 +43,7 @@ func tableRoutes() []web.Route {
 		removePrefixRoute(),
 		{Method: "POST", Path: "/v1/tables/{name}", Name: "putContent", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, About: "store a value in a content-addressed table and return its key. The body is raw bytes if the table's value type is bytes, and JSON otherwise", RawBody: true,
 			RequestName: "JSONValue", Status: http.StatusCreated, Response: client.TableRow{}, Codes: valueCodes, Timeout: web.FileTimeout, Handler: web.HandleRaw(putValue)},
-		{Method: "DELETE", Path: "/v1/tables/{name}", Name: "dropTable", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, About: "delete a table and all its keys",
+		{Method: "DELETE", Path: "/v1/tables/{name}", Name: "dropTable", Scope: web.ScopeFull, Role: message.ReadWrite, Destructive: true, Keyed: true, DirectoryKey: true, About: "delete a table and all its keys",
 			Rejects: map[string]error{"prefix": errDropWithPrefix}, Status: http.StatusNoContent, Codes: tableCodes[:1], Timeout: web.MaxTimeout, Handler: web.HandleAction(dropTable)},
 		{Method: "GET", Path: "/v1/tables/{name}/{key}", Name: "getValue", Scope: web.ScopeFull, Role: message.ReadOnly, About: "read a value: raw bytes if the table's value type is bytes, and JSON otherwise. The ETag is the value's version. If the key expires, the Ms-Left header has the milliseconds that are left", Versioned: true,
 			Status: http.StatusOK, ContentType: "*/*", Codes: valueCodes[:2], Timeout: web.FileTimeout, ResponseName: "JSONValue", Handler: web.HandleRaw(getValue)},

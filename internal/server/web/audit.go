@@ -1,0 +1,41 @@
+package web
+
+import (
+	"cmp"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"dmalloc/internal/server/audit"
+	"dmalloc/internal/transport/auth"
+	"dmalloc/message"
+)
+
+// logRequest logs a request that was refused, administrative or destructive. It leaves out the query, where a caller may have put
+// a token by mistake. rt and who may be nil.
+func (s *Server) logRequest(r *http.Request, rt *Route, who *credential, status int, err error) {
+	refused := err != nil && (status == http.StatusUnauthorized || status == http.StatusForbidden)
+	if !refused && (rt == nil || rt.access() != message.Admin && !rt.Destructive) {
+		return
+	}
+	shown := slices.DeleteFunc([]string{auth.CertificateName(r.TLS), cmp.Or(who, anonymous).name}, func(name string) bool { return name == "" })
+	q := audit.Request{Caller: audit.Caller{Address: r.RemoteAddr, Credential: strings.Join(shown, ", ")}, Name: r.Method, Target: r.URL.Path}
+	if refused {
+		s.cfg.Audit.Refused(q, err.Error())
+	} else {
+		s.cfg.Audit.Finished(q, !rt.Destructive, strconv.Itoa(cmp.Or(status, http.StatusOK)))
+	}
+}
+
+// handshakeErrors is the error log of net/http, which reports a refused certificate in no other way. It drops all other lines,
+// because any client can cause them.
+type handshakeErrors struct{ log *audit.Log }
+
+func (h handshakeErrors) Write(line []byte) (int, error) {
+	rest, ok := strings.CutPrefix(strings.TrimSpace(string(line)), "http: TLS handshake error from ")
+	if address, why, _ := strings.Cut(rest, ": "); ok && auth.AboutCertificate(why) {
+		h.log.Refused(audit.Request{Caller: audit.Caller{Address: address}, Name: "connect"}, why)
+	}
+	return len(line), nil
+}
