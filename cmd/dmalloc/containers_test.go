@@ -66,6 +66,7 @@ func readContainerfile(s *site) (image containerImage) {
 // container is a Compose service or a Kubernetes pod.
 type container struct {
 	name, dns   string
+	command     []string // replaces the image's; it is then not a node
 	env         []string
 	group       string      // supplementary; "" for none
 	mounts      [][3]string // source, target, and ro or rw
@@ -80,8 +81,9 @@ type container struct {
 type deployment struct {
 	*site
 	image      containerImage
-	work       string // the operator's directory
-	containers []*container
+	work       string       // the operator's directory
+	containers []*container // the nodes
+	admin      *container   // has the admin certificate; it may be one of the nodes
 }
 
 func newDeployment(s *site) *deployment {
@@ -122,7 +124,11 @@ func (c *container) create() {
 		script += fmt.Sprintf("mkdir -p -m 755 %q %q; mount --bind -o %s %q %[2]q\n", filepath.Dir(c.on.path(m[1])), c.on.path(m[1]), m[2], m[0])
 	}
 	script += fmt.Sprintf(`mount -o remount,bind,ro %q; exec "$@"`, c.on.root)
-	c.on.start(commandOf(c.on.enter(), []string{"unshare", "--pid", "--fork", "--mount", "sh", "-ec", script, "sh"}, c.confined(), c.image.entrypoint, c.image.cmd))
+	command := c.command
+	if command == nil {
+		command = slices.Concat(c.image.entrypoint, c.image.cmd)
+	}
+	c.on.start(commandOf(c.on.enter(), []string{"unshare", "--pid", "--fork", "--mount", "sh", "-ec", script, "sh"}, c.confined(), command))
 	c.await("the process of "+c.name, func() (err error) {
 		children := read(c.t, fmt.Sprintf("/proc/%d/task/%[1]d/children", c.on.daemon.Process.Pid))
 		c.pid, err = strconv.Atoi(strings.TrimSpace(string(children)))
@@ -167,13 +173,9 @@ var containerExec = regexp.MustCompile(`^(?:docker compose exec (\S+)|kubectl ex
 // follow runs the commands under a heading of docs/containers.md. engine stands in for docker or kubectl.
 func (d *deployment) follow(heading string, engine func(line string)) {
 	for _, b := range sectionOf(d.t, "docs/containers.md", heading).blocks {
-		for _, line := range b.shellLines() {
+		for line := range strings.SplitSeq(strings.ReplaceAll(strings.Join(b.shellLines(), "\n"), " && ", "\n"), "\n") {
 			if m := containerExec.FindStringSubmatch(line); m != nil {
-				i := slices.IndexFunc(d.containers, func(c *container) bool { return c.name == m[1]+m[2] })
-				if i < 0 {
-					d.t.Fatalf("%s: there is no such container", line)
-				}
-				d.output(d.containers[i].exec("sh", "-c", m[3]))
+				d.output(d.named(m[1]+m[2]).exec("sh", "-c", m[3]))
 			} else if strings.HasPrefix(line, "docker ") || strings.HasPrefix(line, "kubectl ") {
 				engine(line)
 			} else {
@@ -183,11 +185,20 @@ func (d *deployment) follow(heading string, engine func(line string)) {
 	}
 }
 
+func (d *deployment) named(name string) *container {
+	all := append(slices.Clone(d.containers), d.admin)
+	i := slices.IndexFunc(all, func(c *container) bool { return c != nil && c.name == name })
+	if i < 0 {
+		d.t.Fatalf("there is no container %s", name)
+	}
+	return all[i]
+}
+
 // exercise checks that the running cluster is confined, writes and restores backups, and keeps its data when containers are replaced.
 func (d *deployment) exercise() {
 	all := d.containers
-	dmalloc := func(c *container, args ...string) string {
-		return d.output(c.exec(slices.Concat([]string{"dmalloc"}, args, []string{"--certs", "/etc/dmalloc/certs"})...))
+	dmalloc := func(args ...string) *exec.Cmd {
+		return d.admin.exec(slices.Concat([]string{"dmalloc"}, args, []string{"--certs", "/etc/dmalloc/certs"})...)
 	}
 	for _, c := range all {
 		status := d.output(c.exec("cat", "/proc/1/status"))
@@ -200,7 +211,9 @@ func (d *deployment) exercise() {
 		d.await("a backup in "+c.name, func() error { return succeeds(c.exec("sh", "-c", "ls /var/backups/dmalloc/*.snap")) })
 	}
 	backup := strings.Fields(d.output(all[0].exec("sh", "-c", "ls /var/backups/dmalloc/*.snap")))[0]
-	dmalloc(all[0], "shell", "--timeout", "1m", "-e", "-c", "snap load "+backup+"; snap restore last --yes; "+storeSample)
+	restore := dmalloc("shell", "--timeout", "1m", "-e", "-c", "snap load -; snap restore last --yes; "+storeSample)
+	restore.Stdin = strings.NewReader(d.output(all[0].exec("cat", backup)))
+	d.output(restore)
 
 	d.t.Log("one container is replaced, and loses its data")
 	d.down(syscall.SIGTERM, all[0])
@@ -212,8 +225,8 @@ func (d *deployment) exercise() {
 	d.t.Log("all containers are killed and replaced")
 	d.down(syscall.SIGKILL, all...)
 	d.up(all[2], all[0], all[1])
-	dmalloc(all[1], "status", "--wait", "90s")
-	expectSample(d.t, dmalloc(all[2], "shell", "--timeout", "1m", "-e", "-c", readSample))
+	d.output(dmalloc("status", "--wait", "90s"))
+	expectSample(d.t, d.output(dmalloc("shell", "--timeout", "1m", "-e", "-c", readSample)))
 }
 
 func expectSample(t *testing.T, said string) {
@@ -231,6 +244,7 @@ func TestCompose(t *testing.T) {
 				t.Fatalf("the test does not implement %s", line)
 			}
 			d.readCompose()
+			d.admin = d.containers[0]
 			d.up(d.containers...)
 		})
 		d.exercise()
@@ -287,17 +301,31 @@ func TestKubernetes(t *testing.T) {
 			case line == "kubectl apply -f kubernetes.yaml":
 				d.readStatefulSet(secrets)
 				d.up(d.containers...)
-			case line != "kubectl rollout status statefulset/dmalloc": // up has waited
+			case line == "kubectl apply -f kubernetes-admin.yaml":
+				admin := d.readObjects("kubernetes-admin.yaml")["Pod dmalloc-admin"]
+				d.admin = d.newPod(admin.Metadata.Name, admin.Spec.Pod, nil, secrets)
+				d.admin.deployment, d.admin.dns = d, admin.Metadata.Name
+				d.admin.create()
+			case line == "kubectl delete pod dmalloc-2":
+				d.down(syscall.SIGTERM, d.named("dmalloc-2"))
+				d.up(d.named("dmalloc-2"))
+			case !strings.HasPrefix(line, "kubectl wait "): // create has waited
 				t.Fatalf("the test does not implement %s", line)
 			}
 		})
+		pod := d.containers[0]
+		if err := succeeds(pod.exec("dmalloc", "shell", "--certs", "/etc/dmalloc/certs", "-c", "snap")); err == nil || !strings.Contains(err.Error(), "role read-only") {
+			t.Errorf("the client certificate of a node's pod is not read-only: %v", err)
+		}
+		d.resolve("dmalloc-http.default.svc", pod.on.ip)
+		d.output(d.admin.exec(strings.Fields(strings.Replace(strings.Join(pod.ready, " "), "localhost", "dmalloc-http.default.svc", 1))...))
 		d.exercise()
 	})
 }
 
 type kubernetesProbe struct{ Exec struct{ Command []string } }
 
-// kubernetesObject has the fields that the test uses, of all three kinds of object.
+// kubernetesObject has the fields that the test uses, of all kinds of object.
 type kubernetesObject struct {
 	Kind     string
 	Metadata struct{ Name string }
@@ -306,11 +334,14 @@ type kubernetesObject struct {
 		PublishAll     bool   `yaml:"publishNotReadyAddresses"`
 		MaxUnavailable int    `yaml:"maxUnavailable"`
 
-		Service  string `yaml:"serviceName"`
-		Policy   string `yaml:"podManagementPolicy"`
+		Service  string                `yaml:"serviceName"`
+		Policy   string                `yaml:"podManagementPolicy"`
+		Update   struct{ Type string } `yaml:"updateStrategy"`
 		Replicas int
 		Claims   []struct{ Metadata struct{ Name string } } `yaml:"volumeClaimTemplates"`
 		Template struct{ Spec kubernetesPod }
+
+		Pod kubernetesPod `yaml:",inline"`
 	}
 }
 
@@ -342,54 +373,74 @@ type kubernetesPod struct {
 	}
 }
 
-// readStatefulSet defines the pods of kubernetes.yaml, and creates their volumes with the owners and modes that the kubelet
-// gives them. secrets has the directory of each Secret.
-func (d *deployment) readStatefulSet(secrets map[string]string) {
+// readObjects returns the objects of a file by their kind and name.
+func (d *deployment) readObjects(file string) map[string]kubernetesObject {
 	objects := map[string]kubernetesObject{}
-	for documents := yaml.NewDecoder(bytes.NewReader(read(d.t, containerFiles+"kubernetes.yaml"))); ; {
+	for documents := yaml.NewDecoder(bytes.NewReader(read(d.t, containerFiles+file))); ; {
 		var o kubernetesObject
 		err := documents.Decode(&o)
 		if errors.Is(err, io.EOF) {
-			break
+			return objects
 		}
 		d.check(err)
-		objects[o.Kind] = o
+		objects[o.Kind+" "+o.Metadata.Name] = o
 	}
-	set, service := objects["StatefulSet"], objects["Service"]
-	pod := set.Spec.Template.Spec
-	spec := pod.Containers[0]
-	if set.Spec.Policy != "Parallel" || set.Spec.Service != service.Metadata.Name || service.Spec.ClusterIP != "None" || !service.Spec.PublishAll {
+}
+
+// readStatefulSet defines the pods of kubernetes.yaml. secrets has the directory of each Secret.
+func (d *deployment) readStatefulSet(secrets map[string]string) {
+	objects := d.readObjects("kubernetes.yaml")
+	set := objects["StatefulSet dmalloc"]
+	service, spec := objects["Service "+set.Spec.Service], set.Spec.Template.Spec.Containers[0]
+	if set.Spec.Policy != "Parallel" || service.Spec.ClusterIP != "None" || !service.Spec.PublishAll {
 		d.t.Fatal("the pods must start together, and a headless service must publish them before they are ready")
 	}
-	if n := objects["PodDisruptionBudget"].Spec.MaxUnavailable; n != 1 {
-		d.t.Errorf("the disruption budget lets %d pods be unavailable", n)
+	if clients, ok := objects["Service dmalloc-http"]; !ok || clients.Spec.PublishAll {
+		d.t.Error("clients need a service that routes only to ready pods")
 	}
-	if spec.Command != nil || spec.Args != nil || spec.Security["readOnlyRootFilesystem"] != true {
-		d.t.Fatalf("the test does not implement the container %+v", spec)
+	if n := objects["PodDisruptionBudget dmalloc"].Spec.MaxUnavailable; n != 1 || set.Spec.Update.Type != "OnDelete" {
+		d.t.Errorf("the disruption budget lets %d pods be unavailable, and updates are of the type %q", n, set.Spec.Update.Type)
+	}
+	if alive := fmt.Sprint(spec.Startup, spec.Liveness); strings.Contains(alive, "cert") || strings.Contains(alive, "https") {
+		d.t.Errorf("an expired certificate would fail the probes %s", alive)
+	}
+	var claims []string
+	for _, claim := range set.Spec.Claims {
+		claims = append(claims, claim.Metadata.Name)
 	}
 	for i := range set.Spec.Replicas {
-		name := fmt.Sprint(set.Metadata.Name, "-", i)
-		c := &container{name: name, dns: name + "." + set.Spec.Service + ".default.svc", group: pod.Security.Group,
-			alive: [][]string{spec.Startup.Exec.Command, spec.Liveness.Exec.Command}, ready: spec.Readiness.Exec.Command}
-		fields := map[string]string{"metadata.name": name, "metadata.namespace": "default"}
-		var references []string
-		for _, e := range spec.Env {
-			value := strings.NewReplacer(references...).Replace(e.Value) + fields[e.From["fieldRef"]["fieldPath"]]
-			c.env, references = append(c.env, e.Name+"="+value), append(references, "$("+e.Name+")", value)
-		}
-		source, access := func(volume string) string { return filepath.Join(d.work, name+"-"+volume) }, map[string]string{}
-		for _, claim := range set.Spec.Claims {
-			access[claim.Metadata.Name] = "rw"
-			d.sh(`mkdir -p "$1/lost+found"; chgrp -R $2 "$1"; chmod 2775 "$1"; chmod 2770 "$1"/*`, source(claim.Metadata.Name), c.group)
-		}
-		for _, v := range pod.Volumes {
-			access[v.Name] = "ro"
-			d.sh(`mkdir -p "$1/..data"; cd "$1"; install -g $3 -m $4 "${2:?no such Secret}"/* ..data; ln -s ..data/* .`,
-				source(v.Name), secrets[v.Secret.Name], c.group, fmt.Sprintf("%o", v.Secret.Mode))
-		}
-		for _, m := range spec.Mounts {
-			c.mounts = append(c.mounts, [3]string{source(m.Name), m.Path, access[m.Name]})
-		}
+		c := d.newPod(fmt.Sprint(set.Metadata.Name, "-", i), set.Spec.Template.Spec, claims, secrets)
+		c.dns = c.name + "." + set.Spec.Service + ".default.svc"
 		d.containers = append(d.containers, c)
 	}
+}
+
+// newPod defines a pod, and creates its volumes with the owners and modes that the kubelet gives them.
+func (d *deployment) newPod(name string, pod kubernetesPod, claims []string, secrets map[string]string) *container {
+	spec := pod.Containers[0]
+	if spec.Args != nil || spec.Security["readOnlyRootFilesystem"] != true {
+		d.t.Fatalf("the test does not implement the container %+v", spec)
+	}
+	c := &container{name: name, command: spec.Command, group: pod.Security.Group,
+		alive: [][]string{spec.Startup.Exec.Command, spec.Liveness.Exec.Command}, ready: spec.Readiness.Exec.Command}
+	fields := map[string]string{"metadata.name": name, "metadata.namespace": "default"}
+	var references []string
+	for _, e := range spec.Env {
+		value := strings.NewReplacer(references...).Replace(e.Value) + fields[e.From["fieldRef"]["fieldPath"]]
+		c.env, references = append(c.env, e.Name+"="+value), append(references, "$("+e.Name+")", value)
+	}
+	source, access := func(volume string) string { return filepath.Join(d.work, name+"-"+volume) }, map[string]string{}
+	for _, claim := range claims {
+		access[claim] = "rw"
+		d.sh(`mkdir -p "$1/lost+found"; chgrp -R $2 "$1"; chmod 2775 "$1"; chmod 2770 "$1"/*`, source(claim), c.group)
+	}
+	for _, v := range pod.Volumes {
+		access[v.Name] = "ro"
+		d.sh(`mkdir -p "$1/..data"; cd "$1"; install -g $3 -m $4 "${2:?no such Secret}"/* ..data; ln -s ..data/* .`,
+			source(v.Name), secrets[v.Secret.Name], c.group, fmt.Sprintf("%o", v.Secret.Mode))
+	}
+	for _, m := range spec.Mounts {
+		c.mounts = append(c.mounts, [3]string{source(m.Name), m.Path, access[m.Name]})
+	}
+	return c
 }

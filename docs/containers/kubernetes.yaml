@@ -12,6 +12,16 @@ spec:
     - {name: messages, port: 7000}
     - {name: https, port: 8000}
 ---
+# For HTTP clients. It routes only to pods that are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: dmalloc-http
+spec:
+  selector: {app: dmalloc}
+  ports:
+    - {name: https, port: 8000}
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -30,6 +40,8 @@ spec:
   replicas: 3 # must match DMALLOC_PEERS
   # The first pod cannot become ready until the others have started.
   podManagementPolicy: Parallel
+  # A rolling update ignores the disruption budget, and would delete a pod while another one is down.
+  updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app: dmalloc}
   template:
@@ -76,11 +88,11 @@ spec:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
             capabilities: {drop: [ALL]}
-          # An httpGet probe cannot present a client certificate.
+          # Liveness must not depend on certificates, which expire in all pods at once. A live node answers plain HTTP with
+          # status 400, which curl counts as success. A tcpSocket probe would pass even if the process hangs.
           startupProbe:
             exec: &alive
-              command: [curl, -fsS, --cacert, /etc/dmalloc/certs/ca.crt, --cert, /etc/dmalloc/certs/client.crt,
-                        --key, /etc/dmalloc/certs/client.key, "https://localhost:8000/healthz"]
+              command: [curl, -sS, "http://localhost:8000/healthz"]
             timeoutSeconds: 5
             periodSeconds: 5
             failureThreshold: 120 # time to load a large heap
@@ -88,6 +100,7 @@ spec:
             exec: *alive
             timeoutSeconds: 5
             failureThreshold: 6
+          # An httpGet probe cannot present a client certificate. This one is read-only.
           readinessProbe:
             exec:
               command: [curl, -fsS, --cacert, /etc/dmalloc/certs/ca.crt, --cert, /etc/dmalloc/certs/client.crt,
