@@ -104,7 +104,8 @@ func consecutivePorts(t *testing.T, n int) int {
 	return 0
 }
 
-// A cluster of format 5, with a launcher's three nodes and one that joined, moves to this version under load.
+// A cluster of format 5, with a launcher's three nodes and one that joined, moves to this version and back, as
+// docs/upgrading.md describes. It then moves to this version under load.
 func TestLongRollingUpgrade(t *testing.T) {
 	released := releasedBinary(t)
 	const joined, launcher = 3, 4 // as hosts of the fleet
@@ -135,25 +136,47 @@ func TestLongRollingUpgrade(t *testing.T) {
 	join := func(program string) *exec.Cmd {
 		return exec.Command(program, "node", "--join", address(0), "--listen", address(joined), "--http", httpAddress(joined), "--data", f.data(joined))
 	}
-	restart := func(i int) {
+	restart := func(nodes ...int) {
 		t.Helper()
-		f.run(i, exec.Command(binary, "node", "--peers", strings.Join([]string{address(0), address(1), address(2)}, ","),
-			"--listen", address(i), "--http", httpAddress(i), "--data", data(i)))
-		ready(i)
+		for _, i := range nodes {
+			f.run(i, exec.Command(binary, "node", "--peers", strings.Join([]string{address(0), address(1), address(2)}, ","),
+				"--listen", address(i), "--http", httpAddress(i), "--data", data(i)))
+		}
+		for _, i := range nodes {
+			ready(i)
+		}
+	}
+	startReleased := func() (console io.Writer) {
+		up := exec.Command(released, "up", "-y", "-n", "3", "--memory", "16MiB", "--timeout", "1m", "--port", fmt.Sprint(port), "--http", httpAddress(0), "--data", filepath.Dir(data(0)))
+		console, err := up.StdinPipe()
+		if err != nil {
+			t.Fatal(err)
+		}
+		f.run(launcher, up)
+		f.awaitLog(launcher, "another shell")
+		f.run(joined, join(released))
+		f.awaitLog(joined, "node 3 is ready")
+		return console
 	}
 
-	up := exec.Command(released, "up", "-y", "-n", "3", "--memory", "16MiB", "--timeout", "1m", "--port", fmt.Sprint(port), "--http", httpAddress(0), "--data", filepath.Dir(data(0)))
-	console, err := up.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
+	console := startReleased()
+	f.stop(joined)
+	if _, _ = io.WriteString(console, "exit\n"); f.wait(launcher) != 0 {
+		t.Fatal("the launcher failed")
 	}
-	f.run(launcher, up)
-	f.awaitLog(launcher, "another shell")
+	restart(0, 1, 2)
+	f.run(joined, join(binary))
+	ready(joined)
 	if said, status := shell(0, storeSample); status != 0 {
 		t.Fatal(said)
 	}
-	f.run(joined, join(released))
-	f.awaitLog(joined, "node 3 is ready")
+	for i := range 4 {
+		f.stop(i)
+	}
+	console = startReleased()
+	said, _ := shell(0, readSample)
+	expectSample(t, said)
+
 	load := startLoad(t, []string{address(0), address(1), address(2), address(joined)}, url(joined))
 	f.await("replicas on node 3", func() bool {
 		d, err := load.conns[0].Directory(within(t, requestLimit))

@@ -18,9 +18,9 @@ if [ -f "$conf" ]; then
 	chmod o= "$conf"
 fi
 # The node.conf of earlier packages also had a default for JOIN, which an upgrade drops if the file was never edited. Only their nodes wrote a
-# join.json without "started".
+# join.json without "started". The line keeps its old name, which both packages read, so that a downgrade works.
 joined=/var/lib/dmalloc/join.json
 if [ -f "$conf" ] && [ -f "$joined" ] && grep -q '"known"' "$joined" && ! grep -q '"started"' "$joined" && ! grep -q '^[[:space:]]*[A-Z]' "$conf"; then
-	printf '\n# The default of the package that this node was set up with.\nDMALLOC_JOIN=127.0.0.1:7000\n' >>"$conf"
+	printf '\n# The default of the package that this node was set up with.\nJOIN=127.0.0.1:7000\n' >>"$conf"
 fi
 if [ -d /run/systemd/system ]; then systemctl daemon-reload; fi
