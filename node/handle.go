@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
@@ -170,7 +171,7 @@ func (n *Node) Status() message.NodeStatus {
 	if c := n.cfg.Certs; c != nil {
 		s.Certificates = &message.CertificateStatus{ExpiresMS: c.Expires().UnixMilli(), AuthorityExpiresMS: c.AuthorityExpires().UnixMilli()}
 	}
-	s.Backup = n.snapshots.Backup()
+	s.Backup, s.Paging = n.snapshots.Backup(), ctlsock.Paging(n.cfg.Settings.Cluster, n.cfg.ID)
 	s.Replicas, s.OldClient = n.owners.Status(), n.transport.ServesOldClient()
 	for i := range s.Replicas {
 		if x := &s.Replicas[i]; x.Leader == nil {

@@ -127,10 +127,10 @@ func (p Process) nodeConfig(c cluster.NodeConfig, at ports, own *certs.Config, g
 }
 
 // openControlSocket lets `dmalloc run` reach a node that has no host agent. If that fails, it returns nil: the node serves
-// everything else, and `dmalloc run` reports the problem.
+// everything else, and `dmalloc run` reports the problem. The node's mapd survives a crash of this process.
 func openControlSocket(c cluster.NodeConfig, at ports, guard *auth.Guard) *ctlsock.Activator {
 	address := at.messages.Addr().String()
-	b := ctlsock.Config{Cluster: c.Settings.Cluster, Node: c.ID, Listen: at.messages.TCPListener.Addr().String(), Certs: c.Certs, Tokens: guard.Tokens(),
+	b := ctlsock.Config{Cluster: c.Settings.Cluster, Node: c.ID, Listen: at.messages.TCPListener.Addr().String(), Certs: c.Certs, Tokens: guard.Tokens(), Outlive: true,
 		NodeState: string(message.JSON(cluster.Peers{Peers: []message.Node{{ID: c.ID, Address: address}}}))}
 	if address != b.Listen {
 		b.AdvertiseHost, _, _ = net.SplitHostPort(address)

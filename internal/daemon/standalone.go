@@ -17,6 +17,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/cluster"
 	"dmalloc/internal/core/founding"
+	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/server/discovery"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
@@ -201,7 +202,7 @@ func (s *standalone) serve(ctx context.Context) error {
 		return Failure{err}
 	}
 	mapd := openControlSocket(s.Node, s.ports, s.guard)
-	defer mapd.Close()
+	defer mapd.Detach() // a node that has failed is restarted, so its programs continue
 	n.SetLauncher(nil)
 	scheme := "http"
 	if own != nil {
@@ -219,12 +220,13 @@ func (s *standalone) serve(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		tasks.Wait()
-		s.drain(n, me.ID)
+		s.drain(n, me.ID, mapd)
 		return nil
 	case err := <-n.Failed():
 		return Failure{err}
 	case <-n.Left():
 		fmt.Fprintf(s.Out, "node %s has left the cluster\n", me.ID)
+		defer s.handOverPages(ctx, mapd)
 		return s.update(func(m *membership) { m.Removed = true })
 	}
 }
@@ -255,7 +257,7 @@ func (s *standalone) awaitReady(ctx context.Context, n *node.Node, me membership
 }
 
 // drain hands over the node's work before it stops. A second signal cuts that short.
-func (s *standalone) drain(n *node.Node, id message.NodeID) {
+func (s *standalone) drain(n *node.Node, id message.NodeID, mapd *ctlsock.Activator) {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	begin := time.Now()
@@ -270,6 +272,19 @@ func (s *standalone) drain(n *node.Node, id message.NodeID) {
 		s.Log.Warn("draining incomplete", "took", took, "reason", err)
 	default:
 		s.Log.Info("drained", "took", took)
+	}
+	s.handOverPages(ctx, mapd)
+}
+
+// handOverTimeout is how long a stopping node waits for its mapd. With the drain, it fits in systemd's default limit of 90 s.
+const handOverTimeout = time.Minute
+
+// handOverPages stops the node's mapd, once no program depends on it.
+func (s *standalone) handOverPages(ctx context.Context, mapd *ctlsock.Activator) {
+	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
+	defer cancel()
+	if !mapd.HandOver(ctx) {
+		s.Log.Warn("mapd keeps running, because programs may still need its pages; shutting down this machine now could end them")
 	}
 }
 

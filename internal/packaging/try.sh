@@ -24,7 +24,7 @@ finish() {
 		wait "$pid" 2>/dev/null || true
 	done
 	dpkg --purge dmalloc >/dev/null 2>&1 || true
-	rm -rf "$log" /var/lib/dmalloc /var/backups/dmalloc
+	rm -rf "$log" /run/dmalloc /var/lib/dmalloc /var/backups/dmalloc
 	if getent passwd dmalloc >/dev/null; then userdel dmalloc; fi
 }
 trap finish EXIT
@@ -69,8 +69,9 @@ dpkg --install "$package" >"$log/install" 2>&1 || fail "the package cannot be up
 private "an upgrade from a node.conf that everyone could read"
 value() { sed -n "s/^$1=//p" "$unit"; }
 service() { # what systemd does with the unit: user, directory, environment, command line
-	export "$(value Environment)"
+	while IFS= read -r line; do export "${line?}"; done < <(value Environment)
 	while IFS= read -r line; do export "${line?}"; done < <(grep '^[A-Z]' "$(value EnvironmentFile)")
+	install -d -m "$(value RuntimeDirectoryMode)" -o "$(value User)" "/run/$(value RuntimeDirectory)"
 	cd "$(value WorkingDirectory)"
 	eval "OPTIONS=\${OPTIONS:-}; exec setpriv --reuid $(value User) --regid $(value User) --clear-groups $(value ExecStart)"
 }
