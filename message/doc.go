@@ -447,6 +447,8 @@
 //	                                               most 1% of its time on this, and repeats its last reply in between
 //	47  REGCHANGE    data, size                    to company 0. Data lists the nodes that are to store registers (JSON);
 //	                                               size is the register epoch that the user has seen, or 0
+//	136 REGRECOVER   data, value                   to company 0. Like REGCHANGE, but the move does not wait for the members
+//	                                               that data omits; value is the register epoch: docs/design/recovery.md
 //	50  JOB          data, value                   data is a JobRequest, and the reply's data a JobResult (JSON); value is
 //	                                               how many milliseconds the client waits. In an error reply, value 1 means
 //	                                               that the job did not start. Value 2 means that the node is stopping or

@@ -189,6 +189,8 @@ const (
 
 	RESOURCES // directory: record the memory and the disk alarm of the node described in Data
 
+	REGRECOVER // directory: move the registers to the nodes in Data, and give up the other members; Value is the register epoch
+
 	opEnd
 )
 
@@ -297,19 +299,20 @@ var specs = [math.MaxUint8 + 1]Spec{
 	STORE:    unlogged("STORE", ToNode, FromAnyone, Admin, repeatable, allowLate),
 
 	// Registers.
-	REGKEY:    logged("REGKEY", ToDirectory, FromAnyone, ReadWrite, "change a writer", noReceipt, noDoubt, anyFormat),
-	REGCHANGE: logged("REGCHANGE", ToDirectory, FromAnyone, Admin, "spread registers", noReceipt, noDoubt, anyFormat),
-	REGDONE:   logged("REGDONE", ToDirectory, FromNodes, Admin, "registers spread", noReceipt, noDoubt, anyFormat),
-	REGTAG:    unlogged("REGTAG", ToNode, FromAnyone, ReadWrite, sendOnce, allowLate),
-	REGGET:    unlogged("REGGET", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
-	REGPUT:    unlogged("REGPUT", ToNode, FromAnyone, ReadWrite, sendOnce, refuseLate),
-	REGCONF:   unlogged("REGCONF", ToNode, FromAnyone, ReadOnly, repeatable, allowLate),
-	REGLIST:   unlogged("REGLIST", ToNode, FromAnyone, ReadOnly, repeatable, allowLate),
-	REGDIGEST: unlogged("REGDIGEST", ToNode, FromNodes, Admin, sendOnce, allowLate),
-	REGSHOW:   unlogged("REGSHOW", ToNode, FromAnyone, ReadOnly, repeatable, allowLate),
-	REGPERMIT: unlogged("REGPERMIT", ToNode, FromAnyone, ReadWrite, sendOnce, allowLate),
-	REGSTORE:  unlogged("REGSTORE", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
-	REGLIARS:  unlogged("REGLIARS", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
+	REGKEY:     logged("REGKEY", ToDirectory, FromAnyone, ReadWrite, "change a writer", noReceipt, noDoubt, anyFormat),
+	REGCHANGE:  logged("REGCHANGE", ToDirectory, FromAnyone, Admin, "spread registers", noReceipt, noDoubt, anyFormat),
+	REGDONE:    logged("REGDONE", ToDirectory, FromNodes, Admin, "registers spread", noReceipt, noDoubt, anyFormat),
+	REGRECOVER: logged("REGRECOVER", ToDirectory, FromAnyone, Admin, "recover registers", noReceipt, noDoubt, since(7, "recovery of registers")),
+	REGTAG:     unlogged("REGTAG", ToNode, FromAnyone, ReadWrite, sendOnce, allowLate),
+	REGGET:     unlogged("REGGET", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
+	REGPUT:     unlogged("REGPUT", ToNode, FromAnyone, ReadWrite, sendOnce, refuseLate),
+	REGCONF:    unlogged("REGCONF", ToNode, FromAnyone, ReadOnly, repeatable, allowLate),
+	REGLIST:    unlogged("REGLIST", ToNode, FromAnyone, ReadOnly, repeatable, allowLate),
+	REGDIGEST:  unlogged("REGDIGEST", ToNode, FromNodes, Admin, sendOnce, allowLate),
+	REGSHOW:    unlogged("REGSHOW", ToNode, FromAnyone, ReadOnly, repeatable, allowLate),
+	REGPERMIT:  unlogged("REGPERMIT", ToNode, FromAnyone, ReadWrite, sendOnce, allowLate),
+	REGSTORE:   unlogged("REGSTORE", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
+	REGLIARS:   unlogged("REGLIARS", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
 
 	// Jobs. Message.Repeatable makes an exception for a job that may not write yet.
 	JOBADD:  logged("JOBADD", ToDirectory, FromAnyone, ReadWrite, "add a job", noReceipt, noDoubt, anyFormat),

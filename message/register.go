@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"maps"
 )
 
 // Space is a namespace of registers. The same number in two spaces identifies two different registers.
@@ -136,6 +137,11 @@ type Registers struct {
 	Replicas int      `json:"replicas"`          // per register
 	Members  []Member `json:"members"`           // sorted by node
 	Next     []Member `json:"next,omitempty"`    // sorted by node
+	// Lost lists the members that a recovery has given up. The reconfiguration in progress does not wait for them.
+	Lost []Member `json:"lost,omitempty"`
+	// Discarded has the epoch at which the last recovery that left a node out ended. What the node stored before that epoch is
+	// void, because its tags may exceed those of later writes.
+	Discarded map[NodeID]uint64 `json:"discarded,omitempty"`
 }
 
 // MaxReplicas is the maximum number of replicas of a register or a company.
@@ -163,5 +169,6 @@ func (r Registers) Check() error {
 func (r Registers) Clone() Registers {
 	r.Members = append([]Member(nil), r.Members...)
 	r.Next = append([]Member(nil), r.Next...)
+	r.Lost, r.Discarded = append([]Member(nil), r.Lost...), maps.Clone(r.Discarded)
 	return r
 }

@@ -214,8 +214,10 @@ func (id *identity) beingDeleted() (all []owner.Assignment) {
 func (n *Node) addedLater() bool { return int64(n.cfg.ID) >= int64(n.cfg.Settings.Nodes) }
 
 // startRecorded reports whether the cached directory records this node's current incarnation and start.
-func (n *Node) startRecorded() bool {
-	me := n.directory.Load().Node(n.cfg.ID)
+func (n *Node) startRecorded() bool { return n.recordsStart(n.directory.Load()) }
+
+func (n *Node) recordsStart(d *message.Directory) bool {
+	me := d.Node(n.cfg.ID)
 	return me != nil && me.Boot == n.identity.Boot && me.Incarnation == n.cfg.Incarnation
 }
 

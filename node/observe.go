@@ -65,7 +65,7 @@ func (n *Node) adoptDirectory(d *message.Directory) {
 		}
 		if n.directorySource.Load() == d && old.Epoch == d.Epoch { // unchanged, as at every tick of an idle node
 			n.dropOldGenerations(old)
-			n.keeper.Learn(old.Registers) // an earlier attempt to save them may have failed
+			n.learnRegisters(old) // an earlier attempt to save them may have failed
 			return
 		}
 		complete := n.open.Load()
@@ -83,8 +83,7 @@ func (n *Node) adoptDirectory(d *message.Directory) {
 				n.table.SetDirectory(next)
 			}
 			if n.keeper != nil {
-				n.keeper.LearnKeys(next)
-				n.keeper.Learn(next.Registers)
+				n.learnRegisters(next)
 			}
 			n.updatePeers(false)
 			if complete {

@@ -48,7 +48,7 @@ func (n *Node) openRegisters() (err error) {
 		Self:    message.Member{Node: n.cfg.ID, Incarnation: n.cfg.Incarnation},
 		Cluster: n.cfg.Settings.Cluster, Dir: filepath.Join(n.cfg.Dir, "registers"), MustExist: n.identity.Registers,
 		Registers: n.directory.Load().Registers, Ask: askFunc(n.askOnce), Refresh: n.refreshDirectoryContext, Log: n.cfg.Log, Disk: &n.disk, Synced: n.stats.RegisterSync.Add,
-		BatchReplies: n.transport.BatchReplies, Stalls: n.stalls, Signing: signing,
+		BatchReplies: n.transport.BatchReplies, Stalls: n.stalls, Signing: signing, AwaitConfirm: true,
 	})
 	if err != nil {
 		return err
@@ -68,6 +68,15 @@ func (n *Node) openRegisters() (err error) {
 		}
 	})
 	return nil
+}
+
+// learnRegisters passes a directory to the register replica.
+func (n *Node) learnRegisters(d *message.Directory) {
+	n.keeper.LearnKeys(d)
+	n.keeper.Learn(d.Registers)
+	if n.recordsStart(d) {
+		n.keeper.Confirm()
+	}
 }
 
 func answerRegister(n *Node, m *message.Message, reply func(*message.Message)) {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -23,7 +24,10 @@ type Recovery struct {
 	Survivors  []Survivor        `json:"survivors"`  // most up-to-date first
 	Missing    []message.NodeID  `json:"missing"`    // owners that do not answer
 	// Tables have had keys moved to the company that the replica has not applied. Those keys are lost, however old they are.
-	Tables  []string `json:"tables,omitempty"`
+	Tables []string `json:"tables,omitempty"`
+	// Registers is set if registers have lost their quorum too.
+	Registers *RegisterRecovery `json:"registers,omitempty"`
+
 	epoch   uint64
 	replica uint64
 }
@@ -37,6 +41,16 @@ type Survivor struct {
 
 // Loses explains to the user what the recovery may lose.
 func (r Recovery) Loses() string {
+	switch {
+	case r.Company == Registers:
+		return r.Registers.loses()
+	case r.Registers != nil:
+		return r.companyLoses() + " " + r.Registers.loses()
+	}
+	return r.companyLoses()
+}
+
+func (r Recovery) companyLoses() string {
 	have := make([]string, len(r.Survivors))
 	for i, s := range r.Survivors {
 		have[i] = fmt.Sprintf("node %s up to index %s", s.Node, message.IndexText(s.Index))
@@ -66,8 +80,14 @@ func Survey(ctx context.Context, b Backend, company message.CompanyID) (Recovery
 	if err := scope.Refuse(ctx); err != nil {
 		return Recovery{}, err
 	}
+	if company == Registers {
+		return New(b).surveyOnlyRegisters(ctx)
+	}
 	for begin := time.Now(); ; {
 		r, led, err := New(b).surveyOnce(ctx, company)
+		if err == nil && led == nil {
+			r.Registers, err = New(b).surveyRegisters(ctx, r.Missing)
+		}
 		if err != nil || led == nil {
 			return r, err
 		}
@@ -98,7 +118,8 @@ func (ac AdminClient) surveyOnce(ctx context.Context, company message.CompanyID)
 	}
 	if company == 0 {
 		return Recovery{}, nil, message.Errorf(message.Unsupported, "`recover` does not apply to the directory (company 0), because the directory records each recovery; "+
-			"if `status` reports that it has no majority, restart a majority of %s, from backups of their files if necessary", rpc.Nodes(c.OwnerNodes()))
+			"if `status` reports that it has no majority, restart a majority of %s; if their files are lost, stop all nodes, "+
+			"run `dmalloc snap salvage FILE --data DIR` on the surviving data directories, and restore that file in a new cluster", rpc.Nodes(c.OwnerNodes()))
 	}
 	r := Recovery{Company: company, Generation: d.NextGeneration(company), Survivors: []Survivor{}, Missing: []message.NodeID{}, epoch: d.Epoch}
 	voters, answering := 0, 0
@@ -191,6 +212,9 @@ func (ac AdminClient) replicaStatuses(ctx context.Context, c *message.Company) m
 // replica. It returns when the company is serving. The company then has one owner, and others join later. Operations that
 // only the lost owners had are lost.
 //
+// If registers have lost their quorum with the same nodes, Recover also moves them to the reachable nodes, with the newest values
+// that those have. Pass [Registers] as the company to recover only them.
+//
 // If yes is false, Recover changes nothing and returns an InvalidArgument error that says what may be lost. The error is
 // also InvalidArgument if the company still has a majority, and Unavailable if no owner that answers has any of its data.
 func (ac AdminClient) Recover(ctx context.Context, company message.CompanyID, yes bool) (Recovery, error) {
@@ -202,9 +226,18 @@ func (ac AdminClient) Recover(ctx context.Context, company message.CompanyID, ye
 		if !yes {
 			return r, message.Errorf(message.InvalidArgument, "%s Nothing was changed. To confirm, use --yes in the shell, or {\"yes\": true} over HTTP", r.Loses())
 		}
+		if company == Registers {
+			return r, ac.recoverRegisters(ctx, r.Registers)
+		}
 		err = rpc.Change(ctx, ac.backend, message.RECOVER, message.Move{Company: company, Node: r.Node, From: r.replica, Epoch: r.epoch})
 		if err == nil || message.CodeOf(err) == message.Stale && ac.recoveryApplied(ctx, r) {
-			return r, ac.awaitRecovery(ctx, r)
+			var registersErr error
+			if r.Registers != nil && r.Registers.Refused == "" {
+				if registersErr = ac.recoverRegisters(ctx, r.Registers); registersErr != nil {
+					registersErr = fmt.Errorf("company %s was recovered, but not the registers: %w", company, registersErr)
+				}
+			}
+			return r, cmp.Or(ac.awaitRecovery(ctx, r), registersErr)
 		}
 		if message.CodeOf(err) != message.Stale || try == maxRecoverAttempts {
 			return r, fmt.Errorf("recover company %s: %w", company, err)

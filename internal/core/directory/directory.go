@@ -104,6 +104,8 @@ func change(d *message.Directory, m *message.Message) company.Result {
 			return beginRegisterChange(d, m.Data, true, 0)
 		}
 		return beginRegisterChange(d, m.Data, false, q.Epoch)
+	case message.REGRECOVER:
+		return recoverRegisters(d, m.Data, m.Value)
 	case message.REGDONE:
 		return finishRegisterChange(d, m.Value)
 	case message.REGKEY:
@@ -197,6 +199,7 @@ func boot(n *message.Node, req message.Node) company.Result {
 	if req.Boot <= n.Boot && !same {
 		return refuse(message.Corrupt, "the files of node %s are an older copy: they count %d starts, and the directory has seen %d; start the node with revive %s --wipe", n.ID, req.Boot, n.Boot, n.ID)
 	}
+	n.Lost = n.Lost && same
 	n.Boot, n.Address, n.HTTP = req.Boot, req.Address, req.HTTP
 	if req.Host != "" {
 		n.Host = req.Host

@@ -10,7 +10,7 @@
 //	MOVE    starts a change of a company's owners, which REPLACE finishes
 //	FOUND   creates a company
 //	RECOVER restarts a company that has permanently lost its majority from the state of one owner
-//	REGCHANGE, REGDONE  start and finish a change of the nodes that store registers; RETIRE also starts one
+//	REGCHANGE, REGDONE  start and finish a change of the nodes that store registers; RETIRE and REGRECOVER also start one
 //	JOBADD, JOBDROP     add and remove the names of job modules
 //	NAME    sets or removes the name of an address; from format 6 on, it changes the name index
 //	UPGRADE raises the cluster's data format
@@ -61,6 +61,7 @@
 //	    MoreNames says that it lacks some. A listed name stays listed until its entry is removed.
 //	DIRECTORY23 A company reports its pending tags together with its ended ones, and no other tag that it had issued by then can
 //	    claim a name afterwards. So a late claim cannot bring back an entry that was purged and forgotten.
+//	DIRECTORY24 A register move that gives up members ends by voiding what every node outside the new members has stored.
 //
 // The state has the methods of package company's state (Apply, Read, Snapshot, Load) but shares none of its rules, so it is a
 // package of its own. Next: package owner, which replicates both.

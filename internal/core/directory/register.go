@@ -42,6 +42,9 @@ func beginRegisterChange(d *message.Directory, data []byte, planned bool, expect
 		return refuse(message.Fenced, "the nodes that keep registers have changed since you looked: from epoch %d to %d; nothing was done, look again and repeat the command", expectedEpoch, r.Epoch) // DIRECTORY6
 	}
 	setNext(&d.Registers, next)
+	for _, id := range nodes {
+		d.Node(id).Lost = false
+	}
 	if !planned {
 		d.Chosen = slices.ContainsFunc(d.Nodes, func(n message.Node) bool { return !n.Gone && !slices.Contains(nodes, n.ID) })
 	}
@@ -67,6 +70,41 @@ func setNext(r *message.Registers, next []message.Member) {
 	}
 	r.Epoch++
 	r.Next = next
+	r.Lost = slices.DeleteFunc(r.Lost, func(m message.Member) bool { return slices.Contains(targetMembers(r), m) })
+	if next == nil {
+		r.Lost = nil
+	}
+}
+
+// recoverRegisters starts moving the registers to the nodes in data, without the other members, whose writes may be lost
+// (DIRECTORY24). The directory cannot tell whether they are gone; the caller must have checked at the register epoch expectedEpoch.
+func recoverRegisters(d *message.Directory, data []byte, expectedEpoch uint64) company.Result {
+	if why := lacks(d, "recovery of registers", message.REGRECOVER.Spec().Format); why.Code != message.Done {
+		return why
+	}
+	r := &d.Registers
+	if expectedEpoch != r.Epoch {
+		return refuse(message.Stale, "the register epoch changed from %d to %d after this recovery was planned; plan it again", expectedEpoch, r.Epoch) // DIRECTORY6
+	}
+	all := slices.Concat(r.Members, r.Next, r.Lost)
+	if why := beginRegisterChange(d, data, true, 0); why.Code != message.Done || len(r.Next) == 0 {
+		return why
+	}
+	r.Epoch, r.Lost = expectedEpoch+1, nil
+	for _, m := range all {
+		if !slices.Contains(r.Next, m) && !slices.Contains(r.Lost, m) {
+			r.Lost = append(r.Lost, m)
+			n := d.Node(m.Node)
+			n.Lost = n.Lost || n.Incarnation == m.Incarnation
+		}
+	}
+	return company.Result{}
+}
+
+// CanRecoverRegisters returns an error if the cluster's data format does not support REGRECOVER. A node with an older program
+// would serve and spread its old values when it returns.
+func CanRecoverRegisters(d *message.Directory) error {
+	return errorOf(lacks(d, "recovery of registers", message.REGRECOVER.Spec().Format))
 }
 
 // finishRegisterChange finishes the change that started at epoch.
@@ -83,6 +121,15 @@ func finishRegisterChange(d *message.Directory, epoch uint64) company.Result {
 	}
 	r.Epoch++
 	r.Members, r.Next = r.Next, nil
+	for _, n := range d.Nodes { // former members count too, because they may not have deleted their shards yet
+		if len(r.Lost) > 0 && !n.Gone && !slices.Contains(r.Members, message.Member{Node: n.ID, Incarnation: n.Incarnation}) {
+			if r.Discarded == nil {
+				r.Discarded = map[message.NodeID]uint64{}
+			}
+			r.Discarded[n.ID] = r.Epoch
+		}
+	}
+	r.Lost = nil
 	return company.Result{}
 }
 

@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -158,5 +159,30 @@ func TestJobs(t *testing.T) {
 		if r.Code != step.want || !slices.Equal(have, step.jobs) {
 			t.Fatalf("step %d: %v %s; now %v", i, r.Code, r.Text, have)
 		}
+	}
+}
+
+// DIRECTORY24
+func TestRecoverRegisters(t *testing.T) {
+	d := &message.Directory{Settings: message.Settings{Version: Latest}, Nodes: []message.Node{{ID: 0}, {ID: 1, Boot: 3}, {ID: 2, Incarnation: 1}, {ID: 3}},
+		Registers: message.Registers{Epoch: 2, Replicas: 3, Members: []message.Member{{Node: 0}, {Node: 1}, {Node: 2}},
+			Next: []message.Member{{Node: 0}, {Node: 1}, {Node: 2, Incarnation: 1}}}}
+	if r := recoverRegisters(d.Clone(), []byte("[0,2]"), 1); r.Code != message.Stale {
+		t.Errorf("a recovery that was planned for another epoch: %+v", r)
+	}
+	if r := recoverRegisters(d, []byte("[0,2]"), 2); r.Code != message.Done || d.Registers.Epoch != 3 || fmt.Sprint(d.Registers.Lost) != "[1 2]" {
+		t.Fatalf("%+v: %+v", r, d.Registers)
+	}
+	if !d.Nodes[1].Lost || d.Nodes[2].Lost {
+		t.Errorf("only node 1 is lost, because node 2 has a new incarnation: %+v", d.Nodes)
+	}
+	if finishRegisterChange(d, 3); len(d.Registers.Lost) > 0 || fmt.Sprint(d.Registers.Discarded) != "map[1:4 3:4]" {
+		t.Errorf("after the move: %+v", d.Registers)
+	}
+	if boot(&d.Nodes[1], message.Node{Boot: 3}); !d.Nodes[1].Lost {
+		t.Error("a late duplicate of its last start has brought node 1 back")
+	}
+	if boot(&d.Nodes[1], message.Node{Boot: 4}); d.Nodes[1].Lost {
+		t.Error("node 1 is still lost after a start")
 	}
 }

@@ -86,7 +86,8 @@ type planner struct {
 
 func newPlanner(d *message.Directory, b Liveness) *planner {
 	b = b.withDefaults()
-	p := &planner{d: d, dead: b.Dead, down: b.Down, away: b.Away, isUsable: map[message.NodeID]bool{}, load: map[message.NodeID]int{}, preferred: map[message.NodeID]int{}, position: map[message.NodeID]int{}}
+	dead := func(id message.NodeID) bool { return b.Dead(id) || d.Nodes[id].Lost && b.Away(id) } // a user has given it up
+	p := &planner{d: d, dead: dead, down: b.Down, away: b.Away, isUsable: map[message.NodeID]bool{}, load: map[message.NodeID]int{}, preferred: map[message.NodeID]int{}, position: map[message.NodeID]int{}}
 	var candidates []message.Node
 	for _, n := range d.Nodes {
 		if !p.excluded(n.ID) && (n.Key == 0 || n.Boot > 0 || p.isRegisterMember(n.ID)) { // a node that was admitted must also have started
@@ -119,7 +120,7 @@ func newPlanner(d *message.Directory, b Liveness) *planner {
 // excluded reports whether a node must not receive any more replicas.
 func (p *planner) excluded(id message.NodeID) bool {
 	n := &p.d.Nodes[id]
-	return n.Gone || n.Leaving || p.dead(id)
+	return n.Gone || n.Leaving || n.Lost || p.dead(id)
 }
 
 // isRegisterMember reports whether a node is in the current or the next register configuration.

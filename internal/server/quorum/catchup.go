@@ -200,7 +200,8 @@ func (k *Server) pullRegister(ctx context.Context, peer message.Member, id messa
 	if k.signing != nil {
 		get = k.fetchSigned
 	}
-	tag, value, err := get(ctx, peer, id, k.Registers().Epoch)
+	epoch := k.Registers().Epoch
+	tag, value, err := get(ctx, peer, id, epoch)
 	if err != nil {
 		return err
 	}
@@ -208,7 +209,13 @@ func (k *Server) pullRegister(ctx context.Context, peer message.Member, id messa
 		return message.Errorf(message.Forbidden, "node %s listed %s with tag %s, but returned tag %s", peer.Node, id, listed, tag)
 	}
 	stored := make(chan error, 1)
-	k.store.Put(id, tag, value, func(err error) { stored <- err })
+	k.mu.RLock()
+	if epoch < k.replica.Config.Discarded[k.cfg.Self.Node] { // QUORUM8
+		stored <- errDiscarding
+	} else {
+		k.store.Put(id, tag, value, func(err error) { stored <- err })
+	}
+	k.mu.RUnlock()
 	select {
 	case err = <-stored:
 		if err == nil {

@@ -11,11 +11,15 @@
 //	QUORUM1  A replica acknowledges or returns only what is durable.
 //	QUORUM2  A put that was accepted in an epoch is durable before the reply to the REGCONF that ends that epoch. Both go
 //	    through the store's single queue, in the order in which they were accepted.
-//	QUORUM3  A node deletes a register only if it is not a replica of the register's shard in the newest known configuration.
+//	QUORUM3  A node deletes a register only if it is not a replica of the register's shard in the newest known configuration,
+//	    or under QUORUM8.
 //	QUORUM4  Nothing in this package waits for a failure detector.
 //	QUORUM5  A replica sends a permit for a signed register only after the corresponding promise is durable.
 //	QUORUM6  With signed registers, a replica does not trust its peers. Values need certificates, configurations come from the
 //	    directory, and a move continues without a member whose register list is false.
+//	QUORUM7  After a start, a replica serves no value until it knows every earlier recovery. Otherwise the members that a recovery
+//	    gave up could return together, and form a quorum of their old epoch.
+//	QUORUM8  A node that a recovery left out deletes all its registers before it serves a later epoch.
 //
 // Signed registers tolerate Byzantine replicas (signed.go; package signed implements the protocol). They use the same store,
 // where each value follows its certificate, and a second store for promises. lie.go injects the fault that makes a node lie.

@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -41,6 +42,7 @@ type Config struct {
 	BatchReplies func(func())             // runs a function that replies to many puts, to batch the replies; may be nil
 	Stalls       *stall.Watch             // detects process stalls; puts queued before one are rejected; may be nil
 	Signing      *Signing                 // nil if registers are not signed
+	AwaitConfirm bool                     // serve no value until Confirm is called (QUORUM7)
 }
 
 // Server is a node's register replica. Its methods are safe for concurrent use.
@@ -59,6 +61,7 @@ type Server struct {
 
 	durableEpoch   atomic.Uint64 // the newest epoch that is on disk
 	directoryEpoch atomic.Uint64 // the newest epoch learned from the directory itself, not from a peer
+	confirmed      atomic.Bool   // Confirm has been called
 	refreshing     atomic.Bool   // a call of cfg.Refresh is in progress
 	counts         counts
 	sweep          chan struct{} // capacity 1; tells the sweeper to look for shards to delete
@@ -76,7 +79,8 @@ type counts struct {
 	deleted, exchanges      atomic.Uint64
 }
 
-const configBlob = "registers" // the name of the blob that holds the configuration
+// ConfigBlob is the name of the store's blob that holds the configuration.
+const ConfigBlob = "registers"
 
 // Open loads the register files and starts the background tasks. The Server is then ready to handle requests.
 func Open(cfg Config) (*Server, error) {
@@ -87,7 +91,7 @@ func Open(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	config := cfg.Registers
-	if b := k.store.Blob(configBlob); b != nil {
+	if b := k.store.Blob(ConfigBlob); b != nil {
 		var stored message.Registers
 		if err := json.Unmarshal(b, &stored); err != nil {
 			_ = k.Close()
@@ -207,7 +211,11 @@ func (k *Server) adopt(c message.Registers, done func(error)) {
 	defer k.mu.Unlock()
 	// Queue the write even if the same epoch is already queued, because QUORUM2 depends on the position in the queue. Keep runs
 	// the callback synchronously, with k.mu held, only when it rejects the write.
-	k.store.PutBlob(configBlob, message.JSON(k.replica.Config), func(err error) {
+	save := k.store.PutBlob
+	if k.mustDiscard() {
+		save = k.store.Reset
+	}
+	save(ConfigBlob, message.JSON(k.replica.Config), func(err error) {
 		if err == nil {
 			for old := k.durableEpoch.Load(); old < epoch && !k.durableEpoch.CompareAndSwap(old, epoch); old = k.durableEpoch.Load() {
 			}
@@ -227,7 +235,7 @@ func (k *Server) Handle(m *message.Message, reply func(*message.Message)) {
 		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("unknown register space %d", m.Company)))
 		return
 	}
-	if err := k.checkProtocol(m); err != nil {
+	if err := cmp.Or(k.checkProtocol(m), k.checkCurrent(m)); err != nil {
 		reply(m.Fail(err))
 		return
 	}
@@ -389,6 +397,10 @@ func (k *Server) handlePut(m *message.Message, reply func(*message.Message)) {
 	defer k.mu.RUnlock()
 	if k.replica.Decide(q) != register.Store {
 		reply(k.encodeReply(m, k.replica.Refused(q)))
+		return
+	}
+	if k.mustDiscard() { // a void value with a greater tag could stand in for this one
+		reply(m.Fail(errDiscarding))
 		return
 	}
 	k.store.PutSince(k.cfg.Stalls.Now(), q.Register, q.Tag, q.Value, func(err error) {

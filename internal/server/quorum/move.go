@@ -30,7 +30,7 @@ func (k *Server) Move(ctx context.Context, config message.Registers) error {
 		return err
 	}
 	for {
-		if err := k.checkQuorums(place, moving, fenced); err != nil {
+		if err := k.checkQuorums(place, moving, fenced, config.Lost); err != nil {
 			return err
 		}
 		var bad *badListError
@@ -42,15 +42,17 @@ func (k *Server) Move(ctx context.Context, config message.Registers) error {
 	}
 }
 
-// checkQuorums returns an error unless the fenced members include enough old and new replicas of every moving shard.
-func (k *Server) checkQuorums(place *ring.Placement, moving shardSet, fenced []message.Member) error {
+// checkQuorums returns an error unless the fenced members include enough old and new replicas of every moving shard. In
+// a recovery, it is also enough if they include all old replicas that are not lost.
+func (k *Server) checkQuorums(place *ring.Placement, moving shardSet, fenced, lost []message.Member) error {
+	accounted := slices.Concat(fenced, lost)
 	for s := range ring.Shards {
 		if !moving.has(s) {
 			continue
 		}
 		old, next := place.Groups(s)[0], place.Groups(s)[1]
-		if !register.Fenced(old, fenced) || k.signing != nil && countIn(old, fenced) < k.quorumSize(old) {
-			return message.Errorf(message.Unavailable, "cannot move the registers yet: too few of the current replicas of shard %d are reachable (%s); revive one of them", s, formatGroups([][]message.Member{old}))
+		if !k.canCopy(old, fenced) && countIn(old, accounted) < len(old) {
+			return message.Errorf(message.Unavailable, "cannot move the registers yet: too few of the current replicas of shard %d are reachable (%s); revive one of them, or run `recover registers` if they are lost", s, formatGroups([][]message.Member{old}))
 		}
 		if countIn(next, fenced) < k.quorumSize(next) {
 			return message.Errorf(message.Unavailable, "cannot move the registers yet: too few of the new replicas of shard %d are reachable (%s); revive one of them", s, formatGroups([][]message.Member{next}))
@@ -125,7 +127,8 @@ func (k *Server) copyMoving(ctx context.Context, config message.Registers, place
 			continue
 		}
 		holder, stale := staleReplicas(groups, tags, fenced)
-		if len(stale) == 0 && k.signing == nil {
+		recovering := !k.canCopy(groups[0], fenced)
+		if len(stale) == 0 && k.signing == nil && !recovering {
 			continue
 		}
 		select {
@@ -136,7 +139,9 @@ func (k *Server) copyMoving(ctx context.Context, config message.Registers, place
 		wg.Go(func() {
 			defer func() { <-slots }()
 			var err error
-			if k.signing != nil {
+			if recovering {
+				err = k.copySurviving(ctx, id, config.Epoch, tags, slices.DeleteFunc(slices.Clone(groups[1]), func(m message.Member) bool { return !slices.Contains(fenced, m) }))
+			} else if k.signing != nil {
 				err = k.copySigned(ctx, id, config.Epoch, tags)
 			} else if len(groups[1])-countIn(groups[1], stale) >= register.Quorum(len(groups[1])) && countIn(groups[1], fenced) == len(groups[1]) {
 				// A quorum of the new replicas already has the value, so copying it to the rest is best effort. If that fails,

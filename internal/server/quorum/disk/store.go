@@ -136,12 +136,25 @@ func (s *Store) Digests() []uint64 {
 // PutBlob stores a small named blob, replacing any previous one. It shares the queue with puts, so earlier puts are durable before
 // the blob is. PutBlob copies the blob, and calls done as Put does.
 func (s *Store) PutBlob(name string, blob []byte, done func(error)) {
+	s.putBlob(name, blob, false, done)
+}
+
+// Reset is like PutBlob, but first deletes all registers. The blob is durable only if the deletion is.
+func (s *Store) Reset(name string, blob []byte, done func(error)) { s.putBlob(name, blob, true, done) }
+
+func (s *Store) putBlob(name string, blob []byte, reset bool, done func(error)) {
 	if name == "" || len(name) > maxBlobName || len(blob) > MaxValue {
 		done(message.Errorf(message.InvalidArgument, "invalid blob of %d bytes with a name of %d bytes: a blob can have at most %d bytes, and a name 1 to %d", len(blob), len(name), MaxValue, maxBlobName))
 		return
 	}
 	blob = append([]byte{}, blob...)
-	if err := s.queue.add(op{value: blob, exclusive: func() error { return s.saveBlob(name, blob) }, done: done}, false); err != nil {
+	save := func() error {
+		if _, err := s.forget(slices.Repeat([]bool{reset}, s.opts.Shards)); err != nil {
+			return err
+		}
+		return s.saveBlob(name, blob)
+	}
+	if err := s.queue.add(op{value: blob, exclusive: save, done: done}, false); err != nil {
 		done(err)
 	}
 }

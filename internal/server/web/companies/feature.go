@@ -31,6 +31,7 @@ func Feature() web.Feature {
 			"companies.companyList":    "CompanyList",
 			"admin.Moving":             "ReplicaMove",
 			"admin.Recovery":           "RecoverCompanyResult",
+			"admin.RegisterRecovery":   "RegisterRecovery",
 			"admin.Survivor":           "SurvivingReplica",
 			"companies.leaderTransfer": "TransferLeadershipResult",
 			"admin.Mastery":            "SetMasterResult",
