@@ -49,6 +49,12 @@ func TestProduction(t *testing.T) {
 			crash(v)
 			s.check(os.RemoveAll(v.path("/var/lib/dmalloc")))
 		}
+		loseMajority := func() {
+			for _, v := range []*server{beta, delta} {
+				loseDisk(v)
+				s.output(v.command("systemctl", "start", "dmalloc"))
+			}
+		}
 		before := map[string]func(){
 			"Give applications access": func() { o.run("dmalloc shell --certs certs --timeout 1m -e -c '" + storeSample + "'") },
 			"Replace a lost disk":      func() { loseDisk(beta) },
@@ -68,12 +74,8 @@ func TestProduction(t *testing.T) {
 					o.publish(v)
 				}
 			},
-			"Restore a backup": func() {
-				for _, v := range []*server{beta, delta} {
-					loseDisk(v)
-					s.output(v.command("systemctl", "start", "dmalloc"))
-				}
-			},
+			"Recover from a lost majority": loseMajority,
+			"Restore a backup":             loseMajority,
 		}
 		sections := sectionsOf(t, "docs/production.md")
 		recovery := slices.IndexFunc(sections, func(s pageSection) bool { return s.heading == "Replace a lost disk" })

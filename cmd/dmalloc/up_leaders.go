@@ -93,6 +93,6 @@ func repairAdvice(directoryDown bool, data string) string {
 		return "run `status` for details. Use `revive` for nodes that still have their files, or `recover` if a majority is permanently lost"
 	}
 	return fmt.Sprintf("while the directory (company 0) has no leader, `revive --wipe` and `recover` cannot work, even if an earlier message suggests them. "+
-		"Run `status` to find its dead owners, restore their files, and `revive` them. If the files are permanently lost, exit and recover from a heap snapshot: "+
-		"`dmalloc snap ls --data %[1]s`, `dmalloc snap save ID FILE --data %[1]s`, then `dmalloc up --restore FILE` with a new --data directory", data)
+		"Run `status` to find its dead owners, restore their files, and `revive` them. If the files are permanently lost, exit and recover what survives: "+
+		"`dmalloc snap salvage FILE --data %s`, then `dmalloc up --restore FILE` with a new --data directory", data)
 }

@@ -20,9 +20,9 @@ import (
 // snapCommand reads the snapshots of a stopped cluster, which may be unable to start again.
 func snapCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "snap ls|save --data DIR",
-		Short: "list and export the snapshots of a stopped cluster",
-		Long: `Read heap snapshots directly from the nodes' files, without starting the nodes. Use this for disaster recovery,
+		Use:   "snap ls|save|salvage --data DIR",
+		Short: "export the snapshots or the current data of a stopped cluster",
+		Long: `Read heap snapshots, or make a new one, directly from the nodes' files, without starting the nodes. Use this for disaster recovery,
 when the cluster can no longer start.
 
 DIR is the directory that was passed to ` + "`dmalloc up --data`" + `. If the nodes ran on several hosts, copy their data
@@ -33,25 +33,33 @@ For a running cluster, use the shell's snap command instead:
   dmalloc shell --connect HOST:PORT -c 'snap save last heap.snap'`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return fmt.Errorf("unknown subcommand %s: `dmalloc snap` supports ls and save; the shell's snap command has more (run `dmalloc shell -c 'h snap'`)", message.Quote(args[0]))
+				return fmt.Errorf("unknown subcommand %s: `dmalloc snap` supports ls, save and salvage; the shell's snap command has more (run `dmalloc shell -c 'h snap'`)", message.Quote(args[0]))
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(snapListCommand(), snapSaveCommand())
+	cmd.AddCommand(snapListCommand(), snapSaveCommand(), snapSalvageCommand())
 	return cmd
+}
+
+// expandDataDirs checks that there are --data directories, and expands ~ in them.
+func expandDataDirs(dirs []string) error {
+	if len(dirs) == 0 {
+		return usage("--data DIR is required: specify the data directory of a stopped cluster; for a running cluster, use `dmalloc shell --connect HOST:PORT -c 'snap ls'`")
+	}
+	for i := range dirs {
+		if err := (*path)(&dirs[i]).Set(dirs[i]); err != nil {
+			return exit{exitUsage, err}
+		}
+	}
+	return nil
 }
 
 // openSnapshotStores opens the snapshot stores in the --data directories.
 func openSnapshotStores(dirs []string) (*snapshots.Offline, error) {
-	if len(dirs) == 0 {
-		return nil, usage("--data DIR is required: specify the data directory of a stopped cluster; for a running cluster, use `dmalloc shell --connect HOST:PORT -c 'snap ls'`")
-	}
-	for i := range dirs {
-		if err := (*path)(&dirs[i]).Set(dirs[i]); err != nil {
-			return nil, exit{exitUsage, err}
-		}
+	if err := expandDataDirs(dirs); err != nil {
+		return nil, err
 	}
 	a, err := snapshots.OpenOffline(dirs, func(err error) { tell("dmalloc: warning: %v", err) })
 	if err != nil {
@@ -159,15 +167,19 @@ func exportSnapshot(a *snapshots.Offline, n image.Name, since, file string) (err
 		size = out.Bytes()
 		return err
 	}
-	if file == "-" {
-		if err := repl.CheckSnapshotOutput(os.Stdout, os.Stderr); err != nil {
-			return err
-		}
-		return write(os.Stdout)
-	}
-	err = repl.ReplacePrivateFile(file, write)
-	if err == nil {
+	if err = writeSnapshotFile(file, write); err == nil && file != "-" {
 		fmt.Printf("saved %.8s to %s: %s\n", n, file, message.RoughSize(size))
 	}
 	return err
+}
+
+// writeSnapshotFile replaces a file atomically, or writes to standard output for -.
+func writeSnapshotFile(file string, write func(io.Writer) error) error {
+	if file != "-" {
+		return repl.ReplacePrivateFile(file, write)
+	}
+	if err := repl.CheckSnapshotOutput(os.Stdout, os.Stderr); err != nil {
+		return err
+	}
+	return write(os.Stdout)
 }

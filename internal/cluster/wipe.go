@@ -33,7 +33,7 @@ func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 		return nil
 	}
 	return message.Errorf(message.Unavailable, "node %s was not wiped: a wipe needs a majority of the directory, but only %d of its %d owners would still have their files. "+
-		"Restore the missing files and use `revive` without --wipe, or recover from a heap snapshot with `dmalloc snap ls --data DIR`, `dmalloc snap save ID FILE --data DIR` and `dmalloc up --restore FILE`",
+		"Restore the missing files and use `revive` without --wipe, or stop the cluster and recover what survives with `dmalloc snap salvage FILE --data DIR` and `dmalloc up --restore FILE`",
 		id, intact, len(owners))
 }
 

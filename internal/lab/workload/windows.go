@@ -111,3 +111,14 @@ func (s *Set) overlaps(c *cell, op history.Op) (n int, covered bool) {
 	}
 	return n, covered
 }
+
+// MayLoseRegisters announces that registers are about to lose their quorum, and will be recovered (WORKLOAD4). Call end when the
+// recovery is complete.
+func (s *Set) MayLoseRegisters() (end func()) {
+	return s.announce(false, func(c *cell) (history.Action, bool) { return history.Discard, c.kind == registerCell })
+}
+
+// MayLoseAll announces that every cell may lose changes (WORKLOAD4). Call end when the cluster has its new state.
+func (s *Set) MayLoseAll() (end func()) {
+	return s.announce(true, func(*cell) (history.Action, bool) { return history.Discard, true })
+}

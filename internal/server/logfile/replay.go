@@ -30,9 +30,9 @@ type replayed struct {
 
 // Record replays one record.
 func (r *Replay) Record(record []byte) error {
-	pieces, ok := parsePieces(record)
-	if !ok {
-		return fmt.Errorf("%w: a journal record is malformed", ErrMismatch)
+	pieces, err := Pieces(record)
+	if err != nil {
+		return err
 	}
 	for _, p := range pieces {
 		f, err := r.file(p.Name)
@@ -88,6 +88,15 @@ func (r *Replay) Close() (err error) {
 		}
 	}
 	return err
+}
+
+// Pieces returns the writes that a record of a journal holds. They share its memory.
+func Pieces(record []byte) ([]Piece, error) {
+	pieces, ok := parsePieces(record)
+	if !ok {
+		return nil, fmt.Errorf("%w: a journal record is malformed", ErrMismatch)
+	}
+	return pieces, nil
 }
 
 func parsePieces(b []byte) (all []Piece, ok bool) {

@@ -37,8 +37,13 @@ type seeder interface {
 	Seed() io.WriterTo // the state, marked as preceding the first entry; must be called exclusively
 }
 
+// SeedPath returns the path of a replica's seed file in a data directory.
+func SeedPath(dir string, id message.CompanyID, replica uint64) string {
+	return filepath.Join(dir, fmt.Sprintf("seed-%s-%d", id, replica))
+}
+
 func (h *Host) seedPath(id message.CompanyID, replica uint64) string {
-	return filepath.Join(h.cfg.Dir, fmt.Sprintf("seed-%s-%d", id, replica))
+	return SeedPath(h.cfg.Dir, id, replica)
 }
 
 // HasSeed reports whether a replica has a seed file.

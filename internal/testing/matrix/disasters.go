@@ -1,11 +1,14 @@
 package matrix
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"runtime"
 	"slices"
 	"time"
 
+	"dmalloc/client/admin"
 	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
@@ -67,18 +70,99 @@ func (r *run) recover(stale bool) {
 			})
 		}
 	}
+	endRegisters := r.load.MayLoseRegisters()
 	r.fault("nodes %v are lost, and with them companies %v", lost, broken)
 	r.Kill(lost...)
 	if stale {
 		r.restart(survivor)
 	}
-	for _, id := range broken {
+	for i, id := range broken {
 		r.operate("recover company "+id.String(), func(ctx context.Context) error { _, err := r.admin.Recover(ctx, id, true); return err })
 		r.note("company %s is recovered", id)
-		ends[id]()
+		if ends[id](); i == 0 {
+			endRegisters()
+		}
 		r.pass(time.Second + r.lasts())
 	}
-	r.restart(lost...) // the registers need them
+	r.restart(lost...)
+}
+
+// recoverRegisters loses two nodes while a third has missed writes, and recovers only the registers. The lost nodes then return
+// with greater tags than the others have.
+func recoverRegisters(r *run) {
+	ids := r.running()
+	stale, lost := ids[0], ids[1:3]
+	r.moves = false // companies without a majority wait for the lost nodes
+	defer func() { r.moves = true }()
+	r.fault("kill node %s", stale)
+	r.Kill(stale)
+	r.pass(time.Second + r.lasts())
+	end := r.load.MayLoseRegisters()
+	r.fault("nodes %v are lost", lost)
+	r.Kill(lost...)
+	r.restart(stale)
+	r.operate("recover the registers", func(ctx context.Context) error { _, err := r.admin.Recover(ctx, admin.Registers, true); return err })
+	r.note("the registers are recovered")
+	end()
+	r.pass(r.between(200*time.Millisecond, time.Second))
+	r.restart(lost...)
+}
+
+// salvage cuts the power of all nodes, makes a snapshot from the files of all but one, and restores it. That must lose nothing.
+func salvage(r *run) {
+	ids := r.running()
+	end := r.load.Snapshot()
+	r.fault("power failure of all nodes")
+	r.PowerOff(r.dice, ids...)
+	end()
+	r.salvageAndRestore(ids, ids[1:], r.load.Restore)
+}
+
+// salvageStale restores a snapshot of as few nodes as have every company between them. One has been down for a while, and has missed
+// both changes and slot moves.
+func salvageStale(r *run) {
+	ids, d := r.running(), r.directory()
+	survivors := ids[:1]
+	for _, c := range d.Companies {
+		if owners := r.owners(&c); !slices.ContainsFunc(owners, func(id message.NodeID) bool { return slices.Contains(survivors, id) }) {
+			survivors = append(slices.Clip(survivors), owners[0])
+		}
+	}
+	r.fault("kill node %s", ids[0])
+	r.Kill(ids[0])
+	r.shuffleSlots(message.CompanyID(1 + r.dice.IntN(companies)))
+	r.pass(r.lasts())
+	r.fault("power failure of the other nodes")
+	r.PowerOff(r.dice, ids[1:]...)
+	r.salvageAndRestore(ids, survivors, r.load.MayLoseAll)
+}
+
+// salvageAndRestore restores what survives on some stopped nodes. The clients know only this cluster, so it stands in for a new
+// one, and they cannot reach it before the restore.
+func (r *run) salvageAndRestore(all, survivors []message.NodeID, announce func() (end func())) {
+	file, report, err := r.Salvage(survivors...)
+	if err != nil {
+		r.fail(history.Defect, "salvage nodes %v: %v", survivors, err)
+		runtime.Goexit()
+	}
+	r.note("salvage nodes %v: %+v %q", survivors, report.Parts, report.Warnings)
+	block := func(on bool) {
+		for _, id := range all {
+			r.Network.Block(r.Clients, r.Host(id), on)
+		}
+	}
+	block(true)
+	defer block(false)
+	defer announce()()
+	r.restart(all...)
+	r.operate("restore the salvaged snapshot", func(ctx context.Context) error {
+		s, err := r.Heap().LoadSnapshot(ctx, bytes.NewReader(file), nil)
+		if err == nil {
+			_, err = r.Heap().Restore(ctx, s.ID)
+		}
+		return err
+	})
+	r.note("the restore is complete")
 }
 
 // shuffleSlots moves slots of every table out of a company or into it.

@@ -1,6 +1,7 @@
 package testcluster
 
 import (
+	"bytes"
 	"errors"
 	"io/fs"
 	"maps"
@@ -9,9 +10,12 @@ import (
 	"os"
 	"path/filepath"
 	"testing/synctest"
+	"time"
 
+	"dmalloc/internal/core/founding"
 	"dmalloc/internal/server/holder"
 	"dmalloc/internal/server/powerfs"
+	"dmalloc/internal/server/salvage"
 	"dmalloc/internal/testing/memnet"
 	"dmalloc/message"
 	"dmalloc/node"
@@ -117,4 +121,18 @@ func (c *Cluster) Impostor() *Cluster {
 	}
 	other.AwaitStart()
 	return other
+}
+
+// Salvage makes a snapshot file from the data directories of stopped nodes. It first gives them the settings that a launcher
+// stores there.
+func (c *Cluster) Salvage(ids ...message.NodeID) (file []byte, report *salvage.Report, err error) {
+	c.T.Helper()
+	var dirs []string
+	for _, id := range ids {
+		dirs = append(dirs, c.Dir(id))
+		c.check(os.WriteFile(filepath.Join(c.Dir(id), "cluster.json"), message.JSON(founding.Record{Settings: c.Settings}), 0o600))
+	}
+	var out bytes.Buffer
+	report, err = salvage.Write(&out, dirs, time.Now())
+	return out.Bytes(), report, err
 }

@@ -60,7 +60,8 @@
 //     drops the data unchecked.
 //   - A torn last record whose user data contains a valid chunk.
 //
-// A replica whose files are refused recovers by rejoining from the other owners (replicas).
+// A replica whose files are refused recovers by rejoining from the other owners (replicas). If they are lost, List and ReadIntact
+// read what is left, and modify nothing either.
 //
 // The package starts no goroutines. Next: package owner, which calls Check before it opens a Host.
 package tanlog

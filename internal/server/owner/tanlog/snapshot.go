@@ -68,6 +68,10 @@ func (c *checker) checkSnapshotFiles(path string) error {
 			return err
 		}
 	}
+	return c.checkSnapshotFile(path)
+}
+
+func (c *checker) checkSnapshotFile(path string) error {
 	f, size, err := c.open(path)
 	if err != nil {
 		return fileError(path, err)

@@ -1,0 +1,87 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dmalloc/internal/server/salvage"
+	"dmalloc/message"
+)
+
+func snapSalvageCommand() *cobra.Command {
+	var dirs []string
+	cmd := &cobra.Command{
+		Use:   "salvage FILE --data DIR",
+		Short: "make a snapshot file from the surviving data directories of a stopped cluster",
+		Long: `Write all data that survives in the data directories to FILE, for use with ` + "`dmalloc up --restore FILE` or `snap load FILE`" + `.
+It needs no majority and no earlier snapshot. Stop all nodes first, and specify every directory that survives, even a damaged one.
+The directories are not modified.
+
+Each company comes from its most advanced replica. The command lists which parts are complete, which may be stale and which are
+missing; a missing company is restored empty. It needs enough memory for the largest company. If FILE is -, the snapshot is
+written to standard output.`,
+		Example: "  dmalloc snap salvage heap.snap --data /var/lib/dmalloc\n  dmalloc snap salvage heap.snap --data db1 --data db4",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(_ *cobra.Command, args []string) error {
+			if err := expandDataDirs(dirs); err != nil {
+				return err
+			}
+			file := args[0]
+			for _, dir := range dirs {
+				if file != "-" && isBelow(filepath.Dir(file), dir) {
+					return usage("cannot write %s: it is inside the data directory %s; choose another place", file, dir)
+				}
+			}
+			var report *salvage.Report
+			err := writeSnapshotFile(file, func(w io.Writer) (err error) {
+				report, err = salvage.Write(w, dirs, time.Now())
+				return err
+			})
+			if err != nil {
+				return exit{exitFailed, err}
+			}
+			return printSalvage(report, file)
+		},
+	}
+	cmd.Flags().StringArrayVar(&dirs, "data", nil, dataDirsUsage)
+	return cmd
+}
+
+// isBelow reports whether the directory inner is outer or inside it.
+func isBelow(inner, outer string) bool {
+	want, err := os.Stat(outer)
+	inner, _ = filepath.Abs(inner) // writing the file reports a directory that cannot be found
+	inner, _ = filepath.EvalSymlinks(inner)
+	for last := ""; err == nil && inner != last; inner, last = filepath.Dir(inner), inner {
+		if info, err := os.Stat(inner); err == nil && os.SameFile(info, want) {
+			return true
+		}
+	}
+	return false
+}
+
+func printSalvage(r *salvage.Report, file string) error {
+	out := os.Stdout
+	if file == "-" {
+		out, file = os.Stderr, "standard output"
+	}
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	for _, p := range r.Parts {
+		fmt.Fprintf(w, "%s\t%s\t%s\n", p.Name, p.State, p.Detail)
+	}
+	for _, text := range r.Warnings {
+		fmt.Fprintln(w, "warning:", text)
+	}
+	fmt.Fprintf(w, "saved %.8s to %s: %s; %s\n", r.ID, file, message.RoughSize(r.Bytes), [...]string{
+		salvage.Complete: "it has every replicated write that was acknowledged",
+		salvage.Stale:    "it lacks any writes that reached only the other nodes",
+		salvage.Missing:  "the missing parts are empty; if you have more data directories, add them with --data",
+	}[r.Worst()])
+	return w.Flush()
+}

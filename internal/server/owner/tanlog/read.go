@@ -1,0 +1,164 @@
+package tanlog
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Files locates the files of one replica, for reading them without Dragonboat.
+type Files struct {
+	ReplicaID
+	Deployment uint64
+	Snapshots  []SnapshotFile // newest first
+	log        string         // the directory of its log, which may not exist
+}
+
+// SnapshotFile is a Raft snapshot that includes the entries up to Index.
+type SnapshotFile struct {
+	Path  string
+	Index uint64
+}
+
+// List finds the replicas that have a log or a snapshot under dir. It skips directories that it cannot read.
+func List(dir string) (all []*Files) {
+	find := func(deployment, name, prefix string) *Files {
+		shard, id, ok := parsePair(prefix, name)
+		number, err := strconv.ParseUint(filepath.Base(deployment), 10, 64)
+		if !ok || err != nil {
+			return new(Files)
+		}
+		log := filepath.Join(dir, deployment, "tandb", Dir(shard, id))
+		if i := slices.IndexFunc(all, func(f *Files) bool { return f.log == log }); i >= 0 {
+			return all[i]
+		}
+		all = append(all, &Files{ReplicaID: ReplicaID{shard, id}, Deployment: number, log: log})
+		return all[len(all)-1]
+	}
+	logs, _ := fs.Glob(os.DirFS(dir), "*/*/tandb/node-*") // the patterns are valid
+	for _, path := range logs {
+		p := strings.Split(path, "/")
+		find(filepath.Join(p[:2]...), p[3], "node-")
+	}
+	snapshots, _ := fs.Glob(os.DirFS(dir), "*/*/snapshot-part-*/snapshot-*/snapshot-*/*.gbsnap")
+	for _, path := range slices.Backward(snapshots) {
+		p := strings.Split(path, "/")
+		if index, err := strconv.ParseUint(strings.TrimPrefix(p[4], "snapshot-"), 16, 64); err == nil { // otherwise it is incomplete
+			f := find(filepath.Join(p[:2]...), p[3], "snapshot-")
+			f.Snapshots = append(f.Snapshots, SnapshotFile{filepath.Join(dir, path), index})
+		}
+	}
+	return all
+}
+
+// Check verifies the snapshot's checksums.
+func (s SnapshotFile) Check() error { return new(checker).checkSnapshotFile(s.Path) }
+
+// Read passes the content of the snapshot to load. It does not verify the checksums.
+func (s SnapshotFile) Read(load func(io.Reader) error) error {
+	f, size, err := new(checker).open(s.Path)
+	if err != nil {
+		return fileError(s.Path, err)
+	}
+	defer func() { _ = f.Close() }() // opened for reading only
+	var blocks []io.Reader
+	for at, end := int64(snapshotHeaderSize), size-snapshotTrailerSize; at < end; at += snapshotBlockSize + checksumSize {
+		blocks = append(blocks, io.NewSectionReader(f, at, min(snapshotBlockSize, end-at-checksumSize)))
+	}
+	return load(io.MultiReader(blocks...))
+}
+
+// Patch is a write to a log file that the node's journal holds. The file itself may lack it.
+type Patch struct {
+	At    int64
+	Bytes []byte
+}
+
+// Patches holds the writes of a journal, by the path of the log file.
+type Patches map[string][]Patch
+
+// Add appends a write. It copies data.
+func (all Patches) Add(path string, at int64, data []byte) {
+	p := all[path]
+	if n := len(p) - 1; n >= 0 && p[n].At+int64(len(p[n].Bytes)) == at {
+		p[n].Bytes = append(p[n].Bytes, data...)
+		return
+	}
+	all[path] = append(p, Patch{at, bytes.Clone(data)})
+}
+
+// patchedFile shows a file as it would be after a replay of the journal. Beyond its end it has zeros.
+type patchedFile struct {
+	file    io.ReaderAt
+	patches []Patch
+}
+
+func (f patchedFile) ReadAt(b []byte, at int64) (int, error) {
+	n, err := f.file.ReadAt(b, at)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return n, err
+	}
+	clear(b[n:])
+	for _, p := range f.patches {
+		if from := max(at, p.At); from < min(at+int64(len(b)), p.At+int64(len(p.Bytes))) {
+			copy(b[from-at:], p.Bytes[from-p.At:])
+		}
+	}
+	return len(b), nil
+}
+
+// ReadIntact calls each for the records of a log file or a journal, up to a torn tail or the first damage. Unlike ReadRecords, it
+// reports the damage only afterward. An error from each is returned as it is.
+func ReadIntact(path string, patches []Patch, each func(record []byte) error) error {
+	f, size, err := new(checker).open(path)
+	if err != nil {
+		return fileError(path, err)
+	}
+	defer func() { _ = f.Close() }() // opened for reading only
+	for _, p := range patches {
+		size = max(size, p.At+int64(len(p.Bytes)))
+	}
+	file := io.NewSectionReader(patchedFile{f, patches}, 0, size)
+	s := &scanner{r: file, file: file, size: size, keepData: true, each: func(_, _ int64, record []byte) error { return each(record) }}
+	if _, err = s.scan(); s.eachFailed {
+		return err
+	}
+	return fileError(path, err)
+}
+
+// Logs returns the paths of the replica's log files, oldest first. It relies on no manifest, so the first ones may be obsolete. The
+// error is damage that reading the files would not reveal, such as a missing one.
+func (f *Files) Logs(patches Patches) (paths []string, damage error) {
+	entries, err := os.ReadDir(f.log)
+	var names []string
+	for _, e := range entries {
+		names = append(names, e.Name())
+	}
+	files, patched := listDatabase(names), false
+	slices.Sort(files.logs)
+	for _, n := range files.logs {
+		paths = append(paths, filepath.Join(f.log, logName(n)))
+		patched = patched || len(patches[paths[len(paths)-1]]) > 0
+	}
+	c := &checker{replicas: map[replicaKey]*replica{}}
+	if !patched {
+		return paths, cmp.Or(fileError(f.log, err), c.checkDatabase(f.log, files))
+	}
+	m, err := c.readManifest(f.log) // without the journal's writes, the log files may look damaged
+	if err != nil {
+		return paths, err
+	}
+	for _, n := range m.liveLogs() {
+		if !slices.Contains(files.logs, n) {
+			return paths, fileError(filepath.Join(f.log, logName(n)), fs.ErrNotExist)
+		}
+	}
+	return paths, nil
+}

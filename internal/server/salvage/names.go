@@ -1,0 +1,93 @@
+package salvage
+
+import (
+	"slices"
+	"strings"
+
+	"dmalloc/message"
+)
+
+// From format 6 on, the companies hold the names, and a restore rebuilds the directory's index from them. The directory only
+// decides the pending names, and which of two allocations keeps a name (SALVAGE5).
+
+func byName(a, b message.Name) int { return strings.Compare(a.Name, b.Name) }
+
+func eachName(c *state, f func(message.Name)) {
+	for all := c.Names(c.id.Base(), message.MaxNameBatch); len(all) > 0; all = c.Names(all[len(all)-1].Address+1, message.MaxNameBatch) {
+		for _, n := range all {
+			f(n)
+		}
+	}
+}
+
+// indexed reports whether the directory has exactly this use of a name.
+func (s *salvager) indexed(n message.Name) bool {
+	m := message.New(message.NAMES)
+	m.Value, m.Data = 1, []byte(n.Name)
+	found, _ := message.ParseNames(s.index.Read(m).Data) // the directory has just encoded them
+	return slices.Contains(found, n)
+}
+
+// decideNames completes the two-phase commit of each pending name, as the company's leader would.
+func (s *salvager) decideNames(c *state) error {
+	for _, n := range c.PendingNames() {
+		if c.TagState(n) == message.TagAdopting {
+			continue
+		}
+		m := nameStep(c, message.TagDecide, n)
+		if m.Status = message.Done; !s.indexed(n) {
+			m.Status = message.Aborted
+			m.Text = "the cluster stopped before the name was confirmed; nothing was changed"
+		}
+		if err := c.apply(m); err != nil {
+			return stepError(err, "decide the name %s", n.Name)
+		}
+	}
+	return nil
+}
+
+func nameStep(c *state, step uint64, n message.Name) *message.Message {
+	m := message.New(message.TAG)
+	m.Address = n.Address
+	message.Set(m, message.NameStep{Step: step, Tag: n.Tag, Generation: c.generation})
+	return m
+}
+
+// claim records a use of a name in src. Two companies have the same name if one has missed its removal.
+func (s *salvager) claim(n message.Name, src *source) {
+	other, taken := s.names[n.Name]
+	if taken && !s.indexed(n) {
+		src.lostNames = append(src.lostNames, n)
+		return
+	}
+	if id, _ := other.Address.Company(); taken {
+		if id != src.id {
+			src = s.companies[id]
+		}
+		src.lostNames = append(src.lostNames, other)
+	}
+	s.names[n.Name] = n
+}
+
+// listNames removes the names that a company has lost, and adds those that the directory lists to record.
+func (s *salvager) listNames(src *source, c *state, record *message.SnapshotRecord) {
+	for _, n := range src.lostNames {
+		if c.apply(nameStep(c, message.TagEnd, n)) == nil { // otherwise a transaction has just freed it
+			s.warn("two allocations have the name %s; %s keeps it, and %s loses it", n.Name, s.names[n.Name].Address, n.Address)
+		}
+	}
+	unlisted := 0
+	eachName(c, func(message.Name) { unlisted++ })
+	for _, n := range s.directory.Names {
+		if id, _ := n.Address.Company(); id != c.id {
+			continue
+		}
+		switch x, _ := c.Extent(n.Address); {
+		case n.Tag != 0 && c.TagState(n) == message.TagLive:
+			record.Names, unlisted = append(record.Names, n), unlisted-1
+		case x.State == message.Allocated && (n.Tag == 0 || c.TagState(n) == message.TagAdopting): // a restore gives it a tag
+			record.Names = append(record.Names, message.Name{Name: n.Name, Address: n.Address})
+		}
+	}
+	record.MoreNames = record.MoreNames || unlisted > 0
+}

@@ -1,0 +1,152 @@
+package salvage
+
+import (
+	"slices"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/message"
+)
+
+// transactions holds the outcomes that any company shows. A home forgets its decision once all participants have applied it, but
+// the surviving replica of a participant may be older than that. So the logs count as evidence too (SALVAGE4).
+type transactions struct {
+	committed, aborted map[message.Txn]bool
+}
+
+func newTransactions() transactions {
+	return transactions{map[message.Txn]bool{}, map[message.Txn]bool{}}
+}
+
+// witness is what one company shows of transactions that span companies.
+type witness struct {
+	outcomes map[message.Txn]bool              // of those that ended in its log: true if they committed
+	homes    map[message.Txn]message.CompanyID // of those that it has prepared with changes, and not ended
+	// shared lists, for each other company, the committed transactions in which that company took part, in log order.
+	shared map[message.CompanyID][]message.Txn
+	// unfinished are those that the home does not know to have been applied everywhere.
+	unfinished map[message.Txn]bool
+}
+
+func newWitness() witness {
+	return witness{map[message.Txn]bool{}, map[message.Txn]message.CompanyID{}, map[message.CompanyID][]message.Txn{}, map[message.Txn]bool{}}
+}
+
+// changes reports whether encoded items change anything. The range lock of a listing does not.
+func changes(data []byte) bool {
+	items, _ := message.ParseItems(data) // the company has validated them
+	return slices.ContainsFunc(items, func(x message.Item) bool { return x.Changes() })
+}
+
+// observe notes the steps of transactions in a log entry.
+func (w *witness) observe(b *message.Batch, a *company.Applied) {
+	for i, m := range b.Messages {
+		if _, ended := w.outcomes[m.Txn]; m.Txn.IsZero() || ended || a.Results[i].Code != message.Done {
+			continue
+		}
+		switch m.Op {
+		case message.PREPARE:
+			if changes(m.Data) {
+				w.homes[m.Txn] = message.CompanyID(m.Value)
+			}
+		case message.CHANGE:
+			w.outcomes[m.Txn] = true
+			for _, other := range m.Blocks {
+				w.shared[other.Company] = append(w.shared[other.Company], m.Txn)
+			}
+		case message.COMMITPREPARED:
+			w.outcomes[m.Txn] = true
+			if home, ok := w.homes[m.Txn]; ok {
+				w.shared[home] = append(w.shared[home], m.Txn)
+			}
+			delete(w.homes, m.Txn)
+		case message.ABORT:
+			w.outcomes[m.Txn] = false
+			delete(w.homes, m.Txn)
+		}
+	}
+}
+
+// learnOutcomes adds what a company shows to the known outcomes.
+func (s *salvager) learnOutcomes(src *source, c *state) {
+	for _, p := range c.Pending() {
+		for _, other := range p.Others {
+			if !src.outcomes[p.Txn] { // it was decided before the Raft snapshot
+				src.shared[other] = slices.Insert(src.shared[other], 0, p.Txn)
+			}
+			src.unfinished[p.Txn], s.committed[p.Txn] = true, true
+		}
+	}
+	for txn, committed := range src.outcomes {
+		if committed {
+			s.committed[txn] = true
+		} else {
+			s.aborted[txn] = true
+		}
+	}
+}
+
+// reportPartial warns if a company lacks its part of transactions that others have applied.
+//
+// A company forgets ended transactions, oldest first. So an unknown one is missing only if the company knows an earlier one, if its
+// whole log is there, or if the transaction is still being finished.
+func (s *salvager) reportPartial(src *source, c *state) {
+	if src.state == Complete {
+		return
+	}
+	knows := func(txn message.Txn) bool {
+		_, ended := src.outcomes[txn]
+		_, known := c.PreparedItems(txn)
+		return ended || known || src.unfinished[txn]
+	}
+	partial := map[message.Txn]bool{}
+	for _, other := range s.companies[1:] {
+		all := other.shared[src.id]
+		known := len(all)
+		for known > 0 && !knows(all[known-1]) {
+			known--
+		}
+		for _, txn := range all[known:] {
+			if known > 0 || src.replica == nil || !src.replica.HasSnapshot() && src.replica.Generation == 0 || other.unfinished[txn] {
+				partial[txn] = true
+			}
+		}
+	}
+	for txn, committed := range src.outcomes {
+		if !committed && s.committed[txn] { // the other company's last entries came from a deposed leader
+			partial[txn] = true
+		}
+	}
+	if len(partial) > 0 {
+		s.warn("company %s lacks its part of at least %s that other companies have applied; check the data that must agree across companies", src.id, count(len(partial), "transaction"))
+	}
+}
+
+// endTransactions commits or aborts a company's prepared transactions (SALVAGE4), and removes its decisions.
+func (s *salvager) endTransactions(src *source, c *state) error {
+	doubtful := 0
+	for _, p := range c.Pending() {
+		m := message.New(message.FINISH)
+		m.Txn = p.Txn
+		items, _ := c.PreparedItems(p.Txn)
+		switch {
+		case len(p.Others) > 0:
+		case items == nil:
+			continue // a step of an allocation, which the restored cluster completes
+		case s.committed[p.Txn]:
+			m.Op = message.COMMITPREPARED
+		default:
+			m.Op = message.ABORT
+			certain := s.aborted[p.Txn] || src.state == Complete && int(p.HomeCompany) < len(s.companies) && s.companies[p.HomeCompany].state == Complete
+			if !certain && changes(items) {
+				doubtful++
+			}
+		}
+		if err := c.apply(m); err != nil {
+			return stepError(err, "end transaction %s", p.Txn)
+		}
+	}
+	if doubtful > 0 {
+		s.warn("company %s: aborted %s whose outcome no surviving replica shows", c.id, count(doubtful, "prepared transaction"))
+	}
+	return nil
+}
