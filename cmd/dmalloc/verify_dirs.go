@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -86,7 +87,8 @@ func snapListCommand() *cobra.Command {
 			fmt.Fprintln(w, "snapshot\ttaken\tcompanies\tregisters\tnote")
 			for _, n := range a.Snapshots() {
 				r := a.Record(n)
-				fmt.Fprintf(w, "%.8s\t%s\t%d\t%d\t%s\n", n, time.UnixMilli(r.TakenMS).Format(time.DateTime), len(r.Companies), r.RegisterCount(), printableNote(r.Note))
+				note := strings.TrimPrefix(printableNote(r.Note)+andTables(message.CountTables(r.Tables)), ", ")
+				fmt.Fprintf(w, "%.8s\t%s\t%d\t%d\t%s\n", n, time.UnixMilli(r.TakenMS).Format(time.DateTime), len(r.Companies), r.RegisterCount(), note)
 			}
 			return w.Flush()
 		},
