@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"strings"
 	"time"
 
 	"dmalloc/internal/transport"
@@ -80,7 +81,7 @@ func targetOf(m *message.Message) string {
 	case message.FORGET, message.CHECK, message.JOBDROP:
 		return string(m.Data[:min(len(m.Data), maxText)])
 	case message.SCHEDULE:
-		return fmt.Sprintf("every %v, keep %d, to %s", time.Duration(data.EveryMS)*time.Millisecond, data.Keep, cmp.Or(data.To, "no files"))
+		return strings.TrimSuffix(fmt.Sprintf("every %v, keep %d, to %s", time.Duration(data.EveryMS)*time.Millisecond, data.Keep, data.To), ", to ")
 	case message.KEEP, message.RESTORE, message.TABLEADD, message.TABLEDROP, message.FAULT, message.HEAL:
 		return cmp.Or(data.Name, data.ID, data.Undo.Undoes, data.Fault)
 	}
