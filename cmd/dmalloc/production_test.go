@@ -57,7 +57,12 @@ func TestProduction(t *testing.T) {
 		}
 		before := map[string]func(){
 			"Give applications access": func() { o.run("dmalloc shell --certs certs --timeout 1m -e -c '" + storeSample + "'") },
-			"Replace a lost disk":      func() { loseDisk(beta) },
+			"Restart the nodes": func() {
+				o.run(`cp both.crt certs.old/ca.crt; status=0; dmalloc status --certs certs.old || status=$?; [ $status = 3 ]`) // the old CA's client is refused
+				o.run(`cmp certs/ca.crt certs/read-only/ca.crt; dmalloc status --certs certs/read-only --wait 90s`)
+			},
+			"Go back":             func() { o.run("cp dmalloc.deb old.deb") },
+			"Replace a lost disk": func() { loseDisk(beta) },
 			"Replace a host": func() {
 				if n := strings.Count(beta.log(), "new incarnation"); n == 0 {
 					t.Error("beta did not rejoin as a new incarnation")
