@@ -30,6 +30,7 @@ func Feature() repl.Feature {
 			"--follow":  "rewrite the file whenever the graph changes, until the shell exits",
 			"--wipe":    "delete the node's files first, so that it copies its data from the other owners",
 			"on|off":    "turn it on or off",
+			"registers": "only the registers, and no company",
 			"all":       "for `kill`, every node; for `lead`, every company that the node owns",
 			nobody:      "no preferred leader",
 			graphKinds:  "the graph to draw; the default is allocations",
