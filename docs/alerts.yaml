@@ -43,6 +43,16 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The disk of {{ $labels.instance }} has less than 10% free."}
 
+      - alert: DmallocDiskFull
+        expr: dmalloc_disk_alarm == 1
+        labels: {severity: critical}
+        annotations: {summary: "The disk of {{ $labels.instance }} is so full that its companies refuse new data."}
+
+      - alert: DmallocDiskStalled
+        expr: dmalloc_disk_stalled_seconds > 30
+        labels: {severity: critical}
+        annotations: {summary: "The disk of {{ $labels.instance }} does not respond."}
+
       - alert: DmallocSlowWrites
         expr: |
           histogram_quantile(0.99, sum by (job, op, le) (rate(

@@ -58,7 +58,7 @@ func TestEveryLoggedOperationHasAHolderRule(t *testing.T) {
 		message.PREPARE, message.COMMITPREPARED, message.PAGEOUT, message.MAP, message.TAG, message.REAP, message.RECORD, message.BOOT, message.REPLACE,
 		message.RETIRE, message.REGCHANGE, message.REGDONE, message.JOBADD, message.JOBDROP, message.ADMIT, message.DISMISS,
 		message.GONE, message.MOVE, message.FOUND, message.RECOVER, message.NAME, message.UPGRADE, message.KEEP, message.FORGET,
-		message.RESTORE, message.SCHEDULE, message.MASTER, message.TABLEADD, message.TABLEDROP, message.REGKEY,
+		message.RESTORE, message.SCHEDULE, message.MASTER, message.TABLEADD, message.TABLEDROP, message.REGKEY, message.RESOURCES,
 	} {
 		decided[op] = never
 	}

@@ -112,6 +112,22 @@ tests:
           - {labels: '{alertname="DmallocCompanyNearlyFull", job="dmalloc", company="1"}', value: 1}
           - {labels: '{alertname="DmallocDiskNearlyFull", job="dmalloc", instance="a"}', value: 1}
 
+  - name: a disk is full, and another hangs
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dmalloc", instance="a"}', values: 1x400}
+      - {series: 'dmalloc_disk_alarm{job="dmalloc", instance="a"}', values: 0 0 1}
+      - {series: 'dmalloc_disk_stalled_seconds{job="dmalloc", instance="b"}', values: 0 6 66}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="DmallocDiskFull", job="dmalloc", instance="a"}', value: 1}
+          - {labels: '{alertname="DmallocDiskStalled", job="dmalloc", instance="b"}', value: 1}
+
   - name: writes to tables are slow, and long polls do not count
     interval: 1m
     input_series:

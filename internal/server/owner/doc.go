@@ -20,7 +20,7 @@
 //
 //	OWNER17 A write that was queued while this process was stalled is refused and has no effect, because it may be outdated.
 //	OWNER18 A leader steps down before Raft sees a message from a newer leader, however late Dragonboat reports the change.
-//	OWNER19 A node exits with one line that says why if its leader's log contradicts an entry that it has applied.
+//	OWNER19 A node exits with one line that says why if its leader's log contradicts an entry that it knows to be committed.
 //
 // Dragonboat accesses its files through disk.go, which works around three of its behaviors:
 //   - When a write fails, it panics in one of its own goroutines, where no caller can recover, and so ends the process.

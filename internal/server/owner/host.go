@@ -188,7 +188,7 @@ func Open(cfg Config) (_ *Host, err error) {
 		RaftEventListener:   leaderListener{h},
 		SystemEventListener: systemListener{h.pacer},
 		Expert: config.ExpertConfig{
-			LogDBFactory:     logFactory{disk.commit, cfg.AlignTimers, election},
+			LogDBFactory:     logFactory{disk.commit, cfg.AlignTimers, election, h.findReplica},
 			TransportFactory: &transportFactory{h},
 			LogDB:            logdb,
 			Engine: config.EngineConfig{ExecShards: shards, CommitShards: shards, ApplyShards: shards,

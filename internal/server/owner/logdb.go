@@ -15,11 +15,12 @@ import (
 )
 
 // logFactory creates the Raft log store. That is tan, Dragonboat's log engine, inside these wrappers, from the outermost:
-// readCache, boundedLog, stateLog, journaledLog and rotatingLog. The factory has tan's name, because the files record it.
+// readCache, boundedLog, stateLog, commitObserver, journaledLog and rotatingLog. The factory has tan's name, because the files record it.
 type logFactory struct {
 	commit   func(dirs ...string) error // completes the syncs that tan has requested
 	onGrid   bool                       // as in Config
 	election time.Duration              // the election timeout
+	replica  func(shard, replica uint64) *Replica
 }
 
 func (logFactory) Name() string { return tan.Factory.Name() }
@@ -32,7 +33,7 @@ func (f logFactory) Create(cfg config.NodeHostConfig, callback config.LogDBCallb
 	if f.onGrid { // Dragonboat creates its tickers next
 		time.Sleep(coalesce.Until(coalesce.Beat))
 	}
-	return newReadCache(&boundedLog{ILogDB: &stateLog{ILogDB: journaledLog{db, f.commit}, states: map[replicaKey]raftpb.State{}}}, f.election), nil
+	return newReadCache(&boundedLog{ILogDB: &stateLog{ILogDB: commitObserver{journaledLog{db, f.commit}, f.replica}, states: map[replicaKey]raftpb.State{}}}, f.election), nil
 }
 
 type replicaKey struct{ shard, replica uint64 }

@@ -56,6 +56,7 @@ type Replica struct {
 	inFlightBytes   atomic.Int64 // bytes of proposed entries that have no outcome yet
 	paced           paceState
 	notices         commitNotices
+	committed       lastCommitted
 	lastNeededAll   atomic.Bool                           // the last entry had changes that every owner must apply
 	lastMembership  atomic.Pointer[dragonboat.Membership] // what Members last read
 	handingOver     atomic.Bool                           // HandOver is running
@@ -66,9 +67,6 @@ type Replica struct {
 	lease       atomic.Pointer[leaderLease]
 	revokedTerm atomic.Uint64 // no lease is valid in this Raft term or an earlier one
 	renewal     chan struct{} // capacity 1; wakes renewLoop
-
-	newestTerm  atomic.Uint64 // the highest Raft term of a leader that has contacted this replica
-	matchedTerm atomic.Uint64 // the Raft term whose leader is known to have every entry that this replica has applied
 
 	elapsedMu sync.Mutex
 	lastBatch time.Time // when this leader last proposed

@@ -49,7 +49,15 @@ func New(host service.Host, cfg Config) *Service { return &Service{host: host, c
 
 // Service returns the hooks.
 func (s *Service) Service() service.Service {
-	return service.Service{Name: "resources", Tick: s.tick, Run: s.probeLoop}
+	return service.Service{Name: "resources", Tick: s.tick, Run: s.probeLoop, Gauges: s.gauges}
+}
+
+func (s *Service) gauges() []message.Counter {
+	var alarm uint64
+	if n := s.host.Directory().Node(s.host.ID()); n != nil && n.DiskFull {
+		alarm = 1
+	}
+	return []message.Counter{{Name: "disk_alarm", Value: alarm}, {Name: "disk_stalled_seconds", Value: uint64(s.DiskStalled().Seconds())}}
 }
 
 // AwaitMemory waits until the directory has the --memory of this start, or until ctx ends.

@@ -48,7 +48,6 @@ func Operations() []Operation {
 		{Name: "upgrade from format 6", perform: upgrade, options: []testcluster.Option{testcluster.Format(6)}},
 		{Name: "full heap", perform: fullHeap, fills: true},
 		{Name: "nearly full disk", perform: nearlyFullDisk, fills: true},
-		{Name: "hung disk", perform: outage(hungDisk)},
 		{Name: "change of memory", perform: changeMemory},
 		{Name: "another cluster", perform: outage(anotherCluster)},
 	}

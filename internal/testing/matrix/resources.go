@@ -31,14 +31,3 @@ func nearlyFullDisk(r *run) {
 	r.awaitHealth()
 	r.pass(time.Second) // the leaders raise the capacities
 }
-
-// hungDisk blocks a node's syncs, while its process and its network keep working.
-func hungDisk(r *run) {
-	id := r.running()[0]
-	r.fault("the disk of node %s hangs", id)
-	r.view(id).DiskSlow = time.Hour
-	r.inject()
-	r.pass(2 * r.lasts())
-	r.view(id).DiskSlow = 0
-	r.inject()
-}

@@ -17,8 +17,10 @@ var Help = map[string]string{
 	"dmalloc_data_format":           "Data format of the cluster, which `upgrade` raises.",
 	"dmalloc_data_format_supported": "Newest data format that this node's version supports.",
 
-	"dmalloc_disk_free_bytes": "Free space on the file system that holds the node's data directory.",
-	"dmalloc_disk_size_bytes": "Size of the file system that holds the node's data directory.",
+	"dmalloc_disk_alarm":           "1 while the disk is so full that the node's companies refuse new data.",
+	"dmalloc_disk_stalled_seconds": "Time for which the disk has not completed a write, or 0 if that is less than 5 seconds.",
+	"dmalloc_disk_free_bytes":      "Free space on the file system that holds the node's data directory.",
+	"dmalloc_disk_size_bytes":      "Size of the file system that holds the node's data directory.",
 
 	"dmalloc_http_panics_total":     "HTTP requests that ended in a panic, which indicates a bug in dmalloc.",
 	"dmalloc_http_picture_viewers":  "Open GET /v1/picture/watch streams on this node.",

@@ -1,0 +1,99 @@
+package owner
+
+import (
+	"sync"
+
+	"github.com/lni/dragonboat/v4/raftio"
+	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"dmalloc/message"
+)
+
+// Logs diverge if replicas forget acknowledged entries, as when a data directory is restored from a copy. Raft does not compare
+// committed entries, so a follower would then acknowledge the leader's entries without storing them. The check for that uses only
+// memory, because it runs in the goroutine that reads a connection, which must not wait for the disk.
+
+// lastCommitted is the newest entry that a replica knows to be committed.
+type lastCommitted struct {
+	mu          sync.Mutex
+	index, term uint64
+	raftTerm    uint64 // the replica's own term, which is at least the one in which the entry was committed
+}
+
+// note records the replica's term, and an entry if it is newer. Zeros change nothing.
+func (c *lastCommitted) note(raftTerm, index, term uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.raftTerm = max(c.raftTerm, raftTerm); index > c.index {
+		c.index, c.term = index, term
+	}
+}
+
+// contradictedBy returns the index of an entry in a leader's message that cannot be in one log with the committed entry, or 0. The
+// terms in a log never decrease.
+func (c *lastCommitted) contradictedBy(m *pb.Message) uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.index == 0 || m.Term < c.raftTerm { // a deposed leader's uncommitted entries may differ
+		return 0
+	}
+	conflicts := func(index, term uint64) bool {
+		return index <= c.index && term > c.term || index >= c.index && term < c.term
+	}
+	if conflicts(m.LogIndex, m.LogTerm) {
+		return m.LogIndex
+	}
+	for i := range m.Entries {
+		if e := &m.Entries[i]; conflicts(e.Index, e.Term) {
+			return e.Index
+		}
+	}
+	return 0
+}
+
+// commitObserver keeps each replica's lastCommitted up to date.
+type commitObserver struct {
+	raftio.ILogDB
+	replica func(shard, replica uint64) *Replica
+}
+
+// ReadRaftState is called when a replica starts. Its log may have no entries after the snapshot.
+func (l commitObserver) ReadRaftState(shard, replica, after uint64) (raftio.RaftState, error) {
+	state, err := l.ILogDB.ReadRaftState(shard, replica, after)
+	if r := l.replica(shard, replica); r != nil && err == nil {
+		snapshot, _ := l.GetSnapshot(shard, replica) // it is empty after a failure, and Dragonboat has just read it
+		r.committed.note(state.State.Term, snapshot.Index, snapshot.Term)
+	}
+	return state, err
+}
+
+func (l commitObserver) SaveRaftState(updates []pb.Update, worker uint64) error {
+	for i := range updates {
+		u := &updates[i]
+		index, term := u.Snapshot.Index, u.Snapshot.Term
+		if n := len(u.CommittedEntries); n > 0 {
+			index, term = u.CommittedEntries[n-1].Index, u.CommittedEntries[n-1].Term
+		}
+		if r := l.replica(u.ShardID, u.ReplicaID); r != nil {
+			r.committed.note(u.State.Term, index, term)
+		}
+	}
+	return l.ILogDB.SaveRaftState(updates, worker)
+}
+
+// diverged reports whether these or earlier messages contradict a committed entry of a local replica, and stops the node if so
+// (OWNER19). Raft must not get the messages then.
+func (h *Host) diverged(incoming []pb.Message) bool {
+	for i := range incoming {
+		m := &incoming[i]
+		r := h.findReplica(m.ShardID, m.To)
+		if r == nil || m.Type != pb.Replicate {
+			continue
+		}
+		if index := r.committed.contradictedBy(m); index != 0 && !h.contradicted.Swap(true) && h.cfg.Failed != nil {
+			h.cfg.Failed(message.Errorf(message.Corrupt, "the log of company %s on node %s contradicts the leader's at entry %d, probably because another node was restored from a copy of its files; "+
+				"the cluster has lost the writes that only this node has; keep a copy of its data directory if you need them, and run `revive %[2]s --wipe`", r.ID, h.cfg.Node, index))
+		}
+	}
+	return h.contradicted.Load()
+}
