@@ -45,9 +45,9 @@ func TestOutOfMemoryReportsFreeSpace(t *testing.T) {
 }
 
 func TestOutOfMemoryNamesSkippedCompanies(t *testing.T) {
-	all := []space{{1, 1 << 20, 1 << 20, []message.NodeID{0, 1, 2}, false}, {2, 1 << 20, 1 << 20, []message.NodeID{1, 2, 3}, true}}
+	all := []space{{1, 1 << 20, 1 << 20, []message.NodeID{0, 1, 2}, false, ""}, {2, 1 << 20, 1 << 20, []message.NodeID{1, 2, 3}, true, ""}}
 	for i := range 6 {
-		all = append(all, space{message.CompanyID(3 + i), 4096, 1 << 20, []message.NodeID{4}, false})
+		all = append(all, space{message.CompanyID(3 + i), 4096, 1 << 20, []message.NodeID{4}, false, ""})
 	}
 	err := outOfMemoryError(2<<20, all)
 	s := err.Error()

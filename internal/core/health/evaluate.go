@@ -261,9 +261,15 @@ func (j *evaluator) verdict(needs []need) {
 		if !exact && len(sets) == 1 {
 			r.Verdict += " (fewer nodes may be enough)"
 		}
-		// Without a launcher, a node that has lost its data looks like one that is down, and it cannot rejoin without the directory.
-		if slices.Contains(lost, 0) && slices.ContainsFunc(sets[0], func(n message.NodeID) bool { return j.states[n] == unknown }) {
-			r.Verdict += "; if those nodes have lost their data, restore the cluster from a backup"
+		// Without a launcher, a node that has lost its data looks like one that is down.
+		switch {
+		case !slices.ContainsFunc(sets[0], func(n message.NodeID) bool { return j.states[n] == unknown }):
+		case slices.Contains(lost, 0):
+			r.Verdict += "; if those nodes have lost their data, rescue the rest with `dmalloc snap salvage`"
+		case len(lost) > 0:
+			r.Verdict += "; if those nodes have lost their data, run `recover " + lost[0].String() + "`"
+		case j.d.Settings.Acks != "all":
+			r.Verdict += "; if those nodes have lost their data, run `recover registers`"
 		}
 	} else if r.State == Unavailable && (len(lost) > 0 || r.Registers.Unavailable > 0) {
 		r.Verdict += "; restarting nodes will not help; see the reason given for each company"

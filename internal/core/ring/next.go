@@ -258,8 +258,8 @@ func (p *planner) byRisk() []*message.Company {
 // cancelJoin cancels the join of a replica whose node is no longer usable. The replica may already be a voter, so it stays listed
 // until Raft has removed it, and only then does another one join.
 //
-// The join is not canceled if it replaces a replica that cannot stay and no other node is available. A join that adds a missing
-// owner is also canceled if its node is only down and another node is up.
+// The join is not canceled if it replaces a replica that cannot stay and no other node is available, unless its own node is
+// being removed. A join that adds a missing owner is also canceled if its node is only down and another node is up.
 func (p *planner) cancelJoin() (Change, bool) {
 	for _, c := range p.byRisk() {
 		for _, o := range c.Owners {
@@ -277,7 +277,7 @@ func (p *planner) cancelJoin() (Change, bool) {
 				continue
 			}
 			old := c.Owner(instead)
-			if stays := old != nil && old.Node != o.Node && p.isUsable[old.Node]; other || stays || instead == 0 {
+			if stays := old != nil && old.Node != o.Node && p.isUsable[old.Node]; other || stays || instead == 0 || p.d.Nodes[o.Node].Leaving {
 				return p.move(c, message.NoNode, o.Replica)
 			}
 		}

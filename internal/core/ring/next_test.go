@@ -259,6 +259,21 @@ func TestNextForADeadJoiner(t *testing.T) {
 	}
 }
 
+// The only node that could take over from a leaving one dies for good. Removing it too lets both removals finish.
+func TestNextForARemovedJoiner(t *testing.T) {
+	b := newFakeDirectory(4, 3, nil)
+	b.d.Nodes[0].Leaving = true
+	c := Next(b.d, b.isDead)
+	for ; c.Move.Node == message.NoNode; c = Next(b.d, b.isDead) {
+		b.apply(t, c)
+	}
+	b.apply(t, c)
+	b.dead[c.Move.Node], b.d.Nodes[c.Move.Node].Leaving = true, true
+	if b.settle(t); !b.d.Nodes[0].Gone || !b.d.Nodes[c.Move.Node].Gone {
+		t.Errorf("the removals have not finished: %s", message.JSON(b.d))
+	}
+}
+
 // A node that is down, but not for long enough to be replaced, gets a new replica only if no other node can take it.
 func TestNextAvoidsNodesThatAreDown(t *testing.T) {
 	next := func(b *fakeDirectory, down ...message.NodeID) Change {
