@@ -26,14 +26,14 @@ type ReplicaStatus struct {
 	Changes uint64 `json:"changes,omitempty"` // changes applied since the process started
 	// Stored is the bytes that allocations, keys and values take. Unlike Used, it leaves out the gaps between values.
 	Stored uint64 `json:"stored,omitempty"`
-	// Earlier is an index that the replica had applied MaxLag ago. It is nil from an older program.
+	// Earlier is an index that the replica had applied HealthyLag ago. It is nil from an older program.
 	Earlier *uint64 `json:"earlier,omitempty"`
 	// Lacking lists the tables whose keys have moved to the company, but not all to this replica. It is set only while there is no leader.
 	Lacking []string `json:"lacking,omitempty"`
 }
 
-// MaxLag is the time by which a healthy replica may lag behind the others. It exceeds the time that collecting all statuses takes.
-const MaxLag = 2 * time.Second
+// HealthyLag is the time by which a healthy replica may lag behind the others. It exceeds the time that collecting all statuses takes.
+const HealthyLag = 2 * time.Second
 
 // NodeStatus is a node's own status: the reply to STATUS.
 type NodeStatus struct {

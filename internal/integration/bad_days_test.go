@@ -82,7 +82,7 @@ func TestReplicaThatLacksOneEntryForLongIsReported(t *testing.T) {
 		}
 		c.Nodes[2].SetFaults(fault.View{DiskSlow: 4 * time.Second}) // too short for the probe
 		mallocMany(c, 3, 64)
-		time.Sleep(message.MaxLag + time.Second)
+		time.Sleep(message.HealthyLag + time.Second)
 		if r := testcluster.Must[health.Report](t)(c.Heap().Status(t.Context())); r.State != health.Degraded || r.Cluster.Tolerates != 0 || r.Companies[1].Why != "node 2 catching up" {
 			t.Errorf("%s; tolerates %d", r.Verdict, r.Cluster.Tolerates)
 		}

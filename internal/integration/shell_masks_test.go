@@ -38,7 +38,8 @@ func (h shellSteady) Nodes(ctx context.Context) ([]client.Node, error) {
 	for i := range all {
 		n := &all[i]
 		if n.Detector, n.DetectorMS = shellDetector(n.State), 1500; n.MemoryUse != nil {
-			n.Pid, n.Memory, n.MemoryUse.Tables, n.MemoryUse.Log = 4240+i, 20<<20, 4096, 0
+			n.Pid, n.Memory, n.MemoryUse.Tables = 4240+i, 20<<20, 4096
+			n.MemoryUse.Log, n.MemoryUse.Registers = 0, 0 // both count the writes that are queued at this moment
 			*n.MemoryUse = n.MemoryUse.WithResident(n.Memory)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 // lagWithoutHistory is the number of entries by which a replica may lag behind one whose program does not report Earlier.
 const lagWithoutHistory = 1024
 
-// lags reports whether r lacks an entry that another replica applied more than message.MaxLag ago.
+// lags reports whether r lacks an entry that another replica applied more than message.HealthyLag ago.
 func lags(r message.ReplicaStatus, others map[message.NodeID]message.ReplicaStatus) bool {
 	for _, o := range others {
 		if o.Earlier != nil && r.Applied < *o.Earlier || o.Earlier == nil && r.Applied+lagWithoutHistory < o.Applied {

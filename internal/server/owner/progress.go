@@ -6,7 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// progress remembers enough of a replica's history to name an entry that it applied at least message.MaxLag ago, and at most about
+// progress remembers enough of a replica's history to name an entry that it applied at least message.HealthyLag ago, and at most about
 // twice as long ago. Comparing that entry with the other replicas' applied indexes measures their lag in time.
 type progress [3]struct { // the newest first
 	index uint64
@@ -15,16 +15,16 @@ type progress [3]struct { // the newest first
 
 // add records that an entry was applied.
 func (p *progress) add(index uint64, now time.Time) {
-	if now.Sub(p[1].at) >= message.MaxLag {
+	if now.Sub(p[1].at) >= message.HealthyLag {
 		p[1], p[2] = p[0], p[1]
 	}
 	p[0].index, p[0].at = index, now
 }
 
-// earlier returns the newest remembered entry that is older than message.MaxLag, or 0.
+// earlier returns the newest remembered entry that is older than message.HealthyLag, or 0.
 func (p *progress) earlier(now time.Time) uint64 {
 	for _, x := range p {
-		if now.Sub(x.at) >= message.MaxLag {
+		if now.Sub(x.at) >= message.HealthyLag {
 			return x.index
 		}
 	}
