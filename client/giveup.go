@@ -69,6 +69,8 @@ func (r *request) giveUp(ctx context.Context) error {
 	case r.clusterReplaced():
 		return message.Errorf(message.Unavailable, "this client is connected to cluster %s, but another cluster now answers at the addresses of %s; %s; "+
 			"restart the original nodes with their data directories, or connect again to use the new cluster", r.h.directory().Settings.Cluster, rpc.Nodes(slices.Sorted(slices.Values(r.candidates()))), outcome)
+	case len(silent) > 0 && errors.Is(r.silent[silent[0]], &message.Error{Code: message.Forbidden}):
+		return message.Errorf(message.Unavailable, "node %s refuses this client's connection (%v); %s; connect again with valid credentials", silent[0], r.silent[silent[0]], outcome)
 	case r.leased && r.sent:
 		return message.Errorf(message.Timeout, "%s", leasedText(r.company, r.m, r.blockingLeases, outcome))
 	case r.leased: // this code promises that nothing was changed

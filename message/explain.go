@@ -49,7 +49,7 @@ var explanations = [...]struct{ means, done, do, exit string }{
 		nothingDone, "No action is needed. `nodes` shows the state of each node.", failedExit},
 	Unavailable: {"Too few nodes are reachable: a company has no leader or has lost its majority, a register has no quorum, or the client cannot reach any node.",
 		"See the message, which reports either that nothing was changed or that the outcome is unknown. If the outcome is unknown, the change may still take effect.",
-		"Run `status` to see which nodes are down, which faults were injected, and how to recover. `revive ID` restarts a node, `resume ID` resumes a paused node, and `heal` removes other faults. Then retry the command. " + retryAdvice,
+		"Run `status` to see which nodes are down, which faults were injected, and how to recover. `revive ID` restarts a node, `resume ID` resumes a paused node, and `heal` removes other faults. If nodes are permanently lost, run `recover`, or `dmalloc snap salvage` if the directory has lost its majority. Then retry the command. " + retryAdvice,
 		failedExit + "; 3 if the cluster could not be started or reached"},
 	Timeout: {"The cluster received the request, but did not reply before the timeout.",
 		"Possibly. The request may have been applied, or may be applied later. The message reports what is known.",

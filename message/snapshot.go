@@ -182,3 +182,11 @@ func (r SnapshotRecord) LacksCompanies() bool {
 
 // SnapshotVersion is the version of a record without registers. One with registers has version 2.
 const SnapshotVersion = 1
+
+// NewestSnapshotMS returns when the newest snapshot was taken, or 0. That need not be the last one, which may be from a file.
+func (d *Directory) NewestSnapshotMS() (ms int64) {
+	for i := range d.Snapshots {
+		ms = max(ms, d.Snapshots[i].TakenMS)
+	}
+	return ms
+}

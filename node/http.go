@@ -129,7 +129,7 @@ func (n *Node) writeMetrics(w io.Writer) {
 		fmt.Fprintf(w, "dmalloc_certificate_expires_seconds %d\ndmalloc_certificate_usable %d\n", n.cfg.Certs.Expires().Unix(), usable)
 	}
 	if all := n.directory.Load().Snapshots; len(all) > 0 {
-		fmt.Fprintf(w, "dmalloc_snapshots %d\ndmalloc_snapshot_newest_seconds %d\n", len(all), all[len(all)-1].TakenMS/1000)
+		fmt.Fprintf(w, "dmalloc_snapshots %d\ndmalloc_snapshot_newest_seconds %d\n", len(all), n.directory.Load().NewestSnapshotMS()/1000)
 	}
 	n.writePlacementMetrics(w)
 	writeMemoryMetrics(w, *s.MemoryUse)

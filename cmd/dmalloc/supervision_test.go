@@ -60,6 +60,22 @@ func TestReloadAndCrash(t *testing.T) {
 	f.stop(0)
 }
 
+// A node whose files are deleted says so and exits, instead of acknowledging writes or crashing during its shutdown.
+func TestDeletedFiles(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1)
+	f.start(0)
+	f.awaitLog(0, "node is ready")
+	node := f.running[0]
+	if err := os.Rename(f.data(0), f.data(0)+".moved"); err != nil {
+		t.Fatal(err)
+	}
+	f.wait(0)
+	if node.ProcessState.ExitCode() != exitFailed || !strings.Contains(f.log(0), "deleted or moved") {
+		t.Errorf("the node ends with %v:\n%s", node.ProcessState, f.log(0))
+	}
+}
+
 // A supervisor must try again when a disk is full or read-only.
 func TestStartOnABadDisk(t *testing.T) {
 	t.Parallel()

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -41,6 +42,9 @@ type snapshotResult struct {
 type tableSummary struct {
 	Name  string  `json:"name"`
 	Count *uint64 `json:"count,omitempty"` // of its keys or documents; nil if the file does not show it
+	// Key and Type are the types of a table's keys and values, as `kv table` takes them.
+	Key  string          `json:"key,omitempty"`
+	Type json.RawMessage `json:"type,omitempty"`
 }
 
 type jsonError struct {
@@ -180,6 +184,9 @@ func verify(r io.Reader, name string) (snapshotResult, error) {
 			s.Count = new(keys[t.ID])
 		}
 		if t.Pager == nil {
+			if s.Key = t.Key; len(t.Types) > 0 {
+				s.Type = t.Types[len(t.Types)-1]
+			}
 			v.Tables = append(v.Tables, s)
 		} else {
 			v.Namespaces = append(v.Namespaces, s)
@@ -193,6 +200,9 @@ func tableLines(all []tableSummary, kind, item string) (text string) {
 	for _, t := range all {
 		if text += kind + " " + repl.Escape(t.Name); t.Count != nil {
 			text += ": " + count(int(*t.Count), item, item+"s")
+		}
+		if t.Key != "" {
+			text += "; key type " + repl.Escape(t.Key) + ", value type " + repl.Escape(string(t.Type))
 		}
 		text += "\n"
 	}

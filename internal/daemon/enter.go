@@ -93,7 +93,7 @@ func (s *standalone) keys() []auth.Key {
 }
 
 // errNoMajority has no detail that varies, so that the log need not repeat it.
-var errNoMajority = errors.New("the cluster's directory (company 0) has no majority; start the other nodes, or restore a backup into a new cluster if most disks are lost")
+var errNoMajority = errors.New("the cluster's directory (company 0) has no majority; start the other nodes, or rescue the remaining data with `dmalloc snap salvage` if most disks are lost")
 
 // rejoin makes one attempt to enter the cluster that via belongs to, as a new incarnation or as a new node.
 func (s *standalone) rejoin(ctx context.Context, self founding.Report, now founding.Survey, via founding.Answer, own client.Options) error {

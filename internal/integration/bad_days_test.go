@@ -3,6 +3,7 @@ package integration_test
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -14,7 +15,9 @@ import (
 	"dmalloc/internal/core/fault"
 	"dmalloc/internal/core/health"
 	"dmalloc/internal/testing/testcluster"
+	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
+	"dmalloc/node"
 )
 
 // awaitVerdict waits until the first line of `status` contains text, and returns the report.
@@ -232,5 +235,24 @@ func TestRemovalIsRefusedIfTheDataWouldNotFit(t *testing.T) {
 			t.Fatal(err)
 		}
 		testcluster.Must[message.Removal](t)(h.Control.RemoveNode(ctx, 3, func(string) {}))
+	})
+}
+
+func TestRevokedClientLearnsWhy(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		entry := func(token string) []byte { sum := sha256.Sum256([]byte(token)); return sum[:] }
+		guard := auth.NewGuard([][]byte{entry("stays"), entry("revoked")})
+		c := testcluster.Start(t, testcluster.Config{Nodes: 1, Node: func(cfg *node.Config) { cfg.Guard = guard }})
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		options := c.Options()
+		options.Token = "revoked"
+		h := testcluster.Must[*client.Conn](t)(client.DialWith(ctx, c.Address(0), options))
+		defer h.Close()
+		guard.Replace([][]byte{entry("stays")})
+		time.Sleep(time.Second)
+		_, err := h.Decided(ctx)
+		expectRefusal(t, err, message.Unavailable, "node 0 refuses this client's connection")
+		t.Log(err)
 	})
 }

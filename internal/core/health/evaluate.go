@@ -138,9 +138,7 @@ func (j *evaluator) cluster() {
 	if id, some := j.d.ActiveMaster(); some {
 		c.Master = &id
 	}
-	if n := len(j.d.Snapshots); n > 0 {
-		c.Snapshots, c.SnapshotMS = n, j.d.Snapshots[n-1].TakenMS
-	}
+	c.Snapshots, c.SnapshotMS = len(j.d.Snapshots), j.d.NewestSnapshotMS()
 	c.ReplaceAfterMS, c.Cache, c.WriteBack, c.Runs = -1, s.Cache, s.WriteBack, s.Runs
 	if ms, ever := s.ReplacementDelay(); ever {
 		c.ReplaceAfterMS = ms

@@ -24,6 +24,11 @@ func CheckRemoval(d *message.Directory, id message.NodeID, running func(message.
 	case !slices.ContainsFunc(others, running):
 		return message.Errorf(message.InvalidArgument, "cannot remove node %s: it is the last running node, so no other node can take over its data; start another node first", id)
 	}
+	for _, c := range owned(d, id) {
+		if live, voters := newPlanner(d, Liveness{Dead: func(n message.NodeID) bool { return !running(n) }}).countVoters(d.Company(c)); live <= voters/2 {
+			return message.Errorf(message.Unavailable, "cannot remove node %s: company %s has no majority, so its replica cannot move; nothing was changed; run `status` to see how to repair it, with `recover` if its owners are permanently lost", id, c)
+		}
+	}
 	if why := Shortfall(d, without(d, id), used); why != "" {
 		return message.Errorf(message.OutOfMemory, "cannot remove node %s: %s; nothing was changed; first add a node, restart the others with a larger --memory, or delete data", id, why)
 	}

@@ -20,7 +20,8 @@ func TestRemovalChecksAndProgress(t *testing.T) {
 	}
 	refused(3, 0, "does not exist")
 	refused(0, 0, "last running node")
-	if err := CheckRemoval(d, 2, only(0), nil); err != nil {
+	refused(2, 0, "company 0 has no majority")
+	if err := CheckRemoval(d, 2, func(n message.NodeID) bool { return n != 2 }, nil); err != nil {
 		t.Errorf("a node that is down: %v", err)
 	}
 

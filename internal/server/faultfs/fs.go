@@ -15,6 +15,8 @@ type Options struct {
 	// Failed, if not nil, is called for each failure, on the goroutine of the failed call and before that call returns
 	// (FAULTFS3).
 	Failed func(op, path string, err error)
+	// Gone, if not nil, reports whether the whole tree of files has been deleted. A missing file is then a failure, too.
+	Gone func() bool
 }
 
 // Wrap returns a file system that injects the faults of o.Disk into inner, and reports failures to o.Failed.
@@ -37,7 +39,7 @@ type filesystem struct {
 
 // report passes err to Options.Failed if it is a failure, and returns it.
 func (f *filesystem) report(op, path string, err error) error {
-	if err != nil && isFailure(err) {
+	if err != nil && (isFailure(err) || errors.Is(err, fs.ErrNotExist) && f.o.Gone != nil && f.o.Gone()) {
 		f.o.Failed(op, path, err)
 	}
 	return err

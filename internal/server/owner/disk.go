@@ -53,7 +53,16 @@ func newDiskGuard(cfg Config) *diskGuard {
 // wrap builds the file system that Dragonboat uses.
 func (s *diskGuard) wrap() {
 	files := logfile.Wrap(s.inner, logfile.Options{Log: isLog, FillPattern: tanlog.FillPattern(), Journal: s.journal})
-	s.fs = faultfs.Wrap(files, faultfs.Options{Disk: s.disk, Failed: s.onFailure})
+	s.fs = faultfs.Wrap(files, faultfs.Options{Disk: s.disk, Failed: s.onFailure, Gone: s.gone})
+}
+
+// gone reports whether Dragonboat's directory has been deleted or moved since Open.
+func (s *diskGuard) gone() bool {
+	if !s.armed.Load() {
+		return false
+	}
+	_, err := s.inner.Stat(filepath.Join(s.dir, raftDir))
+	return errors.Is(err, fs.ErrNotExist)
 }
 
 // onFailure is called for each disk failure, in the goroutine whose call failed.
@@ -91,6 +100,7 @@ var remedies = []struct {
 	{[]error{syscall.ENOSPC, syscall.EDQUOT}, "is full", "free some space and run `revive %s`; no acknowledged data was lost"},
 	{[]error{syscall.EROFS, syscall.EACCES, syscall.EPERM}, "is not writable", "make it writable and run `revive %s`; no acknowledged data was lost"},
 	{[]error{syscall.EMFILE, syscall.ENFILE}, "cannot be used, because too many files are open", "raise the open file limit and run `revive %s`"},
+	{[]error{fs.ErrNotExist}, "has lost its files, which were deleted or moved while the node was running", "put them back, or run `revive %s --wipe`"},
 	{[]error{nil}, "failed", "check the disk and run `revive %s`, adding --wipe if the data is damaged"},
 }
 

@@ -60,7 +60,7 @@ func (s *salvager) open(paths []string) error {
 			}
 		}
 		if !found {
-			return message.Errorf(message.InvalidArgument, "%s has no files of a node; specify a directory that was given to `dmalloc node --data` or `dmalloc up --data`", path)
+			return message.Errorf(message.InvalidArgument, "%s has no files of a node; specify a directory that was given to `dmalloc node --data` or `dmalloc up --data`, or leave it out if its disk was lost", path)
 		}
 	}
 	for _, d := range s.dirs {
