@@ -5,6 +5,7 @@ package main
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -112,6 +113,9 @@ func TestPlantedUnsyncedLogNeedsAPowerFailure(t *testing.T) {
 			a := l.do("%s", f)
 			if !watchdog.Stop() {
 				t.Logf("the cluster did not come back after %s: %v", f, a.Error)
+				return false
+			}
+			if !a.OK && strings.Contains(a.Error.Message, "contradicts the leader's") { // a node has noticed the loss itself
 				return false
 			}
 			if !a.OK {
