@@ -139,8 +139,8 @@ type Registers struct {
 	Next     []Member `json:"next,omitempty"`    // sorted by node
 	// Lost lists the members that a recovery has given up. The reconfiguration in progress does not wait for them.
 	Lost []Member `json:"lost,omitempty"`
-	// Discarded has the epoch at which the last recovery that left a node out ended. What the node stored before that epoch is
-	// void, because its tags may exceed those of later writes.
+	// Discarded maps each node that a recovery excluded to the epoch at which the latest such recovery ended. The node must
+	// delete the values that it stored before that epoch, because its tags may exceed those of later writes.
 	Discarded map[NodeID]uint64 `json:"discarded,omitempty"`
 }
 

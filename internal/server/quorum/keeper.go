@@ -399,7 +399,7 @@ func (k *Server) handlePut(m *message.Message, reply func(*message.Message)) {
 		reply(k.encodeReply(m, k.replica.Refused(q)))
 		return
 	}
-	if k.mustDiscard() { // a void value with a greater tag could stand in for this one
+	if k.mustDiscard() { // a stale value with a higher tag could hide this write
 		reply(m.Fail(errDiscarding))
 		return
 	}

@@ -137,8 +137,8 @@ func salvageStale(r *run) {
 	r.salvageAndRestore(ids, survivors, r.load.MayLoseAll)
 }
 
-// salvageAndRestore restores what survives on some stopped nodes. The clients know only this cluster, so it stands in for a new
-// one, and they cannot reach it before the restore.
+// salvageAndRestore restores what survives on some stopped nodes. The clients know only this cluster, so it is reused as the
+// new one, and they cannot reach it before the restore.
 func (r *run) salvageAndRestore(all, survivors []message.NodeID, announce func() (end func())) {
 	file, report, err := r.Salvage(survivors...)
 	if err != nil {
