@@ -39,7 +39,7 @@ func statusCommand() *cobra.Command {
   3  no node could be reached, or the credentials were refused
   4  unavailable: some data has lost its majority
 
-Warnings, such as a nearly full disk, do not change the exit status.`,
+Warnings, such as a certificate that expires soon, do not change the exit status.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := f.check(); err != nil {
