@@ -58,8 +58,8 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// The index leads to every page of the manual. The guides stay short, name no tests, and leave data formats to the page on
-// upgrading.
+// The index leads to every page of the manual. The guides stay short. They and the reference name no tests, and leave data
+// formats to the page on upgrading.
 func TestManualStructure(t *testing.T) {
 	t.Parallel()
 	const maxWords = 35000
@@ -76,10 +76,9 @@ func TestManualStructure(t *testing.T) {
 			if page != "README.md" && !strings.Contains(index, "]("+page+")") {
 				t.Errorf("docs/README.md does not link to %s", page)
 			}
-			if dir != "" {
-				continue
+			if dir == "" {
+				words += len(strings.Fields(text))
 			}
-			words += len(strings.Fields(text))
 			if found := misplaced.FindString(text); found != "" && page != "upgrading.md" {
 				t.Errorf("docs/%s mentions %q; tests belong in docs/design, and data formats in docs/upgrading.md", page, found)
 			}

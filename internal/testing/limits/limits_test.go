@@ -132,11 +132,12 @@ func TestAllAreListed(t *testing.T) {
 		"message MaxAnnounced", "message MaxBatch", "message MaxBlocks", "message MaxJobLost", "message MaxKey", "message MaxMessage",
 		"message MaxMessages", "message MaxOpen", "message MaxPath", "message MaxPlain", "message MaxRunSize", "message MaxRuns",
 		"message MaxText", "message MaxUnits", "message MaxWriters",
-		"message MaxCells",     // the resolution of a layout, whose cells grow with the company
-		"message MaxNameBatch", // a page of a listing
-		"message MaxElements",  // the client splits a larger batch
-		"client MaxLockList",   // a page of a listing
-		"client MaxTableList",  // a page of a listing, which says where the next one begins
+		"message MaxCells",       // the resolution of a layout, whose cells grow with the company
+		"message MaxNameBatch",   // a page of a listing
+		"message MaxElements",    // the client splits a larger batch
+		"message MaxListedNames", // a limit only in format 5, which docs/upgrading.md describes
+		"client MaxLockList",     // a page of a listing
+		"client MaxTableList",    // a page of a listing, which says where the next one begins
 	}
 	listed := map[string]bool{}
 	for _, a := range areas() {

@@ -82,7 +82,6 @@ func heapLimits() area {
 			return u.shell("m 8 as %s", letters(n))
 		}},
 		{what: "number of named allocations", source: "message MaxNames", beyond: "`out_of_memory`", provedBy: "internal/core/directory TestAllNamesInUse"},
-		{what: "number of named allocations in data format 5", source: "message MaxListedNames", beyond: "`out_of_memory`", provedBy: "internal/core/directory TestNamesInFormat5"},
 	}}
 }
 
