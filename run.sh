@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Builds dmalloc, starts N nodes on the hosts in ./hostfile, and opens the shell. N defaults to the number of nodes in
-# DOTFILE, or to 20. This script must work with the bash 3.2 of macOS.
+# DOTFILE, or to 20 (5 with --learn). This script must work with the bash 3.2 of macOS.
 # Usage: ./run.sh [N] [DOTFILE] [options of dmalloc up]
 set -euo pipefail
 home=$(cd "$(dirname "${BASH_SOURCE[0]}")" >/dev/null && pwd) # files that are named on the command line are the caller's
 nodes=(-n 20)
+[[ " $* " != *" --learn "* ]] || nodes=()
 if [[ "${1:-}" =~ ^-?[0-9]+$ ]]; then
 	nodes=(-n "$1")
 	shift

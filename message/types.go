@@ -291,6 +291,9 @@ type Settings struct {
 	Cache        uint64 `json:"cache,omitempty"`      // bytes of leased pages that a node caches; 0 means DefaultCache
 	LogShards    int    `json:"log_shards"`           // this and Executors configure the Raft engine, and can never change
 	Executors    int    `json:"executors"`
+	// Learn is set in a cluster for watching Raft. Its leaders always send heartbeats, its followers wait for the whole election
+	// timeout, and leadership moves only by election or on request.
+	Learn bool `json:"learn,omitempty"`
 }
 
 const (
@@ -298,10 +301,15 @@ const (
 	DefaultCache        = 64 << 20 // bytes
 )
 
+// ElectionTimeout returns the minimum election timeout. Each follower waits for a random time between this and twice as long.
+func (s Settings) ElectionTimeout() time.Duration {
+	return time.Duration(s.Tick*s.Election) * time.Millisecond
+}
+
 // LongestRoundTrip returns the longest round-trip time between two owners with which a company can still elect a leader. A new
 // leader steps down unless a majority replies within an election timeout, a third of which is reserved for disk writes and ticks.
 func (s Settings) LongestRoundTrip() time.Duration {
-	return time.Duration(s.Tick*s.Election) * time.Millisecond * 2 / 3
+	return s.ElectionTimeout() * 2 / 3
 }
 
 // Edge is a direct link between two nodes.

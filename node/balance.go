@@ -39,7 +39,7 @@ func (n *Node) balanceLeaders() {
 	if r != nil && n.cfg.Discovery != nil {
 		n.noteRestarts(d)
 	}
-	if r == nil || !r.Leads() || n.stopping.Load() {
+	if r == nil || !r.Leads() || n.stopping.Load() || d.Settings.Learn {
 		b.nodes, b.companies = 0, 0
 		b.due.Store(false)
 		return

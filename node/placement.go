@@ -158,7 +158,7 @@ func (n *Node) transferToPreferred(r *owner.Replica) {
 	switch {
 	case ownedByMaster(n.directory.Load(), c): // the master claims the leadership itself
 		delete(n.preferredPending, r.ID)
-	case first.Node == n.cfg.ID || n.members.State(first.Node) != member.Alive:
+	case first.Node == n.cfg.ID || n.cfg.Settings.Learn || n.members.State(first.Node) != member.Alive:
 		delete(n.preferredPending, r.ID)
 	default:
 		ctx, cancel := context.WithTimeout(n.ctx, time.Second)

@@ -23,9 +23,13 @@ func (n *Node) Ready(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
+	founding, patience := n.identity.Boot == 1 && !n.cfg.Join && !n.addedLater(), leaderlessTimeout
+	if founding { // all owners are starting, so the first election succeeds, however long the election timeout is
+		patience = max(patience, 5*n.cfg.Settings.ElectionTimeout())
+	}
 	for _, r := range n.owners.Replicas() {
 		for {
-			short, cancel := context.WithTimeout(ctx, leaderlessTimeout)
+			short, cancel := context.WithTimeout(ctx, patience)
 			err := r.CatchUp(short)
 			cancel()
 			if ctx.Err() != nil {
@@ -43,7 +47,7 @@ func (n *Node) Ready(ctx context.Context) error {
 	defer cancel()
 	n.awaitStartRecorded(short) // the directory may have no majority
 	n.resources.AwaitMemory(short)
-	if n.identity.Boot == 1 && !n.cfg.Join && !n.addedLater() {
+	if founding {
 		n.balanceInitialLeaders(ctx)
 	}
 	return nil
@@ -111,7 +115,7 @@ const (
 // Elections have random winners, and leaders do more work than followers. It runs only once, in a new cluster. Afterward, `lead`,
 // failures and membership changes move the leadership.
 func (n *Node) balanceInitialLeaders(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, initialBalanceTimeout)
+	ctx, cancel := context.WithTimeout(ctx, max(initialBalanceTimeout, n.cfg.Settings.ElectionTimeout()))
 	defer cancel()
 	for {
 		mine := 0

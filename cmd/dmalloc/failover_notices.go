@@ -7,22 +7,22 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/cluster"
 	"dmalloc/message"
 )
 
 const (
-	failoverWait      = 5 * time.Second // for the companies that a dead node led to elect new leaders
-	maxFailoversShown = 4               // companies that a notice names
+	maxFailoversShown = 4 // companies that a notice names
 	eventsWait        = 10 * time.Second
 	eventsRetryDelay  = time.Second
 )
 
 // reportFailovers reports the new leaders after each node crash, as the shell does after `kill`. The launcher has already reported the crash
 // itself. It returns when ctx ends.
-func reportFailovers(ctx context.Context, chronicle func(context.Context, uint64, time.Duration) ([]message.LauncherEvent, error), heap *client.Heap, say func(string)) {
+func reportFailovers(ctx context.Context, launcher *cluster.Launcher, heap *client.Heap, say func(string)) {
 	last := uint64(0)
 	for ctx.Err() == nil {
-		news, err := chronicle(ctx, last, eventsWait)
+		news, err := launcher.Chronicle(ctx, last, eventsWait)
 		if err != nil {
 			select {
 			case <-time.After(eventsRetryDelay):
@@ -32,7 +32,7 @@ func reportFailovers(ctx context.Context, chronicle func(context.Context, uint64
 		}
 		for _, h := range news {
 			if last = h.Number; h.What == message.NodeDied && h.Node != nil {
-				short, cancel := context.WithTimeout(ctx, failoverWait)
+				short, cancel := context.WithTimeout(ctx, commandTimeout(launcher.Settings()))
 				text := describeFailover(heap.TookOver(short, *h.Node, time.UnixMilli(h.AtMS)))
 				if cancel(); text != "" && ctx.Err() == nil {
 					say(text)

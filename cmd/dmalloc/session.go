@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
 	"dmalloc/client"
@@ -31,9 +32,17 @@ type sessionFlags struct {
 	color    string
 	graphs   graphFiles
 
+	timeoutFlag  *pflag.Flag    // nil in a command that has none
 	own          client.Options // for additional clients
 	tokenFile    string         // of the cluster, if this process started it with one
 	drillCommand []string       // the user's program, which a drill runs
+}
+
+const defaultTimeout = 5 * time.Second
+
+// commandTimeout returns the default time limit of a command in a cluster. It is long enough for an election with one split vote.
+func commandTimeout(s message.Settings) time.Duration {
+	return max(defaultTimeout, 5*s.ElectionTimeout())
 }
 
 func (f *sessionFlags) add(cmd *cobra.Command) {
@@ -41,7 +50,8 @@ func (f *sessionFlags) add(cmd *cobra.Command) {
 	fl.StringArrayVarP(&f.commands, "command", "c", nil, "run these commands, separated by ';', and exit")
 	pathVar(fl, &f.script, "file", "f", "run the commands in this file, one per line, and exit")
 	fl.StringVarP(&f.output, "output", "o", "table", "output format: table, json or csv")
-	fl.DurationVar(&f.timeout, "timeout", 5*time.Second, "time limit for each command, after which it fails with unavailable or timeout")
+	fl.DurationVar(&f.timeout, "timeout", defaultTimeout, "time limit for each command, after which it fails with unavailable or timeout; the default is longer with --learn")
+	f.timeoutFlag = fl.Lookup("timeout")
 	fl.BoolVarP(&f.stop, "stop-on-error", "e", false, "stop at the first command that fails")
 	fl.BoolVarP(&f.yes, "yes", "y", false, "do not ask for confirmation")
 	fl.StringVar(&f.color, "color", "auto", "colored output: auto, on or off")
@@ -85,6 +95,12 @@ func eofPending(terminal *os.File) bool {
 func (f *sessionFlags) run(ctx context.Context, heap *client.Heap, control client.Launcher) error {
 	if f.interactive() && eofPending(os.Stdin) {
 		return nil
+	}
+	if f.timeoutFlag != nil && !f.timeoutFlag.Changed {
+		short, cancel := context.WithTimeout(ctx, time.Second)
+		d, _ := heap.Directory(short) // on failure, the cached copy
+		f.timeout = commandTimeout(d.Settings)
+		cancel()
 	}
 	for _, g := range f.graphs {
 		first, cancel := context.WithTimeout(ctx, f.timeout)

@@ -53,6 +53,7 @@ type upFlags struct {
 	upgrade  bool
 	restore  string
 	detach   bool
+	learn    bool
 	listen   string
 
 	nodesGiven bool // -n was set explicitly, so zero does not mean the default
@@ -128,6 +129,7 @@ graph of node ids. Messages between nodes without a direct link are relayed alon
 	}
 	f.add(cmd)
 	cmd.Flags().BoolVarP(&f.detach, "detach", "d", false, "run the cluster in the background instead of opening a shell, and restart nodes that crash; requires --data")
+	cmd.Flags().BoolVar(&f.learn, "learn", false, "start a cluster for watching Raft: one company on all nodes (5 by default), an election timeout of 3 to 6 s, constant heartbeats, and no automatic replacement of nodes or rebalancing of leaders")
 	cmd.Flags().StringVar(&f.listen, "listen", "", "HOST or HOST:PORT on which the nodes of a one-machine cluster accept messages, so that other hosts can connect and join; node i listens on PORT+i (default: 127.0.0.1)")
 	s.add(cmd)
 	return cmd
@@ -183,7 +185,7 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 // config validates the flags and builds the launcher's configuration. An error means that the command line is invalid.
 func (f *upFlags) config(dot string) (cluster.Config, error) {
 	cfg := cluster.Config{Nodes: f.nodes, Data: f.data, Port: f.port, HTTP: f.http,
-		RemoteShell: f.agent, RemoteBinary: f.binary, Debug: f.debug, Certs: f.certs, Insecure: f.insecure, Drills: f.drills, Spill: f.spill}
+		RemoteShell: f.agent, RemoteBinary: f.binary, Debug: f.debug, Certs: f.certs, Insecure: f.insecure, Drills: f.drills, Spill: f.spill, Learn: f.learn}
 	if err := f.settingsFlags.apply(&cfg); err != nil {
 		return cfg, err
 	}
@@ -231,7 +233,9 @@ func (f *upFlags) config(dot string) (cluster.Config, error) {
 				slots += h.Slots
 			}
 			if cfg.Nodes == 0 { // one per slot, up to the default number
-				cfg.Nodes = min(slots, cluster.DefaultNodes)
+				if cfg.Nodes = min(slots, cluster.DefaultNodes); f.learn {
+					cfg.Nodes = min(slots, cluster.LearnNodes)
+				}
 			}
 			if _, err := cluster.Assign(cfg.Hosts, cfg.Nodes); err != nil {
 				return cfg, exit{exitUsage, err}
@@ -404,7 +408,7 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 	}
 	listening, stop := context.WithCancel(context.Background())
 	c.listen = stop
-	c.listens.Go(func() { reportFailovers(listening, c.launcher.Chronicle, c.heap, cfg.Notice) }) // ends in Close
+	c.listens.Go(func() { reportFailovers(listening, c.launcher, c.heap, cfg.Notice) }) // ends in Close
 	if !quiet {
 		d := c.launcher.Directory()
 		for _, text := range startupWarnings(ctx, c.heap, d, cfg.Hosts) {
@@ -421,6 +425,9 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 			count(len(d.Present()), "node", "nodes"), count(len(d.Companies)-1, "company", "companies"), message.RoughSize(d.Companies[1].Capacity),
 			count(len(d.Companies[1].Owners), "owner", "owners"), each,
 			time.Since(begin).Seconds(), scheme, entryNode(d).HTTP, describeStorage(cfg, old))
+		if s := d.Settings; s.Learn {
+			tell("--learn: the leader sends a heartbeat every %v, and followers time out after %v to %v", time.Duration(s.Heartbeat*s.Tick)*time.Millisecond, s.ElectionTimeout(), 2*s.ElectionTimeout())
+		}
 		if r := d.Registers.Replicas; cfg.RegisterReplicas != 0 && r < cluster.DefaultRegisters {
 			tell("%s", fewReplicas(r))
 		} else if d.Settings.Signed {

@@ -37,6 +37,14 @@ const (
 	DefaultStartTimeout = 50 * time.Second
 )
 
+// Defaults with Config.Learn.
+const (
+	LearnNodes     = 5
+	learnTick      = 50 // ms; short, so that followers seldom time out together
+	learnElection  = 60 // ticks
+	learnHeartbeat = 12 // ticks
+)
+
 // DataVersion is the data format of a new cluster. It covers the files and also the rules for applying a Raft log, because
 // replicas that applied a log by different rules would diverge. An older cluster keeps its format until Upgrade is called.
 const (
@@ -57,6 +65,7 @@ type Config struct {
 	Tick, Election, Heartbeat int // Raft timing, in ms, ticks and ticks
 	LogShards, Executors      int // Raft engine settings, fixed at creation
 	Topology                  []message.Edge
+	Learn                     bool // create a cluster for watching Raft; see learnDefaults
 
 	Hosts []Host                   // nil: this machine
 	Bind  func(host string) string // a host's listen address; nil: loopback if all hosts are local, else the host's name
@@ -230,8 +239,11 @@ func (c *Config) resolveSettings(found *clusterState) (message.Settings, error) 
 		}
 		return s, c.checkImmutable(found)
 	}
+	if err := c.learnDefaults(); err != nil {
+		return message.Settings{}, err
+	}
 	c.usualPorts(or(c.Nodes, DefaultNodes))
-	s := message.Settings{Version: DataVersion, Nodes: or(c.Nodes, DefaultNodes), Replicas: or(c.Replicas, DefaultReplicas),
+	s := message.Settings{Version: DataVersion, Learn: c.Learn, Nodes: or(c.Nodes, DefaultNodes), Replicas: or(c.Replicas, DefaultReplicas),
 		Memory: or(c.Memory, DefaultMemory), Acks: or(c.Acks, DefaultAcks), Tick: or(c.Tick, DefaultTick),
 		Election: c.Election, Heartbeat: or(c.Heartbeat, DefaultHeartbeat), Topology: c.Topology,
 		RegisterReplicas: or(c.RegisterReplicas, DefaultRegisters),
@@ -264,6 +276,24 @@ func (c *Config) resolveSettings(found *clusterState) (message.Settings, error) 
 	}
 	s.Cluster = hex.EncodeToString(id[:])
 	return s, nil
+}
+
+// learnDefaults fills in the defaults of a new cluster for watching Raft, if c asks for one: one company on all nodes, timing that
+// a person can follow, and no replacement of dead nodes.
+func (c *Config) learnDefaults() error {
+	if !c.Learn {
+		return nil
+	}
+	c.Nodes = or(c.Nodes, LearnNodes)
+	if c.Replicas = or(c.Replicas, c.Nodes); c.Replicas > message.MaxReplicas {
+		return message.Errorf(message.InvalidArgument, "--learn puts a replica on each of the %d nodes, but a company has at most %d; use fewer nodes, such as -n %d", c.Nodes, message.MaxReplicas, LearnNodes)
+	}
+	if c.Signed == nil || !*c.Signed { // so that registers tolerate the same failures as the company
+		c.RegisterReplicas = or(c.RegisterReplicas, c.Replicas)
+	}
+	c.Companies, c.ReplaceAfter = or(c.Companies, 1), or(c.ReplaceAfter, -1)
+	c.Tick, c.Election, c.Heartbeat = or(c.Tick, learnTick), or(c.Election, learnElection), or(c.Heartbeat, learnHeartbeat)
+	return nil
 }
 
 // applySigned enables signed registers for a new cluster if c asks for them. By default they tolerate two Byzantine replicas if
@@ -323,6 +353,8 @@ func (c *Config) checkImmutable(found *clusterState) error {
 	case c.Nodes != 0 && c.Nodes != len(found.ids()):
 		return message.Errorf(message.InvalidArgument, "the cluster in %s has %d nodes%s, but %d were requested; start it with -n %d or choose another directory",
 			c.Data, len(found.ids()), found.history(), c.Nodes, len(found.ids()))
+	case c.Learn && !s.Learn:
+		return message.Errorf(message.InvalidArgument, "the cluster in %s was created without --learn, which cannot be added later; omit the option or choose another directory", c.Data)
 	case c.Replicas != 0 && c.Replicas != s.Replicas:
 		return message.Errorf(message.InvalidArgument, "the cluster in %s has %d replicas, but %d were requested; start it with --replicas %d or choose another directory",
 			c.Data, s.Replicas, c.Replicas, s.Replicas)

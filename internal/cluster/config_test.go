@@ -3,6 +3,7 @@ package cluster
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestTooLittleMemory(t *testing.T) {
@@ -11,5 +12,25 @@ func TestTooLittleMemory(t *testing.T) {
 		if _, err := c.resolveSettings(nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
+	}
+}
+
+func TestLearnDefaults(t *testing.T) {
+	c := Config{Learn: true}
+	s, err := c.resolveSettings(nil)
+	if _, replaces := s.ReplacementDelay(); err != nil || !s.Learn || s.Nodes != 5 || s.Replicas != 5 || s.RegisterReplicas != 5 || s.Companies != 1 || replaces || s.ElectionTimeout() != 3*time.Second {
+		t.Errorf("got %+v, %v", s, err)
+	}
+	c = Config{Learn: true, Nodes: 3, Companies: 2, ReplaceAfter: 1000}
+	if s, err = c.resolveSettings(nil); err != nil || s.Replicas != 3 || s.Companies != 2 || s.ReplaceAfter != 1000 {
+		t.Errorf("explicit options: got %+v, %v", s, err)
+	}
+	c = Config{Learn: true, Nodes: 20}
+	if _, err = c.resolveSettings(nil); err == nil || !strings.Contains(err.Error(), "use fewer nodes") {
+		t.Errorf("20 nodes: got %v", err)
+	}
+	c = Config{Learn: true}
+	if _, err = c.resolveSettings(&clusterState{}); err == nil || !strings.Contains(err.Error(), "without --learn") {
+		t.Errorf("an existing cluster: got %v", err)
 	}
 }

@@ -15,6 +15,7 @@
 //	PACE3  A leader goes idle only after Raft has checked its quorum, and wakes when a majority does not reply.
 //	PACE4  A replica does not go idle while it has a pending request, because Raft counts timeouts in ticks.
 //	PACE5  A follower that has lost its connection to the leader waits only for the random part of the election timeout.
+//	PACE6  With Times.Textbook, no leader goes idle and PACE5 does not apply, so Raft behaves as its paper describes.
 //
 // Safety does not depend on this package: Raft is safe with any clock behavior, and leases use a separate clock.
 //

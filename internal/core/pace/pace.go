@@ -12,6 +12,8 @@ type Times struct {
 	// Phase offsets the ticks of a node. Followers that tick at the same instants split the vote whenever they draw the same
 	// timeout.
 	Phase time.Duration
+	// Textbook turns off quiescence and the shortened timeout after a lost connection (PACE6).
+	Textbook bool
 }
 
 // IdleStep returns how often an idle replica needs a Step. One that is awake needs a Step every Tick.
@@ -135,7 +137,9 @@ func (r *Replica) IdleHeartbeat(now time.Duration, b Beat, follows bool) (beat, 
 
 // LeaderDisconnected records that the connection to the leader has closed. The follower remains bound to that leader for wait.
 func (r *Replica) LeaderDisconnected(now, wait time.Duration) (ticks int) {
-	r.leaderGoneAt = now + max(wait, 1)
+	if !r.times.Textbook {
+		r.leaderGoneAt = now + max(wait, 1)
+	}
 	return r.Work(now)
 }
 
@@ -195,7 +199,7 @@ func (r *Replica) Step(now time.Duration, passed Passed, leads bool) (d Due) {
 		return r.idleBeat(now)
 	case r.idle || !passed.Tick:
 		return d
-	case leads && r.cooldown == 0 && r.waiting == 0:
+	case leads && r.cooldown == 0 && r.waiting == 0 && !r.times.Textbook:
 		return r.becomeIdle(now)
 	}
 	if r.leaderGoneAt != 0 && now >= r.leaderGoneAt && !leads {

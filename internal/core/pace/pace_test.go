@@ -212,3 +212,18 @@ func TestDisconnectedFollowerWaitsOnlyWhileBound(t *testing.T) {
 		t.Errorf("its leader has reconnected, and it campaigns after %v", took)
 	}
 }
+
+// PACE6
+func TestTextbookTiming(t *testing.T) {
+	times := usual
+	times.Textbook = true
+	for _, leads := range []bool{true, false} {
+		d := &driven{Replica: New(times), leads: leads}
+		d.given += d.LeaderDisconnected(0, 0)
+		for steps := 1; steps <= 10*usual.Election; steps++ {
+			if d.step(); d.Idle() || d.given != steps {
+				t.Fatalf("leads %v: after %d steps, it has had %d ticks, and idle is %v", leads, steps, d.given, d.Idle())
+			}
+		}
+	}
+}

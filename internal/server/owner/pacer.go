@@ -55,7 +55,7 @@ func newPacer(h *Host) *pacer {
 	s := h.cfg.Settings
 	tick := time.Duration(s.Tick) * time.Millisecond
 	return &pacer{h: h, wake: make(chan struct{}, 1), lastStep: coalesce.Now(),
-		times: pace.Times{Tick: tick, Election: s.Election, Heartbeat: s.Heartbeat, Phase: rand.N(tick)}}
+		times: pace.Times{Tick: tick, Election: s.Election, Heartbeat: s.Heartbeat, Phase: rand.N(tick), Textbook: s.Learn}}
 }
 
 // now converts a time from coalesce.Now to the clock of package pace. That clock skips the time by which a step is far overdue,
