@@ -275,7 +275,7 @@
 //
 // STATUS, STATS, ELECTIONS, DIRECTORY, SQL and LOG return JSON in data. GOROUTINES, METRICS and JOURNAL return text, truncated at
 // 1 MiB. Each node serves these from its own state, even if all other nodes are down. While a node is still opening its files, it
-// serves GOROUTINES and JOURNAL, and replies Unavailable to everything else.
+// serves GOROUTINES, JOURNAL and TRACE, and replies Unavailable to everything else.
 //
 // In DIRECTORY, epoch is the epoch of the client's copy. If the node's copy has the same epoch, the reply has no data. Value 1
 // requests a linearizable read, which only the leader of company 0 serves. A client needs the following fields of the JSON, in
@@ -441,6 +441,8 @@
 //	36  LOG          company, value                data (JSON): the last value operations, at most 10000; size 1: of
 //	                                               all companies
 //	58  GOROUTINES, 59 METRICS, 60 JOURNAL         data (text)
+//	137 TRACE        data: a cursor (JSON)         data (JSON): the next cursor, and the events that the node has recorded.
+//	                                               It records for 5 s after each request. The JSON may change between releases
 //	61  VERIFY       company, index, size, value   section 7
 //	85  PULSE        value, size                   value, data (JSON): section 14
 //	86  SPACE        company                       data (Layout, JSON): how full the company's window is. A node spends at

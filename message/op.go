@@ -191,6 +191,8 @@ const (
 
 	REGRECOVER // directory: move the registers to the nodes in Data, and give up the other members; Value is the register epoch
 
+	TRACE // return the events that this node has recorded after the cursor in Data, and keep recording for a few seconds
+
 	opEnd
 )
 
@@ -336,6 +338,7 @@ var specs = [math.MaxUint8 + 1]Spec{
 	SPACE:       unlogged("SPACE", ToNode, FromAnyone, ReadOnly, repeatable, allowLate),
 	GOROUTINES:  unlogged("GOROUTINES", ToNode, FromAnyone, Admin, repeatable, allowLate),
 	METRICS:     unlogged("METRICS", ToNode, FromAnyone, ReadOnly, repeatable, allowLate),
+	TRACE:       unlogged("TRACE", ToNode, FromAnyone, Admin, repeatable, allowLate),
 	JOURNAL:     unlogged("JOURNAL", ToNode, FromAnyone, Admin, repeatable, allowLate),
 
 	// Failure detection and replication.

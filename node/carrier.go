@@ -12,7 +12,7 @@ import (
 
 func (h host) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) (id uint64) {
 	if to != h.n.cfg.ID {
-		return h.n.transport.Ask(to, m, s, tag)
+		return h.n.transport.Ask(to, m, h.n.recorder.Ask(to, m, s), tag)
 	}
 	own := *m
 	own.Source, own.Target = to, to

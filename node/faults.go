@@ -54,6 +54,8 @@ func (n *Node) withReplyLoss(m *message.Message, reply func(*message.Message)) f
 	return func(a *message.Message) {
 		if a.Op == message.ALIVE {
 			reply(a)
+		} else {
+			n.recorder.Dropped(n.cfg.ID, message.NoNode, a)
 		}
 	}
 }

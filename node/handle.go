@@ -41,7 +41,7 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 		alive.Source = n.cfg.ID
 		reply(alive)
 	}
-	if !n.open.Load() && m.Op != message.GOROUTINES && m.Op != message.JOURNAL { // these two help to diagnose a slow start
+	if !n.open.Load() && m.Op != message.GOROUTINES && m.Op != message.JOURNAL && m.Op != message.TRACE { // these help to diagnose a slow start
 		answer(m.Answer(message.Unavailable, fmt.Sprintf("node %s is still opening its files; nothing was changed", n.cfg.ID)))
 		return
 	}

@@ -37,6 +37,7 @@ import (
 	"dmalloc/internal/server/pagetable"
 	"dmalloc/internal/server/quorum"
 	"dmalloc/internal/server/receipts"
+	"dmalloc/internal/server/recorder"
 	"dmalloc/internal/server/resources"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/spill"
@@ -135,6 +136,7 @@ type Node struct {
 	fence       *fence.Guard
 	jobs        *job.Runner
 	statusWatch *statuswatch.Server
+	recorder    *recorder.Recorder
 	resources   *resources.Service
 
 	directory       atomic.Pointer[message.Directory]
@@ -296,7 +298,7 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 	stored := n.identity.Version // after a restart, the directory does not show an upgrade until its log is replayed
 	n.owners, err = owner.Open(owner.Config{
 		Node: n.cfg.ID, Incarnation: n.cfg.Incarnation, Settings: n.cfg.Settings, Dir: n.cfg.Dir,
-		Carrier: n.transport, Inbox: &n.inbox, Observer: host{n}, OnLeader: n.onLeaderChange, OnVote: n.statusWatch.RecordVote,
+		Carrier: n.transport, Inbox: &n.inbox, Observer: host{n}, OnLeader: n.onLeaderChange, OnVote: n.statusWatch.RecordVote, Recorder: n.recorder,
 		ObserveEntry:     func(wait, commit time.Duration) { n.stats.Queue.Add(wait); n.stats.Commit.Add(commit) },
 		ObserveReadIndex: n.stats.ReadIndex.Add, ObserveStages: n.audit.Stages, Disk: &n.disk, Failed: n.fail, Now: n.now, Uptime: n.cfg.Uptime, Leaving: n.identity.beingDeleted(),
 		BatchReplies: n.transport.BatchReplies, Stalls: n.stalls, Ask: host{n}.send, BeforeCompact: n.receipts.Sync, Journal: n.identity.journal(), AlignTimers: n.cfg.AlignTimers, StartupGrace: n.startupGrace(),

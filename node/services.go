@@ -12,11 +12,13 @@ import (
 	"dmalloc/internal/server/pagers"
 	"dmalloc/internal/server/rebalance"
 	"dmalloc/internal/server/receipts"
+	"dmalloc/internal/server/recorder"
 	"dmalloc/internal/server/resources"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/statuswatch"
 	"dmalloc/internal/sys/boottime"
 	"dmalloc/internal/sys/stall"
+	"dmalloc/message"
 )
 
 // openServices builds the node's services. It runs before the transport listens and before any log is replayed, so no
@@ -28,6 +30,7 @@ func (n *Node) openServices() (err error) {
 	}
 	n.stalls = stall.New((&boottime.Clock{Source: n.cfg.Uptime}).Now) // after the last slow step, which would count as a stall
 
+	n.recorder = recorder.New(n.cfg.ID, n.identity.Boot > 1 || n.cfg.Join)
 	n.openLeasing()
 	n.documents, n.snapshots = n.newDocuments(), n.newSnapshots()
 	n.fence = fence.New(host{n}, n.freshDirectory)
@@ -62,6 +65,7 @@ func (n *Node) openServices() (err error) {
 		keyviews.New(host{n}),
 		pagers.New(host{n}),
 		n.statusWatch.Service(),
+		service.Service{Name: "recorder", Handlers: map[message.Op]service.Handler{message.TRACE: n.recorder.Handle}, Tick: n.recorder.Expire},
 		n.resources.Service(),
 		n.newDiscovery().Service(),
 		commands,

@@ -19,11 +19,13 @@ func (n *Node) openTransport() (err error) {
 				return
 			}
 			n.fence.AddKey(from, m)
-			n.handleRemote(from.Role, m, n.fence.ForClient(from.Release, m, n.audit.Watch(from, m, n.withReplyLoss(m, reply))))
+			n.handleRemote(from.Role, m, n.fence.ForClient(from.Release, m, n.audit.Watch(from, m, n.recorder.Serve(m, n.withReplyLoss(m, reply)))))
 		},
 		Raft:             n.inbox.Batch,
 		RaftDisconnected: n.inbox.ConnectionLost,
 		Chunk:            n.inbox.Chunk,
+		Dropped:          n.recorder.Dropped,
+		DroppedRaft:      n.inbox.Dropped,
 		Stalls:           n.stalls,
 		Format:           func() int { return max(stored, n.directory.Load().Format()) },
 		TLS:              client.Options{Certs: n.cfg.Certs}.TLS(),

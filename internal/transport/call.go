@@ -182,6 +182,9 @@ func (t *Transport) registerAndEnqueue(l *link, f *frame, m *message.Message, w 
 	}
 	f.id = id
 	due, lost := l.schedule(f.kind)
+	if lost {
+		t.reportDropped(f, m)
+	}
 	switch {
 	case !lost:
 		v, err = w.queue.put(f, m, due)
@@ -232,6 +235,7 @@ func (t *Transport) forward(f *frame) *LinkError {
 	}
 	due, lost := l.schedule(f.kind)
 	if lost {
+		t.reportDropped(f, nil)
 		return nil
 	}
 	q, e := l.dialers[f.kind.class()].open()

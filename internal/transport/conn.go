@@ -226,6 +226,7 @@ func (c *conn) writeBuffers(out net.Buffers) error {
 func (c *conn) send(f *frame, m *message.Message) (putResult, error) {
 	due, lost := c.link.schedule(f.kind)
 	if lost {
+		c.t.reportDropped(f, m)
 		return putOK, nil
 	}
 	v, err := c.queue.put(f, m, due)

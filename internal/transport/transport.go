@@ -43,6 +43,10 @@ type Config struct {
 	// Chunk is called for each incoming snapshot chunk. It may block, and owns the payload. Returning false aborts the sender's
 	// stream.
 	Chunk func(from message.NodeID, fromIncarnation uint64, payload []byte) bool
+	// Dropped and DroppedRaft, if not nil, are called for each message and Raft batch that an injected fault drops on this node, which
+	// may be relaying it. They must not block or retain their arguments.
+	Dropped     func(from, to message.NodeID, m *message.Message)
+	DroppedRaft func(from, to message.NodeID, parts [][]byte)
 	// Dial opens a connection. If it is nil, TCP is used.
 	Dial   func(ctx context.Context, address string) (net.Conn, error)
 	TLS    *TLS         // applies to accepted and dialed connections; nil means plaintext

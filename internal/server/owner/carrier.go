@@ -11,6 +11,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
+	"dmalloc/internal/core/trace"
 	"dmalloc/message"
 )
 
@@ -40,6 +41,7 @@ func (in *Inbox) acquire() *raftTransport {
 // ConnectionLost reports that a connection that carried Raft batches to or from a node has closed.
 func (in *Inbox) ConnectionLost(node message.NodeID) {
 	if t := in.transport.Load(); t != nil {
+		t.pacer.h.tracer.Local(trace.Disconnect, 0, 0, 0, node)
 		t.pacer.connectionLost(node)
 	}
 }
@@ -62,7 +64,7 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 	if t.pacer.h.diverged(batch.Requests) {
 		return
 	}
-	t.votes.trace(batch.Requests)
+	t.observe(trace.Received, from, batch.Requests)
 	t.pacer.h.detectNewLeaders(batch.Requests)
 	if batch.Requests = t.pacer.filterIncoming(nodeAddr{from, incarnation}, batch.Requests); len(batch.Requests) > 0 {
 		t.messages(*batch)
@@ -81,7 +83,14 @@ func (in *Inbox) Chunk(from message.NodeID, incarnation uint64, payload []byte) 
 		in.Refused.Add(1)
 		return false
 	}
+	t.pacer.h.tracer.Chunk(trace.Received, from, t.owner.Node, chunk)
 	return t.chunks(*chunk)
+}
+
+// observe sees every Raft message that Dragonboat sends to a peer, or is about to receive from one. It must not block.
+func (t *raftTransport) observe(way trace.Way, peer message.NodeID, batch []pb.Message) {
+	t.votes.trace(batch)
+	t.pacer.h.tracer.Messages(way, peer, batch)
 }
 
 // decodeBatch turns the generated decoder's panics on hostile bytes into errors.
@@ -250,7 +259,7 @@ func (c *connection) Close() {}
 // than the Sender needs to reconnect.
 func (c *connection) SendMessageBatch(b pb.MessageBatch) error {
 	c.t.pacer.observeOutgoing(c.to, b.Requests)
-	b.Requests = c.t.pacer.h.deferNotices(c.to, c.t.guard.filter(b.Requests))
+	b.Requests = c.t.pacer.h.deferNotices(c.to, filterMessages(b.Requests, c.allow))
 	if len(b.Requests) == 0 {
 		return nil
 	}
@@ -263,9 +272,18 @@ func (c *connection) SendMessageBatch(b pb.MessageBatch) error {
 		size += len(p)
 	}
 	c.t.traffic.count(c.lastSent, b.Requests, size)
-	c.t.votes.trace(b.Requests)
+	c.t.observe(trace.Sent, c.to.node, b.Requests)
 	_ = c.t.owner.Carrier.SendRaft(c.to.node, c.to.incarnation, parts...)
 	return nil
+}
+
+// allow reports whether the lease guard lets a message pass.
+func (c *connection) allow(m *pb.Message) bool {
+	ok := c.t.guard.allow(m)
+	if !ok {
+		c.t.pacer.h.tracer.Messages(trace.Withheld, c.to.node, []pb.Message{*m})
+	}
+	return ok
 }
 
 func (c *connection) SendChunk(chunk pb.Chunk) error {
@@ -274,5 +292,6 @@ func (c *connection) SendChunk(chunk pb.Chunk) error {
 		return fmt.Errorf("encode a snapshot chunk: %w", err)
 	}
 	c.t.traffic.snapshot.Add(uint64(len(payload)))
+	c.t.pacer.h.tracer.Chunk(trace.Sent, c.t.owner.Node, c.to.node, &chunk)
 	return c.t.owner.Carrier.SendChunk(c.ctx, c.to.node, c.to.incarnation, payload)
 }

@@ -5,6 +5,7 @@ import (
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
+	"dmalloc/internal/core/trace"
 	"dmalloc/message"
 )
 
@@ -37,6 +38,7 @@ func (r *Replica) stepDown(term uint64) {
 		// Compare and swap, so that a report that arrives at this moment is not overwritten.
 		if r.lead.CompareAndSwap(old, &leadership{node: message.NoNode, term: old.term, over: make(chan struct{}), since: time.Now()}) {
 			close(old.over)
+			r.host.tracer.Local(trace.StepDown, r.ID, old.term, 0, message.NoNode)
 			r.acks.abortAll()
 			return
 		}

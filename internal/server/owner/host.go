@@ -23,7 +23,9 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/faultfs"
+	"dmalloc/internal/server/owner/rafttrace"
 	"dmalloc/internal/server/owner/tanlog"
+	"dmalloc/internal/server/recorder"
 	"dmalloc/internal/sys/boottime"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
@@ -42,7 +44,8 @@ type Config struct {
 	// event goroutine, or from SetReplicaNodes if the leader's node was unknown before.
 	OnLeader func(id message.CompanyID, term uint64, node message.NodeID)
 	// OnVote, if not nil, is called for each vote that is sent or received while TraceVotes is on. It must not block.
-	OnVote func(message.Vote)
+	OnVote   func(message.Vote)
+	Recorder *recorder.Recorder // may be nil
 	// ObserveEntry receives the time that a request was queued and the time that its entry took. ObserveReadIndex receives the time that a
 	// ReadIndex took.
 	ObserveEntry     func(wait, commit time.Duration)
@@ -96,6 +99,7 @@ type Host struct {
 	traffic *traffic
 	votes   *voteTracer
 	pacer   *pacer
+	tracer  rafttrace.Tracer
 
 	// This node's owners, by company. Writers hold mu. Readers do not, because every request looks up its replica.
 	replicas [message.MaxCompany + 1]atomic.Pointer[Replica]
@@ -169,6 +173,7 @@ func Open(cfg Config) (_ *Host, err error) {
 	h.clock.Source = cfg.Uptime
 	h.votes = &voteTracer{report: cfg.OnVote, node: h.nodeOf}
 	h.pacer = newPacer(h)
+	h.initTracer()
 	h.ctx, h.cancel = context.WithCancel(context.Background())
 	election := time.Duration(cfg.Settings.Election*cfg.Settings.Tick) * time.Millisecond
 	h.lease, h.guard = leaseDuration(election), newLeaseGuard(h.clock.Now, promiseDuration(election), h.revokeLease)
@@ -188,7 +193,7 @@ func Open(cfg Config) (_ *Host, err error) {
 		RaftEventListener:   leaderListener{h},
 		SystemEventListener: systemListener{h.pacer},
 		Expert: config.ExpertConfig{
-			LogDBFactory:     logFactory{disk.commit, cfg.AlignTimers, election, h.findReplica},
+			LogDBFactory:     logFactory{disk.commit, cfg.AlignTimers, election, h.findReplica, &h.tracer},
 			TransportFactory: &transportFactory{h},
 			LogDB:            logdb,
 			Engine: config.EngineConfig{ExecShards: shards, CommitShards: shards, ApplyShards: shards,
@@ -280,7 +285,7 @@ func (h *Host) Start(seat Assignment, state Machine) (*Replica, error) {
 		}
 	}
 	m := &machine{id: seat.Company, generation: seat.Generation, origin: h.origin, observer: h.cfg.Observer, beforeCompact: h.cfg.BeforeCompact, halt: h.disk.halt,
-		state: state, waiting: map[uint64]chan []company.Result{}}
+		tracer: &h.tracer, state: state, waiting: map[uint64]chan []company.Result{}}
 	h.initSnapshotTrigger(m, seat.Company)
 	r := newReplica(h, seat, m)
 	h.mu.Lock()
@@ -303,6 +308,9 @@ func (h *Host) Start(seat Assignment, state Machine) (*Replica, error) {
 		h.mu.Unlock()
 		r.stop()
 		return nil, fmt.Errorf("start replica %d of company %s: %w", seat.Replica, seat.Company, err)
+	}
+	if log, err := h.nh.GetLogReader(r.shard()); err == nil {
+		r.logReader.Store(&log)
 	}
 	r.keepActive()
 	return r, nil

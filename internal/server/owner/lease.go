@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/trace"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -103,6 +104,7 @@ func (r *Replica) tryInlineRead(m *message.Message) *message.Message {
 	}
 	r.renewIfDue(left)
 	a.Term = h.leadership.term
+	r.host.tracer.Read(r.ID, a.Term, m, trace.UnderLease)
 	return a
 }
 
@@ -171,6 +173,7 @@ func (r *Replica) readBatch(batch []request) {
 		if r.hasLease() { // the lease outlasted the reads, so no other leader can have changed the data
 			r.host.cfg.BatchReplies(func() {
 				for i, q := range batch {
+					r.host.tracer.Read(r.ID, l.term, q.m, trace.UnderLease)
 					r.answerRead(l, q, answers[i].reply, answers[i].now)
 				}
 			})
@@ -187,6 +190,7 @@ func (r *Replica) readBatch(batch []request) {
 			switch {
 			case ok:
 				a, now := r.readNow(q.m)
+				r.host.tracer.Read(r.ID, l.term, q.m, trace.Confirmed)
 				r.answerRead(l, q, a, now)
 			case !l.mine:
 				q.reply(r.notLeader(q.m, l))

@@ -130,9 +130,6 @@ func (b *leaseGuard) noteTransfer(shard, term uint64) {
 	x.transferTerm = max(x.transferTerm, term)
 }
 
-// filter returns the messages that may be sent.
-func (b *leaseGuard) filter(all []pb.Message) []pb.Message { return filterMessages(all, b.allow) }
-
 // filterMessages calls allow once for each message, and returns those that it accepts. The slice belongs to Dragonboat, so it is
 // copied if a message has to be dropped.
 func filterMessages(all []pb.Message, allow func(*pb.Message) bool) []pb.Message {
@@ -151,6 +148,7 @@ func filterMessages(all []pb.Message, allow func(*pb.Message) bool) []pb.Message
 	return all
 }
 
+// allow reports whether a message may be sent.
 func (b *leaseGuard) allow(m *pb.Message) bool {
 	switch m.Type {
 	case pb.HeartbeatResp, pb.ReplicateResp:

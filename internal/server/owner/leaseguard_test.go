@@ -55,7 +55,7 @@ func TestLeaseGuardFiltersMessages(t *testing.T) {
 		t.Error("a vote left a replica that has just been started again")
 	}
 	all := []pb.Message{message(pb.HeartbeatResp, 4), message(pb.RequestVoteResp, 5), message(pb.Replicate, 4)}
-	if got := b.filter(all); len(got) != 2 || got[0].Type != pb.HeartbeatResp || got[1].Type != pb.Replicate || all[1].Type != pb.RequestVoteResp {
+	if got := filterMessages(all, b.allow); len(got) != 2 || got[0].Type != pb.HeartbeatResp || got[1].Type != pb.Replicate || all[1].Type != pb.RequestVoteResp {
 		t.Errorf("of %v passed %v", all, got)
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 	"github.com/lni/dragonboat/v4/raftpb"
 
+	"dmalloc/internal/core/trace"
+	"dmalloc/internal/server/owner/rafttrace"
 	"dmalloc/internal/server/owner/tanlog"
 	"dmalloc/internal/sys/coalesce"
 )
@@ -21,6 +23,7 @@ type logFactory struct {
 	onGrid   bool                       // as in Config
 	election time.Duration              // the election timeout
 	replica  func(shard, replica uint64) *Replica
+	tracer   *rafttrace.Tracer
 }
 
 func (logFactory) Name() string { return tan.Factory.Name() }
@@ -33,7 +36,7 @@ func (f logFactory) Create(cfg config.NodeHostConfig, callback config.LogDBCallb
 	if f.onGrid { // Dragonboat creates its tickers next
 		time.Sleep(coalesce.Until(coalesce.Beat))
 	}
-	return newReadCache(&boundedLog{ILogDB: &stateLog{ILogDB: commitObserver{journaledLog{db, f.commit}, f.replica}, states: map[replicaKey]raftpb.State{}}}, f.election), nil
+	return newReadCache(&boundedLog{ILogDB: &stateLog{ILogDB: commitObserver{journaledLog{db, f.commit}, f.replica}, tracer: f.tracer, states: map[replicaKey]raftpb.State{}}}, f.election), nil
 }
 
 type replicaKey struct{ shard, replica uint64 }
@@ -48,6 +51,7 @@ type replicaKey struct{ shard, replica uint64 }
 // The state that is filled in is exactly the last one saved, because all updates of a replica pass through here, one at a time.
 type stateLog struct {
 	raftio.ILogDB
+	tracer *rafttrace.Tracer // may be nil
 
 	mu     sync.Mutex
 	states map[replicaKey]raftpb.State
@@ -55,18 +59,27 @@ type stateLog struct {
 
 func (l *stateLog) SaveRaftState(updates []raftpb.Update, worker uint64) error {
 	updates = slices.Clone(updates) // Dragonboat keeps using its slice
+	var synced []trace.Event
 	l.mu.Lock()
 	for i := range updates {
 		u := &updates[i]
 		key := replicaKey{u.ShardID, u.ReplicaID}
+		before := l.states[key]
 		if raftpb.IsEmptyState(u.State) {
-			u.State = l.states[key]
+			u.State = before
 		} else {
 			l.states[key] = u.State
 		}
+		synced = l.tracer.Saving(synced, u, before)
 	}
 	l.mu.Unlock()
-	return l.ILogDB.SaveRaftState(updates, worker)
+	if err := l.ILogDB.SaveRaftState(updates, worker); err != nil {
+		return err
+	}
+	for _, e := range synced {
+		l.tracer.Record(e)
+	}
+	return nil
 }
 
 func (l *stateLog) RemoveNodeData(shard, replica uint64) error {

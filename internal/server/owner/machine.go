@@ -10,6 +10,8 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/trace"
+	"dmalloc/internal/server/owner/rafttrace"
 	"dmalloc/message"
 )
 
@@ -99,6 +101,7 @@ type machine struct {
 	beforeCompact   func(message.CompanyID) error // Config.BeforeCompact; may be nil
 	enqueueSnapshot func()                        // passes a snapshot request to the Host; must not block
 	halt            func(error)                   // ends the node; may be nil
+	tracer          *rafttrace.Tracer             // may be nil
 
 	mu      sync.RWMutex // guards state; held exclusively to apply an entry or install a snapshot
 	state   Machine
@@ -199,6 +202,7 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 			continue
 		}
 		index := globalIndex(c.generation, e.Index)
+		c.tracer.Applying(c.id, index, i, len(entries), b)
 		mine := b.Origin == c.origin
 		if mine {
 			c.acquireResults()
@@ -304,6 +308,7 @@ func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, _ <-chan
 	c.applied.Store(raftIndex(c.generation, c.state.Index()))
 	c.progress.add(globalIndex(c.generation, c.applied.Load()), time.Now())
 	c.mu.Unlock()
+	c.tracer.Local(trace.Restore, c.id, 0, globalIndex(c.generation, c.applied.Load()), message.NoNode)
 	c.notifyApplied()
 	if c.observer != nil {
 		c.observer.Restored(c.id)

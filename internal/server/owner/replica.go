@@ -12,6 +12,7 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/pace"
+	"dmalloc/internal/core/trace"
 	"dmalloc/internal/sys/coalesce"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
@@ -57,10 +58,11 @@ type Replica struct {
 	paced           paceState
 	notices         commitNotices
 	committed       lastCommitted
-	lastNeededAll   atomic.Bool                           // the last entry had changes that every owner must apply
-	lastMembership  atomic.Pointer[dragonboat.Membership] // what Members last read
-	handingOver     atomic.Bool                           // HandOver is running
-	sized           atomic.Bool                           // caches HasCapacity
+	lastNeededAll   atomic.Bool                                  // the last entry had changes that every owner must apply
+	lastMembership  atomic.Pointer[dragonboat.Membership]        // what Members last read
+	logReader       atomic.Pointer[dragonboat.ReadonlyLogReader] // set by Start, because GetLogReader takes a lock that Raft's workers must not wait for
+	handingOver     atomic.Bool                                  // HandOver is running
+	sized           atomic.Bool                                  // caches HasCapacity
 	workers         sync.WaitGroup
 	stopped         chan struct{} // closed by stop
 
@@ -356,7 +358,11 @@ func (r *Replica) setLeader(node message.NodeID, term uint64, mine bool) {
 	l := &leadership{node: node, term: term, known: node != message.NoNode, mine: mine, over: make(chan struct{}), since: time.Now()}
 	close(r.lead.Swap(l).over) // each value is swapped out, and so closed, once
 	if old.mine && !mine {
+		r.host.tracer.Local(trace.StepDown, r.ID, old.term, 0, message.NoNode)
 		r.acks.abortAll()
+	}
+	if l.known {
+		r.host.tracer.Local(trace.Leader, r.ID, term, 0, node)
 	}
 	select {
 	case <-r.stopped: // a report that raced with stop; Raft gets no more ticks, so a proposal would never time out
