@@ -353,6 +353,30 @@ func TestSalvageNamesAndSpanningAllocations(t *testing.T) {
 	})
 }
 
+// The directory has no majority when company 1 receives a named allocation, so the name is still pending when the last node stops.
+func TestSalvageLetsAPendingNameBeRetried(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		c, _, _ := separate(t)
+		m := message.New(message.MALLOC)
+		m.Company, m.Size, m.Data, m.Client, m.Seq = 1, 8, []byte("late"), message.ClientID{1}, 1
+		c.Kill(1, 2)
+		time.Sleep(5 * time.Second) // a leader of the directory would log the claim, and salvage would use that entry
+		if a := call(c.Nodes[0], m); a.Status == message.Done {
+			t.Fatal("the name was confirmed without the directory")
+		}
+		c.Kill(0)
+		restored, _ := salvaged(t, c, 0, 1, 2)
+		if all := ok(restored.Table(t.Context(), 0, 10))(t); len(all) != 0 {
+			t.Fatalf("the unconfirmed allocation was restored: %+v", all)
+		}
+		a := ok(restored.ForNodes.Forward(t.Context(), 1, m))(t)
+		check(t, a.Err())
+		if got := ok(restored.Named(t.Context(), "late"))(t); got != a.Address {
+			t.Errorf("the name refers to %s, but the retry allocated %s", got, a.Address)
+		}
+	})
+}
+
 // Node 2 stops before a restore. Its replicas are of the old generation, and must not be used even if they have more entries.
 func TestSalvageAfterARestore(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {

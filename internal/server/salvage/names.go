@@ -28,17 +28,15 @@ func (s *salvager) indexed(n message.Name) bool {
 	return slices.Contains(found, n)
 }
 
-// decideNames completes the two-phase commit of each pending name, as the company's leader would.
+// decideNames confirms the pending names that the directory has granted. The snapshot omits the others. Rejecting them instead
+// would store the refusal, and a retry with the same idempotency key could then never succeed.
 func (s *salvager) decideNames(c *state) error {
 	for _, n := range c.PendingNames() {
-		if c.TagState(n) == message.TagAdopting {
+		if c.TagState(n) == message.TagAdopting || !s.indexed(n) {
 			continue
 		}
 		m := nameStep(c, message.TagDecide, n)
-		if m.Status = message.Done; !s.indexed(n) {
-			m.Status = message.Aborted
-			m.Text = "the cluster stopped before the name was confirmed; nothing was changed"
-		}
+		m.Status = message.Done
 		if err := c.apply(m); err != nil {
 			return stepError(err, "decide the name %s", n.Name)
 		}
