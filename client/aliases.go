@@ -6,6 +6,7 @@ import (
 	"dmalloc/internal/core/image"
 	"dmalloc/internal/core/past"
 	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/raftlog"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/transport"
 )
@@ -37,6 +38,11 @@ type (
 	PictureMark    = picture.Mark
 	PictureLink    = picture.Link
 	PictureEvent   = picture.Event
+
+	// RaftView is the result of Heap.RaftLogs.
+	RaftView    = raftlog.View
+	RaftReplica = raftlog.Replica
+	RaftEntry   = raftlog.Entry
 
 	// Past reads the heap as of a snapshot. PastChange is one difference between two snapshots.
 	Past       = past.Heap

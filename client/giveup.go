@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -84,7 +83,7 @@ func (r *request) giveUp(ctx context.Context) error {
 	}
 	if len(owners) > 0 && 2*len(silent) >= len(owners) {
 		return message.Errorf(message.Unavailable, "company %s is unavailable: %s; %s; %s",
-			r.company, unreachableText(owners, silent), outcome, r.h.remedy(ctx, owners, "`revive` a node that is down, or `resume` one that is paused"))
+			r.company, rpc.NoMajority(owners, silent), outcome, r.h.remedy(ctx, owners, "`revive` a node that is down, or `resume` one that is paused"))
 	}
 	var why string
 	switch r.blocked.code {
@@ -115,17 +114,6 @@ func silenceText(nodes []message.NodeID) string {
 		return ""
 	}
 	return rpc.Nodes(nodes) + " did not respond"
-}
-
-// unreachableText explains why a company has no majority.
-func unreachableText(owners, silent []message.NodeID) string {
-	switch {
-	case len(owners) == 1:
-		return "its only owner is unreachable (" + rpc.Nodes(silent) + ")"
-	case len(silent) == 1:
-		return fmt.Sprintf("1 of its %d owners is unreachable (%s)", len(owners), rpc.Nodes(silent))
-	}
-	return fmt.Sprintf("%d of its %d owners are unreachable (%s)", min(len(silent), len(owners)), len(owners), rpc.Nodes(silent))
 }
 
 // prefixed returns separator + text, or "" if text is empty.

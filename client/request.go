@@ -172,6 +172,10 @@ func (r *request) run(ctx context.Context) result {
 		if err := r.fence(ctx); err != nil {
 			return result{m: r.m.Fail(err), outdated: true}
 		}
+		if n, ok := rpc.Pinned(ctx); ok && rpc.Pins(r.m) {
+			a, err := rpc.AskPinned(ctx, caller{r.h}, n, r.m)
+			return result{m: a, err: err, sent: r.sent || !rpc.IsDefinite(err)}
+		}
 		first, known := r.leader()
 		if known { // the common case, which avoids building the list of candidates
 			if end, over := r.try(ctx, first); over {

@@ -144,10 +144,10 @@ func problemText(c picture.Company) string {
 	}
 	away, all := 0, 0
 	for _, o := range c.Owners {
-		if o.Mark != picture.Joins {
-			all++
+		if !c.IsVoter(o) {
+			continue
 		}
-		if o.Mark == picture.Away {
+		if all++; o.Mark == picture.Away {
 			away++
 		}
 	}

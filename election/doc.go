@@ -13,8 +13,12 @@
 //	    If the same leader is observed again after a gap, it has led all along, and its tenure continues.
 //	ELECTION3  The tenures of a company are ordered by term and do not overlap. Only the last may be open.
 //	ELECTION4  Time never decreases: an event with an earlier time than the last one gets the time of the last one.
-//	ELECTION5  A history holds at most MaxCompany + 1 companies, with maxTenures tenures each. The oldest are dropped first.
+//	ELECTION5  A history holds at most MaxCompany + 1 companies, with maxTenures tenures and maxCampaigns campaigns each.
+//	    The oldest are dropped first.
 //	ELECTION6  Merging a single history returns it unchanged. The order of the merged histories does not matter.
+//
+// A campaign is one node's attempt to win a term. Each node records the vote requests and votes that it sends or receives
+// (Count). Explain combines the records of all nodes: a campaign gives a tenure its cause and votes, or else it has failed.
 //
 // A History has no clock: the caller passes the time in Unix milliseconds. Times below 1 are raised to 1, so that an end time
 // of 0 can mark an open tenure. A History is not safe for concurrent use. Nodes learn of an election at different moments and

@@ -9,8 +9,11 @@ import (
 	"dmalloc/message"
 )
 
-// maxTenures is the number of tenures that are kept for each company.
-const maxTenures = 256
+// The numbers of tenures and of campaigns that are kept for each company.
+const maxTenures, maxCampaigns = 256, 512
+
+// File is the name of the file in which a node saves its Record.
+const File = "elections.json"
 
 // History records the elections that one node has observed.
 type History struct {
@@ -23,6 +26,7 @@ type companyHistory struct {
 	last            int64  // time of the last event
 	leaderlessSince int64  // 0 while there is a leader, or while nothing is known
 	tenures         []message.Tenure
+	campaigns       []Campaign // in the order in which they were first seen
 }
 
 // New returns an empty history.
@@ -34,11 +38,7 @@ func (h *History) Observe(company message.CompanyID, term uint64, leader message
 	if company > message.MaxCompany || term == 0 && leader != message.NoNode {
 		return false // term 0 never has a leader
 	}
-	w := h.companies[company]
-	if w == nil {
-		w = &companyHistory{}
-		h.companies[company] = w
-	}
+	w := h.company(company)
 	if term < w.term { // ELECTION1
 		return false
 	}
@@ -54,6 +54,14 @@ func (h *History) Observe(company message.CompanyID, term uint64, leader message
 	}
 	w.term = term
 	return changed
+}
+
+// company returns the history of a company, and creates it if necessary.
+func (h *History) company(id message.CompanyID) *companyHistory {
+	if h.companies[id] == nil {
+		h.companies[id] = &companyHistory{}
+	}
+	return h.companies[id]
 }
 
 // Silent records that a node has not been heard from since the given time. If the node leads the company, its tenure ends at that

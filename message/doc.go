@@ -436,10 +436,12 @@
 //	                                               before this one; or op 17 LEADER_AGAIN if the leader is unknown, with
 //	                                               term: the highest that the node has seen, or 0
 //	32  DIRECTORY    epoch, value                  epoch, data: section 9
-//	33  STATUS, 34 STATS, 37 ELECTIONS             data (JSON)
+//	33  STATUS, 34 STATS                           data (JSON)
+//	37  ELECTIONS    value                         data (JSON): the leaders that the node saw; value 1: also the campaigns
 //	35  SQL          data: a read-only query       data (JSON): rows of this node's page table
 //	36  LOG          company, value                data (JSON): the last value operations, at most 10000; size 1: of
-//	                                               all companies
+//	                                               all companies; length 1: with tables, keys and times; length 2: the
+//	                                               replica's Raft state and the log entries that data selects instead
 //	58  GOROUTINES, 59 METRICS, 60 JOURNAL         data (text)
 //	137 TRACE        data: a cursor (JSON)         data (JSON): the next cursor, and the events that the node has recorded.
 //	                                               It records for 5 s after each request. The JSON may change between releases

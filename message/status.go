@@ -140,11 +140,23 @@ type LogLine struct {
 	Address   Addr      `json:"address,omitzero"` // 0 if the operation has no address
 	Size      uint64    `json:"size"`
 	Status    Code      `json:"-"`
+	// StoredKey is the key that the operation changed, with its table's ID. It does not leave the node.
+	StoredKey string `json:"-"`
+
+	// The remaining fields are set only for a LogRequest with Details, and never by an older program.
+	Table     string `json:"table,omitempty"` // the table or namespace
+	Key       string `json:"key,omitempty"`
+	AppliedUS int64  `json:"applied_us,omitempty"` // when the node applied it, in Unix microseconds; a restart applies it again
 }
 
 // String formats the line for display. It omits the address if the operation has none, as in "S1 lead".
 func (l LogLine) String() string {
-	if l.Address == 0 {
+	switch {
+	case l.Key != "":
+		return fmt.Sprintf("S%s %s %s %s", l.Actor, l.Operation, l.Table, Quote(l.Key))
+	case l.Table != "":
+		return fmt.Sprintf("S%s %s %s", l.Actor, l.Operation, l.Table)
+	case l.Address == 0:
 		return fmt.Sprintf("S%s %s", l.Actor, l.Operation)
 	}
 	return fmt.Sprintf("S%s %s %s", l.Actor, l.Operation, l.Address)

@@ -105,12 +105,16 @@ func (m *Message) MasterRequest() MasterRequest {
 type LogRequest struct {
 	Count        uint64
 	AllCompanies bool
+	Details      bool // include tables, keys and times
+	Raft         bool // return the replica's Raft state and log entries instead
 }
 
-func (v LogRequest) Operands() Operands { return Operands{Value: v.Count, Size: oneIf(v.AllCompanies)} }
+func (v LogRequest) Operands() Operands {
+	return Operands{Value: v.Count, Size: oneIf(v.AllCompanies), Length: oneIf(v.Details) | oneIf(v.Raft)<<1}
+}
 
 func (m *Message) LogRequest() LogRequest {
-	return LogRequest{Count: m.Value, AllCompanies: m.Size == 1}
+	return LogRequest{Count: m.Value, AllCompanies: m.Size == 1, Details: m.Length&1 != 0, Raft: m.Length&2 != 0}
 }
 
 // PulseRequest is a PULSE: section 14.

@@ -61,7 +61,7 @@ func TestViews(t *testing.T) {
 	pinView(t, (*Message).RegChangeRequest, RegChangeRequest{Planned: true, Epoch: 3}, Message{Value: 1, Size: 3})
 	pinView(t, (*Message).LiarsRequest, LiarsRequest{Step: 2, Node: 3}, Message{Value: 2, Size: 3})
 	pinView(t, (*Message).MasterRequest, MasterRequest{Node: 2, Clear: true}, Message{Value: 2, Size: 1})
-	pinView(t, (*Message).LogRequest, LogRequest{Count: 2, AllCompanies: true}, Message{Value: 2, Size: 1})
+	pinView(t, (*Message).LogRequest, LogRequest{Count: 2, AllCompanies: true, Details: true, Raft: true}, Message{Value: 2, Size: 1, Length: 3})
 	pinView(t, (*Message).PulseRequest, PulseRequest{After: 2, WaitMS: 3}, Message{Value: 2, Size: 3})
 	pinView(t, (*Message).VerifyRequest, VerifyRequest{Level: VerifyPages, WaitMS: 3}, Message{Size: 2, Value: 3})
 	pinView(t, (*Message).PingRequest, PingRequest{Echo: 2, AskShutdown: true}, Message{Value: 2, Size: 1})

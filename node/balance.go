@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/client/admin"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/server/owner"
 	"dmalloc/message"
@@ -73,7 +74,7 @@ func (n *Node) balanceLeaders() {
 		if !n.caughtUp(ctx, d.Company(c), to) {
 			return
 		}
-		if err := n.heap.Lead(ctx, c, to); err != nil && n.ctx.Err() == nil {
+		if err := admin.Rebalance(ctx, n.heap.AdminClient, c, to); err != nil && n.ctx.Err() == nil {
 			n.cfg.Log.Warn("failed to rebalance leadership", "company", c, "to", to, "error", err)
 			select {
 			case <-time.After(balanceRetryDelay):
@@ -100,11 +101,11 @@ func (n *Node) noteRestarts(d *message.Directory) {
 }
 
 // transferLeadership transfers a company's leadership in the background, unless a transfer is in progress.
-func (n *Node) transferLeadership(r *owner.Replica, to message.Owner) {
+func (n *Node) transferLeadership(r *owner.Replica, to message.Owner, cause string) {
 	n.spawn(func() {
 		ctx, cancel := context.WithTimeout(n.ctx, transferTimeout)
 		defer cancel()
-		_ = r.HandOver(ctx, to, n.documents.Hold)
+		_ = r.HandOver(ctx, to, cause, n.documents.Hold)
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/election"
+	"dmalloc/internal/server/raftstate"
 	"dmalloc/internal/server/statuswatch"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
@@ -36,7 +37,8 @@ func TestDeadLeaderTenureEndsAtLastContact(t *testing.T) {
 	for id, tr := range map[message.NodeID]*transport.Transport{0: leader, 1: here} {
 		tr.SetPeers(map[message.NodeID]transport.Peer{1 - id: {Address: listener.Addr().String()}})
 	}
-	n := &Node{cfg: Config{Log: slog.New(slog.DiscardHandler), ID: 1}, transport: here, election: election.New(), statusWatch: statuswatch.New(nil, statuswatch.Config{})}
+	n := &Node{cfg: Config{Log: slog.New(slog.DiscardHandler), ID: 1}, transport: here, statusWatch: statuswatch.New(nil, statuswatch.Config{})}
+	n.raftState = raftstate.New(nil, raftstate.Config{Dir: t.TempDir(), Now: n.now})
 	n.onLeaderChange(1, 2, 0)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -48,7 +50,8 @@ func TestDeadLeaderTenureEndsAtLastContact(t *testing.T) {
 		runtime.Gosched()
 	}
 	n.onLeaderChange(1, 3, 2)
-	all := n.election.History()
+	var all []message.Tenure
+	n.raftState.View(func(h *election.History) { all = h.History() })
 	if len(all) != 2 || all[0].ToMS > heard.UnixMilli()+1 || all[1].GapMS < 3 {
 		t.Errorf("the last contact with the leader was at %d: %+v", heard.UnixMilli(), all)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"dmalloc/election"
 	"dmalloc/internal/core/fault"
+	"dmalloc/internal/server/raftstate"
 	"dmalloc/internal/server/statuswatch"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
@@ -19,7 +20,8 @@ func TestSetFaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer link.Close()
-	n := &Node{cfg: Config{ID: 1, Settings: message.Settings{Nodes: 3}, Log: slog.New(slog.DiscardHandler)}, transport: link, election: election.New(), statusWatch: statuswatch.New(nil, statuswatch.Config{})}
+	n := &Node{cfg: Config{ID: 1, Settings: message.Settings{Nodes: 3}, Log: slog.New(slog.DiscardHandler)}, transport: link, statusWatch: statuswatch.New(nil, statuswatch.Config{})}
+	n.raftState = raftstate.New(nil, raftstate.Config{Dir: t.TempDir(), Now: n.now})
 	n.SetFaults(fault.View{DiskFull: true, DiskSlow: time.Second, Clock: time.Hour, Links: map[message.NodeID]fault.Link{0: {Cut: true}, 2: {Delay: time.Second, Drop: 0.5}}})
 	if full, slow := n.disk.State(); !full || slow != time.Second {
 		t.Errorf("the disk is %v, %v", full, slow)
@@ -29,7 +31,8 @@ func TestSetFaults(t *testing.T) {
 	}
 	begin := time.Now()
 	n.onLeaderChange(1, 1, 0) // records an election at the skewed time
-	all := n.election.History()
+	var all []message.Tenure
+	n.raftState.View(func(h *election.History) { all = h.History() })
 	if len(all) != 1 || all[0].FromMS < begin.Add(time.Hour).UnixMilli() {
 		t.Errorf("with a clock an hour fast: %+v, and it is %v", all, begin)
 	}

@@ -7,6 +7,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"dmalloc/election"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/server/service"
@@ -194,22 +195,6 @@ func answerStats(n *Node, m *message.Message, reply func(*message.Message)) {
 	reply(a)
 }
 
-func answerElections(n *Node, m *message.Message, reply func(*message.Message)) {
-	n.electMu.Lock()
-	tenures := n.election.History()
-	n.electMu.Unlock()
-	a := m.Answer(message.Done, "")
-	a.Data = message.JSON(tenures)
-	reply(a)
-}
-
-func answerWhoIsLeader(n *Node, m *message.Message, reply func(*message.Message)) {
-	n.electMu.Lock()
-	a := n.election.Answer(m)
-	n.electMu.Unlock()
-	reply(a)
-}
-
 // answerLeader handles LEADER. It transfers the leadership of a company that this node leads to the node in m.Value.
 func answerLeader(n *Node, m *message.Message, reply func(*message.Message)) {
 	r := n.owners.Replica(m.Company)
@@ -250,7 +235,11 @@ func answerLeader(n *Node, m *message.Message, reply func(*message.Message)) {
 			if n.isMaster(n.directory.Load()) {
 				n.master.yield(m.Company, term)
 			}
-			n.transferLeadership(r, o) // the client checks the outcome, and asks again
+			cause := election.Transfer
+			if m.Text == election.Rebalance {
+				cause = m.Text
+			}
+			n.transferLeadership(r, o, cause) // the client checks the outcome, and asks again
 			reply(m.Answer(message.Done, ""))
 			return
 		}
@@ -292,11 +281,4 @@ func (n *Node) runSlow(m *message.Message, reply func(*message.Message), timeout
 func answerSQL(n *Node, m *message.Message, reply func(*message.Message)) {
 	text := string(m.Data)
 	n.query(m, reply, queryTimeout, func(ctx context.Context) (any, error) { return n.table.Query(ctx, text, 0) })
-}
-
-func answerLog(n *Node, m *message.Message, reply func(*message.Message)) {
-	n.query(m, reply, queryTimeout, func(context.Context) (any, error) {
-		q := m.LogRequest()
-		return n.table.Log(m.Company, q.AllCompanies, int(min(q.Count, 10_000))), nil
-	})
 }

@@ -21,7 +21,6 @@ import (
 
 	"dmalloc/certs"
 	"dmalloc/client"
-	"dmalloc/election"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/fault"
 	"dmalloc/internal/core/founding"
@@ -36,6 +35,7 @@ import (
 	"dmalloc/internal/server/owner"
 	"dmalloc/internal/server/pagetable"
 	"dmalloc/internal/server/quorum"
+	"dmalloc/internal/server/raftstate"
 	"dmalloc/internal/server/receipts"
 	"dmalloc/internal/server/recorder"
 	"dmalloc/internal/server/resources"
@@ -138,15 +138,13 @@ type Node struct {
 	statusWatch *statuswatch.Server
 	recorder    *recorder.Recorder
 	resources   *resources.Service
+	raftState   *raftstate.Server
 
 	directory       atomic.Pointer[message.Directory]
 	directorySource atomic.Pointer[message.Directory] // the value from which directory was derived
 	directoryJSON   atomic.Pointer[encodedDirectory]
 	launcherPeers   atomic.Pointer[[]message.Node] // addresses from the launcher
 	discoveredPeers atomic.Pointer[[]message.Node] // addresses from package discovery
-
-	electMu  sync.Mutex
-	election *election.History
 
 	unannounced unannouncedGenerations
 	inflight    inflight // repeatable requests that are not answered yet
@@ -202,7 +200,7 @@ func Start(cfg Config) (_ *Node, err error) {
 		cfg.DiskSpace = func() (free, total uint64) { return resources.DiskSpace(cfg.Dir) }
 	}
 	n := &Node{cfg: cfg, stats: stats.New(), started: time.Now(), querySlots: make(chan struct{}, maxQueries),
-		election: election.New(), failure: make(chan error, 1), left: make(chan struct{}), announced: make(chan struct{}), preferredPending: map[message.CompanyID]bool{}, removable: map[replicaKey]bool{}, failedStarts: map[replicaKey]time.Time{}, sealing: map[replicaKey]bool{}, membershipChanges: membershipChanges{}, wake: make(chan struct{}, 1)}
+		failure: make(chan error, 1), left: make(chan struct{}), announced: make(chan struct{}), preferredPending: map[message.CompanyID]bool{}, removable: map[replicaKey]bool{}, failedStarts: map[replicaKey]time.Time{}, sealing: map[replicaKey]bool{}, membershipChanges: membershipChanges{}, wake: make(chan struct{}, 1)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.audit = audit.New(cfg.Log, n.directory.Load)
 	n.starting.Store(cfg.Discovery != nil)
@@ -298,7 +296,7 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 	stored := n.identity.Version // after a restart, the directory does not show an upgrade until its log is replayed
 	n.owners, err = owner.Open(owner.Config{
 		Node: n.cfg.ID, Incarnation: n.cfg.Incarnation, Settings: n.cfg.Settings, Dir: n.cfg.Dir,
-		Carrier: n.transport, Inbox: &n.inbox, Observer: host{n}, OnLeader: n.onLeaderChange, OnVote: n.statusWatch.RecordVote, Recorder: n.recorder,
+		Carrier: n.transport, Inbox: &n.inbox, Observer: host{n}, OnLeader: n.onLeaderChange, OnVote: n.statusWatch.RecordVote, OnBallot: n.raftState.Count, Recorder: n.recorder,
 		ObserveEntry:     func(wait, commit time.Duration) { n.stats.Queue.Add(wait); n.stats.Commit.Add(commit) },
 		ObserveReadIndex: n.stats.ReadIndex.Add, ObserveStages: n.audit.Stages, Disk: &n.disk, Failed: n.fail, Now: n.now, Uptime: n.cfg.Uptime, Leaving: n.identity.beingDeleted(),
 		BatchReplies: n.transport.BatchReplies, Stalls: n.stalls, Ask: host{n}.send, BeforeCompact: n.receipts.Sync, Journal: n.identity.journal(), AlignTimers: n.cfg.AlignTimers, StartupGrace: n.startupGrace(),

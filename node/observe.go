@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/election"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/events"
 	"dmalloc/internal/server/owner"
@@ -137,16 +138,23 @@ func (n *Node) overrideSettings(d *message.Directory) {
 func (n *Node) onLeaderChange(id message.CompanyID, term uint64, leader message.NodeID) {
 	defer n.statusWatch.Notify()
 	now := n.now()
-	n.electMu.Lock()
-	defer n.electMu.Unlock()
-	if old, _, ok := n.election.WhoIs(id); ok && old != leader {
-		if since := n.lastContact(id, old); !since.IsZero() && time.Since(since) > n.maxLeaderSilence() {
-			n.election.Silent(id, old, now.Add(-time.Since(since)).UnixMilli())
+	n.raftState.Update(func(h *election.History) (changed bool) {
+		if old, _, ok := h.WhoIs(id); ok && old != leader {
+			if since := n.lastContact(id, old); !since.IsZero() && time.Since(since) > n.maxLeaderSilence() {
+				changed = h.Silent(id, old, now.Add(-time.Since(since)).UnixMilli())
+			}
 		}
-	}
-	if n.election.Observe(id, term, leader, now.UnixMilli()) && leader != message.NoNode {
-		events.Elected(n.cfg.Log, id, term, leader)
-	}
+		if !h.Observe(id, term, leader, now.UnixMilli()) {
+			return changed
+		}
+		if leader == n.cfg.ID {
+			h.Won(id, term, leader, now.UnixMilli())
+		}
+		if leader != message.NoNode {
+			events.Elected(n.cfg.Log, id, term, leader)
+		}
+		return true
+	})
 }
 
 // lastContact returns when this node last heard from a company's leader. If the leader is this node, it returns when it last heard
@@ -177,11 +185,10 @@ func (n *Node) maxLeaderSilence() time.Duration {
 
 // forgetLeader records that a company's leader is unknown, because the local replica was deleted and sees no more elections.
 func (n *Node) forgetLeader(id message.CompanyID) {
-	n.electMu.Lock()
-	defer n.electMu.Unlock()
-	if _, term, ok := n.election.WhoIs(id); ok {
-		n.election.Observe(id, term, message.NoNode, n.now().UnixMilli())
-	}
+	n.raftState.Update(func(h *election.History) bool {
+		_, term, ok := h.WhoIs(id)
+		return ok && h.Observe(id, term, message.NoNode, n.now().UnixMilli())
+	})
 }
 
 // pageTableSource gives the page table access to a replica's state.

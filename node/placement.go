@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/election"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/server/member"
 	"dmalloc/internal/server/owner"
@@ -165,7 +166,7 @@ func (n *Node) transferToPreferred(r *owner.Replica) {
 		defer cancel()
 		applied := r.Status().Applied
 		if n.heap.Applied(ctx, first.Node, r.ID, first.Replica) >= applied {
-			n.transferLeadership(r, first) // a failure is harmless, because the company still has a leader
+			n.transferLeadership(r, first, election.Rebalance) // a failure is harmless, because the company still has a leader
 			delete(n.preferredPending, r.ID)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/election"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
@@ -124,7 +125,7 @@ func (n *Node) balanceInitialLeaders(ctx context.Context) {
 			c := n.directory.Load().Company(r.ID)
 			if first := c.Owners[0]; r.Leads() && !ownedByMaster(n.directory.Load(), c) && first.Node != n.cfg.ID && !first.Joining {
 				mine++
-				transfers.Go(func() { _ = r.HandOver(ctx, first, n.documents.Hold) }) // the next round retries a failure
+				transfers.Go(func() { _ = r.HandOver(ctx, first, election.Rebalance, n.documents.Hold) }) // the next round retries a failure
 			}
 		}
 		transfers.Wait()

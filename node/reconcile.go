@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"dmalloc/election"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/server/events"
@@ -227,7 +228,7 @@ func (n *Node) reconcileMembership(r *owner.Replica, audit bool) {
 			return // retry at a later tick
 		}
 		if step.Kind == ring.Handover { // the new leader continues the change
-			n.transferLeadership(r, message.Owner{Node: step.Node, Replica: step.Replica})
+			n.transferLeadership(r, message.Owner{Node: step.Node, Replica: step.Replica}, election.Rebalance)
 			return
 		}
 		if err := r.ChangeMembership(ctx, step, d.Node(step.Node).Incarnation, configChangeID); err != nil {

@@ -10,6 +10,7 @@ import (
 	"dmalloc/internal/server/keyviews"
 	"dmalloc/internal/server/naming"
 	"dmalloc/internal/server/pagers"
+	"dmalloc/internal/server/raftstate"
 	"dmalloc/internal/server/rebalance"
 	"dmalloc/internal/server/receipts"
 	"dmalloc/internal/server/recorder"
@@ -45,6 +46,9 @@ func (n *Node) openServices() (err error) {
 		Memory: n.cfg.Memory, DiskSpace: n.cfg.DiskSpace, SyncDelay: func() time.Duration { _, slow := n.disk.State(); return slow },
 		Admitted: n.startRecorded, Down: n.dead, Refresh: n.refreshDirectory, Fail: n.fail,
 	})
+	n.raftState = raftstate.New(host{n}, raftstate.Config{
+		Dir: n.cfg.Dir, Now: n.now, Election: n.cfg.Settings.ElectionTimeout(), Operations: n.table.Log,
+	})
 	commands, faults, err := n.newControlPlane()
 	if err != nil {
 		return err
@@ -65,6 +69,7 @@ func (n *Node) openServices() (err error) {
 		keyviews.New(host{n}),
 		pagers.New(host{n}),
 		n.statusWatch.Service(),
+		n.raftState.Service(),
 		service.Service{Name: "recorder", Handlers: map[message.Op]service.Handler{message.TRACE: n.recorder.Handle}, Tick: n.recorder.Expire},
 		n.resources.Service(),
 		n.newDiscovery().Service(),

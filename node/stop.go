@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/election"
 	"dmalloc/internal/server/owner"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -77,7 +78,7 @@ func (n *Node) resign(ctx context.Context) error {
 				transfers.Go(func() {
 					ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 					defer cancel()
-					_ = r.HandOver(ctx, to, n.documents.Hold) // the next round tries again
+					_ = r.HandOver(ctx, to, election.Shutdown, n.documents.Hold) // the next round tries again
 				})
 			}
 		}

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"sort"
 	"time"
 
@@ -18,6 +17,9 @@ import (
 // callHome sends a request to the user's node or, if that does not answer, to the next node that does. It probes a node that
 // has been quiet first, so that a dead node does not use up the timeout.
 func (ac AdminClient) callHome(ctx context.Context, m func() *message.Message, timeout time.Duration) (*message.Message, error) {
+	if n, ok := rpc.Pinned(ctx); ok {
+		return rpc.AskNode(ctx, ac.backend, n, m())
+	}
 	d := ac.backend.Directory()
 	var last error
 	around := d.From(ac.backend.FirstNode())
@@ -69,44 +71,6 @@ func (ac AdminClient) SQL(ctx context.Context, query string) (message.Rows, erro
 	decoder.UseNumber() // SQLite's integers have 64 bits, a float64 keeps 53
 	err = decoder.Decode(&rows)
 	return rows, err
-}
-
-// Log returns the last count operations of one company, or of all companies if all is set. They come from the page table of
-// the user's node, or from an owner's if that node has no replica of the company.
-func (ac AdminClient) Log(ctx context.Context, company message.CompanyID, all bool, count int) ([]message.LogLine, error) {
-	if err := scope.Refuse(ctx); err != nil {
-		return nil, err
-	}
-	d := ac.backend.Directory()
-	if !all && d.Company(company) == nil {
-		return nil, message.Errorf(message.InvalidArgument, "company %s does not exist; company IDs range from 0 to %d", company, len(d.Companies)-1)
-	}
-	ask := func() *message.Message {
-		m := message.New(message.LOG)
-		m.Company = company
-		message.Set(m, message.LogRequest{Count: uint64(count), AllCompanies: all})
-		return m
-	}
-	var a *message.Message
-	var err error
-	if all || slices.ContainsFunc(d.Company(company).Owners, func(o message.Owner) bool { return o.Node == ac.backend.ConnectedNode() }) {
-		a, err = ac.callHome(ctx, ask, 5*time.Second)
-	} else {
-		// The user's node has no replica of the company, so ask an owner.
-		err = message.Errorf(message.Unavailable, "all owners of company %s (%s) are unreachable; restart one of them", company, rpc.Nodes(d.Company(company).OwnerNodes()))
-		for _, o := range d.Company(company).Owners {
-			if got, e := ac.backend.Call(ctx, o.Node, ask(), rpc.StatusWait); e == nil && got.Status == message.Done {
-				a, err = got, nil
-				break
-			}
-		}
-	}
-	if err != nil {
-		return nil, err
-	}
-	var lines []message.LogLine
-	err = json.Unmarshal(a.Data, &lines)
-	return lines, err
 }
 
 // Stats returns the counters and latencies of all nodes that answer, sorted by node ID.

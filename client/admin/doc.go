@@ -6,7 +6,8 @@
 //	health       Status                                    status.go
 //	inventory    Directory, Nodes, Companies               inventory.go
 //	diagnostics  SQL, Log, Stats                           diagnostics.go
-//	history      Chronicle, Elections, TookOver            history.go
+//	history      Chronicle, (Explain)Elections, TookOver   history.go
+//	logs         Log, RaftLogs, OnNode                     logs.go
 //	monitoring   Picture, WatchPicture, Graph, WatchGraph  picture.go, graph.go
 //	leadership   Lead, LeadAll, ClearMaster, Failover       leadership.go, failover.go
 //	repair       Verify, Recover                           verify.go, recovery.go

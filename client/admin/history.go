@@ -37,6 +37,29 @@ func (ac AdminClient) Elections(ctx context.Context) ([]message.Tenure, error) {
 	return election.Merge(all...), ctx.Err()
 }
 
+// ExplainElections is Elections with the cause and the votes of each term, and with the elections that failed.
+func (ac AdminClient) ExplainElections(ctx context.Context) (election.Report, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return election.Report{}, err
+	}
+	var records []election.Record
+	m := message.New(message.ELECTIONS)
+	m.Value = election.AskRecord
+	rpc.BroadcastMessage(ctx, ac.backend, m, func(_ message.NodeID, a *message.Message) {
+		var r election.Record
+		if json.Unmarshal(a.Data, &r) == nil || json.Unmarshal(a.Data, &r.Tenures) == nil { // the latter from an older version
+			records = append(records, r)
+		}
+	})
+	if len(records) == 0 && ctx.Err() == nil {
+		return election.Report{}, message.Errorf(message.Unavailable, "cannot list the elections: no node answered; run `status`")
+	}
+	soon, cancel := context.WithTimeout(ctx, rpc.StatusWait)
+	defer cancel()
+	events, _ := ac.Chronicle(soon, 0, 0) // without them, the report does not say what happened to a leader
+	return election.Explain(records, events), ctx.Err()
+}
+
 // failoverFromHistory finds the companies that a node led at time atMS, and splits them into those that have elected a
 // leader since, which may be the same node, and those that have not. elections is sorted by company and time.
 func failoverFromHistory(elections []message.Tenure, node message.NodeID, atMS int64) (f Failover) {

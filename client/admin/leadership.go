@@ -9,12 +9,22 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/election"
 	"dmalloc/message"
 )
 
 // Lead transfers the leadership of a company to a node, and returns when that node leads. The error is InvalidArgument if
 // the node is not an owner of the company.
 func (ac AdminClient) Lead(ctx context.Context, company message.CompanyID, node message.NodeID) error {
+	return ac.lead(ctx, company, node, false)
+}
+
+// Rebalance is Lead for a transfer that the cluster has decided on itself, which the election history records. Only nodes need it.
+func Rebalance(ctx context.Context, ac AdminClient, company message.CompanyID, node message.NodeID) error {
+	return ac.lead(ctx, company, node, true)
+}
+
+func (ac AdminClient) lead(ctx context.Context, company message.CompanyID, node message.NodeID, rebalance bool) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
@@ -35,7 +45,9 @@ func (ac AdminClient) Lead(ctx context.Context, company message.CompanyID, node 
 	}
 	for {
 		m := message.New(message.LEADER)
-		m.Value = uint64(node)
+		if m.Value = uint64(node); rebalance {
+			m.Text = election.Rebalance
+		}
 		a, err := ac.backend.Do(ctx, company, m)
 		if err == nil {
 			err = a.Err()

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"dmalloc/election"
 	"dmalloc/message"
 )
 
@@ -46,14 +47,14 @@ type targetFile struct {
 // other nodes.
 const snapshotsDir = "snapshots"
 
-// corruptibleFiles lists a node's data files in name order. It skips snapshots, system files, lock files, empty files and the
-// copy of cluster.json.
+// corruptibleFiles lists a node's data files in name order. It skips snapshots, system files, lock files, empty files, the
+// copy of cluster.json and the election history, without which a node starts.
 func corruptibleFiles(dir string) (all []targetFile, err error) {
 	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err == nil && e.IsDir() && (path == filepath.Join(dir, snapshotsDir) || path != dir && isForeign(dir, e.Name())) {
 			return fs.SkipDir
 		}
-		if err != nil || isSystemFile(e.Name()) || !e.Type().IsRegular() || path == filepath.Join(dir, clusterFile) || strings.EqualFold(strings.TrimPrefix(filepath.Ext(e.Name()), "."), "lock") || strings.EqualFold(e.Name(), "lock") {
+		if err != nil || isSystemFile(e.Name()) || !e.Type().IsRegular() || path == filepath.Join(dir, clusterFile) || strings.HasPrefix(e.Name(), election.File) || strings.EqualFold(strings.TrimPrefix(filepath.Ext(e.Name()), "."), "lock") || strings.EqualFold(e.Name(), "lock") {
 			return err
 		}
 		size, err := usedSize(path)

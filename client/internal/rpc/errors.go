@@ -3,6 +3,7 @@ package rpc
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 
 	"dmalloc/message"
@@ -52,4 +53,15 @@ func Nodes(nodes []message.NodeID) string {
 		return "node " + nodes[0].String()
 	}
 	return "nodes " + strings.ReplaceAll(NodeList(nodes[:last]), ",", ", ") + " and " + nodes[last].String()
+}
+
+// NoMajority explains why a company has no majority.
+func NoMajority(owners, silent []message.NodeID) string {
+	switch {
+	case len(owners) == 1:
+		return "its only owner is unreachable (" + Nodes(silent) + ")"
+	case len(silent) == 1:
+		return fmt.Sprintf("1 of its %d owners is unreachable (%s)", len(owners), Nodes(silent))
+	}
+	return fmt.Sprintf("%d of its %d owners are unreachable (%s)", min(len(silent), len(owners)), len(owners), Nodes(silent))
 }

@@ -91,13 +91,22 @@ func Change(ctx context.Context, c Caller, op message.Op, v any) error {
 // Broadcast sends op to all nodes in parallel, and calls f with each successful reply that arrives within [StatusWait]. Calls
 // of f do not overlap.
 func Broadcast(ctx context.Context, c Caller, op message.Op, f func(n message.NodeID, a *message.Message)) {
+	BroadcastMessage(ctx, c, message.New(op), f)
+}
+
+// BroadcastMessage is Broadcast for a request with arguments. With a pinned context, both ask only that node.
+func BroadcastMessage(ctx context.Context, c Caller, m *message.Message, f func(n message.NodeID, a *message.Message)) {
 	var (
 		wg sync.WaitGroup
 		mu sync.Mutex
 	)
+	only, pinned := Pinned(ctx)
 	for _, n := range c.Directory().Present() {
+		if pinned && n.ID != only {
+			continue
+		}
 		wg.Go(func() {
-			a, err := c.Call(ctx, n.ID, message.New(op), StatusWait)
+			a, err := c.Call(ctx, n.ID, new(*m), StatusWait)
 			if err == nil && a.Status == message.Done {
 				mu.Lock()
 				defer mu.Unlock()

@@ -246,7 +246,7 @@ func (c *Company) applyItems(e *entry, m *message.Message, items []message.Item,
 				at, places = places[0], places[1:]
 			}
 			c.setKey(e, x, at)
-			c.log(e, m, 0, uint64(len(x.Data)))
+			c.logKey(e, m, x.Key, uint64(len(x.Data)))
 			continue
 		case x.Kind == message.TakeBlock || x.Kind == message.FreeBlock:
 			acks = strongerAcks(acks, c.changeBlock(e, m, x))
@@ -583,4 +583,14 @@ func (c *Company) verifyChanges() (err error) {
 		return err == nil
 	})
 	return err
+}
+
+// logKey is log for a change of a key. It shares the string of the KeyChange, if there is one, to save an allocation.
+func (c *Company) logKey(e *entry, m *message.Message, key []byte, size uint64) {
+	c.log(e, m, 0, size)
+	if n := len(e.Keys); n > 0 && e.Keys[n-1].Key == string(key) {
+		e.Log[len(e.Log)-1].StoredKey = e.Keys[n-1].Key
+	} else {
+		e.Log[len(e.Log)-1].StoredKey = string(key)
+	}
 }

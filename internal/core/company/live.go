@@ -120,7 +120,7 @@ func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) by
 		return PageNoSpace
 	}
 	c.setKeyAs(e, &items[0], append(places, 0)[0], r.Version)
-	c.log(e, m, 0, uint64(len(r.Edit)))
+	c.logKey(e, m, r.Key, uint64(len(r.Edit)))
 	return PagedOut
 }
 

@@ -34,7 +34,8 @@ type Timeline struct {
 	changed         map[message.NodeID]change // the latest state of each node's process in the event log
 	silent          map[message.NodeID]bool   // nodes that were reported as unreachable
 	leaderlessSince map[message.CompanyID]int64
-	terms           map[message.CompanyID]uint64 // the highest term in the election records
+	terms           map[message.CompanyID]uint64                    // the highest term in the election records
+	moveCauses      map[message.CompanyID]map[message.NodeID]string // while a company has learners: why an owner may be replaced
 	previous        *State
 	verdict         verdictChange // the last one reported
 	next            verdictChange // the candidate that is being debounced
@@ -96,10 +97,10 @@ func (y *Timeline) Behind(s *State) bool {
 func (s *State) slim() *State {
 	t := &State{AtMS: s.AtMS, Companies: make([]Company, len(s.Companies))}
 	for _, n := range s.Nodes {
-		t.Nodes = append(t.Nodes, Node{ID: n.ID, State: n.State, SinceMS: n.SinceMS})
+		t.Nodes = append(t.Nodes, Node{ID: n.ID, State: n.State, Detector: n.Detector, SinceMS: n.SinceMS, Leaving: n.Leaving})
 	}
 	for i, c := range s.Companies {
-		t.Companies[i] = Company{ID: c.ID, Owners: slices.Clone(c.Owners)}
+		t.Companies[i] = Company{ID: c.ID, Owners: slices.Clone(c.Owners), Learners: c.Learners}
 	}
 	return t
 }
@@ -248,11 +249,26 @@ func (y *Timeline) addReachability(s *State, n *Node) {
 	}
 }
 
-// addOwnerChanges reports changes of the companies' voters.
+// noteMoveCauses adds to causes the reasons, if s shows any, to replace the owners of a company.
+func noteMoveCauses(causes map[message.NodeID]string, s *State, owners []message.NodeID) {
+	for _, n := range s.Nodes {
+		switch {
+		case causes[n.ID] != "" || !slices.Contains(owners, n.ID):
+		case n.Leaving:
+			causes[n.ID] = "was leaving the cluster"
+		case n.State == "dead" || n.State == "paused":
+			causes[n.ID] = "was " + n.State
+		case n.State != "alive" && n.State != "starting" || n.Detector == "dead":
+			causes[n.ID] = "was unreachable"
+		}
+	}
+}
+
+// addOwnerChanges reports changes of the companies' voters, with their causes.
 func (y *Timeline) addOwnerChanges(before, now *State) {
 	voters := func(c Company) (all []message.NodeID) {
 		for _, o := range c.Owners {
-			if o.Mark != Joins {
+			if c.IsVoter(o) {
 				all = append(all, o.Node)
 			}
 		}
@@ -261,6 +277,9 @@ func (y *Timeline) addOwnerChanges(before, now *State) {
 	without := func(all, out []message.NodeID) []message.NodeID {
 		return slices.DeleteFunc(slices.Clone(all), func(n message.NodeID) bool { return slices.Contains(out, n) })
 	}
+	if y.moveCauses == nil {
+		y.moveCauses = map[message.CompanyID]map[message.NodeID]string{}
+	}
 	for _, c := range now.Companies {
 		i, known := slices.BinarySearchFunc(before.Companies, c.ID, func(b Company, id message.CompanyID) int { return cmp.Compare(b.ID, id) })
 		if !known {
@@ -268,6 +287,17 @@ func (y *Timeline) addOwnerChanges(before, now *State) {
 		}
 		was, is := voters(before.Companies[i]), voters(c)
 		came, left := without(is, was), without(was, is)
+		causes := y.moveCauses[c.ID]
+		if delete(y.moveCauses, c.ID); len(c.Learners)+len(came)+len(left) == 0 {
+			continue
+		}
+		if causes == nil {
+			causes = map[message.NodeID]string{}
+		}
+		noteMoveCauses(causes, before, was)
+		if noteMoveCauses(causes, now, was); len(c.Learners) > 0 { // the old owner may be back before its successor has caught up
+			y.moveCauses[c.ID] = causes
+		}
 		text := ""
 		switch {
 		case len(came) > 0 && len(left) > 0:
@@ -278,6 +308,14 @@ func (y *Timeline) addOwnerChanges(before, now *State) {
 			text = fmt.Sprintf("%s: removed %s from the owners", c.ID.Name(), nodes(left))
 		default:
 			continue
+		}
+		switch i := slices.IndexFunc(left, func(n message.NodeID) bool { return causes[n] != "" }); {
+		case i >= 0:
+			text += fmt.Sprintf(", because node %s %s", left[i], causes[left[i]])
+		case len(left) == 0:
+			text += ", because it had too few"
+		case len(came) > 0:
+			text += ", to balance the replicas"
 		}
 		y.add(Event{AtMS: now.AtMS, Kind: "member", Text: text})
 	}

@@ -122,7 +122,23 @@ func TestOwnersMove(t *testing.T) {
 	for _, s := range []*State{before, joins, after} {
 		y.Tell(s, nil, nil)
 	}
-	if got := lines(after.Events); got != "3.0 member: company 1: node 3 replaced node 0\n" {
+	if got := lines(after.Events); got != "3.0 member: company 1: node 3 replaced node 0, to balance the replicas\n" {
+		t.Error(got)
+	}
+}
+
+// A learner that is unreachable has the mark Away, and is still no voter. The cause is the one at the start of the move.
+func TestMoveWithUnreachableLearner(t *testing.T) {
+	var y Timeline
+	before, joins, after := at(1, ""), at(2, ""), at(3, "")
+	before.Nodes[0].State = "dead"
+	joins.Companies[1].Owners = append(slices.Clone(before.Companies[1].Owners), Owner{3, Away})
+	joins.Companies[1].Learners = []message.NodeID{3}
+	after.Companies[1].Owners = append(slices.Clone(before.Companies[1].Owners[1:]), Owner{3, Owns})
+	for _, s := range []*State{before, joins, after} {
+		y.Tell(s, nil, nil)
+	}
+	if got := lines(after.Events); got != "3.0 member: company 1: node 3 replaced node 0, because node 0 was dead\n" {
 		t.Error(got)
 	}
 }

@@ -57,7 +57,7 @@ func (v View) node(n health.Node) Node {
 		x.Master = *m == n.ID
 	}
 	if d != nil {
-		x.Host, x.Address, x.HTTP = d.Host, d.Address, d.HTTP
+		x.Host, x.Address, x.HTTP, x.Leaving = d.Host, d.Address, d.HTTP, d.Leaving
 	}
 	for _, c := range v.Report.Companies {
 		if c.Leader != nil && *c.Leader == n.ID {
@@ -83,6 +83,9 @@ func (v View) company(c health.Company) Company {
 	}
 	for _, o := range d.Owners {
 		x.Owners = append(x.Owners, Owner{o.Node, mark(c, o, x.Votes)})
+		if o.Joining {
+			x.Learners = append(x.Learners, o.Node)
+		}
 		if s, ok := v.Statuses[o.Node]; ok && !o.Joining {
 			for _, r := range s.Replicas {
 				if r.Company == c.ID && r.Replica == o.Replica && r.Applied >= x.Applied {

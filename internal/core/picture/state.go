@@ -1,6 +1,8 @@
 package picture
 
 import (
+	"slices"
+
 	"dmalloc/internal/core/health"
 	"dmalloc/message"
 )
@@ -33,6 +35,7 @@ type Node struct {
 	SinceMS     int64               `json:"since_ms,omitempty"` // when it entered this state, if known
 	Detector    string              `json:"detector,omitempty"` // the state that most other nodes' failure detectors report
 	CatchingUp  bool                `json:"catching_up,omitempty"`
+	Leaving     bool                `json:"leaving,omitempty"` // it is being removed from the cluster
 	Host        string              `json:"host,omitempty"`
 	Address     string              `json:"address,omitempty"`
 	HTTP        string              `json:"http,omitempty"`
@@ -53,8 +56,9 @@ type Company struct {
 	ID          message.CompanyID `json:"id"`
 	Base        message.Addr      `json:"base,omitempty"` // start of its address window; the directory has none
 	State       health.State      `json:"state"`
-	Why         string            `json:"why,omitempty"` // what is wrong with it
-	Owners      []Owner           `json:"owners"`        // by node
+	Why         string            `json:"why,omitempty"`      // what is wrong with it
+	Owners      []Owner           `json:"owners"`             // by node
+	Learners    []message.NodeID  `json:"learners,omitempty"` // the owners that do not vote yet, whatever their marks
 	Leader      *message.NodeID   `json:"leader,omitempty"`
 	Term        uint64            `json:"term"`
 	Applied     uint64            `json:"applied"` // the last applied log entry; the company is unchanged while this is
@@ -116,4 +120,9 @@ type Event struct {
 	AtMS int64  `json:"at_ms"`
 	Kind string `json:"kind"` // node, leader, fault, verdict, drill, member
 	Text string `json:"text"`
+}
+
+// IsVoter reports whether an owner of the company counts toward its majority.
+func (c *Company) IsVoter(o Owner) bool {
+	return o.Mark != Joins && !slices.Contains(c.Learners, o.Node)
 }

@@ -1,6 +1,7 @@
 package events
 
 import (
+	"cmp"
 	"slices"
 
 	"dmalloc/message"
@@ -43,7 +44,7 @@ func (r *Recorder) placement(old, now *message.Directory) {
 		case c.Generation != was.Generation:
 			r.log.Info("company was recovered or restored", "company", c.ID, "generation", c.Generation, "owners", voters(c))
 		default:
-			r.owners(c.ID, voters(was), voters(c))
+			r.owners(was, c, now)
 		}
 	}
 	if before, after := registerNodes(old), registerNodes(now); !slices.Equal(before, after) {
@@ -56,18 +57,38 @@ func (r *Recorder) placement(old, now *message.Directory) {
 	}
 }
 
-func (r *Recorder) owners(company message.CompanyID, before, after []message.NodeID) {
+// owners logs the changes of a company's voters.
+func (r *Recorder) owners(was, is *message.Company, d *message.Directory) {
+	company, before, after := is.ID, voters(was), voters(is)
+	for _, o := range is.Owners { // a node may be back before its successor has caught up, so note the cause now
+		at := slices.IndexFunc(is.Owners, func(x message.Owner) bool { return o.Instead != 0 && x.Replica == o.Instead })
+		if at >= 0 && !slices.Contains(was.Owners, o) {
+			r.moveCauses[company] = r.moveCause(d, is.Owners[at].Node)
+		}
+	}
 	left, came := without(before, after), without(after, before)
 	moved := min(len(left), len(came))
 	for i := range moved {
-		r.log.Info("replica moved", "company", company, "from", left[i], "to", came[i])
+		r.log.Info("replica moved", "company", company, "from", left[i], "to", came[i], "cause", cmp.Or(r.moveCauses[company], r.moveCause(d, left[i])))
+		delete(r.moveCauses, company)
 	}
 	for _, n := range came[moved:] {
-		r.log.Info("replica added", "company", company, "node", n)
+		r.log.Info("replica added", "company", company, "node", n, "cause", "too few replicas")
 	}
 	for _, n := range left[moved:] {
-		r.log.Info("replica removed", "company", company, "node", n)
+		r.log.Info("replica removed", "company", company, "node", n, "cause", r.moveCause(d, n))
 	}
+}
+
+// moveCause says why a replica would leave a node now.
+func (r *Recorder) moveCause(d *message.Directory, id message.NodeID) string {
+	if n := d.Node(id); n != nil && (n.Leaving || n.Gone) {
+		return "node leaving"
+	}
+	if _, down := r.down[id]; down {
+		return "node down"
+	}
+	return "rebalance"
 }
 
 // voters returns the nodes whose replicas of a company have caught up.

@@ -40,6 +40,8 @@ type Recorder struct {
 	down      map[message.NodeID]time.Time // since when
 	companies map[message.CompanyID]condition
 	diskFull  bool
+
+	moveCauses map[message.CompanyID]string // of the moves in progress
 }
 
 // condition is what has been logged about a local replica.
@@ -47,7 +49,7 @@ type condition struct{ leaderless, full bool }
 
 // NewRecorder returns a recorder that has seen nothing yet.
 func NewRecorder(log *slog.Logger) *Recorder {
-	return &Recorder{log: log.With("part", Part), down: map[message.NodeID]time.Time{}}
+	return &Recorder{log: log.With("part", Part), down: map[message.NodeID]time.Time{}, moveCauses: map[message.CompanyID]string{}}
 }
 
 // Observe logs what has changed since the last call.

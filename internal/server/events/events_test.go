@@ -44,7 +44,7 @@ func TestRecorder(t *testing.T) {
 		{func(d dir) {
 			d.Companies[0].Owners = append(d.Companies[0].Owners, message.Owner{Node: 2, Joining: true})
 		}, nil},
-		{func(d dir) { d.Companies[0].Owners = []message.Owner{{Node: 0}, {Node: 2}} }, []string{`"replica moved" part=cluster company=0 from=1 to=2`, "node was replaced"}},
+		{func(d dir) { d.Companies[0].Owners = []message.Owner{{Node: 0}, {Node: 2}} }, []string{`"replica moved" part=cluster company=0 from=1 to=2 cause="node down"`, "node was replaced"}},
 		{func(d dir) { d.Nodes[1].Leaving = true }, []string{"node is leaving"}},
 		{func(d dir) { d.Nodes[1].Gone = true }, []string{"node removed"}},
 		{func(d dir) { d.Companies[0].Owners = []message.Owner{{Node: 0}} }, []string{"replica removed"}},

@@ -30,6 +30,9 @@ func (r *Replica) Applied(m *message.Message, reply func(*message.Message)) {
 		reply(m.Answer(message.Stale, fmt.Sprintf("node %s has replica %d of company %s, not %d", r.host.cfg.Node, r.Replica, r.ID, m.Value)))
 		return
 	}
+	if m.Text != "" {
+		r.observed.ExpectTransfer(m.Text)
+	}
 	c, index := r.machine, raftIndex(r.Generation, m.Index)
 	x := &c.applyWaiters
 	if c.applied.Load() < index {

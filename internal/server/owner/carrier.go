@@ -90,6 +90,7 @@ func (in *Inbox) Chunk(from message.NodeID, incarnation uint64, payload []byte) 
 // observe sees every Raft message that Dragonboat sends to a peer, or is about to receive from one. It must not block.
 func (t *raftTransport) observe(way trace.Way, peer message.NodeID, batch []pb.Message) {
 	t.votes.trace(batch)
+	t.pacer.h.record(batch, way == trace.Sent)
 	t.pacer.h.tracer.Messages(way, peer, batch)
 }
 

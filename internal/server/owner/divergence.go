@@ -62,6 +62,7 @@ func (l commitObserver) ReadRaftState(shard, replica, after uint64) (raftio.Raft
 	state, err := l.ILogDB.ReadRaftState(shard, replica, after)
 	if r := l.replica(shard, replica); r != nil && err == nil {
 		snapshot, _ := l.GetSnapshot(shard, replica) // it is empty after a failure, and Dragonboat has just read it
+		r.observed.Saved(state.State)
 		r.committed.note(state.State.Term, snapshot.Index, snapshot.Term)
 	}
 	return state, err
@@ -75,6 +76,7 @@ func (l commitObserver) SaveRaftState(updates []pb.Update, worker uint64) error 
 			index, term = u.CommittedEntries[n-1].Index, u.CommittedEntries[n-1].Term
 		}
 		if r := l.replica(u.ShardID, u.ReplicaID); r != nil {
+			r.observed.Saved(u.State)
 			r.committed.note(u.State.Term, index, term)
 		}
 	}

@@ -23,8 +23,8 @@ type FlushFunc func(ctx context.Context, id message.CompanyID) (release func(), 
 
 // HandOver transfers the leadership to another owner, and pauses writes for only a few round trips. It returns nil if
 // this replica no longer leads. Writes are not paused at all if the successor does not respond, and never for longer
-// than two election timeouts.
-func (r *Replica) HandOver(ctx context.Context, to message.Owner, hold FlushFunc) error {
+// than two election timeouts. cause is for the election history.
+func (r *Replica) HandOver(ctx context.Context, to message.Owner, cause string, hold FlushFunc) error {
 	if !r.handingOver.CompareAndSwap(false, true) {
 		return message.Errorf(message.Busy, "company %s is already transferring its leadership", r.ID)
 	}
@@ -33,7 +33,8 @@ func (r *Replica) HandOver(ctx context.Context, to message.Owner, hold FlushFunc
 	if !l.mine {
 		return nil
 	}
-	if err := r.awaitApplied(ctx, to); err != nil {
+	r.observed.ExpectTransfer(cause)
+	if err := r.awaitApplied(ctx, to, cause); err != nil {
 		return err
 	}
 	release, err := hold(ctx, r.ID)
@@ -48,8 +49,8 @@ func (r *Replica) HandOver(ctx context.Context, to message.Owner, hold FlushFunc
 	quiet, cancel := context.WithTimeout(ctx, election)
 	defer cancel()
 	if poll(quiet, r.writes.idle) {
-		r.setDeferNotices(false)      // no entry follows that would carry the commit index
-		_ = r.awaitApplied(quiet, to) // on a slow link, the transfer is worth trying anyway
+		r.setDeferNotices(false)             // no entry follows that would carry the commit index
+		_ = r.awaitApplied(quiet, to, cause) // on a slow link, the transfer is worth trying anyway
 	}
 	if r.lead.Load() != l {
 		return nil
@@ -66,13 +67,13 @@ func (r *Replica) HandOver(ctx context.Context, to message.Owner, hold FlushFunc
 	return nil
 }
 
-// awaitApplied waits until another owner has reached this owner's current applied index.
-func (r *Replica) awaitApplied(ctx context.Context, o message.Owner) error {
+// awaitApplied waits until another owner has reached this owner's current applied index, and tells it the cause of the transfer.
+func (r *Replica) awaitApplied(ctx context.Context, o message.Owner, cause string) error {
 	r.keepActive()
 	index := globalIndex(r.Generation, r.machine.applied.Load())
 	for {
 		m := message.New(message.APPLIED)
-		m.Company, m.Value, m.Index = r.ID, o.Replica, index
+		m.Company, m.Value, m.Index, m.Text = r.ID, o.Replica, index, cause
 		var reached uint64
 		done := make(chan error, 1)
 		forget := r.host.cfg.Ask(o.Node, m, func(a *message.Message, err error) {

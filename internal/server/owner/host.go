@@ -21,6 +21,7 @@ import (
 	sm "github.com/lni/dragonboat/v4/statemachine"
 	"github.com/lni/vfs"
 
+	"dmalloc/election"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/faultfs"
 	"dmalloc/internal/server/owner/rafttrace"
@@ -43,6 +44,8 @@ type Config struct {
 	// OnLeader is called when a company's leader changes. node is NoNode while there is no leader. The calls come from Dragonboat's
 	// event goroutine, or from SetReplicaNodes if the leader's node was unknown before.
 	OnLeader func(id message.CompanyID, term uint64, node message.NodeID)
+	// OnBallot, if not nil, is called for each vote request and vote that is sent or received. It must not block.
+	OnBallot func(election.Ballot)
 	// OnVote, if not nil, is called for each vote that is sent or received while TraceVotes is on. It must not block.
 	OnVote   func(message.Vote)
 	Recorder *recorder.Recorder // may be nil

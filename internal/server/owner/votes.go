@@ -25,21 +25,45 @@ func (v *voteTracer) trace(batch []pb.Message) {
 		return
 	}
 	for i := range batch {
+		if vote, ok := v.vote(&batch[i]); ok {
+			v.report(vote)
+		}
+	}
+}
+
+// vote returns the vote in a message. ok is false if there is none, or if its nodes are not known yet.
+func (v *voteTracer) vote(m *pb.Message) (_ message.Vote, ok bool) {
+	candidate, voter, yes := m.From, m.From, true
+	switch m.Type {
+	case pb.RequestVote, pb.RequestPreVote:
+	case pb.RequestVoteResp, pb.RequestPreVoteResp:
+		candidate, yes = m.To, !m.Reject
+	default:
+		return message.Vote{}, false
+	}
+	id, generation := splitShard(m.ShardID)
+	candidateNode, candidateKnown := v.node(id, candidate)
+	voterNode, voterKnown := v.node(id, voter)
+	return message.Vote{Company: id, Term: globalTerm(generation, m.Term), For: candidateNode, By: voterNode, Yes: yes,
+		Trial: m.Type == pb.RequestPreVote || m.Type == pb.RequestPreVoteResp}, candidateKnown && voterKnown
+}
+
+// record keeps what Inspect and the election history need of the messages that this node sends or receives.
+func (h *Host) record(batch []pb.Message, sent bool) {
+	for i := range batch {
 		m := &batch[i]
-		candidate, voter, yes := m.From, m.From, true
-		switch m.Type {
-		case pb.RequestVote, pb.RequestPreVote:
-		case pb.RequestVoteResp, pb.RequestPreVoteResp:
-			candidate, yes = m.To, !m.Reject
-		default:
+		local := m.To
+		if sent {
+			local = m.From
+		}
+		r := h.findReplica(m.ShardID, local)
+		if r == nil {
 			continue
 		}
-		id, generation := splitShard(m.ShardID)
-		candidateNode, candidateKnown := v.node(id, candidate)
-		voterNode, voterKnown := v.node(id, voter)
-		if candidateKnown && voterKnown {
-			v.report(message.Vote{Company: id, Term: globalTerm(generation, m.Term), For: candidateNode, By: voterNode, Yes: yes,
-				Trial: m.Type == pb.RequestPreVote || m.Type == pb.RequestPreVoteResp})
+		if vote, ok := h.votes.vote(m); ok && h.cfg.OnBallot != nil {
+			h.cfg.OnBallot(r.observed.Ballot(vote, m, sent, r.handingOver.Load()))
+		} else if !sent {
+			r.observed.Received(m)
 		}
 	}
 }

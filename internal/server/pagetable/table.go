@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dmalloc/internal/sys/coalesce"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -188,15 +189,17 @@ func (t *Table) Changed(company message.CompanyID, addrs []message.Addr, log []m
 	if len(addrs) == 0 && len(log) == 0 {
 		return
 	}
+	now := coalesce.Time().UnixMicro()
 	t.update(func() {
 		c := t.pendingFor(company)
 		if c == nil {
 			return
 		}
 		c.markAddresses(addrs, t.maxDirty)
-		for i := range log {
+		for _, l := range log {
 			t.seq++
-			c.log.add(company, &log[i], t.seq, t.maxLog)
+			l.AppliedUS = now
+			c.log.add(company, &l, t.seq, t.maxLog)
 		}
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dmalloc/election"
 	"dmalloc/internal/core/founding"
 	"dmalloc/internal/server/holder"
 	"dmalloc/internal/server/powerfs"
@@ -80,7 +81,7 @@ func (c *Cluster) check(err error) {
 // copyDir is os.CopyFS, but keeps the permissions.
 func copyDir(to, from string) error {
 	return filepath.WalkDir(from, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil {
+		if err != nil || entry.Name() == election.File+".tmp" { // the node may be about to rename it
 			return err
 		}
 		info, err := entry.Info()

@@ -1,0 +1,216 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/raftlog"
+	"dmalloc/message"
+)
+
+// OnNode returns a context in which a Heap sends its requests for memory and keys to one node, without redirects or failover. They
+// fail with Unavailable unless that node leads their company. SQL, Log, Stats and the election history come from that node alone.
+// Names and tables are looked up as usual.
+func OnNode(ctx context.Context, node message.NodeID) context.Context { return rpc.Pin(ctx, node) }
+
+func noSuchCompany(d *message.Directory, company message.CompanyID) error {
+	return message.Errorf(message.InvalidArgument, "company %s does not exist; company IDs range from 0 to %d", company, len(d.Companies)-1)
+}
+
+// raftTail is how many entries of each log RaftLogs returns at least.
+const raftTail = 16
+
+// RaftLogs returns the Raft state and the newest log entries of a company's replicas. It asks each owner, and needs no majority.
+// before is an earlier result or the zero View. An owner that does not answer has its last known state, from there or from the
+// other owners.
+func (ac AdminClient) RaftLogs(ctx context.Context, company message.CompanyID, before raftlog.View) (raftlog.View, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return raftlog.View{}, err
+	}
+	d := ac.backend.Directory()
+	c := d.Company(company)
+	if c == nil {
+		return raftlog.View{}, noSuchCompany(d, company)
+	}
+	var all []raftlog.Replica
+	for _, n := range slices.Compact(slices.Sorted(slices.Values(c.OwnerNodes()))) {
+		all = append(all, raftlog.Replica{Node: n, State: raftlog.Unreachable})
+	}
+	ask := func(q raftlog.Query, which func(*raftlog.Replica) bool) raftlog.View {
+		var asking sync.WaitGroup
+		for i := range all {
+			if r := &all[i]; which(r) {
+				asking.Go(func() { ac.askReplica(ctx, company, q, r) })
+			}
+		}
+		asking.Wait()
+		return raftlog.Assemble(company, all, before, time.Now().UnixMilli(), d.Settings.ElectionTimeout().Milliseconds())
+	}
+	v := ask(raftlog.Query{Tail: raftTail}, func(*raftlog.Replica) bool { return true })
+	indexes := v.Indexes(raftTail) // if a log lags, the others must report their entries at its end too
+	v = ask(raftlog.Query{Tail: raftTail, Indexes: indexes}, func(r *raftlog.Replica) bool { return r.Lacks(indexes) })
+	ac.addProcessStates(ctx, v.Replicas)
+	return v, ctx.Err()
+}
+
+// addProcessStates replaces "unreachable" with the state of the node's process, if the launcher knows that it does not run.
+func (ac AdminClient) addProcessStates(ctx context.Context, all []raftlog.Replica) {
+	states := ac.backend.Launcher().States
+	if states == nil || !slices.ContainsFunc(all, func(r raftlog.Replica) bool { return r.State == raftlog.Unreachable }) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, rpc.StatusWait)
+	defer cancel()
+	nodes, _ := states(ctx)
+	for _, n := range nodes {
+		for i := range all {
+			if r := &all[i]; r.Node == n.ID && r.State == raftlog.Unreachable && (n.State == "dead" || n.State == "paused") {
+				r.State = n.State
+			}
+		}
+	}
+}
+
+// askReplica replaces r with its node's answer, if there is one.
+func (ac AdminClient) askReplica(ctx context.Context, company message.CompanyID, q raftlog.Query, r *raftlog.Replica) {
+	var answer raftlog.Replica
+	switch a, err := ac.backend.Call(ctx, r.Node, raftlog.Request(company, q), rpc.StatusTimeout); {
+	case err != nil || a.Status != message.Done:
+	case !bytes.HasPrefix(a.Data, []byte("{")):
+		r.State = raftlog.OldVersion
+	case json.Unmarshal(a.Data, &answer) == nil && answer.Node == r.Node:
+		*r = answer
+	}
+}
+
+// logSource is the node whose copy of a company's operations Log shows.
+type logSource struct {
+	node   message.NodeID
+	status message.ReplicaStatus
+}
+
+func (s logSource) leads() bool { return s.status.Leader != nil && *s.status.Leader == s.node }
+
+// logSources chooses a node for each company: the leader in the highest term or, if there is none, the replica that has applied most.
+func (ac AdminClient) logSources(ctx context.Context, d *message.Directory) map[message.CompanyID]logSource {
+	replicas := map[message.CompanyID][]logSource{}
+	rpc.Broadcast(ctx, ac.backend, message.STATUS, func(n message.NodeID, a *message.Message) {
+		var s message.NodeStatus
+		if json.Unmarshal(a.Data, &s) == nil {
+			for _, r := range s.Replicas {
+				replicas[r.Company] = append(replicas[r.Company], logSource{n, r})
+			}
+		}
+	})
+	chosen := map[message.CompanyID]logSource{}
+	for id, all := range replicas {
+		term := slices.MaxFunc(all, func(a, b logSource) int { return cmp.Compare(a.status.Term, b.status.Term) }).status.Term
+		best := slices.MaxFunc(all, func(a, b logSource) int {
+			return cmp.Or(cmp.Compare(a.status.Applied, b.status.Applied), cmp.Compare(b.node, a.node))
+		})
+		i := slices.IndexFunc(all, func(s logSource) bool { return s.leads() && s.status.Term == term })
+		if c := d.Company(id); i >= 0 && c != nil && 2*len(all) >= len(c.Owners) { // the others are too few to have elected a successor
+			best = all[i]
+		} else {
+			best.status.Leader = nil
+		}
+		chosen[id] = best
+	}
+	return chosen
+}
+
+// Log returns the last count operations of one company, or of all companies if all is set. They come from the companies' leaders.
+// If a leader is unreachable, Log uses the most complete copy, and says so in a notice (see SetNotice in package client). The
+// operations of different companies are ordered by the clocks of their nodes.
+func (ac AdminClient) Log(ctx context.Context, company message.CompanyID, all bool, count int) ([]message.LogLine, error) {
+	if err := scope.Refuse(ctx); err != nil {
+		return nil, err
+	}
+	d := ac.backend.Directory()
+	if !all && d.Company(company) == nil {
+		return nil, noSuchCompany(d, company)
+	}
+	only, pinned := rpc.Pinned(ctx)
+	sources := ac.logSources(ctx, d)
+	byNode := map[message.NodeID][]message.CompanyID{}
+	var notes []string
+	for _, c := range d.Companies {
+		s, ok := sources[c.ID]
+		switch {
+		case !all && c.ID != company, !ok && all && pinned:
+			continue
+		case !ok && pinned:
+			return nil, message.Errorf(message.Unavailable, "node %s is unreachable, or has no replica of company %s", only, c.ID)
+		case !ok && !all:
+			return nil, message.Errorf(message.Unavailable, "all owners of company %s (%s) are unreachable; restart one of them", c.ID, rpc.Nodes(c.OwnerNodes()))
+		case !ok:
+			notes = append(notes, fmt.Sprintf("company %s is missing, because all its owners are unreachable", c.ID))
+			continue
+		case !s.leads() && !pinned:
+			notes = append(notes, fmt.Sprintf("company %s has no reachable leader; showing the copy of node %s, which may be behind", c.ID, s.node))
+		}
+		byNode[s.node] = append(byNode[s.node], c.ID)
+	}
+	switch {
+	case len(byNode) == 0:
+		return nil, cmp.Or(ctx.Err(), error(message.Errorf(message.Unavailable, "no node is reachable")))
+	case pinned:
+		notes = []string{fmt.Sprintf("showing the copy of node %s, which may be behind", only)}
+	}
+	if len(notes) > 0 {
+		ac.backend.Notify(strings.Join(notes, "; "))
+	}
+	nodes := slices.Sorted(maps.Keys(byNode))
+	parts, errs := make([][]message.LogLine, len(nodes)), make([]error, len(nodes))
+	var asking sync.WaitGroup
+	for i, n := range nodes {
+		asking.Go(func() { parts[i], errs[i] = ac.operations(ctx, n, byNode[n], count) })
+	}
+	asking.Wait()
+	lines := slices.Concat(parts...)
+	slices.SortStableFunc(lines, func(a, b message.LogLine) int {
+		return cmp.Or(cmp.Compare(a.AppliedUS, b.AppliedUS), cmp.Compare(a.Company, b.Company))
+	})
+	if count > 0 {
+		lines = lines[max(0, len(lines)-count):]
+	}
+	for i := range lines {
+		lines[i].AppliedUS = 0 // good enough for the order, but not the time of the operation: see LogLine
+	}
+	return lines, cmp.Or(errs...)
+}
+
+// logTimeout limits the wait for one company's operations.
+const logTimeout = 5 * time.Second
+
+// operations returns the last count operations of each of a node's companies. It asks for one at a time, because a node runs only a
+// few queries at once.
+func (ac AdminClient) operations(ctx context.Context, n message.NodeID, companies []message.CompanyID, count int) (all []message.LogLine, err error) {
+	for _, id := range companies {
+		m := message.New(message.LOG)
+		m.Company = id
+		message.Set(m, message.LogRequest{Count: uint64(count), Details: true})
+		soon, cancel := context.WithTimeout(ctx, logTimeout)
+		a, err := rpc.AskNode(soon, ac.backend, n, m)
+		cancel()
+		var lines []message.LogLine
+		if err == nil {
+			err = json.Unmarshal(a.Data, &lines)
+		}
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, lines...)
+	}
+	return all, nil
+}

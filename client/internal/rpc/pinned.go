@@ -1,0 +1,96 @@
+package rpc
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"dmalloc/internal/core/raftlog"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+type pinKey struct{}
+
+// Pin returns a context whose requests go to one node, without redirects or failover.
+func Pin(ctx context.Context, n message.NodeID) context.Context {
+	return context.WithValue(ctx, pinKey{}, n)
+}
+
+// Pinned returns the node of a context from Pin.
+func Pinned(ctx context.Context) (message.NodeID, bool) {
+	n, ok := ctx.Value(pinKey{}).(message.NodeID)
+	return n, ok
+}
+
+// Pins reports whether a pin applies to a request. It does not apply to the lookups of names and tables that lead to a request,
+// because the node need not lead their companies too.
+func Pins(m *message.Message) bool {
+	return m.Op.Logged() || m.Company != 0 && m.Op != message.TAGS
+}
+
+// pinnedRetryDelay is how long AskPinned waits after a refusal that the same node can lift.
+const pinnedRetryDelay = 20 * time.Millisecond
+
+// AskPinned is [Caller.Do] through one node. If the node cannot serve the request because of its role in Raft, the error explains
+// that. The error is [Definite] if nothing was changed.
+func AskPinned(ctx context.Context, c Caller, n message.NodeID, m *message.Message) (*message.Message, error) {
+	outcome := map[bool]string{true: "nothing was changed", false: "nothing was read"}[m.Op.Logged()]
+	for {
+		a, err := c.Call(ctx, n, new(*m), 24*time.Hour)
+		var link interface{ MaybeSent() bool }
+		switch {
+		case errors.Is(err, context.Canceled):
+			return nil, err
+		case err != nil && m.Op.Logged() && (!errors.As(err, &link) || link.MaybeSent()):
+			return nil, message.Errorf(message.Unavailable, "node %s did not respond; the outcome is unknown", n)
+		case err != nil:
+			return nil, Definite(message.Errorf(message.Unavailable, "node %s is unreachable; %s", n, outcome))
+		case a.Status == message.Leased, a.Status == message.Busy, a.Status == message.Retry && !m.Op.Logged() && len(a.Data) > 0:
+			if !wait.Sleep(ctx, pinnedRetryDelay) { // a lease is being recalled, a queue is full, or a transaction is committing
+				return nil, Definite(message.Errorf(message.Timeout, "node %s could not serve the request in time (%s); %s", n, a.Status, outcome))
+			}
+		case a.Status == message.Retry && m.Op.Logged():
+			return nil, message.Errorf(message.Unavailable, "%s", uncommittedText(raftState(ctx, c, n, m.Company), m.Company, a))
+		case a.Status == message.Retry, a.Status == message.NotLeader:
+			return nil, Definite(message.Errorf(message.Unavailable, "%s; %s", notLeaderText(raftState(ctx, c, n, m.Company), m.Company, a), outcome))
+		case a.Status == message.Stale && a.Index == 0: // it has no replica
+			return nil, Definite(message.Errorf(message.Unavailable, "%s; %s", a.Text, outcome))
+		default:
+			return a, nil
+		}
+	}
+}
+
+// raftState returns the state of a node's replica. Only Node is set if the node does not report it.
+func raftState(ctx context.Context, c Caller, n message.NodeID, company message.CompanyID) raftlog.Replica {
+	r := raftlog.Replica{Node: n}
+	if a, err := c.Call(ctx, n, raftlog.Request(company, raftlog.Query{}), StatusWait); err == nil && a.Status == message.Done {
+		_ = json.Unmarshal(a.Data, &r)
+	}
+	return r
+}
+
+func notLeaderText(r raftlog.Replica, company message.CompanyID, a *message.Message) string {
+	switch {
+	case r.SteppedDown:
+		return fmt.Sprintf("node %s led company %s in term %s, but its leader lease has expired, and it stepped down because no majority answered it", r.Node, company, message.TermText(r.Term))
+	case r.Role == raftlog.Leader && r.LeaseMS == 0 && a.Status == message.Retry:
+		return fmt.Sprintf("node %s believes that it leads company %s, but its leader lease has expired, and no majority answered to renew it", r.Node, company)
+	case r.Leader != nil && *r.Leader != r.Node:
+		return fmt.Sprintf("node %s is not the leader of company %s: it follows node %s in term %s", r.Node, company, *r.Leader, message.TermText(r.Term))
+	case r.Leader == nil && r.Term != 0:
+		return fmt.Sprintf("node %s is not the leader of company %s, and knows of none", r.Node, company)
+	}
+	return fmt.Sprintf("node %s refused the request: %s", r.Node, a.Text)
+}
+
+func uncommittedText(r raftlog.Replica, company message.CompanyID, a *message.Message) string {
+	if r.Last <= r.Commit {
+		return fmt.Sprintf("node %s could not finish the change: %s; the outcome is unknown", r.Node, a.Text)
+	}
+	return fmt.Sprintf("node %s could not commit the change: no majority has acknowledged entry %s of its log; the outcome is unknown until a leader commits or overwrites that entry; run `raft %s` to see it",
+		r.Node, message.IndexText(r.Last), company)
+}

@@ -1,0 +1,193 @@
+package election
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"dmalloc/message"
+)
+
+// The causes of an election.
+const (
+	Start     = "start"     // the candidate had known no leader since its process started
+	Timeout   = "timeout"   // the candidate's election timer expired
+	Transfer  = "transfer"  // a user moved the leadership
+	Rebalance = "rebalance" // the cluster moved the leadership
+	Shutdown  = "shutdown"  // the leader handed over before a planned stop
+	Unknown   = "unknown"   // no node that answered saw the election
+)
+
+// The Values of an ELECTIONS request. A node of an older version ignores the value, and returns its tenures.
+const (
+	AskTenures = 0
+	AskRecord  = 1
+)
+
+// Ballot is a vote request or a vote that a node sent or received. A request counts as the candidate's vote for itself.
+type Ballot struct {
+	message.Vote
+	// The remaining fields are set in a request, from what the observing node knows.
+	Own      bool // the observer is the candidate
+	Cause    string
+	SilentMS int64 // since the observer last heard from a leader
+}
+
+// Campaign is one node's attempt to become the leader in one term.
+type Campaign struct {
+	Company   message.CompanyID `json:"company"`
+	Term      uint64            `json:"term"`
+	Candidate message.NodeID    `json:"candidate"`
+	Cause     string            `json:"cause"`
+	Votes     []message.NodeID  `json:"votes"`               // sorted; empty if it did not get past the pre-vote
+	FromMS    int64             `json:"from_ms"`             // its first request
+	ToMS      int64             `json:"to_ms"`               // its last request
+	SilentMS  int64             `json:"silent_ms,omitempty"` // how long the candidate had heard no leader; 0 if unknown
+	Own       bool              `json:"own,omitempty"`       // the candidate recorded it
+}
+
+// Record is all that a History has recorded.
+type Record struct {
+	Tenures   []message.Tenure `json:"tenures"`
+	Campaigns []Campaign       `json:"campaigns"`
+}
+
+// Count records a ballot, and reports whether it told anything other than a later time. A node that cannot win a pre-vote repeats
+// it with the same term. The requests count as one campaign unless they pause for longer than pauseMS.
+func (h *History) Count(b Ballot, at, pauseMS int64) (news bool) {
+	request := b.For == b.By
+	if b.Company > message.MaxCompany || !b.Yes || b.Trial && !request {
+		return false
+	}
+	w := h.company(b.Company)
+	c := w.campaign(b.Term, b.For)
+	switch {
+	case c == nil && !request:
+		return false
+	case c == nil:
+		w.addCampaign(Campaign{})
+		c = &w.campaigns[len(w.campaigns)-1]
+		fallthrough
+	case request && len(c.Votes) == 0 && (at-c.ToMS > pauseMS || b.Cause != Timeout && b.Cause != Start):
+		*c, news = Campaign{Company: b.Company, Term: b.Term, Candidate: b.For, Cause: b.Cause, FromMS: at, Own: b.Own}, true
+		if b.Own && b.Cause == Timeout {
+			c.SilentMS = b.SilentMS
+		}
+	}
+	if request {
+		c.ToMS = at
+	}
+	if b.Cause == Rebalance || b.Cause == Shutdown {
+		c.Cause = b.Cause
+	}
+	if !b.Trial && !slices.Contains(c.Votes, b.By) {
+		c.Votes, news = union(c.Votes, []message.NodeID{b.By}), true
+	}
+	return news
+}
+
+// Won records that the observing node has won a term. If it is the only voter, no ballot has shown that.
+func (h *History) Won(company message.CompanyID, term uint64, node message.NodeID, at int64) {
+	if _, ok := h.Campaign(company, term, node); !ok {
+		h.Count(Ballot{Vote: message.Vote{Company: company, Term: term, For: node, By: node, Yes: true}, Own: true, Cause: Start}, at, 0)
+	}
+}
+
+// Campaign returns a node's campaign in a term.
+func (h *History) Campaign(company message.CompanyID, term uint64, candidate message.NodeID) (Campaign, bool) {
+	if w := h.companies[company]; w != nil {
+		if c := w.campaign(term, candidate); c != nil {
+			return *c, true
+		}
+	}
+	return Campaign{}, false
+}
+
+func (w *companyHistory) campaign(term uint64, candidate message.NodeID) *Campaign {
+	for i := len(w.campaigns) - 1; i >= 0; i-- {
+		if c := &w.campaigns[i]; c.Term == term && c.Candidate == candidate {
+			return c
+		}
+	}
+	return nil
+}
+
+func (w *companyHistory) addCampaign(c Campaign) {
+	if len(w.campaigns) >= maxCampaigns { // ELECTION5
+		w.campaigns = slices.Delete(w.campaigns, 0, 1)
+	}
+	w.campaigns = append(w.campaigns, c)
+}
+
+// union returns the sorted nodes of both lists in a new slice, so that a Record may share the old one.
+func union(a, b []message.NodeID) []message.NodeID {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
+}
+
+// Record returns the newest tenures and campaigns, at most limit of each for each company.
+func (h *History) Record(limit int) (r Record) {
+	for _, id := range slices.Sorted(maps.Keys(h.companies)) {
+		w := h.companies[id]
+		r.Tenures = append(r.Tenures, w.tenures[max(0, len(w.tenures)-limit):]...)
+		r.Campaigns = append(r.Campaigns, w.campaigns[max(0, len(w.campaigns)-limit):]...)
+	}
+	return r
+}
+
+// Restore returns a history that continues a saved record. The node has not watched since it saved the record, so open tenures
+// end at the given time. Such a tenure continues if its leader is observed again (ELECTION2).
+func Restore(r Record, at int64) *History {
+	h := New()
+	for _, t := range Merge(r.Tenures) {
+		if t.GapMS > 0 {
+			h.Observe(t.Company, 0, message.NoNode, t.FromMS-t.GapMS)
+		}
+		h.Observe(t.Company, t.Term, t.Leader, t.FromMS)
+		h.Observe(t.Company, t.Term, message.NoNode, cmp.Or(t.ToMS, at))
+	}
+	for _, c := range r.Campaigns {
+		if c.Company <= message.MaxCompany {
+			h.company(c.Company).addCampaign(c)
+		}
+	}
+	return h
+}
+
+// mergeCampaigns combines what several nodes saw of each campaign, and sorts the result by company, term and candidate.
+func mergeCampaigns(records []Record) (out []Campaign) {
+	var all []Campaign
+	for _, r := range records {
+		all = append(all, r.Campaigns...)
+	}
+	order := func(a, b Campaign) int {
+		return cmp.Or(cmp.Compare(a.Company, b.Company), cmp.Compare(a.Term, b.Term), cmp.Compare(a.Candidate, b.Candidate))
+	}
+	slices.SortFunc(all, func(a, b Campaign) int {
+		return cmp.Or(order(a, b), cmp.Compare(b.authority(), a.authority()), cmp.Compare(b.ToMS, a.ToMS))
+	})
+	for _, c := range all {
+		if n := len(out); n > 0 && order(out[n-1], c) == 0 {
+			out[n-1].Votes = union(out[n-1].Votes, c.Votes)
+			continue
+		}
+		c.Votes = union(c.Votes, nil)
+		out = append(out, c)
+	}
+	return out
+}
+
+// authority ranks the observers of a campaign. Only the old leader and its successor know the reason for a transfer, and only the
+// candidate knows why it timed out.
+func (c Campaign) authority() int {
+	switch {
+	case c.Cause == Rebalance || c.Cause == Shutdown:
+		return 4
+	case c.Own:
+		return 3
+	case len(c.Votes) > 0 && c.Cause != Start: // a voter that has just started cannot tell
+		return 2
+	case len(c.Votes) > 0:
+		return 1
+	}
+	return 0
+}

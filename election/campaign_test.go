@@ -1,0 +1,76 @@
+package election
+
+import (
+	"math"
+	"reflect"
+	"slices"
+	"testing"
+
+	"dmalloc/message"
+)
+
+func ballot(term uint64, candidate, voter message.NodeID, trial bool) Ballot {
+	return Ballot{Vote: message.Vote{Company: 1, Term: term, For: candidate, By: voter, Yes: true, Trial: trial}, Cause: Timeout}
+}
+
+// Node 0 leads and is killed. Nodes 1 and 2 split the vote in term 3, and node 1 wins term 4.
+func TestExplain(t *testing.T) {
+	one, two := New(), New()
+	for node, h := range map[message.NodeID]*History{1: one, 2: two} {
+		h.Observe(1, 2, 0, 1000)
+		own := ballot(3, node, node, false)
+		own.Own = true
+		h.Count(own, 2200, 800)
+	}
+	request := ballot(4, 1, 1, true)
+	request.Own, request.SilentMS = true, 510
+	one.Count(request, 2500, 800)
+	request.Trial, request.SilentMS = false, 520
+	one.Count(request, 2510, 800)
+	two.Count(ballot(4, 1, 1, false), 2511, 800)
+	two.Count(ballot(4, 1, 2, false), 2512, 800)
+	one.Observe(1, 4, 1, 2513)
+
+	records := []Record{two.Record(math.MaxInt), one.Record(math.MaxInt)}
+	r := Explain(records, []message.LauncherEvent{{AtMS: 2000, What: message.NodeKilled, Node: new(message.NodeID(0))}})
+	if len(r.Terms) != 2 || r.Terms[0].Cause != Unknown || !slices.Equal(r.Terms[1].Votes, []message.NodeID{1, 2}) ||
+		r.Terms[1].Text != "n1 heard nothing from n0 for 510 ms; n0 had been killed" {
+		t.Errorf("%+v", r.Terms)
+	}
+	if len(r.Failures) != 2 || r.Failures[1].Text != "n2 was not elected; it had the votes of n2" {
+		t.Errorf("%+v", r.Failures)
+	}
+	faults := []message.LauncherEvent{{AtMS: 1, What: message.FaultBegan, Text: "slow 0 1 5ms"}, {AtMS: 2, What: message.FaultEnded, Text: "slow 0 1 5ms"},
+		{AtMS: 2000, What: message.FaultBegan, Text: "partition 0|1,2"}, {AtMS: 3000, What: message.NodeKilled, Node: new(message.NodeID(0))}}
+	if got := Explain(records, faults).Terms[1].Text; got != "n1 heard nothing from n0 for 510 ms; faults in effect: partition 0|1,2" {
+		t.Error(got)
+	}
+}
+
+func TestRepeatedPreVotesAreOneCampaign(t *testing.T) {
+	h := New()
+	for _, step := range []struct {
+		at, from int64
+		news     bool
+	}{{100, 100, true}, {400, 100, false}, {5000, 5000, true}} {
+		news := h.Count(ballot(3, 0, 0, true), step.at, 800)
+		if c, _ := h.Campaign(1, 3, 0); news != step.news || c.FromMS != step.from || c.ToMS != step.at {
+			t.Errorf("at %d: %v, %+v", step.at, news, c)
+		}
+	}
+}
+
+func TestRestore(t *testing.T) {
+	h := New()
+	h.Observe(1, 1, message.NoNode, 50)
+	h.Observe(1, 2, 0, 100)
+	h.Won(1, 2, 0, 100)
+	saved := h.Record(math.MaxInt)
+	again := Restore(saved, 900)
+	if _, _, known := again.WhoIs(1); known || again.Check() != nil {
+		t.Errorf("a restored history must know no leader: %v", again)
+	}
+	if again.Observe(1, 2, 0, 950); !reflect.DeepEqual(again.Record(math.MaxInt), saved) {
+		t.Errorf("the tenure does not continue: %v", again)
+	}
+}

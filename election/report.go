@@ -1,0 +1,154 @@
+package election
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"dmalloc/message"
+)
+
+// Term is a tenure, with the election that began it.
+type Term struct {
+	message.Tenure
+	Cause string           `json:"cause"`
+	Votes []message.NodeID `json:"votes"` // those that the nodes that answered have seen
+	Text  string           `json:"text"`  // why the election took place
+}
+
+// Failure is a campaign that has not won.
+type Failure struct {
+	Campaign
+	Text string `json:"text"`
+}
+
+// Report is the history of a cluster's elections. Its lists are sorted by company and term.
+type Report struct {
+	Terms    []Term
+	Failures []Failure
+}
+
+// Explain merges the records of several nodes. events is the launcher's event log, which may be empty.
+func Explain(records []Record, events []message.LauncherEvent) (r Report) {
+	histories := make([][]message.Tenure, len(records))
+	for i := range records {
+		histories[i] = records[i].Tenures
+	}
+	tenures := Merge(histories...)
+	type key struct {
+		company message.CompanyID
+		term    uint64
+	}
+	leaders, won := map[key]message.NodeID{}, map[key]Campaign{}
+	for _, t := range tenures {
+		leaders[key{t.Company, t.Term}] = t.Leader
+	}
+	for _, c := range mergeCampaigns(records) {
+		leader, elected := leaders[key{c.Company, c.Term}]
+		switch {
+		case elected && leader == c.Candidate:
+			won[key{c.Company, c.Term}] = c
+		case len(c.Votes) > 0 || c.Cause != Start: // at a start, pre-votes fail until enough nodes are up
+			c.Votes, c.Own = append([]message.NodeID{}, c.Votes...), false
+			r.Failures = append(r.Failures, Failure{c, failureText(c)})
+		}
+	}
+	for i, t := range tenures {
+		c, ok := won[key{t.Company, t.Term}]
+		if !ok {
+			c.Cause = Unknown
+		}
+		old := message.Tenure{Leader: message.NoNode}
+		if i > 0 && tenures[i-1].Company == t.Company {
+			old = tenures[i-1]
+		}
+		r.Terms = append(r.Terms, Term{t, c.Cause, append([]message.NodeID{}, c.Votes...), causeText(c, old, t, events)})
+	}
+	return r
+}
+
+func name(n message.NodeID) string { return "n" + n.String() }
+
+// causeText says why the tenure t followed old, whose leader is NoNode if it is unknown.
+func causeText(c Campaign, old, t message.Tenure, events []message.LauncherEvent) string {
+	winner, before := name(t.Leader), "the leader"
+	if old.Leader != message.NoNode && old.Leader != t.Leader {
+		before = name(old.Leader)
+	}
+	switch c.Cause {
+	case Start:
+		return winner + " started and found no leader"
+	case Transfer:
+		return before + " handed over to " + winner + " on request"
+	case Rebalance:
+		return before + " handed over to " + winner + " to rebalance the cluster"
+	case Shutdown:
+		return before + " handed over to " + winner + " before it shut down"
+	case Timeout:
+	default:
+		return "no node that answered saw the election"
+	}
+	text := winner + " heard nothing from " + before
+	switch {
+	case old.Leader == t.Leader:
+		text = winner + " had lost its majority, and was elected again"
+	case c.SilentMS > 0:
+		text += " for " + durationText(c.SilentMS)
+	}
+	if fault := faultText(events, old, c.FromMS); fault != "" {
+		text += "; " + fault
+	}
+	return text
+}
+
+// faultText names what the launcher had done to a leader, or else the faults that were in effect, when a campaign began.
+func faultText(events []message.LauncherEvent, old message.Tenure, atMS int64) string {
+	fate, faults := "", []string{}
+	for _, e := range events {
+		switch onLeader := e.Node != nil && *e.Node == old.Leader && e.AtMS >= old.FromMS; {
+		case e.AtMS > atMS:
+		case e.What == message.FaultBegan:
+			faults = append(faults, e.Text)
+		case e.What == message.FaultEnded:
+			faults = slices.DeleteFunc(faults, func(f string) bool { return strings.HasPrefix(f, e.Text) })
+		case !onLeader:
+		case e.What == message.NodeKilled:
+			fate = " had been killed"
+		case e.What == message.NodeDied:
+			fate = " had died"
+		case e.What == message.NodePaused:
+			fate = " had been paused"
+		case e.What == message.NodeResumed:
+			fate = ""
+		}
+	}
+	switch {
+	case fate != "":
+		return name(old.Leader) + fate
+	case len(faults) > 0:
+		return "faults in effect: " + strings.Join(faults, ", ")
+	}
+	return ""
+}
+
+func failureText(c Campaign) string {
+	if len(c.Votes) == 0 {
+		text := name(c.Candidate) + " won no pre-vote"
+		if c.ToMS-c.FromMS >= 100 {
+			text += " in " + durationText(c.ToMS-c.FromMS) + " of trying"
+		}
+		return text + ", so it did not raise its term"
+	}
+	voters := make([]string, len(c.Votes))
+	for i, n := range c.Votes {
+		voters[i] = name(n)
+	}
+	return fmt.Sprintf("%s was not elected; it had the votes of %s", name(c.Candidate), strings.Join(voters, ", "))
+}
+
+func durationText(ms int64) string {
+	if ms < 1000 {
+		return fmt.Sprintf("%d ms", ms)
+	}
+	return fmt.Sprintf("%.1f s", float64(ms)/1000)
+}

@@ -1,0 +1,82 @@
+package raftlog
+
+import (
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strings"
+
+	"dmalloc/message"
+)
+
+// maxDescribed is how many requests of an entry, and how many changes of a request, a description lists.
+const maxDescribed = 2
+
+// Describe says what the requests of a log entry ask for (RAFTLOG3). The company may still refuse them when it applies the entry.
+func Describe(d *message.Directory, b *message.Batch) string {
+	var parts []string
+	for _, m := range b.Messages[:min(len(b.Messages), maxDescribed)] {
+		parts = append(parts, describe(d, m))
+	}
+	if more := len(b.Messages) - len(parts); more > 0 {
+		parts = append(parts, fmt.Sprintf("and %d more", more))
+	}
+	return strings.Join(parts, "; ")
+}
+
+func describe(d *message.Directory, m *message.Message) string {
+	switch m.Op {
+	case message.TERM:
+		return fmt.Sprintf("node %s takes the lead", m.Final)
+	case message.WRITE:
+		return fmt.Sprintf("write %s at %s", message.SizeText(uint64(len(m.Data))), m.Address)
+	case message.MALLOC:
+		return "allocate " + message.SizeText(m.Size)
+	case message.CHANGE:
+		return describeItems(d, m.Data)
+	case message.PREPARE:
+		return "prepare to " + describeItems(d, m.Data)
+	case message.COMMITPREPARED:
+		return "commit a prepared transaction"
+	case message.FREE, message.CAS, message.ADD, message.LEASE:
+		return m.Op.Spec().LogText + " " + m.Address.String()
+	}
+	return m.Op.Spec().LogText
+}
+
+func describeItems(d *message.Directory, data []byte) string {
+	items, _ := message.ParseItems(data)
+	items = slices.DeleteFunc(items, func(x message.Item) bool { return !x.Changes() })
+	if len(items) == 0 {
+		return "check a transaction's reads"
+	}
+	var parts []string
+	for _, x := range items[:min(len(items), maxDescribed)] {
+		verb := map[message.ItemKind]string{message.SetKey: "set a key", message.DropKey: "delete a key", message.EditKey: "edit a document",
+			message.ExtendKey: "extend a key", message.MoveKeys: "move keys", message.SetBytes: "write", message.AddWord: "add to",
+			message.TakeBlock: "allocate", message.FreeBlock: "free"}[x.Kind]
+		switch t := TableOf(d, string(x.Key)); {
+		case x.Length() > 0:
+			verb += fmt.Sprintf(" %s at %s", message.SizeText(x.Length()), x.Address)
+		case t != nil:
+			verb += " in " + t.Name
+		}
+		parts = append(parts, verb)
+	}
+	if more := len(items) - len(parts); more > 0 {
+		parts = append(parts, fmt.Sprintf("and %d more", more))
+	}
+	return strings.Join(parts, ", ")
+}
+
+// TableOf returns the table or namespace to which a stored key belongs, or nil if there is none.
+func TableOf(d *message.Directory, key string) *message.Table {
+	if len(key) < message.TableID {
+		return nil
+	}
+	id := hex.EncodeToString([]byte(key[:message.TableID]))
+	if i := slices.IndexFunc(d.Tables, func(t message.Table) bool { return t.ID == id }); i >= 0 {
+		return &d.Tables[i]
+	}
+	return nil
+}

@@ -1,0 +1,199 @@
+package raftlog
+
+import (
+	"cmp"
+	"slices"
+
+	"dmalloc/message"
+)
+
+// The roles of a replica.
+const (
+	Leader       = "leader"
+	Follower     = "follower"
+	Candidate    = "candidate"
+	PreCandidate = "pre-candidate" // asks for pre-votes, and has not raised its term
+	Learner      = "learner"       // catches up, and does not vote
+	Unknown      = "unknown"
+)
+
+// The states of a replica that is not in contact with the leader, or did not report. If a launcher knows why a node is
+// unreachable, the state is that of its process: "dead" or "paused".
+const (
+	CutOff      = "cut off"
+	Unreachable = "unreachable"
+	NotRunning  = "not running"   // the node answers, but has not started the replica
+	OldVersion  = "older version" // the node's program cannot report its log
+)
+
+// MaxEntries limits the entries in the tail of a Query, and separately its indexes.
+const MaxEntries = 64
+
+// Query selects the entries that a replica reports.
+type Query struct {
+	Tail    int      `json:"tail,omitempty"`    // how many of the newest
+	Indexes []uint64 `json:"indexes,omitempty"` // others, if it has them
+}
+
+// Request returns the message that asks a node for its Replica. It is a variant of LOG, because a node of an older version
+// cannot decode a new operation. Such a node replies with a JSON array.
+func Request(company message.CompanyID, q Query) *message.Message {
+	m := message.New(message.LOG)
+	m.Company, m.Data = company, message.JSON(q)
+	message.Set(m, message.LogRequest{Count: 1, Raft: true})
+	return m
+}
+
+// Entry is one entry of a Raft log. Index and Term include the company's generation, like all numbers in this package.
+type Entry struct {
+	Index uint64 `json:"index"`
+	Term  uint64 `json:"term"`
+	Text  string `json:"text"`
+}
+
+// Replica is the Raft state of one owner. Numbers that are unknown are 0.
+type Replica struct {
+	Node    message.NodeID  `json:"node"`
+	Role    string          `json:"role"`
+	Term    uint64          `json:"term"`
+	Vote    *message.NodeID `json:"vote"`   // in Term; nil if it has not voted
+	Leader  *message.NodeID `json:"leader"` // nil if it knows none
+	Commit  uint64          `json:"commit"`
+	Applied uint64          `json:"applied"`
+	First   uint64          `json:"first"` // a snapshot has replaced the entries before this one
+	Last    uint64          `json:"last"`
+	Entries []Entry         `json:"entries"` // by index; there may be gaps
+
+	SilentMS    int64 `json:"silent_ms"`              // since it last heard from a leader or, as the leader, from a follower
+	LeaseMS     int64 `json:"lease_ms,omitempty"`     // what remains of its leader lease
+	SteppedDown bool  `json:"stepped_down,omitempty"` // it led in Term, and no longer does
+
+	State      string          `json:"state,omitempty"`
+	AgeMS      int64           `json:"age_ms,omitempty"`      // 0 if the replica has just reported, or if nothing is known
+	ReportedBy *message.NodeID `json:"reported_by,omitempty"` // the other replica from which this state is known
+
+	// Peers is what the replica knows from the last messages of the others. Assemble removes it.
+	Peers []Replica `json:"peers,omitempty"`
+}
+
+// Entry returns the reported entry with the given index.
+func (r *Replica) Entry(index uint64) (Entry, bool) {
+	i, ok := slices.BinarySearchFunc(r.Entries, index, func(e Entry, index uint64) int { return cmp.Compare(e.Index, index) })
+	if !ok {
+		return Entry{}, false
+	}
+	return r.Entries[i], true
+}
+
+// Answered reports whether the state is the replica's current answer.
+func (r *Replica) Answered() bool { return r.State == "" || r.State == CutOff }
+
+// View is the state of all replicas of a company.
+type View struct {
+	Company  message.CompanyID `json:"company"`
+	AtMS     int64             `json:"at_ms"`
+	Replicas []Replica         `json:"replicas"` // by node
+}
+
+// Assemble builds a view from one Replica for each owner. An owner that did not report has only Node and State. It gets its last
+// known state, from the previous view or from the other replicas (RAFTLOG1). electionMS is the election timeout.
+func Assemble(company message.CompanyID, all []Replica, before View, nowMS, electionMS int64) View {
+	v := View{Company: company, AtMS: nowMS, Replicas: slices.Clone(all)}
+	slices.SortFunc(v.Replicas, func(a, b Replica) int { return cmp.Compare(a.Node, b.Node) })
+	leader := v.Leader()
+	for i := range v.Replicas {
+		r := &v.Replicas[i]
+		switch {
+		case !r.Answered():
+			known := lastKnown(r.Node, all, before.aged(company, r.Node, nowMS))
+			known.State = r.State
+			*r = known
+		case leader == nil || r == leader:
+		case r.Leader != nil && r.Term < leader.Term, r.Leader == nil && r.SilentMS >= electionMS:
+			r.State = CutOff
+		}
+		if r.Peers = nil; r.Entries == nil {
+			r.Entries = []Entry{}
+		}
+	}
+	return v
+}
+
+// Leader returns the replica that leads in the highest term of those that answered, or nil if there is none.
+func (v View) Leader() (leader *Replica) {
+	var term uint64
+	for i := range v.Replicas {
+		if r := &v.Replicas[i]; r.Answered() && r.Term >= term {
+			if r.Term > term {
+				term, leader = r.Term, nil
+			}
+			if r.Role == Leader {
+				leader = r
+			}
+		}
+	}
+	return leader
+}
+
+// aged returns what v knows of a node's replica, with its age at nowMS.
+func (v View) aged(company message.CompanyID, node message.NodeID, nowMS int64) Replica {
+	for _, r := range v.Replicas {
+		if v.Company == company && r.Node == node && r.Role != Unknown {
+			r.AgeMS, r.LeaseMS = r.AgeMS+max(1, nowMS-v.AtMS), 0
+			return r
+		}
+	}
+	return Replica{Node: node, Role: Unknown}
+}
+
+// lastKnown returns known, unless another replica has heard of later progress of the node. A replica's own report is otherwise
+// preferred, because it says more.
+func lastKnown(node message.NodeID, all []Replica, known Replica) Replica {
+	for _, witness := range all {
+		for _, p := range witness.Peers {
+			if p.Node != node || cmp.Or(cmp.Compare(p.Term, known.Term), cmp.Compare(p.Last, known.Last)) <= 0 {
+				continue
+			}
+			p.AgeMS, p.ReportedBy, p.Entries = max(1, p.AgeMS), &witness.Node, nil
+			// Only one leader writes the entries of a term, so the logs are equal up to such an entry (RAFTLOG2).
+			if e, ok := witness.Entry(p.Last); ok && e.Term == p.Term {
+				p.Entries = slices.DeleteFunc(slices.Clone(witness.Entries), func(e Entry) bool { return e.Index > p.Last })
+			}
+			known = p
+		}
+	}
+	return known
+}
+
+// Indexes returns at most limit indexes that show how the logs compare, in order. It prefers the end of each log and the first
+// entry that a replica does not know to be committed, and then the entries before those.
+func (v View) Indexes(limit int) (all []uint64) {
+	var ends []uint64
+	for _, r := range v.Replicas {
+		ends = append(ends, r.Last)
+	}
+	slices.Sort(ends)
+	slices.Reverse(ends)
+	for _, r := range v.Replicas {
+		if r.Commit != 0 && r.Commit < r.Last {
+			ends = append(ends, r.Commit+1)
+		}
+	}
+	for back := range uint64(max(limit, 0)) {
+		for _, end := range ends {
+			if len(all) < limit && end&(1<<message.IndexBits-1) > back && !slices.Contains(all, end-back) {
+				all = append(all, end-back)
+			}
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
+// Lacks reports whether the replica has one of these entries in its log, but has not reported it.
+func (r *Replica) Lacks(indexes []uint64) bool {
+	return r.Answered() && slices.ContainsFunc(indexes, func(index uint64) bool {
+		_, reported := r.Entry(index)
+		return !reported && r.First <= index && index <= r.Last
+	})
+}

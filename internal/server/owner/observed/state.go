@@ -1,0 +1,101 @@
+package observed
+
+import (
+	"sync"
+	"time"
+
+	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"dmalloc/election"
+	"dmalloc/internal/sys/coalesce"
+	"dmalloc/message"
+)
+
+// State is what has been observed of one replica. The zero value is ready to use, and it is safe for concurrent use.
+type State struct {
+	mu            sync.Mutex
+	saved         pb.State
+	heard         time.Duration // the last message from a leader or to one, by coalesce.Now; 0 if there was none
+	peers         map[uint64]*Peer
+	transferCause string // of the leadership transfer that the replica expects
+}
+
+// Peer is what another replica's messages have shown. Its numbers are Raft's own, without a generation.
+type Peer struct {
+	Replica            uint64
+	At                 time.Duration // of its last message, by coalesce.Now
+	Term, Last, Commit uint64
+	Leads              bool
+}
+
+// Saved notes the state that Raft has written to its log, or has read from it.
+func (s *State) Saved(state pb.State) {
+	if !pb.IsEmptyState(state) {
+		s.mu.Lock()
+		s.saved = state
+		s.mu.Unlock()
+	}
+}
+
+// ExpectTransfer notes the cause of a leadership transfer from or to the replica.
+func (s *State) ExpectTransfer(cause string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.transferCause = cause
+}
+
+// Received notes a message between a leader and a follower, and ignores others.
+func (s *State) Received(m *pb.Message) {
+	leads := m.Type == pb.Replicate || m.Type == pb.Heartbeat || m.Type == pb.Quiesce && m.Term != 0
+	if !leads && m.Type != pb.ReplicateResp && m.Type != pb.HeartbeatResp && m.Type != pb.Quiesce {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p := s.peers[m.From]
+	if p == nil || m.Term > p.Term {
+		if s.peers == nil {
+			s.peers = map[uint64]*Peer{}
+		}
+		p = &Peer{Replica: m.From, Term: m.Term, Leads: leads}
+		s.peers[m.From] = p
+	}
+	s.heard = coalesce.Now()
+	if p.At = s.heard; m.Term == p.Term && !m.Reject {
+		p.Last, p.Commit = max(p.Last, m.LogIndex+uint64(len(m.Entries))), max(p.Commit, m.Commit)
+	}
+}
+
+// Get returns the saved state, the time of the last message from a leader or to one, which is 0 if there was none, and the peers.
+func (s *State) Get() (saved pb.State, heard time.Duration, peers []Peer) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.peers {
+		if p.Term != 0 {
+			peers = append(peers, *p)
+		}
+	}
+	return s.saved, s.heard, peers
+}
+
+// Ballot adds to a vote request what the replica knows of its cause. sent is whether the replica sent m, and handingOver whether
+// it is giving up its leadership.
+func (s *State) Ballot(vote message.Vote, m *pb.Message, sent, handingOver bool) election.Ballot {
+	b := election.Ballot{Vote: vote}
+	if vote.For != vote.By {
+		return b
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch b.Own = sent; {
+	case m.Type == pb.RequestVote && m.Hint == m.From: // marks the target of a transfer
+		if b.Cause = election.Transfer; s.transferCause != "" && (sent || handingOver) {
+			b.Cause, s.transferCause = s.transferCause, ""
+		}
+	case s.heard == 0:
+		b.Cause = election.Start
+	default:
+		b.Cause, b.SilentMS = election.Timeout, (coalesce.Now() - s.heard).Milliseconds()
+	}
+	return b
+}

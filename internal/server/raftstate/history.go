@@ -1,0 +1,133 @@
+package raftstate
+
+import (
+	"encoding/json"
+	"math"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"dmalloc/election"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/atomicfile"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	saveInterval = 100 * time.Millisecond // between two writes of the file, so that an election causes few
+	// campaignPause is the number of election timeouts after which a candidate's next request begins a new campaign. It repeats a
+	// request after two at most.
+	campaignPause = 4
+)
+
+// Config is what a Server needs from its node besides the Host.
+type Config struct {
+	Dir      string
+	Now      func() time.Time
+	Election time.Duration // the election timeout
+	// Operations returns the last count operations that the node has applied, in one company or in all.
+	Operations func(company message.CompanyID, all bool, count int) []message.LogLine
+}
+
+// Server records and reports one node's part in Raft. It is safe for concurrent use.
+type Server struct {
+	host    service.Host
+	cfg     Config
+	changed chan struct{} // capacity 1; wakes saveLoop
+
+	mu      sync.Mutex
+	history *election.History
+}
+
+// saved is the content of the file.
+type saved struct {
+	election.Record
+	StoppedMS int64 `json:"stopped_ms,omitempty"` // 0 unless the node was stopped in an orderly way
+}
+
+// New returns a node's Server, with the history that the node has saved.
+func New(host service.Host, cfg Config) *Server {
+	s := &Server{host: host, cfg: cfg, changed: make(chan struct{}, 1)}
+	var file saved
+	if data, err := os.ReadFile(s.path()); err != nil || json.Unmarshal(data, &file) != nil {
+		file = saved{} // RAFTSTATE1
+	}
+	if file.StoppedMS == 0 {
+		file.StoppedMS = cfg.Now().UnixMilli()
+	}
+	s.history = election.Restore(file.Record, file.StoppedMS)
+	return s
+}
+
+func (s *Server) path() string { return filepath.Join(s.cfg.Dir, election.File) }
+
+// Service returns the server's handlers and its loop.
+func (s *Server) Service() service.Service {
+	return service.Service{Name: "raft state", Run: s.saveLoop, Handlers: map[message.Op]service.Handler{
+		message.ELECTIONS: s.answerElections,
+		message.LOG:       s.answerLog,
+		message.WHOISLEADER: func(m *message.Message, reply service.Reply) {
+			var a *message.Message
+			s.View(func(h *election.History) { a = h.Answer(m) })
+			reply(a)
+		},
+	}}
+}
+
+// View calls f with the history locked. f must not change it.
+func (s *Server) View(f func(*election.History)) {
+	s.Update(func(h *election.History) bool { f(h); return false })
+}
+
+// Update calls f with the history locked, and saves the history if f reports a change.
+func (s *Server) Update(f func(*election.History) (changed bool)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if f(s.history) {
+		wait.Signal(s.changed)
+	}
+}
+
+// Count records a vote request or a vote. Raft's goroutines call it.
+func (s *Server) Count(b election.Ballot) {
+	s.Update(func(h *election.History) bool {
+		return h.Count(b, s.cfg.Now().UnixMilli(), campaignPause*s.cfg.Election.Milliseconds())
+	})
+}
+
+func (s *Server) saveLoop() {
+	for ctx := s.host.Context(); ; wait.Sleep(ctx, saveInterval) {
+		select {
+		case <-s.changed:
+			s.save(0)
+		case <-ctx.Done():
+			s.save(s.cfg.Now().UnixMilli())
+			return
+		}
+	}
+}
+
+func (s *Server) save(stoppedMS int64) {
+	file := saved{StoppedMS: stoppedMS}
+	s.View(func(h *election.History) { file.Record = h.Record(math.MaxInt) })
+	if err := atomicfile.WriteFile(os.OpenFile, s.path(), message.JSON(file), atomicfile.Options{NoSync: true, Remove: os.Remove}); err != nil {
+		s.host.Log().Debug("failed to save the election history", "error", err)
+	}
+}
+
+// answerElections replies with as much of the newest history as fits into a message.
+func (s *Server) answerElections(m *message.Message, reply service.Reply) {
+	a := m.Answer(message.Done, "")
+	for limit := math.MaxInt; a.Data == nil || len(a.Data) > message.MaxData; limit = min(limit, 256) / 2 {
+		var r election.Record
+		s.View(func(h *election.History) { r = h.Record(limit) })
+		if m.Value == election.AskRecord {
+			a.Data = message.JSON(r)
+		} else {
+			a.Data = message.JSON(append([]message.Tenure{}, r.Tenures...))
+		}
+	}
+	reply(a)
+}
