@@ -1,7 +1,6 @@
 package repl
 
 import (
-	"strconv"
 	"strings"
 	"time"
 
@@ -35,9 +34,10 @@ func shellVerbs() []Verb {
 		{Name: "clear", NoAbbreviation: true, Forms: []string{""}, Run: (*Shell).clear, Effects: []Effect{NoChange},
 			Does:     "clear the screen",
 			Examples: []string{"clear"}},
-		{Name: "sleep", Forms: []string{"SECONDS"}, Run: (*Shell).sleep, Effects: []Effect{NoChange}, Long: true,
-			Does:     "wait for a number of seconds",
-			Examples: []string{"sleep 0.1"}},
+		{Name: "sleep", Forms: []string{"DURATION"}, Run: (*Shell).sleep, Effects: []Effect{NoChange}, Long: true,
+			Does:     "wait for up to an hour",
+			More:     "A number without a unit means seconds.",
+			Examples: []string{"sleep 100ms", "sleep 0.1"}},
 		{Name: "echo", Forms: []string{"TEXT"}, Run: (*Shell).echo, Effects: []Effect{NoChange},
 			Does:     "print TEXT",
 			Examples: []string{"echo the heap before the kill"}},
@@ -135,18 +135,18 @@ func (s *Shell) listHistory(c *Call) (Result, error) {
 	return r, nil
 }
 
-// longestSleep is in seconds: a script that waits longer has probably mistaken the unit.
-const longestSleep = 3600
+// longestSleep catches scripts that have mistaken the unit.
+const longestSleep = time.Hour
 
 func (s *Shell) sleep(c *Call) (Result, error) {
-	seconds, err := strconv.ParseFloat(c.Args[0].Text, 64)
-	if err != nil || !(seconds >= 0 && seconds <= longestSleep) {
-		return Result{}, message.Errorf(message.InvalidArgument, "invalid sleep time %s: expected a number of seconds from 0 to %d", message.Quote(c.Args[0].Text), longestSleep)
+	d, ok := parseInterval(c.Args[0].Text)
+	if !ok || d < 0 || d > longestSleep {
+		return Result{}, message.Errorf(message.InvalidArgument, "invalid sleep time %s: expected a duration of up to 1h, such as 500ms, or a number of seconds", message.Quote(c.Args[0].Text))
 	}
-	if !wait.Sleep(c.Ctx, time.Duration(seconds*float64(time.Second))) {
+	if !wait.Sleep(c.Ctx, d) {
 		return Result{}, c.Ctx.Err()
 	}
-	return Result{Fields: []Field{{"seconds", seconds}}}, nil
+	return Result{Fields: []Field{{"seconds", d.Seconds()}}}, nil
 }
 
 func (s *Shell) echo(c *Call) (Result, error) {

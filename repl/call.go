@@ -187,6 +187,7 @@ func RunAlone(ctx context.Context, o Options, f func(context.Context, *Shell) er
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP) // so that f can restore the terminal
 	defer stop()
 	s := newShell(o, newConsole(o.Out, o.Err, o.Out, o.Err))
+	defer s.closeFeatures()
 	err = f(ctx, s)
 	s.Console.Flush()
 	if err != nil && ctx.Err() == nil {

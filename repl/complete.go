@@ -226,11 +226,16 @@ func (c *completer) candidates(before, prefix string) []string {
 // values lists what a token can stand for in a command.
 func (c *completer) values(t token, cmd *Command, prefix string) []string {
 	request := Completion{Command: cmd, Prefix: prefix, token: t.text, cache: c.cache}
+	if slices.Contains(nodeTokens, t.text) {
+		nodes := OfferFromDirectory(nodeIDs)(request)
+		if prefix == "" { // list each node once
+			return nodes
+		}
+		return slices.Concat(nodes, format.Map(nodes, func(id string) string { return "n" + id }), []string{spaced(leaderWord)})
+	}
 	switch t.text {
 	case "FILE":
 		return files(prefix)
-	case "ID", "NODE", "A", "B":
-		return OfferFromDirectory(nodeIDs)(request)
 	case "COMPANY":
 		return OfferFromDirectory(companyIDs)(request)
 	case "COMMAND", "SUBCOMMAND", "TOPIC":

@@ -30,9 +30,9 @@
 //
 // Goroutines: one draws the progress of a running command (progress.go), and a command may start more for its own duration.
 // An interactive shell has three more: for interrupts (interrupt.go), for the terminal's other signals (terminal.go), and
-// for reporting companies without a leader (leader_watch.go). `doc watch` and `graph --follow` each leave one running between
-// commands. Run waits for all of these. The readline library has goroutines of its own. One of them stays blocked after
-// Close; it holds no resources.
+// for reporting companies without a leader (leader_watch.go). `doc watch`, `graph` and the report of replaced nodes
+// (replacement_watch.go) run between commands. Run waits for all of these. The readline library has goroutines of its own. One
+// of them stays blocked after Close; it holds no resources.
 //
 // Next: feature.go, and package retry as the smallest feature.
 package repl

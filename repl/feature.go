@@ -86,6 +86,7 @@ func StateOf[M ~map[string]V, V any](s *Shell) M {
 }
 
 func (s *Shell) closeFeatures() {
+	s.replacements.stop()
 	for _, f := range features {
 		if f.Close != nil {
 			f.Close(s)

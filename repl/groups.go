@@ -9,18 +9,23 @@ import (
 )
 
 // runLines runs lines of a script that have all arrived. Where it can, it has package group perform their requests first.
-func (s *Shell) runLines(ctx context.Context, lines []string) {
+// first is the number of the first line, or 0 if the lines have no numbers.
+func (s *Shell) runLines(ctx context.Context, lines []string, first int) {
 	for _, line := range lines {
 		s.stopGroupingForLog(line)
 	}
-	for len(lines) > 0 && !s.finished(ctx) {
-		n, done := s.runGroup(ctx, lines)
-		for _, line := range lines[:n] {
-			if !done && !s.finished(ctx) {
-				s.runLine(ctx, line)
+	for at := 0; at < len(lines) && !s.finished(ctx); {
+		begin := func(i int) {
+			if first > 0 {
+				s.line = first + at + i
 			}
 		}
-		lines = lines[n:]
+		n, done := s.runGroup(ctx, lines[at:], begin)
+		for i := 0; i < n && !done && !s.finished(ctx); i++ {
+			begin(i)
+			s.runLine(ctx, lines[at+i])
+		}
+		at += n
 	}
 }
 
@@ -33,15 +38,16 @@ func (s *Shell) stopGroupingForLog(line string) {
 	}
 }
 
-// runGroup finds the first n lines, at least one, that belong together. It runs them if they can be performed as a group.
-func (s *Shell) runGroup(ctx context.Context, lines []string) (n int, done bool) {
+// runGroup finds the first n lines, at least one, that belong together. It runs them if they can be performed as a group, and
+// calls begin with the index of each.
+func (s *Shell) runGroup(ctx context.Context, lines []string, begin func(int)) (n int, done bool) {
 	// Each of these shows single requests, or depends on them.
 	if s.groups == nil || len(lines) < group.MinOps || s.Tx != nil || s.Tracing || s.receiptsOn || s.timing || s.Heap.InDoubt() != 0 {
 		return 1, false
 	}
 	start := s.Options.now()
 	var commands []Command
-	var texts []string
+	var indexes []int
 	var ops []group.Op
 	_ = CatchPanic(func() error { // the line will panic again when it runs alone
 		for ; n < len(lines) && len(ops) < group.MaxOps && checkLine(lines[n]) == nil; n++ {
@@ -53,7 +59,7 @@ func (s *Shell) runGroup(ctx context.Context, lines []string) (n int, done bool)
 			if !ok || len(ops) > 0 && op.Kind != ops[0].Kind {
 				break
 			}
-			commands, texts, ops = append(commands, c), append(texts, lines[n]), append(ops, op)
+			commands, indexes, ops = append(commands, c), append(indexes, n), append(ops, op)
 		}
 		return nil
 	})
@@ -64,7 +70,8 @@ func (s *Shell) runGroup(ctx context.Context, lines []string) (n int, done bool)
 	heap, share := s.Heap, s.Options.now().Sub(start)/time.Duration(max(len(ops), 1))
 	defer func() { s.Heap = heap }()
 	for i := 0; i < len(answers) && (ops[i].Kind != group.Read || !s.finished(ctx)); i++ { // every change that was sent is reported
-		s.history.Add(texts[i])
+		begin(indexes[i])
+		s.history.Add(lines[indexes[i]])
 		s.Heap = answered{&answers[i], unanswered{heap}}
 		if err := CatchPanic(func() error { s.runCommand(ctx, commands[i], s.Options.now().Add(-share)); return nil }); err != nil {
 			s.fail("", err, 0)

@@ -2,6 +2,7 @@ package repl
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,15 +20,18 @@ type leaderWatch struct {
 	cancel context.CancelFunc
 	wait   sync.WaitGroup
 
+	ownerDown func()
+	missing   bool // at the last poll, an owner did not answer
+
 	mu         sync.Mutex // guards what follows
 	paused     int
 	cancelPoll context.CancelFunc // cancels the poll in progress
 }
 
-// newLeaderWatch starts the polling goroutine, which calls tell. stop ends it.
-func newLeaderWatch(ctx context.Context, heap Heap, tell func(leaderless bool)) *leaderWatch {
+// newLeaderWatch starts the polling goroutine, which calls tell, and calls ownerDown when an owner stops answering. stop ends it.
+func newLeaderWatch(ctx context.Context, heap Heap, tell func(leaderless bool), ownerDown func()) *leaderWatch {
 	ctx, cancel := context.WithCancel(ctx)
-	w := &leaderWatch{cancel: cancel}
+	w := &leaderWatch{cancel: cancel, ownerDown: ownerDown}
 	w.wait.Go(func() {
 		tick := time.NewTicker(watchEvery)
 		defer tick.Stop()
@@ -63,6 +67,11 @@ func (w *leaderWatch) poll(ctx context.Context, heap Heap) (leaderless, ok bool)
 	if ctx.Err() != nil || err != nil {
 		return false, false
 	}
+	missing := slices.ContainsFunc(companies, func(c client.Company) bool { return c.Missing > 0 })
+	if missing && !w.missing {
+		w.ownerDown()
+	}
+	w.missing = missing
 	for _, c := range companies {
 		leaderless = leaderless || c.Leader == nil
 	}

@@ -31,14 +31,16 @@ func (u fatalReadError) Unwrap() error { return u.error }
 // lines reads the lines of a pipe, a file or a string, and returns each as soon as it is complete. It reads ahead by at most its
 // buffer. The last line needs no newline, and \r\n counts as a newline.
 type lines struct {
-	r *bufio.Reader
+	r     *bufio.Reader
+	count int // the lines read so far
 }
 
-func newLines(r io.Reader) *lines { return &lines{bufio.NewReaderSize(r, 1<<16)} }
+func newLines(r io.Reader) *lines { return &lines{r: bufio.NewReaderSize(r, 1<<16)} }
 
 // next returns a line without its newline. It returns io.EOF after the last line, and a fatalReadError if reading fails. Any other error
 // means that it has skipped a line that is too long.
 func (l *lines) next() (string, error) {
+	l.count++
 	var line []byte
 	long := false
 	for {

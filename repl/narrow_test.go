@@ -50,7 +50,7 @@ func (f restoredCluster) Companies(context.Context) (companies []client.Company,
 }
 
 func (f restoredCluster) Stats(context.Context) ([]message.NodeStats, error) {
-	return []message.NodeStats{{Operations: map[string]message.Latency{"WHOISLEADER": {Count: 123456789, P50: 812.5, P99: 150000, Max: 1600000}},
+	return []message.NodeStats{{Operations: map[string]message.Latency{"WHOISLEADER": {Count: 123456789, P50: 812.5, P99: 150000, Max: 1600000}, "READ": {Count: 123456789, P50: 812.5, P99: 150000, Max: 1600000}},
 		Counters: []message.Counter{{Name: "register_reads", Value: 8}, {Name: "register_reads_one_round", Value: 7}}}}, nil
 }
 
@@ -89,7 +89,8 @@ func TestTablesFit80Columns(t *testing.T) {
 			"nodes":     {"owns", []string{"4100004", "127.0.0.1:40004", ":50004", "the failure detectors have reported node 3 as suspect for 3s", "alive for 12m34s"}},
 			"companies": {"allocs", []string{"0x504000000000", "1:12", "300M/341M", "123456", "64 GiB of addresses"}},
 			"memory":    {"other", []string{"904", "each node: limit 1280 MiB, heap_limit 1 GiB, cache_limit 64 MiB"}},
-			"stats":     {"max_us", []string{"1600000.0", "register_reads_one_round_percent", "87.5"}},
+			"stats":     {"max_us", []string{"1600000.0"}},
+			"stats all": {"max_us", []string{"1600000.0", "register_reads_one_round_percent", "87.5"}},
 		} {
 			got := printedAt(t, restoredCluster{stub.New(), size[0], size[1]}, 80, "m 100", command)
 			t.Logf("%s at %d nodes:\n%s", command, size[0], got)

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"dmalloc/message"
+	"dmalloc/repl/internal/format"
 )
 
 // maxLine bounds a line, so that a stream without newlines cannot fill the memory.
@@ -88,8 +89,20 @@ func parseNext(line string) (c Command, err error) {
 		}
 		return c, err
 	}
-	err = c.read(rest)
+	if err = c.read(rest); err == nil {
+		c.pluralForList()
+	}
 	return c, err
+}
+
+// pluralForList turns `node ls` into `nodes`, and likewise for every command whose plural is the command that lists its objects.
+func (c *Command) pluralForList() {
+	if len(c.Args) != 1 || len(c.options) > 0 || c.Args[0].Quoted || c.Args[0].Text != "ls" && c.Args[0].Text != "list" {
+		return
+	}
+	if found := matching(c.Verb.Name + "s"); len(found) == 1 && found[0].Name == c.Verb.Name+"s" {
+		c.Verb, c.Args, c.forms = found[0], nil, format.Map(found[0].Forms, parseForm)
+	}
 }
 
 // ends reports whether the command ends at the start of rest, and records the comment or the commands that follow.
@@ -270,18 +283,6 @@ func (s *Shell) ParseAddress(c *Call, w Word) (message.Addr, error) {
 		return 0, message.Errorf(message.InvalidArgument, "%s is beyond the end of the address space", message.Quote(w.Text))
 	}
 	return a + message.Addr(n), nil
-}
-
-// ParseNode parses a node number.
-func ParseNode(w string) (message.NodeID, error) {
-	n, err := message.ParseNumber(w)
-	switch {
-	case errors.Is(err, strconv.ErrRange) || err == nil && n >= message.MaxNodes:
-		return 0, message.Errorf(message.NoSuchNode, "node %s does not exist; run `nodes` to list the nodes", message.Quote(w))
-	case err != nil:
-		return 0, message.Errorf(message.InvalidArgument, "invalid node number %s; run `nodes` to list the nodes", message.Quote(w))
-	}
-	return message.NodeID(n), nil
 }
 
 // ParseCompany parses a company number.

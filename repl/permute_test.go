@@ -84,6 +84,7 @@ func outcome(t *testing.T, line string) string {
 	f.Metadata.Tables = append(f.Metadata.Tables, message.Table{Name: "todo", Pager: &message.Pager{}})
 	var out bytes.Buffer
 	s := newShell(Options{Heap: f, Control: f, Grapher: stub.Draw, Begin: beginOn(f), Output: "json", Timeout: time.Minute, now: steppingClock()}, newConsole(&out, new(bytes.Buffer), nil, nil))
+	defer s.closeFeatures()
 	s.runLine(t.Context(), "m 100; reg w 1 1")
 	if s.failed {
 		t.Fatalf("setup: %s", &out)

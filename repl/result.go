@@ -36,6 +36,8 @@ type Result struct {
 	Printed     bool                             // the command has already streamed its rows
 	PrintedJSON bool                             // it has also printed its own JSON objects
 	Failure     *message.Error                   // the result is printed, but the command counts as failed
+
+	line int // of the script, for Failure
 }
 
 // shownText returns Text, escaped for a terminal (REPL4).
@@ -93,7 +95,7 @@ func WriteJSON(w io.Writer, cmd string, r Result, took time.Duration) error {
 		return err
 	}
 	if r.Failure != nil {
-		r.Fields = append([]Field{{"error", failureOf(r.Failure)}}, r.Fields...)
+		r.Fields = append([]Field{{"error", failureOf(r.Failure, r.line)}}, r.Fields...)
 	}
 	for _, f := range r.Fields {
 		if _, err := fmt.Fprintf(w, ",%s:", format.JSON(f.Name)); err != nil {
@@ -115,16 +117,21 @@ func WriteJSON(w io.Writer, cmd string, r Result, took time.Duration) error {
 type failure struct {
 	Code    string `json:"code"`
 	Message string `json:"message"`
+	Line    int    `json:"line,omitempty"` // of a script
 }
 
-func failureOf(e *message.Error) failure {
-	return failure{e.Code.String(), strings.NewReplacer("\n  ", "; ", "\n", "; ").Replace(e.Error())}
+func failureOf(e *message.Error, line int) failure {
+	return failure{e.Code.String(), strings.NewReplacer("\n  ", "; ", "\n", "; ").Replace(e.Error()), line}
 }
 
 // WriteErrorJSON prints the one line of a command that failed (REPL1).
 func WriteErrorJSON(w io.Writer, cmd string, e *message.Error, took time.Duration) error {
+	return writeErrorJSON(w, cmd, e, 0, took)
+}
+
+func writeErrorJSON(w io.Writer, cmd string, e *message.Error, line int, took time.Duration) error {
 	_, err := fmt.Fprintf(w, "{\"cmd\":%s,\"ok\":false,\"error\":%s,\"ms\":%s}\n",
-		format.JSON(cmd), format.JSON(failureOf(e)), format.JSON(milliseconds(took)))
+		format.JSON(cmd), format.JSON(failureOf(e, line)), format.JSON(milliseconds(took)))
 	return err
 }
 

@@ -44,7 +44,7 @@ func runTerminal(ctx context.Context, o Options) int {
 	w := newLeaderWatch(ctx, o.Heap, func(now bool) {
 		leaderless.Store(now)
 		show()
-	})
+	}, func() { s.replacements.arm(o.Heap, con) })
 	defer w.stop()
 	s.pauseLeaderWatch = w.pause
 	s.readLoop(ctx, reader, show)

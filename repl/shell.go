@@ -51,6 +51,7 @@ type Shell struct {
 	exiting      bool
 
 	groups *group.Runner // nil: every line is a request of its own
+	line   int           // the line of the script that is running; 0 at a terminal and with -c
 
 	Tx            *OpenTx      // the transaction that commands are part of; nil: there is none
 	inTransaction *atomic.Bool // Tx != nil, for the prompt, which another goroutine may draw
@@ -59,6 +60,7 @@ type Shell struct {
 
 	interrupts       *interrupts   // nil in a script
 	pauseLeaderWatch func() func() // keeps the background watch quiet while a command runs
+	replacements     *replacementWatch
 }
 
 // Run runs a shell until its input ends or ctx does, and returns the exit status.
@@ -88,7 +90,7 @@ func Run(ctx context.Context, o Options) int {
 		s.groups = group.NewRunner(c)
 	}
 	s.lookAhead()
-	s.runLines(ctx, slices.Concat(format.Map(o.Commands, Split)...))
+	s.runLines(ctx, slices.Concat(format.Map(o.Commands, Split)...), 0)
 	if in != nil {
 		s.runAll(ctx, newLines(text.NewReader(in)))
 	}
@@ -121,7 +123,7 @@ func openInput(ctx context.Context, o Options) (in io.Reader, done func(), err e
 
 func newShell(o Options, con *Console) *Shell {
 	s := &Shell{Options: o, Heap: o.Heap, Console: con, Output: o.Output, Timeout: o.Timeout, color: o.Color, stopOnError: o.StopOnError, Yes: o.Yes,
-		history: &history.History{}, state: new(sync.Map), inTransaction: new(atomic.Bool), terminalSettings: defaultTerminalSettings(), pauseLeaderWatch: func() func() { return func() {} }}
+		history: &history.History{}, state: new(sync.Map), replacements: newReplacementWatch(), inTransaction: new(atomic.Bool), terminalSettings: defaultTerminalSettings(), pauseLeaderWatch: func() func() { return func() {} }}
 	con.setColor(s.color)
 	if o.Notices != nil {
 		o.Notices(func(text string) { con.Say("", text) })
@@ -131,8 +133,10 @@ func newShell(o Options, con *Console) *Shell {
 
 // runAll runs the lines of a script as they arrive.
 func (s *Shell) runAll(ctx context.Context, lines *lines) {
+	defer func() { s.line = 0 }()
 	for !s.finished(ctx) {
 		line, err := lines.next()
+		s.line = lines.count
 		switch {
 		case errors.Is(err, io.EOF):
 			return
@@ -144,7 +148,7 @@ func (s *Shell) runAll(ctx context.Context, lines *lines) {
 		case err != nil:
 			s.fail("", err, 0)
 		default:
-			s.runLines(ctx, lines.appendBuffered([]string{line}))
+			s.runLines(ctx, lines.appendBuffered([]string{line}), s.line)
 		}
 	}
 }
@@ -175,7 +179,9 @@ type Call struct {
 // run calls the command's function. A panic in it is returned as its error.
 func (c *Call) run() (r Result, err error) {
 	err = CatchPanic(func() (err error) {
-		r, err = c.Verb.Run(c.sh, c)
+		if err = c.sh.resolveNodes(c); err == nil {
+			r, err = c.Verb.Run(c.sh, c)
+		}
 		return err
 	})
 	return r, err
@@ -301,7 +307,7 @@ func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time)
 		s.failed = true
 		if s.Output != "json" {
 			s.Console.Flush()
-			s.Console.Say(format.Red, "error: "+r.Failure.Error())
+			s.Console.Say(format.Red, "error: "+s.withLine(r.Failure))
 		}
 	}
 	for _, f := range r.Fields {
@@ -355,7 +361,7 @@ func (s *Shell) fail(cmd string, err error, took time.Duration) {
 		e = &message.Error{Code: message.CodeOf(err), Text: err.Error()}
 	}
 	if s.Output == "json" {
-		if err := WriteErrorJSON(s.Console, cmd, e, took); err != nil {
+		if err := writeErrorJSON(s.Console, cmd, e, s.line, took); err != nil {
 			return
 		}
 		s.Console.Flush()
@@ -364,18 +370,29 @@ func (s *Shell) fail(cmd string, err error, took time.Duration) {
 	s.Console.Flush()
 	switch e.Code {
 	case message.AlreadyFree, message.AlreadyAlive, message.AlreadyDead:
-		s.Console.Say(format.Yellow, "warning: "+e.Error())
+		s.Console.Say(format.Yellow, "warning: "+s.withLine(e))
 	case message.Canceled:
 		s.Console.Say(format.Yellow, e.Error())
 	default:
-		s.Console.Say(format.Red, "error: "+e.Error())
+		s.Console.Say(format.Red, "error: "+s.withLine(e))
 	}
+}
+
+// withLine returns the text of an error. In a script, its first line ends with the number of the line that failed.
+func (s *Shell) withLine(err error) string {
+	text := err.Error()
+	if s.line == 0 {
+		return text
+	}
+	first, _, _ := strings.Cut(text, "\n")
+	return fmt.Sprintf("%s (line %d)%s", first, s.line, text[len(first):])
 }
 
 // Print writes a result in the current output format.
 func (s *Shell) Print(cmd string, r Result, took time.Duration) error {
 	switch s.Output {
 	case "json":
+		r.line = s.line
 		return WriteJSON(s.Console, cmd, r, took)
 	case "csv":
 		if !r.Printed {

@@ -203,7 +203,7 @@ func TestInteractive(t *testing.T) {
 	p.expect("directory")
 	p.expect(promptShown)
 	p.send("kill ")
-	p.expect(`\x1b\[90mID \[--for DURATION\] \[--power\] \[--machine\] \[--yes\]\x1b\[0m\x1b\[49D`)
+	p.expect(`\x1b\[90mID\.\.\. \[--for DURATION\] \[--power\] \[--machine\] \[--yes\]\x1b\[0m\x1b\[52D`)
 	p.send("\x15who 0x500000001\t\r")
 	p.expect(`0x500000001000  0x500000001000  16`)
 	p.expect(promptShown)
@@ -443,8 +443,8 @@ func TestNarrowTerminal(t *testing.T) {
 	if err := pty.Setsize(p.tty, &pty.Winsize{Rows: 24, Cols: 40}); err != nil {
 		t.Fatal(err)
 	}
-	p.send("r 0x500000001000\r")
-	p.expect("usage: r ADDRESS SIZE\r\n")
+	p.send("r\r")
+	p.expect(`usage: r ADDRESS \[SIZE\]\r\n`)
 	p.expect(`\n  ADDRESS: a hexadecimal \(0x…\) or\r\n    decimal address, an allocation.s\r\n`)
 	p.send("slee 1.3\r") // short for sleep
 	p.expect(`\r\x1b\[K[|/\\-] sleep: still running, 1s \(Ctrl-C canc\r`)

@@ -113,6 +113,8 @@ func TestCompletion(t *testing.T) {
 		`w _ "a`:             ` name" `,
 		"w _ 5 he":           "",
 		"kill ":              "0 |1 |2 |all ",
+		"kill n":             "0 |1 |2 ",
+		"kill le":            "ader ",
 		"kill 1 --":          "for |power |machine |yes ",
 		"revive --w":         "ipe ",
 		"lead 1 ":            "0 |1 |2 ",
@@ -177,7 +179,7 @@ func TestCompletion(t *testing.T) {
 
 func TestHints(t *testing.T) {
 	for line, want := range map[string]string{
-		"": "", "w": "", "w ": "ADDRESS SIZE DATA | ADDRESS FILE [SIZE]", "w _ ": "SIZE DATA | FILE [SIZE]", "w _ f ": "[SIZE]", "w _ 5 ": "", "kill ": "ID [--for DURATION] [--power] [--machine] [--yes] | all --power [--for DURATION] [--yes]", "kill 1 ": "[--for DURATION] [--power] [--machine] [--yes]", "kill 1 --for ": "DURATION",
+		"": "", "w": "", "w ": "ADDRESS SIZE DATA | ADDRESS FILE [SIZE]", "w _ ": "SIZE DATA | FILE [SIZE]", "w _ f ": "[SIZE]", "w _ 5 ": "", "kill ": "ID... [--for DURATION] [--power] [--machine] [--yes] | all --power [--for DURATION] [--yes]", "kill 1 ": "[ID...] [--for DURATION] [--power] [--machine] [--yes]", "kill 1 --for ": "DURATION",
 		"sql ": "QUERY", "sql x ": "", "nodes ": "", "t company ": "COMPANY [COUNT]", "t 5 ": "[COUNT]",
 		"reg ":   "r REGISTER [FILE] | w REGISTER TEXT | load REGISTER FILE | ls [NODE] | at NODE REGISTER | who REGISTER | members | spread NODE... | evidence NODE FILE | forgive NODE | keys | shut WRITER | admit WRITER",
 		"reg r ": "REGISTER [FILE]", "reg w 7 ": "TEXT", "reg w 7 x ": "", "reg members ": "", "reg spread ": "NODE...", "reg spread 0 1 ": "[NODE...]", "reg x ": "",

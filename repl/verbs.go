@@ -74,13 +74,15 @@ func (s *Shell) RunLabeledSubcommand(c *Call) (Result, error) {
 	return r, err
 }
 
+const nodeValue = "a node as listed by `nodes` (1 or n1), or leader for the leader of the company that holds _"
+
 // values describes the placeholders, options and literal words in forms. These are the shared ones; Register adds those of the features.
 var values = map[string]string{
 	"ADDRESS":    "a hexadecimal (0x…) or decimal address, an allocation's name (see `name`), or _ for the last address that m, t or d printed. Append +N for an offset, as in _+16",
 	"SIZE":       "a number of bytes, such as 100, 4k or 1MiB",
 	"FILE":       "a file name. Quote it if it contains spaces, * or ?, and write ./123 if it looks like a number",
-	"ID":         "a node number, as listed by `nodes`",
-	"NODE":       "a node number, as listed by `nodes`",
+	"ID":         nodeValue,
+	"NODE":       nodeValue,
 	"COMPANY":    "a company number, as listed by `companies`",
 	"--ttl":      "expire after TTL",
 	"TTL":        "a time to live, such as 500ms, 30s, 15m, 12h or 7d",
@@ -98,7 +100,6 @@ var values = map[string]string{
 	"WORD":       "an alias name: a letter followed by letters, digits, - or _",
 	"=":          "must have a space on each side",
 	"--times":    "stop after COUNT runs",
-	"SECONDS":    "a number from 0 to 3600, which may have a fraction",
 	"JSON":       "one JSON value, which may contain spaces. With -c, put it in 'single quotes' if it contains a ';'",
 	"NAME":       "output, timeout, color, errors, yes, timing, pager or receipts",
 	"VALUE":      "table|json|csv for output, a duration such as 5s for timeout, auto|on|off for color, go-on|stop for errors, on|off for the others",

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -65,13 +66,13 @@ func watchedLine(line string) string {
 	return c.Tail
 }
 
-// parseInterval reads a duration. No command begins with a digit, so a number without a unit can only mean seconds.
+// parseInterval reads a duration, or a number of seconds as sleep(1) and watch(1) do.
 func parseInterval(w string) (time.Duration, bool) {
 	if d, err := message.ParseDuration(w); err == nil {
 		return d, true
 	}
 	seconds, err := strconv.ParseFloat(w, 64)
-	return time.Duration(seconds * float64(time.Second)), err == nil
+	return time.Duration(math.Round(seconds * float64(time.Second))), err == nil && math.Abs(seconds) <= math.MaxInt32
 }
 
 // runWatch repeats a command. On a terminal it redraws the output in place and highlights changes. Otherwise it prints each result

@@ -27,6 +27,7 @@ type shellLauncher struct {
 	*testcluster.Cluster
 	conn         *client.Conn // a client that asks this launcher about the nodes, as the one of `dmalloc up` does
 	incarnations map[message.NodeID]uint64
+	starting     chan struct{} // a lock that virtual time can wait for, because `revive` starts several nodes at once
 
 	mu      sync.Mutex
 	states  map[message.NodeID]string
@@ -36,7 +37,7 @@ type shellLauncher struct {
 
 func newShellLauncher(t testing.TB, nodes int, options ...testcluster.Option) *shellLauncher {
 	t.Helper()
-	l := &shellLauncher{incarnations: map[message.NodeID]uint64{}, states: map[message.NodeID]string{}, returns: map[message.NodeID]time.Duration{}}
+	l := &shellLauncher{starting: make(chan struct{}, 1), incarnations: map[message.NodeID]uint64{}, states: map[message.NodeID]string{}, returns: map[message.NodeID]time.Duration{}}
 	l.Cluster = testcluster.Start(t, testcluster.Config{Nodes: nodes, Options: options, Node: func(c *node.Config) {
 		c.Incarnation, c.Version = l.incarnations[c.ID], "v1"
 		c.Join = c.Incarnation > 0
@@ -118,7 +119,10 @@ func (l *shellLauncher) Revive(ctx context.Context, id message.NodeID, wipe bool
 			return err
 		}
 	}
-	err := l.Restart(id).Ready(ctx)
+	l.starting <- struct{}{}
+	n := l.Restart(id)
+	<-l.starting
+	err := n.Ready(ctx)
 	if err == nil {
 		l.Wait("the client to connect again", func() bool {
 			_, err := l.conn.Ask(ctx, id, message.New(message.STATUS))

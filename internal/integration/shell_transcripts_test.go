@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"flag"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -64,6 +65,9 @@ func shellTranscript(t *testing.T, o repl.Options, script string) string {
 		if o.Output == "json" {
 			shellCheckJSON(t, line, printed)
 		}
+		// Only the right line number is removed, so a wrong one shows up in the transcript.
+		printed = strings.ReplaceAll(printed, fmt.Sprintf(`,"line":%d}`, sent), "}")
+		said = strings.ReplaceAll(said, fmt.Sprintf(" (line %d)\n", sent), "\n")
 		all.WriteString("> " + line + "\n" + masker.mask(line, printed))
 		for l := range strings.Lines(masker.mask(line, shellProgress.ReplaceAllString(said, ""))) {
 			all.WriteString("! " + l)

@@ -1,16 +1,13 @@
 package admin
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/health"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -18,25 +15,6 @@ import (
 
 func clusterVerbs() []repl.Verb {
 	return []repl.Verb{
-		{Name: "kill", Destructive: true, Forms: []string{"ID [--for DURATION] [--power] [--machine] [--yes]", "all --power [--for DURATION] [--yes]"}, Run: kill, Effects: []repl.Effect{repl.NoChange}, Long: true,
-			Does: "kill a node's process with SIGKILL",
-			Each: []string{
-				"kill a node's process with SIGKILL",
-				"simulate a power failure of the whole cluster",
-			},
-			More:     "The command waits until the companies that the node led have elected new leaders, and reports how long that took. An interactive shell asks for confirmation if a company would lose its majority. With --for, the launcher revives the node after DURATION. --power simulates a power failure: writes that the node has not synced to disk are dropped or torn. `kill all --power` restarts the nodes after DURATION (default 1s) and waits until they have caught up. To shut the cluster down, use `exit`.",
-			Examples: []string{"kill 2", "kill 2 --yes", "kill 2 --for 5s", "kill 2 --power", "kill all --power --yes"}},
-		{Name: "revive", Forms: []string{"ID [--wipe] [--yes]"}, Run: revive, Effects: []repl.Effect{repl.NoChange}, Long: true,
-			Does:     "restart a dead node and wait until it catches up",
-			More:     "--wipe deletes the node's data before the restart. An interactive shell asks for confirmation first.",
-			Examples: []string{"revive 2", "revive 2 --wipe --yes"}},
-		{Name: "pause", Forms: []string{"ID [--for DURATION] [--machine] [--yes]"}, Run: pause, Effects: []repl.Effect{repl.NoChange},
-			Does:     "pause a node's process with SIGSTOP",
-			More:     "An interactive shell asks for confirmation if a company would lose its majority.",
-			Examples: []string{"pause 1", "pause 1 --for 5s"}},
-		{Name: "resume", Forms: []string{"ID"}, Run: resume, Effects: []repl.Effect{repl.NoChange},
-			Does:     "resume a paused node with SIGCONT",
-			Examples: []string{"resume 1"}},
 		{Name: "nodes", Forms: []string{""}, Run: nodes, Effects: []repl.Effect{repl.NoChange},
 			Does:     "list the nodes and their states",
 			More:     "Each row shows a node's process ID, addresses and memory use. The column \"leads\" lists the companies that the node leads, and \"owns\" lists those of which it stores a replica. The columns \"detector\" and \"for\" show the state that the other nodes' failure detectors report for it, and for how long. In a narrow terminal they appear below the table, and \"http\" may show only the port.",
@@ -55,191 +33,6 @@ func clusterVerbs() []repl.Verb {
 		leadVerb(),
 		graphVerb(),
 	}
-}
-
-func kill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	if c.Args[0].Text == "all" {
-		return failAllPower(s, c)
-	}
-	id, duration, err := nodeArguments(s, c, "kill")
-	if err != nil {
-		return repl.Result{}, err
-	}
-	if lost := killCost(s, c, id); lost != "" {
-		if err := s.Confirm(c, "Without node "+id.String()+", "+lost+"."); err != nil {
-			return repl.Result{}, err
-		}
-	} else if err := s.ConfirmAbbreviation(c); err != nil {
-		return repl.Result{}, err
-	}
-	ctx, cancel := c.RequestContext()
-	defer cancel()
-	if c.Flag("--power") {
-		return failPower(ctx, s, id, duration, c.Flag("--machine"))
-	}
-	return takeDown(ctx, s, id, "killed", duration, stopFunc(s, c, s.Options.Control.Kill, machines.KillMachine))
-}
-
-// takeDown kills or pauses a node, schedules its return if duration is positive, and reports the new leaders of its companies.
-func takeDown(ctx context.Context, s *repl.Shell, id message.NodeID, action string, duration time.Duration, down func(context.Context, message.NodeID) error) (repl.Result, error) {
-	f, err := heap(s).Failover(ctx, id, func(ctx context.Context) error {
-		if err := down(ctx, id); err != nil || duration == 0 {
-			return err
-		}
-		if err := s.Options.Control.Return(ctx, id, duration); err != nil {
-			return fmt.Errorf("node %s %s, but scheduling its return failed: %w", id, action, err)
-		}
-		return nil
-	})
-	if err != nil {
-		return repl.Result{}, err
-	}
-	if duration > 0 {
-		action = fmt.Sprintf("%s for %v", action, duration)
-	}
-	r := onNode(id, action)
-	r.Fields = append(r.Fields, repl.Field{"took_over", format.NonNil(f.TookOver)}, repl.Field{"without_leader", format.NonNil(f.WithoutLeader)})
-	if duration > 0 {
-		r.Fields = append(r.Fields, repl.Field{"left_ms", duration.Milliseconds()})
-	}
-	for _, x := range f.TookOver {
-		r.Text += fmt.Sprintf("%s: node %s took over as leader after %.2f s\n", companyName(x.Company), x.Node, float64(x.GapMS)/1000)
-	}
-	if n := len(f.WithoutLeader); n > 0 {
-		r.Text += noLeader(f.WithoutLeader) + "; run `status` to see which nodes to revive\n"
-	}
-	return r, nil
-}
-
-// companyName names a company in a message. Company 0 is the directory.
-func companyName(id message.CompanyID) string {
-	if id == 0 {
-		return "the directory (company 0)"
-	}
-	return "company " + id.String()
-}
-
-// noLeader describes the companies that have no leader.
-func noLeader(all []message.CompanyID) string {
-	if len(all) == 1 {
-		return companyName(all[0]) + " has no leader"
-	}
-	return "companies " + format.List(all) + " have no leader"
-}
-
-// killCost describes the majorities that would be lost without a node. It returns "" if none would, or if no user would be asked.
-func killCost(s *repl.Shell, c *repl.Call, id message.NodeID) string {
-	return s.CostOf(c, func(r health.Report) string {
-		if i := slices.IndexFunc(r.Nodes, func(n health.Node) bool { return n.ID == id }); i >= 0 {
-			return r.Nodes[i].KillCosts
-		}
-		return "" // the launcher reports an unknown node
-	})
-}
-
-func onNode(id message.NodeID, action string) repl.Result {
-	return repl.Result{Text: "node " + id.String() + " " + action + "\n", Fields: []repl.Field{{"node", id}}}
-}
-
-func revive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	id, err := repl.ParseNode(c.Args[0].Text)
-	if err != nil {
-		return repl.Result{}, err
-	}
-	if s.Options.Control == nil {
-		return repl.Result{}, repl.NoLauncher("revive")
-	}
-	if c.Flag("--wipe") {
-		if err := s.Confirm(c, "This deletes all data on the disk of node "+id.String()+"."); err != nil {
-			return repl.Result{}, err
-		}
-	}
-	begin := s.Now()
-	c.Progress.Set("waiting for node %s", id)
-	stopReporting := reportWaiting(s, c, "node "+id.String()+" waits", 0, func(n health.Node) bool { return n.ID == id })
-	err = s.Options.Control.Revive(c.Ctx, id, c.Flag("--wipe"), c.Progress.Step)
-	stopReporting()
-	if err != nil {
-		return repl.Result{}, err
-	}
-	took := s.Now().Sub(begin).Round(time.Millisecond)
-	refreshNodes(s, c)
-	return onNode(id, fmt.Sprintf("restarted and caught up in %v", took)), nil
-}
-
-// waitCheckInterval is how often a waiting command checks the cluster's health.
-const waitCheckInterval = 2 * time.Second
-
-// reportWaiting tells the user when the nodes that are starting cannot form a majority, and so cannot catch up, until others are
-// revived. It begins to check after delay, and ends when stop is called.
-func reportWaiting(s *repl.Shell, c *repl.Call, subject string, delay time.Duration, starting func(health.Node) bool) (stop func()) {
-	ctx, cancel := context.WithCancel(c.Ctx)
-	var looking sync.WaitGroup
-	looking.Go(func() {
-		tick := time.NewTimer(delay + waitCheckInterval)
-		defer tick.Stop()
-		for lastText := ""; ; tick.Reset(waitCheckInterval) {
-			select {
-			case <-tick.C:
-			case <-ctx.Done():
-				return
-			}
-			var r health.Report
-			err := repl.CatchPanic(func() (err error) { r, err = s.Heap.Status(ctx); return err })
-			enough := slices.ContainsFunc(r.Revive, func(set []message.NodeID) bool {
-				return !slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return slices.Contains(set, n.ID) && !starting(n) })
-			})
-			if err == nil && len(r.Revive) > 0 && !enough && r.Verdict != lastText {
-				lastText = r.Verdict
-				s.Console.Say(format.Gray, fmt.Sprintf("%s: %s for other nodes: %s", c.Verb.Name, subject, lastText))
-			}
-		}
-	})
-	return func() { cancel(); looking.Wait() }
-}
-
-func pause(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	id, duration, err := nodeArguments(s, c, "pause")
-	if err != nil {
-		return repl.Result{}, err
-	}
-	if lost := killCost(s, c, id); lost != "" {
-		if err := s.Confirm(c, "While node "+id.String()+" is paused, "+lost+"."); err != nil {
-			return repl.Result{}, err
-		}
-	}
-	return takeDown(c.Ctx, s, id, "paused", duration, stopFunc(s, c, s.Options.Control.Pause, machines.PauseMachine))
-}
-
-func resume(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	id, _, err := nodeArguments(s, c, "resume")
-	if err != nil {
-		return repl.Result{}, err
-	}
-	if err := s.Options.Control.Resume(c.Ctx, id); err != nil {
-		return repl.Result{}, err
-	}
-	refreshNodes(s, c)
-	return onNode(id, "resumed"), nil
-}
-
-// refreshNodes makes the client notice that a node is reachable again. It may be the shell's own node.
-func refreshNodes(s *repl.Shell, c *repl.Call) {
-	ctx, cancel := c.RequestContext()
-	defer cancel()
-	_, _ = heap(s).Nodes(ctx)
-}
-
-// nodeArguments parses the arguments of a command that acts on a node's process.
-func nodeArguments(s *repl.Shell, c *repl.Call, action string) (id message.NodeID, duration time.Duration, err error) {
-	duration, err = c.ForDuration()
-	if err == nil {
-		id, err = repl.ParseNode(c.Args[0].Text)
-	}
-	if err == nil && s.Options.Control == nil {
-		err = repl.NoLauncher(action)
-	}
-	return id, duration, err
 }
 
 func nodes(s *repl.Shell, c *repl.Call) (repl.Result, error) {

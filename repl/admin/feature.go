@@ -13,14 +13,14 @@ import (
 // Feature describes the commands of this package to the shell.
 func Feature() repl.Feature {
 	return repl.Feature{
-		Verbs: slices.Concat(clusterVerbs(), viewVerbs(), memberVerbs()),
+		Verbs: slices.Concat(processVerbs(), clusterVerbs(), viewVerbs(), memberVerbs()),
 		Groups: map[string][]string{
 			"basic commands":  {"kill", "revive"},
 			"monitoring":      {"status", "top", "nodes", "companies", "leaders", "log", "stats", "memory", "trace", "graph", "sql", "sysdump"},
 			"fault injection": {"pause", "resume"},
 			"administration":  {"node", "lead", "verify", "recover", "upgrade"}, // verify is in package drills
 		},
-		Close: unfollow,
+		Close: func(s *repl.Shell) { unfollow(s); closeViewers(s) },
 		Values: map[string]string{
 			"HOST":      "a host name or IP address, as in the hostfile",
 			"QUERY":     "one SELECT statement, which takes the rest of the line",
@@ -31,7 +31,7 @@ func Feature() repl.Feature {
 			"--wipe":    "delete the node's files first, so that it copies its data from the other owners",
 			"on|off":    "turn it on or off",
 			"registers": "only the registers, and no company",
-			"all":       "for `kill`, every node; for `lead`, every company that the node owns",
+			"all":       "every node that the command applies to; for `lead`, every company that the node owns",
 			nobody:      "no preferred leader",
 			graphKinds:  "the graph to draw; the default is allocations",
 		},

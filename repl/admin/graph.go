@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,22 +18,23 @@ import (
 const maxFollowed = 16
 
 func graphVerb() repl.Verb {
-	return repl.Verb{Name: "graph", Forms: []string{"FILE [" + graphKinds + "] [--follow]"}, Run: graph, Effects: []repl.Effect{repl.NoChange},
-		Does:     "write the heap, cluster or elections as a DOT graph",
-		More:     "Render the file with Graphviz, or open it in xdot, which reloads it automatically. With --follow, the shell rewrites the file in the background after every change, until the shell exits or you run `graph` on the same FILE without --follow. Up to 30 allocations are drawn as boxes, each with an ID such as block_0x500000001000. A larger heap is drawn as one row per company, with adjacent small blocks merged.",
-		Examples: []string{"graph heap.dot", "graph cluster.dot cluster --follow", "graph elections.dot elections"}}
+	return repl.Verb{Name: "graph", Forms: []string{"[" + graphKinds + "]", "FILE [" + graphKinds + "] [--follow]"}, Run: graph, Effects: []repl.Effect{repl.NoChange},
+		Does:     "draw the heap, the cluster or its elections",
+		Each:     []string{"open xdot on a graph that follows the cluster", "write the graph to a DOT file"},
+		More:     "The xdot window closes when the shell exits. To write a file that is named like a graph, write ./cluster. With --follow, the shell rewrites the file in the background after every change, until the shell exits or you run `graph` on the same FILE without --follow. Up to 30 allocations are drawn as boxes, each with an ID such as block_0x500000001000. A larger heap is drawn as one row per company, with adjacent small blocks merged.",
+		Examples: []string{"graph", "graph cluster", "graph heap.dot", "graph cluster.dot cluster --follow", "graph elections.dot elections"}}
 }
 
 func graph(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	name, view := c.Args[0].Text, "allocations"
-	if len(c.Args) > 1 {
-		view = c.Args[1].Text
-	}
+	name, view := graphArguments(c.Args)
 	if err := repl.OneOf("the graph", view, strings.Split(graphKinds, "|")); err != nil {
 		return repl.Result{}, err
 	}
 	if s.Options.Grapher == nil {
 		return repl.Result{}, message.Errorf(message.Unsupported, "this shell cannot write graphs; use the shell that `dmalloc up` opens")
+	}
+	if name == "" {
+		return openXdot(s, c, view)
 	}
 	if stop := repl.StateOf[followed](s)[name]; stop != nil {
 		stop()
@@ -58,6 +60,20 @@ func graph(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	repl.StateOf[followed](s)[name] = stop
 	return repl.Result{Text: fmt.Sprintf("wrote the %s graph to %s; it will be updated until this shell exits\n", view, format.Escape(name, false)), Note: renderHint(name), Fields: append(fields, repl.Field{"follow", true})}, nil
+}
+
+// graphArguments returns the file, or "" for xdot, and the kind of graph.
+func graphArguments(args []repl.Word) (file, view string) {
+	isKind := func(w repl.Word) bool { return slices.Contains(strings.Split(graphKinds, "|"), w.Text) }
+	switch {
+	case len(args) == 0:
+		return "", "allocations"
+	case len(args) == 1 && isKind(args[0]):
+		return "", args[0].Text
+	case len(args) == 1:
+		return args[0].Text, "allocations"
+	}
+	return args[0].Text, args[1].Text
 }
 
 // renderHint returns a note for a file name that suggests an image, and "" for any other name.

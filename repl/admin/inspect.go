@@ -1,11 +1,7 @@
 package admin
 
 import (
-	"cmp"
 	"fmt"
-	"maps"
-	"slices"
-	"strconv"
 	"strings"
 
 	"dmalloc/message"
@@ -28,10 +24,7 @@ func viewVerbs() []repl.Verb {
 			More:     "Each line shows the time, the operation, source -> target, the final target, and the size.",
 			Examples: []string{"trace on", "trace off"}},
 		sysdumpVerb(),
-		{Name: "stats", Forms: []string{""}, Run: stats, Effects: []repl.Effect{repl.NoChange},
-			Does:     "show operation counts, latencies and counters",
-			More:     "Latencies are in microseconds, for each operation and for each stage of a request. p50 is the median and p99 is the 99th percentile.",
-			Examples: []string{"stats"}},
+		statsVerb(),
 	}
 }
 
@@ -127,54 +120,3 @@ func parseSwitch(name, word string) (bool, error) {
 	}
 	return word == "on", nil
 }
-
-// stats shows each node's operations, the stages they pass, and its counters.
-func stats(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	nodes, err := heap(s).Stats(c.Ctx)
-	if err != nil {
-		return repl.Result{}, err
-	}
-	nodes = slices.Clone(format.NonNil(nodes))
-	slices.SortStableFunc(nodes, func(a, b message.NodeStats) int { return cmp.Compare(a.Node, b.Node) })
-	r := repl.Result{Fields: []repl.Field{{"stats", nodes}}, Columns: []string{"node", "kind", "name", "count", "p50_us", "p99_us", "max_us"},
-		Right: []bool{true, false, false, true, true, true, true}, Narrow: narrowStats, Empty: "no statistics yet"}
-	for _, n := range nodes {
-		latencies := func(kind string, of map[string]message.Latency) {
-			for _, name := range slices.Sorted(maps.Keys(of)) {
-				if l := of[name]; l.Count > 0 {
-					r.Rows = append(r.Rows, []string{n.Node.String(), kind, name, format.Plain(l.Count), micro(l.P50), micro(l.P99), micro(l.Max)})
-				}
-			}
-		}
-		latencies("operation", n.Operations)
-		latencies("stage", n.Stages)
-		for _, x := range n.Counters {
-			if x.Value > 0 {
-				r.Rows = append(r.Rows, []string{n.Node.String(), "counter", x.Name, format.Plain(x.Value), "", "", ""})
-			}
-		}
-		if percent, ok := oneRound(n.Counters); ok {
-			r.Rows = append(r.Rows, []string{n.Node.String(), "share", "register_reads_one_round_percent", percent, "", "", ""})
-		}
-	}
-	return r, nil
-}
-
-// oneRound returns the percentage of register reads that took one round because the quorum agreed, or false without reads.
-func oneRound(counters []message.Counter) (percent string, ok bool) {
-	var reads, fast uint64
-	for _, x := range counters {
-		switch x.Name {
-		case "register_reads":
-			reads = x.Value
-		case "register_reads_one_round":
-			fast = x.Value
-		}
-	}
-	if reads == 0 {
-		return "", false
-	}
-	return strconv.FormatFloat(100*float64(fast)/float64(reads), 'f', 1, 64), true
-}
-
-func micro(us float64) string { return strconv.FormatFloat(us, 'f', 1, 64) }

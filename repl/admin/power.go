@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"dmalloc/internal/core/health"
@@ -17,12 +18,14 @@ type powerSwitch interface {
 }
 
 // failPower is `kill ID --power`.
-func failPower(ctx context.Context, s *repl.Shell, id message.NodeID, duration time.Duration, machine bool) (repl.Result, error) {
+func failPower(ctx context.Context, s *repl.Shell, c *repl.Call, ids []message.NodeID, duration time.Duration) (repl.Result, error) {
 	p, ok := s.Options.Control.(powerSwitch)
 	if !ok {
 		return repl.Result{}, repl.NoLauncher("cut the power of")
 	}
-	return takeDown(ctx, s, id, "lost power", duration, func(ctx context.Context, id message.NodeID) error { return p.FailPower(ctx, id, machine) })
+	return takeDown(ctx, s, c, ids, "lost power", duration, func(ctx context.Context, id message.NodeID) error {
+		return p.FailPower(ctx, id, c.Flag("--machine"))
+	})
 }
 
 // failAllPower is `kill all --power`.
@@ -51,11 +54,12 @@ func failAllPower(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if len(dead) == 0 {
 		return repl.Result{Text: fmt.Sprintf("all nodes lost power, restarted and caught up in %v\n", took)}, nil
 	}
-	text := fmt.Sprintf("all running nodes lost power, restarted and caught up in %v\n", took)
+	text, fields := restarted(s, c, took, func(id message.NodeID) bool { return !slices.Contains(dead, id) })
+	text = "all running nodes lost power, " + text + "\n"
 	for _, id := range dead {
 		text += fmt.Sprintf("node %[1]s was already dead; run `revive %[1]s` to start it\n", id)
 	}
-	return repl.Result{Text: text, Fields: []repl.Field{{"already_dead", dead}}}, nil
+	return repl.Result{Text: text, Fields: append([]repl.Field{{"already_dead", dead}}, fields...)}, nil
 }
 
 // deadNodes lists the dead nodes, or none if the query fails. Like refreshNodes, it updates the addresses of restarted nodes.
@@ -78,7 +82,7 @@ type machines interface {
 }
 
 // stopFunc returns node, or with --machine the corresponding function for the node's machine.
-func stopFunc(s *repl.Shell, c *repl.Call, node func(context.Context, message.NodeID) error, machine func(machines, context.Context, message.NodeID) error) func(context.Context, message.NodeID) error {
+func stopFunc(s *repl.Shell, c *repl.Call, node nodeAction, machine func(machines, context.Context, message.NodeID) error) nodeAction {
 	if !c.Flag("--machine") {
 		return node
 	}

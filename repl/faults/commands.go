@@ -94,6 +94,9 @@ func injectFault(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+	if c.Verb.Name != "slow" && c.Verb.Name != "lie" && c.Verb.Name != "clock" { // the others can take a node down
+		s.WatchReplacements()
+	}
 	r := repl.Result{Text: fmt.Sprintf("fault %d: %s%s\n", f.ID, f.Fault, format.TimeLeft(f)), Fields: []repl.Field{{"id", f.ID}, {"kind", f.Kind}, {"fault", f.Fault}}}
 	if f.LeftMS > 0 {
 		r.Fields = append(r.Fields, repl.Field{"left_ms", f.LeftMS})

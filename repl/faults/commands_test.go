@@ -11,7 +11,7 @@ import (
 func TestFaultWithExtraArgument(t *testing.T) {
 	for line, want := range map[string]string{
 		"drop replies 0 1 30%": `does not take "30%" after "1"`,
-		"kill 1 2":             `does not take "2" after "1"`,
+		"corrupt 1 2":          `does not take "2" after "1"`,
 		"partition 0|1 5s":     "write --for 5s",
 		"kill 1 --for":         "--for requires a value: --for DURATION",
 	} {

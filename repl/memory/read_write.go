@@ -32,14 +32,14 @@ func writeVerb() repl.Verb {
 }
 
 func readVerb() repl.Verb {
-	return repl.Verb{Name: "r", Aliases: []string{"read"}, Forms: []string{"ADDRESS SIZE", "ADDRESS FILE [SIZE]"}, Run: read, Batch: batchMemory, Effects: []repl.Effect{repl.NoChange}, Long: true,
+	return repl.Verb{Name: "r", Aliases: []string{"read"}, Forms: []string{"ADDRESS [SIZE]", "ADDRESS FILE [SIZE]"}, Run: read, Batch: batchMemory, Effects: []repl.Effect{repl.NoChange}, Long: true,
 		Does: "read from the heap to the screen or a file",
 		Each: []string{
 			"print SIZE bytes, as text or as a hex dump",
 			"read into a file (default: to the end)",
 		},
-		More:     "Text is printed as it is. Binary data, and any read of more than 4 MiB, is printed as a hex dump. Without SIZE, a read into a file continues to the end of the allocation. An existing file is replaced only after all the data has been read.",
-		Examples: []string{"r 0x500000001000 5", "r _+16 11", "r _ copy.bin", "r _ ./123 4k"}}
+		More:     "Text is printed as it is. Binary data, and any read of more than 4 MiB, is printed as a hex dump. Without SIZE, the read continues to the end of the allocation, and text is printed without the zero bytes that follow it. An existing file is replaced only after all the data has been read.",
+		Examples: []string{"r 0x500000001000 5", "r _", "r _+16 11", "r _ copy.bin", "r _ ./123 4k"}}
 }
 
 // write is `w ADDRESS SIZE DATA` and `w ADDRESS FILE [SIZE]`.
@@ -199,19 +199,19 @@ func readParts(s *repl.Shell, c *repl.Call, a message.Addr, size uint64, do func
 	})
 }
 
-// read is `r ADDRESS SIZE` and `r ADDRESS FILE [SIZE]`.
+// read is `r ADDRESS [SIZE]` and `r ADDRESS FILE [SIZE]`.
 func read(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	a, err := s.ParseAddress(c, c.Args[0])
 	if err != nil {
 		return repl.Result{}, err
 	}
-	if !c.Args[1].IsNumber() {
+	if len(c.Args) > 1 && !c.Args[1].IsNumber() {
 		return readFile(s, c, a)
 	}
 	if len(c.Args) > 2 {
 		return repl.Result{}, c.Usage("unexpected argument after the size %s; write ./%s if it is a file name", message.Quote(c.Args[1].Text), c.Args[1].Text)
 	}
-	size, err := repl.ParseSize(c.Args[1].Text, "a read")
+	size, err := readSize(s, c, a)
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -237,15 +237,28 @@ func read(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err := s.Heap.ReadAt(ctx, p, a); err != nil {
 		return repl.Result{}, err
 	}
-	if text := string(p); format.Printable(text, true) {
+	text, note := string(p), ""
+	if trimmed := strings.TrimRight(text, "\x00"); len(c.Args) == 1 && trimmed != "" && trimmed != text {
+		text, note = trimmed, "note: "+format.Count(len(text)-len(trimmed), "zero byte")+" after the text, not shown"
+	}
+	if format.Printable(text, true) {
 		if text[len(text)-1] != '\n' {
 			text += "\n"
 		}
-		return repl.Result{Text: text}, nil
+		return repl.Result{Text: text, Note: note}, nil
 	}
 	h := hexdump.New(s.Console, a)
 	_, _ = h.Write(p)
 	return repl.Result{Printed: true}, h.End()
+}
+
+// readSize returns the SIZE of `r`, or the rest of the allocation if there is none.
+func readSize(s *repl.Shell, c *repl.Call, a message.Addr) (uint64, error) {
+	if len(c.Args) > 1 {
+		return repl.ParseSize(c.Args[1].Text, "a read")
+	}
+	x, err := lookup(s, c, a)
+	return x.Size - uint64(a-x.Address), err
 }
 
 // readEncoded reads for JSON and CSV: the bytes as base64.

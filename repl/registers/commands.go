@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -296,20 +295,11 @@ func registerMembers(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
-// spreadRegisters is `reg spread NODE...`. Nodes may also be given as tables show them: 0,1,2.
+// spreadRegisters is `reg spread NODE...`.
 func spreadRegisters(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	var nodes []message.NodeID
-	for _, w := range c.Args[1:] {
-		for text := range strings.SplitSeq(w.Text, ",") {
-			id, err := repl.ParseNode(text)
-			if err != nil {
-				return repl.Result{}, err
-			}
-			if slices.Contains(nodes, id) {
-				return repl.Result{}, message.Errorf(message.InvalidArgument, "node %s is listed twice; list each node once", id)
-			}
-			nodes = append(nodes, id)
-		}
+	nodes, err := repl.ParseNodes(c.Args[1:])
+	if err != nil {
+		return repl.Result{}, err
 	}
 	if err := checkNodes(s, c, nodes); err != nil {
 		return repl.Result{}, err

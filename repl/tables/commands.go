@@ -29,6 +29,7 @@ func kvForms() []repl.Subcommand {
 		{"table LABEL KEYS TYPE", "create a table, or update its value type", repl.Unprovable, makeTable},
 		{"get TABLE KEY FILE", "save the value of a key to a file", repl.NoChange, getKey},
 		{"ls TABLE [FROM] [COUNT] [--prefix PREFIX] [--values]", "list keys in order, 100 by default", repl.NoChange, listKeys},
+		{"ls", "list the tables", repl.NoChange, listKeys},
 		{"count TABLE [--prefix PREFIX]", "count the keys", repl.NoChange, countKeys},
 		{"rm TABLE KEY [--if VERSION]", "delete a key", repl.Provable, removeKey},
 		{"rm TABLE --prefix PREFIX [--yes]", "delete the keys that begin with PREFIX", repl.Provable, removeKey},

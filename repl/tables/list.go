@@ -22,6 +22,9 @@ func keyPrefix(c *repl.Call) (string, error) {
 }
 
 func listKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	if len(c.Args) == 1 {
+		return listTables(s, c)
+	}
 	name := c.Args[1].Text
 	if len(c.Args) > 2 && c.Args[2].IsPattern() {
 		return repl.Result{}, c.NoPatterns(c.Args[2], "to list the keys that begin with some text, use --prefix and omit the *")

@@ -38,6 +38,30 @@ func (j *evaluator) setKillCosts() {
 	}
 }
 
+// KillCosts describes the companies that would lose their majority without all of the given nodes. It returns "" if there are none.
+func KillCosts(r Report, down []message.NodeID) string {
+	span, alone := 0, ""
+	for _, n := range r.Nodes {
+		span = max(span, int(n.ID)+1)
+		if slices.Contains(down, n.ID) && alone == "" {
+			alone = n.KillCosts // it also covers the nodes that are reachable only through n
+		}
+	}
+	cuts := CutBy(r.Faults, span)
+	var lost []message.CompanyID
+	for _, c := range r.Companies {
+		then := c
+		then.Missing = slices.Concat(c.Missing, down)
+		if c.canElect(message.NoNode, cuts, nil) && !then.canElect(message.NoNode, cuts, nil) {
+			lost = append(lost, c.ID)
+		}
+	}
+	if len(down) == 1 || len(lost) == 0 {
+		return alone
+	}
+	return describeLoss(lost, "until an owner returns")
+}
+
 // CutCosts describes the companies that would lose their majority with one more network fault, such as "partition 0|1|2". It
 // returns "" if there are none.
 func (r Report) CutCosts(fault string) string {

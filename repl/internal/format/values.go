@@ -184,3 +184,11 @@ func OnOff(b bool) string {
 	}
 	return "off"
 }
+
+// NodesText names nodes: "node 1" or "nodes 1,2".
+func NodesText(all []message.NodeID) string {
+	if len(all) == 1 {
+		return "node " + all[0].String()
+	}
+	return "nodes " + List(all)
+}

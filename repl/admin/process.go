@@ -1,0 +1,407 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/health"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+// processVerbs returns the commands that stop and start the nodes' processes.
+func processVerbs() []repl.Verb {
+	return []repl.Verb{
+		{Name: "kill", Destructive: true, Forms: []string{"ID... [--for DURATION] [--power] [--machine] [--yes]", "all --power [--for DURATION] [--yes]"}, Run: kill, Effects: []repl.Effect{repl.NoChange}, Long: true,
+			Does: "kill a node's process with SIGKILL",
+			Each: []string{
+				"kill a node's process with SIGKILL",
+				"simulate a power failure of the whole cluster",
+			},
+			More:     "The command waits until the companies that the node led have elected new leaders, and reports how long that took. It also says when the node's replicas will move to other nodes (--replace-after), and the shell reports it when they do. An interactive shell asks for confirmation if a company would lose its majority. With --for, the launcher revives the node after DURATION. --power simulates a power failure: writes that the node has not synced to disk are dropped or torn. `kill all --power` restarts the nodes after DURATION (default 1s) and waits until they have caught up. To shut the cluster down, use `exit`.",
+			Examples: []string{"kill 2", "kill leader", "kill 1 2 --yes", "kill 2 --for 5s", "kill 2 --power", "kill all --power --yes"}},
+		{Name: "revive", Forms: []string{"ID... [--wipe] [--yes]", "all"}, Run: revive, Effects: []repl.Effect{repl.NoChange}, Long: true,
+			Does:     "restart a dead node and wait until it catches up",
+			Each:     []string{"restart a dead node and wait until it catches up", "restart all dead nodes"},
+			More:     "A node cannot catch up in a company that has no majority; the command names such companies. --wipe deletes the node's data before the restart. An interactive shell asks for confirmation first.",
+			Examples: []string{"revive 2", "revive all", "revive 2 --wipe --yes"}},
+		{Name: "pause", Forms: []string{"ID... [--for DURATION] [--machine] [--yes]"}, Run: pause, Effects: []repl.Effect{repl.NoChange},
+			Does:     "pause a node's process with SIGSTOP",
+			More:     "An interactive shell asks for confirmation if a company would lose its majority.",
+			Examples: []string{"pause 1", "pause 1 --for 5s"}},
+		{Name: "resume", Forms: []string{"ID...", "all"}, Run: resume, Effects: []repl.Effect{repl.NoChange},
+			Does:     "resume a paused node with SIGCONT",
+			Each:     []string{"resume a paused node with SIGCONT", "resume all paused nodes"},
+			Examples: []string{"resume 1", "resume all"}},
+	}
+}
+
+// nodeAction does something to one node's process.
+type nodeAction = func(context.Context, message.NodeID) error
+
+// nodeArguments returns the nodes that a command acts on. `all` selects those in the given state, if there is one.
+func nodeArguments(s *repl.Shell, c *repl.Call, state string) (ids []message.NodeID, err error) {
+	all := state != "" && c.Args[0].Text == "all"
+	if !all {
+		ids, err = repl.ParseNodes(c.Args)
+	}
+	if err == nil && s.Options.Control == nil {
+		err = repl.NoLauncher(c.Verb.Name)
+	}
+	if err != nil || len(ids) == 1 {
+		return ids, err
+	}
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	nodes, err := heap(s).Nodes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range ids { // so that a typo changes nothing
+		if !slices.ContainsFunc(nodes, func(n client.Node) bool { return n.ID == id }) {
+			return nil, message.Errorf(message.NoSuchNode, "node %s does not exist; nothing was changed; run `nodes` to list the nodes", id)
+		}
+	}
+	for _, n := range nodes {
+		if all && n.State == state {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids, nil
+}
+
+// outcome is the result of an action on several nodes. Like kill(1), a command continues after a node for which it fails.
+type outcome struct {
+	done []message.NodeID
+	errs []error
+}
+
+// onEach applies an action to the nodes: to all at once, or to one after another.
+func onEach(ctx context.Context, ids []message.NodeID, together bool, do nodeAction) (o outcome) {
+	errs := make([]error, len(ids))
+	var running sync.WaitGroup
+	for i, id := range ids {
+		if together {
+			running.Go(func() { errs[i] = repl.CatchPanic(func() error { return do(ctx, id) }) })
+		} else {
+			errs[i] = do(ctx, id)
+		}
+	}
+	running.Wait()
+	for i, err := range errs {
+		if err == nil {
+			o.done = append(o.done, ids[i])
+		} else {
+			o.errs = append(o.errs, err)
+		}
+	}
+	return o
+}
+
+// err returns an error if the action failed for every node.
+func (o outcome) err() error {
+	if len(o.done) > 0 {
+		return nil
+	}
+	return errors.Join(o.errs...)
+}
+
+// result reports the action. A command that names one node has the field "node", and any other has "nodes".
+func (o outcome) result(c *repl.Call, action string) repl.Result {
+	r := repl.Result{Text: format.NodesText(o.done) + " " + action + "\n", Fields: []repl.Field{{"nodes", format.NonNil(o.done)}}}
+	if len(c.Args) == 1 && c.Args[0].Text != "all" {
+		r.Fields[0] = repl.Field{"node", o.done[0]}
+	}
+	if len(o.errs) > 0 {
+		r.Failure = message.Errorf(message.CodeOf(o.errs[0]), "%v", errors.Join(o.errs...))
+	}
+	return r
+}
+
+// noneToChange is the result of `all` if no node is in the state that the command ends.
+func noneToChange(state string) repl.Result {
+	return repl.Result{Text: "no node is " + state + "\n", Fields: []repl.Field{{"nodes", []message.NodeID{}}}}
+}
+
+func kill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	if c.Args[0].Text == "all" {
+		return failAllPower(s, c)
+	}
+	duration, err := c.ForDuration()
+	if err != nil {
+		return repl.Result{}, err
+	}
+	ids, err := nodeArguments(s, c, "")
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if lost := killCost(s, c, ids); lost != "" {
+		if err := s.Confirm(c, "Without "+format.NodesText(ids)+", "+lost+"."); err != nil {
+			return repl.Result{}, err
+		}
+	} else if err := s.ConfirmAbbreviation(c); err != nil {
+		return repl.Result{}, err
+	}
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	if c.Flag("--power") {
+		return failPower(ctx, s, c, ids, duration)
+	}
+	return takeDown(ctx, s, c, ids, "killed", duration, stopFunc(s, c, s.Options.Control.Kill, machines.KillMachine))
+}
+
+func pause(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	duration, err := c.ForDuration()
+	if err != nil {
+		return repl.Result{}, err
+	}
+	ids, err := nodeArguments(s, c, "")
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if lost := killCost(s, c, ids); lost != "" {
+		verb := " is"
+		if len(ids) > 1 {
+			verb = " are"
+		}
+		if err := s.Confirm(c, "While "+format.NodesText(ids)+verb+" paused, "+lost+"."); err != nil {
+			return repl.Result{}, err
+		}
+	}
+	return takeDown(c.Ctx, s, c, ids, "paused", duration, stopFunc(s, c, s.Options.Control.Pause, machines.PauseMachine))
+}
+
+// takeDown kills or pauses nodes, schedules their return if duration is positive, and reports the new leaders of their companies.
+func takeDown(ctx context.Context, s *repl.Shell, c *repl.Call, ids []message.NodeID, action string, duration time.Duration, down nodeAction) (repl.Result, error) {
+	d := knownDirectory(ctx, s)
+	var o outcome
+	f, err := failover(ctx, s, ids, func(ctx context.Context) error {
+		o = onEach(ctx, ids, false, func(ctx context.Context, id message.NodeID) error {
+			if err := down(ctx, id); err != nil || duration == 0 {
+				return err
+			}
+			if err := s.Options.Control.Return(ctx, id, duration); err != nil {
+				return fmt.Errorf("node %s %s, but scheduling its return failed: %w", id, action, err)
+			}
+			return nil
+		})
+		return o.err()
+	})
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if duration > 0 {
+		action = fmt.Sprintf("%s for %v", action, duration)
+	}
+	r := o.result(c, action)
+	r.Fields = append(r.Fields, repl.Field{"took_over", format.NonNil(f.TookOver)}, repl.Field{"without_leader", format.NonNil(f.WithoutLeader)})
+	if duration > 0 {
+		r.Fields = append(r.Fields, repl.Field{"left_ms", duration.Milliseconds()})
+	}
+	for _, x := range f.TookOver {
+		r.Text += fmt.Sprintf("%s: node %s took over as leader after %.2f s\n", companyName(x.Company), x.Node, float64(x.GapMS)/1000)
+	}
+	if n := len(f.WithoutLeader); n > 0 {
+		r.Text += noLeader(f.WithoutLeader) + "; run `status` to see which nodes to revive\n"
+	}
+	if after := replacedAfter(ctx, s, d, o.done, f.WithoutLeader); after > 0 && (duration == 0 || duration > after) {
+		r.Fields = append(r.Fields, repl.Field{"replace_after_ms", after.Milliseconds()})
+		r.Note = fmt.Sprintf("note: the replicas of %s will move to other nodes after %s of downtime", format.NodesText(o.done), format.Duration(after))
+	}
+	s.WatchReplacements()
+	return r, nil
+}
+
+// failover calls down once to stop all the nodes, and waits until the companies that any of them led have new leaders.
+func failover(ctx context.Context, s *repl.Shell, ids []message.NodeID, down func(context.Context) error) (client.Failover, error) {
+	if len(ids) == 1 {
+		return heap(s).Failover(ctx, ids[0], down)
+	}
+	var others client.Failover
+	f, err := heap(s).Failover(ctx, ids[0], func(ctx context.Context) (err error) {
+		others, err = failover(ctx, s, ids[1:], down)
+		return err
+	})
+	f.TookOver = append(f.TookOver, others.TookOver...)
+	slices.SortFunc(f.TookOver, func(a, b client.Successor) int { return int(a.Company) - int(b.Company) })
+	f.WithoutLeader = slices.Compact(slices.Sorted(slices.Values(append(f.WithoutLeader, others.WithoutLeader...))))
+	return f, err
+}
+
+// knownDirectory returns the directory without waiting for paused nodes, which would delay a fault. It may be the client's copy.
+func knownDirectory(ctx context.Context, s *repl.Shell) *message.Directory {
+	ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+	defer cancel()
+	d, _ := s.Options.Heap.Directory(ctx)
+	return d
+}
+
+// replacedAfter returns how long nodes may be down before their replicas move. It returns 0 if none can move: a move needs the
+// majorities of the directory and the company, and a running node that is not an owner yet.
+func replacedAfter(ctx context.Context, s *repl.Shell, d *message.Directory, ids []message.NodeID, leaderless []message.CompanyID) time.Duration {
+	if d == nil || slices.Contains(leaderless, 0) {
+		return 0
+	}
+	ms, enabled := d.Settings.ReplacementDelay()
+	if !enabled {
+		return 0
+	}
+	faults, _ := s.Options.Control.Faults(ctx) // without them, the other nodes count as running
+	isTarget := func(id message.NodeID) bool { return slices.Contains(ids, id) }
+	for _, company := range d.Companies {
+		owners := company.OwnerNodes()
+		isSpare := func(n message.Node) bool {
+			return !slices.Contains(owners, n.ID) && !isTarget(n.ID) &&
+				!slices.ContainsFunc(faults, func(f client.Fault) bool { return f.ID == 0 && f.Fault == f.Kind+" "+n.ID.String() })
+		}
+		if slices.ContainsFunc(owners, isTarget) && !slices.Contains(leaderless, company.ID) && slices.ContainsFunc(d.Present(), isSpare) {
+			return time.Duration(ms) * time.Millisecond
+		}
+	}
+	return 0
+}
+
+// killCost describes the majorities that would be lost without the nodes. It returns "" if none would, or if no user would be asked.
+func killCost(s *repl.Shell, c *repl.Call, ids []message.NodeID) string {
+	return s.CostOf(c, func(r health.Report) string { return health.KillCosts(r, ids) })
+}
+
+func revive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	ids, err := nodeArguments(s, c, "dead")
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if len(ids) == 0 {
+		return noneToChange("dead"), nil
+	}
+	who, wipe := format.NodesText(ids), c.Flag("--wipe")
+	if wipe {
+		if err := s.Confirm(c, "This deletes all data on the disk of "+who+"."); err != nil {
+			return repl.Result{}, err
+		}
+	}
+	begin, waits := s.Now(), " waits"
+	if len(ids) > 1 {
+		waits = " wait"
+	}
+	c.Progress.Set("waiting for %s", who)
+	stopReporting := reportWaiting(s, c, who+waits, 0, func(n health.Node) bool { return slices.Contains(ids, n.ID) })
+	// Nodes start together, because one may need another for a majority. Wiped nodes take turns, so that the launcher can check
+	// before each that enough copies remain.
+	o := onEach(c.Ctx, ids, !wipe, func(ctx context.Context, id message.NodeID) error {
+		return s.Options.Control.Revive(ctx, id, wipe, c.Progress.Step)
+	})
+	stopReporting()
+	if err := o.err(); err != nil {
+		return repl.Result{}, err
+	}
+	took := s.Now().Sub(begin).Round(time.Millisecond)
+	refreshNodes(s, c)
+	text, fields := restarted(s, c, took, func(id message.NodeID) bool { return slices.Contains(o.done, id) })
+	r := o.result(c, text)
+	r.Fields = append(r.Fields, fields...)
+	return r, nil
+}
+
+// restarted describes nodes that the launcher reports as ready. Such a node has caught up, except in the companies where it cannot
+// reach a majority.
+func restarted(s *repl.Shell, c *repl.Call, took time.Duration, started func(message.NodeID) bool) (string, []repl.Field) {
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	r, _ := s.Heap.Status(ctx)
+	stopped, span := map[message.NodeID]bool{}, 0
+	for _, n := range r.Nodes {
+		span = max(span, int(n.ID)+1)
+		stopped[n.ID] = !n.Answers && !started(n.ID) && n.State != "silent" // a silent node may only be slow
+	}
+	cuts := health.CutBy(r.Faults, span)
+	var behind []message.CompanyID
+	for _, x := range r.Companies {
+		running := slices.DeleteFunc(slices.Clone(x.Owners), func(id message.NodeID) bool { return stopped[id] })
+		cutOff := len(cuts) > 0 && slices.ContainsFunc(x.CutOff, started)
+		if cutOff || slices.ContainsFunc(running, started) && len(health.MayLead(running, len(x.Owners), cuts)) == 0 {
+			behind = append(behind, x.ID)
+		}
+	}
+	if len(behind) == 0 {
+		return fmt.Sprintf("restarted and caught up in %v", took), nil
+	}
+	text := fmt.Sprintf("restarted in %v, but cannot catch up yet\nno majority is reachable in %s; run `status` for advice", took, format.CompaniesText(behind))
+	return text, []repl.Field{{"not_caught_up", behind}}
+}
+
+func resume(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	ids, err := nodeArguments(s, c, "paused")
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if len(ids) == 0 {
+		return noneToChange("paused"), nil
+	}
+	o := onEach(c.Ctx, ids, false, s.Options.Control.Resume)
+	if err := o.err(); err != nil {
+		return repl.Result{}, err
+	}
+	refreshNodes(s, c)
+	return o.result(c, "resumed"), nil
+}
+
+// companyName names a company in a message. Company 0 is the directory.
+func companyName(id message.CompanyID) string {
+	if id == 0 {
+		return "the directory (company 0)"
+	}
+	return "company " + id.String()
+}
+
+// noLeader describes the companies that have no leader.
+func noLeader(all []message.CompanyID) string {
+	if len(all) == 1 {
+		return companyName(all[0]) + " has no leader"
+	}
+	return "companies " + format.List(all) + " have no leader"
+}
+
+// waitCheckInterval is how often a waiting command checks the cluster's health.
+const waitCheckInterval = 2 * time.Second
+
+// reportWaiting tells the user when the nodes that are starting cannot form a majority, and so cannot catch up, until others are
+// revived. It begins to check after delay, and ends when stop is called.
+func reportWaiting(s *repl.Shell, c *repl.Call, subject string, delay time.Duration, starting func(health.Node) bool) (stop func()) {
+	ctx, cancel := context.WithCancel(c.Ctx)
+	var looking sync.WaitGroup
+	looking.Go(func() {
+		tick := time.NewTimer(delay + waitCheckInterval)
+		defer tick.Stop()
+		for lastText := ""; ; tick.Reset(waitCheckInterval) {
+			select {
+			case <-tick.C:
+			case <-ctx.Done():
+				return
+			}
+			var r health.Report
+			err := repl.CatchPanic(func() (err error) { r, err = s.Heap.Status(ctx); return err })
+			enough := slices.ContainsFunc(r.Revive, func(set []message.NodeID) bool {
+				return !slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return slices.Contains(set, n.ID) && !starting(n) })
+			})
+			if err == nil && len(r.Revive) > 0 && !enough && r.Verdict != lastText {
+				lastText = r.Verdict
+				s.Console.Say(format.Gray, fmt.Sprintf("%s: %s for other nodes: %s", c.Verb.Name, subject, lastText))
+			}
+		}
+	})
+	return func() { cancel(); looking.Wait() }
+}
+
+// refreshNodes makes the client notice that a node is reachable again. It may be the shell's own node.
+func refreshNodes(s *repl.Shell, c *repl.Call) {
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	_, _ = heap(s).Nodes(ctx)
+}

@@ -1,0 +1,116 @@
+package repl
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"dmalloc/message"
+	"dmalloc/repl/internal/format"
+)
+
+// This file is the only place that knows how users may name nodes. Before a command runs, resolveNodes rewrites its node arguments
+// as plain numbers, which is also all that launchers of earlier releases understand.
+
+// leaderWord stands for the leader of the company that holds `_`.
+const leaderWord = "leader"
+
+// nodeTokens are the placeholders whose values are nodes.
+var nodeTokens = []string{"ID", "NODE", "A", "B"}
+
+// groupMember matches one node in a list or a partition.
+var groupMember = regexp.MustCompile(`[^,|>]+`)
+
+// resolveNodes rewrites n1 and leader as numbers, and splits 1,2 into two arguments where a form takes several nodes. It leaves
+// invalid words for the command to report.
+func (s *Shell) resolveNodes(c *Call) (err error) {
+	forms := slices.DeleteFunc(c.candidates(), func(f form) bool { return !f.accepts(c.Args, c.HasTail) })
+	if len(forms) == 0 {
+		return nil
+	}
+	var leader string
+	resolve := func(w string) string {
+		if w == leaderWord {
+			if leader == "" && err == nil {
+				leader, err = s.currentLeader(c)
+			}
+			return leader
+		}
+		if id, invalid := ParseNode(w); invalid == nil {
+			return id.String()
+		}
+		return w
+	}
+	var args []Word
+	for i, w := range c.Args {
+		t, _ := forms[0].at(i)
+		switch isNode := slices.Contains(nodeTokens, t.text); {
+		case isNode && t.many:
+			for text := range strings.SplitSeq(strings.TrimSuffix(w.Text, ","), ",") {
+				args = append(args, Word{Text: resolve(text)})
+			}
+			continue
+		case isNode, t.text == "GROUPS":
+			w.Text = groupMember.ReplaceAllStringFunc(w.Text, resolve)
+		}
+		args = append(args, w)
+	}
+	c.Args = args
+	return err
+}
+
+// CurrentCompany returns the company that holds `_`, or company 1 while `_` is not set.
+func (s *Shell) CurrentCompany() message.CompanyID {
+	if id, ok := s.last.Company(); ok && s.hasLast {
+		return id
+	}
+	return 1
+}
+
+// currentLeader returns the number of the node that leads CurrentCompany, and tells the user which it is.
+func (s *Shell) currentLeader(c *Call) (string, error) {
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	companies, err := s.Heap.Companies(ctx)
+	if err != nil {
+		return "", err
+	}
+	id := s.CurrentCompany()
+	for _, x := range companies {
+		if x.ID == id && x.Leader != nil {
+			s.Console.Say(format.Gray, fmt.Sprintf("note: the leader of company %s is node %s", id, *x.Leader))
+			return x.Leader.String(), nil
+		}
+	}
+	return "", message.Errorf(message.Unavailable, "company %s has no leader now; nothing was changed; give a node number, or run `status`", id)
+}
+
+// ParseNode parses a node number, with or without the n that the prompt shows.
+func ParseNode(w string) (message.NodeID, error) {
+	n, err := message.ParseNumber(strings.TrimPrefix(strings.ToLower(w), "n"))
+	switch {
+	case errors.Is(err, strconv.ErrRange) || err == nil && n >= message.MaxNodes:
+		return 0, message.Errorf(message.NoSuchNode, "node %s does not exist; run `nodes` to list the nodes", message.Quote(w))
+	case err != nil:
+		return 0, message.Errorf(message.InvalidArgument, "invalid node number %s; run `nodes` to list the nodes", message.Quote(w))
+	}
+	return message.NodeID(n), nil
+}
+
+// ParseNodes parses a list of different nodes.
+func ParseNodes(words []Word) (all []message.NodeID, _ error) {
+	for _, w := range words {
+		id, err := ParseNode(w.Text)
+		if err != nil {
+			return nil, err
+		}
+		if slices.Contains(all, id) {
+			return nil, message.Errorf(message.InvalidArgument, "node %s is listed twice; list each node once", id)
+		}
+		all = append(all, id)
+	}
+	return all, nil
+}
