@@ -33,39 +33,59 @@ func CheckObject(name string, ops []Op, limit time.Duration) *Finding {
 	check := func(ops []Op) porcupine.CheckResult {
 		return porcupine.CheckOperationsTimeout(model, operations(ops), limit)
 	}
+	undecided := func() *Finding {
+		return &Finding{Check: Undecided, Key: name, Text: fmt.Sprintf("%d calls could not be checked within %v:\n%s", len(ops), limit, objectLines(ops))}
+	}
 	// Each optional call multiplies the states of the search, and few have an effect that anyone sees. So the search begins without
-	// them, and admits the latest ones before a violation until it is explained or none is left.
+	// them, and admits only those that explain a violation.
 	admitted := slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return o.Optional })
-	optional := slices.DeleteFunc(byReturn(ops), func(o Op) bool { return !o.Optional })
-	for at, batch := int64(-1), 1; ; {
+	optional := slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return !o.Optional })
+	for {
 		switch check(admitted) {
 		case porcupine.Ok:
 			return nil
 		case porcupine.Unknown:
-			return &Finding{Check: Undecided, Key: name, Text: fmt.Sprintf("%d calls could not be checked within %v:\n%s", len(ops), limit, objectLines(ops))}
+			return undecided()
 		}
 		sorted := byReturn(admitted)
-		first := sorted[sort.Search(len(sorted)-1, func(i int) bool { return check(until(admitted, sorted[i].Return)) == porcupine.Illegal })].Return
-		if batch *= 2; first != at {
-			at, batch = first, 1
-		}
-		explains := func(o Op) bool {
-			return o.Call <= at && check(until(append(slices.Clone(admitted), o), at)) == porcupine.Ok
-		}
-		if i := slices.IndexFunc(optional, explains); i >= 0 { // a batch would bring calls that never end, and burden all later checks
-			admitted, optional = append(admitted, optional[i]), slices.Delete(optional, i, i+1)
-			continue
-		}
-		before := len(admitted)
-		for i := len(optional) - 1; i >= 0 && len(admitted) < before+batch; i-- {
-			if optional[i].Call <= at {
-				admitted, optional = append(admitted, optional[i]), slices.Delete(optional, i, i+1)
-			}
-		}
-		if len(admitted) == before {
+		at := sorted[sort.Search(len(sorted)-1, func(i int) bool { return check(until(admitted, sorted[i].Return)) == porcupine.Illegal })].Return
+		var needed []Op
+		var result porcupine.CheckResult
+		needed, optional, result = explain(optional, at, func(more []Op) porcupine.CheckResult { return check(until(slices.Concat(admitted, more), at)) })
+		switch result {
+		case porcupine.Illegal:
 			return violation(name, ops, at)
+		case porcupine.Unknown:
+			return undecided()
+		}
+		admitted = append(admitted, needed...)
+	}
+}
+
+// explain divides optional calls into a few with which the history passes check at a time, and the rest. It tries each call alone,
+// and then ever more of the latest ones. The result is that of the last check.
+func explain(optional []Op, at int64, check func(more []Op) porcupine.CheckResult) (needed, rest []Op, result porcupine.CheckResult) {
+	slices.SortStableFunc(optional, func(a, b Op) int { return cmp.Compare(a.Call, b.Call) })
+	end := sort.Search(len(optional), func(i int) bool { return optional[i].Call > at })
+	for i := end - 1; i >= 0; i-- {
+		if o := optional[i]; check([]Op{o}) == porcupine.Ok {
+			return []Op{o}, slices.Delete(optional, i, i+1), porcupine.Ok
 		}
 	}
+	start := end
+	for result = porcupine.Illegal; result == porcupine.Illegal && start > 0; result = check(optional[start:end]) {
+		start = max(0, start-2-(end-start)/2)
+	}
+	if result != porcupine.Ok {
+		return nil, optional, result
+	}
+	needed, rest = slices.Clone(optional[start:end]), slices.Concat(optional[:start], optional[end:])
+	for i := len(needed) - 1; i >= 0; i-- { // a call that never ends would burden all later checks
+		if fewer := slices.Concat(needed[:i], needed[i+1:]); check(fewer) == porcupine.Ok {
+			needed, rest = fewer, append(rest, needed[i])
+		}
+	}
+	return needed, rest, porcupine.Ok
 }
 
 func byReturn(ops []Op) []Op {

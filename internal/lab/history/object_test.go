@@ -1,9 +1,12 @@
 package history
 
 import (
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/anishathalye/porcupine"
 )
 
 func TestCheckObject(t *testing.T) {
@@ -92,5 +95,50 @@ func TestObservedCallsAmongManyThatNeverEnd(t *testing.T) {
 	}
 	if f := CheckObject("cell", ops, time.Minute); f != nil {
 		t.Errorf("%s: %.200s", f.Check, f.Text)
+	}
+}
+
+// In each round, a read observes a write and an addition together. Other calls of that round never end, and nobody observes them.
+func TestObservedPairsAmongManyThatNeverEnd(t *testing.T) {
+	var ops []Op
+	for i := range int64(12) {
+		now, v := 10*i, uint64(i+1)<<20
+		lost := Op{Do: Add, Arg: uint64(i + 1), Call: now, Return: Forever, Unknown: true, Optional: true}
+		add := Op{Do: Add, Arg: 1 << 10, Call: now + 1, Return: now + 3, Unknown: true, Optional: true}
+		write := Op{Do: Write, Arg: v, Call: now + 2, Return: now + 3, Unknown: true, Optional: true}
+		ops = append(ops, lost, lost, add, add, write, write, Op{Do: Read, Got: v + add.Arg, Call: now + 4, Return: now + 5})
+	}
+	if f := CheckObject("cell", ops, time.Minute); f != nil {
+		t.Errorf("%s: %.200s", f.Check, f.Text)
+	}
+}
+
+// Admitting optional calls one by one must give the verdict of a search that has them all.
+func TestOptionalCallsDoNotChangeTheVerdict(t *testing.T) {
+	dice := rand.New(rand.NewPCG(1, 2))
+	legal := 0
+	const histories = 500
+	for range histories {
+		var ops []Op
+		for i := range int64(9) {
+			o := Op{Do: []Action{Read, Write, Add, Add}[dice.IntN(4)], Arg: 1 + dice.Uint64N(3), Got: dice.Uint64N(7), Call: 10 * i, Return: 10*i + 1 + dice.Int64N(30)}
+			if o.Do != Read {
+				if o.Blind, o.Optional = true, dice.IntN(4) > 0; o.Optional && dice.IntN(3) == 0 {
+					o.Return = Forever
+				}
+				o.Unknown = o.Optional
+			}
+			ops = append(ops, o)
+		}
+		want := porcupine.CheckOperations(objectModel(false), operations(ops))
+		if f := CheckObject("x", ops, time.Minute); (f == nil) != want {
+			t.Fatalf("got %v, want legal=%t:\n%s", f, want, objectLines(ops))
+		}
+		if want {
+			legal++
+		}
+	}
+	if legal < histories/10 || legal > histories*9/10 {
+		t.Errorf("%d of %d histories are legal, so one verdict is hardly tested", legal, histories)
 	}
 }
