@@ -31,7 +31,11 @@ func TestTutorial(t *testing.T) {
 			if len(blocks[page]) == 0 {
 				t.Fatal("the page has no session")
 			}
-			term := openTerminal(t)
+			term := openTerminal(t, startArguments(t, page))
+			// Replacement is the only thing that a cluster does by itself while a reader pauses. The README's session mentions it.
+			if status := term.step("status", false); page != "README.md" && !strings.Contains(status, "dead nodes are never replaced") {
+				t.Errorf("the page's results depend on the reader's pace:\n%s", status)
+			}
 			for _, b := range blocks[page] {
 				for _, e := range b.exchanges() {
 					want := strings.Join(e.output, "\n")
@@ -45,7 +49,19 @@ func TestTutorial(t *testing.T) {
 	}
 }
 
-// shellTerminal is the shell of a cluster of five nodes on a pseudo-terminal.
+// startArguments returns the arguments of `dmalloc up` for the cluster that a page starts with `./run.sh N`.
+func startArguments(t *testing.T, page string) []string {
+	for _, b := range byPage(ofKind(t, "sh"))[page] {
+		line, _, _ := strings.Cut(b.lines[0], "#")
+		if arguments, ok := strings.CutPrefix(line, "./run.sh "); ok {
+			return strings.Fields("-n " + arguments)
+		}
+	}
+	t.Fatal("the page starts no cluster")
+	return nil
+}
+
+// shellTerminal is the shell of a cluster on a pseudo-terminal.
 type shellTerminal struct {
 	t      *testing.T
 	tty    *os.File
@@ -56,9 +72,9 @@ type shellTerminal struct {
 // patientTimeout replaces the shell's default timeout, so that a busy machine cannot make a command fail.
 const patientTimeout = "1m"
 
-func openTerminal(t *testing.T) *shellTerminal {
+func openTerminal(t *testing.T, arguments []string) *shellTerminal {
 	dir := t.TempDir()
-	cmd := exec.Command(binary, "up", "-n", "5", "--http", "127.0.0.1:0", "--timeout", patientTimeout)
+	cmd := exec.Command(binary, append([]string{"up", "--http", "127.0.0.1:0", "--timeout", patientTimeout}, arguments...)...)
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "HOME="+dir, "TMPDIR="+dir, "XDG_CONFIG_HOME="+dir, "DMALLOC_HISTORY="+dir+"/history",
 		"TERM=xterm", "NO_COLOR=1", "PAGER=echo this output needs the pager")
