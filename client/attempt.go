@@ -97,7 +97,7 @@ func (r *request) send(to message.NodeID, callback bool) *attempt {
 	r.inFlight = append(r.inFlight, t)
 	t.id = h.cfg.Carrier.Ask(to, m, r.events, t.tag)
 	if m.Op == message.COMMITPREPARED && r.started == 1 {
-		h.background.markSent(m.Txn, 1)
+		h.background.unsent.MarkSent(m.Txn, 1)
 	}
 	m.Flags, m.Source, m.Target, m.Final, m.Attempt = flags, source, target, final, first
 	return t

@@ -16,22 +16,14 @@ type background struct {
 	cancel context.CancelFunc
 	slots  chan struct{}
 	tasks  sync.WaitGroup
-
-	mu     sync.Mutex // guards unsent
-	unsent map[message.Txn]*unsentCommits
-}
-
-// unsentCommits counts the participants of a transaction to which the commit message (COMMITPREPARED) has not been sent yet.
-type unsentCommits struct {
-	count   int
-	allSent chan struct{}
+	unsent rpc.UnsentCommits
 }
 
 // maxBackgroundTasks limits the tasks that run in the background. Beyond it, a task runs in its caller's goroutine.
 const maxBackgroundTasks = 16
 
 func newBackground() *background {
-	b := &background{slots: make(chan struct{}, maxBackgroundTasks), unsent: map[message.Txn]*unsentCommits{}}
+	b := &background{slots: make(chan struct{}, maxBackgroundTasks)}
 	b.ctx, b.cancel = context.WithCancel(context.Background())
 	return b
 }
@@ -53,27 +45,13 @@ func (b *background) run(f func(ctx context.Context)) {
 // concludeAsync runs Conclude in the background. It returns once the commit has been sent to every participant, without waiting for
 // replies. The client's next requests are thus sent after the commit, and do not run into its own prepared transaction.
 func (h *Heap) concludeAsync(home message.CompanyID, txn message.Txn, others []message.CompanyID) {
-	b, u := h.background, &unsentCommits{len(others), make(chan struct{})}
-	b.mu.Lock()
-	b.unsent[txn] = u
-	b.mu.Unlock()
+	b := h.background
+	allSent := b.unsent.Expect(txn, len(others))
 	b.run(func(ctx context.Context) {
 		_ = h.Conclude(ctx, home, txn, others)
-		b.markSent(txn, len(others)) // including those that could not be sent
+		b.unsent.MarkSent(txn, len(others)) // including those that could not be sent
 	})
-	<-u.allSent
-}
-
-// markSent records that n commit messages of txn have been sent.
-func (b *background) markSent(txn message.Txn, n int) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if u := b.unsent[txn]; u != nil {
-		if u.count -= n; u.count <= 0 {
-			close(u.allSent)
-			delete(b.unsent, txn)
-		}
-	}
+	<-allSent
 }
 
 // StopBackground stops the client's background work. No commit is lost, because the cluster completes unfinished transactions.
