@@ -11,6 +11,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"dmalloc/internal/core/pace"
+	"dmalloc/internal/core/trace"
 	"dmalloc/internal/sys/coalesce"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -153,6 +154,7 @@ func (p *pacer) send(to nodeAddr, msgs []pb.Message) {
 	b.SourceAddress = t.cfg.RaftAddress
 	if payload, err := b.Marshal(); err == nil {
 		p.h.traffic.other.Add(uint64(len(payload)))
+		p.h.tracer.Messages(trace.Sent, to.node, msgs)
 		_ = p.h.cfg.Carrier.SendRaft(to.node, to.incarnation, payload) // like any Raft message, it may be lost
 	}
 }
