@@ -5,6 +5,7 @@
 //	DrawHeap     more                    a line per company: its nodes, and its blocks by address; neighbours merge into one cell
 //	DrawCluster                          a table of companies and nodes, with a mark for each replica; a sparse network as a graph next to it
 //	DrawElections                        a timeline with a lane per company, and node events across all lanes
+//	DrawTrace                            a sequence diagram of a traced command, with a lane per node
 //
 //	DOTGEN1  Output is deterministic, whatever the order of the input lists. Everything is sorted and deduplicated by all
 //	    the fields that are drawn, before any id is assigned.

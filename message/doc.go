@@ -535,7 +535,7 @@
 // In BOOT and ADMIT, value is the newest format that the sender's program supports. A program that supports at most format 5
 // sends 0. The request is refused if the program does not support the cluster's format.
 //
-// Traces and error texts show PREPARE and COMMITPREPARED under their former names, 99 PLEDGE and 100 FULFIL.
+// Statistics and error texts show PREPARE and COMMITPREPARED under their former names, 99 PLEDGE and 100 FULFIL.
 //
 // A node treats 0 NONE like TEST.
 package message

@@ -111,7 +111,7 @@ func (m *Message) Equal(n *Message) bool {
 	return true
 }
 
-// String returns the one-line form that `trace` prints: the operation, source -> target, the final target and the main arguments.
+// String returns a one-line form for logs: the operation, source -> target, the final target and the main arguments.
 func (m *Message) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s %s -> %s", m.Op, m.Source, m.Target)

@@ -245,7 +245,7 @@ var specs = [math.MaxUint8 + 1]Spec{
 	NAMES: unlogged("NAMES", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
 	TAGS:  unlogged("TAGS", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 
-	// Transactions, keys, tables and documents. Two rows keep their released names, which traces and stored refusals contain.
+	// Transactions, keys, tables and documents. Two rows keep their released names, which statistics and stored refusals contain.
 	CHANGE:         logged("CHANGE", ToCompany, FromAnyone, ReadWrite, "change", withReceipt, noDoubt, withTransactions),
 	PREPARE:        logged("PLEDGE", ToCompany, FromAnyone, ReadWrite, "pledge", noReceipt, noDoubt, withTransactions),
 	COMMITPREPARED: logged("FULFIL", ToCompany, FromAnyone, ReadWrite, "change", noReceipt, noDoubt, withTransactions),

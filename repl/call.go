@@ -6,11 +6,9 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"strconv"
 	"syscall"
 	"time"
 
-	"dmalloc/client"
 	"dmalloc/internal/core/health"
 	"dmalloc/message"
 	"dmalloc/repl/internal/format"
@@ -83,21 +81,6 @@ func (s *Shell) CostOf(c *Call, of func(health.Report) string) string {
 		return "a company may lose its majority (the check timed out)"
 	}
 	return of(r)
-}
-
-// printTrace prints the time, operation, route and encoded size of a message. Any goroutine may call it.
-func (s *Shell) printTrace(e client.Event) {
-	text := e.Note
-	if m := e.Message; m != nil {
-		text = m.String()
-		if b, err := m.Append(nil); err == nil {
-			text += ", " + strconv.Itoa(len(b)) + " B"
-		}
-		if e.Note != "" {
-			text += " (" + e.Note + ")"
-		}
-	}
-	s.Console.Say(format.Gray, fmt.Sprintf("%9.3f ms  %s", float64(e.After.Microseconds())/1000, text))
 }
 
 // RunCaptured runs a line without asking for confirmation, and returns all of its output. Calls may run concurrently.

@@ -196,6 +196,9 @@ func (c *completer) candidates(before, prefix string) []string {
 	if err != nil || cmd.Verb == nil || cmd.HasTail {
 		return nil
 	}
+	if cmd.Verb.Name == traceVerb && len(cmd.Args) == 0 {
+		return c.afterTrace(prefix)
+	}
 	var out []string
 	seen := map[string]bool{}
 	offer := func(names ...string) {

@@ -90,7 +90,7 @@ type unanswered struct{ Heap }
 
 // opOf returns the one request that a parsed line will make, if it can be in a group. Such a line must not fail before its request.
 func (s *Shell) opOf(c *Command, parsing error) (op group.Op, ok bool) {
-	if parsing != nil || c.more || len(c.options) > 0 || c.check() != nil || c.Verb.Batch == nil {
+	if parsing != nil || c.more || c.traced || len(c.options) > 0 || c.check() != nil || c.Verb.Batch == nil {
 		return op, false
 	}
 	return c.Verb.Batch(s, c)

@@ -36,6 +36,7 @@ type Command struct {
 	HasTail bool     // whether the form ends in such a tail, empty or not
 	next    string   // what follows the ';' that ended the command
 	more    bool     // whether a ';' did
+	traced  bool     // the line asks for a trace of the command
 	Comment string   // the comment that ended the command
 }
 
@@ -67,9 +68,8 @@ func parse(line string) (Command, error) {
 	return c, err
 }
 
-// parseNext parses the first command of a line. A command ends at a ';' or a comment, unless it takes the rest of the line as text.
-// Parsing stops after an unknown command, because what follows may be such text.
-func parseNext(line string) (c Command, err error) {
+// parseOne is parseNext, except that it stops after the prefix `trace`.
+func parseOne(line string) (c Command, err error) {
 	rest := strings.TrimLeft(line, Spaces)
 	rest = rest[len(pastedPrompt.FindString(rest)):]
 	if c.ends(rest) {
@@ -88,6 +88,9 @@ func parseNext(line string) (c Command, err error) {
 			c.ends(rest)
 		}
 		return c, err
+	}
+	if c.traced = c.Verb.Name == traceVerb && isTracedCommand(rest); c.traced {
+		return c, nil
 	}
 	if err = c.read(rest); err == nil {
 		c.pluralForList()

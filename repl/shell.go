@@ -29,7 +29,8 @@ type Shell struct {
 	Console        *Console
 	Ask            func(question string) (string, error) // nil if there is no user to ask
 	history        *history.History
-	Tracing        bool
+	Tracing        bool            // every command is traced
+	inTrace        bool            // a trace is running, so a command that another one runs gets none of its own
 	receiptsOn     bool            // changes request receipts
 	Receipts       []client.LeafID // of the last command that got any
 	NoReceipt      string          // why the last change has no receipt; "" if it has one, or there was no change
@@ -226,7 +227,9 @@ func (s *Shell) runCommands(ctx context.Context, line string) {
 		c, err = parseNext(rest)
 		if full := s.aliases[c.name]; (c.Verb == nil || c.Verb.YieldsToAlias) && full != "" && len(rest) <= behind {
 			behind = len(c.after)
-			rest = full + c.after
+			if rest = full + c.after; c.traced {
+				rest = traceVerb + " " + rest
+			}
 			c, err = parseNext(rest)
 		}
 		if c.Verb == nil && err == nil {
@@ -291,6 +294,9 @@ func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time)
 		s.fail(cmd.Verb.Name, err, s.Options.now().Sub(start))
 		return
 	}
+	prepared := s.Options.now()
+	finishTrace := s.startTrace(ctx, &cmd)
+	start = start.Add(s.Options.now().Sub(prepared))
 	if !cmd.Verb.Long {
 		var done context.CancelFunc
 		ctx, done = context.WithTimeout(ctx, s.Timeout)
@@ -300,7 +306,11 @@ func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time)
 	r, err := s.supervise(&Call{Command: cmd, Ctx: client.WithRestoreFence(ctx), sh: s})
 	took := s.Options.now().Sub(start)
 	if err != nil {
-		s.fail(cmd.Verb.Name, s.suggestAgain(cmd.Verb, before, s.Explain(ctx, err)), took)
+		err = s.suggestAgain(cmd.Verb, before, s.Explain(ctx, err))
+	}
+	traceFields := finishTrace(r, err != nil)
+	if r.Fields = append(r.Fields, traceFields...); err != nil {
+		s.fail(cmd.Verb.Name, err, took, traceFields...)
 	} else if err := s.Print(cmd.Verb.Name, s.markPending(r), took); err != nil {
 		s.fail(cmd.Verb.Name, err, took)
 	} else if r.Failure != nil {
@@ -319,16 +329,12 @@ func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time)
 	s.Console.Flush()
 }
 
-// supervise runs a command with its progress, notices and trace.
+// supervise runs a command with its progress and notices.
 func (s *Shell) supervise(c *Call) (Result, error) {
 	c.Progress = newProgress(s.Console, c.Verb, s.interrupts != nil)
 	defer c.Progress.stop()
 	s.Heap.SetNotice(func(text string) { s.Console.Say(format.Gray, "note: "+text) })
 	defer s.Heap.SetNotice(nil)
-	if s.Tracing {
-		s.Heap.SetTrace(s.printTrace)
-		defer s.Heap.SetTrace(nil)
-	}
 	ctx, leaves := s.withReceipts(c.Ctx)
 	c.Ctx = ctx
 	r, err := c.run()
@@ -352,8 +358,8 @@ func (s *Shell) Explain(ctx context.Context, err error) error {
 	return err
 }
 
-// fail reports a command that failed.
-func (s *Shell) fail(cmd string, err error, took time.Duration) {
+// fail reports a command that failed. In JSON, fields follow the error.
+func (s *Shell) fail(cmd string, err error, took time.Duration, fields ...Field) {
 	s.failed = true
 	s.recordFailure(cmd, err)
 	e, ok := err.(*message.Error)
@@ -361,7 +367,7 @@ func (s *Shell) fail(cmd string, err error, took time.Duration) {
 		e = &message.Error{Code: message.CodeOf(err), Text: err.Error()}
 	}
 	if s.Output == "json" {
-		if err := writeErrorJSON(s.Console, cmd, e, s.line, took); err != nil {
+		if err := WriteJSON(s.Console, cmd, Result{Failure: e, Fields: fields, line: s.line}, took); err != nil {
 			return
 		}
 		s.Console.Flush()

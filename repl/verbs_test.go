@@ -42,7 +42,7 @@ func TestVerbsAreComplete(t *testing.T) {
 			if err == nil {
 				err = c.check()
 			}
-			if err != nil || c.Verb.Name != v.Name {
+			if err != nil || c.Verb.Name != v.Name && !(c.traced && v.Name == traceVerb) {
 				t.Errorf("example %q of %s: %v", e, v.Name, err)
 			}
 			if !strings.Contains(page, e) {

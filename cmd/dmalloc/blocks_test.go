@@ -148,10 +148,26 @@ func mask(text string) string {
 	return text
 }
 
+// traceRow matches a row of a trace up to the end of its first event. Whether a second one shares the row depends on timing.
+var traceRow = regexp.MustCompile(`(?m)^ *\d+\.\d{3} +(?:\d+ +)?(?:shell|n\d+)(?: -> \S+)? +([^,\r\n]*).*\n?`)
+
+// cutTrace removes the rows of a trace from text, and returns their events without the numbers.
+func cutTrace(text string) (rest string, events []string) {
+	for _, row := range traceRow.FindAllStringSubmatch(text, -1) {
+		events = append(events, regexp.MustCompile(`\b\d+\b`).ReplaceAllString(row[1], "N"))
+	}
+	return traceRow.ReplaceAllString(text, ""), events
+}
+
 // outputMatches reports whether the output of a session is what a page shows. It ignores the amount of white space, line
 // breaks and the values in runDependent. On the page, … stands for any text within a line, and a line that holds only …
-// stands for any number of lines.
+// stands for any number of lines. Nodes work concurrently, so the events of a trace may occur in any order, and among others.
 func outputMatches(got, shown string) bool {
+	got, happened := cutTrace(got)
+	shown, expected := cutTrace(shown)
+	if slices.ContainsFunc(expected, func(event string) bool { return !slices.Contains(happened, event) }) || len(expected) == 0 && len(happened) > 0 {
+		return false
+	}
 	var pattern strings.Builder
 	for line := range strings.Lines(mask(shown)) {
 		if strings.TrimSpace(line) == "…" {
@@ -180,6 +196,9 @@ func TestPagesOutputMatches(t *testing.T) {
 		{"note: waiting\ntook 1.5s, id f182e9b8\n", "took 499 ms,\nid 77d01a9c", true},
 		{"a b c\nd\n", "a …\nd", true},
 		{"a b c\nd\n", "a …", false},
+		{"  0.100  n1 -> n0  sync entry 8, acknowledge\n  0.200  n0  commit entry 8\nok\n", "  0.300  n0  commit entry 9\n  0.400  n2  sync entry 9\nok", true},
+		{"  0.100  n1  sync entry 8\nok\n", "  0.300  n0  commit entry 9\nok", false},
+		{"  0.100  n1  sync entry 8\nok\n", "ok", false},
 		{"a\nb\nc\nd\n", "a\n…\nd", true},
 	} {
 		if outputMatches(c.got, c.shown) != c.want {

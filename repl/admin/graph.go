@@ -19,9 +19,9 @@ const maxFollowed = 16
 
 func graphVerb() repl.Verb {
 	return repl.Verb{Name: "graph", Forms: []string{"[" + graphKinds + "]", "FILE [" + graphKinds + "] [--follow]"}, Run: graph, Effects: []repl.Effect{repl.NoChange},
-		Does:     "draw the heap, the cluster or its elections",
+		Does:     "draw the heap, the cluster, its elections or a trace",
 		Each:     []string{"open xdot on a graph that follows the cluster", "write the graph to a DOT file"},
-		More:     "The xdot window closes when the shell exits. To write a file that is named like a graph, write ./cluster. With --follow, the shell rewrites the file in the background after every change, until the shell exits or you run `graph` on the same FILE without --follow. Up to 30 allocations are drawn as boxes, each with an ID such as block_0x500000001000. A larger heap is drawn as one row per company, with adjacent small blocks merged.",
+		More:     "The xdot window closes when the shell exits. The graph of a trace is a sequence diagram of the last command that was traced. To write a file that is named like a graph, write ./cluster. With --follow, the shell rewrites the file in the background after every change, until the shell exits or you run `graph` on the same FILE without --follow. Up to 30 allocations are drawn as boxes, each with an ID such as block_0x500000001000. A larger heap is drawn as one row per company, with adjacent small blocks merged.",
 		Examples: []string{"graph", "graph cluster", "graph heap.dot", "graph cluster.dot cluster --follow", "graph elections.dot elections"}}
 }
 
@@ -30,7 +30,8 @@ func graph(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err := repl.OneOf("the graph", view, strings.Split(graphKinds, "|")); err != nil {
 		return repl.Result{}, err
 	}
-	if s.Options.Grapher == nil {
+	draw, watch := graphSource(s, view)
+	if draw == nil {
 		return repl.Result{}, message.Errorf(message.Unsupported, "this shell cannot write graphs; use the shell that `dmalloc up` opens")
 	}
 	if name == "" {
@@ -42,7 +43,7 @@ func graph(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	fields := []repl.Field{{"file", name}, {"what", view}}
 	if !c.Flag("--follow") {
-		dot, err := s.Options.Grapher(c.Ctx, view)
+		dot, err := draw(c.Ctx, view)
 		if err != nil {
 			return repl.Result{}, err
 		}
@@ -54,7 +55,7 @@ func graph(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if len(repl.StateOf[followed](s)) == maxFollowed {
 		return repl.Result{}, message.Errorf(message.Busy, "this shell is already updating %d files, which is the limit; to stop updating one, run `graph` on it without --follow", maxFollowed)
 	}
-	stop, err := KeepCurrent(c.Ctx, s.Options.Grapher, s.Options.Watcher, name, view, func(err error) { s.Console.Say("", err.Error()) })
+	stop, err := KeepCurrent(c.Ctx, draw, watch, name, view, func(err error) { s.Console.Say("", err.Error()) })
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -142,5 +143,5 @@ func unfollow(s *repl.Shell) {
 	}
 }
 
-// graphKinds are the graphs that a Grapher draws.
-const graphKinds = "allocations|cluster|elections"
+// graphKinds are the graphs that `graph` draws.
+const graphKinds = "allocations|cluster|elections|trace"

@@ -53,7 +53,8 @@ func openXdot(s *repl.Shell, c *repl.Call, view string) (repl.Result, error) {
 		return repl.Result{}, fmt.Errorf("create a file for xdot: %w", err)
 	}
 	file := filepath.Join(dir, view+".dot")
-	unfollow, err := KeepCurrent(c.Ctx, s.Options.Grapher, s.Options.Watcher, file, view, func(err error) { s.Console.Say("", err.Error()) })
+	draw, watch := graphSource(s, view)
+	unfollow, err := KeepCurrent(c.Ctx, draw, watch, file, view, func(err error) { s.Console.Say("", err.Error()) })
 	if err != nil {
 		_ = os.RemoveAll(dir)
 		return repl.Result{}, err

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/trace"
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -50,6 +52,7 @@ func Operations() []Operation {
 		{Name: "nearly full disk", perform: nearlyFullDisk, fills: true},
 		{Name: "change of memory", perform: changeMemory},
 		{Name: "another cluster", perform: outage(anotherCluster)},
+		{Name: "trace", perform: outage(traceKill)},
 	}
 }
 
@@ -62,6 +65,30 @@ func kill(r *run) {
 	r.Kill(ids...)
 	r.pass(r.lasts())
 	r.restart(ids...)
+}
+
+// traceKill kills nodes while all nodes record their events, and then orders the events as the shell's `trace` does.
+func traceKill(r *run) {
+	fetch := func() (lanes []trace.Lane) {
+		for _, id := range r.running() {
+			r.operate("fetch the events of node "+id.String(), func(ctx context.Context) error {
+				var cursor trace.Cursor
+				a, err := r.admin.Ask(ctx, id, cursor.Request(true))
+				if err != nil {
+					return err
+				}
+				b, err := cursor.Read(a)
+				lanes = append(lanes, trace.Lane{Node: id, Events: b.Events})
+				return err
+			})
+		}
+		return lanes
+	}
+	fetch()
+	kill(r)
+	if t := trace.Build(fetch(), r.directory()); !slices.ContainsFunc(t.Steps, func(s trace.Step) bool { return s.Kind == trace.Start }) {
+		r.fail(history.Stuck, "the trace of a restart has %d events, but no start", len(t.Steps))
+	}
 }
 
 func (r *run) powerFailure(ids []message.NodeID) {

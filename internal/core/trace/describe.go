@@ -1,0 +1,330 @@
+package trace
+
+import (
+	"fmt"
+	"strings"
+
+	"dmalloc/message"
+)
+
+// narrator describes events in causal order. What it says about an event comes from that event and from earlier ones (TRACE3).
+type narrator struct {
+	directory    *message.Directory
+	replicas     map[replicaKey]*replica
+	disconnected map[[2]message.NodeID]bool
+}
+
+type replicaKey struct {
+	node    message.NodeID
+	company message.CompanyID
+}
+
+// replica is what the events so far have shown of one replica.
+type replica struct {
+	acks         map[message.NodeID]uint64 // the highest index that each follower has acknowledged to it, in ackTerm
+	ackTerm      uint64
+	followedTerm uint64                    // of the last AppendEntries that it received
+	asked        map[message.NodeID]uint64 // the term in each candidate's last request for a pre-vote
+	stored       bool                      // it has received entries or a snapshot
+	shownAck     uint64                    // the index in its last acknowledgment that the trace shows
+	unanswered   bool                      // it has received entries, and not replied yet
+}
+
+func (n *narrator) replica(node message.NodeID, company message.CompanyID) *replica {
+	r := n.replicas[replicaKey{node, company}]
+	if r == nil {
+		r = &replica{acks: map[message.NodeID]uint64{}, asked: map[message.NodeID]uint64{}}
+		n.replicas[replicaKey{node, company}] = r
+	}
+	return r
+}
+
+// observe notes what an event shows of its replica, whether or not the trace includes the event.
+func (n *narrator) observe(e *linked) {
+	r := n.replica(e.Node, e.Company)
+	if e.Way == Received && e.Kind == Append {
+		r.followedTerm = e.Term
+	}
+	switch {
+	case e.Kind == Ack || e.Kind == NewerTerm:
+		if r.unanswered = false; e.Way == Received && e.Kind == Ack && !e.Rejected && e.Term >= r.ackTerm {
+			if e.Term > r.ackTerm {
+				clear(r.acks)
+			}
+			r.ackTerm, r.acks[e.From] = e.Term, max(r.acks[e.From], e.Index)
+		}
+	case e.Way != Received:
+	case e.Kind == PreVote:
+		r.asked[e.From] = e.Term
+	case e.Kind == Append && e.Count > 0 || e.Kind == Snapshot:
+		r.stored, r.unanswered = true, true
+	}
+}
+
+// describe returns the text of an event, or "" if it adds nothing to the trace.
+func (n *narrator) describe(e *linked) string {
+	switch e.Way {
+	case Local:
+		return n.local(e)
+	case Sent:
+		return n.message(e)
+	case Withheld:
+		return withheld(e)
+	case Received:
+		if e.ignored {
+			return ignored(e)
+		}
+		if e.send == nil {
+			return n.message(e)
+		}
+	}
+	return ""
+}
+
+func (n *narrator) local(e *linked) string {
+	term := message.TermText(e.Term)
+	switch e.Kind {
+	case Note:
+		return e.Detail
+	case Start:
+		return "start the process"
+	case Disconnect: // there is one connection in each direction
+		if pair := [2]message.NodeID{e.Node, e.other()}; !n.disconnected[pair] {
+			n.disconnected[pair] = true
+			return "lose the connection to " + Name(e.other())
+		}
+	case Timeout:
+		return "election timeout"
+	case Leader:
+		if e.won() {
+			return "become the leader of term " + term
+		}
+		return fmt.Sprintf("follow %s in term %s", Name(e.other()), term)
+	case StepDown:
+		return "step down as the leader of term " + term
+	case SyncVote:
+		if e.Other == nil {
+			return "sync term " + term
+		}
+		return fmt.Sprintf("sync term %s and its vote for %s", term, e.otherName())
+	case Sync:
+		if e.Last != 0 {
+			return fmt.Sprintf("sync %s (term %s), overwriting its own %s", e.entries(), term, entries(e.first(), e.Last))
+		}
+		return "sync " + e.entries()
+	case Commit:
+		return n.commit(e)
+	case Apply:
+		if e.Op == message.NONE {
+			return "apply " + e.entries()
+		}
+		return fmt.Sprintf("apply %s (%s)", e.entries(), opName(e.Op))
+	case Restore:
+		return "load a snapshot up to entry " + message.IndexText(e.Index)
+	case Read:
+		if e.Detail == UnderLease {
+			return "read locally under the leader lease"
+		}
+		return "read now that a majority has confirmed"
+	}
+	return ""
+}
+
+// commit counts the acknowledgments that a leader has received.
+func (n *narrator) commit(e *linked) string {
+	r := n.replica(e.Node, e.Company)
+	if r.followedTerm == e.Term {
+		return "learn the commit of " + e.entries()
+	}
+	have, voters := 1, 0
+	if c := n.directory.Company(e.Company); c != nil && r.ackTerm == e.Term {
+		for _, o := range c.Owners {
+			if !o.Joining {
+				if voters++; r.acks[o.Node] >= e.Index {
+					have++
+				}
+			}
+		}
+	}
+	if have == 1 || 2*have <= voters || have > voters { // the trace lacks acknowledgments, or the owners have changed
+		return "commit " + e.entries()
+	}
+	return fmt.Sprintf("commit %s: confirmed by %d of %d owners", e.entries(), have, voters)
+}
+
+func (n *narrator) message(e *linked) string {
+	term := message.TermText(e.Term)
+	switch e.Kind {
+	case Request:
+		return request(&e.Event)
+	case Reply:
+		return reply(&e.Event)
+	case Append:
+		if e.Count == 0 {
+			return "announce commit index " + message.IndexText(e.Commit)
+		}
+		if e.Detail != "" && e.Count == 1 {
+			term += ", " + e.Detail
+		}
+		return fmt.Sprintf("append %s (term %s)", e.entries(), term)
+	case Ack:
+		if e.Rejected {
+			return fmt.Sprintf("reject: no matching entry %s, its log ends at %s", message.IndexText(e.Index), message.IndexText(e.Last))
+		}
+		// A follower also acknowledges each announcement of the commit index, which says nothing new.
+		if r := n.replica(e.From, e.Company); e.Index > r.shownAck && (r.stored || e.Way == Received) {
+			r.shownAck = e.Index
+			return "acknowledge " + message.IndexText(e.Index)
+		}
+	case Confirm:
+		return "ask to confirm its leadership of term " + term
+	case ConfirmAck:
+		return "confirm the leader"
+	case PreVote:
+		return "request pre-votes for term " + term
+	case Vote:
+		return fmt.Sprintf("request votes for term %s (last entry %s, term %s)", term, message.IndexText(e.Index), message.TermText(e.LogTerm))
+	case PreVoteReply:
+		if e.Rejected {
+			return "refuse the pre-vote" + n.refusal(e)
+		}
+		return "grant the pre-vote"
+	case VoteReply:
+		if e.Rejected {
+			return "refuse the vote" + n.refusal(e)
+		}
+		return "grant the vote"
+	case Transfer:
+		return "transfer the leadership: start an election now"
+	case NewerTerm:
+		return "refuse an outdated message: it is in term " + term
+	case Snapshot:
+		return fmt.Sprintf("snapshot up to entry %s (%s)", message.IndexText(e.Index), message.SizeText(e.Size))
+	}
+	return ""
+}
+
+// refusal returns why a voter has refused. Raft has two reasons for each kind of vote, and the voter's term or vote shows whether
+// the first applies.
+func (n *narrator) refusal(e *linked) string {
+	asked, known := n.replica(e.Node, e.Company).asked[e.To]
+	switch {
+	case e.Way != Sent || e.Kind == PreVoteReply && !known:
+		return ""
+	case e.Kind == PreVoteReply && asked <= e.Term:
+		return ": it is already in term " + message.TermText(e.Term)
+	case e.Kind == VoteReply && e.Other != nil && *e.Other != e.To:
+		return ": it has voted for " + e.otherName()
+	}
+	return ": the log of " + Name(e.To) + " is behind its own"
+}
+
+func ignored(e *linked) string {
+	text := "ignore the vote request of " + Name(e.From)
+	if e.Kind == PreVote {
+		text = "ignore the pre-vote request of " + Name(e.From)
+	}
+	switch {
+	case e.Other == nil:
+		return text
+	case *e.Other == e.Node:
+		return text + ": it is the leader"
+	}
+	return text + ": it still follows " + Name(*e.Other)
+}
+
+func withheld(e *linked) string {
+	switch e.Kind {
+	case Vote:
+		return "withhold its vote request to " + Name(e.To) + ": a leader lease may still be valid"
+	case VoteReply:
+		return "withhold its vote for " + Name(e.To) + ": a leader lease may still be valid"
+	}
+	return "withhold its acknowledgment to " + Name(e.To) + ": it has voted in a later term"
+}
+
+// opName returns the name of an operation. Those of two-phase commit have other names on the wire.
+func opName(op message.Op) string {
+	switch op {
+	case message.PREPARE:
+		return "PREPARE"
+	case message.COMMITPREPARED:
+		return "COMMIT PREPARED"
+	}
+	return op.String()
+}
+
+func request(e *Event) string {
+	text := opName(e.Op)
+	register := message.RegisterID{Space: message.Space(e.Company), Address: uint64(e.Address)}
+	switch {
+	case e.Op == message.REGTAG:
+		return "phase 1: get the tag of " + register.String()
+	case e.Op == message.REGGET:
+		return "phase 1: get the tag and value of " + register.String()
+	case e.Op == message.REGPUT:
+		return "phase 2: store " + register.String()
+	case e.Op == message.PREPARE || e.Op == message.RESERVE:
+		return "phase 1: " + text
+	case e.Detail == Decision || e.Op == message.COMMIT:
+		return "decide to commit: " + text
+	case e.Op == message.COMMITPREPARED || e.Op == message.CONFIRM:
+		return "phase 2: " + text
+	case e.Op == message.TAGS:
+		return "TAGS (check a name)"
+	case e.Op == message.LEADER:
+		return "LEADER (transfer the leadership)"
+	case e.Op == message.APPLIED:
+		return "APPLIED (wait until the owner has caught up)"
+	case e.Op == message.REVOKE:
+		text = "recall the lease on"
+	}
+	if e.Size == 1 {
+		text += " 1 byte"
+	} else if e.Size != 0 {
+		text += fmt.Sprintf(" %d bytes", e.Size)
+	}
+	if e.Address != 0 {
+		text += " at " + e.Address.String()
+	}
+	return text
+}
+
+func reply(e *Event) string {
+	switch {
+	case e.Status != message.Done:
+		return "reply: " + strings.ReplaceAll(e.Status.String(), "_", " ")
+	case e.Op == message.REGTAG:
+		return "reply with its tag"
+	case e.Op == message.REGGET:
+		return "reply with its tag and value"
+	case e.Op == message.REGPUT:
+		return "reply: stored"
+	case e.Op == message.REVOKE:
+		return "give up the lease"
+	}
+	return "reply"
+}
+
+func (e *Event) entries() string { return entries(e.first(), e.Index) }
+
+func entries(first, last uint64) string {
+	if first == last {
+		return "entry " + message.IndexText(last)
+	}
+	return "entries " + message.IndexText(first) + "-" + message.IndexText(last)
+}
+
+func (e *Event) other() message.NodeID {
+	if e.Other == nil {
+		return message.NoNode
+	}
+	return *e.Other
+}
+
+func (e *Event) otherName() string {
+	if e.other() == e.Node {
+		return "itself"
+	}
+	return Name(e.other())
+}

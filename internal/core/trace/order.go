@@ -1,0 +1,182 @@
+package trace
+
+import (
+	"cmp"
+	"slices"
+
+	"dmalloc/message"
+)
+
+// Clock bounds the difference between the shell's clock and a node's, from the times of requests and replies (Cristian's
+// algorithm).
+type Clock struct {
+	low, high int64
+	known     bool
+}
+
+// Observe narrows the bounds with a request that was sent and answered at the given times of the shell, and that the node served
+// at its own time node.
+func (c *Clock) Observe(sent, node, answered int64) {
+	low, high := sent-node, answered-node
+	if c.known && low <= c.high && high >= c.low { // otherwise the clocks have drifted, and the newest bounds win
+		low, high = max(low, c.low), min(high, c.high)
+	}
+	*c = Clock{low, high, true}
+}
+
+// Offset returns what to add to the node's times, and by how much the result may be wrong. A node on the shell's machine shares its
+// clock, unless the bounds show otherwise.
+func (c Clock) Offset(sameMachine bool) (offset, uncertainty int64) {
+	if sameMachine && c.low <= 1 && c.high >= -1 { // times are rounded to a microsecond
+		return 0, 0
+	}
+	return (c.low + c.high) / 2, (c.high-c.low)/2 + 1
+}
+
+// Lane is what one node, or the shell, has recorded.
+type Lane struct {
+	Node          message.NodeID
+	Events        []Event // in the order of recording, with times converted to microseconds since the command began
+	UncertaintyUS int64   // of that conversion
+	// Live is set if the node answered at the end, and has been recording since SinceUS.
+	Live    bool
+	SinceUS int64
+}
+
+// linked is an event with its place in the causal order.
+type linked struct {
+	Event
+	send    *linked // of a message that was received or dropped; nil if the sender's event is missing
+	outcome *linked // of a message that was sent: its receipt or its loss; nil if neither was recorded
+	placed  bool
+	ignored bool // a vote request that got no reply
+}
+
+// order merges the lanes into one sequence (TRACE2).
+func order(lanes []Lane) []*linked {
+	queues := make([][]*linked, len(lanes))
+	var slack int64
+	for i, l := range lanes {
+		for _, e := range l.Events {
+			queues[i] = append(queues[i], &linked{Event: e})
+		}
+		hoistCauses(queues[i])
+		markIgnored(queues[i])
+		slack = max(slack, 2*l.UncertaintyUS)
+	}
+	link(slices.Concat(queues...), slack)
+
+	var all []*linked
+	shift := make([]int64, len(lanes)) // by how much a lane's clock has turned out to be behind
+	for now, last := int64(0), 0; ; {
+		next, nextWaits := -1, false
+		for j := range queues {
+			i := (last + j) % len(queues) // among simultaneous events, stay on one node
+			if len(queues[i]) == 0 {
+				continue
+			}
+			e := queues[i][0]
+			waits := e.send != nil && !e.send.placed // if all wait, link has confused a message with its retransmission
+			if next < 0 || nextWaits && !waits || nextWaits == waits && e.US+shift[i] < queues[next][0].US+shift[next] {
+				next, nextWaits = i, waits
+			}
+		}
+		if next < 0 {
+			return all
+		}
+		e := queues[next][0]
+		if e.send != nil && e.send.placed {
+			shift[next] = max(shift[next], e.send.US-e.US)
+		}
+		now = max(now, e.US+shift[next])
+		e.US, e.placed = now, true
+		all, queues[next], last = append(all, e), queues[next][1:], next
+	}
+}
+
+// link pairs each receipt or loss of a message with the latest copy that had been sent by then. slack is how far the times of two
+// nodes can be off.
+func link(all []*linked, slack int64) {
+	sends := map[MessageKey][]*linked{}
+	var outcomes []*linked
+	for _, e := range all {
+		switch e.Way {
+		case Sent:
+			sends[e.Message()] = append(sends[e.Message()], e)
+		case Received, Dropped:
+			outcomes = append(outcomes, e)
+		}
+	}
+	slices.SortStableFunc(outcomes, func(a, b *linked) int { return cmp.Compare(a.US, b.US) })
+	for _, e := range outcomes {
+		key := e.Message()
+		copies := sends[key]
+		i, _ := slices.BinarySearchFunc(copies, e.US+1, func(s *linked, us int64) int { return cmp.Compare(s.US, us) })
+		for i = max(i-1, 0); i > 0 && copies[i-1].US == copies[i].US; {
+			i--
+		}
+		if i < len(copies) && copies[i].US <= e.US+slack+1 {
+			e.send, copies[i].outcome = copies[i], e
+			sends[key] = slices.Delete(copies, i, i+1)
+		}
+	}
+}
+
+// maxLateness is by how many events of its node a cause can be recorded too late.
+const maxLateness = 64
+
+// hoistCauses moves a commit or a won election before its effects on the same node. Dragonboat acts on both in other goroutines
+// before it reports them.
+func hoistCauses(lane []*linked) {
+	for i, cause := range lane {
+		if cause.Kind != Commit && !cause.won() {
+			continue
+		}
+		for j := max(0, i-maxLateness); j < i; j++ {
+			if e := lane[j]; e.Company == cause.Company && cause.causes(&e.Event) {
+				cause.US = e.US
+				copy(lane[j+1:i+1], lane[j:i])
+				lane[j] = cause
+				break
+			}
+		}
+	}
+}
+
+func (e *Event) won() bool { return e.Kind == Leader && e.Other != nil && *e.Other == e.Node }
+
+// causes reports whether the Commit or Leader event e must have preceded another event of its replica.
+func (e *Event) causes(other *Event) bool {
+	sendsAppend := other.Kind == Append && other.Way == Sent
+	if e.Kind == Leader {
+		return other.Term == e.Term && (sendsAppend || other.Kind == Sync)
+	}
+	return other.Kind == Apply && other.Index >= e.first() || sendsAppend && other.Commit >= e.first()
+}
+
+// first returns the index of the first of e's entries.
+func (e *Event) first() uint64 { return e.Index - max(e.Count, 1) + 1 }
+
+// markIgnored finds the vote requests that a node has received and not answered.
+func markIgnored(lane []*linked) {
+	type asker struct {
+		company message.CompanyID
+		node    message.NodeID
+	}
+	open := map[asker][]*linked{}
+	for _, e := range lane {
+		switch {
+		case e.Way == Received && (e.Kind == PreVote || e.Kind == Vote):
+			k := asker{e.Company, e.From}
+			e.ignored, open[k] = true, append(open[k], e)
+		case (e.Way == Sent || e.Way == Withheld) && (e.Kind == PreVoteReply || e.Kind == VoteReply || e.Kind == NewerTerm):
+			k := asker{e.Company, e.To}
+			for _, q := range slices.Backward(open[k]) {
+				if q.ignored && (q.Kind == Vote) == (e.Kind == VoteReply) {
+					q.ignored = false
+					break
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,131 @@
+package trace
+
+import (
+	"slices"
+
+	"dmalloc/message"
+)
+
+// scope tells the events that a command has caused from the other activity of the cluster. Events do not name their cause, so it
+// goes by companies and log indexes.
+type scope struct {
+	// targeted is set if the command sent requests to companies or registers, and did not change the cluster itself. Otherwise, as
+	// for `kill`, anything may be its effect.
+	targeted  bool
+	companies map[message.CompanyID]*involvement
+	foreign   map[*linked]bool // the requests of other clients, with their reads and replies
+}
+
+// involvement is what a command did in one company.
+type involvement struct {
+	entries    []uint64 // the indexes in the replies to its logged requests
+	unanswered map[uint32]bool
+	read       bool
+	disturbed  bool // there was an election or a lease recall, so any entry may matter
+}
+
+// requestKey identifies a request at the node that serves it.
+type requestKey struct {
+	node, from message.NodeID
+	id         uint32
+	op         message.Op
+}
+
+func scopeOf(all []*linked) scope {
+	s := scope{companies: map[message.CompanyID]*involvement{}, foreign: map[*linked]bool{}}
+	own := map[requestKey]bool{}
+	serving := map[message.NodeID]int{} // the shell's requests that a node has not answered yet
+	for _, e := range all {
+		switch {
+		case e.Kind == Request && e.Way == Sent && (e.From == Shell || serving[e.From] > 0):
+			s.involve(e)
+		case e.Kind == Request && e.Way == Received && e.From == Shell:
+			own[requestKey{e.Node, Shell, e.ID, e.Op}], s.foreign[e] = e.send != nil, e.send == nil
+			if e.send != nil {
+				serving[e.Node]++
+			}
+		case e.Kind == Read:
+			s.foreign[e] = e.From == e.Node || e.From == Shell && !own[requestKey{e.Node, Shell, e.ID, e.Op}]
+		case e.Kind == Reply && e.Way == Sent && e.To == Shell:
+			if s.foreign[e] = !own[requestKey{e.Node, Shell, e.ID, e.Op}]; !s.foreign[e] {
+				serving[e.Node]--
+			}
+		}
+		if c := s.companies[e.Company]; c != nil && e.Kind == Reply && e.Way == Received && e.Index != 0 && c.unanswered[e.ID] {
+			c.entries = append(c.entries, e.Index)
+			delete(c.unanswered, e.ID)
+		}
+	}
+	for _, e := range all {
+		if spec := e.Op.Spec(); e.Kind == Start || e.Node == Shell && spec.Target == message.ToDirectory && spec.Access == message.Admin {
+			s.targeted = false
+		}
+		if c := s.companies[e.Company]; c != nil && (e.Kind == Leader || e.Kind == Request && e.Op == message.REVOKE) {
+			c.disturbed = true
+		}
+	}
+	for _, c := range s.companies {
+		slices.Sort(c.entries)
+	}
+	return s
+}
+
+// involve adds the company of a request to the scope.
+func (s *scope) involve(e *linked) {
+	if e.Op == message.REGTAG || e.Op == message.REGGET || e.Op == message.REGPUT || e.Op == message.REGSHOW {
+		s.targeted = true
+	}
+	if !e.hasCompany() {
+		return
+	}
+	c := s.companies[e.Company]
+	if c == nil {
+		c = &involvement{unanswered: map[uint32]bool{}}
+		s.companies[e.Company] = c
+	}
+	s.targeted = true
+	if e.Op.Logged() {
+		c.unanswered[e.ID] = true
+	} else {
+		c.read = true
+	}
+}
+
+// hasCompany reports whether e.Company is meaningful.
+func (e *Event) hasCompany() bool {
+	switch e.Kind {
+	case Start, Disconnect, Note:
+		return false
+	case Request, Reply:
+		target := e.Op.Spec().Target
+		return target == message.ToCompany || target == message.ToDirectory || e.Op == message.LEADER || e.Op == message.REVOKE || e.Op == message.APPLIED
+	}
+	return true
+}
+
+// includes reports whether a trace shows e.
+func (s *scope) includes(e *linked) bool {
+	switch {
+	case s.foreign[e] || e.Kind == Heartbeat || e.Kind == HeartbeatAck:
+		return false
+	case e.Node == Shell || e.Kind == Reply && e.To == Shell:
+		return true
+	case !s.targeted: // a confirmation is part of a read, such as the polling of the directory
+		return e.Kind != Read && e.Kind != Confirm && e.Kind != ConfirmAck
+	}
+	c := s.companies[e.Company]
+	if c == nil || !e.hasCompany() {
+		return false
+	}
+	switch e.Kind {
+	case Confirm, ConfirmAck:
+		return c.read
+	case Append, Ack, Sync, Commit, Apply:
+		if c.disturbed || len(c.unanswered) > 0 {
+			return true
+		}
+		i, _ := slices.BinarySearch(c.entries, e.first())
+		return i < len(c.entries) && c.entries[i] <= e.Index
+	}
+	return true
+}

@@ -1,0 +1,101 @@
+package tracer
+
+import (
+	"context"
+
+	"dmalloc/internal/core/trace"
+	"dmalloc/message"
+)
+
+// follower fetches the events of one node.
+type follower struct {
+	node        message.NodeID
+	cursor      trace.Cursor
+	clock       trace.Clock
+	host        string
+	events      []trace.Event // with the node's times
+	sinceUS     int64         // when the node began to record, by its clock
+	answered    bool          // it has answered at least once
+	live        bool          // it answered the last request
+	interrupted bool          // it has been recording for only part of the command, and not because it restarted
+	missed      uint64
+	refusal     message.Code // why it will never answer, or Done
+
+	direct      Asker // a connection that bypasses the topology; nil if there is none
+	closeDirect func()
+}
+
+// poll fetches a node's new events.
+func (t *Tracer) poll(ctx context.Context, f *follower) {
+	for more, batches := f.refusal == message.Done, 0; more && batches < maxBatches; batches++ {
+		sent := t.now()
+		b, err := t.fetch(ctx, f)
+		if err != nil {
+			if code := message.CodeOf(err); code == message.Forbidden || code == message.Unsupported || code == message.InvalidArgument {
+				f.refusal = code
+			}
+			f.live = false
+			return
+		}
+		if b.SinceUS != f.sinceUS && t.beginUS != 0 && (len(b.Events) == 0 || b.Events[0].Kind != trace.Start) {
+			f.interrupted = true
+		}
+		f.clock.Observe(sent, b.NowUS, t.now())
+		f.host, f.sinceUS, f.answered, f.live, f.missed, more = b.Host, b.SinceUS, true, true, f.missed+b.Missed, b.More
+		if t.beginUS != 0 {
+			f.events = append(f.events, b.Events[:t.admit(len(b.Events))]...)
+		}
+	}
+}
+
+// maxBatches ends a poll of a node that records faster than the shell fetches.
+const maxBatches = 16
+
+// fetch sends one request. With a topology, it tries a direct connection before the route of the shell.
+func (t *Tracer) fetch(ctx context.Context, f *follower) (trace.Batch, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	if f.closeDirect == nil && t.dial != nil && len(t.directory.Settings.Topology) > 0 {
+		if a, closeDirect, err := t.dial(ctx, f.node); err == nil {
+			f.direct, f.closeDirect = a, closeDirect
+		}
+	}
+	var a *message.Message
+	var err error
+	if f.direct != nil {
+		a, err = f.direct.Ask(ctx, f.node, f.cursor.Request(false))
+	}
+	if f.direct == nil || err != nil && ctx.Err() == nil {
+		a, err = t.cluster.Ask(ctx, f.node, f.cursor.Request(false))
+	}
+	if err != nil {
+		return trace.Batch{}, err
+	}
+	return f.cursor.Read(a)
+}
+
+// lane returns the node's events since the command began, on the shell's time axis.
+func (f *follower) lane(shellHost string, beginUS int64) trace.Lane {
+	offset, uncertainty := f.clock.Offset(f.host != "" && f.host == shellHost)
+	return trace.Lane{Node: f.node, Events: shifted(f.events, offset-beginUS, -uncertainty-1), UncertaintyUS: uncertainty,
+		Live: f.live, SinceUS: f.sinceUS + offset - beginUS}
+}
+
+// gap says which of the node's events are missing, with %s for its name. It returns "" if none are.
+func (f *follower) gap() string {
+	switch {
+	case f.refusal == message.Forbidden:
+		return "the events of %s are missing: recording needs the admin role"
+	case f.refusal != message.Done:
+		return "the events of %s are missing: recording needs a newer version of dmalloc there"
+	case !f.answered:
+		return "the events of %s are missing: down or unreachable"
+	case !f.live:
+		return "the last events of %s are missing: down or unreachable at the end"
+	case f.interrupted:
+		return "some events of %s are missing: unreachable for part of the command"
+	case f.missed > 0:
+		return "some events of %s are missing: too busy to keep them all"
+	}
+	return ""
+}

@@ -1,0 +1,232 @@
+package tracer
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/trace"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	pollInterval   = 50 * time.Millisecond // while the command runs; a node that it kills takes its unfetched events with it
+	requestTimeout = time.Second
+	// After the command, the slower replicas are still at work. The trace ends when it has not grown for settleInterval and nothing is
+	// pending, or after maxSettle.
+	settleInterval = 25 * time.Millisecond
+	maxSettle      = time.Second
+	maxEvents      = 200_000 // of all nodes together
+)
+
+// Asker sends a request to one node.
+type Asker interface {
+	Ask(ctx context.Context, n message.NodeID, m *message.Message) (*message.Message, error)
+}
+
+// Cluster is what a Tracer needs of a cluster. client.Heap implements it.
+type Cluster interface {
+	Asker
+	// Directory returns the cached directory even if it also returns an error.
+	Directory(ctx context.Context) (*message.Directory, error)
+}
+
+// Dialer connects directly to a node. The caller calls close once.
+type Dialer func(ctx context.Context, n message.NodeID) (a Asker, close func(), err error)
+
+// Tracer collects the events of one command.
+type Tracer struct {
+	cluster   Cluster
+	dial      Dialer
+	directory *message.Directory
+	host      string
+	epoch     time.Time
+	beginUS   int64       // when the command began
+	nodes     []*follower // each belongs to one goroutine during a round
+	stop      func()      // ends the polling, and waits for it
+
+	mu      sync.Mutex // guards the fields below
+	shell   []trace.Event
+	pending map[requestKey][]message.Op // the shell's requests that await replies, oldest first
+	total   int                         // events so far
+}
+
+type requestKey struct {
+	node    message.NodeID
+	company message.CompanyID
+	id      uint32
+}
+
+// Start makes all reachable nodes record, and follows them until Finish. dial may be nil. It is used if the cluster has a topology:
+// the shell's requests then pass through other nodes, and so cannot cross an injected partition.
+func Start(ctx context.Context, c Cluster, dial Dialer) *Tracer {
+	t := &Tracer{cluster: c, dial: dial, epoch: time.Now(), pending: map[requestKey][]message.Op{}}
+	t.host, _ = os.Hostname()
+	t.learnNodes(ctx)
+	t.round(ctx, t.nodes)
+	t.beginUS = t.now()
+	ctx, cancel := context.WithCancel(ctx)
+	var polling sync.WaitGroup
+	for _, f := range t.nodes {
+		f.missed = 0 // from before the command
+		polling.Go(func() {
+			for wait.Sleep(ctx, pollInterval) {
+				t.poll(ctx, f)
+			}
+		})
+	}
+	t.stop = func() { cancel(); polling.Wait() }
+	return t
+}
+
+// now returns the shell's time in Unix microseconds. It does not jump if the wall clock is set.
+func (t *Tracer) now() int64 { return t.epoch.Add(time.Since(t.epoch)).UnixMicro() }
+
+// learnNodes adds a follower for each node that has none.
+func (t *Tracer) learnNodes(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	if d, _ := t.cluster.Directory(ctx); d != nil {
+		t.directory = d
+	} else if t.directory == nil {
+		t.directory = new(message.Directory)
+	}
+	for _, n := range t.directory.Present() {
+		if !slices.ContainsFunc(t.nodes, func(f *follower) bool { return f.node == n.ID }) {
+			t.nodes = append(t.nodes, &follower{node: n.ID})
+		}
+	}
+}
+
+// round polls nodes in parallel.
+func (t *Tracer) round(ctx context.Context, nodes []*follower) {
+	var all sync.WaitGroup
+	for _, f := range nodes {
+		all.Go(func() { t.poll(ctx, f) })
+	}
+	all.Wait()
+}
+
+// Observe records a message or a note of the shell's own client. Any goroutine may call it.
+func (t *Tracer) Observe(x client.Event) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var e trace.Event
+	switch m := x.Message; {
+	case m == nil:
+		e = trace.Event{Kind: trace.Note, Detail: x.Note}
+	case m.Op == message.ALIVE:
+		return
+	case m.Op == message.OK || m.Op == message.LEADEROK || m.Op == message.LEADERAGAIN:
+		key := requestKey{m.Source, m.Company, trace.RequestID(m)}
+		ops := t.pending[key]
+		if len(ops) == 0 {
+			return
+		}
+		if t.pending[key] = ops[1:]; len(ops) == 1 {
+			delete(t.pending, key)
+		}
+		if trace.Routine(ops[0]) {
+			return
+		}
+		e = trace.OfReply(trace.Received, m.Source, trace.Shell, ops[0], m)
+		e.Via = slices.Clone(m.Path)
+	default:
+		e = trace.OfRequest(trace.Sent, trace.Shell, m.Target, m)
+		routine := trace.Routine(m.Op)
+		// Replies without an ID are paired by their order, so an anonymous poll must keep its place.
+		if key := (requestKey{m.Target, m.Company, e.ID}); t.total < maxEvents && (!routine || e.ID == 0) {
+			t.pending[key] = append(t.pending[key], m.Op)
+		}
+		if routine {
+			return
+		}
+	}
+	if t.total++; t.total <= maxEvents {
+		e.Node, e.US = trace.Shell, t.now()
+		t.shell = append(t.shell, e)
+	}
+}
+
+// admit returns how many of n further events the trace has space for.
+func (t *Tracer) admit(n int) int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.total += n
+	return max(0, min(n, maxEvents-(t.total-n)))
+}
+
+// ElectionTimeout returns the shortest time after which a follower of this cluster suspects its leader.
+func (t *Tracer) ElectionTimeout() time.Duration { return t.directory.Settings.ElectionTimeout() }
+
+// settle polls until the command's effects have ended, or ctx does. The effects of a fault begin only when a timer fires: a heartbeat,
+// or an election timeout, which is randomized up to twice its minimum.
+func (t *Tracer) settle(ctx context.Context, afterFault bool) trace.Trace {
+	var quiet time.Duration
+	if afterFault {
+		quiet = t.ElectionTimeout()
+	}
+	result, begin := t.build(), time.Now()
+	for calm := begin.Add(3 * quiet); time.Since(begin) < maxSettle+3*quiet && wait.Sleep(ctx, settleInterval); {
+		t.round(context.WithoutCancel(ctx), slices.DeleteFunc(slices.Clone(t.nodes), func(f *follower) bool { return !f.live }))
+		steps := len(result.Steps)
+		if result = t.build(); len(result.Steps) != steps {
+			calm = time.Now().Add(2 * quiet)
+		} else if !result.Pending && !time.Now().Before(calm) {
+			break
+		}
+	}
+	return result
+}
+
+// Finish waits for the effects of the command, and returns the trace. If ctx has ended, it only fetches what has happened so far,
+// which shows what the command was waiting for. The nodes stop recording by themselves.
+func (t *Tracer) Finish(ctx context.Context, afterFault bool) trace.Trace {
+	t.stop()
+	t.learnNodes(context.WithoutCancel(ctx))
+	t.round(context.WithoutCancel(ctx), t.nodes)
+	result := t.settle(ctx, afterFault)
+	gaps := map[string][]string{}
+	for _, f := range t.nodes {
+		if f.closeDirect != nil {
+			f.closeDirect()
+		}
+		if why := f.gap(); why != "" {
+			result.Missing, gaps[why] = append(result.Missing, f.node), append(gaps[why], trace.Name(f.node))
+		}
+	}
+	for _, why := range slices.Sorted(maps.Keys(gaps)) {
+		result.Notes = append(result.Notes, fmt.Sprintf(why, strings.Join(gaps[why], ", ")))
+	}
+	if t.admit(1) == 0 {
+		result.Notes = append(result.Notes, fmt.Sprintf("the trace ends early, at its limit of %d events; trace a shorter command, or a less busy cluster", maxEvents))
+	}
+	return result
+}
+
+func (t *Tracer) build() trace.Trace {
+	t.mu.Lock()
+	lanes := []trace.Lane{{Node: trace.Shell, Events: shifted(t.shell, -t.beginUS, 0)}}
+	t.mu.Unlock()
+	for _, f := range t.nodes {
+		lanes = append(lanes, f.lane(t.host, t.beginUS))
+	}
+	return trace.Build(lanes, t.directory)
+}
+
+// shifted returns a copy of events with offset added to their times, without those that are then earlier than from.
+func shifted(events []trace.Event, offset, from int64) (out []trace.Event) {
+	for _, e := range events {
+		if e.US += offset; e.US >= from {
+			out = append(out, e)
+		}
+	}
+	return out
+}
