@@ -133,6 +133,9 @@ func sharedPage(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	return repl.Result{Fields: []repl.Field{{"page", p}}, Columns: []string{"page", "memory", "home", "state", "version", "faults", "changes_hands", "wait_p50"},
 		Right: []bool{false, false, true, false, true, true, true, true},
+		Narrow: []func(*format.Layout){func(l *format.Layout) {
+			l.Footer = append(l.Footer, "page "+l.Remove("page")[0]+" of "+l.Remove("memory")[0])
+		}},
 		Rows: [][]string{{p.Address.String(), p.Memory, p.Home.String(), state, format.Plain(p.Version), format.Plain(p.Faults), format.Plain(p.Rate) + "/s",
 			(time.Duration(p.WaitUS) * time.Microsecond).String()}}}, nil
 }
