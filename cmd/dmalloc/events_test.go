@@ -31,7 +31,7 @@ func TestEventHistory(t *testing.T) {
 		lines = append(lines, e.Kind+": "+e.Text)
 	}
 	told := strings.Join(lines, "\n")
-	for _, want := range []string{"member: the cluster is up", "node: node 0 killed", " elected leader in term ", "node: node 0 restarted and caught up", "fault: slow 0 1 1ms", "fault: healed: slow 0 1 1ms",
+	for _, want := range []string{"member: the cluster is up", "node: node 0 killed", " elected leader in term ", "node: node 0 is running again", "fault: slow 0 1 1ms", "fault: healed: slow 0 1 1ms",
 		"drill: drill: started with seed 3", "drill: drill: healing", "drill: drill: pass after "} {
 		i := strings.Index(told, want)
 		if i < 0 {

@@ -97,7 +97,7 @@ func runXdot(ctx context.Context, program, file string) string {
 	runtime.LockOSThread() // the kernel kills xdot when this thread ends
 	defer runtime.UnlockOSThread()
 	var said lastLine
-	cmd := exec.CommandContext(ctx, program, file)
+	cmd := exec.CommandContext(ctx, program, file, "--geometry", "1200x800") // in the default window, labels are too small to read
 	cmd.SysProcAttr, cmd.Stderr, cmd.WaitDelay = platform.ChildAttr(), &said, xdotGrace
 	err := cmd.Run()
 	switch {

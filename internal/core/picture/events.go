@@ -133,7 +133,7 @@ func (y *Timeline) addLauncherEvents(all []message.LauncherEvent) {
 		case message.NodeRestarted:
 			text, state = strings.TrimSpace("node "+node.String()+" is starting "+h.Text), "starting"
 		case message.NodeCaughtUp:
-			text, state = "node "+node.String()+" restarted and caught up", "alive"
+			text, state = "node "+node.String()+" is running again", "alive"
 		case message.NodeJoined:
 			kind, text, state = "member", "node "+node.String()+" joined", "alive"
 		case message.NodeDraining:
