@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/core/trace"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -48,6 +49,9 @@ func isAdministrative(m *message.Message) bool {
 		return false
 	case message.CHANGE, message.PREPARE: // Needs would parse them
 		return false
+	case message.TRACE: // the first request starts a trace, and the others poll
+		var q trace.Query
+		return json.Unmarshal(m.Data, &q) != nil || q.Run == 0
 	case message.NODEREMOVE:
 		return m.Size != message.RemovePoll
 	}
