@@ -68,7 +68,7 @@ func drawBoxes(in Heap) string {
 	g.Attr("layout", dot.Literal("nop"))
 	g.Attr("splines", dot.Literal("true"))
 	title := "no allocations"
-	if len(pieces) > 0 {
+	if len(pieces) > 0 || slices.ContainsFunc(shards(in.State), func(c picture.Company) bool { return emptyText(c, in.Rows[c.ID]) != "empty" }) {
 		title = heading(in)
 	}
 	g.Attr("label", quote(append([]string{title}, verdict(in.State, 110)...)...))
@@ -159,6 +159,8 @@ func frameOf(g *dot.Graph, c picture.Company) *dot.Graph {
 // emptyText returns the placeholder for a company that has no boxes.
 func emptyText(c picture.Company, r *Row) string {
 	switch {
+	case r == nil && c.Unknown:
+		return "unknown: no owner is reachable"
 	case r != nil || c.Allocations == 0:
 		return "empty"
 	case c.Allocations == 1:

@@ -65,6 +65,9 @@ func DrawElections(in Elections) string {
 	if hidden += x.hidden; hidden > 0 {
 		title += fmt.Sprintf("; %d earlier terms not shown", hidden)
 	}
+	if in.State.Partial != "" {
+		title = in.State.Partial + "; " + title
+	}
 	g.Attr("label", quote(title))
 	return write(g, "elections")
 }

@@ -53,13 +53,15 @@ func DrawHeap(in Heap) string {
 
 // heading summarizes the number and size of the allocations, and how many were not loaded.
 func heading(in Heap) string {
-	n, bytes, hidden := 0, uint64(0), uint64(0)
+	n, bytes, hidden, unseen := 0, uint64(0), uint64(0), 0
 	for _, r := range in.Rows {
 		n, bytes = n+r.count, bytes+r.bytes
 	}
 	for _, c := range shards(in.State) {
 		r := in.Rows[c.ID]
 		switch {
+		case r == nil && c.Unknown:
+			unseen++
 		case r == nil:
 			hidden += c.Allocations
 		case r.Partly && c.Allocations > uint64(r.count):
@@ -69,6 +71,9 @@ func heading(in Heap) string {
 	text := count(n, "allocation", "allocations") + ", " + short(bytes)
 	if hidden > 0 {
 		text += fmt.Sprintf(", and %d more that were not loaded", hidden)
+	}
+	if unseen > 0 {
+		text += "; those of " + count(unseen, "company", "companies") + " are unknown"
 	}
 	return text
 }
@@ -133,7 +138,11 @@ func stateWord(s string) string {
 
 // verdict wraps the cluster's health verdict to a width, in at most four lines.
 func verdict(s picture.State, letters int) (lines []string) {
-	for _, word := range strings.Fields(s.Verdict) {
+	text := s.Verdict
+	if s.Partial != "" {
+		text = s.Partial + "; " + text
+	}
+	for _, word := range strings.Fields(text) {
 		if last := len(lines) - 1; last >= 0 && len(lines[last])+len(word) < letters {
 			lines[last] += " " + word
 		} else {
@@ -141,6 +150,14 @@ func verdict(s picture.State, letters int) (lines []string) {
 		}
 	}
 	return lines[:min(len(lines), 4)]
+}
+
+// ifKnown returns text, which is a number of the company, unless no owner has reported that.
+func ifKnown(c picture.Company, text string) string {
+	if c.Unknown {
+		return "?"
+	}
+	return text
 }
 
 // titled returns a table's title with the verdict below it.

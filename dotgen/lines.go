@@ -60,7 +60,7 @@ func drawLines(in Heap) string {
 			t.cell(attr("id", "company_"+c.ID.String())+`ALIGN="RIGHT" VALIGN="`+valign+`"`, bold(c.ID.String())+" ")
 			owners, fill := p.owners(c)
 			t.cell(`ALIGN="LEFT" VALIGN="`+valign+`"`+fill, owners)
-			t.cell(`ALIGN="RIGHT" VALIGN="`+valign+`"`, " "+plain(short(c.Used))+" ")
+			t.cell(`ALIGN="RIGHT" VALIGN="`+valign+`"`, " "+plain(ifKnown(c, short(c.Used)))+" ")
 			t.cell(`ALIGN="LEFT"`, p.blocks(c, r))
 		})
 	}

@@ -54,7 +54,7 @@ func drawMatrix(s picture.State, withLinks bool) *dot.Graph {
 			} else {
 				t.marks(c, s.Nodes, nodeStates)
 			}
-			t.cell(`BORDER="0" ALIGN="RIGHT"`, message.TermText(c.Term))
+			t.cell(`BORDER="0" ALIGN="RIGHT"`, ifKnown(c, message.TermText(c.Term)))
 			t.cell(`BORDER="0" ALIGN="RIGHT"`, used(c))
 			t.cell(`BORDER="0" ALIGN="LEFT"`, problemText(c))
 		})
@@ -134,7 +134,7 @@ func used(c picture.Company) string {
 	if c.ID == 0 {
 		return ""
 	}
-	return plain("  " + short(c.Used) + " of " + short(c.Capacity))
+	return plain("  " + ifKnown(c, short(c.Used)) + " of " + short(c.Capacity))
 }
 
 // problemText describes a company's problem, if it has one.

@@ -26,15 +26,22 @@ func clusterStatus(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	return repl.Result{Text: tty.Fold(statusText(r), s.Console.Width()), Columns: []string{"what", "id", "state", "missing", "revive", "why"}, Rows: statusRows(r),
+	result := repl.Result{Text: tty.Fold(statusText(r), s.Console.Width()), Columns: []string{"what", "id", "state", "missing", "revive", "why"}, Rows: statusRows(r),
 		Fields: []repl.Field{{"verdict", r.Verdict}, {"state", r.State}, {"revive", format.NonNil(r.Revive)}, {"exact", r.Exact}, {"cluster", r.Cluster}, {"nodes", format.NonNil(r.Nodes)},
-			{"companies", format.NonNil(r.Companies)}, {"registers", r.Registers}, {"warnings", format.NonNil(r.Warnings)}, {"faults", format.NonNil(r.Faults)}, {"backup", r.Backup}}}, nil
+			{"companies", format.NonNil(r.Companies)}, {"registers", r.Registers}, {"warnings", format.NonNil(r.Warnings)}, {"faults", format.NonNil(r.Faults)}, {"backup", r.Backup}}}
+	if r.Partial != "" {
+		result.Fields = append(result.Fields, repl.Field{"partial", r.Partial})
+	}
+	return result, nil
 }
 
 // statusText formats a report: the verdict, the settings, and then the problems.
 func statusText(r health.Report) string {
 	var b strings.Builder
 	c := r.Cluster
+	if r.Partial != "" {
+		fmt.Fprintln(&b, format.Escape(r.Partial, false))
+	}
 	fmt.Fprintf(&b, "%s\n\n", format.Escape(r.Verdict, false))
 	fmt.Fprintf(&b, "cluster %s: %d of %s reachable, version %s\nreplication: %s per company, %s per register, acks %s\n%s\nmemory per node: %s of heap, up to %s of cache%s\ndead nodes are %s\n",
 		format.Escape(c.ID, false), c.Answering, format.Count(c.Nodes, "node"), format.Escape(strings.Join(c.Versions, ", "), false), format.Count(c.Replicas, "owner"), replicasText(c), format.Escape(c.Acks, false),
@@ -109,6 +116,9 @@ func statusRows(r health.Report) (rows [][]string) {
 		rows = append(rows, []string{"company", x.ID.String(), string(x.State), format.List(x.Missing), alternativesText(x.Revive), x.Why})
 	}
 	rows = append(rows, []string{"registers", "", string(r.Registers.State), format.List(r.Registers.Down), alternativesText(r.Registers.Revive), ""})
+	if r.Partial != "" {
+		rows = append(rows, []string{"warning", "", "", "", "", r.Partial})
+	}
 	for _, text := range r.Warnings {
 		rows = append(rows, []string{"warning", "", "", "", "", text})
 	}

@@ -72,7 +72,11 @@ func topResult(p client.Picture, width int, colour bool) repl.Result {
 		r.Rows = append(r.Rows, []string{"node", n.ID.String(), n.State, "", "", format.Plain(n.Memory), format.Plain(n.Ops), format.Plain(n.P99US), n.KillCosts})
 	}
 	for _, c := range p.Companies {
-		r.Rows = append(r.Rows, []string{"company", c.ID.String(), string(c.State), format.Leader(c.Leader), format.Plain(c.Term), format.Plain(c.Used), format.Plain(c.Ops), "", c.Why})
+		row := []string{"company", c.ID.String(), string(c.State), format.Leader(c.Leader), format.Plain(c.Term), format.Plain(c.Used), format.Plain(c.Ops), "", c.Why}
+		if c.Unknown {
+			row[4], row[5], row[6] = "", "", ""
+		}
+		r.Rows = append(r.Rows, row)
 	}
 	d := json.NewDecoder(bytes.NewReader(format.JSON(p)))
 	_, _ = d.Token() // the brace

@@ -81,6 +81,9 @@ func (f *frame) companyTable(room int, all []picture.Company, whole bool) {
 			row[3] = word(percent(c.Used, c.Capacity))
 			row[4] = word(usageBar(c.Used, c.Capacity, barWidth))
 		}
+		if c.Unknown {
+			row[2], row[3], row[4] = word("?"), word("?"), nil
+		}
 		if whole {
 			row[5] = nil // the details below include the note
 		}
@@ -159,6 +162,8 @@ func (f *frame) note(c picture.Company) cell {
 		return styled(text, warn)
 	}
 	switch {
+	case c.Unknown:
+		return styled("no owner is reachable", bad)
 	case c.Leader == nil && c.LostMS > 0 && f.NowMS >= c.LostMS:
 		lost := f.NowMS - c.LostMS
 		if lost < 10_000 { // elections are shorter than a second
@@ -202,11 +207,14 @@ func (f *frame) about(c picture.Company) (lines []string) {
 		leader = "led by node " + c.Leader.String()
 	}
 	text := fmt.Sprintf("%s: %s, %s in term %s", c.ID.Name(), stateText(c.State), leader, message.TermText(c.Term))
+	if c.Unknown {
+		text = fmt.Sprintf("%s: %s; its leader, term and usage are unknown", c.ID.Name(), stateText(c.State))
+	}
 	if c.Why != "" {
 		text += "; " + c.Why
 	}
 	lines = append(lines, text)
-	if c.ID == 0 {
+	if c.ID == 0 || c.Unknown {
 		return lines
 	}
 	text = fmt.Sprintf("base %s: %s of %s used by %s", c.Base, message.RoughSize(c.Used), message.RoughSize(c.Capacity), count(c.Allocations, "allocation"))
@@ -231,7 +239,7 @@ func stateText(s health.State) string {
 
 // space draws the occupancy of a company's address space.
 func (f *frame) space(c picture.Company, width int) string {
-	if c.ID == 0 {
+	if c.ID == 0 || c.Unknown {
 		return ""
 	}
 	if c.Space == nil {

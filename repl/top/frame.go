@@ -139,6 +139,9 @@ func (f *frame) header() {
 	begin := []span{{" ", plain}, {state, banners[f.State.State]}, {"  ", plain}}
 	used := len(state) + 3
 	verdict := strings.TrimPrefix(f.Verdict, string(f.State.State)+": ")
+	if f.Partial != "" {
+		verdict = f.Partial + "; " + verdict
+	}
 	if f.width == 0 {
 		f.add(append(begin, span{verdict, plain})...)
 		f.add(span{" " + work, plain})
@@ -243,8 +246,11 @@ func (f *frame) nodes(room int) {
 	for _, n := range f.Nodes[first:last] {
 		row := []cell{f.name(n), f.condition(n), word(ids(n.Leads)), word(size(n.Memory)), word(rate(n.Ops)), nil,
 			word(latency(n.P99US)), f.links(n.ID)}
-		if n.State == "dead" {
+		switch n.State {
+		case "dead":
 			row[4], row[7] = word("-"), word("-")
+		case "silent", "unknown":
+			row[4] = word("?")
 		}
 		if len(columns) > len(row) {
 			row = append(row, word(size(n.DiskFree)), word(ids(n.Owns)), word(n.Address))

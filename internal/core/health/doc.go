@@ -18,6 +18,7 @@
 //	    Partitioned nodes need no revival: the verdict names the injected faults and the command that ends each one.
 //	HEALTH4  Equal views give equal reports, regardless of map iteration order.
 //	HEALTH5  If a node without KillCosts dies, freezes or is cut off, every available company stays available.
+//	HEALTH6  If the nodes that neither answer nor are known to be down could serve a company by themselves, Partial says so.
 //
 // A report describes the recent past. A node that replies too late counts as unreachable.
 //

@@ -21,7 +21,7 @@ type evaluator struct {
 	cache            *Memory
 	d                *message.Directory
 	states           map[message.NodeID]string
-	cuts             Cuts               // by injected faults
+	cuts             Cuts               // by injected faults, or by the loss of a relay
 	mayBePartitioned bool               // the failure detectors suggest that other links are cut too
 	neighbors        [][]message.NodeID // by node; computed on first use
 	relays           []bool             // by node
@@ -38,6 +38,7 @@ func Evaluate(v View) Report {
 	j := &evaluator{v: v, d: d, states: map[message.NodeID]string{}, report: Report{Revive: [][]message.NodeID{}, Nodes: []Node{}, Companies: []Company{}, Warnings: []string{}, Faults: append([]Fault{}, v.Faults...)}}
 	j.cuts = CutBy(v.Faults, len(d.Nodes))
 	j.nodes()
+	j.cutByTopology()
 	j.certificates()
 	j.warnPartitions()
 	j.cluster()
@@ -53,7 +54,7 @@ func Evaluate(v View) Report {
 	j.distances()
 	wants := j.registers()
 	j.verdict(append(needs, wants...))
-	j.report.Cluster.Tolerates = j.tolerates()
+	j.report.Cluster.Tolerates, j.report.Partial = j.tolerates(), j.partial()
 	return j.report
 }
 

@@ -69,6 +69,9 @@ type Report struct {
 	Registers Registers          `json:"registers"`
 	Warnings  []string           `json:"warnings"`
 	Faults    []Fault            `json:"faults"` // the active injected faults
+	// Partial is set if companies that look unavailable may be serving on nodes that did not answer. It says whose view this is.
+	// Show it before the verdict.
+	Partial string `json:"partial,omitempty"`
 	// Certificates are those that need attention. Warnings mentions them, too.
 	Certificates []Expiry `json:"certificates,omitempty"`
 	// OldClients are the nodes that serve a client from before format 6. While there are any, slots do not move automatically.

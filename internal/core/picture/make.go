@@ -44,6 +44,7 @@ func Make(v View) State {
 	for _, c := range r.Companies {
 		s.Companies = append(s.Companies, v.company(c))
 	}
+	s.Partial, s.Learn = r.Partial, v.Directory.Settings.Learn
 	s.Ops, s.P99US = v.ops()
 	s.Mesh, s.Links = v.links()
 	return s
@@ -76,7 +77,7 @@ func (v View) company(c health.Company) Company {
 	if d == nil {
 		return x
 	}
-	x.Base, x.Capacity = d.Base, d.Capacity
+	x.Base, x.Capacity, x.Unknown = d.Base, d.Capacity, true
 	votes, races := v.Votes[c.ID]
 	if races {
 		x.Votes = &votes
@@ -90,7 +91,7 @@ func (v View) company(c health.Company) Company {
 			for _, r := range s.Replicas {
 				if r.Company == c.ID && r.Replica == o.Replica && r.Applied >= x.Applied {
 					x.Applied, x.Used, x.Allocations = r.Applied, r.Used, r.Count
-					x.Term = max(x.Term, r.Term)
+					x.Term, x.Unknown = max(x.Term, r.Term), false
 				}
 			}
 		}

@@ -15,6 +15,9 @@ type State struct {
 	State    health.State       `json:"state"`
 	Revive   [][]message.NodeID `json:"revive"` // the smallest sets of nodes whose return restores what is unavailable
 	Warnings []string           `json:"warnings"`
+	// Partial says whose view this is, if unreachable nodes may still be serving companies. Show it before the verdict.
+	Partial string `json:"partial,omitempty"`
+	Learn   bool   `json:"learn,omitempty"` // the cluster was created with --learn
 	// Control reports whether there is a launcher, which can kill, partition and revive nodes.
 	Control   bool      `json:"control"`
 	Ops       uint64    `json:"ops"`    // user operations per second, on all nodes
@@ -69,6 +72,8 @@ type Company struct {
 	Votes       *Votes            `json:"votes,omitempty"`   // while an election is under way
 	LostMS      int64             `json:"lost_ms,omitempty"` // when it lost its leader
 	Space       *Space            `json:"space,omitempty"`   // the usage of its address window, once it has been requested
+	// Unknown is set if no owner has reported. Term, Applied, Used, Allocations and Ops then mean nothing.
+	Unknown bool `json:"unknown,omitempty"`
 }
 
 // Owner is a replica of a company, or a node that is to become one.

@@ -1,0 +1,87 @@
+package health
+
+import (
+	"fmt"
+
+	"dmalloc/message"
+)
+
+// partial returns Report.Partial. A company that looks unavailable may be serving elsewhere if a majority of its owners neither
+// answers nor is known to be down (HEALTH6).
+func (j *evaluator) partial() string {
+	unseen := func(n message.NodeID) bool { return j.states[n] == silent || j.states[n] == unknown }
+	doubtful := 0
+	for _, c := range j.report.Companies {
+		owners := 0
+		for _, n := range c.Missing {
+			if unseen(n) {
+				owners++
+			}
+		}
+		if 2*owners > len(c.Owners) {
+			doubtful++
+		}
+	}
+	if doubtful == 0 {
+		return ""
+	}
+	var seen []message.NodeID
+	others := 0
+	for _, n := range j.report.Nodes {
+		if n.Answers {
+			seen = append(seen, n.ID)
+		} else if unseen(n.ID) {
+			others++
+		}
+	}
+	whose := "only the view of " + nodes(seen)
+	switch {
+	case len(seen) == 0:
+		whose = "no node's view"
+	case len(seen) > maxNamedViewers:
+		whose = "only the view of " + count(len(seen), "node")
+	}
+	return fmt.Sprintf("%s: %s that cannot be reached from here may still be serving %s", whose, count(others, "node"), count(doubtful, "company"))
+}
+
+// maxNamedViewers limits the nodes that Report.Partial lists.
+const maxNamedViewers = 5
+
+// cutByTopology adds the pairs of responding nodes to j.cuts that have no path of running nodes between them. Only a caller with
+// direct connections to the nodes gets replies from both nodes of such a pair.
+func (j *evaluator) cutByTopology() {
+	links := j.d.Links()
+	if len(links) == 0 {
+		return
+	}
+	parent := map[message.NodeID]message.NodeID{} // a union-find forest
+	var root func(message.NodeID) message.NodeID
+	root = func(n message.NodeID) message.NodeID {
+		if up, ok := parent[n]; ok {
+			parent[n] = root(up)
+			return parent[n]
+		}
+		return n
+	}
+	relays := func(n message.NodeID) bool {
+		return j.states[n] != "" && j.states[n] != "dead" && j.states[n] != "paused"
+	}
+	for _, e := range links {
+		if a, b := root(e.A), root(e.B); a != b && relays(e.A) && relays(e.B) {
+			parent[a] = b
+		}
+	}
+	groups := map[message.NodeID][]message.NodeID{}
+	for _, n := range j.report.Nodes {
+		if n.Answers {
+			groups[root(n.ID)] = append(groups[root(n.ID)], n.ID)
+		}
+	}
+	for x, from := range groups {
+		for y, to := range groups {
+			for i := 0; x != y && i < len(from)*len(to); i++ {
+				j.cuts[[2]message.NodeID{from[i/len(to)], to[i%len(to)]}] = true
+			}
+		}
+	}
+}
