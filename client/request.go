@@ -173,8 +173,8 @@ func (r *request) run(ctx context.Context) result {
 			return result{m: r.m.Fail(err), outdated: true}
 		}
 		if n, ok := rpc.Pinned(ctx); ok && rpc.Pins(r.m) {
-			a, err := rpc.AskPinned(ctx, caller{r.h}, n, r.m)
-			return result{m: a, err: err, sent: r.sent || !rpc.IsDefinite(err)}
+			a, sent, err := rpc.AskPinned(ctx, caller{r.h}, n, r.m)
+			return result{m: a, err: err, sent: r.sent || sent}
 		}
 		first, known := r.leader()
 		if known { // the common case, which avoids building the list of candidates

@@ -133,11 +133,11 @@ func faultText(events []message.LauncherEvent, old message.Tenure, atMS int64) s
 
 func failureText(c Campaign) string {
 	if len(c.Votes) == 0 {
-		text := name(c.Candidate) + " won no pre-vote"
+		text := name(c.Candidate) + " got no majority in the pre-vote"
 		if c.ToMS-c.FromMS >= 100 {
-			text += " in " + durationText(c.ToMS-c.FromMS) + " of trying"
+			text += " (it tried for " + durationText(c.ToMS-c.FromMS) + ")"
 		}
-		return text + ", so it did not raise its term"
+		return text
 	}
 	voters := make([]string, len(c.Votes))
 	for i, n := range c.Votes {

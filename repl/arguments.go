@@ -57,6 +57,7 @@ func (c *Command) read(line string) (err error) {
 			if rest != "" && rest[0] != ';' {
 				_, n := utf8.DecodeRuneInString(rest) // exactly one space separates the tail
 				c.Tail, c.rawArgs = rest[n:], line
+				c.endOn()
 				return nil
 			}
 		}

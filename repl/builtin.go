@@ -31,6 +31,7 @@ func shellVerbs() []Verb {
 			More:     "An interactive shell saves its history in the file named by DMALLOC_HISTORY, or in $XDG_STATE_HOME/dmalloc/history.",
 			Examples: []string{"history", "history 10"}},
 		watchVerb(),
+		onVerb(),
 		{Name: "clear", NoAbbreviation: true, Forms: []string{""}, Run: (*Shell).clear, Effects: []Effect{NoChange},
 			Does:     "clear the screen",
 			Examples: []string{"clear"}},

@@ -75,7 +75,7 @@ var groups = []topic{
 		"receipts.md", nil},
 	{"shell", []string{"settings", "scripts"},
 		"These commands control the shell itself and help with scripts.",
-		"shell.md", []string{"set", "alias", "unalias", "history", "watch", "clear", "sleep", "echo", "exit"}},
+		"shell.md", []string{"set", "alias", "unalias", "history", "watch", "on", "clear", "sleep", "echo", "exit"}},
 }
 
 // terms are the glossary. If a term is also a command, the command's help includes the definition.
@@ -95,9 +95,9 @@ var terms = []topic{
 	{"owner", []string{"owners", "replica", "replicas"},
 		"An owner is a node that stores a replica of a company. Each company has three owners by default (`dmalloc up --replicas`), and a node can own several companies.",
 		"concepts.md", []string{"companies", "who", "verify"}},
-	{"leader", []string{"election", "elections", "raft"},
+	{"leader", []string{"election", "elections"},
 		"A leader is the owner that orders a company's changes and replicates them to the other owners. If it fails, the remaining owners elect a new one.",
-		"", []string{"leaders", "lead"}},
+		"", []string{"leaders", "raft", "lead"}},
 	{"quorum", []string{"majority"},
 		"A quorum is a majority of the replicas, such as 2 of 3. A company needs a quorum of its owners to elect a leader and to commit a change.",
 		"", []string{"status", "revive", "recover"}},

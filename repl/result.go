@@ -30,6 +30,7 @@ type Result struct {
 	Rows        [][]string                       // plain text; control characters are escaped on output
 	Show        func(column, cell string) string // table: formats a cell; may be nil
 	Narrow      []func(*format.Layout)           // table: steps that make it fit a narrow terminal
+	Footer      []string                         // table: lines below the rows
 	Literal     bool                             // table: the user named the columns, so shownCell does not interpret their names
 	Note        string                           // table and CSV: a message for standard error
 	Empty       string                           // table: the message if there are no rows
@@ -142,7 +143,7 @@ func ExactField(name string, n uint64) Field { return Field{name, strconv.Format
 // writeResult prints the rows of r, after as many of its narrowing steps as the terminal requires.
 func (s *Shell) writeResult(r Result) error {
 	width := s.Console.Width()
-	l := &format.Layout{Columns: r.Columns, Right: r.Right, Rows: r.Rows}
+	l := &format.Layout{Columns: r.Columns, Right: r.Right, Rows: r.Rows, Footer: r.Footer}
 	for _, row := range l.Rows {
 		format.ShowCells(row, l.Columns, r.shownCell)
 	}

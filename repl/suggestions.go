@@ -19,7 +19,7 @@ var foreignCommands = map[string]string{
 	"select": "sql", "explain": "sql", "query": "sql", "values": "sql", "with": "sql",
 	"incr": "add", "incrby": "add", "decr": "add", "decrby": "add", "inc": "add", "cmpxchg": "cas", "xxd": "d", "hexdump": "d", "print": "echo", "say": "echo", "wait": "sleep",
 	"ps": "nodes", "members": "nodes", "member": "nodes", "hosts": "nodes", "servers": "nodes", "endpoint": "nodes",
-	"info": "status", "ping": "status", "health": "status", "state": "status", "shards": "companies", "raft": "leaders",
+	"info": "status", "ping": "status", "health": "status", "state": "status", "shards": "companies",
 	"restart": "revive", "start": "revive", "cont": "resume", "unpause": "resume", "draw": "graph", "dot": "graph", "repeat": "watch",
 	"config": "set", "export": "set", "setenv": "set", "man": "h", "usage": "h", "commands": "h", `\?`: "h", `\h`: "h", "cls": "clear",
 	"q": "exit", ":q": "exit", ":q!": "exit", ":wq": "exit", ":x": "exit", "bye": "exit", "logout": "exit", "close": "exit", "leave": "exit", ".exit": "exit", ".quit": "exit",

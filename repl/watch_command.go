@@ -57,10 +57,10 @@ func parseWatch(c *Call) (w watchRequest, err error) {
 	return w, nil
 }
 
-// watchedLine returns the command that a line beginning with `watch` repeats, and any other line unchanged.
+// watchedLine returns the command that a line beginning with `watch` or `on` runs, and any other line unchanged.
 func watchedLine(line string) string {
 	c, err := parseNext(line)
-	if err != nil || c.Verb == nil || c.Verb.Name != "watch" || !c.HasTail || c.more || c.Tail == "" && !strings.HasSuffix(line, " ") {
+	if err != nil || c.Verb == nil || c.Verb.Name != "watch" && c.Verb.Name != "on" || !c.HasTail || c.more || c.Tail == "" && !strings.HasSuffix(line, " ") {
 		return line
 	}
 	return c.Tail

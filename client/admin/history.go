@@ -3,6 +3,8 @@ package admin
 import (
 	"context"
 	"encoding/json"
+	"fmt"
+	"slices"
 	"time"
 
 	"dmalloc/client/control"
@@ -37,15 +39,21 @@ func (ac AdminClient) Elections(ctx context.Context) ([]message.Tenure, error) {
 	return election.Merge(all...), ctx.Err()
 }
 
-// ExplainElections is Elections with the cause and the votes of each term, and with the elections that failed.
+// ExplainElections is Elections with the cause and the votes of each term, and with the elections that failed. If some nodes do not
+// answer, it says so in a notice (see SetNotice in package client).
 func (ac AdminClient) ExplainElections(ctx context.Context) (election.Report, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return election.Report{}, err
 	}
 	var records []election.Record
+	var silent []message.NodeID
+	for _, n := range ac.backend.Directory().Present() {
+		silent = append(silent, n.ID)
+	}
 	m := message.New(message.ELECTIONS)
 	m.Value = election.AskRecord
-	rpc.BroadcastMessage(ctx, ac.backend, m, func(_ message.NodeID, a *message.Message) {
+	rpc.BroadcastMessage(ctx, ac.backend, m, func(n message.NodeID, a *message.Message) {
+		silent = slices.DeleteFunc(silent, func(x message.NodeID) bool { return x == n })
 		var r election.Record
 		if json.Unmarshal(a.Data, &r) == nil || json.Unmarshal(a.Data, &r.Tenures) == nil { // the latter from an older version
 			records = append(records, r)
@@ -53,6 +61,11 @@ func (ac AdminClient) ExplainElections(ctx context.Context) (election.Report, er
 	})
 	if len(records) == 0 && ctx.Err() == nil {
 		return election.Report{}, message.Errorf(message.Unavailable, "cannot list the elections: no node answered; run `status`")
+	}
+	if only, pinned := rpc.Pinned(ctx); pinned {
+		ac.backend.Notify(fmt.Sprintf("showing only what node %s has seen", only))
+	} else if len(silent) > 0 {
+		ac.backend.Notify(rpc.Nodes(silent) + " did not answer, so some elections or votes may be missing")
 	}
 	soon, cancel := context.WithTimeout(ctx, rpc.StatusWait)
 	defer cancel()

@@ -173,3 +173,18 @@ func TestElectionCausesSurviveRestarts(t *testing.T) {
 		c.Ready(c.Restart(1))
 	})
 }
+
+func TestShellShowsRaft(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		l := newShellLauncher(t, 3, testcluster.Companies(1))
+		got := shellTranscript(t, l.options(), strings.Join([]string{
+			"lead 1 0", "m 100", "w _ 5 hello", "on n0 r _ 5; on 1 r _ 5; raft",
+			"kv table accounts text int", "kv put accounts alice 5", "log 1 1",
+			"on 0 status", "on 7 r _ 5", "sleep 1", "kill 0", "raft 1", "leaders 1",
+		}, "\n"))
+		wantText(t, "the transcript", got,
+			"raft\nhello\nnode  role", ": write 5 bytes at 0x500000001000\n", "node 1 is not the leader of company 1: it follows node 0",
+			`S0 change accounts "alice"`, "cannot run `status` on one node", "node 7 does not exist",
+			": set a key in accounts\n", "n0 did not report", "its row is what n", "timeout", "heard nothing from n0 for ")
+	})
+}

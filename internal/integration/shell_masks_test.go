@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/election"
 	"dmalloc/internal/core/health"
 	"dmalloc/internal/core/picture"
 	"dmalloc/message"
@@ -64,6 +65,20 @@ func (h shellSteady) Elections(ctx context.Context) ([]message.Tenure, error) {
 		t.Term, t.FromMS, t.ToMS, t.GapMS = uint64(2+i), shellTimeMS+1900*int64(i), min(t.ToMS, 1)*(shellTimeMS+1500), 400*int64(i)
 	}
 	return all, err
+}
+
+// ExplainElections is the same for `leaders`. A vote that arrives late would not be steady.
+func (h shellSteady) ExplainElections(ctx context.Context) (election.Report, error) {
+	r, err := h.Heap.ExplainElections(ctx)
+	terms := slices.DeleteFunc(r.Terms, func(t election.Term) bool { return t.Company != 1 })
+	tenures, _ := h.Elections(ctx)
+	terms = terms[len(terms)-len(tenures):]
+	for i := range terms {
+		if terms[i].Tenure, terms[i].Votes = tenures[i], []message.NodeID{0, 1, 2}; i == 0 {
+			terms[i].Cause, terms[i].Text = election.Start, "n0 started and found no leader"
+		}
+	}
+	return election.Report{Terms: terms}, err
 }
 
 // Failover reports any other node than the one that went down as the next one.

@@ -26,10 +26,6 @@ func clusterVerbs() []repl.Verb {
 			Does:     "list companies with owners, leader and usage",
 			More:     "A company is a shard of the heap, replicated by one Raft group. It covers the addresses from base to limit, and its owners are the nodes that store its replicas. After a restore or a recovery, terms are shown as GENERATION:TERM, such as 1:2.",
 			Examples: []string{"companies", "comp"}},
-		{Name: "leaders", Forms: []string{""}, Run: leaders, Effects: []repl.Effect{repl.NoChange},
-			Does:     "list each company's leaders, past and present",
-			More:     "Each row is one Raft term. gap_ms is how long the company had no leader before that term began.",
-			Examples: []string{"leaders"}},
 		leadVerb(),
 		graphVerb(),
 	}
@@ -131,31 +127,4 @@ func moveNote(id message.CompanyID, m client.Moving) string {
 	}
 	// Only the difference is a count: after `recover` or a restore, the indexes include the company's generation.
 	return fmt.Sprintf("node %s is joining company %s and is behind by %d log entries; ", m.Node, id, m.Of-min(m.Applied, m.Of))
-}
-
-func leaders(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	tenures, err := heap(s).Elections(c.Ctx)
-	if err != nil {
-		return repl.Result{}, err
-	}
-	r := repl.Result{Fields: []repl.Field{{"leaders", format.NonNil(tenures)}}, Columns: []string{"company", "term", "leader", "from", "to", "gap_ms"},
-		Right: []bool{true, true, true, false, false, true}, Empty: "no elections yet"}
-	for _, t := range tenures {
-		to, gap := "", ""
-		if t.ToMS != 0 {
-			to = format.Plain(t.ToMS)
-		}
-		if t.GapMS > 0 {
-			gap = format.Plain(t.GapMS)
-		}
-		r.Rows = append(r.Rows, []string{t.Company.String(), format.Plain(t.Term), t.Leader.String(), format.Plain(t.FromMS), to, gap})
-	}
-	r.Show = func(column, cell string) string {
-		ms, err := strconv.ParseInt(cell, 10, 64)
-		if err == nil && (column == "from" || column == "to") {
-			return time.UnixMilli(ms).Format("2006-01-02 15:04:05.000")
-		}
-		return cell
-	}
-	return r, nil
 }

@@ -16,7 +16,7 @@ func Feature() repl.Feature {
 		Verbs: slices.Concat(processVerbs(), clusterVerbs(), viewVerbs(), memberVerbs()),
 		Groups: map[string][]string{
 			"basic commands":  {"kill", "revive"},
-			"monitoring":      {"status", "top", "nodes", "companies", "leaders", "log", "stats", "memory", "trace", "graph", "sql", "sysdump"},
+			"monitoring":      {"status", "top", "nodes", "companies", "log", "stats", "memory", "trace", "graph", "sql", "sysdump"},
 			"fault injection": {"pause", "resume"},
 			"administration":  {"node", "lead", "verify", "recover", "upgrade"}, // verify is in package drills
 		},
@@ -43,7 +43,6 @@ type Heap interface {
 	sysdump.Source
 	// Raise upgrades a cluster without a launcher to the latest data format, and returns that format.
 	Raise(ctx context.Context) (format int, err error)
-	Elections(ctx context.Context) ([]message.Tenure, error)
 	SQL(ctx context.Context, query string) (message.Rows, error)
 	Log(ctx context.Context, company message.CompanyID, all bool, count int) ([]message.LogLine, error)
 	Stats(ctx context.Context) ([]message.NodeStats, error)

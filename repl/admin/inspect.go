@@ -17,7 +17,7 @@ func viewVerbs() []repl.Verb {
 			Examples: []string{"sql select * from sqlite_master", "sql select address, mode, holder from leases", "sql select holder, count(*) from leases group by holder"}},
 		{Name: "log", Forms: []string{"[COMPANY] [COUNT]"}, Run: showLog, Effects: []repl.Effect{repl.NoChange},
 			Does:     "list the recent operations of one or all companies",
-			More:     "Without COMPANY, the list covers every company that this node knows. COUNT defaults to 20. The prefix S1 means that node 1 was the company's leader at the time.",
+			More:     "The operations come from each company's leader. If that is unreachable, a note says whose copy is shown. COUNT defaults to 20. The prefix S1 means that node 1 was the company's leader at the time.",
 			Examples: []string{"log", "log 1", "log 1 100"}},
 		{Name: "trace", Forms: []string{"COMMAND", "[on|off]"}, Run: trace, Effects: []repl.Effect{repl.NoChange},
 			Does:     "show what a command causes on all nodes",

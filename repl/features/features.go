@@ -12,6 +12,7 @@ import (
 	"dmalloc/repl/leases"
 	"dmalloc/repl/locks"
 	"dmalloc/repl/memory"
+	"dmalloc/repl/raft"
 	"dmalloc/repl/receipts"
 	"dmalloc/repl/registers"
 	"dmalloc/repl/retry"
@@ -36,6 +37,7 @@ func init() {
 		registers.Feature(),
 		jobs.Feature(),
 		admin.Feature(),
+		raft.Feature(),
 		faults.Feature(),
 		drills.Feature(),
 		receipts.Feature(),
@@ -55,6 +57,7 @@ type Heap interface {
 	registers.Heap
 	jobs.Heap
 	admin.Heap
+	raft.Heap
 	drills.Heap
 	receipts.Heap
 	keyed.Heap

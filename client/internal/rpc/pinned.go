@@ -35,31 +35,32 @@ func Pins(m *message.Message) bool {
 const pinnedRetryDelay = 20 * time.Millisecond
 
 // AskPinned is [Caller.Do] through one node. If the node cannot serve the request because of its role in Raft, the error explains
-// that. The error is [Definite] if nothing was changed.
-func AskPinned(ctx context.Context, c Caller, n message.NodeID, m *message.Message) (*message.Message, error) {
+// that. sent is whether the request may have been applied. The error is never [Definite], on which an allocation would move
+// to another company and lose the explanation.
+func AskPinned(ctx context.Context, c Caller, n message.NodeID, m *message.Message) (_ *message.Message, sent bool, _ error) {
 	outcome := map[bool]string{true: "nothing was changed", false: "nothing was read"}[m.Op.Logged()]
 	for {
 		a, err := c.Call(ctx, n, new(*m), 24*time.Hour)
 		var link interface{ MaybeSent() bool }
 		switch {
 		case errors.Is(err, context.Canceled):
-			return nil, err
+			return nil, true, err
 		case err != nil && m.Op.Logged() && (!errors.As(err, &link) || link.MaybeSent()):
-			return nil, message.Errorf(message.Unavailable, "node %s did not respond; the outcome is unknown", n)
+			return nil, true, message.Errorf(message.Unavailable, "node %s did not respond; the outcome is unknown", n)
 		case err != nil:
-			return nil, Definite(message.Errorf(message.Unavailable, "node %s is unreachable; %s", n, outcome))
+			return nil, false, message.Errorf(message.Unavailable, "node %s is unreachable; %s", n, outcome)
 		case a.Status == message.Leased, a.Status == message.Busy, a.Status == message.Retry && !m.Op.Logged() && len(a.Data) > 0:
 			if !wait.Sleep(ctx, pinnedRetryDelay) { // a lease is being recalled, a queue is full, or a transaction is committing
-				return nil, Definite(message.Errorf(message.Timeout, "node %s could not serve the request in time (%s); %s", n, a.Status, outcome))
+				return nil, false, message.Errorf(message.Timeout, "node %s could not serve the request in time (%s); %s", n, a.Status, outcome)
 			}
 		case a.Status == message.Retry && m.Op.Logged():
-			return nil, message.Errorf(message.Unavailable, "%s", uncommittedText(raftState(ctx, c, n, m.Company), m.Company, a))
+			return nil, true, message.Errorf(message.Unavailable, "%s", uncommittedText(raftState(ctx, c, n, m.Company), m.Company, a))
 		case a.Status == message.Retry, a.Status == message.NotLeader:
-			return nil, Definite(message.Errorf(message.Unavailable, "%s; %s", notLeaderText(raftState(ctx, c, n, m.Company), m.Company, a), outcome))
+			return nil, false, message.Errorf(message.Unavailable, "%s; %s", notLeaderText(raftState(ctx, c, n, m.Company), m.Company, a), outcome)
 		case a.Status == message.Stale && a.Index == 0: // it has no replica
-			return nil, Definite(message.Errorf(message.Unavailable, "%s; %s", a.Text, outcome))
+			return nil, false, message.Errorf(message.Unavailable, "%s; %s", a.Text, outcome)
 		default:
-			return a, nil
+			return a, true, nil
 		}
 	}
 }

@@ -35,6 +35,7 @@ type Config struct {
 type Server struct {
 	host    service.Host
 	cfg     Config
+	startMS int64
 	changed chan struct{} // capacity 1; wakes saveLoop
 
 	mu      sync.Mutex
@@ -49,13 +50,13 @@ type saved struct {
 
 // New returns a node's Server, with the history that the node has saved.
 func New(host service.Host, cfg Config) *Server {
-	s := &Server{host: host, cfg: cfg, changed: make(chan struct{}, 1)}
+	s := &Server{host: host, cfg: cfg, startMS: cfg.Now().UnixMilli(), changed: make(chan struct{}, 1)}
 	var file saved
 	if data, err := os.ReadFile(s.path()); err != nil || json.Unmarshal(data, &file) != nil {
 		file = saved{} // RAFTSTATE1
 	}
 	if file.StoppedMS == 0 {
-		file.StoppedMS = cfg.Now().UnixMilli()
+		file.StoppedMS = s.startMS
 	}
 	s.history = election.Restore(file.Record, file.StoppedMS)
 	return s

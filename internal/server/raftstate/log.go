@@ -70,7 +70,9 @@ func (s *Server) replica(m *message.Message) (x raftlog.Replica, err error) {
 				return ok && s.cfg.Now().UnixMilli()-c.ToMS <= campaignPause*s.cfg.Election.Milliseconds()
 			}
 			tenures := h.History(m.Company)
-			x.SteppedDown = slices.ContainsFunc(tenures, func(t message.Tenure) bool { return t.Term == x.Term && t.Leader == x.Node })
+			x.SteppedDown = slices.ContainsFunc(tenures, func(t message.Tenure) bool {
+				return t.Term == x.Term && t.Leader == x.Node && t.FromMS >= s.startMS // otherwise it restarted
+			})
 			if campaigns(x.Term + 1) {
 				x.Role = raftlog.PreCandidate
 			} else if campaigns(x.Term) && !x.SteppedDown {

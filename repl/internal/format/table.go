@@ -84,7 +84,9 @@ func WriteTable(w io.Writer, columns []string, rows [][]string, right []bool, wi
 		return err
 	}
 	for line := range strings.Lines(b.String()) {
-		if _, err := io.WriteString(w, strings.TrimRight(line, " \n")+"\n"); err != nil {
+		// The writer resets the color once more after the padding of a colored cell, which could then wrap around.
+		line = strings.TrimSuffix(strings.TrimRight(line, " \n"), " "+Reset)
+		if _, err := io.WriteString(w, strings.TrimRight(line, " ")+"\n"); err != nil {
 			return err
 		}
 	}
@@ -198,8 +200,11 @@ func writeStacked(w io.Writer, header []string, rows [][]string, ws []int, right
 	return err
 }
 
-// Wrap breaks a line after spaces, commas or semicolons if possible, and otherwise anywhere.
+// Wrap breaks a line after spaces, commas or semicolons if possible, and otherwise anywhere. A width of 0 is unlimited.
 func Wrap(s string, width int) string {
+	if width == 0 {
+		return s
+	}
 	var lines []string
 	for s != "" { // only the next line is measured: measuring the rest each time would be quadratic
 		cut, at, used := 0, 0, 0

@@ -1,0 +1,67 @@
+package repl
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"dmalloc/client/admin"
+	"dmalloc/message"
+)
+
+// onCommands are the commands that one node can serve alone. The others need several nodes, or the launcher.
+var onCommands = []string{"m", "f", "w", "r", "d", "t", "cas", "add", "kv", "doc", "log", "leaders", "sql", "stats"}
+
+func onVerb() Verb {
+	return Verb{Name: "on", NoAbbreviation: true, YieldsToAlias: true, Forms: []string{"NODE LINE"}, Run: (*Shell).runOn, Effects: []Effect{NoChange}, Long: true,
+		Does: "run a command through one node, without failover",
+		More: "The shell follows no redirects, so a read or a change fails unless NODE leads its company, and the error says why. This shows what the minority side of a partition can do. " +
+			"A leader that is cut off steps down after an election timeout, so put `partition` and `on` on one line to reach it before that. LINE is one of " + strings.Join(onCommands, ", ") + ". Names and tables are looked up as usual.",
+		Examples: []string{"on 0 log 1", "on 0 leaders"}}
+}
+
+// endOn makes `on` end where the command inside it ends, so that more commands can follow on the line.
+func (c *Command) endOn() {
+	if c.Verb.Name != "on" || peek(strings.TrimLeft(c.Tail, Spaces)).Text == "on" {
+		return
+	}
+	if inner, err := parseNext(c.Tail); err == nil && inner.more {
+		c.Tail, c.next, c.more = c.Tail[:len(c.Tail)-len(inner.next)-1], inner.next, true
+	}
+}
+
+// runOn turns c into the command inside it, so that the shell treats its result and its receipts as that command's.
+func (s *Shell) runOn(c *Call) (Result, error) {
+	node, err := ParseNode(c.Args[0].Text)
+	if err != nil {
+		return Result{}, err
+	}
+	cmd, err := parse(c.Tail)
+	switch {
+	case err != nil:
+		return Result{}, err
+	case cmd.Verb == nil:
+		return Result{}, c.Usage("missing the command to run on node %s", node)
+	case !slices.Contains(onCommands, cmd.Verb.Name):
+		return Result{}, message.Errorf(message.InvalidArgument, "cannot run `%s` on one node: `on` accepts %s", cmd.Verb.Name, strings.Join(onCommands, ", "))
+	case s.Tx != nil:
+		return Result{}, message.Errorf(message.InvalidArgument, "cannot use `on` in a transaction; run `commit` or `abort` first")
+	}
+	if err := cmd.check(); err != nil {
+		return Result{}, err
+	}
+	if d := s.QuickDirectory(c); d != nil && (d.Node(node) == nil || d.Node(node).Gone) {
+		return Result{}, message.Errorf(message.NoSuchNode, "node %s does not exist; run `nodes` to list the nodes", node)
+	}
+	if err := s.confirmOverwrite(cmd); err != nil {
+		return Result{}, err
+	}
+	outer := c.Ctx
+	defer func() { c.Ctx = outer }()
+	if c.Command, c.Ctx = cmd, admin.OnNode(outer, node); !cmd.Verb.Long {
+		var cancel context.CancelFunc
+		c.Ctx, cancel = c.RequestContext()
+		defer cancel()
+	}
+	return c.run()
+}

@@ -1,0 +1,108 @@
+package raft
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"dmalloc/election"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+func leaders(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	report, err := heap(s).ExplainElections(c.Ctx)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if len(c.Args) > 0 {
+		id, err := repl.ParseCompany(c.Args[0].Text)
+		if err != nil {
+			return repl.Result{}, err
+		}
+		if d := s.QuickDirectory(c); d != nil && d.Company(id) == nil {
+			return repl.Result{}, message.Errorf(message.InvalidArgument, "company %s does not exist; company IDs range from 0 to %d", id, len(d.Companies)-1)
+		}
+		report.Terms = slices.DeleteFunc(report.Terms, func(t election.Term) bool { return t.Company != id })
+		report.Failures = slices.DeleteFunc(report.Failures, func(f election.Failure) bool { return f.Company != id })
+	}
+	r := repl.Result{Fields: []repl.Field{{"leaders", format.NonNil(report.Terms)}, {"failed", format.NonNil(report.Failures)}},
+		Columns: []string{"company", "term", "leader", "from", "to", "gap_ms"}, Right: []bool{true, true, true, false, false, true},
+		Empty: "no elections yet", Narrow: []func(*format.Layout){withoutDates}}
+	table := s.Output == "table" // scripts rely on the number of columns in CSV
+	if table {
+		r.Columns, r.Footer = append(r.Columns, "cause", "votes"), explanations(report)
+	}
+	for _, t := range report.Terms {
+		row := []string{t.Company.String(), format.Plain(t.Term), t.Leader.String(), format.Plain(t.FromMS), unlessZero(t.ToMS), unlessZero(t.GapMS)}
+		if table {
+			row = append(row, t.Cause, format.List(t.Votes))
+		}
+		r.Rows = append(r.Rows, row)
+	}
+	r.Show = func(column, cell string) string {
+		ms, err := strconv.ParseInt(cell, 10, 64)
+		if err == nil && (column == "from" || column == "to") {
+			return time.UnixMilli(ms).Format("2006-01-02 15:04:05.000")
+		}
+		return cell
+	}
+	return r, nil
+}
+
+func unlessZero(n int64) string {
+	if n <= 0 {
+		return ""
+	}
+	return format.Plain(n)
+}
+
+// withoutDates shortens the times to the time of day, or to the day and minute if they are not all of one day.
+func withoutDates(l *format.Layout) {
+	days := map[string]bool{}
+	for _, row := range l.Rows {
+		for _, cell := range row[slices.Index(l.Columns, "from"):][:2] {
+			if day, _, ok := strings.Cut(cell, " "); ok {
+				days[day] = true
+			}
+		}
+	}
+	for _, column := range []string{"from", "to"} {
+		l.Edit(column, column, func(_ int, cell string) string {
+			if len(days) > 1 && cell != "" {
+				return cell[len("2006-"):len("2006-01-02 15:04")]
+			}
+			return cell[strings.IndexByte(cell, ' ')+1:]
+		})
+	}
+}
+
+// explanations returns a line for each timeout and each failed election, after an empty one. The other causes explain themselves.
+func explanations(r election.Report) (lines []string) {
+	type line struct {
+		company message.CompanyID
+		term    uint64
+		text    string
+	}
+	var all []line
+	for _, t := range r.Terms {
+		if t.Cause == election.Timeout {
+			all = append(all, line{t.Company, t.Term, t.Text})
+		}
+	}
+	for _, f := range r.Failures {
+		all = append(all, line{f.Company, f.Term, "failed: " + f.Text})
+	}
+	slices.SortStableFunc(all, func(a, b line) int { return cmp.Or(cmp.Compare(a.company, b.company), cmp.Compare(a.term, b.term)) })
+	for i, x := range all {
+		if i == 0 {
+			lines = append(lines, "")
+		}
+		lines = append(lines, fmt.Sprintf("company %s, term %s: %s", x.company, message.TermText(x.term), x.text))
+	}
+	return lines
+}

@@ -1,0 +1,187 @@
+package raft
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"dmalloc/internal/core/raftlog"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+const (
+	maxColumns   = 10 // of log indexes; a narrow terminal gets fewer
+	minDescribed = 4  // the last entries, which are described even if all replicas agree on them
+)
+
+// lastViews holds the last view of each company, for the replicas that stop answering.
+type lastViews map[string]raftlog.View
+
+func showLogs(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	id, err := s.CurrentCompany(), error(nil)
+	if len(c.Args) > 0 {
+		if id, err = repl.ParseCompany(c.Args[0].Text); err != nil {
+			return repl.Result{}, err
+		}
+	}
+	d := s.QuickDirectory(c) // this also tells the client if the owners have changed
+	last := repl.StateOf[lastViews](s)
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	v, err := heap(s).RaftLogs(ctx, id, last[id.String()])
+	if err != nil {
+		return repl.Result{}, err
+	}
+	if d != nil && len(d.Settings.Topology) > 0 && s.Options.Dialer != nil {
+		v = addOtherSides(s, c, v, d.Settings.ElectionTimeout())
+	}
+	last[id.String()] = v
+	r := repl.Result{Fields: []repl.Field{{"company", id}, {"replicas", v.Replicas}}, Literal: true}
+	var indexes []uint64
+	for columns := maxColumns; columns > 0; columns-- {
+		indexes = v.Indexes(columns)
+		r.Columns, r.Rows = grid(v, indexes)
+		if s.Output != "table" || format.Overhang(format.Widths(r.Columns, r.Rows), s.Console.Width()) <= 0 {
+			break
+		}
+	}
+	r.Footer = slices.Concat(describeEntries(v, indexes), describeSilent(v))
+	return r, nil
+}
+
+// addOtherSides connects to the owners that v lacks. With a topology, the shell's requests are relayed by its node, so a partition
+// hides the other side.
+func addOtherSides(s *repl.Shell, c *repl.Call, v raftlog.View, election time.Duration) raftlog.View {
+	all := slices.Clone(v.Replicas)
+	for i := range all {
+		if all[i].State != raftlog.Unreachable {
+			continue
+		}
+		ctx, cancel := c.RequestContext()
+		if h, disconnect, err := s.Options.Dialer(ctx, all[i].Node); err == nil {
+			side, _ := h.(Heap).RaftLogs(ctx, v.Company, raftlog.View{})
+			for _, r := range side.Replicas {
+				if at := slices.IndexFunc(all, func(x raftlog.Replica) bool { return x.Node == r.Node }); at >= 0 && r.Answered() {
+					all[at] = r
+				}
+			}
+			disconnect()
+		}
+		cancel()
+	}
+	return raftlog.Assemble(v.Company, all, v, s.Now().UnixMilli(), election.Milliseconds())
+}
+
+// grid returns the table of the replicas, with a column for each index.
+func grid(v raftlog.View, indexes []uint64) (columns []string, rows [][]string) {
+	columns = []string{"node", "role", "term", "vote", "commit"}
+	known := func(n uint64, text func(uint64) string) string {
+		if n == 0 {
+			return "-"
+		}
+		return text(n)
+	}
+	for _, r := range v.Replicas {
+		vote := "-"
+		if r.Vote != nil {
+			vote = name(*r.Vote)
+		}
+		rows = append(rows, []string{name(r.Node), r.Role, known(r.Term, message.TermText), vote, known(r.Commit, message.IndexText)})
+	}
+	add := func(header string, cell func(*raftlog.Replica) string) {
+		columns = append(columns, header)
+		for i := range rows {
+			rows[i] = append(rows[i], cell(&v.Replicas[i]))
+		}
+	}
+	for i, index := range indexes {
+		if i > 0 && index > indexes[i-1]+1 {
+			add("…", func(*raftlog.Replica) string { return "" })
+		}
+		add(message.IndexText(index), func(r *raftlog.Replica) string { return cell(r, index) })
+	}
+	if slices.ContainsFunc(v.Replicas, func(r raftlog.Replica) bool { return r.State != "" }) {
+		add("state", func(r *raftlog.Replica) string { return r.State })
+	}
+	return columns, rows
+}
+
+func cell(r *raftlog.Replica, index uint64) string {
+	e, ok := r.Entry(index)
+	switch {
+	case ok && index > r.Commit && r.Commit != 0:
+		return message.TermText(e.Term) + "?"
+	case ok:
+		return message.TermText(e.Term)
+	case index > r.Last:
+		return ""
+	case index < r.First:
+		return "s"
+	}
+	return "."
+}
+
+// describeEntries returns a line for each of the last entries, and for each entry that is not in all logs.
+func describeEntries(v raftlog.View, indexes []uint64) (lines []string) {
+	for i, index := range indexes {
+		var entries []raftlog.Entry
+		holders, have := map[uint64][]string{}, 0 // by term
+		for _, r := range v.Replicas {
+			e, ok := r.Entry(index)
+			if ok && holders[e.Term] == nil {
+				entries = append(entries, e)
+			}
+			if ok {
+				holders[e.Term] = append(holders[e.Term], name(r.Node))
+			}
+			if ok || index <= r.Last || r.Last == 0 {
+				have++
+			}
+		}
+		everywhere := len(entries) == 1 && have == len(v.Replicas)
+		if everywhere && i < len(indexes)-minDescribed {
+			continue
+		}
+		slices.SortFunc(entries, func(a, b raftlog.Entry) int { return cmp.Compare(a.Term, b.Term) })
+		for _, e := range entries {
+			where := ""
+			if on := holders[e.Term]; !everywhere && 2*len(on) <= len(v.Replicas) {
+				where = ", only on " + strings.Join(on, ", ")
+			}
+			if lines == nil {
+				lines = []string{""}
+			}
+			width := len(message.IndexText(indexes[len(indexes)-1])) + 2
+			lines = append(lines, fmt.Sprintf("%*s  term %s%s: %s", width, message.IndexText(index), message.TermText(e.Term), where, e.Text))
+		}
+	}
+	return lines
+}
+
+// describeSilent says where the state of each replica that did not report comes from.
+func describeSilent(v raftlog.View) (lines []string) {
+	for _, r := range v.Replicas {
+		if r.Answered() {
+			continue
+		}
+		if lines == nil {
+			lines = []string{""}
+		}
+		age := (time.Duration(r.AgeMS) * time.Millisecond).Round(100 * time.Millisecond).Seconds()
+		line := fmt.Sprintf("%s did not report (%s); ", name(r.Node), r.State)
+		switch {
+		case r.Role == raftlog.Unknown:
+			line += "its state is unknown"
+		case r.ReportedBy != nil:
+			line += fmt.Sprintf("its row is what %s last heard from it, %.1f s ago", name(*r.ReportedBy), age)
+		default:
+			line += fmt.Sprintf("its row is its last report, from %.1f s ago", age)
+		}
+		lines = append(lines, line)
+	}
+	return lines
+}
