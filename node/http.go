@@ -12,11 +12,13 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/directory"
+	"dmalloc/internal/server/observer"
 	"dmalloc/internal/server/owner"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/documents"
 	"dmalloc/internal/server/web/features"
 	"dmalloc/internal/server/web/tables"
+	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
 
@@ -31,8 +33,16 @@ func (n *Node) openWeb() (err error) {
 		secure = n.cfg.Certs.Server()
 		names = append(slices.Clone(names), secure.Certificates[0].Leaf.DNSNames...)
 	}
+	outside, err := observer.New(host{n}, n.control, transport.Config{TLS: client.Options{Certs: n.cfg.Certs}.TLS(), Guard: n.cfg.Guard, Dial: n.cfg.Dial})
+	if err != nil {
+		return fmt.Errorf("serve HTTP: %w", err)
+	}
+	n.tasks.Go(func() {
+		<-n.ctx.Done()
+		_ = outside.Close()
+	})
 	n.web, err = web.New(web.Config{
-		Heap: webHeap{n.heap}, Control: n.control, Graph: n.heap.Graph, Ready: n.unready, UnderReplicated: n.underReplicated, Metrics: n.writeMetrics,
+		Heap: webHeap{n.heap}, Observer: webHeap{outside.Heap}, Control: n.control, Graph: outside.Graph, Ready: n.unready, UnderReplicated: n.underReplicated, Metrics: n.writeMetrics,
 		Listener: n.cfg.HTTP, Debug: n.cfg.Debug, Node: n.cfg.ID, Names: names, TLS: secure, Tokens: n.cfg.Tokens, Origins: n.cfg.Origins,
 		PublicURLs: n.cfg.PublicURLs, Cluster: n.cfg.Settings.Cluster, DropReply: n.dropsReply, Audit: n.audit,
 		Report: func(err error, stack []byte) {

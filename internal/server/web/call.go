@@ -154,6 +154,21 @@ func (c *Call) Stopping() context.Context { return c.s.streams.ctx }
 // HeapOf returns the heap as a feature's interface H, without an Idempotency-Key.
 func HeapOf[H any](c *Call) H { return c.s.cfg.Heap.(H) }
 
+// ViewParam is the parameter of the routes that call ViewOf.
+var ViewParam = Param{Name: "view", About: "cluster (the default) for the whole cluster, or node for only what this node can reach over its links to the others"}
+
+// ViewOf is HeapOf for a route that shows the cluster's state. own reports whether the request asks for this node's view.
+func ViewOf[H any](c *Call) (h H, own bool, err error) {
+	view := c.Query.Get(ViewParam.Name)
+	if own = view == "node"; !own && view != "" && view != "cluster" {
+		return h, false, message.Errorf(message.InvalidArgument, "unknown view %s; use view=cluster or view=node", message.Quote(view))
+	}
+	if own || c.s.cfg.Observer == nil {
+		return HeapOf[H](c), own, nil
+	}
+	return c.s.cfg.Observer.(H), false, nil
+}
+
 // Bind is Decoder.BindKey for a raw handler. It returns the heap that the request's changes must go to.
 func Bind[H any](c *Call, arguments ...any) (h H, err error) {
 	heap, err := c.keyedHeap(arguments...)

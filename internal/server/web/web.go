@@ -71,6 +71,7 @@ func setDefault[T int | int64 | time.Duration](v *T, d T) {
 // Config configures a Server. Only Heap is required.
 type Config struct {
 	Heap            Heap
+	Observer        Heap                                                   // sees the whole cluster during an injected partition; nil means Heap
 	Control         client.Launcher                                        // nil: kill, revive, pause and resume are unsupported
 	Graph           func(ctx context.Context, what string) (string, error) // nil: unsupported
 	UnderReplicated func() []UnderReplicated                               // companies with fewer live owners than they should have; may be nil

@@ -21,7 +21,7 @@ type Heap interface {
 
 // Feature returns the package's routes and their schemas.
 func Feature() web.Feature {
-	p := new(broadcaster)
+	p := new(broadcasters)
 	return web.Feature{
 		Routes: statusRoutes(p),
 		TypeNames: map[string]string{
@@ -46,7 +46,10 @@ func Feature() web.Feature {
 			"picture.Event":        "TimelineEvent",
 			"message.Layout":       "MemoryLayout",
 		},
-		Gauges: map[string]func() float64{"dmalloc_http_picture_viewers": func() float64 { return float64(p.open()) }},
-		Close:  p.close,
+		Gauges: map[string]func() float64{"dmalloc_http_picture_viewers": func() float64 { return float64(p.cluster.open() + p.node.open()) }},
+		Close: func() {
+			p.cluster.close()
+			p.node.close()
+		},
 	}
 }

@@ -14,16 +14,17 @@ type nodeList struct {
 	Nodes []client.Node `json:"nodes"`
 }
 
-func statusRoutes(p *broadcaster) []web.Route {
+func statusRoutes(p *broadcasters) []web.Route {
+	view := []web.Param{web.ViewParam}
 	return []web.Route{
 		{Method: "GET", Path: "/v1/nodes", Name: "listNodes", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the nodes and their states",
 			Status: http.StatusOK, Handler: web.HandleSimple(listNodes)},
 		{Method: "GET", Path: "/v1/status", Name: "clusterStatus", Scope: web.ScopeFull, Role: message.ReadOnly, About: "report whether the cluster is healthy, what is missing, and which nodes to bring back. This works without a quorum",
-			Status: http.StatusOK, Unlimited: true, Handler: web.HandleSimple(clusterStatus)},
+			Query: view, Status: http.StatusOK, Unlimited: true, Handler: web.HandleSimple(clusterStatus)},
 		{Method: "GET", Path: "/v1/picture", Name: "picture", Scope: web.ScopeFull, Role: message.ReadOnly, About: "get the cluster view that the web page draws: verdict, nodes, companies, links, faults and recent events. This works without a quorum",
-			Status: http.StatusOK, Unlimited: true, Handler: web.HandleSimple(getPicture)},
+			Query: view, Status: http.StatusOK, Unlimited: true, Handler: web.HandleSimple(getPicture)},
 		{Method: "GET", Path: "/v1/picture/watch", Name: "watchPicture", Scope: web.ScopeFull, Role: message.ReadOnly, About: "watch the cluster view as server-sent events: a state event with the response of GET /v1/picture, then a change event for each update. A change is a JSON merge patch (RFC 7386), except that nodes, companies and events are merged by id. A new state event follows any gap. If timeout is set, the stream ends after that time",
-			Status: http.StatusOK, ContentType: web.EventStream, Codes: []message.Code{message.Busy}, Timeout: web.MaxStreamTimeout, Unlimited: true, Events: &pictureStreamSchema, MaxStreams: maxViewers, Handler: web.HandleRaw(p.watchPicture)},
+			Query: view, Status: http.StatusOK, ContentType: web.EventStream, Codes: []message.Code{message.Busy}, Timeout: web.MaxStreamTimeout, Unlimited: true, Events: &pictureStreamSchema, MaxStreams: maxViewers, Handler: web.HandleRaw(p.watchPicture)},
 	}
 }
 
@@ -37,10 +38,18 @@ func listNodes(ctx context.Context, _ *web.Call, h Heap) (nodeList, error) {
 }
 
 // clusterStatus responds with 200 even if the cluster is unhealthy, because the request itself has succeeded.
-func clusterStatus(ctx context.Context, _ *web.Call, h Heap) (health.Report, error) {
+func clusterStatus(ctx context.Context, c *web.Call, _ Heap) (health.Report, error) {
+	h, _, err := web.ViewOf[Heap](c)
+	if err != nil {
+		return health.Report{}, err
+	}
 	return h.Status(ctx)
 }
 
-func getPicture(ctx context.Context, _ *web.Call, h Heap) (client.Picture, error) {
+func getPicture(ctx context.Context, c *web.Call, _ Heap) (client.Picture, error) {
+	h, _, err := web.ViewOf[Heap](c)
+	if err != nil {
+		return client.Picture{}, err
+	}
 	return h.Picture(ctx)
 }

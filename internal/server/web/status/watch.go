@@ -23,7 +23,10 @@ const (
 	watchLinger = 5 * time.Second // how long a watch outlives its last viewer, so that a reloaded page can reuse it
 )
 
-// broadcaster has one goroutine watch the cluster for all viewers of this node, while there are any.
+// broadcasters has a broadcaster for each view.
+type broadcasters struct{ cluster, node broadcaster }
+
+// broadcaster has one goroutine watch the cluster for all viewers of one view on this node, while there are any.
 //
 //	join (the first) ──▶ watch: WatchPicture ▶ publish ▶ event ─┬──▶ viewer
 //	                                          encoded once      └──▶ viewer
@@ -191,7 +194,15 @@ var pictureStreamSchema = web.StreamSchema{Name: "ClusterViewEvent", Payloads: m
 
 // watchPicture sends the whole picture first, and then its changes. A viewer that has missed more changes than are kept gets
 // the whole picture again.
-func (p *broadcaster) watchPicture(c *web.Call) error {
+func (b *broadcasters) watchPicture(c *web.Call) error {
+	h, own, err := web.ViewOf[Heap](c)
+	if err != nil {
+		return err
+	}
+	p := &b.cluster
+	if own {
+		p = &b.node
+	}
 	if c.R.Method == http.MethodHead {
 		c.W.Header().Set("Content-Type", web.EventStream)
 		c.W.WriteHeader(http.StatusOK)
@@ -206,7 +217,7 @@ func (p *broadcaster) watchPicture(c *web.Call) error {
 		ctx, cancel = context.WithTimeout(ctx, c.Timeout)
 		defer cancel()
 	}
-	w, err := p.join(web.HeapOf[Heap](c), c.Config().Report)
+	w, err := p.join(h, c.Config().Report)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,93 @@
+package observer
+
+import (
+	"strconv"
+	"sync"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/transport"
+	"dmalloc/message"
+)
+
+// Host is the node that owns an observer. Its Carrier serves the requests to the node itself.
+type Host interface {
+	client.Carrier
+	ID() message.NodeID
+	Directory() *message.Directory
+}
+
+// Observer is a client for views of the cluster. It must not be used for changes.
+type Observer struct {
+	*client.Heap
+	link *transport.Transport
+}
+
+// New returns an observer, which the caller must close. link has the node's credentials.
+func New(host Host, launcher *client.Control, link transport.Config) (*Observer, error) {
+	link.Self = message.NoNode
+	t, err := transport.New(link)
+	if err != nil {
+		return nil, err
+	}
+	d := host.Directory()
+	cluster, _ := strconv.ParseUint(d.Settings.Cluster, 16, 64) // the node has validated it
+	t.Pin(cluster)
+	h, err := client.New(client.Config{Carrier: &carrier{host: host, link: t}, Home: host.ID(), Directory: d,
+		States: launcher.States, Faults: launcher.Faults, Chronicle: launcher.Chronicle})
+	if err != nil {
+		_ = t.Close()
+		return nil, err
+	}
+	return &Observer{h, t}, nil
+}
+
+// Close closes the connections, and fails the requests in progress.
+func (o *Observer) Close() error { return o.link.Close() }
+
+// carrier is the observer's client.Carrier.
+type carrier struct {
+	host Host
+	link *transport.Transport
+
+	mu      sync.Mutex         // guards the fields below
+	fetched *message.Directory // the newest that the observer has fetched (OBSERVER1)
+	applied *message.Directory // the one whose addresses link has
+}
+
+func (c *carrier) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
+	if to == c.host.ID() {
+		return c.host.Ask(to, m, s, tag)
+	}
+	c.updateAddresses()
+	return c.link.Ask(to, m, s, tag)
+}
+
+// updateAddresses prefers the node's directory to an equally new one, because the launcher keeps its addresses current.
+func (c *carrier) updateAddresses() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	d := c.host.Directory()
+	if c.fetched != nil && c.fetched.Epoch > d.Epoch {
+		d = c.fetched
+	}
+	if d != c.applied {
+		c.applied = d
+		c.link.SetDirectory(d)
+	}
+}
+
+func (c *carrier) Forget(id uint64) { c.link.Forget(id) }
+
+func (c *carrier) Heard(to message.NodeID) time.Time {
+	if to == c.host.ID() {
+		return c.host.Heard(to)
+	}
+	return c.link.Heard(to)
+}
+
+func (c *carrier) SetDirectory(d *message.Directory) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.fetched = d
+}
