@@ -131,6 +131,8 @@ func httpGoodRequests() []httpGoodRequest {
 		{"picture", "GET", "/v1/picture", "", 200, `{"at_ms":…,"verdict":"healthy: 3 nodes, 1 company, …"nodes":[{"id":0,"state":"alive",…"owners":[{"node":0,"mark":"leads"},…}`},
 		{"watchPicture", "HEAD", "/v1/picture/watch", "", 200, ""},
 		{"watchPicture", "GET", "/v1/picture/watch?timeout=1s", "", 200, "retry: 1000\n\nevent: state\nid: 1\ndata: {\"at_ms\":…}\n"},
+		{"watchRaft", "HEAD", "/v1/raft/watch", "", 200, ""},
+		{"watchRaft", "GET", "/v1/raft/watch?timeout=1s", "", 200, "retry: 1000\n\nevent: frame\ndata: {\"at_ms\":…\"role\":\"leader\"…}\n"},
 		{"listCompanies", "GET", "/v1/companies", "", 200, `{"companies":[{"id":0,…"owners":[0,1,2],"leader":0,"term":…]}`},
 		{"listLeaders", "GET", "/v1/leaders", "", 200, `{"leaders":[{"company":0,"term":…{"company":1,…"leader":0,"from_ms":…}]}`},
 		{"graph", "GET", "/v1/graph.dot", "", 200, "…\ndigraph allocations {…}"},

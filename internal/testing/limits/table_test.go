@@ -334,6 +334,9 @@ func httpLimits() area {
 		{what: "cluster state streams (`/v1/picture/watch`) per caller", source: "internal/server/web/status maxViewers", beyond: "503 busy", try: func(u *user, n int) refusal {
 			return u.upTo("viewers", n, func(int) refusal { return u.stream("/v1/picture/watch") })
 		}},
+		{what: "Raft streams (`/v1/raft/watch`) per caller", source: "internal/server/web/raft maxStreams", beyond: "503 busy", try: func(u *user, n int) refusal {
+			return u.upTo("viewers of Raft", n, func(int) refusal { return u.stream("/v1/raft/watch") })
+		}},
 		{what: "event streams and waiting lock requests per caller", source: "internal/server/web defaultStreams", beyond: "503 busy", try: func(u *user, n int) refusal {
 			return u.upTo("streams", n, func(int) refusal { return u.stream("/v1/documents/d/a/watch") })
 		}},

@@ -12,6 +12,7 @@ import (
 	"dmalloc/internal/server/web/names"
 	"dmalloc/internal/server/web/nodes"
 	"dmalloc/internal/server/web/page"
+	"dmalloc/internal/server/web/raft"
 	"dmalloc/internal/server/web/receipts"
 	"dmalloc/internal/server/web/registers"
 	"dmalloc/internal/server/web/snapshots"
@@ -38,6 +39,7 @@ func init() {
 		status.Feature,
 		nodes.Feature,
 		companies.Feature,
+		raft.Feature,
 		page.Feature,
 	)
 }
@@ -60,4 +62,5 @@ type Heap interface {
 	status.Heap
 	nodes.Heap
 	companies.Heap
+	raft.Heap
 }

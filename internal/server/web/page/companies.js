@@ -28,7 +28,7 @@ const cells = 512;
  * @param {number} at
  */
 function remark(company, at) {
-  const lost = company.lost_ms ? `, ${span(Math.max(0, at - company.lost_ms))} without a leader` : "";
+  const lost = company.lost_ms && !company.unknown ? `, ${span(Math.max(0, at - company.lost_ms))} without a leader` : "";
   if (!company.votes) {
     return company.why ? company.why + lost : "";
   }
@@ -114,9 +114,7 @@ export class Matrix {
         const meaning = meanings[mark] ?? mark;
         return make("td", { class: `node ${mark}${chosen}`, title: `node ${n}: ${meaning}` }, this.words ? meaning : icon(mark), !this.words && make("span", { class: "hidden" }, meaning));
       }),
-      make("td", { class: "number" }, generation(company.term, "term")),
-      make("td", { class: "number" }, company.capacity ? percent(share) : "-"),
-      make("td", { class: "number" }, rough(company.ops)),
+      ...[generation(company.term, "term"), company.capacity ? percent(share) : "-", rough(company.ops)].map((text) => make("td", { class: "number" }, company.unknown ? "?" : text)),
       make("td", { class: "remark" }, ...prose(remark(company, this.at))),
     );
   }
@@ -167,8 +165,9 @@ export class AddressSpace {
     const used = space?.used ?? "9".repeat(company.capacity ? Math.ceil((company.used / company.capacity) * cells) : 0);
     attribute(strip, "viewBox", `0 0 ${space ? stripCells(space, company.capacity) : cells} 1`);
     attribute(strip, "data-cell", space ? space.cell : company.capacity / cells);
-    shades(used).forEach((d, i) => attribute(strip.children[i], "d", d));
-    say(room, `${count(company.allocations, "allocation")}, ${space ? `largest free ${bytes(space.free)}` : `${bytes(company.used)} of ${bytes(company.capacity)}`}`);
+    strip.classList.toggle("unknown", Boolean(company.unknown));
+    shades(company.unknown ? "" : used).forEach((d, i) => attribute(strip.children[i], "d", d));
+    say(room, company.unknown ? "unknown: no owner is reachable" : `${count(company.allocations, "allocation")}, ${space ? `largest free ${bytes(space.free)}` : `${bytes(company.used)} of ${bytes(company.capacity)}`}`);
   }
 
   /**

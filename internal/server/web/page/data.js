@@ -1,6 +1,7 @@
 // A read-only browser for key-value tables and document namespaces. They are not part of the picture, so it asks the node.
 
 import { attribute, bytes, generation, make, prose, say } from "./dom.js";
+import { Refusal } from "./stream.js";
 
 /** @typedef {import("./state.js").State} State */
 /** @typedef {{kind: "table" | "namespace", name: string}} Collection */
@@ -136,7 +137,13 @@ export class DataBrowser {
   }
 }
 
-/** @param {unknown} error */
-function reason(error) {
+/**
+ * Why data could not be read. Unlike the picture, data comes through the node's own links, which a partition may have cut.
+ * @param {unknown} error
+ */
+export function reason(error) {
+  if (error instanceof Refusal && error.status >= 503) {
+    return `The node that serves this page cannot read this: ${error.message}`;
+  }
   return error instanceof Error ? error.message : String(error);
 }

@@ -2,9 +2,10 @@
 
 import { Breaker } from "./breaker.js";
 import { AddressSpace, Matrix } from "./companies.js";
-import { DataBrowser } from "./data.js";
+import { DataBrowser, reason } from "./data.js";
 import { attribute, byId, clock, count, icon, make, prose, rough, Rows, say, span } from "./dom.js";
 import { Figure } from "./figure.js";
+import { RaftPanel } from "./raft.js";
 import { download, recording, save } from "./save.js";
 import { apply, History } from "./state.js";
 import { answers, ask, others, Refusal, watch } from "./stream.js";
@@ -14,9 +15,10 @@ import { Timeline } from "./timeline.js";
 /** @typedef {import("./state.js").Event} ClusterEvent */
 
 const old = recording();
-const history = old ?? new History();
+const history = old?.history ?? new History();
 const timeline = new Timeline(history, draw);
 const figure = new Figure(byId("figure"), byId("figure-table"), select);
+const raft = new RaftPanel(timeline, select, draw);
 const matrix = new Matrix(byId("companies"), byId("marks"));
 const space = new AddressSpace(byId("space"), look);
 const breaker = new Breaker(byId("breaker"), async (method, path, body) => (await ask(token, method, path, body)).json(), select);
@@ -31,6 +33,7 @@ let token = "";
 let selected = -1;
 let tables = false;
 let theme = "auto";
+const viewChoice = /** @type {HTMLSelectElement} */ (byId("view"));
 /** Whether the stream runs, and what else there is to say of it. */
 let live = false;
 let excuse = "";
@@ -62,9 +65,16 @@ function paint() {
     if (byId("main").hidden) {
       byId("main").hidden = byId("foot").hidden = false;
       performance.mark("picture");
+      if (state.learn && raft.company === null && !old) {
+        raft.open(1);
+      }
     }
     header(state);
     figure.show(state, selected, now && live);
+    if (live) {
+      raft.follow(token, viewChoice.value);
+    }
+    raft.show(selected);
     matrix.show(state, selected, tables);
     space.show(state);
     breaker.show(state, selected, old ? "saved" : now ? "live" : "past");
@@ -92,6 +102,9 @@ function header(state) {
     const colour = { healthy: "%232e8b57", degraded: "%23c77700", unavailable: "%23c62828" }[state.state] ?? "gray";
     attribute(/** @type {Element} */ (document.querySelector("link[rel=icon]")), "href", `data:image/svg+xml,<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 16 16'><circle cx='8' cy='8' r='7' fill='${colour}'/></svg>`);
   }
+  const partial = state.partial ?? (state.own ? "only the view of the node that serves this page" : "");
+  say(byId("partial"), partial);
+  byId("partial").hidden = partial === "";
   const words = byId("words");
   if (words.dataset.verdict !== state.verdict) {
     words.dataset.verdict = state.verdict;
@@ -130,7 +143,7 @@ setInterval(() => {
   if (!state) {
     return;
   }
-  const words = [state.verdict !== spoken && state.verdict, event && heard >= 0 && event.id > heard && event.text].filter(Boolean).join(". ");
+  const words = [state.verdict !== spoken && [state.partial, state.verdict].filter(Boolean).join(". "), event && heard >= 0 && event.id > heard && event.text].filter(Boolean).join(". ");
   spoken = state.verdict;
   heard = event?.id ?? 0;
   if (words) {
@@ -163,10 +176,10 @@ async function follow() {
   while (!mine.signal.aborted) {
     let number = 0;
     try {
-      await watch(token, mine.signal, (m) => {
+      await watch(token, `v1/picture/watch?view=${viewChoice.value}`, mine.signal, (m) => {
         const before = history.moments.at(-1);
         if (m.kind === "state") {
-          history.add(JSON.parse(m.data), null);
+          history.add({ ...JSON.parse(m.data), ...(viewChoice.value === "node" && { own: true }) }, null);
         } else if (m.kind !== "change" || !before) {
           return;
         } else if (m.id !== number + 1) {
@@ -185,10 +198,10 @@ async function follow() {
         draw();
       }, () => 6000 + 20 * (history.moments.at(-1)?.state.nodes.length ?? 0));
     } catch (error) {
-      live = false;
       if (mine.signal.aborted) {
         break;
       }
+      live = false;
       if (error instanceof Refusal && error.status === 401) {
         await askToken(token ? "This token is not valid." : "");
         continue;
@@ -213,6 +226,7 @@ function hide() {
   listening?.abort();
   listening = null;
   live = false;
+  raft.stop();
 }
 
 /** Goes to the page of another node, if one answers. */
@@ -223,6 +237,7 @@ async function move() {
     const origin = await Promise.any(all.slice(0, 32).map((n) => answers(n.origin, 2000).then(() => n.origin)));
     // A dead node's port may be somebody else's: the token goes along only where a certificate shows whose it is.
     const view = new URLSearchParams({ from: location.host, ...(selected >= 0 && { node: String(selected) }), ...(tables && { tables: "1" }), ...(theme !== "auto" && { theme }), ...(breaker.on && { on: "1" }),
+      ...(raft.company !== null && { raft: String(raft.company) }),
       ...(token && location.protocol === "https:" && { token }) });
     location.replace(`${origin}/#${view}`);
     await new Promise(() => {});
@@ -285,7 +300,7 @@ async function look(address) {
     const start = await (await ask(token, "GET", `v1/memory/${x.address}?size=${Math.min(64, x.size)}`)).arrayBuffer();
     found.replaceChildren(make("p", {}, make("b", {}, x.address), `, ${count(x.size, "byte")}${x.name ? `, named ${x.name}` : ""}: ${owners.join("; ")}`), make("pre", { tabindex: 0, "aria-label": "First bytes of the allocation" }, dump(new Uint8Array(start))));
   } catch (error) {
-    say(found, error instanceof Error ? error.message : String(error));
+    say(found, reason(error));
   }
 }
 
@@ -342,6 +357,9 @@ function arrive() {
   if (view.has("node")) {
     selected = Number(view.get("node"));
   }
+  if (view.has("raft") && !old) {
+    raft.open(Number(view.get("raft")) || 0);
+  }
   breaker.turn(view.has("on") && !old);
 }
 
@@ -349,8 +367,18 @@ byId("theme").addEventListener("click", () => {
   paintTheme({ auto: "dark", dark: "light", light: "auto" }[theme] ?? "auto");
   localStorage.setItem("theme", theme);
 });
+viewChoice.addEventListener("change", () => {
+  hide();
+  follow();
+});
+viewChoice.hidden = byId("show-raft").hidden = Boolean(old);
+byId("show-raft").addEventListener("click", () => {
+  raft.open(raft.company === null ? 1 : null);
+  draw();
+});
+raft.load(old?.frames ?? []);
 byId("tables").addEventListener("click", () => asTables(!tables));
-byId("save").addEventListener("click", () => save(history).catch((error) => notice(`Could not save the recording: ${error.message}`)));
+byId("save").addEventListener("click", () => save(history, raft.replay.frames).catch((error) => notice(`Could not save the recording: ${error.message}`)));
 byId("save").hidden = Boolean(old);
 if (!old) {
   byId("links").append(make("a", { href: "list", title: "An example application that uses documents" }, "Shared list"), make("a", { href: "openapi.json", title: "The OpenAPI description of the HTTP API", click: getAPI }, "API"));

@@ -3,10 +3,14 @@
 
 import { History } from "./state.js";
 
-/** The history in a saved file; null on a living page. @returns {History | null} */
+/** @typedef {import("./replay.js").Frame} Frame */
+
+/** The content of a saved file; null on a live page. @returns {{history: History, frames: Frame[]} | null} */
 export function recording() {
   const data = document.getElementById("recording");
-  return data && History.unpack(JSON.parse(data.textContent ?? "[]"));
+  /** @type {{raft?: Frame, state?: import("./state.js").State}[] | null} */
+  const saved = data && JSON.parse(data.textContent ?? "[]");
+  return saved && { history: History.unpack(saved.filter((x) => !x.raft)), frames: saved.flatMap((x) => x.raft ?? []) };
 }
 
 /**
@@ -29,8 +33,11 @@ export function single(html, style, script, data, nonce) {
     .replace(/<\/body>/, () => `<script type="application/json" id="recording">${json}</script>\n<script type="module" nonce="${nonce}">\n${code}</script>\n</body>`);
 }
 
-/** @param {History} history */
-export async function save(history) {
+/**
+ * @param {History} history
+ * @param {Frame[]} frames of the Raft panel
+ */
+export async function save(history, frames) {
   const get = async (/** @type {string} */ path) => {
     const answer = await fetch(path);
     if (!answer.ok) {
@@ -40,7 +47,7 @@ export async function save(history) {
   };
   const [html, style, script] = await Promise.all([get("./"), get("page/page.css"), get("page/page.js")]);
   const nonce = Array.from(crypto.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, "0")).join("");
-  const file = new Blob([single(html, style, script, history.pack(), nonce)], { type: "text/html" });
+  const file = new Blob([single(html, style, script, [...history.pack(), ...frames.map((raft) => ({ raft }))], nonce)], { type: "text/html" });
   download(file, `dmalloc-${new Date().toISOString().slice(0, 19).replaceAll(":", "")}.html`);
 }
 

@@ -45,11 +45,15 @@
  * @property {Votes} [votes]
  * @property {number} [lost_ms]
  * @property {Space} [space]
+ * @property {boolean} [unknown]
  */
 /**
  * @typedef {object} State
  * @property {number} at_ms
  * @property {string} cluster
+ * @property {string} [partial]
+ * @property {boolean} [own] set by the page: this is the view of the node that serves it
+ * @property {boolean} [learn]
  * @property {string} verdict
  * @property {Health} state
  * @property {number[][]} revive

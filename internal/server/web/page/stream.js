@@ -46,18 +46,19 @@ export async function ask(token, method, path, body, signal) {
 }
 
 /**
- * Hands over every message of the cluster's picture until the stream ends, with an error that says why. A silent stream ends
+ * Hands over every message of an event stream until the stream ends, with an error that says why. A silent stream ends
  * too: a frozen node keeps its connections open.
  * @param {string} token
+ * @param {string} path
  * @param {AbortSignal} signal
  * @param {(m: Message) => void} take
  * @param {() => number} patience milliseconds
  */
-export async function watch(token, signal, take, patience) {
+export async function watch(token, path, signal, take, patience) {
   const silent = new AbortController();
   let timer = setTimeout(() => silent.abort(new Error("the node stopped sending updates")), patience());
   try {
-    const answer = await ask(token, "GET", "v1/picture/watch", undefined, AbortSignal.any([signal, silent.signal]));
+    const answer = await ask(token, "GET", path, undefined, AbortSignal.any([signal, silent.signal]));
     const reader = /** @type {ReadableStream<Uint8Array>} */ (answer.body).getReader();
     const parser = new EventParser();
     for (;;) {

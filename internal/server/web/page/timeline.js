@@ -52,6 +52,15 @@ export class Timeline {
   }
 
   /**
+   * Like go, but for small steps, and also for a time after the last moment.
+   * @param {number | null} at
+   */
+  hold(at) {
+    this.at = at;
+    this.changed();
+  }
+
+  /**
    * Arrow keys go from one change to the next, wherever it lies in time.
    * @param {KeyboardEvent} event
    */
@@ -83,7 +92,7 @@ export class Timeline {
     attribute(this.slider, "min", from);
     attribute(this.slider, "max", to);
     this.slider.value = String(this.at ?? to);
-    const shown = this.at === null ? "now" : `${clock(this.moment()?.at ?? 0, true)}, ${span(Math.round((to - this.at) / 1000) * 1000)} ago`;
+    const shown = this.at === null ? "now" : `${clock(this.moment()?.at ?? 0, true)}, ${span(Math.round(Math.max(0, to - this.at) / 1000) * 1000)} ago`;
     attribute(this.slider, "aria-valuetext", shown);
     say(byId("shown"), this.at === null ? `now ${clock(to)}` : shown);
     say(byId("from"), clock(from));

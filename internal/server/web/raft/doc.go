@@ -1,0 +1,12 @@
+// Package raft has the HTTP route that streams a company's Raft messages and logs, from which the dashboard draws its animation.
+//
+//	each owner's recorder ──▶ followNode ──┐
+//	RaftLogs ───────────────▶ followLogs ──┴─▶ buffer ──▶ frame, ten times a second
+//
+//	RAFT1  A frame contains only what a node has recorded or reported. It says how many events it omits.
+//	RAFT2  Times are on the serving node's clock. Events wait briefly in the buffer, so that a frame has those of all nodes in order.
+//
+// A stream has one goroutine for each owner and one for the logs, and waits for them before it ends.
+//
+// Next: package recorder, which records the events.
+package raft

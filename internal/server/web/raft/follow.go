@@ -1,0 +1,169 @@
+package raft
+
+import (
+	"cmp"
+	"context"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	"dmalloc/internal/core/raftlog"
+	"dmalloc/internal/core/trace"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	frameInterval = 100 * time.Millisecond // between two frames, and between two polls of a recorder
+	logsInterval  = 250 * time.Millisecond
+	repeatAfter   = time.Second            // a frame is sent after this time even if nothing has happened
+	sortingDelay  = 300 * time.Millisecond // RAFT2
+	askTimeout    = time.Second
+	maxBuffered   = 512 // events; more than anyone can watch
+)
+
+// follower collects the events and logs of a company for one stream.
+type follower struct {
+	heap    Heap
+	company message.CompanyID
+	beganMS float64
+	tasks   sync.WaitGroup
+
+	mu      sync.Mutex // guards the fields below
+	events  []event
+	logs    []logs // oldest first
+	omitted uint64
+}
+
+func millis(t time.Time) float64 { return float64(t.UnixMicro()) / 1000 }
+
+// follow passes frames to send until ctx ends or send fails.
+func follow(ctx context.Context, h Heap, company message.CompanyID, election time.Duration, send func(frame) error) error {
+	f := &follower{heap: h, company: company, beganMS: millis(time.Now())}
+	ctx, cancel := context.WithCancel(ctx)
+	defer f.tasks.Wait()
+	defer cancel()
+	f.tasks.Go(func() { f.followLogs(ctx) })
+	var sent time.Time
+	for wait.Sleep(ctx, frameInterval) {
+		x := f.take(millis(time.Now().Add(-sortingDelay)))
+		if x.ElectionMS = election.Milliseconds(); len(x.Events) > 0 || x.Logs != nil || x.Omitted > 0 || time.Since(sent) >= repeatAfter {
+			if err := send(x); err != nil {
+				return err
+			}
+			sent = time.Now()
+		}
+	}
+	return nil
+}
+
+// take removes what has happened up to a time from the buffer, and returns it as a frame.
+func (f *follower) take(atMS float64) frame {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	slices.SortStableFunc(f.events, func(a, b event) int { return cmp.Compare(a.AtMS, b.AtMS) })
+	n, _ := slices.BinarySearchFunc(f.events, atMS, func(e event, at float64) int { return cmp.Compare(e.AtMS, at) })
+	x := frame{AtMS: atMS, Company: f.company, Events: append([]event{}, f.events[:n]...), Omitted: f.omitted}
+	f.events, f.omitted = slices.Delete(f.events, 0, n), 0
+	for len(f.logs) > 0 && f.logs[0].AtMS <= atMS {
+		x.Logs, f.logs = new(f.logs[0]), f.logs[1:]
+	}
+	return x
+}
+
+// followLogs polls the replicas' logs, and runs followNode for each owner.
+func (f *follower) followLogs(ctx context.Context) {
+	owners := map[message.NodeID]context.CancelFunc{}
+	var (
+		view raftlog.View
+		last logs
+	)
+	for ; ctx.Err() == nil; wait.Sleep(ctx, logsInterval) {
+		begin := time.Now()
+		next, err := f.heap.RaftLogs(ctx, f.company, view)
+		if err != nil {
+			continue
+		}
+		view = next
+		now := logs{FromMS: millis(begin), AtMS: millis(time.Now()), Replicas: []replica{}}
+		for _, r := range view.Replicas {
+			now.Replicas = append(now.Replicas, replica{r.Node, r.Role, r.Term, r.Vote, r.Commit, r.First, r.Last, r.Entries, r.SilentMS, r.State})
+			if owners[r.Node] == nil {
+				own, stop := context.WithCancel(ctx)
+				owners[r.Node] = stop
+				f.tasks.Go(func() { f.followNode(own, r.Node) })
+			}
+		}
+		for n, stop := range owners {
+			if !slices.ContainsFunc(view.Replicas, func(r raftlog.Replica) bool { return r.Node == n }) {
+				stop()
+				delete(owners, n)
+			}
+		}
+		// Unchanged logs are repeated too, because a viewer ignores a report that overlaps with events.
+		if !slices.EqualFunc(now.Replicas, last.Replicas, sameState) || now.AtMS-last.AtMS >= float64(2*repeatAfter.Milliseconds()) {
+			last = now
+			f.mu.Lock()
+			f.logs = append(f.logs[max(0, len(f.logs)-2):], now) // enough to span sortingDelay
+			f.mu.Unlock()
+		}
+	}
+}
+
+func sameState(a, b replica) bool {
+	a.SilentMS, b.SilentMS = 0, 0
+	return reflect.DeepEqual(a, b)
+}
+
+// followNode polls a node's recorder, which also keeps it recording.
+func (f *follower) followNode(ctx context.Context, n message.NodeID) {
+	var (
+		cursor trace.Cursor
+		clock  skew
+	)
+	for ctx.Err() == nil {
+		short, cancel := context.WithTimeout(ctx, askTimeout)
+		begin, fresh := time.Now(), cursor == trace.Cursor{}
+		a, err := f.heap.Ask(short, n, cursor.Request(true))
+		cancel()
+		var b trace.Batch
+		if err == nil && a.Status == message.Done { // otherwise the logs show the node as unreachable
+			if b, err = cursor.Read(a); err == nil {
+				if fresh { // earlier events were recorded for somebody else
+					b.Missed = 0
+				}
+				f.add(b, clock.measure(begin, time.Now(), b.NowUS))
+			}
+		}
+		if !b.More {
+			wait.Sleep(ctx, frameInterval)
+		}
+	}
+}
+
+func (f *follower) add(b trace.Batch, aheadUS int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.omitted += b.Missed
+	for i := range b.Events {
+		e := &b.Events[i]
+		switch x := convert(e, aheadUS); {
+		case !concerns(e, f.company) || x.AtMS < f.beganMS:
+		case len(f.events) < maxBuffered:
+			f.events = append(f.events, x)
+		default:
+			f.omitted++
+		}
+	}
+}
+
+// skew estimates how far a node's clock is ahead of this one, in microseconds.
+type skew struct{ aheadUS int64 }
+
+// measure returns the estimate after a round trip during which the node's clock read nowUS. The estimate moves only as far as the
+// measurement proves necessary. It therefore stays 0 for a node that shares this clock, whose events then keep their exact order.
+func (s *skew) measure(begin, end time.Time, nowUS int64) int64 {
+	s.aheadUS = min(max(s.aheadUS, nowUS-end.UnixMicro()), nowUS-begin.UnixMicro())
+	return s.aheadUS
+}

@@ -1,0 +1,80 @@
+package raft
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"strconv"
+	"time"
+
+	"dmalloc/internal/core/raftlog"
+	"dmalloc/internal/server/web"
+	"dmalloc/message"
+)
+
+// maxStreams limits the streams of a node. Each one polls all owners of its company.
+const maxStreams = 8
+
+// Heap is what this route needs of the node's client.
+type Heap interface {
+	Directory(ctx context.Context) (*message.Directory, error)
+	RaftLogs(ctx context.Context, company message.CompanyID, before raftlog.View) (raftlog.View, error)
+	Ask(ctx context.Context, n message.NodeID, m *message.Message) (*message.Message, error)
+}
+
+// Feature returns the package's routes and their schemas.
+func Feature() web.Feature {
+	return web.Feature{
+		Routes: []web.Route{{Method: "GET", Path: "/v1/raft/watch", Name: "watchRaft", Scope: web.ScopeFull, Role: message.Admin,
+			About:  "watch the Raft messages and logs of one company as server-sent events. The owners record their events while the stream is open. If timeout is set, the stream ends after that time",
+			Query:  []web.Param{{Name: "company", About: "the company's id; 0 is the directory, and the default is 1"}, web.ViewParam},
+			Status: http.StatusOK, ContentType: web.EventStream, Codes: []message.Code{message.Busy}, Timeout: web.MaxStreamTimeout, Unlimited: true, MaxStreams: maxStreams,
+			Events: &web.StreamSchema{Name: "RaftStreamEvent", Payloads: map[string]any{"frame": frame{}}}, Handler: web.HandleRaw(watchRaft)}},
+		TypeNames: map[string]string{"raft.frame": "RaftFrame", "raft.event": "RaftEvent", "raft.logs": "RaftLogs", "raft.replica": "RaftReplica", "raftlog.Entry": "RaftEntry"},
+	}
+}
+
+func watchRaft(c *web.Call) error {
+	h, _, err := web.ViewOf[Heap](c)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(c.R.Context())
+	defer cancel()
+	defer context.AfterFunc(c.Stopping(), cancel)()
+	if c.Query.Get("timeout") != "" {
+		defer time.AfterFunc(c.Timeout, cancel).Stop()
+	}
+	short, done := context.WithTimeout(ctx, askTimeout)
+	d, _ := h.Directory(short) // on failure, the cached copy
+	done()
+	company, err := companyOf(c, d)
+	if err != nil {
+		return err
+	}
+	if c.R.Method == http.MethodHead {
+		c.W.Header().Set("Content-Type", web.EventStream)
+		c.W.WriteHeader(http.StatusOK)
+		return nil
+	}
+	if !c.BecomeStream() {
+		return message.Errorf(message.Busy, "this node has reached its limit of %d Raft streams; close one, or try another node", maxStreams)
+	}
+	s, err := c.StartEvents(nil)
+	if err != nil {
+		return err
+	}
+	defer s.End()
+	return follow(ctx, h, company, d.Settings.ElectionTimeout(), func(f frame) error {
+		return s.Send([]byte("event: frame\ndata: "), message.JSON(f), []byte("\n\n"))
+	})
+}
+
+func companyOf(c *web.Call, d *message.Directory) (message.CompanyID, error) {
+	text := cmp.Or(c.Query.Get("company"), "1")
+	id, err := strconv.ParseUint(text, 10, 64)
+	if err != nil || id >= uint64(len(d.Companies)) {
+		return 0, message.Errorf(message.InvalidArgument, "company %s does not exist; company IDs range from 0 to %d", message.Quote(text), len(d.Companies)-1)
+	}
+	return message.CompanyID(id), nil
+}
