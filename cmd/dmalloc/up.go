@@ -177,7 +177,7 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 		fmt.Fprintf(os.Stderr, "to open another shell: %s\n", shellCommandLine(entryNode(c.launcher.Directory()).Address, cfg.Certs))
 	}
 	if !f.quiet && s.interactive() {
-		fmt.Fprintf(os.Stderr, "web page: %s\n", pageAddress(entryNode(c.launcher.Directory()).HTTP, cfg))
+		fmt.Fprintf(os.Stderr, "web page: %s\n", pageAddress(pageNode(c.launcher.Directory()).HTTP, cfg))
 	}
 	return s.run(ctx, c.heap, c.launcher)
 }
@@ -441,6 +441,15 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 func entryNode(d *message.Directory) message.Node {
 	nodes := d.Present()
 	return nodes[max(slices.IndexFunc(nodes, func(n message.Node) bool { return n.Address != "" }), 0)]
+}
+
+// pageNode returns the node whose web page the launcher announces. A page loses its history when its node fails, and a learner
+// kills the first leader, node 0.
+func pageNode(d *message.Directory) message.Node {
+	if nodes := d.Present(); d.Settings.Learn && nodes[len(nodes)-1].HTTP != "" {
+		return nodes[len(nodes)-1]
+	}
+	return entryNode(d)
 }
 
 // fewReplicas returns the warning for registers with only one or two replicas.
