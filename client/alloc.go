@@ -168,7 +168,8 @@ func (h *Heap) sendAllocation(ctx context.Context, c message.CompanyID, m *messa
 	defer cancel()
 	h.assignSeq(m)
 	got := h.run(short, c, m)
-	if code := message.CodeOf(got.err); !got.sent && (code == message.Unavailable || code == message.Timeout && ctx.Err() == nil) {
+	_, pinned := rpc.Pinned(ctx) // the node's answer is then final
+	if code := message.CodeOf(got.err); !pinned && !got.sent && (code == message.Unavailable || code == message.Timeout && ctx.Err() == nil) {
 		h.releaseSeq(c, m, false)
 		h.mu.Lock()
 		r := h.freeSpace[c]
@@ -177,7 +178,7 @@ func (h *Heap) sendAllocation(ctx context.Context, c message.CompanyID, m *messa
 		h.mu.Unlock()
 		return nil, rpc.Definite(got.err)
 	}
-	if got.err != nil && ctx.Err() == nil && message.CodeOf(got.err) != message.Canceled {
+	if !pinned && got.err != nil && ctx.Err() == nil && message.CodeOf(got.err) != message.Canceled {
 		// Only the shortened timeout has expired, so continue the same request under the same sequence number.
 		got = h.resume(ctx, c, m, got.sent)
 	}

@@ -173,7 +173,7 @@ func (r *request) run(ctx context.Context) result {
 			return result{m: r.m.Fail(err), outdated: true}
 		}
 		if n, ok := rpc.Pinned(ctx); ok && rpc.Pins(r.m) {
-			a, sent, err := rpc.AskPinned(ctx, caller{r.h}, n, r.m)
+			a, sent, err := rpc.AskPinned(ctx, caller{r.h}, n, r.m, r.sent)
 			return result{m: a, err: err, sent: r.sent || sent}
 		}
 		first, known := r.leader()

@@ -56,6 +56,8 @@ func TestMinorityLeadersEntryIsOverwritten(t *testing.T) {
 		c, h, ctx, a := ledByNodeZero(t)
 		view := func() raftlog.View { return testcluster.Must[raftlog.View](t)(h.RaftLogs(ctx, 1, raftlog.View{})) }
 		wantText(t, "a write on a follower", writeText(admin.OnNode(ctx, 1), h, "x", a), "it follows node 0", "nothing was changed")
+		_, err := h.Malloc(admin.OnNode(ctx, 1), 8)
+		wantText(t, "an allocation on a follower", err, "it follows node 0", "nothing was changed")
 		if err := writeText(admin.OnNode(ctx, 0), h, "first", a); err != nil {
 			t.Fatal(err)
 		}

@@ -35,10 +35,12 @@ func Pins(m *message.Message) bool {
 const pinnedRetryDelay = 20 * time.Millisecond
 
 // AskPinned is [Caller.Do] through one node. If the node cannot serve the request because of its role in Raft, the error explains
-// that. sent is whether the request may have been applied. The error is never [Definite], on which an allocation would move
-// to another company and lose the explanation.
-func AskPinned(ctx context.Context, c Caller, n message.NodeID, m *message.Message) (_ *message.Message, sent bool, _ error) {
+// that. sent is whether the request may have been applied.
+func AskPinned(ctx context.Context, c Caller, n message.NodeID, m *message.Message, sentBefore bool) (_ *message.Message, sent bool, _ error) {
 	outcome := map[bool]string{true: "nothing was changed", false: "nothing was read"}[m.Op.Logged()]
+	if sentBefore {
+		outcome = "the outcome of an earlier attempt is unknown"
+	}
 	for {
 		a, err := c.Call(ctx, n, new(*m), 24*time.Hour)
 		var link interface{ MaybeSent() bool }
