@@ -40,27 +40,32 @@ func drawBoxes(in Heap) string {
 	var all []*stack
 	of := map[message.CompanyID]*stack{}
 	for _, c := range frames(in.State, pieces) {
-		s := &stack{company: c, frame: frameOf(g, c), letters: len("nodes 0, 1, 2 (dead)")}
+		s := &stack{company: c, frame: frameOf(g, c), letters: len("nodes 0*, 1, 2 (dead)")}
 		all, of[c.ID] = append(all, s), s
 	}
 	ids := idSet{}
 	var before dot.Node
 	for i, p := range pieces {
 		s := of[p.Company]
-		colour := colourOf(p.whole.State)
+		colour, lines := colourOf(p.whole.State), describe(p, names[p.Address], ownersOf(s.company, p.Block, nodeStates))
 		if s.company.State == health.Unavailable {
-			colour = red
+			colour, lines = red, append(lines, "unavailable")
 		}
-		n := s.add(ids.id("block_"+p.Address.String()), colour, describe(p, names[p.Address], ownersOf(s.company, p.Block, nodeStates))...)
+		n := s.add(ids.id("block_"+p.Address.String()), colour, lines...)
 		if p.n > 0 && i > 0 {
 			g.Edge(before, n)
 		}
 		before = n
 	}
 	for _, s := range all {
-		if len(s.boxes) == 0 {
-			s.add("empty_"+s.company.ID.String(), white, emptyText(s.company, in.Rows[s.company.ID]), ownersText(s.company, nodeStates)).Attr("style", dot.Literal("dotted"))
+		if len(s.boxes) > 0 {
+			continue
 		}
+		colour, style := white, "dotted"
+		if s.company.State == health.Unavailable {
+			colour, style = red, "dotted,filled"
+		}
+		s.add("empty_"+s.company.ID.String(), colour, emptyText(s.company, in.Rows[s.company.ID]), ownersText(s.company, nodeStates)).Attr("style", quote(style))
 	}
 	place(all)
 	corner(g, boxesFrame, 0)
@@ -70,6 +75,9 @@ func drawBoxes(in Heap) string {
 	title := "no allocations"
 	if len(pieces) > 0 || slices.ContainsFunc(shards(in.State), func(c picture.Company) bool { return emptyText(c, in.Rows[c.ID]) != "empty" }) {
 		title = heading(in)
+	}
+	if len(in.State.Nodes) > 0 {
+		title += "; " + count(len(in.State.Nodes), "node", "nodes") + unhealthyText(in.State) + "; " + signLead + " leader"
 	}
 	g.Attr("label", quote(append([]string{title}, verdict(in.State, 110)...)...))
 	g.Attr("labelloc", dot.Literal("t"))
@@ -144,13 +152,16 @@ func frames(s picture.State, pieces []piece) []picture.Company {
 
 func frameOf(g *dot.Graph, c picture.Company) *dot.Graph {
 	id := c.ID.String()
-	label := "company " + id
-	if c.State == health.Unavailable {
-		label += ": unavailable"
+	label, colour := "company "+id, ""
+	switch {
+	case c.State == health.Unavailable:
+		label, colour = label+": unavailable", inkRed
+	case slices.ContainsFunc(c.Owners, func(o picture.Owner) bool { return o.Mark == picture.Away }):
+		label, colour = label+": degraded", inkOrange
 	}
 	f := frame(g, "company_"+id, label)
-	if c.State == health.Unavailable {
-		f.Attr("color", dot.Literal("red"))
+	if colour != "" {
+		f.Attr("color", quote(colour))
 		f.Attr("penwidth", dot.Literal("2"))
 	}
 	return f
@@ -161,6 +172,8 @@ func emptyText(c picture.Company, r *Row) string {
 	switch {
 	case r == nil && c.Unknown:
 		return "unknown: no owner is reachable"
+	case r == nil && c.State == health.Unavailable:
+		return count(int(c.Allocations), "allocation", "allocations") + ", unavailable"
 	case r != nil || c.Allocations == 0:
 		return "empty"
 	case c.Allocations == 1:

@@ -2,11 +2,8 @@ package dotgen
 
 import (
 	"cmp"
-	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/emicklei/dot"
 
 	"dmalloc/internal/core/picture"
 	"dmalloc/message"
@@ -15,12 +12,9 @@ import (
 const (
 	alive   = "alive"
 	unknown = "unknown"
-
-	// maxHops limits the length of a network that is drawn as a graph.
-	maxHops = 12
 )
 
-// DrawCluster draws a table of companies and nodes that shows who owns and leads what, and the links between the nodes.
+// DrawCluster draws the nodes and their links, above a table that shows who owns and leads each company.
 func DrawCluster(s picture.State) string {
 	s = ordered(s)
 	if len(s.Nodes) == 0 && len(s.Companies) == 0 {
@@ -28,41 +22,18 @@ func DrawCluster(s picture.State) string {
 		note(g, "note", "no information about the cluster")
 		return write(g, "nodes, companies and links")
 	}
-	hops := networkLevels(s)
-	g := drawMatrix(s, hops == nil)
-	if hops != nil {
-		drawNetwork(g, s, hops)
+	title := titled(bold(count(len(s.Nodes), "node", "nodes")+plain(unhealthyText(s)))+", "+count(len(shards(s)), "company", "companies")+
+		"; "+signLead+" leader, "+signOwns+" follower, "+signAway+" unreachable", s)
+	if len(s.Nodes) > maxDrawn {
+		return write(tableGraph("cluster", title, drawMatrix(s, true)), "nodes, companies and links")
 	}
-	return write(g, "nodes, companies and links")
-}
-
-// networkLevels returns each node's distance in hops from the first node. It returns nil if the network would not be
-// legible as a graph: if it is a mesh, or too large, dense or long, or not connected.
-func networkLevels(s picture.State) map[message.NodeID]int {
-	if s.Mesh || len(s.Nodes) < 2 || len(s.Nodes) > maxLinked {
-		return nil
+	caption := &table{}
+	caption.open(`BORDER="0" CELLSPACING="4"`)
+	for _, content := range []string{networkLegend(s), tagged(`FONT POINT-SIZE="13"`, title), drawMatrix(s, false).String()} {
+		caption.row(func() { caption.cell("", content) })
 	}
-	links := normalizeLinks(s.Links)
-	if 2*len(links) > 3*len(s.Nodes) {
-		return nil
-	}
-	hops := map[message.NodeID]int{s.Nodes[0].ID: 0}
-	for level := range maxHops {
-		for _, l := range links {
-			for _, ends := range [2][2]message.NodeID{{l.A, l.B}, {l.B, l.A}} {
-				_, reached := hops[ends[1]]
-				if from, ok := hops[ends[0]]; ok && from == level && !reached {
-					hops[ends[1]] = level + 1
-				}
-			}
-		}
-	}
-	missing := func(n picture.Node) bool { _, ok := hops[n.ID]; return !ok }
-	stray := func(l picture.Link) bool { _, ok := hops[l.A]; return !ok }
-	if len(hops) != len(s.Nodes) || slices.ContainsFunc(s.Nodes, missing) || slices.ContainsFunc(links, stray) {
-		return nil
-	}
-	return hops
+	caption.close()
+	return header("nodes, companies and links") + drawNetwork(s, caption.String())
 }
 
 func describeNode(n picture.Node) []string {
@@ -80,42 +51,6 @@ func describeNode(n picture.Node) []string {
 		lines = append(lines, "leads "+list(n.Leads))
 	}
 	return lines
-}
-
-// drawNetwork draws the direct links next to the table, with one rank for each distance from the first node.
-func drawNetwork(g *dot.Graph, s picture.State, hops map[message.NodeID]int) {
-	g.Attr("ranksep", quote("0.15"))
-	g.Attr("rankdir", dot.Literal("LR"))
-	net := frame(g, "network", "network")
-	net.Attr("fontname", dot.Literal("Helvetica"))
-	net.Attr("color", quote(lineGrey))
-	nodes := map[message.NodeID]dot.Node{}
-	for _, n := range s.Nodes {
-		label := n.ID.String()
-		if n.State != alive {
-			label += " " + stateWord(n.State)
-		}
-		x := box(net, "network_node_"+n.ID.String(), colourOfNode(n.State), label)
-		x.Attr("shape", dot.Literal("box")).Attr("style", quote("filled,rounded")).Attr("width", quote("0.4")).Attr("height", quote("0.3"))
-		nodes[n.ID] = x.Attr("fontname", dot.Literal("Helvetica")).Attr("fontsize", dot.Literal(pointSize))
-	}
-	// The table needs a rank of its own, or it would stretch the network. pack=true would do that too, but drops edge labels.
-	g.Edge(g.Node("cluster"), nodes[s.Nodes[0].ID]).Attr("style", dot.Literal("invis"))
-	for _, l := range normalizeLinks(s.Links) {
-		if hops[l.A] > hops[l.B] {
-			l.A, l.B = l.B, l.A
-		}
-		link := net.Edge(nodes[l.A], nodes[l.B]).Attr("dir", dot.Literal("none"))
-		if hops[l.A] == hops[l.B] {
-			link.Attr("minlen", dot.Literal("0"))
-		}
-		if text := linkText(l); text != "" {
-			link.Attr("label", quote(" "+text)).Attr("fontname", dot.Literal("Helvetica")).Attr("fontsize", dot.Literal("9"))
-		}
-		if l.Cut || l.Loss > 0 {
-			link.Attr("style", dot.Literal("dashed")).Attr("color", quote(inkRed)).Attr("fontcolor", quote(inkRed))
-		}
-	}
 }
 
 // linkText describes a link's cut, delay or loss. It returns "" for a normal link.
@@ -147,18 +82,6 @@ func normalizeLinks(all []picture.Link) []picture.Link {
 	return uniqueFunc(out, func(a, b picture.Link) int {
 		return cmp.Or(cmp.Compare(a.A, b.A), cmp.Compare(a.B, b.B), strings.Compare(linkText(a), linkText(b)))
 	})
-}
-
-func colourOfNode(state string) string {
-	switch state {
-	case alive:
-		return green
-	case "paused", "starting", "silent":
-		return yellow
-	case "dead":
-		return red
-	}
-	return grey
 }
 
 func companyName(id message.CompanyID) string {

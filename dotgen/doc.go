@@ -3,7 +3,7 @@
 //
 //	             up to 30 allocations    a frame per company, a box per block, and arrows for allocations that span companies
 //	DrawHeap     more                    a line per company: its nodes, and its blocks by address; neighbours merge into one cell
-//	DrawCluster                          a table of companies and nodes, with a mark for each replica; a sparse network as a graph next to it
+//	DrawCluster                          the nodes and their links, with faults on the edges, above a table with a mark for each replica
 //	DrawElections                        a timeline with a lane per company, and node events across all lanes
 //	DrawTrace                            a sequence diagram of a traced command, with a lane per node
 //

@@ -76,8 +76,10 @@ func pictures() map[string]string {
 		a := message.CompanyID(3).Base() + 4096 + message.Addr(i*16)
 		many = append(many, message.Allocation{Address: a, Size: 16, State: message.Allocated})
 	}
-	six := odd()
-	six.Nodes = append(six.Nodes, picture.Node{ID: 5, State: "silent"})
+	large := odd()
+	for id := 5; id <= maxDrawn; id++ {
+		large.Nodes = append(large.Nodes, picture.Node{ID: message.NodeID(id), State: "silent"})
+	}
 	elections := []message.Tenure{
 		{Company: 1, Term: 2, Leader: 0, FromMS: 1_700_000_000_150, ToMS: 1_700_000_004_000, GapMS: 150},
 		{Company: 1, Term: 4, Leader: 2, FromMS: 1_700_000_004_250, ToMS: 1_700_000_009_000, GapMS: 250},
@@ -91,7 +93,7 @@ func pictures() map[string]string {
 		"allocations_empty": DrawHeap(Heap{}),
 		"allocations_lines": DrawHeap(Heap{State: odd(), Rows: rowsOf(many, names), Names: names}),
 		"cluster":           DrawCluster(odd()),
-		"cluster_table":     DrawCluster(six),
+		"cluster_table":     DrawCluster(large),
 		"cluster_empty":     DrawCluster(picture.State{}),
 		"elections":         DrawElections(Elections{State: odd(), Tenures: elections}),
 		"elections_cut":     DrawElections(Elections{Tenures: elections, Limit: 1}),
@@ -99,8 +101,8 @@ func pictures() map[string]string {
 	}
 }
 
-// Ownership is never drawn as arrows, which cross. Only the links of a sparse network are edges.
-func TestClusterHasEdgesOnlyForASparseNetwork(t *testing.T) {
+// Every link is an edge, up to a size at which the links are rows of the table. Ownership is never drawn as arrows, which cross.
+func TestClusterHasAnEdgeForEachLink(t *testing.T) {
 	network := func(nodes int, steps ...int) picture.State {
 		s := cluster(nodes, nil)
 		s.Mesh, s.Links = len(steps) == 0, nil
@@ -116,12 +118,27 @@ func TestClusterHasEdgesOnlyForASparseNetwork(t *testing.T) {
 		edges int
 		rows  bool // the links are rows of the table
 	}{
-		"mesh of 5": {network(5), 0, false}, "ring of 5": {network(5, 1), 5, false}, "ring of 20": {network(20, 1), 20, false},
-		"dense": {network(20, 1, 2), 0, true}, "disconnected": {network(6, 2), 0, true}, "large": {network(30, 1), 0, true},
+		"mesh of 3": {network(3), 3, false}, "mesh of 5": {network(5), 10, false}, "mesh of 20": {network(20), 190, false},
+		"ring of 5": {network(5, 1), 5, false}, "ring of 20": {network(20, 1), 20, false},
+		"dense": {network(20, 1, 2), 40, false}, "disconnected": {network(6, 2), 6, false}, "large": {network(40, 1), 0, true},
 	} {
 		text := DrawCluster(c.state)
-		if edges, rows := strings.Count(text, "->")-strings.Count(text, "style=invis"), strings.Contains(text, "links of node 0"); edges != c.edges || rows != c.rows {
+		if edges, rows := strings.Count(text, "->"), strings.Contains(text, "links of node 0"); edges != c.edges || rows != c.rows {
 			t.Errorf("%s: %d edges and rows %v, want %d and %v", name, edges, rows, c.edges, c.rows)
+		}
+	}
+}
+
+// A fault is drawn on its link, and a one-way partition has a direction.
+func TestFaultsAreOnEdges(t *testing.T) {
+	s := cluster(5, nil)
+	s.Links = []picture.Link{{A: 0, B: 1, Cut: true}, {A: 0, B: 2, Cut: true}, {A: 1, B: 4, SlowUS: 50_000, Loss: 0.1}}
+	s.Faults = []health.Fault{{ID: 1, Fault: "partition 0|1"}, {ID: 2, Fault: "partition 2>0"}}
+	text := DrawCluster(s)
+	for edge, label := range map[string]string{"n0 -> n1": "cut", "n2 -> n0": "cut 2→0", "n1 -> n4": "50 ms<BR/>10% loss"} {
+		_, attributes, _ := strings.Cut(text, edge+" [")
+		if attributes, _, _ = strings.Cut(attributes, "\n"); !strings.Contains(attributes, ">"+label+"<") {
+			t.Errorf("%s lacks the label %q: %s", edge, label, attributes)
 		}
 	}
 }
@@ -148,8 +165,8 @@ func TestIDs(t *testing.T) {
 func TestTroubleIsNamed(t *testing.T) {
 	all := pictures()
 	for name, words := range map[string][]string{
-		"allocations":       {"2 (dead)", "company 2: unavailable", "revive 2", "named config"},
-		"allocations_lines": {"<S>2</S> dead", "1 dead", "revive 2", "config", "A 2/3"},
+		"allocations":       {"nodes 1★, 2 (dead)", "company 1: degraded", `(candidate)\nunavailable`, "company 2: unavailable", "revive 2", "named config"},
+		"allocations_lines": {"<B>1★</B>", "✕ 16 B", ">unavailable<", "<S>2</S> dead", "1 dead", "revive 2", "config", "A 2/3"},
 		"cluster":           {"node 2 dead", "node 3 paused", "cut off", "candidate", "25% loss", "20 ms", "revive 2", ">1:3<"},
 		"cluster_table":     {"dead", "paused", "silent", "candidate", "25%", "20ms", "partition 3|4", "there is no leader"},
 		"elections":         {"0.250 s without a leader", "node 0 killed", "no leader"},

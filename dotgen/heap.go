@@ -198,7 +198,7 @@ func ownership(o picture.Owner, states map[message.NodeID]string) string {
 	return string(o.Mark)
 }
 
-// ownersText lists the owners of a company, as in "nodes 0, 1, 2 (dead)".
+// ownersText lists the owners of a company, as in "nodes 0★, 1, 2 (dead)".
 func ownersText(c picture.Company, states map[message.NodeID]string) string {
 	if len(c.Owners) == 0 {
 		return "no node"
@@ -208,6 +208,8 @@ func ownersText(c picture.Company, states map[message.NodeID]string) string {
 		w := o.Node.String()
 		if s := ownership(o, states); s != "" {
 			w += " (" + s + ")"
+		} else if o.Mark == picture.Leads {
+			w += signLead
 		}
 		words = append(words, w)
 	}

@@ -1,6 +1,7 @@
 package dotgen
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -117,10 +118,13 @@ func (p *page) owners(c picture.Company) (content, attributes string) {
 			attributes = ` BGCOLOR="` + fillRed + `"`
 		case trouble != "":
 			words = append(words, id+" "+plain(trouble))
-			attributes = ` BGCOLOR="` + fillWarn + `"`
+			attributes = cmp.Or(attributes, ` BGCOLOR="`+fillWarn+`"`)
 		default:
 			words = append(words, id)
 		}
+	}
+	if c.State == health.Unavailable {
+		words, attributes = append(words, bold(coloured(inkRed, "unavailable"))), ` BGCOLOR="`+fillRed+`"`
 	}
 	return strings.Join(words, "  "), attributes
 }
@@ -256,7 +260,7 @@ func (p *page) block(t *table, c picture.Company, x cell) {
 		second = x.state.String()
 	}
 	if c.State == health.Unavailable {
-		fill = fillRed
+		fill, first, hint = fillRed, signAway+" "+first, hint+", unavailable"
 	}
 	text := plain(first)
 	if x.name != "" {

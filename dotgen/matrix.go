@@ -6,8 +6,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/emicklei/dot"
-
 	"dmalloc/internal/core/health"
 	"dmalloc/internal/core/picture"
 	"dmalloc/message"
@@ -15,14 +13,14 @@ import (
 
 const (
 	maxColumns = 64 // nodes that have a column of their own; with more, each company names its owners
-	maxLinked  = 24 // nodes whose links are drawn
+	maxLinked  = 24 // nodes whose links have a row
 	maxLinks   = 24 // links that are named where nodes have no columns
 	maxFaults  = 12 // faults that are named
 )
 
 // drawMatrix draws a row per company and a column per node, with a mark where the node owns the company. If withLinks is set, the links
 // follow as further rows.
-func drawMatrix(s picture.State, withLinks bool) *dot.Graph {
+func drawMatrix(s picture.State, withLinks bool) *table {
 	nodeStates := states(s)
 	t := &table{}
 	wide, padding := len(s.Nodes) > maxColumns, 3
@@ -66,9 +64,7 @@ func drawMatrix(s picture.State, withLinks bool) *dot.Graph {
 	}
 	t.faults(s)
 	t.close()
-	title := bold(count(len(s.Nodes), "node", "nodes")+plain(unhealthyText(s))) + ", " + count(len(shards(s)), "company", "companies") +
-		"; " + signLead + " leader, " + signOwns + " follower, " + signAway + " unreachable"
-	return tableGraph("cluster", titled(title, s), t)
+	return t
 }
 
 // head draws the header of a node's column.
@@ -109,7 +105,7 @@ func (t *table) marks(c picture.Company, nodes []picture.Node, nodeStates map[me
 		default:
 			text = small("#222222", plain(sign(o.Mark)))
 		}
-		t.cell(attr("TITLE", fmt.Sprintf("%s on %s: %s", companyName(c.ID), nodeName(n.ID), about))+`HREF="#" BGCOLOR="`+fill+`"`, text)
+		t.cell(attr("TITLE", companyName(c.ID)+" on "+nodeName(n.ID)+": "+about)+`HREF="#" BGCOLOR="`+fill+`"`, text)
 	}
 }
 

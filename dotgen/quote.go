@@ -16,6 +16,7 @@ const maxLine = 200
 // entities such as &lt;, so those must be escaped too.
 func quote(lines ...string) dot.Literal {
 	var b strings.Builder
+	b.Grow(32 * len(lines))
 	b.WriteByte('"')
 	for i, line := range lines {
 		if i > 0 {

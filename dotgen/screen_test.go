@@ -109,6 +109,20 @@ func screens() map[string]string {
 		out[fmt.Sprintf("cluster-%d", nodes)] = DrawCluster(s)
 		out[fmt.Sprintf("elections-%d", nodes)] = DrawElections(Elections{State: s, Tenures: reigns(&s)})
 	}
+	for _, nodes := range []int{3, 20, maxDrawn} {
+		s := cluster(nodes, nil)
+		for a := range message.NodeID(nodes / 3) {
+			for b := nodes / 3; b < nodes; b++ {
+				s.Links = append(s.Links, picture.Link{A: a, B: message.NodeID(b), Cut: true})
+			}
+		}
+		out[fmt.Sprintf("partition-%d", nodes)] = DrawCluster(s)
+		s.Mesh, s.Links = false, nil
+		for i := 1; i < nodes; i++ {
+			s.Links = append(s.Links, picture.Link{A: message.NodeID(i - 1), B: message.NodeID(i), SlowUS: int64(i % 2 * 20_000)})
+		}
+		out[fmt.Sprintf("line-%d", nodes)] = DrawCluster(s)
+	}
 	return out
 }
 

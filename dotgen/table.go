@@ -73,6 +73,7 @@ func hint(s string) string { return escapeXML(s, `\\`) }
 // escapeXML escapes text for a table, which Graphviz parses as XML.
 func escapeXML(s, backslash string) string {
 	var b strings.Builder
+	b.Grow(min(len(s), maxLine))
 	for shown := 0; s != ""; shown++ {
 		if shown == maxLine {
 			b.WriteString("…")

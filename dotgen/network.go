@@ -1,0 +1,215 @@
+package dotgen
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/picture"
+	"dmalloc/message"
+)
+
+const (
+	maxDrawn     = 32 // nodes that are drawn as a graph; the links of more are rows of the table
+	maxSmall     = 8  // nodes of a network whose links are all straight and bold
+	maxCutLabels = 6  // cut links that have a label each; the legend explains the others
+	maxBold      = 24 // faulty links of one kind that stand out; if there are more, they would hide everything else
+	inkOrange    = "#b45f06"
+	nodeRadius   = 30 // in points
+)
+
+// drawNetwork draws the nodes on an ellipse, with their links, above a caption. The positions do not depend on the faults, so nothing
+// moves when xdot reloads the file. It writes DOT itself, because a mesh has hundreds of edges and a live view redraws them often.
+func drawNetwork(s picture.State, caption string) string {
+	var b strings.Builder
+	b.Grow(len(caption) + 400*len(s.Nodes) + 40*len(s.Nodes)*len(s.Nodes))
+	fmt.Fprintf(&b, "digraph cluster {\n\tlayout=nop2; splines=false; outputorder=edgesfirst; pad=0.2; fontname=Helvetica; fontsize=%s; labelloc=b;\n", pointSize)
+	fmt.Fprintf(&b, "\tlabel=<%s>;\n", caption)
+	fmt.Fprintf(&b, "\tnode [shape=circle, style=filled, fixedsize=shape, width=%.2f, margin=0, fontname=Helvetica, fontsize=14];\n", 2*nodeRadius/72.0)
+	b.WriteString("\tedge [dir=none, fontname=Helvetica, fontsize=12];\n")
+	links := drawnLinks(s)
+	n := network{state: s, states: states(s), at: placeNodes(s, links)}
+	for _, x := range s.Nodes {
+		fmt.Fprintf(&b, "\tn%d [id=\"network_node_%[1]d\", label=<%s>, tooltip=%s, %s, pos=\"%s\"];\n", x.ID, nodeLabel(x), quote(describeNode(x)...), nodeStyle(x), n.at[x.ID])
+	}
+	for _, l := range links {
+		if l.Cut {
+			n.cut++
+		} else if linkText(l) != "" {
+			n.impaired++
+		}
+	}
+	if n.cut > 0 {
+		n.cuts = health.CutBy(s.Faults, int(s.Nodes[len(s.Nodes)-1].ID)+1)
+	}
+	for _, l := range links {
+		n.writeLink(&b, l)
+	}
+	b.WriteString("}\n")
+	return b.String()
+}
+
+// network is what all links of a picture share.
+type network struct {
+	state         picture.State
+	states        map[message.NodeID]string
+	at            map[message.NodeID]point
+	cuts          health.Cuts // by direction
+	cut, impaired int         // the numbers of cut links, and of slow or lossy ones
+}
+
+func (n *network) writeLink(b *strings.Builder, l picture.Link) {
+	large := len(n.state.Nodes) > maxSmall
+	style, text, labeled := `color="#777777"`, linkText(l), n.impaired <= maxBold
+	there, back := n.cuts[[2]message.NodeID{l.A, l.B}], n.cuts[[2]message.NodeID{l.B, l.A}]
+	oneWay := l.Cut && there != back
+	if oneWay {
+		if back {
+			l.A, l.B = l.B, l.A
+		}
+		text = fmt.Sprintf("cut %s→%s", l.A, l.B)
+	}
+	switch {
+	case l.Cut && n.cut > maxBold:
+		style, labeled = `style=dashed, color="#f0a8a2"`, false
+	case l.Cut:
+		style, labeled = `style=dashed, penwidth=2, color="`+inkRed+`", fontcolor="`+inkRed+`"`, n.cut <= maxCutLabels
+	case text != "":
+		style = `penwidth=2.5, color="` + inkOrange + `", fontcolor="` + inkOrange + `"`
+	case n.states[l.A] == "dead" || n.states[l.B] == "dead":
+		style = `style=dotted, color="#cccccc"`
+	case large && n.state.Mesh && n.cut <= maxBold: // otherwise the working links show the sides of the partition
+		style = `color="#d8d8d8", penwidth=0.6`
+	}
+	b.WriteString("\tn" + l.A.String() + " -> n" + l.B.String() + " [")
+	b.WriteString(style)
+	if text != "" || !n.state.Mesh {
+		from, to := n.at[l.A], n.at[l.B]
+		control := from.toward(to, 0.5)
+		if large && (text != "" || from.distance(to) > 4*nodeRadius) { // a straight line could pass under the nodes between its ends
+			control = control.toward(point{}, 0.45)
+		}
+		from, to = from.toward(control, nodeRadius/from.distance(control)), to.toward(control, nodeRadius/to.distance(control))
+		arrow := ""
+		if oneWay {
+			arrow, to = "e,"+to.String()+" ", to.toward(control, 12/to.distance(control))
+			b.WriteString(", dir=forward")
+		}
+		fmt.Fprintf(b, `, pos="%s%s %s %s %s"`, arrow, from, from.toward(control, 2.0/3), to.toward(control, 2.0/3), to)
+		if text != "" {
+			fmt.Fprintf(b, `, id="link_%s_%s", tooltip=%s`, min(l.A, l.B), max(l.A, l.B), quote(text))
+		}
+		if t := 0.45; text != "" && labeled { // not in the middle, where links cross
+			fmt.Fprintf(b, `, lp="%s", label=<<TABLE BORDER="0" BGCOLOR="white" CELLPADDING="1" CELLSPACING="0"><TR><TD>%s</TD></TR></TABLE>>`,
+				from.toward(control, t).toward(control.toward(to, t), t), strings.ReplaceAll(plain(text), ", ", "<BR/>"))
+		}
+	}
+	b.WriteString("];\n")
+}
+
+// point is a position in points, relative to the center of the network.
+type point struct{ x, y float64 }
+
+func (p point) String() string {
+	return strconv.Itoa(int(math.Round(p.x))) + "," + strconv.Itoa(int(math.Round(p.y)))
+}
+
+func (p point) distance(q point) float64 { return math.Hypot(q.x-p.x, q.y-p.y) }
+
+// toward returns the point that lies a share of the way from p to q.
+func (p point) toward(q point, share float64) point {
+	return point{p.x + share*(q.x-p.x), p.y + share*(q.y-p.y)}
+}
+
+// drawnLinks returns the links between the nodes of s. The faulty ones come last, so that they are drawn on top.
+func drawnLinks(s picture.State) []picture.Link {
+	known := states(s)
+	listed := slices.DeleteFunc(normalizeLinks(s.Links), func(l picture.Link) bool {
+		_, a := known[l.A]
+		_, b := known[l.B]
+		return !a || !b
+	})
+	var all []picture.Link
+	for i, a := range s.Nodes {
+		for _, b := range s.Nodes[i+1:] {
+			if s.Mesh && !slices.ContainsFunc(listed, func(l picture.Link) bool { return l.A == a.ID && l.B == b.ID }) {
+				all = append(all, picture.Link{A: a.ID, B: b.ID})
+			}
+		}
+	}
+	return append(all, listed...)
+}
+
+// placeNodes puts the nodes on an ellipse, clockwise from the top. Those of a topology are in depth-first order, in which the links
+// of a line, a ring or a tree do not cross.
+func placeNodes(s picture.State, links []picture.Link) map[message.NodeID]point {
+	n := float64(len(s.Nodes))
+	radius, stretch := max(130, n*(2*nodeRadius+12)/(2*math.Pi)), 1.0
+	if n > maxSmall {
+		radius, stretch = max(radius, 170), 1.6 // wide, like a screen
+	} else if n > 5 {
+		radius = 26 * n // leaves space for a label between neighbors
+	}
+	at := make(map[message.NodeID]point, len(s.Nodes))
+	var visit func(message.NodeID)
+	visit = func(id message.NodeID) {
+		if _, placed := at[id]; placed {
+			return
+		}
+		sin, cos := math.Sincos(2 * math.Pi * float64(len(at)) / n)
+		at[id] = point{radius * stretch * sin, radius * cos}
+		for _, l := range links {
+			if !s.Mesh && (l.A == id || l.B == id) {
+				visit(l.A + l.B - id)
+			}
+		}
+	}
+	for _, x := range s.Nodes {
+		visit(x.ID)
+	}
+	return at
+}
+
+// nodeLabel shows a node's name, with its state if it is not alive, and otherwise with the companies that it leads.
+func nodeLabel(n picture.Node) string {
+	detail := ""
+	switch leads := unique(n.Leads); {
+	case n.State != alive:
+		detail = stateWord(n.State)
+	case n.CatchingUp:
+		detail = "catching up"
+	case len(leads) > 2:
+		detail = signLead + " " + list(leads[:2]) + "…"
+	case len(leads) > 0:
+		detail = signLead + " " + list(leads)
+	}
+	if detail == "" {
+		return bold("n" + n.ID.String())
+	}
+	return bold("n"+n.ID.String()) + "<BR/>" + tagged(`FONT POINT-SIZE="10"`, plain(cut(detail, 12)))
+}
+
+func nodeStyle(n picture.Node) string {
+	switch n.State {
+	case alive:
+		return `fillcolor="` + fillOwn + `", color="` + fillLead + `"`
+	case "dead":
+		return `fillcolor="` + fillRed + `", color="` + inkRed + `", style="filled,dashed"`
+	}
+	return `fillcolor="` + fillWarn + `", color="` + inkOrange + `"`
+}
+
+// networkLegend explains the lines that the network has, other than working links.
+func networkLegend(s picture.State) string {
+	var parts []string
+	if slices.ContainsFunc(s.Links, func(l picture.Link) bool { return l.Cut }) {
+		parts = append(parts, coloured(inkRed, "dashed link: cut"))
+	}
+	if slices.ContainsFunc(s.Links, func(l picture.Link) bool { return !l.Cut && linkText(l) != "" }) {
+		parts = append(parts, coloured(inkOrange, "thick link: slow or lossy"))
+	}
+	return strings.Join(parts, "; ")
+}
