@@ -107,11 +107,12 @@ func byPage(blocks []block) map[string][]block {
 	return groups
 }
 
-// promptPattern matches the shell's prompt at the start of a line.
-var promptPattern = regexp.MustCompile(`^dmalloc n\d+[^>]*> ?`)
+// promptPattern matches the shell's prompt at the start of a line, or that of one of the lessons' Python programs.
+var promptPattern = regexp.MustCompile(`^(dmalloc n\d+[^>]*|[AB]>>)> ?`)
 
 // An exchange is a command of a console block, with the output that the page shows for it.
 type exchange struct {
+	prompt  string
 	command string
 	output  []string
 }
@@ -119,7 +120,7 @@ type exchange struct {
 func (b block) exchanges() (all []exchange) {
 	for _, line := range b.lines {
 		if prompt := promptPattern.FindString(line); prompt != "" || all == nil {
-			all = append(all, exchange{command: line[len(prompt):]})
+			all = append(all, exchange{prompt: prompt, command: line[len(prompt):]})
 		} else {
 			all[len(all)-1].output = append(all[len(all)-1].output, line)
 		}
@@ -151,10 +152,10 @@ func mask(text string) string {
 // traceRow matches a row of a trace up to the end of its first event. Whether a second one shares the row depends on timing.
 var traceRow = regexp.MustCompile(`(?m)^ *\d+\.\d{3} +(?:\d+ +)?(?:shell|n\d+)(?: -> \S+)? +([^,\r\n]*).*\n?`)
 
-// cutTrace removes the rows of a trace from text, and returns their events without the numbers.
+// cutTrace removes the rows of a trace from text, and returns their events without the numbers of nodes, terms and entries.
 func cutTrace(text string) (rest string, events []string) {
 	for _, row := range traceRow.FindAllStringSubmatch(text, -1) {
-		events = append(events, regexp.MustCompile(`\b\d+\b`).ReplaceAllString(row[1], "N"))
+		events = append(events, regexp.MustCompile(`\d+(-\d+)?`).ReplaceAllString(strings.ReplaceAll(row[1], "entries", "entry"), "N"))
 	}
 	return traceRow.ReplaceAllString(text, ""), events
 }

@@ -125,7 +125,7 @@ func TestPagesShell(t *testing.T) {
 func TestPagesConsole(t *testing.T) {
 	t.Parallel()
 	for _, b := range ofKind(t, "console") {
-		if slices.Contains(terminalPages, b.page) {
+		if slices.Contains(terminalPages, b.page) || b.page == lessonsPage {
 			continue
 		}
 		t.Run(b.page, func(t *testing.T) {

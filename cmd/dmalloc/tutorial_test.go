@@ -17,6 +17,9 @@ import (
 // terminalPages are the pages whose console blocks form one session that a newcomer types.
 var terminalPages = []string{"README.md", "docs/tutorial.md"}
 
+// lessonsPage is also one session, which TestLessons plays.
+const lessonsPage = "docs/lessons.md"
+
 // The first session and the tutorial work line by line at a terminal of 24 rows: no command asks a question or opens the
 // pager, either of which would swallow the next line, and each prints what the page shows.
 func TestTutorial(t *testing.T) {
@@ -32,9 +35,8 @@ func TestTutorial(t *testing.T) {
 				t.Fatal("the page has no session")
 			}
 			term := openTerminal(t, startArguments(t, page))
-			// Replacement is the only thing that a cluster does by itself while a reader pauses. The README's session mentions it.
-			if status := term.step("status", false); page != "README.md" && !strings.Contains(status, "dead nodes are never replaced") {
-				t.Errorf("the page's results depend on the reader's pace:\n%s", status)
+			if page != "README.md" { // its session shows the announcement of the replacement
+				term.requireFixedOwners()
 			}
 			for _, b := range blocks[page] {
 				for _, e := range b.exchanges() {
@@ -64,6 +66,7 @@ func startArguments(t *testing.T, page string) []string {
 // shellTerminal is the shell of a cluster on a pseudo-terminal.
 type shellTerminal struct {
 	t      *testing.T
+	cmd    *exec.Cmd
 	tty    *os.File
 	output chan string
 	paste  bool // whether the last line was pasted; lines are typed and pasted in turn
@@ -82,7 +85,7 @@ func openTerminal(t *testing.T, arguments []string) *shellTerminal {
 	if err != nil {
 		t.Fatal(err)
 	}
-	term := &shellTerminal{t: t, tty: tty, output: make(chan string)}
+	term := &shellTerminal{t: t, cmd: cmd, tty: tty, output: make(chan string)}
 	go func() {
 		defer close(term.output)
 		buffer := make([]byte, 4096)
@@ -105,6 +108,13 @@ func openTerminal(t *testing.T, arguments []string) *shellTerminal {
 	})
 	term.readUntil(func(lines []string) bool { return isPrompt(lines[len(lines)-1]) })
 	return term
+}
+
+// requireFixedOwners checks that a reader may pause between steps. Replacing dead nodes is all that a cluster does by itself.
+func (term *shellTerminal) requireFixedOwners() {
+	if status := term.step("status", false); !strings.Contains(status, "dead nodes are never replaced") {
+		term.t.Errorf("the page's results depend on the reader's pace:\n%s", status)
+	}
 }
 
 // step runs a command of the page and returns its output.
