@@ -22,7 +22,11 @@ func onVerb() Verb {
 
 // endOn makes `on` end where the command inside it ends, so that more commands can follow on the line.
 func (c *Command) endOn() {
-	if c.Verb.Name != "on" || peek(strings.TrimLeft(c.Tail, Spaces)).Text == "on" {
+	if c.Verb.Name != "on" {
+		return
+	}
+	rest := strings.TrimLeft(c.Tail, Spaces)
+	if v, err := find(peek(rest).Text); err != nil || v.Name == "on" || v.Name == traceVerb { // nesting would recurse without a bound
 		return
 	}
 	if inner, err := parseNext(c.Tail); err == nil && inner.more {
@@ -42,6 +46,8 @@ func (s *Shell) runOn(c *Call) (Result, error) {
 		return Result{}, err
 	case cmd.Verb == nil:
 		return Result{}, c.Usage("missing the command to run on node %s", node)
+	case cmd.traced:
+		return Result{}, message.Errorf(message.InvalidArgument, "cannot trace inside `on`: put `trace` first, as in `trace on 0 r _ 5`")
 	case !slices.Contains(onCommands, cmd.Verb.Name):
 		return Result{}, message.Errorf(message.InvalidArgument, "cannot run `%s` on one node: `on` accepts %s", cmd.Verb.Name, strings.Join(onCommands, ", "))
 	case s.Tx != nil:

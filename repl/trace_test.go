@@ -17,6 +17,8 @@ func TestTracePrefix(t *testing.T) {
 		{"trace off # quiet", "trace", "", false},
 		{"trace m 1; t", "m", " t", true},
 		{"trace w _ 3 a;b", "w", "", true},
+		{"trace on 0 r _ 5; t", "on", " t", true},
+		{strings.Repeat("on 0 trace ", 500_000), "on", "", false},
 		{strings.Repeat("trace ", 1000) + "t", "t", "", true},
 	} {
 		if c, err := parseNext(x.line); err != nil || c.Verb.Name != x.verb || c.next != x.next || c.traced != x.traced {

@@ -240,9 +240,9 @@ var shellMasks = []struct {
 }{
 	{"", regexp.MustCompile(`"ms":([\d.]+)}\n`), "0"},
 	{"", regexp.MustCompile(`(?m)(?:caught up|:7000|left the cluster) in ([\d.]+m?s)`), "<time>"},
-	{"m ", regexp.MustCompile(` index (\d+),`), "17"},
+	{"m ", regexp.MustCompile(`(?:entry |"index":)(\d+)`), "17"},
 	{"release", regexp.MustCompile(`, token (\d+)\)`), "17"},
-	{"m ", regexp.MustCompile(`( +[\d.]+) ms  `), "<time>"},
+	{"m ", regexp.MustCompile(`"term":(\d+)`), "2"},
 	{"snap restore", regexp.MustCompile(` in ([\d.]+ s);`), "<time>"},
 	{"snap", regexp.MustCompile(`\b([0-9a-f]{8}(?:[0-9a-f]{56})?)\b`), ""},
 	{"reg", regexp.MustCompile(`(?:\d\.|"writer":")([0-9a-f]{8}(?:[0-9a-f]{24})?)\b`), ""},

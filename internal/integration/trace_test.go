@@ -14,6 +14,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/lab/drill"
 	"dmalloc/internal/server/recorder"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -136,6 +137,7 @@ func TestTraceWriteAndRead(t *testing.T) {
 }
 
 func TestTraceElectionAndCatchUp(t *testing.T) {
+	slow.Skip(t)
 	testcluster.Run(t, func(t *testing.T) {
 		s := newTraceShell(t, testcluster.Companies(1))
 		r := s.trace("lead all -\ntrace kill 0")
@@ -184,6 +186,17 @@ func TestTraceOfFailedWriteShowsDrops(t *testing.T) {
 	})
 }
 
+func TestTraceShowsOverwrittenEntry(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		s := newTraceShell(t, testcluster.Companies(1))
+		s.expect(s.trace("lead all -\npartition 0|1,2\ntrace on 0 w _ 2 hi"), "shell>0 request: WRITE", "0 sync", "0 step_down")
+		s.expect(s.trace("w _ 2 ok\ntrace heal"), "[12]>0 append", "0 sync: .*overwriting its own entry")
+		if out := s.run("table", "on 0 trace r _ 2"); !strings.Contains(out, "put `trace` first") {
+			t.Error(out)
+		}
+	})
+}
+
 func TestTracePhasesAndRecall(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		s := newTraceShell(t, testcluster.Companies(2))
@@ -218,13 +231,4 @@ func TestTraceTextAndGraph(t *testing.T) {
 			}
 		}
 	})
-}
-
-// The index and the term in the trace of a transcript depend on how the cluster started.
-func init() {
-	for pattern, with := range map[string]string{`(?:entry |"index":)(\d+)`: "17", `"term":(\d+)`: "2"} {
-		mask := shellMasks[0]
-		mask.prefix, mask.pattern, mask.with = "m ", regexp.MustCompile(pattern), with
-		shellMasks = append(shellMasks, mask)
-	}
 }
