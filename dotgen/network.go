@@ -180,7 +180,7 @@ func nodeLabel(n picture.Node) string {
 	case n.State != alive:
 		detail = stateWord(n.State)
 	case n.CatchingUp:
-		detail = "catching up"
+		detail = "behind"
 	case len(leads) > 2:
 		detail = signLead + " " + list(leads[:2]) + "…"
 	case len(leads) > 0:

@@ -49,7 +49,7 @@ func TestGraphRereadsOnlyChangedCompanies(t *testing.T) {
 	s := state(3)
 	s.Companies[1].State, s.Companies[1].Leader = health.Unavailable, nil
 	dot, err := d.Render(t.Context(), s)
-	if err != nil || !strings.Contains(dot, "3 allocations (not loaded)") || !strings.Contains(dot, "company 1: unavailable") || read.Load() != 2 {
+	if err != nil || !strings.Contains(dot, "3 allocations, unavailable") || !strings.Contains(dot, "company 1: unavailable") || read.Load() != 2 {
 		t.Errorf("%v, read %d times:\n%s", err, read.Load(), dot)
 	}
 	if _, err := h.Graph(t.Context(), "moon"); message.CodeOf(err) != message.InvalidArgument {
