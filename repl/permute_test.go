@@ -28,7 +28,7 @@ var sampleValues = map[string]string{
 	"JSON": `{"text": "a b"}`, "DOCUMENT": "todo/a", "NAMESPACE": "todo", "ENTRY": "@0", "TARGET": "b", "TOOL": "hash", "PAGER": "live",
 	"URL": "http://hq.example:8000", "LABEL": "label", "WORD": "word", "LINE": "nodes", "DURATION": "5s", "TIME": "5s", "LENGTH": "1s",
 	"OFFSET": "+2s", "GROUPS": "0|1", "PERCENT": "10%", "SHARE": "10%", "LIE": "old", "LIST": "kill", "JOB": "sum", "MODULE": "words",
-	"NAME": "timing", "VALUE": "on", "COMMAND": "m",
+	"NAME": "timing", "VALUE": "on", "COMMAND": "nodes",
 }
 
 // sample is a valid command made from a form, with every optional part.

@@ -51,11 +51,11 @@ func failed(t *testing.T, out, errs string, want int) {
 // that it names, and nodes in the state that it expects.
 func TestHelpExamples(t *testing.T) {
 	t.Parallel()
-	before := map[string]string{"revive 2": "kill 2", "revive 2 --wipe --yes": "kill 2", "resume 1": "pause 1",
+	before := map[string]string{"revive 2": "kill 2", "revive 2 --wipe --yes": "kill 2", "resume 1": "pause 1", "revive all": "kill 2", "resume all": "pause 1",
 		"commit": "begin", "abort": "begin", "disk full 2": "kill 2", "corrupt 2": "kill 2", "corrupt 2 --seed 7": "kill 2",
 		"release 0x500000001000": "lease 0x500000001000 w", "release _": "lease _ w",
 		"page 0x500000001000": "map 0x500000001000", "receipt": "set receipts on; add 0x500000001000 1"}
-	after := map[string]string{"begin": "commit", "kill 2": "revive 2", "kill 2 --yes": "revive 2", "kill 2 --power": "revive 2", "pause 1": "resume 1", "set output json": "set output json",
+	after := map[string]string{"begin": "commit", "kill 2": "revive 2", "kill leader": "revive all", "trace kill 0": "revive 0", "kill 1 2 --yes": "revive 1 2", "kill 2 --power": "revive 2", "pause 1": "resume 1", "set output json": "set output json",
 		"disk full 2": "heal; revive 2", "corrupt 2": "revive 2 --wipe --yes", "corrupt 2 --seed 7": "revive 2 --wipe --yes",
 		"kill 2 --for 5s": "revive 2", "pause 1 --for 5s": "resume 1", "partition 0,1|2": "heal", "partition 0>1": "heal", "partition 0|1|2 --for 5s": "heal"}
 	lines := []string{"m 12k"}
@@ -65,6 +65,8 @@ func TestHelpExamples(t *testing.T) {
 		switch {
 		case example == "exit" || example == "quit" || strings.HasPrefix(example, "echo") || strings.HasPrefix(example, "set output") || example == "heal 3" || strings.HasPrefix(example, "recover") || example == "again":
 			continue // they end the session, print no answer, or need the number of a fault that lasts, a company that has lost its majority, or a request that got no answer
+		case example == "graph" || example == "graph cluster":
+			continue // they open a window; package admin tests them with a fake xdot
 		case strings.Contains(example, "--token"):
 			continue // it needs the token of a lock that is held
 		case strings.HasPrefix(example, "f "):
