@@ -176,6 +176,7 @@ func (c *Command) check() error {
 		return err
 	}
 	c.joinSizes()
+	c.joinGroups()
 	matches := slices.DeleteFunc(c.candidates(), func(f form) bool { return !f.accepts(c.Args, c.HasTail) })
 	if len(matches) == 0 {
 		return c.argumentMismatch()

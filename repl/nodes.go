@@ -24,6 +24,26 @@ var nodeTokens = []string{"ID", "NODE", "A", "B"}
 // groupMember matches one node in a list or a partition.
 var groupMember = regexp.MustCompile(`[^,|>]+`)
 
+var (
+	groupWord    = regexp.MustCompile(`^([nN]?\d+|` + leaderWord + `|[,|>\s])+$`) // a part of a partition, unlike a stray duration
+	groupPadding = regexp.MustCompile(`\s*([,|>])\s*`)
+)
+
+// joinGroups makes one word of a partition that has spaces, as in `n0 | n1 n2`. A space between two nodes stands for a comma.
+func (c *Command) joinGroups() {
+	if !slices.ContainsFunc(c.candidates(), func(f form) bool { return len(f.words) == 1 && f.words[0].text == "GROUPS" }) {
+		return
+	}
+	var parts []string
+	for len(parts) < len(c.Args) && groupWord.MatchString(c.Args[len(parts)].Text) {
+		parts = append(parts, c.Args[len(parts)].Text)
+	}
+	if len(parts) > 0 {
+		nodes := strings.Fields(groupPadding.ReplaceAllString(strings.Join(parts, " "), "$1"))
+		c.Args = slices.Concat([]Word{{Text: strings.Join(nodes, ",")}}, c.Args[len(parts):])
+	}
+}
+
 // resolveNodes rewrites n1 and leader as numbers, and splits 1,2 into two arguments where a form takes several nodes. It leaves
 // invalid words for the command to report.
 func (s *Shell) resolveNodes(c *Call) (err error) {
