@@ -143,6 +143,9 @@ func detectorVerdict(id message.NodeID, statuses map[message.NodeID]message.Node
 			}
 		}
 	}
+	if _, answers := statuses[id]; answers && len(votes) > 0 {
+		votes["alive"]++ // its own vote, so that the majority side of a partition is not outvoted
+	}
 	for s, n := range votes {
 		if n > votes[state] || n == votes[state] && s > state {
 			state = s

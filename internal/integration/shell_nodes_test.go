@@ -25,6 +25,10 @@ func TestShellNodeArguments(t *testing.T) {
 			{"pause n3,4", "nodes 3,4 paused"},
 			{"resume all", "nodes 3,4 resumed"},
 			{"lead 1 0; partition leader|n1,2; heal", "ended fault 1: partition 0|1,2"},
+			{"partition n0 | n1 n2; heal", "ended fault 2: partition 0|1,2"},
+			{"partition 0, 1 > 2 --for 5s; heal", "ended fault 3: partition 0,1>2"},
+			{"partition 0 1", "expected at least two groups"},
+			{"partition 0 | | 1", "a group or a node ID is empty"},
 			{"kill 0; kill 0 1 2", "nodes 1,2 killed\ncompanies 0,1 have no leader"},
 			{"kill leader", "company 1 has no leader now"},
 			{"revive 0", "but cannot catch up yet\nno majority is reachable in company 1"},
@@ -56,6 +60,25 @@ func TestShellReportsReplacement(t *testing.T) {
 			status, out, said := l.run(repl.Options{}, c[0])
 			if said = shellProgress.ReplaceAllString(said, ""); status != repl.ExitOK || !slices.Equal(sortedLines(said), sortedLines(c[1])) {
 				t.Errorf("%s: want %q, got status %d and\n%s%s", c[0], c[1], status, out, said)
+			}
+		}
+	})
+}
+
+// The failure detectors of the minority must not make the majority look dead.
+func TestShellShowsBothSidesOfAPartition(t *testing.T) {
+	slow.Skip(t)
+	testcluster.Run(t, func(t *testing.T) {
+		l := newShellLauncher(t, 5, testcluster.Companies(1))
+		for _, c := range [][2]string{
+			{"partition 0,1,2|3,4; sleep 20s; status", "node 3 alive reported as dead by nodes 0,1,2"},
+			{"status", "3 of 5 nodes and "},
+			{"nodes", "0 alive alive"},
+			{"companies", "nodes 0,1,2 and nodes 3,4 are partitioned from each other"},
+		} {
+			_, out, said := l.run(repl.Options{}, c[0])
+			if squeeze := func(s string) string { return strings.Join(strings.Fields(s), " ") }; !strings.Contains(squeeze(out+said), squeeze(c[1])) {
+				t.Errorf("%s: want %q in\n%s%s", c[0], c[1], out, said)
 			}
 		}
 	})

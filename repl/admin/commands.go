@@ -90,6 +90,9 @@ func companies(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		r.Note += underReplicatedNote(*x)
 	}
+	if report, err := s.Heap.Status(c.Ctx); err == nil && len(report.Partition) > 0 { // the note is optional
+		r.Note += strings.Join(report.Partition, "; ") + "; run `status` to see which companies are available; "
+	}
 	var chosen []repl.Field
 	if d := s.QuickDirectory(c); d != nil {
 		if id, some := d.ActiveMaster(); some {

@@ -98,7 +98,11 @@ func nodeProblems(n health.Node) string {
 	default:
 		problems = append(problems, "unreachable")
 	}
-	if n.Detector == "suspect" || n.Detector == "dead" {
+	switch {
+	case n.Detector != "suspect" && n.Detector != "dead":
+	case n.Answers:
+		problems = append(problems, "reported as "+n.Detector+" by "+format.NodesText(n.DetectedBy))
+	default:
 		problems = append(problems, "the failure detector reports it as "+n.Detector)
 	}
 	if n.CatchingUp {

@@ -21,11 +21,12 @@ type evaluator struct {
 	cache            *Memory
 	d                *message.Directory
 	states           map[message.NodeID]string
-	cuts             Cuts               // by injected faults, or by the loss of a relay
-	mayBePartitioned bool               // the failure detectors suggest that other links are cut too
-	neighbors        [][]message.NodeID // by node; computed on first use
-	relays           []bool             // by node
-	full             string             // which companies are nearly full, for the verdict
+	cuts             Cuts                // by injected faults, or by the loss of a relay
+	mayBePartitioned bool                // the failure detectors suggest that other links are cut too
+	neighbors        [][]message.NodeID  // by node; computed on first use
+	relays           []bool              // by node
+	unnoticed        []message.CompanyID // their owners still follow a leader that is lost
+	full             string              // which companies are nearly full, for the verdict
 	report           Report
 }
 
@@ -72,7 +73,8 @@ func (j *evaluator) nodes() {
 		}
 		answers = answers && state == "alive" // a reply may have been in flight when the process stopped
 		j.states[n.ID] = state
-		x := Node{ID: n.ID, State: state, Answers: answers, Detector: j.detectorState(n.ID)}
+		x := Node{ID: n.ID, State: state, Answers: answers}
+		x.Detector, x.DetectedBy = j.detectorState(n.ID, answers)
 		if answers {
 			x.CatchingUp, x.DiskFree, x.Version, x.Memory = !s.CaughtUp, s.DiskFree, s.Version, s.Memory
 			if u := s.MemoryUse; u != nil {
@@ -103,15 +105,20 @@ func (j *evaluator) answers(n message.NodeID) (message.NodeStatus, bool) {
 	return s, ok && j.states[n] == "alive"
 }
 
-// detectorState returns the state of a node that most of the other nodes' failure detectors report.
-func (j *evaluator) detectorState(id message.NodeID) string {
-	votes := map[string]int{}
+// detectorState returns the state of a node that most failure detectors report, and the other nodes that report it. A node that
+// answers counts itself as alive. Otherwise the minority side of a partition could tie with the rest of the majority side.
+func (j *evaluator) detectorState(id message.NodeID, answers bool) (string, []message.NodeID) {
+	votes, by := map[string]int{}, map[string][]message.NodeID{}
 	for _, n := range j.d.Nodes {
 		for _, b := range j.v.Statuses[n.ID].Detector {
 			if b.Node == id && n.ID != id {
 				votes[b.State]++
+				by[b.State] = append(by[b.State], n.ID)
 			}
 		}
+	}
+	if answers && len(votes) > 0 {
+		votes["alive"]++
 	}
 	best := ""
 	for state, n := range votes {
@@ -119,7 +126,7 @@ func (j *evaluator) detectorState(id message.NodeID) string {
 			best = state
 		}
 	}
-	return best
+	return best, by[best]
 }
 
 func (j *evaluator) cluster() {
@@ -218,7 +225,7 @@ func (j *evaluator) verdict(needs []need) {
 		parts = append(parts, companies(split)+" no majority of owners that can reach each other")
 	}
 	if len(leaderless) > 0 {
-		parts = append(parts, companies(leaderless)+" a majority but no leader yet ("+j.noLeaderReason()+")")
+		parts = append(parts, companies(leaderless)+" a majority but no leader yet ("+j.noLeaderReason(leaderless...)+")")
 	}
 	if n := r.Registers.Unavailable; n > 0 {
 		lack := "have no quorum"
@@ -291,12 +298,17 @@ func (j *evaluator) died() (all []message.NodeID) {
 	return all
 }
 
-// noLeaderReason explains why a company with a majority has no leader.
-func (j *evaluator) noLeaderReason() string {
-	if j.mayBePartitioned {
-		return "an election is in progress, or the network is partitioned"
+// noLeaderReason explains why companies with a majority have no leader. An owner that knows no leader may be campaigning, or may
+// just have started, and its status does not say which.
+func (j *evaluator) noLeaderReason(ids ...message.CompanyID) string {
+	reason := "waiting for an election timeout"
+	if slices.ContainsFunc(ids, func(id message.CompanyID) bool { return !slices.Contains(j.unnoticed, id) }) {
+		reason = "an election is due or in progress"
 	}
-	return "an election is in progress"
+	if j.mayBePartitioned {
+		reason += ", or the network is partitioned"
+	}
+	return reason
 }
 
 // degradedReasons explains why an available cluster is not healthy.

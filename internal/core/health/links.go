@@ -24,11 +24,11 @@ func (j *evaluator) search(needs []need) (sets [][]message.NodeID, exact bool) {
 		var found [][]message.NodeID
 		full := false
 		forEachSubset(down, size, func(set []message.NodeID) bool {
-			back := j.reachableWith(set)
+			back, component := j.reachableWith(set), j.islands(set)
 			if budget -= len(needs) + len(j.d.Nodes); budget <= 0 {
 				return false
 			}
-			if slices.ContainsFunc(needs, func(n need) bool { return !satisfied(n, back) }) {
+			if slices.ContainsFunc(needs, func(n need) bool { return !satisfied(n, back) || !joined(n, component) }) {
 				return true
 			}
 			if full = len(found) == maxSets; !full {
@@ -43,8 +43,23 @@ func (j *evaluator) search(needs []need) (sets [][]message.NodeID, exact bool) {
 			break
 		}
 	}
-	sets, _ = minimalSets(needs) // ignore the topology
+	sets, _ = minimalSets(slices.DeleteFunc(needs, func(n need) bool { return n.k <= 0 })) // ignore the topology
 	return sets, false
+}
+
+// joined reports whether one component of the network has enough of a need's members.
+func joined(n need, component func(message.NodeID) message.NodeID) bool {
+	if len(n.with) == 0 {
+		return true
+	}
+	members := map[message.NodeID]int{}
+	for _, x := range slices.Concat(n.with, n.of) {
+		c := component(x)
+		if members[c]++; members[c] >= n.k+len(n.with) {
+			return true
+		}
+	}
+	return false
 }
 
 // reachableWith returns the nodes that would respond if those in set returned: all that have a path to a node that responds now

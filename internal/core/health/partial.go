@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 
 	"dmalloc/message"
 )
@@ -50,27 +51,10 @@ const maxNamedViewers = 5
 // cutByTopology adds the pairs of responding nodes to j.cuts that have no path of running nodes between them. Only a caller with
 // direct connections to the nodes gets replies from both nodes of such a pair.
 func (j *evaluator) cutByTopology() {
-	links := j.d.Links()
-	if len(links) == 0 {
+	if len(j.d.Links()) == 0 {
 		return
 	}
-	parent := map[message.NodeID]message.NodeID{} // a union-find forest
-	var root func(message.NodeID) message.NodeID
-	root = func(n message.NodeID) message.NodeID {
-		if up, ok := parent[n]; ok {
-			parent[n] = root(up)
-			return parent[n]
-		}
-		return n
-	}
-	relays := func(n message.NodeID) bool {
-		return j.states[n] != "" && j.states[n] != "dead" && j.states[n] != "paused"
-	}
-	for _, e := range links {
-		if a, b := root(e.A), root(e.B); a != b && relays(e.A) && relays(e.B) {
-			parent[a] = b
-		}
-	}
+	root := j.islands(nil)
 	groups := map[message.NodeID][]message.NodeID{}
 	for _, n := range j.report.Nodes {
 		if n.Answers {
@@ -84,4 +68,27 @@ func (j *evaluator) cutByTopology() {
 			}
 		}
 	}
+}
+
+// islands returns a function that has the same result for all nodes with a path of running nodes between them, if those in
+// revived were running too.
+func (j *evaluator) islands(revived []message.NodeID) func(message.NodeID) message.NodeID {
+	parent := map[message.NodeID]message.NodeID{} // a union-find forest
+	var root func(message.NodeID) message.NodeID
+	root = func(n message.NodeID) message.NodeID {
+		if up, ok := parent[n]; ok {
+			parent[n] = root(up)
+			return parent[n]
+		}
+		return n
+	}
+	relays := func(n message.NodeID) bool {
+		return j.states[n] != "" && j.states[n] != "dead" && j.states[n] != "paused" || slices.Contains(revived, n)
+	}
+	for _, e := range j.d.Links() {
+		if a, b := root(e.A), root(e.B); a != b && relays(e.A) && relays(e.B) {
+			parent[a] = b
+		}
+	}
+	return root
 }

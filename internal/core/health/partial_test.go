@@ -1,7 +1,9 @@
 package health
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"dmalloc/message"
@@ -38,5 +40,28 @@ func TestDeadRelayCutsNodesOff(t *testing.T) {
 	r := Evaluate(without(v, "dead", 1))
 	if r.Companies[0].State != Unavailable || !slices.Contains(r.Warnings, "node 0 and nodes 2,3,4 are partitioned from each other") {
 		t.Errorf("the directory is %s, with the warnings %q", r.Companies[0].State, r.Warnings)
+	}
+}
+
+// The hub of a star is the node to revive, even for the companies that it does not own.
+func TestDeadRelayIsNamed(t *testing.T) {
+	star := func(state string, down ...int) Report {
+		v := healthyView(5)
+		v.Directory.Settings.Topology = []message.Edge{{A: 0, B: 4}, {A: 1, B: 4}, {A: 2, B: 4}, {A: 3, B: 4}}
+		return Evaluate(without(v, state, down...))
+	}
+	for state, advice := range map[string]string{"dead": "; revive 4", "paused": "; resume 4"} {
+		r := star(state, 4)
+		if fmt.Sprint(r.Revive) != "[[4]]" || !strings.HasSuffix(r.Verdict, advice) {
+			t.Errorf("%s: %v, %s", state, r.Revive, r.Verdict)
+		}
+		for _, c := range r.Companies {
+			if fmt.Sprint(c.Revive) != "[[4]]" || !strings.HasSuffix(c.Why, advice) {
+				t.Errorf("%s: company %s: %v, %s", state, c.ID, c.Revive, c.Why)
+			}
+		}
+	}
+	if c := star("dead", 0, 1, 2, 4).Companies[0]; fmt.Sprint(c.Revive) != "[[0 4] [1 4] [2 4]]" {
+		t.Errorf("the directory, with the owners %v: %v", c.Owners, c.Revive)
 	}
 }

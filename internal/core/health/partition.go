@@ -1,6 +1,7 @@
 package health
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -17,7 +18,7 @@ func (j *evaluator) warnPartitions() {
 		}
 	}
 	if groups := connectedGroups(living, j.cuts); len(groups) > 1 {
-		j.warn("%s are partitioned from each other", describeGroups(groups))
+		j.warnPartition("%s are partitioned from each other", describeGroups(groups))
 		return
 	}
 	held := Cuts{}
@@ -35,7 +36,7 @@ func (j *evaluator) warnPartitions() {
 	}
 	if groups := connectedGroups(living, held); len(groups) > 1 {
 		j.mayBePartitioned = true
-		j.warn("%s consider each other dead: the network between them is partitioned, or was until a moment ago", describeGroups(groups))
+		j.warnPartition("%s consider each other dead: the network between them is partitioned, or was until a moment ago", describeGroups(groups))
 		return
 	}
 	for _, n := range j.report.Nodes {
@@ -45,11 +46,16 @@ func (j *evaluator) warnPartitions() {
 		}
 		switch {
 		case len(cut) > 0:
-			j.warn("node %s and %s cannot reach each other", n.ID, nodes(cut))
+			j.warnPartition("node %s and %s cannot reach each other", n.ID, nodes(cut))
 		case n.Answers && (n.Detector == "suspect" || n.Detector == "dead"):
 			j.warn("node %s is responding, but the failure detector reports it as %s: its links may be slow or cut", n.ID, n.Detector)
 		}
 	}
+}
+
+func (j *evaluator) warnPartition(format string, args ...any) {
+	j.warn(format, args...)
+	j.report.Partition = append(j.report.Partition, fmt.Sprintf(format, args...))
 }
 
 // describeGroups formats groups of nodes: "nodes 0,1 and nodes 2,3,4".

@@ -58,7 +58,7 @@ func (j *evaluator) company(d *message.Company) (Company, []need) {
 		}
 	}
 	j.cutOff(&c, serving)
-	return c, j.setState(&c, len(serving), absent)
+	return c, j.setState(&c, slices.Sorted(maps.Keys(serving)), absent)
 }
 
 // cutOff finds the serving owners that cannot reach the leader or, if there is none, a majority.
@@ -73,6 +73,10 @@ func (j *evaluator) cutOff(c *Company, serving map[message.NodeID]message.Replic
 			c.CutOff = append(c.CutOff, n)
 		}
 	}
+	// An owner forgets its leader when it begins an election.
+	if c.Leader == nil && !slices.ContainsFunc(able, func(n message.NodeID) bool { return serving[n].Leader == nil }) {
+		j.unnoticed = append(j.unnoticed, c.ID)
+	}
 }
 
 func replica(s message.NodeStatus, c message.CompanyID, id uint64) (message.ReplicaStatus, bool) {
@@ -85,9 +89,13 @@ func replica(s message.NodeStatus, c message.CompanyID, id uint64) (message.Repl
 }
 
 // setState derives a company's state from its classified owners.
-func (j *evaluator) setState(c *Company, serving int, absent []message.NodeID) []need {
-	majority := len(c.Owners)/2 + 1
+func (j *evaluator) setState(c *Company, servers, absent []message.NodeID) []need {
+	serving, majority := len(servers), len(c.Owners)/2+1
 	slices.Sort(c.Missing)
+	n := need{k: majority - serving, of: c.Missing}
+	if len(j.d.Settings.Topology) > 0 {
+		n.with = servers
+	}
 	switch {
 	case serving < majority:
 		c.State, c.Leader = Unavailable, nil // a node that still claims to lead cannot commit
@@ -96,7 +104,6 @@ func (j *evaluator) setState(c *Company, serving int, absent []message.NodeID) [
 			why += "; " + c.Why
 		}
 		c.Why = why
-		n := need{majority - serving, c.Missing}
 		if n.k > len(n.of) {
 			c.Why += "; reviving the unreachable owners will not be enough; check the logs of " + nodes(c.Broken)
 			return nil
@@ -106,8 +113,14 @@ func (j *evaluator) setState(c *Company, serving int, absent []message.NodeID) [
 		return []need{n}
 	case c.Leader == nil && len(c.CutOff) == serving:
 		c.State, c.Why = Unavailable, fmt.Sprintf("%d of %d owners available, but none can reach a majority", serving, len(c.Owners))
+		if len(n.with) > 0 && !joined(n, j.islands(nil)) { // a relay is down
+			if sets, _ := j.cachedSearch([]need{n}); len(sets) > 0 {
+				c.Revive, c.Why = sets, c.Why+"; "+alternatives(sets, j.states)
+				return []need{n}
+			}
+		}
 	case c.Leader == nil:
-		c.State, c.Why = Unavailable, "no leader: "+j.noLeaderReason()
+		c.State, c.Why = Unavailable, "no leader: "+j.noLeaderReason(c.ID)
 	case len(c.Missing)+len(c.Broken) > 0:
 		c.State = Degraded
 		if c.Why == "" {
@@ -195,7 +208,7 @@ func (j *evaluator) group(group []message.Member, up map[message.Member]bool) (_
 	slices.Sort(down)
 	switch {
 	case there < want && want-there <= len(down):
-		return Unavailable, 0, need{want - there, down}
+		return Unavailable, 0, need{k: want - there, of: down}
 	case there < want:
 		return Unavailable, 0, need{}
 	case there < len(group):

@@ -72,6 +72,8 @@ type Report struct {
 	// Partial is set if companies that look unavailable may be serving on nodes that did not answer. It says whose view this is.
 	// Show it before the verdict.
 	Partial string `json:"partial,omitempty"`
+	// Partition says which responding nodes cannot reach each other. JSON has it among the warnings.
+	Partition []string `json:"-"`
 	// Certificates are those that need attention. Warnings mentions them, too.
 	Certificates []Expiry `json:"certificates,omitempty"`
 	// OldClients are the nodes that serve a client from before format 6. While there are any, slots do not move automatically.
@@ -112,7 +114,7 @@ type Node struct {
 	ID         message.NodeID `json:"id"`
 	State      string         `json:"state"` // alive, paused, dead, starting, silent (its process runs, and does not answer), unknown
 	Answers    bool           `json:"answers"`
-	Detector   string         `json:"detector"` // the state that most other nodes' failure detectors report; empty if none reports one
+	Detector   string         `json:"detector"` // the state that most failure detectors report; empty if no other node reports one
 	CatchingUp bool           `json:"catching_up"`
 	DiskFree   uint64         `json:"disk_free"` // bytes; 0 where it is not known
 	// Memory is the resident size and MemoryLimit its limit, in bytes; 0 if unknown.
@@ -120,6 +122,8 @@ type Node struct {
 	MemoryLimit uint64 `json:"memory_limit"`
 	Version     string `json:"version"`
 	Clock       *Clock `json:"clock,omitempty"`
+	// DetectedBy lists the other nodes whose failure detectors report Detector.
+	DetectedBy []message.NodeID `json:"-"`
 	// KillCosts says which companies would lose their majority without this node; empty if none would.
 	KillCosts string `json:"kill_costs,omitempty"`
 }

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"slices"
 
 	"dmalloc/message"
@@ -10,6 +11,9 @@ import (
 type need struct {
 	k  int
 	of []message.NodeID // sorted
+	// In a topology, with lists the members that already serve. They count only if they have a path to each other, so a need with
+	// k <= 0 can lack a relay.
+	with []message.NodeID
 }
 
 const (
@@ -43,9 +47,9 @@ func distinct(needs []need) []need {
 		if a.k != b.k {
 			return b.k - a.k
 		}
-		return slices.Compare(a.of, b.of)
+		return cmp.Or(slices.Compare(a.of, b.of), slices.Compare(a.with, b.with))
 	})
-	return slices.CompactFunc(needs, func(a, b need) bool { return a.k == b.k && slices.Equal(a.of, b.of) })
+	return slices.CompactFunc(needs, func(a, b need) bool { return a.k == b.k && slices.Equal(a.of, b.of) && slices.Equal(a.with, b.with) })
 }
 
 // greedy repeatedly adds the node that appears in the most unsatisfied needs, until all are satisfied.

@@ -24,12 +24,12 @@ func TestRestore(t *testing.T) {
 		want  [][]message.NodeID
 	}{
 		"nothing":                    {nil, nil},
-		"one of two":                 {[]need{{1, ids(0, 2)}}, [][]message.NodeID{ids(0), ids(2)}},
-		"two of three":               {[]need{{2, ids(0, 1, 2)}}, [][]message.NodeID{ids(0, 1), ids(0, 2), ids(1, 2)}},
-		"what two have in common":    {[]need{{1, ids(0, 2)}, {1, ids(2, 3)}}, [][]message.NodeID{ids(2)}},
-		"two that have nothing":      {[]need{{1, ids(0)}, {1, ids(3)}}, [][]message.NodeID{ids(0, 3)}},
-		"the greedy answer is worse": {[]need{{1, ids(1, 9)}, {1, ids(1, 8)}, {1, ids(2, 9)}, {1, ids(2, 8)}}, [][]message.NodeID{ids(1, 2), ids(8, 9)}},
-		"the same twice":             {[]need{{1, ids(4)}, {1, ids(4)}}, [][]message.NodeID{ids(4)}},
+		"one of two":                 {[]need{{k: 1, of: ids(0, 2)}}, [][]message.NodeID{ids(0), ids(2)}},
+		"two of three":               {[]need{{k: 2, of: ids(0, 1, 2)}}, [][]message.NodeID{ids(0, 1), ids(0, 2), ids(1, 2)}},
+		"what two have in common":    {[]need{{k: 1, of: ids(0, 2)}, {k: 1, of: ids(2, 3)}}, [][]message.NodeID{ids(2)}},
+		"two that have nothing":      {[]need{{k: 1, of: ids(0)}, {k: 1, of: ids(3)}}, [][]message.NodeID{ids(0, 3)}},
+		"the greedy answer is worse": {[]need{{k: 1, of: ids(1, 9)}, {k: 1, of: ids(1, 8)}, {k: 1, of: ids(2, 9)}, {k: 1, of: ids(2, 8)}}, [][]message.NodeID{ids(1, 2), ids(8, 9)}},
+		"the same twice":             {[]need{{k: 1, of: ids(4)}, {k: 1, of: ids(4)}}, [][]message.NodeID{ids(4)}},
 	} {
 		if got, exact := minimalSets(c.needs); !reflect.DeepEqual(got, c.want) || !exact {
 			t.Errorf("%s: %v (exact %v), want %v", name, got, exact, c.want)
@@ -44,7 +44,7 @@ func TestMinimalSetsAreExact(t *testing.T) {
 		needs := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) need {
 			of := rapid.SliceOfNDistinct(rapid.Map(rapid.IntRange(0, nodes-1), func(i int) message.NodeID { return message.NodeID(i) }), 1, 4, rapid.ID[message.NodeID]).Draw(t, "of")
 			slices.Sort(of)
-			return need{rapid.IntRange(1, len(of)).Draw(t, "k"), of}
+			return need{k: rapid.IntRange(1, len(of)).Draw(t, "k"), of: of}
 		}), 1, 6).Draw(t, "needs")
 		var best [][]message.NodeID
 		for subset := range 1 << nodes {
@@ -75,7 +75,7 @@ func TestMinimalSetsAreExact(t *testing.T) {
 func TestSearchIsBounded(t *testing.T) {
 	var needs []need
 	for i := range 300 {
-		needs = append(needs, need{1, ids(i*7%100, 100+i*11%100, 200+i*13%100)})
+		needs = append(needs, need{k: 1, of: ids(i*7%100, 100+i*11%100, 200+i*13%100)})
 	}
 	sets, exact := minimalSets(needs)
 	if exact || len(sets) == 0 {
