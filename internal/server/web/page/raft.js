@@ -59,6 +59,14 @@ export function logCell(r, index) {
   return index < r.first ? { kind: "compacted", term, text: "s" } : { kind: "unreported", term, text: "·" };
 }
 
+/**
+ * Says how far the panel is behind the rest of the page. A heartbeat and its reply take less than a second, and do not count.
+ * @param {number} ms
+ */
+export function lagText(ms) {
+  return ms < 1000 ? "" : `slow motion: ${Math.round(ms / 1000)} s behind the rest of the page`;
+}
+
 export class RaftPanel {
   /** @type {number | null} the company that is shown; null while the panel is closed */
   company = null;
@@ -215,17 +223,21 @@ export class RaftPanel {
     this.playing &&= this.timeline.at !== null;
     this.painted = now;
     this.at = this.timeline.at ?? this.head();
-    const moments = this.timeline.history.moments;
-    if (this.company !== null && moments.length > 0) {
-      this.paint(moments[this.timeline.history.index(this.at)].state);
+    if (this.company !== null && this.timeline.history.moments.length > 0) {
+      this.paint();
     }
     if (this.playing || (this.stream && this.timeline.at === null)) {
       this.schedule();
     }
   }
 
-  /** @param {State} state */
-  paint(state) {
+  paint() {
+    const scene = this.replay.scene(this.at);
+    const happened = scene?.happened ?? this.at;
+    const { state } = this.timeline.history.moments[this.timeline.history.index(happened)];
+    const lag = lagText(this.at - happened);
+    say(byId("raft-lag"), lag);
+    attribute(byId("raft-lag"), "hidden", lag === "");
     if (this.choice.length !== state.companies.length) {
       this.choice.replaceChildren(...state.companies.map((c) => make("option", { value: c.id }, companyName(c.id))));
     }
@@ -236,7 +248,6 @@ export class RaftPanel {
     say(byId("raft-play"), rewound && !this.playing ? "Play" : "Pause");
     attribute(byId("raft-next"), "disabled", !rewound);
     attribute(this.speed, "disabled", !rewound);
-    const scene = this.replay.scene(this.at);
     const replicas = scene?.replicas ?? [];
     say(byId("raft-status"), this.problem || (!scene ? (rewound ? "Raft was not being recorded at this time." : "Waiting for the replicas …") : scene.omitted ? "The company is too busy to show every message." : ""));
     say(byId("raft-timeout"), !scene ? "" : scene.election < shortestTimer ? `The election timeout of ${span(scene.election)} is too short to show; start a cluster with --learn to see the timers.`

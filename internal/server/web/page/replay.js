@@ -25,8 +25,9 @@ import { kept } from "./state.js";
  *   entries: Entry[], timer: number, run: {began: number, length: number}, grants: number[], unreachable: boolean}} Replica
  */
 /**
- * A message. Its fate is "unknown" until its receiver has recorded it, or a fault has dropped it.
- * @typedef {{event: RaftEvent, start: number, end: number, fate: "unknown" | "arrived" | "dropped"}} Flight
+ * A message. Its fate is "unknown" until its receiver has recorded it, or a fault has dropped it. `start` and `end` are display
+ * times, and `over` is when it really ended.
+ * @typedef {{event: RaftEvent, start: number, end: number, over: number, fate: "unknown" | "arrived" | "dropped"}} Flight
  * @typedef {{at: number, happened: number, id: number, text: string}} Note
  */
 
@@ -182,7 +183,7 @@ export class Replay {
     const miss = (/** @type {Flight} */ f) => Math.abs(e.at_ms - f.event.at_ms - (e.way === "received" ? delay : 0));
     const sent = e.way === "sent" || e.way === "withheld" ? undefined : waiting.toSorted((a, b) => miss(a) - miss(b))[0];
     const start = sent?.start ?? at;
-    const flight = sent ?? { event: e, start, end: 0, fate: "unknown" };
+    const flight = sent ?? { event: e, start, end: 0, over: 0, fate: "unknown" };
     const haste = Math.min(1, Math.max(0, 2 - (start - flight.event.at_ms) / flying.lag));
     const end = start + haste * (isHeartbeat(e) ? flying.heartbeat : flying.other);
     if (sent) {
@@ -190,6 +191,7 @@ export class Replay {
     } else {
       this.flights.splice(leading(this.flights, (f) => f.event.at_ms <= e.at_ms), 0, flight);
     }
+    flight.over = e.at_ms + (e.way === "sent" ? delay : 0);
     if (e.way === "received") {
       flight.fate = "arrived";
       flight.end = Math.max(end, e.kind === "heartbeat_ack" ? e.at_ms : at);
@@ -277,7 +279,8 @@ export class Replay {
   }
 
   /**
-   * What to show at a display time, or null if nothing was recorded then.
+   * What to show at a display time, or null if nothing was recorded then. `happened` is the real time up to which everything has been
+   * shown. Faults must be drawn as of that time, or messages would cross links that were cut only later.
    * @param {number} at
    */
   scene(at) {
@@ -289,7 +292,9 @@ export class Replay {
     const replicas = [...this.states.values()].flatMap((all) => all[leading(all, (r) => r.at <= at) - 1] ?? []).filter((r) => r.role !== "gone");
     const recent = this.flights.slice(leading(this.flights, (f) => f.event.at_ms < at - longestFlight - 2 * flying.lag), leading(this.flights, (f) => f.event.at_ms <= at));
     const told = leading(this.notes, (n) => n.at <= at);
+    const known = next < this.frames.length ? at : frame.at_ms; // the next frame may be late, and bring earlier messages
     return {
+      happened: recent.reduce((earliest, f) => (f.end > at ? Math.min(earliest, f.over) : earliest), known),
       election: frame.election_ms,
       omitted: this.frames.slice(Math.max(0, next - 20), next).some((f) => f.omitted && at - f.at_ms < longestSilence),
       replicas: replicas.sort((a, b) => a.node - b.node),

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { logCell, reach, seat } from "../raft.js";
+import { lagText, logCell, reach, seat } from "../raft.js";
 import { caption, flying, mostEvents, Replay, waited } from "../replay.js";
 import { kept } from "../state.js";
 
@@ -171,4 +171,22 @@ test("up to nine replicas fit the diagram without touching", () => {
     assert.ok(seats.every((p) => p.y >= 40 && p.y <= 340 && p.x >= 140 && p.x <= 500), `${n} replicas`);
     assert.ok(seats.every((p, i) => seats.slice(i + 1).every((q) => Math.hypot(p.x - q.x, p.y - q.y) > 80)), `${n} replicas`);
   }
+});
+
+test("the panel's time waits for the messages that it has slowed down", () => {
+  const replay = play(company(), 1200, [...write, ...message(1100.7, 0, 2, "append", { commit: 9 })]);
+  const cut = 1150; // after all messages have really arrived
+  assert.equal(scene(company(), 2000).happened, 1000, "while their frame is late");
+  play(replay, 3000, []);
+  for (let at = 1100; at < 3000; at += 10) {
+    const s = scene(replay, at);
+    assert.ok(s.flights.length > 0 ? s.happened < cut : s.happened === at, `at ${at}, the panel shows ${s.happened}`);
+  }
+  const lag = (/** @type {number} */ at) => lagText(at - scene(replay, at).happened);
+  assert.deepEqual([1200, 2400, 2500].map(lag), ["", "slow motion: 1 s behind the rest of the page", ""]);
+});
+
+test("a message on a slow link does not hold the panel's time back", () => {
+  const replay = play(company(2000), 1200, message(1100, 0, 1, "append", nine).slice(0, 1));
+  assert.equal(scene(play(replay, 3000, []), 2500).happened, 2500);
 });
