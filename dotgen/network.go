@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"dmalloc/internal/core/health"
 	"dmalloc/internal/core/picture"
@@ -175,21 +176,38 @@ func placeNodes(s picture.State, links []picture.Link) map[message.NodeID]point 
 
 // nodeLabel shows a node's name, with its state if it is not alive, and otherwise with the companies that it leads.
 func nodeLabel(n picture.Node) string {
-	detail := ""
-	switch leads := unique(n.Leads); {
+	var details []string
+	switch {
 	case n.State != alive:
-		detail = stateWord(n.State)
+		details = []string{stateWord(n.State)}
 	case n.CatchingUp:
-		detail = "behind"
-	case len(leads) > 2:
-		detail = signLead + " " + list(leads[:2]) + "…"
-	case len(leads) > 0:
-		detail = signLead + " " + list(leads)
+		details = []string{"behind"}
+	case len(n.Leads) > 0:
+		details = leadLines(unique(n.Leads))
 	}
-	if detail == "" {
-		return bold("n" + n.ID.String())
+	label := bold("n" + n.ID.String())
+	for _, line := range details {
+		label += "<BR/>" + tagged(`FONT POINT-SIZE="10"`, plain(cut(line, 12)))
 	}
-	return bold("n"+n.ID.String()) + "<BR/>" + tagged(`FONT POINT-SIZE="10"`, plain(cut(detail, 12)))
+	return label
+}
+
+// leadLines lists companies on the two lines that fit in a node's circle. If there are too many, it counts them, because a part of
+// the list would mislead.
+func leadLines(leads []message.CompanyID) []string {
+	const width = 10
+	lines := []string{signLead}
+	for _, word := range strings.Fields(list(leads)) {
+		if last := &lines[len(lines)-1]; utf8.RuneCountInString(*last)+1+len(word) <= width {
+			*last += " " + word
+		} else {
+			lines = append(lines, word)
+		}
+	}
+	if len(lines) > 2 {
+		return []string{signLead + " leads", strconv.Itoa(len(leads)) + " in all"}
+	}
+	return lines
 }
 
 func nodeStyle(n picture.Node) string {
