@@ -8,7 +8,7 @@ import (
 	"dmalloc/message"
 )
 
-// PerLine is how many bytes a line of a hex dump shows.
+// PerLine is how many bytes a line of a hex dump shows, unless the terminal is too narrow.
 const PerLine = 16
 
 // dumpBuffer is the number of bytes of output that a Writer buffers.
@@ -19,7 +19,8 @@ const dumpBuffer = 64 << 10
 type Writer struct {
 	w       io.Writer
 	at      message.Addr
-	offsets bool   // at is an offset into the data, not an address
+	offsets bool // at is an offset into the data, not an address
+	perLine int
 	pending []byte // the bytes of an incomplete line
 	before  []byte // the previous line, whether printed or suppressed
 	starred bool
@@ -28,10 +29,24 @@ type Writer struct {
 }
 
 // New returns a Writer for bytes that start at a heap address.
-func New(w io.Writer, at message.Addr) *Writer { return &Writer{w: w, at: at} }
+func New(w io.Writer, at message.Addr) *Writer { return &Writer{w: w, at: at, perLine: PerLine} }
 
 // NewOffsets returns a Writer for bytes that have no heap address. Its lines begin with offsets.
-func NewOffsets(w io.Writer) *Writer { return &Writer{w: w, offsets: true} }
+func NewOffsets(w io.Writer) *Writer { return &Writer{w: w, offsets: true, perLine: PerLine} }
+
+// Fit halves the bytes per line until a line fits in a terminal of the given width, and returns h. A width of 0 means no limit. Call it
+// before Write.
+func (h *Writer) Fit(width int) *Writer {
+	for width > 0 && h.perLine > 1 {
+		sample := Writer{at: h.at, offsets: h.offsets, perLine: h.perLine}
+		sample.show(make([]byte, h.perLine))
+		if len(sample.out)-len("\n") <= width {
+			break
+		}
+		h.perLine /= 2
+	}
+	return h
+}
 
 // where starts a line with its offset, or with its address in the format of message.Addr.
 func (h *Writer) where() {
@@ -49,17 +64,17 @@ func (h *Writer) where() {
 func (h *Writer) Write(p []byte) (int, error) {
 	n := len(p)
 	if len(h.pending) > 0 {
-		k := min(PerLine-len(h.pending), len(p))
+		k := min(h.perLine-len(h.pending), len(p))
 		h.pending = append(h.pending, p[:k]...)
 		p = p[k:]
-		if len(h.pending) < PerLine {
+		if len(h.pending) < h.perLine {
 			return n, h.err
 		}
 		h.line(h.pending)
 		h.pending = h.pending[:0]
 	}
-	for ; len(p) >= PerLine; p = p[PerLine:] {
-		h.line(p[:PerLine])
+	for ; len(p) >= h.perLine; p = p[h.perLine:] {
+		h.line(p[:h.perLine])
 	}
 	h.pending = append(h.pending, p...)
 	h.flush()
@@ -89,14 +104,14 @@ func (h *Writer) line(p []byte) {
 		h.out = append(h.out, "*\n"...)
 		h.starred = true
 	}
-	h.at += PerLine
+	h.at += message.Addr(h.perLine)
 }
 
 func (h *Writer) show(p []byte) {
 	const digits = "0123456789abcdef"
 	h.where()
 	b := append(h.out, ' ')
-	for i := range PerLine {
+	for i := range h.perLine {
 		if i%8 == 0 {
 			b = append(b, ' ')
 		}

@@ -105,3 +105,19 @@ func TestDumpsWriteLargePieces(t *testing.T) {
 		t.Errorf("%d bytes in %d writes, the largest of %d", c.bytes, c.n, c.most)
 	}
 }
+
+func TestDumpFitsTheTerminal(t *testing.T) {
+	const wide = "0x500000000000  30 31 32 33 34 35 36 37  38 39 61 62 63 64 65 66  |0123456789abcdef|\n" +
+		"0x500000000010  67                                                |g|\n0x500000000011\n"
+	const narrow = "0x500000000000  30 31 32 33 34 35 36 37  |01234567|\n0x500000000008  38 39 61 62 63 64 65 66  |89abcdef|\n" +
+		"0x500000000010  67                       |g|\n0x500000000011\n"
+	for width, want := range map[int]string{0: wide, 84: wide, 83: narrow, 80: narrow, 51: narrow} {
+		var b bytes.Buffer
+		h := New(&b, 0x500000000000).Fit(width)
+		_, _ = h.Write([]byte("01234"))
+		_, _ = h.Write([]byte("56789abcdefg"))
+		if err := h.End(); err != nil || b.String() != want {
+			t.Errorf("%d columns: %v\n%s", width, err, &b)
+		}
+	}
+}

@@ -45,7 +45,7 @@ func dump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if err != nil {
 			return repl.Result{}, err
 		}
-		if err := userfile.ReplaceWithMode(name, 0o666, func(f *os.File) error { return dumpText(s, c, f, x) }); err != nil {
+		if err := userfile.ReplaceWithMode(name, 0o666, func(f *os.File) error { return dumpText(s, c, f, 0, x) }); err != nil {
 			return repl.Result{}, err
 		}
 		return repl.Result{Text: fmt.Sprintf("dumped %s at %s into %s\n", message.SizeText(x.Size), x.Address, format.Escape(name, false)),
@@ -53,7 +53,7 @@ func dump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	switch s.Output {
 	case "table":
-		return repl.Result{Printed: true}, dumpText(s, c, s.Console, x)
+		return repl.Result{Printed: true}, dumpText(s, c, s.Console, s.Console.Width(), x)
 	case "csv":
 		if _, err := io.WriteString(s.Console, dumpHeader); err != nil {
 			return repl.Result{}, err
@@ -98,7 +98,7 @@ func dumpAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if n > 1 {
 			_, _ = io.WriteString(s.Console, "\n")
 		}
-		return dumpText(s, c, s.Console, x)
+		return dumpText(s, c, s.Console, s.Console.Width(), x)
 	})
 	if err != nil {
 		sp.Close()
@@ -114,12 +114,12 @@ func dumpAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return repl.Result{Printed: true, Note: format.Count(n, "allocation")}, nil
 }
 
-// dumpText writes an allocation for people.
-func dumpText(s *repl.Shell, c *repl.Call, w io.Writer, x message.Allocation) error {
+// dumpText writes an allocation for people. width is that of the terminal, or 0.
+func dumpText(s *repl.Shell, c *repl.Call, w io.Writer, width int, x message.Allocation) error {
 	if _, err := fmt.Fprintf(w, "%s: %s, %s\n", x.Address, message.SizeText(x.Size), format.BlocksText(x.Blocks)); err != nil {
 		return err
 	}
-	h := hexdump.New(w, x.Address)
+	h := hexdump.New(w, x.Address).Fit(width)
 	if err := readParts(s, c, x.Address, x.Size, func(p []byte) error { _, err := h.Write(p); return err }); err != nil {
 		return fmt.Errorf("dump %s: %w", x.Address, s.Explain(c.Ctx, err))
 	}

@@ -224,7 +224,7 @@ func read(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	case s.Output != "table":
 		return readEncoded(s, c, a, size)
 	case size > repl.ChunkSize:
-		h := hexdump.New(s.Console, a)
+		h := hexdump.New(s.Console, a).Fit(s.Console.Width())
 		err := readParts(s, c, a, size, func(p []byte) error { _, err := h.Write(p); return err })
 		if err == nil {
 			err = h.End()
@@ -247,7 +247,7 @@ func read(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		return repl.Result{Text: text, Note: note}, nil
 	}
-	h := hexdump.New(s.Console, a)
+	h := hexdump.New(s.Console, a).Fit(s.Console.Width())
 	_, _ = h.Write(p)
 	return repl.Result{Printed: true}, h.End()
 }

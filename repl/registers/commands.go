@@ -129,7 +129,7 @@ func showRegister(s *repl.Shell, number uint64, x client.Register, more repl.Fie
 	case data == "":
 		r.Text = strings.TrimSuffix(text, "\n") + "\n"
 	default:
-		h := hexdump.NewOffsets(s.Console)
+		h := hexdump.NewOffsets(s.Console).Fit(s.Console.Width())
 		_, _ = h.Write(x.Value)
 		r.Printed = true
 		return r, h.End()

@@ -162,7 +162,7 @@ func getKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	case format.Printable(string(row.Bytes), true):
 		r.Text = strings.TrimSuffix(string(row.Bytes), "\n") + "\n"
 	default:
-		h := hexdump.NewOffsets(s.Console)
+		h := hexdump.NewOffsets(s.Console).Fit(s.Console.Width())
 		_, _ = h.Write(row.Bytes)
 		r.Printed = true
 		return r, h.End()
