@@ -53,7 +53,8 @@ type Record struct {
 }
 
 // Count records a ballot, and reports whether it told anything other than a later time. A node that cannot win a pre-vote repeats
-// it with the same term. The requests count as one campaign unless they pause for longer than pauseMS.
+// it with the same term. The requests count as one campaign unless they pause for longer than pauseMS, or the candidate hears
+// a leader between them.
 func (h *History) Count(b Ballot, at, pauseMS int64) (news bool) {
 	request := b.For == b.By
 	if b.Company > message.MaxCompany || !b.Yes || b.Trial && !request {
@@ -68,7 +69,7 @@ func (h *History) Count(b Ballot, at, pauseMS int64) (news bool) {
 		w.addCampaign(Campaign{})
 		c = &w.campaigns[len(w.campaigns)-1]
 		fallthrough
-	case request && len(c.Votes) == 0 && (at-c.ToMS > pauseMS || b.Cause != Timeout && b.Cause != Start):
+	case request && len(c.Votes) == 0 && (at-c.ToMS > pauseMS || b.Own && at-b.SilentMS > c.ToMS && b.Cause == Timeout || b.Cause != Timeout && b.Cause != Start):
 		*c, news = Campaign{Company: b.Company, Term: b.Term, Candidate: b.For, Cause: b.Cause, FromMS: at, Own: b.Own}, true
 		if b.Own && b.Cause == Timeout {
 			c.SilentMS = b.SilentMS
@@ -87,9 +88,17 @@ func (h *History) Count(b Ballot, at, pauseMS int64) (news bool) {
 }
 
 // Won records that the observing node has won a term. If it is the only voter, no ballot has shown that.
-func (h *History) Won(company message.CompanyID, term uint64, node message.NodeID, at int64) {
-	if _, ok := h.Campaign(company, term, node); !ok {
+//
+// If the node had heard no leader for timeoutMS, the previous tenure ends where that silence began. Other traffic from the old
+// leader's node, as after a partition has healed, does not show that it still led.
+func (h *History) Won(company message.CompanyID, term uint64, node message.NodeID, at, timeoutMS int64) {
+	c, ok := h.Campaign(company, term, node)
+	if !ok {
 		h.Count(Ballot{Vote: message.Vote{Company: company, Term: term, For: node, By: node, Yes: true}, Own: true, Cause: Start}, at, 0)
+	} else if all := h.companies[company].tenures; len(all) > 1 && all[len(all)-1].Term == term && c.SilentMS >= max(timeoutMS, 1) {
+		old, t := &all[len(all)-2], &all[len(all)-1]
+		old.ToMS = max(old.FromMS, min(old.ToMS, c.FromMS-c.SilentMS))
+		t.GapMS = t.FromMS - old.ToMS
 	}
 }
 

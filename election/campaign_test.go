@@ -30,6 +30,7 @@ func TestExplain(t *testing.T) {
 	two.Count(ballot(4, 1, 1, false), 2511, 800)
 	two.Count(ballot(4, 1, 2, false), 2512, 800)
 	one.Observe(1, 4, 1, 2513)
+	one.Won(1, 4, 1, 2513, 200)
 
 	records := []Record{two.Record(math.MaxInt), one.Record(math.MaxInt)}
 	r := Explain(records, []message.LauncherEvent{{AtMS: 2000, What: message.NodeKilled, Node: new(message.NodeID(0))}})
@@ -44,6 +45,34 @@ func TestExplain(t *testing.T) {
 		{AtMS: 2000, What: message.FaultBegan, Text: "partition 0|1,2"}, {AtMS: 3000, What: message.NodeKilled, Node: new(message.NodeID(0))}}
 	if got := Explain(records, faults).Terms[1].Text; got != "n1 heard nothing from n0 for 510 ms; faults in effect: partition 0|1,2" {
 		t.Error(got)
+	}
+}
+
+// Node 1 notices at 9000 that node 0 is gone, and wins 57 ms later. The election timeout is 3 s.
+func TestGapAgreesWithSilence(t *testing.T) {
+	for _, c := range []struct {
+		silent, gap int64
+		text        string
+	}{
+		{5300, 5357, "5.3 s"},
+		{116, 57, "116 ms (since the last heartbeat; the gap starts when the failure was noticed)"},
+	} {
+		winner, voter := New(), New()
+		request := ballot(3, 1, 1, true)
+		request.Own, request.SilentMS = true, 50
+		winner.Count(request, 2000, 12000) // an earlier attempt, after which it heard node 0 again
+		request.Trial, request.SilentMS = false, c.silent
+		winner.Count(request, 9000, 12000)
+		for _, h := range []*History{winner, voter} {
+			h.Observe(1, 2, 0, 1000)
+			h.Observe(1, 2, message.NoNode, 9000)
+			h.Observe(1, 3, 1, 9057)
+		}
+		winner.Won(1, 3, 1, 9057, 3000)
+		got := Explain([]Record{voter.Record(9), winner.Record(9)}, nil).Terms[1]
+		if got.GapMS != c.gap || got.Text != "n1 heard nothing from n0 for "+c.text || winner.Check() != nil {
+			t.Errorf("after a silence of %d ms: %+v, %v", c.silent, got, winner.Check())
+		}
 	}
 }
 
@@ -64,7 +93,7 @@ func TestRestore(t *testing.T) {
 	h := New()
 	h.Observe(1, 1, message.NoNode, 50)
 	h.Observe(1, 2, 0, 100)
-	h.Won(1, 2, 0, 100)
+	h.Won(1, 2, 0, 100, 200)
 	saved := h.Record(math.MaxInt)
 	again := Restore(saved, 900)
 	if _, _, known := again.WhoIs(1); known || again.Check() != nil {

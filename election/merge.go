@@ -93,8 +93,8 @@ func observedEnd(tenure, next []observation, first int64) (end int64, ok bool) {
 			continue
 		}
 		for _, t := range tenure {
-			if t.observer == n.observer && t.ToMS != 0 {
-				end, ok = max(end, t.ToMS), true
+			if t.observer == n.observer && t.ToMS != 0 && (!ok || t.ToMS < end) { // only the successor knows when the silence began
+				end, ok = t.ToMS, true
 			}
 		}
 	}

@@ -94,6 +94,9 @@ func causeText(c Campaign, old, t message.Tenure, events []message.LauncherEvent
 		text = winner + " had lost its majority, and was elected again"
 	case c.SilentMS > 0:
 		text += " for " + durationText(c.SilentMS)
+		if c.SilentMS > t.GapMS { // a closed connection starts an election before the timeout
+			text += " (since the last heartbeat; the gap starts when the failure was noticed)"
+		}
 	}
 	if fault := faultText(events, old, c.FromMS); fault != "" {
 		text += "; " + fault

@@ -148,7 +148,7 @@ func (n *Node) onLeaderChange(id message.CompanyID, term uint64, leader message.
 			return changed
 		}
 		if leader == n.cfg.ID {
-			h.Won(id, term, leader, now.UnixMilli())
+			h.Won(id, term, leader, now.UnixMilli(), n.cfg.Settings.ElectionTimeout().Milliseconds())
 		}
 		if leader != message.NoNode {
 			events.Elected(n.cfg.Log, id, term, leader)
