@@ -189,8 +189,11 @@ func TestTraceOfFailedWriteShowsDrops(t *testing.T) {
 func TestTraceShowsOverwrittenEntry(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		s := newTraceShell(t, testcluster.Companies(1))
-		s.expect(s.trace("lead all -\npartition 0|1,2\ntrace on 0 w _ 2 hi"), "shell>0 request: WRITE", "0 sync", "0 step_down")
-		s.expect(s.trace("w _ 2 ok\ntrace heal"), "[12]>0 append", "0 sync: .*overwriting its own entry")
+		r := s.trace("lead all -\npartition 0|1,2\ntrace on 0 w _ 2 hi")
+		if s.expect(r, "shell>0 request: WRITE", "0 sync", "0 step_down"); strings.Contains(r.story, "LOG") {
+			t.Errorf("the trace shows the query that explains the error:\n%s", r.story)
+		}
+		s.expect(s.trace("w _ 2 ok\ntrace heal"), "[12]>0 append", "0 sync: .*overwriting its own entry", "0 commit: learn")
 		if out := s.run("table", "on 0 trace r _ 2"); !strings.Contains(out, "put `trace` first") {
 			t.Error(out)
 		}

@@ -124,7 +124,7 @@ func (e *Event) Message() MessageKey {
 func Routine(op message.Op) bool {
 	switch op {
 	case message.NONE, message.TEST, message.ALIVE, message.GOSSIP, message.PEER, message.TRACE, message.STATUS, message.PULSE,
-		message.DIRECTORY, message.FORMAT, message.WHOISLEADER, message.ELECTIONS, message.MEMBER, message.FAULTS, message.CHRONICLE,
+		message.DIRECTORY, message.FORMAT, message.WHOISLEADER, message.ELECTIONS, message.LOG, message.MEMBER, message.FAULTS, message.CHRONICLE,
 		message.FEED, message.RENEW, message.MAPD, message.KEPT, message.REGCONF, message.REGDIGEST, message.REGLIARS, message.SPACE:
 		return true
 	}

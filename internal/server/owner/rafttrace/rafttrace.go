@@ -146,21 +146,24 @@ func (t *Tracer) Saving(synced []trace.Event, u *pb.Update, before pb.State) []t
 			break
 		}
 	}
-	if !pb.IsEmptyState(before) { // the first update of a process repeats what is on disk
-		if u.Commit > before.Commit {
-			t.Record(trace.Event{Kind: trace.Commit, Company: g.Company, Term: g.term(u.Term), Index: g.index(u.Commit), Count: u.Commit - before.Commit})
-		}
-		if u.Term != before.Term || u.Vote != before.Vote {
-			synced = append(synced, trace.Event{Kind: trace.SyncVote, Company: g.Company, Term: g.term(u.Term), Other: t.node(g, u.Vote)})
-		}
+	first, overwrites := pb.IsEmptyState(before), false // the first update of a process repeats what is on disk
+	if !first && (u.Term != before.Term || u.Vote != before.Vote) {
+		synced = append(synced, trace.Event{Kind: trace.SyncVote, Company: g.Company, Term: g.term(u.Term), Other: t.node(g, u.Vote)})
 	}
 	if n := len(u.EntriesToSave); n > 0 {
 		last := &u.EntriesToSave[n-1]
 		e := trace.Event{Kind: trace.Sync, Company: g.Company, Term: g.term(last.Term), Index: g.index(last.Index), Count: uint64(n)}
 		if old := t.LastIndex(u.ShardID); old >= u.EntriesToSave[0].Index {
-			e.Last = g.index(old)
+			e.Last, overwrites = g.index(old), true
 		}
 		synced = append(synced, e)
+	}
+	if !first && u.Commit > before.Commit {
+		e := trace.Event{Kind: trace.Commit, Company: g.Company, Term: g.term(u.Term), Index: g.index(u.Commit), Count: u.Commit - before.Commit}
+		if overwrites { // before the sync, the commit would seem to be that of the replaced entries
+			return append(synced, e)
+		}
+		t.Record(e)
 	}
 	return synced
 }
