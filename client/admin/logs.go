@@ -14,6 +14,7 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/health"
 	"dmalloc/internal/core/raftlog"
 	"dmalloc/message"
 )
@@ -60,7 +61,31 @@ func (ac AdminClient) RaftLogs(ctx context.Context, company message.CompanyID, b
 	indexes := v.Indexes(raftTail) // if a log lags, the others must report their entries at its end too
 	v = ask(raftlog.Query{Tail: raftTail, Indexes: indexes}, func(r *raftlog.Replica) bool { return r.Lacks(indexes) })
 	ac.addProcessStates(ctx, v.Replicas)
+	ac.markPartitioned(ctx, d, c, v.Replicas)
 	return v, ctx.Err()
+}
+
+// markPartitioned marks the voters that an injected fault separates from a majority. Their own state shows that only after a timeout.
+func (ac AdminClient) markPartitioned(ctx context.Context, d *message.Directory, c *message.Company, all []raftlog.Replica) {
+	list := ac.backend.Launcher().Faults
+	if list == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, rpc.StatusWait)
+	defer cancel()
+	faults, _ := list(ctx)
+	var voters []message.NodeID
+	for _, o := range c.Owners {
+		if !o.Joining {
+			voters = append(voters, o.Node)
+		}
+	}
+	connected := health.MayLead(voters, len(voters), health.CutBy(faults, len(d.Nodes)))
+	for i := range all {
+		if r := &all[i]; r.Answered() && slices.Contains(voters, r.Node) && !slices.Contains(connected, r.Node) {
+			r.State = raftlog.CutOff
+		}
+	}
 }
 
 // addProcessStates replaces "unreachable" with the state of the node's process, if the launcher knows that it does not run.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -63,7 +64,7 @@ func TestMinorityLeadersEntryIsOverwritten(t *testing.T) {
 		}
 
 		c.Isolate(0, true)
-		wantText(t, "a write on the old leader", writeText(admin.OnNode(ctx, 0), h, "secret", a), "no majority has acknowledged", "outcome is unknown")
+		wantText(t, "a write on the old leader", writeText(admin.OnNode(ctx, 0), h, "secret", a), "no majority has acknowledged the end of its log", "outcome is unknown")
 		wantText(t, "a read on the old leader", h.ReadAt(admin.OnNode(ctx, 0), make([]byte, 5), a), "leader lease has expired", "nothing was read")
 		if err := writeText(ctx, h, "hello", a); err != nil {
 			t.Fatal(err)
@@ -173,6 +174,28 @@ func TestElectionCausesSurviveRestarts(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Ready(c.Restart(1))
+	})
+}
+
+func TestShellMarksAPartitionAtOnce(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		l := newShellLauncher(t, 3, testcluster.Companies(1))
+		got := shellTranscript(t, l.options(), "lead 1 0\npartition 0|1,2; raft 1")
+		if !regexp.MustCompile(`(?m)^n0 +leader .* cut off$`).MatchString(got) || strings.Count(got, "cut off") != 1 {
+			t.Errorf("only node 0 must be cut off:\n%s", got)
+		}
+	})
+}
+
+func TestShellLogSaysPrepare(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		l := newShellLauncher(t, 3, testcluster.Companies(2))
+		script := "kv table t text int\nbegin\n"
+		for _, key := range "abcdefghijklmnop" { // enough to reach both companies
+			script += "kv put t " + string(key) + " 1\n"
+		}
+		got := shellTranscript(t, l.options(), script+"commit\nlog 1 50; log 2 50\nset output json\nlog 1 50; log 2 50")
+		wantText(t, "the transcript", got, " prepare", `"operation":"pledge"`)
 	})
 }
 

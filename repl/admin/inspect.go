@@ -94,11 +94,14 @@ func showLog(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	r := repl.Result{Columns: []string{"company", "index", "operation", "size"}, Right: []bool{true, true, false, true}, Show: s.SizeColumn(), Empty: "no operations yet"}
 	for i, l := range lines {
 		entries[i] = entry{l, l.String()}
+		if l.Operation == message.PREPARE.Spec().LogText && s.Output == "table" { // scripts keep the released word
+			l.Operation = "prepare"
+		}
 		size := ""
 		if l.Size > 0 {
 			size = format.Plain(l.Size)
 		}
-		r.Rows = append(r.Rows, []string{l.Company.String(), format.Plain(l.Index), entries[i].Line, size})
+		r.Rows = append(r.Rows, []string{l.Company.String(), format.Plain(l.Index), l.String(), size})
 	}
 	r.Fields = []repl.Field{{"log", entries}}
 	return r, nil

@@ -49,7 +49,7 @@ func showLogs(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			break
 		}
 	}
-	r.Footer = slices.Concat(describeEntries(v, indexes), describeSilent(v))
+	r.Footer = slices.Concat(describeEntries(v, indexes), describeSilent(v), legend(v, r.Rows))
 	return r, nil
 }
 
@@ -158,6 +158,21 @@ func describeEntries(v raftlog.View, indexes []uint64) (lines []string) {
 			width := len(message.IndexText(indexes[len(indexes)-1])) + 2
 			lines = append(lines, fmt.Sprintf("%*s  term %s%s: %s", width, message.IndexText(index), message.TermText(e.Term), where, e.Text))
 		}
+	}
+	return lines
+}
+
+// legend explains the notations in the table that are rare.
+func legend(v raftlog.View, rows [][]string) (lines []string) {
+	if slices.ContainsFunc(rows, func(row []string) bool { return slices.Contains(row, ".") }) {
+		lines = append(lines, "a dot marks an entry whose term is unknown")
+	}
+	var term uint64
+	for _, r := range v.Replicas {
+		term = max(term, r.Term)
+	}
+	if note := raftlog.GenerationNote(term); note != "" {
+		lines = append(lines, "", note)
 	}
 	return lines
 }

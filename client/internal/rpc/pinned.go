@@ -90,10 +90,11 @@ func notLeaderText(r raftlog.Replica, company message.CompanyID, a *message.Mess
 	return fmt.Sprintf("node %s refused the request: %s", r.Node, a.Text)
 }
 
+// uncommittedText names no index, because the reply has none, and other requests may have been appended since.
 func uncommittedText(r raftlog.Replica, company message.CompanyID, a *message.Message) string {
 	if r.Last <= r.Commit {
 		return fmt.Sprintf("node %s could not finish the change: %s; the outcome is unknown", r.Node, a.Text)
 	}
-	return fmt.Sprintf("node %s could not commit the change: no majority has acknowledged entry %s of its log; the outcome is unknown until a leader commits or overwrites that entry; run `raft %s` to see it",
-		r.Node, message.IndexText(r.Last), company)
+	return fmt.Sprintf("node %s could not commit the change: no majority has acknowledged the end of its log; the outcome is unknown until a leader commits or overwrites those entries; run `raft %s` to see them",
+		r.Node, company)
 }

@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"cmp"
 	"encoding/hex"
 	"fmt"
 	"slices"
@@ -38,10 +39,22 @@ func describe(d *message.Directory, m *message.Message) string {
 		return "prepare to " + describeItems(d, m.Data)
 	case message.COMMITPREPARED:
 		return "commit a prepared transaction"
+	case message.MAP:
+		return cmp.Or(mapSteps[m.Value], "update") + " the shared memory at " + m.Address.String()
+	case message.TAG:
+		return "update the names of allocations"
 	case message.FREE, message.CAS, message.ADD, message.LEASE:
 		return m.Op.Spec().LogText + " " + m.Address.String()
 	}
 	return m.Op.Spec().LogText
+}
+
+// mapSteps has the verb for each step of MAP.
+var mapSteps = map[uint64]string{
+	message.MapOpen: "open", message.MapClose: "close", message.MapAccept: "accept lost pages of", message.MapUnlink: "unlink",
+	message.MapJoin: "add a node to", message.MapLeave: "remove a node from", message.MapLend: "lend pages of",
+	message.MapReturn: "take back pages of", message.MapSave: "save pages of", message.MapExpire: "expire a node's lease on",
+	message.MapCreate: "create", message.MapChange: "change the size or attributes of",
 }
 
 func describeItems(d *message.Directory, data []byte) string {
@@ -67,6 +80,15 @@ func describeItems(d *message.Directory, data []byte) string {
 		parts = append(parts, fmt.Sprintf("and %d more", more))
 	}
 	return strings.Join(parts, ", ")
+}
+
+// GenerationNote explains the notation of a term such as 1:12. It returns "" for a term of generation 0, which has no prefix.
+func GenerationNote(term uint64) string {
+	generation, number, ok := strings.Cut(message.TermText(term), ":")
+	if !ok {
+		return ""
+	}
+	return fmt.Sprintf("%[1]s:%[2]s means %[2]s in generation %[1]s; each restore or recovery starts a new generation of terms and indexes", generation, number)
 }
 
 // TableOf returns the table or namespace to which a stored key belongs, or nil if there is none.

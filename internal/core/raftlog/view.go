@@ -109,7 +109,7 @@ func Assemble(company message.CompanyID, all []Replica, before View, nowMS, elec
 			known.State = r.State
 			*r = known
 		case leader == nil || r == leader:
-		case r.Leader != nil && r.Term < leader.Term, r.Leader == nil && r.SilentMS >= electionMS:
+		case (r.Leader != nil || r.SteppedDown) && r.Term < leader.Term, r.Leader == nil && r.SilentMS >= electionMS:
 			r.State = CutOff
 		}
 		if r.Peers = nil; r.Entries == nil {

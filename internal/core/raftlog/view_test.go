@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"dmalloc/message"
@@ -19,6 +20,10 @@ func replica(node message.NodeID, role string, term, commit uint64, terms ...uin
 func TestDeposedLeaderIsCutOff(t *testing.T) {
 	v := Assemble(1, []Replica{replica(2, Follower, 3, 2, 2, 3), replica(1, Leader, 3, 2, 2, 3), replica(0, Leader, 2, 1, 2, 2)}, View{}, 0, 200)
 	if v.Leader().Node != 1 || v.Replicas[0].State != CutOff || v.Replicas[2].State != "" {
+		t.Errorf("%+v", v)
+	}
+	steppedDown := Replica{Role: Follower, Term: 2, SteppedDown: true, SilentMS: 10} // a follower on its side has just answered
+	if v = Assemble(1, []Replica{steppedDown, replica(1, Leader, 3, 2, 2, 3)}, View{}, 0, 200); v.Replicas[0].State != CutOff {
 		t.Errorf("%+v", v)
 	}
 }
@@ -62,6 +67,17 @@ func TestIndexesShowEveryEnd(t *testing.T) {
 		if got := (View{Replicas: c.replicas}).Indexes(6); !slices.Equal(got, c.want) {
 			t.Errorf("%+v: got %v, want %v", c.replicas, got, c.want)
 		}
+	}
+}
+
+func TestDescribeNamesEachStepOfAMapping(t *testing.T) {
+	seen := map[string]bool{}
+	for step := uint64(message.MapOpen); step <= message.MapChange+1; step++ { // the last is a step of a later version
+		text := describe(nil, &message.Message{Op: message.MAP, Value: step, Address: 0x500000001000})
+		if seen[text] || !strings.HasSuffix(text, " at 0x500000001000") {
+			t.Errorf("step %d: %q", step, text)
+		}
+		seen[text] = true
 	}
 }
 

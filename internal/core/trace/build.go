@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"dmalloc/internal/core/raftlog"
 	"dmalloc/message"
 )
 
@@ -79,6 +80,9 @@ func Build(lanes []Lane, d *message.Directory) Trace {
 	}
 	if t.UncertaintyUS > 0 {
 		t.Notes = append(t.Notes, fmt.Sprintf("times are estimates (±%s ms), because the nodes have their own clocks; causes still precede their effects", Millis(t.UncertaintyUS)))
+	}
+	if i := slices.IndexFunc(t.Steps, func(s Step) bool { return s.Term>>message.TermBits > 0 }); i >= 0 {
+		t.Notes = append(t.Notes, raftlog.GenerationNote(t.Steps[i].Term))
 	}
 	if len(t.Steps) > 0 && t.Steps[0].Node == Shell { // leave out the time that the shell took to send its first request
 		start := t.Steps[0].US

@@ -75,6 +75,16 @@ const writeText = `
   0.800  n2 -> n0     sync entry 9, acknowledge
 `
 
+func TestGenerationIsExplained(t *testing.T) {
+	s := write()
+	for i := range s.events {
+		s.events[i].Term += 1 << message.TermBits
+	}
+	if notes := Build(s.lanes(Shell, 0, 1, 2), threeOwners).Notes; len(notes) != 1 || !strings.Contains(notes[0], " in generation 1;") {
+		t.Errorf("got the notes %q", notes)
+	}
+}
+
 func TestWriteOmitsOtherActivity(t *testing.T) {
 	s := write()
 	s.send(100, 0, 1, Event{Kind: Heartbeat, Term: 2})
