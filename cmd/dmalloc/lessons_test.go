@@ -52,13 +52,12 @@ var (
 	logRow    = regexp.MustCompile(`(?m)^(n\d+) +[a-z-]+ +\d+ .*$`)
 	logEntry  = regexp.MustCompile(`(?m)^ +\d+ +term \d+(, only on .*)?.*$`)
 	pageTable = regexp.MustCompile(`(?m)^page +memory .*\n`)
-	entryName = regexp.MustCompile(`acknowledged entry \d+`)
 )
 
 // maskLogs reduces the output of `raft` to what does not depend on the run: which replicas are dead or cut off, which of those have
 // uncommitted entries, which logs are compacted, and what only a minority has. It also drops the header of `page`.
 func maskLogs(text string) string {
-	text = entryName.ReplaceAllString(pageTable.ReplaceAllString(logHeader.ReplaceAllString(text, "node"), ""), "acknowledged entry N")
+	text = pageTable.ReplaceAllString(logHeader.ReplaceAllString(text, "node"), "")
 	text = logRow.ReplaceAllStringFunc(text, func(row string) string {
 		words := strings.Fields(row)
 		switch {
@@ -70,7 +69,7 @@ func maskLogs(text string) string {
 		return fmt.Sprintf("%s compacted %t", words[0], slices.Contains(words, "s"))
 	})
 	lines := slices.DeleteFunc(strings.Split(logEntry.ReplaceAllString(text, "$1"), "\n"), func(line string) bool { return line == "" })
-	return strings.Join(slices.CompactFunc(lines, func(a, b string) bool { return a == b && strings.HasPrefix(a, ", only on") }), "\n")
+	return strings.Join(lines, "\n")
 }
 
 // python is an interactive Python interpreter.
