@@ -55,7 +55,7 @@ func (l *Line) add(s *Step) bool {
 // leadsTo has the message that directly follows from a local event.
 var leadsTo = map[Kind]Kind{Apply: Reply, Read: Reply, Timeout: PreVote, SyncVote: VoteReply}
 
-// route returns who acts, or who sends to whom.
+// route returns the node of a local event, or the sender and the recipients of a message.
 func (l *Line) route() string {
 	messages := l.Messages()
 	if len(messages) == 0 {
