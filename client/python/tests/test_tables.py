@@ -1,4 +1,5 @@
 import hashlib
+from collections import OrderedDict
 from datetime import timedelta
 
 import pytest
@@ -47,6 +48,27 @@ def test_expiry(heap, name):
     assert [round(row.ttl / 3600) for row in [*table.scan(), table.row("long")]] == [24, 24]
     for ttl in (0, -1, float("nan")):
         pytest.raises(dmalloc.InvalidArgument, table.put, "k", 1, ttl=ttl)
+
+
+def test_copying_while_keys_disappear(direct, proxied, proxy, name):
+    table, rows = direct.create_table(name), {f"k{i:04}": i for i in range(1001)}
+    copied, other = proxied.table(name), direct.create_table(unique())
+
+    def into_table():
+        other.update(copied)
+        return other
+
+    table.put_batch(rows)
+    for copy in (lambda: dict(copied), lambda: {**copied}, lambda: OrderedDict(copied), into_table):
+        table["k0999"] = 999
+        proxy.requests.clear()
+        proxy.intercept = lambda request: table.remove("k0999") if "from=" in request.target else None
+        assert copy() == rows and len(proxy.requests) <= 3
+    proxy.intercept = lambda request: None
+    for key in copied.keys():  # any other lookup must see the current state
+        del table[key]
+        pytest.raises(KeyError, lambda: copied[key])
+        break
 
 
 def test_keys_stay_text(heap, name):

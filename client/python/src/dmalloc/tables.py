@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-from collections.abc import ItemsView, Iterable, Iterator, Mapping, MutableMapping, ValuesView
+from collections.abc import ItemsView, Iterable, Iterator, KeysView, Mapping, MutableMapping, ValuesView
 from typing import Any, NamedTuple
 
-from . import _wire
+from . import _views, _wire
 from ._batch import MAX_DATA, Batch, Element
 from ._schema import Schema
 from ._transport import Response, Transport, until_no_conflict
@@ -81,6 +81,7 @@ class Table(MutableMapping[Any, Any]):
         self._transport = transport
         self._schema = schema
         self._path = _wire.path("/v1/tables", name)
+        self._copy = _views.Copy()
         self.name = name
 
     def __repr__(self) -> str:
@@ -202,6 +203,9 @@ class Table(MutableMapping[Any, Any]):
         self._transport.request("DELETE", self._path, slow=True)
 
     def __getitem__(self, key: Any) -> Any:
+        copy = self._copy
+        if copy.values and copy.site == _views.call_site() and key in copy.values:
+            return copy.values.pop(key)
         return self.row(key).value
 
     def __setitem__(self, key: Any, value: Any) -> None:
@@ -221,11 +225,18 @@ class Table(MutableMapping[Any, Any]):
     def __len__(self) -> int:
         return self.count()
 
+    def keys(self) -> KeysView[Any]:
+        return _views.Keys(self, _views.call_site())
+
     def items(self) -> ItemsView[Any, Any]:
-        return _Items(self)
+        return _views.Items(self)
 
     def values(self) -> ValuesView[Any]:
-        return _Values(self)
+        return _views.Values(self)
+
+    def update(self, other: Any = (), /, **values: Any) -> None:
+        """Set the keys one by one. `put_batch` is faster."""
+        super().update(other.items() if isinstance(other, Table) else other, **values)
 
     def setdefault(self, key: Any, default: Any = None) -> Any:
         def attempt() -> Any:
@@ -262,24 +273,6 @@ class Table(MutableMapping[Any, Any]):
         for key in self:
             with contextlib.suppress(MissingKey):
                 self.remove(key)
-
-
-# The inherited views would send one request for each key, and fail if a key expires meanwhile.
-class _Items(ItemsView[Any, Any]):
-    _mapping: Table
-
-    def __iter__(self) -> Iterator[tuple[Any, Any]]:
-        return ((row.key, row.value) for row in self._mapping.scan())
-
-
-class _Values(ValuesView[Any]):
-    _mapping: Table
-
-    def __iter__(self) -> Iterator[Any]:
-        return (row.value for row in self._mapping.scan())
-
-    def __contains__(self, value: object) -> bool:
-        return value in iter(self)
 
 
 def _ttl(milliseconds: str | int | None) -> float | None:
