@@ -1,4 +1,5 @@
 import os
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -6,7 +7,7 @@ import pytest
 
 import dmalloc
 from dmalloc import Document, Edit
-from harness import PATIENCE, events_until, eventually
+from harness import PATIENCE, events_until, eventually, run
 
 
 def texts(document):
@@ -152,6 +153,21 @@ def test_a_forked_child_does_not_serve(direct, name):
                 os._exit(status)
         assert os.waitpid(child, 0)[1] == 0 and pager.active
     assert texts(space.read("a")) == ["child"]
+
+
+def test_serving_after_the_main_thread_has_returned(cluster, direct, name):
+    direct.create_namespace(name, "custom")
+    program = f"""if True:
+        import dmalloc, threading
+        heap = dmalloc.connect({cluster.addresses}, timeout={PATIENCE})
+        def work():
+            threading.main_thread().join()
+            with heap.pager("{name}", load=lambda call: [dict(text="served")], ttl=3600), heap.lock("{name}", 3600):
+                block = heap.malloc_batch([17 << 20])[0]
+                print(heap.namespace("{name}").read("a").entries[0]["text"], len(block.read()))
+                block.free()
+        threading.Thread(target=work).start()"""
+    assert run(sys.executable, "-c", program) == f"served {17 << 20}\n"
 
 
 def test_kills_and_takeover(own_cluster):

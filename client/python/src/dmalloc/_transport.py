@@ -18,6 +18,7 @@ from typing import Any, TypeVar
 from . import _wire, errors
 from ._config import Endpoint
 from ._http import Connection, ProtocolError
+from ._interrupts import Flag
 from ._pool import Pool
 
 _T = TypeVar("_T")
@@ -131,7 +132,7 @@ class Transport:
         slow: bool = False,
         stream: bool = False,
         into: memoryview | None = None,
-        cancel: threading.Event | None = None,
+        cancel: Flag | None = None,
         check: Callable[[Response], None] | None = None,
     ) -> Response:
         """Try the nodes in turn until one gives a final response or the deadline passes.

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple, TypeVar
 
 from . import _fork, _wire, transactions
+from ._interrupts import Flag
 from ._transport import Repeat, Transport
 from .errors import Error, Fenced, InvalidArgument, LockLost, Taken
 
@@ -42,7 +43,7 @@ class _Hold:
         self.token = token
         self.renewed = renewed  # when the last successful request was sent
         self.loss: str | None = None
-        self.ended = threading.Event()
+        self.ended = Flag()
         self.renewer: threading.Thread | None = None
 
 

@@ -5,15 +5,17 @@ from __future__ import annotations
 import contextlib
 import copy
 import dataclasses
+import functools
 import logging
 import os
+import queue
 import threading
 import time
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Literal, TypeAlias
 
 from . import _fork, _wire, errors
+from ._interrupts import Flag, Task, after_with, guarded_exit
 from ._transport import Repeat, Transport
 from .documents import Change, Document, Edited, Entry
 from .locks import Lock
@@ -105,11 +107,12 @@ class Pager:
         _fork.register(self)
 
     def _after_fork(self) -> None:
-        self._in_use = threading.Lock()
-        self._stop = threading.Event()
-        self._started = threading.Event()  # it is active, on standby, or has failed
-        self._thread: threading.Thread | None = None
+        self._scope: object = None
+        self._in_use: dict[str, Task] = {}  # its one entry is set atomically
+        self._stop = Flag()
+        self._started = Flag()  # it is active, on standby, or has failed
         self._failure: Exception | None = None
+        self._left = False  # the `with` block has ended, but an interrupt may have kept it from waiting for the task
 
     def __repr__(self) -> str:
         return f"<dmalloc.Pager {self.namespace!r}, {'active' if self.active else 'not active'}>"
@@ -148,23 +151,32 @@ class Pager:
     def __enter__(self) -> Pager:
         """Serve in the background. Return once this instance is active or on standby."""
         self._transport.refuse_in_transaction("starting a pager")
-        if not self._in_use.acquire(blocking=False):
-            raise errors.InvalidArgument("this Pager is already running; call heap.pager for another instance")
-        self._thread = threading.Thread(target=self._run, name="dmalloc-pager", daemon=True)
-        self._thread.start()
+        if self._left:
+            self.__exit__(BaseException)
+        task = Task("dmalloc-pager", self._run)
         try:
+            if self._in_use.setdefault("task", task) is not task:
+                raise errors.InvalidArgument("this Pager is already running; call heap.pager for another instance")
+            self._scope = after_with(self, self._leave)
+            task.start()
             self._started.wait()
             if self._failure is not None:
                 raise self._failure
         except BaseException as error:
-            self.__exit__(type(error))
+            if self._in_use.get("task") is task:
+                self.__exit__(type(error))
             raise
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, *exception: object) -> None:
+    def _leave(self) -> None:
+        self._left = True
         self.stop()
-        if self._thread is not None:
-            self._thread.join()
+
+    @guarded_exit
+    def __exit__(self, kind: type[BaseException] | None, *exception: object) -> None:
+        self._leave()
+        if task := self._in_use.get("task"):
+            task.join()
         failure = self._failure
         self._after_fork()
         if failure is not None and kind is None:
@@ -213,6 +225,37 @@ class Pager:
             term.unwatch_all()
 
 
+class _Workers:
+    """A thread pool. Unlike ThreadPoolExecutor, it still accepts work after the main thread has returned."""
+
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
+        self._jobs: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
+        self._idle = threading.Semaphore(0)
+        self._threads: list[threading.Thread] = []
+
+    def submit(self, job: Callable[[], None]) -> None:
+        self._jobs.put(job)
+        if not self._idle.acquire(blocking=False) and len(self._threads) < self._limit:
+            thread = threading.Thread(target=self._work, name="dmalloc-pager", daemon=True)
+            thread.start()
+            self._threads.append(thread)
+
+    def _work(self) -> None:
+        while job := self._jobs.get():
+            try:
+                job()
+            except BaseException:
+                _log.exception("the pager could not answer a call")
+            self._idle.release()
+
+    def shutdown(self) -> None:
+        for _ in self._threads:
+            self._jobs.put(None)
+        for thread in self._threads:
+            thread.join()
+
+
 class _Term:
     """The time for which an instance holds the lock. Only the pager's thread calls its public methods."""
 
@@ -221,8 +264,8 @@ class _Term:
         self._path = _wire.path(path, "calls")
         self._query = {"token": token}
         self._handlers = handlers
-        self._threads = ThreadPoolExecutor(_THREADS, "dmalloc-pager")
-        self._slots = threading.Semaphore(2 * _THREADS)  # bounds the executor's queue if handlers hang
+        self._threads = _Workers(_THREADS)
+        self._slots = threading.Semaphore(2 * _THREADS)  # bounds the pool's queue if handlers hang
         self._returned = threading.Condition()  # guards _running
         self._running: set[str] = set()  # the documents whose handler runs
         self._cursor = ""
@@ -231,7 +274,7 @@ class _Term:
         self._unreported: list[str] = []
         self._activity: tuple[threading.Thread, threading.Event] | None = None
 
-    def poll(self, cancel: threading.Event) -> None:
+    def poll(self, cancel: Flag) -> None:
         wait = _POLL if self._cursor else 0
         body = {"cursor": self._cursor, "wait": f"{wait}s", "watched": self._unreported[:_MAX_WATCHED]}
         batch = self._transport.json(
@@ -251,7 +294,7 @@ class _Term:
                 self._watched.add(call.document)
             elif call.kind == "unwatch":
                 self._watched.discard(call.document)
-            self._threads.submit(self._handle, data["handle"], call)
+            self._threads.submit(functools.partial(self._handle, data["handle"], call))
 
     def _handle(self, handle: str, call: PagerCall) -> None:
         try:

@@ -12,6 +12,7 @@ from typing import Any, Generic, TypeVar
 
 from . import _fork, _sse, _wire, errors
 from ._http import Connection
+from ._interrupts import Flag
 from ._transport import Repeat, Transport, backoff
 
 _E = TypeVar("_E")
@@ -30,7 +31,7 @@ class Watch(abc.ABC, Generic[_E]):
     def __init__(self, transport: Transport, last_id: str | None = None) -> None:
         self._transport = transport
         self._last_id = last_id
-        self._closed = threading.Event()
+        self._closed = Flag()
         self._failures = 0
         self._after_fork()
         _fork.register(self)
@@ -46,7 +47,7 @@ class Watch(abc.ABC, Generic[_E]):
 
     def _after_fork(self) -> None:
         if not self._closed.is_set():
-            self._closed = threading.Event()
+            self._closed = Flag()
         self._reading = threading.Lock()
         self._connection: Connection | None = None
         self._pending: deque[_sse.Event] = deque()  # at most the events of one read from the socket
