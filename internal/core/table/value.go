@@ -30,6 +30,9 @@ func must[T any](x T, err error) T {
 
 // FromJSON encodes a JSON value, in which bytes are base64 and a ref is 64 hexadecimal digits.
 func (t *Type) FromJSON(text []byte) ([]byte, error) {
+	if err := CheckSize(text); err != nil {
+		return nil, err
+	}
 	v, err := parseJSON(text)
 	if err != nil {
 		return nil, err

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"dmalloc/internal/core/table"
 	"dmalloc/message"
 )
 
@@ -147,6 +148,9 @@ func (r *csvReader) row() (row Row, err error) {
 	row.Line, row.Column = r.line(0), r.at[0]+1
 	if len(r.header.cells) > 1 && slices.Equal(trimBlankEnd(r.cells), r.header.cells) {
 		return row, invalid("line %d: the row repeats the header; remove it", row.Line)
+	}
+	if err := table.CheckSize(r.cells...); err != nil {
+		return row, lineError(err, row.Line)
 	}
 	r.key = r.key[:0]
 	clear(r.fields)

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"dmalloc/internal/core/document"
 	"dmalloc/internal/core/table"
@@ -67,8 +68,10 @@ func (in *input) eachLine(f func(line []byte, number int) error) error {
 		if len(bytes.TrimSpace(line)) == 0 {
 			continue
 		}
-		if err := in.checkText(string(line), number, 0); err != nil {
-			return err
+		if in.encoding != "" || !utf8.Valid(line) { // which spares a copy of a long line
+			if err := in.checkText(string(line), number, 0); err != nil {
+				return err
+			}
 		}
 		if err := f(line, number); err != nil {
 			return err
@@ -103,6 +106,9 @@ func lineError(err error, line int) error {
 }
 
 func parseObject(line []byte, number int) (map[string]any, error) {
+	if err := table.CheckSize(line); err != nil {
+		return nil, lineError(err, number)
+	}
 	v, err := parseJSON(line)
 	if err != nil {
 		return nil, lineError(err, number)
