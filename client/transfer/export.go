@@ -54,10 +54,13 @@ func (tc TransferClient) ExportTable(ctx context.Context, name string, w io.Writ
 	if e.Format, err = tablefile.FormatFor(o.Format, fileSchema(s)); err != nil {
 		return e, err
 	}
-	rows := &collector{ctx: ctx, name: name, progress: orIgnore(o.Progress)}
+	rows := &collector{ctx: ctx, name: name, progress: orIgnore(o.Progress), sorter: spool.Sorter{Account: spool.NewAccount(ctx)}}
 	defer rows.Reset()
-	if s, err = st.ReadAll(ctx, s, timeout, rows); err != nil {
-		return e, err
+	if s, err = st.ReadAll(ctx, s, timeout, rows); err == nil {
+		err = rows.sorter.Flush() // while the failure can still be reported instead of the output
+	}
+	if err != nil {
+		return e, spoolError(rows.sorter.Account, err)
 	}
 	if o.Begin != nil {
 		o.Begin(e.Format)
@@ -65,7 +68,7 @@ func (tc TransferClient) ExportTable(ctx context.Context, name string, w io.Writ
 	out := &countingWriter{w: w}
 	err = rows.writeTo(out, e.Format, fileSchema(s))
 	e.Keys, e.Bytes = rows.count, out.n
-	return e, err
+	return e, spoolError(rows.sorter.Account, err)
 }
 
 // collector is the kv.RowSink of an export.

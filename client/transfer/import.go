@@ -66,6 +66,8 @@ func (tc TransferClient) ImportTable(ctx context.Context, name string, r io.Read
 	o.Timeout, o.Progress = cmp.Or(o.Timeout, defaultTimeout), orIgnore(o.Progress)
 	im := &importer{TransferClient: tc, ctx: ctx, name: name, options: o, source: source{ctx: ctx, progress: o.Progress},
 		file: tablefile.Options{Encoding: o.Encoding, Decimal: o.Decimal}}
+	im.sorter.Account = spool.NewAccount(ctx)
+	im.source.copy.Account = im.sorter.Account
 	defer im.source.copy.Close()
 	defer im.sorter.Close()
 	if len(o.Key) > 0 {
@@ -81,7 +83,7 @@ func (tc TransferClient) ImportTable(ctx context.Context, name string, r io.Read
 		return Imported{}, err
 	}
 	if err := im.source.open(r); err != nil {
-		return Imported{}, unchanged(err)
+		return Imported{}, im.unchanged(err)
 	}
 	return im.run()
 }
@@ -113,7 +115,7 @@ func (im *importer) runOnce(r io.Reader) (Imported, error) {
 		_, err = io.Copy(sum, im.source.pass("reading the file"))
 	}
 	if err != nil {
-		return Imported{}, unchanged(err)
+		return Imported{}, im.unchanged(err)
 	}
 	keyed := idempotency.Subkey(im.store, fmt.Sprintf("import %q %x", im.name, sum.Sum(nil)))
 	ctx, cancel := im.step()
@@ -161,14 +163,14 @@ func (im *importer) findTable() error {
 
 func (im *importer) run() (Imported, error) {
 	if err := im.checkWithAnswers(); err != nil {
-		return Imported{}, unchanged(err)
+		return Imported{}, im.unchanged(err)
 	}
 	im.store = idempotency.Unkeyed(im.store)
 	if err := im.prepare(); err != nil {
 		return Imported{}, err
 	}
 	if err := im.write(); err != nil {
-		return im.result, im.incomplete(err)
+		return im.result, im.incomplete(spoolError(im.sorter.Account, err))
 	}
 	return im.result, nil
 }
@@ -176,7 +178,10 @@ func (im *importer) run() (Imported, error) {
 // unchangedError is a failure before the first write.
 type unchangedError struct{ error }
 
-func unchanged(err error) error        { return unchangedError{err} }
+func (im *importer) unchanged(err error) error {
+	return unchangedError{spoolError(im.sorter.Account, err)}
+}
+
 func (e unchangedError) Error() string { return "nothing was imported: " + e.error.Error() }
 func (e unchangedError) Unwrap() error { return e.error }
 

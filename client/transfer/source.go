@@ -32,6 +32,11 @@ func (s *source) open(r io.Reader) error {
 		s.data = io.NewSectionReader(at, begin, end-begin)
 		return err
 	}
+	if known, ok := r.(interface{ Len() int }); ok { // refuse before a long upload
+		if err := s.copy.Account.Check(int64(known.Len())); err != nil {
+			return err
+		}
+	}
 	_, err := io.Copy(&s.copy, &reporter{source: s, r: r, report: func(n int64) string { return message.RoughSize(uint64(n)) + " received" }})
 	s.data = s.copy.Section(0, s.copy.Size())
 	return err

@@ -8,6 +8,7 @@
 //	    data, and still serves reads, deletions and overwrites.
 //	RESOURCES3  A disk that stops responding shows in the node's status within 10 s, even if the cluster is idle.
 //	RESOURCES4  A node whose data directory was deleted or replaced stops within 5 s, because its writes are no longer durable.
+//	RESOURCES5  Temporary files take at most half of the space that the disk has left before it is nearly full.
 //
 // Next: package ring, which computes capacities.
 package resources

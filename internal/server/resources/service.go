@@ -93,6 +93,11 @@ func (s *Service) tick() {
 // diskFull reports whether the disk is nearly full. An alarm needs more space to end than to begin, so that it does not flap.
 func (s *Service) diskFull(alarm bool) bool {
 	free, total := s.cfg.DiskSpace()
+	return total > 0 && free < s.diskReserve(total, alarm)
+}
+
+// diskReserve returns the free space below which a disk of the given size is nearly full.
+func (s *Service) diskReserve(total uint64, alarm bool) uint64 {
 	margin, snapshot := min(diskMargin, total/marginShare), uint64(0)
 	if alarm {
 		margin += margin / 2
@@ -100,7 +105,7 @@ func (s *Service) diskFull(alarm bool) bool {
 	for _, r := range s.host.Replicas() {
 		snapshot = max(snapshot, r.NextSnapshotSize()) // a node writes one at a time
 	}
-	return total > 0 && free < margin+snapshot
+	return margin + snapshot
 }
 
 func (s *Service) report(d *message.Directory, want message.Node) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/sys/spool"
 	"dmalloc/message"
 )
 
@@ -82,7 +83,8 @@ func (s *Server) serve(a *response, r *http.Request, caller **credential) (*Rout
 	if rt == nil {
 		return nil, noSuchRoute(a, r, allowed)
 	}
-	c := &Call{s: s, Route: rt, W: a, R: r.WithContext(client.WithRestoreFence(r.Context())), Vars: vars, credential: who, began: time.Now()}
+	ctx := spool.WithBudget(client.WithRestoreFence(r.Context()), s.cfg.Spool)
+	c := &Call{s: s, Route: rt, W: a, R: r.WithContext(ctx), Vars: vars, credential: who, began: time.Now()}
 	if err := c.authorize(); err != nil {
 		return rt, err
 	}
@@ -91,6 +93,9 @@ func (s *Server) serve(a *response, r *http.Request, caller **credential) (*Rout
 	}
 	if err := c.checkHeaders(); err != nil {
 		return rt, err
+	}
+	if rt.MaxBody > 0 && r.ContentLength > rt.MaxBody {
+		return rt, TooLarge(rt.MaxBody)
 	}
 	if err := c.collectReceipts(); err != nil {
 		return rt, err

@@ -16,6 +16,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/server/audit"
+	"dmalloc/internal/sys/spool"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
@@ -86,6 +87,7 @@ type Config struct {
 	// their hosts, and their pages are the cluster's own.
 	PublicURLs []string
 	Limits     Limits
+	Spool      *spool.Budget                 // for the temporary files of all requests; nil means os.TempDir, without a limit
 	Debug      bool                          // serve /debug/pprof/ and show internal errors to clients
 	Report     func(err error, stack []byte) // called for each internal error, with a stack if it was a panic; may be nil
 	Audit      *audit.Log                    // receives administrative, destructive and refused requests; may be nil

@@ -2,8 +2,10 @@ package spool
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 )
 
@@ -12,38 +14,62 @@ const fileMemory = 1 << 20
 
 // File is an append-only sequence of bytes. The zero value is empty. It must be closed.
 type File struct {
-	memory []byte
-	file   *os.File
-	named  bool // the file could not be removed while it is open
-	size   int64
+	Account *Account // set it before the first write
+
+	memory  []byte
+	file    *os.File
+	named   bool // the file could not be removed while it is open
+	size    int64
+	charged int64 // for the file; more than size after a failed write
 }
 
-// Write appends p. It does not buffer.
+// Write appends p. It does not buffer. Its error is a *FullError or a *DiskError, after which the File can only be closed.
 func (f *File) Write(p []byte) (int, error) {
-	if f.file == nil && len(f.memory)+len(p) <= fileMemory {
+	if f.file == nil && len(f.memory)+len(p) <= fileMemory && f.Account.takeMemory(len(p)) {
 		f.memory, f.size = append(f.memory, p...), f.size+int64(len(p))
 		return len(p), nil
 	}
+	more := int64(len(f.memory) + len(p))
+	if err := f.Account.take(more); err != nil {
+		return 0, err
+	}
+	f.charged += more
 	if f.file == nil {
-		file, err := os.CreateTemp("", "dmalloc-spool-*")
+		file, err := os.CreateTemp(f.Account.dir(), pattern)
 		if err != nil {
-			return 0, explain(err)
+			return 0, f.failure("create", err)
 		}
 		f.file, f.named = file, os.Remove(file.Name()) != nil
 		if _, err := file.Write(f.memory); err != nil {
-			return 0, explain(err)
+			return 0, f.failure("write", err)
 		}
+		f.Account.release(0, len(f.memory))
 		f.memory = nil
 	}
 	n, err := f.file.Write(p)
 	if f.size += int64(n); err != nil {
-		return n, explain(err)
+		return n, f.failure("write", err)
 	}
 	return n, nil
 }
 
-func explain(err error) error {
-	return fmt.Errorf("cannot write a temporary file: %w; set TMPDIR to a writable directory with enough space", err)
+// DiskError is a failure of the file system.
+type DiskError struct {
+	Action, Dir string
+	Err         error
+}
+
+func (e *DiskError) Error() string {
+	return fmt.Sprintf("cannot %s a temporary file in %s: %v", e.Action, e.Dir, e.Err)
+}
+
+func (e *DiskError) Unwrap() error { return e.Err }
+
+func (f *File) failure(action string, err error) error {
+	if path, ok := errors.AsType[*fs.PathError](err); ok { // whose random name means nothing
+		err = path.Err
+	}
+	return &DiskError{action, f.Account.dir(), err}
 }
 
 // Size returns the number of bytes written.
@@ -54,7 +80,17 @@ func (f *File) Section(offset, n int64) *io.SectionReader {
 	if f.file == nil {
 		return io.NewSectionReader(bytes.NewReader(f.memory), offset, n)
 	}
-	return io.NewSectionReader(f.file, offset, n)
+	return io.NewSectionReader(fileReader{f}, offset, n)
+}
+
+type fileReader struct{ *File }
+
+func (r fileReader) ReadAt(p []byte, offset int64) (int, error) {
+	n, err := r.file.ReadAt(p, offset)
+	if err != nil && err != io.EOF {
+		err = r.failure("read", err)
+	}
+	return n, err
 }
 
 // Close releases the bytes, and leaves the File empty.
@@ -65,5 +101,6 @@ func (f *File) Close() {
 			_ = os.Remove(f.file.Name())
 		}
 	}
-	*f = File{}
+	f.Account.release(f.charged, len(f.memory))
+	*f = File{Account: f.Account}
 }

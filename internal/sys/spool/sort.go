@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"container/heap"
 	"encoding/binary"
-	"fmt"
 	"io"
 	"slices"
 )
@@ -26,6 +25,8 @@ type record struct{ at, key, value uint32 }
 
 // Sorter sorts pairs of a key and a value by key. Pairs with equal keys keep their order. The zero value is empty. It must be closed.
 type Sorter struct {
+	Account *Account // set it before the first Add
+
 	buffer  []byte
 	records []record
 	file    File
@@ -44,10 +45,11 @@ func (s *Sorter) Add(key []byte, value ...[]byte) error {
 	if len(s.buffer)+recordSize*len(s.records) < cmp.Or(s.memory, runMemory) {
 		return nil
 	}
-	return s.writeRun()
+	return s.Flush()
 }
 
-func (s *Sorter) writeRun() error {
+// Flush writes the pairs that are still in memory, as a sorted run. Each then needs no more space.
+func (s *Sorter) Flush() error {
 	if len(s.records) == 0 {
 		return nil
 	}
@@ -57,6 +59,7 @@ func (s *Sorter) writeRun() error {
 		}
 		return cmp.Compare(a.at, b.at)
 	})
+	s.file.Account = s.Account
 	w := bufio.NewWriterSize(&s.file, maxBuffer)
 	for _, r := range s.records { // Flush reports the first error
 		_, _ = w.Write(binary.AppendUvarint(binary.AppendUvarint(w.AvailableBuffer(), uint64(r.key)), uint64(r.value)))
@@ -69,7 +72,7 @@ func (s *Sorter) writeRun() error {
 
 // Each calls f with all pairs in order, until f fails. The slices are valid until f returns. Each can be called again.
 func (s *Sorter) Each(f func(key, value []byte) error) error {
-	if err := s.writeRun(); err != nil {
+	if err := s.Flush(); err != nil {
 		return err
 	}
 	s.buffer, s.records = nil, nil
@@ -78,7 +81,7 @@ func (s *Sorter) Each(f func(key, value []byte) error) error {
 	for i, end := range s.ends {
 		c := &cursor{run: i, in: bufio.NewReaderSize(s.file.Section(begin, end-begin), min(max(mergeMemory/len(s.ends), minBuffer), maxBuffer))}
 		if err := c.advance(); err != nil {
-			return readError(err)
+			return err
 		}
 		runs, begin = append(runs, c), end
 	}
@@ -88,7 +91,7 @@ func (s *Sorter) Each(f func(key, value []byte) error) error {
 		c := runs[0]
 		value = slices.Grow(value[:0], c.valueSize)[:c.valueSize]
 		if _, err := io.ReadFull(c.in, value); err != nil {
-			return readError(err)
+			return err
 		}
 		if err := f(c.key, value); err != nil {
 			return err
@@ -99,13 +102,11 @@ func (s *Sorter) Each(f func(key, value []byte) error) error {
 		case io.EOF:
 			heap.Pop(&runs)
 		default:
-			return readError(err)
+			return err
 		}
 	}
 	return nil
 }
-
-func readError(err error) error { return fmt.Errorf("cannot read a temporary file: %v", err) }
 
 // Close releases the pairs, and leaves the Sorter empty.
 func (s *Sorter) Close() {

@@ -49,7 +49,7 @@ func TestMissingDirectoryIsExplained(t *testing.T) {
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
 	var f File
 	defer f.Close()
-	if _, err := f.Write(make([]byte, fileMemory+1)); err == nil || !strings.Contains(err.Error(), "set TMPDIR") {
+	if _, err := f.Write(make([]byte, fileMemory+1)); err == nil || !strings.Contains(err.Error(), "cannot create a temporary file in "+os.TempDir()) {
 		t.Errorf("got %v", err)
 	}
 }

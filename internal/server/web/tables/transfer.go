@@ -27,8 +27,8 @@ func transferRoutes() []web.Route {
 		{Method: "GET", Path: "/v1/export/{name}", Name: "exportTable", Scope: web.ScopeFull, Role: message.ReadOnly,
 			About:  "export a table or a namespace as of one instant, in key order. If the export fails after it has begun, the connection is aborted",
 			Query:  []web.Param{{Name: "format", About: "csv (the default for a table) or jsonl"}, {Name: "snapshot", About: "export from this snapshot: its ID, a prefix of it, or last"}},
-			Status: http.StatusOK, ContentType: "*/*", Codes: []message.Code{message.Missing, message.Unsupported}, Timeout: web.FileTimeout, Handler: web.HandleRaw(exportTable)},
-		{Method: "POST", Path: "/v1/import/{name}", Name: "importTable", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, RawBody: true,
+			Status: http.StatusOK, ContentType: "*/*", Codes: []message.Code{message.Missing, message.OutOfMemory, message.Unsupported}, Timeout: web.FileTimeout, Handler: web.HandleRaw(exportTable)},
+		{Method: "POST", Path: "/v1/import/{name}", Name: "importTable", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, RawBody: true, MaxBody: maxImport,
 			About: "import the CSV or JSON Lines in the body into a table or a namespace. Nothing is written unless the whole body is valid",
 			Query: []web.Param{{Name: "create", About: "true creates a missing table, with types that fit the body"}, {Name: "key", About: "the columns that hold the key, separated by commas"},
 				{Name: "decimal", About: "the decimal mark of numbers in CSV: point or comma"}, {Name: "encoding", About: "the encoding of a body that is not Unicode, such as windows-1252"}},
@@ -91,12 +91,6 @@ var parameterNames = strings.NewReplacer(`the option "key"`, "the parameter key"
 	`the option "decimal"`, "the parameter decimal", `the option "encoding"`, "the parameter encoding")
 
 func importTable(c *web.Call) (err error) {
-	if c.R.ContentLength > maxImport {
-		return web.TooLarge(maxImport)
-	}
-	if strings.HasPrefix(c.R.Header.Get("Content-Type"), "multipart/") {
-		return message.Errorf(message.InvalidArgument, "the body is a multipart form; send the file itself, as curl does with --data-binary @FILE")
-	}
 	o := client.ImportOptions{Decimal: c.Query.Get("decimal"), Encoding: c.Query.Get("encoding"), Timeout: 2 * web.DefaultTimeout}
 	if o.Create, err = c.Boolean("create"); err != nil {
 		return err
@@ -113,7 +107,7 @@ func importTable(c *web.Call) (err error) {
 	ctx, cancel := c.Context()
 	defer cancel()
 	// The upload goes to a file, so the memory is needed only when it has ended. A slow sender then holds none.
-	x, err := heap.ImportTable(ctx, c.Vars[0], readerFunc(func(p []byte) (int, error) {
+	x, err := heap.ImportTable(ctx, c.Vars[0], upload{c.R.ContentLength, func(p []byte) (int, error) {
 		n, err := body.Read(p)
 		lines.add(p[:n])
 		if errors.Is(err, io.EOF) {
@@ -125,7 +119,7 @@ func importTable(c *web.Call) (err error) {
 			}
 		}
 		return n, err
-	}), o)
+	}}, o)
 	switch {
 	case body.Err != nil:
 		return body.Err
@@ -169,6 +163,13 @@ func (l *lineCheck) end() error {
 	return nil
 }
 
-type readerFunc func(p []byte) (int, error)
+// upload is a body whose length is declared, unless it is negative.
+type upload struct {
+	length int64
+	read   func(p []byte) (int, error)
+}
 
-func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
+func (u upload) Read(p []byte) (int, error) { return u.read(p) }
+
+// Len lets an import refuse a body for which the node has no space, before it is sent.
+func (u upload) Len() int { return int(u.length) }

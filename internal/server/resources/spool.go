@@ -1,0 +1,27 @@
+package resources
+
+import (
+	"math"
+
+	"dmalloc/internal/sys/platform"
+	"dmalloc/internal/sys/spool"
+)
+
+// minMemorySpool is what temporary files may take on a memory file system, unless the node's --memory is larger.
+const minMemorySpool = 256 << 20
+
+// NewSpoolBudget returns the budget of the node's temporary files (RESOURCES5). They are in the data directory, which is the only
+// place where a node in a container can write. The other half of the space is for the log, which an import makes grow as well.
+func (s *Service) NewSpoolBudget() *spool.Budget {
+	inMemory := platform.MemoryFileSystem(s.host.Dir()) != ""
+	return spool.NewBudget(s.host.Dir(), func(used int64) int64 {
+		limit := int64(math.MaxInt64)
+		if inMemory {
+			limit = int64(max(s.host.Directory().Memory(s.host.ID()), minMemorySpool))
+		}
+		if free, total := s.cfg.DiskSpace(); total > 0 {
+			limit = min(limit, (int64(free)+used-int64(s.diskReserve(total, true)))/2)
+		}
+		return limit
+	})
+}

@@ -1,0 +1,127 @@
+package spool
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"sync"
+)
+
+const (
+	pattern = "dmalloc-spool-*"
+	// budgetMemory is how much all files of a Budget keep in memory together.
+	budgetMemory = 8 << 20
+)
+
+// Budget bounds the space of many files, which may be written concurrently.
+type Budget struct {
+	dir   string
+	limit func(used int64) int64
+
+	mu     sync.Mutex // guards the fields below
+	used   int64      // on disk
+	memory int
+}
+
+// NewBudget returns a budget for files in dir, and removes those that a crash has left there. limit returns how many bytes the files
+// may take in total. It is called before each write, with what they take now, so it can follow the free space.
+func NewBudget(dir string, limit func(used int64) int64) *Budget {
+	entries, _ := os.ReadDir(dir) // the first file reports a directory that cannot be used
+	for _, e := range entries {
+		if left, _ := filepath.Match(pattern, e.Name()); left {
+			_ = os.Remove(filepath.Join(dir, e.Name())) // it is empty, because a file loses its name before the first write
+		}
+	}
+	return &Budget{dir: dir, limit: limit}
+}
+
+type budgetKey struct{}
+
+// WithBudget returns a context whose work must charge its files to b.
+func WithBudget(ctx context.Context, b *Budget) context.Context {
+	return context.WithValue(ctx, budgetKey{}, b)
+}
+
+// Account is what the files of one task take from a Budget. A nil Account is unlimited, and its files are in os.TempDir.
+type Account struct {
+	budget *Budget
+	used   int64 // on disk; the budget's mutex guards it
+}
+
+// NewAccount returns an account with the budget of a context, or nil if it has none.
+func NewAccount(ctx context.Context) *Account {
+	if b, _ := ctx.Value(budgetKey{}).(*Budget); b != nil {
+		return &Account{budget: b}
+	}
+	return nil
+}
+
+// FullError refuses a write that would exceed a Budget.
+type FullError struct {
+	Limit int64
+	Busy  bool // it would fit if the other accounts were empty
+}
+
+func (e *FullError) Error() string { return "the temporary files exceed their budget" }
+
+// Check returns the error that writing n more bytes would have now.
+func (a *Account) Check(n int64) error {
+	if a == nil || n <= fileMemory {
+		return nil
+	}
+	a.budget.mu.Lock()
+	defer a.budget.mu.Unlock()
+	return a.checkLocked(n)
+}
+
+func (a *Account) checkLocked(n int64) error {
+	if limit := max(a.budget.limit(a.budget.used), 0); a.budget.used+n > limit {
+		return &FullError{Limit: limit, Busy: a.used+n <= limit}
+	}
+	return nil
+}
+
+func (a *Account) take(n int64) error {
+	if a == nil {
+		return nil
+	}
+	b := a.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if err := a.checkLocked(n); err != nil {
+		return err
+	}
+	a.used, b.used = a.used+n, b.used+n
+	return nil
+}
+
+func (a *Account) takeMemory(n int) bool {
+	if a == nil {
+		return true
+	}
+	b := a.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.memory+n > budgetMemory {
+		return false
+	}
+	b.memory += n
+	return true
+}
+
+func (a *Account) release(disk int64, memory int) {
+	if a == nil {
+		return
+	}
+	b := a.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	a.used, b.used, b.memory = a.used-disk, b.used-disk, b.memory-memory
+}
+
+func (a *Account) dir() string {
+	if a == nil {
+		return os.TempDir()
+	}
+	return a.budget.dir
+}
