@@ -53,6 +53,7 @@ type shared struct {
 	queues   map[string]*queue
 	waiters  int
 	handles  map[*Handle]struct{}
+	suspend  suspendDetector
 	cleanups int
 	closed   bool
 }

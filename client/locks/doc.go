@@ -18,5 +18,5 @@
 // The waiters of one client form a queue for each lock (queue.go). Only the first of them sends requests, and the change feed
 // tells it when. A [Handle] renews a lock and knows for how long it is safe to use (handle.go).
 //
-// Goroutines: one for each Handle, and one for each acquisition that was given up with an unknown outcome. [Close] waits for them.
+// Goroutines: one for each renewal in progress, and one for each acquisition that was given up with an unknown outcome. [Close] waits for them.
 package locks

@@ -18,8 +18,8 @@ const (
 	// marginShare is the part of the TTL by which a Handle's context ends early: a tenth. It covers timers that fire late and
 	// clocks that run at slightly different speeds.
 	marginShare = 10
-	// clockCheck is the longest sleep of a Handle. Go's timers stand still while the machine is suspended.
-	clockCheck = 250 * time.Millisecond
+	// maxRetryDelay is the longest pause after a failed renewal.
+	maxRetryDelay = 250 * time.Millisecond
 )
 
 // Handle is a held lock that renews itself. It is safe for concurrent use.
@@ -30,11 +30,12 @@ type Handle struct {
 	ttl    time.Duration
 	ctx    context.Context //nolint:containedctx // it lasts as long as the lock
 	cancel context.CancelCauseFunc
-	now    func() time.Duration // the uptime
+	renew  func(context.Context) error
 
-	mu      sync.Mutex    // guards what follows
-	expiry  time.Duration // the TTL after the last successful request was sent; the cluster's deadline is no earlier
-	watcher *time.Timer   // ends ctx in time, even while a renewal hangs
+	mu       sync.Mutex    // guards what follows; taken after shared.mu
+	expiry   time.Duration // the TTL after the last successful request was sent; the cluster's deadline is no earlier
+	timer    *time.Timer   // starts the next renewal, or ends ctx in time while that hangs
+	renewing bool
 
 	unlocking sync.Mutex // serializes Unlock, and guards unlocked
 	unlocked  bool
@@ -48,7 +49,7 @@ func Hold(ctx context.Context, lc LockClient, name string, o Options) (*Handle, 
 	if err != nil {
 		return nil, err
 	}
-	h := &Handle{client: lc, name: name, token: got.Token, ttl: got.Left, now: lc.shared.uptime.Exact}
+	h := &Handle{client: lc, name: name, token: got.Token, ttl: got.Left}
 	if sent += got.Waited; h.now()-sent > h.ttl/renewalsPerTTL { // the reply was slow, as during an election
 		sent = h.now()
 		err = lc.RenewLock(ctx, name, h.token, h.ttl)
@@ -74,31 +75,27 @@ func (h *Handle) start(sent time.Duration, renew func(context.Context) error) er
 		return errClosed
 	}
 	h.ctx, h.cancel = context.WithCancelCause(context.Background())
+	s.add(h)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.expiry = sent + h.ttl
-	h.watcher = time.AfterFunc(h.nextCheck(), func() {
+	h.renew, h.expiry, h.timer = renew, sent+h.ttl, time.AfterFunc(h.ttl, h.wake)
+	s.workers.Add(1) // until ctx ends, so that Close cannot miss a renewal that is about to start
+	context.AfterFunc(h.ctx, func() {
+		defer s.workers.Done()
+		s.remove(h)
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if h.checkLocked() {
-			h.watcher.Reset(h.nextCheck())
-		}
+		h.timer.Stop()
 	})
-	s.handles[h] = struct{}{}
-	s.workers.Go(func() {
-		h.keep(renew)
-		h.watcher.Stop()
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		delete(s.handles, h)
-	})
+	h.schedule()
 	return nil
 }
 
+// now returns the uptime.
+func (h *Handle) now() time.Duration { return h.client.shared.uptime.Exact() }
+
 // safeFor returns how long the context may still last. The caller holds h.mu.
 func (h *Handle) safeFor() time.Duration { return h.expiry - h.ttl/marginShare - h.now() }
-
-func (h *Handle) nextCheck() time.Duration { return min(h.safeFor(), clockCheck) }
 
 // checkLocked ends the context if its time is up, and reports whether it still lasts. The caller holds h.mu.
 func (h *Handle) checkLocked() bool {
@@ -114,27 +111,42 @@ func (h *Handle) check() bool {
 	return h.checkLocked()
 }
 
-// keep renews the lock until its context ends.
-func (h *Handle) keep(renew func(context.Context) error) {
-	for h.check() {
-		if due := h.Left() - (h.ttl - h.ttl/renewalsPerTTL); due > 0 {
-			wait.Sleep(h.ctx, min(due, clockCheck))
-			continue
-		}
-		sent := h.now()
-		switch err := renew(h.ctx); {
-		case err == nil:
-			h.mu.Lock()
-			if h.checkLocked() {
-				h.expiry = sent + h.ttl
-			}
-			h.mu.Unlock()
-		case errors.Is(err, ErrLost):
-			h.cancel(lostError(fmt.Sprintf("lock %s was lost: it has expired, another client released it, or the heap was restored; acquire the lock again", message.Quote(h.name))))
-		default:
-			wait.Sleep(h.ctx, min(h.ttl/20, clockCheck))
-		}
+func (h *Handle) wake() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.schedule()
+}
+
+// schedule starts a renewal if one is due, and sets the timer. The caller holds h.mu.
+func (h *Handle) schedule() {
+	if !h.checkLocked() {
+		return
 	}
+	if due := h.expiry - h.ttl + h.ttl/renewalsPerTTL - h.now(); due > 0 {
+		h.timer.Reset(due)
+		return
+	}
+	if h.timer.Reset(h.safeFor()); !h.renewing {
+		h.renewing = true
+		h.client.shared.workers.Go(h.renewOnce)
+	}
+}
+
+func (h *Handle) renewOnce() {
+	sent := h.now()
+	err := h.renew(h.ctx)
+	if errors.Is(err, ErrLost) {
+		h.cancel(lostError(fmt.Sprintf("lock %s was lost: it has expired, another client released it, or the heap was restored; acquire the lock again", message.Quote(h.name))))
+	} else if err != nil {
+		wait.Sleep(h.ctx, min(h.ttl/20, maxRetryDelay))
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if err == nil && h.checkLocked() {
+		h.expiry = sent + h.ttl
+	}
+	h.renewing = false
+	h.schedule()
 }
 
 // Name returns the lock's name.

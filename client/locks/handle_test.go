@@ -16,7 +16,8 @@ const testTTL = 9 * time.Second
 // startHandle starts a Handle on the fake clock of a synctest bubble. Adding to suspended simulates a suspended machine.
 func startHandle(t *testing.T, renew func(context.Context) error) (h *Handle, suspended *atomic.Int64) {
 	begin, suspended := time.Now(), new(atomic.Int64)
-	h = &Handle{client: New(Config{}), name: "x", token: 1, ttl: testTTL, now: func() time.Duration { return time.Since(begin) + time.Duration(suspended.Load()) }}
+	uptime := func() time.Duration { return time.Since(begin) + time.Duration(suspended.Load()) }
+	h = &Handle{client: New(Config{Uptime: uptime}), name: "x", token: 1, ttl: testTTL}
 	if err := h.start(0, renew); err != nil {
 		t.Fatal(err)
 	}
@@ -76,4 +77,47 @@ func TestHandleAfterSuspension(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestShortSuspensionBringsTheRenewalForward(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var renewals atomic.Int64
+		h, suspended := startHandle(t, func(context.Context) error { renewals.Add(1); return nil })
+		suspended.Add(int64(testTTL / 2))
+		time.Sleep(clockCheck)
+		if synctest.Wait(); renewals.Load() != 1 || h.Left() != testTTL {
+			t.Errorf("%d renewals, and %v left", renewals.Load(), h.Left())
+		}
+	})
+}
+
+// Every wake-up reads the clock, so the readings measure the work.
+func TestIdleHandlesDoNoWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		begin, readings := time.Now(), new(atomic.Int64)
+		lc := New(Config{Uptime: func() time.Duration { readings.Add(1); return time.Since(begin) }})
+		during := func(d time.Duration) int64 {
+			synctest.Wait()
+			readings.Store(0)
+			time.Sleep(d)
+			return readings.Load()
+		}
+		var all []*Handle
+		for range 200 {
+			h := &Handle{client: lc, ttl: time.Hour}
+			if err := h.start(0, func(context.Context) error { return nil }); err != nil {
+				t.Fatal(err)
+			}
+			all = append(all, h)
+		}
+		if n := during(time.Minute); n > int64(time.Minute/clockCheck) {
+			t.Errorf("%d idle locks read the clock %d times in a minute", len(all), n)
+		}
+		for _, h := range all {
+			h.cancel(nil)
+		}
+		if n := during(time.Minute); n > 0 {
+			t.Errorf("a client without locks read the clock %d times", n)
+		}
+	})
 }
