@@ -50,6 +50,7 @@ func lockCommand() *cobra.Command {
   dmalloc lock deploy --wait 1m -- make deploy     wait for at most a minute
 
 The command gets the lock's name in DMALLOC_LOCK and its fencing token in DMALLOC_LOCK_TOKEN. Signals are forwarded to it.
+If a signal ends it, its children get SIGTERM, and the lock is renewed until they have ended, however long that takes.
 If the lock cannot be renewed, the command and its children get SIGTERM when 30% of the TTL is left, and SIGKILL when 10%
 is left. They are also killed if dmalloc lock is killed.
 

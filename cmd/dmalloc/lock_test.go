@@ -121,6 +121,30 @@ func TestLockCommand(t *testing.T) {
 		s.expect(exitLockLost, `stopped "sh": lock "frozen"`)
 	})
 
+	// The wrapper dies of SIGTERM at once. Its service shuts down until it gets SIGUSR1.
+	const wrapped = `sh -c "trap 'echo stopping' TERM; trap 'echo saved; exit' USR1; echo $DMALLOC_LOCK_TOKEN; while :; do sleep 0.1; done"; :`
+	stopWrapped := func(t *testing.T, name string) *lockedScript {
+		s := startLocked(t, wrapped, at, name, "--ttl=6s", "--timeout=1m")
+		s.signal(syscall.SIGTERM)
+		if line, _ := s.out.ReadString('\n'); line != "stopping\n" {
+			t.Fatalf("the service printed %q", line)
+		}
+		return s
+	}
+	t.Run("a wrapped service keeps the lock while it shuts down", func(t *testing.T) {
+		s := stopWrapped(t, "wrapped")
+		expectRun(t, exitFailed, "is held by", "lock", at, "wrapped", "--wait=7s", "--timeout=1m", "--", "true") // longer than the TTL
+		s.signal(syscall.SIGUSR1)
+		s.expect(exitSignal+int(syscall.SIGTERM), "saved")
+		shell(t, exitFailed, "is not held", "locks wrapped")
+	})
+
+	t.Run("a wrapped service is killed if it loses the lock", func(t *testing.T) {
+		s := stopWrapped(t, "broken")
+		shell(t, exitOK, "", "unlock broken --token "+s.first)
+		s.expect(exitLockLost, `lock "broken" was lost`)
+	})
+
 	t.Run("a killed holder's command stops", func(t *testing.T) {
 		s := startLocked(t, stubborn+`echo $DMALLOC_LOCK_TOKEN; wait`, at, "killed", "--ttl=1h")
 		s.signal(syscall.SIGKILL)

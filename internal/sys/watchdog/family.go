@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -22,6 +23,7 @@ type family struct {
 	command int // the process whose status counts
 	ended   bool
 	status  syscall.WaitStatus
+	asked   map[int]bool // the processes that terminate has signaled
 }
 
 // reap collects the children that have ended, and reports whether any are left.
@@ -39,21 +41,43 @@ func (f *family) reap() (left bool) {
 	}
 }
 
-// signal sends s to all descendants, parents first.
-func (f *family) signal(s syscall.Signal) {
-	children := processTree()
-	for next := children[os.Getpid()]; len(next) > 0; next = next[1:] {
-		pid := next[0]
-		_ = syscall.Kill(pid, s) // it may have ended
-		next = append(next, children[pid]...)
-		delete(children, pid) // the table is not from one instant, so it could have a cycle
+// terminate sends SIGTERM to the processes that have not had it yet. Many programs take a second one as "abort now".
+func (f *family) terminate(pids []int) {
+	if f.asked == nil {
+		f.asked = map[int]bool{}
 	}
+	pids = slices.DeleteFunc(pids, func(pid int) bool { return f.asked[pid] })
+	for _, pid := range pids {
+		f.asked[pid] = true
+	}
+	signalAll(pids, syscall.SIGTERM)
+	signalAll(pids, syscall.SIGCONT) // a stopped process cannot handle SIGTERM
+}
+
+func signalAll(pids []int, s syscall.Signal) {
+	for _, pid := range pids {
+		_ = syscall.Kill(pid, s) // it may have ended
+	}
+}
+
+// children returns the children of this process, including the orphans that it has adopted.
+func children() []int { return processTree()[os.Getpid()] }
+
+// descendants returns all descendants of this process, parents first.
+func descendants() []int {
+	tree := processTree()
+	all := tree[os.Getpid()]
+	for i := 0; i < len(all); i++ {
+		all = append(all, tree[all[i]]...)
+		delete(tree, all[i]) // the table is not from one instant, so it could have a cycle
+	}
+	return all
 }
 
 // kill ends all descendants. It repeats, because they can fork meanwhile.
 func (f *family) kill() {
 	for begin := time.Now(); f.reap() && time.Since(begin) < killWait; time.Sleep(5 * time.Millisecond) {
-		f.signal(syscall.SIGKILL)
+		signalAll(descendants(), syscall.SIGKILL)
 	}
 }
 

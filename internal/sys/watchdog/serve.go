@@ -84,21 +84,27 @@ func launch(argv []string, group int) (pid int, err error) {
 	return cmd.Process.Pid, nil
 }
 
-// watch returns when the command has ended by itself, or when it and its descendants have been stopped. A command that ends by
-// itself may leave daemons behind on purpose. One that is interrupted has no chance to stop its children.
+// watch returns when the command has ended by itself, or when it and its descendants have ended. A command that ends by itself may
+// leave daemons behind on purpose. One that is interrupted has no chance to stop its children, so they get SIGTERM. Only the deadline
+// limits the time that they may then take.
 func watch(f *family, d Deadline, orders <-chan order, exited <-chan os.Signal) (out Outcome) {
-	var interrupted, stopping bool
+	var interrupted, stopping, orphaned bool
 	for {
 		left, now := f.reap(), boottime.Exact()
 		out.Status = f.status
 		if f.ended && (!left || !interrupted && !stopping && !f.status.Signaled()) {
 			return out
 		}
-		if !stopping && (f.ended || now >= d.Term) {
-			stopping, out.Expired, d.Kill = true, !f.ended, min(d.Kill, now+d.Kill-d.Term)
-			f.signal(syscall.SIGTERM)
-			f.signal(syscall.SIGCONT) // a stopped process cannot handle SIGTERM
+		switch {
+		case !stopping && now >= d.Term:
+			stopping, out.Expired = true, true
+			f.terminate(descendants())
+		case f.ended && f.asked == nil:
+			f.terminate(descendants())
+		case f.ended && orphaned: // a process that was forked just before its parent got SIGTERM has not been asked yet
+			f.terminate(children())
 		}
+		orphaned = false
 		next := d.Term
 		if stopping {
 			next = d.Kill
@@ -110,6 +116,7 @@ func watch(f *family, d Deadline, orders <-chan order, exited <-chan os.Signal) 
 		}
 		select {
 		case <-exited:
+			orphaned = true
 		case <-time.After(min(next-now, clockCheck)):
 		case o, alive := <-orders:
 			switch {
@@ -122,6 +129,8 @@ func watch(f *family, d Deadline, orders <-chan order, exited <-chan os.Signal) 
 				d = *o.Deadline
 			case o.Signal != 0 && !f.ended:
 				_ = syscall.Kill(f.command, o.Signal) // it has not been reaped, so the ID is still its own
+			case o.Signal != 0: // the orphans have taken the command's place
+				signalAll(children(), o.Signal)
 			}
 			interrupted = interrupted || o.Interrupted
 		}
