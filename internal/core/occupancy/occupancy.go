@@ -1,0 +1,46 @@
+package occupancy
+
+import (
+	"iter"
+
+	"dmalloc/message"
+)
+
+// Summarize divides the first span bytes of an address range into cells, and reports how full each is. The range has window bytes.
+// extents yields offsets and sizes in ascending order, all within the span.
+func Summarize(extents iter.Seq2[uint64, uint64], span, window uint64) message.Layout {
+	s := message.Layout{Cell: message.PageSize}
+	for (span-1)/s.Cell >= message.MaxCells {
+		s.Cell *= 2
+	}
+	var cells [message.MaxCells]uint64
+	end, widest := uint64(message.PageSize), uint64(0) // offsets from the base
+	last := -1
+	for at, size := range extents {
+		if at > end {
+			s.Holes++
+			widest = max(widest, at-end)
+		}
+		end = at + size
+		for from := at; from < end; {
+			cell := from / s.Cell
+			to := min(end, (cell+1)*s.Cell)
+			cells[cell] += to - from
+			from, last = to, int(cell)
+		}
+	}
+	s.Free = max(widest, window-min(end, window))
+	digits := make([]byte, last+1)
+	for i := range digits {
+		switch used := cells[i]; {
+		case used == 0:
+			digits[i] = '0'
+		case used >= s.Cell:
+			digits[i] = '9'
+		default:
+			digits[i] = '1' + byte(used*8/s.Cell) // 1 to 8
+		}
+	}
+	s.Used = string(digits)
+	return s
+}
