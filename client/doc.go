@@ -28,7 +28,7 @@
 //
 //	MakeTable DropTable Tables TableGet TablePut TableRemove TableList TableLoad TableSave TableSend TablePlace TableTidy MoveSlots
 //	TablePutTTL TableLoadTTL TableScan TableRows TableCount TableRemovePrefix WatchTable OpenTableWatch
-//	TablePutBatch TableGetBatch TableGetBatchUpTo
+//	TablePutBatch TableGetBatch TableGetBatchUpTo TableIncrement TableExpire TablePersist
 //
 // [transfer.TransferClient] moves tables and namespaces to and from files in CSV and JSON Lines.
 //

@@ -2,7 +2,6 @@ package client
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/keychange"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
@@ -44,11 +44,11 @@ type TxChange struct {
 	Address message.Addr // of TxWrite, TxAdd and TxFree
 	Of      int          // if not 0, Address is an offset into the allocation that change number Of (from 1) makes
 	Data    []byte       // of TxWrite; of TxPut the value, as JSON
-	Delta   uint64       // of TxAdd, to the 8 bytes at Address
+	Delta   uint64       // of TxAdd, to the 8 bytes at Address; of TxIncrement, an int64
 	Size    uint64       // of TxMalloc
 
-	Table, Key string        // of TxPut and TxRemove
-	TTL        time.Duration // of TxPut: the key expires after this time; 0: it does not expire
+	Table, Key string        // of TxPut and the kinds after it
+	TTL        time.Duration // of TxPut, TxIncrement and TxExpire, as in the table methods; 0 for none
 }
 
 // TxKind is what a TxChange does.
@@ -62,6 +62,9 @@ const (
 	TxFree
 	TxPut
 	TxRemove
+	TxIncrement // does not read the key, so it never conflicts, and its result lacks the sum
+	TxExpire
+	TxPersist
 )
 
 // TxResult is the result of a TxChange.
@@ -151,12 +154,14 @@ func (h *Heap) transact(ctx context.Context, t Transaction) (out transactResult,
 		return transactResult{}, kv.StillBlocked(err)
 	case i >= 0 && i < len(t.If):
 		return transactResult{}, &FailedCheck{i, tx.checkFailure(ctx, t.If[i])}
+	case i >= 0 && tx.items[i].Kind == message.ExtendKey:
+		return transactResult{}, message.Errorf(message.Missing, "cannot change the TTL of a key that does not exist; nothing was changed")
 	default:
 		return transactResult{}, err
 	}
 	tx.fillVersions(out.Results)
 	out.Committed = Committed{Changes: len(t.Do), Companies: tx.changedCompanies()}
-	if idempotency.CanPin(caller{h}) && (attempts > maxReplayedAttempts || spanned || slices.ContainsFunc(t.Do, func(x TxChange) bool { return x.Kind == TxPut })) {
+	if idempotency.CanPin(caller{h}) && (attempts > maxReplayedAttempts || spanned || slices.ContainsFunc(t.Do, func(x TxChange) bool { return x.Kind == TxPut || x.Kind == TxIncrement })) {
 		soon, cancel := context.WithTimeout(ctx, resultWait)
 		defer cancel()
 		if first, err := idempotency.Pin(soon, caller{h}, idempotency.ResultLabel, func() (transactResult, error) { return out, nil }); err == nil {
@@ -278,27 +283,32 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 			r.item, tx.h.steps.awaitParts = last, true
 		}
 		return r, err
-	case TxRemove:
-		return TxResult{Key: x.Key}, tx.removeKey(x.Table, x.Key)
+	case TxRemove, TxIncrement, TxExpire, TxPersist:
+		r, err = TxResult{Key: x.Key}, keychange.With(tx, &tx.h.keys, x.Table, x.Key, func(k keychange.Key) error { return tx.changeKey(x, k) })
+		if x.Kind == TxIncrement {
+			r.item, tx.h.steps.awaitParts = len(tx.items), true
+		}
 	default:
 		err = message.Errorf(message.InvalidArgument, "unknown change type %d", x.Kind)
 	}
 	return r, err
 }
 
-// removeKey removes a key of a table, whether or not it exists.
-func (tx *Tx) removeKey(name, key string) error {
-	return tx.h.keys.WithTable(tx, name, func(s *kv.Schema) error {
-		b, err := s.KeyCodec.Parse(key)
-		if err = cmp.Or(s.RefuseNamespace(), err); err != nil {
-			return err
+// changeKey adds a change of a key without reading it. A key to remove need not exist.
+func (tx *Tx) changeKey(x TxChange, k keychange.Key) (err error) {
+	switch x.Kind {
+	case TxIncrement:
+		return k.BufferIncrement(tx, int64(x.Delta), x.TTL)
+	case TxPersist:
+		return k.Expire(tx, AnyVersion, 0)
+	case TxExpire:
+		if _, err = message.TTLMillis(x.TTL); err == nil {
+			err = k.Expire(tx, AnyVersion, x.TTL)
 		}
-		full, err := s.StoredKey(kv.SpaceKeys, b)
-		if err == nil {
-			_, err = tx.h.keys.Put(tx, s, full, nil, 0, AnyVersion)
-		}
-		return err
-	})
+	default:
+		_, err = tx.h.keys.Put(tx, k.Schema, k.Stored, nil, 0, AnyVersion)
+	}
+	return err
 }
 
 // checkFailure returns an error that describes how a check failed.

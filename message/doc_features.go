@@ -130,6 +130,11 @@
 //	REAP    company, data             from a leader into its log: up to 512 DropKey items. Each removes its key if the key still
 //	                                  has the item's version and deadline, and no prepared transaction needs it
 //
+// From format 7 on, an ExtendKey without a TTL clears the deadline, and a SetKey can keep the key's deadline (Item.KeepDeadline)
+// or add to its value (Item.Counter). Such a SetKey sees the earlier items of its request. If it is the last item of a CHANGE, the
+// reply to an increment has the sum in size, and the milliseconds until the key expires in token. InvalidArgument: the value is not
+// an integer. OutOfBounds: the sum overflows. Missing: there is no key whose deadline a plain SetKey could keep.
+//
 // From format 6 on, the slots of a table can move (package slots). A company replies Elsewhere to a GET, LOOK, CHANGE or PREPARE
 // about a key that it does not own: value is the company to ask, and blocks say which items belong where. With value 0, Elsewhere
 // refuses a SCAN, a range lock or a change of the table's marker whose Item.Route leaves out some of the table's companies. Other

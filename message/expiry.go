@@ -1,13 +1,17 @@
 package message
 
 import (
-	"encoding/binary"
+	"math"
+	"math/bits"
 	"time"
 )
 
 const (
 	// MaxTTL is the longest time to live of a key: ten years.
 	MaxTTL = 10 * 365 * 24 * time.Hour
+	// KeepTTL, in place of the TTL of a put, leaves the key's deadline as it is. The key must exist. It is a value that no
+	// calculation yields by accident.
+	KeepTTL time.Duration = math.MinInt64 + 1
 	// LastDeadline is the latest deadline that a company can store, in Unix milliseconds. It is in the year 2248.
 	LastDeadline = 1<<43 - 1
 	// ReapBatch is the number of expired keys that one REAP removes at most.
@@ -50,6 +54,14 @@ func ParseTTL(text string) (time.Duration, error) {
 	return ttl, nil
 }
 
+// ParsePutTTL is ParseTTL for a put, which also accepts the word keep for KeepTTL.
+func ParsePutTTL(text string) (time.Duration, error) {
+	if text == "keep" {
+		return KeepTTL, nil
+	}
+	return ParseTTL(text)
+}
+
 // TimeLeft returns how long a key lives after now. Both arguments are Unix milliseconds. The result is 0 only for a key
 // without a deadline: a snapshot can hold an overdue key, which has one millisecond left.
 func TimeLeft(deadline, now uint64) time.Duration {
@@ -59,36 +71,48 @@ func TimeLeft(deadline, now uint64) time.Duration {
 	return time.Duration(max(deadline, now+1)-now) * time.Millisecond
 }
 
-// NeedsFormat6 reports whether a request has items that older formats lack: a TTL, an ExtendKey, or any part of a slot move. It
-// does not allocate, because leaders call it for every change. Its result for malformed items is unspecified.
-func (m *Message) NeedsFormat6() bool {
+// NeedsFormat6 reports whether a request has items that formats before 6 lack: see ItemsFormat.
+func (m *Message) NeedsFormat6() bool { return m.ItemsFormat() >= 6 }
+
+// UpdateFormat is the oldest cluster format in which a key can be incremented, keep its deadline in a SetKey, or lose it in an
+// ExtendKey.
+const UpdateFormat = 7
+
+// ItemsFormat returns the oldest format that has all items of a CHANGE or PREPARE: 6 for a TTL or any part of a slot move,
+// UpdateFormat, or 0 if they need neither. It does not allocate, because leaders call it for every change. Its result for malformed
+// items is unspecified.
+func (m *Message) ItemsFormat() (format int) {
 	if m.Op != CHANGE && m.Op != PREPARE {
-		return false
+		return 0
 	}
-	for b := m.Data; len(b) > 0; {
-		kind := b[0]
-		if kind&(itemTTL|itemMoved|itemRoute) != 0 || kind == byte(MoveKeys) {
-			return true
+	for r := (varintReader{rest: m.Data}); len(r.rest) > 0; {
+		flags, kind := r.rest[0]&itemFlags, ItemKind(r.rest[0]&^itemFlags)
+		if kind == itemUpdate || kind == ExtendKey && flags&itemTTL == 0 {
+			return UpdateFormat
 		}
-		b = b[1:]
-		fields := ItemKind(kind &^ itemFlags).fields()
-		if kind&itemOf != 0 {
-			b = b[min(len(b), len(ClientID{})):]
-			_, n := binary.Uvarint(b)
-			b = b[max(n, 0):]
+		if flags&^itemOf != 0 || kind == MoveKeys {
+			format = 6
 		}
-		for field := hasAddress; field <= hasData; field <<= 1 {
-			if fields&field == 0 {
-				continue
-			}
-			v, n := binary.Uvarint(b)
-			if n <= 0 {
-				return false
-			}
-			if b = b[n:]; field >= hasKey {
-				b = b[min(v, uint64(len(b))):]
-			}
+		skip, numbers := 1, bits.OnesCount(uint(kind.fields()&(hasAddress|hasSize|hasValue)))
+		if flags&itemRoute != 0 {
+			skip++
+		}
+		if flags&itemOf != 0 {
+			skip, numbers = skip+len(ClientID{}), numbers+1
+		}
+		if flags&itemTTL != 0 {
+			numbers++
+		}
+		if flags&itemMoved != 0 {
+			numbers += 2
+		}
+		r.rest = r.rest[min(skip, len(r.rest)):]
+		for range numbers {
+			r.number()
+		}
+		for range bits.OnesCount(uint(kind.fields() & (hasKey | hasLast | hasData))) {
+			r.bytes()
 		}
 	}
-	return false
+	return format
 }

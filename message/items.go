@@ -18,7 +18,7 @@ const (
 	TakeBlock                      // allocate the Size bytes at Address, which Of has reserved in this company
 	FreeBlock                      // free the allocation of Size bytes at Address
 	EditKey                        // merge the edit in Data into the document at Key, of type Value
-	ExtendKey                      // make Key, which must exist, expire after TTL; its value and version do not change
+	ExtendKey                      // make Key, which must exist, expire after TTL, or never if that is 0; its value and version stay
 	MoveKeys                       // remove the keys in [Key, Last) that the table's placement record assigns to another company
 	itemEnd
 )
@@ -32,13 +32,29 @@ const (
 	MaxKey = 1024
 )
 
+// CounterForm says how the value of a key stores a signed 64-bit integer. The numbers are part of the wire format.
+type CounterForm uint8
+
+const (
+	CounterInt   CounterForm = iota + 1 // as a CBOR integer
+	CounterText                         // as decimal digits in a CBOR string
+	CounterBytes                        // as bare decimal digits
+)
+
 // Item is one check or change that a transaction makes in a company.
 type Item struct {
 	Kind ItemKind
 	// Route, which needs format 6, says how the client found the company of a table whose keys have moved. In an item about one
 	// key, it is the company that had the key first, if that is another one. In a CheckKeys and in a change of the table's
 	// marker, it is the number of companies, including the directory, to which the client sends the same item.
-	Route   uint8
+	Route uint8
+	// KeepDeadline, which needs format 7, makes a SetKey leave the key's deadline as it is. The key must exist, unless the item
+	// is an increment, whose TTL then applies only if it creates the key.
+	KeepDeadline bool
+	// Counter, which needs format 7, makes a SetKey an increment if it is not 0. Data is then the number to add to the key's
+	// value, in 8 bytes, little endian. A key that does not exist counts as 0.
+	Counter CounterForm
+
 	Of      Txn // identifies an allocation that spans companies, if the bytes are outside its home company
 	Address Addr
 	Size    uint64
@@ -90,9 +106,19 @@ const (
 	itemFlags = itemOf | itemTTL | itemMoved | itemRoute
 )
 
+// itemUpdate precedes a SetKey that depends on the key's present state. The next byte is twice its Counter, plus 1 for KeepDeadline.
+// Older programs take it for an unknown kind, so they refuse the item instead of applying a plain SetKey.
+const itemUpdate = 0x0f
+
+// IsUpdate reports whether the item is a SetKey that depends on the key's present state.
+func (i *Item) IsUpdate() bool { return i.KeepDeadline || i.Counter != 0 }
+
 // AppendItem appends the encoding of an item: the kind byte and the optional fields that it indicates; Address, Size and Value as
 // varints; then Key, Last and Data, each with a length prefix. Fields that the kind does not use are omitted.
 func AppendItem(b []byte, i *Item) []byte {
+	if i.IsUpdate() {
+		b = append(b, itemUpdate, byte(i.Counter)<<1|byte(oneIf(i.KeepDeadline)))
+	}
 	kind := byte(i.Kind)
 	if !i.Of.IsZero() {
 		kind |= itemOf
@@ -187,8 +213,12 @@ func ParseItemsInto(buffer []Item, b []byte) ([]Item, error) {
 		if len(all) == MaxItems {
 			return nil, Errorf(InvalidArgument, "the transaction has more than %d items in one company; make several of it", MaxItems)
 		}
-		i, kind := Item{Kind: ItemKind(b[0] &^ itemFlags)}, b[0]
-		b = b[1:]
+		var i Item
+		if len(b) > 2 && b[0] == itemUpdate && b[1] != 0 && CounterForm(b[1]>>1) <= CounterBytes && b[2]&^(itemTTL|itemRoute) == byte(SetKey) {
+			i.Counter, i.KeepDeadline, b = CounterForm(b[1]>>1), b[1]&1 != 0, b[2:]
+		}
+		kind := b[0]
+		i.Kind, b = ItemKind(kind&^itemFlags), b[1:]
 		fields := i.Kind.fields()
 		if fields == 0 || !i.Kind.allows(kind&(itemTTL|itemMoved)) {
 			return invalid("a kind that this program does not know")
@@ -253,7 +283,7 @@ func ParseItemsInto(buffer []Item, b []byte) ([]Item, error) {
 func (k ItemKind) allows(flags byte) bool {
 	switch flags {
 	case 0:
-		return k != ExtendKey
+		return true
 	case itemTTL:
 		return k == SetKey || k == ExtendKey
 	case itemMoved:
@@ -292,6 +322,8 @@ func (i *Item) wrong() string {
 		return "no key, or one that is too long"
 	case i.Kind == CheckKeys && len(i.Data) != MaxPlain:
 		return "a digest of another length"
+	case i.Counter != 0 && len(i.Data) != 8:
+		return "an increment that is not 8 bytes long"
 	}
 	return ""
 }

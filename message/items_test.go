@@ -3,7 +3,6 @@ package message
 import (
 	"bytes"
 	"reflect"
-	"slices"
 	"testing"
 )
 
@@ -26,6 +25,9 @@ var someItems = []Item{
 	{Kind: ExtendKey, Key: []byte("k"), TTL: 1},
 	{Kind: CheckKey, Key: []byte("k"), Value: 3, Route: 1},
 	{Kind: MoveKeys, Key: []byte("a"), Last: []byte("b"), Value: 1},
+	{Kind: ExtendKey, Key: []byte("k"), Route: 2},
+	{Kind: SetKey, Key: []byte("k"), Data: []byte("v"), KeepDeadline: true},
+	{Kind: SetKey, Key: []byte("k"), Data: make([]byte, 8), Counter: CounterBytes, TTL: 5, Route: 1},
 }
 
 func encodeItems(all []Item) (b []byte) {
@@ -53,7 +55,10 @@ func TestItems(t *testing.T) {
 		"an odd word":          {Kind: AddWord, Address: 9},
 		"no key":               {Kind: DropKey},
 		"a key that is large":  {Kind: DropKey, Key: make([]byte, MaxKey+1)},
-		"no TTL to extend by":  {Kind: ExtendKey, Key: []byte("k")},
+		"a short increment":    {Kind: SetKey, Key: []byte("k"), Counter: CounterInt, Data: []byte{1}},
+		"an unknown counter":   {Kind: SetKey, Key: []byte("k"), Counter: CounterBytes + 1, Data: make([]byte, 8)},
+		"an updating removal":  {Kind: DropKey, Key: []byte("k"), KeepDeadline: true},
+		"an updating move":     {Kind: SetKey, Key: []byte("k"), KeepDeadline: true, Version: 1},
 		"a TTL on a removal":   {Kind: DropKey, Key: []byte("k"), TTL: 1},
 		"a TTL and a deadline": {Kind: SetKey, Key: []byte("k"), TTL: 1, Deadline: 1},
 		"an absurd TTL":        {Kind: SetKey, Key: []byte("k"), TTL: 1 << 60},
@@ -73,18 +78,23 @@ func TestItems(t *testing.T) {
 func FuzzItems(f *testing.F) {
 	for i := range someItems {
 		f.Add(encodeItems(someItems[:i+1]))
-		f.Add(encodeItems(someItems[i : i+1])) // alone, so that an earlier item does not decide NeedsFormat6
+		f.Add(encodeItems(someItems[i : i+1])) // alone, so that an earlier item does not decide ItemsFormat
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		all, err := ParseItems(b)
 		if err == nil && !bytes.Equal(encodeItems(all), b) {
 			t.Errorf("%x is written as %x", b, encodeItems(all))
 		}
-		want := slices.ContainsFunc(all, func(x Item) bool {
-			return x.TTL != 0 || x.Version != 0 || x.Deadline != 0 || x.Route != 0 || x.Kind == MoveKeys
-		})
-		if got := (&Message{Op: CHANGE, Data: b}).NeedsFormat6(); err == nil && got != want {
-			t.Errorf("%x: NeedsFormat6 is %v", b, got)
+		want := 0
+		for _, x := range all {
+			if x.IsUpdate() || x.Kind == ExtendKey && x.TTL == 0 {
+				want = 7
+			} else if x.TTL != 0 || x.Version != 0 || x.Deadline != 0 || x.Route != 0 || x.Kind == MoveKeys {
+				want = max(want, 6)
+			}
+		}
+		if got := (&Message{Op: CHANGE, Data: b}).ItemsFormat(); err == nil && got != want {
+			t.Errorf("%x: ItemsFormat is %d, want %d", b, got, want)
 		}
 	})
 }

@@ -72,6 +72,21 @@ func (m *Message) ChangeReply() ChangeReply {
 	return ChangeReply{Applied: m.Value == 1, Version: m.Length, HasHash: m.Size&(1<<32) != 0, Hash: uint32(m.Size)}
 }
 
+// IncrementReply is the reply to a successful CHANGE whose last item is an increment. It extends [ChangeReply].
+type IncrementReply struct {
+	Version uint64
+	Sum     int64  // the key's new value
+	LeftMS  uint64 // the time until the key expires; 0 if it never does
+}
+
+func (v IncrementReply) Operands() Operands {
+	return Operands{Value: oneIf(v.Version != 0), Length: v.Version, Size: uint64(v.Sum), Token: v.LeftMS}
+}
+
+func (m *Message) IncrementReply() IncrementReply {
+	return IncrementReply{Version: m.Length, Sum: int64(m.Size), LeftMS: m.Token}
+}
+
 // PrepareReply is the reply to a successful PREPARE.
 type PrepareReply struct {
 	Prepared bool // always true

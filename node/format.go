@@ -20,8 +20,10 @@ func formatFor(m *message.Message) (format int, lacks string) {
 	if m.Attempt != (message.Attempt{}) {
 		return message.AttemptFormat, "the age of a request"
 	}
-	if m.NeedsFormat6() {
-		return message.REAP.Spec().Format, "keys that expire or move"
+	if format = m.ItemsFormat(); format == message.UpdateFormat {
+		return format, "incrementing a key, or keeping or removing its TTL"
+	} else if format != 0 {
+		return format, "keys that expire or move"
 	}
 	if m.Op == message.MAP && m.Value > message.MapExpire { // a leader that has not heard of the upgrade would log it under the old rules
 		return message.REAP.Spec().Format, "resizable shared memory objects"

@@ -65,3 +65,15 @@ func TestFieldsThatNeedFormat5(t *testing.T) {
 		}
 	}
 }
+
+// An owner of format 6 would refuse these items, while the others apply them.
+func TestItemsThatNeedFormat7(t *testing.T) {
+	expiring := message.AppendItem(nil, &message.Item{Kind: message.SetKey, Key: []byte("a"), TTL: 1})
+	for _, x := range []message.Item{{Kind: message.ExtendKey}, {Kind: message.SetKey, KeepDeadline: true}, {Kind: message.SetKey, Counter: message.CounterInt}} {
+		for _, op := range []message.Op{message.CHANGE, message.PREPARE} {
+			if got, _ := formatFor(&message.Message{Op: op, Data: message.AppendItem(expiring, &x)}); got != 7 {
+				t.Errorf("%s of %+v needs format %d, want 7", op, x, got)
+			}
+		}
+	}
+}

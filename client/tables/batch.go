@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/batch"
+	"dmalloc/client/internal/keychange"
 	"dmalloc/client/internal/kv"
 	"dmalloc/message"
 )
@@ -17,7 +18,7 @@ type Put struct {
 	Key   string
 	Value []byte        // JSON
 	When  *uint64       // the condition, as in TablePut; nil if there is none
-	TTL   time.Duration // 0 if the key does not expire
+	TTL   time.Duration // as in TablePutTTL, or 0 if the key does not expire
 }
 
 // TablePutBatch is TablePut or TablePutTTL for many keys of one table. Puts of the same key are applied in the order given. The
@@ -75,8 +76,11 @@ func putBatch(ctx context.Context, st *kv.Store, name string, n int, prepare fun
 			if c.stored == nil { // the single put explains why, or succeeds with a newer schema
 				return to, nil
 			}
+			if c.ttl == message.KeepTTL { // only a single put can do that
+				return to, nil
+			}
 			if c.ttl != 0 {
-				if x.TTL, err = message.TTLMillis(c.ttl); err != nil || checkExpirable(s, c.ttl) != nil {
+				if x.TTL, err = message.TTLMillis(c.ttl); err != nil || keychange.CheckExpirable(s, c.ttl) != nil {
 					return to, err
 				}
 			}

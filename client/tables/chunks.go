@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/keychange"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/table"
@@ -104,7 +105,7 @@ func (tc *TableClient) load(ctx context.Context, name, key string, from io.Reade
 	}
 	begun := false // the stream can be read only once, so an upload must not start again
 	err = st.WithTable(ctx, name, func(s *kv.Schema) error {
-		if err := cmp.Or(s.RefuseNamespace(), checkExpirable(s, ttl)); err != nil {
+		if err := cmp.Or(s.RefuseNamespace(), keychange.CheckExpirable(s, ttl)); err != nil {
 			return err
 		}
 		t, kind := s.NewestType()

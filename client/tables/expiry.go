@@ -2,9 +2,11 @@ package tables
 
 import (
 	"context"
+	"errors"
 	"io"
 	"time"
 
+	"dmalloc/client/internal/keychange"
 	"dmalloc/client/internal/kv"
 	"dmalloc/message"
 )
@@ -12,8 +14,11 @@ import (
 // TablePutTTL is TablePut for a key that expires after ttl, which must be positive and at most message.MaxTTL. The time counts
 // from when the key's leader logs the change; in a transaction, from the start of the commit. A later put without a TTL clears the
 // deadline. Content-addressed tables do not support TTLs.
+//
+// With client.KeepTTL, the key keeps the deadline that it has, if any, which the returned row does not report. The put then fails
+// with Missing if the key does not exist, so that it cannot bring an expired key back.
 func (tc *TableClient) TablePutTTL(ctx context.Context, name, key string, value []byte, ifVersion uint64, ttl time.Duration) (TableRow, error) {
-	if _, err := message.TTLMillis(ttl); err != nil {
+	if err := checkPutTTL(ttl); err != nil {
 		return TableRow{}, err
 	}
 	return tc.putJSON(ctx, name, key, value, ifVersion, ttl)
@@ -21,13 +26,13 @@ func (tc *TableClient) TablePutTTL(ctx context.Context, name, key string, value 
 
 // TableLoadTTL is TableLoad for a key that expires after ttl. See TablePutTTL.
 func (tc *TableClient) TableLoadTTL(ctx context.Context, name, key string, from io.Reader, ifVersion uint64, ttl time.Duration) (TableRow, error) {
-	if _, err := message.TTLMillis(ttl); err != nil {
+	if err := checkPutTTL(ttl); err != nil {
 		return TableRow{}, err
 	}
 	return tc.load(ctx, name, key, from, ifVersion, ttl)
 }
 
-// PutTTL sets a key that expires after ttl. A later Put clears the deadline.
+// PutTTL sets a key that expires after ttl. A later Put clears the deadline, and a PutTTL with client.KeepTTL keeps it.
 func (t *Table[K, V]) PutTTL(ctx context.Context, key K, v V, ttl time.Duration) error {
 	_, err := t.PutIfTTL(ctx, key, v, kv.AnyVersion, ttl)
 	return err
@@ -35,7 +40,7 @@ func (t *Table[K, V]) PutTTL(ctx context.Context, key K, v V, ttl time.Duration)
 
 // PutIfTTL is PutIf for a key that expires after ttl. An expired key does not exist, so it meets client.NoVersion.
 func (t *Table[K, V]) PutIfTTL(ctx context.Context, key K, v V, ifVersion uint64, ttl time.Duration) (version uint64, err error) {
-	if _, err := message.TTLMillis(ttl); err != nil {
+	if err := checkPutTTL(ttl); err != nil {
 		return 0, err
 	}
 	return t.put(ctx, key, v, ifVersion, ttl)
@@ -51,22 +56,50 @@ func (t *Table[K, V]) TTL(ctx context.Context, key K) (left time.Duration, err e
 	return left, err
 }
 
-// checkExpirable refuses a TTL in a content-addressed table. All writers of a value share its key, and readers cache it, so one
-// writer must not make it disappear. A ttl of 0 means none.
-func checkExpirable(s *kv.Schema, ttl time.Duration) error {
-	if ttl != 0 && s.KeyCodec.Content {
-		return message.Errorf(message.InvalidArgument, "table %s is content-addressed, so its keys cannot expire: other writers may share a value; omit the TTL, or use a table with other keys", s.Name)
+func checkPutTTL(ttl time.Duration) (err error) {
+	if ttl != message.KeepTTL {
+		_, err = message.TTLMillis(ttl)
 	}
-	return nil
+	return err
 }
 
-// setKey stores an encoded value. A ttl of 0 means none.
-func setKey(ctx context.Context, st *kv.Store, s *kv.Schema, stored, value []byte, kind, ifVersion uint64, ttl time.Duration) (version uint64, err error) {
-	if ttl == 0 {
-		return st.Put(ctx, s, stored, value, kind, ifVersion)
+// TableExpire makes a key expire after ttl from now, if it meets the condition ifVersion. Its value and its version stay, so watchers
+// get no event. It fails with Missing if the key does not exist or has expired, or with Conflict if there is a condition.
+func (tc *TableClient) TableExpire(ctx context.Context, name, key string, ifVersion uint64, ttl time.Duration) error {
+	if _, err := message.TTLMillis(ttl); err != nil {
+		return err
 	}
-	if err := checkExpirable(s, ttl); err != nil {
-		return 0, err
+	return keychange.With(ctx, tc.store, name, key, func(k keychange.Key) error { return expire(ctx, k, ifVersion, ttl) })
+}
+
+// TablePersist is like TableExpire, but removes the key's TTL, if it has one.
+func (tc *TableClient) TablePersist(ctx context.Context, name, key string, ifVersion uint64) error {
+	return keychange.With(ctx, tc.store, name, key, func(k keychange.Key) error { return expire(ctx, k, ifVersion, 0) })
+}
+
+// Expire makes an existing key expire after ttl from now. See [TableClient.TableExpire].
+func (t *Table[K, V]) Expire(ctx context.Context, key K, ttl time.Duration) error {
+	if _, err := message.TTLMillis(ttl); err != nil {
+		return err
 	}
-	return st.PutExpiring(ctx, s, stored, value, kind, ifVersion, ttl)
+	return t.withKey(ctx, key, func(k keychange.Key) error { return expire(ctx, k, kv.AnyVersion, ttl) })
+}
+
+// Persist removes the TTL of an existing key, if it has one.
+func (t *Table[K, V]) Persist(ctx context.Context, key K) error {
+	return t.withKey(ctx, key, func(k keychange.Key) error { return expire(ctx, k, kv.AnyVersion, 0) })
+}
+
+// expire replaces the deadline of a key. A ttl of 0 means none.
+func expire(ctx context.Context, k keychange.Key, ifVersion uint64, ttl time.Duration) error {
+	switch ifVersion {
+	case kv.NoVersion:
+		return message.Errorf(message.InvalidArgument, "cannot change the TTL of a key on the condition that it does not exist; give its version, or no condition")
+	case kv.AnyVersion:
+		if err := k.Expire(ctx, kv.ExistingVersion, ttl); !errors.Is(err, kv.ErrAbsent) {
+			return err
+		}
+		return missingStoredKeyError(k.Schema, k.Stored)
+	}
+	return k.Expire(ctx, ifVersion, ttl)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/keychange"
 	"dmalloc/client/internal/kv"
 	"dmalloc/internal/core/table"
 	"dmalloc/message"
@@ -145,7 +146,7 @@ func (c *change) apply(ctx context.Context, st *kv.Store, s *kv.Schema) (uint64,
 	if c.content {
 		return putContent(ctx, st, s, c.stored, c.value, c.kind)
 	}
-	return setKey(ctx, st, s, c.stored, c.value, c.kind, c.ifVersion, c.ttl)
+	return keychange.Key{Store: st, Schema: s, Stored: c.stored}.Set(ctx, c.value, c.kind, c.ifVersion, c.ttl)
 }
 
 // putValue stores a value that is already encoded.
@@ -180,7 +181,7 @@ func prepareValue(s *kv.Schema, key string, v []byte, kind, ifVersion uint64, tt
 	if s.KeyCodec.Content && ifVersion == kv.AnyVersion && ttl == 0 { // equal values are stored once
 		c.content, c.ifVersion = true, kv.NoVersion
 	}
-	return c, TableRow{Key: key, Type: kind, Size: uint64(len(v)), LeftMS: uint64((ttl + time.Millisecond - 1).Milliseconds())}, nil
+	return c, TableRow{Key: key, Type: kind, Size: uint64(len(v)), LeftMS: uint64((max(ttl, 0) + time.Millisecond - 1).Milliseconds())}, nil
 }
 
 // putContent sets a key that is derived from its value, unless it exists, and returns its version.

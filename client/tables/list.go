@@ -19,6 +19,7 @@ type TableQuery struct {
 	// matches build,1 and builder,1, and "build," only the former. Keys of type int have no prefixes.
 	Prefix string
 	From   string // skips the keys that are less than this key or partial key
+	End    string // skips this key or partial key and all greater ones; "" skips none
 	Limit  int    // the largest number of keys on a page, up to MaxTableList; 0 means MaxTableList
 	// Values adds the values to the rows, except for a file that is stored in chunks. A page then ends early if its values would
 	// exceed 4 MiB.
@@ -57,8 +58,8 @@ func (tc *TableClient) TableScan(ctx context.Context, name string, q TableQuery)
 	return rows, next, err
 }
 
-// TableRows iterates over all keys that q selects, in order. It reads them in pages of q.Limit keys. Each page is from one instant;
-// in a transaction or a snapshot, all are.
+// TableRows iterates over all keys that q selects, in order. It reads them in pages of q.Limit keys, as the loop asks for
+// them. Each page is from one instant; in a transaction or a snapshot, all are.
 func (tc *TableClient) TableRows(ctx context.Context, name string, q TableQuery) iter.Seq2[TableRow, error] {
 	return iterate(ctx, tc.store, name, q.keyRange, func(s *kv.Schema, r kv.Range) ([]TableRow, []byte, error) {
 		return scanPage(ctx, tc.store, s, r, q)
@@ -94,12 +95,21 @@ func (q TableQuery) keyRange(s *kv.Schema) (kv.Range, error) {
 	if err != nil {
 		return r, err
 	}
-	b, err := s.KeyCodec.From(q.From)
-	if err != nil {
-		return r, err
+	from, err := storedBound(s, q.From)
+	if err != nil || q.End == "" {
+		return r.StartingAt(from), err
 	}
-	from, err := s.StoredKey(kv.SpaceKeys, b)
-	return r.StartingAt(from), err
+	end, err := storedBound(s, q.End)
+	return r.StartingAt(from).EndingAt(end), err
+}
+
+// storedBound returns the least stored key that begins with a key or a partial key.
+func storedBound(s *kv.Schema, key string) ([]byte, error) {
+	b, err := s.KeyCodec.From(key)
+	if err != nil {
+		return nil, err
+	}
+	return s.StoredKey(kv.SpaceKeys, b)
 }
 
 // iterate yields the elements of all pages of a range. page returns the first elements of a range, and the stored key that follows

@@ -74,7 +74,7 @@ func (tc *TableClient) TableTidy(ctx context.Context, name string) (removed int,
 	st := tc.store
 	err = st.WithTable(ctx, name, func(s *kv.Schema) error {
 		old := uint64(time.Now().Add(-abandonedUploadAge).UnixMilli())
-		rows, err := st.ScanSpace(ctx, s, kv.SpaceChunks)
+		rows, err := scanSpace(ctx, st, s, kv.SpaceChunks)
 		rows = slices.DeleteFunc(rows, func(r message.Row) bool { return binary.BigEndian.Uint64(r.Key[len(s.Prefix)+1:]) > old })
 		if err == nil {
 			rows, err = unreferenced(ctx, st, s, rows)
@@ -111,7 +111,7 @@ func unreferenced(ctx context.Context, st *kv.Store, s *kv.Schema, chunks []mess
 	if len(chunks) == 0 {
 		return nil, nil
 	}
-	keys, err := st.ScanSpace(ctx, s, kv.SpaceKeys)
+	keys, err := scanSpace(ctx, st, s, kv.SpaceKeys)
 	if err != nil {
 		return nil, err
 	}
@@ -129,4 +129,17 @@ func unreferenced(ctx context.Context, st *kv.Store, s *kv.Schema, chunks []mess
 		}
 	}
 	return slices.DeleteFunc(chunks, func(r message.Row) bool { return used[[uploadIDSize]byte(r.Key[len(s.Prefix)+1:])] }), nil
+}
+
+// scanSpace returns all keys in one key space of a table. Each page of them is from one instant, so it misses no key that exists
+// during the whole call.
+func scanSpace(ctx context.Context, st *kv.Store, s *kv.Schema, space byte) (all []message.Row, err error) {
+	for r := s.SpaceRange(space); r.From != nil; {
+		page, err := st.ListRange(ctx, s, r, kv.ListOptions{Limit: kv.MaxPage})
+		if err != nil {
+			return nil, err
+		}
+		all, r.From = append(all, page.Rows...), page.Next
+	}
+	return all, nil
 }

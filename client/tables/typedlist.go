@@ -1,9 +1,11 @@
 package tables
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
+	"math"
 	"reflect"
 	"time"
 
@@ -29,19 +31,55 @@ type TableEntry[K, V any] struct {
 // Keys that are a single integer have no prefixes. Each page of up to MaxTableList keys is from one instant; in a transaction or a
 // snapshot, all are.
 func (t *Table[K, V]) Scan(ctx context.Context, prefix ...any) iter.Seq2[TableEntry[K, V], error] {
-	return iterate(ctx, t.tc.store, t.name, prefixSelector[K](prefix), func(s *kv.Schema, r kv.Range) ([]TableEntry[K, V], []byte, error) {
-		page, err := listRange(ctx, t.tc.store, s, r, kv.ListOptions{Limit: MaxTableList, Values: true})
-		if err != nil {
-			return nil, nil, err
-		}
-		entries := make([]TableEntry[K, V], len(page.Rows))
-		for i, x := range page.Rows {
-			if err := t.decodeEntry(s, x, &entries[i]); err != nil {
+	return t.ScanRange(ctx, TableRange[K]{Prefix: prefix})
+}
+
+// TableRange selects the keys of [Table.ScanRange]. Its zero value selects all.
+type TableRange[K any] struct {
+	Prefix []any // as for Table.Scan
+	From   *K    // skips the keys that are less than this one
+	End    *K    // skips this key and all greater ones
+	Limit  int   // the largest number of keys; 0 means no limit
+}
+
+// ScanRange is Scan for the keys that r selects. Its cost depends on their number, not on the size of the table.
+func (t *Table[K, V]) ScanRange(ctx context.Context, r TableRange[K]) iter.Seq2[TableEntry[K, V], error] {
+	return func(yield func(TableEntry[K, V], error) bool) {
+		left := cmp.Or(r.Limit, math.MaxInt)
+		iterate(ctx, t.tc.store, t.name, r.keyRange, func(s *kv.Schema, keys kv.Range) ([]TableEntry[K, V], []byte, error) {
+			page, err := listRange(ctx, t.tc.store, s, keys, kv.ListOptions{Limit: min(left, MaxTableList), Values: true})
+			if err != nil {
 				return nil, nil, err
 			}
-		}
-		return entries, page.Next, nil
-	})
+			entries := make([]TableEntry[K, V], len(page.Rows))
+			for i, x := range page.Rows {
+				if err := t.decodeEntry(s, x, &entries[i]); err != nil {
+					return nil, nil, err
+				}
+			}
+			if left -= len(entries); left == 0 {
+				page.Next = nil
+			}
+			return entries, page.Next, nil
+		})(yield)
+	}
+}
+
+func (r TableRange[K]) keyRange(s *kv.Schema) (kv.Range, error) {
+	if r.Limit < 0 {
+		return kv.Range{}, message.Errorf(message.InvalidArgument, "invalid limit %d: expected a number of keys, or 0 for no limit", r.Limit)
+	}
+	keys, err := prefixSelector[K](r.Prefix)(s)
+	var bound []byte
+	if err == nil && r.From != nil {
+		bound, err = storedKey(s, *r.From)
+		keys = keys.StartingAt(bound)
+	}
+	if err == nil && r.End != nil {
+		bound, err = storedKey(s, *r.End)
+		keys = keys.EndingAt(bound)
+	}
+	return keys, err
 }
 
 // Count returns the number of keys that begin with a prefix, which is given as for Scan. See [TableClient.TableCount].

@@ -28,7 +28,8 @@ func (k Value) Meets(ifVersion uint64) bool {
 var (
 	// ErrConcurrentChange means that a compare-and-swap lost a race. The caller may read again and retry.
 	ErrConcurrentChange = message.Errorf(message.Conflict, "another client modified the key after it was read; nothing was changed")
-	errAbsent           = message.Errorf(message.Conflict, "the key does not exist, but the request requires it to; nothing was changed")
+	// ErrAbsent means that the condition ExistingVersion does not hold.
+	ErrAbsent = message.Errorf(message.Conflict, "the key does not exist, but the request requires it to; nothing was changed")
 )
 
 // changeExisting changes a key if it exists. From format 6 on the company checks that, so concurrent writers do not conflict.
@@ -48,7 +49,7 @@ func (st *Store) changeExisting(ctx context.Context, c message.CompanyID, s *Sch
 }
 
 // SwapExisting changes a key if it exists and still has the version that was read, which may be ExistingVersion. It fails with
-// ErrConcurrentChange or errAbsent. The number of the failed check decides which, so that a repetition of a keyed request, which gets
+// ErrConcurrentChange or ErrAbsent. The number of the failed check decides which, so that a repetition of a keyed request, which gets
 // the remembered refusal, takes the same path as the first attempt.
 func (st *Store) SwapExisting(ctx context.Context, c message.CompanyID, s *Schema, read uint64, change message.Item) (version uint64, report []byte, err error) {
 	marker := s.MarkerCheck()
@@ -66,9 +67,9 @@ func (st *Store) SwapExisting(ctx context.Context, c message.CompanyID, s *Schem
 	case failed == 2:
 		return 0, nil, ErrConcurrentChange
 	case failed == 3:
-		return 0, nil, errAbsent
+		return 0, nil, ErrAbsent
 	}
-	return 0, nil, st.explainOutOfMemory(s, err, a, change.Key)
+	return 0, nil, st.ExplainOutOfMemory(s, err, a, change.Key)
 }
 
 // ChangeKey applies one change to a key that meets the condition ifVersion. It returns the new version, and the company's report if
@@ -91,7 +92,7 @@ func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, 
 			return a.ChangeReply().Version, a.Data, nil
 		}
 		if message.CodeOf(err) != message.Conflict {
-			return 0, nil, st.explainOutOfMemory(s, err, a, change.Key)
+			return 0, nil, st.ExplainOutOfMemory(s, err, a, change.Key)
 		}
 		c = a.Company
 		for _, x := range items[:len(items)-1] {
@@ -113,8 +114,8 @@ func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, 
 	}
 }
 
-// explainOutOfMemory rewords a refusal for lack of space, because a change cannot choose another company. Other errors pass unchanged.
-func (st *Store) explainOutOfMemory(s *Schema, err error, a *message.Message, key []byte) error {
+// ExplainOutOfMemory rewords a refusal for lack of space, because a change cannot choose another company. Other errors pass unchanged.
+func (st *Store) ExplainOutOfMemory(s *Schema, err error, a *message.Message, key []byte) error {
 	if message.CodeOf(err) != message.OutOfMemory || a == nil || a.Final != message.NoNode { // with Final, the node has explained that its disk is full
 		return err
 	}
@@ -134,7 +135,7 @@ func (st *Store) GrowthAdvice() string {
 func VersionConflict(actual, ifVersion uint64) error {
 	switch {
 	case ifVersion == ExistingVersion:
-		return errAbsent
+		return ErrAbsent
 	case actual == NoVersion:
 		return message.Errorf(message.Conflict, "expected version %s, but the key does not exist; nothing was changed", message.IndexText(ifVersion))
 	case ifVersion == NoVersion:

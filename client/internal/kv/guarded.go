@@ -26,5 +26,5 @@ func (st *Store) ChangeGuarded(ctx context.Context, s *Schema, key []byte, items
 	if a, failed, err = st.changeUnblocked(ctx, s.CompanyOf(key), items); failed != 0 {
 		return a, failed, nil
 	}
-	return a, 0, st.explainOutOfMemory(s, err, a, key)
+	return a, 0, st.ExplainOutOfMemory(s, err, a, key)
 }

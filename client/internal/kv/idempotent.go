@@ -131,7 +131,7 @@ func (st *Store) changeKeyIdempotent(ctx context.Context, c message.CompanyID, s
 	case err == nil:
 		return a.ChangeReply().Version, a.Data, nil
 	case failed == 0:
-		return 0, nil, st.explainOutOfMemory(s, err, a, key)
+		return 0, nil, st.ExplainOutOfMemory(s, err, a, key)
 	}
 	k, err := st.ReadKey(ctx, c, key)
 	switch {

@@ -3,6 +3,7 @@ package kv
 import (
 	"bytes"
 	"context"
+	"slices"
 
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/table"
@@ -26,6 +27,11 @@ func (r Range) StartingAt(key []byte) Range {
 		r.From = key
 	}
 	return r
+}
+
+// EndingAt returns the part of the range that is less than a stored key.
+func (r Range) EndingAt(key []byte) Range {
+	return Range{r.From, slices.MinFunc([][]byte{r.Before, key}, bytes.Compare)}
 }
 
 // SpaceRange returns all keys in one key space of the table.

@@ -190,16 +190,3 @@ func (st *Store) ScanCompany(ctx context.Context, s *Schema, c message.CompanyID
 	}
 	return cur.rows[:min(limit, len(cur.rows))], nil
 }
-
-// ScanSpace returns all keys in one key space of a table. Each page of them is from one instant, so it misses no key that exists
-// during the whole call.
-func (st *Store) ScanSpace(ctx context.Context, s *Schema, space byte) (all []message.Row, err error) {
-	for r := s.SpaceRange(space); r.From != nil; {
-		page, err := st.ListRange(ctx, s, r, ListOptions{Limit: MaxPage})
-		if err != nil {
-			return nil, err
-		}
-		all, r.From = append(all, page.Rows...), page.Next
-	}
-	return all, nil
-}

@@ -65,7 +65,11 @@ func (tx *Tx) put(_ context.Context, s *Schema, x message.Item, ifVersion uint64
 			return k.Version, VersionConflict(k.Version, ifVersion)
 		}
 	}
-	tx.add(c, x)
+	if last := tx.lastWrite(c, x.Key); x.Kind == message.ExtendKey && last != nil && last.Kind == message.SetKey {
+		last.TTL, last.KeepDeadline = x.TTL, false // an ExtendKey needs a key that existed before the transaction
+	} else {
+		tx.add(c, x)
+	}
 	return 0, nil
 }
 
@@ -75,26 +79,40 @@ func sameKey(c message.CompanyID, key []byte, d message.CompanyID, other []byte)
 	return bytes.Equal(key, other) && (c == d || slots.Placed(key))
 }
 
-// lastWrite returns the transaction's last change of a key.
-func (tx *Tx) lastWrite(c message.CompanyID, key []byte) (message.Item, bool) {
+// lastWrite returns the transaction's last put or removal of a key, or nil.
+func (tx *Tx) lastWrite(c message.CompanyID, key []byte) *message.Item {
 	for i := tx.log.Len() - 1; i >= 0; i-- {
 		if company, x := tx.log.At(i); (x.Kind == message.SetKey || x.Kind == message.DropKey) && sameKey(company, x.Key, c, key) {
-			return *x, true
+			return x
 		}
 	}
-	return message.Item{}, false
+	return nil
 }
 
 // ReadKey reads a stored key. It sees the transaction's own changes; any other read is validated at commit.
-func (tx *Tx) ReadKey(c message.CompanyID, key []byte) (Value, error) {
-	if x, ok := tx.lastWrite(c, key); ok {
-		return Value{Data: x.Data, Kind: x.Value, Pending: x.Kind == message.SetKey, TTL: time.Duration(x.TTL) * time.Millisecond}, nil
-	}
-	k, err := tx.store.ReadKey(tx.log.Context(), c, key)
-	if err == nil {
+func (tx *Tx) ReadKey(c message.CompanyID, key []byte) (k Value, err error) {
+	if last := tx.lastWrite(c, key); last == nil || last.KeepDeadline {
+		if k, err = tx.store.ReadKey(tx.log.Context(), c, key); err != nil {
+			return k, err
+		}
 		tx.CheckKey(c, key, k.Version)
 	}
-	return k, err
+	for i := range tx.log.Len() {
+		if company, x := tx.log.At(i); x.Changes() && sameKey(company, x.Key, c, key) {
+			if k.TTL = ttlAfter(x, k.Meets(ExistingVersion), k.TTL); x.Kind != message.ExtendKey {
+				k = Value{Data: x.Data, Kind: x.Value, Pending: x.Kind == message.SetKey, TTL: k.TTL}
+			}
+		}
+	}
+	return k, nil
+}
+
+// ttlAfter returns the time that a key has left after the change x.
+func ttlAfter(x *message.Item, existed bool, before time.Duration) time.Duration {
+	if x.KeepDeadline && existed {
+		return before
+	}
+	return time.Duration(x.TTL) * time.Millisecond
 }
 
 // CheckKey makes the commit fail with Conflict unless a key has this version. Version 0 means that it must not exist.

@@ -22,27 +22,29 @@ func (tx *Tx) scanRows(s *Schema, c message.CompanyID, q scanRequest) (rows []me
 	tx.add(c, covered.check(s, digest(rows), len(rows)+1))
 	for i := range tx.log.Len() {
 		company, x := tx.log.At(i)
-		if x.Kind != message.SetKey && x.Kind != message.DropKey || !covered.Contains(x.Key) {
+		if !x.Changes() || !covered.Contains(x.Key) {
 			continue
 		}
 		at, found := slices.BinarySearchFunc(rows, x.Key, func(r message.Row, key []byte) int { return bytes.Compare(r.Key, key) })
 		// The key may have moved, so every company hides its stored row, and the one that the change is assigned to shows the new one.
 		switch hidden := x.Kind == message.DropKey || company != c; {
+		case x.Kind == message.ExtendKey && found:
+			rows[at].TTL = ttlAfter(x, true, rows[at].TTL)
 		case hidden && found:
 			rows = slices.Delete(rows, at, at+1)
-		case hidden:
+		case hidden, x.Kind == message.ExtendKey:
 		case found:
-			rows[at] = pendingRow(x, q.mode)
+			rows[at] = pendingRow(x, q.mode, ttlAfter(x, true, rows[at].TTL))
 		default:
-			rows = slices.Insert(rows, at, pendingRow(x, q.mode))
+			rows = slices.Insert(rows, at, pendingRow(x, q.mode, ttlAfter(x, false, 0)))
 		}
 	}
 	return rows, resume, nil
 }
 
 // pendingRow describes a key that the transaction will set.
-func pendingRow(x *message.Item, mode message.ScanMode) message.Row {
-	r := message.Row{Key: x.Key, Kind: x.Value, Size: uint64(len(x.Data)), Deadline: x.Deadline, TTL: time.Duration(x.TTL) * time.Millisecond}
+func pendingRow(x *message.Item, mode message.ScanMode, ttl time.Duration) message.Row {
+	r := message.Row{Key: x.Key, Kind: x.Value, Size: uint64(len(x.Data)), Deadline: x.Deadline, TTL: ttl}
 	if mode == message.ScanValues {
 		r.Value = slices.Clone(x.Data)
 	}

@@ -2,11 +2,8 @@ package kv
 
 import (
 	"context"
-	"time"
 
-	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/past"
 	"dmalloc/internal/core/slots"
 	"dmalloc/message"
@@ -15,7 +12,7 @@ import (
 // view is the state that a call sees: the current heap, a transaction or a snapshot.
 type view interface {
 	get(ctx context.Context, s *Schema, key []byte) (Value, error)
-	// put applies a SetKey or a DropKey to a key that meets the condition ifVersion.
+	// put applies a SetKey, a DropKey or an ExtendKey to a key that meets the condition ifVersion.
 	put(ctx context.Context, s *Schema, x message.Item, ifVersion uint64) (version uint64, err error)
 }
 
@@ -45,22 +42,9 @@ func (st *Store) Put(ctx context.Context, s *Schema, key, value []byte, kind, if
 	return st.viewOf(ctx).put(ctx, s, x, ifVersion)
 }
 
-// PutExpiring is Put of a key that expires after ttl.
-func (st *Store) PutExpiring(ctx context.Context, s *Schema, key, value []byte, kind, ifVersion uint64, ttl time.Duration) (uint64, error) {
-	ms, err := st.CheckTTL(ctx, ttl)
-	if err != nil {
-		return 0, err
-	}
-	return st.viewOf(ctx).put(ctx, s, message.Item{Kind: message.SetKey, Key: key, Value: kind, Data: value, TTL: ms}, ifVersion)
-}
-
-// CheckTTL returns the Item.TTL for ttl. It fails if ttl is out of range, or if the cluster's format has no expiring keys.
-func (st *Store) CheckTTL(ctx context.Context, ttl time.Duration) (uint64, error) {
-	ms, err := message.TTLMillis(ttl)
-	if err != nil {
-		return 0, err
-	}
-	return ms, rpc.Supports(scope.Without(ctx), st, directory.CanExpire)
+// PutItem is Put for any item that changes one key.
+func (st *Store) PutItem(ctx context.Context, s *Schema, x message.Item, ifVersion uint64) (uint64, error) {
+	return st.viewOf(ctx).put(ctx, s, x, ifVersion)
 }
 
 // heapView is the current state. Each operation on it is linearizable.

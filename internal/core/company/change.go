@@ -59,7 +59,7 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 	if editIndex(items) >= 0 {
 		return c.edit(e, m, items)
 	}
-	refused := c.admit(e, m, items)
+	counted, refused := c.admitUpdates(e, m, items)
 	if refused != nil {
 		return *refused
 	}
@@ -80,6 +80,10 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 			d.others = append(d.others, b.Company)
 		}
 		c.decided.ReplaceOrInsert(d)
+	}
+	if counted != nil {
+		counted.Version = done.Version
+		return WithView(Result{Txn: m.Txn, Acks: acks}, *counted)
 	}
 	return WithView(Result{Txn: m.Txn, Acks: acks}, done)
 }
@@ -370,16 +374,15 @@ func (c *Company) prepare(e *entry, m *message.Message) Result {
 	if refused := c.applyTime(e, m, items); refused != nil {
 		return *refused
 	}
-	if !isRangeLock(e, items) {
-		if refused := c.admit(e, m, items); refused != nil {
-			return *refused
-		}
+	data, refused := c.admitPrepared(e, m, items)
+	if refused != nil {
+		return *refused
 	}
 	places, refused := c.place(e, items, nil)
 	if refused != nil {
 		return *refused
 	}
-	p := &preparedTxn{txn: m.Txn, home: message.CompanyID(m.Value), data: c.stampMove(m.Data, items), places: slices.Clone(places)}
+	p := &preparedTxn{txn: m.Txn, home: message.CompanyID(m.Value), data: c.stampMove(data, items), places: slices.Clone(places)}
 	if hasTTL(items) {
 		p.time = e.now
 	}

@@ -2,6 +2,7 @@ package company
 
 import (
 	"dmalloc/block"
+	"dmalloc/internal/core/keyupdate"
 	"dmalloc/message"
 )
 
@@ -41,7 +42,7 @@ func SpaceFor(m *message.Message) uint64 {
 		for i := range items {
 			switch x := &items[i]; x.Kind {
 			case message.SetKey:
-				values += Demand(len(x.Data))
+				values += Demand(keyupdate.MaxSize(x))
 			case message.EditKey:
 				values += Demand(message.MaxValue)
 			}

@@ -6,3 +6,8 @@ import "dmalloc/message"
 func CanExpire(d *message.Directory) error {
 	return errorOf(lacks(d, "expiring keys", message.REAP.Spec().Format))
 }
+
+// CanUpdateKeys returns an error if the cluster's data format does not support the items of message.UpdateFormat.
+func CanUpdateKeys(d *message.Directory) error {
+	return errorOf(lacks(d, "incrementing a key, or keeping or removing its TTL", message.UpdateFormat))
+}

@@ -17,7 +17,7 @@ func Change(items []message.Item) (at int, ok bool) {
 		switch items[i].Kind {
 		case message.CheckKey:
 		case message.SetKey, message.DropKey, message.EditKey:
-			if x := &items[i]; at >= 0 || x.TTL != 0 || x.Deadline != 0 || x.Version != 0 { // only the log has deadlines and moves
+			if x := &items[i]; at >= 0 || x.TTL != 0 || x.Deadline != 0 || x.Version != 0 || x.IsUpdate() { // only the log has deadlines, moves and updates
 				return 0, false
 			}
 			at = i

@@ -30,6 +30,7 @@ var sources = []source{
 	{"../chain", "", "parsePublic wrongKey", ""},
 	{"../document", "", "MergeTo ParseEdit tooManyChanges Edit.bounds Change.check Entry.check Entry.checkID wrongID parseFrame tooLarge", ""},
 	{"../grant", "", "Step join", "Fenced Busy"},
+	{"../keyupdate", "", "Add Resolve", ""},
 	{"../page", "", "WriteAt", ""},
 	{"../table", "", "ParseKey parseWord parseType extends", ""},
 }

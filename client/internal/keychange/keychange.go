@@ -1,0 +1,164 @@
+package keychange
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/internal/scope"
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/keyupdate"
+	"dmalloc/message"
+)
+
+// Key is a key of a table. In its methods, a ttl of 0 means none.
+type Key struct {
+	Store  *kv.Store
+	Schema *kv.Schema
+	Stored []byte
+}
+
+// With calls f with a key that is given as text, like [kv.Store.WithTable]. It refuses a namespace.
+func With(ctx context.Context, st *kv.Store, table, key string, f func(Key) error) error {
+	return st.WithTable(ctx, table, func(s *kv.Schema) error {
+		b, err := s.KeyCodec.Parse(key)
+		if err = cmp.Or(s.RefuseNamespace(), err); err != nil {
+			return err
+		}
+		stored, err := s.StoredKey(kv.SpaceKeys, b)
+		if err != nil {
+			return err
+		}
+		return f(Key{st, s, stored})
+	})
+}
+
+// CheckExpirable refuses a TTL in a content-addressed table. All writers of a value share its key, and readers cache it, so one
+// writer must not make it disappear.
+func CheckExpirable(s *kv.Schema, ttl time.Duration) error {
+	if ttl != 0 && s.KeyCodec.Content {
+		return message.Errorf(message.InvalidArgument, "table %s is content-addressed, so its keys cannot expire: other writers may share a value; omit the TTL, or use a table with other keys", s.Name)
+	}
+	return nil
+}
+
+// complete gives an item its TTL, and checks that the cluster can apply it.
+func (k Key) complete(ctx context.Context, x *message.Item, ttl time.Duration) (err error) {
+	if ttl != 0 {
+		if x.TTL, err = message.TTLMillis(ttl); err != nil {
+			return err
+		}
+	}
+	switch {
+	case x.IsUpdate() || x.Kind == message.ExtendKey && ttl == 0:
+		return rpc.Supports(scope.Without(ctx), k.Store, directory.CanUpdateKeys)
+	case ttl != 0:
+		return rpc.Supports(scope.Without(ctx), k.Store, directory.CanExpire)
+	}
+	return nil
+}
+
+func (k Key) change(ctx context.Context, x message.Item, ifVersion uint64, ttl time.Duration) (version uint64, err error) {
+	if err := k.complete(ctx, &x, ttl); err != nil {
+		return 0, err
+	}
+	return k.Store.PutItem(ctx, k.Schema, x, ifVersion)
+}
+
+// Set stores an encoded value, like [kv.Store.Put]. ttl may be message.KeepTTL.
+func (k Key) Set(ctx context.Context, value []byte, kind, ifVersion uint64, ttl time.Duration) (version uint64, err error) {
+	if err := CheckExpirable(k.Schema, ttl); err != nil {
+		return 0, err
+	}
+	x := message.Item{Kind: message.SetKey, Key: k.Stored, Value: kind, Data: value}
+	if ttl == message.KeepTTL {
+		x.KeepDeadline, ttl = true, 0
+	}
+	return k.change(ctx, x, ifVersion, ttl)
+}
+
+// Expire replaces the key's deadline. Outside a transaction, ifVersion must be a condition that only an existing key meets.
+func (k Key) Expire(ctx context.Context, ifVersion uint64, ttl time.Duration) error {
+	err := CheckExpirable(k.Schema, ttl)
+	if err == nil {
+		_, err = k.change(ctx, message.Item{Kind: message.ExtendKey, Key: k.Stored}, ifVersion, ttl)
+	}
+	return err
+}
+
+// counterForms has the value types that can hold a counter.
+var counterForms = map[string]message.CounterForm{"int": message.CounterInt, "any": message.CounterInt, "text": message.CounterText, "bytes": message.CounterBytes}
+
+// increment returns the item that adds delta to the key.
+func (k Key) increment(ctx context.Context, delta int64, ttl time.Duration) (x message.Item, err error) {
+	s := k.Schema
+	valueType := strings.Trim(string(s.Types[len(s.Types)-1]), `"?`)
+	form := counterForms[valueType]
+	switch {
+	case s.KeyCodec.Content:
+		return x, message.Errorf(message.InvalidArgument, "cannot increment a key of table %s: it is content-addressed, so its values never change; use a table with other keys", s.Name)
+	case form == 0:
+		return x, message.Errorf(message.InvalidArgument, "cannot increment a key of table %s: its values have the type %s; use a table of the type int, any, text or bytes, or a transaction", s.Name, valueType)
+	}
+	x = keyupdate.Increment(k.Stored, uint64(len(s.Types)), form, delta)
+	err = k.complete(ctx, &x, ttl)
+	return x, err
+}
+
+// BufferIncrement adds an increment to the transaction in ctx without reading the key. The transaction must not read it afterward.
+func (k Key) BufferIncrement(ctx context.Context, delta int64, ttl time.Duration) error {
+	x, err := k.increment(ctx, delta, ttl)
+	if err == nil {
+		_, err = k.Store.PutItem(ctx, k.Schema, x, kv.AnyVersion)
+	}
+	return err
+}
+
+// Increment adds delta to the key's value. ttl applies only if the key is new.
+func (k Key) Increment(ctx context.Context, delta int64, ttl time.Duration) (r message.IncrementReply, err error) {
+	st, s := k.Store, k.Schema
+	if kv.SnapshotOf(ctx) != nil {
+		return r, kv.ErrSnapshot
+	}
+	x, err := k.increment(ctx, delta, ttl)
+	if err != nil {
+		return r, err
+	}
+	if st.InTx(ctx) {
+		return k.incrementInTx(ctx, x, delta)
+	}
+	a, _, err := st.ChangeChecked(ctx, s.CompanyOf(k.Stored), s, []message.Item{s.MarkerCheck(), x})
+	if err != nil {
+		return r, k.explain(st.ExplainOutOfMemory(s, err, a, k.Stored))
+	}
+	return a.IncrementReply(), nil
+}
+
+// incrementInTx reads the key and buffers a put of the sum, because the caller needs the sum before the commit.
+func (k Key) incrementInTx(ctx context.Context, x message.Item, delta int64) (r message.IncrementReply, err error) {
+	old, err := k.Store.Get(ctx, k.Schema, k.Stored)
+	if err != nil {
+		return r, err
+	}
+	exists := old.Meets(kv.ExistingVersion)
+	if x.Data, r.Sum, err = keyupdate.Add(x.Counter, old.Data, exists, delta); err != nil {
+		return r, k.explain(err)
+	}
+	if x.Counter, x.KeepDeadline, r.LeftMS = 0, exists, x.TTL; exists {
+		x.TTL, r.LeftMS = 0, uint64(old.TTL.Milliseconds())
+	}
+	_, err = k.Store.PutItem(ctx, k.Schema, x, kv.AnyVersion)
+	return r, err
+}
+
+// explain names the key in the refusal of its value.
+func (k Key) explain(err error) error {
+	if code := message.CodeOf(err); code == message.InvalidArgument || code == message.OutOfBounds {
+		return fmt.Errorf("cannot increment %s: %w", k.Schema.DescribeKey(k.Stored), err)
+	}
+	return err
+}

@@ -1,0 +1,34 @@
+package company
+
+import (
+	"dmalloc/internal/core/keyupdate"
+	"dmalloc/message"
+)
+
+// admitUpdates is admit, and then turns updates into plain SetKey items, so that everything afterward treats them as puts. If the
+// last item is an increment, it returns that item's reply without the version.
+func (c *Company) admitUpdates(e *entry, m *message.Message, items []message.Item) (*message.IncrementReply, *Result) {
+	if refused := c.admit(e, m, items); refused != nil || !keyupdate.Any(items) {
+		return nil, refused
+	}
+	counted, err := keyupdate.Resolve(items, c.tables.keys.Find, c.copyValue, e.now)
+	if err != nil {
+		return nil, new(refuse(message.CodeOf(err), "%s", err.Error()))
+	}
+	return counted, nil
+}
+
+// admitPrepared is admitUpdates for a PREPARE. It returns the resolved items, which stay right because their keys stay locked.
+func (c *Company) admitPrepared(e *entry, m *message.Message, items []message.Item) (data []byte, refused *Result) {
+	if isRangeLock(e, items) {
+		return m.Data, nil
+	}
+	updates := keyupdate.Any(items)
+	if _, refused = c.admitUpdates(e, m, items); refused != nil || !updates {
+		return m.Data, refused
+	}
+	if data = keyupdate.Encode(items); len(data) > message.MaxData {
+		return nil, wrong("the transaction is too large for company %s once its increments and deadlines are filled in; nothing was changed; split it", c.cfg.ID)
+	}
+	return data, nil
+}

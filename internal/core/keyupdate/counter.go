@@ -1,0 +1,80 @@
+package keyupdate
+
+import (
+	"encoding/binary"
+	"math"
+	"math/bits"
+	"strconv"
+
+	"dmalloc/message"
+)
+
+// maxCounter is the size of the longest counter: the head of a CBOR string, a sign and 19 digits.
+const maxCounter = 21
+
+// The major types of CBOR (RFC 8949), and the lowest argument that does not fit into an item's first byte.
+const (
+	cborUnsigned = 0 << 5
+	cborNegative = 1 << 5
+	cborText     = 3 << 5
+	cborLong     = 24
+)
+
+// Add adds delta to a stored value, and returns the sum both as it is stored and as a number: KEYUPDATE2.
+func Add(form message.CounterForm, stored []byte, exists bool, delta int64) (value []byte, sum int64, err error) {
+	var n int64
+	if exists {
+		// Encoding the number again rejects every other spelling, such as +1, 007 or trailing bytes.
+		if n = decode(form, stored); string(encode(make([]byte, 0, maxCounter), form, n)) != string(stored) {
+			return nil, 0, message.Errorf(message.InvalidArgument, "the value is not a 64-bit integer; nothing was changed; put an integer first, or remove the key")
+		}
+	}
+	if delta > 0 && n > math.MaxInt64-delta || delta < 0 && n < math.MinInt64-delta {
+		return nil, 0, message.Errorf(message.OutOfBounds, "adding %d to %d overflows a 64-bit integer; nothing was changed", delta, n)
+	}
+	return encode(make([]byte, 0, maxCounter), form, n+delta), n + delta, nil
+}
+
+// decode is the inverse of encode. Its result for other input is arbitrary.
+func decode(form message.CounterForm, b []byte) (n int64) {
+	switch {
+	case len(b) == 0 || len(b) > maxCounter:
+	case form == message.CounterBytes:
+		n, _ = strconv.ParseInt(string(b), 10, 64)
+	case form == message.CounterText:
+		n, _ = strconv.ParseInt(string(b[1:]), 10, 64)
+	default:
+		if len(b) == 1 {
+			n = int64(b[0] &^ cborNegative)
+		}
+		for _, next := range b[1:] {
+			n = n<<8 | int64(next)
+		}
+		if b[0]&cborNegative != 0 {
+			n = ^n
+		}
+	}
+	return n
+}
+
+// encode appends what a put of n stores, which is the shortest form in CBOR.
+func encode(b []byte, form message.CounterForm, n int64) []byte {
+	switch form {
+	case message.CounterBytes:
+		return strconv.AppendInt(b, n, 10)
+	case message.CounterText:
+		digits := strconv.FormatInt(n, 10)
+		return append(append(b, cborText|byte(len(digits))), digits...)
+	}
+	major := byte(cborUnsigned)
+	if n < 0 {
+		major, n = cborNegative, ^n
+	}
+	if n < cborLong {
+		return append(b, major|byte(n))
+	}
+	log := bits.Len(uint(bits.Len64(uint64(n))-1) / 8) // the argument has 1, 2, 4 or 8 bytes
+	var word [8]byte
+	binary.BigEndian.PutUint64(word[:], uint64(n))
+	return append(append(b, major|byte(cborLong+log)), word[8-1<<log:]...)
+}
