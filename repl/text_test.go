@@ -127,7 +127,7 @@ func TestCompletion(t *testing.T) {
 		"t company ":         "0 |1 |2 ",
 		"nodes ":             "",
 		"h com":              "mit|panies|pany",
-		"h kv ":              "tables|put|get|table|ls|count|rm|watch|unwatch|export|import|inspect|drop|gc",
+		"h kv ":              "tables|put|get|table|ls|count|rm|incr|expire|persist|watch|unwatch|export|import|inspect|drop|gc",
 		"help snap re":       "store",
 		"h kv put ":          "",
 		"h trans":            "actions",

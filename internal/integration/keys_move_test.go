@@ -292,6 +292,7 @@ func (g grown) testKeyedRetries(t *testing.T, name string) {
 		requests := []string{
 			"PUT " + route + "/k0 1",
 			"DELETE " + route + "/k1",
+			"POST " + route + "/k2/increment",
 			fmt.Sprintf(`POST /v1/transactions {"do":[{"put":{"table":%[1]q,"key":"k2","value":1}},{"put":{"table":%[1]q,"key":"k3","value":1}}]}`, name),
 		}
 		send := func() (replies []string) {

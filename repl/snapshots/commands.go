@@ -24,7 +24,7 @@ func snapForms() []repl.Subcommand {
 		{"r SNAPSHOT ADDRESS FILE [SIZE]", "read memory from a snapshot into a file", repl.NoChange, readSnapshot},
 		{"t SNAPSHOT [ADDRESS] [COUNT]", "list the allocations in a snapshot", repl.NoChange, tableSnapshot},
 		{"kv SNAPSHOT TABLE KEY [FILE]", "print a key's value from a snapshot or save it to a file", repl.NoChange, keysSnapshot},
-		{"kv SNAPSHOT TABLE [--prefix PREFIX] [--values]", "list the keys of a table in a snapshot", repl.NoChange, keysSnapshot},
+		{"kv SNAPSHOT TABLE [--from FROM] [--end END] [--limit COUNT] [--prefix PREFIX] [--values]", "list the keys of a table in a snapshot", repl.NoChange, keysSnapshot},
 		{"doc SNAPSHOT DOCUMENT [FILE]", "print a document from a snapshot or save it to a file", repl.NoChange, documentSnapshot},
 		{"diff SNAPSHOT [SNAPSHOT]", "compare a snapshot with another or with the heap", repl.NoChange, diffSnapshots},
 		{"restore SNAPSHOT [--yes]", "roll the heap back to a snapshot (can be undone)", repl.Unprovable, restoreSnapshot},

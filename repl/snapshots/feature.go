@@ -21,6 +21,8 @@ func Feature() repl.Feature {
 			"--since":   "save incrementally, omitting the data in this base snapshot. The file can be loaded only into a cluster that has the base",
 			"NOTE":      "a description of the snapshot",
 			"--keep":    "the number of scheduled snapshots to retain",
+			"--from":    "only the keys from FROM on",
+			"--limit":   "list at most COUNT keys, 100 by default",
 			"--to":      "also write each scheduled snapshot as a file, on the host of every node",
 			"DIR":       "an absolute path on the nodes' hosts",
 			"off":       "cancel the schedule",

@@ -175,11 +175,15 @@ func readSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 // keysSnapshot is `kv ls`, or `kv get` if a key is named.
 func keysSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return runInSnapshot(s, c, "kv", func(_ *repl.Shell, args []repl.Word) ([]repl.Word, error) {
-		own := "ls"
 		if len(args) > 1 {
-			own = "get"
+			return append([]repl.Word{{Text: "get"}}, args...), nil
 		}
-		return append([]repl.Word{{Text: own}}, args...), nil
+		from, _ := c.Option("--from")
+		args = []repl.Word{{Text: "ls"}, args[0], from}
+		if count, ok := c.Option("--limit"); ok {
+			args = append(args, count)
+		}
+		return args, nil
 	})
 }
 

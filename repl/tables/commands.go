@@ -28,11 +28,14 @@ func kvForms() []repl.Subcommand {
 		{"put TABLE JSON", "store a value or file under its hash", repl.Provable, putKey},
 		{"table LABEL KEYS TYPE", "create a table, or update its value type", repl.Unprovable, makeTable},
 		{"get TABLE KEY FILE", "save the value of a key to a file", repl.NoChange, getKey},
-		{"ls TABLE [FROM] [COUNT] [--prefix PREFIX] [--values]", "list keys in order, 100 by default", repl.NoChange, listKeys},
+		{"ls TABLE [FROM] [COUNT] [--end END] [--prefix PREFIX] [--values]", "list keys in order, 100 by default", repl.NoChange, listKeys},
 		{"ls", "list the tables", repl.NoChange, listKeys},
 		{"count TABLE [--prefix PREFIX]", "count the keys", repl.NoChange, countKeys},
 		{"rm TABLE KEY [--if VERSION]", "delete a key", repl.Provable, removeKey},
 		{"rm TABLE --prefix PREFIX [--yes]", "delete the keys that begin with PREFIX", repl.Provable, removeKey},
+		{"incr TABLE KEY [DELTA] [--ttl TTL]", "add 1 or DELTA to an integer, and print the sum", repl.Provable, incrementKey},
+		{"expire TABLE KEY TTL [--if VERSION]", "give a key a new TTL", repl.Provable, expireKey},
+		{"persist TABLE KEY [--if VERSION]", "remove the TTL of a key", repl.Provable, expireKey},
 		{"watch TABLE [KEY] [--prefix PREFIX] [--for DURATION]", "print keys and their changes", repl.NoChange, watchKeys},
 		{"unwatch [TABLE]", "stop watching keys", repl.NoChange, unwatchKeys},
 		{"export TABLE FILE [--format csv|jsonl] [--snapshot SNAPSHOT]", "write a table to a CSV or JSON Lines file", repl.NoChange, keyed.ExportTable},
@@ -46,13 +49,14 @@ func kvForms() []repl.Subcommand {
 func kvVerb() repl.Verb {
 	return repl.Verb{Name: "kv", Run: (*repl.Shell).RunLabeledSubcommand, Batch: batchKey, NoAbbreviation: true, Long: true,
 		Does: "store and read values in key-value tables",
-		More: "Tables are replicated like the heap and are included in snapshots. Every value must match its table's type. `kv put` prints the key's new version; pass that version to --if to make a later change conditional on it. With --ttl the key expires; a later put without --ttl clears the deadline. " +
+		More: "Tables are replicated like the heap and are included in snapshots. Every value must match its table's type. `kv put` prints the key's new version; pass that version to --if to make a later change conditional on it. With --ttl the key expires; a later put without --ttl clears the deadline, and one with --ttl keep keeps it. " +
 			"A value can be up to 1,000,000 bytes long, but a table with content keys and bytes values accepts files of up to 31,249,000,000 bytes.\n" +
+			"`kv incr` is atomic. It counts a missing key as 0, and applies --ttl only to a new key. `kv expire` and `kv persist` keep the key's value and version.\n" +
 			"`kv watch` prints the current keys, and then each put, removal and expiry. It runs in the background until `kv unwatch`, or in the foreground with --for, which scripts must use.\n" +
 			"`kv export` writes the table as of one instant. `kv import` checks the whole file before it writes, replaces the keys that the file has, and keeps the others. For both, the FILE - is a pipe.\n" +
 			"A value in double quotes is normally stored as a JSON string. If it names an existing file, the file is stored instead in two cases: when the name contains spaces, and when the table's values cannot be strings. '\"text\"' is always a string. 'name' in single quotes is a file if that file exists.",
 		Examples: []string{`kv table accounts text {"owner":"text","balance":"int"}`, `kv put accounts alice {"owner":"Alice","balance":100}`, `kv put accounts bob --if 0 {"owner":"Bob","balance":5}`,
-			`kv put accounts guest {"owner":"Guest","balance":0} --ttl 30m`, "kv get accounts alice", "kv ls accounts", "kv ls accounts b 10", "kv ls accounts --prefix a --values", "kv count accounts", "kv watch accounts --prefix a --for 200ms", "kv unwatch", "kv export accounts accounts.csv", "kv import accounts accounts.csv", "kv inspect accounts alice", "kv rm accounts bob", "kv rm accounts --prefix gu --yes", "kv table photos content bytes", "kv tables", "kv gc photos", "kv drop photos --yes"}}.With(kvForms())
+			`kv put accounts guest {"owner":"Guest","balance":0} --ttl 30m`, "kv get accounts alice", "kv ls accounts", "kv ls accounts b 10", "kv ls accounts a --end c", "kv expire accounts guest 1h", "kv persist accounts guest", "kv table visits text int", "kv incr visits alice --ttl 1m", "kv ls accounts --prefix a --values", "kv count accounts", "kv watch accounts --prefix a --for 200ms", "kv unwatch", "kv export accounts accounts.csv", "kv import accounts accounts.csv", "kv inspect accounts alice", "kv rm accounts bob", "kv rm accounts --prefix gu --yes", "kv table photos content bytes", "kv tables", "kv gc photos", "kv drop photos --yes"}}.With(kvForms())
 }
 
 func makeTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {

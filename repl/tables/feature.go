@@ -35,6 +35,8 @@ func Feature() repl.Feature {
 			"--key":       "take the key from these columns",
 			"PREFIX":      "the beginning of a key: text, hexadecimal digits, or leading columns. With several columns, op also matches open,3; write op, to match the column exactly",
 			"--prefix":    "only the keys that begin with PREFIX",
+			"--end":       "only the keys before END",
+			"END":         "the key or key prefix to stop at, which is not listed",
 			"--values":    "also show the values",
 		},
 	}
@@ -47,6 +49,9 @@ type Heap interface {
 	Tables(ctx context.Context) ([]message.Table, error)
 	TablePutTTL(ctx context.Context, table, key string, value []byte, ifVersion uint64, ttl time.Duration) (client.TableRow, error)
 	TableLoadTTL(ctx context.Context, table, key string, from io.Reader, ifVersion uint64, ttl time.Duration) (client.TableRow, error)
+	TableIncrement(ctx context.Context, table, key string, delta int64, ttl time.Duration) (client.TableCounter, error)
+	TableExpire(ctx context.Context, table, key string, ifVersion uint64, ttl time.Duration) error
+	TablePersist(ctx context.Context, table, key string, ifVersion uint64) error
 	TableRemove(ctx context.Context, table, key string, ifVersion uint64) error
 	TableLoad(ctx context.Context, table, key string, from io.Reader, ifVersion uint64) (client.TableRow, error)
 	TablePlace(ctx context.Context, table, key string) (message.CompanyID, error)

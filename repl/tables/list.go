@@ -33,7 +33,11 @@ func listKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	q := client.TableQuery{From: from, Limit: min(limit, client.MaxTableList), Values: c.Flag("--values")}
+	end, _ := c.Option("--end")
+	if end.IsPattern() {
+		return repl.Result{}, c.NoPatterns(end, "--end takes the key at which the listing stops, so omit the *")
+	}
+	q := client.TableQuery{From: from, End: end.Text, Limit: min(limit, client.MaxTableList), Values: c.Flag("--values")}
 	if q.Prefix, err = keyPrefix(c); err != nil {
 		return repl.Result{}, err
 	}
@@ -49,11 +53,18 @@ func listKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if q.Prefix != "" {
 		r.Empty, options = "no keys begin with "+message.Quote(q.Prefix), " --prefix "+repl.QuoteWord(q.Prefix)
 	}
+	if q.End != "" {
+		r.Empty, options = "no keys in this range", options+" --end "+repl.QuoteWord(q.End)
+	}
 	if q.Values {
 		options += " --values"
 	}
 	if next != "" {
-		r.Note = fmt.Sprintf("more keys follow; continue with `kv ls %s %s%s`", name, repl.QuoteWord(next), options)
+		command := "kv ls " + name
+		if c.Verb.Name != "kv" { // `snap kv SNAPSHOT`
+			command = c.Verb.Name + " " + name + " --from"
+		}
+		r.Note = fmt.Sprintf("more keys follow; continue with `%s %s%s`", command, repl.QuoteWord(next), options)
 	}
 	return r, nil
 }

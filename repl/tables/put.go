@@ -24,11 +24,9 @@ func putKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	var ttl time.Duration
-	if w, ok := c.Option("--ttl"); ok {
-		if ttl, err = message.ParseTTL(w.Text); err != nil {
-			return repl.Result{}, err
-		}
+	ttl, err := ttlOption(c, message.ParsePutTTL)
+	if err != nil {
+		return repl.Result{}, err
 	}
 	t := s.QuickTable(c, name)
 	switch hasKey := len(c.Args) > 3; {

@@ -39,6 +39,22 @@ func (b inTransaction) TableLoadTTL(ctx context.Context, table, key string, from
 	return row, err
 }
 
+func (b inTransaction) TableIncrement(ctx context.Context, table, key string, delta int64, ttl time.Duration) (x client.TableCounter, err error) {
+	err = b.tx.Within(ctx, true, func(ctx context.Context) error {
+		x, err = b.Heap.TableIncrement(ctx, table, key, delta, ttl)
+		return err
+	})
+	return x, err
+}
+
+func (b inTransaction) TableExpire(ctx context.Context, table, key string, ifVersion uint64, ttl time.Duration) error {
+	return b.tx.Within(ctx, true, func(ctx context.Context) error { return b.Heap.TableExpire(ctx, table, key, ifVersion, ttl) })
+}
+
+func (b inTransaction) TablePersist(ctx context.Context, table, key string, ifVersion uint64) error {
+	return b.tx.Within(ctx, true, func(ctx context.Context) error { return b.Heap.TablePersist(ctx, table, key, ifVersion) })
+}
+
 func (b inTransaction) TableRemove(ctx context.Context, table, key string, ifVersion uint64) error {
 	return b.tx.Within(ctx, true, func(ctx context.Context) error { return b.Heap.TableRemove(ctx, table, key, ifVersion) })
 }

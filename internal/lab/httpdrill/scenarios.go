@@ -1,6 +1,10 @@
 package httpdrill
 
-import "time"
+import (
+	"time"
+
+	"dmalloc/message"
+)
 
 // keyedFormat is the first cluster format in which every change is deduplicated and names are atomic with their allocations. An
 // older cluster gets only the scenarios whose guarantees it offers, and no delayed repeats.
@@ -26,6 +30,9 @@ const (
 	routePutValue      = "PUT /v1/tables/{name}/{key}"
 	routeRemoveKey     = "DELETE /v1/tables/{name}/{key}"
 	routeRemovePrefix  = "POST /v1/tables/{name}/remove"
+	routeIncrement     = "POST /v1/tables/{name}/{key}/increment"
+	routeExpire        = "PUT /v1/tables/{name}/{key}/ttl"
+	routePersist       = "DELETE /v1/tables/{name}/{key}/ttl"
 	routeImport        = "POST /v1/import/{name}"
 	routeAcquireLock   = "POST /v1/locks/{lock}"
 	routeRenewLock     = "PUT /v1/locks/{lock}"
@@ -77,6 +84,7 @@ func scenarios() []scenario {
 		{"expiry", expiry, keyedFormat, 0, nil},
 		{"watching", watching, keyedFormat, 0, nil},
 		{"counter", counter, keyedFormat, 0, nil},
+		{"increments", increments, message.UpdateFormat, 0, []string{routeIncrement, routeExpire, routePersist}},
 		{leaseScenario, leases, 0, 0, []string{routeLease, routeRelease, routeSync}},
 		{"content", content, keyedFormat, 0, []string{routePutContent}},
 		{"import", importing, keyedFormat, 0, []string{routeImport}},

@@ -109,6 +109,24 @@ func counter(s *session) {
 	s.expectValue(name, "n", strconv.FormatInt(acknowledged.Load(), 10))
 }
 
+// increments adds to one key from several sessions. Each increment must count once, and a repeated change of the TTL must have no effect.
+func increments(s *session) {
+	name := s.name + "-increments"
+	s.makeTable(name, numberTable)
+	add := func(c *session) { c.repeat(c.change(to(routeIncrement, name, "n").with(`{"delta":2}`), http.StatusOK)) }
+	s.concurrently(add, add, add)
+	s.model = func() { s.expectValue(name, "n", "6") }
+	s.verify()
+
+	expired := s.change(to(routeExpire, name, "n").with(`{"ttl":"1ms"}`), http.StatusNoContent)
+	s.model = nil
+	s.change(to(routePutValue, name, "n").with("7").overwriting(), http.StatusOK)
+	s.model = func() { s.expectValue(name, "n", "7") }
+	s.change(to(routePersist, name, "n"), http.StatusNoContent)
+	s.repeat(expired)
+	s.verify()
+}
+
 // listing moves a token from key to key, and so from company to company, in transactions. Another session lists the table
 // meanwhile, and must always see exactly one key (HTTPDRILL4).
 func listing(s *session) {

@@ -60,6 +60,21 @@ func (f *Cluster) TableRemove(_ context.Context, table, key string, ifVersion ui
 	return nil
 }
 
+func (f *Cluster) TableIncrement(_ context.Context, table, key string, delta int64, _ time.Duration) (client.TableCounter, error) {
+	f.record(client.AnyVersion, "incr", table, key)
+	return client.TableCounter{Key: key, Value: delta}, nil
+}
+
+func (f *Cluster) TableExpire(_ context.Context, table, key string, ifVersion uint64, _ time.Duration) error {
+	f.record(ifVersion, "expire", table, key)
+	return nil
+}
+
+func (f *Cluster) TablePersist(_ context.Context, table, key string, ifVersion uint64) error {
+	f.record(ifVersion, "persist", table, key)
+	return nil
+}
+
 func (f *Cluster) TableScan(_ context.Context, table string, q client.TableQuery) ([]client.TableRow, string, error) {
 	f.record(client.AnyVersion, "ls", table, q.From)
 	return nil, "", nil

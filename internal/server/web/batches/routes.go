@@ -212,14 +212,8 @@ func parsePut(_ *batch, members input.Members) (p client.Put, err error) {
 		}
 		p.Key = string(key)
 	}
-	if members[batchTTL.Name] != nil {
-		ttl, err := batchTTL.Text(members)
-		if err == nil {
-			p.TTL, err = message.ParseTTL(string(ttl))
-		}
-		if err != nil {
-			return p, err
-		}
+	if p.TTL, err = input.TTLIn(members, message.ParsePutTTL); err != nil {
+		return p, err
 	}
 	if members[input.VersionField.Name] != nil {
 		ifVersion, err := input.VersionField.Uint(members)

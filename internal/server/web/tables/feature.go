@@ -25,6 +25,9 @@ type Heap interface {
 	// TableSend calls begin before it writes the value.
 	TableSend(ctx context.Context, table, key string, begin func(client.TableRow), w io.Writer) (client.TableRow, error)
 	TableRemove(ctx context.Context, table, key string, ifVersion uint64) error
+	TableIncrement(ctx context.Context, table, key string, delta int64, ttl time.Duration) (client.TableCounter, error)
+	TableExpire(ctx context.Context, table, key string, ifVersion uint64, ttl time.Duration) error
+	TablePersist(ctx context.Context, table, key string, ifVersion uint64) error
 	TableScan(ctx context.Context, table string, q client.TableQuery) (rows []client.TableRow, next string, err error)
 	TableCount(ctx context.Context, table, prefix string) (uint64, error)
 	TableRemovePrefix(ctx context.Context, table, prefix string) (removed uint64, err error)
@@ -36,7 +39,7 @@ type Heap interface {
 // Feature returns the package's routes and their schemas.
 func Feature() web.Feature {
 	return web.Feature{
-		Routes: slices.Concat(tableRoutes(), transferRoutes()),
+		Routes: slices.Concat(tableRoutes(), updateRoutes(), transferRoutes()),
 		PathParams: map[string]web.PathParam{
 			"{key}": {Schema: jsonschema.Schema{"type": "string", "minLength": 1}, About: "a key as listed by GET /v1/tables/{name}, such as alice, or op,3 for a key with several columns"},
 		},
@@ -45,6 +48,7 @@ func Feature() web.Feature {
 			"message.PlacedTable": "TableDetails",
 			"tables.tableList":    "TableList",
 			"tables.TableRow":     "TableRow",
+			"tables.TableCounter": "TableCounter",
 			"tables.tablePage":    "TableRowPage",
 			"tables.removedKeys":  "RemovePrefixResult",
 			"transfer.Imported":   "ImportResult",

@@ -28,6 +28,7 @@ func listParams() []web.Param {
 	return []web.Param{
 		{Name: "prefix", About: prefixAbout},
 		{Name: "from", About: "the key or partial key to start from"},
+		{Name: "end", About: "the key or partial key to stop before; it is not listed"},
 		{Name: "limit", About: "the maximum number of results, from 1 to 1000 (default 100)"},
 		{Name: "values", About: "true adds each key's value. A page then ends before its values exceed 4 MiB"},
 		{Name: "count", About: "true returns the number of keys in the field \"count\", instead of the keys"},
@@ -51,12 +52,12 @@ func listKeys(c *web.Call) error {
 	if err != nil {
 		return err
 	}
-	q := client.TableQuery{Prefix: c.Query.Get("prefix"), From: c.Query.Get("from")}
+	q := client.TableQuery{Prefix: c.Query.Get("prefix"), From: c.Query.Get("from"), End: c.Query.Get("end")}
 	if q.Values, err = c.Boolean("values"); err != nil {
 		return err
 	}
-	if counting && (q.Values || q.From != "" || c.Query.Get("limit") != "") {
-		return message.Errorf(message.InvalidArgument, "count=true cannot be combined with values, from or limit; it counts all keys that have the prefix")
+	if counting && (q.Values || q.From != "" || q.End != "" || c.Query.Get("limit") != "") {
+		return message.Errorf(message.InvalidArgument, "count=true cannot be combined with values, from, end or limit; it counts all keys that have the prefix")
 	}
 	if counting {
 		return countKeys(c, q.Prefix)

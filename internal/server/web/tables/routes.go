@@ -178,7 +178,7 @@ func putValue(c *web.Call) error {
 	arguments := []any{c.Conditions()}
 	if c.Query.Has("ttl") {
 		var err error
-		if ttl, err = message.ParseTTL(c.Query.Get("ttl")); err != nil {
+		if ttl, err = message.ParsePutTTL(c.Query.Get("ttl")); err != nil {
 			return err
 		}
 		arguments = append(arguments, ttl)

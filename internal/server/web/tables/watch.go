@@ -41,7 +41,7 @@ func listOrWatchKeys(c *web.Call) error {
 	case c.Query.Has("key") && c.Query.Get("key") == "":
 		return message.Errorf(message.InvalidArgument, "the parameter key is empty; omit it to watch the whole table")
 	}
-	for _, name := range []string{"from", "limit", "count", "values"} {
+	for _, name := range []string{"from", "end", "limit", "count", "values"} {
 		if c.Query.Has(name) && (name != "values" || c.Query.Get(name) != "true") {
 			return message.Errorf(message.InvalidArgument, "watch=true cannot be combined with %s; a watch sends all keys that prefix or key selects, with their values", name)
 		}

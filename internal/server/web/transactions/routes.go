@@ -61,6 +61,12 @@ var changeObject = &input.Object{Name: "TransactionChange", Fields: []input.Fiel
 			{Name: "ttl", Kind: input.Text, About: input.TTLAbout}}}},
 	{Name: "remove", Kind: input.Nested, About: "delete a key from a table",
 		Of: &input.Object{Name: "TransactionRemove", Fields: []input.Field{input.TableField, input.KeyField}}},
+	{Name: "increment", Kind: input.Nested, About: "add to the integer at a key. The result has the key's version, but not the sum",
+		Of: &input.Object{Name: "TransactionIncrement", Fields: append([]input.Field{input.TableField, input.KeyField}, input.IncrementFields...)}},
+	{Name: "expire", Kind: input.Nested, About: "give an existing key a new TTL",
+		Of: &input.Object{Name: "TransactionExpire", Fields: []input.Field{input.TableField, input.KeyField, input.NewTTLField}}},
+	{Name: "persist", Kind: input.Nested, About: "remove the TTL of an existing key",
+		Of: &input.Object{Name: "TransactionPersist", Fields: []input.Field{input.TableField, input.KeyField}}},
 }}
 
 // transactionResult is the response to a transaction.
@@ -76,7 +82,7 @@ func transactionRoutes() []web.Route {
 			Body: []input.Field{{Name: "if", Kind: input.Steps, About: "the conditions; each compares bytes or the version of a key, or requires a lock", Of: conditionObject},
 				{Name: "do", Kind: input.Steps, Example: `[{"malloc": {"size": 100}}]`, About: "the changes, in order; each is an object with exactly one field", Of: changeObject}},
 			RequestName: "TransactionRequest", Status: http.StatusOK, Codes: []message.Code{message.Conflict, message.Missing, message.OutOfMemory, message.AlreadyFree, message.InUse,
-				message.NotAllocated, message.OutOfBounds, message.Leased, message.Lost}, Handler: web.Handle(decodeTransaction, transact)},
+				message.NotAllocated, message.OutOfBounds, message.Leased, message.Lost, message.Unsupported}, Handler: web.Handle(decodeTransaction, transact)},
 	}
 }
 
@@ -139,7 +145,7 @@ func (l *transactionParser) check(members input.Members) (err error) {
 // change reads an element of "do".
 func (l *transactionParser) change(members input.Members) error {
 	if len(members) != 1 {
-		return message.Errorf(message.InvalidArgument, "a change must have exactly one field, not %d: write, add, malloc, free, put or remove", len(members))
+		return message.Errorf(message.InvalidArgument, "a change must have exactly one field, not %d: write, add, malloc, free, put, remove, increment, expire or persist", len(members))
 	}
 	for i := range changeObject.Fields {
 		f := &changeObject.Fields[i]
@@ -165,6 +171,11 @@ func (l *transactionParser) read(f *input.Field, members input.Members) (x clien
 			return x, err
 		}
 	}
+	if members["table"] != nil {
+		if x.Table, x.Key, err = l.entry(members); err != nil {
+			return x, err
+		}
+	}
 	switch f.Name {
 	case "write":
 		x.Kind = client.TxWrite
@@ -181,15 +192,18 @@ func (l *transactionParser) read(f *input.Field, members input.Members) (x clien
 		}
 	case "put":
 		x.Kind, x.Data = client.TxPut, members["value"]
-		if x.Table, x.Key, err = l.entry(members); err == nil && members["ttl"] != nil {
-			var ttl []byte
-			if ttl, err = f.Of.Fields[3].Text(members); err == nil {
-				x.TTL, err = message.ParseTTL(string(ttl))
-			}
-		}
+		x.TTL, err = input.TTLIn(members, message.ParsePutTTL)
 	case "remove":
 		x.Kind = client.TxRemove
-		x.Table, x.Key, err = l.entry(members)
+	case "increment":
+		var delta int64
+		delta, x.TTL, err = input.IncrementIn(members)
+		x.Kind, x.Delta = client.TxIncrement, uint64(delta)
+	case "expire":
+		x.Kind = client.TxExpire
+		x.TTL, err = input.TTLIn(members, message.ParseTTL)
+	case "persist":
+		x.Kind = client.TxPersist
 	}
 	return x, err
 }

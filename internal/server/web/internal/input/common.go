@@ -3,12 +3,45 @@ package input
 import (
 	"strconv"
 	"strings"
+	"time"
 
 	"dmalloc/message"
 )
 
-// TTLAbout describes a time to live.
-const TTLAbout = "the time after which the key expires, such as 500ms, 30s, 12h or 7d. Without it, the key does not expire"
+// TTLAbout describes the time to live of a put.
+const TTLAbout = "the time after which the key expires, such as 500ms, 30s, 12h or 7d. Without it, the key does not expire. " +
+	"With the word keep, the key must exist and keeps its deadline, which the response does not report"
+
+// The fields of an increment and of a renewal, as a request or in a transaction.
+var (
+	IncrementFields = []Field{{Name: "delta", Kind: Integer, About: "the number to add, 1 by default; it may be negative"},
+		{Name: "ttl", Kind: Text, About: "if the key is new, the time after which it expires, such as 30s. An existing key keeps its deadline"}}
+	NewTTLField = Field{Name: "ttl", Kind: Text, Required: true, Example: `"30s"`, About: "the time from now after which the key expires, such as 500ms, 30s, 12h or 7d"}
+)
+
+// IncrementIn returns the values of IncrementFields.
+func IncrementIn(members Members) (delta int64, ttl time.Duration, err error) {
+	n := uint64(1)
+	if members["delta"] != nil {
+		if n, err = IncrementFields[0].Uint(members); err != nil {
+			return 0, 0, err
+		}
+	}
+	ttl, err = TTLIn(members, message.ParseTTL)
+	return int64(n), ttl, err
+}
+
+// TTLIn returns the time in "ttl", or 0 if there is none.
+func TTLIn(members Members, parse func(string) (time.Duration, error)) (time.Duration, error) {
+	if members["ttl"] == nil {
+		return 0, nil
+	}
+	text, err := NewTTLField.Text(members)
+	if err != nil {
+		return 0, err
+	}
+	return parse(string(text))
+}
 
 // The fields that transactions and batches share.
 var (

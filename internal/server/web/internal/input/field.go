@@ -21,6 +21,7 @@ const (
 	Count        kind = iota // an unsigned 64-bit JSON integer
 	Word                     // a Count, or a string with one in decimal or in hexadecimal with 0x
 	Delta                    // a Word that may be negative; it wraps around
+	Integer                  // a signed 64-bit JSON integer, or a string with one in decimal
 	Revision                 // a Word, or a string with GENERATION:NUMBER
 	Bool                     // true or false
 	Text                     // a string
@@ -43,6 +44,7 @@ var Kinds = [...]struct {
 	Count:        {jsonschema.Schema{"type": "integer", "minimum": 0}, "an integer from 0 to 18446744073709551615", "100"},
 	Word:         {jsonschema.Schema{"type": []string{"integer", "string"}, "minimum": 0, "pattern": "^([0-9]+|0[xX][0-9a-fA-F]+)$"}, "an integer from 0 to 18446744073709551615", "100"},
 	Delta:        {jsonschema.Schema{"type": []string{"integer", "string"}, "pattern": "^(-?[0-9]+|0[xX][0-9a-fA-F]+)$"}, "an integer from -9223372036854775808 to 18446744073709551615", "100"},
+	Integer:      {jsonschema.Schema{"type": []string{"integer", "string"}, "pattern": "^-?[0-9]+$"}, "an integer from -9223372036854775808 to 9223372036854775807", "100"},
 	Revision:     {jsonschema.Schema{"type": []string{"integer", "string"}, "minimum": 0, "pattern": "^([0-9]+(:[0-9]+)?|0[xX][0-9a-fA-F]+)$"}, `a version, such as 812 or "1:17"`, "100"},
 	Bool:         {jsonschema.Schema{"type": "boolean"}, "true or false", "true"},
 	Text:         {jsonschema.Schema{"type": "string"}, "a string", `"text"`},
@@ -125,7 +127,7 @@ func (v *Scanner) Object(fields []Field, members Members) error {
 	return nil
 }
 
-// Uint returns the value of a Count, Word, Delta or Revision.
+// Uint returns the value of a Count, Word, Delta, Integer or Revision.
 func (f *Field) Uint(members Members) (uint64, error) {
 	v := members[f.Name]
 	s := string(v)
@@ -140,7 +142,7 @@ func (f *Field) Uint(members Members) (uint64, error) {
 }
 
 func (f *Field) number(s string) (uint64, bool) {
-	if f.Kind == Delta && strings.HasPrefix(s, "-") {
+	if f.Kind == Integer || f.Kind == Delta && strings.HasPrefix(s, "-") {
 		n, err := strconv.ParseInt(s, 10, 64)
 		return uint64(n), err == nil
 	}

@@ -1,0 +1,62 @@
+package tables
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/server/web"
+	"dmalloc/internal/server/web/internal/input"
+	"dmalloc/message"
+)
+
+// updateRoutes change a key without sending its value.
+func updateRoutes() []web.Route {
+	ttlCodes := []message.Code{message.Missing, message.Conflict, message.Unsupported}
+	return []web.Route{
+		{Method: "POST", Path: "/v1/tables/{name}/{key}/increment", Name: "incrementKey", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, Receipts: true,
+			About: "atomically add to the 64-bit integer at a key, and return the sum. A missing key counts as 0. The table's value type must be int or any, or else text or bytes for decimal digits",
+			Body:  input.IncrementFields, Status: http.StatusOK, Codes: []message.Code{message.Missing, message.OutOfBounds, message.OutOfMemory, message.Unsupported},
+			Handler: web.Handle(decodeIncrement, incrementKey)},
+		{Method: "PUT", Path: "/v1/tables/{name}/{key}/ttl", Name: "expireKey", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, Versioned: true,
+			About: "give an existing key a new TTL. Its value and version stay. With If-Match, the key must still have that version",
+			Body:  []input.Field{input.NewTTLField}, Status: http.StatusNoContent, Codes: ttlCodes, Handler: web.Handle(decodeExpire, expireKey)},
+		{Method: "DELETE", Path: "/v1/tables/{name}/{key}/ttl", Name: "persistKey", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, Versioned: true,
+			About:  "remove the TTL of an existing key. Its value and version stay. With If-Match, the key must still have that version",
+			Status: http.StatusNoContent, Codes: ttlCodes, Handler: web.Handle(decodeRemove, persistKey)},
+	}
+}
+
+type increment struct {
+	delta int64
+	ttl   time.Duration
+}
+
+func decodeIncrement(d *web.Decoder) increment {
+	d.AllowEmptyBody()
+	delta, ttl, err := input.IncrementIn(d.Fields())
+	d.Check(err)
+	d.BindKey(delta, ttl)
+	return increment{delta, ttl}
+}
+
+func incrementKey(ctx context.Context, c *web.Call, h Heap, x increment) (client.TableCounter, error) {
+	counter, err := h.TableIncrement(ctx, c.Vars[0], c.Vars[1], x.delta, x.ttl)
+	return counter, explainNoTable(err, c.Vars[0], false)
+}
+
+func decodeExpire(d *web.Decoder) time.Duration {
+	ttl, err := input.TTLIn(d.Fields(), message.ParseTTL)
+	d.Check(err)
+	d.BindKey(d.Conditions(), ttl)
+	return ttl
+}
+
+func expireKey(ctx context.Context, c *web.Call, h Heap, ttl time.Duration) (web.None, error) {
+	return web.None{}, changeValue(ctx, c, func(ifVersion uint64) error { return h.TableExpire(ctx, c.Vars[0], c.Vars[1], ifVersion, ttl) })
+}
+
+func persistKey(ctx context.Context, c *web.Call, h Heap, _ web.None) (web.None, error) {
+	return web.None{}, changeValue(ctx, c, func(ifVersion uint64) error { return h.TablePersist(ctx, c.Vars[0], c.Vars[1], ifVersion) })
+}

@@ -1,0 +1,83 @@
+package tables
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl"
+	"dmalloc/repl/internal/format"
+)
+
+// ttlOption returns the value of --ttl, or 0 without it.
+func ttlOption(c *repl.Call, parse func(string) (time.Duration, error)) (time.Duration, error) {
+	if w, ok := c.Option("--ttl"); ok {
+		return parse(w.Text)
+	}
+	return 0, nil
+}
+
+// incrementKey is `kv incr`.
+func incrementKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	name, key, delta := c.Args[1].Text, c.Args[2].Text, int64(1)
+	if len(c.Args) > 3 {
+		text := c.Args[3].Text
+		n, err := message.ParseWord(text)
+		if delta = int64(n); err != nil || delta < 0 && !strings.HasPrefix(text, "-") {
+			return repl.Result{}, c.Usage("invalid number %s: expected a signed 64-bit integer, such as 5 or -1", message.Quote(text))
+		}
+	}
+	ttl, err := ttlOption(c, message.ParseTTL)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	x, err := heap(s).TableIncrement(ctx, name, key, delta, ttl)
+	if errors.Is(err, client.ErrNoTable) && message.IsName(name) {
+		err = noTableError(name, true, false)
+	}
+	if err != nil {
+		return repl.Result{}, err
+	}
+	sum := strconv.FormatInt(x.Value, 10)
+	r := repl.Result{Text: sum + "\n", Note: expiresIn("", client.TableRow{LeftMS: x.LeftMS}),
+		Fields:  []repl.Field{{"table", name}, {"key", key}, {"version", x.Version}, {"value", x.Value}},
+		Columns: []string{"key", "value", "version"}, Rows: [][]string{{key, sum, format.Plain(x.Version)}}}
+	if x.LeftMS != 0 {
+		r.Fields = append(r.Fields, repl.Field{"ms_left", x.LeftMS})
+	}
+	return r, nil
+}
+
+// expireKey is `kv expire` and `kv persist`.
+func expireKey(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	name, key := c.Args[1].Text, c.Args[2].Text
+	ifVersion, err := version(c)
+	if err != nil {
+		return repl.Result{}, err
+	}
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	r, state := repl.Result{Fields: []repl.Field{{"table", name}, {"key", key}}}, "does not expire"
+	if len(c.Args) == 3 {
+		err = heap(s).TablePersist(ctx, name, key, ifVersion)
+	} else {
+		var ttl time.Duration
+		if ttl, err = message.ParseTTL(c.Args[3].Text); err != nil {
+			return repl.Result{}, err
+		}
+		row := client.TableRow{LeftMS: uint64(ttl.Milliseconds())}
+		r.Fields, state = append(r.Fields, repl.Field{"ms_left", row.LeftMS}), expiresIn("", row)
+		err = heap(s).TableExpire(ctx, name, key, ifVersion, ttl)
+	}
+	if err != nil {
+		return repl.Result{}, inKey(err, name, key)
+	}
+	r.Text = fmt.Sprintf("%s/%s %s\n", name, format.Escape(key, false), state)
+	return r, nil
+}
