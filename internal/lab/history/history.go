@@ -52,6 +52,9 @@ const (
 	Save    // a snapshot was taken
 	Restore // a snapshot was restored
 	Discard // an operation, such as recover, that may lose acknowledged changes
+
+	Update // a write that needs an existing value, and keeps its expiry
+	Renew  // gives an existing value the expiry of the call
 )
 
 // Forever is the Return of a call that was never answered.
@@ -71,7 +74,7 @@ type Op struct {
 	Mapped bool         // the cell is in shared memory
 
 	Via      string   // how the call was made; shown in its line if not empty
-	Expires  [2]int64 // the earliest and latest stamp at which the written value expires; zero for never
+	Expires  [2]int64 // the earliest and latest stamp at which the written value expires; zero for never. An Add sets it only in an empty cell
 	Blind    bool     // the reply does not say what the cell held
 	Optional bool     // it took effect before Return, or never
 
@@ -92,7 +95,7 @@ type Op struct {
 
 // Changes reports whether the call can modify the heap.
 func (o Op) Changes() bool {
-	return o.Do == Write || o.Do == Swap || o.Do == Add || o.Do == Malloc || o.Do == Free
+	return o.Do == Write || o.Do == Swap || o.Do == Add || o.Do == Malloc || o.Do == Free || o.Do == Update || o.Do == Renew
 }
 
 // group names the unit of availability that the call needs: a company, the registers, shared memory or the allocator.

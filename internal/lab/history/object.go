@@ -174,12 +174,18 @@ func (c content) step(o Op) (next content, ok bool) {
 		return c, true
 	case o.Do == Swap && o.Unknown && o.Old == 0 && o.Arg == 0 && c.value == 0:
 		return content{unknown: true}, true
+	case (o.Do == Update || o.Do == Renew) && c.value == 0:
+		return c, o.Unknown
+	case o.Do == Update:
+		return content{value: o.Arg, expires: c.expires}, true
+	case o.Do == Renew:
+		return content{value: c.value, expires: o.Expires}, true
 	}
 	if o.Blind {
 		o.Got = c.value
 	}
 	next = c
-	if next.value, ok = cellStep(c.value, o); o.Do == Swap && c.value == o.Old {
+	if next.value, ok = cellStep(c.value, o); o.Do == Swap && c.value == o.Old || o.Do == Add && c.value == 0 {
 		next.expires = o.Expires
 	}
 	return next, ok
@@ -196,6 +202,7 @@ func objectLines(ops []Op) string {
 // objectLine describes a call for a finding.
 func objectLine(o Op) string {
 	text := map[Action]string{Read: "read", Write: fmt.Sprint("write ", o.Arg), Add: fmt.Sprint("add ", o.Arg),
+		Update: fmt.Sprint("update to ", o.Arg), Renew: "renew",
 		Swap: fmt.Sprint("swap ", o.Old, " for ", o.Arg), Save: "snapshot", Restore: "restore", Discard: "changes may be lost"}[o.Do]
 	switch {
 	case o.Unknown:

@@ -43,6 +43,12 @@ func TestCheckObject(t *testing.T) {
 		{"early expiry", []Op{expiring, read(0)}, false},
 		{"late expiry", []Op{expiring, read(5), read(5), read(5), read(5)}, false},
 		{"an expired value returns", []Op{expiring, read(5), read(0), read(5)}, false},
+		{"an update keeps the deadline", []Op{expiring, {Do: Update, Arg: 6, Blind: true}, read(6), read(0), read(0)}, true},
+		{"an update revives a value", []Op{expiring, read(5), read(5), read(0), {Do: Update, Arg: 6, Blind: true}}, false},
+		{"a renewal", []Op{expiring, {Do: Renew, Blind: true}, read(5), read(5), read(5)}, true},
+		{"a lost renewal", []Op{expiring, {Do: Renew, Blind: true}, read(5), read(0)}, false},
+		{"a new counter expires", []Op{{Do: Add, Arg: 1, Expires: expiring.Expires}, add, read(2), read(0)}, true},
+		{"an old one gets no deadline", []Op{add, {Do: Add, Arg: 1, Got: 1, Expires: expiring.Expires}, read(2), read(0)}, false},
 		{"a write clears the deadline", []Op{expiring, write(6), read(6), read(0)}, false},
 	} {
 		for i := range c.ops {

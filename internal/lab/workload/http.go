@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"strings"
 
+	"dmalloc/client"
 	"dmalloc/client/batches"
 	"dmalloc/message"
 )
@@ -38,6 +39,7 @@ type response struct {
 	Version number
 	Value   json.RawMessage
 	Entries []entry
+	Keys    []client.TableRow
 	Results []struct {
 		Error *wireError
 		Value number

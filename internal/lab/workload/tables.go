@@ -90,8 +90,12 @@ func putKey(r *run, c *cell, _ *rand.Rand) *request {
 }
 
 func putExpiring(r *run, c *cell, dice *rand.Rand) *request {
-	ttl := time.Duration(20+dice.IntN(1000)) * time.Millisecond
+	ttl := randomTTL(dice)
 	return put(r, c, "put with a TTL of "+ttl.String(), client.AnyVersion, ttl)
+}
+
+func randomTTL(dice *rand.Rand) time.Duration {
+	return time.Duration(20+dice.IntN(1000)) * time.Millisecond
 }
 
 func putKeyIfAbsent(r *run, c *cell, _ *rand.Rand) *request {

@@ -38,6 +38,8 @@ func (r *run) transaction(name string, cells []*cell, op history.Op, t client.Tr
 		switch c.Kind {
 		case client.TxAdd:
 			return fmt.Sprintf(`{"add":{"address":"%s","delta":%d}}`, c.Address, c.Delta)
+		case client.TxIncrement:
+			return fmt.Sprintf(`{"increment":{"table":%q,"key":%q,"delta":%d}}`, c.Table, c.Key, c.Delta)
 		case client.TxPut:
 			return fmt.Sprintf(`{"put":{"table":%q,"key":%q,"value":%s}}`, c.Table, c.Key, c.Data)
 		}
