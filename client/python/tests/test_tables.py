@@ -40,6 +40,48 @@ def test_versions(heap, name):
     table.remove("k", if_version=second)
 
 
+def test_ranges(heap, name):
+    table = heap.create_table(name, keys="job:text,step:int", values="int")
+    table.put_batch(((job, step), step) for job in "ab" for step in range(-1, 1100))
+
+    def steps(*prefix, **options):
+        return [row.value for row in table.scan(*prefix, **options)]
+
+    assert steps(("b", None), start=("b", 9), end=("b", 12)) == [9, 10, 11]
+    assert steps(start=("a", 1098), limit=3) == [1098, 1099, -1]
+    assert steps(end="b") == steps(limit=1101) == list(range(-1, 1100))
+    assert steps(limit=0) == steps(start="b", end="a") == []
+    pytest.raises(dmalloc.InvalidArgument, table.scan, limit=-1)
+    texts = heap.create_table(unique())
+    texts["a"] = 1
+    assert list(texts.scan(end="")) == []
+
+
+@pytest.mark.parametrize("values, stored", [("any", -4), ("int", -4), ("text", "-4"), ("bytes", b"-4")])
+def test_increment(heap, name, values, stored):
+    table = heap.create_table(name, values=values)
+    assert (table.increment("a/b", ttl=3600), table.increment("a/b", -5, ttl=1)) == (1, -4)
+    assert table["a/b"] == stored and round(table.row("a/b").ttl / 3600) == 1
+    pytest.raises(dmalloc.OutOfBounds, table.increment, "a/b", -(2**63))
+    pytest.raises(dmalloc.InvalidArgument, table.increment, "a/b", 2**63)
+    pytest.raises(TypeError, table.increment, "a/b", 0.5)
+
+
+def test_changing_and_keeping_a_ttl(heap, name):
+    table = heap.create_table(name)
+    version = table.put("k", "text", ttl=60)
+    table.expire("k", timedelta(hours=1), if_version=version)
+    pytest.raises(dmalloc.InvalidArgument, table.increment, "k")
+    table.put("k", 1, ttl="keep", if_version=version)
+    table.put_batch([dmalloc.Put("k", 2, ttl="keep")])
+    assert table["k"] == 2 and round(table.row("k").ttl / 60) == 60
+    pytest.raises(dmalloc.Conflict, table.persist, "k", if_version=version)
+    table.persist("k")
+    assert table.row("k").ttl is None
+    for change in (lambda: table.expire("z", 1), lambda: table.persist("z"), lambda: table.put("z", 1, ttl="keep")):
+        pytest.raises(dmalloc.MissingKey, change)
+
+
 def test_expiry(heap, name):
     table = heap.create_table(name)
     table.put("long", 1, ttl=timedelta(days=1))

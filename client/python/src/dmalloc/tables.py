@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import itertools
+import operator
 from collections.abc import ItemsView, Iterable, Iterator, KeysView, Mapping, MutableMapping, ValuesView
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple, TypeAlias
 
 from . import _views, _wire
 from ._batch import MAX_DATA, Batch, Element
@@ -16,6 +18,9 @@ from .watches import Watch
 
 _REQUIRED: Any = object()
 _MAX_TTL = 10 * 365 * 24 * 3600
+_PAGE = 1000
+
+PutTTL: TypeAlias = "_wire.Duration | Literal['keep'] | None"
 
 
 class Row(NamedTuple):
@@ -30,7 +35,7 @@ class Put(NamedTuple):
 
     key: Any
     value: Any
-    ttl: _wire.Duration | None = None
+    ttl: PutTTL = None
     if_version: int | None = None
 
 
@@ -87,8 +92,8 @@ class Table(MutableMapping[Any, Any]):
     def __repr__(self) -> str:
         return f"<dmalloc.Table {self.name!r}, keys {self._schema.keys!r}, values {self._schema.values!r}>"
 
-    def _send(self, method: str, key: Any, body: bytes | memoryview = b"", **options: Any) -> Response:
-        path = _wire.path(self._path, self._schema.encode_key(key))
+    def _send(self, method: str, key: Any, body: bytes | memoryview = b"", part: str = "", **options: Any) -> Response:
+        path = _wire.path(self._path, self._schema.encode_key(key)) + part
         try:
             return self._transport.request(method, path, body, slow=self._schema.keys == "content", **options)
         except Missing as error:
@@ -109,11 +114,31 @@ class Table(MutableMapping[Any, Any]):
         version = int(response.headers["etag"].removeprefix("W/").strip('"'))
         return Row(key, value, version, _ttl(response.headers.get("ms-left")))
 
-    def put(self, key: Any, value: Any, *, ttl: _wire.Duration | None = None, if_version: int | None = None) -> int:
-        """Set a key, and return its new version. Without `ttl`, the key does not expire, even if it did before."""
-        query = {"ttl": None if ttl is None else _wire.duration(ttl, "ttl")}
-        response = self._send("PUT", key, self._schema.to_body(value), query=query, headers=_condition(if_version))
-        return int(response.json()["version"])
+    def put(self, key: Any, value: Any, *, ttl: PutTTL = None, if_version: int | None = None) -> int:
+        """Set a key, and return its new version. Without `ttl`, the key does not expire, even if it did before.
+
+        With `ttl="keep"`, it keeps its deadline. If it has expired or never existed, that raises MissingKey.
+        """
+        body = self._schema.to_body(value)
+        return int(self._send("PUT", key, body, query=put_ttl(ttl), headers=_condition(if_version)).json()["version"])
+
+    def increment(self, key: Any, delta: int = 1, *, ttl: _wire.Duration | None = None) -> int:
+        """Atomically add to a 64-bit integer, and return the sum. `ttl` applies only to a new key, which counts as 0.
+
+        Raise InvalidArgument if the value is not an integer, and OutOfBounds if the sum overflows.
+        """
+        body = _wire.dumps(increment_fields(delta, ttl))
+        path = _wire.path(self._path, self._schema.encode_key(key), "increment")
+        return int(self._transport.request("POST", path, body).json()["value"])
+
+    def expire(self, key: Any, ttl: _wire.Duration, *, if_version: int | None = None) -> None:
+        """Make a key expire after `ttl` from now, or raise MissingKey. Its value and version stay."""
+        body = _wire.dumps({"ttl": _wire.duration(ttl, "ttl")})
+        self._send("PUT", key, body, "/ttl", headers=_condition(if_version))
+
+    def persist(self, key: Any, *, if_version: int | None = None) -> None:
+        """Remove the TTL of a key, or raise MissingKey. Its value and version stay."""
+        self._send("DELETE", key, part="/ttl", headers=_condition(if_version))
 
     def put_batch(self, items: Mapping[Any, Any] | Iterable[tuple[Any, Any] | Put]) -> list[int]:
         """Set many keys, not atomically, and return their new versions. Raise BatchError if some puts fail.
@@ -126,10 +151,10 @@ class Table(MutableMapping[Any, Any]):
                 raise TypeError(f"expected a (key, value) pair or a Put, not {type(item).__name__}")
             key, value, ttl, if_version = Put(*item)
             fields: dict[str, Any] = {"key": self._schema.encode_key(key), "value": self._schema.to_json(value)}
-            if ttl is not None:
-                if not 0 < _wire.seconds(ttl, "ttl") <= _MAX_TTL:  # the node would refuse the whole request
-                    raise InvalidArgument(f"invalid ttl {ttl!r}: expected more than 0 seconds, and at most 10 years")
-                fields["ttl"] = _wire.duration(ttl, "ttl")
+            if ttl is not None and ttl != "keep" and not 0 < _wire.seconds(ttl, "ttl") <= _MAX_TTL:
+                # The node would refuse the whole request.
+                raise InvalidArgument(f"invalid ttl {ttl!r}: expected more than 0 seconds, and at most 10 years")
+            fields.update(put_ttl(ttl))
             if if_version is not None:
                 fields["version"] = _wire.uint64(if_version, "version")
             json = _wire.dumps(fields)
@@ -170,13 +195,25 @@ class Table(MutableMapping[Any, Any]):
         """Delete a key, or raise MissingKey."""
         self._send("DELETE", key, headers=_condition(if_version))
 
-    def scan(self, prefix: Any = None, *, start: Any = None, values: bool = True) -> Iterator[Row]:
-        """Iterate over the rows with a prefix, from the key `start`. Each page of up to 1,000 rows is consistent."""
+    def scan(
+        self, prefix: Any = None, *, start: Any = None, end: Any = None, limit: int | None = None, values: bool = True
+    ) -> Iterator[Row]:
+        """Iterate over at most `limit` rows with a prefix, from the key `start` up to but excluding the key `end`.
+
+        Each page of up to 1,000 rows is consistent.
+        """
         encode = self._schema.encode_prefix
-        query = {"prefix": encode(prefix), "from": encode(start), "values": values}
+        query = {"prefix": encode(prefix), "from": encode(start), "end": encode(end), "values": values, "limit": _PAGE}
+        if query["end"] == "":  # no key is less, but the node would take it for no end
+            limit = 0
+        if limit is not None:
+            query["limit"] = min(_wire.uint64(limit, "limit"), _PAGE)
+        return itertools.islice(self._rows(query), limit)
+
+    def _rows(self, query: Mapping[str, object]) -> Iterator[Row]:
         for data in self._transport.pages(self._path, "keys", query):
             row = self._decode(data)
-            if values and "value" not in data:  # a listing omits large files
+            if query["values"] and "value" not in data:  # a listing omits large files
                 try:
                     row = self.row(row.key)
                 except MissingKey:
@@ -277,6 +314,14 @@ class Table(MutableMapping[Any, Any]):
 
 def _ttl(milliseconds: str | int | None) -> float | None:
     return int(milliseconds) / 1000 if milliseconds else None
+
+
+def put_ttl(ttl: PutTTL) -> dict[str, str]:
+    return {} if ttl is None else {"ttl": "keep" if ttl == "keep" else _wire.duration(ttl, "ttl")}
+
+
+def increment_fields(delta: int, ttl: _wire.Duration | None) -> dict[str, str]:
+    return {"delta": f"{operator.index(delta):d}", **({} if ttl is None else {"ttl": _wire.duration(ttl, "ttl")})}
 
 
 def _condition(version: int | None) -> dict[str, str]:
