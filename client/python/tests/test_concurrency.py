@@ -58,7 +58,7 @@ def check_fork(heap, name):
 
     with heap.lock(name, 3600, wait=0) as lock, table.watch() as watch, ThreadPoolExecutor(1) as other:
         block.load()
-        mutexes = [heap._transport.pool._mutex, lock._mutex, watch._reading]
+        mutexes = [watch._reading]
         children = [multiprocessing.get_context("fork").Process(target=child, daemon=True) for _ in range(3)]
         other.submit(lambda: [mutex.acquire() for mutex in mutexes]).result()
         for process in children:

@@ -1,3 +1,4 @@
+import contextlib
 import os
 import signal
 import threading
@@ -62,6 +63,66 @@ def test_work_continues_and_is_applied_once(own_cluster, monkeypatch, fault):
             cluster.do(f"resume {node}")
             with dmalloc.connect(cluster.addresses[node], timeout=PATIENCE) as late:
                 assert [late.block(block.address).load(), late.table("t")["count"]] == counts[:2]
+
+
+def test_streams_leave_a_node_that_is_cut_off(own_cluster, monkeypatch):
+    monkeypatch.setattr(dmalloc.locks, "_POLL", 1.0)
+    with contextlib.ExitStack() as stack:
+        # Each has its own heap, so that it cannot profit from another's failover.
+        heaps = [stack.enter_context(own_cluster.connect()) for _ in range(4)]
+        other = stack.enter_context(dmalloc.connect(own_cluster.addresses[1:], timeout=PATIENCE))
+        table, space = other.create_table("t"), other.create_namespace("n")
+        served, held = other.create_namespace("p", "custom"), other.lock("job", 3600).acquire()
+        table["before"] = 0
+        space.put("a", [{"n": 0}])
+        keys, documents = heaps[0].table("t").watch(), heaps[1].namespace("n").watch("a")
+        events_until(keys, lambda e: e.kind == "ready")
+        events_until(documents, lambda e: e.document and e.fresh)
+        stack.enter_context(heaps[2].pager("p", load=lambda call: [{"n": 2}], ttl=3600))
+        pool = stack.enter_context(ThreadPoolExecutor(3))
+        waiter = pool.submit(heaps[3].lock("job", 3600).acquire)
+
+        def follow(watch, done):
+            states = []
+            while not done(event := watch.poll(PATIENCE)):
+                assert event.kind != "document" or event.document.entries[0]["n"] != 0
+                states += [event.fresh] if event.kind == "state" else []
+            return states[0], states[-1]
+
+        own_cluster.do("partition 0|1,2")
+        table["after"] = 1
+        space.put("a", [{"n": 1}])
+        held.release()
+        followers = [
+            pool.submit(follow, keys, lambda e: e.key == "after"),
+            pool.submit(follow, documents, lambda e: e.document and e.document.entries[0]["n"] == 1),
+        ]
+        assert [follower.result() for follower in followers] == [(False, True)] * 2
+        assert served.read("a").entries[0]["n"] == 2 and waiter.result(PATIENCE).held
+
+        own_cluster.do("partition 0|1|2")  # no node is better, so the watch stays and raises nothing
+        eventually(lambda: (event := keys.poll(1)) and not event.fresh)
+        node = own_cluster.addresses.index(str(keys._stream.connection.endpoint))
+        own_cluster.do("heal")
+        own_cluster.do(f"partition {node}|{(node + 1) % 3},{(node + 2) % 3}")
+        heaps[0].table("t")["last"] = 2
+        events_until(keys, lambda e: e.key == "last")
+
+
+def test_a_resumed_watch_repeats_no_change(proxied, proxy, name):
+    def stream(*events):
+        return b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n" + "".join(events).encode()
+
+    def put(key, version, id=""):
+        return f'event: put\n{id}data: {{"key":"{key}","value":0,"version":{version}}}\n\n'
+
+    table, gone = proxied.create_table(name), 'event: remove\ndata: {"key":"c","version":1}\n\n'
+    first = stream(put("a", 2), put("b", 3), gone)  # only the last event of a burst has an id
+    replies = iter([first, stream(put("a", 2), gone, put("b", 4), put("d", 5, "id: next\n"))])
+    proxy.intercept = lambda request: next(replies)
+    with table.watch(resume="start") as watch:
+        events = events_until(watch, lambda e: e.key == "d")
+    assert [(e.key, e.version) for e in events] == [("a", 2), ("b", 3), ("c", 1), ("b", 4), ("d", 5)]
 
 
 def test_without_a_majority(own_cluster):

@@ -6,7 +6,7 @@ import pytest
 
 import dmalloc
 from harness import PATIENCE, eventually
-from proxy import Proxy
+from proxy import Proxy, refusal
 
 LONG = 3600  # a TTL that no load on the machine can exhaust
 
@@ -87,6 +87,32 @@ def test_the_renewer_reports_a_loss(proxied, proxy, name, cause):
         proxy.intercept = lambda request: b"" if request.method == "PUT" else None
     assert lost.wait(PATIENCE) and not lock.held
     pytest.raises(dmalloc.LockLost, lock.check)
+    pytest.raises(dmalloc.LockLost, lock.release)
+
+
+def test_a_wait_outlasts_an_outage(direct, proxied, proxy, name, caplog, monkeypatch):
+    monkeypatch.setattr(dmalloc.locks, "_POLL", 0.5)
+    proxy.lose = lambda request: True
+    with ThreadPoolExecutor(1) as pool:
+        waiter = pool.submit(proxied.with_timeout(1).lock(name, LONG).acquire)
+        won = eventually(lambda: direct.lock_info(name))
+        eventually(lambda: "still waiting" in caplog.text or waiter.done())
+        proxy.lose = lambda request: False
+        assert waiter.result(PATIENCE).token == won.token  # it does not wait for the lock that it has won
+
+
+def test_a_limited_wait_ends_in_an_outage(proxied, proxy, name):
+    proxy.intercept = lambda request: refusal(503, "busy")
+    pytest.raises(dmalloc.Busy, proxied.with_timeout(0.1).lock(name, wait=0.3).acquire)
+    proxy.intercept = lambda request: refusal(401, "unauthorized")
+    pytest.raises(dmalloc.Unauthorized, proxied.lock(name).acquire)
+
+
+def test_a_suspend_counts_against_the_ttl(direct, name, monkeypatch):
+    lost, uptime = threading.Event(), dmalloc._clock.uptime
+    lock = direct.lock(name, LONG, on_lost=lambda lock: lost.set()).acquire()
+    monkeypatch.setattr(dmalloc._clock, "uptime", lambda: uptime() + LONG)  # time.monotonic and timers notice nothing
+    assert not lock.held and lost.wait(PATIENCE)
     pytest.raises(dmalloc.LockLost, lock.release)
 
 

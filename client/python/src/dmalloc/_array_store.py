@@ -81,18 +81,18 @@ class ArrayStore:
 
     def _upload(self, name: str, header: bytes, data: memoryview) -> None:
         allocation = _prefix(name) + os.urandom(16).hex()
-        lock = Lock(self.transport, self._locks, allocation, _UPLOAD_TTL).acquire()
-        try:
-            block = self._allocate(allocation, len(header) + len(data) + len(allocation))
-            _transfer.write(self.transport, allocation, len(header) + len(data), memoryview(allocation.encode()))
-            _transfer.write(self.transport, allocation, 0, memoryview(header))
-            _transfer.write(self.transport, allocation, len(header), data)
-            version = Version(allocation, block.address, len(header), len(data))
-            lock.atomically(lambda tx: tx.table(self._catalog).put(name, version._asdict()))
-        finally:
-            with contextlib.suppress(errors.Error):  # the outcome does not depend on it, and the lock expires
-                lock.release()
-            self._clean_up(name)
+        with Lock(self.transport, self._locks, allocation, _UPLOAD_TTL) as lock:
+            try:
+                block = self._allocate(allocation, len(header) + len(data) + len(allocation))
+                _transfer.write(self.transport, allocation, len(header) + len(data), memoryview(allocation.encode()))
+                _transfer.write(self.transport, allocation, 0, memoryview(header))
+                _transfer.write(self.transport, allocation, len(header), data)
+                version = Version(allocation, block.address, len(header), len(data))
+                lock.atomically(lambda tx: tx.table(self._catalog).put(name, version._asdict()))
+            finally:
+                with contextlib.suppress(errors.Error):  # the outcome does not depend on it, and the lock expires
+                    lock.release()
+                self._clean_up(name)
 
     def _allocate(self, allocation: str, size: int) -> blocks.Block:
         # An allocation that spans companies has no idempotency key, but its unique name serves as one.

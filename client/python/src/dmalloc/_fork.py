@@ -10,17 +10,19 @@ class Resettable(Protocol):
         """Replace mutexes and forget the parent's resources, without blocking or sending anything."""
 
 
-_objects: "weakref.WeakSet[Resettable]" = weakref.WeakSet()
+# The callback of a WeakSet is Python code, where an interrupt would be printed and ignored.
+_objects: "set[weakref.ref[Resettable]]" = set()
 
 
 def register(target: Resettable) -> None:
     """Call `target._after_fork` in every child, for as long as the target lives."""
-    _objects.add(target)
+    _objects.add(weakref.ref(target, _objects.discard))
 
 
 def _reset_all() -> None:
-    for target in list(_objects):
-        target._after_fork()
+    for reference in _objects.copy():
+        if (target := reference()) is not None:
+            target._after_fork()
 
 
 if hasattr(os, "register_at_fork"):

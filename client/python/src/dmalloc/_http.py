@@ -6,7 +6,6 @@ buffered reader also has a mutex, which can remain locked in the child of a fork
 
 from __future__ import annotations
 
-import contextlib
 import math
 import re
 import socket
@@ -17,6 +16,7 @@ from collections.abc import Mapping
 
 from . import _fork
 from ._config import Endpoint
+from ._interrupts import is_interrupt, suppress
 
 _MAX_HEAD = 64 << 10
 _RECEIVE = 64 << 10
@@ -39,8 +39,26 @@ def _detect_dead_peer(sock: socket.socket) -> None:
     if sys.platform in _RETRANSMISSION_LIMIT:  # keepalive does not run while data is unacknowledged
         options.append(_RETRANSMISSION_LIMIT[sys.platform])
     for option, value in options:
-        with contextlib.suppress(OSError):  # without an option, the request's timeout still applies
+        with suppress(OSError):  # without an option, the request's timeout still applies
             sock.setsockopt(socket.IPPROTO_TCP, option, value)
+
+
+def _connect(endpoint: Endpoint, timeout: float) -> socket.socket:
+    """Like socket.create_connection, which would take an interrupt for the failure of an address."""
+    addresses = socket.getaddrinfo(endpoint.host, endpoint.port, type=socket.SOCK_STREAM)
+    while True:
+        family, kind, protocol, _, address = addresses.pop(0)
+        sock = None
+        try:
+            sock = socket.socket(family, kind, protocol)
+            sock.settimeout(timeout)
+            sock.connect(address)
+            return sock
+        except BaseException as error:
+            if sock is not None:
+                sock.close()
+            if not addresses or not isinstance(error, OSError) or is_interrupt(error):
+                raise
 
 
 class Connection:
@@ -60,7 +78,7 @@ class Connection:
 
     @classmethod
     def open(cls, endpoint: Endpoint, tls: ssl.SSLContext | None, timeout: float) -> Connection:
-        sock = socket.create_connection((endpoint.host, endpoint.port), timeout)
+        sock = _connect(endpoint, timeout)
         try:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             _detect_dead_peer(sock)
@@ -73,6 +91,7 @@ class Connection:
         return cls(sock, endpoint)
 
     def close(self) -> None:
+        self._keep_alive = False
         self._socket.close()
 
     def _after_fork(self) -> None:
@@ -80,7 +99,7 @@ class Connection:
 
     def interrupt(self) -> None:
         """Make the thread that uses the connection fail now."""
-        with contextlib.suppress(OSError):
+        with suppress(OSError):
             socket.socket.shutdown(self._socket, socket.SHUT_RDWR)  # SSLSocket.shutdown is not thread-safe
 
     @property
@@ -93,6 +112,8 @@ class Connection:
             self._socket.settimeout(0)
             self._socket.recv(1)
         except OSError as error:
+            if is_interrupt(error):
+                raise
             return isinstance(error, (BlockingIOError, ssl.SSLWantReadError))
         return False
 
@@ -105,15 +126,14 @@ class Connection:
         if method not in ("GET", "HEAD"):
             lines.append(f"Content-Length: {len(body)}")
         head = "\r\n".join([*lines, "", ""]).encode()
-        self._keep_alive, complete = False, True
-        try:
+        self._keep_alive = complete = False
+        with suppress(ConnectionError, ssl.SSLError):  # a node that refuses a request does not read its body
             for part in [head + body] if len(body) <= _RECEIVE else [head, body]:
                 view = memoryview(part)
                 while view:
                     self._arm()
                     view = view[self._socket.send(view[:_SEND]) :]
-        except (ConnectionError, ssl.SSLError):
-            complete = False  # a node that refuses a request does not read its body, but has sent the reason
+            complete = True
         response = self._read_head(method)
         self._keep_alive &= complete
         return response

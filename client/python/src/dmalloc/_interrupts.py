@@ -11,6 +11,7 @@ from __future__ import annotations
 import _thread
 import functools
 import math
+import os
 import queue
 import signal
 import sys
@@ -94,9 +95,8 @@ class Flag:
             for flag in flags:
                 flag.callbacks.add(wake)
             if not (flags[0]._set or flags[-1]._set):
-                woken.get(timeout=max(timeout, 0) if timeout < threading.TIMEOUT_MAX else None)
-        except queue.Empty:
-            pass
+                with suppress(queue.Empty):
+                    woken.get(timeout=max(timeout, 0) if timeout < threading.TIMEOUT_MAX else None)
         finally:
             for flag in flags:
                 flag.callbacks.discard(wake)
@@ -110,7 +110,7 @@ class Task:
         self._name = name
         self._function = function
         self._claim: dict[str, int | None] = {}  # the thread that runs it, or None if `join` came first
-        self._done = Flag()
+        self.done = Flag()
 
     def start(self) -> None:
         _thread.start_new_thread(self._launch, ())  # unlike Thread.start, this is one step
@@ -127,12 +127,12 @@ class Task:
                 self._function()
         finally:
             del self._function  # it usually refers to the task's owner
-            self._done.set()
+            self.done.set()
 
-    def join(self, timeout: float = math.inf) -> None:
+    def join(self) -> None:
         """Wait for the function to return. If it has not begun, it never will."""
         if self._claim.setdefault("thread", None) not in (None, threading.get_ident()) and not sys.is_finalizing():
-            self._done.wait(timeout)
+            self.done.wait()
 
 
 _looked_up = threading.local()
@@ -161,5 +161,7 @@ def after_with(manager: object, action: Callable[[], object]) -> object:
     An interrupt can prevent `__exit__` from running at all, and does if it arrives during native code at the end of the
     block. But the statement looks up the bound `__exit__` before it calls `__enter__`, and always drops it at its end.
     """
-    method = getattr(_looked_up, "exit", lambda: None)()
-    return weakref.ref(method, lambda _: action()) if method and method.__self__ is manager else None
+    method, pid = getattr(_looked_up, "exit", lambda: None)(), os.getpid()
+    if method is None or method.__self__ is not manager:
+        return None
+    return weakref.ref(method, lambda _: os.getpid() == pid and action())

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import threading
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from itertools import chain, islice
 
 from . import _wire
+from ._interrupts import Flag, Task, is_interrupt, suppress, try_finally
 from ._transport import Transport
 from .errors import Error, OutcomeUnknown
 
@@ -19,8 +19,8 @@ _WRITERS = 8  # a node writes the pieces of one request in turn, so only concurr
 def read(transport: Transport, ranges: Iterable[tuple[int, memoryview]]) -> None:
     """Fill each view from its address."""
 
-    def fetch(address: int, view: memoryview) -> None:
-        transport.request("GET", f"/v1/memory/{address:#x}", query={"size": len(view)}, into=view)
+    def fetch(address: int, view: memoryview, cancel: Flag | None) -> None:
+        transport.request("GET", f"/v1/memory/{address:#x}", query={"size": len(view)}, into=view, cancel=cancel)
 
     transport.refuse_in_transaction("reading memory")
     _run(fetch, _split(ranges), _READERS)
@@ -29,12 +29,12 @@ def read(transport: Transport, ranges: Iterable[tuple[int, memoryview]]) -> None
 def write(transport: Transport, base: int | str, offset: int, data: memoryview) -> None:
     """Write at an offset from an address or a name. A name is looked up for each request, so it cannot be stale."""
 
-    def send(start: int, view: memoryview) -> None:
+    def send(start: int, view: memoryview, cancel: Flag | None) -> None:
         if isinstance(base, int):
-            transport.request("PUT", f"/v1/memory/{base + start:#x}", view)
+            transport.request("PUT", f"/v1/memory/{base + start:#x}", view, cancel=cancel)
         else:
             headers = {"Content-Range": f"bytes {start}-{start + len(view) - 1}/*"}
-            transport.request("PUT", _wire.path("/v1/memory", base), view, headers=headers)
+            transport.request("PUT", _wire.path("/v1/memory", base), view, headers=headers, cancel=cancel)
 
     transport.refuse_in_transaction("writing memory")
     try:
@@ -51,34 +51,46 @@ def _split(ranges: Iterable[tuple[int, memoryview]]) -> Iterator[tuple[int, memo
             yield position + start, view[start : start + _REQUEST]
 
 
-def _run(function: Callable[[int, memoryview], None], parts: Iterator[tuple[int, memoryview]], workers: int) -> None:
+def _run(
+    function: Callable[[int, memoryview, Flag | None], None], parts: Iterator[tuple[int, memoryview]], workers: int
+) -> None:
     """Process the parts on this thread and a few others, which end before the call does."""
-    first = list(islice(parts, workers))
-    remaining = chain(first, parts)
-    mutex = threading.Lock()
-    failures: list[BaseException] = []
+    remaining = deque(parts)
+    if len(remaining) == 1:
+        return function(*remaining[0], None)
+    cancel = Flag()
+    failures: list[Exception] = []
+
+    def take() -> tuple[int, memoryview] | None:
+        with suppress(IndexError):
+            return remaining.popleft()
+        return None
 
     def work() -> None:
         try:
-            while not failures:
-                with mutex:
-                    part = next(remaining, None)
-                if part is None:
-                    return
-                function(*part)
-        except BaseException as failure:
+            while not failures and (part := take()):
+                function(*part, cancel)
+        except Exception as failure:
+            if is_interrupt(failure):
+                raise
             failures.append(failure)
 
-    threads = []
-    try:
-        for _ in first[1:]:
-            thread = threading.Thread(target=work, name="dmalloc-transfer", daemon=True)
-            thread.start()
-            threads.append(thread)
+    def share() -> None:
+        for task in tasks:
+            with suppress(RuntimeError):  # Python 3.12 starts no threads in exit handlers
+                task.start()
         work()
-    except BaseException as failure:
-        failures.append(failure)
-    for thread in threads:
-        thread.join()
+        join()
+
+    def join() -> None:
+        for task in tasks:
+            task.join()
+
+    def stop() -> None:
+        cancel.set()
+        join()
+
+    tasks = [Task("dmalloc-transfer", work) for _ in range(min(len(remaining), workers) - 1)]
+    try_finally(share, stop)
     if failures:
-        raise min(failures, key=lambda failure: isinstance(failure, Exception))  # KeyboardInterrupt comes first
+        raise failures[0]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
 import enum
 import json
@@ -15,10 +14,10 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, TypeVar
 
-from . import _wire, errors
+from . import _clock, _wire, errors
 from ._config import Endpoint
 from ._http import Connection, ProtocolError
-from ._interrupts import Flag
+from ._interrupts import Flag, is_interrupt, suppress
 from ._pool import Pool
 
 _T = TypeVar("_T")
@@ -43,21 +42,36 @@ class Repeat(enum.Enum):
     NEVER = enum.auto()  # it is a change that cannot have a key
 
 
+class Key:
+    """An idempotency key. The cluster takes all requests that share one for attempts at the same change."""
+
+    def __init__(self) -> None:
+        self.text = os.urandom(16).hex()
+        self.first_sent: float | None = None
+
+    def headers(self) -> dict[str, str]:
+        """Return the headers of an attempt that is about to be sent."""
+        if self.first_sent is None:
+            self.first_sent, age = _clock.uptime(), "0"
+        else:
+            age = f"{_clock.uptime() - self.first_sent + 0.001:.3f}"
+        return {"Idempotency-Key": self.text, "Idempotency-Age": age}
+
+
 @dataclasses.dataclass
 class Response:
     status: int
     headers: dict[str, str]  # with names in lower case
     body: bytes = b""
-    connection: Connection | None = None  # of a stream; the caller gives it back to the pool
+    connection: Connection | None = None  # of a stream; the caller closes it
 
     def json(self) -> Any:
-        try:
+        with suppress(ValueError):
             return json.loads(self.body) if self.body else None
-        except ValueError:
-            raise errors.Error(f"the response is not JSON: {self.body[:80]!r}; check the nodes' addresses") from None
+        raise errors.Error(f"the response is not JSON: {self.body[:80]!r}; check the nodes' addresses")
 
     def error(self) -> errors.Error:
-        with contextlib.suppress(ValueError, LookupError, TypeError):
+        with suppress(ValueError, LookupError, TypeError):
             return errors.from_json(json.loads(self.body)["error"], self.status)
         # A proxy or the HTTP server itself has answered.
         codes = {401: "unauthorized", 403: "forbidden", 408: "timeout", 413: "too_large", 429: "busy", 431: "too_large"}
@@ -128,6 +142,8 @@ class Transport:
         query: Mapping[str, object] | None = None,
         headers: Mapping[str, str] | None = None,
         repeat: Repeat | None = None,
+        key: Key | None = None,
+        only: Endpoint | None = None,
         wait: float = 0,
         slow: bool = False,
         stream: bool = False,
@@ -139,26 +155,28 @@ class Transport:
 
         path:   built with `_wire.path`.
         repeat: the default is SAFE for reads, and KEYED for other methods.
+        key:    lets a KEYED request continue an earlier one.
+        only:   is the one node to try.
         wait:   how long the node may hold a long poll. It is added to the client's time limits, not to ?timeout=.
         slow:   sends no ?timeout=, so the node uses the route's own limit.
         stream: returns after the headers, with the open connection.
         into:   receives the body of a successful response.
-        cancel: ends the retries with Closed. Only closing the pool interrupts an attempt.
+        cancel: ends the request, like closing the pool.
         check:  inspects a successful response. An error that it raises counts as the node's answer to the attempt.
         """
         what = f"{method} {path}"
         self.refuse_in_transaction(what)
         repeat = repeat or (Repeat.SAFE if method in ("GET", "HEAD") else Repeat.KEYED)
-        fields = self._headers(headers, repeat)
-        nodes, first = self.pool.endpoints, self.pool.preferred
+        fields = self._headers(headers)
+        if repeat is Repeat.KEYED and "Idempotency-Key" not in fields:  # the age of such a key is not known
+            key = key or Key()
+        nodes, first = [only] if only else self.pool.endpoints, self.pool.preferred
         begin = time.monotonic()
         deadline = begin + wait + self.timeout
         # A hung node must leave time for another one.
         limit = min(self.attempt_timeout, self.timeout / min(len(nodes), 3))
         failures: dict[Endpoint, errors.Error] = {}
         attempts, in_doubt = 0, False
-        timed = repeat is Repeat.KEYED and "Idempotency-Key" not in (headers or {})  # a caller's key may be older
-        first_sent: float | None = None
         while True:
             node = nodes[(first + attempts) % len(nodes)]
             started = time.monotonic()
@@ -169,22 +187,19 @@ class Transport:
             target = _wire.target(path, {"timeout": timeout, **(query or {})})
             connection = None
             try:
-                if cancel is not None and cancel.is_set():
-                    raise errors.Closed(f"{what} was canceled")
+                _check_cancel(cancel, what)
                 connection = self.pool.take(node, limit, fresh=repeat is Repeat.NEVER)
                 connection.silence, connection.deadline = silence + wait, max(deadline, started + limit + wait)
-                if timed and first_sent is None:
-                    first_sent, fields["Idempotency-Age"] = time.monotonic(), "0"
-                elif first_sent is not None:
-                    fields["Idempotency-Age"] = f"{time.monotonic() - first_sent + 0.001:.3f}"
-                response = self._exchange(connection, method, target, fields, body, stream, into)
+                fields |= key.headers() if key else {}
+                response = self._exchange(connection, method, target, fields, body, stream, into, cancel or Flag())
                 if check is not None:
                     check(response)
                 return response
-            except OSError as cause:
-                error = _network_error(cause)
-            except errors.Error as refusal:
-                error = refusal
+            except (OSError, errors.Error) as cause:
+                if is_interrupt(cause):
+                    raise
+                error = cause if isinstance(cause, errors.Error) else _network_error(cause)
+            _check_cancel(cancel, what)
             sent = connection is not None and error.status != _OTHER_CLUSTER
             if sent and repeat is not Repeat.SAFE and error.code in MAYBE_APPLIED:
                 in_doubt, deadline = True, min(deadline, started + _RETRY_WINDOW)
@@ -202,19 +217,17 @@ class Transport:
             if rejected or in_doubt and repeat is Repeat.NEVER:
                 break
             if attempts % len(nodes) == 0:
-                self.pool.sleep(min(backoff(attempts // len(nodes) - 1), deadline - time.monotonic()))
+                self.pool.sleep(min(backoff(attempts // len(nodes) - 1), deadline - time.monotonic()), cancel)
             if time.monotonic() >= deadline:
                 break
         raise _exhausted(what, failures, time.monotonic() - begin, in_doubt) from error
 
-    def _headers(self, extra: Mapping[str, str] | None, repeat: Repeat) -> dict[str, str]:
+    def _headers(self, extra: Mapping[str, str] | None) -> dict[str, str]:
         headers = {"User-Agent": "dmalloc-python", **(extra or {})}
         if self.token:
             headers["Authorization"] = "Bearer " + self.token
         if self.cluster:
             headers["Cluster-Id"] = self.cluster
-        if repeat is Repeat.KEYED:
-            headers.setdefault("Idempotency-Key", os.urandom(16).hex())
         for name, value in headers.items():
             if not value.isprintable():
                 raise errors.InvalidArgument(f"the value for the header {name} has control characters; remove them")
@@ -229,25 +242,43 @@ class Transport:
         body: bytes | memoryview,
         stream: bool,
         into: memoryview | None,
+        cancel: Flag,
     ) -> Response:
-        streaming = False
         try:
+            cancel.callbacks.add(connection.interrupt)
+            _check_cancel(cancel, method)
             response = Response(*connection.exchange(method, target, headers, body))
-            if response.status >= 300:
+            if response.status >= 300 or not stream and into is None:
                 response.body = connection.read_all()
-                raise response.error()
-            if stream:
-                if not response.headers.get("content-type", "").startswith("text/event-stream"):
-                    raise ProtocolError("the response is not an event stream")
-                response.connection, streaming = connection, True
             elif into is not None:
                 connection.read_into(into)
+            elif response.headers.get("content-type", "").startswith("text/event-stream"):
+                response.connection = connection
             else:
-                response.body = connection.read_all()
-            return response
+                raise ProtocolError("the response is not an event stream")
+        except BaseException:
+            connection.close()  # this also tells the node that nobody is waiting
+            raise
         finally:
-            if not streaming:
-                self.pool.give_back(connection)
+            cancel.callbacks.discard(connection.interrupt)
+        if response.connection is None:
+            if cancel.is_set():  # the callback may still run
+                connection.close()
+            self.pool.give_back(connection)
+        if response.status >= 300:
+            raise response.error()
+        return response
+
+
+def _check_cancel(cancel: Flag | None, what: str) -> None:
+    if cancel is not None and cancel.is_set():
+        raise errors.Closed(f"{what} was canceled")
+
+
+def is_outage(error: errors.Error) -> bool:
+    """Report whether a request has failed only because the cluster did not serve it in time."""
+    last = error.__cause__ if isinstance(error, errors.OutcomeUnknown) else error
+    return isinstance(last, errors.Error) and last.code in TRANSIENT and last.status != _OTHER_CLUSTER
 
 
 def until_no_conflict(transport: Transport, attempt: Callable[[], _T]) -> _T:

@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import logging
 import math
 import os
 import socket
-import threading
-import time
+import sys
 from collections.abc import Callable
 from typing import Any, NamedTuple, TypeVar
 
-from . import _fork, _wire, transactions
-from ._interrupts import Flag
-from ._transport import Repeat, Transport
-from .errors import Error, Fenced, InvalidArgument, LockLost, Taken
+from . import _clock, _fork, _wire, transactions
+from ._interrupts import Flag, Task, after_with, guarded_exit, is_interrupt, suppress
+from ._transport import Key, Repeat, Transport, backoff, is_outage
+from .errors import Closed, Error, Fenced, InvalidArgument, LockLost, Missing, OutcomeUnknown, Taken, TooOld
 
 _T = TypeVar("_T")
 _log = logging.getLogger("dmalloc")
@@ -23,6 +23,8 @@ _log = logging.getLogger("dmalloc")
 _POLL = 10.0  # a node that hangs during a long poll is noticed only after this time
 _RENEW = 1 / 3  # of the TTL
 _TRUST = 0.9  # of the TTL; the rest allows for clocks that run at different rates
+_CLOCK_CHECK = 1.0  # the longest sleep of a holder, because timers stop while the machine is suspended
+_GRACE = 2.0  # how long an interrupt waits for the release, because the program may be about to exit
 
 
 class LockInfo(NamedTuple):
@@ -37,14 +39,22 @@ def info(data: Any) -> LockInfo:
 
 
 class _Hold:
-    """One acquisition. It is separate from the Lock, so that a late renewer cannot affect the next acquisition."""
+    """One acquisition. It is separate from the Lock, so that a late keeper cannot affect the next acquisition.
 
-    def __init__(self, token: int, renewed: float) -> None:
-        self.token = token
-        self.renewed = renewed  # when the last successful request was sent
+    Its keeper acquires and renews the lock on a thread of its own, so that an interrupt cannot lose a token.
+    """
+
+    def __init__(self, keep: Callable[[_Hold], None]) -> None:
+        self.keeper = Task("dmalloc-lock", functools.partial(keep, self))
+        self.request: tuple[Key, dict[str, str], float] | None = None  # key, body and wait, until it is refused
+        self.token = 0  # until it is known
+        self.renewed = 0.0  # the uptime when the last successful request was sent
+        self.decided = Flag()  # the lock is acquired, or `failure` says why not
+        self.failure: Exception | None = None
         self.loss: str | None = None
+        self.scope: object = None
+        self.releaser: dict[str, object] = {}  # its one entry is set atomically
         self.ended = Flag()
-        self.renewer: threading.Thread | None = None
 
 
 class Lock:
@@ -76,23 +86,27 @@ class Lock:
         _fork.register(self)
 
     def _after_fork(self) -> None:
-        self._mutex = threading.Lock()
-        self._in_use = threading.Lock()  # locked from acquire to release
-        self._hold: _Hold | None = None
+        self._holds: list[_Hold] = []  # the first is the current one, and any other is about to be refused
         self._registry.discard(self)
 
     def __repr__(self) -> str:
         return f"<dmalloc.Lock {self.name!r}, {'held' if self.held else 'not held'}>"
 
+    def _acquired(self) -> _Hold | None:
+        for hold in self._holds[:1]:
+            if hold.decided.is_set() and hold.failure is None:
+                return hold
+        return None
+
     def _current(self) -> _Hold:
-        hold = self._hold
+        hold = self._acquired()
         if hold is None:
             raise LockLost(f"this process does not hold lock {self.name!r}; use it in `with`, or call acquire()")
         return hold
 
     def _loss(self, hold: _Hold) -> LockLost | None:
-        # After a pause of the whole process, the caller may run before the renewer does.
-        if hold.loss is None and time.monotonic() >= hold.renewed + _TRUST * self.ttl:
+        # After a pause of the whole process, the caller may run before the keeper does.
+        if hold.loss is None and _clock.uptime() >= hold.renewed + _TRUST * self.ttl:
             hold.loss = f"it was not renewed within its TTL of {self.ttl:g} s"
         if hold.loss is None:
             return None
@@ -106,7 +120,7 @@ class Lock:
     @property
     def held(self) -> bool:
         """Whether the lock is held, as far as this process knows."""
-        hold = self._hold
+        hold = self._acquired()
         return hold is not None and self._loss(hold) is None
 
     def check(self) -> None:
@@ -116,52 +130,97 @@ class Lock:
 
     def acquire(self) -> Lock:
         """Wait for the lock, and return it. Raise Taken if someone else still holds it after `wait`."""
-        if not self._in_use.acquire(blocking=False):
-            raise InvalidArgument(f"this Lock for {self.name!r} is in use; release it, or call heap.lock for another")
-        try:
-            hold = self._obtain()
-            with self._mutex:
-                hold.renewer = threading.Thread(target=self._keep, args=(hold,), name="dmalloc-lock", daemon=True)
-                hold.renewer.start()
-                self._hold = hold
-                self._registry.add(self)
-        except BaseException:
-            self._in_use.release()
-            raise
-        return self
+        return self._acquire(None)
 
-    def _obtain(self) -> _Hold:
-        deadline = time.monotonic() + self._wait
+    def _acquire(self, cancel: Flag | None) -> Lock:
+        self._transport.refuse_in_transaction("acquiring a lock")
+        hold = _Hold(self._keep)
+        try:
+            self._holds.append(hold)
+            if self._holds[0] is not hold:
+                self._end(hold)
+                raise InvalidArgument(
+                    f"this Lock for {self.name!r} is in use; release it, or call heap.lock for another"
+                )
+            hold.scope = after_with(self, functools.partial(self._abandon, hold))
+            hold.keeper.start()
+            if not hold.decided.wait(unless=cancel):
+                raise Closed(f"the wait for lock {self.name!r} was canceled")
+            if hold.failure is not None:
+                raise hold.failure
+            self._registry.add(self)
+            return self
+        except BaseException:
+            if hold.failure is None:  # otherwise the keeper cleans up
+                self._abandon(hold)
+            raise
+
+    def _keep(self, hold: _Hold) -> None:
+        try:
+            self._obtain(hold)
+        except Exception as error:
+            hold.failure = error
+            self._end(hold)
+            hold.decided.set()
+            self._undo(hold)
+        else:
+            hold.decided.set()
+            self._renew_until_ended(hold)
+
+    def _obtain(self, hold: _Hold) -> None:
+        deadline, failures = _clock.uptime() + self._wait, 0
         holder = self._holder or f"{socket.gethostname()}:{os.getpid()}"
         while True:
-            sent = time.monotonic()
-            wait = min(max(deadline - sent, 0), _POLL)
-            body = {"ttl": _wire.duration(self.ttl, "ttl"), "wait": _wire.duration(wait, "wait"), "holder": holder}
+            if hold.request is None:
+                hold.renewed = _clock.uptime()
+                wait = min(max(deadline - hold.renewed, 0), _POLL)
+                body = {"ttl": _wire.duration(self.ttl, "ttl"), "wait": _wire.duration(wait, "wait"), "holder": holder}
+                hold.request = Key(), body, wait
             try:
-                hold = _Hold(int(self._transport.json("POST", self._path, body, wait=wait)["token"]), sent)
+                self._ask(hold, hold.ended)
                 # After a wait or a retry, the response does not say how much of the TTL is left.
-                if time.monotonic() - sent > _RENEW * self.ttl:
+                if _clock.uptime() - hold.renewed > _RENEW * self.ttl:
                     self._renew(hold, self._transport)
-                return hold
-            except (Taken, Fenced):
-                if time.monotonic() >= deadline:
+                return
+            except Error as error:
+                # After an outage the same request is repeated. A new one would wait for a lock that the old one won.
+                if isinstance(error, (Taken, Fenced)) or TooOld in (type(error), type(error.__cause__)):
+                    hold.request, hold.token, failures = None, 0, 0
+                elif is_outage(error):
+                    if not failures and _clock.uptime() < deadline:
+                        _log.warning("still waiting for lock %r: %s", self.name, error)
+                    self._transport.pool.sleep(min(backoff(failures), deadline - _clock.uptime()), hold.ended)
+                    failures += 1
+                else:
+                    if not isinstance(error, (Closed, OutcomeUnknown)) and not failures:
+                        hold.request = None
+                    raise
+                if _clock.uptime() >= deadline:
                     raise
 
+    def _ask(self, hold: _Hold, cancel: Flag | None) -> None:
+        assert hold.request is not None
+        key, body, wait = hold.request
+        hold.token = int(self._transport.json("POST", self._path, body, key=key, wait=wait, cancel=cancel)["token"])
+
     def _renew(self, hold: _Hold, transport: Transport) -> None:
-        sent = time.monotonic()
+        sent = _clock.uptime()
         body = {"token": str(hold.token), "ttl": _wire.duration(self.ttl, "ttl")}
         transport.json("PUT", self._path, body, repeat=Repeat.SAFE, cancel=hold.ended)
         hold.renewed = sent
 
-    def _keep(self, hold: _Hold) -> None:
-        while not hold.ended.wait(hold.renewed + _RENEW * self.ttl - time.monotonic()) and not self._loss(hold):
+    def _renew_until_ended(self, hold: _Hold) -> None:
+        while not hold.ended.is_set() and not self._loss(hold):
+            age = _clock.uptime() - hold.renewed
+            if age < _RENEW * self.ttl:
+                hold.ended.wait(min(_RENEW * self.ttl - age, _CLOCK_CHECK))
+                continue
             try:
-                self._renew(hold, self._transport.with_timeout(hold.renewed + _TRUST * self.ttl - time.monotonic()))
+                self._renew(hold, self._transport.with_timeout(_TRUST * self.ttl - age))
             except Error as error:
                 hold.loss = "it has expired or was broken" if isinstance(error, Fenced) else str(error)
-        with self._mutex:
-            if hold.ended.is_set():
-                return
+        if hold.ended.is_set():
+            return
         _log.warning("%s", self._loss(hold))
         if self._on_lost is not None:
             try:
@@ -169,28 +228,75 @@ class Lock:
             except Exception:
                 _log.exception("the on_lost callback of lock %r failed", self.name)
 
+    def _end(self, hold: _Hold) -> None:
+        """Stop acquiring or renewing the lock, and let this object be used again."""
+        if self._holds[:1] == [hold]:
+            self._registry.discard(self)
+        with suppress(ValueError):
+            self._holds.remove(hold)
+        hold.ended.set()
+        hold.scope = None
+
+    def _abandon(self, hold: _Hold) -> None:
+        """Give up after an interrupt, whatever state it has left."""
+        self._end(hold)
+
+        def undo() -> None:
+            if not hold.token:
+                hold.keeper.join()
+            self._undo(hold)
+
+        task = Task("dmalloc-lock", undo)
+        with suppress(RuntimeError):  # the interpreter is shutting down
+            task.start()
+            task.done.wait(0 if sys.is_finalizing() else _GRACE)
+
+    def _undo(self, hold: _Hold) -> None:
+        """Release the lock if the acquisition has won it, even if the response did not arrive. Try only once."""
+        with contextlib.suppress(Error):  # then it expires
+            if not hold.token and self._may_have_won(hold):
+                self._ask(hold, None)
+            if token := hold.token:
+                self._transport.request("DELETE", self._path, query={"token": token})
+        hold.request, hold.token = None, 0
+
+    def _may_have_won(self, hold: _Hold) -> bool:
+        """Only repeating the request can tell for sure, but that would wait again if someone else holds the lock."""
+        if hold.request is None or hold.request[0].first_sent is None:
+            return False
+        try:
+            current = info(self._transport.json("GET", self._path))
+        except Missing:
+            return True  # the read may have overtaken the request
+        others = [other.token for lock in self._registry.copy() if lock.name == self.name for other in lock._holds[:1]]
+        return current.holder == hold.request[1]["holder"] and current.token not in others
+
     def release(self) -> None:
         """Release the lock if it was acquired. Raise LockLost if it was lost in the meantime."""
         self._transport.refuse_in_transaction("releasing a lock")
-        with self._mutex:
-            hold, self._hold = self._hold, None
-            if hold is None:
-                return
-            loss = self._loss(hold)
-            hold.ended.set()
-            self._registry.discard(self)
-            self._in_use.release()
+        hold, caller = self._acquired(), object()
+        if hold is None:
+            return
+        try:
+            if hold.releaser.setdefault("caller", caller) is caller:
+                self._release(hold)
+        except BaseException as error:
+            if is_interrupt(error):
+                self._abandon(hold)
+            raise
+
+    def _release(self, hold: _Hold) -> None:
+        loss = self._loss(hold)
+        self._end(hold)
         try:
             self._transport.request("DELETE", self._path, query={"token": hold.token})
-        except Fenced:
-            hold.loss = "it has expired or was broken"
-            loss = loss or self._loss(hold)
-        except Error:
-            if loss is None:
+        except Error as error:
+            if isinstance(error, Fenced):
+                hold.loss = "it has expired or was broken"
+                loss = loss or self._loss(hold)
+            if loss is None or is_interrupt(error):
                 raise
-        finally:
-            if hold.renewer is not None and hold.renewer is not threading.current_thread():
-                hold.renewer.join()
+        hold.keeper.join()
         if loss is not None:
             raise loss
 
@@ -213,9 +319,10 @@ class Lock:
     def __enter__(self) -> Lock:
         return self.acquire()
 
+    @guarded_exit
     def __exit__(self, kind: type[BaseException] | None, *exception: object) -> None:
         if kind is None:
             self.release()
         else:
-            with contextlib.suppress(Error):  # it must not hide the caller's exception, and the lock expires anyway
+            with suppress(Error):  # it must not hide the caller's exception, and the lock expires anyway
                 self.release()

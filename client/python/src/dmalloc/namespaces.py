@@ -69,13 +69,13 @@ class DocumentWatch(Watch[DocumentEvent]):
                 self._disconnect()
                 return None
             document = known.apply(changes)
-        elif kind == "gone":
-            self._copies[name] = None
         if document is not None:
             document.rev, document.hash = rev, data["hash"]
-            self._copies[name] = document
         event = DocumentEvent(kind, name, rev, document, changes, data.get("fresh", True), data.get("edits", []))
-        return copy.deepcopy(event)  # the caller may modify it, but later changes apply to our copy
+        event = copy.deepcopy(event)  # the caller may modify it, but later changes apply to our copy
+        if document is not None or kind == "gone":
+            self._copies[name] = document
+        return event
 
 
 class Namespace:

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from . import _transfer, _wire, blocks, tables
+from ._interrupts import is_interrupt, try_finally
 from ._transport import Repeat, Transport, until_no_conflict
 from .errors import Closed, Conflict, Error, InvalidArgument, LockLost, Missing, MissingKey, NotAllocated, OutOfBounds
 
@@ -267,16 +268,23 @@ class TxTable:
 def run(transport: Transport, function: Callable[[Transaction], _T]) -> _T:
     def attempt() -> _T:
         tx = Transaction(transport)
-        try:
+
+        def body() -> _T:
             transport.thread.in_transaction = True
             result = function(tx)
             tx._check_open()
-        except Exception:
-            tx._validate()  # the function may have failed only because its reads were inconsistent
-            raise
-        finally:
+            return result
+
+        def end() -> None:
             transport.thread.in_transaction = False
             tx._pid = None
+
+        try:
+            result = try_finally(body, end)
+        except Exception as error:
+            if not is_interrupt(error):
+                tx._validate()  # the function may have failed only because its reads were inconsistent
+            raise
         if inspect.iscoroutine(result) or inspect.isgenerator(result):
             result.close()
             raise TypeError("atomically cannot run a coroutine or a generator; pass an ordinary function")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import abc
+import itertools
 import json
 import math
 import threading
@@ -11,26 +12,66 @@ from collections import deque
 from typing import Any, Generic, TypeVar
 
 from . import _fork, _sse, _wire, errors
+from ._config import Endpoint
 from ._http import Connection
-from ._interrupts import Flag
+from ._interrupts import Flag, Task, is_interrupt, suppress, try_finally
 from ._transport import Repeat, Transport, backoff
 
 _E = TypeVar("_E")
 _W = TypeVar("_W", bound="Watch[Any]")
 
 _SILENCE = 15.0  # a node sends a comment every 10 s
+_PROBE = 4.0  # a node reports within 3 s that it cannot reach the data
+_MAX_SINCE_ID = 10_000
+_FRESH = _sse.Event("state", '{"fresh":true}', None)
+
+
+class _Stream:
+    """The events from one connection."""
+
+    def __init__(self, connection: Connection) -> None:
+        connection.deadline = math.inf
+        self.connection = connection
+        self.pending: deque[_sse.Event] = deque()  # at most the events of one read from the socket
+        self.opened = self._heard = time.monotonic()
+        self.broken = False
+        self.stop_search = Flag()
+        self._parser = _sse.Parser()
+
+    def receive(self, deadline: float) -> bool:
+        """Read from the socket once, and report whether anything arrived."""
+        self.connection.silence = max(min(deadline, self._heard + _SILENCE) - time.monotonic(), 0.001)
+        try:
+            if chunk := self.connection.read_some():
+                self._heard = time.monotonic()
+                self.pending.extend(self._parser.feed(chunk))
+                return True
+        except OSError as error:  # reconnecting reports it if it lasts
+            if is_interrupt(error):
+                raise
+            if isinstance(error, TimeoutError) and time.monotonic() < self._heard + _SILENCE:
+                return False
+        self.broken = True
+        return False
+
+    def close(self) -> None:
+        self.broken = True
+        self.stop_search.set()
+        self.connection.close()
 
 
 class Watch(abc.ABC, Generic[_E]):
-    """An iterator over events, which continues at another node if its node fails.
+    """An iterator over events, which continues at another node if its node fails or is cut off.
 
-    It reads only when asked, so it has no thread and no growing queue. Any thread may close it. If no node accepts it
-    within the heap's timeout, it raises the error but keeps its position, and the next call tries again.
+    It reads only when asked, so it has no growing queue. Any thread may close it. If no node accepts it within the
+    heap's timeout, it raises the error but keeps its position, and the next call tries again.
     """
 
     def __init__(self, transport: Transport, last_id: str | None = None) -> None:
         self._transport = transport
         self._last_id = last_id
+        self._since_id: dict[str, int] = {}  # the version of each key delivered since, which a new stream would repeat
+        self._fresh = True  # as the caller was last told
         self._closed = Flag()
         self._failures = 0
         self._after_fork()
@@ -43,111 +84,147 @@ class Watch(abc.ABC, Generic[_E]):
 
     @abc.abstractmethod
     def _convert(self, kind: str, data: Any) -> _E | None:
-        """Return the event for the caller, or None to skip it."""
+        """Return the event for the caller, or None to skip it. Advance any position of its own last."""
 
     def _after_fork(self) -> None:
-        if not self._closed.is_set():
-            self._closed = Flag()
-        self._reading = threading.Lock()
-        self._connection: Connection | None = None
-        self._pending: deque[_sse.Event] = deque()  # at most the events of one read from the socket
+        self._reading = threading.RLock()  # unlike a Lock, it knows whether an interrupted thread has acquired it
+        self._readers: set[int] = set()
+        self._stream: _Stream | None = None
 
     def poll(self, timeout: _wire.Duration | None = None) -> _E | None:
         """Return the next event, or None after the timeout. Reconnecting can add up to the heap's timeout."""
         limit = math.inf if timeout is None else _wire.seconds(timeout, "timeout")
         deadline = time.monotonic() + limit
-        if not self._reading.acquire(timeout=min(limit, threading.TIMEOUT_MAX)):
-            return None
-        try:
-            return self._next(deadline)
-        finally:
-            self._reading.release()
+
+        def read() -> _E | None:
+            self._readers.add(threading.get_ident())
+            if not self._reading.acquire(timeout=min(limit, threading.TIMEOUT_MAX)):
+                return None
+            try:
+                return self._next(deadline)
+            except BaseException:
+                self._disconnect()  # an interrupt may have dropped bytes or an event, but the position is still right
+                raise
+
+        def leave() -> None:
+            with suppress(RuntimeError):
+                self._reading.release()
+            self._readers.discard(threading.get_ident())
             if self._closed.is_set():
                 self.close()
+
+        return try_finally(read, leave)
 
     def _next(self, deadline: float) -> _E | None:
         progress = True
         while not self._closed.is_set():
-            if self._pending:
-                event = self._deliver(self._pending.popleft())
+            stream = self._stream
+            if stream is not None and stream.pending:
+                event = self._deliver(stream, stream.pending.popleft())
                 if event is not None:
                     return event
+            elif stream is not None and stream.broken:
+                self._leave_node(stream)
             elif not progress and time.monotonic() >= deadline:
                 return None
+            elif stream is None:
+                self._connect()
             else:
-                progress = self._receive(deadline)
+                progress = stream.receive(deadline)
         raise errors.Closed("the watch has been closed; start a new one")
 
-    def _deliver(self, raw: _sse.Event) -> _E | None:
+    def _deliver(self, stream: _Stream, raw: _sse.Event) -> _E | None:
+        data = None if raw.data is None else json.loads(raw.data)
+        if data is not None and raw.kind == "error":
+            self._leave_node(stream)
+            error = errors.from_json(data["error"])
+            if isinstance(error, (errors.Unavailable, errors.Timeout, errors.Busy, errors.Canceled)):
+                return None
+            raise error
+        event = None if data is None else self._convert(raw.kind, data)
+        if data is not None and raw.kind == "state":
+            stream.stop_search.set()
+            if not data["fresh"] and len(self._transport.pool.endpoints) > 1:
+                stream.stop_search = stop = Flag()
+                Task("dmalloc-watch", lambda: self._search(stream.connection, stop)).start()
+            self._fresh = data["fresh"]
+        if data is not None and "key" in data:
+            version = data["version"] if raw.kind == "put" else 0
+            if self._since_id.get(data["key"]) == version:
+                event = None
+            elif raw.id is None and len(self._since_id) < _MAX_SINCE_ID or data["key"] in self._since_id:
+                self._since_id[data["key"]] = version
         if raw.id is not None:
-            self._last_id = raw.id
-        if raw.data is None:
-            return None
-        data = json.loads(raw.data)
-        if raw.kind != "error":
-            return self._convert(raw.kind, data)
-        self._disconnect()
-        error = errors.from_json(data["error"])
-        if isinstance(error, (errors.Unavailable, errors.Timeout, errors.Busy, errors.Canceled)):
-            return None
-        raise error
+            self._since_id, self._last_id = {}, raw.id
+        return event
 
-    def _connect(self) -> Connection:
-        if self._failures:
-            self._closed.wait(backoff(self._failures - 1))
-        connection = self._transport.request(
-            **self._request(),
-            headers={"Last-Event-ID": self._last_id} if self._last_id else None,
-            repeat=Repeat.SAFE,
-            stream=True,
-            cancel=self._closed,
+    def _search(self, current: Connection, stop: Flag) -> None:
+        """Look for a node that reaches the data, and break the current connection if there is one.
+
+        Until then the watch stays: in an outage of the whole cluster, another node may not accept or resume it.
+        """
+        pool = self._transport.pool
+        with suppress(errors.Closed):
+            for rounds in itertools.count():
+                for index, node in enumerate(pool.endpoints):
+                    if node != current.endpoint and self._probe(node, stop):
+                        pool.preferred = index
+                        current.interrupt()
+                        return
+                pool.sleep(8 * backoff(rounds, first=0.125), stop)
+
+    def _probe(self, node: Endpoint, stop: Flag) -> bool:
+        """Report whether the same watch is fresh at a node."""
+        try:
+            stream = self._open(self._transport.with_timeout(self._transport.attempt_timeout), stop, node)
+        except errors.Closed:
+            raise
+        except errors.Error:
+            return False
+        kind = ""
+        while kind not in ("ready", "state", "error") and not stream.broken and not stop.is_set():
+            if stream.pending:
+                kind = stream.pending.popleft().kind
+            elif time.monotonic() < stream.opened + _PROBE:
+                stream.receive(stream.opened + _PROBE)
+            else:
+                kind = "ready"  # documents have no such event, and a large table takes longer
+        stream.close()
+        return kind == "ready" and not stop.is_set()
+
+    def _open(self, transport: Transport, cancel: Flag, only: Endpoint | None = None) -> _Stream:
+        headers = {"Last-Event-ID": self._last_id} if self._last_id else None
+        connection = transport.request(
+            **self._request(), headers=headers, repeat=Repeat.SAFE, stream=True, cancel=cancel, only=only
         ).connection
         assert connection is not None
-        connection.deadline = math.inf
-        self._parser = _sse.Parser()
-        self._opened = self._heard = time.monotonic()
-        self._connection = connection
-        return connection
+        return _Stream(connection)
 
-    def _receive(self, deadline: float) -> bool:
-        """Read from the socket once, and report whether anything arrived."""
-        connection = self._connection or self._connect()
-        if self._closed.is_set():  # close may not have seen the new connection
-            return False
-        connection.silence = max(min(deadline, self._heard + _SILENCE) - time.monotonic(), 0.001)
-        try:
-            if chunk := connection.read_some():
-                self._heard = time.monotonic()
-                self._pending.extend(self._parser.feed(chunk))
-                return True
-        except TimeoutError:
-            if time.monotonic() < self._heard + _SILENCE:
-                return False
-        except OSError:
-            pass  # reconnecting reports the error if it lasts
+    def _connect(self) -> None:
+        if self._failures:
+            self._closed.wait(backoff(self._failures - 1))
+        stream = self._open(self._transport, self._closed)
+        if not self._fresh:  # a new stream reports only that it is not fresh
+            stream.pending.append(_FRESH)
+        self._stream = stream
+
+    def _leave_node(self, stream: _Stream) -> None:
+        self._failures = self._failures + 1 if time.monotonic() - stream.opened < _SILENCE else 0
+        self._transport.pool.failed(stream.connection.endpoint)
         self._disconnect()
-        return False
 
     def _disconnect(self) -> None:
-        connection, self._connection = self._connection, None
-        self._pending.clear()
-        if connection is not None:
-            self._failures = self._failures + 1 if time.monotonic() - self._opened < _SILENCE else 0
-            self._transport.pool.give_back(connection)
-            if not self._closed.is_set():
-                self._transport.pool.failed(connection.endpoint)
+        stream, self._stream = self._stream, None
+        if stream is not None:
+            stream.close()
 
     def close(self) -> None:
         """End the watch, and any loop over it in another thread."""
-        if not self._closed.is_set():
-            self._closed.set()
-        if self._reading.acquire(blocking=False):
-            try:
-                self._disconnect()
-            finally:
-                self._reading.release()
-        elif connection := self._connection:
-            connection.interrupt()
+        self._closed.set()
+        if not self._readers:
+            self._disconnect()
+        elif stream := self._stream:
+            stream.connection.interrupt()  # the last reader closes it
 
     def __iter__(self: _W) -> _W:
         return self

@@ -1,0 +1,225 @@
+"""A signal handler can raise an exception between any two bytecodes. These tests raise one at each of them in turn."""
+
+import gc
+import signal
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import dmalloc
+from harness import PATIENCE, events_until, eventually
+
+LONG = 3600
+
+
+class Alarm(TimeoutError, ValueError, LookupError, RuntimeError):
+    """It matches the clauses with which the client catches the errors of sockets, parsers and mutexes."""
+
+
+@pytest.fixture(params=[KeyboardInterrupt, Alarm])
+def kind(request):
+    return request.param
+
+
+def interrupted(kind, action, *modules):
+    """Run the action repeatedly, and yield after each run. Each is interrupted at a new bytecode of the modules."""
+    visited, raised, names = set(), [], {f"dmalloc.{module}" for module in modules} | {"threading", "_weakrefset"}
+
+    def trace(frame, event, argument):
+        # The end of a generator is traced while it is being destroyed, but signals are not handled there.
+        if frame.f_globals["__name__"] not in names or frame.f_code.co_name == "<genexpr>":
+            return None
+        frame.f_trace_opcodes = True
+        place = frame.f_code, frame.f_lasti, frame.f_back.f_code, frame.f_back.f_lasti
+        if event == "opcode" and place not in visited:
+            visited.add(place)
+            raised.append(f"{frame.f_code.co_name}, line {frame.f_lineno}, offset {frame.f_lasti}")
+            raise kind
+        return trace
+
+    while True:
+        raised.clear()
+        gc.disable()
+        try:
+            sys._getframe().f_trace_opcodes = True  # Python 3.12 needs this before settrace
+            sys.settrace(trace)
+            action()
+        except kind as error:
+            kept = error  # as in an interactive session, its traceback keeps all local variables alive
+        else:
+            assert not raised, f"the exception was swallowed in {raised}"
+            assert len(visited) > 100
+            return
+        finally:
+            sys.settrace(None)
+            gc.enable()
+        print(raised)
+        yield kept
+
+
+def threads(name):
+    return [thread for thread in threading.enumerate() if thread.name == name]
+
+
+def test_requests(direct, name, kind):
+    table = direct.create_table(name)
+    table.update(mine="x" * 100_000, other=1)
+
+    def action():
+        assert len(table["mine"]) == 100_000 and table.get("absent") is None
+
+    with ThreadPoolExecutor(1) as pool:
+        for _ in interrupted(kind, action, "_transport", "_pool", "_http", "_interrupts"):
+            assert pool.submit(table.get, "other").result(PATIENCE) == 1
+
+
+def test_connecting(cluster, kind):
+    address = cluster.addresses[0].replace("127.0.0.1", "localhost")
+    assert list(interrupted(kind, lambda: dmalloc.connect(address).close(), "heap", "_pool", "_http", "_fork"))
+
+
+def test_holding_a_lock(direct, name, kind, monkeypatch):
+    monkeypatch.setattr(dmalloc.locks, "_GRACE", PATIENCE)
+    lock = direct.lock(name, LONG)
+
+    def action():
+        with lock:
+            pass
+
+    for _ in interrupted(kind, action, "locks", "_interrupts"):
+        assert not lock.held and direct.lock_info(name) is None
+    eventually(lambda: not threads("dmalloc-lock"))
+
+
+def test_being_refused_a_lock(direct, name, kind):
+    lock = direct.lock(name, LONG, wait=0)
+
+    def action():
+        try:
+            lock.acquire()
+        except dmalloc.Taken:
+            pass
+
+    with direct.lock(name, LONG) as holder:
+        for _ in interrupted(kind, action, "locks"):
+            eventually(lambda: not lock._holds)
+        assert direct.lock_info(name).token == holder.token
+    eventually(lambda: not threads("dmalloc-lock"))
+
+
+def test_transactions(direct, name, kind):
+    block = direct.malloc(8)
+    for _ in interrupted(kind, lambda: direct.atomically(lambda tx: tx.block(block).load()), "transactions"):
+        assert block.load() == 0  # the thread has left the transaction
+
+
+def test_batches(direct, name, kind):
+    table = direct.create_table(name)
+    for _ in interrupted(kind, lambda: table.put_batch({"a": 1, "b": 2}), "_batch"):
+        assert table.put_batch({"c": 3})
+
+
+def test_transfers(direct, kind, monkeypatch):
+    monkeypatch.setattr(dmalloc._transfer, "_REQUEST", 8)
+    block, buffer, active, request = direct.malloc(32), bytearray(32), [], dmalloc._transport.Transport.request
+
+    def counted(*arguments, **options):
+        active.append(1)
+        try:
+            return request(*arguments, **options)
+        finally:
+            active.pop()
+
+    monkeypatch.setattr(dmalloc._transport.Transport, "request", counted)
+    for _ in interrupted(kind, lambda: block.readinto(buffer), "_transfer", "_interrupts"):
+        assert not active, "a thread can still write to the caller's buffer"
+
+
+def test_watches(direct, name, kind):
+    table, seen = direct.create_table(name, "int"), []
+    with table.watch() as watch, ThreadPoolExecutor(1) as pool:
+        events_until(watch, lambda event: event.kind == "ready")
+
+        def action():
+            while (event := watch.poll(PATIENCE)).kind != "put":
+                pass
+            seen.append(event.key)
+
+        table[0], position, returning = 0, watch.position, 0
+        for key, error in enumerate(interrupted(kind, action, "watches", "_sse")):
+            if watch.position != position:  # the event was on its way to the caller
+                returning += 1
+                table[key] = "again"
+            event = pool.submit(events_until, watch, lambda event: event.kind in ("put", "reset")).result(PATIENCE)[-1]
+            assert (event.kind, event.key) == ("put", key)
+            while watch.poll(0.002) or watch.position == position:
+                pass
+            table[key + 1], position = 0, watch.position
+        assert returning < key / 4
+
+
+def test_pagers(direct, name, kind):
+    direct.create_namespace(name, "custom")
+    pager = direct.pager(name, ttl=LONG)
+
+    def action():
+        with pager:
+            pass
+
+    for _ in interrupted(kind, action, "pagers"):
+        eventually(lambda: not threads("dmalloc-pager"))
+        assert direct.lock_info(f"pager:{name}") is None
+
+
+def passes_frame(number, frame):
+    raise Alarm
+
+
+def deletes_frame(number, frame):
+    del number, frame
+    raise Alarm
+
+
+@pytest.fixture(params=[passes_frame, deletes_frame])
+def alarm(request):
+    """Returns a function with which another thread interrupts the test."""
+    previous = signal.signal(signal.SIGUSR1, request.param)
+    yield lambda: signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+    signal.signal(signal.SIGUSR1, previous)
+
+
+def test_a_signal_ends_a_request(proxied, proxy, alarm):
+    ended = threading.Event()
+    proxy.intercept = lambda request: alarm() or ended.wait(PATIENCE) and b""
+    pytest.raises(Alarm, proxied.names)
+    ended.set()
+
+
+def test_a_signal_ends_a_wait_for_a_lock(direct, name, alarm, monkeypatch):
+    monkeypatch.setattr(dmalloc.locks, "_POLL", 2 * PATIENCE)
+    lock = direct.lock(name, LONG)
+
+    def has_asked():
+        return any(hold.request and hold.request[0].first_sent for hold in lock._holds)
+
+    with direct.lock(name, LONG), ThreadPoolExecutor(1) as pool:
+        with pytest.raises(Alarm):
+            pool.submit(lambda: eventually(has_asked) and alarm())
+            lock.acquire()
+        eventually(lambda: len(threads("dmalloc-lock")) == 1)  # the waiting request has ended
+
+
+def test_a_lock_is_released_if_its_response_is_interrupted(direct, proxied, proxy, name, alarm):
+    ended = threading.Event()
+
+    def lose(request):
+        if request.method == "POST" and not ended.is_set():
+            ended.set()
+            alarm()
+            return eventually(lambda: proxy.requests[-1] is not request)
+
+    proxy.lose = lose
+    pytest.raises(Alarm, proxied.lock(name, LONG).acquire)
+    eventually(lambda: direct.lock_info(name) is None)
