@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 
 import dmalloc
+import dmalloc.arrays
 from dmalloc._array_store import _prefix
 from harness import ROOT, run
 from proxy import refusal
@@ -95,12 +96,99 @@ def test_ten_times_the_usual_size(heap, name):
     heap.delete_array(name)
 
 
+def random_index(rng, shape):
+    def item(length):
+        ends = (rng.choice([None, rng.randrange(-length - 2, length + 3)]) for _ in range(2))
+        span, number = slice(*ends, rng.choice([None, None, -1, 2, -3, 7])), rng.randrange(-length, length + 1)
+        return rng.choice([span, span, slice(None), number, np.int16(number)])
+
+    items = [item(length) for length in shape]
+    start, stop = sorted(rng.randrange(len(shape) + 1) for _ in range(2))
+    items = rng.choice([items, items[:stop], [*items[:start], ..., *items[stop:]]])
+    if rng.random() < 0.2:
+        items.insert(rng.randrange(len(items) + 1), rng.choice([None, None, 0, ...]))
+    return items[0] if len(items) == 1 else tuple(items)
+
+
+def failure(function, *arguments):
+    try:
+        function(*arguments)
+    except (IndexError, ValueError, TypeError) as error:
+        return next(kind for kind in (IndexError, ValueError, TypeError) if isinstance(error, kind))
+
+
+def test_assignment_agrees_with_numpy(direct, name, rng, monkeypatch):
+    monkeypatch.setattr(dmalloc.arrays._slices, "PART_BYTES", 200)
+    monkeypatch.setattr(dmalloc.arrays._slices, "PART_RUNS", 20)
+    changed = 0
+    for dtype in ["u1", ">i2", "f8", "?", "c8", "S3", "U60", "m8[s]", [("a", "u1"), ("b", "f4", (2,))]] * 2:
+        model = np.zeros([rng.choice([0, 1, 2, 3, 3, 5, 5, 8, 8]) for _ in range(rng.randrange(4))], dtype)
+        direct.put_array(name, model)
+        array = direct.get_array(name)
+        for _ in range(25):
+            index, before = random_index(rng, model.shape), model.copy()
+            target = () if failure(model.__getitem__, index) else np.shape(model[index])
+            shape = [rng.choice([n] * 8 + [1, 2]) for n in target[rng.choice([0, 0, rng.randrange(4)]) :]]
+            value = np.reshape([rng.uniform(1, 100) for _ in range(int(np.prod(shape)))], shape)
+            value = rng.choice([value, value.astype("i4"), np.asfortranarray(value), value.astype("i8").tolist(), "7"])
+            if failed := failure(model.__setitem__, index, value):
+                model = before  # NumPy may have assigned a part
+            assert failure(array.__setitem__, index, value) == failed, (model.shape, index, value)
+            assert same(array.read(), model), (model.shape, index, value)
+            changed += not same(before, model)
+    assert changed > 100
+
+
+def test_assignment_refuses_other_indexes(direct, name):
+    direct.put_array(name, np.zeros((2, 2)))
+    array = direct.get_array(name)
+    for index in ([0], np.array([0, 1]), (0, [1]), np.eye(2, dtype=bool), True, np.True_, "field", 0.5):
+        pytest.raises(dmalloc.InvalidArgument, array.__setitem__, index, 1).match("use integers, slices")
+    pytest.raises(dmalloc.InvalidArgument, direct.atomically, lambda tx: array.__setitem__(0, 1))
+    assert not array.read().any()
+
+
+def test_writers_of_interleaved_slices_keep_each_others_elements(direct, name):
+    direct.put_array(name, np.zeros((1000, 4), "u1"))
+    array = direct.get_array(name)
+
+    def count(column):
+        for number in range(20):
+            assert set(array[:, column]) == {number}
+            array[:, column] += 1
+            assert len(set(array[:, column - 1])) == 1  # a neighbor's assignment is atomic
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(count, range(4)))
+
+
+def test_assignment_at_ten_times_the_usual_size(direct, name):
+    model = np.zeros((10_000, 1000))
+    direct.put_array(name, model)
+    array = direct.get_array(name)
+    for index in (..., np.s_[::-1, 7], np.s_[1::2, 3:-3], np.s_[-50:, ::2]):
+        array[index] = model[index] = np.random.default_rng(model[index].size).random(model[index].shape)
+    assert same(array.read(), model)
+    direct.delete_array(name)
+
+
+def test_a_failed_assignment_says_whether_it_may_be_partial(proxied, proxy, name):
+    proxied.put_array(name, np.zeros((4001, 2)))
+    array = proxied.get_array(name)
+    array._store = proxied.with_timeout(0.2)._arrays
+    proxy.intercept = lambda request: refusal(503, "busy")
+    pytest.raises(dmalloc.Busy, array.__setitem__, np.s_[1:, 0], 1)
+    pytest.raises(dmalloc.OutcomeUnknown, array.__setitem__, np.s_[:, 0], 1)
+
+
 def test_a_stale_handle_never_returns_other_data(direct, name):
     direct.put_array(name, [0])
     old = direct.get_array(name)
     for value in range(3):  # its address is freed, and then reused
         direct.put_array(name, [value])
         pytest.raises(dmalloc.ArrayReplaced, old.read)
+        pytest.raises(dmalloc.ArrayReplaced, old.__setitem__, 0, 99)
+        assert direct.read_array(name) == [value]
 
 
 def test_concurrent_writers_readers_and_collectors(direct, name):
@@ -185,6 +273,12 @@ def test_mapping(direct, cluster, mapping_python, name):
     """
     run(*mapping_python(1), "-c", start + writer)
     assert list(direct.get_array(name)[99, :3]) == [9900.5, -1, 9902]
+    assigner = """
+        row[3] = 1
+        heap.get_array(name)[:, 4] = 2
+        assert list(row[3:5]) == [1, 2]
+    """
+    run(*mapping_python(1), "-c", start + assigner)
     replacer = """
         heap.put_array(name, [7])
         assert list(row[:2]) == [9900.5, -1] and heap.collect_arrays() == 0 and heap.map_array(name) == [7]

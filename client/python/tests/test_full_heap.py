@@ -80,6 +80,8 @@ def test_allocations_that_span_companies(proxied, proxy):
     heap.put_array("m", model)
     assert proxy.lost
     pytest.raises(dmalloc.OutOfMemory, heap.put_array, "m", -model)
+    for index in (np.s_[1:], np.s_[::-100]):
+        heap.get_array("m")[index] = model[index] = model[index] * 3
     assert np.array_equal(heap.read_array("m"), model)
     heap.delete_array("m")
     assert not list(heap.blocks())

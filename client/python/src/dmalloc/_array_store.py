@@ -7,19 +7,22 @@ catalog table points to the current version.
     collector:  list the names -> keep those that are locked -> keep those in the catalog -> free the rest
 
 An allocation whose lock has ended can never be published, so the collector is safe at any time and in any process.
-Writes and frees use the unique name, because the address of a collected allocation can be reused.
+Writes and frees use or check the unique name, because the address of a collected allocation can be reused.
 """
 
 from __future__ import annotations
 
+import base64
 import contextlib
 import hashlib
 import logging
 import os
 import re
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from . import _transfer, _wire, blocks, errors, tables
+from ._interrupts import Flag
 from ._schema import Schema
 from ._transport import Transport
 from .locks import Lock
@@ -37,6 +40,10 @@ class Version(NamedTuple):
     address: int
     offset: int  # of the elements, which follow the header
     nbytes: int
+
+    def is_allocated(self) -> dict[str, str]:
+        """Return the condition of a transaction that the address still belongs to this version."""
+        return {"address": hex(self.address + self.offset + self.nbytes), "value": self.allocation}
 
 
 class ArrayStore:
@@ -66,6 +73,16 @@ class ArrayStore:
             f"array {name!r} was replaced or deleted after it was opened; "
             "call get_array again, or use read_array, which retries"
         )
+
+    def update(self, version: Version, writes: Iterable[tuple[int, memoryview]], cancel: Flag | None) -> None:
+        """Write at offsets from the first element, atomically, unless the version has been freed."""
+        start = version.address + version.offset
+        changes = b",".join(
+            b'{"write":{"address":"%#x","data":"%b"}}' % (start + offset, base64.b64encode(data))
+            for offset, data in writes
+        )
+        body = b'{"if":[%b],"do":[%b]}' % (_wire.dumps(version.is_allocated()), changes)
+        self.transport.request("POST", "/v1/transactions", body, cancel=cancel)
 
     def put(self, name: str, header: bytes, data: memoryview) -> None:
         try:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import TypeVar
 
 from . import _wire
 from ._interrupts import Flag, Task, is_interrupt, suppress, try_finally
 from ._transport import Transport
 from .errors import Error, OutcomeUnknown
+
+_P = TypeVar("_P")
 
 _PIECE = 1 << 20  # the largest write that a node applies atomically
 _REQUEST = 16 << 20  # large enough to amortize a request's lookups, and small enough to repeat
@@ -19,7 +22,8 @@ _WRITERS = 8  # a node writes the pieces of one request in turn, so only concurr
 def read(transport: Transport, ranges: Iterable[tuple[int, memoryview]]) -> None:
     """Fill each view from its address."""
 
-    def fetch(address: int, view: memoryview, cancel: Flag | None) -> None:
+    def fetch(part: tuple[int, memoryview], cancel: Flag | None) -> None:
+        address, view = part
         transport.request("GET", f"/v1/memory/{address:#x}", query={"size": len(view)}, into=view, cancel=cancel)
 
     transport.refuse_in_transaction("reading memory")
@@ -29,7 +33,8 @@ def read(transport: Transport, ranges: Iterable[tuple[int, memoryview]]) -> None
 def write(transport: Transport, base: int | str, offset: int, data: memoryview) -> None:
     """Write at an offset from an address or a name. A name is looked up for each request, so it cannot be stale."""
 
-    def send(start: int, view: memoryview, cancel: Flag | None) -> None:
+    def send(part: tuple[int, memoryview], cancel: Flag | None) -> None:
+        start, view = part
         if isinstance(base, int):
             transport.request("PUT", f"/v1/memory/{base + start:#x}", view, cancel=cancel)
         else:
@@ -37,12 +42,17 @@ def write(transport: Transport, base: int | str, offset: int, data: memoryview) 
             transport.request("PUT", _wire.path("/v1/memory", base), view, headers=headers, cancel=cancel)
 
     transport.refuse_in_transaction("writing memory")
+    write_parts(send, list(_split([(offset, data)])), len(data), atomic=len(data) <= _PIECE)
+
+
+def write_parts(send: Callable[[_P, Flag | None], None], parts: Sequence[_P], size: int, atomic: bool) -> None:
+    """Send the parts of a write concurrently. Never raise an error that would deny a partial write."""
     try:
-        _run(send, _split([(offset, data)]), _WRITERS)
+        _run(send, parts, _WRITERS)
     except Error as error:
-        if len(data) <= _PIECE or error.code not in ("unavailable", "timeout", "busy", "leased", "closed"):
+        if atomic or is_interrupt(error) or error.code not in ("unavailable", "timeout", "busy", "leased", "closed"):
             raise
-        raise OutcomeUnknown(f"some of the {len(data)} bytes may have been written: {error}") from error
+        raise OutcomeUnknown(f"some of the {size} bytes may have been written: {error}") from error
 
 
 def _split(ranges: Iterable[tuple[int, memoryview]]) -> Iterator[tuple[int, memoryview]]:
@@ -51,25 +61,23 @@ def _split(ranges: Iterable[tuple[int, memoryview]]) -> Iterator[tuple[int, memo
             yield position + start, view[start : start + _REQUEST]
 
 
-def _run(
-    function: Callable[[int, memoryview, Flag | None], None], parts: Iterator[tuple[int, memoryview]], workers: int
-) -> None:
+def _run(function: Callable[[_P, Flag | None], None], parts: Iterable[_P], workers: int) -> None:
     """Process the parts on this thread and a few others, which end before the call does."""
     remaining = deque(parts)
     if len(remaining) == 1:
-        return function(*remaining[0], None)
+        return function(remaining[0], None)
     cancel = Flag()
     failures: list[Exception] = []
 
-    def take() -> tuple[int, memoryview] | None:
+    def take() -> _P | None:
         with suppress(IndexError):
             return remaining.popleft()
         return None
 
     def work() -> None:
         try:
-            while not failures and (part := take()):
-                function(*part, cancel)
+            while not failures and (part := take()) is not None:
+                function(part, cancel)
         except Exception as failure:
             if is_interrupt(failure):
                 raise

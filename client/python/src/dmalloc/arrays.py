@@ -13,9 +13,10 @@ try:
 except ImportError as cause:
     raise ImportError("dmalloc's arrays require NumPy, which cannot be imported; run `pip install numpy`") from cause
 
-from . import _mapped, _npy, _transfer, _wire
+from . import _mapped, _npy, _slices, _transfer, _wire
 from ._array_store import ArrayStore
-from .errors import Error, InvalidArgument, NotAllocated, OutOfBounds
+from ._interrupts import Flag
+from .errors import Conflict, Error, InvalidArgument, NotAllocated, OutOfBounds
 
 _BATCH = 8 << 20  # bytes that iteration reads at once
 
@@ -23,7 +24,7 @@ _BATCH = 8 << 20  # bytes that iteration reads at once
 class Array:
     """One version of a stored array. Indexing works as in NumPy, and reads only the rows that the first index selects.
 
-    Results are local copies. Once the array has been replaced or deleted, reads raise ArrayReplaced.
+    Results are local copies. Once the array has been replaced or deleted, reads and assignments raise ArrayReplaced.
     """
 
     def __init__(self, store: ArrayStore, name: str) -> None:
@@ -109,6 +110,25 @@ class Array:
             return self._rows(1, [(operator.index(first) % len(self), 1)])[(0, *rest)]
         distinct, positions = np.unique(wanted.astype(np.int64) % max(len(self), 1), return_inverse=True)
         return self._gather(distinct)[(positions.reshape(wanted.shape), *rest)]
+
+    def __setitem__(self, index: Any, value: ArrayLike) -> None:
+        """Write only the selected elements. The index has integers, slices, ... and None.
+
+        The assignment is atomic if it covers up to 512 KiB in up to 4,000 contiguous runs. Otherwise each element is.
+        """
+        self._store.transport.refuse_in_transaction("assigning to an array")
+        assignment = _slices.Assignment(self.shape, self.dtype, index, value)
+        data, parts = _bytes_of(assignment.values), assignment.parts()
+
+        def send(part: range, cancel: Flag | None) -> None:
+            self._store.update(self._version, assignment.writes(part, data), cancel)
+
+        try:
+            _transfer.write_parts(send, parts, len(data), atomic=len(parts) == 1)
+        except (Conflict, NotAllocated, OutOfBounds):
+            self._store.check(self.name, self._version)
+            raise
+        self._store.check(self.name, self._version)
 
     def __eq__(self, other: object) -> Any:
         return self.read() == other  # by element, as in NumPy
