@@ -17,6 +17,7 @@ import (
 	"dmalloc/client/proofs"
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/evicted"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -168,6 +169,8 @@ func (r *request) run(ctx context.Context) result {
 	if a := refuseOversized(r.m); a != nil {
 		return result{m: a}
 	}
+	ctx, cancel := wait.Step(ctx)
+	defer cancel()
 	for round := 0; ; round++ {
 		if err := r.fence(ctx); err != nil {
 			return result{m: r.m.Fail(err), outdated: true}

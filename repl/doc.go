@@ -27,6 +27,8 @@
 //	REPL6  Memory stays bounded, whatever the size of a table, a transfer, a dump or a line.
 //	REPL7  A panic in a command is an error of that command. It ends neither the shell nor the cluster, and a transaction in
 //	    which it happened cannot be committed.
+//	REPL8  No command waits without making progress, unless waiting is its purpose. The timeout bounds a whole command or, if
+//	    it is long, each of its steps (wait.Step).
 //
 // Goroutines: one draws the progress of a running command (progress.go), and a command may start more for its own duration.
 // An interactive shell has three more: for interrupts (interrupt.go), for the terminal's other signals (terminal.go), and

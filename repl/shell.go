@@ -14,6 +14,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/text"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl/group"
 	"dmalloc/repl/internal/format"
@@ -297,11 +298,8 @@ func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time)
 	prepared := s.Options.now()
 	finishTrace := s.startTrace(ctx, &cmd)
 	start = start.Add(s.Options.now().Sub(prepared))
-	if !cmd.Verb.Long {
-		var done context.CancelFunc
-		ctx, done = context.WithTimeout(ctx, s.Timeout)
-		defer done()
-	}
+	ctx, done := s.limit(ctx, cmd.Verb)
+	defer done()
 	before := s.Heap.InDoubt()
 	r, err := s.supervise(&Call{Command: cmd, Ctx: client.WithRestoreFence(ctx), sh: s})
 	took := s.Options.now().Sub(start)
@@ -327,6 +325,14 @@ func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time)
 	}
 	s.printTiming(took)
 	s.Console.Flush()
+}
+
+// limit applies the timeout to a whole command or, if it is long, to each of its steps (REPL8).
+func (s *Shell) limit(ctx context.Context, v *Verb) (context.Context, context.CancelFunc) {
+	if v.Long {
+		return wait.WithStepTimeout(ctx, s.Timeout), func() {}
+	}
+	return context.WithTimeout(ctx, s.Timeout)
 }
 
 // supervise runs a command with its progress and notices.

@@ -25,7 +25,7 @@ type Verb struct {
 	Examples       []string
 	Run            func(s *Shell, c *Call) (Result, error)
 	Effects        []Effect // what it changes: one element for each form, or one for all
-	Long           bool     // has no overall timeout; its requests have their own
+	Long           bool     // has no overall timeout; the timeout applies to each of its requests
 	NoAbbreviation bool     // cannot be abbreviated, so that existing abbreviations keep their meaning
 	YieldsToAlias  bool     // an alias may have its name, because startup files had such aliases before the command existed
 

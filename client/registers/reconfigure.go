@@ -45,14 +45,43 @@ var errRegistersMoving = message.Errorf(message.Timeout, "the registers are stil
 
 // awaitReconfiguration waits until no membership change is in progress.
 func (rc RegisterClient) awaitReconfiguration(ctx context.Context) error {
+	return rc.awaitMove(ctx, func(ctx context.Context) bool {
+		d, err := rc.backend.Decided(ctx)
+		return err == nil && len(d.Registers.Next) == 0
+	})
+}
+
+// awaitMove polls until done reports true. After each step timeout of ctx, it checks that the move can still advance.
+func (rc RegisterClient) awaitMove(ctx context.Context, done func(context.Context) bool) error {
 	for {
-		if d, err := rc.backend.Decided(ctx); err == nil && len(d.Registers.Next) == 0 {
+		step, cancel := wait.Step(ctx)
+		finished := done(step)
+		for !finished && wait.Sleep(step, reconfigurationPoll) {
+			finished = done(step)
+		}
+		if cancel(); finished {
 			return nil
 		}
-		if !wait.Sleep(ctx, reconfigurationPoll) {
+		d, err := rc.backend.Decided(ctx)
+		for _, members := range [][]message.Member{rc.backend.Directory().Registers.Members, rc.backend.Directory().Registers.Next} {
+			if err == nil && len(members) > 0 {
+				err = rc.checkNewMembers(ctx, d, nodesOf(members))
+			}
+		}
+		if ctx.Err() != nil {
 			return errRegistersMoving
 		}
+		if err != nil {
+			return message.Errorf(message.Unavailable, "the move of the registers cannot advance, because they or the directory have no majority; it continues once there is one; run `status` for advice")
+		}
 	}
+}
+
+func nodesOf(members []message.Member) (nodes []message.NodeID) {
+	for _, m := range members {
+		nodes = append(nodes, m.Node)
+	}
+	return nodes
 }
 
 func (rc RegisterClient) reconfigure(ctx context.Context, nodes []message.NodeID, progress func(string)) error {
@@ -78,24 +107,21 @@ func (rc RegisterClient) reconfigure(ctx context.Context, nodes []message.NodeID
 		return err
 	}
 	reported := ""
-	for {
+	return rc.awaitMove(ctx, func(ctx context.Context) bool {
 		d, err := rc.refreshDirectory(ctx)
 		if err != nil {
-			return errRegistersMoving
+			return false
 		}
 		r := d.Registers
 		if len(r.Next) == 0 && isWanted(r.Members) {
-			return nil // a stale directory would still list the old members
+			return true // a stale directory would still list the old members
 		}
 		if text := fmt.Sprintf("moving registers from nodes %s to %s", memberList(r.Members), rpc.NodeList(wanted)); progress != nil && text != reported {
 			progress(text)
 			reported = text
 		}
-		select {
-		case <-time.After(reconfigurationPoll):
-		case <-ctx.Done():
-		}
-	}
+		return false
+	})
 }
 
 // checkNewMembers refuses a membership in which some shard has no reachable quorum. Once the change begins, every operation
@@ -149,10 +175,4 @@ func quorumFunc(d *message.Directory) func(n int) int {
 // diskQueryTimeout limits a request that a node may answer only after a slow disk access.
 const diskQueryTimeout = 2 * time.Second
 
-func memberList(members []message.Member) string {
-	nodes := make([]message.NodeID, len(members))
-	for i, m := range members {
-		nodes[i] = m.Node
-	}
-	return rpc.NodeList(nodes)
-}
+func memberList(members []message.Member) string { return rpc.NodeList(nodesOf(members)) }

@@ -9,6 +9,7 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/image"
 	"dmalloc/internal/core/past"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -36,6 +37,8 @@ const listTimeout = time.Minute
 // addToList commits a change of the directory that lists a snapshot which was just stored. It gives up after
 // listTimeout, because a later success could list a snapshot that the nodes have already deleted.
 func (sc SnapshotClient) addToList(ctx context.Context, op message.Op, change any) error {
+	ctx, done := wait.Step(ctx)
+	defer done()
 	limited, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	err := rpc.Change(limited, sc.backend, op, change)

@@ -178,7 +178,7 @@ func (sc SnapshotClient) finishRestore(ctx context.Context, plan message.Restore
 		if err == nil && !d.Reindexing() {
 			return nil
 		}
-		if !wait.Sleep(ctx, foundersPoll) {
+		if err != nil || !wait.Sleep(ctx, foundersPoll) {
 			return message.Errorf(message.Timeout, "the snapshot was restored, but the directory is still loading the snapshot's names; loading continues in the background, so there is no need to repeat the restore")
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -169,6 +170,21 @@ func TestTheLastNodeIsNotKilled(t *testing.T) {
 	}
 	if failed != 1 || len(pidsOf(l)) != 1 {
 		t.Errorf("CLUSTER6: %d kills were refused, %d nodes live; want 1 and 1", failed, len(pidsOf(l)))
+	}
+}
+
+// A wipe cannot be undone, so it does not begin while the directory cannot record it.
+func TestWipeWaitsForTheDirectory(t *testing.T) {
+	setUpProcesses(t)
+	data := filepath.Join(t.TempDir(), "data")
+	l := start(t, Config{Nodes: 3, Data: data, LeaderlessOwners: func(context.Context) []message.NodeID { return []message.NodeID{0, 1, 2} }})
+	ctx := testContext(t)
+	if err := l.Kill(ctx, 2); err != nil {
+		t.Fatal(err)
+	}
+	wantError(t, l.Revive(wait.WithStepTimeout(ctx, 10*time.Millisecond), 2, true, nil), message.Unavailable, "was not wiped")
+	if s := state(l, 2); s.State != Dead || s.Incarnation != 0 {
+		t.Errorf("%+v", s)
 	}
 }
 

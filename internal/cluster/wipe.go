@@ -3,12 +3,17 @@ package cluster
 import (
 	"context"
 	"slices"
+	"time"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
-// checkWipe refuses a wipe that could never finish. The directory must record a wipe, which takes a majority of its owners with
-// their files. The check comes first because a wipe cannot be undone: the node's old files no longer count, even if they are found.
+// wipeCheckInterval is how often a wipe checks whether the directory has a leader again.
+const wipeCheckInterval = 200 * time.Millisecond
+
+// checkWipe waits until the directory has a leader, because it must record the wipe. It refuses a wipe that could never finish. The
+// check comes first because a wipe cannot be undone: the node's old files no longer count, even if they are found.
 func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 	l.mu.Lock()
 	m, err := l.member(id)
@@ -19,7 +24,27 @@ func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 	if err != nil || l.cfg.LeaderlessOwners == nil {
 		return err
 	}
-	owners := l.cfg.LeaderlessOwners(ctx)
+	ctx, cancel := wait.Step(ctx)
+	defer cancel()
+	for owners := l.cfg.LeaderlessOwners(ctx); len(owners) > 0; owners = l.cfg.LeaderlessOwners(ctx) {
+		if err := l.checkIntactMajority(id, owners); err != nil {
+			return err
+		}
+		if !wait.Sleep(ctx, wipeCheckInterval) {
+			break
+		}
+	}
+	switch err := ctx.Err(); err {
+	case nil:
+		return nil
+	case context.Canceled:
+		return message.Errorf(message.Canceled, "canceled; node %s was not wiped", id)
+	}
+	return message.Errorf(message.Unavailable, "node %s was not wiped: the directory must record a wipe, but has no majority; first `revive` the nodes that still have their files", id)
+}
+
+// checkIntactMajority fails unless a majority of the directory's owners would have their files after a node is wiped.
+func (l *Launcher) checkIntactMajority(id message.NodeID, owners []message.NodeID) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	intact := len(owners)
@@ -29,7 +54,7 @@ func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 			intact--
 		}
 	}
-	if len(owners) == 0 || 2*intact > len(owners) {
+	if 2*intact > len(owners) {
 		return nil
 	}
 	return message.Errorf(message.Unavailable, "node %s was not wiped: a wipe needs a majority of the directory, but only %d of its %d owners would still have their files. "+

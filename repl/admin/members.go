@@ -1,9 +1,13 @@
 package admin
 
 import (
+	"context"
 	"fmt"
 	"time"
 
+	"dmalloc/client"
+	"dmalloc/client/control"
+	"dmalloc/internal/core/health"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -46,7 +50,11 @@ func addNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	begin := s.Now()
 	c.Progress.Set("starting a node")
-	n, err := s.Options.Control.AddNode(c.Ctx, host, c.Progress.Step)
+	var n client.Node
+	err := whileAvailable(s, c, message.NoNode, func(ctx context.Context) (err error) {
+		n, err = s.Options.Control.AddNode(ctx, host, c.Progress.Step)
+		return err
+	})
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -63,11 +71,15 @@ func removeNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	begin := s.Now()
 	c.Progress.Set("removing node %s", id)
 	last := ""
-	r, err := s.Options.Control.RemoveNode(c.Ctx, id, func(text string) {
-		if text != last {
-			c.Progress.Step(text)
-		}
-		last = text
+	var r client.Removal
+	err = whileAvailable(s, c, id, func(ctx context.Context) (err error) {
+		r, err = s.Options.Control.RemoveNode(ctx, id, func(text string) {
+			if text != last {
+				c.Progress.Step(text)
+			}
+			last = text
+		})
+		return err
 	})
 	if err != nil && c.Ctx.Err() != nil { // only the wait was canceled, not the removal
 		s.Console.Say(format.Gray, "note: "+err.Error())
@@ -78,6 +90,14 @@ func removeNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	took := s.Now().Sub(begin).Round(time.Millisecond)
 	return repl.Result{Text: fmt.Sprintf("node %s left the cluster in %v; it owned %s\n", id, took, companyCount(r.Of)),
 		Fields: []repl.Field{{"node", id}, {"moved", r.Of}}, Note: r.Note}, nil
+}
+
+// whileAvailable waits for a change of a node's membership for as long as the change can advance.
+func whileAvailable(s *repl.Shell, c *repl.Call, id message.NodeID, change func(context.Context) error) error {
+	return control.WhileAvailable(c.Ctx, func(ctx context.Context) (r health.Report, err error) {
+		err = repl.CatchPanic(func() (err error) { r, err = s.Heap.Status(ctx); return err })
+		return r, err
+	}, id, change)
 }
 
 // companyCount formats a number of companies.

@@ -295,7 +295,11 @@ func revive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	// Nodes start together, because one may need another for a majority. Wiped nodes take turns, so that the launcher can check
 	// before each that enough copies remain.
 	o := onEach(c.Ctx, ids, !wipe, func(ctx context.Context, id message.NodeID) error {
-		return s.Options.Control.Revive(ctx, id, wipe, c.Progress.Step)
+		start := func(ctx context.Context) error { return s.Options.Control.Revive(ctx, id, wipe, c.Progress.Step) }
+		if !wipe { // the node may be the one that restores a majority, and stops waiting for one by itself
+			return start(ctx)
+		}
+		return whileAvailable(s, c, id, start)
 	})
 	stopReporting()
 	if err := o.err(); err != nil {

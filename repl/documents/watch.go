@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -62,7 +63,7 @@ func watchedNames(names []string) string {
 
 // watchInBackground prints the events of a document between prompts. It returns after the first event or the shell's timeout.
 func watchInBackground(s *repl.Shell, c *repl.Call, name string) (stop func(), err error) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(c.Ctx))
+	ctx, cancel := context.WithCancel(wait.WithStepTimeout(context.WithoutCancel(c.Ctx), 0)) // it outlasts outages
 	first, done := make(chan struct{}), make(chan error, 1)
 	v := &eventPrinter{}
 	begun := false

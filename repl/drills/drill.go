@@ -239,7 +239,8 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if q.cfg.Liars > 0 {
 		cluster.Evidence = heap(s)
 	}
-	res, err := drill.Run(c.Ctx, cluster, q.cfg,
+	// A drill waits out the outages that it causes.
+	res, err := drill.Run(wait.WithStepTimeout(c.Ctx, 0), cluster, q.cfg,
 		func(line string) { c.Progress.Set("seed %d: %s", q.cfg.Seed, line) })
 	if err != nil {
 		announce(context.WithoutCancel(c.Ctx), s, "drill: ended without a verdict")

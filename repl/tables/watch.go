@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -99,7 +100,7 @@ func watchKeysFor(s *repl.Shell, c *repl.Call, p *keyPrinter, length time.Durati
 
 // watchKeysInBackground starts a background watch. It returns when the state has been printed, or after the shell's timeout.
 func watchKeysInBackground(s *repl.Shell, c *repl.Call, p *keyPrinter) error {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(c.Ctx))
+	ctx, cancel := context.WithCancel(wait.WithStepTimeout(context.WithoutCancel(c.Ctx), 0)) // it outlasts outages
 	started, returned := make(chan error), make(chan struct{})
 	defer close(returned)
 	tell := func(err error) (received bool) {

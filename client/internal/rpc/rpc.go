@@ -64,6 +64,8 @@ func Ask(ctx context.Context, c Caller, company message.CompanyID, m *message.Me
 
 // AskNode sends m to one node and waits until ctx ends. It returns a refusal as an error, and Unavailable if there is no reply.
 func AskNode(ctx context.Context, c Caller, n message.NodeID, m *message.Message) (*message.Message, error) {
+	ctx, cancel := wait.Step(ctx)
+	defer cancel()
 	maxWait := 24 * time.Hour
 	if end, ok := ctx.Deadline(); ok {
 		maxWait = time.Until(end)

@@ -27,7 +27,7 @@ func (c *Call) Reserve(n int) error {
 	if c.TryReserve(n) {
 		return nil
 	}
-	ctx, cancel := c.Context()
+	ctx, cancel := c.context(c.Timeout, 0)
 	defer cancel()
 	err := c.memory.grow(ctx, int64(n))
 	if err == nil || errors.Is(err, errEvicted) {

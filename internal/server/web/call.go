@@ -10,12 +10,14 @@ import (
 
 	saved "dmalloc/internal/core/text"
 	"dmalloc/internal/server/web/internal/input"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
 const (
 	DefaultTimeout = 5 * time.Second  // for a request's calls to the heap
 	MaxTimeout     = 30 * time.Second // the limit of ?timeout=, unless the route's default is longer
+	stepTimeout    = 10 * time.Second // for each step of a route whose default is longer
 )
 
 // Call is the state of one request.
@@ -90,7 +92,25 @@ func parseTimeout(s string, most time.Duration) (time.Duration, error) {
 // Context returns a context with the request's timeout, for calls to the heap. Call it after reading the body, whose time is limited
 // separately, by Limits.Stall.
 func (c *Call) Context() (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(c.R.Context(), c.Timeout)
+	switch rt := c.Route; {
+	case rt.Long:
+		return c.LongContext()
+	case rt.Timeout > MaxTimeout && rt.Events == nil && c.Query.Get("timeout") == "": // its default allows for work, not for an outage
+		return c.context(c.Timeout, stepTimeout)
+	}
+	return c.context(c.Timeout, 0)
+}
+
+// LongContext is Context for work that grows with the data. The request's timeout applies to each step.
+func (c *Call) LongContext() (context.Context, context.CancelFunc) {
+	return c.context(FileTimeout, c.Timeout)
+}
+
+func (c *Call) context(total, step time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(c.R.Context(), total)
+	if step > 0 {
+		ctx = wait.WithStepTimeout(ctx, step)
+	}
 	return withCallerCheck(ctx, cancel), cancel
 }
 

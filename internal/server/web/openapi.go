@@ -89,7 +89,11 @@ func parameters(rt *Route) []object {
 			all = append(all, object{"name": strings.Trim(s, "{}"), "in": "path", "required": true, "schema": p.Schema, "description": p.About})
 		}
 	}
-	for _, p := range append(slices.Clone(rt.Query), Param{"timeout", "the time limit for the request, such as 2s or 500ms; at most " + rt.timeoutLimit().String()}) {
+	limited := "the request"
+	if rt.Long {
+		limited = "each step of the request"
+	}
+	for _, p := range append(slices.Clone(rt.Query), Param{"timeout", "the time limit for " + limited + ", such as 2s or 500ms; at most " + rt.timeoutLimit().String()}) {
 		all = append(all, object{"name": p.Name, "in": "query", "schema": object{"type": "string"}, "description": p.About})
 	}
 	if rt.Keyed {

@@ -47,6 +47,7 @@ type Route struct {
 	Ranged     bool          // it supports Range or Content-Range
 	Versioned  bool          // the resource has an ETag, and the route evaluates If-Match and If-None-Match
 	Timeout    time.Duration // the default for ?timeout=; 0 means 5 s
+	Long       bool          // its work grows with the data, so the timeout applies to each step instead of the whole request
 	Unlimited  bool          // it is exempt from the limit on open requests
 	Streams    bool          // it counts as an open request only while its body arrives
 	MaxStreams int64         // a separate limit for its streams; 0 means that they share Limits.Streams

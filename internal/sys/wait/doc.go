@@ -1,3 +1,3 @@
 // Package wait has the concurrency helpers that many packages share: a sleep that a context cancels, a parallel loop,
-// and a wake-up signal.
+// a wake-up signal, and a timeout for each step of long work.
 package wait

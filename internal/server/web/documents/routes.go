@@ -67,7 +67,7 @@ func documentRoutes() []web.Route {
 				{Name: "options", Kind: input.Any, About: "an object with options for the pager"}},
 			RequestName: "CreateNamespaceRequest", Status: http.StatusOK, Codes: []message.Code{message.Taken, message.OutOfMemory, message.Unsupported}, Handler: web.Handle(decodeNamespace, makeNamespace)},
 		{Method: "DELETE", Path: "/v1/namespaces/{ns}", Name: "dropNamespace", Scope: web.ScopeFull, Role: message.ReadWrite, Destructive: true, Keyed: true, DirectoryKey: true, About: "delete a namespace and all its documents",
-			Status: http.StatusNoContent, Codes: documentCodes[:1], Timeout: web.MaxTimeout, Handler: web.HandleAction(dropNamespace)},
+			Status: http.StatusNoContent, Codes: documentCodes[:1], Timeout: web.MaxTimeout, Long: true, Handler: web.HandleAction(dropNamespace)},
 		{Method: "GET", Path: "/v1/documents/{ns}", Name: "listDocuments", Scope: web.ScopeRead, Role: message.ReadOnly, About: "list the documents in a namespace in id order, one page at a time. The ETag covers the ids and revs on the page", Versioned: true,
 			Query:  []web.Param{{Name: "from", About: "the id or id prefix to start from"}, {Name: "limit", About: "the maximum number of results, from 1 to 1000 (default 100)"}},
 			Status: http.StatusOK, Codes: documentCodes[:1], Handler: web.Handle(decodePageLimit, listDocuments)},

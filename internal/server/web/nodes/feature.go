@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/health"
 	"dmalloc/internal/server/web"
 	"dmalloc/message"
 )
@@ -13,6 +14,7 @@ import (
 type Heap interface {
 	// Failover calls down to stop a node, returns its error if any, and waits until the node's companies have new leaders.
 	Failover(ctx context.Context, node message.NodeID, down func(context.Context) error) (client.Failover, error)
+	Status(ctx context.Context) (health.Report, error)
 }
 
 // Feature returns the package's routes and their schemas.

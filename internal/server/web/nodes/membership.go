@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/control"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/message"
@@ -33,12 +34,27 @@ func decodeHost(d *web.Decoder) string {
 	return host
 }
 
-func addNode(ctx context.Context, c *web.Call, _ Heap, host string) (client.Node, error) {
-	n, err := c.Config().Control.AddNode(ctx, host, func(string) {}) // HTTP has nowhere to show progress
+func addNode(ctx context.Context, c *web.Call, _ Heap, host string) (n client.Node, err error) {
+	err = whileAvailable(ctx, c, message.NoNode, func(ctx context.Context) (err error) {
+		n, err = c.Config().Control.AddNode(ctx, host, func(string) {}) // HTTP has nowhere to show progress
+		return err
+	})
 	n.Leads, n.Owns = web.NonNil(n.Leads), web.NonNil(n.Owns)
 	return n, err
 }
 
-func removeNode(ctx context.Context, c *web.Call, _ Heap, id message.NodeID) (client.Removal, error) {
-	return c.Config().Control.RemoveNode(ctx, id, func(string) {})
+func removeNode(ctx context.Context, c *web.Call, _ Heap, id message.NodeID) (r client.Removal, err error) {
+	err = whileAvailable(ctx, c, id, func(ctx context.Context) (err error) {
+		r, err = c.Config().Control.RemoveNode(ctx, id, func(string) {})
+		return err
+	})
+	return r, err
+}
+
+func whileAvailable(ctx context.Context, c *web.Call, id message.NodeID, change func(context.Context) error) error {
+	cluster, _, err := web.ViewOf[Heap](c)
+	if err != nil {
+		return err
+	}
+	return control.WhileAvailable(ctx, cluster.Status, id, change)
 }

@@ -1,0 +1,31 @@
+package wait
+
+import (
+	"context"
+	"time"
+)
+
+type stepKey struct{}
+
+type stepLimit struct {
+	timeout  time.Duration
+	deadline time.Time // of the whole work; zero if it has none
+}
+
+// WithStepTimeout returns a context for work that may take any time as long as it makes progress: each of its steps must finish
+// within timeout. A timeout of 0 removes the limit, for work that waits by design.
+func WithStepTimeout(ctx context.Context, timeout time.Duration) context.Context {
+	deadline, _ := ctx.Deadline()
+	return context.WithValue(ctx, stepKey{}, stepLimit{timeout, deadline})
+}
+
+// Step returns the context for one step, such as a request with its retries. It returns ctx itself if that has no step timeout, or
+// if a caller has set a deadline since, because that caller knows better how long its part may take.
+func Step(ctx context.Context) (context.Context, context.CancelFunc) {
+	if limit, _ := ctx.Value(stepKey{}).(stepLimit); limit.timeout > 0 {
+		if deadline, _ := ctx.Deadline(); deadline.Equal(limit.deadline) {
+			return context.WithTimeout(ctx, limit.timeout)
+		}
+	}
+	return ctx, func() {}
+}
