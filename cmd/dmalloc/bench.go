@@ -106,6 +106,7 @@ func benchCommand() *cobra.Command {
 	f.up.add(cmd)
 	fl := cmd.Flags()
 	fl.StringVar(&f.address, "connect", "", "address of a node in a running cluster to measure, instead of starting a cluster")
+	ignoreEnvironment(fl, "connect") // a benchmark must not load a cluster that the user has not named
 	fl.StringVar(&f.mix, "mix", "write=1", "relative weights of "+strings.Join(bench.Kinds, ", ")+", such as write=70,read=30")
 	fl.Var(&f.size, "size", "size of each allocation, write and read")
 	fl.IntSliceVar(&f.clients, "clients", []int{1, 64, 256}, "numbers of concurrent operations to measure")

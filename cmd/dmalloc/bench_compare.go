@@ -58,6 +58,7 @@ and the exit status is 1. All processes stop when the command exits, even if it 
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 			defer stop()
+			_ = os.Unsetenv(variableOf("certs")) // its child processes connect to clusters without certificates
 			return f.run(ctx, os.Stdout)
 		},
 	}

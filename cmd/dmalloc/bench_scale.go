@@ -55,6 +55,7 @@ A full run takes about ten minutes. Use --rows to select rows, and --most to ski
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 			defer stop()
+			_ = os.Unsetenv(variableOf("certs")) // its child processes connect to clusters without certificates
 			return f.run(ctx, os.Stdout)
 		},
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
@@ -121,7 +122,7 @@ func certsExit(err error) error {
 	return exit{exitFailed, err}
 }
 
-const certsUsage = "use mutual TLS for all connections, with the certificates in this directory (see dmalloc certs)"
+const certsUsage = "use mutual TLS for all connections, with the certificates in this directory (see dmalloc certs; default: $DMALLOC_CERTS)"
 
 // clientOptions returns the options to connect in a role, with its certificate from a directory; "" means no certificate.
 // The options include the token from the environment.
@@ -131,7 +132,11 @@ func clientOptions(dir string, role certs.Role) (client.Options, error) {
 	}
 	c, err := certs.Load(dir, role)
 	if err != nil {
-		return client.Options{}, exit{exitUsage, fmt.Errorf("--certs: %w", err)}
+		source := "--certs"
+		if variable := variableOf("certs"); dir == os.Getenv(variable) {
+			source = variable
+		}
+		return client.Options{}, exit{exitUsage, fmt.Errorf("%s: %w", source, err)}
 	}
 	return client.Options{Certs: c, Token: environmentToken()}, nil
 }

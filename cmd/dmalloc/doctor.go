@@ -80,7 +80,7 @@ The checks leave no files behind. The exit status is 1 if any check fails.`,
 	pathVar(fl, &f.hostfile, "hostfile", "", "check that the hosts in this file are reachable")
 	fl.StringVar(&f.agent, "agent", cluster.DefaultRemoteShell, "remote shell used to reach other hosts, run as AGENT HOST COMMAND…")
 	pathVar(fl, &f.certs, "certs", "", certsUsage)
-	fl.StringVar(&f.connect, "connect", os.Getenv("DMALLOC_CONNECT"), "also check the running cluster that has a node at this HOST:PORT")
+	fl.StringVar(&f.connect, "connect", "", "also check the running cluster that has a node at this HOST:PORT (default: $DMALLOC_CONNECT)")
 	fl.IntVar(&f.port, "port", 0, "message port of node 0; node i listens on PORT+i")
 	fl.StringVar(&f.http, "http", "", "HTTP address of node 0, as HOST:PORT; node i listens on PORT+i")
 	fl.Var(&f.memory, "memory", "heap memory that each node will contribute")

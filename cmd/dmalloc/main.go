@@ -56,6 +56,8 @@ Each block is replicated on several nodes, so it survives the failure of a machi
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Version:       version(),
+
+		PersistentPreRunE: applyEnvironment,
 	}
 	for _, g := range groups() {
 		cmd.AddGroup(&cobra.Group{ID: g.title, Title: g.title + ":"})

@@ -69,6 +69,7 @@ func (f *nodeFlags) add(cmd *cobra.Command) {
 	pathVar(fl, &f.spill, "spill", "", spillUsage)
 	pathVar(fl, &f.config, "config", "", "configuration file, with lines such as DMALLOC_DATA=/var/lib/dmalloc")
 	pathVar(fl, &f.certs, "certs", "", certsUsage)
+	ignoreEnvironment(fl, "certs") // nodeConfig reads it, unless a launcher has started the node
 	pathVar(fl, &f.tokens, "token-file", "", tokensUsage)
 	fl.StringArrayVar(&f.origins, "allow-origin", nil, originsUsage)
 	fl.StringArrayVar(&f.public, "public-url", nil, publicUsage)

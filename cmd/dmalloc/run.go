@@ -73,7 +73,7 @@ Semaphores and pthread mutexes work only within one node. See docs/programs.md.`
 	fl.Var(&f.keep, "keep", "the most memory that each process's heap may use on this machine (at least 1MiB); the rest moves to other nodes")
 	fl.BoolVar(&f.shm, "shm", false, "make shm_open names cluster-wide")
 	fl.IntVar(&f.node, "node", 0, "the local node that serves the program (default: the --connect node, or the lowest-numbered one)")
-	fl.StringVar(&f.connect, "connect", os.Getenv("DMALLOC_CONNECT"), "HOST:PORT of any node, or several separated by commas (default: $DMALLOC_CONNECT, or the only cluster on this machine)")
+	fl.StringVar(&f.connect, "connect", "", "HOST:PORT of any node, or several separated by commas (default: $DMALLOC_CONNECT, or the only cluster on this machine)")
 	pathVar(fl, &f.certs, "certs", "", certsUsage)
 	return cmd
 }

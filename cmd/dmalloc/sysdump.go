@@ -58,6 +58,6 @@ The archive contains no heap data and no secrets.`,
 		},
 	}
 	pathVar(cmd.Flags(), &dir, "certs", "", certsUsage)
-	cmd.Flags().StringVar(&address, "connect", os.Getenv("DMALLOC_CONNECT"), "HOST:PORT of any node, or several separated by commas (default: $DMALLOC_CONNECT)")
+	cmd.Flags().StringVar(&address, "connect", "", "HOST:PORT of any node, or several separated by commas (default: $DMALLOC_CONNECT)")
 	return cmd
 }

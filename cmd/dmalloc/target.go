@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -27,18 +26,20 @@ var defaultAddress = "127.0.0.1:" + strconv.Itoa(cluster.DefaultPort)
 type target struct {
 	address, data, certs string
 
+	ownCerts  bool   // --certs was given, and not taken from the environment
 	tokenFile string // of the cluster in data; attach sets it
 }
 
 // add registers the flags. fallback describes the default address.
 func (t *target) add(fl *pflag.FlagSet, fallback string) {
-	fl.StringVar(&t.address, "connect", os.Getenv("DMALLOC_CONNECT"), "HOST:PORT of any node, or several separated by commas (default: "+fallback+")")
+	fl.StringVar(&t.address, "connect", "", "HOST:PORT of any node, or several separated by commas (default: "+fallback+")")
 	pathVar(fl, &t.data, "data", "", "connect to the cluster that is running in this data directory")
 	pathVar(fl, &t.certs, "certs", "", certsUsage)
 }
 
 // check validates the flags. It uses the address fallback if they select no cluster.
 func (t *target) check(cmd *cobra.Command, fallback string) error {
+	t.ownCerts = cmd.Flags().Changed("certs")
 	switch t.address = cmp.Or(t.address, fallback); {
 	case t.data != "" && cmd.Flags().Changed("connect"):
 		return usage("--data cannot be combined with --connect; use one of them")
@@ -53,11 +54,14 @@ func (t *target) attach(ctx context.Context, timeout time.Duration) (*client.Con
 	if t.data == "" {
 		return attach(ctx, t.address, t.certs, timeout)
 	}
-	r, err := lookUpCluster(t.data)
+	r, standalone, err := lookUpCluster(t.data)
 	if err != nil {
 		return nil, nil, client.Options{}, err
 	}
-	dir := cmp.Or(t.certs, r.Certs)
+	dir := r.Certs // the launcher knows better than DMALLOC_CERTS, which may be meant for another cluster
+	if t.ownCerts || standalone {
+		dir = cmp.Or(t.certs, dir)
+	}
 	own, err := clientOptions(dir, certs.Client)
 	if err != nil {
 		return nil, nil, own, err
@@ -80,14 +84,13 @@ func (t *target) attach(ctx context.Context, timeout time.Duration) (*client.Con
 }
 
 // lookUpCluster finds the nodes of the cluster in the data directory of a launcher or of a standalone node.
-func lookUpCluster(dir string) (background.Record, error) {
-	r, err := background.Find(dir)
+func lookUpCluster(dir string) (r background.Record, standalone bool, err error) {
+	r, err = background.Find(dir)
 	if errors.Is(err, background.ErrNotRunning) {
-		var standalone bool
 		if r.Cluster, r.Addresses, standalone = daemon.StoredCluster(dir); standalone {
 			err = nil
 		} else if err = checkStopped(dir); err != nil {
-			return r, exit{exitNoCluster, message.Errorf(message.Unavailable, "%v", err)}
+			return r, false, exit{exitNoCluster, message.Errorf(message.Unavailable, "%v", err)}
 		} else {
 			err = message.Errorf(message.Unavailable, "the cluster in %s is not running; start it with `dmalloc up --detach --data %s`", dir, shellWord(dir))
 		}
@@ -96,7 +99,7 @@ func lookUpCluster(dir string) (background.Record, error) {
 		err = message.Errorf(message.Unavailable, "%s records no node addresses; use --connect HOST:PORT", dir)
 	}
 	if err != nil {
-		return r, exit{exitNoCluster, err}
+		return r, false, exit{exitNoCluster, err}
 	}
-	return r, nil
+	return r, standalone, nil
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"net"
-	"os"
 	"strconv"
 	"time"
 
@@ -52,7 +51,7 @@ lists the keys: press ? for help and q to quit. One reachable node is enough; no
 	fl.StringVarP(&f.output, "output", "o", "table", "output format of a single frame: table, json or csv")
 	fl.DurationVar(&f.timeout, "timeout", f.timeout, "time limit for connecting, and for each command started with a key")
 	fl.StringVar(&f.color, "color", "auto", "colored output: auto, on or off")
-	fl.StringVar(&address, "connect", os.Getenv("DMALLOC_CONNECT"), "HOST:PORT of any node, or several separated by commas (default: $DMALLOC_CONNECT, or 127.0.0.1:7000)")
+	fl.StringVar(&address, "connect", "", "HOST:PORT of any node, or several separated by commas (default: $DMALLOC_CONNECT, or 127.0.0.1:7000)")
 	pathVar(fl, &dir, "certs", "", certsUsage)
 	return cmd
 }

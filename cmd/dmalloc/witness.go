@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"net"
-	"os"
 	"strconv"
 	"time"
 
@@ -77,7 +76,7 @@ The exit status is 1 if the history has forked or, with --once, if a company cou
 		},
 	}
 	fl := cmd.Flags()
-	fl.StringVar(&address, "connect", os.Getenv("DMALLOC_CONNECT"), "HOST:PORT of any node, or several separated by commas (default: $DMALLOC_CONNECT, or 127.0.0.1:7000)")
+	fl.StringVar(&address, "connect", "", "HOST:PORT of any node, or several separated by commas (default: $DMALLOC_CONNECT, or 127.0.0.1:7000)")
 	pathVar(fl, &w.file, "state", "", "file that stores the witness's key and the checkpoints it has seen")
 	pathVar(fl, &keys, "keys", "", "the cluster's key file; needed on the first run and whenever node keys change")
 	fl.StringVar(&name, "name", "", "name in the witness's signatures, set on the first run (default: witness/HOSTNAME)")
