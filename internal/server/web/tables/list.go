@@ -41,7 +41,7 @@ func removePrefixRoute() web.Route {
 	return web.Route{Method: "POST", Path: "/v1/tables/{name}/remove", Name: "removePrefix", Scope: web.ScopeFull, Role: message.ReadWrite, Destructive: true, Keyed: true, DirectoryKey: true,
 		About:  "delete the keys that begin with a prefix, which must not be empty. It is not atomic: after a failure, send the request again",
 		Body:   []input.Field{{Name: "prefix", Kind: input.Text, Required: true, About: prefixAbout}},
-		Status: http.StatusOK, Codes: tableCodes, Timeout: web.MaxTimeout, Handler: web.Handle(decodePrefix, removePrefix)}
+		Status: http.StatusOK, Codes: tableCodes, Timeout: web.MaxTimeout, Long: true, Handler: web.Handle(decodePrefix, removePrefix)}
 }
 
 var errDropWithPrefix = message.Errorf(message.InvalidArgument, `DELETE /v1/tables/{name} deletes a whole table and takes no prefix; nothing was changed; `+
@@ -92,7 +92,7 @@ func sendKeys(c *web.Call, q client.TableQuery) (need int, err error) {
 }
 
 func countKeys(c *web.Call, prefix string) error {
-	ctx, cancel := c.Context()
+	ctx, cancel := c.LongContext()
 	defer cancel()
 	n, err := web.HeapOf[Heap](c).TableCount(ctx, c.Vars[0], prefix)
 	if err != nil {
