@@ -82,6 +82,26 @@ def test_changing_and_keeping_a_ttl(heap, name):
         pytest.raises(dmalloc.MissingKey, change)
 
 
+@pytest.mark.parametrize("values, stored", [("any", -4), ("int", -4), ("text", "-4"), ("bytes", b"-4")])
+def test_counters_and_ttls_in_a_transaction(heap, name, values, stored):
+    table = heap.create_table(name, values=values)
+    for key in "abcd":
+        table.increment(key, ttl=3600)
+
+    def change(tx):
+        view = tx.table(table)
+        view.put("b", stored, ttl="keep")
+        view.expire("c", 120)
+        view.persist("d")
+        return view.increment("a", -5, ttl=1), view.increment("e", -5, ttl=60), view.increment("e"), view["e"]
+
+    assert heap.atomically(change) == (-4, -5, -4, stored)
+    assert [row.ttl and round(row.ttl / 60) for row in table.scan()] == [60, 60, 2, None, 1]
+    assert table["a"] == table["b"] == table["e"] == stored
+    for missing in (lambda t: t.expire("z", 1), lambda t: t.persist("z"), lambda t: t.put("z", stored, ttl="keep")):
+        pytest.raises(dmalloc.MissingKey, heap.atomically, lambda tx: missing(tx.table(table)))
+
+
 def test_expiry(heap, name):
     table = heap.create_table(name)
     table.put("long", 1, ttl=timedelta(days=1))

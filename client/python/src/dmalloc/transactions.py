@@ -223,13 +223,39 @@ class TxTable:
             self._tx._conditions.append({"table": self._table.name, "key": text, "version": str(version)})
         return default if self._values[text] is _ABSENT else copy.deepcopy(self._values[text])
 
-    def put(self, key: Any, value: Any, *, ttl: _wire.Duration | None = None) -> None:
-        """Set a key, which expires `ttl` after the commit if that is given."""
+    def put(self, key: Any, value: Any, *, ttl: tables.PutTTL = None) -> None:
+        """Set a key, which expires `ttl` after the commit if that is given. "keep" reads the key, which must exist."""
+        if ttl == "keep":
+            self[key]
         text = self._schema.encode_key(key)
         encoded = json.loads(_wire.dumps(self._schema.to_json(value)))  # the caller may modify the value afterwards
-        expiry = {} if ttl is None else {"ttl": _wire.duration(ttl, "ttl")}
-        self._tx._change("put", table=self._table.name, key=text, value=encoded, **expiry)
+        self._tx._change("put", table=self._table.name, key=text, value=encoded, **tables.put_ttl(ttl))
         self._values[text] = self._schema.from_json(encoded)
+
+    def increment(self, key: Any, delta: int = 1, *, ttl: _wire.Duration | None = None) -> int:
+        """Read a key, add to it, and return the sum. `ttl` applies only to a new key, which counts as 0."""
+        fields = tables.increment_fields(delta, ttl)
+        kind = str(self._schema.values).removesuffix("?")
+        old = self.get(key, {"text": "0", "bytes": b"0"}.get(kind, 0))
+        try:
+            total = int(old if kind in ("text", "bytes") else str(old)) + int(fields["delta"])
+        except (TypeError, ValueError):
+            raise InvalidArgument(f"cannot increment {key!r} in {self._table.name}: it is not an integer") from None
+        text = self._schema.encode_key(key)
+        self._tx._change("increment", table=self._table.name, key=text, **fields)  # the commit checks it exactly
+        self._values[text] = {"text": str(total), "bytes": b"%d" % total}.get(kind, total)
+        return total
+
+    def expire(self, key: Any, ttl: _wire.Duration) -> None:
+        """Read a key, and make it expire `ttl` after the commit. Raise MissingKey if it does not exist."""
+        self[key]
+        text = self._schema.encode_key(key)
+        self._tx._change("expire", table=self._table.name, key=text, ttl=_wire.duration(ttl, "ttl"))
+
+    def persist(self, key: Any) -> None:
+        """Read a key, and remove its TTL. Raise MissingKey if it does not exist."""
+        self[key]
+        self._tx._change("persist", table=self._table.name, key=self._schema.encode_key(key))
 
     def discard(self, key: Any) -> None:
         """Delete a key if it exists, without reading it."""
