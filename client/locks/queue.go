@@ -8,6 +8,7 @@ import (
 
 	"dmalloc/client/internal/keywatch"
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/sys/caller"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -41,13 +42,18 @@ type waiter struct {
 	granted chan uint64   // receives the token if another attempt at its keyed request gets the lock; nil without a key
 }
 
-// join appends a waiter to the lock's queue.
-func (a *acquisition) join() (*queue, *waiter, error) {
+// join appends a waiter to the lock's queue. A node's HTTP server shares its own limit among its callers, so MaxWaiters must not
+// apply to them: one caller could use it up.
+func (a *acquisition) join(ctx context.Context) (*queue, *waiter, error) {
+	admitted, err := caller.From(ctx).AdmitWaiter()
+	if err != nil {
+		return nil, nil, err
+	}
 	s := a.shared
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.waiters == MaxWaiters {
-		return nil, nil, message.Errorf(message.Busy, "cannot wait for lock %s: %d requests are already waiting for locks through this client or node; nothing was changed; try again later", message.Quote(a.name), MaxWaiters)
+	if s.waiters >= MaxWaiters && !admitted {
+		return nil, nil, message.Errorf(message.Busy, "cannot wait for lock %s: %d requests are already waiting for locks through this client; nothing was changed; try again later", message.Quote(a.name), MaxWaiters)
 	}
 	q := s.queues[a.name]
 	w := &waiter{request: a.request, first: make(chan struct{})}
@@ -88,7 +94,7 @@ func (a *acquisition) leave(q *queue, w *waiter) {
 
 // wait queues for the lock until it gets it, Options.Wait has passed, or ctx ends.
 func (a *acquisition) wait(ctx context.Context) (Info, error) {
-	q, w, err := a.join()
+	q, w, err := a.join(ctx)
 	if err != nil {
 		return Info{}, err
 	}

@@ -12,7 +12,7 @@ func TestWaitersAreBounded(t *testing.T) {
 	var leave []func()
 	for i := range MaxWaiters {
 		a := &acquisition{shared: s, name: fmt.Sprint(i % 7)}
-		q, w, err := a.join()
+		q, w, err := a.join(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -23,7 +23,7 @@ func TestWaitersAreBounded(t *testing.T) {
 			a.leave(q, w)
 		})
 	}
-	if _, _, err := (&acquisition{shared: s, name: "other"}).join(); message.CodeOf(err) != message.Busy {
+	if _, _, err := (&acquisition{shared: s, name: "other"}).join(t.Context()); message.CodeOf(err) != message.Busy {
 		t.Errorf("one waiter too many: %v", err)
 	}
 	for _, f := range leave {

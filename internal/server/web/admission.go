@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"dmalloc/internal/sys/caller"
 	"dmalloc/message"
 )
 
@@ -26,6 +27,7 @@ func (c *Call) enter() error {
 		r.caller.address = r.conn.address
 	}
 	c.W.request = r
+	c.R = c.R.WithContext(caller.With(c.R.Context(), (*httpCaller)(c)))
 	if len(*c.s.tokens.Load()) > 0 && !c.Route.needsToken() { // a caller without a token holds nothing
 		return nil
 	}
@@ -47,6 +49,7 @@ func (c *Call) enter() error {
 
 // leave releases everything that the request holds.
 func (c *Call) leave() {
+	c.request.admitting.Do(func() {}) // work that outlives the request must not take a place
 	if c.streaming {
 		c.request.conn.addStreams(-1)
 		c.unwatch()
@@ -58,9 +61,11 @@ func (c *Call) leave() {
 }
 
 // BecomeStream moves the request from the open requests to its route's pool of streams, until it ends. It reports false if that is full.
-func (c *Call) BecomeStream() bool {
-	place := cmp.Or(c.Route.streamPool, c.s.streams.slots).newShare(&c.request)
-	if !place.tryGrow(1) {
+func (c *Call) BecomeStream() bool { return c.moveTo(cmp.Or(c.Route.streamPool, c.s.streams.slots)) }
+
+func (c *Call) moveTo(p *pool) bool {
+	place := p.newShare(&c.request)
+	if !place.tryGrow(1) && !(p.grace > 0 && place.displace()) {
 		return false
 	}
 	c.slot.release()
@@ -82,4 +87,35 @@ func (c *Call) BeginStream() error {
 		return message.Errorf(message.Busy, "this node has reached its limit of %d watch streams; watch several documents or a prefix of keys in one stream, or try another node", c.s.streams.slots.limit)
 	}
 	return nil
+}
+
+// pagerCallHeader marks a request that a pager's handler makes. Its value is the handle of the handler's call.
+const pagerCallHeader = "Pager-Call"
+
+// maxHandle is more than the length of any handle.
+const maxHandle = 64
+
+// httpCaller implements caller.Caller, through which the node's client learns who makes a request.
+type httpCaller Call
+
+func (c *httpCaller) Account() string { return cmp.Or(c.credential, anonymous).name }
+
+func (c *httpCaller) PagerCall() string {
+	handle := c.R.Header.Get(pagerCallHeader)
+	return handle[:min(len(handle), maxHandle)]
+}
+
+// AdmitWaiter moves the request out of the open requests, where it would crowd out the pager's answers. A handler's own requests
+// become streams, because those that wait for the handler could fill any pool that they shared.
+func (c *httpCaller) AdmitWaiter() (bool, error) {
+	c.request.admitting.Do(func() {
+		p := c.s.waiters
+		if c.PagerCall() != "" {
+			p = c.s.streams.slots
+		}
+		if !c.streaming && !(*Call)(c).moveTo(p) {
+			c.request.refusal = message.Errorf(message.Busy, "this node has reached its limit of %d requests that wait for a pager; nothing was changed; retry later or try another node", p.limit)
+		}
+	})
+	return true, c.request.refusal
 }

@@ -39,6 +39,9 @@ type request struct {
 	conn    *connection // nil without a listener
 	control *http.ResponseController
 
+	admitting sync.Once // decides whether the request may wait for another program
+	refusal   error     // the result of that
+
 	mu       sync.Mutex // guards the fields below
 	activity activity
 	since    time.Time // of the last progress, unless it is working

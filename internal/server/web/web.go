@@ -39,7 +39,7 @@ const maxHeader = 16 << 10
 // Limits bound what callers can make a node hold. Zero means the default. Open, Streams and Transfers have reserves of up to half
 // their size, for callers that hold little (see pool).
 type Limits struct {
-	Open        int           // requests in progress, 256; beyond it the response is 503. Probes and metrics do not count
+	Open        int           // requests in progress, 256, and as many that wait for a pager; beyond it the response is 503. Probes and metrics do not count
 	Connections int           // 1024; at the limit, a new one replaces one without a request in progress
 	Streams     int           // of documents, 4096; beyond it the response is 503. Their connections do not count
 	Transfers   int           // MiB of the buffers over 64 KiB that requests hold, 32; beyond it they wait as long as their timeout
@@ -108,6 +108,7 @@ type Server struct {
 	origins   []string
 	gate      *gate
 	open      *pool // of requests
+	waiters   *pool // of requests that wait for a pager
 	transfers *pool // of bytes in large buffers
 	watches   *watchBudget
 	stats     *stats
@@ -147,7 +148,8 @@ func New(cfg Config) (*Server, error) {
 		cfg.Audit = audit.New(slog.New(slog.DiscardHandler), nil)
 	}
 	s := &Server{cfg: cfg, features: newFeatures(), names: map[string]bool{"localhost": true}, origins: origins, gate: newGate(),
-		open: newPool(int64(cfg.Limits.Open), openGrace), transfers: newPool(int64(cfg.Limits.Transfers)<<20, transferGrace)}
+		open: newPool(int64(cfg.Limits.Open), openGrace), waiters: newPool(int64(cfg.Limits.Open), openGrace),
+		transfers: newPool(int64(cfg.Limits.Transfers)<<20, transferGrace)}
 	if err := s.SetTokens(cfg.Tokens); err != nil {
 		return nil, err
 	}
