@@ -41,7 +41,7 @@
 //
 // [pagers.PagerClient] lets a program serve a namespace of documents.
 //
-//	NewPager PollPager AnswerPager PushDocument
+//	NewPager PollPager AnswerPager PushDocument PagerInstances
 //
 // [registers.RegisterClient] has leaderless quorum registers. The second line is for signed registers.
 //

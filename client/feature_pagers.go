@@ -8,13 +8,14 @@ import (
 
 // The types of package [pagers], which documents them.
 type (
-	Pager        = pagers.Pager
-	PagerConfig  = pagers.Config
-	PagerHandler = pagers.Handler
-	PagerCall    = pagers.Call
-	PagerKind    = pagers.Kind
-	PagerPoll    = pagers.Poll
-	PagerBatch   = pagers.Batch
+	Pager          = pagers.Pager
+	PagerConfig    = pagers.Config
+	PagerHandler   = pagers.Handler
+	PagerCall      = pagers.Call
+	PagerKind      = pagers.Kind
+	PagerPoll      = pagers.Poll
+	PagerBatch     = pagers.Batch
+	PagerInstances = pagers.Instances
 )
 
 // The kinds of a [pagers.Call].

@@ -6,7 +6,7 @@
 //
 //	standby ──acquires the lock pager:NAMESPACE──▶ active: polls for calls, answers them, pushes ──loses the lock──▶ standby
 //
-// Goroutines: [Pager.Serve] starts one for each call and one for Config.Active, and waits for them.
+// Goroutines: [Pager.Serve] starts one for each call, one for Config.Active and one that lists a standby, and waits for them.
 //
 // docs/pagers.md is the manual. Package internal/server/pagers is the node's side.
 package pagers

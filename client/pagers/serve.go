@@ -22,11 +22,16 @@ import (
 	"dmalloc/client/locks"
 	"dmalloc/internal/core/document"
 	"dmalloc/internal/core/paging"
+	"dmalloc/internal/sys/caller"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
 const retryDelay = 250 * time.Millisecond
+
+// defaultTTL lets a standby take over and answer within the 5 s that a request has by default. Only the lock's expiry starts a
+// takeover, so an instance that is merely cut off has stopped by then.
+const defaultTTL = 3 * time.Second
 
 // Handler answers a call. Handlers run concurrently for different documents, and must return when ctx ends. The results mean:
 //
@@ -35,6 +40,9 @@ const retryDelay = 250 * time.Millisecond
 //	nil, ErrNoDocument   the document does not exist, so remove it from the cache
 //	nil, Reject(…)       refuse for good
 //	nil, another error   fail for now; the client gets PagerUnavailable and the error's text, and may retry
+//
+// A handler that reads or changes other documents must pass ctx on. That lets the cluster serve these requests ahead of the ones that
+// wait for the handler, and refuse a cycle.
 type Handler func(ctx context.Context, c *Call) (*document.Document, error)
 
 // Config is what a pager does. Every field is optional.
@@ -52,7 +60,7 @@ type Config struct {
 
 	// Holder names this instance in errors and listings. "" means HOST:PID.
 	Holder string
-	// TTL is how long a standby waits after this instance has crashed. 0 means locks.DefaultTTL.
+	// TTL is how long a standby waits after this instance has crashed. 0 means 3 seconds.
 	TTL time.Duration
 	// Log gets takeovers and failures. nil means slog.Default.
 	Log *slog.Logger
@@ -69,6 +77,7 @@ type Pager struct {
 // NewPager returns a pager for a namespace. It does nothing until Serve is called, and ignores an idempotency key.
 func (pc PagerClient) NewPager(namespace string, cfg Config) *Pager {
 	pc.store = idempotency.Unkeyed(pc.store)
+	cfg.TTL = cmp.Or(cfg.TTL, defaultTTL)
 	cfg.Log = cmp.Or(cfg.Log, slog.Default()).With("namespace", namespace)
 	return &Pager{client: pc, namespace: namespace, cfg: cfg}
 }
@@ -121,14 +130,21 @@ func (p *Pager) serveTerm(ctx context.Context) error {
 	if err := p.client.checkNamespace(ctx, p.namespace); err != nil {
 		return err
 	}
+	var announcer sync.WaitGroup
+	defer announcer.Wait()
+	standby, endStandby := context.WithCancel(ctx)
 	lock, err := locks.Hold(ctx, p.client.locks, message.PagerLock(p.namespace), locks.Options{TTL: p.cfg.TTL, Holder: p.cfg.Holder,
-		Waiting: func(held locks.Info) { p.cfg.Log.Info("pager is on standby", "active", held.Holder) }})
+		Waiting: func(held locks.Info) {
+			p.cfg.Log.Info("pager is on standby", "active", held.Holder)
+			announcer.Go(func() { p.announceStandby(standby) })
+		}})
+	endStandby()
 	if err != nil {
 		return err
 	}
 	p.cfg.Log.Info("pager is active")
 	p.token.Store(lock.Token())
-	t := &term{Pager: p, lock: lock, slots: make(chan struct{}, 2*paging.MaxCalls), stopActive: func() {}, watched: map[string]bool{}}
+	t := &term{Pager: p, lock: lock, slots: make(chan struct{}, paging.MaxOpenCalls+paging.MaxCalls), stopActive: func() {}, watched: map[string]bool{}}
 	defer t.end(context.WithoutCancel(ctx))
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -266,7 +282,7 @@ func (t *term) handle(ctx context.Context, c *Call) (d *document.Document, err e
 	if err := ctx.Err(); err != nil && c.Kind != Unwatch {
 		return nil, err
 	}
-	return h(ctx, c)
+	return h(caller.With(ctx, caller.Handler(c.Handle)), c)
 }
 
 func (t *term) answer(ctx context.Context, c *Call, d *document.Document, refusal error) {

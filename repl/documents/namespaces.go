@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"dmalloc/client"
 	"dmalloc/message"
@@ -38,6 +39,7 @@ type namespace struct {
 	Options  json.RawMessage `json:"options,omitempty"`
 	Unsent   *int            `json:"unsent,omitempty"`    // documents with edits that the mirrored cluster does not have; nil: it mirrors none
 	ServedBy *string         `json:"served_by,omitempty"` // the active instance of a custom pager, or "" if there is none
+	Standbys []string        `json:"standbys,omitzero"`   // its other instances
 
 	Placement *message.Placement `json:"placement,omitempty"` // only in listings
 }
@@ -107,30 +109,31 @@ func listNamespaces(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		r.Rows = append(r.Rows, row)
 	}
 	keyed.AddPlacement(s, c, &r, tables)
-	addServedBy(ctx, s, &r, all)
+	addInstances(ctx, s, &r, all)
 	return r, nil
 }
 
-// addServedBy adds a column with the active instances, if any namespace has a custom pager.
-func addServedBy(ctx context.Context, s *repl.Shell, r *repl.Result, all []namespace) {
+// addInstances adds a column with the active instances if any namespace has a custom pager, and one with the standbys.
+func addInstances(ctx context.Context, s *repl.Shell, r *repl.Result, all []namespace) {
 	service, ok := s.Options.Heap.(interface {
-		GetLock(ctx context.Context, name string) (client.LockInfo, error)
+		PagerInstances(ctx context.Context) (map[string]client.PagerInstances, error)
 	})
 	if !ok || !slices.ContainsFunc(all, func(n namespace) bool { return n.Pager == message.PagerCustom }) {
 		return
 	}
-	r.Columns = append(r.Columns, "served_by")
+	instances, err := service.PagerInstances(ctx)
+	r.Columns = append(r.Columns, "served_by", "standbys")
 	for i := range all {
-		cell := ""
-		if all[i].Pager == message.PagerCustom {
-			switch held, err := service.GetLock(ctx, message.PagerLock(all[i].Name)); message.CodeOf(err) {
-			case message.Done, message.Missing:
-				all[i].ServedBy, cell = &held.Holder, cmp.Or(held.Holder, "(not running)")
-			default: // the listing does not otherwise depend on company 1
-				cell = "(unknown)"
-			}
+		var active, standbys string
+		switch n, x := &all[i], instances[all[i].Name]; {
+		case n.Pager != message.PagerCustom:
+		case err != nil: // the listing does not otherwise depend on company 1
+			active, standbys = "(unknown)", "(unknown)"
+		default:
+			n.ServedBy, n.Standbys = &x.Active, append([]string{}, x.Standbys...)
+			active, standbys = cmp.Or(x.Active, "(not running)"), cmp.Or(strings.Join(x.Standbys, ", "), "(none)")
 		}
-		r.Rows[i] = append(r.Rows[i], cell)
+		r.Rows[i] = append(r.Rows[i], active, standbys)
 	}
 }
 

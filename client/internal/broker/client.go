@@ -9,6 +9,7 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/paging"
+	"dmalloc/internal/sys/caller"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -30,6 +31,13 @@ type Client struct {
 func (c Client) Ask(ctx context.Context, step uint64, q paging.Request) (*paging.Reply, error) {
 	write, holder := step == message.PagerWrite, ""
 	sent, lost := false, false // a broker may have the request; an earlier one may have completed it
+	if write || step == message.PagerRead {
+		from := caller.From(ctx)
+		if _, err := from.AdmitWaiter(); err != nil {
+			return new(paging.Reply), err
+		}
+		q.Account, q.Parent = from.Account(), from.PagerCall()
+	}
 	for ctx.Err() == nil {
 		leader, err := c.locate(ctx)
 		if err != nil {

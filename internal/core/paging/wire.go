@@ -11,8 +11,12 @@ import (
 const (
 	// CallTimeout is the time that a pager has for one call.
 	CallTimeout = 10 * time.Second
-	// MaxCalls is the number of calls that a pager has open at most.
+	// MaxCalls is the number of calls that a pager has open at most, not counting those that its handlers wait for.
 	MaxCalls = 32
+	// MaxDepth is the longest chain of calls in which each handler waits for the next call.
+	MaxDepth = 32
+	// MaxOpenCalls is the number of calls that a pager has open at most, including those that its handlers wait for.
+	MaxOpenCalls = MaxCalls * MaxDepth
 	// MaxHold is how long the broker holds a request before it replies that the work goes on.
 	MaxHold = time.Second
 	// MaxIDs limits the document IDs in one message. That many fit even if JSON has to escape every byte.
@@ -61,6 +65,8 @@ type Request struct {
 	Kind      Kind             `json:",omitzero"`
 	IfVersion uint64           `json:"When,omitzero"` // the write's condition
 	Receipt   bool             `json:",omitzero"`
+	Account   string           `json:",omitzero"` // the HTTP token on whose behalf a node asks
+	Parent    string           `json:",omitzero"` // the handle of the call whose handler asks
 
 	// PagerWatch. The broker applies Ack, Remove and Add in that order, and ignores a request whose Seq it has passed.
 	Session, Seq uint64   `json:",omitzero"`

@@ -89,7 +89,14 @@ func dropDocument(r *run, c *cell, _ *rand.Rand) *request {
 // servePager runs a pager that accepts every write, and a standby. They have no store, so the cluster's copy is the only one.
 func servePager(r *run) {
 	for _, h := range r.heaps {
-		accept := func(context.Context, *client.PagerCall) (*client.Document, error) { return nil, nil }
+		accept := func(ctx context.Context, c *client.PagerCall) (*client.Document, error) {
+			if c.Kind == client.PagerDelete { // a nested read, which needs a call because its document does not exist
+				if _, _, err := h.Document(ctx, r.object+"/absent"); message.CodeOf(err) != message.Missing {
+					return nil, err
+				}
+			}
+			return nil, nil
+		}
 		pager := h.NewPager(r.object, client.PagerConfig{Write: accept, TTL: time.Second, Log: slog.New(slog.DiscardHandler)})
 		r.servers.Go(func() {
 			for ok := true; ok; ok = wait.Sleep(r.serving, time.Second) {

@@ -12,7 +12,8 @@ import (
 	"dmalloc/message"
 )
 
-// Limits of one namespace, so that a slow pager does not affect the others. Requests beyond them fail with Busy.
+// Limits of one namespace, so that a slow pager does not affect the others. Requests beyond them fail with Busy; jobTable.admits
+// has the exceptions.
 const (
 	MaxJobs     = 4096     // reads and writes that wait for the pager
 	MaxJobBytes = 64 << 20 // the size of those writes
@@ -50,13 +51,15 @@ type broker struct {
 	cluster cluster
 	ctx     context.Context
 	stop    context.CancelFunc
+	graph   waitGraph
 
-	mu         sync.Mutex // guards namespaces; taken before namespace.mu
+	mu         sync.Mutex // guards namespaces; taken before graph.mu
 	namespaces map[string]*namespace
 }
 
 func newBroker(ctx context.Context, c cluster) *broker {
 	b := &broker{cluster: c, namespaces: map[string]*namespace{}}
+	b.graph.byHandle, b.graph.parents = map[string]*call{}, map[*call]bool{}
 	b.ctx, b.stop = context.WithCancel(ctx)
 	return b
 }
@@ -126,7 +129,7 @@ func (b *broker) namespace(name string) (*namespace, error) {
 	if t == nil || !t.Pager.IsCustom() {
 		return nil, paging.NotCustom(name)
 	}
-	n := newNamespace(b.ctx, b.cluster, t)
+	n := newNamespace(b.ctx, b.cluster, &b.graph, t)
 	b.namespaces[name] = n
 	b.cluster.Go(func() { b.monitor(n) })
 	return n, nil

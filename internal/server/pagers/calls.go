@@ -28,6 +28,11 @@ type call struct {
 	done      chan struct{}
 	next      []byte // what the answer makes of the document
 	err       error
+
+	task   *docState
+	awaits []*job // for which its handler has asked
+	lent   bool   // a task runs on its place
+	fault  error  // the nestingError that its handler has received, if any
 }
 
 type callTable struct {
@@ -64,7 +69,8 @@ func (n *namespace) call(x paging.Call) ([]byte, error) {
 	}
 	n.seq++
 	c.seq, c.Handle = n.seq, n.position(n.seq)
-	n.calls = append(n.calls, c)
+	c.task = n.documents[c.Document]
+	n.calls, n.graph.byHandle[c.Handle], c.task.call = append(n.calls, c), c, c
 	close(n.posted)
 	n.posted = make(chan struct{})
 	if n.await(c.done, paging.CallTimeout); slices.Contains(n.calls, c) {
@@ -75,7 +81,9 @@ func (n *namespace) call(x paging.Call) ([]byte, error) {
 
 func (n *namespace) finish(c *call, next []byte, err error) {
 	n.calls = slices.DeleteFunc(n.calls, func(x *call) bool { return x == c })
-	c.next, c.err = next, err
+	delete(n.graph.byHandle, c.Handle)
+	delete(n.graph.parents, c)
+	c.next, c.err, c.task.call, c.awaits = next, err, nil, nil
 	close(c.done)
 }
 
@@ -210,6 +218,9 @@ func (n *namespace) refusal(c *call, q *paging.Request) error {
 	case paging.Reject: // pages show this text to their users, so the reason comes first
 		return message.Errorf(message.Rejected, "%s (rejected by %s)", reason, paging.Describe(n.name, ""))
 	case paging.Fail:
+		if c.fault != nil {
+			return c.fault
+		}
 		return message.Errorf(message.PagerUnavailable, "%s: %s failed: %s; try again later", n.subject(c), n.describe(), reason)
 	}
 	return nil

@@ -28,9 +28,10 @@ type namespace struct {
 	epoch       string // distinguishes its cursors and handles from those of other brokers
 	ctx         context.Context
 	cancel      context.CancelFunc
+	graph       *waitGraph
 
-	mu      sync.Mutex // guards the fields below, and all documents, sessions, jobs and calls
-	used    time.Time  // of the last request
+	mu      *sync.Mutex // the graph's; guards the fields below, and all documents, sessions, jobs and calls
+	used    time.Time   // of the last request
 	options string
 	pager   presence
 	scheduler
@@ -51,10 +52,11 @@ type presence struct {
 
 func (p *presence) serving() bool { return p.token != 0 && !p.away }
 
-func newNamespace(ctx context.Context, c cluster, t *message.Table) *namespace {
-	n := &namespace{cluster: c, name: t.Name, table: t.ID, epoch: fmt.Sprintf("%012x", rand.Uint64()>>16), used: time.Now(), options: string(t.Pager.Options)}
+func newNamespace(ctx context.Context, c cluster, g *waitGraph, t *message.Table) *namespace {
+	n := &namespace{cluster: c, graph: g, mu: &g.mu, name: t.Name, table: t.ID, epoch: fmt.Sprintf("%012x", rand.Uint64()>>16), used: time.Now(), options: string(t.Pager.Options)}
 	n.ctx, n.cancel = context.WithCancel(ctx)
 	n.documents, n.retries = map[string]*docState{}, map[*docState]bool{}
+	n.byAccount = map[string]usage{}
 	n.jobs, n.sessions, n.posted = map[jobKey]*job{}, map[uint64]*session{}, make(chan struct{})
 	return n
 }

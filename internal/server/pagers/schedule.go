@@ -13,6 +13,7 @@ const reserved = paging.MaxCalls / 4
 
 // docState is a document that is watched or has work to do.
 type docState struct {
+	ns     *namespace
 	id     string
 	jobs   []*job
 	pushes uint64
@@ -25,11 +26,15 @@ type docState struct {
 	retryAt  time.Time
 
 	running bool
+	call    *call      // of the running task, or nil
+	lender  *call      // whose place the task has borrowed, or nil
+	depth   int        // the length of the chain of lenders
 	queue   *list.List // that it waits in, or nil
 	place   *list.Element
 }
 
-// scheduler runs one task at a time for each document (PAGERS1), and paging.MaxCalls in all.
+// scheduler runs one task at a time for each document (PAGERS1), and paging.MaxCalls in all. Tasks on a borrowed place count toward
+// that limit, but do not wait for it (nesting.go).
 type scheduler struct {
 	documents          map[string]*docState
 	retries            map[*docState]bool // those that wait for their retryAt
@@ -40,7 +45,7 @@ type scheduler struct {
 func (n *namespace) document(id string) *docState {
 	d := n.documents[id]
 	if d == nil {
-		d = &docState{id: id, watchers: map[*session]bool{}}
+		d = &docState{ns: n, id: id, watchers: map[*session]bool{}}
 		n.documents[id] = d
 	}
 	return d
@@ -74,8 +79,12 @@ func (n *namespace) schedule(d *docState) {
 		delete(n.retries, d)
 	}
 	d.moveTo(queue)
+	n.dispatch()
+}
+
+func (n *namespace) dispatch() {
 	for n.running < paging.MaxCalls && n.ctx.Err() == nil {
-		queue = &n.withJobs
+		queue := &n.withJobs
 		if n.others.Len() > 0 && (n.notifying < reserved || queue.Len() == 0 && n.notifying < paging.MaxCalls-reserved) {
 			queue = &n.others
 		}
@@ -114,7 +123,9 @@ func (n *namespace) start(d *docState) {
 			n.runJob(d)
 		}
 		d.running, n.running, n.notifying = false, n.running-1, n.notifying-notifying
+		n.graph.taskEnded(d)
 		n.schedule(d)
+		n.dispatch() // schedule does not if d is running again
 	})
 }
 

@@ -12,13 +12,14 @@ import (
 )
 
 // maxHeld is the number of requests of each step that a node holds at a time. The steps are counted separately, so that waiting
-// writers cannot keep out the answers that they wait for.
+// writers cannot keep out the answers that they wait for. So are the requests of handlers, once those of their step are at the limit.
 const maxHeld = 2 * MaxJobs
 
 // server runs a broker while its node leads company 1.
 type server struct {
-	host service.Host
-	held [message.PagerVerify + 1]chan struct{}
+	host   service.Host
+	held   [message.PagerVerify + 1]chan struct{}
+	nested chan struct{}
 
 	mu     sync.Mutex // guards the fields below
 	broker *broker    // nil until it is needed
@@ -30,7 +31,7 @@ type tenure struct{ generation, term uint64 }
 
 // New returns the service that handles PAGER.
 func New(host service.Host) service.Service {
-	s := &server{host: host}
+	s := &server{host: host, nested: make(chan struct{}, maxHeld)}
 	for i := range s.held {
 		s.held[i] = make(chan struct{}, maxHeld)
 	}
@@ -77,15 +78,14 @@ func (s *server) handle(m *message.Message, reply service.Reply) {
 		return
 	}
 	step := m.Value
-	select {
-	case s.held[step] <- struct{}{}:
-	default:
+	held := s.hold(step, m.Data)
+	if held == nil {
 		reply(m.Answer(message.Busy, fmt.Sprintf("node %s has reached its limit of %d pending pager requests", s.host.ID(), maxHeld)))
 		return
 	}
 	data := bytes.Clone(m.Data) // a job outlasts its request
 	serve := func() {
-		defer func() { <-s.held[step] }()
+		defer func() { <-held }()
 		out := b.serve(step, data)
 		if a.Data = paging.Encode(out); out.Code != message.Done && b.ctx.Err() != nil {
 			a.Status, a.Text, a.Data = message.Retry, "the node no longer leads company 1", nil
@@ -93,9 +93,26 @@ func (s *server) handle(m *message.Message, reply service.Reply) {
 		reply(a)
 	}
 	if !s.host.Go(serve) {
-		<-s.held[step]
+		<-held
 		reply(m.Answer(message.Unavailable, "the node is shutting down"))
 	}
+}
+
+// hold takes a place for a request, and returns the channel to give it back to, or nil if there is none.
+func (s *server) hold(step uint64, data []byte) chan struct{} {
+	select {
+	case s.held[step] <- struct{}{}:
+		return s.held[step]
+	default:
+	}
+	if q := new(paging.Request); paging.Decode(data, q) == nil && q.Parent != "" {
+		select {
+		case s.nested <- struct{}{}:
+			return s.nested
+		default:
+		}
+	}
+	return nil
 }
 
 // nodeCluster implements cluster with the node's own client.

@@ -22,6 +22,7 @@ type Heap interface {
 	DropDocument(ctx context.Context, name string, ifVersion uint64) error
 	Documents(ctx context.Context, ns, from string, limit int) (rows []client.DocumentRow, next string, err error)
 	Watch(ctx context.Context, seen []client.Seen) (DocumentWatch, error)
+	PagerInstances(ctx context.Context) (map[string]client.PagerInstances, error)
 	PollPager(ctx context.Context, ns string, token uint64, p client.PagerPoll) (client.PagerBatch, error)
 	AnswerPager(ctx context.Context, ns string, token uint64, handle string, d *client.Document, refusal error) error
 	PushDocument(ctx context.Context, name string, token uint64, d *client.Document) (client.Edited, error)

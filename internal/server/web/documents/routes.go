@@ -25,7 +25,10 @@ type namespace struct {
 	Pager   string          `json:"pager"`
 	Options json.RawMessage `json:"options,omitempty"`
 
-	Placement *message.Placement `json:"placement,omitempty"` // only in listings
+	// Only listings have these. The instances are those of a custom pager, and are absent while company 1 is unavailable.
+	Placement *message.Placement `json:"placement,omitempty"`
+	ServedBy  *string            `json:"served_by,omitempty"` // "" if no instance is active
+	Standbys  []string           `json:"standbys,omitzero"`
 }
 
 type namespaceList struct {
@@ -60,7 +63,7 @@ var documentCodes = []message.Code{message.Missing, message.Conflict, message.Re
 
 func documentRoutes() []web.Route {
 	return []web.Route{
-		{Method: "GET", Path: "/v1/namespaces", Name: "listNamespaces", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the document namespaces",
+		{Method: "GET", Path: "/v1/namespaces", Name: "listNamespaces", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the document namespaces. For a custom pager, served_by names the active instance and standbys the others",
 			Status: http.StatusOK, Handler: web.HandleSimple(listNamespaces)},
 		{Method: "PUT", Path: "/v1/namespaces/{ns}", Name: "makeNamespace", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, About: "create a namespace, or change its pager",
 			Body: []input.Field{{Name: "pager", Kind: input.Text, Example: `"cluster"`, About: "the pager, which determines how documents are stored: cluster (the default), live, readonly, remote, sim or custom"},
@@ -95,12 +98,21 @@ func namespaceOf(t message.Table) namespace {
 	return n
 }
 
-func listNamespaces(ctx context.Context, _ *web.Call, h Heap) (namespaceList, error) {
+func listNamespaces(ctx context.Context, c *web.Call, h Heap) (namespaceList, error) {
 	all, err := h.Namespaces(ctx)
+	var instances map[string]client.PagerInstances
+	if slices.ContainsFunc(all, func(t message.Table) bool { return t.Pager.IsCustom() }) {
+		ctx, cancel := context.WithTimeout(ctx, c.Timeout/4)
+		defer cancel()
+		instances, _ = h.PagerInstances(ctx) // the listing does not otherwise depend on company 1
+	}
 	out := namespaceList{make([]namespace, len(all))}
 	for i, t := range all {
 		out.Namespaces[i] = namespaceOf(t)
 		out.Namespaces[i].Placement = new(t.Placement())
+		if x := instances[t.Name]; instances != nil && t.Pager.IsCustom() {
+			out.Namespaces[i].ServedBy, out.Namespaces[i].Standbys = &x.Active, web.NonNil(x.Standbys)
+		}
 	}
 	return out, err
 }
