@@ -139,6 +139,38 @@ def test_large_documents_and_many_writers(direct, name):
     assert sorted(text for i in range(40) for text in texts(space.read(str(i)))) == list(range(400))
 
 
+def test_nested_reads(direct, name):
+    space, crowd = direct.create_namespace(name, "custom"), threading.Barrier(32)
+
+    def load(call):
+        if call.document.startswith("xx"):
+            return [{"text": call.document}]
+        if call.document.isdigit():
+            crowd.wait(PATIENCE)  # until these calls have all the places
+        return space.read({"a": "b", "b": "a"}.get(call.document, "x" + call.document)).entries
+
+    with direct.pager(name, load=load, ttl=3600), ThreadPoolExecutor(64) as pool:
+        assert list(pool.map(lambda i: texts(space.read(str(i))), range(64))) == [[f"xx{i}"] for i in range(64)]
+        with pytest.raises(dmalloc.PagerUnavailable, match=f'cycle, in which "{name}/b" waits for "{name}/a"'):
+            space.read("a")
+
+
+def test_standbys_are_listed(cluster, direct, name):
+    def instances():
+        (row,) = (row for row in cluster.do("ns ls")["namespaces"] if row["name"] == name)
+        return row["served_by"], row["standbys"]
+
+    direct.create_namespace(name, "custom")
+    first, second, third = (direct.pager(name, holder=holder, ttl=3600) for holder in "123")
+    with first, second:
+        with third:
+            assert instances() == ("1", ["2", "3"])
+        assert instances() == ("1", ["2"])
+        first.stop()
+        eventually(lambda: instances() == ("2", []))
+    assert instances() == ("", [])
+
+
 def test_a_forked_child_does_not_serve(direct, name):
     space = direct.create_namespace(name, "custom")
     with direct.pager(name, write=accept, ttl=3600) as pager:

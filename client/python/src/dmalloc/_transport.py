@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextvars
 import dataclasses
 import enum
 import json
@@ -32,6 +33,8 @@ _INCONCLUSIVE = {
     "internal", "too_old", "unauthorized", "forbidden", "not_found", "unknown", "closed", "pager_unavailable"
 }
 _jitter = random.SystemRandom()  # it has no state for a fork to copy, and leaves the application's seed alone
+# The handle of the call whose handler is running. Without it, the handler's requests would queue behind its clients'.
+pager_call = contextvars.ContextVar("pager_call", default="")
 
 
 class Repeat(enum.Enum):
@@ -228,6 +231,8 @@ class Transport:
             headers["Authorization"] = "Bearer " + self.token
         if self.cluster:
             headers["Cluster-Id"] = self.cluster
+        if handle := pager_call.get():
+            headers["Pager-Call"] = handle
         for name, value in headers.items():
             if not value.isprintable():
                 raise errors.InvalidArgument(f"the value for the header {name} has control characters; remove them")

@@ -268,15 +268,16 @@ class Heap:
         write:   answers "put", "edit" and "delete". Without it, all writes are rejected.
         unwatch: answers "unwatch". When the instance stops serving, it is called for each watched document.
         active:  runs in a thread while this instance serves, with the options and an Event that tells it to return.
-        ttl:     how long a standby waits after this instance has crashed.
+        ttl:     how long a standby waits after this instance has crashed. With 3, a request outlasts the takeover
+                 even with the 5 s that the shell and HTTP allow by default.
         holder:  names this instance in errors and listings; the default is HOST:PID.
 
         Handlers run in threads, and get a PagerCall. They return None to accept a write or keep what is cached, or a
         Document or its entries to store that instead. They can raise NoDocument or Rejected. With any other exception,
         the client gets PagerUnavailable and the exception's text.
         """
-        lock = self.lock(f"pager:{namespace}", ttl, wait=0, holder=holder)
-        return Pager(self._transport, namespace, lock, Handlers(load, write, unwatch, active))
+        handlers = Handlers(load, write, unwatch, active)
+        return Pager(self._transport, namespace, lambda name: self.lock(name, ttl, wait=0, holder=holder), handlers)
 
     def namespaces(self) -> dict[str, NamespaceInfo]:
         """Describe all namespaces by name."""

@@ -16,7 +16,7 @@ from typing import Any, Literal, TypeAlias
 
 from . import _fork, _wire, errors
 from ._interrupts import Flag, Task, after_with, guarded_exit
-from ._transport import Repeat, Transport
+from ._transport import Repeat, Transport, pager_call
 from .documents import Change, Document, Edited, Entry
 from .locks import Lock
 from .namespaces import Content, content_json
@@ -25,7 +25,7 @@ _log = logging.getLogger("dmalloc")
 
 _POLL = 1.0  # a stopping pager waits for its last poll
 _RETRY = 0.25
-_THREADS = 32  # the number of calls that the cluster keeps open at most
+_THREADS = 1024  # the most calls that the cluster keeps open; more than 32 only while handlers wait for other calls
 _MAX_WATCHED = 1000  # in one poll
 _CALL_TIMEOUT = 10.0
 _WRITES = ("put", "edit", "delete")
@@ -97,11 +97,12 @@ def _refusal(field: str, reason: str) -> bytes:
 class Pager:
     """One instance of a namespace's pager; see `Heap.pager`. The child of a fork does not serve for its parent."""
 
-    def __init__(self, transport: Transport, namespace: str, lock: Lock, handlers: Handlers) -> None:
+    def __init__(self, transport: Transport, namespace: str, lock: Callable[[str], Lock], handlers: Handlers) -> None:
         self.namespace = namespace
         self._transport = transport
         self._path = _wire.path("/v1/pagers", namespace)
-        self._lock = lock
+        self._new_lock = lock
+        self._lock = lock(f"pager:{namespace}")
         self._handlers = handlers
         self._after_fork()
         _fork.register(self)
@@ -183,6 +184,7 @@ class Pager:
             raise failure
 
     def _run(self) -> None:
+        listing = self._new_lock(f"{self._lock.name}/standby/{os.urandom(8).hex()}")  # `ns ls` shows its holder
         try:
             # A poll without the lock checks the role and the namespace, which a standby would otherwise do too late.
             with contextlib.suppress(errors.Fenced):
@@ -190,7 +192,7 @@ class Pager:
                 self._transport.json("POST", calls, {}, query={"token": 0}, repeat=Repeat.SAFE, cancel=self._stop)
             while not self._stop.is_set():
                 try:
-                    self._serve_if_free()
+                    self._serve_if_free(listing)
                 except _TEMPORARY as error:
                     _log.warning("the pager of %s is not serving, and will try again: %s", self.namespace, error)
                 self._stop.wait(_RETRY)
@@ -203,16 +205,22 @@ class Pager:
         finally:
             self._stop.set()
             self._started.set()
+            _release(listing)
 
-    def _serve_if_free(self) -> None:
-        # A standby reads the lock instead of waiting for it, because a waiting request cannot be interrupted.
+    def _serve_if_free(self, listing: Lock) -> None:
+        # A standby reads the lock instead of waiting for it, so that a node that hangs does not delay the takeover.
         with contextlib.suppress(errors.Missing):
             self._transport.request("GET", _wire.path("/v1/locks", self._lock.name), cancel=self._stop)
+            if not listing.held:
+                _release(listing)
+                with contextlib.suppress(errors.Error):  # a failure affects only the listing
+                    listing._acquire(self._stop)
             self._started.set()
             return
         term = _Term(self._transport, self._path, self._lock.acquire().token, self._handlers)
         _log.info("the pager of %s is active", self.namespace)
         try:
+            _release(listing)
             while not self._stop.is_set():
                 self._lock.check()
                 with contextlib.suppress(errors.Unavailable, errors.Timeout, errors.Busy):
@@ -220,9 +228,13 @@ class Pager:
                     self._started.set()
         finally:
             term.drain()  # before the release, so that the handlers do not overlap with a successor's
-            with contextlib.suppress(errors.Error):  # then it expires
-                self._lock.release()
+            _release(self._lock)
             term.unwatch_all()
+
+
+def _release(lock: Lock) -> None:
+    with contextlib.suppress(errors.Error):  # then it expires
+        lock.release()
 
 
 class _Workers:
@@ -265,7 +277,7 @@ class _Term:
         self._query = {"token": token}
         self._handlers = handlers
         self._threads = _Workers(_THREADS)
-        self._slots = threading.Semaphore(2 * _THREADS)  # bounds the pool's queue if handlers hang
+        self._slots = threading.Semaphore(_THREADS + 32)  # bounds the pool's queue if handlers hang
         self._returned = threading.Condition()  # guards _running
         self._running: set[str] = set()  # the documents whose handler runs
         self._cursor = ""
@@ -298,21 +310,23 @@ class _Term:
 
     def _handle(self, handle: str, call: PagerCall) -> None:
         try:
-            if (body := self._decide(call)) is not None:
+            if (body := self._decide(handle, call)) is not None:
                 self._answer(handle, call, body)
         finally:
             self._slots.release()
 
-    def _decide(self, call: PagerCall) -> bytes | None:
+    def _decide(self, handle: str, call: PagerCall) -> bytes | None:
         """Wait for the document's previous handler, which the cluster does not do after a timeout or a failover."""
         with self._returned:
             left = call.deadline - time.monotonic()
             if left <= 0 or not self._returned.wait_for(lambda: call.document not in self._running, left):
                 return None
             self._running.add(call.document)
+        outside = pager_call.set(handle)
         try:
             return self._handlers.decide(call)
         finally:
+            pager_call.reset(outside)
             with self._returned:
                 self._running.remove(call.document)
                 self._returned.notify_all()
