@@ -10,6 +10,7 @@ import pytest
 
 import dmalloc
 from harness import PATIENCE, events_until, eventually
+from proxy import refusal
 
 LONG = 3600
 
@@ -211,15 +212,27 @@ def test_a_signal_ends_a_wait_for_a_lock(direct, name, alarm, monkeypatch):
         eventually(lambda: len(threads("dmalloc-lock")) == 1)  # the waiting request has ended
 
 
-def test_a_lock_is_released_if_its_response_is_interrupted(direct, proxied, proxy, name, alarm):
-    ended = threading.Event()
+def test_a_lock_is_released_if_it_is_won_after_the_interrupt(direct, proxied, proxy, name, alarm):
+    ordered, won = threading.Event(), []
 
-    def lose(request):
-        if request.method == "POST" and not ended.is_set():
-            ended.set()
+    def intercept(request):
+        """Let reads overtake the acquisition, as they can in a cluster."""
+        if request.method == "POST" and not ordered.is_set():
             alarm()
-            return eventually(lambda: proxy.requests[-1] is not request)
+            ordered.wait(PATIENCE)
+        elif request.method == "PUT":
+            ordered.set()
+            won.append(eventually(lambda: direct.lock_info(name)))
 
-    proxy.lose = lose
+    proxy.intercept = intercept
     pytest.raises(Alarm, proxied.lock(name, LONG).acquire)
+    eventually(lambda: won and direct.lock_info(name) is None)
+
+
+def test_ctrl_c_does_not_wait_for_an_outage(direct, proxied, proxy, name, monkeypatch):
+    monkeypatch.setattr(dmalloc.locks, "_GRACE", 0.1)
+    with pytest.raises(KeyboardInterrupt), proxied.lock(name, LONG):
+        proxy.intercept = lambda request: refusal(503, "unavailable")
+        raise KeyboardInterrupt
+    proxy.intercept = lambda request: None
     eventually(lambda: direct.lock_info(name) is None)

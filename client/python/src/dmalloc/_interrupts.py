@@ -116,8 +116,11 @@ class Task:
         _thread.start_new_thread(self._launch, ())  # unlike Thread.start, this is one step
 
     def _launch(self) -> None:
+        thread = threading.Thread(target=self._run, name=self._name, daemon=True)
+        # The main thread may collect the object, and would ignore an interrupt in the callback of this WeakSet.
+        getattr(threading, "_dangling", {thread}).discard(thread)
         try:
-            threading.Thread(target=self._run, name=self._name, daemon=True).start()
+            thread.start()
         except RuntimeError:  # the process cannot have another thread
             self._run()
 

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, TypeVar
 from . import _clock, _fork, _wire, transactions
 from ._interrupts import Flag, Task, after_with, guarded_exit, is_interrupt, suppress
 from ._transport import Key, Repeat, Transport, backoff, is_outage
-from .errors import Closed, Error, Fenced, InvalidArgument, LockLost, Missing, OutcomeUnknown, Taken, TooOld
+from .errors import Closed, Error, Fenced, InvalidArgument, LockLost, OutcomeUnknown, Taken, TooOld
 
 _T = TypeVar("_T")
 _log = logging.getLogger("dmalloc")
@@ -24,6 +24,7 @@ _POLL = 10.0  # a node that hangs during a long poll is noticed only after this 
 _RENEW = 1 / 3  # of the TTL
 _TRUST = 0.9  # of the TTL; the rest allows for clocks that run at different rates
 _CLOCK_CHECK = 1.0  # the longest sleep of a holder, because timers stop while the machine is suspended
+_UNUSED_TOKEN = (1 << 62) - 1  # the largest that a node accepts
 _GRACE = 2.0  # how long an interrupt waits for the release, because the program may be about to exit
 
 
@@ -264,10 +265,10 @@ class Lock:
         """Only repeating the request can tell for sure, but that would wait again if someone else holds the lock."""
         if hold.request is None or hold.request[0].first_sent is None:
             return False
-        try:
-            current = info(self._transport.json("GET", self._path))
-        except Missing:
-            return True  # the read may have overtaken the request
+        # A read could overtake the request. A renewal that fails is logged, and so ordered after it.
+        with contextlib.suppress(Fenced):
+            self._transport.json("PUT", self._path, {"token": str(_UNUSED_TOKEN)}, repeat=Repeat.SAFE)
+        current = info(self._transport.json("GET", self._path))  # Missing ends the undo
         others = [other.token for lock in self._registry.copy() if lock.name == self.name for other in lock._holds[:1]]
         return current.holder == hold.request[1]["holder"] and current.token not in others
 
@@ -323,6 +324,8 @@ class Lock:
     def __exit__(self, kind: type[BaseException] | None, *exception: object) -> None:
         if kind is None:
             self.release()
+        elif kind is KeyboardInterrupt and (hold := self._acquired()):
+            self._abandon(hold)  # Ctrl-C must not wait for the end of an outage
         else:
             with suppress(Error):  # it must not hide the caller's exception, and the lock expires anyway
                 self.release()
