@@ -11,7 +11,7 @@ const (
 	TableKeys     = 1       // the byte after the ID in users' keys; other values mark internal keys
 	MaxTables     = 256     // in a cluster: every node has a copy of the directory
 	MaxTableTypes = 16      // successive versions of a table's value type
-	MaxTableText  = 2048    // total bytes of a table's types
+	MaxTableText  = 16384   // total bytes of a table's types
 	MaxValue      = 1000000 // bytes of a value in its stored form
 	MaxOptions    = 1024    // bytes of a pager's options
 )

@@ -13,9 +13,19 @@ import (
 )
 
 const (
-	withTables  = 5
-	tableIDSize = 8
+	withTables     = 5
+	withWideTables = 7
+	tableIDSize    = 8
+	// narrowTableText is message.MaxTableText in the formats before withWideTables.
+	narrowTableText = 2048
 )
+
+func maxTableText(d *message.Directory) int {
+	if d.Format() < withWideTables {
+		return narrowTableText
+	}
+	return message.MaxTableText
+}
 
 // addTable creates a table, or gives an existing one a newer value type (DIRECTORY15).
 func addTable(d *message.Directory, data []byte) company.Result {
@@ -55,7 +65,7 @@ func addTable(d *message.Directory, data []byte) company.Result {
 	}
 	at, found := d.FindTable(req.Name)
 	if found {
-		return alterTable(&d.Tables[at], req, t)
+		return alterTable(d, &d.Tables[at], req, t)
 	}
 	if id, err := hex.DecodeString(req.ID); err != nil || len(id) != tableIDSize {
 		return refuse(message.InvalidArgument, "a table has an id of %d bytes, not %s", tableIDSize, message.Quote(req.ID))
@@ -66,8 +76,8 @@ func addTable(d *message.Directory, data []byte) company.Result {
 	if len(d.Tables) >= message.MaxTables {
 		return refuse(message.OutOfMemory, "the cluster has %d tables, as many as it can; remove one with kv drop TABLE", len(d.Tables))
 	}
-	if len(req.Types[0]) > message.MaxTableText {
-		return refuse(message.InvalidArgument, "the type has %d bytes, and at most %d are possible", len(req.Types[0]), message.MaxTableText)
+	if len(req.Types[0]) > maxTableText(d) {
+		return refuse(message.InvalidArgument, "the type has %d bytes, and at most %d are possible", len(req.Types[0]), maxTableText(d))
 	}
 	if t.IsDocument() && req.Pager == nil {
 		req.Pager = &message.Pager{Kind: message.PagerKinds()[0]}
@@ -82,7 +92,7 @@ func addTable(d *message.Directory, data []byte) company.Result {
 }
 
 // alterTable gives a table a newer value type or another pager.
-func alterTable(x *message.Table, req message.Table, t *table.Type) company.Result {
+func alterTable(d *message.Directory, x *message.Table, req message.Table, t *table.Type) company.Result {
 	last := x.Types[len(x.Types)-1]
 	if req.Key != x.Key {
 		return refuse(message.Taken, "the table %s is there with keys of the kind %s, which cannot change; choose another name, or remove it with kv drop %s", x.Name, x.Key, x.Name)
@@ -104,8 +114,8 @@ func alterTable(x *message.Table, req message.Table, t *table.Type) company.Resu
 	for _, b := range x.Types {
 		size += len(b)
 	}
-	if len(x.Types) >= message.MaxTableTypes || size > message.MaxTableText {
-		return refuse(message.OutOfMemory, "the table %s has had %d types, and there is room for %d, with %d bytes in all; make another table", x.Name, len(x.Types), message.MaxTableTypes, message.MaxTableText)
+	if len(x.Types) >= message.MaxTableTypes || size > maxTableText(d) {
+		return refuse(message.OutOfMemory, "the table %s has had %d types, and there is room for %d, with %d bytes in all; make another table", x.Name, len(x.Types), message.MaxTableTypes, maxTableText(d))
 	}
 	x.Types = append(slices.Clone(x.Types), req.Types[0])
 	return company.Result{}
