@@ -12,4 +12,5 @@ type (
 	ImportOptions  = transfer.ImportOptions
 	Imported       = transfer.Imported
 	ImportQuestion = transfer.Question
+	ImportReading  = transfer.Reading
 )

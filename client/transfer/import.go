@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"reflect"
 	"time"
 
 	"dmalloc/client/internal/idempotency"
@@ -26,14 +27,26 @@ type (
 	Question = tablefile.Question
 	// Choice is a possible answer to a Question.
 	Choice = tablefile.Choice
+	// Reading is what an import has decided about its file.
+	Reading = tablefile.Reading
 )
 
-// ImportOptions configures an import. The zero value is valid.
+// RowNumber in ImportOptions.Key numbers the rows from 1, for a file in which no column is unique.
+const RowNumber = tablefile.RowNumber
+
+// ImportOptions configures an import. The zero value is valid, and detects how the file is written.
 type ImportOptions struct {
 	Create   bool     // if the table does not exist, create it with types that fit the file
-	Key      []string // the columns that hold the key, if they do not have the table's names for it
+	Key      []string // the columns that hold the key, if they do not have the table's names for it, or RowNumber
 	Decimal  string   // the decimal mark of numbers in CSV: "point" or "comma"
 	Encoding string   // the encoding of a file that is not Unicode, such as "windows-1252"
+	Expires  string   // the column that holds deadlines, or "none"
+
+	Delimiter string   // "comma", "semicolon", "tab", "pipe", "space" or a character
+	Quote     string   // "double", "single", "backslash" (double quotes, with \" inside them) or "none"
+	Header    string   // the number of the header's line, such as "1", or "none"
+	Comment   string   // the text with which comment lines begin, or "none"
+	Null      []string // the cells that mean a missing value, such as "NA"
 
 	// Ask returns the value of the option that a question names. Without it, the import fails with the question.
 	Ask      func(*Question) (string, error)
@@ -43,10 +56,13 @@ type ImportOptions struct {
 
 // Imported describes an import.
 type Imported struct {
-	Keys    uint64         `json:"keys"`              // the keys or documents that were written
-	Expired uint64         `json:"expired"`           // the rows that were skipped because their deadline had passed
-	Created *message.Table `json:"created,omitempty"` // the table, if the import created it
-	Notes   []string       `json:"notes,omitempty"`   // how the file was understood, where that was not obvious
+	Keys      uint64         `json:"keys"`              // the keys or documents that were written
+	Expired   uint64         `json:"expired"`           // the rows that were skipped because their deadline had passed
+	Skipped   uint64         `json:"skipped"`           // the lines that are neither rows nor the header: titles, comments and blank lines
+	Converted uint64         `json:"converted"`         // the cells that were not stored as they are written, such as 1,000 or a null marker
+	Reading   Reading        `json:"reading,omitzero"`  // zero for an empty file
+	Created   *message.Table `json:"created,omitempty"` // the table, if the import created it
+	Notes     []string       `json:"notes,omitempty"`   // why lines were skipped and cells converted, and what else may surprise
 }
 
 // ImportTable sets keys of a table, or documents of a namespace, to the rows of a CSV or JSON Lines file. Other keys stay as they are.
@@ -65,13 +81,16 @@ func (tc TransferClient) ImportTable(ctx context.Context, name string, r io.Read
 	}
 	o.Timeout, o.Progress = cmp.Or(o.Timeout, defaultTimeout), orIgnore(o.Progress)
 	im := &importer{TransferClient: tc, ctx: ctx, name: name, options: o, source: source{ctx: ctx, progress: o.Progress},
-		file: tablefile.Options{Encoding: o.Encoding, Decimal: o.Decimal}}
+		file: tablefile.Options{Encoding: o.Encoding, Decimal: o.Decimal, Expires: o.Expires, Delimiter: o.Delimiter, Quote: o.Quote, Header: o.Header, Comment: o.Comment}}
 	im.sorter.Account = spool.NewAccount(ctx)
 	im.source.copy.Account = im.sorter.Account
 	defer im.source.copy.Close()
 	defer im.sorter.Close()
 	if len(o.Key) > 0 {
 		im.file.Key = o.Key
+	}
+	if len(o.Null) > 0 {
+		im.file.Null = o.Null
 	}
 	if err := im.file.Check(); err != nil {
 		return Imported{}, err
@@ -185,7 +204,7 @@ func (im *importer) unchanged(err error) error {
 func (e unchangedError) Error() string { return "nothing was imported: " + e.error.Error() }
 func (e unchangedError) Unwrap() error { return e.error }
 
-// checkWithAnswers checks the file again after each question that gets an answer. An answered option raises no further question.
+// checkWithAnswers checks the file again after each question that gets an answer. An answer that changes nothing ends it.
 func (im *importer) checkWithAnswers() error {
 	for {
 		err := im.check()
@@ -200,12 +219,10 @@ func (im *importer) checkWithAnswers() error {
 			}
 		}
 		answered := q.Answer(im.file, answer)
-		if answered.Decimal == im.file.Decimal && answered.Encoding == im.file.Encoding {
+		if reflect.DeepEqual(answered, im.file) {
 			return q
 		}
-		if im.file = answered; im.file.Check() != nil {
-			return im.file.Check()
-		}
+		im.file = answered
 	}
 }
 
@@ -213,14 +230,18 @@ func (im *importer) checkWithAnswers() error {
 func (im *importer) check() error {
 	im.sorter.Close()
 	im.rows, im.deadlines, im.result = 0, false, Imported{}
-	schema, options, err := im.fileSchema()
+	file, err := tablefile.Open(im.source.pass, im.file)
+	if err != nil {
+		return err
+	}
+	schema, err := im.fileSchema(file)
 	if err != nil {
 		return err
 	}
 	var head []byte
 	var size uint64
 	now := time.Now().UnixMilli()
-	notes, err := tablefile.Read(im.source.pass("checking the file"), schema, options, func(r tablefile.Row) error {
+	report, err := file.Read(schema, func(r tablefile.Row) error {
 		if r.Deadline > message.LastDeadline {
 			return message.Errorf(message.InvalidArgument, "line %d: the deadline is after the year %d; leave it empty if the key should not expire", r.Line, time.UnixMilli(message.LastDeadline).UTC().Year()-1)
 		}
@@ -237,31 +258,31 @@ func (im *importer) check() error {
 	if err != nil {
 		return err
 	}
-	if im.result.Notes = append(im.result.Notes, notes...); size == 0 {
+	im.result = Imported{Skipped: report.Skipped, Converted: report.Converted, Reading: report.Reading, Notes: report.Notes}
+	if size == 0 {
 		im.result.Notes = append(im.result.Notes, "the file has no rows")
 	}
-	return im.findDuplicates(schema.Key)
+	return im.findDuplicates(file, schema.Key)
 }
 
 // fileSchema returns the table's schema, or infers one if the table does not exist yet.
-func (im *importer) fileSchema() (s tablefile.Schema, o tablefile.Options, err error) {
-	if o = im.file; im.schema != nil {
-		return fileSchema(im.schema), o, nil
+func (im *importer) fileSchema(file *tablefile.File) (s tablefile.Schema, err error) {
+	if im.schema != nil {
+		return fileSchema(im.schema), nil
 	}
-	d, err := tablefile.Infer(im.source.pass("inferring the types"), o)
+	d, err := file.Infer()
 	if err != nil {
-		return s, o, err
+		return s, err
 	}
-	im.definition, o.Key = message.Table{Name: im.name, Key: d.Keys, Types: []json.RawMessage{d.Type}}, d.KeyColumns
-	im.result.Notes = d.Notes
+	im.definition = message.Table{Name: im.name, Key: d.Keys, Types: []json.RawMessage{d.Type}}
 	if s.Key, err = table.ParseKey(d.Keys); err == nil {
 		s.Type, err = table.ParseType(d.Type)
 	}
-	return s, o, err
+	return s, err
 }
 
 // findDuplicates reports the first line that repeats a key. In a content-addressed table such a line is equal, and does no harm.
-func (im *importer) findDuplicates(key table.Key) error {
+func (im *importer) findDuplicates(file *tablefile.File, key table.Key) error {
 	var previous, duplicate tablefile.Row
 	var original int
 	var p pacer
@@ -283,8 +304,15 @@ func (im *importer) findDuplicates(key table.Key) error {
 		return err
 	}
 	text, _ := key.Text(duplicate.Key)
-	return message.Errorf(message.InvalidArgument, "%s: the key %s also appears on line %d; remove one of the two rows",
-		tablefile.Position(duplicate.Line, duplicate.Column), message.Quote(text), original)
+	problem := fmt.Sprintf("%s: the key %s also appears on line %d", tablefile.Position(duplicate.Line, duplicate.Column), message.Quote(text), original)
+	if im.schema == nil {
+		return file.KeyQuestion(problem)
+	}
+	advice := "remove one of the two rows"
+	if im.schema.Pager == nil {
+		advice = `name the columns that tell the rows apart with the option "key", in a new table if the key needs more columns, or ` + advice
+	}
+	return message.Errorf(message.InvalidArgument, "%s; %s", problem, advice)
 }
 
 // prepare makes sure that the cluster can take the rows, and creates the table.

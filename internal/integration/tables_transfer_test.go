@@ -77,6 +77,32 @@ func TestImportAndExport(t *testing.T) {
 			}
 		})
 
+		step(t, "options and report over HTTP", func(t *testing.T) {
+			const file = " -- stock\nBath:'2020':NA\nBath:2021:5.0\n"
+			const path = "POST /v1/import/stock?create=true&delimiter=:&quote=single&header=none&comment=--&null=NA&expires=none"
+			if w := a.Send(1, path+file); w.Code != 400 || !strings.Contains(w.Body.String(), "set the parameter key to column1,column2 for") {
+				t.Errorf("%d %s", w.Code, w.Body)
+			}
+			const want = `"skipped":1,"converted":2,"reading":{"format":"csv","delimiter":":","quote":"single","header":"none","decimal":"point","key":["@row"]}`
+			if got := a.Do(t, path+"&key=@row"+file); !strings.Contains(got, want) {
+				t.Error(got)
+			}
+			if got := export(t, ctx, h, "stock", ""); got != "row,column1,column2,column3\n1,Bath,2020,\n2,Bath,2021,5\n" {
+				t.Error(got)
+			}
+		})
+
+		step(t, "hundreds of columns", func(t *testing.T) {
+			header := "key"
+			for i := range 400 {
+				header += fmt.Sprintf(",measurement_%03d", i)
+			}
+			file := header + "\na" + strings.Repeat(",1", 400) + "\n"
+			if _, err := load("wide", file, create); err != nil || export(t, ctx, h, "wide", "") != file {
+				t.Errorf("the export differs from the imported file: %v", err)
+			}
+		})
+
 		step(t, "many batches", func(t *testing.T) {
 			file := numbered(10_000, strings.Repeat("x", 100)) // more than fits into memory before the spool needs a file
 			if x, err := load("many", file, create); err != nil || x.Keys != 10_000 || x.Created == nil {
@@ -107,7 +133,7 @@ func TestImportAndExport(t *testing.T) {
 
 		step(t, "questions and expired rows", func(t *testing.T) {
 			var asked []string
-			o := client.ImportOptions{Create: true, Ask: func(q *client.ImportQuestion) (string, error) {
+			o := client.ImportOptions{Create: true, Expires: "expires", Ask: func(q *client.ImportQuestion) (string, error) {
 				asked = append(asked, q.Option)
 				return map[string]string{"encoding": "latin1", "decimal": "comma"}[q.Option], nil
 			}}
@@ -247,7 +273,7 @@ func TestImportIntoFullHeapOfOldFormat(t *testing.T) {
 		load := func(file string) (client.Imported, error) {
 			return h.ImportTable(ctx, "t", strings.NewReader(file), client.ImportOptions{Create: true})
 		}
-		_, err := load("key,value,expires\na,x,2200-01-01T00:00:00Z\n")
+		_, err := load("key,value,expires\na,x,2200-01-01T00:00:00.000Z\n")
 		wantError(t, err, message.Unsupported, "upgrade")
 
 		capacity := testcluster.Must[*message.Directory](t)(h.Directory(ctx)).Company(1).Capacity

@@ -39,7 +39,7 @@ func kvForms() []repl.Subcommand {
 		{"watch TABLE [KEY] [--prefix PREFIX] [--for DURATION]", "print keys and their changes", repl.NoChange, watchKeys},
 		{"unwatch [TABLE]", "stop watching keys", repl.NoChange, unwatchKeys},
 		{"export TABLE FILE [--format csv|jsonl] [--snapshot SNAPSHOT]", "write a table to a CSV or JSON Lines file", repl.NoChange, keyed.ExportTable},
-		{"import TABLE FILE [--create] [--key COLUMNS] [--decimal point|comma] [--encoding ENCODING]", "set keys from a CSV or JSON Lines file", repl.Unprovable, keyed.ImportTable},
+		{"import TABLE FILE [--create] [--key COLUMNS] [--expires COLUMN] [--encoding ENCODING] [CSV...]", "set keys from a CSV or JSON Lines file", repl.Unprovable, keyed.ImportTable},
 		{"inspect TABLE KEY", "show a key's type, version, size and owners", repl.NoChange, inspectKey},
 		{"drop TABLE [--yes]", "delete a table and all its keys", repl.Unprovable, dropTable},
 		{"gc TABLE", "delete the leftovers of failed uploads", repl.Unprovable, collectGarbage},

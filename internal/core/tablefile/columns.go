@@ -70,6 +70,48 @@ func columnsOf(s Schema) []column {
 	return slices.Concat(keys, values, []column{{name: unique(deadlineName), role: deadline, optional: true}})
 }
 
+// uniqueNames returns a valid field name for each column. One without a name is called column1, column2 and so on by its position,
+// and a repeated name gets _2, _3 and so on.
+func uniqueNames(names []string) []string {
+	unique, taken, given := make([]string, len(names)), map[string]int{}, map[string]bool{}
+	for i, name := range names {
+		unique[i] = strings.TrimRightFunc(strings.TrimSpace(name), func(r rune) bool { return r == '?' || unicode.IsSpace(r) }) // ? marks an optional field
+		given[unique[i]] = true
+	}
+	for i, base := range unique {
+		own := base != "" && base != "*"
+		if !own {
+			base = "column" + strconv.Itoa(i+1)
+		}
+		name := base
+		for n := max(taken[base], 1); taken[name] > 0 || given[name] && (!own || name != base); {
+			n++
+			if name = base + "_" + strconv.Itoa(n); own {
+				taken[base] = n
+			}
+		}
+		unique[i], taken[name] = name, 1
+	}
+	return unique
+}
+
+// namesFor gives a header the names that Infer would, where the table or the key has them. The file that has created a table can
+// therefore be imported again.
+func namesFor(names []string, columns []column, key []string) []string {
+	known, seen := map[string]bool{}, map[string]bool{}
+	for _, c := range columns {
+		known[c.name] = true
+	}
+	all := uniqueNames(names)
+	for i, name := range names {
+		if !known[all[i]] && !slices.Contains(key, all[i]) || known[name] && !seen[name] {
+			all[i] = name
+		}
+		seen[name] = true
+	}
+	return all
+}
+
 func exactly(name string) string { return name }
 
 func loosely(name string) string { return strings.ToLower(norm.NFC.String(strings.TrimSpace(name))) }
@@ -106,29 +148,43 @@ type layout struct {
 }
 
 // matchHeader finds a table's columns in a header. The layout counts the matches even if there is an error.
-func matchHeader(header []string, line int, s Schema, key []string) (*layout, error) {
-	l := &layout{columns: columnsOf(s), used: make([]bool, len(header))}
+func matchHeader(header []string, line int, s Schema, o Options) (*layout, error) {
+	l, key := &layout{columns: columnsOf(s), used: make([]bool, len(header))}, o.Key
 	l.at = slices.Repeat([]int{-1}, len(l.columns))
-	for i, name := range key {
-		l.columns[i].name, l.columns[i].optional = name, false
-		if l.at[i] = findName(header, name); l.at[i] >= 0 {
+	named := make([]bool, len(l.columns)) // by an option
+	name := func(i int, name string, absent bool) {
+		l.columns[i].name, l.columns[i].optional, named[i] = name, absent || l.columns[i].role == deadline, true
+		if at := findName(header, name); at >= 0 && !absent {
+			l.at[i] = at
 			l.matches++
 		}
 	}
-	for _, spell := range spellings {
-		l.matchBy(spell, header, len(key))
+	for i := range key {
+		name(i, key[i], numbersRows(key))
 	}
-	for _, at := range l.at[:len(key)] { // last, because a field may share its cell with the key
-		if at >= 0 {
+	last := len(l.columns) - 1
+	if o.Expires != "" {
+		name(last, o.Expires, o.Expires == None)
+	} else if at := findName(header, l.columns[last].name); at >= 0 && slices.Contains(l.at, at) { // a key that is called expires
+		name(last, None, true)
+	}
+	for _, spell := range spellings {
+		l.matchBy(spell, header, named)
+	}
+	for i, at := range l.at { // last, because a field may share its cell with the key or the deadline
+		if named[i] && at >= 0 {
 			l.used[at] = true
 		}
+	}
+	if len(header) == 1 && o.csv().HeaderLine() > 0 { // the user's word stands in for a name that matches
+		l.matches = 1
 	}
 	l.matchRest(header, s, key)
 	if unknown := l.unknown(header); unknown != nil {
 		return l, l.unknownError(header, line, unknown, l.mayBeKey(unknown[0], s, key))
 	}
 	for i, c := range l.columns {
-		if l.at[i] < 0 && !c.optional {
+		if l.at[i] < 0 && (!c.optional || i == last && o.Expires != "" && o.Expires != None) {
 			hint := "add it"
 			if c.role == keyPart && key == nil {
 				hint = "add it, or name the column that holds the key with the option \"key\""
@@ -139,11 +195,11 @@ func matchHeader(header []string, line int, s Schema, key []string) (*layout, er
 	return l, nil
 }
 
-// matchBy assigns the free cells whose spelling fits exactly one free column. It leaves out the first skip columns.
-func (l *layout) matchBy(spell func(string) string, header []string, skip int) {
+// matchBy assigns the free cells whose spelling fits exactly one free column. It leaves out the columns to skip.
+func (l *layout) matchBy(spell func(string) string, header []string, skip []bool) {
 	free := map[string][]int{}
-	for i := skip; i < len(l.columns); i++ {
-		if name := spell(l.columns[i].name); l.at[i] < 0 && name != "" {
+	for i := range l.columns {
+		if name := spell(l.columns[i].name); l.at[i] < 0 && !skip[i] && name != "" {
 			free[name] = append(free[name], i)
 		}
 	}
@@ -198,6 +254,9 @@ func (l *layout) unknownError(header []string, line int, unknown []int, firstMay
 
 // matchRest assigns the only unknown cell to a column that the table gives no name: the first cell to the key, or else any to the value.
 func (l *layout) matchRest(header []string, s Schema, key []string) {
+	if l.matches > 0 && header[0] == "" && l.mayBeKey(0, s, key) && l.unknown(header) == nil { // the index of pandas or R
+		header[0], l.at[0], l.used[0] = "column1", 0, true
+	}
 	unknown := l.unknown(header)
 	if l.matches == 0 || len(unknown) != 1 {
 		return
@@ -222,6 +281,9 @@ func (l *layout) names() string {
 
 // checkKeyOption refuses an option that names more or fewer columns than the key has.
 func checkKeyOption(s Schema, key []string) error {
+	if numbersRows(key) && (len(s.Key.Columns) != 1 || s.Key.Columns[0].Type == "bytes") {
+		return invalid("row numbers need a table with the key type int or text, not %s", s.Key)
+	}
 	if want := max(len(s.Key.Columns), 1); key != nil && len(key) != want {
 		return invalid("the option \"key\" names %d columns, but the table's key has %d (%s)", len(key), want, s.Key)
 	}

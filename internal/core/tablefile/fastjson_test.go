@@ -32,7 +32,8 @@ func BenchmarkFile(b *testing.B) {
 		file := write(b, format, s, rows)
 		b.Run("read/"+format, func(b *testing.B) {
 			for b.Loop() {
-				if _, err := Read(strings.NewReader(file), s, Options{}, func(Row) error { return nil }); err != nil {
+				f, _ := Open(sourceOf(file), Options{})
+				if _, err := f.Read(s, func(Row) error { return nil }); err != nil {
 					b.Fatal(err)
 				}
 			}

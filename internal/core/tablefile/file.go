@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/core/csvtext"
 	"dmalloc/internal/core/table"
 	"dmalloc/message"
 )
@@ -21,6 +22,9 @@ const (
 
 // MaxRow is the size limit of one row of a file, in bytes. The largest value can grow to about half of it as text.
 const MaxRow = 16 << 20
+
+// keyLimit is the size limit of an encoded key.
+const keyLimit = message.MaxKey - message.TableID - 1
 
 // Schema is the key type and the value type of a table.
 type Schema struct {
@@ -36,70 +40,48 @@ type Row struct {
 	Line, Column int // where Read found the key; Column is 0 in JSON Lines
 }
 
-// Options says what a file does not say about itself.
-type Options struct {
-	Key      []string // the columns or members that hold the key
-	Encoding string   // such as windows-1252; a byte-order mark takes precedence
-	Decimal  string   // the decimal mark: Point or Comma
+// Source returns a reader from the beginning of a file. doing names the pass, for reports of progress.
+type Source func(doing string) io.Reader
+
+// File is a CSV or JSON Lines file that is being imported. Each of its methods reads it from the beginning.
+type File struct {
+	source  Source
+	options Options         // Infer fills in Key and Expires
+	start   *input          // only its sample is used
+	header  *csvtext.Header // the one that Infer has found
+	notes   []string
 }
 
-// Check refuses unknown option values.
-func (o Options) Check() error {
-	if o.Decimal != "" && o.Decimal != Point && o.Decimal != Comma {
-		return invalid("invalid decimal mark %s: expected %s or %s", message.Quote(o.Decimal), Point, Comma)
-	}
-	_, err := lookUpEncoding(o.Encoding)
-	return err
-}
-
-// Question is the error of a file that can be read in more than one way (TABLEFILE3).
-type Question struct {
-	Problem string   // names the line and the value
-	Option  string   // the option that resolves it: "decimal" or "encoding"
-	Choices []Choice // likely values of the option
-	Evident string   // the choice that the rest of the file proves, or ""
-}
-
-// Choice is a possible answer to a Question.
-type Choice struct {
-	Value   string // of the option
-	Meaning string // what the text in question then means
-}
-
-func (q *Question) Error() string {
-	all := make([]string, len(q.Choices))
-	for i, c := range q.Choices {
-		all[i] = fmt.Sprintf("%s for %s", c.Value, c.Meaning)
-	}
-	return fmt.Sprintf("%s; set the option %q to %s", q.Problem, q.Option, strings.Join(all, ", or "))
-}
-
-// Unwrap gives a Question the code InvalidArgument.
-func (q *Question) Unwrap() error { return invalid("%s", q.Error()) }
-
-// Answer returns o with the option of the question set to value.
-func (q *Question) Answer(o Options, value string) Options {
-	if q.Option == "decimal" {
-		o.Decimal = value
-	} else {
-		o.Encoding = value
-	}
-	return o
-}
-
-// Read calls f with each row of a file, which it recognizes as CSV or JSON Lines. It stops at the first error. The rows are valid
-// only if it returns nil, because a later row can cast doubt on an earlier one. notes tell the user how the file was understood.
-func Read(r io.Reader, s Schema, o Options, f func(Row) error) (notes []string, err error) {
-	in, err := open(r, o)
-	switch {
-	case err != nil || in.empty:
+// Open recognizes the format of a file.
+func Open(source Source, o Options) (*File, error) {
+	if err := o.Check(); err != nil {
 		return nil, err
-	case in.format == JSONLines:
-		return nil, readJSONLines(in, s, o, f)
-	case s.Type.IsDocument():
-		return nil, invalid("line 1: expected a JSON object; documents can be imported only from JSON Lines, with one document on each line")
 	}
-	return readCSV(in, s, o, f)
+	in, err := open(source("reading the file"), o)
+	if err != nil {
+		return nil, err
+	}
+	if in.format == JSONLines && (o.Null != nil || o.Comment != "") {
+		return nil, invalid(`the file is JSON Lines, but the option "null" and the option "comment" apply only to CSV`)
+	}
+	return &File{source: source, options: o, start: in}, nil
+}
+
+// Read calls each with each row, and stops at the first error. The rows are valid only if it returns nil, because a later row can
+// cast doubt on an earlier one.
+func (f *File) Read(s Schema, each func(Row) error) (Report, error) {
+	if err := checkKeyOption(s, f.options.Key); err != nil {
+		return Report{}, err
+	}
+	switch {
+	case f.start.empty:
+		return Report{}, nil
+	case f.start.format == JSONLines:
+		return f.readJSONLines(s, each)
+	case s.Type.IsDocument():
+		return Report{}, invalid("line 1: expected a JSON object; documents can be imported only from JSON Lines, with one document on each line")
+	}
+	return f.readCSV(s, each)
 }
 
 // Writer writes rows to a file.
@@ -170,7 +152,6 @@ func Position(line, column int) string {
 
 // complete checks the sizes of a row, and derives or verifies the key of a content-addressed value.
 func (r *Row) complete(s Schema) error {
-	const keyLimit = message.MaxKey - message.TableID - 1
 	if len(r.Value) > message.MaxValue {
 		return invalid("%s: the value is %d bytes, but the limit is %d", Position(r.Line, 0), len(r.Value), message.MaxValue)
 	}
@@ -187,8 +168,19 @@ func (r *Row) complete(s Schema) error {
 	return nil
 }
 
+const deadlineLayout = "2006-01-02T15:04:05.000Z"
+
 func appendDeadline(b []byte, ms int64) []byte {
-	return time.UnixMilli(ms).UTC().AppendFormat(b, "2006-01-02T15:04:05.000Z")
+	return time.UnixMilli(ms).UTC().AppendFormat(b, deadlineLayout)
+}
+
+// isExportedDeadline reports whether s is a time exactly as a Writer writes it.
+func isExportedDeadline(s string) bool {
+	if len(s) != len(deadlineLayout) {
+		return false
+	}
+	_, err := time.ParseInLocation(deadlineLayout, s, time.UTC)
+	return err == nil
 }
 
 // parseDeadline requires a time zone, because the file may come from anywhere.

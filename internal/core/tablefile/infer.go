@@ -2,62 +2,88 @@ package tablefile
 
 import (
 	"encoding/json"
-	"errors"
-	"io"
+	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"dmalloc/internal/core/csvtext"
 	"dmalloc/internal/core/table"
 	"dmalloc/message"
 )
 
 // Definition is a table that fits a file.
 type Definition struct {
-	Keys       string          // the key type
-	Type       json.RawMessage // the value type
-	KeyColumns []string        // the value of Options.Key for reading the file
-	Notes      []string        // explain types that may surprise
+	Keys string          // the key type
+	Type json.RawMessage // the value type
 }
 
-// Infer reads a whole file, and returns the definition of a table that can hold it. A column gets a type other than text only if
-// all its cells keep their meaning in that type.
-func Infer(r io.Reader, o Options) (Definition, error) {
-	in, err := open(r, o)
+// rowNumberKey is the key type for RowNumber.
+const rowNumberKey = "row:int"
+
+// Infer reads the whole file, and returns the definition of a table that can hold it. Read then uses the same header and key.
+func (f *File) Infer() (Definition, error) {
 	switch {
-	case err != nil:
-		return Definition{}, err
-	case in.empty:
+	case f.start.empty:
 		return Definition{}, invalid("cannot create a table from an empty file; add a header")
-	case in.format == JSONLines:
-		return inferJSONLines(in, o)
+	case f.start.format == JSONLines:
+		return f.inferJSONLines()
 	}
-	return inferCSV(in, o)
+	return f.inferCSV()
 }
 
 // inferJSONLines gives the values the type any, because JSON values carry their own types.
-func inferJSONLines(in *input, o Options) (Definition, error) {
+func (f *File) inferJSONLines() (Definition, error) {
+	o, d := &f.options, Definition{Keys: rowNumberKey, Type: json.RawMessage(`"any"`)}
+	if numbersRows(o.Key) {
+		return d, nil
+	}
 	names := o.Key
 	if names == nil {
 		names = []string{keyName}
 	}
 	types := slices.Repeat([]string{"int"}, len(names))
-	err := in.eachLine(func(line []byte, number int) error {
+	flat := true // every object has a member that an export cannot have
+	var keyless string
+	var foreign int // the first line with a deadline that no export has written
+	err := f.eachLine("inferring the types", new(counts), func(line []byte, number int) error {
 		object, err := parseObject(line, number)
 		for i, name := range names {
 			if n, ok := object[name].(json.Number); !ok || !isInt64(string(n)) {
 				types[i] = "text"
 			}
+			if object[name] == nil && keyless == "" {
+				keyless = fmt.Sprintf("line %d: the member %s is missing", number, message.Quote(name))
+			}
+		}
+		flat = flat && slices.ContainsFunc(unknownMembers(object), func(name string) bool { return !isTimeToLive(name) })
+		if _, wrapped := object[valueName]; wrapped && foreign == 0 && object[deadlineName] != nil && !isExportedDeadline(fmt.Sprint(object[deadlineName])) {
+			foreign = number
 		}
 		return err
 	})
-	return Definition{Keys: keyType(names, types), Type: json.RawMessage(`"any"`), KeyColumns: o.Key}, err
+	switch {
+	case err != nil:
+		return d, err
+	case keyless != "":
+		return d, f.KeyQuestion(keyless)
+	case flat:
+		o.Key = names
+	case foreign != 0 && o.Key == nil && o.Expires == "":
+		return d, invalid(`line %d: the member "expires" may be data or a deadline; set the option "key" to key to store each whole object as a value, `+
+			`or set the option "expires" to expires to delete the keys at those times`, foreign)
+	}
+	d.Keys = keyType(names, types)
+	return d, nil
 }
 
 func isInt64(s string) bool {
+	if !csvtext.IsPlainInteger(s) {
+		return false
+	}
 	_, err := strconv.ParseInt(s, 10, 64)
-	return err == nil && isPlainInteger(s)
+	return err == nil
 }
 
 // keyType names the key's columns as the file does, where the rules for names allow that.
@@ -71,147 +97,146 @@ func keyType(names, types []string) string {
 	return strings.Join(parts, ",")
 }
 
-// evidence is what the cells of one column have in common.
-type evidence struct {
-	cells, blanks           int
-	plainInts, ints, floats int // cells that fit each type
-	bools                   int
-	numbers                 numbers
-	words                   int    // cells that do not even look like numbers
-	firstWord               string // describes the first of them
-	firstNegative           string // describes the first cell like (35) or 35-
-	firstJSON               string // describes the first cell that is a JSON string, list or object
+// inference is a CSV file for which a table is being defined.
+type inference struct {
+	csvtext.Header
+	columns  []evidence
+	key      []int
+	deadline int // the column of the deadlines, or -1
 }
 
-// identifier matches codes that look like numbers, but would not survive as one: 007, +4930123, 12E3, 10.100.200.123, 555 123 456.
-var identifier = regexp.MustCompile(`^[-−]?0[0-9]|^\+|^-0$|[eE][0-9]|^[0-9]+(\.[012][0-9]{2}){3}$|^[0-9]+( [0-9]+)+$`)
-
-var floatType, _ = table.ParseType([]byte("float"))
-
-func (e *evidence) add(cell string, where func() string) {
-	if isBlank(cell) {
-		e.blanks++
-		return
+func (f *File) inferCSV() (d Definition, err error) {
+	x := inference{deadline: -1}
+	if x.Header, err = f.locate(f.start.guessHeader); err != nil {
+		return d, err
 	}
-	seen := e.cells
-	e.cells++
-	written := strings.TrimSpace(cell)
-	s := usualNotation(written)
-	if e.firstNegative == "" && (written[0] == '(' || strings.HasSuffix(written, "-")) {
-		e.firstNegative = where() + ": " + message.Quote(written)
-	}
-	if isInt64(s) {
-		if e.ints++; s == written {
-			e.plainInts++
-		}
-		if len(s) <= 15 {
-			e.floats++
-		}
-		return
-	}
-	if !isNumeric(s) {
-		if e.words++; e.words == 1 {
-			e.firstWord = where() + ": " + message.Quote(written)
-		}
-	}
-	if e.firstJSON == "" && strings.ContainsAny(written[:1], `{["`) && json.Valid([]byte(written)) {
-		e.firstJSON = where()
-	}
-	if strings.EqualFold(s, "true") || strings.EqualFold(s, "false") {
-		e.bools++
-	}
-	if e.ints < seen && e.floats < seen || isPlainInteger(s) || identifier.MatchString(s) {
-		return
-	}
-	if e.numbers.commaFile && e.numbers.mark == "" && readNumber(s, ".") == "" { // "1,2" may be a list
-		return
-	}
-	if n := e.numbers.read(s, true, where); n != "" {
-		if isInt64(n) {
-			e.ints++
-		}
-		if _, err := floatType.Import(json.Number(n)); err == nil {
-			e.floats++
-		}
-	}
-}
-
-func (e *evidence) kind() string {
-	switch e.cells {
-	case 0:
-	case e.bools:
-		return "bool"
-	case e.ints:
-		return "int"
-	case e.floats:
-		return "float"
-	}
-	return "text"
-}
-
-// note explains a type that the user may not expect, or returns "".
-func (e *evidence) note() string {
-	switch kind := e.kind(); {
-	case kind != "text" && e.firstNegative != "":
-		return e.firstNegative + " was read as a negative number"
-	case e.firstJSON != "": // as in the export of a list or of the type any, but text can look the same
-		return e.firstJSON + ": the cell looks like JSON, but the whole column was imported as text; to keep JSON values, import into a table that has the type any for it"
-	case e.words > 0 && 2*e.words <= e.cells:
-		return e.firstWord + " is not a number, so the whole column has the type text"
-	}
-	return ""
-}
-
-func inferCSV(in *input, o Options) (d Definition, err error) {
-	header, err := in.guessHeader()
+	written, o := x.Names, &f.options
+	x.Names = uniqueNames(written)
+	x.columns = slices.Repeat([]evidence{{numbers: newNumbers(*o, x.Header)}}, len(x.Names))
+	r, err := f.records(x.Header, "inferring the types")
 	if err != nil {
 		return d, err
 	}
-	key, err := findKeyColumns(header, o.Key)
+	err = r.each(func() error {
+		for i := range x.columns {
+			x.columns[i].add(r.cell(i), r.isNull(i), func() string { return r.where(i) })
+		}
+		return nil
+	})
 	if err != nil {
 		return d, err
 	}
-	all := numbers{mark: o.Decimal, commaFile: header.delimiter == ','}
-	columns := slices.Repeat([]evidence{{numbers: all}}, len(header.cells))
-	for r := in.records(header); ; {
-		if err := r.next(); errors.Is(err, io.EOF) {
-			break
-		} else if err != nil {
-			return d, err
-		}
-		for i := range columns {
-			cell := ""
-			if i < len(r.cells) {
-				cell = r.cells[i]
-			}
-			columns[i].add(cell, func() string { return r.where(i) })
+	var renamed tally
+	for i, e := range x.columns {
+		if written[i] == "" && e.cells+e.nulls == 0 {
+			x.Names[i] = ""
+		} else if x.Line > 0 && x.Names[i] != strings.TrimSpace(written[i]) {
+			renamed.add("unnamed, repeated or not a valid field name", func() string {
+				return fmt.Sprintf("column %d: %s became %s", i+1, message.Quote(written[i]), message.Quote(x.Names[i]))
+			})
 		}
 	}
-	for i, e := range columns {
-		if !holdsValues(header, key, i) {
-			continue
-		}
-		if kind := e.kind(); kind == "int" || kind == "float" {
-			all.merge(e.numbers)
-		}
-		if note := e.note(); note != "" {
-			d.Notes = append(d.Notes, note)
-		}
-	}
-	if err := all.end(); err != nil {
+	f.header = &x.Header
+	_, f.notes = renamed.notes("renamed", "column")
+	if err := x.findSpecial(*o, written); err != nil {
 		return d, err
 	}
-	var types []string
-	for _, i := range key {
-		kind := "text"
-		if e := columns[i]; e.cells > 0 && e.plainInts == e.cells && (e.blanks == 0 || len(key) == 1) {
-			kind = "int"
-		}
-		d.KeyColumns, types = append(d.KeyColumns, header.cells[i]), append(types, kind)
+	if i := findName(x.Names, deadlineName); o.Expires == "" && x.deadline < 0 && i >= 0 && x.holdsValues(i) {
+		f.notes = append(f.notes, fmt.Sprintf(`the column %s is ordinary data; to delete the keys at those times, set the option "expires" to %s`, message.Quote(x.Names[i]), Argument(x.Names[i])))
 	}
-	d.Keys = keyType(d.KeyColumns, types)
-	d.Type, err = valueType(header, columns, key)
+	if o.Expires = None; x.deadline >= 0 {
+		o.Expires = x.Names[x.deadline]
+	}
+	notes, err := x.settleTypes(*o)
+	if err != nil {
+		return d, err
+	}
+	f.notes = append(f.notes, notes...)
+	if d.Keys, err = f.inferKey(&x); err == nil {
+		d.Type, err = x.valueType()
+	}
 	return d, err
+}
+
+var exportedDeadline = regexp.MustCompile(`^_*` + deadlineName + `$`)
+
+// findSpecial finds the columns of the key and of the deadlines. The default key is the column called key, or else the first one.
+// A column holds deadlines by default only if everything about the file looks like an export. Data must not make rows disappear.
+func (x *inference) findSpecial(o Options, written []string) (err error) {
+	find := func(name, option string) int {
+		i := findName(x.Names, name)
+		if i < 0 {
+			err = invalid("line %d: the file lacks the column %s, which the option %q names", max(x.Line, 1), message.Quote(name), option)
+		}
+		return i
+	}
+	switch {
+	case numbersRows(o.Key):
+	case o.Key != nil:
+		for _, name := range o.Key {
+			x.key = append(x.key, find(name, "key"))
+		}
+	default:
+		for i := 0; x.Export && i < len(x.Names) && strings.TrimLeft(x.Names[i], "_") == keyName+strconv.Itoa(i+1); i++ {
+			x.key = append(x.key, i)
+		}
+		if x.key == nil {
+			i := slices.IndexFunc(x.Names, func(name string) bool { return roughly(name) == keyName })
+			if i < 0 {
+				i = slices.IndexFunc(x.Names, func(name string) bool { return name != "" })
+			}
+			x.key = []int{max(i, 0)}
+		}
+	}
+	switch last := len(x.Names) - 1; {
+	case o.Expires == None:
+	case o.Expires != "":
+		x.deadline = find(o.Expires, "expires")
+	case x.Export && x.key != nil && x.key[0] == 0 && last >= len(x.key) && exportedDeadline.MatchString(written[last]) && slices.IsSorted(written[len(x.key):last]):
+		if e := x.columns[last]; e.cells > 0 && e.deadlines == e.cells {
+			x.deadline = last
+		}
+	}
+	return err
+}
+
+func (x *inference) holdsValues(i int) bool {
+	return x.Names[i] != "" && i != x.deadline && !slices.Contains(x.key, i)
+}
+
+// settleTypes keeps as text the columns whose numbers may be something else, and makes sure that the others agree on the decimal
+// mark. It explains the types that may surprise.
+func (x *inference) settleTypes(o Options) (notes []string, err error) {
+	merged := func() *numbers {
+		all := newNumbers(o, x.Header)
+		for i := range x.columns {
+			if e := &x.columns[i]; x.holdsValues(i) && e.isNumber() {
+				all.merge(e.numbers)
+			}
+		}
+		return &all
+	}
+	for i := range x.columns {
+		if e := &x.columns[i]; o.Decimal == "" && e.isNumber() {
+			e.doubt = e.notation.doubt()
+		}
+	}
+	// Between commas, "1,234" is not worth a question: text keeps it, whatever it means.
+	if all := merged(); all.commaFile && all.open != nil && !all.point && !all.comma {
+		for i := range x.columns {
+			if e := &x.columns[i]; e.isNumber() && e.numbers.open != nil {
+				e.doubt = e.notation.grouped
+			}
+		}
+	}
+	var reasons tally
+	for i, e := range x.columns {
+		if reason, first := e.whyText(o); reason != "" && x.holdsValues(i) {
+			reasons.add(reason, func() string { return first })
+		}
+	}
+	_, notes = reasons.notes("chose the type text for", "column")
+	return notes, merged().end()
 }
 
 // merge adds what another column has shown.
@@ -225,49 +250,38 @@ func (n *numbers) merge(other numbers) {
 	}
 }
 
-// findKeyColumns returns the indexes of the named columns. The default is the column called key, or else the first one.
-func findKeyColumns(header sampledRow, names []string) (key []int, err error) {
-	if !slices.ContainsFunc(header.cells, func(name string) bool { return name != "" && !isNumeric(name) }) ||
-		filled(header.cells) == 2 && isNumeric(header.cells[len(header.cells)-1]) {
-		return nil, invalid("line %d: the row looks like data, not like a header; add a line that names the columns", header.line)
+// inferKey returns the key type, and sets the option Key.
+func (f *File) inferKey(x *inference) (string, error) {
+	if x.key == nil {
+		return rowNumberKey, nil
 	}
-	for _, name := range names {
-		i := findName(header.cells, name)
-		if i < 0 {
-			return nil, invalid("line %d: the header lacks the column %s, which the option \"key\" names", header.line, message.Quote(name))
+	var names, types []string
+	var problem string
+	for _, i := range x.key {
+		kind, e := "text", x.columns[i]
+		if e.cells > 0 && e.plainInts == e.cells && e.blanks+e.nulls == 0 {
+			kind = "int"
 		}
-		key = append(key, i)
+		if e.blanks > 0 && len(x.key) == 1 {
+			problem = e.firstBlank + ": the key is empty"
+		} else if e.firstLong != "" {
+			problem = e.firstLong + ": the cell is too long for a key"
+		}
+		names, types = append(names, x.Names[i]), append(types, kind)
 	}
-	if key != nil {
-		return key, nil
+	if f.options.Key = names; problem != "" {
+		return "", f.KeyQuestion(problem)
 	}
-	i := slices.IndexFunc(header.cells, func(name string) bool { return roughly(name) == keyName })
-	if i < 0 {
-		i = slices.IndexFunc(header.cells, func(name string) bool { return name != "" })
-	}
-	return []int{max(i, 0)}, nil
+	return keyType(names, types), nil
 }
 
-// holdsValues reports whether a column is neither a part of the key nor the deadline. The column expires is the deadline only in a
-// header like that of an export. Elsewhere it is data, which must not make rows disappear.
-func holdsValues(header sampledRow, key []int, i int) bool {
-	isDeadline := i == len(header.cells)-1 && strings.TrimLeft(loosely(header.cells[i]), "_") == deadlineName && roughly(header.cells[key[0]]) == keyName
-	return !isDeadline && !slices.Contains(key, i)
-}
-
-func valueType(header sampledRow, columns []evidence, key []int) (json.RawMessage, error) {
+func (x *inference) valueType() (json.RawMessage, error) {
 	fields := map[string]string{}
-	for i, name := range header.cells {
-		e := columns[i]
-		if name == "" || !holdsValues(header, key, i) {
-			continue
-		}
-		name = strings.TrimSpace(strings.TrimRight(strings.TrimSpace(name), "?")) // which marks an optional field
-		if name == "" || name == "*" || fields[name] != "" {
-			return nil, invalid("%s: %s is not a valid field name, or appears twice; rename the column", Position(header.line, i+1), message.Quote(header.cells[i]))
-		}
-		if fields[name] = e.kind(); e.blanks > 0 {
-			fields[name] += "?"
+	for i, name := range x.Names {
+		if e := &x.columns[i]; x.holdsValues(i) {
+			if fields[name] = e.kind(); e.blanks+e.nulls > 0 {
+				fields[name] += "?"
+			}
 		}
 	}
 	if kind := fields[valueName]; len(fields) == 1 && kind != "" && !strings.HasSuffix(kind, "?") {

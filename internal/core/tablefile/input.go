@@ -27,7 +27,7 @@ type input struct {
 	whole    bool   // the sample is the whole file
 	empty    bool   // the file has only white space
 	format   string
-	crEnds   bool   // lines end with a lone CR, as in old Macintosh files
+	crEnds   bool   // lines end with a lone CR, which Reader translates
 	encoding string // the legacy encoding that is being decoded, or ""
 }
 
@@ -86,18 +86,33 @@ func open(r io.Reader, o Options) (*input, error) {
 	}
 	in.sample = bytes.Clone(sample)
 	if i := bytes.IndexAny(sample, "\r\n"); i >= 0 && sample[i] == '\r' && (i+1 < len(sample) && sample[i+1] != '\n') {
-		in.crEnds, in.sample = true, bytes.ReplaceAll(sample, []byte("\r"), []byte("\n"))
+		in.crEnds = true
+		in.Reader, in.sample = bufio.NewReaderSize(crReader{in.Reader}, sampleSize), bytes.ReplaceAll(sample, []byte("\r"), []byte("\n"))
 	}
 	start := bytes.TrimSpace(sample)
 	switch {
 	case len(start) == 0:
 		in.empty = in.whole
+	case o.Delimiter != "" || o.Quote != "" || o.Header != "": // which only CSV has
 	case start[0] == '{' || commentedJSON.Match(start):
 		in.format = JSONLines
 	case jsonArray.Match(start):
 		return nil, invalid("the file is a JSON array, but JSON Lines has one object on each line; convert it with jq -c '.[]'")
 	}
 	return in, nil
+}
+
+// crReader translates the line ends of old Macintosh files.
+type crReader struct{ io.Reader }
+
+func (r crReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	for i, c := range p[:n] {
+		if c == '\r' {
+			p[i] = '\n'
+		}
+	}
+	return n, err
 }
 
 func hasByteOrderMark(head string) bool {
@@ -121,8 +136,10 @@ func (in *input) checkText(s string, line, column int) error {
 	q := &Question{Problem: Position(line, column) + ": the text is not valid UTF-8, so the file has another encoding", Option: "encoding"}
 	for _, name := range []string{"windows-1252", "windows-1250", "windows-1251", "macintosh"} {
 		e, _ := htmlindex.Get(name)
-		decoded, _ := e.NewDecoder().String(word)
-		q.Choices = append(q.Choices, Choice{name, message.Quote(decoded)})
+		if all, _ := e.NewDecoder().String(string(in.sample) + s); !strings.ContainsRune(all, utf8.RuneError) { // macintosh has every byte
+			decoded, _ := e.NewDecoder().String(word)
+			q.Choices = append(q.Choices, Choice{name, message.Quote(decoded)})
+		}
 	}
 	return q
 }

@@ -3,6 +3,7 @@ package tablefile
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"dmalloc/internal/core/csvtext"
 	"dmalloc/internal/core/document"
 	"dmalloc/internal/core/table"
 	"dmalloc/message"
@@ -28,7 +30,7 @@ func appendJSONLine(b []byte, s Schema, r Row) ([]byte, error) {
 		if err := json.Compact(&line, text); err != nil {
 			return nil, message.Errorf(message.Corrupt, "a stored document is corrupt: %v", err)
 		}
-		return append(append(b, escapeJSON(line.String())...), '\n'), nil
+		return append(append(b, csvtext.EscapeJSON(line.String())...), '\n'), nil
 	}
 	key, err := s.Key.Text(r.Key)
 	if err != nil {
@@ -46,26 +48,23 @@ func appendJSONLine(b []byte, s Schema, r Row) ([]byte, error) {
 	if r.Deadline != 0 {
 		line.Expires = string(appendDeadline(nil, r.Deadline))
 	}
-	text, err := safeJSON(line)
+	text, err := csvtext.SafeJSON(line)
 	return append(append(b, text...), '\n'), err
 }
 
-// eachLine calls f with each line that is not blank.
-func (in *input) eachLine(f func(line []byte, number int) error) error {
+// eachLine calls each with each line that is not blank.
+func (f *File) eachLine(doing string, c *counts, each func(line []byte, number int) error) error {
+	in, err := open(f.source(doing), f.options)
+	if err != nil {
+		return err
+	}
 	lines := bufio.NewScanner(in)
 	lines.Buffer(nil, MaxRow+1)
-	if in.crEnds {
-		lines.Split(func(data []byte, atEOF bool) (int, []byte, error) {
-			if i := bytes.IndexAny(data, "\r\n"); i >= 0 {
-				return i + 1, data[:i], nil
-			}
-			return bufio.ScanLines(data, atEOF)
-		})
-	}
 	number := 1
 	for ; lines.Scan() && lines.Err() == nil; number++ { // after a read error, the last line is incomplete
 		line := bytes.TrimPrefix(lines.Bytes(), []byte("\ufeff")) // concatenated files have several marks
 		if len(bytes.TrimSpace(line)) == 0 {
+			c.skip("blank", number, nil)
 			continue
 		}
 		if in.encoding != "" || !utf8.Valid(line) { // which spares a copy of a long line
@@ -73,7 +72,7 @@ func (in *input) eachLine(f func(line []byte, number int) error) error {
 				return err
 			}
 		}
-		if err := f(line, number); err != nil {
+		if err := each(line, number); err != nil {
 			return err
 		}
 	}
@@ -142,8 +141,7 @@ func (r *jsonReader) isWrapped(object map[string]any) bool {
 	case r.keyNamed, !has(keyName) && r.key != nil && has(r.key[0]):
 		return false
 	case !has(valueName): // a listing without values must not replace them with its metadata
-		listed := has("version") && has("type") && has("size")
-		return !fixed && listed && (has("ms_left") || unknownMembers(object) == nil)
+		return !fixed && isListed(object) && (has("ms_left") || unknownMembers(object) == nil)
 	case fixed && r.schema.Type.Field(valueName) != nil:
 		_, nested := object[valueName].(map[string]any)
 		return nested && unknownMembers(object) == nil
@@ -151,40 +149,74 @@ func (r *jsonReader) isWrapped(object map[string]any) bool {
 	return true
 }
 
-// unknownMembers returns the members that a wrapped row cannot have. The rows of a listing can be imported, too.
+// listedMembers are what an HTTP listing adds to a row. Its rows can be imported, too.
+var listedMembers = []string{"version", "type", "size"}
+
+// isListed reports whether an object has all of listedMembers, as numbers. Otherwise members with those names are the user's.
+func isListed(object map[string]any) bool {
+	return !slices.ContainsFunc(listedMembers, func(name string) bool {
+		n, _ := object[name].(json.Number)
+		return !csvtext.IsDigits(string(n))
+	})
+}
+
+// unknownMembers returns the members that a wrapped row cannot have.
 func unknownMembers(object map[string]any) (names []string) {
 	for name := range object {
-		switch name {
-		case keyName, valueName, deadlineName, "version", "type", "size":
-		default:
+		if name != keyName && name != valueName && name != deadlineName && !(slices.Contains(listedMembers, name) && isListed(object)) {
 			names = append(names, name)
 		}
 	}
 	return names
 }
 
-// jsonReader converts lines to rows.
-type jsonReader struct {
-	schema   Schema
-	first    int      // the line of the first object
-	wrapped  bool     // the form of that object, which all others must share
-	key      []string // the members that hold the key of a flat object
-	keyNamed bool     // the user has named them
-	line     []byte
-	number   int
+// isTimeToLive reports whether a member is probably meant to make its key expire.
+func isTimeToLive(name string) bool { return roughly(name) == "ttl" || roughly(name) == "msleft" }
+
+// shortenFloats applies csvtext.ShortFloat to every number in a parsed value, and reports each change.
+func shortenFloats(v any, changed func()) any {
+	switch x := v.(type) {
+	case json.Number:
+		if short := csvtext.ShortFloat(string(x)); short != string(x) {
+			changed()
+			return json.Number(short)
+		}
+	case []any:
+		for i := range x {
+			x[i] = shortenFloats(x[i], changed)
+		}
+	case map[string]any:
+		for name, member := range x {
+			x[name] = shortenFloats(member, changed)
+		}
+	}
+	return v
 }
 
-func readJSONLines(in *input, s Schema, o Options, f func(Row) error) error {
-	if err := checkKeyOption(s, o.Key); err != nil {
-		return err
-	}
-	r := &jsonReader{schema: s, key: o.Key, keyNamed: o.Key != nil}
+// jsonReader converts lines to rows.
+type jsonReader struct {
+	counts
+	schema    Schema
+	expires   string // the option
+	rows      int
+	deadlines bool     // some row has one
+	first     int      // the line of the first object
+	wrapped   bool     // the form of that object, which all others must share
+	key       []string // the members that hold the key of a flat object
+	keyNamed  bool     // the user has named them
+	line      []byte
+	number    int
+}
+
+func (f *File) readJSONLines(s Schema, each func(Row) error) (Report, error) {
+	o := f.options
+	r := &jsonReader{schema: s, key: o.Key, keyNamed: o.Key != nil, expires: o.Expires}
 	for _, c := range columnsOf(s) {
 		if o.Key == nil && c.role == keyPart && !s.Key.Content {
 			r.key = append(r.key, c.name)
 		}
 	}
-	return in.eachLine(func(line []byte, number int) (err error) {
+	err := f.eachLine("checking the file", &r.counts, func(line []byte, number int) (err error) {
 		var row Row
 		if r.line, r.number = line, number; s.Type.IsDocument() {
 			row, err = r.document()
@@ -201,8 +233,20 @@ func readJSONLines(in *input, s Schema, o Options, f func(Row) error) error {
 		if err != nil {
 			return err
 		}
-		return f(row)
+		r.deadlines = r.deadlines || row.Deadline != 0
+		return each(row)
 	})
+	reading := Reading{Format: JSONLines, Key: r.key}
+	switch {
+	case s.Type.IsDocument():
+		reading.Key = []string{"_id"}
+	case r.wrapped:
+		reading.Key, reading.Value = []string{keyName}, valueName
+	}
+	if r.deadlines {
+		reading.Expires = cmp.Or(o.Expires, deadlineName)
+	}
+	return r.report(reading, "member", f.notes), err
 }
 
 func (r *jsonReader) errorAt(member string, err error) error {
@@ -211,6 +255,7 @@ func (r *jsonReader) errorAt(member string, err error) error {
 
 func (r *jsonReader) row(object map[string]any) (row Row, err error) {
 	row.Line = r.number
+	r.rows++
 	var value any = object
 	switch {
 	case r.wrapped:
@@ -218,11 +263,17 @@ func (r *jsonReader) row(object map[string]any) (row Row, err error) {
 	case r.isWrapped(object):
 		err = invalid(`line %d: the row has the form {"key":…,"value":…}, but line %d is a flat object; write all lines in one form%s`, r.number, r.first, r.flatHint())
 	default:
-		row.Key, err = r.takeKey(object)
+		if row.Key, err = r.takeKey(object); err == nil && r.expires != "" && r.expires != None {
+			row.Deadline, err = r.deadline(object, r.expires)
+			r.take(object, r.expires)
+		}
 	}
 	if err != nil {
 		return row, err
 	}
+	value = shortenFloats(value, func() {
+		r.converted.add("a float with more digits than it needs", func() string { return Position(r.number, 0) })
+	})
 	if row.Value, err = r.schema.Type.Import(value); err != nil {
 		return row, r.blame(err)
 	}
@@ -235,6 +286,7 @@ func (r *jsonReader) blame(err error) error {
 		return r.errorAt(valueName, err)
 	}
 	object, _ := parseObject(r.line, r.number) // again, because Import has modified the first result
+	shortenFloats(object, func() {})
 	for _, name := range slices.Sorted(maps.Keys(object)) {
 		if t := r.schema.Type.Field(name); t != nil && object[name] != nil {
 			if _, wrong := t.Import(object[name]); wrong != nil {
@@ -250,13 +302,12 @@ func (r *jsonReader) flatHint() string {
 	if r.schema.Key.Content {
 		return ""
 	}
-	return `; to store each whole object as a value, name the member that holds its key with the option "key"`
+	return `; to store each whole object as a value, set the option "key" to key`
 }
 
 func (r *jsonReader) unknownMemberError(name string) error {
 	advice := `a row has "key", "value" and optionally "expires"`
-	switch roughly(name) {
-	case "ttl", "msleft": // a file does not say when the time began to run
+	if isTimeToLive(name) { // a file does not say when the time began to run
 		advice = `a file holds deadlines, not times to live, so remove it or replace it with "expires", such as "expires":"2030-01-31T12:00:00Z"`
 	}
 	return invalid("line %d: unknown member %s; %s%s", r.number, message.Quote(name), advice, r.flatHint())
@@ -279,18 +330,43 @@ func (r *jsonReader) unwrap(object map[string]any, row *Row) (value any, err err
 			return nil, r.errorAt(keyName, err)
 		}
 	}
-	if expires := object[deadlineName]; expires != nil {
-		if row.Deadline, err = parseDeadline(fmt.Sprint(expires)); err != nil {
-			return nil, r.errorAt(deadlineName, err)
+	if isListed(object) {
+		for range listedMembers {
+			r.converted.add("version, type and size of a listing, dropped", func() string { return Position(r.number, 0) })
 		}
 	}
-	return value, nil
+	if object[deadlineName] != nil && cmp.Or(r.expires, deadlineName) != deadlineName {
+		return nil, invalid(`line %d: the member "expires" is neither a deadline nor part of "value"%s`, r.number, r.flatHint())
+	}
+	row.Deadline, err = r.deadline(object, deadlineName)
+	return value, err
+}
+
+func (r *jsonReader) deadline(object map[string]any, member string) (int64, error) {
+	if object[member] == nil {
+		return 0, nil
+	}
+	ms, err := parseDeadline(fmt.Sprint(object[member]))
+	if err != nil {
+		return 0, r.errorAt(member, err)
+	}
+	return ms, nil
+}
+
+// take removes a member from a flat object, unless it is also a field of the value.
+func (r *jsonReader) take(object map[string]any, member string) {
+	if r.schema.Type.Field(member) == nil {
+		delete(object, member)
+	}
 }
 
 // takeKey returns the key of a flat object, and removes the members that are not also fields of the value.
 func (r *jsonReader) takeKey(object map[string]any) (key []byte, err error) {
 	if r.key == nil {
 		return nil, nil
+	}
+	if numbersRows(r.key) {
+		return r.schema.Key.Parse(strconv.Itoa(r.rows))
 	}
 	parts := make([]any, len(r.key))
 	for i, name := range r.key {
@@ -306,9 +382,7 @@ func (r *jsonReader) takeKey(object map[string]any) (key []byte, err error) {
 		return nil, r.errorAt(r.key[0], err)
 	}
 	for _, name := range r.key {
-		if r.schema.Type.Field(name) == nil {
-			delete(object, name)
-		}
+		r.take(object, name)
 	}
 	return key, nil
 }

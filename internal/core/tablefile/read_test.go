@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/text/encoding/unicode"
 
+	"dmalloc/internal/core/csvtext"
 	"dmalloc/message"
 )
 
@@ -53,14 +54,16 @@ func TestErrorsNameThePlace(t *testing.T) {
 		{header + "a,x\n", `line 2, column 3 ("pay"): the row ends before this column`},
 		{header + "a,x,1,5,30\n", `line 2, column 5: the header has no name for the cell "30"`},
 		{header + "a,\"x,1,1\nb,y,1,1\n", `line 2, column 2: the quoted cell is not closed`},
-		{header + "a,5\" disk,1,1\n", `line 2, column 2: the cell contains a double quote`},
+		{header + "a, \"x,y\",1\n", `line 2, column 2: a space precedes the quote`},
+		{header + "a,x,1,NA\n", `line 2, column 4 ("age"): "NA" is not a value of this column's type; set the option "null" to NA`},
+		{"a,x,1,1\n" + header, `line 2: "key,first_name,pay,age" names the table's columns, but the line above it looks like a row; set the option "header" to 2`},
 		{header + "a,x,1,1.23457E+11\n", `line 2, column 4 ("age"): "1.23457E+11" is in scientific notation`},
 		{header + "a,x,1,9223372036854775808\n", `is not a 64-bit integer`},
 		{header + "a,x,9007199254740993,1\n", `line 2, column 3 ("pay"): the value must be a number, not 9007199254740993: a 64-bit float would round it`},
 		{header + "a,x,1,1\n" + header, `line 3: the row repeats the header`},
 		{header + strings.Repeat("k", 1014) + ",x,1,1\n", `line 2, column 1: the key is 1016 bytes long`},
 		{header + "a," + strings.Repeat("x", message.MaxValue) + ",1,1\n", `line 2: the value is 1000`},
-		{header + strings.Repeat(",", maxCells), `line 2: the row has more than 16384 cells`},
+		{header + strings.Repeat(",", csvtext.MaxCells), `line 2: the row has more than 16384 cells`},
 		{"key,first_name,pay,agee\n", `line 1, column 4: the table has no column "agee"`},
 		{"sku,first_name,pay,Remarks\n", `line 1, column 4: the table has no column "Remarks" (its columns are "key", "age", "first_name", "on", "pay"); rename or remove it, and the first column, "sku", will be the key`},
 		{"first_name,sku,pay,Remarks\n", `line 1, column 2: the table has no columns "sku", "Remarks" (`},
@@ -94,8 +97,10 @@ func TestErrorsNameThePlace(t *testing.T) {
 
 func TestReadErrorIsNotAnEnd(t *testing.T) {
 	for _, row := range []string{"key,value\n" + strings.Repeat("a,1\n", sampleSize/4), strings.Repeat(`{"key":"a","value":1}`+"\n", sampleSize/20)} {
-		in := io.MultiReader(strings.NewReader(row), iotest.ErrReader(io.ErrClosedPipe))
-		if _, err := Read(in, schema(t, "text", "int"), Options{}, func(Row) error { return nil }); err != io.ErrClosedPipe {
+		f, _ := Open(func(string) io.Reader {
+			return io.MultiReader(strings.NewReader(row), iotest.ErrReader(io.ErrClosedPipe))
+		}, Options{})
+		if _, err := f.Read(schema(t, "text", "int"), func(Row) error { return nil }); err != io.ErrClosedPipe {
 			t.Errorf("%.20q: got %v", row, err)
 		}
 	}
@@ -114,18 +119,22 @@ func TestInferKeepsValues(t *testing.T) {
 		{"id;n;ip\na;1.500.000;10.100.200.123\nb;2;\n", "id:text", `{"ip":"text?","n":"int"}`},
 		{"Exported:,today\n\nid,a,b\nx,1,2\n", "id:text", `{"a":"int","b":"int"}`},
 		{`{"key":1,"name":"x"}`, "int", `"any"`},
+		{"id,version,python,list,ports,date\na,1.10,3.10,\"10,20,300\",\"80,443\",2030-01-31\nb,1.1,3.11,\"11,21,301\",22,2030-02-01\n", "id:text",
+			`{"date":"text","list":"text","ports":"text","python":"text","version":"text"}`},
+		{"id,price,pandas,people,c,digits\na,12.50,5.0,\"1,050\",0.10000000000000001,0.12345678901234567890\nb,3.05,5.25,7,1.000000000000000056e-01,1\n", "id:text",
+			`{"c":"float","digits":"text","pandas":"float","people":"int","price":"float"}`},
+		{"id;version;n\na;1.10;1.5\nb;1.1;1.234\n", "id:text", `{"n":"float","version":"text"}`},
+		{"id,n\na,\"1,000\"\n", "id:text", `{"n":"text"}`},
+		{"id,n,n,n_2,n?,*\na,1,2,3,4,5\n", "id:text", `{"column6":"int","n":"int","n_2":"int","n_3":"int","n_4":"int"}`},
+		{"key1,key2,value\na,1,x\na,2,y\n", "key1:text,key2:int", `"text"`},
 	} {
-		d, err := Infer(strings.NewReader(c.file), Options{})
-		if err != nil || d.Keys != c.keys || string(d.Type) != c.typ {
-			t.Errorf("%q: got %s %s, %v", c.file, d.Keys, d.Type, err)
-			continue
-		}
-		if rows, err := read(c.file, schema(t, d.Keys, c.typ), Options{Key: d.KeyColumns}); err != nil || len(rows) == 0 {
-			t.Errorf("%q does not fit its table: %v", c.file, err)
+		x, err := load(t, c.file, nil, Options{})
+		if err != nil || x.schema.Key.String() != c.keys || string(x.schema.Type.JSON()) != c.typ || len(x.rows) == 0 {
+			t.Errorf("%q: got %s, %v", c.file, created(t, c.file), err)
 		}
 	}
-	for file, want := range map[string]string{"id;n\na;1,234\n": "is ambiguous", "a,1\nb,2\n": "looks like data", "id,n,n\n": "appears twice", "": "empty file"} {
-		if _, err := Infer(strings.NewReader(file), Options{}); err == nil || !strings.Contains(err.Error(), want) {
+	for file, want := range map[string]string{"id;n\na;1,234\n": "is ambiguous", "a,1\nb,2\n": "looks like data", "": "empty file"} {
+		if _, err := load(t, file, nil, Options{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %s", file, err, want)
 		}
 	}
@@ -136,6 +145,7 @@ func TestNumberNotations(t *testing.T) {
 	for cell, want := range map[string]string{
 		"(35)": "-35", "35-": "-35", "−35": "-35", "+35": "35", "０．２５": "0.25", ",5": "0.5", "0,234": "0.234", "1,5E+3": "1500",
 		"1\u202f234,5": "1234.5", "1'234.5": "1234.5", "12,34,567.5": "1234567.5", "1.234.567": "1234567",
+		"0.10000000000000001": "0.1", "1.000000000000000056e-01": "0.1", "0.10000000000000002": "0.10000000000000002", "0.100000000000000001": "",
 		"1,2,3": "", "12 34": "", "1.234,5.6": "", "(-1)": "", "-": "", "5%": "", "0x10": "", "NaN": "",
 	} {
 		rows, err := read("key;value\na;"+cell, s, Options{})
@@ -147,15 +157,11 @@ func TestNumberNotations(t *testing.T) {
 
 func TestNotesExplainSurprises(t *testing.T) {
 	const file = "Sales\nid,n\na,1\nb,n/a\nTotal,1\n"
-	d, err := Infer(strings.NewReader(file), Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	notes, err := Read(strings.NewReader(file), schema(t, d.Keys, string(d.Type)), Options{}, func(Row) error { return nil })
-	want := `line 4, column 2 ("n"): "n/a" is not a number, so the whole column has the type text
-ignored the text above the header, which is on line 2
-line 5 ("Total") was imported like any other row; if it is a sum, remove its key`
-	if got := strings.Join(append(d.Notes, notes...), "\n"); err != nil || got != want {
+	x, err := load(t, file, nil, Options{})
+	want := `chose the type text for 1 column (not all cells are numbers; if values are missing, set the option "null" to n/a) at line 4, column 2 ("n"): "n/a"
+line 5 ("Total") was imported like any other row; if it is a sum, remove its key
+skipped 1 line (above the table) at line 1: "Sales"`
+	if got := strings.Join(x.Notes, "\n"); err != nil || got != want {
 		t.Errorf("got %s, %v", got, err)
 	}
 }
@@ -179,6 +185,9 @@ func TestOneLineDoesNotChangeTheOthers(t *testing.T) {
 		{"text", "any", `{"key":"c","value":1,"version":7,"type":0,"size":1,"ms_left":900}`, nil, `line 1: unknown member "ms_left"; a file holds deadlines`},
 		{"text", "any", `{"key":"e","value":1,"version":7,"type":0,"size":1}`, nil, plain},
 		{"text", "any", `{"key":"e","version":7,"type":0,"size":1}`, nil, `the member "value" is missing`},
+		{"text", "any", `{"key":"e","value":1,"version":"2.1","type":"mb"}`, nil, `unknown member "type"; a row has "key", "value" and optionally "expires"; to store each whole object as a value, set the option "key" to key`},
+		{"text", "any", `{"key":"e","value":1,"version":7}`, nil, `unknown member "version"`},
+		{"text", "any", `{"key":"e","value":[0.10000000000000001]}`, nil, `{"key":"e","value":[0.1]}`},
 		{"text", "any", typo + plain, nil, `line 2: the row has the form {"key":…,"value":…}, but line 1 is a flat object`},
 		{"text", "any", plain + typo, nil, `line 2: unknown member "valeu"`},
 		{"text", "any", plain + unit, []string{"key"}, `{"key":"e","value":{"value":1}}`},
@@ -206,23 +215,44 @@ func outcome(t *testing.T, format, file string, s Schema, o Options) string {
 // created returns what an import with the option "create" gives: the value type, the notes, and the outcome.
 func created(t *testing.T, file string) string {
 	t.Helper()
-	d, err := Infer(strings.NewReader(file), Options{})
+	x, err := load(t, file, nil, Options{})
 	if err != nil {
-		t.Fatalf("%q: %v", file, err)
+		return err.Error()
 	}
-	rows := outcome(t, CSV, file, schema(t, d.Keys, string(d.Type)), Options{Key: d.KeyColumns})
-	return string(d.Type) + "\n" + strings.Join(append(d.Notes, rows), "\n")
+	return string(x.schema.Type.JSON()) + "\n" + strings.Join(append(x.Notes, write(t, CSV, x.schema, x.rows)), "\n")
 }
 
-func TestInferredDeadlinesMustBeValid(t *testing.T) {
-	for _, cell := range []string{"2030-01-01 12:00:00", "2030-01-01", "30s", "1.000"} {
-		got := created(t, "key,value,expires\na,1,"+cell+"\n")
-		if !strings.Contains(got, `line 2, column 3 ("expires"): invalid deadline`) || !strings.Contains(got, `create a table with the field "expires"`) {
-			t.Errorf("%s: got %s", cell, got)
+func TestOnlyExportsAndOptionsMakeDeadlines(t *testing.T) {
+	const stamp, other = "2030-01-01T00:00:00.000Z", "2030-01-01T00:00:00Z"
+	for _, c := range []struct{ file, expires, want string }{
+		{"key,a,b,expires\nk,1,2," + stamp, "", "expires"},
+		{"_key,expires,key,_expires\nk,1,2," + stamp, "", "_expires"},
+		{"key,a,b,expires\nk,1,2," + stamp, None, ""},
+		{"key,b,a,expires\nk,1,2," + stamp, "", ""},
+		{"key;a;expires\nk;1;" + stamp, "", ""},
+		{"key,a,Expires\nk,1," + stamp, "", ""},
+		{"id,a,expires\nk,1," + stamp, "", ""},
+		{"key,a,expires\nk,1," + other, "", ""},
+		{"key,a,expires\nk,1,30s", "", ""},
+		{"id,until,a\nk," + other + ",1", "until", "until"},
+		{`{"key":"k","value":1,"expires":"` + stamp + `"}`, "", "expires"},
+		{`{"key":"k","value":1,"expires":"` + other + `"}`, "expires", "expires"},
+		{`{"key":"k","value":1,"unit":"m","expires":"` + stamp + `"}`, "", ""},
+		{`{"key":"k","until":"` + other + `"}`, "until", "until"},
+	} {
+		x, err := load(t, c.file, nil, Options{Expires: c.expires})
+		if err != nil || x.Expires != c.want || (x.rows[0].Deadline != 0) != (c.want != "") {
+			t.Errorf("%q: deadlines in %q, %v", c.file, x.Expires, err)
 		}
 	}
-	if got := created(t, "Key,value,Expires\na,1,2030-01-01T00:00:00Z\n"); got != "\"int\"\nkey,value,expires\na,1,2030-01-01T00:00:00.000Z\n" {
+	if got := created(t, `{"key":"k","value":1,"expires":"`+other+`"}`); !strings.Contains(got, "may be data or a deadline") {
 		t.Error(got)
+	}
+	for _, cell := range []string{"2030-01-01 12:00:00", "2030-01-01", "30s", "1.000"} {
+		_, err := load(t, "key,value,expires\na,1,"+cell+"\n", nil, Options{Expires: "expires"})
+		if err == nil || !strings.Contains(err.Error(), `line 2, column 3 ("expires"): invalid deadline`) {
+			t.Errorf("%s: got %v", cell, err)
+		}
 	}
 	const file = "key,expires,value\na,30s,1\n"
 	if got := outcome(t, CSV, "key,value,expires\na,1,30s\n", schema(t, "text", `{"value":"int","expires":"text"}`), Options{}); got != file {
@@ -232,8 +262,8 @@ func TestInferredDeadlinesMustBeValid(t *testing.T) {
 
 func TestInferReadsNegativeNumbersOfAccountants(t *testing.T) {
 	for file, want := range map[string]string{
-		"key,value\na,1\nb,(35)\nc,35-\n": "\"int\"\nline 3, column 2 (\"value\"): \"(35)\" was read as a negative number\nkey,value\na,1\nb,-35\nc,-35\n",
-		"key;value\na;2,50-\n":            "\"float\"\nline 2, column 2 (\"value\"): \"2,50-\" was read as a negative number\nkey,value\na,-2.5\n",
+		"key,value\na,1\nb,(35)\nc,35-\n": "\"int\"\nconverted 2 cells (notation of a number), first at line 3, column 2 (\"value\"): \"(35)\" became \"-35\"\nkey,value\na,1\nb,-35\nc,-35\n",
+		"key;value\na;2,50-\n":            "\"float\"\nconverted 1 cell (notation of a number) at line 2, column 2 (\"value\"): \"2,50-\" became \"-2.5\"\nkey,value\na,-2.5\n",
 		"key,value\n(1),(030)\n":          "\"text\"\nkey,value\n(1),(030)\n",
 	} {
 		if got := created(t, file); got != want {
@@ -244,7 +274,7 @@ func TestInferReadsNegativeNumbersOfAccountants(t *testing.T) {
 
 func TestInferNotesJSONCells(t *testing.T) {
 	const file = "key,value\na,-5\nb,\"\"\"true\"\"\"\n" // the export of -5 and "true" under the type any
-	if got := created(t, file); !strings.HasPrefix(got, "\"text\"\nline 3, column 2 (\"value\"): the cell looks like JSON") {
+	if got := created(t, file); !strings.HasPrefix(got, "\"text\"\nchose the type text for 1 column (cells look like JSON") {
 		t.Error(got)
 	}
 	if got := created(t, "key,value\na,[draft]\n"); got != "\"text\"\nkey,value\na,[draft]\n" {

@@ -6,6 +6,7 @@ import (
 	"encoding/csv"
 	"encoding/json"
 	"fmt"
+	"io"
 	"maps"
 	"math"
 	"math/rand/v2"
@@ -13,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/core/csvtext"
 	"dmalloc/internal/core/table"
 )
 
@@ -25,7 +27,7 @@ func (g generator) text() (s string) {
 	for range pick(g, 0, 1, 1, 1, 2, 3) {
 		s += pick(g, "a", "key", "value", "expires", " ", "\t", "\n", "\r", "\r\n", "\x00", "\x1b[2J", "\u0085", "\u202e", "\ufeff", "\ufffd", "\u00a0", "é", "😀",
 			",", ";", "|", `"`, `""`, "'", `'"`, `'"a"`, `\`, `\u000d`, "=", "=1+1", "'=1", "+", "-", "-5", "@", "＝", "007", "1,234", "1.234", "1e5",
-			"null", "true", "TRUE", "{", "[1]", "{}", "sep=;", "$bytes")
+			"null", "true", "TRUE", "{", "[1]", "{}", "sep=;", "$bytes", "#", "# a", "NA", "1.10")
 	}
 	return s
 }
@@ -157,17 +159,45 @@ func write(t testing.TB, format string, s Schema, rows []Row) string {
 	return b.String()
 }
 
-// read reads a file as an import does: again, if the file itself answers a question.
-func read(file string, s Schema, o Options) (rows []Row, err error) {
-	_, err = Read(strings.NewReader(file), s, o, func(r Row) error {
-		r.Value = bytes.Clone(r.Value)
-		rows = append(rows, r)
-		return nil
-	})
-	if q, ok := err.(*Question); ok && q.Evident != "" {
-		return read(file, s, q.Answer(o, q.Evident))
+func sourceOf(file string) Source { return func(string) io.Reader { return strings.NewReader(file) } }
+
+// loaded is the result of an import.
+type loaded struct {
+	Report
+	schema Schema
+	rows   []Row
+}
+
+// load reads a file as an import does: again, if the file itself answers a question. Without a schema, it infers one.
+func load(t testing.TB, file string, s *Schema, o Options) (x loaded, err error) {
+	f, err := Open(sourceOf(file), o)
+	if err != nil {
+		return x, err
 	}
-	return rows, err
+	var d Definition
+	if s != nil {
+		x.schema = *s
+	} else if d, err = f.Infer(); err == nil {
+		if x.schema.Key, err = table.ParseKey(d.Keys); err == nil {
+			x.schema.Type = schema(t, "text", string(d.Type)).Type
+		}
+	}
+	if err == nil {
+		x.Report, err = f.Read(x.schema, func(r Row) error {
+			r.Value = bytes.Clone(r.Value)
+			x.rows = append(x.rows, r)
+			return nil
+		})
+	}
+	if q, ok := err.(*Question); ok && q.Evident != "" {
+		return load(t, file, s, q.Answer(o, q.Evident))
+	}
+	return x, err
+}
+
+func read(file string, s Schema, o Options) ([]Row, error) {
+	x, err := load(nil, file, &s, o)
+	return x.rows, err
 }
 
 // checkRoundTrip checks TABLEFILE1 and TABLEFILE2 in both formats.
@@ -175,25 +205,31 @@ func checkRoundTrip(t testing.TB, what string, s Schema, rows []Row) {
 	t.Helper()
 	for _, format := range []string{CSV, JSONLines} {
 		file := write(t, format, s, rows)
-		got, err := read(file, s, Options{})
+		x, err := load(t, file, &s, Options{})
+		got := x.rows
 		same := slices.EqualFunc(got, rows, func(a, b Row) bool {
 			return bytes.Equal(a.Key, b.Key) && bytes.Equal(a.Value, b.Value) && a.Deadline == b.Deadline
 		})
-		if err != nil || !same {
+		if err != nil || !same || x.Skipped > 0 {
 			t.Fatalf("%s: keys %s, type %s: %v\n%s\nwrote %x\nread  %x", what, s.Key, s.Type.JSON(), err, file, rows, got)
 		}
-		if strings.ContainsFunc(file, IsControl) {
+		if strings.ContainsFunc(file, csvtext.IsControl) {
 			t.Fatalf("%s: a control character is in %q", what, file)
 		}
 		if format != CSV {
 			continue
+		}
+		if unquoted := strings.NewReplacer("\n\"#\",", "\n#,", "\n\"# a\",", "\n# a,").Replace(file); !strings.Contains(file, "\n\"\"") && unquoted != file { // as released versions wrote it
+			if again, err := read(unquoted, s, Options{}); err != nil || len(again) != len(rows) {
+				t.Fatalf("%s: %d rows of %q: %v", what, len(again), unquoted, err)
+			}
 		}
 		records, err := csv.NewReader(strings.NewReader(file)).ReadAll()
 		if err != nil || len(records) != len(rows)+1 {
 			t.Fatalf("%s: encoding/csv reads %d records of %q: %v", what, len(records), file, err)
 		}
 		for _, cell := range slices.Concat(records...) {
-			if !strings.HasPrefix(cell, "'") && looksLikeFormula(cell) {
+			if !strings.HasPrefix(cell, "'") && csvtext.LooksLikeFormula(cell) {
 				t.Fatalf("%s: the cell %q is not guarded", what, cell)
 			}
 		}
@@ -204,6 +240,27 @@ func TestRoundTrip(t *testing.T) {
 	for seed := range uint64(400) {
 		s, rows := generator{rand.New(rand.NewPCG(seed, 0))}.table(t)
 		checkRoundTrip(t, fmt.Sprint("seed ", seed), s, rows)
+	}
+}
+
+// A table that is created from an export has the same keys and deadlines, and no question is asked.
+func TestExportsCreateTheirTable(t *testing.T) {
+	for seed := range uint64(400) {
+		s, rows := generator{rand.New(rand.NewPCG(seed, 0))}.table(t)
+		if s.Key.String() != "text" || len(rows) == 0 {
+			continue
+		}
+		for _, format := range []string{CSV, JSONLines} {
+			file := write(t, format, s, rows)
+			x, err := load(t, file, nil, Options{})
+			if err != nil || x.Skipped > 0 || !slices.EqualFunc(x.rows, rows, func(a, b Row) bool {
+				got, _ := x.schema.Key.Text(a.Key)
+				want, _ := s.Key.Text(b.Key)
+				return got == want && a.Deadline == b.Deadline
+			}) {
+				t.Errorf("seed %d: %q: %v", seed, file, err)
+			}
+		}
 	}
 }
 
@@ -228,6 +285,7 @@ func FuzzRead(f *testing.F) {
 	for _, file := range []string{
 		"key,n,x,s,a\nk,1,1.5,'=1,{}\n", "sep=;\r\nTitle\r\n\r\nKey; N; X\r\nk; 1.000; 2,5\r\n", "\xff\xfek\x00e\x00y\x00\t\x00n\x00\n\x00a\x00\t\x001\x00",
 		`{"key":"k","value":{"n":1,"a":{"$bytes":"AA=="}},"expires":"2030-01-01T00:00:00Z"}`, `{"key":1,"n":2}`, "key,n\rk,\"1\r",
+		"# a, b\nid\tn\n1\t\"x\n2\t3\"\n", "\"a\" \"b\"\n\"1\" 2 3\n", "Title,\n\n,2019,2020,,a,a\nx,1.10,\"1,000\",,NA\n",
 	} {
 		f.Add(file)
 	}
@@ -238,13 +296,22 @@ func FuzzRead(f *testing.F) {
 			checkRoundTrip(t, "fixed table", fixed, rows)
 		}
 		_, _ = read(file, documents, Options{Encoding: "shift_jis"})
-		d, err := Infer(strings.NewReader(file), Options{})
-		if err != nil {
-			return
-		}
-		s := schema(t, d.Keys, string(d.Type))
-		if rows, err := read(file, s, Options{Key: d.KeyColumns}); err == nil {
-			checkRoundTrip(t, "inferred table", s, rows)
+		// Each answer settles its question, so following the first choice ends.
+		for o, asked := (Options{}), map[string]bool{}; ; {
+			x, err := load(t, file, nil, o)
+			if err == nil {
+				checkRoundTrip(t, "inferred table", x.schema, x.rows)
+			}
+			q, ok := err.(*Question)
+			if !ok {
+				return
+			}
+			if asked[q.Option] && q.Option != "encoding" && q.Option != "key" {
+				t.Fatalf("asked again with %+v: %v", o, q)
+			} else if asked[q.Option] {
+				return
+			}
+			o, asked[q.Option] = q.Answer(o, q.Choices[0].Value), true
 		}
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"dmalloc/internal/core/tablefile"
+	"dmalloc/internal/core/csvtext"
 )
 
 // Escape sequences for colors.
@@ -115,12 +115,12 @@ func EscapeJSON(line []byte) []byte {
 }
 
 // CSVCell encodes one cell. docs/reference/output.md describes the rules.
-func CSVCell(s string) string { return tablefile.Cell(escapeControls(s)) }
+func CSVCell(s string) string { return csvtext.Cell(escapeControls(s)) }
 
 // escapeControls escapes the characters that control a terminal. CSV is data, so unlike Escape it keeps other invisible characters,
 // such as the joiners in emoji. It uses JSON's notation, so a cell that holds JSON keeps its value.
 func escapeControls(s string) string {
-	if utf8.ValidString(s) && !strings.ContainsFunc(s, tablefile.IsControl) {
+	if utf8.ValidString(s) && !strings.ContainsFunc(s, csvtext.IsControl) {
 		return s
 	}
 	var b strings.Builder
@@ -129,7 +129,7 @@ func escapeControls(s string) string {
 		switch {
 		case r == utf8.RuneError && n == 1:
 			b.WriteString(hexEscape(s[:1]))
-		case tablefile.IsControl(r):
+		case csvtext.IsControl(r):
 			fmt.Fprintf(&b, `\u%04x`, r)
 		default:
 			b.WriteString(s[:n])

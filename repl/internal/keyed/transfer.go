@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
 	"dmalloc/client"
 	"dmalloc/client/transfer"
+	"dmalloc/internal/core/tablefile"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -30,15 +32,14 @@ func transferred(s *repl.Shell, c *repl.Call) (container, row string, err error)
 	return "namespace", "document", err
 }
 
-var optionNames = strings.NewReplacer(`the option "key"`, "the option --key", `the option "create"`, "the option --create",
-	`the option "decimal"`, "the option --decimal", `the option "encoding"`, "the option --encoding")
+func spellOptions(text string) string { return tablefile.SpellOptions(text, "the option --$1") }
 
 // transferError spells the options in an error as the shell does.
 func transferError(c *repl.Call, err error) error {
 	if name := message.Quote(c.Args[1].Text); c.Verb.Name == "doc" && strings.HasPrefix(err.Error(), "table "+name+" does not exist;") {
 		return message.Errorf(message.Missing, "namespace %s does not exist; run `ns ls` to list the namespaces, or `ns add` to create one", name)
 	}
-	return message.Errorf(message.CodeOf(err), "%s", optionNames.Replace(err.Error()))
+	return message.Errorf(message.CodeOf(err), "%s", spellOptions(err.Error()))
 }
 
 // exportFormat takes the format from --format, or else from the file's extension. "" selects the default.
@@ -115,12 +116,15 @@ func ImportTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	decimal, _ := c.Option("--decimal")
-	encoding, _ := c.Option("--encoding")
-	o := client.ImportOptions{Create: c.Flag("--create"), Decimal: decimal.Text, Encoding: encoding.Text,
+	option := func(name string) string { w, _ := c.Option(name); return w.Text }
+	o := client.ImportOptions{Create: c.Flag("--create"), Decimal: option("--decimal"), Encoding: option("--encoding"), Expires: option("--expires"),
+		Delimiter: option("--delimiter"), Quote: option("--quote"), Header: option("--header"), Comment: option("--comment"),
 		Timeout: s.Timeout, Progress: func(text string) { c.Progress.Set("%s", text) }}
 	if w, ok := c.Option("--key"); ok {
 		o.Key = strings.Split(w.Text, ",")
+	}
+	if w, ok := c.Option("--null"); ok {
+		o.Null = strings.Split(w.Text, ",")
 	}
 	if s.Ask != nil && !s.Yes {
 		o.Ask = func(q *client.ImportQuestion) (string, error) { return askAboutFile(s, c, q) }
@@ -135,18 +139,26 @@ func ImportTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, transferError(c, err)
 	}
 	r := repl.Result{Text: fmt.Sprintf("imported %s into %s\n", format.Count(int(x.Keys), row), name),
-		Fields: []repl.Field{{container, name}, {"file", file}, {row + "s", x.Keys}, {"expired", x.Expired}}}
+		Fields: []repl.Field{{container, name}, {"file", file}, {row + "s", x.Keys}, {"expired", x.Expired},
+			{"skipped", x.Skipped}, {"converted", x.Converted}}}
 	if t := x.Created; t != nil {
 		r.Text = format.Escape(fmt.Sprintf("created table %s with key type %s and value type %s", name, t.Key, t.Types[0]), false) + "\n" + r.Text
 		r.Fields = append(r.Fields, repl.Field{"created", t})
 	}
-	if s.Output == "json" && x.Notes != nil { // which prints no notes
+	if s.Output == "json" && x.Reading.Format != "" {
+		r.Fields = append(r.Fields, repl.Field{"reading", x.Reading})
+	}
+	if x.Notes = format.Map(x.Notes, spellOptions); s.Output == "json" && len(x.Notes) > 0 { // which prints no notes
 		r.Fields = append(r.Fields, repl.Field{"notes", x.Notes})
 	}
 	if x.Expired > 0 {
 		x.Notes = append(x.Notes, fmt.Sprintf("skipped %s that had already expired", format.Count(int(x.Expired), "row")))
 	}
-	r.Note = strings.Join(format.Map(x.Notes, func(note string) string { return "note: " + note }), "\n")
+	lines := format.Map(x.Notes, func(note string) string { return "note: " + note })
+	if x.Reading.Format != "" && row != "document" {
+		lines = slices.Insert(lines, 0, fmt.Sprintf("read as %s; %s skipped, %s converted", x.Reading, format.Count(int(x.Skipped), "line"), format.Count(int(x.Converted), "cell")))
+	}
+	r.Note = strings.Join(lines, "\n")
 	return r, nil
 }
 
@@ -156,7 +168,7 @@ func askAboutFile(s *repl.Shell, c *repl.Call, q *client.ImportQuestion) (string
 	defer c.Progress.Resume()
 	s.Console.Say(format.Yellow, q.Problem)
 	for i, choice := range q.Choices {
-		s.Console.Say("", fmt.Sprintf("  %d) %s (--%s %s)", i+1, choice.Meaning, q.Option, choice.Value))
+		s.Console.Say("", fmt.Sprintf("  %d) %s (--%s %s)", i+1, choice.Meaning, q.Option, tablefile.Argument(choice.Value)))
 	}
 	for {
 		answer, err := s.Ask("Type a number, or press Enter to cancel: ")

@@ -52,6 +52,7 @@ func Feature() web.Feature {
 			"tables.tablePage":    "TableRowPage",
 			"tables.removedKeys":  "RemovePrefixResult",
 			"transfer.Imported":   "ImportResult",
+			"tablefile.Reading":   "ImportReading",
 			"message.Placement":   "Placement",
 			"message.SlotShare":   "SlotShare",
 			"message.SlotFlow":    "SlotMigrationSummary",

@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/transfer"
+	"dmalloc/internal/core/tablefile"
 	"dmalloc/internal/server/web"
 	"dmalloc/message"
 )
@@ -30,7 +31,11 @@ func transferRoutes() []web.Route {
 			Status: http.StatusOK, ContentType: "*/*", Codes: []message.Code{message.Missing, message.OutOfMemory, message.Unsupported}, Timeout: web.FileTimeout, Handler: web.HandleRaw(exportTable)},
 		{Method: "POST", Path: "/v1/import/{name}", Name: "importTable", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, RawBody: true, MaxBody: maxImport,
 			About: "import the CSV or JSON Lines in the body into a table or a namespace. Nothing is written unless the whole body is valid",
-			Query: []web.Param{{Name: "create", About: "true creates a missing table, with types that fit the body"}, {Name: "key", About: "the columns that hold the key, separated by commas"},
+			Query: []web.Param{{Name: "create", About: "true creates a missing table, with types that fit the body"}, {Name: "key", About: "the columns that hold the key, separated by commas, or @row for row numbers"},
+				{Name: "delimiter", About: "what separates the cells of CSV: comma, semicolon, tab, pipe, space or a character"},
+				{Name: "quote", About: "how cells are quoted: double, single, backslash or none"}, {Name: "header", About: "the number of the header's line, or none"},
+				{Name: "comment", About: "the text with which comment lines begin, or none"}, {Name: "null", About: "the cells that mean a missing value, separated by commas"},
+				{Name: "expires", About: "the column that holds deadlines, or none"},
 				{Name: "decimal", About: "the decimal mark of numbers in CSV: point or comma"}, {Name: "encoding", About: "the encoding of a body that is not Unicode, such as windows-1252"}},
 			Status: http.StatusOK, Response: client.Imported{}, Codes: []message.Code{message.Missing, message.OutOfMemory, message.Unsupported}, Timeout: web.FileTimeout, Handler: web.HandleRaw(importTable)},
 	}
@@ -87,18 +92,29 @@ func openSnapshot(ctx context.Context, c *web.Call, id string) (*client.Past, er
 	return web.HeapOf[Heap](c).Past(ctx, x.ID)
 }
 
-var parameterNames = strings.NewReplacer(`the option "key"`, "the parameter key", `the option "create"`, "the parameter create=true",
-	`the option "decimal"`, "the parameter decimal", `the option "encoding"`, "the parameter encoding")
+// spellOptions names the options in an error or a note as parameters.
+func spellOptions(text string) string {
+	return tablefile.SpellOptions(strings.ReplaceAll(text, `the option "create"`, "the parameter create=true"), "the parameter $1")
+}
 
 func importTable(c *web.Call) (err error) {
-	o := client.ImportOptions{Decimal: c.Query.Get("decimal"), Encoding: c.Query.Get("encoding"), Timeout: 2 * web.DefaultTimeout}
+	o := client.ImportOptions{Decimal: c.Query.Get("decimal"), Encoding: c.Query.Get("encoding"), Expires: c.Query.Get("expires"),
+		Delimiter: c.Query.Get("delimiter"), Quote: c.Query.Get("quote"), Header: c.Query.Get("header"), Comment: c.Query.Get("comment"), Timeout: 2 * web.DefaultTimeout}
 	if o.Create, err = c.Boolean("create"); err != nil {
 		return err
 	}
 	if c.Query.Has("key") {
 		o.Key = strings.Split(c.Query.Get("key"), ",")
 	}
-	heap, err := web.Bind[Heap](c, o.Create, o.Key, o.Decimal, o.Encoding)
+	if c.Query.Has("null") {
+		o.Null = strings.Split(c.Query.Get("null"), ",")
+	}
+	identity := []any{o.Create, o.Key, o.Decimal, o.Encoding}
+	// A request without the newer options keeps the identity that released nodes give it, because a retry may reach either kind.
+	if newer := append([]string{o.Expires, o.Delimiter, o.Quote, o.Header, o.Comment}, o.Null...); strings.Join(newer, "") != "" {
+		identity = append(identity, newer)
+	}
+	heap, err := web.Bind[Heap](c, identity...)
 	if err != nil {
 		return err
 	}
@@ -124,9 +140,12 @@ func importTable(c *web.Call) (err error) {
 	case body.Err != nil:
 		return body.Err
 	case err != nil && lines.joined && message.CodeOf(err) == message.InvalidArgument:
-		return message.Errorf(message.InvalidArgument, "%s; %s", parameterNames.Replace(err.Error()), joinedLines)
+		return message.Errorf(message.InvalidArgument, "%s; %s", spellOptions(err.Error()), joinedLines)
 	case err != nil:
-		return message.Errorf(message.CodeOf(err), "%s", parameterNames.Replace(err.Error()))
+		return message.Errorf(message.CodeOf(err), "%s", spellOptions(err.Error()))
+	}
+	for i, note := range x.Notes {
+		x.Notes[i] = spellOptions(note)
 	}
 	return c.WriteJSON(http.StatusOK, x)
 }

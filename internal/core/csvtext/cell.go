@@ -1,4 +1,4 @@
-package tablefile
+package csvtext
 
 import (
 	"encoding/json"
@@ -24,7 +24,7 @@ var (
 func Cell(s string) string { return quote(guard(s)) }
 
 func guard(s string) string {
-	if looksLikeFormula(s) {
+	if LooksLikeFormula(s) {
 		return "'" + s
 	}
 	return s
@@ -37,9 +37,9 @@ func quote(s string) string {
 	return s
 }
 
-// looksLikeFormula looks past spaces, which spreadsheets may trim, and past apostrophes, so that a reader can tell an added
+// LooksLikeFormula looks past spaces, which spreadsheets may trim, and past apostrophes, so that a reader can tell an added
 // apostrophe from the user's own.
-func looksLikeFormula(s string) bool {
+func LooksLikeFormula(s string) bool {
 	if s == "-" {
 		return false
 	}
@@ -52,13 +52,14 @@ func IsControl(r rune) bool {
 	return unicode.IsControl(r) && r != '\n' && r != '\t' || r >= 0x2028 && r <= 0x202e || r >= 0x2066 && r <= 0x2069
 }
 
-// safeJSON writes JSON without the control characters that JSON allows in strings.
-func safeJSON(v any) (string, error) {
+// SafeJSON writes JSON without the control characters that JSON allows in strings.
+func SafeJSON(v any) (string, error) {
 	b, err := table.FileJSON(v)
-	return escapeJSON(string(b)), err
+	return EscapeJSON(string(b)), err
 }
 
-func escapeJSON(s string) string {
+// EscapeJSON escapes the control characters in JSON text.
+func EscapeJSON(s string) string {
 	if !strings.ContainsFunc(s, IsControl) {
 		return s
 	}
@@ -73,22 +74,23 @@ func escapeJSON(s string) string {
 	return b.String()
 }
 
-// textCell encodes text so that cellText gives it back. Text that CSV cannot carry becomes a literal: an apostrophe and a JSON
+// TextCell encodes text so that CellText gives it back. Text that CSV cannot carry becomes a literal: an apostrophe and a JSON
 // string. That covers control characters, CR among them, and blank text unless blankIsText says that a blank cell means it.
-func textCell(s string, blankIsText bool) string {
-	if g := guard(s); cellText(g) == s && !strings.ContainsFunc(s, IsControl) && (blankIsText || !isBlank(s)) {
+func TextCell(s string, blankIsText bool) string {
+	if g := guard(s); CellText(g) == s && !strings.ContainsFunc(s, IsControl) && (blankIsText || !IsBlank(s)) {
 		return quote(g)
 	}
-	return literalCell(s)
+	return LiteralCell(s)
 }
 
-func literalCell(s string) string {
-	literal, _ := safeJSON(s) // strings always encode
+// LiteralCell encodes text as an apostrophe and a JSON string.
+func LiteralCell(s string) string {
+	literal, _ := SafeJSON(s) // strings always encode
 	return quote("'" + literal)
 }
 
-// cellText undoes the guard or the literal of a cell. Any other apostrophe is the user's.
-func cellText(cell string) string {
+// CellText undoes the guard or the literal of a cell. Any other apostrophe is the user's.
+func CellText(cell string) string {
 	rest, marked := strings.CutPrefix(cell, "'")
 	if !marked {
 		return cell
@@ -98,10 +100,11 @@ func cellText(cell string) string {
 			return v.(string)
 		}
 	}
-	if looksLikeFormula(rest) {
+	if LooksLikeFormula(rest) {
 		return rest
 	}
 	return cell
 }
 
-func isBlank(s string) bool { return strings.TrimSpace(s) == "" }
+// IsBlank reports whether s has only white space.
+func IsBlank(s string) bool { return strings.TrimSpace(s) == "" }

@@ -1,0 +1,130 @@
+package csvtext
+
+import (
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+)
+
+// groupMarks separate thousands, besides the point and the comma.
+const groupMarks = " \u00a0\u202f\u2009'’"
+
+var exponent = regexp.MustCompile(`^[eE][-+]?[0-9]+$`)
+
+// IsDigits reports whether s is one or more ASCII digits.
+func IsDigits(s string) bool {
+	for i := range len(s) {
+		if s[i] < '0' || s[i] > '9' {
+			return false
+		}
+	}
+	return s != ""
+}
+
+// IsPlainInteger reports whether s is an integer as a program prints it.
+func IsPlainInteger(s string) bool {
+	digits := strings.TrimPrefix(s, "-")
+	return s == "0" || IsDigits(digits) && digits[0] != '0'
+}
+
+// UsualNotation rewrites full-width digits, and the negative numbers of accountants: (35) and 35-.
+func UsualNotation(s string) string {
+	s = strings.Map(func(r rune) rune {
+		if r >= '＋' && r <= '９' {
+			return r - '０' + '0'
+		}
+		return r
+	}, s)
+	if len(s) > 2 && s[0] == '(' && s[len(s)-1] == ')' {
+		return "-" + s[1:len(s)-1]
+	}
+	if rest, negative := strings.CutSuffix(s, "-"); negative {
+		return "-" + rest
+	}
+	return s
+}
+
+// ReadNumber converts a number with the given decimal mark to JSON's notation. It returns "" if s is not such a number.
+func ReadNumber(s, mark string) string {
+	sign, power := "", ""
+	if first, n := utf8.DecodeRuneInString(s); first == '+' {
+		s = s[n:]
+	} else if first == '-' || first == '−' {
+		sign, s = "-", s[n:]
+	}
+	if i := strings.IndexAny(s, "eE"); i >= 0 {
+		if s, power = s[:i], s[i:]; !exponent.MatchString(power) {
+			return ""
+		}
+	}
+	integer, fraction, hasMark := strings.Cut(s, mark)
+	if hasMark && integer == "" {
+		integer = "0"
+	}
+	if integer = ungroup(integer); integer == "" || hasMark && !IsDigits(fraction) {
+		return ""
+	}
+	if integer = strings.TrimLeft(integer, "0"); integer == "" {
+		integer = "0"
+	}
+	if hasMark {
+		fraction = "." + fraction
+	}
+	return sign + integer + fraction + power
+}
+
+// IsNumeric reports whether s is a number with either decimal mark.
+func IsNumeric(s string) bool { return ReadNumber(s, ".") != "" || ReadNumber(s, ",") != "" }
+
+// ShortFloat returns the shortest form of a number that is a 64-bit float printed with more digits than it needs, as %.17g and
+// numpy.savetxt do. It returns any other number unchanged, so a type still refuses one that it would round.
+func ShortFloat(number string) string {
+	if len(number) < 17 || !strings.ContainsAny(number, ".eE") {
+		return number
+	}
+	digits := func(s string) string {
+		s, _, _ = strings.Cut(strings.ToLower(s), "e")
+		return strings.Trim(strings.Replace(s, ".", "", 1), "-0")
+	}
+	const maxDigits = 767 // of the exact value of a float
+	written := digits(number)
+	f, err := strconv.ParseFloat(number, 64)
+	if err != nil || f == 0 || len(written) > maxDigits || digits(strconv.FormatFloat(f, 'e', len(written)-1, 64)) != written {
+		return number
+	}
+	if short := FormatFloat(f); digits(short) != written {
+		return short
+	}
+	return number
+}
+
+// FormatFloat writes a float as an export does.
+func FormatFloat(f float64) string {
+	if abs := math.Abs(f); abs == 0 || abs >= 1e-6 && abs < 1e21 {
+		return strconv.FormatFloat(f+0, 'f', -1, 64)
+	}
+	text, _ := SafeJSON(f)
+	return text
+}
+
+// ungroup removes the thousands separators of an integer. It returns "" if they are not where such separators go.
+func ungroup(s string) string {
+	if IsDigits(s) {
+		return s
+	}
+	i := strings.IndexAny(s, ".,"+groupMarks)
+	if i < 1 || i > 3 || s[0] == '0' || len(s) > 1024 {
+		return ""
+	}
+	separator, _ := utf8.DecodeRuneInString(s[i:])
+	groups := strings.Split(s, string(separator))
+	for n, g := range groups {
+		indian := separator == ',' && len(g) == 2 && n < len(groups)-1 // 12,34,567
+		if !IsDigits(g) || n > 0 && len(g) != 3 && !indian {
+			return ""
+		}
+	}
+	return strings.Join(groups, "")
+}

@@ -1,0 +1,81 @@
+package tablefile
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"dmalloc/internal/core/csvtext"
+	"dmalloc/message"
+)
+
+// quoteSurvey is what a whole file looks like under one quoting.
+type quoteSurvey struct {
+	fit       csvtext.Fit
+	first     string // describes the first quoted cell
+	escaped   bool   // a quoted cell on one line contains a quote or the delimiter, which shows a writer that quotes
+	multiline bool   // a quoted cell contains a line end, so it may have swallowed rows
+	bare      bool   // an unquoted cell contains a quote, which shows a writer that does not
+	// Such a writer quotes either whole columns, or like Excel the cells that contain a comma.
+	byColumn, byComma bool
+}
+
+// chooseQuoting reads the whole file with and without quoting.
+func (f *File) chooseQuoting(h csvtext.Header) (string, error) {
+	with, err := f.survey(h, csvtext.DoubleQuotes)
+	if err != nil || with.fit > csvtext.Broken && with.first == "" { // both give the same rows
+		return csvtext.DoubleQuotes, err
+	}
+	without, err := f.survey(h, None)
+	switch {
+	case err != nil:
+		return "", err
+	case without.fit == csvtext.Broken, with.fit > without.fit, with.escaped && !with.bare && (!with.multiline || with.fit == csvtext.Broken):
+		return csvtext.DoubleQuotes, nil
+	case with.fit == csvtext.Broken, with.bare && !with.escaped:
+		return None, nil
+	case !with.multiline && !with.bare && (with.byColumn || with.byComma):
+		return csvtext.DoubleQuotes, nil
+	}
+	return "", &Question{Problem: with.first + " begins with a quote, which may enclose the cell or belong to it", Option: "quote",
+		Choices: []Choice{{None, "quotes as ordinary characters"}, {csvtext.DoubleQuotes, "quotes as in CSV"}}}
+}
+
+func (f *File) survey(h csvtext.Header, quoting string) (s quoteSurvey, err error) {
+	width := len(csvtext.TrimBlankEnd(h.Names))
+	h.Quoting, h.Names = quoting, uniqueNames(h.Names)
+	r, err := f.records(h, "checking the quotes")
+	if err != nil {
+		return s, err
+	}
+	s.fit, s.byComma = csvtext.Exact, true
+	quoted, plain := make([]int, len(h.Names)), make([]int, len(h.Names))
+	err = r.each(func() error {
+		if len(r.Cells) < width {
+			s.fit = csvtext.Loose
+		}
+		for i, cell := range r.Cells[:min(len(r.Cells), len(h.Names))] {
+			s.bare, s.byComma = s.bare || r.Spans[i].Bare, s.byComma && r.Spans[i].Quoted == strings.Contains(cell, ",")
+			if !r.Spans[i].Quoted {
+				if !csvtext.IsBlank(cell) && !csvtext.IsUsualNull(cell) {
+					plain[i]++
+				}
+				continue
+			}
+			if quoted[i]++; s.first == "" {
+				s.first = r.where(i) + ": the cell"
+			}
+			multiline := strings.Contains(cell, "\n")
+			s.multiline, s.escaped = s.multiline || multiline, s.escaped || !multiline && strings.ContainsAny(cell, `"`+string(rune(h.Delimiter)))
+		}
+		return nil
+	})
+	s.byColumn = slices.Max(quoted) > 1
+	for i := range quoted {
+		s.byColumn = s.byColumn && (quoted[i] == 0 || plain[i] == 0)
+	}
+	if q := new(*Question); err != nil && !errors.As(err, q) && message.CodeOf(err) == message.InvalidArgument {
+		s.fit, err = csvtext.Broken, nil
+	}
+	return s, err
+}
