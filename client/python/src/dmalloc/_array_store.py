@@ -22,7 +22,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from . import _transfer, _wire, blocks, errors, tables
-from ._interrupts import Flag
+from ._interrupts import Flag, pass_interrupt, suppress
 from ._schema import Schema
 from ._transport import Transport
 from .locks import Lock
@@ -107,7 +107,7 @@ class ArrayStore:
                 version = Version(allocation, block.address, len(header), len(data))
                 lock.atomically(lambda tx: tx.table(self._catalog).put(name, version._asdict()))
             finally:
-                with contextlib.suppress(errors.Error):  # the outcome does not depend on it, and the lock expires
+                with suppress(errors.Error):  # the outcome does not depend on it, and the lock expires
                     lock.release()
                 self._clean_up(name)
 
@@ -132,6 +132,7 @@ class ArrayStore:
         try:
             self.collect(name)
         except errors.Error as error:
+            pass_interrupt(error)
             _log.warning("cannot free the unused versions of array %r: %s; call collect_arrays() later", name, error)
 
     def collect(self, name: str | None = None) -> int:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple, TypeVar
 
 from . import _wire, errors
+from ._interrupts import pass_interrupt
 from ._transport import MAYBE_APPLIED, TRANSIENT, Repeat, Response, Transport
 
 _T = TypeVar("_T")
@@ -47,12 +48,14 @@ class Batch:
             try:
                 self._elements[index] = encode(item)
             except errors.Error as error:
+                pass_interrupt(error)
                 self._errors[index] = error
         self._results: list[Any] = [None] * (len(self._elements) + len(self._errors))
         self._started = False
         try:
             self._send_all()
         except errors.Error as error:
+            pass_interrupt(error)
             if not self._started:
                 raise
             # An element in doubt may still be applied, and must not overtake a later one.
@@ -96,6 +99,7 @@ class Batch:
         try:
             self._results[index] = single()
         except errors.Error as error:
+            pass_interrupt(error)
             self._errors[index] = error
             if error.code in TRANSIENT or isinstance(error, (errors.OutcomeUnknown, errors.Closed)):
                 raise
@@ -125,6 +129,7 @@ class Batch:
         try:
             self.transport.request("POST", "/v1/batch/" + self.operation, body, repeat=repeat, check=check)
         except errors.Error as error:
+            pass_interrupt(error)
             if not settled and isinstance(error, errors.TooLarge):
                 raise _Oversized from None
             if not settled and not self._started:
@@ -149,6 +154,7 @@ class Batch:
             try:
                 self._results[index] = self.recover(index, errors.from_json(result["error"]))
             except errors.Error as error:
+                pass_interrupt(error)
                 self._errors[index] = error
 
 

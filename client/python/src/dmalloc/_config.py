@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import TypeAlias
 from urllib.parse import urlsplit
 
+from ._interrupts import pass_interrupt
 from .errors import InvalidArgument, TLSError
 
 Path: TypeAlias = "str | os.PathLike[str]"
@@ -43,7 +44,8 @@ def _parse_endpoint(word: str, secure: bool) -> Endpoint:
         port = {"": 8000, "http": 80, "https": 443}[url.scheme] if url.port is None else url.port
         # A node's own DMALLOC_HTTP is often ":8000".
         host = (url.hostname or ("localhost" if url.port else "")).encode("idna").decode()
-    except (ValueError, KeyError):
+    except (ValueError, KeyError) as error:
+        pass_interrupt(error)
         raise invalid from None
     if url.scheme not in ("", "http", "https") or url.path not in ("", "/") or url.query or url.fragment:
         raise invalid
@@ -74,5 +76,6 @@ def tls_context(certs: Path | None, ca: Path | None, cert: Path | None, key: Pat
             loading = f"the certificate {cert} with the key {key or cert}"
             context.load_cert_chain(cert, key)
     except OSError as error:
+        pass_interrupt(error)
         raise TLSError(f"cannot load {loading}: {error}; use the files that `dmalloc certs` wrote") from error
     return context

@@ -16,7 +16,7 @@ from collections.abc import Mapping
 
 from . import _fork
 from ._config import Endpoint
-from ._interrupts import is_interrupt, suppress
+from ._interrupts import is_interrupt, pass_interrupt, suppress
 
 _MAX_HEAD = 64 << 10
 _RECEIVE = 64 << 10
@@ -112,8 +112,7 @@ class Connection:
             self._socket.settimeout(0)
             self._socket.recv(1)
         except OSError as error:
-            if is_interrupt(error):
-                raise
+            pass_interrupt(error)
             return isinstance(error, (BlockingIOError, ssl.SSLWantReadError))
         return False
 

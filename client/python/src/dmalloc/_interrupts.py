@@ -43,6 +43,12 @@ def is_interrupt(error: BaseException) -> bool:
     return False
 
 
+def pass_interrupt(error: BaseException) -> None:
+    """Raise an exception again if it has only been caught because it looks like a failure of the client's."""
+    if is_interrupt(error):
+        raise error
+
+
 class suppress:
     """Like contextlib.suppress, but an interrupt passes."""
 

@@ -9,6 +9,7 @@ from typing import Any
 import numpy as np
 import numpy.lib.format
 
+from ._interrupts import pass_interrupt
 from .errors import Corrupt, InvalidArgument
 
 MAX_HEADER = 256 << 10
@@ -56,5 +57,6 @@ def decode(header: bytes, nbytes: int) -> tuple[np.dtype[Any], tuple[int, ...]]:
         if math.prod(shape) * dtype.itemsize != nbytes:
             raise ValueError(f"it does not describe {nbytes} bytes")
     except (ValueError, TypeError, LookupError, SyntaxError, OverflowError, RecursionError, MemoryError) as error:
+        pass_interrupt(error)
         raise Corrupt(f"the array's header is damaged: {error}; store the array again") from error
     return dtype, shape

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeVar
 
 from . import _wire
-from ._interrupts import Flag, Task, is_interrupt, suppress, try_finally
+from ._interrupts import Flag, Task, is_interrupt, pass_interrupt, suppress, try_finally
 from ._transport import Transport
 from .errors import Error, OutcomeUnknown
 
@@ -79,8 +79,7 @@ def _run(function: Callable[[_P, Flag | None], None], parts: Iterable[_P], worke
             while not failures and (part := take()) is not None:
                 function(part, cancel)
         except Exception as failure:
-            if is_interrupt(failure):
-                raise
+            pass_interrupt(failure)
             failures.append(failure)
 
     def share() -> None:

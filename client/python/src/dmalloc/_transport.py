@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 from . import _clock, _wire, errors
 from ._config import Endpoint
 from ._http import Connection, ProtocolError
-from ._interrupts import Flag, is_interrupt, suppress
+from ._interrupts import Flag, pass_interrupt, suppress
 from ._pool import Pool
 
 _T = TypeVar("_T")
@@ -199,8 +199,7 @@ class Transport:
                     check(response)
                 return response
             except (OSError, errors.Error) as cause:
-                if is_interrupt(cause):
-                    raise
+                pass_interrupt(cause)
                 error = cause if isinstance(cause, errors.Error) else _network_error(cause)
             _check_cancel(cancel, what)
             sent = connection is not None and error.status != _OTHER_CLUSTER

@@ -11,7 +11,7 @@ from datetime import timedelta
 from typing import Any, TypeAlias
 from urllib.parse import quote
 
-from ._interrupts import is_interrupt
+from ._interrupts import pass_interrupt
 from .errors import InvalidArgument
 
 Duration: TypeAlias = "float | timedelta"
@@ -51,8 +51,7 @@ def dumps(value: object) -> bytes:
     try:
         text = json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_plain)
     except ValueError as error:
-        if is_interrupt(error):
-            raise
+        pass_interrupt(error)
         raise InvalidArgument(f"cannot encode the value as JSON: {error}; store it as text or bytes") from None
     _check_field_names(value)
     return utf8(text)

@@ -10,6 +10,7 @@ from typing import Any
 
 from . import _wire, blocks
 from ._batch import MAX_DATA, Batch, Element
+from ._interrupts import suppress
 from ._transport import Transport
 from .blocks import Block
 from .errors import AlreadyFree, Error, OutOfMemory
@@ -27,10 +28,9 @@ def allocate(transport: Transport, sizes: Iterable[int]) -> list[Block]:
 
     @functools.cache  # so that a full heap does not cost a request, or a timeout, for each element
     def spanning_sizes() -> range:
-        try:
+        with suppress(Error):
             return blocks.spanning_sizes(transport)
-        except Error:
-            return range(0)
+        return range(0)
 
     def recover(index: int, error: Error) -> Block:
         if not isinstance(error, OutOfMemory):

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from . import _config, _wire, batches, blocks, locks, tables, transactions
 from ._array_store import ArrayStore
+from ._interrupts import suppress
 from ._pool import Pool
 from ._transport import Repeat, Transport, until_no_conflict
 from .blocks import Block
@@ -104,7 +105,7 @@ class Heap:
         """Release the locks, end the watches and pending requests, and close the connections. No memory is freed."""
         try:
             for lock in self._held.copy():
-                with contextlib.suppress(Error):  # then it expires
+                with suppress(Error):  # then it expires
                     lock.release()
         finally:
             self._transport.pool.close()

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple, TypeVar
 
 from . import _clock, _fork, _wire, transactions
-from ._interrupts import Flag, Task, after_with, guarded_exit, is_interrupt, suppress
+from ._interrupts import Flag, Task, after_with, guarded_exit, is_interrupt, pass_interrupt, suppress
 from ._transport import Key, Repeat, Transport, backoff, is_outage
 from .errors import Closed, Error, Fenced, InvalidArgument, LockLost, OutcomeUnknown, Taken, TooOld
 
@@ -292,10 +292,11 @@ class Lock:
         try:
             self._transport.request("DELETE", self._path, query={"token": hold.token})
         except Error as error:
+            pass_interrupt(error)
             if isinstance(error, Fenced):
                 hold.loss = "it has expired or was broken"
                 loss = loss or self._loss(hold)
-            if loss is None or is_interrupt(error):
+            if loss is None:
                 raise
         hold.keeper.join()
         if loss is not None:

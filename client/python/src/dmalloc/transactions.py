@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from . import _transfer, _wire, blocks, tables
-from ._interrupts import is_interrupt, try_finally
+from ._interrupts import is_interrupt, pass_interrupt, try_finally
 from ._transport import Repeat, Transport, until_no_conflict
 from .errors import Closed, Conflict, Error, InvalidArgument, LockLost, Missing, MissingKey, NotAllocated, OutOfBounds
 
@@ -107,8 +107,8 @@ class Transaction:
             raise
         except (NotAllocated, OutOfBounds) as error:
             raise Conflict(f"memory that the transaction read has been freed: {error}") from error
-        except Error:
-            pass  # the failure that led here matters more
+        except Error as error:
+            pass_interrupt(error)  # otherwise the failure that led here matters more
 
     def _commit(self) -> None:
         try:

@@ -14,7 +14,7 @@ from typing import Any, Generic, TypeVar
 from . import _fork, _sse, _wire, errors
 from ._config import Endpoint
 from ._http import Connection
-from ._interrupts import Flag, Task, is_interrupt, suppress, try_finally
+from ._interrupts import Flag, Task, pass_interrupt, suppress, try_finally
 from ._transport import Repeat, Transport, backoff
 
 _E = TypeVar("_E")
@@ -47,8 +47,7 @@ class _Stream:
                 self.pending.extend(self._parser.feed(chunk))
                 return True
         except OSError as error:  # reconnecting reports it if it lasts
-            if is_interrupt(error):
-                raise
+            pass_interrupt(error)
             if isinstance(error, TimeoutError) and time.monotonic() < self._heard + _SILENCE:
                 return False
         self.broken = True
