@@ -13,6 +13,6 @@ func lockLimits() area {
 		{what: "time that an HTTP request may wait for a lock", source: "internal/server/web/locks maxLockWait", unit: inNanoseconds, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.http("POST", fmt.Sprint("/v1/locks/wait", n), fmt.Sprintf(`{"wait":"%dms"}`, n))
 		}},
-		{what: "requests waiting for locks, per client or node", source: "client MaxLockWaiters", beyond: "`busy`", provedBy: "client/locks TestWaitersAreBounded"},
+		{what: "calls waiting for locks, per Go client", source: "client MaxLockWaiters", beyond: "`busy`", provedBy: "client/locks TestWaitersAreBounded"},
 	}}
 }

@@ -4,7 +4,9 @@ func pagerLimits() area {
 	const broker = "internal/server/pagers "
 	return area{name: "custom pagers", limits: []limit{
 		{what: "time to answer a call", source: "internal/core/paging CallTimeout", unit: inNanoseconds, beyond: "`timeout`", provedBy: broker + "TestCallsTimeOut"},
-		{what: "open calls per namespace", source: "internal/core/paging MaxCalls", beyond: "further calls wait", provedBy: broker + "TestWatchesAreBounded"},
+		{what: "open calls per namespace, without nested ones", source: "internal/core/paging MaxCalls", beyond: "further calls wait", provedBy: broker + "TestWatchesAreBounded"},
+		{what: "calls in a chain of nested requests", source: "internal/core/paging MaxDepth", beyond: "`pager_unavailable`", provedBy: broker + "TestNestedCallsAreBounded"},
+		{what: "HTTP requests waiting for pagers, per node and caller", source: "internal/server/web defaultOpen", beyond: "503 `busy`", provedBy: "internal/integration TestPagerBehindItsOwnReaders"},
 		{what: "reads and writes waiting for one pager", source: broker + "MaxJobs", beyond: "`busy`", provedBy: broker + "TestJobsAreBounded"},
 		{what: "size of the writes waiting for one pager", source: broker + "MaxJobBytes", unit: inBytes, beyond: "`busy`", provedBy: broker + "TestJobsAreBounded"},
 		{what: "watched documents per namespace, summed over nodes and Go clients", source: broker + "MaxWatches",
