@@ -118,9 +118,9 @@ func increments(s *session) {
 	s.model = func() { s.expectValue(name, "n", "6") }
 	s.verify()
 
+	s.model = nil // the key may or may not have expired
 	expired := s.change(to(routeExpire, name, "n").with(`{"ttl":"1ms"}`), http.StatusNoContent)
-	s.model = nil
-	s.change(to(routePutValue, name, "n").with("7").overwriting(), http.StatusOK)
+	s.change(to(routePutValue, name, "n").with("7"), http.StatusOK)
 	s.model = func() { s.expectValue(name, "n", "7") }
 	s.change(to(routePersist, name, "n"), http.StatusNoContent)
 	s.repeat(expired)
