@@ -53,15 +53,22 @@ func minStoredSize[T ~string | ~[]byte](text T) (size int) {
 			if text[at] == 'n' && name > 0 { // null in an optional field, whose name is not stored
 				size -= name
 			}
+			start := at
 			for at+1 < len(text) && !endsWord[text[at+1]] {
 				at++
 			}
-			size, name = size+1, 0
+			if size, name = size+1, 0; at-start > longestNumber { // unquoted text, as in CSV
+				size += (at - start) / 2
+			}
 		}
 	}
 	return size
 }
 
-const opensBytes = bytesMember + `":"`
+const (
+	opensBytes = bytesMember + `":"`
+	// longestNumber is more than the exact decimal form of any float needs.
+	longestNumber = 2 << 10
+)
 
-var endsWord = [256]bool{',': true, ']': true, '}': true, '[': true, '{': true, '"': true}
+var endsWord = [256]bool{',': true, ']': true, '}': true, '[': true, '{': true, '"': true, ' ': true, '\t': true, '\r': true, '\n': true}

@@ -17,6 +17,7 @@ func FuzzMinStoredSize(f *testing.F) {
 		types = append(types, must(ParseType([]byte(s))))
 	}
 	f.Fuzz(func(t *testing.T, text string) {
+		text = text[:min(len(text), longestNumber)]
 		least := minStoredSize(text) - strings.Count(text, "null")
 		for _, typ := range types {
 			v, err := ParseFileJSON([]byte(text))
@@ -33,7 +34,7 @@ func FuzzMinStoredSize(f *testing.F) {
 
 func TestOversizedValuesAreNotParsed(t *testing.T) {
 	list := func(element string, n int) []byte { return []byte("[" + strings.Repeat(element+",", n) + "0]") }
-	for _, text := range [][]byte{list(`{"":0}`, 400_000), list(`{"$bytes":{"$bytes":0}}`, 100_000), list(`{"":null}`, 600_000), list(`"abcd"`, 400_000)} {
+	for _, text := range [][]byte{list(`{"":0}`, 400_000), list(`{"$bytes":{"$bytes":0}}`, 100_000), list(`{"":null}`, 600_000), list(`"abcd"`, 400_000), []byte(strings.Repeat("1", 3<<20))} {
 		var err error
 		if allocations := testing.AllocsPerRun(1, func() { _, err = anything.FromJSON(text) }); err == nil || allocations > 20 {
 			t.Errorf("%.30s: %v allocations, and the error %v", text, allocations, err)

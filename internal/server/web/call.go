@@ -1,7 +1,6 @@
 package web
 
 import (
-	"cmp"
 	"context"
 	"net/http"
 	"net/url"
@@ -127,9 +126,9 @@ func (c *Call) Number(name string, absent, least, most uint64) (uint64, error) {
 	return n, nil
 }
 
-// Upload returns a reader of the body that fails after most bytes.
-func (c *Call) Upload(most int64) *Upload {
-	return &Upload{from: http.MaxBytesReader(c.W.w, c.R.Body, most), control: c.W.control, stall: c.s.cfg.Limits.Stall, sums: c.sums, request: &c.request}
+// Upload returns a reader of the body that fails beyond the route's limit. Handlers read a body only through it.
+func (c *Call) Upload() *Upload {
+	return &Upload{from: http.MaxBytesReader(c.W.w, c.R.Body, c.Route.bodyLimit(c.s.cfg.Limits)), control: c.W.control, stall: c.s.cfg.Limits.Stall, sums: c.sums, request: &c.request}
 }
 
 // ReadFields reads a body that is a JSON object of the route's fields.
@@ -155,11 +154,7 @@ func (c *Call) ReadText() ([]byte, error) {
 
 // readBody reads the whole body, up to the route's limit. Its memory stays reserved until ReleaseMemory or the end of the request.
 func (c *Call) readBody() ([]byte, error) {
-	most := cmp.Or(c.Route.MaxBody, c.s.cfg.Limits.JSON)
-	if c.R.ContentLength > most {
-		return nil, TooLarge(most)
-	}
-	return c.ReceiveAll(c.Upload(most), most)
+	return c.ReceiveAll(c.Upload(), c.Route.bodyLimit(c.s.cfg.Limits))
 }
 
 // WriteJSON sends v as the whole response.

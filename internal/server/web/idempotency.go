@@ -30,15 +30,16 @@ const ChangesNothing = "it changes nothing, so it is always safe to retry"
 // Operation describes a route to code that must cover all routes, such as a drill.
 type Operation struct {
 	ID, Method, Path string
-	Changes          bool // it can change data or the cluster
-	Keyed            bool // it takes an Idempotency-Key
+	Changes          bool  // it can change data or the cluster
+	Keyed            bool  // it takes an Idempotency-Key
+	MaxBody          int64 // with the default limits
 }
 
 // Operations lists all routes.
 func Operations() []Operation {
 	var all []Operation
 	for _, rt := range routes() {
-		all = append(all, Operation{rt.Name, rt.Method, rt.Path, rt.Method != http.MethodGet && rt.Unkeyed != ChangesNothing, rt.Keyed})
+		all = append(all, Operation{rt.Name, rt.Method, rt.Path, rt.Method != http.MethodGet && rt.Unkeyed != ChangesNothing, rt.Keyed, rt.bodyLimit(Limits{JSON: defaultJSON, Body: defaultBody})})
 	}
 	return all
 }
@@ -139,7 +140,7 @@ func Pin[T any](ctx context.Context, c *Call, label string, f func() (T, error))
 
 // BodyPrefix returns a hash of the body's first bytes, and leaves the body to be read from its start.
 func (c *Call) BodyPrefix() ([sha256.Size]byte, error) {
-	body := c.Upload(c.s.cfg.Limits.Body)
+	body := c.Upload()
 	body.sums = nil // the second reader checks them
 	prefix, err := io.ReadAll(io.LimitReader(body, ProgressBytes))
 	if err != nil {

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"net/http"
 	"net/url"
 	"slices"
@@ -27,7 +28,7 @@ type Route struct {
 	Rejects     map[string]error // specific errors for parameters that it does not take
 	Body        []input.Field    // the fields of a JSON body
 	RawBody     bool             // the body is raw bytes
-	MaxBody     int64            // the body's limit in bytes; 0 means the one in Limits
+	MaxBody     int64            // the body's limit in bytes; 0 means Limits.Body for a raw body, and otherwise Limits.JSON
 	RequestName string           // the body's schema name; by default, the fields of acquireLock are an AcquireLockRequest
 
 	Status       int            // of success
@@ -95,6 +96,14 @@ func (rt *Route) match(segments []string) (vars []string, ok bool) {
 		}
 	}
 	return vars, true
+}
+
+// bodyLimit returns the maximum size of a request's body (WEB3).
+func (rt *Route) bodyLimit(l Limits) int64 {
+	if rt.RawBody {
+		return cmp.Or(rt.MaxBody, l.Body)
+	}
+	return cmp.Or(rt.MaxBody, l.JSON)
 }
 
 // timeoutLimit returns the maximum of ?timeout=.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net/http"
 	"runtime/debug"
 	"strconv"
@@ -94,8 +95,8 @@ func (s *Server) serve(a *response, r *http.Request, caller **credential) (*Rout
 	if err := c.checkHeaders(); err != nil {
 		return rt, err
 	}
-	if rt.MaxBody > 0 && r.ContentLength > rt.MaxBody {
-		return rt, TooLarge(rt.MaxBody)
+	if limit := rt.bodyLimit(s.cfg.Limits); r.ContentLength > limit { // Upload stops a body without a declared length
+		return rt, TooLarge(limit)
 	}
 	if err := c.collectReceipts(); err != nil {
 		return rt, err
@@ -178,6 +179,8 @@ func (s *Server) classify(err error) *StatusError {
 			code, err = message.Timeout, errors.New("the request timed out; the outcome is unknown; to retry a change safely, use an Idempotency-Key if the route accepts one")
 		case errors.Is(err, context.Canceled):
 			code, err = message.Canceled, errors.New("the request was canceled; the outcome is unknown")
+		case errors.As(err, new(*fs.PathError)):
+			code, err = message.Unavailable, fmt.Errorf("this node cannot use its disk: %w; check the disk, or try another node", err)
 		case !s.cfg.Debug:
 			err = errors.New("internal error: this is a bug in dmalloc; please report it, and include the request")
 		}

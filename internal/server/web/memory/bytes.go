@@ -163,12 +163,9 @@ func readPiece(c *web.Call, p []byte, a message.Addr) error {
 // write accepts a body of known length, or one that fits into one piece. Otherwise an oversized body would be detected only after its
 // first pieces were written (WEB1).
 func write(c *web.Call) error {
-	length, limit := c.R.ContentLength, c.Config().Limits.Body
-	switch {
-	case length == 0:
+	length := c.R.ContentLength
+	if length == 0 {
 		return message.Errorf(message.InvalidArgument, "cannot write at %s: the request body is empty; send at least 1 byte", message.Quote(c.Vars[0]))
-	case length > limit:
-		return web.TooLarge(limit)
 	}
 	a, x, err := writeTarget(c)
 	if err != nil {
@@ -216,7 +213,7 @@ func writeTarget(c *web.Call) (a message.Addr, x message.Allocation, err error) 
 // writeChunked writes a body without a Content-Length. It must fit into one piece, and match any Content-Range.
 func writeChunked(c *web.Call, x message.Allocation, begin, a message.Addr, want int64) error {
 	limit := min(c.Config().Limits.Body, message.MaxData)
-	b, err := c.ReceiveAll(c.Upload(c.Config().Limits.Body), limit)
+	b, err := c.ReceiveAll(c.Upload(), limit)
 	n := len(b)
 	switch {
 	case err != nil:
@@ -241,7 +238,7 @@ func writeChunked(c *web.Call, x message.Allocation, begin, a message.Addr, want
 
 // writeSized writes a body of the given length piece by piece.
 func writeSized(c *web.Call, begin, a message.Addr, length uint64) error {
-	body := c.Upload(int64(length))
+	body := c.Upload()
 	var done uint64
 	all := writeResult{Address: a, Size: length}
 	var p []byte

@@ -67,10 +67,7 @@ func saveSnapshot(c *web.Call) error {
 }
 
 func loadSnapshot(c *web.Call) error {
-	if c.R.ContentLength > maxFile {
-		return web.TooLarge(maxFile)
-	}
-	body := &web.FileReader{Upload: c.Upload(maxFile)}
+	body := &web.FileReader{Upload: c.Upload()}
 	start, err := c.ReceiveAll(body.Upload, web.ProgressBytes-1)
 	if err == nil {
 		err = c.Reserve(streamingMemory)

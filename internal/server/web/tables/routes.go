@@ -41,13 +41,13 @@ func tableRoutes() []web.Route {
 			Query:  listParams(),
 			Status: http.StatusOK, Response: tablePage{}, Codes: tableCodes, Events: &tableStreamSchema, Handler: web.HandleRaw(listOrWatchKeys)},
 		removePrefixRoute(),
-		{Method: "POST", Path: "/v1/tables/{name}", Name: "putContent", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, About: "store a value in a content-addressed table and return its key. The body is raw bytes if the table's value type is bytes, and JSON otherwise", RawBody: true,
+		{Method: "POST", Path: "/v1/tables/{name}", Name: "putContent", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, About: "store a value in a content-addressed table and return its key. The body is raw bytes if the table's value type is bytes, and JSON otherwise", RawBody: true, MaxBody: client.MaxContentSize,
 			RequestName: "JSONValue", Status: http.StatusCreated, Response: client.TableRow{}, Codes: valueCodes, Timeout: web.FileTimeout, Handler: web.HandleRaw(putValue)},
 		{Method: "DELETE", Path: "/v1/tables/{name}", Name: "dropTable", Scope: web.ScopeFull, Role: message.ReadWrite, Destructive: true, Keyed: true, DirectoryKey: true, About: "delete a table and all its keys",
 			Rejects: map[string]error{"prefix": errDropWithPrefix}, Status: http.StatusNoContent, Codes: tableCodes[:1], Timeout: web.MaxTimeout, Long: true, Handler: web.HandleAction(dropTable)},
 		{Method: "GET", Path: "/v1/tables/{name}/{key}", Name: "getValue", Scope: web.ScopeFull, Role: message.ReadOnly, About: "read a value: raw bytes if the table's value type is bytes, and JSON otherwise. The ETag is the value's version. If the key expires, the Ms-Left header has the milliseconds that are left", Versioned: true,
 			Status: http.StatusOK, ContentType: "*/*", Codes: valueCodes[:2], Timeout: web.FileTimeout, ResponseName: "JSONValue", Handler: web.HandleRaw(getValue)},
-		{Method: "PUT", Path: "/v1/tables/{name}/{key}", Name: "putValue", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, About: "set a key to the value in the body. With If-Match, the key must still have that version; with If-None-Match: *, it must not exist", Versioned: true, RawBody: true,
+		{Method: "PUT", Path: "/v1/tables/{name}/{key}", Name: "putValue", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, About: "set a key to the value in the body. With If-Match, the key must still have that version; with If-None-Match: *, it must not exist", Versioned: true, RawBody: true, MaxBody: client.MaxContentSize,
 			Query:       []web.Param{{Name: "ttl", About: input.TTLAbout}},
 			RequestName: "JSONValue", Status: http.StatusOK, Response: client.TableRow{}, Codes: append([]message.Code{message.Unsupported}, valueCodes...), Handler: web.HandleRaw(putValue)},
 		{Method: "DELETE", Path: "/v1/tables/{name}/{key}", Name: "removeKey", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, About: "delete a key. With If-Match, the key must still have that version", Versioned: true,
@@ -167,9 +167,6 @@ func changeValue(ctx context.Context, c *web.Call, apply func(ifVersion uint64) 
 
 // putValue serves PUT with a key, and POST to a content-addressed table.
 func putValue(c *web.Call) error {
-	if c.R.ContentLength > client.MaxContentSize {
-		return web.TooLarge(client.MaxContentSize)
-	}
 	key, status := "", http.StatusCreated
 	if len(c.Vars) > 1 {
 		key, status = c.Vars[1], http.StatusOK
@@ -187,7 +184,7 @@ func putValue(c *web.Call) error {
 	if err != nil {
 		return err
 	}
-	body := &web.FileReader{Upload: c.Upload(client.MaxContentSize)}
+	body := &web.FileReader{Upload: c.Upload()}
 	start, err := c.ReceiveAll(body.Upload, message.MaxValue)
 	if err == nil && len(start) > web.ProgressBytes { // TableLoad makes a copy
 		err = c.Reserve(2 * len(start))

@@ -118,7 +118,7 @@ func importTable(c *web.Call) (err error) {
 	if err != nil {
 		return err
 	}
-	body := &web.FileReader{Upload: c.Upload(maxImport)}
+	body := &web.FileReader{Upload: c.Upload()}
 	lines := lineCheck{form: strings.HasPrefix(strings.ToLower(c.R.Header.Get("Content-Type")), "application/x-www-form-urlencoded")}
 	ctx, cancel := c.Context()
 	defer cancel()
