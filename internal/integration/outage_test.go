@@ -2,6 +2,7 @@ package integration_test
 
 import (
 	"context"
+	"encoding/hex"
 	"fmt"
 	"net/http/httptest"
 	"os"
@@ -131,7 +132,7 @@ func TestEveryCommandReturnsWithoutAMajority(t *testing.T) {
 			"JSON": "{}", "DOCUMENT": "todo/a", "NAMESPACE": "todo", "ENTRY": "@0", "TARGET": "b", "TOOL": "hash", "PAGER": "live", "URL": "http://127.0.0.1:1", "LABEL": "fresh",
 			"WORD": "word", "LINE": "r block 1", "DURATION": "1h", "TTL": "10s", "LENGTH": "1s", "OFFSET": "+2s", "GROUPS": "0|1", "PERCENT": "10%", "SHARE": "10%", "LIE": "old",
 			"JOB": "count", "MODULE": "mine", "NAME": "timing", "VALUE": "on", "COMMAND": "nodes", "LOCK": "a", "NODE": "0", "ID": "1", "DIR": t.TempDir(), "COLUMNS": "key",
-			"ENCODING": "utf-8", "OPTION": "--seed 1", "HOW": "--seed 1"})
+			"ENCODING": "utf-8", "COLUMN": "none", "CSV": "--decimal point", "OPTION": "--seed 1", "HOW": "--seed 1"})
 		inWaves(lines, func(line string) string { return line }, func(line string) {
 			file, content := filepath.Join(t.TempDir(), "file"), `{"_id":"a","entries":[]}`
 			for prefix, special := range map[string]string{"kv import": `{"key":"a","value":1}`, "snap load": string(snapshot), "job add": shellModule("")} {
@@ -200,6 +201,23 @@ func TestLongWorkOutlastsTheTimeout(t *testing.T) {
 			if status, _, said := l.run(repl.Options{Timeout: timeout}, line); status != repl.ExitOK || time.Since(begin) < timeout {
 				t.Errorf("`%s` took %v of virtual time: %s", line, time.Since(begin), said)
 			}
+		}
+	})
+}
+
+// A transaction stays prepared while its home has no majority. Its keys then block a command, although their company responds.
+func TestCommandsGiveUpOnAPreparedTransaction(t *testing.T) {
+	shellTest(t, func(t *testing.T, l *shellLauncher) {
+		l.do("kv table t text int; kv put t a 1")
+		id := testcluster.Must[[]byte](t)(hex.DecodeString(testcluster.Must[*message.Directory](t)(l.conn.Directory(t.Context())).Table("t").ID))
+		m := message.New(message.PREPARE)
+		m.Address, m.Txn, m.Value = message.CompanyID(1).Base(), message.Txn{Client: message.ClientID{1}, Seq: 1}, message.MaxCompany
+		m.Data = message.AppendItem(nil, &message.Item{Kind: message.CheckKey, Key: append(id, 0)}) // the table's marker, which a drop sets
+		if err := testcluster.Must[*message.Message](t)(l.conn.AtAddress(t.Context(), m)).Err(); err != nil {
+			t.Fatal(err)
+		}
+		if _, _, said := l.run(repl.Options{Timeout: time.Second}, "kv drop t"); !strings.Contains(said, "timed out while waiting for transactions on the keys to finish; some of the data may be gone") {
+			t.Errorf("kv drop: %s", said)
 		}
 	})
 }

@@ -1,7 +1,6 @@
 package tables
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -132,17 +131,11 @@ func putFile(s *repl.Shell, c *repl.Call, table, key, file string, ifVersion uin
 		return client.TableRow{}, err
 	}
 	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return client.TableRow{}, userfile.Error("read", file, err)
-	}
-	ctx, cancel := context.WithTimeout(c.Ctx, time.Duration(1+info.Size()/message.MaxValue)*s.Timeout)
-	defer cancel()
 	var row client.TableRow
 	if ttl == 0 {
-		row, err = heap(s).TableLoad(ctx, table, key, f, ifVersion)
+		row, err = heap(s).TableLoad(c.Ctx, table, key, f, ifVersion)
 	} else {
-		row, err = heap(s).TableLoadTTL(ctx, table, key, f, ifVersion, ttl)
+		row, err = heap(s).TableLoadTTL(c.Ctx, table, key, f, ifVersion, ttl)
 	}
 	return row, userfile.InFile(file, err)
 }

@@ -86,6 +86,8 @@ func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, 
 	if st.MayRepeat(ctx) {
 		return st.changeKeyIdempotent(ctx, c, s, ifVersion, items)
 	}
+	ctx, cancel := wait.Step(ctx)
+	defer cancel()
 	for {
 		a, err := st.ChangeKeys(ctx, c, items...)
 		if err == nil {

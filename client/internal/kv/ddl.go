@@ -7,7 +7,6 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"math"
-	mathrand "math/rand/v2"
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
@@ -73,8 +72,9 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 		}
 		for err == nil && s.ID == id {
 			if err := st.dropOnce(ctx, s, d.Generations()); message.CodeOf(err) != message.Stale {
-				return err
+				return rpc.Interrupted(err, "some of the data may be gone, so repeat the request")
 			}
+			wait.Sleep(ctx, loopBackoff) // the directory refuses until a recovery has finished
 			if d, err = st.Decided(ctx); err != nil {
 				return err
 			}
@@ -126,12 +126,10 @@ func (st *Store) deleteAllKeys(ctx context.Context, c message.CompanyID, s *Sche
 
 // changeWithRetry changes keys, and retries while prepared transactions lock them.
 func (st *Store) changeWithRetry(ctx context.Context, c message.CompanyID, items ...message.Item) error {
-	for {
+	return awaitPrepared(ctx, func() error {
 		_, err := st.ChangeKeys(ctx, c, items...)
-		if message.CodeOf(err) != message.Conflict || !wait.Sleep(ctx, mathrand.N(conflictBackoff)) {
-			return err
-		}
-	}
+		return err
+	})
 }
 
 // DefineOnce is [idempotency.Decide] for a change that creates or redefines a table or a namespace.

@@ -2,7 +2,6 @@ package kv
 
 import (
 	"context"
-	"math/rand/v2"
 	"sort"
 	"time"
 
@@ -190,15 +189,11 @@ func (st *Store) readLocked(ctx context.Context, s *Schema, r Range, read func()
 }
 
 // awaitPrepared calls try until it does not conflict with a prepared transaction.
-func awaitPrepared(ctx context.Context, try func() error) error {
-	for {
-		if err := try(); message.CodeOf(err) != message.Conflict {
-			return err
-		}
-		if !wait.Sleep(ctx, rand.N(lockBackoff)) {
-			return rpc.Expired(ctx, "waiting for transactions on the listed keys to finish", "nothing was changed")
-		}
+func awaitPrepared(ctx context.Context, try func() error) (err error) {
+	if !wait.Retry(ctx, lockBackoff, func() bool { err = try(); return message.CodeOf(err) == message.Conflict }) {
+		return rpc.Expired(ctx, "waiting for transactions on the keys to finish", "nothing was changed")
 	}
+	return err
 }
 
 // releaseLock commits the transaction that holds a lock. Aborted and NotAllocated mean that the lock was already gone.

@@ -163,6 +163,8 @@ func (x *removal) removeBatch(ctx context.Context, c message.CompanyID, items []
 
 // removeBusy removes a key that others keep changing, unless it is gone.
 func (x *removal) removeBusy(ctx context.Context, c message.CompanyID, key []byte) error {
+	ctx, cancel := wait.Step(ctx)
+	defer cancel()
 	for {
 		k, owner, err := x.st.LocateKey(ctx, c, key)
 		if err != nil || k.Version == 0 {

@@ -2,6 +2,7 @@ package wait
 
 import (
 	"context"
+	"math/rand/v2"
 	"time"
 )
 
@@ -28,4 +29,17 @@ func Step(ctx context.Context) (context.Context, context.CancelFunc) {
 		}
 	}
 	return ctx, func() {}
+}
+
+// Retry calls try for as long as it asks for another attempt, with random pauses of less than maxPause. All attempts together are one
+// step. It returns false if that step ends first.
+func Retry(ctx context.Context, maxPause time.Duration, try func() (again bool)) bool {
+	ctx, cancel := Step(ctx)
+	defer cancel()
+	for try() {
+		if !Sleep(ctx, rand.N(maxPause)) {
+			return false
+		}
+	}
+	return true
 }
