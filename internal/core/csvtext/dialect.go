@@ -227,7 +227,8 @@ func (in Start) Guess(o Options) (h Header, err error) {
 		names.rows = slices.Clone(c.rows)
 		names.rows[c.at].cells = h.Names
 	}
-	if names.judge(c.at) == likeData {
+	judged := names.judge(c.at)
+	if h.Assumed = judged == undecided && c.at+1 < len(c.rows); judged == likeData {
 		q := c.headerDoubt("looks like data, not like a header", slices.Concat(c.others, []int{c.at}))
 		if c.titled && c.isShort(c.at-1) {
 			q = c.headerDoubt("looks like data, not like a header", []int{c.at - 1, c.at})

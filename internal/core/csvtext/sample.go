@@ -22,12 +22,13 @@ var separatorLine = regexp.MustCompile(`^"?(?i:sep)=([,;\t|:^~ ])"?[,;\t]*\r?\n`
 // Header is where a CSV file's rows begin, and how they are written.
 type Header struct {
 	Dialect
-	Names  []string // one for each cell of a row; "" if the column has no name
-	Line   int      // 0 if the file has no header
-	Above  int      // the lines above the table
-	Body   int      // the lines above the first row
-	Quoted bool     // the first name is quoted
-	Export bool     // dmalloc may have exported it, so every line that can be a row is one
+	Names   []string // one for each cell of a row; "" if the column has no name
+	Line    int      // 0 if the file has no header
+	Above   int      // the lines above the table
+	Body    int      // the lines above the first row
+	Quoted  bool     // the first name is quoted
+	Assumed bool     // nothing shows that it is not a row, except that most files have a header
+	Export  bool     // dmalloc may have exported it, so every line that can be a row is one
 }
 
 // Start is the beginning of a file, in UTF-8 and with LF or CRLF line ends.

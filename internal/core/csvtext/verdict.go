@@ -110,10 +110,9 @@ func columnOf(rows []sampledRow, i int) (cells []string) {
 func numbersAreNames(cells []string, columns []int, rows []sampledRow, named bool) bool {
 	const lifetime, manyColumns, manyRows = 80, 10, 10
 	var numbers []float64
-	years, counting, yearsAbove := true, true, 0
+	years, yearsAbove := true, 0
 	for _, i := range columns {
 		n := parseFloat(cells[i])
-		counting = counting && (numbers == nil && (n == 0 || n == 1) || numbers != nil && n == numbers[len(numbers)-1]+1)
 		numbers, years = append(numbers, n), years && year.MatchString(cells[i])
 		if slices.ContainsFunc(columnOf(rows, i), func(c string) bool { return year.MatchString(c) && math.Abs(parseFloat(c)-n) < lifetime }) {
 			yearsAbove++
@@ -129,7 +128,18 @@ func numbersAreNames(cells []string, columns []int, rows []sampledRow, named boo
 	if !slices.IsSorted(numbers) || len(slices.Compact(numbers)) < len(columns) {
 		return false
 	}
+	counting := (numbers[0] == 0 || numbers[0] == 1) && counts(cells, columns) && (len(rows) == 0 || !counts(rows[0].cells, columns) || cells[0] == "")
 	return years || named || counting && (len(columns) >= manyColumns || numbers[0] == 0 && len(columns) > 4 || cells[0] == "") // pandas leaves the corner empty
+}
+
+// counts reports whether each of some columns has the number after that of the previous one.
+func counts(cells []string, columns []int) bool {
+	for n, i := range columns[1:] {
+		if i >= len(cells) || parseFloat(cells[i]) != parseFloat(cells[columns[n]])+1 {
+			return false
+		}
+	}
+	return true
 }
 
 // parseFloat returns 0 for a number in a notation of spreadsheets.

@@ -283,7 +283,7 @@ func (r *csvReader) count(c column, at int, v any, null bool) {
 			now = strconv.FormatInt(v, 10)
 		}
 	case json.Number:
-		if now = string(v); c.typ.Kind() == "float" {
+		if now = string(v); c.typ.Kind() == "float" || !csvtext.IsPlainInteger(now) {
 			f, _ := v.Float64()
 			now = csvtext.FormatFloat(f)
 		}

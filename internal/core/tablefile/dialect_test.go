@@ -3,6 +3,7 @@ package tablefile
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"testing"
 )
@@ -52,6 +53,7 @@ func TestOneReadingOrAQuestion(t *testing.T) {
 		{"country,2019,2020\nPeru,12,15\n", "", "country,2019,2020 / Peru,12,15"},
 		{"country,2020\nPeru,12\n", "header=1", "country,2020 / Peru,12"},
 		{"team,0,1,2,3,4\na,5,5,5,5,5\n", "", "team,0,1,2,3,4 / a,5,5,5,5,5"},
+		{"0,1,2,3,4\n1,2,3,4,5\n", "header=none", "column1,column2,column3,column4,column5 / 0,1,2,3,4 / 1,2,3,4,5"},
 		{"ann,1,2,3\nbob,4,5,6\n", "header=none", "column1,column2,column3,column4 / ann,1,2,3 / bob,4,5,6"},
 		{"Men,Women,\nx,y,z\n1,2,3\n", "header=2", "x,y,z / 1,2,3"},
 		{",name,age\n0,ann,30\n", "", "column1,age,name / 0,30,ann"},
@@ -151,6 +153,39 @@ func TestKeyQuestionOffersWhatWorks(t *testing.T) {
 		}
 		if got := f.KeyQuestion("repeated").Error(); !strings.Contains(got, want) {
 			t.Errorf("%q: got %s, want %s", file, got, want)
+		}
+	}
+}
+
+// TABLEFILE3 and TABLEFILE5, on files that are drawn from confusing parts: no answer brings its question back, and every line is
+// the header, a row, or counted as skipped.
+func TestEveryLineIsAccountedFor(t *testing.T) {
+	existing := schema(t, "text", `{"a":"text?","n":"any?"}`)
+	for seed := range uint64(500) {
+		g := generator{rand.New(rand.NewPCG(seed, 1))}
+		lines, delimiter, width := make([]string, 1+g.IntN(5)), pick(g, ",", ",", ";", "\t", "|", " "), 1+g.IntN(3)
+		for i := range lines {
+			cells := make([]string, pick(g, width, width, width, width, width+1, 1, 0))
+			for j := range cells {
+				cells[j] = pick(g, "key", "a", "n", "x", "1", "2020", "1.10", "", "", " ", "#", "# c", "#f", `"q"`, `""`, `5"`, `"a,b"`, "a|b", "a, b", "NA", "'", "'\"\"", "expires")
+			}
+			lines[i] = strings.Join(cells, delimiter) + "\n"
+		}
+		file, s, asked := strings.Join(lines, ""), pick(g, nil, nil, &existing), map[string]bool{}
+		o := pick(g, Options{}, Options{}, Options{}, Options{Header: None}, Options{Header: "2"}, Options{Key: []string{RowNumber}}, Options{Null: []string{"NA"}, Comment: "#"})
+		x, err := load(t, file, s, o)
+		for q := new(Question); errors.As(err, &q); x, err = load(t, file, s, o) {
+			if asked[q.Option] {
+				t.Fatalf("seed %d: %q with %+v asks again: %v", seed, file, o, q)
+			}
+			o, asked[q.Option] = q.Answer(o, pick(g, q.Choices...).Value), true
+		}
+		counted := len(x.rows) + int(x.Skipped)
+		if x.Header != None {
+			counted++
+		}
+		if err == nil && x.Format == CSV && counted != len(lines) {
+			t.Errorf("seed %d: %q with %+v: %d of %d lines are accounted for", seed, file, o, counted, len(lines))
 		}
 	}
 }

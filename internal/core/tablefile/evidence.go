@@ -175,7 +175,7 @@ func (n *notation) doubt() string {
 	switch {
 	case n.zeroEnded != "" && !n.formatted && (n.varied || !n.padded):
 		return n.zeroEnded
-	case !n.thousands:
+	case !n.thousands && !n.formatted:
 		return n.grouped
 	}
 	return ""

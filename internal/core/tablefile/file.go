@@ -57,7 +57,7 @@ func Open(source Source, o Options) (*File, error) {
 	if err := o.Check(); err != nil {
 		return nil, err
 	}
-	in, err := open(source("reading the file"), o)
+	in, err := open(source, "reading the file", o)
 	if err != nil {
 		return nil, err
 	}

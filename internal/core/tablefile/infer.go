@@ -138,6 +138,9 @@ func (f *File) inferCSV() (d Definition, err error) {
 	}
 	f.header = &x.Header
 	_, f.notes = renamed.notes("renamed", "column")
+	if x.Assumed {
+		f.notes = append(f.notes, fmt.Sprintf(`assumed that line %d names the columns; if it is data, drop the table and set the option "header" to none`, x.Line))
+	}
 	if err := x.findSpecial(*o, written); err != nil {
 		return d, err
 	}

@@ -23,6 +23,7 @@ const sampleSize = 64 << 10
 // input is a file as UTF-8.
 type input struct {
 	*bufio.Reader
+	source   Source
 	sample   []byte // a copy of the beginning, with LF for each line end that is a CR
 	whole    bool   // the sample is the whole file
 	empty    bool   // the file has only white space
@@ -60,11 +61,12 @@ func lookUpEncoding(name string) (encoding.Encoding, error) {
 	return e, nil
 }
 
-func open(r io.Reader, o Options) (*input, error) {
+func open(source Source, doing string, o Options) (*input, error) {
 	legacy, err := lookUpEncoding(o.Encoding)
 	if err != nil {
 		return nil, err
 	}
+	r := source(doing)
 	raw := bufio.NewReader(r)
 	head, err := raw.Peek(4)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -75,7 +77,7 @@ func open(r io.Reader, o Options) (*input, error) {
 			return nil, invalid("%s", s.problem)
 		}
 	}
-	in := &input{format: CSV}
+	in := &input{source: source, format: CSV}
 	if r = text.NewReader(raw); legacy != nil && !hasByteOrderMark(string(head)) {
 		r, in.encoding = legacy.NewDecoder().Reader(raw), o.Encoding
 	}
@@ -134,14 +136,35 @@ func (in *input) checkText(s string, line, column int) error {
 		word = word[:end]
 	}
 	q := &Question{Problem: Position(line, column) + ": the text is not valid UTF-8, so the file has another encoding", Option: "encoding"}
+	used, err := usedBytes(in.source("looking for the encoding"))
+	if err != nil {
+		return err
+	}
 	for _, name := range []string{"windows-1252", "windows-1250", "windows-1251", "macintosh"} {
 		e, _ := htmlindex.Get(name)
-		if all, _ := e.NewDecoder().String(string(in.sample) + s); !strings.ContainsRune(all, utf8.RuneError) { // macintosh has every byte
+		if all, _ := e.NewDecoder().String(used); !strings.ContainsRune(all, utf8.RuneError) { // macintosh has every byte
 			decoded, _ := e.NewDecoder().String(word)
 			q.Choices = append(q.Choices, Choice{name, message.Quote(decoded)})
 		}
 	}
 	return q
+}
+
+// usedBytes returns each byte that occurs in r once. A single-byte encoding can decode r if it can decode them.
+func usedBytes(r io.Reader) (string, error) {
+	var seen [256]bool
+	var used []byte
+	for buffered := bufio.NewReaderSize(r, sampleSize); ; {
+		c, err := buffered.ReadByte()
+		if errors.Is(err, io.EOF) {
+			return string(used), nil
+		} else if err != nil {
+			return "", err
+		}
+		if !seen[c] {
+			seen[c], used = true, append(used, c)
+		}
+	}
 }
 
 func rowTooLong(line int) error {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -54,7 +55,7 @@ func appendJSONLine(b []byte, s Schema, r Row) ([]byte, error) {
 
 // eachLine calls each with each line that is not blank.
 func (f *File) eachLine(doing string, c *counts, each func(line []byte, number int) error) error {
-	in, err := open(f.source(doing), f.options)
+	in, err := open(f.source, doing, f.options)
 	if err != nil {
 		return err
 	}
@@ -178,6 +179,9 @@ func shortenFloats(v any, changed func()) any {
 	switch x := v.(type) {
 	case json.Number:
 		if short := csvtext.ShortFloat(string(x)); short != string(x) {
+			if f, _ := x.Float64(); math.Abs(f) >= 1<<53 && math.Abs(f) <= 1<<64 { // the type any keeps all digits of such an integer
+				return v
+			}
 			changed()
 			return json.Number(short)
 		}

@@ -74,6 +74,7 @@ func TestErrorsNameThePlace(t *testing.T) {
 		{"a,x,1\n", `no header that names the table's columns; add the line "key,age,first_name,on,pay"`},
 		{"key,first_name,pay,expires\na,x,1,2030-01-01 12:00\n", `line 2, column 4 ("expires"): invalid deadline`},
 		{header + "a,Zo\xeb,1,1\n", `line 2: the text is not valid UTF-8, so the file has another encoding; set the option "encoding" to windows-1252 for "Zoë"`},
+		{header + "a,Zo\xeb,1,1\n" + strings.Repeat("\n", sampleSize) + "\x81", `set the option "encoding" to windows-1251 for`},
 		{header + "a,x,\"1,234\",1\n", `line 2, column 3 ("pay"): "1,234" is ambiguous, because the decimal mark may be a point or a comma; set the option "decimal" to point for 1234, or comma for 1.234`},
 		{header + "a,x,1,1.000\n", `"1.000" is ambiguous`},
 		{header + "a,x,1.234,1\nb,x,\"1,5\",1\n", `line 2, column 3 ("pay"): "1.234" is ambiguous`},
@@ -166,6 +167,14 @@ skipped 1 line (above the table) at line 1: "Sales"`
 	}
 }
 
+func TestAssumedHeaderIsNoted(t *testing.T) {
+	for file, want := range map[string]bool{"ann,Leeds\nbob,Bath\n": true, "name,age\nbob,41\n": false, "key,city\nbob,Bath\n": false} {
+		if got := created(t, file); strings.Contains(got, "assumed that line 1 names the columns") != want {
+			t.Errorf("%q: got %s", file, got)
+		}
+	}
+}
+
 func TestOneLineDoesNotChangeTheOthers(t *testing.T) {
 	const (
 		plain   = `{"key":"e","value":1}` + "\n"
@@ -188,6 +197,7 @@ func TestOneLineDoesNotChangeTheOthers(t *testing.T) {
 		{"text", "any", `{"key":"e","value":1,"version":"2.1","type":"mb"}`, nil, `unknown member "type"; a row has "key", "value" and optionally "expires"; to store each whole object as a value, set the option "key" to key`},
 		{"text", "any", `{"key":"e","value":1,"version":7}`, nil, `unknown member "version"`},
 		{"text", "any", `{"key":"e","value":[0.10000000000000001]}`, nil, `{"key":"e","value":[0.1]}`},
+		{"text", "any", `{"key":"e","value":1152921504606846976.0}`, nil, `{"key":"e","value":1152921504606846976}`},
 		{"text", "any", typo + plain, nil, `line 2: the row has the form {"key":…,"value":…}, but line 1 is a flat object`},
 		{"text", "any", plain + typo, nil, `line 2: unknown member "valeu"`},
 		{"text", "any", plain + unit, []string{"key"}, `{"key":"e","value":{"value":1}}`},

@@ -23,7 +23,7 @@ type records struct {
 }
 
 func (f *File) records(h csvtext.Header, doing string) (*records, error) {
-	in, err := open(f.source(doing), f.options)
+	in, err := open(f.source, doing, f.options)
 	if err != nil {
 		return nil, err
 	}
