@@ -41,6 +41,7 @@ func TestOneReadingOrAQuestion(t *testing.T) {
 		{"id\ttext\na\t\"Lee, Ann\"\nb\tx\n", "", `id,text / a,"Lee, Ann" / b,x`},
 		{"id\ttext\n" + strings.Repeat("\n", sampleSize) + "a\t\"Wait\nb\t12\"\n", "quote=double", "id,text / a,\"Wait / b\t12\""},
 		{"'id','text'\n'a','x,''y'\n", "quote=single", `id,text / a,"x,'y"`},
+		{"id\tfrom\tto\na\t\"x\t12\"\n", "quote=none", `id,from,to / a,"""x","12"""`},
 		// Headers
 		{"name,city\nann,Leeds\n", "", "name,city / ann,Leeds"},
 		{"ann,30,Leeds\nbob,41,Bath\n", "header=none", "column1,column2,column3 / ann,30,Leeds / bob,41,Bath"},

@@ -122,11 +122,11 @@ func (e *evidence) isNumber() bool { return e.kind() == "int" || e.kind() == "fl
 func (e *evidence) whyText(o Options) (reason, first string) {
 	switch {
 	case e.doubt != "":
-		return `cells may be versions or lists; if they are numbers, set the option "decimal" to point or comma`, e.doubt
+		return `cells may be versions or lists; if they are numbers, drop the table and set the option "decimal" to point or comma`, e.doubt
 	case e.firstJSON != "": // as in the export of a list or of the type any, but text can look the same
 		return "cells look like JSON; to keep JSON values, import into a table that has the type any for them", e.firstJSON
 	case e.words > 0 && e.words < e.cells && !e.otherWords:
-		return fmt.Sprintf(`not all cells are numbers; if values are missing, set the option "null" to %s`, Argument(strings.Join(slices.Concat(o.Null, e.markers), ","))), e.firstWord
+		return fmt.Sprintf(`not all cells are numbers; if values are missing, drop the table and set the option "null" to %s`, Argument(strings.Join(slices.Concat(o.Null, e.markers), ","))), e.firstWord
 	case e.words > 0 && 2*e.words <= e.cells:
 		return "not all cells are numbers", e.firstWord
 	}

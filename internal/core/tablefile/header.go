@@ -6,9 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"dmalloc/message"
-
 	"dmalloc/internal/core/csvtext"
+	"dmalloc/message"
 )
 
 func (in *input) start() csvtext.Start { return csvtext.Start{Text: in.sample, Whole: in.whole} }

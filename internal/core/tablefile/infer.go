@@ -145,7 +145,7 @@ func (f *File) inferCSV() (d Definition, err error) {
 		return d, err
 	}
 	if i := findName(x.Names, deadlineName); o.Expires == "" && x.deadline < 0 && i >= 0 && x.holdsValues(i) {
-		f.notes = append(f.notes, fmt.Sprintf(`the column %s is ordinary data; to delete the keys at those times, set the option "expires" to %s`, message.Quote(x.Names[i]), Argument(x.Names[i])))
+		f.notes = append(f.notes, fmt.Sprintf(`the column %s is ordinary data; to delete the keys at those times, import again and set the option "expires" to %s`, message.Quote(x.Names[i]), Argument(x.Names[i])))
 	}
 	if o.Expires = None; x.deadline >= 0 {
 		o.Expires = x.Names[x.deadline]

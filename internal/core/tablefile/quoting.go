@@ -16,7 +16,7 @@ type quoteSurvey struct {
 	escaped   bool   // a quoted cell on one line contains a quote or the delimiter, which shows a writer that quotes
 	multiline bool   // a quoted cell contains a line end, so it may have swallowed rows
 	bare      bool   // an unquoted cell contains a quote, which shows a writer that does not
-	// Such a writer quotes either whole columns, or like Excel the cells that contain a comma.
+	// A writer that quotes does so for either whole columns, or like Excel the cells that contain a comma.
 	byColumn, byComma bool
 }
 
@@ -30,11 +30,13 @@ func (f *File) chooseQuoting(h csvtext.Header) (string, error) {
 	switch {
 	case err != nil:
 		return "", err
-	case without.fit == csvtext.Broken, with.fit > without.fit, with.escaped && !with.bare && (!with.multiline || with.fit == csvtext.Broken):
+	case without.fit == csvtext.Broken, with.fit > without.fit:
+		return csvtext.DoubleQuotes, nil
+	case with.fit == csvtext.Broken && with.escaped && !with.bare: // a writer has quoted, so the file has an error
 		return csvtext.DoubleQuotes, nil
 	case with.fit == csvtext.Broken, with.bare && !with.escaped:
 		return None, nil
-	case !with.multiline && !with.bare && (with.byColumn || with.byComma):
+	case with.fit == without.fit && !with.multiline && !with.bare && (with.escaped || with.byColumn || with.byComma):
 		return csvtext.DoubleQuotes, nil
 	}
 	return "", &Question{Problem: with.first + " begins with a quote, which may enclose the cell or belong to it", Option: "quote",
