@@ -24,6 +24,11 @@ const journalFile = "journal"
 
 func isLog(path string) bool { return filepath.Ext(path) == ".log" }
 
+func isJournalRecord(record []byte) bool {
+	pieces, err := logfile.Pieces(record)
+	return err == nil && len(pieces) > 0 && isLog(pieces[0].Name)
+}
+
 // replayJournal copies the records that only the journal has into the logs, and starts an empty journal. It must run before the
 // logs are checked.
 func (s *diskGuard) replayJournal(want Journal) error {
@@ -32,7 +37,7 @@ func (s *diskGuard) replayJournal(want Journal) error {
 		into := logfile.Replay{Dir: s.dir, Log: isLog}
 		err := logfile.CheckLength(path)
 		if err == nil {
-			err = tanlog.ReadRecords(path, into.Record)
+			err = tanlog.ReadRecords(path, isJournalRecord, into.Record)
 		}
 		if closed := into.Close(); err == nil {
 			err = closed

@@ -69,7 +69,7 @@ func readJournal(dir string, required bool) (tanlog.Patches, error) {
 	if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) && !required {
 		return patches, nil
 	}
-	err := tanlog.ReadIntact(path, nil, func(record []byte) error {
+	err := tanlog.ReadIntact(path, nil, isJournalRecord, func(record []byte) error {
 		pieces, err := logfile.Pieces(record)
 		for _, p := range pieces {
 			patches.Add(filepath.Join(dir, p.Name), p.At, p.Bytes)
@@ -82,7 +82,7 @@ func readJournal(dir string, required bool) (tanlog.Patches, error) {
 // readLog calls each for the records of one log file.
 func (s *Stored) readLog(log int, each func(record int, u *pb.Update) error) error {
 	record := 0
-	return tanlog.ReadIntact(s.logs[log], s.patches[s.logs[log]], func(data []byte) error {
+	return tanlog.ReadIntact(s.logs[log], s.patches[s.logs[log]], nil, func(data []byte) error {
 		var u pb.Update
 		if err := u.Unmarshal(data); err != nil {
 			return fmt.Errorf("decode a record of %s: %w", s.logs[log], err)

@@ -44,6 +44,7 @@ type scanner struct {
 	// preallocated space.
 	file io.ReaderAt
 	size int64
+	own  Recognizer
 
 	eachFailed bool // each returned an error
 	block      [blockSize]byte
@@ -63,7 +64,7 @@ func (s *scanner) scan() (tail, error) {
 		torn, err := s.scanBlock(n)
 		var bad *corruption
 		if s.file != nil && (torn != "" || errors.As(err, &bad) && !s.eachFailed) {
-			if t, ok, err := checkPreallocatedTail(s.file, s.size, s.end); ok || err != nil {
+			if t, ok, err := checkPreallocatedTail(s.file, s.size, s.end, s.own); ok || err != nil {
 				return t, err
 			}
 		}
@@ -181,7 +182,7 @@ func (s *scanner) checkTruncatedChunk(rest []byte, at int64, end int) (string, e
 	if lengthAltered(rest) {
 		return "", corruptionf(at, "the record length does not match its contents")
 	}
-	if offset, ok := findChunk(rest[1:]); ok {
+	if offset, ok := findChunk(rest[1:], s.own); ok {
 		return "", corruptionf(at, "a record extends past the end of the file, but a complete record starts at offset %d",
 			at+1+int64(offset))
 	}
@@ -202,13 +203,19 @@ func lengthAltered(c []byte) bool {
 	return false
 }
 
-// findChunk returns the first offset in b at which a chunk with a valid checksum begins.
-func findChunk(b []byte) (int, bool) {
+// A Recognizer reports whether a record is one of the file's own. A journal needs one, because its records contain those of the
+// logs, which would otherwise look like later records when a write is torn. It is nil for all other files.
+type Recognizer func(record []byte) bool
+
+// findChunk returns the first offset in b at which a chunk with a valid checksum begins. b ends with a block or with the file. With
+// own, only a chunk that begins one of the file's own records counts.
+func findChunk(b []byte, own Recognizer) (int, bool) {
 	for p := 0; p+headerSize <= len(b); p++ {
 		kind := b[p+6]
 		end := p + headerSize + int(binary.LittleEndian.Uint16(b[p+4:p+6]))
 		if kind >= fullChunk && kind <= lastChunk && end <= len(b) &&
-			checksum(b[p+6:end]) == binary.LittleEndian.Uint32(b[p:]) {
+			checksum(b[p+6:end]) == binary.LittleEndian.Uint32(b[p:]) &&
+			(own == nil || kind == firstChunk && end == len(b) || kind == fullChunk && own(b[p+headerSize:end])) {
 			return p, true
 		}
 	}

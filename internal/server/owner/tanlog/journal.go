@@ -37,16 +37,16 @@ func AppendRecord(b []byte, at int64, record []byte) []byte {
 
 // ReadRecords calls each for every complete record in a file that was written with AppendRecord. It verifies the whole file
 // first, so each is not called if the file is damaged. A torn tail is allowed (TANLOG3, TANLOG6).
-func ReadRecords(path string, each func(record []byte) error) error {
+func ReadRecords(path string, own Recognizer, each func(record []byte) error) error {
 	f, size, err := new(checker).open(path)
 	if err != nil {
 		return fileError(path, err)
 	}
 	defer func() { _ = f.Close() }() // opened for reading only
-	if _, err := (&scanner{r: io.NewSectionReader(f, 0, size), file: f, size: size}).scan(); err != nil {
+	if _, err := (&scanner{r: io.NewSectionReader(f, 0, size), file: f, size: size, own: own}).scan(); err != nil {
 		return fileError(path, err)
 	}
-	s := &scanner{r: io.NewSectionReader(f, 0, size), file: f, size: size, keepData: true, each: func(_, _ int64, record []byte) error { return each(record) }}
+	s := &scanner{r: io.NewSectionReader(f, 0, size), file: f, size: size, own: own, keepData: true, each: func(_, _ int64, record []byte) error { return each(record) }}
 	if _, err = s.scan(); s.eachFailed {
 		return err
 	}

@@ -44,7 +44,7 @@ func TestReadRecords(t *testing.T) {
 			t.Fatal(err)
 		}
 		records, damage := 0, (*DamageError)(nil)
-		err := ReadRecords(path, func([]byte) error { records++; return nil })
+		err := ReadRecords(path, nil, func([]byte) error { records++; return nil })
 		if records != c.records || errors.As(err, &damage) != c.damaged || !c.damaged && err != nil {
 			t.Errorf("%s: %d records, %v", name, records, err)
 		}

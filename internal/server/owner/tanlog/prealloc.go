@@ -21,7 +21,7 @@ const maxCommitRecordBytes = 256
 // checkPreallocatedTail examines the bytes after the last complete record, which ends at end. ok is true if they are untouched
 // preallocated space, or a torn write into such space. A power failure can persist any subset of a write's sectors, and the
 // others still hold the fill pattern. That distinguishes a torn write from a damaged record, all of whose sectors were written.
-func checkPreallocatedTail(file io.ReaderAt, size, end int64) (t tail, ok bool, err error) {
+func checkPreallocatedTail(file io.ReaderAt, size, end int64, own Recognizer) (t tail, ok bool, err error) {
 	stop, err := endOfWrittenData(file, size, end)
 	if err != nil {
 		return tail{}, false, err
@@ -29,7 +29,7 @@ func checkPreallocatedTail(file io.ReaderAt, size, end int64) (t tail, ok bool, 
 	if stop == end && stop < size {
 		return tail{end: end, preallocated: true}, true, nil
 	}
-	ok, err = isTornWrite(file, size, end, stop)
+	ok, err = isTornWrite(file, size, end, stop, own)
 	return tail{end: end, torn: true, preallocated: true, why: "sectors of the last record were not written"}, ok, err
 }
 
@@ -59,7 +59,7 @@ func endOfWrittenData(file io.ReaderAt, size, end int64) (int64, error) {
 // A write that used up the preallocated space was also meant to extend the file. The file's last sector may then have been
 // written, and the missing sector must come before it. If the write's first sector is missing, records may begin within
 // maxCommitRecordBytes of end, because they were part of the same write.
-func isTornWrite(file io.ReaderAt, size, end, stop int64) (bool, error) {
+func isTornWrite(file io.ReaderAt, size, end, stop int64, own Recognizer) (bool, error) {
 	begin := end
 	if left := blockSize - end%blockSize; left < headerSize {
 		begin += left // skip the padding at the end of a block
@@ -89,7 +89,7 @@ func isTornWrite(file io.ReaderAt, size, end, stop int64) (bool, error) {
 		}
 		rest := b[min(int64(len(b)), max(0, lastBegin+1-at)):]
 		for {
-			p, found := findChunk(rest)
+			p, found := findChunk(rest, own)
 			if !found {
 				break
 			}

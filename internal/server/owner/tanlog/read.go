@@ -116,7 +116,7 @@ func (f patchedFile) ReadAt(b []byte, at int64) (int, error) {
 
 // ReadIntact calls each for the records of a log file or a journal, up to a torn tail or the first damage. Unlike ReadRecords, it
 // reports the damage only afterward. An error from each is returned as it is.
-func ReadIntact(path string, patches []Patch, each func(record []byte) error) error {
+func ReadIntact(path string, patches []Patch, own Recognizer, each func(record []byte) error) error {
 	f, size, err := new(checker).open(path)
 	if err != nil {
 		return fileError(path, err)
@@ -126,7 +126,7 @@ func ReadIntact(path string, patches []Patch, each func(record []byte) error) er
 		size = max(size, p.At+int64(len(p.Bytes)))
 	}
 	file := io.NewSectionReader(patchedFile{f, patches}, 0, size)
-	s := &scanner{r: file, file: file, size: size, keepData: true, each: func(_, _ int64, record []byte) error { return each(record) }}
+	s := &scanner{r: file, file: file, size: size, own: own, keepData: true, each: func(_, _ int64, record []byte) error { return each(record) }}
 	if _, err = s.scan(); s.eachFailed {
 		return err
 	}
