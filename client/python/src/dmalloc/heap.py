@@ -260,7 +260,7 @@ class Heap:
         write: Handler | None = None,
         unwatch: Handler | None = None,
         active: Activity | None = None,
-        ttl: _wire.Duration = 10,
+        ttl: _wire.Duration = 3,
         holder: str | None = None,
     ) -> Pager:
         """Return a pager for a namespace that was created with the pager "custom". `serve` or `with` starts it.
@@ -269,8 +269,7 @@ class Heap:
         write:   answers "put", "edit" and "delete". Without it, all writes are rejected.
         unwatch: answers "unwatch". When the instance stops serving, it is called for each watched document.
         active:  runs in a thread while this instance serves, with the options and an Event that tells it to return.
-        ttl:     how long a standby waits after this instance has crashed. With 3, a request outlasts the takeover
-                 even with the 5 s that the shell and HTTP allow by default.
+        ttl:     how long a standby waits after this instance has crashed.
         holder:  names this instance in errors and listings; the default is HOST:PID.
 
         Handlers run in threads, and get a PagerCall. They return None to accept a write or keep what is cached, or a
