@@ -231,8 +231,10 @@ func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, pla
 }
 
 // awaitServing waits until every company has a leader in the new generation and no majority of the old generation is left.
-// Every later read sees the restored data.
+// Every later read sees the restored data. Loading it may take any time, but waiting for a majority of the owners is one step.
 func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Directory) error {
+	step, cancel := wait.Step(ctx)
+	defer func() { cancel() }()
 	for {
 		d, err := sc.backend.Decided(ctx)
 		if err != nil {
@@ -247,19 +249,24 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 			})
 		}
 		wg.Wait()
-		pending := notServing(before, d, statuses)
+		pending, blocked := notServing(before, d, statuses)
 		if len(pending) == 0 {
 			return nil
 		}
 		wait.Sleep(ctx, servingPoll)
-		if ctx.Err() != nil {
+		if !blocked {
+			cancel()
+			step, cancel = wait.Step(ctx)
+		}
+		if step.Err() != nil {
 			return message.Errorf(message.Timeout, "the snapshot was restored, but companies %s are not serving requests yet; run `companies` to check on them", strings.Join(pending, ", "))
 		}
 	}
 }
 
-// notServing lists the companies that do not serve the restored data yet.
-func notServing(before, d *message.Directory, statuses []message.NodeStatus) (pending []string) {
+// notServing lists the companies that do not serve the restored data yet. blocked means that one of them cannot, because too few of
+// its owners have answered.
+func notServing(before, d *message.Directory, statuses []message.NodeStatus) (pending []string, blocked bool) {
 	for _, c := range d.Companies[1:] {
 		hasLeader, old := false, 0
 		previous := before.Company(c.ID)
@@ -276,9 +283,11 @@ func notServing(before, d *message.Directory, statuses []message.NodeStatus) (pe
 		}
 		if !hasLeader || previous != nil && 2*old > len(previous.Owners) {
 			pending = append(pending, c.ID.String())
+			answered := slices.DeleteFunc(c.OwnerNodes(), func(n message.NodeID) bool { return statuses[n].TimeMS == 0 })
+			blocked = blocked || 2*len(answered) <= len(c.Owners)
 		}
 	}
-	return pending
+	return pending, blocked
 }
 
 // planRestore chooses the founders (initial replicas) of each company: nodes that have its part of the snapshot, preferably

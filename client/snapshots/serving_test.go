@@ -1,0 +1,48 @@
+package snapshots
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// loadingCluster has one company on three nodes, of which the first few answer. With a majority, it has a leader from ready on.
+type loadingCluster struct {
+	Backend
+	answering message.NodeID
+	ready     time.Time
+}
+
+func (loadingCluster) Decided(context.Context) (*message.Directory, error) {
+	owners := []message.Owner{{Node: 0, Replica: 1}, {Node: 1, Replica: 2}, {Node: 2, Replica: 3}}
+	return &message.Directory{Nodes: []message.Node{{ID: 0}, {ID: 1}, {ID: 2}}, Companies: []message.Company{{}, {ID: 1, Owners: owners}}}, nil
+}
+
+func (c loadingCluster) Call(_ context.Context, n message.NodeID, _ *message.Message, _ time.Duration) (*message.Message, error) {
+	if n >= c.answering {
+		return nil, message.Errorf(message.Unavailable, "node %s is down", n)
+	}
+	s := message.NodeStatus{TimeMS: time.Now().UnixMilli()}
+	if c.answering > 1 && time.Now().After(c.ready) {
+		s.Replicas = []message.ReplicaStatus{{Company: 1, Replica: uint64(n) + 1, Leader: new(message.NodeID)}}
+	}
+	return &message.Message{Status: message.Done, Data: message.JSON(s)}, nil
+}
+
+func TestRestoreWaitsOnlyWhileItCanAdvance(t *testing.T) {
+	for answering, want := range map[message.NodeID]message.Code{2: message.Done, 1: message.Timeout} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			c := loadingCluster{answering: answering, ready: time.Now().Add(10 * time.Second)}
+			err := New(c).awaitServing(wait.WithStepTimeout(ctx, time.Second), &message.Directory{})
+			if message.CodeOf(err) != want || ctx.Err() != nil {
+				t.Errorf("with %d nodes: %v (context: %v)", answering, err, ctx.Err())
+			}
+		})
+	}
+}
