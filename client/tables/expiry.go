@@ -94,7 +94,7 @@ func (t *Table[K, V]) Persist(ctx context.Context, key K) error {
 func expire(ctx context.Context, k keychange.Key, ifVersion uint64, ttl time.Duration) error {
 	switch ifVersion {
 	case kv.NoVersion:
-		return message.Errorf(message.InvalidArgument, "cannot change the TTL of a key on the condition that it does not exist; give its version, or no condition")
+		return message.Errorf(message.Conflict, "cannot change the TTL of a key on the condition that it does not exist; give its version, or no condition")
 	case kv.AnyVersion:
 		if err := k.Expire(ctx, kv.ExistingVersion, ttl); !errors.Is(err, kv.ErrAbsent) {
 			return err

@@ -66,11 +66,19 @@ func TestHTTPPreconditionsOnEveryRoute(t *testing.T) {
 		} {
 			for _, op := range tagged {
 				path := strings.NewReplacer("{ns}", "todo", "{id}", "d", "{name}", "t", "{key}", "k").Replace(op.Path)
-				if path != op.Path {
+				resource, ofTTL := strings.CutSuffix(path, "/ttl")
+				methods, body, want, success := []string{op.Method}, bodies[op.Method], row.change, http.StatusOK
+				if ofTTL {
+					s.ask("PUT", resource+"?ttl=1h", "[]")
+					body, success = map[string]string{"PUT": `{"ttl":"24h"}`}[op.Method], http.StatusNoContent
+				} else if path != op.Path {
 					s.ask("PUT", path, "[]")
 				}
-				tag := s.ask("GET", path, "").Header().Get("ETag")
-				methods, want, success := []string{op.Method}, row.change, http.StatusOK
+				state := func() (tag string, ttlDigits int) { // a change of the TTL keeps the tag
+					h := s.ask("GET", resource, "").Header()
+					return h.Get("ETag"), len(h.Get("Ms-Left"))
+				}
+				tag, digits := state()
 				switch op.Method {
 				case "GET":
 					methods, want = []string{"GET", "HEAD"}, row.read
@@ -78,12 +86,13 @@ func TestHTTPPreconditionsOnEveryRoute(t *testing.T) {
 					success = http.StatusNoContent
 				}
 				for _, method := range methods {
-					w := s.ask(method, path, bodies[method], strings.Split(strings.ReplaceAll(row.headers, "TAG", tag), "|")...)
+					w := s.ask(method, path, body, strings.Split(strings.ReplaceAll(row.headers, "TAG", tag), "|")...)
 					if w.Code != cmp.Or(want, success) || want == http.StatusNotModified && w.Header().Get("ETag") != tag {
 						t.Errorf("%s %s with %s: %d %.200s; want %d", method, path, row.headers, w.Code, w.Body, want)
 					}
 				}
-				if changed := s.ask("GET", path, "").Header().Get("ETag") != tag; changed != (op.Method != "GET" && want == 0) {
+				tagAfter, digitsAfter := state()
+				if changed := tagAfter != tag || ofTTL && digitsAfter != digits; changed != (op.Method != "GET" && want == 0) {
 					t.Errorf("%s %s with %s: changed is %v", op.Method, path, row.headers, changed)
 				}
 			}
