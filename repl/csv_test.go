@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/core/tablefile"
+	"dmalloc/internal/core/csvtext"
 	"dmalloc/repl/internal/format"
 )
 
@@ -33,7 +33,7 @@ func FuzzCSV(f *testing.F) {
 		if err := writeCSV(&b, Result{Columns: []string{"a", "b"}, Rows: [][]string{{text, string(format.JSON([]string{text}))}}}); err != nil {
 			t.Fatal(err)
 		}
-		if strings.ContainsFunc(b.String(), tablefile.IsControl) {
+		if strings.ContainsFunc(b.String(), csvtext.IsControl) {
 			t.Fatalf("%q: %q", text, &b)
 		}
 		rows, err := csv.NewReader(&b).ReadAll()

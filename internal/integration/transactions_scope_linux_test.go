@@ -29,7 +29,7 @@ import (
 var (
 	readsBoth = strings.Fields(`client.Heap.ReadAt client.Heap.TableGet client.Heap.TableList client.Heap.TableSave client.Heap.TableSend
 		client.Heap.TablePlace client.Heap.Document client.Heap.Documents client.Heap.Unsent client.Table.Get client.Table.GetVersion
-		client.Heap.TableScan client.Heap.TableRows client.Heap.TableCount client.Table.Scan client.Table.Count
+		client.Heap.TableScan client.Heap.TableRows client.Heap.TableCount client.Table.Scan client.Table.ScanRange client.Table.Count
 		client.Table.Keys client.Table.TTL client.Ref.Get client.Ref.Raw client.Heap.TableTidy
 		client.Heap.ReadBatch client.Heap.TableGetBatch client.Heap.TableGetBatchUpTo client.Table.GetBatch
 		client.ForNodes.MirrorPlace`)
@@ -40,6 +40,7 @@ var (
 		client.Heap.MallocWith client.Heap.Free client.Heap.TablePut client.Heap.TableRemove client.Heap.TableLoad client.Heap.PutDocument
 		client.Heap.TableRemovePrefix client.Table.RemovePrefix client.Heap.RequireLock
 		client.Heap.TablePutTTL client.Heap.TableLoadTTL client.Table.PutTTL client.Table.PutIfTTL
+		client.Heap.TableIncrement client.Heap.TableExpire client.Heap.TablePersist client.Table.Increment client.Table.Expire client.Table.Persist
 		client.Heap.MallocBatch client.Heap.FreeBatch client.Heap.WriteBatch client.Heap.TablePutBatch client.Table.PutBatch
 		client.Heap.EditDocument client.Heap.DropDocument client.Table.Put client.Table.PutIf client.Table.Remove client.Content.Put`)
 	// These cannot return an error. They must send nothing.
@@ -242,6 +243,7 @@ func (f *scopeFixture) arguments(method, name string) []any {
 		"Documents": {"n"}, "Unsent": {"n"}, "Mirrored": {"n"}, "NoteMirror": {"n"}, "MirrorPlace": {"n/d"}, "ListWatchers": {"n/d"}, "WhoWatches": {"n/d"},
 		"TablePut": {anyVersion}, "TableRemove": {anyVersion}, "TableLoad": {anyVersion}, "PutIf": {anyVersion},
 		"TablePutTTL": {anyVersion}, "TableLoadTTL": {anyVersion}, "PutIfTTL": {anyVersion}, "RequireLock": {f.lock.Token()},
+		"TableExpire": {anyVersion}, "TablePersist": {anyVersion},
 		"MallocBatch": {[]uint64{8}}, "FreeBatch": {[]message.Addr{f.block}}, "WriteBatch": {ranges}, "ReadBatch": {ranges},
 		"TablePutBatch": {[]client.Put{{Key: "t", Value: []byte("1")}}}, "PutBatch": {keys, []int{1}},
 		"TableGetBatch": {keys}, "TableGetBatchUpTo": {keys, 100}, "GetBatch": {keys},
