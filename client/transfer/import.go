@@ -43,7 +43,7 @@ type ImportOptions struct {
 	Expires  string   // the column that holds deadlines, or "none"
 
 	Delimiter string   // "comma", "semicolon", "tab", "pipe", "space" or a character
-	Quote     string   // "double", "single", "backslash" (double quotes, with \" inside them) or "none"
+	Quote     string   // "double", "single", "backslash" (double quotes, with \" inside them), "escape" (PostgreSQL's text format) or "none"
 	Header    string   // the number of the header's line, such as "1", or "none"
 	Comment   string   // the text with which comment lines begin, or "none"
 	Null      []string // the cells that mean a missing value, such as "NA"

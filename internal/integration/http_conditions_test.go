@@ -301,5 +301,8 @@ func TestHTTPImportDetectsJoinedLines(t *testing.T) {
 				t.Errorf("%q as %s: %d %s", c.body, c.kind, w.Code, w.Body)
 			}
 		}
+		if w := s.ask("POST", "/v1/import/packed?create=true", "\x1f\x8b\x08abc", "Content-Type: "+form); !strings.Contains(w.Body.String(), "gzip; decompress it first\"") {
+			t.Errorf("gzip: %d %s", w.Code, w.Body)
+		}
 	})
 }

@@ -15,7 +15,7 @@ import (
 // csvOptions are the options of `kv import` that say how a CSV file is written, each with its help.
 var csvOptions = [][2]string{
 	{"--delimiter DELIMITER", "comma, semicolon, tab, pipe, space or a character"},
-	{"--quote double|single|backslash|none", "how cells are quoted; backslash means double quotes with \\\" inside them"},
+	{"--quote double|single|backslash|escape|none", "how cells are quoted; backslash means double quotes with \\\" inside them, and escape the text format of PostgreSQL and MySQL"},
 	{"--header NUMBER", "the line that names the columns, or none"},
 	{"--comment START", "skip the lines that begin with START, such as \"#\", or none"},
 	{"--null MARKERS", "the cells that mean a missing value, such as NA,n/a"},

@@ -77,6 +77,9 @@ func EscapeJSON(s string) string {
 // TextCell encodes text so that CellText gives it back. Text that CSV cannot carry becomes a literal: an apostrophe and a JSON
 // string. That covers control characters, CR among them, and blank text unless blankIsText says that a blank cell means it.
 func TextCell(s string, blankIsText bool) string {
+	if s == "" && blankIsText { // without the table, an empty cell is a missing value
+		return `""`
+	}
 	if g := guard(s); CellText(g) == s && !strings.ContainsFunc(s, IsControl) && (blankIsText || !IsBlank(s)) {
 		return quote(g)
 	}

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
 	"dmalloc/message"
 )
@@ -151,8 +152,7 @@ func (in Start) chooseDelimiter(o Options) (c candidate, err error) {
 		}
 		return c, q
 	}
-	// A comma or a tab needs quotes in a file of one column, unless a person wrote it. The other delimiters do not.
-	if c = rivals[0]; c.titled && c.Delimiter != '\t' && (c.Delimiter != ',' || c.fit < Loose || c.isPadded(c.at) || c.judge(c.at) == likeData) {
+	if c = rivals[0]; c.titled && c.Delimiter != '\t' { // text often contains the other delimiters
 		q := &Doubt{Problem: fmt.Sprintf("line %d: %s may be a title, or part of a file with one column", c.rows[c.at-1].line, message.Quote(c.rows[c.at-1].text)), Option: "delimiter"}
 		q.Choices = []Choice{{"tab", "one column"}, c.choice()}
 		return c, q
@@ -219,7 +219,14 @@ func (in Start) Guess(o Options) (h Header, err error) {
 	if err := c.first().err; err != nil {
 		return h, ExplainQuotes(err, c.Quoting)
 	}
-	if h = c.header(c.at, o); o.Header != "" || h.Export {
+	if h = c.header(c.at, o); h.Export || o.HeaderLine() > 0 {
+		return h, nil
+	}
+	if c.isPreamble() && o.Comment == "" {
+		return h, &Doubt{Problem: fmt.Sprintf("line %d: %s has %d cells, but the rows below it have %d, so it may be a title", c.first().line, message.Quote(c.first().text), c.first().width, c.rows[c.at+1].width),
+			Option: "comment", Choices: []Choice{{Printable(c.first().text), "skipping that line"}}}
+	}
+	if o.Header == None {
 		return h, nil
 	}
 	names := c.sample
@@ -251,7 +258,24 @@ func (in Start) Guess(o Options) (h Header, err error) {
 	if c.others != nil {
 		return h, c.headerDoubt("is not the only line that may be the header", append(c.others, c.at))
 	}
+	var above []string
+	for _, r := range c.rows[:c.at] {
+		if !r.hash {
+			above = append(above, r.cells...)
+		}
+	}
+	if filled(above) > maxTitleCells {
+		return h, &Doubt{Problem: fmt.Sprintf("line %d: %s may begin titles, or another table, which needs a file of its own", c.rows[0].line, message.Quote(c.rows[0].text)),
+			Option: "header", Choices: []Choice{{strconv.Itoa(h.Line), "skipping all lines above " + message.Quote(c.first().text)}}}
+	}
 	return h, nil
+}
+
+// isPreamble reports whether the first row is too short to be a header or a row, and the option Comment can skip it alone.
+func (c candidate) isPreamble() bool {
+	rows, prefix := c.below(c.at), Printable(c.first().text)
+	return len(rows) > 1 && len(rows[0].cells) > c.first().width+1 &&
+		!slices.ContainsFunc(rows, func(r sampledRow) bool { return r.width != rows[0].width || strings.HasPrefix(r.text, prefix) })
 }
 
 // headerDoubt offers some rows as the header, and last none.

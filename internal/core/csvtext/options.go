@@ -16,6 +16,7 @@ const (
 	DoubleQuotes    = "double"
 	SingleQuotes    = "single"
 	backslashQuotes = "backslash" // double quotes, with \" inside them
+	Escapes         = "escape"    // no quotes, but \t, \n, \\ and \N, as in the text format of PostgreSQL and MySQL
 )
 
 // delimiterNames spare users from quoting these characters in a shell or a URL.
@@ -24,7 +25,7 @@ var delimiterNames = map[byte]string{',': "comma", ';': "semicolon", '\t': "tab"
 // Options is what the user has said about a file. An empty option is detected.
 type Options struct {
 	Delimiter string // one of delimiterNames, or a character
-	Quote     string // double, single, backslash or None
+	Quote     string // double, single, backslash, escape or None
 	Header    string // the number of the header's line, or None
 	Comment   string // the text with which comment lines begin, or None
 }
@@ -35,7 +36,7 @@ func (o Options) Check() error {
 	case o.Delimiter != "" && o.delimiter() == 0:
 		return invalid("invalid delimiter %s: expected comma, semicolon, tab, pipe, space or one ASCII punctuation character", message.Quote(o.Delimiter))
 	case o.Quote != "" && o.quoting() == "":
-		return invalid("invalid quoting %s: expected double, single, backslash or none", message.Quote(o.Quote))
+		return invalid("invalid quoting %s: expected double, single, backslash, escape or none", message.Quote(o.Quote))
 	case o.Header != "" && o.Header != None && o.HeaderLine() < 1:
 		return invalid("invalid header %s: expected the number of its line, such as 1, or none", message.Quote(o.Header))
 	}
@@ -73,7 +74,7 @@ func (o Options) quoting() string {
 		return DoubleQuotes
 	case SingleQuotes, "'":
 		return SingleQuotes
-	case backslashQuotes, None:
+	case backslashQuotes, Escapes, None:
 		return o.Quote
 	}
 	return ""
@@ -88,7 +89,7 @@ func (o Options) HeaderLine() int {
 // Doubt is the error of a file that has more than one plausible reading.
 type Doubt struct {
 	Problem string
-	Option  string // the option that settles it: "delimiter" or "header"
+	Option  string // the option that settles it: "comment", "delimiter" or "header"
 	Choices []Choice
 }
 

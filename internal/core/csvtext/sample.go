@@ -7,6 +7,7 @@ import (
 	"io"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -15,6 +16,8 @@ const (
 	sampleRows = 200
 	// MaxTitleRows is how many rows may precede a header.
 	MaxTitleRows = 100
+	// maxTitleCells is how many cells are skipped without a question. Four can be a table.
+	maxTitleCells = 3
 )
 
 var separatorLine = regexp.MustCompile(`^"?(?i:sep)=([,;\t|:^~ ])"?[,;\t]*\r?\n`)
@@ -22,13 +25,14 @@ var separatorLine = regexp.MustCompile(`^"?(?i:sep)=([,;\t|:^~ ])"?[,;\t]*\r?\n`
 // Header is where a CSV file's rows begin, and how they are written.
 type Header struct {
 	Dialect
-	Names   []string // one for each cell of a row; "" if the column has no name
-	Line    int      // 0 if the file has no header
-	Above   int      // the lines above the table
-	Body    int      // the lines above the first row
-	Quoted  bool     // the first name is quoted
-	Assumed bool     // nothing shows that it is not a row, except that most files have a header
-	Export  bool     // dmalloc may have exported it, so every line that can be a row is one
+	Names     []string // one for each cell of a row; "" if the column has no name
+	Line      int      // 0 if the file has no header
+	Above     int      // the lines above the table
+	Body      int      // the lines above the first row
+	Quoted    bool     // the first name is quoted
+	AllQuoted bool     // so is every cell of the sample, and quotes therefore do not tell empty text from a missing value
+	Assumed   bool     // nothing shows that it is not a row, except that most files have a header
+	Export    bool     // dmalloc may have exported it, so every line that can be a row is one
 }
 
 // Start is the beginning of a file, in UTF-8 and with LF or CRLF line ends.
@@ -39,6 +43,21 @@ type Start struct {
 
 // SpacedHash begins a comment, as opposed to a cell such as #ff0000 or #12.
 var SpacedHash = regexp.MustCompile(`^#+(\s|$)`)
+
+var border = regexp.MustCompile(`^[-+|:= ]*---[-+|:= ]*$`)
+
+// IsMarkup reports whether a line is a border that psql, MySQL or Markdown draws, or the end mark of DOS or of a PostgreSQL dump.
+func (d Dialect) IsMarkup(line []byte) bool {
+	return d.Delimiter == '|' && border.Match(line) || string(line) == "\x1a" || d.Quoting == Escapes && string(line) == `\.`
+}
+
+// Printable returns the beginning of s that a user can type as the value of an option.
+func Printable(s string) string {
+	if i := strings.IndexFunc(s, func(r rune) bool { return !strconv.IsPrint(r) }); i >= 0 {
+		return s[:i]
+	}
+	return s
+}
 
 // sample is the beginning of a file, as one dialect splits it, without blank rows.
 type sample struct {
@@ -52,6 +71,7 @@ type sampledRow struct {
 	cells      []string // decoded; blank ones are empty, and left out at the end
 	width      int      // counts the blank cells at the end too
 	quoted     bool     // its first cell is quoted
+	plain      bool     // some cell is not
 	bare       bool     // an unquoted cell contains a quote
 	gap        bool     // a blank line precedes it
 	hash       bool     // it begins with #, and the user has not said what that means
@@ -109,13 +129,14 @@ func (s *sample) split(text []byte, starts []int, skip int, whole bool, o Option
 		line, _ := scan.NextLine()
 		skip++
 		row := sampledRow{text: string(line), line: skip, last: skip, gap: gap, hash: o.Comment == "" && bytes.HasPrefix(line, []byte("#"))}
-		if o.Comment != "" && o.Comment != None && strings.HasPrefix(row.text, o.Comment) && row.line != o.HeaderLine() {
+		if o.Comment != None && row.line != o.HeaderLine() && (o.Comment != "" && strings.HasPrefix(row.text, o.Comment) || s.IsMarkup(line)) {
 			continue
 		}
 		if row.err = scan.Split(line); row.err == nil { // otherwise go on at the next line, because a title need not be valid CSV
 			row.last, skip = scan.Line, scan.Line
 			row.cells, row.width = slices.Clone(TrimBlankEnd(scan.Cells)), len(scan.Cells)
 			row.quoted, row.bare = scan.Spans[0].Quoted, slices.ContainsFunc(scan.Spans, func(c Span) bool { return c.Bare })
+			row.plain = slices.ContainsFunc(scan.Spans, func(c Span) bool { return !c.Quoted })
 		} else if _, err := scan.In.Peek(1); !whole && errors.Is(err, io.EOF) {
 			return // the cell may end after the sample
 		}
@@ -162,7 +183,7 @@ func (s sample) hasRowNames(at int, o Options) bool {
 func (s sample) header(at int, o Options) Header {
 	row := s.rows[at]
 	h := Header{Dialect: s.Dialect, Names: make([]string, row.width), Line: row.line, Above: row.line - 1, Body: row.last, Quoted: row.quoted}
-	h.Padded = s.isPadded(at)
+	h.Padded, h.AllQuoted = s.isPadded(at), !slices.ContainsFunc(s.rows[at:], func(r sampledRow) bool { return r.plain && !r.hash })
 	if o.Header == None {
 		h.Line, h.Body, h.Quoted = 0, h.Above, false
 		return h

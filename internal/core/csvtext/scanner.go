@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 )
 
 // MaxCells bounds the memory of a row. It is the width of an Excel sheet.
@@ -18,7 +19,7 @@ var ErrTooLong = errors.New("the row is too long")
 type Dialect struct {
 	Delimiter byte
 	Quoting   string
-	Padded    bool // spaces before a cell are not part of it
+	Padded    bool // spaces around a cell are not part of it
 }
 
 // Scanner splits lines into cells. encoding/csv cannot turn quoting off, bound a row, or tell which cells were quoted.
@@ -42,7 +43,9 @@ type Span struct {
 	end, Line int
 	Quoted    bool
 	Bare      bool // it contains a quote but is not quoted
-	Trimmed   bool // it has lost the spaces before it
+	Trimmed   bool // it has lost the spaces around it
+	Escaped   bool // it had backslash escapes
+	Null      bool // it was \N, and is now empty
 	CRLF      bool // it has lost the CR of a line end
 }
 
@@ -98,10 +101,13 @@ func (s *Scanner) Split(line []byte) (err error) {
 		if s.Padded && bytes.HasPrefix(line, []byte(" ")) {
 			line, c.Trimmed = bytes.TrimLeft(line, " "), true
 		}
-		if c.Quoted = s.Quoting != None && len(line) > 0 && line[0] == quote; c.Quoted {
-			if line, err = s.unquote(line[1:], quote, &c); err != nil {
-				return err
-			}
+		if s.Quoting == Escapes {
+			line, err = s.unescape(line, &c)
+		} else if c.Quoted = s.Quoting != None && len(line) > 0 && line[0] == quote; c.Quoted {
+			line, err = s.unquote(line[1:], quote, &c)
+		}
+		if err != nil {
+			return err
 		}
 		var cell []byte
 		cell, line, more = bytes.Cut(line, []byte{s.Delimiter})
@@ -112,6 +118,9 @@ func (s *Scanner) Split(line []byte) (err error) {
 			if c.Bare = true; bytes.TrimLeft(cell, " ")[0] == quote && bytes.Count(cell, []byte{quote})%2 == 1 {
 				return &quoteError{c.Line, len(s.Spans) + 1, "a space precedes the quote that opens the cell", false}
 			}
+		}
+		if s.Padded && bytes.HasSuffix(cell, []byte(" ")) {
+			cell, c.Trimmed = bytes.TrimRight(cell, " "), true
 		}
 		s.text = append(s.text, cell...)
 		c.end = len(s.text)
@@ -154,12 +163,46 @@ func (s *Scanner) unquote(line []byte, quote byte, c *Span) (rest []byte, err er
 	}
 }
 
+// unescape appends a cell with backslash escapes to text, and returns what follows it on its last line.
+func (s *Scanner) unescape(line []byte, c *Span) (rest []byte, err error) {
+	if rest, ok := bytes.CutPrefix(line, []byte(`\N`)); ok && (len(rest) == 0 || rest[0] == s.Delimiter) {
+		c.Null = true
+		return rest, nil
+	}
+	unknown := func() error {
+		return &quoteError{s.Line, len(s.Spans) + 1, "a backslash does not begin a known escape", false}
+	}
+	for len(line) > 0 && line[0] != s.Delimiter {
+		if line[0] != '\\' {
+			s.text, line = append(s.text, line[0]), line[1:]
+			continue
+		}
+		if c.Escaped = true; len(line) == 1 { // MySQL escapes the line end itself
+			s.text = append(s.text, '\n')
+			if line, err = s.readLine(); errors.Is(err, io.EOF) {
+				return nil, unknown()
+			} else if err != nil {
+				return nil, err
+			}
+		} else if i := strings.IndexByte(`bfnrtv0\`, line[1]); i >= 0 {
+			s.text, line = append(s.text, "\b\f\n\r\t\v\x00\\"[i]), line[2:]
+		} else if line[1] == s.Delimiter {
+			s.text, line = append(s.text, s.Delimiter), line[2:]
+		} else {
+			return nil, unknown()
+		}
+	}
+	return line, nil
+}
+
 // ExplainQuotes adds advice to an error of Split.
 func ExplainQuotes(err error, quoting string) error {
 	var e *quoteError
 	switch {
 	case !errors.As(err, &e):
 		return err
+	case quoting == Escapes:
+		return invalid(`%s; write it twice, or set the option "quote" to none if backslashes are ordinary characters`, e)
 	case e.backslash && quoting == DoubleQuotes:
 		return invalid(`%s; set the option "quote" to backslash if \" stands for a quote inside a cell`, e)
 	}

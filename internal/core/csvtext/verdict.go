@@ -52,16 +52,20 @@ func shape(cell string) (s string, value bool) {
 }
 
 // judge compares each cell of a row with its column. A cell of the same shape as one below it speaks for data, and so does a
-// number unless numbersAreNames. A cell of another shape above a column of values speaks for a header.
+// missing value if nothing speaks against it. A cell of another shape above a column of values speaks for a header. A number
+// outweighs them all, unless numbersAreNames.
 func (s sample) judge(at int) verdict {
 	cells, rows := s.rows[at].cells, s.below(at)
-	var names, data int
+	var names, data, missing int
 	var numbers []int // their columns
 	for i, cell := range cells {
 		if IsBlank(cell) || IsUsualNull(cell) {
+			if i > 0 && columnOf(rows, i) != nil { // the first column may hold row names
+				missing++
+			}
 			continue
 		}
-		own, _ := shape(cell)
+		own, isCode := shape(cell)
 		if own == numberShape {
 			numbers = append(numbers, i)
 			continue
@@ -69,7 +73,7 @@ func (s sample) judge(at int) verdict {
 		like, values, words := false, 0, 0
 		for _, below := range columnOf(rows, i) {
 			other, value := shape(below)
-			if like = like || other == own; value {
+			if like = like || other == own; value && (!isCode || other[0] == '0') { // x1 may name numbers, but a1 may be one of b1 and c1
 				values++
 			} else {
 				words++
@@ -81,15 +85,16 @@ func (s sample) judge(at int) verdict {
 			names++
 		}
 	}
-	if numbers != nil && numbersAreNames(cells, numbers, rows, names > 0) {
+	if numbers != nil {
+		if !numbersAreNames(cells, numbers, rows, names > 0) {
+			return likeData
+		}
 		names++
-	} else {
-		data += len(numbers)
 	}
 	switch {
 	case names > data:
 		return likeHeader
-	case data > 0:
+	case data+missing > 0:
 		return likeData
 	}
 	return undecided
@@ -106,7 +111,7 @@ func columnOf(rows []sampledRow, i int) (cells []string) {
 }
 
 // numbersAreNames reports whether the numbers in some columns of a row name those columns. They must be in order, and be years
-// above other numbers, or count the columns, or stand beside a name.
+// above other numbers, or count the columns.
 func numbersAreNames(cells []string, columns []int, rows []sampledRow, named bool) bool {
 	const lifetime, manyColumns, manyRows = 80, 10, 10
 	var numbers []float64
@@ -129,7 +134,7 @@ func numbersAreNames(cells []string, columns []int, rows []sampledRow, named boo
 		return false
 	}
 	counting := (numbers[0] == 0 || numbers[0] == 1) && counts(cells, columns) && (len(rows) == 0 || !counts(rows[0].cells, columns) || cells[0] == "")
-	return years || named || counting && (len(columns) >= manyColumns || numbers[0] == 0 && len(columns) > 4 || cells[0] == "") // pandas leaves the corner empty
+	return years || counting && (len(columns) >= manyColumns || numbers[0] == 0 && len(columns) > 4 || cells[0] == "") // pandas leaves the corner empty
 }
 
 // counts reports whether each of some columns has the number after that of the previous one.

@@ -1,6 +1,7 @@
 package tablefile
 
 import (
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
@@ -209,13 +210,13 @@ func (r *csvReader) row() (row Row, err error) {
 		case c.role == keyPart && numbersRows(r.options.Key):
 			row.Key, err = r.schema.Key.Parse(strconv.FormatInt(r.rows, 10))
 		case null && !c.optional && c.typ.Kind() != "any" && c.typ.Kind() != "null":
-			err = invalid("%s means a missing value, but the table requires a value of type %s; fill it in", message.Quote(cell), c.typ.JSON())
+			err = invalid("%s means a missing value, but the table requires a value of type %s; fill it in", message.Quote(cmp.Or(cell, `\N`)), c.typ.JSON())
 		case c.role == wholeValue:
 			if !null {
 				v, err = r.value(c, cell, at)
 			}
 			value = v
-		case c.optional && (null || csvtext.IsBlank(cell)):
+		case c.optional && (null || csvtext.IsBlank(cell) && !(c.role == field && c.typ.Kind() == "text" && r.isText(at))):
 		case c.role == field:
 			if !null {
 				v, err = r.value(c, cell, at)
@@ -273,6 +274,9 @@ func (r *csvReader) count(c column, at int, v any, null bool) {
 			return
 		case null:
 			reason = "null marker"
+		case cell == "" && r.isText(at):
+			r.converted.add("empty text, read as a missing value", func() string { return r.where(at) })
+			return
 		case csvtext.IsBlank(cell):
 			reason = "only spaces"
 		default: // a deadline, a content key or JSON's null
@@ -299,10 +303,12 @@ func (r *csvReader) count(c column, at int, v any, null bool) {
 		r.converted.add(reason, func() string {
 			return fmt.Sprintf("%s: %s became %s", r.where(at), message.Quote(cell), message.Quote(now))
 		})
+	case s.Escaped || s.Null:
+		r.converted.add("backslash escapes, decoded", func() string { return r.where(at) })
 	case s.CRLF || r.input.crEnds && strings.Contains(cell, "\n"):
 		r.converted.add("a line end became LF", func() string { return r.where(at) })
 	case s.Trimmed && r.Delimiter != ' ':
-		r.converted.add("spaces after the delimiter, removed", func() string { return r.where(at) })
+		r.converted.add("spaces around a cell, removed", func() string { return r.where(at) })
 	}
 }
 
@@ -320,7 +326,7 @@ func (r *csvReader) blame(err error) error {
 }
 
 func (r *csvReader) keyPart(c column, cell string, at int) (part any, err error) {
-	if csvtext.IsBlank(cell) && (c.keyType == "int" || len(r.schema.Key.Columns) == 1) {
+	if r.Spans[at].Null || csvtext.IsBlank(cell) && (c.keyType == "int" || len(r.schema.Key.Columns) == 1) {
 		return nil, invalid("the key is empty; fill in the cell, or remove the row")
 	}
 	switch c.keyType {

@@ -30,7 +30,16 @@ func TestOneReadingOrAQuestion(t *testing.T) {
 		{"name\nLee, Ann\nRay, Bob\n", "delimiter=tab", `name / "Lee, Ann" / "Ray, Bob"`},
 		{"name\nAnn Lee\nBob Ray\n", "", "name / Ann Lee / Bob Ray"},
 		{"id   n\n a  10\n b   2\n", "delimiter=space", "id,n / a,10 / b,2"},
+		{"+----+------+\n| id | name |\n+----+------+\n|  1 | Ann  |\n+----+------+\n", "", "id,name / 1,Ann"},
+		{"| id | name |\n|---:|------|\n| a | Ann |\n", "", "id,name / a,Ann"},
 		// Quotes
+		{"'OBS' 'GPA'\n1 2.66\n2 2.89\n", "quote=single", "OBS,GPA / 1,2.66 / 2,2.89"},
+		{"id\ts\tn\n1\t\\N\t\\N\n2\tC:\\\\dir\\tx\t5\n3\t\t6\n", "quote=escape", "id,n,s / 1,, / 2,5,C:\\dir\tx / 3,6,\"'\"\"\"\"\""},
+		{"id\ts\n1\t\"a\\\nb\\\tc\n", "quote=escape", "id,s / 1,\"\"\"a / b\tc\""},
+		{"id\ts\n1\tC:\\temp\n", "quote=none", `id,s / 1,C:\temp`},
+		{"id\ts\n1\tC:\\temp\n2\tC:\\New\n", "", `id,s / 1,C:\temp / 2,C:\New`},
+		{"id,s,n\n1,\"\",\"\"\n2,,5\n", "", `id,n,s / 1,,"'""""" / 2,5,`},
+		{`"id","s","n"` + "\n" + `"1","",""` + "\n" + `"2","x","5"`, "", "id,n,s / 1,, / 2,5,x"},
 		{"sku\tname\na1\t27\" monitor\na2\tcable\n", "", `sku,name / a1,"27"" monitor" / a2,cable`},
 		{"sku,name\na1,27\" monitor\n", "", `sku,name / a1,"27"" monitor"`},
 		{"id\ttext\na\t\"Wait\nb\tplain\nc\t12\"\n", "quote=none", `id,text / a,"""Wait" / b,plain / c,"12"""`},
@@ -51,6 +60,10 @@ func TestOneReadingOrAQuestion(t *testing.T) {
 		{"ann,Leeds\nbob,Bath\ncat,Leeds\n", "header=none", "column1,column2 / ann,Leeds / bob,Bath / cat,Leeds"},
 		{"ann,1990,2020\nbob,1985,2011\n", "header=none", "column1,column2,column3 / ann,1990,2020 / bob,1985,2011"},
 		{"ann,\nbob,2\ncat,3\n", "header=none", "column1,column2 / ann, / bob,2 / cat,3"},
+		{"ann,NA\nbob,3\n", "header=none", "column1,column2 / ann,NA / bob,3"},
+		{"ann,,x\nbob,3,y\n", "header=none", "column1,column2,column3 / ann,,x / bob,3,y"},
+		{"year,NA,EU\n2020,3,4\n", "", "year,EU,NA / 2020,4,3"},
+		{"150,4,setosa,versicolor,virginica\n5.1,3.5,1.4,0.2,0\n", "header=1", "key,4,setosa,versicolor,virginica / 5.1,3.5,1.4,0.2,0"},
 		{"country,2019,2020\nPeru,12,15\n", "", "country,2019,2020 / Peru,12,15"},
 		{"country,2020\nPeru,12\n", "header=1", "country,2020 / Peru,12"},
 		{"team,0,1,2,3,4\na,5,5,5,5,5\n", "", "team,0,1,2,3,4 / a,5,5,5,5,5"},
@@ -65,7 +78,12 @@ func TestOneReadingOrAQuestion(t *testing.T) {
 		{"mpg\tcyl\nMazda\t21\t6\nFiat\t32\t4\n", "", "column1,cyl,mpg / Mazda,6,21 / Fiat,4,32"},
 		{"name,age\n1,ann,30\n2,bob,41\n", "header=1", "column1,age,name / 1,30,ann / 2,41,bob"},
 		// Titles and comments
-		{"Staff\nname,city\nann,Leeds\n", "", "name,city / ann,Leeds"},
+		{"Staff\nname,city\nann,Leeds\n", "delimiter=comma", "name,city / ann,Leeds"},
+		{"Staff\n\nname,city\nann,Leeds\n", "", "name,city / ann,Leeds"},
+		{"name,age\nAnn,30\n\nitem,color,size\nhat,red,3\n", "header=4", "item,color,size / hat,red,3"},
+		{"name\nAnn\nBob\nCy\n\nitem,size\nhat,3\n", "header=6", "item,size / hat,3"},
+		{"v2\twine\n1\t2\t3\t4\n5\t6\t7\t8\n", "comment=v2 header=none", "column1,column2,column3,column4 / 1,2,3,4 / 5,6,7,8"},
+		{"2,wine\n1,2,3,4\n5,6,7,8\n", "comment=2,wine header=none", "column1,column2,column3,column4 / 1,2,3,4 / 5,6,7,8"},
 		{"Stock, March\nid,item,n\n1,bolt,5\n", "", "id,item,n / 1,bolt,5"},
 		{"Stock, March\nid,item\n1,bolt\n", "header=2", "id,item / 1,bolt"},
 		{"# written on Monday, 3 March\nid,item\n1,bolt\n2,nut\n", "", "id,item / 1,bolt / 2,nut"},
@@ -81,11 +99,12 @@ func TestOneReadingOrAQuestion(t *testing.T) {
 	} {
 		var o Options
 		x, err := load(t, c.file, nil, o)
-		if option, value, ok := strings.Cut(c.answers, "="); ok {
+		for _, answer := range strings.Fields(c.answers) {
+			option, value, _ := strings.Cut(answer, "=")
 			var q *Question
 			if !errors.As(err, &q) || q.Option != option || !strings.Contains(q.Error(), " "+Argument(value)+" for ") {
-				t.Errorf("%.80q: got %v, want a question that offers %s", c.file, err, c.answers)
-				continue
+				t.Errorf("%.80q: got %v, want a question that offers %s", c.file, err, answer)
+				break
 			}
 			o = q.Answer(o, value)
 			x, err = load(t, c.file, nil, o)
@@ -119,6 +138,18 @@ func TestOptions(t *testing.T) {
 		{"key,n,s\nNA,NA,NA\nb,\"NA\",\"NA\"\n", Options{Null: []string{"NA"}}, "NA,, / b,,NA"},
 		{"key,n\na,1\n(1 row)\n", Options{}, `set the option "comment" to "(1"`},
 		{"key,n\na,1\n(1 row)\n", Options{Comment: "(1"}, "a,1,"},
+		{" key | n \n-----+---\n a   | 1\n(1 row)\n", Options{Comment: "(1"}, "a,1,"},
+		{"key,n\na,1\nSource: x\n(1 row)\n", Options{Comment: "Source:"}, "add the missing cells, or remove the line"},
+		{"key,n\r\na,1\r\n\x1a", Options{}, "a,1,"},
+		{"key,n\na,1\n\x01\n", Options{}, "or remove the line"},
+		{"key\ts\na\tx\n\\.\n", Options{Quote: "escape"}, "a,,x"},
+		{"a\t1\tx\nb\t2\ty\n", Options{Header: "1"}, "no header that names the table's columns"},
+		{"key,s\na,'Ann'\nb,'Smith, Bob'\n", Options{}, `set the option "quote" to single`},
+		{"key,s\na,\"\"\nb,\nc,\" \"\n", Options{}, `a,,"'""""" / b,, / c,,"'"" """`},
+		{"key\ts\na\tC:\\dir\n", Options{Quote: "escape"}, "line 2, column 2: a backslash does not begin a known escape"},
+		{"key\ts\n\\N\tx\n", Options{Quote: "escape"}, "the key is empty"},
+		{`{"id":"a","n":1.0}`, Options{Key: []string{"id"}}, "a,1,"},
+		{`{"id":"a","n":1.5}`, Options{Key: []string{"id"}}, `field "n"`},
 		{"key,n\na,1\n", Options{Header: "0"}, "invalid header"},
 		{"key,n\na,1\n", Options{Delimiter: "x"}, "invalid delimiter"},
 		{`{"key":"a"}`, Options{Null: []string{"NA"}}, "only to CSV"},
@@ -130,6 +161,20 @@ func TestOptions(t *testing.T) {
 	}
 }
 
+func TestFirstRowWithoutKnownNames(t *testing.T) {
+	const file = "alice,Paris\nbob,Rome\n"
+	s := schema(t, "text", "text")
+	for header, want := range map[string]string{
+		"":   `set the option "header" to none for a file without a header, or 1 for that line as the header`,
+		None: "key,value\n" + file,
+		"1":  "key,value\nbob,Rome\n",
+	} {
+		if got := outcome(t, CSV, file, s, Options{Header: header}); !strings.HasSuffix(got, want) {
+			t.Errorf("header %q: got %s", header, got)
+		}
+	}
+}
+
 // TABLEFILE5
 func TestReportCounts(t *testing.T) {
 	const file = "Stock\n\nid;n;ok;note\na;1.000,50;TRUE;'=1\n\n# checked\nb;NA;false;\"x\r\ny\"\nc;2,5;true\n"
@@ -137,6 +182,14 @@ func TestReportCounts(t *testing.T) {
 	const want = "CSV, delimiter semicolon, quote double, header 3, decimal comma, key id: 4 skipped, 7 converted"
 	if got := fmt.Sprintf("%s: %d skipped, %d converted", x.Reading, x.Skipped, x.Converted); err != nil || got != want {
 		t.Errorf("got %s, %v\n%s", got, err, strings.Join(x.Notes, "\n"))
+	}
+}
+
+func TestEmptyTextAndEscapesAreCounted(t *testing.T) {
+	for file, o := range map[string]Options{"id,n,s\na,\"\",\"\"\nb,1,\nc,\"\",x\n": {}, "id\ts\na\t\\N\nb\t\\\\\nc\t\n": {Quote: "escape"}} {
+		if x, err := load(t, file, nil, o); err != nil || x.Converted != 2 {
+			t.Errorf("%q: %v, %v", file, x.Notes, err)
+		}
 	}
 }
 
@@ -168,7 +221,7 @@ func TestEveryLineIsAccountedFor(t *testing.T) {
 		for i := range lines {
 			cells := make([]string, pick(g, width, width, width, width, width+1, 1, 0))
 			for j := range cells {
-				cells[j] = pick(g, "key", "a", "n", "x", "1", "2020", "1.10", "", "", " ", "#", "# c", "#f", `"q"`, `""`, `5"`, `"a,b"`, "a|b", "a, b", "NA", "'", "'\"\"", "expires")
+				cells[j] = pick(g, "key", "a", "n", "x", "1", "2020", "1.10", "", "", " ", "#", "# c", "#f", `"q"`, `""`, `5"`, `"a,b"`, "a|b", "a, b", "NA", `\N`, "'", "'\"\"", "expires")
 			}
 			lines[i] = strings.Join(cells, delimiter) + "\n"
 		}

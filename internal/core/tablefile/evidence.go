@@ -1,7 +1,6 @@
 package tablefile
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -16,10 +15,11 @@ import (
 // evidence is what the cells of one column have in common.
 type evidence struct {
 	cells, blanks, nulls    int // cells counts the others
+	blankTexts              int // the blanks that are not missing values if the column is text
 	plainInts, ints, floats int // cells that fit each type
 	bools, deadlines        int
 	numbers                 numbers
-	notation                notation
+	notation                csvtext.Notation
 	doubt                   string // describes a cell that may be a number, but also something that a number would not keep
 
 	words      int      // cells that do not even look like numbers
@@ -35,16 +35,19 @@ var identifier = regexp.MustCompile(`^[-−]?0[0-9]|^\+|^-0$|[eE][0-9]|^[0-9]+(\
 
 var floatType, _ = table.ParseType([]byte("float"))
 
-func (e *evidence) add(cell string, null bool, where func() string) {
+func (e *evidence) add(cell string, null, text bool, where func() string) {
 	written := strings.TrimSpace(cell)
 	describe := func() string { return where() + ": " + message.Quote(written) }
 	switch {
-	case null:
+	case null && written != "":
 		e.nulls++
 		return
 	case written == "":
 		if e.blanks++; e.blanks == 1 {
 			e.firstBlank = where()
+		}
+		if text {
+			e.blankTexts++
 		}
 		return
 	case len(cell) > keyLimit && e.firstLong == "" && len(csvtext.CellText(cell)) > keyLimit:
@@ -53,6 +56,9 @@ func (e *evidence) add(cell string, null bool, where func() string) {
 	seen := e.cells
 	e.cells++
 	s := csvtext.UsualNotation(written)
+	if s != written && e.notation.Unusual == "" {
+		e.notation.Unusual = describe()
+	}
 	if isInt64(s) {
 		if e.ints++; s == written {
 			e.plainInts++
@@ -83,7 +89,7 @@ func (e *evidence) add(cell string, null bool, where func() string) {
 			e.floats++
 		}
 		if n != "0" || e.numbers.commaFile { // otherwise a question about the decimal mark comes first
-			e.notation.add(s, n, describe)
+			e.notation.Add(s, n, describe)
 		}
 	}
 }
@@ -116,13 +122,17 @@ func (e *evidence) kind() string {
 	return "text"
 }
 
+func (e *evidence) isOptional() bool {
+	return e.nulls > 0 || e.blanks > e.blankTexts || e.blanks > 0 && e.kind() != "text"
+}
+
 func (e *evidence) isNumber() bool { return e.kind() == "int" || e.kind() == "float" }
 
 // whyText explains the type text where the user may expect another, and describes the first cell that caused it.
 func (e *evidence) whyText(o Options) (reason, first string) {
 	switch {
 	case e.doubt != "":
-		return `cells may be versions or lists; if they are numbers, drop the table and set the option "decimal" to point or comma`, e.doubt
+		return `cells may be versions, lists or labels; if they are numbers, drop the table and set the option "decimal" to point or comma`, e.doubt
 	case e.firstJSON != "": // as in the export of a list or of the type any, but text can look the same
 		return "cells look like JSON; to keep JSON values, import into a table that has the type any for them", e.firstJSON
 	case e.words > 0 && e.words < e.cells && !e.otherWords:
@@ -131,52 +141,4 @@ func (e *evidence) whyText(o Options) (reason, first string) {
 		return "not all cells are numbers", e.firstWord
 	}
 	return "", ""
-}
-
-// notation finds the numbers whose digits say more than their value: 1.10 may be a version, and 10,200,300 a list. Other cells of
-// the column can prove that the zeros and the separators are only formatting.
-type notation struct {
-	zeroEnded, grouped string // describe the first such cell
-	decimals           int    // of the first fraction
-	varied             bool   // another fraction has more or fewer
-	padded             bool   // a fraction is not part of a version: 1.05, -1.10, 1.1000
-	formatted          bool   // such a fraction ends with a zero, so the zeros are formatting even if their number varies: 1.00
-	thousands          bool   // a grouped number is not a list: 1,050 or 1,234.5
-}
-
-var zeroGroup = regexp.MustCompile(`[.,]0`)
-
-// add takes a number as it is written, and in JSON's notation.
-func (n *notation) add(written, number string, describe func() string) {
-	_, fraction, hasFraction := strings.Cut(number, ".")
-	switch {
-	case strings.ContainsAny(number, "eE"):
-	case !hasFraction:
-		if n.grouped == "" && strings.ContainsAny(written, ".,") {
-			n.grouped = describe()
-		}
-		n.thousands = n.thousands || zeroGroup.MatchString(written)
-	case strings.Contains(written, ","):
-		n.thousands, n.padded = true, true
-	default:
-		n.decimals = cmp.Or(n.decimals, len(fraction))
-		n.varied = n.varied || n.decimals != len(fraction)
-		n.padded = n.padded || fraction[0] == '0' || number[0] == '-' || len(fraction) > 3
-		if len(fraction) > 1 && strings.HasSuffix(fraction, "0") {
-			if n.formatted = n.formatted || fraction[0] == '0' || number[0] == '-'; n.zeroEnded == "" {
-				n.zeroEnded = describe()
-			}
-		}
-	}
-}
-
-// doubt describes a cell that may lose information as a number, or returns "".
-func (n *notation) doubt() string {
-	switch {
-	case n.zeroEnded != "" && !n.formatted && (n.varied || !n.padded):
-		return n.zeroEnded
-	case !n.thousands && !n.formatted:
-		return n.grouped
-	}
-	return ""
 }

@@ -102,7 +102,10 @@ func NewWriter(w io.Writer, format string, s Schema, deadlines bool) (*Writer, e
 	if format == JSONLines {
 		return x, nil
 	}
-	if x.columns = columnsOf(s); !deadlines {
+	x.columns = columnsOf(s)
+	// Infer would take a last field that is called expires for the deadlines, so an empty column of them follows it.
+	last := x.columns[len(x.columns)-2]
+	if !deadlines && !(last.role == field && exportedDeadline.MatchString(last.name) && strings.HasPrefix(roughly(x.columns[0].name), keyName)) {
 		x.columns = x.columns[:len(x.columns)-1]
 	}
 	_, err = x.out.Write(appendHeader(nil, x.columns))

@@ -2,8 +2,11 @@ package tablefile
 
 import (
 	"bytes"
+	"cmp"
+	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"dmalloc/internal/core/csvtext"
@@ -12,7 +15,7 @@ import (
 
 func (in *input) start() csvtext.Start { return csvtext.Start{Text: in.sample, Whole: in.whole} }
 
-var singleQuotedLine = regexp.MustCompile(`^'[^'\n]*'([,;\t|] ?'[^'\n]*')*\r?\n`)
+var singleQuotedLine = regexp.MustCompile(`^'[^'\n]*'([,;\t| ] *'[^'\n]*')* *\r?\n`)
 
 // locate finds the header with find, and settles the quoting.
 func (f *File) locate(find func(Options) (csvtext.Header, error)) (csvtext.Header, error) {
@@ -32,6 +35,9 @@ func (f *File) locate(find func(Options) (csvtext.Header, error)) (csvtext.Heade
 	}
 	h, err := find(o)
 	if err != nil || o.Quote != "" || h.Quoted || !csvtext.MayLackQuoting(h.Delimiter) {
+		return h, err
+	}
+	if err := f.checkEscapes(h); err != nil {
 		return h, err
 	}
 	if o.Quote, err = f.chooseQuoting(h); err != nil || o.Quote == h.Quoting {
@@ -54,9 +60,9 @@ func (in *input) findHeader(s Schema, o Options) (csvtext.Header, error) {
 	}
 	var h csvtext.Header
 	var err error
-	found, closest, columns := false, 0, columnsOf(s)
+	found, first, closest, columns := false, 0, 0, columnsOf(s)
 	in.start().Headers(o.csv(), func(row csvtext.Header, doubt error) bool {
-		row.Names = namesFor(row.Names, columns, o.Key)
+		first, row.Names = cmp.Or(first, row.Line), namesFor(row.Names, columns, o.Key)
 		// A row of data can look like a header, but then a real header above it has at least as many matches.
 		if l, problem := matchHeader(row.Names, row.Line, s, o); l.matches > closest {
 			if h, closest, err, found = row, l.matches, problem, problem == nil; found {
@@ -68,6 +74,13 @@ func (in *input) findHeader(s Schema, o Options) (csvtext.Header, error) {
 	if found {
 		h.Export = h.Line == 1 && h.Delimiter == ',' && slices.EqualFunc(h.Names, columns[:min(len(h.Names), len(columns))], func(name string, c column) bool { return name == c.name })
 		return h, err
+	}
+	if named := o; err == nil && o.Header == "" && first > 0 {
+		named.Header = strconv.Itoa(first)
+		if _, err := in.findHeader(s, named); err == nil {
+			return h, &Question{Problem: fmt.Sprintf("line %d: no cell names a column of the table, so the line may be a row or a header", first), Option: "header",
+				Choices: []Choice{{None, "a file without a header"}, {named.Header, "that line as the header"}}}
+		}
 	}
 	if err == nil {
 		for i, name := range o.Key {

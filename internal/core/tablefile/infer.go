@@ -119,7 +119,7 @@ func (f *File) inferCSV() (d Definition, err error) {
 	}
 	err = r.each(func() error {
 		for i := range x.columns {
-			x.columns[i].add(r.cell(i), r.isNull(i), func() string { return r.where(i) })
+			x.columns[i].add(r.cell(i), r.isNull(i), r.isText(i), func() string { return r.where(i) })
 		}
 		return nil
 	})
@@ -196,7 +196,7 @@ func (x *inference) findSpecial(o Options, written []string) (err error) {
 	case o.Expires != "":
 		x.deadline = find(o.Expires, "expires")
 	case x.Export && x.key != nil && x.key[0] == 0 && last >= len(x.key) && exportedDeadline.MatchString(written[last]) && slices.IsSorted(written[len(x.key):last]):
-		if e := x.columns[last]; e.cells > 0 && e.deadlines == e.cells {
+		if e := x.columns[last]; e.deadlines == e.cells && (e.cells > 0 || exportedDeadline.MatchString(written[last-1])) { // see NewWriter
 			x.deadline = last
 		}
 	}
@@ -221,14 +221,14 @@ func (x *inference) settleTypes(o Options) (notes []string, err error) {
 	}
 	for i := range x.columns {
 		if e := &x.columns[i]; o.Decimal == "" && e.isNumber() {
-			e.doubt = e.notation.doubt()
+			e.doubt = e.notation.Doubt()
 		}
 	}
 	// Between commas, "1,234" is not worth a question: text keeps it, whatever it means.
 	if all := merged(); all.commaFile && all.open != nil && !all.point && !all.comma {
 		for i := range x.columns {
 			if e := &x.columns[i]; e.isNumber() && e.numbers.open != nil {
-				e.doubt = e.notation.grouped
+				e.doubt = e.notation.Grouped
 			}
 		}
 	}
@@ -282,7 +282,7 @@ func (x *inference) valueType() (json.RawMessage, error) {
 	fields := map[string]string{}
 	for i, name := range x.Names {
 		if e := &x.columns[i]; x.holdsValues(i) {
-			if fields[name] = e.kind(); e.blanks+e.nulls > 0 {
+			if fields[name] = e.kind(); e.isOptional() {
 				fields[name] += "?"
 			}
 		}

@@ -40,6 +40,16 @@ var signatures = []struct{ prefix, problem string }{
 	{"\x28\xb5\x2f\xfd", "the file is compressed with zstd; decompress it first"},
 }
 
+// CheckSignature refuses a file whose first bytes show that it is not text.
+func CheckSignature(head []byte) error {
+	for _, s := range signatures {
+		if bytes.HasPrefix(head, []byte(s.prefix)) {
+			return invalid("%s", s.problem)
+		}
+	}
+	return nil
+}
+
 var (
 	jsonArray = regexp.MustCompile(`^\[\s*[{\]]`)
 	// commentedJSON is invalid, but should get an error about JSON and not about a header.
@@ -72,10 +82,8 @@ func open(source Source, doing string, o Options) (*input, error) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
-	for _, s := range signatures {
-		if bytes.HasPrefix(head, []byte(s.prefix)) {
-			return nil, invalid("%s", s.problem)
-		}
+	if err := CheckSignature(head); err != nil {
+		return nil, err
 	}
 	in := &input{source: source, format: CSV}
 	if r = text.NewReader(raw); legacy != nil && !hasByteOrderMark(string(head)) {
@@ -135,7 +143,7 @@ func (in *input) checkText(s string, line, column int) error {
 	if end := strings.IndexAny(word, " ,;\t\"\r\n"); end > 0 {
 		word = word[:end]
 	}
-	q := &Question{Problem: Position(line, column) + ": the text is not valid UTF-8, so the file has another encoding", Option: "encoding"}
+	q := &Question{Problem: Position(line, column) + ": the text is not valid UTF-8, so the file has another encoding (if none of these looks right, name another, such as shift_jis, gbk, big5 or euc-kr)", Option: "encoding"}
 	used, err := usedBytes(in.source("looking for the encoding"))
 	if err != nil {
 		return err

@@ -174,14 +174,20 @@ func unknownMembers(object map[string]any) (names []string) {
 // isTimeToLive reports whether a member is probably meant to make its key expire.
 func isTimeToLive(name string) bool { return roughly(name) == "ttl" || roughly(name) == "msleft" }
 
-// shortenFloats applies csvtext.ShortFloat to every number in a parsed value, and reports each change.
+// shortenFloats applies csvtext.ShortFloat to every number in a parsed value, and reports each change. It also turns 1.0 into 1,
+// because pandas writes integers that way if their column has missing values.
 func shortenFloats(v any, changed func()) any {
 	switch x := v.(type) {
 	case json.Number:
-		if short := csvtext.ShortFloat(string(x)); short != string(x) {
+		short := csvtext.ShortFloat(string(x))
+		if short != string(x) {
 			if f, _ := x.Float64(); math.Abs(f) >= 1<<53 && math.Abs(f) <= 1<<64 { // the type any keeps all digits of such an integer
 				return v
 			}
+		} else if integer := trimFraction(short); csvtext.IsPlainInteger(integer) {
+			short = integer
+		}
+		if short != string(x) {
 			changed()
 			return json.Number(short)
 		}

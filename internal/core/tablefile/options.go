@@ -24,7 +24,7 @@ type Options struct {
 	Encoding  string   // such as windows-1252; a byte-order mark takes precedence
 	Decimal   string   // the decimal mark: Point or Comma
 	Delimiter string   // comma, semicolon, tab, pipe, space or a character
-	Quote     string   // double, single, backslash or None
+	Quote     string   // double, single, backslash, escape or None
 	Header    string   // the number of the header's line, or None
 	Comment   string   // the text with which comment lines begin, or None
 	Null      []string // the cells that mean a missing value

@@ -1,13 +1,46 @@
 package tablefile
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
+	"fmt"
+	"io"
 	"slices"
 	"strings"
 
 	"dmalloc/internal/core/csvtext"
 	"dmalloc/message"
 )
+
+// checkEscapes asks about a file that has backslashes, if they are all escapes of PostgreSQL's and MySQL's text format.
+func (f *File) checkEscapes(h csvtext.Header) error {
+	h.Quoting = csvtext.Escapes
+	r, err := f.records(h, "checking the backslashes")
+	if err != nil {
+		return err
+	}
+	first, quotes := 0, false
+	for {
+		line, err := r.NextLine()
+		if errors.Is(err, io.EOF) && first > 0 {
+			break
+		}
+		quotes = quotes || bytes.IndexByte(line, '"') >= 0
+		if bytes.IndexByte(line, '\\') >= 0 && !r.IsMarkup(line) {
+			first, err = cmp.Or(first, r.Line), r.Split(line)
+		}
+		if err != nil { // the next pass reports it, unless it is an invalid escape
+			return nil
+		}
+	}
+	q := &Question{Problem: fmt.Sprintf(`line %d: backslashes may begin escapes, such as \t for a tab and \N for a missing value`, first), Option: "quote",
+		Choices: []Choice{{csvtext.Escapes, "the text format of PostgreSQL and MySQL"}, {None, "backslashes as ordinary characters"}}}
+	if quotes {
+		q.Choices = append(q.Choices, Choice{csvtext.DoubleQuotes, "the same with quotes as in CSV"})
+	}
+	return q
+}
 
 // quoteSurvey is what a whole file looks like under one quoting.
 type quoteSurvey struct {

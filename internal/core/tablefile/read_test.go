@@ -73,7 +73,7 @@ func TestErrorsNameThePlace(t *testing.T) {
 		{"key,first_name\n", `line 1: the header lacks the column "pay"`},
 		{"a,x,1\n", `no header that names the table's columns; add the line "key,age,first_name,on,pay"`},
 		{"key,first_name,pay,expires\na,x,1,2030-01-01 12:00\n", `line 2, column 4 ("expires"): invalid deadline`},
-		{header + "a,Zo\xeb,1,1\n", `line 2: the text is not valid UTF-8, so the file has another encoding; set the option "encoding" to windows-1252 for "Zoë"`},
+		{header + "a,Zo\xeb,1,1\n", `line 2: the text is not valid UTF-8, so the file has another encoding (if none of these looks right, name another, such as shift_jis, gbk, big5 or euc-kr); set the option "encoding" to windows-1252 for "Zoë"`},
 		{header + "a,Zo\xeb,1,1\n" + strings.Repeat("\n", sampleSize) + "\x81", `set the option "encoding" to windows-1251 for`},
 		{header + "a,x,\"1,234\",1\n", `line 2, column 3 ("pay"): "1,234" is ambiguous, because the decimal mark may be a point or a comma; set the option "decimal" to point for 1234, or comma for 1.234`},
 		{header + "a,x,1,1.000\n", `"1.000" is ambiguous`},
@@ -122,8 +122,9 @@ func TestInferKeepsValues(t *testing.T) {
 		{`{"key":1,"name":"x"}`, "int", `"any"`},
 		{"id,version,python,list,ports,date\na,1.10,3.10,\"10,20,300\",\"80,443\",2030-01-31\nb,1.1,3.11,\"11,21,301\",22,2030-02-01\n", "id:text",
 			`{"date":"text","list":"text","ports":"text","python":"text","version":"text"}`},
-		{"id,price,pandas,people,c,digits\na,12.50,5.0,\"1,050\",0.10000000000000001,0.12345678901234567890\nb,3.05,5.25,7,1.000000000000000056e-01,1\n", "id:text",
+		{"id,price,pandas,people,c,digits\na,12.50,5.0,\"1,050\",0.10000000000000001,0.12345678901234567890\nb,3.00,5.25,7,1.000000000000000056e-01,1\n", "id:text",
 			`{"c":"float","digits":"text","pandas":"float","people":"int","price":"float"}`},
+		{"id,ubuntu,age,note\na,22.04,18-,(1)\nb,22.10,65-,(2)\nc,20.10,40,\n", "id:text", `{"age":"text","note":"text?","ubuntu":"text"}`},
 		{"id;version;n\na;1.10;1.5\nb;1.1;1.234\n", "id:text", `{"n":"float","version":"text"}`},
 		{"id,n\na,\"1,000\"\n", "id:text", `{"n":"text"}`},
 		{"id,n,n,n_2,n?,*\na,1,2,3,4,5\n", "id:text", `{"column6":"int","n":"int","n_2":"int","n_3":"int","n_4":"int"}`},
@@ -134,7 +135,10 @@ func TestInferKeepsValues(t *testing.T) {
 			t.Errorf("%q: got %s, %v", c.file, created(t, c.file), err)
 		}
 	}
-	for file, want := range map[string]string{"id;n\na;1,234\n": "is ambiguous", "a,1\nb,2\n": "looks like data", "": "empty file"} {
+	for file, want := range map[string]string{
+		"id;n\na;1,234\n": "is ambiguous", "a,1\nb,2\n": "looks like data", "": "empty file",
+		"root:x:0:root:/root\nann:x:1:Ann,,,:/home/ann\nbob:x:2:Bob,,,:/home/bob\n": "may be a title, or part of a file with one column",
+	} {
 		if _, err := load(t, file, nil, Options{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %s", file, err, want)
 		}
@@ -270,14 +274,17 @@ func TestOnlyExportsAndOptionsMakeDeadlines(t *testing.T) {
 	}
 }
 
-func TestInferReadsNegativeNumbersOfAccountants(t *testing.T) {
+func TestInferReadsNegativeNumbersOfAccountantsOnRequest(t *testing.T) {
 	for file, want := range map[string]string{
-		"key,value\na,1\nb,(35)\nc,35-\n": "\"int\"\nconverted 2 cells (notation of a number), first at line 3, column 2 (\"value\"): \"(35)\" became \"-35\"\nkey,value\na,1\nb,-35\nc,-35\n",
-		"key;value\na;2,50-\n":            "\"float\"\nconverted 1 cell (notation of a number) at line 2, column 2 (\"value\"): \"2,50-\" became \"-2.5\"\nkey,value\na,-2.5\n",
-		"key,value\n(1),(030)\n":          "\"text\"\nkey,value\n(1),(030)\n",
+		"key,value\na,1\nb,(35)\nc,35-\n": "key,value / a,1 / b,-35 / c,-35",
+		"key;value\na;2,50-\n":            "key,value / a,-2.5",
+		"key,value\n(1),(030)\n":          "key,value / (1),(030)",
 	} {
-		if got := created(t, file); got != want {
-			t.Errorf("%q: got %s", file, got)
+		if x, err := load(t, file, nil, Options{Decimal: Comma}); err != nil || exported(t, x) != want {
+			t.Errorf("%q: got %v, %v", file, x.rows, err)
+		}
+		if got := created(t, file); !strings.HasPrefix(got, `"text"`) {
+			t.Errorf("%q without the option: got %s", file, got)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -20,6 +21,7 @@ type records struct {
 	header  csvtext.Header
 	options Options
 	hashRow string // the place of the first row that looks like a comment
+	begin   []byte // the first bytes of the current row, as they are written
 }
 
 func (f *File) records(h csvtext.Header, doing string) (*records, error) {
@@ -47,8 +49,13 @@ func (r *records) each(f func() error) error {
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
+		if r.options.Comment != None && r.IsMarkup(line) {
+			r.skip("border or end mark", r.Line, line)
+			continue
+		}
 		comment := false
 		if err == nil {
+			r.begin = append(r.begin[:0], line[:min(len(line), 100)]...)
 			comment, err = r.isComment(line)
 		}
 		if comment {
@@ -105,33 +112,35 @@ func (r *records) isComment(line []byte) (bool, error) {
 		Option: "comment", Choices: []Choice{{"#", "a comment"}, {None, "a row"}}}
 }
 
+var (
+	firstWord        = regexp.MustCompile(`^\s*\S{1,20}`)
+	singleQuotedCell = regexp.MustCompile(`(?ms)^ *'.*\n.*'$`) // that has been split, with one part on each line
+)
+
 // check refuses a row that the header does not explain.
 func (r *records) check() error {
 	names := r.header.Names
 	if len(r.Cells) == 1 && len(csvtext.TrimBlankEnd(names)) > 1 {
-		return invalid("line %d: the row has only one cell, %s, but the header has %d; add the missing cells, or set the option \"comment\" to %s to skip all lines that begin so",
-			r.Start, message.Quote(r.Cells[0]), len(names), Argument(r.firstWord()))
+		advice := "remove the line"
+		if word := firstWord.FindString(csvtext.Printable(string(r.begin))); r.options.Comment == "" && word != "" { // the option takes only one value
+			advice = fmt.Sprintf(`set the option "comment" to %s to skip all lines that begin so`, Argument(word))
+		}
+		return invalid("line %d: the row has only one cell, %s, but the header has %d; add the missing cells, or %s", r.Start, message.Quote(r.Cells[0]), len(names), advice)
 	}
 	for i, cell := range r.Cells {
 		if err := r.input.checkText(cell, r.lineOf(i), i+1); err != nil {
 			return err
 		}
 		if (i >= len(names) || names[i] == "") && !csvtext.IsBlank(cell) {
-			return invalid("%s: the header has no name for the cell %s; name the column, put double quotes around a cell that contains %q, or correct the option \"delimiter\" or the option \"header\"",
-				Position(r.lineOf(i), i+1), message.Quote(cell), r.Delimiter)
+			advice := `correct the option "delimiter" or the option "header"`
+			if r.options.Quote == "" && singleQuotedCell.MatchString(strings.Join(r.Cells, "\n")) {
+				advice = `set the option "quote" to single if cells are in single quotes`
+			}
+			return invalid("%s: the header has no name for the cell %s; name the column, put double quotes around a cell that contains %q, or %s",
+				Position(r.lineOf(i), i+1), message.Quote(cell), r.Delimiter, advice)
 		}
 	}
 	return nil
-}
-
-// firstWord returns the beginning of the current row as it is written.
-func (r *records) firstWord() string {
-	cell := r.Cells[0]
-	word := fmt.Sprintf("%.20s", cell[:len(cell)-len(strings.TrimLeft(cell, " "))]+strings.Fields(cell)[0])
-	if r.Spans[0].Quoted {
-		return `"` + word
-	}
-	return word
 }
 
 // lineOf returns the line on which a cell of the current row begins.
@@ -150,7 +159,14 @@ func (r *records) cell(i int) string {
 	return r.Cells[i]
 }
 
-// isNull reports whether a cell is one of the user's null markers.
+// isNull reports whether a cell is \N among escapes, or one of the user's null markers.
 func (r *records) isNull(i int) bool {
-	return r.options.Null != nil && !csvtext.IsBlank(r.cell(i)) && slices.Contains(r.options.Null, strings.TrimSpace(r.Cells[i]))
+	return i >= 0 && i < len(r.Cells) &&
+		(r.Spans[i].Null || r.options.Null != nil && !csvtext.IsBlank(r.Cells[i]) && slices.Contains(r.options.Null, strings.TrimSpace(r.Cells[i])))
+}
+
+// isText reports whether a cell is text even if it is blank, because the file writes a missing value in another way.
+func (r *records) isText(i int) bool {
+	return i >= 0 && i < len(r.Cells) &&
+		(r.Spans[i].Quoted && (r.Cells[i] != "" || !r.header.AllQuoted) || r.Quoting == csvtext.Escapes && !r.Spans[i].Null)
 }

@@ -264,6 +264,21 @@ func TestExportsCreateTheirTable(t *testing.T) {
 	}
 }
 
+func TestExportedTextSurvivesInference(t *testing.T) {
+	for _, name := range []string{"t", "expires", "_expires"} {
+		for _, text := range []string{"", " ", "2020-01-01T00:00:00.000Z"} {
+			s := schema(t, "text", `{"`+name+`":"text"}`)
+			key, _ := s.Key.Encode("a")
+			value, _ := s.Type.Encode(map[string]any{name: text})
+			rows := []Row{{Key: key, Value: value}}
+			file := write(t, CSV, s, rows)
+			if x, err := load(t, file, nil, Options{}); err != nil || !bytes.Equal(x.schema.Type.JSON(), s.Type.JSON()) || write(t, JSONLines, x.schema, x.rows) != write(t, JSONLines, s, rows) {
+				t.Errorf("%q: got %s", file, created(t, file))
+			}
+		}
+	}
+}
+
 func TestDeepestAndLargestValuesRoundTrip(t *testing.T) {
 	s := schema(t, "int", "any")
 	var deep any = []byte{1}
@@ -285,7 +300,7 @@ func FuzzRead(f *testing.F) {
 	for _, file := range []string{
 		"key,n,x,s,a\nk,1,1.5,'=1,{}\n", "sep=;\r\nTitle\r\n\r\nKey; N; X\r\nk; 1.000; 2,5\r\n", "\xff\xfek\x00e\x00y\x00\t\x00n\x00\n\x00a\x00\t\x001\x00",
 		`{"key":"k","value":{"n":1,"a":{"$bytes":"AA=="}},"expires":"2030-01-01T00:00:00Z"}`, `{"key":1,"n":2}`, "key,n\rk,\"1\r",
-		"# a, b\nid\tn\n1\t\"x\n2\t3\"\n", "\"a\" \"b\"\n\"1\" 2 3\n", "Title,\n\n,2019,2020,,a,a\nx,1.10,\"1,000\",,NA\n",
+		"# a, b\nid\tn\n1\t\"x\n2\t3\"\n", "a\tb\n\\N\t\\t\\\n", "\"a\" \"b\"\n\"1\" 2 3\n", "Title,\n\n,2019,2020,,a,a\nx,1.10,\"1,000\",,NA\n",
 	} {
 		f.Add(file)
 	}

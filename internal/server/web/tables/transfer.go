@@ -33,7 +33,7 @@ func transferRoutes() []web.Route {
 			About: "import the CSV or JSON Lines in the body into a table or a namespace. Nothing is written unless the whole body is valid",
 			Query: []web.Param{{Name: "create", About: "true creates a missing table, with types that fit the body"}, {Name: "key", About: "the columns that hold the key, separated by commas, or @row for row numbers"},
 				{Name: "delimiter", About: "what separates the cells of CSV: comma, semicolon, tab, pipe, space or a character"},
-				{Name: "quote", About: "how cells are quoted: double, single, backslash or none"}, {Name: "header", About: "the number of the header's line, or none"},
+				{Name: "quote", About: "how cells are quoted: double, single, backslash, escape or none"}, {Name: "header", About: "the number of the header's line, or none"},
 				{Name: "comment", About: "the text with which comment lines begin, or none"}, {Name: "null", About: "the cells that mean a missing value, separated by commas"},
 				{Name: "expires", About: "the column that holds deadlines, or none"},
 				{Name: "decimal", About: "the decimal mark of numbers in CSV: point or comma"}, {Name: "encoding", About: "the encoding of a body that is not Unicode, such as windows-1252"}},
@@ -162,6 +162,9 @@ type lineCheck struct {
 }
 
 func (l *lineCheck) add(p []byte) {
+	if l.first == 0 && tablefile.CheckSignature(p) != nil { // the import has a better message
+		l.form = false
+	}
 	if !l.form || l.lineEnd {
 		return
 	}

@@ -1,0 +1,58 @@
+package csvtext
+
+import (
+	"cmp"
+	"regexp"
+	"strings"
+)
+
+// Notation finds the numbers whose digits say more than their value: 1.10 may be a version, 10,200,300 a list, (1) a footnote
+// and 65- an age group. Other cells of the column can prove that the zeros and the separators are only formatting.
+type Notation struct {
+	Unusual            string // describes the first cell that UsualNotation changes; the caller sets it
+	Grouped, zeroEnded string // describe the first such cell
+	decimals           int    // of the first fraction
+	varied             bool   // another fraction has more or fewer
+	padded             bool   // a fraction is not part of a version: -1.15, 1.1234
+	formatted          bool   // the zeros are formatting even if their number varies: 1.00, -1.10
+	thousands          bool   // a grouped number is not a list: 1,050 or 1,234.5
+}
+
+var zeroGroup = regexp.MustCompile(`[.,]0`)
+
+// Add takes a number as it is written, and in JSON's notation.
+func (n *Notation) Add(written, number string, describe func() string) {
+	_, fraction, hasFraction := strings.Cut(number, ".")
+	switch {
+	case strings.ContainsAny(number, "eE"):
+	case !hasFraction:
+		if n.Grouped == "" && strings.ContainsAny(written, ".,") {
+			n.Grouped = describe()
+		}
+		n.thousands = n.thousands || zeroGroup.MatchString(written)
+	case strings.Contains(written, ","):
+		n.thousands, n.padded = true, true
+	default:
+		n.decimals = cmp.Or(n.decimals, len(fraction))
+		n.varied = n.varied || n.decimals != len(fraction)
+		n.padded = n.padded || number[0] == '-' || len(fraction) > 3
+		if len(fraction) > 1 && strings.HasSuffix(fraction, "0") {
+			if n.formatted = n.formatted || fraction[0] == '0' || number[0] == '-'; n.zeroEnded == "" {
+				n.zeroEnded = describe()
+			}
+		}
+	}
+}
+
+// Doubt describes a cell that may lose information as a number, or returns "".
+func (n *Notation) Doubt() string {
+	switch {
+	case n.Unusual != "":
+		return n.Unusual
+	case n.zeroEnded != "" && !n.formatted && (n.varied || !n.padded):
+		return n.zeroEnded
+	case !n.thousands && !n.formatted:
+		return n.Grouped
+	}
+	return ""
+}
