@@ -108,6 +108,25 @@ def test_a_limited_wait_ends_in_an_outage(proxied, proxy, name):
     pytest.raises(dmalloc.Unauthorized, proxied.lock(name).acquire)
 
 
+def test_the_wait_limits_the_call_and_a_late_win_is_undone(direct, proxy, name):
+    with ThreadPoolExecutor(1) as pool, dmalloc.connect(proxy.address, timeout=LONG, attempt_timeout=1) as heap:
+        proxy.lose = lambda request: True
+        with pytest.raises(dmalloc.Unavailable, match="was not acquired"):
+            pool.submit(heap.lock(name, LONG, wait=2).acquire).result(PATIENCE)
+        eventually(lambda: direct.lock_info(name))
+        proxy.lose = lambda request: False
+        eventually(lambda: direct.lock_info(name) is None)
+        proxy.intercept = lambda request: b""
+        pytest.raises(dmalloc.Unavailable, heap.with_timeout(0.1).lock(name, wait=0).acquire)
+
+
+def test_a_wait_warns_before_its_request_has_timed_out(proxied, proxy, name, caplog):
+    proxy.intercept = lambda request: None if caplog.text else refusal(503, "unavailable")
+    with proxied.lock(name, LONG):
+        assert caplog.text.count("still waiting") == 1
+    assert sum(request.method == "POST" for request in proxy.requests) == 2
+
+
 def test_a_suspend_counts_against_the_ttl(direct, name, monkeypatch):
     lost, uptime = threading.Event(), dmalloc._clock.uptime
     lock = direct.lock(name, LONG, on_lost=lambda lock: lost.set()).acquire()

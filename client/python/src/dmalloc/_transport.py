@@ -153,6 +153,7 @@ class Transport:
         into: memoryview | None = None,
         cancel: Flag | None = None,
         check: Callable[[Response], None] | None = None,
+        outage: Callable[[errors.Error], None] | None = None,
     ) -> Response:
         """Try the nodes in turn until one gives a final response or the deadline passes.
 
@@ -166,6 +167,7 @@ class Transport:
         into:   receives the body of a successful response.
         cancel: ends the request, like closing the pool.
         check:  inspects a successful response. An error that it raises counts as the node's answer to the attempt.
+        outage: is told of each failed attempt that suggests more than one unreachable node, before any retry.
         """
         what = f"{method} {path}"
         self.refuse_in_transaction(what)
@@ -212,6 +214,8 @@ class Transport:
             self.pool.failed(node)
             if error.status or node not in failures or not failures[node].status:
                 failures[node] = error
+            if outage is not None and (error.status or len(failures) == len(nodes)):
+                outage(failures[node])
             attempts += 1
             if time.monotonic() - started >= 0.75 * limit:  # the cluster may be slow rather than broken
                 limit *= 2

@@ -209,7 +209,8 @@ class Heap:
         """Return a lock that is not acquired yet.
 
         ttl:      how long the lock outlasts a holder that stops renewing it.
-        wait:     how long to wait for another holder; the default is forever.
+        wait:     how long to wait for another holder or the end of an outage; the default is forever. With 0, only
+                  the timeout limits the one attempt.
         holder:   a label that others see; the default is HOST:PID.
         on_lost:  called once, on the renewing thread, when it finds the lock lost.
         """

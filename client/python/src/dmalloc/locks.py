@@ -15,12 +15,13 @@ from typing import Any, NamedTuple, TypeVar
 from . import _clock, _fork, _wire, transactions
 from ._interrupts import Flag, Task, after_with, guarded_exit, is_interrupt, pass_interrupt, suppress
 from ._transport import Key, Repeat, Transport, backoff, is_outage
-from .errors import Closed, Error, Fenced, InvalidArgument, LockLost, OutcomeUnknown, Taken, TooOld
+from .errors import Closed, Error, Fenced, InvalidArgument, LockLost, OutcomeUnknown, Taken, TooOld, Unavailable
 
 _T = TypeVar("_T")
 _log = logging.getLogger("dmalloc")
 
 _POLL = 10.0  # a node that hangs during a long poll is noticed only after this time
+_FIRST_POLL = 1.0  # a node reports an outage only at the end of a poll
 _RENEW = 1 / 3  # of the TTL
 _TRUST = 0.9  # of the TTL; the rest allows for clocks that run at different rates
 _CLOCK_CHECK = 1.0  # the longest sleep of a holder, because timers stop while the machine is suspended
@@ -52,6 +53,7 @@ class _Hold:
         self.renewed = 0.0  # the uptime when the last successful request was sent
         self.decided = Flag()  # the lock is acquired, or `failure` says why not
         self.failure: Exception | None = None
+        self.outage: Error | None = None  # why the request has no answer yet
         self.loss: str | None = None
         self.scope: object = None
         self.releaser: dict[str, object] = {}  # its one entry is set atomically
@@ -130,12 +132,15 @@ class Lock:
             raise loss
 
     def acquire(self) -> Lock:
-        """Wait for the lock, and return it. Raise Taken if someone else still holds it after `wait`."""
+        """Wait for the lock, and return it. Raise Taken if someone else still holds it after `wait`.
+
+        Raise Unavailable if an outage lasts until then.
+        """
         return self._acquire(None)
 
     def _acquire(self, cancel: Flag | None) -> Lock:
         self._transport.refuse_in_transaction("acquiring a lock")
-        hold = _Hold(self._keep)
+        hold, block = _Hold(self._keep), True
         try:
             self._holds.append(hold)
             if self._holds[0] is not hold:
@@ -145,16 +150,25 @@ class Lock:
                 )
             hold.scope = after_with(self, functools.partial(self._abandon, hold))
             hold.keeper.start()
-            if not hold.decided.wait(unless=cancel):
-                raise Closed(f"the wait for lock {self.name!r} was canceled")
+            # The grace lets the last answer arrive, even if one node hangs.
+            limit = self._wait + self._transport.attempt_timeout + 1 if self._wait else math.inf
+            if not hold.decided.wait(limit, unless=cancel):
+                if cancel is not None and cancel.is_set():
+                    raise Closed(f"the wait for lock {self.name!r} was canceled")
+                block = False  # the release would wait for the same outage
+                raise self._unavailable(hold)
             if hold.failure is not None:
                 raise hold.failure
             self._registry.add(self)
             return self
         except BaseException:
             if hold.failure is None:  # otherwise the keeper cleans up
-                self._abandon(hold)
+                self._abandon(hold, block)
             raise
+
+    def _unavailable(self, hold: _Hold) -> Unavailable:
+        reason = str(hold.outage or "no node responded in time").partition("; ")[0]  # the rest is about one attempt
+        return Unavailable(f"lock {self.name!r} was not acquired: {reason}; run `dmalloc status`, and try again")
 
     def _keep(self, hold: _Hold) -> None:
         try:
@@ -169,16 +183,23 @@ class Lock:
             self._renew_until_ended(hold)
 
     def _obtain(self, hold: _Hold) -> None:
-        deadline, failures = _clock.uptime() + self._wait, 0
+        deadline, failures, poll = _clock.uptime() + self._wait, 0, min(_FIRST_POLL, _POLL)
         holder = self._holder or f"{socket.gethostname()}:{os.getpid()}"
+
+        def warn(error: Error) -> None:
+            if hold.outage is None and _clock.uptime() < deadline:
+                _log.warning("still waiting for lock %r: %s", self.name, str(error).partition("; ")[0])
+            if hold.outage is None or error.status:  # a node knows more than a socket
+                hold.outage = error
+
         while True:
             if hold.request is None:
                 hold.renewed = _clock.uptime()
-                wait = min(max(deadline - hold.renewed, 0), _POLL)
+                wait = min(max(deadline - hold.renewed, 0), poll)
                 body = {"ttl": _wire.duration(self.ttl, "ttl"), "wait": _wire.duration(wait, "wait"), "holder": holder}
                 hold.request = Key(), body, wait
             try:
-                self._ask(hold, hold.ended)
+                self._ask(hold, cancel=hold.ended, outage=warn)
                 # After a wait or a retry, the response does not say how much of the TTL is left.
                 if _clock.uptime() - hold.renewed > _RENEW * self.ttl:
                     self._renew(hold, self._transport)
@@ -186,10 +207,9 @@ class Lock:
             except Error as error:
                 # After an outage the same request is repeated. A new one would wait for a lock that the old one won.
                 if isinstance(error, (Taken, Fenced)) or TooOld in (type(error), type(error.__cause__)):
-                    hold.request, hold.token, failures = None, 0, 0
+                    hold.request, hold.token, hold.outage, failures, poll = None, 0, None, 0, _POLL
                 elif is_outage(error):
-                    if not failures and _clock.uptime() < deadline:
-                        _log.warning("still waiting for lock %r: %s", self.name, error)
+                    warn(error)
                     self._transport.pool.sleep(min(backoff(failures), deadline - _clock.uptime()), hold.ended)
                     failures += 1
                 else:
@@ -197,12 +217,14 @@ class Lock:
                         hold.request = None
                     raise
                 if _clock.uptime() >= deadline:
+                    if isinstance(error, OutcomeUnknown):  # `_undo` settles it
+                        raise self._unavailable(hold) from error
                     raise
 
-    def _ask(self, hold: _Hold, cancel: Flag | None) -> None:
+    def _ask(self, hold: _Hold, **options: Any) -> None:
         assert hold.request is not None
         key, body, wait = hold.request
-        hold.token = int(self._transport.json("POST", self._path, body, key=key, wait=wait, cancel=cancel)["token"])
+        hold.token = int(self._transport.json("POST", self._path, body, key=key, wait=wait, **options)["token"])
 
     def _renew(self, hold: _Hold, transport: Transport) -> None:
         sent = _clock.uptime()
@@ -238,8 +260,8 @@ class Lock:
         hold.ended.set()
         hold.scope = None
 
-    def _abandon(self, hold: _Hold) -> None:
-        """Give up after an interrupt, whatever state it has left."""
+    def _abandon(self, hold: _Hold, block: bool = True) -> None:
+        """Give up after an interrupt or an outage, whatever state it has left."""
         self._end(hold)
 
         def undo() -> None:
@@ -250,13 +272,13 @@ class Lock:
         task = Task("dmalloc-lock", undo)
         with suppress(RuntimeError):  # the interpreter is shutting down
             task.start()
-            task.done.wait(0 if sys.is_finalizing() else _GRACE)
+            task.done.wait(_GRACE if block and not sys.is_finalizing() else 0)
 
     def _undo(self, hold: _Hold) -> None:
         """Release the lock if the acquisition has won it, even if the response did not arrive. Try only once."""
         with contextlib.suppress(Error):  # then it expires
             if not hold.token and self._may_have_won(hold):
-                self._ask(hold, None)
+                self._ask(hold)
             if token := hold.token:
                 self._transport.request("DELETE", self._path, query={"token": token})
         hold.request, hold.token = None, 0
