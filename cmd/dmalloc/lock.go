@@ -50,7 +50,8 @@ func lockCommand() *cobra.Command {
   dmalloc lock deploy --wait 1m -- make deploy     wait for at most a minute
 
 The command gets the lock's name in DMALLOC_LOCK and its fencing token in DMALLOC_LOCK_TOKEN. Signals are forwarded to it.
-If a signal ends it, its children get SIGTERM, and the lock is renewed until they have ended, however long that takes.
+If a signal ends it, the lock is renewed until its children have ended too, however long that takes. They get SIGTERM at
+once if the signal killed the command, and after 10s if the command handled it.
 If the lock cannot be renewed, the command and its children get SIGTERM when 30% of the TTL is left, and SIGKILL when 10%
 is left. They are also killed if dmalloc lock is killed.
 
@@ -197,6 +198,8 @@ func (f *lockFlags) supervise(lock *client.Lock, argv []string, signals <-chan o
 			now := boottime.Exact()
 			p.SetDeadline(watchdog.Deadline{Term: now, Kill: now + min(f.TTL/5, time.Second)})
 			lost = nil
+		case <-p.Lingering():
+			tell("dmalloc: %s has ended; holding lock %s until the processes that it started have ended too", message.Quote(argv[0]), message.Quote(lock.Name()))
 		case <-p.Done():
 			return commandExit(p, lock, argv[0])
 		}

@@ -122,9 +122,10 @@ func TestLockCommand(t *testing.T) {
 	})
 
 	// The wrapper dies of SIGTERM at once. Its service shuts down until it gets SIGUSR1.
-	const wrapped = `sh -c "trap 'echo stopping' TERM; trap 'echo saved; exit' USR1; echo $DMALLOC_LOCK_TOKEN; while :; do sleep 0.1; done"; :`
-	stopWrapped := func(t *testing.T, name string) *lockedScript {
-		s := startLocked(t, wrapped, at, name, "--ttl=6s", "--timeout=1m")
+	const service = `sh -c "trap 'echo stopping' TERM; trap 'echo saved; exit' USR1; echo $DMALLOC_LOCK_TOKEN; while :; do sleep 0.1; done"`
+	const wrapped = service + "; :"
+	stopWrapped := func(t *testing.T, script, name string) *lockedScript {
+		s := startLocked(t, script, at, name, "--ttl=6s", "--timeout=1m")
 		s.signal(syscall.SIGTERM)
 		if line, _ := s.out.ReadString('\n'); line != "stopping\n" {
 			t.Fatalf("the service printed %q", line)
@@ -132,15 +133,25 @@ func TestLockCommand(t *testing.T) {
 		return s
 	}
 	t.Run("a wrapped service keeps the lock while it shuts down", func(t *testing.T) {
-		s := stopWrapped(t, "wrapped")
+		s := stopWrapped(t, wrapped, "wrapped")
 		expectRun(t, exitFailed, "is held by", "lock", at, "wrapped", "--wait=7s", "--timeout=1m", "--", "true") // longer than the TTL
 		s.signal(syscall.SIGUSR1)
 		s.expect(exitSignal+int(syscall.SIGTERM), "saved")
 		shell(t, exitFailed, "is not held", "locks wrapped")
 	})
 
+	t.Run("a service that its wrapper has signaled gets no second SIGTERM", func(t *testing.T) {
+		s := stopWrapped(t, `trap 'kill $!; exit 0' TERM; `+service+" & wait", "trapped")
+		expectRun(t, exitFailed, "is held by", "lock", at, "trapped", "--wait=2s", "--timeout=1m", "--", "true")
+		s.signal(syscall.SIGUSR1)
+		if said := s.rest(); said != "saved\n" {
+			t.Errorf("the service printed %q", said)
+		}
+		s.expect(exitOK, `holding lock "trapped" until`)
+	})
+
 	t.Run("a wrapped service is killed if it loses the lock", func(t *testing.T) {
-		s := stopWrapped(t, "broken")
+		s := stopWrapped(t, wrapped, "broken")
 		shell(t, exitOK, "", "unlock broken --token "+s.first)
 		s.expect(exitLockLost, `lock "broken" was lost`)
 	})

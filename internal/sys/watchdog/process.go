@@ -35,12 +35,19 @@ type Outcome struct {
 	StartError string // why it could not be started
 }
 
+// report is a message from the watchdog. The last one has the outcome.
+type report struct {
+	Outcome
+	Lingering bool // the command has ended, and the watchdog is still waiting for its descendants
+}
+
 // Process is a command that runs under a watchdog.
 type Process struct {
-	orders  *json.Encoder
-	done    chan struct{} // closed when the fields below are set
-	outcome Outcome
-	err     error
+	orders    *json.Encoder
+	lingering chan struct{}
+	done      chan struct{} // closed when the fields below are set
+	outcome   Outcome
+	err       error
 }
 
 // Start runs a command with the caller's descriptors. The caller must have no other child processes.
@@ -67,11 +74,18 @@ func Start(argv, env []string, d Deadline) (*Process, error) {
 	if err != nil {
 		return nil, errors.Join(err, socket.Close())
 	}
-	p := &Process{orders: json.NewEncoder(socket), done: make(chan struct{})}
+	p := &Process{orders: json.NewEncoder(socket), lingering: make(chan struct{}, 1), done: make(chan struct{})}
 	p.SetDeadline(d)
 	go func() { // Wait waits for it
 		defer close(p.done)
-		err := json.NewDecoder(socket).Decode(&p.outcome)
+		var r report
+		in := json.NewDecoder(socket)
+		err := in.Decode(&r)
+		if r.Lingering {
+			p.lingering <- struct{}{}
+			err = in.Decode(&r)
+		}
+		p.outcome = r.Outcome
 		exit := cmd.Wait()
 		_ = socket.Close()
 		if err != nil {
@@ -113,6 +127,9 @@ func inForeground() bool {
 	group, err := unix.IoctlGetInt(int(tty.Fd()), unix.TIOCGPGRP)
 	return err == nil && group == syscall.Getpgrp()
 }
+
+// Lingering receives one value if descendants delay Done for a noticeable time after the command has ended.
+func (p *Process) Lingering() <-chan struct{} { return p.lingering }
 
 // Done is closed when the command has ended. If it was interrupted or stopped, its descendants have ended too.
 func (p *Process) Done() <-chan struct{} { return p.done }

@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
+	"sync"
 	"syscall"
 	"time"
 
@@ -17,8 +18,11 @@ import (
 	"dmalloc/internal/sys/platform"
 )
 
-// clockCheck is the longest sleep. Go's timers stand still while the machine is suspended.
-const clockCheck = 100 * time.Millisecond
+const (
+	clockCheck  = 100 * time.Millisecond // the longest sleep, because Go's timers stand still while the machine is suspended
+	lingerAfter = time.Second            // when the caller hears that descendants have outlived the command
+	orphanGrace = 10 * time.Second       // how long they may take to end after a command that handled its signal
+)
 
 // Serve is the watchdog process. Its arguments are the socket's descriptor, the caller's process group and the command.
 func Serve(args []string) error {
@@ -46,6 +50,7 @@ func Serve(args []string) error {
 			orders <- o
 		}
 	}()
+	tell := func(r report) { _ = json.NewEncoder(socket).Encode(r) } // the caller may be gone
 	var out Outcome
 	switch first := <-orders; {
 	case first.Deadline == nil: // the caller has died
@@ -56,10 +61,10 @@ func Serve(args []string) error {
 		if pid, err := launch(args[2:], group); err != nil {
 			out.StartError = err.Error()
 		} else {
-			out = watch(&family{command: pid}, *first.Deadline, orders, exited)
+			out = watch(&family{command: pid}, *first.Deadline, orders, exited, sync.OnceFunc(func() { tell(report{Lingering: true}) }))
 		}
 	}
-	_ = json.NewEncoder(socket).Encode(out) // the caller may be gone
+	tell(report{Outcome: out})
 	return nil
 }
 
@@ -85,23 +90,30 @@ func launch(argv []string, group int) (pid int, err error) {
 }
 
 // watch returns when the command has ended by itself, or when it and its descendants have ended. A command that ends by itself may
-// leave daemons behind on purpose. One that is interrupted has no chance to stop its children, so they get SIGTERM. Only the deadline
-// limits the time that they may then take.
-func watch(f *family, d Deadline, orders <-chan order, exited <-chan os.Signal) (out Outcome) {
+// leave daemons behind on purpose. One that a signal kills has no chance to stop its children, so they get SIGTERM. One that handles
+// an interrupt may or may not have signaled them, so they get SIGTERM only after orphanGrace, or at the next interrupt. Only the
+// deadline limits the time that they may then take.
+func watch(f *family, d Deadline, orders <-chan order, exited <-chan os.Signal, lingering func()) (out Outcome) {
 	var interrupted, stopping, orphaned bool
+	lastAlive := boottime.Exact() // of the command
 	for {
 		left, now := f.reap(), boottime.Exact()
 		out.Status = f.status
 		if f.ended && (!left || !interrupted && !stopping && !f.status.Signaled()) {
 			return out
 		}
+		if !f.ended {
+			lastAlive = now
+		} else if !stopping && now-lastAlive >= lingerAfter {
+			lingering()
+		}
 		switch {
 		case !stopping && now >= d.Term:
 			stopping, out.Expired = true, true
 			f.terminate(descendants())
-		case f.ended && f.asked == nil:
+		case f.ended && f.asked == nil && (f.status.Signaled() || now-lastAlive >= orphanGrace):
 			f.terminate(descendants())
-		case f.ended && orphaned: // a process that was forked just before its parent got SIGTERM has not been asked yet
+		case f.ended && f.asked != nil && orphaned: // a process that was forked just before its parent got SIGTERM has not been asked yet
 			f.terminate(children())
 		}
 		orphaned = false
@@ -127,6 +139,8 @@ func watch(f *family, d Deadline, orders <-chan order, exited <-chan os.Signal) 
 				d.Kill = min(d.Kill, o.Deadline.Kill)
 			case o.Deadline != nil:
 				d = *o.Deadline
+			case o.Interrupted && f.ended && f.asked == nil:
+				f.terminate(descendants())
 			case o.Signal != 0 && !f.ended:
 				_ = syscall.Kill(f.command, o.Signal) // it has not been reaped, so the ID is still its own
 			case o.Signal != 0: // the orphans have taken the command's place
