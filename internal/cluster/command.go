@@ -175,6 +175,9 @@ func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, pro
 			m.markDead(err.Error())
 			l.wake()
 		}
+		if wipe && slices.Contains(l.state.Lost, id) {
+			err = fmt.Errorf("%w; the wipe has begun and cannot be undone, so the next `revive %s` will finish it", err, id)
+		}
 		l.mu.Unlock()
 		return err
 	}

@@ -17,7 +17,6 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -173,18 +172,34 @@ func TestTheLastNodeIsNotKilled(t *testing.T) {
 	}
 }
 
-// A wipe cannot be undone, so it does not begin while the directory cannot record it.
-func TestWipeWaitsForTheDirectory(t *testing.T) {
+// A wipe cannot be undone, so it does not begin while the directory cannot record it. It waits for an election, but not for a majority:
+// the client may be gone by then.
+func TestWipeNeedsTheDirectory(t *testing.T) {
 	setUpProcesses(t)
 	data := filepath.Join(t.TempDir(), "data")
-	l := start(t, Config{Nodes: 3, Data: data, LeaderlessOwners: func(context.Context) []message.NodeID { return []message.NodeID{0, 1, 2} }})
+	checks := 0
+	l := start(t, Config{Nodes: 3, Data: data, LeaderlessOwners: func(context.Context) []message.NodeID {
+		if checks++; checks%2 == 0 { // the second check finds a leader
+			return nil
+		}
+		return []message.NodeID{0, 1, 2}
+	}})
 	ctx := testContext(t)
-	if err := l.Kill(ctx, 2); err != nil {
+	if err := errors.Join(l.Kill(ctx, 1), l.Kill(ctx, 2)); err != nil {
 		t.Fatal(err)
 	}
-	wantError(t, l.Revive(wait.WithStepTimeout(ctx, 10*time.Millisecond), 2, true, nil), message.Unavailable, "was not wiped")
+	wipe := requestFor(message.REVIVE, 2, 1)
+	wipe.Size = message.ReviveWipe
+	wantError(t, request(l, wipe, message.NoNode).Err(), message.Unavailable, "was not wiped", "no majority")
+	if err := l.Revive(ctx, 1, false, nil); err != nil {
+		t.Fatal(err)
+	}
 	if s := state(l, 2); s.State != Dead || s.Incarnation != 0 {
 		t.Errorf("%+v", s)
+	}
+	checks = 0
+	if err := l.Revive(ctx, 2, true, nil); err != nil || state(l, 2).Incarnation != 1 {
+		t.Errorf("a wipe during an election: %v", err)
 	}
 }
 
@@ -206,7 +221,7 @@ func TestWipe(t *testing.T) {
 	if err := l.Kill(ctx, 2); err != nil {
 		t.Fatal(err)
 	}
-	wantError(t, l.Revive(ctx, 2, true, nil), message.Unavailable, "no leader")
+	wantError(t, l.Revive(ctx, 2, true, nil), message.Unavailable, "no leader", "the wipe has begun")
 	if s := state(l, 2); s.State != Dead || s.Incarnation != 1 {
 		t.Errorf("CLUSTER4: %+v", s)
 	}

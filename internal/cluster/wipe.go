@@ -9,11 +9,14 @@ import (
 	"dmalloc/message"
 )
 
-// wipeCheckInterval is how often a wipe checks whether the directory has a leader again.
-const wipeCheckInterval = 200 * time.Millisecond
+const (
+	wipeElectionWait  = 5 * time.Second        // how long a wipe waits for the directory's running owners to elect a leader
+	wipeCheckInterval = 200 * time.Millisecond // how often it checks meanwhile
+)
 
-// checkWipe waits until the directory has a leader, because it must record the wipe. It refuses a wipe that could never finish. The
-// check comes first because a wipe cannot be undone: the node's old files no longer count, even if they are found.
+// checkWipe refuses a wipe unless the directory has a leader to record it. The check comes first because a wipe cannot be undone: the
+// node's old files no longer count, even if they are found. It waits only for an election, and never for nodes to return, because a
+// request outlives a client that has given up.
 func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 	l.mu.Lock()
 	m, err := l.member(id)
@@ -24,10 +27,10 @@ func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 	if err != nil || l.cfg.LeaderlessOwners == nil {
 		return err
 	}
-	ctx, cancel := wait.Step(ctx)
+	ctx, cancel := context.WithTimeout(ctx, wipeElectionWait)
 	defer cancel()
 	for owners := l.cfg.LeaderlessOwners(ctx); len(owners) > 0; owners = l.cfg.LeaderlessOwners(ctx) {
-		if err := l.checkIntactMajority(id, owners); err != nil {
+		if err := l.checkMajority(id, owners); err != nil {
 			return err
 		}
 		if !wait.Sleep(ctx, wipeCheckInterval) {
@@ -40,22 +43,28 @@ func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 	case context.Canceled:
 		return message.Errorf(message.Canceled, "canceled; node %s was not wiped", id)
 	}
-	return message.Errorf(message.Unavailable, "node %s was not wiped: the directory must record a wipe, but has no majority; first `revive` the nodes that still have their files", id)
+	return message.Errorf(message.Unavailable, "node %s was not wiped: the directory must record a wipe, but has no leader; run `status` for advice", id)
 }
 
-// checkIntactMajority fails unless a majority of the directory's owners would have their files after a node is wiped.
-func (l *Launcher) checkIntactMajority(id message.NodeID, owners []message.NodeID) error {
+// checkMajority fails unless a majority of the directory's owners is running, and would have its files after a node is wiped.
+func (l *Launcher) checkMajority(id message.NodeID, owners []message.NodeID) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	intact := len(owners)
+	intact, stopped := len(owners), 0
 	for _, m := range l.nodes {
-		lost := m.id == id || slices.Contains(l.state.Lost, m.id) || m.state == Dead && message.CodeOf(m.failure) == message.Corrupt
-		if lost && slices.Contains(owners, m.id) {
+		switch {
+		case !slices.Contains(owners, m.id):
+		case m.id == id || slices.Contains(l.state.Lost, m.id) || m.state == Dead && message.CodeOf(m.failure) == message.Corrupt:
 			intact--
+		case m.state == Dead || m.state == Paused:
+			stopped++
 		}
 	}
-	if 2*intact > len(owners) {
+	switch {
+	case 2*(intact-stopped) > len(owners):
 		return nil
+	case 2*intact > len(owners):
+		return message.Errorf(message.Unavailable, "node %s was not wiped: the directory must record a wipe, but has no majority; first `revive` or `resume` the nodes that still have their files", id)
 	}
 	return message.Errorf(message.Unavailable, "node %s was not wiped: a wipe needs a majority of the directory, but only %d of its %d owners would still have their files. "+
 		"Restore the missing files and use `revive` without --wipe, or stop the cluster and recover what survives with `dmalloc snap salvage FILE --data DIR` and `dmalloc up --restore FILE`",
