@@ -76,7 +76,7 @@ var explanations = [...]struct{ means, done, do, exit string }{
 		"Run `sysdump FILE` while the cluster is still in this state, and report the bug with that file and the error message.", failedExit},
 	Corrupt: {"A node's files are corrupt or out of date: a checksum or a counter does not match.",
 		"No. The node refuses to use the files, and the other owners continue without it.",
-		"Run `doctor --data DIR` to check the disk. If the other owners form a majority, run `revive ID --wipe` to delete the node's files and copy the data from them.",
+		"Run `doctor --data DIR` to check the disk. If the other owners form a majority, run `revive ID --wipe` to start the node empty and copy the data from them.",
 		"1 for the node's process; 3 if the error prevents the cluster from starting"},
 	Canceled: {"The caller canceled the request by pressing Ctrl-C, closing the connection, or declining a confirmation prompt.",
 		"No, if the request had not been sent yet. Otherwise the outcome is unknown. The message reports which case applies.", "Check whether a change was applied before you retry it.", failedExit},

@@ -144,6 +144,9 @@ func (c *Client) callPort(ctx context.Context, m *message.Message) (*message.Mes
 	c.mu.Unlock()
 	own := *m
 	a, err := link.Call(ctx, LauncherID, &own, nil)
+	if err != nil && ctx.Err() != nil {
+		return nil, expiredError(ctx, m, nil)
+	}
 	if err != nil && !errors.Is(err, &message.Error{Code: message.Canceled}) {
 		err = message.Errorf(message.CodeOf(err), "cannot reach the launcher at %s: %v", c.cfg.Address, err)
 	}

@@ -79,7 +79,7 @@ func (r *relay) tryNodes(ctx context.Context, m *message.Message) (*message.Mess
 				return a, nil
 			}
 			if ctx.Err() != nil {
-				return nil, r.expiredError(ctx, m, last)
+				return nil, expiredError(ctx, m, last)
 			}
 			if err == nil {
 				err = a.Err()
@@ -101,7 +101,7 @@ func (r *relay) tryNodes(ctx context.Context, m *message.Message) (*message.Mess
 		select {
 		case <-time.After(relayBackoff << round):
 		case <-ctx.Done():
-			return nil, r.expiredError(ctx, m, last)
+			return nil, expiredError(ctx, m, last)
 		}
 	}
 	return nil, message.Errorf(message.Unavailable, "no node could execute or forward the request to %s (%v); run `nodes` to see which nodes are up, and try again", describe(m), last)
@@ -179,7 +179,7 @@ func describe(m *message.Message) string {
 }
 
 // expiredError returns the error for a request whose context has ended. Its outcome is unknown.
-func (r *relay) expiredError(ctx context.Context, m *message.Message, last error) error {
+func expiredError(ctx context.Context, m *message.Message, last error) error {
 	code := message.Canceled
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		code = message.Timeout

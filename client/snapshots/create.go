@@ -133,7 +133,7 @@ func (sc SnapshotClient) cut(ctx context.Context, cutStep uint64, without ...mes
 }
 
 func (sc SnapshotClient) tryCut(ctx context.Context, cutStep uint64, without []message.CompanyID) (s consistentCut, err error) {
-	hold, cancel := context.WithTimeout(ctx, holdTimeout)
+	hold, cancel := holdContext(ctx)
 	defer cancel()
 	defer func() { err = explainHoldTimeout(ctx, err) }()
 	if s.dir, err = sc.backend.Decided(hold); err != nil {
@@ -173,14 +173,21 @@ func (sc SnapshotClient) tryCut(ctx context.Context, cutStep uint64, without []m
 	return s, err
 }
 
-// explainHoldTimeout rewords a timeout that occurred while the caller's context still had time. It comes from holdTimeout,
-// which the caller cannot extend, so the usual advice to allow more time would mislead.
+// holdContext limits an attempt to pause writes to holdTimeout, or to the caller's step timeout if that is shorter.
+func holdContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	step, endStep := wait.Step(ctx)
+	hold, cancel := context.WithTimeout(step, holdTimeout)
+	return hold, func() { cancel(); endStep() }
+}
+
+// explainHoldTimeout rewords a timeout that occurred while the caller's context still had time. It comes from holdContext,
+// which the caller can only shorten, so the usual advice to allow more time would mislead.
 func explainHoldTimeout(caller context.Context, err error) error {
 	if caller.Err() != nil || message.CodeOf(err) != message.Timeout {
 		return err
 	}
 	cause, _, _ := strings.Cut(err.Error(), "; ") // the rest is the outcome of the hold request, and that advice
-	return message.Errorf(message.Timeout, "could not pause writes in all companies within the fixed limit of %v: %s; "+
+	return message.Errorf(message.Timeout, "could not pause writes in all companies within the timeout or the fixed limit of %v: %s; "+
 		"nothing was changed; run `status` to check the cluster, then try again", holdTimeout, cause)
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/server/web"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
@@ -36,10 +37,15 @@ func (outageLauncher) Fault(context.Context, string, time.Duration) (client.Faul
 }
 
 func (outageLauncher) Revive(ctx context.Context, _ message.NodeID, wipe bool, _ func(string)) error {
-	if wipe {
-		<-ctx.Done()
+	if wipe && wait.Sleep(ctx, 5*time.Second) { // for an election
+		return message.Errorf(message.Unavailable, "the node was not wiped")
 	}
 	return ctx.Err()
+}
+
+func (outageLauncher) Upgrade(ctx context.Context) (int, error) {
+	<-ctx.Done()
+	return 0, ctx.Err()
 }
 
 func (l outageLauncher) AddNode(ctx context.Context, _ string, _ func(string)) (client.Node, error) {
@@ -122,7 +128,7 @@ func shellSamples(values map[string]string) (lines []string) {
 
 // REPL8: no command waits without making progress.
 func TestEveryCommandReturnsWithoutAMajority(t *testing.T) {
-	const limit = 20 * time.Second // snapshots have fixed timeouts, and some commands try several things in turn
+	const limit = 20 * time.Second // some commands try several things in turn
 	// These wait by design: until Ctrl-C, or for as long as an argument says.
 	waitsByDesign := regexp.MustCompile(`^(sleep|watch|drill)\b|^(kv|doc) watch .*--for|^lock .*--wait|^kill all --power --for`)
 	// These samples of long commands are refused before they could wait, as in a script or for their arguments.
@@ -157,6 +163,34 @@ func TestEveryCommandReturnsWithoutAMajority(t *testing.T) {
 				t.Errorf("`%s` is not a valid sample; add values for its placeholders: %v %.300s", line, err, said)
 			}
 		})
+	})
+}
+
+func TestCommandsExplainALostMajority(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		l := newShellLauncher(t, 3, testcluster.Companies(1), testcluster.ReplaceAfter(time.Hour))
+		l.do("kv table t text int; kill 2; verify; kill 1 --yes; sleep 2s")
+		for _, x := range []struct {
+			line, want string
+			status     int
+			limit      time.Duration
+		}{
+			{"verify", "the directory was not verified", repl.ExitFailed, 3 * time.Second},
+			{"verify 1", "company 1 was not verified", repl.ExitFailed, 3 * time.Second},
+			{"nodes", "company 1 is unavailable (1 of 3 owners alive)", repl.ExitOK, 3 * time.Second},
+			{"upgrade --yes", "the cluster was not upgraded: company 0 is unavailable", repl.ExitFailed, 3 * time.Second},
+			{"snap", "company 0 is unavailable", repl.ExitFailed, 3 * time.Second},
+			{"kv watch t --for 3s", "company 1 has no majority", repl.ExitFailed, 5 * time.Second},
+			{"revive 2 --wipe --yes", "was not wiped", repl.ExitFailed, 7 * time.Second}, // only the launcher may say that it has failed
+		} {
+			var out shellBuffer
+			o, begin := l.options(), time.Now()
+			o.Control, o.Commands, o.Timeout = outageLauncher{l}, []string{x.line}, 2*time.Second
+			o.In, o.Out, o.Err = strings.NewReader(""), &out, &out
+			if status, said := repl.Run(t.Context(), o), out.take(); status != x.status || !strings.Contains(said, x.want) || time.Since(begin) > x.limit {
+				t.Errorf("`%s`: status %d after %v of virtual time: %s", x.line, status, time.Since(begin), said)
+			}
+		}
 	})
 }
 

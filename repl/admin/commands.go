@@ -112,10 +112,13 @@ func companies(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
-// underReplicatedNote says that a company has fewer live owners than it should.
+// underReplicatedNote says that a company has fewer live owners than it should, or too few to serve.
 func underReplicatedNote(x client.Company) string {
 	if x.Missing == 0 {
 		return ""
+	}
+	if 2*x.Alive <= len(x.Owners) {
+		return fmt.Sprintf("%s is unavailable (%d of %d owners alive); ", x.ID.Name(), x.Alive, len(x.Owners))
 	}
 	return fmt.Sprintf("%s is under-replicated (%d of %d owners alive); ", x.ID.Name(), x.Alive, x.Alive+x.Missing)
 }

@@ -28,7 +28,7 @@ func Feature() repl.Feature {
 			"--machine": "include the node's mapd process, which holds the pages of programs on that machine",
 			"--once":    "print one frame and exit",
 			"--follow":  "rewrite the file whenever the graph changes, until the shell exits",
-			"--wipe":    "delete the node's files first, so that it copies its data from the other owners",
+			"--wipe":    "start the node with an empty disk, so that it copies its data from the other owners",
 			"on|off":    "turn it on or off",
 			"registers": "only the registers, and no company",
 			"all":       "every node that the command applies to; for `lead`, every company that the node owns",
@@ -41,6 +41,8 @@ func Feature() repl.Feature {
 // Heap is what these commands need of a cluster, in addition to repl.Heap.
 type Heap interface {
 	sysdump.Source
+	// CheckUpgrade returns an error if the cluster cannot be upgraded now.
+	CheckUpgrade(ctx context.Context) error
 	// Raise upgrades a cluster without a launcher to the latest data format, and returns that format.
 	Raise(ctx context.Context) (format int, err error)
 	SQL(ctx context.Context, query string) (message.Rows, error)

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"dmalloc/client"
@@ -94,10 +95,33 @@ func removeNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 // whileAvailable waits for a change of a node's membership for as long as the change can advance.
 func whileAvailable(s *repl.Shell, c *repl.Call, id message.NodeID, change func(context.Context) error) error {
-	return control.WhileAvailable(c.Ctx, func(ctx context.Context) (r health.Report, err error) {
-		err = repl.CatchPanic(func() (err error) { r, err = s.Heap.Status(ctx); return err })
+	return control.WhileAvailable(c.Ctx, func(ctx context.Context) (health.Report, error) { return backgroundStatus(ctx, s) }, id, change)
+}
+
+// wipeNode revives a node with an empty disk. It does not give up before the launcher has refused the wipe or begun it, so that a
+// wipe never follows the report of its failure.
+func wipeNode(s *repl.Shell, c *repl.Call, id message.NodeID) error {
+	var answer error
+	err := control.WhileAvailable(c.Ctx, func(ctx context.Context) (health.Report, error) {
+		r, err := backgroundStatus(ctx, s)
+		if !slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return n.ID == id && (n.State == "starting" || n.Answers) }) {
+			return health.Report{}, err
+		}
 		return r, err
-	}, id, change)
+	}, id, func(ctx context.Context) error {
+		answer = s.Options.Control.Revive(ctx, id, true, c.Progress.Step)
+		return answer
+	})
+	if err != answer {
+		return fmt.Errorf("node %s was wiped, but has not caught up: %w", id, err)
+	}
+	return err
+}
+
+// backgroundStatus returns the cluster's status on a goroutine other than the command's, where a panic would end the shell.
+func backgroundStatus(ctx context.Context, s *repl.Shell) (r health.Report, err error) {
+	err = repl.CatchPanic(func() (err error) { r, err = s.Heap.Status(ctx); return err })
+	return r, err
 }
 
 // companyCount formats a number of companies.

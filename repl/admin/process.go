@@ -29,7 +29,7 @@ func processVerbs() []repl.Verb {
 		{Name: "revive", Forms: []string{"ID... [--wipe] [--yes]", "all"}, Run: revive, Effects: []repl.Effect{repl.NoChange}, Long: true,
 			Does:     "restart a dead node and wait until it catches up",
 			Each:     []string{"restart a dead node and wait until it catches up", "restart all dead nodes"},
-			More:     "A node cannot catch up in a company that has no majority; the command names such companies. --wipe deletes the node's data before the restart. An interactive shell asks for confirmation first.",
+			More:     "A node cannot catch up in a company that has no majority; the command names such companies. --wipe moves the node's files aside, to node-ID.lost-N, which you can delete; the cluster never uses them again. It is refused while the directory has no majority. An interactive shell asks for confirmation first.",
 			Examples: []string{"revive 2", "revive all", "revive 2 --wipe --yes"}},
 		{Name: "pause", Forms: []string{"ID... [--for DURATION] [--machine] [--yes]"}, Run: pause, Effects: []repl.Effect{repl.NoChange},
 			Does:     "pause a node's process with SIGSTOP",
@@ -282,7 +282,7 @@ func revive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	who, wipe := format.NodesText(ids), c.Flag("--wipe")
 	if wipe {
-		if err := s.Confirm(c, "This deletes all data on the disk of "+who+"."); err != nil {
+		if err := s.Confirm(c, "This discards all data on the disk of "+who+"."); err != nil {
 			return repl.Result{}, err
 		}
 	}
@@ -295,11 +295,10 @@ func revive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	// Nodes start together, because one may need another for a majority. Wiped nodes take turns, so that the launcher can check
 	// before each that enough copies remain.
 	o := onEach(c.Ctx, ids, !wipe, func(ctx context.Context, id message.NodeID) error {
-		start := func(ctx context.Context) error { return s.Options.Control.Revive(ctx, id, wipe, c.Progress.Step) }
-		if !wipe { // the node may be the one that restores a majority, and stops waiting for one by itself
-			return start(ctx)
+		if wipe {
+			return wipeNode(s, c, id)
 		}
-		return whileAvailable(s, c, id, start)
+		return s.Options.Control.Revive(ctx, id, false, c.Progress.Step) // the node stops waiting for a majority by itself
 	})
 	stopReporting()
 	if err := o.err(); err != nil {
@@ -389,8 +388,7 @@ func reportWaiting(s *repl.Shell, c *repl.Call, subject string, delay time.Durat
 			case <-ctx.Done():
 				return
 			}
-			var r health.Report
-			err := repl.CatchPanic(func() (err error) { r, err = s.Heap.Status(ctx); return err })
+			r, err := backgroundStatus(ctx, s)
 			enough := slices.ContainsFunc(r.Revive, func(set []message.NodeID) bool {
 				return !slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return slices.Contains(set, n.ID) && !starting(n) })
 			})

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -26,6 +27,10 @@ func upgrade(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if err := s.Confirm(c, "Older dmalloc versions will not be able to open the cluster after the upgrade."); err != nil {
 			return repl.Result{}, err
 		}
+	}
+	// The launcher would keep waiting for a majority after this command has given up, and could not say why it does not reply.
+	if err := heap(s).CheckUpgrade(c.Ctx); message.CodeOf(err) == message.Unavailable || c.Ctx.Err() != nil {
+		return repl.Result{}, fmt.Errorf("the cluster was not upgraded: %w", cmp.Or(err, c.Ctx.Err()))
 	}
 	format, err := 0, error(message.Errorf(message.Unsupported, "no launcher"))
 	if u, ok := s.Options.Control.(upgrader); ok {

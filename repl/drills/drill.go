@@ -71,7 +71,7 @@ func drillVerbs() []repl.Verb {
 		monkeyVerb(),
 		{Name: "verify", Forms: []string{"[COMPANY]"}, Run: verify, Effects: []repl.Effect{repl.NoChange}, Long: true,
 			Does:     "check that a company's owners hold the same data",
-			More:     "The owners (replicas) are compared page by page, at the same index of the company's log. Owners that are down or lag too far behind are listed, but not compared.",
+			More:     "The owners (replicas) are compared page by page, at the same index of the company's log. Owners that are down or lag too far behind are listed, but not compared. The command fails if owners differ, or if the missing ones leave a company with nothing to compare.",
 			Examples: []string{"verify", "verify 1"}},
 	}
 }

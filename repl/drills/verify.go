@@ -46,6 +46,10 @@ func verify(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		r.Rows = append(r.Rows, []string{v.Company.String(), format.Plain(v.Index), v.Root, format.List(v.Owners), finding})
 	}
+	if i := slices.IndexFunc(verified, func(v client.Verified) bool { return v.Missing != "" && len(v.Owners) < 2 }); i >= 0 && r.Failure == nil {
+		r.Failure = message.Errorf(message.Unavailable, "%s was not verified, because fewer than two of its owners could be compared: %s; run `status` for advice",
+			verified[i].Company.Name(), verified[i].Missing)
+	}
 	// Scripts iterate over the companies of the heap, so the directory has a separate field.
 	r.Fields = []repl.Field{{"companies", verified}}
 	if i := slices.IndexFunc(verified, func(v client.Verified) bool { return v.Company == 0 }); i >= 0 {

@@ -93,6 +93,12 @@ func watchKeysFor(s *repl.Shell, c *repl.Call, p *keyPrinter, length time.Durati
 		}
 	}
 	if !p.complete {
+		ctx, cancel := c.RequestContext()
+		defer cancel()
+		companies, _ := s.Heap.Companies(ctx) // only to find the cause
+		if i := slices.IndexFunc(companies, func(x client.Company) bool { return x.ID != 0 && 2*x.Alive <= len(x.Owners) }); i >= 0 {
+			return repl.Result{}, message.Errorf(message.Unavailable, "the watch could not read all of %s: company %s has no majority; run `status` for advice", message.Quote(p.name()), companies[i].ID)
+		}
 		return repl.Result{}, message.Errorf(message.Timeout, "the watch ended before it had read all of %s; allow more time with --for", message.Quote(p.name()))
 	}
 	return repl.Result{Printed: true, PrintedJSON: true}, nil
