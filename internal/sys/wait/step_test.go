@@ -19,7 +19,7 @@ func TestStep(t *testing.T) {
 		for _, whole := range []context.Context{t.Context(), day} {
 			ctx := WithStepTimeout(whole, 2*time.Second)
 			part, cancel := context.WithTimeout(ctx, time.Hour)
-			if !takes(ctx, time.Second) || !takes(ctx, time.Second) || !takes(ctx, time.Second) || takes(ctx, 3*time.Second) {
+			if !takes(ctx, time.Second) || !takes(ctx, 1200*time.Millisecond) || !takes(ctx, 1500*time.Millisecond) || takes(ctx, 3*time.Second) {
 				t.Error("the timeout must apply to each step, and not to their sum")
 			}
 			if !takes(whole, time.Minute) || !takes(part, time.Minute) || !takes(WithStepTimeout(ctx, 0), time.Minute) {
