@@ -176,7 +176,7 @@ func matchHeader(header []string, line int, s Schema, o Options) (*layout, error
 			l.used[at] = true
 		}
 	}
-	// The user's word stands in for names that match, unless the line may have been split at the wrong delimiter.
+	// An explicit header option counts as a match of the names, unless the line may have been split at the wrong delimiter.
 	if len(header) <= 2 && l.matches == 0 && o.csv().HeaderLine() > 0 && (o.Delimiter != "" || !strings.ContainsAny(strings.Join(header, ""), ",;\t|")) {
 		if l.matches = len(header); len(header) == 2 && l.columns[last-1].role == wholeValue && l.mayBeKey(0, s, key) {
 			l.at[0], l.used[0] = 0, true
