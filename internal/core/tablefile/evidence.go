@@ -14,8 +14,8 @@ import (
 
 // evidence is what the cells of one column have in common.
 type evidence struct {
-	cells, blanks, nulls    int // cells counts the others
-	blankTexts              int // the blanks that are not missing values if the column is text
+	cells, empties, nulls   int // cells counts those that are neither empty nor null
+	emptyTexts              int // the empty cells that are not missing values if the column is text
 	plainInts, ints, floats int // cells that fit each type
 	bools, deadlines        int
 	numbers                 numbers
@@ -27,7 +27,7 @@ type evidence struct {
 	otherWords bool     // some word does not
 
 	// These describe the first such cell.
-	firstWord, firstJSON, firstBlank, firstLong string
+	firstWord, firstJSON, firstEmpty, firstLong string
 }
 
 // identifier matches codes that look like numbers, but would not survive as one: 007, +4930123, 12E3, 10.100.200.123, 555 123 456.
@@ -43,11 +43,11 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 		e.nulls++
 		return
 	case written == "":
-		if e.blanks++; e.blanks == 1 {
-			e.firstBlank = where()
+		if e.empties++; e.empties == 1 {
+			e.firstEmpty = where()
 		}
 		if text {
-			e.blankTexts++
+			e.emptyTexts++
 		}
 		return
 	case len(cell) > keyLimit && e.firstLong == "" && len(csvtext.CellText(cell)) > keyLimit:
@@ -123,7 +123,7 @@ func (e *evidence) kind() string {
 }
 
 func (e *evidence) isOptional() bool {
-	return e.nulls > 0 || e.blanks > e.blankTexts || e.blanks > 0 && e.kind() != "text"
+	return e.nulls > 0 || e.empties > e.emptyTexts || e.empties > 0 && e.kind() != "text"
 }
 
 func (e *evidence) isNumber() bool { return e.kind() == "int" || e.kind() == "float" }

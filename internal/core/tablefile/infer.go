@@ -262,11 +262,11 @@ func (f *File) inferKey(x *inference) (string, error) {
 	var problem string
 	for _, i := range x.key {
 		kind, e := "text", x.columns[i]
-		if e.cells > 0 && e.plainInts == e.cells && e.blanks+e.nulls == 0 {
+		if e.cells > 0 && e.plainInts == e.cells && e.empties+e.nulls == 0 {
 			kind = "int"
 		}
-		if e.blanks > 0 && len(x.key) == 1 {
-			problem = e.firstBlank + ": the key is empty"
+		if e.empties > 0 && len(x.key) == 1 {
+			problem = e.firstEmpty + ": the key is empty"
 		} else if e.firstLong != "" {
 			problem = e.firstLong + ": the cell is too long for a key"
 		}
