@@ -530,7 +530,7 @@
 //
 //	1 OK, 2 ALIVE, 12 REVOKE, 29 TERM, 38 BOOT, 39 REPLACE, 40 RETIRE, 46 REGDIGEST, 48 REGDONE, 49 GOSSIP, 51 JOBRUN,
 //	62 EXPIRE, 65 CAPACITY, 66 ADMIT, 67 DISMISS, 68 GONE, 69 MOVE, 70 FOUND, 74 MEMBER, 75 RUN, 76 CLAIM, 77 SETTLE, 95 APPLIED, 111 PAGEOUT,
-//	123 TAG, 135 RESOURCES
+//	123 TAG, 135 RESOURCES, 138 WIDEN
 //
 // In BOOT and ADMIT, value is the newest format that the sender's program supports. A program that supports at most format 5
 // sends 0. The request is refused if the program does not support the cluster's format.

@@ -193,6 +193,8 @@ const (
 
 	TRACE // return the events that this node has recorded after the cursor in Data, and keep recording for a few seconds
 
+	WIDEN // directory: raise Directory.Widened by one, to Value
+
 	opEnd
 )
 
@@ -359,6 +361,7 @@ var specs = [math.MaxUint8 + 1]Spec{
 	GONE:      logged("GONE", ToDirectory, FromLauncherOrNodes, Admin, "a node is gone", noReceipt, noDoubt, anyFormat),
 	BOOT:      logged("BOOT", ToDirectory, FromNodes, Admin, "boot", noReceipt, noDoubt, anyFormat),
 	RESOURCES: logged("RESOURCES", ToDirectory, FromNodes, Admin, "change a node's resources", noReceipt, noDoubt, since(7, "changing the resources of nodes")),
+	WIDEN:     logged("WIDEN", ToDirectory, FromNodes, Admin, "use more companies", noReceipt, noDoubt, since(7, "using more companies under load")),
 	MOVE:      logged("MOVE", ToDirectory, FromNodes, Admin, "move", noReceipt, noDoubt, anyFormat),
 	REPLACE:   logged("REPLACE", ToDirectory, FromNodes, Admin, "replace", noReceipt, noDoubt, anyFormat),
 	FOUND:     logged("FOUND", ToDirectory, FromNodes, Admin, "found a company", noReceipt, noDoubt, anyFormat),

@@ -294,6 +294,8 @@ type Settings struct {
 	// Learn is set in a cluster for watching Raft. Its leaders always send heartbeats, its followers wait for the whole election
 	// timeout, and leadership moves only by election or on request.
 	Learn bool `json:"learn,omitempty"`
+	// Packed is set if companies with the same owners are filled one after another. Otherwise new data is spread over all of them.
+	Packed bool `json:"packed,omitempty"`
 }
 
 const (
@@ -491,6 +493,8 @@ type Directory struct {
 	Master *NodeID `json:"master,omitempty"`
 	// Raised is the format that the last UPGRADE set, or 0 if the format is still Settings.Version.
 	Raised int `json:"raised,omitempty"`
+	// Widened counts the WIDEN entries. In a packed cluster, Widened+1 of the companies with the same owners take new data.
+	Widened int `json:"widened,omitempty"`
 }
 
 // Company returns the company with the given ID, or nil if there is none.

@@ -37,6 +37,9 @@ func Format(format int) Option { return func(s *message.Settings) { s.Version = 
 // Companies sets the number of companies.
 func Companies(n int) Option { return func(s *message.Settings) { s.Companies = n } }
 
+// Packed fills companies with the same owners one after another, as a cluster that was started without --companies does.
+func Packed(s *message.Settings) { s.Packed = true }
+
 // ReplaceAfter makes the cluster replace a node that has been dead for d.
 func ReplaceAfter(d time.Duration) Option {
 	return func(s *message.Settings) { s.ReplaceAfter = int(d.Milliseconds()) }

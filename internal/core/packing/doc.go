@@ -1,0 +1,12 @@
+// Package packing decides which companies (shards) take new data. It is pure.
+//
+// Companies with the same owners share the same machines and disks. Spreading small writes over them adds no capacity, and makes
+// the batches of each Raft log smaller, which costs CPU. A packed cluster therefore uses only the first of them, until it runs low
+// on space or its log limits throughput.
+//
+//	PACKING1  Every set of owners has a company in use, so packing leaves no node without work.
+//	PACKING2  Packing is only a preference. A company that is not in use serves every request, and takes data that does not fit
+//	    elsewhere.
+//
+// Next: package balance, which moves the slots of tables between companies.
+package packing
