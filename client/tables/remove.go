@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/removal"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/directory"
 	"dmalloc/message"
@@ -44,7 +45,7 @@ func (tc *TableClient) removeRange(ctx context.Context, name string, keys select
 		if tx := st.Tx(ctx); tx != nil {
 			n, err = tx.RemoveRange(ctx, s, r, func(x message.Row) error { return refuseChunked(s, x) })
 		} else {
-			n, err = st.RemoveRange(ctx, s, r, func(st *kv.Store, rows []message.Row) (func() error, error) {
+			n, err = removal.Run(ctx, st, s, r, func(st *kv.Store, rows []message.Row) (func() error, error) {
 				return chunkCleanup(ctx, st, s, rows)
 			})
 		}

@@ -107,7 +107,7 @@ func (st *Store) ChangeKey(ctx context.Context, c message.CompanyID, s *Schema, 
 			case k.Version != x.Value && k.Kind == markerReadOnly:
 				return 0, nil, s.readOnlyError()
 			case k.Version != x.Value:
-				return 0, nil, s.droppedError()
+				return 0, nil, s.DroppedError()
 			}
 		}
 		if !wait.Sleep(ctx, rand.N(conflictBackoff)) { // a prepared transaction locks the key, and will end soon

@@ -13,7 +13,7 @@ import (
 func (st *Store) ExpectMarker(ctx context.Context, s *Schema, c message.CompanyID) (message.Item, error) {
 	marker, err := st.ReadKey(ctx, c, s.MarkerKey())
 	if marker.Version != 0 && marker.Kind == markerDropped {
-		err = s.droppedError()
+		err = s.DroppedError()
 	}
 	return message.Item{Kind: message.CheckKey, Key: s.MarkerKey(), Value: marker.Version}, err
 }

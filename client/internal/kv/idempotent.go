@@ -103,7 +103,7 @@ func (st *Store) ChangeChecked(ctx context.Context, c message.CompanyID, s *Sche
 	if k, readErr := st.ReadKey(ctx, a.Company, s.MarkerKey()); readErr == nil && k.Version != 0 && k.Kind == markerReadOnly {
 		return a, 0, markerError{s.readOnlyError()}
 	}
-	return a, 0, markerError{s.droppedError()}
+	return a, 0, markerError{s.DroppedError()}
 }
 
 // changeUnblocked is ChangeChecked without a special meaning for the first check.

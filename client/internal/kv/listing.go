@@ -18,8 +18,8 @@ import (
 // meanwhile, it locks the range in every company and scans again. So a listing writes nothing while the page is quiet, and
 // finishes however busy the page is. docs/design/transactions.md has the argument.
 
-// lockBackoff is the longest pause between two attempts of a listing that waits for prepared transactions.
-const lockBackoff = 2 * time.Millisecond
+// LockBackoff is the longest pause between two attempts of a listing that waits for prepared transactions.
+const LockBackoff = 2 * time.Millisecond
 
 const (
 	// MaxPage is the largest number of keys on one page of a listing.
@@ -174,7 +174,7 @@ func (st *Store) readLocked(ctx context.Context, s *Schema, r Range, read func()
 		_, err = read()
 	}
 	if err == nil {
-		err = wait.Each(companies, func(c message.CompanyID) error { return st.releaseLock(ctx, c, locks[c]) })
+		err = wait.Each(companies, func(c message.CompanyID) error { return st.ReleaseLock(ctx, c, locks[c]) })
 	}
 	if err == nil {
 		return true, nil
@@ -190,14 +190,14 @@ func (st *Store) readLocked(ctx context.Context, s *Schema, r Range, read func()
 
 // awaitPrepared calls try until it does not conflict with a prepared transaction.
 func awaitPrepared(ctx context.Context, try func() error) (err error) {
-	if !wait.Retry(ctx, lockBackoff, func() bool { err = try(); return message.CodeOf(err) == message.Conflict }) {
+	if !wait.Retry(ctx, LockBackoff, func() bool { err = try(); return message.CodeOf(err) == message.Conflict }) {
 		return rpc.Expired(ctx, "waiting for transactions on the keys to finish", "nothing was changed")
 	}
 	return err
 }
 
-// releaseLock commits the transaction that holds a lock. Aborted and NotAllocated mean that the lock was already gone.
-func (st *Store) releaseLock(ctx context.Context, c message.CompanyID, lock message.Txn) error {
+// ReleaseLock commits the transaction that holds a lock. Aborted and NotAllocated mean that the lock was already gone.
+func (st *Store) ReleaseLock(ctx context.Context, c message.CompanyID, lock message.Txn) error {
 	m := message.New(message.COMMITPREPARED)
 	m.Txn = lock
 	a, err := st.Do(ctx, c, m)

@@ -75,7 +75,7 @@ func (st *Store) CheckExists(ctx context.Context, s *Schema) error {
 	}
 	marker, err := st.ReadKey(ctx, s.CompanyIDs()[0], s.MarkerKey())
 	if err == nil && marker.Version != 0 && marker.Kind != markerReadOnly {
-		return s.droppedError()
+		return s.DroppedError()
 	}
 	return err
 }

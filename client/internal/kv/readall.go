@@ -176,7 +176,7 @@ func (v *pinnedViews) confirm(ctx context.Context) (ok bool, err error) {
 	err = wait.Each(s.CompanyIDs(), func(c message.CompanyID) error {
 		marker, err := v.st.ReadKey(ctx, c, s.MarkerKey())
 		if err == nil && marker.Version != 0 && marker.Kind == markerDropped {
-			return s.droppedError()
+			return s.DroppedError()
 		}
 		return err
 	})

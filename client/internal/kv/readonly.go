@@ -87,7 +87,7 @@ func (st *Store) updateEachMarker(ctx context.Context, s *Schema, change func(ma
 				return err
 			}
 			if marker.Version != 0 && marker.Kind == markerDropped {
-				return s.droppedError()
+				return s.DroppedError()
 			}
 			x, needed := change(marker)
 			if !needed {

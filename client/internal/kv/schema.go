@@ -39,8 +39,8 @@ const (
 	markerReadOnly = slots.MarkerReadOnly // the namespace is read-only
 )
 
-// droppedError reports that the table has been dropped. It may have been created again with another ID.
-func (s *Schema) droppedError() error {
+// DroppedError reports that the table has been dropped. It may have been created again with another ID.
+func (s *Schema) DroppedError() error {
 	if s.markerVersion != 0 {
 		return message.Errorf(message.Missing, "namespace %s does not exist; run `ns ls` to list the namespaces, or `ns add` to create one", message.Quote(s.Name))
 	}

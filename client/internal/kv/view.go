@@ -57,7 +57,7 @@ func (v heapView) get(ctx context.Context, s *Schema, key []byte) (Value, error)
 	}
 	marker, err := v.st.ReadKey(ctx, c, s.MarkerKey())
 	if err == nil && marker.Version != 0 && marker.Kind != markerReadOnly {
-		err = s.droppedError()
+		err = s.DroppedError()
 	}
 	return k, err
 }

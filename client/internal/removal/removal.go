@@ -1,0 +1,228 @@
+package removal
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"dmalloc/client/internal/idempotency"
+	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/client/proofs"
+	"dmalloc/internal/core/slots"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// Hook is called with each page before its keys are removed. It returns a function that is called afterwards, also after
+// a failure. Its Store has no idempotency key.
+type Hook func(st *kv.Store, rows []message.Row) (after func() error, err error)
+
+// errAnswered stops an attempt of a keyed removal, because another attempt has stored its result.
+var errAnswered = errors.New("another attempt has finished the removal")
+
+// removal is one attempt to remove a range.
+type removal struct {
+	st      *kv.Store // has no idempotency key
+	keyed   *kv.Store // nil unless the request has a key
+	schema  *kv.Schema
+	removed atomic.Uint64
+	recall  sync.Mutex // the companies' goroutines share one request number to look for the result
+}
+
+// Run removes the keys of a range, and returns their number. After a failure, some may have been removed. ctx must not carry a
+// transaction or a snapshot. The caller must have checked that the cluster can store the result of a keyed request.
+func Run(ctx context.Context, st *kv.Store, s *kv.Schema, r kv.Range, hook Hook) (uint64, error) {
+	x := &removal{st: idempotency.Unkeyed(st), schema: s}
+	if idempotency.CanPin(st) {
+		x.keyed = st
+	}
+	return idempotency.Pin(ctx, st, idempotency.ResultLabel, func() (uint64, error) {
+		err := x.checkAnswered(ctx) // before listing, so that a repetition does not depend on the table's companies
+		if err == nil {
+			err = x.run(ctx, r, hook)
+		}
+		if errors.Is(err, errAnswered) { // Pin returns the stored result
+			err = nil
+		}
+		return x.removed.Load(), err
+	})
+}
+
+func (x *removal) run(ctx context.Context, r kv.Range, hook Hook) error {
+	for limit := kv.MaxPage; r.From != nil; {
+		page, err := x.st.ListRange(ctx, x.schema, r, kv.ListOptions{Limit: limit})
+		if err != nil {
+			return err
+		}
+		if len(page.Rows) == 0 {
+			return x.st.CheckExists(ctx, x.schema)
+		}
+		if err := x.checkAnswered(ctx); err != nil {
+			return err
+		}
+		after, err := hook(x.st, page.Rows)
+		if err != nil {
+			return err
+		}
+		complete, err := x.removePage(ctx, page.Rows)
+		if err = cmp.Or(err, after()); err != nil {
+			return err
+		}
+		if complete {
+			r.From, limit = page.Next, min(2*limit, kv.MaxPage)
+		} else { // a smaller page is less likely to change before it is removed
+			r.From, limit = page.Rows[0].Key, max(limit/2, 1)
+		}
+	}
+	return nil
+}
+
+// checkAnswered fails with errAnswered if the request has a stored outcome.
+func (x *removal) checkAnswered(ctx context.Context) error {
+	if x.keyed == nil {
+		return nil
+	}
+	x.recall.Lock()
+	defer x.recall.Unlock()
+	_, found, err := idempotency.Recall[uint64](ctx, x.keyed, idempotency.ResultLabel)
+	if found {
+		return errAnswered
+	}
+	return err
+}
+
+// removePage removes listed keys. complete is false if some are left, because others have changed them meanwhile.
+func (x *removal) removePage(ctx context.Context, rows []message.Row) (complete bool, err error) {
+	parts := map[message.CompanyID][]message.Row{}
+	for _, r := range rows {
+		c := x.schema.CompanyOf(r.Key)
+		parts[c] = append(parts[c], r)
+	}
+	var left atomic.Bool
+	err = wait.Each(slices.Collect(maps.Keys(parts)), func(c message.CompanyID) error {
+		for batch := range slices.Chunk(parts[c], keysPerRemoval) {
+			complete, err := x.removeBatch(ctx, c, x.dropItems(batch...))
+			if err != nil || !complete {
+				left.Store(true)
+				return err
+			}
+		}
+		return nil
+	})
+	return !left.Load(), err
+}
+
+// keysPerRemoval is the number of keys that one log entry removes. With their checks, the longest keys still fit into a message.
+const keysPerRemoval = 500
+
+// dropItems returns the items that remove keys unless they have changed since they were read.
+func (x *removal) dropItems(rows ...message.Row) []message.Item {
+	anyVersion := x.keyed == nil && x.st.Directory().Format() >= 6 // the check then only keeps the count exact
+	items := []message.Item{{Kind: message.CheckKey, Key: x.schema.MarkerKey()}}
+	for _, r := range rows {
+		if anyVersion {
+			r.Version = kv.ExistingVersion
+		}
+		items = append(items, message.Item{Kind: message.CheckKey, Key: r.Key, Value: r.Version}, message.Item{Kind: message.DropKey, Key: r.Key})
+	}
+	return items
+}
+
+// removeBatch sends the result of dropItems to a company, or to several if keys have moved. If a key has changed, it removes only that
+// one, which ensures progress, and complete is false.
+func (x *removal) removeBatch(ctx context.Context, c message.CompanyID, items []message.Item) (complete bool, err error) {
+	a, failed, err := x.st.ChangeChecked(ctx, c, x.schema, items)
+	switch {
+	case err == nil:
+		x.removed.Add(uint64(len(items) / 2))
+		return true, nil
+	case failed > 0 && failed <= uint64(len(items)):
+		return false, x.removeBusy(ctx, a.Company, items[failed-1].Key)
+	case a == nil || !slots.IsRedirect(a):
+		return false, err
+	}
+	for _, part := range kv.Regroup(a, items) {
+		if complete, err = x.removeBatch(ctx, part.Company, part.Items); err != nil || !complete {
+			break
+		}
+	}
+	return complete, err
+}
+
+// removeBusy removes a key that others keep changing, unless it is gone.
+func (x *removal) removeBusy(ctx context.Context, c message.CompanyID, key []byte) error {
+	ctx, cancel := wait.Step(ctx)
+	defer cancel()
+	for {
+		k, owner, err := x.st.LocateKey(ctx, c, key)
+		if err != nil || k.Version == 0 {
+			return err
+		}
+		c = owner
+		var removed bool
+		if others := slices.DeleteFunc(x.schema.CompanyIDs(), func(d message.CompanyID) bool { return d == c }); len(others) > 0 {
+			removed, err = x.removeLocked(ctx, c, others[0], key)
+		} else { // a lock needs a second company as its home
+			removed, err = x.removeVersion(ctx, c, key, k.Version)
+		}
+		if removed {
+			x.removed.Add(1)
+		}
+		if removed || err != nil {
+			return err
+		}
+		if !wait.Sleep(ctx, rand.N(kv.LockBackoff)) {
+			return rpc.Expired(ctx, "waiting for transactions on the keys to finish", "some keys were not removed")
+		}
+	}
+}
+
+// removeVersion removes a key by compare-and-swap.
+func (x *removal) removeVersion(ctx context.Context, c message.CompanyID, key []byte, version uint64) (removed bool, err error) {
+	if err := x.checkAnswered(ctx); err != nil {
+		return false, err
+	}
+	_, failed, err := x.st.ChangeChecked(ctx, c, x.schema, x.dropItems(message.Row{Key: key, Version: version}))
+	if failed > 0 {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// removeLocked prepares the removal of a key, which holds off its writers while the attempt looks for a stored result, and then
+// commits it. A compare-and-swap could lose against them forever. Only one company takes part, so the home needs no decision.
+func (x *removal) removeLocked(ctx context.Context, c, home message.CompanyID, key []byte) (removed bool, err error) {
+	ctx = proofs.WithoutReceipts(ctx)
+	m := message.New(message.PREPARE)
+	txn := x.st.NewTxn()
+	m.Txn, m.Value = txn, uint64(home)
+	m.Data = message.AppendItem(nil, &message.Item{Kind: message.CheckKey, Key: x.schema.MarkerKey()})
+	m.Data = x.st.AppendRouted(m.Data, c, &message.Item{Kind: message.DropKey, Key: key})
+	a, err := x.st.SendTxPart(ctx, c, m)
+	switch code := message.CodeOf(err); {
+	case code == message.Conflict && a != nil && a.Txn.IsZero():
+		return false, x.schema.DroppedError()
+	case code == message.Conflict || code == message.Elsewhere:
+		return false, nil
+	case err == nil:
+		if err = x.checkAnswered(ctx); err == nil {
+			err = x.st.ReleaseLock(ctx, c, txn)
+		}
+	}
+	if err == nil {
+		return true, nil
+	}
+	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpc.CleanupTimeout)
+	defer cancel()
+	_ = x.st.AbortTx(cleanup, c, txn) // otherwise it expires
+	if code := message.CodeOf(err); code == message.Aborted || code == message.NotAllocated {
+		err = nil
+	}
+	return false, err
+}
