@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"dmalloc/internal/core/keytree"
+	"dmalloc/internal/core/movebatch"
 	"dmalloc/internal/core/slots"
 	"dmalloc/message"
 )
@@ -40,12 +41,10 @@ func (c *Company) notePlacement(key, value []byte) {
 	c.tables.dropped.Note(key, c.index) // a key that is absent before and after may have existed in another company meanwhile
 }
 
-func setsRecord(x message.Item) bool { return x.Kind == message.SetKey && slots.IsRecord(x.Key) }
-
 // staleRecord reports whether a CHANGE sets a record that was computed for another generation of this company. Checking the old
 // record's version is not enough: where there is none, the version is 0 both before and after a restore.
 func (c *Company) staleRecord(e *entry, m *message.Message, items []message.Item) bool {
-	return e.format >= 6 && m.Index != 0 && c.fromOtherGeneration(e, m) && slices.ContainsFunc(items, setsRecord)
+	return e.format >= 6 && m.Index != 0 && c.fromOtherGeneration(e, m) && slices.ContainsFunc(items, movebatch.SetsRecord)
 }
 
 // loadPlacements parses the records among the keys of a snapshot, once their values are loaded.

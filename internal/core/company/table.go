@@ -7,6 +7,7 @@ import (
 
 	"dmalloc/block"
 	"dmalloc/internal/core/keytree"
+	"dmalloc/internal/core/movebatch"
 	"dmalloc/internal/core/ordered"
 	"dmalloc/internal/core/slots"
 	"dmalloc/message"
@@ -325,7 +326,7 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 
 // locksOf returns the key lock that an item of p needs, and whether it covers a range.
 func locksOf(p *preparedTxn, x *message.Item) (l keyLock, several bool) {
-	return keyLock{string(x.Key), string(x.Last), x.Changes(), p, x.Size == 0 && !x.Changes(), x.Value}, x.Kind == message.CheckKeys || isMove(*x)
+	return keyLock{string(x.Key), string(x.Last), x.Changes(), p, x.Size == 0 && !x.Changes(), x.Value}, x.Kind == message.CheckKeys || movebatch.IsMove(*x)
 }
 
 func (c *Company) lockKey(p *preparedTxn, x *message.Item) {
@@ -364,11 +365,11 @@ func (c *Company) checkKeyLocks(m *message.Message, x *message.Item) (refused *R
 		return refused == nil
 	}
 	from, before := string(x.Key), string(x.Last)
-	if x.Kind != message.CheckKeys && !isMove(*x) {
+	if x.Kind != message.CheckKeys && !movebatch.IsMove(*x) {
 		before = from + "\x00"
 	}
 	// A move gets its lock while earlier transactions still hold keys, and then waits for them. Otherwise a busy key could starve it.
-	if !isMove(*x) || m.Op != message.PREPARE {
+	if !movebatch.IsMove(*x) || m.Op != message.PREPARE {
 		ordered.AscendRange(c.tables.locks, keyLock{from: from}, keyLock{from: before}, check)
 	}
 	c.rangeLocks(from, before, check)
