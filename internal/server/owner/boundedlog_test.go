@@ -3,75 +3,11 @@ package owner
 import (
 	"slices"
 	"testing"
-	"time"
 
-	"github.com/lni/dragonboat/v4/raftio"
-	pb "github.com/lni/dragonboat/v4/raftpb"
-
+	"dmalloc/internal/server/owner/logread"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
-
-// longLog is a log of equally sized entries, whose IterateEntries behaves like Dragonboat's.
-type longLog struct {
-	raftio.ILogDB
-	entry        uint64
-	largestLimit uint64 // the largest maxSize that it was given
-}
-
-func (l *longLog) IterateEntries(ents []pb.Entry, size, _, _, low, high, maxSize uint64) ([]pb.Entry, uint64, error) {
-	l.largestLimit = max(l.largestLimit, maxSize)
-	for ; low < high && (maxSize == 0 || size <= maxSize); low++ {
-		ents = append(ents, pb.Entry{Index: low})
-		size += l.entry
-	}
-	return ents, size, nil
-}
-
-// A read stays within the limits, and its size tells whether more entries follow.
-func TestLogReadsAreBounded(t *testing.T) {
-	for _, row := range []struct {
-		name              string
-		entry, high, most uint64
-		entries           int
-		more              bool
-		asked             uint64
-	}{
-		{"all of it", 1 << 20, 3, 64 << 20, 2, false, maxReadBytes},
-		{"exactly a piece", 1 << 20, 5, 64 << 20, 4, false, maxReadBytes},
-		{"a piece of it", 1 << 20, 100, 64 << 20, 5, true, maxReadBytes},
-		{"one that is larger", 8 << 20, 100, 64 << 20, 1, true, maxReadBytes},
-		{"one that is larger and the last", 8 << 20, 2, 64 << 20, 1, true, maxReadBytes},
-		{"less than a piece", 1 << 20, 100, 2 << 20, 3, true, 2 << 20},
-		{"many", 100, 1000, 64 << 20, maxReadEntries, true, maxReadBytes},
-		{"as many as a piece has", 100, 1 + maxReadEntries, 64 << 20, maxReadEntries, false, maxReadBytes},
-		{"its term", 1 << 20, 2, 0, 1, true, 0},
-	} {
-		l := &longLog{entry: row.entry}
-		ents, size, err := (&boundedLog{ILogDB: l}).IterateEntries(nil, 0, 1, 1, 1, row.high, row.most)
-		if err != nil || len(ents) != row.entries || size > row.most != row.more || l.largestLimit != row.asked {
-			t.Errorf("%s: %d entries, more: %v, asked for %d bytes, %v", row.name, len(ents), size > row.most, l.largestLimit, err)
-		}
-	}
-}
-
-func (*longLog) SaveRaftState([]pb.Update, uint64) error { return nil }
-
-func TestBusyLogReadsAreSmaller(t *testing.T) {
-	p := &boundedLog{ILogDB: &longLog{entry: 100}}
-	if err := p.SaveRaftState([]pb.Update{{ShardID: 1, EntriesToSave: make([]pb.Entry, 1)}, {ShardID: 2}}, 0); err != nil {
-		t.Fatal(err)
-	}
-	if p.busyUntil[1].Load() == 0 {
-		t.Fatal("an append does not make the log busy")
-	}
-	p.busyUntil[1].Add(int64(time.Hour))
-	for shard, want := range map[uint64]int{1: maxBusyReadEntries, 2: maxReadEntries} {
-		if ents, size, err := p.IterateEntries(nil, 0, shard, 1, 1, 1000, 1<<20); err != nil || len(ents) != want || size <= 1<<20 {
-			t.Errorf("shard %d: %d entries, size %d, %v", shard, len(ents), size, err)
-		}
-	}
-}
 
 // A restarted replica replays its whole log, although that takes several bounded reads.
 func TestLongLogIsReplayed(t *testing.T) {
@@ -83,7 +19,7 @@ func TestLongLogIsReplayed(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitCaughtUp(t, r)
-	const writes = 2*maxReadEntries + 8
+	const writes = 2*logread.MaxEntries + 8
 	for seq := range uint64(writes) {
 		size := 10
 		if seq < 8 {
@@ -111,7 +47,7 @@ func TestLongLogIsReplayed(t *testing.T) {
 		for _, e := range some {
 			size += len(e.Cmd)
 		}
-		if err != nil || len(some) == 0 || some[0].Index != next || size > maxReadBytes || len(some) > maxReadEntries {
+		if err != nil || len(some) == 0 || some[0].Index != next || size > logread.MaxBytes || len(some) > logread.MaxEntries {
 			t.Fatalf("from %d on %d entries of %d bytes at once, %v", next, len(some), size, err)
 		}
 		if next = some[len(some)-1].Index + 1; next > last && piece < 3 {

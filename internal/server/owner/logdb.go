@@ -11,13 +11,14 @@ import (
 	"github.com/lni/dragonboat/v4/raftpb"
 
 	"dmalloc/internal/core/trace"
+	"dmalloc/internal/server/owner/logread"
 	"dmalloc/internal/server/owner/rafttrace"
 	"dmalloc/internal/server/owner/tanlog"
 	"dmalloc/internal/sys/coalesce"
 )
 
 // logFactory creates the Raft log store. That is tan, Dragonboat's log engine, inside these wrappers, from the outermost:
-// readCache, boundedLog, stateLog, commitObserver, journaledLog and rotatingLog. The factory has tan's name, because the files record it.
+// those of package logread, stateLog, commitObserver, journaledLog and rotatingLog. The factory has tan's name, because the files record it.
 type logFactory struct {
 	commit   func(dirs ...string) error // completes the syncs that tan has requested
 	onGrid   bool                       // as in Config
@@ -36,7 +37,7 @@ func (f logFactory) Create(cfg config.NodeHostConfig, callback config.LogDBCallb
 	if f.onGrid { // Dragonboat creates its tickers next
 		time.Sleep(coalesce.Until(coalesce.Beat))
 	}
-	return newReadCache(&boundedLog{ILogDB: &stateLog{ILogDB: commitObserver{journaledLog{db, f.commit}, f.replica}, tracer: f.tracer, states: map[replicaKey]raftpb.State{}}}, f.election), nil
+	return logread.Wrap(&stateLog{ILogDB: commitObserver{journaledLog{db, f.commit}, f.replica}, tracer: f.tracer, states: map[replicaKey]raftpb.State{}}, f.election), nil
 }
 
 type replicaKey struct{ shard, replica uint64 }

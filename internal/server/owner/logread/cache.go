@@ -1,4 +1,4 @@
-package owner
+package logread
 
 import (
 	"slices"
@@ -14,7 +14,7 @@ const (
 	// committed one, and the last one of each follower.
 	cachedTerms = 32
 	// cachedBytes bounds the entries that a replica caches. It covers the longest uncommitted end of a log.
-	cachedBytes = maxInMemLog
+	cachedBytes = 64 << 20
 	// cachedFor is how long entries stay cached after the last slow read.
 	cachedFor = time.Minute
 	// slowReadShare is the share of the election timeout above which a read is slow: one tenth.

@@ -1,4 +1,4 @@
-package owner
+package logread
 
 import (
 	"reflect"

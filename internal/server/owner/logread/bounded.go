@@ -1,4 +1,4 @@
-package owner
+package logread
 
 import (
 	"sync/atomic"
@@ -15,8 +15,8 @@ import (
 // do the same, until the follower had caught up. The leader would also resend the message with every heartbeat until the follower
 // replied.
 const (
-	maxReadBytes   = 4 << 20 // a single entry may exceed this
-	maxReadEntries = 256     // each entry is looked up separately, which takes about 0.1 ms
+	MaxBytes   = 4 << 20 // a single entry may exceed this
+	MaxEntries = 256     // each entry is looked up separately, which takes about 0.1 ms
 )
 
 // While clients write, every commit makes the leader read more entries for a follower that has restarted, and the next write
@@ -48,11 +48,11 @@ func (p *boundedLog) IterateEntries(ents []pb.Entry, size, shard, replica, low, 
 	if maxSize == 0 { // one entry
 		return p.ILogDB.IterateEntries(ents, size, shard, replica, low, high, maxSize)
 	}
-	count := uint64(maxReadEntries)
+	count := uint64(MaxEntries)
 	if int64(coalesce.Now()) < p.busyUntil[byte(shard)].Load() {
 		count = maxBusyReadEntries
 	}
-	limit, end := min(maxSize, maxReadBytes), min(high, low+count)
+	limit, end := min(maxSize, MaxBytes), min(high, low+count)
 	had := uint64(len(ents))
 	ents, size, err := p.ILogDB.IterateEntries(ents, size, shard, replica, low, end, limit)
 	if err == nil && (size > limit || end < high && uint64(len(ents))-had == end-low) {
