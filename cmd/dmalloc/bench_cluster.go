@@ -17,7 +17,7 @@ type benchCluster struct {
 
 // startBenchCluster starts a cluster for a benchmark, without startup messages.
 func startBenchCluster(ctx context.Context, s rig.Shape) (rig.Cluster, error) {
-	cfg := cluster.Config{Nodes: s.Nodes, Companies: s.Companies, Replicas: s.Replicas, RegisterReplicas: s.RegisterReplicas, Signed: &s.Signed, Runs: &s.Runs, Spill: s.Spill}
+	cfg := cluster.Config{Nodes: s.Nodes, Companies: s.Companies, Replicas: s.Replicas, RegisterReplicas: s.RegisterReplicas, Signed: &s.Signed, Runs: &s.Runs, Spill: s.Spill, Data: s.Data}
 	if s.Memory > 0 {
 		cfg.Memory = max(cluster.DefaultMemory, s.Memory)
 	}

@@ -26,6 +26,8 @@ import (
 type scaleFlags struct {
 	rows     []string
 	maxNodes int
+	keys     uint64
+	heap     uint64
 	rounds   int
 	length   time.Duration
 	warmup   time.Duration
@@ -40,7 +42,7 @@ func benchScaleCommand() *cobra.Command {
 	f := scaleFlags{}
 	cmd := &cobra.Command{
 		Use:   "scale",
-		Short: "measure scaling with clients, companies, nodes, allocations and replicas",
+		Short: "measure scaling with clients, companies, nodes, allocations, replicas and data",
 		Long: `Measure how dmalloc scales, by starting a series of clusters on this machine.
 
 Client processes write and read 16 bytes, or allocate and free. Each workload runs twice: with many operations in
@@ -50,7 +52,13 @@ reports the failure and the other measurements continue.
 
 Rows:
 ` + scaleRows() + `
-A full run takes about ten minutes. Use --rows to select rows, and --most to skip points too large for the machine.`,
+A full run takes about ten minutes. Use --rows to select rows, and --most to skip points too large for the machine.
+
+With --keys or --heap, measure operations on much data instead. Three nodes load the data, and then go through a
+restart, a wiped node's catch-up, node add, verify, a snapshot, a backup and restore, an export and a drop, while a
+client writes steadily. The table shows each cost, and its growth from a tenth of the data. The command fails if a
+step fails, or if a request of the writer fails outside the restore. A heap needs about 6 times its size in memory
+and 16 times on disk, in $TMPDIR.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
@@ -62,11 +70,13 @@ A full run takes about ten minutes. Use --rows to select rows, and --most to ski
 	fl := cmd.Flags()
 	fl.StringSliceVar(&f.rows, "rows", nil, "measure only these rows: "+strings.Join(scale.Names(), ", "))
 	fl.IntVar(&f.maxNodes, "most", math.MaxInt, "skip points whose value is greater than this")
+	fl.Uint64Var(&f.keys, "keys", 0, "measure operations on a table with this many keys of 100 bytes")
+	fl.Var((*size)(&f.heap), "heap", "measure operations on a heap of this size")
 	fl.IntVar(&f.rounds, "rounds", 3, "number of times to measure each point")
 	fl.DurationVar(&f.length, "for", time.Second, "duration of each measurement")
 	fl.DurationVar(&f.warmup, "warmup", 300*time.Millisecond, "warm-up time before each measurement, excluded from the results")
 	fl.DurationVar(&f.limit, "limit", 30*time.Minute, "do not start another point after this much time")
-	pathVar(fl, &f.write, "write", "", "also write "+scale.PageFile+" and its plots to this directory")
+	pathVar(fl, &f.write, "write", "", "also write "+scale.PageFile+" and its plots, or "+scale.SizePageFile+", to this directory")
 	fl.StringVarP(&f.output, "output", "o", "table", "output format: table, or json (one line per row)")
 	fl.BoolVarP(&f.quiet, "quiet", "q", false, "do not print progress")
 	fl.Lookup("most").DefValue = "0" // hides the default in the help
@@ -113,6 +123,9 @@ func (f *scaleFlags) run(ctx context.Context, out io.Writer) error {
 	sweeps, err := f.check()
 	if err != nil {
 		return err
+	}
+	if f.keys > 0 || f.heap > 0 {
+		return f.runSizes(ctx, out)
 	}
 	begin := time.Now()
 	r := scale.Report{Date: begin, Version: version(), Command: strings.Join(append([]string{"dmalloc"}, os.Args[1:]...), " "), Rounds: f.rounds, Length: f.length, Warmup: f.warmup}

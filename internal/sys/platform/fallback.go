@@ -130,6 +130,9 @@ func Stopped(pid int) (bool, error) {
 // ProcessorTime always fails: POSIX reports it only for children that have exited.
 func ProcessorTime(int) (time.Duration, error) { return 0, errors.ErrUnsupported }
 
+// ProcessUsage always fails, like ProcessorTime.
+func ProcessUsage(int) (Usage, error) { return Usage{}, errors.ErrUnsupported }
+
 // AdoptOrphans does nothing, so a descendant that leaves its process group escapes KillChildren.
 func AdoptOrphans() error { return nil }
 

@@ -4,6 +4,7 @@ package platform
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"strconv"
@@ -157,6 +158,21 @@ func ProcessorTime(pid int) (time.Duration, error) {
 	var used unix.Timespec
 	err := unix.ClockGettime(int32(^pid<<3|2), &used) // the clock that clock_getcpuclockid(3) returns
 	return time.Duration(used.Nano()), err
+}
+
+// ProcessUsage returns the resource use of a process.
+func ProcessUsage(pid int) (u Usage, err error) {
+	scan := func(file, format string, values ...any) error {
+		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, file))
+		if err == nil {
+			_, err = fmt.Sscanf(string(b), format, values...)
+		}
+		return err
+	}
+	u.CPU, err = ProcessorTime(pid)
+	err = errors.Join(err, scan("io", "rchar: %d\nwchar: %d", &u.Read, &u.Written), scan("statm", "%d %d", new(uint64), &u.Resident))
+	u.Resident *= uint64(os.Getpagesize())
+	return u, err
 }
 
 // AdoptOrphans makes this process the parent of its descendants whose own parents exit.

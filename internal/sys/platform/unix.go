@@ -8,6 +8,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// Usage is the resource use of a process.
+type Usage struct {
+	CPU           time.Duration
+	Read, Written uint64 // bytes, of files and sockets
+	Resident      uint64 // bytes
+}
+
 // CanWriteNow reports whether WriteNow is implemented.
 const CanWriteNow = true
 

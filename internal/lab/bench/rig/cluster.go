@@ -30,6 +30,7 @@ type Shape struct {
 	Memory                     uint64
 	Runs                       int
 	Spill                      string
+	Data                       string // empty: a temporary cluster
 }
 
 // Start starts a cluster and returns when every company has a leader.

@@ -4,14 +4,15 @@
 //	Session      bench mix, failover, allocations, file, registers, leases, growth: prints rows as they finish
 //	Comparison   bench compare: implements compare.Bench
 //	Scaling      bench scale: implements scale.Bench
+//	Sizing       bench scale --keys and --heap: runs scale's steps through the shell
 //	Program      this executable, which runs each measurement in a child process
 //
 //	RIG1  However a measurement ends, its processes exit and its files are deleted.
 //
 // The package starts no cluster itself. Callers supply a Start function, or a Cluster, which the package then closes.
 //
-// Goroutines: a measurement's clients, and lease renewal. They end before the function that started them returns, or when the
-// stop function that it returned is called.
+// Goroutines: a measurement's clients and meter, and lease renewal. They end before the function that started them returns, or
+// when the stop function that it returned is called.
 //
 // Next: packages compare and scale, which define the benchmarks and evaluate the results.
 package rig

@@ -10,5 +10,8 @@
 //	    The clients sweep, which studies queueing, is the only one that takes both from the same measurement.
 //	SCALE4  Results include figures that do not depend on the machine's load: the nodes' CPU time, frames and log entries.
 //
+// A Dataset measures growth with the amount of data instead: its Steps run on a tenth of it and on all of it, and SizeReport
+// compares their costs.
+//
 // The package starts no processes: the caller supplies a Bench. docs/design/scaling.md explains why the curves bend.
 package scale

@@ -1,0 +1,168 @@
+package rig
+
+import (
+	"bufio"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/lab/bench/scale"
+	"dmalloc/message"
+)
+
+const (
+	quietCPU       = 30               // percent of a core, below which the nodes do little but serve the steady writer
+	minQuietLimit  = 10 * time.Second // see settle
+	settleInterval = 200 * time.Millisecond
+)
+
+// Sizing runs the steps of package scale on data sets, with real processes.
+type Sizing struct {
+	Program
+	Start    Start
+	Quiet    time.Duration // how long the nodes must be quiet before the next step
+	Progress func(d scale.Dataset, c scale.Cost)
+}
+
+// Measure runs the steps on a tenth of a data set and on all of it, each in a new cluster with the same settings.
+func (s *Sizing) Measure(ctx context.Context, d scale.Dataset) (r scale.SizeResult, err error) {
+	r.Dataset = d
+	if r.Tenth, err = s.run(ctx, d.Tenth(), d.Memory()); err == nil {
+		r.Full, err = s.run(ctx, d, d.Memory())
+	}
+	return r, err
+}
+
+// sizeRun is a cluster with one data set.
+type sizeRun struct {
+	*Sizing
+	cluster Cluster
+	dir     string
+	entry   string // address of a node that is never killed
+	writer  *steadyWriter
+}
+
+// run returns the costs up to the first step that fails. It returns an error if it cannot start, or if ctx ends.
+func (s *Sizing) run(ctx context.Context, d scale.Dataset, memory uint64) (costs []scale.Cost, err error) {
+	r := sizeRun{Sizing: s}
+	if r.dir, err = os.MkdirTemp("", ComparePrefix); err != nil {
+		return nil, err
+	}
+	tidy, err := startCleaner(string(s.Program), r.dir)
+	if err != nil {
+		return nil, errors.Join(err, os.Remove(r.dir))
+	}
+	defer tidy.end()
+	if err := writeDataset(filepath.Join(r.dir, scale.InputFile), d); err != nil {
+		return nil, err
+	}
+	if r.cluster, err = s.Start(ctx, Shape{Nodes: 3, Memory: memory, Data: filepath.Join(r.dir, "data")}); err != nil {
+		return nil, err
+	}
+	defer r.cluster.Close()
+	victim, err := leaderOf(r.cluster.Heap())(ctx, message.CompanyID(1).Base())
+	if err != nil {
+		return nil, err
+	}
+	r.entry = addresses(r.cluster)[(victim+1)%3]
+	if r.writer, err = newSteadyWriter(ctx, r.entry); err != nil {
+		return nil, err
+	}
+	defer r.writer.conn.Close()
+	for _, step := range d.Steps(victim) {
+		c := r.measure(ctx, step)
+		if err := context.Cause(ctx); err != nil {
+			return costs, err
+		}
+		costs = append(costs, c)
+		if s.Progress(d, c); c.Failed != "" {
+			break
+		}
+	}
+	return costs, nil
+}
+
+func (r *sizeRun) measure(ctx context.Context, step scale.Step) scale.Cost {
+	c := scale.Cost{Step: step.Name}
+	m := &meter{pids: r.pids}
+	stopMeter, stopWriter := inBackground(ctx, m.start(&c)), inBackground(ctx, func(ctx context.Context) { c.Writer = r.writer.run(ctx) })
+	begin := time.Now()
+	_, err := r.process(ctx, r.dir, nil, "shell", "--connect", r.entry, "--stop-on-error", "-c", step.Commands)
+	end := time.Now()
+	if err == nil {
+		end, err = r.settle(ctx, max(minQuietLimit, 3*end.Sub(begin)))
+	}
+	stopWriter()
+	stopMeter()
+	if err == nil && step.Exports {
+		err = compareFiles(filepath.Join(r.dir, scale.InputFile), filepath.Join(r.dir, scale.ExportFile))
+	}
+	if err != nil {
+		c.Failed = strings.Join(strings.Fields(err.Error()), " ")
+	}
+	c.Seconds, c.Writer.Excused = end.Sub(begin).Seconds(), step.Blocks
+	return c
+}
+
+// pids returns the processes of the live nodes.
+func (r *sizeRun) pids() (all []int) {
+	for _, pid := range r.cluster.Processes() {
+		if pid != 0 {
+			all = append(all, pid)
+		}
+	}
+	return all
+}
+
+// settle waits until the nodes have finished their background work, so that it counts toward the step that caused it. It returns
+// when a replica was last missing or moving. On a slow machine the writer alone may keep the nodes busy, so from then on it waits
+// at most for limit.
+func (r *sizeRun) settle(ctx context.Context, limit time.Duration) (replicated time.Time, err error) {
+	replicated = time.Now()
+	for quiet := replicated; time.Since(quiet) < r.Quiet && time.Since(replicated) < limit; {
+		pids := r.pids()
+		if len(pids) < len(r.cluster.Processes()) {
+			return replicated, errors.New("a node has exited")
+		}
+		busy, err := cpuPercent(ctx, pids, min(r.Quiet, settleInterval))
+		if err != nil {
+			return replicated, err
+		}
+		all, err := r.cluster.Heap().Companies(ctx)
+		if err != nil || slices.ContainsFunc(all, func(c client.Company) bool { return len(c.Moves) > 0 || c.Missing > 0 }) {
+			replicated, quiet = time.Now(), time.Now()
+		} else if busy >= quietCPU {
+			quiet = time.Now()
+		}
+	}
+	return replicated, nil
+}
+
+// writeDataset creates a file of random data. For keys, it has the form that an export has.
+func writeDataset(name string, d scale.Dataset) error {
+	if d.Keys == 0 {
+		return fill(name, d.Heap)
+	}
+	f, err := os.Create(name)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	w, rng := bufio.NewWriter(f), rand.NewChaCha8([32]byte{1})
+	value := make([]byte, base64.RawURLEncoding.DecodedLen(scale.ValueSize))
+	fmt.Fprintln(w, "key,value")
+	for i := range d.Keys {
+		_, _ = rng.Read(value)
+		value[0] = 0 // the text then starts with a letter, which an export does not have to escape
+		fmt.Fprintf(w, "k%011d,%s\n", i, base64.RawURLEncoding.EncodeToString(value))
+	}
+	return errors.Join(w.Flush(), f.Sync())
+}

@@ -1,0 +1,105 @@
+package rig
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/lab/bench/scale"
+	"dmalloc/internal/sys/platform"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	writeInterval = 20 * time.Millisecond
+	writeTimeout  = 5 * time.Second // the shell's default
+	meterInterval = 50 * time.Millisecond
+)
+
+// inBackground runs f in a goroutine. stop cancels its context and waits for it.
+func inBackground(ctx context.Context, f func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var done sync.WaitGroup
+	done.Go(func() { f(ctx) })
+	return func() { cancel(); done.Wait() }
+}
+
+// steadyWriter is a client that writes alternately to an allocation and to a table.
+type steadyWriter struct {
+	conn *client.Conn
+	at   message.Addr
+}
+
+func newSteadyWriter(ctx context.Context, address string) (*steadyWriter, error) {
+	conn, err := client.Dial(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	a, err := conn.Malloc(ctx, 16)
+	if err == nil {
+		_, err = conn.MakeTable(ctx, message.Table{Name: "writer", Key: "text", Types: []json.RawMessage{[]byte(`"int"`)}})
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("prepare the writer: %w", err), conn.Close())
+	}
+	return &steadyWriter{conn, a.Address}, nil
+}
+
+// run writes until ctx ends. It lets the last request finish, because that may be the one that is stuck.
+func (w *steadyWriter) run(ctx context.Context) (seen scale.Writer) {
+	for ; seen.Requests == 0 || wait.Sleep(ctx, writeInterval); seen.Requests++ {
+		request, cancel := context.WithTimeout(context.WithoutCancel(ctx), writeTimeout)
+		begin, value := time.Now(), fmt.Append(nil, seen.Requests)
+		var err error
+		if seen.Requests%2 == 0 {
+			_, err = w.conn.WriteAt(request, value, w.at)
+		} else {
+			_, err = w.conn.TablePut(request, "writer", fmt.Sprint("k", seen.Requests/2%64), value, client.AnyVersion)
+		}
+		cancel()
+		seen.Longest = max(seen.Longest, time.Since(begin).Seconds())
+		if err != nil {
+			if seen.Errors++; seen.Errors == 1 {
+				seen.Error = err.Error()
+			}
+		}
+	}
+	return seen
+}
+
+// meter adds up the resource use of processes that may start and exit while it runs.
+type meter struct {
+	pids func() []int
+	last map[int]platform.Usage
+}
+
+// start takes the first reading. It returns a function that adds all further use to c, until its context ends.
+func (m *meter) start(c *scale.Cost) func(context.Context) {
+	m.last = map[int]platform.Usage{}
+	m.read(&scale.Cost{})
+	return func(ctx context.Context) {
+		for more := true; more; m.read(c) {
+			more = wait.Sleep(ctx, meterInterval)
+		}
+	}
+}
+
+func (m *meter) read(c *scale.Cost) {
+	for _, pid := range m.pids() {
+		now, err := platform.ProcessUsage(pid)
+		if err != nil {
+			continue // it has just exited
+		}
+		last := m.last[pid]
+		c.CPU += (now.CPU - last.CPU).Seconds()
+		c.Read += now.Read - last.Read
+		c.Written += now.Written - last.Written
+		c.Memory = max(c.Memory, now.Resident)
+		m.last[pid] = now
+	}
+}

@@ -1,0 +1,119 @@
+package scale
+
+import (
+	"fmt"
+	"strings"
+
+	"dmalloc/message"
+)
+
+const (
+	// ValueSize is the length of each value in a data set of keys.
+	ValueSize = 100
+	// MinKeys and MinHeap are the smallest sizes of a data set.
+	MinKeys, MinHeap = 100, 1 << 20
+)
+
+// Files in the directory in which the steps run.
+const (
+	InputFile  = "input.csv" // random bytes for a heap
+	ExportFile = "export.csv"
+	backupFile = "backup.snap"
+)
+
+// Dataset is the contents of a cluster: one table or one allocation. Exactly one field is set.
+type Dataset struct {
+	Keys uint64 `json:"keys,omitempty"`
+	Heap uint64 `json:"heap_bytes,omitempty"`
+}
+
+// Tenth returns the data set against which the growth of costs is measured.
+func (d Dataset) Tenth() Dataset { return Dataset{d.Keys / 10, d.Heap / 10} }
+
+// Memory returns the --memory that leaves a node room for the data set.
+func (d Dataset) Memory() uint64 { return d.Keys*3*ValueSize + d.Heap/3*4 }
+
+func (d Dataset) String() string {
+	if d.Keys > 0 {
+		return fmt.Sprintf("%d keys of %d B", d.Keys, ValueSize)
+	}
+	return "a heap of " + message.RoughSize(d.Heap)
+}
+
+// Step is one operation on a data set.
+type Step struct {
+	Name     string
+	Commands string // for the shell
+	// Blocks is set if the step blocks writes by design, so that the writer's requests may fail.
+	Blocks bool
+	// Exports is set if the step writes ExportFile, which must equal InputFile.
+	Exports bool
+}
+
+// Steps returns the operations on a data set, in order. victim is the node to restart.
+func (d Dataset) Steps(victim message.NodeID) []Step {
+	load, change, export, drop := fmt.Sprintf("m %d as big; w big ./%s", d.Heap, InputFile), "w big 7 changed", "r big ./"+ExportFile, "f big"
+	var count []Step
+	if d.Keys > 0 {
+		load, change, export, drop = "kv table big text text; kv import big "+InputFile, `kv put big extra "changed"`, "kv export big "+ExportFile, "kv drop big --yes"
+		count = []Step{{Name: "count", Commands: "kv count big"}}
+	}
+	all := append([]Step{{Name: "load", Commands: load}}, count...)
+	return append(all, []Step{
+		{Name: "restart", Commands: fmt.Sprintf("kill %[1]s --yes; revive %[1]s", victim)},
+		{Name: "wiped node", Commands: fmt.Sprintf("kill %[1]s --yes; revive %[1]s --wipe --yes", victim)},
+		{Name: "node add", Commands: "node add"},
+		{Name: "verify", Commands: "verify"},
+		{Name: "snapshot", Commands: "snap; snap ls"},
+		// The change makes the export differ from the input unless the restore has worked.
+		{Name: "backup", Commands: strings.Join([]string{"snap save last " + backupFile, "snap rm last", change}, "; ")},
+		{Name: "restore", Commands: "snap load " + backupFile + "; snap restore last --yes", Blocks: true},
+		{Name: "export", Commands: export, Exports: true},
+		{Name: "drop", Commands: drop},
+	}...)
+}
+
+// Cost is what one step took. All figures but Seconds include the background work that follows it.
+type Cost struct {
+	Step    string  `json:"step"`
+	Seconds float64 `json:"seconds"`          // until the commands have ended and every company is fully replicated
+	CPU     float64 `json:"node_cpu_seconds"` // of all nodes
+	Read    uint64  `json:"read_bytes"`       // by all nodes, from files and sockets
+	Written uint64  `json:"written_bytes"`
+	Memory  uint64  `json:"peak_resident_bytes"` // of the largest node
+	Writer  Writer  `json:"writer"`
+	Failed  string  `json:"failed,omitempty"` // why the step failed; the steps after it were not run
+}
+
+// Writer is what a steady writer saw during a step.
+type Writer struct {
+	Requests int     `json:"requests"`
+	Errors   int     `json:"errors"`
+	Error    string  `json:"first_error,omitempty"`
+	Longest  float64 `json:"longest_seconds"`
+	Excused  bool    `json:"excused,omitempty"` // the step blocks writes by design
+}
+
+// SizeResult holds the costs of the steps for a data set, and for a tenth of it.
+type SizeResult struct {
+	Dataset     Dataset
+	Tenth, Full []Cost
+}
+
+// Failures describes each step that failed, or made a request of the writer fail. It does not judge the growth of costs, which
+// depends on the machine's other load.
+func (r *SizeResult) Failures() (all []string) {
+	describe := func(d Dataset, costs []Cost) {
+		for _, c := range costs {
+			if c.Failed != "" {
+				all = append(all, fmt.Sprintf("%s, %s: %s", d, c.Step, c.Failed))
+			}
+			if w := c.Writer; w.Errors > 0 && !w.Excused {
+				all = append(all, fmt.Sprintf("%s, %s: %d of the writer's %d requests failed: %s", d, c.Step, w.Errors, w.Requests, w.Error))
+			}
+		}
+	}
+	describe(r.Dataset.Tenth(), r.Tenth)
+	describe(r.Dataset, r.Full)
+	return all
+}
