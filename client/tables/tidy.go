@@ -74,8 +74,7 @@ func (tc *TableClient) TableTidy(ctx context.Context, name string) (removed int,
 	st := tc.store
 	err = st.WithTable(ctx, name, func(s *kv.Schema) error {
 		old := uint64(time.Now().Add(-abandonedUploadAge).UnixMilli())
-		rows, err := scanSpace(ctx, st, s, kv.SpaceChunks)
-		rows = slices.DeleteFunc(rows, func(r message.Row) bool { return binary.BigEndian.Uint64(r.Key[len(s.Prefix)+1:]) > old })
+		rows, err := scanSpace(ctx, st, s, kv.SpaceChunks, func(r message.Row) bool { return binary.BigEndian.Uint64(r.Key[len(s.Prefix)+1:]) <= old })
 		if err == nil {
 			rows, err = unreferenced(ctx, st, s, rows)
 		}
@@ -111,15 +110,12 @@ func unreferenced(ctx context.Context, st *kv.Store, s *kv.Schema, chunks []mess
 	if len(chunks) == 0 {
 		return nil, nil
 	}
-	keys, err := scanSpace(ctx, st, s, kv.SpaceKeys)
+	keys, err := scanSpace(ctx, st, s, kv.SpaceKeys, func(r message.Row) bool { return IsChunked(r.Kind) })
 	if err != nil {
 		return nil, err
 	}
 	used := map[[uploadIDSize]byte]bool{}
 	for _, r := range keys {
-		if r.Kind&chunkedFlag == 0 {
-			continue
-		}
 		k, err := st.Get(ctx, s, r.Key)
 		if err != nil {
 			return nil, err
@@ -131,15 +127,21 @@ func unreferenced(ctx context.Context, st *kv.Store, s *kv.Schema, chunks []mess
 	return slices.DeleteFunc(chunks, func(r message.Row) bool { return used[[uploadIDSize]byte(r.Key[len(s.Prefix)+1:])] }), nil
 }
 
-// scanSpace returns all keys in one key space of a table. Each page of them is from one instant, so it misses no key that exists
-// during the whole call.
-func scanSpace(ctx context.Context, st *kv.Store, s *kv.Schema, space byte) (all []message.Row, err error) {
+// scanSpace returns the keys in one key space of a table that keep selects. Each page is from one instant, so it misses no key that
+// exists during the whole call.
+func scanSpace(ctx context.Context, st *kv.Store, s *kv.Schema, space byte, keep func(message.Row) bool) (all []message.Row, err error) {
 	for r := s.SpaceRange(space); r.From != nil; {
 		page, err := st.ListRange(ctx, s, r, kv.ListOptions{Limit: kv.MaxPage})
 		if err != nil {
 			return nil, err
 		}
-		all, r.From = append(all, page.Rows...), page.Next
+		for _, row := range page.Rows {
+			if keep(row) {
+				row.Key = slices.Clone(row.Key) // otherwise it keeps the whole reply in memory
+				all = append(all, row)
+			}
+		}
+		r.From = page.Next
 	}
 	return all, nil
 }
