@@ -113,7 +113,8 @@
 //	                                  key does not exist, length is 0, and value is the newest version of all keys
 //	SCAN    company, data             data is a CheckKeys item. Returns at most the item's size rows of its half-open key range.
 //	                                  Bit 0 of length: more follow. Value is a ScanMode, which the other bits of length repeat: rows
-//	                                  with deadlines; rows with values of at most size bytes in total; or only a count (Tally)
+//	                                  with deadlines; rows with values of at most size bytes in total; a count with a digest
+//	                                  (Tally); or, in value, the number of keys in the whole range (ScanTotal)
 //
 // Like a READ, both can get the reply Retry. The in-doubt transactions then follow the value or the rows, at the offset in size.
 //
@@ -134,6 +135,10 @@
 // or add to its value (Item.Counter). Such a SetKey sees the earlier items of its request. If it is the last item of a CHANGE, the
 // reply to an increment has the sum in size, and the milliseconds until the key expires in token. InvalidArgument: the value is not
 // an integer. OutOfBounds: the sum overflows. Missing: there is no key whose deadline a plain SetKey could keep.
+//
+// From format 7 on, a CHANGE without a txn may have checks and then one DropKeys. It deletes the first keys of a range within one
+// table: at most 4096, and fewer if they are long or have large values. The reply has their number in value, and the number of
+// keys that remain in the range in size.
 //
 // From format 6 on, the slots of a table can move (package slots). A company replies Elsewhere to a GET, LOOK, CHANGE or PREPARE
 // about a key that it does not own: value is the company to ask, and blocks say which items belong where. With value 0, Elsewhere

@@ -79,8 +79,8 @@ func (m *Message) NeedsFormat6() bool { return m.ItemsFormat() >= 6 }
 const UpdateFormat = 7
 
 // ItemsFormat returns the oldest format that has all items of a CHANGE or PREPARE: 6 for a TTL or any part of a slot move,
-// UpdateFormat, or 0 if they need neither. It does not allocate, because leaders call it for every change. Its result for malformed
-// items is unspecified.
+// UpdateFormat, DropKeysFormat, or 0 if they need none of these. It does not allocate, because leaders call it for every change. Its
+// result for malformed items is unspecified.
 func (m *Message) ItemsFormat() (format int) {
 	if m.Op != CHANGE && m.Op != PREPARE {
 		return 0
@@ -89,6 +89,9 @@ func (m *Message) ItemsFormat() (format int) {
 		flags, kind := r.rest[0]&itemFlags, ItemKind(r.rest[0]&^itemFlags)
 		if kind == itemUpdate || kind == ExtendKey && flags&itemTTL == 0 {
 			return UpdateFormat
+		}
+		if kind == DropKeys {
+			return DropKeysFormat
 		}
 		if flags&^itemOf != 0 || kind == MoveKeys {
 			format = 6

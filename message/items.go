@@ -1,6 +1,7 @@
 package message
 
 import (
+	"bytes"
 	"encoding/binary"
 )
 
@@ -20,6 +21,7 @@ const (
 	EditKey                        // merge the edit in Data into the document at Key, of type Value
 	ExtendKey                      // make Key, which must exist, expire after TTL, or never if that is 0; its value and version stay
 	MoveKeys                       // remove the keys in [Key, Last) that the table's placement record assigns to another company
+	DropKeys                       // delete the first keys in [Key, Last), as many as one step allows; Value is 0 or DropQuietly
 	itemEnd
 )
 
@@ -30,6 +32,14 @@ const (
 	MaxPlain = 32
 	// MaxKey is the maximum length of a key in bytes, including the ID of its table.
 	MaxKey = 1024
+)
+
+const (
+	// DropKeysFormat is the oldest cluster format that has the item DropKeys.
+	DropKeysFormat = 7
+	// DropQuietly, as the Value of a DropKeys, leaves the deletions out of the change feed if the table's marker says that it is
+	// being dropped. Watches on keys end at that marker, and the deletions would only evict the changes of other tables.
+	DropQuietly = 1
 )
 
 // CounterForm says how the value of a key stores a signed 64-bit integer. The numbers are part of the wire format.
@@ -45,8 +55,8 @@ const (
 type Item struct {
 	Kind ItemKind
 	// Route, which needs format 6, says how the client found the company of a table whose keys have moved. In an item about one
-	// key, it is the company that had the key first, if that is another one. In a CheckKeys and in a change of the table's
-	// marker, it is the number of companies, including the directory, to which the client sends the same item.
+	// key, it is the company that had the key first, if that is another one. In a CheckKeys, a DropKeys and a change of
+	// the table's marker, it is the number of companies, including the directory, to which the client sends the same item.
 	Route uint8
 	// KeepDeadline, which needs format 7, makes a SetKey leave the key's deadline as it is. The key must exist, unless the item
 	// is an increment, whose TTL then applies only if it creates the key.
@@ -78,11 +88,14 @@ type Item struct {
 // Changes reports whether the item is a change rather than a check.
 func (i *Item) Changes() bool {
 	switch i.Kind {
-	case SetBytes, AddWord, SetKey, DropKey, TakeBlock, FreeBlock, EditKey, ExtendKey, MoveKeys:
+	case SetBytes, AddWord, SetKey, DropKey, TakeBlock, FreeBlock, EditKey, ExtendKey, MoveKeys, DropKeys:
 		return true
 	}
 	return false
 }
+
+// IsRange reports whether the item is about the keys in [Key, Last), and not about one key or about bytes.
+func (i *Item) IsRange() bool { return i.Kind.fields()&hasLast != 0 }
 
 // Length returns the number of heap bytes that the item covers, or 0 for an item about keys.
 func (i *Item) Length() uint64 {
@@ -183,7 +196,7 @@ func (k ItemKind) fields() int {
 		return hasKey | hasLast | hasSize | hasData
 	case SetKey, EditKey:
 		return hasKey | hasValue | hasData
-	case MoveKeys:
+	case MoveKeys, DropKeys:
 		return hasKey | hasLast | hasValue
 	case DropKey, ExtendKey:
 		return hasKey
@@ -324,6 +337,8 @@ func (i *Item) wrong() string {
 		return "a digest of another length"
 	case i.Counter != 0 && len(i.Data) != 8:
 		return "an increment that is not 8 bytes long"
+	case i.Kind == DropKeys && (i.Value > DropQuietly || len(i.Key) <= TableID || i.Key[TableID] < TableKeys || !bytes.HasPrefix(i.Last, i.Key[:TableID])):
+		return "an unknown option, or a range to delete that is not within the keys of one table"
 	}
 	return ""
 }

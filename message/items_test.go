@@ -28,6 +28,7 @@ var someItems = []Item{
 	{Kind: ExtendKey, Key: []byte("k"), Route: 2},
 	{Kind: SetKey, Key: []byte("k"), Data: []byte("v"), KeepDeadline: true},
 	{Kind: SetKey, Key: []byte("k"), Data: make([]byte, 8), Counter: CounterBytes, TTL: 5, Route: 1},
+	{Kind: DropKeys, Key: []byte("tabletab\x01"), Last: []byte("tabletab\xff"), Value: DropQuietly, Route: 3},
 }
 
 func encodeItems(all []Item) (b []byte) {
@@ -49,21 +50,24 @@ func TestItems(t *testing.T) {
 		}
 	}
 	for what, x := range map[string]Item{
-		"no bytes to check":    {Kind: CheckBytes, Address: 8},
-		"a short digest":       {Kind: CheckBytes, Address: 8, Size: 100, Data: []byte("x")},
-		"nothing to write":     {Kind: SetBytes, Address: 8},
-		"an odd word":          {Kind: AddWord, Address: 9},
-		"no key":               {Kind: DropKey},
-		"a key that is large":  {Kind: DropKey, Key: make([]byte, MaxKey+1)},
-		"a short increment":    {Kind: SetKey, Key: []byte("k"), Counter: CounterInt, Data: []byte{1}},
-		"an unknown counter":   {Kind: SetKey, Key: []byte("k"), Counter: CounterBytes + 1, Data: make([]byte, 8)},
-		"an updating removal":  {Kind: DropKey, Key: []byte("k"), KeepDeadline: true},
-		"an updating move":     {Kind: SetKey, Key: []byte("k"), KeepDeadline: true, Version: 1},
-		"a TTL on a removal":   {Kind: DropKey, Key: []byte("k"), TTL: 1},
-		"a TTL and a deadline": {Kind: SetKey, Key: []byte("k"), TTL: 1, Deadline: 1},
-		"an absurd TTL":        {Kind: SetKey, Key: []byte("k"), TTL: 1 << 60},
-		"an absurd deadline":   {Kind: SetKey, Key: []byte("k"), Deadline: LastDeadline + 1},
-		"an unknown kind":      {Kind: itemEnd},
+		"no bytes to check":     {Kind: CheckBytes, Address: 8},
+		"a short digest":        {Kind: CheckBytes, Address: 8, Size: 100, Data: []byte("x")},
+		"nothing to write":      {Kind: SetBytes, Address: 8},
+		"an odd word":           {Kind: AddWord, Address: 9},
+		"no key":                {Kind: DropKey},
+		"a key that is large":   {Kind: DropKey, Key: make([]byte, MaxKey+1)},
+		"a short increment":     {Kind: SetKey, Key: []byte("k"), Counter: CounterInt, Data: []byte{1}},
+		"an unknown counter":    {Kind: SetKey, Key: []byte("k"), Counter: CounterBytes + 1, Data: make([]byte, 8)},
+		"an updating removal":   {Kind: DropKey, Key: []byte("k"), KeepDeadline: true},
+		"an updating move":      {Kind: SetKey, Key: []byte("k"), KeepDeadline: true, Version: 1},
+		"a TTL on a removal":    {Kind: DropKey, Key: []byte("k"), TTL: 1},
+		"a TTL and a deadline":  {Kind: SetKey, Key: []byte("k"), TTL: 1, Deadline: 1},
+		"an absurd TTL":         {Kind: SetKey, Key: []byte("k"), TTL: 1 << 60},
+		"an absurd deadline":    {Kind: SetKey, Key: []byte("k"), Deadline: LastDeadline + 1},
+		"a range of two tables": {Kind: DropKeys, Key: []byte("tabletab\x01"), Last: []byte("tabletac\x01")},
+		"a range with a marker": {Kind: DropKeys, Key: []byte("tabletab\x00"), Last: []byte("tabletab\x02")},
+		"a range of no table":   {Kind: DropKeys, Key: []byte("a"), Last: []byte("b")},
+		"an unknown kind":       {Kind: itemEnd},
 	} {
 		if _, err := ParseItems(AppendItem(nil, &x)); CodeOf(err) != InvalidArgument {
 			t.Errorf("%s: %v", what, err)
@@ -87,7 +91,7 @@ func FuzzItems(f *testing.F) {
 		}
 		want := 0
 		for _, x := range all {
-			if x.IsUpdate() || x.Kind == ExtendKey && x.TTL == 0 {
+			if x.IsUpdate() || x.Kind == ExtendKey && x.TTL == 0 || x.Kind == DropKeys {
 				want = 7
 			} else if x.TTL != 0 || x.Version != 0 || x.Deadline != 0 || x.Route != 0 || x.Kind == MoveKeys {
 				want = max(want, 6)

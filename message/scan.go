@@ -15,6 +15,9 @@ const (
 	ScanKeys                   // rows
 	ScanValues                 // rows with values; the request's Size limits the bytes of all values together
 	ScanCount                  // a Tally
+	// ScanTotal counts the whole range, whatever the limit. The reply's data is the index of the last entry that may have removed
+	// one of its keys, in 8 bytes. If the request's Size is not 0, a prepared change in the range is a Conflict instead of a Doubt.
+	ScanTotal
 )
 
 // ScanLength is the Length of a reply to a SCAN. more says that the reply ends before the range does.

@@ -87,6 +87,16 @@ func (m *Message) IncrementReply() IncrementReply {
 	return IncrementReply{Version: m.Length, Sum: int64(m.Size), LeftMS: m.Token}
 }
 
+// DropKeysReply is the reply to a successful CHANGE that ends with a DropKeys.
+type DropKeysReply struct {
+	Deleted uint64
+	Left    uint64 // the keys that are still in the range
+}
+
+func (v DropKeysReply) Operands() Operands { return Operands{Value: v.Deleted, Size: v.Left} }
+
+func (m *Message) DropKeysReply() DropKeysReply { return DropKeysReply{Deleted: m.Value, Left: m.Size} }
+
 // PrepareReply is the reply to a successful PREPARE.
 type PrepareReply struct {
 	Prepared bool // always true

@@ -66,9 +66,8 @@ func (tc *TableClient) TableRows(ctx context.Context, name string, q TableQuery)
 	})
 }
 
-// TableCount returns the number of keys that begin with a prefix (see [TableQuery]), without transferring them. A count of up to
-// 16,384 keys is from one instant, as is any count in a transaction or a snapshot. A larger one includes every key that exists
-// during the whole call, and no key twice.
+// TableCount returns the number of keys that begin with a prefix (see [TableQuery]), as of one instant. Outside a
+// transaction or a snapshot, its cost does not depend on that number.
 func (tc *TableClient) TableCount(ctx context.Context, name, prefix string) (uint64, error) {
 	return tc.count(ctx, name, TableQuery{Prefix: prefix}.keyRange)
 }

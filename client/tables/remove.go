@@ -45,9 +45,11 @@ func (tc *TableClient) removeRange(ctx context.Context, name string, keys select
 		if tx := st.Tx(ctx); tx != nil {
 			n, err = tx.RemoveRange(ctx, s, r, func(x message.Row) error { return refuseChunked(s, x) })
 		} else {
-			n, err = removal.Run(ctx, st, s, r, func(st *kv.Store, rows []message.Row) (func() error, error) {
-				return chunkCleanup(ctx, st, s, rows)
-			})
+			var hook removal.Hook
+			if s.KeyCodec.Content { // no other table has chunks
+				hook = func(st *kv.Store, rows []message.Row) (func() error, error) { return chunkCleanup(ctx, st, s, rows) }
+			}
+			n, err = removal.Run(ctx, st, s, r, hook)
 		}
 		removed += n
 		return err

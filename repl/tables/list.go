@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -130,7 +131,7 @@ func countKeys(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	n, err := heap(s).TableCount(c.Ctx, name, prefix)
+	n, err := heap(s).TableCount(wait.WithProgress(c.Ctx, c.Progress.Set), name, prefix)
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -153,7 +154,7 @@ func removePrefix(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			return removedKeys(name, prefix, 0), err
 		}
 	}
-	n, err := heap(s).TableRemovePrefix(c.Ctx, name, prefix)
+	n, err := heap(s).TableRemovePrefix(wait.WithProgress(c.Ctx, c.Progress.Set), name, prefix)
 	return removedKeys(name, prefix, n), err
 }
 

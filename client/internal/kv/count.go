@@ -6,53 +6,122 @@ import (
 	"slices"
 
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
-// countBatch is the number of keys that a company counts for one request. It bounds how long a count delays the company's writes.
+// countBatch is the number of keys that a company hashes for one request. It bounds how long that delays the company's writes.
 const countBatch = 16384
 
-// Count returns the number of keys in a range. The companies count, so the keys are not transferred.
-//
-// The range is counted in consecutive parts, each as of one instant. A part ends when one company has counted countBatch keys. So a
-// count of up to countBatch keys is exact, and a larger one includes, once, every key that exists during the whole call. In a snapshot
-// or a transaction, every count is exact.
-func (st *Store) Count(ctx context.Context, s *Schema, r Range) (total uint64, err error) {
-	for r.From != nil && !r.Empty() {
-		var n uint64
-		var next []byte
-		if err := st.Covering(ctx, s, func(covering *Schema) (err error) {
-			s = covering
-			n, next, err = st.countPart(ctx, s, r)
+// Count returns the number of keys that a range had at one instant. The companies count, so the keys are not transferred.
+func (st *Store) Count(ctx context.Context, s *Schema, r Range) (n uint64, err error) {
+	if r.Empty() {
+		return 0, nil
+	}
+	if !scope.Active(ctx) {
+		err = st.Covering(ctx, s, func(s *Schema) (err error) {
+			n, err = st.total(ctx, s, r)
 			return err
-		}); err != nil {
-			return 0, err
+		})
+		if message.CodeOf(err) != message.Unsupported {
+			return n, err
 		}
-		total, r.From = total+n, next
 	}
-	return total, nil
+	return st.countInParts(ctx, s, r)
 }
 
-// countPart counts the first keys of a range. next is where the rest begins, or nil.
-func (st *Store) countPart(ctx context.Context, s *Schema, r Range) (n uint64, next []byte, err error) {
-	if st.InTx(ctx) { // only a listing knows which of the transaction's own changes add or remove a key
-		page, err := st.ListRange(ctx, s, r, ListOptions{Limit: MaxPage})
-		return uint64(len(page.Rows)), page.Next, err
+// companyTotal is a company's reply to message.ScanTotal. If two are equal, no key was added or removed between them.
+type companyTotal struct {
+	keys     uint64
+	lastDrop string
+}
+
+// total adds up the counts that the companies keep in their indexes. They are from one instant if a second round finds them unchanged.
+// Otherwise it locks the range for a third round.
+func (st *Store) total(ctx context.Context, s *Schema, r Range) (n uint64, err error) {
+	companies := s.CompanyIDs()
+	q := scanRequest{Range: r, mode: message.ScanTotal, limit: 1, coverage: s.Coverage()}
+	if len(companies) > 1 { // asking for the outcomes of all transactions in a large, busy range might never end, but the lock does
+		q.budget = 1
 	}
-	read := func() (checks rangeChecks, err error) {
-		n, next, checks, err = st.tally(ctx, s, r)
-		return checks, err
+	totals := make([]companyTotal, len(companies))
+	read := func() (rangeChecks, error) {
+		return nil, each(ctx, companies, func(c message.CompanyID) error {
+			a, err := st.sendScan(ctx, c, q)
+			if err == nil {
+				totals[slices.Index(companies, c)] = companyTotal{a.ScanPage().Count, string(a.Data)}
+			}
+			return err
+		})
 	}
-	if scope.Active(ctx) || len(s.CompanyIDs()) == 1 { // a snapshot does not change, and one reply is atomic
+	_, err = read()
+	ok := len(companies) == 1 // one reply is atomic
+	if first := slices.Clone(totals); err == nil && !ok {
 		_, err = read()
-	} else {
-		err = st.readAtomically(ctx, s, r, read)
+		ok = err == nil && slices.Equal(first, totals)
 	}
-	return n, next, err
+	for !ok && (err == nil || message.CodeOf(err) == message.Conflict) {
+		ok, err = st.readLocked(ctx, s, r, read)
+	}
+	if err != nil {
+		return 0, err
+	}
+	for _, t := range totals {
+		n += t.keys
+	}
+	return n, nil
 }
 
-// tally counts the keys from the start of a range up to the same key, next, in all companies. next is nil at the end of the range.
-func (st *Store) tally(ctx context.Context, s *Schema, r Range) (n uint64, next []byte, checks rangeChecks, err error) {
+// countInParts counts in a transaction or a snapshot, or with leaders that predate message.ScanTotal. With those, only each part is
+// from one instant, so the result includes, once, every key that exists during the whole call.
+func (st *Store) countInParts(ctx context.Context, s *Schema, r Range) (n uint64, err error) {
+	for r.From != nil && err == nil {
+		if st.InTx(ctx) { // only a listing knows which of the transaction's own changes add or remove a key
+			var page Page
+			page, err = st.ListRange(ctx, s, r, ListOptions{Limit: MaxPage})
+			n, r.From = n+uint64(len(page.Rows)), page.Next
+		} else {
+			var t Tally
+			t, err = st.TallyFirst(ctx, s, r, countBatch)
+			n, r.From = n+t.Count, t.Next
+		}
+		wait.Report(ctx, "%d keys counted", n)
+	}
+	if err != nil {
+		return 0, err
+	}
+	return n, nil
+}
+
+// Tally describes the first keys of a range as of one instant, without listing them.
+type Tally struct {
+	Count uint64
+	Next  []byte // where the rest of the range begins, or nil
+	// Checks has a CheckKeys for each company with some of the keys. It holds while they are unchanged, and no key is added among them.
+	Checks map[message.CompanyID]message.Item
+}
+
+// TallyFirst returns the Tally of a range up to where one company has limit keys. ctx must not carry a transaction.
+func (st *Store) TallyFirst(ctx context.Context, s *Schema, r Range, limit int) (t Tally, err error) {
+	if r.Empty() {
+		return t, nil
+	}
+	err = st.Covering(ctx, s, func(s *Schema) error {
+		read := func() (checks rangeChecks, err error) {
+			t, checks, err = st.tally(ctx, s, r, limit)
+			return checks, err
+		}
+		if scope.Active(ctx) || len(s.CompanyIDs()) == 1 { // a snapshot does not change, and one reply is atomic
+			_, err := read()
+			return err
+		}
+		return st.readAtomically(ctx, s, r, read)
+	})
+	return t, err
+}
+
+// tally counts the keys from the start of a range up to the same key in all companies.
+func (st *Store) tally(ctx context.Context, s *Schema, r Range, limit int) (sum Tally, checks rangeChecks, err error) {
 	companies := s.CompanyIDs()
 	tallies := make([]message.Tally, len(companies))
 	ends := make([][]byte, len(companies)) // where each tally ends
@@ -67,7 +136,7 @@ func (st *Store) tally(ctx context.Context, s *Schema, r Range) (n uint64, next 
 			break
 		}
 		err := each(ctx, pending, func(i int) error {
-			a, err := st.sendScan(ctx, companies[i], scanRequest{Range: r, mode: message.ScanCount, limit: countBatch, coverage: s.Coverage()})
+			a, err := st.sendScan(ctx, companies[i], scanRequest{Range: r, mode: message.ScanCount, limit: limit, coverage: s.Coverage()})
 			if err == nil {
 				tallies[i], err = message.ParseTally(a.Data)
 			}
@@ -77,16 +146,18 @@ func (st *Store) tally(ctx context.Context, s *Schema, r Range) (n uint64, next 
 			return err
 		})
 		if err != nil {
-			return 0, nil, nil, err
+			return Tally{}, nil, err
 		}
 		if end := slices.MinFunc(ends, bytes.Compare); !bytes.Equal(end, r.Before) {
-			r.Before, next = end, end
+			r.Before, sum.Next = end, end
 		}
 	}
-	checks = rangeChecks{}
+	checks, sum.Checks = rangeChecks{}, map[message.CompanyID]message.Item{}
 	for i, t := range tallies {
-		n += t.Count
-		checks.add(companies[i], r.check(s, t.Digest, int(t.Count)+1))
+		x := r.check(s, t.Digest, int(t.Count)+1)
+		if checks.add(companies[i], x); t.Count > 0 {
+			sum.Count, sum.Checks[companies[i]] = sum.Count+t.Count, x
+		}
 	}
-	return n, next, checks, nil
+	return sum, checks, nil
 }

@@ -99,7 +99,7 @@ func (st *Store) RouteOf(c message.CompanyID, key []byte) uint8 {
 
 // AppendRouted encodes an item of a request to company c.
 func (st *Store) AppendRouted(b []byte, c message.CompanyID, x *message.Item) []byte {
-	if route := st.RouteOf(c, x.Key); route != 0 && x.Kind != message.CheckKeys {
+	if route := st.RouteOf(c, x.Key); route != 0 && !x.IsRange() {
 		routed := *x
 		routed.Route = route
 		return message.AppendItem(b, &routed)

@@ -20,7 +20,7 @@ import (
 )
 
 // Hook is called with each page before its keys are removed. It returns a function that is called afterwards, also after
-// a failure. Its Store has no idempotency key.
+// a failure. Its Store has no idempotency key. A removal with a Hook has to list all keys.
 type Hook func(st *kv.Store, rows []message.Row) (after func() error, err error)
 
 // errAnswered stops an attempt of a keyed removal, because another attempt has stored its result.
@@ -31,6 +31,7 @@ type removal struct {
 	st      *kv.Store // has no idempotency key
 	keyed   *kv.Store // nil unless the request has a key
 	schema  *kv.Schema
+	hook    Hook // may be nil
 	removed atomic.Uint64
 	recall  sync.Mutex // the companies' goroutines share one request number to look for the result
 }
@@ -38,14 +39,14 @@ type removal struct {
 // Run removes the keys of a range, and returns their number. After a failure, some may have been removed. ctx must not carry a
 // transaction or a snapshot. The caller must have checked that the cluster can store the result of a keyed request.
 func Run(ctx context.Context, st *kv.Store, s *kv.Schema, r kv.Range, hook Hook) (uint64, error) {
-	x := &removal{st: idempotency.Unkeyed(st), schema: s}
+	x := &removal{st: idempotency.Unkeyed(st), schema: s, hook: hook}
 	if idempotency.CanPin(st) {
 		x.keyed = st
 	}
 	return idempotency.Pin(ctx, st, idempotency.ResultLabel, func() (uint64, error) {
 		err := x.checkAnswered(ctx) // before listing, so that a repetition does not depend on the table's companies
 		if err == nil {
-			err = x.run(ctx, r, hook)
+			err = x.run(ctx, r)
 		}
 		if errors.Is(err, errAnswered) { // Pin returns the stored result
 			err = nil
@@ -54,7 +55,69 @@ func Run(ctx context.Context, st *kv.Store, s *kv.Schema, r kv.Range, hook Hook)
 	})
 }
 
-func (x *removal) run(ctx context.Context, r kv.Range, hook Hook) error {
+func (x *removal) run(ctx context.Context, r kv.Range) error {
+	// A receipt proves the removal of a key only if the request names the key.
+	if x.hook != nil || proofs.Requested(ctx) || x.st.Directory().Format() < message.DropKeysFormat {
+		return x.removeListed(ctx, r)
+	}
+	for r.From != nil {
+		t, err := x.st.TallyFirst(ctx, x.schema, r, message.MaxItems)
+		if err != nil {
+			return err
+		}
+		if t.Count == 0 {
+			return x.st.CheckExists(ctx, x.schema)
+		}
+		if err := x.checkAnswered(ctx); err != nil {
+			return err
+		}
+		changed, left, err := x.removeTallied(ctx, t)
+		if err == nil && changed {
+			part := r
+			if t.Next != nil {
+				part.Before = t.Next
+			}
+			err = x.removeListed(ctx, part)
+		}
+		if err != nil {
+			return err
+		}
+		if changed || !left {
+			r.From = t.Next
+		}
+	}
+	return nil
+}
+
+// removeTallied has each company delete its keys of a tally. changed reports that some company has refused, because its keys have
+// changed, moved or been locked since. left reports that some company's keys were too large for one step.
+func (x *removal) removeTallied(ctx context.Context, t kv.Tally) (changed, left bool, err error) {
+	var anyChanged, anyLeft atomic.Bool
+	err = wait.Each(slices.Collect(maps.Keys(t.Checks)), func(c message.CompanyID) error {
+		check := t.Checks[c]
+		a, err := x.st.ChangeKeys(ctx, c, x.schema.MarkerCheck(), check, message.Item{Kind: message.DropKeys, Route: check.Route, Key: check.Key, Last: check.Last})
+		switch code := message.CodeOf(err); {
+		case code == message.Conflict || code == message.Elsewhere:
+			anyChanged.Store(true)
+		case err != nil:
+			return err
+		default:
+			if x.count(ctx, a.DropKeysReply().Deleted); a.DropKeysReply().Left > 0 {
+				anyLeft.Store(true)
+			}
+		}
+		return nil
+	})
+	return anyChanged.Load(), anyLeft.Load(), err
+}
+
+// count records that n more keys have been removed.
+func (x *removal) count(ctx context.Context, n uint64) {
+	wait.Report(ctx, "%d keys removed", x.removed.Add(n))
+}
+
+// removeListed removes a range page by page, with one item for each key.
+func (x *removal) removeListed(ctx context.Context, r kv.Range) error {
 	for limit := kv.MaxPage; r.From != nil; {
 		page, err := x.st.ListRange(ctx, x.schema, r, kv.ListOptions{Limit: limit})
 		if err != nil {
@@ -66,9 +129,11 @@ func (x *removal) run(ctx context.Context, r kv.Range, hook Hook) error {
 		if err := x.checkAnswered(ctx); err != nil {
 			return err
 		}
-		after, err := hook(x.st, page.Rows)
-		if err != nil {
-			return err
+		after := func() error { return nil }
+		if x.hook != nil {
+			if after, err = x.hook(x.st, page.Rows); err != nil {
+				return err
+			}
 		}
 		complete, err := x.removePage(ctx, page.Rows)
 		if err = cmp.Or(err, after()); err != nil {
@@ -140,7 +205,7 @@ func (x *removal) removeBatch(ctx context.Context, c message.CompanyID, items []
 	a, failed, err := x.st.ChangeChecked(ctx, c, x.schema, items)
 	switch {
 	case err == nil:
-		x.removed.Add(uint64(len(items) / 2))
+		x.count(ctx, uint64(len(items)/2))
 		return true, nil
 	case failed > 0 && failed <= uint64(len(items)):
 		return false, x.removeBusy(ctx, a.Company, items[failed-1].Key)
@@ -172,7 +237,7 @@ func (x *removal) removeBusy(ctx context.Context, c message.CompanyID, key []byt
 			removed, err = x.removeVersion(ctx, c, key, k.Version)
 		}
 		if removed {
-			x.removed.Add(1)
+			x.count(ctx, 1)
 		}
 		if removed || err != nil {
 			return err

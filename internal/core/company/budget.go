@@ -70,6 +70,8 @@ func (c *Company) workOf(items []message.Item) (work uint64) {
 			work += x.Size
 		case message.CheckKeys:
 			work += keyWork * min(x.Size, uint64(c.tables.keys.Len()))
+		case message.DropKeys:
+			work += dropKeysWork
 		case message.EditKey:
 			if k, found := c.tables.keys.Find(x.Key); found {
 				// The document is rewritten once, and each change may shift the list of its entries.

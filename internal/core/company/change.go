@@ -63,6 +63,9 @@ func (c *Company) change(e *entry, m *message.Message) Result {
 	if refused != nil {
 		return *refused
 	}
+	if last := &items[len(items)-1]; last.Kind == message.DropKeys {
+		return c.dropKeys(e, m, last)
+	}
 	places, refused := c.placeNow(e, items, nil)
 	if refused != nil {
 		return *refused
@@ -499,7 +502,7 @@ func (f Config) checkItems(m *message.Message) *Result {
 	case m.Op == message.LOOK && slices.ContainsFunc(items, func(x message.Item) bool { return x.Changes() }):
 		return wrong("LOOK is read-only; use CHANGE to commit changes")
 	}
-	if refused := cmp.Or(checkEdit(m, items), checkMove(m, items)); refused != nil {
+	if refused := cmp.Or(checkEdit(m, items), checkMove(m, items), checkDropKeys(m, items)); refused != nil {
 		return refused
 	}
 	for i := range items {
@@ -586,14 +589,4 @@ func (c *Company) verifyChanges() (err error) {
 		return err == nil
 	})
 	return err
-}
-
-// logKey is log for a change of a key. It shares the string of the KeyChange, if there is one, to save an allocation.
-func (c *Company) logKey(e *entry, m *message.Message, key []byte, size uint64) {
-	c.log(e, m, 0, size)
-	if n := len(e.Keys); n > 0 && e.Keys[n-1].Key == string(key) {
-		e.Log[len(e.Log)-1].StoredKey = e.Keys[n-1].Key
-	} else {
-		e.Log[len(e.Log)-1].StoredKey = string(key)
-	}
 }

@@ -228,5 +228,8 @@ func (c *Company) meetsOverdue(m *message.Message, now uint64) bool {
 	case message.SCAN, message.LOOK, message.REFRESH:
 		items, _ = message.ParseItems(m.Data) // Read refuses malformed items
 	}
+	if m.Op == message.SCAN && message.ScanMode(m.Value) == message.ScanTotal && len(items) == 1 {
+		return c.tables.keys.HasOverdue(items[0].Key, items[0].Last, now)
+	}
 	return slices.ContainsFunc(items, func(x message.Item) bool { return len(c.overdueIn(&x, now, 1)) > 0 })
 }

@@ -45,8 +45,16 @@ func (c *Company) scan(m *message.Message) *message.Message {
 		return a
 	}
 	x, a := &items[0], (&Result{Index: c.index}).Answer(m)
-	read := func(at message.Addr, value []byte) { c.pages.ReadAt(c.off(at), value) }
-	stop := keytree.Scan(keytree.Source{Range: c.tables.keys.Range, Read: read}, m, x, a)
+	var stop []byte
+	if message.ScanMode(m.Value) != message.ScanTotal {
+		read := func(at message.Addr, value []byte) { c.pages.ReadAt(c.off(at), value) }
+		stop = keytree.Scan(keytree.Source{Range: c.tables.keys.Range, Read: read}, m, x, a)
+	} else if refused := c.checkKeyLocks(m, x); refused != nil && m.Size != 0 {
+		refused.Index = c.index
+		return refused.Answer(m)
+	} else {
+		c.tables.keys.Total(x, c.tables.dropped.Last(x, c.index), a)
+	}
 	c.markKeysInDoubt(a, string(x.Key), cmp.Or(string(stop), string(x.Last)))
 	return a
 }

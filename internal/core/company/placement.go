@@ -91,7 +91,7 @@ func (c *Company) isDropped(key []byte) bool {
 // uncovered reports whether an item concerns a whole table, and its client has left out some of the table's companies (SLOTS4).
 func (c *Company) uncovered(x *message.Item) bool {
 	r := c.placementOf(x.Key)
-	return r != nil && (x.Kind == message.CheckKeys || x.Changes() && slots.IsMarker(x.Key)) && r.Span() > max(int(x.Route), r.Companies)
+	return r != nil && (x.Kind == message.CheckKeys || x.Kind == message.DropKeys || x.Changes() && slots.IsMarker(x.Key)) && r.Span() > max(int(x.Route), r.Companies)
 }
 
 // redirect refuses items that belong to other companies. Package slots describes the reply.
@@ -106,7 +106,7 @@ func (c *Company) redirect(op message.Op, items []message.Item) *Result {
 		case c.uncovered(x):
 			r := refuse(message.Elsewhere, "the table has keys in companies that the request did not cover; nothing was changed; try again, with a current version of dmalloc")
 			return &r
-		case x.Kind != message.CheckKeys && x.Kind != message.MoveKeys:
+		case !x.IsRange():
 			if owner := c.redirectTarget(x.Key, uint64(x.Route)); owner != 0 {
 				blocks = slots.AppendRedirect(blocks, i, owner)
 			}

@@ -324,9 +324,19 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 	}
 }
 
+// logKey is log for a change of a key. It shares the string of the KeyChange, if there is one, to save an allocation.
+func (c *Company) logKey(e *entry, m *message.Message, key []byte, size uint64) {
+	c.log(e, m, 0, size)
+	if n := len(e.Keys); n > 0 && e.Keys[n-1].Key == string(key) {
+		e.Log[len(e.Log)-1].StoredKey = e.Keys[n-1].Key
+	} else {
+		e.Log[len(e.Log)-1].StoredKey = string(key)
+	}
+}
+
 // locksOf returns the key lock that an item of p needs, and whether it covers a range.
 func locksOf(p *preparedTxn, x *message.Item) (l keyLock, several bool) {
-	return keyLock{string(x.Key), string(x.Last), x.Changes(), p, x.Size == 0 && !x.Changes(), x.Value}, x.Kind == message.CheckKeys || movebatch.IsMove(*x)
+	return keyLock{string(x.Key), string(x.Last), x.Changes(), p, x.Size == 0 && !x.Changes(), x.Value}, x.IsRange()
 }
 
 func (c *Company) lockKey(p *preparedTxn, x *message.Item) {
@@ -365,7 +375,7 @@ func (c *Company) checkKeyLocks(m *message.Message, x *message.Item) (refused *R
 		return refused == nil
 	}
 	from, before := string(x.Key), string(x.Last)
-	if x.Kind != message.CheckKeys && !movebatch.IsMove(*x) {
+	if !x.IsRange() {
 		before = from + "\x00"
 	}
 	// A move gets its lock while earlier transactions still hold keys, and then waits for them. Otherwise a busy key could starve it.

@@ -6,7 +6,7 @@ import (
 	"dmalloc/message"
 )
 
-// Check verifies KEYTREE1, KEYTREE3 and the counters, in linear time.
+// Check verifies KEYTREE1, KEYTREE3, KEYTREE6 and the counters, in linear time.
 func (t *Tree) Check() error {
 	c := checker{depth: -1}
 	c.check(t.root, 0, t.generation)
@@ -27,6 +27,7 @@ type checker struct {
 }
 
 func (c *checker) check(n *node, depth int, generation uint64) {
+	before := c.len
 	c.len, c.bytes = c.len+len(n.entries), c.bytes+n.bytes()
 	if n.isLeaf() && c.depth < 0 {
 		c.depth = depth
@@ -47,5 +48,8 @@ func (c *checker) check(n *node, depth int, generation uint64) {
 		if c.last, c.key, c.afterEntry = c.key, c.last, n.isLeaf(); !n.isLeaf() {
 			c.check(n.children[i], depth+1, n.generation)
 		}
+	}
+	if c.broken == "" && n.size() != c.len-before {
+		c.broken = "KEYTREE6: a node's count is not the number of keys below it"
 	}
 }

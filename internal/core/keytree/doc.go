@@ -3,7 +3,7 @@
 //
 // In memory, a [Tree] is a copy-on-write B+tree. A node stores the common prefix of its keys once and packs the rest into one
 // array, so a key needs no allocation of its own, and gives the garbage collector no pointer to follow. Each node also records when
-// its subtree last changed, and the earliest deadline in it. General-purpose B-tree libraries offer none of these three.
+// its subtree last changed, and its number of keys and earliest deadline. General-purpose B-tree libraries offer none of this.
 //
 // In a snapshot, the keys are a tree of content-addressed chunks (package image). Its shape depends only on the keys, as in a
 // Merkle search tree, and not on the shape of the B+tree. [Tree.Write] reuses the chunks whose range of keys has not changed, and
@@ -15,6 +15,7 @@
 //	KEYTREE4  Equal keys and entries give the same chunks, whatever was written before.
 //	KEYTREE5  The leaf chunks, concatenated, are the rows of all keys in order, as in a Raft snapshot. A program that knows only
 //	    streams can therefore read the tree as one.
+//	KEYTREE6  An inner node's count is the number of keys below it.
 //
 // [Scan], [Digest] and [View] encode ranges of keys for replies. The package is pure.
 package keytree

@@ -82,16 +82,16 @@ func (p *packed) insert(i int, key []byte) {
 	}
 }
 
-// remove deletes key i.
-func (p *packed) remove(i int) {
-	from, to := p.bounds[i], p.bounds[i+1]
+// remove deletes the keys from position i up to end.
+func (p *packed) remove(i, end int) {
+	from, to, n := p.bounds[i], p.bounds[end], end-i
 	if p.data = append(p.data[:from], p.data[to:]...); len(p.data) > inlineBytes && len(p.data) < cap(p.data)/3 {
 		p.data = slices.Clone(p.data)
 	}
-	for k := i + 1; k < len(p.bounds)-1; k++ {
-		p.bounds[k] = p.bounds[k+1] - (to - from)
+	for k := i + 1; k < len(p.bounds)-n; k++ {
+		p.bounds[k] = p.bounds[k+n] - (to - from)
 	}
-	p.bounds = p.bounds[:len(p.bounds)-1]
+	p.bounds = p.bounds[:len(p.bounds)-n]
 }
 
 // slice copies the keys from one position up to another, which must be greater, with the longest possible prefix.

@@ -3,6 +3,7 @@ package keytree
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/binary"
 	"slices"
 
 	"dmalloc/internal/core/page"
@@ -34,7 +35,7 @@ func (s Source) read(buffer []byte, e Entry) []byte {
 // Scan fills in a, the reply to the SCAN m of the range x. stop is where the reply ends, or nil if it covers the range.
 func Scan(s Source, m *message.Message, x *message.Item, a *message.Message) (stop []byte) {
 	mode := message.ScanMode(m.Value)
-	if mode > message.ScanCount { // of a newer client, which sees from the reply that this node does not know it
+	if mode > message.ScanCount { // the client sees from the reply that this source does not support the mode
 		mode = message.ScanPlain
 	}
 	var count uint64
@@ -46,6 +47,12 @@ func Scan(s Source, m *message.Message, x *message.Item, a *message.Message) (st
 	}
 	message.Set(a, message.ScanPage{Mode: mode, More: stop != nil, Count: count, RowBytes: uint64(len(a.Data)), NowMS: a.ScanPage().NowMS})
 	return stop
+}
+
+// Total fills in a, the reply to a SCAN with message.ScanTotal. lastDrop is [DropLog.Last] for the range.
+func (t *Tree) Total(x *message.Item, lastDrop uint64, a *message.Message) {
+	a.Data = binary.LittleEndian.AppendUint64(nil, lastDrop)
+	message.Set(a, message.ScanPage{Mode: message.ScanTotal, Count: t.Count(x.Key, x.Last), RowBytes: uint64(len(a.Data))})
 }
 
 // listRows fills a reply with rows. The first value may exceed scanBytes, because it could not be listed otherwise. A second row

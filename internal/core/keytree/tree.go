@@ -19,6 +19,7 @@ type node struct {
 	children   []*node
 	generation uint64 // in which the node or one below it last changed
 	deadline   uint64 // KEYTREE3; 0 if there is none
+	count      int    // KEYTREE6; only in an inner node
 }
 
 func (n *node) isLeaf() bool { return n.children == nil }
@@ -42,9 +43,9 @@ type leafBlock struct {
 }
 
 const (
-	inlineBytes    = 256
+	inlineBytes    = 252
 	leafBlockBytes = 2688 // the allocator's size class, which inlineBytes fills
-	innerNodeBytes = 112
+	innerNodeBytes = 128
 )
 
 // newLeaf returns a leaf with copies of the keys and entries.
@@ -72,6 +73,7 @@ func (t *Tree) part(n *node, from, to int) (part *node) {
 		part = t.newLeaf(n.keys.slice(from, to), n.entries[from:to])
 	} else {
 		part = &node{keys: n.keys.slice(from, to), children: slices.Clone(n.children[from:to]), generation: t.generation}
+		part.recount()
 	}
 	if n.deadline != 0 {
 		part.deadline = part.earliest()
@@ -134,7 +136,7 @@ func (t *Tree) own(at **node) *node {
 		} else {
 			*at = &node{keys: packed{slices.Clone(old.keys.data), slices.Clone(old.keys.bounds)}, children: slices.Clone(old.children), generation: t.generation}
 		}
-		(*at).deadline = old.deadline
+		(*at).deadline, (*at).count = old.deadline, old.count
 		t.bytes += (*at).bytes() - old.bytes()
 	}
 	return *at
@@ -144,7 +146,7 @@ func (t *Tree) own(at **node) *node {
 func (t *Tree) Put(key []byte, e Entry) (old Entry, replaced bool) {
 	old, replaced, at := t.put(t.own(&t.root), key, e)
 	if t.root.keys.len() >= maxKeys {
-		t.root = &node{children: []*node{t.root}, generation: t.generation, deadline: t.root.deadline}
+		t.root = &node{children: []*node{t.root}, generation: t.generation, deadline: t.root.deadline, count: t.len}
 		t.root.keys.insert(0, nil)
 		t.bytes += t.root.bytes()
 		t.split(t.root, 0, at)
@@ -159,6 +161,9 @@ func (t *Tree) put(n *node, key []byte, e Entry) (old Entry, replaced bool, at i
 		child, below := t.own(&n.children[at]), 0
 		if old, replaced, below = t.put(child, key, e); child.keys.len() >= maxKeys {
 			t.split(n, at, below)
+		}
+		if !replaced {
+			n.count++
 		}
 	} else if at, replaced = n.keys.search(key); replaced {
 		old, n.entries[at] = n.entries[at], e
@@ -194,11 +199,16 @@ func (t *Tree) split(parent *node, i, inserted int) {
 // Delete removes a key, and returns its entry.
 func (t *Tree) Delete(key []byte) (old Entry, found bool) {
 	old, found = t.delete(t.own(&t.root), key)
+	t.collapseRoot()
+	return old, found
+}
+
+// collapseRoot replaces a root that has only one child by that child.
+func (t *Tree) collapseRoot() {
 	if len(t.root.children) == 1 {
 		t.bytes -= t.root.bytes()
 		t.root = t.root.children[0]
 	}
-	return old, found
 }
 
 func (t *Tree) delete(n *node, key []byte) (old Entry, found bool) {
@@ -209,16 +219,24 @@ func (t *Tree) delete(n *node, key []byte) (old Entry, found bool) {
 		if old, found = t.delete(child, key); found && child.keys.len() < minKeys {
 			t.merge(n, min(i, len(n.children)-2))
 		}
+		if found {
+			n.count--
+		}
 	} else if i, found = n.keys.search(key); found {
 		old = n.entries[i]
-		t.bytes -= n.bytes()
-		n.keys.remove(i)
-		n.entries = slices.Delete(n.entries, i, i+1)
-		t.bytes += n.bytes()
-		t.len--
+		t.removeEntries(n, i, i+1)
 	}
 	n.replaceDeadline(old.Deadline(), 0)
 	return old, found
+}
+
+// removeEntries removes the keys [from, to) of a leaf.
+func (t *Tree) removeEntries(n *node, from, to int) {
+	t.bytes -= n.bytes()
+	n.keys.remove(from, to)
+	n.entries = slices.Delete(n.entries, from, to)
+	t.bytes += n.bytes()
+	t.len -= to - from
 }
 
 // merge joins the children i and i+1 of a node, and splits the result evenly if it is too large. Even an empty leaf is merged
@@ -228,8 +246,8 @@ func (t *Tree) merge(parent *node, i int) {
 	t.bytes -= parent.bytes() + left.bytes() + right.bytes()
 	left.keys.assign(join(&left.keys, &right.keys))
 	left.entries, left.children = append(left.entries, right.entries...), append(left.children, right.children...)
-	left.deadline = earlier(left.deadline, right.deadline)
-	parent.keys.remove(i + 1)
+	left.deadline, left.count = earlier(left.deadline, right.deadline), left.count+right.count
+	parent.keys.remove(i+1, i+2)
 	parent.children = slices.Delete(parent.children, i+1, i+2)
 	t.bytes += parent.bytes() + left.bytes()
 	if left.keys.len() >= maxKeys {

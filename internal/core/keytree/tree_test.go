@@ -68,6 +68,21 @@ func (m *model) step(t *testing.T, most int) {
 	}
 }
 
+// deleteFirst deletes the beginning of a random range.
+func (m *model) deleteFirst(t *testing.T) {
+	a, b := m.key(m.random.IntN(12_000)), m.key(m.random.IntN(12_000))
+	from, before := min(a, b), max(a, b)
+	var got []row
+	want := within(m.rows(), from, before)
+	n, _ := m.DeleteFirst([]byte(from), []byte(before), func(key []byte, e Entry) {
+		got = append(got, row{string(key), e})
+		delete(m.want, string(key))
+	})
+	if n < min(len(want), 500) || !slices.Equal(got, want[:n]) {
+		t.Fatalf("deleted %d of the %d keys from %q to %q, or the wrong ones", n, len(want), from, before)
+	}
+}
+
 func (m *model) rows() (all []row) {
 	for _, key := range slices.Sorted(maps.Keys(m.want)) {
 		all = append(all, row{key, m.want[key]})
@@ -98,6 +113,9 @@ func TestTreeMatchesAMap(t *testing.T) {
 		frozen, was := m.Snapshot(), m.rows()
 		for round := range 30 {
 			m.step(t, 6000)
+			if round%2 == 1 {
+				m.deleteFirst(t)
+			}
 			want := m.rows()
 			if err := m.Check(); err != nil || !slices.Equal(rowsOf(m.Tree), want) || m.Len() != len(want) {
 				t.Fatalf("seed %d, round %d: the tree differs from the map: %v", seed, round, err)
@@ -107,6 +125,11 @@ func TestTreeMatchesAMap(t *testing.T) {
 				from, before := m.key(m.random.IntN(12_000)), m.key(m.random.IntN(12_000))
 				if m.Range([]byte(from), []byte(before), collect(&got)); !slices.Equal(got, within(want, from, before)) {
 					t.Fatalf("seed %d, round %d: wrong range from %q to %q", seed, round, from, before)
+				}
+				now := m.random.Uint64N(4)
+				if n, due := m.Count([]byte(from), []byte(before)), m.HasOverdue([]byte(from), []byte(before), now); n != uint64(len(got)) ||
+					due != slices.ContainsFunc(got, func(r row) bool { return r.Overdue(now) }) {
+					t.Fatalf("seed %d, round %d: %d keys from %q to %q, overdue: %v", seed, round, n, from, before, due)
 				}
 				if e, _ := m.Find([]byte(from)); e != m.want[from] {
 					t.Fatalf("seed %d, round %d: %q has %v", seed, round, from, e)
@@ -132,6 +155,23 @@ func TestTreeMatchesAMap(t *testing.T) {
 		if err := m.Check(); err != nil || m.Len() != 0 || m.Bytes() > 64<<10 || m.NextDeadline() != 0 {
 			t.Fatalf("seed %d: an emptied tree has %d keys in %d bytes: %v", seed, m.Len(), m.Bytes(), err)
 		}
+	}
+}
+
+func TestDeleteFirstEmptiesATree(t *testing.T) {
+	const n = 3 * message.MaxItems
+	tree := New()
+	for i := range n {
+		tree.Put(userKey(i), Entry{At: message.Addr(16 * (n - i)), Packed: Pack(10, uint64(i))})
+	}
+	for tree.Len() > 0 {
+		deleted, values := tree.DeleteFirst(userKey(0), userKey(n), func([]byte, Entry) {})
+		if err := tree.Check(); err != nil || deleted != message.MaxItems || len(values) != 1 || values[0].Size != 16*message.MaxItems {
+			t.Fatalf("deleted %d keys with %d extents: %v", deleted, len(values), err)
+		}
+	}
+	if !tree.root.isLeaf() || tree.NextDeadline() != 0 {
+		t.Errorf("the empty tree takes %d bytes, and has the deadline %d", tree.Bytes(), tree.NextDeadline())
 	}
 }
 

@@ -67,7 +67,7 @@ func describeItems(d *message.Directory, data []byte) string {
 	for _, x := range items[:min(len(items), maxDescribed)] {
 		verb := map[message.ItemKind]string{message.SetKey: "set a key", message.DropKey: "delete a key", message.EditKey: "edit a document",
 			message.ExtendKey: "extend a key", message.MoveKeys: "move keys", message.SetBytes: "write", message.AddWord: "add to",
-			message.TakeBlock: "allocate", message.FreeBlock: "free"}[x.Kind]
+			message.DropKeys: "delete keys", message.TakeBlock: "allocate", message.FreeBlock: "free"}[x.Kind]
 		switch t := TableOf(d, string(x.Key)); {
 		case x.Length() > 0:
 			verb += fmt.Sprintf(" %s at %s", message.SizeText(x.Length()), x.Address)

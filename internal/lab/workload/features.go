@@ -40,7 +40,7 @@ func features() []feature {
 		{"table keys", 0, makeRecreated, slices.Concat(keys, []builder{putKey, recreateTable}), nil},
 		{"batches", 6, makeKeysAndWords, []builder{read, readBatch, readBatch, writeBatch, writeBatch, removeKey}, nil},
 		{"expiry", 6, makeKeys, []builder{read, read, read, read, putKey, putKeyIfAbsent, putKeyIfUnchanged, putExpiring, putExpiring, putExpiring, removeKey, expireKey}, nil},
-		{"counters", message.UpdateFormat, makeKeys, []builder{read, read, scanKeys, increment, increment, increment, increment, putExpiring, putKeepingTTL, expireKey, persistKey, removeKey}, nil},
+		{"counters", message.UpdateFormat, makeKeys, []builder{read, read, scanKeys, countKey, increment, increment, increment, increment, putExpiring, putKeepingTTL, expireKey, persistKey, removeKey}, nil},
 		{"key watches", 6, makeKeys, slices.Concat(keys, []builder{writeAll}), watchKeys},
 		{"locks", 6, makeLocks, []builder{read, read, acquire, acquire, renew, release, requireLock}, nil},
 		{"documents", 0, makeDocuments(""), documents, watchDocuments},

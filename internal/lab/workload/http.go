@@ -40,6 +40,7 @@ type response struct {
 	Value   json.RawMessage
 	Entries []entry
 	Keys    []client.TableRow
+	Count   number
 	Results []struct {
 		Error *wireError
 		Value number

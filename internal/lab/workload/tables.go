@@ -98,6 +98,22 @@ func randomTTL(dice *rand.Rand) time.Duration {
 	return time.Duration(20+dice.IntN(1000)) * time.Millisecond
 }
 
+// countKey counts the keys that begin with a cell's name. A count of 0 reads the cell as absent, and any other does not tell its value.
+func countKey(r *run, c *cell, _ *rand.Rand) *request {
+	counted := func(n uint64) reply {
+		if n > 0 {
+			return reply{code: message.Taken}
+		}
+		return reply{}
+	}
+	return &request{name: "count", cells: []*cell{c}, op: history.Op{Do: history.Read}, refusals: map[message.Code]meaning{message.Taken: nothing},
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			n, err := h.TableCount(ctx, r.object, c.name)
+			return counted(n), err
+		},
+		viaHTTP: to("GET /v1/tables/%s?count=true&prefix=%s", r.object, c.name).reading(func(x *response) reply { return counted(uint64(x.Count)) })}
+}
+
 func putKeyIfAbsent(r *run, c *cell, _ *rand.Rand) *request {
 	q := put(r, c, "put if absent", client.NoVersion, 0)
 	q.op.Do, q.refusals[message.Conflict] = history.Swap, unswapped

@@ -49,7 +49,7 @@ func (c *catalog) accesses(m *message.Message) iter.Seq[access] {
 			}
 			for i, more := 0, true; i < len(items) && more; i++ {
 				switch x := &items[i]; {
-				case x.Kind == message.CheckKeys && len(x.Key) >= message.TableID:
+				case (x.Kind == message.CheckKeys || x.Kind == message.DropKeys) && len(x.Key) >= message.TableID:
 					more = yield(access{key: x.Key, whole: true})
 				case x.Kind == message.SetKey:
 					more = key(x.Key, x.Value)

@@ -1,0 +1,41 @@
+package company
+
+import (
+	"slices"
+
+	"dmalloc/internal/core/keytree"
+	"dmalloc/message"
+)
+
+// dropKeysWork is what a DropKeys counts against the budget of its entry, which therefore applies at most four.
+const dropKeysWork = maxEntryWork / 4
+
+// checkDropKeys refuses a DropKeys that is not the last item and the only change of a single-company CHANGE.
+func checkDropKeys(m *message.Message, items []message.Item) *Result {
+	at := slices.IndexFunc(items, func(x message.Item) bool { return x.Kind == message.DropKeys })
+	if at >= 0 && (m.Op != message.CHANGE || !m.Txn.IsZero() || at != len(items)-1 || slices.ContainsFunc(items[:at], func(x message.Item) bool { return x.Changes() })) {
+		return wrong("the deletion of a range must be the last item and the only change of a CHANGE in one company")
+	}
+	return nil
+}
+
+// dropKeys applies a DropKeys whose request has been admitted. It needs no space (KEYS2).
+func (c *Company) dropKeys(e *entry, m *message.Message, x *message.Item) Result {
+	quiet := x.Value == message.DropQuietly && c.isDropped(x.Key)
+	if !quiet {
+		e.Keys = slices.Grow(e.Keys, int(min(c.tables.keys.Count(x.Key, x.Last), message.MaxItems)))
+	}
+	deleted, values := c.tables.keys.DeleteFirst(x.Key, x.Last, func(key []byte, k keytree.Entry) {
+		if c.tables.keyBytes -= keyCost(key); !quiet {
+			e.Keys = append(e.Keys, KeyChange{Key: string(key), Before: k.Version})
+		}
+	})
+	for _, v := range values {
+		c.freeValue(v)
+	}
+	if deleted > 0 {
+		c.tables.dropped.Note(x.Key, e.index)
+		c.logKey(e, m, x.Key[:message.TableID], 0)
+	}
+	return WithView(Result{}, message.DropKeysReply{Deleted: uint64(deleted), Left: c.tables.keys.Count(x.Key, x.Last)})
+}

@@ -1,0 +1,121 @@
+package keytree
+
+import (
+	"cmp"
+	"slices"
+
+	"dmalloc/block"
+	"dmalloc/message"
+)
+
+// size is the number of keys below a node.
+func (n *node) size() int {
+	if n.isLeaf() {
+		return len(n.entries)
+	}
+	return n.count
+}
+
+// recount restores KEYTREE6 after the node's children have been replaced.
+func (n *node) recount() {
+	n.count = 0
+	for _, child := range n.children {
+		n.count += child.size()
+	}
+}
+
+// Count returns the number of keys in [from, before), in logarithmic time.
+func (t *Tree) Count(from, before []byte) uint64 { return uint64(max(t.rank(before)-t.rank(from), 0)) }
+
+// rank returns the number of keys that are less than key.
+func (t *Tree) rank(key []byte) (rank int) {
+	n := t.root
+	for !n.isLeaf() {
+		i := n.childFor(key)
+		for _, child := range n.children[:i] {
+			rank += child.size()
+		}
+		n = n.children[i]
+	}
+	i, _ := n.keys.search(key)
+	return rank + i
+}
+
+// HasOverdue reports whether a key in [from, before) has expired at now, in logarithmic time.
+func (t *Tree) HasOverdue(from, before []byte, now uint64) bool {
+	return t.Count(from, before) > 0 && t.root.hasOverdue(from, before, now)
+}
+
+func (n *node) hasOverdue(from, before []byte, now uint64) bool {
+	first, end := n.span(from, before)
+	for i := first; i < end; i++ {
+		deadline := n.deadlineAt(i)
+		if deadline != 0 && deadline <= now && (n.isLeaf() || n.children[i].hasOverdue(only(i == first, from), only(i == end-1, before), now)) {
+			return true
+		}
+	}
+	return false
+}
+
+// These limits bound one call of DeleteFirst. They decide the result of a log entry, so all replicas must agree on them.
+const (
+	// deleteKeyBytes limits the keys, each with deleteRowOverhead, so that their removal fits into one reply of a change feed.
+	deleteKeyBytes    = message.MaxData / 2
+	deleteRowOverhead = 32
+	// deleteValueBytes limits the values, whose pages the caller has to clear.
+	deleteValueBytes = 16 << 20
+)
+
+// DeleteFirst removes the first keys of [from, before): at most message.MaxItems, fewer if they or their values are long, and at least
+// one if there is any. It calls f for each, as Range does. It returns the space of their values, with adjacent extents joined.
+func (t *Tree) DeleteFirst(from, before []byte, f func(key []byte, e Entry)) (deleted int, values []block.Extent) {
+	var keyBytes, valueBytes uint64
+	t.Range(from, before, func(key []byte, e Entry) bool {
+		f(key, e)
+		if e.Size() > 0 {
+			values = appendExtent(values, e.Extent())
+		}
+		deleted, keyBytes, valueBytes = deleted+1, keyBytes+uint64(len(key))+deleteRowOverhead, valueBytes+e.Size()
+		return deleted < message.MaxItems && keyBytes < deleteKeyBytes && valueBytes < deleteValueBytes
+	})
+	for first, left := t.rank(from), deleted; left > 0; t.collapseRoot() {
+		left -= t.deleteRun(t.own(&t.root), first, left)
+	}
+	slices.SortFunc(values, func(a, b block.Extent) int { return cmp.Compare(a.Addr, b.Addr) })
+	joined := values[:0]
+	for _, x := range values {
+		joined = appendExtent(joined, x)
+	}
+	return deleted, joined
+}
+
+// appendExtent appends x, or extends the last extent if x follows it.
+func appendExtent(all []block.Extent, x block.Extent) []block.Extent {
+	if last := len(all) - 1; last >= 0 && all[last].End() == x.Addr {
+		all[last].Size += x.Size
+		return all
+	}
+	return append(all, x)
+}
+
+// deleteRun removes up to limit keys from one leaf, beginning with the key of the given rank below n. It returns their number.
+func (t *Tree) deleteRun(n *node, rank, limit int) (deleted int) {
+	if n.isLeaf() {
+		deleted = min(limit, len(n.entries)-rank)
+		t.removeEntries(n, rank, rank+deleted)
+	} else {
+		i := 0
+		for ; rank >= n.children[i].size(); i++ {
+			rank -= n.children[i].size()
+		}
+		child := t.own(&n.children[i])
+		if deleted = t.deleteRun(child, rank, limit); child.keys.len() < minKeys {
+			t.merge(n, min(i, len(n.children)-2))
+		}
+		n.count -= deleted
+	}
+	if n.deadline != 0 {
+		n.deadline = n.earliest()
+	}
+	return deleted
+}
