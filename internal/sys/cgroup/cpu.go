@@ -1,0 +1,91 @@
+package cgroup
+
+import (
+	"io/fs"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// clockTick is the unit of the times in /proc.
+const clockTick = 10 * time.Millisecond
+
+// CPU is a reading of the processors that this process may run on. Its times are cumulative. It is zero on other systems than Linux.
+type CPU struct {
+	Cores float64       // in the process's affinity mask
+	Own   time.Duration // used by the process
+	Idle  time.Duration // of those cores together
+	Quota float64       // cores that the tightest group allows; 0 without a limit
+	Group time.Duration // used by that group
+}
+
+// Limit returns how many cores the process can use at most.
+func (c CPU) Limit() float64 {
+	if c.Quota > 0 {
+		return min(c.Cores, c.Quota)
+	}
+	return c.Cores
+}
+
+// Since returns how many cores the process has used since an earlier reading, and how many more it could have had.
+func (c CPU) Since(before CPU, elapsed time.Duration) (own, idle float64) {
+	cores := func(d time.Duration) float64 { return d.Seconds() / elapsed.Seconds() }
+	if idle = cores(c.Idle - before.Idle); c.Quota > 0 {
+		idle = min(idle, c.Quota-cores(c.Group-before.Group))
+	}
+	return cores(c.Own - before.Own), idle
+}
+
+// ReadCPU takes a reading for the process pid. root is the root directory.
+func ReadCPU(root fs.FS, pid uint64) (c CPU) {
+	process := "proc/" + strconv.FormatUint(pid, 10)
+	stat := read(root, process+"/stat")
+	if fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:]); len(fields) > 12 { // the name may contain spaces
+		c.Own = time.Duration(integer(fields[11])+integer(fields[12])) * clockTick
+	}
+	_, mask, _ := strings.Cut(read(root, process+"/status"), "Cpus_allowed_list:")
+	mask, _, _ = strings.Cut(mask, "\n")
+	for line := range strings.Lines(read(root, "proc/stat")) {
+		if fields := strings.Fields(line); len(fields) > 5 {
+			if id, ok := strings.CutPrefix(fields[0], "cpu"); ok && id != "" && listed(mask, integer(id)) {
+				c.Cores++
+				c.Idle += time.Duration(integer(fields[4])+integer(fields[5])) * clockTick // a core that waits for I/O is idle too
+			}
+		}
+	}
+	for dir, v1 := range groups(root, pid, "cpu") {
+		quota, period, _ := strings.Cut(read(root, dir+"/cpu.max"), " ")
+		used := Number(root, dir+"/cpu.stat", "usage_usec") * 1000
+		if v1 {
+			quota, period = read(root, dir+"/cpu.cfs_quota_us"), read(root, dir+"/cpu.cfs_period_us")
+			used = Number(root, strings.Replace(dir, "cgroup/cpu", "cgroup/cpuacct", 1)+"/cpuacct.usage", "")
+		}
+		if cores := float64(integer(quota)) / float64(max(1, integer(period))); cores > 0 && (c.Quota == 0 || cores < c.Quota) {
+			c.Quota, c.Group = cores, time.Duration(used)
+		}
+	}
+	return c
+}
+
+// listed reports whether a list such as "0-3,8" contains id.
+func listed(list string, id int64) bool {
+	for part := range strings.SplitSeq(list, ",") {
+		first, last, _ := strings.Cut(part, "-")
+		if integer(first) <= id && id <= max(integer(first), integer(last)) {
+			return true
+		}
+	}
+	return false
+}
+
+// read returns the text of a file, or "" if it cannot be read.
+func read(root fs.FS, name string) string {
+	b, _ := fs.ReadFile(root, name)
+	return string(b)
+}
+
+// integer returns 0 for text that is not a number.
+func integer(text string) int64 {
+	n, _ := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
+	return n
+}
