@@ -15,14 +15,12 @@ import (
 	"dmalloc/message"
 )
 
-// avoidFor is how long allocations try a company last after it had no majority.
-const avoidFor = 3 * time.Second
-
 // Malloc allocates size bytes, all of them zero. The other methods take the address in its result.
 //
-// It tries the company with the most free space first. An allocation that fits in no company, or would nearly fill one, spans
-// several, but still has one contiguous address range. InvalidArgument means that size is 0. OutOfMemory means that all companies
-// together lack the space; its text reports how much is free, and where.
+// Companies with the same owners are filled one after another, unless the cluster was created with --companies. Otherwise the one
+// with the most free space comes first. An allocation that fits in no company, or would nearly fill one, spans several, but still
+// has one contiguous address range. InvalidArgument means that size is 0. OutOfMemory means that all companies together lack the
+// space; its text reports how much is free, and where.
 func (h *Heap) Malloc(ctx context.Context, size uint64) (message.Allocation, error) {
 	return h.MallocWith(ctx, size, MallocOptions{})
 }
@@ -68,7 +66,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 	for try := 0; ; try++ {
 		tried := map[message.CompanyID]bool{}
 		for {
-			c, ok := h.emptiestCompany(size, tried)
+			c, ok := h.chooseCompany(size, tried)
 			if !ok {
 				break
 			}
@@ -95,7 +93,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 		if err := h.refreshFreeSpace(ctx); err != nil {
 			return message.Allocation{}, err
 		}
-		if _, ok := h.emptiestCompany(size, nil); ok && try < 2 {
+		if _, ok := h.chooseCompany(size, nil); ok && try < 2 {
 			continue
 		}
 		a, again, err := h.mallocSpanning(ctx, size, o)
@@ -115,45 +113,17 @@ func (h *Heap) keyedTooLarge(size uint64) error {
 	if size > sum {
 		return message.Errorf(message.OutOfMemory, "cannot allocate %s: the cluster's total capacity is %s; request less, or run `node add` to add a node", message.SizeText(size), message.SizeText(sum))
 	}
-	h.mu.Lock()
 	all := h.spaces()
-	h.mu.Unlock()
 	var free uint64
 	for _, s := range all {
-		free += s.bytes
+		free += s.Bytes
 	}
 	if free < size { // the key is not the obstacle
 		return outOfMemoryError(size, all)
 	}
 	largest := all[0]
 	return message.Errorf(message.OutOfMemory, "cannot allocate %s: a request with an idempotency key must fit in one company, and the largest free range is about %s, in company %s (nodes %s); request less, or send the request without the key",
-		message.SizeText(size), message.SizeText(largest.bytes), largest.id, rpc.NodeList(largest.nodes))
-}
-
-// emptiestCompany returns the company with the most estimated free space, at least size bytes. Ties go to the lowest ID. Companies
-// that recently had no majority come last.
-func (h *Heap) emptiestCompany(size uint64, except map[message.CompanyID]bool) (message.CompanyID, bool) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	now := time.Now()
-	best, found := message.CompanyID(0), false
-	better := func(c message.CompanyID, r spaceEstimate) bool {
-		b := h.freeSpace[best]
-		if avoided, other := now.Before(r.avoidUntil), now.Before(b.avoidUntil); avoided != other {
-			return other
-		}
-		return r.bytes > b.bytes
-	}
-	for id, end := message.CompanyID(1), message.CompanyID(len(h.directory().Companies)); id < end; id++ {
-		r, ok := h.freeSpace[id]
-		if !ok || except[id] || r.bytes < size {
-			continue
-		}
-		if !found || better(id, r) {
-			best, found = id, true
-		}
-	}
-	return best, found
+		message.SizeText(size), message.SizeText(largest.Bytes), largest.ID, rpc.NodeList(largest.Nodes))
 }
 
 // sendAllocation is do for a request that other companies could serve, so a company without a leader gets only a part of the
@@ -172,9 +142,7 @@ func (h *Heap) sendAllocation(ctx context.Context, c message.CompanyID, m *messa
 	if code := message.CodeOf(got.err); !pinned && !got.sent && (code == message.Unavailable || code == message.Timeout && ctx.Err() == nil) {
 		h.releaseSeq(c, m, false)
 		h.mu.Lock()
-		r := h.freeSpace[c]
-		r.avoidUntil = time.Now().Add(avoidFor)
-		h.freeSpace[c] = r
+		h.freeSpace.Avoid(c, time.Now())
 		h.mu.Unlock()
 		return nil, rpc.Definite(got.err)
 	}
@@ -207,39 +175,9 @@ func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, o
 		return message.Allocation{}, err
 	}
 	h.noteAllocated(c, size)
+	h.noteReply(ctx, c, answer, 0)
 	x := message.Allocation{Address: answer.Address, Size: size, State: message.Allocated, Blocks: h.withNodes(answer.Blocks), Acks: o.Acks}
 	return names.Finish(ctx, h.NameClient, x, o.Name, answer)
-}
-
-func (h *Heap) setFreeSpace(c message.CompanyID, bytes uint64) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	r := h.freeSpace[c]
-	r.bytes = bytes
-	h.freeSpace[c] = r
-}
-
-// noteAllocated lowers the estimate of a company's free space.
-func (h *Heap) noteAllocated(c message.CompanyID, size uint64) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	r := h.freeSpace[c]
-	r.bytes -= min(r.bytes, max(size, message.Alignment))
-	h.freeSpace[c] = r
-}
-
-// refreshFreeSpace replaces the estimates of free space with the numbers that the companies' leaders report.
-func (h *Heap) refreshFreeSpace(ctx context.Context) error {
-	companies, err := h.Companies(ctx)
-	if err != nil {
-		return err
-	}
-	for _, c := range companies {
-		if c.ID != 0 && c.Leader != nil {
-			h.setFreeSpace(c.ID, c.Room)
-		}
-	}
-	return nil
 }
 
 // mallocSpanning runs a two-phase commit with RESERVE, COMMIT and CONFIRM (package message, section 5). again reports that
@@ -366,13 +304,4 @@ func (h *Heap) Free(ctx context.Context, a message.Addr) error {
 	}
 	h.noteFreed(c, size)
 	return nil
-}
-
-// noteFreed raises the estimate of a company's free space.
-func (h *Heap) noteFreed(c message.CompanyID, size uint64) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	r := h.freeSpace[c]
-	r.bytes = min(r.bytes+size, h.directory().Companies[c].Capacity)
-	h.freeSpace[c] = r
 }

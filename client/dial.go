@@ -155,7 +155,7 @@ func Connect(d *message.Directory, home message.NodeID, states func(context.Cont
 
 func connect(t *transport.Transport, d *message.Directory, home message.NodeID, control *Control, states func(context.Context) ([]Node, error), faults func(context.Context) ([]Fault, error), o Options) (*Conn, error) {
 	w := &connCarrier{Transport: t, home: home}
-	h, err := New(Config{Carrier: w, Home: home, HomeFirst: len(d.Settings.Topology) > 0, Directory: d, States: states, Faults: faults, Chronicle: o.Chronicle, Confirm: o.Confirm, Uptime: o.Uptime})
+	h, err := New(Config{Carrier: w, Home: home, HomeFirst: len(d.Settings.Topology) > 0, Directory: d, States: states, Faults: faults, Chronicle: o.Chronicle, Confirm: o.Confirm, Spread: o.Spread, Uptime: o.Uptime})
 	if err != nil {
 		_ = t.Close()
 		return nil, err

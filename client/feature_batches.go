@@ -35,9 +35,13 @@ func (c caller) WriteAt(ctx context.Context, p []byte, a message.Addr) error {
 }
 
 func (c caller) Roomiest(size uint64, except map[message.CompanyID]bool) (message.CompanyID, bool) {
-	return c.h.emptiestCompany(size, except)
+	return c.h.chooseCompany(size, except)
 }
 
 func (c caller) Allocate(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
-	return c.h.sendAllocation(ctx, company, m)
+	a, err := c.h.sendAllocation(ctx, company, m)
+	if err == nil {
+		c.h.noteReply(ctx, company, a, a.Size)
+	}
+	return a, err
 }

@@ -201,9 +201,9 @@ func (f ForNodes) ReleaseParts(ctx context.Context, home message.CompanyID, a me
 	return err
 }
 
-// Roomiest returns the company with the most estimated free space, or false if none has size bytes.
+// Roomiest returns the company in which to allocate next, or false if none seems to have size bytes.
 func (f ForNodes) Roomiest(size uint64) (message.CompanyID, bool) {
-	return f.h.emptiestCompany(size, nil)
+	return f.h.chooseCompany(size, nil)
 }
 
 // SetFreeSpace sets the estimate of a company's free space.

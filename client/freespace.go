@@ -1,59 +1,93 @@
 package client
 
 import (
-	"cmp"
+	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/packing"
 	"dmalloc/message"
 )
 
-// space is the free space that one allocation could get in a company.
-type space struct {
-	id         message.CompanyID
-	bytes      uint64
-	capacity   uint64
-	nodes      []message.NodeID
-	leaderless bool // it recently had no leader, so its free space is unknown
-	diskAlarm  string
+// chooseCompany returns the company in which to allocate size bytes, or false if none seems to have the space.
+func (h *Heap) chooseCompany(size uint64, except map[message.CompanyID]bool) (message.CompanyID, bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.freeSpace.Choose(size, except, time.Now())
 }
 
-// spaces returns the estimated free space of every company, largest first. The caller holds h.mu.
-func (h *Heap) spaces() []space {
-	var all []space
-	now := time.Now()
-	d := h.directory()
-	for id := message.CompanyID(1); int(id) < len(d.Companies); id++ {
-		r := h.freeSpace[id]
-		all = append(all, space{id, r.bytes, d.Companies[id].Capacity, d.Companies[id].OwnerNodes(), now.Before(r.avoidUntil), d.DiskAlarm(id)})
+// spaces returns the estimated free space of every company, largest first.
+func (h *Heap) spaces() []packing.Space {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.freeSpace.Spaces(time.Now())
+}
+
+func (h *Heap) setFreeSpace(c message.CompanyID, bytes uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.freeSpace.Set(c, bytes)
+}
+
+// noteAllocated lowers the estimate of a company's free space.
+func (h *Heap) noteAllocated(c message.CompanyID, size uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.freeSpace.Took(c, size)
+}
+
+// noteReply takes in what a company of a packed cluster adds to its reply to an allocation. pending is the size that the caller
+// has yet to pass to noteAllocated.
+func (h *Heap) noteReply(ctx context.Context, c message.CompanyID, reply *message.Message, pending uint64) {
+	if reply.Length == 0 {
+		return
 	}
-	sortSpaces(all)
-	return all
+	h.mu.Lock()
+	h.freeSpace.Report(c, reply.Length+pending)
+	h.mu.Unlock()
+	if reply.Epoch > h.directory().Epoch { // more companies are in use now
+		h.refresh(ctx)
+	}
 }
 
-// sortSpaces puts the companies with the most free space first.
-func sortSpaces(all []space) {
-	slices.SortStableFunc(all, func(a, b space) int { return cmp.Compare(b.bytes, a.bytes) })
+// noteFreed raises the estimate of a company's free space.
+func (h *Heap) noteFreed(c message.CompanyID, size uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.freeSpace.Gave(c, size)
+}
+
+// refreshFreeSpace replaces the estimates of free space with the numbers that the companies' leaders report.
+func (h *Heap) refreshFreeSpace(ctx context.Context) error {
+	companies, err := h.Companies(ctx)
+	if err != nil {
+		return err
+	}
+	for _, c := range companies {
+		if c.ID != 0 && c.Leader != nil {
+			h.setFreeSpace(c.ID, c.Room)
+		}
+	}
+	return nil
 }
 
 // outOfMemoryError returns the error for an allocation that does not fit. It reports the free space and how to get more.
-func outOfMemoryError(size uint64, all []space) error {
+func outOfMemoryError(size uint64, all []packing.Space) error {
 	var sum uint64
-	var largest space
+	var largest packing.Space
 	var leaderless []string
 	for _, s := range all {
-		if s.diskAlarm != "" {
-			return message.Errorf(message.OutOfMemory, "cannot allocate %s: %s", message.SizeText(size), s.diskAlarm)
+		if s.DiskAlarm != "" {
+			return message.Errorf(message.OutOfMemory, "cannot allocate %s: %s", message.SizeText(size), s.DiskAlarm)
 		}
-		if s.leaderless {
-			leaderless = append(leaderless, s.id.String())
+		if s.Leaderless {
+			leaderless = append(leaderless, s.ID.String())
 			continue
 		}
-		sum += s.bytes
-		if s.bytes > largest.bytes {
+		sum += s.Bytes
+		if s.Bytes > largest.Bytes {
 			largest = s
 		}
 	}
@@ -62,7 +96,7 @@ func outOfMemoryError(size uint64, all []space) error {
 		text += ": every company is full"
 	} else {
 		text += fmt.Sprintf(": only %s is free; the largest free range is %s in company %s (nodes %s)",
-			message.RoughSize(sum), message.RoughSize(largest.bytes), largest.id, rpc.NodeList(largest.nodes))
+			message.RoughSize(sum), message.RoughSize(largest.Bytes), largest.ID, rpc.NodeList(largest.Nodes))
 	}
 	if len(leaderless) > 0 {
 		text += "; skipped for lack of a leader: company " + strings.Join(leaderless, ", company ")

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/core/packing"
 	"dmalloc/message"
 )
 
@@ -45,9 +46,9 @@ func TestOutOfMemoryReportsFreeSpace(t *testing.T) {
 }
 
 func TestOutOfMemoryNamesSkippedCompanies(t *testing.T) {
-	all := []space{{1, 1 << 20, 1 << 20, []message.NodeID{0, 1, 2}, false, ""}, {2, 1 << 20, 1 << 20, []message.NodeID{1, 2, 3}, true, ""}}
+	all := []packing.Space{{ID: 1, Bytes: 1 << 20, Nodes: []message.NodeID{0, 1, 2}}, {ID: 2, Bytes: 1 << 20, Nodes: []message.NodeID{1, 2, 3}, Leaderless: true}}
 	for i := range 6 {
-		all = append(all, space{message.CompanyID(3 + i), 4096, 1 << 20, []message.NodeID{4}, false, ""})
+		all = append(all, packing.Space{ID: message.CompanyID(3 + i), Bytes: 4096, Nodes: []message.NodeID{4}})
 	}
 	err := outOfMemoryError(2<<20, all)
 	s := err.Error()
@@ -58,12 +59,13 @@ func TestOutOfMemoryNamesSkippedCompanies(t *testing.T) {
 		}
 	}
 	const rounded = "only 1706 MiB is free; the largest free range is 1706 MiB in"
-	if err := outOfMemoryError(100<<30, []space{{id: 1, bytes: 1747488 << 10}}); !strings.Contains(err.Error(), rounded) {
+	if err := outOfMemoryError(100<<30, []packing.Space{{ID: 1, Bytes: 1747488 << 10}}); !strings.Contains(err.Error(), rounded) {
 		t.Errorf("%v; want %q", err, rounded)
 	}
-	h := &Heap{freeSpace: map[message.CompanyID]spaceEstimate{1: {bytes: 5}, 2: {bytes: 7, avoidUntil: time.Now().Add(time.Hour)}}}
-	h.dir.Store(&message.Directory{Companies: make([]message.Company, 3)})
-	if s := h.spaces(); len(s) != 2 || s[0].id != 2 || !s[0].leaderless || s[1].leaderless {
+	h := &Heap{}
+	h.freeSpace.Learn(&message.Directory{Companies: []message.Company{{}, {Capacity: 5}, {Capacity: 7}}})
+	h.freeSpace.Avoid(2, time.Now().Add(time.Hour))
+	if s := h.spaces(); len(s) != 2 || s[0].ID != 2 || !s[0].Leaderless || s[1].Leaderless {
 		t.Errorf("%+v", s)
 	}
 }

@@ -27,6 +27,7 @@ import (
 	"dmalloc/client/snapshots"
 	"dmalloc/client/tables"
 	"dmalloc/client/transfer"
+	"dmalloc/internal/core/packing"
 	"dmalloc/internal/core/span"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
@@ -69,6 +70,9 @@ type Config struct {
 	// which is safe while the machines' clocks run at nearly the same speed. Pages that a client has leased depend on the clocks
 	// either way.
 	Confirm bool
+	// Spread spreads this client's allocations and new tables over all companies, even in a cluster that fills them one after
+	// another. It is for tests and benchmarks that must cross companies.
+	Spread bool
 	// Attempt is how long an owner may be silent before the next one is asked as well; 0 means 120 ms. An owner with a long
 	// measured round-trip time gets longer.
 	Attempt time.Duration
@@ -143,7 +147,7 @@ type Heap struct {
 	watches *keywatch.Hub // shared with derived Heaps
 
 	mu        sync.Mutex // guards what follows
-	freeSpace map[message.CompanyID]spaceEstimate
+	freeSpace packing.Estimates
 	spans     span.Lists // the cached block lists of allocations that span companies
 	notice    func(string)
 
@@ -163,15 +167,9 @@ type Heap struct {
 	requests *sync.Pool
 }
 
-// spaceEstimate is the client's estimate of a company's free space.
-type spaceEstimate struct {
-	bytes      uint64
-	avoidUntil time.Time // it had no majority, so it is tried last until then
-}
-
 // New returns a Heap for a Config. It sends nothing.
 func New(cfg Config) (*Heap, error) {
-	h := &Heap{cfg: cfg.WithDefaults(), latency: &latencies{}, leaders: &rpc.LeaderCache{}, freeSpace: map[message.CompanyID]spaceEstimate{}, requests: newRequestPool()}
+	h := &Heap{cfg: cfg.WithDefaults(), latency: &latencies{}, leaders: &rpc.LeaderCache{}, requests: newRequestPool()}
 	if _, err := rand.Read(h.id[:]); err != nil {
 		return nil, fmt.Errorf("generate a client ID: %w", err)
 	}
@@ -264,12 +262,16 @@ func (h *Heap) setDirectory(d *message.Directory) {
 	if d == nil {
 		return
 	}
+	if h.cfg.Spread && d.Settings.Packed {
+		d = new(*d)
+		d.Settings.Packed = false
+	}
 	h.mu.Lock()
 	known := h.directory()
 	newer := known == nil || d.Epoch >= known.Epoch
 	if newer {
 		h.dir.Store(d)
-		h.initFreeSpace(d)
+		h.freeSpace.Learn(d)
 	}
 	h.mu.Unlock()
 	if h.parent != nil { // so that its next request sees what this one has changed
@@ -279,20 +281,6 @@ func (h *Heap) setDirectory(d *message.Directory) {
 	registers.Learn(h.RegisterClient, d.Registers)
 	if newer {
 		h.cfg.Carrier.SetDirectory(d)
-	}
-}
-
-// initFreeSpace assumes that each new company is empty. The company's first refusal corrects the estimate.
-func (h *Heap) initFreeSpace(d *message.Directory) {
-	for _, c := range d.Companies {
-		if _, ok := h.freeSpace[c.ID]; !ok && c.ID != 0 {
-			h.freeSpace[c.ID] = spaceEstimate{bytes: c.Capacity}
-			if h.seqs.Pinned {
-				// A retried MALLOC must reach the same company, whatever this process has cached and however capacities change as
-				// nodes come and go. With equal estimates, companies are tried in ID order, and each remembers its reply.
-				h.freeSpace[c.ID] = spaceEstimate{bytes: message.WindowSize}
-			}
-		}
 	}
 }
 

@@ -47,7 +47,7 @@ func (h *Heap) IdempotentAttempt(id message.ClientID, a Attempt) *Heap {
 func (h *Heap) derive(id message.ClientID, repeatable bool) *Heap {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	k := &Heap{cfg: h.cfg, id: id, parent: h.unkeyed(), leaders: h.leaders, freeSpace: map[message.CompanyID]spaceEstimate{},
+	k := &Heap{cfg: h.cfg, id: id, parent: h.unkeyed(), leaders: h.leaders,
 		notice: h.notice, latency: h.latency, leases: h.leases, prealloc: h.prealloc, background: h.background, requests: h.requests, attempt: h.attempt}
 	k.keys.ShareRoutes(&h.keys)
 	k.bind(h)
@@ -55,8 +55,8 @@ func (h *Heap) derive(id message.ClientID, repeatable bool) *Heap {
 	k.dir.Store(d)
 	k.trace.Store(h.trace.Load())
 	k.seqs.Reset()
-	k.seqs.Pinned = repeatable
-	k.initFreeSpace(d)
+	k.seqs.Pinned, k.freeSpace.Repeatable = repeatable, repeatable
+	k.freeSpace.Learn(d)
 	return k
 }
 

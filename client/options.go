@@ -18,6 +18,7 @@ type Options struct {
 	// because the launcher's certificate already identifies it.
 	Launcher bool
 	Confirm  bool // a majority confirms each read: Config.Confirm
+	Spread   bool // new data goes to all companies: Config.Spread
 	// Chronicle is Config.Chronicle for Connect. Only the launcher sets it: DialWith asks the launcher by itself.
 	Chronicle func(ctx context.Context, after uint64, wait time.Duration) ([]LauncherEvent, error)
 	// Token is a token without scopes, for a cluster that has a token file and no certificates. The cluster's own Unix user

@@ -479,7 +479,7 @@ func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
 		return 0, err
 	}
 	for tried := map[message.CompanyID]bool{}; ; {
-		c, ok := tx.h.emptiestCompany(size, tried)
+		c, ok := tx.h.chooseCompany(size, tried)
 		if !ok {
 			return 0, message.Errorf(message.OutOfMemory, "cannot allocate %s: an allocation in a transaction must fit in one company, and none has that much free space; allocate before the transaction, or request less", message.SizeText(size))
 		}
@@ -499,6 +499,7 @@ func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
 		if err != nil {
 			return 0, err
 		}
+		tx.h.noteReply(ctx, c, a, 0)
 		tx.add(message.Item{Kind: message.TakeBlock, Of: m.Txn, Size: size}, a.Address)
 		return a.Address, nil
 	}

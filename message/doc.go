@@ -419,7 +419,9 @@
 //
 //	 3  TEST         data, value, size             the same. With size 1, length is 1 if the node is shutting down
 //	 4  MALLOC       company, size, length         address, size, blocks. OutOfMemory: value is the largest size that
-//	                                               fits. Length: section 16
+//	                                               fits. Length: section 16. With the setting "packed", a successful
+//	                                               reply has hints, as do those to RESERVE and to a BATCH of MALLOC: length
+//	                                               is the free space, and epoch that of the last WIDEN or a later one
 //	 5  FREE         company, address              size. If it spans companies: txn and blocks, see section 5.
 //	                                               Data, from format 7: the name that the allocation must have
 //	 6  WRITE        company, address, size, data  address, size. Size is the length of data: 1 byte to 1 MiB

@@ -25,6 +25,7 @@ func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 		if a.Status == message.OutOfMemory && m.Op.Spec().Target == message.ToCompany {
 			n.resources.ExplainRefusal(a)
 		}
+		n.packer.Answered(m, a)
 		took := time.Since(n.started) - begin
 		n.stats.Observe(m.Op, a.Status, took)
 		n.audit.Answered(m, a.Status, took)

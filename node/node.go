@@ -33,6 +33,7 @@ import (
 	"dmalloc/internal/server/member"
 	"dmalloc/internal/server/naming"
 	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/packer"
 	"dmalloc/internal/server/pagetable"
 	"dmalloc/internal/server/quorum"
 	"dmalloc/internal/server/raftstate"
@@ -44,6 +45,7 @@ import (
 	"dmalloc/internal/server/stats"
 	"dmalloc/internal/server/statuswatch"
 	"dmalloc/internal/server/web"
+	"dmalloc/internal/sys/cgroup"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/internal/transport"
 	"dmalloc/internal/transport/auth"
@@ -99,6 +101,8 @@ type Config struct {
 	Uptime func() time.Duration
 	// DiskSpace returns the free and the total bytes of the disk that holds Dir. nil means those of the file system.
 	DiskSpace func() (free, total uint64)
+	// ReadCPU reads the times of the processors. With nil, load never puts more companies to use.
+	ReadCPU func() cgroup.CPU
 }
 
 // Node is one running node.
@@ -138,6 +142,7 @@ type Node struct {
 	statusWatch *statuswatch.Server
 	recorder    *recorder.Recorder
 	resources   *resources.Service
+	packer      *packer.Service
 	raftState   *raftstate.Server
 
 	directory       atomic.Pointer[message.Directory]

@@ -9,6 +9,7 @@ import (
 	"dmalloc/internal/server/job/dispatch"
 	"dmalloc/internal/server/keyviews"
 	"dmalloc/internal/server/naming"
+	"dmalloc/internal/server/packer"
 	"dmalloc/internal/server/pagers"
 	"dmalloc/internal/server/raftstate"
 	"dmalloc/internal/server/rebalance"
@@ -46,6 +47,7 @@ func (n *Node) openServices() (err error) {
 		Memory: n.cfg.Memory, DiskSpace: n.cfg.DiskSpace, SyncDelay: func() time.Duration { _, slow := n.disk.State(); return slow },
 		Admitted: n.startRecorded, Down: n.dead, Refresh: n.refreshDirectory, Fail: n.fail,
 	})
+	n.packer = packer.New(host{n}, n.cfg.ReadCPU)
 	n.raftState = raftstate.New(host{n}, raftstate.Config{
 		Dir: n.cfg.Dir, Now: n.now, Election: n.cfg.Settings.ElectionTimeout(), Operations: n.table.Log,
 	})
@@ -72,6 +74,7 @@ func (n *Node) openServices() (err error) {
 		n.raftState.Service(),
 		service.Service{Name: "recorder", Handlers: map[message.Op]service.Handler{message.TRACE: n.recorder.Handle}, Tick: n.recorder.Expire},
 		n.resources.Service(),
+		n.packer.Service(),
 		n.newDiscovery().Service(),
 		commands,
 		faults,

@@ -87,7 +87,11 @@ func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]messag
 	return addresses, p.RunWith(ctx, b, func() {
 		for pending := range slices.Chunk(batch.All(len(sizes)), message.MaxElements) {
 			for tried := map[message.CompanyID]bool{}; len(pending) > 0; tried[company] = true {
-				if company, err = nextCompany(ctx, b, tried); err != nil {
+				var size uint64
+				for _, i := range pending {
+					size += min(sizes[i], maxBatchedSize)
+				}
+				if company, err = nextCompany(ctx, b, size, tried); err != nil {
 					for _, i := range pending {
 						p.Errors[i] = err
 					}
@@ -102,12 +106,15 @@ func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]messag
 	})
 }
 
-// nextCompany returns the company in which to allocate next, or 0 if all have been tried. Every attempt of a keyed batch tries the
-// same companies in the same order, even if the cluster has grown meanwhile.
-func nextCompany(ctx context.Context, b Backend, tried map[message.CompanyID]bool) (message.CompanyID, error) {
+// nextCompany returns the company in which to allocate size bytes, or 0 if all have been tried. Every attempt of a keyed batch tries
+// the same companies in the same order, even if the cluster has grown meanwhile.
+func nextCompany(ctx context.Context, b Backend, size uint64, tried map[message.CompanyID]bool) (message.CompanyID, error) {
 	switch {
 	case b.Key() == nil:
-		company, _ := b.Roomiest(1, tried)
+		company, ok := b.Roomiest(size, tried)
+		if !ok { // each company takes what it can
+			company, _ = b.Roomiest(1, tried)
+		}
 		return company, nil
 	case len(tried) == 0:
 		return 1, nil

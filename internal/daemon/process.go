@@ -123,6 +123,7 @@ func (p Process) nodeConfig(c cluster.NodeConfig, at ports, own *certs.Config, g
 		Listener: at.messages, HTTP: at.http, Control: c.Control,
 		Certs: own, Tokens: c.Tokens, Guard: guard, Origins: c.Origins, PublicURLs: c.PublicURLs, Pagers: c.Pagers, Debug: c.Debug,
 		Version: p.Version, Log: p.Log, Journal: p.Journal, SetGCLimits: collectWithin, AlignTimers: true,
+		ReadCPU: func() cgroup.CPU { return cgroup.ReadCPU(os.DirFS("/"), uint64(os.Getpid())) },
 	}
 }
 

@@ -7,6 +7,9 @@
 //	PACKING1  Every set of owners has a company in use, so packing leaves no node without work.
 //	PACKING2  Packing is only a preference. A company that is not in use serves every request, and takes data that does not fit
 //	    elsewhere.
+//	PACKING3  Load puts no further company to use while the owners share processors that are all busy.
+//
+// [InUse] is the policy, [Estimates] applies it to one client's allocations, and [Load] decides when to use more companies.
 //
 // Next: package balance, which moves the slots of tables between companies.
 package packing

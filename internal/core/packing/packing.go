@@ -10,29 +10,38 @@ import (
 // companies with the same owners. In a cluster that is not packed, it returns all companies. It never includes the directory.
 func InUse(d *message.Directory) []message.CompanyID {
 	var ids []message.CompanyID
-	for id, rank := range ranks(d) {
-		if id > 0 && rank <= d.Widened {
+	var taken [message.MaxCompany + 1]int // by set of owners
+	for id, set := range ownerSets(d) {
+		if taken[set]++; id > 0 && (!d.Settings.Packed || taken[set] <= d.Widened+1) {
 			ids = append(ids, message.CompanyID(id))
 		}
 	}
 	return ids
 }
 
-// ranks returns, for each company, how many companies with lower IDs it is packed with.
-func ranks(d *message.Directory) []int {
-	ranks := make([]int, len(d.Companies))
-	if !d.Settings.Packed {
-		return ranks
+// HasSpare reports whether WIDEN would put another company with the same owners as id to use.
+func HasSpare(d *message.Directory, id message.CompanyID) bool {
+	if !d.Settings.Packed || id == 0 || d.Company(id) == nil {
+		return false
 	}
-	for id := 2; id < len(d.Companies); id++ {
-		for before := id - 1; before > 0; before-- {
-			if SameOwners(&d.Companies[id], &d.Companies[before]) {
-				ranks[id] = ranks[before] + 1
-				break
-			}
+	same := 0
+	for i := 1; i < len(d.Companies); i++ {
+		if SameOwners(&d.Companies[i], d.Company(id)) {
+			same++
 		}
 	}
-	return ranks
+	return same > d.Widened+1
+}
+
+// ownerSets returns, for each company, the first company with the same owners. The directory is in a set of its own.
+func ownerSets(d *message.Directory) []message.CompanyID {
+	sets := make([]message.CompanyID, len(d.Companies))
+	for id := 1; id < len(d.Companies); id++ {
+		for sets[id] = 1; !SameOwners(&d.Companies[id], &d.Companies[sets[id]]); {
+			sets[id]++
+		}
+	}
+	return sets
 }
 
 // SameOwners reports whether two companies have their voting replicas on the same nodes. Learners do not count, so the answer

@@ -216,6 +216,9 @@ func (s *Allocator) requestRun(ctx context.Context, ask run.Ask) {
 		case a.Status == message.Done:
 			given = &run.Given{Company: c, Number: a.RunReply().Run, End: a.RunReply().End, Pieces: a.Blocks}
 			s.runs.Add(1)
+			if r := s.host.Replica(c); r != nil && s.host.Directory().Settings.Packed { // so that the next run leaves headroom
+				s.host.Heap().SetFreeSpace(c, r.Status().Room)
+			}
 		case a.Status == message.OutOfMemory:
 			s.host.Heap().SetFreeSpace(c, a.AllocReply().Largest)
 			full = true

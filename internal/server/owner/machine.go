@@ -111,6 +111,7 @@ type machine struct {
 	snapshotPending atomic.Bool     // a snapshot was requested and has not finished
 	lastSnapshotEnd atomic.Int64    // when the last requested snapshot finished, in Unix nanoseconds
 	changes         atomic.Uint64   // messages applied since the process started
+	applying        atomic.Int64    // nanoseconds spent in Update
 	configVersion   atomic.Uint64   // counts gaps in the applied indexes, each of which may be a membership change
 	recent          recentSizes     // under mu
 	log             retention       // under mu
@@ -229,6 +230,7 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 	c.batches.Done()
 	c.notifyApplied()
 	c.compactIfDue()
+	c.applying.Add(int64(time.Since(now)))
 	return entries, nil
 }
 

@@ -426,6 +426,9 @@ func (r *Replica) Leader() (node message.NodeID, term uint64, known bool) {
 // Leads reports whether this replica believes that it is the leader.
 func (r *Replica) Leads() bool { return r.lead.Load().mine }
 
+// Applying returns the total time that this replica has spent applying entries.
+func (r *Replica) Applying() time.Duration { return time.Duration(r.machine.applying.Load()) }
+
 // Status returns this owner's view of its company.
 func (r *Replica) Status() message.ReplicaStatus {
 	l := r.lead.Load()

@@ -23,6 +23,7 @@ type Operation struct {
 	options []testcluster.Option
 	skew    time.Duration // the largest difference between two clocks that it causes
 	fills   bool          // it fills the heap
+	packed  bool          // the cluster has three nodes, and fills its companies one after another
 }
 
 // Operations lists the columns of the matrix.
@@ -55,6 +56,9 @@ func Operations() []Operation {
 		{Name: "change of memory", perform: changeMemory},
 		{Name: "another cluster", perform: outage(anotherCluster)},
 		{Name: "trace", perform: outage(traceKill)},
+		{Name: "full packed heap", perform: fullHeap, fills: true, packed: true},
+		{Name: "widen a packed heap", perform: func(r *run) { widen(r); outage(kill)(r) }, packed: true},
+		{Name: "node add and remove in a packed heap", perform: addAndRemove, packed: true},
 	}
 }
 

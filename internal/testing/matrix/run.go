@@ -82,6 +82,9 @@ func Run(t *testing.T, cfg Config) Result {
 func (r *run) play(t *testing.T) {
 	op := r.cfg.Operation
 	nodes := max(op.nodes, []int{3, 3, 5}[r.dice.IntN(3)])
+	if op.packed {
+		nodes, op.options = 3, append(op.options, testcluster.Packed)
+	}
 	r.ctx = t.Context()
 	r.Cluster = testcluster.Start(t, testcluster.Config{Nodes: nodes, HTTP: true, Options: append([]testcluster.Option{testcluster.Companies(companies)}, op.options...)})
 	r.admin = r.Dial(0)

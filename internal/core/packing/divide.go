@@ -1,0 +1,91 @@
+package packing
+
+import (
+	"cmp"
+	"slices"
+
+	"dmalloc/message"
+)
+
+// The keys of a table belong to fixed companies, so one full company breaks every table. Allocations therefore leave headroom.
+// Headroom is only a preference: an allocation that needs it gets it.
+const (
+	MinHeadroom    = 32 // an allocation is divided rather than leave a company less than 1/32 of its capacity
+	wantedHeadroom = 8  // once divided, it takes enough companies to leave each 1/8
+)
+
+// Space is the free space that one allocation could get in a company.
+type Space struct {
+	ID         message.CompanyID
+	Bytes      uint64
+	Capacity   uint64
+	Nodes      []message.NodeID
+	Leaderless bool // it recently had no leader, so its free space is unknown
+	DiskAlarm  string
+}
+
+// Sort puts the companies with the most free space first.
+func Sort(all []Space) {
+	slices.SortStableFunc(all, func(a, b Space) int { return cmp.Compare(b.Bytes, a.Bytes) })
+}
+
+// ShouldDivide reports whether size would nearly fill the emptiest of the sorted spaces, and dividing it avoids that.
+func ShouldDivide(size uint64, spaces []Space) bool {
+	return len(spaces) > 1 && !keepsHeadroom(size, spaces[:1], MinHeadroom) && fewestKeeping(size, spaces, MinHeadroom) > 0
+}
+
+// Divide divides size into blocks. It takes as few of the sorted spaces as leave headroom, and all of them if that is impossible.
+// It returns nil if size does not fit.
+func Divide(size uint64, spaces []Space) []message.Block {
+	for _, fraction := range []uint64{wantedHeadroom, MinHeadroom} {
+		if n := fewestKeeping(size, spaces, fraction); n > 0 {
+			return levelBlocks(size, spaces[:n])
+		}
+	}
+	return levelBlocks(size, spaces)
+}
+
+// fewestKeeping returns how many of the first spaces it takes to hold size and keep 1/fraction of each free; 0 if all are too few.
+func fewestKeeping(size uint64, spaces []Space, fraction uint64) int {
+	for n := 1; n <= len(spaces); n++ {
+		if keepsHeadroom(size, spaces[:n], fraction) {
+			return n
+		}
+	}
+	return 0
+}
+
+func keepsHeadroom(size uint64, spaces []Space, fraction uint64) bool {
+	blocks := levelBlocks(size, spaces)
+	for i, b := range blocks {
+		if s := spaces[i]; s.Bytes-b.Size < s.Capacity/fraction {
+			return false
+		}
+	}
+	return blocks != nil
+}
+
+// levelBlocks takes size from the spaces, which are sorted with the largest first, so that those it uses are left with equal free
+// space, to within a page. Only the last block may end inside a page. It returns nil if size does not fit.
+func levelBlocks(size uint64, spaces []Space) []message.Block {
+	pages := func(i int) uint64 { return spaces[i].Bytes / message.PageSize }
+	need := size/message.PageSize + min(size%message.PageSize, 1)
+	n, sum := 0, uint64(0)
+	for ; n < len(spaces) && (n == 0 || sum < need || (sum-need)/uint64(n) < pages(n)); n++ {
+		sum += pages(n)
+	}
+	if n == 0 || sum < need {
+		return nil
+	}
+	keep, extra := (sum-need)/uint64(n), (sum-need)%uint64(n)
+	var blocks []message.Block
+	for i := 0; i < n && size > 0; i++ {
+		take := pages(i) - keep
+		if uint64(n-i) <= extra { // the last ones keep a page more
+			take--
+		}
+		b := message.Block{Size: min(size, take*message.PageSize), Company: spaces[i].ID}
+		blocks, size = append(blocks, b), size-b.Size
+	}
+	return blocks
+}

@@ -1,0 +1,142 @@
+package packing
+
+import (
+	"time"
+
+	"dmalloc/message"
+)
+
+const (
+	// packedHeadroom makes allocations leave a company before it is three quarters full, which is where package balance begins to
+	// move its tables away.
+	packedHeadroom = 4
+	// avoidFor is how long a company is tried last after it had no majority.
+	avoidFor = 3 * time.Second
+)
+
+// Estimates is what one client believes about the free space of the companies. It is ready for use after Learn.
+type Estimates struct {
+	// Repeatable is for a request with an idempotency key, and must be set before Learn. A retry must reach the same company,
+	// whatever this process has cached and however capacities change as nodes come and go. So all companies start with the same
+	// estimate and are tried in ID order, and each remembers its reply.
+	Repeatable bool
+
+	d         *message.Directory
+	companies map[message.CompanyID]estimate
+	sets      []message.CompanyID // caches ownerSets(d)
+}
+
+type estimate struct {
+	bytes uint64
+	// others is the part of bytes that other clients and tables had taken at the last report. It only steers packing: they may have
+	// freed it since, so it must not rule the company out.
+	others     uint64
+	avoidUntil time.Time
+}
+
+// Learn adopts a directory. It assumes that each new company is empty; the company's replies correct that.
+func (e *Estimates) Learn(d *message.Directory) {
+	if e.companies == nil {
+		e.companies = map[message.CompanyID]estimate{}
+	}
+	e.d, e.sets = d, nil
+	for i := 1; i < len(d.Companies); i++ {
+		id, bytes := message.CompanyID(i), d.Companies[i].Capacity
+		if e.Repeatable {
+			bytes = message.WindowSize
+		}
+		if _, known := e.companies[id]; !known {
+			e.companies[id] = estimate{bytes: bytes}
+		}
+	}
+}
+
+// Choose returns the company in which to allocate size bytes, other than those in except. In a packed cluster, it prefers those
+// that are in use; one that is short of headroom yields its place to the next with the same owners. Otherwise it takes the company
+// with the most free space. Companies that recently had no majority come last. It returns false if none seems to have the space.
+func (e *Estimates) Choose(size uint64, except map[message.CompanyID]bool, now time.Time) (message.CompanyID, bool) {
+	if e.d.Settings.Packed && !e.Repeatable {
+		if e.sets == nil {
+			e.sets = ownerSets(e.d)
+		}
+		var taken [message.MaxCompany + 1]int // by set of owners
+		if id, ok := e.emptiest(size, except, now, func(id message.CompanyID, x estimate) bool {
+			if now.Before(x.avoidUntil) || x.bytes-size < x.others+e.d.Companies[id].Capacity/packedHeadroom {
+				return false
+			}
+			taken[e.sets[id]]++
+			return taken[e.sets[id]] <= e.d.Widened+1
+		}); ok {
+			return id, true
+		}
+	}
+	return e.emptiest(size, except, now, func(message.CompanyID, estimate) bool { return true }) // PACKING2
+}
+
+// emptiest offers the companies that have size bytes to accept, in ID order, and returns the accepted one with the most free space.
+// Ties go to the lowest ID.
+func (e *Estimates) emptiest(size uint64, except map[message.CompanyID]bool, now time.Time, accept func(message.CompanyID, estimate) bool) (message.CompanyID, bool) {
+	var best message.CompanyID
+	var most uint64
+	var bestAvoided bool
+	for id := message.CompanyID(1); int(id) < len(e.d.Companies); id++ {
+		x := e.companies[id]
+		if except[id] || x.bytes < size || !accept(id, x) {
+			continue
+		}
+		if avoided := now.Before(x.avoidUntil); best == 0 || bestAvoided && !avoided || avoided == bestAvoided && x.bytes > most {
+			best, most, bestAvoided = id, x.bytes, avoided
+		}
+	}
+	return best, best != 0
+}
+
+// Spaces returns the free space of every company, largest first.
+func (e *Estimates) Spaces(now time.Time) []Space {
+	var all []Space
+	for id := message.CompanyID(1); int(id) < len(e.d.Companies); id++ {
+		x, c := e.companies[id], &e.d.Companies[id]
+		all = append(all, Space{id, x.bytes, c.Capacity, c.OwnerNodes(), now.Before(x.avoidUntil), e.d.DiskAlarm(id)})
+	}
+	Sort(all)
+	return all
+}
+
+// Set replaces the estimate for a company.
+func (e *Estimates) Set(id message.CompanyID, bytes uint64) {
+	e.companies[id] = estimate{bytes: bytes, avoidUntil: e.companies[id].avoidUntil}
+}
+
+// Report records the free space that a company has added to a reply.
+func (e *Estimates) Report(id message.CompanyID, bytes uint64) {
+	if e.Repeatable {
+		return
+	}
+	x := e.companies[id]
+	x.bytes = max(x.bytes, bytes)
+	x.others = x.bytes - bytes
+	e.companies[id] = x
+}
+
+// Took records an allocation.
+func (e *Estimates) Took(id message.CompanyID, size uint64) {
+	x := e.companies[id]
+	x.bytes -= min(x.bytes, max(size, message.Alignment))
+	e.companies[id] = x
+}
+
+// Gave records that size bytes were freed.
+func (e *Estimates) Gave(id message.CompanyID, size uint64) {
+	x := e.companies[id]
+	bytes := min(x.bytes+size, e.d.Companies[id].Capacity)
+	x.others -= min(x.others, x.bytes+size-bytes) // what exceeds the capacity was allocated by another client
+	x.bytes = bytes
+	e.companies[id] = x
+}
+
+// Avoid records that a company has no majority.
+func (e *Estimates) Avoid(id message.CompanyID, now time.Time) {
+	x := e.companies[id]
+	x.avoidUntil = now.Add(avoidFor)
+	e.companies[id] = x
+}
