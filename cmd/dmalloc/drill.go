@@ -22,6 +22,7 @@ import (
 
 // dialer returns a function that creates more clients of heap's cluster, each with its own connections.
 func dialer(heap *client.Heap, own client.Options) repl.Dialer {
+	own.Spread = true // a drill must cross companies
 	return func(ctx context.Context, node message.NodeID) (drill.Heap, func(), error) {
 		d, err := heap.Directory(ctx)
 		if err != nil {

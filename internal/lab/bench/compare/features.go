@@ -32,7 +32,7 @@ func featureRows() []Row {
 			many(heap, peer.DocumentEditFar), many(heap, peer.DocumentEdit)),
 		row("snap-read", "opening a snapshot and reading 1 MiB, 1 in flight", "reading from the heap", Microseconds, newTask(heap, peer.ReadPast, 1<<20, 1, 1), newTask(heap, peer.ReadWritten, 1<<20, 1, 1)),
 		row("picture", "cluster state query of the web page and top", "status query", Microseconds, one(heap, peer.Picture), one(heap, peer.Status)),
-		row("companies", "durable 16 B writes, 256 in flight, one company per node", "one company", PerSecond, many(heap, "write"), many(peer.HeapOne, "write")),
+		row("companies", "durable 16 B writes, 256 in flight, one company per node", "one company", PerSecond, many(peer.HeapSpread, "write"), many(peer.HeapOne, "write")),
 		row("runs", "16 B malloc with 64 preallocated blocks (--runs), 1 in flight", "no preallocation", Microseconds, one(peer.HeapRuns, "malloc"), one(heap, "malloc")),
 		row("spill", "durable 4 KiB writes with --spill, 64 in flight", "pages in memory", PerSecond, newTask(peer.HeapSpill, "write", page, 8, 64), newTask(heap, "write", page, 8, 64)),
 		row("idle-etcd", "CPU use of an idle cluster", "etcd", Percent, one(heap, Idle), one(peer.Etcd, Idle)),

@@ -10,9 +10,9 @@ type section struct {
 var userSections = []section{
 	{"More comparisons with etcd",
 		"pages-etcd writes-etcd-one reads-etcd-one pairs-etcd-one pages-etcd-one name-etcd idle-etcd start-etcd",
-		`By default, a cluster has one company, and thus one Raft group, per node. etcd has a single Raft group, so
-the benchmarks whose names end in ` + "`-one`" + ` use a single company. The ` + "`companies`" + ` benchmark under
-[optional features](#optional-features) compares the two configurations directly.`},
+		`By default, three nodes have three companies (Raft groups), and fill one before they use the next. The benchmarks
+whose names end in ` + "`-one`" + ` use a cluster with a single company. The ` + "`companies`" + ` benchmark under
+[optional features](#optional-features) shows the cost of spreading writes over all three.`},
 	{"More comparisons with Redis",
 		"reads-redis-one leased-remote-redis leased-redis",
 		`A read lease lets a node serve reads from its local memory. In ` + "`leased-redis`" + `, the client process embeds the node that holds
@@ -138,8 +138,7 @@ Go and driven by the same code. [Workload parameters](#workload-parameters) list
 * **HTTP requests** come from wrk, with one process per node or etcd member, and equal shares of the connections. Each
   request picks one of the existing keys at random. A status outside 2xx, a get that lacks the value, or a socket error
   fails the benchmark. The warm-up and the measurement are rounded up to whole seconds.
-* **Batches** overwrite existing keys or allocations, chosen at random, so each dmalloc batch spans all companies. A batch
-  counts only if all of its elements succeed.
+* **Batches** overwrite existing keys or allocations, chosen at random. A batch counts only if all of its elements succeed.
 * **Failover** is the time from sending SIGKILL to the leader until a client that knows all members gets a write
   acknowledged.
 * **Change notifications** are timed from when a client sends an edit or put, or from the SIGKILL in the failover

@@ -13,7 +13,7 @@ const leasedBlock = 1 << 20 // bytes that leased reads are spread over
 
 // dialHeap connects to a dmalloc cluster. Each Conn is a separate client with its own TCP connections.
 func dialHeap(ctx context.Context, o *Order, i int) (Conn, error) {
-	c, err := client.DialWith(ctx, o.Addresses[i%len(o.Addresses)], client.Options{Confirm: o.Work == ConfirmedRead, Dial: o.Dial})
+	c, err := client.DialWith(ctx, o.Addresses[i%len(o.Addresses)], client.Options{Confirm: o.Work == ConfirmedRead, Spread: o.Work == ChangeTwo, Dial: o.Dial})
 	if err != nil {
 		return nil, err
 	}

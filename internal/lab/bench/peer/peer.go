@@ -28,6 +28,7 @@ type Conn interface {
 const (
 	Heap          = "dmalloc"
 	HeapOne       = "dmalloc, one company" // a single Raft group, like the peers
+	HeapSpread    = "dmalloc, one company per node"
 	HeapFive      = "dmalloc, five companies"
 	HeapSigned    = "dmalloc, signed registers"
 	HeapRuns      = "dmalloc, runs"
@@ -91,7 +92,7 @@ type Result struct {
 // dialers maps each peer to a function that opens the i-th connection of an order.
 func dialers() map[string]func(ctx context.Context, o *Order, i int) (Conn, error) {
 	return map[string]func(context.Context, *Order, int) (Conn, error){
-		Heap: dialHeap, HeapOne: dialHeap, HeapFive: dialHeap, HeapSigned: dialHeap, HeapRuns: dialHeap, HeapSpill: dialHeap,
+		Heap: dialHeap, HeapOne: dialHeap, HeapSpread: dialHeap, HeapFive: dialHeap, HeapSigned: dialHeap, HeapRuns: dialHeap, HeapSpill: dialHeap,
 		Etcd: dialEtcd, Redis: dialRedis, RedisVolatile: dialRedis, Memcached: dialMemcached, Raw: dialRaw, RawGroups: dialRawGroups, RawInside: startRaw,
 	}
 }

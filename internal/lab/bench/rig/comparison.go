@@ -102,6 +102,8 @@ func (c *Comparison) shape(name string) (Shape, bool) {
 	case peer.Heap:
 	case peer.HeapOne:
 		s.Companies = 1
+	case peer.HeapSpread:
+		s.Companies = s.Nodes
 	case peer.HeapFive:
 		s.Companies = 5
 	case peer.HeapSigned:
