@@ -74,6 +74,9 @@ func (k Key) Parse(s string) ([]byte, error) {
 		}
 		return b, nil
 	}
+	if len(k.Columns) == 1 { // saves allocating the list
+		return k.encode([]string{s})
+	}
 	parts, err := k.split(s)
 	if err != nil {
 		return nil, err

@@ -30,6 +30,9 @@ func must[T any](x T, err error) T {
 
 // FromJSON encodes a JSON value, in which bytes are base64 and a ref is 64 hexadecimal digits.
 func (t *Type) FromJSON(text []byte) ([]byte, error) {
+	if b := t.plainFromJSON(text); b != nil {
+		return b, nil
+	}
 	if err := CheckSize(text); err != nil {
 		return nil, err
 	}
@@ -98,6 +101,9 @@ func (t *Type) Decode(b []byte, v any) error {
 
 // ToJSON writes a stored value as JSON.
 func (t *Type) ToJSON(b []byte) (json.RawMessage, error) {
+	if text := t.plainToJSON(b); text != nil {
+		return text, nil
+	}
 	switch t.kind {
 	case "bytes":
 		return mustJSON(b), nil
