@@ -169,7 +169,7 @@ func (c *Company) placeNow(e *entry, items []message.Item, exempt func() bool) (
 		}
 	}
 	if one != nil {
-		old, found := c.tables.keys.Find(one.Key)
+		old, found := c.tables.keys.FindForPut(one.Key)
 		if found && old.Size() > 0 && block.Footprint(old.Size()) == block.Footprint(uint64(len(one.Data))) {
 			c.tables.places = append(c.tables.places[:0], old.At)
 			return c.tables.places, nil

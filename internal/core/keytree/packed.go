@@ -23,6 +23,12 @@ func (p *packed) appendKey(b []byte, i int) []byte {
 	return append(append(b, p.prefix()...), p.suffix(i)...)
 }
 
+// equal reports whether key i is key.
+func (p *packed) equal(i int, key []byte) bool {
+	rest, ok := bytes.CutPrefix(key, p.prefix())
+	return ok && bytes.Equal(rest, p.suffix(i))
+}
+
 // search returns the position of the first key that is not less than key, and whether the two are equal.
 func (p *packed) search(key []byte) (i int, found bool) {
 	end := p.len()

@@ -87,6 +87,13 @@ type Tree struct {
 	root       *node
 	len, bytes int
 	version
+	found position // of the last FindForPut; zero once keys have been added or removed since
+}
+
+// position is where an entry is stored.
+type position struct {
+	leaf *node
+	i    int
 }
 
 // version identifies a state of a tree. Each snapshot ends a generation.
@@ -117,15 +124,31 @@ func (t *Tree) Len() int { return t.len }
 func (t *Tree) Bytes() uint64 { return uint64(t.bytes) }
 
 // Find returns the entry of a key, or the zero Entry.
-func (t *Tree) Find(key []byte) (e Entry, found bool) {
+func (t *Tree) Find(key []byte) (e Entry, found bool) { return t.locate(key).entry() }
+
+// FindForPut is Find for a key that Put is likely to replace next, which then need not search again. It counts as a change of t.
+func (t *Tree) FindForPut(key []byte) (e Entry, found bool) {
+	t.found = t.locate(key)
+	return t.found.entry()
+}
+
+// locate returns the position of a key, or the zero position.
+func (t *Tree) locate(key []byte) position {
 	n := t.root
 	for !n.isLeaf() {
 		n = n.children[n.childFor(key)]
 	}
 	if i, found := n.keys.search(key); found {
-		return n.entries[i], true
+		return position{n, i}
 	}
-	return Entry{}, false
+	return position{}
+}
+
+func (p position) entry() (e Entry, found bool) {
+	if p.leaf == nil {
+		return Entry{}, false
+	}
+	return p.leaf.entries[p.i], true
 }
 
 // own makes a node modifiable, by replacing it with a copy if a snapshot may have it: KEYTREE2.
@@ -144,6 +167,12 @@ func (t *Tree) own(at **node) *node {
 
 // Put sets the entry of a key, and returns the one that it replaces.
 func (t *Tree) Put(key []byte, e Entry) (old Entry, replaced bool) {
+	// The ancestors of a leaf of this generation need no copies (KEYTREE2), and with the same deadline they need no update.
+	if n, i := t.found.leaf, t.found.i; n != nil && n.generation == t.generation && n.entries[i].Deadline() == e.Deadline() && n.keys.equal(i, key) {
+		old, n.entries[i] = n.entries[i], e
+		return old, true
+	}
+	t.found = position{}
 	old, replaced, at := t.put(t.own(&t.root), key, e)
 	if t.root.keys.len() >= maxKeys {
 		t.root = &node{children: []*node{t.root}, generation: t.generation, deadline: t.root.deadline, count: t.len}
@@ -236,7 +265,7 @@ func (t *Tree) removeEntries(n *node, from, to int) {
 	n.keys.remove(from, to)
 	n.entries = slices.Delete(n.entries, from, to)
 	t.bytes += n.bytes()
-	t.len -= to - from
+	t.len, t.found = t.len-(to-from), position{}
 }
 
 // merge joins the children i and i+1 of a node, and splits the result evenly if it is too large. Even an empty leaf is merged

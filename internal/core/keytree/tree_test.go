@@ -54,6 +54,12 @@ func (m *model) step(t *testing.T, most int) {
 		want, had := m.want[key]
 		var old Entry
 		var found bool
+		if m.random.IntN(2) == 0 { // the position may be that of another key, and may be used much later
+			other := m.key((first + (n+m.random.IntN(2))*stride) % keys)
+			if e, _ := m.FindForPut([]byte(other)); e != m.want[other] {
+				t.Fatalf("%q has %v", other, e)
+			}
+		}
 		if m.serial++; deleting {
 			old, found = m.Delete([]byte(key))
 			delete(m.want, key)
