@@ -2,7 +2,9 @@ package company
 
 import (
 	"cmp"
+	"io"
 
+	"dmalloc/internal/core/frame"
 	"dmalloc/internal/core/image"
 	"dmalloc/internal/core/keytree"
 	"dmalloc/internal/core/lease"
@@ -15,6 +17,13 @@ type SnapshotRoot = image.Company
 
 // ParseSnapshotRoot decodes a SnapshotRoot.
 func ParseSnapshotRoot(p image.Piece) (SnapshotRoot, error) { return image.ParseCompany(p) }
+
+// StoredCapacity returns the capacity that a company had, which its held pages did not exceed. It reads only the start of in.
+func StoredCapacity(in io.Reader, id message.CompanyID) (uint64, error) {
+	c, r := New(Config{ID: id}), &reader{in: frame.NewReader(in)}
+	c.loadHead(r)
+	return c.pageBudget(), r.err
+}
 
 // ChunkCache caches the chunks of the previous WriteChunks, so that the next one reads only what has changed. The zero value is empty.
 type ChunkCache struct {

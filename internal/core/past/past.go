@@ -2,10 +2,12 @@ package past
 
 import (
 	"bytes"
+	"errors"
 	"iter"
 	"slices"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/frame"
 	"dmalloc/internal/core/image"
 	"dmalloc/internal/core/keytree"
 	"dmalloc/message"
@@ -197,6 +199,30 @@ func (h *Heap) Need(id message.CompanyID) (uint64, error) {
 		return 0, err
 	}
 	return state.Status().Held, nil
+}
+
+// Capacity returns the capacity that a company had, which is an upper bound of Need. Unlike Need, it does not read all keys and
+// allocations.
+func (h *Heap) Capacity(id message.CompanyID) (uint64, error) {
+	p, err := h.part(id)
+	if err != nil {
+		return 0, err
+	}
+	var first firstFrame
+	if err := p.WriteTo(&first, h.src, false); err != nil && !errors.Is(err, errStopped) {
+		return 0, err
+	}
+	return company.StoredCapacity(&first, id)
+}
+
+// firstFrame is a buffer that stops its writer after the first frame.
+type firstFrame struct{ bytes.Buffer }
+
+func (f *firstFrame) Write(p []byte) (int, error) {
+	if f.Len() > frame.Max {
+		return 0, errStopped
+	}
+	return f.Buffer.Write(p)
 }
 
 // Verify reads every chunk. The source has already checked the hashes, so Verify looks for missing chunks and invalid content.
