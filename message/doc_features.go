@@ -23,8 +23,8 @@
 //	      value 2                           each owner captures the company's state, and the company is unfrozen. Stale: the
 //	                                        freeze had ended, so the attempt is void. Value 3: the same, but it stays frozen
 //	      value 4                           unfreezes the company
-//	KEPT  company, token, size              to an owner: waits up to size milliseconds until the capture is on its disk. The
-//	                                        reply's data (Kept, JSON) has the hash of that image
+//	KEPT  company, token                    to an owner: waits until the capture is on its disk. The reply's data (Kept, JSON)
+//	                                        has the hash of that image
 //
 // An image is a tree of content-addressed chunks, each identified by the SHA-256 of its content. Package image defines their
 // encoding. A snapshot's root chunk lists the images of its companies, and its text is a SnapshotRecord (JSON). Its hash is the
@@ -41,7 +41,9 @@
 //	FORGET data                             to company 0: removes the snapshot with that ID from the list, and nodes delete it
 //	FETCH  data: hashes, 32 bytes each      to a node: returns these chunks, as many as it can read quickly and fit into the
 //	                                        reply's data; value is their number. Missing: the node does not have the next one
-//	KEPT   without a token                  returns what the node stores of all snapshots (JSON), or of the one whose ID is in data
+//	KEPT   without a token                  returns what the node stores of all snapshots (JSON), or of the one whose ID is in data.
+//	                                        Then value, unless it is 0, is the token of a snapshot that the client still waits
+//	                                        for: the node keeps its captures, and does not end its freeze as abandoned
 //	CHECK  data                             to a node: scrubs its chunks of the snapshot with that ID, and repairs damaged ones
 //	                                        from other nodes. The reply is a Checked (JSON)
 //	RESTORE   data                          to company 0: restarts the companies as data (Restore, JSON) describes, if the

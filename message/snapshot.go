@@ -135,6 +135,11 @@ type Copy struct {
 	Companies []CompanyID `json:"companies"` // the companies that the node stores completely
 	Alone     uint64      `json:"alone"`     // bytes that deleting the snapshot would free on the node
 	TableCount
+	// AloneUnknown is set while the node is still computing Alone.
+	AloneUnknown bool `json:"alone_unknown,omitempty"`
+	// Work counts the bytes of chunks, of any snapshot, that the node has written, checked or deleted since it started. It shows
+	// that the node makes progress. Only the reply about one snapshot has it, and not from older programs.
+	Work *uint64 `json:"work,omitempty"`
 }
 
 // Checked is the result of scrubbing a snapshot on one node. It is the reply to CHECK.

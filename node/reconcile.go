@@ -130,7 +130,7 @@ func (n *Node) reconcileLoop() {
 			if !n.inCurrentGeneration(r) {
 				continue
 			}
-			n.lessor.EndAbandonedHold(r)
+			n.lessor.EndAbandonedHold(r, n.snapshots.LastAwaited)
 			if sealed {
 				n.reconcileMembership(r, tick%membershipAuditTicks == 0)
 			}

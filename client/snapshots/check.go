@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"dmalloc/internal/core/past"
 	"dmalloc/message"
@@ -48,8 +47,6 @@ func (c CheckResult) Finding() string {
 	return strings.Join(words, "; ")
 }
 
-const checkTimeout = 30 * time.Minute // a node reads its whole copy
-
 // CheckSnapshot scrubs a snapshot: every node verifies its copy and repairs it from the other nodes. It then reads the whole
 // snapshot, as a restore would. If data is permanently lost, the result lists the affected allocations and the error is
 // Corrupt.
@@ -61,14 +58,12 @@ func (sc SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c CheckR
 	var mu sync.Mutex // guards c and failed
 	var failed error
 	var wg sync.WaitGroup
+	mon := sc.monitor(ctx, d.Present(), task{doing: "checking the copies", id: id})
 	for _, n := range d.Present() {
 		wg.Go(func() {
 			m := message.New(message.CHECK)
 			m.Data = []byte(id)
-			a, err := sc.backend.Call(ctx, n.ID, m, checkTimeout)
-			if err == nil {
-				err = a.Err()
-			}
+			a, err := mon.call(ctx, n.ID, m)
 			var x message.Checked
 			if err == nil {
 				err = json.Unmarshal(a.Data, &x)
@@ -86,6 +81,7 @@ func (sc SnapshotClient) CheckSnapshot(ctx context.Context, id string) (c CheckR
 		})
 	}
 	wg.Wait()
+	mon.stop()
 	slices.SortFunc(c.Nodes, func(a, b message.Checked) int { return int(a.Node) - int(b.Node) })
 	slices.Sort(c.Silent)
 	if ctx.Err() != nil {

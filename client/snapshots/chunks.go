@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"dmalloc/client/internal/rpc"
@@ -15,7 +16,8 @@ import (
 // fetchBatchSize is the number of chunks in one request. That many pages fill a message.
 const fetchBatchSize = 128
 
-// maxFetchAttempts is how often an unresponsive node is asked for a chunk that no other node has.
+// maxFetchAttempts is how often an unresponsive node is asked for a chunk that no other node has. Each attempt waits twice as
+// long as the last, because the node may only be slow.
 const maxFetchAttempts = 3
 
 // A busy node may have the only copy of a chunk. It is asked again after the others, with a pause, up to maxBusyAttempts times.
@@ -25,11 +27,15 @@ const (
 )
 
 // ChunkReader fetches the content-addressed chunks (pieces) of snapshots from the nodes, and verifies their hashes. It asks
-// the first node, and the others for chunks that are missing or damaged there. It implements image.Source.
+// the node that supplied the last chunk, and the others for chunks that are missing or damaged there. It implements image.Source.
 type ChunkReader struct {
 	sc    SnapshotClient
 	ctx   context.Context //nolint:containedctx // image.Source takes no context, and a reader lives for one call
 	nodes []message.NodeID
+
+	// source is the index of the node to ask first. Otherwise every request would wait for the same unresponsive node.
+	source atomic.Int64
+	bytes  atomic.Uint64 // fetched so far
 }
 
 // NewChunkReader returns a reader that asks these nodes, in order of preference, until ctx ends.
@@ -69,7 +75,8 @@ func (r *ChunkReader) Ask(names []image.Name) (answer func() ([]image.Piece, err
 // fetchPrefix returns the chunks for a non-empty prefix of names.
 func (r *ChunkReader) fetchPrefix(names []image.Name) ([]image.Piece, error) {
 	last := message.Errorf(message.Missing, "snapshot chunk %s was not found on any reachable node", names[0])
-	queue, silent, busy := slices.Clone(r.nodes), map[message.NodeID]int{}, map[message.NodeID]int{}
+	first := r.source.Load()
+	queue, silent, busy := slices.Concat(r.nodes[first:], r.nodes[:first]), map[message.NodeID]int{}, map[message.NodeID]int{}
 	for i := 0; i < len(queue); i++ {
 		n := queue[i]
 		if busy[n] > 0 {
@@ -77,7 +84,7 @@ func (r *ChunkReader) fetchPrefix(names []image.Name) ([]image.Piece, error) {
 		}
 		m := message.New(message.FETCH)
 		m.Data = image.AppendNames(nil, names)
-		a, err := r.sc.backend.Call(r.ctx, n, m, rpc.StatusTimeout)
+		a, err := r.sc.backend.Call(r.ctx, n, m, rpc.StatusTimeout<<silent[n])
 		if r.ctx.Err() != nil {
 			return nil, r.ctx.Err()
 		}
@@ -103,6 +110,11 @@ func (r *ChunkReader) fetchPrefix(names []image.Name) ([]image.Piece, error) {
 			intact++
 		}
 		if intact > 0 {
+			r.source.Store(int64(slices.Index(r.nodes, n)))
+			size := uint64(len(a.Data))
+			if total := r.bytes.Add(size); total/progressBytes > (total-size)/progressBytes {
+				wait.Report(r.ctx, "reading the snapshot, %s so far", message.RoughSize(total))
+			}
 			return got[:intact], nil
 		}
 	}

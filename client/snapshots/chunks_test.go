@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/image"
 	"dmalloc/message"
 )
@@ -41,6 +42,32 @@ func TestChunkReaderWaitsForBusyNode(t *testing.T) {
 		}
 		if _, err := get(maxBusyAttempts); message.CodeOf(err) != message.Missing {
 			t.Errorf("from a node that stays busy: %v, want the code missing", err)
+		}
+	})
+}
+
+// pausedFirst is a busyHolder whose node 0 does not answer.
+type pausedFirst struct{ *busyHolder }
+
+func (p pausedFirst) Call(ctx context.Context, n message.NodeID, m *message.Message, wait time.Duration) (*message.Message, error) {
+	if n == 0 {
+		time.Sleep(wait)
+		return nil, rpc.ErrSilent
+	}
+	return p.busyHolder.Call(ctx, n, m, wait)
+}
+
+func TestChunkReaderWaitsForSilentNodeOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		chunk, begin := image.Piece{Kind: image.Bytes, Body: []byte("a page")}, time.Now()
+		r := NewChunkReader(t.Context(), New(pausedFirst{&busyHolder{chunk: chunk}}), []message.NodeID{0, 1})
+		for range 100 {
+			if _, err := r.Get([]image.Name{chunk.Name()}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if took := time.Since(begin); took != rpc.StatusTimeout {
+			t.Errorf("100 reads took %v of simulated time", took)
 		}
 	})
 }

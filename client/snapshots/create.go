@@ -35,8 +35,6 @@ const (
 	maxHoldMS         = 1000            // a hold expires after this many milliseconds, even if this process dies
 	holdTimeout       = 5 * time.Second // a company may have no leader
 	retryBackoff      = 20 * time.Millisecond
-	imageTimeout      = 10 * time.Minute // an owner writes everything that has changed
-	storeTimeout      = 30 * time.Second
 	holdUntilReleased = 0 // the duration of a hold that does not expire
 )
 
@@ -281,11 +279,23 @@ type companyImage struct {
 	message.Kept
 	name  image.Name
 	nodes []message.NodeID
-	err   error // why there is no image
+}
+
+// awaitImages waits for the image of every company of a cut. doing describes the wait to the user.
+func (sc SnapshotClient) awaitImages(ctx context.Context, s consistentCut, doing string) ([]companyImage, error) {
+	mon := sc.monitor(ctx, s.dir.Present(), task{doing, noSnapshot, s.token})
+	defer mon.stop()
+	images, errs := make([]companyImage, len(s.companies)), make([]error, len(s.companies))
+	var wg sync.WaitGroup
+	for i, c := range s.companies {
+		wg.Go(func() { images[i], errs[i] = awaitImage(ctx, mon, s, c) })
+	}
+	wg.Wait()
+	return images, cmp.Or(errs...)
 }
 
 // awaitImage waits until a majority of a company's voting owners have written the same image of the cut to disk.
-func (sc SnapshotClient) awaitImage(ctx context.Context, s consistentCut, c message.Company) (majority companyImage, err error) {
+func awaitImage(ctx context.Context, mon *monitor, s consistentCut, c message.Company) (majority companyImage, err error) {
 	type reply struct {
 		kept message.Kept
 		node message.NodeID
@@ -305,10 +315,8 @@ func (sc SnapshotClient) awaitImage(ctx context.Context, s consistentCut, c mess
 			m := message.New(message.KEPT)
 			m.Company, m.Token = c.ID, s.token
 			var a *message.Message
-			if a, x.err = sc.backend.Call(ctx, o.Node, m, imageTimeout); x.err == nil {
-				if x.err = a.Err(); x.err == nil {
-					x.err = json.Unmarshal(a.Data, &x.kept)
-				}
+			if a, x.err = mon.call(ctx, o.Node, m); x.err == nil {
+				x.err = json.Unmarshal(a.Data, &x.kept)
 			}
 			replies <- x
 		}()
@@ -359,18 +367,17 @@ func (sc SnapshotClient) persist(ctx context.Context, s consistentCut, row messa
 	if record.Registers = s.registers.set; record.Registers != nil {
 		row.Registers, row.Added = record.Registers.Count, s.registers.upload.added
 	}
-	images := make([]companyImage, len(s.companies))
-	var wg sync.WaitGroup
-	for i, c := range s.companies {
-		record.Companies = append(record.Companies, c.ID)
-		wg.Go(func() { images[i], images[i].err = sc.awaitImage(ctx, s, c) })
+	doing := "writing the snapshot"
+	if row.Undoes != "" {
+		doing = "saving the last changes"
 	}
-	wg.Wait()
+	images, err := sc.awaitImages(ctx, s, doing)
+	if err != nil {
+		return row, err
+	}
 	names := make([]image.Name, len(images))
 	for i, d := range images {
-		if d.err != nil {
-			return row, d.err
-		}
+		record.Companies = append(record.Companies, s.companies[i].ID)
 		names[i], s.receiptTrees[s.companies[i].ID] = d.name, d.Tree
 		row.Allocations, row.Size, row.Added = row.Allocations+d.Allocations, row.Size+d.Size, row.Added+d.Added
 	}

@@ -13,6 +13,8 @@
 //	STORE      the nodes store the manifest, which names the images; its hash is the snapshot's ID
 //	KEEP       the directory lists the snapshot; this is the commit point
 //
+// No timeout limits the work of KEPT and STORE. The client polls the nodes meanwhile, and gives up on one that makes no progress.
+//
 // Registers have no log to cut. Before the hold, the client reads each of them from a quorum and uploads the values to one
 // node. The directory's owners fetch them from there when they receive the manifest.
 //

@@ -19,6 +19,7 @@ import (
 	"dmalloc/internal/core/image"
 	"dmalloc/internal/core/past"
 	"dmalloc/internal/core/ring"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -34,7 +35,6 @@ type File struct {
 }
 
 const (
-	uploadTimeout     = 10 * time.Minute // the node may have to fetch the chunks that the file omits
 	keepAliveInterval = 30 * time.Second // how often the node is told that the upload continues
 	replicationPoll   = 100 * time.Millisecond
 )
@@ -50,6 +50,7 @@ func (sc SnapshotClient) SaveSnapshot(ctx context.Context, w io.Writer, id, sinc
 	if err != nil {
 		return f, err
 	}
+	ctx = wait.WithProgress(ctx, func(string, ...any) {}) // the bytes written say more than those that each reader has fetched
 	d := sc.backend.Directory()
 	var base image.Name
 	var known image.Names
@@ -231,6 +232,7 @@ type uploader struct {
 	ctx   context.Context //nolint:containedctx // it lives for one call
 	node  message.NodeID
 	token uint64
+	mon   *monitor // a request may take long, because the node fetches the chunks that the file omits
 
 	batch    []byte // encoded chunks that have not been sent
 	batched  uint64 // number of chunks in batch
@@ -251,8 +253,9 @@ func (sc SnapshotClient) newUploader(ctx context.Context, nodes []message.NodeID
 	u := &uploader{sc: sc, ctx: ctx, token: binary.LittleEndian.Uint64(random[:]) | 1, quit: make(chan struct{})}
 	last := error(message.Errorf(message.Unavailable, "no node is reachable"))
 	for _, u.node = range nodes {
-		_, err := u.request(ctx, message.StoreChunks, nil, 0, rpc.StatusTimeout)
+		err := u.notify(ctx, message.StoreChunks, 0)
 		if err == nil {
+			u.mon = sc.monitor(ctx, []message.Node{{ID: u.node}}, task{id: noSnapshot})
 			u.wg.Go(u.keepAlive)
 			return u, nil
 		}
@@ -270,7 +273,7 @@ func (u *uploader) keepAlive() {
 	for {
 		select {
 		case <-tick.C:
-			_, _ = u.request(u.ctx, message.StoreChunks, nil, 1, rpc.StatusTimeout)
+			_ = u.notify(u.ctx, message.StoreChunks, 1)
 		case <-u.ctx.Done():
 			return
 		case <-u.quit:
@@ -279,19 +282,21 @@ func (u *uploader) keepAlive() {
 	}
 }
 
-// request sends one STORE of the upload.
-func (u *uploader) request(ctx context.Context, step uint64, data []byte, before uint64, timeout time.Duration) (added uint64, err error) {
+// request returns one STORE of the upload.
+func (u *uploader) request(step uint64, data []byte, before uint64) *message.Message {
 	m := message.New(message.STORE)
 	m.Data = data
 	message.Set(m, message.StoreRequest{Step: step, Token: u.token, Sent: before})
-	a, err := u.sc.backend.Call(ctx, u.node, m, timeout)
-	if err == nil {
-		err = a.Err()
-	}
+	return m
+}
+
+// notify sends a STORE without data.
+func (u *uploader) notify(ctx context.Context, step, before uint64) error {
+	a, err := u.sc.backend.Call(ctx, u.node, u.request(step, nil, before), rpc.StatusTimeout)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	return a.Value, nil
+	return a.Err()
 }
 
 func (u *uploader) put(_ image.Name, p image.Piece) error {
@@ -316,8 +321,10 @@ func (u *uploader) send() error {
 	data, before := u.batch, u.sent
 	result := make(chan error, 1)
 	go func() { // ends with ctx
-		added, err := u.request(u.ctx, message.StoreChunks, data, before, uploadTimeout)
-		u.added = added // published by the send on result
+		a, err := u.mon.call(u.ctx, u.node, u.request(message.StoreChunks, data, before))
+		if err == nil {
+			u.added = a.Value // published by the send on result
+		}
 		result <- err
 	}()
 	u.batch, u.batched, u.sent, u.inFlight = nil, 0, before+u.batched, result
@@ -331,7 +338,7 @@ func (u *uploader) wait() error {
 	}
 	err := <-u.inFlight
 	u.inFlight = nil
-	if errors.Is(err, rpc.ErrSilent) {
+	if errors.Is(err, rpc.ErrSilent) || err == errStalled { //nolint:errorlint // errors.Is would compare only the code
 		err = message.Errorf(message.Unavailable, "node %s stopped responding during the upload; nothing was changed; try again", u.node)
 	}
 	return err
@@ -346,13 +353,7 @@ func (u *uploader) flush() error {
 
 // storeManifest stores the snapshot's manifest on the node, which then retains the uploaded chunks.
 func (u *uploader) storeManifest(p image.Piece) error {
-	m := message.New(message.STORE)
-	m.Data = p.Body
-	message.Set(m, message.StoreRequest{Step: message.StoreManifest, Token: u.token})
-	a, err := u.sc.backend.Call(u.ctx, u.node, m, storeTimeout)
-	if err == nil {
-		err = a.Err()
-	}
+	_, err := u.mon.call(u.ctx, u.node, u.request(message.StoreManifest, p.Body, 0))
 	return err
 }
 
@@ -361,9 +362,10 @@ func (u *uploader) close() {
 	_ = u.wait()
 	close(u.quit)
 	u.wg.Wait()
+	u.mon.stop()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(u.ctx), rpc.StatusTimeout)
 	defer cancel()
-	_, _ = u.request(ctx, message.StoreDiscard, nil, 0, rpc.StatusTimeout) // on failure, the upload expires
+	_ = u.notify(ctx, message.StoreDiscard, 0) // on failure, the upload expires
 }
 
 // countCopies counts, for each company, the nodes that should store its part of a snapshot and do.
@@ -386,6 +388,10 @@ func (sc SnapshotClient) countCopies(ctx context.Context, d *message.Directory, 
 func (sc SnapshotClient) awaitReplication(ctx context.Context, file past.File, progress func(string)) error {
 	id := file.ID.String()
 	parts, _ := past.Parts(file.Record, file.Images)
+	mon := sc.monitor(ctx, sc.backend.Directory().Present(), task{id: id})
+	defer mon.stop()
+	advancing, cancel := mon.whileAdvancing(ctx, message.NoNode)
+	defer cancel()
 	tick := time.NewTicker(replicationPoll)
 	defer tick.Stop()
 	for {
@@ -402,12 +408,16 @@ func (sc SnapshotClient) awaitReplication(ctx context.Context, file past.File, p
 			return nil
 		}
 		if progress != nil {
-			progress(pending)
+			progress(pending + mon.soFar())
 		}
 		select {
 		case <-tick.C:
-		case <-ctx.Done():
-			return rpc.Expired(ctx, "waiting for copies", fmt.Sprintf("snapshot %.8s was loaded, but is not yet stored by a majority of owners: %s; copying continues in the background", id, pending))
+		case <-advancing.Done():
+			outcome := fmt.Sprintf("snapshot %.8s was loaded, but is not yet stored by a majority of owners: %s; copying continues in the background", id, pending)
+			if ctx.Err() == nil {
+				return message.Errorf(message.Timeout, "no node has made progress for %v: %s", stallTimeout, outcome)
+			}
+			return rpc.Expired(ctx, "waiting for copies", outcome)
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"dmalloc/message"
 )
 
-// inventory returns each node's copies of all snapshots. It is slow, because the nodes compute the size of each one.
+// inventory returns each node's copies of all snapshots.
 func (sc SnapshotClient) inventory(ctx context.Context, d *message.Directory, timeout time.Duration) [][]message.Copy {
 	return askKept[[]message.Copy](ctx, sc.backend, d, nil, timeout)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/core/image"
 	"dmalloc/message"
 )
 
@@ -22,11 +23,13 @@ func (sc SnapshotClient) broadcastManifest(ctx context.Context, s consistentCut,
 		node message.NodeID
 		copy message.Copy
 	}
-	nodes, parts, timeout := s.dir.Present(), s.companies, storeTimeout
+	nodes, parts := s.dir.Present(), s.companies
+	mon := sc.monitor(ctx, nodes, task{"storing the snapshot", image.Piece{Kind: image.List, Body: record}.Name().String(), s.token})
+	defer mon.stop()
 	q := message.StoreRequest{Step: message.StoreManifest, Token: s.token}
 	if s.registers.set != nil { // the directory's owners fetch them before they reply
 		parts = append([]message.Company{*s.dir.Company(message.RegisterPart)}, parts...)
-		timeout, q.HasSource, q.Source = imageTimeout, true, s.registers.upload.node
+		q.HasSource, q.Source = true, s.registers.upload.node
 	}
 	replies := make(chan reply, len(nodes))
 	for _, n := range nodes {
@@ -35,7 +38,7 @@ func (sc SnapshotClient) broadcastManifest(ctx context.Context, s consistentCut,
 			m := message.New(message.STORE)
 			m.Data = record
 			message.Set(m, q)
-			if a, err := sc.backend.Call(ctx, n.ID, m, timeout); err == nil && a.Status == message.Done {
+			if a, err := mon.call(ctx, n.ID, m); err == nil {
 				_ = json.Unmarshal(a.Data, &r.copy) // an unreadable reply counts as no copy
 			}
 			replies <- r

@@ -191,18 +191,8 @@ func (sc SnapshotClient) preflush(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var wg sync.WaitGroup
-	errs := make([]error, len(s.companies))
-	for i, c := range s.companies {
-		wg.Go(func() { _, errs[i] = sc.awaitImage(ctx, s, c) })
-	}
-	wg.Wait()
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	_, err = sc.awaitImages(ctx, s, "saving the current heap")
+	return err
 }
 
 // commitRestore commits the plan in the directory. If the directory refuses it, the holds are released. If the outcome is
@@ -235,6 +225,7 @@ func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, pla
 func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Directory) error {
 	step, cancel := wait.Step(ctx)
 	defer func() { cancel() }()
+	begin := time.Now()
 	for {
 		d, err := sc.backend.Decided(ctx)
 		if err != nil {
@@ -253,7 +244,8 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 		if len(pending) == 0 {
 			return nil
 		}
-		wait.Sleep(ctx, servingPoll)
+		wait.Report(ctx, "loading the data, %d of %d companies ready", len(d.Companies)-1-len(pending), len(d.Companies)-1)
+		wait.Sleep(ctx, min(servingPoll+time.Since(begin)/50, foundersPoll))
 		if !blocked {
 			cancel()
 			step, cancel = wait.Step(ctx)
@@ -299,6 +291,7 @@ func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, 
 			r.Tables[i].Legacy = true
 		}
 	}
+	wait.Report(ctx, "planning the restore")
 	for begin := time.Now(); ; wait.Sleep(ctx, foundersPoll) {
 		inventory := sc.copiesOf(ctx, d, heap.ID.String())
 		if ctx.Err() != nil {
@@ -377,12 +370,16 @@ func checkCapacity(d *message.Directory, heap *past.Heap, all []message.Restored
 		if x.Image == "" {
 			continue
 		}
-		need, err := heap.Need(x.Company)
+		capacity := next.Company(x.Company).Capacity
+		need, err := heap.Capacity(x.Company)
+		if err == nil && need > capacity {
+			need, err = heap.Need(x.Company)
+		}
 		if err != nil {
 			return err
 		}
-		if capacity := next.Company(x.Company).Capacity; need > capacity {
-			return message.Errorf(message.OutOfMemory, "company %s of the snapshot needs %s, but nodes %s can give it only %s; nothing was changed; restart the nodes with a larger --memory, or add nodes with `node add`",
+		if need > capacity {
+			return message.Errorf(message.OutOfMemory, "company %s of the snapshot needs %s, but nodes %s can give it only %s; nothing was changed; restart the nodes with a larger --memory, add nodes with `node add`, or start a new cluster with fewer --companies",
 				x.Company, message.SizeText(need), rpc.NodeList(x.Founders), message.SizeText(capacity))
 		}
 	}

@@ -18,7 +18,16 @@ type Status struct {
 	Wanted int    `json:"wanted"` // copies that each company should have
 	Alone  uint64 `json:"alone"`  // the most bytes that removing it would free on any one node
 	message.TableCount
+	// Unanswered is the number of nodes that did not list their copies. If it is not 0, Copies is a lower bound, and is
+	// UnknownCopies instead of 0.
+	Unanswered int `json:"unanswered,omitempty"`
+	// AloneUnknown is set while a node is still computing Alone, and with UnknownCopies. Alone is then only an estimate: the bytes
+	// that the snapshot added when it was taken.
+	AloneUnknown bool `json:"alone_unknown,omitempty"`
 }
+
+// UnknownCopies is the value of [Status.Copies] if no complete copy was found, but a node did not answer.
+const UnknownCopies = -1
 
 // inventoryTimeout bounds a listing on slow links, where a call waits longer than it was asked to.
 const inventoryTimeout = 2 * time.Second
@@ -37,7 +46,7 @@ func StatusExcept(ctx context.Context, sc SnapshotClient, except message.NodeID)
 	return sc.listWithCopies(ctx, except, repairTimeout)
 }
 
-// listWithCopies counts a node that does not answer within timeout as having no copies.
+// listWithCopies does not count the copies of a node that does not answer within timeout.
 func (sc SnapshotClient) listWithCopies(ctx context.Context, except message.NodeID, timeout time.Duration) ([]Status, error) {
 	d, err := sc.backend.Decided(ctx)
 	if err != nil || len(d.Snapshots) == 0 {
@@ -47,7 +56,7 @@ func (sc SnapshotClient) listWithCopies(ctx context.Context, except message.Node
 	defer cancel()
 	inventory := sc.inventory(limited, d, timeout)
 	if except != message.NoNode {
-		inventory[except] = nil
+		inventory[except] = []message.Copy{}
 	}
 	return summarizeCopies(d, inventory), ctx.Err()
 }
@@ -55,15 +64,16 @@ func (sc SnapshotClient) listWithCopies(ctx context.Context, except message.Node
 // summarizeCopies computes the status of each snapshot from the nodes' inventory.
 func summarizeCopies(d *message.Directory, inventory [][]message.Copy) []Status {
 	all := make([]Status, len(d.Snapshots))
+	silent := len(slices.DeleteFunc(d.Present(), func(n message.Node) bool { return inventory[n.ID] != nil }))
 	for i, s := range d.Snapshots {
 		k := Status{Snapshot: s, Taken: time.UnixMilli(s.TakenMS).UTC().Format(time.RFC3339), Wanted: min(d.Settings.Replicas, len(d.Present()))}
-		has := map[message.CompanyID]int{}
+		has, measuring := map[message.CompanyID]int{}, false
 		for _, copies := range inventory {
 			at := slices.IndexFunc(copies, func(c message.Copy) bool { return c.ID == s.ID })
 			if at < 0 {
 				continue
 			}
-			k.Alone = max(k.Alone, copies[at].Alone)
+			k.Alone, measuring = max(k.Alone, copies[at].Alone), measuring || copies[at].AloneUnknown
 			k.TableCount = cmp.Or(k.TableCount, copies[at].TableCount) // older nodes do not report it
 			for _, c := range copies[at].Companies {
 				has[c]++
@@ -74,6 +84,12 @@ func summarizeCopies(d *message.Directory, inventory [][]message.Copy) []Status 
 			for _, n := range has {
 				k.Copies = min(k.Copies, n)
 			}
+		}
+		if k.Unanswered = silent; silent > 0 && k.Copies == 0 {
+			k.Copies = UnknownCopies
+		}
+		if measuring || k.Copies == UnknownCopies {
+			k.Alone, k.AloneUnknown = s.Added, true
 		}
 		all[i] = k
 	}

@@ -2,6 +2,7 @@ package snapshots
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,7 +20,7 @@ type slowNodes struct {
 
 func (slowNodes) Decided(context.Context) (*message.Directory, error) {
 	d := ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 3, Replicas: 3, Companies: 1, Memory: 1 << 30}, make([]string, 3))
-	d.Snapshots = []message.Snapshot{{ID: "a", Companies: 1}}
+	d.Snapshots = []message.Snapshot{{ID: "a", Companies: 1, Added: 9}}
 	return d, nil
 }
 
@@ -43,8 +44,26 @@ func TestRepairWaitsForSlowNodes(t *testing.T) {
 		if all, err := StatusExcept(t.Context(), sc, 1); err != nil || all[0].Copies != 2 {
 			t.Errorf("before a repair: %+v, %v; want the copies of the 2 other nodes", all, err)
 		}
-		if all, err := sc.KeptSnapshots(t.Context()); err != nil || all[0].Copies != 0 {
-			t.Errorf("in a listing: %+v, %v; want no copies", all, err)
+		if all, err := sc.KeptSnapshots(t.Context()); err != nil || all[0].Unanswered != 3 || all[0].Copies != UnknownCopies || !all[0].AloneUnknown {
+			t.Errorf("in a listing: %+v, %v; want an unknown number of copies, and an unknown size", all, err)
 		}
 	})
+}
+
+func TestUnknownIsNotZero(t *testing.T) {
+	d, _ := slowNodes{}.Decided(t.Context())
+	has, lacks := []message.Copy{{ID: "a", Companies: []message.CompanyID{1}, Alone: 7}}, []message.Copy{}
+	measuring := []message.Copy{{ID: "a", Companies: []message.CompanyID{1}, AloneUnknown: true}}
+	for want, inventory := range map[string][][]message.Copy{
+		`"copies":3,"wanted":3,"alone":7}`:                                      {has, has, has},
+		`"copies":2,"wanted":3,"alone":7}`:                                      {has, has, lacks},
+		`"copies":0,"wanted":3,"alone":0}`:                                      {lacks, lacks, lacks},
+		`"copies":3,"wanted":3,"alone":9,"alone_unknown":true}`:                 {has, has, measuring},
+		`"copies":2,"wanted":3,"alone":7,"unanswered":1}`:                       {has, has, nil},
+		`"copies":-1,"wanted":3,"alone":9,"unanswered":1,"alone_unknown":true}`: {lacks, lacks, nil},
+	} {
+		if got := string(message.JSON(summarizeCopies(d, inventory)[0])); !strings.HasSuffix(got, want) {
+			t.Errorf("got %s, want it to end with %s", got, want)
+		}
+	}
 }

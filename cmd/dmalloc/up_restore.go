@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/internal/cluster"
 	"dmalloc/internal/core/image"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	snapcmd "dmalloc/repl/snapshots"
 )
@@ -52,8 +53,8 @@ func (c *running) restore(ctx context.Context, file *os.File, quiet bool) error 
 	defer show.done()
 	x, err := c.heap.LoadSnapshot(ctx, file, func(text string) { show.say("restoring: " + text) })
 	if err == nil {
-		show.say("restoring: restarting the companies")
-		err = c.restoreInitial(ctx, x.ID)
+		report := func(format string, args ...any) { show.say("restoring: " + fmt.Sprintf(format, args...)) }
+		err = c.restoreInitial(wait.WithProgress(ctx, report), x.ID)
 	}
 	if err != nil {
 		if ctx.Err() != nil {

@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/snapshots"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -49,6 +50,7 @@ func snapVerb() repl.Verb {
 
 // snap runs a subcommand of `snap`, or takes a snapshot.
 func snap(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	c.Ctx = wait.WithProgress(c.Ctx, c.Progress.Set)
 	if len(c.Args) > 0 && slices.Contains(snapSubcommands(), c.Args[0].Text) {
 		return s.RunSubcommand(c)
 	}
@@ -148,15 +150,30 @@ func listSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	r := repl.Result{Fields: []repl.Field{{"snapshots", format.NonNil(all)}, {"schedule", planned}}, Empty: "no snapshots; run `snap` to take one",
 		Columns: []string{"snapshot", "taken", "allocations", "size", "alone", "copies", "note"}, Right: []bool{false, false, true, true, true},
 		Narrow: narrowSnapshots, Show: s.OnTerminal(format.Sizes(message.RoughSize, "size", "alone"))}
+	var notes []string
 	if planned != nil {
-		r.Note = snapshots.DescribeSchedule(*planned)
+		notes = append(notes, snapshots.DescribeSchedule(*planned))
 	}
+	if len(all) > 0 && all[0].Unanswered > 0 {
+		notes = append(notes, format.Count(all[0].Unanswered, "node")+" did not answer, so there may be more copies; see `nodes`")
+	}
+	if slices.ContainsFunc(all, func(x client.KeptSnapshot) bool { return x.AloneUnknown && x.Copies != snapshots.UnknownCopies }) {
+		notes = append(notes, `the nodes are still computing "alone"; run `+"`snap ls` again shortly")
+	}
+	r.Note = strings.Join(notes, "\n")
 	for _, x := range all {
 		id, taken := shortID(x.ID), time.UnixMilli(x.TakenMS).Format(time.DateTime)
 		if s.Output == "csv" {
 			id, taken = x.ID, x.Taken
 		}
-		r.Rows = append(r.Rows, []string{id, taken, format.Plain(x.Allocations), format.Plain(x.Size), format.Plain(x.Alone), fmt.Sprintf("%d of %d", x.Copies, x.Wanted), listNote(x.Snapshot, x.TableCount)})
+		alone, copies := format.Plain(x.Alone), fmt.Sprint(x.Copies)
+		if x.AloneUnknown {
+			alone = "?"
+		}
+		if x.Copies == snapshots.UnknownCopies {
+			copies = "?"
+		}
+		r.Rows = append(r.Rows, []string{id, taken, format.Plain(x.Allocations), format.Plain(x.Size), alone, fmt.Sprintf("%s of %d", copies, x.Wanted), listNote(x.Snapshot, x.TableCount)})
 	}
 	return r, nil
 }
@@ -236,10 +253,12 @@ func checkSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	r := repl.Result{Columns: []string{"snapshot", "read", "finding"}, Right: []bool{false, true}, Show: s.OnTerminal(format.Sizes(message.RoughSize, "read")), Empty: "no snapshots"}
 	list := []checked{}
 	for i, x := range all {
-		c.Progress.Set("reading snapshot %s, %d of %d", shortID(x.ID), i+1, len(all))
+		ctx := wait.WithProgress(c.Ctx, func(text string, args ...any) {
+			c.Progress.Set("%d of %d: %s", i+1, len(all), fmt.Sprintf(text, args...))
+		})
 		k := checked{ID: x.ID}
 		var err error
-		k.SnapshotCheck, err = heap(s).CheckSnapshot(c.Ctx, x.ID)
+		k.SnapshotCheck, err = heap(s).CheckSnapshot(ctx, x.ID)
 		if c.Ctx.Err() != nil {
 			return repl.Result{}, c.Ctx.Err()
 		}

@@ -77,9 +77,9 @@ const (
 	abortTimeout   = 5 * time.Second
 )
 
-// EndAbandonedHold aborts a restore that has held r's company for 30 seconds. The node calls it periodically, from one
-// goroutine, for each replica that it leads. It does not block.
-func (s *Lessor) EndAbandonedHold(r *owner.Replica) {
+// EndAbandonedHold aborts a restore that has held r's company for 30 seconds without a sign of its client, whose
+// last one lastAwaited returns. The node calls it periodically, from one goroutine, for each replica that it leads. It does not block.
+func (s *Lessor) EndAbandonedHold(r *owner.Replica, lastAwaited func(token uint64) time.Time) {
 	token, left := uint64(0), uint64(0)
 	if r.ID != 0 {
 		service.View(r, func(c *company.Company) { token, left = c.Held() })
@@ -93,7 +93,7 @@ func (s *Lessor) EndAbandonedHold(r *owner.Replica) {
 		h = restoreHold{token, time.Now()}
 		s.holds[r.ID] = h
 	}
-	if time.Since(h.since) < abandonedAfter {
+	if time.Since(h.since) < abandonedAfter || time.Since(lastAwaited(token)) < abandonedAfter {
 		return
 	}
 	s.holds[r.ID] = restoreHold{token, time.Now()} // if the abort fails, try again after the same time

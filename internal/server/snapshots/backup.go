@@ -10,11 +10,11 @@ import (
 	"syscall"
 	"time"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
 const (
-	backupTimeout = 6 * time.Hour
 	// A failed attempt may have copied most of the snapshot, so the pause before the next one doubles.
 	minBackupRetry = 2 * time.Second
 	maxBackupRetry = 5 * time.Minute
@@ -37,8 +37,7 @@ func (s *Service) startBackup() {
 		return
 	}
 	p.backup.running = s.host.Go(func() {
-		ctx, cancel := context.WithTimeout(s.host.Context(), backupTimeout)
-		defer cancel()
+		ctx := wait.WithStepTimeout(s.host.Context(), scheduledStepTimeout)
 		dir := backupDir{t.schedule.To, s.host.Directory().Settings.Cluster, s.host.ID()}
 		begin := time.Now()
 		written, err := s.writeBackup(ctx, dir, t)

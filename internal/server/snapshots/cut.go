@@ -15,7 +15,7 @@ const (
 	maxQueuedCuts = 2 * message.MaxCompany // each queued cut keeps its company's pages in memory
 	maxCutResults = 1024
 	maxCutWaiters = 16              // KEPT requests per cut
-	cutTTL        = 2 * time.Minute // a cut that is not in a snapshot by then is abandoned
+	cutTTL        = 2 * time.Minute // a snapshot that shows no activity for this long is abandoned
 )
 
 // cutID identifies one company's part of a snapshot that is being taken.
@@ -24,7 +24,9 @@ type cutID struct {
 	token   uint64
 }
 
-func (c cutID) label() string { return fmt.Sprintf("cut %016x %s", c.token, c.company) }
+const cutPrefix = "cut "
+
+func (c cutID) label() string { return fmt.Sprintf("%s%016x %s", cutPrefix, c.token, c.company) }
 
 // pendingCut is a frozen company state that waits to be written.
 type pendingCut struct {
@@ -34,7 +36,8 @@ type pendingCut struct {
 
 // cutResult is the outcome of writing a cut, and the KEPT requests that wait for it.
 type cutResult struct {
-	created time.Time
+	since   time.Time // cutTTL counts from here
+	queued  bool      // the node has received the cut
 	done    bool
 	kept    message.Kept
 	err     error
@@ -50,6 +53,9 @@ func (s *Service) enqueueCuts(id message.CompanyID, applied *company.Applied) {
 			continue
 		}
 		c := pendingCut{cutID{id, m.Token}, m}
+		s.mu.Lock()
+		s.resultOf(c.cutID).queued = true
+		s.mu.Unlock()
 		select {
 		case s.queue <- c:
 		default:
@@ -100,7 +106,7 @@ func (s cancelableSink) Put(n image.Name, p image.Piece) error {
 func (s *Service) resultOf(id cutID) *cutResult {
 	m := s.results[id]
 	if m == nil {
-		m = &cutResult{created: time.Now()}
+		m = &cutResult{since: time.Now()}
 		s.results[id] = m
 	}
 	return m
@@ -113,6 +119,7 @@ func (s *Service) finishCut(id cutID, kept message.Kept, err error) {
 	m.done, m.kept, m.err = true, kept, err
 	waiting := m.waiters
 	m.waiters = nil
+	s.renewCuts(id.token) // older clients do not ask for this
 	s.mu.Unlock()
 	for _, tell := range waiting {
 		tell(kept, err)
@@ -141,12 +148,49 @@ func (s *Service) awaitCut(id cutID, tell func(message.Kept, error)) {
 	tell(kept, err)
 }
 
-// expireCuts discards results older than cutTTL, fails their waiters, and reports whether any results remain.
+// renewCuts restarts cutTTL for the finished cuts with a token. The caller holds s.mu.
+func (s *Service) renewCuts(token uint64) {
+	for id, m := range s.results {
+		if id.token == token && m.done {
+			m.since = time.Now()
+			s.renewLabel(id.label())
+		}
+	}
+}
+
+// renewLabel restarts the protection of a label, if it has any. The caller holds s.mu.
+func (s *Service) renewLabel(label string) {
+	if p, protected := s.recent[label]; protected {
+		s.recent[label] = protection{time.Now(), p.unlistedAt}
+	}
+}
+
+// keepAlive notes that a client still waits for other parts of a snapshot, and keeps the parts that are stored here (SNAPSHOTS6).
+func (s *Service) keepAlive(token uint64, id string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, known := s.awaited[token]; known || len(s.awaited) < maxCutResults {
+		s.awaited[token] = time.Now()
+	}
+	s.renewCuts(token)
+	s.renewLabel(snapshotPrefix + id)
+	s.renewLabel(pendingPrefix + id)
+}
+
+// LastAwaited returns when a client last said that it waits for the snapshot with a token, or the zero time.
+func (s *Service) LastAwaited(token uint64) time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.awaited[token]
+}
+
+// expireCuts discards the results that have been idle for cutTTL, fails their waiters, and reports whether any results remain. A
+// cut in the queue does not expire.
 func (s *Service) expireCuts() (left bool) {
 	s.mu.Lock()
 	var tell []func(message.Kept, error)
 	for id, m := range s.results {
-		if time.Since(m.created) >= cutTTL {
+		if (m.done || !m.queued) && time.Since(m.since) >= cutTTL {
 			tell = append(tell, m.waiters...)
 			delete(s.results, id)
 		}

@@ -21,7 +21,11 @@
 //	SNAPSHOTS4  A backup file is removed only if its name has this cluster's ID, and a later one is complete and durable.
 //	SNAPSHOTS5  A snapshot that a client has stored but not yet listed is kept for cutTTL, which starts again if the node
 //	            restarts. Clients try to list it for half that time.
+//	SNAPSHOTS6  No timeout limits work that grows with the data. Clients poll a counter of the store's work instead, and each
+//	            poll restarts cutTTL for the cuts and the snapshot that it names.
 //
-// One goroutine writes cuts and reconciles. Requests run in the node's query slots, and at most one scheduled snapshot
-// and one backup run at a time. Next: package store, which keeps the chunks on disk.
+// One goroutine writes cuts and reconciles. Requests run in the node's query slots, and at most one scheduled snapshot,
+// one backup and one measurement (measure.go) run at a time.
+//
+// Next: package store, which keeps the chunks on disk.
 package snapshots

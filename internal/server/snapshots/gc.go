@@ -17,13 +17,12 @@ import (
 const (
 	reconcileDelay = 20 * time.Millisecond
 	reconcileRetry = 2 * time.Second // after a failed fetch or collection
-	fetchTimeout   = 10 * time.Minute
 
 	directoryTimeout = 5 * time.Second        // for a linearizable read of the directory
 	epochTimeout     = 500 * time.Millisecond // for one that only shortens a protection
 )
 
-// protection keeps a label that this process has written from garbage collection, for cutTTL at most.
+// protection keeps a label that this process has written from garbage collection, until cutTTL after its last use.
 type protection struct {
 	since time.Time
 	// unlistedAt is an epoch at which the snapshot was not listed. An older directory may list it from before it was removed and
@@ -80,6 +79,9 @@ func (s *Service) reconcile() time.Duration {
 			s.host.Log().Debug("fetch a snapshot", "snapshot", x.ID, "error", err)
 			again = reconcileRetry
 		}
+	}
+	if again == 0 {
+		again = s.measureInAdvance(st)
 	}
 	if (s.expireCuts() || s.protectsAny()) && again == 0 {
 		again = cutTTL
@@ -166,6 +168,7 @@ func (s *Service) expireProtection() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.recent, func(_ string, p protection) bool { return time.Since(p.since) >= cutTTL })
+	maps.DeleteFunc(s.awaited, func(_ uint64, t time.Time) bool { return time.Since(t) >= cutTTL })
 }
 
 // markPending protects a snapshot that is about to be stored, and records that in the store for resumeProtection. The

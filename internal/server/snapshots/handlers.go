@@ -20,6 +20,9 @@ const fetchBudget = 200 * time.Millisecond
 // handleKept serves KEPT. With a token, it waits for that cut. Without one, it lists what this node stores.
 func (s *Service) handleKept(m *message.Message, reply service.Reply) {
 	if m.Token == 0 {
+		if m.Value != 0 {
+			s.keepAlive(m.Value, string(m.Data))
+		}
 		service.Query(s.host, m, reply, service.QueryTimeout, func(context.Context) (any, error) {
 			if len(m.Data) > 0 {
 				return s.copyOf(string(m.Data))
@@ -50,6 +53,10 @@ func (s *Service) listCopies() (all []message.Copy, err error) {
 	if err != nil {
 		return nil, err
 	}
+	alone, err := s.exclusiveBytes(st)
+	if err != nil {
+		return nil, err
+	}
 	for _, l := range labels {
 		if len(l.Name) <= len(snapshotPrefix) || l.Name[:len(snapshotPrefix)] != snapshotPrefix {
 			continue
@@ -70,9 +77,8 @@ func (s *Service) listCopies() (all []message.Copy, err error) {
 				c.Companies = append(c.Companies, parts[i])
 			}
 		}
-		if c.Alone, err = st.ExclusiveBytes(l.Name); err != nil {
-			return nil, err
-		}
+		bytes, known := alone[l.Name]
+		c.Alone, c.AloneUnknown = bytes, !known
 		all = append(all, c)
 	}
 	return all, nil
@@ -85,6 +91,7 @@ func (s *Service) copyOf(id string) (c message.Copy, err error) {
 	if err != nil {
 		return c, err
 	}
+	c.Work = new(st.Work())
 	l, found, err := st.Label(snapshotPrefix + id)
 	if err != nil || !found {
 		return c, err
@@ -105,7 +112,7 @@ func (s *Service) handleStore(m *message.Message, reply service.Reply) {
 		s.handleUpload(m, reply)
 		return
 	}
-	service.Query(s.host, m, reply, fetchTimeout, func(ctx context.Context) (any, error) { return s.commitSnapshot(ctx, m.Data, q) })
+	service.Query(s.host, m, reply, untilDone, func(ctx context.Context) (any, error) { return s.commitSnapshot(ctx, m.Data, q) })
 }
 
 // commitSnapshot durably labels a snapshot with those of its companies that are stored here. It then releases the cuts
@@ -163,12 +170,17 @@ func (s *Service) handleFetch(m *message.Message, reply service.Reply) {
 		return
 	}
 	s.host.Slow(m, reply, service.QueryTimeout, func(context.Context) (*message.Message, error) {
+		st, err := s.openStore()
+		if err != nil {
+			return nil, err
+		}
 		answer, begin := m.Answer(message.Done, ""), time.Now()
-		for _, name := range names {
-			if answer.Value > 0 && time.Since(begin) > fetchBudget {
-				break
+		for p, err := range st.Chunks(names) {
+			if err != nil { // a manifest is stored in its snapshot's label
+				if l, found, e := st.Label(snapshotPrefix + names[answer.Value].String()); e == nil && found {
+					p, err = manifestChunk(l.Value), nil
+				}
 			}
-			p, err := s.readChunk(name)
 			if err != nil && answer.Value == 0 {
 				return nil, err
 			}
@@ -176,24 +188,10 @@ func (s *Service) handleFetch(m *message.Message, reply service.Reply) {
 				break
 			}
 			answer.Data = image.AppendPiece(answer.Data, p)
-			answer.Value++
+			if answer.Value++; time.Since(begin) > fetchBudget {
+				break
+			}
 		}
 		return answer, nil
 	})
-}
-
-// readChunk reads a chunk from the store. It finds a manifest in the snapshot's label.
-func (s *Service) readChunk(n image.Name) (image.Piece, error) {
-	st, err := s.openStore()
-	if err != nil {
-		return image.Piece{}, err
-	}
-	got, err := st.Get([]image.Name{n})
-	if err == nil {
-		return got[0], nil
-	}
-	if l, found, e := st.Label(snapshotPrefix + n.String()); e == nil && found {
-		return manifestChunk(l.Value), nil
-	}
-	return image.Piece{}, err
 }

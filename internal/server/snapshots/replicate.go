@@ -20,8 +20,7 @@ func (s *Service) fetchOwned(st *store.Store, d *message.Directory, id string) e
 	if err := name.UnmarshalText([]byte(id)); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(s.host.Context(), fetchTimeout)
-	defer cancel()
+	ctx := s.host.Context()
 	l, found, err := st.Label(snapshotPrefix + id)
 	if err != nil {
 		return err
@@ -89,15 +88,13 @@ func (s *Service) fetchOrphansOf(d *message.Directory, id string) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(s.host.Context(), fetchTimeout)
-	defer cancel()
 	for i, n := range names {
 		company := parts[i]
 		if slices.Contains(l.Roots, n) || d.Company(company) != nil || !slices.Contains(ring.SnapshotNodes(d, company), s.host.ID()) {
 			continue
 		}
 		draft := st.Draft()
-		err := image.Copy(draft, s.peerSource(ctx, d, company), n)
+		err := image.Copy(draft, s.peerSource(s.host.Context(), d, company), n)
 		if err == nil {
 			l.Roots = append(l.Roots, n)
 			err = draft.Commit(snapshotPrefix+id, l.Value, l.Roots...)
@@ -109,7 +106,8 @@ func (s *Service) fetchOrphansOf(d *message.Directory, id string) error {
 	return nil
 }
 
-// peerSource reads chunks from the other nodes, beginning with the owners of company id.
+// peerSource reads chunks from the other nodes, beginning with the owners of company id. Each read fails soon if no node
+// answers, so a transfer needs no timeout of its own.
 func (s *Service) peerSource(ctx context.Context, d *message.Directory, id message.CompanyID) image.Source {
 	return s.host.Heap().Pieces(ctx, service.Peers(d, s.host.ID(), id))
 }

@@ -7,13 +7,14 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
 const (
-	scheduledTimeout = 10 * time.Minute
-	scheduledRetry   = 10 * time.Second // after a failed snapshot
-	overdueAfter     = 5 * time.Second  // when a node that does not lead checks why a snapshot is missing
+	scheduledStepTimeout = time.Minute      // for each request of a scheduled snapshot or backup
+	scheduledRetry       = 10 * time.Second // after a failed snapshot
+	overdueAfter         = 5 * time.Second  // when a node that does not lead checks why a snapshot is missing
 )
 
 // plan is the state of the schedule on this node.
@@ -91,8 +92,7 @@ func (s *Service) startSnapshot(d *message.Directory, leads bool) {
 		return
 	}
 	p.take.running = s.host.Go(func() {
-		ctx, cancel := context.WithTimeout(s.host.Context(), scheduledTimeout)
-		defer cancel()
+		ctx := wait.WithStepTimeout(s.host.Context(), scheduledStepTimeout)
 		_, err := s.decided(ctx)
 		if err != nil {
 			err = fmt.Errorf("take snapshot: %w", err)

@@ -5,18 +5,15 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"time"
 
 	"dmalloc/internal/core/image"
 	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
 
-const scrubTimeout = 30 * time.Minute // for reading all local chunks of a snapshot
-
 // handleCheck serves CHECK.
 func (s *Service) handleCheck(m *message.Message, reply service.Reply) {
-	service.Query(s.host, m, reply, scrubTimeout, func(ctx context.Context) (any, error) { return s.scrub(ctx, string(m.Data)) })
+	service.Query(s.host, m, reply, untilDone, func(ctx context.Context) (any, error) { return s.scrub(ctx, string(m.Data)) })
 }
 
 // scrub verifies all local chunks of a snapshot, and repairs damaged ones from other nodes.
@@ -67,13 +64,13 @@ func (s *Service) resetStore(ctx context.Context, why error) error {
 			return message.Errorf(message.Corrupt, "node %s cannot repair its snapshots, because the other nodes have no complete copy of %.8s; revive the nodes that are down, or remove the snapshot with `snap rm %.8s`: %v", s.host.ID(), k.ID, k.ID, why)
 		}
 	}
-	s.mu.Lock()
+	s.storeMu.Lock()
 	if s.opened != nil {
 		err = s.opened.Clear()
 	} else {
 		err = os.RemoveAll(filepath.Join(s.host.Dir(), storeDir))
 	}
-	s.mu.Unlock()
+	s.storeMu.Unlock()
 	if err != nil {
 		return fmt.Errorf("discard corrupt snapshots: %w", err)
 	}

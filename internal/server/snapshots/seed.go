@@ -1,7 +1,6 @@
 package snapshots
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -116,9 +115,7 @@ func (x fallbackSource) Get(names []image.Name) ([]image.Piece, error) {
 		return got, err
 	}
 	x.service.host.Log().Warn("read a snapshot", "error", err)
-	ctx, cancel := context.WithTimeout(x.service.host.Context(), fetchTimeout)
-	defer cancel()
-	return x.service.peerSource(ctx, x.service.host.Directory(), 0).Get(names)
+	return x.service.peerSource(x.service.host.Context(), x.service.host.Directory(), 0).Get(names)
 }
 
 // reconcileSeeds fetches the seeds that pending replicas lack, and deletes those that no replica needs.
@@ -172,10 +169,8 @@ func (s *Service) fetchSeed(st *store.Store, d *message.Directory, c *message.Co
 	if err := name.UnmarshalText([]byte(c.Image)); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(s.host.Context(), fetchTimeout)
-	defer cancel()
 	draft := st.Draft()
-	err := image.Copy(draft, s.peerSource(ctx, d, c.ID), name)
+	err := image.Copy(draft, s.peerSource(s.host.Context(), d, c.ID), name)
 	if err == nil {
 		err = draft.Commit(seedLabel(c.ID, replica), []byte(c.Tree), name)
 	}

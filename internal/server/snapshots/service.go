@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"sync"
@@ -25,13 +26,17 @@ type Service struct {
 	queue chan pendingCut
 	wake  chan struct{} // signals a change of the snapshot list or of the owners; capacity 1
 
-	mu      sync.Mutex // guards what follows
+	storeMu sync.Mutex // guards opened; not mu, because opening a store after a crash takes long
 	opened  *store.Store
+
+	mu      sync.Mutex // guards what follows
 	results map[cutID]*cutResult
 	recent  map[string]protection // by label
 	// removals holds the labels that the current garbage collection may delete. Whichever of the collector and
 	// protectLabel uses a label's Once first decides whether it is deleted.
 	removals map[string]*sync.Once
+	awaited  map[uint64]time.Time // by token: when a client last said that it waits for the snapshot
+	measured *measurement         // the latest; nil before the first
 
 	resumeMu sync.Mutex // taken before mu
 	resumed  bool       // resumeProtection has succeeded
@@ -48,6 +53,8 @@ type Config struct {
 	Reserve uint64
 	// FreeSpace returns the number of free bytes on the disk.
 	FreeSpace func() uint64
+	// HeapBytes is the node's --memory.
+	HeapBytes uint64
 
 	// Open reports whether the node has finished opening its replicas. Until then, entries are being replayed.
 	Open func() bool
@@ -70,7 +77,8 @@ type Config struct {
 
 // New returns the snapshot service of a node. It opens no files.
 func New(host service.Host, cfg Config) *Service {
-	return &Service{host: host, cfg: cfg, queue: make(chan pendingCut, maxQueuedCuts), wake: make(chan struct{}, 1), results: map[cutID]*cutResult{}, recent: map[string]protection{}, previous: map[message.CompanyID]*company.ChunkCache{}}
+	return &Service{host: host, cfg: cfg, queue: make(chan pendingCut, maxQueuedCuts), wake: make(chan struct{}, 1), results: map[cutID]*cutResult{}, recent: map[string]protection{},
+		awaited: map[uint64]time.Time{}, previous: map[message.CompanyID]*company.ChunkCache{}}
 }
 
 // Service returns the handlers and callbacks that the node must call.
@@ -95,12 +103,13 @@ func (s *Service) Service() service.Service {
 
 // openStore opens the chunk store on first use, because most clusters never take a snapshot.
 func (s *Service) openStore() (*store.Store, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.storeMu.Lock()
+	defer s.storeMu.Unlock()
 	if s.opened != nil {
 		return s.opened, nil
 	}
-	st, err := store.Open(store.Config{Dir: filepath.Join(s.host.Dir(), storeDir), ReservedBytes: s.cfg.Reserve, Free: s.cfg.FreeSpace})
+	st, err := store.Open(store.Config{Dir: filepath.Join(s.host.Dir(), storeDir), ReservedBytes: s.cfg.Reserve, Free: s.cfg.FreeSpace,
+		HeapBytes: s.cfg.HeapBytes})
 	if err != nil {
 		return nil, fmt.Errorf("node %s: %w", s.host.ID(), err)
 	}
@@ -109,8 +118,8 @@ func (s *Service) openStore() (*store.Store, error) {
 }
 
 func (s *Service) close() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.storeMu.Lock()
+	defer s.storeMu.Unlock()
 	if s.opened == nil {
 		return nil
 	}
@@ -147,6 +156,9 @@ func (s *Service) run() {
 	}
 }
 
+// untilDone is the timeout of requests whose work grows with the data. Their clients watch the progress instead (SNAPSHOTS6).
+const untilDone = time.Duration(math.MaxInt64)
+
 const storeDir = "snapshots" // in the node's directory
 
 // Prefixes of labels. Each is followed by a snapshot's ID.
@@ -170,8 +182,8 @@ func manifestParts(body []byte) ([]message.CompanyID, []image.Name, error) {
 
 // neverUsed reports whether this node has never stored a snapshot, so that there is no store to open.
 func (s *Service) neverUsed() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.storeMu.Lock()
+	defer s.storeMu.Unlock()
 	if s.opened != nil {
 		return false
 	}

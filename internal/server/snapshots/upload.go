@@ -38,7 +38,7 @@ const (
 // handleUpload serves a STORE of chunks. The request counts the chunks sent before, so a duplicate message is harmless, and
 // a node that has lost the earlier chunks refuses the message. A message without chunks is a keep-alive.
 func (s *Service) handleUpload(m *message.Message, reply service.Reply) {
-	s.host.Slow(m, reply, fetchTimeout, func(ctx context.Context) (*message.Message, error) {
+	s.host.Slow(m, reply, untilDone, func(ctx context.Context) (*message.Message, error) {
 		q := m.StoreRequest()
 		if q.Step == message.StoreDiscard {
 			return m.Answer(message.Done, ""), s.closeUpload(q.Token)

@@ -103,6 +103,7 @@ func (s *Store) moveChunks(chunks []liveChunk) error {
 			return fmt.Errorf("reclaim snapshot space: %w", err)
 		}
 		s.relocate(r.name, e, at)
+		s.work.Add(e.size)
 	}
 	if s.packs.unsyncedBytes() < batchBytes && len(s.dirtyEntries) < maxBatchEntries {
 		return s.writeErr

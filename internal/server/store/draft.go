@@ -59,6 +59,7 @@ func (d *Draft) Have(n image.Name) (bool, error) {
 	if found && d.refs[n] == 0 {
 		d.addRef(n, e)
 	}
+	d.s.work.Add(e.size)
 	return found, err
 }
 
@@ -72,6 +73,7 @@ func (d *Draft) Put(n image.Name, p image.Piece) error {
 		return message.Errorf(message.InvalidArgument, "a snapshot chunk is %d bytes, but the limit is %d", len(p.Body), image.MaxBody)
 	}
 	s := d.s
+	s.work.Add(uint64(len(p.Body)))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e, found, err := s.entry(n)
@@ -157,6 +159,9 @@ func (d *Draft) commit(label string, value []byte, roots []image.Name, write fun
 	}
 	s.recordErr(batchOf(s.batch).Set(key('l', []byte(label)), encodeLabel(value, roots), nil))
 	s.addTempRefs(old.Roots)
+	if len(roots) > 0 {
+		defer s.version.Add(1)
+	}
 	if err := write(); err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"runtime"
 
 	"dmalloc/internal/core/image"
 	"dmalloc/message"
@@ -87,8 +88,11 @@ func (s *Store) remove(name string) (freed uint64, err error) {
 
 // release drops one temporary reference for each name, and recursively deletes the chunks whose count reaches zero. A large
 // deletion spans several batches. The references from a deleted chunk to its children become temporary ones, so that Open can
-// finish the deletion after a crash. s.mu is held.
+// finish the deletion after a crash. s.mu is held, but released between batches, so that other writers do not wait for all of them.
 func (s *Store) release(names []image.Name) (freed uint64, err error) {
+	if len(names) > 0 {
+		defer s.version.Add(1)
+	}
 	limit := 2 * maxBatchEntries
 	for len(names) > 0 {
 		n := names[len(names)-1]
@@ -113,15 +117,24 @@ func (s *Store) release(names []image.Name) (freed uint64, err error) {
 		s.packs.updateLive(e.location, false)
 		s.addTempRefs(children)
 		names, freed = append(names, children...), freed+e.size
+		s.work.Add(e.size)
 		if len(s.dirtyEntries) >= limit {
 			if err := s.commitBatch(); s.writeErr != nil {
 				return freed, err
 			} else if err != nil { // pending bodies do not fit on the disk; deleting more may free space
 				limit *= 2
 			}
+			s.yield()
 		}
 	}
 	return freed, s.commitBatch()
+}
+
+// yield lets the goroutines that wait for s.mu run. s.mu is held.
+func (s *Store) yield() {
+	s.mu.Unlock()
+	runtime.Gosched()
+	s.mu.Lock()
 }
 
 // children returns the names that a chunk refers to. For a damaged chunk it returns none, so its children leak, which is safer
@@ -141,17 +154,19 @@ func (s *Store) children(n image.Name, e entry) ([]image.Name, error) {
 }
 
 // ExclusiveBytes returns the uncompressed size of the chunks that Remove would free for a label. It skips chunks with several references,
-// even if all of them are within the label, so the result can be too low.
-func (s *Store) ExclusiveBytes(name string) (uint64, error) {
+// even if all of them are within the label, so the result can be too low. Its cost is proportional to its result.
+func (s *Store) ExclusiveBytes(ctx context.Context, name string) (uint64, error) {
 	l, _, err := s.label(name)
 	if err != nil {
 		return 0, err
 	}
+	var index indexReader
+	defer index.close()
 	all, sum := l.Roots, uint64(0)
-	for len(all) > 0 {
+	for len(all) > 0 && ctx.Err() == nil {
 		n := all[len(all)-1]
 		all = all[:len(all)-1]
-		e, found, err := s.storedEntry(n)
+		e, found, err := index.entry(s.db, n)
 		if err != nil {
 			return 0, err
 		}
@@ -162,7 +177,7 @@ func (s *Store) ExclusiveBytes(name string) (uint64, error) {
 		if e.kind == image.Bytes {
 			continue
 		}
-		p, err := s.getChunk(n)
+		p, err := s.getChunkWith(&index, n)
 		if c := message.CodeOf(err); c == message.Corrupt || c == message.Missing {
 			continue
 		}
@@ -175,7 +190,7 @@ func (s *Store) ExclusiveBytes(name string) (uint64, error) {
 		}
 		all = append(all, names...)
 	}
-	return sum, nil
+	return sum, ctx.Err()
 }
 
 // Check reads all chunks that are reachable from a label, and returns how many it read. It calls damaged for each chunk that is
@@ -185,6 +200,8 @@ func (s *Store) Check(ctx context.Context, name string, damaged func(image.Name)
 	if err != nil {
 		return 0, err
 	}
+	var index indexReader
+	defer index.close()
 	seen := map[image.Name]bool{}
 	for all := l.Roots; len(all) > 0 && ctx.Err() == nil; {
 		n := all[len(all)-1]
@@ -193,23 +210,24 @@ func (s *Store) Check(ctx context.Context, name string, damaged func(image.Name)
 			continue
 		}
 		pieces++
-		got, err := s.Get([]image.Name{n})
+		p, err := s.getChunkWith(&index, n)
 		if c := message.CodeOf(err); c == message.Corrupt || c == message.Missing {
 			seen[n] = true
 			if err := damaged(n); err != nil {
 				return pieces, err
 			}
-			if got, err = s.Get([]image.Name{n}); err != nil {
+			if p, err = s.getChunk(n); err != nil {
 				continue
 			}
 		} else if err != nil {
 			return pieces, err
 		}
-		if got[0].Kind == image.Bytes {
+		s.work.Add(uint64(len(p.Body)))
+		if p.Kind == image.Bytes {
 			continue
 		}
 		seen[n] = true
-		names, err := got[0].Names()
+		names, err := p.Names()
 		if err != nil {
 			return pieces, err
 		}

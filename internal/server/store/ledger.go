@@ -56,7 +56,7 @@ func OpenLedger(dir string, files vfs.FS) (*Ledger, error) {
 	if files == nil {
 		files = defaultFS
 	}
-	o := &pebble.Options{FS: files, DisableWAL: true, CacheSize: memTableBytes, MemTableSize: memTableBytes / 2, Logger: silentLogger{}, FormatMajorVersion: pebble.FormatValueSeparation}
+	o := &pebble.Options{FS: files, DisableWAL: true, CacheSize: 2 * memTableBytes, MemTableSize: memTableBytes, Logger: silentLogger{}, FormatMajorVersion: pebble.FormatValueSeparation}
 	l := &Ledger{background: listen(o)}
 	db, err := pebble.Open(dir, o)
 	if err != nil {

@@ -5,7 +5,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"iter"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -18,10 +20,18 @@ import (
 const (
 	batchBytes            = 32 << 20 // unsynced body bytes at which the batch is committed
 	maxBatchEntries       = 1 << 14  // changed entries at which the batch is committed
-	memTableBytes         = 8 << 20  // size of a memtable; there may be two
+	memTableBytes         = 4 << 20  // size of a memtable; there may be two
 	l0CompactionThreshold = 16       // L0 tables, about one per snapshot, before Pebble merges them with the rest
-	cacheBytes            = 16 << 20 // includes the memtables
 	garbageDivisor        = 4        // a pack can be compacted once more than 1/garbageDivisor of it is garbage
+)
+
+// Names are hashes, so lookups are spread evenly over Pebble's tables. The cache holds the tables' Bloom filters and index blocks,
+// which every lookup needs. The entries themselves need not fit, because reading one costs an eighth of reading its page.
+const (
+	minCacheBytes = 16 << 20 // Pebble subtracts the memtables from it
+	maxCacheBytes = 96 << 20 // half of message.Overhead
+	cacheDivisor  = 1024     // filters and index blocks take about 3 bytes for each page
+	blockBytes    = 512
 )
 
 // Config configures a Store.
@@ -32,6 +42,8 @@ type Config struct {
 	// nil, there is no limit.
 	Free          func() uint64
 	ReservedBytes uint64
+	// HeapBytes is the most data that one snapshot may have on this node. It sets the limit of the cache.
+	HeapBytes uint64
 	// ReadOnly opens the store without writing to Dir, which may be on a read-only mount. Only methods that read may be
 	// called. It takes no lock: see InUse.
 	ReadOnly bool
@@ -51,8 +63,12 @@ type Store struct {
 	background background
 	compactMu  sync.Mutex // held by compact and Clear
 
+	work    atomic.Uint64 // see Work
+	version atomic.Uint64 // see Version
+
 	mu             sync.Mutex // guards the fields below, and serializes writes to packs
 	batch          writeBatch
+	index          indexReader           // sees all committed batches
 	dirtyEntries   map[image.Name]entry  // entries not yet written to Pebble; a count of 0 means deleted
 	tempRefs       map[image.Name]uint64 // number of temporary references to each chunk
 	dirtyTempRefs  map[image.Name]bool   // chunks whose tempRefs count is not yet written to Pebble
@@ -100,11 +116,12 @@ func Open(cfg Config) (*Store, error) {
 	}
 	cfg.packSize, cfg.minReclaim = cmp.Or(cfg.packSize, packBytes), cmp.Or(cfg.minReclaim, minReclaimBytes)
 	s := &Store{cfg: cfg, dirtyEntries: map[image.Name]entry{}, tempRefs: map[image.Name]uint64{}, dirtyTempRefs: map[image.Name]bool{}, storedTempRefs: map[image.Name]bool{}}
+	cacheBytes := int64(min(minCacheBytes+cfg.HeapBytes/cacheDivisor, maxCacheBytes))
 	o := &pebble.Options{FS: cfg.Files, DisableWAL: true, CacheSize: cacheBytes, MemTableSize: memTableBytes, Logger: silentLogger{}, FormatMajorVersion: pebble.FormatValueSeparation,
 		L0CompactionThreshold: l0CompactionThreshold, L0StopWritesThreshold: 4 * l0CompactionThreshold, ReadOnly: cfg.ReadOnly}
 	s.background = listen(o)
 	for i := range o.Levels {
-		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
+		o.Levels[i].FilterPolicy, o.Levels[i].BlockSize, o.Levels[i].IndexBlockSize = bloom.FilterPolicy(10), blockBytes, 4<<10
 	}
 	db, err := pebble.Open(cfg.Dir, o)
 	if err != nil {
@@ -114,6 +131,7 @@ func Open(cfg Config) (*Store, error) {
 	s.batch = newBatch(s.db)
 	if err := s.recover(); err != nil {
 		s.background.stop()
+		s.index.close()
 		return nil, errors.Join(err, s.packs.close(), dbOf(s.db).Close())
 	}
 	return s, nil
@@ -193,11 +211,19 @@ func (s *Store) Close() error {
 		_ = s.commitAndSync()
 	}
 	s.background.stop()
+	s.index.close()
 	return errors.Join(batchOf(s.batch).Close(), s.packs.close(), dbOf(s.db).Close())
 }
 
 // Bytes returns the disk space that the store uses.
 func (s *Store) Bytes() uint64 { return dbOf(s.db).Metrics().DiskSpaceUsage() + s.packs.bytes() }
+
+// Work returns the bytes of the chunks that the store has been given, checked, moved or deleted since Open. It grows during every
+// operation whose duration depends on the amount of data.
+func (s *Store) Work() uint64 { return s.work.Load() }
+
+// Version returns a number that changes whenever a result of ExclusiveBytes may have changed, except through an open draft.
+func (s *Store) Version() uint64 { return s.version.Load() }
 
 func key(kind byte, rest []byte) []byte { return append([]byte{kind}, rest...) }
 
@@ -232,7 +258,7 @@ func (s *Store) entry(n image.Name) (e entry, found bool, err error) {
 	if e, ok := s.dirtyEntries[n]; ok {
 		return e, e.count > 0, nil
 	}
-	return s.storedEntry(n)
+	return s.index.entry(s.db, n)
 }
 
 // storedEntry looks up a chunk in Pebble only.
@@ -241,6 +267,10 @@ func (s *Store) storedEntry(n image.Name) (e entry, found bool, err error) {
 	if err != nil || !found {
 		return entry{}, false, err
 	}
+	return parseEntry(n, v)
+}
+
+func parseEntry(n image.Name, v []byte) (e entry, found bool, err error) {
 	if e, found = decodeEntry(v); !found {
 		return e, false, message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: the entry for chunk %s has an invalid length of %d bytes", n, len(v))
 	}
@@ -250,14 +280,37 @@ func (s *Store) storedEntry(n image.Name) (e entry, found bool, err error) {
 // Get returns the named chunks, each verified against its name (STORE3). It sees only chunks whose entries have been written to
 // Pebble.
 func (s *Store) Get(names []image.Name) ([]image.Piece, error) {
-	all := make([]image.Piece, len(names))
-	for i, n := range names {
-		var err error
-		if all[i], err = s.getChunk(n); err != nil {
+	all := make([]image.Piece, 0, len(names))
+	for p, err := range s.Chunks(names) {
+		if err != nil {
 			return nil, err
 		}
+		all = append(all, p)
 	}
 	return all, nil
+}
+
+// Chunks is like Get, but yields each chunk or its error in turn.
+func (s *Store) Chunks(names []image.Name) iter.Seq2[image.Piece, error] {
+	return func(yield func(image.Piece, error) bool) {
+		var index indexReader
+		defer index.close()
+		for _, n := range names {
+			if !yield(s.getChunkWith(&index, n)) {
+				return
+			}
+		}
+	}
+}
+
+// getChunkWith is a faster getChunk for a series of reads. index may be out of date, so getChunk decides what is missing or damaged.
+func (s *Store) getChunkWith(index *indexReader, n image.Name) (image.Piece, error) {
+	if e, found, _ := index.entry(s.db, n); found {
+		if p, err := s.readChunk(n, e); err == nil {
+			return p, nil
+		}
+	}
+	return s.getChunk(n)
 }
 
 func (s *Store) getChunk(n image.Name) (image.Piece, error) {
@@ -309,6 +362,7 @@ func (s *Store) syncBodies() error {
 // commitBatch writes all pending changes to Pebble in one atomic batch, which is not yet durable. If the bodies do not fit on the
 // disk, the changes remain pending. s.mu is held.
 func (s *Store) commitBatch() error {
+	s.index.close()
 	if s.writeErr != nil {
 		return s.writeErr
 	}

@@ -119,7 +119,7 @@ func TestCommitAndRemove(t *testing.T) {
 	s := open(t, vfs.NewMem())
 	a, b := commitPages(t, s, "a", 1), commitPages(t, s, "b", 2)
 	both := checkConsistent(t, s)
-	alone, err := s.ExclusiveBytes("b")
+	alone, err := s.ExclusiveBytes(t.Context(), "b")
 	if err != nil || alone == 0 {
 		t.Fatal(alone, err)
 	}

@@ -13,9 +13,6 @@ import (
 	"dmalloc/message"
 )
 
-// snapshotTimeout is for taking or restoring a snapshot, during which nodes write all changed data.
-const snapshotTimeout = 10 * time.Minute
-
 // snapshotList is the response to GET /v1/snapshots.
 type snapshotList struct {
 	Snapshots []client.KeptSnapshot `json:"snapshots"`
@@ -46,11 +43,11 @@ var snapshotCodes = []message.Code{message.Missing, message.OutOfMemory, message
 
 func snapshotRoutes() []web.Route {
 	return []web.Route{
-		{Method: "GET", Path: "/v1/snapshots", Name: "listSnapshots", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the heap snapshots, oldest first, with the number of copies of each",
+		{Method: "GET", Path: "/v1/snapshots", Name: "listSnapshots", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the heap snapshots, oldest first, with the number of copies of each. copies is -1 if it is unknown, and alone is an estimate if alone_unknown is set",
 			Status: http.StatusOK, Handler: web.HandleSimple(listSnapshots)},
 		{Method: "POST", Path: "/v1/snapshots", Name: "snap", Scope: web.ScopeFull, Role: message.Admin, Keyed: true, DirectoryKey: true, About: "take a point-in-time snapshot of the whole heap",
 			Body:        []input.Field{{Name: "note", Kind: input.Text, Example: `"before the upgrade"`, About: "a description, up to 200 bytes"}},
-			RequestName: "CreateSnapshotRequest", Status: http.StatusCreated, Codes: snapshotCodes[1:], Timeout: snapshotTimeout, Handler: web.Handle(decodeNote, takeSnapshot)},
+			RequestName: "CreateSnapshotRequest", Status: http.StatusCreated, Codes: snapshotCodes[1:], Timeout: web.FileTimeout, Handler: web.Handle(decodeNote, takeSnapshot)},
 		{Method: "PUT", Path: "/v1/snapshot-schedule", Name: "scheduleSnapshots", Scope: web.ScopeFull, Role: message.Admin, Keyed: true, DirectoryKey: true, About: "schedule automatic snapshots; the oldest automatic snapshots are deleted",
 			Body: []input.Field{{Name: "every_ms", Kind: input.Count, Required: true, Example: "3600000", About: "the interval between snapshots in milliseconds; 0 disables the schedule"},
 				{Name: "keep", Kind: input.Count, Required: true, Example: "24", About: "the number of automatic snapshots to keep"},
@@ -62,14 +59,14 @@ func snapshotRoutes() []web.Route {
 			Status: http.StatusNoContent, Codes: snapshotCodes[:1], Handler: web.HandleAction(dropSnapshot)},
 		{Method: "GET", Path: "/v1/snapshots/{id}/memory/{addr}", Name: "readSnapshot", Scope: web.ScopeFull, Role: message.ReadOnly, About: "read bytes from a snapshot. With a Range header, the response is 206 and contains only that range", Ranged: true,
 			Query:  []web.Param{{Name: "size", About: "the number of bytes, such as 100, 4k or 1MiB (default: to the end of the allocation)"}},
-			Status: http.StatusOK, ContentType: "application/octet-stream", Codes: []message.Code{message.Missing, message.NotAllocated, message.OutOfBounds}, Timeout: snapshotTimeout, Handler: web.HandleRaw(readSnapshot)},
+			Status: http.StatusOK, ContentType: "application/octet-stream", Codes: []message.Code{message.Missing, message.NotAllocated, message.OutOfBounds}, Timeout: web.FileTimeout, Handler: web.HandleRaw(readSnapshot)},
 		{Method: "GET", Path: "/v1/snapshots/{id}/file", Name: "saveSnapshot", Scope: web.ScopeFull, Role: message.ReadOnly, About: "download a snapshot as a file that another cluster can load",
 			Query:  []web.Param{{Name: "since", About: "create an incremental file that omits the data in this base snapshot; it can be loaded only by a cluster that has the base"}},
 			Status: http.StatusOK, ContentType: "application/octet-stream", Codes: snapshotCodes[:1], Timeout: web.FileTimeout, Handler: web.HandleRaw(saveSnapshot)},
 		{Method: "POST", Path: "/v1/snapshots/file", Name: "loadSnapshot", Scope: web.ScopeFull, Role: message.Admin, Keyed: true, DirectoryKey: true, About: "upload a snapshot file and add it to the cluster's snapshots", RawBody: true, MaxBody: maxFile,
 			Status: http.StatusCreated, Response: loadedSnapshot{}, Codes: snapshotCodes, Timeout: web.FileTimeout, Handler: web.HandleRaw(loadSnapshot)},
 		{Method: "POST", Path: "/v1/snapshots/{id}/restore", Name: "restoreSnapshot", Scope: web.ScopeFull, Role: message.Admin, Keyed: true, DirectoryKey: true, About: "restore the whole heap from a snapshot. The current state is saved as a new snapshot first, so the restore can be undone",
-			Status: http.StatusOK, Codes: snapshotCodes, Timeout: snapshotTimeout, Handler: web.Handle(web.NoBody, restore)},
+			Status: http.StatusOK, Codes: snapshotCodes, Timeout: web.FileTimeout, Handler: web.Handle(web.NoBody, restore)},
 	}
 }
 

@@ -1,0 +1,141 @@
+package snapshots
+
+import (
+	"context"
+	"encoding/json"
+	"math"
+	"sync"
+	"time"
+
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	// stallTimeout is how long a node may go without progress, for example in one sync on a busy disk.
+	stallTimeout = 30 * time.Second
+	monitorPoll  = time.Second
+	// olderNodeTimeout is how long an older program, which does not report its progress, is assumed to make some.
+	olderNodeTimeout = 30 * time.Minute
+
+	// noSnapshot is the ID in polls about a snapshot that has none yet. An empty ID would list all snapshots.
+	noSnapshot = "-"
+)
+
+var errStalled = message.Errorf(message.Unavailable, "no progress for %v; run `status` to check the node and its disk", stallTimeout)
+
+// monitor polls nodes whose work on a snapshot grows with the data. It lets requests wait for as long as their node makes progress,
+// reports that progress, and keeps the nodes from abandoning the snapshot (SNAPSHOTS6).
+type monitor struct {
+	backend Backend
+	cancel  context.CancelFunc
+	wg      sync.WaitGroup
+
+	mu      sync.Mutex                     // guards what follows
+	waiting map[*time.Timer]message.NodeID // each timer fails a request to that node
+	most    uint64                         // the most work that any node has done since its first reply
+}
+
+// task is the work that a monitor follows.
+type task struct {
+	doing string // for the progress report; empty for none
+	id    string // of the snapshot, or noSnapshot
+	token uint64 // of its cut or upload, or 0
+}
+
+// monitor starts polling nodes. The caller must call stop.
+func (sc SnapshotClient) monitor(ctx context.Context, nodes []message.Node, t task) *monitor {
+	ctx, cancel := context.WithCancel(ctx)
+	m := &monitor{backend: sc.backend, cancel: cancel, waiting: map[*time.Timer]message.NodeID{}}
+	if t.doing != "" {
+		wait.Report(ctx, "%s", t.doing)
+	}
+	for _, n := range nodes {
+		m.wg.Go(func() { m.poll(ctx, n.ID, t) })
+	}
+	return m
+}
+
+func (m *monitor) stop() {
+	m.cancel()
+	m.wg.Wait()
+}
+
+func (m *monitor) poll(ctx context.Context, node message.NodeID, t task) {
+	var first, last *uint64
+	for begin := time.Now(); wait.Sleep(ctx, monitorPoll); {
+		q := message.New(message.KEPT)
+		q.Data, q.Value = []byte(t.id), t.token
+		var c message.Copy
+		if a, err := m.backend.Call(ctx, node, q, stallTimeout/4); err != nil || a.Status != message.Done || json.Unmarshal(a.Data, &c) != nil {
+			continue
+		}
+		switch {
+		case c.Work == nil:
+			if time.Since(begin) < olderNodeTimeout {
+				m.advance(ctx, node, t, 0)
+			}
+		case last == nil || *c.Work < *last: // it may have restarted
+			first = c.Work
+		case *c.Work > *last:
+			m.advance(ctx, node, t, *c.Work-*first)
+		}
+		last = c.Work
+	}
+}
+
+// advance gives the requests to a node more time.
+func (m *monitor) advance(ctx context.Context, node message.NodeID, t task, work uint64) {
+	m.mu.Lock()
+	for timer, n := range m.waiting {
+		if n == node || n == message.NoNode {
+			timer.Reset(stallTimeout)
+		}
+	}
+	m.most = max(m.most, work)
+	m.mu.Unlock()
+	if t.doing != "" {
+		wait.Report(ctx, "%s%s", t.doing, m.soFar())
+	}
+}
+
+// soFar describes the work that has been done, as the end of a progress report.
+func (m *monitor) soFar() string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.most == 0 {
+		return ""
+	}
+	return ", " + message.RoughSize(m.most) + " so far"
+}
+
+// whileAdvancing returns a context that ends when a node has made no progress for stallTimeout. With message.NoNode, the progress
+// of any node counts.
+func (m *monitor) whileAdvancing(ctx context.Context, node message.NodeID) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	timer := time.AfterFunc(stallTimeout, cancel)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.waiting[timer] = node
+	return ctx, func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		delete(m.waiting, timer)
+		timer.Stop()
+		cancel()
+	}
+}
+
+// call sends a request, and waits for the reply for as long as the node makes progress. A refusal is returned as an error.
+func (m *monitor) call(ctx context.Context, node message.NodeID, q *message.Message) (*message.Message, error) {
+	advancing, cancel := m.whileAdvancing(ctx, node)
+	defer cancel()
+	a, err := m.backend.Call(advancing, node, q, math.MaxInt64)
+	if err == nil {
+		return a, a.Err()
+	}
+	if advancing.Err() != nil && ctx.Err() == nil {
+		err = errStalled
+	}
+	return nil, err
+}

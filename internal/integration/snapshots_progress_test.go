@@ -1,0 +1,89 @@
+package integration_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"testing"
+	"time"
+
+	"dmalloc/internal/core/image"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/message"
+)
+
+// SNAPSHOTS6: while the client of a restore waits for a slow node, the others keep its cut and its hold. Without its polls, both end.
+func TestPollsKeepCutAndHold(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 1)
+		ctx, heap := t.Context(), h.Heap()
+		x := ok(heap.Malloc(ctx, 8))(t)
+		company, _ := x.Address.Company()
+		const token = 99
+		for _, step := range []uint64{message.SnapHold, message.SnapCaptureHeld} {
+			m := message.New(message.SNAP)
+			m.Company, m.Value, m.Token = company, step, token
+			if a := ok(heap.Forward(ctx, company, m))(t); a.Status != message.Done {
+				t.Fatal(a)
+			}
+		}
+		askKept := func(m message.Message, reply any) {
+			m.Op, m.Company = message.KEPT, company
+			got := make(chan *message.Message, 1)
+			snapshotsOf(h.Nodes[0]).Service().Handlers[m.Op](&m, func(a *message.Message) { got <- a })
+			if a := <-got; a.Err() != nil || json.Unmarshal(a.Data, reply) != nil {
+				t.Fatal(a)
+			}
+		}
+		var kept struct{ Image image.Name }
+		askKept(message.Message{Token: token}, &kept)
+		state := func() (stored, held bool) {
+			short, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
+			_, missing := heap.Pieces(ctx, []message.NodeID{0}).Get([]image.Name{kept.Image})
+			_, blocked := heap.FetchAdd(short, x.Address, 1)
+			return missing == nil, blocked != nil
+		}
+		for range 15 {
+			var c message.Copy
+			if askKept(message.Message{Value: token, Data: []byte("-")}, &c); c.Work == nil || *c.Work == 0 {
+				t.Fatalf("the node reports no work: %+v", c)
+			}
+			time.Sleep(10 * time.Second)
+		}
+		if stored, held := state(); !stored || !held {
+			t.Errorf("with polls: cut stored %v, company held %v", stored, held)
+		}
+		time.Sleep(4 * time.Minute)
+		if stored, held := state(); stored || held {
+			t.Errorf("without polls: cut stored %v, company held %v", stored, held)
+		}
+	})
+}
+
+// Listings share one measurement of the snapshots, which follows every change of the store.
+func TestListingsShareMeasurement(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 1)
+		ctx, heap := t.Context(), h.Heap()
+		x := ok(heap.Malloc(ctx, message.PageSize))(t)
+		ok(heap.WriteAt(ctx, bytes.Repeat([]byte{1}, message.PageSize), x.Address))(t)
+		check := func(when string, shared bool) {
+			time.Sleep(time.Second)
+			measured := testcluster.FieldValue(snapshotsOf(h.Nodes[0]), "measured")
+			before := measured.Pointer()
+			first := ok(heap.KeptSnapshots(ctx))(t)[0]
+			if first.Copies != 1 || first.AloneUnknown || shared != (first.Alone < message.PageSize) || measured.Pointer() != before {
+				t.Errorf("%s: %+v; the listing started a measurement: %v", when, first, measured.Pointer() != before)
+			}
+		}
+		ok(heap.Snap(ctx, "first"))(t)
+		check("after the first snapshot", false)
+		second := ok(heap.Snap(ctx, "second"))(t)
+		check("after the second", true)
+		if err := heap.DropSnapshot(ctx, second.ID); err != nil {
+			t.Fatal(err)
+		}
+		check("after its removal", false)
+	})
+}

@@ -1,0 +1,101 @@
+package snapshots
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"dmalloc/internal/server/store"
+)
+
+const (
+	// measureWait is how long a listing waits for a measurement. Its client waits less than a second.
+	measureWait = 200 * time.Millisecond
+	// measureRest limits the measurements that nobody has asked for: each is followed by a pause of this many times its duration.
+	measureRest = 20
+)
+
+// measurement computes, in the background, how much space removing each snapshot would free. That takes time in proportion to the
+// result, so listings share one measurement for as long as the store does not change. Service.mu guards the fields.
+type measurement struct {
+	version uint64 // of the store
+	cancel  context.CancelFunc
+	done    chan struct{}
+	bytes   map[string]uint64 // by label; incomplete until done
+	err     error
+	restEnd time.Time
+}
+
+// exclusiveBytes returns the space that removing a snapshot would free, by label. It omits the snapshots that have not been measured
+// within measureWait.
+func (s *Service) exclusiveBytes(st *store.Store) (map[string]uint64, error) {
+	s.mu.Lock()
+	m := s.measure(st)
+	s.mu.Unlock()
+	select {
+	case <-m.done:
+	case <-time.After(measureWait):
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return maps.Clone(m.bytes), m.err
+}
+
+// measureInAdvance starts a measurement after the store has changed, so that the next listing has its results. It returns the delay
+// until the next attempt, or 0 if there is nothing to retry.
+func (s *Service) measureInAdvance(st *store.Store) time.Duration {
+	labels, err := st.Labels()
+	taking := slices.ContainsFunc(labels, func(l store.Label) bool { return strings.HasPrefix(l.Name, cutPrefix) })
+	if err != nil || taking || st.Version() == 0 { // a cut is followed by another change; a restart should not read the store
+		return 0
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if m := s.measured; m != nil && m.version != st.Version() && time.Until(m.restEnd) > 0 {
+		return time.Until(m.restEnd) + reconcileDelay
+	}
+	s.measure(st)
+	return 0
+}
+
+// measure returns the measurement of the store's current version, and starts it if necessary. The caller holds s.mu.
+func (s *Service) measure(st *store.Store) *measurement {
+	version := st.Version()
+	if m := s.measured; m != nil {
+		if m.version == version && m.err == nil {
+			return m
+		}
+		m.cancel()
+	}
+	ctx, cancel := context.WithCancel(s.host.Context())
+	m := &measurement{version: version, cancel: cancel, done: make(chan struct{}), bytes: map[string]uint64{}}
+	s.measured = m
+	s.host.Go(func() {
+		defer close(m.done)
+		defer cancel()
+		begin := time.Now()
+		err := s.measureLabels(ctx, st, m)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if ctx.Err() == nil {
+			m.err, m.restEnd = err, time.Now().Add(measureRest*time.Since(begin))
+		}
+	})
+	return m
+}
+
+func (s *Service) measureLabels(ctx context.Context, st *store.Store, m *measurement) error {
+	labels, err := st.Labels()
+	for _, l := range slices.DeleteFunc(labels, func(l store.Label) bool { return !strings.HasPrefix(l.Name, snapshotPrefix) }) {
+		bytes, err := st.ExclusiveBytes(ctx, l.Name)
+		if err != nil {
+			return err
+		}
+		s.mu.Lock()
+		m.bytes[l.Name] = bytes
+		s.mu.Unlock()
+	}
+	return err
+}
