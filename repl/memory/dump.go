@@ -1,6 +1,7 @@
 package memory
 
 import (
+	"context"
 	"encoding/base64"
 	"encoding/hex"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"os"
 	"strconv"
 
+	"dmalloc/client"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/hexdump"
@@ -35,10 +37,11 @@ func dump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	x, err := lookup(s, c, a)
+	found, err := lookup(s, c, a)
 	if err != nil {
 		return repl.Result{}, err
 	}
+	x := dumped{Allocation: found}
 	s.SetLastAddress(x.Address)
 	if len(c.Args) > 1 {
 		name, err := c.FileArg(1)
@@ -65,7 +68,7 @@ func dump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		sp.Close()
 		return repl.Result{}, err
 	}
-	return repl.Result{Fields: []repl.Field{{"address", x.Address}, {"size", x.Size}, {"blocks", format.Blocks(x)}, {"data", sp}}}, nil
+	return repl.Result{Fields: []repl.Field{{"address", x.Address}, {"size", x.Size}, {"blocks", format.Blocks(x.Allocation)}, {"data", sp}}}, nil
 }
 
 // dumpAll dumps every allocation in the order of addresses.
@@ -77,7 +80,7 @@ func dumpAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			return repl.Result{}, err
 		}
 	}
-	err := eachAllocation(s, c, filter{}, func(x message.Allocation) error {
+	err := eachDumped(s, c, func(x dumped) error {
 		n++
 		s.SetLastAddress(x.Address)
 		switch s.Output {
@@ -86,7 +89,7 @@ func dumpAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			if n == 1 {
 				lead = '['
 			}
-			_, _ = fmt.Fprintf(sp, `%c{"address":%s,"size":%d,"blocks":%s,"data":`, lead, format.JSON(x.Address), x.Size, format.JSON(format.Blocks(x)))
+			_, _ = fmt.Fprintf(sp, `%c{"address":%s,"size":%d,"blocks":%s,"data":`, lead, format.JSON(x.Address), x.Size, format.JSON(format.Blocks(x.Allocation)))
 			if err := dumpData(s, c, sp, x); err != nil {
 				return err
 			}
@@ -114,23 +117,78 @@ func dumpAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return repl.Result{Printed: true, Note: format.Count(n, "allocation")}, nil
 }
 
+// dumped is an allocation to dump.
+type dumped struct {
+	message.Allocation
+	data []byte // nil if it has not been read yet
+}
+
+// read passes the allocation's bytes to do, part by part.
+func (x dumped) read(s *repl.Shell, c *repl.Call, do func([]byte) error) error {
+	if x.data != nil {
+		return do(x.data)
+	}
+	return readParts(s, c, x.Address, x.Size, do)
+}
+
+// batchReader is a heap that can read many ranges at once. The views of transactions and snapshots cannot.
+type batchReader interface {
+	ReadBatch(ctx context.Context, reads []client.Range) error
+}
+
+// maxBatchedSize is the largest allocation that `d net` reads in a batch. It bounds the memory for one page of allocations.
+const maxBatchedSize = 16 << 10
+
+// eachDumped calls do for every allocation. It reads the small allocations of each page in one batch.
+func eachDumped(s *repl.Shell, c *repl.Call, do func(dumped) error) error {
+	var (
+		f      filter
+		reads  []client.Range
+		failed error
+		next   int // in reads
+	)
+	if h, ok := s.Heap.(batchReader); ok {
+		f.onPage = func(page []message.Allocation) {
+			reads, next = nil, 0
+			for _, x := range page {
+				if x.Size <= maxBatchedSize {
+					reads = append(reads, client.Range{Address: x.Address, Data: make([]byte, x.Size)})
+				}
+			}
+			if failed = h.ReadBatch(c.Ctx, reads); message.CodeOf(failed) == message.Unsupported { // an older data format
+				reads = nil
+			}
+		}
+	}
+	return eachAllocation(s, c, f, func(x message.Allocation) error {
+		if next == len(reads) || reads[next].Address != x.Address {
+			return do(dumped{Allocation: x})
+		}
+		if err := client.ErrorAt(failed, next); err != nil {
+			return fmt.Errorf("dump %s: %w", x.Address, s.Explain(c.Ctx, err))
+		}
+		next++
+		return do(dumped{x, reads[next-1].Data})
+	})
+}
+
 // dumpText writes an allocation for people. width is that of the terminal, or 0.
-func dumpText(s *repl.Shell, c *repl.Call, w io.Writer, width int, x message.Allocation) error {
+func dumpText(s *repl.Shell, c *repl.Call, w io.Writer, width int, x dumped) error {
 	if _, err := fmt.Fprintf(w, "%s: %s, %s\n", x.Address, message.SizeText(x.Size), format.BlocksText(x.Blocks)); err != nil {
 		return err
 	}
 	h := hexdump.New(w, x.Address).Fit(width)
-	if err := readParts(s, c, x.Address, x.Size, func(p []byte) error { _, err := h.Write(p); return err }); err != nil {
+	if err := x.read(s, c, func(p []byte) error { _, err := h.Write(p); return err }); err != nil {
 		return fmt.Errorf("dump %s: %w", x.Address, s.Explain(c.Ctx, err))
 	}
 	return h.End()
 }
 
 // dumpData writes an allocation's bytes as a JSON string of base64.
-func dumpData(s *repl.Shell, c *repl.Call, w io.Writer, x message.Allocation) error {
+func dumpData(s *repl.Shell, c *repl.Call, w io.Writer, x dumped) error {
 	_, _ = io.WriteString(w, `"`)
 	enc := base64.NewEncoder(base64.StdEncoding, w)
-	if err := readParts(s, c, x.Address, x.Size, func(p []byte) error { _, err := enc.Write(p); return err }); err != nil {
+	if err := x.read(s, c, func(p []byte) error { _, err := enc.Write(p); return err }); err != nil {
 		return fmt.Errorf("dump %s: %w", x.Address, s.Explain(c.Ctx, err))
 	}
 	if err := enc.Close(); err != nil {
@@ -143,11 +201,11 @@ func dumpData(s *repl.Shell, c *repl.Call, w io.Writer, x message.Allocation) er
 const dumpHeader = "address,size,offset,hex,text\n"
 
 // dumpCSV writes a row for every 16 bytes, which keeps the rows small enough for a spreadsheet.
-func dumpCSV(s *repl.Shell, c *repl.Call, x message.Allocation) error {
+func dumpCSV(s *repl.Shell, c *repl.Call, x dumped) error {
 	w := format.NewCSVWriter(s.Console)
 	offset := 0
 	row := []string{x.Address.String(), strconv.FormatUint(x.Size, 10), "", "", ""}
-	err := readParts(s, c, x.Address, x.Size, func(p []byte) error { // all parts but the last are multiples of a row
+	err := x.read(s, c, func(p []byte) error { // all parts but the last are multiples of a row
 		for len(p) > 0 {
 			part := p[:min(hexdump.PerLine, len(p))]
 			p = p[len(part):]
