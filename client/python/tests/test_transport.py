@@ -5,6 +5,7 @@ import re
 import socket
 import struct
 import sys
+import threading
 
 import pytest
 
@@ -114,3 +115,31 @@ def test_signed_registers(binary):
     with Cluster(binary, "--registers", "signed", nodes=4) as cluster, cluster.connect() as heap:
         heap.write_register(1, "é")
         assert heap.read_register(1) == "é".encode()
+
+
+def test_long_work_outlasts_the_timeout_while_the_node_is_alive(proxy):
+    checks, checked = [], threading.Event()
+
+    def intercept(request):
+        if request.target.startswith("/healthz"):
+            checks.append(request)
+            if len(checks) == 5:  # each follows a silence of half the timeout
+                checked.set()
+            return reply(200, "{}")
+        if "count=" in request.target:
+            checked.wait(PATIENCE)
+            return reply(200, '{"count":7}')
+
+    with dmalloc.connect(proxy.address, timeout=PATIENCE, attempt_timeout=0.5) as heap:
+        table = heap.create_table("long-work")
+        table._transport = table._transport.with_timeout(1)
+        proxy.intercept = intercept
+        assert table.count() == 7
+        assert sum("count=" in request.target for request in proxy.requests) == 1
+
+        released = threading.Event()
+        proxy.intercept = lambda request: released.wait(PATIENCE) and b""  # a hung node
+        try:
+            pytest.raises((dmalloc.Unavailable, dmalloc.Timeout), table.count)
+        finally:
+            released.set()

@@ -12,7 +12,7 @@ import socket
 import ssl
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from . import _fork
 from ._config import Endpoint
@@ -117,9 +117,17 @@ class Connection:
         return False
 
     def exchange(
-        self, method: str, target: str, headers: Mapping[str, str], body: bytes | memoryview
+        self,
+        method: str,
+        target: str,
+        headers: Mapping[str, str],
+        body: bytes | memoryview,
+        keep_waiting: Callable[[], bool] | None = None,
     ) -> tuple[int, dict[str, str]]:
-        """Send a request, and return the response's status and its headers, with names in lower case."""
+        """Send a request, and return the response's status and its headers, with names in lower case.
+
+        keep_waiting is asked after each period of silence before the response.
+        """
         lines = [f"{method} {target} HTTP/1.1", f"Host: {self.endpoint}"]
         lines += [f"{name}: {value}" for name, value in headers.items()]
         if method not in ("GET", "HEAD"):
@@ -133,9 +141,16 @@ class Connection:
                     self._arm()
                     view = view[self._socket.send(view[:_SEND]) :]
             complete = True
-        response = self._read_head(method)
-        self._keep_alive &= complete
-        return response
+        while True:
+            try:
+                response = self._read_head(method)
+            except TimeoutError as error:
+                pass_interrupt(error)
+                if keep_waiting is None or not keep_waiting():
+                    raise
+            else:
+                self._keep_alive &= complete
+                return response
 
     def _read_head(self, method: str) -> tuple[int, dict[str, str]]:
         status = 100

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import contextvars
 import dataclasses
+import functools
 import enum
 import json
+import math
 import os
 import random
 import re
@@ -149,6 +151,7 @@ class Transport:
         only: Endpoint | None = None,
         wait: float = 0,
         slow: bool = False,
+        long: bool = False,
         stream: bool = False,
         into: memoryview | None = None,
         cancel: Flag | None = None,
@@ -162,7 +165,9 @@ class Transport:
         key:    lets a KEYED request continue an earlier one.
         only:   is the one node to try.
         wait:   how long the node may hold a long poll. It is added to the client's time limits, not to ?timeout=.
-        slow:   sends no ?timeout=, so the node uses the route's own limit.
+        slow:   transfers a body of any size, so only silence ends an attempt. It sends no ?timeout=.
+        long:   the node's work grows with the data, and ?timeout= limits each step. An attempt lasts while the node
+                answers health checks.
         stream: returns after the headers, with the open connection.
         into:   receives the body of a successful response.
         cancel: ends the request, like closing the pool.
@@ -195,8 +200,13 @@ class Transport:
                 _check_cancel(cancel, what)
                 connection = self.pool.take(node, limit, fresh=repeat is Repeat.NEVER)
                 connection.silence, connection.deadline = silence + wait, max(deadline, started + limit + wait)
+                if slow or long:
+                    connection.deadline = math.inf
+                alive = functools.partial(self.with_timeout(limit)._is_alive, node, cancel) if long else None
                 fields |= key.headers() if key else {}
-                response = self._exchange(connection, method, target, fields, body, stream, into, cancel or Flag())
+                response = self._exchange(
+                    connection, method, target, fields, body, stream, into, cancel or Flag(), alive
+                )
                 if check is not None:
                     check(response)
                 return response
@@ -228,6 +238,14 @@ class Transport:
                 break
         raise _exhausted(what, failures, time.monotonic() - begin, in_doubt) from error
 
+    def _is_alive(self, node: Endpoint, cancel: Flag | None) -> bool:
+        try:
+            self.request("GET", "/healthz", only=node, cancel=cancel)
+        except errors.Error as error:
+            pass_interrupt(error)
+            return False
+        return True
+
     def _headers(self, extra: Mapping[str, str] | None) -> dict[str, str]:
         headers = {"User-Agent": "dmalloc-python", **(extra or {})}
         if self.token:
@@ -251,11 +269,12 @@ class Transport:
         stream: bool,
         into: memoryview | None,
         cancel: Flag,
+        keep_waiting: Callable[[], bool] | None,
     ) -> Response:
         try:
             cancel.callbacks.add(connection.interrupt)
             _check_cancel(cancel, method)
-            response = Response(*connection.exchange(method, target, headers, body))
+            response = Response(*connection.exchange(method, target, headers, body, keep_waiting))
             if response.status >= 300 or not stream and into is None:
                 response.body = connection.read_all()
             elif into is not None:

@@ -150,7 +150,7 @@ class Namespace:
 
     def drop(self) -> None:
         """Delete the namespace and all its documents."""
-        self._transport.request("DELETE", _wire.path("/v1/namespaces", self.name), slow=True)
+        self._transport.request("DELETE", _wire.path("/v1/namespaces", self.name), long=True)
 
 
 def content_json(content: Content) -> dict[str, Any]:

@@ -223,12 +223,12 @@ class Table(MutableMapping[Any, Any]):
     def count(self, prefix: Any = None) -> int:
         """Count the keys with a prefix, without transferring them."""
         query = {"count": True, "prefix": self._schema.encode_prefix(prefix)}
-        return int(self._transport.json("GET", self._path, query=query)["count"])
+        return int(self._transport.json("GET", self._path, query=query, long=True)["count"])
 
     def remove_prefix(self, prefix: Any) -> int:
         """Delete the keys with a non-empty prefix, not atomically. The count omits those of an interrupted attempt."""
         body = {"prefix": self._schema.encode_prefix(prefix) or ""}
-        return int(self._transport.json("POST", self._path + "/remove", body, slow=True)["removed"])
+        return int(self._transport.json("POST", self._path + "/remove", body, long=True)["removed"])
 
     def watch(self, prefix: Any = None, *, key: Any = None, resume: str | None = None) -> TableWatch:
         """Watch the table, a prefix or one key. `resume` is the `position` of an earlier watch of the same keys."""
@@ -237,7 +237,7 @@ class Table(MutableMapping[Any, Any]):
 
     def drop(self) -> None:
         """Delete the table and all its keys."""
-        self._transport.request("DELETE", self._path, slow=True)
+        self._transport.request("DELETE", self._path, long=True)
 
     def __getitem__(self, key: Any) -> Any:
         copy = self._copy
