@@ -10,6 +10,7 @@ import (
 	"dmalloc/internal/core/signed"
 	"dmalloc/internal/server/quorum"
 	"dmalloc/internal/sigcache"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -96,8 +97,7 @@ func (n *Node) moveRegisters() {
 	}
 	started := n.spawn(func() {
 		defer n.movingRegisters.Store(false)
-		ctx, cancel := context.WithTimeout(n.ctx, 10*time.Minute)
-		defer cancel()
+		ctx := wait.WithStepTimeout(n.ctx, time.Minute) // the move copies every register, and each of its requests has a timeout
 		err := n.keeper.Move(ctx, config)
 		if err == nil {
 			err = n.heap.RegistersMoved(ctx, config.Epoch)

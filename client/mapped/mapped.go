@@ -97,7 +97,29 @@ func describeMapping(x *message.Mapping, name string) message.Mapped {
 // Unmap writes the pages that programs have changed to the log, and ends the mapping. The allocation remains. InUse means that
 // programs still have it mapped, and Lost that pages were lost: see [MapClient.AcceptLoss].
 func (mc MapClient) Unmap(ctx context.Context, a message.Addr) error {
-	return mc.mapStepIfMapped(ctx, a, message.MapClose)
+	for before := message.MaxUnits + 1; ; { // saving the pages may take many steps
+		err := mc.mapStepIfMapped(ctx, a, message.MapClose)
+		if _, limited := ctx.Deadline(); limited || message.CodeOf(err) != message.Leased {
+			return err
+		}
+		left, ok := mc.unsavedUnits(ctx, a)
+		if !ok || left >= before {
+			return err
+		}
+		before = left
+	}
+}
+
+// unsavedUnits counts the units of the mapping at a that have yet to be saved.
+func (mc MapClient) unsavedUnits(ctx context.Context, a message.Addr) (n int, ok bool) {
+	c, _ := a.Company()
+	all, err := mc.listMappings(ctx, c)
+	for _, x := range all {
+		if a >= x.Address && uint64(a-x.Address) < x.Size {
+			n = len(grant.Unsaved(x))
+		}
+	}
+	return n, err == nil
 }
 
 // AcceptLoss makes the lost pages of a shared memory usable again, with their newest surviving contents.

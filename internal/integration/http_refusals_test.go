@@ -183,7 +183,7 @@ func httpBadRequests() []httpBadRequest {
 		{"PUT", "/v1/register-members", `{"nodes":[1.5]}`, 400, "invalid_argument", "invalid node id"},
 		{"PUT", "/v1/register-members", `{"nodes":[0,5]}`, 404, "no_such_node", ""},
 		{"PUT", "/v1/register-members", `{"nodes":[1024]}`, 404, "no_such_node", ""},
-		{"PUT", "/v1/register-members?timeout=11m", `{"nodes":[0]}`, 400, "invalid_argument", "10m0s"},
+		{"PUT", "/v1/register-members?timeout=25h", `{"nodes":[0]}`, 400, "invalid_argument", "24h0m0s"},
 		{"POST", "/v1/jobs", `{"addresses":[1]}`, 400, "invalid_argument", `"job" is missing`},
 		{"POST", "/v1/jobs", `{"job":"sum"}`, 400, "invalid_argument", `"addresses" is missing`},
 		{"POST", "/v1/jobs", `{"job":1,"addresses":[]}`, 400, "invalid_argument", "a string"},

@@ -24,7 +24,7 @@ func mapVerbs() []repl.Verb {
 			},
 			More:     "Programs open a shared memory region by name: with dm_open in C, mem.Open in Go, or shm_open under `dmalloc run --shm`. It remains an ordinary allocation, so `r`, `w`, `add` and `cas` see the programs' writes, and programs see changes made by those commands. See docs/programs.md.",
 			Examples: []string{"map counters 64KiB", "map 0x500000001000", "map accept 0x500000001000"}},
-		{Name: "unmap", Forms: []string{"ADDRESS"}, Run: unmap, Effects: []repl.Effect{repl.Unprovable}, NoAbbreviation: true,
+		{Name: "unmap", Forms: []string{"ADDRESS"}, Run: unmap, Effects: []repl.Effect{repl.Unprovable}, Long: true, NoAbbreviation: true,
 			Does:     "flush a shared memory region and stop sharing it",
 			More:     "The allocation is not freed. The command fails while any program has the memory mapped. A shared memory region is unmapped automatically ten seconds after its last program detaches.",
 			Examples: []string{"unmap 0x500000001000"}},

@@ -139,7 +139,8 @@ func (a *response) Write(p []byte) (n int, err error) {
 // Unwrap lets an http.ResponseController find the connection.
 func (a *response) Unwrap() http.ResponseWriter { return a.w }
 
-// FileTimeout is the timeout of routes that transfer files, which may be as large as the heap. A stall ends one sooner (WEB2).
+// FileTimeout is the timeout of routes that transfer files or wait for data to be copied, which may be as large as the heap. It is
+// only a backstop: a stall ends such a request sooner (WEB2).
 const FileTimeout = 24 * time.Hour
 
 // readPause is the gap between two reads after which a FileReader restarts its deadline.

@@ -3,7 +3,6 @@ package nodes
 import (
 	"context"
 	"net/http"
-	"time"
 
 	"dmalloc/client"
 	"dmalloc/client/control"
@@ -12,18 +11,15 @@ import (
 	"dmalloc/message"
 )
 
-// membershipTimeout allows for copying data when a node joins or leaves.
-const membershipTimeout = 2 * time.Minute
-
 var memberCodes = []message.Code{message.NoSuchNode, message.Unsupported}
 
 func memberRoutes() []web.Route {
 	return []web.Route{
 		{Method: "POST", Path: "/v1/nodes", Name: "addNode", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "start a new node, and wait until it has joined. Replicas move to it in the background",
 			Body:   []input.Field{{Name: "host", Kind: input.Text, About: "the host on which to start the node (default: a host with a free slot)"}},
-			Status: http.StatusCreated, Codes: memberCodes, Timeout: membershipTimeout, Handler: web.Handle(decodeHost, addNode)},
+			Status: http.StatusCreated, Codes: memberCodes, Timeout: web.FileTimeout, Handler: web.Handle(decodeHost, addNode)},
 		{Method: "DELETE", Path: "/v1/nodes/{id}", Name: "removeNode", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "move a node's data to the other nodes, stop the node, and wait until both are done. The removal continues even if the request ends early",
-			Status: http.StatusOK, Codes: memberCodes, Timeout: membershipTimeout, Handler: web.Handle(decodeNode, removeNode)},
+			Status: http.StatusOK, Codes: memberCodes, Timeout: web.FileTimeout, Handler: web.Handle(decodeNode, removeNode)},
 	}
 }
 

@@ -26,7 +26,7 @@ func monkeyRoutes() []web.Route {
 				{Name: "for", Kind: input.Text, Example: `"5s"`, About: "stop after this duration (default: run until stopped)"}},
 			RequestName: "StartChaosMonkeyRequest", Status: http.StatusCreated, Codes: faultCodes, Handler: web.Handle(decodeStartMonkey, controlMonkey)},
 		{Method: "DELETE", Path: "/v1/monkey", Name: "stopMonkey", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "stop the chaos monkey, and wait until it has healed its faults and compared the replicas",
-			Status: http.StatusOK, Codes: faultCodes, Timeout: membershipTimeout, Handler: web.Handle(decodeStopMonkey, controlMonkey)},
+			Status: http.StatusOK, Codes: faultCodes, Timeout: web.FileTimeout, Handler: web.Handle(decodeStopMonkey, controlMonkey)},
 	}
 }
 

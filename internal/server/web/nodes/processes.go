@@ -36,7 +36,7 @@ func controlRoutes() []web.Route {
 			Body:        []input.Field{downtimeField, powerField},
 			RequestName: "KillNodeRequest", Status: http.StatusOK, Codes: nodeCodes, Handler: web.Handle(decodeKill, stopNode)},
 		{Method: "POST", Path: "/v1/nodes/{id}/revive", Name: "revive", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "restart a node that is down, and wait until it has caught up",
-			Status: http.StatusOK, Codes: nodeCodes, Timeout: web.MaxTimeout, Handler: web.Handle(decodeNode, revive)},
+			Status: http.StatusOK, Codes: nodeCodes, Timeout: web.FileTimeout, Handler: web.Handle(decodeNode, revive)},
 		{Method: "POST", Path: "/v1/nodes/{id}/pause", Name: "pause", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "pause a node's process with SIGSTOP, and report the new leaders of the companies it led",
 			Body:        []input.Field{downtimeField},
 			RequestName: "PauseNodeRequest", Status: http.StatusOK, Codes: nodeCodes, Handler: web.Handle(decodePause, stopNode)},

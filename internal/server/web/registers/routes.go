@@ -60,9 +60,6 @@ func Feature() web.Feature {
 	}
 }
 
-// moveTimeout allows for copying the registers whose replicas change.
-const moveTimeout = 10 * time.Minute
-
 // A register's number has 64 bits, but JSON numbers in JavaScript and jq have 53. So responses have it twice: as the number addr, and
 // as the decimal string address. Requests accept both forms.
 
@@ -129,7 +126,7 @@ func registerRoutes() []web.Route {
 			Status: http.StatusOK, Handler: web.HandleSimple(getMembers)},
 		{Method: "PUT", Path: "/v1/register-members", Name: "spreadRegisters", Scope: web.ScopeFull, Role: message.Admin, Keyed: true, DirectoryKey: true, About: "move all registers to exactly these nodes, and wait until the move is complete",
 			Body:        []input.Field{{Name: "nodes", Kind: input.NodeIDs, Required: true, About: "the nodes that should store the registers"}},
-			RequestName: "SetRegisterMembersRequest", Status: http.StatusOK, Codes: []message.Code{message.NoSuchNode}, Timeout: moveTimeout, Handler: web.Handle(decodeMembers, setMembers)},
+			RequestName: "SetRegisterMembersRequest", Status: http.StatusOK, Codes: []message.Code{message.NoSuchNode}, Timeout: web.FileTimeout, Handler: web.Handle(decodeMembers, setMembers)},
 	}
 }
 
