@@ -277,6 +277,10 @@
 // 1 MiB. Each node serves these from its own state, even if all other nodes are down. While a node is still opening its files, it
 // serves GOROUTINES, JOURNAL and TRACE, and replies Unavailable to everything else.
 //
+// SQL and VERIFY with a token other than 0 have no time limit. Until the result is ready, the node replies within 250 ms without
+// data, and the client sends the same request again. In such a reply, value changes while the work advances, text describes it,
+// and index is that of the state that VERIFY has captured, or 0. Length 1 cancels the work, and so do 10 s without a request.
+//
 // In DIRECTORY, epoch is the epoch of the client's copy. If the node's copy has the same epoch, the reply has no data. Value 1
 // requests a linearizable read, which only the leader of company 0 serves. A client needs the following fields of the JSON, in
 // which the first company is company 0:

@@ -11,6 +11,7 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/server/tasks"
 	"dmalloc/message"
 )
 
@@ -281,5 +282,10 @@ func (n *Node) runSlow(m *message.Message, reply func(*message.Message), timeout
 
 func answerSQL(n *Node, m *message.Message, reply func(*message.Message)) {
 	text := string(m.Data)
-	n.query(m, reply, queryTimeout, func(ctx context.Context) (any, error) { return n.table.Query(ctx, text, 0) })
+	n.polled.Serve(host{n}, m, reply, tasks.Work{Timeout: queryTimeout,
+		Run: func(ctx context.Context) (any, error) { return n.table.Query(ctx, text, 0) },
+		Progress: func() (p tasks.Progress) {
+			p.Count, p.Text = n.table.Progress()
+			return p
+		}})
 }

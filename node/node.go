@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"net"
 	"os"
@@ -44,6 +43,7 @@ import (
 	"dmalloc/internal/server/spill"
 	"dmalloc/internal/server/stats"
 	"dmalloc/internal/server/statuswatch"
+	"dmalloc/internal/server/tasks"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/sys/cgroup"
 	"dmalloc/internal/sys/stall"
@@ -122,6 +122,7 @@ type Node struct {
 	audit      *audit.Log
 	started    time.Time
 	querySlots chan struct{} // semaphore for runSlow
+	polled     tasks.Set     // the queries that have no time limit
 	control    *client.Control
 	keeper     *quorum.Server
 	members    *member.Members
@@ -222,9 +223,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	}
 	initial := ring.Plan(cfg.Settings, cfg.Hosts)
 	n.directory.Store(initial)
-	if n.table, err = pagetable.Open(); err != nil {
-		return nil, fmt.Errorf("open the page table: %w", err)
-	}
+	n.table = pagetable.New()
 	if err := n.openServices(); err != nil {
 		return nil, err
 	}

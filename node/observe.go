@@ -6,6 +6,7 @@ import (
 
 	"dmalloc/election"
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/lease"
 	"dmalloc/internal/server/events"
 	"dmalloc/internal/server/owner"
 	"dmalloc/internal/server/pagetable"
@@ -20,13 +21,6 @@ func (h host) Applied(id message.CompanyID, a *company.Applied) {
 	}
 	h.n.services.Applied(id, a)
 	h.n.table.Changed(id, a.Changed, a.Log)
-	if len(a.Leases) > 0 {
-		tokens := make([]uint64, len(a.Leases))
-		for i, l := range a.Leases {
-			tokens[i] = l.Lease.Token
-		}
-		h.n.table.LeasesChanged(id, tokens)
-	}
 }
 
 func (h host) Restored(id message.CompanyID) {
@@ -194,16 +188,6 @@ func (n *Node) forgetLeader(id message.CompanyID) {
 // pageTableSource gives the page table access to a replica's state.
 type pageTableSource struct{ r *owner.Replica }
 
-func (s pageTableSource) Extent(a message.Addr) (e pagetable.Extent, ok bool) {
-	s.view(func(c *company.Company) {
-		var x company.Extent
-		if x, ok = c.Extent(a); ok {
-			e = extentRow(x)
-		}
-	})
-	return e, ok
-}
-
 func (s pageTableSource) Extents(from message.Addr, n int) (out []pagetable.Extent) {
 	s.view(func(c *company.Company) {
 		for _, x := range c.Extents(from, n) {
@@ -222,13 +206,8 @@ func (s pageTableSource) Summary() pagetable.Summary {
 	return out
 }
 
-func (s pageTableSource) Lease(token uint64) (l message.Lease, ok bool) {
-	s.view(func(c *company.Company) { l, ok = c.Lease(token) })
-	return l, ok
-}
-
-func (s pageTableSource) Leases(from message.Addr, token uint64, n int) (out []message.Lease) {
-	s.view(func(c *company.Company) { out = c.Leases(from, token, n) })
+func (s pageTableSource) Leases() (out []message.Lease) {
+	s.view(func(c *company.Company) { out = c.Leases(0, 0, lease.MaxLeases) })
 	return out
 }
 

@@ -2,13 +2,15 @@ package node
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
+	"dmalloc/internal/server/tasks"
 	"dmalloc/message"
 )
 
 const (
-	checksumTimeout = 30 * time.Second // for computing checksums, which reads all data
+	checksumTimeout = 30 * time.Second // for an older client, which does not poll
 	maxChecksumWait = 2 * time.Second  // for the requested entry to be applied
 )
 
@@ -32,7 +34,9 @@ func answerVerify(n *Node, m *message.Message, reply func(*message.Message)) {
 		n.redirect(m, reply)
 		return
 	}
-	from, q := m.Index, m.VerifyRequest()
+	from, q, captured := m.Index, m.VerifyRequest(), new(atomic.Uint64)
 	maxWait := min(time.Duration(min(q.WaitMS, 1<<20))*time.Millisecond, maxChecksumWait)
-	n.query(m, reply, checksumTimeout, func(ctx context.Context) (any, error) { return r.Checksums(ctx, from, q.Level, maxWait) })
+	n.polled.Serve(host{n}, m, reply, tasks.Work{Timeout: checksumTimeout,
+		Run:      func(ctx context.Context) (any, error) { return r.Checksums(ctx, from, q.Level, maxWait, captured) },
+		Progress: func() tasks.Progress { return tasks.Progress{Index: captured.Load(), Count: r.Hashed()} }})
 }

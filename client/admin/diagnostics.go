@@ -11,30 +11,28 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
 // callHome sends a request to the user's node or, if that does not answer, to the next node that does. It probes a node that
 // has been quiet first, so that a dead node does not use up the timeout.
-func (ac AdminClient) callHome(ctx context.Context, m func() *message.Message, timeout time.Duration) (*message.Message, error) {
+func (ac AdminClient) callHome(ctx context.Context, m *message.Message, timeout time.Duration) (*message.Message, error) {
 	if n, ok := rpc.Pinned(ctx); ok {
-		return rpc.AskNode(ctx, ac.backend, n, m())
+		return rpc.AskNode(ctx, ac.backend, n, m)
 	}
 	d := ac.backend.Directory()
 	var last error
 	around := d.From(ac.backend.FirstNode())
 	for i := range around {
 		n := around[i].ID
-		wait := timeout
 		if i+1 < len(around) && time.Since(ac.backend.LastHeard(n)) > time.Second {
-			wait = rpc.StatusWait
 			if a, err := ac.backend.Call(ctx, n, message.New(message.TEST), rpc.StatusWait); err != nil || a.Status != message.Done {
 				last = err
 				continue
 			}
-			wait = timeout
 		}
-		a, err := ac.backend.Call(ctx, n, m(), wait)
+		a, err := ac.backend.Call(ctx, n, m, timeout)
 		if err == nil {
 			if i > 0 {
 				ac.backend.Notify(fmt.Sprintf("node %s is unreachable; showing the result from node %s", ac.backend.ConnectedNode(), n))
@@ -53,17 +51,27 @@ func (ac AdminClient) callHome(ctx context.Context, m func() *message.Message, t
 }
 
 // SQL runs a read-only query on the page table of the user's node, which records what is or was stored on that node. Numbers
-// in the rows have type json.Number.
+// in the rows have type json.Number. A query that needs the allocations may have to wait until the node has loaded them.
 func (ac AdminClient) SQL(ctx context.Context, query string) (message.Rows, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return message.Rows{}, err
 	}
 	var rows message.Rows
-	a, err := ac.callHome(ctx, func() *message.Message {
-		m := message.New(message.SQL)
-		m.Data = []byte(query)
-		return m
-	}, 10*time.Second)
+	m := newTask(message.SQL)
+	m.Data = []byte(query)
+	first, cancel := wait.Step(ctx)
+	a, err := ac.callHome(first, m, 10*time.Second)
+	cancel()
+	a, err = ac.finishTask(ctx, m, a, err, func(p *message.Message) error {
+		wait.Report(ctx, "%s", p.Text)
+		return nil
+	})
+	switch {
+	case errors.Is(err, errStalled):
+		err = message.Errorf(message.Timeout, "the query timed out; narrow it, or use a longer timeout")
+	case errors.Is(err, rpc.ErrSilent):
+		err = message.Errorf(message.Unavailable, "node %s is unreachable", m.Target)
+	}
 	if err != nil {
 		return rows, err
 	}

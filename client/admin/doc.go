@@ -21,6 +21,8 @@
 // (collector.go, occupancy.go). All of its goroutines have ended when it returns. The evaluation is in pure packages: health
 // computes the verdict, picture merges the reports, and dotgen renders the graphs.
 //
+// SQL and Verify may take any time. They poll the nodes for their progress (task.go).
+//
 // Only Lead, LeadAll, ClearMaster and Recover change the cluster. Recover is the only one that can lose acknowledged writes,
 // so it refuses while there is any evidence of a majority; docs/design/recovery.md has the argument.
 //

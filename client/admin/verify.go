@@ -3,13 +3,15 @@ package admin
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -26,14 +28,13 @@ type Verified struct {
 }
 
 const (
-	checksumTimeout   = 20 * time.Second // for one owner's checksums
-	applyWaitMS       = 300              // how long an owner waits to reach the requested index before it reports its current one
+	applyWaitMS       = 300 // how long an owner waits to reach the requested index before it reports its current one
 	maxVerifyAttempts = 8
 )
 
 // Verify checks that the replicas of a company are identical by comparing their checksums at one log index. If all is set,
 // it checks every company. The results report differences and unreachable owners; an error means that nothing could be
-// compared.
+// compared. It reads all data without blocking writers, and waits for as long as the owners make progress.
 func (ac AdminClient) Verify(ctx context.Context, company message.CompanyID, all bool) ([]Verified, error) {
 	d, err := ac.Directory(ctx)
 	if err != nil {
@@ -45,6 +46,7 @@ func (ac AdminClient) Verify(ctx context.Context, company message.CompanyID, all
 	var out []Verified
 	for i := range d.Companies {
 		if all || d.Companies[i].ID == company {
+			wait.Report(ctx, "company %s", d.Companies[i].ID)
 			out = append(out, ac.verifyCompany(ctx, &d.Companies[i]))
 		}
 		if err := ctx.Err(); err != nil {
@@ -61,79 +63,115 @@ func (ac AdminClient) Verify(ctx context.Context, company message.CompanyID, all
 type checksums struct {
 	sums    map[message.NodeID]message.Sums
 	missing map[message.NodeID]string
+	indexes []uint64 // the distinct indexes of the states that the owners have captured, finished or not
 }
 
 // verifyCompany collects checksums until all owners that answer report the same log index, or the attempts run out, and
 // compares them.
 func (ac AdminClient) verifyCompany(ctx context.Context, c *message.Company) Verified {
 	var (
-		got   checksums
 		from  uint64
 		ahead = uint64(8)
 	)
-	for try := 0; try < maxVerifyAttempts && ctx.Err() == nil; try++ {
-		got = ac.collectChecksums(ctx, c, from)
-		first, last := got.indexRange()
-		if first == last {
-			break
+	for try := 1; ; try++ {
+		last := try == maxVerifyAttempts
+		got := ac.collectChecksums(ctx, c, from, last)
+		if len(got.indexes) < 2 || last || ctx.Err() != nil {
+			return ac.compareChecksums(ctx, c, got)
 		}
-		// Under load the owners are at different indexes, so request one that none has reached yet.
-		from = last + ahead
-		ahead *= 4
+		// Under load the owners are at different indexes, so request one that none has reached yet, but all will reach soon.
+		slices.Sort(got.indexes)
+		n := len(got.indexes)
+		switch {
+		case from == 0:
+		case got.indexes[n-2] >= from: // an owner had already passed it
+			ahead *= 4
+		case got.indexes[n-1] < from: // none reached it
+			ahead = max(1, ahead/4)
+		}
+		from = max(got.indexes[n-1], ac.newestApplied(ctx, c, got)) + ahead
 	}
-	return ac.compareChecksums(ctx, c, got)
 }
 
-func (s checksums) indexRange() (first, last uint64) {
-	for _, x := range s.sums {
-		if first == 0 || x.Index < first {
-			first = x.Index
+// newestApplied returns the highest index that an owner has applied by now. It skips the owners that have just failed.
+func (ac AdminClient) newestApplied(ctx context.Context, c *message.Company, got checksums) (index uint64) {
+	var mu sync.Mutex
+	_ = wait.Each(c.OwnerNodes(), func(n message.NodeID) error {
+		if got.missing[n] != "" {
+			return nil
 		}
-		last = max(last, x.Index)
-	}
-	return first, last
+		for _, r := range rpc.NodeStatus(ctx, ac.backend, n).Replicas {
+			if r.Company == c.ID {
+				mu.Lock()
+				index = max(index, r.Applied)
+				mu.Unlock()
+			}
+		}
+		return nil
+	})
+	return index
 }
 
-func (ac AdminClient) collectChecksums(ctx context.Context, c *message.Company, from uint64) checksums {
+// errIndexesDiffer ends the work of an owner whose checksums could not be compared.
+var errIndexesDiffer = errors.New("the owners are at different indexes")
+
+// collectChecksums asks all owners for their checksums. Unless finish is set, it stops them as soon as their indexes differ, so
+// that they read all data only once.
+func (ac AdminClient) collectChecksums(ctx context.Context, c *message.Company, from uint64, finish bool) checksums {
 	var (
 		mu sync.Mutex
 		wg sync.WaitGroup
 	)
-	got := checksums{map[message.NodeID]message.Sums{}, map[message.NodeID]string{}}
+	got := checksums{sums: map[message.NodeID]message.Sums{}, missing: map[message.NodeID]string{}}
+	captured := func(index uint64) {
+		if index != 0 && !slices.Contains(got.indexes, index) {
+			got.indexes = append(got.indexes, index)
+		}
+	}
+	hashed := map[message.NodeID]uint64{}
 	for _, o := range c.Owners {
 		if o.Joining {
 			continue
 		}
 		wg.Go(func() {
-			x, err := ac.fetchChecksums(ctx, o.Node, c.ID, from, message.VerifyRoot)
+			x, err := ac.fetchChecksums(ctx, o.Node, c.ID, from, message.VerifyRoot, func(p *message.Message) error {
+				mu.Lock()
+				defer mu.Unlock()
+				if captured(p.Index); len(got.indexes) > 1 && p.Index != 0 && !finish {
+					return errIndexesDiffer
+				}
+				hashed[o.Node] = p.Value
+				wait.Report(ctx, "company %s: %s checked", c.ID, message.RoughSize(slices.Min(slices.Collect(maps.Values(hashed)))))
+				return nil
+			})
 			mu.Lock()
 			defer mu.Unlock()
-			if err != nil {
+			delete(hashed, o.Node)
+			switch {
+			case err == nil:
+				got.sums[o.Node] = x
+				captured(x.Index)
+			case !errors.Is(err, errIndexesDiffer):
 				got.missing[o.Node] = err.Error()
-				return
 			}
-			got.sums[o.Node] = x
 		})
 	}
 	wg.Wait()
 	return got
 }
 
-func (ac AdminClient) fetchChecksums(ctx context.Context, node message.NodeID, c message.CompanyID, index, level uint64) (x message.Sums, err error) {
-	wait := checksumTimeout
+func (ac AdminClient) fetchChecksums(ctx context.Context, node message.NodeID, c message.CompanyID, index, level uint64,
+	observe func(*message.Message) error) (x message.Sums, err error) {
 	if level == message.VerifyRoot { // probe first, so that a dead or paused node does not use up the timeout
 		if a, err := ac.backend.Call(ctx, node, message.New(message.TEST), rpc.StatusWait); err != nil || a.Status != message.Done {
 			return x, message.Errorf(message.Unavailable, "node %s is unreachable", node)
 		}
 	}
-	m := message.New(message.VERIFY)
+	m := newTask(message.VERIFY)
 	m.Company, m.Index = c, index
 	message.Set(m, message.VerifyRequest{Level: level, WaitMS: applyWaitMS})
-	a, err := ac.backend.Call(ctx, node, m, wait)
-	if err == nil {
-		err = a.Err()
-	}
-	if err == nil {
+	a, err := ac.backend.Call(ctx, node, m, stallTimeout) // not a step, because an older node reports no progress
+	if a, err = ac.finishTask(ctx, m, a, err, observe); err == nil {
 		err = json.Unmarshal(a.Data, &x)
 	}
 	if err != nil {
@@ -214,11 +252,12 @@ func (ac AdminClient) firstDivergentPage(ctx context.Context, c *message.Company
 }
 
 func (ac AdminClient) firstDivergentPart(ctx context.Context, c *message.Company, index, level uint64, a, b message.NodeID) (uint64, bool) {
-	x, err := ac.fetchChecksums(ctx, a, c.ID, index, level)
+	ignore := func(*message.Message) error { return nil }
+	x, err := ac.fetchChecksums(ctx, a, c.ID, index, level, ignore)
 	if err != nil {
 		return 0, false
 	}
-	y, err := ac.fetchChecksums(ctx, b, c.ID, index, level)
+	y, err := ac.fetchChecksums(ctx, b, c.ID, index, level, ignore)
 	if err != nil {
 		return 0, false
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -11,9 +12,9 @@ import (
 
 func viewVerbs() []repl.Verb {
 	return []repl.Verb{
-		{Name: "sql", Forms: []string{"QUERY"}, Run: sql, Effects: []repl.Effect{repl.NoChange},
+		{Name: "sql", Forms: []string{"QUERY"}, Run: sql, Effects: []repl.Effect{repl.NoChange}, Long: true,
 			Does:     "run a read-only query on this node's page table",
-			More:     "The page table is a SQLite database on each node. It covers only the companies that this node owns or used to own; `t` lists the whole heap. Its tables are companies, owners, nodes, extents, spans, log, leases, watches and documents, and its views are allocations and blocks. `sql select sql from sqlite_master` prints their columns.",
+			More:     "The page table is a SQLite database on each node. It covers only the companies that this node owns or used to own; `t` lists the whole heap. Its tables are companies, owners, nodes, extents, spans, log, leases, watches and documents, and its views are allocations and blocks. `sql select sql from sqlite_master` prints their columns. The first query that needs the allocations loads them, and they are unloaded after five minutes without a query. About 5 million fit.",
 			Examples: []string{"sql select * from sqlite_master", "sql select address, mode, holder from leases", "sql select holder, count(*) from leases group by holder"}},
 		{Name: "log", Forms: []string{"[COMPANY] [COUNT]"}, Run: showLog, Effects: []repl.Effect{repl.NoChange},
 			Does:     "list the recent operations of one or all companies",
@@ -34,7 +35,7 @@ func sql(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if strings.TrimSpace(c.Tail) == "" {
 		return repl.Result{}, c.Usage("missing QUERY for `sql`")
 	}
-	found, err := heap(s).SQL(c.Ctx, c.Tail)
+	found, err := heap(s).SQL(wait.WithProgress(c.Ctx, c.Progress.Set), c.Tail)
 	if err != nil && strings.Contains(err.Error(), "no such table") { // SQLite has no separate code for this
 		err = message.Errorf(message.CodeOf(err), "%v; `sql` reads only the page table (see `h sql`); to read a key-value table, use `kv ls TABLE`", err)
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -19,7 +20,7 @@ func verify(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			return repl.Result{}, err
 		}
 	}
-	verified, err := heap(s).Verify(c.Ctx, company, all)
+	verified, err := heap(s).Verify(wait.WithProgress(c.Ctx, c.Progress.Set), company, all)
 	if err != nil {
 		return repl.Result{}, err
 	}

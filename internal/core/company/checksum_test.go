@@ -7,7 +7,10 @@ import (
 	"dmalloc/message"
 )
 
-func sumsOf(c *Company, level uint64) message.Sums { return c.Snapshot().Tree().Sums(1, level) }
+func sumsOf(c *Company, level uint64) message.Sums {
+	tree, _ := c.Snapshot().Tree(func(int) error { return nil })
+	return tree.Sums(1, level)
+}
 
 // Equal states have equal checksums, also after saving and loading. The tree locates a difference.
 func TestChecksumsLocateDifferences(t *testing.T) {

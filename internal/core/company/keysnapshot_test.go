@@ -44,7 +44,7 @@ func TestFormat5KeepsItsHashes(t *testing.T) {
 		d.churn(random, 0, 10_000, 12_000)
 		root = d.cut(t, 0, store, drawn)
 	}
-	got := fmt.Sprintf("%.8x %.8x %.16s", root[:], sha256.Sum256(saved(t, d.Snapshot())), d.Snapshot().Tree().Sums(1, 0).Root)
+	got := fmt.Sprintf("%.8x %.8x %.16s", root[:], sha256.Sum256(saved(t, d.Snapshot())), sumsOf(d.Company, 0).Root)
 	if want := "c9608756b144972d 92a33efd1e9400ec b21ea1e8136afc98"; got != want {
 		t.Errorf("the heap snapshot, the Raft snapshot and the checksum are %s, want %s", got, want)
 	}

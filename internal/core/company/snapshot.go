@@ -108,12 +108,9 @@ func (s *Snapshot) WriteTo(out io.Writer) (int64, error) {
 	})
 }
 
-// Tree holds the checksums of a snapshot.
-type Tree = sums.Tree
-
 // Tree computes the snapshot's checksums. It reads every byte and may run concurrently with Apply.
-func (s *Snapshot) Tree() *Tree {
-	return sums.New(s.index, func(hash io.Writer) { _, _ = writeFrames(hash, s.writeState) }, s.pages.All()) // a hash does not fail
+func (s *Snapshot) Tree(meter sums.Meter) (*sums.Tree, error) {
+	return sums.New(s.index, func(hash io.Writer) (int64, error) { return writeFrames(hash, s.writeState) }, s.pages.All(), meter)
 }
 
 // writeState writes everything but the pages.

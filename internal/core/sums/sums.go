@@ -32,14 +32,34 @@ type leaf struct {
 	sum    [sha256.Size]byte
 }
 
+// Meter is told of each piece of data that is hashed. Its error ends the computation.
+type Meter func(bytes int) error
+
+type meteredHash struct {
+	hash  io.Writer
+	meter Meter
+}
+
+func (w meteredHash) Write(p []byte) (int, error) {
+	if err := w.meter(len(p)); err != nil {
+		return 0, err
+	}
+	return w.hash.Write(p)
+}
+
 // New computes the tree of the state after a log entry. writeState writes everything but the pages, which are listed by offset.
-func New(index uint64, writeState func(io.Writer), pages iter.Seq2[uint64, []byte]) *Tree {
+func New(index uint64, writeState func(io.Writer) (int64, error), pages iter.Seq2[uint64, []byte], meter Meter) (*Tree, error) {
 	t := &Tree{index: index}
 	h := sha256.New()
-	writeState(h)
+	if _, err := writeState(meteredHash{h, meter}); err != nil {
+		return nil, err
+	}
 	h.Sum(t.state[:0])
 	var number [8]byte
 	for off, p := range pages {
+		if err := meter(len(p)); err != nil {
+			return nil, err
+		}
 		l := leaf{number: off / message.PageSize}
 		binary.LittleEndian.PutUint64(number[:], l.number)
 		h.Reset()
@@ -66,7 +86,7 @@ func New(index uint64, writeState func(io.Writer), pages iter.Seq2[uint64, []byt
 		top.Write(p.sum[:])
 	}
 	top.Sum(t.root[:0])
-	return t
+	return t, nil
 }
 
 // Index returns the index of the last log entry in the checksummed state.

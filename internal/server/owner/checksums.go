@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/sums"
 	"dmalloc/message"
 )
 
@@ -21,9 +22,10 @@ import (
 // A snapshot costs memory for whatever is written while it exists. To bound that, only one request runs at a time, and only one
 // checksum tree is retained.
 type checksums struct {
-	mu   sync.Mutex                   // held for the whole of a Checksums call
-	want atomic.Pointer[stateRequest] // nil if no request is waiting
-	last *company.Tree                // guarded by mu
+	mu     sync.Mutex                   // held for the whole of a Checksums call
+	want   atomic.Pointer[stateRequest] // nil if no request is waiting
+	hashed atomic.Uint64                // bytes that the running or the last request has hashed
+	last   *sums.Tree                   // guarded by mu
 }
 
 type stateRequest struct {
@@ -46,8 +48,8 @@ func (s *checksums) applied(index uint64, state Machine) {
 
 // Checksums returns checksums of the state. With level 0, it returns the root for the state after the first entry whose index is at
 // least from, or for the current state if no such entry is applied within timeout. Higher levels return details of the last tree
-// that was computed, whose index must be from.
-func (r *Replica) Checksums(ctx context.Context, from, level uint64, timeout time.Duration) (message.Sums, error) {
+// that was computed, whose index must be from. It stores the index of the state in captured, before it hashes that state.
+func (r *Replica) Checksums(ctx context.Context, from, level uint64, timeout time.Duration, captured *atomic.Uint64) (message.Sums, error) {
 	k := &r.machine.checksums
 	for !k.mu.TryLock() {
 		select {
@@ -65,9 +67,14 @@ func (r *Replica) Checksums(ctx context.Context, from, level uint64, timeout tim
 	}
 	at := r.machine.stateAfter(ctx, from, timeout)
 	defer releaseSnapshot(at.state)
+	k.hashed.Store(0)
+	captured.Store(at.index)
 	switch s := at.state.(type) {
 	case *company.Snapshot:
-		k.last = s.Tree()
+		var err error
+		if k.last, err = s.Tree(func(n int) error { k.hashed.Add(uint64(n)); return ctx.Err() }); err != nil {
+			return message.Sums{}, err
+		}
 		return k.last.Sums(r.ID, 0), nil
 	default: // the directory: small, and without pages
 		var b bytes.Buffer
@@ -79,6 +86,9 @@ func (r *Replica) Checksums(ctx context.Context, from, level uint64, timeout tim
 		return message.Sums{Company: r.ID, Index: at.index, Root: text, State: text}, nil
 	}
 }
+
+// Hashed returns how many bytes the running call of Checksums has read.
+func (r *Replica) Hashed() uint64 { return r.machine.checksums.hashed.Load() }
 
 // stateAfter returns a snapshot once the applied index is at least from. After timeout, or when ctx ends, it returns the current
 // state.

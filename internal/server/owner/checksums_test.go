@@ -2,6 +2,7 @@ package owner
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -15,17 +16,17 @@ func TestSumsWaitForTheirEntry(t *testing.T) {
 	defer h.Close()
 	awaitCaughtUp(t, r)
 	propose(r, 1, 0)
-	now, err := r.Checksums(t.Context(), 0, 0, 0)
+	now, err := r.Checksums(t.Context(), 0, 0, 0, new(atomic.Uint64))
 	if err != nil || now.Index == 0 {
 		t.Fatalf("%+v %v", now, err)
 	}
-	again, err := r.Checksums(t.Context(), 0, 0, 0)
+	again, err := r.Checksums(t.Context(), 0, 0, 0, new(atomic.Uint64))
 	if err != nil || again.Root != now.Root {
 		t.Errorf("nothing happened, and %+v became %+v: %v", now, again, err)
 	}
 	done := make(chan uint64, 1)
 	go func() {
-		x, _ := r.Checksums(context.Background(), now.Index+1, 0, time.Minute)
+		x, _ := r.Checksums(context.Background(), now.Index+1, 0, time.Minute, new(atomic.Uint64))
 		done <- x.Index
 	}()
 	for seq := uint64(2); ; seq++ {

@@ -11,10 +11,8 @@ import (
 type plainSource int
 
 func (n plainSource) at(a message.Addr) Extent {
-	return Extent{Address: a, Size: 4096, State: message.Allocated}
+	return Extent{Address: a, Size: 4096, State: message.Allocated, Home: a, HomeCompany: 1}
 }
-
-func (n plainSource) Extent(a message.Addr) (Extent, bool) { return n.at(a), true }
 
 func (n plainSource) Extents(from message.Addr, most int) (out []Extent) {
 	i := 0
@@ -29,16 +27,12 @@ func (n plainSource) Extents(from message.Addr, most int) (out []Extent) {
 
 func (n plainSource) Summary() Summary { return Summary{} }
 
-func (n plainSource) Lease(uint64) (message.Lease, bool) { return message.Lease{}, false }
-
-func (n plainSource) Leases(message.Addr, uint64, int) []message.Lease { return nil }
+func (n plainSource) Leases() []message.Lease { return nil }
 
 func BenchmarkChanged(b *testing.B) {
 	table := openTable(b)
 	table.Attach(1, plainSource(0))
-	if err := table.Flush(context.Background()); err != nil {
-		b.Fatal(err)
-	}
+	queryRows(b, table, "SELECT 1 FROM extents LIMIT 1")
 	addrs, log := make([]message.Addr, 1), lines(1, 1, 1)
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
@@ -47,18 +41,16 @@ func BenchmarkChanged(b *testing.B) {
 	}
 }
 
-func BenchmarkFlush10kChanges(b *testing.B) {
+func BenchmarkRefresh10kChanges(b *testing.B) {
 	table := openTable(b)
-	table.Attach(1, plainSource(0))
+	table.Attach(1, plainSource(10000))
 	addrs := make([]message.Addr, 10000)
 	for i := range addrs {
 		addrs[i] = message.HeapBase + message.Addr(i*37%len(addrs))*4096
 	}
 	for b.Loop() {
 		table.Changed(1, addrs, nil)
-		if err := table.Flush(context.Background()); err != nil {
-			b.Fatal(err)
-		}
+		queryRows(b, table, "SELECT 1 FROM extents LIMIT 1")
 	}
 }
 
@@ -66,9 +58,7 @@ func BenchmarkRebuild100k(b *testing.B) {
 	table := openTable(b)
 	for b.Loop() {
 		table.Attach(1, plainSource(100_000))
-		if err := table.Flush(context.Background()); err != nil {
-			b.Fatal(err)
-		}
+		queryRows(b, table, "SELECT 1 FROM extents LIMIT 1")
 	}
 }
 

@@ -19,11 +19,6 @@ func toExtent(x company.Extent) Extent {
 	return Extent{Address: x.Address, Size: x.Size, State: x.State, Home: x.Home, HomeCompany: x.HomeCompany, Txn: x.Txn, Blocks: x.Blocks}
 }
 
-func (r companySource) Extent(a message.Addr) (Extent, bool) {
-	x, ok := r.c.Extent(a)
-	return toExtent(x), ok
-}
-
 func (r companySource) Extents(from message.Addr, n int) (out []Extent) {
 	for _, x := range r.c.Extents(from, n) {
 		out = append(out, toExtent(x))
@@ -31,11 +26,7 @@ func (r companySource) Extents(from message.Addr, n int) (out []Extent) {
 	return out
 }
 
-func (r companySource) Lease(token uint64) (message.Lease, bool) { return r.c.Lease(token) }
-
-func (r companySource) Leases(from message.Addr, token uint64, n int) []message.Lease {
-	return r.c.Leases(from, token, n)
-}
+func (r companySource) Leases() []message.Lease { return r.c.Leases(0, 0, 1000) }
 
 func (r companySource) Summary() Summary {
 	s := r.c.Status()
@@ -85,10 +76,7 @@ func drawRequest(t *rapid.T, c *company.Company) *message.Message {
 func TestViewFollowsCompany(t *testing.T) {
 	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
-		table, err := Open()
-		if err != nil {
-			t.Fatal(err)
-		}
+		table := New()
 		defer table.Close()
 		c := company.New(company.Config{ID: 1, Capacity: 4 << 20})
 		seen, later := companySource{c}, newFake() // later gets a copy of the company's extents for each comparison
@@ -101,11 +89,6 @@ func TestViewFollowsCompany(t *testing.T) {
 			}
 			a := c.Apply(index, b)
 			table.Changed(1, a.Changed, a.Log)
-			var tokens []uint64
-			for _, l := range a.Leases {
-				tokens = append(tokens, l.Lease.Token)
-			}
-			table.LeasesChanged(1, tokens)
 			if !rapid.Bool().Draw(t, "compare") {
 				continue
 			}

@@ -28,6 +28,10 @@ type database struct {
 	writes, reads *sql.DB
 	writer        *sql.Conn
 	stmts         map[string]*sql.Stmt // the writer's statements, prepared on first use
+
+	stale  []staleRange // what the current round has yet to load
+	loaded uint64       // the last round whose extents are complete
+	logged uint64       // seq of the newest log line that was written
 }
 
 var databases atomic.Uint64 // makes database names unique, because a process has one namespace for them
@@ -117,57 +121,56 @@ func (d *database) size() uint64 {
 }
 
 // batch is a transaction that keeps its first error, so that callers need not check each statement. Statements run without the
-// caller's context, which would cost a goroutine each; check polls the context instead.
+// caller's context, which would cost a goroutine each.
 type batch struct {
-	d    *database
-	done bool
-	err  error
+	d   *database
+	err error
 }
 
-func (d *database) begin(ctx context.Context) (*batch, error) {
-	if err := ctx.Err(); err != nil {
-		return nil, err
+// update runs f in a transaction, unless ctx has ended.
+func (d *database) update(ctx context.Context, f func(*batch)) error {
+	b := &batch{d: d, err: ctx.Err()}
+	if b.exec("BEGIN"); b.err != nil {
+		return b.err
 	}
-	_, err := d.writer.ExecContext(context.Background(), "BEGIN")
-	return &batch{d: d}, err
-}
-
-// exec runs one of the statements of schema.go.
-func (b *batch) exec(statement string, args ...any) {
-	if b.err != nil {
-		return
-	}
-	s := b.d.stmts[statement]
-	if s == nil {
-		if s, b.err = b.d.writer.PrepareContext(context.Background(), statement); b.err != nil {
-			return
-		}
-		b.d.stmts[statement] = s
-	}
-	_, b.err = s.Exec(args...)
-}
-
-func (b *batch) check(ctx context.Context) {
-	if b.err == nil {
-		b.err = ctx.Err()
-	}
-}
-
-func (b *batch) commit(ctx context.Context) error {
-	b.check(ctx)
-	if b.err == nil {
-		if _, b.err = b.d.writer.ExecContext(context.Background(), "COMMIT"); b.err == nil {
-			b.done = true
-		}
+	f(b)
+	if b.exec("COMMIT"); b.err != nil {
+		_, _ = d.writer.ExecContext(context.Background(), "ROLLBACK") // SQLite may already have rolled back
 	}
 	return b.err
 }
 
-// rollback does nothing after a commit. It ignores errors, because SQLite may already have rolled back.
-func (b *batch) rollback() {
-	if !b.done {
-		_, _ = b.d.writer.ExecContext(context.Background(), "ROLLBACK")
+// prepare returns one of the statements of schema.go, or nil after an error.
+func (b *batch) prepare(statement string) *sql.Stmt {
+	if b.err != nil {
+		return nil
 	}
+	s := b.d.stmts[statement]
+	if s == nil {
+		if s, b.err = b.d.writer.PrepareContext(context.Background(), statement); b.err == nil {
+			b.d.stmts[statement] = s
+		}
+	}
+	return s
+}
+
+func (b *batch) exec(statement string, args ...any) {
+	if s := b.prepare(statement); s != nil {
+		_, b.err = s.Exec(args...)
+	}
+}
+
+// number runs a statement that selects at most one number.
+func (b *batch) number(statement string, args ...any) (n int64, ok bool) {
+	s := b.prepare(statement)
+	if s == nil {
+		return 0, false
+	}
+	err := s.QueryRow(args...).Scan(&n)
+	if !errors.Is(err, sql.ErrNoRows) {
+		b.err = err
+	}
+	return n, err == nil
 }
 
 // sqlInt converts n to SQLite's signed integer type. It saturates, but no value here comes close to the limit.

@@ -19,18 +19,10 @@ type fakeSource struct {
 	mu      sync.Mutex
 	extents map[message.Addr]Extent
 	summary Summary
-	leases  []message.Lease
 }
 
 func newFake() *fakeSource {
 	return &fakeSource{extents: map[message.Addr]Extent{}, summary: Summary{Leader: message.NoNode, Capacity: 1 << 20}}
-}
-
-func (f *fakeSource) Extent(a message.Addr) (Extent, bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	e, ok := f.extents[a]
-	return e, ok
 }
 
 func (f *fakeSource) Extents(from message.Addr, n int) (out []Extent) {
@@ -50,26 +42,7 @@ func (f *fakeSource) Summary() Summary {
 	return f.summary
 }
 
-func (f *fakeSource) Lease(token uint64) (message.Lease, bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	i := slices.IndexFunc(f.leases, func(l message.Lease) bool { return l.Token == token })
-	if i < 0 {
-		return message.Lease{}, false
-	}
-	return f.leases[i], true
-}
-
-func (f *fakeSource) Leases(from message.Addr, token uint64, n int) (out []message.Lease) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for _, l := range f.leases {
-		if (l.Address > from || l.Address == from && l.Token >= token) && len(out) < n {
-			out = append(out, l)
-		}
-	}
-	return out
-}
+func (f *fakeSource) Leases() []message.Lease { return nil }
 
 func (f *fakeSource) put(e Extent) {
 	f.mu.Lock()
@@ -91,10 +64,7 @@ func (f *fakeSource) lead(n message.NodeID, term uint64) {
 
 func openTable(t testing.TB) *Table {
 	t.Helper()
-	table, err := Open()
-	if err != nil {
-		t.Fatal(err)
-	}
+	table := New()
 	t.Cleanup(func() {
 		if err := table.Close(); err != nil {
 			t.Error(err)
@@ -134,6 +104,7 @@ func drawExtent(t *rapid.T, company message.CompanyID) Extent {
 		e.Home = message.Addr(rapid.SampledFrom([]uint64{0, message.HeapBase + 4096}).Draw(t, "home"))
 	}
 	if e.State == message.Allocated || e.State == message.Freeing {
+		e.Home, e.HomeCompany = e.Address, company
 		for i := range rapid.IntRange(0, 3).Draw(t, "blocks") {
 			e.Blocks = append(e.Blocks, message.Block{Address: e.Address + message.Addr(i), Size: uint64(i + 1), Company: message.CompanyID(i + 1), Behind: message.Addr(i + 9)})
 		}
@@ -212,15 +183,12 @@ func same(t *rapid.T, what string, got, want []string) {
 	}
 }
 
-// A query shows the current state after any sequence of changes, overflows, attaches, detaches and failed flushes (PAGETABLE2,
+// A query shows the current state after any sequence of changes, overflows, attaches, detaches and failed refreshes (PAGETABLE2,
 // PAGETABLE3).
 func TestViewEqualsState(t *testing.T) {
 	slow.Skip(t)
 	rapid.Check(t, func(t *rapid.T) {
-		table, err := Open()
-		if err != nil {
-			t.Fatal(err)
-		}
+		table := New()
 		defer table.Close()
 		table.maxDirty = rapid.IntRange(1, 12).Draw(t, "dirty")
 		table.maxLog = rapid.IntRange(1, 8).Draw(t, "log")
@@ -272,24 +240,28 @@ func TestViewEqualsState(t *testing.T) {
 			"fail": func(t *rapid.T) { // PAGETABLE6
 				ctx, cancel := context.WithCancel(context.Background())
 				cancel()
-				if err := table.Flush(ctx); message.CodeOf(err) != message.Canceled && err != nil {
-					t.Fatalf("flush with an ended context: %v", err)
+				if _, err := table.Query(ctx, "SELECT * FROM extents, log", 0); message.CodeOf(err) != message.Canceled {
+					t.Fatalf("query with an ended context: %v", err)
 				}
-				b := table.db // make a statement fail in the middle of a flush
-				if _, err := b.writer.ExecContext(context.Background(), `ALTER TABLE log RENAME TO gone`); err != nil {
+				queryRows(t, table, "SELECT 1")
+				// Make a statement fail in the middle of a refresh.
+				if _, err := table.db.writer.ExecContext(context.Background(), `DROP TABLE spans`); err != nil {
 					t.Fatal(err)
 				}
-				_ = table.Flush(context.Background())
-				if _, err := b.writer.ExecContext(context.Background(), `ALTER TABLE gone RENAME TO log`); err != nil {
+				if _, err := table.Query(context.Background(), "SELECT * FROM spans", 0); err == nil {
+					t.Fatal("read a table that was dropped")
+				}
+				if table.db != nil { // there was nothing to refresh
+					_ = table.freeDatabase()
+				}
+			},
+			"step": func(t *rapid.T) { // as a query that is canceled while it loads
+				if _, _, err := table.step(context.Background(), "SELECT 1 FROM extents", 1, table.rounds.Load()+1); err != nil {
 					t.Fatal(err)
 				}
 			},
-			"flush": func(t *rapid.T) {
-				if err := table.Flush(context.Background()); err != nil {
-					t.Fatal(err)
-				}
-			},
-			"query": func(t *rapid.T) { m.compare(t, table) },
+			"archive": func(*rapid.T) { table.archiveDetached(context.Background()) },
+			"query":   func(t *rapid.T) { m.compare(t, table) },
 		})
 		m.compare(t, table)
 	})

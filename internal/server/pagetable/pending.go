@@ -7,56 +7,39 @@ import (
 )
 
 const (
-	maxDirty = 65536 // dirty addresses per company; with more, the company is rebuilt from its Source
+	maxDirty = 16384 // dirty ranges per company; with more, neighbors are merged
 	maxLog   = 10000 // log lines per company; older ones are dropped and counted
 )
 
-// pending holds the changes of one company that the next flush must write. Table.mu guards it.
+// pending holds what the Table knows of one company outside of SQLite. Table.mu guards it.
 type pending struct {
-	source       Source // nil after the first flush that follows Detach
-	attached     bool   // this node is an owner now
-	everAttached bool   // it is or was an owner, so the company has a row
-	rebuild      bool   // any record may have changed
-	dirty        map[message.Addr]struct{}
-	tokens       map[uint64]struct{} // dirty leases
-	log          ring
+	source   Source // nil if this node has never been an owner
+	attached bool   // this node is an owner now
+	attaches int    // counts the calls of Attach
+	dirty    dirtySet
+	log      ring
 }
 
-// markAddresses marks addresses as dirty. If the set exceeds limit, it schedules a rebuild instead.
-func (c *pending) markAddresses(addrs []message.Addr, limit int) {
-	if !c.attached || c.rebuild {
-		return // a rebuild is pending, or the company is not attached
-	}
-	for _, a := range addrs {
-		c.markAddress(a, limit)
-	}
+// dirtySet holds the ranges of addresses that have changed since they were last loaded. Its zero value means all addresses.
+type dirtySet struct {
+	tracking bool
+	shift    uint                      // a range has 1<<shift addresses
+	ranges   map[message.Addr]struct{} // by address>>shift
 }
 
-func (c *pending) markAddress(a message.Addr, limit int) {
-	if c.rebuild {
-		return
+// mark adds an address. It widens the ranges until there are at most limit.
+func (d *dirtySet) mark(a message.Addr, limit int) {
+	if d.ranges == nil {
+		d.ranges = map[message.Addr]struct{}{}
 	}
-	if c.dirty == nil {
-		c.dirty = map[message.Addr]struct{}{}
-	}
-	if c.dirty[a] = struct{}{}; len(c.dirty) > limit {
-		c.markRebuild()
-	}
-}
-
-// markRebuild schedules a rebuild of the whole company.
-func (c *pending) markRebuild() { c.rebuild, c.dirty, c.tokens = true, nil, nil }
-
-// markLease marks a lease as dirty. If the set exceeds limit, it schedules a rebuild instead.
-func (c *pending) markLease(token uint64, limit int) {
-	if c.rebuild {
-		return
-	}
-	if c.tokens == nil {
-		c.tokens = map[uint64]struct{}{}
-	}
-	if c.tokens[token] = struct{}{}; len(c.tokens) > limit {
-		c.markRebuild()
+	d.ranges[a>>d.shift] = struct{}{}
+	for len(d.ranges) > limit {
+		const widen = 6 // bits; few large steps keep the work of the apply goroutine low
+		wider := map[message.Addr]struct{}{}
+		for n := range d.ranges {
+			wider[n>>widen] = struct{}{}
+		}
+		d.shift, d.ranges = d.shift+widen, wider
 	}
 }
 
@@ -80,7 +63,6 @@ type ring struct {
 	next    int
 	dropped uint64
 	last    linePosition // of the newest line; used to number the lines of one entry
-	flushed uint64       // seq of the newest line in SQLite
 }
 
 // add copies a line into the ring, and overwrites the oldest one if the ring holds limit lines.

@@ -4,12 +4,15 @@ import (
 	"context"
 	"database/sql"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"math"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -19,8 +22,8 @@ const (
 	maxValue    = 1 << 20 // bytes of one value, or of one query
 )
 
-// Query flushes the pending changes and runs one read-only statement. It returns at most limit rows; 0 means 10000. Integers are
-// returned as int64, or as text if a JSON number would lose digits. Blobs are returned as x'…', and infinities as text.
+// Query refreshes the tables that one read-only statement names, and runs it. It returns at most limit rows; 0 means 10000.
+// Integers are returned as int64, or as text if a JSON number would lose digits. Blobs are returned as x'…', and infinities as text.
 func (t *Table) Query(ctx context.Context, query string, limit int) (message.Rows, error) {
 	if limit <= 0 {
 		limit = defaultRows
@@ -29,25 +32,87 @@ func (t *Table) Query(ctx context.Context, query string, limit int) (message.Row
 	if err != nil {
 		return message.Rows{}, err
 	}
+	round := t.rounds.Load() + 1
+	for {
+		if rows, done, err := t.step(ctx, query, limit, round); done || err != nil {
+			return rows, err
+		}
+	}
+}
+
+// step acquires the database and loads some of the extents that the query needs. If none are left, it runs the query.
+func (t *Table) step(ctx context.Context, query string, limit int, round uint64) (rows message.Rows, done bool, err error) {
 	ctx, release, err := t.acquire(ctx)
 	if err != nil {
-		return message.Rows{}, err
+		return rows, false, err
 	}
 	defer release()
-	if err := t.flush(ctx); err != nil {
-		return message.Rows{}, err
-	}
-	if err := t.refreshDocuments(ctx, query); err != nil {
-		return message.Rows{}, err
-	}
-	rows, err := t.db.query(ctx, query, limit)
-	if err != nil {
-		if ctx.Err() != nil {
-			return message.Rows{}, t.interrupted(ctx)
+	defer wait.Signal(t.used)
+	if t.db == nil {
+		db, err := openDatabase()
+		if err != nil {
+			return rows, false, &message.Error{Op: "pagetable.Query", Code: message.Internal, Text: "cannot start SQLite", Err: err}
 		}
-		return message.Rows{}, queryError(err, query)
+		t.db = db
 	}
-	return rows, nil
+	lower := strings.ToLower(query)
+	extents := mentions(lower, "extents", "spans", "allocations", "blocks")
+	if done = !extents; !done {
+		done, err = t.loadExtents(ctx, t.db, round)
+	}
+	if done && err == nil {
+		err = t.refresh(ctx, t.db, lower)
+	}
+	if err != nil {
+		return rows, false, t.refreshError(ctx, err)
+	}
+	if t.bytes.Store(t.db.size()); !done {
+		return rows, false, nil
+	}
+	s := &statement{begin: time.Now()}
+	if extents || mentions(lower, "documents") {
+		s.allowance = time.Duration(t.bytes.Load()) * timePerByte
+	}
+	t.running.Store(s)
+	defer t.running.Store(nil)
+	if rows, err = t.db.query(ctx, query, limit); err == nil {
+		return rows, true, nil
+	}
+	if ctx.Err() != nil {
+		return message.Rows{}, false, t.interrupted(ctx)
+	}
+	return message.Rows{}, false, queryError(err, query)
+}
+
+// refreshError converts the error of a refresh. If SQLite has failed, the next query starts over with a new database (PAGETABLE6).
+func (t *Table) refreshError(ctx context.Context, err error) error {
+	if errors.Is(err, ctx.Err()) {
+		return t.interrupted(ctx)
+	}
+	_ = t.freeDatabase()
+	if outOfMemory(err) {
+		return message.Errorf(message.OutOfMemory, "the rows that this query needs do not fit in the page table's %s; use `t` to list allocations, "+
+			"or `doc ls` to list documents", message.SizeText(heapLimit))
+	}
+	return &message.Error{Op: "pagetable.Query", Code: message.Internal, Text: "cannot refresh the page table", Err: err}
+}
+
+// timePerByte allows a statement about 20 µs for each row, which is many times what a scan takes.
+const timePerByte = 500 * time.Nanosecond
+
+// statement is a running SQL statement. The driver does not report its progress, and it may be endless. So it counts as advancing
+// only for an allowance that is proportional to the size of the database.
+type statement struct {
+	begin     time.Time
+	allowance time.Duration
+}
+
+// Progress returns a number that changes while the Table advances any query, and describes the current work.
+func (t *Table) Progress() (uint64, string) {
+	if s := t.running.Load(); s != nil {
+		return t.steps.Load() + uint64(min(time.Since(s.begin), s.allowance)), "running a query"
+	}
+	return t.steps.Load(), fmt.Sprintf("loading the page table: %d rows", t.roundRows.Load())
 }
 
 // interrupted returns the error for a context from acquire that is done.

@@ -158,10 +158,7 @@ func TestQueryEndsWithItsContext(t *testing.T) {
 }
 
 func TestCloseEndsQueries(t *testing.T) {
-	table, err := Open()
-	if err != nil {
-		t.Fatal(err)
-	}
+	table := New()
 	result := make(chan error)
 	go func() {
 		_, err := table.Query(context.Background(), fmt.Sprintf(countingCTE, "")+"SELECT count(*) FROM n", 0)

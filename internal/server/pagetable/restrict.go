@@ -25,7 +25,7 @@ func restrict(c *sqlite3.SQLiteConn) error {
 const recursive = 33
 
 // authorize is SQLite's authorizer callback. It denies every action that is not known to be a read. That includes transactions,
-// which would block all flushes, and ATTACH, which opens files.
+// which would block all refreshes, and ATTACH, which opens files.
 func authorize(action int, name, arg, _ string) int {
 	switch action {
 	case sqlite3.SQLITE_SELECT, sqlite3.SQLITE_READ, recursive:
@@ -47,4 +47,10 @@ func authorize(action int, name, arg, _ string) int {
 func forbidden(err error) bool {
 	e, ok := err.(sqlite3.Error)
 	return ok && (e.Code == sqlite3.ErrAuth || e.Code == sqlite3.ErrReadonly)
+}
+
+// outOfMemory reports whether SQLite has reached heapLimit.
+func outOfMemory(err error) bool {
+	e, ok := err.(sqlite3.Error)
+	return ok && (e.Code == sqlite3.ErrNomem || e.Code == sqlite3.ErrFull || e.ExtendedCode == sqlite3.ErrIoErr.Extend(12)) // SQLITE_IOERR_NOMEM
 }

@@ -14,3 +14,5 @@ import (
 func restrict(*sqlite3.SQLiteConn) error { return errors.ErrUnsupported }
 
 func forbidden(error) bool { return false }
+
+func outOfMemory(error) bool { return false }

@@ -108,12 +108,12 @@ CREATE VIEW allocations AS
 	FROM extents e WHERE state IN ('allocated', 'freeing');
 `
 
-// The statements of a flush, prepared once.
+// The statements of a refresh, prepared once.
 const (
-	sqlClearExtents = `DELETE FROM extents WHERE company = ?`
-	sqlClearSpans   = `DELETE FROM spans WHERE home = ?`
-	sqlDropExtent   = `DELETE FROM extents WHERE company = ? AND addr = ?`
-	sqlDropSpans    = `DELETE FROM spans WHERE home = ? AND alloc = ?`
+	sqlNthExtent    = `SELECT addr FROM extents WHERE company = ? AND addr >= ? ORDER BY addr LIMIT 1 OFFSET ?`
+	sqlDropExtents  = `DELETE FROM extents WHERE company = ? AND addr BETWEEN ? AND ?`
+	sqlDropSpans    = `DELETE FROM spans WHERE home = ? AND alloc BETWEEN ? AND ?`
+	sqlPutPlain     = `INSERT INTO extents (company, addr, size, state, home, home_company) SELECT ?1, key, value, 'allocated', printf('0x%012x', key), ?1 FROM json_each(?2)`
 	sqlPutExtent    = `INSERT OR REPLACE INTO extents (company, addr, size, state, home, home_company, txn, acks) VALUES (?, ?, ?, ?, ?, ?, ?, ?)`
 	sqlPutSpan      = `INSERT OR REPLACE INTO spans (home, alloc, n, addr, size, company, behind) VALUES (?, ?, ?, ?, ?, ?, ?)`
 	sqlPutLine      = `INSERT OR REPLACE INTO log (seq, company, idx, n, actor, operation, addr, size) VALUES (?, ?, ?, ?, ?, ?, ?, ?)`
@@ -122,8 +122,7 @@ const (
 	sqlClearNodes   = `DELETE FROM nodes`
 	sqlPutNode      = `INSERT OR REPLACE INTO nodes (id, host, address, http, boot, incarnation) VALUES (?, ?, ?, ?, ?, ?)`
 	sqlClearOwners  = `DELETE FROM owners`
-	sqlClearLeases  = `DELETE FROM leases WHERE company = ?`
-	sqlDropLease    = `DELETE FROM leases WHERE company = ? AND token = ?`
+	sqlClearLeases  = `DELETE FROM leases`
 	sqlPutLease     = `INSERT OR REPLACE INTO leases (company, addr, size, mode, token, holder, session, length_ms, write_back) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)`
 	sqlClearWatches = `DELETE FROM watches`
 	sqlPutWatch     = `INSERT OR REPLACE INTO watches (name, company, watchers, rev, fresh) VALUES (?, ?, ?, nullif(?, 0), ?)`

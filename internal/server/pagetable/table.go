@@ -33,31 +33,32 @@ type Summary struct {
 	Term, Applied  uint64
 }
 
-// Source reads a company's local replica under the owner's lock. Only flushes call its methods, never Changed or Attach. The
-// first flush after Detach is the last one to do so.
+// Source reads a company's local replica under the owner's lock. Only Query and Run call its methods, never Changed or Attach.
 type Source interface {
-	Extent(a message.Addr) (Extent, bool)      // the record that starts at a
 	Extents(from message.Addr, n int) []Extent // at most n records that start at from or later, by address
 	Summary() Summary
-	Lease(token uint64) (message.Lease, bool)                      // false if the lease has ended
-	Leases(from message.Addr, token uint64, n int) []message.Lease // at most n, by address and token, from that pair on
+	Leases() []message.Lease
 }
 
-// flushDelay is how long Run waits without changes before it flushes.
-const flushDelay = 200 * time.Millisecond
+// idleTime is how long the database outlives the last query.
+const idleTime = 5 * time.Minute
 
 // Table is one node's view. It is safe for concurrent use.
 type Table struct {
-	db              *database
-	busy            chan struct{} // semaphore that guards db, stored and storedDirectory
-	stored          map[message.CompanyID]companyRow
-	storedDirectory *message.Directory // the directory that SQLite has
-	closing         context.Context
-	close           context.CancelFunc
-	kick            chan struct{} // tells Run that something changed
-	maxDirty        int
-	maxLog          int
-	bytes           atomic.Uint64 // size of the database after the last flush
+	busy     chan struct{} // semaphore that guards db
+	db       *database     // nil while unused
+	closing  context.Context
+	close    context.CancelFunc
+	used     chan struct{} // tells Run that a query has used the database
+	detached chan struct{} // tells Run that a company has left
+	maxDirty int
+	maxLog   int
+
+	bytes     atomic.Uint64 // size of the database
+	rounds    atomic.Uint64 // rounds of loadExtents that have begun
+	roundRows atomic.Uint64 // rows that the current load has written
+	steps     atomic.Uint64 // grows while tables are loaded
+	running   atomic.Pointer[statement]
 
 	// Watched lists the documents that are watched through this node, and Documents lists those that it stores. Each is called
 	// for queries that mention its table, and may be nil. Set them before calling any method.
@@ -68,46 +69,50 @@ type Table struct {
 	companies map[message.CompanyID]*pending
 	directory *message.Directory
 	seq       uint64 // of the last log line
-	changes   uint64 // counts calls of update
 }
 
-// companyRow is a row of the table companies. A flush compares it with the stored row, and usually skips the write.
-type companyRow struct {
-	Summary
-	base, limit message.Addr
-	epoch       uint64
-	attached    bool
-	dropped     uint64
-}
-
-// Open returns an empty Table.
-func Open() (*Table, error) {
-	db, err := openDatabase()
-	if err != nil {
-		return nil, &message.Error{Op: "pagetable.Open", Code: message.Internal, Text: "cannot start SQLite", Err: err}
-	}
-	t := &Table{db: db, busy: make(chan struct{}, 1), stored: map[message.CompanyID]companyRow{}, kick: make(chan struct{}, 1),
+// New returns an empty Table.
+func New() *Table {
+	t := &Table{busy: make(chan struct{}, 1), used: make(chan struct{}, 1), detached: make(chan struct{}, 1),
 		maxDirty: maxDirty, maxLog: maxLog, companies: map[message.CompanyID]*pending{}}
 	t.closing, t.close = context.WithCancel(context.Background())
-	return t, nil
+	return t
 }
 
-// Close cancels a running query or flush, waits for it, and frees the database. Later queries fail. Later changes are accepted,
-// but never flushed.
+// Close cancels a running query, waits for it, and frees the database. Later queries fail, and later changes are harmless.
 func (t *Table) Close() error {
 	t.close()
 	t.busy <- struct{}{}
 	defer func() { <-t.busy }()
+	return t.freeDatabase()
+}
+
+// freeDatabase closes the database, and stops tracking addresses. The caller holds t.busy.
+func (t *Table) freeDatabase() error {
 	if t.db == nil {
 		return nil
 	}
+	t.mu.Lock()
+	for _, c := range t.companies {
+		c.dirty = dirtySet{}
+	}
+	t.mu.Unlock()
 	err := t.db.Close()
 	t.db = nil
+	t.bytes.Store(0)
 	return err
 }
 
-// Bytes estimates the table's memory as the size of the database after the last flush.
-func (t *Table) Bytes() uint64 { return t.bytes.Load() }
+// Bytes estimates the memory of the database and the archives.
+func (t *Table) Bytes() uint64 {
+	size := t.bytes.Load()
+	for _, c := range t.sources() {
+		if a, ok := c.source.(*archive); ok {
+			size += a.bytes()
+		}
+	}
+	return size
+}
 
 // acquire waits for exclusive use of SQLite. The returned context is canceled with ctx or by Close.
 func (t *Table) acquire(ctx context.Context) (context.Context, func(), error) {
@@ -139,15 +144,6 @@ func contextError(ctx context.Context) error {
 	return message.Errorf(message.Canceled, "the query was canceled")
 }
 
-// update runs f with t.mu held, and wakes Run.
-func (t *Table) update(f func()) {
-	t.mu.Lock()
-	f()
-	t.changes++
-	t.mu.Unlock()
-	wait.Signal(t.kick)
-}
-
 // pendingFor returns a company's pending changes, and creates the entry if needed. It returns nil for an invalid ID.
 func (t *Table) pendingFor(id message.CompanyID) *pending {
 	if id > message.MaxCompany {
@@ -161,27 +157,50 @@ func (t *Table) pendingFor(id message.CompanyID) *pending {
 	return c
 }
 
-// Attach records that this node now owns the company. The next flush rebuilds its rows from s.
-func (t *Table) Attach(company message.CompanyID, s Source) {
-	if s == nil {
-		return
-	}
-	t.update(func() {
-		if c := t.pendingFor(company); c != nil {
-			c.source, c.attached, c.everAttached = s, true, true
-			c.markRebuild()
-		}
-	})
+// companyState is a copy of what the Table knows of a company that this node owns or has owned.
+type companyState struct {
+	id       message.CompanyID
+	source   Source
+	attached bool
+	attaches int
+	dropped  uint64 // log lines
 }
 
-// Detach records that this node no longer owns the company. Its rows remain, with here = 0. The next flush reads the pending
-// changes from its Source one last time.
-func (t *Table) Detach(company message.CompanyID) {
-	t.update(func() {
-		if c := t.pendingFor(company); c != nil {
-			c.attached = false
+func (t *Table) sources() (all []companyState) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id, c := range t.companies {
+		if c.source != nil {
+			all = append(all, companyState{id, c.source, c.attached, c.attaches, c.log.dropped})
 		}
-	})
+	}
+	return all
+}
+
+func (t *Table) source(id message.CompanyID) Source {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.companies[id].source
+}
+
+// Attach records that this node now owns the company, and that any of its records may have changed.
+func (t *Table) Attach(company message.CompanyID, s Source) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if c := t.pendingFor(company); c != nil && s != nil {
+		c.source, c.attached, c.dirty = s, true, dirtySet{}
+		c.attaches++
+	}
+}
+
+// Detach records that this node no longer owns the company. Its rows remain, with here = 0. Run reads its Source one last time.
+func (t *Table) Detach(company message.CompanyID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if c := t.pendingFor(company); c != nil {
+		c.attached = false
+		wait.Signal(t.detached)
+	}
 }
 
 // Changed records the addresses that a Raft entry changed, and the entry's log lines. It retains neither slice.
@@ -190,39 +209,29 @@ func (t *Table) Changed(company message.CompanyID, addrs []message.Addr, log []m
 		return
 	}
 	now := coalesce.Time().UnixMicro()
-	t.update(func() {
-		c := t.pendingFor(company)
-		if c == nil {
-			return
-		}
-		c.markAddresses(addrs, t.maxDirty)
-		for _, l := range log {
-			t.seq++
-			l.AppliedUS = now
-			c.log.add(company, &l, t.seq, t.maxLog)
-		}
-	})
-}
-
-// LeasesChanged records the tokens of leases that were granted or have ended. It does not retain the slice.
-func (t *Table) LeasesChanged(company message.CompanyID, tokens []uint64) {
-	if len(tokens) == 0 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c := t.pendingFor(company)
+	if c == nil {
 		return
 	}
-	t.update(func() {
-		if c := t.pendingFor(company); c != nil && c.attached {
-			for _, token := range tokens {
-				c.markLease(token, t.maxDirty)
-			}
+	if c.dirty.tracking {
+		for _, a := range addrs {
+			c.dirty.mark(a, t.maxDirty)
 		}
-	})
+	}
+	for _, l := range log {
+		t.seq++
+		l.AppliedUS = now
+		c.log.add(company, &l, t.seq, t.maxLog)
+	}
 }
 
 // SetDirectory sets the directory, which lists the nodes and each company's owners. The caller must not modify d afterward.
 func (t *Table) SetDirectory(d *message.Directory) {
-	if d != nil {
-		t.update(func() { t.directory = d })
-	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.directory = cmp.Or(d, t.directory)
 }
 
 // Log returns the last count lines of one company, or of all companies, in the order in which this node saw them. A count below 1
@@ -248,41 +257,27 @@ func (t *Table) Log(company message.CompanyID, all bool, count int) []message.Lo
 	return out
 }
 
-// Run flushes in the background, once changes have stopped for flushDelay, until ctx is done or the Table is closed. It does not
-// wake up without changes. A failed flush is retried after the next change or by the next query.
+// Run releases memory until ctx is done or the Table is closed: it archives detached companies, and frees the database after
+// idleTime without a query.
 func (t *Table) Run(ctx context.Context) {
-	timer := time.NewTimer(flushDelay)
-	defer timer.Stop()
+	var idle <-chan time.Time
 	for {
 		select {
-		case <-t.kick:
+		case <-t.detached:
+			t.archiveDetached(ctx)
+		case <-t.used:
+			idle = time.After(idleTime)
+		case <-idle:
+			select {
+			case t.busy <- struct{}{}:
+				_ = t.freeDatabase() // nothing depends on it
+				<-t.busy
+			default: // a query is running, and signals when it ends
+			}
 		case <-ctx.Done():
 			return
 		case <-t.closing.Done():
 			return
 		}
-		for before, changed := t.changeCount(), true; changed; {
-			timer.Reset(flushDelay)
-			select {
-			case <-timer.C:
-			case <-ctx.Done():
-				return
-			case <-t.closing.Done():
-				return
-			}
-			now := t.changeCount()
-			before, changed = now, now != before
-		}
-		select { // this flush covers any pending signal
-		case <-t.kick:
-		default:
-		}
-		_ = t.Flush(ctx)
 	}
-}
-
-func (t *Table) changeCount() uint64 {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.changes
 }

@@ -144,24 +144,69 @@ func TestConcurrentChangesAndQueries(t *testing.T) {
 	readers.Wait()
 }
 
-// A detached Source is released after one more flush, unless the company was attached again during that flush.
+// hookedSource calls a function before each read of extents.
+type hookedSource struct {
+	Source
+	before func()
+}
+
+func (s *hookedSource) Extents(from message.Addr, n int) []Extent {
+	s.before()
+	return s.Source.Extents(from, n)
+}
+
+// A detached Source is released, unless the company was attached again while it was archived. Its rows remain.
 func TestDetachedSourceIsReleased(t *testing.T) {
-	table := openTable(t)
-	table.Attach(1, newFake())
+	table, again := openTable(t), plainSource(2500)
+	table.Attach(1, &hookedSource{newFake(), func() {
+		table.Attach(1, again)
+		table.Detach(1)
+	}})
 	table.Detach(1)
-	all, _ := table.takePending()
-	again := newFake()
-	table.Attach(1, again)
-	table.Detach(1)
-	table.finishFlush(all)
-	if table.companies[1].source != again {
-		t.Error("the flush for the first Attach released the source of the second")
+	if table.archiveDetached(t.Context()); table.source(1) != again {
+		t.Error("the archive of the first source replaced the second")
 	}
-	if err := table.Flush(context.Background()); err != nil {
-		t.Fatal(err)
-	}
-	if table.companies[1].source != nil {
+	if table.archiveDetached(t.Context()); table.source(1) == again {
 		t.Error("a detached company's source is kept")
+	}
+	if got := queryRows(t, table, "SELECT count(*), sum(size) FROM allocations"); got[0] != "2500 10240000" {
+		t.Errorf("the archive has %v", got)
+	}
+}
+
+// PAGETABLE2, PAGETABLE6: a load ends although every query is canceled early and a writer overflows the dirty set all the time.
+func TestLoadSurvivesCancellationAndWriters(t *testing.T) {
+	const records = 50 * recordsPerPage
+	table := openTable(t)
+	table.maxDirty = 4
+	var cancel context.CancelFunc
+	reads := 0
+	table.Attach(1, &hookedSource{plainSource(records), func() {
+		reads++
+		for i := range 10 {
+			table.Changed(1, []message.Addr{message.HeapBase + message.Addr(reads*10+i)*4096}, nil)
+		}
+		cancel()
+	}})
+	const count = "SELECT count(*) FROM extents"
+	for range 3 {
+		var ctx context.Context
+		ctx, cancel = context.WithCancel(t.Context())
+		defer cancel()
+		before, _ := table.Progress()
+		if _, err := table.Query(ctx, count, 0); message.CodeOf(err) != message.Canceled {
+			t.Fatal(err)
+		}
+		if after, _ := table.Progress(); after == before {
+			t.Error("the load reports no progress")
+		}
+	}
+	if got := queryRows(t, table, count); got[0] != fmt.Sprint(records) || reads > 2*records/recordsPerPage {
+		t.Errorf("%s rows after %d reads", got, reads)
+	}
+	table.Attach(1, plainSource(3)) // the rows are deleted in pages, too
+	if got := queryRows(t, table, count); got[0] != "3" {
+		t.Errorf("%s rows after the state was replaced", got)
 	}
 }
 
@@ -180,41 +225,30 @@ func TestRecordingChangesDoesNotBlock(t *testing.T) {
 	<-table.busy
 }
 
-func TestRunFlushesWhenQuiet(t *testing.T) {
+// PAGETABLE7
+func TestUnusedTableCostsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		table, err := Open()
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer table.Close()
-		ctx, cancel := context.WithCancel(context.Background())
-		done := make(chan struct{})
-		go func() { table.Run(ctx); close(done) }()
-		flushed := func() bool {
+		table, reads := openTable(t), 0
+		go table.Run(t.Context())
+		table.Attach(1, &hookedSource{plainSource(10), func() { reads++ }})
+		checkUnused := func(when string) {
+			t.Helper()
+			table.Changed(1, []message.Addr{message.HeapBase}, lines(1, 1, 1))
+			time.Sleep(idleTime + time.Second)
 			synctest.Wait()
-			table.mu.Lock()
-			defer table.mu.Unlock()
-			return table.companies[1].log.flushed == table.seq
-		}
-		for i := range 5 { // no flush while changes keep coming
-			table.Changed(1, nil, lines(1, i, 1))
-			time.Sleep(flushDelay - time.Millisecond)
-			if flushed() {
-				t.Fatal("flushed before it was quiet")
+			if size := table.Bytes(); size != 0 || table.db != nil || len(table.companies[1].dirty.ranges) > 0 {
+				t.Errorf("%s, the database has %d bytes, and the dirty set is %v", when, size, table.companies[1].dirty)
 			}
 		}
-		time.Sleep(flushDelay)
-		if !flushed() {
-			t.Error("not flushed after it was quiet")
+		checkUnused("before any query")
+		if queryRows(t, table, "SELECT * FROM companies, nodes, leases, log"); reads > 0 {
+			t.Error("extents were read although no query names them")
 		}
-		table.Changed(1, nil, lines(1, 9, 1))
-		time.Sleep(flushDelay + time.Millisecond)
-		if !flushed() {
-			t.Error("not flushed a second time")
+		for range 2 {
+			if got := queryRows(t, table, "SELECT count(*) FROM Blocks"); got[0] != "10" {
+				t.Errorf("%s blocks", got)
+			}
+			checkUnused("long after a query")
 		}
-		table.Changed(1, nil, lines(1, 10, 1))
-		synctest.Wait()
-		cancel()
-		<-done
 	})
 }

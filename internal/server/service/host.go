@@ -59,7 +59,7 @@ type Host interface {
 	Go(f func()) bool
 }
 
-// QueryTimeout ends a query before its client gives up. Queries may queue: SQLite answers one at a time.
+// QueryTimeout ends a query before its client gives up. Work that grows with the data belongs in package tasks.
 const QueryTimeout = 4500 * time.Millisecond
 
 // Query is [Host.Slow] for a request whose response is JSON.

@@ -1,0 +1,139 @@
+package tasks
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"dmalloc/internal/server/service"
+	"dmalloc/message"
+)
+
+const (
+	pollWait     = 250 * time.Millisecond
+	abandonAfter = 10 * time.Second
+	maxTasks     = 32 // running, or finished and not yet polled; further ones get Busy
+)
+
+// Progress is the state of unfinished work.
+type Progress struct {
+	Count uint64 // changes while the work advances
+	Index uint64 // of the log entry whose state is being read; 0 if unknown
+	Text  string // for people
+}
+
+// Work is one query.
+type Work struct {
+	Run      func(context.Context) (any, error) // the result is encoded as JSON
+	Progress func() Progress                    // called concurrently with Run
+	Timeout  time.Duration                      // applies only to a client that does not poll
+}
+
+// Set holds the tasks of one node. Its zero value is empty, and it is safe for concurrent use.
+type Set struct {
+	mu    sync.Mutex
+	tasks map[taskID]*task
+}
+
+type taskID struct {
+	op    message.Op
+	token uint64
+}
+
+type task struct {
+	progress  func() Progress
+	result    chan *message.Message // capacity 1
+	polling   chan struct{}         // semaphore of the one poll that may wait
+	cancel    context.CancelFunc
+	abandoned *time.Timer
+}
+
+// Serve handles a request that starts, polls or cancels a task. It uses w only to start one.
+func (s *Set) Serve(h service.Host, m *message.Message, reply service.Reply, w Work) {
+	id, a := taskID{m.Op, m.Token}, m.Answer(message.Done, "")
+	switch {
+	case m.Token == 0:
+		service.Query(h, m, reply, w.Timeout, w.Run)
+		return
+	case m.Length != 0:
+		s.end(id, nil)
+		reply(a)
+		return
+	}
+	t := s.findOrStart(h, id, w)
+	if t == nil {
+		reply(m.Answer(message.Busy, fmt.Sprintf("node %s has too many unfinished queries; try again", h.ID())))
+		return
+	}
+	select {
+	case t.polling <- struct{}{}:
+	default:
+		reply(t.report(a))
+		return
+	}
+	started := h.Go(func() {
+		timer := time.NewTimer(pollWait)
+		defer timer.Stop()
+		select {
+		case r := <-t.result:
+			s.end(id, t)
+			a.Status, a.Text, a.Data = r.Status, r.Text, r.Data
+		case <-timer.C:
+			t.report(a)
+		}
+		<-t.polling
+		reply(a)
+	})
+	if !started {
+		s.end(id, t)
+		reply(m.Answer(message.Unavailable, "the node is shutting down; nothing was changed"))
+	}
+}
+
+// report adds the task's progress to a reply.
+func (t *task) report(a *message.Message) *message.Message {
+	p := t.progress()
+	a.Value, a.Index, a.Text = p.Count, p.Index, p.Text
+	return a
+}
+
+// findOrStart returns the task, and postpones its abandonment. It returns nil if the Set is full.
+func (s *Set) findOrStart(h service.Host, id taskID, w Work) *task {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if t := s.tasks[id]; t != nil {
+		t.abandoned.Reset(abandonAfter)
+		return t
+	}
+	if len(s.tasks) >= maxTasks {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(h.Context())
+	t := &task{progress: w.Progress, result: make(chan *message.Message, 1), polling: make(chan struct{}, 1), cancel: cancel}
+	t.abandoned = time.AfterFunc(abandonAfter, func() { s.end(id, t) })
+	if s.tasks == nil {
+		s.tasks = map[taskID]*task{}
+	}
+	s.tasks[id] = t
+	// The work runs under the task's context, so the slot's timeout does not apply.
+	service.Query(h, message.New(id.op), func(a *message.Message) { t.result <- a }, w.Timeout, func(context.Context) (any, error) {
+		v, err := w.Run(ctx)
+		if err != nil && h.Context().Err() != nil {
+			err = message.Errorf(message.Unavailable, "the node is shutting down; nothing was changed")
+		}
+		return v, err
+	})
+	return t
+}
+
+// end cancels and forgets a task. If only is not nil, it spares a later task with the same ID.
+func (s *Set) end(id taskID, only *task) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if t := s.tasks[id]; t != nil && (only == nil || t == only) {
+		t.cancel()
+		t.abandoned.Stop()
+		delete(s.tasks, id)
+	}
+}
