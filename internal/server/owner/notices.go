@@ -1,30 +1,57 @@
 package owner
 
 import (
+	"slices"
 	"sync"
 	"time"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"dmalloc/message"
 )
 
-// maxNoticeDelay is the longest time that a commit notice is deferred.
-const maxNoticeDelay = 10 * time.Millisecond
+const (
+	maxNoticeDelay = 10 * time.Millisecond // the longest time that a commit notice is deferred
+	minStreak      = 16                    // entries in quick succession, after which another one is expected
+)
 
 // commitNotices defers commit notices: the Replicate messages without entries by which a leader announces a new commit index.
 // These and their responses are half of Raft's messages, and the next entry carries the commit index anyway. When many clients
-// are active, another entry is almost certain, so a notice is sent only if none follows in time. To Raft, this looks like a
-// delayed or lost message.
+// are active, or one writes in a loop, another entry is almost certain, so a notice is sent only if none follows in time. To Raft,
+// this looks like a delayed or lost message.
 type commitNotices struct {
 	mu        sync.Mutex // guards the fields below
 	deferring bool
 	deferred  []commitNotice
 	timer     *time.Timer
 	closed    bool
+	streak    int // see inStreak
+	lastEntry time.Time
 }
 
 type commitNotice struct {
 	to nodeAddr
 	m  pb.Message
+}
+
+// inStreak records an entry, and reports whether it continues a series of entries that followed each other quickly and only changed
+// the heap. Other changes end the series, because followers act on them: they notify watchers, sign receipts and take snapshots.
+func (n *commitNotices) inStreak(now time.Time, batch []request) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.streak++; now.Sub(n.lastEntry) >= maxNoticeDelay || slices.ContainsFunc(batch, concernsFollowers) {
+		n.streak = 0
+	}
+	n.lastEntry = now
+	return n.streak >= minStreak
+}
+
+func concernsFollowers(q request) bool {
+	switch q.m.Op {
+	case message.MALLOC, message.FREE, message.WRITE, message.CAS, message.ADD:
+		return q.m.Flags&message.Receipt != 0
+	}
+	return true
 }
 
 // setDeferNotices turns deferral on or off. more means that another entry is expected soon, and that no request is waiting for

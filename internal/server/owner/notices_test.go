@@ -53,6 +53,33 @@ func TestCommitNoticeIsDeferredNotLost(t *testing.T) {
 	}
 }
 
+func TestOnlyQuickHeapChangesFormAStreak(t *testing.T) {
+	write, withReceipt := message.New(message.WRITE), message.New(message.WRITE)
+	withReceipt.Flags |= message.Receipt
+	for name, c := range map[string]struct {
+		after time.Duration
+		m     *message.Message
+		want  bool
+	}{
+		"another write": {time.Millisecond, write, true},
+		"a pause":       {maxNoticeDelay, write, false},
+		"a table put":   {time.Millisecond, message.New(message.CHANGE), false},
+		"a receipt":     {time.Millisecond, withReceipt, false},
+	} {
+		var n commitNotices
+		now := time.Unix(1, 0)
+		for i := range minStreak {
+			if n.inStreak(now, []request{{m: write}}) {
+				t.Fatalf("a streak after only %d entries", i)
+			}
+		}
+		now = now.Add(c.after)
+		if got, next := n.inStreak(now, []request{{m: write}, {m: c.m}}), n.inStreak(now, []request{{m: write}}); got != c.want || next != c.want {
+			t.Errorf("%s: in a streak: %v, and for the next entry %v; want %v", name, got, next, c.want)
+		}
+	}
+}
+
 // Raft sends a follower nothing until it learns the result of sending it a snapshot. By Dragonboat's own ticker, that would take
 // days.
 func TestSnapshotStatusIsDeliveredWithBackoff(t *testing.T) {

@@ -210,7 +210,8 @@ func (r *Replica) propose(batch []request) {
 	if r.refuseIfStalled(batch) {
 		return
 	}
-	r.setDeferNotices(r.ID != 0 && r.writes.manyClients() && !r.lastNeededAll.Load())
+	more := r.notices.inStreak(begin, batch) && !r.host.cfg.Settings.Learn || r.writes.manyClients()
+	r.setDeferNotices(r.ID != 0 && more && !r.lastNeededAll.Load())
 	r.beginRequest()
 	state, err := r.host.nh.Propose(r.session, entry, r.host.pacer.timeout(entryTimeout))
 	defer r.endRequest(err != nil || len(entry) >= largeBatchBytes)
