@@ -21,6 +21,10 @@ const (
 	Receipt                        // add the change to the company's receipt tree: section 18. This is the last available bit
 )
 
+// Deferrable is the meaning of Exclusive in a CHANGE or PREPARE, from format 7 on. A company that lacks the space replies Busy
+// instead of OutOfMemory, and does not remember that. The leader sets it while moving keys to another company may make space.
+const Deferrable = Exclusive
+
 // Message is the single type that clients, nodes and companies exchange. Section 2 of the package comment describes its fields.
 // Where an operation gives a field a meaning of its own, use the operation's [View].
 type Message struct {

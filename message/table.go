@@ -16,6 +16,10 @@ const (
 	MaxOptions    = 1024    // bytes of a pager's options
 )
 
+// PackTable, as the Companies of a TABLEADD, asks a packed cluster to create the table in only the companies that are in use.
+// Released clients do not ask, because some of them cannot follow the moves that such a table needs when it grows.
+const PackTable = 1
+
 // Table is the directory's definition of a key-value table. Package table defines the meaning of Key and Types.
 type Table struct {
 	Name string `json:"name"`
@@ -24,7 +28,7 @@ type Table struct {
 	ID    string            `json:"id"`
 	Key   string            `json:"key"`   // the key type: text, int, bytes, content, or several columns
 	Types []json.RawMessage `json:"types"` // the value types, oldest first; each value records the number of its type, from 1
-	// Companies is the number of companies, including the directory, when the table was created. It fixes the table's slots.
+	// Companies is the number of companies, including the directory, that the table started with. It fixes the table's slots.
 	Companies int `json:"companies"`
 	// Span is the number of companies that the table may use, or 0 before its first move. Use Reach.
 	Span int `json:"span,omitempty"`

@@ -2,9 +2,10 @@ package node
 
 import (
 	"dmalloc/internal/server/documents"
+	"dmalloc/internal/server/service"
 )
 
 // newDocuments needs n.lessor and n.stalls.
-func (n *Node) newDocuments() *documents.Service {
-	return documents.New(host{n}, documents.Config{Lessor: n.lessor, Stalls: n.stalls, Current: n.inCurrentGeneration, Pagers: n.cfg.Pagers, Dial: n.cfg.Dial})
+func (n *Node) newDocuments(addTable service.Handler) *documents.Service {
+	return documents.New(host{n}, documents.Config{Lessor: n.lessor, AddTable: addTable, Stalls: n.stalls, Current: n.inCurrentGeneration, Pagers: n.cfg.Pagers, Dial: n.cfg.Dial})
 }

@@ -34,7 +34,8 @@ func (n *Node) openServices() (err error) {
 
 	n.recorder = recorder.New(n.cfg.ID, n.identity.Boot > 1 || n.cfg.Join)
 	n.openLeasing()
-	n.documents, n.snapshots = n.newDocuments(), n.newSnapshots()
+	moves := rebalance.New(host{n})
+	n.documents, n.snapshots = n.newDocuments(moves.AddTable), n.newSnapshots()
 	n.fence = fence.New(host{n}, n.freshDirectory)
 	n.names = naming.New(host{n}, n.freshDirectory)
 	n.jobs = job.New(job.Config{Log: n.cfg.Log})
@@ -65,8 +66,8 @@ func (n *Node) openServices() (err error) {
 		n.holder.Service(),
 		n.runs.Service(),
 		n.runs.RecoveryService(),
-		n.names.Service(n.documents.Change, n.documents.Batch),
-		rebalance.New(host{n}).Service(),
+		n.names.Service(moves.Change(n.documents.Change), n.documents.Batch),
+		moves.Service(),
 		jobs.Service(),
 		keyviews.New(host{n}),
 		pagers.New(host{n}),

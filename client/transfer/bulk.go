@@ -27,6 +27,8 @@ const (
 type bulkWriter struct {
 	st           *kv.Store
 	schema       *kv.Schema
+	routes       *kv.Schema // has the newest slot map; only Put uses it
+	redirected   atomic.Bool
 	ctx          context.Context
 	batchTimeout time.Duration
 	batches      map[message.CompanyID]*batch
@@ -45,13 +47,16 @@ type batch struct {
 
 // newBulkWriter returns a writer whose batches may each take up to patience. It must be closed.
 func newBulkWriter(ctx context.Context, st *kv.Store, s *kv.Schema, batchTimeout time.Duration) *bulkWriter {
-	return &bulkWriter{st: st, schema: s, ctx: ctx, batchTimeout: batchTimeout, batches: map[message.CompanyID]*batch{},
-		size: min(bulkBytes, bulkMemory/len(s.CompanyIDs()))}
+	return &bulkWriter{st: st, schema: s, routes: s, ctx: ctx, batchTimeout: batchTimeout, batches: map[message.CompanyID]*batch{},
+		size: min(bulkBytes, bulkMemory/(len(st.Directory().Companies)-1))}
 }
 
 // Put copies a SetKey item into a batch. It returns the first error of any earlier batch.
 func (w *bulkWriter) Put(x message.Item) error {
-	c := w.schema.CompanyOf(x.Key)
+	if w.redirected.Load() && w.redirected.Swap(false) { // otherwise every further batch would go through the log twice
+		w.routes = withCurrentSlots(w.st, w.routes)
+	}
+	c := w.routes.CompanyOf(x.Key)
 	b := w.batches[c]
 	if b == nil {
 		b = &batch{sending: make(chan struct{}, 1)}
@@ -94,6 +99,9 @@ func (w *bulkWriter) flush(c message.CompanyID, b *batch) {
 // send applies a batch, whose first item checks the marker. It splits a batch whose keys have moved to several companies.
 func (w *bulkWriter) send(ctx context.Context, c message.CompanyID, items []message.Item) error {
 	a, _, err := w.st.ChangeChecked(ctx, c, w.schema, items)
+	if a != nil && (a.Company != c || a.Status == message.Elsewhere) {
+		w.redirected.Store(true)
+	}
 	switch code := message.CodeOf(err); {
 	case err == nil:
 		w.written.Add(uint64(len(items) - 1))

@@ -15,6 +15,7 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/table"
 	"dmalloc/internal/core/tablefile"
@@ -122,6 +123,7 @@ type importer struct {
 
 	sorter    spool.Sorter
 	rows      uint64 // in sorter
+	stored    uint64 // about how much of the heap they will take
 	deadlines bool   // some of them have one
 	result    Imported
 }
@@ -229,7 +231,7 @@ func (im *importer) checkWithAnswers() error {
 // check fills the sorter with the encoded rows.
 func (im *importer) check() error {
 	im.sorter.Close()
-	im.rows, im.deadlines, im.result = 0, false, Imported{}
+	im.rows, im.stored, im.deadlines, im.result = 0, 0, false, Imported{}
 	file, err := tablefile.Open(im.source.pass, im.file)
 	if err != nil {
 		return err
@@ -251,6 +253,7 @@ func (im *importer) check() error {
 		if size += uint64(len(r.Key) + len(r.Value)); size > im.capacity && !schema.Type.IsDocument() {
 			return message.Errorf(message.OutOfMemory, "line %d: the rows up to here exceed the heap's capacity of %s; add nodes, or give them more memory", r.Line, message.RoughSize(im.capacity))
 		}
+		im.stored += company.StoredSize(r.Key, uint64(len(r.Value))) + message.TableID
 		im.deadlines = im.deadlines || r.Deadline > now
 		head = appendHead(head[:0], r)
 		return im.sorter.Add(r.Key, head, r.Value)
@@ -325,9 +328,12 @@ func (im *importer) prepare() error {
 		}
 	}
 	if im.schema != nil {
+		if im.outgrows() {
+			im.spread()
+		}
 		return nil
 	}
-	t, err := im.store.MakeTable(ctx, im.definition)
+	t, err := im.store.MakeTable(ctx, im.definition, !im.outgrows())
 	if err != nil {
 		return fmt.Errorf("cannot create table %s: %w", im.name, err)
 	}

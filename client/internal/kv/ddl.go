@@ -15,8 +15,9 @@ import (
 	"dmalloc/message"
 )
 
-// MakeTable creates a table, or adds a newer value type to an existing one. See tables.TableClient.MakeTable.
-func (st *Store) MakeTable(ctx context.Context, t message.Table) (message.Table, error) {
+// MakeTable creates a table, or adds a newer value type to an existing one. See tables.TableClient.MakeTable. pack lets a
+// packed cluster start the table in the companies that are in use.
+func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (message.Table, error) {
 	if st.InTx(ctx) {
 		return t, message.Errorf(message.InvalidArgument, "cannot create a table inside a transaction; create it first")
 	}
@@ -26,14 +27,18 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table) (message.Table,
 		}
 	}
 	if st.Key() != nil {
-		return st.DefineOnce(ctx, func(st *Store) (message.Table, error) { return st.MakeTable(ctx, t) })
+		return st.DefineOnce(ctx, func(st *Store) (message.Table, error) { return st.MakeTable(ctx, t, pack) })
 	}
 	var id [8]byte
 	if _, err := rand.Read(id[:]); err != nil {
 		return t, err
 	}
 	t.ID = hex.EncodeToString(id[:])
-	if err := rpc.Change(ctx, st, message.TABLEADD, t); err != nil {
+	req := t
+	if req.Companies = 0; pack {
+		req.Companies = message.PackTable
+	}
+	if err := rpc.Change(ctx, st, message.TABLEADD, req); err != nil {
 		return t, err
 	}
 	d, err := st.Decided(ctx)

@@ -19,7 +19,9 @@ const (
 type Load struct {
 	Company          message.CompanyID
 	Stored, Capacity uint64
-	Refuses          bool // it takes no keys although Stored is below Capacity, because its free space is fragmented
+	Room             uint64 // the largest allocation that fits
+	Refuses          bool   // it takes no keys although Stored is below Capacity, because its free space is fragmented
+	Blocked          bool   // changes are waiting for space in it
 }
 
 // Free returns how many bytes a move may bring to the company.
@@ -38,13 +40,22 @@ func (l Load) fill() float64 { return float64(l.Stored) / float64(max(l.Capacity
 // Full reports whether a company is full enough to need relief.
 func (l Load) Full() bool { return l.fill() >= fullShare }
 
-// Large returns the size at which a table's part in this company is worth spreading.
-func (l Load) Large() uint64 { return min(largeTable, l.Capacity/largeDivisor) }
+// large returns the size at which a table's part in this company is worth spreading.
+func (l Load) large() uint64 { return min(largeTable, l.Capacity/largeDivisor) }
+
+// byFill returns the loads with the emptiest first.
+func byFill(loads []Load) []Load {
+	return slices.SortedFunc(slices.Values(loads), func(a, b Load) int {
+		return cmp.Or(cmp.Compare(a.fill(), b.fill()), cmp.Compare(a.Company, b.Company))
+	})
+}
 
 // Part is what one company stores of a table.
 type Part struct {
 	Table *message.Table
 	Bytes []uint64 // by slot; its length is Table.SlotCount()
+	// Waiting has, by slot, what the changes that wait for space would store. It is nil if none of them changes this table.
+	Waiting []uint64
 }
 
 func (p Part) total() (sum uint64) {
@@ -62,15 +73,17 @@ type Move struct {
 }
 
 // Next plans the next move out of the company from, which stores parts. others are the companies that can take keys now.
-func Next(from Load, others []Load, parts []Part) (Move, bool) {
-	others = slices.SortedFunc(slices.Values(others), func(a, b Load) int {
-		return cmp.Or(cmp.Compare(a.fill(), b.fill()), cmp.Compare(a.Company, b.Company))
-	})
-	parts = slices.DeleteFunc(slices.Clone(parts), func(p Part) bool { return p.Table.Move != nil })
+func (p Policy) Next(from Load, others []Load, parts []Part) (Move, bool) {
+	others = byFill(others)
+	parts = slices.DeleteFunc(slices.Clone(parts), func(part Part) bool { return part.Table.Move != nil })
 	slices.SortStableFunc(parts, func(a, b Part) int { return cmp.Compare(b.total(), a.total()) })
-	for _, rule := range []func(Load, []Load, Part) (Move, bool){relieve, share} {
-		for _, p := range parts {
-			if m, ok := rule(from, others, p); ok {
+	rules := []func(Load, []Load, Part) (Move, bool){p.relieve, p.share}
+	if from.Blocked {
+		rules = slices.Insert(rules, 0, p.unblock, p.divert)
+	}
+	for _, rule := range rules {
+		for _, part := range parts {
+			if m, ok := rule(from, others, part); ok {
 				slices.Sort(m.Slots)
 				return m, true
 			}
@@ -84,25 +97,26 @@ func Relievable(from Load, others []Load) bool {
 	return from.Full() && slices.ContainsFunc(others, func(to Load) bool { return to.canRelieve(from) })
 }
 
-// Uneven reports whether the share rule could move slots of a table out of a company, in a heap with the given number of
-// companies.
-func Uneven(t *message.Table, from message.CompanyID, companies int) bool {
-	if t.Legacy {
+// Uneven reports whether the share rule could move slots of a table out of a company, however much of its data is the table's.
+func (p Policy) Uneven(t *message.Table, from Load) bool {
+	if t.Legacy || from.Stored < from.large() && !p.Overloaded {
 		return false
 	}
-	for to := 1; to <= companies; to++ {
-		if surplus(t, from, message.CompanyID(to), companies) > 0 {
-			return true
+	for _, companies := range slices.Compact([]int{p.InUse, p.sharers(t, from, from.Stored)}) {
+		for to := 1; to <= companies; to++ {
+			if surplus(t, from.Company, message.CompanyID(to), companies) > 0 {
+				return true
+			}
 		}
 	}
 	return false
 }
 
-// surplus returns how many slots the share rule would move between two companies. A target that has three quarters of its
-// share gets nothing more, so that small differences cause no moves.
+// surplus returns how many slots the share rule would move between two of the first companies. A target that has three
+// quarters of its share gets nothing more, so that small differences cause no moves.
 func surplus(t *message.Table, from, to message.CompanyID, companies int) int {
 	fair, has := t.SlotCount()/companies, len(t.SlotsOf(to))
-	if 4*has >= 3*fair {
+	if int(max(from, to)) > companies || 4*has >= 3*fair {
 		return 0
 	}
 	return min(len(t.SlotsOf(from))-fair, fair-has)
@@ -114,7 +128,7 @@ func level(from, to Load) uint64 {
 	return min(to.Free(), uint64(max(0, (from.fill()-to.fill())*a*b/max(a+b, 1))))
 }
 
-func relieve(from Load, others []Load, p Part) (Move, bool) {
+func (p Policy) relieve(from Load, others []Load, part Part) (Move, bool) {
 	if !Relievable(from, others) {
 		return Move{}, false
 	}
@@ -125,10 +139,10 @@ func relieve(from Load, others []Load, p Part) (Move, bool) {
 	// Going only as far as the average leaves the rest of the target to the other full companies, so no key moves twice.
 	to := others[slices.IndexFunc(others, func(to Load) bool { return to.canRelieve(from) })]
 	wanted := uint64(max(0, min((from.fill()-all.fill())*float64(from.Capacity), (all.fill()-to.fill())*float64(to.Capacity))))
-	m, moved := Move{Table: p.Table, To: to.Company}, uint64(0)
-	for _, slot := range p.Table.SlotsOf(from.Company) {
-		n := p.Bytes[slot]
-		if n > 0 && moved+n <= level(from, to) && (moved == 0 || moved+n/2 <= wanted) {
+	m, moved, limit := Move{Table: part.Table, To: to.Company}, uint64(0), p.maxSlots(from, part)
+	for _, slot := range part.Table.SlotsOf(from.Company) {
+		n := part.Bytes[slot]
+		if n > 0 && len(m.Slots) < limit && moved+n <= level(from, to) && (moved == 0 || moved+n/2 <= wanted) {
 			m.Slots, moved = append(m.Slots, slot), moved+n
 		}
 	}
@@ -136,22 +150,26 @@ func relieve(from Load, others []Load, p Part) (Move, bool) {
 	return m, moved > 0 && moved >= from.Capacity/1000
 }
 
-func share(from Load, others []Load, p Part) (Move, bool) {
-	if p.Table.Legacy || p.total() < from.Large() {
+func (p Policy) share(from Load, others []Load, part Part) (Move, bool) {
+	if part.Table.Legacy || part.total() < from.large() && !p.Overloaded {
 		return Move{}, false
 	}
+	companies := p.sharers(part.Table, from, part.total())
 	for _, to := range others {
-		wanted := surplus(p.Table, from.Company, to.Company, len(others)+1)
-		if wanted <= 0 || to.fill() >= from.fill() {
+		wanted, space := surplus(part.Table, from.Company, to.Company, companies), level(from, to)
+		if p.Overloaded && to.Roomy() { // the aim is to divide the requests, not the bytes
+			space = max(space, uint64(roomyShare*float64(to.Capacity))-to.Stored)
+		}
+		if wanted <= 0 || space == 0 {
 			continue
 		}
-		m, moved := Move{Table: p.Table, To: to.Company}, uint64(0)
-		for _, slot := range p.Table.SlotsOf(from.Company) {
-			if n := p.Bytes[slot]; len(m.Slots) < wanted && moved+n <= level(from, to) {
+		m, moved := Move{Table: part.Table, To: to.Company}, uint64(0)
+		for _, slot := range part.Table.SlotsOf(from.Company) {
+			if n := part.Bytes[slot]; len(m.Slots) < wanted && moved+n <= space {
 				m.Slots, moved = append(m.Slots, slot), moved+n
 			}
 		}
-		if moved > 0 && 2*len(m.Slots) >= wanted {
+		if (moved > 0 || p.Overloaded) && 2*len(m.Slots) >= wanted {
 			return m, true
 		}
 	}

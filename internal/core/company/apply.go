@@ -243,6 +243,9 @@ func isTransient(code message.Code) bool {
 	return code == message.Retry || code == message.Leased || code == message.Fenced || code == message.Busy
 }
 
+// Deferred is the text of the Busy reply to a message.Deferrable change that does not fit.
+const Deferred = "the company is full; nothing was changed; try again"
+
 func (c *Company) execute(e *entry, m *message.Message, r *Result) {
 	if apply := operations[m.Op].apply; apply == nil {
 		*r = refuse(message.Unsupported, "company %s cannot do %s through its log; it allocates, frees and writes", c.cfg.ID, m.Op)
@@ -252,6 +255,9 @@ func (c *Company) execute(e *entry, m *message.Message, r *Result) {
 		*r = *held
 	} else {
 		*r = apply(c, e, m)
+	}
+	if r.Code == message.OutOfMemory && m.Flags&message.Deferrable != 0 && e.format >= 7 && (m.Op == message.CHANGE || m.Op == message.PREPARE) {
+		*r = Result{Code: message.Busy, Text: Deferred}
 	}
 	r.Index = e.index
 	if m.Flags&message.Receipt != 0 && r.Code == message.Done {

@@ -8,14 +8,16 @@ import (
 	"strings"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/packing"
 	"dmalloc/internal/core/table"
 	"dmalloc/message"
 )
 
 const (
-	withTables     = 5
-	withWideTables = 7
-	tableIDSize    = 8
+	withTables       = 5
+	withWideTables   = 7
+	withPackedTables = 7
+	tableIDSize      = 8
 	// narrowTableText is message.MaxTableText in the formats before withWideTables.
 	narrowTableText = 2048
 )
@@ -26,6 +28,9 @@ func maxTableText(d *message.Directory) int {
 	}
 	return message.MaxTableText
 }
+
+// CanPack reports whether the cluster may start tables in fewer companies than it has.
+func CanPack(d *message.Directory) bool { return d.Settings.Packed && d.Format() >= withPackedTables }
 
 // addTable creates a table, or gives an existing one a newer value type (DIRECTORY15).
 func addTable(d *message.Directory, data []byte) company.Result {
@@ -83,7 +88,10 @@ func addTable(d *message.Directory, data []byte) company.Result {
 		req.Pager = &message.Pager{Kind: message.PagerKinds()[0]}
 	}
 	clearPlacement(&req)
-	req.Companies = len(d.Companies)
+	pack := req.Companies == message.PackTable && CanPack(d)
+	if req.Companies = len(d.Companies); pack {
+		req.Companies = int(slices.Max(packing.InUse(d))) + 1
+	}
 	if i := slices.IndexFunc(d.Former, func(x message.Former) bool { return x.Name == req.Name }); i >= 0 && req.Pager != nil {
 		req.Companies = d.Former[i].Companies
 	}

@@ -179,5 +179,5 @@ func (s *Service) handleTableAdd(m *message.Message, reply service.Reply) {
 			return
 		}
 	}
-	s.host.Submit(m, reply)
+	s.cfg.AddTable(m, reply)
 }

@@ -44,6 +44,8 @@ type Lessor interface {
 // Config is what the service needs from its node besides [service.Host].
 type Config struct {
 	Lessor Lessor
+	// AddTable is the next step of a TABLEADD on its way to the directory.
+	AddTable service.Handler
 	// Stalls timestamps queued requests, so that [service.Host.RejectLate] can refuse them after a stall.
 	Stalls *stall.Watch
 	// Current reports whether a local replica may act for its company, which may have been restored without it.

@@ -12,6 +12,8 @@
 //	REBALANCE4  After a company has refused a move for lack of space, the leader plans no other move to it until it has freed
 //	            space, or for an hour. A cancelled move restores the loads, so the planner alone would repeat it forever.
 //	REBALANCE5  No move begins while a reachable node serves a client from before format 6, which could not follow it.
+//	REBALANCE6  In a packed cluster, a change is refused for lack of space only after a review that began later has found no move
+//	            to make, or while reviews keep failing. Until then it waits, and the company stores no reply to it.
 //
 // One goroutine per node does all the work. Next: package balance, and the mover in package client/internal/kv.
 package rebalance

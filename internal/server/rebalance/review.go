@@ -3,6 +3,7 @@ package rebalance
 import (
 	"context"
 	"encoding/hex"
+	"errors"
 	"slices"
 	"time"
 
@@ -23,10 +24,23 @@ const (
 	keysPerBatch = 1000
 )
 
+// These end a review that must be repeated, although nothing has failed.
+var (
+	errPaused     = errors.New("an old client is connected")
+	errIncomplete = errors.New("some companies cannot take keys now")
+)
+
 // review continues the unfinished moves out of a company, or else plans and runs one. again means that it must be repeated even
-// if nothing changes.
-func (s *Service) review(r *owner.Replica, x *schedule) (again bool, err error) {
+// if nothing changes. blocked is nil unless changes wait for space.
+func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (again bool, err error) {
 	d := s.host.Directory()
+	if blocked != nil { // a stale directory must not cause a refusal
+		ctx, cancel := context.WithTimeout(s.host.Context(), planTimeout)
+		defer cancel()
+		if d, err = s.host.Heap().Decided(ctx); err != nil {
+			return true, err
+		}
+	}
 	if err := s.repair(d, r, x); err != nil {
 		return true, err
 	}
@@ -34,41 +48,49 @@ func (s *Service) review(r *owner.Replica, x *schedule) (again bool, err error) 
 		if move := d.Tables[i].Move; move.Cancelled && move.To == x.target.Company { // by an attempt that timed out
 			x.refused.add(time.Now(), x.target)
 		}
-		if again, err = s.finish(x, d.Tables[i].Name, d.Tables[i].Move.To); err == nil || time.Since(x.changed) < stuckAfter {
+		if again, err = s.finish(r, x, d.Tables[i].Name, d.Tables[i].Move.To); err == nil || time.Since(x.changed) < stuckAfter {
 			return again, err
 		}
 		s.host.Log().Warn("a move of keys is stuck", "table", d.Tables[i].Name, "error", err)
 		again = true
 	}
 	from, _ := usage(d, r)
-	if !from.Full() && (from.Stored < from.Large() || !slices.ContainsFunc(d.Tables, uneven(d, r.ID))) {
+	from.Blocked = blocked != nil
+	policy := balance.PolicyOf(d)
+	uneven := func(t message.Table) bool { return policy.Uneven(&t, from) }
+	urgent := from.Full() || from.Blocked
+	if !urgent && !slices.ContainsFunc(d.Tables, uneven) {
 		return again, nil
 	}
 	if layoutOf(d).moving > 0 && time.Since(x.changed) < stuckAfter { // REBALANCE2
 		return true, nil
 	}
-	others, complete, err := s.loads(d, r.ID)
-	if err != nil || !complete && !from.Full() { // the shares of a table are computed from all companies
+	others, complete, err := s.loads(s.host.Context(), d, r.ID, from.Blocked)
+	if err != nil || !complete && !urgent { // the shares of a table are computed from all companies
 		return true, err
 	}
 	x.refused.mark(time.Now(), others)
+	x.measured.keepFor(time.Now(), layoutOf(d), from)
+	demand := blocked.demand(d)
 	var parts []balance.Part
 	for i := range d.Tables {
-		if t := &d.Tables[i]; balance.Relievable(from, others) || uneven(d, r.ID)(*t) {
-			parts = append(parts, s.measure(r, t))
+		if t := &d.Tables[i]; from.Blocked || balance.Relievable(from, others) || uneven(*t) {
+			if x.measured.bytes[t.ID] == nil {
+				x.measured.bytes[t.ID] = s.measure(r, t)
+			}
+			parts = append(parts, balance.Part{Table: t, Bytes: x.measured.bytes[t.ID], Waiting: demand[t.ID]})
 		}
 	}
-	m, ok := balance.Next(from, others, parts)
-	if !ok {
-		return again || !complete, nil
+	m, ok := policy.Next(from, others, parts)
+	if !ok && (again || !complete) {
+		return true, errIncomplete
+	} else if !ok {
+		return false, nil
 	}
 	ctx, cancel := context.WithTimeout(s.host.Context(), planTimeout)
 	defer cancel()
-	if report, err := s.host.Heap().Status(ctx); err != nil {
+	if err := s.checkClients(ctx); err != nil {
 		return true, err
-	} else if len(report.OldClients) > 0 { // REBALANCE5
-		s.paused.Add(1)
-		return true, nil
 	}
 	if now, err := s.host.Heap().Decided(ctx); err != nil || layoutOf(now) != layoutOf(d) {
 		return true, err
@@ -79,7 +101,7 @@ func (s *Service) review(r *owner.Replica, x *schedule) (again bool, err error) 
 		return true, err
 	}
 	x.target = others[slices.IndexFunc(others, func(l balance.Load) bool { return l.Company == m.To })]
-	return s.finish(x, m.Table.Name, m.To)
+	return s.finish(r, x, m.Table.Name, m.To)
 }
 
 // repair reconciles the tables that have moved, once in each leadership of a recovered or restored company. A recovery may have
@@ -102,12 +124,22 @@ func (s *Service) repair(d *message.Directory, r *owner.Replica, x *schedule) er
 	return nil
 }
 
-func uneven(d *message.Directory, from message.CompanyID) func(message.Table) bool {
-	return func(t message.Table) bool { return balance.Uneven(&t, from, len(d.Companies)-1) }
+// checkClients returns errPaused if a client could not follow a move (REBALANCE5).
+func (s *Service) checkClients(ctx context.Context) error {
+	report, err := s.host.Heap().Status(ctx)
+	if err == nil && len(report.OldClients) > 0 {
+		s.paused.Add(1)
+		return errPaused
+	}
+	return err
 }
 
-// finish runs a table's move to its end.
-func (s *Service) finish(x *schedule, table string, to message.CompanyID) (again bool, err error) {
+// finish runs a table's move to its end. The changes that wait for space are proposed again as it proceeds.
+func (s *Service) finish(r *owner.Replica, x *schedule, table string, to message.CompanyID) (again bool, err error) {
+	q := &s.queues[r.ID]
+	q.moving.Store(true)
+	defer s.retry(q, maxWaitingBytes)
+	defer q.moving.Store(false)
 	ctx, cancel := context.WithTimeout(s.host.Context(), moveTimeout)
 	defer cancel()
 	if err = s.host.Heap().FinishMove(ctx, table); message.CodeOf(err) == message.OutOfMemory && to == x.target.Company {
@@ -116,26 +148,42 @@ func (s *Service) finish(x *schedule, table string, to message.CompanyID) (again
 	return true, err
 }
 
-// loads returns how full the other companies are. It leaves out those that have no leader or are changing their owners, and
-// complete is then false.
-func (s *Service) loads(d *message.Directory, except message.CompanyID) (others []balance.Load, complete bool, err error) {
-	ctx, cancel := context.WithTimeout(s.host.Context(), planTimeout)
+// loads returns how full the other companies are. It leaves out those that have no leader, and those that are changing their
+// owners unless changing is set. complete is then false.
+func (s *Service) loads(ctx context.Context, d *message.Directory, except message.CompanyID, changing bool) (others []balance.Load, complete bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, planTimeout)
 	defer cancel()
 	all, err := s.host.Heap().Companies(ctx)
 	for _, c := range all {
-		if c.ID != 0 && c.ID != except && d.Company(c.ID) != nil && c.Leader != nil && len(c.Moves) == 0 {
-			others = append(others, balance.Load{Company: c.ID, Stored: c.Stored, Capacity: c.Capacity})
+		if c.ID != 0 && c.ID != except && d.Company(c.ID) != nil && c.Leader != nil && (changing || len(c.Moves) == 0) {
+			others = append(others, balance.Load{Company: c.ID, Stored: c.Stored, Capacity: c.Capacity, Room: c.Room})
 		}
 	}
 	return others, len(others) == len(d.Companies)-2, err
 }
 
+// measurement holds the sizes of a company's slots. In a full cluster every refused change causes a review, which must not scan
+// all keys each time.
+type measurement struct {
+	at     time.Time
+	layout layout
+	stored uint64
+	bytes  map[string][]uint64 // by table ID and slot
+}
+
+// keepFor forgets the sizes, unless changes are waiting and the company has hardly changed.
+func (m *measurement) keepFor(now time.Time, l layout, from balance.Load) {
+	if change := max(m.stored, from.Stored) - min(m.stored, from.Stored); !from.Blocked || l != m.layout || change > from.Capacity/1000 || now.Sub(m.at) > fullInterval {
+		*m = measurement{now, l, from.Stored, map[string][]uint64{}}
+	}
+}
+
 // measure adds up the sizes of a table's keys in a local replica, by slot.
-func (s *Service) measure(r *owner.Replica, t *message.Table) balance.Part {
-	p := balance.Part{Table: t, Bytes: make([]uint64, t.SlotCount())}
+func (s *Service) measure(r *owner.Replica, t *message.Table) []uint64 {
+	bytes := make([]uint64, t.SlotCount())
 	id, err := hex.DecodeString(t.ID)
 	if err != nil { // no client can have stored anything
-		return p
+		return bytes
 	}
 	layout := slots.LayoutOf(t)
 	for from, end := string(id), string(id)+"\xff"; s.host.Context().Err() == nil; {
@@ -143,7 +191,7 @@ func (s *Service) measure(r *owner.Replica, t *message.Table) balance.Part {
 		service.View(r, func(c *company.Company) { rows = c.Keys(from, end, keysPerBatch) })
 		for _, row := range rows {
 			if slots.Placed(row.Key) {
-				p.Bytes[layout.Slot(row.Key)] += company.StoredSize(row.Key, row.Size)
+				bytes[layout.Slot(row.Key)] += company.StoredSize(row.Key, row.Size)
 			}
 		}
 		if len(rows) < keysPerBatch {
@@ -151,5 +199,5 @@ func (s *Service) measure(r *owner.Replica, t *message.Table) balance.Part {
 		}
 		from = string(rows[len(rows)-1].Key) + "\x00"
 	}
-	return p
+	return bytes
 }

@@ -1,6 +1,7 @@
 package rebalance
 
 import (
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -21,7 +22,11 @@ const (
 	fullInterval = 10 * time.Second
 	maxBackoff   = time.Minute // between reviews that fail
 	stuckAfter   = time.Minute // see REBALANCE2
-	usageSteps   = 32          // a change of this fraction of the capacity causes a review
+	// While changes wait for space, reviews follow each other after blockedInterval. If they fail for blockedPatience, the
+	// changes are refused.
+	blockedInterval = 20 * time.Millisecond
+	blockedPatience = 3 * time.Second
+	usageSteps      = 32 // a change of this fraction of the capacity causes a review
 )
 
 // Service runs the moves out of the companies that this node leads.
@@ -30,6 +35,7 @@ type Service struct {
 	wake   chan struct{}
 	led    map[*owner.Replica]*schedule // used only by run
 	paused atomic.Uint64                // moves that were not begun because of an old client
+	queues [message.MaxCompany + 1]queue
 }
 
 // New returns the rebalancing service of a node.
@@ -51,13 +57,17 @@ func (s *Service) counters() []message.Counter {
 }
 
 func (s *Service) run() {
-	for {
+	for blocked := false; ; {
+		if blocked && wait.Sleep(s.host.Context(), blockedInterval) {
+			wait.Signal(s.wake)
+		}
 		select {
 		case <-s.host.Context().Done():
 			return
 		case <-s.wake:
 		}
 		before := s.led
+		blocked = false
 		s.led = make(map[*owner.Replica]*schedule, len(before))
 		for _, r := range s.host.Replicas() {
 			if r.ID == 0 || !r.Leads() {
@@ -68,23 +78,32 @@ func (s *Service) run() {
 				x = &schedule{refused: refusals{}}
 			}
 			s.led[r] = x
-			s.visit(r, x)
+			blocked = s.visit(r, x) || blocked
 		}
 	}
 }
 
-// visit reviews a company if that is due.
-func (s *Service) visit(r *owner.Replica, x *schedule) {
-	d := s.host.Directory()
+// visit reviews a company if that is due, or if changes wait for space. It reports whether they may still be waiting.
+func (s *Service) visit(r *owner.Replica, x *schedule) (blocked bool) {
+	d, q, began := s.host.Directory(), &s.queues[r.ID], time.Now()
+	waiters := q.current()
 	load, index := usage(d, r)
-	if !x.due(time.Now(), layoutOf(d), load, index) {
-		return
+	if !x.due(began, layoutOf(d), load, index) && waiters == nil {
+		return false
 	}
-	again, err := s.review(r, x)
+	again, err := s.review(r, x, waiters)
+	if waiters != nil && x.exhausted(time.Now(), again, err) {
+		q.giveUp(waiters, began)
+		waiters = nil
+	}
+	if errors.Is(err, errPaused) || errors.Is(err, errIncomplete) {
+		again, err = true, nil
+	}
 	if err != nil && s.host.Context().Err() == nil && message.CodeOf(err) != message.Stale {
 		s.host.Log().Warn("failed to move keys", "company", r.ID, "error", err)
 	}
 	x.done(time.Now(), again || err != nil)
+	return waiters != nil
 }
 
 // usage returns how full a local replica is, and the index of its last entry.
@@ -93,18 +112,21 @@ func usage(d *message.Directory, r *owner.Replica) (l balance.Load, index uint64
 	if c := d.Company(r.ID); c != nil {
 		l.Capacity = c.Capacity
 	}
-	service.View(r, func(c *company.Company) { l.Stored, index = c.Stored(), c.Status().Index })
+	service.View(r, func(c *company.Company) {
+		status := c.StatusIn(d.Format())
+		l.Stored, l.Room, index = c.Stored(), status.LargestFree, status.Index
+	})
 	return l, index
 }
 
 // layout summarizes the parts of the directory that decide about moves.
 type layout struct {
-	companies, moving            int
+	companies, moving, widened   int
 	capacity, generations, moves uint64
 }
 
 func layoutOf(d *message.Directory) layout {
-	l := layout{companies: len(d.Companies), moves: d.MovesBegun()}
+	l := layout{companies: len(d.Companies), widened: d.Widened, moves: d.MovesBegun()}
 	for i := range d.Companies {
 		l.capacity += d.Companies[i].Capacity
 		l.generations += d.Companies[i].Generation
@@ -128,6 +150,22 @@ type schedule struct {
 	repaired      bool
 	refused       refusals
 	target        balance.Load // of the last move that this leader planned
+	measured      measurement
+	// failingSince and failed are the first and the last of the failed reviews for waiting changes.
+	failingSince, failed time.Time
+}
+
+// exhausted records the result of a review for waiting changes, and reports whether they must be refused (REBALANCE6).
+func (x *schedule) exhausted(now time.Time, again bool, err error) bool {
+	if err == nil || errors.Is(err, errPaused) {
+		x.failed = time.Time{}
+		return err != nil || !again
+	}
+	if now.Sub(x.failed) > fullInterval {
+		x.failingSince = now
+	}
+	x.failed = now
+	return now.Sub(x.failingSince) >= blockedPatience
 }
 
 // due records the current state, and reports whether a review must start now.

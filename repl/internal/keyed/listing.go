@@ -5,16 +5,17 @@ import (
 	"slices"
 	"strings"
 
+	"dmalloc/internal/core/balance"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
 )
 
 // AddPlacement adds columns for the slots and moves of tables to their listing, which has one row for each. The columns appear
-// only if some table has moved, or does not use all companies.
+// only if some table has moved, or leaves out companies that are in use.
 func AddPlacement(s *repl.Shell, c *repl.Call, r *repl.Result, tables []message.Table) {
 	d := s.QuickDirectory(c)
-	if !slices.ContainsFunc(tables, func(t message.Table) bool { return t.Moves > 0 || d != nil && t.Companies < len(d.Companies) }) {
+	if !slices.ContainsFunc(tables, func(t message.Table) bool { return t.Moves > 0 || d != nil && t.Companies <= balance.PolicyOf(d).InUse }) {
 		return
 	}
 	r.Columns = append(r.Columns, "company:slots", "moving")

@@ -1,0 +1,56 @@
+package transfer
+
+import (
+	"encoding/json"
+
+	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/relocate"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/balance"
+	"dmalloc/internal/core/directory"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// outgrows reports whether the rows are too large for a packed table.
+func (im *importer) outgrows() bool {
+	d := im.store.Directory()
+	return directory.CanPack(d) && balance.Outgrows(im.stored, d.Company(1).Capacity)
+}
+
+// spread divides an existing table that is in one company among all, so that the rows do not have to move later. It only saves
+// work: if it fails, for example because the client lacks the admin role, the nodes spread the table as it grows.
+func (im *importer) spread() {
+	shares, companies := im.schema.Placement().Companies, len(im.store.Directory().Companies)-1
+	if len(shares) > 1 || companies == 1 || im.servesOldClient() {
+		return
+	}
+	im.options.Progress("spreading the table over all companies")
+	ctx, slots := wait.WithStepTimeout(im.ctx, im.options.Timeout), im.schema.SlotsOf(shares[0].Company)
+	for c := range companies {
+		if relocate.Slots(ctx, im.store, im.name, slots[c*len(slots)/companies:(c+1)*len(slots)/companies], message.CompanyID(c+1)) != nil {
+			break
+		}
+	}
+	im.schema = withCurrentSlots(im.store, im.schema)
+}
+
+// withCurrentSlots returns s with the slot map of the client's directory. The types stay those that the rows were encoded with.
+func withCurrentSlots(st *kv.Store, s *kv.Schema) *kv.Schema {
+	now, err := st.FindAny(st.Directory(), s.Name)
+	if err != nil || now.ID != s.ID {
+		return s
+	}
+	next := *s
+	next.Span, next.Slots, next.Move, next.Moves = now.Span, now.Slots, now.Move, now.Moves
+	return &next
+}
+
+// servesOldClient reports whether some node has a client that could not follow a move.
+func (im *importer) servesOldClient() (old bool) {
+	rpc.Broadcast(im.ctx, im.store, message.STATUS, func(_ message.NodeID, a *message.Message) {
+		var s message.NodeStatus
+		old = old || json.Unmarshal(a.Data, &s) != nil || s.OldClient
+	})
+	return old
+}
