@@ -1,6 +1,7 @@
 package company
 
 import (
+	"bytes"
 	"fmt"
 	"hash/crc32"
 	"slices"
@@ -139,7 +140,7 @@ func (c *Company) verifyHome(r record, t *txnLink) error {
 
 // verifyZeros checks COMPANY3.
 func (c *Company) verifyZeros() error {
-	mine := make([]byte, message.PageSize)
+	mine, zeros := make([]byte, message.PageSize), make([]byte, message.PageSize)
 	for off, p := range c.pages.All() {
 		copy(mine, p)
 		from := c.cfg.Base + message.Addr(off)
@@ -158,7 +159,8 @@ func (c *Company) verifyZeros() error {
 			blank(r)
 		}
 		c.ascend(from, blank)
-		if i := slices.IndexFunc(mine, func(b byte) bool { return b != 0 }); i >= 0 {
+		if !bytes.Equal(mine, zeros) {
+			i := slices.IndexFunc(mine, func(b byte) bool { return b != 0 })
 			return defect("COMPANY3: the unallocated byte at %s is not zero", from+message.Addr(i))
 		}
 	}
