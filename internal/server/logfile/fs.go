@@ -15,6 +15,8 @@ type Options struct {
 	// file in a log's directory is synced, the log is synced. That file may be an index that points into the log, or a manifest
 	// that makes the log the only copy of some data.
 	Log func(path string) bool
+	// Bulk reports whether a file may be very large. Such a file is written and deleted so that it does not delay the logs.
+	Bulk func(path string) bool
 	// Journal, if not nil, makes the logs durable: a log's Sync then completes only with its next Commit.
 	Journal *Journal
 	// FillPattern is the fill pattern of a log's preallocated space, aligned to the start of the file. Its length must be a power of
@@ -26,6 +28,9 @@ type Options struct {
 func Wrap(inner vfs.FS, o Options) vfs.FS {
 	if o.Log == nil {
 		o.Log = func(string) bool { return false }
+	}
+	if o.Bulk == nil {
+		o.Bulk = func(string) bool { return false }
 	}
 	return &filesystem{FS: inner, o: o, filler: sync.OnceValue(func() []byte { return newFiller(o.FillPattern) })}
 }
@@ -48,6 +53,7 @@ func (f *filesystem) Create(path string) (vfs.File, error) {
 	}
 	real, ok := inner.(systemFile)
 	if !ok || !f.o.Log(path) {
+		inner, _ = f.wrapBulk(path, inner, nil)
 		return f.wrapSibling(path, inner, nil)
 	}
 	l := newLogFile(diskFile{real}, f.filler())
@@ -113,6 +119,7 @@ func (f *filesystem) OpenDir(path string) (vfs.File, error) {
 
 func (f *filesystem) OpenForAppend(path string) (vfs.File, error) {
 	inner, err := f.FS.OpenForAppend(path)
+	inner, err = f.wrapBulk(path, inner, err)
 	return f.wrapSibling(path, inner, err)
 }
 

@@ -12,6 +12,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"dmalloc/internal/core/trace"
+	"dmalloc/internal/server/owner/catchup"
 	"dmalloc/message"
 )
 
@@ -66,9 +67,22 @@ func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) 
 	}
 	t.observe(trace.Received, from, batch.Requests)
 	t.pacer.h.detectNewLeaders(batch.Requests)
+	batch.Requests = filterMessages(batch.Requests, t.pacer.h.admit)
 	if batch.Requests = t.pacer.filterIncoming(nodeAddr{from, incarnation}, batch.Requests); len(batch.Requests) > 0 {
 		t.messages(*batch)
 	}
+}
+
+// admit reports whether Raft gets an incoming message. It keeps a follower that is catching up from delaying the company's writes.
+func (h *Host) admit(m *pb.Message) bool {
+	switch r := h.findReplica(m.ShardID, m.To); {
+	case r == nil:
+	case m.Type == pb.Replicate:
+		r.machine.backlog.Admit(m, r.machine.applied.Load())
+	case m.Type == pb.ReplicateResp && m.Reject && r.Leads():
+		return r.compactForFollower(m.Hint)
+	}
+	return true
 }
 
 // Chunk delivers a chunk of a snapshot. A result of false aborts the sender's stream.
@@ -84,6 +98,9 @@ func (in *Inbox) Chunk(from message.NodeID, incarnation uint64, payload []byte) 
 		return false
 	}
 	t.pacer.h.tracer.Chunk(trace.Received, from, t.owner.Node, chunk)
+	if id, _ := splitShard(chunk.ShardID); chunk.ChunkId > 0 {
+		t.pacer.h.meter.Advance(catchup.Receiving, id, chunk.FileSize/max(1, chunk.ChunkCount)*(chunk.ChunkId+1))
+	}
 	return t.chunks(*chunk)
 }
 
@@ -291,6 +308,9 @@ func (c *connection) SendChunk(chunk pb.Chunk) error {
 	payload, err := chunk.Marshal()
 	if err != nil {
 		return fmt.Errorf("encode a snapshot chunk: %w", err)
+	}
+	if r := c.t.pacer.h.findReplica(chunk.ShardID, chunk.From); r != nil {
+		r.machine.lagging.sent.Store(true)
 	}
 	c.t.traffic.snapshot.Add(uint64(len(payload)))
 	c.t.pacer.h.tracer.Chunk(trace.Sent, c.t.owner.Node, c.to.node, &chunk)

@@ -2,6 +2,7 @@ package owner
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/lni/dragonboat/v4"
@@ -86,6 +87,32 @@ func (r *Replica) CompactForJoin() bool {
 	return false
 }
 
+// lagging is what a leader knows about followers that are far behind.
+type lagging struct {
+	waiting atomic.Uint64 // followers whose logs end before this index wait for the pending snapshot
+	sent    atomic.Bool   // a snapshot has been sent since the last one began
+}
+
+// compactForFollower is CompactForJoin for a follower that returns with a log that ends at index last. While the result is false,
+// Raft must not learn that, or it would send the log. If a snapshot has just been sent, the follower must continue from the log.
+// Otherwise, under heavy writes, each transfer could be followed by another.
+func (r *Replica) compactForFollower(last uint64) bool {
+	c := r.machine
+	if c.snapshotPending.Load() {
+		return last >= c.lagging.waiting.Load()
+	}
+	applied := c.applied.Load()
+	c.mu.RLock()
+	missed := min(applied-min(applied, last), c.log.entries) * (c.log.bytes / max(1, c.log.entries))
+	far := missed > max(busyLog, c.slack())
+	c.mu.RUnlock()
+	if !far || c.lagging.sent.Load() || r.CompactForJoin() {
+		return true
+	}
+	c.lagging.waiting.Store(last + 1)
+	return false
+}
+
 // snapshotLoop takes the requested snapshots, one at a time.
 func (h *Host) snapshotLoop() {
 	for {
@@ -106,6 +133,7 @@ func (h *Host) snapshot(r *Replica) {
 	// It is harmless if Raft refuses the snapshot: the log is kept, and its growth triggers another request.
 	c := r.machine
 	kept := c.entriesToKeep()
+	c.lagging.sent.Store(false)
 	r.snapshot(ctx, kept)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -113,6 +141,7 @@ func (h *Host) snapshot(r *Replica) {
 		c.log.previous = 0
 	}
 	c.lastSnapshotEnd.Store(time.Now().UnixNano())
+	c.lagging.waiting.Store(0)
 	c.snapshotPending.Store(false)
 	if c.log.dueWhenIdle(c.state.Bytes()) { // any request that was made meanwhile has been dropped
 		c.idleTimer.Reset(c.snapshotGap)

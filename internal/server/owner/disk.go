@@ -52,8 +52,13 @@ func newDiskGuard(cfg Config) *diskGuard {
 
 // wrap builds the file system that Dragonboat uses.
 func (s *diskGuard) wrap() {
-	files := logfile.Wrap(s.inner, logfile.Options{Log: isLog, FillPattern: tanlog.FillPattern(), Journal: s.journal})
+	files := logfile.Wrap(s.inner, logfile.Options{Log: isLog, Bulk: isSnapshot, FillPattern: tanlog.FillPattern(), Journal: s.journal})
 	s.fs = faultfs.Wrap(files, faultfs.Options{Disk: s.disk, Failed: s.onFailure, Gone: s.gone})
+}
+
+// isSnapshot reports whether a file is a Raft snapshot or a seed.
+func isSnapshot(path string) bool {
+	return filepath.Ext(path) == ".gbsnap" || strings.HasPrefix(filepath.Base(path), "seed-")
 }
 
 // gone reports whether Dragonboat's directory has been deleted or moved since Open.

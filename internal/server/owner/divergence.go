@@ -63,6 +63,7 @@ func (l commitObserver) ReadRaftState(shard, replica, after uint64) (raftio.Raft
 	if r := l.replica(shard, replica); r != nil && err == nil {
 		snapshot, _ := l.GetSnapshot(shard, replica) // it is empty after a failure, and Dragonboat has just read it
 		r.observed.Saved(state.State)
+		r.machine.backlog.Start(after + state.EntryCount)
 		r.committed.note(state.State.Term, snapshot.Index, snapshot.Term)
 	}
 	return state, err
@@ -77,6 +78,7 @@ func (l commitObserver) SaveRaftState(updates []pb.Update, worker uint64) error 
 		}
 		if r := l.replica(u.ShardID, u.ReplicaID); r != nil {
 			r.observed.Saved(u.State)
+			r.machine.backlog.Saved(u)
 			r.committed.note(u.State.Term, index, term)
 		}
 	}

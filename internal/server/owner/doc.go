@@ -27,6 +27,8 @@
 //   - It recovers from some other panics, and then returns neither a host nor an error.
 //   - It refuses to start with a partly written flag file, which an interrupted first start can leave.
 //
+// Package catchup reports the progress of replicas that are far behind.
+//
 // retention.go decides when a snapshot replaces the log, and rotate.go allows the log's files to be deleted afterward. paths.go
 // translates the paths that Dragonboat uses, so that a node's directory can move and its host can be renamed.
 //

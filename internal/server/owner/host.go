@@ -24,6 +24,7 @@ import (
 	"dmalloc/election"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/faultfs"
+	"dmalloc/internal/server/owner/catchup"
 	"dmalloc/internal/server/owner/rafttrace"
 	"dmalloc/internal/server/owner/tanlog"
 	"dmalloc/internal/server/recorder"
@@ -84,6 +85,9 @@ type Config struct {
 	// Failed is called when the disk fails, an entry cannot be applied or a log has diverged. The process must then exit. Failed
 	// must not block. If it is nil, Dragonboat panics.
 	Failed func(error)
+	// Progress, if not nil, receives a description of long work, such as loading a snapshot, about once a second while that work
+	// advances. It must not block.
+	Progress func(text string)
 	// Leaving lists the replicas whose Drop has begun. It may have been interrupted at any step, so their files may be
 	// incomplete.
 	Leaving []Assignment
@@ -100,6 +104,7 @@ type Host struct {
 	lease   time.Duration // the duration of a leader lease, counted from when its ReadIndex was requested
 	guard   *leaseGuard
 	traffic *traffic
+	meter   *catchup.Meter
 	votes   *voteTracer
 	pacer   *pacer
 	tracer  rafttrace.Tracer
@@ -154,13 +159,15 @@ func Open(cfg Config) (_ *Host, err error) {
 	if err := disk.prepare(dir); err != nil {
 		return nil, err
 	}
+	meter := &catchup.Meter{Report: cfg.Progress}
+	var checked tanlog.Report
 	if cfg.Files == nil {
 		if err := disk.replayJournal(cfg.Journal); err != nil {
 			return nil, err
 		}
-		kept, err := tanlog.Check(dir, tanlogPairs(cfg.Leaving)...)
+		checked, err = tanlog.CheckWithProgress(dir, func(bytes uint64) { meter.Advance(catchup.Checking, 0, bytes) }, tanlogPairs(cfg.Leaving)...)
 		if err == nil {
-			err = disk.truncateLogs(kept.Preallocated)
+			err = disk.truncateLogs(checked.Preallocated)
 		}
 		if err != nil {
 			return nil, err
@@ -172,7 +179,7 @@ func Open(cfg Config) (_ *Host, err error) {
 	}
 	h := &Host{cfg: cfg, origin: binary.LittleEndian.Uint64(random[:]) | 1,
 		nodes: map[[2]uint64]message.NodeID{}, unresolvedLeaders: map[message.CompanyID]raftio.LeaderInfo{}, snapshotRequests: make(chan message.CompanyID, message.MaxCompany+1),
-		disk: disk, traffic: &traffic{}, snapshotGap: snapshotGap}
+		disk: disk, meter: meter, traffic: &traffic{}, snapshotGap: snapshotGap}
 	h.clock.Source = cfg.Uptime
 	h.votes = &voteTracer{report: cfg.OnVote, node: h.nodeOf}
 	h.pacer = newPacer(h)
@@ -196,7 +203,7 @@ func Open(cfg Config) (_ *Host, err error) {
 		RaftEventListener:   leaderListener{h},
 		SystemEventListener: systemListener{h.pacer},
 		Expert: config.ExpertConfig{
-			LogDBFactory:     logFactory{disk.commit, cfg.AlignTimers, election, h.findReplica, &h.tracer},
+			LogDBFactory:     logFactory{disk.commit, cfg.AlignTimers, election, h.findReplica, &h.tracer, checked.Records},
 			TransportFactory: &transportFactory{h},
 			LogDB:            logdb,
 			Engine: config.EngineConfig{ExecShards: shards, CommitShards: shards, ApplyShards: shards,
@@ -248,6 +255,9 @@ func (h *Host) Close() {
 	h.tasks.Wait()
 }
 
+// Progress reports whether the node is doing long work, and describes it once it has lasted for a second.
+func (h *Host) Progress() (text string, busy bool) { return h.meter.State() }
+
 // info describes Dragonboat's shards, or returns nil once it is closing. GetNodeHostInfo is not safe to call during Close.
 func (h *Host) info(o dragonboat.NodeHostInfoOption) *dragonboat.NodeHostInfo {
 	h.closeMu.RLock()
@@ -288,7 +298,7 @@ func (h *Host) Start(seat Assignment, state Machine) (*Replica, error) {
 		}
 	}
 	m := &machine{id: seat.Company, generation: seat.Generation, origin: h.origin, observer: h.cfg.Observer, beforeCompact: h.cfg.BeforeCompact, halt: h.disk.halt,
-		tracer: &h.tracer, state: state, waiting: map[uint64]chan []company.Result{}}
+		tracer: &h.tracer, meter: h.meter, state: state, waiting: map[uint64]chan []company.Result{}}
 	h.initSnapshotTrigger(m, seat.Company)
 	r := newReplica(h, seat, m)
 	h.mu.Lock()

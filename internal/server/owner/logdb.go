@@ -25,6 +25,7 @@ type logFactory struct {
 	election time.Duration              // the election timeout
 	replica  func(shard, replica uint64) *Replica
 	tracer   *rafttrace.Tracer
+	records  map[tanlog.ReplicaID][]tanlog.Record
 }
 
 func (logFactory) Name() string { return tan.Factory.Name() }
@@ -37,7 +38,7 @@ func (f logFactory) Create(cfg config.NodeHostConfig, callback config.LogDBCallb
 	if f.onGrid { // Dragonboat creates its tickers next
 		time.Sleep(coalesce.Until(coalesce.Beat))
 	}
-	return logread.Wrap(&stateLog{ILogDB: commitObserver{journaledLog{db, f.commit}, f.replica}, tracer: f.tracer, states: map[replicaKey]raftpb.State{}}, f.election), nil
+	return logread.Wrap(&stateLog{ILogDB: commitObserver{journaledLog{db, f.commit}, f.replica}, tracer: f.tracer, states: map[replicaKey]raftpb.State{}}, f.election, f.records), nil
 }
 
 type replicaKey struct{ shard, replica uint64 }

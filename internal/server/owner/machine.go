@@ -11,6 +11,7 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/trace"
+	"dmalloc/internal/server/owner/catchup"
 	"dmalloc/internal/server/owner/rafttrace"
 	"dmalloc/message"
 )
@@ -102,6 +103,9 @@ type machine struct {
 	enqueueSnapshot func()                        // passes a snapshot request to the Host; must not block
 	halt            func(error)                   // ends the node; may be nil
 	tracer          *rafttrace.Tracer             // may be nil
+	meter           *catchup.Meter                // may be nil
+	backlog         catchup.Backlog
+	lagging         lagging
 
 	mu      sync.RWMutex // guards state; held exclusively to apply an entry or install a snapshot
 	state   Machine
@@ -228,6 +232,9 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 		}
 	}
 	c.batches.Done()
+	if left := c.backlog.Left(c.applied.Load()); left > 0 {
+		c.meter.Advance(catchup.Applying, c.id, left)
+	}
 	c.notifyApplied()
 	c.compactIfDue()
 	c.applying.Add(int64(time.Since(now)))
@@ -271,41 +278,34 @@ func (c *machine) SaveSnapshot(s any, w io.Writer, _ sm.ISnapshotFileCollection,
 	if c.beforeCompact != nil && c.beforeCompact(c.id) != nil {
 		return sm.ErrSnapshotStopped
 	}
-	counted := &countingWriter{Writer: w}
-	_, err := s.(io.WriterTo).WriteTo(stopWriter{counted, done})
+	counted := &catchup.Stream{W: w, Meter: c.meter, Stage: catchup.Saving, Company: c.id, Stop: done, Stopped: sm.ErrSnapshotStopped}
+	_, err := s.(io.WriterTo).WriteTo(counted)
 	if err == nil {
 		c.mu.Lock()
-		c.log.complete(counted.n)
+		c.log.complete(counted.Bytes)
 		c.mu.Unlock()
 	}
 	return err
 }
 
-// stopWriter aborts a snapshot when the replica stops.
-type stopWriter struct {
-	io.Writer
-	done <-chan struct{}
-}
-
-func (w stopWriter) Write(p []byte) (int, error) {
-	select {
-	case <-w.done:
-		return 0, sm.ErrSnapshotStopped
-	default:
-		return w.Writer.Write(p)
-	}
-}
-
-func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, _ <-chan struct{}) error {
-	counted := &countingReader{Reader: r}
+func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, done <-chan struct{}) error {
+	defer c.meter.Hold()()
+	c.backlog.Loading.Store(true)
+	defer c.backlog.Loading.Store(false)
+	counted := &catchup.Stream{R: r, Meter: c.meter, Stage: catchup.Loading, Company: c.id, Stop: done, Stopped: sm.ErrSnapshotStopped}
 	install, err := c.state.Load(counted) // without the lock, so that status requests are served; no entry is applied meanwhile
 	if err != nil {
-		return c.stop("a snapshot", err)
+		select {
+		case <-done:
+			return sm.ErrSnapshotStopped
+		default:
+			return c.stop("a snapshot", err)
+		}
 	}
 	c.mu.Lock()
 	install()
 	c.log.estimated = c.state.Bytes()
-	c.log.complete(counted.n)
+	c.log.complete(counted.Bytes)
 	c.noteDeadline()
 	c.applied.Store(raftIndex(c.generation, c.state.Index()))
 	c.progress.add(globalIndex(c.generation, c.applied.Load()), time.Now())

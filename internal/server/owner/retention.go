@@ -1,9 +1,6 @@
 package owner
 
-import (
-	"io"
-	"time"
-)
+import "time"
 
 // The rule for log retention; docs/design/durability.md derives the bound on disk use from it.
 const (
@@ -12,6 +9,7 @@ const (
 	minLog          = 4 << 20  // cost that any log may reach
 	busyLog         = 64 << 20 // cost that any log may reach within snapshotGap
 	smallState      = 64 << 20 // size below which a snapshot is too brief to disturb clients
+	calmShare       = 16       // a load has ended when snapshotGap adds less than this fraction to the log
 
 	// snapshotGap spreads the fixed cost of a snapshot, about twenty syncs, over many writes. A replica that has applied
 	// nothing for this long is idle.
@@ -23,6 +21,10 @@ type retention struct {
 	bytes, entries uint64    // applied since the last snapshot began
 	applied        time.Time // when the last of them was applied
 	began          time.Time // when the last snapshot began, or else the replica
+
+	period   time.Time // when the current period of at least snapshotGap began
+	inPeriod uint64    // bytes applied in it
+	calm     bool      // the previous period added little to the log
 
 	previous  uint64 // bytes in the older log file that the last snapshot could not delete
 	estimated uint64 // the estimate when the last snapshot began
@@ -36,7 +38,11 @@ func (r *retention) cost() uint64 { return r.bytes + entryLookupCost*r.entries }
 
 // add records an applied entry.
 func (r *retention) add(size uint64, now time.Time) {
-	r.bytes, r.entries, r.applied = r.bytes+size, r.entries+1, now
+	if now.Sub(r.period) >= snapshotGap {
+		r.calm, r.period, r.inPeriod = r.inPeriod < r.bytes/calmShare, now, 0
+	}
+	r.bytes, r.entries, r.applied, r.inPeriod = r.bytes+size, r.entries+1, now, r.inPeriod+size
+	r.calm = r.calm && r.inPeriod < r.bytes/calmShare
 }
 
 // size returns the expected size of a snapshot taken now.
@@ -50,16 +56,23 @@ func (r *retention) excessive(estimate uint64) bool {
 	return r.entries > 0 && (r.cost() > limit || r.bytes+r.previous+r.stored > 2*limit+size)
 }
 
-// dueWhenIdle reports whether a replica that applies nothing more should take a snapshot. Replaying many small changes takes longer
-// than loading their result, so a small state is saved early. Saving a large one would slow down the reads that follow a bulk load.
-func (r *retention) dueWhenIdle(estimate uint64) bool {
-	size := r.size(estimate)
-	return r.excessive(estimate) || size < smallState && r.cost() > max(minLog, size/2)
+// grown reports whether a large state has grown by half since the last snapshot. A bulk load never makes the log excessive, but a
+// restart would have to replay all of it. The sizes of these snapshots form a geometric series, so their sum is linear.
+func (r *retention) grown(estimate uint64) bool {
+	return r.size(estimate) >= smallState && estimate > r.estimated+r.estimated/2 && r.cost() > r.size(estimate)/4
 }
 
-// due reports whether the last entry should cause a snapshot.
+// dueWhenIdle reports whether a replica that applies nothing more should take a snapshot. Replaying many small changes takes longer
+// than loading their result, so a small state is saved early.
+func (r *retention) dueWhenIdle(estimate uint64) bool {
+	size := r.size(estimate)
+	return r.excessive(estimate) || r.grown(estimate) || size < smallState && r.cost() > max(minLog, size/2)
+}
+
+// due reports whether the last entry should cause a snapshot. A snapshot for growth waits for the end of the load, which it would
+// slow down.
 func (r *retention) due(estimate uint64, gap time.Duration) bool {
-	return r.excessive(estimate) && (r.cost() > busyLog || r.applied.Sub(r.began) >= gap)
+	return r.excessive(estimate) && (r.cost() > busyLog || r.applied.Sub(r.began) >= gap) || r.calm && r.grown(estimate)
 }
 
 // begin records the start of a snapshot.
@@ -95,27 +108,4 @@ func (c *machine) compactIfIdle() {
 	if due {
 		c.requestSnapshot()
 	}
-}
-
-// countingWriter and countingReader measure a snapshot.
-type countingWriter struct {
-	io.Writer
-	n uint64
-}
-
-func (w *countingWriter) Write(p []byte) (int, error) {
-	n, err := w.Writer.Write(p)
-	w.n += uint64(n)
-	return n, err
-}
-
-type countingReader struct {
-	io.Reader
-	n uint64
-}
-
-func (r *countingReader) Read(p []byte) (int, error) {
-	n, err := r.Reader.Read(p)
-	r.n += uint64(n)
-	return n, err
 }

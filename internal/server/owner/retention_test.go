@@ -210,8 +210,38 @@ func TestIdleSnapshotFollowsABulkLoad(t *testing.T) {
 		t.Error("changing a quarter of the state causes another snapshot")
 	}
 	r.add(10*state, now)
-	if r.dueWhenIdle(11 * state) {
-		t.Error("loading a large state causes a snapshot")
+	if !r.dueWhenIdle(11 * state) {
+		t.Error("loading a large state causes no snapshot")
+	}
+}
+
+// A steady writer keeps a replica from becoming idle, but not from saving what was loaded. Growth at any rate costs linear work.
+func TestSnapshotFollowsALoadUnderASteadyWriter(t *testing.T) {
+	var r retention
+	var state, saved uint64
+	now := time.Unix(0, 0)
+	write := func(d time.Duration, size, growth uint64) (snapshots int) { // a hundred entries each second
+		for range d / (10 * time.Millisecond) {
+			now, state = now.Add(10*time.Millisecond), state+growth
+			if r.add(size, now); r.due(state, snapshotGap) {
+				r.begin(state, now)
+				r.complete(state)
+				snapshots, saved = snapshots+1, saved+state
+			}
+		}
+		return snapshots
+	}
+	if n := write(30*time.Second, 1<<20, 1<<20); n != 0 {
+		t.Errorf("%d snapshots during the load", n)
+	}
+	if n := write(3*snapshotGap, 100, 0); n != 1 {
+		t.Errorf("%d snapshots after the load", n)
+	}
+	if n := write(time.Hour, 100, 0); n != 0 {
+		t.Errorf("%d snapshots during an hour of small writes", n)
+	}
+	if n := write(time.Hour, 1<<20, 1<<20); n < 3 || saved > 3*state {
+		t.Errorf("%d snapshots saved %d bytes while the state grew to %d", n, saved, state)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/server/owner/catchup"
 	"dmalloc/internal/sys/atomicfile"
 	"dmalloc/message"
 )
@@ -78,18 +79,19 @@ func (h *Host) WriteSeed(id message.CompanyID, replica uint64) error {
 			return err
 		}
 		defer releaseSnapshot(image)
-		return h.saveSeed(h.seedPath(id, replica), image)
+		defer h.meter.Hold()()
+		return h.saveSeed(id, h.seedPath(id, replica), image)
 	})
 }
 
 // saveSeed writes a file atomically and durably.
-func (h *Host) saveSeed(path string, image io.WriterTo) error {
+func (h *Host) saveSeed(id message.CompanyID, path string, image io.WriterTo) error {
 	f, err := h.disk.fs.Create(path + ".tmp")
 	if err != nil {
 		return fmt.Errorf("write the seed file: %w", err)
 	}
 	err = atomicfile.Replace(path, path+".tmp", f, atomicfile.Options{Rename: h.disk.fs.Rename, SyncDir: h.syncDir}, func(w io.Writer) error {
-		out := bufio.NewWriterSize(w, 1<<20)
+		out := bufio.NewWriterSize(&catchup.Stream{W: w, Meter: h.meter, Stage: catchup.Saving, Company: id}, 1<<20)
 		if _, err := image.WriteTo(out); err != nil {
 			return err
 		}
@@ -117,10 +119,11 @@ func (h *Host) loadSeed(seat Assignment, state Machine) error {
 		path, from = "a snapshot on this node", seat.Seed
 	}
 	return h.disk.run(func() error {
+		defer h.meter.Hold()()
 		var install func()
 		f, err := from()
 		if err == nil {
-			install, err = state.Load(bufio.NewReaderSize(f, 1<<20))
+			install, err = state.Load(bufio.NewReaderSize(&catchup.Stream{R: f, Meter: h.meter, Stage: catchup.Loading, Company: seat.Company}, 1<<20))
 			err = errors.Join(err, f.Close())
 		}
 		if err != nil {

@@ -61,7 +61,7 @@ func recoverCompany(t testing.TB, cfg Config) (*Host, *Replica, *seqMachine, err
 		if err := h.WriteSeed(1, 2); err != nil {
 			return fail(err)
 		}
-		if err := h.saveSeed(removed, image("x")); err != nil {
+		if err := h.saveSeed(1, removed, image("x")); err != nil {
 			return fail(err)
 		}
 	}

@@ -20,8 +20,10 @@ const (
 )
 
 // While clients write, every commit makes the leader read more entries for a follower that has restarted, and the next write
-// waits for that read. The limit is therefore lower for a log that has just been appended to.
+// waits for that read. The limit is therefore lower for a log that has just been appended to, and after a read, for twice
+// as long as that took. Each reply to a heartbeat causes a read, so slow reads would otherwise follow each other without a pause.
 const (
+	maxBusyReadBytes   = 256 << 10
 	maxBusyReadEntries = 24
 	busyFor            = 50 * time.Millisecond // after an append
 )
@@ -48,13 +50,15 @@ func (p *boundedLog) IterateEntries(ents []pb.Entry, size, shard, replica, low, 
 	if maxSize == 0 { // one entry
 		return p.ILogDB.IterateEntries(ents, size, shard, replica, low, high, maxSize)
 	}
-	count := uint64(MaxEntries)
-	if int64(coalesce.Now()) < p.busyUntil[byte(shard)].Load() {
-		count = maxBusyReadEntries
+	count, bytes, begin, busyUntil := uint64(MaxEntries), uint64(MaxBytes), coalesce.Now(), &p.busyUntil[byte(shard)]
+	if int64(begin) < busyUntil.Load() {
+		count, bytes = maxBusyReadEntries, maxBusyReadBytes
 	}
-	limit, end := min(maxSize, MaxBytes), min(high, low+count)
+	limit, end := min(maxSize, bytes), min(high, low+count)
 	had := uint64(len(ents))
 	ents, size, err := p.ILogDB.IterateEntries(ents, size, shard, replica, low, end, limit)
+	now := coalesce.Now()
+	busyUntil.Store(max(busyUntil.Load(), int64(now+2*(now-begin))))
 	if err == nil && (size > limit || end < high && uint64(len(ents))-had == end-low) {
 		size = max(size, maxSize+1)
 	}

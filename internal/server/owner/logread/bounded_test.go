@@ -2,6 +2,7 @@ package logread
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lni/dragonboat/v4/raftio"
@@ -49,6 +50,26 @@ func TestLogReadsAreBounded(t *testing.T) {
 			t.Errorf("%s: %d entries, more: %v, asked for %d bytes, %v", row.name, len(ents), size > row.most, l.largestLimit, err)
 		}
 	}
+}
+
+// slowLog takes a tenth of a second for each read.
+type slowLog struct{ longLog }
+
+func (l *slowLog) IterateEntries(ents []pb.Entry, size, shard, replica, low, high, maxSize uint64) ([]pb.Entry, uint64, error) {
+	time.Sleep(100 * time.Millisecond)
+	return l.longLog.IterateEntries(ents, size, shard, replica, low, high, maxSize)
+}
+
+func TestReadAfterASlowReadIsSmaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &boundedLog{ILogDB: &slowLog{longLog{entry: 1 << 20}}}
+		for i, want := range []int{5, 1, 5} {
+			if ents, _, err := p.IterateEntries(nil, 0, 1, 1, 1, 1000, 64<<20); err != nil || len(ents) != want {
+				t.Errorf("read %d: %d entries, want %d; %v", i, len(ents), want, err)
+			}
+			time.Sleep(time.Duration(i) * time.Second)
+		}
+	})
 }
 
 func (*longLog) SaveRaftState([]pb.Update, uint64) error { return nil }

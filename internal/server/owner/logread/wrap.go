@@ -4,11 +4,14 @@ import (
 	"time"
 
 	"github.com/lni/dragonboat/v4/raftio"
+
+	"dmalloc/internal/server/owner/tanlog"
 )
 
 type replicaKey struct{ shard, replica uint64 }
 
-// Wrap returns db with bounded and cached reads. election is the election timeout.
-func Wrap(db raftio.ILogDB, election time.Duration) raftio.ILogDB {
-	return newReadCache(&boundedLog{ILogDB: db}, election)
+// Wrap returns db with bounded and cached reads. election is the election timeout, and records is what the check of the files
+// has found.
+func Wrap(db raftio.ILogDB, election time.Duration, records map[tanlog.ReplicaID][]tanlog.Record) raftio.ILogDB {
+	return newReadCache(&boundedLog{ILogDB: newReplayLog(db, records)}, election)
 }

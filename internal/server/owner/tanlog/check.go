@@ -3,6 +3,7 @@ package tanlog
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -16,6 +17,8 @@ type Report struct {
 	Bytes        int64 // bytes read
 	Torn         []Torn
 	Preallocated []Preallocated
+	// Records locates the entries in the log files that have an index, in ascending order.
+	Records map[ReplicaID][]Record
 }
 
 // Preallocated identifies a log file that has only preallocated space after End, possibly with the remains of a torn write in it. The
@@ -36,7 +39,12 @@ type Torn struct {
 // means that the files differ from what was written. leaving lists the replicas whose deletion has begun, so that some of their
 // files may already be gone.
 func Check(dir string, leaving ...ReplicaID) (Report, error) {
-	c := &checker{replicas: map[replicaKey]*replica{}, leaving: leaving}
+	return CheckWithProgress(dir, nil, leaving...)
+}
+
+// CheckWithProgress is Check, and calls progress, if that is not nil, with the number of bytes read so far.
+func CheckWithProgress(dir string, progress func(bytes uint64), leaving ...ReplicaID) (Report, error) {
+	c := &checker{replicas: map[replicaKey]*replica{}, leaving: leaving, progress: progress}
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return c.report, nil
 	}
@@ -52,6 +60,11 @@ func Check(dir string, leaving ...ReplicaID) (Report, error) {
 	if err == nil {
 		err = c.checkReplicas()
 	}
+	c.report.Records = map[ReplicaID][]Record{}
+	for k, r := range c.replicas {
+		slices.Reverse(r.records)
+		c.report.Records[ReplicaID{k.shard, k.replicaID}] = r.records
+	}
 	return c.report, err
 }
 
@@ -60,6 +73,22 @@ type checker struct {
 	replicas map[replicaKey]*replica
 	order    []replicaKey // the keys of replicas, in order of discovery
 	leaving  []ReplicaID
+	progress func(bytes uint64) // may be nil
+	read     uint64
+}
+
+// countedReader reports what is read from a file as the progress of a check.
+type countedReader struct {
+	io.Reader
+	c *checker
+}
+
+func (r countedReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	if r.c.read += uint64(n); r.c.progress != nil {
+		r.c.progress(r.c.read)
+	}
+	return n, err
 }
 
 // ReplicaID identifies a replica of a Raft group.
@@ -77,9 +106,10 @@ type replica struct {
 	hasLog         bool
 	hasRecords     bool // the log is not empty
 	hasSnapshotDir bool
-	deleted        bool   // the snapshot directory marks the replica as removed from this host
-	newestSnapshot uint64 // index of its newest snapshot
-	neededSnapshot uint64 // index of the snapshot that its log starts from
+	deleted        bool     // the snapshot directory marks the replica as removed from this host
+	newestSnapshot uint64   // index of its newest snapshot
+	neededSnapshot uint64   // index of the snapshot that its log starts from
+	records        []Record // newest first
 }
 
 func (c *checker) replica(host string, shard, id uint64) *replica {
@@ -176,7 +206,7 @@ func (c *checker) scanFile(path string, keepData bool, each func(begin, end int6
 		return tail{}, fileError(path, err)
 	}
 	defer func() { _ = f.Close() }() // opened for reading only
-	s := &scanner{r: f, keepData: keepData, each: each}
+	s := &scanner{r: countedReader{f, c}, keepData: keepData, each: each}
 	if filepath.Ext(path) == ".log" {
 		s.file, s.size = f, size
 	}

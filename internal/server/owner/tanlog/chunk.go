@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+
+	"github.com/cespare/xxhash/v2"
 )
 
 const (
@@ -24,6 +26,9 @@ const (
 )
 
 var zeros [blockSize]byte
+
+// checksum returns the low 32 bits of XXH64 with seed 0. A chunk's checksum covers its type and data.
+func checksum(b []byte) uint32 { return uint32(xxhash.Sum64(b)) }
 
 // tail describes how a file of records ends.
 type tail struct {
@@ -87,7 +92,7 @@ func (s *scanner) scan() (tail, error) {
 
 // scanBlock parses the chunks in the first n bytes of s.block. If it finds a torn tail, it returns a description of it.
 func (s *scanner) scanBlock(n int) (torn string, err error) {
-	for p := 0; p < n; {
+	for p := int(max(0, s.end-s.base)); p < n; { // a scan may begin in the middle of its first block
 		rest := s.block[p:n]
 		at := s.base + int64(p)
 		if len(rest) <= slackSize && allZero(rest) {

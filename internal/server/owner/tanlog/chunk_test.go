@@ -12,19 +12,6 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestChecksumIsXXH64(t *testing.T) {
-	rnd := newRand(8)
-	data := randomBytes(rnd, blockSize)
-	for n := range len(data) + 1 {
-		if n > 200 && n%997 != 0 {
-			continue
-		}
-		if got, want := checksum(data[:n]), uint32(xxhash.Sum64(data[:n])); got != want {
-			t.Fatalf("%d bytes: %08x, want %08x", n, got, want)
-		}
-	}
-}
-
 // encode encodes records as tan does. It is the reference implementation for testing the scanner.
 func encode(records [][]byte) (file []byte, ends []int64) {
 	for _, r := range records {

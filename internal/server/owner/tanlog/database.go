@@ -130,10 +130,12 @@ func (c *checker) checkLogs(dir string, files databaseFiles, m *manifest, r *rep
 		if indexed {
 			// Only the last log file's index is final. A later file may hold a newer state and snapshot than this index refers
 			// to.
-			snapshot, err := c.readIndex(dir, &indexReader{log: n, manifest: m, refs: refs, final: last})
+			index := &indexReader{log: n, manifest: m, refs: refs, final: last, file: filepath.Join(dir, logName(n))}
+			snapshot, err := c.readIndex(dir, index)
 			if err != nil {
 				return err
 			}
+			r.records = addRecords(r.records, index.entries)
 			if newest {
 				r.neededSnapshot, newest = snapshot, false
 			}

@@ -30,7 +30,7 @@
 //	    chunk that is followed by a valid one.
 //	TANLOG4  Every log file that the manifest lists exists, and all but the last have an index. Every offset in an index is the
 //	    start of a record. The manifest lists every log file that contains records.
-//	TANLOG5  Memory use is bounded by the largest index. A log file is read once, in blocks of 32 KiB; only the part after its
+//	TANLOG5  Memory use is proportional to the indexes. A log file is read once, in blocks of 32 KiB; only the part after its
 //	    last complete record is read again.
 //	TANLOG6  A log file may have preallocated space after its records, filled with the pattern FillPattern, which appends overwrite
 //	    (package logfile). After a power failure during such a write, some of its sectors hold new data and the others still
@@ -62,6 +62,8 @@
 //
 // A replica whose files are refused recovers by rejoining from the other owners (replicas). If they are lost, List and ReadIntact
 // read what is left, and modify nothing either.
+//
+// Check also reports where the entries are, so that a SequenceReader can read them in order.
 //
 // The package starts no goroutines. Next: package owner, which calls Check before it opens a Host.
 package tanlog

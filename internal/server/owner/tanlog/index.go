@@ -48,6 +48,8 @@ type indexReader struct {
 	replicas uint64
 	records  uint64
 	snapshot uint64 // Raft index of the latest snapshot
+	file     string // the path of the log file
+	entries  []Record
 }
 
 // readIndex reads an index file, adds its references to r.refs, and returns the Raft index of the latest snapshot in it.
@@ -123,6 +125,9 @@ func (r *indexReader) addEntry(begin int64, part uint64, e indexEntry) error {
 	}
 	if part == snapshotPart {
 		r.snapshot = max(r.snapshot, e.start)
+	}
+	if part == entriesPart {
+		r.entries = append(r.entries, Record{r.file, int64(e.offset), e.start, e.end})
 	}
 	if !r.manifest.live[e.log] {
 		if r.final {

@@ -77,7 +77,7 @@ func (c *checker) checkSnapshotFile(path string) error {
 		return fileError(path, err)
 	}
 	defer func() { _ = f.Close() }() // opened for reading only
-	return fileError(path, checkSnapshot(f, size))
+	return fileError(path, checkSnapshot(countedReader{f, c}, size))
 }
 
 // checkSnapshot verifies the header, blocks and trailer of a snapshot file of the given size.

@@ -1,0 +1,57 @@
+package logfile
+
+import (
+	"path/filepath"
+
+	"github.com/lni/vfs"
+)
+
+// bulkStep is how much of a bulk file may be unsynced. Syncing gigabytes at once would delay the syncs of the logs on the same disk
+// for seconds, and with them every write and heartbeat.
+const bulkStep = 8 << 20
+
+// bulkFile syncs itself whenever its size passes a multiple of bulkStep.
+type bulkFile struct {
+	vfs.File
+	size int64
+}
+
+// wrapBulk wraps a file that was opened for writing, if it is a bulk file.
+func (f *filesystem) wrapBulk(path string, file vfs.File, err error) (vfs.File, error) {
+	if err != nil || !f.o.Bulk(path) {
+		return file, err
+	}
+	b := &bulkFile{File: file}
+	if info, err := file.Stat(); err == nil { // otherwise the syncs are only shifted
+		b.size = info.Size()
+	}
+	return b, nil
+}
+
+func (b *bulkFile) Write(p []byte) (int, error) {
+	n, err := b.File.Write(p)
+	before := b.size
+	if b.size += int64(n); err == nil && b.size/bulkStep > before/bulkStep {
+		err = b.Sync()
+	}
+	return n, err
+}
+
+// RemoveAll removes a directory, but frees the space of its large bulk files in the background. That takes about a second for a few
+// gigabytes, and Dragonboat removes an old snapshot while it holds a lock that every write needs.
+func (f *filesystem) RemoveAll(dir string) error {
+	names, _ := f.List(dir) // dir may be a file, or missing
+	for _, name := range names {
+		path := filepath.Join(dir, name)
+		if !f.o.Bulk(path) {
+			continue
+		}
+		if info, err := f.FS.Stat(path); err != nil || info.Size() < bulkStep {
+			continue
+		}
+		if file, err := f.FS.Open(path); err == nil {
+			defer func() { go file.Close() }() // closing the last descriptor frees the space, and ends the goroutine
+		}
+	}
+	return f.FS.RemoveAll(dir)
+}
