@@ -71,7 +71,8 @@
 //	1     NeedCallback  send ALIVE before starting the work
 //	2     Traced        the reply's path lists the nodes that the request passed through
 //	4     PartOf        address is a backing address in a block of txn, not a user's address: section 5
-//	8     Exclusive     a write lease; without the flag, a read lease
+//	8     Exclusive     a write lease; without the flag, a read lease. From format 7 on, in CHANGE and PREPARE it means
+//	                    Deferrable: a company that lacks the space replies Busy. The leader sets it
 //	16    WriteBack     the lease holder may buffer writes: section 10
 //	32    Confirm       a READ must be confirmed by a majority, even if the leader has a leader lease: section 10
 //	64    AskFirst      a JOB pauses before its first write and asks for permission
@@ -471,7 +472,8 @@
 //	                                               docs/design/recovery.md
 //	80  NAME             data, value               to company 0. Data: a name and its address (Name, JSON); value 1:
 //	                                               remove the name, if it has that address or the address is 0
-//	104 TABLEADD, 105 TABLEDROP  data              to company 0. Data: the table (Table, JSON); a drop needs only name and id
+//	104 TABLEADD, 105 TABLEDROP  data              to company 0. Data: the table (Table, JSON); a drop needs only name and id.
+//	                                               From format 7 on, "companies": 1 asks for a packed table (PackTable)
 //	128 TABLEMOVE        data, value               to company 0. Data: a move of slots (TableMove, JSON); value 0 begins it,
 //	                                               1 ends it, 2 cancels it. A move with "after" begins only if no other
 //	                                               move has begun since it was planned
