@@ -50,6 +50,7 @@ type NodeStatus struct {
 	Cache       CacheStatus     `json:"cache"`                // pages cached under leases
 	CaughtUp    bool            `json:"caught_up"`
 	Stopping    bool            `json:"stopping,omitempty"` // it is handing over its work before a planned stop
+	Work        string          `json:"work,omitempty"`     // describes long work in progress, such as loading a Raft snapshot
 	Control     string          `json:"control,omitempty"`  // where the launcher accepts kill, revive, pause and resume
 	Replicas    []ReplicaStatus `json:"replicas"`
 	// Detector is this node's failure detector's view of the other nodes.

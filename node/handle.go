@@ -162,6 +162,7 @@ func (n *Node) Status() message.NodeStatus {
 		s.HTTP = n.cfg.HTTP.Addr().String()
 	}
 	s.CaughtUp, s.Stopping, s.Cache = n.checkLeaders() == nil && !n.starting.Load(), n.stopping.Load(), n.holder.Status()
+	s.Work, _ = n.owners.Progress()
 	s.TimeMS = time.Now().UnixMilli()
 	s.DiskFree, s.DiskTotal = n.cfg.DiskSpace()
 	s.DiskStalledMS = n.resources.DiskStalled().Milliseconds()

@@ -52,6 +52,7 @@ type memoryTuner struct {
 	budget    uint64 // the cache's budget
 	gcLimit   uint64 // the collector's memory limit
 	gcPercent int    // the percentage by which the Go heap may grow between collections
+	loading   bool   // the node has just started, and is loading its data
 }
 
 // memoryUse returns this node's memory use by purpose.
@@ -81,6 +82,8 @@ func (n *Node) memoryLimits() (heap, cache uint64) {
 const offHeap = 24 << 20
 
 func (n *Node) adjustMemory() {
+	_, busy := n.owners.Progress()
+	n.memory.loading = busy && !n.loaded.Load()
 	n.memory.adjust(n.memoryUse(), offHeap+n.table.Bytes(), n.cfg.SetGCLimits)
 }
 
@@ -89,6 +92,9 @@ func (n *Node) adjustMemory() {
 // limit.
 func (m *memoryTuner) adjust(u message.MemoryUse, outside uint64, collect func(limit uint64, growth int)) {
 	limit, growth := u.Limit-min(u.Limit, outside), gcPercentFor(u)
+	if m.loading {
+		growth = min(growth, loadingGCPercent)
+	}
 	if collect != nil && (differsByStep(limit, m.gcLimit) || growth != m.gcPercent) {
 		m.gcLimit, m.gcPercent = limit, growth
 		collect(limit, growth)
@@ -102,6 +108,9 @@ func (m *memoryTuner) adjust(u message.MemoryUse, outside uint64, collect func(l
 const (
 	garbageAllowance = 64 << 20 // bytes of garbage allowed regardless of the pages; about the Go heap of a node without pages
 	gcPercentStep    = 5        // percent
+	// loadingGCPercent applies while a node loads its data, which creates garbage much faster than serving it. A node that has run
+	// within its memory must be able to restart within it.
+	loadingGCPercent = 15
 )
 
 // gcPercentFor returns the percentage by which the Go heap may grow between collections (GOGC). GOGC assumes that a collection

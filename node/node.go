@@ -81,6 +81,8 @@ type Config struct {
 	Journal     func() []byte // returns the last lines of Log, for JOURNAL; may be nil
 	AlignTimers bool          // align timers, so that an idle node wakes less often; may delay the start by 100 ms
 	Debug       bool          // serve profiles over HTTP
+	// Progress is as in owner.Config.
+	Progress func(text string)
 	// SetGCLimits sets the garbage collector's memory limit in bytes, and the percentage by which the Go heap may grow. It may be nil.
 	SetGCLimits func(limit uint64, growth int)
 	Memory      uint64 // the --memory of this start; 0 keeps the node's last one
@@ -167,6 +169,7 @@ type Node struct {
 
 	open               atomic.Bool       // the replicas are open, so requests can be served
 	starting           atomic.Bool       // a node without a launcher has not caught up yet: see Rejoin
+	loaded             atomic.Bool       // Ready has waited for the replicas
 	stopping           atomic.Bool       // Drain has begun
 	openJobs           atomic.Int64      // requests for jobs that are not answered yet
 	movingRegisters    atomic.Bool       // the task of moveRegisters is running
@@ -303,7 +306,7 @@ func (n *Node) openOwners(initial *message.Directory) (err error) {
 		Carrier: n.transport, Inbox: &n.inbox, Observer: host{n}, OnLeader: n.onLeaderChange, OnVote: n.statusWatch.RecordVote, OnBallot: n.raftState.Count, Recorder: n.recorder,
 		ObserveEntry:     func(wait, commit time.Duration) { n.stats.Queue.Add(wait); n.stats.Commit.Add(commit) },
 		ObserveReadIndex: n.stats.ReadIndex.Add, ObserveStages: n.audit.Stages, Disk: &n.disk, Failed: n.fail, Now: n.now, Uptime: n.cfg.Uptime, Leaving: n.identity.beingDeleted(),
-		BatchReplies: n.transport.BatchReplies, Stalls: n.stalls, Ask: host{n}.send, BeforeCompact: n.receipts.Sync, Journal: n.identity.journal(), AlignTimers: n.cfg.AlignTimers, StartupGrace: n.startupGrace(),
+		BatchReplies: n.transport.BatchReplies, Stalls: n.stalls, Ask: host{n}.send, BeforeCompact: n.receipts.Sync, Journal: n.identity.journal(), AlignTimers: n.cfg.AlignTimers, StartupGrace: n.startupGrace(), Progress: n.cfg.Progress,
 		Format: func() int { return max(stored, n.directory.Load().Format()) },
 	})
 	if err != nil {

@@ -39,11 +39,13 @@ func (n *Node) Ready(ctx context.Context) error {
 			if err == nil || n.owners.Replica(r.ID) != r { // the replica may have been replaced while the node was down
 				break
 			}
-			if _, _, known := r.Leader(); !known {
+			_, busy := n.owners.Progress() // a replica that is still loading can know no leader
+			if _, _, known := r.Leader(); !known && !busy {
 				break
 			}
 		}
 	}
+	n.loaded.Store(true)
 	short, cancel := context.WithTimeout(ctx, leaderlessTimeout)
 	defer cancel()
 	n.awaitStartRecorded(short) // the directory may have no majority

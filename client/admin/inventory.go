@@ -100,7 +100,7 @@ func (ac AdminClient) Nodes(ctx context.Context) ([]control.Node, error) {
 		}
 		for _, p := range processes {
 			if p.ID == n.ID {
-				out.State, out.Pid = p.State, p.Pid
+				out.State, out.Pid, out.Work = p.State, p.Pid, p.Work
 				if p.Address != "" {
 					out.Address, out.HTTP = p.Address, p.HTTP
 				}
@@ -112,7 +112,7 @@ func (ac AdminClient) Nodes(ctx context.Context) ([]control.Node, error) {
 				out.State = "alive"
 			}
 			out.Pid, out.Address, out.HTTP, out.Memory, out.Boot, out.Cache = s.Pid, s.Address, s.HTTP, s.Memory, s.Boot, s.Cache.Bytes
-			out.MemoryUse = s.MemoryUse
+			out.MemoryUse, out.Work = s.MemoryUse, s.Work
 			for _, r := range s.Replicas {
 				if r.Company != 0 && r.Leader != nil && *r.Leader == n.ID {
 					out.Leads = append(out.Leads, r.Company)

@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -218,6 +219,9 @@ func (ac AdminClient) replicaStatuses(ctx context.Context, c *message.Company) m
 // If yes is false, Recover changes nothing and returns an InvalidArgument error that says what may be lost. The error is
 // also InvalidArgument if the company still has a majority, and Unavailable if no owner that answers has any of its data.
 func (ac AdminClient) Recover(ctx context.Context, company message.CompanyID, yes bool) (Recovery, error) {
+	whole := ctx
+	ctx, cancel := wait.Step(ctx)
+	defer cancel()
 	for try := 1; ; try++ {
 		r, err := Survey(ctx, ac.backend, company)
 		if err != nil {
@@ -237,7 +241,7 @@ func (ac AdminClient) Recover(ctx context.Context, company message.CompanyID, ye
 					registersErr = fmt.Errorf("company %s was recovered, but not the registers: %w", company, registersErr)
 				}
 			}
-			return r, cmp.Or(ac.awaitRecovery(ctx, r), registersErr)
+			return r, cmp.Or(ac.awaitRecovery(whole, r), registersErr)
 		}
 		if message.CodeOf(err) != message.Stale || try == maxRecoverAttempts {
 			return r, fmt.Errorf("recover company %s: %w", company, err)
@@ -257,23 +261,35 @@ func (ac AdminClient) recoveryApplied(ctx context.Context, r Recovery) bool {
 }
 
 // awaitRecovery waits until the recovered company has a leader, and the directory has loaded its names. Until then, the rollback is
-// not complete: freeing a name that has been reused lets the survivor's old allocation take it back.
+// not complete: freeing a name that has been reused lets the survivor's old allocation take it back. The node first saves and
+// loads the company's whole state, so a step ends whenever it reports such work.
 func (ac AdminClient) awaitRecovery(ctx context.Context, r Recovery) error {
 	ac.backend.Notify(fmt.Sprintf("recovering company %s on node %s", r.Company, r.Node))
 	for {
-		d, _ := ac.Directory(ctx)
-		c := d.Company(r.Company)
-		if c != nil && c.Generation >= r.Generation && !c.Unindexed {
-			for _, s := range rpc.NodeStatus(ctx, ac.backend, r.Node).Replicas {
-				if s.Company == r.Company && s.Leader != nil && c.Owner(s.Replica) != nil {
-					return nil
-				}
-			}
+		step, cancel := wait.Step(ctx)
+		serving, working := ac.pollRecovery(step, r)
+		cancel()
+		if serving {
+			return nil
 		}
-		select {
-		case <-time.After(recoverPollInterval):
-		case <-ctx.Done():
+		if !working {
 			return message.Errorf(message.Timeout, "company %s is being recovered on node %s, but is not serving yet; run `companies` to check", r.Company, r.Node)
+		}
+	}
+}
+
+// pollRecovery polls until the recovered company is serving, its node reports long work, or ctx ends.
+func (ac AdminClient) pollRecovery(ctx context.Context, r Recovery) (serving, working bool) {
+	for {
+		d, _ := ac.Directory(ctx)
+		c, status := d.Company(r.Company), rpc.NodeStatus(ctx, ac.backend, r.Node)
+		if c != nil && c.Generation >= r.Generation && !c.Unindexed && slices.ContainsFunc(status.Replicas, func(s message.ReplicaStatus) bool {
+			return s.Company == r.Company && s.Leader != nil && c.Owner(s.Replica) != nil
+		}) {
+			return true, false
+		}
+		if awake := wait.Sleep(ctx, recoverPollInterval); !awake || status.Work != "" {
+			return false, awake
 		}
 	}
 }

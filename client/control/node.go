@@ -17,6 +17,8 @@ type Node struct {
 	Owns    []message.CompanyID `json:"owns"`
 	Boot    uint64              `json:"boot"`              // how many times it has been started
 	Leaving bool                `json:"leaving,omitempty"` // it is being drained, and will then leave the cluster
+	// Work describes long work in progress, such as loading a Raft snapshot. It is empty if there is none.
+	Work string `json:"work,omitempty"`
 	// Detector is the state that most nodes' failure detectors report for it: alive, suspect, dead or unknown. It is empty if no
 	// node answers. DetectorMS is how long they have reported it.
 	Detector   string `json:"detector"`

@@ -99,7 +99,7 @@ type Config struct {
 
 	PublicURLs []string // addresses at which a reverse proxy serves the cluster
 
-	// StartTimeout is how long Start waits for the next node to become ready; 0 means DefaultStartTimeout. After that, a new cluster
+	// StartTimeout is how long Start waits for any node to make progress; 0 means DefaultStartTimeout. After that, a new cluster
 	// fails to start, and an existing one continues without the nodes that are not ready.
 	StartTimeout time.Duration
 
@@ -144,9 +144,13 @@ type Progress struct {
 	Node  message.NodeID // the latest node to reach the stage, or message.NoNode
 	Done  int
 	Total int
+	Work  string // the long work that a node is doing, such as loading a snapshot; may be empty
 }
 
 func (p Progress) String() string {
+	if p.Work != "" {
+		return fmt.Sprintf("%s %d/%d; %s", p.Stage, p.Done, p.Total, p.Work)
+	}
 	return fmt.Sprintf("%s %d/%d", p.Stage, p.Done, p.Total)
 }
 

@@ -210,7 +210,7 @@ func (l *Launcher) checkConnectivity(ctx context.Context, only string) error {
 			}
 			return message.Errorf(message.Unavailable, "%s; %s", strings.Join(all, "; "), advice)
 		}
-		l.cfg.Progress(Progress{"connections between hosts", message.NoNode, len(paths) - len(all), len(paths)})
+		l.cfg.Progress(Progress{Stage: "connections between hosts", Node: message.NoNode, Done: len(paths) - len(all), Total: len(paths)})
 	}
 }
 

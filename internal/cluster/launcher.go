@@ -214,7 +214,7 @@ func (l *Launcher) startAgents(ctx context.Context, hosts []string) error {
 	var all error
 	for i := range hosts {
 		all = errors.Join(all, <-errs)
-		l.cfg.Progress(Progress{"hosts", message.NoNode, i + 1, len(hosts)})
+		l.cfg.Progress(Progress{Stage: "hosts", Node: message.NoNode, Done: i + 1, Total: len(hosts)})
 	}
 	if all != nil && len(hosts) > 1 {
 		return &message.Error{Code: message.CodeOf(all), Text: all.Error()}
@@ -294,7 +294,7 @@ func (l *Launcher) startAll(ctx context.Context) error {
 		}()
 	}
 	for i := range l.nodes {
-		l.cfg.Progress(Progress{"started", <-results, i + 1, len(l.nodes)})
+		l.cfg.Progress(Progress{Stage: "started", Node: <-results, Done: i + 1, Total: len(l.nodes)})
 	}
 	return ctx.Err()
 }
@@ -314,12 +314,13 @@ func (l *Launcher) startFirst(ctx context.Context, m *member) {
 	_ = l.launch(ctx, m, m.listen, m.httpListen, l.state.formed(m.id))
 }
 
-// awaitAll waits until reached is true for every node that is not dead. If no further node gets there within Config.StartTimeout, it
+// awaitAll waits until reached is true for every node that is not dead. If no node gets there or advances for Config.StartTimeout, it
 // returns the result of stuck. If stuck is nil, it waits until ctx ends.
 func (l *Launcher) awaitAll(ctx context.Context, stage string, stuck func(done map[message.NodeID]bool) error, reached func(*member) bool) error {
 	done := map[message.NodeID]bool{}
 	idle := time.NewTimer(l.cfg.StartTimeout)
 	defer idle.Stop()
+	var lastAdvanced time.Time
 	for {
 		var fresh []message.NodeID
 		var notices []string
@@ -345,6 +346,7 @@ func (l *Launcher) awaitAll(ctx context.Context, stage string, stuck func(done m
 			}
 		}
 		changed, alive := l.changed, l.living()
+		advanced, work := l.latestWork()
 		l.mu.Unlock()
 		for _, notice := range notices {
 			l.cfg.Notice(notice)
@@ -353,12 +355,16 @@ func (l *Launcher) awaitAll(ctx context.Context, stage string, stuck func(done m
 			return message.Errorf(message.Corrupt, "no node could be started, because the files of every node are corrupt or missing; restore the data directory from a backup")
 		}
 		for i, id := range fresh {
-			l.cfg.Progress(Progress{stage, id, len(done) - len(fresh) + i + 1, len(l.nodes)})
+			l.cfg.Progress(Progress{Stage: stage, Node: id, Done: len(done) - len(fresh) + i + 1, Total: len(l.nodes)})
 		}
 		if len(done) == len(l.nodes) {
 			return nil
 		}
-		if len(fresh) > 0 {
+		if work != "" {
+			l.cfg.Progress(Progress{Stage: stage, Node: message.NoNode, Done: len(done), Total: len(l.nodes), Work: work})
+		}
+		if len(fresh) > 0 || advanced.After(lastAdvanced) {
+			lastAdvanced = advanced
 			idle.Reset(l.cfg.StartTimeout)
 		}
 		select {

@@ -40,6 +40,7 @@ type State struct {
 	Since       time.Time      `json:"since"`            // when it entered this state
 	Reason      string         `json:"reason,omitempty"` // why it is dead
 	Incarnation uint64         `json:"incarnation"`
+	Work        string         `json:"work,omitempty"` // the long work that it is doing
 }
 
 // member is the launcher's record of a node. Launcher.mu guards it, except for id, host and httpListen, which never change, and
@@ -63,6 +64,8 @@ type member struct {
 	powerFailed        bool          // this run was told to simulate a power failure
 	selfStopping       bool          // a kill or pause is waiting for the node to forward the reply (deferSelfStop)
 	returnDelay        time.Duration // the delay from that kill or pause to restoreAt; 0: none
+	work               string        // from the last Advanced event
+	advanced           time.Time     // when that arrived
 	noticed            bool
 	restarts           restarts
 	waiters            int // callers that wait for this node and will report its failure themselves
@@ -91,7 +94,7 @@ func (l *Launcher) States() []State {
 	states := make([]State, len(l.nodes))
 	for i, m := range l.nodes {
 		states[i] = State{ID: m.id, State: m.state, Pid: m.pid, Host: m.host, Address: m.address, HTTP: m.http, Since: m.since, Reason: m.reason,
-			Incarnation: *l.state.incarnation(m.id)}
+			Incarnation: *l.state.incarnation(m.id), Work: m.currentWork()}
 	}
 	return states
 }
@@ -219,6 +222,8 @@ func (l *Launcher) handleNodeLine(a *agentConn, m *member, line string) {
 		if m.state == Starting {
 			m.state, m.since = Alive, time.Now()
 		}
+	case Advanced:
+		m.work, m.advanced = e.Message, time.Now()
 	case Faulted:
 		m.faultVersion = e.FaultVersion
 	case Failed:

@@ -47,6 +47,7 @@ type NodeConfig struct {
 const (
 	Listening = "listening" // both ports are open: Address and HTTP
 	Ready     = "ready"     // the node has caught up with its companies
+	Advanced  = "advanced"  // long work, such as loading a snapshot, has made progress: Message
 	Faulted   = "faulted"   // the node has applied version FaultVersion of the faults
 	Failed    = "failed"    // the node cannot continue and will exit: Code and Message
 	Forwarded = "ordered"   // the node forwards the client request in Order

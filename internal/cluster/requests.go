@@ -14,7 +14,7 @@ import (
 const (
 	maxActiveRequests = 64                     // further requests fail with Busy
 	maxCachedReplies  = 1024                   // for deduplication; the oldest is evicted first
-	requestTimeout    = 2 * time.Minute        // long enough for a revived node to catch up
+	requestTimeout    = 2 * time.Minute        // without progress, as when a revived node cannot catch up
 	selfStopDelay     = 200 * time.Millisecond // for a node to forward the reply before it is killed or paused
 )
 
@@ -143,7 +143,7 @@ func (l *Launcher) handleRequest(m *message.Message, via message.NodeID, reply f
 // execute runs a request that has acquired a slot. Read-only requests bypass deduplication.
 func (l *Launcher) execute(m *message.Message, via message.NodeID, handler requestHandler, reply func(*message.Message)) {
 	do := func() *message.Message {
-		ctx, cancel := context.WithTimeout(l.stopping, requestTimeout)
+		ctx, cancel := l.withStallTimeout(l.stopping, requestTimeout)
 		defer cancel()
 		if l.deferSelfStop(m, via, handler) {
 			return fromLauncher(m.Answer(message.Done, ""))

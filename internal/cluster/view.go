@@ -42,7 +42,7 @@ func (l *Launcher) Nodes(context.Context) ([]client.Node, error) {
 	states := l.States()
 	nodes := make([]client.Node, len(states))
 	for i, s := range states {
-		nodes[i] = client.Node{ID: s.ID, State: s.State, Pid: s.Pid, Address: s.Address, HTTP: s.HTTP, Host: s.Host}
+		nodes[i] = client.Node{ID: s.ID, State: s.State, Pid: s.Pid, Address: s.Address, HTTP: s.HTTP, Host: s.Host, Work: s.Work}
 	}
 	return nodes, nil
 }

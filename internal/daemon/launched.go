@@ -59,6 +59,18 @@ func (p Process) Launched(ctx context.Context, cfg cluster.NodeConfig, in *bufio
 	guard := auth.NewGuard(cfg.Tokens)
 	c := p.nodeConfig(cfg, at, own, guard)
 	c.Peers, c.Faults = first.Peers.Peers, injected(first.Peers)
+	work := make(chan string, 1)
+	c.Progress = func(text string) {
+		select {
+		case work <- text:
+		default: // the launcher is not reading
+		}
+	}
+	go func() { // ends with the process: nothing else can end a write that the launcher does not read
+		for text := range work {
+			tell(cluster.Event{Event: cluster.Advanced, Message: text})
+		}
+	}()
 	n, err := node.Start(c)
 	if err != nil {
 		return fail(err)

@@ -70,7 +70,7 @@ func removeNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	begin := s.Now()
-	c.Progress.Set("removing node %s", id)
+	defer showWork(s, c, "removing node "+id.String())()
 	last := ""
 	var r client.Removal
 	err = whileAvailable(s, c, id, func(ctx context.Context) (err error) {

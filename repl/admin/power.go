@@ -42,7 +42,7 @@ func failAllPower(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	begin := s.Now()
-	c.Progress.Set("waiting for the nodes to restart and catch up")
+	defer showWork(s, c, "waiting for the nodes to restart and catch up")()
 	stopReporting := reportWaiting(s, c, "the restarted nodes wait", off, func(n health.Node) bool { return n.State != "dead" })
 	err = p.FailPowerAll(c.Ctx, off)
 	stopReporting()

@@ -290,7 +290,7 @@ func revive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if len(ids) > 1 {
 		waits = " wait"
 	}
-	c.Progress.Set("waiting for %s", who)
+	defer showWork(s, c, "waiting for "+who)()
 	stopReporting := reportWaiting(s, c, who+waits, 0, func(n health.Node) bool { return slices.Contains(ids, n.ID) })
 	// Nodes start together, because one may need another for a majority. Wiped nodes take turns, so that the launcher can check
 	// before each that enough copies remain.

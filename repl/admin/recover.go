@@ -44,9 +44,8 @@ func recoverCompany(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 		yes = true
 	}
-	ctx, cancel := c.RequestContext()
-	defer cancel()
-	r, err := heap(s).Recover(ctx, company, yes)
+	defer showWork(s, c, "recovering "+subject)()
+	r, err := heap(s).Recover(c.Ctx, company, yes)
 	if err != nil {
 		return repl.Result{}, err
 	}

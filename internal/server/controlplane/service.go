@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	launcherTimeout  = 2 * time.Minute // a revive copies what its node has missed
+	launcherTimeout  = 2 * time.Minute
 	directoryTimeout = 10 * time.Second
 	majorityTimeout  = 4 * time.Second
 	maxRequests      = 64 // that this node executes at once; more fail with Busy
@@ -73,7 +73,11 @@ func (s *Service) serve(m *message.Message) *message.Message {
 	ctx, cancel := context.WithTimeout(s.host.Context(), launcherTimeout)
 	defer cancel()
 	if !s.cfg.Standalone {
-		a, err := s.cfg.Launcher().Pass(ctx, m) // CONTROLPLANE1
+		wait := ctx
+		if m.Op == message.REVIVE || m.Op == message.NODEADD || m.Op == message.DIE {
+			wait = s.host.Context() // these wait for nodes to catch up, and the launcher replies once that makes no progress
+		}
+		a, err := s.cfg.Launcher().Pass(wait, m) // CONTROLPLANE1
 		if err == nil {
 			return a
 		}
