@@ -138,7 +138,7 @@ func TestEveryCommandReturnsWithoutAMajority(t *testing.T) {
 			"JSON": "{}", "DOCUMENT": "todo/a", "NAMESPACE": "todo", "ENTRY": "@0", "TARGET": "b", "TOOL": "hash", "PAGER": "live", "URL": "http://127.0.0.1:1", "LABEL": "fresh",
 			"WORD": "word", "LINE": "r block 1", "DURATION": "1h", "TTL": "10s", "LENGTH": "1s", "OFFSET": "+2s", "GROUPS": "0|1", "PERCENT": "10%", "SHARE": "10%", "LIE": "old",
 			"JOB": "count", "MODULE": "mine", "NAME": "timing", "VALUE": "on", "COMMAND": "nodes", "LOCK": "a", "NODE": "0", "ID": "1", "DIR": t.TempDir(), "COLUMNS": "key",
-			"ENCODING": "utf-8", "COLUMN": "none", "CSV": "--decimal point", "OPTION": "--seed 1", "HOW": "--seed 1"})
+			"ENCODING": "utf-8", "COLUMN": "none", "CSV": "--decimal point", "OPTION": "--seed 1", "HOW": "--seed 1", "QUERY": "select * from extents"})
 		inWaves(lines, func(line string) string { return line }, func(line string) {
 			file, content := filepath.Join(t.TempDir(), "file"), `{"_id":"a","entries":[]}`
 			for prefix, special := range map[string]string{"kv import": `{"key":"a","value":1}`, "snap load": string(snapshot), "job add": shellModule("")} {

@@ -245,7 +245,7 @@ func TestLargeBodiesAreChargedBySize(t *testing.T) {
 // Moves and jobs have longer timeouts than other requests.
 func TestRouteTimeouts(t *testing.T) {
 	s, _ := newServer(t, nil)
-	for name, want := range map[string]time.Duration{"spreadRegisters": 10 * time.Minute, "runJob": 10 * time.Second, "addJob": 30 * time.Second, "readRegister": 0} {
+	for name, want := range map[string]time.Duration{"spreadRegisters": FileTimeout, "addNode": FileTimeout, "revive": FileTimeout, "runJob": 10 * time.Second, "addJob": 30 * time.Second, "readRegister": 0} {
 		i := slices.IndexFunc(s.routes, func(rt Route) bool { return rt.Name == name })
 		if s.routes[i].Timeout != want {
 			t.Errorf("%s waits %v", name, s.routes[i].Timeout)
