@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -142,7 +143,7 @@ func dropNamespace(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err := s.Confirm(c, "This will remove namespace "+name+" and all its documents."); err != nil {
 		return repl.Result{}, err
 	}
-	if err := heap(s).DropNamespace(c.Ctx, name); err != nil {
+	if err := heap(s).DropNamespace(wait.WithProgress(c.Ctx, c.Progress.Set), name); err != nil {
 		return repl.Result{}, err
 	}
 	return repl.Result{Text: "removed namespace " + name + "\n", Fields: []repl.Field{{"name", name}}}, nil

@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/text"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/group"
@@ -268,7 +269,7 @@ func dropTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err := s.Confirm(c, "This deletes table "+name+" and all its keys."); err != nil {
 		return repl.Result{}, err
 	}
-	if err := heap(s).DropTable(c.Ctx, name); err != nil {
+	if err := heap(s).DropTable(wait.WithProgress(c.Ctx, c.Progress.Set), name); err != nil {
 		return repl.Result{}, err
 	}
 	return repl.Result{Text: "removed table " + name + "\n", Fields: []repl.Field{{"table", name}}}, nil

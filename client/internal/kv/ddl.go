@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"math"
+	"sync/atomic"
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
@@ -93,7 +94,8 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 // may have brought deleted keys back. generations is that of the directory that s is from.
 func (st *Store) dropOnce(ctx context.Context, s *Schema, generations uint64) error {
 	err := st.Covering(ctx, s, func(s *Schema) error {
-		return wait.Each(s.CompanyIDs(), func(c message.CompanyID) error { return st.deleteAllKeys(ctx, c, s) })
+		progress := new(dropProgress)
+		return wait.Each(s.CompanyIDs(), func(c message.CompanyID) error { return st.deleteAllKeys(ctx, c, s, progress) })
 	})
 	if err == nil && s.Pager != nil && s.Moves > 0 {
 		err = st.restoreVersionOrder(ctx, s)
@@ -107,13 +109,19 @@ func (st *Store) dropOnce(ctx context.Context, s *Schema, generations uint64) er
 	return rpc.Change(ctx, st, message.TABLEDROP, message.TableDrop{Table: s.Table, Generations: &generations})
 }
 
+// dropProgress adds up the keys of all companies that have been deleted, and those that there were at first.
+type dropProgress struct{ deleted, total atomic.Uint64 }
+
 // deleteAllKeys sets a table's marker in one company, so that no key can be added, and then deletes its keys there.
-func (st *Store) deleteAllKeys(ctx context.Context, c message.CompanyID, s *Schema) error {
+func (st *Store) deleteAllKeys(ctx context.Context, c message.CompanyID, s *Schema, p *dropProgress) error {
 	marker := message.Item{Kind: message.SetKey, Route: s.Coverage(), Key: s.MarkerKey(), Value: markerDropped}
 	if err := st.changeWithRetry(ctx, c, marker); err != nil {
 		return err
 	}
 	from, before := append([]byte(s.Prefix), SpaceKeys), append([]byte(s.Prefix), math.MaxUint8)
+	if st.Directory().Format() >= message.DropKeysFormat {
+		return st.deleteRange(ctx, c, s, Range{from, before}, p)
+	}
 	for { // a scan fills at most half a message, so the deletion of its rows fits into one
 		rows, _, err := st.scanStored(ctx, c, scanRequest{Range: Range{from, before}, mode: message.ScanKeys, limit: message.MaxItems, coverage: s.Coverage()})
 		if err != nil || len(rows) == 0 {
@@ -126,7 +134,32 @@ func (st *Store) deleteAllKeys(ctx context.Context, c message.CompanyID, s *Sche
 		if err := st.changeWithRetry(ctx, c, items...); err != nil {
 			return err
 		}
+		wait.Report(ctx, "%d keys deleted", p.deleted.Add(uint64(len(rows))))
 	}
+}
+
+// deleteRange has a company delete the keys of a dropped table by itself. Each step is one bounded log entry, so that other writers
+// get their turn in between.
+func (st *Store) deleteRange(ctx context.Context, c message.CompanyID, s *Schema, r Range, p *dropProgress) error {
+	step := message.Item{Kind: message.DropKeys, Route: s.Coverage(), Key: r.From, Last: r.Before}
+	if s.Pager == nil { // the watchers of documents learn of the removal one document at a time
+		step.Value = message.DropQuietly
+	}
+	a, err := st.sendScan(ctx, c, scanRequest{Range: r, mode: message.ScanTotal, limit: 1, coverage: s.Coverage()})
+	if err != nil {
+		return err
+	}
+	left := a.ScanPage().Count
+	for p.total.Add(left); left > 0; left = a.DropKeysReply().Left {
+		if err := awaitPrepared(ctx, func() (err error) {
+			a, err = st.ChangeKeys(ctx, c, step)
+			return err
+		}); err != nil {
+			return err
+		}
+		wait.Report(ctx, "%d of %d keys deleted", p.deleted.Add(a.DropKeysReply().Deleted), p.total.Load())
+	}
+	return nil
 }
 
 // changeWithRetry changes keys, and retries while prepared transactions lock them.
