@@ -111,7 +111,7 @@ func (d *tellerProcess) kill() {
 func TestBankKeepsItsSum(t *testing.T) {
 	t.Parallel()
 	const deposit = 1 << 20
-	l := start(t, "-n", "3", "--memory", "64MiB")
+	l := start(t, "-n", "3", "--companies", "3", "--memory", "64MiB")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	nodes := l.do("nodes").Nodes

@@ -43,7 +43,7 @@ func startEmbeddedNode(ctx context.Context, in string) (_ *client.Heap, end func
 	}
 	s := message.Settings{Version: cluster.DataVersion, Nodes: 1, Replicas: 1, RegisterReplicas: 1, Memory: cluster.DefaultMemory, Acks: cluster.DefaultAcks,
 		Tick: cluster.DefaultTick, Election: cluster.DefaultElection, Heartbeat: cluster.DefaultHeartbeat, LogShards: cluster.DefaultLogShards,
-		Executors: cluster.DefaultExecutors, Cluster: "00000000000000b1"}
+		Executors: cluster.DefaultExecutors, Cluster: "00000000000000b1", Packed: true}
 	s.Companies = ring.Companies(s.Nodes, s.Memory)
 	if started, err = node.Start(node.Config{Settings: s, Hosts: []string{"localhost"}, Dir: filepath.Join(dir, "0"), Listener: listener, HTTP: pages,
 		Version: version(), Log: slog.New(slog.DiscardHandler)}); err != nil {

@@ -47,7 +47,7 @@ func releasedClient(t *testing.T, commit, address string, files ...string) (expe
 
 // Programs that were built with each released client run against a new cluster, before and after its keys move.
 func TestLongReleasedClients(t *testing.T) {
-	l := start(t, "-n", "3", "--memory", "48MiB")
+	l := start(t, "-n", "3", "--companies", "3", "--memory", "48MiB")
 	ctx, h := t.Context(), l.dial(0)
 	must := func(err error) {
 		t.Helper()

@@ -26,7 +26,7 @@ func TestMeasureRestarts(t *testing.T) {
 	ctx := within(t, 10*time.Minute)
 	dial := func() *client.Conn {
 		for {
-			if c, err := client.Dial(ctx, f.address(0)); err == nil {
+			if c, err := client.DialWith(ctx, f.address(0), client.Options{Spread: true}); err == nil {
 				return c
 			} else if time.Sleep(5 * time.Millisecond); ctx.Err() != nil {
 				t.Fatal(err)

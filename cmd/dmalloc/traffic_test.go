@@ -50,7 +50,7 @@ func startLoad(t *testing.T, addresses []string, url string) *clientLoad {
 		recorder: history.NewRecorder(func() time.Duration { return time.Since(begin) }, 1<<22)}
 	setup := within(t, requestLimit)
 	for _, address := range addresses {
-		c, err := client.Dial(setup, address)
+		c, err := client.DialWith(setup, address, client.Options{Spread: true})
 		if err != nil {
 			t.Fatal(err)
 		}

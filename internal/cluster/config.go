@@ -257,6 +257,7 @@ func (c *Config) resolveSettings(found *clusterState) (message.Settings, error) 
 		return s, err
 	}
 	s.Companies = or(c.Companies, ring.Companies(s.Nodes, s.Memory))
+	s.Packed = c.Companies == 0 // whoever asks for a number of companies wants that many active logs
 	if s.Election == 0 {
 		s.Election = electionFor(transport.LongestRoundTrip(s.Nodes, s.Topology), s.Tick)
 	}

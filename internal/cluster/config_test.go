@@ -15,6 +15,19 @@ func TestTooLittleMemory(t *testing.T) {
 	}
 }
 
+// Only a new cluster without --companies is packed, and a restart changes nothing.
+func TestPackedByDefault(t *testing.T) {
+	for companies, want := range map[int]bool{0: true, 3: false} {
+		s, err := Config{Nodes: 3, Companies: companies}.NewSettings()
+		if err != nil || s.Packed != want {
+			t.Errorf("--companies %d: packed is %v, error %v", companies, s.Packed, err)
+		}
+		if s, err = (Config{Companies: 3 - companies}).Resume(s, s.Version); err != nil || s.Packed != want {
+			t.Errorf("--companies %d, after a restart: packed is %v, error %v", companies, s.Packed, err)
+		}
+	}
+}
+
 func TestLearnDefaults(t *testing.T) {
 	c := Config{Learn: true}
 	s, err := c.resolveSettings(nil)

@@ -21,8 +21,8 @@ def binary(tmp_path_factory):
 
 @pytest.fixture(scope="session")
 def cluster(binary):
-    """A cluster that all tests share, so they must use unique names and inject no faults."""
-    with Cluster(binary) as cluster:
+    """A cluster that all tests share, so they must use unique names and inject no faults. Its tables span companies."""
+    with Cluster(binary, "--companies", "3") as cluster:
         yield cluster
 
 
