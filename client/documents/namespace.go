@@ -57,7 +57,7 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 		}
 	}
 	old := st.Directory().Table(name)
-	t, err := st.MakeTable(ctx, message.Table{Name: name, Key: "text", Types: []json.RawMessage{json.RawMessage(`"` + message.TypeDocument + `"`)}, Pager: &p}, true)
+	t, err := st.MakeTable(ctx, message.Table{Name: name, Key: "text", Types: []json.RawMessage{json.RawMessage(`"` + message.TypeDocument + `"`)}, Pager: &p}, st.Directory().Settings.Packed)
 	if err != nil && idempotency.IsFinal(err) && !st.InTx(ctx) && old != nil && kv.HasMarkers(old.Pager) { // it keeps that pager
 		return t, cmp.Or(setMarkers(ctx, st, name), err)
 	}

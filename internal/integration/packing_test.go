@@ -2,6 +2,7 @@ package integration_test
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -89,6 +90,10 @@ func TestSpreadOptionIgnoresPacking(t *testing.T) {
 			if a := ok(h.Malloc(t.Context(), 16))(t); companyNumber(a.Address) != want {
 				t.Errorf("allocation %d is at %s", want, a.Address)
 			}
+		}
+		table := ok(h.MakeTable(t.Context(), message.Table{Name: "t", Key: "text", Types: []json.RawMessage{json.RawMessage(`"int"`)}}))(t)
+		if got := table.Placement().Companies; len(got) != 3 {
+			t.Errorf("the table is in %v", got)
 		}
 	})
 }
