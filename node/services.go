@@ -66,7 +66,7 @@ func (n *Node) openServices() (err error) {
 		n.holder.Service(),
 		n.runs.Service(),
 		n.runs.RecoveryService(),
-		n.names.Service(moves.Change(n.documents.Change), n.documents.Batch),
+		n.names.Service(moves.Change(n.documents.Change), moves.Change(n.documents.Batch)),
 		moves.Service(),
 		jobs.Service(),
 		keyviews.New(host{n}),

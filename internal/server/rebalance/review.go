@@ -138,12 +138,14 @@ func (s *Service) checkClients(ctx context.Context) error {
 func (s *Service) finish(r *owner.Replica, x *schedule, table string, to message.CompanyID) (again bool, err error) {
 	q := &s.queues[r.ID]
 	q.moving.Store(true)
-	defer s.retry(q, maxWaitingBytes)
+	defer s.release(q, func(*waiter) bool { return true }, s.propose)
 	defer q.moving.Store(false)
 	ctx, cancel := context.WithTimeout(s.host.Context(), moveTimeout)
 	defer cancel()
 	if err = s.host.Heap().FinishMove(ctx, table); message.CodeOf(err) == message.OutOfMemory && to == x.target.Company {
 		x.refused.add(time.Now(), x.target)
+	} else if err == nil && s.host.Directory().Settings.Packed {
+		x.moved = time.Now()
 	}
 	return true, err
 }

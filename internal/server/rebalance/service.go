@@ -40,7 +40,12 @@ type Service struct {
 
 // New returns the rebalancing service of a node.
 func New(host service.Host) *Service {
-	return &Service{host: host, wake: make(chan struct{}, 1), led: map[*owner.Replica]*schedule{}}
+	s := &Service{host: host, wake: make(chan struct{}, 1), led: map[*owner.Replica]*schedule{}}
+	for i := range s.queues {
+		q := &s.queues[i]
+		q.expire = func() { s.release(q, func(*waiter) bool { return false }, nil) }
+	}
+	return s
 }
 
 // Service returns the callbacks that the node must call.
@@ -57,8 +62,8 @@ func (s *Service) counters() []message.Counter {
 }
 
 func (s *Service) run() {
-	for blocked := false; ; {
-		if blocked && wait.Sleep(s.host.Context(), blockedInterval) {
+	for soon := false; ; {
+		if soon && wait.Sleep(s.host.Context(), blockedInterval) {
 			wait.Signal(s.wake)
 		}
 		select {
@@ -67,7 +72,7 @@ func (s *Service) run() {
 		case <-s.wake:
 		}
 		before := s.led
-		blocked = false
+		soon = false
 		s.led = make(map[*owner.Replica]*schedule, len(before))
 		for _, r := range s.host.Replicas() {
 			if r.ID == 0 || !r.Leads() {
@@ -78,22 +83,23 @@ func (s *Service) run() {
 				x = &schedule{refused: refusals{}}
 			}
 			s.led[r] = x
-			blocked = s.visit(r, x) || blocked
+			soon = s.visit(r, x) || soon
 		}
 	}
 }
 
-// visit reviews a company if that is due, or if changes wait for space. It reports whether they may still be waiting.
-func (s *Service) visit(r *owner.Replica, x *schedule) (blocked bool) {
+// visit reviews a company if that is due, or if changes wait for space. It reports whether to visit again without waiting
+// for a tick: changes may still be waiting, or a growing table may need its next move.
+func (s *Service) visit(r *owner.Replica, x *schedule) (soon bool) {
 	d, q, began := s.host.Directory(), &s.queues[r.ID], time.Now()
 	waiters := q.current()
 	load, index := usage(d, r)
 	if !x.due(began, layoutOf(d), load, index) && waiters == nil {
-		return false
+		return time.Since(x.moved) < settleTime
 	}
 	again, err := s.review(r, x, waiters)
 	if waiters != nil && x.exhausted(time.Now(), again, err) {
-		q.giveUp(waiters, began)
+		s.giveUp(q, waiters, began)
 		waiters = nil
 	}
 	if errors.Is(err, errPaused) || errors.Is(err, errIncomplete) {
@@ -103,7 +109,7 @@ func (s *Service) visit(r *owner.Replica, x *schedule) (blocked bool) {
 		s.host.Log().Warn("failed to move keys", "company", r.ID, "error", err)
 	}
 	x.done(time.Now(), again || err != nil)
-	return waiters != nil
+	return waiters != nil || time.Since(x.moved) < settleTime
 }
 
 // usage returns how full a local replica is, and the index of its last entry.
@@ -150,6 +156,7 @@ type schedule struct {
 	repaired      bool
 	refused       refusals
 	target        balance.Load // of the last move that this leader planned
+	moved         time.Time    // when this leader last finished a move in a packed cluster
 	measured      measurement
 	// failingSince and failed are the first and the last of the failed reviews for waiting changes.
 	failingSince, failed time.Time

@@ -22,44 +22,56 @@ const (
 	// These bound the queue of one company. Further changes get Busy.
 	maxWaiters      = 4096
 	maxWaitingBytes = 32 << 20
-	// retryBytes is about what one batch of a move frees. Proposing more after it would only fill the log with refusals.
-	retryBytes = 256 << 10
+	// A bulk writer is faster than a move, which would have to move most of what it writes. So during a move, requests of at
+	// least bulkBytes share batchCredit bytes for each batch with the changes that wait for space.
+	bulkBytes   = 8 << 10
+	batchCredit = 64 << 10
 )
 
-// waiter is a change that a full company has deferred (REBALANCE6).
+// waiter is a change on its way to the log, which may have to wait for a move.
 type waiter struct {
-	m       *message.Message
-	reply   service.Reply
-	next    service.Handler
-	arrived time.Time
+	m        *message.Message
+	reply    service.Reply
+	next     service.Handler
+	arrived  time.Time // when it began to wait
+	deferred bool      // the company lacked the space for it (REBALANCE6)
 }
 
 // queue holds the waiters of one company.
 type queue struct {
 	moving atomic.Bool // this node is moving slots out of the company
+	expire func()      // releases the waiters that have expired
 
 	mu      sync.Mutex // guards what follows
 	waiters []*waiter  // oldest first
 	bytes   int
+	credit  int         // how many bytes of waiters and bulk writes may proceed
 	timer   *time.Timer // expires the oldest waiter
 	// exhausted is the time until which refusals are final without another review.
 	exhausted time.Time
 }
 
-// Change returns a handler for CHANGE, PREPARE and COMMITPREPARED that passes them to next. In a packed cluster, a change that
-// does not fit waits while slots move out of its company.
+// Change returns a handler for CHANGE, PREPARE, COMMITPREPARED and BATCH that passes them to next. In a packed cluster, a change
+// that does not fit waits while slots move out of its company, and bulk writes keep pace with such a move.
 func (s *Service) Change(next service.Handler) service.Handler {
 	return func(m *message.Message, reply service.Reply) {
-		switch {
-		case !directory.CanPack(s.host.Directory()) || m.Company > message.MaxCompany:
+		if !directory.CanPack(s.host.Directory()) || m.Company > message.MaxCompany || m.Op == message.BATCH && m.Value != uint64(message.CHANGE) {
 			next(m, reply)
+			return
+		}
+		switch q := &s.queues[m.Company]; {
 		case m.Op != message.COMMITPREPARED:
-			s.propose(&waiter{m: m, reply: reply, next: next})
-		case s.queues[m.Company].moving.Load():
-			q := &s.queues[m.Company]
+			w, bulk := &waiter{m: m, reply: reply, next: next}, len(m.Data) >= bulkBytes
+			if bulk { // a bulk writer can add much before the next tick, and all of it would have to move
+				wait.Signal(s.wake)
+			}
+			if !bulk || !q.moving.Load() || isMoveStep(m) || !q.pace(w) {
+				s.propose(w)
+			}
+		case q.moving.Load():
 			next(m, func(a *message.Message) {
 				reply(a)
-				s.retry(q, retryBytes)
+				s.advance(q)
 			})
 		default:
 			next(m, reply)
@@ -67,8 +79,21 @@ func (s *Service) Change(next service.Handler) service.Handler {
 	}
 }
 
+// isMoveStep reports whether m belongs to a move, and so must not wait for one.
+func isMoveStep(m *message.Message) bool {
+	if m.Op == message.BATCH {
+		return false
+	}
+	items, _ := message.ParseItems(m.Data) // the company refuses invalid ones
+	return slices.ContainsFunc(items, func(x message.Item) bool { return slots.IsRecord(x.Key) })
+}
+
 // propose proposes a change so that the company defers it if it does not fit.
 func (s *Service) propose(w *waiter) {
+	if w.m.Op == message.BATCH { // its client sends the elements that do not fit as single changes
+		w.next(w.m, w.reply)
+		return
+	}
 	w.m.Flags |= message.Deferrable
 	w.next(w.m, func(a *message.Message) {
 		if a.Status == message.Busy && a.Text == company.Deferred {
@@ -86,40 +111,47 @@ func (w *waiter) decide() {
 }
 
 func (w *waiter) busy() {
-	w.reply(w.m.Answer(message.Busy, fmt.Sprintf("company %s is full, and keys are moving to another company; nothing was changed; try again", w.m.Company)))
+	w.reply(w.m.Answer(message.Busy, fmt.Sprintf("company %s is low on space, and keys are moving to another company; nothing was changed; try again", w.m.Company)))
 }
 
 // enqueue makes a deferred change wait, and asks for a review of its company.
 func (s *Service) enqueue(w *waiter) {
-	now := time.Now()
-	if w.arrived.IsZero() {
-		w.arrived = now
-		items, _ := message.ParseItems(w.m.Data) // the company has accepted them
-		if slices.ContainsFunc(items, func(x message.Item) bool { return slots.IsRecord(x.Key) }) {
-			w.decide() // a step of a move must not wait for a move
-			return
-		}
-	}
-	switch q := &s.queues[w.m.Company]; {
-	case q.isExhausted(now):
+	q, now := &s.queues[w.m.Company], time.Now()
+	if !w.deferred && isMoveStep(w.m) {
 		w.decide()
-	case q.add(w):
+		return
+	}
+	q.mu.Lock()
+	if !w.deferred {
+		w.deferred, w.arrived = true, now
+	}
+	exhausted := now.Before(q.exhausted)
+	added := !exhausted && q.add(w)
+	q.mu.Unlock()
+	switch {
+	case exhausted:
+		w.decide()
+	case added:
 		wait.Signal(s.wake)
 	default:
 		w.busy()
 	}
 }
 
-func (q *queue) isExhausted(now time.Time) bool {
+// pace queues a bulk write that is ahead of the move out of its company, and reports whether it did.
+func (q *queue) pace(w *waiter) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return now.Before(q.exhausted)
+	if q.credit > 0 {
+		q.credit -= len(w.m.Data)
+		return false
+	}
+	w.arrived = time.Now()
+	return q.moving.Load() && q.add(w)
 }
 
-// add reports whether there was space for w. A waiter that comes back keeps its position.
+// add reports whether there was space for w. A waiter that comes back keeps its position. add needs q.mu.
 func (q *queue) add(w *waiter) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
 	if len(q.waiters) >= maxWaiters || q.bytes+len(w.m.Data) > maxWaitingBytes {
 		return false
 	}
@@ -138,13 +170,14 @@ func (q *queue) resetTimer() {
 		q.timer.Stop()
 	}
 	if len(q.waiters) > 0 {
-		q.timer = time.AfterFunc(time.Until(q.waiters[0].arrived.Add(maxWait)), func() { q.take(func(*waiter) bool { return false }) })
+		q.timer = time.AfterFunc(time.Until(q.waiters[0].arrived.Add(maxWait)), q.expire)
 	}
 }
 
-// take answers the waiters that have expired. It removes and returns those of the others that pick selects, oldest first.
-func (q *queue) take(pick func(*waiter) bool) (picked []*waiter) {
-	var expired []*waiter
+// release removes the waiters that have expired, and those that pick selects. It calls pick under q.mu, oldest first, and then f
+// for each selected waiter.
+func (s *Service) release(q *queue, pick func(*waiter) bool, f func(*waiter)) {
+	var expired, picked []*waiter
 	q.mu.Lock()
 	q.waiters = slices.DeleteFunc(q.waiters, func(w *waiter) bool {
 		switch {
@@ -161,35 +194,45 @@ func (q *queue) take(pick func(*waiter) bool) (picked []*waiter) {
 	q.resetTimer()
 	q.mu.Unlock()
 	for _, w := range expired {
-		w.busy()
+		if w.deferred || time.Since(w.arrived) > 2*maxWait { // after a stall of this process, its client may have given up
+			w.busy()
+		} else { // a move that is stuck must not stop writes that fit
+			s.propose(w)
+		}
 	}
-	return picked
+	for _, w := range picked {
+		f(w)
+	}
 }
 
-// retry proposes the oldest waiters again, up to about the given size of their requests.
-func (s *Service) retry(q *queue, bytes int) {
-	for _, w := range q.take(func(w *waiter) bool {
-		fits := bytes > 0
-		bytes -= len(w.m.Data)
-		return fits
-	}) {
-		s.propose(w)
-	}
+// advance proposes the oldest waiters after a batch of a move has committed.
+func (s *Service) advance(q *queue) {
+	q.mu.Lock()
+	q.credit = min(q.credit, 0) + batchCredit
+	q.mu.Unlock()
+	s.release(q, func(w *waiter) bool {
+		if q.credit <= 0 {
+			return false
+		}
+		q.credit -= len(w.m.Data)
+		return true
+	}, s.propose)
 }
 
 // waiterSet is the waiters that a review works for.
 type waiterSet map[*waiter]bool
 
-// current returns the waiters, or nil if there are none.
-func (q *queue) current() waiterSet {
+// current returns the waiters that lack space, or nil if there are none.
+func (q *queue) current() (all waiterSet) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.waiters) == 0 {
-		return nil
-	}
-	all := waiterSet{}
 	for _, w := range q.waiters {
-		all[w] = true
+		if w.deferred {
+			if all == nil {
+				all = waiterSet{}
+			}
+			all[w] = true
+		}
 	}
 	return all
 }
@@ -217,11 +260,9 @@ func (all waiterSet) demand(d *message.Directory) map[string][]uint64 {
 
 // giveUp ends the wait of the changes for which a review, which began at the given time, has found no move. The result stays valid
 // for as long as the review took, because the waiters of a slow one have expired, and are about to be sent again.
-func (q *queue) giveUp(waiters waiterSet, began time.Time) {
+func (s *Service) giveUp(q *queue, waiters waiterSet, began time.Time) {
 	q.mu.Lock()
 	q.exhausted = time.Now().Add(time.Since(began))
 	q.mu.Unlock()
-	for _, w := range q.take(func(w *waiter) bool { return waiters[w] }) {
-		w.decide()
-	}
+	s.release(q, func(w *waiter) bool { return waiters[w] }, (*waiter).decide)
 }
