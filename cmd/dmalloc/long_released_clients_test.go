@@ -117,3 +117,38 @@ func TestLongReleasedClients(t *testing.T) {
 	format5("snapshot", "error: ")
 	format5("watch", "state") // which says that the owners are unreachable
 }
+
+// Released clients use the tables that a default cluster starts in one company. That of format 6 can also follow them as they grow.
+func TestLongReleasedClientsWithPackedTables(t *testing.T) {
+	for _, c := range []struct {
+		commit          string
+		size, companies int
+	}{{"6d5d00b", 10, 1}, {"43da12dc", 120_000, 2}} {
+		t.Run(c.commit, func(t *testing.T) {
+			l := start(t, "-n", "3", "--memory", "48MiB")
+			ctx, h := t.Context(), l.dial(0)
+			for _, line := range []string{"kv table t text text", "ns add n", `doc add n/d {"text":"hello"}`} {
+				l.must(line)
+			}
+			for i := range 60 {
+				if _, err := h.TablePut(ctx, "t", fmt.Sprint("k", i), message.JSON(strings.Repeat("x", c.size)), client.AnyVersion); err != nil {
+					t.Fatal(err)
+				}
+			}
+			var address string
+			l.until("a packed table in enough companies", func() bool {
+				d, err := h.Decided(ctx)
+				if err != nil {
+					return false
+				}
+				address = d.Nodes[0].Address
+				return len(d.Table("t").Placement().Companies) >= c.companies && d.Table("t").Companies == 2
+			})
+			l.must("snap")
+			expect := releasedClient(t, c.commit, address, "main.go", "tables.go")
+			for step, want := range map[string]string{"keys": "60", "list": "60", "snapshot": "60", "watch": "document"} {
+				expect(step, want)
+			}
+		})
+	}
+}
