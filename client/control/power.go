@@ -2,6 +2,7 @@ package control
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"dmalloc/message"
@@ -30,7 +31,7 @@ func (c *Client) FailPowerAll(ctx context.Context, off time.Duration) error {
 		if err == nil {
 			return a.Err()
 		}
-		if message.CodeOf(err) != message.Unavailable || time.Now().After(giveUp) {
+		if message.CodeOf(err) != message.Unavailable || time.Now().After(giveUp) && !c.anyNodeOpening(ctx) {
 			return err
 		}
 		select {
@@ -39,6 +40,16 @@ func (c *Client) FailPowerAll(ctx context.Context, off time.Duration) error {
 			return err
 		}
 	}
+}
+
+// anyNodeOpening reports whether a node is still checking its files. It refuses every request meanwhile, for a time that grows with
+// its data.
+func (c *Client) anyNodeOpening(ctx context.Context) bool {
+	r := c.relay.Load()
+	return r != nil && slices.ContainsFunc(r.nodes.Directory().Present(), func(n message.Node) bool {
+		a, err := r.nodes.Call(ctx, n.ID, message.New(message.TEST), probeInterval)
+		return err == nil && a.Status == message.Unavailable
+	})
 }
 
 // restartTimeout is how long FailPowerAll waits for the first node to accept connections again.
