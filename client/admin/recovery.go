@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -231,17 +230,27 @@ func (ac AdminClient) Recover(ctx context.Context, company message.CompanyID, ye
 			return r, message.Errorf(message.InvalidArgument, "%s Nothing was changed. To confirm, use --yes in the shell, or {\"yes\": true} over HTTP", r.Loses())
 		}
 		if company == Registers {
-			return r, ac.recoverRegisters(ctx, r.Registers)
+			if err := ac.recoverRegisters(ctx, r.Registers); err != nil {
+				return r, err
+			}
+			return r, ac.awaitRegisters(whole)
 		}
 		err = rpc.Change(ctx, ac.backend, message.RECOVER, message.Move{Company: company, Node: r.Node, From: r.replica, Epoch: r.epoch})
 		if err == nil || message.CodeOf(err) == message.Stale && ac.recoveryApplied(ctx, r) {
-			var registersErr error
-			if r.Registers != nil && r.Registers.Refused == "" {
-				if registersErr = ac.recoverRegisters(ctx, r.Registers); registersErr != nil {
-					registersErr = fmt.Errorf("company %s was recovered, but not the registers: %w", company, registersErr)
-				}
+			if r.Registers == nil || r.Registers.Refused != "" {
+				return r, ac.awaitRecovery(whole, r)
 			}
-			return r, cmp.Or(ac.awaitRecovery(whole, r), registersErr)
+			registersErr := ac.recoverRegisters(ctx, r.Registers)
+			if err := ac.awaitRecovery(whole, r); err != nil { // first, because its node may do nothing else meanwhile
+				return r, err
+			}
+			if registersErr == nil {
+				registersErr = ac.awaitRegisters(whole)
+			}
+			if registersErr != nil {
+				return r, fmt.Errorf("company %s was recovered, but not the registers: %w", company, registersErr)
+			}
+			return r, nil
 		}
 		if message.CodeOf(err) != message.Stale || try == maxRecoverAttempts {
 			return r, fmt.Errorf("recover company %s: %w", company, err)

@@ -147,7 +147,7 @@ func (ac AdminClient) reachableMembers(ctx context.Context, d *message.Directory
 	return reachable
 }
 
-// recoverRegisters carries out a plan, and waits until the registers have moved.
+// recoverRegisters commits a plan. The nodes then carry it out.
 func (ac AdminClient) recoverRegisters(ctx context.Context, r *RegisterRecovery) error {
 	ac.backend.Notify("recovering the registers on " + rpc.Nodes(r.nodes))
 	for try := 1; ; try++ {
@@ -166,8 +166,14 @@ func (ac AdminClient) recoverRegisters(ctx context.Context, r *RegisterRecovery)
 		if err != nil {
 			return fmt.Errorf("%w; run `recover registers` to try again", err)
 		}
-		break
+		return nil
 	}
+}
+
+// awaitRegisters waits until the recovery of the registers is complete.
+func (ac AdminClient) awaitRegisters(ctx context.Context) error {
+	ctx, cancel := wait.Step(ctx)
+	defer cancel()
 	for {
 		if d, err := ac.backend.Decided(ctx); err == nil && len(d.Registers.Lost) == 0 {
 			return nil
