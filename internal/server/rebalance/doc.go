@@ -15,5 +15,7 @@
 //	REBALANCE6  In a packed cluster, a change is refused for lack of space only after a review that began later has found no move
 //	            to make, or while reviews keep failing. Until then it waits, and the company stores no reply to it.
 //
-// One goroutine per node does all the work. Next: package balance, and the mover in package client/internal/kv.
+// One goroutine per node does the reviews and their moves. The first move of a new table runs in a goroutine of its request.
+//
+// Next: package balance, and the mover in package client/internal/kv.
 package rebalance
