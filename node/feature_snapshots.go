@@ -1,6 +1,8 @@
 package node
 
 import (
+	"cmp"
+
 	"dmalloc/internal/server/snapshots"
 	"dmalloc/message"
 )
@@ -10,7 +12,7 @@ const logReserve = 1 << 30
 
 func (n *Node) newSnapshots() *snapshots.Service {
 	return snapshots.New(host{n}, snapshots.Config{
-		Reserve: logReserve, FreeSpace: n.freeSpace, HeapBytes: n.cfg.Settings.Memory,
+		Reserve: logReserve, FreeSpace: n.freeSpace, HeapBytes: cmp.Or(n.cfg.Memory, n.cfg.Settings.Memory),
 		Open: n.open.Load, Admitted: n.startRecorded, Started: n.started, Now: n.now, RefreshDirectory: n.refreshDirectory, FreshDirectory: n.freshDirectory,
 		Seeds: n.snapshotSeeds, SeedReady: n.wakeReconciler,
 	})

@@ -175,6 +175,8 @@ func (s *Service) handleFetch(m *message.Message, reply service.Reply) {
 			return nil, err
 		}
 		answer, begin := m.Answer(message.Done, ""), time.Now()
+		// Most chunks are pages. Garbage is expensive here, because the cost of each collection grows with the heap.
+		answer.Data = make([]byte, 0, min(len(names)*(message.PageSize+16), message.MaxData))
 		for p, err := range st.Chunks(names) {
 			if err != nil { // a manifest is stored in its snapshot's label
 				if l, found, e := st.Label(snapshotPrefix + names[answer.Value].String()); e == nil && found {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"runtime"
+	"slices"
 
 	"dmalloc/internal/core/image"
 	"dmalloc/message"
@@ -153,12 +154,15 @@ func (s *Store) children(n image.Name, e entry) ([]image.Name, error) {
 	return p.Names()
 }
 
-// ExclusiveBytes returns the uncompressed size of the chunks that Remove would free for a label. It skips chunks with several references,
-// even if all of them are within the label, so the result can be too low. Its cost is proportional to its result.
+// ExclusiveBytes returns the uncompressed size of the chunks that Remove would free for a label. The result can be too low, if a
+// chunk has several references that are all within the label. The cost is proportional to the result.
 func (s *Store) ExclusiveBytes(ctx context.Context, name string) (uint64, error) {
 	l, _, err := s.label(name)
 	if err != nil {
 		return 0, err
+	}
+	if s.retainsAll(name) {
+		return s.totalBytes(ctx)
 	}
 	var index indexReader
 	defer index.close()
@@ -191,6 +195,24 @@ func (s *Store) ExclusiveBytes(ctx context.Context, name string) (uint64, error)
 		all = append(all, names...)
 	}
 	return sum, ctx.Err()
+}
+
+// retainsAll reports whether no draft and no other label refers to any chunk.
+func (s *Store) retainsAll(name string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	labels, err := s.Labels()
+	return err == nil && len(s.tempRefs) == 0 && !slices.ContainsFunc(labels, func(l Label) bool { return l.Name != name && len(l.Roots) > 0 })
+}
+
+// totalBytes returns the uncompressed size of all chunks. Scanning the index is much faster than looking up each of them.
+func (s *Store) totalBytes(ctx context.Context) (sum uint64, err error) {
+	err = s.scan('i', func(_, value []byte) error {
+		e, _ := decodeEntry(value) // Check reports a damaged entry
+		sum += e.size
+		return ctx.Err()
+	})
+	return sum, err
 }
 
 // Check reads all chunks that are reachable from a label, and returns how many it read. It calls damaged for each chunk that is

@@ -60,6 +60,9 @@ func TestFirstSnapshotDoesNotRereadIndex(t *testing.T) {
 	if read := files.read.Load(); err != nil || read == 0 || read > 100*pages {
 		t.Errorf("read %d bytes for %d pages: %v", read, pages, err)
 	}
+	if alone, err := s.ExclusiveBytes(t.Context(), "first"); err != nil || alone != d.Added() {
+		t.Errorf("the only label has %d of %d bytes: %v", alone, d.Added(), err)
+	}
 	before := s.Work()
 	if freed, err := s.Remove("first"); err != nil || freed != d.Added() || s.Work()-before != freed {
 		t.Errorf("freed %d of %d bytes, and counted %d as work: %v", freed, d.Added(), s.Work()-before, err)
