@@ -139,7 +139,7 @@
 // an integer. OutOfBounds: the sum overflows. Missing: there is no key whose deadline a plain SetKey could keep.
 //
 // From format 7 on, a CHANGE without a txn may have checks and then one DropKeys. It deletes the first keys of a range within one
-// table: at most 4096, and fewer if they are long or have large values. The reply has their number in value, and the number of
+// table, as many as one bounded step allows, and at least one if there is any. The reply has their number in value, and the number of
 // keys that remain in the range in size.
 //
 // From format 6 on, the slots of a table can move (package slots). A company replies Elsewhere to a GET, LOOK, CHANGE or PREPARE

@@ -30,12 +30,12 @@ func TestBulkDeletesInFormat6(t *testing.T) {
 		testcluster.Companies(2), testcluster.Format(6))
 }
 
-// imported creates a table with the keys a00000 to aN, and b00000 to bN.
-func (f prefixFixture) imported(name string, n int) {
+// imported creates a table with the keys a00000 to aN and b00000 to bN, each followed by suffix.
+func (f prefixFixture) imported(name string, n int, suffix string) {
 	f.table(name, "text", "int")
 	file := []byte("key,value\n")
 	for i := range n {
-		file = fmt.Appendf(file, "a%05d,1\nb%05[1]d,1\n", i)
+		file = fmt.Appendf(file, "a%05d%s,1\nb%05[1]d%[2]s,1\n", i, suffix)
 	}
 	_, err := f.h.ImportTable(f.ctx, name, strings.NewReader(string(file)), client.ImportOptions{})
 	f.check(err)
@@ -44,7 +44,7 @@ func (f prefixFixture) imported(name string, n int) {
 // Counting, removing and dropping do not transfer the keys, and the last two report their progress.
 func (f prefixFixture) traffic() {
 	const n = 10000
-	f.imported("big", n)
+	f.imported("big", n, "")
 	var size, scans atomic.Int64
 	h := f.api.Dial(0)
 	h.SetTrace(func(e client.Event) {
@@ -73,13 +73,13 @@ func (f prefixFixture) traffic() {
 
 // If a client dies between two steps, the table refuses changes until another client finishes the drop, which frees all its space.
 func (f prefixFixture) interruptedDrop() {
-	f.imported("big", 10000)
+	f.imported("big", 2500, strings.Repeat("k", 1000)) // more than one step in each company
 	dying, die := context.WithCancel(f.ctx)
 	defer die()
 	if err := f.api.Dial(0).DropTable(wait.WithProgress(dying, func(string, ...any) { die() }), "big"); err == nil {
 		f.Fatal("the interrupted drop has succeeded")
 	}
-	if n, err := f.h.TableCount(f.ctx, "big", ""); err != nil || n == 0 || n == 20000 {
+	if n, err := f.h.TableCount(f.ctx, "big", ""); err != nil || n == 0 || n == 5000 {
 		f.Errorf("%d keys are left, want some: %v", n, err)
 	}
 	if _, err := f.h.TablePut(f.ctx, "big", "a", []byte("1"), client.AnyVersion); message.CodeOf(err) != message.Missing {
@@ -100,7 +100,7 @@ func (f prefixFixture) interruptedDrop() {
 // A key changes after its part was tallied, so its company refuses to delete the part, and the client lists it.
 func (f prefixFixture) changedPart() {
 	const n = 100
-	f.imported("big", n)
+	f.imported("big", n, "")
 	var conflicts atomic.Int64
 	var changed atomic.Bool
 	written := make(chan struct{})

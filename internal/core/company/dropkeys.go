@@ -7,8 +7,12 @@ import (
 	"dmalloc/message"
 )
 
-// dropKeysWork is what a DropKeys counts against the budget of its entry, which therefore applies at most four.
-const dropKeysWork = maxEntryWork / 4
+const (
+	// dropKeysWork is what a DropKeys counts against the budget of its entry, which therefore applies at most four.
+	dropKeysWork = maxEntryWork / 4
+	// The keys of one step must fit into one reply of the change feed, unless they stay out of it.
+	dropKeyBytes, quietDropKeyBytes = message.MaxData / 2, 2 << 20
+)
 
 // checkDropKeys refuses a DropKeys that is not the last item and the only change of a single-company CHANGE.
 func checkDropKeys(m *message.Message, items []message.Item) *Result {
@@ -22,10 +26,12 @@ func checkDropKeys(m *message.Message, items []message.Item) *Result {
 // dropKeys applies a DropKeys whose request has been admitted. It needs no space (KEYS2).
 func (c *Company) dropKeys(e *entry, m *message.Message, x *message.Item) Result {
 	quiet := x.Value == message.DropQuietly && c.isDropped(x.Key)
+	maxKeyBytes := uint64(quietDropKeyBytes)
 	if !quiet {
+		maxKeyBytes = dropKeyBytes
 		e.Keys = slices.Grow(e.Keys, int(min(c.tables.keys.Count(x.Key, x.Last), message.MaxItems)))
 	}
-	deleted, values := c.tables.keys.DeleteFirst(x.Key, x.Last, func(key []byte, k keytree.Entry) {
+	deleted, values := c.tables.keys.DeleteFirst(x.Key, x.Last, maxKeyBytes, func(key []byte, k keytree.Entry) {
 		if c.tables.keyBytes -= keyCost(key); !quiet {
 			e.Keys = append(e.Keys, KeyChange{Key: string(key), Before: k.Version})
 		}

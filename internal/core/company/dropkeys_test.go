@@ -32,9 +32,9 @@ func TestDropKeysWorksInBoundedSteps(t *testing.T) {
 		prefix         string
 		n, size, steps int
 	}{
-		"many keys":    {"", message.MaxItems + 1, 20, 2},
-		"long keys":    {strings.Repeat("k", 1000), 1100, 0, 3},
-		"large values": {"", 20, message.MaxValue, 2},
+		"scattered values": {"", message.MaxItems + 500, 20, 2},
+		"long keys":        {strings.Repeat("k", 1000), 1100, 0, 3},
+		"large values":     {"", 20, message.MaxValue, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d := &driver{Company: New(Config{ID: 1, Capacity: 64 << 20})}

@@ -59,16 +59,17 @@ func (n *node) hasOverdue(from, before []byte, now uint64) bool {
 
 // These limits bound one call of DeleteFirst. They decide the result of a log entry, so all replicas must agree on them.
 const (
-	// deleteKeyBytes limits the keys, each with deleteRowOverhead, so that their removal fits into one reply of a change feed.
-	deleteKeyBytes    = message.MaxData / 2
+	// deleteRowOverhead is what a key counts in addition to its length. It covers the rest of a row in a change feed.
 	deleteRowOverhead = 32
+	// deleteExtents limits the values that do not follow their predecessor, because freeing one costs far more than deleting a key.
+	deleteExtents = message.MaxItems
 	// deleteValueBytes limits the values, whose pages the caller has to clear.
 	deleteValueBytes = 16 << 20
 )
 
-// DeleteFirst removes the first keys of [from, before): at most message.MaxItems, fewer if they or their values are long, and at least
-// one if there is any. It calls f for each, as Range does. It returns the space of their values, with adjacent extents joined.
-func (t *Tree) DeleteFirst(from, before []byte, f func(key []byte, e Entry)) (deleted int, values []block.Extent) {
+// DeleteFirst removes the first keys of [from, before), up to the one that reaches maxKeyBytes or another limit. It calls f for
+// each, as Range does. It returns the space of their values, with adjacent extents joined.
+func (t *Tree) DeleteFirst(from, before []byte, maxKeyBytes uint64, f func(key []byte, e Entry)) (deleted int, values []block.Extent) {
 	var keyBytes, valueBytes uint64
 	t.Range(from, before, func(key []byte, e Entry) bool {
 		f(key, e)
@@ -76,7 +77,7 @@ func (t *Tree) DeleteFirst(from, before []byte, f func(key []byte, e Entry)) (de
 			values = appendExtent(values, e.Extent())
 		}
 		deleted, keyBytes, valueBytes = deleted+1, keyBytes+uint64(len(key))+deleteRowOverhead, valueBytes+e.Size()
-		return deleted < message.MaxItems && keyBytes < deleteKeyBytes && valueBytes < deleteValueBytes
+		return len(values) < deleteExtents && keyBytes < maxKeyBytes && valueBytes < deleteValueBytes
 	})
 	for first, left := t.rank(from), deleted; left > 0; t.collapseRoot() {
 		left -= t.deleteRun(t.own(&t.root), first, left)

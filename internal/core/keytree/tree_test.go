@@ -80,7 +80,7 @@ func (m *model) deleteFirst(t *testing.T) {
 	from, before := min(a, b), max(a, b)
 	var got []row
 	want := within(m.rows(), from, before)
-	n, _ := m.DeleteFirst([]byte(from), []byte(before), func(key []byte, e Entry) {
+	n, _ := m.DeleteFirst([]byte(from), []byte(before), message.MaxData/2, func(key []byte, e Entry) {
 		got = append(got, row{string(key), e})
 		delete(m.want, string(key))
 	})
@@ -171,7 +171,7 @@ func TestDeleteFirstEmptiesATree(t *testing.T) {
 		tree.Put(userKey(i), Entry{At: message.Addr(16 * (n - i)), Packed: Pack(10, uint64(i))})
 	}
 	for tree.Len() > 0 {
-		deleted, values := tree.DeleteFirst(userKey(0), userKey(n), func([]byte, Entry) {})
+		deleted, values := tree.DeleteFirst(userKey(0), userKey(n), message.MaxData, func([]byte, Entry) {})
 		if err := tree.Check(); err != nil || deleted != message.MaxItems || len(values) != 1 || values[0].Size != 16*message.MaxItems {
 			t.Fatalf("deleted %d keys with %d extents: %v", deleted, len(values), err)
 		}
