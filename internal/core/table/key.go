@@ -300,6 +300,9 @@ func (k Key) String() string {
 // Place returns the company for a key, in a table that was created when the cluster had the given number of companies. It uses
 // rendezvous hashing over all companies except 0, the directory.
 func Place(key []byte, companies int) (at message.CompanyID) {
+	if companies == 2 { // a packed table
+		return 1
+	}
 	h := fnv.New64a()
 	h.Write(key)
 	sum, bestScore := h.Sum64(), uint64(0)
