@@ -12,7 +12,6 @@ import (
 	"runtime"
 	"runtime/debug"
 	"strconv"
-	"sync"
 	"syscall"
 
 	"dmalloc/certs"
@@ -88,18 +87,6 @@ func MemoryWarning(root fs.FS, memory uint64, spill string) string {
 	}
 	return fmt.Sprintf("--memory is %s, but the cgroup's memory limit is %s, so the kernel will kill the node before its heap is full; raise the limit, lower --memory, or use --spill",
 		message.RoughSize(memory), message.RoughSize(limit))
-}
-
-// ballast keeps the garbage collector from running all the time while the heap is small. It is never touched, so it takes no
-// physical memory.
-var ballast = sync.OnceValue(func() []byte { return make([]byte, 64<<20) })
-
-// collectWithin makes the garbage collector work harder when the process nears limit bytes, and run when the heap has
-// grown by growth percent.
-func collectWithin(limit uint64, growth int) {
-	ballast()
-	debug.SetMemoryLimit(int64(min(limit, math.MaxInt64)))
-	debug.SetGCPercent(growth)
 }
 
 // loadCertificate returns a node's certificate, or nil if dir is empty.
