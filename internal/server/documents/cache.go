@@ -72,6 +72,21 @@ func (s *Service) cacheFor(r *owner.Replica) *cache {
 	return c
 }
 
+// dropStaleCaches deletes the caches of replicas that have been deleted, because they keep those replicas' states in memory.
+func (s *Service) dropStaleCaches() {
+	for _, c := range s.allCaches() {
+		s.mu.Lock()
+		stale := s.caches[c.r.ID] == c && s.host.Replica(c.r.ID) != c.r
+		if stale {
+			delete(s.caches, c.r.ID)
+		}
+		s.mu.Unlock()
+		if stale {
+			c.stop()
+		}
+	}
+}
+
 // unlock releases mu, and then runs the functions passed to afterUnlock.
 func (c *cache) unlock() {
 	after := c.deferred

@@ -83,6 +83,7 @@ func (s *Service) Service() service.Service {
 		Restored: s.feeds.reset,
 		Tick: func() {
 			s.feeds.closeIdle()
+			s.dropStaleCaches()
 			s.mirrors.reconcile()
 		},
 	}

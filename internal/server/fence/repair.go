@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"time"
+	"weak"
 
 	"dmalloc/internal/server/owner"
 	"dmalloc/message"
@@ -15,15 +16,15 @@ const repairTimeout = 3 * time.Second
 // repairs is the state of one replica's tables, by ID. A company that has once agreed with the directory and its partner in a move
 // stays correct for the rest of its generation.
 type repairs struct {
-	replica       *owner.Replica
+	replica       weak.Pointer[owner.Replica] // weak, so that the state of a deleted replica is freed
 	done, running map[string]bool
 }
 
 // repairsOf needs g.mu.
 func (g *Guard) repairsOf(r *owner.Replica) *repairs {
 	x := g.repairs[r.ID]
-	if x == nil || x.replica != r || len(x.done) > 2*message.MaxTables { // most of those tables have been dropped
-		x = &repairs{r, map[string]bool{}, map[string]bool{}}
+	if x == nil || x.replica.Value() != r || len(x.done) > 2*message.MaxTables { // most of those tables have been dropped
+		x = &repairs{weak.Make(r), map[string]bool{}, map[string]bool{}}
 		g.repairs[r.ID] = x
 	}
 	return x

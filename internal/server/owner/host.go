@@ -305,8 +305,9 @@ func (h *Host) Start(seat Assignment, state Machine) (*Replica, error) {
 	h.replicas[seat.Company].Store(r)
 	h.mu.Unlock()
 	r.start()
+	handle := m.handle()
 	err := h.disk.run(func() error {
-		return h.nh.StartConcurrentReplica(members, seat.Join, func(_, _ uint64) sm.IConcurrentStateMachine { return m }, config.Config{
+		return h.nh.StartConcurrentReplica(members, seat.Join, func(_, _ uint64) sm.IConcurrentStateMachine { return handle }, config.Config{
 			ReplicaID: seat.Replica, ShardID: r.shard(),
 			CheckQuorum: true, PreVote: true, OrderedConfigChange: true,
 			ElectionRTT: uint64(h.cfg.Settings.Election), HeartbeatRTT: uint64(h.cfg.Settings.Heartbeat),

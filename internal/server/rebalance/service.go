@@ -4,6 +4,7 @@ import (
 	"errors"
 	"sync/atomic"
 	"time"
+	"weak"
 
 	"dmalloc/internal/core/balance"
 	"dmalloc/internal/core/company"
@@ -33,14 +34,17 @@ const (
 type Service struct {
 	host   service.Host
 	wake   chan struct{}
-	led    map[*owner.Replica]*schedule // used only by run
-	paused atomic.Uint64                // moves that were not begun because of an old client
+	led    schedules     // used only by run
+	paused atomic.Uint64 // moves that were not begun because of an old client
 	queues [message.MaxCompany + 1]queue
 }
 
+// schedules has weak keys, so that the state of a deleted replica is freed even if no review follows.
+type schedules map[weak.Pointer[owner.Replica]]*schedule
+
 // New returns the rebalancing service of a node.
 func New(host service.Host) *Service {
-	s := &Service{host: host, wake: make(chan struct{}, 1), led: map[*owner.Replica]*schedule{}}
+	s := &Service{host: host, wake: make(chan struct{}, 1)}
 	for i := range s.queues {
 		q := &s.queues[i]
 		q.expire = func() { s.release(q, func(*waiter) bool { return false }, nil) }
@@ -73,16 +77,16 @@ func (s *Service) run() {
 		}
 		before := s.led
 		soon = false
-		s.led = make(map[*owner.Replica]*schedule, len(before))
+		s.led = make(schedules, len(before))
 		for _, r := range s.host.Replicas() {
 			if r.ID == 0 || !r.Leads() {
 				continue
 			}
-			x := before[r]
+			x := before[weak.Make(r)]
 			if x == nil {
 				x = &schedule{refused: refusals{}}
 			}
-			s.led[r] = x
+			s.led[weak.Make(r)] = x
 			soon = s.visit(r, x) || soon
 		}
 	}

@@ -1,0 +1,55 @@
+package owner
+
+import (
+	"io"
+	"sync/atomic"
+
+	sm "github.com/lni/dragonboat/v4/statemachine"
+)
+
+// machineHandle is Dragonboat's reference to a machine. Its worker pools keep stale pointers to stopped replicas, each of which would
+// keep a whole state in memory, so Close drops the reference.
+type machineHandle struct{ open atomic.Pointer[machine] }
+
+func (c *machine) handle() sm.IConcurrentStateMachine {
+	h := new(machineHandle)
+	h.open.Store(c)
+	return h
+}
+
+func (h *machineHandle) Update(entries []sm.Entry) ([]sm.Entry, error) {
+	if c := h.open.Load(); c != nil {
+		return c.Update(entries)
+	}
+	return entries, nil
+}
+
+func (h *machineHandle) Lookup(query any) (any, error) { return h.open.Load().Lookup(query) } // it does not use the machine
+
+func (h *machineHandle) PrepareSnapshot() (any, error) {
+	if c := h.open.Load(); c != nil {
+		return c.PrepareSnapshot()
+	}
+	return nil, sm.ErrSnapshotStopped
+}
+
+func (h *machineHandle) SaveSnapshot(s any, w io.Writer, files sm.ISnapshotFileCollection, done <-chan struct{}) error {
+	if c := h.open.Load(); c != nil {
+		return c.SaveSnapshot(s, w, files, done)
+	}
+	return sm.ErrSnapshotStopped
+}
+
+func (h *machineHandle) RecoverFromSnapshot(r io.Reader, files []sm.SnapshotFile, done <-chan struct{}) error {
+	if c := h.open.Load(); c != nil {
+		return c.RecoverFromSnapshot(r, files, done)
+	}
+	return sm.ErrSnapshotStopped
+}
+
+func (h *machineHandle) Close() error {
+	if c := h.open.Swap(nil); c != nil {
+		return c.Close()
+	}
+	return nil
+}
