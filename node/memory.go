@@ -108,6 +108,8 @@ func (m *memoryTuner) adjust(u message.MemoryUse, outside uint64, collect func(l
 const (
 	garbageAllowance = 64 << 20 // bytes of garbage allowed regardless of the pages; about the Go heap of a node without pages
 	gcPercentStep    = 5        // percent
+	// minGCPercent bounds the cost of collecting, per byte of garbage: each collection marks and sweeps every page.
+	minGCPercent = 10
 	// loadingGCPercent applies while a node loads its data, which creates garbage much faster than serving it. A node that has run
 	// within its memory must be able to restart within it.
 	loadingGCPercent = 15
@@ -120,7 +122,7 @@ func gcPercentFor(u message.MemoryUse) int {
 	pointerFree := u.InMemory() + u.Cache
 	scanned := u.Tables + garbageAllowance
 	percent := int(100 * (scanned + garbageAllowance) / (scanned + pointerFree))
-	return max(gcPercentStep, min(100, percent/gcPercentStep*gcPercentStep))
+	return max(minGCPercent, min(100, percent/gcPercentStep*gcPercentStep))
 }
 
 func differsByStep(a, b uint64) bool { return max(a, b)-min(a, b) >= budgetStep }

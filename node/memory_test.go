@@ -60,7 +60,7 @@ func TestGCPercent(t *testing.T) {
 		want                 int
 	}{
 		{0, 0, 0, 100}, {64 * mib, 0, 0, 100}, {128 * mib, 0, 0, 65}, {512 * mib, 0, 0, 20}, {256 * mib, 256 * mib, 0, 20}, {1 << 30, 0, 0, 10},
-		{1 << 40, 0, 0, 5}, {512 * mib, 0, 1 << 30, 70}, {0, 0, 1 << 40, 100},
+		{1 << 40, 0, 0, 10}, {512 * mib, 0, 1 << 30, 70}, {0, 0, 1 << 40, 100},
 	} {
 		u := message.MemoryUse{Pages: c.pages, Cache: c.cache, Tables: c.tables}
 		if got := gcPercentFor(u); got != c.want {
