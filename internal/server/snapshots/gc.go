@@ -75,6 +75,10 @@ func (s *Service) reconcile() time.Duration {
 		if s.host.Context().Err() != nil {
 			return 0
 		}
+		if len(s.queue) > 0 { // a queued cut may be the missing part, and writing it is much cheaper than fetching it
+			again = reconcileRetry
+			break
+		}
 		if err := s.fetchOwned(st, d, x.ID); err != nil {
 			s.host.Log().Debug("fetch a snapshot", "snapshot", x.ID, "error", err)
 			again = reconcileRetry
