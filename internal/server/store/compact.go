@@ -98,7 +98,7 @@ func (s *Store) moveChunks(chunks []liveChunk) error {
 		if err != nil {
 			return err
 		}
-		at, err := s.packs.append(len(raw), func(end []byte) int { return copy(end, raw) })
+		at, err := s.packs.append(r.name, e, raw)
 		if err != nil {
 			return fmt.Errorf("reclaim snapshot space: %w", err)
 		}

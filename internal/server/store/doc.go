@@ -13,7 +13,8 @@
 //	STORE4  The store stops writing before the disk is full, because the Raft log needs the remaining space.
 //
 // Chunk bodies are appended to separate files, called packs, in order of arrival. A body is compressed if Snappy shortens it
-// by an eighth. Pebble holds the metadata. The values under i are varints, and the other numbers are big-endian:
+// by an eighth. A header before it lets sequential readers skip the index (sequential.go). Pebble holds the metadata. The values
+// under i are varints, and the other numbers are big-endian:
 //
 //	i name   ─▶ kind, count, size, length, pack, offset     count: references from chunks, labels and drafts
 //	t name   ─▶ count     temporary references, which end with the process: from drafts and from deletions in progress

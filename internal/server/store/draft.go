@@ -104,7 +104,7 @@ func (d *Draft) Put(n image.Name, p image.Piece) error {
 			return err
 		}
 	}
-	at, err := s.packs.add(p.Body)
+	at, err := s.packs.add(n, p)
 	if err != nil {
 		return fmt.Errorf("write a snapshot: %w", err)
 	}

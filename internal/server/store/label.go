@@ -82,9 +82,29 @@ func (s *Store) remove(name string) (freed uint64, err error) {
 	if err != nil || !found {
 		return 0, err
 	}
+	if len(l.Roots) > 0 && s.packs.bytes() > batchBytes && s.commitBatch() == nil && s.retainsAll(name) {
+		return s.removeLast(name)
+	}
 	s.recordErr(batchOf(s.batch).Delete(key('l', []byte(name)), nil))
 	s.addTempRefs(l.Roots)
 	return s.release(l.Roots)
+}
+
+// removeLast deletes a label that retains all chunks, and them with it, without looking each one up. s.mu is held, and no changes are
+// pending.
+func (s *Store) removeLast(name string) (freed uint64, err error) {
+	if freed, err = s.totalBytes(context.Background()); err != nil {
+		return 0, err
+	}
+	defer s.version.Add(1)
+	s.recordErr(batchOf(s.batch).Delete(key('l', []byte(name)), nil))
+	s.recordErr(batchOf(s.batch).DeleteRange([]byte{'i'}, []byte{'i' + 1}, nil))
+	for _, x := range s.packs.all {
+		x.live = 0
+	}
+	s.filter = nameFilter{}
+	s.work.Add(freed)
+	return freed, s.commitBatch()
 }
 
 // release drops one temporary reference for each name, and recursively deletes the chunks whose count reaches zero. A large
@@ -161,7 +181,10 @@ func (s *Store) ExclusiveBytes(ctx context.Context, name string) (uint64, error)
 	if err != nil {
 		return 0, err
 	}
-	if s.retainsAll(name) {
+	s.mu.Lock()
+	only := s.retainsAll(name)
+	s.mu.Unlock()
+	if only {
 		return s.totalBytes(ctx)
 	}
 	var index indexReader
@@ -181,7 +204,7 @@ func (s *Store) ExclusiveBytes(ctx context.Context, name string) (uint64, error)
 		if e.kind == image.Bytes {
 			continue
 		}
-		p, err := s.getChunkWith(&index, n)
+		p, _, err := s.getChunkWith(&index, n)
 		if c := message.CodeOf(err); c == message.Corrupt || c == message.Missing {
 			continue
 		}
@@ -197,10 +220,8 @@ func (s *Store) ExclusiveBytes(ctx context.Context, name string) (uint64, error)
 	return sum, ctx.Err()
 }
 
-// retainsAll reports whether no draft and no other label refers to any chunk.
+// retainsAll reports whether no draft and no other label refers to any chunk. s.mu is held.
 func (s *Store) retainsAll(name string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	labels, err := s.Labels()
 	return err == nil && len(s.tempRefs) == 0 && !slices.ContainsFunc(labels, func(l Label) bool { return l.Name != name && len(l.Roots) > 0 })
 }
@@ -232,7 +253,7 @@ func (s *Store) Check(ctx context.Context, name string, damaged func(image.Name)
 			continue
 		}
 		pieces++
-		p, err := s.getChunkWith(&index, n)
+		p, _, err := s.getChunkWith(&index, n)
 		if c := message.CodeOf(err); c == message.Corrupt || c == message.Missing {
 			seen[n] = true
 			if err := damaged(n); err != nil {
@@ -286,7 +307,7 @@ func (s *Store) Repair(n image.Name, p image.Piece) error {
 	if err != nil || !found {
 		return err
 	}
-	at, err := s.packs.add(p.Body)
+	at, err := s.packs.add(n, p)
 	if err != nil {
 		return fmt.Errorf("repair a snapshot: %w", err)
 	}

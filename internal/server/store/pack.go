@@ -29,6 +29,8 @@ type packs struct {
 	dir     string
 	maxSize uint64 // size at which a new pack starts
 
+	compressed []byte // scratch space for add; guarded by Store.mu
+
 	mu      sync.RWMutex // guards the fields below; writers also hold Store.mu, which suffices for reading
 	all     map[uint64]*pack
 	last    uint64 // the highest pack number used so far
@@ -142,18 +144,17 @@ func (p *packs) startPack() error {
 	return nil
 }
 
-// add appends a body, compressed if that shortens it by an eighth.
-func (p *packs) add(body []byte) (location, error) {
-	return p.append(snappy.MaxEncodedLen(len(body)), func(end []byte) int {
-		if n := len(snappy.Encode(end, body)); n < len(body)-len(body)/8 {
-			return n
-		}
-		return copy(end, body)
-	})
+// add appends a chunk's body, compressed if that shortens it by an eighth.
+func (p *packs) add(n image.Name, chunk image.Piece) (location, error) {
+	body := chunk.Body
+	if p.compressed = snappy.Encode(p.compressed[:cap(p.compressed)], body); len(p.compressed) < len(body)-len(body)/8 {
+		body = p.compressed
+	}
+	return p.append(n, entry{kind: chunk.Kind, size: uint64(len(chunk.Body))}, body)
 }
 
-// append adds data to the active pack. It passes write a buffer of maxLen bytes, and write returns how many it used.
-func (p *packs) append(maxLen int, write func(end []byte) int) (l location, err error) {
+// append adds a body, as it is to be stored, to the active pack. e has the chunk's kind and size.
+func (p *packs) append(n image.Name, e entry, body []byte) (l location, err error) {
 	if p.active == nil || p.active.size >= p.maxSize {
 		err = p.startPack()
 	} else if p.bufferFull() {
@@ -165,12 +166,12 @@ func (p *packs) append(maxLen int, write func(end []byte) int) (l location, err 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	begin := len(p.buf)
-	p.buf = slices.Grow(p.buf, maxLen)
-	n := write(p.buf[begin : begin+maxLen])
-	p.buf = p.buf[:begin+n]
-	l = location{p.last, p.active.size, uint64(n)}
-	p.active.size += uint64(n)
-	return l, nil
+	if e.length = uint64(len(body)); e.length >= minHeadedBytes {
+		p.buf = appendHeader(p.buf, n, e)
+	}
+	p.buf = append(p.buf, body...)
+	p.active.size += uint64(len(p.buf) - begin)
+	return location{p.last, p.active.size - e.length, e.length}, nil
 }
 
 // bufferFull reports whether the next append will first write the buffer to the file.
@@ -275,17 +276,25 @@ func (p *packs) read(l location) ([]byte, error) {
 // body returns the body at a location, decompressed if necessary. size is its uncompressed size.
 func (p *packs) body(l location, size uint64) ([]byte, error) {
 	b, err := p.read(l)
-	if err != nil || l.length == size {
-		return b, err
+	if err != nil {
+		return nil, err
 	}
-	damaged := message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: the %d bytes in %s at offset %d are not a valid chunk of %d bytes", l.length, p.path(l.pack), l.offset, size)
+	if b, ok := decompress(b, size); ok {
+		return b, nil
+	}
+	return nil, message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: the %d bytes in %s at offset %d are not a valid chunk of %d bytes", l.length, p.path(l.pack), l.offset, size)
+}
+
+// decompress returns the body of size bytes that is stored as b. ok is false if b is damaged.
+func decompress(b []byte, size uint64) (body []byte, ok bool) {
+	if uint64(len(b)) == size {
+		return b, true
+	}
 	if n, err := snappy.DecodedLen(b); err != nil || uint64(n) != size || size > image.MaxBody {
-		return nil, damaged
+		return nil, false
 	}
-	if b, err = snappy.Decode(nil, b); err != nil {
-		return nil, damaged
-	}
-	return b, nil
+	body, err := snappy.Decode(nil, b)
+	return body, err == nil
 }
 
 // compactionCandidates returns the packs to compact next, and the total garbage in all empty and sparse packs. If any packs have

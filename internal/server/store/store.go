@@ -69,6 +69,7 @@ type Store struct {
 	mu             sync.Mutex // guards the fields below, and serializes writes to packs
 	batch          writeBatch
 	index          indexReader           // sees all committed batches
+	filter         nameFilter            // likewise
 	dirtyEntries   map[image.Name]entry  // entries not yet written to Pebble; a count of 0 means deleted
 	tempRefs       map[image.Name]uint64 // number of temporary references to each chunk
 	dirtyTempRefs  map[image.Name]bool   // chunks whose tempRefs count is not yet written to Pebble
@@ -258,7 +259,13 @@ func (s *Store) entry(n image.Name) (e entry, found bool, err error) {
 	if e, ok := s.dirtyEntries[n]; ok {
 		return e, e.count > 0, nil
 	}
-	return s.index.entry(s.db, n)
+	if !s.filter.mayContain(n) {
+		return e, false, nil
+	}
+	if e, found, err = s.index.entry(s.db, n); !found && err == nil {
+		s.noteMiss()
+	}
+	return e, found, err
 }
 
 // storedEntry looks up a chunk in Pebble only.
@@ -277,11 +284,11 @@ func parseEntry(n image.Name, v []byte) (e entry, found bool, err error) {
 	return e, true, nil
 }
 
-// Get returns the named chunks, each verified against its name (STORE3). It sees only chunks whose entries have been written to
-// Pebble.
+// Get returns the named chunks, each verified against its name (STORE3). It may miss a chunk whose entry has not been written
+// to Pebble, and may return one that has been deleted.
 func (s *Store) Get(names []image.Name) ([]image.Piece, error) {
 	all := make([]image.Piece, 0, len(names))
-	for p, err := range s.Chunks(names) {
+	for p, err := range s.chunks(names, nil) {
 		if err != nil {
 			return nil, err
 		}
@@ -290,13 +297,29 @@ func (s *Store) Get(names []image.Name) ([]image.Piece, error) {
 	return all, nil
 }
 
-// Chunks is like Get, but yields each chunk or its error in turn.
+// Chunks is like Get, but yields each chunk or its error in turn. A chunk is valid only until the next one is yielded.
 func (s *Store) Chunks(names []image.Name) iter.Seq2[image.Piece, error] {
+	return func(yield func(image.Piece, error) bool) {
+		scratch := scratchPool.Get().(*scratchBuffer)
+		defer scratchPool.Put(scratch)
+		s.chunks(names, scratch[:])(yield)
+	}
+}
+
+func (s *Store) chunks(names []image.Name, scratch []byte) iter.Seq2[image.Piece, error] {
 	return func(yield func(image.Piece, error) bool) {
 		var index indexReader
 		defer index.close()
-		for _, n := range names {
-			if !yield(s.getChunkWith(&index, n)) {
+		following := sequentialReader{packs: &s.packs, scratch: scratch}
+		for i, n := range names {
+			p, ok := following.next(n, len(names)-i)
+			var err error
+			if !ok {
+				var at location
+				p, at, err = s.getChunkWith(&index, n)
+				following.seekPast(at)
+			}
+			if !yield(p, err) {
 				return
 			}
 		}
@@ -304,13 +327,15 @@ func (s *Store) Chunks(names []image.Name) iter.Seq2[image.Piece, error] {
 }
 
 // getChunkWith is a faster getChunk for a series of reads. index may be out of date, so getChunk decides what is missing or damaged.
-func (s *Store) getChunkWith(index *indexReader, n image.Name) (image.Piece, error) {
+// It also returns the chunk's location, if index knows it.
+func (s *Store) getChunkWith(index *indexReader, n image.Name) (image.Piece, location, error) {
 	if e, found, _ := index.entry(s.db, n); found {
 		if p, err := s.readChunk(n, e); err == nil {
-			return p, nil
+			return p, e.location, nil
 		}
 	}
-	return s.getChunk(n)
+	p, err := s.getChunk(n)
+	return p, location{}, err
 }
 
 func (s *Store) getChunk(n image.Name) (image.Piece, error) {
@@ -380,6 +405,7 @@ func (s *Store) commitBatch() error {
 	}
 	for n, e := range s.dirtyEntries {
 		if e.count > 0 {
+			s.filter.add(n)
 			s.recordErr(batchOf(s.batch).Set(key('i', n[:]), e.encode(), nil))
 		} else {
 			s.recordErr(batchOf(s.batch).Delete(key('i', n[:]), nil))
