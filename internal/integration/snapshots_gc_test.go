@@ -81,6 +81,37 @@ func TestCollectorSparesSnapshotStoredAgain(t *testing.T) {
 	})
 }
 
+// A node that is slower than the majority writes its cut after the manifest has arrived. The cut's label must not outlive the snapshot.
+func TestLateCutIsReleased(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 1, testcluster.Companies(1))
+		ctx, heap, s := t.Context(), h.Heap(), snapshotsOf(h.Nodes[0])
+		snap := ok(heap.Snap(ctx, ""))(t)
+		const token = 99
+		manifest := message.New(message.STORE)
+		manifest.Data = manifestOf(t, heap, snap.ID).Body
+		message.Set(manifest, message.StoreRequest{Step: message.StoreManifest, Token: token})
+		replies := make(chan *message.Message, 1)
+		s.Service().Handlers[message.STORE](manifest, func(a *message.Message) { replies <- a })
+		if a := <-replies; a.Err() != nil {
+			t.Fatal(a)
+		}
+		for _, step := range []uint64{message.SnapHold, message.SnapCapture} {
+			m := message.New(message.SNAP)
+			m.Company, m.Value, m.Token, m.Length = 1, step, token, 1000
+			if a := ok(heap.Forward(ctx, 1, m))(t); a.Status != message.Done {
+				t.Fatal(a)
+			}
+		}
+		labels := func() int { return len(ok((*testcluster.Field[*store.Store](s, "opened")).Labels())(t)) }
+		synctest.Wait()
+		before := labels()
+		if time.Sleep(time.Second); labels() != before-1 {
+			t.Errorf("%d of %d labels are left, want all but the cut's", labels(), before)
+		}
+	})
+}
+
 // SNAPSHOTS5: the nodes restart after they have stored a snapshot, and the client's request to list it arrives afterwards.
 func TestUnlistedSnapshotSurvivesRestart(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {

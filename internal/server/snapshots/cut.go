@@ -8,6 +8,7 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/image"
+	"dmalloc/internal/server/store"
 	"dmalloc/message"
 )
 
@@ -87,6 +88,49 @@ func (s *Service) writeCut(c pendingCut) (kept message.Kept, err error) {
 		return kept, errors.Join(err, d.Abort())
 	}
 	return kept, nil
+}
+
+// storedManifest records which snapshot the cuts with a token belong to.
+type storedManifest struct {
+	id    string
+	parts []message.CompanyID
+	since time.Time
+}
+
+// noteManifest remembers a stored manifest for removeLateCuts.
+func (s *Service) noteManifest(token uint64, id string, parts []message.CompanyID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.stored) < maxCutResults {
+		s.stored[token] = storedManifest{id, parts, time.Now()}
+	}
+}
+
+// removeLateCuts removes the labels of the cuts that this node has written after it stored their snapshot's manifest, because it was
+// slower than the majority. Otherwise they would retain their chunks for cutTTL, even after the snapshot's removal. The snapshot's
+// label must have taken over their roots.
+func (s *Service) removeLateCuts(st *store.Store, id string) error {
+	var labels []string
+	s.mu.Lock()
+	for token, m := range s.stored {
+		if m.id != id {
+			continue
+		}
+		for _, company := range m.parts {
+			labels = append(labels, cutID{company, token}.label())
+		}
+	}
+	s.mu.Unlock()
+	for _, label := range labels {
+		_, found, err := st.Label(label) // Remove would also start a compaction
+		if found && err == nil {
+			_, err = st.Remove(label)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // cancelableSink aborts the writing of a cut when the node stops.

@@ -79,7 +79,11 @@ func (s *Service) reconcile() time.Duration {
 			again = reconcileRetry
 			break
 		}
-		if err := s.fetchOwned(st, d, x.ID); err != nil {
+		err := s.fetchOwned(st, d, x.ID)
+		if err == nil {
+			err = s.removeLateCuts(st, x.ID)
+		}
+		if err != nil {
 			s.host.Log().Debug("fetch a snapshot", "snapshot", x.ID, "error", err)
 			again = reconcileRetry
 		}
@@ -172,6 +176,7 @@ func (s *Service) expireProtection() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.recent, func(_ string, p protection) bool { return time.Since(p.since) >= cutTTL })
+	maps.DeleteFunc(s.stored, func(_ uint64, m storedManifest) bool { return time.Since(m.since) >= cutTTL && len(s.queue) == 0 })
 	maps.DeleteFunc(s.awaited, func(_ uint64, t time.Time) bool { return time.Since(t) >= cutTTL })
 }
 

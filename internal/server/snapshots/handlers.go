@@ -152,6 +152,7 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.Sto
 		return c, errors.Join(err, d.Abort())
 	}
 	if q.Token != 0 {
+		s.noteManifest(q.Token, c.ID, parts)
 		for _, company := range parts {
 			if _, err := st.Remove(cutID{company, q.Token}.label()); err != nil {
 				return c, err

@@ -35,8 +35,9 @@ type Service struct {
 	// removals holds the labels that the current garbage collection may delete. Whichever of the collector and
 	// protectLabel uses a label's Once first decides whether it is deleted.
 	removals map[string]*sync.Once
-	awaited  map[uint64]time.Time // by token: when a client last said that it waits for the snapshot
-	measured *measurement         // the latest; nil before the first
+	awaited  map[uint64]time.Time      // by token: when a client last said that it waits for the snapshot
+	stored   map[uint64]storedManifest // by token
+	measured *measurement              // the latest; nil before the first
 
 	resumeMu sync.Mutex // taken before mu
 	resumed  bool       // resumeProtection has succeeded
@@ -78,7 +79,7 @@ type Config struct {
 // New returns the snapshot service of a node. It opens no files.
 func New(host service.Host, cfg Config) *Service {
 	return &Service{host: host, cfg: cfg, queue: make(chan pendingCut, maxQueuedCuts), wake: make(chan struct{}, 1), results: map[cutID]*cutResult{}, recent: map[string]protection{},
-		awaited: map[uint64]time.Time{}, previous: map[message.CompanyID]*company.ChunkCache{}}
+		awaited: map[uint64]time.Time{}, stored: map[uint64]storedManifest{}, previous: map[message.CompanyID]*company.ChunkCache{}}
 }
 
 // Service returns the handlers and callbacks that the node must call.
