@@ -274,31 +274,28 @@ func (ac AdminClient) recoveryApplied(ctx context.Context, r Recovery) bool {
 // loads the company's whole state, so a step ends whenever it reports such work.
 func (ac AdminClient) awaitRecovery(ctx context.Context, r Recovery) error {
 	ac.backend.Notify(fmt.Sprintf("recovering company %s on node %s", r.Company, r.Node))
-	for {
-		step, cancel := wait.Step(ctx)
-		serving, working := ac.pollRecovery(step, r)
-		cancel()
-		if serving {
-			return nil
-		}
-		if !working {
-			return message.Errorf(message.Timeout, "company %s is being recovered on node %s, but is not serving yet; run `companies` to check", r.Company, r.Node)
-		}
-	}
-}
-
-// pollRecovery polls until the recovered company is serving, its node reports long work, or ctx ends.
-func (ac AdminClient) pollRecovery(ctx context.Context, r Recovery) (serving, working bool) {
-	for {
+	return awaitWork(ctx, func(ctx context.Context) (serving, working bool) {
 		d, _ := ac.Directory(ctx)
 		c, status := d.Company(r.Company), rpc.NodeStatus(ctx, ac.backend, r.Node)
-		if c != nil && c.Generation >= r.Generation && !c.Unindexed && slices.ContainsFunc(status.Replicas, func(s message.ReplicaStatus) bool {
+		return c != nil && c.Generation >= r.Generation && !c.Unindexed && slices.ContainsFunc(status.Replicas, func(s message.ReplicaStatus) bool {
 			return s.Company == r.Company && s.Leader != nil && c.Owner(s.Replica) != nil
-		}) {
-			return true, false
+		}), status.Work != ""
+	}, message.Errorf(message.Timeout, "company %s is being recovered on node %s, but is not serving yet; run `companies` to check", r.Company, r.Node))
+}
+
+// awaitWork polls until the work is done. It returns stalled if ctx ends, or if poll reports no progress for one step of ctx.
+func awaitWork(ctx context.Context, poll func(context.Context) (done, working bool), stalled error) error {
+	for {
+		step, cancel := wait.Step(ctx)
+		done, working := poll(step)
+		for !done && !working && wait.Sleep(step, recoverPollInterval) {
+			done, working = poll(step)
 		}
-		if awake := wait.Sleep(ctx, recoverPollInterval); !awake || status.Work != "" {
-			return false, awake
+		if cancel(); done {
+			return nil
+		}
+		if !working || !wait.Sleep(ctx, recoverPollInterval) {
+			return stalled
 		}
 	}
 }

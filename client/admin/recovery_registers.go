@@ -13,7 +13,6 @@ import (
 	"dmalloc/internal/core/register"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/core/signed"
-	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -170,16 +169,19 @@ func (ac AdminClient) recoverRegisters(ctx context.Context, r *RegisterRecovery)
 	}
 }
 
-// awaitRegisters waits until the recovery of the registers is complete.
+// awaitRegisters waits until the recovery of the registers is complete. The directory's leader copies all of them, so a step ends
+// whenever an owner of the directory reports long work.
 func (ac AdminClient) awaitRegisters(ctx context.Context) error {
-	ctx, cancel := wait.Step(ctx)
-	defer cancel()
-	for {
-		if d, err := ac.backend.Decided(ctx); err == nil && len(d.Registers.Lost) == 0 {
-			return nil
-		}
-		if !wait.Sleep(ctx, recoverPollInterval) {
-			return message.Errorf(message.Timeout, "the registers are still being recovered; that continues in the background, and `reg members` shows when it is complete")
-		}
+	return awaitWork(ctx, ac.pollRegisters, message.Errorf(message.Timeout,
+		"the registers are still being recovered; that continues in the background, and `reg members` shows when it is complete"))
+}
+
+func (ac AdminClient) pollRegisters(ctx context.Context) (done, working bool) {
+	d, err := ac.backend.Decided(ctx)
+	if err != nil || len(d.Registers.Lost) == 0 {
+		return err == nil, false
 	}
+	return false, slices.ContainsFunc(d.Company(0).OwnerNodes(), func(n message.NodeID) bool {
+		return !slices.ContainsFunc(d.Registers.Lost, func(m message.Member) bool { return m.Node == n }) && rpc.NodeStatus(ctx, ac.backend, n).Work != ""
+	})
 }

@@ -3,6 +3,7 @@ package integration_test
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -10,9 +11,11 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/admin"
+	"dmalloc/internal/core/fault"
 	"dmalloc/internal/core/ring"
 	"dmalloc/internal/core/signed"
 	"dmalloc/internal/testing/memnet"
+	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -133,6 +136,39 @@ func TestLostRegisterReplicaIsAddedBeforeItReturns(t *testing.T) {
 			expectRegister(ctx, t, h, address, "new")
 		}
 	})
+}
+
+// Copying the registers takes several timeouts. The request fails only if a partition stops the copying.
+func TestRecoveryWaitsWhileRegistersMove(t *testing.T) {
+	slow.Skip(t)
+	for name, stalls := range map[string]bool{"slow": false, "stalled": true} {
+		testcluster.Subtest(t, name, func(t *testing.T) {
+			a, ctx := testcluster.NewAPI(t, 6), t.Context()
+			h := a.Heap()
+			all := registersOn(ok(h.RegisterMembers(ctx))(t), 400, 3, 4, 5)
+			for _, address := range all {
+				ok(h.WriteRegister(ctx, address, []byte("v")))(t)
+			}
+			time.Sleep(time.Second)
+			a.Kill(4, 5)
+			time.Sleep(3 * time.Second)
+			setLinks := func(l fault.Link) {
+				a.Nodes[3].SetFaults(fault.View{Links: map[message.NodeID]fault.Link{0: l, 1: l, 2: l}})
+			}
+			if setLinks(fault.Link{Delay: 300 * time.Millisecond}); stalls {
+				defer time.AfterFunc(8*time.Second, func() { setLinks(fault.Link{Cut: true}) }).Stop()
+			}
+			begin := time.Now()
+			w := a.Send(0, `POST /v1/companies/4/recover?timeout=5s {"yes":true}`)
+			took := time.Since(begin)
+			if stalls && (w.Code != http.StatusGatewayTimeout || took > 20*time.Second) || !stalls && (w.Code != http.StatusOK || took < 10*time.Second) {
+				t.Fatalf("after %v: %d %s", took, w.Code, w.Body)
+			}
+			if !stalls {
+				expectRegister(ctx, t, h, all[len(all)-1], "v")
+			}
+		})
+	}
 }
 
 func TestRecoveringACompanyCoversRegisters(t *testing.T) {

@@ -258,6 +258,9 @@ func (h *Host) Close() {
 // Progress reports whether the node is doing long work, and describes it once it has lasted for a second.
 func (h *Host) Progress() (text string, busy bool) { return h.meter.State() }
 
+// ReportRegisterMove counts a move of the registers as long work, because the commands that wait for replicas also wait for it.
+func (h *Host) ReportRegisterMove(done uint64) { h.meter.Advance(catchup.Moving, 0, done) }
+
 // info describes Dragonboat's shards, or returns nil once it is closing. GetNodeHostInfo is not safe to call during Close.
 func (h *Host) info(o dragonboat.NodeHostInfoOption) *dragonboat.NodeHostInfo {
 	h.closeMu.RLock()

@@ -38,6 +38,7 @@ type Config struct {
 	Refresh      func(ctx context.Context) // fetches the directory and then calls Learn; may be nil
 	Log          *slog.Logger
 	Synced       func(took time.Duration) // called with the duration of each fsync; may be nil
+	Moved        func(count uint64)       // called whenever Move gets further than before in its epoch; may be nil
 	Disk         disk.FaultInjector       // injects disk faults; may be nil
 	BatchReplies func(func())             // runs a function that replies to many puts, to batch the replies; may be nil
 	Stalls       *stall.Watch             // detects process stalls; puts queued before one are rejected; may be nil
@@ -64,6 +65,7 @@ type Server struct {
 	confirmed      atomic.Bool   // Confirm has been called
 	refreshing     atomic.Bool   // a call of cfg.Refresh is in progress
 	counts         counts
+	furthest       moveProgress
 	sweep          chan struct{} // capacity 1; tells the sweeper to look for shards to delete
 	retrySave      chan struct{} // capacity 1; tells the sweeper that saving the configuration failed
 	failed         chan error    // capacity 1

@@ -114,13 +114,16 @@ func (k *Server) copyMoving(ctx context.Context, config message.Registers, place
 	defer wg.Wait()
 	slots := make(chan struct{}, maxConcurrentCopies)
 	merger := &listMerger{k, config.Epoch, moving, register.NewLists(fenced...)}
-	for {
+	for count := uint64(1); ; count++ {
 		id, tags, err := merger.next(ctx)
 		if err != nil {
 			return cmp.Or(context.Cause(ctx), err)
 		}
 		if tags == nil {
 			break
+		}
+		if k.furthest.advance(config.Epoch, count) && k.cfg.Moved != nil {
+			k.cfg.Moved(count)
 		}
 		groups := place.Groups(ring.Shard(id))
 		if len(groups) < 2 {
@@ -159,6 +162,24 @@ func (k *Server) copyMoving(ctx context.Context, config message.Registers, place
 	}
 	wg.Wait()
 	return context.Cause(ctx)
+}
+
+// moveProgress is how many registers the best attempt at a move has reached. Attempts that keep failing at the same register must
+// not look like progress.
+type moveProgress struct {
+	mu           sync.Mutex
+	epoch, count uint64
+}
+
+// advance reports whether count is a new maximum for the epoch.
+func (p *moveProgress) advance(epoch, count uint64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if epoch == p.epoch && count <= p.count {
+		return false
+	}
+	p.epoch, p.count = epoch, count
+	return true
 }
 
 // staleReplicas returns a member that has the highest known tag, and the fenced new replicas that lack it.

@@ -18,6 +18,7 @@ const (
 	Receiving Stage = "receiving a snapshot"
 	Loading   Stage = "loading a snapshot"
 	Applying  Stage = "applying the log"
+	Moving    Stage = "moving registers"
 )
 
 // reportInterval is the time between reports. Shorter work is never reported.
@@ -35,7 +36,8 @@ type Meter struct {
 	held     int
 }
 
-// Advance records progress. amount is the number of entries left for Applying, and otherwise the number of bytes done.
+// Advance records progress. amount is the number of entries left for Applying, of registers done for Moving, and otherwise of
+// bytes done.
 func (m *Meter) Advance(stage Stage, company message.CompanyID, amount uint64) {
 	if m == nil {
 		return
@@ -54,6 +56,8 @@ func (m *Meter) Advance(stage Stage, company message.CompanyID, amount uint64) {
 		m.text = fmt.Sprintf("%s (%s)", stage, message.RoughSize(amount))
 	case Applying:
 		m.text = fmt.Sprintf("%s of company %s (%d entries left)", stage, company, amount)
+	case Moving:
+		m.text = fmt.Sprintf("%s (%d done)", stage, amount)
 	default:
 		m.text = fmt.Sprintf("%s of company %s (%s)", stage, company, message.RoughSize(amount))
 	}
