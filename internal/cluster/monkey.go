@@ -22,10 +22,10 @@ const (
 	monkeyDefaultInterval = 30 * time.Second       // from the start of one fault to the next
 	monkeyScriptLines     = 400                    // lines kept of the replay script
 	monkeyPollInterval    = 500 * time.Millisecond // between status checks during a fault
-	monkeyRecoveryTimeout = 30 * time.Second       // for the cluster to recover after a fault
+	monkeyRecoveryTimeout = 30 * time.Second       // without progress, for the cluster to recover after a fault
 	monkeyVerifyEvery     = 5                      // faults between two comparisons of the replicas
 	monkeyYieldTimeout    = 10 * time.Second       // the longest that a user's fault waits for the monkey
-	monkeyCleanupTimeout  = time.Minute            // for healing a fault, and for the final comparison
+	monkeyCleanupTimeout  = time.Minute            // without progress, for healing a fault and for the final comparison
 	forever               = 100 * 365 * 24 * time.Hour
 )
 
@@ -256,7 +256,7 @@ func (k *monkey) run(ctx context.Context, planned []PlannedFault) {
 			<-k.faultLock
 			k.countElections(k.l.stopping)
 			if n := k.report().Faults; n > before && n%monkeyVerifyEvery == 0 && ctx.Err() == nil {
-				k.verify(ctx, false)
+				k.verify(ctx, func() bool { return false })
 			}
 		}
 		r, err := k.witness.Status(ctx)
@@ -273,11 +273,11 @@ func (k *monkey) run(ctx context.Context, planned []PlannedFault) {
 
 // finish compares the replicas after the last fault is healed, and marks the monkey as stopped. The launcher may be closing.
 func (k *monkey) finish() {
-	ctx, cancel := context.WithTimeout(k.l.stopping, monkeyCleanupTimeout)
+	patience, cancel := k.l.withStallTimeout(k.l.stopping, monkeyCleanupTimeout)
 	defer cancel()
 	k.setActivity("comparing the replicas")
-	k.countElections(ctx)
-	k.verify(ctx, true)
+	k.countElections(patience)
+	k.verify(k.l.stopping, func() bool { return sleep(patience, monkeyPollInterval) })
 	k.update(func(status *message.Monkey) {
 		status.Running, status.Now, status.TookMS = false, "", time.Since(k.began).Milliseconds()
 	})
@@ -323,31 +323,28 @@ func (k *monkey) runFault(ctx context.Context, p PlannedFault) {
 	}
 	k.setActivity(words)
 	k.hold(ctx, p.Duration)
-	heal, cancel := context.WithTimeout(k.l.stopping, monkeyCleanupTimeout) // heal even if the monkey was told to stop
+	heal, cancel := k.l.withStallTimeout(k.l.stopping, monkeyCleanupTimeout) // heal even if the monkey was told to stop
 	defer cancel()
 	end(heal)
 	k.setActivity("waiting for the cluster to recover")
-	recovery, done := context.WithTimeout(heal, monkeyRecoveryTimeout)
-	k.awaitCaughtUp(recovery, false)
-	done()
+	k.awaitCaughtUp(heal, false)
 }
 
-// awaitCaughtUp waits up to monkeyRecoveryTimeout until every company has a leader and no replica is catching up, so that the
-// cluster can tolerate losing a node. If yieldToUsers is set, it gives up when a user is waiting to inject a fault. states is the
-// launcher's fingerprint from just before r was taken.
+// awaitCaughtUp waits until every company has a leader and no replica is catching up, so that the cluster can tolerate losing a
+// node. It gives up after monkeyRecoveryTimeout without progress, and if yieldToUsers is set, when a user is waiting to inject a
+// fault. states is the launcher's fingerprint from just before r was taken.
 func (k *monkey) awaitCaughtUp(ctx context.Context, yieldToUsers bool) (r health.Report, states []string, ok bool) {
-	for deadline := time.Now().Add(monkeyRecoveryTimeout); ; {
+	ctx, cancel := k.l.withStallTimeout(ctx, monkeyRecoveryTimeout)
+	defer cancel()
+	for {
 		states = k.l.fingerprint()
 		r, err := k.witness.Status(ctx)
 		if err != nil || ctx.Err() != nil {
 			return r, states, false
 		}
 		behind := slices.ContainsFunc(r.Companies, func(c health.Company) bool { return len(c.CatchingUp) > 0 || c.Leader == nil })
-		if !behind || time.Now().After(deadline) {
+		if !behind || yieldToUsers && k.waitingUsers.Load() > 0 {
 			return r, states, !behind
-		}
-		if yieldToUsers && k.waitingUsers.Load() > 0 {
-			return r, states, false
 		}
 		sleep(ctx, monkeyPollInterval/2)
 	}
@@ -475,9 +472,10 @@ func (k *monkey) countElections(ctx context.Context) {
 	})
 }
 
-// verify compares the replicas of all companies, and stops the monkey if they differ. If wait is set, it retries until no replica
-// is missing.
-func (k *monkey) verify(ctx context.Context, wait bool) {
+// verify compares the replicas of all companies, and stops the monkey if they differ. While a replica is missing, it retries
+// if again returns true.
+func (k *monkey) verify(ctx context.Context, again func() bool) {
+	ctx = wait.WithStepTimeout(ctx, monkeyCleanupTimeout) // the comparison reads all data
 	for {
 		all, err := k.witness.Verify(ctx, 0, true)
 		if err != nil {
@@ -492,7 +490,7 @@ func (k *monkey) verify(ctx context.Context, wait bool) {
 				k.stop()
 			}
 		}
-		if !missing || !wait || !sleep(ctx, monkeyPollInterval) {
+		if !missing || !again() {
 			k.update(func(status *message.Monkey) { status.Verified++ })
 			return
 		}

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dmalloc/client"
@@ -46,6 +47,41 @@ func TestUserFaultPreemptsMonkey(t *testing.T) {
 	done()
 	k.faultLock <- struct{}{} // blocks forever unless done released the lock
 	(&Launcher{}).preemptMonkey(t.Context())()
+}
+
+// slowWitness observes a replica that catches up at a given time, and takes ten minutes to compare.
+type slowWitness struct {
+	failingWitness
+	caughtUp time.Time
+}
+
+func (w slowWitness) Status(context.Context) (health.Report, error) {
+	c := health.Company{Leader: new(message.NodeID(1))}
+	if time.Now().Before(w.caughtUp) {
+		c.CatchingUp = []message.NodeID{0}
+	}
+	return health.Report{Companies: []health.Company{c}}, nil
+}
+
+func (slowWitness) Verify(ctx context.Context, _ message.CompanyID, _ bool) ([]client.Verified, error) {
+	sleep(ctx, 10*time.Minute)
+	return nil, ctx.Err()
+}
+
+func TestMonkeyWaitsWhileANodeAdvances(t *testing.T) {
+	for loading, want := range map[time.Duration]time.Duration{5 * time.Minute: 5 * time.Minute, time.Minute: time.Minute + monkeyRecoveryTimeout} {
+		synctest.Test(t, func(t *testing.T) {
+			begin := time.Now()
+			k := &monkey{l: loadFor(loading), witness: slowWitness{caughtUp: begin.Add(5 * time.Minute)}}
+			k.l.stopping = t.Context()
+			if _, _, ok := k.awaitCaughtUp(t.Context(), false); ok != (loading == want) || time.Since(begin) != want {
+				t.Errorf("with progress for %v, the wait returned %v after %v", loading, ok, time.Since(begin))
+			}
+			if k.finish(); k.report().Verified != 1 {
+				t.Error(k.report().Text)
+			}
+		})
+	}
 }
 
 func TestMonkeySummary(t *testing.T) {
