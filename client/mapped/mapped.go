@@ -97,17 +97,7 @@ func describeMapping(x *message.Mapping, name string) message.Mapped {
 // Unmap writes the pages that programs have changed to the log, and ends the mapping. The allocation remains. InUse means that
 // programs still have it mapped, and Lost that pages were lost: see [MapClient.AcceptLoss].
 func (mc MapClient) Unmap(ctx context.Context, a message.Addr) error {
-	for before := message.MaxUnits + 1; ; { // saving the pages may take many steps
-		err := mc.mapStepIfMapped(ctx, a, message.MapClose)
-		if _, limited := ctx.Deadline(); limited || message.CodeOf(err) != message.Leased {
-			return err
-		}
-		left, ok := mc.unsavedUnits(ctx, a)
-		if !ok || left >= before {
-			return err
-		}
-		before = left
-	}
+	return mc.mapStepIfMapped(ctx, a, message.MapClose)
 }
 
 // unsavedUnits counts the units of the mapping at a that have yet to be saved.
@@ -138,8 +128,23 @@ func (mc MapClient) mapStepIfMapped(ctx context.Context, a message.Addr, step ui
 	return nil
 }
 
-// MapStep logs one transition of a mapping. The mapping that it returns has neither members nor units.
+// MapStep logs one transition of a mapping. The mapping that it returns has neither members nor units. Closing and resizing first
+// save the modified pages, which may take many step timeouts of ctx, so MapStep continues while their number decreases.
 func MapStep(ctx context.Context, mc MapClient, x *message.Mapping, step uint64, s message.MapStep) (*message.Mapping, error) {
+	for before := message.MaxUnits + 1; ; {
+		next, err := mc.tryMapStep(ctx, x, step, s)
+		if _, limited := ctx.Deadline(); limited || message.CodeOf(err) != message.Leased || step != message.MapClose && step != message.MapChange {
+			return next, err
+		}
+		left, ok := mc.unsavedUnits(ctx, x.Address)
+		if !ok || left >= before {
+			return nil, err
+		}
+		before = left
+	}
+}
+
+func (mc MapClient) tryMapStep(ctx context.Context, x *message.Mapping, step uint64, s message.MapStep) (*message.Mapping, error) {
 	m := message.New(message.MAP)
 	m.Address, m.Data = x.Address, message.JSON(s)
 	message.Set(m, message.MapRequest{Step: step, Token: x.Token, Epoch: x.Epoch})

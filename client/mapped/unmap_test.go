@@ -32,10 +32,14 @@ func (b *savingBackend) Do(_ context.Context, _ message.CompanyID, m *message.Me
 	return a, nil
 }
 
-func TestUnmapWaitsWhilePagesAreSaved(t *testing.T) {
+func TestUnmapAndResizeWaitWhilePagesAreSaved(t *testing.T) {
 	for perAttempt, want := range map[int]message.Code{1: message.Done, 0: message.Leased} {
 		if err := New(&savingBackend{unsaved: 10, perAttempt: perAttempt}).Unmap(t.Context(), base); message.CodeOf(err) != want {
 			t.Errorf("with %d units saved in each attempt: %v, want %v", perAttempt, err, want)
+		}
+		resizing := New(&savingBackend{unsaved: 10, perAttempt: perAttempt})
+		if _, err := MapStep(t.Context(), resizing, &message.Mapping{Address: base}, message.MapChange, message.MapStep{}); message.CodeOf(err) != want {
+			t.Errorf("a resize, with %d units saved in each attempt: %v, want %v", perAttempt, err, want)
 		}
 	}
 }

@@ -8,14 +8,15 @@ import (
 	"time"
 
 	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
 // This file implements ftruncate, fchmod, fchown, read and write for the descriptors of shm_open.
 
 const (
-	maxTransfer   = 1 << 20     // bytes in one ReadFile or WriteFile
-	changeTimeout = time.Minute // for a resize, which may first have to save all modified pages
+	maxTransfer   = 1 << 20          // bytes in one ReadFile or WriteFile
+	changeTimeout = 30 * time.Second // for one attempt at a resize, which continues while modified pages are being saved
 )
 
 // file answers ChangeFile, ReadFile and WriteFile.
@@ -71,7 +72,7 @@ func (r request) change(c message.FileChange) error {
 	if err != nil {
 		return err
 	}
-	x, err := h.MapStep(ctx, &message.Mapping{Address: m.Address, Token: m.Token}, message.MapChange, message.MapStep{File: &c})
+	x, err := h.MapStep(wait.WithStepTimeout(m.ctx, changeTimeout), &message.Mapping{Address: m.Address, Token: m.Token}, message.MapChange, message.MapStep{File: &c})
 	if err != nil {
 		return err
 	}
