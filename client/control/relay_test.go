@@ -19,6 +19,7 @@ import (
 // fakeCarrier is a client.Carrier whose nodes relay requests to a fake launcher, or fail to.
 type fakeCarrier struct {
 	behavior map[message.NodeID]string // "" relays; otherwise silent, gone, alone (no launcher), stuck or loses
+	opened   time.Time                 // until then, all nodes refuse every request
 
 	mu    sync.Mutex
 	asked []message.NodeID
@@ -27,6 +28,10 @@ type fakeCarrier struct {
 
 func (p *fakeCarrier) Ask(to message.NodeID, m *message.Message, s transport.Sink, tag uint64) uint64 {
 	own := *m
+	if time.Now().Before(p.opened) {
+		s.Done(tag, m.Answer(message.Unavailable, "the node is checking its files"), nil)
+		return 0
+	}
 	if m.Op == message.TEST {
 		if p.behavior[to] == "" {
 			s.Done(tag, m.Answer(message.Done, ""), nil)
@@ -129,6 +134,20 @@ func TestLauncherRefusalIsFinal(t *testing.T) {
 		nodes, err := control.States(withTimeout(t, 10*time.Second))
 		if err != nil || len(nodes) != 1 || nodes[0].State != "paused" {
 			t.Errorf("%v, %v", nodes, err)
+		}
+	})
+}
+
+func TestPowerFailureWaitsForOpeningNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		control, p := newRelayed(t, nil)
+		p.opened = time.Now().Add(3 * time.Minute)
+		if err := control.FailPowerAll(t.Context(), 0); err != nil || time.Now().Before(p.opened) {
+			t.Errorf("%v before the nodes have opened their files: %v", time.Until(p.opened), err)
+		}
+		control, _ = newRelayed(t, map[message.NodeID]string{0: "gone", 1: "gone", 2: "gone", 3: "gone"})
+		if err := control.FailPowerAll(withTimeout(t, 2*time.Minute), 0); message.CodeOf(err) != message.Unavailable || time.Since(p.opened) > 90*time.Second {
+			t.Errorf("without any node, after %v: %v", time.Since(p.opened), err)
 		}
 	})
 }
