@@ -1,11 +1,8 @@
 package transfer
 
 import (
-	"encoding/json"
-
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/relocate"
-	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/balance"
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/sys/wait"
@@ -22,7 +19,7 @@ func (im *importer) outgrows() bool {
 // work: if it fails, for example because the client lacks the admin role, the nodes spread the table as it grows.
 func (im *importer) spread() {
 	shares, companies := im.schema.Placement().Companies, len(im.store.Directory().Companies)-1
-	if len(shares) > 1 || companies == 1 || im.servesOldClient() {
+	if len(shares) > 1 || companies == 1 || im.store.ServesOldClient(im.ctx) {
 		return
 	}
 	im.options.Progress("spreading the table over all companies")
@@ -44,13 +41,4 @@ func withCurrentSlots(st *kv.Store, s *kv.Schema) *kv.Schema {
 	next := *s
 	next.Span, next.Slots, next.Move, next.Moves = now.Span, now.Slots, now.Move, now.Moves
 	return &next
-}
-
-// servesOldClient reports whether some node has a client that could not follow a move.
-func (im *importer) servesOldClient() (old bool) {
-	rpc.Broadcast(im.ctx, im.store, message.STATUS, func(_ message.NodeID, a *message.Message) {
-		var s message.NodeStatus
-		old = old || json.Unmarshal(a.Data, &s) != nil || s.OldClient
-	})
-	return old
 }

@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/table"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -36,7 +37,7 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 	}
 	t.ID = hex.EncodeToString(id[:])
 	req := t
-	if req.Companies = 0; pack {
+	if req.Companies = 0; pack && directory.CanPack(st.Directory()) && !st.ServesOldClient(ctx) { // a table that cannot move would be limited to one company
 		req.Companies = message.PackTable
 	}
 	if err := rpc.Change(ctx, st, message.TABLEADD, req); err != nil {
@@ -51,6 +52,15 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 		return t, err
 	}
 	return s.Table, nil
+}
+
+// ServesOldClient reports whether some node has a client that could not follow a move, which pauses the automatic moves.
+func (st *Store) ServesOldClient(ctx context.Context) (old bool) {
+	rpc.Broadcast(ctx, st, message.STATUS, func(_ message.NodeID, a *message.Message) {
+		var s message.NodeStatus
+		old = old || json.Unmarshal(a.Data, &s) != nil || s.OldClient
+	})
+	return old
 }
 
 // Drop deletes the keys of a table in all companies, and then its definition. find is FindTable or FindNamespace. After a failure

@@ -33,6 +33,7 @@ var (
 // review continues the unfinished moves out of a company, or else plans and runs one. again means that it must be repeated even
 // if nothing changes. blocked is nil unless changes wait for space.
 func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (again bool, err error) {
+	defer func() { s.queues[r.ID].paused.Store(errors.Is(err, errPaused)) }()
 	d := s.host.Directory()
 	if blocked != nil { // a stale directory must not cause a refusal
 		ctx, cancel := context.WithTimeout(s.host.Context(), planTimeout)

@@ -40,6 +40,7 @@ type waiter struct {
 // queue holds the waiters of one company.
 type queue struct {
 	moving atomic.Bool // this node is moving slots out of the company
+	paused atomic.Bool // the last review found a move, but an old client prevented it
 	expire func()      // releases the waiters that have expired
 
 	mu      sync.Mutex // guards what follows
@@ -105,9 +106,16 @@ func (s *Service) propose(w *waiter) {
 }
 
 // decide proposes a change for the last time. If it does not fit, the company refuses it and remembers that.
-func (w *waiter) decide() {
+func (s *Service) decide(w *waiter) {
 	w.m.Flags &^= message.Deferrable
-	w.next(w.m, w.reply)
+	paused := w.deferred && s.queues[w.m.Company].paused.Load()
+	w.next(w.m, func(a *message.Message) {
+		if paused && a.Status == message.OutOfMemory && a.Final == message.NoNode { // with Final, clients show the text as it is
+			a.Final, a.Text = s.host.ID(), fmt.Sprintf("company %s is full, and keys cannot move to other companies while a program with an old dmalloc client is connected; "+
+				"nothing was changed; rebuild or stop that program (`status` names its node); moves resume 10 minutes after it disconnects", w.m.Company)
+		}
+		w.reply(a)
+	})
 }
 
 func (w *waiter) busy() {
@@ -118,7 +126,7 @@ func (w *waiter) busy() {
 func (s *Service) enqueue(w *waiter) {
 	q, now := &s.queues[w.m.Company], time.Now()
 	if !w.deferred && isMoveStep(w.m) {
-		w.decide()
+		s.decide(w)
 		return
 	}
 	q.mu.Lock()
@@ -130,7 +138,7 @@ func (s *Service) enqueue(w *waiter) {
 	q.mu.Unlock()
 	switch {
 	case exhausted:
-		w.decide()
+		s.decide(w)
 	case added:
 		wait.Signal(s.wake)
 	default:
@@ -264,5 +272,5 @@ func (s *Service) giveUp(q *queue, waiters waiterSet, began time.Time) {
 	q.mu.Lock()
 	q.exhausted = time.Now().Add(time.Since(began))
 	q.mu.Unlock()
-	s.release(q, func(w *waiter) bool { return waiters[w] }, (*waiter).decide)
+	s.release(q, func(w *waiter) bool { return waiters[w] }, s.decide)
 }
