@@ -81,6 +81,7 @@ type Applied struct {
 	Index    uint64            // the entry's index
 	NoWaiter bool              // set by the caller: no client waits here, so results may omit what only a reply needs
 	Keys     []KeyChange       // in order of occurrence
+	MoreKeys bool              // Keys is incomplete, because the entry changed more keys than a feed can hold
 }
 
 // entry is the Raft entry that is being applied.

@@ -124,24 +124,28 @@ func (c *Company) writeBack(e *entry, m *message.Message, r *message.FeedRow) by
 	return PagedOut
 }
 
+// maxRenewalChanges is about the number of changes that fill a feed. Listing more would only block the company.
+const maxRenewalChanges = 1 << 16
+
 // renewTable gives all keys of a table new versions. It appends a row for each to rows, up to half the size of a message.
 func (c *Company) renewTable(e *entry, id string, rows []byte) []byte {
-	var all []keyEntry
-	end := id + strings.Repeat("\xff", message.MaxKey)
-	c.tables.keys.Range([]byte(id), []byte(end), func(key []byte, k keytree.Entry) bool {
-		all = append(all, keyEntry{string(key), k})
-		return true
-	})
-	for _, k := range all {
-		next := k.Entry
-		c.tables.newest = max(c.tables.newest+1, e.index)
-		next.Version = c.tables.newest
-		c.tables.keys.Put([]byte(k.key), next)
-		e.Keys = append(e.Keys, KeyChange{Key: k.key, Version: next.Version, Before: k.Version})
-		if len(rows) < message.MaxData/2 {
-			rows = message.AppendFeedRow(rows, &message.FeedRow{Key: []byte(k.key), Index: next.Version, Version: next.Version, Before: k.Version})
-		}
+	from, before := []byte(id), []byte(id+strings.Repeat("\xff", message.MaxKey))
+	count, last := c.tables.keys.Count(from, before), max(c.tables.newest, e.index-1)
+	if count == 0 {
+		return rows
 	}
+	e.MoreKeys = e.MoreKeys || uint64(len(e.Keys))+count > maxRenewalChanges
+	version := last
+	c.tables.keys.Range(from, before, func(key []byte, k keytree.Entry) bool {
+		if version++; !e.MoreKeys {
+			e.Keys = append(e.Keys, KeyChange{Key: string(key), Version: version, Before: k.Version})
+		}
+		if len(rows) < message.MaxData/2 {
+			rows = message.AppendFeedRow(rows, &message.FeedRow{Key: key, Index: version, Version: version, Before: k.Version})
+		}
+		return !e.MoreKeys || len(rows) < message.MaxData/2
+	})
+	c.tables.newest = c.tables.keys.Renumber(from, before, last)
 	return rows
 }
 

@@ -22,12 +22,6 @@ import (
 
 const arenaSize = 64 << 10
 
-// keyEntry is a key that has been copied out of the index, with its entry.
-type keyEntry struct {
-	key string
-	keytree.Entry
-}
-
 // keyLock is a prepared transaction's lock on one key, or on the range [from, before).
 type keyLock struct {
 	from, before string // before is empty for a single key
@@ -399,7 +393,7 @@ func keyConflict(p *preparedTxn) *Result {
 func (c *Company) Renew(after uint64) {
 	c.orphanMaps(after)
 	if c.tables.newest != 0 { // otherwise no key was ever set, and the snapshot keeps the format without tables
-		c.tables.newest = c.tables.keys.Renumber(max(c.tables.newest, after))
+		c.tables.newest = c.tables.keys.Renumber(nil, nil, max(c.tables.newest, after))
 	}
 }
 

@@ -358,16 +358,21 @@ func (n *node) unchanged(since uint64, from, before []byte) bool {
 	return true
 }
 
-// Renumber gives the keys consecutive versions in their order, starting after last. It returns the last one.
-func (t *Tree) Renumber(last uint64) uint64 { return t.renumber(t.own(&t.root), last) }
+// Renumber gives the keys in [from, before) consecutive versions in their order, starting after last. It returns the last one. A
+// nil bound is no bound.
+func (t *Tree) Renumber(from, before []byte, last uint64) uint64 {
+	return t.renumber(t.own(&t.root), from, before, last)
+}
 
-func (t *Tree) renumber(n *node, last uint64) uint64 {
-	for i := range n.entries {
-		last++
-		n.entries[i].Version = last
-	}
-	for i := range n.children {
-		last = t.renumber(t.own(&n.children[i]), last)
+func (t *Tree) renumber(n *node, from, before []byte, last uint64) uint64 {
+	first, end := n.span(from, before)
+	for i := first; i < end; i++ {
+		if n.isLeaf() {
+			last++
+			n.entries[i].Version = last
+		} else {
+			last = t.renumber(t.own(&n.children[i]), only(i == first, from), only(i == end-1, before), last)
+		}
 	}
 	return last
 }

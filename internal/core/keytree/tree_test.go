@@ -216,12 +216,25 @@ func TestRenumber(t *testing.T) {
 		m.Put(userKey(i), Entry{Version: 7})
 	}
 	frozen := m.Snapshot()
-	if last := m.Renumber(1000); last != 1300 {
+	if last := m.Renumber(nil, nil, 1000); last != 1300 {
 		t.Errorf("the last version is %d", last)
 	}
 	for i, r := range rowsOf(m.Tree) {
 		if old, _ := frozen.Find(userKey(i)); r.Version != uint64(1001+i) || old.Version != 7 {
 			t.Fatalf("key %d has version %d, and %d in the snapshot", i, r.Version, old.Version)
+		}
+	}
+}
+
+func TestRenumberRange(t *testing.T) {
+	m := newModel(1)
+	for i := range 5000 {
+		m.Put(userKey(i), Entry{Version: 7})
+	}
+	last := m.Renumber(userKey(1234), userKey(4321), 10_000)
+	for i, r := range rowsOf(m.Tree) {
+		if inside := 1234 <= i && i < 4321; inside && r.Version != uint64(10_001+i-1234) || !inside && r.Version != 7 || last != 10_000+4321-1234 {
+			t.Fatalf("key %d has version %d, and the last is %d", i, r.Version, last)
 		}
 	}
 }

@@ -158,7 +158,11 @@ func (f *feed) recordEntry(a *company.Applied) {
 	if a.Index <= f.last {
 		return // applied before the feed started
 	}
-	f.last = a.Index
+	if f.last = a.Index; a.MoreKeys { // like an entry that evicts everything, including its own changes
+		f.begin, f.rows, f.bytes = a.Index, nil, 0
+		f.notify()
+		return
+	}
 	for _, k := range a.Keys {
 		r := message.FeedRow{Key: []byte(k.Key), Index: a.Index, Version: k.Version, Before: k.Before, Cause: k.Cause}
 		if len(k.Edit) <= maxFeedEdit {

@@ -38,6 +38,13 @@ func TestFeedFull(t *testing.T) {
 	}
 	f.recordEntry(&company.Applied{Index: 501, Keys: []company.KeyChange{{Key: "12345678a"}}})
 	<-more
+
+	_, _, _, more = f.since(f.last, nil)
+	f.recordEntry(&company.Applied{Index: 502, MoreKeys: true})
+	<-more
+	if _, next, lost, _ := f.since(501, nil); !lost || next != 502 {
+		t.Errorf("after an entry with unlisted changes: next %d, lost %v", next, lost)
+	}
 }
 
 // countFeed counts the changes that a watcher receives by polling until it has caught up.
