@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// A table's keys are spread over the companies, and each company answers at another time. To list a page as of one instant, a
+// A table's keys may be in several companies, and each company answers at another time. To list a page as of one instant, a
 // client first scans without locks and validates the result like a read-only transaction. If writers changed the page
 // meanwhile, it locks the range in every company and scans again. So a listing writes nothing while the page is quiet, and
 // finishes however busy the page is. docs/design/transactions.md has the argument.
