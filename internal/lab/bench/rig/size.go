@@ -21,6 +21,7 @@ import (
 const (
 	quietCPU       = 30               // percent of a core, below which the nodes do little but serve the steady writer
 	minQuietLimit  = 10 * time.Second // see settle
+	snapshotDelay  = 21               // times Quiet; nodes take a Raft snapshot within 20 s of a bulk load
 	settleInterval = 200 * time.Millisecond
 )
 
@@ -97,10 +98,16 @@ func (r *sizeRun) measure(ctx context.Context, step scale.Step) scale.Cost {
 	begin := time.Now()
 	_, err := r.process(ctx, r.dir, nil, "shell", "--connect", r.entry, "--stop-on-error", "-c", step.Commands)
 	end := time.Now()
+	limit := max(minQuietLimit, 3*end.Sub(begin))
 	if err == nil {
-		end, err = r.settle(ctx, max(minQuietLimit, 3*end.Sub(begin)))
+		end, err = r.settle(ctx, limit)
 	}
 	stopWriter()
+	if err == nil && step.Loads { // otherwise the snapshots would count toward different steps at different sizes
+		if err = pause(ctx, snapshotDelay*r.Quiet); err == nil {
+			_, err = r.settle(ctx, limit)
+		}
+	}
 	stopMeter()
 	if err == nil && step.Exports {
 		err = compareFiles(filepath.Join(r.dir, scale.InputFile), filepath.Join(r.dir, scale.ExportFile))

@@ -46,6 +46,8 @@ type Step struct {
 	Commands string // for the shell
 	// Blocks is set if the step blocks writes by design, so that the writer's requests may fail.
 	Blocks bool
+	// Loads is set if the step is a bulk load, after which the nodes take Raft snapshots with a delay.
+	Loads bool
 	// Exports is set if the step writes ExportFile, which must equal InputFile.
 	Exports bool
 }
@@ -58,7 +60,7 @@ func (d Dataset) Steps(victim message.NodeID) []Step {
 		load, change, export, drop = "kv table big text text; kv import big "+InputFile, `kv put big extra "changed"`, "kv export big "+ExportFile, "kv drop big --yes"
 		count = []Step{{Name: "count", Commands: "kv count big"}}
 	}
-	all := append([]Step{{Name: "load", Commands: load}}, count...)
+	all := append([]Step{{Name: "load", Commands: load, Loads: true}}, count...)
 	return append(all, []Step{
 		{Name: "restart", Commands: fmt.Sprintf("kill %[1]s --yes; revive %[1]s", victim)},
 		{Name: "wiped node", Commands: fmt.Sprintf("kill %[1]s --yes; revive %[1]s --wipe --yes", victim)},
