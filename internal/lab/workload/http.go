@@ -41,6 +41,7 @@ type response struct {
 	Entries []entry
 	Keys    []client.TableRow
 	Count   number
+	Removed number
 	Results []struct {
 		Error *wireError
 		Value number

@@ -20,6 +20,11 @@ func (r *run) record(q *request, op history.Op, a reply, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i, c := range q.cells {
+		extra := op
+		extra.Unknown, extra.Optional = true, err == nil
+		for range q.extraEffects {
+			c.ops = append(c.ops, extra)
+		}
 		switch n, covered := r.overlaps(c, op); {
 		case covered && err == nil: // whatever it did or saw may be lost
 		case n > 0 && q.changes(): // its outcome may have been lost each time, and a retry executed as a new request

@@ -34,6 +34,8 @@ type request struct {
 	chosen bool   // the cluster chooses the value that it writes, and the reply has it
 	noCell bool   // it neither reads nor changes its cell. It is sent once, and may fail
 	exempt bool   // from maxOpen, because it uses too many cells to find room in all
+
+	extraEffects int // how many more times it may take effect before it ends, because it is not atomic
 }
 
 // meaning is what a refusal says about the cells of a request.
@@ -158,7 +160,7 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (a reply, answered bo
 		}
 	case code == message.OutOfMemory && !r.cfg.Fills:
 		r.find(history.Defect, "%s of %s (%s) was refused although the heap has free space: %v", q.name, q.cells[0].name, by, err)
-	case code == message.OutOfMemory && len(q.cells) == 1 && attempts == 1,
+	case code == message.OutOfMemory && len(q.cells) == 1 && attempts == 1 && q.extraEffects == 0,
 		code == message.Conflict && !retry && !time.Now().Before(deadline): // locked until its deadline
 		return a, false // it had no effect
 	case code == message.OutOfMemory, code == message.TooOld && (r.forgotten(q, op.Call) || r.justRecovered(op.Call)):

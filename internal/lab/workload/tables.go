@@ -148,6 +148,17 @@ func removeKey(r *run, c *cell, _ *rand.Rand) *request {
 		viaHTTP: to("DELETE /v1/tables/%s/%s", r.object, c.name)}
 }
 
+// removePrefix removes the keys that begin with a cell's name. That is not atomic: a value that is put during the request may be
+// removed too.
+func removePrefix(r *run, c *cell, _ *rand.Rand) *request {
+	return &request{name: "remove by prefix", cells: []*cell{c}, op: history.Op{Do: history.Write}, extraEffects: maxOpen - 1,
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			n, err := h.TableRemovePrefix(ctx, r.object, c.name)
+			return one(n), err
+		},
+		viaHTTP: to("POST /v1/tables/%s/remove", r.object).with(`{"prefix":%q}`, c.name).reading(func(x *response) reply { return one(uint64(x.Removed)) })}
+}
+
 // recreateTable drops the table and creates it again, so that other clients have an outdated schema in their caches.
 func recreateTable(r *run, _ *cell, _ *rand.Rand) *request {
 	if time.Since(r.recreated) < recreateEvery || r.clusterFormat.Load() < keyedFormat {
