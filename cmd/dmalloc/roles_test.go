@@ -105,7 +105,7 @@ func TestRolesOfCertificates(t *testing.T) {
 
 func TestRolesOfTokens(t *testing.T) {
 	t.Parallel()
-	nodes := startWithData(t, "-n", "3", "--token-file", writeTokens(t, t.TempDir(), "reader role:read-only\nwriter role:read-write\nboss\n"))
+	nodes := startWithData(t, "-n", "3", "--companies", "3", "--token-file", writeTokens(t, t.TempDir(), "reader role:read-only\nwriter role:read-write\nboss\n"))
 	checkRole(t, nodes[0], credential{role: message.ReadOnly, token: "reader"})
 	checkRole(t, nodes[1], credential{role: message.ReadWrite, token: "writer"})
 	if status, body, err := request(t, "PUT", "http://"+nodes[0].HTTP+"/v1/namespaces/far", `{"pager":"remote"}`, "writer", nil); status != 403 || !strings.Contains(body, "requires admin") {
