@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"sync"
 	"testing"
 	"time"
 
@@ -68,13 +69,19 @@ func TestListingsShareMeasurement(t *testing.T) {
 		ctx, heap := t.Context(), h.Heap()
 		x := ok(heap.Malloc(ctx, message.PageSize))(t)
 		ok(heap.WriteAt(ctx, bytes.Repeat([]byte{1}, message.PageSize), x.Address))(t)
+		measured := func() uintptr {
+			service := snapshotsOf(h.Nodes[0])
+			mu := (*sync.Mutex)(testcluster.FieldValue(service, "mu").Addr().UnsafePointer())
+			mu.Lock()
+			defer mu.Unlock()
+			return testcluster.FieldValue(service, "measured").Pointer()
+		}
 		check := func(when string, shared bool) {
 			time.Sleep(time.Second)
-			measured := testcluster.FieldValue(snapshotsOf(h.Nodes[0]), "measured")
-			before := measured.Pointer()
+			before := measured()
 			first := ok(heap.KeptSnapshots(ctx))(t)[0]
-			if first.Copies != 1 || first.AloneUnknown || shared != (first.Alone < message.PageSize) || measured.Pointer() != before {
-				t.Errorf("%s: %+v; the listing started a measurement: %v", when, first, measured.Pointer() != before)
+			if first.Copies != 1 || first.AloneUnknown || shared != (first.Alone < message.PageSize) || measured() != before {
+				t.Errorf("%s: %+v; the listing started a measurement: %v", when, first, measured() != before)
 			}
 		}
 		ok(heap.Snap(ctx, "first"))(t)
