@@ -187,7 +187,7 @@ func TestRunRestartsServersAfterAFailure(t *testing.T) {
 func TestRunBoundsRounds(t *testing.T) {
 	s := &script{give: map[string][]float64{peer.Heap: {1, 1, 1, 1, 1}, peer.Disk: {1, 1, 1, 1, 1}}}
 	got, err := Run(t.Context(), s, some(t, "file-write"), 5, func(*Outcome, int) {})
-	if err != nil || len(got[0].Us) != fewRounds || got[0].Verdict() != "met" {
+	if err != nil || len(got[0].Us) != fewRounds || got[0].Verdict() != "no aim" {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
