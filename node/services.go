@@ -34,7 +34,7 @@ func (n *Node) openServices() (err error) {
 
 	n.recorder = recorder.New(n.cfg.ID, n.identity.Boot > 1 || n.cfg.Join)
 	n.openLeasing()
-	moves := rebalance.New(host{n})
+	moves := rebalance.New(host{n}, n.stalls)
 	n.documents, n.snapshots = n.newDocuments(moves.AddTable), n.newSnapshots()
 	n.fence = fence.New(host{n}, n.freshDirectory)
 	n.names = naming.New(host{n}, n.freshDirectory)

@@ -11,6 +11,7 @@ import (
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/server/owner"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -33,6 +34,7 @@ const (
 // Service runs the moves out of the companies that this node leads.
 type Service struct {
 	host   service.Host
+	stalls *stall.Watch
 	wake   chan struct{}
 	led    schedules     // used only by run
 	paused atomic.Uint64 // moves that were not begun because of an old client
@@ -43,8 +45,8 @@ type Service struct {
 type schedules map[weak.Pointer[owner.Replica]]*schedule
 
 // New returns the rebalancing service of a node.
-func New(host service.Host) *Service {
-	s := &Service{host: host, wake: make(chan struct{}, 1)}
+func New(host service.Host, stalls *stall.Watch) *Service {
+	s := &Service{host: host, stalls: stalls, wake: make(chan struct{}, 1)}
 	for i := range s.queues {
 		q := &s.queues[i]
 		q.expire = func() { s.release(q, func(*waiter) bool { return false }, nil) }

@@ -12,6 +12,7 @@ import (
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/core/slots"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -33,6 +34,7 @@ type waiter struct {
 	m        *message.Message
 	reply    service.Reply
 	next     service.Handler
+	received stall.Moment
 	arrived  time.Time // when it began to wait
 	deferred bool      // the company lacked the space for it (REBALANCE6)
 }
@@ -62,7 +64,7 @@ func (s *Service) Change(next service.Handler) service.Handler {
 		}
 		switch q := &s.queues[m.Company]; {
 		case m.Op != message.COMMITPREPARED:
-			w, bulk := &waiter{m: m, reply: reply, next: next}, len(m.Data) >= bulkBytes
+			w, bulk := &waiter{m: m, reply: reply, next: next, received: s.stalls.Now()}, len(m.Data) >= bulkBytes
 			if bulk { // a bulk writer can add much before the next tick, and all of it would have to move
 				wait.Signal(s.wake)
 			}
@@ -89,14 +91,23 @@ func isMoveStep(m *message.Message) bool {
 	return slices.ContainsFunc(items, func(x message.Item) bool { return slots.IsRecord(x.Key) })
 }
 
+// submit passes a change on, unless this process has stalled since it came: its client may have sent a newer one by now.
+func (s *Service) submit(w *waiter, reply service.Reply) {
+	if late := s.host.RejectLate(w.m, w.received); late != nil {
+		w.reply(late)
+		return
+	}
+	w.next(w.m, reply)
+}
+
 // propose proposes a change so that the company defers it if it does not fit.
 func (s *Service) propose(w *waiter) {
 	if w.m.Op == message.BATCH { // its client sends the elements that do not fit as single changes
-		w.next(w.m, w.reply)
+		s.submit(w, w.reply)
 		return
 	}
 	w.m.Flags |= message.Deferrable
-	w.next(w.m, func(a *message.Message) {
+	s.submit(w, func(a *message.Message) {
 		if a.Status == message.Busy && a.Text == company.Deferred {
 			s.enqueue(w)
 		} else {
@@ -109,7 +120,7 @@ func (s *Service) propose(w *waiter) {
 func (s *Service) decide(w *waiter) {
 	w.m.Flags &^= message.Deferrable
 	paused := w.deferred && s.queues[w.m.Company].paused.Load()
-	w.next(w.m, func(a *message.Message) {
+	s.submit(w, func(a *message.Message) {
 		if paused && a.Status == message.OutOfMemory && a.Final == message.NoNode { // with Final, clients show the text as it is
 			a.Final, a.Text = s.host.ID(), fmt.Sprintf("company %s is full, and keys cannot move to other companies while a program with an old dmalloc client is connected; "+
 				"nothing was changed; rebuild or stop that program (`status` names its node); moves resume 10 minutes after it disconnects", w.m.Company)
@@ -202,7 +213,7 @@ func (s *Service) release(q *queue, pick func(*waiter) bool, f func(*waiter)) {
 	q.resetTimer()
 	q.mu.Unlock()
 	for _, w := range expired {
-		if w.deferred || time.Since(w.arrived) > 2*maxWait { // after a stall of this process, its client may have given up
+		if w.deferred {
 			w.busy()
 		} else { // a move that is stuck must not stop writes that fit
 			s.propose(w)

@@ -8,10 +8,21 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
 
-type packedHost struct{ service.Host }
+type packedHost struct {
+	service.Host
+	stalls *stall.Watch
+}
+
+func (h packedHost) RejectLate(m *message.Message, since stall.Moment) *message.Message {
+	if h.stalls.StalledSince(since) {
+		return m.Answer(message.Unavailable, "")
+	}
+	return nil
+}
 
 func (packedHost) Directory() *message.Directory {
 	return &message.Directory{Settings: message.Settings{Packed: true, Version: directory.Latest}}
@@ -19,7 +30,7 @@ func (packedHost) Directory() *message.Directory {
 
 func TestBulkWritesKeepPaceWithAMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, proposed := New(packedHost{}), make(chan struct{}, 16)
+		s, proposed := New(packedHost{}, nil), make(chan struct{}, 16)
 		handle := s.Change(func(m *message.Message, reply service.Reply) {
 			if m.Op != message.COMMITPREPARED {
 				proposed <- struct{}{}
@@ -53,7 +64,7 @@ func TestBulkWritesKeepPaceWithAMove(t *testing.T) {
 // REBALANCE6
 func TestDeferredChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, replies := New(packedHost{}), make(chan message.Code, 2)
+		s, replies := New(packedHost{}, nil), make(chan message.Code, 2)
 		handle := s.Change(func(m *message.Message, reply service.Reply) {
 			if m.Flags&message.Deferrable != 0 {
 				reply(m.Answer(message.Busy, company.Deferred))
@@ -89,5 +100,18 @@ func TestFailingReviewsEndTheWait(t *testing.T) {
 	}
 	if x.exhausted(now.Add(time.Hour), true, errIncomplete) || !x.exhausted(now.Add(time.Hour), true, errPaused) {
 		t.Error("an old failure counts, or changes wait while moves are paused")
+	}
+}
+
+func TestChangeThatWaitedThroughAStallIsRefused(t *testing.T) {
+	var now time.Duration
+	stalls := stall.New(func() time.Duration { return now })
+	s, status := New(packedHost{stalls: stalls}, stalls), message.Done
+	s.queues[1].moving.Store(true)
+	handle := s.Change(func(*message.Message, service.Reply) { t.Error("the change was proposed") })
+	handle(&message.Message{Op: message.CHANGE, Company: 1, Data: make([]byte, bulkBytes)}, func(a *message.Message) { status = a.Status })
+	now += maxWait / 2
+	if s.advance(&s.queues[1]); status != message.Unavailable {
+		t.Errorf("status %v, want unavailable", status)
 	}
 }
