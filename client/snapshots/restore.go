@@ -28,7 +28,7 @@ type RestoreResult struct {
 const (
 	maxRestoreAttempts = 16
 	maxRestoreBackoff  = 4 * time.Second
-	foundersTimeout    = 10 * time.Second // how long to wait for nodes that are still fetching the snapshot
+	foundersTimeout    = 10 * time.Second // how long to wait for owners that make no progress in fetching the snapshot
 	foundersPoll       = 200 * time.Millisecond
 	servingPoll        = 20 * time.Millisecond
 )
@@ -292,28 +292,35 @@ func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, 
 		}
 	}
 	wait.Report(ctx, "planning the restore")
-	for begin := time.Now(); ; wait.Sleep(ctx, foundersPoll) {
+	work := map[message.NodeID]uint64{}
+	for advanced := time.Now(); ; wait.Sleep(ctx, foundersPoll) {
 		inventory := sc.copiesOf(ctx, d, heap.ID.String())
 		if ctx.Err() != nil {
 			return r, ctx.Err()
 		}
-		var underReplicated bool
-		if r.Companies, underReplicated, err = chooseFounders(d, heap, inventory); err == nil && !underReplicated {
+		var awaited []message.NodeID
+		if r.Companies, awaited, err = chooseFounders(d, heap, inventory); err == nil && len(awaited) == 0 {
 			break
 		}
-		if time.Since(begin) >= foundersTimeout {
+		for _, n := range awaited {
+			if now := inventory[n].Work; now != nil && *now != work[n] {
+				work[n], advanced = *now, time.Now()
+				wait.Report(ctx, "waiting for node %s to fetch the snapshot", n)
+			}
+		}
+		if time.Since(advanced) >= foundersTimeout {
 			if err != nil {
 				return r, err
 			}
-			break // start with fewer founders; other replicas join later
+			break // start without these owners; they join later
 		}
 	}
 	return r, checkCapacity(d, heap, r.Companies)
 }
 
-// chooseFounders chooses the initial replicas of each company. underReplicated reports that a company has too few, and that
-// a reachable owner may still fetch its part.
-func chooseFounders(d *message.Directory, heap *past.Heap, inventory []*message.Copy) (all []message.Restored, underReplicated bool, err error) {
+// chooseFounders chooses the initial replicas of each company. awaited lists the reachable owners that are left out only because
+// they have yet to fetch their part. Another node in their place would have less memory for each of its companies.
+func chooseFounders(d *message.Directory, heap *past.Heap, inventory []*message.Copy) (all []message.Restored, awaited []message.NodeID, err error) {
 	images, last := map[message.CompanyID]image.Name{}, message.CompanyID(len(d.Companies)-1)
 	for id, name := range heap.Images() {
 		images[id], last = name, max(last, id)
@@ -333,25 +340,23 @@ func chooseFounders(d *message.Directory, heap *past.Heap, inventory []*message.
 				candidates = append(candidates, n.ID)
 			}
 		}
-		fetching := 0 // only owners fetch a missing part
 		for _, n := range candidates {
 			switch {
-			case inventory[n] == nil || d.Node(n).Leaving:
+			case inventory[n] == nil || d.Node(n).Leaving || len(x.Founders) == ring.Wanted(d, id):
 			case inSnapshot && !slices.Contains(inventory[n].Companies, id):
 				if c := d.Company(id); c != nil && slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == n && !o.Joining }) {
-					fetching++
+					awaited = append(awaited, n) // only owners fetch a missing part
 				}
-			case len(x.Founders) < ring.Wanted(d, id) && !slices.Contains(x.Founders, n):
+			case !slices.Contains(x.Founders, n):
 				x.Founders = append(x.Founders, n)
 			}
 		}
 		if len(x.Founders) == 0 {
-			return nil, true, message.Errorf(message.Missing, "no reachable node stores the snapshot of company %s; revive a node that does", id)
+			return nil, awaited, message.Errorf(message.Missing, "no reachable node stores the snapshot of company %s; revive a node that does", id)
 		}
-		underReplicated = underReplicated || len(x.Founders) < ring.Wanted(d, id) && fetching > 0
 		all = append(all, x)
 	}
-	return all, underReplicated, nil
+	return all, awaited, nil
 }
 
 // checkCapacity refuses a plan whose founders have too little memory.

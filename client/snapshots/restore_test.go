@@ -34,14 +34,15 @@ func TestChooseFounders(t *testing.T) {
 	}
 	has := &message.Copy{ID: heap.ID.String(), Companies: []message.CompanyID{1}}
 	for _, c := range []struct {
-		name            string
-		alive, having   []message.NodeID
-		founders        int
-		underReplicated bool
+		name          string
+		alive, having []message.NodeID
+		founders      int
+		waits         bool
 	}{
 		{"all is well", all, owners, 3, false},
 		{"an owner is dead", slices.DeleteFunc(slices.Clone(all), func(n message.NodeID) bool { return n == owners[0] }), owners[1:], 2, false},
 		{"an owner is back and has not fetched it", all, owners[1:], 2, true},
+		{"another node could take its place", all, slices.DeleteFunc(slices.Clone(all), func(n message.NodeID) bool { return n == owners[0] }), 3, true},
 		{"nobody has it yet", all, nil, 0, true},
 	} {
 		inventory := make([]*message.Copy, len(d.Nodes))
@@ -51,9 +52,9 @@ func TestChooseFounders(t *testing.T) {
 				inventory[n] = has
 			}
 		}
-		got, underReplicated, err := chooseFounders(d, heap, inventory)
-		if (err != nil) != (c.founders == 0) || underReplicated != c.underReplicated || err == nil && len(got[0].Founders) != c.founders {
-			t.Errorf("%s: %+v, thin %v, %v", c.name, got, underReplicated, err)
+		got, awaited, err := chooseFounders(d, heap, inventory)
+		if (err != nil) != (c.founders == 0) || (len(awaited) > 0) != c.waits || err == nil && len(got[0].Founders) != c.founders {
+			t.Errorf("%s: %+v, waits for %v, %v", c.name, got, awaited, err)
 		}
 	}
 }
