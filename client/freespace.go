@@ -18,6 +18,13 @@ func (h *Heap) chooseCompany(size uint64, except map[message.CompanyID]bool) (me
 	return h.freeSpace.Choose(size, except, time.Now())
 }
 
+// emptiestCompany is chooseCompany without packing.
+func (h *Heap) emptiestCompany(size uint64, except map[message.CompanyID]bool) (message.CompanyID, bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.freeSpace.Emptiest(size, except, time.Now())
+}
+
 // spaces returns the estimated free space of every company, largest first.
 func (h *Heap) spaces() []packing.Space {
 	h.mu.Lock()

@@ -159,3 +159,15 @@ func TestLoadWidensAPackedHeap(t *testing.T) {
 		}
 	})
 }
+
+// Each company has a limit on shared memory regions, so packing them would lower the cluster's.
+func TestSharedMemoryIsNotPacked(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		h := testcluster.New(t, 3, testcluster.Packed).Dial(0)
+		for want := 1; want <= 3; want++ {
+			if m := ok(h.Map(t.Context(), fmt.Sprint("region", want), message.PageSize))(t); companyNumber(m.Address) != want {
+				t.Errorf("region %d is at %s", want, m.Address)
+			}
+		}
+	})
+}

@@ -70,7 +70,12 @@ func (e *Estimates) Choose(size uint64, except map[message.CompanyID]bool, now t
 			return id, true
 		}
 	}
-	return e.emptiest(size, except, now, func(message.CompanyID, estimate) bool { return true }) // PACKING2
+	return e.Emptiest(size, except, now) // PACKING2
+}
+
+// Emptiest is Choose without packing.
+func (e *Estimates) Emptiest(size uint64, except map[message.CompanyID]bool, now time.Time) (message.CompanyID, bool) {
+	return e.emptiest(size, except, now, func(message.CompanyID, estimate) bool { return true })
 }
 
 // emptiest offers the companies that have size bytes to accept, in ID order, and returns the accepted one with the most free space.
