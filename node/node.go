@@ -198,7 +198,7 @@ type Node struct {
 	tasks   sync.WaitGroup
 }
 
-const maxQueries = 8 // concurrent slow requests, such as SQL and LOG; further ones get Busy
+const maxQueries = 8 + tasks.MaxRunning // concurrent slow requests, such as SQL and LOG; further ones get Busy
 
 // Start opens the node's files and begins to serve. It returns before the node has caught up: see Ready.
 func Start(cfg Config) (_ *Node, err error) {

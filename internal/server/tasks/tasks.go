@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dmalloc/internal/server/service"
@@ -14,6 +15,8 @@ const (
 	pollWait     = 250 * time.Millisecond
 	abandonAfter = 10 * time.Second
 	maxTasks     = 32 // running, or finished and not yet polled; further ones get Busy
+	// MaxRunning is the number of query slots that tasks may hold. They have no time limit, so the node needs others for the rest.
+	MaxRunning = 8
 )
 
 // Progress is the state of unfinished work.
@@ -32,8 +35,9 @@ type Work struct {
 
 // Set holds the tasks of one node. Its zero value is empty, and it is safe for concurrent use.
 type Set struct {
-	mu    sync.Mutex
-	tasks map[taskID]*task
+	mu      sync.Mutex
+	tasks   map[taskID]*task
+	running atomic.Int32
 }
 
 type taskID struct {
@@ -106,7 +110,7 @@ func (s *Set) findOrStart(h service.Host, id taskID, w Work) *task {
 		t.abandoned.Reset(abandonAfter)
 		return t
 	}
-	if len(s.tasks) >= maxTasks {
+	if len(s.tasks) >= maxTasks || s.running.Load() >= MaxRunning {
 		return nil
 	}
 	ctx, cancel := context.WithCancel(h.Context())
@@ -116,8 +120,13 @@ func (s *Set) findOrStart(h service.Host, id taskID, w Work) *task {
 		s.tasks = map[taskID]*task{}
 	}
 	s.tasks[id] = t
+	s.running.Add(1)
+	finish := func(a *message.Message) {
+		s.running.Add(-1)
+		t.result <- a
+	}
 	// The work runs under the task's context, so the slot's timeout does not apply.
-	service.Query(h, message.New(id.op), func(a *message.Message) { t.result <- a }, w.Timeout, func(context.Context) (any, error) {
+	service.Query(h, message.New(id.op), finish, w.Timeout, func(context.Context) (any, error) {
 		v, err := w.Run(ctx)
 		if err != nil && h.Context().Err() != nil {
 			err = message.Errorf(message.Unavailable, "the node is shutting down; nothing was changed")
