@@ -31,7 +31,7 @@ type backupDir struct {
 const (
 	backupTime = "20060102T150405.000Z" // in UTC, so that names sort by time
 
-	lockTimeout = time.Minute // for another node that writes to the same directory
+	lockTimeout = time.Minute // for another node that has stopped writing to the same directory
 	lockPoll    = 50 * time.Millisecond
 	abandonedAt = 24 * time.Hour // the age at which another node's temporary file is a leftover
 )
@@ -79,10 +79,14 @@ func (b backupDir) store(ctx context.Context, name string, write func(io.Writer)
 	// The lock only saves nodes that share the directory from all writing the same file. Its holder may be paused, and the
 	// file system may have no locks, so a node goes on without it.
 	lock := flock.New(b.path, flock.SetFlag(os.O_RDONLY))
-	waiting, cancel := context.WithTimeout(ctx, lockTimeout)
-	defer cancel()
-	_, _ = lock.TryLockContext(waiting, lockPoll)
 	defer lock.Close()
+	for size, before := b.tempBytes(), int64(-1); size != before; size, before = b.tempBytes(), size {
+		waiting, cancel := context.WithTimeout(ctx, lockTimeout)
+		_, err := lock.TryLockContext(waiting, lockPoll)
+		if cancel(); !errors.Is(err, context.DeadlineExceeded) {
+			break
+		}
+	}
 
 	final := filepath.Join(b.path, name)
 	if info, err := os.Lstat(final); err != nil || !info.Mode().IsRegular() {
@@ -91,6 +95,17 @@ func (b backupDir) store(ctx context.Context, name string, write func(io.Writer)
 		}
 	}
 	return syncDir(b.path)
+}
+
+// tempBytes returns the size of the files that this cluster's nodes are writing.
+func (b backupDir) tempBytes() (sum int64) {
+	entries, _ := os.ReadDir(b.path) // writing reports the error
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil && strings.HasPrefix(e.Name(), b.tempPrefix()) {
+			sum += info.Size()
+		}
+	}
+	return sum
 }
 
 func (b backupDir) writeAtomically(final string, write func(io.Writer) error) error {

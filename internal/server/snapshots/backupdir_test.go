@@ -9,8 +9,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dmalloc/message"
@@ -108,4 +111,29 @@ func TestBackupLeavesTheReserve(t *testing.T) {
 	if got := cause(fmt.Errorf("save: %w", err)); !errors.Is(got, reserveError(reserve)) || file.Len() < disk-reserve || file.Len() > disk-reserve+2*spaceCheckBytes {
 		t.Errorf("stopped after %d bytes: %v", file.Len(), got)
 	}
+}
+
+func TestBackupWaitsWhileAnotherNodeWrites(t *testing.T) {
+	path := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		var writers sync.WaitGroup
+		var written atomic.Int32
+		for node := range message.NodeID(2) {
+			dir := backupDir{path, "c1", node}
+			writers.Go(func() {
+				err := dir.store(t.Context(), dir.name(snapshotOfDay(9)), func(w io.Writer) (err error) {
+					for written.Add(1); err == nil && dir.tempBytes() < 8<<20; time.Sleep(lockTimeout / 2) {
+						_, err = w.Write(make([]byte, 1<<20))
+					}
+					return err
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		if writers.Wait(); written.Load() != 1 {
+			t.Errorf("%d nodes wrote the file", written.Load())
+		}
+	})
 }

@@ -86,12 +86,14 @@ func (s *Service) listCopies() (all []message.Copy, err error) {
 
 // copyOf returns what this node stores of one snapshot. Unlike listCopies, it reads only that snapshot's label.
 func (s *Service) copyOf(id string) (c message.Copy, err error) {
-	c = message.Copy{ID: id, Companies: []message.CompanyID{}}
+	c = message.Copy{ID: id, Companies: []message.CompanyID{}, Work: new(s.work.Load())}
+	if id == "-" { // a snapshot that has no ID yet
+		return c, nil
+	}
 	st, err := s.openStore()
 	if err != nil {
 		return c, err
 	}
-	c.Work = new(st.Work())
 	l, found, err := st.Label(snapshotPrefix + id)
 	if err != nil || !found {
 		return c, err

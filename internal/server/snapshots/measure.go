@@ -25,7 +25,7 @@ type measurement struct {
 	done    chan struct{}
 	bytes   map[string]uint64 // by label; incomplete until done
 	err     error
-	restEnd time.Time
+	restEnd time.Time // zero until done
 }
 
 // exclusiveBytes returns the space that removing a snapshot would free, by label. It omits the snapshots that have not been measured
@@ -53,8 +53,12 @@ func (s *Service) measureInAdvance(st *store.Store) time.Duration {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if m := s.measured; m != nil && m.version != st.Version() && time.Until(m.restEnd) > 0 {
-		return time.Until(m.restEnd) + reconcileDelay
+	if m := s.measured; m != nil && m.version != st.Version() {
+		if m.restEnd.IsZero() { // starting again at each change could measure all the time
+			return reconcileRetry
+		} else if rest := time.Until(m.restEnd); rest > 0 {
+			return rest + reconcileDelay
+		}
 	}
 	s.measure(st)
 	return 0

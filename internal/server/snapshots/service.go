@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dmalloc/internal/core/company"
@@ -28,6 +29,7 @@ type Service struct {
 
 	storeMu sync.Mutex // guards opened; not mu, because opening a store after a crash takes long
 	opened  *store.Store
+	work    atomic.Uint64 // of the store; read without storeMu, which is held while it opens
 
 	mu      sync.Mutex // guards what follows
 	results map[cutID]*cutResult
@@ -110,7 +112,7 @@ func (s *Service) openStore() (*store.Store, error) {
 		return s.opened, nil
 	}
 	st, err := store.Open(store.Config{Dir: filepath.Join(s.host.Dir(), storeDir), ReservedBytes: s.cfg.Reserve, Free: s.cfg.FreeSpace,
-		HeapBytes: s.cfg.HeapBytes})
+		HeapBytes: s.cfg.HeapBytes, Work: &s.work})
 	if err != nil {
 		return nil, fmt.Errorf("node %s: %w", s.host.ID(), err)
 	}

@@ -10,8 +10,10 @@ import (
 )
 
 const (
-	minReclaimBytes = 8 << 20   // compaction must be able to reclaim this much, and an eighth of the store
-	maxMovedBytes   = 256 << 20 // bytes rewritten before the old packs are deleted; they use the Raft log's reserve
+	minReclaimBytes = 8 << 20 // compaction must be able to reclaim this much, and an eighth of the store
+	// A round of compaction scans the whole index. It moves at least this much, or this fraction of the store, so that the cost stays
+	// linear. Larger rounds would need more memory.
+	roundBytes, roundDivisor = 256 << 20, 16
 )
 
 // liveChunk is a chunk that compaction has to move out of a pack.
@@ -36,22 +38,34 @@ func (s *Store) compact() error {
 		if err != nil {
 			return err
 		}
-		for some := range slices.Chunk(all, moveBatchSize) { // release s.mu in between, so that other writers can proceed
-			if err := s.moveChunks(some); err != nil {
-				return err
-			}
-		}
-		if some, err := s.deleteEmptyPacks(victims); err != nil || !some {
+		if deleted, err := s.emptyPacks(victims, all); err != nil || !deleted {
 			return err
 		}
 	}
+}
+
+// emptyPacks moves all live chunks out of some packs, and reports whether it could delete any. It deletes each as soon as it is
+// empty, because the copies use the Raft log's reserve.
+func (s *Store) emptyPacks(packs []uint64, all []liveChunk) (deleted bool, err error) {
+	for some := range slices.Chunk(all, moveBatchSize) { // release s.mu in between, so that other writers can proceed
+		if err := s.moveChunks(some); err != nil {
+			return deleted, err
+		}
+		done, _ := slices.BinarySearch(packs, some[len(some)-1].pack)
+		more, err := s.deleteEmptyPacks(packs[:done])
+		if deleted, packs = deleted || more, packs[done:]; err != nil {
+			return deleted, err
+		}
+	}
+	more, err := s.deleteEmptyPacks(packs)
+	return deleted || more, err
 }
 
 // pickPacks returns the packs to compact, or none if compaction is not worthwhile. They receive no more bodies afterward.
 func (s *Store) pickPacks() ([]uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all, reclaimable := s.packs.compactionCandidates()
+	all, reclaimable := s.packs.compactionCandidates(max(roundBytes, s.packs.bytes()/roundDivisor))
 	if reclaimable < max(s.cfg.minReclaim, s.packs.bytes()/8) {
 		return nil, nil
 	}

@@ -4,8 +4,8 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"io"
 	"runtime"
-	"slices"
 
 	"dmalloc/internal/core/image"
 	"dmalloc/message"
@@ -222,8 +222,13 @@ func (s *Store) ExclusiveBytes(ctx context.Context, name string) (uint64, error)
 
 // retainsAll reports whether no draft and no other label refers to any chunk. s.mu is held.
 func (s *Store) retainsAll(name string) bool {
-	labels, err := s.Labels()
-	return err == nil && len(s.tempRefs) == 0 && !slices.ContainsFunc(labels, func(l Label) bool { return l.Name != name && len(l.Roots) > 0 })
+	return len(s.tempRefs) == 0 && s.scan('l', func(k, v []byte) error {
+		l, err := decodeLabel(string(k), v)
+		if err == nil && l.Name != name && len(l.Roots) > 0 {
+			return io.EOF // any error ends the scan
+		}
+		return err
+	}) == nil
 }
 
 // totalBytes returns the uncompressed size of all chunks. Scanning the index is much faster than looking up each of them.

@@ -298,9 +298,9 @@ func decompress(b []byte, size uint64) (body []byte, ok bool) {
 }
 
 // compactionCandidates returns the packs to compact next, and the total garbage in all empty and sparse packs. If any packs have
-// no live chunks, it returns only those. Otherwise it returns the oldest sparse packs, with at most maxMovedBytes of live data in
+// no live chunks, it returns only those. Otherwise it returns the oldest sparse packs, with at most limit bytes of live data in
 // total, but at least one if there is any.
-func (p *packs) compactionCandidates() (all []uint64, reclaimable uint64) {
+func (p *packs) compactionCandidates(limit uint64) (all []uint64, reclaimable uint64) {
 	var partial []uint64
 	for number, x := range p.all {
 		dead := x.size - min(x.size, x.live)
@@ -316,7 +316,7 @@ func (p *packs) compactionCandidates() (all []uint64, reclaimable uint64) {
 	slices.Sort(partial)
 	moved := uint64(0)
 	for i, number := range partial {
-		if moved += p.all[number].live; i > 0 && moved > maxMovedBytes {
+		if moved += p.all[number].live; i > 0 && moved > limit {
 			return partial[:i], reclaimable
 		}
 	}

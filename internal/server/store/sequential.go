@@ -33,6 +33,7 @@ type sequentialReader struct {
 	packs        *packs
 	pack, offset uint64 // of the next header; pack 0 does not exist
 	ahead        []byte // the bytes at that position that have been read; returned chunks alias them
+	hits         int    // chunks found since the last seek; reading further ahead would waste much in an incremental snapshot
 	scratch      []byte // if set, it is reused for ahead, so a chunk is valid only until the next call
 }
 
@@ -42,7 +43,7 @@ var scratchPool = sync.Pool{New: func() any { return new(scratchBuffer) }}
 
 // seekPast positions the reader after a body.
 func (r *sequentialReader) seekPast(l location) {
-	r.pack, r.offset, r.ahead = l.pack, l.offset+l.length, nil
+	r.pack, r.offset, r.ahead, r.hits = l.pack, l.offset+l.length, nil, 0
 }
 
 // next returns the chunk at the reader's position if it is n. wanted is how many chunks the caller may ask for, including this one.
@@ -52,14 +53,14 @@ func (r *sequentialReader) next(n image.Name, wanted int) (p image.Piece, ok boo
 	}
 	kindAndSize, length := binary.BigEndian.Uint32(r.ahead[4:]), uint64(binary.BigEndian.Uint32(r.ahead[8:]))
 	end := headerBytes + length
-	if length > image.MaxBody || !r.fill(end, uint64(min(wanted, maxReadAhead)-1)*min(end, headerBytes+message.PageSize)) {
+	if length > image.MaxBody || !r.fill(end, uint64(min(wanted, 2*r.hits+2, maxReadAhead)-1)*min(end, headerBytes+message.PageSize)) {
 		return p, false
 	}
 	body, ok := decompress(r.ahead[headerBytes:end:end], uint64(kindAndSize&(1<<24-1)))
 	if p = (image.Piece{Kind: image.Kind(kindAndSize >> 24), Body: body}); !ok || p.Name() != n {
 		return p, false
 	}
-	r.offset, r.ahead = r.offset+end, r.ahead[end:]
+	r.offset, r.ahead, r.hits = r.offset+end, r.ahead[end:], r.hits+1
 	return p, true
 }
 

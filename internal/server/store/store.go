@@ -48,6 +48,9 @@ type Config struct {
 	// called. It takes no lock: see InUse.
 	ReadOnly bool
 
+	// Work, if not nil, is the counter behind [Store.Work]. It lets the caller follow Open, which may have much to delete.
+	Work *atomic.Uint64
+
 	packSize, minReclaim uint64 // override packBytes and minReclaimBytes in tests
 }
 
@@ -63,8 +66,8 @@ type Store struct {
 	background background
 	compactMu  sync.Mutex // held by compact and Clear
 
-	work    atomic.Uint64 // see Work
-	version atomic.Uint64 // see Version
+	work    *atomic.Uint64 // see Work
+	version atomic.Uint64  // see Version
 
 	mu             sync.Mutex // guards the fields below, and serializes writes to packs
 	batch          writeBatch
@@ -116,7 +119,7 @@ func Open(cfg Config) (*Store, error) {
 		cfg.Files = unlockedFS{cfg.Files}
 	}
 	cfg.packSize, cfg.minReclaim = cmp.Or(cfg.packSize, packBytes), cmp.Or(cfg.minReclaim, minReclaimBytes)
-	s := &Store{cfg: cfg, dirtyEntries: map[image.Name]entry{}, tempRefs: map[image.Name]uint64{}, dirtyTempRefs: map[image.Name]bool{}, storedTempRefs: map[image.Name]bool{}}
+	s := &Store{cfg: cfg, work: cmp.Or(cfg.Work, new(atomic.Uint64)), dirtyEntries: map[image.Name]entry{}, tempRefs: map[image.Name]uint64{}, dirtyTempRefs: map[image.Name]bool{}, storedTempRefs: map[image.Name]bool{}}
 	cacheBytes := int64(min(minCacheBytes+cfg.HeapBytes/cacheDivisor, maxCacheBytes))
 	o := &pebble.Options{FS: cfg.Files, DisableWAL: true, CacheSize: cacheBytes, MemTableSize: memTableBytes, Logger: silentLogger{}, FormatMajorVersion: pebble.FormatValueSeparation,
 		L0CompactionThreshold: l0CompactionThreshold, L0StopWritesThreshold: 4 * l0CompactionThreshold, ReadOnly: cfg.ReadOnly}
