@@ -22,7 +22,8 @@ const (
 	minSlackBytes  = 4 << 20 // the limit for their size, or an eighth of the state if that is more
 	slackDivisor   = 8
 
-	snapshotTimeout    = 10 * time.Minute // for saving one snapshot; those of other companies wait for it
+	snapshotTimeout    = 10 * time.Minute // for saving one snapshot, besides the time for its bytes; other companies wait for it
+	slowestSave        = 10 << 20         // bytes per second
 	joinSnapshotMaxAge = 30 * time.Second // after a snapshot, joins wait for no other for this long: writes may outpace snapshots
 )
 
@@ -128,10 +129,13 @@ func (h *Host) snapshotLoop() {
 }
 
 func (h *Host) snapshot(r *Replica) {
-	ctx, cancel := context.WithTimeout(h.ctx, snapshotTimeout)
+	c := r.machine
+	c.mu.RLock()
+	timeout := snapshotTimeout + time.Duration(c.state.Bytes()/slowestSave)*time.Second
+	c.mu.RUnlock()
+	ctx, cancel := context.WithTimeout(h.ctx, timeout)
 	defer cancel()
 	// It is harmless if Raft refuses the snapshot: the log is kept, and its growth triggers another request.
-	c := r.machine
 	kept := c.entriesToKeep()
 	c.lagging.sent.Store(false)
 	r.snapshot(ctx, kept)

@@ -1,6 +1,7 @@
 package owner
 
 import (
+	"errors"
 	"io"
 	"sync/atomic"
 
@@ -24,7 +25,8 @@ func (h *machineHandle) Update(entries []sm.Entry) ([]sm.Entry, error) {
 	return entries, nil
 }
 
-func (h *machineHandle) Lookup(query any) (any, error) { return h.open.Load().Lookup(query) } // it does not use the machine
+// Lookup is Dragonboat's read path, which is unused: reads go through Replica.Read.
+func (h *machineHandle) Lookup(any) (any, error) { return nil, errors.ErrUnsupported }
 
 func (h *machineHandle) PrepareSnapshot() (any, error) {
 	if c := h.open.Load(); c != nil {

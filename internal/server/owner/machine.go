@@ -138,8 +138,6 @@ type machine struct {
 	waiting map[uint64]chan []company.Result // by batch number
 }
 
-var _ sm.IConcurrentStateMachine = (*machine)(nil)
-
 // await returns a channel that receives the results of this process's batch with the given number.
 func (c *machine) await(number uint64) chan []company.Result {
 	ch := make(chan []company.Result, 1)
@@ -250,11 +248,6 @@ func (c *machine) tryRead(m *message.Message) *message.Message {
 	}
 	defer c.mu.RUnlock()
 	return c.state.Read(m)
-}
-
-// Lookup is Dragonboat's read path, which is unused: reads go through Replica.Read.
-func (c *machine) Lookup(any) (any, error) {
-	return nil, message.Errorf(message.Unsupported, "Lookup is not supported: reads go through the company's owner")
 }
 
 func (c *machine) PrepareSnapshot() (any, error) {
