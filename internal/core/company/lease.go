@@ -220,12 +220,6 @@ func (c *Company) leaseEnded(e *entry, m *message.Message, l lease.Lease) {
 	c.log(e, m, c.pageAddr(l.First), l.Pages*message.PageSize)
 }
 
-// Lease returns the lease with the given token, if it is active.
-func (c *Company) Lease(token uint64) (message.Lease, bool) {
-	l, ok := c.leases.Get(token)
-	return c.leaseMessage(l), ok
-}
-
 // Leases lists at most n leases by address and token, starting at (from, token). Only the leader knows their remaining time.
 func (c *Company) Leases(from message.Addr, token uint64, n int) (out []message.Lease) {
 	first := uint64(0)

@@ -146,16 +146,13 @@ func insert[T any](s []T, i int, v T) []T {
 	return s
 }
 
-// join concatenates two lists. The keys of a come before those of b.
+// join concatenates two lists. The keys of a come before those of b. The result may share their arrays.
 func join(a, b *packed) packed {
-	if a.len() == 0 {
-		a, b = b, a
-	}
 	switch {
 	case a.len() == 0:
-		return packed{}
+		return *b
 	case b.len() == 0:
-		return a.slice(0, a.len())
+		return *a
 	}
 	length := commonLength(a.prefix(), b.prefix())
 	p, q := a.repack(0, a.len(), length), b.repack(0, b.len(), length)
