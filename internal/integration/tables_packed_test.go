@@ -3,6 +3,7 @@ package integration_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -293,5 +294,39 @@ func TestPackedImport(t *testing.T) {
 	runPacked(t, "beside allocations", func(p packedCluster) {
 		p.allocate(1, packedCapacity*3/4)
 		p.importRows("t", rows*3/4)
+	})
+}
+
+// The table is in one company, where some transaction with another is always prepared. Each of them replaces a key.
+func TestPackedCountAmongTransactions(t *testing.T) {
+	runPacked(t, "count", func(p packedCluster) {
+		const writers = 64
+		p.create("t")
+		var all sync.WaitGroup
+		var stop atomic.Bool
+		defer all.Wait()
+		defer stop.Store(true)
+		for w := range writers {
+			key, at := func(i int) string { return fmt.Sprint(w, "-", i) }, p.allocate(2, 8)
+			check(p.t, p.put("t", key(0), 1))
+			all.Go(func() {
+				time.Sleep(time.Duration(w) * 37 * time.Microsecond)
+				for i := 0; !stop.Load(); i++ {
+					if err := p.conn.Atomically(p.ctx(), func(tx *client.Tx) error {
+						_, err := p.conn.TablePut(tx, "t", key(i+1), message.JSON(""), client.AnyVersion)
+						return errors.Join(err, p.conn.TableRemove(tx, "t", key(i), client.AnyVersion), tx.Add(at, 1))
+					}); err != nil {
+						p.t.Error(err)
+						return
+					}
+				}
+			})
+		}
+		for range 5 {
+			time.Sleep(5 * time.Millisecond)
+			if n, err := p.conn.TableCount(p.ctx(), "t", ""); err != nil || n != writers {
+				p.t.Errorf("counted %d keys, want %d: %v", n, writers, err)
+			}
+		}
 	})
 }

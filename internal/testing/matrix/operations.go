@@ -59,6 +59,7 @@ func Operations() []Operation {
 		{Name: "full packed heap", perform: fullHeap, fills: true, packed: true},
 		{Name: "widen a packed heap", perform: func(r *run) { widen(r); outage(kill)(r) }, packed: true},
 		{Name: "node add and remove in a packed heap", perform: addAndRemove, packed: true},
+		{Name: "sql", perform: queryPageTables},
 	}
 }
 
