@@ -130,11 +130,11 @@ func (r *sizeRun) pids() (all []int) {
 }
 
 // settle waits until the nodes have finished their background work, so that it counts toward the step that caused it. It returns
-// when a replica was last missing or moving. On a slow machine the writer alone may keep the nodes busy, so from then on it waits
-// at most for limit.
+// when a replica was last missing or moving. On a slow machine the writer alone may keep the nodes busy, so it waits at most for
+// limit after that, and after the last move of a table's slots.
 func (r *sizeRun) settle(ctx context.Context, limit time.Duration) (replicated time.Time, err error) {
 	replicated = time.Now()
-	for quiet := replicated; time.Since(quiet) < r.Quiet && time.Since(replicated) < limit; {
+	for quiet, moved := replicated, replicated; time.Since(quiet) < r.Quiet && min(time.Since(replicated), time.Since(moved)) < limit; {
 		pids := r.pids()
 		if len(pids) < len(r.cluster.Processes()) {
 			return replicated, errors.New("a node has exited")
@@ -144,6 +144,10 @@ func (r *sizeRun) settle(ctx context.Context, limit time.Duration) (replicated t
 			return replicated, err
 		}
 		all, err := r.cluster.Heap().Companies(ctx)
+		d, stale := r.cluster.Heap().Decided(ctx)
+		if err == nil && stale == nil && slices.ContainsFunc(d.Tables, func(t message.Table) bool { return t.Move != nil }) {
+			moved, quiet = time.Now(), time.Now()
+		}
 		if err != nil || slices.ContainsFunc(all, func(c client.Company) bool { return len(c.Moves) > 0 || c.Missing > 0 }) {
 			replicated, quiet = time.Now(), time.Now()
 		} else if busy >= quietCPU {
