@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"runtime/debug"
+	"slices"
 	"time"
 
 	"dmalloc/election"
@@ -105,6 +106,8 @@ func (n *Node) redirect(m *message.Message, reply func(*message.Message)) {
 	a := m.Answer(message.Stale, "")
 	if c == nil { // the sender may have a newer directory
 		a.Text = fmt.Sprintf("node %s knows only companies 0 to %d, not company %s; if a node has just been added, try again", n.cfg.ID, len(d.Companies)-1, m.Company)
+	} else if c.Generation > 0 && slices.ContainsFunc(c.Founders, func(f message.Founder) bool { return f.Node == n.cfg.ID && c.Owner(f.Replica) != nil }) {
+		a.Text = fmt.Sprintf("node %s is still loading the restored data of company %s", n.cfg.ID, m.Company)
 	} else {
 		a.Text = fmt.Sprintf("node %s is not an owner of company %s; its owners are nodes %v", n.cfg.ID, m.Company, c.OwnerNodes())
 	}

@@ -37,7 +37,7 @@ func (j *evaluator) capacities() {
 	if len(full) > 1 {
 		j.full, which = fmt.Sprintf("%d companies are nearly full", len(full)), fmt.Sprintf("company %s has ", fullest.Company)
 	}
-	j.warn("%s (%s%s left of %s), so writes to tables and documents may fail; run `companies` to see the usage, and `f` to free an allocation, or add nodes",
+	j.warn("%s (%s%s left of %s), so writes to tables and documents may fail; run `companies` to see the usage, then remove keys, free allocations with `f`, or add nodes",
 		j.full, which, message.RoughSize(fullest.Room), message.RoughSize(fullest.Capacity))
 }
 

@@ -26,6 +26,7 @@ type evaluator struct {
 	neighbors        [][]message.NodeID  // by node; computed on first use
 	relays           []bool              // by node
 	unnoticed        []message.CompanyID // their owners still follow a leader that is lost
+	loading          []message.CompanyID // unavailable only until their owners have loaded the data of a restore or a recovery
 	full             string              // which companies are nearly full, for the verdict
 	report           Report
 }
@@ -192,6 +193,7 @@ func (j *evaluator) verdict(needs []need) {
 	for _, c := range r.Companies {
 		r.State = worse(r.State, c.State)
 		switch {
+		case slices.Contains(j.loading, c.ID):
 		case c.State == Unavailable && 2*(len(c.Missing)+len(c.Broken)) >= len(c.Owners):
 			lost = append(lost, c.ID)
 		case c.State == Unavailable && len(c.CutOff) > 0 && len(c.CutOff)+len(c.Missing)+len(c.Broken) == len(c.Owners):
@@ -220,6 +222,9 @@ func (j *evaluator) verdict(needs []need) {
 	var parts []string
 	if len(lost) > 0 {
 		parts = append(parts, companies(lost)+" no majority")
+	}
+	if len(j.loading) > 0 {
+		parts = append(parts, companies(j.loading)+" yet to load the restored data")
 	}
 	if len(split) > 0 {
 		parts = append(parts, companies(split)+" no majority of owners that can reach each other")

@@ -354,3 +354,23 @@ func TestTolerance(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoredCompanyIsNotLostWhileItLoads(t *testing.T) {
+	v := healthyView(3)
+	c := v.Directory.Company(2)
+	c.Generation, c.Founders = 1, nil
+	for i := range c.Owners { // the nodes still run the replicas of the old generation
+		c.Owners[i].Replica += 3
+		c.Founders = append(c.Founders, message.Founder{Node: c.Owners[i].Node, Replica: c.Owners[i].Replica})
+	}
+	r := Evaluate(v)
+	if r.Verdict != "unavailable: company 2 has yet to load the restored data" || !strings.Contains(r.Companies[2].Why, "still loading on nodes") {
+		t.Errorf("%s: %s", r.Verdict, r.Companies[2].Why)
+	}
+	for n := range 2 { // a wiped node has nothing to load
+		change(v, n, func(s *message.NodeStatus) { s.Incarnation++ })
+	}
+	if r := Evaluate(v); !strings.Contains(r.Verdict, "no majority") {
+		t.Error(r.Verdict)
+	}
+}

@@ -16,7 +16,8 @@ func (j *evaluator) company(d *message.Company) (Company, []need) {
 	c := Company{ID: d.ID, State: Healthy, Owners: []message.NodeID{}, Missing: []message.NodeID{}, Broken: []message.NodeID{},
 		CatchingUp: []message.NodeID{}, CutOff: []message.NodeID{}, Revive: [][]message.NodeID{}}
 	var applied, term uint64
-	var absent []message.NodeID // new owners that do not answer; they have no vote yet, so they are not Missing
+	var absent []message.NodeID  // new owners that do not answer; they have no vote yet, so they are not Missing
+	var loading []message.NodeID // founders of a new generation that have not started their replicas
 	serving := map[message.NodeID]message.ReplicaStatus{}
 	for _, o := range d.Owners {
 		s, ok := j.answers(o.Node)
@@ -46,6 +47,9 @@ func (j *evaluator) company(d *message.Company) (Company, []need) {
 			c.Broken = append(c.Broken, o.Node)
 			if r.State != "" {
 				c.Why = fmt.Sprintf("the replica on node %s is not serving: %s", o.Node, r.State)
+			} else if d.Generation > 0 && slices.ContainsFunc(d.Founders, func(f message.Founder) bool { return f.Replica == o.Replica && f.Incarnation == s.Incarnation }) {
+				loading = append(loading, o.Node)
+				c.Why = "the restored data is still loading on " + nodes(loading)
 			}
 			continue
 		}
@@ -56,6 +60,10 @@ func (j *evaluator) company(d *message.Company) (Company, []need) {
 		if r, ok := serving[n]; ok && (lags(r, serving) || applied > r.Applied && !j.v.Statuses[n].CaughtUp) && !slices.Contains(c.CatchingUp, n) {
 			c.CatchingUp = append(c.CatchingUp, n)
 		}
+	}
+	if half := len(c.Owners) / 2; len(serving) <= half && len(serving)+len(loading) > half {
+		c.State, c.Leader, j.loading = Unavailable, nil, append(j.loading, c.ID)
+		return c, nil
 	}
 	j.cutOff(&c, serving)
 	return c, j.setState(&c, slices.Sorted(maps.Keys(serving)), absent)
