@@ -62,15 +62,14 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 			return a, err
 		}
 	}
-	choose := h.chooseCompany
-	if ctx.Value(unspreadKey{}) != nil { // the number of shared memory regions is limited in each company
-		choose = h.emptiestCompany
-	}
 	// Only a definite refusal moves the request to another company. One that may have been applied is retried in the same company.
 	for try := 0; ; try++ {
 		tried := map[message.CompanyID]bool{}
 		for {
-			c, ok := choose(size, tried)
+			c, ok := h.chooseCompany(size, tried)
+			if ctx.Value(unspreadKey{}) != nil { // the number of shared memory regions is limited in each company
+				c, ok = h.emptiestCompany(size, tried)
+			}
 			if !ok {
 				break
 			}

@@ -400,7 +400,7 @@ func (sc SnapshotClient) awaitReplication(ctx context.Context, file past.File, p
 		pending := ""
 		for _, c := range parts {
 			if all := ring.SnapshotNodes(d, c); 2*have[c] <= len(all) {
-				pending = fmt.Sprintf("%s is stored on %d of nodes %s", past.PartName(c), have[c], rpc.NodeList(all))
+				pending = fmt.Sprintf("copying %s to nodes %s, %d done", past.PartName(c), rpc.NodeList(all), have[c])
 				break
 			}
 		}

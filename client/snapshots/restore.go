@@ -3,6 +3,7 @@ package snapshots
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -145,7 +146,10 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, plan *messag
 	if err := sc.commitRestore(ctx, s, *plan); err != nil {
 		return r, err
 	}
-	if err = sc.awaitServing(ctx, s.dir); err != nil && plan.RegisterTS != 0 {
+	if err = sc.awaitServing(ctx, s.dir); err != nil && errors.Is(ctx.Err(), context.Canceled) {
+		err = message.Errorf(message.Canceled, "canceled the wait, but the heap has been rolled back (snapshot %.8s undoes that); run `status` to see when the nodes have loaded it", r.Undo.ID)
+	}
+	if err != nil && plan.RegisterTS != 0 {
 		err = fmt.Errorf("%w, then repeat the restore, because the registers have not been restored", err)
 	}
 	r.WaitedUS = time.Since(begin).Microseconds()

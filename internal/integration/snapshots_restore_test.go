@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -88,6 +89,24 @@ func TestSnapWithout(t *testing.T) {
 		}
 		if _, err := other.Restore(ctx, s.ID); err == nil || !strings.Contains(err.Error(), "left out") {
 			t.Errorf("restoring the file: %v", err)
+		}
+	})
+}
+
+func TestCanceledRestoreSaysThatItHappened(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		a := testcluster.NewAPI(t, 3)
+		a.Do(t, "POST /v1/snapshots {}")
+		h := a.Dial(0)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		r, err := h.Restore(wait.WithProgress(ctx, func(format string, _ ...any) {
+			if strings.HasPrefix(format, "loading") {
+				cancel()
+			}
+		}), ok(h.Decided(ctx))(t).Snapshots[0].ID)
+		if message.CodeOf(err) != message.Canceled || !strings.Contains(err.Error(), "has been rolled back (snapshot "+r.Undo.ID[:8]) {
+			t.Error(err)
 		}
 	})
 }

@@ -76,8 +76,8 @@ func (f prefixFixture) interruptedDrop() {
 	f.imported("big", 2500, strings.Repeat("k", 1000)) // more than one step in each company
 	dying, die := context.WithCancel(f.ctx)
 	defer die()
-	if err := f.api.Dial(0).DropTable(wait.WithProgress(dying, func(string, ...any) { die() }), "big"); err == nil {
-		f.Fatal("the interrupted drop has succeeded")
+	if err := f.api.Dial(0).DropTable(wait.WithProgress(dying, func(string, ...any) { die() }), "big"); err == nil || !strings.Contains(err.Error(), "repeat the request") {
+		f.Fatalf("the interrupted drop: %v", err)
 	}
 	if n, err := f.h.TableCount(f.ctx, "big", ""); err != nil || n == 0 || n == 5000 {
 		f.Errorf("%d keys are left, want some: %v", n, err)
