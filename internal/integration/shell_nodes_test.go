@@ -71,7 +71,8 @@ func TestShellShowsBothSidesOfAPartition(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		l := newShellLauncher(t, 5, testcluster.Companies(1))
 		for _, c := range [][2]string{
-			{"partition 0,1,2|3,4; sleep 20s; status", "node 3 alive reported as dead by nodes 0,1,2"},
+			// A failure detector reports as dead only a node that it has once seen alive.
+			{"sleep 5s; partition 0,1,2|3,4; sleep 20s; status", "node 3 alive reported as dead by nodes 0,1,2"},
 			{"status", "3 of 5 nodes and "},
 			{"nodes", "0 alive alive"},
 			{"companies", "nodes 0,1,2 and nodes 3,4 are partitioned from each other"},
