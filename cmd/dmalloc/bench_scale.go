@@ -56,9 +56,10 @@ A full run takes about ten minutes. Use --rows to select rows, and --most to ski
 
 With --keys or --heap, measure operations on much data instead. Three nodes load the data, and then go through a
 restart, a wiped node's catch-up, node add, verify, a snapshot, a backup and restore, an export and a drop, while a
-client writes steadily. The table shows each cost, and its growth from a tenth of the data. The command fails if a
-step fails, or if a request of the writer fails outside the restore. A heap needs about 6 times its size in memory
-and 16 times on disk, in $TMPDIR.`,
+client writes steadily. A run with a tenth of the data comes first, and the table shows each cost with its growth from
+that run. CPU time and bytes are totals for all nodes, and include the background work after the step. Memory is the
+peak of the largest node. The command fails if a step fails, or if a request of the writer fails outside the restore.
+A heap needs about 6 times its size in memory and 16 times on disk, in $TMPDIR.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/internal/lab/bench/compare"
+	"dmalloc/message"
 )
 
 // SizePageFile is the file name of the page that SizeReport writes.
@@ -100,7 +101,7 @@ shell and with default timeouts. Meanwhile a client writes 50 times a second, al
 | time | Until the commands have ended and every company is fully replicated. |
 | CPU, read, written | Totals for all nodes, including the background work after the step. Bytes count both files and sockets. |
 | memory | The peak resident size of the largest node. |
-| longest write, failed writes | What the steady writer saw. Each request has a timeout of 5 s. A restore blocks writes by design. |
+| longest write, failed writes | What the steady writer saw. Each request has a timeout of 5 s. A restore blocks requests by design. |
 
 In parentheses is the growth from a run with a tenth of the data, so a cost that is proportional to the data shows 10×. The
 restarted node is killed with SIGKILL while it leads the first company. The export must equal the loaded file.
@@ -114,7 +115,7 @@ func (r *SizeReport) Page(w io.Writer) error {
 		fmt.Fprintf(b, "\n**Warning:** %s.\n", busy)
 	}
 	for i := range r.Results {
-		fmt.Fprintf(b, "\n## With %s\n\n", r.Results[i].Dataset)
+		fmt.Fprintf(b, "\n## With %s\n\nEach node has %s of `--memory`.\n\n", r.Results[i].Dataset, message.RoughSize(r.Results[i].Dataset.Memory()))
 		markdown(b, r.Results[i].table())
 		for _, text := range r.Results[i].Failures() {
 			fmt.Fprintf(b, "\n**Failed:** %s\n", text)
