@@ -217,6 +217,7 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 		size := uint64(len(e.Cmd)) + entryOverhead
 		c.recent.add(size)
 		c.log.add(size, now)
+		c.log.observe(c.state.Bytes())
 		c.progress.add(index, now)
 		c.changes.Add(uint64(len(b.Messages)))
 		c.mu.Unlock()

@@ -26,6 +26,9 @@ type retention struct {
 	inPeriod uint64    // bytes applied in it
 	calm     bool      // the previous period added little to the log
 
+	peak   uint64    // the largest estimate since shrank
+	shrank time.Time // when the state had last lost more than minLog
+
 	previous  uint64 // bytes in the older log file that the last snapshot could not delete
 	estimated uint64 // the estimate when the last snapshot began
 	stored    uint64 // the size of the last complete snapshot
@@ -43,6 +46,13 @@ func (r *retention) add(size uint64, now time.Time) {
 	}
 	r.bytes, r.entries, r.applied, r.inPeriod = r.bytes+size, r.entries+1, now, r.inPeriod+size
 	r.calm = r.calm && r.inPeriod < r.bytes/calmShare
+}
+
+// observe records the size of the state after an entry.
+func (r *retention) observe(estimate uint64) {
+	if r.peak = max(r.peak, estimate); r.peak-estimate > minLog {
+		r.peak, r.shrank = estimate, r.applied
+	}
 }
 
 // size returns the expected size of a snapshot taken now.
@@ -70,9 +80,9 @@ func (r *retention) dueWhenIdle(estimate uint64) bool {
 }
 
 // due reports whether the last entry should cause a snapshot. A snapshot for growth waits for the end of the load, which it would
-// slow down.
+// slow down. One during a bulk deletion would save data that is about to go.
 func (r *retention) due(estimate uint64, gap time.Duration) bool {
-	return r.excessive(estimate) && (r.cost() > busyLog || r.applied.Sub(r.began) >= gap) || r.calm && r.grown(estimate)
+	return r.excessive(estimate) && (r.cost() > busyLog || min(r.applied.Sub(r.began), r.applied.Sub(r.shrank)) >= gap) || r.calm && r.grown(estimate)
 }
 
 // begin records the start of a snapshot.

@@ -388,3 +388,26 @@ func TestCrashAtEachStepOfARotation(t *testing.T) {
 		}
 	}
 }
+
+func TestSnapshotWaitsForTheEndOfABulkDeletion(t *testing.T) {
+	const step = 2 * minLog
+	var r retention
+	now, state := time.Unix(0, 0), uint64(100*step)
+	r.begin(state, now)
+	r.complete(state)
+	r.observe(state)
+	apply := func(after time.Duration) bool {
+		now = now.Add(after)
+		r.add(100, now)
+		r.observe(state)
+		return r.due(state, snapshotGap)
+	}
+	for state > 0 {
+		if state -= step; apply(time.Second) {
+			t.Fatalf("a snapshot of %d bytes that are being deleted", state)
+		}
+	}
+	if !apply(snapshotGap) {
+		t.Error("the old snapshot is kept after the deletion")
+	}
+}
