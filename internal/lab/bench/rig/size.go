@@ -103,7 +103,7 @@ func (r *sizeRun) measure(ctx context.Context, step scale.Step) scale.Cost {
 		end, err = r.settle(ctx, limit)
 	}
 	stopWriter()
-	if err == nil && step.Loads { // otherwise the snapshots would count toward different steps at different sizes
+	if err == nil && step.Lingers { // otherwise that work would count toward different steps at different sizes
 		if err = pause(ctx, snapshotDelay*r.Quiet); err == nil {
 			_, err = r.settle(ctx, limit)
 		}

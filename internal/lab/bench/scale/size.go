@@ -46,8 +46,8 @@ type Step struct {
 	Commands string // for the shell
 	// Blocks is set if the step blocks writes by design, so that the writer's requests may fail.
 	Blocks bool
-	// Loads is set if the step is a bulk load, after which the nodes take Raft snapshots with a delay.
-	Loads bool
+	// Lingers is set if the step causes background work that begins with a delay: Raft snapshots, or moves of slots.
+	Lingers bool
 	// Exports is set if the step writes ExportFile, which must equal InputFile.
 	Exports bool
 }
@@ -60,18 +60,18 @@ func (d Dataset) Steps(victim message.NodeID) []Step {
 		load, change, export, drop = "kv table big text text; kv import big "+InputFile, `kv put big extra "changed"`, "kv export big "+ExportFile, "kv drop big --yes"
 		count = []Step{{Name: "count", Commands: "kv count big"}}
 	}
-	all := append([]Step{{Name: "load", Commands: load, Loads: true}}, count...)
+	all := append([]Step{{Name: "load", Commands: load, Lingers: true}}, count...)
 	return append(all, []Step{
 		{Name: "restart", Commands: fmt.Sprintf("kill %[1]s --yes; revive %[1]s", victim)},
 		{Name: "wiped node", Commands: fmt.Sprintf("kill %[1]s --yes; revive %[1]s --wipe --yes", victim)},
-		{Name: "node add", Commands: "node add"},
+		{Name: "node add", Commands: "node add", Lingers: true},
 		{Name: "verify", Commands: "verify"},
 		{Name: "snapshot", Commands: "snap; snap ls"},
 		// The change makes the export differ from the input unless the restore has worked.
 		{Name: "backup", Commands: strings.Join([]string{"snap save last " + backupFile, "snap rm last", change}, "; ")},
 		{Name: "restore", Commands: "snap load " + backupFile + "; snap restore last --yes", Blocks: true},
 		{Name: "export", Commands: export, Exports: true},
-		{Name: "drop", Commands: drop},
+		{Name: "drop", Commands: drop, Lingers: true},
 	}...)
 }
 
