@@ -63,8 +63,8 @@ func TestFirstSnapshotDoesNotRereadIndex(t *testing.T) {
 	if alone, err := s.ExclusiveBytes(t.Context(), "first"); err != nil || alone != d.Added() {
 		t.Errorf("the only label has %d of %d bytes: %v", alone, d.Added(), err)
 	}
-	before := s.Work()
-	if freed, err := s.Remove("first"); err != nil || freed != d.Added() || s.Work()-before != freed {
-		t.Errorf("freed %d of %d bytes, and counted %d as work: %v", freed, d.Added(), s.Work()-before, err)
+	before := s.work.Load()
+	if freed, err := s.Remove("first"); err != nil || freed != d.Added() || s.work.Load()-before != freed {
+		t.Errorf("freed %d of %d bytes, and counted %d as work: %v", freed, d.Added(), s.work.Load()-before, err)
 	}
 }

@@ -48,7 +48,8 @@ type Config struct {
 	// called. It takes no lock: see InUse.
 	ReadOnly bool
 
-	// Work, if not nil, is the counter behind [Store.Work]. It lets the caller follow Open, which may have much to delete.
+	// Work, if not nil, counts the bytes of the chunks that the store is given, checks, moves or deletes. It grows during every
+	// operation whose duration depends on the amount of data, including Open.
 	Work *atomic.Uint64
 
 	packSize, minReclaim uint64 // override packBytes and minReclaimBytes in tests
@@ -66,7 +67,7 @@ type Store struct {
 	background background
 	compactMu  sync.Mutex // held by compact and Clear
 
-	work    *atomic.Uint64 // see Work
+	work    *atomic.Uint64 // see Config.Work
 	version atomic.Uint64  // see Version
 
 	mu             sync.Mutex // guards the fields below, and serializes writes to packs
@@ -221,10 +222,6 @@ func (s *Store) Close() error {
 
 // Bytes returns the disk space that the store uses.
 func (s *Store) Bytes() uint64 { return dbOf(s.db).Metrics().DiskSpaceUsage() + s.packs.bytes() }
-
-// Work returns the bytes of the chunks that the store has been given, checked, moved or deleted since Open. It grows during every
-// operation whose duration depends on the amount of data.
-func (s *Store) Work() uint64 { return s.work.Load() }
 
 // Version returns a number that changes whenever a result of ExclusiveBytes may have changed, except through an open draft.
 func (s *Store) Version() uint64 { return s.version.Load() }
