@@ -40,7 +40,7 @@ func TestProgramHabits(t *testing.T) {
 		root           bool
 	}{
 		{cases: "fork_beside_stdio fork_in_handler address_limit lock_all sandbox no_thread strings plugin"},
-		{cases: "fork_beside_stdio fork_in_handler address_limit paged_sandbox protected discard remap robust_mutex coroutine other_forks", options: keep},
+		{cases: "fork_beside_stdio fork_in_handler address_limit paged_sandbox protected discard remap robust_mutex coroutine other_forks aging", options: keep},
 		{cases: "pinned_while_paging without_move daemon_then_grow grow_then_daemon drop_root user_namespace", options: keep, root: true},
 		{cases: "bounded", options: " --keep=8MiB"},
 	} {

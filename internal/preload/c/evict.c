@@ -59,11 +59,20 @@ static bool is_zero(const uint64_t *words) {
 	return true;
 }
 
-/* move returns the number of pages that it has moved, or the negated error of the first. */
+static bool is_missing(const char *page) {
+	unsigned char present = 1;
+	raw(SYS_mincore, page, PAGE, &present);
+	return !(present & 1);
+}
+
+/* move returns the number of pages that it has moved, or the negated error of the first.
+ *
+ * If a page table entry changes during a move, Linux 6.18 moves the page, tries again, and reports EEXIST. The staging area was
+ * empty, so that error otherwise means only that mlockall has filled it, and then the page is still in the heap. */
 static long move(char *to, char *from, size_t n) {
 	int64_t m[5] = {(int64_t)to, (int64_t)from, (int64_t)(n * PAGE), MODE_DONTWAKE};
 	long result = raw(SYS_ioctl, evictor.uffd, IOCTL_MOVE, m);
-	return m[4] > 0 ? m[4] / (long)PAGE : result;
+	return m[4] > 0 ? m[4] / (long)PAGE : result == -EEXIST && is_missing(from) ? 1 : result;
 }
 
 /* has_pins reports whether the program has pinned any page for long-term I/O, or whether that cannot be determined. */

@@ -394,6 +394,29 @@ static void threads(void) {
 		pthread_join(all[i], NULL);
 }
 
+static _Atomic bool aged;
+
+/* age does to a block what memory reclaim does: it clears the accessed bits, which the next reads set again. */
+static void *age(void *p) {
+	while (!aged) {
+		madvise(p, BLOCK, MADV_COLD);
+		for (size_t at = 0; at < BLOCK; at += PAGE)
+			assert(((volatile uint64_t *)p)[at / 8] == 7 * (at / 8 + 1));
+	}
+	return NULL;
+}
+
+/* The kernel repeats a move whose page table entry changes meanwhile, and may then report an error although the page has moved. */
+static void aging(void) {
+	pthread_t thread;
+	uint64_t *other = block(4 * MiB, 1);
+	assert(pthread_create(&thread, NULL, age, block(BLOCK, 7)) == 0);
+	for (uint64_t round = 2; round < 60; round++)
+		mark(other, 4 * MiB, round);
+	aged = true;
+	pthread_join(thread, NULL);
+}
+
 static void bounded(void) {
 	long before = status("VmRSS:");
 	threads();
@@ -448,7 +471,7 @@ int main(int count, char **words) {
 		CASE(fork_beside_stdio), CASE(fork_in_handler), CASE(address_limit), CASE(lock_all), CASE(sandbox), CASE(paged_sandbox),
 		CASE(no_thread), CASE(plugin), CASE(deep_plugin), CASE(pinned_while_paging), CASE(protected), CASE(without_move), CASE(discard), CASE(remap),
 		CASE(robust_mutex), CASE(scan_until_input), CASE(coroutine), CASE(other_forks), CASE(daemon_then_grow), CASE(grow_then_daemon), CASE(raw_close), CASE(drop_root),
-		CASE(user_namespace), CASE(strings), CASE(threads), CASE(bounded), CASE(surge), CASE(reread), CASE(wait_while_away), CASE(wait_while_here),
+		CASE(user_namespace), CASE(strings), CASE(threads), CASE(aging), CASE(bounded), CASE(surge), CASE(reread), CASE(wait_while_away), CASE(wait_while_here),
 	};
 	for (size_t i = 0; count == 2 && i < sizeof cases / sizeof *cases; i++)
 		if (strcmp(words[1], cases[i].name) == 0) {
