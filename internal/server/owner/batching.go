@@ -8,6 +8,7 @@ const (
 	delayPerClient  = 50 * time.Microsecond   // replaces baseDelay if the total is longer, because clients share processors
 	maxDelay        = 4 * time.Millisecond
 	largeBatchBytes = 256 << 10 // a batch this large is not delayed: its data costs more than the entry's overhead
+	largeBatch      = 100       // nor is one with this many requests, for the same reason
 )
 
 // batchPolicy decides how long a queue collects requests before a worker takes them.
@@ -21,6 +22,9 @@ const (
 //	nothing     many      when most clients have a request queued, or when the delay has elapsed
 //	something   few       when as many requests are queued as are in flight, so that a batch has half of the clients
 //	something   many      when most clients have a request queued; otherwise it waits for the entries in flight
+//
+// A large batch follows the rules for few clients. Its entry is cheap for each request, and with all clients in one entry the
+// clients, the disks and the replicas would take turns instead of working at the same time.
 //
 // The number of clients is estimated from the recent number of queued and in-flight requests. A lone client is never delayed.
 // Clients that have left delay only a few entries, because the estimate decays by an eighth with each entry.
@@ -38,7 +42,7 @@ func (g *batchPolicy) due(waiting, bytes, inFlight int, delayElapsed bool) bool 
 	switch {
 	case waiting == 0:
 		return false
-	case !g.manyClients() || bytes >= largeBatchBytes:
+	case !g.manyClients() || bytes >= largeBatchBytes || waiting >= largeBatch:
 		return waiting >= inFlight
 	}
 	return 4*waiting >= 3*g.clients || inFlight == 0 && delayElapsed

@@ -59,12 +59,28 @@ func runClients(t *testing.T, clients, each int, pause func() time.Duration) (en
 
 // If many clients send their next requests promptly, most of them share each entry.
 func TestManyClientsShareEntries(t *testing.T) {
-	for _, clients := range []int{16, 85, 300} {
+	for _, clients := range []int{16, 85, 150} {
 		synctest.Test(t, func(t *testing.T) {
 			const each = 100
 			entries, _ := runClients(t, clients, each, func() time.Duration { return time.Duration(rand.IntN(1000)) * time.Microsecond })
 			if got := float64(clients*each) / float64(entries); got < 0.6*float64(clients) {
 				t.Errorf("%d clients had %.1f requests an entry", clients, got)
+			}
+		})
+	}
+}
+
+// Hundreds of clients form large batches that overlap, so a client does not wait for the slowest of the others.
+func TestLargeBatchesOverlap(t *testing.T) {
+	for _, clients := range []int{300, 3000} {
+		synctest.Test(t, func(t *testing.T) {
+			const each, longestPause = 50, entryLatency
+			entries, took := runClients(t, clients, each, func() time.Duration { return rand.N(longestPause) })
+			if got := clients * each / entries; got < max(largeBatch*9/10, clients/(2*proposalWorkers)) {
+				t.Errorf("%d clients had %d requests an entry", clients, got)
+			}
+			if time.Duration(entries)*entryLatency <= took {
+				t.Errorf("%d clients had %d entries in %v, so they need not have overlapped", clients, entries, took)
 			}
 		})
 	}
