@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dmalloc/client/internal/rpc"
@@ -15,11 +16,9 @@ import (
 	"dmalloc/message"
 )
 
-// A restore waits only for owners that may still fetch their part. A dead owner, or a node that is not an owner of the company,
-// never fetches it.
-func TestChooseFounders(t *testing.T) {
-	d := ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 5, Replicas: 3, Companies: 1, Memory: 1 << 30}, make([]string, 5))
-	owners, all := d.Company(1).OwnerNodes(), []message.NodeID{0, 1, 2, 3, 4}
+// oneCompany returns a snapshot of company 1.
+func oneCompany(t *testing.T) *past.Heap {
+	t.Helper()
 	memStore := image.NewMemStore()
 	part := image.Piece{Kind: image.Bytes, Body: []byte("company 1")}
 	p := past.Piece(message.SnapshotRecord{Version: message.SnapshotVersion, Companies: []message.CompanyID{1}}, []image.Name{part.Name()})
@@ -32,6 +31,15 @@ func TestChooseFounders(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return heap
+}
+
+// A restore waits only for owners that may still fetch their part. A dead owner, or a node that is not an owner of the company,
+// never fetches it.
+func TestChooseFounders(t *testing.T) {
+	d := ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 5, Replicas: 3, Companies: 1, Memory: 1 << 30}, make([]string, 5))
+	owners, all := d.Company(1).OwnerNodes(), []message.NodeID{0, 1, 2, 3, 4}
+	heap := oneCompany(t)
 	has := &message.Copy{ID: heap.ID.String(), Companies: []message.CompanyID{1}}
 	for _, c := range []struct {
 		name          string
@@ -95,5 +103,36 @@ func TestRestoreDoesNotListAllSnapshots(t *testing.T) {
 	plan, err := New(manySnapshots{}).planRestore(t.Context(), d, &past.Heap{})
 	if err != nil || len(plan.Companies[0].Founders) != 3 {
 		t.Errorf("got %+v, %v; want three founders", plan.Companies, err)
+	}
+}
+
+// fetchingOwner is a cluster whose node 0 has the snapshot of company 1 only after a while.
+type fetchingOwner struct {
+	Backend
+	done     time.Time
+	advances bool
+}
+
+func (f fetchingOwner) Call(_ context.Context, n message.NodeID, m *message.Message, _ time.Duration) (*message.Message, error) {
+	c, a := message.Copy{Companies: []message.CompanyID{1}, Work: new(uint64)}, m.Answer(message.Done, "")
+	if left := time.Until(f.done); n == 0 && left > 0 {
+		if c.Companies = nil; f.advances {
+			*c.Work = uint64(time.Hour - left)
+		}
+	}
+	a.Data = message.JSON(c)
+	return a, nil
+}
+
+func TestRestoreWaitsWhileAnOwnerFetches(t *testing.T) {
+	d := ring.Plan(message.Settings{Cluster: "00000000000000aa", Nodes: 3, Replicas: 3, Companies: 1, Memory: 1 << 30}, make([]string, 3))
+	for advances, founders := range map[bool]int{true: 3, false: 2} {
+		synctest.Test(t, func(t *testing.T) {
+			sc := New(fetchingOwner{done: time.Now().Add(5 * foundersTimeout), advances: advances})
+			r, _ := sc.planRestore(t.Context(), d, oneCompany(t)) // the capacity check fails, because the image is a dummy
+			if len(r.Companies) != 1 || len(r.Companies[0].Founders) != founders {
+				t.Errorf("the owner advances: %v; the plan is %+v, expected %d founders", advances, r.Companies, founders)
+			}
+		})
 	}
 }
