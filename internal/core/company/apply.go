@@ -160,15 +160,20 @@ func (c *Company) logChange(e *entry, m *message.Message, a message.Addr, size u
 	c.log(e, m, a, size)
 }
 
-// maxReusedCap is the largest slice capacity that a reused Applied keeps.
+// maxReusedCap is the largest slice capacity that a reused Applied keeps without need.
 const maxReusedCap = 1024
+
+// reused empties a slice, and releases it if it is much larger than the previous entry needed.
+func reused[T any](s []T) []T {
+	if cap(s) > max(maxReusedCap, 8*len(s)) {
+		return nil
+	}
+	return s[:0]
+}
 
 // reset prepares a for the results of n messages, reusing the memory from the previous entry.
 func (a *Applied) reset(n int) {
-	if max(cap(a.Results), cap(a.Changed), cap(a.Log), cap(a.Keys)) > maxReusedCap {
-		*a = Applied{NoWaiter: a.NoWaiter}
-	}
-	*a = Applied{Results: slices.Grow(a.Results[:0], n)[:n], Changed: a.Changed[:0], Log: a.Log[:0], Leases: a.Leases[:0], Keys: a.Keys[:0], NoWaiter: a.NoWaiter}
+	*a = Applied{Results: slices.Grow(reused(a.Results), n)[:n], Changed: reused(a.Changed), Log: reused(a.Log), Leases: reused(a.Leases), Keys: reused(a.Keys), NoWaiter: a.NoWaiter}
 	if cap(a.Log) == 0 {
 		a.Log = make([]message.LogLine, 0, n) // most messages add a line
 	}
