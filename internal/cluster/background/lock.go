@@ -155,7 +155,7 @@ func Find(dir string) (r Record, err error) {
 	path := filepath.Join(dir, recordFile)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return r, message.Errorf(message.Unavailable, "the cluster in %s is starting or stopping; try again", dir)
+		return r, message.Errorf(message.Unavailable, "the cluster in %s is starting or stopping; try again, or wait for it with `dmalloc status --wait 1m`", dir)
 	}
 	if err == nil {
 		err = json.Unmarshal(b, &r)

@@ -374,3 +374,20 @@ func TestRestoredCompanyIsNotLostWhileItLoads(t *testing.T) {
 		t.Error(r.Verdict)
 	}
 }
+
+func TestLoadingExplainsAMissingLeader(t *testing.T) {
+	v := healthyView(3)
+	for n := range 3 {
+		change(v, n, func(s *message.NodeStatus) {
+			s.Work = "loading a snapshot of company 2 (1 GiB)"
+			for k := range s.Replicas {
+				if s.Replicas[k].Company == 2 {
+					s.Replicas[k].Leader = nil
+				}
+			}
+		})
+	}
+	if r := Evaluate(v); !strings.HasSuffix(r.Verdict, " is loading a snapshot of company 2 (1 GiB))") {
+		t.Error(r.Verdict)
+	}
+}
