@@ -226,14 +226,15 @@ func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, pla
 
 // awaitServing waits until every company has a leader in the new generation and no majority of the old generation is left.
 // Every later read sees the restored data. Loading it may take any time, but waiting for a majority of the owners is one step.
+// The same holds for the directory, which can lose its leader while the load keeps the disks busy.
 func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Directory) error {
 	step, cancel := wait.Step(ctx)
 	defer func() { cancel() }()
 	begin := time.Now()
-	for {
-		d, err := sc.backend.Decided(ctx)
-		if err != nil {
-			return err
+	for d := before; ; {
+		decided, err := sc.backend.Decided(ctx)
+		if err == nil {
+			d = decided
 		}
 		var wg sync.WaitGroup
 		statuses := make([]message.NodeStatus, len(d.Nodes))
@@ -245,7 +246,14 @@ func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Direc
 		}
 		wg.Wait()
 		pending, blocked := notServing(before, d, statuses)
-		if len(pending) == 0 {
+		switch {
+		case err != nil && (ctx.Err() != nil || !majorityAnswered(&d.Companies[0], statuses)):
+			return rpc.Interrupted(err, "the snapshot was restored, but the nodes may still be loading it")
+		case err != nil:
+			wait.Report(ctx, "loading the data; waiting for the directory to elect a leader")
+			wait.Sleep(ctx, foundersPoll)
+			continue
+		case len(pending) == 0:
 			return nil
 		}
 		wait.Report(ctx, "loading the data, %d of %d companies ready", len(d.Companies)-1-len(pending), len(d.Companies)-1)
@@ -279,11 +287,15 @@ func notServing(before, d *message.Directory, statuses []message.NodeStatus) (pe
 		}
 		if !hasLeader || previous != nil && 2*old > len(previous.Owners) {
 			pending = append(pending, c.ID.String())
-			answered := slices.DeleteFunc(c.OwnerNodes(), func(n message.NodeID) bool { return statuses[n].TimeMS == 0 })
-			blocked = blocked || 2*len(answered) <= len(c.Owners)
+			blocked = blocked || !majorityAnswered(&c, statuses)
 		}
 	}
 	return pending, blocked
+}
+
+func majorityAnswered(c *message.Company, statuses []message.NodeStatus) bool {
+	answered := slices.DeleteFunc(c.OwnerNodes(), func(n message.NodeID) bool { return statuses[n].TimeMS == 0 })
+	return 2*len(answered) > len(c.Owners)
 }
 
 // planRestore chooses the founders (initial replicas) of each company: nodes that have its part of the snapshot, preferably

@@ -2,6 +2,7 @@ package snapshots
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,11 +16,19 @@ type loadingCluster struct {
 	Backend
 	answering message.NodeID
 	ready     time.Time
+	elected   time.Time // until then, the directory has no leader
 }
 
-func (loadingCluster) Decided(context.Context) (*message.Directory, error) {
+func threeOwners() *message.Directory {
 	owners := []message.Owner{{Node: 0, Replica: 1}, {Node: 1, Replica: 2}, {Node: 2, Replica: 3}}
-	return &message.Directory{Nodes: []message.Node{{ID: 0}, {ID: 1}, {ID: 2}}, Companies: []message.Company{{}, {ID: 1, Owners: owners}}}, nil
+	return &message.Directory{Nodes: []message.Node{{ID: 0}, {ID: 1}, {ID: 2}}, Companies: []message.Company{{Owners: owners}, {ID: 1, Owners: owners}}}
+}
+
+func (c loadingCluster) Decided(context.Context) (*message.Directory, error) {
+	if time.Now().Before(c.elected) {
+		return nil, message.Errorf(message.Unavailable, "company 0 has no leader; nothing was changed")
+	}
+	return threeOwners(), nil
 }
 
 func (c loadingCluster) Call(_ context.Context, n message.NodeID, _ *message.Message, _ time.Duration) (*message.Message, error) {
@@ -42,6 +51,18 @@ func TestRestoreWaitsOnlyWhileItCanAdvance(t *testing.T) {
 			err := New(c).awaitServing(wait.WithStepTimeout(ctx, time.Second), &message.Directory{})
 			if message.CodeOf(err) != want || ctx.Err() != nil {
 				t.Errorf("with %d nodes: %v (context: %v)", answering, err, ctx.Err())
+			}
+		})
+	}
+}
+
+func TestRestoreOutlastsAnElectionOfTheDirectory(t *testing.T) {
+	for answering, want := range map[message.NodeID]message.Code{2: message.Done, 1: message.Unavailable} {
+		synctest.Test(t, func(t *testing.T) {
+			c := loadingCluster{answering: answering, ready: time.Now().Add(20 * time.Second), elected: time.Now().Add(10 * time.Second)}
+			err := New(c).awaitServing(wait.WithStepTimeout(t.Context(), time.Second), threeOwners())
+			if message.CodeOf(err) != want || err != nil && !strings.Contains(err.Error(), "the snapshot was restored") {
+				t.Errorf("with %d nodes: %v", answering, err)
 			}
 		})
 	}
