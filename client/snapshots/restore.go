@@ -226,7 +226,7 @@ func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, pla
 
 // awaitServing waits until every company has a leader in the new generation and no majority of the old generation is left.
 // Every later read sees the restored data. Loading it may take any time, but waiting for a majority of the owners is one step.
-// The same holds for the directory, which can lose its leader while the load keeps the disks busy.
+// The same holds for the directory, which can lose its leader during a large load.
 func (sc SnapshotClient) awaitServing(ctx context.Context, before *message.Directory) error {
 	step, cancel := wait.Step(ctx)
 	defer func() { cancel() }()
