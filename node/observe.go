@@ -1,12 +1,12 @@
 package node
 
 import (
+	"math"
 	"slices"
 	"time"
 
 	"dmalloc/election"
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/lease"
 	"dmalloc/internal/server/events"
 	"dmalloc/internal/server/owner"
 	"dmalloc/internal/server/pagetable"
@@ -207,7 +207,7 @@ func (s pageTableSource) Summary() pagetable.Summary {
 }
 
 func (s pageTableSource) Leases() (out []message.Lease) {
-	s.view(func(c *company.Company) { out = c.Leases(0, 0, lease.MaxLeases) })
+	s.view(func(c *company.Company) { out = c.Leases(0, 0, math.MaxInt) })
 	return out
 }
 

@@ -74,6 +74,10 @@ func TestSharedMemoryBesideClients(t *testing.T) {
 	a.want("load 0", "66")
 	h.must("add both 1")
 	a.want("load 0", "67")
+	h.until("sql lists the lease of the mapping", func() bool {
+		h.must("sql select address, mode, holder from leases where mapped")
+		return strings.Contains(h.out.Text(), `[["`+at+`","w",1]]`)
+	})
 
 	h.must("lease both r")
 	h.holds("both", 67)

@@ -84,7 +84,7 @@ func (b *batch) leases(all []companyState) {
 	for _, c := range all {
 		for _, l := range c.source.Leases() {
 			b.exec(sqlPutLease, int64(c.id), sqlInt(uint64(l.Address)), sqlInt(l.Size), l.Mode, sqlInt(l.Token), sqlNode(l.Holder), sqlInt(l.Session),
-				sqlInt(l.LengthMS), sqlBool(l.WriteBack))
+				sqlInt(l.LengthMS), sqlBool(l.WriteBack), sqlBool(l.Mapped))
 		}
 	}
 }

@@ -76,6 +76,7 @@ CREATE TABLE leases (
 	session    INTEGER NOT NULL,  -- identifies the holder's process
 	length_ms  INTEGER NOT NULL,  -- as granted; only the leader tracks the remaining time
 	write_back INTEGER NOT NULL,
+	mapped     INTEGER NOT NULL,  -- 1 if programs have the region mapped; holder is then its home node
 	address    TEXT COLLATE address AS (printf('0x%012x', addr)),
 	PRIMARY KEY (company, token)
 ) WITHOUT ROWID;
@@ -123,7 +124,7 @@ const (
 	sqlPutNode      = `INSERT OR REPLACE INTO nodes (id, host, address, http, boot, incarnation) VALUES (?, ?, ?, ?, ?, ?)`
 	sqlClearOwners  = `DELETE FROM owners`
 	sqlClearLeases  = `DELETE FROM leases`
-	sqlPutLease     = `INSERT OR REPLACE INTO leases (company, addr, size, mode, token, holder, session, length_ms, write_back) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)`
+	sqlPutLease     = `INSERT OR REPLACE INTO leases (company, addr, size, mode, token, holder, session, length_ms, write_back, mapped) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`
 	sqlClearWatches = `DELETE FROM watches`
 	sqlPutWatch     = `INSERT OR REPLACE INTO watches (name, company, watchers, rev, fresh) VALUES (?, ?, ?, nullif(?, 0), ?)`
 	sqlClearDocs    = `DELETE FROM documents`
