@@ -41,7 +41,7 @@ func TestLongUnmodifiedPrograms(t *testing.T) {
 	})
 }
 
-// Each row of the group mapped gives a number on both sides.
+// Each row of the group mapped gives a number on both sides. Only PostgreSQL is optional.
 func TestLongBenchOfPrograms(t *testing.T) {
 	needsPaging(t)
 	for _, name := range []string{"redis-server", "memcached", "python3", "sort"} {
@@ -53,7 +53,8 @@ func TestLongBenchOfPrograms(t *testing.T) {
 	t.Parallel()
 	cmd := exec.Command(binary, strings.Fields("bench compare -q --peers mapped --rounds 1 --for 500ms --warmup 10ms --size 4MiB")...)
 	cmd.Env = append(os.Environ(), "PATH="+systemPath+":/bin", "TMPDIR="+t.TempDir(), libraryCache())
-	if out, err := cmd.CombinedOutput(); err != nil || strings.Count(string(out), " … ") != 18 {
+	out, err := cmd.CombinedOutput()
+	if err != nil || strings.Count(string(out), " … ")+strings.Count(string(out), "PostgreSQL is not installed") != 22 {
 		t.Fatalf("%v\n%s", err, out)
 	}
 }

@@ -47,12 +47,16 @@ func mappedRows(bulk uint64) []Row {
 	const held, fault, trip, many = "8 B loads from a resident shared page", "page fault served by the home node", "a loopback round trip in Go", 4096 * page
 	const stream = "one loopback TCP connection, data discarded"
 	size := message.SizeText(bulk)
-	// The paging workloads have their full size if bulk is at least 1 GiB, and shrink with it to a sixteenth of that.
+	// The paging and parallel workloads have their full size if bulk is at least 1 GiB, and shrink with it to a sixteenth of that.
 	scaled := func(full uint64) uint64 { return full * min(max(bulk>>20, 64), 1024) / 1024 }
 	paged := func(name, text, work string, aim float64, size uint64) Row {
 		return row(name, text+", half of the heap paged out", "the same program without dmalloc", Seconds, aim, ours(work, size), plain(work, size))
 	}
 	lines, numbers, entries := scaled(20_000_000), scaled(1_600_000), scaled(1_000_000)
+	both := func(name, text, against, work string, aim float64, size uint64) Row {
+		return row(name, text, against, Seconds, aim, ours(work, size), plain(work, size))
+	}
+	pairs, joined := scaled(32_000_000), scaled(2_000_000)
 	return []Row{
 		row("held-redis", held, "Redis GET, volatile, 64 connections", PerSecond, 300, ours(Held, page), newTask(peer.RedisVolatile, "read", 8, 64, 64)),
 		row("held-memcached", held, "memcached get, 64 connections", PerSecond, 300, ours(Held, page), newTask(peer.Memcached, "read", 8, 64, 64)),
@@ -66,9 +70,13 @@ func mappedRows(bulk uint64) []Row {
 		row("fork-redis", "forking Redis with "+size+" of data, under dmalloc run", "Redis with its own allocator", Seconds, 2, ours(program.RedisForks, bulk), plain(program.RedisForks, bulk)),
 		row("keep-miss", "random read of a paged-out heap page", trip, Microseconds, 4, ours(keep.Miss, scaled(128<<20)), plain(Trip, many)),
 		row("keep-scan", "sequential read of "+size+" of heap, half of it paged out", stream, Seconds, 3, ours(keep.Scan, bulk), newTask(peer.TCP, Receive, bulk, 1, 1)),
-		paged("keep-sort", fmt.Sprintf("GNU sort of %.3g MB of random lines", float64(lines)/1e6), keep.Sort, 8, lines),
+		paged("keep-sort", fmt.Sprintf("GNU sort of %.3g MB of random lines", float64(lines)/1e6), keep.Sort, 14, lines),
 		paged("keep-numpy", "numpy statistics on 8 columns of "+grouped(float64(numbers))+" numbers", keep.Numpy, 1.5, numbers),
 		paged("keep-dict", "a Python dict of "+grouped(float64(entries))+" strings", keep.Dict, 2, entries),
+		both("mutex-private", grouped(float64(pairs))+" uncontended locks and unlocks of a private mutex, under dmalloc run", "glibc alone", program.Mutex, 1.2, pairs),
+		row("mutex-handoff", "handing a contended pthread mutex to another node", trip, Microseconds, 8, ours(program.Handoff, scaled(320)), plain(Trip, many)),
+		both("malloc-shared", grouped(float64(pairs))+" dm_malloc+dm_free pairs, 16 to 512 B", "glibc's malloc and free", program.Malloc, 2, pairs),
+		both("shm-postgres", "PostgreSQL parallel hash join of "+grouped(float64(joined))+" rows, under dmalloc run --shm", "PostgreSQL without dmalloc", program.Join, 2, joined),
 		row("go-acquire", "remote page reads using Acquire, 0.5 ms added link delay", "plain page faults", PerSecond, 6, ours(Acquire, 512*page), ours(Touch, 512*page)),
 		row("takeover", "program stall when the home node's worker is killed", "a fixed limit of one second", Seconds, 1, ours(Takeover, page), plain(Second, 0)),
 		row("scan", "sequential read of "+size+" of remote shared memory", stream, Seconds, 2, ours(Scan, bulk), newTask(peer.TCP, Receive, bulk, 1, 1)),

@@ -43,7 +43,7 @@ leader confirms reads with a majority, in batches. [Signed registers](../signed.
 		`[Heap snapshots](../snapshots.md) are compared with restic and borg, which back up the same data to one repository per
 replica.`},
 	{"Programs and shared memory",
-		"malloc-redis malloc-python fork-redis keep-numpy count-redis scan takeover",
+		"malloc-redis malloc-python fork-redis keep-numpy shm-postgres malloc-shared count-redis scan takeover",
 		`These benchmarks measure [programs](../programs.md) that use cluster memory. The cost of individual loads and page faults
 is in the [micro-benchmarks](micro-benchmarks.md#shared-memory).`},
 	{"Optional features",
@@ -63,7 +63,7 @@ also has a single Raft group, so one leader receives all operations and syncs th
 company per node, each led by a different node. Two benchmarks remove this difference: ` + "`writes-raw-groups`" + ` gives
 Dragonboat the same number of groups and the same leaders, and ` + "`writes-raw-one`" + ` gives dmalloc a single company.`},
 	{"Shared memory",
-		"held-shm held-redis held-memcached fault fault-p99 handover go-acquire",
+		"held-shm held-redis held-memcached fault fault-p99 handover go-acquire mutex-private mutex-handoff",
 		`These benchmarks measure loads from resident pages, and page faults that fetch a page from another node. The home node
 of each shared memory region is node 0. See [mapped memory](../design/mapped-memory.md) for the protocol.`},
 	{"Paging",

@@ -1,5 +1,5 @@
-// Package program runs unmodified programs that time themselves, Redis and Python, with or without `dmalloc run`. Package keep
-// has the workloads that page.
+// Package program runs programs that time themselves, with or without `dmalloc run`: Redis, Python, PostgreSQL, and the C
+// programs in the directory source. Package keep has the workloads that page.
 //
-// Every process that Run starts has ended when it returns.
+// Every process that Run or RunParallel starts has ended when the call returns.
 package program

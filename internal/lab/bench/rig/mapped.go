@@ -33,6 +33,16 @@ func (c *Comparison) programs(ctx context.Context, t compare.Task, u compare.Uni
 	if slices.Contains(keep.Workloads, t.Work) {
 		return c.paging(ctx, t, h)
 	}
+	if slices.Contains(program.ParallelWorkloads, t.Work) {
+		var run []string
+		if t.Peer == compare.Mapped {
+			run = []string{string(c.Program), "run", "--connect", addresses(h)[0]}
+		}
+		if err := c.canMap(); err != nil {
+			return 0, err
+		}
+		return program.RunParallel(ctx, t.Work, run, c.dir, t.Size)
+	}
 	s := &sharing{Comparison: c, cluster: h}
 	if err := c.canMap(); err != nil {
 		return 0, err

@@ -1,0 +1,116 @@
+package program
+
+import (
+	"bytes"
+	"context"
+	"embed"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+
+	"dmalloc/internal/lab/bench/peer"
+	"dmalloc/internal/preload"
+)
+
+// Workloads of parallel programs.
+const (
+	Mutex   = "a C program with a second, idle thread and a shared memory object locks and unlocks a private mutex"
+	Handoff = "C programs on nodes 0 and 1 pass a mutex back and forth, timed from the unlock until the lock of a waiter that has slept for 5 ms returns"
+	Malloc  = "a C program allocates 1,000 blocks of random sizes, writes to each, and frees them in another order"
+	Join    = "psql times a self-join of a table of integers, with two parallel workers and warm buffers"
+)
+
+// ParallelWorkloads lists the workloads of RunParallel.
+var ParallelWorkloads = []string{Mutex, Handoff, Malloc, Join}
+
+//go:embed source
+var source embed.FS
+
+// result matches only if the output is a single number, so that a run with a warning from dmalloc does not count.
+const result = `^([0-9.e-]+)\n$`
+
+// RunParallel runs one of ParallelWorkloads, and returns microseconds for Handoff and seconds for the others. size counts
+// operations, or rows for Join. run is the command `dmalloc run`, to which options can be added, or nil to run without
+// dmalloc. Files remain in dir for later calls.
+func RunParallel(ctx context.Context, work string, run []string, dir string, size uint64) (float64, error) {
+	under := func(options ...string) []string {
+		if run == nil {
+			return nil
+		}
+		return slices.Concat(run, options, []string{"--"})
+	}
+	count := fmt.Sprint(size)
+	if work == Join {
+		servers, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
+		if len(servers) == 0 {
+			return 0, &peer.Missing{Why: "PostgreSQL is not installed in /usr/lib/postgresql; on Debian, run apt-get install postgresql"}
+		}
+		script, _ := source.ReadFile("source/join.sh")
+		return figure(ctx, result, append([]string{"bash", "-c", string(script), "join.sh", filepath.Dir(servers[len(servers)-1]), dir, count}, under("--shm")...)...)
+	}
+	name := map[string]string{Mutex: "mutex", Handoff: "handoff", Malloc: "malloc"}[work]
+	program, err := compile(ctx, dir, run != nil, "source/"+name+".c")
+	switch {
+	case err != nil:
+		return 0, err
+	case work == Handoff:
+		return handoff(ctx, append(under("--node", "0"), program, count, "0"), append(under("--node", "1"), program, count, "1"))
+	}
+	return figure(ctx, result, append(under("--shm"), program, count)...)
+}
+
+// compile builds a program from embedded files in a new directory. For a cluster, it defines CLUSTER and links the library.
+func compile(ctx context.Context, dir string, cluster bool, files ...string) (program string, err error) {
+	if _, err := exec.LookPath("cc"); err != nil {
+		return "", &peer.Missing{Peer: "a C compiler", Program: "cc", Package: "gcc"}
+	}
+	if dir, err = os.MkdirTemp(dir, "c-"); err != nil {
+		return "", err
+	}
+	if err := errors.Join(os.CopyFS(dir, source), os.WriteFile(filepath.Join(dir, "dmalloc.h"), []byte(preload.Header), 0o644)); err != nil {
+		return "", err
+	}
+	cc := command(ctx, append([]string{"cc", "-O2", "-Wall", "-Wextra", "-Werror", "-pthread", "-I.", "-o", "program"}, files...))
+	if cc.Dir = dir; cluster {
+		library, err := preload.Library(ctx)
+		if err != nil {
+			return "", err
+		}
+		cc.Args = append(cc.Args, "-DCLUSTER", library)
+	}
+	if out, err := cc.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("compile %s: %w: %.500s", files[0], err, out)
+	}
+	return filepath.Join(dir, "program"), nil
+}
+
+// handoff runs two commands, each with its output connected to the other's input. The first prints the result on standard error.
+func handoff(ctx context.Context, first, second []string) (value float64, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var saidA, saidB bytes.Buffer
+	a, b := command(ctx, first), command(ctx, second)
+	a.Stderr, b.Stderr = &saidA, &saidB
+	if a.Stdin, err = b.StdoutPipe(); err != nil {
+		return 0, err
+	}
+	if a.Stdout, err = b.StdinPipe(); err != nil {
+		return 0, err
+	}
+	if err := b.Start(); err != nil {
+		return 0, err
+	}
+	if err = a.Run(); err != nil {
+		cancel()
+	}
+	if err = errors.Join(err, b.Wait()); err == nil {
+		_, err = fmt.Sscan(saidA.String(), &value)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("hand over the mutex: %w: %.500s%.500s", err, &saidA, &saidB)
+	}
+	return value, nil
+}
