@@ -11,6 +11,8 @@ const (
 
 	// MapperLease is the number of milliseconds for which a node remains a member of a mapping without sending RENEW.
 	MapperLease = 3000
+	// AcceptedFormat is the first data format that records Mapping.Accepted.
+	AcceptedFormat = 7
 )
 
 // Mapping is a company's replicated state for a mapped allocation.
@@ -27,6 +29,7 @@ type Mapping struct {
 	Units     []Unit   `json:"units,omitempty"`
 	Unlinked  string   `json:"unlinked,omitempty"` // the program that unlinked it; the allocation is freed with the mapping
 	File      *File    `json:"file,omitempty"`     // from format 6 on; a mapping that has one outlives its members
+	Accepted  uint64   `json:"accepted,omitempty"` // the log index at which the loss of a member's pages was last accepted
 }
 
 // File holds the attributes of a POSIX shared memory object. Its allocation has the same size, but at least one page.
@@ -184,6 +187,7 @@ type Recall struct {
 	End   int  `json:"end"`
 	Loan  Loan `json:"loan"`
 	Close bool `json:"close,omitempty"`
+	Free  bool `json:"free,omitempty"` // with Close: the mapping is unlinked, so its last member need not save it
 }
 
 // The values of Mapped.Kind.

@@ -19,7 +19,15 @@
 //
 //	view         shared memory: mappings, and their userfaultfd
 //	dmalloc      the public API (a header only)
-//	api          its implementation
+//	api          its functions for named memories
+//
+//	board        POSIX synchronization: the table of threads that is shared with mapd
+//	waiting      sleeping and waking between nodes
+//	mutex        mutexes
+//	condition    condition variables and barriers
+//	rwlock       read-write locks
+//	semaphores   unnamed semaphores
+//	futex        direct futex calls
 //
 //	shm_handle   POSIX shared memory: the descriptors that shm_open returns
 //	shm_format5  clusters that cannot resize an object
@@ -27,7 +35,13 @@
 //	shm_attr     size, mode and owner
 //	shm_io       read, write and their variants
 //	shm_map      mmap and related calls
+//	shm_flock    flock
+//	shm_sem      named semaphores
 //	shm_exec     keeping the option shm across exec
+//
+//	ranks          parallel programs: the launcher's variables
+//	arenas         the heap that ranks share
+//	shared_malloc  dm_malloc and its variants
 //
 //	fork         the fork handlers
 //	start        initialization

@@ -25,6 +25,11 @@ var files embed.FS
 //go:embed c/dmalloc.h
 var Header string
 
+// Examples has the example programs for `dmalloc run -n`, in the directory examples.
+//
+//go:embed examples
+var Examples embed.FS
+
 func sources(pattern string) []string {
 	names, _ := fs.Glob(files, "c/"+pattern) // the patterns are good
 	return names

@@ -109,6 +109,9 @@ func (c *Company) mapStep(e *entry, m *message.Message) Result {
 	if m.Value == message.MapSave {
 		return c.saveMapped(x, m)
 	}
+	if m.Value == message.MapAccept && e.format >= message.AcceptedFormat && len(old.Absent()) > 0 {
+		x.Accepted = e.index
+	}
 	e.Mapped = true
 	c.maps.ReplaceOrInsert(x)
 	if m.Value != message.MapLend && m.Value != message.MapReturn {

@@ -29,6 +29,8 @@
 //	        version. Otherwise the page is lost until that member returns or a user accepts the older version.
 //	GRANT7  Messages and log steps from another epoch have no effect.
 //	GRANT8  A resize starts a new epoch. The units that it removes, shortens or regroups are not lent at that moment.
+//	GRANT9  The version that replaces a lost page has all writes of the present members that set KeepSpares. A lock in the page
+//	        therefore never forgets a holder that is alive.
 //
 // The caller must guarantee two things. Within an epoch, messages from one node to another arrive in order, and none is
 // delivered after a lost one. A Holder is frozen before the log marks its node as absent.

@@ -25,6 +25,9 @@ const maxPendingWants = 64
 // Holder is one node's side of the protocol. It requests pages from the home, and sends, downgrades or invalidates its copies
 // when the home tells it to.
 type Holder struct {
+	// KeepSpares makes the node keep its last version of every page that it gives up (GRANT9).
+	KeepSpares bool
+
 	self  message.NodeID
 	table []Entry // outlives the Holder, like mem
 	mem   Memory
@@ -151,7 +154,12 @@ func (h *Holder) Handle(m Message) bool {
 	case Give:
 		h.give(m)
 	case Drop:
-		h.setState(m.First, m.Pages, Absent)
+		if h.KeepSpares {
+			h.mem.Stow(m.First, m.Pages)
+			h.setState(m.First, m.Pages, spare)
+		} else {
+			h.setState(m.First, m.Pages, Absent)
+		}
 		h.mem.Punch(m.First, m.Pages)
 		h.SendToHome(Message{Kind: Done, First: m.First})
 	case Downgrade:
@@ -165,6 +173,10 @@ func (h *Holder) Handle(m Message) bool {
 		h.setEntries(m, Shared)
 		h.mem.Forget(m.First, m.Pages)
 	case Forget:
+		if h.KeepSpares { // without a recipient, because the page may have moved on since
+			h.setState(m.First, m.Pages, spare)
+			break
+		}
 		h.setState(m.First, m.Pages, Absent)
 		h.mem.Forget(m.First, m.Pages)
 	case Settled:
@@ -215,6 +227,9 @@ func (h *Holder) protect(m Message) {
 
 // releaseSpares discards the spares of pages that have returned to this node, or that it sent with a stamp less than before.
 func (h *Holder) releaseSpares(before uint64) {
+	if h.KeepSpares {
+		clear(h.given)
+	}
 	var batch pageRun
 	for _, page := range slices.Sorted(maps.Keys(h.given)) {
 		if e := h.table[page]; e.State() >= spare {

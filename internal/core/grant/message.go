@@ -34,6 +34,9 @@ const (
 	Settled                      // all pages that were sent before Stamp have arrived
 	Flushed                      // Flush is complete; Write is set if it skipped lost pages
 	Wake                         // wake up to Pages programs that wait at offset Stamp; handled by the caller, in any epoch
+	Ask                          // the caller's question about locks; Stamp is the request ID
+	Answer                       // the answer to Ask, in Write
+	Robust                       // programs keep robust mutexes in the memory
 )
 
 // ForHome reports whether the Home handles messages of this kind.

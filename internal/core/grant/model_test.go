@@ -37,6 +37,7 @@ type world struct {
 	recalls       []message.Recall
 	deaths        int
 	losses        int
+	keepSpares    bool
 }
 
 type link struct {
@@ -52,7 +53,8 @@ type machine struct {
 	joined        uint64 // the lowest epoch that it may enter
 	table         [modelPages]Entry
 	bytes, spares [modelPages]uint64
-	reads, stores [modelPages]bool // what the page tables of its programs allow
+	reads, stores [modelPages]bool   // what the page tables of its programs allow
+	written       [modelPages]uint64 // its latest writes, which no accepted loss may undo if it keeps spares (GRANT9)
 	holder        *Holder
 	home          *Home
 	crashAfter    int // the process is killed during the nth next Memory call; 0 means never
@@ -178,7 +180,15 @@ func (w *world) use(who string, page int, word *uint64, write bool) {
 }
 
 func (n *machine) access(page int, write bool) {
+	for _, x := range n.nodes {
+		if n.keepSpares && n.bytes[page] < x.written[page] {
+			panic(violation(fmt.Sprintf("node %s reads %d in page %d, where node %s has written %d", n.id, n.bytes[page], page, x.id, x.written[page])))
+		}
+	}
 	n.use("node "+n.id.String(), page, &n.bytes[page], write)
+	if x := n.m.Member(n.id); write && x != nil && x.Left == 0 {
+		n.written[page] = n.bytes[page]
+	}
 	if n.epoch == n.m.Epoch && n.holder.Begun() {
 		n.mayBeStale[page] = false
 	}
@@ -252,6 +262,7 @@ func (n *machine) renew() {
 func (n *machine) restart() {
 	n.crashAfter, n.epoch, n.joined, n.home = 0, 0, 0, nil
 	n.holder = NewHolder(n.id, n.table[:], n, n)
+	n.holder.KeepSpares = n.keepSpares && n.bug != "forgets its last version"
 }
 
 func (n *machine) receive(from int) {
@@ -304,6 +315,11 @@ func (n *machine) injectFault(deadly bool) {
 func (w *world) accept() {
 	for _, page := range Unsaved(w.m) {
 		w.mayBeStale[page] = true
+	}
+	for _, x := range w.m.Absent() {
+		if x := w.m.Member(x.Node); x != nil && x.Left != 0 {
+			clear(w.nodes[x.Node].written[:])
+		}
 	}
 	w.step(message.MapAccept, 0, message.MapStep{})
 }
@@ -369,7 +385,7 @@ func runHistory(seed uint64, bug string) (w *world, found violation) {
 			}
 		}
 	}()
-	w = &world{rng: rand.New(rand.NewPCG(seed, 18)), bug: bug, m: Open(message.HeapBase, modelPages*message.PageSize, 1, 0)}
+	w = &world{rng: rand.New(rand.NewPCG(seed, 18)), bug: bug, keepSpares: seed%4 >= 2, m: Open(message.HeapBase, modelPages*message.PageSize, 1, 0)}
 	for i := range w.nodes {
 		w.nodes[i] = &machine{world: w, id: message.NodeID(i), session: 1}
 		w.nodes[i].restart()
@@ -391,7 +407,7 @@ func runHistory(seed uint64, bug string) (w *world, found violation) {
 	return w, ""
 }
 
-// TestHistories checks GRANT1 to GRANT7: no read returns a stale value unless a user has accepted it, and every page becomes
+// TestHistories checks GRANT1 to GRANT7, and GRANT9: no read returns a stale value unless a user has accepted it, and every page becomes
 // usable again after the faults.
 func TestHistories(t *testing.T) {
 	slow.Skip(t)
@@ -413,7 +429,7 @@ func runHistories(t *testing.T, count int) {
 }
 
 func TestPlantedBugsAreFound(t *testing.T) {
-	for _, bug := range []string{"copies before it protects", "answers before it punches", "keeps no spare", "takes steps of an old epoch", "overlooks dead members", "does not freeze"} {
+	for _, bug := range []string{"copies before it protects", "answers before it punches", "keeps no spare", "takes steps of an old epoch", "overlooks dead members", "does not freeze", "forgets its last version"} {
 		wrong := violation("")
 		for seed := uint64(0); seed < 2000 && wrong == ""; seed++ {
 			_, wrong = runHistory(seed, bug)

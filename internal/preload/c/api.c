@@ -33,13 +33,11 @@ int dm_unlink(const char *name) { return view_unlink(name, 0); }
 static int no_view(const void *p) { return fail(EINVAL, "%p is not in a shared memory of this program, or the range extends past its end", p); }
 
 static int find(const void *p, size_t size, struct part *x) {
-	acquire(&views_lock);
-	struct view *v = view_at(p, 1);
-	size_t at = v ? (size_t)((const char *)p - v->start) : 0;
-	bool inside = v && size > 0 && size <= v->length - at;
-	*x = inside ? (struct part){v->address, v->claim, v->offset + at, size, v->uffd < 0} : (struct part){0};
-	relinquish(&views_lock);
-	return inside ? 0 : no_view(p);
+	struct view v, last;
+	if (size == 0 || size > PTRDIFF_MAX || !view_find(p, 1, &v) || !view_find((const char *)p + size - 1, 1, &last) || last.claim != v.claim)
+		return no_view(p);
+	*x = (struct part){v.address, v.claim, v.offset + (size_t)((const char *)p - v.start), size, v.file != NULL};
+	return 0;
 }
 
 static int request(uint32_t op, const void *p, size_t size, uint64_t a, uint64_t b) {
@@ -47,42 +45,43 @@ static int request(uint32_t op, const void *p, size_t size, uint64_t a, uint64_t
 	return find(p, size, &x) ? -1 : ctl_call(&(struct call){.request = {op, 0, {x.address, x.claim, x.offset, x.size, a, b}}});
 }
 
+static void add_opens(struct view *v, const void *n) { v->opens += v->opens ? *(const int *)n : 0; }
+
 void *dm_open(const char *name, size_t size, int flags) {
-	struct view v = {.prot = PROT_READ | PROT_WRITE, .opens = 1};
+	struct view v = {.prot = PROT_READ | PROT_WRITE, .opens = 1}, has;
 	int fd = view_open(&v, name, size, flags & (CREATE | EXCLUSIVE));
 	if (fd < 0)
 		return NULL;
 	v.start = (char *)v.address;
 	v.length = ROUND(v.size, PAGE);
-	acquire(&views_lock);
-	struct view *has = view_at(v.start, 1);
-	if (has && has->opens && has->token == v.token)
-		has->opens++;
+	sigset_t signals = lock_views();
+	if (view_find(v.start, 1, &has) && has.opens && has.token == v.token && views_reserve())
+		views_change(v.start, has.size, add_opens, &(int){1});
 	else if (view_map(&v, fd, MAP_FIXED_NOREPLACE))
 		v.start = NULL;
-	relinquish(&views_lock);
+	unlock_views(&signals);
 	close_fd(fd);
 	return v.start;
 }
 
 int dm_close(void *p) {
-	acquire(&views_lock);
-	struct view *v = view_at(p, 1);
-	bool opened = v && v->opens;
-	if (opened && --v->opens == 0) {
-		sys_munmap(v->start, v->length);
-		view_drop(v);
-	}
-	relinquish(&views_lock);
-	return opened ? 0 : no_view(p);
+	struct view v;
+	sigset_t signals = lock_views();
+	int result = !view_find(p, 1, &v) || !v.opens ? no_view(p) : views_reserve() ? 0 : -1;
+	if (result == 0 && v.opens > 1)
+		views_change((void *)v.address, v.size, add_opens, &(int){-1});
+	for (size_t i = view_count; result == 0 && v.opens == 1 && i-- > 0;)
+		if (views[i].opens && views[i].address == v.address) {
+			sys_munmap(views[i].start, views[i].length);
+			views_remove(views[i].start, views[i].length);
+		}
+	unlock_views(&signals);
+	return result;
 }
 
 size_t dm_size(const void *p) {
-	acquire(&views_lock);
-	struct view *v = view_at(p, 1);
-	size_t size = v ? v->size : 0;
-	relinquish(&views_lock);
-	return size;
+	struct view v;
+	return view_find(p, 1, &v) ? v.size : 0;
 }
 
 static int on_pages(int (*call)(void *, size_t, int), const void *p, size_t size, int how) {
@@ -166,10 +165,8 @@ int dm_wait(const uint32_t *word, uint32_t value, int milliseconds) { return req
 
 int dm_fence(void) {
 	int result = 0;
-	acquire(&views_lock);
-	for (struct view *v = views; v && result == 0; v = v->next)
-		result = ctl_call(&(struct call){.request = {FENCE, 0, {v->address, v->claim, 0, 1}}});
-	relinquish(&views_lock);
+	for (struct view v = {0}; result == 0 && view_find((void *)((uintptr_t)v.start + v.length), SIZE_MAX, &v);)
+		result = ctl_call(&(struct call){.request = {FENCE, 0, {v.address, v.claim, 0, 1}}});
 	return result;
 }
 

@@ -1,6 +1,7 @@
 #include "base.h"
 
 #include <stdarg.h>
+#include <sys/random.h>
 #include <sys/resource.h>
 
 __thread volatile int locks_held;
@@ -34,6 +35,14 @@ void close_fd(int fd) {
 	int error = errno;
 	syscall(SYS_close, fd);
 	errno = error;
+}
+
+uint64_t random_id(void) {
+	struct timespec now;
+	uint64_t id = 0;
+	if (raw(SYS_getrandom, &id, sizeof id, GRND_NONBLOCK) != sizeof id && clock_gettime(CLOCK_REALTIME, &now) == 0)
+		id = (uint64_t)syscall(SYS_gettid) << 42 ^ (uint64_t)now.tv_sec << 30 ^ (uint64_t)now.tv_nsec;
+	return id | 1;
 }
 
 int move_fd_high(int fd) {

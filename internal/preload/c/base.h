@@ -34,6 +34,7 @@
 enum { HIGH = 900 }; /* shells use and close low descriptors */
 int move_fd_high(int fd);
 void close_fd(int fd); /* keeps errno */
+uint64_t random_id(void); /* odd; keeps errno */
 
 extern __thread char error_text[448];
 
@@ -53,9 +54,10 @@ static inline void relinquish(pthread_mutex_t *lock) { pthread_mutex_unlock(lock
 	static __typeof__(f) *_Atomic original_##f;                      \
 	static __attribute__((constructor)) void find_##f(void) {        \
 		int error = errno;                                       \
-		original_##f = (__typeof__(f) *)dlsym(RTLD_NEXT, #f);    \
+		original_##f = (__typeof__(f) *)LOOKUP(#f);              \
 		errno = error;                                           \
 	}
+#define LOOKUP(name) dlsym(RTLD_NEXT, name)
 #define ORIGINAL(f) (original_##f ?: (find_##f(), original_##f))
 
 /* These bypass the library's replacements of mmap and munmap. */

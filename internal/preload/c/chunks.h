@@ -16,6 +16,7 @@ static struct chunk {
 	uint8_t kind;          /* set in the first and last chunk of a free run, the first of a large block, and every chunk of a small run */
 	bool dirty;            /* it may contain non-zero bytes */
 	bool has_dirty;        /* a free run: some of its chunks are dirty */
+	_Atomic uint8_t resident; /* a bit for each page that must not be evicted */
 	uint32_t length;       /* of the run that begins here */
 	uint32_t first;        /* of its run */
 	uint32_t next, prev;   /* in a list of runs */

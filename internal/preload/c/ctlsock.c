@@ -67,6 +67,8 @@ int ctl_connect(int flags) {
 	if (fd >= 0 && TEMP_FAILURE_RETRY(syscall(SYS_connect, fd, &address, sizeof address)) == 0)
 		return fd;
 	close_fd(fd);
+	if (errno == EMFILE || errno == ENFILE)
+		return fail(errno, "cannot connect to mapd: %s; close some files, or raise ulimit -n", strerrordesc_np(errno));
 	return fail(ECONNREFUSED, "cannot connect to mapd at %s: %s; start the cluster, or revive the node", address.sun_path, strerrordesc_np(errno));
 }
 

@@ -3,11 +3,11 @@
 #include "base.h"
 
 enum { OPEN = 1, WATCH, GET, HOLD, PUT, SYNC, FENCE, WAIT, WAKE, ACCEPT, UNLINK, DEVICE, STATUS };
-enum { ANNOUNCE = 64, INHERIT, ATTACH, NUDGE, CONNECT }; /* on the line, without a reply */
+enum { ANNOUNCE = 64, INHERIT, ATTACH, NUDGE, CONNECT, NOTIFY }; /* on the line, without a reply */
 enum { WRITE = 1, COPY = 2, CREATE = 4, EXCLUSIVE = 8, HANDLE = 16, NAMELESS = 32, POSIX = 64 };
 
-/* Requests for POSIX shared memory. */
-enum { OPEN_FILE = 17, FIND_FILE, UNLINK_FILE, CHANGE_FILE, READ_FILE, WRITE_FILE };
+/* Requests for POSIX shared memory and locks. */
+enum { OPEN_FILE = 17, FIND_FILE, UNLINK_FILE, CHANGE_FILE, READ_FILE, WRITE_FILE, USE_LOCKS, PROBE_OWNER, PROBE_FLOCK, NEW_ARENA };
 enum { SET_SIZE, SET_MINIMUM_SIZE, SET_MODE, SET_OWNER };
 enum { READ_ONLY = 128 };
 

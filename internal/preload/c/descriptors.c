@@ -5,7 +5,7 @@ static struct {
 	_Atomic int fd;
 	dev_t device;
 	ino_t inode;
-} owned[OWN] = {{.fd = -1}, {.fd = -1}, {.fd = -1}};
+} owned[OWN] = {[0 ... OWN - 1] = {.fd = -1}};
 
 int own_fd(enum own which) {
 	struct stat s;

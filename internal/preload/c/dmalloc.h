@@ -4,7 +4,8 @@
  *     cc -I. prog.c $(dmalloc preload)
  *     dmalloc run --node 1 -- ./a.out
  *
- * Loads, stores and atomics behave as they do between threads. Pthread mutexes work only within one node; use dm_lock.
+ * Loads, stores and atomics behave as they do between threads. So do pthread mutexes, condition variables, read-write locks and
+ * barriers, and POSIX semaphores, if they are stored in shared memory.
  * On failure, a function returns -1 or NULL and sets errno, and dm_error returns a message. */
 #ifndef DMALLOC_H
 #define DMALLOC_H
@@ -17,6 +18,20 @@ extern "C" {
 #endif
 
 enum { DM_READ = 0, DM_WRITE = 1, DM_CREATE = 4, DM_EXCL = 8 };
+
+/* The number of this process among those that `dmalloc run -n` has started, from 0, and how many there are. */
+int dm_rank(void);
+int dm_ranks(void);
+
+/* Like malloc and its relatives, for a heap that all ranks share. A pointer is valid in every rank, and any rank may free it. The
+ * heap is freed when all ranks have exited. A double free, or a pointer from elsewhere, aborts the program. */
+void *dm_malloc(size_t size);
+void *dm_calloc(size_t count, size_t size);
+void *dm_realloc(void *p, size_t size);
+void dm_free(void *p);
+
+/* Returns the same block in every rank. The first call creates it, filled with zeros; a later call cannot ask for more. */
+void *dm_root(size_t size);
 
 /* Maps a shared memory by name, or an allocation by address, such as "0x500000001000". It must be at least size bytes long.
  * DM_CREATE creates a zero-filled memory if none exists; with DM_EXCL, the call fails if one does. Children inherit the mapping. */

@@ -3,6 +3,7 @@
  * It is a thread that libc does not know, so it has no thread-local storage and calls no function of libc. It takes no lock and no
  * signal, and it has its own descriptors, which the program cannot close. */
 #include "evict.h"
+#include "chunks.h"
 #include "ctlsock.h"
 
 #include <poll.h>
@@ -141,15 +142,20 @@ static void clear_staging(void) {
 			return;
 }
 
+static bool must_stay(size_t page) { return chunks[page / (CHUNK / PAGE)].resident >> page % (CHUNK / PAGE) & 1; }
+
 /* evict removes pages that are marked LEAVING. */
 static void evict(const uint32_t *pages, size_t n) {
 	enum outcome outcomes[BATCH];
 	bool refused = !can_move && has_pins();
 	clear_staging();
 	for (size_t i = 0, end; i < n && !refused; i = end) {
-		for (end = i + 1; end < n && pages[end] == pages[end - 1] + 1;)
+		for (end = i; end < n && pages[end] == pages[i] + (end - i) && !must_stay(pages[end]);)
 			end++;
-		take(pages[i], end - i, workspace->staging[i], outcomes + i);
+		if (end > i)
+			take(pages[i], end - i, workspace->staging[i], outcomes + i);
+		else
+			outcomes[end++] = UNMOVABLE;
 	}
 	uint64_t before = table->queued;
 	int64_t freed = 0;

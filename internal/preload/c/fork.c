@@ -1,8 +1,12 @@
 #include "fork.h"
 #include "allocator.h"
 #include "api.h"
+#include "arenas.h"
+#include "board.h"
 #include "chunks.h"
+#include "condition.h"
 #include "pager.h"
+#include "shared_malloc.h"
 #include "view.h"
 
 #include <sched.h>
@@ -13,7 +17,7 @@ void _IO_list_lock(void), _IO_list_unlock(void), _IO_list_resetlock(void);
 
 static __thread __attribute__((tls_model("initial-exec"))) struct {
 	sigset_t signals;
-	bool streams, views, allocator; /* the locks that the handlers hold */
+	bool streams, allocator; /* the locks that the handlers hold */
 } forking;
 
 /* A fork may come from a signal handler that has interrupted the holder of a lock. As in libc's own allocator, the child can then
@@ -27,7 +31,7 @@ static void prepare(bool may_wait, const char *child_stack) {
 	/* fork takes this lock after all handlers. Its holder may wait for a stream whose user waits for malloc. */
 	if ((forking.streams = may_wait))
 		_IO_list_lock();
-	forking.views = (may_wait ? pthread_mutex_lock : pthread_mutex_trylock)(&views_lock) == 0;
+	views_before_fork();
 	if ((forking.allocator = may_wait && has_heap))
 		malloc_lock();
 	if (has_heap)
@@ -38,8 +42,6 @@ static void prepare(bool may_wait, const char *child_stack) {
 static void finish(void (*unlock_streams)(void)) {
 	if (forking.allocator)
 		malloc_unlock();
-	if (forking.views)
-		pthread_mutex_unlock(&views_lock);
 	if (forking.streams)
 		unlock_streams();
 	pthread_sigmask(SIG_SETMASK, &forking.signals, NULL);
@@ -49,6 +51,7 @@ static void in_parent(void) {
 	int error = errno;
 	if (has_heap)
 		pager_in_parent();
+	views_in_parent();
 	finish(_IO_list_unlock);
 	errno = error;
 }
@@ -57,10 +60,13 @@ static void start_child(bool shares_files) {
 	int error = errno;
 	if (has_heap)
 		pager_in_child(shares_files);
-	if (!shares_files) {
-		views_in_child();
+	views_in_child(shares_files);
+	if (!shares_files)
 		holds_in_child();
-	}
+	board_in_child();
+	conditions_in_child();
+	arenas_in_child();
+	shared_malloc_in_child();
 	finish(_IO_list_resetlock);
 	errno = error;
 }

@@ -106,6 +106,7 @@ static void release(uint32_t first, uint32_t end) {
 	for (uint32_t i = first; i < end; i++) {
 		chunks[i].kind = INSIDE;
 		chunks[i].dirty = true;
+		chunks[i].resident = 0;
 	}
 	heap_dirty += end - first;
 	count(-(int64_t)(end - first));

@@ -62,7 +62,7 @@ PUBLIC int shm_open(const char *name, int flags, mode_t mode) {
 		how |= flags & O_EXCL ? CREATE | EXCLUSIVE : CREATE;
 		mode &= ~current_umask();
 	}
-	struct call c = {.request = {OPEN_FILE, (uint32_t)strlen(name), {mode, geteuid(), getegid(), (uint64_t)how, new_request_id()}}, .data = name, .receive_fd = &fd};
+	struct call c = {.request = {OPEN_FILE, (uint32_t)strlen(name), {mode, geteuid(), getegid(), (uint64_t)how, random_id()}}, .data = name, .receive_fd = &fd};
 	if (ctl_call(&c)) {
 		if (errno == ENOMEM)
 			errno = ENOSPC;

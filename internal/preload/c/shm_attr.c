@@ -62,7 +62,7 @@ PUBLIC int fchown(int fd, uid_t uid, gid_t gid) { return ORIGINAL(fchown)(fd, ui
 /* mapd's own locks on a handle would block a record lock forever. */
 static int refuse_lock(int fd) {
 	struct handle h;
-	return is_handle(fd, &h) ? report(fail(ENOLCK, "cannot use record locks on cluster shared memory; use dm_lock, or flock within one node")) : 0;
+	return is_handle(fd, &h) ? report(fail(ENOLCK, "cannot use record locks on cluster shared memory; use flock, or a pthread mutex in the memory")) : 0;
 }
 
 PUBLIC int fcntl(int fd, int command, ...) {

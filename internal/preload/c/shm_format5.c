@@ -4,7 +4,7 @@
 
 #include <limits.h>
 
-/* views_lock guards the list. */
+/* The lock of the views guards the list. */
 static struct unsized {
 	struct stat file;
 	int flags;

@@ -2,22 +2,12 @@
 #include "ctlsock.h"
 #include "options.h"
 
-#include <sys/random.h>
-
 #define MAX_TRANSFER ((size_t)1 << 20) /* as in package mapd */
 
 int report(int result) {
 	if (result < 0 && errno != ENOENT && errno != EEXIST && errno != EFAULT)
 		print_line(STDERR_FILENO, "%s", last_error());
 	return result;
-}
-
-uint64_t new_request_id(void) {
-	struct timespec now;
-	uint64_t id;
-	if (syscall(SYS_getrandom, &id, sizeof id, GRND_NONBLOCK) != sizeof id && clock_gettime(CLOCK_REALTIME, &now) == 0)
-		id = (uint64_t)syscall(SYS_gettid) << 42 ^ (uint64_t)now.tv_sec << 30 ^ (uint64_t)now.tv_nsec;
-	return id | 1;
 }
 
 static const char *parse_hex(const char *text, uint64_t *n) {
@@ -49,7 +39,7 @@ bool is_handle(int fd, struct handle *h) {
 }
 
 int change_file(const struct handle *h, int what, uint64_t value) {
-	if (ctl_call(&(struct call){.request = {CHANGE_FILE, 0, {h->address, h->token, (uint64_t)what, value, new_request_id()}}}) == 0)
+	if (ctl_call(&(struct call){.request = {CHANGE_FILE, 0, {h->address, h->token, (uint64_t)what, value, random_id()}}}) == 0)
 		return 0;
 	if (errno == ENOMEM)
 		errno = ENOSPC;
@@ -78,7 +68,7 @@ ssize_t write_file(const struct handle *h, const void *from, size_t size, off_t 
 	if (size > MAX_TRANSFER) /* one resize instead of many; if it fails, the loop writes as much as fits */
 		change_file(h, SET_MINIMUM_SIZE, (uint64_t)offset + size);
 	for (size_t n; (n = least(size - done, MAX_TRANSFER)) > 0; done += n) {
-		struct call c = {.request = {WRITE_FILE, (uint32_t)n, {h->address, h->token, (uint64_t)offset + done, new_request_id()}}, .data = (const char *)from + done};
+		struct call c = {.request = {WRITE_FILE, (uint32_t)n, {h->address, h->token, (uint64_t)offset + done, random_id()}}, .data = (const char *)from + done};
 		if (ctl_call(&c)) {
 			errno = errno == ENOMEM ? ENOSPC : errno;
 			return done ? (ssize_t)done : -1;

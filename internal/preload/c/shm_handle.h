@@ -12,7 +12,6 @@ struct handle {
 };
 
 bool is_handle(int fd, struct handle *h); /* keeps errno, takes no lock, and is false without the option shm */
-uint64_t new_request_id(void);
 int report(int result); /* prints the last failure, unless errno explains it */
 
 static inline size_t least(size_t a, size_t b) { return a < b ? a : b; }

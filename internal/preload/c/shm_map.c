@@ -6,51 +6,28 @@
 
 #include <stdarg.h>
 
-/* cover forgets the parts of views that the program has unmapped or replaced. */
-static void cover(char *at, size_t size) {
-	char *end = at + ROUND(size, PAGE);
-	for (struct view *v = views, *next; v; v = next) {
-		next = v->next;
-		char *after = v->start + v->length;
-		if (at <= v->start && end >= after)
-			view_drop(v);
-		else if (at <= v->start && end > v->start)
-			view_trim(v, end, after);
-		else if (at > v->start && at < after && end >= after)
-			view_trim(v, v->start, at);
-	}
-}
+static bool has_view(const void *at, size_t size) { return view_find(at, size, &(struct view){0}); }
 
-/* splits refuses a range in the middle of a view, because a child process would get the whole view back. */
-static bool splits(char *at, size_t size) {
-	struct view *v = view_at(at, size);
-	return v && at > v->start && at + ROUND(size, PAGE) < v->start + v->length &&
-	       report(fail(EINVAL, "cannot unmap the middle of the shared memory at %p; unmap all of it, or one end", (void *)v->start));
+/* call_and_remove makes a system call that unmaps or replaces a range, and forgets the views there. */
+static long call_and_remove(long number, void *at, size_t size, long prot, long flags, long fd, off_t offset) {
+	if (!has_view(at, size))
+		return syscall(number, at, size, prot, flags, fd, offset);
+	sigset_t signals = lock_views();
+	long result = views_reserve() ? syscall(number, at, size, prot, flags, fd, offset) : -1;
+	if (result != -1)
+		views_remove(at, size);
+	unlock_views(&signals);
+	return result;
 }
 
 /* map_other is mmap for anything but a view. */
 static void *map_other(void *at, size_t size, int prot, int flags, int fd, off_t offset) {
-	if (!views || !(flags & MAP_FIXED))
-		return sys_mmap(at, size, prot, flags, fd, offset);
-	sigset_t signals = lock_views();
-	void *start = splits(at, size) ? MAP_FAILED : sys_mmap(at, size, prot, flags, fd, offset);
-	if (start != MAP_FAILED)
-		cover(at, size);
-	unlock_views(&signals);
-	return start;
+	return flags & MAP_FIXED ? (void *)call_and_remove(SYS_mmap, at, size, prot, flags, fd, offset) : sys_mmap(at, size, prot, flags, fd, offset);
 }
 
 static void *map_shared(struct view v, int place) {
-	int fd = report(view_open(&v, "", 0, 0));
-	if (fd < 0)
-		return MAP_FAILED;
-	sigset_t signals = lock_views();
-	bool refused = place & MAP_FIXED && splits(v.start, v.length);
-	if (!refused && place & MAP_FIXED)
-		cover(v.start, v.length);
-	void *start = refused || report(view_map(&v, fd, place)) ? MAP_FAILED : v.start;
-	unlock_views(&signals);
-	close_fd(fd);
+	void *start = view_mmap(v, place);
+	report(start == MAP_FAILED ? -1 : 0);
 	return start;
 }
 
@@ -97,36 +74,57 @@ PUBLIC void *mmap64(void *at, size_t size, int prot, int flags, int fd, off64_t 
 PUBLIC int munmap(void *at, size_t size) {
 	if ((uintptr_t)at % PAGE == 0)
 		pager_replaced(at, size);
-	if (!views)
-		return sys_munmap(at, size);
+	return (int)call_and_remove(SYS_munmap, at, size, 0, 0, 0, 0);
+}
+
+static void set_protection(struct view *v, const void *argument) {
+	const int *protection = argument;
+	v->prot = protection[0];
+	v->key = protection[1] < 0 ? v->key : protection[1];
+}
+
+/* A view records its protection for child processes and mremap. The kernel cannot enforce O_RDONLY, because userfaultfd needs a
+ * mapping that may become writable. */
+PUBLIC int pkey_mprotect(void *at, size_t size, int prot, int key) {
+	long number = key == -1 ? SYS_mprotect : SYS_pkey_mprotect;
+	struct view v;
+	if (!view_find(at, size, &v) || v.file)
+		return (int)syscall(number, at, size, (long)prot, (long)key);
 	sigset_t signals = lock_views();
-	int result = splits(at, size) ? -1 : sys_munmap(at, size);
-	if (result == 0)
-		cover(at, size);
+	int result = views_reserve() ? 0 : -1;
+	for (char *next = at; prot & PROT_WRITE && (size_t)(next - (char *)at) < size && view_find(next, size - (size_t)(next - (char *)at), &v); next = v.start + v.length)
+		if (v.read_only)
+			result = -1, errno = EACCES;
+	if (result == 0 && (result = (int)syscall(number, at, size, (long)prot, (long)key)) == 0)
+		views_change(at, size, set_protection, (int[]){prot, key});
 	unlock_views(&signals);
 	return result;
 }
 
-/* The kernel cannot enforce O_RDONLY, because userfaultfd needs a mapping that may become writable. */
-PUBLIC int mprotect(void *at, size_t size, int prot) {
-	if (!(prot & PROT_WRITE && view_is_read_only(at, size)))
-		return (int)syscall(SYS_mprotect, at, size, (long)prot);
-	errno = EACCES;
-	return -1;
+PUBLIC int mprotect(void *at, size_t size, int prot) { return pkey_mprotect(at, size, prot, -1); }
+
+/* For the kernel, a view stays MADV_DONTFORK: see views_before_fork. */
+static void set_unforked(struct view *v, const void *advice) {
+	v->unforked = *(const int *)advice == MADV_DONTFORK;
+	raw(SYS_madvise, v->start, v->length, MADV_DONTFORK);
 }
 
-static bool in_view(const void *at, size_t size) {
+static long advise_fork(void *at, size_t size, int advice) {
 	sigset_t signals = lock_views();
-	bool is = view_at(at, size);
+	long result = views_reserve() ? raw(SYS_madvise, at, size, advice) : -ENOMEM;
+	if (result != -EINVAL && views_reserve()) /* with ENOMEM, the kernel has still changed the parts that are mapped */
+		views_change(at, size, set_unforked, &advice);
 	unlock_views(&signals);
-	return is;
+	return result;
 }
 
 /* MADV_REMOVE would take pages from this node's copy without mapd's knowledge. */
 PUBLIC int madvise(void *at, size_t size, int advice) {
-	if (advice == MADV_REMOVE && views && in_view(at, size))
+	if (advice == MADV_REMOVE && has_view(at, size))
 		return report(fail(EOPNOTSUPP, "cannot use MADV_REMOVE on the cluster shared memory at %p; write zeros instead", at));
-	long result = has_heap && in_heap(at) ? pager_advise(at, size, advice) : raw(SYS_madvise, at, size, advice);
+	long result = (advice == MADV_DONTFORK || advice == MADV_DOFORK) && has_view(at, size) ? advise_fork(at, size, advice)
+		      : has_heap && in_heap(at)                                                  ? pager_advise(at, size, advice)
+												 : raw(SYS_madvise, at, size, advice);
 	return result < 0 ? (errno = (int)-result, -1) : 0;
 }
 
@@ -136,13 +134,8 @@ PUBLIC void *mremap(void *at, size_t size, size_t new_size, int flags, ...) {
 	va_start(args, flags);
 	void *to = flags & (MREMAP_FIXED | MREMAP_DONTUNMAP) ? va_arg(args, void *) : NULL;
 	va_end(args);
-	struct view old = {0};
-	if (views) {
-		sigset_t signals = lock_views();
-		old = *(view_at(at, size) ?: &old);
-		unlock_views(&signals);
-	}
-	if (!old.length)
+	struct view old;
+	if (!view_find(at, size ?: 1, &old))
 		return (void *)syscall(SYS_mremap, at, size, new_size, (long)flags, to);
 	size_t length = ROUND(new_size, PAGE);
 	if (old.opens || at != old.start || ROUND(size, PAGE) != old.length || length == 0 || flags & ~MREMAP_MAYMOVE) {
@@ -155,7 +148,9 @@ PUBLIC void *mremap(void *at, size_t size, size_t new_size, int flags, ...) {
 		errno = ENOMEM;
 		return MAP_FAILED;
 	}
-	void *start = map_shared((struct view){.address = old.address, .token = old.token, .offset = old.offset, .length = length, .prot = old.prot, .read_only = old.read_only}, 0);
+	old.start = NULL;
+	old.length = length;
+	void *start = map_shared(old, 0);
 	if (start != MAP_FAILED)
 		munmap(at, size);
 	return start;

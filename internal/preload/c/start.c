@@ -1,5 +1,6 @@
 /* Initializes the library when a process starts. */
 #include "allocator.h"
+#include "arenas.h"
 #include "chunks.h"
 #include "ctlsock.h"
 #include "fork.h"
@@ -23,6 +24,7 @@ static __attribute__((constructor)) void start(void) {
 		has_heap = true;
 		malloc_start();
 	}
+	arenas_start();
 	errno = error;
 }
 

@@ -1,26 +1,20 @@
-/* When a thread exits, the kernel writes to its control block and to its robust mutexes, and does not wait for a page that is away.
- * A thread that joins it or needs such a mutex would hang. These pages are therefore locked if they are in a heap that may be paged. */
+#include "threads.h"
 #include "chunks.h"
 #include "evict.h"
-#include "options.h"
 
 FIND_ORIGINAL(pthread_attr_setstack)
-FIND_ORIGINAL(pthread_mutex_init)
 
-static void keep_here(const char *p, size_t size) {
-	if (in_heap(p) && (options.keep || paging))
-		raw(SYS_mlock, p, size);
+/* Unlike mlock, the mark is inherited by children, survives munlockall, and has no resource limit. */
+void keep_resident(const void *p, size_t size) {
+	for (uintptr_t at = (uintptr_t)p / PAGE * PAGE; has_heap && in_heap((void *)at) && at / PAGE - (uintptr_t)HEAP_BASE / PAGE < evictor.mapped && at < (uintptr_t)p + size; at += PAGE) {
+		chunks[chunk_of((void *)at)].resident |= (uint8_t)(1 << at % CHUNK / PAGE);
+		for (_Atomic uint64_t *entry = &table->entries[(at - (uintptr_t)HEAP_BASE) / PAGE]; paging && *entry & LEAVING;)
+			futex_wait(entry, *entry, 50);
+	}
 }
 
 PUBLIC int API(pthread_attr_setstack)(pthread_attr_t *attributes, void *stack, size_t size) {
 	if (size >= 2 * PAGE) /* the control block is at the top */
-		keep_here((char *)stack + size - 2 * PAGE, 2 * PAGE);
+		keep_resident((char *)stack + size - 2 * PAGE, 2 * PAGE);
 	return ORIGINAL(pthread_attr_setstack)(attributes, stack, size);
-}
-
-PUBLIC int API(pthread_mutex_init)(pthread_mutex_t *mutex, const pthread_mutexattr_t *attributes) {
-	int robust;
-	if (attributes && pthread_mutexattr_getrobust(attributes, &robust) == 0 && robust == PTHREAD_MUTEX_ROBUST)
-		keep_here((char *)mutex, sizeof *mutex);
-	return ORIGINAL(pthread_mutex_init)(mutex, attributes);
 }

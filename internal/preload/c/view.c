@@ -1,58 +1,132 @@
 #include "view.h"
 #include "ctlsock.h"
+#include "descriptors.h"
+
+#include <sched.h>
 
 /* As in package uffd. */
 #define FEATURES (1 << 0 | 1 << 5 | 1 << 8 | 1 << 10 | 1 << 11 | 1 << 12 | 1 << 14)
 #define ALL_FAULTS 7
 
-pthread_mutex_t views_lock = PTHREAD_MUTEX_INITIALIZER;
 struct view *_Atomic views;
+_Atomic size_t view_count;
+bool view_regions[1 << 15];
 
-/* A guard is the range of a read-only view. Guards are reused but never freed, so mprotect can search them without a lock. */
-static struct guard {
-	_Atomic uintptr_t start, end; /* end is 0 in an unused guard */
-	struct guard *next;
-} *_Atomic guards;
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static _Atomic unsigned version; /* a sequence lock for view_find: it is odd while the views change */
 
 sigset_t lock_views(void) {
 	sigset_t all, before;
 	sigfillset(&all);
 	pthread_sigmask(SIG_SETMASK, &all, &before);
-	pthread_mutex_lock(&views_lock);
+	pthread_mutex_lock(&lock);
 	return before;
 }
 
 void unlock_views(const sigset_t *signals) {
-	pthread_mutex_unlock(&views_lock);
+	pthread_mutex_unlock(&lock);
 	pthread_sigmask(SIG_SETMASK, signals, NULL);
 }
 
-static struct guard *unused_guard(void) {
-	struct guard *g = guards;
-	while (g && g->end)
-		g = g->next;
-	if (!g && (g = __libc_calloc(1, sizeof *g))) {
-		g->next = guards;
-		guards = g;
+static uintptr_t end_of(const struct view *v) { return (uintptr_t)v->start + v->length; }
+
+/* search returns the index of the first view that ends after an address. */
+static size_t search(const struct view *all, size_t count, uintptr_t address) {
+	size_t low = 0;
+	while (low < count) {
+		size_t middle = (low + count) / 2;
+		if (end_of(&all[middle]) <= address)
+			low = middle + 1;
+		else
+			count = middle;
 	}
-	return g;
+	return low;
 }
 
-bool view_is_read_only(const void *p, size_t size) {
-	for (struct guard *g = guards; g && size > 0; g = g->next)
-		if ((uintptr_t)p < g->end && g->start < (uintptr_t)p + size)
-			return true;
-	return false;
+bool view_find(const void *p, size_t size, struct view *v) {
+	for (;; sched_yield()) {
+		unsigned before = version;
+		size_t count = view_count;
+		const struct view *all = views;
+		size_t i = search(all, count, (uintptr_t)p);
+		bool found = size > 0 && i < count && (all[i].start <= (const char *)p || (uintptr_t)all[i].start - (uintptr_t)p < size);
+		if (found)
+			*v = all[i];
+		atomic_thread_fence(memory_order_acquire);
+		if (before % 2 == 0 && before == version)
+			return found;
+	}
 }
 
-void view_trim(struct view *v, char *start, char *end) {
-	v->offset += (size_t)(start - v->start);
-	v->length = (size_t)(end - start);
-	v->start = start;
-	if (v->guard) {
-		v->guard->start = (uintptr_t)start;
-		v->guard->end = (uintptr_t)end;
-	}
+/* An array that has become too small stays mapped, because view_find may be reading it. */
+bool views_reserve(void) {
+	static size_t capacity;
+	if (view_count + 3 <= capacity)
+		return true;
+	struct view *more = sys_mmap(NULL, (2 * capacity + 32) * sizeof *more, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	if (more == MAP_FAILED)
+		return fail(ENOMEM, "cannot record another mapping of shared memory: the program is out of memory or mappings"), false;
+	if (view_count > 0)
+		memcpy(more, views, view_count * sizeof *more);
+	views = more;
+	capacity = 2 * capacity + 32;
+	return true;
+}
+
+/* shift moves the views from an index on, so that they start at another. */
+static void shift(size_t from, size_t to) {
+	memmove(views + to, views + from, (view_count - from) * sizeof *views);
+	view_count += to - from;
+}
+
+/* split makes sure that no view spans an address. It returns the index of the first view after it. */
+static size_t split(uintptr_t address) {
+	size_t i = search(views, view_count, address);
+	if (i == view_count || (uintptr_t)views[i].start >= address)
+		return i;
+	shift(i, i + 1);
+	size_t before = views[i].length = address - (uintptr_t)views[i].start;
+	views[i + 1].start += before;
+	views[i + 1].offset += before;
+	views[i + 1].length -= before;
+	return i + 1;
+}
+
+static bool continues(const struct view *a, const struct view *b) {
+	return a->claim == b->claim && end_of(a) == (uintptr_t)b->start && a->prot == b->prot && a->key == b->key && a->unforked == b->unforked;
+}
+
+void views_change(void *at, size_t size, void (*change)(struct view *, const void *), const void *argument) {
+	version++;
+	size_t first = split((uintptr_t)at), end = split((uintptr_t)at + ROUND(size, PAGE));
+	for (size_t i = first; i < end; i++)
+		change(&views[i], argument);
+	for (size_t i = end; i >= first && i > 0; i--)
+		if (i < view_count && continues(&views[i - 1], &views[i])) {
+			views[i - 1].length += views[i].length;
+			shift(i + 1, i);
+		}
+	version++;
+}
+
+/* release_file unmaps a view's file, unless another part of the view still needs it. */
+static void release_file(struct view *v) {
+	void *file = v->file;
+	v->file = NULL;
+	for (size_t i = 0; file && i < view_count; i++)
+		if (views[i].file == file)
+			return;
+	if (file)
+		sys_munmap(file, PAGE);
+}
+
+void views_remove(void *at, size_t size) {
+	version++;
+	size_t first = split((uintptr_t)at), end = split((uintptr_t)at + ROUND(size, PAGE));
+	for (size_t i = first; i < end; i++)
+		release_file(&views[i]);
+	shift(end, first);
+	version++;
 }
 
 int view_open(struct view *v, const char *name, size_t size, int flags) {
@@ -71,94 +145,123 @@ int view_unlink(const char *name, int flags) {
 	return ctl_call(&(struct call){.request = {UNLINK, (uint32_t)strnlen(name, PAGE), {[3] = (uint64_t)flags}}, .data = name});
 }
 
-static void forget(struct view *v) {
-	struct stat s;
-	if (fstat(v->uffd, &s) == 0 && s.st_ino == v->inode)
-		close_fd(v->uffd);
-	if (v->file)
-		sys_munmap(v->file, PAGE);
-	v->uffd = -1;
-	v->file = NULL;
+/* The one userfaultfd of all views stays open, or missing pages would read as zeros once mapd is gone. */
+static int views_uffd(void) {
+	int fd = own_fd(VIEWS_UFFD);
+	return fd >= 0 ? fd : own_keep(VIEWS_UFFD, new_uffd(FEATURES));
 }
 
-/* watch has mapd serve the faults of a view. Only then may the program touch it. */
-static int watch(struct view *v) {
-	madvise(v->start, v->length, MADV_DONTDUMP);
-	madvise(v->start, v->length, MADV_NOHUGEPAGE);
-	if (ioctl(v->uffd, UFFDIO_REGISTER, &(struct uffdio_register){.range = {(uintptr_t)v->start, v->length}, .mode = ALL_FAULTS}))
-		return fail(errno, "cannot register the memory with userfaultfd: %s", strerrordesc_np(errno));
-	if (ctl_call(&(struct call){.request = {WATCH, 0, {v->address, v->claim, v->offset, v->length, (uintptr_t)v->start}}, .send_fd = &v->uffd}))
-		return -1;
-	return mprotect(v->start, v->length, v->prot);
-}
-
-static int attach(struct view *v, int fd, int place) {
-	static bool warned;
-	struct stat s;
-	if ((v->uffd = new_uffd(FEATURES)) >= 0) {
-		fstat(v->uffd = move_fd_high(v->uffd), &s);
-		v->inode = s.st_ino;
-	} else if (errno != ENOTSUP || !v->opens) {
-		return -1;
-	} else {
-		if (!warned)
-			print_line(STDERR_FILENO, "shared memory cannot be paged in on demand: %s; access it between dm_get and dm_put", last_error());
-		warned = true;
-		v->file = sys_mmap(NULL, PAGE, PROT_NONE, MAP_SHARED, fd, 0);
-	}
+/* map_part maps a view without access. It does not set v->start if it fails. */
+static int map_part(struct view *v, int fd, int place) {
 	char *start = sys_mmap(v->start, v->length, PROT_NONE, place | (v->file ? MAP_PRIVATE | MAP_ANONYMOUS : MAP_SHARED), fd, (off_t)v->offset);
 	if (start == MAP_FAILED)
-		fail(errno, "cannot map the memory at %p: %s", (void *)v->start, strerrordesc_np(errno));
-	else if (madvise(v->start = start, v->length, MADV_DONTFORK) == 0 && (v->file || watch(v) == 0))
-		return 0;
-	int error = errno;
-	sys_munmap(start, v->length);
-	forget(v);
-	errno = error;
-	return -1;
-}
-
-int view_map(struct view *v, int fd, int place) {
-	struct view *kept = __libc_malloc(sizeof *kept);
-	if (!kept || (v->read_only && !(v->guard = unused_guard())) || attach(v, fd, place)) {
-		__libc_free(kept);
-		return -1;
-	}
-	view_trim(v, v->start, v->start + v->length);
-	v->next = views;
-	*kept = *v;
-	views = kept;
+		return fail(errno, "cannot map the memory at %p: %s", (void *)v->start, strerrordesc_np(errno));
+	raw(SYS_madvise, start, v->length, MADV_DONTFORK);
+	raw(SYS_madvise, start, v->length, MADV_DONTDUMP);
+	raw(SYS_madvise, start, v->length, MADV_NOHUGEPAGE);
+	v->start = start;
 	return 0;
 }
 
-struct view *view_at(const void *p, size_t size) {
-	struct view *v = views;
-	while (v && (uintptr_t)p - (uintptr_t)v->start >= v->length && (uintptr_t)v->start - (uintptr_t)p >= size)
-		v = v->next;
-	return v;
+/* watch has mapd serve the faults of n parts of a view. Only then may the program touch them. */
+static int watch(struct view *v, size_t n, int uffd) {
+	for (size_t i = 0; i < n; i++)
+		if (ioctl(uffd, UFFDIO_REGISTER, &(struct uffdio_register){.range = {(uintptr_t)v[i].start, v[i].length}, .mode = ALL_FAULTS}))
+			return fail(errno, "cannot register the memory with userfaultfd: %s", strerrordesc_np(errno));
+	if (ctl_call(&(struct call){.request = {WATCH, 0, {v->address, v->claim, v->offset, end_of(&v[n - 1]) - (uintptr_t)v->start, (uintptr_t)v->start}}, .send_fd = &uffd}))
+		return -1;
+	for (size_t i = 0; i < n; i++)
+		if (syscall(v[i].key ? SYS_pkey_mprotect : SYS_mprotect, v[i].start, v[i].length, (long)v[i].prot, (long)v[i].key))
+			return fail(errno, "cannot set the protection of the memory at %p: %s", (void *)v[i].start, strerrordesc_np(errno));
+	return 0;
 }
 
-void view_drop(struct view *v) {
-	if (views == v)
-		views = v->next;
-	for (struct view *before = views; before; before = before->next)
-		if (before->next == v)
-			before->next = v->next;
-	if (v->guard)
-		v->guard->end = 0;
-	forget(v);
-	__libc_free(v);
-}
-
-/* A child does not inherit its parent's views, because mapd would not receive their faults. It maps them again. */
-void views_in_child(void) {
-	for (struct view *v = views; v; v = v->next)
-		sys_mmap(v->start, v->length, PROT_NONE, MAP_FIXED | MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-	for (struct view *v = views; v; v = v->next) {
-		forget(v);
-		int fd = view_open(v, "", 0, 0);
-		if (fd < 0 || attach(v, fd, MAP_FIXED))
-			print_line(STDERR_FILENO, "this child process did not inherit the shared memory at %p: %s", (void *)v->start, last_error());
-		close_fd(fd);
+int view_map(struct view *v, int fd, int place) {
+	static bool warned;
+	int uffd = views_uffd();
+	if (uffd < 0 && (errno != ENOTSUP || !v->opens))
+		return -1;
+	if (uffd < 0 && !warned) {
+		print_line(STDERR_FILENO, "shared memory cannot be paged in on demand: %s; access it between dm_get and dm_put", last_error());
+		warned = true;
 	}
+	if (uffd < 0)
+		v->file = sys_mmap(NULL, PAGE, PROT_NONE, MAP_SHARED, fd, 0);
+	if (!views_reserve() || map_part(v, fd, place))
+		return release_file(v), -1;
+	views_remove(v->start, v->length);
+	if (!v->file && watch(v, 1, uffd))
+		return raw(SYS_munmap, v->start, v->length), -1;
+	for (uintptr_t region = (uintptr_t)v->start >> 32; region <= (end_of(v) - 1) >> 32; region++)
+		view_regions[region % sizeof view_regions] = true;
+	version++;
+	size_t i = split((uintptr_t)v->start);
+	shift(i, i + 1);
+	views[i] = *v;
+	version++;
+	return 0;
+}
+
+void *view_mmap(struct view v, int place) {
+	int fd = view_open(&v, "", 0, 0);
+	if (fd < 0)
+		return MAP_FAILED;
+	sigset_t signals = lock_views();
+	void *start = view_map(&v, fd, place) ? MAP_FAILED : v.start;
+	unlock_views(&signals);
+	close_fd(fd);
+	return start;
+}
+
+static void advise_fork(int advice) {
+	for (size_t i = 0; i < view_count; i++)
+		if (!views[i].unforked)
+			raw(SYS_madvise, views[i].start, views[i].length, advice);
+}
+
+/* mapd would not receive the faults of an inherited view, so only a child that the library prepares gets any. It maps them again.
+ * Until then they keep the memory alive, even if the parent exits at once. The caller has blocked signals. */
+void views_before_fork(void) {
+	pthread_mutex_lock(&lock);
+	advise_fork(MADV_DOFORK);
+}
+
+void views_in_parent(void) {
+	advise_fork(MADV_DONTFORK);
+	pthread_mutex_unlock(&lock);
+}
+
+/* inherit maps n parts of a view again. */
+static int inherit(struct view *v, size_t n) {
+	struct view opened = *v;
+	int fd = view_open(&opened, "", 0, 0), uffd = fd < 0 || v->file ? 0 : views_uffd(), result = fd < 0 || uffd < 0 ? -1 : 0;
+	if (result == 0 && v->file) /* several groups of parts may share the old mapping, so it stays */
+		opened.file = sys_mmap(NULL, PAGE, PROT_NONE, MAP_SHARED, fd, 0);
+	for (size_t i = 0; i < n && result == 0; i++) {
+		v[i].claim = opened.claim;
+		v[i].file = opened.file;
+		v[i].locks.changes = 0;
+		result = map_part(&v[i], fd, MAP_FIXED);
+	}
+	close_fd(fd);
+	return result || v->file ? result : watch(v, n, uffd);
+}
+
+void views_in_child(bool shares_files) {
+	if (shares_files) /* the parent keeps using it */
+		own_keep(VIEWS_UFFD, -1);
+	own_close(VIEWS_UFFD);
+	for (size_t i = view_count; i-- > 0;)
+		if (views[i].unforked)
+			views_remove(views[i].start, views[i].length);
+	for (size_t first = 0, end = 0; first < view_count; first = end) {
+		while (end < view_count && views[end].claim == views[first].claim)
+			end++;
+		if (inherit(&views[first], end - first) == 0)
+			continue;
+		print_line(STDERR_FILENO, "this child process did not inherit the shared memory at %p: %s", (void *)views[first].start, last_error());
+		for (size_t i = first; i < end; i++)
+			sys_mmap(views[i].start, views[i].length, PROT_NONE, MAP_FIXED | MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+	}
+	pthread_mutex_unlock(&lock);
 }

@@ -1,33 +1,45 @@
-/* A view is a mapping of a shared memory in this process. */
+/* A view is a mapping of a shared memory in this process. Like the kernel's mappings, a view is split when a part of it changes. */
 #pragma once
 #include "base.h"
 
 struct view {
-	uint64_t address, token, size, claim; /* from mapd's reply to OPEN */
+	uint64_t address, token, size, claim; /* from mapd's reply to OPEN; the parts of a split view have the same claim */
 	char *start;
 	size_t offset, length;
-	int prot;
-	int uffd;    /* kept open, or missing pages would read as zeros; -1 if pages are copied instead */
-	ino_t inode; /* identifies uffd, because the program may close it and reuse its number */
-	void *file;  /* if pages are copied: a mapping of the memory's file, which keeps the claim alive */
-	int opens;   /* the reference count of dm_open; 0 if mmap created the view */
-	bool read_only;      /* its descriptor was opened with O_RDONLY */
-	struct guard *guard; /* the range of a read-only view */
-	struct view *next;
+	int prot, key;  /* key is that of pkey_mprotect, or 0 */
+	void *file;     /* without userfaultfd, pages are copied, and this mapping of the memory's file keeps the claim alive */
+	int opens;      /* the reference count of dm_open; 0 if mmap created the view */
+	bool read_only; /* its descriptor was opened with O_RDONLY */
+	bool unforked;  /* MADV_DONTFORK */
+	struct lock_state {
+		uint64_t changes, accepted; /* from mapd's reply to USE_LOCKS; changes is 0 before the first */
+		bool robust;
+	} locks;
 };
 
-extern pthread_mutex_t views_lock;
+/* The views in address order. Using them directly needs the lock. */
 extern struct view *_Atomic views;
+extern _Atomic size_t view_count;
 
-/* lock_views blocks signals and takes views_lock, so that a signal handler can fork or unmap. It returns the previous mask. */
+/* lock_views blocks signals and takes the lock, so that a signal handler can fork or unmap. It returns the previous mask. */
 sigset_t lock_views(void);
 void unlock_views(const sigset_t *signals);
 
+/* near_view is a quick test that is false for most private memory: whether any view was ever in the same 4 GiB. */
+extern __attribute__((visibility("hidden"))) bool view_regions[1 << 15];
+static inline bool near_view(const void *p) { return __builtin_expect(view_regions[(uintptr_t)p >> 32 & 0x7fff], 0); }
+
+/* view_find copies the first view that overlaps a range. It takes no lock, and is async-signal-safe. */
+bool view_find(const void *p, size_t size, struct view *v);
+
 int view_open(struct view *v, const char *name, size_t size, int flags); /* returns the memory's file */
-int view_map(struct view *v, int fd, int place);                         /* view_map, view_at, view_trim and view_drop need the lock */
-struct view *view_at(const void *p, size_t size);
-void view_trim(struct view *v, char *start, char *end);
-bool view_is_read_only(const void *p, size_t size); /* takes no lock */
-void view_drop(struct view *v);
 int view_unlink(const char *name, int flags);
-void views_in_child(void);
+void *view_mmap(struct view v, int place); /* opens and maps a memory by its address and token; returns MAP_FAILED on failure */
+
+/* These need the lock. */
+int view_map(struct view *v, int fd, int place);
+bool views_reserve(void); /* makes space for the next view_map, views_change or views_remove */
+void views_change(void *at, size_t size, void (*change)(struct view *, const void *), const void *argument);
+void views_remove(void *at, size_t size); /* the program has unmapped or replaced the range */
+
+void views_before_fork(void), views_in_parent(void), views_in_child(bool shares_files); /* the first takes the lock, the others release it */

@@ -37,8 +37,8 @@ const (
 	// Older libraries send 14 to 16 for their private heaps, and are refused.
 )
 
-// Requests for POSIX shared memory objects use the numbers 17 to 31. Those from ChangeFile on start with the object's address
-// and token. A request ID is a random number that stays the same when the request is resent.
+// Requests for POSIX shared memory and locks use the numbers 17 to 31. Those from ChangeFile to ProbeFlock start with the
+// object's address and token. A request ID is a random number that stays the same when the request is resent.
 const (
 	OpenFile   = iota + 17 // mode, uid, gid, flags, request ID; data: the name. Returns 1 if it created the object, then mode, uid, gid, and a handle
 	FindFile               // data: the name. Returns address, token, the worker's pid, and the owner's uid or -1
@@ -46,6 +46,10 @@ const (
 	ChangeFile             // …, one of the Set constants, its value, request ID
 	ReadFile               // …, offset, size. Returns how many bytes exist, and size bytes of data
 	WriteFile              // …, offset, request ID; data: the bytes
+	UseLocks               // …, 1 for a robust mutex. Returns Mapping.Accepted, the board's Changes, mapd's session, the node, the program's pid, and the board
+	ProbeOwner             // …, 1 for a robust mutex, an owner ID. Returns 1 if that thread may be alive
+	ProbeFlock             // …, 1 for an exclusive lock. Returns 1 if another node may have a conflicting flock
+	NewArena               // the index of a company. Creates an unlinked object in it. Returns the results of Open, its maximum size, and the number of companies
 )
 
 // The attributes that ChangeFile can set.

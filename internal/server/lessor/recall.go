@@ -71,6 +71,9 @@ func (s *mappingManager) updateRecalls(t *companyMappings) {
 		})
 	}
 	for _, l := range t.mappings {
+		if l.Unlinked != "" { // no program can open it by name, so members need not wait for one
+			next[l] = append(next[l], message.Recall{Close: true, Free: true})
+		}
 		if !slices.Equal(l.recalls, next[l]) {
 			s.lastVersion++
 			l.recalls, l.version = next[l], s.lastVersion

@@ -5,7 +5,6 @@ package mapd
 import (
 	"cmp"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"time"
 
@@ -13,8 +12,9 @@ import (
 
 	"dmalloc/internal/core/grant"
 	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/server/mapd/faults"
+	"dmalloc/internal/server/mapd/process"
 	"dmalloc/internal/sys/memfile"
-	"dmalloc/internal/sys/nonblock"
 	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"
 )
@@ -33,18 +33,19 @@ type claimRecord struct {
 	Handle bool // the lock is on the memory's inode file instead
 	Inode  bool // this is not a claim: the note carries the inode file to the next worker
 
-	Start        uint64 // the address of the program's mapping
-	First, Pages int    // the mapped pages; none without a userfaultfd
+	Start        uint64        // the address of the program's mapping
+	First, Pages int           // the mapped pages; none without a userfaultfd
+	Watched      time.Duration // when the program mapped them
 	Poisoned     []int
 }
 
 // claim is a program's reference to a shared memory: its open file, and its mapping of that file.
 type claim struct {
 	claimRecord
-	uffd   uffd.FD
-	faults *os.File // uffd, as a file for reading
-	next   int      // the page after the last ones made accessible
-	streak int      // the length of the current sequential scan, in pages
+	uffd    uffd.FD
+	unroute func() // nil until the program has mapped the memory
+	next    int    // the page after the last ones made accessible
+	streak  int    // the length of the current sequential scan, in pages
 }
 
 // addressRange returns the program's addresses for those of the given pages that it has mapped.
@@ -101,30 +102,28 @@ func (m *memory) note(c *claim) {
 func (m *memory) adopt(c *claim) {
 	if c.Inode {
 		m.inode = memfile.File(c.uffd)
+		_ = unix.Flock(int(m.inode), unix.LOCK_UN) // the previous worker may have died in process.Flocked
 		return
 	}
 	if m.claims[c.ID], m.used = c, time.Now(); c.Pages == 0 {
 		return
 	}
-	c.faults = os.NewFile(uintptr(c.uffd), "userfaultfd")
-	c.wake()
-	go func() { // ends when the claim is dropped
-		in, b := nonblock.Wrap(c.faults), make([]byte, 16*uffd.MessageSize)
-		for {
-			n, err := in.Read(b)
-			if err != nil {
-				return
+	c.uffd, c.unroute = m.w.faults.Add(c.uffd, &faults.Route{Start: c.Start, Size: uint64(c.Pages) * pageSize, Since: c.Watched, Handle: func(f uffd.Fault) {
+		m.w.Expect()
+		m.do(func() {
+			if c.Pages > 0 { // otherwise the claim was dropped
+				m.fault(c, f)
 			}
-			m.w.Expect()
-			m.do(func() {
-				for one := range slices.Chunk(b[:n], uffd.MessageSize) {
-					if f, ok := uffd.ParseFault(one); ok && f.Address-c.Start < uint64(c.Pages)*pageSize {
-						m.fault(c, f)
-					}
-				}
-			})
-		}
-	}()
+		})
+	}})
+	c.wake()
+}
+
+func (m *memory) claimRecords() (all []claimRecord) {
+	for _, c := range m.claims {
+		all = append(all, c.claimRecord)
+	}
+	return all
 }
 
 // sweep drops the claims of programs that have exited or closed the memory. It tests claims in random order and stops after
@@ -145,8 +144,8 @@ func (m *memory) sweep(inUse int) {
 
 func (m *memory) dropClaim(c *claim) {
 	m.waiters = slices.DeleteFunc(m.waiters, func(w *waiter) bool { return w.claim == c })
-	if c.faults != nil {
-		_ = c.faults.Close()
+	if c.unroute != nil {
+		c.unroute()
 	}
 	c.Pages = 0
 	delete(m.claims, c.ID)
@@ -161,7 +160,7 @@ func (m *memory) programs() (all []message.Program) {
 	slices.SortFunc(all, func(a, b message.Program) int { return cmp.Compare(a.Pid, b.Pid) })
 	all = slices.Compact(all)
 	for i := range all {
-		all[i].Name = programName(all[i].Pid)
+		all[i].Name = process.Name(all[i].Pid)
 	}
 	return all
 }
@@ -191,8 +190,8 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 		return // a duplicate: a signal interrupted the thread, or another thread waits for the same page
 	}
 	began := time.Now()
-	u := m.recordFault(page, c.Pid, f, began)
-	first, n := m.contendedRange(page, f, began)
+	u := m.stats.Record(page, c.Pid, f, began)
+	first, n := m.stats.Range(page, f.Write && len(m.lost) == 0, began)
 	// A waiting thread holds only lower pages. This ordering prevents deadlock, and still lets an instruction that spans two
 	// pages get both.
 	m.release(func(h *hold) bool { return h.thread == f.Thread && h.first+h.n > first })
@@ -204,7 +203,7 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 		switch {
 		case err == nil:
 			m.allow(c, first)
-			u.arrived(began)
+			u.Arrived(began)
 		case !m.has(page):
 			c.wake()
 		case n == 1:
@@ -213,8 +212,8 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 		if n > 1 { // if one of the pages is lost, the thread faults again for its own page only
 			c.wake()
 		}
-		if h.growing = false; n > 1 || u.holdTime > 0 {
-			m.hold(h, u.holdTime)
+		if h.growing = false; n > 1 || u.HoldTime > 0 {
+			m.hold(h, u.HoldTime)
 		}
 	}
 	m.wait(w)
@@ -237,7 +236,7 @@ func (m *memory) allow(c *claim, page int) {
 
 func (m *memory) poison(c *claim, page int, why error) {
 	if len(c.Poisoned) == 0 {
-		warnProgram(c.Pid, why.Error())
+		process.Warn(c.Pid, why.Error())
 	}
 	c.Poisoned = append(c.Poisoned, page)
 	m.note(c)

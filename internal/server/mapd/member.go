@@ -33,12 +33,14 @@ type membership struct {
 	links        map[message.NodeID]*link
 	turn         uint64
 	closing      bool      // a request is waiting for the mapping to end
+	unlinked     bool      // the memory is freed when its last member leaves
+	accepting    bool      // this node has proposed to accept the loss of pages
 	missed       uint64    // the last epoch in which a member left
 	lostDeadline time.Time // programs wait for that member until then
 
 	joined    bool // false if the node must request a new epoch
 	flushing  bool // a flush is running, to drop the node's pages
-	leaving   bool // the node has no pages and accepts no new programs
+	leaving   bool // the node has no pages that matter, and accepts no new programs
 	interrupt context.CancelFunc
 }
 
@@ -112,7 +114,8 @@ func (m *memory) handleReply(q, a *message.Message, err error, sent time.Duratio
 		if news.Mapping != nil && !m.enter(news.Mapping) {
 			return
 		}
-		m.until, m.turn = sent+usableLease, news.Turn
+		m.renewed, m.until, m.turn = sent, sent+usableLease, news.Turn
+		m.unlinked = slices.ContainsFunc(news.Recalls, func(r message.Recall) bool { return r.Free })
 		m.closing = slices.ContainsFunc(news.Recalls, func(r message.Recall) bool { return r.Close })
 		if m.home != nil {
 			m.home.Recall(news.Recalls)
@@ -123,11 +126,15 @@ func (m *memory) handleReply(q, a *message.Message, err error, sent time.Duratio
 // enter starts an epoch. It returns false if it had to close the memory instead.
 func (m *memory) enter(v *message.Mapping) bool {
 	if since := v.Member(m.w.self.Node).Since; since != m.since {
-		if m.holder.Freeze(); m.holder.Wipe() {
+		if m.holder.Freeze(); m.holder.Wipe() || m.locked && m.since != 0 && m.accepted != v.Accepted {
 			m.close("its node was partitioned, and the loss of its writes was accepted")
 			return false
 		}
 		m.since = since
+	}
+	m.noteAccepted(v)
+	if slices.ContainsFunc(v.Awaited, func(n message.NodeID) bool { return m.view == nil || !slices.Contains(m.view.Awaited, n) }) {
+		m.lostDeadline = time.Now().Add(lostTime) // a member without unsaved pages is dropped at once, but it may hold locks
 	}
 	links, before := m.links, m.home
 	m.view, m.epoch, m.links, m.home, m.held = v, v.Epoch, map[message.NodeID]*link{}, nil, nil
@@ -154,6 +161,7 @@ func (m *memory) expire() {
 	if m.until != 0 && boottime.Exact() >= m.until {
 		m.freeze()
 	}
+	m.fenceIfOverdue()
 }
 
 func (m *memory) freeze() {
@@ -187,7 +195,12 @@ func (m *memory) tick(late bool) time.Duration {
 			m.rejoin()
 		}
 	}
-	if m.idle() && !m.flushing && !m.leaving {
+	switch {
+	case !m.idle() || m.flushing || m.leaving:
+	case m.unlinked && len(m.claims) == 0 && m.epoch != 0 && len(m.links) == 0 && len(m.view.Awaited) == 0:
+		m.leaving = true // without saving: the step fails if another node has joined, and otherwise frees the memory
+		m.interrupt()
+	default:
 		m.flushing = true
 		m.flush(&flush{n: m.count(), drop: true, then: m.leave})
 	}
@@ -209,8 +222,12 @@ func (m *memory) leave(err error) {
 	switch valid, spares := m.holder.Holds(); {
 	case !m.idle():
 	case valid+spares == 0:
+		m.fence("its node stopped")
 		m.leaving = true
 		m.interrupt()
+	case err == nil && m.locked: // the log has everything now, and the next epoch discards the spares
+		m.locked, m.holder.KeepSpares = false, false
+		m.rejoin()
 	case err != nil && (m.closing || m.w.leaving.Load()):
 		go m.do(func() { m.close("its node stopped") }) // deferred, because a message is being handled
 	case err != nil:

@@ -3,6 +3,7 @@
 package mapd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dmalloc/internal/core/grant"
+	"dmalloc/internal/server/mapd/contention"
 	"dmalloc/internal/sys/memfile"
 	"dmalloc/message"
 )
@@ -25,6 +27,8 @@ type memoryRecord struct {
 	Exact       uint64 // the size that fstat reports
 	Slot        uint64 // 0 or 1: see resize
 }
+
+func (n memoryRecord) title() string { return cmp.Or(n.Name, n.Address.String()) }
 
 // count is the number of pages in the allocation.
 func (n memoryRecord) count() int { return max(1, int((n.Size+pageSize-1)/pageSize)) }
@@ -43,6 +47,11 @@ const (
 type leaseState struct {
 	until time.Duration // programs may access the pages until then; 0 if the memory is frozen
 	since uint64        // the epoch in which the log added this node as a member
+
+	renewed  time.Duration // when the last successful RENEW was sent
+	accepted uint64        // Mapping.Accepted, in the last epoch that the node entered
+	locked   bool          // this node's programs keep POSIX synchronization objects in the memory
+	robust   bool          // some node's programs keep robust mutexes in it
 }
 
 // memory is this node's state of one shared memory. All access to it goes through do.
@@ -75,7 +84,8 @@ type memory struct {
 	flushes   map[uint64]*flush
 	serial    uint64
 	sleeps    []*sleep
-	stats     map[int]*pageStats
+	questions map[uint64]*question
+	stats     contention.Pages
 }
 
 // createMemory creates the files for a mapping that this node has just joined.
@@ -101,7 +111,7 @@ func createMemory(w *worker, note memoryRecord) (*memory, error) {
 
 func newMemory(w *worker, note memoryRecord, pages, spares memfile.File) (m *memory, err error) {
 	m = &memory{memoryRecord: note, w: w, pages: pages, spares: spares, inode: -1, used: time.Now(),
-		claims: map[uint64]*claim{}, lost: map[int]bool{}, flushes: map[uint64]*flush{}, stats: map[int]*pageStats{}}
+		claims: map[uint64]*claim{}, lost: map[int]bool{}, flushes: map[uint64]*flush{}, questions: map[uint64]*question{}, stats: contention.Pages{}}
 	if err := m.mapTable(note.count()); err != nil {
 		return nil, err
 	}
@@ -121,6 +131,7 @@ func (m *memory) mapTable(n int) error {
 	}
 	m.mapped, m.leaseState, m.table = mapped, &memfile.As[leaseState](mapped)[0], memfile.As[grant.Entry](mapped[pageSize:])
 	m.holder = grant.NewHolder(m.w.self.Node, m.table, m, m)
+	m.holder.KeepSpares = m.locked
 	return nil
 }
 
@@ -162,7 +173,12 @@ func (m *memory) receive(from message.NodeID, x grant.Message) {
 	switch {
 	case x.Kind == grant.Wake:
 		m.wake(x.Stamp, x.Pages)
+		if m.w.board.Wake(m.Address + message.Addr(x.Stamp)) {
+			m.w.Expect() // the thread will fault on the page
+		}
 	case x.Epoch != m.epoch || m.epoch == 0:
+	case x.Kind > grant.Wake:
+		m.handleLockMessage(from, x)
 	case x.Kind.ForHome():
 		if m.home != nil {
 			m.home.Handle(from, x)
@@ -178,7 +194,7 @@ func (m *memory) receive(from message.NodeID, x grant.Message) {
 // handle passes a message to the holder. The acknowledgement of a page that nobody contends for can wait for the next request.
 func (m *memory) handle(x grant.Message) bool {
 	u := m.stats[x.First]
-	m.deferDone = x.Kind == grant.Bytes && x.Pages == 1 && u != nil && u.rate(time.Now()) == 0
+	m.deferDone = x.Kind == grant.Bytes && x.Pages == 1 && u != nil && u.Rate(time.Now()) == 0
 	defer func() { m.deferDone = false }()
 	return m.holder.Handle(x)
 }
@@ -187,7 +203,7 @@ func (m *memory) handle(x grant.Message) bool {
 func (m *memory) handled(x grant.Message) {
 	switch x.Kind {
 	case grant.Give, grant.Drop, grant.Downgrade:
-		m.taken(x.First, x.Pages)
+		m.stats.Taken(x.First, x.Pages)
 		return
 	case grant.Begin:
 		m.begun()
@@ -238,11 +254,8 @@ func (m *memory) Stow(first, n int) []byte {
 
 // close releases the memory on this node, and tells its programs why (MAPD4).
 func (m *memory) close(why string) {
-	var notes []claimRecord
-	for _, c := range m.claims {
-		notes = append(notes, c.claimRecord)
-	}
-	abandon(m.pages, m.memoryRecord, notes, why)
+	m.fence(why)
+	abandon(m.pages, m.memoryRecord, m.claimRecords(), why)
 	for _, c := range m.claims {
 		c.wake()
 		m.dropClaim(c)

@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/server/mapd/process"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -44,7 +45,7 @@ func posixName(text []byte) string {
 }
 
 func (g *programConn) String() string {
-	return fmt.Sprintf("%s (%d) on node %s", programName(g.pid), g.pid, g.w.self.Node)
+	return fmt.Sprintf("%s (%d) on node %s", process.Name(g.pid), g.pid, g.w.self.Node)
 }
 
 // open handles Open.
@@ -56,9 +57,11 @@ func (g *programConn) open(ctx context.Context, h *client.Heap, q ctlsock.Messag
 		note.Address, err = message.ParseAddr(note.Name)
 		note.Name = ""
 	case flags&(ctlsock.Create|ctlsock.Nameless) != 0:
-		var made message.Mapped
-		made, err = h.MapWith(ctx, note.Name, note.Size, flags&(ctlsock.Only|ctlsock.Nameless) != 0)
-		note.Address = made.Address
+		err = reclaiming(ctx, h, func() error {
+			made, err := h.MapWith(ctx, note.Name, note.Size, flags&(ctlsock.Only|ctlsock.Nameless) != 0)
+			note.Address = made.Address
+			return err
+		})
 	default:
 		note.Address, err = h.Named(ctx, note.Name)
 	}

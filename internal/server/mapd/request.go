@@ -12,6 +12,7 @@ import (
 
 	"dmalloc/internal/core/grant"
 	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/sys/boottime"
 	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"
 )
@@ -51,9 +52,9 @@ func (g *programConn) answer(q *ctlsock.Message) (a ctlsock.Message, err error) 
 	switch {
 	case g.put != nil && q.Op == ctlsock.Put:
 		err, g.put = g.put(q.Data), nil
-	case q.Op == ctlsock.ReadFile || q.Op == ctlsock.WriteFile || q.Op == ctlsock.ChangeFile:
+	case q.Op >= ctlsock.ChangeFile && q.Op <= ctlsock.ProbeFlock:
 		return g.file(q)
-	case q.Op == ctlsock.Open || q.Op == ctlsock.Unlink || q.Op >= ctlsock.OpenFile && q.Op <= ctlsock.UnlinkFile:
+	case q.Op == ctlsock.Open || q.Op == ctlsock.Unlink || q.Op == ctlsock.NewArena || q.Op >= ctlsock.OpenFile && q.Op <= ctlsock.UnlinkFile:
 		ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 		defer cancel()
 		h, err := g.w.cluster.client(ctx)
@@ -63,6 +64,8 @@ func (g *programConn) answer(q *ctlsock.Message) (a ctlsock.Message, err error) 
 		switch q.Op {
 		case ctlsock.Unlink:
 			return a, g.unlink(ctx, h, nameOf(*q))
+		case ctlsock.NewArena:
+			return g.newArena(ctx, h, q.Args[0])
 		case ctlsock.OpenFile:
 			return g.openFile(ctx, h, q)
 		case ctlsock.FindFile:
@@ -120,9 +123,7 @@ func (g *programConn) shared(q *ctlsock.Message) ([]byte, error) {
 	case ctlsock.Wake:
 		m.do(func() {
 			x := grant.Message{Kind: grant.Wake, Stamp: r.offset, Pages: int(min(q.Args[4], math.MaxInt32))}
-			for node := range m.links {
-				m.Send(node, x)
-			}
+			m.broadcast(x)
 			m.Send(g.w.self.Node, x)
 		})
 		return nil, nil
@@ -135,8 +136,9 @@ func (r request) watch(c *claim, q *ctlsock.Message) error {
 		return message.Errorf(message.InvalidArgument, "mapd did not receive the program's userfaultfd; it may have too many open files")
 	}
 	r.m.do(func() {
-		if c.faults == nil && r.m.claims[c.ID] == c { // otherwise the request is a duplicate
+		if c.unroute == nil && r.m.claims[c.ID] == c { // otherwise the request is a duplicate
 			c.Start, c.First, c.Pages, c.uffd, q.FDs = q.Args[4], r.first, r.n, uffd.FD(q.FDs[0]), nil
+			c.Watched = boottime.Exact()
 			r.m.note(c)
 			r.m.adopt(c)
 		}

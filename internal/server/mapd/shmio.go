@@ -19,11 +19,14 @@ const (
 	changeTimeout = 30 * time.Second // for one attempt at a resize, which continues while modified pages are being saved
 )
 
-// file answers ChangeFile, ReadFile and WriteFile.
+// file answers the requests that name an object by its address and token.
 func (g *programConn) file(q *ctlsock.Message) (a ctlsock.Message, err error) {
 	r := request{programConn: g, m: g.w.memory(message.Addr(q.Args[0]))}
 	if r.m == nil || r.m.Token != q.Args[1] {
 		return a, gone(message.Addr(q.Args[0]))
+	}
+	if q.Op >= ctlsock.UseLocks {
+		return r.locks(q)
 	}
 	if q.Op == ctlsock.ChangeFile {
 		return a, r.change(fileChange(q.Args[2], q.Args[3], q.Args[4]))
@@ -72,8 +75,11 @@ func (r request) change(c message.FileChange) error {
 	if err != nil {
 		return err
 	}
-	x, err := h.MapStep(wait.WithStepTimeout(m.ctx, changeTimeout), &message.Mapping{Address: m.Address, Token: m.Token}, message.MapChange, message.MapStep{File: &c})
-	if err != nil {
+	var x *message.Mapping
+	if err := reclaiming(ctx, h, func() (err error) {
+		x, err = h.MapStep(wait.WithStepTimeout(m.ctx, changeTimeout), &message.Mapping{Address: m.Address, Token: m.Token}, message.MapChange, message.MapStep{File: &c})
+		return err
+	}); err != nil {
 		return err
 	}
 	return r.until(requestTimeout, func() bool { return m.epoch >= x.Epoch && m.holder.Begun() })

@@ -24,7 +24,7 @@ import (
 const surveyTimeout = 500 * time.Millisecond
 
 // creating maps each name that this node is creating to a channel that is closed when the attempt ends. Other programs wait for
-// it, because each creator that loses the race occupies a mapping for idleTime.
+// it, because each creator that loses the race occupies a mapping until it is freed.
 var creating sync.Map
 
 // needsFiles returns an error if the cluster's data format cannot store a message.File.
@@ -103,8 +103,11 @@ func (g *programConn) createFile(ctx context.Context, h *client.Heap, name strin
 		return a, f, err
 	}
 	mode, uid, gid := uint32(q.Args[0]), uint32(q.Args[1]), uint32(q.Args[2])
-	x, err := g.allocateFile(ctx, h, message.FileChange{Request: q.Args[4], Mode: &mode, UID: &uid, GID: &gid})
-	if err != nil {
+	var x *message.Mapping
+	if err := reclaiming(ctx, h, func() (err error) {
+		x, err = g.allocateFile(ctx, h, message.FileChange{Request: q.Args[4], Mode: &mode, UID: &uid, GID: &gid})
+		return err
+	}); err != nil {
 		return a, f, fmt.Errorf("cannot create the shared memory %s: %w", name, err)
 	}
 	if a, f, err = g.attach(ctx, h, memoryRecord{Address: x.Address, Token: x.Token, Name: name}, q.Args[3]|ctlsock.Handle); err == nil {

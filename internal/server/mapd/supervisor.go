@@ -20,6 +20,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/server/mapd/board"
+	"dmalloc/internal/server/mapd/process"
 	"dmalloc/internal/sys/boottime"
 	"dmalloc/internal/sys/memfile"
 	"dmalloc/internal/sys/uffd"
@@ -31,6 +33,7 @@ const (
 	controlFD = 3 + iota
 	peersFD
 	heartbeatFD
+	boardFD
 	stateFD
 )
 
@@ -67,6 +70,7 @@ type supervisor struct {
 	ended     time.Time // when configs was closed; pages may still have to be returned to programs
 	files     []*os.File
 	heartbeat *heartbeat
+	board     *board.Board
 	state     map[kept]ctlsock.Message
 }
 
@@ -119,8 +123,13 @@ func (k *supervisor) open() error {
 	}
 	k.heartbeat = &memfile.As[heartbeat](page)[0]
 	k.heartbeat.session = rand.Uint64()>>12 + 1 // small enough for a JSON number
-	k.files = []*os.File{os.NewFile(controlFD, "door"), peers, os.NewFile(uintptr(f), "pulse")}
-	return nil
+	b, err := board.Create()
+	if err != nil {
+		return err
+	}
+	k.files = []*os.File{os.NewFile(controlFD, "door"), peers, os.NewFile(uintptr(f), "pulse"), os.NewFile(uintptr(b), "board")}
+	k.board, err = board.Map(b)
+	return err
 }
 
 // watch runs one worker until it exits.
@@ -219,15 +228,19 @@ func (k *supervisor) abandon() {
 			continue
 		}
 		var claims []claimRecord
+		inode, why := memfile.File(-1), fmt.Sprintf("the machine of node %s failed", k.config.Node)
 		for key, c := range k.state {
 			var note claimRecord
 			if key.kind == keptClaim && json.Unmarshal(c.Data, &note) == nil && note.Memory == m.Address {
-				if claims = append(claims, note); len(c.FDs) > 0 {
+				if claims = append(claims, note); len(c.FDs) > 0 && note.Inode {
+					inode = memfile.File(c.FDs[0])
+				} else if len(c.FDs) > 0 {
 					defer uffd.FD(c.FDs[0]).Wake(note.Start, uint64(note.Pages)*message.PageSize)
 				}
 			}
 		}
-		abandon(memfile.File(l.FDs[0]), m, claims, fmt.Sprintf("the machine of node %s failed", k.config.Node))
+		fence(k.board, inode, m, claims, why)
+		abandon(memfile.File(l.FDs[0]), m, claims, why)
 	}
 }
 
@@ -237,7 +250,7 @@ func abandon(pages memfile.File, m memoryRecord, claims []claimRecord, why strin
 	for _, c := range claims {
 		if !notified[c.Pid] && ctlsock.Locked(int(pages), c.ID) {
 			notified[c.Pid] = true
-			warnProgram(c.Pid, fmt.Sprintf("the shared memory %s is no longer available to this program, because %s; the next access will raise SIGBUS", cmp.Or(m.Name, m.Address.String()), why))
+			process.Warn(c.Pid, fmt.Sprintf("the shared memory %s is no longer available to this program, because %s; the next access will raise SIGBUS", m.title(), why))
 		}
 	}
 	_ = unix.Ftruncate(int(pages), 0) // fails only if a program has sealed the file

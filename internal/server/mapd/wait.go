@@ -82,7 +82,7 @@ func (m *memory) try(w *waiter) bool {
 		return true
 	case !m.lost[page]:
 		m.want(page, min(max(w.n-w.done, w.ahead), maxPrefetch), w.write)
-	case time.Now().After(m.lostDeadline):
+	case time.Now().After(m.lostDeadline) && !m.recovers(w.claim, page):
 		w.then(grant.LostPageError(m.view, m.Name, page, time.Now().UnixMilli()))
 		return true
 	}
@@ -174,6 +174,12 @@ func (m *memory) begun() {
 	}
 	for len(m.sleeps) > 0 {
 		m.wake(m.sleeps[0].offset, math.MaxInt)
+	}
+	for id, q := range m.questions {
+		m.sendQuestion(id, q)
+	}
+	if m.robust {
+		m.broadcast(grant.Message{Kind: grant.Robust})
 	}
 	m.retryPoisoned()
 }

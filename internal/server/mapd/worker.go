@@ -20,6 +20,8 @@ import (
 	"dmalloc/certs"
 	"dmalloc/internal/core/fault"
 	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/server/mapd/board"
+	"dmalloc/internal/server/mapd/faults"
 	"dmalloc/internal/server/mapd/stash"
 	"dmalloc/internal/server/mapd/swap"
 	"dmalloc/internal/sys/boottime"
@@ -54,6 +56,8 @@ type worker struct {
 	pending      auth.Pending
 	cluster      *cluster
 	links        links
+	faults       faults.Router
+	board        *board.Board
 	heaps        *swap.Heaps
 	stash        *stash.Server
 	programSlots connLimiter
@@ -88,6 +92,10 @@ func Work() (err error) {
 		return err
 	}
 	w.heartbeat = &memfile.As[heartbeat](page)[0]
+	if w.board, err = board.Map(boardFD); err != nil {
+		return err
+	}
+	w.board.Changes.Add(1) // the previous worker may have died before it counted a change
 	w.self = message.Mapper{Node: b.Node, Session: w.heartbeat.session, Listens: peers.Addr().String()}
 	if at := peers.Addr().(*net.TCPAddr); at.IP.IsUnspecified() && b.AdvertiseHost != "" {
 		w.self.Listens = net.JoinHostPort(b.AdvertiseHost, fmt.Sprint(at.Port))
@@ -303,5 +311,12 @@ func (slots connLimiter) accept(l net.Listener, f func(net.Conn)) {
 		} else {
 			time.Sleep(tickInterval) // out of file descriptors
 		}
+	}
+}
+
+// must crashes the worker if err is not nil. The supervisor then restarts it (MAPD1).
+func must(action string, err error) {
+	if err != nil {
+		panic(fmt.Sprintf("mapd cannot %s: %v", action, err))
 	}
 }

@@ -1,0 +1,243 @@
+#include "arenas.h"
+#include "ctlsock.h"
+#include "ranks.h"
+#include "shm_handle.h"
+#include "view.h"
+
+#include <inttypes.h>
+#include <stddef.h>
+
+enum { ARENAS = sizeof arenas / sizeof *arenas, MIN_GROWTH = 64 /* units */ };
+
+/* The first page of the first arena. In each arena, a bitmap of the units in use starts at the second page. */
+static struct heap {
+	pthread_mutex_t lock; /* guards all of this, and the bitmaps */
+	void *root;
+	size_t root_size;
+	_Atomic uint32_t units[ARENAS];
+	uint32_t touched[ARENAS]; /* the units from here on are still zero */
+} *heap;
+
+struct arena arenas[ARENAS];
+
+static pthread_mutex_t start_lock = PTHREAD_MUTEX_INITIALIZER; /* guards what follows */
+static char failure[sizeof error_text];                        /* why the launcher's heap is not available */
+static _Atomic bool ready;
+
+static int map_arena(uint64_t address, uint64_t token, uint64_t limit) {
+	limit = limit / UNIT * UNIT;
+	struct view v = {.address = address, .token = token, .start = (char *)address, .length = limit, .prot = PROT_READ | PROT_WRITE};
+	if (view_mmap(v, MAP_FIXED_NOREPLACE) == MAP_FAILED)
+		return -1;
+	*arena_of(address) = (struct arena){v.start, token, limit, 0};
+	heap = heap ?: (struct heap *)address;
+	return 0;
+}
+
+/* arenas_start maps the heap that the launcher has created, so that the program can follow pointers without a call first. */
+void arenas_start(void) {
+	const char *text = secure_getenv("DMALLOC_HEAP");
+	if (text && *text == '!')
+		snprintf(failure, sizeof failure, "%s", text + 1);
+	for (int n = 0; text && *text && !*failure; text += n + (text[n] == ',')) {
+		uint64_t address, token, limit;
+		if (sscanf(text, "%" SCNx64 ":%" SCNx64 ":%" SCNx64 "%n", &address, &token, &limit, &n) != 3)
+			strcpy(failure, "the variable DMALLOC_HEAP is invalid; only `dmalloc run -n` should set it");
+		else if (map_arena(address, token, limit))
+			strcpy(failure, last_error());
+	}
+}
+
+void arenas_in_child(void) { start_lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER; }
+
+/* create makes a heap for a program that was started without the launcher. It does without a company that is full or down. */
+static int create(void) {
+	if (rank_count() > 1)
+		return fail(ENOTSUP, "the ranks of mpirun or srun have no common heap; start the program with `dmalloc run -n`");
+	for (uint64_t i = 0, count = 1; i < count; i++) {
+		int fd;
+		struct call c = {.request = {NEW_ARENA, 0, {i}}, .receive_fd = &fd};
+		if (ctl_call(&c) == 0) {
+			count = c.reply.args[5];
+			map_arena(c.reply.args[0], c.reply.args[1], c.reply.args[4]);
+			close_fd(fd);
+		}
+	}
+	return heap ? 0 : -1;
+}
+
+static int resize(const struct arena *a, size_t size) {
+	return change_file(&(struct handle){.address = (uintptr_t)a->base, .token = a->token}, SET_MINIMUM_SIZE, size);
+}
+
+static bool prepare(void) {
+	if (ready)
+		return true;
+	pthread_mutex_lock(&start_lock);
+	if (*failure)
+		fail(ENOMEM, "%s", failure);
+	else if (!ready && (heap || create() == 0))
+		ready = resize(arena_of((uintptr_t)heap), PAGE) == 0;
+	pthread_mutex_unlock(&start_lock);
+	static _Atomic bool warned; /* programs take NULL to mean that the heap is full */
+	if (!ready && fail(ENOMEM, "the heap of dm_malloc is not available: %s", last_error()) && !atomic_exchange(&warned, true))
+		print_line(STDERR_FILENO, "%s", last_error());
+	return ready;
+}
+
+bool arena_contains(struct arena *a, size_t offset) { return offset < a->limit && prepare() && offset < (a->size = heap->units[a - arenas] * UNIT); }
+
+static uint64_t *bitmap(const struct arena *a) { return (uint64_t *)(a->base + PAGE); }
+static size_t first_unit(const struct arena *a) { return ROUND(PAGE + ROUND(a->limit / UNIT, 64) / 8, UNIT) / UNIT; }
+static bool is_used(const struct arena *a, size_t unit) { return bitmap(a)[unit / 64] >> unit % 64 & 1; }
+
+static void flip(const struct arena *a, size_t first, size_t n) {
+	for (size_t unit = first; unit < first + n; unit++)
+		bitmap(a)[unit / 64] ^= 1ULL << unit % 64;
+}
+
+/* first_fit returns the first of n free units. They extend past the end of the arena if it has no such range. */
+static size_t first_fit(const struct arena *a, size_t n) {
+	size_t first = first_unit(a), end = heap->units[a - arenas];
+	for (size_t unit = first; unit < end && unit - first < n; unit++)
+		if (bitmap(a)[unit / 64] == UINT64_MAX)
+			first = (unit |= 63) + 1;
+		else if (is_used(a, unit))
+			first = unit + 1;
+	return first;
+}
+
+static void release(struct run *r) {
+	struct arena *a = arena_of((uintptr_t)r);
+	r->magic = r->owner = 0;
+	flip(a, (size_t)((char *)r - a->base) / UNIT, r->units);
+}
+
+static bool is_empty(const struct run *r) {
+	uint32_t i = 0;
+	while (i < r->count && r->states[i] == FREE_BLOCK)
+		i++;
+	return i > 0 && i == r->count;
+}
+
+/* collect frees the empty runs of small blocks, whichever rank owns them. */
+static void collect(void) {
+	for (struct arena *a = arenas; a < arenas + ARENAS; a++)
+		for (size_t unit = a->base ? first_unit(a) : 0; unit < heap->units[a - arenas]; unit++) {
+			if (!is_used(a, unit))
+				continue;
+			struct run *r = (struct run *)(a->base + unit * UNIT);
+			uint64_t owner = r->owner & ~1ULL;
+			unit += r->units - 1;
+			if (!is_empty(r) || !atomic_compare_exchange_strong(&r->owner, &owner, owner | 1))
+				continue;
+			if (is_empty(r))
+				release(r);
+			else
+				r->owner = owner;
+		}
+}
+
+/* grow extends an arena so that n units fit. It adds half of the heap's size if it can, because a resize may save all modified pages. */
+static bool grow(struct arena *a, size_t n, size_t total) {
+	size_t needed = first_fit(a, n) + n, most = a->limit / UNIT, wanted = heap->units[a - arenas] + (total / 2 > MIN_GROWTH ? total / 2 : MIN_GROWTH);
+	for (wanted = least(wanted > needed ? wanted : needed, most); needed <= most; wanted = needed + (wanted - needed) / 4) {
+		if (resize(a, wanted * UNIT) == 0) {
+			heap->units[a - arenas] = (uint32_t)wanted;
+			return true;
+		}
+		if (wanted == needed || errno != ENOSPC)
+			break;
+	}
+	return false;
+}
+
+static struct arena *with_space(size_t n) {
+	for (struct arena *a = arenas; a < arenas + ARENAS; a++)
+		if (a->base && first_fit(a, n) + n <= heap->units[a - arenas])
+			return a;
+	return NULL;
+}
+
+/* make_space tries the arenas from the smallest to the largest. */
+static struct arena *make_space(size_t n) {
+	size_t total = 0;
+	for (int i = 0; i < ARENAS; i++)
+		total += heap->units[i];
+	fail(ENOMEM, "a block must fit in one company; start the cluster with a larger `--memory`");
+	for (uint64_t tried = 0;;) {
+		int best = -1;
+		for (int i = 0; i < ARENAS; i++)
+			if (arenas[i].base && !(tried >> i & 1) && (best < 0 || heap->units[i] < heap->units[best]))
+				best = i;
+		if (best < 0)
+			return fail(ENOMEM, "cannot allocate %zu bytes of shared memory: %s", n * UNIT, last_error()), NULL;
+		if (grow(&arenas[best], n, total))
+			return &arenas[best];
+		tried |= 1ULL << best;
+	}
+}
+
+/* carve allocates a run, and returns in dirty how many of its units may not be zero. The caller holds the lock. */
+static struct run *carve(const struct run *header, size_t *dirty) {
+	size_t n = header->units;
+	struct arena *a = with_space(n) ?: (collect(), with_space(n)) ?: make_space(n);
+	if (!a)
+		return NULL;
+	size_t first = first_fit(a, n), touched = heap->touched[a - arenas];
+	struct run *r = (struct run *)(a->base + first * UNIT);
+	flip(a, first, n);
+	*dirty = touched > first ? least(touched - first, n) : 0;
+	heap->touched[a - arenas] = (uint32_t)(touched > first + n ? touched : first + n);
+	r->owner = 0; /* it is set last, because a previous owner may still look at it */
+	memcpy(&r->units, &header->units, sizeof *r - offsetof(struct run, units));
+	r->magic = ~((uintptr_t)r ^ a->token);
+	r->owner = header->owner;
+	return r;
+}
+
+static void zero(struct run *r, size_t units) {
+	if (r && units > 0)
+		memset(r + 1, 0, units * UNIT - PAGE);
+}
+
+struct run *run_alloc(const struct run *header, bool zeroed) {
+	size_t dirty = 0;
+	int error = errno;
+	if (!prepare())
+		return NULL;
+	pthread_mutex_lock(&heap->lock);
+	struct run *r = carve(header, &dirty);
+	pthread_mutex_unlock(&heap->lock);
+	zero(r, zeroed ? dirty : 0);
+	errno = r ? error : ENOMEM;
+	return r;
+}
+
+bool run_free(struct run *r) {
+	pthread_mutex_lock(&heap->lock);
+	bool used = run_of(r) && !r->count;
+	if (used)
+		release(r);
+	pthread_mutex_unlock(&heap->lock);
+	return used;
+}
+
+void *shared_root(size_t size) {
+	size_t dirty = 0;
+	if (!prepare())
+		return NULL;
+	pthread_mutex_lock(&heap->lock);
+	if (!heap->root) {
+		struct run *r = carve(&(struct run){.units = units_for(size)}, &dirty);
+		zero(r, dirty);
+		heap->root = r ? r + 1 : NULL;
+		heap->root_size = size;
+	}
+	void *root = heap->root;
+	size_t known = heap->root_size;
+	pthread_mutex_unlock(&heap->lock);
+	return size <= known ? root : (fail(EINVAL, "cannot get a root block of %zu bytes: the first call of dm_root created it with %zu", size, known), NULL);
+}
+
+bool is_root(const void *p) { return p == heap->root; }

@@ -1,0 +1,51 @@
+/* The heap of dm_malloc, which the ranks of a parallel program share. It has an arena in each company: an unlinked shared memory
+ * object that grows in place. Every rank maps the largest size that each can reach, so a pointer is valid everywhere at once.
+ *
+ *     shared_malloc.c  size classes, a cache for each thread
+ *     arenas.c         runs, under one lock for all ranks */
+#pragma once
+#include "base.h"
+
+#define UNIT ((size_t)64 << 10)
+
+enum { FREE_BLOCK, CACHED_BLOCK, USED_BLOCK };
+
+/* A run is a range of units. Its first page is this header, and its blocks follow, so the allocator never writes to their pages. */
+struct run {
+	uint64_t magic;
+	_Atomic uint64_t owner;       /* small blocks: the process and size class that may take them; the low bit locks the run */
+	uint32_t units, class, count; /* count is 0 in the run of one large block */
+	uint32_t size, inverse;       /* of a small block; inverse is 2^32/size, rounded up */
+	_Alignas(256) uint8_t states[(UNIT - PAGE) / 16];
+};
+
+struct arena {
+	char *base;
+	uint64_t token;
+	size_t limit;        /* the length of the mapping */
+	_Atomic size_t size; /* as this process last saw it */
+};
+
+extern __attribute__((visibility("hidden"))) struct arena arenas[64]; /* by company */
+
+void arenas_start(void), arenas_in_child(void);
+bool arena_contains(struct arena *a, size_t offset);
+
+static inline struct arena *arena_of(uintptr_t address) { return &arenas[(address - 0x500000000000) >> 36 & 63]; }
+
+/* run_of returns the run whose first unit contains p, or NULL. */
+static inline struct run *run_of(const void *p) {
+	struct arena *a = arena_of((uintptr_t)p);
+	size_t offset = (uintptr_t)p - (uintptr_t)a->base;
+	if (offset >= a->size && !arena_contains(a, offset))
+		return NULL;
+	struct run *r = (struct run *)(a->base + offset / UNIT * UNIT);
+	return r->magic == ~((uintptr_t)r ^ a->token) ? r : NULL;
+}
+
+static inline uint32_t units_for(size_t size) { return size < 1ULL << 40 ? (uint32_t)(ROUND(size + PAGE, UNIT) / UNIT) : UINT32_MAX; }
+
+struct run *run_alloc(const struct run *header, bool zeroed); /* NULL on failure, with errno set */
+bool run_free(struct run *r);                                 /* false if it was already free */
+void *shared_root(size_t size);
+bool is_root(const void *p);

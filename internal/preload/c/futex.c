@@ -1,0 +1,64 @@
+/* Futexes in shared memory that libc's functions do not cover. The kernel's would wake only the threads of one machine. */
+#include "waiting.h"
+
+#include <threads.h>
+
+FIND_ORIGINAL(syscall)
+FIND_ORIGINAL(mtx_init)
+FIND_ORIGINAL(cnd_init)
+
+static int futex_wait_shared(_Atomic uint32_t *word, const struct object *o, int op, uint32_t value, const struct timespec *timeout) {
+	struct limit l = {.clock = op & FUTEX_CLOCK_REALTIME ? CLOCK_REALTIME : CLOCK_MONOTONIC, .deadline = timeout};
+	struct timespec end;
+	if (timeout && (timeout->tv_sec < 0 || timeout->tv_nsec < 0 || timeout->tv_nsec >= SECOND))
+		return EINVAL;
+	if (timeout && (op & FUTEX_CMD_MASK) == FUTEX_WAIT) { /* relative */
+		int64_t start = monotonic_now() + timeout->tv_nsec;
+		end = (struct timespec){start / SECOND + (timeout->tv_sec < INT32_MAX ? timeout->tv_sec : INT32_MAX), start % SECOND};
+		l = *UNTIL(CLOCK_MONOTONIC, &end);
+	}
+	uint32_t ticket;
+	_Atomic uint32_t *bucket = object_arm(o, &ticket);
+	int result = *word == value ? 0 : EAGAIN;
+	while (!result && *bucket == ticket && *word == value)
+		result = doze(bucket, ticket, &l);
+	return result;
+}
+
+/* C++ and Rust wait on atomic variables through this function. */
+static __attribute__((noinline)) long futex_near(void *word, long op, long value, long timeout, long other, long bits) {
+	static _Atomic bool warned;
+	struct object o;
+	if ((uintptr_t)word % 4 || !locate(word, &o, false))
+		return ORIGINAL(syscall)(SYS_futex, word, op, value, timeout, other, bits);
+	int command = (int)op & FUTEX_CMD_MASK, result = ENOSYS;
+	if (command == FUTEX_WAKE || command == FUTEX_WAKE_BITSET)
+		return object_wake(&o);
+	if (command == FUTEX_WAIT || command == FUTEX_WAIT_BITSET)
+		result = futex_wait_shared(word, &o, (int)op, (uint32_t)value, (const struct timespec *)timeout);
+	else if (!atomic_exchange(&warned, true))
+		print_line(STDERR_FILENO, "cannot use futex operation %d on the cluster shared memory at %p: only waiting and waking work between nodes; use a pthread mutex", command, word);
+	return result ? (errno = result, -1) : 0;
+}
+
+/* The call at the end must be a tail call, because a clone system call may return on another stack. */
+#ifndef __SANITIZE_ADDRESS__
+PUBLIC long any_syscall(long number, long a, long b, long c, long d, long e, long f) __asm__("syscall");
+#endif
+PUBLIC long any_syscall(long number, long a, long b, long c, long d, long e, long f) {
+	if (number == SYS_futex && near_view((void *)a))
+		return futex_near((void *)a, b, c, d, e, f);
+	return ORIGINAL(syscall)(number, a, b, c, d, e, f);
+}
+
+/* libc implements C11's mutexes and condition variables with internal calls, which cannot be replaced. */
+static bool refused(const void *p, const char *type) {
+	struct view v;
+	if (!view_find(p, 1, &v))
+		return false;
+	print_line(STDERR_FILENO, "cannot use a %s in the cluster shared memory at %p, because C11 does not share it between processes; use the pthread type", type, p);
+	return true;
+}
+
+PUBLIC int mtx_init(mtx_t *mutex, int type) { return refused(mutex, "mtx_t") ? thrd_error : ORIGINAL(mtx_init)(mutex, type); }
+PUBLIC int cnd_init(cnd_t *cond) { return refused(cond, "cnd_t") ? thrd_error : ORIGINAL(cnd_init)(cond); }

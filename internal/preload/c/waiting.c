@@ -1,0 +1,109 @@
+#include "waiting.h"
+#include "ctlsock.h"
+#include "descriptors.h"
+
+#include <sys/socket.h>
+
+enum { FUTEX_WAITV = 449, WAITV_32_BITS = 2 };
+
+static void set_lock_state(struct view *v, const void *state) { v->locks = *(const struct lock_state *)state; }
+
+/* use_locks tells mapd that a view has synchronization objects, before the program first changes one. */
+static int use_locks(struct view *v, bool robust) {
+	int fd;
+	struct call c = {.request = {USE_LOCKS, 0, {v->address, v->token, robust}}, .receive_fd = &fd};
+	if (ctl_call(&c))
+		return -1;
+	struct view now;
+	sigset_t signals = lock_views();
+	int result = board_attach(fd, c.reply.args[2], c.reply.args[3], c.reply.args[4]);
+	v->locks = (struct lock_state){c.reply.args[1], c.reply.args[0], robust};
+	if (result == 0 && view_find(v->start, 1, &now) && now.claim == v->claim && views_reserve())
+		views_change(now.start, now.length, set_lock_state, &v->locks);
+	unlock_views(&signals);
+	close_fd(fd);
+	return result;
+}
+
+bool locate(const void *p, struct object *o, bool robust) {
+	static _Atomic bool unsupported;
+	struct view v;
+	if (!view_find(p, 1, &v) || v.file || unsupported)
+		return false;
+	if (!v.locks.changes || v.locks.changes != board->changes || (robust && !v.locks.robust)) {
+		int error = errno;
+		if (use_locks(&v, robust || v.locks.robust) && errno == ENOTSUP) {
+			if (!atomic_exchange(&unsupported, true))
+				print_line(STDERR_FILENO, "locks in shared memory work only within this node, which runs an older dmalloc; upgrade and restart the node");
+			return errno = error, false;
+		}
+		if (!board || !v.locks.changes) {
+			(void)*(const volatile char *)p; /* SIGBUS if the memory is gone */
+			print_line(STDERR_FILENO, "cannot use the lock at %p in shared memory: %s", p, last_error());
+			abort();
+		}
+		errno = error;
+	}
+	*o = (struct object){v.address, v.token, v.claim, v.offset + (size_t)((const char *)p - v.start), v.locks};
+	return true;
+}
+
+static _Atomic uint32_t *bucket_of(const struct object *o) { return &board->buckets[(o->address + o->offset) * 0x9e3779b97f4a7c15 >> (64 - BUCKET_BITS)]; }
+
+_Atomic uint32_t *object_arm(const struct object *o, uint32_t *ticket) {
+	_Atomic uint32_t *bucket = bucket_of(o);
+	*ticket = atomic_fetch_or(bucket, 1) | 1;
+	return bucket;
+}
+
+int64_t monotonic_now(void) {
+	struct timespec now;
+	clock_gettime(CLOCK_MONOTONIC, &now);
+	return now.tv_sec * SECOND + now.tv_nsec;
+}
+
+/* Linux restarts a wait without a deadline after a signal handler with SA_RESTART. Only futex_waitv also does so with a timeout. */
+static long futex_sleep(_Atomic uint32_t *word, uint32_t value, int64_t nanoseconds, bool restart) {
+	int64_t end = monotonic_now() + nanoseconds;
+	struct timespec at = {end / SECOND, end % SECOND};
+	long result = restart ? raw(FUTEX_WAITV, ((uint64_t[]){value, (uintptr_t)word, WAITV_32_BITS}), 1, 0, &at, CLOCK_MONOTONIC) : -ENOSYS;
+	return result == -ENOSYS || result == -EPERM ? raw(SYS_futex, word, FUTEX_WAIT_BITSET, value, &at, 0, FUTEX_BITSET_MATCH_ANY) : result;
+}
+
+int doze(_Atomic uint32_t *word, uint32_t value, const struct limit *l) {
+	int64_t pause = l->pause > 0 && l->pause < SECOND ? l->pause : SECOND;
+	if (l->deadline) {
+		struct timespec now;
+		if (l->deadline->tv_nsec < 0 || l->deadline->tv_nsec >= SECOND)
+			return EINVAL;
+		clock_gettime(l->clock, &now);
+		int64_t left = l->deadline->tv_sec < now.tv_sec ? 0 : l->deadline->tv_sec > now.tv_sec + 1 ? SECOND : (l->deadline->tv_sec - now.tv_sec) * SECOND + l->deadline->tv_nsec - now.tv_nsec;
+		if (left <= 0)
+			return ETIMEDOUT;
+		pause = left < pause ? left : pause;
+	}
+	int type;
+	if (l->cancelable)
+		pthread_setcanceltype(PTHREAD_CANCEL_ASYNCHRONOUS, &type);
+	long result = futex_sleep(word, value, pause, !l->deadline);
+	if (l->cancelable)
+		pthread_setcanceltype(type, &type);
+	return result == -EINTR ? EINTR : 0;
+}
+
+int object_wait(const struct object *o, _Atomic uint64_t *word, uint64_t seen, uint64_t flags, const struct limit *l) {
+	uint32_t ticket;
+	_Atomic uint32_t *bucket = object_arm(o, &ticket);
+	bool same = (seen & flags) == flags ? *word == seen : atomic_compare_exchange_strong(word, &seen, seen | flags);
+	return same ? doze(bucket, ticket, l) : 0;
+}
+
+bool object_wake(const struct object *o) {
+	int error = errno, line = own_fd(LINE);
+	if (line < 0 || ctl_send(line, &(struct call){.request = {NOTIFY, 0, {o->address, o->offset}}}, MSG_DONTWAIT))
+		ctl_call(&(struct call){.request = {WAKE, 0, {o->address, o->claim, o->offset, 1}}});
+	errno = error;
+	_Atomic uint32_t *bucket = bucket_of(o);
+	uint32_t old = *bucket;
+	return old & 1 && atomic_compare_exchange_strong(bucket, &old, old + 1) && raw(SYS_futex, bucket, FUTEX_WAKE, INT32_MAX) > 0;
+}

@@ -1,0 +1,38 @@
+/* Waiting for and waking a synchronization object in shared memory, between nodes.
+ *
+ * An object is a 64-bit word with a flag that says that threads wait. Whoever clears the flag wakes all of them. A thread also wakes
+ * by itself at least once a second, because the waker may have died between its store and its message. */
+#pragma once
+#include "board.h"
+#include "view.h"
+
+struct object {
+	uint64_t address, token, claim, offset; /* of its memory, and its offset there */
+	struct lock_state locks;
+};
+
+/* A limit says how long a call may wait. */
+struct limit {
+	clockid_t clock;
+	const struct timespec *deadline; /* NULL: forever */
+	bool cancelable;
+	int64_t pause; /* nanoseconds after which the thread looks again, if less than a second */
+};
+
+#define SECOND 1000000000LL
+#define FOREVER (&(struct limit){0})
+#define UNTIL(id, at) (&(struct limit){.clock = id, .deadline = at})
+
+/* locate reports whether p is in shared memory, where libc's functions would not work. It keeps errno, and is async-signal-safe. */
+bool locate(const void *p, struct object *o, bool robust);
+static inline bool is_shared(const void *p, struct object *o) { return near_view(p) && locate(p, o, false); }
+
+/* object_wait sets flags in *word and sleeps, unless *word differs from seen. It returns 0, EINTR, ETIMEDOUT or EINVAL. */
+int object_wait(const struct object *o, _Atomic uint64_t *word, uint64_t seen, uint64_t flags, const struct limit *l);
+bool object_wake(const struct object *o); /* does not touch the object, which a woken thread may free; true if a local thread waited */
+
+/* The steps of object_wait. */
+_Atomic uint32_t *object_arm(const struct object *o, uint32_t *ticket);
+int doze(_Atomic uint32_t *word, uint32_t value, const struct limit *l);
+int64_t monotonic_now(void);
+static inline bool is_wait_clock(clockid_t clock) { return clock == CLOCK_REALTIME || clock == CLOCK_MONOTONIC; }

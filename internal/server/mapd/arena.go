@@ -1,0 +1,56 @@
+//go:build linux
+
+package mapd
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// reclaimTime is how long an allocation waits for the space of unlinked memories.
+const reclaimTime = 8 * time.Second
+
+// reclaiming repeats an allocation that finds no space, for as long as unlinked memories without programs have yet to be freed.
+func reclaiming(ctx context.Context, h *client.Heap, allocate func() error) error {
+	for end, more := time.Now().Add(reclaimTime), true; ; {
+		err := allocate()
+		if !more || message.CodeOf(err) != message.OutOfMemory || !wait.Sleep(ctx, tickInterval/2) {
+			return err
+		}
+		all, _ := h.Maps(ctx) // without a list, the next attempt is the last
+		more = time.Now().Before(end) && slices.ContainsFunc(all, func(x message.Mapped) bool { return x.Unlinked != "" && len(x.Programs) == 0 })
+	}
+}
+
+// newArena answers NewArena.
+func (g *programConn) newArena(ctx context.Context, h *client.Heap, index uint64) (a ctlsock.Message, err error) {
+	d, err := h.Directory(ctx)
+	if err == nil {
+		err = needsFiles(ctx, h, d)
+	}
+	if err != nil {
+		return a, err
+	}
+	companies := d.Companies[1:]
+	c, mode := companies[index%uint64(len(companies))], uint32(0o600)
+	var x *message.Mapping
+	if err := reclaiming(ctx, h, func() (err error) {
+		x, err = h.MapStep(ctx, &message.Mapping{Address: c.Base + pageSize}, message.MapCreate, message.MapStep{Member: g.w.self, File: &message.FileChange{Request: rand.Uint64(), Mode: &mode}})
+		return err
+	}); err != nil {
+		return a, err
+	}
+	a, _, err = g.attach(ctx, h, memoryRecord{Address: x.Address, Token: x.Token}, 0)
+	if _, failed := h.MapStep(ctx, x, message.MapUnlink, message.MapStep{By: g.String()}); err == nil {
+		err = failed
+	}
+	a.Args[4], a.Args[5] = min(c.Capacity, uint64(c.Limit-x.Address)), uint64(len(companies))
+	return a, err
+}

@@ -1,0 +1,100 @@
+//go:build linux
+
+package board
+
+import (
+	"math"
+	"sync/atomic"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/sys/memfile"
+	"dmalloc/message"
+)
+
+// An owner ID consists of a node, a slot and a random number, from the highest bits down.
+const (
+	bucketBits = 12
+	slotBits   = 14
+	slotShift  = 38
+
+	futexWake     = 1
+	futexThreadID = 1<<30 - 1
+)
+
+// Board is the contents of the file.
+type Board struct {
+	// Changes increases when the answer to a program's UseLocks request may have changed.
+	Changes atomic.Uint64
+	_       [message.PageSize - 8]byte
+	buckets [1 << bucketBits]atomic.Uint32
+	slots   [1 << slotBits]slot
+}
+
+type slot struct {
+	life    atomic.Uint32 // the futex word of the thread's pthread_mutex_t (BOARD2)
+	_       [36]byte
+	id      atomic.Uint64
+	locking atomic.Uint64 // the address of the mutex that the thread is locking or unlocking
+	pid     atomic.Uint32
+	held    atomic.Uint32 // BOARD3
+}
+
+func (s *slot) alive() bool { return s.life.Load()&futexThreadID != 0 }
+
+// Create returns the file of an empty board.
+func Create() (memfile.File, error) {
+	return memfile.NewSealed("dmalloc-board", int(unsafe.Sizeof(Board{})), unix.F_SEAL_GROW|unix.F_SEAL_SHRINK)
+}
+
+// Map maps a board for the life of the process.
+func Map(f memfile.File) (*Board, error) {
+	b, err := f.Mapped()
+	if err != nil {
+		return nil, err
+	}
+	return &memfile.As[Board](b)[0], nil
+}
+
+// Wake wakes the threads that wait for the object at a heap address (BOARD1). It reports whether there may have been any.
+func (b *Board) Wake(a message.Addr) bool {
+	bucket := &b.buckets[uint64(a)*0x9e3779b97f4a7c15>>(64-bucketBits)]
+	old := bucket.Load()
+	if old&1 == 0 || !bucket.CompareAndSwap(old, old+1) {
+		return false
+	}
+	_, _, _ = unix.RawSyscall(unix.SYS_FUTEX, uintptr(unsafe.Pointer(bucket)), futexWake, math.MaxInt32)
+	return true
+}
+
+// NodeOf returns the node in an owner ID.
+func NodeOf(id uint64) message.NodeID {
+	return message.NodeID(id >> (slotShift + slotBits) % message.MaxNodes)
+}
+
+// Alive reports whether the thread with an owner ID of this node still runs.
+func (b *Board) Alive(id uint64) bool {
+	s := &b.slots[id>>slotShift%(1<<slotBits)]
+	return s.id.Load() == id && s.alive()
+}
+
+// Holds reports whether a thread of a process holds a robust mutex.
+func (b *Board) Holds(pid int) bool {
+	return b.anyThread(pid, func(s *slot) bool { return s.held.Load() > 0 })
+}
+
+// Locking reports whether a thread of a process is locking or unlocking a mutex in the page at an address of that process.
+func (b *Board) Locking(pid int, page uint64) bool {
+	return b.anyThread(pid, func(s *slot) bool { return s.locking.Load()-page < message.PageSize })
+}
+
+// anyThread stops at the first slot that was never used, because threads take the lowest free one.
+func (b *Board) anyThread(pid int, f func(*slot) bool) bool {
+	for i := 0; i < len(b.slots) && (b.slots[i].id.Load() != 0 || b.slots[i].life.Load() != 0); i++ {
+		if s := &b.slots[i]; s.alive() && int(s.pid.Load()) == pid && f(s) {
+			return true
+		}
+	}
+	return false
+}

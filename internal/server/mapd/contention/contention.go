@@ -1,0 +1,118 @@
+//go:build linux
+
+package contention
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"dmalloc/internal/sys/uffd"
+	"dmalloc/message"
+)
+
+const (
+	maxPageStats  = 4096 // pages per memory for which fault statistics are kept
+	refaultWindow = 300 * time.Microsecond
+	minHold       = 50 * time.Microsecond
+	maxHold       = time.Millisecond
+
+	contendedRate = 4  // arrivals per second from which a page counts as contended
+	maxContended  = 32 // pages fetched together
+)
+
+// Pages has the statistics of one memory, by page.
+type Pages map[int]*Page
+
+// Page records the faults of this node's programs on one page.
+type Page struct {
+	faults      uint64
+	waits       [15]time.Duration // the most recent fault latencies
+	second      int64
+	now, before uint64 // arrivals of the page in that second, and in the previous one
+	pid, thread int    // of the last writer
+	offset      int
+	taken       time.Time
+	// HoldTime is how long this node holds the page after it arrives, to limit thrashing. It doubles if a fault follows right
+	// after another node takes the page, and halves otherwise.
+	HoldTime time.Duration
+}
+
+// Record notes a fault that has to wait for its page.
+func (all Pages) Record(page, pid int, f uffd.Fault, now time.Time) *Page {
+	u := all[page]
+	if u == nil {
+		if len(all) >= maxPageStats {
+			if maps.DeleteFunc(all, func(_ int, u *Page) bool { return u.Rate(now) < 2 }); len(all) > maxPageStats/2 {
+				clear(all)
+			}
+		}
+		u = new(Page)
+		all[page] = u
+	}
+	if f.Write {
+		u.pid, u.thread, u.offset = pid, f.Thread, int(f.Address%message.PageSize)
+	}
+	if now.Sub(u.taken) < refaultWindow {
+		u.HoldTime = min(max(2*u.HoldTime, minHold), maxHold)
+	} else if u.HoldTime /= 2; u.HoldTime < minHold {
+		u.HoldTime = 0
+	}
+	return u
+}
+
+// Taken notes that another node has taken pages.
+func (all Pages) Taken(first, n int) {
+	for page := first; page < first+min(n, maxContended); page++ {
+		if u := all[page]; u != nil {
+			u.taken = time.Now()
+		}
+	}
+}
+
+// Range returns the pages to fetch together for a fault: the faulting page and its contended neighbors. A thread
+// that fetched them one at a time would lose each page before it got the next.
+func (all Pages) Range(page int, write bool, now time.Time) (first, n int) {
+	is := func(page int) bool {
+		u := all[page]
+		return u != nil && u.pid != 0 && u.Rate(now) >= contendedRate && n < maxContended
+	}
+	if first, n = page, 1; !write || all[page].HoldTime == 0 {
+		return first, n
+	}
+	for ; is(first - 1); n++ {
+		first--
+	}
+	for is(first + n) {
+		n++
+	}
+	return first, n
+}
+
+// Arrived notes the arrival of the page for a fault.
+func (u *Page) Arrived(asked time.Time) {
+	u.Rate(asked)
+	u.waits[u.faults%uint64(len(u.waits))] = time.Since(asked)
+	u.faults++
+	u.now++
+}
+
+// Rate returns the number of arrivals in the last full second, or in the current one if that is higher.
+func (u *Page) Rate(now time.Time) uint64 {
+	if s := now.Unix(); s == u.second+1 {
+		u.second, u.before, u.now = s, u.now, 0
+	} else if s > u.second {
+		u.second, u.before, u.now = s, 0, 0
+	}
+	return max(u.before, u.now)
+}
+
+// Describe adds the statistics to a report. It returns the process and thread of the last writer, or zeros.
+func (u *Page) Describe(p *message.PageUse) (pid, thread int) {
+	if u == nil || u.faults == 0 {
+		return 0, 0
+	}
+	waits := slices.Sorted(slices.Values(u.waits[:min(u.faults, uint64(len(u.waits)))]))
+	p.Faults, p.Rate, p.WaitUS, p.Offset = u.faults, u.Rate(time.Now()), waits[len(waits)/2].Microseconds(), u.offset
+	return u.pid, u.thread
+}

@@ -1,0 +1,87 @@
+//go:build linux
+
+package process
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/sys/memfile"
+)
+
+// Name returns the name that ps shows for a process. A program can choose its name, so control characters are removed.
+func Name(pid int) string {
+	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)) // empty if the process has exited
+	return strings.Map(func(r rune) rune {
+		if !unicode.IsPrint(r) {
+			return -1
+		}
+		return r
+	}, string(name))
+}
+
+// Warn writes a line to a program's standard error, unless that would block.
+func Warn(pid int, text string) {
+	fd := -1
+	process, err := unix.PidfdOpen(pid, 0)
+	if err == nil {
+		fd, err = unix.PidfdGetfd(process, 2, 0)
+		memfile.File(process).Close()
+	}
+	if err != nil { // Yama forbids it between unrelated processes; the fallback fails only for sockets
+		if fd, err = unix.Open(fmt.Sprintf("/proc/%d/fd/2", pid), unix.O_WRONLY|unix.O_APPEND|unix.O_NONBLOCK|unix.O_NOCTTY|unix.O_CLOEXEC, 0); err != nil {
+			return
+		}
+	}
+	defer memfile.File(fd).Close()
+	if n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}, 0); n != 0 {
+		_, _ = unix.Write(fd, []byte("dmalloc: "+text+"\n"))
+	}
+}
+
+// Kill writes a line to the standard error of each process, and kills it.
+func Kill(pids []int, text string) {
+	for _, pid := range slices.Compact(slices.Sorted(slices.Values(pids))) {
+		Warn(pid, text)
+		_ = unix.Kill(pid, unix.SIGKILL) // it may have exited
+	}
+}
+
+// Flocked reports whether another descriptor of a file has an exclusive flock or, if orShared is set, any flock. It takes the lock
+// for a moment, so others must retry an attempt that does not wait.
+func Flocked(f memfile.File, orShared bool) bool {
+	how := unix.LOCK_SH
+	if orShared {
+		how = unix.LOCK_EX
+	}
+	defer unix.Flock(int(f), unix.LOCK_UN)
+	return unix.Flock(int(f), how|unix.LOCK_NB) == unix.EWOULDBLOCK
+}
+
+// FlockHolders lists the processes that have a descriptor with a flock on a memory file. /proc/locks would name only the process
+// that took the lock, and not those that have inherited it.
+func FlockHolders(f memfile.File) (pids []int) {
+	if !Flocked(f, true) {
+		return nil
+	}
+	own := f.Stat()
+	file := fmt.Sprintf(" %02x:%02x:%d ", unix.Major(own.Dev), unix.Minor(own.Dev), own.Ino)
+	paths, _ := filepath.Glob("/proc/[0-9]*/fdinfo/*")
+	for _, path := range paths {
+		text, _ := os.ReadFile(path) // the descriptor may have been closed
+		for line := range strings.Lines(string(text)) {
+			if strings.Contains(line, " FLOCK ") && strings.Contains(line, file) {
+				pid, _ := strconv.Atoi(strings.Split(path, "/")[2])
+				pids = append(pids, pid)
+			}
+		}
+	}
+	return slices.DeleteFunc(pids, func(pid int) bool { return pid == os.Getpid() })
+}
