@@ -13,6 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dmalloc/internal/cluster"
+	"dmalloc/internal/cluster/ranks"
 	"dmalloc/internal/preload"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/server/mapd"
@@ -37,12 +39,17 @@ type runFlags struct {
 	node           int
 	keep           size
 	shm            bool
+	cluster        string // the cluster's ID, if it is known without --connect
+
+	ranks         int
+	agent, binary string
+	supervise     bool
 }
 
 func runCommand() *cobra.Command {
 	var f runFlags
 	cmd := &cobra.Command{
-		Use:   "run [--keep SIZE] [--shm] [--node ID] -- PROGRAM [ARG...]",
+		Use:   "run [--keep SIZE] [--shm] [--node ID | -n N] -- PROGRAM [ARG...]",
 		Short: "run an unmodified program on cluster memory",
 		Long: `Run a program with its heap, and the heaps of its children, in cluster memory. dmalloc replaces itself with the
 program, so the output and exit status are the program's own. A node must be running on this machine as the same user.
@@ -50,18 +57,32 @@ program, so the output and exit status are the program's own. A node must be run
   dmalloc run -- redis-server                 move pages to other nodes when this machine runs low on memory
   dmalloc run --keep 512MiB -- redis-server   keep 512 MiB here, and move the coldest pages to other nodes
   dmalloc run --shm -- python3 worker.py      make shm_open, and so Python's SharedMemory, cluster-wide
+  dmalloc run -n 8 -- ./solver                start 8 processes, spread over the cluster's nodes
+
+With -n, dmalloc starts N processes (ranks) on the live nodes in turn, and waits for them. Each has DMALLOC_RANK and
+DMALLOC_RANKS in its environment. Output is forwarded line by line, input goes to rank 0, and signals go to all ranks.
+The first rank that fails ends the others and gives the exit status. Ranks on other hosts are started through --agent,
+in the same directory, with the environment of a login there.
 
 The shell command maps lists the running programs. Only memory from malloc is covered: memory from mmap or from a
 program's own allocator stays on this machine, and a library loaded with RTLD_DEEPBIND can crash the program.
-Semaphores and pthread mutexes work only within one node. See docs/programs.md.`,
+Semaphores and pthread mutexes in shared memory work between nodes. See docs/programs.md.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch changed := cmd.Flags().Changed; {
+			case f.supervise:
+				return superviseRank(cmd.Context())
 			case len(args) == 0:
 				return usage("missing program to run; for example: dmalloc run -- redis-server")
 			case changed("keep") && f.keep < minKeep:
 				return usage("--keep %s is too small: the minimum is 1MiB", &f.keep)
 			case f.node < 0 || f.node >= message.MaxNodes:
 				return usage("invalid --node %d; run `nodes` in the shell to list the nodes", f.node)
+			case changed("ranks") && changed("node"):
+				return usage("--node cannot be combined with -n, which spreads the ranks over all live nodes; use one of them")
+			case changed("ranks"):
+				return f.runRanks(cmd.Context(), args)
+			case changed("agent") || changed("remote-binary"):
+				return usage("--agent and --remote-binary apply only to ranks on other hosts; add -n N, or omit them")
 			case !changed("node"):
 				f.node = -1
 			}
@@ -75,37 +96,54 @@ Semaphores and pthread mutexes work only within one node. See docs/programs.md.`
 	fl.IntVar(&f.node, "node", 0, "the local node that serves the program (default: the --connect node, or the lowest-numbered one)")
 	fl.StringVar(&f.connect, "connect", "", "HOST:PORT of any node, or several separated by commas (default: $DMALLOC_CONNECT, or the only cluster on this machine)")
 	pathVar(fl, &f.certs, "certs", "", certsUsage)
+	fl.IntVarP(&f.ranks, "ranks", "n", 0, fmt.Sprintf("start this many processes (1 to %d), spread over the live nodes", ranks.MaxRanks))
+	fl.StringVar(&f.agent, "agent", cluster.DefaultRemoteShell, "remote shell used to reach other hosts, run as AGENT HOST COMMAND…")
+	fl.StringVar(&f.binary, "remote-binary", "", "path of the dmalloc binary on other hosts (default: the same as on this machine)")
+	fl.BoolVar(&f.supervise, superviseFlag, false, "supervise one rank (started by -n)")
+	fl.Lookup(superviseFlag).Hidden = true
 	return cmd
 }
 
 func (f runFlags) run(ctx context.Context, args []string) error {
+	p, err := f.resolve(ctx, args)
+	if err != nil {
+		return err
+	}
+	if err = syscall.Exec(p.Path, args, p.Env); err == syscall.ENOEXEC { // a script without #!
+		err = syscall.Exec("/bin/sh", append([]string{"sh", p.Path}, args[1:]...), p.Env)
+	}
+	return exit{exitCannotRun, fmt.Errorf("cannot run %s: %w", message.Quote(args[0]), err)}
+}
+
+// resolve finds the program and its node, and builds its environment.
+func (f runFlags) resolve(ctx context.Context, args []string) (p ranks.Program, err error) {
 	if !platform.Native {
-		return exit{exitNoCluster, ctlsock.ErrPlatform}
+		return p, exit{exitNoCluster, ctlsock.ErrPlatform}
 	}
 	program, err := exec.LookPath(args[0])
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) {
-		return exit{exitNotFound, fmt.Errorf("program %s not found; give its path, or install it", message.Quote(args[0]))}
+		return p, exit{exitNotFound, fmt.Errorf("program %s not found; give its path, or install it", message.Quote(args[0]))}
 	}
 	if err != nil {
-		return exit{exitCannotRun, fmt.Errorf("cannot run %s: %w", message.Quote(args[0]), errors.Unwrap(err))}
+		return p, exit{exitCannotRun, fmt.Errorf("cannot run %s: %w", message.Quote(args[0]), errors.Unwrap(err))}
 	}
 	options := f.options()
 	ignores := preload.Ignores(program)
 	if ignores != nil && (ignores != preload.ErrGo || options != "") {
-		return usage("cannot run %s on cluster memory: %v", message.Quote(args[0]), ignores)
+		return p, usage("cannot run %s on cluster memory: %v", message.Quote(args[0]), ignores)
 	}
 	socket, err := f.socket(ctx)
 	if err != nil {
-		return err
+		return p, err
 	}
 	if err := f.checkMapd(ctx, socket); err != nil {
-		return exit{exitNoCluster, err}
+		return p, exit{exitNoCluster, err}
 	}
 	set := map[string]string{ctlsock.SocketEnv: socket, "DMALLOC": options}
 	if ignores == nil {
 		library, err := preload.Library(ctx)
 		if err != nil {
-			return exit{exitNoCluster, err}
+			return p, exit{exitNoCluster, err}
 		}
 		set["LD_PRELOAD"] = strings.TrimSuffix(library+":"+os.Getenv("LD_PRELOAD"), ":")
 	}
@@ -115,10 +153,7 @@ func (f runFlags) run(ctx context.Context, args []string) error {
 			env = append(slices.DeleteFunc(env, func(e string) bool { return strings.HasPrefix(e, name+"=") }), name+"="+value)
 		}
 	}
-	if err = syscall.Exec(program, args, env); err == syscall.ENOEXEC { // a script without #!
-		err = syscall.Exec("/bin/sh", append([]string{"sh", program}, args[1:]...), env)
-	}
-	return exit{exitCannotRun, fmt.Errorf("cannot run %s: %w", message.Quote(args[0]), err)}
+	return ranks.Program{Path: program, Env: env, Socket: socket}, nil
 }
 
 // options returns the options for the preloaded library.
@@ -135,7 +170,6 @@ func (f runFlags) options() string {
 
 // socket returns the control socket of the node that will serve the program.
 func (f runFlags) socket(ctx context.Context) (string, error) {
-	cluster := ""
 	if f.connect != "" {
 		c, _, _, err := attach(ctx, f.connect, f.certs, runTime)
 		if err != nil {
@@ -146,8 +180,8 @@ func (f runFlags) socket(ctx context.Context) (string, error) {
 		if err != nil {
 			return "", exit{exitNoCluster, err}
 		}
-		cluster = d.Settings.Cluster
-		if path, err := ctlsock.Find(cluster, c.Home()); err == nil && f.node < 0 {
+		f.cluster = d.Settings.Cluster
+		if path, err := ctlsock.Find(f.cluster, c.Home()); err == nil && f.node < 0 {
 			return path, nil
 		}
 	}
@@ -155,7 +189,7 @@ func (f runFlags) socket(ctx context.Context) (string, error) {
 	if f.node >= 0 {
 		node = message.NodeID(f.node)
 	}
-	path, err := ctlsock.Find(cluster, node)
+	path, err := ctlsock.Find(f.cluster, node)
 	if err != nil {
 		return "", exit{exitNoCluster, err}
 	}

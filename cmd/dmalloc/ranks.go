@@ -1,0 +1,100 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"dmalloc/client"
+	"dmalloc/internal/cluster"
+	"dmalloc/internal/cluster/ranks"
+	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/sys/platform"
+	"dmalloc/message"
+)
+
+// superviseFlag is the hidden flag of `dmalloc run` that makes it the supervisor of one rank.
+const superviseFlag = "supervise-rank"
+
+// runRanks implements `dmalloc run -n`.
+func (f runFlags) runRanks(ctx context.Context, args []string) error {
+	switch {
+	case f.ranks < 1 || f.ranks > ranks.MaxRanks:
+		return usage("invalid -n %d: a job has 1 to %d ranks", f.ranks, ranks.MaxRanks)
+	case len(strings.Fields(f.agent)) == 0:
+		return usage("--agent is empty; specify a remote shell, such as ssh")
+	case !platform.Native:
+		return exit{exitNoCluster, ctlsock.ErrPlatform}
+	}
+	id, nodes, err := f.liveNodes(ctx)
+	if err != nil {
+		return err
+	}
+	failure := ranks.Run(ctx, ranks.Job{
+		Spec:  ranks.Spec{Args: args, Cluster: id, Keep: uint64(f.keep), Shm: f.shm},
+		Ranks: f.ranks, Nodes: nodes, SupervisorArgs: []string{"run", "--" + superviseFlag}, RemoteShell: f.agent, RemoteBinary: f.binary,
+	})
+	switch {
+	case failure == nil:
+		return nil
+	case failure.Text == "":
+		return exit{status: failure.Status}
+	}
+	return exit{failure.Status, errors.New(failure.Text)}
+}
+
+// liveNodes returns the cluster's ID and the nodes that can take a rank.
+func (f runFlags) liveNodes(ctx context.Context) (id string, nodes []client.Node, err error) {
+	address, socket := f.connect, ""
+	if address == "" {
+		// A control socket identifies this machine's cluster, but does not reveal an address. Any of the first nodes may be down.
+		if socket, err = ctlsock.Find("", message.NoNode); err != nil {
+			return "", nil, exit{exitNoCluster, err}
+		}
+		address = fmt.Sprintf("%s,127.0.0.1:%d,127.0.0.1:%d", defaultAddress, cluster.DefaultPort+1, cluster.DefaultPort+2)
+	}
+	elsewhere := exit{exitNoCluster, fmt.Errorf("-n needs the cluster's list of nodes, but this machine's cluster does not answer at %s; pass --connect HOST:PORT (`nodes` lists the addresses)", defaultAddress)}
+	c, _, _, err := attach(ctx, address, f.certs, runTime)
+	if socket != "" && message.CodeOf(err) == message.Unavailable {
+		return "", nil, elsewhere
+	} else if err != nil {
+		return "", nil, err
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(ctx, runTime)
+	defer cancel()
+	d, err := c.Directory(ctx)
+	if err == nil {
+		nodes, err = c.Nodes(ctx)
+	}
+	if err != nil {
+		return "", nil, exit{exitNoCluster, fmt.Errorf("list the cluster's nodes: %w", err)}
+	}
+	if id = d.Settings.Cluster; socket != "" && !strings.HasPrefix(filepath.Base(socket), id) {
+		return "", nil, elsewhere
+	}
+	if nodes = slices.DeleteFunc(nodes, func(n client.Node) bool { return n.State != "alive" || n.Leaving || n.Detector == "dead" }); len(nodes) == 0 {
+		return "", nil, exit{exitNoCluster, errors.New("no node is alive to run a rank; run `dmalloc status` to see why")}
+	}
+	return id, nodes, nil
+}
+
+// superviseRank attaches a rank to its node exactly as `dmalloc run --node` would.
+func superviseRank(ctx context.Context) error {
+	err := ranks.Supervise(ctx, func(ctx context.Context, s ranks.Spec) (ranks.Program, *ranks.Failure) {
+		p, err := runFlags{cluster: s.Cluster, node: int(s.Node), keep: size(s.Keep), shm: s.Shm}.resolve(ctx, s.Args)
+		if err == nil {
+			return p, nil
+		}
+		e := exit{status: exitFailed}
+		errors.As(err, &e)
+		return p, &ranks.Failure{Status: e.status, Text: err.Error()}
+	})
+	if err != nil {
+		return exit{exitFailed, err}
+	}
+	return nil
+}

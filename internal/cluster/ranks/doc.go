@@ -1,0 +1,22 @@
+// Package ranks runs a parallel job: several processes (ranks) of one program, spread over the nodes of a cluster. It implements
+// `dmalloc run -n`.
+//
+//	launcher ◀──link──▶ [remote shell] ◀──▶ supervisor ──▶ the rank ──▶ its descendants
+//
+// Each rank has a supervisor, which is a child subreaper in a separate session. Local and remote supervisors speak the same protocol
+// on their standard input and output: a greeting line, and then frames in gob encoding. The program's arguments travel in a frame, so
+// no shell sees them.
+//
+//	launcher     prepare          start           end             closes the link
+//	supervisor            ready          exited        finished
+//
+//	RANKS1  No rank starts until all supervisors are ready. Rank 0's supervisor creates the job's heap before it is ready, and holds it
+//	        until its link closes, which the launcher does only when every rank has finished or is lost.
+//	RANKS2  A supervisor whose link fails ends all its descendants. The kernel closes a local link even if the launcher is killed, and
+//	        a remote link fails after too many missed heartbeats.
+//	RANKS3  Both ends of a link keep reading, because each stream has credit-based flow control. A slow reader of the job's output
+//	        therefore blocks the ranks' writes, but delays no heartbeat, signal or exit status.
+//	RANKS4  Two ranks never share a line of output.
+//
+// Nodes take no part in this: a node never starts a process for a client.
+package ranks

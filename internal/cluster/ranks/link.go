@@ -1,0 +1,208 @@
+package ranks
+
+import (
+	"bufio"
+	"context"
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	greeting = "dmalloc rank supervisor, protocol "
+	version  = "1"
+
+	heartbeatInterval = time.Second
+	maxMissed         = 10       // heartbeats, after which a link has failed
+	maxChunk          = 64 << 10 // bytes of a stream in one frame
+	window            = 2        // chunks of a stream that may be unacknowledged; the sender then waits
+	maxQueued         = 64       // frames that wait to be written; send then waits
+)
+
+// The streams, numbered like their descriptors.
+const (
+	stdin = iota
+	stdout
+	stderr
+	streams
+)
+
+type kind int
+
+const (
+	heartbeat kind = iota
+	chunk          // Data of stream N; no data ends the stream
+	consumed       // acknowledges a chunk of stream N
+
+	// From the launcher.
+	prepare // Spec
+	start   // Text is the job's heap
+	deliver // signal N
+	suspend // stop the rank, and expect no heartbeats until the next order
+	resume
+	end // end the rank and its descendants
+
+	// From a supervisor.
+	ready    // Text is the job's heap, if this is rank 0
+	failed   // the rank cannot start: Text says why, and N is the exit status
+	exited   // N is the rank's wait status
+	finished // no process is left, and all output has been sent
+)
+
+type frame struct {
+	Kind kind
+	N    int
+	Text string
+	Data []byte
+	Spec *Spec
+
+	written chan struct{} // if not nil, closed when the frame has been written
+}
+
+// link is one end of the connection between the launcher and a supervisor. Frames can be sent before it is connected.
+type link struct {
+	ctx     context.Context // ends when the link has failed or been closed
+	fail    context.CancelCauseFunc
+	out     chan frame
+	chunks  [streams]chan []byte   // received and not yet consumed
+	unacked [streams]chan struct{} // one value for each chunk in flight
+	missed  atomic.Int32           // heartbeat intervals since the last byte arrived
+	patient atomic.Bool            // missed heartbeats do not count
+}
+
+func newLink(ctx context.Context) *link {
+	l := &link{out: make(chan frame, maxQueued)}
+	l.ctx, l.fail = context.WithCancelCause(ctx)
+	for s := range streams {
+		l.chunks[s], l.unacked[s] = make(chan []byte, window), make(chan struct{}, window)
+	}
+	return l
+}
+
+// send queues a frame, or drops it if the link has failed.
+func (l *link) send(f frame) {
+	select {
+	case l.out <- f:
+	case <-l.ctx.Done():
+	}
+}
+
+// sendStream sends all that r yields. After the link has failed, it discards the rest, so that a rank can still write while it ends.
+func (l *link) sendStream(stream int, r io.Reader) {
+	buf := make([]byte, maxChunk)
+	for {
+		n, _ := io.ReadAtLeast(r, buf, 1) // any error ends the stream
+		select {
+		case l.unacked[stream] <- struct{}{}:
+			l.send(frame{Kind: chunk, N: stream, Data: append([]byte(nil), buf[:n]...)})
+		case <-l.ctx.Done():
+		}
+		if n == 0 {
+			return
+		}
+	}
+}
+
+// run connects the link and returns when reading fails. It passes the frames that are not about streams or heartbeats to handle.
+// The caller unblocks r and w when l.ctx ends.
+func (l *link) run(r io.Reader, w io.Writer, handle func(frame)) {
+	go l.write(w)
+	go l.watch()
+	in := gob.NewDecoder(progress{r, &l.missed})
+	for {
+		var f frame
+		err := in.Decode(&f)
+		if err == nil {
+			err = l.receive(f, handle)
+		}
+		if err != nil {
+			l.fail(err)
+			return
+		}
+	}
+}
+
+var errProtocol = errors.New("the connection carried invalid data")
+
+// receive never waits for the consumer of a stream (RANKS3).
+func (l *link) receive(f frame, handle func(frame)) error {
+	switch {
+	case f.Kind == heartbeat:
+	case f.Kind != chunk && f.Kind != consumed:
+		handle(f)
+	case f.N < 0 || f.N >= streams || len(f.Data) > maxChunk:
+		return errProtocol
+	case f.Kind == chunk && len(l.chunks[f.N]) < window:
+		l.chunks[f.N] <- f.Data
+	case f.Kind == consumed && len(l.unacked[f.N]) > 0:
+		<-l.unacked[f.N]
+	default:
+		return errProtocol
+	}
+	return nil
+}
+
+func (l *link) write(w io.Writer) {
+	out := gob.NewEncoder(w)
+	tick := time.NewTicker(heartbeatInterval)
+	defer tick.Stop()
+	for {
+		var f frame
+		select {
+		case f = <-l.out:
+		case <-tick.C:
+		case <-l.ctx.Done():
+			return
+		}
+		_ = out.Encode(f) // the reader reports the failure, after the peer's last frames
+		if f.written != nil {
+			close(f.written)
+		}
+	}
+}
+
+var errSilent = fmt.Errorf("no heartbeat for %v", maxMissed*heartbeatInterval)
+
+// watch counts ticks instead of reading the clock, so that the time for which this process was stopped does not count.
+func (l *link) watch() {
+	for {
+		select {
+		case <-time.After(heartbeatInterval):
+			if !l.patient.Load() && l.missed.Add(1) > maxMissed {
+				l.fail(errSilent)
+			}
+		case <-l.ctx.Done():
+			return
+		}
+	}
+}
+
+// progress counts any bytes as a heartbeat, because a whole frame can take long on a slow network.
+type progress struct {
+	io.Reader
+	missed *atomic.Int32
+}
+
+func (p progress) Read(b []byte) (int, error) {
+	defer p.missed.Store(0)
+	return p.Reader.Read(b)
+}
+
+// awaitGreeting skips what a remote login prints before the supervisor starts.
+func awaitGreeting(r *bufio.Reader) error {
+	for {
+		line, err := r.ReadSlice('\n')
+		if err != nil && err != bufio.ErrBufferFull {
+			return err
+		}
+		if _, theirs, ok := strings.Cut(string(line), greeting); ok && theirs == version+"\n" {
+			return nil
+		} else if ok {
+			return errors.New("the host has a different version of dmalloc; install the same version on every host")
+		}
+	}
+}

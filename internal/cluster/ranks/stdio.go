@@ -1,0 +1,140 @@
+package ranks
+
+import (
+	"bytes"
+	"io"
+	"os"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+	"golang.org/x/term"
+
+	"dmalloc/internal/sys/platform"
+)
+
+const (
+	// maxLine is the longest line that is buffered. A longer one is written in pieces, while the other ranks wait.
+	maxLine = 64 << 10
+	// maxStall limits their wait for the next piece, because the line's rank may itself be waiting for one of them.
+	maxStall = 2 * time.Second
+)
+
+// output is where the ranks' lines are merged.
+type output struct {
+	w      io.Writer
+	failed func(error) // called for the first write error; later output is discarded
+
+	mu     sync.Mutex // held from the first piece of a line to the last
+	open   *source    // whose line is unfinished, or nil
+	broken bool
+}
+
+// source is one stream of one rank.
+type source struct {
+	to      *output
+	pending []byte // the start of a line
+	locked  bool   // it holds to.mu
+}
+
+// forward writes a stream's chunks until the stream ends or the channel is closed. It calls taken for each chunk.
+func (o *output) forward(chunks <-chan []byte, taken func()) {
+	s := &source{to: o}
+	defer s.unlock()
+	for {
+		var stalled <-chan time.Time
+		if s.locked {
+			stalled = time.After(maxStall)
+		}
+		select {
+		case <-stalled:
+			s.unlock()
+		case data := <-chunks:
+			if len(data) == 0 {
+				s.write(s.pending)
+				return
+			}
+			taken()
+			s.add(data)
+		}
+	}
+}
+
+func (s *source) add(data []byte) {
+	if n := bytes.LastIndexByte(data, '\n') + 1; n > 0 {
+		s.write(append(s.pending, data[:n]...))
+		s.unlock()
+		s.pending, data = s.pending[:0], data[n:]
+	}
+	if s.pending = append(s.pending, data...); s.locked || len(s.pending) > maxLine {
+		s.write(s.pending)
+		s.pending = s.pending[:0]
+	}
+}
+
+func (s *source) write(data []byte) {
+	if len(data) == 0 {
+		return
+	}
+	o := s.to
+	if !s.locked {
+		o.mu.Lock()
+		s.locked = true
+	}
+	if o.open != s {
+		o.endLine() // RANKS4; a stream that has the output to itself stays unchanged
+	}
+	o.write(data)
+	if o.open = s; data[len(data)-1] == '\n' {
+		o.open = nil
+	}
+}
+
+func (s *source) unlock() {
+	if s.locked {
+		s.locked = false
+		s.to.mu.Unlock()
+	}
+}
+
+// endLine ends an unfinished line. o.mu is held.
+func (o *output) endLine() {
+	if o.open != nil {
+		o.write([]byte{'\n'})
+	}
+}
+
+func (o *output) write(data []byte) {
+	if o.broken {
+		return
+	}
+	if _, err := o.w.Write(data); err != nil {
+		o.broken = true
+		o.failed(err)
+	}
+}
+
+// input is the launcher's standard input. The launcher reads ahead of rank 0, so it must leave a terminal alone while the keys are
+// meant for another program.
+type input struct{}
+
+func (input) Read(b []byte) (int, error) {
+	for term.IsTerminal(stdin) {
+		_, err := platform.Readable(platform.Forever, stdin)
+		if err != unix.EINTR && !terminalBusy() {
+			break
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+	return os.Stdin.Read(b)
+}
+
+// terminalBusy reports whether the job is in the background, where a read would stop it, or is piped into a program that reads single
+// keys, such as less.
+func terminalBusy() bool {
+	if group, err := unix.IoctlGetInt(stdin, unix.TIOCGPGRP); err == nil && group != unix.Getpgrp() {
+		return true
+	}
+	mode, err := platform.TerminalMode(stdin)
+	return err == nil && mode.Lflag&unix.ICANON == 0 && !term.IsTerminal(stdout)
+}
