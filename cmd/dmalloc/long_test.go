@@ -54,7 +54,7 @@ func TestLongBenchOfPrograms(t *testing.T) {
 	cmd := exec.Command(binary, strings.Fields("bench compare -q --peers mapped --rounds 1 --for 500ms --warmup 10ms --size 4MiB")...)
 	cmd.Env = append(os.Environ(), "PATH="+systemPath+":/bin", "TMPDIR="+t.TempDir(), libraryCache())
 	out, err := cmd.CombinedOutput()
-	if err != nil || strings.Count(string(out), " … ")+strings.Count(string(out), "PostgreSQL is not installed") != 22 {
+	if err != nil || strings.Count(string(out), " … ")+strings.Count(string(out), "PostgreSQL is not installed") != 23 {
 		t.Fatalf("%v\n%s", err, out)
 	}
 }

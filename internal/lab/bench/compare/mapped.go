@@ -56,7 +56,7 @@ func mappedRows(bulk uint64) []Row {
 	both := func(name, text, against, work string, aim float64, size uint64) Row {
 		return row(name, text, against, Seconds, aim, ours(work, size), plain(work, size))
 	}
-	pairs, joined := scaled(32_000_000), scaled(2_000_000)
+	pairs, side, joined := scaled(32_000_000), scaled(5120), scaled(2_000_000)
 	return []Row{
 		row("held-redis", held, "Redis GET, volatile, 64 connections", PerSecond, 300, ours(Held, page), newTask(peer.RedisVolatile, "read", 8, 64, 64)),
 		row("held-memcached", held, "memcached get, 64 connections", PerSecond, 300, ours(Held, page), newTask(peer.Memcached, "read", 8, 64, 64)),
@@ -76,6 +76,7 @@ func mappedRows(bulk uint64) []Row {
 		both("mutex-private", grouped(float64(pairs))+" uncontended locks and unlocks of a private mutex, under dmalloc run", "glibc alone", program.Mutex, 1.2, pairs),
 		row("mutex-handoff", "handing a contended pthread mutex to another node", trip, Microseconds, 8, ours(program.Handoff, scaled(320)), plain(Trip, many)),
 		both("malloc-shared", grouped(float64(pairs))+" dm_malloc+dm_free pairs, 16 to 512 B", "glibc's malloc and free", program.Malloc, 2, pairs),
+		both("stencil", fmt.Sprintf("a stencil on a %d × %[1]d grid, on two nodes", side), "two threads", program.Stencil, 1.5, side),
 		both("shm-postgres", "PostgreSQL parallel hash join of "+grouped(float64(joined))+" rows, under dmalloc run --shm", "PostgreSQL without dmalloc", program.Join, 2, joined),
 		row("go-acquire", "remote page reads using Acquire, 0.5 ms added link delay", "plain page faults", PerSecond, 6, ours(Acquire, 512*page), ours(Touch, 512*page)),
 		row("takeover", "program stall when the home node's worker is killed", "a fixed limit of one second", Seconds, 1, ours(Takeover, page), plain(Second, 0)),

@@ -43,7 +43,7 @@ leader confirms reads with a majority, in batches. [Signed registers](../signed.
 		`[Heap snapshots](../snapshots.md) are compared with restic and borg, which back up the same data to one repository per
 replica.`},
 	{"Programs and shared memory",
-		"malloc-redis malloc-python fork-redis keep-numpy shm-postgres malloc-shared count-redis scan takeover",
+		"malloc-redis malloc-python fork-redis keep-numpy shm-postgres malloc-shared stencil count-redis scan takeover",
 		`These benchmarks measure [programs](../programs.md) that use cluster memory. The cost of individual loads and page faults
 is in the [micro-benchmarks](micro-benchmarks.md#shared-memory).`},
 	{"Optional features",

@@ -20,11 +20,12 @@ const (
 	Mutex   = "a C program with a second, idle thread and a shared memory object locks and unlocks a private mutex"
 	Handoff = "C programs on nodes 0 and 1 pass a mutex back and forth, timed from the unlock until the lock of a waiter that has slept for 5 ms returns"
 	Malloc  = "a C program allocates 1,000 blocks of random sizes, writes to each, and frees them in another order"
+	Stencil = "the example stencil.c times 50 steps with two ranks, which are processes on two nodes or threads of one process"
 	Join    = "psql times a self-join of a table of integers, with two parallel workers and warm buffers"
 )
 
 // ParallelWorkloads lists the workloads of RunParallel.
-var ParallelWorkloads = []string{Mutex, Handoff, Malloc, Join}
+var ParallelWorkloads = []string{Mutex, Handoff, Malloc, Stencil, Join}
 
 //go:embed source
 var source embed.FS
@@ -33,8 +34,8 @@ var source embed.FS
 const result = `^([0-9.e-]+)\n$`
 
 // RunParallel runs one of ParallelWorkloads, and returns microseconds for Handoff and seconds for the others. size counts
-// operations, or rows for Join. run is the command `dmalloc run`, to which options can be added, or nil to run without
-// dmalloc. Files remain in dir for later calls.
+// operations, or rows for Stencil and Join. run is the command `dmalloc run`, to which options can be added, or nil to run
+// without dmalloc. Files remain in dir for later calls.
 func RunParallel(ctx context.Context, work string, run []string, dir string, size uint64) (float64, error) {
 	under := func(options ...string) []string {
 		if run == nil {
@@ -43,7 +44,10 @@ func RunParallel(ctx context.Context, work string, run []string, dir string, siz
 		return slices.Concat(run, options, []string{"--"})
 	}
 	count := fmt.Sprint(size)
-	if work == Join {
+	switch work {
+	case Stencil:
+		return stencil(ctx, under("-n", "2"), dir, count)
+	case Join:
 		servers, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
 		if len(servers) == 0 {
 			return 0, &peer.Missing{Why: "PostgreSQL is not installed in /usr/lib/postgresql; on Debian, run apt-get install postgresql"}
@@ -70,7 +74,8 @@ func compile(ctx context.Context, dir string, cluster bool, files ...string) (pr
 	if dir, err = os.MkdirTemp(dir, "c-"); err != nil {
 		return "", err
 	}
-	if err := errors.Join(os.CopyFS(dir, source), os.WriteFile(filepath.Join(dir, "dmalloc.h"), []byte(preload.Header), 0o644)); err != nil {
+	if err := errors.Join(os.CopyFS(dir, source), os.CopyFS(dir, preload.Examples),
+		os.WriteFile(filepath.Join(dir, "dmalloc.h"), []byte(preload.Header), 0o644)); err != nil {
 		return "", err
 	}
 	cc := command(ctx, append([]string{"cc", "-O2", "-Wall", "-Wextra", "-Werror", "-pthread", "-I.", "-o", "program"}, files...))
@@ -85,6 +90,35 @@ func compile(ctx context.Context, dir string, cluster bool, files ...string) (pr
 		return "", fmt.Errorf("compile %s: %w: %.500s", files[0], err, out)
 	}
 	return filepath.Join(dir, "program"), nil
+}
+
+// stencil returns the time of the steps under prefix, or with threads if prefix is nil. The threads always run, for their checksum.
+func stencil(ctx context.Context, prefix []string, dir, size string) (float64, error) {
+	run := func(prefix []string, cluster bool, files ...string) (seconds float64, checksum []byte, err error) {
+		program, err := compile(ctx, dir, cluster, files...)
+		if err != nil {
+			return 0, nil, err
+		}
+		var said bytes.Buffer
+		cmd := command(ctx, append(prefix, program, size, "50"))
+		cmd.Stderr = &said
+		if checksum, err = cmd.Output(); err == nil {
+			_, err = fmt.Sscanf(said.String(), "50 steps took %g s", &seconds)
+		}
+		if err != nil {
+			return 0, nil, fmt.Errorf("run the stencil: %w: %.500s", err, &said)
+		}
+		return seconds, checksum, nil
+	}
+	seconds, want, err := run([]string{"env", "DMALLOC_RANKS=2"}, false, "examples/stencil.c", "examples/threads.c")
+	if err != nil || prefix == nil {
+		return seconds, err
+	}
+	seconds, got, err := run(prefix, true, "examples/stencil.c")
+	if err == nil && !bytes.Equal(got, want) {
+		err = fmt.Errorf("the stencil printed %q on two nodes, but %q with threads", got, want)
+	}
+	return seconds, err
 }
 
 // handoff runs two commands, each with its output connected to the other's input. The first prints the result on standard error.
