@@ -110,6 +110,14 @@ func TestRanks(t *testing.T) {
 			}
 			j.ends(0)
 		},
+		"the heap outlives rank 0": func(t *testing.T, h hosting) {
+			needsProgram(t, "python3")
+			j := h.startRanks(run, 2, `[ $DMALLOC_RANK = 0 ] && echo $$ >pid && exit
+				until [ -s pid ] && [ ! -e /proc/$(cat pid) ]; do sleep 0.05; done
+				python3 -c 'import ctypes as c; m = c.CDLL(None).dm_malloc; m.restype = c.c_void_p; p = m(8); c.memmove(p, b"ok", 3); print(c.string_at(p).decode())'`)
+			j.expect("ok")
+			j.ends(0)
+		},
 		"binary data": func(t *testing.T, h hosting) {
 			data, err := os.ReadFile(binary)
 			h.check(err)
@@ -153,6 +161,9 @@ func TestRanks(t *testing.T) {
 		"the launcher is killed": func(t *testing.T, h hosting) {
 			j := h.startRanks(run, 3, lingering+"sleep 600; :")
 			j.expect("up", "up", "up")
+			if maps, err := h.heap.Maps(within(t, time.Minute)); len(maps) == 0 {
+				t.Errorf("the job has no mapped memory: %v", err)
+			}
 			j.kill()
 			j.vanishes()
 			h.until("the end of the supervisors", func() bool { return len(processes(j.cmd.Dir)) == 0 })
