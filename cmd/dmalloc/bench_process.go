@@ -12,6 +12,7 @@ import (
 
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/internal/lab/bench/rig"
+	"dmalloc/internal/lab/lockdrill"
 	"dmalloc/internal/lab/probe"
 	"dmalloc/internal/server/owner/raw"
 )
@@ -39,6 +40,13 @@ func probeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "probe", Short: "run a shared-memory workload (started by drill or bench compare)", Hidden: true, Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error { return probe.Serve(os.Stdin, os.Stdout) },
+	}
+}
+
+func lockProbeCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "lock-probe NAME LOCK ID", Short: "compete for a POSIX lock (started by drill)", Hidden: true, Args: cobra.ExactArgs(3),
+		Run: func(_ *cobra.Command, args []string) { lockdrill.Serve(args[0], args[1], args[2]) },
 	}
 }
 

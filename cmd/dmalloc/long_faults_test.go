@@ -168,7 +168,7 @@ func TestLongAddsAreExactUnderFaults(t *testing.T) {
 	}
 }
 
-// DRILL71, DRILL72. Workers are killed beside the drill's own faults.
+// DRILL71, DRILL72, LOCKDRILL1 to LOCKDRILL4. Workers are killed beside the drill's own faults.
 func TestLongProgramsAndClientsAreLinearizable(t *testing.T) {
 	h := host(t, "-n", "3")
 	fmt.Fprintln(h.live.in, "drill --seed 18 --for 6s --mapped 3 --clients 1 --stuck 1m --faults kill,pause,partition")
@@ -179,6 +179,9 @@ func TestLongProgramsAndClientsAreLinearizable(t *testing.T) {
 	var r drill.Result
 	if h.out.Scan(); json.Unmarshal(h.out.Bytes(), &r) != nil || !r.OK() || r.Mapped.Programs == 0 || r.Mapped.Clients == 0 {
 		t.Fatalf("%s\n%s", h.out.Text(), h.err)
+	}
+	if l := r.Mapped.Locks; l.Flock == 0 || l.OwnerDead == 0 {
+		t.Errorf("the locks were not tested: %v", l)
 	}
 	t.Log(r.Mapped, r.Faults)
 }

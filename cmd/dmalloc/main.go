@@ -66,7 +66,7 @@ Each block is replicated on several nodes, so it survives the failure of a machi
 			cmd.AddCommand(c)
 		}
 	}
-	cmd.AddCommand(hostAgentCommand(), mapdCommand(), probeCommand(), superviseCommand(), watchdogCommand()) // hidden
+	cmd.AddCommand(hostAgentCommand(), mapdCommand(), probeCommand(), lockProbeCommand(), superviseCommand(), watchdogCommand()) // hidden
 	cmd.SetHelpCommandGroupID(manuals)
 	cmd.SetCompletionCommandGroupID(manuals)
 	cmd.InitDefaultHelpCmd()

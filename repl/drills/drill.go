@@ -233,7 +233,7 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		start := func(ctx context.Context, n message.NodeID, a message.Addr) (drill.Program, error) {
 			return startProbe(ctx, s, n, a)
 		}
-		cluster.Programs = &drill.Programs{Start: start, Unmap: heap(s).Unmap}
+		cluster.Programs = &drill.Programs{Start: start, Unmap: heap(s).Unmap, Locks: heap(s)}
 		cluster.Bank, cluster.Documents = drill.BankOf, drill.DocumentsOf
 	}
 	if q.cfg.Liars > 0 {

@@ -5,6 +5,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/drill"
+	"dmalloc/internal/lab/lockdrill"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -29,13 +30,13 @@ func Feature() repl.Feature {
 
 // Heap is what these commands need of a cluster, in addition to repl.Heap.
 type Heap interface {
+	lockdrill.Heap
 	drill.EvidenceStore
 	drill.SnapshotClient
 	// Ask sends a message to one node and returns its reply.
 	Ask(ctx context.Context, n message.NodeID, m *message.Message) (*message.Message, error)
 	// Verify compares the replicas of one company, or of all. A difference is a result, not an error.
 	Verify(ctx context.Context, company message.CompanyID, all bool) ([]client.Verified, error)
-	Unmap(ctx context.Context, a message.Addr) error
 }
 
 func heap(s *repl.Shell) Heap {

@@ -82,18 +82,19 @@ func parseWho(s string) (NodeRef, error) {
 
 // Command is one line of a script, in the shell's syntax.
 type Command struct {
-	Verb   string        // one of the verbs in syntaxes
-	Nodes  []NodeRef     // the nodes it names, in order
-	Groups [][]NodeRef   // the sides of a partition; for reg spread, one group with the new register replicas
-	Rest   bool          // all other nodes form the last group; only in plans
-	Inward bool          // with Rest and OneWay: all other nodes form the first group instead
-	OneWay bool          // only traffic from the first group to the second is cut
-	Amount time.Duration // for slow, disk slow and clock; negative only for clock
-	Lose   int           // loss rate in percent, for drop and drop replies
-	Lie    string        // the lie mode
-	Wipe   bool          // revive without the node's files
-	Power  bool          // kill by a power failure
-	For    time.Duration // the fault expires after this long; 0 means never
+	Verb    string        // one of the verbs in syntaxes
+	Nodes   []NodeRef     // the nodes it names, in order
+	Groups  [][]NodeRef   // the sides of a partition; for reg spread, one group with the new register replicas
+	Rest    bool          // all other nodes form the last group; only in plans
+	Inward  bool          // with Rest and OneWay: all other nodes form the first group instead
+	OneWay  bool          // only traffic from the first group to the second is cut
+	Amount  time.Duration // for slow, disk slow and clock; negative only for clock
+	Lose    int           // loss rate in percent, for drop and drop replies
+	Lie     string        // the lie mode
+	Wipe    bool          // revive without the node's files
+	Power   bool          // kill by a power failure
+	Machine bool          // kill or pause the node's mapd too
+	For     time.Duration // the fault expires after this long; 0 means never
 }
 
 type operand uint8
@@ -176,6 +177,9 @@ func (c Command) String() string {
 	if c.Power {
 		words = append(words, "--power")
 	}
+	if c.Machine {
+		words = append(words, "--machine")
+	}
 	if c.For > 0 {
 		words = append(words, "--for", c.For.String())
 	}
@@ -247,7 +251,7 @@ func ParseCommand(line string) (Command, error) {
 	return c, nil
 }
 
-// parseOptions parses --wipe, --power and --for, and returns the remaining words.
+// parseOptions parses --wipe, --power, --machine and --for, and returns the remaining words.
 func (c *Command) parseOptions(f syntax, words []string) ([]string, error) {
 	var rest []string
 	for i := 0; i < len(words); i++ {
@@ -256,6 +260,8 @@ func (c *Command) parseOptions(f syntax, words []string) ([]string, error) {
 			c.Wipe = true
 		case words[i] == "--power" && strings.HasPrefix(f.verb, "kill") && !c.Power:
 			c.Power = true
+		case words[i] == "--machine" && (f.verb == "kill" || f.verb == "pause") && !c.Machine:
+			c.Machine = true
 		case words[i] == "--for" && f.timed && c.For == 0 && i+1 < len(words):
 			i++
 			d, err := parseDuration(words[i])
@@ -264,7 +270,7 @@ func (c *Command) parseOptions(f syntax, words []string) ([]string, error) {
 			}
 			c.For = d
 		case strings.HasPrefix(words[i], "--"):
-			return nil, message.Errorf(message.InvalidArgument, "option %s is not valid for %s; --for TIME applies to faults that can expire, --wipe to revive, and --power to kill", message.Quote(words[i]), f.verb)
+			return nil, message.Errorf(message.InvalidArgument, "option %s is not valid for %s; --for TIME applies to faults that can expire, --wipe to revive, --power to kill, and --machine to kill and pause", message.Quote(words[i]), f.verb)
 		default:
 			rest = append(rest, words[i])
 		}

@@ -64,9 +64,10 @@
 //	DRILL61  An edit is retried with the same ID until it is acknowledged. At the end, each has been applied exactly once.
 //	DRILL62  A watcher sees increasing revisions of a document. It sees every edit, and the final state within Config.RecoveryTimeout.
 //
-// Shared memory (mapped.go), if Config.Mapped is set: programs load, store, swap and add words that clients also use.
+// Shared memory (mapped.go), if Config.Mapped is set: programs load, store, swap and add words that clients also use. Other
+// programs compete for POSIX locks in a second shared memory (package lockdrill).
 //
-//	DRILL71  The calls of both form one history. No machine dies and no loss is accepted, so no store by a program may be lost.
+//	DRILL71  The calls of both form one history. No store by a program may be lost, so a script that kills a machine runs only the locks.
 //	DRILL72  At the end the programs are killed, and the log has each word's last value.
 //
 // Signed registers (lies.go): their history is checked like any other.

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/history"
+	"dmalloc/internal/lab/lockdrill"
 	"dmalloc/internal/lab/probe"
 	"dmalloc/message"
 )
@@ -26,16 +28,26 @@ type Programs struct {
 	// Start starts a Program. NoSuchNode means that the node runs on another machine.
 	Start func(ctx context.Context, node message.NodeID, memory message.Addr) (Program, error)
 	Unmap func(ctx context.Context, memory message.Addr) error
+	Locks lockdrill.Heap
 }
 
 // MappedResult counts the answered calls to a drill's shared memory.
 type MappedResult struct {
 	Programs int `json:"by_programs"`
 	Clients  int `json:"by_clients"`
+
+	Locks *lockdrill.Figures `json:"locks,omitempty"` // nil if the cluster's format is too old
 }
 
 func (t *MappedResult) String() string {
-	return fmt.Sprintf("shared memory: %d calls by programs and %d by clients on the same words", t.Programs, t.Clients)
+	text := fmt.Sprintf("shared memory: %d calls by programs and %d by clients on the same words", t.Programs, t.Clients)
+	switch {
+	case t.Locks == nil:
+		return text
+	case t.Programs+t.Clients == 0:
+		return t.Locks.String()
+	}
+	return text + "\n  " + t.Locks.String()
 }
 
 const (
@@ -52,11 +64,12 @@ type mappedWorkload struct {
 	keys     *keyPool
 	words    atomic.Uint64 // number of words handed out
 	programs []Program
-	users    []*worker // alternately a client and a program
+	users    []*worker           // alternately a client and a program
+	locks    *lockdrill.Workload // nil if the cluster's format is too old
 	result   MappedResult
 }
 
-func (r *run) newMappedWorkload(ctx context.Context) (err error) {
+func (r *run) newMappedWorkload(ctx context.Context, steps []Step) (err error) {
 	if r.cluster.Programs == nil {
 		return message.Errorf(message.Unsupported, "this cluster's data format does not support shared memory; omit --mapped, or run `upgrade`")
 	}
@@ -65,6 +78,18 @@ func (r *run) newMappedWorkload(ctx context.Context) (err error) {
 		return err
 	}
 	r.mapped = c
+	if r.cfg.Format >= message.AcceptedFormat {
+		if c.locks, err = lockdrill.Start(ctx, r.cluster.Programs.Locks, r.cfg.IDs, r.cfg.Mapped+1, r.cfg.Seed); err != nil {
+			return err
+		}
+		r.player.locks = c.locks
+	}
+	if slices.ContainsFunc(steps, func(s Step) bool { return s.Command.Machine && s.Command.Verb == "kill" }) { // DRILL71
+		if c.locks == nil {
+			return message.Errorf(message.Unsupported, "programs cannot recover from a killed machine in this cluster's data format; run `upgrade`")
+		}
+		return nil
+	}
 	for i := 0; len(c.programs) < r.cfg.Mapped; i++ {
 		node := r.cfg.IDs[i%len(r.cfg.IDs)]
 		p, err := r.cluster.Programs.Start(ctx, node, c.block.Address)
@@ -115,6 +140,16 @@ func (c *mappedWorkload) work(ctx context.Context, stop <-chan struct{}, w *work
 	}
 }
 
+// finishLocks ends the programs that use locks, unless that has been done. c may be nil.
+func (c *mappedWorkload) finishLocks(ctx context.Context) (found []history.Finding) {
+	if c != nil && c.locks != nil && c.result.Locks == nil {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.r.cfg.HealTimeout)
+		defer cancel()
+		c.result.Locks, found = c.locks.Finish(ctx)
+	}
+	return found
+}
+
 // end kills the programs, has their pages saved, and reads each word from the log (DRILL72).
 func (c *mappedWorkload) end(ctx context.Context, e *finalCheck) {
 	for i, p := range c.programs {
@@ -124,6 +159,9 @@ func (c *mappedWorkload) end(ctx context.Context, e *finalCheck) {
 	}
 	err := e.retry(ctx, func() (history.Outcome, error) {
 		err := c.r.cluster.Programs.Unmap(ctx, c.block.Address)
+		if err == nil && c.locks != nil {
+			err = c.locks.Unmap(ctx)
+		}
 		return history.Classify(err), err
 	})
 	reader := &caller{heap: c.r.workers[0].heap, log: e.rec.LastLog(), timeout: e.cfg.Timeout}
@@ -145,10 +183,15 @@ func (c *mappedWorkload) close(ctx context.Context) []history.Finding {
 	for _, p := range c.programs {
 		p.Close()
 	}
+	c.finishLocks(ctx) // if the drill did not start
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.r.cfg.HealTimeout)
 	defer cancel()
-	if err := c.r.workers[0].heap.Free(ctx, c.block.Address); err != nil {
-		return []history.Finding{{Check: history.Leak, Text: fmt.Sprintf("cannot free the shared memory at %s: %v", c.block.Address, err)}}
+	err := c.r.workers[0].heap.Free(ctx, c.block.Address)
+	if c.locks != nil {
+		err = errors.Join(err, c.locks.Free(ctx))
+	}
+	if err != nil {
+		return []history.Finding{{Check: history.Leak, Text: fmt.Sprintf("cannot free the shared memory: %v", err)}}
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dmalloc/internal/lab/history"
+	"dmalloc/internal/lab/lockdrill"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -44,6 +45,7 @@ type player struct {
 	times           *timetable // nil when playing a given script rather than a plan
 	ownersChange    bool       // faults that take nodes out first wait in awaitOwners
 	onMembership    func([]message.NodeID)
+	locks           *lockdrill.Workload // nil if no program uses locks
 }
 
 const (
@@ -91,6 +93,9 @@ func (p *player) play(ctx context.Context, steps []Step, limit time.Duration) {
 func (p *player) do(ctx context.Context, c Command) {
 	if c.ends() && p.failed[c.Nodes[0].Node] {
 		return
+	}
+	if out := p.state.outOf(c); p.locks != nil && out != nil && (c.Machine || c.For > lockTakeover) {
+		p.locks.Trap(ctx, out, machineOutage)
 	}
 	at := p.now()
 	err := p.run(ctx, c)
@@ -280,6 +285,8 @@ func (c Command) Kind() Kind {
 		return Wipe
 	case c.Verb == "revive", c.Verb == "resume", c.Verb == "heal", c.Verb == "":
 		return ""
+	case c.Machine:
+		return Machine
 	case c.Power:
 		return Power
 	case c.Verb == "drop replies":

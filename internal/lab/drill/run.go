@@ -66,7 +66,7 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 		say = func(line string) { quietly(line); cluster.Announce(line) }
 	}
 	defer r.closeClients()
-	evidence, err := r.prepare(ctx)
+	evidence, err := r.prepare(ctx, steps)
 	if err != nil {
 		if r.keys != nil {
 			r.keys.Abandon(ctx)
@@ -79,6 +79,7 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	}
 	watch, known := r.monitorLosses(ctx), r.liars(ctx)
 	r.injectFaults(ctx, steps, say)
+	r.found = append(r.found, r.mapped.finishLocks(ctx)...)
 	r.runFinalCheck(ctx, evidence, say)
 	evidence.Losses = watch(ctx)
 	evidence.History = r.rec.History()
@@ -141,7 +142,7 @@ func (r *run) closeClients() {
 }
 
 // prepare waits for a healthy cluster, records the existing allocations, and creates the first keys before any fault.
-func (r *run) prepare(ctx context.Context) (*history.Evidence, error) {
+func (r *run) prepare(ctx context.Context, steps []Step) (*history.Evidence, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.HealTimeout)
 	defer cancel()
 	if err := awaitHealthy(ctx, r.cluster.View, 1); err != nil {
@@ -180,7 +181,7 @@ func (r *run) prepare(ctx context.Context) (*history.Evidence, error) {
 		return nil, fmt.Errorf("cannot start the drill: key workload: %w", err)
 	}
 	if r.cfg.Mapped > 0 {
-		if err := r.newMappedWorkload(ctx); err != nil {
+		if err := r.newMappedWorkload(ctx, steps); err != nil {
 			return nil, fmt.Errorf("cannot start the drill: shared-memory workload: %w", err)
 		}
 	}

@@ -36,6 +36,7 @@ const (
 	Power       Kind = "power"        // one node, or all at once, loses its unsynced data
 	DropReplies Kind = "drop-replies" // a node applies changes, but does not reply to clients
 	OneWayLong  Kind = "oneway-long"  // a one-way cut between a node and all others, sometimes long enough to reveal a stall
+	Machine     Kind = "machine"      // a node and its mapd die or are cut off, usually until their programs lose their locks
 )
 
 // kindSpec describes how to plan a kind of fault.
@@ -70,6 +71,7 @@ func kindSpecs() []kindSpec {
 		{kind: Power, out: 1, revives: true, plan: (*planner).power},
 		{kind: DropReplies, plan: (*planner).dropReplies},
 		{kind: OneWayLong, out: 1, links: true, plan: (*planner).oneWayLong},
+		{kind: Machine, out: 1, revives: true, plan: (*planner).machine},
 	}
 }
 

@@ -150,3 +150,24 @@ func (g *planner) oneWayLong(hold time.Duration) {
 	g.event(g.at, Command{Verb: "partition", Groups: [][]NodeRef{{g.victim()}}, Rest: true, Inward: g.rng.IntN(4) > 0, OneWay: true, For: hold})
 	g.markOngoing(hold, 1, false)
 }
+
+// Other nodes take over the locks of a failed machine after lockTakeover.
+const (
+	lockTakeover  = 8 * time.Second
+	machineOutage = lockTakeover + 3*time.Second
+)
+
+// machine kills, pauses or isolates a machine. One time in four, it returns before it has lost its locks.
+func (g *planner) machine(hold time.Duration) {
+	if g.rng.IntN(4) > 0 {
+		hold = max(hold, min(machineOutage, g.Length-g.at-2*g.pace.margin).Truncate(time.Millisecond))
+	}
+	if g.rng.IntN(3) == 0 {
+		g.partition(hold)
+		return
+	}
+	v, verbs := g.victim(), [][2]string{{"kill", "revive"}, {"pause", "resume"}}[g.rng.IntN(2)]
+	g.event(g.at, Command{Verb: verbs[0], Nodes: []NodeRef{v}, Machine: true})
+	g.event(g.at+hold, Command{Verb: verbs[1], Nodes: []NodeRef{sameVictim(v)}})
+	g.markOngoing(hold, 1, false)
+}

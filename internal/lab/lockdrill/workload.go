@@ -1,0 +1,269 @@
+package lockdrill
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"dmalloc/internal/lab/history"
+	"dmalloc/internal/preload"
+	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// The locks, and the task of the first program.
+const (
+	mutex = "mutex"
+	flock = "flock"
+	setup = "setup"
+)
+
+// The replies to hold.
+const (
+	keep    = 'k'
+	release = 'r'
+)
+
+const (
+	holdTime    = 10 * time.Millisecond  // between a holder's lines, and between its turns
+	killTime    = time.Second            // the mean time between kills, for each lock
+	restartTime = 200 * time.Millisecond // before a program is replaced
+	trapTime    = 200 * time.Millisecond // for a lock to reach the node that is about to fail
+)
+
+// Heap is what the workload needs of a cluster. client.Heap implements it.
+type Heap interface {
+	Directory(ctx context.Context) (*message.Directory, error)
+	Map(ctx context.Context, name string, size uint64) (message.Mapped, error)
+	AcceptLoss(ctx context.Context, a message.Addr) error
+	Unmap(ctx context.Context, a message.Addr) error
+	Free(ctx context.Context, a message.Addr) error
+}
+
+// program is a process that competes for a lock.
+type program struct {
+	id        int
+	lock      string
+	node      message.NodeID
+	in        io.WriteCloser
+	kill      func()
+	killed    bool     // by the workload
+	successor *program // the last program that entered while this one had not left
+}
+
+func (p *program) String() string { return fmt.Sprintf("program %d on node %s", p.id, p.node) }
+
+// schedule says what happens to the next holders of a lock.
+type schedule struct {
+	nextKill  time.Time
+	previous  *program // the last holder, which is now waiting again
+	trap      []message.NodeID
+	trapUntil time.Time
+}
+
+// Workload is a running workload.
+type Workload struct {
+	heap                   Heap
+	cluster, library, name string
+	address                message.Addr
+	nodes                  []message.NodeID
+	command                func(args ...string) *exec.Cmd
+	events                 *os.File // the programs' standard output
+	cancel                 context.CancelFunc
+	runners, reader        sync.WaitGroup
+
+	mu sync.Mutex
+	checker
+	rng       *rand.Rand
+	programs  []*program // by ID, including those that have ended
+	schedules map[string]*schedule
+	finishing bool
+}
+
+// Start creates the shared memory, and starts n programs for each lock on those of the nodes that run on this machine.
+func Start(ctx context.Context, heap Heap, nodes []message.NodeID, n int, seed uint64) (*Workload, error) {
+	d, err := heap.Directory(ctx)
+	if err != nil {
+		return nil, err
+	}
+	w := &Workload{heap: heap, cluster: d.Settings.Cluster, name: fmt.Sprintf("drill-locks-%08x", rand.Uint32()), command: ctlsock.Self}
+	for _, node := range nodes {
+		if _, err = ctlsock.Find(w.cluster, node); err == nil {
+			w.nodes = append(w.nodes, node)
+		}
+	}
+	if w.nodes == nil {
+		return nil, err
+	}
+	if w.library, err = preload.Library(ctx); err != nil {
+		return nil, err
+	}
+	memory, err := heap.Map(ctx, w.name, message.PageSize)
+	if err != nil {
+		return nil, err
+	}
+	w.address = memory.Address
+	if err := w.start(ctx, n, seed); err != nil {
+		return nil, errors.Join(err, w.Free(context.WithoutCancel(ctx)))
+	}
+	return w, nil
+}
+
+func (w *Workload) start(ctx context.Context, n int, seed uint64) error {
+	w.holders, w.schedules, w.rng = map[string]*program{}, map[string]*schedule{mutex: {}, flock: {}}, rand.New(rand.NewPCG(seed, 0))
+	events, out, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	w.events = out
+	if stderr, err := w.run(ctx, &program{lock: setup, node: w.nodes[0]}); err != nil {
+		return errors.Join(fmt.Errorf("initialize the mutex: %w: %.500s", err, stderr), events.Close(), out.Close())
+	}
+	w.reader.Go(func() {
+		defer events.Close()
+		for lines := bufio.NewScanner(events); lines.Scan(); {
+			w.handle(lines.Text())
+		}
+	})
+	ctx, w.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	for i := range n {
+		w.runners.Go(func() { w.keepRunning(ctx, mutex, i) })
+		w.runners.Go(func() { w.keepRunning(ctx, flock, i) })
+	}
+	return nil
+}
+
+// keepRunning runs one program after another, each on the next node, until one succeeds after Finish was called.
+func (w *Workload) keepRunning(ctx context.Context, lock string, turn int) {
+	for ; ; turn++ {
+		p := &program{lock: lock, node: w.nodes[turn%len(w.nodes)]}
+		stderr, err := w.run(ctx, p)
+		if err == nil {
+			return
+		}
+		w.mu.Lock()
+		if p.in != nil && !p.killed && ctx.Err() == nil {
+			w.failed(p, err, stderr)
+		}
+		accept := w.finishing && strings.Contains(stderr, "map accept")
+		w.mu.Unlock()
+		if accept { // as the message advises; during the faults, this could discard a holder that is not yet fenced
+			_ = w.heap.AcceptLoss(ctx, w.address) // otherwise the next program fails too
+		}
+		if !wait.Sleep(ctx, restartTime) {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			w.report(history.Stuck, p, "did not get the lock after healing (%v); its standard error: %.500q", err, stderr)
+			return
+		}
+	}
+}
+
+// run runs a program until it ends. It sets p.in only if the program started.
+func (w *Workload) run(ctx context.Context, p *program) (string, error) {
+	var stderr strings.Builder
+	w.mu.Lock()
+	p.id, w.programs = len(w.programs), append(w.programs, p)
+	cmd := w.command("lock-probe", w.name, p.lock, strconv.Itoa(p.id))
+	cmd.Env = append(os.Environ(), ctlsock.SocketEnv+"="+ctlsock.Path(w.cluster, p.node), "LD_PRELOAD="+w.library, "DMALLOC=shm")
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = w.events, &stderr, &syscall.SysProcAttr{Setpgid: true}
+	in, err := cmd.StdinPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err == nil {
+		p.in, p.kill = in, func() { _ = cmd.Process.Kill() } // it may have exited
+		defer context.AfterFunc(ctx, p.kill)()
+		if w.finishing {
+			_ = in.Close()
+		}
+	}
+	w.mu.Unlock()
+	if err == nil {
+		err = cmd.Wait()
+	}
+	return stderr.String(), err
+}
+
+// handle checks a line from a program. It answers a hold, unless it kills the holder.
+func (w *Workload) handle(line string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	var id int
+	var event string
+	if _, err := fmt.Sscan(line, &id, &event); err != nil {
+		return
+	}
+	p := w.programs[id]
+	if w.event(p, event); event != hold || w.finishing || p.killed {
+		return
+	}
+	s, now, reply := w.schedules[p.lock], time.Now(), byte(release)
+	switch {
+	case now.Before(s.trapUntil) && slices.Contains(s.trap, p.node):
+		reply = keep
+	case now.After(s.nextKill):
+		victim, count := p, &w.figures.KilledHolders
+		if s.previous != nil && s.previous != p && !s.previous.killed && w.rng.IntN(2) == 0 {
+			victim, count = s.previous, &w.figures.KilledWaiters
+		}
+		s.nextKill, victim.killed = now.Add(time.Duration(w.rng.Int64N(int64(2*killTime)))), true
+		*count++
+		victim.kill()
+	}
+	if s.previous = p; !p.killed {
+		_, _ = p.in.Write([]byte{reply}) // its mapd may have killed it
+	}
+}
+
+// Trap prepares for a long failure of some nodes. For that long, their programs do not release one of the locks, so a holder that is
+// not fenced is still running when another node takes the lock over.
+func (w *Workload) Trap(ctx context.Context, nodes []message.NodeID, length time.Duration) {
+	w.mu.Lock()
+	s := w.schedules[[]string{mutex, flock}[w.rng.IntN(2)]]
+	s.trap, s.trapUntil = nodes, time.Now().Add(trapTime+length)
+	w.mu.Unlock()
+	wait.Sleep(ctx, trapTime)
+}
+
+// Finish gives every program one more turn, for which it waits until ctx ends (LOCKDRILL3). Call it once, after healing.
+func (w *Workload) Finish(ctx context.Context) (*Figures, []history.Finding) {
+	w.mu.Lock()
+	w.finishing = true
+	for _, p := range w.programs {
+		if p.in != nil {
+			_ = p.in.Close() // it is already closed if the program has ended
+		}
+	}
+	w.mu.Unlock()
+	defer w.cancel()
+	defer context.AfterFunc(ctx, w.cancel)()
+	w.runners.Wait()
+	_ = w.events.Close()
+	w.reader.Wait()
+	return &w.figures, w.found
+}
+
+// Unmap ends the mapping after Finish. It accepts any loss, because the memory has no data to check.
+func (w *Workload) Unmap(ctx context.Context) error {
+	err := w.heap.Unmap(ctx, w.address)
+	if message.CodeOf(err) == message.Lost && w.heap.AcceptLoss(ctx, w.address) == nil {
+		return w.heap.Unmap(ctx, w.address)
+	}
+	return err
+}
+
+// Free frees the shared memory after Finish.
+func (w *Workload) Free(ctx context.Context) error { return w.heap.Free(ctx, w.address) }
