@@ -242,6 +242,7 @@ type MapdReport struct {
 	Pid      int       `json:"pid,omitempty"` // of its worker process; 0 if no mapd is running
 	Session  uint64    `json:"session,omitempty"`
 	Listens  string    `json:"listens,omitempty"`
+	Nodes    []string  `json:"nodes,omitempty"`   // the addresses of its own node and a few others
 	Stashed  uint64    `json:"stashed,omitempty"` // bytes that it stores for programs on other nodes
 	Memories []Mapped  `json:"memories,omitempty"`
 	Pages    []PageUse `json:"pages,omitempty"` // the requested page, or the busiest pages

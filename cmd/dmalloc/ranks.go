@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"dmalloc/client"
-	"dmalloc/internal/cluster"
 	"dmalloc/internal/cluster/ranks"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/platform"
@@ -48,19 +46,14 @@ func (f runFlags) runRanks(ctx context.Context, args []string) error {
 
 // liveNodes returns the cluster's ID and the nodes that can take a rank.
 func (f runFlags) liveNodes(ctx context.Context) (id string, nodes []client.Node, err error) {
-	address, socket := f.connect, ""
+	address := f.connect
 	if address == "" {
-		// A control socket identifies this machine's cluster, but does not reveal an address. Any of the first nodes may be down.
-		if socket, err = ctlsock.Find("", message.NoNode); err != nil {
+		if address, err = localCluster(ctx); err != nil {
 			return "", nil, exit{exitNoCluster, err}
 		}
-		address = fmt.Sprintf("%s,127.0.0.1:%d,127.0.0.1:%d", defaultAddress, cluster.DefaultPort+1, cluster.DefaultPort+2)
 	}
-	elsewhere := exit{exitNoCluster, fmt.Errorf("-n needs the cluster's list of nodes, but this machine's cluster does not answer at %s; pass --connect HOST:PORT (`nodes` lists the addresses)", defaultAddress)}
 	c, _, _, err := attach(ctx, address, f.certs, runTime)
-	if socket != "" && message.CodeOf(err) == message.Unavailable {
-		return "", nil, elsewhere
-	} else if err != nil {
+	if err != nil {
 		return "", nil, err
 	}
 	defer c.Close()
@@ -73,13 +66,25 @@ func (f runFlags) liveNodes(ctx context.Context) (id string, nodes []client.Node
 	if err != nil {
 		return "", nil, exit{exitNoCluster, fmt.Errorf("list the cluster's nodes: %w", err)}
 	}
-	if id = d.Settings.Cluster; socket != "" && !strings.HasPrefix(filepath.Base(socket), id) {
-		return "", nil, elsewhere
-	}
 	if nodes = slices.DeleteFunc(nodes, func(n client.Node) bool { return n.State != "alive" || n.Leaving || n.Detector == "dead" }); len(nodes) == 0 {
 		return "", nil, exit{exitNoCluster, errors.New("no node is alive to run a rank; run `dmalloc status` to see why")}
 	}
-	return id, nodes, nil
+	return d.Settings.Cluster, nodes, nil
+}
+
+// localCluster returns the addresses of a few nodes of the only cluster on this machine.
+func localCluster(ctx context.Context) (string, error) {
+	socket, err := ctlsock.Find("", message.NoNode)
+	if err != nil {
+		return "", err
+	}
+	ctx, cancel := context.WithTimeout(ctx, runTime)
+	defer cancel()
+	r, err := ctlsock.Report(ctx, socket, true, 0)
+	if err == nil && len(r.Nodes) == 0 {
+		err = errors.New("-n needs the address of a node, which an older node does not report; upgrade and restart the node")
+	}
+	return strings.Join(r.Nodes, ","), err
 }
 
 // superviseRank attaches a rank to its node exactly as `dmalloc run --node` would.

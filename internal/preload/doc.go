@@ -14,7 +14,7 @@
 //	heap         allocation of runs of chunks
 //	allocator    malloc and its variants
 //	strings      strdup and similar functions
-//	threads      pages that a thread's exit needs
+//	resident     pages that a thread's exit needs
 //	privileges   setuid, unshare and similar functions
 //
 //	view         shared memory: mappings, and their userfaultfd

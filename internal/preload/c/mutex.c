@@ -1,6 +1,6 @@
 #include "mutex.h"
 #include "ctlsock.h"
-#include "threads.h"
+#include "resident.h"
 #include "waiting.h"
 
 FIND_ORIGINAL(pthread_mutex_init)

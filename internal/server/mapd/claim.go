@@ -189,6 +189,9 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 	}) {
 		return // a duplicate: a signal interrupted the thread, or another thread waits for the same page
 	}
+	if len(m.links) == 0 {
+		m.prefetchAround(page, f.Write)
+	}
 	began := time.Now()
 	u := m.stats.Record(page, c.Pid, f, began)
 	first, n := m.stats.Range(page, f.Write && len(m.lost) == 0, began)
@@ -217,6 +220,24 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 		}
 	}
 	m.wait(w)
+}
+
+// prefetchAround requests the largest aligned block around a page of which the node already has a quarter, counting the block
+// before it. The first use of a page takes a log entry, which would otherwise dominate a program that fills a new memory in any
+// order but ascending. The caller has checked that no other node could want the pages.
+func (m *memory) prefetchAround(page int, write bool) {
+	for n := maxPrefetch; n >= scanThreshold; n /= 4 {
+		first, has := page/n*n, 0
+		for _, e := range m.table[max(first-n, 0):min(first+n, len(m.table))] {
+			if e.State().Allows(write) {
+				has++
+			}
+		}
+		if has >= n/4 {
+			m.want(first, n, write)
+			return
+		}
+	}
 }
 
 // allow gives a program access to a page, and to the following pages that have the same permission.

@@ -37,6 +37,12 @@ func (m *memory) pageUse(page int) message.PageUse {
 // the address is 0.
 func (w *worker) report(page message.Addr) message.MapdReport {
 	r := message.MapdReport{Pid: os.Getpid(), Session: w.self.Session, Listens: w.self.Listens, Stashed: w.stash.Bytes(), Memories: w.heaps.Report(process.Name)}
+	for _, n := range w.config.Load().Peers {
+		if n.Address != "" && len(r.Nodes) < 3 {
+			r.Nodes = append(r.Nodes, n.Address)
+		}
+	}
+	r.Nodes = append(r.Nodes, w.config.Load().Listen) // last, because it may be a wildcard, which no certificate names
 	for _, m := range w.all() {
 		m.do(func() {
 			valid, _ := m.holder.Holds()

@@ -277,8 +277,13 @@ static void robust_mutex(void) {
 	pthread_mutex_t *mutex = block(BLOCK, 1);
 	assert(pthread_mutexattr_init(&robust) == 0 && pthread_mutexattr_setrobust(&robust, PTHREAD_MUTEX_ROBUST) == 0 && pthread_mutex_init(mutex, &robust) == 0);
 	assert(pthread_attr_init(&own_stack) == 0 && pthread_attr_setstack(&own_stack, malloc(BLOCK), BLOCK) == 0);
-	assert(pthread_create(&thread, &own_stack, die_with_lock, mutex) == 0 && pthread_join(thread, NULL) == 0);
+	int status;
+	pid_t child = fork();
+	assert(munlockall() == 0 && pthread_create(&thread, &own_stack, die_with_lock, mutex) == 0 && pthread_join(thread, NULL) == 0);
 	assert(pthread_mutex_trylock(mutex) == EOWNERDEAD);
+	if (child == 0)
+		_exit(0);
+	assert(wait(&status) == child && status == 0);
 }
 
 static void on_own_stack(void) {

@@ -4,10 +4,13 @@
 #include <fcntl.h>
 #include <setjmp.h>
 #include <signal.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
 #include <sys/wait.h>
@@ -120,6 +123,52 @@ static void protection(void) {
 	CHECK(mmap(shared, PAGE, PROT_READ, MAP_SHARED | MAP_FIXED, fd, 0) == shared && mprotect(shared, PAGE, RW) == 0);
 }
 
+/* in_child returns the wait status of a child that reads a byte, and then stores one. */
+static int in_child(volatile char *p, bool store) {
+	int exit_status;
+	if (fork() == 0) {
+		prctl(PR_SET_DUMPABLE, 0);
+		if (*p == 'r' && store)
+			*p = 'w';
+		_exit(0);
+	}
+	return wait(&exit_status) > 0 ? exit_status : -1;
+}
+
+/* A child and mremap get the current state of each part of a mapping. */
+static void inheritance(void) {
+	int fd = create(0600);
+	CHECK(ftruncate(fd, 6 * PAGE) == 0);
+	char *p = mmap(NULL, 6 * PAGE, PROT_NONE, MAP_SHARED, fd, 0);
+	CHECK(mprotect(p, 6 * PAGE, RW) == 0);
+	memset(p, 'r', 6 * PAGE);
+	CHECK(mprotect(p + PAGE, PAGE, PROT_READ) == 0 && munmap(p + 2 * PAGE, PAGE) == 0 && madvise(p + 3 * PAGE, 2 * PAGE, MADV_DONTFORK) == 0 && madvise(p + 4 * PAGE, PAGE, MADV_DOFORK) == 0);
+	CHECK(in_child(p, true) == 0 && p[0] == 'w' && in_child(p + PAGE, false) == 0 && in_child(p + PAGE, true) == SIGSEGV);
+	CHECK(in_child(p + 2 * PAGE, false) == SIGSEGV && in_child(p + 3 * PAGE, false) == SIGSEGV && in_child(p + 4 * PAGE, true) == 0 && p[4 * PAGE] == 'w');
+	CHECK(mmap(p + 2 * PAGE, PAGE, RW, MAP_SHARED | MAP_FIXED, fd, 0) == p + 2 * PAGE && p[2 * PAGE] == 'w' && p[5 * PAGE] == 'r');
+	char *moved = mremap(p + PAGE, PAGE, 2 * PAGE, MREMAP_MAYMOVE);
+	CHECK(moved[PAGE] == 'r' && in_child(moved, true) == SIGSEGV && munmap(moved, 2 * PAGE) == 0);
+
+	/* The memory outlives a parent that lets go of it at once. */
+	int exit_status;
+	CHECK(shm_unlink(name) == 0 && close(fd) == 0);
+	if (fork() == 0)
+		usleep(200000), _exit(p[5 * PAGE] != 'r');
+	CHECK(munmap(p, 6 * PAGE) == 0 && wait(&exit_status) > 0 && exit_status == 0);
+}
+
+/* A mapping needs no descriptor, and the space of an unlinked object is free for the next one. */
+static void resources(void) {
+	struct rlimit before;
+	int fd = create(0600), n = 0;
+	CHECK(pwrite(fd, "m", 1, 0) == 1 && getrlimit(RLIMIT_NOFILE, &before) == 0 && setrlimit(RLIMIT_NOFILE, &(struct rlimit){64, before.rlim_max}) == 0);
+	for (char *p; n < 2000 && (p = mmap(NULL, PAGE, PROT_READ, MAP_SHARED, fd, 0)) != MAP_FAILED && *p == 'm';)
+		n++;
+	CHECK(n == 2000 && setrlimit(RLIMIT_NOFILE, &before) == 0);
+	for (int i = 0; i < 12; i++)
+		CHECK(posix_fallocate(fd = create(0600), 0, 200 << 20) == 0 && pwrite(fd, "x", 1, 0) == 1 && close(fd) == 0);
+}
+
 static void permissions(void) {
 	int fd = create(0400), root = geteuid() == 0;
 	CHECK(ftruncate(fd, 1) == 0 && fchmod(fd, 0444) == 0);
@@ -157,6 +206,9 @@ int main(int count, char **words) {
 	sizes();
 	transfers();
 	protection();
+	inheritance();
 	permissions();
+	resources();
+	shm_unlink(name);
 	puts("done");
 }

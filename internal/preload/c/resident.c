@@ -1,4 +1,4 @@
-#include "threads.h"
+#include "resident.h"
 #include "chunks.h"
 #include "evict.h"
 
