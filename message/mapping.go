@@ -11,6 +11,10 @@ const (
 
 	// MapperLease is the number of milliseconds for which a node remains a member of a mapping without sending RENEW.
 	MapperLease = 3000
+	// FenceTime is the number of milliseconds without a successful RENEW after which a node kills its programs that hold locks.
+	FenceTime = 5000
+	// ArenaPrefix starts Mapping.Unlinked in the heap of dm_malloc.
+	ArenaPrefix = "dm_malloc of "
 	// AcceptedFormat is the first data format that records Mapping.Accepted.
 	AcceptedFormat = 7
 )
@@ -178,6 +182,7 @@ type Renewed struct {
 	Mapping *Mapping `json:"mapping,omitempty"` // set if its epoch differs from the member's
 	Turn    uint64   `json:"turn"`
 	Recalls []Recall `json:"recalls,omitempty"`
+	Fencing bool     `json:"fencing,omitempty"` // a member may have expired less than FenceTime ago
 }
 
 // Recall is what a blocked request needs from a mapping: that the loan of the units [First, End) is lowered to Loan, or that the

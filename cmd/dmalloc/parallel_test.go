@@ -193,7 +193,18 @@ func TestLocksSurviveMachines(t *testing.T) {
 			survivor.want(`init(True), call("lock")`, "('ok', 'ok')")
 			thief.want(`call("trylock")`, "EBUSY")
 
+			producer, consumer := h.locks(1, "/cond"), h.locks(2, "/cond")
+			consumer.want(`init(True), call("lock")`, "('ok', 'ok')")
+			consumer.tell(`wait_for_signal()`)
+			producer.want(`call("lock"), libc.pthread_cond_signal(condition)`, "('ok', 0)")
+			job := h.begin(0, binary, "run", "-n", "2", "python3", "-c", `import ctypes, time
+(root := ctypes.CDLL(None).dm_root).restype = ctypes.c_void_p
+ctypes.memset(root(1), 1, 1), print("ready", flush=True), time.sleep(600)`)
+			job.says("ready")
+			job.says("ready")
+
 			h.must(fault)
+			job.kill()
 			heir.tell(`call("lock"), memory[100], memory[4096]`)
 			next.tell(`flock(fd, LOCK_EX)`)
 			third.tell(`call("trylock")`)
@@ -203,7 +214,14 @@ func TestLocksSurviveMachines(t *testing.T) {
 			third.says("EBUSY") // the page that replaces the lost one still names its holder
 			survivor.want(`call("unlock")`, "ok")
 			third.want(`call("lock"), call("consistent"), call("unlock"), call("lock")`, "('EOWNERDEAD', 'ok', 'ok', 'ok')")
-			for _, p := range []*process{holder, flocker} {
+			consumer.says("EOWNERDEAD")
+			h.until("the job's heap to be freed", func() bool {
+				all, err := h.heap.Maps(within(t, 2*time.Second))
+				return err == nil && !slices.ContainsFunc(all, func(m message.Mapped) bool { return m.Unlinked != "" })
+			})
+			next.finishes()
+			h.locks(0, "/flocked").want(`flock(fd, LOCK_EX | LOCK_NB)`, "None") // a node that joins later need not wait again
+			for _, p := range []*process{holder, flocker, producer} {
 				if _ = p.cmd.Wait(); !strings.Contains(p.said(), "killing this program: it holds a lock") {
 					t.Errorf("a holder on the failed machine ended with %v: %s", p.cmd.ProcessState, p.said())
 				}

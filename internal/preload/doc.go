@@ -19,7 +19,6 @@
 //
 //	view         shared memory: mappings, and their userfaultfd
 //	dmalloc      the public API (a header only)
-//	api          its functions for named memories
 //
 //	board        POSIX synchronization: the table of threads that is shared with mapd
 //	waiting      sleeping and waking between nodes
@@ -43,6 +42,7 @@
 //	arenas         the heap that ranks share
 //	shared_malloc  dm_malloc and its variants
 //
+//	api          the rest of the public API
 //	fork         the fork handlers
 //	start        initialization
 //

@@ -1,4 +1,5 @@
 #include "api.h"
+#include "arenas.h"
 #include "ctlsock.h"
 #include "view.h"
 
@@ -47,6 +48,14 @@ static int request(uint32_t op, const void *p, size_t size, uint64_t a, uint64_t
 
 static void add_opens(struct view *v, const void *n) { v->opens += v->opens ? *(const int *)n : 0; }
 
+static bool covers_only_arena(const struct view *v) {
+	struct view under = {.start = v->start};
+	for (char *next, *end = v->start + v->length; (next = under.start + under.length) < end && view_find(next, (size_t)(end - next), &under);)
+		if (!is_arena(under.address, under.token) || under.address == v->address)
+			return false;
+	return under.length > 0;
+}
+
 void *dm_open(const char *name, size_t size, int flags) {
 	struct view v = {.prot = PROT_READ | PROT_WRITE, .opens = 1}, has;
 	int fd = view_open(&v, name, size, flags & (CREATE | EXCLUSIVE));
@@ -57,7 +66,7 @@ void *dm_open(const char *name, size_t size, int flags) {
 	sigset_t signals = lock_views();
 	if (view_find(v.start, 1, &has) && has.opens && has.token == v.token && views_reserve())
 		views_change(v.start, has.size, add_opens, &(int){1});
-	else if (view_map(&v, fd, MAP_FIXED_NOREPLACE))
+	else if (view_map(&v, fd, covers_only_arena(&v) ? MAP_FIXED : MAP_FIXED_NOREPLACE))
 		v.start = NULL;
 	unlock_views(&signals);
 	close_fd(fd);
@@ -76,6 +85,8 @@ int dm_close(void *p) {
 			views_remove(views[i].start, views[i].length);
 		}
 	unlock_views(&signals);
+	if (result == 0 && v.opens == 1)
+		arena_restore(v.address, v.size);
 	return result;
 }
 

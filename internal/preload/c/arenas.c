@@ -1,5 +1,6 @@
 #include "arenas.h"
 #include "ctlsock.h"
+#include "mutex.h"
 #include "ranks.h"
 #include "shm_handle.h"
 #include "view.h"
@@ -24,12 +25,25 @@ static pthread_mutex_t start_lock = PTHREAD_MUTEX_INITIALIZER; /* guards what fo
 static char failure[sizeof error_text];                        /* why the launcher's heap is not available */
 static _Atomic bool ready;
 
+static int map_range(const struct arena *a, size_t offset, size_t length) {
+	struct view v = {.address = (uintptr_t)a->base, .token = a->token, .start = a->base + offset, .offset = offset, .length = length, .prot = PROT_READ | PROT_WRITE};
+	return view_mmap(v, MAP_FIXED_NOREPLACE) == MAP_FAILED ? -1 : 0;
+}
+
+bool is_arena(uint64_t address, uint64_t token) { return (uintptr_t)arena_of(address)->base == address && arena_of(address)->token == token; }
+
+void arena_restore(uint64_t address, size_t size) {
+	const struct arena *a = arena_of(address);
+	size_t offset = address - (uintptr_t)a->base;
+	if (offset < a->limit)
+		report(map_range(a, offset, least(ROUND(size, PAGE), a->limit - offset)));
+}
+
 static int map_arena(uint64_t address, uint64_t token, uint64_t limit) {
-	limit = limit / UNIT * UNIT;
-	struct view v = {.address = address, .token = token, .start = (char *)address, .length = limit, .prot = PROT_READ | PROT_WRITE};
-	if (view_mmap(v, MAP_FIXED_NOREPLACE) == MAP_FAILED)
+	struct arena a = {(char *)address, token, limit / UNIT * UNIT, 0};
+	if (map_range(&a, 0, a.limit))
 		return -1;
-	*arena_of(address) = (struct arena){v.start, token, limit, 0};
+	*arena_of(address) = a;
 	heap = heap ?: (struct heap *)address;
 	return 0;
 }
@@ -76,8 +90,8 @@ static bool prepare(void) {
 	pthread_mutex_lock(&start_lock);
 	if (*failure)
 		fail(ENOMEM, "%s", failure);
-	else if (!ready && (heap || create() == 0))
-		ready = resize(arena_of((uintptr_t)heap), PAGE) == 0;
+	else if (!ready && (heap || create() == 0) && resize(arena_of((uintptr_t)heap), PAGE) == 0)
+		heap->lock.__data.__kind = VITAL, ready = true;
 	pthread_mutex_unlock(&start_lock);
 	static _Atomic bool warned; /* programs take NULL to mean that the heap is full */
 	if (!ready && fail(ENOMEM, "the heap of dm_malloc is not available: %s", last_error()) && !atomic_exchange(&warned, true))

@@ -29,6 +29,11 @@ struct arena {
 extern __attribute__((visibility("hidden"))) struct arena arenas[64]; /* by company */
 
 void arenas_start(void), arenas_in_child(void);
+
+/* Other allocations can have addresses into which an arena has not grown. dm_open maps over the arena there, and dm_close restores it. */
+bool is_arena(uint64_t address, uint64_t token);
+void arena_restore(uint64_t address, size_t size);
+
 bool arena_contains(struct arena *a, size_t offset);
 
 static inline struct arena *arena_of(uintptr_t address) { return &arenas[(address - 0x500000000000) >> 36 & 63]; }

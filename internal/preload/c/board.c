@@ -1,15 +1,15 @@
 #include "board.h"
+#include "view.h"
 
 struct board *_Atomic board;
 
-static _Atomic uint64_t own_node, own_pid; /* the pid in mapd's namespace */
+static _Atomic uint64_t own_node;
 static __thread __attribute__((tls_model("initial-exec"))) struct slot *slot;
 
 /* If mapd was replaced, the views of the old one are dead. Its board stays mapped, because threads may still sleep on it. */
-int board_attach(int fd, uint64_t session, uint64_t node, uint64_t pid) {
+int board_attach(int fd, uint64_t session, uint64_t node) {
 	static uint64_t attached;
 	own_node = node;
-	own_pid = pid;
 	if (session == attached)
 		return 0;
 	struct board *b = sys_mmap(NULL, sizeof *b, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
@@ -39,7 +39,7 @@ static struct slot *take_slot(struct board *b) {
 			continue;
 		s->held = 0;
 		s->locking = NULL;
-		s->pid = (uint32_t)own_pid;
+		s->pid = pid_for_mapd;
 		s->id = (own_node << SLOT_BITS | i) << SLOT_SHIFT | random_id() % (1ULL << SLOT_SHIFT);
 		return s;
 	}

@@ -22,7 +22,7 @@ struct board {
 
 extern struct board *_Atomic board;
 
-int board_attach(int fd, uint64_t session, uint64_t node, uint64_t pid); /* the caller holds the lock of the views */
+int board_attach(int fd, uint64_t session, uint64_t node); /* the caller holds the lock of the views */
 void board_in_child(void);
 
 struct slot *own_slot(void); /* of this thread; the board must be attached */

@@ -97,7 +97,7 @@ PUBLIC int pthread_cond_destroy(pthread_cond_t *cond) {
 static int broadcast(struct condition *c, const struct object *o) {
 	uint64_t seen = c->generation;
 	if (seen & 1 && atomic_compare_exchange_strong(&c->generation, &seen, seen + 1))
-		object_wake(o);
+		object_wake(o, false);
 	return 0;
 }
 
@@ -131,10 +131,13 @@ static int wait_shared(pthread_cond_t *cond, const struct object *o, pthread_mut
 	if (atomic_fetch_add(&c->generation, 0) == 0)
 		atomic_compare_exchange_strong(&c->generation, &(uint64_t){0}, random_id());
 	uint64_t seen = atomic_fetch_or(&c->generation, 1) | 1;
+	bool robust = mutex->__data.__kind & ROBUST && is_shared(mutex, &(struct object){0});
 	watch(&w);
 	volatile int result = pthread_mutex_unlock(mutex);
 	if (result)
 		return unwatch(&w), result;
+	if (robust) /* the call can report a lost page as EOWNERDEAD; locking the mutex clears the field */
+		own_slot()->locking = c;
 	pthread_cleanup_push(cancel_wait, &w);
 	result = await_generation(c, o, seen, &(struct limit){.clock = clock, .deadline = at, .cancelable = true});
 	pthread_cleanup_pop(0);
@@ -213,7 +216,7 @@ PUBLIC int pthread_barrier_wait(pthread_barrier_t *barrier) {
 	while (!atomic_compare_exchange_strong(&b->word, &old, next));
 	bool last = (uint32_t)next == 0;
 	if (last)
-		object_wake(&o);
+		object_wake(&o, false);
 	for (uint64_t seen = next; !last && seen >> 32 == old >> 32; seen = b->word)
 		object_wait(&o, &b->word, seen, 0, FOREVER);
 	unwatch(&w);

@@ -32,8 +32,10 @@ static __attribute__((noinline)) long futex_near(void *word, long op, long value
 	if ((uintptr_t)word % 4 || !locate(word, &o, false))
 		return ORIGINAL(syscall)(SYS_futex, word, op, value, timeout, other, bits);
 	int command = (int)op & FUTEX_CMD_MASK, result = ENOSYS;
-	if (command == FUTEX_WAKE || command == FUTEX_WAKE_BITSET)
-		return object_wake(&o);
+	if (command == FUTEX_WAKE || command == FUTEX_WAKE_BITSET) { /* a thread that bypasses libc sleeps in this machine's kernel */
+		long woken = raw(SYS_futex, word, op, value, timeout, other, bits);
+		return object_wake(&o, false) + (woken > 0 ? woken : 0);
+	}
 	if (command == FUTEX_WAIT || command == FUTEX_WAIT_BITSET)
 		result = futex_wait_shared(word, &o, (int)op, (uint32_t)value, (const struct timespec *)timeout);
 	else if (!atomic_exchange(&warned, true))

@@ -14,7 +14,7 @@ FIND_ORIGINAL(pthread_mutex_consistent)
 
 /* Only kind has libc's meaning, so its initializers work. The other fields are those that libc leaves zero in an unlocked mutex. */
 struct __attribute__((may_alias)) mutex {
-	uint64_t unused;
+	uint32_t libc_word, unused;
 	uint32_t depth; /* of a recursive mutex, minus one */
 	_Atomic uint32_t health;
 	int kind, unused_too;
@@ -24,7 +24,6 @@ struct __attribute__((may_alias)) mutex {
 _Static_assert(sizeof(struct mutex) <= sizeof(pthread_mutex_t), "a mutex must fit");
 
 #define WAITERS (1ULL << 63)
-enum { TYPE = 3, ROBUST = 16, DESTROYED = -1 }; /* kind */
 enum { CONSISTENT, INCONSISTENT, UNRECOVERABLE };
 
 struct bridge bridge;
@@ -47,7 +46,7 @@ static void release(struct mutex *m, const struct object *o, struct slot *me) {
 	uint64_t old = atomic_exchange(&m->word, 0);
 	me->held -= robust;
 	if (old & WAITERS)
-		object_wake(o);
+		object_wake(o, true);
 }
 
 /* A robust mutex also counts as abandoned if its memory has lost pages since it was last acquired: they may have recorded a holder. */
@@ -75,6 +74,10 @@ static int contend(struct mutex *m, struct object *o, struct slot *me, struct li
 	int type = m->kind & TYPE;
 	if (m->kind == DESTROYED)
 		return EINVAL;
+	if (m->libc_word & FUTEX_TID_MASK && !(m->kind & PRIORITY_CEILING)) {
+		print_line(STDERR_FILENO, "the mutex at %p is not initialized, or is held by a program that uses an older dmalloc; start all its programs with the same version", (void *)m);
+		abort();
+	}
 	if (robust && !o->locks.robust)
 		locate(m, o, true);
 	if ((word & ~WAITERS) == me->id && type == PTHREAD_MUTEX_RECURSIVE)
@@ -98,6 +101,8 @@ static int contend(struct mutex *m, struct object *o, struct slot *me, struct li
 		if (last)
 			return l ? ETIMEDOUT : EBUSY;
 		if (died && m->word == word) {
+			if (m->kind & VITAL)
+				print_line(STDERR_FILENO, "cannot continue: another process died while it was changing the heap of dm_malloc"), abort();
 			print_line(STDERR_FILENO, "this program is waiting for the mutex at %p, whose holder has exited or is on a failed machine; only a robust mutex is released in that case", (void *)m);
 			warned = true;
 		}

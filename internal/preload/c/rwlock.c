@@ -39,7 +39,7 @@ static int lock(pthread_rwlock_t *rwlock, const struct object *o, bool write, co
 		if (result == 0 || result == EINTR)
 			continue;
 		if (atomic_fetch_and(&x->word, ~reserve) & reserve) /* other writers reserve it again */
-			object_wake(o);
+			object_wake(o, true);
 		return result;
 	}
 }
@@ -58,7 +58,7 @@ PUBLIC int pthread_rwlock_unlock(pthread_rwlock_t *rwlock) {
 		next = (word & READERS) > 1 ? word - 1 : 0;
 	while (!atomic_compare_exchange_strong(&x->word, &word, next));
 	if (!next && word & WAITERS)
-		object_wake(&o);
+		object_wake(&o, true);
 	return 0;
 }
 

@@ -40,7 +40,7 @@ PUBLIC int sem_post(sem_t *semaphore) {
 			return errno = EOVERFLOW, -1;
 	while (!atomic_compare_exchange_strong(word, &seen, (uint32_t)seen + 1));
 	if (seen >= WAITERS)
-		object_wake(&o);
+		object_wake(&o, true);
 	return 0;
 }
 

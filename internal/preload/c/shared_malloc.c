@@ -11,6 +11,7 @@
 #pragma GCC visibility pop
 
 enum { CLASSES = 39, MAX_SMALL = 28 << 10, CACHED = 128, CACHED_BYTES = 64 << 10 };
+enum { WARM_UP = 256 }; /* allocations before a thread caches blocks, which stay unusable if its process ends abruptly */
 
 /* Sizes go in steps of 16 up to 128, and then in four steps for each power of two. */
 static unsigned class_of(size_t size) {
@@ -38,7 +39,7 @@ static _Atomic uint64_t process;                         /* a random number whos
 static uint64_t owner_of(unsigned class) { return process | 2 * class; }
 
 static __thread __attribute__((tls_model("initial-exec"))) struct cache {
-	uint32_t counts[CLASSES];
+	uint32_t counts[CLASSES], refills;
 	struct block {
 		void *p;
 		uint8_t *state;
@@ -72,7 +73,7 @@ void shared_malloc_in_child(void) {
 	lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
 	memset(classes, 0, sizeof classes);
 	if (cache)
-		memset(cache->counts, 0, sizeof cache->counts);
+		memset(cache->counts, 0, sizeof cache->counts), cache->refills = 0;
 	process = random_id() << 8;
 }
 
@@ -85,7 +86,7 @@ static bool take_blocks(struct class *c, unsigned class) {
 			return false;
 		sched_yield();
 	}
-	uint32_t *count = &cache->counts[class], most = CACHED_BYTES / r->size < CACHED ? CACHED_BYTES / r->size / 2 : CACHED / 2;
+	uint32_t *count = &cache->counts[class], most = cache->refills < WARM_UP ? 1 : CACHED_BYTES / r->size < CACHED ? CACHED_BYTES / r->size / 2 : CACHED / 2;
 	for (uint8_t *state; *count < most && (state = memchr(r->states + c->block, FREE_BLOCK, r->count - c->block)); c->found++) {
 		c->block = (size_t)(state - r->states);
 		*state = CACHED_BLOCK;
@@ -141,6 +142,7 @@ static __attribute__((noinline)) bool fill_cache(unsigned class) {
 	atomic_compare_exchange_strong(&process, &(uint64_t){0}, process ?: random_id() << 8);
 	pthread_mutex_lock(&lock);
 	bool filled = refill(class);
+	cache->refills += cache->refills < WARM_UP;
 	pthread_mutex_unlock(&lock);
 	return filled;
 }
@@ -194,7 +196,7 @@ void dm_free(void *p) {
 		return;
 	struct run *r = check("dm_free", p, &state);
 	unsigned class = r->class;
-	if (r->count && cache && (r->owner & ~1ULL) == owner_of(class) && cache->counts[class] < CACHED && cache->counts[class] * r->size < CACHED_BYTES) {
+	if (r->count && cache && cache->refills == WARM_UP && (r->owner & ~1ULL) == owner_of(class) && cache->counts[class] < CACHED && cache->counts[class] * r->size < CACHED_BYTES) {
 		set_state(state, CACHED_BLOCK);
 		cache->blocks[class][cache->counts[class]++] = (struct block){p, state};
 	} else if (r->count ? __atomic_exchange_n(state, FREE_BLOCK, __ATOMIC_SEQ_CST) != USED_BLOCK : !run_free(r)) {

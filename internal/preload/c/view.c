@@ -10,6 +10,7 @@
 
 struct view *_Atomic views;
 _Atomic size_t view_count;
+_Atomic uint32_t pid_for_mapd;
 bool view_regions[1 << 15];
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
@@ -138,6 +139,7 @@ int view_open(struct view *v, const char *name, size_t size, int flags) {
 	v->token = c.reply.args[1];
 	v->size = c.reply.args[2];
 	v->claim = c.reply.args[3];
+	pid_for_mapd = (uint32_t)c.reply.args[4];
 	return fd;
 }
 
@@ -240,7 +242,6 @@ static int inherit(struct view *v, size_t n) {
 	for (size_t i = 0; i < n && result == 0; i++) {
 		v[i].claim = opened.claim;
 		v[i].file = opened.file;
-		v[i].locks.changes = 0;
 		result = map_part(&v[i], fd, MAP_FIXED);
 	}
 	close_fd(fd);

@@ -21,6 +21,8 @@ struct view {
 extern struct view *_Atomic views;
 extern _Atomic size_t view_count;
 
+extern _Atomic uint32_t pid_for_mapd; /* this process's ID in the namespace of mapd, as of the last OPEN */
+
 /* lock_views blocks signals and takes the lock, so that a signal handler can fork or unmap. It returns the previous mask. */
 sigset_t lock_views(void);
 void unlock_views(const sigset_t *signals);

@@ -16,7 +16,7 @@ static int use_locks(struct view *v, bool robust) {
 		return -1;
 	struct view now;
 	sigset_t signals = lock_views();
-	int result = board_attach(fd, c.reply.args[2], c.reply.args[3], c.reply.args[4]);
+	int result = board_attach(fd, c.reply.args[2], c.reply.args[3]);
 	v->locks = (struct lock_state){c.reply.args[1], c.reply.args[0], robust};
 	if (result == 0 && view_find(v->start, 1, &now) && now.claim == v->claim && views_reserve())
 		views_change(now.start, now.length, set_lock_state, &v->locks);
@@ -98,9 +98,9 @@ int object_wait(const struct object *o, _Atomic uint64_t *word, uint64_t seen, u
 	return same ? doze(bucket, ticket, l) : 0;
 }
 
-bool object_wake(const struct object *o) {
+bool object_wake(const struct object *o, bool write) {
 	int error = errno, line = own_fd(LINE);
-	if (line < 0 || ctl_send(line, &(struct call){.request = {NOTIFY, 0, {o->address, o->offset}}}, MSG_DONTWAIT))
+	if (line < 0 || ctl_send(line, &(struct call){.request = {NOTIFY, 0, {o->address, o->offset, write}}}, MSG_DONTWAIT))
 		ctl_call(&(struct call){.request = {WAKE, 0, {o->address, o->claim, o->offset, 1}}});
 	errno = error;
 	_Atomic uint32_t *bucket = bucket_of(o);

@@ -29,7 +29,10 @@ static inline bool is_shared(const void *p, struct object *o) { return near_view
 
 /* object_wait sets flags in *word and sleeps, unless *word differs from seen. It returns 0, EINTR, ETIMEDOUT or EINVAL. */
 int object_wait(const struct object *o, _Atomic uint64_t *word, uint64_t seen, uint64_t flags, const struct limit *l);
-bool object_wake(const struct object *o); /* does not touch the object, which a woken thread may free; true if a local thread waited */
+
+/* object_wake does not touch the object, which a woken thread may free. With write, the nodes of the waiters start to fetch its page
+ * for writing. It reports whether a thread on this node waited. */
+bool object_wake(const struct object *o, bool write);
 
 /* The steps of object_wait. */
 _Atomic uint32_t *object_arm(const struct object *o, uint32_t *ticket);

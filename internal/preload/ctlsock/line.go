@@ -8,5 +8,5 @@ const (
 	Attach               // table; with a userfaultfd: serve the heap's faults
 	Nudge                // table: look at it, because it has changed
 	Connect              // with a socket: serve it like a new connection
-	Notify               // the address of a shared memory, an offset: wake the threads on other nodes that wait there
+	Notify               // the address of a shared memory, an offset, 1 if they will write: wake the threads on other nodes that wait there
 )

@@ -21,7 +21,7 @@ import (
 // The operations. Those from Watch to Accept start with four arguments, shown as "…": the address of a shared memory, a
 // claim, an offset and a size. The C library uses the same numbers, so only append to the list.
 const (
-	Open   = iota + 1 // address, token, size, flags; data: the name. Returns address, token, size, a claim, and the memory's file
+	Open   = iota + 1 // address, token, size, flags; data: the name. Returns address, token, size, a claim, the program's pid, and the memory's file
 	Watch             // …, the address of the program's mapping; with its userfaultfd
 	Get               // …, flags: fetch the pages to this node
 	Hold              // …, flags: fetch and pin them until Put, for at most HoldTime. With Copy, returns their contents
@@ -46,10 +46,10 @@ const (
 	ChangeFile             // …, one of the Set constants, its value, request ID
 	ReadFile               // …, offset, size. Returns how many bytes exist, and size bytes of data
 	WriteFile              // …, offset, request ID; data: the bytes
-	UseLocks               // …, 1 for a robust mutex. Returns Mapping.Accepted, the board's Changes, mapd's session, the node, the program's pid, and the board
+	UseLocks               // …, 1 for a robust mutex. Returns Mapping.Accepted, the board's Changes, mapd's session, the node, and the board
 	ProbeOwner             // …, 1 for a robust mutex, an owner ID. Returns 1 if that thread may be alive
 	ProbeFlock             // …, 1 for an exclusive lock. Returns 1 if another node may have a conflicting flock
-	NewArena               // the index of a company. Creates an unlinked object in it. Returns the results of Open, its maximum size, and the number of companies
+	NewArena               // the index of a company. Creates an unlinked object in it. Returns four results as Open does, its maximum size, and the number of companies
 )
 
 // The attributes that ChangeFile can set.

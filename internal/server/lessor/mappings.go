@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -47,6 +48,8 @@ type mappingState struct {
 	lost    []int                           // units with lost pages, as reported by the home of this epoch
 	version uint64                          // changes whenever recalls does; Turn on the wire
 	recalls []message.Recall
+	expired time.Time // when this leader last saw that a member had expired
+	used    time.Time // when it last saw a program, or the expiry of a member
 }
 
 type memberState struct {
@@ -69,6 +72,7 @@ type longPoll struct {
 const (
 	longPollTimeout      = 500 * time.Millisecond
 	memberTimeout        = message.MapperLease * time.Millisecond * 101 / 100
+	abandonTime          = 15 * time.Second // longer than a launcher waits for a rank's host
 	mappingCheckInterval = 50 * time.Millisecond
 	maxLongPolls         = 1 << 16 // per company
 )
@@ -194,6 +198,7 @@ func (s *mappingManager) stepCompany(id message.CompanyID, todo *deferred) bool 
 	if leads = leads && t.term != 0; leads {
 		t.sync(all, now)
 		s.expireMembers(r, t, now, todo)
+		s.freeAbandoned(r, t, now, todo)
 	}
 	waiting = slices.DeleteFunc(waiting, func(w *recallWaiter) bool { return s.advance(t, w, leads, now, todo) })
 	t.waiting = append(waiting, t.waiting...)
@@ -205,7 +210,7 @@ func (s *mappingManager) stepCompany(id message.CompanyID, todo *deferred) bool 
 			t.polls = append(t.polls, p)
 		}
 	}
-	return len(t.polls)+len(t.waiting) > 0 || slices.ContainsFunc(all, (*message.Mapping).Attended)
+	return len(t.polls)+len(t.waiting) > 0 || slices.ContainsFunc(all, func(m *message.Mapping) bool { return m.Attended() || awaitsRanks(m) })
 }
 
 // sync updates t from the replica's current mappings.
@@ -217,6 +222,11 @@ func (t *companyMappings) sync(all []*message.Mapping, now time.Time) {
 			l = &mappingState{}
 		}
 		if l.Mapping == nil || l.Epoch != m.Epoch {
+			if slices.ContainsFunc(m.Awaited, func(n message.NodeID) bool {
+				return l.Mapping == nil || l.members[n] != nil || !slices.Contains(l.Awaited, n)
+			}) {
+				l.expired, l.used = now, now
+			}
 			before := l.members
 			l.members, l.lost = map[message.NodeID]*memberState{}, nil
 			for _, x := range m.Members {
@@ -250,6 +260,36 @@ func (s *mappingManager) expireMembers(r *owner.Replica, t *companyMappings, now
 	}
 }
 
+// awaitsRanks reports whether a mapping is the heap of a parallel program that has lost a machine.
+func awaitsRanks(m *message.Mapping) bool {
+	return len(m.Awaited) > 0 && strings.HasPrefix(m.Unlinked, message.ArenaPrefix)
+}
+
+// freeAbandoned frees such heaps once no program has used them for abandonTime. Other unlinked memories wait for the machine without
+// a limit, but a parallel program has ended by then. The members can leave only after the loss of pages is accepted.
+func (s *mappingManager) freeAbandoned(r *owner.Replica, t *companyMappings, now time.Time, todo *deferred) {
+	for _, l := range t.mappings {
+		if !awaitsRanks(l.Mapping) {
+			continue
+		}
+		for _, x := range l.members {
+			if len(x.programs) > 0 {
+				l.used = now
+			}
+		}
+		if now.Sub(l.used) < abandonTime {
+			continue
+		}
+		l.used = l.used.Add(lease.RetryInterval)
+		m := message.New(message.MAP)
+		m.Company, m.Address, m.Token, m.Value, m.Source, m.Data = r.ID, l.Address, l.Token, message.MapClose, s.host.ID(), []byte("{}")
+		if len(l.Absent()) > 0 {
+			m.Value = message.MapAccept
+		}
+		*todo = append(*todo, func() { r.Do(m, func(*message.Message) {}) })
+	}
+}
+
 // renewResponse returns the response to a RENEW, or nil if the poll keeps waiting (LENDER1).
 func (t *companyMappings) renewResponse(p *longPoll, leads bool, now time.Time) *message.Message {
 	l, member := t.mappings[p.request.Address], p.renewal.Member
@@ -269,7 +309,7 @@ func (t *companyMappings) renewResponse(p *longPoll, leads bool, now time.Time) 
 			l.lost = p.renewal.Lost
 		}
 	}
-	news := message.Renewed{Turn: l.version, Recalls: l.recalls}
+	news := message.Renewed{Turn: l.version, Recalls: l.recalls, Fencing: now.Sub(l.expired) < message.FenceTime*time.Millisecond}
 	if p.request.MapRequest().Epoch != l.Epoch {
 		news.Mapping = l.Mapping
 	} else if p.renewal.Turn == l.version && now.Before(p.deadline) {

@@ -3,9 +3,11 @@
 package mapd
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"dmalloc/client"
@@ -17,15 +19,28 @@ import (
 // reclaimTime is how long an allocation waits for the space of unlinked memories.
 const reclaimTime = 8 * time.Second
 
+// stuck lists the unlinked memories that an allocation has waited for in vain, usually because they wait for a failed machine.
+var stuck atomic.Pointer[[]message.Mapped]
+
 // reclaiming repeats an allocation that finds no space, for as long as unlinked memories without programs have yet to be freed.
 func reclaiming(ctx context.Context, h *client.Heap, allocate func() error) error {
 	for end, more := time.Now().Add(reclaimTime), true; ; {
 		err := allocate()
-		if !more || message.CodeOf(err) != message.OutOfMemory || !wait.Sleep(ctx, tickInterval/2) {
+		if !more || message.CodeOf(err) != message.OutOfMemory {
 			return err
 		}
 		all, _ := h.Maps(ctx) // without a list, the next attempt is the last
-		more = time.Now().Before(end) && slices.ContainsFunc(all, func(x message.Mapped) bool { return x.Unlinked != "" && len(x.Programs) == 0 })
+		all = slices.DeleteFunc(all, func(x message.Mapped) bool { return x.Unlinked == "" || len(x.Programs) > 0 })
+		if time.Now().After(end) {
+			stuck.Store(&all)
+		}
+		old := cmp.Or(stuck.Load(), new([]message.Mapped))
+		more = slices.ContainsFunc(all, func(x message.Mapped) bool {
+			return !slices.ContainsFunc(*old, func(y message.Mapped) bool { return y.Address == x.Address && y.Unlinked == x.Unlinked })
+		})
+		if more && !wait.Sleep(ctx, tickInterval/2) {
+			return err
+		}
 	}
 }
 
@@ -48,7 +63,7 @@ func (g *programConn) newArena(ctx context.Context, h *client.Heap, index uint64
 		return a, err
 	}
 	a, _, err = g.attach(ctx, h, memoryRecord{Address: x.Address, Token: x.Token}, 0)
-	if _, failed := h.MapStep(ctx, x, message.MapUnlink, message.MapStep{By: g.String()}); err == nil {
+	if _, failed := h.MapStep(ctx, x, message.MapUnlink, message.MapStep{By: message.ArenaPrefix + g.String()}); err == nil {
 		err = failed
 	}
 	a.Args[4], a.Args[5] = min(c.Capacity, uint64(c.Limit-x.Address)), uint64(len(companies))

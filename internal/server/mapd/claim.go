@@ -87,7 +87,7 @@ func (m *memory) claim(pid int, flags uint64) (a ctlsock.Message, err error) {
 	}
 	m.note(c)
 	m.adopt(c)
-	return ctlsock.Message{Args: [6]uint64{uint64(m.Address), m.Token, m.Size, c.ID}, FDs: []int{int(f)}}, nil
+	return ctlsock.Message{Args: [6]uint64{uint64(m.Address), m.Token, m.Size, c.ID, uint64(pid)}, FDs: []int{int(f)}}, nil
 }
 
 func (m *memory) note(c *claim) {

@@ -19,8 +19,8 @@
 //	       get a message on their standard error.
 //	MAPD5  With Config.Outlive, mapd exits only when no program on any node depends on it. If its node stays down for orphanTime, it
 //	       hands over the pages that it stores for other nodes.
-//	MAPD6  A program that holds a robust mutex or a flock is killed before another node can take the lock over: lostTime after its
-//	       node sent the last successful RENEW, or when the node leaves. Other nodes wait for lostTime after the member has expired.
+//	MAPD6  A program that holds a robust mutex or a flock is killed before another node can take the lock over: fenceTime after its
+//	       node sent the last successful RENEW, or when the node leaves. Other nodes wait for fenceTime after the member has expired.
 //
 // Packages swap and stash implement the paging of private heaps.
 package mapd

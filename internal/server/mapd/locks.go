@@ -24,6 +24,8 @@ import (
 // This file supports POSIX synchronization. The state of a mutex is in shared memory, and that of flock in each node's kernel.
 // mapd passes on wake-ups, asks other nodes whether a lock still has a holder, and fences holders (MAPD6).
 
+const fenceTime = message.FenceTime * time.Millisecond
+
 // The questions of a grant.Ask message. Each asks whether the node has something that blocks the asker.
 const (
 	askThread    = iota // the thread with the owner ID in Data
@@ -46,7 +48,7 @@ func (r request) locks(q *ctlsock.Message) (a ctlsock.Message, err error) {
 	m, w, blocked := r.m, r.w, false
 	switch q.Op {
 	case ctlsock.UseLocks:
-		a.Args = [6]uint64{0, w.board.Changes.Load(), w.self.Session, uint64(w.self.Node), uint64(r.pid)}
+		a.Args = [6]uint64{0, w.board.Changes.Load(), w.self.Session, uint64(w.self.Node)}
 		m.do(func() {
 			if a.Args[0], m.locked, m.holder.KeepSpares = m.accepted, true, true; q.Args[2] != 0 && !m.robust {
 				m.robust = true
@@ -84,7 +86,7 @@ func (r request) ask(node message.NodeID, what int, owner uint64) (yes bool, err
 			m.sendQuestion(id, q)
 		}
 	}); message.CodeOf(err) == message.Timeout {
-		err = message.Errorf(message.Timeout, "node %s cannot reach all nodes that use the memory at %s; run `status` in the shell to see why", m.w.self.Node, m.Address)
+		err = message.Errorf(message.Timeout, "node %s has no answer from a node that uses the memory at %s, which is unreachable or runs an older dmalloc; run `status` in the shell to see why", m.w.self.Node, m.Address)
 	}
 	return err != nil || q.yes, err
 }
@@ -98,7 +100,7 @@ func (m *memory) sendQuestion(id uint64, q *question) {
 			m.Send(to.Node, grant.Message{Kind: grant.Ask, Epoch: m.epoch, First: q.what, Stamp: id, Data: order.AppendUint64(nil, q.owner)})
 		}
 	}
-	if q.yes = time.Now().Before(m.lostDeadline) && (q.node == message.NoNode || q.missing == 0); q.yes || q.missing == 0 {
+	if q.yes = m.fencing && (q.node == message.NoNode || q.missing == 0); q.yes || q.missing == 0 {
 		m.answered(id)
 	}
 }
@@ -133,9 +135,10 @@ func (m *memory) broadcast(x grant.Message) {
 }
 
 // Notify wakes the threads on other nodes that wait at an offset of a memory. The program has woken those on this node.
-func (w *worker) Notify(a message.Addr, offset uint64) {
+func (w *worker) Notify(a message.Addr, offset uint64, write bool) {
 	if m := w.memory(a); m != nil {
-		m.do(func() { m.broadcast(grant.Message{Kind: grant.Wake, Stamp: offset}) })
+		w.Expect()
+		m.do(func() { m.broadcast(grant.Message{Kind: grant.Wake, Stamp: offset, Write: write}) })
 	}
 }
 
@@ -145,7 +148,7 @@ func (m *memory) acceptLoss() bool {
 	if d := m.w.cluster.dir.Load(); d == nil || d.Format() < message.AcceptedFormat {
 		return false
 	}
-	if !m.accepting && time.Now().After(m.lostDeadline) {
+	if !m.accepting && !m.fencing {
 		m.accepting = true
 		q := m.message(message.MAP, message.MapAccept, []byte("{}"))
 		go func() { // one at a time
@@ -184,8 +187,8 @@ func (m *memory) noteAccepted(v *message.Mapping) {
 
 // fenceIfOverdue kills the holders of locks when other nodes may soon take the locks over (MAPD6).
 func (m *memory) fenceIfOverdue() {
-	if m.until == 0 && m.renewed != 0 && boottime.Exact() > m.renewed+lostTime {
-		m.fence(fmt.Sprintf("node %s has not reached the cluster for %v", m.w.self.Node, lostTime))
+	if m.until == 0 && m.renewed != 0 && boottime.Exact() > m.renewed+fenceTime {
+		m.fence(fmt.Sprintf("node %s has not reached the cluster for %v", m.w.self.Node, fenceTime))
 	}
 }
 

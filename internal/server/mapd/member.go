@@ -34,6 +34,7 @@ type membership struct {
 	turn         uint64
 	closing      bool      // a request is waiting for the mapping to end
 	unlinked     bool      // the memory is freed when its last member leaves
+	fencing      bool      // an expired member may still have programs that hold locks
 	accepting    bool      // this node has proposed to accept the loss of pages
 	missed       uint64    // the last epoch in which a member left
 	lostDeadline time.Time // programs wait for that member until then
@@ -116,7 +117,8 @@ func (m *memory) handleReply(q, a *message.Message, err error, sent time.Duratio
 		}
 		m.renewed, m.until, m.turn = sent, sent+usableLease, news.Turn
 		m.unlinked = slices.ContainsFunc(news.Recalls, func(r message.Recall) bool { return r.Free })
-		m.closing = slices.ContainsFunc(news.Recalls, func(r message.Recall) bool { return r.Close })
+		m.closing = slices.ContainsFunc(news.Recalls, func(r message.Recall) bool { return r.Close && !r.Free })
+		m.fencing = news.Fencing
 		if m.home != nil {
 			m.home.Recall(news.Recalls)
 		}
@@ -133,9 +135,6 @@ func (m *memory) enter(v *message.Mapping) bool {
 		m.since = since
 	}
 	m.noteAccepted(v)
-	if slices.ContainsFunc(v.Awaited, func(n message.NodeID) bool { return m.view == nil || !slices.Contains(m.view.Awaited, n) }) {
-		m.lostDeadline = time.Now().Add(lostTime) // a member without unsaved pages is dropped at once, but it may hold locks
-	}
 	links, before := m.links, m.home
 	m.view, m.epoch, m.links, m.home, m.held = v, v.Epoch, map[message.NodeID]*link{}, nil, nil
 	for _, x := range v.Members {
@@ -212,7 +211,7 @@ func (m *memory) tick(late bool) time.Duration {
 }
 
 func (m *memory) idle() bool {
-	return m.w.leaving.Load() || len(m.claims) == 0 && (m.closing || time.Since(m.used) >= idleTime)
+	return m.w.leaving.Load() || len(m.claims) == 0 && (m.closing || m.unlinked || time.Since(m.used) >= idleTime)
 }
 
 // leave runs after an idle memory is flushed. A node remains a member while it has data of a unit with lost pages, unless the
@@ -231,7 +230,7 @@ func (m *memory) leave(err error) {
 	case err != nil && (m.closing || m.w.leaving.Load()):
 		go m.do(func() { m.close("its node stopped") }) // deferred, because a message is being handled
 	case err != nil:
-		m.used = time.Now()
+		m.used, m.unlinked = time.Now(), false // until the next renewal
 	}
 }
 

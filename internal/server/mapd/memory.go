@@ -174,7 +174,10 @@ func (m *memory) receive(from message.NodeID, x grant.Message) {
 	case x.Kind == grant.Wake:
 		m.wake(x.Stamp, x.Pages)
 		if m.w.board.Wake(m.Address + message.Addr(x.Stamp)) {
-			m.w.Expect() // the thread will fault on the page
+			m.w.Expect()
+			if x.Stamp < m.Size { // the thread needs the page, which can travel while the thread wakes up
+				m.want(int(x.Stamp/pageSize), 1, x.Write)
+			}
 		}
 	case x.Epoch != m.epoch || m.epoch == 0:
 	case x.Kind > grant.Wake:

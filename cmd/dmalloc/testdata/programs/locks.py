@@ -17,6 +17,7 @@ fd = shm_open(sys.argv[1], os.O_RDWR | os.O_CREAT, 0o600)
 os.posix_fallocate(fd, 0, 8192)
 memory = mmap(fd, 8192)
 mutex = ctypes.byref(ctypes.c_char.from_buffer(memory))
+condition = ctypes.byref(ctypes.c_char.from_buffer(memory, 48))
 
 
 def init(robust: bool) -> str:
@@ -29,6 +30,10 @@ def init(robust: bool) -> str:
 def call(name: str, *arguments: object) -> str:
     """Calls a function of the mutex, and returns the name of its result."""
     return errno.errorcode.get(getattr(libc, "pthread_mutex_" + name)(mutex, *arguments), "ok")
+
+
+def wait_for_signal() -> str:
+    return errno.errorcode.get(libc.pthread_cond_wait(condition, mutex), "ok")
 
 
 def store(offset: int, byte: int) -> None:

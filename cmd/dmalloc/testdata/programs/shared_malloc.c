@@ -3,10 +3,12 @@
 #include <assert.h>
 #include <errno.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -67,6 +69,28 @@ static void free_list(void) {
 		s->list = *p;
 }
 
+/* start_other starts a program with a heap of its own. */
+static pid_t start_other(void) {
+	pid_t other = fork();
+	if (other == 0)
+		unsetenv("DMALLOC_HEAP"), unsetenv("DMALLOC_RANKS"), execl("/proc/self/exe", "other", "stop", NULL), _exit(1);
+	assert(waitpid(other, NULL, WUNTRACED) == other);
+	return other;
+}
+
+static void among_others(pid_t other) {
+	char name[16], *regions[12];
+	int covered = 0;
+	for (int i = 0; i < 12; i++) {
+		sprintf(name, "region%d", i);
+		assert((regions[i] = dm_open(name, 4096, DM_CREATE)) && dm_unlink(name) == 0);
+		regions[i][0] = 1;
+	}
+	for (int i = 0; i < 12; i++)
+		dm_close(regions[i]), covered += msync(regions[i], 1, MS_ASYNC) == 0;
+	assert(covered > 0 && kill(other, SIGKILL) == 0 && wait(NULL) == other);
+}
+
 static void commit(const char *error) {
 	char *small = dm_malloc(100), *large = dm_malloc(MIB);
 	char *p = strstr(error, "small") ? small : strstr(error, "large") ? large : strstr(error, "root") ? dm_root(1) : malloc(1);
@@ -76,6 +100,8 @@ static void commit(const char *error) {
 }
 
 int main(int count, char **words) {
+	if (count > 1 && strcmp(words[1], "stop") == 0)
+		return !dm_root(1) || raise(SIGSTOP);
 	if (count > 1)
 		return commit(words[1]), 0;
 	s = dm_root(sizeof *s);
@@ -85,6 +111,8 @@ int main(int count, char **words) {
 		pthread_barrier_init(&s->barrier, NULL, (unsigned)dm_ranks());
 	pthread_mutex_unlock(&s->lock);
 
+	pid_t other = 0;
+	ON(1, other = start_other());
 	s->slots[dm_rank()] = fill(dm_malloc(8), 8);
 	ON(0, assert((uintptr_t)s->slots[0] / 4096 != (uintptr_t)s->slots[1] / 4096));
 	pthread_t thread;
@@ -102,6 +130,9 @@ int main(int count, char **words) {
 	ON(0, s->list = strcpy((char *)dm_malloc(5 * MIB) + 5 * MIB - 6, "hello"));
 	ON(1, assert(pipe(pipes) == 0 && write(pipes[1], s->list, 6) == 6 && read(pipes[0], text, 6) == 6 && strcmp(text, "hello") == 0);
 	   dm_free((char *)s->list + 6 - 5 * MIB); s->list = NULL);
+
+	/* With a second object in each company, new allocations get addresses that the heap has mapped for its own growth. */
+	ON(1, among_others(other));
 
 	/* What one rank has freed of another's small blocks is available to a third, in another size. */
 	ON(0, assert(exhaust(20000) > 8 * MIB));

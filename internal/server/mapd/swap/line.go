@@ -42,7 +42,7 @@ func (s *Heaps) handle(q *ctlsock.Message) {
 	case q.Op == ctlsock.Nudge:
 		s.with(id, (*heap).nudge)
 	case q.Op == ctlsock.Notify:
-		s.host.Notify(message.Addr(id), q.Args[1])
+		s.host.Notify(message.Addr(id), q.Args[1], q.Args[2] != 0)
 	case len(q.FDs) != 1:
 	case q.Op == ctlsock.Announce:
 		s.add(memfile.File(q.FDs[0]), func(*heap) bool { return !s.host.Leaving() })
