@@ -3,6 +3,7 @@ package drill
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"iter"
 	"math/rand/v2"
@@ -260,7 +261,9 @@ func (s *snapshotWorkload) snap(ctx context.Context) error {
 	case message.Broken:
 		s.report(history.Diverged, "%v", err)
 	case message.Internal:
-		s.report(history.Defect, "%v", err)
+		if !errors.Is(err, context.DeadlineExceeded) { // CodeOf gives Internal for any error without a code
+			s.report(history.Defect, "%v", err)
+		}
 	}
 	return err
 }

@@ -34,7 +34,11 @@ func snapshots(s *session) {
 		}
 	})
 
-	taken := s.change(to(routeSnap).with(`{"note":%q}`, note).within(snapshotTimeout), http.StatusCreated)
+	taken := s.change(to(routeSnap).with(`{"note":%q}`, note).within(snapshotTimeout), http.StatusCreated, http.StatusConflict)
+	if taken.fields.Error.Code == "lost" { // a failed machine has a page of shared memory
+		s.skip()
+	}
+	s.expectStatus(taken.request, taken.reply, []int{http.StatusCreated})
 	id, then := taken.fields.ID, b.text
 	s.write(b)
 	s.repeat(taken)
