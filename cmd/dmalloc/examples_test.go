@@ -159,6 +159,7 @@ var printsPattern = regexp.MustCompile(`(?m)(?:#|//) prints (.*)$`)
 
 // The C and Python programs run on cluster memory, print what their comments say, and exit without an error or a warning.
 // Each starts on the next node while the earlier ones are still running, and gets an empty line when all have printed.
+// A program that calls dm_rank runs as three ranks.
 func TestPagesPrograms(t *testing.T) {
 	needsProgram(t, "python3")
 	h := host(t, "-n", "3")
@@ -169,6 +170,9 @@ func TestPagesPrograms(t *testing.T) {
 		command := []string{"--shm", "--", "python3", filepath.Join(dir, "example.py")}
 		if b.kind == "c" {
 			command = []string{"--", compileExample(t, dir, b)}
+			if strings.Contains(b.text(), "dm_rank()") {
+				command = append([]string{"-n", "3"}, command...)
+			}
 		} else {
 			writeExample(t, command[len(command)-1], b.text())
 		}
