@@ -26,7 +26,7 @@ func mapVerbs() []repl.Verb {
 			Examples: []string{"map counters 64KiB", "map 0x500000001000", "map accept 0x500000001000"}},
 		{Name: "unmap", Forms: []string{"ADDRESS"}, Run: unmap, Effects: []repl.Effect{repl.Unprovable}, Long: true, NoAbbreviation: true,
 			Does:     "flush a shared memory region and stop sharing it",
-			More:     "The allocation is not freed. The command fails while any program has the memory mapped. A shared memory region is unmapped automatically ten seconds after its last program detaches.",
+			More:     "The allocation is not freed. The command fails while any program has the memory mapped. A shared memory region is unmapped automatically ten seconds after its last program detaches, or at once if it is unlinked.",
 			Examples: []string{"unmap 0x500000001000"}},
 		{Name: "maps", Forms: []string{""}, Run: listMaps, Effects: []repl.Effect{repl.NoChange}, NoAbbreviation: true,
 			Does:     "list shared memory regions and program heaps",
