@@ -37,6 +37,7 @@ const (
 	Ask                          // the caller's question about locks; Stamp is the request ID
 	Answer                       // the answer to Ask, in Write
 	Robust                       // programs keep robust mutexes in the memory
+	Prefetch                     // a program of the receiver will write the page First
 )
 
 // ForHome reports whether the Home handles messages of this kind.

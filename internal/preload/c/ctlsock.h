@@ -3,7 +3,7 @@
 #include "base.h"
 
 enum { OPEN = 1, WATCH, GET, HOLD, PUT, SYNC, FENCE, WAIT, WAKE, ACCEPT, UNLINK, DEVICE, STATUS };
-enum { ANNOUNCE = 64, INHERIT, ATTACH, NUDGE, CONNECT, NOTIFY }; /* on the line, without a reply */
+enum { ANNOUNCE = 64, INHERIT, ATTACH, NUDGE, CONNECT, NOTIFY, ASLEEP }; /* on the line, without a reply */
 enum { WRITE = 1, COPY = 2, CREATE = 4, EXCLUSIVE = 8, HANDLE = 16, NAMELESS = 32, POSIX = 64 };
 
 /* Requests for POSIX shared memory and locks. */

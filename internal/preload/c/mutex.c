@@ -107,6 +107,7 @@ static int contend(struct mutex *m, struct object *o, struct slot *me, struct li
 			warned = true;
 		}
 		l->pause = probe - now;
+		l->holder = word & ~WAITERS;
 		int result = object_wait(o, &m->word, word, WAITERS, l);
 		if (result == EINVAL)
 			return result;

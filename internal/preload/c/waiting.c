@@ -91,16 +91,26 @@ int doze(_Atomic uint32_t *word, uint32_t value, const struct limit *l) {
 	return result == -EINTR ? EINTR : 0;
 }
 
+/* tell sends a message about an object without waiting, and reports whether it could. It keeps errno. */
+static bool tell(uint32_t op, const struct object *o, uint64_t a, uint64_t b) {
+	int error = errno, line = own_fd(LINE);
+	bool sent = line >= 0 && ctl_send(line, &(struct call){.request = {op, 0, {o->address, o->offset, a, b}}}, MSG_DONTWAIT) == 0;
+	errno = error;
+	return sent;
+}
+
 int object_wait(const struct object *o, _Atomic uint64_t *word, uint64_t seen, uint64_t flags, const struct limit *l) {
 	uint32_t ticket;
 	_Atomic uint32_t *bucket = object_arm(o, &ticket);
 	bool same = (seen & flags) == flags ? *word == seen : atomic_compare_exchange_strong(word, &seen, seen | flags);
+	if (same && ((board->holding && atomic_exchange(&board->holding, 0)) || (l->holder && !is_local_owner(l->holder))))
+		tell(ASLEEP, o, (uint64_t)raw(SYS_gettid, 0), l->holder);
 	return same ? doze(bucket, ticket, l) : 0;
 }
 
 bool object_wake(const struct object *o, bool write) {
-	int error = errno, line = own_fd(LINE);
-	if (line < 0 || ctl_send(line, &(struct call){.request = {NOTIFY, 0, {o->address, o->offset, write}}}, MSG_DONTWAIT))
+	int error = errno;
+	if (!tell(NOTIFY, o, write, 0))
 		ctl_call(&(struct call){.request = {WAKE, 0, {o->address, o->claim, o->offset, 1}}});
 	errno = error;
 	_Atomic uint32_t *bucket = bucket_of(o);

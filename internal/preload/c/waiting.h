@@ -16,6 +16,7 @@ struct limit {
 	clockid_t clock;
 	const struct timespec *deadline; /* NULL: forever */
 	bool cancelable;
+	uint64_t holder; /* the owner ID of the thread that will end the wait, or 0 */
 	int64_t pause; /* nanoseconds after which the thread looks again, if less than a second */
 };
 

@@ -9,4 +9,5 @@ const (
 	Nudge                // table: look at it, because it has changed
 	Connect              // with a socket: serve it like a new connection
 	Notify               // the address of a shared memory, an offset, 1 if they will write: wake the threads on other nodes that wait there
+	Asleep               // the address of a shared memory, an offset, a thread, an owner ID or 0: that owner needs the page, and the thread does not
 )

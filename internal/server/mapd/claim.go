@@ -203,6 +203,9 @@ func (m *memory) fault(c *claim, f uffd.Fault) {
 		w.hold, w.ahead = h, 0
 	}
 	w.then = func(err error) {
+		if m.locked && u.HoldTime > 0 {
+			m.w.board.Holding.Store(1)
+		}
 		switch {
 		case err == nil:
 			m.allow(c, first)

@@ -48,6 +48,8 @@ func (r request) locks(q *ctlsock.Message) (a ctlsock.Message, err error) {
 	m, w, blocked := r.m, r.w, false
 	switch q.Op {
 	case ctlsock.UseLocks:
+		// If a user has accepted a loss early, a robust mutex may look free while its holder has yet to be killed.
+		_ = r.until(2*fenceTime, func() bool { return q.Args[2] == 0 || m.accepted == 0 || !m.fencing })
 		a.Args = [6]uint64{0, w.board.Changes.Load(), w.self.Session, uint64(w.self.Node)}
 		m.do(func() {
 			if a.Args[0], m.locked, m.holder.KeepSpares = m.accepted, true, true; q.Args[2] != 0 && !m.robust {
@@ -116,6 +118,8 @@ func (m *memory) handleLockMessage(from message.NodeID, x grant.Message) {
 	switch q := m.questions[x.Stamp]; {
 	case x.Kind == grant.Robust:
 		m.robust = true
+	case x.Kind == grant.Prefetch && m.has(x.First) && len(m.claims) > 0:
+		m.want(x.First, 1, true)
 	case x.Kind == grant.Ask && len(x.Data) == 8:
 		yes := x.First == askThread && m.w.board.Alive(order.Uint64(x.Data)) || x.First != askThread && process.Flocked(m.inode, x.First == askAnyLock)
 		m.Send(from, grant.Message{Kind: grant.Answer, Epoch: x.Epoch, Stamp: x.Stamp, Write: yes})
@@ -134,11 +138,20 @@ func (m *memory) broadcast(x grant.Message) {
 	}
 }
 
-// Notify wakes the threads on other nodes that wait at an offset of a memory. The program has woken those on this node.
-func (w *worker) Notify(a message.Addr, offset uint64, write bool) {
-	if m := w.memory(a); m != nil {
+// Waiting implements swap.Host. With Notify, the program has already woken the threads on this node.
+func (w *worker) Waiting(q *ctlsock.Message) {
+	switch m := w.memory(message.Addr(q.Args[0])); {
+	case m == nil:
+	case q.Op == ctlsock.Notify:
 		w.Expect()
-		m.do(func() { m.broadcast(grant.Message{Kind: grant.Wake, Stamp: offset, Write: write}) })
+		m.do(func() { m.broadcast(grant.Message{Kind: grant.Wake, Stamp: q.Args[1], Write: q.Args[2] != 0}) })
+	default: // the holder of the lock needs the page to release it
+		m.do(func() {
+			m.release(func(h *hold) bool { return h.thread == int(q.Args[2]) && !h.growing })
+			if q.Args[3] != 0 {
+				m.Send(board.NodeOf(q.Args[3]), grant.Message{Kind: grant.Prefetch, Epoch: m.epoch, First: int(q.Args[1] / pageSize)})
+			}
+		})
 	}
 }
 

@@ -176,6 +176,7 @@ func (m *memory) receive(from message.NodeID, x grant.Message) {
 		if m.w.board.Wake(m.Address + message.Addr(x.Stamp)) {
 			m.w.Expect()
 			if x.Stamp < m.Size { // the thread needs the page, which can travel while the thread wakes up
+				m.stats.Woken(int(x.Stamp / pageSize))
 				m.want(int(x.Stamp/pageSize), 1, x.Write)
 			}
 		}

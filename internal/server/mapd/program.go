@@ -20,7 +20,7 @@ func (w *worker) serveProgram(c net.Conn) {
 		}
 	})
 	for q, err := g.Receive(); err == nil; q, err = g.Receive() {
-		if q.Op >= ctlsock.Announce && q.Op <= ctlsock.Notify {
+		if q.Op >= ctlsock.Announce && q.Op <= ctlsock.Asleep {
 			g.control(func(fd int) {
 				if line, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0); err == nil {
 					w.heaps.Line(line, &q)

@@ -10,18 +10,16 @@ import (
 	"net"
 	"os"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"dmalloc/certs"
 	"dmalloc/internal/core/fault"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/server/mapd/board"
 	"dmalloc/internal/server/mapd/faults"
+	"dmalloc/internal/server/mapd/process"
 	"dmalloc/internal/server/mapd/stash"
 	"dmalloc/internal/server/mapd/swap"
 	"dmalloc/internal/sys/boottime"
@@ -106,7 +104,7 @@ func Work() (err error) {
 	w.links.w, w.heaps, w.stash = w, swap.New(w, w.self), stash.NewServer(w)
 	w.take(b)
 	w.inherit()
-	raisePriority()
+	process.RaisePriority()
 	w.heaps.Start()
 	go w.programSlots.accept(programs, w.serveProgram)
 	go make(connLimiter, maxConns).accept(peers, w.servePeer)
@@ -114,17 +112,6 @@ func Work() (err error) {
 	go func() { must("poll", w.Poller.Run(w.links.flushDeferred)) }()
 	w.run(configs)
 	return nil
-}
-
-// raisePriority tries to schedule the worker ahead of programs that spin while they wait for a page. New threads inherit the
-// priority.
-func raisePriority() {
-	threads, _ := os.ReadDir("/proc/self/task")
-	for _, t := range threads {
-		if id, err := strconv.Atoi(t.Name()); err == nil {
-			_ = unix.Setpriority(unix.PRIO_PROCESS, id, -5)
-		}
-	}
 }
 
 // config is a ctlsock.Config together with the peers and faults decoded from its NodeState field.

@@ -18,7 +18,7 @@ import (
 // Workloads of parallel programs.
 const (
 	Mutex   = "a C program with a second, idle thread and a shared memory object locks and unlocks a private mutex"
-	Handoff = "C programs on nodes 0 and 1 pass a mutex back and forth, timed from the unlock until the lock of a waiter that has slept for 5 ms returns"
+	Handoff = "C programs on nodes 0 and 1 pass a mutex back and forth, timed from the unlock until the lock of a waiter that has waited for 1 ms returns"
 	Malloc  = "a C program allocates 1,000 blocks of random sizes, writes to each, and frees them in another order"
 	Stencil = "the example stencil.c times 50 steps with two ranks, which are processes on two nodes or threads of one process"
 	Join    = "psql times a self-join of a table of integers, with two parallel workers and warm buffers"

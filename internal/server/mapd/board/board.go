@@ -27,7 +27,9 @@ const (
 type Board struct {
 	// Changes increases when the answer to a program's UseLocks request may have changed.
 	Changes atomic.Uint64
-	_       [message.PageSize - 8]byte
+	// Holding is set when mapd starts to hold a contended page for a thread. The next thread to sleep clears it, and tells mapd.
+	Holding atomic.Uint64
+	_       [message.PageSize - 16]byte
 	buckets [1 << bucketBits]atomic.Uint32
 	slots   [1 << slotBits]slot
 }

@@ -70,6 +70,13 @@ func (all Pages) Taken(first, n int) {
 	}
 }
 
+// Woken notes that a thread has slept until now, so its next fault on a page is not a sign of thrashing.
+func (all Pages) Woken(page int) {
+	if u := all[page]; u != nil {
+		u.taken, u.HoldTime = time.Time{}, 0
+	}
+}
+
 // Range returns the pages to fetch together for a fault: the faulting page and its contended neighbors. A thread
 // that fetched them one at a time would lose each page before it got the next.
 func (all Pages) Range(page int, write bool, now time.Time) (first, n int) {

@@ -85,3 +85,14 @@ func FlockHolders(f memfile.File) (pids []int) {
 	}
 	return slices.DeleteFunc(pids, func(pid int) bool { return pid == os.Getpid() })
 }
+
+// RaisePriority tries to schedule this process ahead of programs that spin while they wait for a page. New threads inherit the
+// priority.
+func RaisePriority() {
+	threads, _ := os.ReadDir("/proc/self/task")
+	for _, t := range threads {
+		if id, err := strconv.Atoi(t.Name()); err == nil {
+			_ = unix.Setpriority(unix.PRIO_PROCESS, id, -5)
+		}
+	}
+}

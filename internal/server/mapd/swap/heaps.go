@@ -51,8 +51,8 @@ type Host interface {
 	Expect() bool
 	// ServeSocket takes a socket, and serves it like a new connection of a program.
 	ServeSocket(fd int)
-	// Notify wakes the threads on other nodes that wait at an offset of a shared memory.
-	Notify(memory message.Addr, offset uint64, write bool)
+	// Waiting handles Notify and Asleep, which concern shared memory.
+	Waiting(q *ctlsock.Message)
 }
 
 // Heaps is the private heaps of one node's programs. Its goroutines end with the process, which is mapd's worker.

@@ -8,7 +8,6 @@ import (
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/memfile"
 	"dmalloc/internal/sys/wait"
-	"dmalloc/message"
 )
 
 // Line takes the socket of a line, and serves it until the last process has closed it. first is the message that identified it as
@@ -41,8 +40,8 @@ func (s *Heaps) handle(q *ctlsock.Message) {
 	switch id := q.Args[0]; {
 	case q.Op == ctlsock.Nudge:
 		s.with(id, (*heap).nudge)
-	case q.Op == ctlsock.Notify:
-		s.host.Notify(message.Addr(id), q.Args[1], q.Args[2] != 0)
+	case q.Op == ctlsock.Notify || q.Op == ctlsock.Asleep:
+		s.host.Waiting(q)
 	case len(q.FDs) != 1:
 	case q.Op == ctlsock.Announce:
 		s.add(memfile.File(q.FDs[0]), func(*heap) bool { return !s.host.Leaving() })

@@ -65,7 +65,7 @@ func (*cluster) Locate(context.Context, message.NodeID) (string, error) { return
 func (*cluster) KeepSwap(Kind, uint64, any, ...int)                     {}
 func (*cluster) Leaving() bool                                          { return false }
 func (*cluster) Expect() bool                                           { return false }
-func (*cluster) Notify(message.Addr, uint64, bool)                      {}
+func (*cluster) Waiting(*ctlsock.Message)                               {}
 func (*cluster) ServeSocket(int)                                        {}
 
 func (c *cluster) Others(context.Context, bool) (far, near []message.NodeID) {

@@ -33,7 +33,7 @@ int main(int argc, char **argv) {
 	for (int i = 0; i < count; i++) {
 		if (i % 2 == side) {
 			hear();
-			usleep(5000); /* lets the waiter fall asleep */
+			usleep(1000); /* the waiter falls asleep; a longer pause lets the CPUs idle deeply, which the baseline does not */
 			unlocked = now();
 			CHECK(pthread_mutex_unlock(mutex) == 0);
 			locked = hear();
