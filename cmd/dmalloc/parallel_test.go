@@ -156,6 +156,10 @@ func TestLocksBetweenNodes(t *testing.T) {
 	c.want(`sem_open("/s")`, "ENOENT")
 	c.want(`(pool := __import__("multiprocessing").Pool(2)).map(abs, [-1, -2]), pool.terminate()`, "([1, 2], None)")
 
+	careless := h.locks(1, "/zeros")
+	careless.tell(`libc.pthread_barrier_wait(mutex)`)
+	careless.diesOf(syscall.SIGABRT, "pthread_barrier_init")
+
 	// The death of a process, and of mapd's worker.
 	a.want(`init(True), call("lock"), flock(fd, LOCK_EX)`, "('ok', 'ok', None)")
 	h.signalWorker(0, syscall.SIGKILL)

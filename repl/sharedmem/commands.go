@@ -90,7 +90,11 @@ func listMaps(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Empty: "nothing is mapped; create a shared memory with `map NAME SIZE`, or start a program with `dmalloc run`"}
 	var notes []string
 	for _, m := range all {
-		r.Rows = append(r.Rows, []string{m.Name, m.Address.String(), m.Kind, m.Home.String(), format.Plain(m.Size), format.Plain(m.Here), format.Plain(m.Elsewhere), format.Plain(m.Lost), programsOf(m)})
+		label := m.Name
+		if strings.HasPrefix(m.Unlinked, message.ArenaPrefix) { // it never had a name
+			label, m.Unlinked = "(dm_malloc)", ""
+		}
+		r.Rows = append(r.Rows, []string{label, m.Address.String(), m.Kind, m.Home.String(), format.Plain(m.Size), format.Plain(m.Here), format.Plain(m.Elsewhere), format.Plain(m.Lost), programsOf(m)})
 		switch name := cmp.Or(m.Name, m.Address.String()); {
 		case m.Lost > 0 && m.Kind == message.SharedMemory:
 			notes = append(notes, fmt.Sprintf("run `map accept %s` to continue without the lost data", name))

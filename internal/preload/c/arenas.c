@@ -176,16 +176,19 @@ static struct arena *with_space(size_t n) {
 /* make_space tries the arenas from the smallest to the largest. */
 static struct arena *make_space(size_t n) {
 	size_t total = 0;
-	for (int i = 0; i < ARENAS; i++)
+	bool fits = false;
+	for (int i = 0; i < ARENAS; i++) {
 		total += heap->units[i];
-	fail(ENOMEM, "a block must fit in one company; start the cluster with a larger `--memory`");
+		fits |= first_unit(&arenas[i]) + n <= arenas[i].limit / UNIT;
+	}
+	fail(ENOMEM, "%s; start the cluster with a larger `--memory`", fits ? "the heap is full" : "the block is larger than any company (shard) of the heap");
 	for (uint64_t tried = 0;;) {
 		int best = -1;
 		for (int i = 0; i < ARENAS; i++)
 			if (arenas[i].base && !(tried >> i & 1) && (best < 0 || heap->units[i] < heap->units[best]))
 				best = i;
 		if (best < 0)
-			return fail(ENOMEM, "cannot allocate %zu bytes of shared memory: %s", n * UNIT, last_error()), NULL;
+			return fail(ENOMEM, "cannot allocate shared memory: %s", last_error()), NULL;
 		if (grow(&arenas[best], n, total))
 			return &arenas[best];
 		tried |= 1ULL << best;

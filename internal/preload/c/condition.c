@@ -211,6 +211,8 @@ PUBLIC int pthread_barrier_wait(pthread_barrier_t *barrier) {
 	struct watcher w = {.object = b};
 	watch(&w);
 	uint64_t old = atomic_fetch_add(&b->word, 0), next;
+	if (b->count == 0)
+		print_line(STDERR_FILENO, "the barrier at %p is not initialized; call pthread_barrier_init in one process before any waits", (void *)b), abort();
 	do
 		next = (uint32_t)old + 1 >= b->count ? (old | UINT32_MAX) + 1 : old + 1;
 	while (!atomic_compare_exchange_strong(&b->word, &old, next));

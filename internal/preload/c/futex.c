@@ -4,6 +4,7 @@
 #include <threads.h>
 
 FIND_ORIGINAL(syscall)
+FIND_ORIGINAL(pthread_once)
 FIND_ORIGINAL(mtx_init)
 FIND_ORIGINAL(cnd_init)
 
@@ -51,6 +52,17 @@ PUBLIC long any_syscall(long number, long a, long b, long c, long d, long e, lon
 	if (number == SYS_futex && near_view((void *)a))
 		return futex_near((void *)a, b, c, d, e, f);
 	return ORIGINAL(syscall)(number, a, b, c, d, e, f);
+}
+
+/* libc would let the other callers sleep in this machine's kernel, so they poll, and only one calls it. That caller leaves a value
+ * that libc takes for an attempt from before a fork, and takes over. libc then resets the word if the function is canceled or throws. */
+PUBLIC int pthread_once(pthread_once_t *once, void (*function)(void)) {
+	enum { RUNNING = 1, STALE = -4 };
+	struct object o;
+	if (is_shared(once, &o))
+		for (int seen; seen = 0, !atomic_compare_exchange_strong((_Atomic int *)once, &seen, STALE | RUNNING) && seen & RUNNING;)
+			futex_wait(&(uint32_t){0}, 0, 1000);
+	return ORIGINAL(pthread_once)(once, function);
 }
 
 /* libc implements C11's mutexes and condition variables with internal calls, which cannot be replaced. */

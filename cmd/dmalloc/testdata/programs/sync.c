@@ -17,12 +17,13 @@
 enum { THREADS = 4, ROUNDS = 100 };
 
 static struct shared {
-	pthread_mutex_t first, mutex;
+	pthread_mutex_t mutex;
 	pthread_barrier_t barrier;
 	pthread_cond_t cond;
 	pthread_rwlock_t rwlock;
 	sem_t semaphore;
-	int ready, turn;
+	pthread_once_t once;
+	int turn;
 	_Atomic int serial, word, inside;
 	_Alignas(4096) volatile long count;
 	_Alignas(4096) volatile long copy;
@@ -215,12 +216,14 @@ static void futexes(void) {
 	syscall(SYS_futex, &s->word, FUTEX_WAKE, INT32_MAX);
 }
 
+static void initialize(void) {
+	usleep(100000); /* so that the other ranks have to wait */
+	pthread_barrier_init(&s->barrier, NULL, (unsigned)dm_ranks());
+}
+
 int main(void) {
 	s = (struct shared *)(((uintptr_t)dm_root(sizeof *s + 4096) + 4095) / 4096 * 4096);
-	pthread_mutex_lock(&s->first);
-	if (!s->ready++)
-		pthread_barrier_init(&s->barrier, NULL, (unsigned)dm_ranks());
-	pthread_mutex_unlock(&s->first);
+	pthread_once(&s->once, initialize);
 	for (int i = 0; i < ROUNDS; i++)
 		meet();
 	pthread_barrier_wait(&s->barrier);
