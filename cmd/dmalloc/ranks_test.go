@@ -175,7 +175,8 @@ func TestRanks(t *testing.T) {
 			j.ends(141)
 		},
 		"signals": func(t *testing.T, h hosting) {
-			j := h.startRanks(run, 2, `for s in HUP INT QUIT USR1 USR2; do trap "echo $s" $s; done; trap 'echo TERM; exit' TERM; mkfifo $DMALLOC_RANK
+			// Under nohup or in the background, the test inherits ignored signals, which the launcher would keep ignoring.
+			j := h.startRanks(append([]string{"env", "--default-signal"}, run...), 2, `for s in HUP INT QUIT USR1 USR2; do trap "echo $s" $s; done; trap 'echo TERM; exit' TERM; mkfifo $DMALLOC_RANK
 				exec <>$DMALLOC_RANK; echo up; while :; do read x; done`)
 			j.expect("up", "up")
 			h.check(j.cmd.Process.Signal(syscall.SIGTSTP))

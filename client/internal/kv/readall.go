@@ -53,7 +53,7 @@ func (st *Store) ReadAll(ctx context.Context, s *Schema, patience time.Duration,
 	}
 	for restarts := 0; ; restarts++ {
 		sink.Reset()
-		v := &pinnedViews{st: st, schema: s, token: rand.Uint64(), nodes: map[message.CompanyID]message.NodeID{}}
+		v := &pinnedViews{st: st, schema: s, nodes: map[message.CompanyID]message.NodeID{}}
 		err := v.open(ctx, patience)
 		if err == nil {
 			err = v.read(ctx, patience, sink)
@@ -114,6 +114,7 @@ func (v *pinnedViews) open(caller context.Context, patience time.Duration) error
 		}); err != nil {
 			return err
 		}
+		v.token = rand.Uint64() // a delayed request of an earlier attempt must not replace a view of this one
 		ok, err := v.pinAll(ctx, r, limit)
 		if ok {
 			if ok, err = v.confirm(ctx); ok || err != nil {

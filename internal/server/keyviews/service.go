@@ -34,11 +34,14 @@ type server struct {
 
 	mu    sync.Mutex // also held while a view is read, so that it does not end meanwhile
 	views map[viewID]*view
+
+	openingMu sync.Mutex                  // separate, because a handler must not wait for a read
+	opening   map[viewID]*message.Message // the latest PinOpen that is still in progress (KEYVIEWS3)
 }
 
 // New returns the service of a node.
 func New(host service.Host) service.Service {
-	s := &server{host: host, requests: make(chan struct{}, maxRequests), views: map[viewID]*view{}}
+	s := &server{host: host, requests: make(chan struct{}, maxRequests), views: map[viewID]*view{}, opening: map[viewID]*message.Message{}}
 	return service.Service{
 		Name:     "key views",
 		Handlers: map[message.Op]service.Handler{message.PIN: s.handle},
@@ -64,17 +67,42 @@ func (s *server) handle(m *message.Message, reply service.Reply) {
 		reply(m.Answer(message.Busy, "the node is serving too many exports; try again"))
 		return
 	}
+	done := s.begin(m)
 	if !s.host.Go(func() {
-		defer func() { <-s.requests }()
+		defer done()
 		a, err := s.serve(r, m)
 		if err != nil {
 			a = m.Fail(err)
 		}
 		reply(a)
 	}) {
-		<-s.requests
+		done()
 		reply(m.Answer(message.Unavailable, "the node is shutting down; nothing was changed"))
 	}
+}
+
+// begin notes the arrival of a request that has a slot, and returns the function that ends it.
+func (s *server) begin(m *message.Message) (done func()) {
+	if m.Value != message.PinOpen {
+		return func() { <-s.requests }
+	}
+	id := viewID{m.Company, m.Token}
+	s.openingMu.Lock()
+	defer s.openingMu.Unlock()
+	s.opening[id] = m
+	return func() {
+		s.openingMu.Lock()
+		defer s.openingMu.Unlock()
+		if <-s.requests; s.opening[id] == m {
+			delete(s.opening, id)
+		}
+	}
+}
+
+func (s *server) isLatest(m *message.Message) bool {
+	s.openingMu.Lock()
+	defer s.openingMu.Unlock()
+	return s.opening[viewID{m.Company, m.Token}] == m
 }
 
 func (s *server) serve(r *owner.Replica, m *message.Message) (*message.Message, error) {
@@ -107,6 +135,9 @@ func (s *server) open(r *owner.Replica, m *message.Message) (*message.Message, e
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if !s.isLatest(m) {
+		return nil, message.Errorf(message.Unavailable, "a later request has opened the export's view of company %s", m.Company)
+	}
 	id, open := viewID{m.Company, m.Token}, 0
 	s.release(id)
 	for other := range s.views {
