@@ -190,6 +190,9 @@ func TestLocksSurviveMachines(t *testing.T) {
 			heir.want(`call("trylock")`, "EBUSY")
 			holder.want(`store(100, 2)`, "None")
 
+			stranger, creator := h.locks(0, "/unseen"), h.locks(1, "/unseen") // no survivor ever has this mutex's page
+			creator.want(`init(True), call("lock")`, "('ok', 'ok')")
+
 			flocker, next := h.locks(1, "/flocked"), h.locks(2, "/flocked")
 			flocker.want(`flock(fd, LOCK_EX)`, "None")
 
@@ -212,6 +215,7 @@ ctypes.memset(root(1), 1, 1), print("ready", flush=True), time.sleep(600)`)
 			heir.tell(`call("lock"), memory[100], memory[4096]`)
 			next.tell(`flock(fd, LOCK_EX)`)
 			third.tell(`call("trylock")`)
+			stranger.want(`call("lock")`, "EOWNERDEAD")
 			heir.says("('EOWNERDEAD', 1, 0)")
 			heir.complains("unsaved stores are lost")
 			next.says("None")

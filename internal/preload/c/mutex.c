@@ -189,8 +189,14 @@ PUBLIC int pthread_mutex_init(pthread_mutex_t *mutex, const pthread_mutexattr_t 
 		keep_resident(mutex, sizeof *mutex);
 	bool shared = near_view(mutex) && locate(mutex, &o, robust);
 	int result = ORIGINAL(pthread_mutex_init)(mutex, attributes);
-	if (shared && robust && locate(mutex, &o, true)) /* again, because pages may have been replaced while the thread waited for this one */
+	if (shared && robust && locate(mutex, &o, true)) { /* again, because pages may have been replaced while the thread waited for this one */
+		int error = errno;
 		m->accepted = o.locks.accepted;
+		/* The page is saved, or the mutex would no longer be robust if this machine failed and an older version replaced it. */
+		if (ctl_call(&(struct call){.request = {SYNC, 0, {o.address, o.claim, o.offset, sizeof *m}}}))
+			print_line(STDERR_FILENO, "the robust mutex at %p may not survive the failure of this machine: %s", (void *)m, last_error());
+		errno = error;
+	}
 	return result;
 }
 
