@@ -84,6 +84,7 @@ func httpBadRequests() []httpBadRequest {
 		{"GET", "/v1/memory/", "", 404, "not_found", ""},
 		{"GET", "/v1/memory//cas", "", 404, "not_found", ""},
 		{"GET", "/v2/nodes", "", 404, "not_found", ""},
+		{"PUT", "/v1/tables/settings/web/mode", "1", 404, "not_found", "write a slash in a key as %2F"},
 		{"GET", "/debug/pprof/", "", 404, "not_found", ""},
 		{"DELETE", "/v1/allocations/xyz", "", 400, "invalid_argument", "invalid address"},
 		{"DELETE", "/v1/allocations/0x500000009000", "", 404, "not_allocated", ""},

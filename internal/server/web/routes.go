@@ -151,7 +151,11 @@ func (s *Server) find(method string, u *url.URL) (rt *Route, vars, allowed []str
 // noSuchRoute refuses a request that has no route.
 func noSuchRoute(a *response, r *http.Request, allowed []string) error {
 	if len(allowed) == 0 {
-		return &StatusError{http.StatusNotFound, "not_found", "path " + message.Quote(r.URL.Path) + " not found; GET /v1 lists all routes"}
+		text := "path " + message.Quote(r.URL.Path) + " not found; GET /v1 lists all routes"
+		if strings.HasPrefix(r.URL.Path, "/v1/tables/") {
+			text += "; write a slash in a key as %2F"
+		}
+		return &StatusError{http.StatusNotFound, "not_found", text}
 	}
 	slices.Sort(allowed)
 	allow := strings.Join(allowed, ", ")
