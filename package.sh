@@ -54,7 +54,8 @@ mkdir -p "$files"/share/{bash-completion/completions,fish/vendor_completions.d,z
 install -Dm644 -t "$files/lib/systemd/system" internal/packaging/dmalloc.service
 install -Dm644 -t "$files/etc/dmalloc" internal/packaging/node.conf
 install -Dm644 -t "$files/share/dmalloc" docs/alerts.yaml docs/grafana.json docs/nginx.conf
-mkdir -p "$files/share/doc/dmalloc"
+# Help and error messages refer to the manual's pages.
+git ls-files -z docs README.md | xargs -0 -I{} install -Dm644 {} "$files/share/doc/dmalloc/{}"
 internal/packaging/notices.sh >"$files/share/doc/dmalloc/THIRD-PARTY-NOTICES"
 
 mkdir -p "$dist"

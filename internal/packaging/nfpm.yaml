@@ -24,6 +24,8 @@ contents:
   - {src: "dist/files/share/dmalloc/nginx.conf", dst: /usr/share/dmalloc/nginx.conf}
   - {src: "dist/files/share/doc/dmalloc/THIRD-PARTY-NOTICES", dst: /usr/share/doc/dmalloc/THIRD-PARTY-NOTICES, packager: deb}
   - {src: "dist/files/share/doc/dmalloc/THIRD-PARTY-NOTICES", dst: /usr/share/doc/dmalloc/THIRD-PARTY-NOTICES, packager: rpm, type: license}
+  - {src: "dist/files/share/doc/dmalloc/README.md", dst: /usr/share/doc/dmalloc/README.md}
+  - {src: "dist/files/share/doc/dmalloc/docs", dst: /usr/share/doc/dmalloc/docs, type: tree}
   - {src: "dist/files/lib/systemd/system/dmalloc.service", dst: /usr/lib/systemd/system/dmalloc.service}
   - {src: "dist/files/etc/dmalloc/node.conf", dst: /etc/dmalloc/node.conf, type: config|noreplace, file_info: {mode: 0640}}
 scripts:

@@ -41,6 +41,7 @@ if command -v man >/dev/null && ! grep -qrs '^path-exclude.*/man' /etc/dpkg/dpkg
 fi
 # Read from the package, because minimal systems do not install /usr/share/doc.
 dpkg-deb --fsys-tarfile "$package" | tar -xO ./usr/share/doc/dmalloc/THIRD-PARTY-NOTICES >"$log/notices"
+says '# Error' "$(dpkg-deb --fsys-tarfile "$package" | tar -xO ./usr/share/doc/dmalloc/docs/reference/errors.md)" "the package's manual"
 # A module that go.mod replaces with a directory is part of dmalloc.
 modules=$(go version -m /usr/bin/dmalloc | awk '
 	$1 == "dep" { all[++n] = $2 "@" $3 }
