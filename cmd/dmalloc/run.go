@@ -66,7 +66,7 @@ in the same directory, with the environment of a login there.
 
 The shell command maps lists the running programs. Only memory from malloc is covered: memory from mmap or from a
 program's own allocator stays on this machine, and a library loaded with RTLD_DEEPBIND can crash the program.
-Semaphores and pthread mutexes in shared memory work between nodes. See docs/programs.md.`,
+Semaphores and pthread mutexes in shared memory work between nodes. See docs/programs.md and docs/parallel.md.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch changed := cmd.Flags().Changed; {
 			case f.supervise:

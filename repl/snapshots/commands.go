@@ -41,7 +41,7 @@ func snapForms() []repl.Subcommand {
 func snapVerb() repl.Verb {
 	return repl.Verb{Name: "snap", Run: snap, NoAbbreviation: true, Long: true,
 		Does: "take, compare and restore snapshots of the heap",
-		More: "A snapshot captures the whole heap at one instant, and the registers one by one just before it. Writes pause for a few milliseconds; reads continue. Only data that changed since the previous snapshot uses new disk space. Snapshots are stored on the nodes' disks with as many replicas as the heap; without --data they are deleted when the cluster stops. " +
+		More: "A snapshot captures the whole heap at one instant, and the registers one by one just before it. Writes pause briefly; reads continue. Only data that changed since the previous snapshot uses new disk space. Snapshots are stored on the nodes' disks with as many replicas as the heap; without --data they are deleted when the cluster stops. " +
 			"`snap r` and `snap t` work like `r` and `t`, using the allocation names in the snapshot. `snap diff` compares allocations, names, tables, keys, documents and registers. In `snap ls`, the column \"copies\" is the replica count of the least replicated company, and \"alone\" is the space that `snap rm` would free on a node. " +
 			"`snap restore` ends all leases and discards later allocations. It overwrites the registers that the snapshot contains, and does not affect other registers or jobs. It first saves the current heap as a new snapshot. An interactive shell asks for confirmation. `snap load` accepts files from any cluster. " +
 			"With --to, every node writes each scheduled snapshot to DIR, an absolute path on its own host, and removes the oldest files; `status` reports failures.",

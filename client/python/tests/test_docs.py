@@ -90,8 +90,12 @@ def test_sqlite_pager_saves_nothing_without_the_lock(sqlite_example, tmp_path):
         pager.load(call)
 
 
+def test_work_queue_recipe(cluster):
+    check_output(examples(ROOT / "docs/recipes.md", cluster)[0], env={"DMALLOC_HTTP": ",".join(cluster.addresses)})
+
+
 def test_shared_array_recipe(cluster, mapping_python):
-    create, worker, read = examples(ROOT / "docs/recipes.md", cluster)
+    _, create, worker, read = examples(ROOT / "docs/recipes.md", cluster)
     env = {"DMALLOC_HTTP": ",".join(cluster.addresses)}
     run(sys.executable, "-c", create, env=env)
     with ThreadPoolExecutor() as pool:

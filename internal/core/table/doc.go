@@ -9,5 +9,5 @@
 //	TABLE6  A value of an older type is valid for every newer type.
 //	TABLE7  A key or a value reads back as it was written, or it is refused. Numbers keep their value, not their spelling.
 //
-// TABLE1 to TABLE3 are in table.go of package company. Next: package client, whose table.go uses it.
+// TABLE1 to TABLE3 are in table.go of package company. Next: package client/tables, which uses it.
 package table

@@ -13,5 +13,5 @@
 //	WATCH6  Copies use at most Limit bytes. Unwatched copies are evicted first, oldest first.
 //	WATCH7  With a custom pager, a watcher's first fresh state was read or revalidated after the pager had supplied the document.
 //
-// A Board is not safe for concurrent use. Next: documentwatch.go of package client, which drives it.
+// A Board is not safe for concurrent use. Next: watch.go of package client/documents, which drives it.
 package watch

@@ -10,6 +10,6 @@
 //	os_darwin.go
 //	os_windows.go  the few functions that the client needs
 //
-// A fallback may be slower or know less, but it never weakens the durability of persistent data. docs/platforms.md lists the
-// differences that users see.
+// A fallback may be slower or know less, but it never weakens the durability of persistent data. docs/reference/platforms.md
+// lists the differences that users see.
 package platform
