@@ -81,7 +81,7 @@ func (g *programConn) attach(ctx context.Context, h *client.Heap, note memoryRec
 		if m, err = g.w.join(ctx, h, note); m != nil {
 			m.do(func() {
 				switch m.expire(); {
-				case m.leaving: // its address may already belong to a new object
+				case m.leaving, note.Token > m.Token, note.Token == 0 && !m.joined && len(m.claims) == 0: // a newer object may have its address
 				case note.Token != 0 && note.Token != m.Token:
 					err = gone(m.Address)
 				case note.Size > m.Size:
