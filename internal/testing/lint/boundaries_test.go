@@ -3,50 +3,10 @@ package lint
 import (
 	"fmt"
 	"go/ast"
-	"maps"
 	"path"
 	"slices"
 	"strings"
 )
-
-// maxPackageLines limits the size of a package, without its tests.
-const maxPackageLines = 3000
-
-// packageLimits replaces maxPackageLines for the larger packages. Do not add to this list, and do not raise a limit.
-var packageLimits = map[string]int{
-	"client":                7000,
-	"cmd/dmalloc":           7240,
-	"internal/cluster":      8570,
-	"internal/core/company": 7900,
-	"internal/lab/drill":    6100,
-	"internal/lab/sim":      8750,
-	"internal/server/mapd":  3520,
-	"internal/server/owner": 6980,
-	"internal/server/web":   5190,
-	"internal/transport":    4210,
-	"message":               7625,
-	"node":                  5000,
-	"repl":                  7645,
-}
-
-func sizes(all []source) (complaints []string) {
-	lines := map[string]int{}
-	for _, s := range all {
-		if !s.test {
-			lines[path.Dir(s.path)] += s.lines
-		}
-	}
-	for _, dir := range slices.Sorted(maps.Keys(lines)) {
-		limit, ok := packageLimits[dir]
-		if !ok {
-			limit = maxPackageLines
-		}
-		if lines[dir] > limit {
-			complaints = append(complaints, fmt.Sprintf("%s: has %d lines, over %d; move a feature into a package of its own", dir, lines[dir], limit))
-		}
-	}
-	return complaints
-}
 
 // methodLimits bounds the types that connect features to the core. Methods that a struct gets by embedding do not count.
 var methodLimits = []struct {

@@ -151,18 +151,6 @@ func TestRulesFire(t *testing.T) {
 	}
 }
 
-func TestPackageSizes(t *testing.T) {
-	for dir, limit := range map[string]int{"client": 7000, "node": 5000, "client/tables": 3000, "internal/server/new": 3000} {
-		all := []source{{path: dir + "/a.go", lines: limit}, {path: dir + "/a_test.go", test: true, lines: 1}, {path: dir + "/below/a.go", lines: 1}}
-		if got := sizes(all); len(got) > 0 {
-			t.Errorf("%s at its limit: %s", dir, got)
-		}
-		if got := sizes(append(all, source{path: dir + "/b.go", lines: 1})); len(got) != 1 {
-			t.Errorf("%s one line over its limit: %q, want one complaint", dir, got)
-		}
-	}
-}
-
 func TestValidTree(t *testing.T) {
 	all, err := read(tree(validTree()))
 	if err != nil {

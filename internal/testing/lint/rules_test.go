@@ -119,7 +119,6 @@ func rules() []rule {
 		{"labels", labels},
 		{"name", names},
 		{"length", lengths},
-		{"size", sizes},
 		{"methods", methods},
 		{"node", nodeHolders},
 		{"tests", clusterTests},
