@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dmalloc/client/internal/sequence"
 	"dmalloc/message"
 )
 
@@ -76,7 +75,7 @@ func TestAgainAppliesOnce(t *testing.T) {
 			t.Fatal("Malloc succeeded without a reply")
 		}
 		lose = false
-		for range sequence.RetainFor + 1 {
+		for range retainFor + 1 {
 			if err := h.Free(t.Context(), message.HeapBase+message.PageSize); err != nil {
 				t.Fatal(err)
 			}

@@ -3,24 +3,24 @@ package client
 import (
 	"context"
 
-	"dmalloc/client/internal/relocate"
+	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/scope"
 	"dmalloc/message"
 )
 
 // BeginMove records a move of a table's slots that was planned with the directory d.
 func (f ForNodes) BeginMove(ctx context.Context, d *message.Directory, t *message.Table, slots []int, to message.CompanyID) error {
-	return relocate.Begin(ctx, &f.h.keys, d, t, slots, to)
+	return kv.BeginMove(ctx, &f.h.keys, d, t, slots, to)
 }
 
 // FinishMove completes the move that a table has in progress, if any.
 func (f ForNodes) FinishMove(ctx context.Context, table string) error {
-	return relocate.Finish(ctx, &f.h.keys, table)
+	return kv.FinishMove(ctx, &f.h.keys, table)
 }
 
 // RepairTable makes the companies agree again on who owns a table's keys, after one of them was recovered.
 func (f ForNodes) RepairTable(ctx context.Context, table string) error {
-	return relocate.Repair(ctx, &f.h.keys, table)
+	return kv.RepairSlots(ctx, &f.h.keys, table)
 }
 
 // RepairCompany removes the keys of a table that a recovered company has given away. It does not need the other companies.

@@ -15,7 +15,6 @@ import (
 	"dmalloc/client/internal/keywatch"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
-	"dmalloc/client/internal/sequence"
 	"dmalloc/client/jobs"
 	"dmalloc/client/leases"
 	"dmalloc/client/locks"
@@ -151,7 +150,7 @@ type Heap struct {
 	spans     span.Lists // the cached block lists of allocations that span companies
 	notice    func(string)
 
-	seqs        sequence.Numbers
+	seqs        sequenceNumbers
 	attempt     idempotency.Attempt      // of a keyed request and all its steps
 	steps       *txSteps                 // set if this Heap serves one attempt of commitOnce
 	key         *idempotency.Key         // of a Heap from Idempotent; nil otherwise

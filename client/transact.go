@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/keychange"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
@@ -284,7 +283,7 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 		}
 		return r, err
 	case TxRemove, TxIncrement, TxExpire, TxPersist:
-		r, err = TxResult{Key: x.Key}, keychange.With(tx, &tx.h.keys, x.Table, x.Key, func(k keychange.Key) error { return tx.changeKey(x, k) })
+		r, err = TxResult{Key: x.Key}, kv.WithKey(tx, &tx.h.keys, x.Table, x.Key, func(k kv.Key) error { return tx.changeKey(x, k) })
 		if x.Kind == TxIncrement {
 			r.item, tx.h.steps.awaitParts = len(tx.items), true
 		}
@@ -295,7 +294,7 @@ func (tx *Tx) change(x TxChange, a message.Addr) (r TxResult, err error) {
 }
 
 // changeKey adds a change of a key without reading it. A key to remove need not exist.
-func (tx *Tx) changeKey(x TxChange, k keychange.Key) (err error) {
+func (tx *Tx) changeKey(x TxChange, k kv.Key) (err error) {
 	switch x.Kind {
 	case TxIncrement:
 		return k.BufferIncrement(tx, int64(x.Delta), x.TTL)

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"dmalloc/client/internal/batch"
-	"dmalloc/client/internal/keychange"
 	"dmalloc/client/internal/kv"
 	"dmalloc/message"
 )
@@ -80,7 +79,7 @@ func putBatch(ctx context.Context, st *kv.Store, name string, n int, prepare fun
 				return to, nil
 			}
 			if c.ttl != 0 {
-				if x.TTL, err = message.TTLMillis(c.ttl); err != nil || keychange.CheckExpirable(s, c.ttl) != nil {
+				if x.TTL, err = message.TTLMillis(c.ttl); err != nil || kv.CheckExpirable(s, c.ttl) != nil {
 					return to, err
 				}
 			}

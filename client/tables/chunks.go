@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/keychange"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/table"
@@ -105,7 +104,7 @@ func (tc *TableClient) load(ctx context.Context, name, key string, from io.Reade
 	}
 	begun := false // the stream can be read only once, so an upload must not start again
 	err = st.WithTable(ctx, name, func(s *kv.Schema) error {
-		if err := cmp.Or(s.RefuseNamespace(), keychange.CheckExpirable(s, ttl)); err != nil {
+		if err := cmp.Or(s.RefuseNamespace(), kv.CheckExpirable(s, ttl)); err != nil {
 			return err
 		}
 		t, kind := s.NewestType()

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"dmalloc/client/internal/keychange"
+	"dmalloc/client/internal/kv"
 )
 
 // TableCounter is the state of a key after an increment.
@@ -24,7 +24,7 @@ type TableCounter struct {
 // Concurrent increments do not conflict, except in transactions, where an increment reads the key. After an error that leaves the
 // outcome unknown, only a retry under the same idempotency key is sure not to count twice: see client.Heap.Idempotent.
 func (tc *TableClient) TableIncrement(ctx context.Context, name, key string, delta int64, ttl time.Duration) (c TableCounter, err error) {
-	err = keychange.With(ctx, tc.store, name, key, func(k keychange.Key) error {
+	err = kv.WithKey(ctx, tc.store, name, key, func(k kv.Key) error {
 		r, err := k.Increment(ctx, delta, ttl)
 		if err == nil {
 			c = TableCounter{Key: key, Value: r.Sum, Version: r.Version, LeftMS: r.LeftMS}
@@ -37,7 +37,7 @@ func (tc *TableClient) TableIncrement(ctx context.Context, name, key string, del
 // Increment atomically adds delta to the integer at a key, and returns the sum. ttl applies only to a new key; 0 means none. See
 // [TableClient.TableIncrement].
 func (t *Table[K, V]) Increment(ctx context.Context, key K, delta int64, ttl time.Duration) (sum int64, err error) {
-	err = t.withKey(ctx, key, func(k keychange.Key) error {
+	err = t.withKey(ctx, key, func(k kv.Key) error {
 		r, err := k.Increment(ctx, delta, ttl)
 		sum = r.Sum
 		return err

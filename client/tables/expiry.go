@@ -6,7 +6,6 @@ import (
 	"io"
 	"time"
 
-	"dmalloc/client/internal/keychange"
 	"dmalloc/client/internal/kv"
 	"dmalloc/message"
 )
@@ -69,12 +68,12 @@ func (tc *TableClient) TableExpire(ctx context.Context, name, key string, ifVers
 	if _, err := message.TTLMillis(ttl); err != nil {
 		return err
 	}
-	return keychange.With(ctx, tc.store, name, key, func(k keychange.Key) error { return expire(ctx, k, ifVersion, ttl) })
+	return kv.WithKey(ctx, tc.store, name, key, func(k kv.Key) error { return expire(ctx, k, ifVersion, ttl) })
 }
 
 // TablePersist is like TableExpire, but removes the key's TTL, if it has one.
 func (tc *TableClient) TablePersist(ctx context.Context, name, key string, ifVersion uint64) error {
-	return keychange.With(ctx, tc.store, name, key, func(k keychange.Key) error { return expire(ctx, k, ifVersion, 0) })
+	return kv.WithKey(ctx, tc.store, name, key, func(k kv.Key) error { return expire(ctx, k, ifVersion, 0) })
 }
 
 // Expire makes an existing key expire after ttl from now. See [TableClient.TableExpire].
@@ -82,16 +81,16 @@ func (t *Table[K, V]) Expire(ctx context.Context, key K, ttl time.Duration) erro
 	if _, err := message.TTLMillis(ttl); err != nil {
 		return err
 	}
-	return t.withKey(ctx, key, func(k keychange.Key) error { return expire(ctx, k, kv.AnyVersion, ttl) })
+	return t.withKey(ctx, key, func(k kv.Key) error { return expire(ctx, k, kv.AnyVersion, ttl) })
 }
 
 // Persist removes the TTL of an existing key, if it has one.
 func (t *Table[K, V]) Persist(ctx context.Context, key K) error {
-	return t.withKey(ctx, key, func(k keychange.Key) error { return expire(ctx, k, kv.AnyVersion, 0) })
+	return t.withKey(ctx, key, func(k kv.Key) error { return expire(ctx, k, kv.AnyVersion, 0) })
 }
 
 // expire replaces the deadline of a key. A ttl of 0 means none.
-func expire(ctx context.Context, k keychange.Key, ifVersion uint64, ttl time.Duration) error {
+func expire(ctx context.Context, k kv.Key, ifVersion uint64, ttl time.Duration) error {
 	switch ifVersion {
 	case kv.NoVersion:
 		return message.Errorf(message.Conflict, "cannot change the TTL of a key on the condition that it does not exist; give its version, or no condition")

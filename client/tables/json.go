@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/keychange"
 	"dmalloc/client/internal/kv"
 	"dmalloc/internal/core/table"
 	"dmalloc/message"
@@ -146,7 +145,7 @@ func (c *change) apply(ctx context.Context, st *kv.Store, s *kv.Schema) (uint64,
 	if c.content {
 		return putContent(ctx, st, s, c.stored, c.value, c.kind)
 	}
-	return keychange.Key{Store: st, Schema: s, Stored: c.stored}.Set(ctx, c.value, c.kind, c.ifVersion, c.ttl)
+	return kv.Key{Store: st, Schema: s, Stored: c.stored}.Set(ctx, c.value, c.kind, c.ifVersion, c.ttl)
 }
 
 // putValue stores a value that is already encoded.

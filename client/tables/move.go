@@ -3,7 +3,7 @@ package tables
 import (
 	"context"
 
-	"dmalloc/client/internal/relocate"
+	"dmalloc/client/internal/kv"
 	"dmalloc/message"
 )
 
@@ -14,5 +14,5 @@ import (
 // After an error it is safe to call again, and the nodes finish a move that was interrupted. It fails with OutOfMemory if the
 // company is full. It needs the admin role and data format 6.
 func (tc *TableClient) MoveSlots(ctx context.Context, name string, slots []int, to message.CompanyID) error {
-	return relocate.Slots(ctx, tc.store, name, slots, to)
+	return kv.MoveSlots(ctx, tc.store, name, slots, to)
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 
 	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/removal"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/directory"
 	"dmalloc/message"
@@ -45,11 +44,11 @@ func (tc *TableClient) removeRange(ctx context.Context, name string, keys select
 		if tx := st.Tx(ctx); tx != nil {
 			n, err = tx.RemoveRange(ctx, s, r, func(x message.Row) error { return refuseChunked(s, x) })
 		} else {
-			var hook removal.Hook
+			var hook kv.RemovalHook
 			if s.KeyCodec.Content { // no other table has chunks
 				hook = func(st *kv.Store, rows []message.Row) (func() error, error) { return chunkCleanup(ctx, st, s, rows) }
 			}
-			n, err = removal.Run(ctx, st, s, r, hook)
+			n, err = kv.RemoveRange(ctx, st, s, r, hook)
 		}
 		removed += n
 		return err

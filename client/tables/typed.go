@@ -8,7 +8,6 @@ import (
 	"reflect"
 	"time"
 
-	"dmalloc/client/internal/keychange"
 	"dmalloc/client/internal/kv"
 	"dmalloc/message"
 )
@@ -117,20 +116,20 @@ func (t *Table[K, V]) prepare(s *kv.Schema, key K, v V, ifVersion uint64, ttl ti
 
 // Remove deletes a key if it exists.
 func (t *Table[K, V]) Remove(ctx context.Context, key K) error {
-	return t.withKey(ctx, key, func(k keychange.Key) error {
+	return t.withKey(ctx, key, func(k kv.Key) error {
 		_, err := t.tc.store.Put(ctx, k.Schema, k.Stored, nil, 0, kv.AnyVersion)
 		return err
 	})
 }
 
-// withKey is keychange.With for a key of the type K.
-func (t *Table[K, V]) withKey(ctx context.Context, key K, f func(keychange.Key) error) error {
+// withKey is kv.WithKey for a key of the type K.
+func (t *Table[K, V]) withKey(ctx context.Context, key K, f func(kv.Key) error) error {
 	return t.tc.store.WithTable(ctx, t.name, func(s *kv.Schema) error {
 		stored, err := storedKey(s, key)
 		if err = cmp.Or(err, s.RefuseNamespace()); err != nil {
 			return err
 		}
-		return f(keychange.Key{Store: t.tc.store, Schema: s, Stored: stored})
+		return f(kv.Key{Store: t.tc.store, Schema: s, Stored: stored})
 	})
 }
 

@@ -2,7 +2,6 @@ package transfer
 
 import (
 	"dmalloc/client/internal/kv"
-	"dmalloc/client/internal/relocate"
 	"dmalloc/internal/core/balance"
 	"dmalloc/internal/core/directory"
 	"dmalloc/internal/sys/wait"
@@ -25,7 +24,7 @@ func (im *importer) spread() {
 	im.options.Progress("spreading the table over all companies")
 	ctx, slots := wait.WithStepTimeout(im.ctx, im.options.Timeout), im.schema.SlotsOf(shares[0].Company)
 	for c := range companies {
-		if relocate.Slots(ctx, im.store, im.name, slots[c*len(slots)/companies:(c+1)*len(slots)/companies], message.CompanyID(c+1)) != nil {
+		if kv.MoveSlots(ctx, im.store, im.name, slots[c*len(slots)/companies:(c+1)*len(slots)/companies], message.CompanyID(c+1)) != nil {
 			break
 		}
 	}

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/lab/history/ledger"
+	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
 
@@ -148,7 +148,7 @@ func TestBankKeepsItsSum(t *testing.T) {
 			}
 			return nil
 		})
-		if wrong := ledger.WrongTotal(balances, deposit); err != nil || wrong != "" {
+		if wrong := history.WrongTotal(balances, deposit); err != nil || wrong != "" {
 			t.Fatalf("%s: %s (error: %v)", when, wrong, err)
 		}
 	}

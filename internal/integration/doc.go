@@ -1,5 +1,5 @@
 // Package integration has no code, only the tests that start a cluster inside the test process. They share one package because each
-// test binary that contains a node takes long to link (LINT12). Each file is named after its feature:
+// test binary that contains a node takes long to link (LINT11). Each file is named after its feature:
 //
 //	go test ./internal/integration -run TestWatch
 //

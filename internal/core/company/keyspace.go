@@ -5,7 +5,6 @@ import (
 
 	"dmalloc/block"
 	"dmalloc/internal/core/document"
-	"dmalloc/internal/core/movebatch"
 	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
@@ -16,7 +15,7 @@ import (
 //	KEYS1  A change that grows the data is accepted only if the keys and the pages in use fit into the capacity afterward.
 //	KEYS2  Deleting a key, or replacing a value by one that is no larger, is never refused for lack of space.
 //	KEYS3  Other changes that do not grow the data may take pages beyond the capacity, up to the reserve.
-//	KEYS4  A step of a move that brings no keys, or brings them back, is accepted even beyond the reserve: see movebatch.Exempt.
+//	KEYS4  A step of a move that brings no keys, or brings them back, is accepted even beyond the reserve: see moveExempt.
 //
 // All figures derive from the keys, the arenas and the prepared transactions, so a replica that loads a snapshot has the same.
 
@@ -122,7 +121,7 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 	// The reserve bounds the pages. Without this bound, a client could keep trading edit history, which is exempt, for keys.
 	tooManyKeys := g.keys > 0 && c.inUse() > c.pageBudget()+c.reserveSize()
 	fits := c.fitsReserve
-	if movebatch.Exempt(items) {
+	if moveExempt(items) {
 		fits = func(uint64) bool { return true }
 	} else if (g.total() > 0 || tooManyKeys) && (exempt == nil || !exempt()) {
 		return nil, c.full(e, "adds", uint64(max(g.total(), g.keys)))

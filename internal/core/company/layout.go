@@ -2,7 +2,6 @@ package company
 
 import (
 	"dmalloc/block"
-	"dmalloc/internal/core/occupancy"
 	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
@@ -25,7 +24,7 @@ func (l *Layout) Space() message.Layout {
 	if last, ok := l.records.Max(); ok {
 		span = max(span, uint64(last.at)*message.Alignment+block.Footprint(last.size))
 	}
-	s := occupancy.Summarize(func(yield func(at, size uint64) bool) {
+	s := summarizeOccupancy(func(yield func(at, size uint64) bool) {
 		ordered.Ascend(l.records, func(r record) bool { return yield(uint64(r.at)*message.Alignment, block.Footprint(r.size)) })
 	}, span, uint64(l.cfg.Limit-l.cfg.Base))
 	s.Free = min(s.Free, l.left)

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"dmalloc/internal/core/keytree"
-	"dmalloc/internal/core/movebatch"
 	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
@@ -13,11 +12,11 @@ import (
 
 // checkMove refuses MoveKeys items unless they end the request, and follow the record that says which keys leave.
 func checkMove(m *message.Message, items []message.Item) *Result {
-	if m.Op != message.OUTBOUND && !slices.ContainsFunc(items, movebatch.IsMove) {
+	if m.Op != message.OUTBOUND && !slices.ContainsFunc(items, isMove) {
 		return nil
 	}
-	if r, _ := movebatch.Split(items); r == nil || len(m.Data) > message.MaxData/2 {
-		return wrong("a move ends with the table's placement record, followed by up to %d ranges of its keys", movebatch.MaxRanges)
+	if r, _ := splitMove(items); r == nil || len(m.Data) > message.MaxData/2 {
+		return wrong("a move ends with the table's placement record, followed by up to %d ranges of its keys", maxMoveRanges)
 	}
 	return nil
 }
@@ -36,13 +35,13 @@ func (Config) checkOutbound(m *message.Message) *Result {
 // stampMove returns the items to store in a prepared transaction. It sets the Value of each MoveKeys to the company's newest version
 // or index: see absentVersion.
 func (c *Company) stampMove(data []byte, items []message.Item) []byte {
-	if !movebatch.IsMove(items[len(items)-1]) {
+	if !isMove(items[len(items)-1]) {
 		return slices.Clone(data)
 	}
 	sent, _ := message.ParseItems(data) // items have their TTLs converted
 	var stamped []byte
 	for i := range sent {
-		if movebatch.IsMove(sent[i]) {
+		if isMove(sent[i]) {
 			sent[i].Value = max(c.tables.newest, c.index)
 			items[i].Value = sent[i].Value
 		}
@@ -77,7 +76,7 @@ func (c *Company) moveOut(e *entry, x *message.Item) {
 	var gone []message.Item
 	c.tables.keys.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
 		// A mover commits only when no key is locked. If it did not wait, a prepared transaction still needs the key's space.
-		if movebatch.Leaves(c.cfg.ID, r, key) && !c.isLocked(string(key)) {
+		if keyLeaves(c.cfg.ID, r, key) && !c.isLocked(string(key)) {
 			gone = append(gone, message.Item{Kind: message.DropKey, Key: slices.Clone(key), Version: k.Version})
 		}
 		return true
@@ -99,7 +98,7 @@ func (c *Company) isLocked(key string) (locked bool) {
 func (c *Company) outbound(m *message.Message) *message.Message {
 	var r Result
 	if m.Txn.IsZero() {
-		r.Data = movebatch.Plan(c.tables.keys, c.cfg.ID, m)
+		r.Data = planMove(c.tables.keys, c.cfg.ID, m)
 	} else {
 		r = c.fetchBatch(m)
 	}
@@ -114,15 +113,15 @@ func (c *Company) fetchBatch(m *message.Message) Result {
 		return txnEnded(m)
 	}
 	items, _ := message.ParseItems(p.data)
-	r, ranges := movebatch.Split(items)
+	r, ranges := splitMove(items)
 	if r == nil {
 		return *wrong("transaction %s does not move keys", m.Txn)
 	}
-	batch := movebatch.Batch{Source: c.cfg.ID, Record: r, Reply: message.OutboundReply{Newest: max(c.tables.newest, c.index)}}
+	batch := moveBatch{Source: c.cfg.ID, Record: r, Reply: message.OutboundReply{Newest: max(c.tables.newest, c.index)}}
 	for _, x := range ranges {
 		var blocker *preparedTxn
 		ordered.AscendRange(c.tables.locks, keyLock{from: string(x.Key)}, keyLock{from: string(x.Last)}, func(l keyLock) bool {
-			if movebatch.Leaves(c.cfg.ID, r, []byte(l.from)) {
+			if keyLeaves(c.cfg.ID, r, []byte(l.from)) {
 				blocker = l.owner
 			}
 			return blocker == nil

@@ -8,7 +8,6 @@ import (
 	"dmalloc/internal/core/lease"
 	"dmalloc/internal/core/ordered"
 	"dmalloc/internal/core/page"
-	"dmalloc/internal/core/sums"
 	"dmalloc/message"
 )
 
@@ -109,8 +108,8 @@ func (s *Snapshot) WriteTo(out io.Writer) (int64, error) {
 }
 
 // Tree computes the snapshot's checksums. It reads every byte and may run concurrently with Apply.
-func (s *Snapshot) Tree(meter sums.Meter) (*sums.Tree, error) {
-	return sums.New(s.index, func(hash io.Writer) (int64, error) { return writeFrames(hash, s.writeState) }, s.pages.All(), meter)
+func (s *Snapshot) Tree(meter Meter) (*SumTree, error) {
+	return newSumTree(s.index, func(hash io.Writer) (int64, error) { return writeFrames(hash, s.writeState) }, s.pages.All(), meter)
 }
 
 // writeState writes everything but the pages.

@@ -7,7 +7,6 @@ import (
 
 	"dmalloc/block"
 	"dmalloc/internal/core/keytree"
-	"dmalloc/internal/core/movebatch"
 	"dmalloc/internal/core/ordered"
 	"dmalloc/internal/core/slots"
 	"dmalloc/message"
@@ -373,7 +372,7 @@ func (c *Company) checkKeyLocks(m *message.Message, x *message.Item) (refused *R
 		before = from + "\x00"
 	}
 	// A move gets its lock while earlier transactions still hold keys, and then waits for them. Otherwise a busy key could starve it.
-	if !movebatch.IsMove(*x) || m.Op != message.PREPARE {
+	if !isMove(*x) || m.Op != message.PREPARE {
 		ordered.AscendRange(c.tables.locks, keyLock{from: from}, keyLock{from: before}, check)
 	}
 	c.rangeLocks(from, before, check)

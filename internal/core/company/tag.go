@@ -5,7 +5,6 @@ import (
 	"math"
 	"slices"
 
-	"dmalloc/internal/core/nametag"
 	"dmalloc/internal/core/ordered"
 	"dmalloc/message"
 )
@@ -21,21 +20,21 @@ const tagsFormat = 6
 
 // tags holds the names of a company.
 type tags struct {
-	nametag.Table
+	tagTable
 	last uint64 // the greatest tag issued so far
 }
 
-func newTags() tags         { return tags{Table: nametag.New()} }
+func newTags() tags         { return tags{tagTable: newTagTable()} }
 func (t *tags) clone() tags { return tags{t.Clone(), t.last} }
 
-func (c *Company) nameOf(x nametag.Tag) message.Name {
+func (c *Company) nameOf(x nameTag) message.Name {
 	return message.Name{Name: x.Name, Address: c.addr(x.At), Tag: x.ID}
 }
 
 // tagAt returns the pending or live tag of the allocation that starts at a.
-func (c *Company) tagAt(a message.Addr) (nametag.Tag, bool) {
+func (c *Company) tagAt(a message.Addr) (nameTag, bool) {
 	if !c.cfg.contains(a) || c.addr(c.at(a)) != a {
-		return nametag.Tag{}, false
+		return nameTag{}, false
 	}
 	return c.tags.At(c.at(a))
 }
@@ -48,8 +47,8 @@ func (c *Company) Tag(a message.Addr) uint64 {
 
 // Names lists at most limit live names in address order, from an address of the company on.
 func (c *Company) Names(from message.Addr, limit int) (all []message.Name) {
-	c.tags.Each(c.at(from), func(x nametag.Tag) bool {
-		if n := c.nameOf(x); x.Wait == nametag.None && n.Address >= from {
+	c.tags.Each(c.at(from), func(x nameTag) bool {
+		if n := c.nameOf(x); x.Wait == waitNone && n.Address >= from {
 			all = append(all, n)
 		}
 		return len(all) < limit
@@ -60,7 +59,7 @@ func (c *Company) Names(from message.Addr, limit int) (all []message.Name) {
 // PendingNames lists the tags that wait for the directory. The leader completes them.
 func (c *Company) PendingNames() (all []message.Name) {
 	for _, p := range c.tags.Pending() {
-		all = append(all, c.nameOf(p.Tag))
+		all = append(all, c.nameOf(p.nameTag))
 	}
 	return all
 }
@@ -90,7 +89,7 @@ func (c *Company) admitNamed(m *message.Message) *Result {
 		return &r
 	}
 	if c.tags.Full() {
-		r := refuse(message.Busy, "company %s has reached its limit of %d allocations with pending names; nothing was changed; try again", c.cfg.ID, nametag.MaxPending)
+		r := refuse(message.Busy, "company %s has reached its limit of %d allocations with pending names; nothing was changed; try again", c.cfg.ID, maxPendingTags)
 		return &r
 	}
 	return nil
@@ -101,13 +100,13 @@ func (c *Company) prepareNamed(e *entry, m *message.Message, r record, t *txnLin
 	r.mark = unconfirmed
 	c.insertRecord(r, t)
 	e.Changed = append(e.Changed, c.addr(r.at))
-	return c.beginTag(e, m, r.at, nametag.Allocating)
+	return c.beginTag(e, m, r.at, waitAllocating)
 }
 
 // beginTag issues a pending tag for the name in m. Log indexes keep growing across a restore, and so do tags.
-func (c *Company) beginTag(e *entry, m *message.Message, at uint32, why nametag.Wait) Result {
+func (c *Company) beginTag(e *entry, m *message.Message, at uint32, why tagWait) Result {
 	c.tags.last = max(c.tags.last+1, e.index)
-	c.tags.Begin(nametag.Pending{Tag: nametag.Tag{Name: string(m.Data), ID: c.tags.last, At: at, Wait: why},
+	c.tags.Begin(pendingTag{nameTag: nameTag{Name: string(m.Data), ID: c.tags.last, At: at, Wait: why},
 		Request: message.Txn{Client: m.Client, Seq: m.Seq}, Receipt: m.Flags&message.Receipt != 0})
 	return c.awaitName(at)
 }
@@ -127,9 +126,9 @@ func (c *Company) tagStep(e *entry, m *message.Message) Result {
 	}
 	switch {
 	case m.Value == message.TagIssue:
-		return c.issueTag(e, m, nametag.Naming)
+		return c.issueTag(e, m, waitNaming)
 	case m.Value == message.TagAdopt:
-		return c.issueTag(e, m, nametag.Adopting)
+		return c.issueTag(e, m, waitAdopting)
 	case m.NameStep().Generation != message.GenerationOf(e.index): // a restore brings back tags that had ended
 		return refuse(message.Stale, "company %s was restored or recovered while a name was being changed; nothing was changed; try again", c.cfg.ID)
 	case m.Value == message.TagDecide && !isTransient(m.Status):
@@ -148,7 +147,7 @@ func (c *Company) tagStep(e *entry, m *message.Message) Result {
 }
 
 // issueTag begins to name an existing allocation.
-func (c *Company) issueTag(e *entry, m *message.Message, why nametag.Wait) Result {
+func (c *Company) issueTag(e *entry, m *message.Message, why tagWait) Result {
 	if answer := c.admitNamed(m); answer != nil {
 		return *answer
 	}
@@ -195,7 +194,7 @@ func (c *Company) decideNamed(e *entry, m *message.Message) {
 		c.tags.End(p.At)
 	}
 	switch r, _ := c.recordAt(p.At); {
-	case p.Wait != nametag.Allocating:
+	case p.Wait != waitAllocating:
 	case m.Status == message.Done:
 		answer = c.confirmNamed(e, p, r)
 	default:
@@ -213,7 +212,7 @@ func (c *Company) decideNamed(e *entry, m *message.Message) {
 }
 
 // confirmNamed makes a pending allocation visible, and returns the reply to the request that made it.
-func (c *Company) confirmNamed(e *entry, p nametag.Pending, r record) Result {
+func (c *Company) confirmNamed(e *entry, p pendingTag, r record) Result {
 	c.setMark(e, r, noMark)
 	request := message.Message{Op: message.MALLOC, Client: p.Request.Client, Seq: p.Request.Seq, Size: r.size, Data: []byte(p.Name)}
 	answer := Result{Address: c.addr(r.at), Size: r.size, Blocks: c.blocks(r), Acks: r.acks}
@@ -237,7 +236,7 @@ func (c *Company) readTags(m *message.Message) *message.Message {
 	for _, n := range asked {
 		if m.Value == message.TagsState {
 			a.Data = append(a.Data, byte(c.TagState(n)))
-		} else if x, ok := c.tagAt(n.Address); ok && x.Wait == nametag.None {
+		} else if x, ok := c.tagAt(n.Address); ok && x.Wait == waitNone {
 			a.Data = message.AppendName(a.Data, c.nameOf(x))
 		}
 	}
@@ -249,9 +248,9 @@ func (c *Company) TagState(n message.Name) message.TagState {
 	switch x, ok := c.tagAt(n.Address); {
 	case !ok || x.ID != n.Tag:
 		return message.TagEnded
-	case x.Wait == nametag.Adopting:
+	case x.Wait == waitAdopting:
 		return message.TagAdopting
-	case x.Wait != nametag.None:
+	case x.Wait != waitNone:
 		return message.TagUndecided
 	}
 	// A prepared transaction that frees the allocation may have committed in its home company already.
@@ -297,9 +296,9 @@ func (s *Snapshot) omitPendingNames() {
 	if len(pending) > 0 {
 		s.records, s.links = ordered.Clone(s.records), ordered.Clone(s.links)
 	}
-	s.tags.Table = s.tags.LiveOnly()
+	s.tags.tagTable = s.tags.LiveOnly()
 	for _, p := range pending {
-		if p.Wait == nametag.Allocating {
+		if p.Wait == waitAllocating {
 			s.records.Delete(record{at: p.At})
 			s.links.Delete(&txnLink{at: p.At})
 		}
@@ -307,7 +306,7 @@ func (s *Snapshot) omitPendingNames() {
 }
 
 func (t *tags) write(w *writer) {
-	one := func(x nametag.Tag) bool {
+	one := func(x nameTag) bool {
 		w.num(uint64(x.At), x.ID)
 		w.text(x.Name)
 		w.mark()
@@ -329,8 +328,8 @@ func (t *tags) write(w *writer) {
 
 func (c *Company) loadTags(r *reader) {
 	t := &c.tags
-	one := func() nametag.Tag {
-		return nametag.Tag{At: uint32(r.num(min(c.maxRecords(), math.MaxUint32), "address of a tag")), ID: r.num(t.last, "tag"), Name: r.text(message.MaxNameLen, "name")}
+	one := func() nameTag {
+		return nameTag{At: uint32(r.num(min(c.maxRecords(), math.MaxUint32), "address of a tag")), ID: r.num(t.last, "tag"), Name: r.text(message.MaxNameLen, "name")}
 	}
 	t.last = r.num(math.MaxUint64, "last tag")
 	for n, next := r.num(c.maxRecords(), "number of tags"), uint64(0); n > 0 && r.err == nil; n-- {
@@ -341,17 +340,17 @@ func (c *Company) loadTags(r *reader) {
 		t.Put(x)
 		next = uint64(x.At) + 1
 	}
-	for n, last := r.num(nametag.MaxPending, "number of pending names"), (message.Txn{}); n > 0 && r.err == nil; n-- {
-		p := nametag.Pending{Request: r.txn()}
-		p.Tag, _ = t.At(uint32(r.num(math.MaxUint32, "address of a pending name")))
-		why := nametag.Wait(r.num(uint64(nametag.Adopting), "reason of a pending name"))
+	for n, last := r.num(maxPendingTags, "number of pending names"), (message.Txn{}); n > 0 && r.err == nil; n-- {
+		p := pendingTag{Request: r.txn()}
+		p.nameTag, _ = t.At(uint32(r.num(math.MaxUint32, "address of a pending name")))
+		why := tagWait(r.num(uint64(waitAdopting), "reason of a pending name"))
 		p.Receipt = r.num(1, "receipt flag of a pending name") == 1
 		x, ok := c.recordAt(p.At)
-		if !ok || p.ID == 0 || p.Wait != nametag.None || why == nametag.None || !last.Less(p.Request) || why == nametag.Allocating && (x.state != message.Allocated || x.mark != noMark) {
+		if !ok || p.ID == 0 || p.Wait != waitNone || why == waitNone || !last.Less(p.Request) || why == waitAllocating && (x.state != message.Allocated || x.mark != noMark) {
 			r.fail("the pending name %s has no allocation or is out of order", message.Quote(p.Name))
 			return
 		}
-		if p.Wait, last = why, p.Request; why == nametag.Allocating {
+		if p.Wait, last = why, p.Request; why == waitAllocating {
 			x.mark = unconfirmed
 			c.records.ReplaceOrInsert(x)
 			c.count--
@@ -370,11 +369,11 @@ func (c *Company) loadTags(r *reader) {
 
 // verifyTags checks TAG1 and TAG2.
 func (c *Company) verifyTags() (err error) {
-	c.tags.Each(0, func(x nametag.Tag) bool {
+	c.tags.Each(0, func(x nameTag) bool {
 		switch r, ok := c.recordAt(x.At); {
 		case !ok || r.state != message.Allocated || !r.live() && r.mark != unconfirmed || x.ID == 0 || x.ID > c.tags.last:
 			err = defect("TAG1: tag %d at %s has no allocation, or was never issued", x.ID, c.addr(x.At))
-		case (r.mark == unconfirmed) != (x.Wait == nametag.Allocating):
+		case (r.mark == unconfirmed) != (x.Wait == waitAllocating):
 			err = defect("TAG2: tag %d and its allocation at %s disagree on whether it is confirmed", x.ID, c.addr(x.At))
 		}
 		return err == nil

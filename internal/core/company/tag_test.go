@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"testing"
 
-	"dmalloc/internal/core/nametag"
 	"dmalloc/message"
 )
 
@@ -223,7 +222,7 @@ func TestInvalidNamedRequests(t *testing.T) {
 	d.must(message.InvalidArgument, m)
 	d.must(message.OutOfMemory, withName(malloc(2*testCapacity), 2))
 	d.must(message.NotAllocated, tagOf(5, 5))
-	for range nametag.MaxPending {
+	for range maxPendingTags {
 		m := withName(malloc(16), 3)
 		m.Seq, d.next = d.next, d.next+1
 		d.Apply(d.next, &message.Batch{Format: tagsFormat, Messages: []*message.Message{m}})

@@ -9,7 +9,6 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/history"
-	"dmalloc/internal/lab/history/ledger"
 	"dmalloc/message"
 )
 
@@ -213,7 +212,7 @@ func (b *bank) audit(ctx context.Context, stop <-chan struct{}) {
 			continue // expected during faults; the final check reports errors that persist
 		}
 		b.result.Counted++
-		if wrong := ledger.WrongTotal(all, initialBalance); wrong != "" {
+		if wrong := history.WrongTotal(all, initialBalance); wrong != "" {
 			b.auditFindings = append(b.auditFindings, history.Finding{Check: history.Unsound, Text: "a transaction read " + wrong})
 		}
 	}
@@ -252,7 +251,7 @@ func (b *bank) check(ctx context.Context) []history.Finding {
 		b.report(history.Stuck, "cannot read the accounts after healing: %v", err)
 		return b.findings()
 	}
-	if wrong := ledger.WrongTotal(all, initialBalance); wrong != "" {
+	if wrong := history.WrongTotal(all, initialBalance); wrong != "" {
 		b.report(history.Unsound, "the final read returned %s", wrong)
 	} else if fmt.Sprint(all) != fmt.Sprint(want) {
 		b.report(history.Twice, "the final balances are %d, but the committed transfers should result in %d", all, want)

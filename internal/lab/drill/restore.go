@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"dmalloc/internal/lab/history"
-	"dmalloc/internal/lab/history/ledger"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -104,7 +103,7 @@ func (s *snapshotWorkload) checkSnapshot(ctx context.Context, id string) bool {
 			s.report(history.Lost, "cannot read snapshot %.8s: %v", id, err)
 			return false
 		}
-		if wrong := ledger.WrongTotal(money, initialBalance); wrong != "" {
+		if wrong := history.WrongTotal(money, initialBalance); wrong != "" {
 			s.report(history.Torn, "snapshot %.8s contains %s", id, wrong)
 			return false
 		}

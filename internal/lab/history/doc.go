@@ -13,7 +13,7 @@
 // Checking (check.go, model.go, whole.go, table.go)
 //
 // Each key is checked for linearizability on its own, with porcupine. A search that runs out of time is a finding. Check
-// examines a whole run. Linearizable and CheckCell need only a list of calls. Package ledger checks transactions.
+// examines a whole run. Linearizable and CheckCell need only a list of calls. CheckLedger checks transactions.
 //
 //	HISTORY5  Shrinking a counterexample removes only calls whose removal keeps a legal history legal (shrink.go).
 //	HISTORY6  The allocator's history is divided only where the whole is legal if and only if all pieces are (pieces.go).

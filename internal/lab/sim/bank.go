@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"dmalloc/internal/lab/history"
-	"dmalloc/internal/lab/history/ledger"
 	"dmalloc/message"
 )
 
@@ -16,7 +15,7 @@ import (
 //	          └─ meets a prepared transaction ─▶ LOOK at its home ─▶ use the value, or COMMITPREPARED and read again
 type bank struct {
 	accounts []*account
-	history  []ledger.Txn
+	history  []history.LedgerTxn
 	unknown  int // transactions with an unknown outcome
 	begun    int
 	last     struct { // the last transfer
@@ -130,7 +129,7 @@ func (w *world) checkBank() {
 	if len(b.history) == 0 {
 		return
 	}
-	if got := ledger.Check(b.history, initialBalance, checkTimeout); got != history.Legal {
+	if got := history.CheckLedger(b.history, initialBalance, checkTimeout); got != history.Legal {
 		w.fail("SIM15", aboutBank, "the %d transactions are not strictly serializable: %s", len(b.history), got)
 	}
 }

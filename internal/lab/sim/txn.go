@@ -3,7 +3,7 @@ package sim
 import (
 	"slices"
 
-	"dmalloc/internal/lab/history/ledger"
+	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
 
@@ -106,7 +106,7 @@ func (d *bankTxn) recordUnknown() {
 
 // record adds the transaction to the bank's history. A ret of 0 means that the outcome is unknown.
 func (d *bankTxn) record(ret int64) {
-	r := ledger.Txn{Call: d.callStamp, Return: returnStamp(ret)}
+	r := history.LedgerTxn{Call: d.callStamp, Return: returnStamp(ret)}
 	if d.outcome = applied; ret == 0 {
 		d.outcome = maybeApplied
 	}

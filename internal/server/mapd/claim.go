@@ -12,8 +12,6 @@ import (
 
 	"dmalloc/internal/core/grant"
 	"dmalloc/internal/preload/ctlsock"
-	"dmalloc/internal/server/mapd/faults"
-	"dmalloc/internal/server/mapd/process"
 	"dmalloc/internal/sys/memfile"
 	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"
@@ -108,7 +106,7 @@ func (m *memory) adopt(c *claim) {
 	if m.claims[c.ID], m.used = c, time.Now(); c.Pages == 0 {
 		return
 	}
-	c.uffd, c.unroute = m.w.faults.Add(c.uffd, &faults.Route{Start: c.Start, Size: uint64(c.Pages) * pageSize, Since: c.Watched, Handle: func(f uffd.Fault) {
+	c.uffd, c.unroute = m.w.faults.Add(c.uffd, &faultRoute{Start: c.Start, Size: uint64(c.Pages) * pageSize, Since: c.Watched, Handle: func(f uffd.Fault) {
 		m.w.Expect()
 		m.do(func() {
 			if c.Pages > 0 { // otherwise the claim was dropped
@@ -160,7 +158,7 @@ func (m *memory) programs() (all []message.Program) {
 	slices.SortFunc(all, func(a, b message.Program) int { return cmp.Compare(a.Pid, b.Pid) })
 	all = slices.Compact(all)
 	for i := range all {
-		all[i].Name = process.Name(all[i].Pid)
+		all[i].Name = processName(all[i].Pid)
 	}
 	return all
 }
@@ -260,7 +258,7 @@ func (m *memory) allow(c *claim, page int) {
 
 func (m *memory) poison(c *claim, page int, why error) {
 	if len(c.Poisoned) == 0 {
-		process.Warn(c.Pid, why.Error())
+		warnProcess(c.Pid, why.Error())
 	}
 	c.Poisoned = append(c.Poisoned, page)
 	m.note(c)

@@ -14,7 +14,6 @@ import (
 	"dmalloc/internal/core/grant"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/server/mapd/board"
-	"dmalloc/internal/server/mapd/process"
 	"dmalloc/internal/sys/boottime"
 	"dmalloc/internal/sys/memfile"
 	"dmalloc/internal/sys/wait"
@@ -121,7 +120,7 @@ func (m *memory) handleLockMessage(from message.NodeID, x grant.Message) {
 	case x.Kind == grant.Prefetch && m.has(x.First) && len(m.claims) > 0:
 		m.want(x.First, 1, true)
 	case x.Kind == grant.Ask && len(x.Data) == 8:
-		yes := x.First == askThread && m.w.board.Alive(order.Uint64(x.Data)) || x.First != askThread && process.Flocked(m.inode, x.First == askAnyLock)
+		yes := x.First == askThread && m.w.board.Alive(order.Uint64(x.Data)) || x.First != askThread && flocked(m.inode, x.First == askAnyLock)
 		m.Send(from, grant.Message{Kind: grant.Answer, Epoch: x.Epoch, Stamp: x.Stamp, Write: yes})
 	case x.Kind == grant.Answer && q != nil:
 		if q.missing, q.yes = q.missing-1, x.Write; q.yes || q.missing == 0 {
@@ -193,7 +192,7 @@ func (m *memory) noteAccepted(v *message.Mapping) {
 	m.w.board.Changes.Add(1)
 	if m.robust && m.renewed != 0 {
 		for _, p := range m.programs() {
-			process.Warn(p.Pid, fmt.Sprintf("a machine that used the shared memory %s has failed, and its unsaved stores are lost; each robust mutex in that memory will return EOWNERDEAD once", m.title()))
+			warnProcess(p.Pid, fmt.Sprintf("a machine that used the shared memory %s has failed, and its unsaved stores are lost; each robust mutex in that memory will return EOWNERDEAD once", m.title()))
 		}
 	}
 }
@@ -215,11 +214,11 @@ func (m *memory) fence(why string) {
 
 // fence kills the programs that hold a flock on a memory, and those that map it and hold a robust mutex on board b, if b is not nil.
 func fence(b *board.Board, inode memfile.File, m memoryRecord, claims []claimRecord, why string) {
-	pids := process.FlockHolders(inode)
+	pids := flockHolders(inode)
 	for _, c := range claims {
 		if b != nil && c.Pages > 0 && b.Holds(c.Pid) {
 			pids = append(pids, c.Pid)
 		}
 	}
-	process.Kill(pids, fmt.Sprintf("killing this program: it holds a lock in the shared memory %s, and another program may now take the lock, because %s", m.title(), why))
+	killProcesses(pids, fmt.Sprintf("killing this program: it holds a lock in the shared memory %s, and another program may now take the lock, because %s", m.title(), why))
 }

@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dmalloc/internal/core/grant"
-	"dmalloc/internal/server/mapd/contention"
 	"dmalloc/internal/sys/memfile"
 	"dmalloc/message"
 )
@@ -85,7 +84,7 @@ type memory struct {
 	serial    uint64
 	sleeps    []*sleep
 	questions map[uint64]*question
-	stats     contention.Pages
+	stats     pageStats
 }
 
 // createMemory creates the files for a mapping that this node has just joined.
@@ -111,7 +110,7 @@ func createMemory(w *worker, note memoryRecord) (*memory, error) {
 
 func newMemory(w *worker, note memoryRecord, pages, spares memfile.File) (m *memory, err error) {
 	m = &memory{memoryRecord: note, w: w, pages: pages, spares: spares, inode: -1, used: time.Now(),
-		claims: map[uint64]*claim{}, lost: map[int]bool{}, flushes: map[uint64]*flush{}, questions: map[uint64]*question{}, stats: contention.Pages{}}
+		claims: map[uint64]*claim{}, lost: map[int]bool{}, flushes: map[uint64]*flush{}, questions: map[uint64]*question{}, stats: pageStats{}}
 	if err := m.mapTable(note.count()); err != nil {
 		return nil, err
 	}

@@ -11,7 +11,6 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/preload/ctlsock"
-	"dmalloc/internal/server/mapd/process"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -45,7 +44,7 @@ func posixName(text []byte) string {
 }
 
 func (g *programConn) String() string {
-	return fmt.Sprintf("%s (%d) on node %s", process.Name(g.pid), g.pid, g.w.self.Node)
+	return fmt.Sprintf("%s (%d) on node %s", processName(g.pid), g.pid, g.w.self.Node)
 }
 
 // open handles Open.

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"dmalloc/internal/core/grant"
-	"dmalloc/internal/server/mapd/process"
 	"dmalloc/message"
 )
 
@@ -28,7 +27,7 @@ func (m *memory) pageUse(page int) message.PageUse {
 		p.State = "lost"
 	}
 	if pid, thread := m.stats[page].Describe(&p); pid != 0 {
-		p.Writer = fmt.Sprintf("%s %d/%d", process.Name(pid), pid, thread)
+		p.Writer = fmt.Sprintf("%s %d/%d", processName(pid), pid, thread)
 	}
 	return p
 }
@@ -36,7 +35,7 @@ func (m *memory) pageUse(page int) message.PageUse {
 // report returns the state of this node's memories, with statistics for the page at an address, or for the hottest pages if
 // the address is 0.
 func (w *worker) report(page message.Addr) message.MapdReport {
-	r := message.MapdReport{Pid: os.Getpid(), Session: w.self.Session, Listens: w.self.Listens, Stashed: w.stash.Bytes(), Memories: w.heaps.Report(process.Name)}
+	r := message.MapdReport{Pid: os.Getpid(), Session: w.self.Session, Listens: w.self.Listens, Stashed: w.stash.Bytes(), Memories: w.heaps.Report(processName)}
 	for _, n := range w.config.Load().Peers {
 		if n.Address != "" && len(r.Nodes) < 3 {
 			r.Nodes = append(r.Nodes, n.Address)

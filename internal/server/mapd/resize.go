@@ -7,7 +7,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"dmalloc/internal/server/mapd/process"
 	"dmalloc/internal/sys/memfile"
 	"dmalloc/message"
 )
@@ -111,7 +110,7 @@ func (m *memory) checkInode() {
 	}
 	m.publish()
 	for _, p := range m.programs() {
-		process.Warn(p.Pid, fmt.Sprintf("a direct system call tried to resize the shared memory at %s, which still has %d bytes; use libc's ftruncate under `dmalloc run --shm`", m.Address, m.Exact))
+		warnProcess(p.Pid, fmt.Sprintf("a direct system call tried to resize the shared memory at %s, which still has %d bytes; use libc's ftruncate under `dmalloc run --shm`", m.Address, m.Exact))
 	}
 }
 

@@ -21,7 +21,6 @@ import (
 
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/server/mapd/board"
-	"dmalloc/internal/server/mapd/process"
 	"dmalloc/internal/sys/boottime"
 	"dmalloc/internal/sys/memfile"
 	"dmalloc/internal/sys/uffd"
@@ -250,7 +249,7 @@ func abandon(pages memfile.File, m memoryRecord, claims []claimRecord, why strin
 	for _, c := range claims {
 		if !notified[c.Pid] && ctlsock.Locked(int(pages), c.ID) {
 			notified[c.Pid] = true
-			process.Warn(c.Pid, fmt.Sprintf("the shared memory %s is no longer available to this program, because %s; the next access will raise SIGBUS", m.title(), why))
+			warnProcess(c.Pid, fmt.Sprintf("the shared memory %s is no longer available to this program, because %s; the next access will raise SIGBUS", m.title(), why))
 		}
 	}
 	_ = unix.Ftruncate(int(pages), 0) // fails only if a program has sealed the file

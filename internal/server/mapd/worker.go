@@ -18,8 +18,6 @@ import (
 	"dmalloc/internal/core/fault"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/server/mapd/board"
-	"dmalloc/internal/server/mapd/faults"
-	"dmalloc/internal/server/mapd/process"
 	"dmalloc/internal/server/mapd/stash"
 	"dmalloc/internal/server/mapd/swap"
 	"dmalloc/internal/sys/boottime"
@@ -54,7 +52,7 @@ type worker struct {
 	pending      auth.Pending
 	cluster      *cluster
 	links        links
-	faults       faults.Router
+	faults       faultRouter
 	board        *board.Board
 	heaps        *swap.Heaps
 	stash        *stash.Server
@@ -104,7 +102,7 @@ func Work() (err error) {
 	w.links.w, w.heaps, w.stash = w, swap.New(w, w.self), stash.NewServer(w)
 	w.take(b)
 	w.inherit()
-	process.RaisePriority()
+	raisePriority()
 	w.heaps.Start()
 	go w.programSlots.accept(programs, w.serveProgram)
 	go make(connLimiter, maxConns).accept(peers, w.servePeer)

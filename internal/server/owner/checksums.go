@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/sums"
 	"dmalloc/message"
 )
 
@@ -25,7 +24,7 @@ type checksums struct {
 	mu     sync.Mutex                   // held for the whole of a Checksums call
 	want   atomic.Pointer[stateRequest] // nil if no request is waiting
 	hashed atomic.Uint64                // bytes that the running or the last request has hashed
-	last   *sums.Tree                   // guarded by mu
+	last   *company.SumTree             // guarded by mu
 }
 
 type stateRequest struct {

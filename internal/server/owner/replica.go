@@ -13,7 +13,6 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/pace"
 	"dmalloc/internal/core/trace"
-	"dmalloc/internal/server/owner/observed"
 	"dmalloc/internal/sys/coalesce"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
@@ -59,7 +58,7 @@ type Replica struct {
 	paced           paceState
 	notices         commitNotices
 	committed       lastCommitted
-	observed        observed.State
+	observed        observedState
 	lastNeededAll   atomic.Bool                                  // the last entry had changes that every owner must apply
 	lastMembership  atomic.Pointer[dragonboat.Membership]        // what Members last read
 	logReader       atomic.Pointer[dragonboat.ReadonlyLogReader] // set by Start, because GetLogReader takes a lock that Raft's workers must not wait for

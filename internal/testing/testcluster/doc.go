@@ -15,5 +15,5 @@
 //   - Connect with Cluster.Dial, Options or HTTPClient. A real socket stops the clock.
 //
 // Each test binary that imports this package links a whole node, which is slow. Cluster tests therefore belong in package
-// internal/integration, or in node if they need its internals: see LINT12.
+// internal/integration, or in node if they need its internals: see LINT11.
 package testcluster

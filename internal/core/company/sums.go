@@ -1,4 +1,4 @@
-package sums
+package company
 
 import (
 	"crypto/sha256"
@@ -10,24 +10,31 @@ import (
 	"dmalloc/message"
 )
 
+// This file computes the Merkle tree of checksums with which `verify` compares the replicas of a company. Equal states have
+// equal trees, and a page that differs changes its part and the root.
+//
+//	root ── state             allocations, keys, transactions, clients, term, clock, index
+//	     └─ part k            of the pages 512k … 512k+511
+//	          └─ page         of its number and bytes; a page of zeros has none
+
 // partPages is how many pages share a sum of the second level.
 const partPages = 512
 
-// Tree holds the checksums of one state.
-type Tree struct {
+// SumTree holds the checksums of one state.
+type SumTree struct {
 	index uint64
 	root  [sha256.Size]byte
 	state [sha256.Size]byte
-	parts []part
+	parts []sumPart
 }
 
-type part struct {
+type sumPart struct {
 	number uint64
 	sum    [sha256.Size]byte
-	pages  []leaf
+	pages  []sumLeaf
 }
 
-type leaf struct {
+type sumLeaf struct {
 	number uint64
 	sum    [sha256.Size]byte
 }
@@ -47,9 +54,9 @@ func (w meteredHash) Write(p []byte) (int, error) {
 	return w.hash.Write(p)
 }
 
-// New computes the tree of the state after a log entry. writeState writes everything but the pages, which are listed by offset.
-func New(index uint64, writeState func(io.Writer) (int64, error), pages iter.Seq2[uint64, []byte], meter Meter) (*Tree, error) {
-	t := &Tree{index: index}
+// newSumTree computes the tree of the state after a log entry. writeState writes everything but the pages, which are listed by offset.
+func newSumTree(index uint64, writeState func(io.Writer) (int64, error), pages iter.Seq2[uint64, []byte], meter Meter) (*SumTree, error) {
+	t := &SumTree{index: index}
 	h := sha256.New()
 	if _, err := writeState(meteredHash{h, meter}); err != nil {
 		return nil, err
@@ -60,14 +67,14 @@ func New(index uint64, writeState func(io.Writer) (int64, error), pages iter.Seq
 		if err := meter(len(p)); err != nil {
 			return nil, err
 		}
-		l := leaf{number: off / message.PageSize}
+		l := sumLeaf{number: off / message.PageSize}
 		binary.LittleEndian.PutUint64(number[:], l.number)
 		h.Reset()
 		h.Write(number[:])
 		h.Write(p)
 		h.Sum(l.sum[:0])
 		if k := l.number / partPages; len(t.parts) == 0 || t.parts[len(t.parts)-1].number != k {
-			t.parts = append(t.parts, part{number: k})
+			t.parts = append(t.parts, sumPart{number: k})
 		}
 		last := &t.parts[len(t.parts)-1]
 		last.pages = append(last.pages, l)
@@ -90,10 +97,10 @@ func New(index uint64, writeState func(io.Writer) (int64, error), pages iter.Seq
 }
 
 // Index returns the index of the last log entry in the checksummed state.
-func (t *Tree) Index() uint64 { return t.index }
+func (t *SumTree) Index() uint64 { return t.index }
 
 // Sums returns the reply to VERIFY: no parts at level 0, all parts at level 1, and the pages of part k at level 2+k.
-func (t *Tree) Sums(id message.CompanyID, level uint64) message.Sums {
+func (t *SumTree) Sums(id message.CompanyID, level uint64) message.Sums {
 	out := message.Sums{Company: id, Index: t.index, Root: hex.EncodeToString(t.root[:]), State: hex.EncodeToString(t.state[:])}
 	for _, p := range t.parts {
 		switch {

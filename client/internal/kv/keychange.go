@@ -1,4 +1,4 @@
-package keychange
+package kv
 
 import (
 	"cmp"
@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
@@ -15,21 +14,27 @@ import (
 	"dmalloc/message"
 )
 
+// This file makes the changes of a table's key that involve its deadline or its present value: puts with a TTL, renewals
+// and increments. Package tables and Heap.Transact share it.
+//
+// It builds the item and checks that the table and the cluster's format support it. The Store sends the item, or buffers it in the
+// transaction of the context. The company computes the result: see internal/core/keyupdate.
+
 // Key is a key of a table. In its methods, a ttl of 0 means none.
 type Key struct {
-	Store  *kv.Store
-	Schema *kv.Schema
+	Store  *Store
+	Schema *Schema
 	Stored []byte
 }
 
-// With calls f with a key that is given as text, like [kv.Store.WithTable]. It refuses a namespace.
-func With(ctx context.Context, st *kv.Store, table, key string, f func(Key) error) error {
-	return st.WithTable(ctx, table, func(s *kv.Schema) error {
+// WithKey calls f with a key that is given as text, like [kv.Store.WithTable]. It refuses a namespace.
+func WithKey(ctx context.Context, st *Store, table, key string, f func(Key) error) error {
+	return st.WithTable(ctx, table, func(s *Schema) error {
 		b, err := s.KeyCodec.Parse(key)
 		if err = cmp.Or(s.RefuseNamespace(), err); err != nil {
 			return err
 		}
-		stored, err := s.StoredKey(kv.SpaceKeys, b)
+		stored, err := s.StoredKey(SpaceKeys, b)
 		if err != nil {
 			return err
 		}
@@ -39,7 +44,7 @@ func With(ctx context.Context, st *kv.Store, table, key string, f func(Key) erro
 
 // CheckExpirable refuses a TTL in a content-addressed table. All writers of a value share its key, and readers cache it, so one
 // writer must not make it disappear.
-func CheckExpirable(s *kv.Schema, ttl time.Duration) error {
+func CheckExpirable(s *Schema, ttl time.Duration) error {
 	if ttl != 0 && s.KeyCodec.Content {
 		return message.Errorf(message.InvalidArgument, "table %s is content-addressed, so its keys cannot expire: other writers may share a value; omit the TTL, or use a table with other keys", s.Name)
 	}
@@ -113,7 +118,7 @@ func (k Key) increment(ctx context.Context, delta int64, ttl time.Duration) (x m
 func (k Key) BufferIncrement(ctx context.Context, delta int64, ttl time.Duration) error {
 	x, err := k.increment(ctx, delta, ttl)
 	if err == nil {
-		_, err = k.Store.PutItem(ctx, k.Schema, x, kv.AnyVersion)
+		_, err = k.Store.PutItem(ctx, k.Schema, x, AnyVersion)
 	}
 	return err
 }
@@ -121,8 +126,8 @@ func (k Key) BufferIncrement(ctx context.Context, delta int64, ttl time.Duration
 // Increment adds delta to the key's value. ttl applies only if the key is new.
 func (k Key) Increment(ctx context.Context, delta int64, ttl time.Duration) (r message.IncrementReply, err error) {
 	st, s := k.Store, k.Schema
-	if kv.SnapshotOf(ctx) != nil {
-		return r, kv.ErrSnapshot
+	if SnapshotOf(ctx) != nil {
+		return r, ErrSnapshot
 	}
 	x, err := k.increment(ctx, delta, ttl)
 	if err != nil {
@@ -144,14 +149,14 @@ func (k Key) incrementInTx(ctx context.Context, x message.Item, delta int64) (r 
 	if err != nil {
 		return r, err
 	}
-	exists := old.Meets(kv.ExistingVersion)
+	exists := old.Meets(ExistingVersion)
 	if x.Data, r.Sum, err = keyupdate.Add(x.Counter, old.Data, exists, delta); err != nil {
 		return r, k.explain(err)
 	}
 	if x.Counter, x.KeepDeadline, r.LeftMS = 0, exists, x.TTL; exists {
 		x.TTL, r.LeftMS = 0, uint64(old.TTL.Milliseconds())
 	}
-	_, err = k.Store.PutItem(ctx, k.Schema, x, kv.AnyVersion)
+	_, err = k.Store.PutItem(ctx, k.Schema, x, AnyVersion)
 	return r, err
 }
 

@@ -1,4 +1,4 @@
-package occupancy
+package company
 
 import (
 	"iter"
@@ -6,9 +6,13 @@ import (
 	"dmalloc/message"
 )
 
-// Summarize divides the first span bytes of an address range into cells, and reports how full each is. The range has window bytes.
+// This file summarizes which parts of a company's address range are in use, for the views that draw the heap.
+//
+// It only computes: layout.go captures the extents, and package owner decides when to scan them.
+
+// summarizeOccupancy divides the first span bytes of an address range into cells, and reports how full each is. The range has window bytes.
 // extents yields offsets and sizes in ascending order, all within the span.
-func Summarize(extents iter.Seq2[uint64, uint64], span, window uint64) message.Layout {
+func summarizeOccupancy(extents iter.Seq2[uint64, uint64], span, window uint64) message.Layout {
 	s := message.Layout{Cell: message.PageSize}
 	for (span-1)/s.Cell >= message.MaxCells {
 		s.Cell *= 2

@@ -1,6 +1,6 @@
 //go:build linux
 
-package faults
+package mapd
 
 import (
 	"os"
@@ -13,8 +13,11 @@ import (
 	"dmalloc/internal/sys/uffd"
 )
 
-// Route sends the faults in a range of a process's addresses to a handler.
-type Route struct {
+// This file reads the userfaultfds of programs, and routes each page fault to the mapping in which it occurred. A process has
+// one userfaultfd for all its mappings of shared memory, so that a mapping costs it no descriptor.
+
+// faultRoute sends the faults in a range of a process's addresses to a handler.
+type faultRoute struct {
 	Start, Size uint64
 	// Since is when the range was mapped. A process does not report that it has unmapped a range, so routes can overlap, and the
 	// newest one applies.
@@ -22,22 +25,22 @@ type Route struct {
 	Handle func(uffd.Fault)
 }
 
-// Router has the routes of all processes. The zero value is ready for use.
-type Router struct {
-	mu     sync.Mutex        // guards spaces, and their routes
-	spaces map[uint64]*space // by the inode number of the userfaultfd
+// faultRouter has the routes of all processes. The zero value is ready for use.
+type faultRouter struct {
+	mu     sync.Mutex               // guards spaces, and their routes
+	spaces map[uint64]*addressSpace // by the inode number of the userfaultfd
 }
 
-// space is the address space of one process.
-type space struct {
+// addressSpace is the address space of one process.
+type addressSpace struct {
 	fd     uffd.FD
 	file   *os.File
-	routes []*Route // oldest first
+	routes []*faultRoute // oldest first
 }
 
 // Add takes a descriptor of a userfaultfd, and adds a route for it. It returns a descriptor of the same userfaultfd, which is valid
 // until the caller calls remove.
-func (r *Router) Add(fd uffd.FD, route *Route) (shared uffd.FD, remove func()) {
+func (r *faultRouter) Add(fd uffd.FD, route *faultRoute) (shared uffd.FD, remove func()) {
 	inode := memfile.File(fd).Stat().Ino
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -46,9 +49,9 @@ func (r *Router) Add(fd uffd.FD, route *Route) (shared uffd.FD, remove func()) {
 		fd.Close()
 	} else {
 		if r.spaces == nil {
-			r.spaces = map[uint64]*space{}
+			r.spaces = map[uint64]*addressSpace{}
 		}
-		s = &space{fd: fd, file: os.NewFile(uintptr(fd), "userfaultfd")}
+		s = &addressSpace{fd: fd, file: os.NewFile(uintptr(fd), "userfaultfd")}
 		r.spaces[inode] = s
 		go r.read(s) // ends when the last route is removed
 	}
@@ -60,7 +63,7 @@ func (r *Router) Add(fd uffd.FD, route *Route) (shared uffd.FD, remove func()) {
 	return s.fd, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if s.routes = slices.DeleteFunc(s.routes, func(x *Route) bool { return x == route }); len(s.routes) == 0 {
+		if s.routes = slices.DeleteFunc(s.routes, func(x *faultRoute) bool { return x == route }); len(s.routes) == 0 {
 			delete(r.spaces, inode)
 			_ = s.file.Close()
 		}
@@ -68,7 +71,7 @@ func (r *Router) Add(fd uffd.FD, route *Route) (shared uffd.FD, remove func()) {
 }
 
 // read drops a fault that has no route. Whoever adds the route wakes the thread, which then faults again.
-func (r *Router) read(s *space) {
+func (r *faultRouter) read(s *addressSpace) {
 	in, b := nonblock.Wrap(s.file), make([]byte, 16*uffd.MessageSize)
 	for n, err := in.Read(b); err == nil; n, err = in.Read(b) {
 		for one := range slices.Chunk(b[:n], uffd.MessageSize) {
@@ -81,7 +84,7 @@ func (r *Router) read(s *space) {
 	}
 }
 
-func (r *Router) find(s *space, address uint64) *Route {
+func (r *faultRouter) find(s *addressSpace, address uint64) *faultRoute {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, route := range slices.Backward(s.routes) {

@@ -1,9 +1,9 @@
-package sequence
+package client
 
 import "testing"
 
 func TestSequenceLow(t *testing.T) {
-	var s Numbers
+	var s sequenceNumbers
 	s.Reset()
 	a, _ := s.Begin()
 	b, _ := s.Begin()

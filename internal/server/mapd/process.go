@@ -1,6 +1,6 @@
 //go:build linux
 
-package process
+package mapd
 
 import (
 	"fmt"
@@ -16,8 +16,11 @@ import (
 	"dmalloc/internal/sys/memfile"
 )
 
-// Name returns the name that ps shows for a process. A program can choose its name, so control characters are removed.
-func Name(pid int) string {
+// This file acts on the processes of this machine for mapd: it names them, warns them, finds and kills the holders of
+// locks, and sets the worker's priority.
+
+// processName returns the name that ps shows for a process. A program can choose its name, so control characters are removed.
+func processName(pid int) string {
 	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)) // empty if the process has exited
 	return strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
@@ -27,8 +30,8 @@ func Name(pid int) string {
 	}, string(name))
 }
 
-// Warn writes a line to a program's standard error, unless that would block.
-func Warn(pid int, text string) {
+// warnProcess writes a line to a program's standard error, unless that would block.
+func warnProcess(pid int, text string) {
 	fd := -1
 	process, err := unix.PidfdOpen(pid, 0)
 	if err == nil {
@@ -46,17 +49,17 @@ func Warn(pid int, text string) {
 	}
 }
 
-// Kill writes a line to the standard error of each process, and kills it.
-func Kill(pids []int, text string) {
+// killProcesses writes a line to the standard error of each process, and kills it.
+func killProcesses(pids []int, text string) {
 	for _, pid := range slices.Compact(slices.Sorted(slices.Values(pids))) {
-		Warn(pid, text)
+		warnProcess(pid, text)
 		_ = unix.Kill(pid, unix.SIGKILL) // it may have exited
 	}
 }
 
-// Flocked reports whether another descriptor of a file has an exclusive flock or, if orShared is set, any flock. It takes the lock
+// flocked reports whether another descriptor of a file has an exclusive flock or, if orShared is set, any flock. It takes the lock
 // for a moment, so others must retry an attempt that does not wait.
-func Flocked(f memfile.File, orShared bool) bool {
+func flocked(f memfile.File, orShared bool) bool {
 	how := unix.LOCK_SH
 	if orShared {
 		how = unix.LOCK_EX
@@ -65,10 +68,10 @@ func Flocked(f memfile.File, orShared bool) bool {
 	return unix.Flock(int(f), how|unix.LOCK_NB) == unix.EWOULDBLOCK
 }
 
-// FlockHolders lists the processes that have a descriptor with a flock on a memory file. /proc/locks would name only the process
+// flockHolders lists the processes that have a descriptor with a flock on a memory file. /proc/locks would name only the process
 // that took the lock, and not those that have inherited it.
-func FlockHolders(f memfile.File) (pids []int) {
-	if !Flocked(f, true) {
+func flockHolders(f memfile.File) (pids []int) {
+	if !flocked(f, true) {
 		return nil
 	}
 	own := f.Stat()
@@ -86,9 +89,9 @@ func FlockHolders(f memfile.File) (pids []int) {
 	return slices.DeleteFunc(pids, func(pid int) bool { return pid == os.Getpid() })
 }
 
-// RaisePriority tries to schedule this process ahead of programs that spin while they wait for a page. New threads inherit the
+// raisePriority tries to schedule this process ahead of programs that spin while they wait for a page. New threads inherit the
 // priority.
-func RaisePriority() {
+func raisePriority() {
 	threads, _ := os.ReadDir("/proc/self/task")
 	for _, t := range threads {
 		if id, err := strconv.Atoi(t.Name()); err == nil {

@@ -1,9 +1,11 @@
-package sequence
+package client
 
 import "sync"
 
-// Numbers issues a client's sequence numbers, and tracks the lowest unfinished one. Companies may forget the replies below it.
-type Numbers struct {
+// This file numbers the requests of one client, so that companies can deduplicate them: section 4 of package message.
+
+// sequenceNumbers issues a client's sequence numbers, and tracks the lowest unfinished one. Companies may forget the replies below it.
+type sequenceNumbers struct {
 	Pinned    bool // low stays 1, so that all replies are kept: another process may retry the requests
 	mu        sync.Mutex
 	next      uint64
@@ -13,22 +15,22 @@ type Numbers struct {
 	positions uint64 // calls of Position since the last number was issued
 }
 
-// RetainFor is after how many further requests a kept number is released. A company refuses requests that are too far ahead of the
+// retainFor is after how many further requests a kept number is released. A company refuses requests that are too far ahead of the
 // oldest unfinished one.
-const RetainFor = 512
+const retainFor = 512
 
 // Reset prepares s for its first request.
-func (s *Numbers) Reset() { s.next, s.low, s.pending = 1, 1, map[uint64]struct{}{} }
+func (s *sequenceNumbers) Reset() { s.next, s.low, s.pending = 1, 1, map[uint64]struct{}{} }
 
 // Begin returns the number of a new request, and the lowest one that is not finished.
-func (s *Numbers) Begin() (seq, low uint64) {
+func (s *sequenceNumbers) Begin() (seq, low uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	seq = s.next
 	s.next++
 	s.positions = 0
 	s.pending[seq] = struct{}{}
-	if s.kept != 0 && seq-s.kept > RetainFor {
+	if s.kept != 0 && seq-s.kept > retainFor {
 		s.finish(s.kept)
 	}
 	if s.Pinned {
@@ -38,7 +40,7 @@ func (s *Numbers) Begin() (seq, low uint64) {
 }
 
 // Issued returns how many numbers have been issued.
-func (s *Numbers) Issued() uint64 {
+func (s *sequenceNumbers) Issued() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.next - 1
@@ -46,7 +48,7 @@ func (s *Numbers) Issued() uint64 {
 
 // Position returns a pair that no other call gets: issued, and a count that tells concurrent callers apart. The count restarts with
 // each number, so a call that failed before it sent anything does not shift the positions of later requests.
-func (s *Numbers) Position() (issued, nth uint64) {
+func (s *sequenceNumbers) Position() (issued, nth uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.positions++
@@ -54,14 +56,14 @@ func (s *Numbers) Position() (issued, nth uint64) {
 }
 
 // End finishes a request.
-func (s *Numbers) End(seq uint64) {
+func (s *sequenceNumbers) End(seq uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.finish(seq)
 }
 
 // Keep leaves the number of a failed request pending, so that it can be retried. It releases the number that was kept before.
-func (s *Numbers) Keep(seq uint64) {
+func (s *sequenceNumbers) Keep(seq uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.kept != 0 && s.kept != seq {
@@ -71,14 +73,14 @@ func (s *Numbers) Keep(seq uint64) {
 }
 
 // Keeps reports whether a request can still be repeated.
-func (s *Numbers) Keeps(seq uint64) bool {
+func (s *sequenceNumbers) Keeps(seq uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.kept == seq
 }
 
 // finish is End with the mutex held.
-func (s *Numbers) finish(seq uint64) {
+func (s *sequenceNumbers) finish(seq uint64) {
 	if s.kept == seq {
 		s.kept = 0
 	}
@@ -93,7 +95,7 @@ func (s *Numbers) finish(seq uint64) {
 
 // Reuse takes back the number of a request that no company has seen, if it is the newest one. A retry under the same key then finds
 // the next request under the number that it expects.
-func (s *Numbers) Reuse(seq uint64) {
+func (s *sequenceNumbers) Reuse(seq uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.Pinned && seq == s.next-1 {

@@ -1,4 +1,4 @@
-package observed
+package owner
 
 import (
 	"sync"
@@ -11,17 +11,22 @@ import (
 	"dmalloc/message"
 )
 
-// State is what has been observed of one replica. The zero value is ready to use, and it is safe for concurrent use.
-type State struct {
+// This file reconstructs the parts of a replica's Raft state that Dragonboat does not expose, from what the replica saves
+// and receives: its vote and commit index, the progress of the other replicas, and why it campaigns.
+//
+// Nothing here affects Raft. Package raftstate reports it.
+
+// observedState is what has been observed of one replica. The zero value is ready to use, and it is safe for concurrent use.
+type observedState struct {
 	mu            sync.Mutex
 	saved         pb.State
 	heard         time.Duration // the last message from a leader or to one, by coalesce.Now; 0 if there was none
-	peers         map[uint64]*Peer
+	peers         map[uint64]*observedPeer
 	transferCause string // of the leadership transfer that the replica expects
 }
 
-// Peer is what another replica's messages have shown. Its numbers are Raft's own, without a generation.
-type Peer struct {
+// observedPeer is what another replica's messages have shown. Its numbers are Raft's own, without a generation.
+type observedPeer struct {
 	Replica            uint64
 	At                 time.Duration // of its last message, by coalesce.Now
 	Term, Last, Commit uint64
@@ -29,7 +34,7 @@ type Peer struct {
 }
 
 // Saved notes the state that Raft has written to its log, or has read from it.
-func (s *State) Saved(state pb.State) {
+func (s *observedState) Saved(state pb.State) {
 	if !pb.IsEmptyState(state) {
 		s.mu.Lock()
 		s.saved = state
@@ -38,14 +43,14 @@ func (s *State) Saved(state pb.State) {
 }
 
 // ExpectTransfer notes the cause of a leadership transfer from or to the replica.
-func (s *State) ExpectTransfer(cause string) {
+func (s *observedState) ExpectTransfer(cause string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.transferCause = cause
 }
 
 // Received notes a message between a leader and a follower, and ignores others.
-func (s *State) Received(m *pb.Message) {
+func (s *observedState) Received(m *pb.Message) {
 	leads := m.Type == pb.Replicate || m.Type == pb.Heartbeat || m.Type == pb.Quiesce && m.Term != 0
 	if !leads && m.Type != pb.ReplicateResp && m.Type != pb.HeartbeatResp && m.Type != pb.Quiesce {
 		return
@@ -55,9 +60,9 @@ func (s *State) Received(m *pb.Message) {
 	p := s.peers[m.From]
 	if p == nil || m.Term > p.Term {
 		if s.peers == nil {
-			s.peers = map[uint64]*Peer{}
+			s.peers = map[uint64]*observedPeer{}
 		}
-		p = &Peer{Replica: m.From, Term: m.Term, Leads: leads}
+		p = &observedPeer{Replica: m.From, Term: m.Term, Leads: leads}
 		s.peers[m.From] = p
 	}
 	s.heard = coalesce.Now()
@@ -67,7 +72,7 @@ func (s *State) Received(m *pb.Message) {
 }
 
 // Get returns the saved state, the time of the last message from a leader or to one, which is 0 if there was none, and the peers.
-func (s *State) Get() (saved pb.State, heard time.Duration, peers []Peer) {
+func (s *observedState) Get() (saved pb.State, heard time.Duration, peers []observedPeer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range s.peers {
@@ -80,7 +85,7 @@ func (s *State) Get() (saved pb.State, heard time.Duration, peers []Peer) {
 
 // Ballot adds to a vote request what the replica knows of its cause. sent is whether the replica sent m, and handingOver whether
 // it is giving up its leadership.
-func (s *State) Ballot(vote message.Vote, m *pb.Message, sent, handingOver bool) election.Ballot {
+func (s *observedState) Ballot(vote message.Vote, m *pb.Message, sent, handingOver bool) election.Ballot {
 	b := election.Ballot{Vote: vote}
 	if vote.For != vote.By {
 		return b

@@ -1,4 +1,4 @@
-package movebatch
+package company
 
 import (
 	"slices"
@@ -8,49 +8,52 @@ import (
 	"dmalloc/message"
 )
 
+// This file selects and encodes the keys that one step of a slot move takes out of a company. It only reads the company's
+// index. slots.Mover drives the protocol.
+
 const (
 	// planScan is the number of keys, moving or not, after which a batch ends. All of them are locked while it moves.
 	planScan = 4096
 	// fetchKeys and fetchBytes limit the keys of one batch, so that they fit into a CHANGE along with the record.
 	fetchKeys  = message.MaxItems - 8
 	fetchBytes = message.MaxData - 32<<10
-	// itemOverhead is the most that a SetKey takes in addition to its key and value.
-	itemOverhead = 40
-	// MaxRanges is the number of MoveKeys that one request may have.
-	MaxRanges = 8
+	// movedItemOverhead is the most that a SetKey takes in addition to its key and value.
+	movedItemOverhead = 40
+	// maxMoveRanges is the number of MoveKeys that one request may have.
+	maxMoveRanges = 8
 )
 
-// IsMove reports whether an item is a MoveKeys.
-func IsMove(x message.Item) bool { return x.Kind == message.MoveKeys }
+// isMove reports whether an item is a MoveKeys.
+func isMove(x message.Item) bool { return x.Kind == message.MoveKeys }
 
-// Split returns the record that items set and the MoveKeys after it. r is nil if the items do not have that form.
-func Split(items []message.Item) (r *slots.Record, ranges []message.Item) {
-	at := slices.IndexFunc(items, IsMove)
-	if at < 1 || len(items)-at > MaxRanges || items[at-1].Kind != message.SetKey || !slots.IsRecord(items[at-1].Key) {
+// splitMove returns the record that items set and the MoveKeys after it. r is nil if the items do not have that form.
+func splitMove(items []message.Item) (r *slots.Record, ranges []message.Item) {
+	at := slices.IndexFunc(items, isMove)
+	if at < 1 || len(items)-at > maxMoveRanges || items[at-1].Kind != message.SetKey || !slots.IsRecord(items[at-1].Key) {
 		return nil, nil
 	}
 	id := string(items[at-1].Key[:message.TableID])
 	inTable := func(key []byte) bool { return len(key) > message.TableID && string(key[:message.TableID]) == id }
-	if slices.ContainsFunc(items[at:], func(x message.Item) bool { return !IsMove(x) || !inTable(x.Key) || !inTable(x.Last) }) {
+	if slices.ContainsFunc(items[at:], func(x message.Item) bool { return !isMove(x) || !inTable(x.Key) || !inTable(x.Last) }) {
 		return nil, nil
 	}
 	r, _ = slots.Parse(items[at-1].Data)
 	return r, items[at:]
 }
 
-// SetsRecord reports whether an item sets a table's placement record.
-func SetsRecord(x message.Item) bool { return x.Kind == message.SetKey && slots.IsRecord(x.Key) }
+// setsRecord reports whether an item sets a table's placement record.
+func setsRecord(x message.Item) bool { return x.Kind == message.SetKey && slots.IsRecord(x.Key) }
 
-// Leaves reports whether a key belongs to another company than source under the record r.
-func Leaves(source message.CompanyID, r *slots.Record, key []byte) bool {
+// keyLeaves reports whether a key belongs to another company than source under the record r.
+func keyLeaves(source message.CompanyID, r *slots.Record, key []byte) bool {
 	return slots.Placed(key) && r.Owner(key) != source
 }
 
-// Plan returns the first key after a batch of at most m.Value keys and m.Size bytes, or no key if the batch can have all.
+// planMove returns the first key after a batch of at most m.Value keys and m.Size bytes, or no key if the batch can have all.
 // A batch has at least one key, and it separates a document from its note only if they do not fit into a message together.
-func Plan(tree *keytree.Tree, source message.CompanyID, m *message.Message) []byte {
+func planMove(tree *keytree.Tree, source message.CompanyID, m *message.Message) []byte {
 	items, _ := message.ParseItems(m.Data) // the company has checked them
-	r, ranges := Split(items)
+	r, ranges := splitMove(items)
 	type keyEntry struct {
 		key string
 		keytree.Entry
@@ -62,7 +65,7 @@ func Plan(tree *keytree.Tree, source message.CompanyID, m *message.Message) []by
 			if slots.Placed(key) {
 				entries, n = append(entries, keyEntry{string(key), k}), n+1
 			}
-			return n <= planScan+MaxRanges
+			return n <= planScan+maxMoveRanges
 		})
 	}
 	slices.SortFunc(entries, func(a, b keyEntry) int { return slots.PositionOf(a.key).Compare(slots.PositionOf(b.key)) })
@@ -70,8 +73,8 @@ func Plan(tree *keytree.Tree, source message.CompanyID, m *message.Message) []by
 	q := m.OutboundRequest()
 	for i, k := range entries {
 		key, more := []byte(k.key), uint64(0)
-		if Leaves(source, r, key) {
-			more = uint64(len(key)) + k.Size() + itemOverhead
+		if keyLeaves(source, r, key) {
+			more = uint64(len(key)) + k.Size() + movedItemOverhead
 		}
 		full := i >= planScan || more > 0 && keys > 0 && (keys >= q.MaxKeys || size+more > q.MaxBytes)
 		if full && (size+more > fetchBytes || !slots.PositionOf(k.key).Adjoins(slots.PositionOf(entries[i-1].key))) {
@@ -84,8 +87,8 @@ func Plan(tree *keytree.Tree, source message.CompanyID, m *message.Message) []by
 	return nil
 }
 
-// Batch collects the keys that leave a company, as the items that store them in another.
-type Batch struct {
+// moveBatch collects the keys that leave a company, as the items that store them in another.
+type moveBatch struct {
 	Source message.CompanyID
 	Record *slots.Record
 	Items  []byte
@@ -93,13 +96,13 @@ type Batch struct {
 }
 
 // Add adds the keys that leave the range of a MoveKeys. It reports whether they all fit.
-func (b *Batch) Add(tree *keytree.Tree, x *message.Item, value func(keytree.Entry) []byte) bool {
+func (b *moveBatch) Add(tree *keytree.Tree, x *message.Item, value func(keytree.Entry) []byte) bool {
 	fits := true
 	tree.Range(x.Key, x.Last, func(key []byte, k keytree.Entry) bool {
-		if !Leaves(b.Source, b.Record, key) {
+		if !keyLeaves(b.Source, b.Record, key) {
 			return true
 		}
-		if fits = b.Reply.Keys < fetchKeys && uint64(len(b.Items)+len(key)+itemOverhead)+k.Size() <= fetchBytes; fits {
+		if fits = b.Reply.Keys < fetchKeys && uint64(len(b.Items)+len(key)+movedItemOverhead)+k.Size() <= fetchBytes; fits {
 			b.Items = message.AppendItem(b.Items, &message.Item{Kind: message.SetKey, Key: key, Value: k.Kind, Data: value(k), Version: k.Version, Deadline: k.Deadline()})
 			b.Reply.Keys, b.Reply.Bytes = b.Reply.Keys+1, b.Reply.Bytes+uint64(len(key))+k.Size()
 		}
@@ -108,13 +111,13 @@ func (b *Batch) Add(tree *keytree.Tree, x *message.Item, value func(keytree.Entr
 	return fits
 }
 
-// Exempt reports whether items are a step of a move that a full company must accept: one that brings no keys, or that brings them
+// moveExempt reports whether items are a step of a move that a full company must accept: one that brings no keys, or that brings them
 // back. Otherwise keys could not leave a full company, and a move between two full ones could neither finish nor be canceled.
 //
 // The reserve does not limit such a step (KEYS4), because writers may have refilled all the space that the move had freed. The excess
 // is at most what the target held. It cannot accumulate, since the company accepts no new data until it is within its capacity.
-func Exempt(items []message.Item) bool {
-	at := slices.IndexFunc(items, SetsRecord)
+func moveExempt(items []message.Item) bool {
+	at := slices.IndexFunc(items, setsRecord)
 	return at >= 0 && (items[at].Value == slots.Returning ||
 		!slices.ContainsFunc(items, func(x message.Item) bool { return x.Kind == message.SetKey && slots.Placed(x.Key) }))
 }

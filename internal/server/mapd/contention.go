@@ -1,6 +1,6 @@
 //go:build linux
 
-package contention
+package mapd
 
 import (
 	"maps"
@@ -10,6 +10,9 @@ import (
 	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"
 )
+
+// This file keeps statistics of a node's faults on shared pages. They decide how long the node holds a contended page and
+// which pages it fetches together, and the commands `page` and `hot` show them.
 
 const (
 	maxPageStats  = 4096 // pages per memory for which fault statistics are kept
@@ -21,11 +24,11 @@ const (
 	maxContended  = 32 // pages fetched together
 )
 
-// Pages has the statistics of one memory, by page.
-type Pages map[int]*Page
+// pageStats has the statistics of one memory, by page.
+type pageStats map[int]*pageStat
 
-// Page records the faults of this node's programs on one page.
-type Page struct {
+// pageStat records the faults of this node's programs on one page.
+type pageStat struct {
 	faults      uint64
 	waits       [15]time.Duration // the most recent fault latencies
 	second      int64
@@ -39,15 +42,15 @@ type Page struct {
 }
 
 // Record notes a fault that has to wait for its page.
-func (all Pages) Record(page, pid int, f uffd.Fault, now time.Time) *Page {
+func (all pageStats) Record(page, pid int, f uffd.Fault, now time.Time) *pageStat {
 	u := all[page]
 	if u == nil {
 		if len(all) >= maxPageStats {
-			if maps.DeleteFunc(all, func(_ int, u *Page) bool { return u.Rate(now) < 2 }); len(all) > maxPageStats/2 {
+			if maps.DeleteFunc(all, func(_ int, u *pageStat) bool { return u.Rate(now) < 2 }); len(all) > maxPageStats/2 {
 				clear(all)
 			}
 		}
-		u = new(Page)
+		u = new(pageStat)
 		all[page] = u
 	}
 	if f.Write {
@@ -62,7 +65,7 @@ func (all Pages) Record(page, pid int, f uffd.Fault, now time.Time) *Page {
 }
 
 // Taken notes that another node has taken pages.
-func (all Pages) Taken(first, n int) {
+func (all pageStats) Taken(first, n int) {
 	for page := first; page < first+min(n, maxContended); page++ {
 		if u := all[page]; u != nil {
 			u.taken = time.Now()
@@ -71,7 +74,7 @@ func (all Pages) Taken(first, n int) {
 }
 
 // Woken notes that a thread has slept until now, so its next fault on a page is not a sign of thrashing.
-func (all Pages) Woken(page int) {
+func (all pageStats) Woken(page int) {
 	if u := all[page]; u != nil {
 		u.taken, u.HoldTime = time.Time{}, 0
 	}
@@ -79,7 +82,7 @@ func (all Pages) Woken(page int) {
 
 // Range returns the pages to fetch together for a fault: the faulting page and its contended neighbors. A thread
 // that fetched them one at a time would lose each page before it got the next.
-func (all Pages) Range(page int, write bool, now time.Time) (first, n int) {
+func (all pageStats) Range(page int, write bool, now time.Time) (first, n int) {
 	is := func(page int) bool {
 		u := all[page]
 		return u != nil && u.pid != 0 && u.Rate(now) >= contendedRate && n < maxContended
@@ -97,7 +100,7 @@ func (all Pages) Range(page int, write bool, now time.Time) (first, n int) {
 }
 
 // Arrived notes the arrival of the page for a fault.
-func (u *Page) Arrived(asked time.Time) {
+func (u *pageStat) Arrived(asked time.Time) {
 	u.Rate(asked)
 	u.waits[u.faults%uint64(len(u.waits))] = time.Since(asked)
 	u.faults++
@@ -105,7 +108,7 @@ func (u *Page) Arrived(asked time.Time) {
 }
 
 // Rate returns the number of arrivals in the last full second, or in the current one if that is higher.
-func (u *Page) Rate(now time.Time) uint64 {
+func (u *pageStat) Rate(now time.Time) uint64 {
 	if s := now.Unix(); s == u.second+1 {
 		u.second, u.before, u.now = s, u.now, 0
 	} else if s > u.second {
@@ -115,7 +118,7 @@ func (u *Page) Rate(now time.Time) uint64 {
 }
 
 // Describe adds the statistics to a report. It returns the process and thread of the last writer, or zeros.
-func (u *Page) Describe(p *message.PageUse) (pid, thread int) {
+func (u *pageStat) Describe(p *message.PageUse) (pid, thread int) {
 	if u == nil || u.faults == 0 {
 		return 0, 0
 	}

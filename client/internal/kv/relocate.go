@@ -1,19 +1,23 @@
-package relocate
+package kv
 
 import (
 	"context"
 	"slices"
 
 	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/directory"
 	"dmalloc/message"
 )
 
-// Slots moves slots of a table or a namespace to a company. See tables.TableClient.MoveSlots.
-func Slots(ctx context.Context, st *kv.Store, name string, slots []int, to message.CompanyID) error {
+// This file drives a move of a table's hash slots from one company (shard) to another.
+//
+// A move has three steps. The directory records it and lets the table use the target, the mover of package slots transfers the
+// keys, and the directory updates its slot map. Any client may run the later steps, any number of times.
+
+// MoveSlots moves slots of a table or a namespace to a company. See tables.TableClient.MoveSlots.
+func MoveSlots(ctx context.Context, st *Store, name string, slots []int, to message.CompanyID) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
@@ -25,7 +29,7 @@ func Slots(ctx context.Context, st *kv.Store, name string, slots []int, to messa
 	var begun message.Table // as it was when the slots in moving began their move
 	var moving []int
 	for {
-		if err := Finish(ctx, st, name); err != nil {
+		if err := FinishMove(ctx, st, name); err != nil {
 			return err
 		}
 		d := st.Directory()
@@ -48,7 +52,7 @@ func Slots(ctx context.Context, st *kv.Store, name string, slots []int, to messa
 			return nil
 		}
 		batch := slices.DeleteFunc(slices.Clone(slots), func(slot int) bool { return s.SlotOwner(slot) != s.SlotOwner(slots[first]) })
-		if err := Begin(ctx, st, d, &s.Table, batch, to); err == nil {
+		if err := BeginMove(ctx, st, d, &s.Table, batch, to); err == nil {
 			begun, moving = s.Table, batch
 		} else if message.CodeOf(err) != message.Stale {
 			return err
@@ -56,9 +60,9 @@ func Slots(ctx context.Context, st *kv.Store, name string, slots []int, to messa
 	}
 }
 
-// Begin records a move of slots, which must be ascending and in one company. It fails with Stale if any table has begun
+// BeginMove records a move of slots, which must be ascending and in one company. It fails with Stale if any table has begun
 // a move since d, the directory that t is from.
-func Begin(ctx context.Context, st *kv.Store, d *message.Directory, t *message.Table, slots []int, to message.CompanyID) error {
+func BeginMove(ctx context.Context, st *Store, d *message.Directory, t *message.Table, slots []int, to message.CompanyID) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
@@ -66,12 +70,12 @@ func Begin(ctx context.Context, st *kv.Store, d *message.Directory, t *message.T
 	for _, slot := range slots {
 		move.Slots = append(move.Slots, uint16(slot))
 	}
-	return step(ctx, st, message.MoveBegin, message.TableMove{Name: t.Name, ID: t.ID, Move: move, After: new(d.MovesBegun())})
+	return logMoveStep(ctx, st, message.MoveBegin, message.TableMove{Name: t.Name, ID: t.ID, Move: move, After: new(d.MovesBegun())})
 }
 
-// Finish completes the move that a table has in progress, if any. If the target has no space, it moves the keys back and
+// FinishMove completes the move that a table has in progress, if any. If the target has no space, it moves the keys back and
 // fails with OutOfMemory.
-func Finish(ctx context.Context, st *kv.Store, name string) error {
+func FinishMove(ctx context.Context, st *Store, name string) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}
@@ -91,10 +95,10 @@ func Finish(ctx context.Context, st *kv.Store, name string) error {
 		tableMove := message.TableMove{Name: name, ID: s.ID, Move: *s.Move, Generations: d.Company(s.Move.From).Generation + d.Company(s.Move.To).Generation}
 		switch err = st.MoveSlots(ctx, s, nil); {
 		case err == nil:
-			err = step(ctx, st, message.MoveEnd, tableMove)
+			err = logMoveStep(ctx, st, message.MoveEnd, tableMove)
 		case message.CodeOf(err) == message.OutOfMemory && !s.Move.Cancelled:
 			full = message.Errorf(message.OutOfMemory, "cannot move keys of %s to company %s, which is full; they stay in company %s", name, s.Move.To, s.Move.From)
-			err = step(ctx, st, message.MoveCancel, tableMove)
+			err = logMoveStep(ctx, st, message.MoveCancel, tableMove)
 		}
 		if err != nil && message.CodeOf(err) != message.Stale {
 			return err
@@ -102,14 +106,14 @@ func Finish(ctx context.Context, st *kv.Store, name string) error {
 	}
 }
 
-func step(ctx context.Context, st *kv.Store, which uint64, tableMove message.TableMove) error {
+func logMoveStep(ctx context.Context, st *Store, which uint64, tableMove message.TableMove) error {
 	m := message.New(message.TABLEMOVE)
 	m.Value, m.Data = which, message.JSON(tableMove)
 	return st.Commit(ctx, m)
 }
 
-// Repair is [kv.Store.RepairPlacement] for the table or namespace that has a name now.
-func Repair(ctx context.Context, st *kv.Store, name string) error {
+// RepairSlots is [kv.Store.RepairPlacement] for the table or namespace that has a name now.
+func RepairSlots(ctx context.Context, st *Store, name string) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
 	}

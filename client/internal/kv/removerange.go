@@ -1,4 +1,4 @@
-package removal
+package kv
 
 import (
 	"cmp"
@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 
 	"dmalloc/client/internal/idempotency"
-	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/proofs"
 	"dmalloc/internal/core/slots"
@@ -19,26 +18,36 @@ import (
 	"dmalloc/message"
 )
 
-// Hook is called with each page before its keys are removed. It returns a function that is called afterwards, also after
-// a failure. Its Store has no idempotency key. A removal with a Hook has to list all keys.
-type Hook func(st *kv.Store, rows []message.Row) (after func() error, err error)
+// This file removes a range of a table's keys outside a transaction.
+//
+// It works in parts, so the removal is not atomic, but it removes every key that existed when it began. For each part, the companies
+// return a digest of their keys and versions, and then delete the part by themselves if that digest still holds. If it does not, or
+// if the cluster's format lacks that operation, the client lists the part and sends each company its keys in batches.
+//
+// Under an idempotency key the directory stores the result, and an attempt that finds one stops. An attempt that was delayed must not
+// remove what the caller wrote after another attempt had answered. So it reads a part, then looks for the result, and then removes
+// only the versions that it read.
+
+// RemovalHook is called with each page before its keys are removed. It returns a function that is called afterwards, also after
+// a failure. Its Store has no idempotency key. A removal with a hook has to list all keys.
+type RemovalHook func(st *Store, rows []message.Row) (after func() error, err error)
 
 // errAnswered stops an attempt of a keyed removal, because another attempt has stored its result.
 var errAnswered = errors.New("another attempt has finished the removal")
 
 // removal is one attempt to remove a range.
 type removal struct {
-	st      *kv.Store // has no idempotency key
-	keyed   *kv.Store // nil unless the request has a key
-	schema  *kv.Schema
-	hook    Hook // may be nil
+	st      *Store // has no idempotency key
+	keyed   *Store // nil unless the request has a key
+	schema  *Schema
+	hook    RemovalHook // may be nil
 	removed atomic.Uint64
 	recall  sync.Mutex // the companies' goroutines share one request number to look for the result
 }
 
-// Run removes the keys of a range, and returns their number. After a failure, some may have been removed. ctx must not carry a
+// RemoveRange removes the keys of a range, and returns their number. After a failure, some may have been removed. ctx must not carry a
 // transaction or a snapshot. The caller must have checked that the cluster can store the result of a keyed request.
-func Run(ctx context.Context, st *kv.Store, s *kv.Schema, r kv.Range, hook Hook) (uint64, error) {
+func RemoveRange(ctx context.Context, st *Store, s *Schema, r Range, hook RemovalHook) (uint64, error) {
 	x := &removal{st: idempotency.Unkeyed(st), schema: s, hook: hook}
 	if idempotency.CanPin(st) {
 		x.keyed = st
@@ -55,7 +64,7 @@ func Run(ctx context.Context, st *kv.Store, s *kv.Schema, r kv.Range, hook Hook)
 	})
 }
 
-func (x *removal) run(ctx context.Context, r kv.Range) error {
+func (x *removal) run(ctx context.Context, r Range) error {
 	// A receipt proves the removal of a key only if the request names the key.
 	if x.hook != nil || proofs.Requested(ctx) || x.st.Directory().Format() < message.DropKeysFormat {
 		return x.removeListed(ctx, r)
@@ -91,7 +100,7 @@ func (x *removal) run(ctx context.Context, r kv.Range) error {
 
 // removeTallied has each company delete its keys of a tally. changed reports that some company has refused, because its keys have
 // changed, moved or been locked since. left reports that some company's keys were too large for one step.
-func (x *removal) removeTallied(ctx context.Context, t kv.Tally) (changed, left bool, err error) {
+func (x *removal) removeTallied(ctx context.Context, t Tally) (changed, left bool, err error) {
 	var anyChanged, anyLeft atomic.Bool
 	err = wait.Each(slices.Collect(maps.Keys(t.Checks)), func(c message.CompanyID) error {
 		check := t.Checks[c]
@@ -117,9 +126,9 @@ func (x *removal) count(ctx context.Context, n uint64) {
 }
 
 // removeListed removes a range page by page, with one item for each key.
-func (x *removal) removeListed(ctx context.Context, r kv.Range) error {
-	for limit := kv.MaxPage; r.From != nil; {
-		page, err := x.st.ListRange(ctx, x.schema, r, kv.ListOptions{Limit: limit})
+func (x *removal) removeListed(ctx context.Context, r Range) error {
+	for limit := MaxPage; r.From != nil; {
+		page, err := x.st.ListRange(ctx, x.schema, r, ListOptions{Limit: limit})
 		if err != nil {
 			return err
 		}
@@ -140,7 +149,7 @@ func (x *removal) removeListed(ctx context.Context, r kv.Range) error {
 			return err
 		}
 		if complete {
-			r.From, limit = page.Next, min(2*limit, kv.MaxPage)
+			r.From, limit = page.Next, min(2*limit, MaxPage)
 		} else { // a smaller page is less likely to change before it is removed
 			r.From, limit = page.Rows[0].Key, max(limit/2, 1)
 		}
@@ -192,7 +201,7 @@ func (x *removal) dropItems(rows ...message.Row) []message.Item {
 	items := []message.Item{{Kind: message.CheckKey, Key: x.schema.MarkerKey()}}
 	for _, r := range rows {
 		if anyVersion {
-			r.Version = kv.ExistingVersion
+			r.Version = ExistingVersion
 		}
 		items = append(items, message.Item{Kind: message.CheckKey, Key: r.Key, Value: r.Version}, message.Item{Kind: message.DropKey, Key: r.Key})
 	}
@@ -212,7 +221,7 @@ func (x *removal) removeBatch(ctx context.Context, c message.CompanyID, items []
 	case a == nil || !slots.IsRedirect(a):
 		return false, err
 	}
-	for _, part := range kv.Regroup(a, items) {
+	for _, part := range Regroup(a, items) {
 		if complete, err = x.removeBatch(ctx, part.Company, part.Items); err != nil || !complete {
 			break
 		}
@@ -242,7 +251,7 @@ func (x *removal) removeBusy(ctx context.Context, c message.CompanyID, key []byt
 		if removed || err != nil {
 			return err
 		}
-		if !wait.Sleep(ctx, rand.N(kv.LockBackoff)) {
+		if !wait.Sleep(ctx, rand.N(LockBackoff)) {
 			return rpc.Expired(ctx, "waiting for transactions on the keys to finish", "some keys were not removed")
 		}
 	}

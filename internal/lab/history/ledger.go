@@ -1,0 +1,68 @@
+package history
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/anishathalye/porcupine"
+)
+
+// This file checks workloads that move money between accounts in transactions.
+//
+//	BANK1  At every instant, the balances add up to what was deposited (WrongTotal).
+//	BANK2  Some order of the transactions agrees with real time and explains all that they read. An acknowledged transaction
+//	    appears in that order exactly once, and an unanswered one at most once (CheckLedger).
+//
+// WrongTotal is cheap enough for any run. CheckLedger searches, so it suits histories of some dozens of transactions.
+
+// WrongTotal describes balances that violate BANK1. It returns "" if they add up to the given deposit per account.
+func WrongTotal(balances []uint64, deposit uint64) string {
+	sum := uint64(0)
+	for _, n := range balances {
+		sum += n
+	}
+	if want := uint64(len(balances)) * deposit; sum != want {
+		return fmt.Sprintf("balances %d with a total of %d, but %d was deposited", balances, sum, want)
+	}
+	return ""
+}
+
+// MaxAccounts is the number of accounts that Check supports.
+const MaxAccounts = 10
+
+// Balances has an amount for each account. Amounts wrap around, so adding -n withdraws n.
+type Balances [MaxAccounts]uint64
+
+// LedgerTxn is what one transaction read and changed.
+type LedgerTxn struct {
+	Read         [MaxAccounts]bool
+	Saw, Add     Balances
+	Call, Return int64 // Return is history.Forever if the outcome is unknown
+}
+
+// CheckLedger returns the verdict on BANK2, strict serializability, for accounts that each began with the given deposit.
+func CheckLedger(txns []LedgerTxn, deposit uint64, limit time.Duration) porcupine.CheckResult {
+	var first Balances
+	for i := range first {
+		first[i] = deposit
+	}
+	ops := make([]porcupine.Operation, len(txns))
+	for i := range txns {
+		ops[i] = porcupine.Operation{ClientId: i, Input: &txns[i], Call: txns[i].Call, Return: txns[i].Return}
+	}
+	return porcupine.CheckOperationsTimeout(porcupine.Model{Init: func() any { return first }, Step: stepLedger}, ops, limit)
+}
+
+// stepLedger commits a transaction if its reads match the state. Otherwise only an unanswered one is legal, because it may have aborted.
+func stepLedger(state, input, _ any) (bool, any) {
+	s, t := state.(Balances), input.(*LedgerTxn)
+	for i, read := range t.Read {
+		if read && s[i] != t.Saw[i] {
+			return t.Return == Forever, state
+		}
+	}
+	for i := range s {
+		s[i] += t.Add[i]
+	}
+	return true, s
+}
