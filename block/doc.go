@@ -22,5 +22,5 @@
 //
 // Lookups take O(log n) steps. An update also moves up to 128 elements, and occasionally an index's list of segments.
 //
-// Next: package page, which stores the contents; package company, which uses both.
+// Next: package pagestore, which stores the contents; package company, which uses both.
 package block

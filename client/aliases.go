@@ -1,13 +1,13 @@
 package client
 
 import (
-	"dmalloc/internal/core/document"
-	"dmalloc/internal/core/health"
-	"dmalloc/internal/core/image"
-	"dmalloc/internal/core/past"
-	"dmalloc/internal/core/picture"
-	"dmalloc/internal/core/raftlog"
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/observe/picture"
+	"dmalloc/internal/core/observe/raftlog"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/transport"
 )
 

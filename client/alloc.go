@@ -10,7 +10,7 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/names"
 	"dmalloc/client/proofs"
-	"dmalloc/internal/core/span"
+	"dmalloc/internal/core/company/span"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

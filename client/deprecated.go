@@ -3,7 +3,7 @@ package client
 import (
 	"context"
 
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/message"
 )
 

@@ -161,5 +161,5 @@
 // implements. To add a method to a feature, declare it on the feature's client type and list it above. To add a feature, embed
 // its client in Heap and set it in Heap.bind.
 //
-// Package internal/server/owner is at the other end of a request.
+// Package internal/server/company/owner is at the other end of a request.
 package client

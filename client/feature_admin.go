@@ -5,7 +5,7 @@ import (
 
 	"dmalloc/client/admin"
 	"dmalloc/client/registers"
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/message"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"dmalloc/client/batches"
 	"dmalloc/client/tables"
-	"dmalloc/internal/core/span"
+	"dmalloc/internal/core/company/span"
 	"dmalloc/message"
 )
 

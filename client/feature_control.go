@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"dmalloc/client/control"
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/transport"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"

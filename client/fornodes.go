@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

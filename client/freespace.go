@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/packing"
+	"dmalloc/internal/core/cluster/packing"
 	"dmalloc/message"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/core/packing"
+	"dmalloc/internal/core/cluster/packing"
 	"dmalloc/message"
 )
 

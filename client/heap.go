@@ -26,8 +26,8 @@ import (
 	"dmalloc/client/snapshots"
 	"dmalloc/client/tables"
 	"dmalloc/client/transfer"
-	"dmalloc/internal/core/packing"
-	"dmalloc/internal/core/span"
+	"dmalloc/internal/core/cluster/packing"
+	"dmalloc/internal/core/company/span"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )

@@ -8,8 +8,8 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/evicted"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/company/evicted"
 	"dmalloc/message"
 )
 

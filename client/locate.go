@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/span"
+	"dmalloc/internal/core/company/span"
 	"dmalloc/message"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/message"
 )
 

@@ -15,8 +15,8 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/leases"
 	"dmalloc/client/proofs"
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/evicted"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/company/evicted"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

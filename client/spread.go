@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/internal/core/packing"
+	"dmalloc/internal/core/cluster/packing"
 	"dmalloc/message"
 )
 

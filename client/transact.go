@@ -16,7 +16,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/locks"
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 

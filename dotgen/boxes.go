@@ -10,8 +10,8 @@ import (
 
 	"github.com/emicklei/dot"
 
-	"dmalloc/internal/core/health"
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/observe/picture"
 	"dmalloc/message"
 )
 

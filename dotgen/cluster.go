@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/picture"
 	"dmalloc/message"
 )
 

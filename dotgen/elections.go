@@ -11,7 +11,7 @@ import (
 
 	"github.com/emicklei/dot"
 
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/picture"
 	"dmalloc/message"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"dmalloc/internal/core/health"
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/observe/picture"
 	"dmalloc/message"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/picture"
 	"dmalloc/message"
 )
 

@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"testing"
 
-	"dmalloc/internal/core/health"
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/observe/picture"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )

@@ -8,7 +8,7 @@ import (
 
 	"github.com/emicklei/dot"
 
-	"dmalloc/internal/core/trace"
+	"dmalloc/internal/core/observe/trace"
 	"dmalloc/message"
 )
 

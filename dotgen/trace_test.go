@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/core/trace"
+	"dmalloc/internal/core/observe/trace"
 )
 
 func TestDrawTrace(t *testing.T) {

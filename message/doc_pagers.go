@@ -2,7 +2,7 @@
 //
 // PAGER goes to the leader of company 1, which relays calls between clients and the program that serves a namespace. It is
 // not logged. The value selects a step, and the data of a request and of its reply are encoded by package
-// internal/core/paging. The leader holds a request for at most a second. The outcome of a step is part of the reply's data, so
+// internal/core/documents/paging. The leader holds a request for at most a second. The outcome of a step is part of the reply's data, so
 // that a client does not mistake an unavailable pager for an unavailable node.
 //
 //	PagerLocate   find the leader, whose ID is the value of the reply

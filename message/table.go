@@ -20,7 +20,7 @@ const (
 // Released clients do not ask, because some of them cannot follow the moves that such a table needs when it grows.
 const PackTable = 1
 
-// Table is the directory's definition of a key-value table. Package table defines the meaning of Key and Types.
+// Table is the directory's definition of a key-value table. Package tables defines the meaning of Key and Types.
 type Table struct {
 	Name string `json:"name"`
 	// ID is 16 hexadecimal digits, chosen at random when the table is created. It is the prefix of all the table's keys, so a

@@ -12,7 +12,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/faults"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
@@ -38,10 +38,10 @@ func replicaHolds(n *node.Node, id message.CompanyID, a message.Addr, want []byt
 // delayLinks delays the links to and from one node, so that a majority replies sooner than all owners do.
 func delayLinks(h *testcluster.Cluster, id message.NodeID, by time.Duration) {
 	for i, n := range h.Nodes {
-		v := fault.View{Links: map[message.NodeID]fault.Link{}}
+		v := faults.View{Links: map[message.NodeID]faults.Link{}}
 		for other := range h.Nodes {
 			if other != i && (other == id || i == id) {
-				v.Links[other] = fault.Link{Delay: by}
+				v.Links[other] = faults.Link{Delay: by}
 			}
 		}
 		n.SetFaults(v)

@@ -3,7 +3,7 @@ package node
 import (
 	"testing"
 
-	"dmalloc/internal/server/statuswatch"
+	"dmalloc/internal/server/observe/statuswatch"
 	"dmalloc/message"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/founding"
-	"dmalloc/internal/server/discovery"
+	"dmalloc/internal/core/cluster/founding"
+	"dmalloc/internal/server/cluster/discovery"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

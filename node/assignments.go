@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/message"
 )
 

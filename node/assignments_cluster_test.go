@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/core/ring"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/node"

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"dmalloc/client/admin"
-	"dmalloc/internal/core/ring"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/message"
 )
 

@@ -75,5 +75,5 @@
 // A node accounts for its memory by purpose (memory.go). The reconcile loop tells the garbage collector and the cache how
 // much they may use. docs/design/memory.md says what bounds each part.
 //
-// Next: package service, the contract with the features; package cluster, which starts nodes as processes.
+// Next: package service, the contract with the features; package launcher, which starts nodes as processes.
 package node

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"dmalloc/election"
-	"dmalloc/internal/server/raftstate"
-	"dmalloc/internal/server/statuswatch"
+	"dmalloc/internal/server/observe/raftstate"
+	"dmalloc/internal/server/observe/statuswatch"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )

@@ -3,7 +3,7 @@ package node
 import (
 	"time"
 
-	"dmalloc/internal/server/events"
+	"dmalloc/internal/server/observe/events"
 )
 
 // eventView returns the state whose changes are recorded in the event log.

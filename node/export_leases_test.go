@@ -1,7 +1,7 @@
 package node
 
 import (
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )

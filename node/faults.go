@@ -5,14 +5,14 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/faults"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
 
 // SetFaults replaces the injected faults of this node's links, disk and clock. Faults that v does not contain are cleared. Link
 // faults apply only between nodes; the only fault that affects a client's connection is the loss of replies.
-func (n *Node) SetFaults(v fault.View) {
+func (n *Node) SetFaults(v faults.View) {
 	ids := n.cfg.Settings.Nodes
 	if d := n.directory.Load(); d != nil {
 		ids = max(ids, len(d.Nodes))

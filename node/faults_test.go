@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"dmalloc/election"
-	"dmalloc/internal/core/fault"
-	"dmalloc/internal/server/raftstate"
-	"dmalloc/internal/server/statuswatch"
+	"dmalloc/internal/core/faults"
+	"dmalloc/internal/server/observe/raftstate"
+	"dmalloc/internal/server/observe/statuswatch"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -22,7 +22,7 @@ func TestSetFaults(t *testing.T) {
 	defer link.Close()
 	n := &Node{cfg: Config{ID: 1, Settings: message.Settings{Nodes: 3}, Log: slog.New(slog.DiscardHandler)}, transport: link, statusWatch: statuswatch.New(nil, statuswatch.Config{})}
 	n.raftState = raftstate.New(nil, raftstate.Config{Dir: t.TempDir(), Now: n.now})
-	n.SetFaults(fault.View{DiskFull: true, DiskSlow: time.Second, Clock: time.Hour, Links: map[message.NodeID]fault.Link{0: {Cut: true}, 2: {Delay: time.Second, Drop: 0.5}}})
+	n.SetFaults(faults.View{DiskFull: true, DiskSlow: time.Second, Clock: time.Hour, Links: map[message.NodeID]faults.Link{0: {Cut: true}, 2: {Delay: time.Second, Drop: 0.5}}})
 	if full, slow := n.disk.State(); !full || slow != time.Second {
 		t.Errorf("the disk is %v, %v", full, slow)
 	}
@@ -36,7 +36,7 @@ func TestSetFaults(t *testing.T) {
 	if len(all) != 1 || all[0].FromMS < begin.Add(time.Hour).UnixMilli() {
 		t.Errorf("with a clock an hour fast: %+v, and it is %v", all, begin)
 	}
-	n.SetFaults(fault.View{Links: map[message.NodeID]fault.Link{2: {Delay: time.Second}}})
+	n.SetFaults(faults.View{Links: map[message.NodeID]faults.Link{2: {Delay: time.Second}}})
 	if full, slow := n.disk.State(); full || slow != 0 {
 		t.Errorf("healed, the disk is %v, %v", full, slow)
 	}

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"dmalloc/internal/preload/ctlsock"
-	"dmalloc/internal/server/holder"
-	"dmalloc/internal/server/lessor"
+	"dmalloc/internal/server/leases/holder"
+	"dmalloc/internal/server/leases/lessor"
 	"dmalloc/message"
 )
 

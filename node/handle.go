@@ -11,8 +11,8 @@ import (
 	"dmalloc/election"
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/server/company/tasks"
 	"dmalloc/internal/server/service"
-	"dmalloc/internal/server/tasks"
 	"dmalloc/message"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/message"

@@ -11,9 +11,9 @@ import (
 	"github.com/VictoriaMetrics/metrics"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/server/observer"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/observe/observer"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/documents"
 	"dmalloc/internal/server/web/features"

@@ -11,9 +11,9 @@ import (
 	"path/filepath"
 	"slices"
 
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/server/owner"
-	"dmalloc/internal/server/powerfs"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/faults/powerfs"
 	"dmalloc/message"
 )
 

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 

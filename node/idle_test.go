@@ -53,7 +53,7 @@ func TestCompaniesGoIdleAndWake(t *testing.T) {
 	})
 }
 
-// The company gets no requests, so only tick scheduling can detect the failure (PACE2, PACE3, PACE5).
+// The company gets no requests, so only tick scheduling can detect the failure (QUIESCE2, QUIESCE3, QUIESCE5).
 func TestIdleLeaderIsReplaced(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"stops", "is cut off"} {
@@ -74,7 +74,7 @@ func TestIdleLeaderIsReplaced(t *testing.T) {
 	}
 }
 
-// A company goes idle even if a follower is unreachable. When the follower returns, it catches up without any request (PACE1).
+// A company goes idle even if a follower is unreachable. When the follower returns, it catches up without any request (QUIESCE1).
 func TestFollowerCatchesUpWithIdleLeader(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"stops", "is cut off"} {

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/faults"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -19,12 +19,12 @@ func TestSnapshotOverLossyLinks(t *testing.T) {
 		defer cancel()
 		heap := h.Nodes[0].Heap()
 		counts := fixture.NewCounters(ctx, t, h.Heap())
-		links := map[message.NodeID]fault.Link{}
+		links := map[message.NodeID]faults.Link{}
 		for id := range h.Nodes {
-			links[id] = fault.Link{Drop: 0.1}
+			links[id] = faults.Link{Drop: 0.1}
 		}
 		for _, n := range h.Nodes {
-			n.SetFaults(fault.View{Links: links})
+			n.SetFaults(faults.View{Links: links})
 		}
 		for taken := range 4 {
 			s, err := heap.Snap(ctx, "")

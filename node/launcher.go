@@ -5,8 +5,8 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/control"
-	"dmalloc/internal/server/controlplane"
-	"dmalloc/internal/server/injector"
+	"dmalloc/internal/server/cluster/controlplane"
+	"dmalloc/internal/server/faults/injector"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/transport"
 	"dmalloc/message"

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/faults"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -35,7 +35,7 @@ func TestPartitionedLeaderDoesNotConfirmLeadership(t *testing.T) {
 		if err := n.Heap().Lead(t.Context(), 1, 0); err != nil {
 			t.Fatal(err)
 		}
-		n.SetFaults(fault.View{Links: map[message.NodeID]fault.Link{1: {Cut: true}, 2: {Cut: true}}})
+		n.SetFaults(faults.View{Links: map[message.NodeID]faults.Link{1: {Cut: true}, 2: {Cut: true}}})
 		if !n.Owners().Replica(1).Leads() {
 			t.Fatal("the leader has already stepped down, so the test proves nothing")
 		}

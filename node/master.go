@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/message"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"dmalloc/internal/server/member"
+	"dmalloc/internal/server/cluster/member"
 	"dmalloc/message"
 )
 

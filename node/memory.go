@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"io"
 
-	"dmalloc/internal/core/page"
-	"dmalloc/internal/server/spill"
+	"dmalloc/internal/core/company/pagestore"
+	"dmalloc/internal/server/company/spill"
 	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 )
@@ -30,7 +30,7 @@ func (n *Node) openSpill() (err error) {
 }
 
 // arena returns the storage for a company's pages. nil means the Go heap.
-func (n *Node) arena() page.Arena {
+func (n *Node) arena() pagestore.Arena {
 	if n.spill == nil {
 		return nil
 	}

@@ -12,38 +12,38 @@ import (
 	"time"
 
 	"dmalloc/internal/server/documents"
-	"dmalloc/internal/server/holder"
-	"dmalloc/internal/server/lessor"
+	"dmalloc/internal/server/leases/holder"
+	"dmalloc/internal/server/leases/lessor"
 	"dmalloc/internal/server/snapshots"
 
 	"github.com/gofrs/flock"
 
 	"dmalloc/certs"
 	"dmalloc/client"
+	"dmalloc/internal/core/cluster/founding"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/fault"
-	"dmalloc/internal/core/founding"
-	"dmalloc/internal/core/ring"
-	"dmalloc/internal/server/audit"
-	"dmalloc/internal/server/discovery"
-	"dmalloc/internal/server/faultfs"
-	"dmalloc/internal/server/fence"
-	"dmalloc/internal/server/job"
-	"dmalloc/internal/server/member"
-	"dmalloc/internal/server/naming"
-	"dmalloc/internal/server/owner"
-	"dmalloc/internal/server/packer"
-	"dmalloc/internal/server/pagetable"
-	"dmalloc/internal/server/quorum"
-	"dmalloc/internal/server/raftstate"
-	"dmalloc/internal/server/receipts"
-	"dmalloc/internal/server/recorder"
-	"dmalloc/internal/server/resources"
+	"dmalloc/internal/core/faults"
+	"dmalloc/internal/server/cluster/discovery"
+	"dmalloc/internal/server/cluster/member"
+	"dmalloc/internal/server/cluster/packer"
+	"dmalloc/internal/server/cluster/resources"
+	"dmalloc/internal/server/company/naming"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/company/spill"
+	"dmalloc/internal/server/company/sqlview"
+	"dmalloc/internal/server/company/tasks"
+	"dmalloc/internal/server/faults/faultfs"
+	"dmalloc/internal/server/observe/audit"
+	"dmalloc/internal/server/observe/raftstate"
+	"dmalloc/internal/server/observe/recorder"
+	"dmalloc/internal/server/observe/stats"
+	"dmalloc/internal/server/observe/statuswatch"
+	"dmalloc/internal/server/programs/job"
+	"dmalloc/internal/server/registers/quorum"
 	"dmalloc/internal/server/service"
-	"dmalloc/internal/server/spill"
-	"dmalloc/internal/server/stats"
-	"dmalloc/internal/server/statuswatch"
-	"dmalloc/internal/server/tasks"
+	"dmalloc/internal/server/snapshots/receipts"
+	"dmalloc/internal/server/tables/fence"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/sys/cgroup"
 	"dmalloc/internal/sys/stall"
@@ -76,7 +76,7 @@ type Config struct {
 
 	Control     string // where the launcher listens; empty if there is none
 	Peers       []message.Node
-	Faults      fault.View // the faults to inject from the start
+	Faults      faults.View // the faults to inject from the start
 	Log         *slog.Logger
 	Journal     func() []byte // returns the last lines of Log, for JOURNAL; may be nil
 	AlignTimers bool          // align timers, so that an idle node wakes less often; may delay the start by 100 ms
@@ -115,7 +115,7 @@ type Node struct {
 	transport  *transport.Transport
 	owners     *owner.Host
 	inbox      owner.Inbox
-	table      *pagetable.Table
+	table      *sqlview.Table
 	heap       *client.Heap
 	web        *web.Server
 	memory     memoryTuner
@@ -226,7 +226,7 @@ func Start(cfg Config) (_ *Node, err error) {
 	}
 	initial := ring.Plan(cfg.Settings, cfg.Hosts)
 	n.directory.Store(initial)
-	n.table = pagetable.New()
+	n.table = sqlview.New()
 	if err := n.openServices(); err != nil {
 		return nil, err
 	}

@@ -7,9 +7,9 @@ import (
 
 	"dmalloc/election"
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/server/events"
-	"dmalloc/internal/server/owner"
-	"dmalloc/internal/server/pagetable"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/company/sqlview"
+	"dmalloc/internal/server/observe/events"
 	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
@@ -188,7 +188,7 @@ func (n *Node) forgetLeader(id message.CompanyID) {
 // pageTableSource gives the page table access to a replica's state.
 type pageTableSource struct{ r *owner.Replica }
 
-func (s pageTableSource) Extents(from message.Addr, n int) (out []pagetable.Extent) {
+func (s pageTableSource) Extents(from message.Addr, n int) (out []sqlview.Extent) {
 	s.view(func(c *company.Company) {
 		for _, x := range c.Extents(from, n) {
 			out = append(out, extentRow(x))
@@ -197,9 +197,9 @@ func (s pageTableSource) Extents(from message.Addr, n int) (out []pagetable.Exte
 	return out
 }
 
-func (s pageTableSource) Summary() pagetable.Summary {
+func (s pageTableSource) Summary() sqlview.Summary {
 	st := s.r.Status()
-	out := pagetable.Summary{Used: st.Used, Capacity: st.Capacity, Leader: message.NoNode, Term: st.Term, Applied: st.Applied}
+	out := sqlview.Summary{Used: st.Used, Capacity: st.Capacity, Leader: message.NoNode, Term: st.Term, Applied: st.Applied}
 	if st.Leader != nil {
 		out.Leader = *st.Leader
 	}
@@ -213,6 +213,6 @@ func (s pageTableSource) Leases() (out []message.Lease) {
 
 func (s pageTableSource) view(f func(c *company.Company)) { service.View(s.r, f) }
 
-func extentRow(x company.Extent) pagetable.Extent {
-	return pagetable.Extent{Address: x.Address, Size: x.Size, State: x.State, Home: x.Home, HomeCompany: x.HomeCompany, Txn: x.Txn, Blocks: x.Blocks, Acks: x.Acks}
+func extentRow(x company.Extent) sqlview.Extent {
+	return sqlview.Extent{Address: x.Address, Size: x.Size, State: x.State, Home: x.Home, HomeCompany: x.HomeCompany, Txn: x.Txn, Blocks: x.Blocks, Acks: x.Acks}
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/faults"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -15,7 +15,7 @@ import (
 func cutInbound(h *testcluster.Cluster, to message.NodeID) {
 	for id, n := range h.Nodes {
 		if id != to {
-			n.SetFaults(fault.View{Links: map[message.NodeID]fault.Link{to: {Cut: true}}})
+			n.SetFaults(faults.View{Links: map[message.NodeID]faults.Link{to: {Cut: true}}})
 		}
 	}
 }
@@ -68,7 +68,7 @@ func TestUnreachableMasterIsNotReady(t *testing.T) {
 		master := h.Nodes[0]
 		c := master.CachedDirectory().Company(1)
 		h.Wait("a master that is ready", func() bool { return master.ReadyToTakeOver(t.Context(), c, 1) })
-		h.Nodes[1].SetFaults(fault.View{Links: map[message.NodeID]fault.Link{0: {Cut: true}}})
+		h.Nodes[1].SetFaults(faults.View{Links: map[message.NodeID]faults.Link{0: {Cut: true}}})
 		if master.ReadyToTakeOver(t.Context(), c, 1) {
 			t.Error("the master would take a company from a leader that cannot reach it")
 		}

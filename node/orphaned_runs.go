@@ -3,7 +3,7 @@ package node
 import (
 	"time"
 
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/message"
 )
 

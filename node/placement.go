@@ -10,9 +10,9 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/election"
-	"dmalloc/internal/core/ring"
-	"dmalloc/internal/server/member"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/server/cluster/member"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/transport"
 	"dmalloc/message"

@@ -2,7 +2,7 @@
 
 package node
 
-import "dmalloc/internal/server/holder"
+import "dmalloc/internal/server/leases/holder"
 
 // Plant activates a planted bug in the services of every node of this process, and reports whether it knows the name.
 // Call it before any node starts.

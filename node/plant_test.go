@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"dmalloc/client"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/testing/planted"
 )
 

@@ -4,8 +4,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"dmalloc/internal/server/holder"
-	"dmalloc/internal/server/powerfs"
+	"dmalloc/internal/server/faults/powerfs"
+	"dmalloc/internal/server/leases/holder"
 )
 
 // powerGrace is how long a node keeps writing while its syncs block, so that a simulated power failure interrupts some writes.

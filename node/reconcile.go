@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"dmalloc/election"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/ring"
-	"dmalloc/internal/server/events"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/observe/events"
 	"dmalloc/internal/sys/coalesce"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"

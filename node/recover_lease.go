@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/internal/server/member"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/cluster/member"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/message"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )

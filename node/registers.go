@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/internal/core/ring"
-	"dmalloc/internal/core/signed"
-	"dmalloc/internal/server/quorum"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/registers/signed"
+	"dmalloc/internal/server/registers/quorum"
 	"dmalloc/internal/sigcache"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"

@@ -5,7 +5,7 @@ import (
 	"net"
 	"testing"
 
-	"dmalloc/internal/server/stats"
+	"dmalloc/internal/server/observe/stats"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )

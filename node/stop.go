@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"dmalloc/election"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/message"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/transport"
 	"dmalloc/message"

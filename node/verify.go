@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/internal/server/tasks"
+	"dmalloc/internal/server/company/tasks"
 	"dmalloc/message"
 )
 

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/message"
 	"dmalloc/repl/internal/format"
 	"dmalloc/repl/internal/history"

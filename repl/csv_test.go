@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/core/csvtext"
+	"dmalloc/internal/core/tables/csvtext"
 	"dmalloc/repl/internal/format"
 )
 

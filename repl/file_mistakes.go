@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/message"
 	"dmalloc/repl/internal/userfile"
 )

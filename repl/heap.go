@@ -5,7 +5,7 @@ import (
 	"io"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/lab/drill"
 	"dmalloc/internal/lab/httpdrill"
 	"dmalloc/message"

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/internal/core/trace"
+	"dmalloc/internal/core/observe/trace"
 	"dmalloc/message"
 	"dmalloc/repl/internal/format"
 	"dmalloc/repl/internal/tracer"

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/picture"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

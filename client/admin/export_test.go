@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/picture"
 	"dmalloc/message"
 )
 

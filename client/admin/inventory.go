@@ -9,7 +9,7 @@ import (
 	"dmalloc/client/control"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/message"
 )
 

@@ -14,8 +14,8 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/health"
-	"dmalloc/internal/core/raftlog"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/observe/raftlog"
 	"dmalloc/message"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/picture"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -6,7 +6,7 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/picture"
 	"dmalloc/internal/sys/wait"
 )
 

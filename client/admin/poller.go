@@ -8,8 +8,8 @@ import (
 
 	"dmalloc/client/control"
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/health"
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/observe/picture"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

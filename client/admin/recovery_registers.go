@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/register"
-	"dmalloc/internal/core/ring"
-	"dmalloc/internal/core/signed"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/registers"
+	"dmalloc/internal/core/registers/signed"
 	"dmalloc/message"
 )
 
@@ -79,7 +79,7 @@ func (ac AdminClient) surveyRegisters(ctx context.Context, lost []message.NodeID
 		return nil, err
 	}
 	config, reachable := d.Registers, ac.reachableMembers(ctx, d)
-	r, need := &RegisterRecovery{epoch: config.Epoch}, register.IntersectionSize
+	r, need := &RegisterRecovery{epoch: config.Epoch}, registers.IntersectionSize
 	if d.Settings.Signed {
 		need = signed.Quorum
 	}

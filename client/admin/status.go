@@ -8,7 +8,7 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/message"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/message"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 

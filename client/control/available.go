@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

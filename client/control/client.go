@@ -11,7 +11,7 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/transport"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"

@@ -9,7 +9,7 @@
 // Three rules make this safe:
 //
 //   - A request keeps its client ID and request number on every route, and the launcher executes each number once (CLUSTER12
-//     in package cluster). So Call may try another route whenever the outcome of an attempt is unknown.
+//     in package launcher). So Call may try another route whenever the outcome of an attempt is unknown.
 //   - A node relays only by its direct route, so a request cannot loop.
 //   - A reply from the launcher is marked with message.FromLauncher and is final, even if it is a refusal. After any other
 //     reply, Call tries the next node.

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/message"
 )
 

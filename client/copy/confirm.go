@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"dmalloc/internal/core/offline"
+	"dmalloc/internal/core/documents/offline"
 )
 
 // confirm checks, by listing versions, whether all documents of the copy are current. If so (same), the open stream counts as a new

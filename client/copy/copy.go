@@ -14,8 +14,8 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/document"
-	"dmalloc/internal/core/offline"
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/core/documents/offline"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -22,6 +22,6 @@
 //	COPY6  Acknowledged edits of a live document that were lost with its leader are reapplied, if the copy has stayed open since.
 //	    If others have changed the same entries meanwhile, their changes win, and an Event reports it.
 //
-// The sync logic is in internal/core/offline, and the browser client has the same. See also Heap.WatchDocuments and
+// The sync logic is in internal/core/documents/offline, and the browser client has the same. See also Heap.WatchDocuments and
 // Heap.EditDocument of package client.
 package copy

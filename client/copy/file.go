@@ -15,7 +15,7 @@ import (
 
 	"github.com/gofrs/flock"
 
-	"dmalloc/internal/core/offline"
+	"dmalloc/internal/core/documents/offline"
 	"dmalloc/internal/sys/atomicfile"
 	"dmalloc/message"
 )
@@ -30,7 +30,7 @@ import (
 //
 //	synced  8 bytes: the offset up to which the file was synced when the record was written
 //	name    a byte with its length, and a document's name, NAMESPACE/, or nothing
-//	rest    a step of the document (internal/core/offline); if empty, the name is forgotten; without a name, the cluster's ID
+//	rest    a step of the document (internal/core/documents/offline); if empty, the name is forgotten; without a name, the cluster's ID
 //
 // Corruption after the last synced offset is a torn write that was never acknowledged, and is truncated.
 const (

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/offline"
+	"dmalloc/internal/core/documents/offline"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

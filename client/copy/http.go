@@ -17,7 +17,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/client/documents"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/sys/deadpeer"
 	"dmalloc/message"
 )

@@ -11,7 +11,7 @@ import (
 	"testing/iotest"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 )
 
 // describeStream returns the events of a stream as text.

@@ -6,7 +6,7 @@ import (
 	"io"
 	"os"
 
-	"dmalloc/internal/core/offline"
+	"dmalloc/internal/core/documents/offline"
 	"dmalloc/message"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/offline"
+	"dmalloc/internal/core/documents/offline"
 	"dmalloc/message"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/offline"
+	"dmalloc/internal/core/documents/offline"
 	"dmalloc/message"
 )
 

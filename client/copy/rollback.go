@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/internal/core/document"
-	"dmalloc/internal/core/offline"
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/core/documents/offline"
 )
 
 const (

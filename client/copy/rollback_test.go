@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 )
 
 // log returns the current documents, for a later call of rollBack.

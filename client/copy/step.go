@@ -2,8 +2,8 @@ package copy
 
 import (
 	"dmalloc/client"
-	"dmalloc/internal/core/document"
-	"dmalloc/internal/core/offline"
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/core/documents/offline"
 	"dmalloc/internal/sys/wait"
 )
 

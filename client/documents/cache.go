@@ -8,7 +8,7 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/paging"
+	"dmalloc/internal/core/documents/paging"
 	"dmalloc/message"
 )
 

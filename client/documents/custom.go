@@ -8,8 +8,8 @@ import (
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/proofs"
-	"dmalloc/internal/core/document"
-	"dmalloc/internal/core/paging"
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/core/documents/paging"
 	"dmalloc/message"
 )
 

@@ -15,6 +15,6 @@
 // state of a document is read, diffed and encoded once for all watchers (watch.go). A watcher may skip states, but always gets
 // the last one, and a slow watcher delays nobody else.
 //
-// Merging is in package internal/core/document, and the watch state machine in internal/core/watch. Package
+// Merging is in package internal/core/documents/document, and the watch state machine in internal/core/documents/watch. Package
 // internal/server/documents is the node's side. docs/design/documents.md describes the design.
 package documents

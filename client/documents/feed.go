@@ -11,7 +11,7 @@ import (
 
 	"dmalloc/client/internal/feed"
 	"dmalloc/client/internal/kv"
-	"dmalloc/internal/core/watch"
+	"dmalloc/internal/core/documents/watch"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

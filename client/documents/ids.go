@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 
 	"dmalloc/client/internal/kv"
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 )
 
 // encodeID encodes the low 60 bits of n.

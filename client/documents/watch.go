@@ -14,8 +14,8 @@ import (
 
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/document"
-	"dmalloc/internal/core/watch"
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/core/documents/watch"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -1,5 +1,5 @@
 // Package jobs is the client of server-side functions: WebAssembly modules that run on the node that stores their data.
-// Programs call the methods of [JobClient] on a client.Heap. Package internal/server/job describes what a module can do.
+// Programs call the methods of [JobClient] on a client.Heap. Package internal/server/programs/job describes what a module can do.
 //
 // The directory lists each module's name, size and SHA-256. The bytes are stored in registers, 512 KiB in each, at addresses
 // derived from the digest and a random generation, so no two modules share a register. AddJob writes the registers first and

@@ -11,7 +11,7 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/span"
+	"dmalloc/internal/core/company/span"
 	"dmalloc/message"
 )
 

@@ -10,7 +10,7 @@ import (
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/sys/boottime"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"

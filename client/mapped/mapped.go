@@ -8,7 +8,7 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/grant"
+	"dmalloc/internal/core/programs/coherence"
 	"dmalloc/message"
 )
 
@@ -106,7 +106,7 @@ func (mc MapClient) unsavedUnits(ctx context.Context, a message.Addr) (n int, ok
 	all, err := mc.listMappings(ctx, c)
 	for _, x := range all {
 		if a >= x.Address && uint64(a-x.Address) < x.Size {
-			n = len(grant.Unsaved(x))
+			n = len(coherence.Unsaved(x))
 		}
 	}
 	return n, err == nil
@@ -200,7 +200,7 @@ func Save(ctx context.Context, mc MapClient, of []message.Company) (saved bool) 
 			return false
 		}
 		for _, x := range all {
-			for _, unit := range grant.Unsaved(x) { // a read recalls the unit from its holder
+			for _, unit := range coherence.Unsaved(x) { // a read recalls the unit from its holder
 				read, cancel := context.WithTimeout(ctx, 5*time.Second)
 				err := mc.b.ReadAt(read, make([]byte, 1), x.Address+message.Addr(unit*x.UnitPages())*message.PageSize)
 				if cancel(); err != nil {
@@ -266,7 +266,7 @@ func (mc MapClient) Maps(ctx context.Context) ([]message.Mapped, error) {
 		for _, x := range some {
 			m := describeMapping(x, names[x.Address])
 			if !x.Attended() {
-				m.Lost = uint64(min(len(grant.Unsaved(x))*x.UnitPages(), x.Pages())) * message.PageSize
+				m.Lost = uint64(min(len(coherence.Unsaved(x))*x.UnitPages(), x.Pages())) * message.PageSize
 			}
 			at[x.Address], all = len(all), append(all, m)
 		}

@@ -5,8 +5,8 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/past"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/message"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"dmalloc/client/internal/idempotency"
-	"dmalloc/internal/core/past"
+	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/message"
 )
 

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"dmalloc/internal/core/document"
-	"dmalloc/internal/core/paging"
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/core/documents/paging"
 )
 
 // Kind says why a pager is called.

@@ -16,8 +16,8 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/locks"
-	"dmalloc/internal/core/document"
-	"dmalloc/internal/core/paging"
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/core/documents/paging"
 	"dmalloc/message"
 )
 

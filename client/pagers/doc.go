@@ -8,5 +8,5 @@
 //
 // Goroutines: [Pager.Serve] starts one for each call, one for Config.Active and one that lists a standby, and waits for them.
 //
-// docs/pagers.md is the manual. Package internal/server/pagers is the node's side.
+// docs/pagers.md is the manual. Package internal/server/documents/pagers is the node's side.
 package pagers

@@ -8,7 +8,7 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/chain"
+	"dmalloc/internal/core/snapshots/translog"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -40,8 +40,8 @@ func (pc ProofClient) Keys(ctx context.Context) ([]byte, error) {
 	return k.Text(), ctx.Err()
 }
 
-func clusterKeys(d *message.Directory) (*chain.Keys, error) {
-	k := &chain.Keys{Cluster: d.Settings.Cluster, Majority: d.Settings.Replicas/2 + 1, Of: map[message.CompanyID]int{}}
+func clusterKeys(d *message.Directory) (*translog.Keys, error) {
+	k := &translog.Keys{Cluster: d.Settings.Cluster, Majority: d.Settings.Replicas/2 + 1, Of: map[message.CompanyID]int{}}
 	for i := range d.Nodes {
 		if s := d.Nodes[i].Signs; s != "" {
 			k.Public = append(k.Public, s)
@@ -81,7 +81,7 @@ func (pc ProofClient) Checkpoint(ctx context.Context, c message.CompanyID) ([]by
 }
 
 // checkpoint returns a signed tree head that covers the company's log up to entry index. It retries while too few owners answer.
-func (pc ProofClient) checkpoint(ctx context.Context, id message.CompanyID, index uint64) ([]byte, *chain.Signed, error) {
+func (pc ProofClient) checkpoint(ctx context.Context, id message.CompanyID, index uint64) ([]byte, *translog.Signed, error) {
 	for {
 		pc.caller.Refresh(ctx)
 		d := pc.caller.Directory()
@@ -105,7 +105,7 @@ func (pc ProofClient) checkpoint(ctx context.Context, id message.CompanyID, inde
 
 // cosignCheckpoint collects signatures in two rounds. Each owner first signs the tree that it has. Those that lag are then
 // asked to sign the newest of these trees.
-func (pc ProofClient) cosignCheckpoint(ctx context.Context, c *message.Company, keys *chain.Keys, index uint64) ([]byte, *chain.Signed, error) {
+func (pc ProofClient) cosignCheckpoint(ctx context.Context, c *message.Company, keys *translog.Keys, index uint64) ([]byte, *translog.Signed, error) {
 	need := keys.Needs(c.ID)
 	m := message.New(message.SIGN)
 	m.Company, m.Index = c.ID, index
@@ -134,7 +134,7 @@ func (pc ProofClient) cosignCheckpoint(ctx context.Context, c *message.Company, 
 	for i, s := range all {
 		texts[i] = s.text
 	}
-	signed, err := chain.Gather(texts...)
+	signed, err := translog.Gather(texts...)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -144,14 +144,14 @@ func (pc ProofClient) cosignCheckpoint(ctx context.Context, c *message.Company, 
 
 // signature is a checkpoint that one owner has signed, with the index of the last log entry that it had applied.
 type signature struct {
-	chain.Checkpoint
+	translog.Checkpoint
 	node  message.NodeID
 	text  []byte
 	index uint64
 }
 
 // collectSignatures asks the owners in parallel. It waits for need valid signatures, and then briefly for the remaining ones.
-func (pc ProofClient) collectSignatures(ctx context.Context, owners []message.NodeID, m *message.Message, keys *chain.Keys, need int) (all []signature, err error) {
+func (pc ProofClient) collectSignatures(ctx context.Context, owners []message.NodeID, m *message.Message, keys *translog.Keys, need int) (all []signature, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type answer struct {

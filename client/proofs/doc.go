@@ -6,5 +6,5 @@
 // [ProofClient.Receipt] later has the company's owners (replicas) sign a checkpoint, and adds the leaf's inclusion proof.
 //
 // A checkpoint is returned only with valid signatures of a majority of the owners over the same tree, and a receipt only
-// after it has been verified. docs/design/receipts.md has the design, and package internal/core/chain the formats.
+// after it has been verified. docs/design/receipts.md has the design, and package internal/core/snapshots/translog the formats.
 package proofs

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/chain"
+	"dmalloc/internal/core/snapshots/translog"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -144,7 +144,7 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 			for i, s := range all {
 				texts[i] = s.text
 			}
-			signed, err = chain.Gather(texts...)
+			signed, err = translog.Gather(texts...)
 			break
 		}
 		if !wait.Sleep(ctx, delay) {
@@ -158,7 +158,7 @@ func (pc ProofClient) Receipt(ctx context.Context, of LeafID) (Receipt, error) {
 	if err != nil {
 		return Receipt{}, err
 	}
-	p := &chain.Proof{Leaf: text, Index: int64(of.Number), Path: path, Signed: signed}
+	p := &translog.Proof{Leaf: text, Index: int64(of.Number), Path: path, Signed: signed}
 	shown, err := p.Check(keys)
 	if err != nil {
 		return Receipt{}, err

@@ -10,8 +10,8 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/health"
-	"dmalloc/internal/core/signed"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

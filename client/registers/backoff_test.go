@@ -3,14 +3,14 @@ package registers
 import (
 	"testing"
 
-	"dmalloc/internal/core/register"
+	"dmalloc/internal/core/registers"
 	"dmalloc/message"
 )
 
 // Requests beyond maxInFlight are abandoned, but a backoff timer never is: without it the replica would not be asked again.
 func TestBackoffIsNotAbandoned(t *testing.T) {
 	r := offlineClient(3).newCoordinator(message.RegisterID{Address: 7})
-	q := register.Request{Kind: register.Put, To: message.Member{Node: 1}}
+	q := registers.Request{Kind: registers.Put, To: message.Member{Node: 1}}
 	r.backOff(q)
 	retry := r.requests[0]
 	defer retry.backoff.Stop()

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/register"
-	"dmalloc/internal/core/ring"
-	"dmalloc/internal/core/signed"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/registers"
+	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -49,7 +49,7 @@ func (rc RegisterClient) listQuorums(ctx context.Context, d *message.Directory) 
 		addresses []uint64
 		err       error
 	}
-	config, need := d.Registers, register.IntersectionSize
+	config, need := d.Registers, registers.IntersectionSize
 	if d.Settings.Signed {
 		need = signed.Quorum // includes an honest replica of every write
 	}
@@ -140,7 +140,7 @@ func ReadQuorum(ctx context.Context, rc RegisterClient, address uint64) (Registe
 	run.writeAll = false
 	c := run.call()
 	c.Values, c.Inline = run.order.nearest(nil), inlineBytes
-	if err := run.run(ctx, register.NewRead(c)); err != nil {
+	if err := run.run(ctx, registers.NewRead(c)); err != nil {
 		return Register{}, err
 	}
 	got := run.op.Result()
@@ -159,5 +159,5 @@ func Overwrite(ctx context.Context, rc RegisterClient, address uint64, tag messa
 	run := rc.newCoordinator(id)
 	defer run.close()
 	run.writeAll = false
-	return run.run(ctx, register.NewWriteWithTag(run.call(), tag, value))
+	return run.run(ctx, registers.NewWriteWithTag(run.call(), tag, value))
 }

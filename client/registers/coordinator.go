@@ -11,13 +11,13 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/register"
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/registers"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
 
-// coordinator runs one operation on an unsigned register. It sends the requests of a register.Operation, hedges them, and
+// coordinator runs one operation on an unsigned register. It sends the requests of a registers.Operation, hedges them, and
 // resends those that may have been lost.
 //
 //	queries   go to one quorum, healthy replicas first; to the rest after the hedge delay, or when one fails
@@ -31,7 +31,7 @@ type coordinator struct {
 	rc       RegisterClient
 	id       message.RegisterID
 	number   uint64 // the operation's number: part of a write's tag, and the rotation of the replica order
-	op       *register.Operation
+	op       *registers.Operation
 	place    *ring.Placement
 	writeAll bool // a put needs all replicas, not a majority
 	begin    time.Time
@@ -41,8 +41,8 @@ type coordinator struct {
 	requests []*request
 	m        message.Message // reused for every request; the Transport does not retain it
 	order    ranking
-	values   []message.Member   // replicas that a read asks for a value of any size
-	deferred []register.Request // requests of the current round that wait for the hedge
+	values   []message.Member    // replicas that a read asks for a value of any size
+	deferred []registers.Request // requests of the current round that wait for the hedge
 
 	timer      *time.Timer
 	roundStart time.Time // when the current round began
@@ -69,15 +69,15 @@ func (rc RegisterClient) newCoordinator(id message.RegisterID) *coordinator {
 }
 
 // call describes the operation in the newest configuration.
-func (r *coordinator) call() register.Call {
-	return register.Call{ID: register.OpID{Client: r.rc.shared.writer, Seq: r.number}, Register: r.id, Epoch: r.place.Epoch,
+func (r *coordinator) call() registers.Call {
+	return registers.Call{ID: registers.OpID{Client: r.rc.shared.writer, Seq: r.number}, Register: r.id, Epoch: r.place.Epoch,
 		Groups: r.groups(), WriteAll: r.writeAll}
 }
 
-func (r *coordinator) groups() register.Groups { return r.place.Groups(ring.Shard(r.id)) }
+func (r *coordinator) groups() registers.Groups { return r.place.Groups(ring.Shard(r.id)) }
 
 // run runs op until it is done or ctx ends.
-func (r *coordinator) run(ctx context.Context, op *register.Operation) error {
+func (r *coordinator) run(ctx context.Context, op *registers.Operation) error {
 	r.op = op
 	if err := scope.Refuse(ctx); err != nil {
 		return err
@@ -156,7 +156,7 @@ func (r *coordinator) handleReply(got reply) {
 }
 
 // step passes a reply to the operation. newRound reports that a new round has begun.
-func (r *coordinator) step(got reply) (next []register.Request, newRound bool) {
+func (r *coordinator) step(got reply) (next []registers.Request, newRound bool) {
 	q := got.q
 	node := q.To.Node
 	if errors.Is(got.err, errRetry) {
@@ -191,8 +191,8 @@ func (r *coordinator) step(got reply) (next []register.Request, newRound bool) {
 		return nil, false
 	}
 	before, _ := r.op.Phase()
-	next = r.op.Step(register.Reply{From: q.To, ID: q.ID, Epoch: q.Epoch, Register: r.id, Tag: got.a.Tag(), Size: got.a.Size,
-		Value: got.a.Data, HasValue: q.Kind == register.Get && got.a.Size == uint64(len(got.a.Data))})
+	next = r.op.Step(registers.Reply{From: q.To, ID: q.ID, Epoch: q.Epoch, Register: r.id, Tag: got.a.Tag(), Size: got.a.Size,
+		Value: got.a.Data, HasValue: q.Kind == registers.Get && got.a.Size == uint64(len(got.a.Data))})
 	after, _ := r.op.Phase()
 	return next, before != after
 }
@@ -206,7 +206,7 @@ func (r *coordinator) fail(node message.NodeID, err error) {
 
 // handleStale handles an epoch mismatch. It adopts the replica's configuration if that is newer, and otherwise sends the
 // replica this client's.
-func (r *coordinator) handleStale(got reply) (next []register.Request, newRound bool) {
+func (r *coordinator) handleStale(got reply) (next []registers.Request, newRound bool) {
 	if len(got.a.Data) > 0 {
 		var c message.Registers
 		if err := json.Unmarshal(got.a.Data, &c); err != nil {
@@ -241,7 +241,7 @@ func (r *coordinator) handleStale(got reply) (next []register.Request, newRound 
 // followConfig restarts the operation if a newer configuration is known. Otherwise it could wait forever: the silent
 // replicas may have been removed, and those that answered are not asked again. With refresh it first fetches the directory,
 // which the caller requests after a long wait.
-func (r *coordinator) followConfig(ctx context.Context, refresh bool) []register.Request {
+func (r *coordinator) followConfig(ctx context.Context, refresh bool) []registers.Request {
 	if refresh {
 		r.rc.backend.Refresh(ctx)
 	}
@@ -256,7 +256,7 @@ func (r *coordinator) followConfig(ctx context.Context, refresh bool) []register
 
 // backOff schedules a retry of a request that was refused as Busy, with exponential backoff and jitter. Each replica has at
 // most one such timer. r.busy counts the refusals, and is negated while no timer runs.
-func (r *coordinator) backOff(q register.Request) {
+func (r *coordinator) backOff(q registers.Request) {
 	refusals := r.busy[q.To]
 	if refusals > 0 {
 		return
@@ -277,13 +277,13 @@ const busyBackoff = time.Millisecond
 var errRetry = errors.New("retry the request")
 
 // send sends all puts, and as many queries as the quorums need. It defers the other queries.
-func (r *coordinator) send(all []register.Request, now time.Time) {
+func (r *coordinator) send(all []registers.Request, now time.Time) {
 	if len(all) == 0 {
 		return
 	}
 	r.deferred = all[:0] // filtering in place is safe: sendRequest copies q
 	for _, q := range all {
-		if q.Kind == register.Put || r.order.inFirstQuorum(q.To, r.writeAll) {
+		if q.Kind == registers.Put || r.order.inFirstQuorum(q.To, r.writeAll) {
 			r.sendRequest(q, now)
 		} else {
 			r.deferred = append(r.deferred, q)
@@ -330,7 +330,7 @@ func (r *coordinator) contextError(ctx context.Context) error {
 	known := "nothing was read"
 	if _, kind := r.op.Phase(); r.op.Chosen() {
 		known = "the outcome is unknown: the write may still take effect"
-	} else if kind == register.GetTag {
+	} else if kind == registers.GetTag {
 		known = "nothing was changed"
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {

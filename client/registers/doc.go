@@ -4,7 +4,7 @@
 // client.Heap embeds [RegisterClient], so programs call its methods on a Heap. The functions that take a RegisterClient are for
 // package client and the cluster's own processes.
 //
-// The protocols are state machines without I/O, in internal/core/register and internal/core/signed. This package coordinates
+// The protocols are state machines without I/O, in internal/core/registers and internal/core/registers/signed. This package coordinates
 // them: it sends their requests directly to the replicas, and adds timeouts, retries and changes of configuration.
 //
 //	read   query a quorum; if the tags differ, write the newest value back to a quorum
@@ -23,5 +23,5 @@
 //   - An unsigned operation that gets timely replies starts no goroutine and creates no map or channel. Its coordinator returns to
 //     a pool only if no request is in flight. TestRegisterAllocations enforces the allocation budget.
 //
-// The replicas' side is internal/server/quorum. docs/design/registers.md and docs/design/signed.md describe the whole design.
+// The replicas' side is internal/server/registers/quorum. docs/design/registers.md and docs/design/signed.md describe the whole design.
 package registers

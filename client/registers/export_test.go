@@ -2,7 +2,7 @@ package registers
 
 import (
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/internal/core/register"
+	"dmalloc/internal/core/registers"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -13,7 +13,7 @@ import (
 // abandoned request is not reused, because its reply may be arriving.
 type request struct {
 	r           *coordinator
-	q           register.Request
+	q           registers.Request
 	begin       time.Time
 	sendsConfig bool // it is a REGCONF, after which q is sent again
 	inUse       bool
@@ -24,7 +24,7 @@ type request struct {
 
 // reply is the outcome of one request.
 type reply struct {
-	q   register.Request
+	q   registers.Request
 	a   *message.Message
 	err error
 	at  time.Time
@@ -108,7 +108,7 @@ func (r *coordinator) nextReply() (reply, bool) {
 const maxInFlight = 4
 
 // allocRequest returns an unused request for q.
-func (r *coordinator) allocRequest(q register.Request) *request {
+func (r *coordinator) allocRequest(q registers.Request) *request {
 	var free, oldest *request
 	n := 0
 	for _, req := range r.requests {
@@ -134,14 +134,14 @@ func (r *coordinator) allocRequest(q register.Request) *request {
 }
 
 // sendRequest sends one request of the operation.
-func (r *coordinator) sendRequest(q register.Request, now time.Time) {
+func (r *coordinator) sendRequest(q registers.Request, now time.Time) {
 	m := &r.m
 	*m = message.Message{Op: message.REGGET, Source: message.NoNode}
 	m.SetReplica(q.Epoch, q.To.Incarnation)
 	switch q.Kind {
-	case register.GetTag:
+	case registers.GetTag:
 		m.Op = message.REGTAG
-	case register.Put:
+	case registers.Put:
 		m.Op = message.REGPUT
 		m.SetTag(q.Tag)
 		m.Data = q.Value
@@ -175,7 +175,7 @@ func (r *coordinator) close() {
 			inFlight = true
 			req.cancel()
 		}
-		req.q = register.Request{}
+		req.q = registers.Request{}
 	}
 	if inFlight {
 		return // a reply may be arriving

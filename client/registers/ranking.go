@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rtt"
-	"dmalloc/internal/core/register"
+	"dmalloc/internal/core/registers"
 	"dmalloc/message"
 )
 
@@ -67,7 +67,7 @@ func (r *coordinator) rank(now time.Time) {
 		o.groups[i] = sorted
 		slices.Sort(o.timeouts)
 		if n := len(g); n > 0 {
-			o.quorumRTT = max(o.quorumRTT, o.timeouts[register.Quorum(n)-1])
+			o.quorumRTT = max(o.quorumRTT, o.timeouts[registers.Quorum(n)-1])
 		}
 	}
 }
@@ -89,7 +89,7 @@ func (r *coordinator) rankOf(n message.NodeID, now time.Time, near time.Duration
 // inFirstQuorum reports whether m is asked before the hedge, because it is in the first quorum of one of the groups.
 func (o *ranking) inFirstQuorum(m message.Member, all bool) bool {
 	for _, g := range o.groups {
-		need := register.Quorum(len(g))
+		need := registers.Quorum(len(g))
 		if all {
 			need = len(g)
 		}

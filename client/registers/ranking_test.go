@@ -6,7 +6,7 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/rtt"
-	"dmalloc/internal/core/register"
+	"dmalloc/internal/core/registers"
 	"dmalloc/message"
 )
 
@@ -72,7 +72,7 @@ func TestMailbox(t *testing.T) {
 	rc := offlineClient(3)
 	begin := func() *coordinator {
 		r := rc.newCoordinator(message.RegisterID{Address: 7})
-		r.op = register.NewRead(r.call())
+		r.op = registers.NewRead(r.call())
 		r.send(r.op.Start(), r.begin)
 		if _, ok := r.nextReply(); ok || len(r.requests) != 2 {
 			t.Fatalf("%d requests, mail %v", len(r.requests), ok)

@@ -9,9 +9,9 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/register"
-	"dmalloc/internal/core/ring"
-	"dmalloc/internal/core/signed"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/registers"
+	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -169,7 +169,7 @@ func quorumFunc(d *message.Directory) func(n int) int {
 	if d.Settings.Signed {
 		return signed.Quorum
 	}
-	return register.Quorum
+	return registers.Quorum
 }
 
 // diskQueryTimeout limits a request that a node may answer only after a slow disk access.

@@ -11,9 +11,9 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/register"
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/registers"
 	"dmalloc/message"
 )
 
@@ -98,7 +98,7 @@ func (rc RegisterClient) readOnce(ctx context.Context, id message.RegisterID) (R
 	c := run.call()
 	run.values = run.order.nearest(run.values[:0])
 	c.Values, c.Inline = run.values, inlineBytes
-	if err := run.run(ctx, register.NewRead(c)); err != nil {
+	if err := run.run(ctx, registers.NewRead(c)); err != nil {
 		return Register{}, err
 	}
 	got := run.op.Result()
@@ -152,7 +152,7 @@ func (rc RegisterClient) writeIdempotent(ctx context.Context, id message.Registe
 	}
 	run := rc.newCoordinator(id)
 	defer run.close()
-	return tag, run.run(ctx, register.NewWriteWithTag(run.call(), tag, value))
+	return tag, run.run(ctx, registers.NewWriteWithTag(run.call(), tag, value))
 }
 
 // Write is WriteRegister for a register in any space. It ignores the idempotency key.
@@ -165,6 +165,6 @@ func Write(ctx context.Context, rc RegisterClient, id message.RegisterID, value 
 	}
 	run := rc.newCoordinator(id)
 	defer run.close()
-	err := run.run(ctx, register.NewWrite(run.call(), rc.shared.writer, run.number, value))
+	err := run.run(ctx, registers.NewWrite(run.call(), rc.shared.writer, run.number, value))
 	return run.op.Result().Tag, err
 }

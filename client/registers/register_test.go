@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/lab/history"
-	"dmalloc/internal/server/quorum"
+	"dmalloc/internal/server/registers/quorum"
 	"dmalloc/internal/testing/allocs"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/transport"

@@ -8,7 +8,7 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/signed"
+	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )

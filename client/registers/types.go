@@ -1,7 +1,7 @@
 package registers
 
 import (
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/message"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"dmalloc/internal/core/past"
+	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/message"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

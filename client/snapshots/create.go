@@ -16,9 +16,9 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/image"
-	"dmalloc/internal/core/past"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dmalloc/internal/core/image"
-	"dmalloc/internal/core/past"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/message"
 )
 

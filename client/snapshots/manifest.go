@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/message"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/message"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/image"
-	"dmalloc/internal/core/past"
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/image"
-	"dmalloc/internal/core/past"
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/message"
 )
 

@@ -16,7 +16,7 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/table"
+	"dmalloc/internal/core/tables"
 	"dmalloc/internal/core/text"
 	"dmalloc/message"
 )
@@ -37,7 +37,7 @@ const (
 type manifest struct {
 	uploadID    [uploadIDSize]byte
 	size        uint64
-	chunkHashes []table.Digest
+	chunkHashes []tables.Digest
 }
 
 func (m *manifest) encode() []byte {
@@ -55,7 +55,7 @@ func parseManifest(b []byte) (m manifest, err error) {
 	b = b[copy(m.uploadID[:], b):]
 	m.size, b = binary.BigEndian.Uint64(b), b[8:]
 	for ; len(b) > 0; b = b[sha256.Size:] {
-		m.chunkHashes = append(m.chunkHashes, table.Digest(b[:sha256.Size]))
+		m.chunkHashes = append(m.chunkHashes, tables.Digest(b[:sha256.Size]))
 	}
 	return m, nil
 }
@@ -190,7 +190,7 @@ func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, fro
 			return row, chunkErr
 		}
 	}
-	sum := table.Digest(whole.Sum(nil))
+	sum := tables.Digest(whole.Sum(nil))
 	if key != "" && key != sum.String() {
 		return row, digestMismatchError(sum.String(), key)
 	}
@@ -257,7 +257,7 @@ func (tc *TableClient) TableSave(ctx context.Context, name, key string, w io.Wri
 // The row's Bytes are not nil if the value is bytes.
 func (tc *TableClient) TableSend(ctx context.Context, name, key string, begin func(TableRow), w io.Writer) (row TableRow, err error) {
 	var value []byte
-	var t *table.Type
+	var t *tables.Type
 	var in *kv.Schema
 	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
 		in = s

@@ -8,7 +8,7 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
-	"dmalloc/internal/core/table"
+	"dmalloc/internal/core/tables"
 	"dmalloc/message"
 )
 
@@ -166,7 +166,7 @@ func prepareValue(s *kv.Schema, key string, v []byte, kind, ifVersion uint64, tt
 		return c, row, message.Errorf(message.InvalidArgument, "missing key: table %s has keys of type %s", s.Name, s.Key)
 	}
 	if s.KeyCodec.Content {
-		sum := table.Digest(sha256.Sum256(v)).String()
+		sum := tables.Digest(sha256.Sum256(v)).String()
 		if key != "" && key != sum {
 			return c, row, digestMismatchError(sum, key)
 		}

@@ -11,7 +11,7 @@ import (
 	"weak"
 
 	"dmalloc/client/internal/kv"
-	"dmalloc/internal/core/table"
+	"dmalloc/internal/core/tables"
 	"dmalloc/message"
 )
 
@@ -36,7 +36,7 @@ const (
 //	A1  While the program holds an object, Get returns the same pointer. The objects that are cached beyond that do not
 //	    exceed the Content's cache size.
 type Ref[V any] struct {
-	key     table.Digest
+	key     tables.Digest
 	content *Content[V]
 }
 
@@ -117,7 +117,7 @@ func (r Ref[V]) Raw(ctx context.Context) ([]byte, error) {
 }
 
 // read loads an object's encoding, and verifies it against its key.
-func (c *Content[V]) read(ctx context.Context, key table.Digest) (b []byte, t *table.Type, err error) {
+func (c *Content[V]) read(ctx context.Context, key tables.Digest) (b []byte, t *tables.Type, err error) {
 	err = c.tc.store.WithTable(ctx, c.name, func(s *kv.Schema) error {
 		k, row, err := getRow(ctx, c.tc.store, s, key.String())
 		if err != nil {
@@ -177,7 +177,7 @@ type cacheEntry[V any] struct {
 // CLOCK algorithm: an object that was used since the hand last passed stays for another round.
 type cacheShard[V any] struct {
 	mu      sync.RWMutex // guards the fields below
-	entries map[table.Digest]*cacheEntry[V]
+	entries map[tables.Digest]*cacheEntry[V]
 	ring    []clockSlot[V]
 	hand    int
 	bytes   int64
@@ -189,7 +189,7 @@ type clockSlot[V any] struct {
 }
 
 // get returns the cached object of a key, or nil.
-func (s *cacheShard[V]) get(key table.Digest) *cachedObject[V] {
+func (s *cacheShard[V]) get(key tables.Digest) *cachedObject[V] {
 	s.mu.RLock()
 	e := s.entries[key]
 	s.mu.RUnlock()
@@ -204,14 +204,14 @@ func (s *cacheShard[V]) get(key table.Digest) *cachedObject[V] {
 }
 
 // startLoad returns the entry of a key, and creates it if necessary. mustLoad is true for the one caller that must load it.
-func (s *cacheShard[V]) startLoad(key table.Digest) (e *cacheEntry[V], mustLoad bool) {
+func (s *cacheShard[V]) startLoad(key tables.Digest) (e *cacheEntry[V], mustLoad bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e = s.entries[key]; e != nil && (!e.ready.Load() || e.object.Value() != nil) {
 		return e, false
 	}
 	if s.entries == nil {
-		s.entries = map[table.Digest]*cacheEntry[V]{}
+		s.entries = map[tables.Digest]*cacheEntry[V]{}
 	}
 	e = &cacheEntry[V]{loaded: make(chan struct{})}
 	s.entries[key] = e
@@ -219,7 +219,7 @@ func (s *cacheShard[V]) startLoad(key table.Digest) (e *cacheEntry[V], mustLoad 
 }
 
 // finishLoad completes a load. b is nil if the load has failed.
-func (s *cacheShard[V]) finishLoad(key table.Digest, e *cacheEntry[V], b *cachedObject[V], limit int64) {
+func (s *cacheShard[V]) finishLoad(key tables.Digest, e *cacheEntry[V], b *cachedObject[V], limit int64) {
 	defer close(e.loaded)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -229,12 +229,12 @@ func (s *cacheShard[V]) finishLoad(key table.Digest, e *cacheEntry[V], b *cached
 	}
 	e.object = weak.Make(b)
 	e.ready.Store(true)
-	runtime.AddCleanup(b, func(key table.Digest) { s.removeCollected(key, e) }, key)
+	runtime.AddCleanup(b, func(key tables.Digest) { s.removeCollected(key, e) }, key)
 	s.retain(clockSlot[V]{b, e}, limit)
 }
 
 // removeCollected removes the entry of a garbage-collected object, unless a newer entry has replaced it.
-func (s *cacheShard[V]) removeCollected(key table.Digest, e *cacheEntry[V]) {
+func (s *cacheShard[V]) removeCollected(key tables.Digest, e *cacheEntry[V]) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.entries[key] == e || plantedSuccessor {

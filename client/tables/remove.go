@@ -8,7 +8,7 @@ import (
 
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 

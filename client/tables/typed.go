@@ -200,7 +200,7 @@ func storedKey[K any](s *kv.Schema, key K) ([]byte, error) {
 	return s.StoredKey(kv.SpaceKeys, b)
 }
 
-// columnsOf converts a key to the column values that package table encodes.
+// columnsOf converts a key to the column values that package tables encodes.
 func columnsOf(key any) ([]any, error) {
 	switch k := key.(type) { // the common types need no reflection
 	case string:

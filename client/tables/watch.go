@@ -10,7 +10,7 @@ import (
 	"dmalloc/client/internal/keywatch"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/fanout"
+	"dmalloc/internal/core/tables/fanout"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

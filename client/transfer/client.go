@@ -8,7 +8,7 @@ import (
 	"dmalloc/client/documents"
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
-	"dmalloc/internal/core/tablefile"
+	"dmalloc/internal/core/tables/tablefile"
 	"dmalloc/message"
 )
 

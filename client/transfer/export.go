@@ -10,7 +10,7 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/tables"
-	"dmalloc/internal/core/tablefile"
+	"dmalloc/internal/core/tables/tablefile"
 	"dmalloc/internal/sys/spool"
 	"dmalloc/message"
 )

@@ -15,10 +15,10 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/table"
-	"dmalloc/internal/core/tablefile"
+	"dmalloc/internal/core/tables"
+	"dmalloc/internal/core/tables/tablefile"
 	"dmalloc/internal/sys/spool"
 	"dmalloc/message"
 )
@@ -278,14 +278,14 @@ func (im *importer) fileSchema(file *tablefile.File) (s tablefile.Schema, err er
 		return s, err
 	}
 	im.definition = message.Table{Name: im.name, Key: d.Keys, Types: []json.RawMessage{d.Type}}
-	if s.Key, err = table.ParseKey(d.Keys); err == nil {
-		s.Type, err = table.ParseType(d.Type)
+	if s.Key, err = tables.ParseKey(d.Keys); err == nil {
+		s.Type, err = tables.ParseType(d.Type)
 	}
 	return s, err
 }
 
 // findDuplicates reports the first line that repeats a key. In a content-addressed table such a line is equal, and does no harm.
-func (im *importer) findDuplicates(file *tablefile.File, key table.Key) error {
+func (im *importer) findDuplicates(file *tablefile.File, key tables.Key) error {
 	var previous, duplicate tablefile.Row
 	var original int
 	var p pacer

@@ -2,8 +2,8 @@ package transfer
 
 import (
 	"dmalloc/client/internal/kv"
-	"dmalloc/internal/core/balance"
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/tables/balance"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -10,8 +10,8 @@ import (
 
 	"dmalloc/client/documents"
 	"dmalloc/client/internal/kv"
-	"dmalloc/internal/core/document"
-	"dmalloc/internal/core/tablefile"
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/core/tables/tablefile"
 	"dmalloc/message"
 )
 

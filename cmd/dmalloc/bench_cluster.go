@@ -4,22 +4,22 @@ import (
 	"context"
 
 	"dmalloc/client"
-	"dmalloc/internal/cluster"
 	"dmalloc/internal/lab/bench/rig"
+	"dmalloc/internal/launcher"
 	"dmalloc/message"
 )
 
 // benchCluster adapts a launcher, and the client that startCluster connected to it, to rig.Cluster.
 type benchCluster struct {
-	*cluster.Launcher
+	*launcher.Launcher
 	running *running
 }
 
 // startBenchCluster starts a cluster for a benchmark, without startup messages.
 func startBenchCluster(ctx context.Context, s rig.Shape) (rig.Cluster, error) {
-	cfg := cluster.Config{Nodes: s.Nodes, Companies: s.Companies, Replicas: s.Replicas, RegisterReplicas: s.RegisterReplicas, Signed: &s.Signed, Runs: &s.Runs, Spill: s.Spill, Data: s.Data}
+	cfg := launcher.Config{Nodes: s.Nodes, Companies: s.Companies, Replicas: s.Replicas, RegisterReplicas: s.RegisterReplicas, Signed: &s.Signed, Runs: &s.Runs, Spill: s.Spill, Data: s.Data}
 	if s.Memory > 0 {
-		cfg.Memory = max(cluster.DefaultMemory, s.Memory)
+		cfg.Memory = max(launcher.DefaultMemory, s.Memory)
 	}
 	c, err := startCluster(ctx, cfg, true)
 	if err != nil {

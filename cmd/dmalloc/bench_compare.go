@@ -14,10 +14,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dmalloc/internal/cluster"
 	"dmalloc/internal/lab/bench/compare"
 	"dmalloc/internal/lab/bench/peer"
 	"dmalloc/internal/lab/bench/rig"
+	"dmalloc/internal/launcher"
 	"dmalloc/repl"
 )
 
@@ -147,7 +147,7 @@ func (f *compareFlags) run(ctx context.Context, out io.Writer) error {
 		fmt.Fprintln(os.Stderr, "dmalloc: "+busy)
 	}
 	c, err := rig.Compare(rig.ComparisonConfig{Replicas: f.replicas, Size: uint64(f.size), Held: uint64(f.snapSize), Warmup: f.warmup, Length: f.length, Version: version(),
-		Raft: peer.Raft{Tick: cluster.DefaultTick, Election: cluster.DefaultElection, Heartbeat: cluster.DefaultHeartbeat}, Start: startBenchCluster})
+		Raft: peer.Raft{Tick: launcher.DefaultTick, Election: launcher.DefaultElection, Heartbeat: launcher.DefaultHeartbeat}, Start: startBenchCluster})
 	if err != nil {
 		return startExit(err)
 	}

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 
 	"dmalloc/client"
-	"dmalloc/internal/cluster"
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/launcher"
 	"dmalloc/message"
 	"dmalloc/node"
 )
@@ -41,9 +41,9 @@ func startEmbeddedNode(ctx context.Context, in string) (_ *client.Heap, end func
 		_ = listener.Close()
 		return nil, nil, err
 	}
-	s := message.Settings{Version: cluster.DataVersion, Nodes: 1, Replicas: 1, RegisterReplicas: 1, Memory: cluster.DefaultMemory, Acks: cluster.DefaultAcks,
-		Tick: cluster.DefaultTick, Election: cluster.DefaultElection, Heartbeat: cluster.DefaultHeartbeat, LogShards: cluster.DefaultLogShards,
-		Executors: cluster.DefaultExecutors, Cluster: "00000000000000b1", Packed: true}
+	s := message.Settings{Version: launcher.DataVersion, Nodes: 1, Replicas: 1, RegisterReplicas: 1, Memory: launcher.DefaultMemory, Acks: launcher.DefaultAcks,
+		Tick: launcher.DefaultTick, Election: launcher.DefaultElection, Heartbeat: launcher.DefaultHeartbeat, LogShards: launcher.DefaultLogShards,
+		Executors: launcher.DefaultExecutors, Cluster: "00000000000000b1", Packed: true}
 	s.Companies = ring.Companies(s.Nodes, s.Memory)
 	if started, err = node.Start(node.Config{Settings: s, Hosts: []string{"localhost"}, Dir: filepath.Join(dir, "0"), Listener: listener, HTTP: pages,
 		Version: version(), Log: slog.New(slog.DiscardHandler)}); err != nil {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/company/owner"
 )
 
 // A node embedded in a process is a working cluster.

@@ -14,7 +14,7 @@ import (
 	"dmalloc/internal/lab/bench/rig"
 	"dmalloc/internal/lab/lockdrill"
 	"dmalloc/internal/lab/probe"
-	"dmalloc/internal/server/owner/raw"
+	"dmalloc/internal/server/company/owner/raw"
 )
 
 // The commands in this file are hidden. Benchmarks run them as child processes.

@@ -9,7 +9,7 @@ import (
 
 	"dmalloc/certs"
 	"dmalloc/client"
-	"dmalloc/internal/cluster"
+	"dmalloc/internal/launcher"
 	"dmalloc/message"
 )
 
@@ -63,7 +63,7 @@ this machine. Store ca.key somewhere safe: anyone who has it can issue certifica
 				err = certs.Renew(args[0], hosts, nodes) // 0 keeps the current number
 			default:
 				if nodes == 0 {
-					nodes = cluster.DefaultNodes
+					nodes = launcher.DefaultNodes
 				}
 				err = certs.Make(args[0], hosts, nodes)
 			}
@@ -79,7 +79,7 @@ this machine. Store ca.key somewhere safe: anyone who has it can issue certifica
 	}
 	fl := cmd.Flags()
 	fl.StringSliceVar(&hosts, "hosts", nil, "host names and IP addresses of the nodes, in addition to localhost, 127.0.0.1 and ::1")
-	fl.IntVar(&nodes, "nodes", 0, fmt.Sprintf("number of node certificates (default %d; with --renew, the current number)", cluster.DefaultNodes))
+	fl.IntVar(&nodes, "nodes", 0, fmt.Sprintf("number of node certificates (default %d; with --renew, the current number)", launcher.DefaultNodes))
 	fl.StringVar(&role, "role", "", "issue a client certificate with this role into DIR/ROLE: read-only, read-write or admin")
 	fl.BoolVar(&renew, "renew", false, "renew the certificates for one year, and create any that are missing")
 	fl.BoolVar(&show, "show", false, "list the certificates and their expiry dates")

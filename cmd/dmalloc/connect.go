@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/cluster"
+	"dmalloc/internal/launcher"
 	"dmalloc/internal/transport/seeds"
 	"dmalloc/message"
 )
@@ -62,7 +62,7 @@ func find(ctx context.Context, list string, own client.Options) (c *client.Conn,
 // withDefaultPort adds the default port to an address that has none.
 func withDefaultPort(address string) string {
 	if _, _, err := net.SplitHostPort(address); err != nil && !strings.HasSuffix(address, ":") {
-		return net.JoinHostPort(strings.Trim(address, "[]"), strconv.Itoa(cluster.DefaultPort))
+		return net.JoinHostPort(strings.Trim(address, "[]"), strconv.Itoa(launcher.DefaultPort))
 	}
 	return address
 }
@@ -72,7 +72,7 @@ func findOne(ctx context.Context, address string, own client.Options) (c *client
 	if strings.Contains(address, "://") {
 		u, err := url.Parse(address)
 		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-			return nil, "", message.Errorf(message.InvalidArgument, "invalid node address %s: expected HOST:PORT, such as 127.0.0.1:%d; run `nodes` to list the addresses", message.Quote(address), cluster.DefaultPort)
+			return nil, "", message.Errorf(message.InvalidArgument, "invalid node address %s: expected HOST:PORT, such as 127.0.0.1:%d; run `nodes` to list the addresses", message.Quote(address), launcher.DefaultPort)
 		}
 		if at, err = messageAddressOf(ctx, u.Scheme, u.Host, own); err == nil {
 			c, err = client.DialWith(ctx, at, own)
@@ -120,7 +120,7 @@ func messageAddressOf(ctx context.Context, scheme, host string, own client.Optio
 	}
 	defer a.Body.Close()
 	if a.StatusCode == http.StatusUnauthorized || a.StatusCode == http.StatusForbidden && own.Token != "" {
-		return "", message.Errorf(message.InvalidArgument, "%s is an HTTP address that requires a token without scopes; set %s to such a token, or use the node's message address, such as 127.0.0.1:%d (`nodes` lists both addresses)", host, tokenVariable, cluster.DefaultPort)
+		return "", message.Errorf(message.InvalidArgument, "%s is an HTTP address that requires a token without scopes; set %s to such a token, or use the node's message address, such as 127.0.0.1:%d (`nodes` lists both addresses)", host, tokenVariable, launcher.DefaultPort)
 	}
 	var reply struct{ Nodes []client.Node }
 	if a.StatusCode == http.StatusOK && json.NewDecoder(io.LimitReader(a.Body, maxAnswer)).Decode(&reply) == nil {
@@ -131,5 +131,5 @@ func messageAddressOf(ctx context.Context, scheme, host string, own client.Optio
 			}
 		}
 	}
-	return "", message.Errorf(message.InvalidArgument, "%s is an HTTP address; use the node's message address instead, such as 127.0.0.1:%d (`nodes` lists both addresses)", host, cluster.DefaultPort)
+	return "", message.Errorf(message.InvalidArgument, "%s is an HTTP address; use the node's message address instead, such as 127.0.0.1:%d (`nodes` lists both addresses)", host, launcher.DefaultPort)
 }

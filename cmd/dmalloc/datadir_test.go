@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/server/spill"
+	"dmalloc/internal/server/company/spill"
 )
 
 // newVolume makes a directory of the user nobody that looks like the root of a new file system.

@@ -14,9 +14,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dmalloc/internal/cluster"
-	"dmalloc/internal/cluster/background"
 	"dmalloc/internal/daemon"
+	"dmalloc/internal/launcher"
+	"dmalloc/internal/launcher/background"
 	"dmalloc/message"
 )
 
@@ -55,7 +55,7 @@ type presence struct {
 	log   *slog.Logger      // nil in the foreground
 }
 
-// open is cluster.Config.Opened.
+// open is launcher.Config.Opened.
 func (p *presence) open(ctx context.Context, dir string) (err error) {
 	if p.claim, err = background.NewClaim(ctx, dir); err != nil || p.child == nil {
 		return err
@@ -159,7 +159,7 @@ func shellWord(s string) string {
 }
 
 // applyListen parses --listen HOST[:PORT].
-func (f *upFlags) applyListen(cfg *cluster.Config) error {
+func (f *upFlags) applyListen(cfg *launcher.Config) error {
 	if f.listen == "" {
 		return nil
 	}

@@ -29,7 +29,7 @@ func TestCommandsDocument(t *testing.T) {
 
 // The help of `sql` names every table and view of the page table.
 func TestSQLTablesAreDocumented(t *testing.T) {
-	schema, err := os.ReadFile("../../internal/server/pagetable/schema.go")
+	schema, err := os.ReadFile("../../internal/server/company/sqlview/schema.go")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/message"
 	"dmalloc/repl/documents"
 )

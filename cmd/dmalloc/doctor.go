@@ -16,8 +16,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"dmalloc/certs"
-	"dmalloc/internal/cluster"
 	"dmalloc/internal/lab/doctor"
+	"dmalloc/internal/launcher"
 	"dmalloc/internal/server/snapshots"
 	"dmalloc/message"
 )
@@ -75,10 +75,10 @@ The checks leave no files behind. The exit status is 1 if any check fails.`,
 		},
 	}
 	fl := cmd.Flags()
-	fl.IntVarP(&f.nodes, "nodes", "n", cluster.DefaultNodes, "number of nodes that will run on this machine")
+	fl.IntVarP(&f.nodes, "nodes", "n", launcher.DefaultNodes, "number of nodes that will run on this machine")
 	pathVar(fl, &f.data, "data", "", "data directory to check")
 	pathVar(fl, &f.hostfile, "hostfile", "", "check that the hosts in this file are reachable")
-	fl.StringVar(&f.agent, "agent", cluster.DefaultRemoteShell, "remote shell used to reach other hosts, run as AGENT HOST COMMAND…")
+	fl.StringVar(&f.agent, "agent", launcher.DefaultRemoteShell, "remote shell used to reach other hosts, run as AGENT HOST COMMAND…")
 	pathVar(fl, &f.certs, "certs", "", certsUsage)
 	fl.StringVar(&f.connect, "connect", "", "also check the running cluster that has a node at this HOST:PORT (default: $DMALLOC_CONNECT)")
 	fl.IntVar(&f.port, "port", 0, "message port of node 0; node i listens on PORT+i")
@@ -101,7 +101,7 @@ func (f *doctorFlags) facts(ctx context.Context, given bool) (facts doctor.Facts
 		return facts, usage("--agent is empty; specify a remote shell, such as ssh")
 	}
 	if f.hostfile != "" {
-		all, err := cluster.ReadHostfile(f.hostfile)
+		all, err := launcher.ReadHostfile(f.hostfile)
 		if err != nil {
 			facts.HostErr = err.Error()
 		}
@@ -111,7 +111,7 @@ func (f *doctorFlags) facts(ctx context.Context, given bool) (facts doctor.Facts
 		facts.Hosts = reach(ctx, f.agent, all)
 	}
 	facts.Nodes, facts.Memory = f.nodes, uint64(f.memory)
-	if kept, ok, err := cluster.StoredSettings(f.data); f.data != "" && err == nil && ok && !given {
+	if kept, ok, err := launcher.StoredSettings(f.data); f.data != "" && err == nil && ok && !given {
 		facts.Nodes = kept.Nodes
 	}
 	facts.Ports = f.ports(facts.Nodes)
@@ -154,7 +154,7 @@ func (f *doctorFlags) ports(nodes int) (all []doctor.Port) {
 }
 
 // slotsHere returns the number of slots that a hostfile assigns to this machine.
-func slotsHere(hosts []cluster.Host) (slots int) {
+func slotsHere(hosts []launcher.Host) (slots int) {
 	for _, h := range hosts {
 		if h.Local() {
 			slots += h.Slots
@@ -164,7 +164,7 @@ func slotsHere(hosts []cluster.Host) (slots int) {
 }
 
 // reach tests each remote host by running `true` on it through the remote shell.
-func reach(ctx context.Context, agent string, hosts []cluster.Host) []doctor.Host {
+func reach(ctx context.Context, agent string, hosts []launcher.Host) []doctor.Host {
 	out := make([]doctor.Host, len(hosts))
 	slots := make(chan struct{}, maxParallelHosts)
 	var tasks sync.WaitGroup
@@ -188,7 +188,7 @@ func reach(ctx context.Context, agent string, hosts []cluster.Host) []doctor.Hos
 func runAgent(ctx context.Context, agent, host string) error {
 	ctx, cancel := context.WithTimeout(ctx, hostTimeout)
 	defer cancel()
-	words := append(strings.Fields(agent), cluster.Login(host), "true")
+	words := append(strings.Fields(agent), launcher.Login(host), "true")
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // an agent without a terminal cannot ask for a password
 	cmd.WaitDelay = time.Second

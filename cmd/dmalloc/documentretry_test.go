@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 )
 
 // A keyed insertion over HTTP is done once and keeps its ETag, also after the document has forgotten the edit.

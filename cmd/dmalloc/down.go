@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dmalloc/internal/cluster"
-	"dmalloc/internal/cluster/background"
 	"dmalloc/internal/daemon"
+	"dmalloc/internal/launcher"
+	"dmalloc/internal/launcher/background"
 )
 
 // downCommand stops the cluster that runs in a data directory.
@@ -60,10 +60,10 @@ and the next ` + "`dmalloc up`" + ` continues with it. The command also succeeds
 
 // checkStopped returns an error unless a directory without a launcher's claim holds a stopped cluster.
 func checkStopped(dir string) error {
-	if _, found, err := cluster.StoredSettings(dir); !found && err == nil {
+	if _, found, err := launcher.StoredSettings(dir); !found && err == nil {
 		return exit{exitNoCluster, fmt.Errorf("%s contains no cluster; specify the directory that was given to `dmalloc up --data`", dir)}
 	}
-	if pid, used := cluster.InUse(dir); used {
+	if pid, used := launcher.InUse(dir); used {
 		return exit{exitNoCluster, fmt.Errorf("%s is in use by a drill, a benchmark or an older dmalloc (process id %s), which cannot be controlled through the directory; use `dmalloc shell --connect`, or stop that process", dir, pid)}
 	}
 	return nil

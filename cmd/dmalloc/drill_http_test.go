@@ -23,7 +23,7 @@ import (
 
 	"dmalloc/certs"
 	"dmalloc/client"
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/lab/drill"
 	"dmalloc/internal/lab/history"
 	"dmalloc/internal/lab/httpdrill"

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 )
 
 // With a majority of the nodes killed, the one that is left still says what is missing: over HTTP, to doctor and

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/cluster"
+	"dmalloc/internal/launcher"
 	"dmalloc/message"
 )
 
@@ -19,7 +19,7 @@ const (
 
 // reportFailovers reports the new leaders after each node crash, as the shell does after `kill`. The launcher has already reported the crash
 // itself. It returns when ctx ends.
-func reportFailovers(ctx context.Context, launcher *cluster.Launcher, heap *client.Heap, say func(string)) {
+func reportFailovers(ctx context.Context, launcher *launcher.Launcher, heap *client.Heap, say func(string)) {
 	last := uint64(0)
 	for ctx.Err() == nil {
 		news, err := launcher.Chronicle(ctx, last, eventsWait)

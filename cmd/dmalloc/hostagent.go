@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dmalloc/internal/cluster"
+	"dmalloc/internal/launcher"
 )
 
 // hostAgentCommand runs the host agent, which starts, signals and reaps the nodes of one host. Only the launcher runs this command.
@@ -16,7 +16,7 @@ func hostAgentCommand() *cobra.Command {
 		Hidden: true,
 		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := cluster.RunHostAgent(cmd.Context(), os.Stdin, os.Stdout); err != nil {
+			if err := launcher.RunHostAgent(cmd.Context(), os.Stdin, os.Stdout); err != nil {
 				return exit{exitFailed, err}
 			}
 			return nil

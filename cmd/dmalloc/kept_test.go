@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/testing/slow"
 )
 

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"dmalloc/internal/cluster"
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/lab/drill"
+	"dmalloc/internal/launcher"
 	"dmalloc/message"
 	"dmalloc/repl"
 )
@@ -29,7 +29,7 @@ func monkeyKinds() []drill.Kind { return append(monkeyDefaults(), drill.DiskSlow
 
 // planMonkeyFaults plans the monkey's faults with the drill's planner, so the same seed gives the same faults. They last half as long as in
 // a drill, because the cluster is in use.
-func planMonkeyFaults(q message.MonkeyRequest, round int, r health.Report) ([]cluster.PlannedFault, error) {
+func planMonkeyFaults(q message.MonkeyRequest, round int, r health.Report) ([]launcher.PlannedFault, error) {
 	kinds := monkeyDefaults()
 	if q.Faults != "" {
 		if err := checkFaultKinds(q.Faults); err != nil {
@@ -55,7 +55,7 @@ func planMonkeyFaults(q message.MonkeyRequest, round int, r health.Report) ([]cl
 	if err != nil {
 		return nil, err
 	}
-	var all []cluster.PlannedFault
+	var all []launcher.PlannedFault
 	var at, last time.Duration
 	for i, s := range steps {
 		at += s.After
@@ -95,14 +95,14 @@ func checkFaultKinds(list string) error {
 }
 
 // plannedFault converts a drill command to a fault. The caller sets its start time and duration.
-func plannedFault(c drill.Command, at string, companies int) cluster.PlannedFault {
+func plannedFault(c drill.Command, at string, companies int) launcher.PlannedFault {
 	var target drill.NodeRef
 	if len(c.Groups) > 0 {
 		target = c.Groups[0][0]
 	} else {
 		target = c.Nodes[0]
 	}
-	p := cluster.PlannedFault{Kind: string(c.Kind()), Company: target.Company, Pick: target.Victim, All: c.Rest}
+	p := launcher.PlannedFault{Kind: string(c.Kind()), Company: target.Company, Pick: target.Victim, All: c.Rest}
 	switch target.Role {
 	case drill.Leader:
 		p.At = message.MonkeyLeaders

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/message"
 )
 

@@ -16,9 +16,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dmalloc/internal/cluster"
 	"dmalloc/internal/core/text"
 	"dmalloc/internal/daemon"
+	"dmalloc/internal/launcher"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/transport/seeds"
 	"dmalloc/message"
@@ -201,7 +201,7 @@ func (f *nodeFlags) report(err error) error {
 }
 
 // apply adds the flags that every node takes to its configuration, and returns the token that the node presents.
-func (f *nodeFlags) apply(cfg *cluster.NodeConfig) (token string, err error) {
+func (f *nodeFlags) apply(cfg *launcher.NodeConfig) (token string, err error) {
 	origins, err := readOrigins("allow-origin", f.origins)
 	if err != nil {
 		return "", err
@@ -224,7 +224,7 @@ func (f *nodeFlags) apply(cfg *cluster.NodeConfig) (token string, err error) {
 
 func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 	cfg := daemon.Config{Join: seeds.Fields(f.join), Listen: f.listen, Advertise: f.advertise, HTTP: f.http, Host: f.host, Drills: f.drills,
-		Node: cluster.NodeConfig{Dir: f.data, Spill: f.spill}, Connect: find, Out: os.Stdout}
+		Node: launcher.NodeConfig{Dir: f.data, Spill: f.spill}, Connect: find, Out: os.Stdout}
 	switch {
 	case f.peers != "" && f.join != "":
 		return usage("--peers cannot be combined with --join; use --peers for every node of a cluster that has no launcher")
@@ -277,7 +277,7 @@ func (f *nodeFlags) runStandalone(ctx context.Context) (err error) {
 }
 
 func (f *nodeFlags) runLaunched(ctx context.Context) error {
-	var cfg cluster.NodeConfig
+	var cfg launcher.NodeConfig
 	if _, err := f.apply(&cfg); err != nil { // before it waits for standard input
 		return err
 	}
@@ -290,7 +290,7 @@ func (f *nodeFlags) runLaunched(ctx context.Context) error {
 			return usage("read node configuration: %v; to run a node without a launcher, set --peers or --join", err)
 		}
 	}
-	cfg = cluster.NodeConfig{}
+	cfg = launcher.NodeConfig{}
 	if err := text.UnmarshalJSON(first, &cfg); err != nil {
 		return usage("invalid node configuration in %s: %v", from, err)
 	}
@@ -306,7 +306,7 @@ func (f *nodeFlags) runLaunched(ctx context.Context) error {
 // nodeExit maps a node's error to its exit status.
 func nodeExit(err error, certs string) error {
 	_, failed := errors.AsType[daemon.Failure](err)
-	_, open := errors.AsType[*cluster.ExposureError](err)
+	_, open := errors.AsType[*launcher.ExposureError](err)
 	switch {
 	case err == nil:
 		return nil

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"dmalloc/internal/core/text"
-	"dmalloc/internal/server/mirror"
+	"dmalloc/internal/server/documents/mirror"
 	"dmalloc/message"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/cluster"
+	"dmalloc/internal/launcher"
 )
 
 // No block escapes the tests because it has no kind, or one that no test knows.
@@ -29,7 +29,7 @@ func TestPagesKinds(t *testing.T) {
 				}
 			}
 		case b.kind == "dot":
-			if _, _, err := cluster.ParseTopology(b.page, b.text(), 0); err != nil {
+			if _, _, err := launcher.ParseTopology(b.page, b.text(), 0); err != nil {
 				t.Errorf("%s: %v", b, err)
 			}
 		case !slices.Contains([]string{"text", "dmalloc", "console", "sh", "go", "c", "python", "js"}, b.kind):
@@ -86,7 +86,7 @@ func TestPagesNetworks(t *testing.T) {
 				continue
 			}
 			networks++
-			if _, _, err := cluster.ParseTopology(b.page, line, 0); err != nil || unquoted.MatchString(line) {
+			if _, _, err := launcher.ParseTopology(b.page, line, 0); err != nil || unquoted.MatchString(line) {
 				t.Errorf("%s: %s (%v)", b.page, line, err)
 			}
 		}

@@ -8,12 +8,12 @@ import (
 	"slices"
 
 	"dmalloc/client"
-	"dmalloc/internal/cluster"
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/register"
-	"dmalloc/internal/server/logfile"
-	"dmalloc/internal/server/owner"
-	"dmalloc/internal/server/quorum/disk"
+	"dmalloc/internal/core/registers"
+	"dmalloc/internal/launcher"
+	"dmalloc/internal/server/company/logfile"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/registers/quorum/disk"
 	"dmalloc/internal/transport"
 	"dmalloc/node"
 )
@@ -22,12 +22,12 @@ import (
 // variable. Its purpose is to show that a drill finds the bug.
 func init() {
 	name := os.Getenv("DMALLOC_PLANT")
-	if name == "" || owner.Plant(name) || node.Plant(name) || company.Plant(name) || transport.Plant(name) || client.Plant(name) || cluster.Plant(name) ||
+	if name == "" || owner.Plant(name) || node.Plant(name) || company.Plant(name) || transport.Plant(name) || client.Plant(name) || launcher.Plant(name) ||
 		logfile.Plant(name) || disk.Plant(name) {
 		return
 	}
-	if err := register.Plant(name); err != nil {
-		fmt.Fprintf(os.Stderr, "dmalloc: unknown planted bug DMALLOC_PLANT=%s: expected one of %v\n", name, slices.Concat(owner.Plants(), node.Plants(), company.Plants(), transport.Plants(), client.Plants(), cluster.Plants(), logfile.Plants(), disk.Plants(), register.Plants()))
+	if err := registers.Plant(name); err != nil {
+		fmt.Fprintf(os.Stderr, "dmalloc: unknown planted bug DMALLOC_PLANT=%s: expected one of %v\n", name, slices.Concat(owner.Plants(), node.Plants(), company.Plants(), transport.Plants(), client.Plants(), launcher.Plants(), logfile.Plants(), disk.Plants(), registers.Plants()))
 		os.Exit(exitUsage)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"dmalloc/client"
-	"dmalloc/internal/cluster/ranks"
+	"dmalloc/internal/launcher/ranks"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/platform"
 	"dmalloc/message"

@@ -146,7 +146,7 @@ func TestJobs(t *testing.T) {
 	}
 
 	module := filepath.Join(l.dir, "lines.wasm")
-	build := exec.Command("go", "build", "-o", module, "../../internal/server/job/testdata/lines")
+	build := exec.Command("go", "build", "-o", module, "../../internal/server/programs/job/testdata/lines")
 	build.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

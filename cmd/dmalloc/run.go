@@ -13,11 +13,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dmalloc/internal/cluster"
-	"dmalloc/internal/cluster/ranks"
+	"dmalloc/internal/launcher"
+	"dmalloc/internal/launcher/ranks"
 	"dmalloc/internal/preload"
 	"dmalloc/internal/preload/ctlsock"
-	"dmalloc/internal/server/mapd"
+	"dmalloc/internal/server/programs/mapd"
 	"dmalloc/internal/sys/platform"
 	"dmalloc/internal/sys/uffd"
 	"dmalloc/message"
@@ -97,7 +97,7 @@ Semaphores and pthread mutexes in shared memory work between nodes. See docs/pro
 	fl.StringVar(&f.connect, "connect", "", "HOST:PORT of any node, or several separated by commas (default: $DMALLOC_CONNECT, or the only cluster on this machine)")
 	pathVar(fl, &f.certs, "certs", "", certsUsage)
 	fl.IntVarP(&f.ranks, "ranks", "n", 0, fmt.Sprintf("start this many processes (1 to %d), spread over the live nodes", ranks.MaxRanks))
-	fl.StringVar(&f.agent, "agent", cluster.DefaultRemoteShell, "remote shell used to reach other hosts, run as AGENT HOST COMMAND…")
+	fl.StringVar(&f.agent, "agent", launcher.DefaultRemoteShell, "remote shell used to reach other hosts, run as AGENT HOST COMMAND…")
 	fl.StringVar(&f.binary, "remote-binary", "", "path of the dmalloc binary on other hosts (default: the same as on this machine)")
 	fl.BoolVar(&f.supervise, superviseFlag, false, "supervise one rank (started by -n)")
 	fl.Lookup(superviseFlag).Hidden = true

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dmalloc/internal/server/salvage"
+	"dmalloc/internal/server/snapshots/salvage"
 	"dmalloc/message"
 )
 

@@ -4,7 +4,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"dmalloc/internal/cluster"
+	"dmalloc/internal/launcher"
 	"dmalloc/message"
 )
 
@@ -47,7 +47,7 @@ func (f *settingsFlags) given(cmd *cobra.Command) {
 }
 
 // apply validates the flags and puts them into cfg.
-func (f *settingsFlags) apply(cfg *cluster.Config) error {
+func (f *settingsFlags) apply(cfg *launcher.Config) error {
 	cfg.Replicas, cfg.Companies, cfg.RegisterReplicas, cfg.Memory = f.replicas, f.companies, f.registerReplicas, uint64(f.memory)
 	cfg.ReplaceAfter, cfg.Cache, cfg.Acks = int(f.replaceAfter), uint64(f.cache), f.acks
 	if f.writeBackGiven {

@@ -152,7 +152,7 @@ func TestPythonSharesMemory(t *testing.T) {
 	b.want(`(odd := SharedMemory("1 unusual name")).buf[0]`, "3")
 }
 
-// GRANT6, MAPD4. The machine that dies is the home's, and then another.
+// COHERENCE6, MAPD4. The machine that dies is the home's, and then another.
 func TestLostPagesAreNeverOlder(t *testing.T) {
 	h := host(t, "-n", "3")
 	type memory struct{ victim, other *process }

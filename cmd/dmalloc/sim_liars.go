@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"dmalloc/internal/core/signed"
+	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/lab/liars"
 	"dmalloc/message"
 )

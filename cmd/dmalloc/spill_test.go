@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/server/spill"
+	"dmalloc/internal/server/company/spill"
 	"dmalloc/message"
 )
 

@@ -11,14 +11,14 @@ import (
 	"strings"
 
 	"dmalloc/client"
-	"dmalloc/internal/cluster"
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/launcher"
 	"dmalloc/message"
 )
 
 // startupWarnings returns the warnings to print before a cluster is reported as up: the problems that `status` finds, and any host whose loss would
 // cost a majority.
-func startupWarnings(ctx context.Context, heap *client.Heap, d *message.Directory, hosts []cluster.Host) (all []string) {
+func startupWarnings(ctx context.Context, heap *client.Heap, d *message.Directory, hosts []launcher.Host) (all []string) {
 	if r, err := heap.Status(ctx); err == nil {
 		if r.State != health.Healthy && r.Cluster.Answering < r.Cluster.Nodes {
 			all = append(all, r.Verdict)
@@ -33,9 +33,9 @@ func startupWarnings(ctx context.Context, heap *client.Heap, d *message.Director
 
 // hostLossWarning returns a warning if losing one host would lose a majority of some company's replicas. It applies only with several hosts,
 // whose user presumably wants to survive that. The result depends on the hostfile, because nodes fill one host before the next.
-func hostLossWarning(d *message.Directory, hosts []cluster.Host) string {
+func hostLossWarning(d *message.Directory, hosts []launcher.Host) string {
 	machine := func(host string) string {
-		if (cluster.Host{Name: host}).Local() {
+		if (launcher.Host{Name: host}).Local() {
 			return "this machine"
 		}
 		return "host " + host
@@ -83,7 +83,7 @@ func hostLossWarning(d *message.Directory, hosts []cluster.Host) string {
 }
 
 // pageAddress returns the URL of the web page for a browser on this machine, with a hint if the browser needs a certificate.
-func pageAddress(http string, cfg cluster.Config) string {
+func pageAddress(http string, cfg launcher.Config) string {
 	if host, port, err := net.SplitHostPort(http); err == nil {
 		if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 			http = net.JoinHostPort("localhost", port)

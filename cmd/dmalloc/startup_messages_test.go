@@ -4,26 +4,26 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/cluster"
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/launcher"
 	"dmalloc/message"
 )
 
 func TestHostLossWarning(t *testing.T) {
-	here, alpha, beta := cluster.Host{Name: "localhost"}, cluster.Host{Name: "alpha.example"}, cluster.Host{Name: "beta.example"}
+	here, alpha, beta := launcher.Host{Name: "localhost"}, launcher.Host{Name: "alpha.example"}, launcher.Host{Name: "beta.example"}
 	for name, c := range map[string]struct {
-		hosts []cluster.Host
+		hosts []launcher.Host
 		on    string // the hosts of the nodes: l, a, b
 		want  string // "": nothing
 	}{
-		"one machine":             {[]cluster.Host{here}, "lll", ""},
-		"one machine, two names":  {[]cluster.Host{here, {Name: "127.0.0.1"}}, "lll", ""},
-		"all on the first":        {[]cluster.Host{here, alpha}, "lll", "all replicas are on this machine"},
-		"all on another":          {[]cluster.Host{alpha, beta}, "aaa", "all replicas are on host alpha.example"},
-		"two hosts":               {[]cluster.Host{here, alpha}, "lla", "if this machine fails"},
-		"two hosts, each too big": {[]cluster.Host{alpha, beta}, "aabb", "if host alpha.example or host beta.example fails"},
-		"three hosts":             {[]cluster.Host{here, alpha, beta}, "lab", ""},
-		"three hosts, one larger": {[]cluster.Host{here, alpha, beta}, "lllab", "if this machine fails"},
+		"one machine":             {[]launcher.Host{here}, "lll", ""},
+		"one machine, two names":  {[]launcher.Host{here, {Name: "127.0.0.1"}}, "lll", ""},
+		"all on the first":        {[]launcher.Host{here, alpha}, "lll", "all replicas are on this machine"},
+		"all on another":          {[]launcher.Host{alpha, beta}, "aaa", "all replicas are on host alpha.example"},
+		"two hosts":               {[]launcher.Host{here, alpha}, "lla", "if this machine fails"},
+		"two hosts, each too big": {[]launcher.Host{alpha, beta}, "aabb", "if host alpha.example or host beta.example fails"},
+		"three hosts":             {[]launcher.Host{here, alpha, beta}, "lab", ""},
+		"three hosts, one larger": {[]launcher.Host{here, alpha, beta}, "lllab", "if this machine fails"},
 	} {
 		var on []string
 		for _, h := range c.on {
@@ -35,7 +35,7 @@ func TestHostLossWarning(t *testing.T) {
 		}
 	}
 	alone := ring.Plan(message.Settings{Nodes: 2, Replicas: 1, Memory: 1 << 30}, []string{"localhost", "localhost"})
-	if got := hostLossWarning(alone, []cluster.Host{here, alpha}); got != "" {
+	if got := hostLossWarning(alone, []launcher.Host{here, alpha}); got != "" {
 		t.Errorf("with one copy there is nothing to spread, but: %s", got)
 	}
 }
@@ -47,7 +47,7 @@ func TestPageAddress(t *testing.T) {
 		{"[::]:8000", "", "http://localhost:8000/"},
 		{"alpha:8000", "keys", "https://alpha:8000/ (the browser needs a certificate: run `dmalloc certs keys --browser`)"},
 	} {
-		if got := pageAddress(c.http, cluster.Config{Certs: c.certs}); got != c.want {
+		if got := pageAddress(c.http, launcher.Config{Certs: c.certs}); got != c.want {
 			t.Errorf("%s: %s, want %s", c.http, got, c.want)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport/seeds"
 	"dmalloc/message"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/testing/slow"
 )
 

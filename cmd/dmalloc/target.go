@@ -13,14 +13,14 @@ import (
 
 	"dmalloc/certs"
 	"dmalloc/client"
-	"dmalloc/internal/cluster"
-	"dmalloc/internal/cluster/background"
 	"dmalloc/internal/daemon"
+	"dmalloc/internal/launcher"
+	"dmalloc/internal/launcher/background"
 	"dmalloc/message"
 )
 
 // defaultAddress is where node 0 of an interactive launcher listens.
-var defaultAddress = "127.0.0.1:" + strconv.Itoa(cluster.DefaultPort)
+var defaultAddress = "127.0.0.1:" + strconv.Itoa(launcher.DefaultPort)
 
 // target holds the flags that select a running cluster.
 type target struct {

@@ -7,7 +7,7 @@ import (
 	"os"
 	"strings"
 
-	"dmalloc/internal/cluster"
+	"dmalloc/internal/launcher"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/sys/secretfile"
 	"dmalloc/internal/transport/auth"
@@ -48,7 +48,7 @@ func exposedTokens(paths []string) (warnings []string) {
 }
 
 // ensureFullToken adds a random token if all tokens have a limited role or scopes, so that hosts can still authenticate each other.
-func ensureFullToken(cfg *cluster.Config) {
+func ensureFullToken(cfg *launcher.Config) {
 	if cfg.Token == "" {
 		cfg.Token = rand.Text()
 		key := auth.KeyOf(cfg.Token)

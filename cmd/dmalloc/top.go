@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dmalloc/internal/cluster"
+	"dmalloc/internal/launcher"
 	"dmalloc/repl"
 	"dmalloc/repl/admin"
 )
@@ -32,7 +32,7 @@ lists the keys: press ? for help and q to quit. One reachable node is enough; no
 				return err
 			}
 			if address == "" {
-				address = net.JoinHostPort("127.0.0.1", strconv.Itoa(cluster.DefaultPort))
+				address = net.JoinHostPort("127.0.0.1", strconv.Itoa(launcher.DefaultPort))
 			}
 			c, control, _, err := attach(cmd.Context(), address, dir, f.timeout)
 			if err != nil {

@@ -20,12 +20,12 @@ import (
 
 	"dmalloc/certs"
 	"dmalloc/client"
-	"dmalloc/internal/cluster"
-	"dmalloc/internal/cluster/background"
-	"dmalloc/internal/core/health"
-	"dmalloc/internal/core/signed"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/registers/signed"
 	tty "dmalloc/internal/core/terminal"
 	"dmalloc/internal/daemon"
+	"dmalloc/internal/launcher"
+	"dmalloc/internal/launcher/background"
 	"dmalloc/internal/server/web"
 	"dmalloc/message"
 )
@@ -183,8 +183,8 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 }
 
 // config validates the flags and builds the launcher's configuration. An error means that the command line is invalid.
-func (f *upFlags) config(dot string) (cluster.Config, error) {
-	cfg := cluster.Config{Nodes: f.nodes, Data: f.data, Port: f.port, HTTP: f.http,
+func (f *upFlags) config(dot string) (launcher.Config, error) {
+	cfg := launcher.Config{Nodes: f.nodes, Data: f.data, Port: f.port, HTTP: f.http,
 		RemoteShell: f.agent, RemoteBinary: f.binary, Debug: f.debug, Certs: f.certs, Insecure: f.insecure, Drills: f.drills, Spill: f.spill, Learn: f.learn}
 	if err := f.settingsFlags.apply(&cfg); err != nil {
 		return cfg, err
@@ -224,7 +224,7 @@ func (f *upFlags) config(dot string) (cluster.Config, error) {
 	}
 	if f.hostfile != "" {
 		var err error
-		if cfg.Hosts, err = cluster.ReadHostfile(f.hostfile); err != nil {
+		if cfg.Hosts, err = launcher.ReadHostfile(f.hostfile); err != nil {
 			return cfg, exit{exitUsage, err}
 		}
 		if f.data == "" {
@@ -233,11 +233,11 @@ func (f *upFlags) config(dot string) (cluster.Config, error) {
 				slots += h.Slots
 			}
 			if cfg.Nodes == 0 { // one per slot, up to the default number
-				if cfg.Nodes = min(slots, cluster.DefaultNodes); f.learn {
-					cfg.Nodes = min(slots, cluster.LearnNodes)
+				if cfg.Nodes = min(slots, launcher.DefaultNodes); f.learn {
+					cfg.Nodes = min(slots, launcher.LearnNodes)
 				}
 			}
-			if _, err := cluster.Assign(cfg.Hosts, cfg.Nodes); err != nil {
+			if _, err := launcher.Assign(cfg.Hosts, cfg.Nodes); err != nil {
 				return cfg, exit{exitUsage, err}
 			}
 		}
@@ -256,7 +256,7 @@ type topologyError struct{ error }
 func (e topologyError) Unwrap() error { return e.error }
 
 // readTopology reads the topology from a DOT file. The file also sets the number of nodes, unless -n or the data directory does.
-func (f *upFlags) readTopology(cfg *cluster.Config, dot string) error {
+func (f *upFlags) readTopology(cfg *launcher.Config, dot string) error {
 	if count, err := strconv.ParseUint(dot, 10, 64); err == nil {
 		if _, err := os.Stat(dot); errors.Is(err, os.ErrNotExist) {
 			return message.Errorf(message.InvalidArgument, "topology file %s does not exist; to set the number of nodes, use `-n %d`", message.Quote(dot), count)
@@ -264,11 +264,11 @@ func (f *upFlags) readTopology(cfg *cluster.Config, dot string) error {
 	}
 	n := f.nodes
 	if n == 0 && f.data != "" {
-		if kept, ok, err := cluster.StoredSettings(f.data); err == nil && ok {
+		if kept, ok, err := launcher.StoredSettings(f.data); err == nil && ok {
 			n = kept.Nodes
 		}
 	}
-	edges, doubts, err := cluster.ReadTopology(dot, n)
+	edges, doubts, err := launcher.ReadTopology(dot, n)
 	for _, doubt := range doubts {
 		tell("dmalloc: warning: %s", doubt)
 	}
@@ -308,7 +308,7 @@ func readOrigins(flag string, given []string) ([]string, error) {
 // startExit maps a failure to start a cluster to an exit status. A configuration that would expose the cluster is a usage error.
 func startExit(err error) error {
 	var e exit
-	var open *cluster.ExposureError
+	var open *launcher.ExposureError
 	switch {
 	case errors.As(err, &e):
 		return e
@@ -321,20 +321,20 @@ func startExit(err error) error {
 // running is a cluster that this process started, and a client connected to it.
 type running struct {
 	own      client.Options
-	launcher *cluster.Launcher
+	launcher *launcher.Launcher
 	conn     *client.Conn
 	heap     *client.Heap
 	registry atomic.Pointer[client.Heap] // the same, for the launcher's own goroutines
-	control  *cluster.Port
+	control  *launcher.Port
 	once     sync.Once
 	listen   context.CancelFunc // stops the goroutine that reports failovers; nil before it starts
 	listens  sync.WaitGroup
 }
 
 // startCluster starts the nodes, shows progress, and returns when every company has a leader or cannot elect one.
-func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *running, err error) {
+func startCluster(ctx context.Context, cfg launcher.Config, quiet bool) (_ *running, err error) {
 	begin := time.Now()
-	_, old, _ := cluster.StoredSettings(cfg.Data) // the launcher reports any error
+	_, old, _ := launcher.StoredSettings(cfg.Data) // the launcher reports any error
 	show := newProgress(os.Stderr, quiet)
 	defer show.done()
 	c := &running{}
@@ -343,7 +343,7 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 			c.Close()
 		}
 	}()
-	cfg.Progress = func(p cluster.Progress) { show.say(p.String()) }
+	cfg.Progress = func(p launcher.Progress) { show.say(p.String()) }
 	cfg.Notice = launcherNotices.print
 	own, err := clientOptions(cfg.Certs, certs.Launcher)
 	if err != nil {
@@ -361,7 +361,7 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 			cfg.Notice(fmt.Sprintf("the launcher's certificate expires on %s; %s", until.UTC().Format(time.DateOnly), advice))
 		}
 	}
-	if c.control, err = cluster.Listen(own, cfg.Tokens); err != nil {
+	if c.control, err = launcher.Listen(own, cfg.Tokens); err != nil {
 		return nil, err
 	}
 	c.own = own
@@ -370,20 +370,20 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 		return c.heap.Change(ctx, message.RETIRE, message.Node{ID: id, Incarnation: incarnation})
 	}
 	cfg.LeaderlessOwners = c.leaderlessOwners
-	cfg.Registry = func() cluster.Registry {
+	cfg.Registry = func() launcher.Registry {
 		if h := c.registry.Load(); h != nil {
 			return h
 		}
 		return nil
 	}
 	cfg.FaultPlanner = planMonkeyFaults
-	cfg.Witness = func() cluster.Observer {
+	cfg.Witness = func() launcher.Observer {
 		if h := c.registry.Load(); h != nil {
 			return h
 		}
 		return nil
 	}
-	if c.launcher, err = cluster.Start(ctx, cfg); err != nil {
+	if c.launcher, err = launcher.Start(ctx, cfg); err != nil {
 		return nil, err
 	}
 	c.control.Serve(c.launcher)
@@ -428,7 +428,7 @@ func startCluster(ctx context.Context, cfg cluster.Config, quiet bool) (_ *runni
 		if s := d.Settings; s.Learn {
 			tell("--learn: the leader sends a heartbeat every %v, and followers time out after %v to %v", time.Duration(s.Heartbeat*s.Tick)*time.Millisecond, s.ElectionTimeout(), 2*s.ElectionTimeout())
 		}
-		if r := d.Registers.Replicas; cfg.RegisterReplicas != 0 && r < cluster.DefaultRegisters {
+		if r := d.Registers.Replicas; cfg.RegisterReplicas != 0 && r < launcher.DefaultRegisters {
 			tell("%s", fewReplicas(r))
 		} else if d.Settings.Signed {
 			tell("registers are signed: each has %d replicas, of which %d may be Byzantine or down", r, signed.MaxFaulty(r))
@@ -468,7 +468,7 @@ func count(n int, one, more string) string {
 }
 
 // describeStorage describes where the data is stored. It points out a new cluster, in case the user misspelled an existing directory.
-func describeStorage(cfg cluster.Config, old bool) string {
+func describeStorage(cfg launcher.Config, old bool) string {
 	switch {
 	case cfg.Data == "":
 		return "data is deleted on exit (use --data DIR to keep it)"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/cluster"
+	"dmalloc/internal/launcher"
 	"dmalloc/message"
 )
 
@@ -18,7 +18,7 @@ const leadersWait = time.Minute
 
 // waitForLeaders waits until every company has a leader, except those that cannot elect one because too many of their
 // owners are dead. It returns a description of the companies without a leader, or "" if there are none.
-func waitForLeaders(ctx context.Context, heap *client.Heap, launcher *cluster.Launcher, show *progress) (string, error) {
+func waitForLeaders(ctx context.Context, heap *client.Heap, launcher *launcher.Launcher, show *progress) (string, error) {
 	wait, cancel := context.WithTimeout(ctx, leadersWait)
 	defer cancel()
 	leaderless := "no node has reported a leader"
@@ -47,7 +47,7 @@ func waitForLeaders(ctx context.Context, heap *client.Heap, launcher *cluster.La
 func mayElect(owners []message.NodeID, nodes []client.Node) bool {
 	dead := 0
 	for _, n := range nodes {
-		if n.State == cluster.Dead && slices.Contains(owners, n.ID) {
+		if n.State == launcher.Dead && slices.Contains(owners, n.ID) {
 			dead++
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"os"
 	"time"
 
-	"dmalloc/internal/cluster"
-	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/launcher"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	snapcmd "dmalloc/repl/snapshots"
@@ -21,7 +21,7 @@ func (f *upFlags) openRestore(s *sessionFlags) (*os.File, error) {
 		return nil, nil
 	}
 	if f.data != "" {
-		if _, old, err := cluster.StoredSettings(f.data); err == nil && old {
+		if _, old, err := launcher.StoredSettings(f.data); err == nil && old {
 			return nil, usage("--restore: %s already contains a heap; to replace it, start without --restore, run `snap load %s`, then run `snap restore SNAPSHOT` with the ID that it prints", f.data, f.restore)
 		}
 	}

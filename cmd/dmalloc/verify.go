@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dmalloc/internal/core/chain"
-	"dmalloc/internal/core/past"
+	"dmalloc/internal/core/snapshots/past"
+	"dmalloc/internal/core/snapshots/translog"
 	"dmalloc/message"
 	"dmalloc/repl"
 )
@@ -134,7 +134,7 @@ func check(f io.Reader, name, keys, data string) (result any, text string, err e
 		return c, c.text(), nil
 	}
 	if keys != "" || data != "" {
-		return nil, "", usage("%s is not a receipt, so --keys and --data do not apply; a receipt starts with %s", name, chain.Title)
+		return nil, "", usage("%s is not a receipt, so --keys and --data do not apply; a receipt starts with %s", name, translog.Title)
 	}
 	v, err := verify(r, name)
 	if err != nil {

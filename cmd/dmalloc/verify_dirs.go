@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dmalloc/internal/core/image"
-	"dmalloc/internal/core/past"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/server/snapshots"
 	"dmalloc/message"
 	"dmalloc/repl"

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"dmalloc/internal/core/chain"
-	"dmalloc/internal/core/signed"
+	"dmalloc/internal/core/registers/signed"
+	"dmalloc/internal/core/snapshots/translog"
 	"dmalloc/internal/core/text"
 	"dmalloc/message"
 )
@@ -65,9 +65,9 @@ func isKeyOf(e *signed.Evidence, file string) error {
 	if err != nil {
 		return err
 	}
-	name := chain.NodeName(e.Cluster, e.Member.Node) + "+"
+	name := translog.NodeName(e.Cluster, e.Member.Node) + "+"
 	if !slices.ContainsFunc(keys.Public, func(line string) bool {
-		key, err := chain.PublicOf(line)
+		key, err := translog.PublicOf(line)
 		return err == nil && key == e.Answer.By && strings.HasPrefix(line, name)
 	}) {
 		return message.Errorf(message.Broken, "the evidence proves a lie, but %s does not list the signer's key for node %s of cluster %s; if the node was wiped, use a key file from before the wipe",

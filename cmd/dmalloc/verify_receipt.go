@@ -9,38 +9,38 @@ import (
 	"os"
 	"strings"
 
-	"dmalloc/internal/core/chain"
+	"dmalloc/internal/core/snapshots/translog"
 	"dmalloc/internal/core/text"
 	"dmalloc/message"
 )
 
 // receiptResult is the JSON result of verifying a receipt.
 type receiptResult struct {
-	File        string              `json:"file"`
-	OK          bool                `json:"ok"`
-	Description string              `json:"what,omitempty"`
-	Operation   string              `json:"operation,omitempty"`
-	Address     string              `json:"address,omitempty"`
-	Size        uint64              `json:"size"`
-	SHA256      string              `json:"sha256,omitempty"`
-	Answer      string              `json:"answer,omitempty"`
-	Result      uint64              `json:"result"`
-	Client      string              `json:"client,omitempty"`
-	Number      uint64              `json:"number"` // the client's sequence number for the request
-	Entry       uint64              `json:"entry"`
-	Leaf        int64               `json:"leaf"`
-	Tree        int64               `json:"tree"` // number of leaves in the signed tree
-	Root        string              `json:"root,omitempty"`
-	Company     uint32              `json:"company"`
-	Origin      string              `json:"origin,omitempty"`
-	Cluster     string              `json:"cluster,omitempty"`
-	Nodes       []message.NodeID    `json:"signed_by,omitempty"`
-	Needed      int                 `json:"majority,omitempty"`
-	Listed      int                 `json:"listed_nodes,omitempty"` // in the key file; any Needed of them can sign a receipt
-	Seen        []chain.Cosignature `json:"seen,omitempty"`
-	Data        string              `json:"data,omitempty"`           // the file that the data was compared with
-	Unproved    int64               `json:"unproved_bytes,omitempty"` // of that file, which the receipt does not cover
-	Error       *jsonError          `json:"error,omitempty"`
+	File        string                 `json:"file"`
+	OK          bool                   `json:"ok"`
+	Description string                 `json:"what,omitempty"`
+	Operation   string                 `json:"operation,omitempty"`
+	Address     string                 `json:"address,omitempty"`
+	Size        uint64                 `json:"size"`
+	SHA256      string                 `json:"sha256,omitempty"`
+	Answer      string                 `json:"answer,omitempty"`
+	Result      uint64                 `json:"result"`
+	Client      string                 `json:"client,omitempty"`
+	Number      uint64                 `json:"number"` // the client's sequence number for the request
+	Entry       uint64                 `json:"entry"`
+	Leaf        int64                  `json:"leaf"`
+	Tree        int64                  `json:"tree"` // number of leaves in the signed tree
+	Root        string                 `json:"root,omitempty"`
+	Company     uint32                 `json:"company"`
+	Origin      string                 `json:"origin,omitempty"`
+	Cluster     string                 `json:"cluster,omitempty"`
+	Nodes       []message.NodeID       `json:"signed_by,omitempty"`
+	Needed      int                    `json:"majority,omitempty"`
+	Listed      int                    `json:"listed_nodes,omitempty"` // in the key file; any Needed of them can sign a receipt
+	Seen        []translog.Cosignature `json:"seen,omitempty"`
+	Data        string                 `json:"data,omitempty"`           // the file that the data was compared with
+	Unproved    int64                  `json:"unproved_bytes,omitempty"` // of that file, which the receipt does not cover
+	Error       *jsonError             `json:"error,omitempty"`
 }
 
 // isReceipt distinguishes a receipt, in any supported text encoding, from a snapshot by its first bytes.
@@ -53,7 +53,7 @@ func isReceipt(begin []byte) bool {
 const maxReceiptSize = 1 << 20
 
 // verifyReceipt verifies a receipt against a key file. If dataFile is set, it also checks that the operation wrote that file's data.
-func verifyReceipt(r io.Reader, name, keyFile, dataFile string) (p receiptResult, _ *chain.Receipt, err error) {
+func verifyReceipt(r io.Reader, name, keyFile, dataFile string) (p receiptResult, _ *translog.Receipt, err error) {
 	p.File = name
 	if keyFile == "" {
 		return p, nil, usage("%s is a receipt, so --keys FILE is required; run `keys FILE` in the shell to write the cluster's key file", name)
@@ -66,7 +66,7 @@ func verifyReceipt(r io.Reader, name, keyFile, dataFile string) (p receiptResult
 	if err != nil {
 		return p, nil, err
 	}
-	proof, err := chain.ParseProof(b)
+	proof, err := translog.ParseProof(b)
 	if err != nil {
 		return p, nil, err
 	}
@@ -83,19 +83,19 @@ func verifyReceipt(r io.Reader, name, keyFile, dataFile string) (p receiptResult
 	return p, shown, nil
 }
 
-func readKeys(file string) (*chain.Keys, error) {
+func readKeys(file string) (*translog.Keys, error) {
 	b, err := os.ReadFile(file)
 	if err != nil {
 		return nil, exit{exitUsage, err}
 	}
-	keys, err := chain.ParseKeys(b)
+	keys, err := translog.ParseKeys(b)
 	if err != nil {
 		return nil, usage("%s is not a valid key file: %v", file, err)
 	}
 	return keys, nil
 }
 
-func (p *receiptResult) fill(r *chain.Receipt) {
+func (p *receiptResult) fill(r *translog.Receipt) {
 	p.OK, p.Description = true, r.String()
 	p.Leaf, p.Tree, p.Root, p.Origin, p.Cluster = r.Index, r.Size, r.Root.String(), r.Origin.String(), r.Origin.Cluster
 	p.Company, p.Nodes, p.Needed, p.Listed, p.Seen = uint32(r.Origin.Company), r.Nodes, r.Needed, r.Listed, r.Seen
@@ -107,7 +107,7 @@ func (p *receiptResult) fill(r *chain.Receipt) {
 
 // matchWrittenData returns which part of a file the receipt's operation wrote, and how many bytes of the file the receipt does not cover. A file
 // larger than 1 MiB is written in several operations.
-func matchWrittenData(r *chain.Receipt, file string) (part string, unproved int64, err error) {
+func matchWrittenData(r *translog.Receipt, file string) (part string, unproved int64, err error) {
 	if r.Leaf == nil || r.Leaf.Op != message.WRITE {
 		return "", 0, message.Errorf(message.InvalidArgument, "--data requires a receipt for a write, but this receipt is for: %s", r)
 	}
@@ -136,7 +136,7 @@ func matchWrittenData(r *chain.Receipt, file string) (part string, unproved int6
 }
 
 // text describes what the receipt proves, and who signed it.
-func (p receiptResult) text(r *chain.Receipt) string {
+func (p receiptResult) text(r *translog.Receipt) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s is valid: %s\n", p.File, p.Description)
 	if r.Leaf != nil && r.Leaf.Op == message.WRITE {

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/picture"
 )
 
 // A watcher on one node sees another node die and the new leaders, and then that the last node has no majority. Its final state equals the

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dmalloc/internal/cluster"
+	"dmalloc/internal/launcher"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -46,7 +46,7 @@ The exit status is 1 if the history has forked or, with --once, if a company cou
 				return usage("--every %v is too short; use 1s or more", every)
 			}
 			if address == "" {
-				address = net.JoinHostPort("127.0.0.1", strconv.Itoa(cluster.DefaultPort))
+				address = net.JoinHostPort("127.0.0.1", strconv.Itoa(launcher.DefaultPort))
 			}
 			unlock, err := w.open(keys)
 			if err != nil {

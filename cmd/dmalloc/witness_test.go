@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/mod/sumdb/tlog"
 
-	"dmalloc/internal/core/chain"
+	"dmalloc/internal/core/snapshots/translog"
 	"dmalloc/message"
 )
 
@@ -20,14 +20,14 @@ const watched = "5f3a0123456789ab"
 // books are the receipts of a cluster with one node and one company.
 type books struct {
 	t      *testing.T
-	key    *chain.Key
-	edge   chain.Edge
-	hashes []chain.Hash
+	key    *translog.Key
+	edge   translog.Edge
+	hashes []translog.Hash
 	leaves [][]byte
 }
 
 func newBooks(t *testing.T, notes ...string) *books {
-	key, err := chain.NewKey(chain.NodeName(watched, 0), make([]byte, chain.SeedSize))
+	key, err := translog.NewKey(translog.NodeName(watched, 0), make([]byte, translog.SeedSize))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,17 +36,17 @@ func newBooks(t *testing.T, notes ...string) *books {
 	return b
 }
 
-func (b *books) origin() chain.Origin { return chain.Origin{Cluster: watched, Company: 1} }
+func (b *books) origin() translog.Origin { return translog.Origin{Cluster: watched, Company: 1} }
 
 func (b *books) add(notes ...string) {
 	for _, n := range notes {
-		text := (&chain.Leaf{Origin: b.origin(), Op: message.WRITE, Data: chain.HashOf([]byte(n))}).AppendText(nil)
+		text := (&translog.Leaf{Origin: b.origin(), Op: message.WRITE, Data: translog.HashOf([]byte(n))}).AppendText(nil)
 		b.leaves = append(b.leaves, text)
-		b.hashes = append(b.hashes, b.edge.Append(chain.HashOf(text))...)
+		b.hashes = append(b.hashes, b.edge.Append(translog.HashOf(text))...)
 	}
 }
 
-func (b *books) ReadHashes(indexes []int64) (hashes []chain.Hash, err error) {
+func (b *books) ReadHashes(indexes []int64) (hashes []translog.Hash, err error) {
 	for _, i := range indexes {
 		hashes = append(hashes, b.hashes[i])
 	}
@@ -58,14 +58,14 @@ func (b *books) Directory(context.Context) (*message.Directory, error) {
 }
 
 func (b *books) Keys(context.Context) ([]byte, error) {
-	return (&chain.Keys{Cluster: watched, Majority: 1, Public: []string{b.key.Public()}}).Text(), nil
+	return (&translog.Keys{Cluster: watched, Majority: 1, Public: []string{b.key.Public()}}).Text(), nil
 }
 
 func (b *books) Checkpoint(_ context.Context, c message.CompanyID) ([]byte, error) {
 	if c != 1 {
 		return nil, message.Errorf(message.Missing, "company %s has no receipts", c)
 	}
-	return chain.Sign(b.edge.Checkpoint(b.origin()), b.key)
+	return translog.Sign(b.edge.Checkpoint(b.origin()), b.key)
 }
 
 func (b *books) Leaf(_ context.Context, _ message.CompanyID, _ uint64, size, index int64) ([]byte, tlog.RecordProof, error) {
@@ -110,7 +110,7 @@ func TestWitnessRemembers(t *testing.T) {
 	receipt := filepath.Join(t.TempDir(), "b.tlog-proof")
 	c := honest.edge.Checkpoint(honest.origin())
 	signed, _ := honest.Checkpoint(t.Context(), 1)
-	p, err := chain.Prove(honest.leaves[1], 1, c, signed, honest)
+	p, err := translog.Prove(honest.leaves[1], 1, c, signed, honest)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -126,7 +126,7 @@ func TestWitnessRemembers(t *testing.T) {
 		t.Error("a changed history was not noticed")
 	}
 	evidence, err := os.ReadFile(file + ".company-1.fork")
-	if err != nil || bytes.Count(evidence, []byte("— "+chain.NodeName(watched, 0))) != 2 || !bytes.Contains(evidence, []byte("/1/0\n5\n")) {
+	if err != nil || bytes.Count(evidence, []byte("— "+translog.NodeName(watched, 0))) != 2 || !bytes.Contains(evidence, []byte("/1/0\n5\n")) {
 		t.Errorf("the evidence: %v\n%s", err, evidence)
 	}
 	if err := os.WriteFile(file, []byte("dmalloc witness 1\n"), 0o600); err != nil {

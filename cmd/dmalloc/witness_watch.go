@@ -13,8 +13,8 @@ import (
 	"github.com/gofrs/flock"
 	"golang.org/x/mod/sumdb/tlog"
 
-	"dmalloc/internal/cluster"
-	"dmalloc/internal/core/chain"
+	"dmalloc/internal/core/snapshots/translog"
+	"dmalloc/internal/launcher"
 	"dmalloc/message"
 )
 
@@ -27,7 +27,7 @@ type receiptLogs interface {
 	Continues(ctx context.Context, c message.CompanyID, generation uint64, size, old int64) (tlog.TreeProof, error)
 }
 
-// chainSource adapts ledgers to the interface that package chain queries.
+// chainSource adapts ledgers to the interface that package translog queries.
 type chainSource struct {
 	ctx  context.Context
 	heap receiptLogs
@@ -37,11 +37,11 @@ func (a chainSource) Checkpoint(c message.CompanyID) ([]byte, error) {
 	return a.heap.Checkpoint(a.ctx, c)
 }
 
-func (a chainSource) Leaf(of chain.Origin, size, index int64) ([]byte, tlog.RecordProof, error) {
+func (a chainSource) Leaf(of translog.Origin, size, index int64) ([]byte, tlog.RecordProof, error) {
 	return a.heap.Leaf(a.ctx, of.Company, of.Generation, size, index)
 }
 
-func (a chainSource) Continues(of chain.Origin, size, old int64) (tlog.TreeProof, error) {
+func (a chainSource) Continues(of translog.Origin, size, old int64) (tlog.TreeProof, error) {
 	return a.heap.Continues(a.ctx, of.Company, of.Generation, size, old)
 }
 
@@ -51,8 +51,8 @@ type witnessRunner struct {
 	output  string
 	timeout time.Duration
 	heap    receiptLogs
-	keys    *chain.Keys    // from --keys; nil if not given
-	witness *chain.Witness // nil until begin, if there is no state file yet
+	keys    *translog.Keys    // from --keys; nil if not given
+	witness *translog.Witness // nil until begin, if there is no state file yet
 	forks   int
 }
 
@@ -72,7 +72,7 @@ func (w *witnessRunner) open(keys string) (unlock func(), err error) {
 	unlock = func() { _ = lock.Close() }
 	b, err := os.ReadFile(w.file)
 	if err == nil {
-		w.witness, err = chain.ParseWitness(b)
+		w.witness, err = translog.ParseWitness(b)
 	}
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -99,7 +99,7 @@ func (w *witnessRunner) begin(ctx context.Context, name string) error {
 		defer cancel()
 		b, err := w.heap.Keys(ctx)
 		if err == nil {
-			w.keys, err = chain.ParseKeys(b)
+			w.keys, err = translog.ParseKeys(b)
 		}
 		if err != nil {
 			return exit{exitFailed, err}
@@ -110,10 +110,10 @@ func (w *witnessRunner) begin(ctx context.Context, name string) error {
 		host, _ := os.Hostname()
 		name = "witness/" + strings.Join(strings.Fields(host), "-")
 	}
-	seed := make([]byte, chain.SeedSize)
+	seed := make([]byte, translog.SeedSize)
 	rand.Read(seed)
 	var err error
-	if w.witness, err = chain.NewWitness(name, seed, w.keys); err != nil {
+	if w.witness, err = translog.NewWitness(name, seed, w.keys); err != nil {
 		return exit{exitUsage, err}
 	}
 	tell("dmalloc: created a new witness; its public key, for use in key files: %s", w.witness.Public())
@@ -121,7 +121,7 @@ func (w *witnessRunner) begin(ctx context.Context, name string) error {
 }
 
 func (w *witnessRunner) save() error {
-	if err := cluster.ReplaceFile(w.file, w.witness.Text()); err != nil {
+	if err := launcher.ReplaceFile(w.file, w.witness.Text()); err != nil {
 		return exit{exitUsage, fmt.Errorf("save the witness state: %w", err)}
 	}
 	return nil
@@ -176,7 +176,7 @@ func (w *witnessRunner) compare(ctx context.Context, file string) bool {
 	if err != nil {
 		return w.reportFailure(result, err)
 	}
-	signed, err := chain.SignedIn(b)
+	signed, err := translog.SignedIn(b)
 	if err != nil {
 		return w.reportFailure(result, err)
 	}
@@ -204,7 +204,7 @@ func (w *witnessRunner) print(s checkpointResult) {
 // that cannot be repudiated.
 func (w *witnessRunner) reportFailure(s checkpointResult, err error) bool {
 	s.Error = &jsonError{message.CodeOf(err).String(), err.Error()}
-	var f *chain.Fork
+	var f *translog.Fork
 	if errors.As(err, &f) {
 		w.forks++
 		s.Seen, s.Shown = string(f.Seen), string(f.Shown)
@@ -222,7 +222,7 @@ func (w *witnessRunner) reportFailure(s checkpointResult, err error) bool {
 		evidence := w.file + ".company-" + s.Company.String() + ".fork"
 		text := fmt.Sprintf("Checkpoint that the witness signed:\n\n%s\nConflicting checkpoint:\n\n%s", f.Seen, f.Shown)
 		if _, exists := os.Stat(evidence); errors.Is(exists, fs.ErrNotExist) {
-			if bad := cluster.ReplaceFile(evidence, []byte(err.Error()+"\n\n"+text)); bad != nil {
+			if bad := launcher.ReplaceFile(evidence, []byte(err.Error()+"\n\n"+text)); bad != nil {
 				tell("dmalloc: %v", bad)
 			}
 		}

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/founding"
-	"dmalloc/internal/server/discovery"
+	"dmalloc/internal/core/cluster/founding"
+	"dmalloc/internal/server/cluster/discovery"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport"
 	"dmalloc/internal/transport/auth"

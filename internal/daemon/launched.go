@@ -10,8 +10,8 @@ import (
 	"os"
 	"syscall"
 
-	"dmalloc/internal/cluster"
-	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/faults"
+	"dmalloc/internal/launcher"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 	"dmalloc/node"
@@ -19,11 +19,11 @@ import (
 
 // Launched runs a node for a launcher until ctx ends or the launcher exits. It reads the peers' addresses and the injected
 // faults from in, and writes events to out. It reports an error as an event, and also returns it.
-func (p Process) Launched(ctx context.Context, cfg cluster.NodeConfig, in *bufio.Reader, out io.Writer) error {
+func (p Process) Launched(ctx context.Context, cfg launcher.NodeConfig, in *bufio.Reader, out io.Writer) error {
 	limitThreads(cfg.Spill)
-	tell := func(e cluster.Event) { _ = json.NewEncoder(out).Encode(e) }
+	tell := func(e launcher.Event) { _ = json.NewEncoder(out).Encode(e) }
 	fail := func(err error) error {
-		tell(cluster.Event{Event: cluster.Failed, Code: message.CodeOf(err).String(), Message: err.Error()})
+		tell(launcher.Event{Event: launcher.Failed, Code: message.CodeOf(err).String(), Message: err.Error()})
 		return Failure{err}
 	}
 	if err := cfg.Guarded(); err != nil {
@@ -38,10 +38,10 @@ func (p Process) Launched(ctx context.Context, cfg cluster.NodeConfig, in *bufio
 	if err != nil {
 		return fail(err)
 	}
-	tell(cluster.Event{Event: cluster.Listening, Address: at.messages.Addr().String(), HTTP: at.http.Addr().String()})
+	tell(launcher.Event{Event: launcher.Listening, Address: at.messages.Addr().String(), HTTP: at.http.Addr().String()})
 	failPower := node.WatchPower(cfg.Dir, cfg.Temporary)
 	// next reads the next line that is not a power failure.
-	next := func() (cluster.NodeInput, error) {
+	next := func() (launcher.NodeInput, error) {
 		line, err := readLauncherInput(in)
 		if err == nil && line.PowerFails {
 			if err := failPower(); err != nil {
@@ -68,7 +68,7 @@ func (p Process) Launched(ctx context.Context, cfg cluster.NodeConfig, in *bufio
 	}
 	go func() { // ends with the process: nothing else can end a write that the launcher does not read
 		for text := range work {
-			tell(cluster.Event{Event: cluster.Advanced, Message: text})
+			tell(launcher.Event{Event: launcher.Advanced, Message: text})
 		}
 	}()
 	n, err := node.Start(c)
@@ -76,9 +76,9 @@ func (p Process) Launched(ctx context.Context, cfg cluster.NodeConfig, in *bufio
 		return fail(err)
 	}
 	defer n.Close()
-	var pipe *cluster.Pipe
+	var pipe *launcher.Pipe
 	if cfg.ForwardRequests {
-		pipe = cluster.NewPipe()
+		pipe = launcher.NewPipe()
 		n.SetLauncher(pipe.Call)
 		go func() { // ends with the process: nothing else can end a write that the launcher does not read
 			for e := range pipe.Events() {
@@ -92,7 +92,7 @@ func (p Process) Launched(ctx context.Context, cfg cluster.NodeConfig, in *bufio
 	if byHand {
 		defer openControlSocket(cfg, at, guard).Close()
 	}
-	took := func(p cluster.Peers) { tell(cluster.Event{Event: cluster.Faulted, FaultVersion: p.FaultVersion}) }
+	took := func(p launcher.Peers) { tell(launcher.Event{Event: launcher.Faulted, FaultVersion: p.FaultVersion}) }
 	took(first.Peers)
 	ended := make(chan error, 1)
 	go func() { // ends with standard input, which ends with the process or its launcher
@@ -121,7 +121,7 @@ func (p Process) Launched(ctx context.Context, cfg cluster.NodeConfig, in *bufio
 			return fail(err)
 		case err := <-ready:
 			if err == nil {
-				tell(cluster.Event{Event: cluster.Ready})
+				tell(launcher.Event{Event: launcher.Ready})
 			}
 		case err := <-ended:
 			if errors.Is(err, io.EOF) && byHand {
@@ -134,15 +134,15 @@ func (p Process) Launched(ctx context.Context, cfg cluster.NodeConfig, in *bufio
 }
 
 // injected returns the faults that a line of peers has for this node.
-func injected(p cluster.Peers) fault.View {
+func injected(p launcher.Peers) faults.View {
 	if p.Faults == nil {
-		return fault.View{}
+		return faults.View{}
 	}
 	return *p.Faults
 }
 
 // readLauncherInput reads the launcher's next line.
-func readLauncherInput(in *bufio.Reader) (p cluster.NodeInput, err error) {
+func readLauncherInput(in *bufio.Reader) (p launcher.NodeInput, err error) {
 	line, err := in.ReadBytes('\n')
 	if err != nil && len(line) == 0 {
 		return p, err

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/founding"
+	"dmalloc/internal/core/cluster/founding"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )

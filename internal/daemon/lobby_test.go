@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/founding"
+	"dmalloc/internal/core/cluster/founding"
 	"dmalloc/internal/transport"
 )
 

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/internal/server/audit"
-	"dmalloc/internal/server/events"
+	"dmalloc/internal/server/observe/audit"
+	"dmalloc/internal/server/observe/events"
 )
 
 // LogOptions select what a node logs, and how.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/server/events"
+	"dmalloc/internal/server/observe/events"
 )
 
 func TestLogLevelsByPart(t *testing.T) {

@@ -11,10 +11,10 @@ import (
 
 	"github.com/gofrs/flock"
 
-	"dmalloc/internal/cluster"
-	"dmalloc/internal/core/founding"
+	"dmalloc/internal/core/cluster/founding"
 	"dmalloc/internal/core/text"
-	"dmalloc/internal/server/powerfs"
+	"dmalloc/internal/launcher"
+	"dmalloc/internal/server/faults/powerfs"
 	"dmalloc/message"
 	"dmalloc/node"
 )
@@ -45,7 +45,7 @@ func readMembership(dir string) (membership, error) {
 	var nonce [8]byte
 	_, _ = rand.Read(nonce[:]) // it never fails
 	m := membership{Key: binary.LittleEndian.Uint64(nonce[:]) | 1, ID: message.NoNode}
-	if cluster.IsLauncherDirectory(dir) {
+	if launcher.IsLauncherDirectory(dir) {
 		return m, message.Errorf(message.InvalidArgument, "%s holds a whole cluster of `dmalloc up`; pass the directory of one node, such as %s", dir, filepath.Join(dir, "node-0"))
 	}
 	stored, err := node.ReadStored(dir)
@@ -69,7 +69,7 @@ func readMembership(dir string) (membership, error) {
 		return m, message.Errorf(message.Corrupt, "the files of node %s in %s are missing, except for %s; restore them, or run `revive %[1]s --wipe`", m.ID, dir, membershipFile)
 	case m.ID == message.NoNode && hasFiles: // a launcher has run this node
 		var ok bool
-		if m.Settings, m.Hosts, ok, err = cluster.Origin(dir); err == nil && !ok {
+		if m.Settings, m.Hosts, ok, err = launcher.Origin(dir); err == nil && !ok {
 			err = message.Errorf(message.Corrupt, "%s has the files of node %s, but neither %s nor cluster.json; restore that file, or run `revive %[2]s --wipe`", dir, stored.ID, membershipFile)
 		}
 		m.ID = stored.ID

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"dmalloc/internal/cluster"
-	"dmalloc/internal/core/founding"
+	"dmalloc/internal/core/cluster/founding"
+	"dmalloc/internal/launcher"
 	"dmalloc/internal/sys/localhost"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport/seeds"
@@ -30,7 +30,7 @@ const (
 func ParseAddress(text string) (string, error) {
 	host, port, err := net.SplitHostPort(text)
 	if err != nil {
-		host, port = strings.TrimSuffix(strings.TrimPrefix(text, "["), "]"), strconv.Itoa(cluster.DefaultPort)
+		host, port = strings.TrimSuffix(strings.TrimPrefix(text, "["), "]"), strconv.Itoa(launcher.DefaultPort)
 	}
 	number, err := strconv.ParseUint(port, 10, 16)
 	ip, notIP := netip.ParseAddr(host)
@@ -44,7 +44,7 @@ func ParseAddress(text string) (string, error) {
 	}
 	// An IPv6 zone may be any text, but with a bracket in it the result could not be split again.
 	if err != nil || strings.ContainsAny(host, "[]") || notIP != nil && strings.ContainsFunc(host, strange) {
-		return "", message.Errorf(message.InvalidArgument, "invalid address %s: expected HOST:PORT, such as alpha:%d", message.Quote(text), cluster.DefaultPort)
+		return "", message.Errorf(message.InvalidArgument, "invalid address %s: expected HOST:PORT, such as alpha:%d", message.Quote(text), launcher.DefaultPort)
 	}
 	return net.JoinHostPort(host, strconv.FormatUint(number, 10)), nil
 }

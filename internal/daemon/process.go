@@ -15,7 +15,7 @@ import (
 	"syscall"
 
 	"dmalloc/certs"
-	"dmalloc/internal/cluster"
+	"dmalloc/internal/launcher"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/cgroup"
 	"dmalloc/internal/transport/auth"
@@ -99,7 +99,7 @@ func loadCertificate(dir string, id message.NodeID) (*certs.Config, error) {
 
 // nodeConfig logs the start of a node, and returns the part of its configuration that does not depend on how it learns about
 // its peers.
-func (p Process) nodeConfig(c cluster.NodeConfig, at ports, own *certs.Config, guard *auth.Guard) node.Config {
+func (p Process) nodeConfig(c launcher.NodeConfig, at ports, own *certs.Config, guard *auth.Guard) node.Config {
 	p.Log.Info("starting node", "version", p.Version, "node", c.ID, "cluster", c.Settings.Cluster, "address", at.messages.Addr().String(),
 		"listen", at.messages.TCPListener.Addr().String(), "http", at.http.Addr().String(), "tls", own != nil, "data", c.Dir, "pid", os.Getpid())
 	if warning := MemoryWarning(os.DirFS("/"), cmp.Or(c.Memory, c.Settings.Memory), c.Spill); warning != "" {
@@ -116,10 +116,10 @@ func (p Process) nodeConfig(c cluster.NodeConfig, at ports, own *certs.Config, g
 
 // openControlSocket lets `dmalloc run` reach a node that has no host agent. If that fails, it returns nil: the node serves
 // everything else, and `dmalloc run` reports the problem. The node's mapd survives a crash of this process.
-func openControlSocket(c cluster.NodeConfig, at ports, guard *auth.Guard) *ctlsock.Activator {
+func openControlSocket(c launcher.NodeConfig, at ports, guard *auth.Guard) *ctlsock.Activator {
 	address := at.messages.Addr().String()
 	b := ctlsock.Config{Cluster: c.Settings.Cluster, Node: c.ID, Listen: at.messages.TCPListener.Addr().String(), Certs: c.Certs, Tokens: guard.Tokens(), Outlive: true,
-		NodeState: string(message.JSON(cluster.Peers{Peers: []message.Node{{ID: c.ID, Address: address}}}))}
+		NodeState: string(message.JSON(launcher.Peers{Peers: []message.Node{{ID: c.ID, Address: address}}}))}
 	if address != b.Listen {
 		b.AdvertiseHost, _, _ = net.SplitHostPort(address)
 	}

@@ -15,10 +15,10 @@ import (
 
 	"dmalloc/certs"
 	"dmalloc/client"
-	"dmalloc/internal/cluster"
-	"dmalloc/internal/core/founding"
+	"dmalloc/internal/core/cluster/founding"
+	"dmalloc/internal/launcher"
 	"dmalloc/internal/preload/ctlsock"
-	"dmalloc/internal/server/discovery"
+	"dmalloc/internal/server/cluster/discovery"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 	"dmalloc/node"
@@ -36,9 +36,9 @@ type Config struct {
 	Drills    bool
 
 	// Node has the directories, the certificates and the HTTP options. The daemon fills in the node's identity and addresses.
-	Node cluster.NodeConfig
+	Node launcher.NodeConfig
 	// Settings has the cluster's settings that were asked for. Zero fields keep their stored or default values.
-	Settings cluster.Config
+	Settings launcher.Config
 	// Token is a token without scopes that this node presents to others, or "".
 	Token string
 	// Reload receives a value when the node is to read its certificates and its token file again.
@@ -87,7 +87,7 @@ func (s *standalone) run(ctx context.Context) (err error) {
 	}
 	defer release()
 	s.Node.Dir = dir
-	if warning := cluster.VolatileWarning(dir); warning != "" && !temporary {
+	if warning := launcher.VolatileWarning(dir); warning != "" && !temporary {
 		s.Log.Warn(warning)
 	}
 	if s.me, err = readMembership(dir); err != nil {

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/cluster"
-	"dmalloc/internal/server/powerfs"
+	"dmalloc/internal/launcher"
+	"dmalloc/internal/server/faults/powerfs"
 )
 
 // POWERFS6: a node gets the cheaper syncs only if its data is deleted on exit.
@@ -25,7 +25,7 @@ func TestOnlyTemporaryNodesGetCheaperSyncs(t *testing.T) {
 		release()
 
 		// Without a launcher on its input, the node stops after it has prepared its directory.
-		cfg := cluster.NodeConfig{Dir: t.TempDir(), Temporary: temporary, Listen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0"}
+		cfg := launcher.NodeConfig{Dir: t.TempDir(), Temporary: temporary, Listen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0"}
 		err = Process{}.Launched(t.Context(), cfg, bufio.NewReader(strings.NewReader("")), io.Discard)
 		if err == nil || !strings.Contains(err.Error(), "wait for peer addresses") {
 			t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/faults"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/node"
@@ -57,10 +57,10 @@ func TestSlowRequestsAreLogged(t *testing.T) {
 		a, log := newLoggedCluster(t)
 		a.Do(t, `PUT /v1/tables/t {"keys":"text","type":"text"}`, `PUT /v1/tables/t/fast "s3cret"`)
 		log.expect(t, "")
-		a.Nodes[0].SetFaults(fault.View{DiskSlow: 600 * time.Millisecond})
+		a.Nodes[0].SetFaults(faults.View{DiskSlow: 600 * time.Millisecond})
 		a.Do(t, `PUT /v1/tables/t/a%0Ab "s3cret"`)
 		log.expect(t, `("slow request" request=CHANGE result=\w+ company=1 table=t key="a\\nb" took=\S+ queue=\S+ commit=([5-9]\d\dms|[\d.]+s) other=\S+\n)+`)
-		a.Nodes[0].SetFaults(fault.View{})
+		a.Nodes[0].SetFaults(faults.View{})
 	})
 }
 

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/fault"
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/faults"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
@@ -66,13 +66,13 @@ func TestHungDiskOfAnIdleNodeIsReported(t *testing.T) {
 			t.Errorf("five nodes with three replicas tolerate %d failures", r.Cluster.Tolerates)
 		}
 		time.Sleep(time.Minute)
-		c.Nodes[4].SetFaults(fault.View{DiskSlow: time.Hour})
+		c.Nodes[4].SetFaults(faults.View{DiskSlow: time.Hour})
 		time.Sleep(10 * time.Second)
 		r := testcluster.Must[health.Report](t)(c.Heap().Status(t.Context()))
 		if r.State != health.Degraded || r.Cluster.Tolerates != 0 || !strings.Contains(r.Verdict, "the disk of node 4 has not responded") {
 			t.Errorf("%s; tolerates %d", r.Verdict, r.Cluster.Tolerates)
 		}
-		c.Nodes[4].SetFaults(fault.View{})
+		c.Nodes[4].SetFaults(faults.View{})
 		awaitVerdict(c, "healthy: ")
 	})
 }
@@ -83,13 +83,13 @@ func TestReplicaThatLacksOneEntryForLongIsReported(t *testing.T) {
 		if err := c.Heap().Lead(t.Context(), 1, 0); err != nil {
 			t.Fatal(err)
 		}
-		c.Nodes[2].SetFaults(fault.View{DiskSlow: 4 * time.Second}) // too short for the probe
+		c.Nodes[2].SetFaults(faults.View{DiskSlow: 4 * time.Second}) // too short for the probe
 		mallocMany(c, 3, 64)
 		time.Sleep(message.HealthyLag + time.Second)
 		if r := testcluster.Must[health.Report](t)(c.Heap().Status(t.Context())); r.State != health.Degraded || r.Cluster.Tolerates != 0 || r.Companies[1].Why != "node 2 catching up" {
 			t.Errorf("%s; tolerates %d", r.Verdict, r.Cluster.Tolerates)
 		}
-		c.Nodes[2].SetFaults(fault.View{})
+		c.Nodes[2].SetFaults(faults.View{})
 		awaitVerdict(c, "healthy: ")
 	})
 }

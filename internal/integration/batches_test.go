@@ -17,7 +17,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/tables"
-	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/faults"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -266,8 +266,8 @@ func TestBatchesOverLossyLinks(t *testing.T) {
 			}
 		}
 		for _, n := range c.Nodes {
-			lossy := fault.Link{Drop: 0.1}
-			n.SetFaults(fault.View{Links: map[message.NodeID]fault.Link{0: lossy, 1: lossy, 2: lossy}})
+			lossy := faults.Link{Drop: 0.1}
+			n.SetFaults(faults.View{Links: map[message.NodeID]faults.Link{0: lossy, 1: lossy, 2: lossy}})
 		}
 		c.heap = c.Nodes[0].Heap()
 		check(t, c.heap.FreeBatch(c.ctx, holes)) // a second application would fail
@@ -368,8 +368,8 @@ func TestTableBatches(t *testing.T) {
 				}
 			}
 			for _, n := range c.Nodes {
-				n.SetFaults(fault.View{Clock: 2 * time.Hour})
-				defer n.SetFaults(fault.View{})
+				n.SetFaults(faults.View{Clock: 2 * time.Hour})
+				defer n.SetFaults(faults.View{})
 			}
 			_, err := c.heap.TableGetBatch(c.ctx, "t", []string{"a", "c"})
 			wantCodes(t, err, message.Done, message.Missing)

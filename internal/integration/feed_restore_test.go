@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/server/web"
 	"dmalloc/message"
 )

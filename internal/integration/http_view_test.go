@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/health"
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/observe/picture"
 	"dmalloc/internal/testing/testcluster"
 )
 

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/faults"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
@@ -227,7 +227,7 @@ func TestListingUnderSteadyExpiry(t *testing.T) {
 		onRequests(h, func(m *message.Message) {
 			if m.Op == message.LOOK {
 				skew += time.Hour
-				c.Any().SetFaults(fault.View{Clock: skew})
+				c.Any().SetFaults(faults.View{Clock: skew})
 			}
 		})
 		listed := testcluster.Must[[]string](t)(tableStore(h.Heap, "s").list(ctx))

@@ -16,8 +16,8 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/slots"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/core/tables/slots"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"

@@ -15,8 +15,8 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/documents"
-	"dmalloc/internal/server/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/faults"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"
@@ -21,7 +21,7 @@ func TestLiveEditDuringWriteBackSurvivesFlush(t *testing.T) {
 		fixture.SetEntry(ctx, t, heap, name, "a", "logged")
 		n := flushLive(h, name)
 		fixture.SetEntry(ctx, t, heap, name, "b", "in flight")
-		n.SetFaults(fault.View{DiskSlow: 100 * time.Millisecond})
+		n.SetFaults(faults.View{DiskSlow: 100 * time.Millisecond})
 		time.Sleep(writeBackDelay)
 		if _, _, err := heap.Document(ctx, name); err != nil { // renews the leader's lease, which the slow disk would delay
 			t.Fatal(err)

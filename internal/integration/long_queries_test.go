@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/server/pagetable"
+	"dmalloc/internal/server/company/sqlview"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -17,9 +17,9 @@ import (
 
 // slowDocuments makes node 0 list count documents to its page table, each after a delay.
 func slowDocuments(l *shellLauncher, count int, delay time.Duration) {
-	(*testcluster.Field[*pagetable.Table](l.Nodes[0], "table")).Documents = func(yield func(pagetable.Document) bool) {
+	(*testcluster.Field[*sqlview.Table](l.Nodes[0], "table")).Documents = func(yield func(sqlview.Document) bool) {
 		for i := range count {
-			if time.Sleep(delay); !yield(pagetable.Document{Name: fmt.Sprint(i)}) {
+			if time.Sleep(delay); !yield(sqlview.Document{Name: fmt.Sprint(i)}) {
 				return
 			}
 		}

@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"

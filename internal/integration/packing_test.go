@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/packing"
+	"dmalloc/internal/core/cluster/packing"
 	"dmalloc/internal/sys/cgroup"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/document"
-	"dmalloc/internal/core/paging"
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/core/documents/paging"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"

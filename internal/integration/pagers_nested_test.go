@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/paging"
+	"dmalloc/internal/core/documents/paging"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"
 	"dmalloc/message"

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/paging"
+	"dmalloc/internal/core/documents/paging"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/internal/testing/testcluster/fixture"

@@ -13,7 +13,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/client/admin"
 	"dmalloc/election"
-	"dmalloc/internal/core/raftlog"
+	"dmalloc/internal/core/observe/raftlog"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/chain"
+	"dmalloc/internal/core/snapshots/translog"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -18,10 +18,10 @@ import (
 // proven asks for the receipts of all leaves and checks them with the keys that somebody has kept.
 func proven(ctx context.Context, h *testcluster.Cluster, keys []byte, all []client.LeafID) {
 	h.T.Helper()
-	k := testcluster.Must[*chain.Keys](h.T)(chain.ParseKeys(keys))
+	k := testcluster.Must[*translog.Keys](h.T)(translog.ParseKeys(keys))
 	for _, l := range all {
 		r := testcluster.Must[client.Receipt](h.T)(h.Heap().Receipt(ctx, l))
-		p := testcluster.Must[*chain.Proof](h.T)(chain.ParseProof(r.File))
+		p := testcluster.Must[*translog.Proof](h.T)(translog.ParseProof(r.File))
 		if _, err := p.Check(k); err != nil {
 			h.T.Errorf("receipt %s: %v\n%s", l, err, r.File)
 		}
@@ -29,10 +29,10 @@ func proven(ctx context.Context, h *testcluster.Cluster, keys []byte, all []clie
 }
 
 // signedTree is the newest tree of a company.
-func signedTree(ctx context.Context, h *testcluster.Cluster, keys []byte, id message.CompanyID) *chain.Signed {
+func signedTree(ctx context.Context, h *testcluster.Cluster, keys []byte, id message.CompanyID) *translog.Signed {
 	h.T.Helper()
-	k := testcluster.Must[*chain.Keys](h.T)(chain.ParseKeys(keys))
-	return testcluster.Must[*chain.Signed](h.T)(k.Check(testcluster.Must[[]byte](h.T)(h.Heap().Checkpoint(ctx, id))))
+	k := testcluster.Must[*translog.Keys](h.T)(translog.ParseKeys(keys))
+	return testcluster.Must[*translog.Signed](h.T)(k.Check(testcluster.Must[[]byte](h.T)(h.Heap().Checkpoint(ctx, id))))
 }
 
 // What was done can be proved: at once, after all nodes have started again, and by an owner that came later.

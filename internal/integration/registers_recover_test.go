@@ -11,9 +11,9 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/admin"
-	"dmalloc/internal/core/fault"
-	"dmalloc/internal/core/ring"
-	"dmalloc/internal/core/signed"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/faults"
+	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/testing/memnet"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
@@ -152,11 +152,11 @@ func TestRecoveryWaitsWhileRegistersMove(t *testing.T) {
 			time.Sleep(time.Second)
 			a.Kill(4, 5)
 			time.Sleep(3 * time.Second)
-			setLinks := func(l fault.Link) {
-				a.Nodes[3].SetFaults(fault.View{Links: map[message.NodeID]fault.Link{0: l, 1: l, 2: l}})
+			setLinks := func(l faults.Link) {
+				a.Nodes[3].SetFaults(faults.View{Links: map[message.NodeID]faults.Link{0: l, 1: l, 2: l}})
 			}
-			if setLinks(fault.Link{Delay: 300 * time.Millisecond}); stalls {
-				defer time.AfterFunc(8*time.Second, func() { setLinks(fault.Link{Cut: true}) }).Stop()
+			if setLinks(faults.Link{Delay: 300 * time.Millisecond}); stalls {
+				defer time.AfterFunc(8*time.Second, func() { setLinks(faults.Link{Cut: true}) }).Stop()
 			}
 			begin := time.Now()
 			w := a.Send(0, `POST /v1/companies/4/recover?timeout=5s {"yes":true}`)

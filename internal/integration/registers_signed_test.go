@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/fault"
-	"dmalloc/internal/core/ring"
-	"dmalloc/internal/core/signed"
-	"dmalloc/internal/server/quorum/disk"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/faults"
+	"dmalloc/internal/core/registers/signed"
+	"dmalloc/internal/server/registers/quorum/disk"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -36,8 +36,8 @@ func newSignedCluster(t *testing.T, nodes int) (*signedCluster, context.Context)
 	return h, ctx
 }
 
-func (h *signedCluster) lie(node message.NodeID, how fault.Lie) {
-	h.Nodes[node].SetFaults(fault.View{Lie: how})
+func (h *signedCluster) lie(node message.NodeID, how faults.Lie) {
+	h.Nodes[node].SetFaults(faults.View{Lie: how})
 }
 
 func (h *signedCluster) expectValue(ctx context.Context, heap *client.Heap, address uint64, want string) {
@@ -66,7 +66,7 @@ func TestSignedRegistersTolerateEachLie(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h, ctx := newSignedCluster(t, 4)
 		heap := h.Nodes[0].Heap()
-		for _, how := range []fault.Lie{fault.Silent, fault.Old, fault.Other, fault.Split} {
+		for _, how := range []faults.Lie{faults.Silent, faults.Old, faults.Other, faults.Split} {
 			h.lie(2, how)
 			round := 0
 			step := func() {
@@ -82,10 +82,10 @@ func TestSignedRegistersTolerateEachLie(t *testing.T) {
 			}
 			h.eventually(ctx, "evidence of "+how.String(), func() bool {
 				step()
-				return how == fault.Silent || strings.Contains(h.evidenceAt(ctx, 1), `"node":2`)
+				return how == faults.Silent || strings.Contains(h.evidenceAt(ctx, 1), `"node":2`)
 			})
 			liars := testcluster.Must[[]client.Liar](t)(heap.Liars(ctx))
-			if how == fault.Silent && len(liars) > 0 || slices.ContainsFunc(liars, func(l client.Liar) bool { return l.Node != 2 }) {
+			if how == faults.Silent && len(liars) > 0 || slices.ContainsFunc(liars, func(l client.Liar) bool { return l.Node != 2 }) {
 				t.Errorf("%s: %+v", how, liars)
 			}
 			h.lie(2, 0)
@@ -100,7 +100,7 @@ func TestSignedRegistersTolerateEachLie(t *testing.T) {
 func TestSignedConcurrentWriters(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		h, ctx := newSignedCluster(t, 4)
-		h.lie(3, fault.Split)
+		h.lie(3, faults.Split)
 		var mu sync.Mutex // guards values
 		values := map[message.Tag]string{}
 		var wg sync.WaitGroup
@@ -163,7 +163,7 @@ func TestSignedAbandonedWrite(t *testing.T) {
 		heap := h.Nodes[0].Heap()
 		testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("first")))
 		for _, id := range []message.NodeID{2, 3} {
-			h.Nodes[id].SetFaults(fault.View{DiskSlow: 2 * time.Second})
+			h.Nodes[id].SetFaults(faults.View{DiskSlow: 2 * time.Second})
 		}
 		value := []byte("second")
 		for {
@@ -177,9 +177,9 @@ func TestSignedAbandonedWrite(t *testing.T) {
 		}
 		clear(value) // it is the caller's again
 		for _, id := range []message.NodeID{2, 3} {
-			h.Nodes[id].SetFaults(fault.View{})
+			h.Nodes[id].SetFaults(faults.View{})
 		}
-		h.lie(3, fault.Silent)
+		h.lie(3, faults.Silent)
 		if tag := testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, 1, []byte("third"))); tag.TS < 3 {
 			t.Errorf("the third write has tag %s", tag)
 		}
@@ -319,7 +319,7 @@ func TestSignedRegistersMoveBesideALiar(t *testing.T) {
 		for i := range uint64(20) {
 			testcluster.Must[message.Tag](t)(heap.WriteRegister(ctx, i, fmt.Append(nil, "value ", i)))
 		}
-		h.lie(1, fault.Other)
+		h.lie(1, faults.Other)
 		h.Ready(h.Start(3))
 		h.eventually(ctx, "catching up", func() bool {
 			rows, _ := heap.ListRegisters(ctx, 3, 0, 100)

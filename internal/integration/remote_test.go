@@ -12,7 +12,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/copy"
-	"dmalloc/internal/server/mirror"
+	"dmalloc/internal/server/documents/mirror"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"

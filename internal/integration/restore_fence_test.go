@@ -11,7 +11,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/tables"
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/server/holder"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/leases/holder"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"

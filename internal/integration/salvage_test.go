@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/image"
-	"dmalloc/internal/server/salvage"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/server/snapshots/salvage"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )

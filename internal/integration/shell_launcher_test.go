@@ -13,16 +13,16 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/fault"
-	"dmalloc/internal/core/health"
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/faults"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/node"
 )
 
 // shellLauncher starts and breaks the nodes of a test cluster for a shell or an HTTP server. It does nothing by itself: it lists
-// how long a fault should last, but never ends one. Package cluster tests the real launcher.
+// how long a fault should last, but never ends one. Package launcher tests the real launcher.
 type shellLauncher struct {
 	*testcluster.Cluster
 	conn         *client.Conn // a client that asks this launcher about the nodes, as the one of `dmalloc up` does
@@ -32,7 +32,7 @@ type shellLauncher struct {
 	mu      sync.Mutex
 	states  map[message.NodeID]string
 	returns map[message.NodeID]time.Duration
-	faults  fault.Set
+	faults  faults.Set
 }
 
 func newShellLauncher(t testing.TB, nodes int, options ...testcluster.Option) *shellLauncher {
@@ -189,7 +189,7 @@ func (l *shellLauncher) RemoveNode(ctx context.Context, id message.NodeID, progr
 }
 
 func (l *shellLauncher) Fault(_ context.Context, words string, lasts time.Duration) (client.Fault, error) {
-	f, err := fault.Parse(strings.Fields(words), l.Settings.Nodes)
+	f, err := faults.Parse(strings.Fields(words), l.Settings.Nodes)
 	if err != nil {
 		return client.Fault{}, err
 	}
@@ -201,7 +201,7 @@ func (l *shellLauncher) Fault(_ context.Context, words string, lasts time.Durati
 }
 
 func (l *shellLauncher) Heal(_ context.Context, words string) (ended []client.Fault, _ error) {
-	choice, err := fault.ParseChoice(strings.Fields(words))
+	choice, err := faults.ParseChoice(strings.Fields(words))
 	if err != nil {
 		return nil, err
 	}

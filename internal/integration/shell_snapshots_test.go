@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/image"
-	"dmalloc/internal/core/past"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/repl"
 )

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/image"
-	"dmalloc/internal/core/past"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/snapshots"
-	"dmalloc/internal/server/store"
+	"dmalloc/internal/server/snapshots/chunkstore"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -103,7 +103,7 @@ func TestLateCutIsReleased(t *testing.T) {
 				t.Fatal(a)
 			}
 		}
-		labels := func() int { return len(ok((*testcluster.Field[*store.Store](s, "opened")).Labels())(t)) }
+		labels := func() int { return len(ok((*testcluster.Field[*chunkstore.Store](s, "opened")).Labels())(t)) }
 		synctest.Wait()
 		before := labels()
 		if time.Sleep(time.Second); labels() != before-1 {
@@ -143,7 +143,7 @@ func TestUnlistedSnapshotSurvivesRestart(t *testing.T) {
 
 		time.Sleep(2*time.Minute + time.Second) // the protection of unlisted snapshots ends
 		synctest.Wait()
-		if left := testcluster.Must[[]store.Label](t)((*testcluster.Field[*store.Store](snapshotsOf(h.Nodes[0]), "opened")).Labels()); len(left) != 1 {
+		if left := testcluster.Must[[]chunkstore.Label](t)((*testcluster.Field[*chunkstore.Store](snapshotsOf(h.Nodes[0]), "opened")).Labels()); len(left) != 1 {
 			t.Errorf("%d labels remain, want only that of the listed snapshot", len(left))
 		}
 		var got [1]byte

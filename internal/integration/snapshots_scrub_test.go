@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"dmalloc/internal/server/service"
-	"dmalloc/internal/server/store"
+	"dmalloc/internal/server/snapshots/chunkstore"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 	"dmalloc/node"
@@ -27,7 +27,7 @@ func closeStore(t *testing.T, n *node.Node) string {
 	synctest.Wait()
 	s := snapshotsOf(n)
 	defer testcluster.Lock(s)()
-	opened := testcluster.Field[*store.Store](s, "opened")
+	opened := testcluster.Field[*chunkstore.Store](s, "opened")
 	check(t, (*opened).Close())
 	*opened = nil
 	return filepath.Join((*testcluster.Field[service.Host](s, "host")).Dir(), storeDir)

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )

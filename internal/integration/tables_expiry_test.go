@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/faults"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -25,7 +25,7 @@ type expiryCluster struct {
 // setClocks makes the clocks of all nodes run ahead by skew.
 func (c expiryCluster) setClocks(skew time.Duration) {
 	for _, n := range c.Nodes {
-		n.SetFaults(fault.View{Clock: skew})
+		n.SetFaults(faults.View{Clock: skew})
 	}
 }
 

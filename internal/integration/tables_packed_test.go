@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/document"
-	"dmalloc/internal/core/packing"
+	"dmalloc/internal/core/cluster/packing"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/faults"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -216,7 +216,7 @@ func (c watchCluster) testEvents(t *testing.T) {
 	}
 	for _, skew := range []time.Duration{2 * time.Hour, 0} {
 		for _, n := range c.Nodes {
-			n.SetFaults(fault.View{Clock: skew})
+			n.SetFaults(faults.View{Clock: skew})
 		}
 		if skew != 0 {
 			c.Send(0, "GET /v1/tables/events/a2")

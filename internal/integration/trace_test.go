@@ -13,7 +13,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/drill"
-	"dmalloc/internal/server/recorder"
+	"dmalloc/internal/server/observe/recorder"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"

@@ -19,7 +19,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/client/copy"
 	"dmalloc/client/mem"
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/testing/exports"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"

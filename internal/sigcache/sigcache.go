@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"dmalloc/internal/core/signed"
+	"dmalloc/internal/core/registers/signed"
 	"dmalloc/message"
 )
 

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"testing"
 
-	"dmalloc/internal/core/signed"
+	"dmalloc/internal/core/registers/signed"
 )
 
 func TestOnlyValidSignaturesAreCached(t *testing.T) {

@@ -3,7 +3,7 @@ package transport
 import (
 	"testing"
 
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 

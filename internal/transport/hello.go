@@ -5,7 +5,7 @@ import (
 	"io"
 	"net"
 
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 

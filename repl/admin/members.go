@@ -8,7 +8,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/control"
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/message"
 	"dmalloc/repl"
 )

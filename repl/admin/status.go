@@ -6,7 +6,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	tty "dmalloc/internal/core/terminal"
 	"dmalloc/message"
 	"dmalloc/repl"

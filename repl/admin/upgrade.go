@@ -5,7 +5,7 @@ import (
 	"context"
 	"fmt"
 
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 	"dmalloc/repl"
 )

@@ -12,7 +12,7 @@ import (
 	"syscall"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/userfile"

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"

@@ -5,13 +5,13 @@ import (
 	"strings"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
 )
 
-// faultVerbs returns the commands that inject and heal faults. Package fault parses their arguments later, where the number of nodes
+// faultVerbs returns the commands that inject and heal faults. Package faults parses their arguments later, where the number of nodes
 // is known.
 func faultVerbs() []repl.Verb {
 	return []repl.Verb{
@@ -51,7 +51,7 @@ func faultVerbs() []repl.Verb {
 			Does:     "flip bits in the files of a dead node",
 			More:     "The command lists the bits that it flipped. The node then refuses to start and reports the damage; run `revive ID --wipe` to rebuild it. The same seed flips the same bits in the same files. An interactive shell asks for confirmation. " + onlyWithDrills,
 			Examples: []string{"corrupt 2", "corrupt 2 --seed 7"}},
-		{Name: "faults", Forms: []string{""}, Run: faults, Effects: []repl.Effect{repl.NoChange},
+		{Name: "faults", Forms: []string{""}, Run: listFaults, Effects: []repl.Effect{repl.NoChange},
 			Does:     "list active faults and their remaining time",
 			More:     "Killed and paused nodes are also listed, but have no fault number. Use `revive` or `resume` to bring them back.",
 			Examples: []string{"faults"}},
@@ -109,7 +109,7 @@ func injectFault(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
-func faults(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+func listFaults(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if s.Options.Control == nil {
 		return repl.Result{}, repl.NoLauncher("list or heal the faults of")
 	}

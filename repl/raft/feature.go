@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"dmalloc/election"
-	"dmalloc/internal/core/raftlog"
+	"dmalloc/internal/core/observe/raftlog"
 	"dmalloc/message"
 	"dmalloc/repl"
 )

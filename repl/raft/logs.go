@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"dmalloc/internal/core/raftlog"
+	"dmalloc/internal/core/observe/raftlog"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/core/raftlog"
+	"dmalloc/internal/core/observe/raftlog"
 	"dmalloc/message"
 )
 

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
-	"dmalloc/internal/core/health"
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/observe/picture"
 	"dmalloc/message"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"dmalloc/internal/core/health"
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/observe/picture"
 	"dmalloc/message"
 )
 

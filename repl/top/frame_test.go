@@ -12,8 +12,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"dmalloc/internal/core/health"
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/observe/picture"
 	tty "dmalloc/internal/core/terminal"
 	"dmalloc/message"
 )

@@ -7,7 +7,7 @@ import (
 	"hash/fnv"
 	"slices"
 
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/picture"
 	"dmalloc/message"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/picture"
 	"dmalloc/internal/testing/slow"
 )
 

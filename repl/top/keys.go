@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"dmalloc/internal/core/health"
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/observe/picture"
 )
 
 // key is a key binding. The footer, the help screen and key handling all use the same table of bindings.

@@ -8,7 +8,7 @@ import (
 
 	tea "charm.land/bubbletea/v2"
 
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/picture"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 
 	tea "charm.land/bubbletea/v2"
 
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/picture"
 )
 
 // player presses keys, and notes which commands the shell is told to run.

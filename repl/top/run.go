@@ -13,7 +13,7 @@ import (
 	"github.com/charmbracelet/colorprofile"
 	"golang.org/x/sys/unix"
 
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/picture"
 )
 
 const (

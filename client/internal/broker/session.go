@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/internal/core/paging"
+	"dmalloc/internal/core/documents/paging"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

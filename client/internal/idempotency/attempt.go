@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"dmalloc/internal/core/evicted"
+	"dmalloc/internal/core/company/evicted"
 	"dmalloc/message"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 

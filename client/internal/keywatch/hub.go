@@ -10,7 +10,7 @@ import (
 
 	"dmalloc/client/internal/feed"
 	"dmalloc/client/internal/kv"
-	"dmalloc/internal/core/fanout"
+	"dmalloc/internal/core/tables/fanout"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

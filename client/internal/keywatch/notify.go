@@ -2,7 +2,7 @@ package keywatch
 
 import (
 	"dmalloc/client/internal/kv"
-	"dmalloc/internal/core/fanout"
+	"dmalloc/internal/core/tables/fanout"
 	"dmalloc/internal/sys/wait"
 )
 

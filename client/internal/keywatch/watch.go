@@ -8,7 +8,7 @@ import (
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/fanout"
+	"dmalloc/internal/core/tables/fanout"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

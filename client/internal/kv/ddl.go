@@ -11,8 +11,8 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/table"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/tables"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -24,7 +24,7 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 		return t, message.Errorf(message.InvalidArgument, "cannot create a table inside a transaction; create it first")
 	}
 	for _, text := range t.Types {
-		if err := table.CheckType(text); err != nil {
+		if err := tables.CheckType(text); err != nil {
 			return t, err
 		}
 	}

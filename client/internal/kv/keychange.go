@@ -9,8 +9,8 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/keyupdate"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/company/keyupdate"
 	"dmalloc/message"
 )
 
@@ -18,7 +18,7 @@ import (
 // and increments. Package tables and Heap.Transact share it.
 //
 // It builds the item and checks that the table and the cluster's format support it. The Store sends the item, or buffers it in the
-// transaction of the context. The company computes the result: see internal/core/keyupdate.
+// transaction of the context. The company computes the result: see internal/core/company/keyupdate.
 
 // Key is a key of a table. In its methods, a ttl of 0 means none.
 type Key struct {

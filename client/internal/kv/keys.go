@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/internal/core/slots"
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
 )
 

@@ -8,8 +8,8 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/proofs"
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/slots"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/table"
+	"dmalloc/internal/core/tables"
 	"dmalloc/message"
 )
 
@@ -39,7 +39,7 @@ func (s *Schema) SpaceRange(space byte) Range {
 	return Range{append([]byte(s.Prefix), space), append([]byte(s.Prefix), space+1)}
 }
 
-// PrefixRange returns the rows whose keys begin with a prefix: see [table.Key.Prefix]. The empty prefix selects all rows.
+// PrefixRange returns the rows whose keys begin with a prefix: see [tables.Key.Prefix]. The empty prefix selects all rows.
 func (s *Schema) PrefixRange(prefix string) (Range, error) {
 	span, err := s.KeyCodec.Prefix(prefix)
 	if err != nil {
@@ -49,7 +49,7 @@ func (s *Schema) PrefixRange(prefix string) (Range, error) {
 }
 
 // SpanRange returns the rows whose encoded keys are in a span.
-func (s *Schema) SpanRange(span table.Span) (r Range, err error) {
+func (s *Schema) SpanRange(span tables.Span) (r Range, err error) {
 	r = s.SpaceRange(SpaceKeys)
 	if r.From, err = s.StoredKey(SpaceKeys, span.From); err == nil && span.Before != nil {
 		r.Before, err = s.StoredKey(SpaceKeys, span.Before)

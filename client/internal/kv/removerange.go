@@ -13,7 +13,7 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/proofs"
-	"dmalloc/internal/core/slots"
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

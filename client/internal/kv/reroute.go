@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"dmalloc/internal/core/slots"
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
 )
 

@@ -3,8 +3,8 @@ package kv
 import (
 	"math"
 
-	"dmalloc/internal/core/slots"
-	"dmalloc/internal/core/table"
+	"dmalloc/internal/core/tables"
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
 )
 
@@ -20,8 +20,8 @@ type Schema struct {
 	message.Table
 	// Prefix is the table's ID in binary. Every stored key begins with it.
 	Prefix        string
-	KeyCodec      table.Key // converts keys between text, columns and bytes
-	types         []*table.Type
+	KeyCodec      tables.Key // converts keys between text, columns and bytes
+	types         []*tables.Type
 	markerVersion uint64 // the version that a change expects of the marker: 0, except in droppedNamespace
 }
 
@@ -51,7 +51,7 @@ func (s *Schema) DroppedError() error {
 }
 
 // NewestType returns the type of newly written values, and its number.
-func (s *Schema) NewestType() (*table.Type, uint64) {
+func (s *Schema) NewestType() (*tables.Type, uint64) {
 	return s.types[len(s.types)-1], uint64(len(s.types))
 }
 
@@ -104,7 +104,7 @@ func (s *Schema) RefuseNamespace() error {
 }
 
 // TypeOf returns the value type with a number. Missing means that the schema is stale: a newer directory has the type.
-func (s *Schema) TypeOf(kind uint64) (*table.Type, error) {
+func (s *Schema) TypeOf(kind uint64) (*tables.Type, error) {
 	if kind == 0 || kind > uint64(len(s.types)) {
 		return nil, message.Errorf(message.Missing, "table %s has no type version %d", s.Name, kind)
 	}

@@ -12,8 +12,8 @@ import (
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/past"
-	"dmalloc/internal/core/table"
+	"dmalloc/internal/core/snapshots/past"
+	"dmalloc/internal/core/tables"
 	"dmalloc/message"
 )
 
@@ -101,11 +101,11 @@ func (st *Store) findSchema(d *message.Directory, name string) (*Schema, error) 
 	if s.Prefix = string(id); t.Moves > 0 {
 		st.noteMoved(s.Prefix, t)
 	}
-	if s.KeyCodec, err = table.ParseKey(t.Key); err != nil {
+	if s.KeyCodec, err = tables.ParseKey(t.Key); err != nil {
 		return nil, err
 	}
 	for _, text := range t.Types {
-		x, err := table.ParseType(text)
+		x, err := tables.ParseType(text)
 		if err != nil {
 			return nil, err
 		}

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"dmalloc/client/internal/scope"
-	"dmalloc/internal/core/past"
-	"dmalloc/internal/core/slots"
+	"dmalloc/internal/core/snapshots/past"
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
 )
 

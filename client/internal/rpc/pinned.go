@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"dmalloc/internal/core/raftlog"
+	"dmalloc/internal/core/observe/raftlog"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"unsafe"
 
-	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/message"
 )
 

@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"dmalloc/internal/core/evicted"
+	"dmalloc/internal/core/company/evicted"
 	"dmalloc/internal/core/refusal"
 	"dmalloc/message"
 )

@@ -4,7 +4,7 @@ import (
 	"bytes"
 
 	"dmalloc/block"
-	"dmalloc/internal/core/slots"
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"dmalloc/block"
-	"dmalloc/internal/core/slots"
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
 )
 

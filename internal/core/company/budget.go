@@ -1,7 +1,7 @@
 package company
 
 import (
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/message"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/company/ordered"
 	"dmalloc/message"
 )
 

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"dmalloc/block"
-	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/company/ordered"
 	"dmalloc/message"
 )
 

@@ -3,7 +3,7 @@ package company
 import (
 	"container/list"
 
-	"dmalloc/internal/core/evicted"
+	"dmalloc/internal/core/company/evicted"
 	"dmalloc/message"
 )
 

@@ -5,8 +5,8 @@ import (
 	"io"
 	"math/bits"
 
-	"dmalloc/internal/core/frame"
-	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/company/frame"
+	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/message"
 )
 

@@ -2,9 +2,9 @@ package company
 
 import (
 	"dmalloc/block"
-	"dmalloc/internal/core/lease"
-	"dmalloc/internal/core/ordered"
-	"dmalloc/internal/core/page"
+	"dmalloc/internal/core/company/ordered"
+	"dmalloc/internal/core/company/pagestore"
+	"dmalloc/internal/core/leases"
 	"dmalloc/message"
 )
 
@@ -16,11 +16,11 @@ const (
 // Config identifies a company. All of its owners have the same Config, except for Arena.
 type Config struct {
 	ID       message.CompanyID
-	Base     message.Addr // a multiple of the page size; 0 means the window of ID
-	Limit    message.Addr // 0 means the end of the window of ID
-	Capacity uint64       // bytes that may be backed here, until CAPACITY changes it; at most the size of the window
-	Arena    page.Arena   // where this owner stores the pages; nil means the Go heap
-	Cluster  string       // the cluster's ID, which appears in receipts
+	Base     message.Addr    // a multiple of the page size; 0 means the window of ID
+	Limit    message.Addr    // 0 means the end of the window of ID
+	Capacity uint64          // bytes that may be backed here, until CAPACITY changes it; at most the size of the window
+	Arena    pagestore.Arena // where this owner stores the pages; nil means the Go heap
+	Cluster  string          // the cluster's ID, which appears in receipts
 }
 
 // WithDefaults fills in the window, and trims it to whole pages and to the largest size that a company can address.
@@ -61,8 +61,8 @@ type Company struct {
 	records    ordered.Tree[record]   // by address
 	links      ordered.Tree[*txnLink] // by address
 	linksByTxn ordered.Tree[*txnLink]
-	pages      *page.Store
-	leases     *lease.Table
+	pages      *pagestore.Store
+	leases     *leases.Table
 	maps       ordered.Tree[*message.Mapping] // by address; the values are immutable
 	runs       ordered.Tree[*run]             // by node and number
 	settled    ordered.Tree[settledSession]   // by node
@@ -102,8 +102,8 @@ func New(cfg Config) *Company {
 		records:    ordered.New(recordLess),
 		links:      ordered.New(linkAddrLess),
 		linksByTxn: ordered.New(linkTxnLess),
-		pages:      page.New(cfg.Arena),
-		leases:     lease.New(),
+		pages:      pagestore.New(cfg.Arena),
+		leases:     leases.New(),
 		maps:       newMaps(),
 		runs:       ordered.New(runLess),
 		settled:    ordered.New(settledLess),

@@ -2,7 +2,7 @@ package company
 
 import (
 	"dmalloc/block"
-	"dmalloc/internal/core/keyupdate"
+	"dmalloc/internal/core/company/keyupdate"
 	"dmalloc/message"
 )
 

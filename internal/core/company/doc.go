@@ -43,7 +43,7 @@
 // Apply and Snapshot need exclusive access. Read, Status, Extent, Extents, Pending, Leader and String may run concurrently.
 //
 // The documentation of package message specifies deduplication (section 4), allocations that span companies (5), leases (10) and runs
-// (11). Package lease has the lease table, and docs/design/leases.md has the rules LEASE1 to LEASE7.
+// (11). Package leases has the lease table, and docs/design/leases.md has the rules LEASE1 to LEASE7.
 //
 // Next: package owner, which replicates a company.
 package company

@@ -3,7 +3,7 @@ package company
 import (
 	"slices"
 
-	"dmalloc/internal/core/keytree"
+	"dmalloc/internal/core/company/keytree"
 	"dmalloc/message"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/core/slots"
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
 )
 

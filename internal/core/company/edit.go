@@ -3,7 +3,7 @@ package company
 import (
 	"slices"
 
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/message"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"testing"
 
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/message"
 )
 

@@ -1,7 +1,7 @@
 package company
 
 import (
-	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/company/ordered"
 	"dmalloc/message"
 )
 

@@ -3,8 +3,8 @@ package company
 import (
 	"slices"
 
-	"dmalloc/internal/core/keytree"
-	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/company/keytree"
+	"dmalloc/internal/core/company/ordered"
 	"dmalloc/message"
 )
 

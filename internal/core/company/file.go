@@ -2,7 +2,7 @@ package company
 
 import (
 	"dmalloc/block"
-	"dmalloc/internal/core/grant"
+	"dmalloc/internal/core/programs/coherence"
 	"dmalloc/message"
 )
 
@@ -35,7 +35,7 @@ func (c *Company) fileStep(e *entry, m *message.Message, s message.MapStep) Resu
 		return c.outOfMemory(e, message.PageSize)
 	}
 	c.insertRecord(record{at: c.at(a), state: message.Allocated, size: message.PageSize}, nil)
-	return c.storeFile(e, m, grant.Create(a, e.index, s.Member.Node, *s.File))
+	return c.storeFile(e, m, coherence.Create(a, e.index, s.Member.Node, *s.File))
 }
 
 func (c *Company) changeFile(e *entry, m *message.Message, s message.MapStep) Result {
@@ -43,14 +43,14 @@ func (c *Company) changeFile(e *entry, m *message.Message, s message.MapStep) Re
 	if refused != nil {
 		return *refused
 	}
-	x, recall := grant.Change(old, *s.File)
+	x, recall := coherence.Change(old, *s.File)
 	if x == old {
 		return mappingResult(x)
 	}
 	off, from, to := c.off(x.Address), old.Attributes().Size, x.File.Size
 	before, after, kept := block.Footprint(old.Size), block.Footprint(x.Size), min(from, to)
 	switch next, _ := c.space.Contains(x.Address + message.Addr(before)); {
-	case grant.Exhausted(old):
+	case coherence.Exhausted(old):
 		return refuse(message.OutOfMemory, "the shared memory at %s has been changed too often; stop its programs, and run `unmap %s`", x.Address, x.Address)
 	case after > before && !c.fits(e, after-before):
 		return refuse(message.OutOfMemory, "cannot grow the shared memory at %s by %s: its company %s has %s free; free some memory, or start the cluster with a larger `--memory`",

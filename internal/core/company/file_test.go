@@ -69,7 +69,7 @@ func TestFileResizes(t *testing.T) {
 	}
 }
 
-// GRANT8.
+// COHERENCE8.
 func TestResizeWaitsForLentUnits(t *testing.T) {
 	f := newFileTest(t)
 	f.check(f.resizing(5000), message.Done, 5000)

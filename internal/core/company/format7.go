@@ -3,8 +3,8 @@ package company
 import (
 	"math"
 
-	"dmalloc/internal/core/evicted"
-	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/company/evicted"
+	"dmalloc/internal/core/company/ordered"
 	"dmalloc/message"
 )
 

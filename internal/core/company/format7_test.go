@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"testing"
 
-	"dmalloc/internal/core/evicted"
+	"dmalloc/internal/core/company/evicted"
 	"dmalloc/message"
 )
 

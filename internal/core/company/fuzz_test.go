@@ -6,7 +6,7 @@ import (
 	"hash/crc32"
 	"testing"
 
-	"dmalloc/internal/core/frame"
+	"dmalloc/internal/core/company/frame"
 	"dmalloc/message"
 )
 

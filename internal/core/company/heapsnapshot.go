@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"io"
 
-	"dmalloc/internal/core/frame"
-	"dmalloc/internal/core/image"
-	"dmalloc/internal/core/keytree"
-	"dmalloc/internal/core/lease"
-	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/company/frame"
+	"dmalloc/internal/core/company/keytree"
+	"dmalloc/internal/core/company/ordered"
+	"dmalloc/internal/core/leases"
+	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/message"
 )
 
@@ -80,7 +80,7 @@ func (s *Snapshot) writeStateChunks(sink image.Sink, drawn *ChunkCache, im *Snap
 // forHeapSnapshot returns a copy of s without the state that a heap snapshot omits.
 func (s *Snapshot) forHeapSnapshot() *Snapshot {
 	p := *s
-	p.index, p.leader, p.leases, p.hold = 0, leaderInfo{node: message.NoNode}, lease.New(), hold{}
+	p.index, p.leader, p.leases, p.hold = 0, leaderInfo{node: message.NoNode}, leases.New(), hold{}
 	p.maps, p.evicted = newMaps(), nil
 	p.omitPendingNames()
 	p.runs, p.settled, p.lastRun = ordered.New(runLess), ordered.New(settledLess), 0

@@ -1,7 +1,7 @@
 package company
 
 import (
-	"dmalloc/internal/core/lease"
+	"dmalloc/internal/core/leases"
 	"dmalloc/message"
 )
 
@@ -108,5 +108,5 @@ func (c *Company) checkWriteBacks(m *message.Message) *Result {
 	if refused := c.checkLoans(m.Op, 0, uint64(c.cfg.Limit-c.cfg.Base), message.LentToRead); refused != nil {
 		return refused
 	}
-	return c.checkLeases(m.Op, 0, uint64(c.cfg.Limit-c.cfg.Base)/message.PageSize, func(l lease.Lease) bool { return l.WriteBack })
+	return c.checkLeases(m.Op, 0, uint64(c.cfg.Limit-c.cfg.Base)/message.PageSize, func(l leases.Lease) bool { return l.WriteBack })
 }

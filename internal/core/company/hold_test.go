@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/message"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 )

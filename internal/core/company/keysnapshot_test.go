@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/message"
 )
 

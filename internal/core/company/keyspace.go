@@ -4,8 +4,8 @@ import (
 	"math"
 
 	"dmalloc/block"
-	"dmalloc/internal/core/document"
-	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/company/ordered"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/message"
 )
 

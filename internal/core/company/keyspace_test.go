@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"dmalloc/block"
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )

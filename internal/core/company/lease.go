@@ -6,16 +6,16 @@ import (
 	"fmt"
 	"slices"
 
-	"dmalloc/internal/core/lease"
-	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/company/ordered"
+	"dmalloc/internal/core/leases"
 	"dmalloc/message"
 )
 
-// This file implements leases (section 10 of package message; LEASE1 to LEASE7 in docs/design/leases.md) on package lease's table.
+// This file implements leases (section 10 of package message; LEASE1 to LEASE7 in docs/design/leases.md) on package leases's table.
 
 // LeaseEvent reports that a lease was granted or has ended.
 type LeaseEvent struct {
-	Lease   lease.Lease
+	Lease   leases.Lease
 	Ended   bool
 	Message int // index in the batch of the message that caused it
 }
@@ -51,7 +51,7 @@ func (c *Company) checkLocksAndLeases(m *message.Message, off, n uint64) *Result
 			m.Op, c.cfg.Base+message.Addr(off), m.Token, c.pageText(first, pages))
 		return &r
 	}
-	return c.checkLeases(m.Op, first, pages, func(lease.Lease) bool { return true })
+	return c.checkLeases(m.Op, first, pages, func(leases.Lease) bool { return true })
 }
 
 // checkReadable refuses a read if a mapping, or a lease holder other than the reader, may have newer bytes: LEASE6.
@@ -60,15 +60,15 @@ func (c *Company) checkReadable(m *message.Message, off uint64) *Result {
 		return refused
 	}
 	first, pages := pagesOf(off, m.Size)
-	return c.checkLeases(m.Op, first, pages, func(l lease.Lease) bool { return l.WriteBack && l.Token != m.Token })
+	return c.checkLeases(m.Op, first, pages, func(l leases.Lease) bool { return l.WriteBack && l.Token != m.Token })
 }
 
 // checkLeases returns a refusal with the pages' range and the leases on them for which forbids is true, or nil if there are none.
-func (c *Company) checkLeases(op message.Op, first, pages uint64, forbids func(lease.Lease) bool) *Result {
-	var conflicts []lease.Lease
+func (c *Company) checkLeases(op message.Op, first, pages uint64, forbids func(leases.Lease) bool) *Result {
+	var conflicts []leases.Lease
 	for l := range c.leases.Overlapping(first, pages) {
 		if forbids(l) {
-			if conflicts = append(conflicts, l); len(conflicts) == lease.MaxConflicts {
+			if conflicts = append(conflicts, l); len(conflicts) == leases.MaxConflicts {
 				break
 			}
 		}
@@ -79,7 +79,7 @@ func (c *Company) checkLeases(op message.Op, first, pages uint64, forbids func(l
 	return c.leaseConflict(op, first, pages, conflicts)
 }
 
-func (c *Company) leaseConflict(op message.Op, first, pages uint64, conflicts []lease.Lease) *Result {
+func (c *Company) leaseConflict(op message.Op, first, pages uint64, conflicts []leases.Lease) *Result {
 	l, more := conflicts[0], ""
 	if n := len(conflicts) - 1; n > 0 {
 		more = fmt.Sprintf(", and %d more", n)
@@ -93,7 +93,7 @@ func (c *Company) leaseConflict(op message.Op, first, pages uint64, conflicts []
 	return &r
 }
 
-func (c *Company) leaseMessage(l lease.Lease) message.Lease { return l.Message(c.cfg.ID, c.cfg.Base) }
+func (c *Company) leaseMessage(l leases.Lease) message.Lease { return l.Message(c.cfg.ID, c.cfg.Base) }
 
 func (c *Company) pageText(first, pages uint64) string {
 	if pages == 1 {
@@ -131,7 +131,7 @@ func (c *Company) grant(e *entry, m *message.Message) Result {
 		r, _ := c.recordContaining(m.Address)
 		size = c.backed(r) - uint64(m.Address-c.addr(r.at))
 	}
-	want := lease.Lease{Exclusive: m.Flags&message.Exclusive != 0, WriteBack: m.Flags&message.WriteBack != 0, Node: m.Final, Session: m.Value, Length: m.Length}
+	want := leases.Lease{Exclusive: m.Flags&message.Exclusive != 0, WriteBack: m.Flags&message.WriteBack != 0, Node: m.Final, Session: m.Value, Length: m.Length}
 	want.First, want.Pages = pagesOf(off, size)
 	if refused := c.checkByteLocks(m, want.First*message.PageSize, want.Pages*message.PageSize, true); refused != nil {
 		return *refused
@@ -159,7 +159,7 @@ func (c *Company) grant(e *entry, m *message.Message) Result {
 	return x
 }
 
-func (c *Company) leaseRefusal(m *message.Message, want lease.Lease, out lease.Outcome) Result {
+func (c *Company) leaseRefusal(m *message.Message, want leases.Lease, out leases.Outcome) Result {
 	at := c.pageText(want.First, want.Pages)
 	switch out.Code {
 	case message.Leased:
@@ -215,7 +215,7 @@ func (c *Company) endLease(e *entry, m *message.Message) Result {
 	return Result{Address: c.pageAddr(l.First), Size: l.Pages * message.PageSize, Value: 1, Token: m.Token}
 }
 
-func (c *Company) leaseEnded(e *entry, m *message.Message, l lease.Lease) {
+func (c *Company) leaseEnded(e *entry, m *message.Message, l leases.Lease) {
 	e.Leases = append(e.Leases, LeaseEvent{Lease: l, Ended: true, Message: e.message})
 	c.log(e, m, c.pageAddr(l.First), l.Pages*message.PageSize)
 }
@@ -245,8 +245,8 @@ func (c *Company) Leases(from message.Addr, token uint64, n int) (out []message.
 }
 
 // AllLeases lists all leases, so that the leader can time them.
-func (c *Company) AllLeases() []lease.Lease {
-	all := make([]lease.Lease, 0, c.leases.Len())
+func (c *Company) AllLeases() []leases.Lease {
+	all := make([]leases.Lease, 0, c.leases.Len())
 	for l := range c.leases.All() {
 		all = append(all, l)
 	}

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"dmalloc/internal/core/keytree"
+	"dmalloc/internal/core/company/keytree"
 	"dmalloc/message"
 )
 

@@ -4,8 +4,8 @@ import (
 	"io"
 	"math"
 
-	"dmalloc/internal/core/frame"
-	"dmalloc/internal/core/lease"
+	"dmalloc/internal/core/company/frame"
+	"dmalloc/internal/core/leases"
 	"dmalloc/message"
 )
 
@@ -238,10 +238,10 @@ func loadReply(r *reader, version uint64) (seq uint64, a Result) {
 
 func (c *Company) loadLeases(r *reader) {
 	last := r.num(math.MaxUint64, "last token")
-	n := r.num(lease.MaxLeases, "number of leases")
-	var all []lease.Lease
+	n := r.num(leases.MaxLeases, "number of leases")
+	var all []leases.Lease
 	for ; n > 0 && r.err == nil; n-- {
-		l := lease.Lease{First: r.num(lease.MaxPage, "page of a lease"), Pages: r.num(lease.MaxPage, "pages of a lease")}
+		l := leases.Lease{First: r.num(leases.MaxPage, "page of a lease"), Pages: r.num(leases.MaxPage, "pages of a lease")}
 		mode := r.num(exclusiveBit|writeBackBit, "mode of a lease")
 		l.Exclusive, l.WriteBack = mode&exclusiveBit != 0, mode&writeBackBit != 0
 		l.Node, l.Session = message.NodeID(r.num(message.MaxNodes, "holder of a lease")), r.num(math.MaxUint64, "session of a lease")
@@ -255,9 +255,9 @@ func (c *Company) loadLeases(r *reader) {
 		return
 	}
 	var err error
-	if c.leases, err = lease.Restore(last, all); err != nil {
+	if c.leases, err = leases.Restore(last, all); err != nil {
 		r.fail("%v", err)
-		c.leases = lease.New()
+		c.leases = leases.New()
 	}
 }
 

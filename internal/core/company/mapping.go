@@ -3,13 +3,13 @@ package company
 import (
 	"encoding/json"
 
-	"dmalloc/internal/core/grant"
-	"dmalloc/internal/core/lease"
-	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/company/ordered"
+	"dmalloc/internal/core/leases"
+	"dmalloc/internal/core/programs/coherence"
 	"dmalloc/message"
 )
 
-// This file implements allocations that programs have mapped (section 21 of package message). Package grant has the transitions.
+// This file implements allocations that programs have mapped (section 21 of package message). Package coherence has the transitions.
 //
 //	MAP1  Only the mapping's home may read a unit that is lent for writing, or change a unit that is lent at all.
 //	MAP2  A loan conflicts with leases and prepared transactions in the same way as a lease.
@@ -58,7 +58,7 @@ func (c *Company) checkLoans(op message.Op, off, n uint64, maxLoan message.Loan)
 	a := c.cfg.Base + message.Addr(off)
 	ordered.DescendFrom(c.maps, &message.Mapping{Address: a + message.Addr(n) - 1}, func(x *message.Mapping) bool {
 		first, end := x.UnitsOf(a, n)
-		if !grant.RecallSatisfied(x, message.Recall{First: first, End: end, Loan: maxLoan}) {
+		if !coherence.RecallSatisfied(x, message.Recall{First: first, End: end, Loan: maxLoan}) {
 			refused = c.mappingConflict(op, x, uint64(maxLoan))
 			refused.Address, refused.Size = a, n
 		}
@@ -99,7 +99,7 @@ func (c *Company) mapStep(e *entry, m *message.Message) Result {
 	if refused != nil {
 		return *refused
 	}
-	x, err := grant.Step(old, m.Value, m.MapRequest().Epoch, s)
+	x, err := coherence.Step(old, m.Value, m.MapRequest().Epoch, s)
 	if err != nil {
 		return Result{Code: err.Code, Text: err.Text}
 	}
@@ -148,7 +148,7 @@ func (c *Company) mappingFor(e *entry, m *message.Message, s message.MapStep) (*
 	case c.maps.Len() >= message.MaxMappings:
 		return fail(refuse(message.OutOfMemory, "company %s has %d mappings, as many as it can have; unmap some", c.cfg.ID, c.maps.Len()))
 	}
-	return grant.Open(c.addr(r.at), r.size, e.index, s.Member.Node), nil
+	return coherence.Open(c.addr(r.at), r.size, e.index, s.Member.Node), nil
 }
 
 // checkMapStep refuses a step that conflicts with the company's term, prepared transactions, leases or the mapping's users.
@@ -170,7 +170,7 @@ func (c *Company) checkMapStep(m *message.Message, x *message.Mapping, s message
 			return refused
 		}
 		first, pages := pagesOf(off+from, to-from)
-		return c.checkLeases(m.Op, first, pages, func(l lease.Lease) bool { return write || l.Exclusive })
+		return c.checkLeases(m.Op, first, pages, func(l leases.Lease) bool { return write || l.Exclusive })
 	}
 	return nil
 }
@@ -197,7 +197,7 @@ func (c *Company) saveMapped(x *message.Mapping, m *message.Message) Result {
 
 // endMapping ends a mapping without members, unless one may return, or the mapping has to remember lost pages or a File.
 func (c *Company) endMapping(e *entry, x *message.Mapping) {
-	if len(x.Awaited) > 0 || (len(grant.Unsaved(x)) > 0 || x.File != nil) && x.Unlinked == "" {
+	if len(x.Awaited) > 0 || (len(coherence.Unsaved(x)) > 0 || x.File != nil) && x.Unlinked == "" {
 		return
 	}
 	if x.Unlinked == "" {
@@ -238,7 +238,7 @@ func (c *Company) readMaps(m *message.Message) *message.Message {
 
 func (c *Company) orphanMaps(token uint64) {
 	for _, x := range c.Mappings() {
-		c.maps.ReplaceOrInsert(grant.Orphan(x, token))
+		c.maps.ReplaceOrInsert(coherence.Orphan(x, token))
 	}
 }
 
@@ -267,7 +267,7 @@ func (c *Company) loadMaps(r *reader) {
 
 func (c *Company) verifyMaps() error {
 	for _, x := range c.Mappings() {
-		if err := grant.Check(x); err != nil || !c.cfg.contains(x.Address) {
+		if err := coherence.Check(x); err != nil || !c.cfg.contains(x.Address) {
 			return defect("the mapping at %s is outside the address range, or is invalid: %v", x.Address, err)
 		}
 		if r, ok := c.recordContaining(x.Address); !ok || c.addr(r.at) != x.Address || r.size != x.Size {

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 
 	"dmalloc/block"
-	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/company/ordered"
 	"dmalloc/message"
 )
 

@@ -1,11 +1,11 @@
 package company
 
-import "dmalloc/internal/core/ordered"
+import "dmalloc/internal/core/company/ordered"
 
 // Memory reports how much of its owner's memory a company uses, in bytes.
 type Memory struct {
 	Pages  uint64 // resident pages
-	Left   uint64 // all pages ever handed over to snapshots: see page.Store.Retired
+	Left   uint64 // all pages ever handed over to snapshots: see pagestore.Store.Retired
 	Tables uint64 // an estimate of the rest: keys, allocations, free space, transactions, clients and their replies, leases
 }
 

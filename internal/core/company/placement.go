@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
-	"dmalloc/internal/core/keytree"
-	"dmalloc/internal/core/slots"
+	"dmalloc/internal/core/company/keytree"
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"dmalloc/internal/core/chain"
+	"dmalloc/internal/core/snapshots/translog"
 	"dmalloc/message"
 )
 
@@ -21,7 +21,7 @@ import (
 type receiptTree struct {
 	cluster    string
 	generation uint64
-	edge       chain.Edge
+	edge       translog.Edge
 }
 
 // ReceiptLeaf is a new leaf of the tree: its text, and the hashes to store with it.
@@ -29,20 +29,20 @@ type ReceiptLeaf struct {
 	Generation uint64
 	Number     int64 // from 0
 	Text       []byte
-	Hashes     []chain.Hash // numbered from chain.First(Number) on
+	Hashes     []translog.Hash // numbered from translog.First(Number) on
 }
 
 // addReceipt appends the leaf for a change, and returns the leaf's number plus one.
 func (c *Company) addReceipt(e *entry, m *message.Message, r *Result) uint64 {
-	now := chain.Origin{Cluster: c.cfg.Cluster, Company: c.cfg.ID, Generation: message.GenerationOf(e.index)}
+	now := translog.Origin{Cluster: c.cfg.Cluster, Company: c.cfg.ID, Generation: message.GenerationOf(e.index)}
 	if t := &c.receipts; t.cluster != now.Cluster || t.generation != now.Generation {
 		before := t.checkpoint(c.cfg.ID)
 		*t = receiptTree{cluster: now.Cluster, generation: now.Generation}
 		if before.Size > 0 && before.Origin.Cluster == now.Cluster { // RECEIPT2
-			c.appendLeaf(e, (&chain.After{Origin: now, Before: before}).AppendText(nil))
+			c.appendLeaf(e, (&translog.After{Origin: now, Before: before}).AppendText(nil))
 		}
 	}
-	l := chain.Leaf{Origin: now, Entry: e.index, Place: uint64(e.message), Client: m.Client, Number: m.Seq, Op: m.Op, Address: m.Address, Size: m.Size, Value: m.Value,
+	l := translog.Leaf{Origin: now, Entry: e.index, Place: uint64(e.message), Client: m.Client, Number: m.Seq, Op: m.Op, Address: m.Address, Size: m.Size, Value: m.Value,
 		Data: sha256.Sum256(m.Data), Answer: r.Code, Result: r.Value}
 	if l.Address == 0 {
 		l.Address = r.Address
@@ -56,20 +56,20 @@ func (c *Company) addReceipt(e *entry, m *message.Message, r *Result) uint64 {
 
 func (c *Company) appendLeaf(e *entry, text []byte) {
 	n := c.receipts.edge.Size()
-	e.Leaves = append(e.Leaves, ReceiptLeaf{c.receipts.generation, n, text, c.receipts.edge.Append(chain.HashOf(text))})
+	e.Leaves = append(e.Leaves, ReceiptLeaf{c.receipts.generation, n, text, c.receipts.edge.Append(translog.HashOf(text))})
 }
 
-func (t *receiptTree) checkpoint(id message.CompanyID) chain.Checkpoint {
-	return t.edge.Checkpoint(chain.Origin{Cluster: t.cluster, Company: id, Generation: t.generation})
+func (t *receiptTree) checkpoint(id message.CompanyID) translog.Checkpoint {
+	return t.edge.Checkpoint(translog.Origin{Cluster: t.cluster, Company: id, Generation: t.generation})
 }
 
 // ReceiptCheckpoint returns the current checkpoint and the right edge of the receipt tree.
-func (c *Company) ReceiptCheckpoint() (chain.Checkpoint, chain.Edge) {
+func (c *Company) ReceiptCheckpoint() (translog.Checkpoint, translog.Edge) {
 	return c.receipts.checkpoint(c.cfg.ID), c.receipts.edge
 }
 
 // MaxTree is the maximum length in bytes of a ReceiptTree.
-const MaxTree = message.MaxText + 2*chain.MaxEdge
+const MaxTree = message.MaxText + 2*translog.MaxEdge
 
 // ReceiptTree encodes the origin and the right edge of the receipt tree as text. It returns "" if there are no leaves.
 func (s *Snapshot) ReceiptTree() string {
@@ -91,7 +91,7 @@ func (c *Company) SetReceiptTree(tree string) error {
 	b, e := base64.StdEncoding.DecodeString(edge)
 	t := receiptTree{cluster: cluster, generation: g}
 	if err = errors.Join(err, e); err == nil {
-		t.edge, err = chain.ParseEdge(b)
+		t.edge, err = translog.ParseEdge(b)
 	}
 	if err != nil {
 		return fmt.Errorf("read the previous receipt tree: %w", err)
@@ -111,13 +111,13 @@ func (t *receiptTree) write(w *writer) {
 func (t *receiptTree) load(r *reader) {
 	t.cluster = r.text(message.MaxText, "cluster ID of the receipt tree")
 	t.generation = r.num(1<<(64-message.IndexBits)-1, "generation of the receipt tree")
-	b := make([]byte, r.num(chain.MaxEdge, "length of the receipt tree's frontier"))
+	b := make([]byte, r.num(translog.MaxEdge, "length of the receipt tree's frontier"))
 	r.bytes(b)
 	if r.err != nil {
 		return
 	}
 	var err error
-	if t.edge, err = chain.ParseEdge(b); err != nil {
+	if t.edge, err = translog.ParseEdge(b); err != nil {
 		r.fail("%v", err)
 	}
 }

@@ -7,20 +7,20 @@ import (
 
 	"golang.org/x/mod/sumdb/tlog"
 
-	"dmalloc/internal/core/chain"
+	"dmalloc/internal/core/snapshots/translog"
 	"dmalloc/message"
 )
 
 // receiptStore is the part of a receipt tree that an owner stores on disk.
 type receiptStore struct {
 	texts  [][]byte
-	hashes []chain.Hash
+	hashes []translog.Hash
 }
 
 func (k *receiptStore) add(t *testing.T, all []ReceiptLeaf) {
 	t.Helper()
 	for _, l := range all {
-		if l.Number != int64(len(k.texts)) || chain.First(l.Number) != int64(len(k.hashes)) {
+		if l.Number != int64(len(k.texts)) || translog.First(l.Number) != int64(len(k.hashes)) {
 			t.Fatalf("leaf %d comes after %d leaves and %d hashes", l.Number, len(k.texts), len(k.hashes))
 		}
 		k.texts, k.hashes = append(k.texts, l.Text), append(k.hashes, l.Hashes...)
@@ -75,13 +75,13 @@ func TestReceipts(t *testing.T) {
 	for i, text := range disk.texts {
 		path, err := tlog.ProveRecord(now.Size, int64(i), disk)
 		if err == nil {
-			err = tlog.CheckRecord(path, now.Size, now.Root, int64(i), chain.HashOf(text))
+			err = tlog.CheckRecord(path, now.Size, now.Root, int64(i), translog.HashOf(text))
 		}
 		if err != nil {
 			t.Fatalf("leaf %d: %v", i, err)
 		}
 	}
-	if l, err := chain.ParseLeaf(disk.texts[1]); err != nil || l.Address != a.Address || l.Size != 5 || l.Op != message.WRITE || l.Entry != w.Index {
+	if l, err := translog.ParseLeaf(disk.texts[1]); err != nil || l.Address != a.Address || l.Size != 5 || l.Op != message.WRITE || l.Entry != w.Index {
 		t.Fatalf("%v: %s", err, disk.texts[1])
 	}
 }
@@ -99,7 +99,7 @@ func TestReceiptsOfAnotherGeneration(t *testing.T) {
 	if len(got.Leaves) != 2 || got.Results[0].Leaf != 2 {
 		t.Fatalf("%d leaves, number %d", len(got.Leaves), got.Results[0].Leaf)
 	}
-	after, err := chain.ParseAfter(got.Leaves[0].Text)
+	after, err := translog.ParseAfter(got.Leaves[0].Text)
 	if err != nil || after.Before != before || after.Origin.Generation != 1 {
 		t.Fatalf("%v: %s", err, got.Leaves[0].Text)
 	}

@@ -2,7 +2,7 @@ package company
 
 import (
 	"dmalloc/block"
-	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/company/ordered"
 	"dmalloc/message"
 )
 

@@ -1,7 +1,7 @@
 package company
 
 import (
-	"dmalloc/internal/core/keytree"
+	"dmalloc/internal/core/company/keytree"
 	"dmalloc/message"
 )
 

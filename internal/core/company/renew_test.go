@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"dmalloc/internal/core/keytree"
+	"dmalloc/internal/core/company/keytree"
 	"dmalloc/message"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sort"
 
 	"dmalloc/block"
-	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/company/ordered"
 	"dmalloc/message"
 )
 

@@ -3,11 +3,11 @@ package company
 import (
 	"io"
 
-	"dmalloc/internal/core/evicted"
-	"dmalloc/internal/core/keytree"
-	"dmalloc/internal/core/lease"
-	"dmalloc/internal/core/ordered"
-	"dmalloc/internal/core/page"
+	"dmalloc/internal/core/company/evicted"
+	"dmalloc/internal/core/company/keytree"
+	"dmalloc/internal/core/company/ordered"
+	"dmalloc/internal/core/company/pagestore"
+	"dmalloc/internal/core/leases"
 	"dmalloc/message"
 )
 
@@ -34,7 +34,7 @@ type Snapshot struct {
 	links      ordered.Tree[*txnLink]
 	clients    []client
 	ended      ordered.Tree[endedTxn] // by age
-	leases     *lease.Table
+	leases     *leases.Table
 	maps       ordered.Tree[*message.Mapping]
 	runs       ordered.Tree[*run]
 	settled    ordered.Tree[settledSession]
@@ -48,7 +48,7 @@ type Snapshot struct {
 	prepared   ordered.Tree[*preparedTxn]
 	decided    ordered.Tree[*decision]
 	receipts   receiptTree
-	pages      *page.Snapshot
+	pages      *pagestore.Snapshot
 	evicted    *evicted.Set // nil before format 7
 	live       liveLog
 	// oneStream selects the heap snapshot layout of format 5, which replicas that run its release also compute.

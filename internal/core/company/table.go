@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"dmalloc/block"
-	"dmalloc/internal/core/keytree"
-	"dmalloc/internal/core/ordered"
-	"dmalloc/internal/core/slots"
+	"dmalloc/internal/core/company/keytree"
+	"dmalloc/internal/core/company/ordered"
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
 )
 

@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/company/ordered"
 	"dmalloc/message"
 )
 

@@ -3,7 +3,7 @@ package company
 import (
 	"fmt"
 
-	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/company/ordered"
 	"dmalloc/message"
 )
 

@@ -1,7 +1,7 @@
 package company
 
 import (
-	"dmalloc/internal/core/keyupdate"
+	"dmalloc/internal/core/company/keyupdate"
 	"dmalloc/message"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"dmalloc/internal/core/keyupdate"
+	"dmalloc/internal/core/company/keyupdate"
 	"dmalloc/message"
 )
 

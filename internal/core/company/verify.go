@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"dmalloc/block"
-	"dmalloc/internal/core/ordered"
+	"dmalloc/internal/core/company/ordered"
 	"dmalloc/message"
 )
 

@@ -25,14 +25,14 @@ type source struct {
 
 var sources = []source{
 	{"../company", "refuse wrong full", "nothingAt judgeKey", "Retry Leased Fenced Busy"},
-	{"../directory", "refuse lacks tooFew", "unfinished tooLong", "Retry Stale Busy"},
+	{"../cluster/directory", "refuse lacks tooFew", "unfinished tooLong", "Retry Stale Busy"},
 	{"../../../message", "", "ParseItemsInto wrong", ""},
-	{"../chain", "", "parsePublic wrongKey", ""},
-	{"../document", "", "MergeTo ParseEdit tooManyChanges Edit.bounds Change.check Entry.check Entry.checkID wrongID parseFrame tooLarge", ""},
-	{"../grant", "", "Step join", "Fenced Busy"},
-	{"../keyupdate", "", "Add Resolve", ""},
-	{"../page", "", "WriteAt", ""},
-	{"../table", "", "ParseKey parseWord parseType extends", ""},
+	{"../snapshots/translog", "", "parsePublic wrongKey", ""},
+	{"../documents/document", "", "MergeTo ParseEdit tooManyChanges Edit.bounds Change.check Entry.check Entry.checkID wrongID parseFrame tooLarge", ""},
+	{"../programs/coherence", "", "Step join", "Fenced Busy"},
+	{"../company/keyupdate", "", "Add Resolve", ""},
+	{"../company/pagestore", "", "WriteAt", ""},
+	{"../tables", "", "ParseKey parseWord parseType extends", ""},
 }
 
 // storedLiterals returns every literal that can become part of a stored refusal, with its position.
@@ -72,7 +72,7 @@ func (s source) collect(f ast.Node, whole bool, add func(string, token.Pos)) {
 	ast.Inspect(f, func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.CompositeLit:
-			if lastName(n.Type) == "loggedError" { // see table.ParseType: only the second field is stored
+			if lastName(n.Type) == "loggedError" { // see tables.ParseType: only the second field is stored
 				s.collect(n.Elts[1], true, add)
 				return false
 			}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"dmalloc/certs"
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 )
 
 // Certificates are the files in the directory of --certs.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/message"
 )
 

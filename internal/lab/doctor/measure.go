@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"dmalloc/internal/server/spill"
+	"dmalloc/internal/server/company/spill"
 	"dmalloc/internal/sys/localhost"
 	"dmalloc/internal/sys/uffd"
 )

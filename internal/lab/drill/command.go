@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/faults"
 	"dmalloc/message"
 )
 
@@ -293,7 +293,7 @@ func (c *Command) parseOperand(o operand, s string) (err error) {
 	case offsetOperand:
 		c.Amount, err = parseOffset(s)
 	case lieOperand:
-		if c.Lie = s; !slices.Contains(fault.Lies(), s) {
+		if c.Lie = s; !slices.Contains(faults.Lies(), s) {
 			return message.Errorf(message.InvalidArgument, "invalid lie mode %s: expected old, other, silent or split", message.Quote(s))
 		}
 	case percentOperand:

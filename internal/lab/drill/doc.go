@@ -94,5 +94,5 @@
 // different timing.
 //
 // Goroutines: Run starts one for each client and for each node's final reads, and waits for all of them; the
-// caller's goroutine plays the script. Next: package cluster, which injects the faults.
+// caller's goroutine plays the script. Next: package launcher, which injects the faults.
 package drill

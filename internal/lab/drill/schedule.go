@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"dmalloc/internal/core/signed"
+	"dmalloc/internal/core/registers/signed"
 	"dmalloc/message"
 )
 

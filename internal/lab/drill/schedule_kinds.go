@@ -3,7 +3,7 @@ package drill
 import (
 	"time"
 
-	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/faults"
 )
 
 // There is one method per kind of fault. Each adds the fault's commands and records when it ends.
@@ -89,7 +89,7 @@ func (g *planner) clock(hold time.Duration) {
 }
 
 func (g *planner) lie(hold time.Duration) {
-	all := fault.Lies()
+	all := faults.Lies()
 	g.event(g.at, Command{Verb: "lie", Nodes: []NodeRef{g.victim()}, Lie: all[g.rng.IntN(len(all))], For: hold})
 	g.ongoing = append(g.ongoing, plannedFault{ends: g.at + hold, out: 1, lies: true})
 }

@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/faults"
 	"dmalloc/message"
 )
 
@@ -87,7 +87,7 @@ func drawCommand(t *rapid.T) Command {
 		case offsetOperand:
 			c.Amount = span() * time.Duration(rapid.SampledFrom([]int{-1, 1}).Draw(t, "sign"))
 		case lieOperand:
-			c.Lie = rapid.SampledFrom(fault.Lies()).Draw(t, "lie")
+			c.Lie = rapid.SampledFrom(faults.Lies()).Draw(t, "lie")
 		case percentOperand:
 			c.Lose = rapid.IntRange(1, 100).Draw(t, "lose")
 		case nodeListOperand:

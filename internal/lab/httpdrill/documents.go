@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"slices"
 
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 )
 
 const routeGetDocument = "GET /v1/documents/{ns}/{id}"

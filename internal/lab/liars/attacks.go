@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"dmalloc/internal/core/signed"
+	"dmalloc/internal/core/registers/signed"
 	"dmalloc/message"
 )
 

@@ -3,7 +3,7 @@ package liars
 import (
 	"fmt"
 
-	"dmalloc/internal/core/signed"
+	"dmalloc/internal/core/registers/signed"
 	"dmalloc/message"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"dmalloc/internal/core/signed"
+	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/core/signed"
+	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/testing/slow"
 )
 

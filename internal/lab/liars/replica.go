@@ -1,7 +1,7 @@
 package liars
 
 import (
-	"dmalloc/internal/core/signed"
+	"dmalloc/internal/core/registers/signed"
 	"dmalloc/message"
 )
 

@@ -6,9 +6,9 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/ring"
-	"dmalloc/internal/core/signed"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/registers/signed"
 	"dmalloc/message"
 )
 

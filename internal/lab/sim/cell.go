@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"dmalloc/internal/core/cache"
+	"dmalloc/internal/core/leases/cache"
 	"dmalloc/message"
 )
 

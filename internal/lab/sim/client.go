@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"dmalloc/internal/core/span"
+	"dmalloc/internal/core/company/span"
 	"dmalloc/message"
 )
 

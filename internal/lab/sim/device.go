@@ -3,8 +3,8 @@ package sim
 import (
 	"slices"
 
-	"dmalloc/internal/core/document"
-	"dmalloc/internal/core/watch"
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/core/documents/watch"
 	"dmalloc/message"
 )
 

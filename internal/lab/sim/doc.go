@@ -82,6 +82,6 @@
 // # Limits
 //
 // The simulator does not model Raft's voting, log repair or configuration entries, torn or altered files, HTTP, `recover`, or
-// clocks that drift more than allowed. A request that a lease blocks is retried instead of waiting in lease.Queue. Caches never
+// clocks that drift more than allowed. A request that a lease blocks is retried instead of waiting in leases.Queue. Caches never
 // evict pages, and only the shared cells are read and written through holders. Next: cmd/dmalloc, whose commands run it.
 package sim

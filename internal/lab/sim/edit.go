@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/message"
 )
 

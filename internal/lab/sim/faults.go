@@ -3,7 +3,7 @@ package sim
 import (
 	"slices"
 
-	"dmalloc/internal/core/register"
+	"dmalloc/internal/core/registers"
 	"dmalloc/message"
 )
 
@@ -161,9 +161,9 @@ func (w *world) mayLoseDisk(n *node) bool {
 	for i := range numRegisters {
 		groups := w.replicasOf(c, registerAt(i))
 		for k, g := range groups {
-			need := register.IntersectionSize(len(g))
+			need := registers.IntersectionSize(len(g))
 			if k > 0 {
-				need = register.Quorum(len(g))
+				need = registers.Quorum(len(g))
 			}
 			if w.survivors(g, n) < need {
 				return false

@@ -4,7 +4,7 @@ import (
 	"strconv"
 
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/message"
 )
 

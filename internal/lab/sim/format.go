@@ -3,7 +3,7 @@ package sim
 import (
 	"math/rand/v2"
 
-	"dmalloc/internal/core/directory"
+	"dmalloc/internal/core/cluster/directory"
 )
 
 // upgradeSpread is how much later than the first node the others may learn of an upgrade.

@@ -3,10 +3,10 @@ package sim
 import (
 	"hash/crc32"
 
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/register"
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/registers"
 	"dmalloc/message"
 )
 
@@ -257,4 +257,6 @@ func (g *group) about(m *message.Message) string {
 }
 
 // allMembers returns the register replicas that appear in any of the groups.
-func allMembers(groups [][]message.Member) []message.Member { return register.Groups(groups).Members() }
+func allMembers(groups [][]message.Member) []message.Member {
+	return registers.Groups(groups).Members()
+}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/internal/core/cache"
+	"dmalloc/internal/core/leases/cache"
 	"dmalloc/message"
 )
 

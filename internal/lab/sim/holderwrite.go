@@ -3,7 +3,7 @@ package sim
 import (
 	"encoding/binary"
 
-	"dmalloc/internal/core/cache"
+	"dmalloc/internal/core/leases/cache"
 	"dmalloc/message"
 )
 

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/lease"
+	"dmalloc/internal/core/leases"
 	"dmalloc/message"
 )
 
@@ -24,7 +24,7 @@ func (w *world) driftOf(id message.NodeID) int64 {
 	return int64((w.cfg.Seed*31+uint64(id)*77)%201) - 100
 }
 
-// updateLeaseWatch passes an entry's lease events to the watch, as package lessor does around lease.Timers.
+// updateLeaseWatch passes an entry's lease events to the watch, as package lessor does around leases.Timers.
 func (o *owner) updateLeaseWatch(a *company.Applied) {
 	if len(a.Leases) == 0 && a.Term == 0 {
 		return
@@ -49,7 +49,7 @@ func (o *owner) updateLeaseWatch(a *company.Applied) {
 }
 
 // expireEarly implements a planted bug: a new leader treats the leases that it inherits as expired.
-func (o *owner) expireEarly(all []lease.Lease) {
+func (o *owner) expireEarly(all []leases.Lease) {
 	if o.g.w.cfg.planted == hastyLeader && o.leading {
 		for _, l := range all {
 			o.expire(l.Token)
@@ -115,7 +115,7 @@ func (o *owner) blockingLeases(m *message.Message) (tokens []uint64) {
 	return tokens
 }
 
-func (o *owner) revoke(l lease.Lease) {
+func (o *owner) revoke(l leases.Lease) {
 	w := o.g.w
 	w.count(statLeaseRevoked)
 	shown := l.Message(o.g.id, o.g.id.Base())

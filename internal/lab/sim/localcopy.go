@@ -4,9 +4,9 @@ import (
 	"slices"
 	"strconv"
 
-	"dmalloc/internal/core/document"
-	"dmalloc/internal/core/offline"
-	"dmalloc/internal/core/watch"
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/core/documents/offline"
+	"dmalloc/internal/core/documents/watch"
 )
 
 // localCopy is a device's copy of a document. It is immutable: a method that changes it returns a new copy.

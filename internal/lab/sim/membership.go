@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/message"
 )
 

@@ -3,7 +3,7 @@ package sim
 import (
 	"slices"
 
-	"dmalloc/internal/core/register"
+	"dmalloc/internal/core/registers"
 	"dmalloc/message"
 )
 
@@ -15,9 +15,9 @@ type registerMover struct {
 	n       *node
 	config  message.Registers
 	adopted []message.Member
-	rows    map[message.Member][]register.Entry
-	listed  []message.Member      // members whose listing has arrived
-	copies  []*register.Operation // nil until enough listings have arrived
+	rows    map[message.Member][]registers.Entry
+	listed  []message.Member       // members whose listing has arrived
+	copies  []*registers.Operation // nil until enough listings have arrived
 	done    bool
 }
 
@@ -29,14 +29,14 @@ func (n *node) moveRegisters() {
 		return
 	}
 	if n.mover == nil || n.mover.config.Epoch != c.Epoch {
-		n.mover = &registerMover{n: n, config: c, rows: map[message.Member][]register.Entry{}}
+		n.mover = &registerMover{n: n, config: c, rows: map[message.Member][]registers.Entry{}}
 	}
 	n.mover.step()
 }
 
 func (m *registerMover) step() {
 	w := m.n.w
-	for _, x := range (register.Groups{m.config.Members, m.config.Next}).Members() {
+	for _, x := range (registers.Groups{m.config.Members, m.config.Next}).Members() {
 		w.sendTo(x.Node, func(n *node) {
 			n.registers.adopt(m.config)
 			self, epoch := n.registers.replica.Self, n.registers.replica.Config.Epoch
@@ -83,14 +83,14 @@ func (m *registerMover) fenced(some []message.Member) bool {
 		return true
 	}
 	for i := range numRegisters {
-		if g := m.n.w.replicasOf(m.config, registerAt(i)); len(g) == 2 && !register.Fenced(g[0], some) {
+		if g := m.n.w.replicasOf(m.config, registerAt(i)); len(g) == 2 && !registers.Fenced(g[0], some) {
 			return false
 		}
 	}
 	return true
 }
 
-func (m *registerMover) list(x message.Member, rows []register.Entry) {
+func (m *registerMover) list(x message.Member, rows []registers.Entry) {
 	if !m.current() || m.copies != nil || slices.Contains(m.listed, x) {
 		return
 	}
@@ -100,11 +100,11 @@ func (m *registerMover) list(x message.Member, rows []register.Entry) {
 		return
 	}
 	w := m.n.w
-	m.copies = []*register.Operation{}
+	m.copies = []*registers.Operation{}
 	for i, r := range m.listedRegisters() {
 		if g := w.replicasOf(m.config, r); len(g) == 2 {
-			id := register.OpID{Client: m.n.self.id, Seq: 1<<32 + m.config.Epoch<<8 + uint64(i)}
-			m.copies = append(m.copies, register.NewCopy(register.Call{ID: id, Register: r, Epoch: m.config.Epoch, Groups: g}))
+			id := registers.OpID{Client: m.n.self.id, Seq: 1<<32 + m.config.Epoch<<8 + uint64(i)}
+			m.copies = append(m.copies, registers.NewCopy(registers.Call{ID: id, Register: r, Epoch: m.config.Epoch, Groups: g}))
 		}
 	}
 	if w.cfg.Tell {
@@ -118,10 +118,10 @@ func (m *registerMover) list(x message.Member, rows []register.Entry) {
 
 // listedRegisters merges the listings, page by page as a real node does, and returns the registers in them.
 func (m *registerMover) listedRegisters() (all []message.RegisterID) {
-	lists := register.NewLists(m.listed...)
+	lists := registers.NewLists(m.listed...)
 	for {
 		for _, p := range lists.Want() {
-			rows := slices.DeleteFunc(slices.Clone(m.rows[p.Member]), func(e register.Entry) bool { return e.Register.Less(p.From) })
+			rows := slices.DeleteFunc(slices.Clone(m.rows[p.Member]), func(e registers.Entry) bool { return e.Register.Less(p.From) })
 			n := min(len(rows), listPage)
 			lists.Add(p.Member, rows[:n], n == listPage)
 		}
@@ -133,9 +133,9 @@ func (m *registerMover) listedRegisters() (all []message.RegisterID) {
 	}
 }
 
-func (m *registerMover) send(out []register.Request) {
+func (m *registerMover) send(out []registers.Request) {
 	for _, q := range out {
-		m.n.w.askRegisterReplica(q, func(a register.Reply) {
+		m.n.w.askRegisterReplica(q, func(a registers.Reply) {
 			for _, o := range m.copies {
 				if m.current() && !a.Rejected {
 					m.send(o.Step(a))
@@ -148,7 +148,7 @@ func (m *registerMover) send(out []register.Request) {
 
 // finishIfCopied completes the membership change once all copies are done.
 func (m *registerMover) finishIfCopied() {
-	if !m.current() || m.copies == nil || slices.ContainsFunc(m.copies, func(o *register.Operation) bool { return !o.Done() }) {
+	if !m.current() || m.copies == nil || slices.ContainsFunc(m.copies, func(o *registers.Operation) bool { return !o.Done() }) {
 		return
 	}
 	m.done = true

@@ -3,9 +3,9 @@ package sim
 import (
 	"bytes"
 
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/lease"
+	"dmalloc/internal/core/leases"
 	"dmalloc/message"
 )
 
@@ -46,7 +46,7 @@ type owner struct {
 	last        int64 // when the last batch was made
 	readers     []pendingRead
 	pendingTxns []pendingTxn // unfinished transactions
-	watch       *lease.Timers
+	watch       *leases.Timers
 	alarmAt     int64 // when the lease timer fires next
 	treeCache   company.ChunkCache
 	feed        []message.FeedRow // the shared document's change feed
@@ -89,7 +89,7 @@ func (o *owner) start() {
 	if o.boot > 2 {
 		o.g.w.count(statOwnerRestarted)
 	}
-	o.watch, o.alarmAt = lease.NewWatch(), 0
+	o.watch, o.alarmAt = leases.NewWatch(), 0
 	o.treeCache = company.ChunkCache{}
 	o.load(o.snapshot, o.dirSnapshot)
 }

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"dmalloc/internal/core/register"
+	"dmalloc/internal/core/registers"
 	"dmalloc/message"
 )
 
@@ -18,7 +18,7 @@ func decodeWord(value []byte) uint64 {
 // quorumRun drives one operation on a register, as package client does.
 type quorumRun struct {
 	s        *session
-	op       *register.Operation
+	op       *registers.Operation
 	write    bool
 	until    int64
 	finished bool
@@ -28,12 +28,12 @@ type quorumRun struct {
 // runRegister writes value to a register, or reads the register if value is 0.
 func (s *session) runRegister(id message.RegisterID, value uint64, timeout int64, end func(uint64, bool)) *quorumRun {
 	s.writes++
-	call := register.Call{ID: register.OpID{Client: s.id, Seq: s.writes}, Register: id, Epoch: s.config.Epoch, Groups: s.w.replicasOf(s.config, id)}
+	call := registers.Call{ID: registers.OpID{Client: s.id, Seq: s.writes}, Register: id, Epoch: s.config.Epoch, Groups: s.w.replicasOf(s.config, id)}
 	r := &quorumRun{s: s, until: s.w.now + timeout, end: end, write: value != 0}
 	if r.write {
-		r.op = register.NewWrite(call, s.id, s.writes, binary.LittleEndian.AppendUint64(nil, value))
+		r.op = registers.NewWrite(call, s.id, s.writes, binary.LittleEndian.AppendUint64(nil, value))
 	} else {
-		r.op = register.NewRead(call)
+		r.op = registers.NewRead(call)
 	}
 	s.runs = append(s.runs, r)
 	r.send(r.op.Start())
@@ -42,7 +42,7 @@ func (s *session) runRegister(id message.RegisterID, value uint64, timeout int64
 }
 
 // send sends requests to the replicas. During faults it withholds some until the next resend.
-func (r *quorumRun) send(out []register.Request) {
+func (r *quorumRun) send(out []registers.Request) {
 	w := r.s.w
 	for _, q := range out {
 		if len(out) > 2 && !w.faultFree && w.oneIn(6) {
@@ -50,7 +50,7 @@ func (r *quorumRun) send(out []register.Request) {
 		}
 		w.askRegisterReplica(q, r.onReply)
 	}
-	if _, kind := r.op.Phase(); w.cfg.planted == noWriteBack && !r.write && kind == register.Put && len(out) > 0 && !r.op.Done() {
+	if _, kind := r.op.Phase(); w.cfg.planted == noWriteBack && !r.write && kind == registers.Put && len(out) > 0 && !r.op.Done() {
 		r.finish(decodeWord(out[0].Value), true)
 		return
 	}
@@ -64,9 +64,9 @@ func (r *quorumRun) send(out []register.Request) {
 }
 
 // askRegisterReplica sends a request and delivers the reply to hear.
-func (w *world) askRegisterReplica(q register.Request, hear func(register.Reply)) {
+func (w *world) askRegisterReplica(q registers.Request, hear func(registers.Reply)) {
 	w.sendTo(q.To.Node, func(n *node) {
-		n.registers.handle(q, func(a register.Reply) { w.transmit(func() { hear(a) }) })
+		n.registers.handle(q, func(a registers.Reply) { w.transmit(func() { hear(a) }) })
 	})
 }
 
@@ -80,14 +80,14 @@ func (r *quorumRun) finish(value uint64, ok bool) {
 	r.end(value, ok)
 }
 
-func (r *quorumRun) onReply(a register.Reply) {
+func (r *quorumRun) onReply(a registers.Reply) {
 	w := r.s.w
 	switch {
 	case r.finished || r.s.closed:
 	case !a.Rejected:
 		_, before := r.op.Phase()
 		out := r.op.Step(a)
-		if _, now := r.op.Phase(); !r.write && before == register.Get && now == register.Put {
+		if _, now := r.op.Phase(); !r.write && before == registers.Get && now == registers.Put {
 			w.count(statReadWroteBack)
 		}
 		r.send(out)

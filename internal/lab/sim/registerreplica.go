@@ -3,7 +3,7 @@ package sim
 import (
 	"slices"
 
-	"dmalloc/internal/core/register"
+	"dmalloc/internal/core/registers"
 	"dmalloc/message"
 )
 
@@ -14,13 +14,13 @@ type storedRegister struct {
 	value []byte
 }
 
-// registerReplica is a node's share of the registers. It models what package quorum does around register.Replica.
+// registerReplica is a node's share of the registers. It models what package quorum does around registers.Replica.
 //
 //	on disk    the replica's configuration, and the stored registers
 //	in memory  puts that wait for the next sync, and are acknowledged after it
 type registerReplica struct {
 	n       *node
-	replica register.Replica
+	replica registers.Replica
 	disk    []storedRegister // sorted by register ID
 	pending []pendingPut
 	syncing bool
@@ -28,12 +28,12 @@ type registerReplica struct {
 
 // pendingPut is a value that is not on disk yet.
 type pendingPut struct {
-	q     register.Request
-	reply func(register.Reply)
+	q     registers.Request
+	reply func(registers.Reply)
 }
 
 func newRegisterReplica(n *node, self message.Member, c message.Registers) *registerReplica {
-	return &registerReplica{n: n, replica: register.Replica{Self: self, Config: c.Clone()}}
+	return &registerReplica{n: n, replica: registers.Replica{Self: self, Config: c.Clone()}}
 }
 
 // stop discards what is not on disk.
@@ -87,15 +87,15 @@ func (k *registerReplica) get(id message.RegisterID) storedRegister {
 }
 
 // handle serves a request.
-func (k *registerReplica) handle(q register.Request, reply func(register.Reply)) {
+func (k *registerReplica) handle(q registers.Request, reply func(registers.Reply)) {
 	w := k.n.w
 	w.trace(5, uint64(w.now), uint64(q.To.Node), uint64(q.Kind), q.ID.Seq, q.ID.Phase, q.Tag.TS)
 	judge := k.replicaFor(q)
 	switch judge.Decide(q) {
-	case register.Show:
+	case registers.Show:
 		x := k.get(q.Register)
 		reply(judge.ReadReply(q, x.tag, uint64(len(x.value)), x.value))
-	case register.Store:
+	case registers.Store:
 		k.pending = append(k.pending, pendingPut{q, reply})
 		k.syncSoon()
 	default:
@@ -104,9 +104,9 @@ func (k *registerReplica) handle(q register.Request, reply func(register.Reply))
 }
 
 // replicaFor returns the replica that validates q. With the planted bug noFence, it accepts any epoch.
-func (k *registerReplica) replicaFor(q register.Request) *register.Replica {
+func (k *registerReplica) replicaFor(q registers.Request) *registers.Replica {
 	if k.n.w.cfg.planted == noFence {
-		return &register.Replica{Self: k.replica.Self, Config: message.Registers{Epoch: q.Epoch, Members: []message.Member{k.replica.Self}}}
+		return &registers.Replica{Self: k.replica.Self, Config: message.Registers{Epoch: q.Epoch, Members: []message.Member{k.replica.Self}}}
 	}
 	return &k.replica
 }
@@ -146,10 +146,10 @@ func (k *registerReplica) sync() {
 }
 
 // list returns the registers on disk.
-func (k *registerReplica) list() []register.Entry {
-	var rows []register.Entry
+func (k *registerReplica) list() []registers.Entry {
+	var rows []registers.Entry
 	for _, x := range k.disk {
-		rows = append(rows, register.Entry{Register: x.id, Tag: x.tag, Size: uint64(len(x.value))})
+		rows = append(rows, registers.Entry{Register: x.id, Tag: x.tag, Size: uint64(len(x.value))})
 	}
 	return rows
 }

@@ -3,7 +3,7 @@ package sim
 import (
 	"slices"
 
-	"dmalloc/internal/core/span"
+	"dmalloc/internal/core/company/span"
 	"dmalloc/message"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/message"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/message"
 )
 

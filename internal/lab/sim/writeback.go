@@ -3,9 +3,9 @@ package sim
 import (
 	"slices"
 
-	"dmalloc/internal/core/cache"
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/lease"
+	"dmalloc/internal/core/leases"
+	"dmalloc/internal/core/leases/cache"
 	"dmalloc/message"
 )
 
@@ -170,7 +170,7 @@ func (g *group) onCommit(m *message.Message, value uint64) {
 }
 
 // onLeaseEnded records that the log has ended a lease.
-func (g *group) onLeaseEnded(l lease.Lease) {
+func (g *group) onLeaseEnded(l leases.Lease) {
 	w := g.w
 	w.count(statLeaseEnded)
 	g.endedTokens[l.Token] = true

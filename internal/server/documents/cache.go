@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/internal/core/live"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/core/documents/live"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/message"

@@ -3,7 +3,7 @@ package documents
 import (
 	"testing"
 
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/message"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/message"
 )
 

@@ -5,9 +5,9 @@ import (
 	"strings"
 
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/table"
-	"dmalloc/internal/server/owner"
-	"dmalloc/internal/server/pagetable"
+	"dmalloc/internal/core/tables"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/company/sqlview"
 	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
@@ -16,7 +16,7 @@ import (
 const keysPerBatch = 1000
 
 // List yields the documents of all local replicas, for the SQL table "documents".
-func (s *Service) List(yield func(pagetable.Document) bool) {
+func (s *Service) List(yield func(sqlview.Document) bool) {
 	spaces := s.host.Directory().Namespaces()
 	for _, r := range s.host.Replicas() {
 		dirty := s.dirtyRows(r.ID) // before reading the replica, so that a document being written back is in one of the two
@@ -30,16 +30,16 @@ func (s *Service) List(yield func(pagetable.Document) bool) {
 
 // listNamespace yields a namespace's documents in one company, and reports whether yield wants more. Rows in dirty
 // override the replica's.
-func listNamespace(r *owner.Replica, ns *message.Table, dirty map[string]message.Row, yield func(pagetable.Document) bool) bool {
+func listNamespace(r *owner.Replica, ns *message.Table, dirty map[string]message.Row, yield func(sqlview.Document) bool) bool {
 	id, badID := hex.DecodeString(ns.ID)
-	key, badKey := table.ParseKey(ns.Key)
+	key, badKey := tables.ParseKey(ns.Key)
 	if badID != nil || badKey != nil { // no client can have put anything there
 		return true
 	}
 	first, end := string(append(id, message.TableKeys)), string(append(id, message.TableKeys+1))
 	tell := func(row message.Row, dirty bool) bool {
 		name, err := key.Text(row.Key[len(first):])
-		return err != nil || yield(pagetable.Document{Name: ns.Name + "/" + name, Company: r.ID, Rev: row.Version, Size: row.Size, Dirty: dirty})
+		return err != nil || yield(sqlview.Document{Name: ns.Name + "/" + name, Company: r.ID, Rev: row.Version, Size: row.Size, Dirty: dirty})
 	}
 	for k, row := range dirty {
 		if row.Version != 0 && strings.HasPrefix(k, first) && !tell(row, true) {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/live"
+	"dmalloc/internal/core/documents/live"
 	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/internal/server/mirror"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/documents/mirror"
 	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )

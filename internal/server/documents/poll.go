@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/live"
-	"dmalloc/internal/core/slots"
+	"dmalloc/internal/core/documents/live"
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )

@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dmalloc/internal/server/mirror"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/documents/mirror"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/internal/sys/wait"

@@ -2,7 +2,7 @@ package documents
 
 import (
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )

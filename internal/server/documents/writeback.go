@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"dmalloc/internal/core/live"
+	"dmalloc/internal/core/documents/live"
 	"dmalloc/message"
 )
 

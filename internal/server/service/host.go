@@ -9,7 +9,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/server/owner"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )

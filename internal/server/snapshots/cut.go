@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/image"
-	"dmalloc/internal/server/store"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/server/snapshots/chunkstore"
 	"dmalloc/message"
 )
 
@@ -109,7 +109,7 @@ func (s *Service) noteManifest(token uint64, id string, parts []message.CompanyI
 // removeLateCuts removes the labels of the cuts that this node has written after it stored their snapshot's manifest, because it was
 // slower than the majority. Otherwise they would retain their chunks for cutTTL, even after the snapshot's removal. The snapshot's
 // label must have taken over their roots.
-func (s *Service) removeLateCuts(st *store.Store, id string) error {
+func (s *Service) removeLateCuts(st *chunkstore.Store, id string) error {
 	var labels []string
 	s.mu.Lock()
 	for token, m := range s.stored {

@@ -27,5 +27,5 @@
 // One goroutine writes cuts and reconciles. Requests run in the node's query slots, and at most one scheduled snapshot,
 // one backup and one measurement (measure.go) run at a time.
 //
-// Next: package store, which keeps the chunks on disk.
+// Next: package chunkstore, which keeps the chunks on disk.
 package snapshots

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/internal/server/store"
+	"dmalloc/internal/server/snapshots/chunkstore"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -99,7 +99,7 @@ func (s *Service) reconcile() time.Duration {
 
 // collectGarbage deletes unlisted snapshots, abandoned cuts and unused seeds. It spares what was stored recently,
 // which may not be listed yet (SNAPSHOTS2, SNAPSHOTS5).
-func (s *Service) collectGarbage(st *store.Store, d *message.Directory) error {
+func (s *Service) collectGarbage(st *chunkstore.Store, d *message.Directory) error {
 	if err := s.resumeProtection(st); err != nil {
 		return err
 	}
@@ -108,8 +108,8 @@ func (s *Service) collectGarbage(st *store.Store, d *message.Directory) error {
 		return err
 	}
 	s.expireProtection()
-	extra := func(d *message.Directory) func(store.Label) bool {
-		return func(l store.Label) bool {
+	extra := func(d *message.Directory) func(chunkstore.Label) bool {
+		return func(l chunkstore.Label) bool {
 			id, snapshot := strings.CutPrefix(l.Name, snapshotPrefix)
 			return !snapshot || !isListed(d, id)
 		}
@@ -117,9 +117,9 @@ func (s *Service) collectGarbage(st *store.Store, d *message.Directory) error {
 	if err := s.reconcileSeeds(st, d, labels); err != nil {
 		return err
 	}
-	labels = slices.DeleteFunc(labels, func(l store.Label) bool { return strings.HasPrefix(l.Name, seedPrefix) || !extra(d)(l) })
+	labels = slices.DeleteFunc(labels, func(l chunkstore.Label) bool { return strings.HasPrefix(l.Name, seedPrefix) || !extra(d)(l) })
 	removals := s.planRemovals(labels) // before the check for protection, so that no new upload escapes both
-	labels = slices.DeleteFunc(labels, func(l store.Label) bool { return s.isProtected(l.Name) })
+	labels = slices.DeleteFunc(labels, func(l chunkstore.Label) bool { return s.isProtected(l.Name) })
 	if len(labels) == 0 {
 		return nil
 	}
@@ -146,7 +146,7 @@ func isListed(d *message.Directory, id string) bool {
 
 // planRemovals records the labels that a garbage collection may delete. A removed snapshot can be loaded again under the
 // same label meanwhile, and the collector's read of the directory would not show that.
-func (s *Service) planRemovals(labels []store.Label) map[string]*sync.Once {
+func (s *Service) planRemovals(labels []chunkstore.Label) map[string]*sync.Once {
 	removals := make(map[string]*sync.Once, len(labels))
 	for _, l := range labels {
 		removals[l.Name] = new(sync.Once)
@@ -182,7 +182,7 @@ func (s *Service) expireProtection() {
 
 // markPending protects a snapshot that is about to be stored, and records that in the store for resumeProtection. The
 // commit of the snapshot makes the record durable.
-func (s *Service) markPending(ctx context.Context, st *store.Store, id string) error {
+func (s *Service) markPending(ctx context.Context, st *chunkstore.Store, id string) error {
 	if err := s.resumeProtection(st); err != nil {
 		return err
 	}
@@ -192,7 +192,7 @@ func (s *Service) markPending(ctx context.Context, st *store.Store, id string) e
 
 // resumeProtection protects the snapshots that were pending when the node stopped. Their clients may still be retrying
 // the request that lists them. It does so once, before this process marks or collects anything.
-func (s *Service) resumeProtection(st *store.Store) error {
+func (s *Service) resumeProtection(st *chunkstore.Store) error {
 	s.resumeMu.Lock()
 	defer s.resumeMu.Unlock()
 	if s.resumed {

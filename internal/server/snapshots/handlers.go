@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/internal/core/image"
-	"dmalloc/internal/core/past"
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"dmalloc/internal/core/image"
-	"dmalloc/internal/core/past"
-	"dmalloc/internal/server/store"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/core/snapshots/past"
+	"dmalloc/internal/server/snapshots/chunkstore"
 	"dmalloc/message"
 )
 
@@ -36,7 +36,7 @@ func Inspect(ctx context.Context, dir string) (all []StoreReport) {
 			report.Err, _, _ = strings.Cut(err.Error(), "\n")
 			report.Broken = message.CodeOf(err) == message.Corrupt
 		}
-		if store.InUse(d) { // also if the node started during the inspection
+		if chunkstore.InUse(d) { // also if the node started during the inspection
 			report = StoreReport{Dir: d, Bytes: report.Bytes, Busy: true}
 		}
 		all = append(all, report)
@@ -73,10 +73,10 @@ func (report *StoreReport) inspect(ctx context.Context) error {
 			report.Bytes += uint64(info.Size())
 		}
 	}
-	if store.InUse(report.Dir) {
+	if chunkstore.InUse(report.Dir) {
 		return nil
 	}
-	s, err := store.Open(store.Config{Dir: report.Dir, ReadOnly: true})
+	s, err := chunkstore.Open(chunkstore.Config{Dir: report.Dir, ReadOnly: true})
 	if err != nil {
 		return err
 	}
@@ -85,8 +85,8 @@ func (report *StoreReport) inspect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	labels = slices.DeleteFunc(labels, func(l store.Label) bool { return !strings.HasPrefix(l.Name, snapshotPrefix) })
-	slices.SortFunc(labels, func(x, y store.Label) int { return int(max(-1, min(1, takenMS(y)-takenMS(x)))) })
+	labels = slices.DeleteFunc(labels, func(l chunkstore.Label) bool { return !strings.HasPrefix(l.Name, snapshotPrefix) })
+	slices.SortFunc(labels, func(x, y chunkstore.Label) int { return int(max(-1, min(1, takenMS(y)-takenMS(x)))) })
 	report.Snapshots = len(labels)
 	for _, l := range labels {
 		_, err := s.Check(ctx, l.Name, func(image.Name) error { report.Damaged++; return nil })
@@ -102,7 +102,7 @@ func (report *StoreReport) inspect(ctx context.Context) error {
 }
 
 // takenMS returns when a label's snapshot was taken, or 0 if its manifest cannot be parsed.
-func takenMS(l store.Label) int64 {
+func takenMS(l chunkstore.Label) int64 {
 	r, _, err := past.Parse(manifestChunk(l.Value))
 	if err != nil {
 		return 0

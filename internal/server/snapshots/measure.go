@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"dmalloc/internal/server/store"
+	"dmalloc/internal/server/snapshots/chunkstore"
 )
 
 const (
@@ -30,7 +30,7 @@ type measurement struct {
 
 // exclusiveBytes returns the space that removing a snapshot would free, by label. It omits the snapshots that have not been measured
 // within measureWait.
-func (s *Service) exclusiveBytes(st *store.Store) (map[string]uint64, error) {
+func (s *Service) exclusiveBytes(st *chunkstore.Store) (map[string]uint64, error) {
 	s.mu.Lock()
 	m := s.measure(st)
 	s.mu.Unlock()
@@ -45,9 +45,9 @@ func (s *Service) exclusiveBytes(st *store.Store) (map[string]uint64, error) {
 
 // measureInAdvance starts a measurement after the store has changed, so that the next listing has its results. It returns the delay
 // until the next attempt, or 0 if there is nothing to retry.
-func (s *Service) measureInAdvance(st *store.Store) time.Duration {
+func (s *Service) measureInAdvance(st *chunkstore.Store) time.Duration {
 	labels, err := st.Labels()
-	taking := slices.ContainsFunc(labels, func(l store.Label) bool { return strings.HasPrefix(l.Name, cutPrefix) })
+	taking := slices.ContainsFunc(labels, func(l chunkstore.Label) bool { return strings.HasPrefix(l.Name, cutPrefix) })
 	if err != nil || taking || st.Version() == 0 { // a cut is followed by another change; a restart should not read the store
 		return 0
 	}
@@ -65,7 +65,7 @@ func (s *Service) measureInAdvance(st *store.Store) time.Duration {
 }
 
 // measure returns the measurement of the store's current version, and starts it if necessary. The caller holds s.mu.
-func (s *Service) measure(st *store.Store) *measurement {
+func (s *Service) measure(st *chunkstore.Store) *measurement {
 	version := st.Version()
 	if m := s.measured; m != nil {
 		if m.version == version && m.err == nil {
@@ -90,9 +90,9 @@ func (s *Service) measure(st *store.Store) *measurement {
 	return m
 }
 
-func (s *Service) measureLabels(ctx context.Context, st *store.Store, m *measurement) error {
+func (s *Service) measureLabels(ctx context.Context, st *chunkstore.Store, m *measurement) error {
 	labels, err := st.Labels()
-	for _, l := range slices.DeleteFunc(labels, func(l store.Label) bool { return !strings.HasPrefix(l.Name, snapshotPrefix) }) {
+	for _, l := range slices.DeleteFunc(labels, func(l chunkstore.Label) bool { return !strings.HasPrefix(l.Name, snapshotPrefix) }) {
 		bytes, err := st.ExclusiveBytes(ctx, l.Name)
 		if err != nil {
 			return err

@@ -8,15 +8,15 @@ import (
 	"slices"
 	"strings"
 
-	"dmalloc/internal/core/image"
-	"dmalloc/internal/core/past"
-	"dmalloc/internal/server/store"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/core/snapshots/past"
+	"dmalloc/internal/server/snapshots/chunkstore"
 	"dmalloc/message"
 )
 
 // Offline reads snapshots from the data directories of stopped nodes. It implements [image.Source].
 type Offline struct {
-	stores    []*store.Store
+	stores    []*chunkstore.Store
 	records   map[image.Name]message.SnapshotRecord
 	manifests map[image.Name][]byte // encoded
 }
@@ -50,10 +50,10 @@ func OpenOffline(dirs []string, tell func(error)) (*Offline, error) {
 }
 
 func (o *Offline) open(dir string) error {
-	if store.InUse(dir) {
+	if chunkstore.InUse(dir) {
 		return fmt.Errorf("%s is in use by a running node; query the cluster instead: `dmalloc shell --connect HOST:PORT -c 'snap ls'`", dir)
 	}
-	s, err := store.Open(store.Config{Dir: dir, ReadOnly: true})
+	s, err := chunkstore.Open(chunkstore.Config{Dir: dir, ReadOnly: true})
 	if errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("%w; run this command as the user who ran the cluster", err)
 	}

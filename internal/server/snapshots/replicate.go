@@ -6,16 +6,16 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/internal/core/image"
-	"dmalloc/internal/core/ring"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/server/service"
-	"dmalloc/internal/server/store"
+	"dmalloc/internal/server/snapshots/chunkstore"
 	"dmalloc/message"
 )
 
 // fetchOwned fetches a snapshot's manifest, and the missing parts for the companies that this node owns. The registers
 // count as the directory's part.
-func (s *Service) fetchOwned(st *store.Store, d *message.Directory, id string) error {
+func (s *Service) fetchOwned(st *chunkstore.Store, d *message.Directory, id string) error {
 	var name image.Name
 	if err := name.UnmarshalText([]byte(id)); err != nil {
 		return err

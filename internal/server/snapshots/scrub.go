@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )

@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/image"
-	"dmalloc/internal/server/owner"
-	"dmalloc/internal/server/store"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/snapshots/chunkstore"
 	"dmalloc/message"
 )
 
@@ -106,7 +106,7 @@ func (s *Service) AttachSeed(assignment *owner.Assignment) {
 // fallbackSource reads chunks from the local store, and from other nodes if that fails.
 type fallbackSource struct {
 	service *Service
-	local   *store.Store
+	local   *chunkstore.Store
 }
 
 func (x fallbackSource) Get(names []image.Name) ([]image.Piece, error) {
@@ -119,7 +119,7 @@ func (x fallbackSource) Get(names []image.Name) ([]image.Piece, error) {
 }
 
 // reconcileSeeds fetches the seeds that pending replicas lack, and deletes those that no replica needs.
-func (s *Service) reconcileSeeds(st *store.Store, d *message.Directory, labels []store.Label) (err error) {
+func (s *Service) reconcileSeeds(st *chunkstore.Store, d *message.Directory, labels []chunkstore.Label) (err error) {
 	seeds := s.cfg.Seeds(d)
 	var over []string
 	for _, l := range labels {
@@ -161,7 +161,7 @@ func seedPending(d *message.Directory, pending []Seed, me message.NodeID, label 
 }
 
 // fetchSeed fetches a replica's seed from other nodes.
-func (s *Service) fetchSeed(st *store.Store, d *message.Directory, c *message.Company, replica uint64) error {
+func (s *Service) fetchSeed(st *chunkstore.Store, d *message.Directory, c *message.Company, replica uint64) error {
 	if _, found, err := st.Label(seedLabel(c.ID, replica)); found || err != nil {
 		return err
 	}

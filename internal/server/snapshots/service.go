@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/image"
-	"dmalloc/internal/core/past"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/server/service"
-	"dmalloc/internal/server/store"
+	"dmalloc/internal/server/snapshots/chunkstore"
 	"dmalloc/message"
 )
 
@@ -28,7 +28,7 @@ type Service struct {
 	wake  chan struct{} // signals a change of the snapshot list or of the owners; capacity 1
 
 	storeMu sync.Mutex // guards opened; not mu, because opening a store after a crash takes long
-	opened  *store.Store
+	opened  *chunkstore.Store
 	work    atomic.Uint64 // of the store; read without storeMu, which is held while it opens
 
 	mu      sync.Mutex // guards what follows
@@ -105,13 +105,13 @@ func (s *Service) Service() service.Service {
 }
 
 // openStore opens the chunk store on first use, because most clusters never take a snapshot.
-func (s *Service) openStore() (*store.Store, error) {
+func (s *Service) openStore() (*chunkstore.Store, error) {
 	s.storeMu.Lock()
 	defer s.storeMu.Unlock()
 	if s.opened != nil {
 		return s.opened, nil
 	}
-	st, err := store.Open(store.Config{Dir: filepath.Join(s.host.Dir(), storeDir), ReservedBytes: s.cfg.Reserve, Free: s.cfg.FreeSpace,
+	st, err := chunkstore.Open(chunkstore.Config{Dir: filepath.Join(s.host.Dir(), storeDir), ReservedBytes: s.cfg.Reserve, Free: s.cfg.FreeSpace,
 		HeapBytes: s.cfg.HeapBytes, Work: &s.work})
 	if err != nil {
 		return nil, fmt.Errorf("node %s: %w", s.host.ID(), err)

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/internal/core/image"
+	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/server/service"
-	"dmalloc/internal/server/store"
+	"dmalloc/internal/server/snapshots/chunkstore"
 	"dmalloc/message"
 )
 
@@ -25,7 +25,7 @@ type uploadTable struct {
 // upload is one upload in progress.
 type upload struct {
 	mu       sync.Mutex // guards what follows: a client's messages may be handled concurrently
-	draft    *store.Draft
+	draft    *chunkstore.Draft
 	received uint64 // number of chunks
 	idle     *time.Timer
 }

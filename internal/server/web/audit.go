@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"dmalloc/internal/server/audit"
+	"dmalloc/internal/server/observe/audit"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/message"
 )
 

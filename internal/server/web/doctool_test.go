@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 )
 
 func TestDocumentToolRefuses(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/core/health"
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/observe/picture"
 	"dmalloc/message"
 )
 

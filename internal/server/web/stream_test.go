@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/picture"
 )
 
 const watchRequest = "GET /v1/picture/watch HTTP/1.1\r\nHost: localhost\r\n\r\n"

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/health"
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/observe/picture"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )

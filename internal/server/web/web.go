@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/server/audit"
+	"dmalloc/internal/server/observe/audit"
 	"dmalloc/internal/sys/spool"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport/auth"

@@ -2,5 +2,5 @@
 // its interfaces, and the entries of /etc/hosts for those addresses. It never queries DNS, so no third party can add a name.
 // Listen opens a port, unless another program already serves it.
 //
-// Next: package cluster, which runs local nodes without a host agent, and package web, which accepts requests for these names.
+// Next: package launcher, which runs local nodes without a host agent, and package web, which accepts requests for these names.
 package localhost

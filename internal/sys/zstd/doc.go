@@ -4,5 +4,5 @@
 // dmalloc never configures Pebble to use Zstandard. This module provides the functions that Pebble calls, in pure Go and
 // with the same data format.
 //
-// It is a separate module, which ./... does not match. Its test is in internal/server/store, and goes through Pebble.
+// It is a separate module, which ./... does not match. Its test is in internal/server/snapshots/chunkstore, and goes through Pebble.
 package zstd

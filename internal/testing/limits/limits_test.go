@@ -145,7 +145,7 @@ func TestAllAreListed(t *testing.T) {
 			listed[l.source] = true
 		}
 	}
-	for _, dir := range []string{"message", "client", "internal/core/document", "internal/core/fault", "internal/core/table"} {
+	for _, dir := range []string{"message", "client", "internal/core/documents/document", "internal/core/faults", "internal/core/tables"} {
 		for _, name := range packageOf(t, dir).Scope().Names() {
 			if source := dir + " " + name; strings.HasPrefix(name, "Max") && !listed[source] && !slices.Contains(hidden, source) {
 				t.Errorf("%s has no row in areas()", source)

@@ -30,21 +30,21 @@ func clusterLimits() area {
 		{what: "number of nodes, including removed nodes", source: "message MaxNodes", beyond: "exit status 3", onlyBeyond: true, try: flag("-n")},
 		{what: "number of companies", source: "message MaxCompany", beyond: notStarted, onlyBeyond: true, try: flag("--companies")},
 		{what: "blocks preallocated by `--runs`", source: "message MaxRun", beyond: notStarted, try: flag("--runs")},
-		{what: "capacity of a company", source: "internal/core/ring MaxCapacity+message.PageSize", unit: inBytes,
-			beyond: "the excess `--memory` is unused", provedBy: "internal/core/ring TestPlanTakesNonsense"},
-		{what: "length of a hostfile line", source: "internal/cluster maxHostLine", unit: inBytes, beyond: notStarted, try: func(u *user, n int) refusal {
+		{what: "capacity of a company", source: "internal/core/cluster/ring MaxCapacity+message.PageSize", unit: inBytes,
+			beyond: "the excess `--memory` is unused", provedBy: "internal/core/cluster/ring TestPlanTakesNonsense"},
+		{what: "length of a hostfile line", source: "internal/launcher maxHostLine", unit: inBytes, beyond: notStarted, try: func(u *user, n int) refusal {
 			return u.up("-n", "1", "--hostfile", u.file("hostfile", padded("localhost slots=1", n)+"\n"))
 		}},
-		{what: "size of a network topology (DOT) file", source: "internal/cluster maxDot", unit: inBytes, beyond: notStarted, try: func(u *user, n int) refusal {
+		{what: "size of a network topology (DOT) file", source: "internal/launcher maxDot", unit: inBytes, beyond: notStarted, try: func(u *user, n int) refusal {
 			if n > 64<<20 {
 				return u.up("/dev/zero") // which has no size, and no end
 			}
 			return network(u, padded("graph net { 0 }", n))
 		}},
-		{what: "subgraph nesting depth in a topology file", source: "internal/cluster maxDepth", beyond: notStarted, try: func(u *user, n int) refusal {
+		{what: "subgraph nesting depth in a topology file", source: "internal/launcher maxDepth", beyond: notStarted, try: func(u *user, n int) refusal {
 			return network(u, "graph net {"+nested("{", "0", "}", n)+"}")
 		}},
-		{what: "link latency in a topology file", source: "internal/cluster maxLatency", unit: inNanoseconds, beyond: notStarted, onlyBeyond: true, try: func(u *user, n int) refusal {
+		{what: "link latency in a topology file", source: "internal/launcher maxLatency", unit: inNanoseconds, beyond: notStarted, onlyBeyond: true, try: func(u *user, n int) refusal {
 			return network(u, fmt.Sprintf(`graph net { 0 -- 1 [latency="%dms"] }`, n))
 		}},
 		{what: "number of access tokens", source: "internal/server/web maxTokens", beyond: notStarted, try: func(u *user, n int) refusal {
@@ -64,9 +64,9 @@ func faultLimits() area {
 		}
 	}
 	return area{name: "faults", flags: []string{"-n", "2", "--replicas", "1"}, limits: []limit{
-		{what: "injected link or disk delay", source: "internal/core/fault MaxDelay", unit: inNanoseconds, beyond: invalid, try: healed("slow 0 1 %dms")},
-		{what: "injected clock offset", source: "internal/core/fault MaxClock", unit: inNanoseconds, beyond: invalid, try: healed("clock 1 +%dms")},
-		{what: "number of active faults", source: "internal/core/fault MaxFaults", beyond: "busy", try: func(u *user, n int) refusal {
+		{what: "injected link or disk delay", source: "internal/core/faults MaxDelay", unit: inNanoseconds, beyond: invalid, try: healed("slow 0 1 %dms")},
+		{what: "injected clock offset", source: "internal/core/faults MaxClock", unit: inNanoseconds, beyond: invalid, try: healed("clock 1 +%dms")},
+		{what: "number of active faults", source: "internal/core/faults MaxFaults", beyond: "busy", try: func(u *user, n int) refusal {
 			return u.upTo("faults", n, func(i int) refusal { return u.shell("slow 0 1 %dus", i+1) })
 		}},
 	}}
@@ -77,11 +77,11 @@ func heapLimits() area {
 		{what: "lease duration", source: "message MaxLease", unit: inMilliseconds, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("lease first r %dms", n)
 		}},
-		{what: "leases per company", source: "internal/core/lease MaxLeases", beyond: "`busy`", provedBy: "internal/core/lease TestFullTable"},
+		{what: "leases per company", source: "internal/core/leases MaxLeases", beyond: "`busy`", provedBy: "internal/core/leases TestFullTable"},
 		{what: "length of an allocation, table or namespace name", source: "message MaxNameLen", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("m 8 as %s", letters(n))
 		}},
-		{what: "number of named allocations", source: "message MaxNames", beyond: "`out_of_memory`", provedBy: "internal/core/directory TestAllNamesInUse"},
+		{what: "number of named allocations", source: "message MaxNames", beyond: "`out_of_memory`", provedBy: "internal/core/cluster/directory TestAllNamesInUse"},
 	}}
 }
 
@@ -155,7 +155,7 @@ func tableLimits() area {
 		{what: "time to live of a key", source: "message MaxTTL", unit: inNanoseconds, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("kv put anything expiring 1 --ttl %dms", n)
 		}},
-		{what: "columns per key", source: "internal/core/table maxColumns", beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "columns per key", source: "internal/core/tables maxColumns", beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("kv table columns%d %s int", n, listOf("c#:int", ",", n))
 		}},
 		{what: "value size, both as sent and as stored", source: "message MaxValue", unit: inBytes, spare: 16, beyond: invalid, try: func(u *user, n int) refusal {
@@ -164,13 +164,13 @@ func tableLimits() area {
 		{what: "file size in a table with `content` keys", source: "client MaxContentSize", unit: inBytes, beyond: invalid, onlyBeyond: true, try: func(u *user, n int) refusal {
 			return u.shell("kv put photos %s", u.sparse("photo", n))
 		}},
-		{what: "nesting depth of a value", source: "internal/core/table maxNest", beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "nesting depth of a value", source: "internal/core/tables maxNest", beyond: invalid, try: func(u *user, n int) refusal {
 			return u.http("PUT", "/v1/tables/anything/k", nested("[", "1", "]", n))
 		}},
-		{what: "nesting depth of a type", source: "internal/core/table maxDepth", beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "nesting depth of a type", source: "internal/core/tables maxDepth", beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("kv table deep%d text %s", n, nested("[", `"int"`, "]", n))
 		}},
-		{what: "size of a row in an imported file", source: "internal/core/tablefile MaxRow", unit: inBytes, beyond: invalid, onlyBeyond: true, try: func(u *user, n int) refusal {
+		{what: "size of a row in an imported file", source: "internal/core/tables/tablefile MaxRow", unit: inBytes, beyond: invalid, onlyBeyond: true, try: func(u *user, n int) refusal {
 			return u.http("POST", "/v1/import/anything", "key,value\n"+letters(n))
 		}},
 		{what: "size of a file imported over HTTP", source: "internal/server/web/tables maxImport", unit: inBytes, beyond: tooLarge, onlyBeyond: true, try: func(u *user, n int) refusal {
@@ -194,29 +194,29 @@ func tableLimits() area {
 func documentLimits() area {
 	put := func(u *user, entries string) refusal { return u.http("PUT", "/v1/documents/d/put", "["+entries+"]") }
 	return area{name: "documents", setup: []string{"ns add d"}, limits: []limit{
-		{what: "entries per document", source: "internal/core/document MaxEntries", beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "entries per document", source: "internal/core/documents/document MaxEntries", beyond: invalid, try: func(u *user, n int) refusal {
 			return put(u, listOf("{}", ",", n))
 		}},
-		{what: "stored size of a document", source: "internal/core/document MaxContent", unit: inBytes, spare: 128, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "stored size of a document", source: "internal/core/documents/document MaxContent", unit: inBytes, spare: 128, beyond: invalid, try: func(u *user, n int) refusal {
 			return put(u, `{"t":"`+letters(n)+`"}`)
 		}},
-		{what: "nesting depth of an entry", source: "internal/core/document MaxDepth", beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "nesting depth of an entry", source: "internal/core/documents/document MaxDepth", beyond: invalid, try: func(u *user, n int) refusal {
 			return put(u, nested(`{"a":`, "1", "}", n))
 		}},
-		{what: "length of a document or entry ID", source: "internal/core/document MaxID", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "length of a document or entry ID", source: "internal/core/documents/document MaxID", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return put(u, `{"_id":"`+letters(n)+`"}`)
 		}},
-		{what: "changes per edit", source: "internal/core/document MaxChanges", beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "changes per edit", source: "internal/core/documents/document MaxChanges", beyond: invalid, try: func(u *user, n int) refusal {
 			return u.http("PATCH", "/v1/documents/d/edited", `{"changes":[`+listOf(`["+",0,{"n":#}]`, ",", n)+`]}`)
 		}},
-		{what: "encoded size of an edit", source: "internal/core/document MaxEditSize", unit: inBytes, onlyBeyond: true, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "encoded size of an edit", source: "internal/core/documents/document MaxEditSize", unit: inBytes, onlyBeyond: true, beyond: invalid, try: func(u *user, n int) refusal {
 			// A document is smaller, so only an edit that removes entries again could be this large and succeed.
 			return u.http("PATCH", "/v1/documents/d/large", `{"changes":[`+listOf(`["+",0,{"t":"`+letters(n/2)+`"}]`, ",", 2)+`]}`)
 		}},
-		{what: "changes passed to a document tool", source: "internal/core/document MaxChangeList", beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "changes passed to a document tool", source: "internal/core/documents/document MaxChangeList", beyond: invalid, try: func(u *user, n int) refusal {
 			return u.http("POST", "/v1/document-tools/replay?timeout=30s", `{"document":[],"changes":[`+listOf(`["-","a"]`, ",", min(n, 100_000))+`]}`)
 		}},
-		{what: "length of an edit ID", source: "internal/core/document MaxEditID", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "length of an edit ID", source: "internal/core/documents/document MaxEditID", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.http("PATCH", "/v1/documents/d/named", `{"changes_id":"`+letters(n)+`","changes":[["+",0,{}]]}`)
 		}},
 		{what: "JSON size of a document or edit in a request", source: "internal/server/web/documents maxDocumentBody", unit: inBytes, beyond: tooLarge, try: func(u *user, n int) refusal {
@@ -269,12 +269,12 @@ func jobLimits() area {
 		{what: "JSON size of the arguments", source: "message MaxJobArgs", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("job count 1 --args %s}", padded("{", n-1))
 		}},
-		{what: "length of a `grep` pattern", source: "internal/server/job maxPattern", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "length of a `grep` pattern", source: "internal/server/programs/job maxPattern", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell(`job grep 1 --args {"pattern":"%s"}`, letters(n))
 		}},
-		{what: "result size", source: "message MaxJobResult", unit: inBytes, beyond: "`job_failed`", provedBy: "internal/server/job TestHostile"},
-		{what: "run time", source: "internal/server/job DefaultTime", unit: inNanoseconds, beyond: "`job_failed`", provedBy: "internal/server/job TestHostile"},
-		{what: "memory per module", source: "internal/server/job DefaultMemory", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "result size", source: "message MaxJobResult", unit: inBytes, beyond: "`job_failed`", provedBy: "internal/server/programs/job TestHostile"},
+		{what: "run time", source: "internal/server/programs/job DefaultTime", unit: inNanoseconds, beyond: "`job_failed`", provedBy: "internal/server/programs/job TestHostile"},
+		{what: "memory per module", source: "internal/server/programs/job DefaultMemory", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			if r := u.http("PUT", "/v1/jobs/m0", module((n+0xffff)>>16, 0)); r.code != "" {
 				return r
 			}
@@ -286,7 +286,7 @@ func jobLimits() area {
 		{what: "length of a module name", source: "message MaxJobName", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.http("PUT", "/v1/jobs/"+letters(n), module(1, 0))
 		}},
-		{what: "number of modules", source: "internal/core/directory maxJobs", beyond: noSpace, try: func(u *user, n int) refusal {
+		{what: "number of modules", source: "internal/core/cluster/directory maxJobs", beyond: noSpace, try: func(u *user, n int) refusal {
 			return u.upTo("modules", n-1, func(i int) refusal { return u.http("PUT", fmt.Sprintf("/v1/jobs/m%d", i), module(1, 0)) }) // one has a long name
 		}},
 	}}
@@ -295,8 +295,8 @@ func jobLimits() area {
 func programLimits() area {
 	return area{name: "programs", limits: []limit{
 		{what: "heap size of a program", source: "message PrivateSize", unit: inBytes, beyond: "`malloc` returns NULL", provedBy: "cmd/dmalloc TestPrivatePagesSurvive"},
-		{what: "nodes that map a shared region concurrently", source: "message MaxMappers", beyond: "`out_of_memory`", provedBy: "internal/core/grant TestTooManyMappers"},
-		{what: "ranks of `dmalloc run -n`", source: "internal/cluster/ranks MaxRanks", beyond: "exit status 2", provedBy: "cmd/dmalloc TestRanks"},
+		{what: "nodes that map a shared region concurrently", source: "message MaxMappers", beyond: "`out_of_memory`", provedBy: "internal/core/programs/coherence TestTooManyMappers"},
+		{what: "ranks of `dmalloc run -n`", source: "internal/launcher/ranks MaxRanks", beyond: "exit status 2", provedBy: "cmd/dmalloc TestRanks"},
 		{what: "shared regions per company", source: "message MaxMappings", beyond: noSpace, try: func(u *user, n int) refusal {
 			return u.upTo("mappings", n, func(int) refusal {
 				u.must("m 4KiB")
@@ -352,7 +352,7 @@ func shellLimits() area {
 		{what: "command timeout", source: "repl maxTimeout", unit: inNanoseconds, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("set timeout %dms", n)
 		}},
-		{what: "length of an `sql` query", source: "internal/server/pagetable maxValue", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "length of an `sql` query", source: "internal/server/company/sqlview maxValue", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.shell("sql %s1", padded("select", min(n, 4<<20)-1))
 		}},
 		{what: "file size for `doc load`", source: "repl/documents maxDocumentFile", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {

@@ -4,7 +4,7 @@
 //
 //	LINT1   imports  A package imports only from its own layer and the layers below (see groups in rules_test.go).
 //	LINT2   aliases  client, certs and message declare an alias for each internal type that their API mentions.
-//	LINT3   pure     The core starts no goroutine and uses no I/O, clock or randomness. Only cache and page have locks.
+//	LINT3   pure     The core starts no goroutine and uses no I/O, clock or randomness. Only cache and pagestore have locks.
 //	LINT4   heavy    Each large dependency is imported by one package.
 //	LINT5   comment  Every package has its comment in doc.go; a command has it in main.go.
 //	LINT6   labels   The label of an invariant in a doc.go begins with the package's name, and is unique.

@@ -28,7 +28,7 @@ var groups = []group{
 	{"tools", []string{"internal/sys", "internal/testing", "internal/preload"}, nil},
 	{"wire", []string{"certs", "internal/transport", "internal/preload/ctlsock", "internal/sigcache"}, []string{"message", "core", "tools"}},
 	{"client", []string{"client"}, []string{"message", "core", "tools", "wire"}},
-	{"launcher", []string{"internal/cluster"}, []string{"message", "core", "tools", "wire", "client"}},
+	{"launcher", []string{"internal/launcher"}, []string{"message", "core", "tools", "wire", "client"}},
 	{"server", []string{"internal/server"}, []string{"message", "core", "tools", "wire", "client"}},
 	{"node", []string{"node"}, []string{"message", "core", "tools", "wire", "client", "server"}},
 	{"daemon", []string{"internal/daemon"}, []string{"message", "core", "tools", "wire", "client", "launcher", "server", "node"}},
@@ -49,15 +49,15 @@ var public = []string{"client", "certs", "message"}
 
 // heavy names the one package of each dependency, by the beginning of its import paths.
 var heavy = []struct{ prefix, unit string }{
-	{"github.com/lni/dragonboat", "internal/server/owner"},
-	{"github.com/mattn/go-sqlite3", "internal/server/pagetable"},
+	{"github.com/lni/dragonboat", "internal/server/company/owner"},
+	{"github.com/mattn/go-sqlite3", "internal/server/company/sqlview"},
 	{"github.com/chzyer/readline", "repl"},
 	{"github.com/olekukonko/tablewriter", "repl"},
 	{"charm.land/bubbletea", "repl"},
 	{"github.com/emicklei/dot", "dotgen"},
-	{"github.com/fxamacker/cbor", "internal/core/table"},
-	{"github.com/hashicorp/memberlist", "internal/server/member"},
-	{"github.com/tetratelabs/wazero", "internal/server/job"},
+	{"github.com/fxamacker/cbor", "internal/core/tables"},
+	{"github.com/hashicorp/memberlist", "internal/server/cluster/member"},
+	{"github.com/tetratelabs/wazero", "internal/server/programs/job"},
 	{"github.com/anishathalye/porcupine", "internal/lab/history"},
 	{"github.com/spf13/cobra", "cmd/dmalloc"},
 	{"software.sslmate.com/src/go-pkcs12", "certs"},
@@ -80,7 +80,7 @@ var impure = []struct{ prefix, instead string }{
 }
 
 // locked are the pure packages that may have a lock, because what they do is too small to be handed to one goroutine.
-var locked = []string{"internal/core/cache", "internal/core/page"}
+var locked = []string{"internal/core/leases/cache", "internal/core/company/pagestore"}
 
 // partlyPure is an import whose names are judged one by one.
 type partlyPure struct {
@@ -285,7 +285,7 @@ func pure(all []source) (complaints []string) {
 			continue
 		}
 		complain := func(what, instead string) {
-			complaints = append(complaints, fmt.Sprintf("%s: %s, but %s is pure; %s", s.path, what, s.unit, instead))
+			complaints = append(complaints, fmt.Sprintf("%s: %s, but %s is pure; %s", s.path, what, path.Dir(s.path), instead))
 		}
 		for _, spec := range s.file.Imports {
 			imported, _ := strconv.Unquote(spec.Path.Value)
@@ -299,7 +299,7 @@ func pure(all []source) (complaints []string) {
 				continue
 			}
 			for _, p := range impure {
-				if within(imported, p.prefix) && !(p.prefix == "sync" && slices.Contains(locked, s.unit)) {
+				if within(imported, p.prefix) && !(p.prefix == "sync" && slices.Contains(locked, path.Dir(s.path))) {
 					complain("imports "+imported, p.instead)
 				}
 			}
@@ -343,7 +343,7 @@ func heavyImports(all []source) (complaints []string) {
 		}
 		for _, imported := range s.imports() {
 			for _, h := range heavy {
-				if within(imported, h.prefix) && s.unit != h.unit {
+				if within(imported, h.prefix) && !s.belongsTo(h.unit) {
 					complaints = append(complaints, fmt.Sprintf("%s: imports %s, which only %s may import; get what you need from that package, through an interface that you declare here", s.path, imported, h.unit))
 				}
 			}
@@ -380,8 +380,8 @@ func comments(all []source) (complaints []string) {
 // label is the name of an invariant where doc.go makes it, and what the invariant is.
 var label = regexp.MustCompile(`(?m)^\s*([A-Z]+)([0-9]+)  \S`)
 
-// labels wants each invariant of a doc.go to be named after its package, so that one search leads to the invariant, its
-// check and its test.
+// labels wants each invariant of a doc.go to be named after its package, or its singular, so that one search leads to the
+// invariant, its check and its test.
 func labels(all []source) (complaints []string) {
 	of := map[string]string{}
 	for _, s := range all {
@@ -390,7 +390,7 @@ func labels(all []source) (complaints []string) {
 		}
 		for _, m := range label.FindAllStringSubmatch(s.file.Doc.Text(), -1) {
 			name := m[1] + m[2]
-			if want := strings.ToUpper(s.file.Name.Name); m[1] != want && !slices.Contains(elsewhere, m[1]) {
+			if want := strings.ToUpper(s.file.Name.Name); m[1] != want && m[1]+"S" != want && !slices.Contains(elsewhere, m[1]) {
 				complaints = append(complaints, fmt.Sprintf("%s: the invariant %s is not named after its package; call it %s%s", s.path, name, want, m[2]))
 			}
 			if of[name] != "" {

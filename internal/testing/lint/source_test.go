@@ -35,6 +35,15 @@ func unitOf(dir string) string {
 	return strings.Join(words[:min(length, len(words))], "/")
 }
 
+// belongsTo reports whether the file is part of a package or of its subpackages. Below the main package of a subject, such as
+// internal/core/tables, are the subject's other packages, which do not count.
+func (s *source) belongsTo(pkg string) bool {
+	if layer := path.Dir(pkg); layer == "internal/core" || layer == "internal/server" {
+		return path.Dir(s.path) == pkg
+	}
+	return within(s.path, pkg)
+}
+
 func (s *source) imports() []string {
 	all := make([]string, len(s.file.Imports))
 	for i, spec := range s.file.Imports {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/internal/core/fault"
+	"dmalloc/internal/core/faults"
 	"dmalloc/message"
 )
 
@@ -19,7 +19,7 @@ func (r *run) pass(d time.Duration) {
 		for _, v := range r.faults {
 			v.DropReplies = 0
 			for other, l := range v.Links {
-				v.Links[other] = fault.Link{Cut: l.Cut}
+				v.Links[other] = faults.Link{Cut: l.Cut}
 			}
 		}
 		switch kind := r.dice.IntN(4); {
@@ -31,7 +31,7 @@ func (r *run) pass(d time.Duration) {
 			delay := r.between(5*time.Millisecond, 30*time.Millisecond)
 			r.fault("the links from node %s are slow by %v", ids[0], delay)
 			for _, other := range ids[1:] {
-				r.view(ids[0]).Links[other] = fault.Link{Cut: r.view(ids[0]).Links[other].Cut, Delay: delay}
+				r.view(ids[0]).Links[other] = faults.Link{Cut: r.view(ids[0]).Links[other].Cut, Delay: delay}
 			}
 		case kind == 2 && r.moves:
 			r.moveSomeSlots()
@@ -41,9 +41,9 @@ func (r *run) pass(d time.Duration) {
 }
 
 // view returns the faults of a node, for changing them before inject.
-func (r *run) view(id message.NodeID) *fault.View {
+func (r *run) view(id message.NodeID) *faults.View {
 	if r.faults[id] == nil {
-		r.faults[id] = &fault.View{Links: map[message.NodeID]fault.Link{}}
+		r.faults[id] = &faults.View{Links: map[message.NodeID]faults.Link{}}
 	}
 	return r.faults[id]
 }

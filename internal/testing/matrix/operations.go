@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/internal/core/fault"
-	"dmalloc/internal/core/raftlog"
-	"dmalloc/internal/core/trace"
+	"dmalloc/internal/core/faults"
+	"dmalloc/internal/core/observe/raftlog"
+	"dmalloc/internal/core/observe/trace"
 	"dmalloc/internal/lab/history"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
@@ -185,9 +185,9 @@ func oneWayCut(r *run) {
 	cut := func(on bool) {
 		for _, other := range ids[1 : 2+len(ids)/2] {
 			if outgoing {
-				r.view(ids[0]).Links[other] = fault.Link{Cut: on}
+				r.view(ids[0]).Links[other] = faults.Link{Cut: on}
 			} else {
-				r.view(other).Links[ids[0]] = fault.Link{Cut: on}
+				r.view(other).Links[ids[0]] = faults.Link{Cut: on}
 			}
 		}
 		r.inject()

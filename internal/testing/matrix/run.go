@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/fault"
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/faults"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/lab/history"
 	"dmalloc/internal/lab/workload"
 	"dmalloc/internal/testing/testcluster"
@@ -61,15 +61,15 @@ type run struct {
 	load  *workload.Set
 	urls  atomic.Pointer[[]string]
 
-	faults  map[message.NodeID]*fault.View // that the nodes inject themselves
-	moves   bool                           // slots may be moved
+	faults  map[message.NodeID]*faults.View // that the nodes inject themselves
+	moves   bool                            // slots may be moved
 	reports []workload.Report
 	result  Result
 }
 
 // Run does one run, in parallel with other tests. It fails t only if the run cannot begin.
 func Run(t *testing.T, cfg Config) Result {
-	r := &run{cfg: cfg, dice: rand.New(rand.NewPCG(cfg.Seed, 0)), faults: map[message.NodeID]*fault.View{}, moves: true}
+	r := &run{cfg: cfg, dice: rand.New(rand.NewPCG(cfg.Seed, 0)), faults: map[message.NodeID]*faults.View{}, moves: true}
 	r.result.Findings = map[string][]history.Finding{Cluster: nil}
 	testcluster.Run(t, r.play)
 	for _, x := range slices.Concat(r.reports...) {

@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/fault"
-	"dmalloc/internal/core/ring"
-	"dmalloc/internal/server/powerfs"
-	"dmalloc/internal/server/resources"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/faults"
+	"dmalloc/internal/server/cluster/resources"
+	"dmalloc/internal/server/faults/powerfs"
 	"dmalloc/internal/testing/memnet"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
@@ -273,14 +273,14 @@ func (c *Cluster) Dial(id message.NodeID) *client.Conn {
 
 // Isolate cuts all links of a node, or heals them. It replaces every other injected fault.
 func (c *Cluster) Isolate(id message.NodeID, cut bool) {
-	own := map[message.NodeID]fault.Link{}
+	own := map[message.NodeID]faults.Link{}
 	for other, n := range c.Nodes {
 		if other != id {
-			own[other] = fault.Link{Cut: cut}
-			n.SetFaults(fault.View{Links: map[message.NodeID]fault.Link{id: {Cut: cut}}})
+			own[other] = faults.Link{Cut: cut}
+			n.SetFaults(faults.View{Links: map[message.NodeID]faults.Link{id: {Cut: cut}}})
 		}
 	}
-	c.Nodes[id].SetFaults(fault.View{Links: own})
+	c.Nodes[id].SetFaults(faults.View{Links: own})
 }
 
 // Wait polls until condition holds, and fails the test if it never does.

@@ -9,7 +9,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"dmalloc/internal/core/csvtext"
+	"dmalloc/internal/core/tables/csvtext"
 )
 
 // Escape sequences for colors.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"dmalloc/internal/core/balance"
+	"dmalloc/internal/core/tables/balance"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"

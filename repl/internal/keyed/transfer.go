@@ -10,7 +10,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/transfer"
-	"dmalloc/internal/core/tablefile"
+	"dmalloc/internal/core/tables/tablefile"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"

@@ -17,10 +17,10 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/control"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/directory"
-	"dmalloc/internal/core/image"
-	core "dmalloc/internal/core/past"
+	"dmalloc/internal/core/snapshots/image"
+	core "dmalloc/internal/core/snapshots/past"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )

@@ -3,7 +3,7 @@ package tracer
 import (
 	"context"
 
-	"dmalloc/internal/core/trace"
+	"dmalloc/internal/core/observe/trace"
 	"dmalloc/message"
 )
 

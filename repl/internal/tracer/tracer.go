@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/trace"
+	"dmalloc/internal/core/observe/trace"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

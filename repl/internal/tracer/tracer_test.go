@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/trace"
-	"dmalloc/internal/server/recorder"
+	"dmalloc/internal/core/observe/trace"
+	"dmalloc/internal/server/observe/recorder"
 	"dmalloc/message"
 )
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"dmalloc/internal/lab/bench/plain"
-	"dmalloc/internal/server/owner/raw"
+	"dmalloc/internal/server/company/owner/raw"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"dmalloc/internal/server/owner/raw"
+	"dmalloc/internal/server/company/owner/raw"
 	"dmalloc/message"
 )
 

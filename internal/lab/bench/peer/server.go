@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"dmalloc/internal/server/owner/raw"
+	"dmalloc/internal/server/company/owner/raw"
 	"dmalloc/message"
 )
 

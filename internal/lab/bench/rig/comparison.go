@@ -5,7 +5,7 @@ import (
 	"os"
 	"time"
 
-	"dmalloc/internal/core/signed"
+	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/lab/bench/compare"
 	"dmalloc/internal/lab/bench/httpload"
 	"dmalloc/internal/lab/bench/peer"

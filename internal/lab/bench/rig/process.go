@@ -17,8 +17,8 @@ import (
 	"dmalloc/internal/lab/bench"
 	"dmalloc/internal/lab/bench/compare"
 	"dmalloc/internal/lab/bench/peer"
-	"dmalloc/internal/server/owner"
-	"dmalloc/internal/server/owner/raw"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/company/owner/raw"
 	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 )

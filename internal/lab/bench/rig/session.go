@@ -12,8 +12,8 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/bench"
-	"dmalloc/internal/server/owner"
-	"dmalloc/internal/server/owner/raw"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/company/owner/raw"
 	"dmalloc/message"
 )
 

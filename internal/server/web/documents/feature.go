@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/internal/jsonschema"
 	"dmalloc/message"

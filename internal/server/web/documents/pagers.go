@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/document"
-	"dmalloc/internal/core/paging"
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/core/documents/paging"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/message"

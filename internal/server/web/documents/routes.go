@@ -12,7 +12,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/documents"
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/message"

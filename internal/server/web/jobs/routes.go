@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"dmalloc/internal/server/job"
+	"dmalloc/internal/server/programs/job"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/internal/server/web/internal/jsonschema"

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/server/web"
 	"dmalloc/message"
 )

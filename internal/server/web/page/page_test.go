@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/core/document"
+	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/server/web/client"
 )
 

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"dmalloc/internal/core/raftlog"
-	"dmalloc/internal/core/trace"
+	"dmalloc/internal/core/observe/raftlog"
+	"dmalloc/internal/core/observe/trace"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )

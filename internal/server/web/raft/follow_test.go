@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"dmalloc/internal/core/raftlog"
-	"dmalloc/internal/core/trace"
+	"dmalloc/internal/core/observe/raftlog"
+	"dmalloc/internal/core/observe/trace"
 	"dmalloc/message"
 )
 

@@ -3,8 +3,8 @@ package raft
 import (
 	"strings"
 
-	"dmalloc/internal/core/raftlog"
-	"dmalloc/internal/core/trace"
+	"dmalloc/internal/core/observe/raftlog"
+	"dmalloc/internal/core/observe/trace"
 	"dmalloc/message"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"dmalloc/internal/core/raftlog"
+	"dmalloc/internal/core/observe/raftlog"
 	"dmalloc/internal/server/web"
 	"dmalloc/message"
 )

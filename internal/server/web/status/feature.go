@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/server/web"
 )
 

@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/health"
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/server/web"
 	"dmalloc/message"
 )

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/core/picture"
+	"dmalloc/internal/core/observe/picture"
 	"dmalloc/internal/server/web"
 	"dmalloc/message"
 )

@@ -11,7 +11,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/transfer"
-	"dmalloc/internal/core/tablefile"
+	"dmalloc/internal/core/tables/tablefile"
 	"dmalloc/internal/server/web"
 	"dmalloc/message"
 )

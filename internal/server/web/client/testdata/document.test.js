@@ -8,7 +8,7 @@ import { annotate, commit, diff, hash, rebase, replay, synced } from "../documen
 
 /** @typedef {import("../document.js").Document} Document */
 
-const vectors = JSON.parse(readFileSync(new URL("../../../../core/document/testdata/vectors.json", import.meta.url), "utf8"));
+const vectors = JSON.parse(readFileSync(new URL("../../../../core/documents/document/testdata/vectors.json", import.meta.url), "utf8"));
 
 /**
  * A document as the vectors write it: "next=n a:1 b:2".

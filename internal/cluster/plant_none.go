@@ -1,6 +1,0 @@
-//go:build !planted
-
-package cluster
-
-// Without the build tag planted, the injected bug of plant.go is compiled out.
-const plantedBlind = false

@@ -1,0 +1,208 @@
+package directory
+
+import (
+	"bytes"
+	"unicode/utf8"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/company/evicted"
+	"dmalloc/message"
+)
+
+const (
+	withDedup = 6
+
+	// The bounds of the deduplication window. When one is exceeded, the oldest reply is evicted.
+	maxReplies    = company.MaxClients
+	maxReplyBytes = 32 << 20 // of their texts and data
+	replyLifetime = uint64(message.ClientExpiry / 1e6)
+
+	// maxElapsed is how many milliseconds one entry can advance the clock, so that one leader's wrong clock cannot end the window.
+	maxElapsed = 60_000
+)
+
+// requestID identifies a request.
+type requestID struct {
+	client message.ClientID
+	seq    uint64
+}
+
+// storedReply is the directory's reply to a request. It is immutable, because snapshots share it.
+type storedReply struct {
+	Client  message.ClientID `json:"client"`
+	Seq     uint64           `json:"seq"`
+	Clock   uint64           `json:"clock"` // when the reply was stored
+	Index   uint64           `json:"index"`
+	Code    uint8            `json:"code,omitempty"`
+	Value   uint64           `json:"value,omitempty"`
+	Token   uint64           `json:"token,omitempty"`
+	Text    []byte           `json:"text,omitempty"` // bytes, because JSON escapes could make a string six times as long
+	Data    []byte           `json:"data,omitempty"`
+	Basis   basis            `json:"basis,omitzero"`
+	Key     uint64           `json:"key,omitempty"` // Key and Attempt identify the message.Attempt that was applied
+	Attempt uint32           `json:"attempt,omitempty"`
+}
+
+// basis records which companies a stored lookup depends on. A restore or a recovery replaces their data and stored replies, so a
+// retry that used the lookup afterward could change another client's allocation. The zero value is always valid.
+type basis struct {
+	First       message.CompanyID `json:"first"`
+	Last        message.CompanyID `json:"last"`
+	Generations uint64            `json:"generations"` // their sum, which grows whenever one of them does
+}
+
+// generations returns the current sum of the generations of b's companies.
+func (b basis) generations(d *message.Directory) (sum uint64) {
+	for _, c := range d.Companies {
+		if b.First <= c.ID && c.ID <= b.Last {
+			sum += c.Generation
+		}
+	}
+	return sum
+}
+
+func (a *storedReply) id() requestID { return requestID{a.Client, a.Seq} }
+func (a *storedReply) size() int     { return len(a.Text) + len(a.Data) }
+
+func (a *storedReply) result(d *message.Directory) company.Result {
+	if a.Basis != (basis{}) && a.Basis.generations(d) != a.Basis.Generations {
+		return refuse(message.TooOld, "the first attempt with this idempotency key is out of date, because the heap has since been restored or a company recovered; nothing was changed; check the data, and send the request again with a new key")
+	}
+	return company.Result{Code: message.Code(a.Code), Text: string(a.Text), Value: a.Value, Token: a.Token, Data: a.Data, Index: a.Index}
+}
+
+// window is the part of the deduplication state that a snapshot stores.
+type window struct {
+	Clock   uint64         `json:"clock"`             // milliseconds, advanced by the log alone
+	Answers []*storedReply `json:"answers"`           // oldest first; only appended to and cut at the front, so snapshots can share the array
+	Evicted []byte         `json:"evicted,omitempty"` // from format 7 on, an encoded evicted.Set; only in a snapshot
+}
+
+// dedup stores the replies to recent requests (DIRECTORY19). Unlike a company, it ignores the client's Low, because directory
+// changes are rare and most clients send only one.
+type dedup struct {
+	window
+	byID    map[requestID]*storedReply
+	size    int // total size of the replies
+	garbage int // size of the evicted replies that the backing array of Answers still holds
+
+	extended bool // the format is 7 or newer, so evictions are recorded
+	evicted  evicted.Set
+}
+
+// advance moves the clock, and evicts expired replies.
+func (x *dedup) advance(elapsed uint64) {
+	x.Clock += min(elapsed, maxElapsed)
+	for len(x.Answers) > 0 && x.Clock-x.Answers[0].Clock > replyLifetime {
+		x.evict()
+	}
+	x.evicted.Expire(x.Clock)
+}
+
+func (x *dedup) add(a *storedReply) {
+	if x.byID == nil {
+		x.byID = map[requestID]*storedReply{}
+	}
+	x.byID[a.id()] = a
+	x.Answers = append(x.Answers, a)
+	x.size += a.size()
+	for len(x.Answers) > maxReplies || x.size > maxReplyBytes {
+		x.evict()
+	}
+}
+
+func (x *dedup) evict() {
+	a := x.Answers[0]
+	delete(x.byID, a.id())
+	if x.extended {
+		x.evicted.Add(message.Attempt{Key: a.Key, ID: a.Attempt}, a.Clock, x.Clock)
+	}
+	x.Answers = x.Answers[1:]
+	x.size -= a.size()
+	if x.garbage += a.size(); x.garbage > x.size { // a snapshot may share the array, so it is replaced instead of cleared
+		x.Answers, x.garbage = append([]*storedReply(nil), x.Answers...), 0
+	}
+}
+
+// load rebuilds the state from a snapshot.
+func (x *dedup) load(w *window) (err error) {
+	if x.Clock = w.Clock; w.Evicted != nil {
+		if x.evicted, err = evicted.Parse(w.Evicted, w.Clock); err != nil {
+			return err
+		}
+	}
+	var last uint64
+	for _, a := range w.Answers {
+		if a == nil || a.Clock < last || a.Clock > w.Clock || x.byID[a.id()] != nil || !message.Code(a.Code).Valid() {
+			return message.Errorf(message.Corrupt, "the directory's Raft snapshot is corrupt: a stored reply is invalid, duplicated or out of order")
+		}
+		x.add(a)
+		last = a.Clock
+	}
+	return nil
+}
+
+// applyOnce applies m, or returns the stored result if m is a duplicate.
+func (s *State) applyOnce(index uint64, m *message.Message, apply func() company.Result) company.Result {
+	if s.d.Format() < withDedup || m.Client == (message.ClientID{}) || m.Seq == 0 || leaderStep(m) {
+		return apply()
+	}
+	if a := s.dedup.byID[requestID{m.Client, m.Seq}]; a != nil {
+		return a.result(s.d)
+	}
+	var r company.Result
+	var b basis
+	switch {
+	case s.dedup.evicted.Refuses(m.Attempt, s.dedup.evicted.Replies, s.dedup.Clock):
+		return company.Result{Code: message.TooOld, Index: index, Text: evicted.Refusal}
+	case m.Op == message.RECORD && m.Value == message.RecordQuery:
+		return company.WithView(company.Result{Index: index}, message.RecordReply{Absent: true})
+	case m.Op == message.RECORD:
+		r, b = record(s.d, m)
+	default:
+		r = apply()
+		if r.Code == message.Busy || r.Code == message.Stale || r.Code == message.Retry {
+			return r // nothing was done, and the same request may succeed later
+		}
+		if m.Token != 0 && r.Code == message.Done { // another attempt at this request needs to know which one was applied
+			r.Token, r.Data = m.Token, m.Data
+		}
+	}
+	a := &storedReply{Client: m.Client, Seq: m.Seq, Clock: s.dedup.Clock, Index: index, Basis: b, Key: m.Attempt.Key, Attempt: m.Attempt.ID,
+		Code: uint8(r.Code), Value: r.Value, Token: r.Token, Text: []byte(r.Text), Data: bytes.Clone(r.Data)}
+	s.dedup.add(a)
+	return a.result(s.d)
+}
+
+// RetryWindows returns for how many milliseconds the directory has retained replies and recognized keys. ok is false before
+// format 7.
+func (s *State) RetryWindows() (replies, keys uint64, ok bool) {
+	x := &s.dedup
+	return x.evicted.Replies.Window(x.Clock), x.evicted.Keys.Window(x.Clock), s.d.Format() >= message.AttemptFormat
+}
+
+// record returns the reply that a RECORD asks to store, and what it depends on.
+func record(d *message.Directory, m *message.Message) (r company.Result, b basis) {
+	q := m.RecordRequest()
+	switch code := message.Code(q.Subject); q.Step {
+	case message.RecordResult:
+		return company.Result{Data: m.Data}, b
+	case message.RecordRefusal:
+		if uint64(code) != q.Subject || !code.Valid() || code == message.Done || len(m.Data) > message.MaxText || !utf8.Valid(m.Data) {
+			return refuse(message.InvalidArgument, "a recorded refusal needs an error code and a UTF-8 text of at most %d bytes", message.MaxText), b
+		}
+		return company.Result{Code: code, Text: string(m.Data)}, b
+	case message.RecordTable:
+		if t := d.Table(string(m.Data)); t != nil {
+			r.Data, b = message.JSON(t), basis{First: 1, Last: message.CompanyID(t.Reach() - 1)}
+			b.Generations = b.generations(d)
+		}
+		return r, b
+	case message.RecordLookup:
+		if q.Subject == 0 || q.Subject >= uint64(len(d.Companies)) {
+			return refuse(message.InvalidArgument, "a recorded lookup names company %d, but the heap has companies 1 to %d", q.Subject, len(d.Companies)-1), b
+		}
+		return company.Result{Data: m.Data}, basis{message.CompanyID(q.Subject), message.CompanyID(q.Subject), q.Generation}
+	}
+	return refuse(message.InvalidArgument, "RECORD has no step %d", q.Step), b
+}

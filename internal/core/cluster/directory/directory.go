@@ -1,0 +1,358 @@
+package directory
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"maps"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/company/ordered"
+	"dmalloc/message"
+)
+
+// State is the directory's state machine.
+type State struct {
+	d     *message.Directory // copy-on-write, because readers and snapshots retain it
+	index uint64
+	dedup dedup
+	names nameIndex
+
+	programs Programs // not replicated
+}
+
+// New returns the state for the cluster's initial directory, which all owners compute identically.
+func New(initial *message.Directory) *State {
+	return &State{d: initial.Clone(), names: newNameIndex(initial.Names)}
+}
+
+// Index returns the index of the last applied entry.
+func (s *State) Index() uint64 { return s.index }
+
+// Current returns the current directory, which is immutable.
+func (s *State) Current() *message.Directory { return s.d }
+
+// Apply applies one Raft entry.
+func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
+	out := company.Applied{Results: make([]company.Result, len(b.Messages))}
+	if s.d.Format() >= withDedup {
+		s.dedup.extended = s.d.Format() >= message.AttemptFormat
+		s.dedup.advance(b.Elapsed)
+	}
+	for i, m := range b.Messages {
+		out.Results[i] = s.applyOnce(index, m, func() company.Result {
+			result := s.execute(m)
+			result.Index = index
+			if result.Code == message.Done || m.Op == message.TERM {
+				out.Log = append(out.Log, message.LogLine{Index: index, Actor: b.Node, Operation: m.Op.Spec().LogText})
+			}
+			return result
+		})
+	}
+	s.index = index
+	return out
+}
+
+// execute applies one message. A refusal leaves the directory unchanged.
+func (s *State) execute(m *message.Message) company.Result {
+	if m.Op == message.NAME && HasTags(s.d) {
+		return s.nameStep(m)
+	}
+	before, d := s.d, s.d.Clone()
+	result := change(d, m)
+	if result.Code != message.Done || m.Op == message.TERM {
+		return result
+	}
+	d.Epoch++ // DIRECTORY1
+	if d.Settings.Signed {
+		recordMembers(d)
+	}
+	if why := tooLarge(s.d, d, m.Op); why.Code != message.Done {
+		return why
+	}
+	s.d = d
+	s.reindex(before, m)
+	s.programs = s.programs.after(m)
+	return result
+}
+
+// refuse makes a refusal. Unless the code is Busy, Stale or Retry, the text is stored for deduplication, so it is replicated state
+// and must never change. Package refusal rewords it for display.
+func refuse(c message.Code, format string, args ...any) company.Result {
+	return company.Result{Code: c, Text: fmt.Sprintf(format, args...)}
+}
+
+// change applies m to d, which is a private copy.
+func change(d *message.Directory, m *message.Message) company.Result {
+	if why := dropsSlotMaps(d, m); why.Code != message.Done {
+		return why
+	}
+	if why := dropsNames(d, m); why.Code != message.Done {
+		return why
+	}
+	switch m.Op {
+	case message.TERM:
+		return company.Result{}
+	case message.REGCHANGE:
+		q := m.RegChangeRequest()
+		if q.Planned && q.Epoch != d.Epoch {
+			return refuse(message.Stale, "the directory changed from epoch %d to %d after this register move was planned; plan it again", q.Epoch, d.Epoch) // DIRECTORY6
+		}
+		if q.Planned {
+			return beginRegisterChange(d, m.Data, true, 0)
+		}
+		return beginRegisterChange(d, m.Data, false, q.Epoch)
+	case message.REGRECOVER:
+		return recoverRegisters(d, m.Data, m.Value)
+	case message.REGDONE:
+		return finishRegisterChange(d, m.Value)
+	case message.REGKEY:
+		return changeWriter(d, m.Value, m.Data)
+	case message.JOBADD:
+		return addJob(d, m.Data)
+	case message.JOBDROP:
+		return dropJob(d, string(m.Data))
+	case message.ADMIT:
+		return admit(d, m.Data)
+	case message.DISMISS:
+		return beginRemoval(d, m.Value)
+	case message.GONE:
+		return finishRemoval(d, m.Value)
+	case message.MOVE:
+		return beginOwnerChange(d, m.Data)
+	case message.FOUND:
+		return addCompany(d, m.Data)
+	case message.WIDEN:
+		return widen(d, m.Value)
+	case message.RECOVER:
+		return recoverFrom(d, m.Data)
+	case message.NAME:
+		return changeName(d, m)
+	case message.UPGRADE:
+		return upgrade(d, m.Value)
+	case message.KEEP:
+		return addSnapshot(d, m.Data)
+	case message.FORGET:
+		return removeSnapshot(d, string(m.Data))
+	case message.RESTORE:
+		if m.Value == message.RestoreCancel { // only raise the epoch, which invalidates changes that were planned earlier
+			return company.Result{}
+		}
+		return restore(d, m.Data)
+	case message.SCHEDULE:
+		return setSchedule(d, m.Data)
+	case message.MASTER:
+		return setMaster(d, m.MasterRequest().Node, m.MasterRequest().Clear)
+	case message.TABLEADD:
+		return addTable(d, m.Data)
+	case message.TABLEDROP:
+		return dropTable(d, m.Data)
+	case message.TABLEMOVE:
+		return moveSlots(d, m.Value, m.Data)
+	case message.BOOT, message.RETIRE, message.REPLACE, message.RESOURCES:
+	default:
+		return refuse(message.Unsupported, "the directory does not know %s", m.Op)
+	}
+	if m.Op == message.REPLACE {
+		var move message.Move
+		if err := json.Unmarshal(m.Data, &move); err != nil {
+			return refuse(message.InvalidArgument, "the description of a move is not JSON")
+		}
+		return finishOwnerChange(d, move)
+	}
+	var req message.Node
+	if err := json.Unmarshal(m.Data, &req); err != nil {
+		return refuse(message.InvalidArgument, "the description of a node is not JSON")
+	}
+	n := d.Node(req.ID)
+	if n == nil {
+		return refuse(message.NoSuchNode, "node %s is not in the directory; it has %d nodes", req.ID, len(d.Nodes))
+	}
+	if m.Op == message.RESOURCES {
+		return setResources(d, n, req)
+	}
+	if m.Op == message.BOOT {
+		r := boot(n, req)
+		if r.Code == message.Done && d.Format() >= withTransactions { // older programs would drop it
+			n.Signs = req.Signs
+		}
+		if r.Code == message.Done && d.Settings.Signed {
+			return recordKey(d, n)
+		}
+		return r
+	}
+	return retire(d, n, req.Incarnation)
+}
+
+// boot records a node's start, and refuses a node whose files are stale (DIRECTORY3).
+func boot(n *message.Node, req message.Node) company.Result {
+	if n.Gone {
+		return nodeRemoved(n)
+	}
+	if why := tooLong(req); why.Code != message.Done {
+		return why
+	}
+	if req.Incarnation != n.Incarnation {
+		return refuse(message.Corrupt, "the files of node %s are out of date: they are of incarnation %d, and the directory has incarnation %d; start it with revive %s --wipe", n.ID, req.Incarnation, n.Incarnation, n.ID)
+	}
+	same := req.Boot == n.Boot && req.Address == n.Address
+	if req.Boot <= n.Boot && !same {
+		return refuse(message.Corrupt, "the files of node %s are an older copy: they count %d starts, and the directory has seen %d; start the node with revive %s --wipe", n.ID, req.Boot, n.Boot, n.ID)
+	}
+	n.Lost = n.Lost && same
+	n.Boot, n.Address, n.HTTP = req.Boot, req.Address, req.HTTP
+	if req.Host != "" {
+		n.Host = req.Host
+	}
+	return company.Result{}
+}
+
+// Read answers DIRECTORY and NAMES.
+func (s *State) Read(m *message.Message) *message.Message {
+	if m.Op == message.NAMES {
+		return s.readNames(m)
+	}
+	if m.Op != message.DIRECTORY {
+		return m.Answer(message.Unsupported, fmt.Sprintf("the directory does not support %s as a read operation", m.Op))
+	}
+	answer := m.Answer(message.Done, "")
+	answer.Epoch = s.d.Epoch
+	answer.Data = message.JSON(s.d)
+	return answer
+}
+
+// Snapshot is an immutable view of the state, for a Raft snapshot.
+type Snapshot struct {
+	stored stored
+	index  uint64
+	names  ordered.Tree[message.Name] // nil if the directory value lists them all
+}
+
+// stored is the JSON part of a snapshot: the directory's fields and, from format 6 on, a few more.
+type stored struct {
+	*message.Directory
+	Dedup  *window                                `json:"dedup,omitempty"`
+	Fences map[message.CompanyID]message.TagFence `json:"fences,omitempty"`
+	// Indexed is the number of names that follow the JSON.
+	Indexed int `json:"indexed,omitempty"`
+}
+
+func (s *State) Snapshot() *Snapshot {
+	x := &Snapshot{stored: stored{Directory: s.d}, index: s.index}
+	if x.names, x.stored.Fences = s.names.snapshot(s.d); x.names != nil {
+		x.stored.Indexed = x.names.Len()
+	}
+	if s.d.Format() >= withDedup {
+		x.stored.Dedup = &window{Clock: s.dedup.Clock, Answers: s.dedup.Answers}
+		if len(s.dedup.Answers) == 0 { // equal states must have equal bytes, and JSON tells nil from empty
+			x.stored.Dedup.Answers = nil
+		}
+		if s.dedup.evicted.Replies != 0 {
+			x.stored.Dedup.Evicted = s.dedup.evicted.Append(nil)
+		}
+	}
+	return x
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+const (
+	magic           = "DMD1"
+	maxSnapshotSize = 96 << 20 // bytes: above the largest directory with a full deduplication window
+)
+
+// WriteTo writes magic, index, length, JSON and the CRC-32C of all that. The index of names follows if the JSON does not list them all.
+func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
+	body := message.JSON(s.stored)
+	b := append([]byte(magic), make([]byte, 12)...)
+	binary.LittleEndian.PutUint64(b[4:], s.index)
+	binary.LittleEndian.PutUint32(b[12:], uint32(len(body)))
+	b = append(b, body...)
+	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	n, err := w.Write(b)
+	if err != nil || s.names == nil {
+		return int64(n), err
+	}
+	more, err := writeIndex(w, s.names)
+	return int64(n) + more, err
+}
+
+// Load reads a snapshot that WriteTo wrote, and rejects any other input.
+func Load(r io.Reader) (*State, error) {
+	head := make([]byte, 16)
+	if _, err := io.ReadFull(r, head); err != nil {
+		return nil, fmt.Errorf("read the directory's Raft snapshot: %w", err)
+	}
+	size := binary.LittleEndian.Uint32(head[12:])
+	if string(head[:4]) != magic || size > maxSnapshotSize {
+		return nil, message.Errorf(message.Corrupt, "the directory's Raft snapshot is corrupt: invalid header")
+	}
+	rest, err := io.ReadAll(io.LimitReader(r, int64(size)+4))
+	if err != nil {
+		return nil, fmt.Errorf("read the directory's Raft snapshot: %w", err)
+	}
+	if len(rest) != int(size)+4 {
+		return nil, message.Errorf(message.Corrupt, "the directory's Raft snapshot is truncated")
+	}
+	sum := crc32.Update(crc32.Checksum(head, castagnoli), castagnoli, rest[:size])
+	if sum != binary.LittleEndian.Uint32(rest[size:]) {
+		return nil, message.Errorf(message.Corrupt, "the directory's Raft snapshot is corrupt: checksum mismatch")
+	}
+	body := stored{Directory: new(message.Directory)}
+	if err := json.Unmarshal(rest[:size], &body); err != nil {
+		return nil, message.Errorf(message.Corrupt, "the directory's Raft snapshot is not valid JSON: %v", err)
+	}
+	s := &State{d: body.Directory, index: binary.LittleEndian.Uint64(head[4:]), names: newNameIndex(body.Names)}
+	maps.Copy(s.names.fences, body.Fences)
+	if s.d.MoreNames {
+		if err := s.names.load(r, body.Indexed); err != nil {
+			return nil, err
+		}
+	}
+	if body.Dedup != nil {
+		if err := s.dedup.load(body.Dedup); err != nil {
+			return nil, err
+		}
+	}
+	if err := s.Check(); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// Check verifies the invariants.
+func (s *State) Check() error {
+	for i, c := range s.d.Companies {
+		if int(c.ID) != i {
+			return message.Errorf(message.Corrupt, "the directory is corrupt: company %s is listed at position %d", c.ID, i)
+		}
+		seen := map[[2]uint64]bool{}
+		for _, o := range c.Owners {
+			key := [2]uint64{uint64(o.Node), 0}
+			if o.Joining {
+				key[1] = 1
+			}
+			if seen[key] {
+				return message.Errorf(message.Corrupt, "the directory is corrupt: company %s lists node %s as an owner twice", c.ID, o.Node) // DIRECTORY4
+			}
+			seen[key] = true
+			if o.Replica >= c.Next {
+				return message.Errorf(message.Corrupt, "the directory is corrupt: company %s has replica %d, but its next replica ID is %d", c.ID, o.Replica, c.Next) // DIRECTORY2
+			}
+			if s.d.Node(o.Node) == nil {
+				return message.Errorf(message.Corrupt, "the directory is corrupt: company %s is owned by node %s, which does not exist", c.ID, o.Node)
+			}
+			if s.d.Node(o.Node).Gone {
+				return message.Errorf(message.Corrupt, "the directory is corrupt: company %s is owned by node %s, which has been removed", c.ID, o.Node) // DIRECTORY7
+			}
+		}
+	}
+	for i, n := range s.d.Nodes {
+		if int(n.ID) != i {
+			return message.Errorf(message.Corrupt, "the directory is corrupt: node %s is listed at position %d", n.ID, i)
+		}
+	}
+	return s.checkRegisters()
+}

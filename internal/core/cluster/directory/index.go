@@ -1,0 +1,207 @@
+package directory
+
+import (
+	"bufio"
+	"encoding/binary"
+	"hash/crc32"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"dmalloc/internal/core/company/ordered"
+	"dmalloc/message"
+)
+
+// nameIndex maps every name to its address and tag, from format 6 on. It is kept beside the directory value, which every node and
+// client copies, and which lists only some of the entries (DIRECTORY22).
+type nameIndex struct {
+	entries ordered.Tree[message.Name]
+	fences  map[message.CompanyID]message.TagFence
+	changed []string // the names whose entries the current message has changed
+}
+
+func newNameIndex(all []message.Name) nameIndex {
+	x := nameIndex{entries: ordered.New(func(a, b message.Name) bool { return a.Name < b.Name }), fences: map[message.CompanyID]message.TagFence{}}
+	for _, n := range all {
+		x.entries.ReplaceOrInsert(n)
+	}
+	return x
+}
+
+func (x *nameIndex) get(name string) (message.Name, bool) {
+	return x.entries.Get(message.Name{Name: name})
+}
+
+func (x *nameIndex) put(n message.Name) {
+	x.entries.ReplaceOrInsert(n)
+	x.changed = append(x.changed, n.Name)
+}
+
+// remove removes exactly this entry, and not a later use of its name.
+func (x *nameIndex) remove(n message.Name) {
+	if old, ok := x.get(n.Name); ok && old == n {
+		x.entries.Delete(n)
+		x.changed = append(x.changed, n.Name)
+	}
+}
+
+// list returns at most limit entries, from a name on.
+func (x *nameIndex) list(from string, limit int) (all []message.Name) {
+	ordered.AscendFrom(x.entries, message.Name{Name: from}, func(n message.Name) bool {
+		all = append(all, n)
+		return len(all) < limit
+	})
+	return all
+}
+
+// publish updates the directory value after a change of the index, and reports whether the value has changed (DIRECTORY22). Its cost
+// is bounded by message.MaxListedNames. Above that number, only the entries that are listed already can change the value.
+func (s *State) publish() bool {
+	x, d := &s.names, *s.d
+	count, changed := x.entries.Len(), x.changed
+	x.changed = nil
+	listed := func(name string) bool {
+		_, ok := slices.BinarySearchFunc(d.Names, name, func(n message.Name, name string) int { return strings.Compare(n.Name, name) })
+		return ok
+	}
+	if len(changed) == 0 || count > message.MaxListedNames && d.MoreNames && !slices.ContainsFunc(changed, listed) {
+		return false
+	}
+	fits := count <= message.MaxListedNames
+	if fits {
+		d.Names = x.list("", count)
+		fits = len(d.Names) <= len(s.d.Names) || hasSpace(d)
+	}
+	if !fits {
+		d.Names = nil
+		for _, old := range s.d.Names {
+			if n, ok := x.get(old.Name); ok {
+				d.Names = append(d.Names, n)
+			}
+		}
+	}
+	d.MoreNames = len(d.Names) < count
+	s.d = &d
+	return true
+}
+
+// hasSpace reports whether the directory value stays small enough with its list of names (DIRECTORY10). It estimates the size of the list,
+// because encoding it would cost more than the rest of a change.
+func hasSpace(d message.Directory) bool {
+	const entryOverhead = len(`{"name":"","address":"0x0123456789abcdef","tag":18446744073709551615},`)
+	size := 0
+	for _, n := range d.Names {
+		size += entryOverhead + len(n.Name)
+	}
+	d.Names = nil
+	return size+len(message.JSON(&d)) <= maxUserSize
+}
+
+// reindex updates the index after a change that raised the format or started new generations.
+func (s *State) reindex(before *message.Directory, m *message.Message) {
+	switch {
+	case !HasTags(s.d):
+	case !HasTags(before), m.Op == message.RESTORE && m.Value != message.RestoreCancel:
+		s.names = newNameIndex(s.d.Names)
+	case m.Op == message.RECOVER: // the survivor may have lost the latest changes, so its names are loaded again
+		var lost []message.Name
+		for i, c := range s.d.Companies {
+			if c.Generation == before.Companies[i].Generation {
+				continue
+			}
+			delete(s.names.fences, c.ID)
+			ordered.Ascend(s.names.entries, func(n message.Name) bool {
+				if home, _ := n.Address.Company(); home == c.ID && n.Tag != 0 {
+					lost = append(lost, n)
+				}
+				return true
+			})
+		}
+		for _, n := range lost {
+			s.names.remove(n)
+		}
+		s.publish()
+	}
+}
+
+// readNames answers NAMES.
+func (s *State) readNames(m *message.Message) *message.Message {
+	if m.Value == 0 || m.Value > message.MaxNameBatch {
+		return m.Fail(message.Errorf(message.InvalidArgument, "NAMES requested %d entries, but the number must be between 1 and %d", m.Value, message.MaxNameBatch))
+	}
+	a := m.Answer(message.Done, "")
+	a.Data = message.EncodeNames(s.names.list(string(m.Data), int(m.Value)))
+	message.Set(a, message.NamesReply{Generations: s.d.Generations(), Reindexing: s.d.Reindexing()})
+	return a
+}
+
+// bytesPerName is roughly the memory of one entry with a short name.
+const bytesPerName = 80
+
+// Bytes estimates the memory of the state.
+func (s *State) Bytes() uint64 { return 4096 + bytesPerName*uint64(s.names.entries.Len()) }
+
+// snapshot returns what a Raft snapshot stores of the index. The entries are nil if the directory value lists them all.
+func (x *nameIndex) snapshot(d *message.Directory) (entries ordered.Tree[message.Name], fences map[message.CompanyID]message.TagFence) {
+	if d.MoreNames {
+		entries = ordered.Clone(x.entries)
+	}
+	return entries, maps.Clone(x.fences)
+}
+
+// maxBlock bounds the encoding of message.MaxNameBatch entries.
+const maxBlock = message.MaxNameBatch * (2*binary.MaxVarintLen64 + 1 + message.MaxNameLen)
+
+// writeIndex writes the entries in blocks. Each has its length and its CRC-32C, 4 bytes each, and an encoded list of names. An empty
+// block ends them.
+func writeIndex(w io.Writer, entries ordered.Tree[message.Name]) (written int64, err error) {
+	block, count := make([]byte, 8), 0
+	flush := func() bool {
+		binary.LittleEndian.PutUint32(block, uint32(len(block)-8))
+		binary.LittleEndian.PutUint32(block[4:], crc32.Checksum(block[8:], castagnoli))
+		var n int
+		n, err = w.Write(block)
+		written, block, count = written+int64(n), block[:8], 0
+		return err == nil
+	}
+	ordered.Ascend(entries, func(n message.Name) bool {
+		block = message.AppendName(block, n)
+		count++
+		return count < message.MaxNameBatch || flush()
+	})
+	if err == nil && (count == 0 || flush()) {
+		flush()
+	}
+	return written, err
+}
+
+// load adds the count entries that writeIndex wrote.
+func (x *nameIndex) load(r io.Reader, count int) error {
+	corrupt := message.Errorf(message.Corrupt, "the directory's Raft snapshot is corrupt: its names are truncated, damaged or out of order")
+	in, last := bufio.NewReader(r), ""
+	for {
+		var head [8]byte
+		if _, err := io.ReadFull(in, head[:]); err != nil || binary.LittleEndian.Uint32(head[:]) > maxBlock {
+			return corrupt
+		}
+		block := make([]byte, binary.LittleEndian.Uint32(head[:]))
+		if _, err := io.ReadFull(in, block); err != nil || crc32.Checksum(block, castagnoli) != binary.LittleEndian.Uint32(head[4:]) {
+			return corrupt
+		}
+		all, err := message.ParseNames(block)
+		if err != nil || len(all) == 0 && x.entries.Len() != count {
+			return corrupt
+		}
+		if len(all) == 0 {
+			return nil
+		}
+		for _, n := range all {
+			if n.Name <= last {
+				return corrupt
+			}
+			x.entries.ReplaceOrInsert(n)
+			last = n.Name
+		}
+	}
+}

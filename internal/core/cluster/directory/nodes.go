@@ -1,0 +1,125 @@
+package directory
+
+import (
+	"encoding/json"
+	"slices"
+
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/company"
+	"dmalloc/message"
+)
+
+// admit adds a node and returns its ID. A retry with the same key returns the same ID.
+func admit(d *message.Directory, data []byte) company.Result {
+	var req message.Node
+	if err := json.Unmarshal(data, &req); err != nil {
+		return refuse(message.InvalidArgument, "the description of a node is not JSON")
+	}
+	if req.Key == 0 {
+		return refuse(message.InvalidArgument, "a node that joins needs a random key, and 0 is none")
+	}
+	for i := range d.Nodes {
+		if n := &d.Nodes[i]; n.Key == req.Key {
+			if n.Gone {
+				return nodeRemoved(n)
+			}
+			return company.Result{Value: uint64(n.ID)}
+		}
+	}
+	if why := tooLong(req); why.Code != message.Done {
+		return why
+	}
+	if minMemory := min(minNodeMemory, d.Settings.Memory); req.Memory != 0 && req.Memory < minMemory {
+		return refuse(message.InvalidArgument, "a node with %s of memory is too small: the companies that it owns would have no room; give it at least %s, or leave the size to the cluster",
+			message.SizeText(req.Memory), message.SizeText(minMemory))
+	}
+	if len(d.Nodes) >= message.MaxNodes {
+		return refuse(message.OutOfMemory, "the cluster has used all %d node ids, those of nodes that left among them; no further node can join", len(d.Nodes))
+	}
+	id := message.NodeID(len(d.Nodes))
+	d.Nodes = append(d.Nodes, message.Node{ID: id, Host: req.Host, Address: req.Address, HTTP: req.HTTP, Memory: req.Memory, Key: req.Key})
+	return company.Result{Value: uint64(id)}
+}
+
+// setResources records a node's memory and disk alarm, unless the request is from an earlier start.
+func setResources(d *message.Directory, n *message.Node, req message.Node) company.Result {
+	if why := lacks(d, "changing the resources of nodes", message.RESOURCES.Spec().Format); why.Code != message.Done {
+		return why
+	}
+	if req.Incarnation != n.Incarnation || req.Boot != n.Boot {
+		return refuse(message.Conflict, "node %s has restarted since it reported its resources; nothing was changed", n.ID)
+	}
+	n.Memory, n.DiskFull = req.Memory, req.DiskFull
+	ring.SetCapacities(d)
+	return company.Result{}
+}
+
+// CanChangeResources returns an error if the cluster's data format does not support RESOURCES.
+func CanChangeResources(d *message.Directory) error {
+	return errorOf(lacks(d, "changing the resources of nodes", message.RESOURCES.Spec().Format))
+}
+
+// beginRemoval marks a node as leaving.
+func beginRemoval(d *message.Directory, id uint64) company.Result {
+	n := node(d, id)
+	if n == nil {
+		return noNode(d, message.NodeID(id))
+	}
+	if n.Gone || n.Leaving {
+		return company.Result{} // a duplicate
+	}
+	if !slices.ContainsFunc(d.Nodes, func(o message.Node) bool { return o.ID != n.ID && !o.Gone && !o.Leaving }) {
+		return refuse(message.InvalidArgument, "node %s is the last one and cannot leave; stop the cluster instead", n.ID)
+	}
+	staying := slices.DeleteFunc(slices.Clone(d.Nodes), func(o message.Node) bool { return o.ID == n.ID || o.Gone || o.Leaving })
+	if why := tooFew(d, len(staying), "`node add` another one first"); why.Code != message.Done {
+		return why
+	}
+	n.Leaving = true
+	return company.Result{}
+}
+
+// finishRemoval marks a leaving node as gone, once it holds no replicas.
+func finishRemoval(d *message.Directory, id uint64) company.Result {
+	n := node(d, id)
+	if n == nil {
+		return noNode(d, message.NodeID(id))
+	}
+	if n.Gone {
+		return company.Result{} // a duplicate
+	}
+	if !n.Leaving {
+		return refuse(message.InvalidArgument, "node %s is not leaving; run node remove %s first", n.ID, n.ID)
+	}
+	for _, c := range d.Companies {
+		if slices.Contains(c.OwnerNodes(), n.ID) {
+			return refuse(message.Busy, "node %s is still an owner of company %s", n.ID, c.ID)
+		}
+	}
+	keeps := func(m message.Member) bool { return m.Node == n.ID }
+	if slices.ContainsFunc(d.Registers.Members, keeps) || slices.ContainsFunc(d.Registers.Next, keeps) {
+		return refuse(message.Busy, "node %s still stores registers", n.ID)
+	}
+	n.Gone = true
+	return company.Result{}
+}
+
+// node returns the node with an untrusted ID, or nil.
+func node(d *message.Directory, id uint64) *message.Node {
+	if id >= uint64(len(d.Nodes)) {
+		return nil
+	}
+	return &d.Nodes[id]
+}
+
+func noNode(d *message.Directory, id message.NodeID) company.Result {
+	return refuse(message.NoSuchNode, "node %s is not in the directory; it has %d nodes", id, len(d.Nodes))
+}
+
+func noCompany(d *message.Directory, id message.CompanyID) company.Result {
+	return refuse(message.InvalidArgument, "company %s does not exist; the last is %d", id, len(d.Companies)-1)
+}
+
+func nodeRemoved(n *message.Node) company.Result {
+	return refuse(message.NoSuchNode, "node %s has left the cluster for good; join with an empty directory to become another node", n.ID)
+}

@@ -1,0 +1,225 @@
+package directory
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/company"
+	"dmalloc/message"
+)
+
+// retire gives a node that lost its disk a new incarnation and joining replicas (DIRECTORY2, DIRECTORY4). It does not re-create
+// replicas that were about to leave the node.
+func retire(d *message.Directory, n *message.Node, incarnation uint64) company.Result {
+	if n.Gone {
+		return nodeRemoved(n)
+	}
+	if incarnation <= n.Incarnation {
+		if incarnation == n.Incarnation {
+			return company.Result{} // a duplicate
+		}
+		return refuse(message.InvalidArgument, "node %s is at incarnation %d already", n.ID, n.Incarnation)
+	}
+	n.Incarnation, n.Boot = incarnation, 0
+	for i := range d.Companies {
+		c := &d.Companies[i]
+		again, instead, kept := false, uint64(0), c.Owners[:0]
+		for _, o := range c.Owners {
+			if o.Node == n.ID && o.Joining {
+				if !o.Leaving {
+					again, instead = true, o.Instead // lost before it had joined
+				}
+				continue
+			}
+			if o.Node == n.ID && !o.Leaving && !beingReplaced(c, o.Replica) {
+				again = true
+			}
+			kept = append(kept, o)
+		}
+		c.Owners = kept
+		if again {
+			c.Owners = append(c.Owners, message.Owner{Node: n.ID, Replica: c.Next, Joining: true, Instead: instead})
+			c.Next++
+		}
+	}
+	moveRegisters(d, n)
+	ring.SetCapacities(d)
+	return company.Result{}
+}
+
+// beingReplaced reports whether another replica is joining to replace the given one.
+func beingReplaced(c *message.Company, replica uint64) bool {
+	return slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Joining && o.Instead == replica })
+}
+
+// beginOwnerChange applies MOVE, which starts a membership change. It is refused if the directory's epoch differs from the one in
+// the plan, so a duplicate has no effect.
+func beginOwnerChange(d *message.Directory, data []byte) company.Result {
+	var m message.Move
+	if err := json.Unmarshal(data, &m); err != nil {
+		return refuse(message.InvalidArgument, "the description of a move is not JSON")
+	}
+	c := d.Company(m.Company)
+	if c == nil {
+		return noCompany(d, m.Company)
+	}
+	if m.Epoch != d.Epoch {
+		return refuse(message.Stale, "the directory changed from epoch %d to %d after this move was planned; plan it again", m.Epoch, d.Epoch) // DIRECTORY6
+	}
+	var from *message.Owner
+	if m.From != 0 {
+		if from = c.Owner(m.From); from == nil {
+			return refuse(message.InvalidArgument, "company %s has no replica %d", c.ID, m.From)
+		}
+	}
+	if c.Changing() && (from == nil || !from.Joining || from.Leaving) {
+		return refuse(message.Busy, "a membership change is already in progress in company %s; try again when it has finished", c.ID) // DIRECTORY6
+	}
+	if m.Node == message.NoNode {
+		return markLeaving(d, c, from)
+	}
+	if from != nil && from.Joining {
+		return refuse(message.Busy, "replica %d is joining company %s and may already be a voter; remove it before adding a replacement", from.Replica, c.ID) // DIRECTORY9
+	}
+	switch n := d.Node(m.Node); {
+	case n == nil:
+		return noNode(d, m.Node)
+	case n.Gone || n.Leaving:
+		return refuse(message.InvalidArgument, "node %s is leaving and cannot own company %s", n.ID, c.ID)
+	case slices.Contains(c.OwnerNodes(), n.ID):
+		return refuse(message.InvalidArgument, "node %s owns company %s already", n.ID, c.ID) // DIRECTORY4
+	case from == nil && len(c.Owners) >= message.MaxReplicas:
+		return refuse(message.InvalidArgument, "company %s has %d owners, as many as it can have", c.ID, len(c.Owners))
+	}
+	o := message.Owner{Node: m.Node, Replica: c.Next, Joining: true, Instead: m.From}
+	c.Owners = append(c.Owners, o)
+	c.Next++
+	ring.SetCapacities(d)
+	return company.Result{Value: o.Replica}
+}
+
+// markLeaving starts the removal of a replica without a replacement, or cancels a join. The replica stays listed until Raft has
+// removed it (DIRECTORY9), because it may have become a voter in the meantime.
+func markLeaving(d *message.Directory, c *message.Company, from *message.Owner) company.Result {
+	if from == nil {
+		return refuse(message.InvalidArgument, "a move of company %s names no replica that joins or leaves", c.ID)
+	}
+	if !from.Joining && len(c.Owners) < 2 {
+		return refuse(message.InvalidArgument, "replica %[2]d is the only owner of company %[1]s and cannot leave", c.ID, from.Replica)
+	}
+	from.Leaving = true
+	return company.Result{}
+}
+
+// finishOwnerChange applies REPLACE. Either a joining replica has become a voter, or a replica was removed without a replacement.
+// A new voter takes the list position of the replica that it replaces, and so inherits the role of preferred leader.
+func finishOwnerChange(d *message.Directory, move message.Move) company.Result {
+	c := d.Company(move.Company)
+	if c == nil {
+		return noCompany(d, move.Company)
+	}
+	if move.Node == message.NoNode {
+		return unlistReplica(d, c, move.Replica, move.Voters)
+	}
+	o := c.Owner(move.Replica)
+	if o == nil || o.Node != move.Node {
+		return refuse(message.InvalidArgument, "company %s has no replica %d on node %s", move.Company, move.Replica, move.Node)
+	}
+	if !o.Joining {
+		return company.Result{} // a duplicate
+	}
+	if why := unfinished(c, o, move.Voters); why != "" {
+		return refuse(message.InvalidArgument, "DIRECTORY8: %s", why)
+	}
+	done := message.Owner{Node: o.Node, Replica: o.Replica}
+	instead, kept, placed := o.Instead, c.Owners[:0], false
+	for _, x := range c.Owners {
+		if x.Replica == done.Replica || x.Node == done.Node || instead != 0 && x.Replica == instead {
+			if !placed {
+				kept, placed = append(kept, done), true
+			}
+			continue
+		}
+		kept = append(kept, x)
+	}
+	c.Owners = kept
+	ring.SetCapacities(d)
+	return company.Result{}
+}
+
+// unfinished returns why the joining replica o cannot replace another one yet, or "" if it can. Raft's membership changes are
+// irreversible: a promoted replica has the log, and a removed one never returns. A leader's report of the voters is therefore
+// safe to use however late it arrives.
+func unfinished(c *message.Company, o *message.Owner, voters []uint64) string {
+	if !slices.Contains(voters, o.Replica) {
+		return fmt.Sprintf("replica %d of company %s does not vote yet; the replicas that vote are %v", o.Replica, c.ID, voters)
+	}
+	for _, x := range c.Owners {
+		if x.Replica != o.Replica && (x.Node == o.Node || x.Replica == o.Instead) && slices.Contains(voters, x.Replica) {
+			return fmt.Sprintf("replica %d of company %s still votes; remove it before another one takes its place", x.Replica, c.ID)
+		}
+	}
+	return ""
+}
+
+// unlistReplica unlists a replica that Raft has removed (DIRECTORY8). If the replica was neither joining nor leaving, the
+// company's leader must confirm the removal with its list of voters.
+func unlistReplica(d *message.Directory, c *message.Company, replica uint64, voters []uint64) company.Result {
+	o := c.Owner(replica)
+	if o == nil {
+		if replica < c.Next {
+			return company.Result{} // a duplicate
+		}
+		return refuse(message.InvalidArgument, "company %s has no replica %d", c.ID, replica)
+	}
+	if len(c.Owners) < 2 {
+		return refuse(message.InvalidArgument, "replica %[2]d is the only owner of company %[1]s and cannot leave", c.ID, replica)
+	}
+	if slices.Contains(voters, replica) || len(voters) == 0 && !o.Joining && !o.Leaving {
+		return refuse(message.InvalidArgument, "replica %d of company %s votes and is not leaving; move it first", replica, c.ID) // DIRECTORY8
+	}
+	c.Owners = slices.DeleteFunc(c.Owners, func(o message.Owner) bool { return o.Replica == replica })
+	for i := range c.Owners {
+		if c.Owners[i].Instead == replica {
+			c.Owners[i].Instead = 0
+		}
+	}
+	ring.SetCapacities(d)
+	return company.Result{}
+}
+
+// addCompany applies FOUND, which creates the company with the next ID. The company starts empty, and learns its capacity through
+// its own log.
+func addCompany(d *message.Directory, data []byte) company.Result {
+	var req message.Company
+	if err := json.Unmarshal(data, &req); err != nil {
+		return refuse(message.InvalidArgument, "the description of a company is not JSON")
+	}
+	if int(req.ID) < len(d.Companies) {
+		return refuse(message.Stale, "company %s already exists", req.ID)
+	}
+	if int(req.ID) != len(d.Companies) || req.ID > message.MaxCompany {
+		return refuse(message.InvalidArgument, "company %s cannot be founded: the next one is %d, and the last possible one is %d", req.ID, len(d.Companies), message.MaxCompany)
+	}
+	if len(req.Owners) == 0 || len(req.Owners) > message.MaxReplicas {
+		return refuse(message.InvalidArgument, "company %s cannot have %d owners", req.ID, len(req.Owners))
+	}
+	c := message.Company{ID: req.ID, Base: req.ID.Base(), Limit: req.ID.Limit(), Next: 1}
+	for _, o := range req.Owners {
+		n := d.Node(o.Node)
+		if n == nil {
+			return noNode(d, o.Node)
+		}
+		if n.Gone || n.Leaving || slices.Contains(c.OwnerNodes(), n.ID) {
+			return refuse(message.InvalidArgument, "node %s cannot found company %s: it is leaving, or is named twice", n.ID, c.ID)
+		}
+		c.Owners = append(c.Owners, message.Owner{Node: n.ID, Replica: c.Next})
+		c.Founders = append(c.Founders, message.Founder{Node: n.ID, Replica: c.Next, Incarnation: n.Incarnation})
+		c.Next++
+	}
+	d.Companies = append(d.Companies, c)
+	ring.SetCapacities(d)
+	return company.Result{Value: uint64(c.ID)}
+}

@@ -1,0 +1,209 @@
+package directory
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"slices"
+	"strings"
+	"unicode"
+
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/company"
+	"dmalloc/message"
+)
+
+const (
+	withSnapshots    = 5
+	withTransactions = 5
+	withBackups      = 6  // registers in snapshots, and schedules that write files
+	idBytes          = 32 // length of a snapshot ID
+	// minScheduleMS is the shortest interval between scheduled snapshots.
+	minScheduleMS = 1000
+)
+
+// CanSnapRegisters returns an error if the cluster's format has no registers in snapshots. Older programs may then run in the
+// cluster, and they cannot read such a manifest.
+func CanSnapRegisters(d *message.Directory) error {
+	return errorOf(lacks(d, "registers in snapshots", withBackups))
+}
+
+// CanWriteBackups returns an error if the cluster's format has no schedules that write files.
+func CanWriteBackups(d *message.Directory) error {
+	return errorOf(lacks(d, "backups to files", withBackups))
+}
+
+// CheckBackupPath returns an error if path cannot be the directory of a schedule. A relative path would depend on each node's
+// working directory.
+func CheckBackupPath(path string) error { return errorOf(checkBackupPath(path)) }
+
+func checkBackupPath(path string) company.Result {
+	switch {
+	case len(path) > message.MaxBackupPath:
+		return refuse(message.InvalidArgument, "the path of the backup directory is %d bytes long, but the limit is %d", len(path), message.MaxBackupPath)
+	case strings.ContainsFunc(path, func(r rune) bool { return unicode.IsControl(r) || r == unicode.ReplacementChar }) || path != strings.TrimSpace(path):
+		return refuse(message.InvalidArgument, "invalid backup directory %s: the path has a control character, invalid UTF-8, or a space at one end", message.Quote(path))
+	case !strings.HasPrefix(path, "/"):
+		return refuse(message.InvalidArgument, "invalid backup directory %s: every node writes to it on its own host, so give an absolute path, such as /var/backups/dmalloc", message.Quote(path))
+	}
+	return company.Result{}
+}
+
+// isID reports whether s is a well-formed snapshot ID or chunk tree name.
+func isID(s string) bool {
+	b, err := hex.DecodeString(s)
+	return err == nil && len(b) == idBytes && hex.EncodeToString(b) == s
+}
+
+func findSnapshot(d *message.Directory, id string) int {
+	return slices.IndexFunc(d.Snapshots, func(s message.Snapshot) bool { return s.ID == id })
+}
+
+// addSnapshot appends a snapshot to the list.
+func addSnapshot(d *message.Directory, data []byte) company.Result {
+	var s message.Snapshot
+	if err := json.Unmarshal(data, &s); err != nil || !isID(s.ID) || len(s.Note) > message.MaxNote {
+		return refuse(message.InvalidArgument, "the description of a snapshot is not JSON, has no id, or a note of more than %d bytes", message.MaxNote)
+	}
+	if why := lacks(d, "snapshots", withSnapshots); why.Code != message.Done {
+		return why
+	}
+	if d.Format() < withBackups {
+		s.Registers = 0 // as older programs do, which ignore the field
+	}
+	if findSnapshot(d, s.ID) >= 0 {
+		return company.Result{} // a duplicate
+	}
+	if len(d.Snapshots) >= message.MaxSnapshots {
+		return refuse(message.OutOfMemory, "the cluster has %d snapshots, as many as it can; remove one with snap rm ID", len(d.Snapshots))
+	}
+	d.Snapshots = append(d.Snapshots, s)
+	return company.Result{}
+}
+
+func removeSnapshot(d *message.Directory, id string) company.Result {
+	i := findSnapshot(d, id)
+	if i < 0 {
+		return refuse(message.Missing, "there is no snapshot %s; snap ls lists them", message.Quote(id))
+	}
+	d.Snapshots = slices.Delete(d.Snapshots, i, i+1)
+	return company.Result{}
+}
+
+func setSchedule(d *message.Directory, data []byte) company.Result {
+	var s message.Schedule
+	if err := json.Unmarshal(data, &s); err != nil {
+		return refuse(message.InvalidArgument, "the description of a schedule is not JSON")
+	}
+	if why := lacks(d, "snapshots", withSnapshots); why.Code != message.Done {
+		return why
+	}
+	if d.Format() < withBackups {
+		s.To = "" // as older programs do, which ignore the field
+	}
+	if why := checkBackupPath(s.To); s.To != "" && why.Code != message.Done {
+		return why
+	}
+	switch {
+	case s.EveryMS == 0:
+		d.Schedule = nil
+	case s.EveryMS < minScheduleMS:
+		return refuse(message.InvalidArgument, "a snapshot every %d ms is not possible; take one a second at most", s.EveryMS)
+	case s.Keep < 1 || s.Keep > message.MaxSnapshots/2:
+		return refuse(message.InvalidArgument, "%d snapshots of a schedule cannot be kept; keep 1 to %d", s.Keep, message.MaxSnapshots/2)
+	default:
+		d.Schedule = &s
+	}
+	return company.Result{}
+}
+
+// restore restarts every company, from its part of the snapshot or empty (DIRECTORY14). It is a single log entry, so it is
+// atomic.
+func restore(d *message.Directory, data []byte) company.Result {
+	var r message.Restore
+	if err := json.Unmarshal(data, &r); err != nil {
+		return refuse(message.InvalidArgument, "the description of a restore is not JSON")
+	}
+	if why := lacks(d, "snapshots", withSnapshots); why.Code != message.Done {
+		return why
+	}
+	if r.Epoch != d.Epoch {
+		return refuse(message.Stale, "the directory changed from epoch %d to %d after this restore was planned; plan it again", r.Epoch, d.Epoch) // DIRECTORY6
+	}
+	if len(r.Companies) < len(d.Companies)-1 || len(r.Companies) > message.MaxCompany {
+		return refuse(message.InvalidArgument, "the restore names %d companies, and there are %d; it has to name all", len(r.Companies), len(d.Companies)-1)
+	}
+	old := d.Clone()
+	for i, x := range r.Companies {
+		id := message.CompanyID(i + 1)
+		if why := restoreOne(d, id, old.NextGeneration(id), x); why.Code != message.Done {
+			return why
+		}
+	}
+	if r.Undo != nil {
+		if why := addSnapshot(d, message.JSON(r.Undo)); why.Code != message.Done {
+			return why
+		}
+	}
+	before := d.Tables
+	d.Names, d.MoreNames, d.Tables = r.Names, false, r.Tables
+	for i, x := range r.Companies {
+		d.Companies[i+1].Unindexed = HasTags(d) && r.MoreNames && x.Image != ""
+	}
+	for i := range before {
+		if d.Table(before[i].Name) == nil {
+			recordFormerNamespace(d, &before[i])
+		}
+	}
+	ring.SetCapacities(d)
+	return restorePlacements(d)
+}
+
+func restoreOne(d *message.Directory, id message.CompanyID, generation uint64, x message.Restored) company.Result {
+	if x.Company != id || x.Image != "" && !isID(x.Image) || len(x.Founders) == 0 || len(x.Founders) > message.MaxReplicas {
+		return refuse(message.InvalidArgument, "a restore names company %s where company %s belongs, or no image, or %d founders", x.Company, id, len(x.Founders))
+	}
+	if len(x.Tree) > company.MaxTree {
+		return refuse(message.InvalidArgument, "the tree of company %s has %d bytes, and %d at most are possible", id, len(x.Tree), company.MaxTree)
+	}
+	c := message.Company{ID: id, Base: id.Base(), Limit: id.Limit(), Next: 1}
+	if old := d.Company(id); old != nil {
+		if generation > maxGeneration {
+			return refuse(message.OutOfMemory, "company %s has begun anew %d times, as often as it can", id, old.Generation)
+		}
+		c = *old
+		c.Generation, c.Restored = generation, generation
+	}
+	c.Owners, c.Founders, c.Image, c.Tree = nil, nil, x.Image, x.Tree
+	for _, n := range x.Founders {
+		node := d.Node(n)
+		if node == nil || node.Gone || slices.Contains(c.OwnerNodes(), n) {
+			return refuse(message.InvalidArgument, "node %s cannot found company %s: it is not there, or is named twice", n, id)
+		}
+		c.Owners = append(c.Owners, message.Owner{Node: n, Replica: c.Next})
+		c.Founders = append(c.Founders, message.Founder{Node: n, Replica: c.Next, Incarnation: node.Incarnation})
+		c.Next++
+	}
+	if int(id) < len(d.Companies) {
+		d.Companies[id] = c
+	} else {
+		d.Companies = append(d.Companies, c)
+	}
+	return company.Result{}
+}
+
+// setMaster sets or clears the node that leads all companies that it owns.
+func setMaster(d *message.Directory, id uint64, nobody bool) company.Result {
+	if why := lacks(d, "master", withSnapshots); why.Code != message.Done {
+		return why
+	}
+	if nobody {
+		d.Master = nil
+		return company.Result{}
+	}
+	n := node(d, id)
+	if n == nil || n.Gone || n.Leaving {
+		return refuse(message.NoSuchNode, "node %d is not there to lead; nodes lists those that are", id)
+	}
+	d.Master = &n.ID
+	return company.Result{}
+}

@@ -1,0 +1,179 @@
+package directory
+
+import (
+	"bytes"
+	"encoding/hex"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"dmalloc/internal/core/cluster/packing"
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/tables"
+	"dmalloc/message"
+)
+
+const (
+	withTables       = 5
+	withWideTables   = 7
+	withPackedTables = 7
+	tableIDSize      = 8
+	// narrowTableText is message.MaxTableText in the formats before withWideTables.
+	narrowTableText = 2048
+)
+
+func maxTableText(d *message.Directory) int {
+	if d.Format() < withWideTables {
+		return narrowTableText
+	}
+	return message.MaxTableText
+}
+
+// CanPack reports whether the cluster may start tables in fewer companies than it has.
+func CanPack(d *message.Directory) bool { return d.Settings.Packed && d.Format() >= withPackedTables }
+
+// addTable creates a table, or gives an existing one a newer value type (DIRECTORY15).
+func addTable(d *message.Directory, data []byte) company.Result {
+	var req message.Table
+	if err := json.Unmarshal(data, &req); err != nil || len(req.Types) != 1 {
+		return refuse(message.InvalidArgument, "the description of a table is not JSON, or does not have one type")
+	}
+	things := "tables"
+	if req.Pager != nil {
+		things = "documents"
+	}
+	if why := lacks(d, things, withTables); why.Code != message.Done {
+		return why
+	}
+	if !message.IsName(req.Name) {
+		return refuse(message.InvalidArgument, "%s cannot be the name of a table: use up to %d letters a to z, digits, - and _, and begin with a letter", message.Quote(req.Name), message.MaxNameLen)
+	}
+	kind, err := tables.ParseKey(req.Key)
+	if err != nil {
+		return refuse(message.CodeOf(err), "%s", err.Error())
+	}
+	t, err := tables.ParseType(req.Types[0])
+	if err != nil {
+		return refuse(message.CodeOf(err), "%s", err.Error())
+	}
+	req.Key, req.Types = kind.String(), []json.RawMessage{t.JSON()}
+	if t.IsDocument() && req.Key != "text" || !t.IsDocument() && req.Pager != nil {
+		return refuse(message.InvalidArgument, "documents have keys of the kind text, and only they have a pager; ns add %s makes a namespace for them", req.Name)
+	}
+	if why := normalizePager(req.Pager, pagerKinds(d)); why.Code != message.Done {
+		return why
+	}
+	for _, to := range t.Refs() {
+		if x := d.Table(to); to != req.Name && (x == nil || x.Key != "content") || to == req.Name && !kind.Content {
+			return refuse(message.Missing, "there is no table %s with keys by content, which a ref leads to; make it first", to)
+		}
+	}
+	at, found := d.FindTable(req.Name)
+	if found {
+		return alterTable(d, &d.Tables[at], req, t)
+	}
+	if id, err := hex.DecodeString(req.ID); err != nil || len(id) != tableIDSize {
+		return refuse(message.InvalidArgument, "a table has an id of %d bytes, not %s", tableIDSize, message.Quote(req.ID))
+	}
+	if CanLock(d) == nil && strings.EqualFold(req.ID, hex.EncodeToString([]byte(message.LockTable))) {
+		return refuse(message.InvalidArgument, "the table ID %s is reserved for locks; choose another ID", req.ID)
+	}
+	if len(d.Tables) >= message.MaxTables {
+		return refuse(message.OutOfMemory, "the cluster has %d tables, as many as it can; remove one with kv drop TABLE", len(d.Tables))
+	}
+	if len(req.Types[0]) > maxTableText(d) {
+		return refuse(message.InvalidArgument, "the type has %d bytes, and at most %d are possible", len(req.Types[0]), maxTableText(d))
+	}
+	if t.IsDocument() && req.Pager == nil {
+		req.Pager = &message.Pager{Kind: message.PagerKinds()[0]}
+	}
+	clearPlacement(&req)
+	pack := req.Companies == message.PackTable && CanPack(d)
+	if req.Companies = len(d.Companies); pack {
+		req.Companies = int(slices.Max(packing.InUse(d))) + 1
+	}
+	if i := slices.IndexFunc(d.Former, func(x message.Former) bool { return x.Name == req.Name }); i >= 0 && req.Pager != nil {
+		req.Companies = d.Former[i].Companies
+	}
+	d.Tables = slices.Insert(d.Tables, at, req)
+	return company.Result{}
+}
+
+// alterTable gives a table a newer value type or another pager.
+func alterTable(d *message.Directory, x *message.Table, req message.Table, t *tables.Type) company.Result {
+	last := x.Types[len(x.Types)-1]
+	if req.Key != x.Key {
+		return refuse(message.Taken, "the table %s is there with keys of the kind %s, which cannot change; choose another name, or remove it with kv drop %s", x.Name, x.Key, x.Name)
+	}
+	if string(req.Types[0]) == string(last) { // a duplicate, or another pager
+		if req.Pager != nil {
+			x.Pager = req.Pager
+		}
+		return company.Result{}
+	}
+	old, err := tables.ParseType(last)
+	if err == nil {
+		err = t.Extends(old)
+	}
+	if err != nil {
+		return refuse(message.Taken, "the table %s is there with another type: %s", x.Name, err.Error())
+	}
+	size := len(req.Types[0])
+	for _, b := range x.Types {
+		size += len(b)
+	}
+	if len(x.Types) >= message.MaxTableTypes || size > maxTableText(d) {
+		return refuse(message.OutOfMemory, "the table %s has had %d types, and there is room for %d, with %d bytes in all; make another table", x.Name, len(x.Types), message.MaxTableTypes, maxTableText(d))
+	}
+	x.Types = append(slices.Clone(x.Types), req.Types[0])
+	return company.Result{}
+}
+
+// normalizePager validates a namespace's pager, and compacts its options so that equal options have equal text.
+func normalizePager(p *message.Pager, kinds []string) company.Result {
+	if p == nil {
+		return company.Result{}
+	}
+	if !slices.Contains(kinds, p.Kind) {
+		return refuse(message.InvalidArgument, "%s is no kind of pager; it is %s", message.Quote(p.Kind), strings.Join(kinds, ", "))
+	}
+	if len(p.Options) == 0 {
+		return company.Result{}
+	}
+	var b bytes.Buffer
+	if err := json.Compact(&b, p.Options); err != nil || b.Bytes()[0] != '{' || b.Len() > message.MaxOptions {
+		return refuse(message.InvalidArgument, "the options of a pager are one JSON object with up to %d bytes, such as {\"of\":\"cluster\"}", message.MaxOptions)
+	}
+	p.Options = b.Bytes()
+	return company.Result{}
+}
+
+func dropTable(d *message.Directory, data []byte) company.Result {
+	var req message.TableDrop
+	if err := json.Unmarshal(data, &req); err != nil {
+		return refuse(message.InvalidArgument, "the description of a table is not JSON")
+	}
+	at, found := d.FindTable(req.Name)
+	if !found || d.Tables[at].ID != req.ID {
+		return refuse(message.Missing, "there is no table %s; kv tables lists them", message.Quote(req.Name))
+	}
+	if t := &d.Tables[at]; t.Span != 0 && req.Moves != t.Moves { // DIRECTORY21
+		return refuse(message.Stale, "keys of %s have moved to other companies; remove it again, with a current version of dmalloc", req.Name)
+	}
+	if d.Format() >= 7 && req.Generations != nil && *req.Generations != d.Generations() {
+		return refuse(message.Stale, "a company was restored or recovered while %s was being dropped; try again", req.Name)
+	}
+	recordFormerNamespace(d, &d.Tables[at])
+	d.Tables = slices.Delete(d.Tables, at, at+1)
+	return company.Result{}
+}
+
+// recordFormerNamespace records the company count of a dropped table, if it is a namespace (DIRECTORY16).
+func recordFormerNamespace(d *message.Directory, t *message.Table) {
+	if t.Pager == nil {
+		return
+	}
+	d.Former = slices.DeleteFunc(d.Former, func(x message.Former) bool { return x.Name == t.Name })
+	d.Former = append(d.Former, message.Former{Name: t.Name, Companies: t.Companies})
+	d.Former = d.Former[max(0, len(d.Former)-message.MaxTables):]
+}

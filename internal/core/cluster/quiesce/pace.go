@@ -1,0 +1,244 @@
+package quiesce
+
+import (
+	"slices"
+	"time"
+)
+
+// Times holds Raft's timing parameters.
+type Times struct {
+	Tick                time.Duration
+	Election, Heartbeat int // ticks
+	// Phase offsets the ticks of a node. Followers that tick at the same instants split the vote whenever they draw the same
+	// timeout.
+	Phase time.Duration
+	// Textbook turns off quiescence and the shortened timeout after a lost connection (QUIESCE6).
+	Textbook bool
+}
+
+// IdleStep returns how often an idle replica needs a Step. One that is awake needs a Step every Tick.
+func (t Times) IdleStep() time.Duration { return time.Duration(t.Election) * t.Tick / 3 }
+
+// IdleInterval returns the interval between idle heartbeats.
+func (t Times) IdleInterval() time.Duration { return 2 * t.IdleStep() }
+
+// grace returns the silence for which an idle follower gets no ticks. It is how much longer, on average, a leader lives after its
+// last idle heartbeat than after its last Raft heartbeat (QUIESCE2).
+func (t Times) grace() time.Duration {
+	return (t.IdleInterval() - time.Duration(t.Heartbeat)*t.Tick) / 2
+}
+
+const (
+	askEvery      = 4  // one in this many idle heartbeats requests a reply
+	heavyCooldown = 12 // in election timeouts; Raft needs ten to lift its proposal rate limit and release memory
+)
+
+// Beat is the content of a Raft heartbeat or an idle heartbeat.
+type Beat struct{ Leader, Term, Commit uint64 }
+
+// Follower is a replica to which a leader sends heartbeats.
+type Follower struct {
+	Replica  uint64
+	Beat     Beat // the last one
+	sent     uint64
+	answered bool
+}
+
+// Replica is the tick schedule of one replica. All times come from a clock that stops while the process is suspended.
+type Replica struct {
+	times        Times
+	ticks        uint64 // total ticks delivered
+	cooldown     int    // ticks until it may go idle
+	waiting      int    // pending requests
+	idle         bool
+	lastIdleBeat time.Duration // when the last idle heartbeat arrived
+
+	last         Beat
+	sinceLeader  int           // ticks since the last message from the leader
+	leaderGoneAt time.Duration // when the leader starts to count as gone; 0 for never
+
+	leads     bool // as passed to the last Step
+	followers []Follower
+	idleBeats int // sent since the leader went idle
+}
+
+// New returns the schedule of a replica that is awake.
+func New(t Times) *Replica {
+	r := &Replica{times: t}
+	r.Work(0)
+	return r
+}
+
+// Idle reports whether the replica is idle.
+func (r *Replica) Idle() bool { return r.idle }
+
+// Ticks returns the total number of ticks delivered.
+func (r *Replica) Ticks() uint64 { return r.ticks }
+
+// Work wakes the replica and keeps it awake. It returns the ticks that a follower has missed, which the caller must deliver
+// first.
+func (r *Replica) Work(now time.Duration) (ticks int) {
+	r.cooldown = max(r.cooldown, 2*r.times.Election+r.times.Heartbeat) // QUIESCE3
+	return r.wake(now)
+}
+
+// Begin is like Work, and keeps the replica awake until the request ends with End.
+func (r *Replica) Begin(now time.Duration) (ticks int) {
+	r.waiting++
+	return r.Work(now)
+}
+
+// End ends a request. heavy means that it may have triggered Raft's proposal rate limit.
+func (r *Replica) End(heavy bool) {
+	r.waiting--
+	if heavy {
+		r.cooldown = heavyCooldown * r.times.Election
+	}
+}
+
+func (r *Replica) wake(now time.Duration) (ticks int) {
+	was := r.idle
+	if r.idle = false; !was || r.leads {
+		return 0
+	}
+	return r.catchUp(int((now - r.lastIdleBeat - r.times.grace()) / r.times.Tick))
+}
+
+// catchUp returns the ticks that bring sinceLeader up to silence. They never complete the election timeout, because two followers
+// that did so at the same instant would split the vote.
+func (r *Replica) catchUp(silence int) int {
+	return r.give(max(0, min(silence, r.times.Election-1)-r.sinceLeader))
+}
+
+func (r *Replica) give(ticks int) int {
+	r.ticks += uint64(ticks)
+	r.sinceLeader += ticks
+	return ticks
+}
+
+// Heard records that Raft received entries or a snapshot from a leader.
+func (r *Replica) Heard() { r.idle, r.sinceLeader, r.leaderGoneAt = false, 0, 0 }
+
+// Heartbeat records that Raft received a heartbeat.
+func (r *Replica) Heartbeat(b Beat) {
+	r.Heard()
+	r.last = b
+}
+
+// IdleHeartbeat processes an idle heartbeat. follows says whether Raft has the same leader and term. If beat is true, the caller must
+// pass Raft a regular heartbeat, which resets the election timeout. If object is true, it must send the leader an objection.
+func (r *Replica) IdleHeartbeat(now time.Duration, b Beat, follows bool) (beat, object bool) {
+	object = !follows || b != r.last
+	beat = object || !r.idle
+	r.Heard()
+	r.lastIdleBeat, r.idle = now, !object && r.waiting == 0
+	return beat, object
+}
+
+// LeaderDisconnected records that the connection to the leader has closed. The follower remains bound to that leader for wait.
+func (r *Replica) LeaderDisconnected(now, wait time.Duration) (ticks int) {
+	if !r.times.Textbook {
+		r.leaderGoneAt = now + max(wait, 1)
+	}
+	return r.Work(now)
+}
+
+// Sent records an outgoing Raft heartbeat.
+func (r *Replica) Sent(to uint64, b Beat) {
+	if r.idle {
+		return // it was already in flight, and carries nothing new
+	}
+	f := r.follower(to)
+	if f == nil {
+		r.followers = append(r.followers, Follower{Replica: to})
+		f = &r.followers[len(r.followers)-1]
+	}
+	f.Beat, f.sent = b, r.ticks
+}
+
+// Answered records a follower's reply to an idle heartbeat.
+func (r *Replica) Answered(from uint64) {
+	if f := r.follower(from); f != nil {
+		f.answered = true
+	}
+}
+
+func (r *Replica) follower(id uint64) *Follower {
+	for i := range r.followers {
+		if r.followers[i].Replica == id {
+			return &r.followers[i]
+		}
+	}
+	return nil
+}
+
+// Due lists the actions that the caller of Step must take.
+type Due struct {
+	Ticks          int
+	IdleHeartbeats []Follower // recipients of an idle heartbeat; valid until the next call
+	Ask            bool       // they must reply
+}
+
+// Passed says which periods have ended since the last Step. All replicas of a node share the periods, so their messages can be
+// batched.
+type Passed struct{ Tick, IdleInterval bool }
+
+// Between returns the periods that end between two times.
+func (t Times) Between(from, to time.Duration) Passed {
+	return Passed{Tick: (from+t.Phase)/t.Tick != (to+t.Phase)/t.Tick, IdleInterval: from/t.IdleInterval() != to/t.IdleInterval()}
+}
+
+// Step advances the time to now.
+func (r *Replica) Step(now time.Duration, passed Passed, leads bool) (d Due) {
+	if r.idle && (leads != r.leads || !leads && now-r.lastIdleBeat > r.times.IdleInterval()+r.times.IdleStep()/2) {
+		d.Ticks = r.Work(now)
+	}
+	r.leads = leads
+	switch {
+	case r.idle && leads && passed.IdleInterval:
+		return r.idleBeat(now)
+	case r.idle || !passed.Tick:
+		return d
+	case leads && r.cooldown == 0 && r.waiting == 0 && !r.times.Textbook:
+		return r.becomeIdle(now)
+	}
+	if r.leaderGoneAt != 0 && now >= r.leaderGoneAt && !leads {
+		r.leaderGoneAt = 0
+		d.Ticks += r.catchUp(r.times.Election)
+	}
+	r.cooldown = max(0, r.cooldown-1)
+	d.Ticks += r.give(1)
+	return d
+}
+
+// becomeIdle makes a leader idle. Its followers are the replicas to which it recently sent heartbeats. Each heartbeat carried the
+// commit index capped at that follower's log, so the maximum is the leader's commit index.
+func (r *Replica) becomeIdle(now time.Duration) Due {
+	r.followers = slices.DeleteFunc(r.followers, func(f Follower) bool { return r.ticks-f.sent > uint64(r.times.Election) })
+	var commit uint64
+	for _, f := range r.followers {
+		commit = max(commit, f.Beat.Commit)
+	}
+	for i := range r.followers {
+		r.followers[i].Beat.Commit = commit
+	}
+	r.idle, r.idleBeats = true, 0
+	return r.idleBeat(now)
+}
+
+func (r *Replica) idleBeat(now time.Duration) Due {
+	if r.idleBeats++; r.idleBeats%askEvery != 0 {
+		return Due{IdleHeartbeats: r.followers}
+	}
+	answers := 0
+	for i := range r.followers {
+		if r.followers[i].answered {
+			answers++
+		}
+		r.followers[i].answered = false
+	}
+	if r.idleBeats > askEvery && 2*answers < len(r.followers) {
+		r.Work(now)
+	}
+	return Due{IdleHeartbeats: r.followers, Ask: true}
+}

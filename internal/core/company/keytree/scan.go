@@ -1,0 +1,138 @@
+package keytree
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"slices"
+
+	"dmalloc/internal/core/company/pagestore"
+	"dmalloc/message"
+)
+
+const (
+	// scanBytes is the size after which a reply to a SCAN ends. The rest of a message is for the prepared transactions that follow.
+	scanBytes = message.MaxData / 2
+	// viewBytes is the size of a reply from a View, unless its first row is larger.
+	viewBytes = message.MaxData / 4
+)
+
+// Source gives access to keys and their values.
+type Source struct {
+	Range func(from, before []byte, f func(key []byte, e Entry) bool) // like [Tree.Range]
+	Read  func(at message.Addr, value []byte)
+}
+
+// read returns a value in the memory of buffer.
+func (s Source) read(buffer []byte, e Entry) []byte {
+	value := slices.Grow(buffer[:0], int(e.Size()))[:e.Size()]
+	if len(value) > 0 {
+		s.Read(e.At, value)
+	}
+	return value
+}
+
+// Scan fills in a, the reply to the SCAN m of the range x. stop is where the reply ends, or nil if it covers the range.
+func Scan(s Source, m *message.Message, x *message.Item, a *message.Message) (stop []byte) {
+	mode := message.ScanMode(m.Value)
+	if mode > message.ScanCount { // the client sees from the reply that this source does not support the mode
+		mode = message.ScanPlain
+	}
+	var count uint64
+	if mode == message.ScanCount {
+		t := tally(s.Range, x)
+		count, a.Data, stop = t.Count, message.AppendTally(nil, t), t.Next
+	} else {
+		count, stop = s.listRows(a, x, mode, m.Size)
+	}
+	message.Set(a, message.ScanPage{Mode: mode, More: stop != nil, Count: count, RowBytes: uint64(len(a.Data)), NowMS: a.ScanPage().NowMS})
+	return stop
+}
+
+// Total fills in a, the reply to a SCAN with message.ScanTotal. lastDrop is [DropLog.Last] for the range.
+func (t *Tree) Total(x *message.Item, lastDrop uint64, a *message.Message) {
+	a.Data = binary.LittleEndian.AppendUint64(nil, lastDrop)
+	message.Set(a, message.ScanPage{Mode: message.ScanTotal, Count: t.Count(x.Key, x.Last), RowBytes: uint64(len(a.Data))})
+}
+
+// listRows fills a reply with rows. The first value may exceed scanBytes, because it could not be listed otherwise. A second row
+// always follows it, so that the client learns the next key.
+func (s Source) listRows(a *message.Message, x *message.Item, mode message.ScanMode, budget uint64) (count uint64, stop []byte) {
+	var value []byte
+	last := bytes.Clone(x.Key)
+	s.Range(x.Key, x.Last, func(key []byte, e Entry) bool {
+		if count == x.Size || count > 1 && len(a.Data) > scanBytes {
+			stop = after(last)
+			return false
+		}
+		r := e.Row(key)
+		switch {
+		case mode != message.ScanValues || r.Size == 0:
+		case r.Size > budget || count > 0 && uint64(len(a.Data))+r.Size > scanBytes:
+			stop = after(key)
+		default:
+			value, budget = s.read(value, e), budget-r.Size
+			r.Value = value
+		}
+		a.Data, last = message.AppendScanRow(a.Data, mode, &r), append(last[:0], key...)
+		count++
+		return stop == nil
+	})
+	return count, stop
+}
+
+// Digest returns what a CheckKeys item must have as its Data.
+func Digest(t *Tree, x *message.Item) []byte { return tally(t.Range, x).Digest }
+
+// tally counts and hashes the first x.Size keys of a range.
+func tally(keys func(from, before []byte, f func([]byte, Entry) bool), x *message.Item) (t message.Tally) {
+	var row []byte
+	sum, limit := sha256.New(), x.Size
+	keys(x.Key, x.Last, func(key []byte, e Entry) bool {
+		if t.Count == limit {
+			t.Next = bytes.Clone(key)
+			return false
+		}
+		row = message.AppendRow(row[:0], key, e.Version)
+		sum.Write(row)
+		t.Count++
+		return true
+	})
+	t.Digest = sum.Sum(nil)
+	return t
+}
+
+// View is a range of keys with their values at one instant. It shares their memory, copy-on-write, and may be read while they change.
+type View struct {
+	from, before []byte
+	source       Source
+	pages        *pagestore.Snapshot
+}
+
+// NewView returns a view of [from, before) in a snapshot of the keys. pages has the values, and begins at the address base.
+func NewView(keys *Tree, from, before []byte, pages *pagestore.Snapshot, base message.Addr) *View {
+	read := func(at message.Addr, value []byte) { pages.ReadAt(uint64(at-base), value) }
+	return &View{bytes.Clone(from), bytes.Clone(before), Source{keys.Range, read}, pages}
+}
+
+// Rows encodes the next rows, starting at a key, as for message.ScanValues. more reports that others follow.
+func (v *View) Rows(from []byte) (rows []byte, more bool) {
+	if bytes.Compare(from, v.from) < 0 {
+		from = v.from
+	}
+	var value []byte
+	v.source.Range(from, v.before, func(key []byte, e Entry) bool {
+		if more = len(rows) > 0 && uint64(len(rows))+e.Size() > viewBytes; more {
+			return false
+		}
+		r := e.Row(key)
+		value = v.source.read(value, e)
+		r.Value = value
+		rows = message.AppendScanRow(rows, message.ScanValues, &r)
+		return true
+	})
+	return rows, more
+}
+
+// End releases the view's memory. No call of Rows may run at the same time or later.
+func (v *View) End() { v.pages.End() }

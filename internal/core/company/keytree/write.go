@@ -1,0 +1,164 @@
+package keytree
+
+import (
+	"github.com/cespare/xxhash/v2"
+
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/message"
+)
+
+// These constants decide the root hash, so all replicas must agree on them.
+const (
+	// A leaf chunk ends after a key with a probability of (the key's length + rowOverhead) / leafBytes. That makes leaves about
+	// leafBytes long for keys of any length, and changing a value does not move their boundaries.
+	leafBytes    = 4096
+	rowOverhead  = 16
+	maxLeafBytes = 32 << 10
+	// A list ends after a child with a probability of 1 / 2^listBits.
+	listBits    = 4
+	maxChildren = 256
+)
+
+// Written remembers the chunks that Write produced last. Its zero value means that there are none.
+type Written struct {
+	version version
+	root    *chunk
+}
+
+// chunk describes a chunk that has been written. It covers the keys from the previous chunk's bound up to its own.
+type chunk struct {
+	name     image.Name
+	before   []byte // its last key, followed by a zero byte
+	level    int    // 0 for a leaf
+	children []*chunk
+	complete bool // it ends because the rules say so, and not because the keys ran out
+}
+
+// Write stores the keys of a snapshot as chunks, and returns their root. The tree must not be empty. If last describes an earlier
+// snapshot of the same tree, the work depends on what has changed since. Write then updates last.
+func (t *Tree) Write(sink image.Sink, last *Written) (image.Name, error) {
+	if t.len == 0 {
+		return image.Name{}, message.Errorf(message.Internal, "keytree: cannot write an empty tree")
+	}
+	b := &builder{tree: t, sink: sink, since: last.version}
+	var from []byte
+	if last.root != nil {
+		b.update(last.root, nil)
+		from = last.root.before
+	}
+	b.addRows(from, nil)
+	root := b.finish()
+	if b.err != nil {
+		return image.Name{}, b.err
+	}
+	*last = Written{t.version, root}
+	return root.name, nil
+}
+
+// builder builds chunks from rows that arrive in order. Its first error is sticky.
+type builder struct {
+	tree    *Tree
+	sink    image.Sink
+	since   version
+	rows    []byte     // of the open leaf
+	lastKey []byte     // of the open leaf
+	open    [][]*chunk // open[i] has the chunks of level i that are in no list yet
+	err     error
+}
+
+// update adds the keys that an old chunk's range has now. If they are unchanged and a chunk of its level begins here, the rules
+// would produce the old chunk again, so it is reused: KEYTREE4.
+func (b *builder) update(old *chunk, from []byte) {
+	if b.err != nil {
+		return
+	}
+	if old.complete && b.atBoundary(old.level) && b.tree.unchanged(b.since, from, old.before) {
+		var stored bool
+		if stored, b.err = b.sink.Have(old.name); stored && b.err == nil {
+			b.add(old)
+			return
+		}
+	}
+	if old.level == 0 {
+		b.addRows(from, old.before)
+	}
+	for _, child := range old.children {
+		b.update(child, from)
+		from = child.before
+	}
+}
+
+// atBoundary reports whether the next row begins a chunk of a level.
+func (b *builder) atBoundary(level int) bool {
+	for _, open := range b.open[:min(level, len(b.open))] {
+		if len(open) > 0 {
+			return false
+		}
+	}
+	return len(b.rows) == 0
+}
+
+func (b *builder) addRows(from, before []byte) {
+	w := walker{f: func(key []byte, e Entry) bool {
+		b.rows, b.lastKey = AppendRow(b.rows, key, e), append(b.lastKey[:0], key...)
+		if xxhash.Sum64(key)%leafBytes < uint64(len(key)+rowOverhead) || len(b.rows) >= maxLeafBytes {
+			b.endLeaf(true)
+		}
+		return b.err == nil
+	}}
+	w.walk(b.tree.root, from, before)
+}
+
+func (b *builder) endLeaf(complete bool) {
+	c := &chunk{name: b.put(image.Piece{Kind: image.Bytes, Body: b.rows}), before: after(b.lastKey), complete: complete}
+	b.rows = b.rows[:0]
+	b.add(c)
+}
+
+// add appends a chunk to the open list above it.
+func (b *builder) add(c *chunk) {
+	for len(b.open) <= c.level {
+		b.open = append(b.open, nil)
+	}
+	b.open[c.level] = append(b.open[c.level], c)
+	// Each level uses other bits of the hash. A list has at least two children, which bounds the depth.
+	n, dice := len(b.open[c.level]), xxhash.Sum64(c.before)>>(listBits*c.level%64)
+	if c.complete && (n >= maxChildren || n > 1 && dice%(1<<listBits) == 0) {
+		b.endList(c.level, true)
+	}
+}
+
+// endList makes a list of the open chunks of a level.
+func (b *builder) endList(level int, complete bool) {
+	children := b.open[level]
+	b.open[level] = nil
+	list := image.ListPiece{Names: make([]image.Name, len(children))}
+	for i, c := range children {
+		list.Names[i] = c.name
+	}
+	b.add(&chunk{name: b.put(list.Piece()), before: children[len(children)-1].before, level: level + 1, children: children, complete: complete})
+}
+
+func (b *builder) put(p image.Piece) image.Name {
+	name := p.Name()
+	if b.err == nil {
+		b.err = b.sink.Put(name, p)
+	}
+	return name
+}
+
+// finish ends the open chunks, and returns the root.
+func (b *builder) finish() *chunk {
+	if len(b.rows) > 0 {
+		b.endLeaf(false)
+	}
+	for level := 0; b.err == nil; level++ {
+		if level == len(b.open)-1 && len(b.open[level]) == 1 {
+			return b.open[level][0]
+		}
+		if len(b.open[level]) > 0 {
+			b.endList(level, false)
+		}
+	}
+	return nil
+}

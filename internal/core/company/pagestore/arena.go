@@ -1,0 +1,177 @@
+package pagestore
+
+import (
+	"math"
+	"runtime"
+	"sync"
+	"unsafe"
+
+	"dmalloc/message"
+)
+
+// Arena provides pages outside the garbage-collected heap, for example in a mapped file. Several stores may share one, so it must
+// be safe for concurrent use.
+type Arena interface {
+	// Take allocates a page with undefined contents. It must not access the page's memory.
+	Take() []byte
+	// Give frees a page that is no longer read or written.
+	Give(*[message.PageSize]byte)
+	// Ahead is a hint that n contiguous pages, starting at first, are about to be read.
+	Ahead(first *[message.PageSize]byte, n int)
+}
+
+// minPrefetch is the fewest contiguous pages for which Arena.Ahead is called.
+const minPrefetch = 4
+
+// prefetch tells the arena that up to n pages, starting at page i, are about to be read.
+func (b *tracker) prefetch(top []*chunk, i, n uint64) {
+	if b == nil || n < minPrefetch {
+		return
+	}
+	var first *data
+	count := 0
+	flush := func() {
+		if count >= minPrefetch {
+			b.arena.Ahead((*[size]byte)(first), count)
+		}
+		count = 0
+	}
+	for end := i + min(n, uint64(len(top))*chunkPages); i < end; i++ {
+		p := find(top, i)
+		if p == nil {
+			continue
+		}
+		if count == 0 || uintptr(unsafe.Pointer(p)) != uintptr(unsafe.Pointer(first))+uintptr(count)*size {
+			flush()
+			first = p
+		}
+		count++
+	}
+	flush()
+}
+
+// New returns a store that allocates its pages in a, or on the Go heap if a is nil.
+func New(a Arena) *Store {
+	if a == nil {
+		return new(Store)
+	}
+	s := &Store{tracker: &tracker{arena: a}}
+	runtime.AddCleanup(s, (*tracker).releaseStore, s.tracker)
+	return s
+}
+
+// tracker decides when the pages of one store and its snapshots can be returned to the arena. It needs a lock, because snapshots
+// end concurrently with writes to the store, and a cleanup function reports when the store becomes unreachable.
+//
+// A page that the store retired in generation g may be in snapshots of generation g or earlier. It is returned once all live
+// snapshots are newer than g.
+type tracker struct {
+	arena Arena
+
+	mu        sync.Mutex    // guards what follows
+	snapshots []uint64      // generations of the live snapshots, ascending
+	retired   []retiredPage // pages that only snapshots may still reference, by generation
+	top       []*chunk      // the store's current top
+	storeGone bool          // the store is unreachable
+}
+
+type retiredPage struct {
+	gen  uint64
+	page *data
+}
+
+// pin keeps a snapshot's pages allocated. It is released by Snapshot.End, or at the latest when it becomes unreachable.
+type pin struct {
+	tracker *tracker
+	gen     uint64
+}
+
+// addSnapshot registers a snapshot. It returns nil for a store without an arena.
+func (b *tracker) addSnapshot(gen uint64) *pin {
+	if b == nil {
+		return nil
+	}
+	l := &pin{b, gen}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.snapshots = append(b.snapshots, gen)
+	runtime.AddCleanup(l, b.endSnapshot, gen)
+	return l
+}
+
+// endSnapshot unregisters a snapshot, and returns the pages that are no longer needed to the arena. It is idempotent.
+func (b *tracker) endSnapshot(gen uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for i, g := range b.snapshots {
+		if g == gen {
+			b.snapshots = append(b.snapshots[:i], b.snapshots[i+1:]...)
+			b.reclaim()
+			return
+		}
+	}
+}
+
+// releaseStore records that the store has become unreachable.
+func (b *tracker) releaseStore() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.storeGone = true
+	b.reclaim()
+}
+
+// setTop records the store's new top, so that its pages can be freed once the store is unreachable.
+func (b *tracker) setTop(top []*chunk) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.top = top
+}
+
+// noSnapshots reports whether all snapshots have ended, in which case the store shares none of its pages.
+func (b *tracker) noSnapshots() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.snapshots) == 0
+}
+
+// drop disposes of a page that the store no longer uses. Unless own is true, snapshots may still reference it.
+func (b *tracker) drop(p *data, gen uint64, own bool) {
+	if !own {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		if len(b.snapshots) > 0 {
+			b.retired = append(b.retired, retiredPage{gen, p})
+			return
+		}
+	}
+	b.arena.Give((*[size]byte)(p))
+}
+
+// reclaim returns the pages that are no longer needed to the arena. b.mu must be held.
+func (b *tracker) reclaim() {
+	oldest := uint64(math.MaxUint64)
+	if len(b.snapshots) > 0 {
+		oldest = b.snapshots[0]
+	}
+	n := 0
+	for ; n < len(b.retired) && b.retired[n].gen < oldest; n++ {
+		b.arena.Give((*[size]byte)(b.retired[n].page))
+	}
+	if b.retired = b.retired[n:]; len(b.retired) == 0 {
+		b.retired = nil
+	}
+	if !b.storeGone || len(b.snapshots) > 0 {
+		return
+	}
+	for _, c := range b.top {
+		if c == nil {
+			continue
+		}
+		for _, p := range c.pages {
+			if p != nil {
+				b.arena.Give((*[size]byte)(p))
+			}
+		}
+	}
+	b.top = nil
+}

@@ -1,0 +1,42 @@
+package pagestore
+
+import "sync/atomic"
+
+const changeSlots = 1 << 16
+
+// changeTable records when pages last changed. Pages share slots, so it may report a change that did not happen, but never misses
+// one.
+type changeTable struct {
+	begin uint64 // when tracking began; earlier changes are unknown
+	last  [changeSlots]uint64
+}
+
+// changeTracker creates a changeTable on the first call to Changed, because maintaining one adds a small cost to every write.
+type changeTracker struct {
+	now   uint64
+	table atomic.Pointer[changeTable]
+}
+
+// SetIndex sets the logical time, such as a log index, that is recorded for subsequent changes. It must not decrease.
+func (m *changeTracker) SetIndex(at uint64) { m.now = at }
+
+func (m *changeTracker) markChanged(page uint64) {
+	if x := m.table.Load(); x != nil {
+		x.last[page%changeSlots] = m.now
+	}
+}
+
+// Changed returns an upper bound, at most now, on the time of the last change to the n pages starting at first. It may be called
+// concurrently with other reads.
+func (m *changeTracker) Changed(first, n, now uint64) uint64 {
+	x := m.table.Load()
+	if x == nil {
+		m.table.CompareAndSwap(nil, &changeTable{begin: now})
+		x = m.table.Load()
+	}
+	at := x.begin
+	for i := range min(n, changeSlots) {
+		at = max(at, x.last[(first+i)%changeSlots])
+	}
+	return at
+}

@@ -1,0 +1,38 @@
+package pagestore
+
+import (
+	"bytes"
+	"testing"
+
+	"dmalloc/internal/testing/allocs"
+)
+
+// hot returns reads and writes of existing pages.
+func hot(tb testing.TB) []allocs.Operation {
+	var s Store
+	write := func(off uint64, p []byte) {
+		if err := s.WriteAt(off, p); err != nil {
+			tb.Fatal(err)
+		}
+	}
+	whole, small := bytes.Repeat([]byte{1}, size), []byte("sixteen bytes...")
+	for i := range uint64(1024) {
+		write(i*size, whole)
+	}
+	i := uint64(0)
+	next := func() uint64 { i = (i + 7) % 1024; return i * size }
+	return []allocs.Operation{
+		{Name: "write 16 bytes", MaxAllocs: 0, Do: func() { write(next()+64, small) }},
+		{Name: "write a page", MaxAllocs: 0, Do: func() { write(next(), whole) }},
+		{Name: "read 16 bytes", MaxAllocs: 0, Do: func() { s.ReadAt(next()+64, small) }},
+		{Name: "write 16 bytes after a snapshot", MaxAllocs: 3, Do: func() {
+			s.Snapshot()
+			write(next()+64, []byte("sixteen bytes..."))
+		}},
+	}
+}
+
+// The hot paths stay within their allocation limits.
+func TestAllocations(t *testing.T) { allocs.Test(t, hot(t)...) }
+
+func BenchmarkHot(b *testing.B) { allocs.Bench(b, hot(b)...) }

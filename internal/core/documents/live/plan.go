@@ -1,0 +1,152 @@
+package live
+
+import (
+	"bytes"
+	"slices"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/message"
+)
+
+// Change returns the index of the item that sets, removes or edits a document. ok is false unless there is exactly one, and all
+// others are version checks, which is all that a Set supports.
+func Change(items []message.Item) (at int, ok bool) {
+	at = -1
+	for i := range items {
+		switch items[i].Kind {
+		case message.CheckKey:
+		case message.SetKey, message.DropKey, message.EditKey:
+			if x := &items[i]; at >= 0 || x.TTL != 0 || x.Deadline != 0 || x.Version != 0 || x.IsUpdate() { // only the log has deadlines, moves and updates
+				return 0, false
+			}
+			at = i
+		default:
+			return 0, false
+		}
+	}
+	return at, at >= 0
+}
+
+// Step is the planned effect of a request.
+type Step struct {
+	Answer   *message.Message
+	MustWait bool   // the request must wait for the next write-back, which reserves versions and flushes replies
+	Space    uint64 // what Set.Space may be after Accept; 0 if the step stores nothing
+
+	doc     *doc // nil if there is nothing to accept
+	m       *message.Message
+	changes bool
+	kind    message.ItemKind
+	value   []byte
+	edit    []byte
+	version uint64 // 0 if it removes the document
+}
+
+// Plan plans a CHANGE whose modifying item is items[at]. The document must be loaded, and the request must not be a duplicate.
+// version supplies the versions of keys that are not in the Set.
+func (s *Set) Plan(m *message.Message, items []message.Item, at int, version func(key []byte) uint64) Step {
+	x := &items[at]
+	d := s.docs[string(x.Key)]
+	if d.answers.bytes >= maxUnlogged && !d.full {
+		return Step{MustWait: true}
+	}
+	step, next := Step{doc: d, m: m}, x.Data
+	var report []byte
+	var mergeErr error
+	done := func(version uint64) Step {
+		a := m.Answer(message.Done, "")
+		reply := message.ChangeReply{Applied: true, Version: version}
+		if a.Data, a.Index = report, s.clock; report != nil {
+			reply.HasHash, reply.Hash = true, document.ReportHash(report)
+		}
+		message.Set(a, reply)
+		step.Answer = a
+		return step
+	}
+	refuse := func(a *message.Message) Step {
+		step.Answer = a
+		return step
+	}
+	if x.Kind == message.EditKey {
+		next, report, mergeErr = document.Merge(d.value, d.version, x.Data)
+		if mergeErr == nil && next == nil { // a duplicate edit, whose checks held when it was first applied
+			return done(d.version)
+		}
+	}
+	for i := range items {
+		y := &items[i]
+		if y.Kind != message.CheckKey {
+			continue
+		}
+		is, _, known := s.Get(y.Key)
+		if !known {
+			is = version(y.Key)
+		}
+		if is != y.Value && (y.Value != message.ExistingVersion || is == 0) {
+			a := m.Answer(message.Conflict, "a key was modified after the transaction read it; nothing was changed; read it again")
+			a.Index = s.clock
+			message.Set(a, message.CheckFailure{Check: uint64(i + 1)})
+			return refuse(a)
+		}
+	}
+	switch {
+	case mergeErr != nil:
+		return refuse(m.Fail(mergeErr))
+	case x.Kind == message.DropKey && d.version == 0:
+		return done(0)
+	case d.full && x.Kind != message.DropKey:
+		return refuse(m.Answer(message.OutOfMemory, "the document's company is out of space; nothing was changed; delete other documents, free allocations or add nodes"))
+	case s.Left() == 0:
+		return Step{MustWait: true}
+	}
+	step.changes, step.kind, step.value = true, x.Kind, next
+	if x.Kind != message.DropKey {
+		step.version, step.Space = s.clock+1, company.SpaceForValues(s.waiting+s.sending+footprint(next))
+	}
+	if x.Kind == message.EditKey {
+		step.edit = x.Data
+	}
+	done(step.version)
+	step.Answer.Index = s.clock + 1
+	return step
+}
+
+// Accept applies the step that Plan has just returned. It returns the row for the change feed, or nil if nothing changed.
+func (s *Set) Accept(step *Step) *message.FeedRow {
+	if step.doc == nil {
+		return nil
+	}
+	if s.remember(step.doc, step.m, step.Answer); !step.changes {
+		return nil
+	}
+	s.clock++
+	r := &message.FeedRow{Key: []byte(step.doc.key), Index: s.clock, Version: step.version, Before: step.doc.version, Edit: step.edit}
+	if step.kind != message.EditKey {
+		step.value = bytes.Clone(step.value) // it aliases the message
+	}
+	s.update(step.doc, step.version, step.value)
+	return r
+}
+
+// Look answers a LOOK that only checks versions.
+func (s *Set) Look(m *message.Message, items []message.Item, version func(key []byte) uint64) *message.Message {
+	absent := slices.ContainsFunc(items, func(x message.Item) bool { return x.Value == 0 })
+	for i := range items {
+		is, _, known := s.Get(items[i].Key)
+		if !known {
+			is = version(items[i].Key)
+		}
+		if is != items[i].Value {
+			a := m.Answer(message.Conflict, "a key was modified after it was read; read it again")
+			a.Index = s.clock
+			message.Set(a, message.CheckFailure{Check: uint64(i + 1)})
+			return a
+		}
+	}
+	a := m.Answer(message.Done, "")
+	if absent { // an absent key may have been created and removed; for others the version suffices
+		a.Index = s.clock
+	}
+	return a
+}

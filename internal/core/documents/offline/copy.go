@@ -1,0 +1,384 @@
+package offline
+
+import (
+	"slices"
+
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/message"
+)
+
+const (
+	maxBatchBytes = 256 << 10 // limit on a batch with more than one change
+	oldestRev     = 1         // a version older than that of any document
+)
+
+// Copy is a local copy of a document with its pending edits. It is immutable: Do returns a new one.
+type Copy struct {
+	Document *document.Document // the cluster's version; empty if it has none
+	Rev      uint64             // its version; 0 if it is not known to exist
+	Asked    bool               // the cluster has reported its state
+	Stale    bool               // a change was missed, so the whole document must be fetched
+	Gone     bool               // the document was removed while edits were unsent; Document is its last state
+	Sent     *Sent
+	Next     []document.Change // unsent changes, made after those of Sent
+	Since    int64             // when the first change in Next was made, in milliseconds
+	Refused  *message.Error    // why the cluster rejected Sent
+	Lost     []Loss            // conflicts not yet reported to the user
+	Drop     bool              // the user removed the document after Sent, and Next starts a new one
+	Seen     uint64            // the version that the user removed
+	Floor    uint64            // versions up to this one are known to be removed
+
+	shown *document.Document
+	hash  string // of the document, in an outline
+}
+
+// Sent is a batch of changes in flight.
+type Sent struct {
+	ID      string
+	Rev     uint64 // the version on which the changes are based
+	Since   int64  // when the first of them was made
+	Changes []document.Change
+	At      uint64 // the version that includes them, once they are acknowledged
+	Hash    string // the hash of that version
+	In      bool   // Copy.Document includes them
+	Removal bool   // the batch removes the document if it is still at Rev
+}
+
+// Loss describes conflicts, with the previous content of the affected entries.
+type Loss struct {
+	Met     []document.Met     `json:"met,omitempty"`     // entries that others had changed; they were kept if Refused is set, and otherwise replaced or removed
+	Dropped []document.Change  `json:"dropped,omitempty"` // had no effect, because the entry was removed
+	Gone    *document.Document `json:"gone,omitempty"`    // the document, which others removed
+	Stays   *document.Document `json:"stays,omitempty"`   // the document, which was not removed because others had changed it
+}
+
+// New returns a copy that knows nothing about its document yet.
+func New(id string) *Copy { return (&Copy{Document: document.New(id)}).normalize() }
+
+// Shown returns the document with all local edits applied.
+func (c *Copy) Shown() *document.Document { return c.shown }
+
+// There reports whether there is a document to show.
+func (c *Copy) There() bool { return len(c.Next) > 0 || !c.removing() && (c.Rev != 0 || c.Sent != nil) }
+
+// removing reports whether the user has removed the document and the cluster has not confirmed that.
+func (c *Copy) removing() bool { return c.Drop || c.Sent != nil && c.Sent.Removal }
+
+// Unsent counts the changes that the cluster may not have.
+func (c *Copy) Unsent() int {
+	n := len(c.Next)
+	if c.Sent != nil && c.Sent.At == 0 {
+		n += len(c.Sent.Changes)
+	}
+	if c.removing() {
+		n++
+	}
+	return n
+}
+
+// Ready reports whether there is something to send.
+func (c *Copy) Ready() bool {
+	return !c.Gone && !c.Stale && c.Refused == nil && (c.Sent == nil && (len(c.Next) > 0 || c.Drop) || c.Sent != nil && c.Sent.At == 0)
+}
+
+// Settled reports whether the copy is in sync with the cluster, or cannot proceed without the user.
+func (c *Copy) Settled() bool {
+	return c.Asked && !c.Stale && c.Sent == nil && len(c.Next) == 0 && !c.Drop || c.Gone || c.Refused != nil
+}
+
+// Edit returns the request for the batch. If its first change was made before the time old, the request claims a very old base
+// version, so that it replaces nothing that others have changed since.
+func (s *Sent) Edit(old int64) *document.Edit {
+	e := &document.Edit{ID: s.ID, Rev: s.Rev, Changes: s.Changes}
+	if s.Rev != 0 && s.Since < old {
+		e.Rev = oldestRev
+	}
+	return e
+}
+
+// Changes returns the changes from shown to next, annotated with the content that the writer saw.
+func Changes(shown, next *document.Document) []document.Change {
+	return document.Annotate(document.Diff(shown, next), shown)
+}
+
+// normalize finishes a step: it retires an acknowledged batch and recomputes the visible document.
+func (c *Copy) normalize() *Copy {
+	if s := c.Sent; s != nil && s.At > c.Rev && !s.Removal && document.Hash(c.Document) == s.Hash { // an edit that changed nothing causes no event
+		if c.Seen == c.Rev {
+			c.Seen = s.At
+		}
+		c.Rev = s.At
+	}
+	if s := c.Sent; s != nil && s.At != 0 && (s.In || c.Rev >= s.At) {
+		c.Sent = nil
+	}
+	if len(c.Next) == 0 {
+		c.Next = nil // release the backing array
+	}
+	if len(c.Lost) == 0 {
+		c.Lost = nil
+	}
+	if c.shown = c.Document; c.removing() {
+		c.shown = &document.Document{ID: c.Document.ID, Keyed: c.Document.Keyed}
+	} else if c.Sent != nil && !c.Sent.In {
+		c.shown = document.Replay(c.shown, c.Sent.Changes)
+	}
+	if len(c.Next) > 0 {
+		c.shown = document.Replay(c.shown, c.Next)
+	}
+	return c
+}
+
+// edit adds changes that were made to the visible document.
+func (c *Copy) edit(changes []document.Change, timeMS int64) {
+	before, was := c.Next, c.shown
+	if !c.add(changes, timeMS) {
+		return
+	}
+	if c.normalize(); document.Hash(c.shown) != document.Hash(document.Replay(was, changes)) { // coalescing gave another result because of others' changes, so keep the changes separate
+		c.Next = slices.Concat(before, changes)
+	}
+}
+
+// add appends changes to Next, and reports whether it coalesced any. Repeated changes of an entry become one, which retains the
+// content that the writer saw first. An unsent insertion and its removal cancel out.
+func (c *Copy) add(changes []document.Change, timeMS int64) (coalesced bool) {
+	if len(c.Next) == 0 {
+		c.Since = timeMS
+	}
+	c.Next = slices.Clone(c.Next)
+	for _, x := range changes {
+		if last := len(c.Next) - 1; x.Kind == document.Move && last >= 0 && c.Next[last].Kind == document.Move && c.Next[last].Entry.ID == x.Entry.ID {
+			c.Next[last], coalesced = x, true
+			continue
+		}
+		i := len(c.Next) - 1
+		for i >= 0 && !sameTarget(&c.Next[i], &x) {
+			i--
+		}
+		if i < 0 {
+			c.Next = append(c.Next, x)
+			continue
+		}
+		switch was := &c.Next[i]; {
+		case x.Kind == document.Remove && was.Kind == document.Insert && !c.isAnchor(x.Entry.ID):
+			c.Next = slices.DeleteFunc(c.Next, func(y document.Change) bool { return y.Kind == document.Move && y.Entry.ID == x.Entry.ID })
+			c.Next = slices.DeleteFunc(c.Next, func(y document.Change) bool { return y.Kind == document.Insert && y.Entry.ID == x.Entry.ID })
+		case x.Kind == document.Modify && (was.Kind == document.Modify || was.Kind == document.Insert):
+			was.Entry = x.Entry
+		case x.Kind == was.Kind && (x.Kind == document.SetHead || x.Kind == document.SetNext):
+			was.Link = x.Link
+		default:
+			c.Next = append(c.Next, x)
+			continue
+		}
+		coalesced = true
+	}
+	return coalesced
+}
+
+// isAnchor reports whether a change in Next places its entry after the entry id.
+func (c *Copy) isAnchor(id string) bool {
+	return slices.ContainsFunc(c.Next, func(x document.Change) bool { return x.After != nil && *x.After == id })
+}
+
+// sameTarget reports whether two changes affect the same entry or link.
+func sameTarget(a, b *document.Change) bool {
+	switch a.Kind {
+	case document.Move:
+		return false
+	case document.SetHead, document.SetNext:
+		return a.Kind == b.Kind
+	}
+	return a.Entry.ID == b.Entry.ID && b.Kind != document.SetHead && b.Kind != document.SetNext
+}
+
+// startSend moves the next batch from Next to Sent.
+func (c *Copy) startSend(id string) {
+	switch {
+	case c.Sent != nil || c.Gone:
+		return
+	case c.Drop && c.Rev != c.Seen:
+		c.cancelRemoval()
+		return
+	case c.Drop && c.Rev != 0:
+		c.Sent, c.Drop = &Sent{ID: id, Rev: c.Rev, Removal: true}, false
+		return
+	case len(c.Next) == 0:
+		c.Drop = false
+		return
+	}
+	c.Drop = false
+	n := 0
+	for size := 0; n < len(c.Next) && n < document.MaxChanges; n++ {
+		size += len(c.Next[n].Entry.Body) + 2*document.MaxID
+		if n > 0 && size > maxBatchBytes {
+			break
+		}
+	}
+	c.Sent = &Sent{ID: id, Rev: c.Rev, Since: c.Since, Changes: c.Next[:n:n]}
+	c.Next = c.Next[n:]
+}
+
+// cancelRemoval keeps a document that the user removed, because others have changed it.
+func (c *Copy) cancelRemoval() {
+	c.Drop = false
+	c.Lost = append(slices.Clip(c.Lost), Loss{Stays: c.Document})
+}
+
+// drop removes the document and discards the unsent edits.
+func (c *Copy) drop() {
+	c.Next = nil
+	if c.Gone {
+		c.forget(c.Rev)
+	} else if !c.removing() && (c.Rev != 0 || c.Sent != nil) {
+		c.Drop, c.Seen = true, c.Rev
+	}
+}
+
+// forget clears the document, and makes the copy ignore versions up to rev.
+func (c *Copy) forget(rev uint64) {
+	c.Document = &document.Document{ID: c.Document.ID, Keyed: c.Document.Keyed}
+	c.Rev, c.Gone, c.Floor = 0, false, max(c.Floor, rev)
+}
+
+// answered processes the acknowledgment of Sent.
+func (c *Copy) answered(s *Step) {
+	if c.Sent == nil || c.Sent.ID != s.ID {
+		return
+	}
+	if c.Sent.Removal {
+		rev := c.Sent.Rev
+		if c.Sent = nil; c.Rev <= rev { // the document was not re-created
+			c.forget(rev)
+		}
+		return
+	}
+	loss := Loss{Met: s.Met}
+	for _, x := range s.Dropped {
+		if x.Kind == document.Modify || x.Kind == document.Insert { // the other changes agree with the removal
+			loss.Dropped = append(loss.Dropped, x)
+		}
+	}
+	if len(loss.Met)+len(loss.Dropped) > 0 {
+		c.Lost = append(slices.Clip(c.Lost), loss)
+	}
+	sent := *c.Sent
+	sent.At, sent.Hash = s.Rev, s.Hash
+	c.Sent, c.Refused = &sent, nil
+	if sent.In || s.Rev <= c.Rev {
+		return
+	}
+	if guess := document.Replay(c.Document, sent.Changes); document.Hash(guess) == s.Hash { // nobody else has changed anything
+		if c.Seen == c.Rev {
+			c.Seen = s.Rev
+		}
+		c.Document, c.Rev, c.Asked = guess, s.Rev, true
+	}
+}
+
+// refuse processes the rejection of Sent.
+func (c *Copy) refuse(s *Step) {
+	switch {
+	case c.Sent == nil || c.Sent.ID != s.ID:
+	case c.Sent.Removal && s.Code == message.Conflict:
+		c.Sent = nil
+		c.cancelRemoval()
+		c.Stale = true
+	case s.Code == message.Missing && c.Sent.Rev != 0: // it was removed, and may have been re-created
+		c.requeue()
+		c.Stale = true
+	default:
+		c.Refused = message.Errorf(s.Code, "%s", s.Text)
+	}
+}
+
+// applyRemote processes a new state of the document from the cluster. It ignores states older than the copy.
+func (c *Copy) applyRemote(s *Step) {
+	if s.Rev < c.Rev || s.Rev <= c.Floor {
+		return
+	}
+	d := s.Document
+	switch {
+	case d != nil:
+		c.Stale = false
+	case c.Stale:
+		return
+	case s.Rev == c.Rev:
+		d = c.Document
+	default:
+		if d = document.Replay(c.Document, s.Changes); s.From > c.Rev || document.Hash(d) != s.Hash {
+			c.Stale = true
+			return
+		}
+	}
+	if c.Gone { // the document was re-created
+		c.Gone = false
+	}
+	was, rev := c.Document, c.Rev
+	c.Document, c.Rev, c.Asked = d, s.Rev, true
+	if c.Sent != nil && slices.Contains(s.Edits, c.Sent.ID) {
+		if c.Seen == rev && document.Hash(d) == document.Hash(document.Replay(was, c.Sent.Changes)) {
+			c.Seen = s.Rev
+		}
+		sent := *c.Sent
+		sent.In = true
+		c.Sent = &sent
+	}
+}
+
+// removedRemotely records that the document did not exist at version rev, or at an unknown version if rev is 0.
+func (c *Copy) removedRemotely(rev uint64) {
+	answered := c.Sent != nil && c.Sent.At != 0
+	switch {
+	case rev != 0 && (rev < c.Rev || answered && rev < c.Sent.At):
+		return
+	case c.Gone || c.Rev == 0 && !answered:
+		c.Asked, c.Stale = true, false
+		return
+	case c.removing():
+		c.Sent, c.Drop, c.Asked, c.Stale = nil, false, true, false
+		c.forget(rev)
+		return
+	}
+	if c.requeue(); len(c.shown.Entries)+len(c.Next) > 0 {
+		c.Lost = append(slices.Clip(c.Lost), Loss{Gone: c.shown})
+	}
+	c.Asked, c.Stale = true, false
+	if len(c.Next) > 0 {
+		c.Gone = true
+		return
+	}
+	c.forget(rev)
+}
+
+// requeue moves an unacknowledged batch back to Next.
+func (c *Copy) requeue() {
+	if s := c.Sent; s != nil && s.At == 0 && !s.In && !s.Removal && !c.Drop {
+		c.Next = slices.Concat(s.Changes, c.Next)
+		c.Since = s.Since
+	}
+	c.Sent, c.Drop = nil, false
+}
+
+// put replaces the document, re-creating it if it was removed.
+func (c *Copy) put(s *Step) {
+	if c.Gone || !c.There() && !c.removing() {
+		c.Document, c.Rev, c.Gone = document.New(c.Document.ID), 0, false
+		c.Document.Keyed = s.Document.Keyed
+		c.Sent, c.Next = nil, nil
+		c.normalize()
+	}
+	c.edit(Changes(c.shown, s.Document), s.When)
+}
+
+// discard drops the edits that the cluster has not acknowledged.
+func (c *Copy) discard() {
+	if c.Sent != nil && c.Sent.At == 0 {
+		c.Sent = nil
+	}
+	c.Next, c.Drop = nil, false
+	if c.Gone {
+		c.forget(c.Rev)
+	}
+}

@@ -1,0 +1,312 @@
+package offline
+
+import (
+	"encoding/binary"
+	"encoding/json"
+
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/message"
+)
+
+// Kind is the type of a Step. The values are stored in files and must not change. Each comment ends with the fields that the step
+// uses.
+type Kind uint8
+
+const (
+	Edited    Kind = iota + 1 // the user changed the visible document: Changes, When
+	Put                       // the user replaced the visible document: Document, When
+	Taken                     // the next batch is sent: ID
+	Answered                  // the batch was applied: ID, Rev, Hash, Met, Dropped
+	Refused                   // the batch was rejected: ID, Code, Text
+	Heard                     // the cluster's state: Rev, Edits, and either Document, or Changes with From and Hash, or neither if unchanged
+	Removed                   // the cluster does not have the document as of a version: Rev
+	Reset                     // the cluster is a different one or has lost its state, so versions are not comparable
+	Discarded                 // the user discards the unsent edits
+	LossSeen                  // the user has seen this many entries of Lost: Rev
+	Kept                      // a checkpoint replaces the copy: Whole
+	Again                     // the rejected batch is retried
+	Dropped                   // the user removes the document
+	kindEnd
+)
+
+// Step is an input of a copy's state machine.
+type Step struct {
+	Kind      Kind
+	Code      message.Code
+	When      int64 // in milliseconds
+	Rev, From uint64
+	ID        string
+	Hash      string
+	Text      string
+	Edits     []string
+	Changes   []document.Change
+	Document  *document.Document
+	Met       []document.Met
+	Dropped   []document.Change
+	Whole     *Copy
+}
+
+// Do returns the copy after a step.
+func (c *Copy) Do(s *Step) *Copy {
+	x := *c
+	switch s.Kind {
+	case Edited:
+		x.Refused = nil // it is tried again
+		x.edit(s.Changes, s.When)
+	case Put:
+		x.Refused = nil
+		x.put(s)
+	case Taken:
+		x.startSend(s.ID)
+	case Answered:
+		x.answered(s)
+	case Refused:
+		x.refuse(s)
+	case Heard:
+		x.applyRemote(s)
+	case Removed:
+		x.removedRemotely(s.Rev)
+	case Reset:
+		x.requeue()
+		x.Rev, x.Stale, x.Asked, x.Floor = min(x.Rev, oldestRev), true, false, 0
+	case Discarded:
+		x.Refused = nil
+		x.discard()
+	case LossSeen:
+		x.Lost = x.Lost[min(int(s.Rev), len(x.Lost)):]
+	case Kept:
+		x = *s.Whole
+	case Again:
+		x.Refused = nil
+	case Dropped:
+		x.Refused = nil
+		x.drop()
+	}
+	return x.normalize()
+}
+
+// Append encodes a step: its numbers, and then its texts, changes, document and report, each with a length prefix.
+func (s *Step) Append(b []byte) []byte {
+	b = append(b, byte(s.Kind), byte(s.Code))
+	for _, v := range [...]uint64{uint64(s.When), s.Rev, s.From} {
+		b = binary.AppendUvarint(b, v)
+	}
+	for _, t := range [...]string{s.ID, s.Hash, s.Text} {
+		b = appendText(b, t)
+	}
+	b = binary.AppendUvarint(b, uint64(len(s.Edits)))
+	for _, e := range s.Edits {
+		b = appendText(b, e)
+	}
+	b = appendDocument(appendChanges(b, s.Changes), s.Document)
+	b = appendJSON(b, Loss{Met: s.Met, Dropped: s.Dropped}, len(s.Met)+len(s.Dropped) == 0)
+	if s.Kind == Kept {
+		b = s.Whole.Append(b)
+	}
+	return b
+}
+
+// ParseStep reads a step.
+func ParseStep(b []byte) (*Step, error) {
+	p := &parser{b: b}
+	s := &Step{Kind: Kind(p.byte()), Code: message.Code(p.byte())}
+	s.When, s.Rev, s.From = int64(p.num()), p.num(), p.num()
+	s.ID, s.Hash, s.Text = p.text(), p.text(), p.text()
+	for n := p.count(); n > 0; n-- {
+		s.Edits = append(s.Edits, p.text())
+	}
+	s.Changes, s.Document = p.changes(), p.document()
+	var l Loss
+	p.json(&l)
+	s.Met, s.Dropped = l.Met, l.Dropped
+	if s.Kind == Kept {
+		s.Whole = p.copy()
+	}
+	if p.failed || len(p.b) > 0 || s.Kind == 0 || s.Kind >= kindEnd || s.Kind == Put && s.Document == nil {
+		return nil, message.Errorf(message.Corrupt, "cannot decode a record in the copy file; it may have been written by a newer version of dmalloc")
+	}
+	return s, nil
+}
+
+const ( // flags of an encoded copy
+	isAsked = 1 << iota
+	isStale
+	isGone
+	hasSent
+	isIn
+	isRefused
+	isDrop
+	isRemoval
+)
+
+// Append encodes a copy.
+func (c *Copy) Append(b []byte) []byte {
+	flags, sent := byte(0), Sent{}
+	if c.Sent != nil {
+		sent = *c.Sent
+	}
+	for _, f := range [...]struct {
+		is   bool
+		flag byte
+	}{{c.Asked, isAsked}, {c.Stale, isStale}, {c.Gone, isGone}, {c.Sent != nil, hasSent}, {sent.In, isIn}, {c.Refused != nil, isRefused},
+		{c.Drop, isDrop}, {sent.Removal, isRemoval}} {
+		if f.is {
+			flags |= f.flag
+		}
+	}
+	b = append(b, flags)
+	for _, v := range [...]uint64{c.Rev, c.Seen, c.Floor} {
+		b = binary.AppendUvarint(b, v)
+	}
+	b = appendDocument(b, c.Document)
+	b = appendChanges(binary.AppendUvarint(b, uint64(c.Since)), c.Next)
+	if c.Sent != nil {
+		b = appendText(appendText(b, sent.ID), sent.Hash)
+		for _, v := range [...]uint64{sent.Rev, uint64(sent.Since), sent.At} {
+			b = binary.AppendUvarint(b, v)
+		}
+		b = appendChanges(b, sent.Changes)
+	}
+	if c.Refused != nil {
+		b = appendText(append(b, byte(c.Refused.Code)), c.Refused.Text)
+	}
+	return appendJSON(b, c.Lost, len(c.Lost) == 0)
+}
+
+// ParseCopy reads a copy.
+func ParseCopy(b []byte) (*Copy, error) {
+	p := &parser{b: b}
+	c := p.copy()
+	if p.failed || len(p.b) > 0 {
+		return nil, message.Errorf(message.Corrupt, "cannot decode a document in the copy file; it may have been written by a newer version of dmalloc")
+	}
+	return c, nil
+}
+
+func (p *parser) copy() *Copy {
+	flags := p.byte()
+	c := &Copy{Asked: flags&isAsked != 0, Stale: flags&isStale != 0, Gone: flags&isGone != 0, Drop: flags&isDrop != 0,
+		Rev: p.num(), Seen: p.num(), Floor: p.num(), Document: p.document()}
+	c.Since, c.Next = int64(p.num()), p.changes()
+	if flags&hasSent != 0 {
+		c.Sent = &Sent{ID: p.text(), Hash: p.text(), Rev: p.num(), Since: int64(p.num()), At: p.num(), Changes: p.changes(), In: flags&isIn != 0, Removal: flags&isRemoval != 0}
+	}
+	if flags&isRefused != 0 {
+		c.Refused = &message.Error{Code: message.Code(p.byte()), Text: p.text()}
+	}
+	p.json(&c.Lost)
+	if c.Document == nil {
+		p.failed = true
+		return nil
+	}
+	return c.normalize()
+}
+
+func appendText(b []byte, s string) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
+}
+
+func appendPart(b []byte, part []byte) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(part))), part...)
+}
+
+// appendChanges encodes changes as a sequence of edits of at most document.MaxChanges each.
+func appendChanges(b []byte, changes []document.Change) []byte {
+	for len(changes) > 0 {
+		n := min(len(changes), document.MaxChanges)
+		b = appendPart(b, document.AppendEdit(nil, &document.Edit{ID: "-", Changes: changes[:n]}))
+		changes = changes[n:]
+	}
+	return append(b, 0)
+}
+
+func appendDocument(b []byte, d *document.Document) []byte {
+	if d == nil {
+		return append(b, 0)
+	}
+	return appendPart(b, (&document.Stored{Document: *d}).Append(nil))
+}
+
+func appendJSON(b []byte, v any, empty bool) []byte {
+	if empty {
+		return append(b, 0)
+	}
+	text, _ := json.Marshal(v) // these values can always be written
+	return appendPart(b, text)
+}
+
+// parser decodes fields. After an error it sets failed and returns zero values.
+type parser struct {
+	b      []byte
+	failed bool
+}
+
+func (p *parser) byte() byte {
+	if len(p.b) == 0 {
+		p.failed = true
+		return 0
+	}
+	v := p.b[0]
+	p.b = p.b[1:]
+	return v
+}
+
+func (p *parser) num() uint64 {
+	v, n := binary.Uvarint(p.b)
+	if n <= 0 {
+		p.b, p.failed = nil, true
+		return 0
+	}
+	p.b = p.b[n:]
+	return v
+}
+
+// count decodes the length of a list whose elements take at least one byte each.
+func (p *parser) count() int {
+	v := p.num()
+	if v > uint64(len(p.b)) {
+		p.b, p.failed = nil, true
+		return 0
+	}
+	return int(v)
+}
+
+func (p *parser) part() []byte {
+	n := p.count()
+	part := p.b[:n:n]
+	p.b = p.b[n:]
+	return part
+}
+
+func (p *parser) text() string { return string(p.part()) }
+
+func (p *parser) changes() (all []document.Change) {
+	for part := p.part(); len(part) > 0; part = p.part() {
+		e, err := document.ParseEdit(part)
+		if err != nil {
+			p.failed = true
+			return nil
+		}
+		all = append(all, e.Changes...)
+	}
+	return all
+}
+
+func (p *parser) document() *document.Document {
+	part := p.part()
+	if len(part) == 0 {
+		return nil
+	}
+	s, err := document.ParseStored(part)
+	if err != nil {
+		p.failed = true
+		return nil
+	}
+	return &s.Document
+}
+
+func (p *parser) json(v any) {
+	if part := p.part(); len(part) > 0 && json.Unmarshal(part, v) != nil {
+		p.failed = true
+	}
+}

@@ -1,0 +1,149 @@
+package paging
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/message"
+)
+
+// Cached is a document as the cluster stores it. The zero value is a document that is not cached.
+type Cached struct {
+	Data []byte
+	Rev  uint64
+}
+
+// Parse returns the content of a stored document, or nil if stored is nil.
+func Parse(stored []byte) (*document.Document, error) {
+	if stored == nil {
+		return nil, nil
+	}
+	s, err := document.ParseStored(stored)
+	if err != nil {
+		return nil, err
+	}
+	return &s.Document, nil
+}
+
+// Hash returns the hash of a valid stored document, or "" if stored is nil.
+func Hash(stored []byte) string {
+	if d, _ := Parse(stored); d != nil {
+		return document.Hash(d)
+	}
+	return ""
+}
+
+// SameContent reports whether a pager has pushed the very document that it accepted, with or without the IDs of its entries.
+// Both are stored documents, or nil.
+func SameContent(accepted, pushed []byte) bool {
+	x, _ := Parse(accepted)
+	y, _ := Parse(pushed)
+	if x == nil || y == nil {
+		return accepted == nil && pushed == nil
+	}
+	if document.Equal(document.KeepSigs(x, y), y) {
+		return true
+	}
+	for i := range x.Entries {
+		x.Entries[i].ID, x.Entries[i].Sig = "", ""
+	}
+	return document.Equal(document.KeepSigs(document.SignByContent(x), y), y)
+}
+
+// CallID returns the ID under which the pager sees a write. Offline copies repeat an edit in new requests, so an edit is
+// identified by its own ID.
+func (r *Request) CallID() string {
+	if r.Kind == Edit {
+		if e, err := document.ParseEdit(r.Body); err == nil {
+			sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", r.Namespace, r.Document, e.ID))
+			return hex.EncodeToString(sum[:len(r.ID)])
+		}
+	}
+	return hex.EncodeToString(r.ID[:])
+}
+
+// Proposal is the result of a write if the pager accepts it unchanged.
+type Proposal struct {
+	Data     []byte // the stored document; nil if the write deletes it
+	Report   []byte // of an edit
+	Repeated bool   // the document remembers the edit, so there is nothing to decide
+}
+
+// Propose applies a write to a cached document. It ignores the write's condition.
+func (r *Request) Propose(c Cached) (p Proposal, err error) {
+	switch r.Kind {
+	case Delete:
+		return p, nil
+	case Edit:
+		if p.Data, p.Report, err = document.Merge(c.Data, c.Rev, r.Body); err == nil && p.Data == nil {
+			p.Data, p.Repeated = c.Data, true
+		}
+		return p, err
+	case Put:
+		p.Data, err = Replace(r.Body, r.Document, c.Data, nil)
+		return p, err
+	}
+	return p, message.Errorf(message.InvalidArgument, "%s is not a kind of write", message.Quote(string(r.Kind)))
+}
+
+// Supply validates and encodes a document of a pager, and generates the ids and sigs that its entries lack. The document's own
+// ID may be empty, because Replace sets it.
+func Supply(d *document.Document) ([]byte, error) {
+	d = document.SignByContent(d)
+	named := *d
+	if named.ID == "" {
+		named.ID = "(unnamed)"
+	}
+	if err := named.Check(); err != nil {
+		return nil, err
+	}
+	return (&document.Stored{Document: *d}).Append(nil), nil
+}
+
+// Replace returns the bytes to store if the document with an ID gets the encoded content in body. cached is its present state,
+// and proposed that after the write which body replaces. Both may be nil. An entry keeps the sig that it has in either, unless it
+// has changed, so a browser that has guessed right sees no change.
+func Replace(body []byte, id string, cached, proposed []byte) ([]byte, error) {
+	s, err := document.ParseStored(body)
+	if err != nil {
+		return nil, errMalformed
+	}
+	d := &s.Document
+	if d.ID != "" && d.ID != id {
+		return nil, message.Errorf(message.InvalidArgument, "the document's _id is %s, but it is to be stored as %s; omit _id, or make the two match", message.Quote(d.ID), message.Quote(id))
+	}
+	d.ID = id
+	if err := d.Check(); err != nil {
+		return nil, err
+	}
+	var history []byte // PAGING2
+	for _, stored := range [][]byte{cached, proposed} {
+		was, err := Parse(stored)
+		if err != nil {
+			return nil, err
+		}
+		if was != nil {
+			d, history = document.KeepSigs(d, was), stored
+		}
+	}
+	return document.Put(history, d)
+}
+
+// Result returns the bytes that an answer makes of the call's document, or nil if it is not to exist.
+func (c *Call) Result(v Verdict, body []byte) ([]byte, error) {
+	switch {
+	case v == Store:
+		return Replace(body, c.Document, c.Cached, c.Proposed)
+	case v == Accept && c.Kind.IsWrite():
+		return c.Proposed, nil
+	case v == Remove && c.Proposed != nil:
+		return nil, message.Errorf(message.InvalidArgument, "the answer to a put or an edit cannot remove the document; accept, change or reject the write")
+	case v == Remove:
+		return nil, nil
+	case v > Fail:
+		return nil, errMalformed
+	}
+	return c.Cached, nil
+}

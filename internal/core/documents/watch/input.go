@@ -1,0 +1,410 @@
+package watch
+
+import (
+	"bytes"
+	"cmp"
+
+	"dmalloc/internal/core/tables/slots"
+	"dmalloc/message"
+)
+
+// Begin records that a company's feed starts at cursor. Every copy must be validated up to that index.
+func (b *Board) Begin(id message.CompanyID, cursor uint64) {
+	f := b.feed(id)
+	f.cursor, f.renewed, f.gaps = cursor, nil, nil
+	for _, c := range f.copies {
+		c.requiredIndex = max(c.requiredIndex, cursor)
+		c.buffered = nil
+		b.queueCheck(c)
+		for _, it := range c.items {
+			b.queue(it)
+		}
+	}
+}
+
+// Renewed is called after Begin when a new leader serves the live documents. Each row gives a document's version in the log and
+// its new version. A copy with a version between the two has been rolled back: its watchers saw a state that is lost.
+func (b *Board) Renewed(id message.CompanyID, rows []message.FeedRow) {
+	f := b.feed(id)
+	if len(rows) > 0 {
+		f.renewed = make(map[string]lostRange, len(rows))
+	}
+	defer b.reportLosses(f)
+	for i := range rows {
+		r := &rows[i]
+		now := lostRange{r.Before, r.Version}
+		if len(r.Key) == 0 {
+			f.gaps = append(f.gaps, now)
+			continue
+		}
+		if r.Version == 0 { // its version has changed again since
+			now.after = f.cursor
+		}
+		f.renewed[string(r.Key)] = now
+		c := b.copies[string(r.Key)]
+		if c == nil || c.Company != id || c.state == nil || c.state.Gone {
+			continue
+		}
+		if r.Version == 0 || c.state.Rev != r.Before || c.reading || c.stale {
+			continue // it has to be read
+		}
+		old, next := c.state.Rev, *c.state
+		next.Rev, next.Memo = r.Version, nil
+		c.knownIndex = max(c.knownIndex, f.cursor)
+		for _, it := range c.items {
+			if it.rev == old || it.sameRev == old {
+				it.sameRev = next.Rev
+			}
+		}
+		b.setState(c, &next)
+	}
+}
+
+// loss returns the lost versions of a document that include rev, or the zero value. The newest leader knows exactly which version of
+// each document was written back. For earlier leaders there are only the company's gaps.
+func (f *feed) loss(key string, rev uint64) lostRange {
+	exact := f.renewed[key]
+	if exact.contains(rev) {
+		return exact
+	}
+	for _, gap := range f.gaps {
+		if gap.contains(rev) && !gap.contains(exact.before) {
+			return gap
+		}
+	}
+	return lostRange{}
+}
+
+// reportLosses tells each watcher once that a version is lost which it has seen or written.
+func (b *Board) reportLosses(f *feed) {
+	for _, c := range f.copies {
+		if c.state == nil || c.state.Gone {
+			continue
+		}
+		written := f.loss(c.Key, c.acked)
+		if written.after != 0 {
+			c.acked = 0
+		}
+		for _, it := range c.items {
+			if now := cmp.Or(f.loss(c.Key, max(it.rev, it.sameRev)), written); now.after != 0 && now.after > it.reportedLoss && it.hasState && !it.gone {
+				it.pendingLoss = now
+				b.queue(it)
+			}
+		}
+	}
+}
+
+// Acked records that an edit of a live document was acknowledged with rev. If that version is lost, the document's watchers are
+// notified.
+func (b *Board) Acked(id message.CompanyID, key string, rev uint64) {
+	c := b.copies[key]
+	if c == nil || c.Company != id {
+		return
+	}
+	c.acked = max(c.acked, rev)
+	if now := b.feed(id).loss(key, rev); now.after != 0 {
+		c.acked = 0
+		for _, it := range c.items {
+			it.pendingLoss = now
+			b.queue(it)
+		}
+	}
+}
+
+// End stops a company's feed. From now on its copies may be stale.
+func (b *Board) End(id message.CompanyID) {
+	f := b.feed(id)
+	f.cursor, f.reads, f.checks = 0, nil, nil
+	for _, c := range f.copies {
+		c.readQueued, c.checkQueued = false, false
+		c.reading, c.buffered = false, nil // the reply will not be delivered
+	}
+}
+
+// Heard processes a reply to FEED: the changes in log order, and the next cursor.
+func (b *Board) Heard(id message.CompanyID, rows []message.FeedRow, cursor uint64) {
+	f := b.feed(id)
+	f.cursor = cursor
+	for i := range rows {
+		if c := b.copies[string(rows[i].Key)]; c != nil && c.Company == id {
+			b.applyChange(c, &rows[i])
+		} else if slots.IsRecord(rows[i].Key) {
+			b.placementChanged(f, &rows[i])
+		}
+	}
+}
+
+// applyChange applies a change from the feed to c.
+func (b *Board) applyChange(c *Copy, r *message.FeedRow) {
+	if r.Index <= c.knownIndex {
+		return // the leader has supplied or confirmed a later state, and the feed's replica lags
+	}
+	if len(c.items) == 0 { // the next watcher will have to read it
+		if c.requiredIndex, c.stale = max(c.requiredIndex, r.Index), true; r.Version == 0 {
+			b.forget(c)
+		}
+		return
+	}
+	if c.reading { // the reply may or may not include this change
+		if len(c.buffered) < maxBufferedChanges {
+			late := *r
+			late.Edit = bytes.Clone(r.Edit)
+			c.buffered = append(c.buffered, late)
+		}
+		c.requiredIndex, c.stale = max(c.requiredIndex, r.Index), true
+		return
+	}
+	var next *State
+	switch {
+	case r.Cause == message.CauseMoved: // a read will find its new company
+	case r.Version == 0:
+		next = &State{Rev: max(r.Before, r.Index-1), Gone: true} // the same entry may re-create it
+	case r.Edit != nil:
+		next = c.state.merged(r)
+	}
+	if next == nil { // it has to be read
+		c.requiredIndex, c.stale = max(c.requiredIndex, r.Index), true
+		for _, it := range c.items {
+			b.queue(it)
+		}
+		return
+	}
+	c.partialIndex, c.knownIndex = r.Index, max(c.knownIndex, r.Index-1) // an entry may change a document several times
+	b.setState(c, next)
+}
+
+// setState replaces the state of c, and queues its watchers.
+func (b *Board) setState(c *Copy, next *State) {
+	if old := c.state; old != nil && old.Stored != nil && len(c.items) > 0 {
+		old.Memo = nil
+		c.history = append(c.history, old)
+		size := 0
+		for _, s := range c.history {
+			size += s.size()
+		}
+		for len(c.history) > maxHistory || len(c.history) > 1 && size > maxHistoryBytes {
+			size -= c.history[0].size()
+			c.history = append(c.history[:0], c.history[1:]...)
+		}
+	}
+	c.state, c.stale = next, c.knownIndex < c.requiredIndex
+	for _, it := range c.items {
+		b.queue(it)
+	}
+	b.account(c)
+}
+
+// awaitsReply reports whether it still needs the reply to a request that was sent after its watcher joined.
+func (c *Copy) awaitsReply(it *item) bool { return it.minRequest > c.answered }
+
+// fresh reports whether c is known to be up to date.
+func (b *Board) fresh(c *Copy) bool {
+	return c.state != nil && b.feeds[c.Company].cursor != 0 && c.knownIndex >= c.requiredIndex && !c.stale
+}
+
+// queueCheck schedules a revalidation of c if it needs one. A copy that is known to be stale needs a read instead.
+func (b *Board) queueCheck(c *Copy) {
+	if f := b.feeds[c.Company]; !c.checkQueued && f.cursor != 0 && c.needsCheck() {
+		c.checkQueued, b.hasRequests = true, true
+		f.checks = append(f.checks, c)
+	}
+}
+
+// needsCheck reports whether c is watched and must be revalidated.
+func (c *Copy) needsCheck() bool {
+	return len(c.items) > 0 && c.state != nil && !c.stale && !c.reading && (c.knownIndex < c.requiredIndex || c.minRequest > c.answered)
+}
+
+// requestRead schedules a read for an item, or parks the item if its watcher's read window is full.
+func (b *Board) requestRead(it *item) {
+	w, c := it.w, it.c
+	if it.reading {
+		b.queueRead(c)
+		return
+	}
+	if w.reading >= w.window() {
+		w.parked = append(w.parked, it)
+		return
+	}
+	it.reading = true
+	w.reading++
+	b.queueRead(c)
+}
+
+func (b *Board) queueRead(c *Copy) {
+	if f := b.feeds[c.Company]; !c.readQueued && !c.reading && f.cursor != 0 {
+		c.readQueued, b.hasRequests = true, true
+		f.reads = append(f.reads, c)
+	}
+}
+
+// HasRequests reports whether Reads or Checks has new work since the last call. Any other method, including Next, can create such work.
+func (b *Board) HasRequests() bool {
+	asks := b.hasRequests
+	b.hasRequests = false
+	return asks
+}
+
+// Reads returns up to limit documents to read now. The caller reports each outcome to Got or Failed.
+func (b *Board) Reads(id message.CompanyID, limit int) (all []*Copy) {
+	f := b.feed(id)
+	for len(f.reads) > 0 && len(all) < limit {
+		c := f.reads[0]
+		f.reads[0] = nil
+		f.reads = f.reads[1:]
+		if c.readQueued = false; len(c.items) > 0 && !c.reading {
+			c.reading = true
+			c.requests++
+			all = append(all, c)
+		}
+	}
+	return all
+}
+
+// Got processes the result of a read that reflects the log exactly up to index.
+func (b *Board) Got(c *Copy, index uint64, s *State) {
+	c.reading, c.answered = false, c.requests // only one read is in flight at a time
+	if b.copies[c.Key] != c {
+		return // nobody watches it any more
+	}
+	late := c.buffered
+	c.buffered = nil
+	if index >= max(c.knownIndex, c.partialIndex) { // otherwise the replying owner lags behind what another one has reported
+		c.knownIndex = index
+		old := c.state
+		if s.Gone && old != nil && !old.isUnverified() {
+			s.Rev = max(s.Rev, old.Rev)
+		}
+		if old == nil || old.Gone != s.Gone || old.Rev != s.Rev || old.Stored == nil && !s.Gone {
+			b.setState(c, s)
+		}
+	}
+	for i := range late {
+		b.applyChange(c, &late[i])
+	}
+	if c.knownIndex >= c.requiredIndex {
+		c.stale = false
+	}
+	if len(c.items) == 0 && s.Gone {
+		b.forget(c)
+	}
+	for _, it := range c.items {
+		b.release(it)
+		b.queue(it)
+	}
+}
+
+// Failed records that a read failed, and schedules it again.
+func (b *Board) Failed(c *Copy) {
+	c.reading, c.buffered = false, nil // the next reply will include the buffered changes
+	if b.copies[c.Key] == c && len(c.items) > 0 {
+		b.queueRead(c)
+	}
+}
+
+// release frees an item's place in its watcher's read window.
+func (b *Board) release(it *item) {
+	if it.reading {
+		it.reading = false
+		it.w.reading--
+		it.w.size = max(it.c.state.size(), it.w.size-it.w.size/8)
+	}
+}
+
+// window returns the limit on concurrent reads for w.
+func (w *Watcher) window() int {
+	if w.size == 0 {
+		return Window
+	}
+	return min(max(WindowBytes/w.size, Window), MaxWindow)
+}
+
+// unpark queues as many parked items as fit in the read window, and reports whether there were any.
+func (b *Board) unpark(w *Watcher) bool {
+	n := min(w.window()-w.reading, len(w.parked))
+	if n <= 0 {
+		return false
+	}
+	for _, it := range w.parked[:n] {
+		b.queue(it)
+	}
+	if w.parked = w.parked[n:]; len(w.parked) == 0 {
+		w.parked = nil
+	}
+	return true
+}
+
+// A Check asks whether a document still has Rev or, if Rev is 0, still does not exist.
+type Check struct {
+	Copy    *Copy
+	Rev     uint64
+	request uint64
+}
+
+// Checks returns up to limit documents to revalidate. The caller sends the requests and reports each outcome to Checked.
+func (b *Board) Checks(id message.CompanyID, limit int) (all []Check) {
+	f := b.feed(id)
+	for len(f.checks) > 0 && len(all) < limit {
+		c := f.checks[0]
+		f.checks[0] = nil
+		f.checks = f.checks[1:]
+		if c.checkQueued = false; c.needsCheck() {
+			rev := c.state.Rev
+			if c.state.Gone {
+				rev = 0
+			}
+			c.requests++
+			all = append(all, Check{c, rev, c.requests})
+		}
+	}
+	return all
+}
+
+// Unchecked records that a check got no reply, and schedules it again.
+func (b *Board) Unchecked(k Check) {
+	if b.copies[k.Copy.Key] == k.Copy {
+		b.queueCheck(k.Copy)
+	}
+}
+
+// Checked processes the reply to a check. holds reports whether the document was unchanged as of log entry index.
+func (b *Board) Checked(k Check, index uint64, holds bool) {
+	c := k.Copy
+	if b.copies[c.Key] != c || c.state == nil {
+		return
+	}
+	is := c.state.Rev
+	if c.state.Gone {
+		is = 0
+	}
+	switch {
+	case is != k.Rev: // it has changed meanwhile
+	case holds:
+		c.knownIndex, c.answered = max(c.knownIndex, index), max(c.answered, k.request)
+	default:
+		c.stale, c.requiredIndex = true, max(c.requiredIndex, index)
+	}
+	b.queueCheck(c)
+	for _, it := range c.items {
+		b.queue(it)
+	}
+}
+
+// SetUnreachable records whether a company's owners are unreachable, and since when.
+func (b *Board) SetUnreachable(id message.CompanyID, silent bool, since int64) {
+	f := b.feed(id)
+	if f.unreachable == silent {
+		return
+	}
+	f.unreachable, f.since = silent, since
+	for _, c := range f.copies {
+		for _, it := range c.items {
+			if silent {
+				it.w.unreachable++
+			} else {
+				it.w.unreachable--
+			}
+			b.wake(it.w)
+		}
+	}
+}

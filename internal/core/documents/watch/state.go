@@ -1,0 +1,85 @@
+package watch
+
+import (
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/message"
+)
+
+// State is an immutable version of a document.
+type State struct {
+	Rev    uint64 // for a removed document: at least every earlier rev, and less than every future one
+	Gone   bool
+	Hash   string // "" if only the rev is known
+	Stored []byte // the company's encoding; nil if the document is gone or only the rev is known
+	// Memo caches a value that the caller derives from the state once for all watchers. It is dropped when all of them have the
+	// state.
+	Memo any
+}
+
+// Missing returns the state of a document that did not exist as of log entry index. newest is the highest version in its company.
+func Missing(index, newest uint64) *State { return &State{Rev: max(index, newest), Gone: true} }
+
+// Read returns the state of a document that was read.
+func Read(version uint64, stored []byte) (*State, error) {
+	d, err := document.ParseStored(stored)
+	if err != nil {
+		return nil, err
+	}
+	return &State{Rev: version, Hash: document.Hash(&d.Document), Stored: stored}, nil
+}
+
+// merged returns the state after the edit in r, or nil if it cannot be computed from s.
+func (s *State) merged(r *message.FeedRow) *State {
+	var was []byte
+	if r.Before != 0 {
+		if s == nil || s.Stored == nil || s.Rev != r.Before {
+			return nil
+		}
+		was = s.Stored
+	}
+	next, report, err := document.Merge(was, r.Before, r.Edit)
+	if err != nil || next == nil {
+		return nil
+	}
+	e, err := document.ParseEdit(r.Edit)
+	if err != nil {
+		return nil
+	}
+	did, err := document.ParseReport(report, e)
+	if err != nil {
+		return nil
+	}
+	return &State{Rev: r.Version, Hash: did.Hash, Stored: next}
+}
+
+// equal reports whether two states have the same content. It does not rely on the hashes, which could collide.
+func (s *State) equal(other *State) bool {
+	if s.Hash != other.Hash || s.Stored == nil || other.Stored == nil {
+		return false
+	}
+	a, err := document.ParseStored(s.Stored)
+	b, err2 := document.ParseStored(other.Stored)
+	return err == nil && err2 == nil && document.Equal(&a.Document, &b.Document)
+}
+
+// identifiedBy reports whether a watcher that knows only a hash is sure to have this state.
+func (s *State) identifiedBy(hash string) bool {
+	if hash != s.Hash || s.Stored == nil {
+		return false
+	}
+	d, err := document.ParseStored(s.Stored)
+	return err == nil && document.HashCovers(&d.Document)
+}
+
+// isUnverified reports whether s is only a rev that a watcher claimed. The document may never have had it.
+func (s *State) isUnverified() bool { return !s.Gone && s.Hash == "" }
+
+// stateOverhead is the memory of a state in addition to its content.
+const stateOverhead = 256
+
+func (s *State) size() int {
+	if s == nil {
+		return 0
+	}
+	return len(s.Stored) + stateOverhead
+}

@@ -1,0 +1,66 @@
+package leases
+
+import "dmalloc/message"
+
+func internalError(format string, args ...any) error {
+	return message.Errorf(message.Internal, "leases: "+format, args...)
+}
+
+// Check verifies the invariants in the package comment, and that the table's indexes agree.
+func (t *Table) Check() (err error) {
+	if t.byToken.Len() > MaxLeases {
+		return internalError("LEASE23: %d leases exist, but the limit is %d", t.byToken.Len(), MaxLeases)
+	}
+	n := 0
+	var reach, exclusive uint64 // highest End so far of all leases, and of exclusive ones
+	ends := map[message.NodeID]uint64{}
+	sessions := map[message.NodeID]uint64{}
+	for l := range t.All() {
+		n++
+		same, ok := t.Get(l.Token)
+		session, known := sessions[l.Node]
+		switch {
+		case !ok || same != l || !t.byNode.Has(l):
+			return internalError("lease %d is missing from the token index or the node index", l.Token)
+		case !l.valid() || l.Token == 0 || l.Token > t.last:
+			return internalError("LEASE21: lease %d is invalid; the last token issued is %d", l.Token, t.last)
+		case l.First < ends[l.Node]:
+			return internalError("LEASE1: node %s has two leases on page %d", l.Node, l.First)
+		case l.First < exclusive || l.Exclusive && l.First < reach:
+			return internalError("LEASE1: page %d has two leases, and one is exclusive", l.First)
+		case known && session != l.Session:
+			return internalError("LEASE22: node %s has leases in sessions %d and %d", l.Node, session, l.Session)
+		}
+		ends[l.Node], sessions[l.Node], reach = l.End(), l.Session, max(reach, l.End())
+		if l.Exclusive {
+			exclusive = l.End()
+		}
+	}
+	if n != t.byToken.Len() || n != t.byNode.Len() {
+		return internalError("%d leases are indexed by page, %d by token and %d by node", n, t.byToken.Len(), t.byNode.Len())
+	}
+	return t.pages.check()
+}
+
+// check verifies the search order, the heap order and the end fields of the tree.
+func (t *tree) check() error {
+	if t == nil {
+		return nil
+	}
+	n := *t
+	if n.update().end != t.end {
+		return internalError("the interval tree should end at page %d, but records %d", n.end, t.end)
+	}
+	for _, c := range []*tree{t.left, t.right} {
+		if c == nil {
+			continue
+		}
+		if priority(c.Token) > priority(t.Token) || before(c.Lease, t.Lease) != (c == t.left) {
+			return internalError("lease %d is misplaced below lease %d in the interval tree", c.Token, t.Token)
+		}
+		if err := c.check(); err != nil {
+			return err
+		}
+	}
+	return nil
+}

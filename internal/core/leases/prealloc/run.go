@@ -1,0 +1,456 @@
+package prealloc
+
+import (
+	"slices"
+	"sort"
+	"time"
+
+	"dmalloc/block"
+	"dmalloc/message"
+)
+
+const (
+	MaxRuns    = message.MaxRuns // runs per node; beyond that, it allocates through the log
+	maxClasses = 32              // sizes tracked; beyond that, the least recently used one without runs is dropped
+
+	Burst         = 200 * time.Millisecond // two requests within it justify a run; this long without one closes the run
+	claimInterval = 50 * time.Millisecond  // longest delay before a block that was handed out is claimed
+	idleTimeout   = 30 * time.Second       // an unused run is returned after this time
+	retryDelay    = 100 * time.Millisecond // before a failed request is retried
+	fullBackoff   = 5 * time.Second        // pause in requesting runs when space is short
+)
+
+// Kind is the type of an Ask.
+type Kind uint8
+
+const (
+	Run Kind = iota
+	Claim
+	Settle
+)
+
+// Ask is a request that the caller must send to a company. At most one Claim or Settle is in flight per run, and at most one Run
+// per size.
+type Ask struct {
+	Kind    Kind
+	Size    uint64            // Run: block size
+	Count   uint64            // Run: number of blocks
+	Company message.CompanyID // Claim, Settle: the run's company
+	Number  uint64            // Claim, Settle: the run's number
+	Handed  uint64            // Claim, Settle: number of blocks handed out
+	End     uint64            // Claim: open the blocks below this index
+	Order   uint64            // Claim: sequence number within the run, so that a late Claim has no effect
+}
+
+// Given is a run that a company has reserved.
+type Given struct {
+	Company message.CompanyID
+	Number  uint64
+	End     uint64          // the blocks below this index are open
+	Pieces  []message.Block // the address ranges that contain the blocks
+}
+
+// Out is a block that Take has handed out. Before the caller reveals the address, it must record in Slot of its file that Handed
+// blocks of run Number are handed out. Each run has its own slot.
+type Out struct {
+	Company message.CompanyID
+	Address message.Addr
+	Number  uint64
+	Handed  uint64
+	Slot    int
+}
+
+// reservation is the node's state of one run. Its counters are indexes into blocks.
+type reservation struct {
+	company        message.CompanyID
+	number         uint64
+	blocks         []message.Addr
+	handed         int // blocks handed out
+	claimed        int // blocks that the company knows were handed out
+	end            int // blocks below it may be handed out
+	maxEnd         int // blocks below it may be open at the company; can exceed end if a reply was lost
+	claims         uint64
+	slot           int
+	inFlight       bool          // a Claim or Settle is in flight
+	unclaimedSince time.Duration // when the oldest unclaimed block was handed out
+	retryAt        time.Duration // no request is sent before this time
+	mustClose      bool          // claim the blocks handed out and close the rest, without delay
+	closedAt       time.Duration // when the run was last closed
+	settling       bool          // the run is being returned, and hands out no more blocks
+}
+
+func (r *reservation) left() int { return len(r.blocks) - r.handed }
+
+// sizeClass holds the runs of one block size, in the order in which they are used.
+type sizeClass struct {
+	size      uint64
+	runs      []*reservation
+	lastTake  time.Duration // when a block was last requested
+	used      bool          // a block has been requested
+	burst     bool          // the last two requests were less than Burst apart
+	inFlight  bool          // a Run is in flight
+	mustClose bool          // close that run as soon as it arrives
+	retryAt   time.Duration
+}
+
+// Pool holds the runs of a node.
+type Pool struct {
+	runLength int // blocks per run
+	classes   map[uint64]*sizeClass
+	slots     [MaxRuns]bool
+	lastTell  time.Duration // when CloseAll was last called; only sizes requested since then open or reserve blocks
+	ended     bool
+	rows      []Row // the result of End
+}
+
+// New returns a Pool that requests runs of the given number of blocks.
+func New(blocks int) *Pool {
+	return &Pool{runLength: blocks, classes: map[uint64]*sizeClass{}, lastTell: -1}
+}
+
+// Take hands out an open block of the given size, if there is one. If kick is true, a request may have become due, and the caller
+// should call Due without waiting for its timer.
+func (s *Pool) Take(size uint64, now time.Duration) (out Out, ok, kick bool) {
+	if s.ended || s.runLength == 0 || size == 0 || size > message.MaxRunSize {
+		return Out{}, false, false
+	}
+	c := s.class(size, now)
+	if c == nil {
+		return Out{}, false, false
+	}
+	c.burst = c.used && now-c.lastTake < Burst
+	c.lastTake, c.used = now, true
+	for _, r := range c.runs {
+		if r.settling || r.handed >= r.end {
+			continue
+		}
+		if r.handed == r.claimed {
+			r.unclaimedSince, kick = now, true
+		}
+		a := r.blocks[r.handed]
+		r.handed++
+		if left := r.end - r.handed; left == message.MaxOpen/2 || left == 0 || r.left() == s.runLength/4 {
+			kick = true
+		}
+		return Out{Company: r.company, Address: a, Number: r.number, Handed: uint64(r.handed), Slot: r.slot}, true, kick
+	}
+	return Out{}, false, c.burst
+}
+
+// class returns the class for size. If the class is new and the table is full, it evicts the least recently used class without
+// runs, or returns nil if there is none.
+func (s *Pool) class(size uint64, now time.Duration) *sizeClass {
+	if c := s.classes[size]; c != nil {
+		return c
+	}
+	if len(s.classes) >= maxClasses {
+		var oldest *sizeClass
+		for _, c := range s.classes {
+			if len(c.runs) == 0 && !c.inFlight && (oldest == nil || c.lastTake < oldest.lastTake || c.lastTake == oldest.lastTake && c.size < oldest.size) {
+				oldest = c
+			}
+		}
+		if oldest == nil {
+			return nil
+		}
+		delete(s.classes, oldest.size)
+	}
+	c := &sizeClass{size: size, lastTake: now}
+	s.classes[size] = c
+	return c
+}
+
+// sorted returns the classes by size, so that results do not depend on map order.
+func (s *Pool) sorted() []*sizeClass {
+	all := make([]*sizeClass, 0, len(s.classes))
+	for _, c := range s.classes {
+		all = append(all, c)
+	}
+	sort.Slice(all, func(i, j int) bool { return all[i].size < all[j].size })
+	return all
+}
+
+// Due returns the requests to send now, and the time until another can become due without a new event.
+func (s *Pool) Due(now time.Duration) (asks []Ask, wait time.Duration) {
+	wait = idleTimeout
+	wakeAt := func(t time.Duration) { wait = min(wait, max(t-now, time.Millisecond)) }
+	if s.ended {
+		return nil, wait
+	}
+	for _, c := range s.sorted() {
+		busy := c.used && now-c.lastTake < Burst
+		left, first := 0, true
+		for _, r := range c.runs {
+			if r.settling {
+				continue
+			}
+			left += r.left()
+			if r.inFlight {
+				first = first && r.left() == 0
+				continue
+			}
+			if now < r.retryAt {
+				wakeAt(r.retryAt)
+			} else if a, ok := s.dueForRun(c, r, busy, first, now, wakeAt); ok {
+				r.inFlight = true
+				asks = append(asks, a)
+			}
+			first = first && r.left() == 0
+		}
+		if busy {
+			wakeAt(c.lastTake + Burst)
+		}
+		if !busy || !c.burst || c.inFlight || c.lastTake <= s.lastTell || left > s.runLength/4 || s.freeSlot() < 0 {
+			continue
+		}
+		if now < c.retryAt {
+			wakeAt(c.retryAt)
+			continue
+		}
+		c.inFlight = true
+		s.slots[s.freeSlot()] = true // reserved for the requested run
+		asks = append(asks, Ask{Kind: Run, Size: c.size, Count: uint64(s.runLength)})
+	}
+	return asks, wait
+}
+
+// dueForRun returns the Claim or Settle that is due for r, if any. busy means that the size was requested within Burst, and first
+// that all earlier runs of the size are used up.
+func (s *Pool) dueForRun(c *sizeClass, r *reservation, busy, first bool, now time.Duration, wakeAt func(time.Duration)) (Ask, bool) {
+	claim := func(end int) (Ask, bool) {
+		r.maxEnd = max(r.maxEnd, end)
+		r.claims++
+		return Ask{Kind: Claim, Company: r.company, Number: r.number, Handed: uint64(r.handed), End: uint64(end), Order: r.claims}, true
+	}
+	switch {
+	case r.mustClose || !busy && r.maxEnd > r.handed:
+		r.end, r.closedAt = r.handed, now // RUN1: stop handing out the blocks that are being closed
+		return claim(r.handed)
+	case busy && c.burst && c.lastTake > max(r.closedAt, s.lastTell) && first && r.end-r.handed <= message.MaxOpen/2 && r.end < len(r.blocks):
+		return claim(min(r.handed+message.MaxOpen, len(r.blocks)))
+	case r.handed > r.claimed && (r.left() == 0 || now-r.unclaimedSince >= claimInterval):
+		return claim(max(r.end, r.handed))
+	case r.handed > r.claimed:
+		wakeAt(r.unclaimedSince + claimInterval)
+	case !busy && now-c.lastTake >= idleTimeout:
+		r.settling = true
+		return Ask{Kind: Settle, Company: r.company, Number: r.number, Handed: uint64(r.handed)}, true
+	}
+	return Ask{}, false
+}
+
+func (s *Pool) freeSlot() int { return slices.Index(s.slots[:], false) }
+
+// find returns the run with the given company and number and its class, or nil if the run has been dropped.
+func (s *Pool) find(company message.CompanyID, number uint64) (*sizeClass, *reservation) {
+	for _, c := range s.classes {
+		for _, r := range c.runs {
+			if r.company == company && r.number == number {
+				return c, r
+			}
+		}
+	}
+	return nil, nil
+}
+
+// drop removes a run and frees its slot.
+func (s *Pool) drop(c *sizeClass, r *reservation) {
+	c.runs = slices.DeleteFunc(c.runs, func(x *reservation) bool { return x == r })
+	s.slots[r.slot] = false
+}
+
+// DropGeneration drops the runs of a company with numbers below first, because the company has started a new generation without them.
+func (s *Pool) DropGeneration(company message.CompanyID, first uint64) {
+	for _, c := range s.classes {
+		for _, r := range slices.Clone(c.runs) {
+			if r.company == company && r.number < first {
+				s.drop(c, r)
+			}
+		}
+	}
+}
+
+// Gave records the result of a Run request. g is nil if the request was rejected or got no reply, and full means that no company
+// had space. Gave returns false if the run is no longer wanted.
+func (s *Pool) Gave(a Ask, g *Given, full bool, now time.Duration) bool {
+	c := s.classes[a.Size]
+	if c == nil || !c.inFlight {
+		return false
+	}
+	c.inFlight = false
+	slot := s.pendingSlot()
+	if g == nil {
+		c.mustClose = false
+		s.slots[slot] = false
+		if c.retryAt = now + retryDelay; full {
+			c.retryAt = now + fullBackoff
+		}
+		return true
+	}
+	f := message.Addr(block.Footprint(a.Size))
+	r := &reservation{company: g.Company, number: g.Number, slot: slot, mustClose: c.mustClose, closedAt: -1}
+	c.mustClose = false
+	for _, p := range g.Pieces {
+		for at := p.Address; at+f <= p.Address+message.Addr(p.Size); at += f {
+			r.blocks = append(r.blocks, at)
+		}
+	}
+	r.end = min(int(min(g.End, message.MaxRun)), len(r.blocks))
+	r.maxEnd = r.end
+	if len(r.blocks) <= s.runLength/2 { // space is short, so another request would not get more
+		c.retryAt = now + fullBackoff
+	}
+	c.runs = append(c.runs, r)
+	return true
+}
+
+// pendingSlot returns a slot that is reserved for a Run in flight.
+func (s *Pool) pendingSlot() int {
+	used := [MaxRuns]bool{}
+	for _, c := range s.classes {
+		for _, r := range c.runs {
+			used[r.slot] = true
+		}
+	}
+	for i := range s.slots {
+		if s.slots[i] && !used[i] {
+			return i
+		}
+	}
+	return 0 // unreachable: every Run in flight has a slot
+}
+
+// Outcome is the result of a Claim or Settle.
+type Outcome uint8
+
+const (
+	Did     Outcome = iota
+	Unknown         // no reply, or a temporary rejection; the request is retried
+	Fenced          // the company no longer has this run for this session
+)
+
+// Done records the result of a Claim or Settle. For a Claim, end is the index below which the company now has blocks open.
+func (s *Pool) Done(a Ask, o Outcome, end uint64, now time.Duration) {
+	c, r := s.find(a.Company, a.Number)
+	if r == nil {
+		return
+	}
+	r.inFlight = false
+	switch {
+	case o == Fenced || o == Did && a.Kind == Settle:
+		s.drop(c, r)
+	case o == Unknown:
+		r.retryAt = now + retryDelay
+	default:
+		s.applyClaim(c, r, a, end, now)
+	}
+}
+
+// applyClaim records a successful Claim. A Claim that opened no blocks closed the run, and nothing has been handed out since it
+// was sent. Any other Claim kept open at least the blocks that could be handed out when it was sent.
+func (s *Pool) applyClaim(c *sizeClass, r *reservation, a Ask, end uint64, now time.Duration) {
+	r.claimed, r.unclaimedSince = max(r.claimed, int(a.Handed)), now
+	r.maxEnd = int(min(end, uint64(len(r.blocks))))
+	if a.Handed == a.End {
+		r.end, r.mustClose = r.handed, false
+	} else {
+		r.end = max(r.handed, r.maxEnd)
+	}
+	if r.claimed == len(r.blocks) {
+		s.drop(c, r)
+	}
+}
+
+// CloseAll makes Due claim every block that was handed out, and close all runs. Closing reports whether that is still in progress.
+func (s *Pool) CloseAll(now time.Duration) {
+	s.lastTell = now
+	for _, c := range s.classes {
+		c.mustClose = c.inFlight
+		for _, r := range c.runs {
+			if !r.settling && (r.handed > r.claimed || r.maxEnd > r.handed) {
+				r.mustClose = true
+			}
+		}
+	}
+}
+
+// CloseRunOf closes the run that contains block a, as CloseAll does, if a was handed out but not yet claimed.
+func (s *Pool) CloseRunOf(a message.Addr) {
+	if r := s.unclaimedRunOf(a); r != nil {
+		r.mustClose = true
+	}
+}
+
+// Closing reports whether a run that CloseAll or CloseRunOf marked has not been closed yet.
+func (s *Pool) Closing() bool {
+	for _, c := range s.classes {
+		if c.mustClose {
+			return true
+		}
+		for _, r := range c.runs {
+			if r.mustClose {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// unclaimedRunOf returns the run that contains block a if a was handed out but not yet claimed, and nil otherwise.
+func (s *Pool) unclaimedRunOf(a message.Addr) *reservation {
+	for _, c := range s.classes {
+		for _, r := range c.runs {
+			if i, ok := slices.BinarySearch(r.blocks, a); ok && i >= r.claimed && i < r.handed {
+				return r
+			}
+		}
+	}
+	return nil
+}
+
+// Handed reports whether block a was handed out but not yet claimed. If so, it returns the number of its run, and how many blocks
+// of that run are handed out.
+func (s *Pool) Handed(a message.Addr) (number, handed uint64, ok bool) {
+	r := s.unclaimedRunOf(a)
+	if r == nil {
+		return 0, 0, false
+	}
+	return r.number, uint64(r.handed), true
+}
+
+// Row is the number of blocks handed out from one run.
+type Row struct {
+	Company message.CompanyID
+	Number  uint64
+	Handed  uint64
+}
+
+// End shuts the Pool down, and returns the number of blocks handed out from each run. No further Claims are needed, because the
+// SETTLE of the session carries these numbers. Later calls return the same rows.
+func (s *Pool) End() []Row {
+	if s.ended {
+		return s.rows
+	}
+	for _, c := range s.sorted() {
+		for _, r := range c.runs {
+			s.rows = append(s.rows, Row{r.company, r.number, uint64(r.handed)})
+		}
+	}
+	s.ended, s.classes = true, map[uint64]*sizeClass{}
+	return s.rows
+}
+
+// Stats summarizes a Pool.
+type Stats struct {
+	Runs, Left uint64 // number of runs, and of their blocks not yet handed out
+}
+
+func (s *Pool) Stats() (x Stats) {
+	for _, c := range s.classes {
+		for _, r := range c.runs {
+			x.Runs++
+			x.Left += uint64(r.left())
+		}
+	}
+	return x
+}

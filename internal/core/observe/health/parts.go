@@ -1,0 +1,226 @@
+package health
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/registers"
+	"dmalloc/internal/core/registers/signed"
+	"dmalloc/message"
+)
+
+// company evaluates one company, and returns what it needs to become available.
+func (j *evaluator) company(d *message.Company) (Company, []need) {
+	c := Company{ID: d.ID, State: Healthy, Owners: []message.NodeID{}, Missing: []message.NodeID{}, Broken: []message.NodeID{},
+		CatchingUp: []message.NodeID{}, CutOff: []message.NodeID{}, Revive: [][]message.NodeID{}}
+	var applied, term uint64
+	var absent []message.NodeID  // new owners that do not answer; they have no vote yet, so they are not Missing
+	var loading []message.NodeID // founders of a new generation that have not started their replicas
+	serving := map[message.NodeID]message.ReplicaStatus{}
+	for _, o := range d.Owners {
+		s, ok := j.answers(o.Node)
+		if o.Joining {
+			if !ok {
+				absent = append(absent, o.Node)
+			} else if !slices.Contains(c.CatchingUp, o.Node) {
+				c.CatchingUp = append(c.CatchingUp, o.Node)
+			}
+			continue
+		}
+		c.Owners = append(c.Owners, o.Node)
+		if !ok {
+			c.Missing = append(c.Missing, o.Node)
+			continue
+		}
+		r, ok := replica(s, d.ID, o.Replica)
+		// Trust only a node's claim about itself, because a follower may not have noticed the leader's death yet. A leader
+		// whose disk hangs stays until its next write, which causes an election.
+		if r.State == "" && r.Leader != nil && *r.Leader == o.Node && r.Term >= term {
+			c.Leader, term = new(o.Node), r.Term
+		}
+		if s.DiskStalledMS > 0 {
+			r.State = "its disk does not respond"
+		}
+		if !ok || r.State != "" {
+			c.Broken = append(c.Broken, o.Node)
+			if r.State != "" {
+				c.Why = fmt.Sprintf("the replica on node %s is not serving: %s", o.Node, r.State)
+			} else if d.Generation > 0 && slices.ContainsFunc(d.Founders, func(f message.Founder) bool { return f.Replica == o.Replica && f.Incarnation == s.Incarnation }) {
+				loading = append(loading, o.Node)
+				c.Why = "the restored data is still loading on " + nodes(loading)
+			}
+			continue
+		}
+		serving[o.Node] = r
+		applied = max(applied, r.Applied)
+	}
+	for _, n := range c.Owners {
+		if r, ok := serving[n]; ok && (lags(r, serving) || applied > r.Applied && !j.v.Statuses[n].CaughtUp) && !slices.Contains(c.CatchingUp, n) {
+			c.CatchingUp = append(c.CatchingUp, n)
+		}
+	}
+	if half := len(c.Owners) / 2; len(serving) <= half && len(serving)+len(loading) > half {
+		c.State, c.Leader, j.loading = Unavailable, nil, append(j.loading, c.ID)
+		return c, nil
+	}
+	j.cutOff(&c, serving)
+	return c, j.setState(&c, slices.Sorted(maps.Keys(serving)), absent)
+}
+
+// cutOff finds the serving owners that cannot reach the leader or, if there is none, a majority.
+func (j *evaluator) cutOff(c *Company, serving map[message.NodeID]message.ReplicaStatus) {
+	living := slices.Sorted(maps.Keys(serving))
+	able := MayLead(living, len(c.Owners), j.cuts)
+	if c.Leader != nil && !slices.Contains(able, *c.Leader) && !slices.Contains(c.Broken, *c.Leader) {
+		c.Leader = nil // it has not yet noticed that it lost its majority
+	}
+	for _, n := range living {
+		if c.Leader != nil && j.cuts.separates(n, *c.Leader) || c.Leader == nil && !slices.Contains(able, n) {
+			c.CutOff = append(c.CutOff, n)
+		}
+	}
+	// An owner forgets its leader when it begins an election.
+	if c.Leader == nil && !slices.ContainsFunc(able, func(n message.NodeID) bool { return serving[n].Leader == nil }) {
+		j.unnoticed = append(j.unnoticed, c.ID)
+	}
+}
+
+func replica(s message.NodeStatus, c message.CompanyID, id uint64) (message.ReplicaStatus, bool) {
+	for _, r := range s.Replicas {
+		if r.Company == c && r.Replica == id {
+			return r, true
+		}
+	}
+	return message.ReplicaStatus{}, false
+}
+
+// setState derives a company's state from its classified owners.
+func (j *evaluator) setState(c *Company, servers, absent []message.NodeID) []need {
+	serving, majority := len(servers), len(c.Owners)/2+1
+	slices.Sort(c.Missing)
+	n := need{k: majority - serving, of: c.Missing}
+	if len(j.d.Settings.Topology) > 0 {
+		n.with = servers
+	}
+	switch {
+	case serving < majority:
+		c.State, c.Leader = Unavailable, nil // a node that still claims to lead cannot commit
+		why := fmt.Sprintf("%d of %d owners available, %d needed", serving, len(c.Owners), majority)
+		if c.Why != "" {
+			why += "; " + c.Why
+		}
+		c.Why = why
+		if n.k > len(n.of) {
+			c.Why += "; reviving the unreachable owners will not be enough; check the logs of " + nodes(c.Broken)
+			return nil
+		}
+		c.Revive, _ = j.cachedSearch([]need{n})
+		c.Why += "; " + alternatives(c.Revive, j.states)
+		return []need{n}
+	case c.Leader == nil && len(c.CutOff) == serving:
+		c.State, c.Why = Unavailable, fmt.Sprintf("%d of %d owners available, but none can reach a majority", serving, len(c.Owners))
+		if len(n.with) > 0 && !joined(n, j.islands(nil)) { // a relay is down
+			if sets, _ := j.cachedSearch([]need{n}); len(sets) > 0 {
+				c.Revive, c.Why = sets, c.Why+"; "+alternatives(sets, j.states)
+				return []need{n}
+			}
+		}
+	case c.Leader == nil:
+		c.State, c.Why = Unavailable, "no leader: "+j.noLeaderReason(c.ID)
+	case len(c.Missing)+len(c.Broken) > 0:
+		c.State = Degraded
+		if c.Why == "" {
+			c.Why = fmt.Sprintf("%d of %d owners missing", len(c.Missing)+len(c.Broken), len(c.Owners))
+		}
+	case len(c.CutOff) > 0:
+		c.State, c.Why = Degraded, nodes(c.CutOff)+" cut off from the leader, node "+c.Leader.String()
+	case len(c.CatchingUp) > 0:
+		c.State, c.Why = Degraded, nodes(c.CatchingUp)+" catching up"
+	case len(absent) > 0:
+		c.State, c.Why = Degraded, "waiting for "+nodes(absent)+" to respond and join"
+	}
+	return nil
+}
+
+// registers evaluates the register shards, and returns what they need to become available.
+func (j *evaluator) registers() (needs []need) {
+	d := j.d.Registers
+	r := Registers{State: Healthy, Epoch: d.Epoch, Moving: len(d.Next) > 0, Down: []message.NodeID{}, Revive: [][]message.NodeID{}}
+	defer func() {
+		j.report.Registers = r
+		j.report.Registers.Liars = j.v.Liars
+	}()
+	for _, l := range j.v.Liars {
+		j.warn("node %s was caught lying: %s; run `reg evidence %s FILE` to save the proof, or `reg forgive %s` to discard it", l.Node, l.What, l.Node, l.Node)
+	}
+	if len(d.Members) == 0 {
+		return nil
+	}
+	if known := j.memory().registers; known != nil {
+		r = known.report
+		return known.needs
+	}
+	defer func() { j.memory().registers = &shards{r, needs} }()
+	up := map[message.Member]bool{}
+	for _, m := range append(slices.Clone(d.Members), d.Next...) {
+		s, ok := j.answers(m.Node)
+		if up[m] = ok && s.Incarnation == m.Incarnation && s.DiskStalledMS == 0; !up[m] && !slices.Contains(r.Down, m.Node) {
+			r.Down = append(r.Down, m.Node)
+		}
+	}
+	slices.Sort(r.Down)
+	r.Shards, r.spare = ring.Shards, len(d.Members)
+	for shard := range r.Shards {
+		state := Healthy
+		for _, group := range ring.Groups(d, shard) {
+			s, spare, n := j.group(group, up)
+			state, r.spare = worse(state, s), min(r.spare, spare)
+			if n.k > 0 {
+				needs = append(needs, n)
+			}
+		}
+		switch state {
+		case Degraded:
+			r.Degraded++
+		case Unavailable:
+			r.Unavailable++
+		}
+		r.State = worse(r.State, state)
+	}
+	if sets, _ := j.cachedSearch(needs); len(sets) > 0 {
+		r.Revive = sets
+	}
+	return needs
+}
+
+// group evaluates one replica group of a shard, and counts its available replicas beyond the quorum. A member whose disk was lost
+// cannot return, because its node is now a different member.
+func (j *evaluator) group(group []message.Member, up map[message.Member]bool) (_ State, spare int, _ need) {
+	want := registers.Quorum(len(group))
+	if j.d.Settings.Signed {
+		want = signed.Quorum(len(group))
+	} else if j.d.Settings.Acks == "all" {
+		want = len(group)
+	}
+	there := 0
+	var down []message.NodeID
+	for _, m := range group {
+		if up[m] {
+			there++
+		} else if _, answers := j.answers(m.Node); !answers {
+			down = append(down, m.Node)
+		}
+	}
+	slices.Sort(down)
+	switch {
+	case there < want && want-there <= len(down):
+		return Unavailable, 0, need{k: want - there, of: down}
+	case there < want:
+		return Unavailable, 0, need{}
+	case there < len(group):
+		return Degraded, there - want, need{}
+	}
+	return Healthy, there - want, need{}
+}

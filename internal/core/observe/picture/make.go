@@ -1,0 +1,179 @@
+package picture
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
+
+	"dmalloc/internal/core/faults"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/message"
+)
+
+// View is the input of Make.
+type View struct {
+	health.View
+	AtMS    int64
+	Report  health.Report // the result of health.Evaluate for the View
+	Control bool          // there is a launcher
+	Work    map[message.NodeID]Work
+	Changes map[message.CompanyID]uint64 // per second
+	Votes   map[message.CompanyID]Votes  // for elections in progress
+	Events  []Event
+}
+
+// Work is a node's load from user requests.
+type Work struct {
+	Ops       uint64 // per second
+	P99US     uint64
+	Registers uint64 // the part of Ops that is for registers
+}
+
+// Make builds the state for a view.
+func Make(v View) State {
+	r := v.Report
+	s := State{AtMS: v.AtMS, Cluster: r.Cluster.ID, Verdict: r.Verdict, State: r.State, Revive: nonNil(r.Revive), Warnings: nonNil(r.Warnings),
+		Control: v.Control, Nodes: []Node{}, Companies: []Company{}, Links: []Link{}, Faults: nonNil(r.Faults), Events: nonNil(v.Events)}
+	if v.Directory == nil {
+		return s
+	}
+	for _, n := range r.Nodes {
+		s.Nodes = append(s.Nodes, v.node(n))
+	}
+	for _, c := range r.Companies {
+		s.Companies = append(s.Companies, v.company(c))
+	}
+	s.Partial, s.Learn = r.Partial, v.Directory.Settings.Learn
+	s.Ops, s.P99US = v.ops()
+	s.Mesh, s.Links = v.links()
+	return s
+}
+
+func (v View) node(n health.Node) Node {
+	d := v.Directory.Node(n.ID)
+	x := Node{ID: n.ID, State: n.State, Detector: n.Detector, CatchingUp: n.CatchingUp, Leads: []message.CompanyID{}, Owns: []message.CompanyID{},
+		Memory: roundBytes(n.Memory), MemoryLimit: n.MemoryLimit, DiskFree: roundBytes(n.DiskFree), Ops: v.Work[n.ID].Ops, P99US: v.Work[n.ID].P99US, KillCosts: n.KillCosts}
+	if m := v.Report.Cluster.Master; m != nil {
+		x.Master = *m == n.ID
+	}
+	if d != nil {
+		x.Host, x.Address, x.HTTP, x.Leaving = d.Host, d.Address, d.HTTP, d.Leaving
+	}
+	for _, c := range v.Report.Companies {
+		if c.Leader != nil && *c.Leader == n.ID {
+			x.Leads = append(x.Leads, c.ID)
+		}
+		if slices.Contains(c.Owners, n.ID) {
+			x.Owns = append(x.Owns, c.ID)
+		}
+	}
+	return x
+}
+
+func (v View) company(c health.Company) Company {
+	x := Company{ID: c.ID, State: c.State, Why: c.Why, Owners: []Owner{}, Leader: c.Leader, Ops: v.Changes[c.ID]}
+	d := v.Directory.Company(c.ID)
+	if d == nil {
+		return x
+	}
+	x.Base, x.Capacity, x.Unknown = d.Base, d.Capacity, true
+	votes, races := v.Votes[c.ID]
+	if races {
+		x.Votes = &votes
+	}
+	for _, o := range d.Owners {
+		x.Owners = append(x.Owners, Owner{o.Node, mark(c, o, x.Votes)})
+		if o.Joining {
+			x.Learners = append(x.Learners, o.Node)
+		}
+		if s, ok := v.Statuses[o.Node]; ok && !o.Joining {
+			for _, r := range s.Replicas {
+				if r.Company == c.ID && r.Replica == o.Replica && r.Applied >= x.Applied {
+					x.Applied, x.Used, x.Allocations = r.Applied, r.Used, r.Count
+					x.Term, x.Unknown = max(x.Term, r.Term), false
+				}
+			}
+		}
+	}
+	slices.SortFunc(x.Owners, func(a, b Owner) int { return cmp.Compare(a.Node, b.Node) })
+	return x
+}
+
+// mark returns the role or condition to display for an owner.
+func mark(c health.Company, o message.Owner, votes *Votes) Mark {
+	switch {
+	case slices.Contains(c.Missing, o.Node) || slices.Contains(c.Broken, o.Node):
+		return Away
+	case votes != nil && votes.Asks == o.Node:
+		return Asks
+	case votes != nil && slices.Contains(votes.Yes, o.Node):
+		return Grants
+	case c.Leader != nil && *c.Leader == o.Node:
+		return Leads
+	case slices.Contains(c.CutOff, o.Node):
+		return Cut
+	case o.Joining && !slices.Contains(c.CatchingUp, o.Node):
+		return Away
+	case o.Joining:
+		return Joins
+	case o.Leaving:
+		return Leaves
+	case slices.Contains(c.CatchingUp, o.Node):
+		return Behind
+	}
+	return Owns
+}
+
+// links returns the direct links of a topology or, for a full mesh, only the impaired ones.
+func (v View) links() (mesh bool, links []Link) {
+	direct := v.Directory.Links()
+	all := map[[2]message.NodeID]*Link{}
+	at := func(a, b message.NodeID) *Link {
+		pair := [2]message.NodeID{min(a, b), max(a, b)}
+		if all[pair] == nil {
+			all[pair] = &Link{A: pair[0], B: pair[1]}
+		}
+		return all[pair]
+	}
+	for _, e := range direct {
+		at(e.A, e.B).SlowUS = e.LatencyUS
+	}
+	late := map[*Link]int64{} // injected delay in the slower direction
+	var set faults.Set
+	for _, f := range v.Faults {
+		if x, err := faults.Parse(strings.Fields(f.Fault), message.MaxNodes); err == nil {
+			_, _ = set.Add(x) // the launcher never has more faults than a Set can hold
+		}
+	}
+	for i := range v.Directory.Nodes {
+		from := message.NodeID(i)
+		if len(set.List()) == 0 {
+			break
+		}
+		for to, l := range set.For(from, len(v.Directory.Nodes)).Links {
+			if !l.Cut && l.Drop == 0 && l.Delay == 0 {
+				continue
+			}
+			x := at(from, to)
+			x.Cut = x.Cut || l.Cut || l.Drop >= 1
+			late[x] = max(late[x], l.Delay.Microseconds())
+			x.Loss = max(x.Loss, math.Round(l.Drop*1e6)/1e6) // round off the floating-point error of combined faults
+		}
+	}
+	links = []Link{}
+	for _, l := range all {
+		l.SlowUS += late[l]
+		links = append(links, *l)
+	}
+	slices.SortFunc(links, func(a, b Link) int { return cmp.Or(cmp.Compare(a.A, b.A), cmp.Compare(a.B, b.B)) })
+	return len(direct) == 0, links
+}
+
+// nonNil makes an empty list encode as [] instead of null.
+func nonNil[T any](list []T) []T {
+	if list == nil {
+		return []T{}
+	}
+	return list
+}

@@ -1,0 +1,119 @@
+package trace
+
+import (
+	"fmt"
+	"slices"
+
+	"dmalloc/internal/core/observe/raftlog"
+	"dmalloc/message"
+)
+
+// Trace is what happened during one command, in causal order.
+type Trace struct {
+	Command string // its name, without arguments
+	Steps   []Step
+	// Missing lists the nodes of which some or all events are missing, and Notes says why. Notes also says if times are estimates.
+	Missing []message.NodeID
+	Notes   []string
+	// UncertaintyUS is by how much the time of a step may be wrong. It is 0 if all nodes share the shell's clock.
+	UncertaintyUS int64
+	// Pending is set if a message was still on its way to a live node, or an entry on its way to a disk.
+	Pending bool
+}
+
+// Step is an event that a trace shows. A message is one step, at its sender; if the sender's events are missing, it is a step at its
+// receiver.
+type Step struct {
+	Event
+	Text      string
+	InCompany bool   // Company applies
+	ArrivedUS *int64 // when a sent message was received; nil if that was not recorded
+	Lost      bool   // an injected fault dropped the message
+	Ignored   bool   // the step is the receipt of a vote request that got no reply
+}
+
+// Build orders the events of all lanes, selects those of the shell's command, and describes them. d supplies the number of
+// owners of each company.
+func Build(lanes []Lane, d *message.Directory) Trace {
+	var t Trace
+	live := map[message.NodeID]int64{}
+	for _, l := range lanes {
+		if l.Live {
+			live[l.Node] = l.SinceUS
+		}
+	}
+	all := order(lanes)
+	scope, n := scopeOf(all), narrator{directory: d, replicas: map[replicaKey]*replica{}, disconnected: map[[2]message.NodeID]bool{}}
+	for _, e := range all {
+		if n.observe(e); !scope.includes(e) {
+			continue
+		}
+		if since, isLive := live[e.From]; e.Node == Shell && e.Way == Received && isLive && since <= 0 {
+			continue // the node has recorded the reply; without IDs, the shell may have taken it for the reply to another request
+		}
+		s := Step{Event: e.Event, Text: n.describe(e), InCompany: e.hasCompany(), Ignored: e.ignored}
+		if s.Text == "" {
+			continue
+		}
+		switch since, isLive := live[e.To]; {
+		case e.Way != Sent:
+		case e.outcome == nil:
+			t.Pending = t.Pending || isLive && e.US >= since
+		case e.outcome.Way == Dropped:
+			s.Lost = true
+		default:
+			s.ArrivedUS = &e.outcome.US
+			if e.Kind == Reply && len(e.outcome.Via) > 0 {
+				s.Via = e.outcome.Via
+			}
+		}
+		t.Steps = append(t.Steps, s)
+	}
+	for k, r := range n.replicas {
+		_, isLive := live[k.node]
+		t.Pending = t.Pending || isLive && r.unanswered && scope.companies[k.company] != nil
+	}
+	for _, l := range lanes {
+		if slices.ContainsFunc(t.Steps, func(s Step) bool { return s.Node == l.Node }) {
+			t.UncertaintyUS = max(t.UncertaintyUS, l.UncertaintyUS)
+		}
+	}
+	if t.UncertaintyUS > 0 {
+		t.Notes = append(t.Notes, fmt.Sprintf("times are estimates (±%s ms), because the nodes have their own clocks; causes still precede their effects", Millis(t.UncertaintyUS)))
+	}
+	if i := slices.IndexFunc(t.Steps, func(s Step) bool { return s.Term>>message.TermBits > 0 }); i >= 0 {
+		t.Notes = append(t.Notes, raftlog.GenerationNote(t.Steps[i].Term))
+	}
+	if len(t.Steps) > 0 && t.Steps[0].Node == Shell { // leave out the time that the shell took to send its first request
+		start := t.Steps[0].US
+		for _, e := range all {
+			e.US -= start
+		}
+		for i := range t.Steps {
+			t.Steps[i].US -= start
+		}
+	}
+	return t
+}
+
+// Companies returns the companies of the steps, in ascending order.
+func (t *Trace) Companies() (all []message.CompanyID) {
+	for i := range t.Steps {
+		if s := &t.Steps[i]; s.InCompany && !slices.Contains(all, s.Company) {
+			all = append(all, s.Company)
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
+// Millis formats microseconds as milliseconds.
+func Millis(us int64) string { return fmt.Sprintf("%.3f", float64(us)/1000) }
+
+// Name returns "n1" or "shell".
+func Name(n message.NodeID) string {
+	if n == Shell {
+		return "shell"
+	}
+	return "n" + n.String()
+}

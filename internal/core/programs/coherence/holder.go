@@ -1,0 +1,269 @@
+package coherence
+
+import (
+	"maps"
+	"slices"
+
+	"dmalloc/message"
+)
+
+// Memory stores a node's pages of one shared memory region, and their spares. Programs can access a page only after the caller
+// has mapped it for them, which it does according to the Holder's table.
+type Memory interface {
+	Fill(first int, data []byte) // writes pages that no program can access yet
+	Protect(first, n int)        // revokes the programs' write access
+	Punch(first, n int)          // revokes all access and discards the contents
+	Read(first, n int) []byte    // the result is valid until the next call
+	Stow(first, n int) []byte    // copies pages to their spares, and returns the spares
+	Unstow(first, n int)         // copies spares to their pages
+	Forget(first, n int)         // discards the spares
+}
+
+// maxPendingWants limits a node's unanswered Want messages.
+const maxPendingWants = 64
+
+// Holder is one node's side of the protocol. It requests pages from the home, and sends, downgrades or invalidates its copies
+// when the home tells it to.
+type Holder struct {
+	// KeepSpares makes the node keep its last version of every page that it gives up (COHERENCE9).
+	KeepSpares bool
+
+	self  message.NodeID
+	table []Entry // outlives the Holder, like mem
+	mem   Memory
+	out   Sender
+
+	epoch        uint64 // 0 before Enter and after Freeze
+	home         message.NodeID
+	begun        bool
+	pendingWants []pageRun
+	given        map[int]struct{} // pages that got a spare in this epoch
+}
+
+type pageRun struct{ first, n int }
+
+// NewHolder returns a Holder that continues from an existing table. It punches all pages that are not valid, because the previous
+// Holder may have been killed between updating the table and punching.
+func NewHolder(self message.NodeID, table []Entry, mem Memory, out Sender) *Holder {
+	h := &Holder{self: self, table: table, mem: mem, out: out, given: map[int]struct{}{}}
+	Runs(0, len(table), h.State, func(first, n int, s State) {
+		if !s.Valid() {
+			mem.Punch(first, n)
+		}
+	})
+	return h
+}
+
+// State returns the state of the node's copy of a page.
+func (h *Holder) State(page int) State { return h.table[page].State() }
+
+// Begun reports whether the home has finished recovery and grants pages.
+func (h *Holder) Begun() bool { return h.begun }
+
+// Holds counts the valid pages and the spares.
+func (h *Holder) Holds() (valid, spares int) {
+	for _, e := range h.table {
+		if e.State().Valid() {
+			valid++
+		} else if e.State() != Absent {
+			spares++
+		}
+	}
+	return valid, spares
+}
+
+// Enter starts the epoch of m, and reports the node's table to the home.
+func (h *Holder) Enter(m *message.Mapping) {
+	h.epoch, h.home, h.begun, h.pendingWants = m.Epoch, m.Home, false, nil
+	for i, e := range h.table {
+		if e.State().Valid() {
+			h.table[i] = entry(e.State(), firstStamp(m.Epoch))
+		}
+	}
+	h.releaseSpares(0)
+	clear(h.given) // the home's recovery decides what happens to these spares
+	h.SendToHome(Message{Kind: Have, Data: reportOf(h.table)})
+}
+
+// Freeze leaves the epoch and revokes the programs' access to all pages. The pages become spares, which the recovery of the next
+// epoch revives or discards.
+func (h *Holder) Freeze() {
+	h.epoch, h.begun = 0, false
+	Runs(0, len(h.table), h.State, func(first, n int, s State) {
+		if s == Exclusive {
+			h.mem.Protect(first, n)
+		}
+	})
+	// Revoke shared pages first, because other nodes will soon write them without asking this one.
+	for _, step := range [][2]State{{Shared, spare}, {Exclusive, spareFor + State(h.self)}} {
+		Runs(0, len(h.table), h.State, func(first, n int, s State) {
+			if s == step[0] {
+				h.mem.Stow(first, n)
+				h.setState(first, n, step[1])
+				h.mem.Punch(first, n)
+			}
+		})
+	}
+}
+
+// Wipe discards everything that a frozen Holder has, after the log has dropped its node from the mapping. It reports whether that
+// included pages held exclusively, whose writes no other node has seen.
+func (h *Holder) Wipe() (unseen bool) {
+	for i, e := range h.table {
+		if e != 0 {
+			unseen, h.table[i] = unseen || e.recipient() == h.self, 0
+		}
+	}
+	h.mem.Forget(0, len(h.table))
+	return unseen
+}
+
+// SendToHome sends a message to the home.
+func (h *Holder) SendToHome(m Message) {
+	m.Epoch = h.epoch
+	h.out.Send(h.home, m)
+}
+
+// Want requests those pages of a range that the node lacks and has not requested yet. The home may grant only some of them, so
+// the caller calls Want again after each reply.
+func (h *Holder) Want(first, n int, write bool) {
+	if !h.begun {
+		return
+	}
+	lacks := func(page int) bool {
+		return !h.State(page).Allows(write) && !slices.ContainsFunc(h.pendingWants, func(r pageRun) bool { return r.first <= page && page < r.first+r.n })
+	}
+	Runs(first, min(first+n, len(h.table)), lacks, func(first, n int, lacking bool) {
+		if lacking && len(h.pendingWants) < maxPendingWants {
+			h.pendingWants = append(h.pendingWants, pageRun{first, n})
+			h.SendToHome(Message{Kind: Want, First: first, Pages: n, Write: write})
+		}
+	})
+}
+
+// Handle processes a message. It returns false if it ignores the message as malformed or as part of another epoch (COHERENCE7).
+func (h *Holder) Handle(m Message) bool {
+	if h.epoch == 0 || m.Epoch != h.epoch || m.First+m.Pages > len(h.table) || m.Pages > MaxRun || m.Kind == Bytes && len(m.Data) != m.Pages*message.PageSize {
+		return false
+	}
+	switch m.Kind {
+	case Survey:
+		h.SendToHome(Message{Kind: Have, Data: reportOf(h.table)})
+	case Begin:
+		h.begun = true
+	case Give:
+		h.give(m)
+	case Drop:
+		if h.KeepSpares {
+			h.mem.Stow(m.First, m.Pages)
+			h.setState(m.First, m.Pages, spare)
+		} else {
+			h.setState(m.First, m.Pages, Absent)
+		}
+		h.mem.Punch(m.First, m.Pages)
+		h.SendToHome(Message{Kind: Done, First: m.First})
+	case Downgrade:
+		h.protect(m)
+		h.setState(m.First, m.Pages, Shared)
+		h.SendToHome(Message{Kind: Done, First: m.First, Data: h.mem.Read(m.First, m.Pages)})
+	case Bytes, Upgrade, AlreadyHeld, Lost:
+		h.handleReply(m)
+	case Revive:
+		h.mem.Unstow(m.First, m.Pages)
+		h.setEntries(m, Shared)
+		h.mem.Forget(m.First, m.Pages)
+	case Forget:
+		if h.KeepSpares { // without a recipient, because the page may have moved on since
+			h.setState(m.First, m.Pages, spare)
+			break
+		}
+		h.setState(m.First, m.Pages, Absent)
+		h.mem.Forget(m.First, m.Pages)
+	case Settled:
+		h.releaseSpares(m.Stamp)
+	}
+	return true
+}
+
+func (h *Holder) handleReply(m Message) {
+	h.pendingWants = slices.DeleteFunc(h.pendingWants, func(r pageRun) bool { return r.first == m.First })
+	switch m.Kind {
+	case Upgrade:
+		h.setEntries(m, Exclusive)
+	case Bytes:
+		h.mem.Fill(m.First, m.Data)
+		if m.Write {
+			h.setEntries(m, Exclusive)
+		} else {
+			h.setEntries(m, Shared)
+		}
+		h.SendToHome(Message{Kind: Done, First: m.First})
+	}
+}
+
+// give sends pages to another node, following the order of COHERENCE3.
+func (h *Holder) give(m Message) {
+	h.protect(m)
+	if m.Write {
+		m.Data = h.mem.Stow(m.First, m.Pages)
+		h.setEntries(m, spareFor+State(m.Node))
+		h.mem.Punch(m.First, m.Pages)
+		for i := range m.Pages {
+			h.given[m.First+i] = struct{}{}
+		}
+	} else {
+		h.setEntries(m, Shared)
+		m.Data = h.mem.Read(m.First, m.Pages)
+	}
+	m.Kind, m.Stamp = Bytes, m.Stamp+1
+	h.out.Send(m.Node, m)
+}
+
+func (h *Holder) protect(m Message) {
+	if slices.ContainsFunc(h.table[m.First:][:m.Pages], func(e Entry) bool { return e.State() == Exclusive }) {
+		h.mem.Protect(m.First, m.Pages)
+	}
+}
+
+// releaseSpares discards the spares of pages that have returned to this node, or that it sent with a stamp less than before.
+func (h *Holder) releaseSpares(before uint64) {
+	if h.KeepSpares {
+		clear(h.given)
+	}
+	var batch pageRun
+	for _, page := range slices.Sorted(maps.Keys(h.given)) {
+		if e := h.table[page]; e.State() >= spare {
+			if e.Stamp() >= before {
+				continue
+			}
+			h.setState(page, 1, Absent)
+		}
+		delete(h.given, page)
+		if page != batch.first+batch.n {
+			h.forget(batch)
+			batch = pageRun{first: page}
+		}
+		batch.n++
+	}
+	h.forget(batch)
+}
+
+func (h *Holder) forget(r pageRun) {
+	if r.n > 0 {
+		h.mem.Forget(r.first, r.n)
+	}
+}
+
+// setEntries sets the pages of m to state s and to m's stamp.
+func (h *Holder) setEntries(m Message, s State) {
+	for i := range m.Pages {
+		h.table[m.First+i] = entry(s, m.Stamp)
+	}
+}
+
+// setState changes the state of pages and keeps their stamps.
+func (h *Holder) setState(first, n int, s State) {
+	for i := first; i < first+n; i++ {
+		h.table[i] = entry(s, h.table[i].Stamp())
+	}
+}

@@ -1,0 +1,266 @@
+package coherence
+
+import (
+	"iter"
+	"math/bits"
+	"slices"
+
+	"dmalloc/message"
+)
+
+// Log is the company's Raft log, as seen by the home of one epoch. Each method returns immediately, and invokes the callback then
+// on completion. After a failure the callback is never invoked, and the Home's caller starts a new epoch.
+type Log interface {
+	Step(step uint64, s message.MapStep, then func()) // MapLend or MapReturn
+	Load(first, n int, then func(data []byte))
+	Save(first int, data []byte, then func()) // must not retain data
+}
+
+// memberSet is a bit set of indexes into the mapping's Members.
+type memberSet uint64
+
+func (s memberSet) all() iter.Seq[int] {
+	return func(yield func(int) bool) {
+		for ; s != 0 && yield(bits.TrailingZeros64(uint64(s))); s &= s - 1 {
+		}
+	}
+}
+
+// pageInfo is the home's record of one page.
+type pageInfo struct {
+	holders   memberSet
+	exclusive bool
+	dirty     bool // may be newer than the log's version
+	busy      bool // part of a transfer
+	lost      bool
+}
+
+// transfer is an operation in progress on a run of pages: a move to another node, a save or an invalidation.
+type transfer struct {
+	pageRun
+	stamp       uint64
+	pendingAcks int               // Done messages still expected
+	then        func(data []byte) // called after the last one
+}
+
+type want struct {
+	from int
+	pageRun
+	write bool
+}
+
+// Home coordinates access to the pages of one shared memory region for one epoch. It starts by collecting the members' tables
+// (recovery.go). It then serves their requests, borrowing units from the log and returning them as needed (loan.go).
+type Home struct {
+	m    message.Mapping
+	out  Sender
+	log  Log
+	self int
+
+	reports    []report
+	unreported memberSet // members whose tables have not arrived yet
+	present    memberSet
+
+	pages      []pageInfo
+	locked     []bool // units whose loan is being changed
+	lostUnits  []int
+	lostPages  int
+	stamp      uint64
+	givers     memberSet // members that may have spares to release
+	transfers  map[int]*transfer
+	wants      []want // first come, first served
+	writeBacks []*writeBack
+	recalls    []message.Recall
+}
+
+// NewHome starts the epoch of m. previous is this node's Home from an earlier epoch, or nil.
+func NewHome(m message.Mapping, previous *Home, out Sender, log Log) *Home {
+	m.Units = slices.Clone(m.Units)
+	h := &Home{m: m, out: out, log: log, reports: make([]report, len(m.Members)), pages: make([]pageInfo, m.Pages()),
+		locked: make([]bool, len(m.Units)), stamp: firstStamp(m.Epoch), transfers: map[int]*transfer{}}
+	sameHome := previous != nil && previous.m.HomeSince == m.HomeSince
+	for i := range h.pages {
+		h.pages[i].dirty = m.Units[h.unit(i)].Loan == message.LentToWrite && (!sameHome || i >= len(previous.pages) || previous.pages[i].dirty)
+	}
+	for i, x := range m.Members {
+		if x.Left == 0 {
+			h.present |= 1 << i
+		}
+	}
+	h.self, h.unreported = h.memberIndex(m.Home), h.present
+	h.send(h.present&^(1<<h.self), Message{Kind: Survey})
+	return h
+}
+
+func (h *Home) unit(page int) int { return page / h.m.UnitPages() }
+
+func (h *Home) memberIndex(n message.NodeID) int {
+	return slices.IndexFunc(h.m.Members, func(x message.Mapper) bool { return x.Node == n && x.Left == 0 })
+}
+
+func (h *Home) send(to memberSet, m Message) {
+	m.Epoch = h.m.Epoch
+	for i := range to.all() {
+		h.out.Send(h.m.Members[i].Node, m)
+	}
+}
+
+// nextStamp returns a new stamp. The following value is reserved for the receiver of the page.
+func (h *Home) nextStamp() uint64 {
+	h.stamp += 2
+	return h.stamp
+}
+
+// NeedsNewEpoch reports whether half of the epoch's stamps are used, in which case the caller should start a new epoch.
+func (h *Home) NeedsNewEpoch() bool { return h.stamp-firstStamp(h.m.Epoch) >= 1<<(countBits-1) }
+
+// Lost returns the number of lost pages, and the units that contain them.
+func (h *Home) Lost() (pages int, units []int) { return h.lostPages, h.lostUnits }
+
+// IsLost reports whether a page is lost (COHERENCE6).
+func (h *Home) IsLost(page int) bool { return h.pages[page].lost }
+
+// Handle processes a message from a holder.
+func (h *Home) Handle(node message.NodeID, m Message) {
+	from := h.memberIndex(node)
+	if from < 0 || m.Epoch != h.m.Epoch || m.First+m.Pages > len(h.pages) {
+		return
+	}
+	switch t := h.transfers[m.First]; {
+	case m.Kind == Have && h.unreported != 0:
+		h.reports[from] = slices.Clone(m.Data)
+		if h.unreported &^= 1 << from; h.unreported == 0 {
+			h.rebuild()
+		}
+	case m.Kind == Want && m.Pages > 0 && len(h.wants) < maxPendingWants*message.MaxMappers:
+		h.wants = append(h.wants, want{from, pageRun{m.First, min(m.Pages, MaxRun)}, m.Write})
+	case m.Kind == Done && t != nil && t.pendingAcks > 0:
+		if t.pendingAcks--; t.pendingAcks == 0 {
+			t.then(m.Data)
+		}
+	case m.Kind == Flush && m.Pages > 0:
+		h.flush(from, m)
+	}
+	h.advance()
+}
+
+// ReleaseSpares tells holders to discard the spares of pages that have arrived (COHERENCE4). The caller calls it periodically.
+func (h *Home) ReleaseSpares() {
+	before := h.stamp + 1
+	for _, t := range h.transfers {
+		before = min(before, t.stamp)
+	}
+	h.send(h.givers, Message{Kind: Settled, Stamp: before})
+	if len(h.transfers) == 0 {
+		h.givers = 0
+	}
+}
+
+// advance starts all work that is not blocked. Page requests go before write-backs, so that a newly lent unit is used before it
+// is returned.
+func (h *Home) advance() {
+	for more := h.unreported == 0; more; {
+		h.wants = slices.DeleteFunc(h.wants, h.serve)
+		more = h.advanceWriteBacks()
+	}
+}
+
+// serve answers a request or starts a transfer for it. The transfer covers the leading pages that are in the same state. serve
+// returns false if the request has to wait.
+func (h *Home) serve(w want) bool {
+	p, to, need := h.pages[w.first], memberSet(1)<<w.from, message.LentToRead
+	if w.write {
+		need = message.LentToWrite
+	}
+	ready := func(page int) bool { return !h.locked[h.unit(page)] && h.m.Units[h.unit(page)].Loan >= need }
+	switch {
+	case p.lost:
+		h.send(to, Message{Kind: Lost, First: w.first, Pages: 1})
+		return true
+	case p.busy:
+		return false
+	case !ready(w.first):
+		h.borrow(w.pageRun, need)
+		return false
+	case p.holders&to != 0 && (p.exclusive || !w.write):
+		h.send(to, Message{Kind: AlreadyHeld, First: w.first})
+		return true
+	}
+	n := 1
+	for n < w.n && h.pages[w.first+n] == p && ready(w.first+n) {
+		n++
+	}
+	h.transferPages(pageRun{w.first, n}, p, w)
+	return true
+}
+
+// transferPages grants the pages r, which are all in state p, to the node that sent w. For a write, it first invalidates the
+// other copies.
+func (h *Home) transferPages(r pageRun, p pageInfo, w want) {
+	to, source := memberSet(1)<<w.from, h.source(p.holders)
+	after := pageInfo{holders: p.holders | to, dirty: p.dirty}
+	others := memberSet(0)
+	if p.holders&to != 0 {
+		source = to
+	}
+	if w.write {
+		after, others = pageInfo{holders: to, exclusive: true, dirty: true}, p.holders&^source
+	}
+	t := h.beginTransfer(r, after)
+	m := Message{First: r.first, Pages: r.n, Write: w.write, Stamp: t.stamp, Node: h.m.Members[w.from].Node}
+	end := func([]byte) { h.endTransfer(t) }
+	h.sendAndAwait(t, others, Message{Kind: Drop, First: r.first, Pages: r.n}, func([]byte) {
+		switch source {
+		case to:
+			m.Kind = Upgrade
+			h.send(to, m)
+			h.endTransfer(t)
+		case 0:
+			h.log.Load(r.first, r.n, func(data []byte) {
+				m.Kind, m.Data = Bytes, data
+				h.sendAndAwait(t, to, m, end)
+			})
+		default:
+			if m.Kind = Give; w.write {
+				h.givers |= source
+			}
+			h.sendAndAwait(t, source, m, end)
+		}
+	})
+}
+
+// source chooses the holder that sends a page. It prefers this node, which saves a network message.
+func (h *Home) source(holders memberSet) memberSet {
+	if self := memberSet(1) << h.self; holders&self != 0 {
+		return self
+	}
+	return holders & -holders
+}
+
+// beginTransfer marks the pages as busy, and records the state that they will have after the transfer.
+func (h *Home) beginTransfer(r pageRun, after pageInfo) *transfer {
+	after.busy = true
+	for i := range r.n {
+		h.pages[r.first+i] = after
+	}
+	t := &transfer{pageRun: r, stamp: h.nextStamp()}
+	h.transfers[r.first] = t
+	return t
+}
+
+// sendAndAwait sends m, and arranges for then to be called once every receiver has replied with Done.
+func (h *Home) sendAndAwait(t *transfer, to memberSet, m Message, then func(data []byte)) {
+	if to == 0 {
+		then(nil)
+		return
+	}
+	t.pendingAcks, t.then = bits.OnesCount64(uint64(to)), then
+	h.send(to, m)
+}
+
+func (h *Home) endTransfer(t *transfer) {
+	for i := range t.n {
+		h.pages[t.first+i].busy = false
+	}
+	delete(h.transfers, t.first)
+}

@@ -1,0 +1,215 @@
+package coherence
+
+import (
+	"slices"
+
+	"dmalloc/message"
+)
+
+// The home borrows units from the log when programs need their pages. It returns them when a client's request needs them, or when
+// a holder asks for a flush (COHERENCE2).
+
+const (
+	readAhead          = 64   // units borrowed at once for reading
+	writeBackPages     = 2048 // pages that a write-back locks at a time, unless a single unit is larger
+	maxConcurrentSaves = 8    // runs of pages that a write-back saves at a time
+)
+
+// borrow asks the log to lend the units that contain r. It does nothing if the first unit is locked, is being recalled, or is
+// already lent as needed.
+func (h *Home) borrow(r pageRun, loan message.Loan) {
+	free := func(u int) bool {
+		return !h.locked[u] && h.m.Units[u].Loan < loan &&
+			!slices.ContainsFunc(h.recalls, func(c message.Recall) bool { return c.First <= u && u < c.End && c.Loan < loan })
+	}
+	first, limit := h.unit(r.first), h.unit(r.first+r.n-1)+1
+	if !free(first) {
+		return
+	}
+	if loan == message.LentToRead { // reading ahead is safe, because a read loan cannot lose data
+		limit = min(max(limit, first+readAhead), len(h.m.Units))
+	}
+	s := message.MapStep{First: first, End: first, Unit: message.Unit{Loan: loan, Floor: h.nextStamp()}}
+	for ; s.End < limit && free(s.End); s.End++ {
+		h.locked[s.End] = true
+	}
+	h.log.Step(message.MapLend, s, func() {
+		lend(&h.m, s)
+		clear(h.locked[s.First:s.End])
+		h.advance()
+	})
+}
+
+// writeBack saves the dirty pages of a range of units in the log and returns the units, one batch at a time.
+type writeBack struct {
+	next, end  int          // the remaining units are [next, end)
+	loan       message.Loan // the highest loan that may remain
+	invalidate memberSet    // members whose copies it invalidates
+	then       func(lost bool)
+	lost       bool
+
+	lockedEnd int // the current batch is the units [next, lockedEnd)
+	stage     int
+	cursor    int // the next page to save
+	inFlight  int // operations in progress
+}
+
+// Each batch of a writeBack goes through these stages. stageDrain waits for the transfers that overlap the batch.
+const (
+	stageLock = iota
+	stageDrain
+	stageSave
+	stageInvalidate
+	stageReturn
+	stageUnlock
+)
+
+// Recall sets the units that waiting client requests need back, and starts a write-back for each new entry. Until the next call,
+// those units are not borrowed beyond the loan that the entry allows.
+func (h *Home) Recall(all []message.Recall) {
+	for _, r := range all {
+		if !slices.Contains(h.recalls, r) && r.First >= 0 {
+			wb := &writeBack{next: r.First, end: min(r.End, len(h.m.Units)), loan: r.Loan, then: func(bool) {}}
+			if r.Loan == message.NotLent {
+				wb.invalidate = h.present
+			}
+			h.writeBacks = append(h.writeBacks, wb)
+		}
+	}
+	h.recalls = all
+	h.advance()
+}
+
+func (h *Home) flush(from int, m Message) {
+	wb := &writeBack{next: h.unit(m.First), end: h.unit(m.First+m.Pages-1) + 1, loan: message.LentToRead, then: func(lost bool) {
+		h.ReleaseSpares()
+		h.send(1<<from, Message{Kind: Flushed, Stamp: m.Stamp, Write: lost})
+	}}
+	if m.Write {
+		wb.invalidate = 1 << from
+	}
+	h.writeBacks = append(h.writeBacks, wb)
+}
+
+// advanceWriteBacks runs the write-backs in order until one finishes a batch and unlocks its units, and reports whether that
+// happened. That write-back moves to the end of the queue.
+func (h *Home) advanceWriteBacks() (unlocked bool) {
+	for i := 0; i < len(h.writeBacks) && !unlocked; i++ {
+		wb := h.writeBacks[i]
+		for wb.stage != stageUnlock && h.runStage(wb) {
+			wb.stage++
+		}
+		if unlocked = wb.stage == stageUnlock && wb.inFlight == 0; unlocked {
+			clear(h.locked[wb.next:wb.lockedEnd])
+			wb.next, wb.stage = wb.lockedEnd, stageLock
+		}
+		if wb.next >= wb.end {
+			h.writeBacks = slices.Delete(h.writeBacks, i, i+1)
+			wb.then(wb.lost)
+			i--
+		} else if unlocked {
+			h.writeBacks = append(slices.Delete(h.writeBacks, i, i+1), wb)
+		}
+	}
+	return unlocked
+}
+
+// runStage runs the current stage of wb, and reports whether wb can move on to the next one.
+func (h *Home) runStage(wb *writeBack) bool {
+	if wb.inFlight > 0 && wb.stage != stageSave {
+		return false
+	}
+	first, end := wb.next*h.m.UnitPages(), min(wb.lockedEnd*h.m.UnitPages(), len(h.pages))
+	switch wb.stage {
+	case stageLock:
+		return h.lockUnits(wb)
+	case stageDrain:
+		for _, t := range h.transfers {
+			if t.first < end && first < t.first+t.n {
+				return false
+			}
+		}
+		wb.cursor = first
+	case stageSave:
+		if h.save(wb, end); wb.inFlight > 0 {
+			return false
+		}
+		h.returnUnits(wb, message.LentToRead)
+	case stageInvalidate:
+		for i := first; i < end; i++ {
+			h.pages[i].dirty = false
+		}
+		h.invalidateCopies(wb, first, end)
+	case stageReturn:
+		h.returnUnits(wb, wb.loan)
+	}
+	return true
+}
+
+// lockUnits locks the next batch of units that need work, and reports whether there is one. It skips units that contain a lost
+// page.
+func (h *Home) lockUnits(wb *writeBack) bool {
+	lost := func(u int) bool { _, is := slices.BinarySearch(h.lostUnits, u); return is }
+	for ; wb.next < wb.end && !h.locked[wb.next]; wb.next++ {
+		if lost(wb.next) {
+			wb.lost = true
+		} else if l := h.m.Units[wb.next].Loan; l > wb.loan || l != message.NotLent && wb.invalidate != 0 {
+			break
+		}
+	}
+	limit := min(wb.end, wb.next+max(1, writeBackPages/h.m.UnitPages()))
+	for wb.lockedEnd = wb.next; wb.lockedEnd < limit && !h.locked[wb.lockedEnd] && !lost(wb.lockedEnd); wb.lockedEnd++ {
+		h.locked[wb.lockedEnd] = true
+	}
+	return wb.lockedEnd > wb.next
+}
+
+// save writes dirty pages to the log. Their holders keep shared copies.
+func (h *Home) save(wb *writeBack, end int) {
+	for wb.cursor < end && wb.inFlight < maxConcurrentSaves {
+		r, p := pageRun{wb.cursor, 1}, h.pages[wb.cursor]
+		for r.first+r.n < end && r.n < MaxRun && h.pages[r.first+r.n] == p {
+			r.n++
+		}
+		if wb.cursor += r.n; !p.dirty {
+			continue
+		}
+		wb.inFlight++
+		t := h.beginTransfer(r, pageInfo{holders: p.holders, dirty: true})
+		h.sendAndAwait(t, h.source(p.holders), Message{Kind: Downgrade, First: r.first, Pages: r.n}, func(data []byte) {
+			h.log.Save(r.first, data, func() {
+				h.endTransfer(t)
+				wb.inFlight--
+				h.advance()
+			})
+		})
+	}
+}
+
+// invalidateCopies tells the members in wb.invalidate to drop their copies, which by now equal the log's version.
+func (h *Home) invalidateCopies(wb *writeBack, first, end int) {
+	Runs(first, end, func(i int) memberSet { return h.pages[i].holders }, func(first, n int, holders memberSet) {
+		if holders&wb.invalidate == 0 {
+			return
+		}
+		wb.inFlight++
+		t := h.beginTransfer(pageRun{first, n}, pageInfo{holders: holders &^ wb.invalidate})
+		h.sendAndAwait(t, holders&wb.invalidate, Message{Kind: Drop, First: first, Pages: n}, func([]byte) {
+			h.endTransfer(t)
+			wb.inFlight--
+		})
+	})
+}
+
+func (h *Home) returnUnits(wb *writeBack, loan message.Loan) {
+	if !slices.ContainsFunc(h.m.Units[wb.next:wb.lockedEnd], func(u message.Unit) bool { return u.Loan > loan }) {
+		return
+	}
+	s := message.MapStep{First: wb.next, End: wb.lockedEnd, Unit: message.Unit{Loan: loan}}
+	wb.inFlight++
+	h.log.Step(message.MapReturn, s, func() {
+		reduceLoans(&h.m, s)
+		wb.inFlight--
+		h.advance()
+	})
+}

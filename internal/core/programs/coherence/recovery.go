@@ -1,0 +1,76 @@
+package coherence
+
+import "dmalloc/message"
+
+// spareDecision lists the members that must revive their spare of a page, and those that must discard it.
+type spareDecision struct{ revive, forget memberSet }
+
+// rebuild reconstructs the state of every page from the members' tables. It tells the members what to do with their spares, and
+// then lets them request pages.
+func (h *Home) rebuild() {
+	safeStamp := uint64(0) // no absent member has data newer than this stamp
+	for _, x := range h.m.Absent() {
+		safeStamp = max(safeStamp, firstStamp(x.Left))
+	}
+	entries, stamp := make([]Entry, len(h.m.Members)), h.nextStamp()
+	recovered, last := -1, spareDecision{}
+	Runs(0, len(h.pages), func(i int) spareDecision {
+		if i > recovered { // Runs may call this twice for the first page of a run
+			for n := range h.present.all() {
+				entries[n] = h.reports[n].at(i)
+			}
+			recovered, last = i, h.recoverPage(i, entries, safeStamp)
+		}
+		return last
+	}, func(first, n int, v spareDecision) {
+		h.send(v.revive, Message{Kind: Revive, First: first, Pages: n, Stamp: stamp})
+		h.send(v.forget, Message{Kind: Forget, First: first, Pages: n})
+	})
+	h.reports = nil
+	h.send(h.present, Message{Kind: Begin})
+}
+
+// recoverPage finds the holders of page i. If the page is dirty and has no valid copy, it falls back to the newest spare or to
+// the log's version. That version must be provably the latest: either it is at least as new as safeStamp, or it was sent to a
+// present member that never received it. Otherwise the page is lost (COHERENCE6).
+func (h *Home) recoverPage(i int, entries []Entry, safeStamp uint64) spareDecision {
+	p, u := &h.pages[i], h.unit(i)
+	var spares, owner memberSet
+	best := entry(spare, h.m.Units[u].Floor) // the log's version, unless a spare is newer
+	for n, e := range entries {
+		switch s := e.State(); {
+		case s.Valid():
+			p.holders, p.exclusive = p.holders|1<<n, s == Exclusive
+		case s >= spare:
+			if spares |= 1 << n; e.Stamp() > best.Stamp() {
+				best, owner = e, 1<<n
+			}
+		}
+	}
+	if p.holders != 0 || !p.dirty {
+		return spareDecision{forget: spares}
+	}
+	recipient := h.memberIndex(best.recipient())
+	unreceived := recipient >= 0 && firstStamp(h.m.Members[recipient].Since) <= best.Stamp() && entries[recipient].Stamp() <= best.Stamp()
+	if best.Stamp() < safeStamp && !unreceived {
+		p.lost = true
+		h.lostPages++
+		if n := len(h.lostUnits); n == 0 || h.lostUnits[n-1] != u {
+			h.lostUnits = append(h.lostUnits, u)
+		}
+		return spareDecision{}
+	}
+	p.holders, p.dirty = owner, owner != 0
+	return spareDecision{revive: owner, forget: spares &^ owner}
+}
+
+// Unsaved lists the units that programs may have changed since the log last saved them. If no member is present, these units are
+// lost.
+func Unsaved(m *message.Mapping) (units []int) {
+	for i, u := range m.Units {
+		if u.Loan == message.LentToWrite {
+			units = append(units, i)
+		}
+	}
+	return units
+}

@@ -1,0 +1,179 @@
+package coherence
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"dmalloc/message"
+)
+
+// Open returns the mapping of an allocation that no node has joined yet.
+func Open(a message.Addr, size, token uint64, home message.NodeID) *message.Mapping {
+	m := &message.Mapping{Address: a, Size: size, Token: token, Home: home}
+	_, units := m.UnitsOf(a, size)
+	m.Units = make([]message.Unit, units)
+	return m
+}
+
+// Step applies a step that its sender proposed in the given epoch, and returns the new mapping. It does not modify old.
+func Step(old *message.Mapping, step, epoch uint64, s message.MapStep) (*message.Mapping, *message.Error) {
+	if step >= message.MapLeave && step <= message.MapSave && (epoch != old.Epoch || !old.Attended()) {
+		return nil, message.Errorf(message.Fenced, "epoch %d of the mapping at %s has ended; nothing was changed", epoch, old.Address)
+	}
+	if s.First < 0 || s.First > s.End || s.End > len(old.Units) || s.Unit.Loan > message.LentToWrite || s.Member.Node >= message.MaxNodes {
+		return nil, message.Errorf(message.InvalidArgument, "the memory at %s has no units %d to %d, or there is no such loan or node", old.Address, s.First, s.End)
+	}
+	m := *old
+	m.Members, m.Units = slices.Clone(m.Members), slices.Clone(m.Units)
+	x := m.Member(s.Member.Node)
+	present := x != nil && x.Left == 0 && x.Session == s.Member.Session
+	switch {
+	case step == message.MapJoin:
+		if err := join(&m, s.Member); err != nil {
+			return nil, err
+		}
+	case step == message.MapLeave && present:
+		m.Epoch++
+		m.Members = slices.DeleteFunc(m.Members, func(x message.Mapper) bool { return x.Node == s.Member.Node })
+	case step == message.MapExpire && present && x.Joined == s.Member.Joined:
+		m.Epoch++
+		x.Left, m.Awaited = m.Epoch, append(slices.Clip(m.Awaited), x.Node)
+	case step == message.MapClose:
+		m.Awaited, m.File = nil, nil
+	case step == message.MapAccept:
+		m.Epoch++
+		forgetAbsent(&m, m.Epoch)
+		if !m.Attended() {
+			clear(m.Units)
+		}
+	case step == message.MapUnlink:
+		m.Unlinked = s.By
+	case step == message.MapLend:
+		lend(&m, s)
+	case step == message.MapReturn:
+		reduceLoans(&m, s)
+	}
+	normalize(&m)
+	return &m, nil
+}
+
+func join(m *message.Mapping, member message.Mapper) *message.Error {
+	x := m.Member(member.Node)
+	switch {
+	case Exhausted(m):
+		return message.Errorf(message.OutOfMemory, "nodes have joined the memory at %s too often; end its programs, and unmap it", m.Address)
+	case x == nil && len(m.Members) == message.MaxMappers:
+		return message.Errorf(message.OutOfMemory, "%d nodes have the memory at %s mapped, as many as can; use one of them", len(m.Members), m.Address)
+	case x != nil && x.Session != member.Session && x.Left == 0:
+		return message.Errorf(message.Busy, "a previous mapd on node %s may still be using the mapping at %s; try again in 3 s", x.Node, m.Address)
+	}
+	m.Epoch++
+	m.Awaited = slices.DeleteFunc(slices.Clone(m.Awaited), func(n message.NodeID) bool { return n == member.Node })
+	member.Since, member.Joined, member.Left = m.Epoch, m.Epoch, 0
+	switch {
+	case x == nil:
+		m.Members = append(m.Members, member)
+		return nil
+	case x.Session == member.Session:
+		member.Since = x.Since
+	case m.Dead == nil || m.Dead.Left < x.Left:
+		m.Dead = &message.Mapper{Node: x.Node, Left: x.Left}
+	}
+	*x = member
+	return nil
+}
+
+func lend(m *message.Mapping, s message.MapStep) {
+	if s.Unit.Loan != message.LentToWrite {
+		s.Unit = message.Unit{Loan: s.Unit.Loan}
+	}
+	for i := s.First; i < s.End; i++ {
+		if m.Units[i].Loan < s.Unit.Loan {
+			m.Units[i] = s.Unit
+		}
+	}
+}
+
+func reduceLoans(m *message.Mapping, s message.MapStep) {
+	for i := s.First; i < s.End; i++ {
+		if m.Units[i].Loan > s.Unit.Loan {
+			m.Units[i] = message.Unit{Loan: s.Unit.Loan}
+		}
+	}
+}
+
+// normalize runs after every step. It chooses a new home if the old one has left, and ends the read loans if no member is
+// present. It also drops the absent members that cannot have anything newer than the log.
+func normalize(m *message.Mapping) {
+	if i := slices.IndexFunc(m.Members, func(x message.Mapper) bool { return x.Left == 0 }); i >= 0 && !m.Attended() {
+		m.Home, m.HomeSince = m.Members[i].Node, m.Epoch
+	}
+	oldest, attended := m.Epoch, m.Attended()
+	for i, u := range m.Units {
+		if u.Loan == message.LentToWrite {
+			oldest = min(oldest, u.Floor>>countBits)
+		} else if !attended {
+			m.Units[i] = message.Unit{}
+		}
+	}
+	forgetAbsent(m, oldest)
+}
+
+// forgetAbsent drops the members that left in or before the given epoch.
+func forgetAbsent(m *message.Mapping, epoch uint64) {
+	m.Members = slices.DeleteFunc(m.Members, func(x message.Mapper) bool { return x.Left != 0 && x.Left <= epoch })
+	if m.Dead != nil && m.Dead.Left <= epoch {
+		m.Dead = nil
+	}
+}
+
+// Orphan returns the replacement for a mapping whose company has lost the end of its log. Programs may have written any page, so
+// all pages count as lost.
+func Orphan(old *message.Mapping, token uint64) *message.Mapping {
+	m := Open(old.Address, old.Size, token, old.Home)
+	m.Epoch, m.Dead, m.Unlinked, m.File = 1, &message.Mapper{Node: old.Home, Left: 1}, old.Unlinked, old.File
+	lend(m, message.MapStep{End: len(m.Units), Unit: message.Unit{Loan: message.LentToWrite}})
+	return m
+}
+
+// Check returns an error if the mapping is inconsistent.
+func Check(m *message.Mapping) error {
+	if m.Size == 0 || m.Size > message.WindowSize || m.Address%message.PageSize != 0 || len(m.Members) > message.MaxMappers {
+		return errors.New("invalid address, size or number of members")
+	}
+	if _, units := m.UnitsOf(m.Address, m.Size); units != len(m.Units) {
+		return errors.New("the number of units does not match the size")
+	}
+	if m.File != nil && m.Size != max(m.File.Size, message.PageSize) {
+		return errors.New("the size of the file does not match the allocation")
+	}
+	return nil
+}
+
+// RecallSatisfied reports whether the mapping satisfies a recall.
+func RecallSatisfied(m *message.Mapping, r message.Recall) bool {
+	if r.Close {
+		return !m.Attended()
+	}
+	return !slices.ContainsFunc(m.Units[r.First:r.End], func(u message.Unit) bool { return u.Loan > r.Loan })
+}
+
+// LostPageError returns the error for a lost page. name is the name of the shared memory, or empty. nowMS is the current Unix time in
+// milliseconds.
+func LostPageError(m *message.Mapping, name string, page int, nowMS int64) *message.Error {
+	var nodes []string
+	for _, x := range m.Absent() {
+		nodes = append(nodes, x.Node.String())
+	}
+	slices.Sort(nodes)
+	name, age := cmp.Or(name, m.Address.String()), "an older version"
+	if at := m.Units[page/m.UnitPages()].AtMS; at != 0 {
+		age = fmt.Sprintf("the version from %v ago", time.Duration(max(nowMS-at, 1000)/1000)*time.Second)
+	}
+	return message.Errorf(message.Lost, "the page at %s of %s is lost: its latest contents may be on the host of node %s, which is down or unreachable; the cluster has %s; run `map accept %s` to continue with that version",
+		m.Address+message.Addr(page)*message.PageSize, name, cmp.Or(strings.Join(slices.Compact(nodes), " or "), m.Home.String()), age, name)
+}

@@ -1,0 +1,283 @@
+package registers
+
+import (
+	"math"
+	"slices"
+
+	"dmalloc/message"
+)
+
+// Call holds the parameters of an operation. WriteAll, Values and Inline are optional.
+type Call struct {
+	ID       OpID // client and sequence number; the operation increments Phase
+	Register message.RegisterID
+	Epoch    uint64
+	Groups   Groups // retained, so the caller must not modify it
+
+	// WriteAll makes the write quorum all replicas of each group (--acks all), so the operation waits while any of them is down.
+	// A read with WriteAll returns a value only once all replicas have it.
+	WriteAll bool
+
+	// Values lists the replicas that a read first asks for the value; nil means all. The others send the value only if it has at
+	// most Inline bytes.
+	Values []message.Member
+	Inline uint64
+}
+
+// Result is the outcome of an operation. Only Tag and Rounds are meaningful before the operation is done.
+type Result struct {
+	Tag    message.Tag // the tag read or written; zero if the register was never written
+	Value  []byte      // the value read or written; nil for a copy that had nothing to store
+	Rounds int         // number of phases started
+	Err    error       // why the operation failed; a failed write has no effect
+}
+
+// purpose is the type of an operation.
+type purpose uint8
+
+const (
+	reading purpose = iota
+	writing
+	copying
+)
+
+// Operation is the state machine for one read, write or copy of one register. It does no I/O and has no timers: Start, Step,
+// Resend and Restart return the requests to send. It is not safe for concurrent use.
+type Operation struct {
+	call    Call
+	purpose purpose
+	writer  message.ClientID
+	op      uint64
+
+	kind       Kind     // of the current phase; zero before Start
+	replies    []Reply  // accepted in the current phase, one per replica (REGISTER5)
+	replyBuf   [3]Reply // initial storage for replies; few registers have more than three replicas
+	needValues bool     // ask every replica for the value, whatever its size
+	tag        message.Tag
+	value      []byte
+	chosen     bool // tag is the write's final tag (REGISTER3)
+	rounds     int
+	done       bool
+	err        error
+
+	planted   variants
+	suspected []message.Member // used only by the variant quorumOfAlive
+}
+
+// NewRead returns a read operation.
+func NewRead(c Call) *Operation { return newOperation(c, reading) }
+
+// NewWrite returns an operation that writes value under a tag that includes writer and op. That pair must be unique to this write
+// (REGISTER3): a writer is one running process, and op counts its writes. To retry, call Resend or Restart on the same Operation.
+// A new Operation would choose a new tag, and could restore the value after it had been overwritten.
+func NewWrite(c Call, writer message.ClientID, op uint64, value []byte) *Operation {
+	o := newOperation(c, writing)
+	o.writer, o.op, o.value = writer, op, value
+	return o
+}
+
+// NewWriteWithTag returns the second phase of a write whose tag is already chosen. The tag must be higher than that of a read
+// that began after the write did (REGISTER2), and must be used only for this value (REGISTER3). Any number of processes may run
+// the operation, at any time.
+func NewWriteWithTag(c Call, tag message.Tag, value []byte) *Operation {
+	o := NewWrite(c, tag.Writer, tag.Op, value)
+	o.tag, o.chosen = tag, true
+	return o
+}
+
+func newOperation(c Call, p purpose) *Operation {
+	c.Groups = c.Groups.deduplicated()
+	o := &Operation{call: c, purpose: p, planted: planted}
+	o.replies = o.replyBuf[:0]
+	return o
+}
+
+// Start starts the operation, and returns one request for each replica, even if it is in both groups. The driver may hold some
+// requests back, and send them only if other replicas are slow or fail.
+func (o *Operation) Start() []Request {
+	if o.kind != 0 || o.done {
+		return o.Resend()
+	}
+	return o.beginFirst()
+}
+
+// Step processes a reply, and returns the requests to send next. It ignores replies that are late, duplicated, or meant for
+// another operation or epoch. It also ignores rejections, which the driver must handle: by calling Restart if the reply has a
+// Config, and otherwise by sending the configuration to the replica.
+func (o *Operation) Step(r Reply) []Request {
+	if !o.expects(r) {
+		return nil
+	}
+	o.replies = append(o.replies, r)
+	if o.missing(o.kind, anyReply) > 0 {
+		return nil
+	}
+	return o.next()
+}
+
+// Resend returns the current phase's requests, unchanged, for the replicas that have not replied.
+func (o *Operation) Resend() []Request {
+	if o.kind == 0 || o.done {
+		return nil
+	}
+	if out, planted := o.wrongResend(); planted {
+		return out
+	}
+	return o.requests()
+}
+
+// Restart restarts the operation in a newer configuration, and discards the replies from the old one. A write that has chosen its
+// tag keeps it, because replicas may already have stored it, and repeats only the Put phase. Other reads and writes start over. A
+// copy fails with Stale, because its membership change has ended.
+func (o *Operation) Restart(epoch uint64, groups Groups) []Request {
+	if o.done || epoch <= o.call.Epoch {
+		return nil
+	}
+	if o.purpose == copying {
+		return o.fail(message.Stale, "%s was not copied: the membership change of epoch %d has ended, and the epoch is now %d", o.call.Register, o.call.Epoch, epoch)
+	}
+	o.call.Epoch, o.call.Groups, o.suspected = epoch, groups.deduplicated(), nil
+	switch {
+	case o.kind == 0:
+		return nil
+	case o.chosen:
+		return o.begin(Put)
+	}
+	return o.beginFirst()
+}
+
+// Missing returns the minimum number of further replies that the current phase needs. A driver may delay calling Step until it
+// has that many.
+func (o *Operation) Missing() int {
+	if o.kind == 0 || o.done {
+		return 0
+	}
+	return o.missing(o.kind, anyReply)
+}
+
+// Done reports whether Result is final.
+func (o *Operation) Done() bool { return o.done }
+
+// Chosen reports whether a write has chosen its tag. If the write is abandoned after that, its outcome is unknown: it may take
+// effect at any later time, or never. A write that is abandoned earlier never has an effect.
+func (o *Operation) Chosen() bool { return o.chosen }
+
+// Result returns the outcome of the operation.
+func (o *Operation) Result() Result {
+	return Result{Tag: o.tag, Value: o.value, Rounds: o.rounds, Err: o.err}
+}
+
+// Epoch returns the epoch in which the operation is running.
+func (o *Operation) Epoch() uint64 { return o.call.Epoch }
+
+// Register returns the register that the operation accesses.
+func (o *Operation) Register() message.RegisterID { return o.call.Register }
+
+// Phase returns the ID and kind of the current phase. Its requests carry this ID, and only replies with this ID count.
+func (o *Operation) Phase() (OpID, Kind) { return o.call.ID, o.kind }
+
+// Waiting returns the replicas that have not replied in the current phase, in group order.
+func (o *Operation) Waiting() []message.Member {
+	if o.kind == 0 || o.done {
+		return nil
+	}
+	var silent []message.Member
+	for _, m := range o.targets() {
+		if !o.replied(m) {
+			silent = append(silent, m)
+		}
+	}
+	return silent
+}
+
+func (o *Operation) beginFirst() []Request {
+	if o.call.Groups.empty() || o.purpose == copying && len(o.call.Groups) != 2 {
+		return o.fail(message.Unavailable, "%s has no replicas in epoch %d; wait for nodes to join", o.call.Register, o.call.Epoch)
+	}
+	if o.chosen {
+		return o.begin(Put)
+	}
+	if o.purpose == writing {
+		return o.begin(GetTag)
+	}
+	return o.begin(Get)
+}
+
+// begin starts a phase with a new ID.
+func (o *Operation) begin(k Kind) []Request { return o.beginWith(k, o.replies[:0]) }
+
+// beginWith starts a phase in which the replies in got already count.
+func (o *Operation) beginWith(k Kind, got []Reply) []Request {
+	o.kind, o.replies = k, got
+	o.call.ID.Phase++
+	o.rounds++
+	return o.requests()
+}
+
+// next advances the operation once the current phase has enough replies.
+func (o *Operation) next() []Request {
+	switch {
+	case o.kind == Put:
+		o.done = true
+		return nil
+	case o.purpose == writing:
+		return o.chooseTag()
+	}
+	return o.writeBack()
+}
+
+// chooseTag gives a write its final tag. The tag is higher than every tag on a quorum, and therefore higher than that of every
+// write that completed before this one began (REGISTER2).
+func (o *Operation) chooseTag() []Request {
+	newest := o.newest()
+	if newest.Tag.TS == math.MaxUint64 {
+		return o.fail(message.Unsupported, "%s has reached the maximum timestamp, %d, and cannot be written again; use another register", o.call.Register, newest.Tag.TS)
+	}
+	o.tag = o.wrongTag(message.Tag{TS: newest.Tag.TS + 1, Writer: o.writer, Op: o.op})
+	o.chosen = true
+	return o.begin(Put)
+}
+
+// writeBack ensures that the newest value read is on a quorum before it is returned (REGISTER4). Replicas that reported its tag
+// have it on disk and count toward the quorum; the others are sent a Put. If the former are already a quorum, the read completes
+// without another round.
+func (o *Operation) writeBack() []Request {
+	newest := o.newest()
+	has := func(r *Reply) bool { return r.Tag == newest.Tag }
+	// A register that was never written needs no write-back.
+	stored := newest.Tag.IsZero() || o.missing(Put, has) == 0
+	needed := !newest.Tag.IsZero() && !(stored && o.purpose == copying)
+	if needed && !newest.HasValue {
+		o.needValues = true
+		return o.begin(Get)
+	}
+	o.tag, o.value = newest.Tag, nil
+	if needed {
+		o.value = newest.Value
+	}
+	if out, planted := o.wrongWriteBack(); planted {
+		return out
+	}
+	if stored {
+		o.done = true
+		return nil
+	}
+	return o.beginWith(Put, slices.DeleteFunc(o.replies, func(r Reply) bool { return r.Tag != newest.Tag }))
+}
+
+// newest returns the reply with the highest tag, preferring one that includes the value.
+func (o *Operation) newest() Reply {
+	best := o.replies[0]
+	for _, r := range o.replies[1:] {
+		if c := r.Tag.Compare(best.Tag); c > 0 || c == 0 && r.HasValue && !best.HasValue {
+			best = r
+		}
+	}
+	return best
+}
+
+func (o *Operation) fail(c message.Code, format string, args ...any) []Request {
+	o.done, o.value = true, nil
+	o.err = message.Errorf(c, format, args...)
+	return nil
+}

@@ -1,0 +1,122 @@
+package registers
+
+import (
+	"math"
+	"slices"
+
+	"dmalloc/message"
+)
+
+// expects reports whether a reply counts in the current phase. It must not be a rejection, must match the phase and epoch, and
+// must be the first reply from a replica that was asked (REGISTER5).
+func (o *Operation) expects(r Reply) bool {
+	if o.kind == 0 || o.done || r.Rejected || r.Register != o.call.Register || r.Epoch != o.call.Epoch {
+		return false
+	}
+	if r.ID != o.call.ID && !o.wrongID(r.ID) {
+		return false
+	}
+	if !slices.Contains(o.targets(), r.From) || o.replied(r.From) && !o.planted.has(countDuplicates) {
+		return false
+	}
+	// A replica that has a tag must send the value if it was required to. Otherwise the read would repeat its Get forever.
+	return !(o.kind == Get && o.needValues && !r.Tag.IsZero() && !r.HasValue)
+}
+
+func (o *Operation) replied(m message.Member) bool {
+	for i := range o.replies {
+		if o.replies[i].From == m {
+			return true
+		}
+	}
+	return false
+}
+
+// targets returns the replicas that take part in the current phase.
+func (o *Operation) targets() []message.Member {
+	if o.purpose != copying {
+		return o.call.Groups.Members()
+	}
+	if o.kind == Put {
+		return o.call.Groups[1]
+	}
+	return o.call.Groups[0]
+}
+
+// missing returns the minimum number of further replies that a phase of kind k needs, considering only the replies for which
+// counts returns true.
+func (o *Operation) missing(k Kind, counts func(*Reply) bool) int {
+	maxMissing := 0
+	for i, group := range o.call.Groups {
+		need := o.need(k, i)
+		for j := range o.replies {
+			if r := &o.replies[j]; slices.Contains(group, r.From) && counts(r) {
+				need--
+			}
+		}
+		maxMissing = max(maxMissing, need)
+	}
+	return maxMissing
+}
+
+// anyReply is the filter for missing that accepts every reply.
+func anyReply(*Reply) bool { return true }
+
+// need returns the number of replies that a phase of kind k needs from a group.
+func (o *Operation) need(k Kind, group int) int {
+	n := len(o.call.Groups[group])
+	if o.planted != 0 {
+		if need, planted := o.wrongNeed(k, group, n); planted {
+			return need
+		}
+	}
+	switch {
+	case o.purpose == copying:
+		return needOfCopy(k, group, n)
+	case o.call.WriteAll && k != GetTag:
+		// A read waits for all replicas in its first phase. It could not finish sooner anyway, because its result must be on all
+		// of them.
+		return n
+	}
+	return Quorum(n)
+}
+
+// needOfCopy is need for a copy, which reads from enough old replicas to intersect every quorum, and writes to a quorum of the
+// new ones.
+func needOfCopy(k Kind, group, n int) int {
+	switch {
+	case group == 0 && k == Get:
+		return IntersectionSize(n)
+	case group == 1 && k == Put:
+		return Quorum(n)
+	}
+	return 0
+}
+
+// requests returns the current phase's requests for the replicas that have not replied.
+func (o *Operation) requests() []Request {
+	asked := o.targets()
+	out := make([]Request, 0, len(asked))
+	for _, m := range asked {
+		if o.replied(m) {
+			continue
+		}
+		q := Request{Kind: o.kind, To: m, Register: o.call.Register, Epoch: o.call.Epoch, ID: o.call.ID}
+		switch o.kind {
+		case Get:
+			q.MaxValueSize = o.valueLimit(m)
+		case Put:
+			q.Tag, q.Value = o.tag, o.value
+		}
+		out = append(out, q)
+	}
+	return out
+}
+
+// valueLimit returns the size of the largest value that replica m may include in its reply.
+func (o *Operation) valueLimit(m message.Member) uint64 {
+	if o.needValues || o.call.Values == nil || slices.Contains(o.call.Values, m) {
+		return math.MaxUint64
+	}
+	return o.call.Inline
+}

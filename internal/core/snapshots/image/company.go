@@ -1,0 +1,105 @@
+package image
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"io"
+
+	"dmalloc/internal/core/company/frame"
+	"dmalloc/message"
+)
+
+const companyVersion = 1
+
+// Company is the root chunk of a company's image. It names the company's state and, if any byte is not zero, its memory.
+type Company struct {
+	Company     message.CompanyID `json:"company"`
+	Allocations uint64            `json:"allocations"` // number of allocations whose home is this company
+	Size        uint64            `json:"size"`        // their total requested size
+	Pages       uint64            `json:"pages"`
+	// Keys, if it is not 0, is the number of keys, and says that State is a list of three parts: what precedes the keys, their
+	// tree (package keytree), and what follows them. State is a stream either way, so older programs can ignore this field.
+	Keys   uint64 `json:"keys,omitempty"`
+	State  Name   `json:"-"`
+	Memory *Name  `json:"-"`
+}
+
+// companyRecord is the text of a company's root chunk.
+type companyRecord struct {
+	Version int `json:"version"`
+	*Company
+}
+
+// Piece encodes the root chunk.
+func (c Company) Piece() Piece {
+	l := ListPiece{Text: message.JSON(companyRecord{companyVersion, &c}), Names: []Name{c.State}}
+	if c.Memory != nil {
+		l.Names = append(l.Names, *c.Memory)
+	}
+	return l.Piece()
+}
+
+// ParseCompany decodes the root chunk of a company.
+func ParseCompany(p Piece) (c Company, err error) {
+	l, err := ParseList(p)
+	if err != nil {
+		return c, err
+	}
+	record := companyRecord{Company: &c}
+	if err := json.Unmarshal(l.Text, &record); err != nil || len(l.Names) == 0 || len(l.Names) > 2 {
+		return c, corrupt("a snapshot chunk is not a valid company record: %s", message.Quote(string(l.Text)))
+	}
+	if record.Version != companyVersion {
+		return c, message.Errorf(message.Unsupported, "the snapshot stores company %s in format version %d, but this version of dmalloc reads only version %d", c.Company, record.Version, companyVersion)
+	}
+	c.State = l.Names[0]
+	if len(l.Names) == 2 {
+		c.Memory = &l.Names[1]
+	}
+	return c, nil
+}
+
+// KeyTree returns the root of the tree of keys. Keys must not be 0.
+func (c Company) KeyTree(src Source) (Name, error) {
+	p, err := getOne(src, c.State)
+	if err != nil {
+		return Name{}, err
+	}
+	l, err := ParseList(p)
+	if err != nil || len(l.Names) != 3 {
+		return Name{}, corrupt("the state of company %s in the snapshot has no tree of keys", c.Company)
+	}
+	return l.Names[1], nil
+}
+
+// WriteTo writes the company as a Raft snapshot, which company.Load reads. Without memory, all its bytes are zero, and no page is
+// fetched.
+func (c Company) WriteTo(out io.Writer, src Source, memory bool) error {
+	w := frame.NewWriter(out)
+	write := func(p []byte) error {
+		_, err := w.Write(p)
+		return err
+	}
+	if err := Read(src, c.State, write); err != nil {
+		return err
+	}
+	if memory && c.Memory != nil {
+		var next uint64
+		var buf []byte
+		for p, err := range Pages(src, *c.Memory) {
+			if err != nil {
+				return err
+			}
+			buf = binary.AppendUvarint(binary.AppendUvarint(buf[:0], p.Number-next+1), uint64(len(p.Bytes)))
+			buf, next = append(buf, p.Bytes...), p.Number+1
+			if err := write(buf); err != nil {
+				return err
+			}
+		}
+	}
+	if err := write([]byte{0}); err != nil {
+		return err
+	}
+	_, err := w.End()
+	return err
+}

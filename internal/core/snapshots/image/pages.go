@@ -1,0 +1,69 @@
+package image
+
+import "dmalloc/internal/core/company/pagestore"
+
+// WrittenPages remembers the trees that WritePages has produced. Its zero value means that there are none.
+type WrittenPages struct{ trees map[position]writtenTree }
+
+type position struct {
+	height int
+	first  uint64 // page
+}
+
+type writtenTree struct {
+	name  Name
+	pages uint64
+	at    pagestore.Moment
+}
+
+// WritePages writes the pages of a snapshot as a tree, and counts them. The root is nil if there are none. It skips the subtrees
+// that have not changed since an earlier call with the same written, so the work depends on the change.
+func WritePages(sink Sink, s *pagestore.Snapshot, written *WrittenPages) (root *Name, count uint64, err error) {
+	if written.trees == nil {
+		written.trees = map[position]writtenTree{}
+	}
+	m := NewMemory(sink)
+	m.onTree = func(height int, first uint64, name Name) {
+		pages, _ := s.Since(s.Moment(), first, pagesPerSlot(height+1))
+		written.trees[position{height, first}] = writtenTree{name, pages, s.Moment()}
+	}
+	if err := written.add(m, s, position{MaxHeight - 1, 0}); err != nil {
+		return nil, 0, err
+	}
+	name, any, err := m.End()
+	if err != nil || !any {
+		return nil, 0, err
+	}
+	count, _ = s.Since(s.Moment(), 0, pagesPerSlot(MaxHeight))
+	return &name, count, nil
+}
+
+// add passes the pages of one subtree to m.
+func (w *WrittenPages) add(m *Memory, s *pagestore.Snapshot, at position) error {
+	old := w.trees[at]
+	count, same := s.Since(old.at, at.first, pagesPerSlot(at.height+1))
+	if count == 0 {
+		delete(w.trees, at)
+		return nil
+	}
+	// The height of the root depends on the last page, so the higher trees that could become the root are not reused.
+	if same && count == old.pages && (at.first > 0 || at.height == 0) {
+		if reused, err := m.reuse(at.height, at.first, old.name); reused || err != nil {
+			return err
+		}
+	}
+	if at.height == 0 {
+		for i, p := range s.Pages(at.first, width) {
+			if err := m.Page(i, p); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	for i := range uint64(width) {
+		if err := w.add(m, s, position{at.height - 1, at.first + i*pagesPerSlot(at.height)}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,85 @@
+package past
+
+import (
+	"encoding/hex"
+	"slices"
+
+	"dmalloc/internal/core/company/keytree"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/message"
+)
+
+// Census counts the keys of the tables in a snapshot file, in the one pass of ReadFile. A chunk precedes the list that says what
+// it is, so Census counts the keys of every chunk that looks like a leaf, and later adds up those in the companies' trees.
+// The zero value is ready to use.
+type Census struct {
+	lists  map[image.Name][]image.Name
+	leaves map[image.Name][]tableKeys
+}
+
+// tableKeys is the number of users' keys of one table.
+type tableKeys struct {
+	table [message.TableID]byte
+	keys  uint64
+}
+
+// Take is the last argument of ReadFile.
+func (c *Census) Take(name image.Name, p image.Piece) error {
+	if c.lists == nil {
+		c.lists, c.leaves = map[image.Name][]image.Name{}, map[image.Name][]tableKeys{}
+	}
+	switch p.Kind {
+	case image.List:
+		names, err := p.Names()
+		c.lists[name] = slices.Clone(names)
+		return err
+	case image.Bytes:
+		if keys := keytree.LeafKeys(p); keys != nil {
+			c.leaves[name] = countKeys(keys)
+		}
+	}
+	return nil
+}
+
+func countKeys(sorted [][]byte) (all []tableKeys) {
+	for _, key := range sorted {
+		if len(key) <= message.TableID || key[message.TableID] != message.TableKeys {
+			continue
+		}
+		if table := [message.TableID]byte(key); len(all) == 0 || all[len(all)-1].table != table {
+			all = append(all, tableKeys{table: table})
+		}
+		all[len(all)-1].keys++
+	}
+	return all
+}
+
+// Keys returns the number of keys or documents by the ID of their table. It returns nil if the file does not show them, because
+// it is incremental, or has format 5, which stores no trees of keys.
+func (c *Census) Keys(f File) map[string]uint64 {
+	if f.Base != nil || f.Record.Format == 0 {
+		return nil
+	}
+	var pending []image.Name
+	for _, n := range f.Images {
+		if part := f.Parts[n]; part.Keys > 0 {
+			state := c.lists[part.State]
+			if len(state) != 3 { // see image.Company.Keys
+				return nil
+			}
+			pending = append(pending, state[1])
+		}
+	}
+	counts, seen := map[string]uint64{}, image.Names{}
+	for len(pending) > 0 {
+		name := pending[len(pending)-1]
+		pending = pending[:len(pending)-1]
+		for _, t := range c.leaves[name] {
+			counts[hex.EncodeToString(t.table[:])] += t.keys
+		}
+		if _, again := seen[name]; !again { // a forged file could repeat a list at every level
+			seen[name], pending = struct{}{}, append(pending, c.lists[name]...)
+		}
+	}
+	return counts
+}

@@ -1,0 +1,287 @@
+package past
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/message"
+)
+
+// Change is one difference between two snapshots. Its Kind says which other fields are set:
+//
+//	allocated, freed, changed                                Address, Size; for changed also Pages, Differ and Detail
+//	name_added, name_removed, name_changed                   Name, Address
+//	table_added, table_removed, table_changed                Name, Added, Removed, Changed, Detail
+//	namespace_added, namespace_removed, namespace_changed    the same
+//	key_added, key_removed, key_changed                      Name of the table, Key
+//	document_added, document_removed, document_changed       Name of the namespace, Key: the document's ID
+//	register_removed, register_changed                       Key: the register's address, in decimal
+type Change struct {
+	Kind    string       `json:"kind"`
+	Address message.Addr `json:"address"`
+	Size    uint64       `json:"size"`
+	Pages   uint64       `json:"pages,omitempty"`  // pages that the allocation touches
+	Differ  uint64       `json:"differ,omitempty"` // how many of them differ
+	Name    string       `json:"name,omitempty"`
+	Key     string       `json:"key,omitempty"`
+	// Added, Removed and Changed count the keys of a table, or the documents of a namespace.
+	Added   uint64 `json:"added,omitempty"`
+	Removed uint64 `json:"removed,omitempty"`
+	Changed uint64 `json:"changed,omitempty"`
+	// Detail lists the properties that differ, separated by commas: "size" and "acks" of an allocation, or "type",
+	// "pager" and "unfinished removal" of a table or namespace.
+	Detail string `json:"detail,omitempty"`
+}
+
+// MarshalJSON omits the address and the size where they do not apply.
+func (c Change) MarshalJSON() ([]byte, error) {
+	type fields Change
+	if c.Size > 0 {
+		return json.Marshal(fields(c))
+	}
+	return json.Marshal(struct {
+		fields
+		Address message.Addr `json:"address,omitempty"`
+		Size    uint64       `json:"size,omitempty"`
+	}{fields: fields(c), Address: c.Address})
+}
+
+// errStopped ends a comparison whose caller has left its loop.
+var errStopped = errors.New("iteration stopped by the caller")
+
+// Diff lists what has changed from this snapshot to another (PAST2): allocations by address, then names, then tables and
+// namespaces by name, each followed by its keys or documents in order, and then registers. It reads only memory that differs or
+// has moved.
+func (h *Heap) Diff(to *Heap) iter.Seq2[Change, error] {
+	return func(yield func(Change, error) bool) {
+		if h.ID == to.ID {
+			return
+		}
+		d := differ{from: h, to: to, pages: map[message.CompanyID][]uint64{}}
+		emit := func(c Change) error {
+			if !yield(c, nil) {
+				return errStopped
+			}
+			return nil
+		}
+		for _, step := range []func(func(Change) error) error{d.allocations, d.names, d.tables, d.registers} {
+			if err := step(emit); err != nil {
+				if !errors.Is(err, errStopped) {
+					yield(Change{}, err)
+				}
+				return
+			}
+		}
+	}
+}
+
+type differ struct {
+	from, to *Heap
+	pages    map[message.CompanyID][]uint64 // the pages that differ, in order
+}
+
+// join walks two sorted sequences together and calls f once for each distinct element, with nil for a side that lacks it.
+// f must not keep the pointers.
+func join[T any](left, right iter.Seq2[T, error], compare func(a, b *T) int, f func(a, b *T) error) error {
+	nextLeft, stopLeft := iter.Pull2(left)
+	defer stopLeft()
+	nextRight, stopRight := iter.Pull2(right)
+	defer stopRight()
+	a, errA, hasA := nextLeft()
+	b, errB, hasB := nextRight()
+	for hasA || hasB {
+		if err := cmp.Or(errA, errB); err != nil {
+			return err
+		}
+		x, y := &a, &b
+		switch {
+		case !hasB || hasA && compare(x, y) < 0:
+			y = nil
+		case !hasA || compare(x, y) > 0:
+			x = nil
+		}
+		if err := f(x, y); err != nil {
+			return err
+		}
+		if x != nil {
+			a, errA, hasA = nextLeft()
+		}
+		if y != nil {
+			b, errB, hasB = nextRight()
+		}
+	}
+	return nil
+}
+
+// action is the suffix of the Kind of something that differs.
+func action(existed, exists bool) string {
+	switch {
+	case !existed:
+		return "added"
+	case !exists:
+		return "removed"
+	}
+	return "changed"
+}
+
+func (d *differ) allocations(yield func(Change) error) error {
+	return join(d.from.Table(0), d.to.Table(0), func(a, b *message.Allocation) int { return cmp.Compare(a.Address, b.Address) },
+		func(a, b *message.Allocation) error {
+			// An allocation that is being freed is listed, but can no longer be used.
+			existed, exists := a != nil && a.State == message.Allocated, b != nil && b.State == message.Allocated
+			switch {
+			case existed && exists:
+				c, err := d.changed(*a, *b)
+				if err != nil || c.Kind == "" {
+					return err
+				}
+				return yield(c)
+			case existed:
+				return yield(Change{Kind: "freed", Address: a.Address, Size: a.Size})
+			case exists:
+				return yield(Change{Kind: "allocated", Address: b.Address, Size: b.Size})
+			}
+			return nil
+		})
+}
+
+// names reports each name with the address that it has, or had until it was removed.
+func (d *differ) names(yield func(Change) error) error {
+	addresses := map[string][2]message.Addr{}
+	for side, h := range []*Heap{d.from, d.to} {
+		if err := h.LoadNames(); err != nil {
+			return err
+		}
+		for _, n := range h.Record.Names {
+			both := addresses[n.Name]
+			both[side] = n.Address
+			addresses[n.Name] = both
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(addresses)) {
+		if from, to := addresses[name][0], addresses[name][1]; from != to {
+			if err := yield(Change{Kind: "name_" + action(from != 0, to != 0), Name: name, Address: cmp.Or(to, from)}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// changed compares two allocations at the same address. The Kind of the result is empty if they are equal.
+func (d *differ) changed(a, b message.Allocation) (c Change, err error) {
+	compare := d.inPlace
+	if !slices.EqualFunc(a.Blocks, b.Blocks, func(x, y message.Block) bool {
+		return x.Company == y.Company && x.Behind == y.Behind && x.Size == y.Size
+	}) {
+		compare = d.byPages
+	}
+	var properties []string
+	if a.Size != b.Size {
+		properties = append(properties, "size")
+	}
+	if a.Acks != b.Acks {
+		properties = append(properties, "acks")
+	}
+	if c, err = compare(a, b); err == nil && (c.Differ > 0 || len(properties) > 0) {
+		c.Kind, c.Address, c.Size, c.Detail = "changed", b.Address, b.Size, strings.Join(properties, ", ")
+	}
+	return c, err
+}
+
+// inPlace compares an allocation that has the same blocks in both snapshots. It reads only the differing pages that the
+// allocation does not cover entirely.
+func (d *differ) inPlace(_, b message.Allocation) (c Change, err error) {
+	for _, k := range b.Blocks {
+		all, err := d.differing(k.Company)
+		if err != nil {
+			return c, err
+		}
+		off := uint64(k.Behind - k.Company.Base())
+		first, end := off/message.PageSize, (off+k.Size-1)/message.PageSize+1
+		i, _ := slices.BinarySearch(all, first)
+		j, _ := slices.BinarySearch(all, end)
+		c.Pages += end - first
+		for _, page := range all[i:j] {
+			from, to := max(off, page*message.PageSize), min(off+k.Size, (page+1)*message.PageSize)
+			differs := to-from == message.PageSize
+			if !differs {
+				if differs, err = d.bytes(k.Company, from, to-from); err != nil {
+					return c, err
+				}
+			}
+			if differs {
+				c.Differ++
+			}
+		}
+	}
+	return c, nil
+}
+
+// bytes reports whether a range of at most one page of a company's memory differs.
+func (d *differ) bytes(id message.CompanyID, off, n uint64) (bool, error) {
+	var both [2][message.PageSize]byte
+	for i, h := range []*Heap{d.from, d.to} {
+		if !slices.Contains(h.Record.Companies, id) {
+			continue
+		}
+		p, err := h.part(id)
+		if err == nil {
+			err = p.read(h.src, both[i][:n], off)
+		}
+		if err != nil {
+			return false, err
+		}
+	}
+	return both[0] != both[1], nil
+}
+
+// byPages compares allocations with different blocks or sizes, which means that the address was freed and allocated again.
+func (d *differ) byPages(a, b message.Allocation) (c Change, err error) {
+	var both [2][message.PageSize]byte
+	for off := uint64(0); off < b.Size; off += message.PageSize {
+		clear(both[0][:])
+		clear(both[1][:])
+		if off < a.Size {
+			err = d.from.ReadAt(both[0][:min(message.PageSize, a.Size-off)], a.Address+message.Addr(off))
+		}
+		if err == nil {
+			err = d.to.ReadAt(both[1][:min(message.PageSize, b.Size-off)], b.Address+message.Addr(off))
+		}
+		if err != nil {
+			return c, err
+		}
+		if c.Pages++; both[0] != both[1] {
+			c.Differ++
+		}
+	}
+	return c, nil
+}
+
+// differing returns the pages of a company that differ between the snapshots.
+func (d *differ) differing(id message.CompanyID) ([]uint64, error) {
+	if all, known := d.pages[id]; known {
+		return all, nil
+	}
+	var memory [2]*image.Name
+	for i, h := range []*Heap{d.from, d.to} {
+		if !slices.Contains(h.Record.Companies, id) {
+			continue
+		}
+		p, err := h.part(id)
+		if err != nil {
+			return nil, err
+		}
+		memory[i] = p.Memory
+	}
+	all := []uint64{}
+	err := image.Differ(d.to.src, memory[0], memory[1], func(page uint64) bool { all = append(all, page); return true })
+	d.pages[id] = all
+	return all, err
+}

@@ -1,0 +1,147 @@
+package past
+
+import (
+	"bytes"
+	"encoding/hex"
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"dmalloc/internal/core/tables"
+	"dmalloc/message"
+)
+
+// tableDiff compares one table or namespace. from is nil if it was added, and to is nil if it was removed.
+type tableDiff struct {
+	from, to *message.Table
+	keys     []keyDiff // in key order
+}
+
+// either returns the newer definition, or the older one if the table was removed.
+func (t *tableDiff) either() *message.Table {
+	if t.to != nil {
+		return t.to
+	}
+	return t.from
+}
+
+// tables reports tables and namespaces by name, each followed by its keys or documents.
+func (d *differ) tables(yield func(Change) error) error {
+	all := pairTables(d.from.Record.Tables, d.to.Record.Tables)
+	for _, t := range all {
+		if err := d.findKeys(t); err != nil {
+			return err
+		}
+	}
+	if err := d.compareValues(all); err != nil {
+		return err
+	}
+	for _, t := range all {
+		if err := d.report(t, yield); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// pairTables matches tables by name, as users do. Tables with different kinds of keys have nothing in common, and neither
+// do a table and a namespace.
+func pairTables(from, to []message.Table) (all []*tableDiff) {
+	byName := map[string]*tableDiff{}
+	for i := range from {
+		all = append(all, &tableDiff{from: &from[i]})
+		byName[from[i].Name] = all[i]
+	}
+	for i := range to {
+		b := &to[i]
+		if t := byName[b.Name]; t != nil && t.from.Key == b.Key && (t.from.Pager == nil) == (b.Pager == nil) {
+			t.to = b
+		} else {
+			all = append(all, &tableDiff{to: b})
+		}
+	}
+	slices.SortStableFunc(all, func(a, b *tableDiff) int { return strings.Compare(a.either().Name, b.either().Name) })
+	return all
+}
+
+func (d *differ) report(t *tableDiff, yield func(Change) error) error {
+	whole, part := "table_", "key_"
+	if t.either().Pager != nil {
+		whole, part = "namespace_", "document_"
+	}
+	counts := map[string]uint64{}
+	for _, k := range t.keys {
+		counts[action(k.from != nil, k.to != nil)]++
+	}
+	c := Change{Kind: whole + action(t.from != nil, t.to != nil), Name: t.either().Name, Added: counts["added"], Removed: counts["removed"], Changed: counts["changed"]}
+	if t.from != nil && t.to != nil {
+		var err error
+		if c.Detail, err = d.definition(t); err != nil || c.Detail == "" && len(t.keys) == 0 {
+			return err
+		}
+	}
+	kind, err := tables.ParseKey(t.either().Key)
+	if err != nil {
+		return err
+	}
+	if err := yield(c); err != nil {
+		return err
+	}
+	for _, k := range t.keys {
+		key, err := kind.Text([]byte(k.key))
+		if err != nil {
+			return err
+		}
+		if err := yield(Change{Kind: part + action(k.from != nil, k.to != nil), Name: c.Name, Key: key}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// definition names what differs about a table itself.
+func (d *differ) definition(t *tableDiff) (string, error) {
+	var differences []string
+	if !slices.EqualFunc(t.from.Types, t.to.Types, func(a, b json.RawMessage) bool { return bytes.Equal(a, b) }) {
+		differences = append(differences, "type")
+	}
+	if a, b := t.from.Pager, t.to.Pager; a != nil && (a.Kind != b.Kind || !bytes.Equal(a.Options, b.Options)) {
+		differences = append(differences, "pager")
+	}
+	was, err := d.from.beingRemoved(t.from)
+	if err != nil {
+		return "", err
+	}
+	is, err := d.to.beingRemoved(t.to)
+	if was != is {
+		differences = append(differences, "unfinished removal")
+	}
+	return strings.Join(differences, ", "), err
+}
+
+// The client marks a table that it has begun to remove with a value of the kind markRemoved, in the key space spaceMark.
+const (
+	spaceMark   = 0
+	markRemoved = 1
+)
+
+// beingRemoved reports whether the removal of a table has begun, after which the table refuses changes.
+func (h *Heap) beingRemoved(t *message.Table) (bool, error) {
+	for _, id := range h.Record.Companies {
+		for c, err := range h.cells(t, id, spaceMark) {
+			if err != nil || c.Kind == markRemoved {
+				return err == nil, err
+			}
+		}
+	}
+	return false, nil
+}
+
+// keyRange returns the bounds of one of a table's key spaces.
+func keyRange(t *message.Table, space byte) (from, before string, err error) {
+	id, err := hex.DecodeString(t.ID)
+	if err != nil {
+		return "", "", message.Errorf(message.Corrupt, "table %s of the snapshot has the invalid ID %s", t.Name, message.Quote(t.ID))
+	}
+	return string(append(id, space)), string(append(id, space+1)), nil
+}

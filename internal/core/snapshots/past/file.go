@@ -1,0 +1,82 @@
+package past
+
+import (
+	"errors"
+	"io"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/message"
+)
+
+// File describes the content of a snapshot file.
+type File struct {
+	ID     image.Name
+	Record message.SnapshotRecord
+	Base   *image.Name // the base of an incremental file, or nil
+	Images []image.Name
+	// Parts holds the root chunks of the companies in the file. It omits those that are also in Base.
+	Parts  map[image.Name]company.SnapshotRoot
+	Pieces int
+	Bytes  uint64
+}
+
+// ReadFile reads a whole file and passes each chunk to take, children before parents. The body is valid only during the call. If
+// begun is not nil, ReadFile first calls it with the file's base, which is nil for a full file.
+func ReadFile(r io.Reader, begun func(base *image.Name) error, take func(image.Name, image.Piece) error) (f File, err error) {
+	in, err := image.NewFileReader(r)
+	if err != nil {
+		return f, err
+	}
+	f.Base, f.Parts = in.Base(), map[image.Name]company.SnapshotRoot{}
+	if begun != nil {
+		if err := begun(f.Base); err != nil {
+			return f, err
+		}
+	}
+	var last image.Piece // set only if it may be the manifest
+	for {
+		n, p, err := in.Next()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return f, err
+		}
+		last = image.Piece{}
+		if p.Kind == image.List {
+			if im, err := company.ParseSnapshotRoot(p); err == nil && im.Company != 0 { // the manifest names no company
+				f.Parts[n] = im
+			} else {
+				last = image.Piece{Kind: p.Kind, Body: append([]byte(nil), p.Body...)}
+			}
+		}
+		if err := take(n, p); err != nil {
+			return f, err
+		}
+	}
+	if last.Kind == 0 {
+		return f, message.Errorf(message.Corrupt, "the file contains chunks, but does not end with a snapshot manifest")
+	}
+	f.ID, f.Pieces, f.Bytes = in.Root(), in.Pieces(), in.Bytes()
+	if f.Record, f.Images, err = Parse(last); err != nil {
+		return f, err
+	}
+	for i, n := range f.Images {
+		im, is := f.Parts[n]
+		if !is && f.Base == nil || is && im.Company != f.Record.Companies[i] {
+			return f, message.Errorf(message.Corrupt, "company %s of the snapshot is missing from the file", f.Record.Companies[i])
+		}
+	}
+	return f, nil
+}
+
+// Sum totals the allocations of the companies in the file.
+func (f File) Sum() (allocations, size uint64, companies int) {
+	for _, n := range f.Images {
+		if im, is := f.Parts[n]; is {
+			allocations, size, companies = allocations+im.Allocations, size+im.Size, companies+1
+		}
+	}
+	return allocations, size, companies
+}

@@ -1,0 +1,69 @@
+package past
+
+import (
+	"slices"
+
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/message"
+)
+
+// Loss describes the unreadable parts of a snapshot.
+type Loss struct {
+	Companies   []message.CompanyID  `json:"companies,omitempty"`   // companies that have lost even their allocation table
+	Allocations []message.Allocation `json:"allocations,omitempty"` // allocations that have lost data
+	Registers   bool                 `json:"registers,omitempty"`   // some of the registers are lost
+}
+
+// Lost reads the whole snapshot, and reports what is affected by missing or damaged chunks.
+func (h *Heap) Lost() (l Loss, err error) {
+	for _, err := range h.Registers() {
+		c := message.CodeOf(err)
+		if l.Registers = c == message.Missing || c == message.Corrupt; err != nil && !l.Registers {
+			return l, err
+		}
+	}
+	gone := map[message.CompanyID][][2]uint64{} // half-open page ranges
+	all := [][2]uint64{{0, ^uint64(0)}}
+	for _, id := range h.Record.Companies {
+		_, err := h.state(id)
+		if c := message.CodeOf(err); c == message.Missing || c == message.Corrupt {
+			l.Companies, gone[id] = append(l.Companies, id), all
+			continue
+		}
+		if err != nil {
+			return l, err
+		}
+		p := h.parts[id]
+		if p.Memory == nil {
+			continue
+		}
+		err = image.Lost(h.src, *p.Memory, func(first, end uint64) { gone[id] = append(gone[id], [2]uint64{first, end}) })
+		if err != nil {
+			return l, err
+		}
+	}
+	if len(gone) == 0 {
+		return l, nil
+	}
+	for _, id := range h.Record.Companies {
+		if slices.Contains(l.Companies, id) {
+			continue
+		}
+		for x, err := range h.tableOf(id, 0) {
+			if err != nil {
+				return l, err
+			}
+			if slices.ContainsFunc(x.Blocks, func(k message.Block) bool { return overlaps(gone[k.Company], k) }) {
+				l.Allocations = append(l.Allocations, x)
+			}
+		}
+	}
+	return l, nil
+}
+
+// overlaps reports whether a block touches one of the page ranges.
+func overlaps(gone [][2]uint64, k message.Block) bool {
+	off := uint64(k.Behind - k.Company.Base())
+	first, end := off/message.PageSize, (off+k.Size-1)/message.PageSize+1
+	return slices.ContainsFunc(gone, func(s [2]uint64) bool { return s[0] < end && first < s[1] })
+}

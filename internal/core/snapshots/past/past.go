@@ -1,0 +1,256 @@
+package past
+
+import (
+	"bytes"
+	"errors"
+	"iter"
+	"slices"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/company/frame"
+	"dmalloc/internal/core/company/keytree"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/message"
+)
+
+// Heap is the heap of one snapshot.
+type Heap struct {
+	ID     image.Name
+	Record message.SnapshotRecord
+	src    *chunkCache
+	images []image.Name
+	parts  map[message.CompanyID]*part // loaded on demand
+}
+
+// part is a company. Its memory is read page by page.
+type part struct {
+	company.SnapshotRoot
+	state *company.Company // without its memory; nil until it is needed
+	keys  *keytree.Stored  // nil until it is needed
+}
+
+// Open reads the manifest of a snapshot.
+func Open(src image.Source, id image.Name) (*Heap, error) {
+	got, err := src.Get([]image.Name{id})
+	if err != nil {
+		return nil, err
+	}
+	h := &Heap{ID: id, src: newChunkCache(src), parts: map[message.CompanyID]*part{}}
+	if h.Record, h.images, err = Parse(got[0]); err != nil {
+		return nil, err
+	}
+	return h, nil
+}
+
+// Images lists the companies and the names of their images.
+func (h *Heap) Images() iter.Seq2[message.CompanyID, image.Name] {
+	return func(yield func(message.CompanyID, image.Name) bool) {
+		for i, id := range h.Record.Companies {
+			if !yield(id, h.images[i]) {
+				return
+			}
+		}
+	}
+}
+
+// part reads a company's root chunk.
+func (h *Heap) part(id message.CompanyID) (*part, error) {
+	if p := h.parts[id]; p != nil {
+		return p, nil
+	}
+	i := slices.Index(h.Record.Companies, id)
+	if i < 0 {
+		return nil, message.Errorf(message.NotAllocated, "the snapshot does not contain company %s", id)
+	}
+	got, err := h.src.Get(h.images[i : i+1])
+	if err != nil {
+		return nil, err
+	}
+	p := new(part)
+	if p.SnapshotRoot, err = company.ParseSnapshotRoot(got[0]); err != nil {
+		return nil, err
+	}
+	h.parts[id] = p
+	return p, nil
+}
+
+// state reads all of a company except its memory.
+func (h *Heap) state(id message.CompanyID) (*company.Company, error) {
+	p, err := h.part(id)
+	if err != nil {
+		return nil, err
+	}
+	if p.state == nil {
+		var b bytes.Buffer
+		if err = p.WriteTo(&b, h.src, false); err == nil {
+			p.state, err = company.Load(&b, company.Config{ID: id})
+		}
+	}
+	return p.state, err
+}
+
+// Find describes the allocation that holds an address.
+func (h *Heap) Find(a message.Addr) (message.Allocation, error) {
+	id, ok := a.Company()
+	if !ok {
+		return message.Allocation{}, message.Errorf(message.NotAllocated, "%s is not a heap address", a)
+	}
+	state, err := h.state(id)
+	if err != nil {
+		return message.Allocation{}, err
+	}
+	m := message.New(message.DUMP)
+	m.Company, m.Address = id, a
+	x := state.Read(m)
+	return message.Allocation{Address: x.Address, Size: x.Size, State: message.Allocated, Blocks: x.Blocks}, x.Err()
+}
+
+// ReadAt fills b with the data at address a (PAST1).
+func (h *Heap) ReadAt(b []byte, a message.Addr) error {
+	x, err := h.Find(a)
+	if err != nil {
+		return err
+	}
+	if left := x.Size - uint64(a-x.Address); uint64(len(b)) > left {
+		return message.Errorf(message.OutOfBounds, "cannot read %s at %s: the allocation of %s at %s has only %s from that address on",
+			message.SizeText(uint64(len(b))), a, message.SizeText(x.Size), x.Address, message.SizeText(left))
+	}
+	for _, k := range x.Blocks {
+		begin, end := max(a, k.Address), min(a+message.Addr(len(b)), k.Address+message.Addr(k.Size))
+		if begin >= end {
+			continue
+		}
+		p, err := h.part(k.Company)
+		if err != nil {
+			return err
+		}
+		if err := p.read(h.src, b[begin-a:end-a], uint64(k.Behind+(begin-k.Address)-k.Company.Base())); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// read fills b with the memory of a company from an offset on.
+func (p *part) read(src *chunkCache, b []byte, off uint64) error {
+	clear(b)
+	if p.Memory == nil {
+		return nil
+	}
+	for len(b) > 0 {
+		at := off % message.PageSize
+		src.ahead = (int(at) + len(b) + message.PageSize - 1) / message.PageSize
+		n := min(uint64(len(b)), message.PageSize-at)
+		bytes, err := image.PageAt(src, *p.Memory, off/message.PageSize)
+		if err != nil {
+			return err
+		}
+		if uint64(len(bytes)) > at {
+			copy(b[:n], bytes[at:])
+		}
+		b, off = b[n:], off+n
+	}
+	return nil
+}
+
+// Table lists the allocations from an address on, in order.
+func (h *Heap) Table(from message.Addr) iter.Seq2[message.Allocation, error] {
+	return func(yield func(message.Allocation, error) bool) {
+		for _, id := range h.Record.Companies {
+			if id.Limit() <= from {
+				continue
+			}
+			for x, err := range h.tableOf(id, from) {
+				if !yield(x, err) || err != nil {
+					return
+				}
+			}
+		}
+	}
+}
+
+// tableOf lists the allocations whose home is one company.
+func (h *Heap) tableOf(id message.CompanyID, from message.Addr) iter.Seq2[message.Allocation, error] {
+	return func(yield func(message.Allocation, error) bool) {
+		state, err := h.state(id)
+		if err != nil {
+			yield(message.Allocation{}, err)
+			return
+		}
+		for at := max(from, id.Base()); ; {
+			all := state.Extents(at, 1024)
+			for _, x := range all {
+				if x.Blocks != nil && !yield(message.Allocation{Address: x.Address, Size: x.Size, State: x.State, Blocks: x.Blocks, Acks: x.Acks}, nil) {
+					return
+				}
+			}
+			if len(all) == 0 {
+				return
+			}
+			at = all[len(all)-1].Address + 1
+		}
+	}
+}
+
+// Need returns the capacity that a company of the snapshot needs when it is restored.
+func (h *Heap) Need(id message.CompanyID) (uint64, error) {
+	state, err := h.state(id)
+	if err != nil {
+		return 0, err
+	}
+	return state.Status().Held, nil
+}
+
+// Capacity returns the capacity that a company had, which is an upper bound of Need. Unlike Need, it does not read all keys and
+// allocations.
+func (h *Heap) Capacity(id message.CompanyID) (uint64, error) {
+	p, err := h.part(id)
+	if err != nil {
+		return 0, err
+	}
+	var first firstFrame
+	if err := p.WriteTo(&first, h.src, false); err != nil && !errors.Is(err, errStopped) {
+		return 0, err
+	}
+	return company.StoredCapacity(&first, id)
+}
+
+// firstFrame is a buffer that stops its writer after the first frame.
+type firstFrame struct{ bytes.Buffer }
+
+func (f *firstFrame) Write(p []byte) (int, error) {
+	if f.Len() > frame.Max {
+		return 0, errStopped
+	}
+	return f.Buffer.Write(p)
+}
+
+// Verify reads every chunk. The source has already checked the hashes, so Verify looks for missing chunks and invalid content.
+func (h *Heap) Verify() (bytes uint64, err error) {
+	for _, id := range h.Record.Companies {
+		if _, err := h.state(id); err != nil {
+			return bytes, err
+		}
+		p := h.parts[id]
+		if p.Memory == nil {
+			continue
+		}
+		pages := uint64(0)
+		for x, err := range image.Pages(h.src, *p.Memory) {
+			if err != nil {
+				return bytes, err
+			}
+			pages, bytes = pages+1, bytes+uint64(len(x.Bytes))
+		}
+		if pages != p.Pages {
+			return bytes, message.Errorf(message.Corrupt, "company %s has %d pages in this snapshot, but its header declares %d", id, pages, p.Pages)
+		}
+	}
+	for r, err := range h.Registers() {
+		if err != nil {
+			return bytes, err
+		}
+		bytes += uint64(len(r.Value))
+	}
+	return bytes, nil
+}

@@ -1,0 +1,134 @@
+package past
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"iter"
+	"strconv"
+
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/message"
+)
+
+// Register is a register in a snapshot.
+type Register struct {
+	Address uint64
+	Value   []byte
+}
+
+// registerHeader is the size of what precedes a value in the stream: the address (8 bytes) and the value's length (4 bytes),
+// little endian.
+const registerHeader = 12
+
+// RegisterWriter writes the registers of a snapshot as a stream of chunks. It omits their tags, so a register that was
+// rewritten with the same value takes no new space.
+type RegisterWriter struct {
+	stream *image.Stream
+	set    message.RegisterSet
+}
+
+// NewRegisterWriter returns a writer that puts its chunks into sink.
+func NewRegisterWriter(sink image.Sink) *RegisterWriter {
+	return &RegisterWriter{stream: image.NewStream(sink)}
+}
+
+// Add appends a register. Addresses must increase.
+func (w *RegisterWriter) Add(r Register) error {
+	var head [registerHeader]byte
+	binary.LittleEndian.PutUint64(head[:], r.Address)
+	binary.LittleEndian.PutUint32(head[8:], uint32(len(r.Value)))
+	_, _ = w.stream.Write(head[:]) // the next call returns the same error
+	_, err := w.stream.Write(r.Value)
+	w.stream.Mark()
+	w.set.Count, w.set.Size = w.set.Count+1, w.set.Size+uint64(len(r.Value))
+	return err
+}
+
+// End completes the stream, and returns its description for the manifest. That is nil if no register was added.
+func (w *RegisterWriter) End() (*message.RegisterSet, error) {
+	if w.set.Count == 0 {
+		return nil, nil
+	}
+	root, err := w.stream.End()
+	w.set.Image = root.String()
+	return &w.set, err
+}
+
+// Registers lists the snapshot's registers in address order. The caller owns the values.
+func (h *Heap) Registers() iter.Seq2[Register, error] {
+	return func(yield func(Register, error) bool) {
+		if h.Record.Registers == nil {
+			return
+		}
+		d := registerDecoder{emit: func(r Register) bool { return yield(r, nil) }}
+		err := image.Read(h.src, registerRoot(h.Record), d.write)
+		if err == nil {
+			err = d.end(*h.Record.Registers)
+		}
+		if err != nil && !errors.Is(err, errStopped) {
+			yield(Register{}, err)
+		}
+	}
+}
+
+// registerRoot returns the root of the registers of a record that has some. Parse has checked the name.
+func registerRoot(r message.SnapshotRecord) (root image.Name) {
+	_ = root.UnmarshalText([]byte(r.Registers.Image))
+	return root
+}
+
+// registerDecoder decodes a stream of registers, which arrives in arbitrary slices.
+type registerDecoder struct {
+	emit        func(Register) bool
+	pending     []byte // the beginning of a register
+	count, size uint64
+	last        uint64 // the previous address
+}
+
+func (d *registerDecoder) write(p []byte) error {
+	d.pending = append(d.pending, p...)
+	for len(d.pending) >= registerHeader {
+		address, size := binary.LittleEndian.Uint64(d.pending), uint64(binary.LittleEndian.Uint32(d.pending[8:]))
+		if size > message.MaxData || d.count > 0 && address <= d.last {
+			return message.Errorf(message.Corrupt, "register %d of the snapshot is too large or out of order", address)
+		}
+		end := registerHeader + int(size)
+		if len(d.pending) < end {
+			break
+		}
+		if !d.emit(Register{address, bytes.Clone(d.pending[registerHeader:end])}) {
+			return errStopped
+		}
+		d.pending, d.count, d.size, d.last = d.pending[end:], d.count+1, d.size+size, address
+	}
+	return nil
+}
+
+func (d *registerDecoder) end(want message.RegisterSet) error {
+	if len(d.pending) > 0 || d.count != want.Count || d.size != want.Size {
+		return message.Errorf(message.Corrupt, "the snapshot has %d complete registers of %d bytes in all, but its manifest declares %d of %d bytes", d.count, d.size, want.Count, want.Size)
+	}
+	return nil
+}
+
+// registers reports the registers of the first snapshot that the second lacks or has with another value. It omits those that
+// only the second has, because restoring the first would not change them (PAST2).
+func (d *differ) registers(emit func(Change) error) error {
+	from, to := d.from.Record.Registers, d.to.Record.Registers
+	if from == nil || to != nil && from.Image == to.Image {
+		return nil
+	}
+	byAddress := func(a, b *Register) int { return cmp.Compare(a.Address, b.Address) }
+	return join(d.from.Registers(), d.to.Registers(), byAddress, func(a, b *Register) error {
+		if a == nil || b != nil && bytes.Equal(a.Value, b.Value) {
+			return nil
+		}
+		c := Change{Kind: "register_changed", Key: strconv.FormatUint(a.Address, 10)}
+		if b == nil {
+			c.Kind = "register_removed"
+		}
+		return emit(c)
+	})
+}

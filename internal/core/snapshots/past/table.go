@@ -1,0 +1,104 @@
+package past
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"time"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/company/keytree"
+	"dmalloc/message"
+)
+
+// eachKey calls f for a company's keys in [from, before), until it returns false. The key is valid only during the call. If the
+// snapshot has a tree of keys, it fetches only that range.
+func (h *Heap) eachKey(id message.CompanyID, from, before []byte, f func(key []byte, e keytree.Entry) bool) error {
+	p, err := h.part(id)
+	if err != nil || bytes.Compare(from, before) >= 0 {
+		return err
+	}
+	if p.Keys == 0 || p.state != nil {
+		state, err := h.state(id)
+		if err == nil {
+			state.KeyTree().Range(from, before, f)
+		}
+		return err
+	}
+	if p.keys == nil {
+		root, err := p.KeyTree(h.src.remote)
+		if err != nil {
+			return err
+		}
+		p.keys = keytree.Open(h.src.remote, root)
+	}
+	return p.keys.Range(from, before, f)
+}
+
+// entry returns the entry of a key, or the zero Entry.
+func (h *Heap) entry(id message.CompanyID, key []byte) (found keytree.Entry, err error) {
+	err = h.eachKey(id, key, append(slices.Clip(key), 0), func(_ []byte, e keytree.Entry) bool {
+		found = e
+		return false
+	})
+	return found, err
+}
+
+// readValue fills value from a company whose part has been read.
+func (h *Heap) readValue(id message.CompanyID, at message.Addr, value []byte) error {
+	return h.parts[id].read(h.src, value, uint64(at-id.Base()))
+}
+
+// Get returns the value, type and version of a key in a company. The version is 0 if the key did not exist.
+func (h *Heap) Get(id message.CompanyID, key []byte) (value []byte, kind, version uint64, err error) {
+	m := message.New(message.GET)
+	m.Company, m.Data = id, key
+	if refused := company.Precheck(m); refused != nil {
+		return nil, 0, 0, refused.Err()
+	}
+	e, err := h.entry(id, key)
+	if err == nil && e.Size() > 0 {
+		value = make([]byte, e.Size())
+		err = h.readValue(id, e.At, value)
+	}
+	return value, e.Kind, e.Version, err
+}
+
+// TimeLeft returns how long a key had left when the snapshot was taken, or 0 if it had no deadline.
+func (h *Heap) TimeLeft(id message.CompanyID, key []byte) (time.Duration, error) {
+	e, err := h.entry(id, key)
+	return message.TimeLeft(e.Deadline(), uint64(h.Record.TakenMS)), err
+}
+
+// Keys lists up to limit keys that a company had in [from, before). more reports that there were others.
+func (h *Heap) Keys(id message.CompanyID, from, before []byte, limit uint64) (rows []message.Row, more bool, err error) {
+	a, err := h.Scan(id, message.NewScan(message.ScanKeys, from, before, limit, 0))
+	if err != nil {
+		return nil, false, err
+	}
+	page := a.ScanPage()
+	rows, err = message.ParseScanRows(page.Mode, a.Data)
+	return rows, page.More, err
+}
+
+// Scan answers a SCAN from the state that a company had. A reply to message.ScanValues includes the values.
+func (h *Heap) Scan(id message.CompanyID, m *message.Message) (*message.Message, error) {
+	m.Company = id
+	if refused := company.Precheck(m); refused != nil {
+		return refused, refused.Err()
+	}
+	items, _ := message.ParseItems(m.Data) // Precheck has found exactly one
+	a := new(company.Result).Answer(m)
+	message.Set(a, message.ScanPage{NowMS: uint64(h.Record.TakenMS)}) // the time left counts from then
+	var errKeys, errValues error
+	keytree.Scan(keytree.Source{
+		Range: func(from, before []byte, f func([]byte, keytree.Entry) bool) {
+			errKeys = h.eachKey(id, from, before, func(key []byte, e keytree.Entry) bool { return f(key, e) && errValues == nil })
+		},
+		Read: func(at message.Addr, value []byte) { errValues = h.readValue(id, at, value) },
+	}, m, &items[0], a)
+	if err := cmp.Or(errKeys, errValues); err != nil {
+		return nil, err
+	}
+	return a, nil
+}

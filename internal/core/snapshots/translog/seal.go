@@ -1,0 +1,71 @@
+package translog
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/base64"
+	"slices"
+	"strings"
+)
+
+// The seal is a checksum of a receipt, in the form of a signature line. A verifier must ignore signatures of unknown keys, and so
+// would not notice damage to the signature of a node that joined after its key file was written. Anybody can compute a seal: it
+// detects accidents, and proves nothing.
+
+const sealName = "dmalloc/seal"
+
+// sealID is the key ID in a seal.
+func sealID() []byte {
+	id := sha256.Sum256([]byte(sealName + "\n\xff" + sealName))
+	return id[:4:4]
+}
+
+// seal returns the seal's line for the text before it.
+func seal(before []byte) string {
+	sum := sha256.Sum256(before)
+	return "— " + sealName + " " + base64.StdEncoding.EncodeToString(append(sealID(), sum[:]...)) + "\n"
+}
+
+// isSeal recognizes the seal by its name or by its key ID, so that damage to one of them does not hide it.
+func isSeal(line string) bool {
+	words := strings.Fields(line)
+	if len(words) != 3 || words[0] != "—" {
+		return false
+	}
+	sig, _ := base64.StdEncoding.DecodeString(words[2])
+	return words[1] == sealName || bytes.HasPrefix(sig, sealID())
+}
+
+// unseal stores the signed checkpoint without its seal. head is the part of the file before it.
+func (p *Proof) unseal(head, signed string) {
+	p.Signed = []byte(signed)
+	at := 0
+	for l := range strings.Lines(signed) {
+		if isSeal(l) {
+			p.seal, p.beforeSeal, p.Signed = l, head+signed[:at], []byte(signed[:at]+signed[at+len(l):])
+		}
+		at += len(l)
+	}
+}
+
+// intact reports whether the receipt has no seal, or still has everything that was sealed. Other programs may have added signatures
+// anywhere and reordered them, so it also tries the nodes' signatures alone, in the order of Gather: the verified ones, and all.
+func (p *Proof) intact(s *Signed) bool {
+	if p.seal == "" || p.seal == seal([]byte(p.beforeSeal)) {
+		return true
+	}
+	unsigned := Proof{Leaf: p.Leaf, Index: p.Index, Path: p.Path, Signed: []byte(s.Text() + "\n")}
+	for _, signatures := range [][]string{s.verified, slices.Concat(s.verified, s.unknown)} {
+		var lines []string
+		for _, l := range signatures {
+			if strings.HasPrefix(l, "— "+nodeNamePrefix(s.Origin.Cluster)) {
+				lines = append(lines, l)
+			}
+		}
+		slices.Sort(lines)
+		if p.seal == seal(append(unsigned.body(), strings.Join(lines, "")...)) {
+			return true
+		}
+	}
+	return false
+}

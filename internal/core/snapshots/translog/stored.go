@@ -1,0 +1,29 @@
+package translog
+
+import "golang.org/x/mod/sumdb/tlog"
+
+// Stored calls f with each hash of the edge and its storage index.
+func (e *Edge) Stored(f func(at int64, h Hash)) {
+	for level := maxHeight - 1; level >= 0; level-- {
+		if e.size&(1<<level) != 0 {
+			f(tlog.StoredHashIndex(level, (e.size>>level)&^1), e.full[level])
+		}
+	}
+}
+
+// EdgeOf returns the edge of a tree with size leaves, from the tree's hashes in r.
+func EdgeOf(size int64, r tlog.HashReader) (Edge, error) {
+	e := Edge{size: size}
+	var at []int64
+	e.Stored(func(i int64, _ Hash) { at = append(at, i) })
+	all, err := r.ReadHashes(at)
+	if err != nil {
+		return Edge{}, err
+	}
+	for level := maxHeight - 1; level >= 0; level-- {
+		if size&(1<<level) != 0 {
+			e.full[level], all = all[0], all[1:]
+		}
+	}
+	return e, nil
+}

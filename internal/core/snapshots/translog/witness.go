@@ -1,0 +1,234 @@
+package translog
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/base64"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/mod/sumdb/note"
+	"golang.org/x/mod/sumdb/tlog"
+
+	"dmalloc/message"
+)
+
+// Witness stores the newest checkpoint that it has seen of each company, and cosigns only checkpoints that extend it (TRANSLOG4).
+type Witness struct {
+	Keys *Keys // of the cluster
+	key  *Key
+	seen []sighting // by company
+}
+
+type sighting struct {
+	Checkpoint
+	signed []byte // by a majority and by the witness
+}
+
+// Source is a witness's view of a cluster. It is not trusted.
+type Source interface {
+	// Checkpoint returns a company's newest signed checkpoint.
+	Checkpoint(c message.CompanyID) ([]byte, error)
+	// Leaf returns a leaf and its inclusion proof in the tree of the given size.
+	Leaf(of Origin, size, index int64) ([]byte, tlog.RecordProof, error)
+	// Continues returns the consistency proof between the trees of old and size leaves.
+	Continues(of Origin, size, old int64) (tlog.TreeProof, error)
+}
+
+// Fork is the error for a forked or truncated history, which a correct cluster never presents.
+type Fork struct {
+	why   *message.Error
+	Seen  []byte // the signed checkpoint that the witness has cosigned
+	Shown []byte // the one that does not extend it
+}
+
+func (f *Fork) Error() string { return f.why.Error() }
+func (f *Fork) Unwrap() error { return f.why }
+
+// NewWitness returns a witness that has seen nothing yet. Its name appears in its signatures.
+func NewWitness(name string, seed []byte, keys *Keys) (*Witness, error) {
+	k, err := newKey(name, kindCosignature, seed)
+	if err != nil {
+		return nil, err
+	}
+	return &Witness{Keys: keys, key: k}, nil
+}
+
+// Public returns the witness's public key, for key files.
+func (w *Witness) Public() string { return w.key.Public() }
+
+// Last returns the newest checkpoint that the witness has seen of a company and its signed form, or nil.
+func (w *Witness) Last(c message.CompanyID) (*Checkpoint, []byte) {
+	if i, ok := w.find(c); ok {
+		last := w.seen[i]
+		return &last.Checkpoint, last.signed
+	}
+	return nil, nil
+}
+
+func (w *Witness) find(c message.CompanyID) (int, bool) {
+	return slices.BinarySearchFunc(w.seen, c, func(s sighting, c message.CompanyID) int { return cmp.Compare(s.Origin.Company, c) })
+}
+
+// Look fetches a company's newest checkpoint, and cosigns it if it extends the previous one. The caller must persist Text before
+// it publishes the signature. The error is a *Fork if the history has forked. No error changes the witness.
+func (w *Witness) Look(c message.CompanyID, from Source, now time.Time) (*Signed, error) {
+	signed, err := from.Checkpoint(c)
+	if err != nil {
+		return nil, err
+	}
+	s, err := w.Keys.Check(signed)
+	if err != nil {
+		return nil, err
+	}
+	if s.Origin.Company != c || s.Size == 0 {
+		return nil, corrupt("requested the tree of company %s, but the cluster returned %d leaves of %s", c, s.Size, s.Origin)
+	}
+	i, seen := w.find(c)
+	if seen && !plantedBlind {
+		if err := checkConsistency(&w.seen[i], s.Checkpoint, from); err != nil {
+			if f, ok := err.(*Fork); ok {
+				f.Shown = signed
+			}
+			return nil, err
+		}
+	}
+	n, err := open(signed, note.VerifierList())
+	if err != nil {
+		return nil, err
+	}
+	if signed, err = note.Sign(n, cosigner{w.key, uint64(now.Unix())}); err != nil {
+		return nil, err
+	}
+	if !seen {
+		w.seen = slices.Insert(w.seen, i, sighting{})
+	}
+	w.seen[i] = sighting{s.Checkpoint, signed}
+	return s, nil
+}
+
+// Compare checks that a signed checkpoint from a third party is consistent with the witness's newest one, and returns a *Fork if
+// not. It does not change the witness.
+func (w *Witness) Compare(signed []byte, from Source) (*Signed, error) {
+	s, err := w.Keys.Check(signed)
+	if err != nil {
+		return nil, err
+	}
+	i, seen := w.find(s.Origin.Company)
+	if !seen {
+		return nil, message.Errorf(message.Missing, "the witness has not seen a checkpoint of %s yet", s.Origin.Company.Name())
+	}
+	early, late := w.seen[i], sighting{s.Checkpoint, signed}
+	if cmp.Or(cmp.Compare(early.Origin.Generation, late.Origin.Generation), cmp.Compare(early.Size, late.Size)) > 0 {
+		early, late = late, early
+	}
+	err = checkConsistency(&early, late.Checkpoint, from)
+	if f, ok := err.(*Fork); ok {
+		f.Seen, f.Shown = w.seen[i].signed, signed
+	}
+	return s, err
+}
+
+// checkConsistency returns an error unless now extends last. It follows the first leaf of each later generation back to the
+// previous one.
+func checkConsistency(last *sighting, now Checkpoint, from Source) error {
+	fork := func(format string, args ...any) error {
+		return &Fork{why: message.Errorf(message.Broken, format, args...), Seen: last.signed}
+	}
+	company, began := now.Origin.Company.Name(), false
+	for now.Origin.Generation > last.Origin.Generation {
+		text, path, err := from.Leaf(now.Origin, now.Size, 0)
+		if err != nil {
+			return err
+		}
+		after, err := ParseAfter(text)
+		if err != nil || after.Origin != now.Origin || tlog.CheckRecord(path, now.Size, now.Root, 0, HashOf(text)) != nil {
+			return fork("%s started the new generation %s without a valid link to the previous one; the witness has seen %d receipts of %s", company, now.Origin, last.Size, last.Origin)
+		}
+		now, began = after.Before, true
+	}
+	switch {
+	case now.Origin != last.Origin:
+		return fork("%s reverted to %s, but the witness has already seen %s", company, now.Origin, last.Origin)
+	case now.Size < last.Size && began:
+		return fork("%s started a new generation after %d receipts of %s, but the witness has seen %d: the later receipts were dropped", company, now.Size, now.Origin, last.Size)
+	case now.Size < last.Size:
+		return message.Errorf(message.Unavailable, "%s reports %d receipts of %s, but the witness has seen %d: either it is lagging or the later receipts were dropped; try again",
+			company, now.Size, now.Origin, last.Size)
+	case now.Size == last.Size && now.Root == last.Root:
+		return nil
+	case now.Size == last.Size:
+		return fork("the history of %s has forked: two different trees of %d receipts were signed", now.Origin, now.Size)
+	}
+	path, err := from.Continues(now.Origin, now.Size, last.Size)
+	if err != nil {
+		return err
+	}
+	if tlog.CheckTree(path, now.Size, now.Root, last.Size, last.Root) != nil {
+		return fork("the history of %s has forked: its %d receipts do not start with the %d that the witness has seen", now.Origin, now.Size, last.Size)
+	}
+	return nil
+}
+
+const witnessTitle = "dmalloc witness 1"
+
+// witnessComment precedes the keys in a witness's state. It is part of that format, which ParseWitness compares byte for byte.
+const witnessComment = "# Who signs for this cluster, and how many owners of a company have to. Keep this file where the people who run\n" +
+	"# the cluster cannot change it, and check receipts with it: dmalloc verify FILE --keys THIS-FILE\n"
+
+// Text returns the witness's persistent state: a title, its name and private key, the cluster's keys, and the newest checkpoint
+// of each company.
+func (w *Witness) Text() []byte {
+	b := []byte(witnessTitle + "\n" + w.key.name + " " + base64.StdEncoding.EncodeToString(w.key.private.Seed()) + "\n")
+	b = w.Keys.appendText(append(b, witnessComment...))
+	for _, s := range w.seen {
+		b = append(append(b, '\n'), s.signed...)
+	}
+	return b
+}
+
+// ParseWitness reads what Text writes.
+func ParseWitness(text []byte) (*Witness, error) {
+	parts := strings.Split(strings.TrimSuffix(string(text), "\n"), "\n\n")
+	head := strings.SplitN(parts[0], "\n", 3)
+	if head[0] != witnessTitle || len(head) != 3 || len(parts)%2 != 1 {
+		return nil, corrupt("not a witness state file, or truncated: it starts with %s, expected %q", message.Quote(head[0]), witnessTitle)
+	}
+	name, secret, _ := strings.Cut(head[1], " ")
+	seed, err := base64.StdEncoding.DecodeString(secret)
+	if err != nil {
+		return nil, corrupt("the witness's private key is malformed")
+	}
+	keys, err := ParseKeys([]byte(head[2]))
+	if err != nil {
+		return nil, err
+	}
+	w, err := NewWitness(name, seed, keys)
+	if err != nil {
+		return nil, err
+	}
+	own, err := parsePublic(w.Public())
+	if err != nil {
+		return nil, err
+	}
+	for i := 1; i < len(parts); i += 2 {
+		signed := []byte(parts[i] + "\n\n" + parts[i+1] + "\n")
+		n, err := open(signed, note.VerifierList(own))
+		if err != nil {
+			return nil, err
+		}
+		c, err := ParseCheckpoint(n.Text)
+		if err != nil {
+			return nil, err
+		}
+		if at, known := w.find(c.Origin.Company); len(n.Sigs) != 1 || known || at != len(w.seen) {
+			return nil, corrupt("the checkpoint of %s was not saved by this witness", c.Origin)
+		}
+		w.seen = append(w.seen, sighting{c, signed})
+	}
+	if !bytes.Equal(w.Text(), text) {
+		return nil, corrupt("the witness state file is not in canonical form")
+	}
+	return w, nil
+}

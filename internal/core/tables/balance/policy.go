@@ -1,0 +1,115 @@
+package balance
+
+import (
+	"slices"
+
+	"dmalloc/internal/core/cluster/packing"
+	"dmalloc/message"
+)
+
+const (
+	// packedDivisor: a packed table spreads over all companies once it takes this fraction of one. Spreading later would move more
+	// keys, and leave more gaps that allocations cannot use.
+	packedDivisor = 4
+	// roomyShare is the fill up to which a company can take a packed table of any size without needing relief.
+	roomyShare = fullShare - 1.0/packedDivisor
+	// roomMargin exceeds the space that the placement record of a move can take.
+	roomMargin = 64 << 10
+)
+
+// Policy holds the properties of a cluster that the rules depend on.
+type Policy struct {
+	Companies  int  // not counting the directory
+	InUse      int  // small tables use the companies 1 to InUse
+	Packed     bool // tables may be in fewer companies than their data will need
+	Overloaded bool // one log has limited the throughput, so small tables are worth spreading too
+}
+
+// PolicyOf returns the policy of a cluster.
+func PolicyOf(d *message.Directory) Policy {
+	return Policy{Companies: len(d.Companies) - 1, InUse: int(slices.Max(packing.InUse(d))), Packed: d.Settings.Packed, Overloaded: d.Widened > 0}
+}
+
+// Outgrows reports whether a table of the given size is too large to stay packed.
+func Outgrows(size, capacity uint64) bool { return size >= capacity/packedDivisor }
+
+// sharers returns how many companies should share a table that has size bytes in the company from.
+func (p Policy) sharers(t *message.Table, from Load, size uint64) int {
+	if n := len(t.SlotsOf(from.Company)); n > 0 && Outgrows(size*uint64(t.SlotCount())/uint64(n), from.Capacity) {
+		return p.Companies
+	}
+	return p.InUse
+}
+
+// maxSlots returns how many slots of a part one move may take. Writers keep adding keys to the moving slots in the source, and a
+// move of all slots would never catch up with a fast one. If half of the slots stay, it at most doubles in size.
+func (p Policy) maxSlots(from Load, part Part) int {
+	n := len(part.Table.SlotsOf(from.Company))
+	if !p.Packed || part.total() == 0 {
+		return n
+	}
+	return (n + 1) / 2
+}
+
+// Roomy reports whether a company has enough space to start a packed table.
+func (l Load) Roomy() bool { return l.Free() > 0 && l.fill() <= roomyShare }
+
+// Start returns the company for a new packed table whose first company is not [Load.Roomy]: the first other that is, or else the
+// emptiest if that makes a difference. others must be in ascending order.
+func Start(first Load, others []Load) (message.CompanyID, bool) {
+	if i := slices.IndexFunc(others, Load.Roomy); i >= 0 {
+		return others[i].Company, true
+	}
+	for _, to := range byFill(others) {
+		if to.canRelieve(first) {
+			return to.Company, true
+		}
+	}
+	return 0, false
+}
+
+// unblock is the rule for a company that has refused a change for lack of space.
+func (p Policy) unblock(from Load, others []Load, part Part) (Move, bool) {
+	for _, to := range others {
+		roomier := to.Room > from.Room+roomMargin
+		if to.Free() == 0 || !roomier && !from.Full() { // with a disk alarm, all companies refuse although they look empty
+			continue
+		}
+		m, moved, limit := Move{Table: part.Table, To: to.Company}, uint64(0), p.maxSlots(from, part)
+		for _, slot := range part.Table.SlotsOf(from.Company) {
+			n := part.Bytes[slot]
+			if len(m.Slots) < limit && (n == 0 && part.Waiting != nil && roomier || n > 0 && moved+n <= level(from, to)) {
+				m.Slots, moved = append(m.Slots, slot), moved+n
+			}
+		}
+		if len(m.Slots) > 0 && (part.Waiting != nil || moved >= from.Capacity/1000) {
+			return m, true
+		}
+	}
+	return Move{}, false
+}
+
+// divert is the rule for waiting changes that are too large for what unblock can free. It moves their slots to a company in
+// which they are certain to fit.
+func (p Policy) divert(from Load, others []Load, part Part) (Move, bool) {
+	if part.Waiting == nil {
+		return Move{}, false
+	}
+	for _, n := range part.Waiting {
+		from.Stored += n
+	}
+	for _, to := range others {
+		m, moved, limit := Move{Table: part.Table, To: to.Company}, uint64(0), p.maxSlots(from, part)
+		for _, slot := range part.Table.SlotsOf(from.Company) {
+			after := moved + part.Bytes[slot] + part.Waiting[slot]
+			fits := after+roomMargin <= min(to.Room, to.Free())
+			if part.Waiting[slot] > 0 && fits && len(m.Slots) < limit && (moved == 0 || after <= level(from, to)) {
+				m.Slots, moved = append(m.Slots, slot), after
+			}
+		}
+		if moved > 0 {
+			return m, true
+		}
+	}
+	return Move{}, false
+}

@@ -1,0 +1,117 @@
+package tables
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
+	"dmalloc/message"
+)
+
+// This file has what import and export need. Their form of a value is its JSON form, with one addition. A Go program can store bytes
+// under the type any, and JSON would turn them into text. In files they are therefore {"$bytes":"BASE64"}, and a user's object whose
+// only member is $bytes, $$bytes and so on gets one more dollar sign.
+
+const bytesMember = "$bytes"
+
+// Kind returns the outermost part of the type: a type name such as int, or ref, list, map, object or document.
+func (t *Type) Kind() string { return t.kind }
+
+// Optional reports whether a field of this type may be absent.
+func (t *Type) Optional() bool { return t.optional }
+
+// Fields returns the names of an object's fields in sorted order.
+func (t *Type) Fields() []string { return slices.Sorted(maps.Keys(t.fields)) }
+
+// Field returns the type of an object's field, or nil.
+func (t *Type) Field(name string) *Type { return t.fields[name] }
+
+// ParseFileJSON reads one JSON value as strictly as FromJSON does. Numbers become json.Number.
+func ParseFileJSON(input []byte) (any, error) {
+	v, err := decodeNested(input, maxNest+2) // for the row around the value, and {"$bytes":…} in it; Import enforces the real limit
+	if err != nil {
+		return nil, err
+	}
+	return v, checkSurrogates(input)
+}
+
+// FileJSON writes a result of Export, or a part of it, as JSON.
+func FileJSON(v any) (json.RawMessage, error) { return write(v) }
+
+// Import encodes a value from a file. v consists of what ParseFileJSON returns, and is modified.
+func (t *Type) Import(v any) ([]byte, error) { return t.encode(t.unwrapBytes(v)) }
+
+// Export decodes a stored value for a file. Numbers are int64, uint64 or float64, and bytes are base64 strings.
+func (t *Type) Export(stored []byte) (any, error) {
+	if t.IsBytes() {
+		return t.wrapBytes(stored), nil
+	}
+	var v any
+	if err := decoder.Unmarshal(stored, &v); err != nil {
+		return nil, message.Errorf(message.Corrupt, "a stored value is corrupt: %v", err)
+	}
+	return t.wrapBytes(t.show(v)), nil
+}
+
+// soleBytesMember returns the name of an object's only member if that is "bytes" after one or more dollar signs.
+func (t *Type) soleBytesMember(object map[string]any) string {
+	if t.kind == "any" && len(object) == 1 {
+		for name := range object {
+			if strings.HasSuffix(name, bytesMember) && strings.TrimLeft(name, "$") == bytesMember[1:] {
+				return name
+			}
+		}
+	}
+	return ""
+}
+
+func (t *Type) wrapBytes(v any) any {
+	switch v := v.(type) {
+	case []byte:
+		text := base64.StdEncoding.EncodeToString(v)
+		if t.kind == "any" {
+			return map[string]any{bytesMember: text}
+		}
+		return text
+	case []any:
+		for i := range v {
+			v[i] = t.part("").wrapBytes(v[i])
+		}
+	case map[string]any:
+		for name, x := range v {
+			v[name] = t.part(name).wrapBytes(x)
+		}
+		if name := t.soleBytesMember(v); name != "" {
+			return map[string]any{"$" + name: v[name]}
+		}
+	}
+	return v
+}
+
+func (t *Type) unwrapBytes(v any) any {
+	switch v := v.(type) {
+	case []any:
+		for i := range v {
+			v[i] = t.part("").unwrapBytes(v[i])
+		}
+	case map[string]any:
+		for name, x := range v {
+			switch x.(type) {
+			case []any, map[string]any:
+				v[name] = t.part(name).unwrapBytes(x)
+			}
+		}
+		switch name := t.soleBytesMember(v); name {
+		case "":
+		case bytesMember:
+			if b, wrong := fitBytes(v[name]); wrong == nil {
+				return b
+			}
+		default:
+			return map[string]any{name[1:]: v[name]}
+		}
+	}
+	return v
+}

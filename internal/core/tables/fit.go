@@ -1,0 +1,244 @@
+package tables
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"math"
+	"math/big"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"dmalloc/message"
+)
+
+// mismatch says why a part of a value does not fit its type. Its path is collected on the way out of the recursion:
+// building a path for every element would take quadratic time under a long member name.
+type mismatch struct {
+	reason string
+	path   []string // innermost first
+	must   bool     // reason is a predicate, "must be ...", whose subject is the part at path
+	named  bool     // path includes a field, and not only list indexes
+}
+
+func mismatchf(format string, args ...any) *mismatch {
+	return &mismatch{reason: fmt.Sprintf(format, args...)}
+}
+
+// wrongType reports that v is not of this type. hint is empty, or says what to do.
+func (t *Type) wrongType(v any, hint string) *mismatch {
+	want := t.name()
+	switch t.kind {
+	case "int":
+		want = "an integer"
+	case "float":
+		want = "a number"
+	case "text":
+		want = "a string"
+	case "bool":
+		want = "true or false"
+	case "list":
+		want = "a list of type " + want
+	case "map", "object":
+		want = "an object of type " + want
+	}
+	if hint != "" {
+		hint = ": " + hint
+	}
+	return &mismatch{reason: fmt.Sprintf("must be %s, not %s%s", want, abbreviate(v), hint), must: true}
+}
+
+func (m *mismatch) underIndex(i int) *mismatch {
+	m.path = append(m.path, strconv.Itoa(i))
+	return m
+}
+
+func (m *mismatch) under(name string) *mismatch {
+	m.named = true
+	if quoted := message.Quote(name); quoted != `"`+name+`"` || name == "" { // long, or with control characters
+		name = quoted
+	}
+	m.path = append(m.path, name)
+	return m
+}
+
+func (m *mismatch) refusal() error {
+	slices.Reverse(m.path)
+	path := strings.Join(m.path, ".")
+	switch {
+	case !m.must && path == "":
+		return invalid("%s", m.reason)
+	case !m.must:
+		return invalid("%s: %s", path, m.reason)
+	case path == "":
+		return invalid("the value %s", m.reason)
+	case !m.named:
+		return invalid("element %s %s", path, m.reason)
+	case !strings.Contains(path, `"`): // otherwise under has quoted a part of it
+		path = `"` + path + `"`
+	}
+	return invalid("field %s %s", path, m.reason)
+}
+
+// abbreviate abbreviates a value for an error message.
+func abbreviate(v any) string {
+	const maxLength = 60
+	if n, ok := v.(big.Int); ok {
+		v = &n
+	}
+	text, err := write(v)
+	if err != nil { // NaN or an infinity
+		text = fmt.Append(nil, v)
+	}
+	if short := fmt.Sprintf("%.*s", maxLength, text); len(short) < len(text) {
+		return short + "…"
+	}
+	return string(text)
+}
+
+// fit checks a value from JSON or Go against the type, and returns it in the form that is encoded. It reuses the lists and
+// maps of v. depth is how many more levels of them are allowed.
+func (t *Type) fit(v any, depth int) (any, *mismatch) {
+	switch v := v.(type) {
+	case time.Time:
+		return t.fitTime(v)
+	case []any:
+		if t.kind == "list" || t.kind == "any" {
+			return t.fitList(v, depth)
+		}
+	case map[string]any:
+		if t.kind == "map" || t.kind == "object" || t.kind == "any" {
+			return t.fitMembers(v, depth)
+		}
+	}
+	why := ""
+	switch t.kind {
+	case "null":
+		if v == nil {
+			return nil, nil
+		}
+		why = "the type null accepts only null; use the type any to accept any value"
+	case "bool":
+		if _, ok := v.(bool); ok {
+			return v, nil
+		}
+	case "text":
+		if _, ok := v.(string); ok {
+			return v, nil
+		}
+	case "int":
+		if n, ok := asInt64(v); ok {
+			return n, nil
+		}
+		if _, ok := decimalOf(v); ok {
+			why = fmt.Sprintf("use an integer from %d to %d in plain digits, or use the type float or text", math.MinInt64, math.MaxInt64)
+		}
+	case "float":
+		f, reason, ok := fitFloat(v)
+		if ok {
+			return f, nil
+		}
+		why = reason
+	case "bytes":
+		return fitBytes(v)
+	case "ref":
+		return t.fitRef(v)
+	case "any":
+		return fitScalar(v)
+	}
+	return nil, t.wrongType(v, why)
+}
+
+func fitScalar(v any) (any, *mismatch) {
+	switch v.(type) {
+	case nil, bool, string, []byte:
+		return v, nil
+	}
+	n, why, ok := fitNumber(v)
+	switch {
+	case ok:
+		return n, nil
+	case why == "":
+		return nil, mismatchf("%T has no equivalent in JSON; convert it to a string or a number", v)
+	}
+	return nil, mismatchf("%s cannot be stored exactly: %s", abbreviate(v), why)
+}
+
+func fitBytes(v any) (any, *mismatch) {
+	if b, ok := v.([]byte); ok {
+		return b, nil
+	}
+	s, ok := v.(string)
+	b, err := base64.StdEncoding.DecodeString(s)
+	if !ok || err != nil {
+		return nil, mismatchf("%s is not valid for the type bytes: expected a base64 string, such as %q for hello", abbreviate(v), "aGVsbG8=")
+	}
+	return b, nil
+}
+
+func (t *Type) fitRef(v any) (any, *mismatch) {
+	b, _ := v.([]byte)
+	var err error
+	if s, ok := v.(string); ok {
+		b, err = hex.DecodeString(s)
+	}
+	if err != nil || len(b) != sha256.Size {
+		return nil, mismatchf("%s is not a valid reference to table %s: expected a full key of %d hexadecimal digits", abbreviate(v), t.table, 2*sha256.Size)
+	}
+	return b, nil
+}
+
+func tooDeep() *mismatch {
+	return mismatchf("lists and objects are nested more than %d deep; flatten the value", maxNest)
+}
+
+func (t *Type) fitList(list []any, depth int) (any, *mismatch) {
+	if depth == 0 {
+		return nil, tooDeep()
+	}
+	of := t.part("")
+	for i, x := range list {
+		var m *mismatch
+		if list[i], m = of.fit(x, depth-1); m != nil {
+			return nil, m.underIndex(i)
+		}
+	}
+	return list, nil
+}
+
+// fitMembers checks an object. A null in an optional field means that the field is absent.
+func (t *Type) fitMembers(all map[string]any, depth int) (any, *mismatch) {
+	if depth == 0 {
+		return nil, tooDeep()
+	}
+	required := 0 // counted, so that a long list of small objects does not pay for every field of a wide type
+	for name, x := range all {
+		if t.kind == "object" {
+			switch f := t.fields[name]; {
+			case f == nil:
+				return nil, mismatchf("unknown field %s; the type is %s", message.Quote(name), t.JSON())
+			case !f.optional:
+				required++
+			case x == nil:
+				delete(all, name)
+				continue
+			}
+		}
+		var m *mismatch
+		if all[name], m = t.part(name).fit(x, depth-1); m != nil {
+			return nil, m.under(name)
+		}
+	}
+	if required < t.required {
+		for _, name := range slices.Sorted(maps.Keys(t.fields)) {
+			if _, there := all[name]; !there && !t.fields[name].optional {
+				return nil, mismatchf("the field %s is missing; the type is %s", message.Quote(name), t.JSON())
+			}
+		}
+	}
+	return all, nil
+}

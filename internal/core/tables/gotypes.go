@@ -1,0 +1,139 @@
+package tables
+
+import (
+	"cmp"
+	"encoding"
+	"encoding/json"
+	"math/big"
+	"reflect"
+	"time"
+	"unicode/utf8"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"dmalloc/message"
+)
+
+// A Go value becomes a generic one by a trip through CBOR. Unlike stored values, that CBOR has tags, so that times and big
+// integers reach Type.fit unchanged.
+var (
+	goEncoder = must(cbor.EncOptions{Time: cbor.TimeRFC3339Nano, TimeTag: cbor.EncTagRequired}.EncMode())
+	goDecoder = func() cbor.DecMode {
+		o := decoder.DecOptions()
+		o.TagsMd = cbor.TagsAllowed
+		return must(o.DecMode())
+	}()
+)
+
+func fromGo(v any) (x any, err error) {
+	if err := checkGo(reflect.ValueOf(v), maxGoDepth); err != nil {
+		return nil, err
+	}
+	b, err := goEncoder.Marshal(v)
+	if err == nil {
+		err = goDecoder.Unmarshal(b, &x)
+	}
+	if err != nil {
+		return nil, invalid("the value cannot be stored: %v", err)
+	}
+	return x, nil
+}
+
+// maxGoDepth allows for pointers, interfaces and embedded structs at every level of a value. It only has to stop cycles,
+// on which the CBOR encoder would overflow the stack; Type.fit enforces maxNest.
+const maxGoDepth = 8 * maxNest
+
+// checkGo refuses a Go value that the CBOR encoder would silently damage.
+func checkGo(v reflect.Value, depth int) error {
+	if depth == 0 {
+		return invalid("the value refers to itself, or is nested more than %d deep; flatten it, or link its parts with Ref", maxNest)
+	}
+	if !v.IsValid() || v.Type().PkgPath() != "" && encodesItself(v.Type()) {
+		return nil
+	}
+	switch v.Kind() {
+	case reflect.String:
+		if !utf8.ValidString(v.String()) {
+			return invalid("the string %s is not valid UTF-8; use []byte for binary data", message.Quote(v.String()))
+		}
+	case reflect.Pointer, reflect.Interface:
+		return checkGo(v.Elem(), depth-1)
+	case reflect.Slice, reflect.Array:
+		if v.Type().Elem().Kind() == reflect.Uint8 {
+			return nil
+		}
+		for i := range v.Len() {
+			if err := checkGo(v.Index(i), depth-1); err != nil {
+				return err
+			}
+		}
+	case reflect.Map:
+		for i := v.MapRange(); i.Next(); {
+			if err := cmp.Or(checkGo(i.Key(), depth-1), checkGo(i.Value(), depth-1)); err != nil {
+				return err
+			}
+		}
+	case reflect.Struct:
+		return checkStruct(v, depth)
+	}
+	return nil
+}
+
+func checkStruct(v reflect.Value, depth int) error {
+	t, stored := v.Type(), false
+	for i := range t.NumField() {
+		f := t.Field(i)
+		if !f.IsExported() && !f.Anonymous || cmp.Or(f.Tag.Get("cbor"), f.Tag.Get("json")) == "-" {
+			continue
+		}
+		stored = true
+		if err := checkGo(v.Field(i), depth-1); err != nil {
+			return err
+		}
+	}
+	if !stored && (implements[json.Marshaler](t) || implements[encoding.TextMarshaler](t)) { // such as big.Rat
+		return invalid("%s has no exported fields and would be stored as {}; convert it to a string, or give it MarshalBinary and UnmarshalBinary methods", t)
+	}
+	return nil
+}
+
+func encodesItself(t reflect.Type) bool {
+	return t == reflect.TypeFor[big.Int]() || implements[cbor.Marshaler](t) || implements[encoding.BinaryMarshaler](t)
+}
+
+func implements[I any](t reflect.Type) bool {
+	return reflect.PointerTo(t).Implements(reflect.TypeFor[I]())
+}
+
+// fitTime stores a time as Unix seconds where the type is a number, and as RFC 3339 where it is text. The type any takes the
+// first of the two that is exact.
+func (t *Type) fitTime(v time.Time) (any, *mismatch) {
+	switch exact := v.Nanosecond() == 0; {
+	case t.kind == "text", t.kind == "any" && !exact:
+		return v.Format(time.RFC3339Nano), nil
+	case t.kind != "int" && t.kind != "float" && t.kind != "any":
+		return nil, t.wrongType(v, "")
+	case !exact:
+		return nil, mismatchf("the type %s stores a time as whole seconds, and %s has a fraction; call Truncate(time.Second), or use the type text", t.kind, abbreviate(v))
+	}
+	return t.fit(v.Unix(), 0)
+}
+
+// withIntegers replaces the floats of a decoded value that are whole numbers by integers.
+func withIntegers(v any) any {
+	switch v := v.(type) {
+	case float64:
+		if n, ok := shortest(v).integer(); ok {
+			return n
+		}
+	case []any:
+		for i, x := range v {
+			v[i] = withIntegers(x)
+		}
+	case map[string]any:
+		for name, x := range v {
+			v[name] = withIntegers(x)
+		}
+	}
+	return v
+}

@@ -1,0 +1,323 @@
+package tables
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"hash/fnv"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"dmalloc/message"
+)
+
+// Key is the key type of a table: either user-defined columns, or the hash of the value.
+type Key struct {
+	Content bool // the SHA-256 of the value
+	Columns []Column
+}
+
+// Column is a part of a key.
+type Column struct {
+	Name string // empty where there is only one
+	Type string // text, int or bytes
+}
+
+// Digest is a content key.
+type Digest [sha256.Size]byte
+
+func (d Digest) String() string { return hex.EncodeToString(d[:]) }
+
+// IsZero reports whether d is the zero value, which refers to nothing.
+func (d Digest) IsZero() bool { return d == Digest{} }
+
+const maxColumns = 8
+
+func invalid(format string, args ...any) error {
+	return message.Errorf(message.InvalidArgument, format, args...)
+}
+
+// ParseKey parses a key type: text, int, bytes, content, or NAME:TYPE,NAME:TYPE.
+func ParseKey(s string) (k Key, err error) {
+	if s == "content" {
+		return Key{Content: true}, nil
+	}
+	for part := range strings.SplitSeq(s, ",") {
+		c := Column{Type: part}
+		if name, kind, named := strings.Cut(part, ":"); named {
+			c = Column{name, kind}
+		}
+		if c.Type != "text" && c.Type != "int" && c.Type != "bytes" || c.Name != "" && !message.IsName(c.Name) {
+			return k, invalid("%s is no kind of key; it is text, int, bytes or content, or several columns such as name:text,revision:int", message.Quote(s))
+		}
+		k.Columns = append(k.Columns, c)
+	}
+	if len(k.Columns) > maxColumns {
+		return k, invalid("a key has at most %d columns, not %d", maxColumns, len(k.Columns))
+	}
+	return k, nil
+}
+
+// Parse encodes a key from its text form: a single column as it is, or several separated by commas or in a JSON list. A content
+// key is 64 hexadecimal digits.
+func (k Key) Parse(s string) ([]byte, error) {
+	if k.Content {
+		b, err := hex.DecodeString(s)
+		if err != nil || len(b) != sha256.Size {
+			return nil, invalid("invalid content key %s: expected %d hexadecimal digits", message.Quote(s), 2*sha256.Size)
+		}
+		return b, nil
+	}
+	if len(k.Columns) == 1 { // saves allocating the list
+		return k.encode([]string{s})
+	}
+	parts, err := k.split(s)
+	if err != nil {
+		return nil, err
+	}
+	if len(parts) != len(k.Columns) {
+		return nil, invalid("the key %s has only %d of the %d key columns (%s)", message.Quote(s), len(parts), len(k.Columns), k)
+	}
+	return k.encode(parts)
+}
+
+// From encodes a partial key as the lower bound of a listing. It may have fewer columns than the key type.
+func (k Key) From(s string) ([]byte, error) {
+	switch {
+	case s == "":
+		return nil, nil
+	case k.Content:
+		b, err := hex.DecodeString(wholeBytes(s))
+		if err != nil || len(s) > 2*sha256.Size {
+			return nil, invalid("invalid content key prefix %s: expected up to %d hexadecimal digits", message.Quote(s), 2*sha256.Size)
+		}
+		return b, nil
+	}
+	parts, err := k.split(s)
+	if err != nil {
+		return nil, err
+	}
+	if len(parts) > len(k.Columns) {
+		return nil, invalid("the key %s has %d columns, but the table's key has only %d (%s)", message.Quote(s), len(parts), len(k.Columns), k)
+	}
+	if len(parts) == 0 {
+		return nil, nil
+	}
+	last := len(parts) - 1
+	if k.Columns[last].Type == "bytes" {
+		parts[last] = wholeBytes(parts[last])
+	}
+	b, err := k.encode(parts)
+	if err == nil && k.Columns[last].Type != "int" {
+		b = b[:len(b)-len(terminator)]
+	}
+	return b, err
+}
+
+// wholeBytes pads an odd number of hexadecimal digits to the smallest key that begins with them.
+func wholeBytes(digits string) string {
+	if len(digits)%2 == 1 && strings.Trim(digits, "0123456789abcdefABCDEF") == "" {
+		return digits + "0"
+	}
+	return digits
+}
+
+// split divides a key into its columns.
+func (k Key) split(s string) ([]string, error) {
+	if len(k.Columns) == 1 {
+		return []string{s}, nil
+	}
+	if !strings.HasPrefix(s, "[") {
+		return strings.Split(s, ","), nil
+	}
+	v, err := parseJSON([]byte(s))
+	if err != nil {
+		return nil, invalid("the key %s starts with [ but is not a valid JSON list: %v", message.Quote(s), err)
+	}
+	all := v.([]any)
+	parts := make([]string, len(all))
+	for i, x := range all {
+		switch x := x.(type) {
+		case string:
+			parts[i] = x
+		case json.Number:
+			parts[i] = x.String()
+		default:
+			return nil, invalid("column %d of the key %s must be a string or a number", i+1, message.Quote(s))
+		}
+	}
+	return parts, nil
+}
+
+func (k Key) encode(parts []string) (b []byte, err error) {
+	for i, s := range parts {
+		switch k.Columns[i].Type {
+		case "text":
+			if !utf8.ValidString(s) {
+				return nil, invalid("the key %s is not valid UTF-8; for binary keys, use a table with the key type `bytes`", message.Quote(s))
+			}
+			b = appendBytes(b, []byte(s))
+		case "int":
+			n, err := strconv.ParseInt(s, 10, 64)
+			if err != nil {
+				return nil, invalid("the key %s is not an integer from %d to %d; for other keys, use a table with the key type `text`", message.Quote(s), math.MinInt64, math.MaxInt64)
+			}
+			b = appendInt(b, n)
+		case "bytes":
+			raw, err := hex.DecodeString(s)
+			if err != nil {
+				return nil, invalid("the key %s is not valid hexadecimal; use two digits for each byte", message.Quote(s))
+			}
+			b = appendBytes(b, raw)
+		}
+	}
+	return b, nil
+}
+
+// Encode encodes a key from the values of its columns: string, int64 or []byte.
+func (k Key) Encode(columns ...any) (b []byte, err error) {
+	if k.Content || len(columns) != len(k.Columns) {
+		return nil, invalid("a key with %d columns does not match the key type %s", len(columns), k)
+	}
+	for i, x := range columns {
+		switch x := x.(type) {
+		case string:
+			if err = k.is(i, "text"); !utf8.ValidString(x) {
+				err = invalid("the key %s is not valid UTF-8; for binary keys, use a table with the key type `bytes`", message.Quote(x))
+			}
+			b = appendBytes(b, []byte(x))
+		case int64:
+			err = k.is(i, "int")
+			b = appendInt(b, x)
+		case []byte:
+			err = k.is(i, "bytes")
+			b = appendBytes(b, x)
+		default:
+			err = invalid("a key column cannot have the Go type %T", x)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return b, nil
+}
+
+func (k Key) is(column int, kind string) error {
+	if c := k.Columns[column]; c.Type != kind {
+		return invalid("column %d of the key (%s) is %s, not %s", column+1, k, c.Type, kind)
+	}
+	return nil
+}
+
+// A text or bytes column ends with terminator, and its zero bytes are escaped, so encoded keys sort like their columns.
+var (
+	terminator  = []byte{0, 1}
+	escapedZero = []byte{0, 0xff} // a zero in a text
+)
+
+func appendBytes(b, x []byte) []byte {
+	if bytes.IndexByte(x, 0) >= 0 {
+		x = bytes.ReplaceAll(x, []byte{0}, escapedZero)
+	}
+	return append(append(slices.Grow(b, len(x)+len(terminator)), x...), terminator...)
+}
+
+func appendInt(b []byte, n int64) []byte { return binary.BigEndian.AppendUint64(b, uint64(n)^1<<63) }
+
+// Decode returns the columns of an encoded key: string, int64 or []byte.
+func (k Key) Decode(b []byte) ([]any, error) {
+	damaged := func() error { return message.Errorf(message.Corrupt, "a stored key does not match the key type %s", k) }
+	all := make([]any, 0, len(k.Columns))
+	for _, c := range k.Columns {
+		if c.Type == "int" {
+			if len(b) < 8 {
+				return nil, damaged()
+			}
+			all, b = append(all, int64(binary.BigEndian.Uint64(b)^1<<63)), b[8:]
+			continue
+		}
+		x, rest, found := bytes.Cut(b, terminator)
+		if !found {
+			return nil, damaged()
+		}
+		x = bytes.ReplaceAll(x, escapedZero, []byte{0})
+		if b = rest; c.Type == "text" {
+			all = append(all, string(x))
+		} else {
+			all = append(all, x)
+		}
+	}
+	if len(b) > 0 {
+		return nil, damaged()
+	}
+	return all, nil
+}
+
+// Text writes an encoded key as Parse reads it.
+func (k Key) Text(b []byte) (string, error) {
+	if k.Content {
+		return hex.EncodeToString(b), nil
+	}
+	all, err := k.Decode(b)
+	if err != nil {
+		return "", err
+	}
+	parts, list := make([]string, len(all)), false
+	for i, x := range all {
+		switch x := x.(type) {
+		case []byte:
+			parts[i], all[i] = hex.EncodeToString(x), hex.EncodeToString(x)
+		default:
+			parts[i] = fmt.Sprint(x)
+		}
+		list = list || strings.Contains(parts[i], ",")
+	}
+	if len(parts) > 1 && (list || strings.HasPrefix(parts[0], "[")) {
+		return string(mustJSON(all)), nil
+	}
+	return strings.Join(parts, ","), nil
+}
+
+func (k Key) String() string {
+	if k.Content {
+		return "content"
+	}
+	parts := make([]string, len(k.Columns))
+	for i, c := range k.Columns {
+		if parts[i] = c.Type; c.Name != "" {
+			parts[i] = c.Name + ":" + c.Type
+		}
+	}
+	return strings.Join(parts, ",")
+}
+
+// Place returns the company for a key, in a table that was created when the cluster had the given number of companies. It uses
+// rendezvous hashing over all companies except 0, the directory.
+func Place(key []byte, companies int) (at message.CompanyID) {
+	if companies == 2 { // a packed table
+		return 1
+	}
+	h := fnv.New64a()
+	h.Write(key)
+	sum, bestScore := h.Sum64(), uint64(0)
+	for c := 1; c < companies; c++ {
+		if w := mix(sum ^ mix(uint64(c))); w >= bestScore {
+			at, bestScore = message.CompanyID(c), w
+		}
+	}
+	return at
+}
+
+// mix is the finalizer of SplitMix64.
+func mix(x uint64) uint64 {
+	x += 0x9e3779b97f4a7c15
+	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
+	x = (x ^ x>>27) * 0x94d049bb133111eb
+	return x ^ x>>31
+}

@@ -1,0 +1,140 @@
+package tables
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"dmalloc/internal/core/text"
+	"dmalloc/message"
+)
+
+// errSyntax is any syntax error. text.CheckJSON finds the words for it.
+var errSyntax = errors.New("invalid JSON")
+
+// parser reads lists and objects itself, because the tokens of a json.Decoder cost more than the rest of a put. It leaves escapes
+// and the syntax of numbers to encoding/json. The input is valid UTF-8.
+type parser struct {
+	input []byte
+	at    int
+}
+
+// atEnd skips white space, and reports whether nothing follows.
+func (p *parser) atEnd() bool {
+	for ; p.at < len(p.input); p.at++ {
+		if c := p.input[p.at]; c != ' ' && c != '\t' && c != '\r' && c != '\n' {
+			return false
+		}
+	}
+	return true
+}
+
+// take skips white space and then s, if that follows.
+func (p *parser) take(s string) bool {
+	if p.atEnd() || len(p.input)-p.at < len(s) || string(p.input[p.at:p.at+len(s)]) != s {
+		return false
+	}
+	p.at += len(s)
+	return true
+}
+
+func (p *parser) value(depth int) (any, error) {
+	if p.atEnd() {
+		return nil, errSyntax
+	}
+	switch c := p.input[p.at]; {
+	case c == '"':
+		return p.text()
+	case c == '-' || '0' <= c && c <= '9':
+		return p.number()
+	case (c == '[' || c == '{') && depth == 0:
+		return nil, loggedError{text.ErrorAt(p.input, p.at, fmt.Sprintf("lists and objects are nested more than %d deep; flatten the value", maxNest)),
+			fmt.Sprintf("the value has more than %d lists and objects within each other", maxNest)}
+	case p.take("["):
+		return p.list(depth)
+	case p.take("{"):
+		return p.object(depth)
+	case p.take("true"):
+		return true, nil
+	case p.take("false"):
+		return false, nil
+	case p.take("null"):
+		return nil, nil
+	}
+	return nil, errSyntax
+}
+
+// text reads the string whose opening quote is next.
+func (p *parser) text() (string, error) {
+	escaped := false
+	for end := p.at + 1; end < len(p.input) && p.input[end] >= ' '; end++ {
+		switch p.input[end] {
+		case '\\':
+			escaped, end = true, end+1
+		case '"':
+			quoted := p.input[p.at : end+1]
+			if p.at = end + 1; !escaped {
+				return string(quoted[1 : len(quoted)-1]), nil
+			}
+			var s string
+			err := json.Unmarshal(quoted, &s)
+			return s, err
+		}
+	}
+	return "", errSyntax
+}
+
+func (p *parser) number() (any, error) {
+	start, digits := p.at, true
+	for ; p.at < len(p.input); p.at++ {
+		if c := p.input[p.at]; c == '-' || c == '+' || c == '.' || c == 'e' || c == 'E' {
+			digits = false
+		} else if c < '0' || c > '9' {
+			break
+		}
+	}
+	if n := p.input[start:p.at]; digits && n[0] != '0' || json.Valid(n) {
+		return json.Number(n), nil
+	}
+	return nil, errSyntax
+}
+
+func (p *parser) list(depth int) (any, error) {
+	all := []any{}
+	for !p.take("]") {
+		if len(all) > 0 && !p.take(",") {
+			return nil, errSyntax
+		}
+		v, err := p.value(depth - 1)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, v)
+	}
+	return all, nil
+}
+
+func (p *parser) object(depth int) (any, error) {
+	all := map[string]any{}
+	for !p.take("}") {
+		if len(all) > 0 && !p.take(",") || p.atEnd() || p.input[p.at] != '"' {
+			return nil, errSyntax
+		}
+		at := p.at
+		name, err := p.text()
+		if err != nil {
+			return nil, err
+		}
+		if _, twice := all[name]; twice {
+			return nil, loggedError{text.ErrorAt(p.input, at, fmt.Sprintf("the member %s appears twice; remove or rename one of the two", message.Quote(name))),
+				fmt.Sprintf("the value has the field %s twice", message.Quote(name))}
+		}
+		if !p.take(":") {
+			return nil, errSyntax
+		}
+		if all[name], err = p.value(depth - 1); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}

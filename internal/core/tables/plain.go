@@ -1,0 +1,62 @@
+package tables
+
+import (
+	"encoding/binary"
+	"math"
+)
+
+// The most common value is a short string that JSON writes without escapes. Converting it between JSON and CBOR only replaces what
+// surrounds its bytes, which saves parsing it into a Go value and encoding that by reflection.
+
+// The heads of CBOR strings: with the length in the head itself, in the next byte, and in the next two.
+const shortText, text8, text16 = 0x60, 0x78, 0x79
+
+// takesPlain reports whether the type accepts s as a string, and s is printable ASCII that needs no escapes.
+func (t *Type) takesPlain(s []byte) bool {
+	if t.kind != "text" && t.kind != "any" || len(s) > math.MaxUint16 {
+		return false
+	}
+	for _, c := range s {
+		if c < ' ' || c > '~' || c == '"' || c == '\\' {
+			return false
+		}
+	}
+	return true
+}
+
+// plainFromJSON is FromJSON for a plain string. It returns nil for anything else.
+func (t *Type) plainFromJSON(text []byte) []byte {
+	n := len(text) - 2
+	if n < 0 || text[0] != '"' || text[n+1] != '"' || !t.takesPlain(text[1:n+1]) {
+		return nil
+	}
+	b := make([]byte, 0, n+3)
+	switch {
+	case n < text8-shortText:
+		b = append(b, shortText+byte(n))
+	case n <= math.MaxUint8:
+		b = append(b, text8, byte(n))
+	default:
+		b = binary.BigEndian.AppendUint16(append(b, text16), uint16(n))
+	}
+	return append(b, text[1:n+1]...)
+}
+
+// plainToJSON is ToJSON for a plain string. It returns nil for anything else.
+func (t *Type) plainToJSON(b []byte) []byte {
+	var n int
+	switch {
+	case len(b) > 0 && b[0] >= shortText && b[0] < text8:
+		n, b = int(b[0]-shortText), b[1:]
+	case len(b) > 1 && b[0] == text8:
+		n, b = int(b[1]), b[2:]
+	case len(b) > 2 && b[0] == text16:
+		n, b = int(binary.BigEndian.Uint16(b[1:])), b[3:]
+	default:
+		return nil
+	}
+	if n != len(b) || !t.takesPlain(b) {
+		return nil
+	}
+	return append(append(append(make([]byte, 0, n+3), '"'), b...), '"') // with space for a newline
+}

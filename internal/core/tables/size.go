@@ -1,0 +1,74 @@
+package tables
+
+import "dmalloc/message"
+
+// CheckSize refuses JSON texts that cannot fit into one stored value together, whatever its type. It allocates nothing, whereas
+// parsing takes up to 50 times the size of the text. Texts that pass may still be too large, but by a bounded factor. The texts may
+// include a key, and need not be valid JSON.
+func CheckSize[T ~string | ~[]byte](texts ...T) error {
+	const limit = message.MaxValue + 4*message.MaxKey
+	length, least := 0, 0
+	for _, text := range texts {
+		length += len(text)
+	}
+	if length <= limit {
+		return nil
+	}
+	for _, text := range texts {
+		least += minStoredSize(text)
+	}
+	if least <= limit {
+		return nil
+	}
+	return invalid("the value is at least %d bytes, but the limit is %d", least, message.MaxValue)
+}
+
+// minStoredSize returns a lower bound for the encoded size of a JSON value. Each value and each member name takes a byte. A character
+// takes at least half a byte, as in a ref. A null in an optional field is not stored, but counts as a byte to bound their number.
+func minStoredSize[T ~string | ~[]byte](text T) (size int) {
+	name := 0 // the size of the preceding string, if it is a member name
+	for at := 0; at < len(text); at++ {
+		switch text[at] {
+		case ' ', '\t', '\r', '\n', ':':
+		case ',', ']', '}':
+			name = 0
+		case '[', '{':
+			size, name = size+1, 0
+		case '"':
+			start, characters := at+1, 0
+			for at++; at < len(text) && text[at] != '"'; at, characters = at+1, characters+1 {
+				if text[at] != '\\' {
+					continue
+				}
+				if at++; at < len(text) && text[at] == 'u' {
+					at += len("0000")
+				}
+			}
+			name = 1 + characters/2
+			if len(text)-start >= len(opensBytes) && string(text[start:start+len(opensBytes)]) == opensBytes {
+				name = -1 // the object around bytes, as an export writes it, is not stored
+			}
+			size += name
+		default:
+			if text[at] == 'n' && name > 0 { // null in an optional field, whose name is not stored
+				size -= name
+			}
+			start := at
+			for at+1 < len(text) && !endsWord[text[at+1]] {
+				at++
+			}
+			if size, name = size+1, 0; at-start > longestNumber { // unquoted text, as in CSV
+				size += (at - start) / 2
+			}
+		}
+	}
+	return size
+}
+
+const (
+	opensBytes = bytesMember + `":"`
+	// longestNumber is more than the exact decimal form of any float needs.
+	longestNumber = 2 << 10
+)
+
+var endsWord = [256]bool{',': true, ']': true, '}': true, '[': true, '{': true, '"': true, ' ': true, '\t': true, '\r': true, '\n': true}

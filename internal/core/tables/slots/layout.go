@@ -1,0 +1,142 @@
+package slots
+
+import (
+	"cmp"
+	"hash/crc32"
+	"strings"
+
+	"dmalloc/internal/core/tables"
+	"dmalloc/message"
+)
+
+// A stored key is the table's ID, a key space and a suffix. Space 0 has the marker and the placement record, of which each
+// company has its own. The keys of the other spaces belong to slots.
+const (
+	firstSpace = message.TableKeys
+	noteSpace  = 3 // the sync notes of mirrored documents
+	lastSpace  = noteSpace
+
+	suffixAt = message.TableID + 1
+)
+
+// The type number of a marker's value says why the table refuses changes.
+const (
+	MarkerDropped  = 1
+	MarkerReadOnly = 2
+)
+
+// Returning is the type number of the record that a cancelled move stores. The keys that come with it may exceed the
+// company's capacity and its reserve.
+const Returning = 1
+
+// MarkerKey returns the stored key of a table's marker. prefix is the table's ID in binary.
+func MarkerKey(prefix string) []byte { return append([]byte(prefix), 0) }
+
+// RecordKey returns the stored key of a table's placement record.
+func RecordKey(prefix string) []byte { return append([]byte(prefix), 0, 1) }
+
+// IsMarker reports whether a stored key is the marker of a table.
+func IsMarker(key []byte) bool { return len(key) == suffixAt && key[message.TableID] == 0 }
+
+// IsRecord reports whether a stored key is the placement record of a table.
+func IsRecord(key []byte) bool {
+	return len(key) == suffixAt+1 && key[message.TableID] == 0 && key[suffixAt] == 1
+}
+
+// Placed reports whether a stored key belongs to a slot. Other keys exist once in each company, and never move.
+func Placed(key []byte) bool {
+	return len(key) > suffixAt && key[message.TableID] >= firstSpace && key[message.TableID] <= lastSpace
+}
+
+// Layout is the part of a table's definition that maps keys to slots. It never changes.
+type Layout struct {
+	Companies int    // the number of companies, including the directory, when the table was created
+	Namespace string // the name of a namespace, which is hashed in place of its ID (DIRECTORY16); empty for a table
+}
+
+// LayoutOf returns the layout of a table.
+func LayoutOf(t *message.Table) Layout {
+	if t.Pager != nil {
+		return Layout{t.Companies, t.Name}
+	}
+	return Layout{Companies: t.Companies}
+}
+
+// table returns the definition of a table that has not moved, for its slot arithmetic.
+func (l Layout) table() *message.Table { return &message.Table{Companies: l.Companies} }
+
+// hashed returns the bytes that decide where a key is stored. A note is stored with its document.
+func (l Layout) hashed(key []byte) []byte {
+	if l.Namespace == "" {
+		return key
+	}
+	b := append([]byte(l.Namespace), key[message.TableID:]...)
+	if space := &b[len(l.Namespace)]; *space == noteSpace {
+		*space = message.TableKeys
+	}
+	return b
+}
+
+// Base returns the company that stores a key until its slot first moves.
+func (l Layout) Base(key []byte) message.CompanyID { return tables.Place(l.hashed(key), l.Companies) }
+
+// Slot returns the slot of a stored key. Its second hash is unrelated to the first, so a company's slots are equally large.
+func (l Layout) Slot(key []byte) int {
+	b, each := l.hashed(key), l.table().SlotsPerCompany()
+	// CRCs of similar keys differ in a regular way, which the multiplication hides.
+	spread := uint64(crc32.ChecksumIEEE(b)) * 0x9e3779b97f4a7c15 >> 32
+	return int(tables.Place(b, l.Companies)-1)*each + int(spread*uint64(each)>>32)
+}
+
+// Position is a stored key without the table's ID. A move handles keys in the order of their positions, which is by suffix first,
+// so that a document and its note are neighbours. The empty position precedes all keys.
+type Position string
+
+// End follows the positions of all keys.
+const End Position = "\xff"
+
+// PositionOf returns the position of a stored key that is [Placed].
+func PositionOf[K string | []byte](key K) Position { return Position(key[message.TableID:]) }
+
+// Compare orders positions.
+func (p Position) Compare(q Position) int {
+	switch {
+	case p == q:
+		return 0
+	case p == "" || q == End:
+		return -1
+	case q == "" || p == End:
+		return 1
+	}
+	return cmp.Or(strings.Compare(string(p[1:]), string(q[1:])), cmp.Compare(p[0], q[0]))
+}
+
+// Adjoins reports whether two keys have the same suffix, like a document and its note.
+func (p Position) Adjoins(q Position) bool { return p[1:] == q[1:] }
+
+// valid reports whether p can be stored in a record.
+func (p Position) valid() bool {
+	return p == "" || len(p) <= message.MaxKey-message.TableID && p[0] >= firstSpace && p[0] <= lastSpace
+}
+
+// bound returns the smallest stored key of a space whose position is not before p.
+func (p Position) bound(prefix string, space byte) []byte {
+	key := append([]byte(prefix), space)
+	switch {
+	case p == "":
+		return key
+	case p == End:
+		return append([]byte(prefix), space+1)
+	case space < p[0]:
+		return message.KeyAfter(append(key, p[1:]...))
+	}
+	return append(key, p[1:]...)
+}
+
+// appendRanges appends the MoveKeys items that cover the positions [from, before) of a table.
+func appendRanges(b []byte, prefix string, from, before Position) []byte {
+	for space := byte(firstSpace); space <= lastSpace; space++ {
+		b = message.AppendItem(b, &message.Item{Kind: message.MoveKeys, Key: from.bound(prefix, space), Last: before.bound(prefix, space)})
+	}
+	return b
+}

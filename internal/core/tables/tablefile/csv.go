@@ -1,0 +1,407 @@
+package tablefile
+
+import (
+	"cmp"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"dmalloc/internal/core/tables"
+	"dmalloc/internal/core/tables/csvtext"
+	"dmalloc/message"
+)
+
+func appendHeader(b []byte, columns []column) []byte {
+	for _, c := range columns {
+		cell := csvtext.TextCell(c.name, false)
+		if c.name != strings.TrimSpace(c.name) { // a reader trims the names in a header
+			cell = csvtext.LiteralCell(c.name)
+		}
+		b = append(append(b, cell...), ',')
+	}
+	return append(b[:len(b)-1], '\n')
+}
+
+func appendRecord(b []byte, s Schema, columns []column, r Row) ([]byte, error) {
+	key := []any{r.Key}
+	value, err := s.Type.Export(r.Value)
+	if err == nil && !s.Key.Content {
+		key, err = s.Key.Decode(r.Key)
+	}
+	if err != nil {
+		return nil, err
+	}
+	fields, _ := value.(map[string]any)
+	for i, c := range columns {
+		switch c.role {
+		case keyPart:
+			b = appendKeyCell(b, key[i], c.name, i == 0)
+		case wholeValue:
+			b, err = appendValueCell(b, c, value)
+		case field:
+			if v, present := fields[c.name]; present {
+				b, err = appendValueCell(b, c, v)
+			}
+		case deadline:
+			if r.Deadline != 0 {
+				b = appendDeadline(b, r.Deadline)
+			}
+		}
+		if err != nil {
+			return nil, err
+		}
+		b = append(b, ',')
+	}
+	return append(b[:len(b)-1], '\n'), nil
+}
+
+// appendKeyCell writes a part of a key. A first cell never equals its column's name, and never begins with #, so that no row looks
+// like the header or like a comment.
+func appendKeyCell(b []byte, part any, name string, first bool) []byte {
+	text, _ := part.(string)
+	switch part := part.(type) {
+	case int64:
+		return strconv.AppendInt(b, part, 10)
+	case []byte:
+		text = hex.EncodeToString(part)
+	}
+	cell := csvtext.TextCell(text, false)
+	switch {
+	case first && text == name:
+		cell = csvtext.LiteralCell(text)
+	case first && cell[0] == '#':
+		cell = `"` + cell + `"`
+	}
+	return append(b, cell...)
+}
+
+func appendValueCell(b []byte, c column, v any) ([]byte, error) {
+	switch v := v.(type) {
+	case int64:
+		return strconv.AppendInt(b, v, 10), nil
+	case uint64:
+		return strconv.AppendUint(b, v, 10), nil
+	case string:
+		if c.typ.Kind() != "any" {
+			return append(b, csvtext.TextCell(v, !c.optional)...), nil
+		}
+		if !csvtext.IsBlank(v) && !isJSONCell(v) {
+			return append(b, csvtext.TextCell(v, false)...), nil
+		}
+	}
+	text, err := csvtext.SafeJSON(v)
+	return append(b, csvtext.Cell(text)...), err
+}
+
+// isJSONCell reports whether a cell of the type any is meant as JSON, and not as text.
+func isJSONCell(s string) bool {
+	s = strings.TrimSpace(s)
+	return s != "" && strings.ContainsAny(s[:1], `{["`) || s == "TRUE" || s == "FALSE" || json.Valid([]byte(s))
+}
+
+// booleans are the words that spreadsheets and databases write for true and false.
+var booleans = map[string]bool{
+	"true": true, "t": true, "yes": true, "y": true, "1": true, "wahr": true, "vrai": true, "verdadero": true,
+	"false": false, "f": false, "no": false, "n": false, "0": false, "falsch": false, "faux": false, "falso": false,
+}
+
+// csvReader converts records to rows.
+type csvReader struct {
+	*records
+	*layout
+	schema  Schema
+	numbers numbers
+	rows    int64
+	key     []any
+	fields  map[string]any
+}
+
+func (f *File) readCSV(s Schema, each func(Row) error) (Report, error) {
+	h, err := f.headerFor(s)
+	if err != nil {
+		return Report{}, err
+	}
+	l, err := matchHeader(h.Names, max(h.Line, 1), s, f.options)
+	if err != nil {
+		return Report{}, err
+	}
+	records, err := f.records(h, "checking the file")
+	if err != nil {
+		return Report{}, err
+	}
+	r := &csvReader{records: records, layout: l, schema: s, fields: map[string]any{}, numbers: newNumbers(f.options, h)}
+	var row Row
+	var label string // the first cell of the last row
+	err = r.each(func() (err error) {
+		if row, err = r.row(); err != nil {
+			return err
+		}
+		label = r.Cells[0]
+		return each(row)
+	})
+	if err != nil {
+		return Report{}, err
+	}
+	notes := slices.Concat(f.notes, l.notes)
+	if h.Line == 0 && f.header == nil {
+		notes = append(notes, "read the cells in the order "+Argument(strings.Join(h.Names, ",")))
+	}
+	if r.hashRow != "" {
+		notes = append(notes, r.hashRow+` begins with # and was imported as a row; to skip such lines, set the option "comment" to "#"`)
+	}
+	if slices.Contains([]string{"total", "totals", "grandtotal", "sum", "summe", "gesamt"}, roughly(label)) {
+		notes = append(notes, fmt.Sprintf("line %d (%s) was imported like any other row; if it is a sum, remove its key", row.Line, message.Quote(label)))
+	}
+	return r.report(r.reading(), "cell", notes), r.numbers.end()
+}
+
+func (f *File) headerFor(s Schema) (csvtext.Header, error) {
+	if f.header != nil {
+		return *f.header, nil
+	}
+	return f.locate(func(o Options) (csvtext.Header, error) { return f.start.findHeader(s, o) })
+}
+
+func (r *csvReader) reading() Reading {
+	x := Reading{Format: CSV, Delimiter: csvtext.DelimiterName(r.Delimiter), Quote: r.Quoting, Header: None, Decimal: r.numbers.decided()}
+	if r.header.Line > 0 {
+		x.Header = strconv.Itoa(r.header.Line)
+	}
+	if numbersRows(r.options.Key) {
+		x.Key = r.options.Key
+	}
+	for i, c := range r.columns {
+		switch at := r.at[i]; {
+		case at < 0:
+		case c.role == keyPart:
+			x.Key = append(x.Key, r.header.Names[at])
+		case c.role == wholeValue:
+			x.Value = r.header.Names[at]
+		case c.role == deadline:
+			x.Expires = r.header.Names[at]
+		}
+	}
+	return x
+}
+
+func (r *csvReader) row() (row Row, err error) {
+	row.Line, row.Column = r.Start, r.at[0]+1
+	if names := csvtext.TrimBlankEnd(r.header.Names); len(names) > 1 && slices.Equal(csvtext.TrimBlankEnd(r.Cells), names) {
+		return row, invalid("line %d: the row repeats the header; remove it", row.Line)
+	}
+	if err := tables.CheckSize(r.Cells...); err != nil {
+		return row, lineError(err, row.Line)
+	}
+	r.key = r.key[:0]
+	r.rows++
+	clear(r.fields)
+	var value any = r.fields
+	for i, c := range r.columns {
+		at, cell := r.at[i], r.cell(r.at[i])
+		if at >= len(r.Cells) && !c.optional {
+			return row, invalid("%s: the row ends before this column; add the missing cells", r.where(at))
+		}
+		var v any // what the cell has become
+		null := r.meansNull(c, at)
+		switch {
+		case c.role == keyPart && numbersRows(r.options.Key):
+			row.Key, err = r.schema.Key.Parse(strconv.FormatInt(r.rows, 10))
+		case null && !c.optional && c.typ.Kind() != "any" && c.typ.Kind() != "null":
+			err = invalid("%s means a missing value, but the table requires a value of type %s; fill it in", message.Quote(cmp.Or(cell, `\N`)), c.typ.JSON())
+		case c.role == wholeValue:
+			if !null {
+				v, err = r.value(c, cell, at)
+			}
+			value = v
+		case c.optional && (null || csvtext.IsBlank(cell) && !(c.role == field && c.typ.Kind() == "text" && r.isText(at))):
+		case c.role == field:
+			if !null {
+				v, err = r.value(c, cell, at)
+			}
+			r.fields[c.name] = v
+		case c.role == deadline:
+			if row.Deadline, err = parseDeadline(cell); err != nil {
+				err = fmt.Errorf("%w; to keep the column as data, use a table with the field %s", err, message.Quote(r.header.Names[at]))
+			}
+		case c.keyType == "content":
+			row.Key, err = r.schema.Key.Parse(strings.TrimSpace(cell))
+		default:
+			v, err = r.keyPart(c, cell, at)
+			r.key = append(r.key, v)
+		}
+		if err != nil && c.optional && c.role != keyPart && csvtext.IsUsualNull(cell) {
+			err = invalid("%s is not a value of this column's type; set the option \"null\" to %s if it means a missing value",
+				message.Quote(cell), Argument(strings.Join(append(slices.Clone(r.options.Null), strings.TrimSpace(cell)), ",")))
+		}
+		if err != nil {
+			return row, fmt.Errorf("%s: %w", r.where(at), err)
+		}
+		if at >= 0 && (c.role != field || !slices.Contains(r.at[:len(r.key)], at)) {
+			r.count(c, at, v, null)
+		}
+	}
+	if len(r.key) > 0 {
+		if row.Key, err = r.schema.Key.Encode(r.key...); err != nil {
+			return row, fmt.Errorf("%s: %w", r.where(r.at[0]), err)
+		}
+	}
+	if row.Value, err = r.schema.Type.Import(value); err != nil {
+		return row, r.blame(err)
+	}
+	if r.numbers.open != nil && r.schema.Key.Content { // a placeholder has changed the hash
+		row.Key = nil
+	}
+	return row, row.complete(r.schema)
+}
+
+// meansNull reports whether a cell stands for a missing value. As in PostgreSQL and R, text in quotes never does.
+func (r *csvReader) meansNull(c column, at int) bool {
+	return c.role != keyPart && r.isNull(at) && !(r.Spans[at].Quoted && c.typ != nil && c.typ.Kind() == "text")
+}
+
+// count records a cell whose value v differs from what the file has (TABLEFILE5).
+func (r *csvReader) count(c column, at int, v any, null bool) {
+	cell := r.cell(at)
+	reason, now := "notation of a number", cell
+	switch v := v.(type) {
+	case nil:
+		switch now = ""; {
+		case at >= len(r.Cells):
+			r.converted.add("missing at the end of a row, read as empty", func() string { return r.where(at) })
+			return
+		case null:
+			reason = "null marker"
+		case cell == "" && r.isText(at):
+			r.converted.add("empty text, read as a missing value", func() string { return r.where(at) })
+			return
+		case csvtext.IsBlank(cell):
+			reason = "only spaces"
+		default: // a deadline, a content key or JSON's null
+			return
+		}
+	case int64:
+		if !csvtext.IsPlainInteger(cell) {
+			now = strconv.FormatInt(v, 10)
+		}
+	case json.Number:
+		if now = string(v); c.typ.Kind() == "float" || !csvtext.IsPlainInteger(now) {
+			f, _ := v.Float64()
+			now = csvtext.FormatFloat(f)
+		}
+	case bool:
+		reason, now = "spelling of true or false", strconv.FormatBool(v)
+	case string:
+		if reason, now = "escaped text", v; !strings.HasPrefix(cell, "'") {
+			reason = "spaces or quotes around a value"
+		}
+	}
+	switch s := r.Spans[at]; {
+	case now != cell:
+		r.converted.add(reason, func() string {
+			return fmt.Sprintf("%s: %s became %s", r.where(at), message.Quote(cell), message.Quote(now))
+		})
+	case s.Escaped || s.Null:
+		r.converted.add("backslash escapes, decoded", func() string { return r.where(at) })
+	case s.CRLF || r.input.crEnds && strings.Contains(cell, "\n"):
+		r.converted.add("a line end became LF", func() string { return r.where(at) })
+	case s.Trimmed && r.Delimiter != ' ':
+		r.converted.add("spaces around a cell, removed", func() string { return r.where(at) })
+	}
+}
+
+// blame finds the cell that made a value invalid.
+func (r *csvReader) blame(err error) error {
+	for i, c := range r.columns {
+		if at := r.at[i]; c.typ != nil && at >= 0 && at < len(r.Cells) && !csvtext.IsBlank(r.Cells[at]) && !r.meansNull(c, at) {
+			v, _ := r.value(c, r.Cells[at], at) // again, because Import has modified the first result
+			if _, wrong := c.typ.Import(v); wrong != nil && (v != nil || !c.optional) {
+				return fmt.Errorf("%s: %w", r.where(at), wrong)
+			}
+		}
+	}
+	return fmt.Errorf("line %d: %w", r.Start, err)
+}
+
+func (r *csvReader) keyPart(c column, cell string, at int) (part any, err error) {
+	if r.Spans[at].Null || csvtext.IsBlank(cell) && (c.keyType == "int" || len(r.schema.Key.Columns) == 1) {
+		return nil, invalid("the key is empty; fill in the cell, or remove the row")
+	}
+	switch c.keyType {
+	case "text":
+		part = csvtext.CellText(cell)
+	case "int":
+		part, err = r.integer(csvtext.CellText(cell), at)
+	case "bytes":
+		if part, err = hex.DecodeString(strings.TrimSpace(csvtext.CellText(cell))); err != nil {
+			err = invalid("the key %s is not valid hexadecimal; use two digits for each byte", message.Quote(cell))
+		}
+	}
+	return part, err
+}
+
+// value converts a cell to the form that [tables.Type.Import] takes.
+func (r *csvReader) value(c column, cell string, at int) (any, error) {
+	kind, text := c.typ.Kind(), csvtext.CellText(cell)
+	trimmed := strings.TrimSpace(text)
+	switch {
+	case kind == "text":
+		return text, nil
+	case kind == "bytes":
+		return trimmed, nil
+	case kind == "null" && (trimmed == "" || strings.EqualFold(trimmed, "null")):
+		return nil, nil
+	case trimmed == "":
+		return nil, invalid("the cell is empty, but the table requires a value of type %s; fill it in", c.typ.JSON())
+	case kind == "int":
+		return r.integer(trimmed, at)
+	case kind == "float":
+		n, err := r.number(trimmed, true, at)
+		return json.Number(csvtext.ShortFloat(string(n))), err
+	case kind == "bool":
+		if b, ok := booleans[strings.ToLower(trimmed)]; ok {
+			return b, nil
+		}
+		return trimmed, nil
+	case kind == "ref" || kind == "null":
+		return trimmed, nil
+	case kind == "any" && !isJSONCell(text):
+		return text, nil
+	case trimmed == "TRUE" || trimmed == "FALSE":
+		return trimmed == "TRUE", nil
+	}
+	v, err := parseJSON([]byte(trimmed))
+	if err != nil {
+		problem, _ := splitPosition(err)
+		return nil, invalid("%s", problem)
+	}
+	return shortenFloats(v, func() {}), nil
+}
+
+func (r *csvReader) number(s string, fractional bool, at int) (json.Number, error) {
+	n := r.numbers.read(csvtext.UsualNotation(strings.TrimSpace(s)), fractional, func() string { return r.where(at) })
+	switch {
+	case n != "":
+		return json.Number(n), nil
+	case csvtext.IsNumeric(s):
+		return "", invalid("%s is not a number with a decimal %s; use one decimal mark in the whole file", message.Quote(s), r.numbers.mark)
+	}
+	return "", invalid("%s is not a number; write it without units or symbols", message.Quote(s))
+}
+
+func (r *csvReader) integer(s string, at int) (int64, error) {
+	number, err := r.number(s, false, at)
+	if err != nil {
+		return 0, err
+	}
+	n, err := strconv.ParseInt(trimFraction(string(number)), 10, 64)
+	switch {
+	case err == nil:
+		return n, nil
+	case strings.ContainsAny(s, "eE"):
+		return 0, invalid("%s is in scientific notation, so a spreadsheet may have rounded it; write the integer with all its digits", message.Quote(s))
+	}
+	return 0, invalid("%s is not a 64-bit integer; correct it, or use a table with the type float or text", message.Quote(s))
+}

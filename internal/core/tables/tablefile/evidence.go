@@ -1,0 +1,144 @@
+package tablefile
+
+import (
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"dmalloc/internal/core/tables"
+	"dmalloc/internal/core/tables/csvtext"
+	"dmalloc/message"
+)
+
+// evidence is what the cells of one column have in common.
+type evidence struct {
+	cells, empties, nulls   int // cells counts those that are neither empty nor null
+	emptyTexts              int // the empty cells that are not missing values if the column is text
+	plainInts, ints, floats int // cells that fit each type
+	bools, deadlines        int
+	numbers                 numbers
+	notation                csvtext.Notation
+	doubt                   string // describes a cell that may be a number, but also something that a number would not keep
+
+	words      int      // cells that do not even look like numbers
+	markers    []string // the different words that usually mean a missing value
+	otherWords bool     // some word does not
+
+	// These describe the first such cell.
+	firstWord, firstJSON, firstEmpty, firstLong string
+}
+
+// identifier matches codes that look like numbers, but would not survive as one: 007, +4930123, 12E3, 10.100.200.123, 555 123 456.
+var identifier = regexp.MustCompile(`^[-−]?0[0-9]|^\+|^-0$|[eE][0-9]|^[0-9]+(\.[012][0-9]{2}){3}$|^[0-9]+( [0-9]+)+$`)
+
+var floatType, _ = tables.ParseType([]byte("float"))
+
+func (e *evidence) add(cell string, null, text bool, where func() string) {
+	written := strings.TrimSpace(cell)
+	describe := func() string { return where() + ": " + message.Quote(written) }
+	switch {
+	case null && written != "":
+		e.nulls++
+		return
+	case written == "":
+		if e.empties++; e.empties == 1 {
+			e.firstEmpty = where()
+		}
+		if text {
+			e.emptyTexts++
+		}
+		return
+	case len(cell) > keyLimit && e.firstLong == "" && len(csvtext.CellText(cell)) > keyLimit:
+		e.firstLong = where()
+	}
+	seen := e.cells
+	e.cells++
+	s := csvtext.UsualNotation(written)
+	if s != written && e.notation.Unusual == "" {
+		e.notation.Unusual = describe()
+	}
+	if isInt64(s) {
+		if e.ints++; s == written {
+			e.plainInts++
+		}
+		if len(s) <= 15 {
+			e.floats++
+		}
+		return
+	}
+	if !csvtext.IsNumeric(s) {
+		e.addWord(written, describe)
+		if isExportedDeadline(cell) {
+			e.deadlines++
+		}
+		return
+	}
+	if e.ints < seen && e.floats < seen || csvtext.IsPlainInteger(s) || identifier.MatchString(s) {
+		return
+	}
+	if e.numbers.commaFile && e.numbers.mark == "" && csvtext.ReadNumber(s, ".") == "" { // "1,2" may be a list
+		return
+	}
+	if n := e.numbers.read(s, true, where); n != "" {
+		if isInt64(n) {
+			e.ints++
+		}
+		if _, err := floatType.Import(json.Number(csvtext.ShortFloat(n))); err == nil {
+			e.floats++
+		}
+		if n != "0" || e.numbers.commaFile { // otherwise a question about the decimal mark comes first
+			e.notation.Add(s, n, describe)
+		}
+	}
+}
+
+func (e *evidence) addWord(word string, describe func() string) {
+	if e.words++; e.words == 1 {
+		e.firstWord = describe()
+	}
+	switch {
+	case strings.EqualFold(word, "true") || strings.EqualFold(word, "false"):
+		e.bools++
+	case e.firstJSON == "" && strings.ContainsAny(word[:1], `{["`) && json.Valid([]byte(word)):
+		e.firstJSON = describe()
+	}
+	if e.otherWords = e.otherWords || !csvtext.IsUsualNull(word); !e.otherWords && !slices.Contains(e.markers, word) {
+		e.markers = append(e.markers, strings.Clone(word))
+	}
+}
+
+func (e *evidence) kind() string {
+	switch {
+	case e.cells == 0 || e.doubt != "":
+	case e.cells == e.bools:
+		return "bool"
+	case e.cells == e.ints:
+		return "int"
+	case e.cells == e.floats:
+		return "float"
+	}
+	return "text"
+}
+
+func (e *evidence) isOptional() bool {
+	return e.nulls > 0 || e.empties > e.emptyTexts || e.empties > 0 && e.kind() != "text"
+}
+
+func (e *evidence) isNumber() bool { return e.kind() == "int" || e.kind() == "float" }
+
+// whyText explains the type text where the user may expect another, and describes the first cell that caused it.
+func (e *evidence) whyText(o Options) (reason, first string) {
+	switch {
+	case e.doubt != "":
+		return `cells may be versions, lists or labels; if they are numbers, drop the table and set the option "decimal" to point or comma`, e.doubt
+	case e.firstJSON != "": // as in the export of a list or of the type any, but text can look the same
+		return "cells look like JSON; to keep JSON values, import into a table that has the type any for them", e.firstJSON
+	case e.words > 0 && e.words < e.cells && !e.otherWords:
+		return fmt.Sprintf(`not all cells are numbers; if values are missing, drop the table and set the option "null" to %s`, Argument(strings.Join(slices.Concat(o.Null, e.markers), ","))), e.firstWord
+	case e.words > 0 && 2*e.words <= e.cells:
+		return "not all cells are numbers", e.firstWord
+	}
+	return "", ""
+}

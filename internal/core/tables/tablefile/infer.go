@@ -1,0 +1,294 @@
+package tablefile
+
+import (
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"dmalloc/internal/core/tables"
+	"dmalloc/internal/core/tables/csvtext"
+	"dmalloc/message"
+)
+
+// Definition is a table that fits a file.
+type Definition struct {
+	Keys string          // the key type
+	Type json.RawMessage // the value type
+}
+
+// rowNumberKey is the key type for RowNumber.
+const rowNumberKey = "row:int"
+
+// Infer reads the whole file, and returns the definition of a table that can hold it. Read then uses the same header and key.
+func (f *File) Infer() (Definition, error) {
+	switch {
+	case f.start.empty:
+		return Definition{}, invalid("cannot create a table from an empty file; add a header")
+	case f.start.format == JSONLines:
+		return f.inferJSONLines()
+	}
+	return f.inferCSV()
+}
+
+// inferJSONLines gives the values the type any, because JSON values carry their own types.
+func (f *File) inferJSONLines() (Definition, error) {
+	o, d := &f.options, Definition{Keys: rowNumberKey, Type: json.RawMessage(`"any"`)}
+	if numbersRows(o.Key) {
+		return d, nil
+	}
+	names := o.Key
+	if names == nil {
+		names = []string{keyName}
+	}
+	types := slices.Repeat([]string{"int"}, len(names))
+	flat := true // every object has a member that an export cannot have
+	var keyless string
+	var foreign int // the first line with a deadline that no export has written
+	err := f.eachLine("inferring the types", new(counts), func(line []byte, number int) error {
+		object, err := parseObject(line, number)
+		for i, name := range names {
+			if n, ok := object[name].(json.Number); !ok || !isInt64(string(n)) {
+				types[i] = "text"
+			}
+			if object[name] == nil && keyless == "" {
+				keyless = fmt.Sprintf("line %d: the member %s is missing", number, message.Quote(name))
+			}
+		}
+		flat = flat && slices.ContainsFunc(unknownMembers(object), func(name string) bool { return !isTimeToLive(name) })
+		if _, wrapped := object[valueName]; wrapped && foreign == 0 && object[deadlineName] != nil && !isExportedDeadline(fmt.Sprint(object[deadlineName])) {
+			foreign = number
+		}
+		return err
+	})
+	switch {
+	case err != nil:
+		return d, err
+	case keyless != "":
+		return d, f.KeyQuestion(keyless)
+	case flat:
+		o.Key = names
+	case foreign != 0 && o.Key == nil && o.Expires == "":
+		return d, invalid(`line %d: the member "expires" may be data or a deadline; set the option "key" to key to store each whole object as a value, `+
+			`or set the option "expires" to expires to delete the keys at those times`, foreign)
+	}
+	d.Keys = keyType(names, types)
+	return d, nil
+}
+
+func isInt64(s string) bool {
+	if !csvtext.IsPlainInteger(s) {
+		return false
+	}
+	_, err := strconv.ParseInt(s, 10, 64)
+	return err == nil
+}
+
+// keyType names the key's columns as the file does, where the rules for names allow that.
+func keyType(names, types []string) string {
+	parts := slices.Clone(types)
+	for i, name := range names {
+		if name = strings.Join(strings.Fields(name), "_"); message.IsName(name) && roughly(name) != keyName {
+			parts[i] = name + ":" + types[i]
+		}
+	}
+	return strings.Join(parts, ",")
+}
+
+// inference is a CSV file for which a table is being defined.
+type inference struct {
+	csvtext.Header
+	columns  []evidence
+	key      []int
+	deadline int // the column of the deadlines, or -1
+}
+
+func (f *File) inferCSV() (d Definition, err error) {
+	x := inference{deadline: -1}
+	if x.Header, err = f.locate(f.start.guessHeader); err != nil {
+		return d, err
+	}
+	written, o := x.Names, &f.options
+	x.Names = uniqueNames(written)
+	x.columns = slices.Repeat([]evidence{{numbers: newNumbers(*o, x.Header)}}, len(x.Names))
+	r, err := f.records(x.Header, "inferring the types")
+	if err != nil {
+		return d, err
+	}
+	err = r.each(func() error {
+		for i := range x.columns {
+			x.columns[i].add(r.cell(i), r.isNull(i), r.isText(i), func() string { return r.where(i) })
+		}
+		return nil
+	})
+	if err != nil {
+		return d, err
+	}
+	var renamed tally
+	for i, e := range x.columns {
+		if written[i] == "" && e.cells+e.nulls == 0 {
+			x.Names[i] = ""
+		} else if x.Line > 0 && x.Names[i] != strings.TrimSpace(written[i]) {
+			renamed.add("unnamed, repeated or not a valid field name", func() string {
+				return fmt.Sprintf("column %d: %s became %s", i+1, message.Quote(written[i]), message.Quote(x.Names[i]))
+			})
+		}
+	}
+	f.header = &x.Header
+	_, f.notes = renamed.notes("renamed", "column")
+	if x.Assumed {
+		f.notes = append(f.notes, fmt.Sprintf(`assumed that line %d names the columns; if it is data, drop the table and set the option "header" to none`, x.Line))
+	}
+	if err := x.findSpecial(*o, written); err != nil {
+		return d, err
+	}
+	if i := findName(x.Names, deadlineName); o.Expires == "" && x.deadline < 0 && i >= 0 && x.holdsValues(i) {
+		f.notes = append(f.notes, fmt.Sprintf(`the column %s is ordinary data; to delete the keys at those times, import again and set the option "expires" to %s`, message.Quote(x.Names[i]), Argument(x.Names[i])))
+	}
+	if o.Expires = None; x.deadline >= 0 {
+		o.Expires = x.Names[x.deadline]
+	}
+	notes, err := x.settleTypes(*o)
+	if err != nil {
+		return d, err
+	}
+	f.notes = append(f.notes, notes...)
+	if d.Keys, err = f.inferKey(&x); err == nil {
+		d.Type, err = x.valueType()
+	}
+	return d, err
+}
+
+var exportedDeadline = regexp.MustCompile(`^_*` + deadlineName + `$`)
+
+// findSpecial finds the columns of the key and of the deadlines. The default key is the column called key, or else the first one.
+// A column holds deadlines by default only if everything about the file looks like an export. Data must not make rows disappear.
+func (x *inference) findSpecial(o Options, written []string) (err error) {
+	find := func(name, option string) int {
+		i := findName(x.Names, name)
+		if i < 0 {
+			err = invalid("line %d: the file lacks the column %s, which the option %q names", max(x.Line, 1), message.Quote(name), option)
+		}
+		return i
+	}
+	switch {
+	case numbersRows(o.Key):
+	case o.Key != nil:
+		for _, name := range o.Key {
+			x.key = append(x.key, find(name, "key"))
+		}
+	default:
+		for i := 0; x.Export && i < len(x.Names) && strings.TrimLeft(x.Names[i], "_") == keyName+strconv.Itoa(i+1); i++ {
+			x.key = append(x.key, i)
+		}
+		if x.key == nil {
+			i := slices.IndexFunc(x.Names, func(name string) bool { return roughly(name) == keyName })
+			if i < 0 {
+				i = slices.IndexFunc(x.Names, func(name string) bool { return name != "" })
+			}
+			x.key = []int{max(i, 0)}
+		}
+	}
+	switch last := len(x.Names) - 1; {
+	case o.Expires == None:
+	case o.Expires != "":
+		x.deadline = find(o.Expires, "expires")
+	case x.Export && x.key != nil && x.key[0] == 0 && last >= len(x.key) && exportedDeadline.MatchString(written[last]) && slices.IsSorted(written[len(x.key):last]):
+		if e := x.columns[last]; e.deadlines == e.cells && (e.cells > 0 || exportedDeadline.MatchString(written[last-1])) { // see NewWriter
+			x.deadline = last
+		}
+	}
+	return err
+}
+
+func (x *inference) holdsValues(i int) bool {
+	return x.Names[i] != "" && i != x.deadline && !slices.Contains(x.key, i)
+}
+
+// settleTypes keeps as text the columns whose numbers may be something else, and makes sure that the others agree on the decimal
+// mark. It explains the types that may surprise.
+func (x *inference) settleTypes(o Options) (notes []string, err error) {
+	merged := func() *numbers {
+		all := newNumbers(o, x.Header)
+		for i := range x.columns {
+			if e := &x.columns[i]; x.holdsValues(i) && e.isNumber() {
+				all.merge(e.numbers)
+			}
+		}
+		return &all
+	}
+	for i := range x.columns {
+		if e := &x.columns[i]; o.Decimal == "" && e.isNumber() {
+			e.doubt = e.notation.Doubt()
+		}
+	}
+	// Between commas, "1,234" is not worth a question: text keeps it, whatever it means.
+	if all := merged(); all.commaFile && all.open != nil && !all.point && !all.comma {
+		for i := range x.columns {
+			if e := &x.columns[i]; e.isNumber() && e.numbers.open != nil {
+				e.doubt = e.notation.Grouped
+			}
+		}
+	}
+	var reasons tally
+	for i, e := range x.columns {
+		if reason, first := e.whyText(o); reason != "" && x.holdsValues(i) {
+			reasons.add(reason, func() string { return first })
+		}
+	}
+	_, notes = reasons.notes("chose the type text for", "column")
+	return notes, merged().end()
+}
+
+// merge adds what another column has shown.
+func (n *numbers) merge(other numbers) {
+	n.point, n.comma = n.point || other.point, n.comma || other.comma
+	if n.open == nil {
+		n.open = other.open
+	}
+	if n.assumed == nil {
+		n.assumed = other.assumed
+	}
+}
+
+// inferKey returns the key type, and sets the option Key.
+func (f *File) inferKey(x *inference) (string, error) {
+	if x.key == nil {
+		return rowNumberKey, nil
+	}
+	var names, types []string
+	var problem string
+	for _, i := range x.key {
+		kind, e := "text", x.columns[i]
+		if e.cells > 0 && e.plainInts == e.cells && e.empties+e.nulls == 0 {
+			kind = "int"
+		}
+		if e.empties > 0 && len(x.key) == 1 {
+			problem = e.firstEmpty + ": the key is empty"
+		} else if e.firstLong != "" {
+			problem = e.firstLong + ": the cell is too long for a key"
+		}
+		names, types = append(names, x.Names[i]), append(types, kind)
+	}
+	if f.options.Key = names; problem != "" {
+		return "", f.KeyQuestion(problem)
+	}
+	return keyType(names, types), nil
+}
+
+func (x *inference) valueType() (json.RawMessage, error) {
+	fields := map[string]string{}
+	for i, name := range x.Names {
+		if e := &x.columns[i]; x.holdsValues(i) {
+			if fields[name] = e.kind(); e.isOptional() {
+				fields[name] += "?"
+			}
+		}
+	}
+	if kind := fields[valueName]; len(fields) == 1 && kind != "" && !strings.HasSuffix(kind, "?") {
+		return tables.FileJSON(kind)
+	}
+	return tables.FileJSON(fields)
+}

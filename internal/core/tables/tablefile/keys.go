@@ -1,0 +1,144 @@
+package tablefile
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"dmalloc/internal/core/tables/csvtext"
+)
+
+// The search for a key keeps a hash of each cell that it examines, so these bound its memory.
+const (
+	searchColumns = 24
+	searchCells   = 1 << 18
+	// maxKeyParts and maxKeyPart keep a suggested key readable, and within the size limit.
+	maxKeyParts = 4
+	maxKeyPart  = 200
+)
+
+var (
+	errEnough = errors.New("enough rows have been read")
+	keyLike   = regexp.MustCompile(`(?i)(^|[^a-z])(id|key|code|uuid)$|(?-i:[a-z]I[dD])$`)
+)
+
+// keySearch looks for columns whose cells tell all rows apart.
+type keySearch struct {
+	columns []searchedColumn
+	rows    int
+}
+
+type searchedColumn struct {
+	name   string
+	hashes []uint64
+	unfit  bool // a cell is blank, long, or a number with a fraction
+	words  bool // a cell is not a number
+}
+
+// KeyQuestion returns the error for a file whose key does not work, after Infer has chosen it. It offers keys that do.
+func (f *File) KeyQuestion(problem string) error {
+	var s keySearch
+	err := f.eachCells(s.add)
+	if err != nil && !errors.Is(err, errEnough) {
+		return err
+	}
+	q := &Question{Problem: problem, Option: "key", Choices: []Choice{{RowNumber, "row numbers"}}}
+	switch key := s.find(f.options.Key); {
+	case key == "":
+	case err != nil:
+		q.Choices = append(q.Choices, Choice{key, fmt.Sprintf("a key that is unique in the first %d rows", s.rows)})
+	default:
+		q.Choices = slices.Insert(q.Choices, 0, Choice{key, "a key that is unique in this file"})
+	}
+	return q
+}
+
+// eachCells calls each with the cells of every row. The columns of JSON Lines are the members of the first object.
+func (f *File) eachCells(each func(names []string, cell func(int) string) error) error {
+	const doing = "looking for a key"
+	if f.header != nil {
+		r, err := f.records(*f.header, doing)
+		if err != nil {
+			return err
+		}
+		return r.each(func() error { return each(r.header.Names, r.cell) })
+	}
+	var names []string
+	return f.eachLine(doing, new(counts), func(line []byte, number int) error {
+		object, err := parseObject(line, number)
+		if err != nil {
+			return err
+		}
+		if names == nil {
+			names = slices.Sorted(maps.Keys(object))
+		}
+		return each(names, func(i int) string {
+			if n, ok := object[names[i]].(json.Number); ok {
+				return string(n)
+			}
+			text, _ := object[names[i]].(string)
+			return text
+		})
+	})
+}
+
+func (s *keySearch) add(names []string, cell func(int) string) error {
+	for _, name := range names[len(s.columns):min(len(names), searchColumns)] {
+		// The option has no way to write a name with a comma or a control character.
+		unfit := name == "" || name == RowNumber || strings.ContainsFunc(name, func(r rune) bool { return r == ',' || !strconv.IsPrint(r) })
+		s.columns = append(s.columns, searchedColumn{name: name, unfit: unfit})
+	}
+	if s.rows*len(s.columns) >= searchCells {
+		return errEnough
+	}
+	s.rows++
+	for i := range s.columns {
+		c, text := &s.columns[i], strings.TrimSpace(csvtext.CellText(cell(i)))
+		number := csvtext.IsNumeric(text)
+		if c.unfit = c.unfit || text == "" || len(text) > maxKeyPart || number && strings.Contains(text, "."); !c.unfit {
+			h := fnv.New64a()
+			h.Write([]byte(text))
+			c.hashes, c.words = append(c.hashes, h.Sum64()), c.words || !number
+		}
+	}
+	return nil
+}
+
+// find prefers a column that is named like a key, then the leading columns together, then a column of text. A column of numbers
+// may be unique by chance, so it does not count by itself.
+func (s *keySearch) find(failed []string) string {
+	columns := slices.DeleteFunc(s.columns, func(c searchedColumn) bool { return c.unfit })
+	var named, leading, texts [][]searchedColumn
+	for i, c := range columns {
+		if keyLike.MatchString(c.name) {
+			named = append(named, columns[i:i+1])
+		}
+		if i < maxKeyParts {
+			leading = append(leading, columns[:i+1])
+		}
+		if c.words {
+			texts = append(texts, columns[i:i+1])
+		}
+	}
+	short := min(len(leading), 2)
+	for _, key := range slices.Concat(named, leading[:short], texts, leading[short:]) {
+		var names []string
+		sums := make([]uint64, s.rows)
+		for _, c := range key {
+			names = append(names, c.name)
+			for i, h := range c.hashes {
+				sums[i] = sums[i]*0x9e3779b97f4a7c15 + h
+			}
+		}
+		if slices.Sort(sums); len(slices.Compact(sums)) == s.rows && !slices.Equal(names, failed) {
+			return strings.Join(names, ",")
+		}
+	}
+	return ""
+}

@@ -1,0 +1,158 @@
+package tables
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"reflect"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/message"
+)
+
+// Values are deterministic CBOR (RFC 8949, section 4.2.1), so equal values have equal bytes. A value of type bytes is stored as it
+// is, so its digest is that of the file it came from.
+var (
+	encoder = must(cbor.CoreDetEncOptions().EncMode())
+	decoder = must(cbor.DecOptions{
+		DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxNestedLevels: maxNest + 1, IndefLength: cbor.IndefLengthForbidden, TagsMd: cbor.TagsForbidden,
+		DefaultMapType: reflect.TypeFor[map[string]any](), IntDec: cbor.IntDecConvertNone, MaxArrayElements: message.MaxData, MaxMapPairs: message.MaxData, UTF8: cbor.UTF8RejectInvalid,
+	}.DecMode())
+)
+
+func must[T any](x T, err error) T {
+	if err != nil {
+		panic("table: " + err.Error())
+	}
+	return x
+}
+
+// FromJSON encodes a JSON value, in which bytes are base64 and a ref is 64 hexadecimal digits.
+func (t *Type) FromJSON(text []byte) ([]byte, error) {
+	if b := t.plainFromJSON(text); b != nil {
+		return b, nil
+	}
+	if err := CheckSize(text); err != nil {
+		return nil, err
+	}
+	v, err := parseJSON(text)
+	if err != nil {
+		return nil, err
+	}
+	return t.encode(v)
+}
+
+// Encode encodes a Go value according to its JSON or CBOR struct tags.
+func (t *Type) Encode(v any) ([]byte, error) {
+	if b, ok := v.([]byte); ok && t.kind == "bytes" {
+		return b, nil
+	}
+	x, err := fromGo(v)
+	if err != nil {
+		return nil, err
+	}
+	return t.encode(x)
+}
+
+func (t *Type) encode(v any) ([]byte, error) {
+	if t.IsDocument() {
+		return nil, invalid("documents cannot be written as table values; use `doc` to change them")
+	}
+	x, m := t.fit(v, maxNest)
+	if m != nil {
+		return nil, m.refusal()
+	}
+	if b, ok := x.([]byte); ok && t.kind == "bytes" {
+		return b, nil
+	}
+	b, err := encoder.Marshal(x)
+	if err != nil {
+		return nil, invalid("the value cannot be stored: %v", err)
+	}
+	return b, nil
+}
+
+// Decode decodes a stored value into the Go value v.
+func (t *Type) Decode(b []byte, v any) error {
+	if p, ok := v.(*[]byte); ok && t.kind == "bytes" {
+		*p = b
+		return nil
+	}
+	if t.IsDocument() {
+		text, err := t.ToJSON(b)
+		if err == nil {
+			err = json.Unmarshal(text, v)
+		}
+		return err
+	}
+	if t.kind == "bytes" {
+		b = must(encoder.Marshal(b))
+	}
+	err := decoder.Unmarshal(b, v)
+	if x := any(nil); err != nil && decoder.Unmarshal(b, &x) == nil { // an integer that Encode stored as a float
+		err = decoder.Unmarshal(must(encoder.Marshal(withIntegers(x))), v)
+	}
+	if err != nil {
+		return message.Errorf(message.InvalidArgument, "cannot decode the stored value into %T: %v", v, err)
+	}
+	return nil
+}
+
+// ToJSON writes a stored value as JSON.
+func (t *Type) ToJSON(b []byte) (json.RawMessage, error) {
+	if text := t.plainToJSON(b); text != nil {
+		return text, nil
+	}
+	switch t.kind {
+	case "bytes":
+		return mustJSON(b), nil
+	case message.TypeDocument:
+		d, err := document.ParseStored(b)
+		if err != nil {
+			return nil, err
+		}
+		return d.AppendJSON(nil, false), nil
+	}
+	var x any
+	err := decoder.Unmarshal(b, &x)
+	if err == nil {
+		var text json.RawMessage
+		if text, err = write(t.show(x)); err == nil {
+			return text, nil
+		}
+	}
+	return nil, message.Errorf(message.Corrupt, "a stored value is corrupt: %v", err)
+}
+
+// show converts the refs in a decoded value to hexadecimal, for JSON.
+func (t *Type) show(v any) any {
+	switch v := v.(type) {
+	case []byte:
+		if t.kind == "ref" {
+			return hex.EncodeToString(v)
+		}
+	case []any:
+		for i := range v {
+			v[i] = t.part("").show(v[i])
+		}
+	case map[string]any:
+		for name := range v {
+			v[name] = t.part(name).show(v[name])
+		}
+	}
+	return v
+}
+
+var anything = &Type{kind: "any"}
+
+// part returns the type of a list's or map's elements, or of the named field.
+func (t *Type) part(name string) *Type {
+	switch {
+	case t.elem != nil:
+		return t.elem
+	case t.fields[name] != nil:
+		return t.fields[name]
+	}
+	return anything
+}

@@ -1,0 +1,255 @@
+package launcher
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os/exec"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"dmalloc/message"
+)
+
+const (
+	helloTimeout      = 30 * time.Second // for a host agent's first report; the remote shell may have to log in
+	agentStopTimeout  = 5 * time.Second  // for a host agent to answer opStop
+	agentExitTimeout  = 2 * time.Second  // for a host agent to exit after its input is closed
+	maxQueuedRequests = 1024             // per host agent; when the queue is full, callers block
+
+	notRunnable, notFound = 126, 127 // exit statuses of a shell that cannot run a program
+)
+
+// agentConn is the launcher's connection to one host agent. Its goroutines end with the agent's process, and disconnect waits for
+// them.
+type agentConn struct {
+	host string
+	// address is where the remote shell connected to the host, if the host agent knows it. It is set before startAgent returns.
+	address    string
+	cmd        *exec.Cmd
+	in         io.Closer
+	out        io.Closer
+	lastOutput *tail
+	queue      chan agentRequest
+	exited     chan struct{} // closed when the process has ended
+	tasks      sync.WaitGroup
+
+	mu         sync.Mutex
+	lastNumber uint64
+	pending    map[uint64]chan agentReport // nil once the process has ended
+}
+
+// startAgent starts the host agent on a host and waits for its hello. It calls event for each report that is not a reply, and
+// ended once the process has exited.
+func startAgent(ctx context.Context, c *Config, host string, event func(*agentConn, agentReport), ended func(*agentConn)) (*agentConn, error) {
+	path, err := program(c.Binary)
+	if err != nil {
+		return nil, err
+	}
+	command := append([]string{path}, c.HostAgentArgs...)
+	if !isLocal(host) {
+		remote := c.RemoteBinary
+		if remote == "" {
+			if remote, err = remotePath(c.Binary); err != nil {
+				return nil, err
+			}
+		}
+		command = append(append(strings.Fields(c.RemoteShell), Login(host), remote), c.HostAgentArgs...)
+	}
+	a := &agentConn{host: host, lastOutput: &tail{}, queue: make(chan agentRequest, maxQueuedRequests), exited: make(chan struct{}), pending: map[uint64]chan agentReport{}}
+	a.cmd = exec.Command(command[0], command[1:]...)
+	self, _ := program("")
+	if name, err := executable(); err == nil && command[0] == self {
+		a.cmd.Args[0] = name // what ps shows
+	}
+	// Use a separate session, because Ctrl-C in the terminal is meant for the shell and must not reach the nodes.
+	a.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	a.cmd.Stderr, a.cmd.WaitDelay = a.lastOutput, pipeDrainTimeout
+	in, err := a.cmd.StdinPipe()
+	if err != nil {
+		return nil, a.unavailableError(err.Error())
+	}
+	out, err := a.cmd.StdoutPipe()
+	if err != nil {
+		return nil, a.unavailableError(err.Error())
+	}
+	a.in, a.out = in, out
+	if err := a.cmd.Start(); err != nil {
+		return nil, a.unavailableError(err.Error())
+	}
+	hello := make(chan agentReport, 1)
+	a.tasks.Go(func() { a.write(in) })
+	a.tasks.Go(func() { a.read(out, hello, event, ended) })
+	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
+	defer cancel()
+	select {
+	case r := <-hello:
+		if r.Version == agentProtocolVersion {
+			a.address = r.Address
+			return a, nil
+		}
+		err = message.Errorf(message.InvalidArgument, "host %s has a different version of dmalloc (host agent protocol %d, expected %d); install the same version on every host", host, r.Version, agentProtocolVersion)
+	case <-a.exited:
+		why := "the host agent exited before it was ready"
+		if code := a.cmd.ProcessState.ExitCode(); !isLocal(host) && (code == notFound || code == notRunnable) {
+			why = fmt.Sprintf("dmalloc was not found or is not executable at %s on that host (use --remote-binary to set the path)", command[len(command)-len(c.HostAgentArgs)-1])
+		}
+		err = a.unavailableError(why)
+	case <-ctx.Done():
+		why := context.Cause(ctx).Error()
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			why = fmt.Sprintf("no response within %v", helloTimeout)
+		}
+		err = a.unavailableError(why)
+	}
+	a.disconnect()
+	return nil, err
+}
+
+// remotePath returns the default path of the binary on other hosts, which is the same as on this one.
+func remotePath(binary string) (string, error) {
+	if binary == "" {
+		var err error
+		if binary, err = executable(); err != nil {
+			return "", err
+		}
+	}
+	if !plainPath(binary) {
+		return "", message.Errorf(message.InvalidArgument, "cannot run %s on another host: the path contains characters that the remote shell would interpret; specify a plain path with --remote-binary", message.Quote(binary))
+	}
+	return binary, nil
+}
+
+func (a *agentConn) unavailableError(why string) error {
+	if last := a.lastOutput.String(); last != "" {
+		why += ": " + last
+	}
+	return message.Errorf(message.Unavailable, "cannot reach the nodes on host %s: %s", a.host, why)
+}
+
+func (a *agentConn) write(in io.WriteCloser) {
+	defer in.Close()
+	for {
+		select {
+		case req := <-a.queue:
+			if writeLine(in, req) != nil {
+				return
+			}
+		case <-a.exited:
+			return
+		}
+	}
+}
+
+func (a *agentConn) read(out io.Reader, hello chan<- agentReport, event func(*agentConn, agentReport), ended func(*agentConn)) {
+	l := lines(out)
+	greeted := false
+	for l.Scan() {
+		var r agentReport
+		if json.Unmarshal(l.Bytes(), &r) != nil {
+			_, _ = a.lastOutput.Write(append(l.Bytes(), '\n')) // a login banner, or other output of the remote shell
+			continue
+		}
+		switch {
+		case r.Says == eventHello:
+			if !greeted {
+				hello <- r
+			}
+			greeted = true
+		case r.Number != 0:
+			a.mu.Lock()
+			answer := a.pending[r.Number]
+			delete(a.pending, r.Number)
+			a.mu.Unlock()
+			if answer != nil {
+				answer <- r
+			}
+		default:
+			event(a, r)
+		}
+	}
+	_, _ = io.Copy(io.Discard, out) // after an oversized line, keep reading so that the host agent does not block
+	_ = a.cmd.Wait()
+	a.mu.Lock()
+	a.pending = nil
+	a.mu.Unlock()
+	close(a.exited)
+	ended(a)
+}
+
+// call sends a request and waits for the reply.
+func (a *agentConn) call(ctx context.Context, req agentRequest) (agentReport, error) {
+	answer := make(chan agentReport, 1)
+	a.mu.Lock()
+	if a.pending == nil {
+		a.mu.Unlock()
+		return agentReport{}, a.unavailableError("the host agent has exited")
+	}
+	a.lastNumber++
+	req.Number = a.lastNumber
+	a.pending[req.Number] = answer
+	a.mu.Unlock()
+	defer func() {
+		a.mu.Lock()
+		delete(a.pending, req.Number)
+		a.mu.Unlock()
+	}()
+	select {
+	case a.queue <- req:
+	case <-a.exited:
+		return agentReport{}, a.unavailableError("the host agent has exited")
+	case <-ctx.Done():
+		return agentReport{}, ctx.Err()
+	}
+	select {
+	case r := <-answer:
+		return r, r.err()
+	case <-a.exited:
+		select {
+		case r := <-answer:
+			return r, r.err()
+		default:
+			return agentReport{}, a.unavailableError("the host agent has exited")
+		}
+	case <-ctx.Done():
+		return agentReport{}, ctx.Err()
+	}
+}
+
+// send queues a request without waiting for the reply.
+func (a *agentConn) send(req agentRequest) {
+	select {
+	case a.queue <- req:
+	case <-a.exited:
+	}
+}
+
+// stop tells the host agent to stop its nodes and exit, and waits until it has.
+func (a *agentConn) stop() error {
+	ctx, cancel := context.WithTimeout(context.Background(), agentStopTimeout)
+	defer cancel()
+	_, err := a.call(ctx, agentRequest{Do: opStop})
+	if message.CodeOf(err) == message.Unavailable {
+		err = nil // it has already exited, and so have its nodes
+	}
+	a.disconnect()
+	return err
+}
+
+// disconnect closes the host agent's input, which makes it kill its nodes and exit, and waits for that. After a timeout it kills
+// the local process, which is the host agent or its remote shell. It then also closes the output pipe, because other processes
+// may hold that open.
+func (a *agentConn) disconnect() {
+	_ = a.in.Close()
+	select {
+	case <-a.exited:
+	case <-time.After(agentExitTimeout):
+		_ = a.cmd.Process.Kill()
+		_ = a.out.Close()
+	}
+	a.tasks.Wait()
+}

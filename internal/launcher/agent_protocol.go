@@ -1,0 +1,83 @@
+package launcher
+
+import (
+	"dmalloc/message"
+)
+
+// The launcher and a host agent exchange JSON lines: requests on the agent's standard input, and reports on its standard output.
+// Each request gets exactly one reply, a report with the same Number. Events are reports with Number 0.
+
+// The operations of an agentRequest.
+const (
+	opHome    = "home"    // lock Dir, which must hold no other cluster than Cluster, or create a temporary directory; returns Dir
+	opStart   = "start"   // start a node in Dir with the configuration Line; returns Pid
+	opSend    = "send"    // send a node the peer list Line, replacing any that is still queued
+	opAnswer  = "answer"  // send a node a Line that is never replaced: the reply to a request, or a power failure
+	opSignal  = "signal"  // send a node Signal: KILL, STOP or CONT
+	opCorrupt = "corrupt" // flip bits in the files in Dir, chosen by Seed; returns Flips
+	opAside   = "aside"   // move a node's Dir aside; returns the new name, or "" if Dir does not exist
+	opCopy    = "copy"    // write Copy into the directory of each node, including nodes that start later
+	opRemove  = "remove"  // stop a node's process, if any, with SIGTERM and then SIGKILL, and delete its Dir
+	opStop    = "stop"    // stop all nodes and remove temporary files
+	opUnmap   = "unmap"   // make each mapd save its shared pages and fetch back its private ones
+	opMachine = "machine" // simulate for a node's mapd that Signal was sent to its whole machine
+	opPlace   = "place"   // return the local Address from which this host reaches one of the hosts in To
+	opReach   = "reach"   // connect to each address in To; returns Failures
+)
+
+// agentRequest is a line from the launcher to a host agent. Field comments name the operations that use the field.
+type agentRequest struct {
+	Number  uint64         `json:"number"`
+	Do      string         `json:"do"`
+	Node    message.NodeID `json:"node,omitempty"`
+	Run     uint64         `json:"run,omitempty"` // identifies one process of the node; reports repeat it
+	Dir     string         `json:"dir,omitempty"`
+	Host    string         `json:"host,omitempty"`    // home: the launcher's name for this host
+	Temp    bool           `json:"temp,omitempty"`    // home: remove Dir on exit
+	Kept    bool           `json:"kept,omitempty"`    // start: Dir must already hold the node's files
+	Args    []string       `json:"args,omitempty"`    // start: the command-line arguments
+	Line    string         `json:"line,omitempty"`    // start, send, answer: for the node's standard input
+	Signal  string         `json:"signal,omitempty"`  // signal
+	Seed    uint64         `json:"seed,omitempty"`    // corrupt
+	Cluster string         `json:"cluster,omitempty"` // home: the id of the cluster
+	Copy    string         `json:"copy,omitempty"`    // home, copy: the contents of cluster.json; empty if no copies are needed
+	To      []string       `json:"to,omitempty"`      // place, reach
+}
+
+// The events that a host agent reports.
+const (
+	eventHello  = "hello"  // the first line; Version must match the launcher's, and Address is where ssh connected
+	eventLine   = "line"   // a node printed Line
+	eventExited = "exited" // a node's process has exited: Text is its status, and Last the end of its error output
+)
+
+// agentReport is a line from a host agent to the launcher: a reply or an event.
+type agentReport struct {
+	Number  uint64           `json:"number,omitempty"`
+	Says    string           `json:"says,omitempty"`
+	Version int              `json:"version,omitempty"`
+	Node    message.NodeID   `json:"node,omitempty"`
+	Run     uint64           `json:"run,omitempty"`
+	Pid     int              `json:"pid,omitempty"`
+	Dir     string           `json:"dir,omitempty"`
+	Line    string           `json:"line,omitempty"`
+	Text    string           `json:"text,omitempty"`
+	Last    string           `json:"last,omitempty"`
+	Flips   []message.Flip   `json:"flips,omitempty"`
+	Address string           `json:"address,omitempty"`
+	Stored  []message.NodeID `json:"stored,omitempty"`  // home: the nodes that have files in Dir
+	Warning string           `json:"warning,omitempty"` // home: for the user
+	// Failures has one entry for each address in To: the connection error, or "" on success.
+	Failures []string `json:"failures,omitempty"`
+	Code     string   `json:"code,omitempty"` // the name of a message.Code if the request failed; Text is the error
+}
+
+// agentProtocolVersion must change whenever the meaning of requests or reports does.
+const agentProtocolVersion = 5
+
+func (r *agentReport) err() error {
+	if r.Code == "" {
+		return nil
+	}
+	return (&Event{Code: r.Code, Message: r.Text}).Err()
+}

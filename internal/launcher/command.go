@@ -1,0 +1,325 @@
+package launcher
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"time"
+
+	"dmalloc/message"
+)
+
+// Kill sends SIGKILL to a node, even a paused one, and waits until its process has exited. It refuses to kill the last running
+// node.
+func (l *Launcher) Kill(ctx context.Context, id message.NodeID) error {
+	defer l.preemptMonkey(ctx)()
+	return l.kill(ctx, id)
+}
+
+// killable returns the node, or an error if a command may not kill it (LAUNCHER6). l.mu is held.
+func (l *Launcher) killable(id message.NodeID) (*member, error) {
+	m, err := l.member(id)
+	switch {
+	case err != nil:
+	case m.state == Dead:
+		err = message.Errorf(message.AlreadyDead, "node %s is already dead", id)
+	case m.killing:
+		err = message.Errorf(message.AlreadyDead, "node %s is already being killed", id)
+	case l.living() == 1:
+		err = message.Errorf(message.InvalidArgument, "node %s is the last running node; use `%s` to stop the cluster", id, l.stopCommand())
+	}
+	return m, err
+}
+
+// stopCommand returns the command that stops the cluster. A launcher that restarts nodes has no shell of its own.
+func (l *Launcher) stopCommand() string {
+	if l.cfg.Restart {
+		return "dmalloc down"
+	}
+	return "exit"
+}
+
+func (l *Launcher) kill(ctx context.Context, id message.NodeID) error {
+	l.mu.Lock()
+	if l.cancelRestart(id) {
+		l.mu.Unlock()
+		return nil
+	}
+	m, err := l.killable(id)
+	if err != nil {
+		l.mu.Unlock()
+		return err
+	}
+	m.killing = true
+	run := m.run
+	a := l.agents[m.host]
+	l.mu.Unlock()
+	if a != nil { // otherwise the host agent has just exited, and the node with it
+		_, err = a.call(ctx, agentRequest{Do: opSignal, Node: id, Run: run, Signal: "KILL"})
+		if code := message.CodeOf(err); code == message.AlreadyDead || code == message.Unavailable {
+			err = nil // it has already exited
+		}
+	}
+	if err == nil {
+		err = l.await(ctx, func() (bool, error) { return m.run != run || m.state == Dead, nil })
+	}
+	if err != nil {
+		l.mu.Lock()
+		if m.run == run {
+			m.killing = false
+		}
+		l.mu.Unlock()
+		return fmt.Errorf("kill node %s: %w", id, err)
+	}
+	return nil
+}
+
+// Pause stops a node's process with SIGSTOP.
+func (l *Launcher) Pause(ctx context.Context, id message.NodeID) error {
+	defer l.preemptMonkey(ctx)()
+	return l.pause(ctx, id)
+}
+
+func (l *Launcher) pause(ctx context.Context, id message.NodeID) error {
+	return l.changeRunState(ctx, id, "STOP", Paused, func(m *member) error {
+		switch m.state {
+		case Paused:
+			return message.Errorf(message.InvalidArgument, "node %s is already paused", id)
+		case Starting:
+			return message.Errorf(message.InvalidArgument, "node %s is still starting; wait until it is alive", id)
+		}
+		return nil
+	})
+}
+
+// Resume continues a paused node with SIGCONT.
+func (l *Launcher) Resume(ctx context.Context, id message.NodeID) error {
+	return l.changeRunState(ctx, id, "CONT", Alive, func(m *member) error {
+		if m.state != Paused {
+			return message.Errorf(message.AlreadyAlive, "node %s is %s, not paused", id, m.state)
+		}
+		return nil
+	})
+}
+
+// changeRunState sends a signal to a running or paused node and records its new state, unless check returns an error.
+func (l *Launcher) changeRunState(ctx context.Context, id message.NodeID, signal, state string, check func(*member) error) error {
+	l.mu.Lock()
+	m, err := l.member(id)
+	if err == nil && (m.state == Dead || m.killing) {
+		err = message.Errorf(message.AlreadyDead, "node %s is dead; run `revive %s` to restart it", id, id)
+	}
+	if err == nil {
+		err = check(m)
+	}
+	if err != nil {
+		l.mu.Unlock()
+		return err
+	}
+	a, run := l.agents[m.host], m.run
+	l.mu.Unlock()
+	if a == nil {
+		return message.Errorf(message.AlreadyDead, "node %s has just died, because its host agent exited", id)
+	}
+	if _, err := a.call(ctx, agentRequest{Do: opSignal, Node: id, Run: run, Signal: signal}); err != nil {
+		return fmt.Errorf("send SIG%s to node %s: %w", signal, id, err)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if m.run != run || m.state == Dead {
+		return message.Errorf(message.AlreadyDead, "node %s has just died", id)
+	}
+	m.state, m.since, m.restoreAt = state, time.Now(), time.Time{}
+	l.wake()
+	return nil
+}
+
+// Revive restarts a dead node and waits until it has caught up. With wipe, the node's files are moved aside, and it returns as a
+// new incarnation that copies all its data from other nodes. If ctx ends first, the node continues to start. progress may be nil.
+func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, progress func(string)) error {
+	if progress == nil {
+		progress = func(string) {}
+	}
+	if wipe {
+		if err := l.checkWipe(ctx, id); err != nil {
+			return err
+		}
+	}
+	l.mu.Lock()
+	m, err := l.member(id)
+	if err == nil {
+		err = m.revivable()
+	}
+	if err == nil {
+		err = l.errIfClosing(l.closing)
+	}
+	if err != nil {
+		l.mu.Unlock()
+		return err
+	}
+	m.beginRun()
+	m.waiters++
+	run := m.run
+	l.mu.Unlock()
+	defer func() {
+		l.mu.Lock()
+		m.waiters--
+		l.mu.Unlock()
+	}()
+	fresh, err := l.prepareRevive(ctx, m, wipe, progress)
+	if err != nil {
+		l.mu.Lock()
+		if m.run == run && m.state != Dead {
+			m.markDead(err.Error())
+			l.wake()
+		}
+		if wipe && slices.Contains(l.state.Lost, id) {
+			err = fmt.Errorf("%w; the wipe has begun and cannot be undone, so the next `revive %s` will finish it", err, id)
+		}
+		l.mu.Unlock()
+		return err
+	}
+	progress(fmt.Sprintf("node %s is starting", id))
+	if run, err = l.relaunch(ctx, m, run, fresh); err != nil {
+		return err
+	}
+	l.sendPeers()
+	progress(fmt.Sprintf("node %s is catching up", id))
+	return l.awaitStage(ctx, m, run, "catch up", func() bool { return m.state != Starting })
+}
+
+// revivable returns an error unless the node is dead. Launcher.mu is held.
+func (m *member) revivable() error {
+	switch {
+	case m.killing:
+		return message.Errorf(message.AlreadyAlive, "node %s is being killed; try again once it has exited", m.id)
+	case m.state == Paused:
+		return message.Errorf(message.InvalidArgument, "node %s is paused, not dead; run `resume %s` to continue it", m.id, m.id)
+	case m.state != Dead:
+		return message.Errorf(message.AlreadyAlive, "node %s is already %s", m.id, m.state)
+	}
+	return nil
+}
+
+// prepareRevive makes sure that the node's host agent runs. If the node is being wiped or has lost its files, it also registers
+// the new incarnation in the directory, and returns fresh = true: the node starts without files.
+//
+// The new incarnation is saved before the files are moved aside. Otherwise, a launcher that died in between could later start an
+// empty node under the old incarnation, and that node could vote twice in a Raft term.
+func (l *Launcher) prepareRevive(ctx context.Context, m *member, wipe bool, progress func(string)) (fresh bool, err error) {
+	l.mu.Lock()
+	a := l.agents[m.host]
+	l.mu.Unlock()
+	if a == nil { // avoid agentStartMu otherwise: an attempt to reach another host may hold it for a long time
+		l.agentStartMu.Lock()
+		a, err = l.ensureAgent(ctx, m.host)
+		l.agentStartMu.Unlock()
+		if err != nil {
+			return false, err
+		}
+	}
+	var recorded uint64
+	if wipe {
+		recorded = l.recordedIncarnation(ctx, m.id)
+	}
+	l.mu.Lock()
+	lost := slices.Contains(l.state.Lost, m.id)
+	if wipe {
+		*l.state.incarnation(m.id) = max(*l.state.incarnation(m.id), recorded) + 1
+		l.state.forgetLoss(m.id)
+		l.state.Lost = append(l.state.Lost, m.id)
+		lost = true
+		err = l.save()
+	}
+	incarnation := *l.state.incarnation(m.id)
+	l.mu.Unlock()
+	if err != nil || !lost {
+		return false, err
+	}
+	r, err := a.call(ctx, agentRequest{Do: opAside, Node: m.id, Dir: m.dir})
+	if err != nil {
+		return false, fmt.Errorf("move aside the old files of node %s: %w", m.id, err)
+	}
+	if r.Dir != "" {
+		progress(fmt.Sprintf("moved the old files of node %s to %s", m.id, r.Dir))
+	}
+	if l.cfg.Retire != nil {
+		if err := l.cfg.Retire(ctx, m.id, incarnation); err != nil {
+			return false, fmt.Errorf("record in the directory that node %s lost its files: %w", m.id, err)
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.state.forgetLoss(m.id)
+	return true, l.save()
+}
+
+// relaunch starts the node on its previous ports, or on free ports if those are now taken. It returns the number of the run.
+func (l *Launcher) relaunch(ctx context.Context, m *member, run uint64, fresh bool) (uint64, error) {
+	l.mu.Lock()
+	listen, httpListen := withPort(m.listen, m.address), withPort(m.httpListen, m.http)
+	expectFiles := l.state.formed(m.id) && !fresh
+	l.mu.Unlock()
+	err := l.launchAndListen(ctx, m, run, listen, httpListen, expectFiles)
+	if err == nil {
+		return run, nil
+	}
+	l.mu.Lock()
+	again := m.run == run && m.state == Dead && m.failure != nil && !m.listening && message.CodeOf(m.failure) == message.InvalidArgument && !l.closing
+	if again {
+		m.beginRun()
+		run = m.run
+	}
+	l.mu.Unlock()
+	if !again {
+		return run, err
+	}
+	return run, l.launchAndListen(ctx, m, run, withPort(listen, ":0"), withPort(httpListen, ":0"), expectFiles)
+}
+
+// launchAndListen starts the process once and waits until it listens.
+func (l *Launcher) launchAndListen(ctx context.Context, m *member, run uint64, listen, httpListen string, expectFiles bool) error {
+	if err := l.launch(ctx, m, listen, httpListen, expectFiles); err != nil {
+		return err
+	}
+	return l.awaitStage(ctx, m, run, "start", func() bool { return m.listening })
+}
+
+// awaitStage waits until reached returns true, and fails if the given run of the node ends first. stageName names the stage in errors.
+func (l *Launcher) awaitStage(ctx context.Context, m *member, run uint64, stageName string, reached func() bool) error {
+	err := l.await(ctx, func() (bool, error) {
+		switch {
+		case m.run != run:
+			return false, message.Errorf(message.AlreadyDead, "node %s was killed before it could %s", m.id, stageName)
+		case m.state == Dead && m.failure != nil:
+			return false, &message.Error{Code: message.CodeOf(m.failure), Text: fmt.Sprintf("node %s did not %s: %s", m.id, stageName, m.reason)}
+		case m.state == Dead:
+			return false, message.Errorf(message.Unavailable, "node %s did not %s: %s", m.id, stageName, m.reason)
+		}
+		return reached(), nil
+	})
+	if err != nil && ctx.Err() != nil && err == ctx.Err() {
+		return &message.Error{Code: contextCode(err), Text: fmt.Sprintf("node %s is still starting; run `nodes` to check its state", m.id), Err: err}
+	}
+	return err
+}
+
+// contextCode returns the error code for a context's error.
+func contextCode(err error) message.Code {
+	if errors.Is(err, context.Canceled) {
+		return message.Canceled
+	}
+	return message.Timeout
+}
+
+// withPort returns address with the port of other. It returns address unchanged if either has no port.
+func withPort(address, other string) string {
+	host, _, err := net.SplitHostPort(address)
+	_, port, bad := net.SplitHostPort(other)
+	if err != nil || bad != nil {
+		return address
+	}
+	return net.JoinHostPort(host, port)
+}

@@ -1,0 +1,433 @@
+package launcher
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/registers/signed"
+	"dmalloc/internal/transport"
+	"dmalloc/message"
+)
+
+// Defaults for the fields of Config that are zero when a cluster is created.
+const (
+	DefaultNodes        = 20
+	DefaultReplicas     = 3
+	DefaultMemory       = 1 << 30 // bytes per node; only written pages use memory
+	DefaultAcks         = "majority"
+	DefaultTick         = 30 // ms
+	DefaultElection     = 10 // ticks
+	DefaultHeartbeat    = 2  // ticks
+	DefaultLogShards    = 1
+	DefaultRegisters    = ring.RegisterReplicas
+	DefaultExecutors    = 2
+	DefaultRemoteShell  = "ssh"
+	DefaultStartTimeout = 50 * time.Second
+)
+
+// Defaults with Config.Learn.
+const (
+	LearnNodes     = 5
+	learnTick      = 50 // ms; short, so that followers seldom time out together
+	learnElection  = 60 // ticks
+	learnHeartbeat = 12 // ticks
+)
+
+// DataVersion is the data format of a new cluster. It covers the files and also the rules for applying a Raft log, because
+// replicas that applied a log by different rules would diverge. An older cluster keeps its format until Upgrade is called.
+const (
+	DataVersion          = directory.Latest
+	oldestVersion        = 3 // the oldest format that can still be opened
+	firstVersionWithRuns = 4
+)
+
+// Config describes the cluster to start. A zero field takes its value from the data directory if the cluster exists, and
+// otherwise from the Default constants.
+type Config struct {
+	Nodes                     int
+	Replicas                  int   // owners (replicas) per company
+	Companies                 int   // not counting the directory; the default is ring.Companies
+	RegisterReplicas          int   // replicas per register
+	Signed                    *bool // registers tolerate Byzantine replicas
+	Memory                    uint64
+	Tick, Election, Heartbeat int // Raft timing, in ms, ticks and ticks
+	LogShards, Executors      int // Raft engine settings, fixed at creation
+	Topology                  []message.Edge
+	Learn                     bool // create a cluster for watching Raft; see learnDefaults
+
+	Hosts []Host                   // nil: this machine
+	Bind  func(host string) string // a host's listen address; nil: loopback if all hosts are local, else the host's name
+	// Listen is a name or address of this machine on which the nodes of a one-machine cluster listen. It replaces Bind.
+	Listen string
+	Port   int    // node i listens on Port+i; 0: free ports
+	HTTP   string // HOST:PORT of node 0's HTTP server, with node i on PORT+i; empty: free ports on loopback
+	// DefaultPorts makes nodes listen on ports 7000 and up, with HTTP on 8000 and up. It applies only if Port and HTTP are unset
+	// and every host is this machine.
+	DefaultPorts bool
+	Data         string // data directory of a persistent cluster; empty: a temporary one
+
+	RemoteShell   string   // the remote shell, split at spaces and run as AGENT HOST RemoteBinary warden
+	RemoteBinary  string   // empty: Binary's path
+	Binary        string   // empty: this program
+	NodeArgs      []string // arguments that run the binary as a node; nil: "node"
+	HostAgentArgs []string // arguments that run it as a host agent; nil: "warden"
+
+	Control string // address of the launcher's control port, passed to the nodes
+	Debug   bool
+	Restart bool // restart nodes that crash
+	Drills  bool // allow faults that can damage data, even in a persistent cluster
+
+	Spill    string              // directory on every host that backs the heap's pages, so they need not fit in memory; empty: none
+	Certs    string              // directory with the nodes' certificates, at the same path on every host; empty: no TLS
+	Insecure bool                // allow non-loopback addresses without certificates
+	Tokens   [][]byte            // from web.ReadTokens; they guard HTTP and, without Certs, every other port. Empty: no token is needed
+	Token    string              // the launcher's own token, which Tokens lists without scopes
+	Origins  []string            // sites whose pages may use documents
+	Pagers   []message.PagerHost // the hosts that the remote pager may call
+
+	PublicURLs []string // addresses at which a reverse proxy serves the cluster
+
+	// StartTimeout is how long Start waits for any node to make progress; 0 means DefaultStartTimeout. After that, a new cluster
+	// fails to start, and an existing one continues without the nodes that are not ready.
+	StartTimeout time.Duration
+
+	Progress func(Progress) // reports the progress of Start, on its goroutine
+	Notice   func(string)   // reports asynchronous events to the user; must not block
+	// Opened is called when Start has locked the data directory, before any node starts; may be nil.
+	Opened func(ctx context.Context, dir string) error
+	// Retire records in the directory that a node has lost its disk and returns as a new incarnation.
+	Retire func(ctx context.Context, id message.NodeID, incarnation uint64) error
+	// LeaderlessOwners returns the directory's owners while it has no leader. It returns nil if it has one, or if that is unknown.
+	LeaderlessOwners func(ctx context.Context) []message.NodeID
+	// Registry returns the directory's membership interface, or nil while that is not available. Without it, nodes cannot be
+	// added or removed.
+	Registry func() Registry
+
+	// Observer observes the cluster for the chaos monkey, and FaultPlanner plans its faults. If either is nil, there is no monkey.
+	Witness      func() Observer
+	FaultPlanner FaultPlanner
+
+	// These settings may change at each start of a persistent cluster. Zero keeps the previous value.
+	ReplaceAfter int    // ms that a node may be dead before its replicas are replaced; negative: never
+	Cache        uint64 // bytes of leased pages that a node caches
+	WriteBack    *bool  // holders of exclusive leases may buffer writes
+	Runs         *int   // small blocks that a node preallocates at a time; 0: none
+	Acks         string // "majority" or "all": how many owners must have a change before it is acknowledged
+}
+
+// Registry is the part of the directory's interface that the launcher uses. client.Heap implements it.
+type Registry interface {
+	Directory(ctx context.Context) (*message.Directory, error)
+	Admit(ctx context.Context, n message.Node) (message.NodeID, error) // idempotent for the same n.Key
+	Companies(ctx context.Context) ([]client.Company, error)
+	Dismiss(ctx context.Context, id message.NodeID) error
+	Gone(ctx context.Context, id message.NodeID) error
+	CheckUpgrade(ctx context.Context) error
+	Raise(ctx context.Context) (format int, err error)
+}
+
+// Progress describes how far Start has come.
+type Progress struct {
+	Stage string         // "hosts", "started", "listening", "ready"
+	Node  message.NodeID // the latest node to reach the stage, or message.NoNode
+	Done  int
+	Total int
+	Work  string // the long work that a node is doing, such as loading a snapshot; may be empty
+}
+
+func (p Progress) String() string {
+	if p.Work != "" {
+		return fmt.Sprintf("%s %d/%d; %s", p.Stage, p.Done, p.Total, p.Work)
+	}
+	return fmt.Sprintf("%s %d/%d", p.Stage, p.Done, p.Total)
+}
+
+// withDefaults returns a copy of c in which the fields that do not depend on the data directory are validated and filled in.
+func (c Config) withDefaults() (Config, error) {
+	bad := func(format string, args ...any) (Config, error) {
+		return c, message.Errorf(message.InvalidArgument, format, args...)
+	}
+	if len(c.Hosts) == 0 {
+		c.Hosts = LocalHosts()
+	}
+	if c.RemoteShell == "" {
+		c.RemoteShell = DefaultRemoteShell
+	}
+	c.StartTimeout = or(c.StartTimeout, DefaultStartTimeout)
+	if len(strings.Fields(c.RemoteShell)) == 0 {
+		return bad("--agent is empty; specify a remote shell that is run as AGENT HOST COMMAND, such as ssh")
+	}
+	if c.NodeArgs == nil {
+		c.NodeArgs = []string{"node"}
+	}
+	if c.HostAgentArgs == nil {
+		c.HostAgentArgs = []string{"warden"}
+	}
+	if c.Progress == nil {
+		c.Progress = func(Progress) {}
+	}
+	if c.Notice == nil {
+		c.Notice = func(string) {}
+	}
+	if c.Nodes < 0 || c.Nodes > message.MaxNodes {
+		return bad("invalid number of nodes %d: expected 1 to %d", c.Nodes, message.MaxNodes)
+	}
+	if c.Replicas < 0 || c.Replicas > message.MaxReplicas {
+		return bad("invalid number of replicas %d: expected 1 to %d", c.Replicas, message.MaxReplicas)
+	}
+	if c.Companies < 0 || c.Companies > message.MaxCompany {
+		return bad("invalid number of companies %d: expected 1 to %d", c.Companies, message.MaxCompany)
+	}
+	if c.RegisterReplicas < 0 || c.RegisterReplicas > message.MaxReplicas {
+		return bad("invalid number of register replicas %d: expected 1 to %d", c.RegisterReplicas, message.MaxReplicas)
+	}
+	if c.Runs != nil && (*c.Runs < 0 || *c.Runs > message.MaxRun) {
+		return bad("invalid run length %d: expected 1 to %d blocks, or 0 to disable preallocation", *c.Runs, message.MaxRun)
+	}
+	if c.Acks != "" {
+		if _, err := message.ParseAcks(c.Acks); err != nil {
+			return c, err
+		}
+	}
+	for _, n := range []int{c.Tick, c.Election, c.Heartbeat, c.LogShards, c.Executors} {
+		if n < 0 {
+			return bad("invalid Raft setting %d: must be positive", n)
+		}
+	}
+	if c.Certs != "" {
+		var err error
+		if c.Certs, err = filepath.Abs(c.Certs); err != nil { // each node has its own working directory
+			return bad("cannot resolve the certificate directory %s: %v", message.Quote(c.Certs), err)
+		}
+	}
+	if c.Spill != "" {
+		var err error
+		if c.Spill, err = filepath.Abs(c.Spill); err != nil {
+			return bad("cannot resolve the spill directory %s: %v", message.Quote(c.Spill), err)
+		}
+	}
+	if c.RemoteBinary != "" && !plainPath(c.RemoteBinary) {
+		return bad("cannot run %s on another host: the --remote-binary path must not contain spaces or shell metacharacters", message.Quote(c.RemoteBinary))
+	}
+	return c, nil
+}
+
+// plainPath reports whether a path can be passed to a remote shell without quoting.
+func plainPath(s string) bool {
+	return s != "" && s[0] != '-' && !strings.ContainsFunc(s, func(r rune) bool {
+		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("/._-+@,~", r))
+	})
+}
+
+// resolveSettings returns the cluster's settings: those of found, or new ones if found is nil. It returns an error if c conflicts
+// with a setting that was fixed at creation.
+func (c *Config) resolveSettings(found *clusterState) (message.Settings, error) {
+	if found != nil {
+		c.usualPorts(portsNeeded(found.ids()))
+		s := found.Settings
+		c.applyMutable(&s)
+		if s.Version < firstVersionWithRuns && s.Runs != 0 {
+			return s, message.Errorf(message.InvalidArgument, "the cluster in %s has data format %d, which does not support --runs; omit the option, or run `upgrade` first", c.Data, s.Version)
+		}
+		return s, c.checkImmutable(found)
+	}
+	if err := c.learnDefaults(); err != nil {
+		return message.Settings{}, err
+	}
+	c.usualPorts(or(c.Nodes, DefaultNodes))
+	s := message.Settings{Version: DataVersion, Learn: c.Learn, Nodes: or(c.Nodes, DefaultNodes), Replicas: or(c.Replicas, DefaultReplicas),
+		Memory: or(c.Memory, DefaultMemory), Acks: or(c.Acks, DefaultAcks), Tick: or(c.Tick, DefaultTick),
+		Election: c.Election, Heartbeat: or(c.Heartbeat, DefaultHeartbeat), Topology: c.Topology,
+		RegisterReplicas: or(c.RegisterReplicas, DefaultRegisters),
+		LogShards:        or(c.LogShards, DefaultLogShards), Executors: or(c.Executors, DefaultExecutors)}
+	c.applyMutable(&s)
+	if err := c.applySigned(&s); err != nil {
+		return s, err
+	}
+	s.Companies = or(c.Companies, ring.Companies(s.Nodes, s.Memory))
+	s.Packed = c.Companies == 0 // whoever asks for a number of companies wants that many active logs
+	if s.Election == 0 {
+		s.Election = electionFor(transport.LongestRoundTrip(s.Nodes, s.Topology), s.Tick)
+	}
+	if s.Election < 5*s.Heartbeat {
+		return s, message.Errorf(message.InvalidArgument, "an election timeout of %d ticks is too short for a heartbeat interval of %d; use at least %d",
+			s.Election, s.Heartbeat, 5*s.Heartbeat)
+	}
+	for _, company := range ring.Plan(s, nil).Companies[1:] {
+		if company.Capacity == 0 {
+			companies := fmt.Sprintf("%d companies", s.Companies)
+			if s.Companies == 1 {
+				companies = "1 company"
+			}
+			return s, message.Errorf(message.InvalidArgument, "%s per node is not enough for %s; set --memory to at least %s",
+				message.SizeText(s.Memory), companies, message.FormatSize(ring.MinCompanyMemory))
+		}
+	}
+	var id [8]byte
+	if _, err := rand.Read(id[:]); err != nil {
+		return s, fmt.Errorf("generate cluster id: %w", err)
+	}
+	s.Cluster = hex.EncodeToString(id[:])
+	return s, nil
+}
+
+// learnDefaults fills in the defaults of a new cluster for watching Raft, if c asks for one: one company on all nodes, timing that
+// a person can follow, and no replacement of dead nodes.
+func (c *Config) learnDefaults() error {
+	if !c.Learn {
+		return nil
+	}
+	c.Nodes = or(c.Nodes, LearnNodes)
+	if c.Replicas = or(c.Replicas, c.Nodes); c.Replicas > message.MaxReplicas {
+		return message.Errorf(message.InvalidArgument, "--learn puts a replica on each of the %d nodes, but a company has at most %d; use fewer nodes, such as -n %d", c.Nodes, message.MaxReplicas, LearnNodes)
+	}
+	if c.Signed == nil || !*c.Signed { // so that registers tolerate the same failures as the company
+		c.RegisterReplicas = or(c.RegisterReplicas, c.Replicas)
+	}
+	c.Companies, c.ReplaceAfter = or(c.Companies, 1), or(c.ReplaceAfter, -1)
+	c.Tick, c.Election, c.Heartbeat = or(c.Tick, learnTick), or(c.Election, learnElection), or(c.Heartbeat, learnHeartbeat)
+	return nil
+}
+
+// applySigned enables signed registers for a new cluster if c asks for them. By default they tolerate two Byzantine replicas if
+// there are enough nodes, and otherwise one.
+func (c *Config) applySigned(s *message.Settings) error {
+	if s.Signed = c.Signed != nil && *c.Signed; !s.Signed {
+		return nil
+	}
+	if s.RegisterReplicas = or(c.RegisterReplicas, signed.MinReplicas); c.RegisterReplicas == 0 && s.Nodes >= signed.MaxReplicas {
+		s.RegisterReplicas = signed.MaxReplicas
+	}
+	switch n := s.RegisterReplicas; {
+	case n != signed.MinReplicas && n != signed.MaxReplicas:
+		return message.Errorf(message.InvalidArgument, "signed registers cannot have %d replicas; use --register-replicas 4 to tolerate one Byzantine replica, or 7 to tolerate two", n)
+	case s.Nodes < n:
+		return message.Errorf(message.InvalidArgument, "signed registers with %d replicas need %d nodes, but the cluster has %d; start it with -n %d", n, n, s.Nodes, n)
+	}
+	return nil
+}
+
+// electionFor returns the election timeout in ticks. For distant nodes it is three round trips, so that votes and the first
+// replies to a new leader arrive well within it. Nearby nodes keep the default, which replaces a dead leader sooner.
+func electionFor(roundTrip time.Duration, tick int) int {
+	length := time.Duration(tick) * time.Millisecond
+	return max(DefaultElection, int((3*roundTrip+length-1)/length))
+}
+
+// applyMutable copies to s the settings that may change between starts.
+func (c *Config) applyMutable(s *message.Settings) {
+	s.ReplaceAfter = or(c.ReplaceAfter, s.ReplaceAfter)
+	s.Cache = or(c.Cache, s.Cache)
+	s.Acks = or(c.Acks, s.Acks)
+	if c.WriteBack != nil {
+		s.WriteBack = *c.WriteBack
+	}
+	if c.Runs != nil {
+		s.Runs = *c.Runs
+	}
+}
+
+func or[T comparable](a, b T) T {
+	var zero T
+	if a == zero {
+		return b
+	}
+	return a
+}
+
+// checkImmutable returns an error if c conflicts with a setting that the existing cluster's files depend on.
+func (c *Config) checkImmutable(found *clusterState) error {
+	s := &found.Settings
+	differ := func(field string, created, asked any) error {
+		return message.Errorf(message.InvalidArgument, "the cluster in %s was created with %s %v, which cannot be changed to %v; omit the option or choose another directory",
+			c.Data, field, created, asked)
+	}
+	switch {
+	case c.Nodes != 0 && c.Nodes != len(found.ids()):
+		return message.Errorf(message.InvalidArgument, "the cluster in %s has %d nodes%s, but %d were requested; start it with -n %d or choose another directory",
+			c.Data, len(found.ids()), found.history(), c.Nodes, len(found.ids()))
+	case c.Learn && !s.Learn:
+		return message.Errorf(message.InvalidArgument, "the cluster in %s was created without --learn, which cannot be added later; omit the option or choose another directory", c.Data)
+	case c.Replicas != 0 && c.Replicas != s.Replicas:
+		return message.Errorf(message.InvalidArgument, "the cluster in %s has %d replicas, but %d were requested; start it with --replicas %d or choose another directory",
+			c.Data, s.Replicas, c.Replicas, s.Replicas)
+	case c.RegisterReplicas != 0 && c.RegisterReplicas != s.RegisterReplicas:
+		return differ("--register-replicas", s.RegisterReplicas, c.RegisterReplicas)
+	case c.Signed != nil && *c.Signed != s.Signed:
+		kind := map[bool]string{false: "plain", true: "signed"}
+		return differ("--registers", kind[s.Signed], kind[*c.Signed])
+	case c.Companies != 0 && c.Companies != s.Companies:
+		return differ("--companies", s.Companies, c.Companies)
+	case c.Tick != 0 && c.Tick != s.Tick:
+		return differ("tick", s.Tick, c.Tick)
+	case c.Election != 0 && c.Election != s.Election:
+		return differ("election ticks", s.Election, c.Election)
+	case c.Heartbeat != 0 && c.Heartbeat != s.Heartbeat:
+		return differ("heartbeat ticks", s.Heartbeat, c.Heartbeat)
+	case c.LogShards != 0 && c.LogShards != s.LogShards:
+		return differ("log shards", s.LogShards, c.LogShards)
+	case c.Executors != 0 && c.Executors != s.Executors:
+		return differ("executors", s.Executors, c.Executors)
+	case c.Topology != nil && !slices.Equal(c.Topology, s.Topology):
+		return message.Errorf(message.InvalidArgument, "the cluster in %s was created with a different network topology; omit the DOT file or choose another directory", c.Data)
+	}
+	return nil
+}
+
+// addresses returns the listen addresses of a node, for messages and for HTTP.
+func (c *Config) addresses(id message.NodeID, host string, allLocal bool) (listen, http string, err error) {
+	port := 0
+	if c.Port != 0 {
+		port = c.Port + int(id)
+	}
+	httpHost, httpPort := "127.0.0.1", 0
+	if c.HTTP != "" {
+		var digits string
+		httpHost, digits, err = net.SplitHostPort(c.HTTP)
+		first, bad := strconv.ParseUint(digits, 10, 16)
+		if err != nil || bad != nil {
+			return "", "", message.Errorf(message.InvalidArgument, "invalid HTTP address %s: expected HOST:PORT, such as 127.0.0.1:8000", message.Quote(c.HTTP))
+		}
+		if first != 0 {
+			httpPort = int(first) + int(id)
+		}
+	}
+	if port < 0 || port > 65535 || httpPort > 65535 {
+		return "", "", message.Errorf(message.InvalidArgument, "node %s would need port %d, but the highest port is 65535; choose a lower base port", id, max(port, httpPort))
+	}
+	return net.JoinHostPort(c.bind(host, allLocal), strconv.Itoa(port)), net.JoinHostPort(httpHost, strconv.Itoa(httpPort)), nil
+}
+
+// bind returns the name or address on which a host's nodes listen.
+func (c *Config) bind(host string, allLocal bool) string {
+	switch {
+	case c.Bind != nil:
+		return c.Bind(host)
+	case allLocal:
+		return "127.0.0.1"
+	}
+	// Other hosts reach this machine at the address in the hostfile. That does not work for localhost, so use the host name.
+	if ip := net.ParseIP(bareHost(host)); isLocal(host) && (ip == nil || ip.IsLoopback()) {
+		if own, err := os.Hostname(); err == nil {
+			return own
+		}
+	}
+	return bareHost(host)
+}
+
+// bareHost strips the user@ prefix and the brackets of an IPv6 address.
+func bareHost(host string) string {
+	return strings.Trim(host[strings.LastIndexByte(host, '@')+1:], "[]")
+}

@@ -1,0 +1,120 @@
+package launcher
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"dmalloc/internal/sys/atomicfile"
+	"dmalloc/message"
+)
+
+// No node's files can be opened without cluster.json, which is a single small file on one machine. The host agents therefore
+// write a copy of it into each node's directory. If the original is missing or corrupt, the launcher starts from the newest copy.
+
+// save writes the launcher's state to cluster.json, and sends copies to the host agents. l.mu is held.
+func (l *Launcher) save() error {
+	if err := l.store.save(&l.state); err != nil {
+		return err
+	}
+	if c := l.stateCopy(); c != "" {
+		for _, a := range l.agents {
+			a.send(agentRequest{Do: opCopy, Copy: c})
+		}
+	}
+	return nil
+}
+
+// stateCopy returns the contents of the copies. It returns "" for a temporary cluster, and for one that has never run, because
+// that may still be started with other settings.
+func (l *Launcher) stateCopy() string {
+	if l.store.dir == "" || !l.state.Formed {
+		return ""
+	}
+	return string(l.state.encode())
+}
+
+// updateCopies writes a new copy into the directory of each node that this host agent has started.
+func (h *hostAgent) updateCopies(req agentRequest) (agentReport, error) {
+	h.stateCopy = req.Copy
+	for _, c := range h.nodes {
+		h.writeCopy(c.cmd.Dir)
+	}
+	return agentReport{}, nil
+}
+
+// writeCopy writes the copy into a node's directory. It does not sync and ignores errors, because there are other copies.
+func (h *hostAgent) writeCopy(dir string) {
+	if h.stateCopy != "" {
+		_ = atomicfile.WriteFile(os.OpenFile, filepath.Join(dir, clusterFile), []byte(h.stateCopy), atomicfile.Options{NoSync: true})
+	}
+}
+
+// readCopies returns the readable copies in the node directories under dir, most recently modified first.
+func readCopies(dir string) (all []*clusterState, paths []string) {
+	found, _ := filepath.Glob(filepath.Join(dir, "node-*", clusterFile)) // the pattern is valid
+	written := map[string]int64{}
+	for _, path := range found {
+		if info, err := os.Stat(path); err == nil {
+			written[path] = info.ModTime().UnixNano()
+		}
+	}
+	slices.SortStableFunc(found, func(a, b string) int { return cmp.Compare(written[b], written[a]) })
+	for _, path := range found {
+		if _, err := strconv.Atoi(strings.TrimPrefix(filepath.Base(filepath.Dir(path)), "node-")); err != nil {
+			continue // files that were moved aside
+		}
+		b, err := os.ReadFile(path)
+		if err != nil {
+			continue
+		}
+		if k, err := decodeState(dir, path, b); err == nil {
+			all, paths = append(all, k), append(paths, path)
+		}
+	}
+	return all, paths
+}
+
+// newestCopy returns the most advanced copy under dir, or nil if there is none.
+func newestCopy(dir string) *clusterState {
+	all, _ := readCopies(dir)
+	if len(all) == 0 {
+		return nil
+	}
+	return slices.MaxFunc(all, func(a, b *clusterState) int { return slices.Compare(a.logicalVersion(), b.logicalVersion()) })
+}
+
+// logicalVersion returns a vector that increases lexicographically with each change of membership, incarnations or format. It
+// orders copies without relying on clocks.
+func (k *clusterState) logicalVersion() []int {
+	incarnations, formed, known := 0, 0, 0
+	for _, n := range k.Incarnations {
+		incarnations += int(n)
+	}
+	for _, a := range k.Added {
+		incarnations += int(a.Incarnation)
+		if a.Formed {
+			formed++
+		}
+		if a.ID != message.NoNode {
+			known++
+		}
+	}
+	return []int{k.Settings.Version, len(k.Gone), len(k.Added), known, formed, len(k.Leaving), incarnations, -len(k.Lost)}
+}
+
+// checkSameCluster returns an error if dir contains the node files of another cluster. A missing cluster.json does not mean that
+// the files may be reused.
+func checkSameCluster(dir, cluster, host string) error {
+	all, paths := readCopies(dir)
+	for i, k := range all {
+		if k.Settings.Cluster != cluster {
+			return message.Errorf(message.InvalidArgument, "%s on host %s contains the files of another cluster (%s); to start that cluster, copy %s from that host into the local data directory; otherwise choose another directory",
+				dir, host, k.Settings.Cluster, paths[i])
+		}
+	}
+	return nil
+}

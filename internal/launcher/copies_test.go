@@ -1,0 +1,96 @@
+package launcher
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"dmalloc/message"
+)
+
+// removeCopies deletes the nodes' copies of cluster.json.
+func removeCopies(t *testing.T, data string) {
+	t.Helper()
+	found, err := filepath.Glob(filepath.Join(data, "node-*", clusterFile))
+	if err != nil || len(found) == 0 {
+		t.Fatalf("%v, %v", found, err)
+	}
+	for _, path := range found {
+		if err := os.Remove(path); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// If cluster.json is missing or corrupt, a single node's copy is enough to start the cluster.
+func TestStartFromClusterFileCopy(t *testing.T) {
+	setUpProcesses(t)
+	data := filepath.Join(t.TempDir(), "data")
+	l := start(t, Config{Nodes: 2, Data: data})
+	id := l.Settings().Cluster
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(data, clusterFile)
+	for name, spoil := range map[string]func() error{
+		"was missing": func() error { return os.Remove(path) },
+		"was corrupt": func() error { return os.WriteFile(path, []byte("{"), 0o600) },
+	} {
+		if err := spoil(); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.RemoveAll(filepath.Join(data, "node-0", clusterFile)); err != nil {
+			t.Fatal(err)
+		}
+		if s, ok, err := StoredSettings(data); err != nil || !ok || s.Cluster != id {
+			t.Fatalf("%s: %+v, %v, %v", name, s, ok, err)
+		}
+		var said []string
+		l := start(t, Config{Data: data, Notice: func(text string) { said = append(said, text) }})
+		if l.Settings().Cluster != id || !slices.ContainsFunc(said, func(s string) bool { return strings.Contains(s, name) }) {
+			t.Errorf("%s: cluster %s, want %s; said %q", name, l.Settings().Cluster, id, said)
+		}
+		if err := l.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	// A launcher without cluster.json, as on another host, must not treat the nodes' files as unused.
+	err := checkSameCluster(data, "00", "beta")
+	wantError(t, err, message.InvalidArgument, id, "node-", "copy")
+	if err := checkSameCluster(data, id, "beta"); err != nil {
+		t.Error(err)
+	}
+}
+
+// Each change of the state increases its logical version, regardless of when the copies were written.
+func TestLogicalVersionIncreases(t *testing.T) {
+	k := func(change func(*clusterState)) *clusterState {
+		all := &clusterState{Settings: message.Settings{Version: 4, Nodes: 3}, Formed: true, Hosts: []string{"", "", ""}, Incarnations: []uint64{0, 0, 0}}
+		if change != nil {
+			change(all)
+		}
+		return all
+	}
+	life := []*clusterState{
+		k(nil),
+		k(func(k *clusterState) { k.Incarnations[1], k.Lost = 1, []message.NodeID{1} }),
+		k(func(k *clusterState) { k.Incarnations[1] = 1 }),
+		k(func(k *clusterState) { k.Incarnations[1], k.Added = 1, []addedNode{{ID: message.NoNode, Key: 1}} }),
+		k(func(k *clusterState) { k.Incarnations[1], k.Added = 1, []addedNode{{ID: 3, Key: 1}} }),
+		k(func(k *clusterState) { k.Incarnations[1], k.Added = 1, []addedNode{{ID: 3, Key: 1, Formed: true}} }),
+		k(func(k *clusterState) {
+			k.Incarnations[1], k.Added, k.Leaving = 1, []addedNode{{ID: 3, Key: 1, Formed: true}}, []message.NodeID{3}
+		}),
+		k(func(k *clusterState) { k.Incarnations[1], k.Gone = 1, []message.NodeID{3} }),
+		k(func(k *clusterState) {
+			k.Incarnations[1], k.Gone, k.Settings.Version, k.Made = 1, []message.NodeID{3}, 5, 4
+		}),
+	}
+	for i := 1; i < len(life); i++ {
+		if slices.Compare(life[i-1].logicalVersion(), life[i].logicalVersion()) >= 0 {
+			t.Errorf("step %d: %v is not further than %v", i, life[i].logicalVersion(), life[i-1].logicalVersion())
+		}
+	}
+}

@@ -1,0 +1,170 @@
+package launcher
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"dmalloc/message"
+)
+
+func edges(pairs ...int) []message.Edge {
+	out := []message.Edge{}
+	for i := 0; i < len(pairs); i += 2 {
+		out = append(out, message.Edge{A: message.NodeID(pairs[i]), B: message.NodeID(pairs[i+1])})
+	}
+	return out
+}
+
+func TestParseTopology(t *testing.T) {
+	for _, c := range []struct {
+		n    int
+		text string
+		want []message.Edge
+	}{
+		{2, "graph { 0 -- 1 }", edges(0, 1)},
+		{4, "graph net { 0 -- 1; 1 -- 2 -- 3; }", edges(0, 1, 1, 2, 2, 3)},
+		{3, "GRAPH \"my net\"{2--1;1--0}", edges(0, 1, 1, 2)},
+		{3, "strict graph X{\n    1 -- 2;\n    0 -- 1;\n}\n", edges(0, 1, 1, 2)},
+		{2, `graph { "0" -- "1"; }`, edges(0, 1)},
+		{1, "graph {}", edges()},
+		{1, "graph { 0 }", edges()},
+		{0, "graph { 0 }", edges()},
+		{0, "graph { 0 -- 2 -- 1 }", edges(0, 2, 1, 2)},
+		{2, "graph { 0--1 1--0 0--1 }", edges(0, 1)},
+		{2, "# by hand\n// so\n/* and\nso */ graph { 0 /* a */ -- 1 // b\n}", edges(0, 1)},
+		{3, "graph net {\r\n  0 -- 1;   # core link\r\n  1 -- 2;\r\n}\r\n", edges(0, 1, 1, 2)},
+		{2, "# made by hand\rgraph { 0 -- 1 // so\r}\r", edges(0, 1)},
+		{3, "graph { 0 -- 1 [label=\"C:\\\\\"]; 1 -- 2 [label=<<b>core</b><!-- > -->>]; }", edges(0, 1, 1, 2)},
+		{2, "graph { 0\u00a0-- 1\u00a0[label=\"a\" + \"b\" /* c */ + \"d\", latency=\"20\" + \"ms\"] }", []message.Edge{{A: 0, B: 1, LatencyUS: 20000}}},
+		{4, "graph { 0 -- {1 2} -- 3 }", edges(0, 1, 0, 2, 1, 3, 2, 3)},
+		{5, "graph { edge [latency=1ms]; subgraph rack { edge [latency=2ms]; 0 -- 1 }; subgraph { 2 } -- {3; 4}; 1 -- 2 }",
+			[]message.Edge{{A: 0, B: 1, LatencyUS: 2000}, {A: 1, B: 2, LatencyUS: 1000}, {A: 2, B: 3, LatencyUS: 1000}, {A: 2, B: 4, LatencyUS: 1000}}},
+		{3, "graph { rankdir=LR; node [shape=circle, color=\"red\"; style=filled]; graph [a=b]; 0 [label=\"a \\\" b\"]; 0:n -- 1:s:w -- 2 [color=red] }", edges(0, 1, 1, 2)},
+		{2, "graph { edge [color=red]; 0 -- 1 [x][y=z] }", edges(0, 1)},
+		{3, "graph { edge [latency=5ms]; 0 -- 1; 1 -- 2 [latency=20ms] }", []message.Edge{{A: 0, B: 1, LatencyUS: 5000}, {A: 1, B: 2, LatencyUS: 20000}}},
+		{3, "graph { 0 -- 1 -- 2 [latency=\"1.5ms\"]; 2 -- 1 [latency=1500us] }", []message.Edge{{A: 0, B: 1, LatencyUS: 1500}, {A: 1, B: 2, LatencyUS: 1500}}},
+		{2, "graph { 0 -- 1 [latency=0s] }", edges(0, 1)},
+		{2, "graph { 0 -- 1;; }\n", edges(0, 1)},
+	} {
+		got, warnings, err := ParseTopology("net.dot", c.text, c.n)
+		if err != nil || len(warnings) > 0 || !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%s: %v, %v, %v; want %v", c.text, got, warnings, err, c.want)
+		}
+	}
+}
+
+func TestParseTopologyRefuses(t *testing.T) {
+	original := "graph X{\n    1 -- 2;\n    2 -- 3;\n    3 -- 4;\n    4 -- 5;\n    5 -- 6;\n    1 -- 4;\n    2 -- 4;\n    3 -- 6;\n}\n"
+	for _, c := range []struct {
+		n     int
+		text  string
+		words []string
+	}{
+		{7, original, []string{"node 0 has no edge", "0 -- 1"}},
+		{2, "", []string{"net.dot:1:1:", "end of file", "graph {"}},
+		{2, "digraph { 0 -> 1 }", []string{"net.dot:1:1:", "digraph", "--"}},
+		{2, "graph { 0 -> 1 }", []string{"net.dot:1:11:", "->", "use --"}},
+		{2, "graph {\n  0 -- 1;\n  1 -- 0 [latency=2ms];\n}", []string{"net.dot:3:8:", "0 -- 1", "0s", "2ms", "line 2"}},
+		{2, "graph { 0 -- 0 }", []string{"1:14:", "node 0 cannot have an edge to itself"}},
+		{2, "graph { 0 -- 2 }", []string{"1:14:", "node 2 does not exist", "0 to 1"}},
+		{2, "graph { a -- 1 }", []string{"1:9:", `"a"`, "0 to 1"}},
+		{2, "graph { 0 -- -1 }", []string{"1:14:", `"-1"`}},
+		{2, "graph { 0 -- 1.0 }", []string{`"1.0"`}},
+		{2, "graph { 0 -- 99999999999999999999 }", []string{"99999999999999999999"}},
+		{2, "graph { subgraph s { 0 -- 2 } }", []string{"1:27:", "node 2 does not exist"}},
+		{2, "graph { 0 -- { 0 1 } }", []string{"1:16:", "to itself"}},
+		{2, "graph { { 0 -- 1 }", []string{"1:19:", "}"}},
+		{2, "graph " + strings.Repeat("{", 1e6), []string{"nested"}},
+		{2, "graph { \"0\" + 1 }", []string{"1:15:", "after +"}},
+		{2, "graph { 0 -- 1", []string{"1:15:", "}"}},
+		{2, "graph 0 -- 1", []string{"1:9:", "{"}},
+		{2, "graph { 0 -- ; 1 }", []string{"1:14:", "name or number"}},
+		{2, "graph { 0 -- 1 } graph { }", []string{"1:18:", "one graph"}},
+		{2, "graph { 0 -- 1 [latency=20] }", []string{`"20"`, "20ms"}},
+		{2, "graph { 0 -- 1 [latency=-20ms] }", []string{"expected 0 to"}},
+		{2, "graph { 0 -- 1 [latency=2h] }", []string{"expected 0 to"}},
+		{2, "graph { 0 -- 1 [latency=20ms }", []string{"1:30:", "name or number"}},
+		{2, "graph { 0 -- 1 /* so", []string{"1:16:", "/*"}},
+		{2, "graph { \"0 -- 1 }", []string{"1:9:", "quoted string"}},
+		{2, "graph { <b>0</b> -- 1 }", []string{"1:9:", `"b"`}},
+		{2, "graph { 0 -- 1 [label=<b<i>] }", []string{"1:23:", "HTML"}},
+		{2, "graph { 0 -- 1 & }", []string{"1:16:", "'&'"}},
+		{4, "graph { 0 -- 1; 2 -- 3 }", []string{"node 2", "is unreachable"}},
+		{3, "graph { 0 -- 1 }", []string{"node 2 has no edge"}},
+		{-1, "graph { }", []string{"1 to 1024"}},
+		{0, "graph { 0 -- 1; 3 -- 1 }", []string{"node 2 has no edge", "0 to 3"}},
+		{0, "graph { 0 -- 1024 }", []string{"1:14:", "node 1024 does not exist"}},
+	} {
+		got, _, err := ParseTopology("net.dot", c.text, c.n)
+		if err == nil {
+			t.Errorf("%s was taken as %v", c.text, got)
+			continue
+		}
+		wantError(t, err, message.InvalidArgument, c.words...)
+	}
+	_, _, err := ReadTopology("/nonexistent/net.dot", 2)
+	wantError(t, err, message.InvalidArgument, "/nonexistent/net.dot")
+}
+
+// A misspelled or misplaced latency gets a warning, because the link would otherwise silently have no delay.
+func TestMisspelledLatencyWarns(t *testing.T) {
+	for text, word := range map[string]string{
+		"graph { 0 -- 1 [Latency=100ms] }":                     `1:17: unknown attribute "Latency" is ignored; did you mean latency?`,
+		"graph { edge [latenzy=\"100ms\"]; 0 -- 1 }":           `unknown attribute "latenzy" is ignored; did you mean latency?`,
+		"graph { 0 -- 1 [latnecy=1ms, color=red] }":            `"latnecy"`,
+		"graph { 0 -- 1 [latency_ms=100] }":                    `"latency_ms"`,
+		"graph { latency=100ms; 0 -- 1 }":                      "edge [latency=",
+		"graph { 0 [latency=100ms]; 0 -- 1 }":                  "edge [latency=",
+		"graph { graph [latency=100ms]; 0 -- 1 }":              "edge [latency=",
+		"graph { 0 -- 1 [latency=1ms, label=a, lhead=b] }":     "",
+		"graph { layers=\"a:b\"; 0 -- 1 [layer=a, len=2.0]; }": "",
+	} {
+		_, warnings, err := ParseTopology("net.dot", text, 2)
+		if all := strings.Join(warnings, "\n"); err != nil || (word == "") != (all == "") || !strings.Contains(all, word) {
+			t.Errorf("%s: %q, %v; want %q", text, all, err, word)
+		}
+	}
+}
+
+// A file may have a byte-order mark or be encoded in UTF-16.
+func TestReadTopology(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "net.dot")
+	for name, text := range map[string]string{"a mark": "\ufeff# made by hand\ngraph net { 0 -- 1; }", "UTF-16": "\xff\xfe" + strings.Join(strings.Split("graph { 0 -- 1 }", ""), "\x00") + "\x00"} {
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got, _, err := ReadTopology(path, 2); err != nil || !slices.Equal(got, edges(0, 1)) {
+			t.Errorf("%s: %v, %v", name, got, err)
+		}
+	}
+}
+
+func FuzzParseTopology(f *testing.F) {
+	for _, s := range []string{"graph { 0 -- 1 -- 2 [latency=20ms]; }", "strict graph \"x\" {0--1;1--2}", "graph { /* */ \"0\" -- 1 // x\n 2 -- 1 }", "digraph {", "graph { edge [latency=1s] 0 -- 1:n 1--2 }", "graph { 0 -- {1;2} [label=<<b>x</b>> a=\"x\\\\\"+\"y\"] # z\r subgraph s {1} }"} {
+		f.Add(s)
+	}
+	f.Fuzz(func(t *testing.T, s string) {
+		const n = 3
+		got, _, err := ParseTopology("x", s, n)
+		if err != nil {
+			wantError(t, err, message.InvalidArgument)
+			return
+		}
+		var b strings.Builder
+		b.WriteString("graph {\n")
+		for _, e := range got {
+			if e.A >= e.B || e.B >= n || e.LatencyUS < 0 {
+				t.Fatalf("%q gave %v", s, got)
+			}
+			fmt.Fprintf(&b, "%d -- %d [latency=%dus];\n", e.A, e.B, e.LatencyUS)
+		}
+		if again, _, err := ParseTopology("x", b.String()+"}", n); err != nil || !slices.Equal(again, got) {
+			t.Fatalf("%q gave %v, and written down %v (%v)", s, got, again, err)
+		}
+	})
+}

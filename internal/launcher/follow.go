@@ -1,0 +1,41 @@
+package launcher
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// followInterval is how often the launcher polls for changes that were made without it. They are rare and not urgent.
+const followInterval = 10 * time.Second
+
+// follow applies removals and upgrades that a node has made because it could not reach the launcher.
+func (l *Launcher) follow() {
+	for wait.Sleep(l.stopping, followInterval) {
+		directory, err := l.registry()
+		if err != nil {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(l.stopping, directoryTimeout)
+		d, err := directory.Directory(ctx)
+		cancel()
+		if err == nil {
+			l.adopt(d)
+		}
+	}
+}
+
+// adopt saves the data format of d in cluster.json, and starts the removal of each of the launcher's nodes that d marks as
+// leaving or removed. It ignores errors, because follow calls it again at the next poll.
+func (l *Launcher) adopt(d *message.Directory) {
+	_ = l.storeFormat(d.Format())
+	states := l.States()
+	for _, n := range d.Nodes {
+		if (n.Leaving || n.Gone) && slices.ContainsFunc(states, func(s State) bool { return s.ID == n.ID }) {
+			_ = l.drainNode(n.ID, d)
+		}
+	}
+}

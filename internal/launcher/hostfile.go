@@ -1,0 +1,273 @@
+package launcher
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"dmalloc/internal/core/text"
+	"dmalloc/internal/sys/localhost"
+	"dmalloc/message"
+)
+
+// Host is a machine in a hostfile, with the number of nodes that it takes.
+type Host struct {
+	Name     string
+	Slots    int
+	MaxSlots int // max_slots: added nodes may exceed Slots up to this limit; 0 if not specified
+}
+
+const (
+	localHost   = "localhost"
+	maxHostLine = 4096 // bytes
+	maxHostName = 253
+)
+
+// Local reports whether the host is this machine.
+func (h Host) Local() bool { return isLocal(h.Name) }
+
+// LocalHosts returns the default hostfile: this machine, with a slot for every possible node.
+func LocalHosts() []Host { return []Host{{Name: localHost, Slots: message.MaxNodes}} }
+
+// ReadHostfile reads a hostfile from a file.
+func ReadHostfile(path string) ([]Host, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, message.Errorf(message.InvalidArgument, "cannot read the hostfile: %v", err)
+	}
+	defer f.Close()
+	return ParseHostfile(path, f)
+}
+
+// hostSlots holds the slot counts that a hostfile gives for one host.
+type hostSlots struct {
+	slots    int  // the sum over its lines; a line without a count adds one
+	explicit bool // at least one line has a slot count
+	maxSlots int  // the smallest max_slots; 0 if not specified
+}
+
+// ParseHostfile parses Open MPI's format, with lines "host slots=K max_slots=M". Both counts are optional, and spaces around "="
+// are allowed. It also accepts MPICH's "host:K". A host without counts has one slot, and a host with only max_slots has that
+// many. The slots of a repeated host add up. "#" starts a comment. name is used only in errors.
+func ParseHostfile(name string, r io.Reader) ([]Host, error) {
+	var hosts []Host
+	totals := map[string]*hostSlots{}
+	at := map[string]int{} // index in hosts
+	lines := bufio.NewScanner(text.NewReader(r))
+	lines.Buffer(nil, maxHostLine+len("\r\n"))
+	lines.Split(scanAnyLine)
+	n := 0
+	for lines.Scan() {
+		if n++; len(lines.Bytes()) > maxHostLine {
+			return nil, longHostLine(name, n)
+		}
+		host, here, err := parseHost(lines.Text())
+		if err != nil {
+			return nil, message.Errorf(message.InvalidArgument, "%s:%d: %v", name, n, err)
+		}
+		if host == "" {
+			continue
+		}
+		key := strings.ToLower(host)
+		all, ok := totals[key]
+		if !ok {
+			all = &hostSlots{}
+			totals[key], at[key] = all, len(hosts)
+			hosts = append(hosts, Host{Name: host})
+		}
+		all.slots, all.explicit = min(all.slots+here.slots, math.MaxInt32), all.explicit || here.explicit
+		if here.maxSlots > 0 && (all.maxSlots == 0 || here.maxSlots < all.maxSlots) {
+			all.maxSlots = here.maxSlots
+		}
+		if all.maxSlots > 0 && all.slots > all.maxSlots {
+			return nil, message.Errorf(message.InvalidArgument, "%s:%d: host %s has %d slots, more than its max_slots=%d; raise max_slots or lower slots",
+				name, n, host, all.slots, all.maxSlots)
+		}
+		h := &hosts[at[key]]
+		h.Slots, h.MaxSlots = all.slots, all.maxSlots
+		if !all.explicit && all.maxSlots > 0 {
+			h.Slots = all.maxSlots
+		}
+	}
+	if err := lines.Err(); errors.Is(err, bufio.ErrTooLong) {
+		return nil, longHostLine(name, n+1)
+	} else if err != nil {
+		return nil, message.Errorf(message.InvalidArgument, "%s:%d: %v", name, n+1, err)
+	}
+	if len(hosts) == 0 {
+		return nil, message.Errorf(message.InvalidArgument, "%s lists no hosts; add one \"host slots=K\" line per host", name)
+	}
+	return hosts, nil
+}
+
+func longHostLine(name string, line int) error {
+	return message.Errorf(message.InvalidArgument, "%s:%d: the line is longer than %s; expected one \"host slots=K\" entry per line", name, line, message.SizeText(maxHostLine))
+}
+
+// scanAnyLine is a bufio.SplitFunc for lines that end in "\n", "\r\n" or "\r".
+func scanAnyLine(data []byte, last bool) (advance int, token []byte, err error) {
+	i := bytes.IndexAny(data, "\r\n")
+	switch {
+	case i < 0 && last && len(data) > 0:
+		return len(data), data, nil
+	case i < 0 || data[i] == '\r' && i+1 == len(data) && !last: // perhaps "\n" follows
+		return 0, nil, nil
+	case data[i] == '\r' && i+1 < len(data) && data[i+1] == '\n':
+		return i + 2, data[:i], nil
+	}
+	return i + 1, data[:i], nil
+}
+
+// parseHost parses one line. name is empty if the line has no host.
+func parseHost(line string) (name string, r hostSlots, err error) {
+	line, _, _ = strings.Cut(line, "#")
+	words := strings.Fields(strings.ReplaceAll(line, "=", " = "))
+	if len(words) == 0 {
+		return "", r, nil
+	}
+	name, count, counted := cutCount(words[0])
+	if err := checkHost(name); err != nil {
+		return "", r, err
+	}
+	r.slots = 1
+	if counted {
+		if r.slots, err = parseCount("slots", count); err != nil {
+			return "", r, err
+		}
+		r.explicit = true
+	}
+	for rest := words[1:]; len(rest) > 0; rest = rest[3:] {
+		key := rest[0]
+		if key != "slots" && key != "max_slots" && key != "max-slots" {
+			return "", r, fmt.Errorf("unknown setting %s: expected slots=K or max_slots=M after the host name", message.Quote(key))
+		}
+		key = strings.ReplaceAll(key, "-", "_")
+		if len(rest) < 3 || rest[1] != "=" {
+			return "", r, fmt.Errorf("%s requires a number, as in %s=4", key, key)
+		}
+		if key == "slots" && r.explicit || key == "max_slots" && r.maxSlots > 0 {
+			return "", r, fmt.Errorf("%s is specified twice", key)
+		}
+		n, err := parseCount(key, rest[2])
+		if err != nil {
+			return "", r, err
+		}
+		if key == "slots" {
+			r.slots, r.explicit = n, true
+		} else {
+			r.maxSlots = n
+		}
+	}
+	return name, r, nil
+}
+
+func parseCount(key, digits string) (int, error) {
+	n, err := strconv.ParseUint(digits, 10, 31)
+	if err != nil || n == 0 {
+		return 0, fmt.Errorf("invalid %s=%s: expected a positive integer", key, message.Quote(digits))
+	}
+	return int(n), nil
+}
+
+// cutCount splits MPICH's "host:K". The colons of an IPv6 address without brackets are not separators.
+func cutCount(host string) (name, count string, found bool) {
+	i := strings.LastIndexByte(host, ':')
+	if i < 0 || strings.Contains(host[:i], ":") && host[i-1] != ']' {
+		return host, "", false
+	}
+	return host[:i], host[i+1:], true
+}
+
+// checkHost rejects names that ssh would interpret as an option, or a shell as syntax.
+func checkHost(name string) error {
+	bad := func(r rune) bool {
+		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune(".-_@:[]%", r))
+	}
+	if len(name) > maxHostName || strings.HasPrefix(name, "-") || strings.ContainsFunc(name, bad) {
+		return fmt.Errorf("invalid host name %s", message.Quote(name))
+	}
+	return nil
+}
+
+// Assign returns the hosts of n nodes, indexed by node ID. It fills the hosts in order, so node 0 is on the first one.
+func Assign(hosts []Host, n int) ([]string, error) {
+	total := 0
+	names := make([]string, 0, max(0, min(n, message.MaxNodes)))
+	for _, h := range hosts {
+		total = min(total+h.Slots, math.MaxInt32)
+		for range h.Slots {
+			if len(names) == cap(names) {
+				break
+			}
+			names = append(names, h.Name)
+		}
+	}
+	if n < 1 || n > message.MaxNodes {
+		return nil, message.Errorf(message.InvalidArgument, "invalid number of nodes %d: expected 1 to %d", n, message.MaxNodes)
+	}
+	if len(names) < n {
+		return nil, message.Errorf(message.InvalidArgument, "%d nodes were requested, but the hostfile has only %d slots; start fewer nodes or add slots", n, total)
+	}
+	return names, nil
+}
+
+// machineKey returns a key that is equal for all names of this machine, and that ignores case for other hosts.
+func machineKey(host string) string {
+	if isLocal(host) {
+		return localHost
+	}
+	return strings.ToLower(host)
+}
+
+// isLocal reports whether a host is this machine.
+func isLocal(host string) bool {
+	if host == "" || localhost.Name(host) {
+		return true
+	}
+	if a, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil {
+		return localhost.Address(a)
+	}
+	return isLocalFQDN(host)
+}
+
+// localNameTimeout limits the DNS lookup in isLocalFQDN.
+const localNameTimeout = 2 * time.Second
+
+// localFQDNs caches the results of isLocalFQDN, so that each name is looked up once.
+var localFQDNs sync.Map
+
+// isLocalFQDN reports whether host is this machine's name followed by a domain, and resolves only to this machine's addresses. It
+// looks up no other names.
+func isLocalFQDN(host string) bool {
+	short, _, dotted := strings.Cut(host, ".")
+	if !dotted || !localhost.Name(short) || short == localHost {
+		return false
+	}
+	if known, ok := localFQDNs.Load(host); ok {
+		return known.(bool)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), localNameTimeout)
+	defer cancel()
+	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	own := err == nil && len(all) > 0 && !slices.ContainsFunc(all, func(a netip.Addr) bool { return !localhost.Address(a) })
+	localFQDNs.Store(host, own)
+	return own
+}
+
+// Login returns a host in the form that ssh expects, without brackets around an IPv6 address.
+func Login(host string) string {
+	at := strings.LastIndexByte(host, '@') + 1
+	return host[:at] + bareHost(host)
+}

@@ -1,0 +1,491 @@
+package launcher
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"dmalloc/internal/core/faults"
+	"dmalloc/internal/sys/localhost"
+	"dmalloc/message"
+)
+
+// Launcher manages the processes of a running cluster. Its methods are safe for concurrent use.
+type Launcher struct {
+	cfg      Config
+	store    *store
+	requests *requestTable
+	allLocal bool // every host is this machine
+	// advertised is how others reach this machine, if Config.Listen has the nodes listen on all of its interfaces.
+	advertised string
+
+	mu            sync.Mutex
+	state         clusterState
+	faults        faults.Set
+	leaving       map[message.NodeID]*removal // by id
+	faultVersion  uint64                      // incremented with each change of faults
+	nodes         []*member                   // sorted by ID; the IDs may have gaps
+	agents        map[string]*agentConn       // by host
+	homes         map[string]string           // by host: the parent of its node directories
+	stored        map[string][]message.NodeID // by host: the nodes whose files it had when its host agent started
+	hostAddresses map[string]string           // by host: how other hosts reach it, if the hostfile does not determine that
+	events        eventLog
+	monkey        *monkey       // the most recent one, or nil
+	changed       chan struct{} // closed and replaced with each change of the state that mu guards
+	closing       bool
+
+	peersMu      sync.Mutex // held while peer lists are sent, to keep them in order
+	onPeers      func([]message.Node)
+	agentStartMu sync.Mutex     // held while a command starts a host agent
+	addNodeMu    sync.Mutex     // held while a node is added
+	tasks        sync.WaitGroup // background goroutines; Close waits for them
+	stopping     context.Context
+	stop         context.CancelFunc
+	closed       sync.Once
+	closeErr     error
+}
+
+// Start launches a cluster and returns when all its nodes are ready. In a persistent cluster, a node whose files are corrupt or
+// missing stays dead, and a notice says so. Any other failure stops the whole cluster.
+func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
+	cfg, err = cfg.withDefaults()
+	if err != nil {
+		return nil, err
+	}
+	s, found, err := openStore(cfg.Data)
+	if err != nil {
+		return nil, err
+	}
+	if s.problem != "" {
+		cfg.Notice(fmt.Sprintf("%s in %s %s; using a node's backup copy instead", clusterFile, s.dir, s.problem))
+	}
+	l := &Launcher{cfg: cfg, store: s, requests: newRequestTable(), agents: map[string]*agentConn{}, homes: map[string]string{}, stored: map[string][]message.NodeID{}, hostAddresses: map[string]string{}, leaving: map[message.NodeID]*removal{}, changed: make(chan struct{})}
+	l.stopping, l.stop = context.WithCancel(context.Background())
+	sent := found != nil
+	defer func() {
+		if err != nil {
+			if !sent {
+				s.removeClusterFile() // no node has written anything, so the next start may use other settings
+			}
+			_ = l.Close()
+		}
+	}()
+	if cfg.Opened != nil && s.dir != "" {
+		if err := cfg.Opened(ctx, s.dir); err != nil {
+			return nil, err
+		}
+	}
+	if err := l.plan(ctx, found); err != nil {
+		return nil, err
+	}
+	if err := s.save(&l.state); err != nil {
+		return nil, err
+	}
+	if err := l.startAgents(ctx, l.hosts()); err != nil {
+		return nil, err
+	}
+	if err := l.resolveAddresses(ctx); err != nil {
+		return nil, err
+	}
+	if err := l.checkPortsFree(); err != nil {
+		return nil, err
+	}
+	if err := l.startAll(ctx); err != nil {
+		return nil, err
+	}
+	if err := l.awaitAll(ctx, Listening, nil, func(m *member) bool { return m.listening }); err != nil {
+		return nil, err
+	}
+	if err := l.checkConnectivity(ctx, ""); err != nil {
+		return nil, err
+	}
+	sent = true
+	l.sendPeers()
+	if err := l.awaitAll(ctx, Ready, l.handleStalledStart, func(m *member) bool { return m.state == Alive }); err != nil {
+		return nil, err
+	}
+	l.tasks.Go(l.expire)
+	if err := l.markFormed(); err != nil {
+		return nil, err
+	}
+	l.openEventLog()
+	l.resumeRemovals()
+	if cfg.Restart {
+		l.tasks.Go(l.supervise)
+	}
+	return l, nil
+}
+
+// plan determines the cluster's settings, and each node's host and listen addresses.
+func (l *Launcher) plan(ctx context.Context, found *clusterState) error {
+	settings, err := l.cfg.resolveSettings(found)
+	if err != nil {
+		return err
+	}
+	hosts, err := Assign(l.cfg.Hosts, settings.Nodes)
+	if err != nil {
+		return err
+	}
+	// Use one name for a machine that the hostfile lists under several, because replicas are spread across hosts by name.
+	first := map[string]string{}
+	for i, host := range hosts {
+		if _, ok := first[machineKey(host)]; !ok {
+			first[machineKey(host)] = host
+		}
+		hosts[i] = first[machineKey(host)]
+	}
+	l.state = clusterState{Settings: settings, Hosts: hosts, Incarnations: make([]uint64, settings.Nodes)}
+	if found != nil {
+		l.state.Hosts = found.Hosts // the first directory is computed from them at each start
+		l.state.Made = found.Made
+		l.state.Formed, l.state.Incarnations, l.state.Lost = found.Formed, found.Incarnations, found.Lost
+		l.state.Added, l.state.Leaving, l.state.Gone = found.Added, found.Leaving, found.Gone
+	}
+	located, err := l.locate(ctx, hosts)
+	if err != nil {
+		return err
+	}
+	ids := l.state.ids()
+	l.allLocal = !slices.ContainsFunc(ids, func(id message.NodeID) bool { return !isLocal(located[id]) })
+	if l.advertised, err = l.cfg.listenOn(ctx, l.allLocal); err != nil {
+		return err
+	}
+	l.mu.Lock() // locate may have started host agents
+	defer l.mu.Unlock()
+	for _, id := range ids {
+		host := located[id]
+		m := &member{id: id, host: host, state: Dead, since: time.Now(), reason: "not started yet"}
+		if home := l.homes[host]; home != "" {
+			m.dir = filepath.Join(home, "node-"+id.String())
+		}
+		if m.listen, m.httpListen, err = l.cfg.addresses(m.id, host, l.allLocal); err != nil {
+			return err
+		}
+		if err := l.cfg.checkExposure(m.listen, m.httpListen); err != nil {
+			return err
+		}
+		l.nodes = append(l.nodes, m)
+	}
+	return nil
+}
+
+// checkPortsFree returns an early, clear error if a fixed port on this machine is in use or is assigned twice.
+func (l *Launcher) checkPortsFree() error {
+	taken := map[string]message.NodeID{}
+	for _, m := range l.nodes {
+		if !isLocal(m.host) {
+			continue
+		}
+		for _, address := range []string{m.listen, m.httpListen} {
+			if _, port, _ := net.SplitHostPort(address); port == "0" {
+				continue
+			}
+			if other, ok := taken[address]; ok {
+				return message.Errorf(message.InvalidArgument, "nodes %s and %s would both listen on %s; choose --port and --http ranges that do not overlap", other, m.id, address)
+			}
+			taken[address] = m.id
+			try, err := localhost.Listen(address)
+			if err != nil {
+				return cannotListen(m.id, address, err)
+			}
+			_ = try.Close()
+		}
+	}
+	return nil
+}
+
+// startAgents starts the host agents of several hosts concurrently.
+func (l *Launcher) startAgents(ctx context.Context, hosts []string) error {
+	hosts = slices.Compact(slices.Sorted(slices.Values(hosts)))
+	errs := make(chan error, len(hosts))
+	for _, host := range hosts {
+		go func() {
+			_, err := l.ensureAgent(ctx, host)
+			errs <- err
+		}()
+	}
+	var all error
+	for i := range hosts {
+		all = errors.Join(all, <-errs)
+		l.cfg.Progress(Progress{Stage: "hosts", Node: message.NoNode, Done: i + 1, Total: len(hosts)})
+	}
+	if all != nil && len(hosts) > 1 {
+		return &message.Error{Code: message.CodeOf(all), Text: all.Error()}
+	}
+	return all
+}
+
+// ensureAgent returns the connection to a host's agent, and starts the agent if necessary.
+func (l *Launcher) ensureAgent(ctx context.Context, host string) (*agentConn, error) {
+	l.mu.Lock()
+	a, closing, home := l.agents[host], l.closing, l.homes[host]
+	l.mu.Unlock()
+	if a != nil || closing {
+		return a, l.errIfClosing(closing)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(l.stopping, cancel)()
+	a, err := startAgent(ctx, &l.cfg, host, l.handleReport, l.handleAgentExit)
+	if err != nil {
+		return nil, err
+	}
+	dir, temp := l.store.dir, l.store.dir == ""
+	if temp {
+		dir = home // reuse the previous host agent's directory, which may still hold its nodes' files
+	}
+	r, err := a.call(ctx, agentRequest{Do: opHome, Dir: dir, Temp: temp, Host: host, Cluster: l.state.Settings.Cluster, Copy: l.stateCopy()})
+	if err != nil {
+		a.disconnect()
+		return nil, fmt.Errorf("host %s: %w", host, err)
+	}
+	if r.Warning != "" {
+		l.cfg.Notice(fmt.Sprintf("warning: on host %s, %s", displayHost(host), r.Warning))
+	}
+	l.mu.Lock()
+	if closing = l.closing; !closing {
+		l.agents[host], l.homes[host], l.stored[host] = a, r.Dir, r.Stored
+		for _, m := range l.nodes {
+			if m.host == host {
+				m.dir = filepath.Join(r.Dir, "node-"+m.id.String())
+			}
+		}
+	}
+	l.mu.Unlock()
+	if closing {
+		_ = a.stop()
+	}
+	select {
+	case <-a.exited: // it may have exited before it was added to l.agents
+		l.handleAgentExit(a)
+	default:
+	}
+	return a, l.errIfClosing(closing)
+}
+
+// errIfClosing returns the error for operations after Close if closing is true, and otherwise nil.
+func (l *Launcher) errIfClosing(closing bool) error {
+	if closing {
+		return message.Errorf(message.Canceled, "the cluster is shutting down")
+	}
+	return nil
+}
+
+// startAll starts the nodes, on all hosts at once.
+func (l *Launcher) startAll(ctx context.Context) error {
+	results := make(chan message.NodeID, len(l.nodes))
+	byHost := map[string][]*member{}
+	for _, m := range l.nodes {
+		byHost[m.host] = append(byHost[m.host], m)
+	}
+	for _, nodes := range byHost {
+		go func() {
+			for _, m := range nodes {
+				l.startFirst(ctx, m)
+				results <- m.id
+			}
+		}()
+	}
+	for i := range l.nodes {
+		l.cfg.Progress(Progress{Stage: "started", Node: <-results, Done: i + 1, Total: len(l.nodes)})
+	}
+	return ctx.Err()
+}
+
+// startFirst starts a node during cluster startup. A failure is recorded in the node's state, where awaitAll finds it.
+func (l *Launcher) startFirst(ctx context.Context, m *member) {
+	l.mu.Lock()
+	if slices.Contains(l.state.Lost, m.id) {
+		m.failure = message.Errorf(message.Corrupt, "node %s lost its files; run `revive %s` to restart it", m.id, m.id)
+		m.reason = m.failure.Error()
+		l.mu.Unlock()
+		return
+	}
+	m.beginRun()
+	m.waiters++
+	l.mu.Unlock()
+	_ = l.launch(ctx, m, m.listen, m.httpListen, l.state.formed(m.id))
+}
+
+// awaitAll waits until reached is true for every node that is not dead. If no node gets there or advances for Config.StartTimeout, it
+// returns the result of stuck. If stuck is nil, it waits until ctx ends.
+func (l *Launcher) awaitAll(ctx context.Context, stage string, stuck func(done map[message.NodeID]bool) error, reached func(*member) bool) error {
+	done := map[message.NodeID]bool{}
+	idle := time.NewTimer(l.cfg.StartTimeout)
+	defer idle.Stop()
+	var lastAdvanced time.Time
+	for {
+		var fresh []message.NodeID
+		var notices []string
+		l.mu.Lock()
+		for _, m := range l.nodes {
+			if done[m.id] {
+				continue
+			}
+			if m.state == Dead {
+				if err := l.startupError(m); err != nil {
+					l.mu.Unlock()
+					return err
+				}
+				if !m.noticed {
+					notices = append(notices, fmt.Sprintf("node %s was not started: %s", m.id, m.reason))
+				}
+				m.noticed, done[m.id] = true, true
+				continue
+			}
+			if reached(m) {
+				done[m.id] = true
+				fresh = append(fresh, m.id)
+			}
+		}
+		changed, alive := l.changed, l.living()
+		advanced, work := l.latestWork()
+		l.mu.Unlock()
+		for _, notice := range notices {
+			l.cfg.Notice(notice)
+		}
+		if alive == 0 {
+			return message.Errorf(message.Corrupt, "no node could be started, because the files of every node are corrupt or missing; restore the data directory from a backup")
+		}
+		for i, id := range fresh {
+			l.cfg.Progress(Progress{Stage: stage, Node: id, Done: len(done) - len(fresh) + i + 1, Total: len(l.nodes)})
+		}
+		if len(done) == len(l.nodes) {
+			return nil
+		}
+		if work != "" {
+			l.cfg.Progress(Progress{Stage: stage, Node: message.NoNode, Done: len(done), Total: len(l.nodes), Work: work})
+		}
+		if len(fresh) > 0 || advanced.After(lastAdvanced) {
+			lastAdvanced = advanced
+			idle.Reset(l.cfg.StartTimeout)
+		}
+		select {
+		case <-changed:
+		case <-idle.C:
+			if stuck != nil {
+				return stuck(done)
+			}
+		case <-ctx.Done():
+			return l.interruptedStartError(ctx, stage, done)
+		}
+	}
+}
+
+// handleStalledStart lets a cluster that has run before continue without the nodes that are not ready. They may be waiting for a
+// majority of the directory, in which case more time would not help. A new cluster has no data to lose, so its start fails.
+func (l *Launcher) handleStalledStart(done map[message.NodeID]bool) error {
+	var missing []string
+	l.mu.Lock()
+	for _, m := range l.nodes {
+		if !done[m.id] {
+			missing = append(missing, fmt.Sprintf("node %s on host %s", m.id, m.host))
+		}
+	}
+	formed := l.state.Formed
+	l.mu.Unlock()
+	names := strings.Join(missing[:min(len(missing), maxNamedNodes)], ", ")
+	if more := len(missing) - maxNamedNodes; more > 0 {
+		names += fmt.Sprintf(" and %d more", more)
+	}
+	if formed {
+		l.cfg.Notice(fmt.Sprintf("not ready after %v: %s; continuing startup anyway (run `status` for details)", l.cfg.StartTimeout, names))
+		return nil
+	}
+	return message.Errorf(message.Timeout, "startup timed out: no node became ready for %v; still waiting for %s", l.cfg.StartTimeout, names)
+}
+
+// maxNamedNodes limits how many nodes a message lists.
+const maxNamedNodes = 8
+
+// interruptedStartError returns the error for a start whose context has ended. It lists the nodes that had not reached the stage.
+func (l *Launcher) interruptedStartError(ctx context.Context, stage string, done map[message.NodeID]bool) error {
+	var missing []string
+	for _, m := range l.nodes {
+		if !done[m.id] && len(missing) < maxNamedNodes {
+			missing = append(missing, m.id.String())
+		}
+	}
+	code := message.Timeout
+	if errors.Is(ctx.Err(), context.Canceled) {
+		code = message.Canceled
+	}
+	return &message.Error{Code: code, Text: fmt.Sprintf("stopped waiting for the nodes: %d of %d are not %s, including %s", len(l.nodes)-len(done), len(l.nodes), stage, strings.Join(missing, ", ")), Err: ctx.Err()}
+}
+
+// startupError returns the error for a node that died during startup, or nil if the cluster can start without it. l.mu is held.
+func (l *Launcher) startupError(m *member) error {
+	if l.state.Formed && message.CodeOf(m.failure) == message.Corrupt || slices.Contains(l.state.Leaving, m.id) {
+		return nil
+	}
+	code := message.Unavailable
+	if m.failure != nil {
+		code = message.CodeOf(m.failure)
+	}
+	return message.Errorf(code, "node %s on host %s did not start: %s", m.id, m.host, m.reason)
+}
+
+// markFormed saves that the cluster has run. From then on, missing node files mean data loss.
+func (l *Launcher) markFormed() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, m := range l.nodes {
+		m.waiters--
+		if a := l.state.findAdded(m.id); a != nil && m.state == Alive {
+			a.Formed = true
+		}
+	}
+	l.state.Formed = true
+	return l.save()
+}
+
+// Settings returns the cluster's settings, with the data format that it was created with.
+func (l *Launcher) Settings() message.Settings { return l.state.initialSettings() }
+
+// Hosts returns the original hosts of the nodes that the cluster was created with, indexed by node ID.
+func (l *Launcher) Hosts() []string { return slices.Clone(l.state.Hosts) }
+
+// Close stops every node, removes temporary files and unlocks the data directory. When it returns, no process of the cluster is
+// left.
+func (l *Launcher) Close() error {
+	l.closed.Do(func() { l.closeErr = l.close() })
+	return l.closeErr
+}
+
+func (l *Launcher) close() error {
+	l.mu.Lock()
+	l.closing = true
+	agents := make([]*agentConn, 0, len(l.agents))
+	for _, a := range l.agents {
+		agents = append(agents, a)
+	}
+	l.mu.Unlock()
+	l.stop()
+	l.agentStartMu.Lock() // a host agent that is still starting is stopped by ensureAgent
+	defer l.agentStartMu.Unlock()
+	unmapAll(agents)
+	errs := make(chan error, len(agents))
+	for _, a := range agents {
+		go func() { errs <- a.stop() }()
+	}
+	var all error
+	for range agents {
+		all = errors.Join(all, <-errs)
+	}
+	l.tasks.Wait()
+	for host, home := range l.homes {
+		// A host agent that was killed could not remove its temporary directory.
+		if l.store.dir == "" && isLocal(host) {
+			all = errors.Join(all, os.RemoveAll(home))
+		}
+	}
+	l.store.close()
+	return all
+}

@@ -1,0 +1,161 @@
+package launcher
+
+import (
+	"context"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"dmalloc/message"
+)
+
+// A node's identity is in its directory, so hosts may be renamed between two starts. cluster.json keeps the original names,
+// because nodes compute the first directory from them. The hostfile gives the current ones, and the host agents confirm them.
+
+// locate returns the host of each node. assigned is where the hostfile places the nodes that the cluster was created with.
+func (l *Launcher) locate(ctx context.Context, assigned []string) (map[message.NodeID]string, error) {
+	hosts := map[message.NodeID]string{}
+	names := map[string]string{} // by machine: each has one host agent, and so one name
+	for _, id := range l.state.ids() {
+		hosts[id] = l.state.host(id)
+		names[machineKey(hosts[id])] = hosts[id]
+	}
+	name := func(host string) string {
+		names[machineKey(host)] = or(names[machineKey(host)], host)
+		return names[machineKey(host)]
+	}
+	var founders []message.NodeID
+	renamed := map[string]string{} // by original machine
+	for _, id := range l.state.ids() {
+		if l.state.findAdded(id) != nil {
+			continue
+		}
+		founders = append(founders, id)
+		if old := machineKey(hosts[id]); old != machineKey(assigned[id]) {
+			hosts[id] = name(assigned[id])
+			renamed[old] = hosts[id]
+		}
+	}
+	if len(renamed) > 0 {
+		if err := l.confirmHosts(ctx, founders, hosts); err != nil {
+			return nil, err
+		}
+	}
+	var listed []string
+	for _, h := range l.cfg.Hosts {
+		listed = append(listed, name(h.Name))
+	}
+	for i := range l.state.Added {
+		a := &l.state.Added[i]
+		if a.ID == message.NoNode {
+			continue
+		}
+		host, err := l.locateAdded(ctx, a, renamed[machineKey(a.Host)], listed)
+		if err != nil {
+			return nil, err
+		}
+		l.mu.Lock()
+		a.Host, hosts[a.ID] = host, host
+		l.mu.Unlock()
+	}
+	return hosts, nil
+}
+
+// confirmHosts refuses a hostfile that does not lead to the nodes' files. It tolerates a minority of nodes without files on
+// hosts that were replaced one for one, because `revive --wipe` needs a running cluster.
+func (l *Launcher) confirmHosts(ctx context.Context, founders []message.NodeID, hosts map[message.NodeID]string) error {
+	var used []string
+	for _, id := range founders {
+		used = append(used, hosts[id])
+	}
+	if l.state.Formed {
+		if err := l.startAgents(ctx, used); err != nil {
+			for _, id := range founders {
+				if old := l.state.Hosts[id]; ctx.Err() == nil && machineKey(old) != machineKey(hosts[id]) && !l.hasAgent(hosts[id]) {
+					return message.Errorf(message.InvalidArgument, "node %s was created on host %s, and the hostfile places it on %s, where its files cannot be checked: %v", id, old, hosts[id], err)
+				}
+			}
+			return err
+		}
+	}
+	missing := slices.DeleteFunc(slices.Clone(founders), func(id message.NodeID) bool { return l.holds(hosts[id], id) })
+	for _, id := range missing {
+		old := l.state.Hosts[id]
+		if machineKey(old) == machineKey(hosts[id]) {
+			continue
+		}
+		if i := slices.IndexFunc(used, func(host string) bool { return l.holds(host, id) }); i >= 0 {
+			return message.Errorf(message.InvalidArgument, "the files of node %s are on host %s, but the hostfile places the node on %s; list the hosts in their original order, with the same slots", id, used[i], hosts[id])
+		}
+		regrouped := slices.ContainsFunc(founders, func(other message.NodeID) bool {
+			return (hosts[other] == hosts[id]) != (machineKey(l.state.Hosts[other]) == machineKey(old))
+		})
+		if regrouped || 2*len(missing) >= len(founders) {
+			return message.Errorf(message.InvalidArgument, "node %s was created on host %s, and its files are not on %s, where the hostfile places it; use a hostfile that lists the cluster's hosts in their original order, or choose another directory", id, old, hosts[id])
+		}
+	}
+	return nil
+}
+
+// locateAdded finds the host of a node that `node add` started, which has no fixed place in the hostfile. renamed is the new
+// name of its last host, if that is known.
+func (l *Launcher) locateAdded(ctx context.Context, a *addedNode, renamed string, listed []string) (string, error) {
+	if renamed != "" && l.holds(renamed, a.ID) {
+		return renamed, nil
+	}
+	if slices.ContainsFunc(listed, func(host string) bool { return machineKey(host) == machineKey(a.Host) }) {
+		return a.Host, nil
+	}
+	if renamed != "" {
+		return renamed, nil // it has lost its files
+	}
+	_, unreachable := l.ensureAgent(ctx, a.Host)
+	if unreachable == nil {
+		return a.Host, nil
+	}
+	_ = l.startAgents(ctx, listed) // a host that fails holds nothing
+	holders := map[string]bool{}
+	for _, host := range listed {
+		if l.holds(host, a.ID) {
+			holders[host] = true
+		}
+	}
+	if len(holders) != 1 {
+		return "", unreachable
+	}
+	return slices.Collect(maps.Keys(holders))[0], nil
+}
+
+func (l *Launcher) hasAgent(host string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.agents[host] != nil
+}
+
+// holds reports whether a host had a node's files when its host agent started.
+func (l *Launcher) holds(host string, id message.NodeID) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Contains(l.stored[host], id)
+}
+
+// storedNodes lists the nodes that have files in a data directory.
+func storedNodes(home string) (ids []message.NodeID) {
+	entries, _ := os.ReadDir(home) // starting a node reports the error
+	for _, e := range entries {
+		digits, isNode := strings.CutPrefix(e.Name(), "node-")
+		if id, err := strconv.ParseUint(digits, 10, 16); isNode && err == nil && hasNodeFiles(filepath.Join(home, e.Name())) {
+			ids = append(ids, message.NodeID(id))
+		}
+	}
+	return ids
+}
+
+// hasNodeFiles reports whether a node has written to its directory.
+func hasNodeFiles(dir string) bool {
+	names, err := dataFiles(dir)
+	return err == nil && slices.ContainsFunc(names, func(name string) bool { return name != clusterFile })
+}

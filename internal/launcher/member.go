@@ -1,0 +1,419 @@
+package launcher
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"dmalloc/internal/sys/localhost"
+	"dmalloc/message"
+)
+
+// The states of a node's process.
+const (
+	Starting = "starting" // running, but not caught up yet
+	Alive    = "alive"
+	Paused   = "paused"
+	Dead     = "dead"
+)
+
+// exitBySIGKILL is the exit status of a process that was killed, for example by a user or by the kernel's OOM killer.
+var exitBySIGKILL = "signal: " + syscall.SIGKILL.String()
+
+// reasonKilled is the State.Reason of a node that a command has killed.
+const reasonKilled = "killed"
+
+// State is the launcher's view of a node.
+type State struct {
+	ID          message.NodeID `json:"id"`
+	State       string         `json:"state"`
+	Pid         int            `json:"pid"` // 0 for a dead node
+	Host        string         `json:"host"`
+	Address     string         `json:"address"` // the last known address, even if the node is dead
+	HTTP        string         `json:"http"`
+	Since       time.Time      `json:"since"`            // when it entered this state
+	Reason      string         `json:"reason,omitempty"` // why it is dead
+	Incarnation uint64         `json:"incarnation"`
+	Work        string         `json:"work,omitempty"` // the long work that it is doing
+}
+
+// member is the launcher's record of a node. Launcher.mu guards it, except for id, host and httpListen, which never change, and
+// listen, which does not change once the node has been started.
+type member struct {
+	id                 message.NodeID
+	host               string
+	listen, httpListen string // as configured
+	dir                string // the node's directory on its host
+	state              string
+	run                uint64 // incremented at each start, so that reports about earlier processes can be ignored
+	pid                int
+	address, http      string // the actual addresses; for a dead node, the last ones
+	since              time.Time
+	reason             string        // why it is dead
+	failure            error         // the error that it reported before it exited
+	listening          bool          // this run has reported its addresses
+	faultVersion       uint64        // the latest version that this run has acknowledged
+	restoreAt          time.Time     // when to revive or resume it; zero: never
+	killing            bool          // a kill is in progress
+	powerFailed        bool          // this run was told to simulate a power failure
+	selfStopping       bool          // a kill or pause is waiting for the node to forward the reply (deferSelfStop)
+	returnDelay        time.Duration // the delay from that kill or pause to restoreAt; 0: none
+	work               string        // from the last Advanced event
+	advanced           time.Time     // when that arrived
+	noticed            bool
+	restarts           restarts
+	waiters            int // callers that wait for this node and will report its failure themselves
+}
+
+// beginRun resets the record for a new process.
+func (m *member) beginRun() {
+	m.run++
+	m.state, m.since, m.reason = Starting, time.Now(), ""
+	m.failure, m.listening, m.faultVersion, m.killing, m.noticed = nil, false, 0, false, false
+	m.restoreAt, m.powerFailed, m.restarts.due = time.Time{}, false, time.Time{}
+}
+
+func (m *member) markDead(reason string) {
+	if m.restarts.killed = m.killing; m.killing || m.state == Alive && time.Since(m.since) >= stableRun {
+		m.restarts.delay = 0
+	}
+	m.state, m.pid, m.since, m.reason, m.killing = Dead, 0, time.Now(), reason, false
+	m.restoreAt = time.Time{}
+}
+
+// States lists the nodes by id.
+func (l *Launcher) States() []State {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	states := make([]State, len(l.nodes))
+	for i, m := range l.nodes {
+		states[i] = State{ID: m.id, State: m.state, Pid: m.pid, Host: m.host, Address: m.address, HTTP: m.http, Since: m.since, Reason: m.reason,
+			Incarnation: *l.state.incarnation(m.id), Work: m.currentWork()}
+	}
+	return states
+}
+
+// living counts the nodes that are neither dead nor being killed. l.mu is held.
+func (l *Launcher) living() int {
+	n := 0
+	for _, m := range l.nodes {
+		if m.state != Dead && !m.killing {
+			n++
+		}
+	}
+	return n
+}
+
+// wake logs any state changes, and wakes all goroutines that wait on l.changed. l.mu is held.
+func (l *Launcher) wake() {
+	l.logStateChanges()
+	close(l.changed)
+	l.changed = make(chan struct{})
+}
+
+// await blocks until cond returns true or an error, ctx ends, or the launcher closes. cond is called with l.mu held.
+func (l *Launcher) await(ctx context.Context, cond func() (bool, error)) error {
+	for {
+		l.mu.Lock()
+		done, err := cond()
+		changed := l.changed
+		l.mu.Unlock()
+		if done || err != nil {
+			return err
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-l.stopping.Done():
+			return l.errIfClosing(true)
+		}
+	}
+}
+
+// launch starts a node's process, after beginRun. If expectFiles is set, it fails unless the node's files exist.
+func (l *Launcher) launch(ctx context.Context, m *member, listen, httpListen string, expectFiles bool) error {
+	l.mu.Lock()
+	if m.killing {
+		m.markDead(reasonKilled)
+		l.wake()
+		l.mu.Unlock()
+		return message.Errorf(message.AlreadyDead, "node %s was killed before it could start", m.id)
+	}
+	a, run := l.agents[m.host], m.run
+	incarnation := *l.state.incarnation(m.id)
+	added := l.state.findAdded(m.id) != nil
+	line := string(message.JSON(NodeConfig{ID: m.id, Settings: l.state.initialSettings(), Dir: m.dir, Listen: listen, HTTPListen: httpListen, Advertise: l.hostAddress(m.host),
+		Control: l.controlAddress(m.host), ForwardRequests: true, Hosts: l.state.Hosts, Host: m.host, Temporary: l.store.dir == "", Incarnation: incarnation, Join: incarnation > 0 || added, Debug: l.cfg.Debug,
+		Memory: l.cfg.Memory, Spill: l.cfg.Spill, Certs: l.cfg.Certs, Insecure: l.cfg.Insecure, Tokens: l.cfg.Tokens, Origins: l.cfg.Origins, PublicURLs: l.cfg.PublicURLs, Pagers: l.cfg.Pagers}))
+	req := agentRequest{Do: opStart, Node: m.id, Run: run, Dir: m.dir, Kept: expectFiles, Args: l.cfg.NodeArgs, Line: line}
+	l.mu.Unlock()
+	var r agentReport
+	err := l.errIfClosing(a == nil)
+	if err == nil {
+		r, err = a.call(ctx, req)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	defer l.wake()
+	if m.run != run || m.state == Dead {
+		return err // the run has already ended
+	}
+	m.pid = r.Pid
+	if a != nil && (err != nil || m.killing) {
+		l.killLater(a, m) // also after an error, because the process may have started although ctx ended
+	}
+	if err != nil {
+		m.failure = err
+		m.markDead(err.Error())
+	}
+	return err
+}
+
+// controlAddress returns the launcher's control address for a host. It is "" for other machines, because the launcher listens on
+// loopback.
+func (l *Launcher) controlAddress(host string) string {
+	if isLocal(host) {
+		return l.cfg.Control
+	}
+	return ""
+}
+
+// handleReport handles a host agent's report that is not a reply.
+func (l *Launcher) handleReport(a *agentConn, r agentReport) {
+	notice := ""
+	l.mu.Lock()
+	if l.agents[a.host] == a {
+		if m := l.find(r.Node); m != nil && m.host == a.host && m.run == r.Run && m.state != Dead {
+			switch r.Says {
+			case eventLine:
+				l.handleNodeLine(a, m, r.Line)
+			case eventExited:
+				notice = l.handleExit(m, r)
+				if len(l.state.Settings.Topology) > 0 && !l.closing {
+					l.tasks.Go(l.sendPeers) // so that the other nodes stop relaying through it
+				}
+			}
+			l.wake()
+		}
+	}
+	l.mu.Unlock()
+	if notice != "" {
+		l.cfg.Notice(notice)
+	}
+}
+
+// handleNodeLine handles a line of a node's output, and ignores it if it is not an Event. l.mu is held.
+func (l *Launcher) handleNodeLine(a *agentConn, m *member, line string) {
+	var e Event
+	if json.Unmarshal([]byte(line), &e) != nil {
+		return
+	}
+	switch e.Event {
+	case Listening:
+		m.address, m.http, m.listening = l.reachableAddress(m.host, m.listen, e.Address), l.reachableAddress(m.host, m.httpListen, e.HTTP), true
+	case Ready:
+		if m.state == Starting {
+			m.state, m.since = Alive, time.Now()
+		}
+	case Advanced:
+		m.work, m.advanced = e.Message, time.Now()
+	case Faulted:
+		m.faultVersion = e.FaultVersion
+	case Failed:
+		m.failure = e.Err()
+		l.killLater(a, m) // make sure that it exits, because callers wait for that
+	case Forwarded:
+		if run := m.run; e.Order != nil && !l.closing {
+			l.tasks.Go(func() { l.handlePipeRequest(a, m.id, run, e.Order) }) // ends when the reply is queued, or with the host agent
+		}
+	}
+}
+
+// killLater kills a node's process asynchronously. l.mu is held.
+func (l *Launcher) killLater(a *agentConn, m *member) {
+	req := agentRequest{Do: opSignal, Node: m.id, Run: m.run, Signal: "KILL"}
+	if !l.closing {
+		l.tasks.Go(func() { a.send(req) }) // ends when the request is queued, or with the host agent
+	}
+}
+
+// reachableAddress converts the address that a node reports into one that others can dial, by replacing a wildcard with the
+// host's name or address. With certificates it uses the configured name, because the certificate is issued for that name. l.mu is
+// held.
+func (l *Launcher) reachableAddress(host, listen, address string) string {
+	h, port, err := net.SplitHostPort(address)
+	if own, _, bad := net.SplitHostPort(listen); err == nil && bad == nil && l.cfg.Certs != "" {
+		h = own
+		address = net.JoinHostPort(h, port)
+	}
+	if ip := net.ParseIP(h); err == nil && (h == "" || ip != nil && ip.IsUnspecified()) {
+		return net.JoinHostPort(l.hostAddress(host), port)
+	}
+	return address
+}
+
+// hostAddress returns the name or address by which other hosts reach a host. l.mu is held.
+func (l *Launcher) hostAddress(host string) string {
+	if advertised := l.hostAddresses[host]; advertised != "" {
+		return advertised
+	}
+	return or(l.advertised, bareHost(host))
+}
+
+// handleExit records that a node's process has exited. It returns a notice for the user if the exit was unexpected. l.mu is held.
+func (l *Launcher) handleExit(m *member, r agentReport) string {
+	reason := r.Text
+	switch {
+	case m.failure != nil:
+		reason = m.failure.Error()
+	case m.killing:
+		reason = reasonKilled
+	case r.Last != "" && r.Text != exitBySIGKILL: // the last output does not explain a SIGKILL
+		reason += "; last output: " + r.Last
+	}
+	expected, pid := m.killing || m.waiters > 0 || l.closing, m.pid
+	m.markDead(reason)
+	if expected {
+		return ""
+	}
+	return fmt.Sprintf("node %s (process %d) died: %s", m.id, pid, reason)
+}
+
+// handleAgentExit records that a host agent has exited, and marks its nodes as dead.
+func (l *Launcher) handleAgentExit(a *agentConn) {
+	l.mu.Lock()
+	notice := ""
+	if l.agents[a.host] == a {
+		if !l.closing {
+			delete(l.agents, a.host)
+			notice = fmt.Sprintf("the nodes on host %s are down, because its host agent exited", a.host)
+			if last := a.lastOutput.String(); last != "" {
+				notice += ": " + last
+			}
+		}
+		for _, m := range l.nodes {
+			if m.host == a.host && m.state != Dead {
+				m.markDead("the host agent on " + a.host + " exited")
+			}
+		}
+		l.wake()
+	}
+	l.mu.Unlock()
+	if notice != "" {
+		l.cfg.Notice(notice)
+	}
+}
+
+// sendPeers sends every node the addresses of all nodes, and the injected faults that affect it.
+func (l *Launcher) sendPeers() {
+	l.peersMu.Lock()
+	defer l.peersMu.Unlock()
+	type update struct {
+		to *agentConn
+		o  agentRequest
+	}
+	var updates []update
+	l.mu.Lock()
+	var p Peers
+	for _, m := range l.nodes {
+		p.Peers = append(p.Peers, message.Node{ID: m.id, Host: m.host, Address: m.address, HTTP: m.http, Incarnation: *l.state.incarnation(m.id)})
+		if m.state == Dead {
+			p.Down = append(p.Down, m.id)
+		}
+	}
+	p.FaultVersion = l.faultVersion
+	healthy := string(message.JSON(p)) // shared by all nodes that no fault affects
+	for _, m := range l.nodes {
+		if a := l.agents[m.host]; a != nil { // dead nodes too, because their mapd keeps running
+			line := healthy
+			if v := l.faults.For(m.id, l.idLimit()); !v.Healthy() {
+				p.Faults = &v
+				line = string(message.JSON(p))
+			}
+			updates = append(updates, update{a, agentRequest{Do: opSend, Node: m.id, Run: m.run, Line: line}})
+		}
+	}
+	l.mu.Unlock()
+	for _, x := range updates {
+		x.to.send(x.o)
+	}
+	if l.onPeers != nil {
+		l.onPeers(p.Peers)
+	}
+}
+
+// OnPeers calls f with the nodes' addresses, now and after each change. f must not block. It replaces any earlier callback.
+func (l *Launcher) OnPeers(f func([]message.Node)) {
+	l.peersMu.Lock()
+	l.onPeers = f
+	l.peersMu.Unlock()
+	l.sendPeers()
+}
+
+func cannotListen(id message.NodeID, address string, err error) error {
+	if errors.Is(err, syscall.EADDRINUSE) {
+		_, port, _ := net.SplitHostPort(address)
+		return message.Errorf(message.InvalidArgument, "node %s cannot listen on %s: port %s is in use%s; stop the process that uses it, or choose another port",
+			id, address, port, localhost.PortHint(address))
+	}
+	return message.Errorf(message.InvalidArgument, "node %s cannot listen on %s: %v", id, address, err)
+}
+
+// member returns the node with the given ID, or an error for the user. l.mu is held.
+func (l *Launcher) member(id message.NodeID) (*member, error) {
+	if m := l.find(id); m != nil {
+		return m, nil
+	}
+	if slices.Contains(l.state.Gone, id) {
+		return nil, message.Errorf(message.NoSuchNode, "node %s has left the cluster", id)
+	}
+	if len(l.nodes) == 0 {
+		return nil, message.Errorf(message.NoSuchNode, "node %s does not exist or was not started by this launcher, which has no nodes left", id)
+	}
+	return nil, message.Errorf(message.NoSuchNode, "node %s does not exist or was not started by this launcher, which manages nodes %s", id, l.describeIDs())
+}
+
+// find returns the node with the given ID, or nil. l.mu is held.
+func (l *Launcher) find(id message.NodeID) *member {
+	for _, m := range l.nodes {
+		if m.id == id {
+			return m
+		}
+	}
+	return nil
+}
+
+// idLimit returns the highest node ID plus one. l.mu is held.
+func (l *Launcher) idLimit() int {
+	if len(l.nodes) == 0 { // all have been removed, and only standalone nodes remain in the cluster
+		return int(slices.Max(l.state.Gone)) + 1
+	}
+	return int(l.nodes[len(l.nodes)-1].id) + 1
+}
+
+// describeIDs formats the node IDs for a message, as in "0 to 4" or "0 to 6 except 3". l.mu is held.
+func (l *Launcher) describeIDs() string {
+	text := fmt.Sprintf("%s to %d", l.nodes[0].id, l.idLimit()-1)
+	var missing []string
+	for id := l.nodes[0].id; int(id) < l.idLimit(); id++ {
+		if l.find(id) == nil {
+			missing = append(missing, id.String())
+		}
+	}
+	if len(missing) > 0 {
+		text += " except " + strings.Join(missing, ", ")
+	}
+	return text
+}
+
+// forgetLoss removes a node from k.Lost.
+func (k *clusterState) forgetLoss(id message.NodeID) {
+	k.Lost = slices.DeleteFunc(k.Lost, func(n message.NodeID) bool { return n == id })
+}

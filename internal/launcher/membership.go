@@ -1,0 +1,523 @@
+package launcher
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"dmalloc/certs"
+	"dmalloc/client"
+	"dmalloc/client/admin"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/message"
+)
+
+// history describes, for an error message, how many nodes were added and removed since creation. It returns "" if none were.
+func (k *clusterState) history() string {
+	present, left := len(k.ids())-(k.Settings.Nodes-k.removedFounders()), len(k.Gone)
+	if present == 0 && left == 0 {
+		return ""
+	}
+	text := fmt.Sprintf(" (created with %d", k.Settings.Nodes)
+	if n := present + left - k.removedFounders(); n > 0 {
+		text += fmt.Sprintf(", %d added", n)
+	}
+	if left > 0 {
+		text += fmt.Sprintf(", %d removed", left)
+	}
+	return text + ")"
+}
+
+// removedFounders counts the original nodes that have been removed.
+func (k *clusterState) removedFounders() int {
+	n := 0
+	for _, id := range k.Gone {
+		if int(id) < len(k.Hosts) {
+			n++
+		}
+	}
+	return n
+}
+
+// registry returns the directory's membership interface, or an error if it is not available yet.
+func (l *Launcher) registry() (Registry, error) {
+	if l.cfg.Registry != nil {
+		if r := l.cfg.Registry(); r != nil {
+			return r, nil
+		}
+	}
+	return nil, message.Errorf(message.Unavailable, "cannot add or remove nodes while the cluster is starting; try again")
+}
+
+// AddNode registers a new node in the directory and starts it. If host is empty, it chooses one with a free slot. It returns once
+// the node has joined; the companies assigned to the node move there afterward. An earlier admission with an unknown outcome is
+// retried with the same key, so that no node ID is wasted (CLUSTER10).
+func (l *Launcher) AddNode(ctx context.Context, host string, progress func(string)) (client.Node, error) {
+	if progress == nil {
+		progress = func(string) {}
+	}
+	directory, err := l.registry()
+	if err != nil {
+		return client.Node{}, err
+	}
+	l.addNodeMu.Lock()
+	defer l.addNodeMu.Unlock()
+	admission, err := l.prepareAdmission(host)
+	if err != nil {
+		return client.Node{}, err
+	}
+	if err := l.checkCertificate(ctx, directory, admission); err != nil {
+		return client.Node{}, err
+	}
+	progress("registering the new node in the directory")
+	id, err := directory.Admit(ctx, message.Node{ID: message.NoNode, Host: admission.Host, Key: admission.Key, Memory: l.memoryOfNewNode(ctx, directory)})
+	if err != nil {
+		return client.Node{}, fmt.Errorf("admit a node: %w", err)
+	}
+	m, err := l.recordAdmission(id, admission)
+	if err != nil {
+		return client.Node{}, err
+	}
+	if err := l.bringUp(ctx, m, progress); err != nil {
+		return client.Node{}, &message.Error{Code: message.CodeOf(err), Err: err,
+			Text: fmt.Sprintf("node %s was admitted but has not joined yet: %v; run `revive %s` to restart it, or `node remove %s` to remove it", id, err, id, id)}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return client.Node{ID: id, State: m.state, Pid: m.pid, Address: m.address, HTTP: m.http, Host: m.host}, nil
+}
+
+// prepareAdmission returns the admission to request: an unfinished earlier one, or else a new one, which it saves first.
+func (l *Launcher) prepareAdmission(host string) (addedNode, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.errIfClosing(l.closing); err != nil {
+		return addedNode{}, err
+	}
+	if l.idLimit() >= message.MaxNodes {
+		return addedNode{}, message.Errorf(message.InvalidArgument, "the cluster has used all %d node ids, and ids are never reused", message.MaxNodes)
+	}
+	host, err := l.chooseHost(host)
+	if err != nil {
+		return addedNode{}, err
+	}
+	next := message.NodeID(l.idLimit())
+	listen, httpListen, err := l.cfg.addresses(next, host, l.allLocal)
+	if err == nil {
+		err = l.cfg.checkExposure(listen, httpListen)
+	}
+	if err != nil {
+		return addedNode{}, err
+	}
+	if a := l.state.findAdded(message.NoNode); a != nil {
+		a.Host = host
+		return *a, nil
+	}
+	var key [8]byte
+	if _, err := rand.Read(key[:]); err != nil {
+		return addedNode{}, fmt.Errorf("generate node key: %w", err)
+	}
+	a := addedNode{ID: message.NoNode, Host: host, Key: binary.LittleEndian.Uint64(key[:]) | 1}
+	l.state.Added = append(l.state.Added, a)
+	return a, l.save()
+}
+
+// checkCertificate returns an error if a new node on this machine would have no certificate. It runs before an ID is assigned.
+func (l *Launcher) checkCertificate(ctx context.Context, directory Registry, a addedNode) error {
+	if l.cfg.Certs == "" || !isLocal(a.Host) {
+		return nil
+	}
+	d, err := directory.Directory(ctx)
+	if err != nil {
+		return err
+	}
+	id := message.NodeID(len(d.Nodes))
+	for _, n := range d.Nodes {
+		if n.Key == a.Key {
+			id = n.ID
+		}
+	}
+	if _, err := certs.Load(l.cfg.Certs, certs.Node(id)); err != nil {
+		return message.Errorf(message.InvalidArgument, "cannot use the certificate for the new node %s: %v; run `dmalloc certs %s --renew --nodes %d` to create it", id, err, l.cfg.Certs, id+1)
+	}
+	return nil
+}
+
+// chooseHost returns the host for a new node. If host is empty, that is the first one in the hostfile with a free slot, or else
+// the first that is below its max_slots. A host that the user names needs no free slot, but max_slots still applies. l.mu is
+// held.
+func (l *Launcher) chooseHost(host string) (string, error) {
+	used := map[string]int{}
+	names := map[string]string{} // the name in use for each machine; a second name would start a second host agent
+	for _, m := range l.nodes {
+		used[machineKey(m.host)]++
+		names[machineKey(m.host)] = m.host
+	}
+	if host != "" {
+		if err := checkHost(host); err != nil {
+			return "", message.Errorf(message.InvalidArgument, "%v; specify a host from the hostfile", err)
+		}
+		if l.allLocal && !isLocal(host) {
+			return "", message.Errorf(message.InvalidArgument, "host %s cannot reach the cluster, because all nodes listen on loopback; start the cluster with a hostfile that lists both hosts", host)
+		}
+		for _, h := range l.cfg.Hosts {
+			if machineKey(h.Name) == machineKey(host) {
+				if h.MaxSlots > 0 && used[machineKey(host)] >= h.MaxSlots {
+					return "", message.Errorf(message.InvalidArgument, "host %s already has %d nodes, the limit set by max_slots; choose another host or raise max_slots", host, used[machineKey(host)])
+				}
+				return or(names[machineKey(host)], h.Name), nil
+			}
+		}
+		return or(names[machineKey(host)], host), nil
+	}
+	for _, limit := range []func(Host) int{func(h Host) int { return h.Slots }, func(h Host) int { return h.MaxSlots }} {
+		for _, h := range l.cfg.Hosts {
+			if used[machineKey(h.Name)] < limit(h) && (!l.allLocal || h.Local()) {
+				return or(names[machineKey(h.Name)], h.Name), nil
+			}
+		}
+	}
+	return "", message.Errorf(message.InvalidArgument, "all slots in the hostfile are in use; add slots, or choose a host with `node add HOST`")
+}
+
+// recordAdmission adds an admitted node to the launcher's state, and saves it.
+func (l *Launcher) recordAdmission(id message.NodeID, a addedNode) (*member, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if m := l.find(id); m != nil {
+		return nil, message.Errorf(message.Internal, "the directory assigned node id %s, which is already in use", id)
+	}
+	listen, httpListen, err := l.cfg.addresses(id, a.Host, l.allLocal)
+	if err == nil {
+		err = l.cfg.checkExposure(listen, httpListen)
+	}
+	if err != nil {
+		return nil, err
+	}
+	l.state.findAdded(message.NoNode).ID = id
+	m := &member{id: id, host: a.Host, state: Dead, since: time.Now(), reason: "not started yet", listen: listen, httpListen: httpListen}
+	if home := l.homes[a.Host]; home != "" {
+		m.dir = filepath.Join(home, "node-"+id.String())
+	}
+	l.nodes = append(l.nodes, m)
+	slices.SortFunc(l.nodes, func(a, b *member) int { return int(a.id) - int(b.id) })
+	l.wake()
+	return m, l.save()
+}
+
+// bringUp starts a new node and waits until it has joined.
+func (l *Launcher) bringUp(ctx context.Context, m *member, progress func(string)) error {
+	l.agentStartMu.Lock()
+	_, err := l.ensureAgent(ctx, m.host)
+	l.agentStartMu.Unlock()
+	if err == nil {
+		err = l.resolveAddress(ctx, m.host)
+	}
+	if err != nil {
+		return err
+	}
+	l.mu.Lock()
+	if err := m.revivable(); err != nil {
+		l.mu.Unlock()
+		return err
+	}
+	m.beginRun()
+	m.waiters++
+	run := m.run
+	l.mu.Unlock()
+	defer func() {
+		l.mu.Lock()
+		m.waiters--
+		l.mu.Unlock()
+	}()
+	progress(fmt.Sprintf("node %s is starting on %s", m.id, m.host))
+	if run, err = l.relaunch(ctx, m, run, true); err != nil {
+		return err
+	}
+	if err := l.checkConnectivity(ctx, m.host); err != nil {
+		_ = l.Kill(context.WithoutCancel(ctx), m.id) // err already explains why it cannot join
+		return err
+	}
+	l.sendPeers()
+	progress(fmt.Sprintf("node %s is loading the directory", m.id))
+	if err := l.awaitStage(ctx, m, run, "join the cluster", func() bool { return m.state != Starting }); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if a := l.state.findAdded(m.id); a != nil {
+		a.Formed = true
+	}
+	return l.save()
+}
+
+const (
+	drainPollInterval = 100 * time.Millisecond // between directory polls during a removal
+	directoryTimeout  = 2 * time.Second        // for the directory to answer
+	removeWait        = time.Second            // the longest that one Remove call waits for progress
+)
+
+// removal tracks a node that is being removed. Launcher.mu guards it.
+type removal struct {
+	state message.Removal
+	err   error // set if the removal has failed
+}
+
+// RemoveNode drains a node and removes it: its companies and registers move to other nodes, and then its process is stopped and
+// its files are deleted. If ctx ends first, the removal continues in the background.
+func (l *Launcher) RemoveNode(ctx context.Context, id message.NodeID, progress func(string)) (message.Removal, error) {
+	if err := l.beginRemoval(ctx, id); err != nil {
+		return message.Removal{}, err
+	}
+	for {
+		s, err := l.awaitRemovalProgress(ctx, id)
+		if err != nil || s.Done {
+			return s, err
+		}
+		if progress != nil {
+			progress(s.Text)
+		}
+	}
+}
+
+// Remove is the polling form of RemoveNode. It starts the removal, unless again is set and the removal is already known. It
+// returns the progress as soon as that changes, or after a second.
+func (l *Launcher) Remove(ctx context.Context, id message.NodeID, again bool) (message.Removal, error) {
+	l.mu.Lock()
+	known := l.leaving[id] != nil
+	l.mu.Unlock()
+	if !again || !known {
+		if err := l.beginRemoval(ctx, id); err != nil {
+			return message.Removal{}, err
+		}
+	}
+	return l.awaitRemovalProgress(ctx, id)
+}
+
+// awaitRemovalProgress waits up to removeWait for a removal's state to change, and returns the state.
+func (l *Launcher) awaitRemovalProgress(ctx context.Context, id message.NodeID) (message.Removal, error) {
+	short, cancel := context.WithTimeout(ctx, removeWait)
+	defer cancel()
+	l.mu.Lock()
+	r := l.leaving[id]
+	l.mu.Unlock()
+	if r == nil {
+		return message.Removal{}, message.Errorf(message.NoSuchNode, "node %s is not being removed; run `nodes` to check its state", id)
+	}
+	l.mu.Lock()
+	before := r.state
+	l.mu.Unlock()
+	err := l.await(short, func() (bool, error) { return r.state != before || r.state.Done || r.err != nil, r.err })
+	if ctx.Err() != nil {
+		return before, client.StillLeaving(ctx, before)
+	}
+	if err != nil && short.Err() == nil {
+		return before, err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return r.state, nil
+}
+
+// beginRemoval marks a node as leaving in the directory, and starts to monitor its removal. It does nothing if the removal is
+// already in progress.
+func (l *Launcher) beginRemoval(ctx context.Context, id message.NodeID) error {
+	directory, err := l.registry()
+	if err != nil {
+		return err
+	}
+	l.mu.Lock()
+	r := l.leaving[id]
+	inProgress := r != nil && !r.state.Done
+	l.mu.Unlock()
+	if inProgress {
+		return nil
+	}
+	d, err := directory.Directory(ctx)
+	if err != nil {
+		return err
+	}
+	n := d.Node(id)
+	l.mu.Lock()
+	ours := l.find(id) != nil
+	l.mu.Unlock()
+	if n == nil || !n.Gone || !ours { // otherwise only its process and its files remain
+		companies, err := directory.Companies(ctx)
+		if err != nil {
+			return err
+		}
+		if err := ring.CheckRemoval(d, id, l.running(ctx, d), admin.Usage(companies)); err != nil {
+			return err
+		}
+	}
+	if !n.Gone && !n.Leaving {
+		if err := directory.Dismiss(ctx, id); err != nil {
+			return fmt.Errorf("remove node %s: %w", id, err)
+		}
+	}
+	return l.drainNode(id, d)
+}
+
+// memoryOfNewNode returns the --memory that this launcher's nodes have now, or 0 if that is the cluster's original one.
+func (l *Launcher) memoryOfNewNode(ctx context.Context, directory Registry) uint64 {
+	d, err := directory.Directory(ctx)
+	if states := l.States(); err == nil && len(states) > 0 && d.Node(states[0].ID) != nil {
+		return d.Node(states[0].ID).Memory
+	}
+	return 0
+}
+
+// running returns a function that reports whether a node runs. Only the nodes that joined by themselves must be asked.
+func (l *Launcher) running(ctx context.Context, d *message.Directory) func(message.NodeID) bool {
+	runs := map[message.NodeID]bool{}
+	states := l.States()
+	if len(d.Present()) > len(states) && l.cfg.Witness != nil {
+		if w := l.cfg.Witness(); w != nil {
+			report, _ := w.Status(ctx) // it fails only when ctx has ended
+			for _, n := range report.Nodes {
+				runs[n.ID] = n.Answers
+			}
+		}
+	}
+	for _, s := range states {
+		runs[s.ID] = s.State != Dead
+	}
+	return func(id message.NodeID) bool { return runs[id] }
+}
+
+// drainNode starts the goroutine that monitors a node's removal, unless one is already running.
+func (l *Launcher) drainNode(id message.NodeID, d *message.Directory) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.errIfClosing(l.closing); err != nil {
+		return err
+	}
+	if r := l.leaving[id]; r != nil && !r.state.Done {
+		return nil
+	}
+	r := &removal{state: message.Removal{Node: id, Text: fmt.Sprintf("node %s is leaving", id)}}
+	if d != nil {
+		now := ring.Removal(d, id)
+		r.state.Of, r.state.Note = now.Of, now.Note
+	}
+	l.leaving[id] = r
+	l.events.add(time.Now(), message.NodeDraining, id, "")
+	if l.find(id) != nil && !slices.Contains(l.state.Leaving, id) {
+		l.state.Leaving = append(l.state.Leaving, id)
+	}
+	l.tasks.Go(func() { l.drain(id, r) }) // ends when the node has left, or with the launcher
+	return l.save()
+}
+
+// resumeRemovals resumes the node removals that were in progress when the cluster was stopped, and starts polling the directory.
+func (l *Launcher) resumeRemovals() {
+	l.mu.Lock()
+	ids := slices.Clone(l.state.Leaving)
+	l.mu.Unlock()
+	for _, id := range ids {
+		_ = l.drainNode(id, nil) // at worst it fails to save state that is already saved
+	}
+	l.tasks.Go(l.follow)
+}
+
+// drain polls the directory until a leaving node holds no data, and then finishes the removal.
+func (l *Launcher) drain(id message.NodeID, r *removal) {
+	for {
+		gone, text, left := l.pollRemoval(id)
+		l.mu.Lock()
+		if r.state.Of = max(r.state.Of, left); text != "" && (text != r.state.Text || left != r.state.Left) {
+			r.state.Text, r.state.Left = text, left
+			l.wake()
+		}
+		l.mu.Unlock()
+		if gone {
+			err := l.finishRemoval(id)
+			l.mu.Lock()
+			r.err = err
+			r.state.Done, r.state.Left, r.state.Text = err == nil, 0, fmt.Sprintf("node %s has left", id)
+			if err != nil {
+				delete(l.leaving, id) // the next request tries again
+			} else {
+				l.events.add(time.Now(), message.NodeLeft, id, "")
+			}
+			l.wake()
+			l.mu.Unlock()
+			return
+		}
+		select {
+		case <-time.After(drainPollInterval):
+		case <-l.stopping.Done():
+			return
+		}
+	}
+}
+
+// pollRemoval reads a removal's progress from the directory. Once the node holds no data, it asks the directory to mark the node
+// as gone.
+func (l *Launcher) pollRemoval(id message.NodeID) (gone bool, text string, left int) {
+	directory, err := l.registry()
+	if err != nil {
+		return false, "", 0
+	}
+	ctx, cancel := context.WithTimeout(l.stopping, directoryTimeout)
+	defer cancel()
+	d, err := directory.Directory(ctx)
+	if err != nil {
+		return false, "", 0
+	}
+	if d.Node(id) == nil {
+		return false, "", 0
+	}
+	r := ring.Removal(d, id)
+	if r.Done {
+		return true, "", 0
+	}
+	if !ring.Holds(d, id) {
+		_ = directory.Gone(ctx, id) // the next poll shows whether the node has been removed
+	}
+	return false, r.Text, r.Left
+}
+
+// finishRemoval stops the process of a removed node and deletes its files. It saves the removal first, so that the node is not
+// started again if the launcher dies in between.
+func (l *Launcher) finishRemoval(id message.NodeID) error {
+	l.mu.Lock()
+	m := l.find(id)
+	if m == nil {
+		l.mu.Unlock()
+		return nil // not started by this launcher
+	}
+	m.killing = true
+	l.mu.Unlock()
+	l.agentStartMu.Lock()
+	a, err := l.ensureAgent(l.stopping, m.host)
+	l.agentStartMu.Unlock()
+	l.mu.Lock()
+	l.state.markGone(id)
+	l.nodes = slices.DeleteFunc(l.nodes, func(n *member) bool { return n == m })
+	err2 := l.save()
+	l.mu.Unlock()
+	if err == nil {
+		_, err = a.call(l.stopping, agentRequest{Do: opRemove, Node: id, Dir: m.dir})
+	}
+	l.sendPeers()
+	if err == nil {
+		err = err2
+	}
+	if err != nil {
+		return fmt.Errorf("node %s has left, but its process or its files in %s may remain: %w", id, m.dir, err)
+	}
+	return nil
+}
+
+// markGone records that a node has been removed permanently.
+func (k *clusterState) markGone(id message.NodeID) {
+	k.forgetLoss(id)
+	k.Added = slices.DeleteFunc(k.Added, func(a addedNode) bool { return a.ID == id })
+	k.Leaving = slices.DeleteFunc(k.Leaving, func(n message.NodeID) bool { return n == id })
+	k.Gone = append(k.Gone, id)
+}

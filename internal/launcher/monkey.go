@@ -1,0 +1,498 @@
+package launcher
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	monkeyDefaultInterval = 30 * time.Second       // from the start of one fault to the next
+	monkeyScriptLines     = 400                    // lines kept of the replay script
+	monkeyPollInterval    = 500 * time.Millisecond // between status checks during a fault
+	monkeyRecoveryTimeout = 30 * time.Second       // without progress, for the cluster to recover after a fault
+	monkeyVerifyEvery     = 5                      // faults between two comparisons of the replicas
+	monkeyYieldTimeout    = 10 * time.Second       // the longest that a user's fault waits for the monkey
+	monkeyCleanupTimeout  = time.Minute            // without progress, for healing a fault and for the final comparison
+	forever               = 100 * 365 * 24 * time.Hour
+)
+
+// Observer lets the monkey observe the cluster. client.Heap implements it.
+type Observer interface {
+	Status(ctx context.Context) (health.Report, error)
+	Elections(ctx context.Context) ([]message.Tenure, error)
+	Verify(ctx context.Context, company message.CompanyID, all bool) ([]client.Verified, error)
+}
+
+// FaultPlanner plans one round of the monkey's faults. The same seed and round give the same faults. It returns an error if the request
+// cannot be satisfied.
+type FaultPlanner func(q message.MonkeyRequest, round int, r health.Report) ([]PlannedFault, error)
+
+// monkey is the chaos monkey. It injects node and link faults into a cluster that is in use, one at a time, and heals each before
+// the next. It runs on a single goroutine.
+type monkey struct {
+	l       *Launcher
+	witness Observer
+	request message.MonkeyRequest
+	stop    context.CancelFunc
+	done    chan struct{} // closed after the final healing and comparison
+	began   time.Time
+	last    time.Time                    // when the last fault was due
+	written time.Time                    // when the last fault of the script began
+	terms   map[message.CompanyID]uint64 // the latest term whose election has been counted
+
+	faultLock    chan struct{} // capacity 1; held by the monkey or by a user who injects a fault
+	waitingUsers atomic.Int32  // users waiting for faultLock
+	userArrived  chan struct{} // capacity 1; signaled when waitingUsers increases
+
+	mu     sync.Mutex // guards status
+	status message.Monkey
+}
+
+// Monkey starts, stops or queries the monkey, and returns its status.
+func (l *Launcher) Monkey(ctx context.Context, q message.MonkeyRequest) (message.Monkey, error) {
+	l.mu.Lock()
+	k := l.monkey
+	l.mu.Unlock()
+	switch q.Do {
+	case message.MonkeyStart:
+		return l.startMonkey(ctx, q)
+	case message.MonkeyStop:
+		if k == nil || !k.report().Running {
+			return message.Monkey{}, message.Errorf(message.InvalidArgument, "the monkey is not running; run `monkey start` to start it")
+		}
+		k.stop()
+		select {
+		case <-k.done:
+		case <-ctx.Done():
+			return message.Monkey{}, message.Errorf(message.Timeout, "the monkey is stopping, but is still healing its faults; run `monkey` to check on it")
+		}
+	case "":
+		if k == nil {
+			return message.Monkey{Kinds: map[string]int{}, Script: []string{}, Text: "the monkey has not run yet; run `monkey start` to start it"}, nil
+		}
+	default:
+		return message.Monkey{}, message.Errorf(message.InvalidArgument, "unknown monkey action %s: expected start or stop", message.Quote(string(q.Do)))
+	}
+	return k.report(), nil
+}
+
+func (l *Launcher) startMonkey(ctx context.Context, q message.MonkeyRequest) (message.Monkey, error) {
+	none := message.Monkey{}
+	var witness Observer
+	if l.cfg.Witness != nil {
+		witness = l.cfg.Witness()
+	}
+	if witness == nil || l.cfg.FaultPlanner == nil {
+		return none, message.Errorf(message.Unsupported, "this launcher does not support the monkey; start the cluster with `dmalloc up`")
+	}
+	if q.EveryMS == 0 {
+		q.EveryMS = monkeyDefaultInterval.Milliseconds()
+	}
+	if q.EveryMS < message.MonkeyFastestMS || q.EveryMS > message.MonkeySlowestMS {
+		return none, message.Errorf(message.InvalidArgument, "invalid fault interval %v: expected 1s to 1h", time.Duration(q.EveryMS)*time.Millisecond)
+	}
+	if _, err := milliseconds(q.ForMS); err != nil {
+		return none, err
+	}
+	if q.At != "" && q.At != message.MonkeyLeaders && q.At != message.MonkeyBackups {
+		return none, message.Errorf(message.InvalidArgument, "invalid monkey target %s: expected %s or %s", message.Quote(q.At), message.MonkeyLeaders, message.MonkeyBackups)
+	}
+	if q.Seed == 0 {
+		q.Seed = 1 + rand.Uint64N(1<<32) // short enough to retype
+	}
+	r, err := witness.Status(ctx)
+	if err != nil {
+		return none, err
+	}
+	first, err := l.cfg.FaultPlanner(q, 0, r)
+	if err != nil {
+		return none, err
+	}
+	duration := time.Duration(q.ForMS) * time.Millisecond
+	if duration == 0 {
+		duration = forever
+	}
+	life, stop := context.WithTimeout(l.stopping, duration)
+	now := time.Now()
+	k := &monkey{l: l, witness: witness, request: q, stop: stop, done: make(chan struct{}), began: now, last: now, terms: map[message.CompanyID]uint64{}, faultLock: make(chan struct{}, 1), userArrived: make(chan struct{}, 1)}
+	k.status = message.Monkey{Running: true, Seed: q.Seed, EveryMS: q.EveryMS, At: q.At, BeganMS: now.UnixMilli(), Kinds: map[string]int{}}
+	l.mu.Lock()
+	err = l.errIfClosing(l.closing)
+	if err == nil && l.monkey != nil && l.monkey.report().Running {
+		err = message.Errorf(message.InvalidArgument, "the monkey is already running; run `monkey stop` to stop it")
+	}
+	if err == nil {
+		l.monkey = k
+		l.tasks.Go(func() { // ends with stop, the time limit, or the launcher
+			defer stop()
+			k.run(life, first)
+		})
+	}
+	l.mu.Unlock()
+	if err != nil {
+		stop()
+		return none, err
+	}
+	return k.report(), nil
+}
+
+// preemptMonkey makes the monkey heal its current fault, and keeps it from injecting another until done is called. It precedes a
+// user's fault, because the two together could cost a company its majority. It waits for at most monkeyYieldTimeout.
+func (l *Launcher) preemptMonkey(ctx context.Context) (done func()) {
+	l.mu.Lock()
+	k := l.monkey
+	l.mu.Unlock()
+	if k == nil {
+		return func() {}
+	}
+	k.waitingUsers.Add(1)
+	defer k.waitingUsers.Add(-1)
+	wait.Signal(k.userArrived)
+	ctx, cancel := context.WithTimeout(ctx, monkeyYieldTimeout)
+	defer cancel()
+	select {
+	case k.faultLock <- struct{}{}:
+		return func() { <-k.faultLock }
+	case <-ctx.Done():
+		return func() {}
+	}
+}
+
+// report returns a copy of the monkey's status.
+func (k *monkey) report() message.Monkey {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	status := k.status
+	status.Kinds, status.Script = maps.Clone(status.Kinds), append([]string{}, status.Script...)
+	if status.Running {
+		status.TookMS = time.Since(k.began).Milliseconds()
+	}
+	status.Text = summary(status)
+	return status
+}
+
+// summary formats the monkey's status as one line.
+func summary(status message.Monkey) string {
+	took := time.Duration(status.TookMS) * time.Millisecond
+	text := fmt.Sprintf("%s in %s, %s", plural(status.Faults, "fault"), formatDuration(took), plural(status.Elections, "election"))
+	if status.LongestMS > 0 {
+		text += fmt.Sprintf(", longest time without a leader %.1f s", float64(status.LongestMS)/1000)
+	}
+	switch {
+	case status.Wrong != "":
+		text += "; " + status.Wrong
+	case status.Verified > 0:
+		text += "; all owners agree"
+	case !status.Running:
+		text += "; the owners could not be compared"
+	}
+	if status.Running && status.Now != "" {
+		text += "; now: " + status.Now
+	}
+	return text
+}
+
+func plural(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return strconv.Itoa(n) + " " + noun
+}
+
+// formatDuration rounds a duration for display: 7m, 1m30s, 4.2s.
+func formatDuration(d time.Duration) string {
+	if d < 10*time.Second {
+		return d.Round(100 * time.Millisecond).String()
+	}
+	text := d.Round(time.Second).String()
+	if strings.HasSuffix(text, "m0s") {
+		text = strings.TrimSuffix(text, "0s")
+	}
+	return text
+}
+
+// update modifies the monkey's status under its lock.
+func (k *monkey) update(change func(*message.Monkey)) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	change(&k.status)
+}
+
+func (k *monkey) setActivity(activity string) {
+	k.update(func(status *message.Monkey) { status.Now = activity })
+}
+
+// run injects faults until ctx ends, and then compares the replicas.
+func (k *monkey) run(ctx context.Context, planned []PlannedFault) {
+	defer close(k.done)
+	k.announce(fmt.Sprintf("the monkey started with seed %d", k.request.Seed))
+	for round := 1; ctx.Err() == nil && len(planned) > 0; round++ {
+		for _, p := range planned {
+			k.setActivity("waiting to inject the next fault")
+			if !sleep(ctx, time.Until(k.last.Add(p.After))) {
+				break
+			}
+			k.last = time.Now()
+			select {
+			case k.faultLock <- struct{}{}:
+			case <-ctx.Done():
+				continue
+			}
+			before := k.report().Faults
+			k.runFault(ctx, p)
+			<-k.faultLock
+			k.countElections(k.l.stopping)
+			if n := k.report().Faults; n > before && n%monkeyVerifyEvery == 0 && ctx.Err() == nil {
+				k.verify(ctx, func() bool { return false })
+			}
+		}
+		r, err := k.witness.Status(ctx)
+		if err == nil {
+			planned, err = k.l.cfg.FaultPlanner(k.request, round, r)
+		}
+		if err != nil && ctx.Err() == nil { // there may be fewer nodes now
+			k.announce("the monkey is stopping: " + err.Error())
+			break
+		}
+	}
+	k.finish()
+}
+
+// finish compares the replicas after the last fault is healed, and marks the monkey as stopped. The launcher may be closing.
+func (k *monkey) finish() {
+	patience, cancel := k.l.withStallTimeout(k.l.stopping, monkeyCleanupTimeout)
+	defer cancel()
+	k.setActivity("comparing the replicas")
+	k.countElections(patience)
+	k.verify(k.l.stopping, func() bool { return sleep(patience, monkeyPollInterval) })
+	k.update(func(status *message.Monkey) {
+		status.Running, status.Now, status.TookMS = false, "", time.Since(k.began).Milliseconds()
+	})
+	k.announce("the monkey stopped: " + k.report().Text)
+}
+
+// announce adds a line to the launcher's event log.
+func (k *monkey) announce(text string) {
+	k.l.mu.Lock()
+	defer k.l.mu.Unlock()
+	k.l.events.add(time.Now(), message.Announced, message.NoNode, text)
+	k.l.wake()
+}
+
+// sleep waits for d, and returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(max(0, d))
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// runFault injects one fault, holds it and heals it. It skips the fault if that would cost a company its majority.
+func (k *monkey) runFault(ctx context.Context, p PlannedFault) {
+	k.setActivity("waiting for all nodes to catch up")
+	r, states, ok := k.awaitCaughtUp(ctx, true)
+	if !ok {
+		return
+	}
+	words, victim, ok := p.choose(r, k.l.Directory().Links())
+	if !ok || !slices.Equal(states, k.l.fingerprint()) { // no safe target, or the cluster has changed since the status check
+		k.update(func(status *message.Monkey) { status.Passed++ })
+		return
+	}
+	end, err := k.inject(ctx, p, words, victim)
+	if err != nil {
+		k.update(func(status *message.Monkey) { status.Passed++ })
+		return
+	}
+	k.setActivity(words)
+	k.hold(ctx, p.Duration)
+	heal, cancel := k.l.withStallTimeout(k.l.stopping, monkeyCleanupTimeout) // heal even if the monkey was told to stop
+	defer cancel()
+	end(heal)
+	k.setActivity("waiting for the cluster to recover")
+	k.awaitCaughtUp(heal, false)
+}
+
+// awaitCaughtUp waits until every company has a leader and no replica is catching up, so that the cluster can tolerate losing a
+// node. It gives up after monkeyRecoveryTimeout without progress, and if yieldToUsers is set, when a user is waiting to inject a
+// fault. states is the launcher's fingerprint from just before r was taken.
+func (k *monkey) awaitCaughtUp(ctx context.Context, yieldToUsers bool) (r health.Report, states []string, ok bool) {
+	ctx, cancel := k.l.withStallTimeout(ctx, monkeyRecoveryTimeout)
+	defer cancel()
+	for {
+		states = k.l.fingerprint()
+		r, err := k.witness.Status(ctx)
+		if err != nil || ctx.Err() != nil {
+			return r, states, false
+		}
+		behind := slices.ContainsFunc(r.Companies, func(c health.Company) bool { return len(c.CatchingUp) > 0 || c.Leader == nil })
+		if !behind || yieldToUsers && k.waitingUsers.Load() > 0 {
+			return r, states, !behind
+		}
+		sleep(ctx, monkeyPollInterval/2)
+	}
+}
+
+// fingerprint summarizes the state of all processes and faults. While it is unchanged, an earlier health report still applies.
+func (l *Launcher) fingerprint() (all []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, m := range l.nodes {
+		all = append(all, fmt.Sprint(m.id, m.state, m.run, m.killing))
+	}
+	return append(all, fmt.Sprint(l.faultVersion))
+}
+
+// hold waits until a fault has lasted for its duration, a user wants to inject a fault, or more nodes are down than the cluster
+// tolerates.
+func (k *monkey) hold(ctx context.Context, duration time.Duration) {
+	for end := time.Now().Add(duration); ; {
+		left := time.Until(end)
+		if left <= 0 || k.waitingUsers.Load() > 0 {
+			return
+		}
+		look := time.NewTimer(min(left, monkeyPollInterval))
+		select {
+		case <-look.C:
+		case <-k.userArrived: // possibly stale, so check waitingUsers again
+			look.Stop()
+			continue
+		case <-ctx.Done():
+			look.Stop()
+			return
+		}
+		r, err := k.witness.Status(ctx)
+		if err == nil && len(downNodes(r)) > faultTolerance(r) {
+			return
+		}
+	}
+}
+
+// inject starts a fault and returns a function that heals it. As a fallback, the launcher ends the fault shortly after its
+// planned duration.
+func (k *monkey) inject(ctx context.Context, p PlannedFault, words string, victim message.NodeID) (end func(context.Context), err error) {
+	const grace = 10 * time.Second
+	l, begins := k.l, time.Now()
+	switch p.Kind {
+	case "kill":
+		if err := l.kill(ctx, victim); err != nil {
+			return nil, err
+		}
+	case "pause":
+		if err := l.pause(ctx, victim); err != nil {
+			return nil, err
+		}
+	default:
+		f, err := l.fault(ctx, words, p.Duration+grace)
+		if err != nil && f.ID == 0 {
+			return nil, err
+		}
+		k.record(p, words, begins)
+		return func(ctx context.Context) { _, _ = l.Heal(ctx, strconv.FormatUint(f.ID, 10)) }, nil // it may already have ended
+	}
+	_ = l.Return(ctx, victim, p.Duration+grace) // a user may already have brought it back
+	run := l.runOf(victim)
+	k.record(p, words, begins)
+	return func(ctx context.Context) {
+		if l.runOf(victim) != run {
+			return // a user has revived it, and may have killed it again
+		}
+		if p.Kind == "pause" {
+			err = l.Resume(ctx, victim)
+		} else {
+			err = l.Revive(ctx, victim, false, nil)
+		}
+		if err != nil && message.CodeOf(err) != message.AlreadyAlive && l.stopping.Err() == nil {
+			l.cfg.Notice(fmt.Sprintf("the monkey could not bring node %s back: %v", victim, err))
+		}
+	}, nil
+}
+
+// runOf returns the number of a node's current run, or 0 if there is no such node.
+func (l *Launcher) runOf(id message.NodeID) uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if m := l.find(id); m != nil {
+		return m.run
+	}
+	return 0
+}
+
+// record appends a fault to the replay script, as a shell command.
+func (k *monkey) record(p PlannedFault, words string, at time.Time) {
+	line := fmt.Sprintf("%s --for %s", words, p.Duration.Round(time.Millisecond))
+	k.update(func(status *message.Monkey) {
+		from := k.began
+		if status.Faults > 0 {
+			from = k.written
+		}
+		status.Script = append(status.Script, "sleep "+strconv.FormatFloat(float64(at.Sub(from).Milliseconds())/1000, 'f', -1, 64), line)
+		if extra := len(status.Script) - monkeyScriptLines; extra > 0 {
+			status.Script = slices.Delete(status.Script, 0, extra)
+		}
+		status.Faults++
+		status.Kinds[p.Kind]++
+	})
+	k.written = at
+	k.announce("the monkey ran: " + line)
+}
+
+// countElections updates the statistics on elections since the monkey started.
+func (k *monkey) countElections(ctx context.Context) {
+	all, err := k.witness.Elections(ctx)
+	if err != nil {
+		return
+	}
+	slices.SortFunc(all, func(a, b message.Tenure) int { return int(a.Term) - int(b.Term) })
+	k.update(func(status *message.Monkey) {
+		for _, t := range all {
+			if t.FromMS >= status.BeganMS && t.Term > k.terms[t.Company] {
+				k.terms[t.Company] = t.Term
+				status.Elections++
+				status.LongestMS = max(status.LongestMS, t.GapMS)
+			}
+		}
+	})
+}
+
+// verify compares the replicas of all companies, and stops the monkey if they differ. While a replica is missing, it retries
+// if again returns true.
+func (k *monkey) verify(ctx context.Context, again func() bool) {
+	ctx = wait.WithStepTimeout(ctx, monkeyCleanupTimeout) // the comparison reads all data
+	for {
+		all, err := k.witness.Verify(ctx, 0, true)
+		if err != nil {
+			return
+		}
+		missing := false
+		for _, v := range all {
+			missing = missing || v.Missing != ""
+			if v.Wrong != "" {
+				k.update(func(status *message.Monkey) { status.Wrong = v.Wrong })
+				k.announce("the monkey found replicas that differ: " + v.Wrong)
+				k.stop()
+			}
+		}
+		if !missing || !again() {
+			k.update(func(status *message.Monkey) { status.Verified++ })
+			return
+		}
+	}
+}

@@ -1,0 +1,149 @@
+package launcher
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/registers/signed"
+	"dmalloc/message"
+)
+
+// PlannedFault is a fault that the monkey plans to inject. Its target node is chosen at injection time.
+type PlannedFault struct {
+	After    time.Duration // the delay from the start of the previous fault
+	Duration time.Duration
+	Kind     string            // kill, pause, partition, oneway, slow, drop, disk-slow
+	At       string            // message.MonkeyLeaders or MonkeyBackups; empty: any node
+	Company  message.CompanyID // the company whose leader or follower is targeted, if possible
+	Pick     int               // selects among equivalent targets
+	All      bool              // oneway: drop the node's messages to all other nodes, not just to one
+	Amount   string            // for slow, drop and disk-slow, such as 50ms or 10%
+}
+
+// removesNode reports whether the fault makes its target unavailable to its companies.
+func (p PlannedFault) removesNode() bool {
+	return p.Kind == "kill" || p.Kind == "pause" || p.Kind == "partition" || p.Kind == "oneway"
+}
+
+// downNodes returns the sorted IDs of the nodes that are unavailable to some company or register.
+func downNodes(r health.Report) []message.NodeID {
+	all := slices.Clone(r.Registers.Down)
+	for _, c := range r.Companies {
+		all = slices.Concat(all, c.Missing, c.Broken, c.CutOff)
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// faultTolerance returns how many nodes may be down at once, assuming that any two may share a company or register.
+func faultTolerance(r health.Report) int {
+	n := (min(len(r.Nodes), r.Cluster.Replicas, max(1, r.Cluster.RegisterReplicas)) - 1) / 2
+	if r.Cluster.Signed {
+		return min(n, signed.MaxFaulty(r.Cluster.RegisterReplicas))
+	}
+	return n
+}
+
+// victims returns the nodes that the fault may target, in order of preference.
+func (p PlannedFault) victims(r health.Report) (all []message.NodeID) {
+	add := func(n message.NodeID) {
+		if !slices.Contains(all, n) {
+			all = append(all, n)
+		}
+	}
+	leads := map[message.NodeID]bool{}
+	at := 0
+	for i, c := range r.Companies {
+		if c.Leader != nil {
+			leads[*c.Leader] = true
+		}
+		if c.ID == p.Company {
+			at = i
+		}
+	}
+	around := slices.Concat(r.Companies[min(at, len(r.Companies)):], r.Companies[:min(at, len(r.Companies))])
+	switch p.At {
+	case message.MonkeyLeaders:
+		for _, c := range around {
+			if c.Leader != nil {
+				add(*c.Leader)
+			}
+		}
+	case message.MonkeyBackups:
+		for _, idle := range []bool{true, false} { // prefer nodes that lead no company
+			for _, c := range around {
+				for i := range c.Owners {
+					if n := c.Owners[(i+p.Pick)%len(c.Owners)]; c.Leader != nil && n != *c.Leader && leads[n] != idle {
+						add(n)
+					}
+				}
+			}
+		}
+	default:
+		for i := range r.Nodes {
+			add(r.Nodes[(i+p.Pick)%len(r.Nodes)].ID)
+		}
+	}
+	return all
+}
+
+// choose picks a target in the current cluster, and returns the fault as a shell command. It returns false if every choice would
+// put a majority at risk (CLUSTER14). edges is the topology, or empty for a full mesh.
+func (p PlannedFault) choose(r health.Report, edges []message.Edge) (words string, victim message.NodeID, ok bool) {
+	careful := p.removesNode() && !plantedBlind
+	if careful && len(downNodes(r))+1 > faultTolerance(r) {
+		return "", 0, false
+	}
+	for _, n := range p.victims(r) {
+		i := slices.IndexFunc(r.Nodes, func(x health.Node) bool { return x.ID == n })
+		if i < 0 || !r.Nodes[i].Answers || r.Nodes[i].State != "alive" || careful && r.Nodes[i].KillCosts != "" {
+			continue
+		}
+		for _, words := range p.commands(n, r, edges) {
+			if p.Kind == "kill" || p.Kind == "pause" || r.CutCosts(words) == "" {
+				return words, n, true
+			}
+		}
+	}
+	return "", 0, false
+}
+
+// commands returns the shell commands that could apply the fault to node n.
+func (p PlannedFault) commands(n message.NodeID, r health.Report, edges []message.Edge) (all []string) {
+	var others []message.NodeID
+	for i := range r.Nodes {
+		if x := r.Nodes[(i+p.Pick)%len(r.Nodes)]; x.ID != n && x.Answers {
+			others = append(others, x.ID)
+		}
+	}
+	names := make([]string, len(others))
+	for i, x := range slices.Sorted(slices.Values(others)) {
+		names[i] = x.String()
+	}
+	switch p.Kind {
+	case "kill", "pause":
+		return []string{p.Kind + " " + n.String()}
+	case "disk-slow":
+		return []string{fmt.Sprintf("disk slow %s %s", n, p.Amount)}
+	case "partition":
+		return []string{fmt.Sprintf("partition %s|%s", n, strings.Join(names, ","))}
+	case "oneway":
+		if p.All {
+			return []string{fmt.Sprintf("partition %s>%s", n, strings.Join(names, ","))}
+		}
+	}
+	for _, x := range others {
+		linked := len(edges) == 0 || slices.ContainsFunc(edges, func(e message.Edge) bool { return e.A == n && e.B == x || e.A == x && e.B == n })
+		switch {
+		case !linked:
+		case p.Kind == "oneway":
+			all = append(all, fmt.Sprintf("partition %s>%s", n, x))
+		default:
+			all = append(all, fmt.Sprintf("%s %s %s %s", p.Kind, n, x, p.Amount))
+		}
+	}
+	return all
+}

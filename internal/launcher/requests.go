@@ -1,0 +1,336 @@
+package launcher
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"strconv"
+	"sync"
+	"time"
+
+	"dmalloc/message"
+)
+
+const (
+	maxActiveRequests = 64                     // further requests fail with Busy
+	maxCachedReplies  = 1024                   // for deduplication; the oldest is evicted first
+	requestTimeout    = 2 * time.Minute        // without progress, as when a revived node cannot catch up
+	selfStopDelay     = 200 * time.Millisecond // for a node to forward the reply before it is killed or paused
+)
+
+// requestTable limits the number of concurrent client requests, and deduplicates them so that each is executed once (CLUSTER12).
+type requestTable struct {
+	slots       chan struct{}
+	readerSlots chan struct{} // separate slots for CHRONICLE, whose long polls must not block other requests
+
+	mu   sync.Mutex // guards what follows
+	byID map[requestID]*trackedRequest
+	ids  []requestID // the keys of byID, oldest first
+}
+
+// requestID identifies a client's request across retries.
+type requestID struct {
+	client message.ClientID
+	seq    uint64
+}
+
+// trackedRequest is a request that is in progress or complete.
+type trackedRequest struct {
+	done  chan struct{} // closed once reply is set
+	reply *message.Message
+}
+
+func newRequestTable() *requestTable {
+	return &requestTable{slots: make(chan struct{}, maxActiveRequests), readerSlots: make(chan struct{}, maxActiveRequests), byID: map[requestID]*trackedRequest{}}
+}
+
+// once calls do unless the request is a duplicate, in which case it waits for the original's reply. Requests without a client ID
+// are not deduplicated.
+func (d *requestTable) once(m *message.Message, do func() *message.Message) *message.Message {
+	n := requestID{m.Client, m.Seq}
+	if n.client == (message.ClientID{}) {
+		return do()
+	}
+	d.mu.Lock()
+	t, known := d.byID[n]
+	if !known {
+		t = &trackedRequest{done: make(chan struct{})}
+		d.byID[n], d.ids = t, append(d.ids, n)
+		d.evictOldest()
+	}
+	d.mu.Unlock()
+	if known {
+		<-t.done
+		return t.reply
+	}
+	t.reply = do()
+	close(t.done)
+	return t.reply
+}
+
+// evictOldest drops the oldest completed request if the table is over its limit. Requests in progress are never dropped; there
+// are far fewer of them than the limit. d.mu is held.
+func (d *requestTable) evictOldest() {
+	if len(d.ids) <= maxCachedReplies {
+		return
+	}
+	for i, n := range d.ids {
+		select {
+		case <-d.byID[n].done:
+			delete(d.byID, n)
+			d.ids = append(d.ids[:i], d.ids[i+1:]...)
+			return
+		default:
+		}
+	}
+}
+
+// fromLauncher sets the Value of a reply to show that it comes from the launcher, and not from a node that relayed the request.
+func fromLauncher(a *message.Message) *message.Message {
+	a.Value = message.FromLauncher
+	return a
+}
+
+// handleRequest handles a client's request. via is the node whose pipe delivered it, or NoNode for the control port. reply may be
+// called before handleRequest returns.
+//
+// Requests to the launcher use three general fields of a message. Token is the ID of the cluster that the client expects, or 0 for
+// any cluster. Value is the ID of the target node. Size selects a variant of the operation, such as message.ReviveWipe.
+func (l *Launcher) handleRequest(m *message.Message, via message.NodeID, reply func(*message.Message)) {
+	if own, _ := strconv.ParseUint(l.Settings().Cluster, 16, 64); m.Token != 0 && m.Token != own {
+		reply(m.Answer(message.Forbidden, fmt.Sprintf("this launcher manages cluster %016x, but the request is for cluster %016x; connect to a node of that cluster", own, m.Token)))
+		return
+	}
+	if m.Op == message.STATUS || m.Op == message.FAULTS && m.Size == message.AllProcesses {
+		nodes, err := l.Nodes(l.stopping)
+		reply(replyWith(m, nodes, err))
+		return
+	}
+	handler := handlers[m.Op]
+	if handler == nil {
+		reply(fromLauncher(m.Answer(message.Unsupported, "the launcher does not support "+m.Op.String())))
+		return
+	}
+	if m.Value > uint64(message.MaxNodes) {
+		reply(fromLauncher(m.Answer(message.NoSuchNode, "no such node; run `nodes` to list the nodes")))
+		return
+	}
+	slots := l.requests.slots
+	if m.Op == message.CHRONICLE {
+		slots = l.requests.readerSlots
+	}
+	select {
+	case slots <- struct{}{}:
+	default:
+		reply(fromLauncher(m.Answer(message.Busy, fmt.Sprintf("the launcher is busy with %d requests; try again", maxActiveRequests))))
+		return
+	}
+	l.mu.Lock()
+	closing := l.closing
+	if !closing {
+		l.tasks.Go(func() { // ends with the request, or soon after the launcher starts closing
+			defer func() { <-slots }()
+			l.execute(m, via, handler, reply)
+		})
+	}
+	l.mu.Unlock()
+	if closing {
+		<-slots
+		reply(fromLauncher(m.Answer(message.Unavailable, "the cluster is shutting down")))
+	}
+}
+
+// execute runs a request that has acquired a slot. Read-only requests bypass deduplication.
+func (l *Launcher) execute(m *message.Message, via message.NodeID, handler requestHandler, reply func(*message.Message)) {
+	do := func() *message.Message {
+		ctx, cancel := l.withStallTimeout(l.stopping, requestTimeout)
+		defer cancel()
+		if l.deferSelfStop(m, via, handler) {
+			return fromLauncher(m.Answer(message.Done, ""))
+		}
+		v, err := handler(ctx, l, m)
+		return replyWith(m, v, err)
+	}
+	if m.Op == message.FAULTS || m.Op == message.CHRONICLE {
+		reply(do())
+		return
+	}
+	reply(l.requests.once(m, do))
+}
+
+// replyWith builds the reply to m from err if it is set, and otherwise from v as JSON. A nil v means no data.
+func replyWith(m *message.Message, v any, err error) *message.Message {
+	if err != nil {
+		return fromLauncher(m.Fail(err))
+	}
+	a := m.Answer(message.Done, "")
+	if v != nil {
+		a.Data = message.JSON(v)
+	}
+	return fromLauncher(a)
+}
+
+// deferSelfStop handles a request to kill or pause the node that forwarded it. Only that node can deliver the reply, so the
+// request is acknowledged first and executed after selfStopDelay. deferSelfStop returns false if the request needs no delay or is
+// going to be refused.
+func (l *Launcher) deferSelfStop(m *message.Message, via message.NodeID, handler requestHandler) bool {
+	if message.NodeID(m.Value) != via || m.Op != message.DIE && m.Op != message.PAUSE {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	n := l.find(via)
+	if n == nil || n.state != Alive || n.killing || n.selfStopping || l.closing || m.Op == message.DIE && l.living() == 1 {
+		return false
+	}
+	n.selfStopping, n.returnDelay = true, 0
+	l.tasks.Go(func() { // ends with the request, or soon after the launcher starts closing
+		select {
+		case <-time.After(selfStopDelay):
+		case <-l.stopping.Done():
+		}
+		_, err := handler(l.stopping, l, m)
+		l.mu.Lock()
+		n.selfStopping = false
+		after := n.returnDelay // set by Return if a client scheduled the node's return in the meantime
+		l.mu.Unlock()
+		if err == nil && after > 0 {
+			err = l.Return(l.stopping, via, after)
+		}
+		if err != nil && l.stopping.Err() == nil && message.CodeOf(err) != message.AlreadyDead {
+			l.cfg.Notice(fmt.Sprintf("node %s could not be killed or paused as it requested: %v", via, err))
+		}
+	})
+	return true
+}
+
+// requestHandler executes a request. Its result is sent back as JSON; nil means no data.
+type requestHandler func(ctx context.Context, l *Launcher, m *message.Message) (any, error)
+
+// handlers maps each operation that the launcher supports, except STATUS, to its handler. It is set in init to avoid an
+// initialization cycle: handlers indirectly refer to handleRequest.
+var handlers map[message.Op]requestHandler
+
+func init() {
+	handlers = map[message.Op]requestHandler{
+		message.DIE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) { return nil, l.die(ctx, m) },
+		message.REVIVE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+			q, err := decodeArgs[message.ReturnRequest](m)
+			if err != nil {
+				return nil, err
+			}
+			if q.AfterMS != 0 {
+				after, err := milliseconds(q.AfterMS)
+				if err != nil {
+					return nil, err
+				}
+				return nil, l.Return(ctx, message.NodeID(m.Value), after)
+			}
+			return nil, l.Revive(ctx, message.NodeID(m.Value), m.Size == message.ReviveWipe, func(string) {})
+		},
+		message.PAUSE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+			if m.Size == message.PauseMachine {
+				return nil, l.PauseMachine(ctx, message.NodeID(m.Value))
+			}
+			return nil, l.Pause(ctx, message.NodeID(m.Value))
+		},
+		message.RESUME: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+			return nil, l.Resume(ctx, message.NodeID(m.Value))
+		},
+		message.FAULT: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+			q, err := decodeArgs[message.FaultRequest](m)
+			if err != nil {
+				return nil, err
+			}
+			duration, err := milliseconds(q.ForMS)
+			if err != nil {
+				return nil, err
+			}
+			return l.Fault(ctx, q.Fault, duration)
+		},
+		message.HEAL: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+			q, err := decodeArgs[message.FaultRequest](m)
+			if err != nil {
+				return nil, err
+			}
+			return l.Heal(ctx, q.Fault)
+		},
+		message.FAULTS: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) { return l.Faults(ctx) },
+		message.CHRONICLE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+			q, err := decodeArgs[message.ChronicleRequest](m)
+			if err != nil {
+				return nil, err
+			}
+			all, err := l.Chronicle(ctx, q.After, time.Duration(min(max(0, q.WaitMS), maxEventWait.Milliseconds()))*time.Millisecond)
+			return message.Chronicle{NowMS: time.Now().UnixMilli(), Happenings: all}, err
+		},
+		message.ANNOUNCE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+			return nil, l.Announce(ctx, string(m.Data))
+		},
+		message.MONKEY: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+			q, err := decodeArgs[message.MonkeyRequest](m)
+			if err != nil {
+				return nil, err
+			}
+			return l.Monkey(ctx, q)
+		},
+		message.NODEADD: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+			q, err := decodeArgs[message.AddRequest](m)
+			if err != nil {
+				return nil, err
+			}
+			return l.AddNode(ctx, q.Host, nil)
+		},
+		message.NODEREMOVE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+			return l.Remove(ctx, message.NodeID(m.Value), m.Size == message.RemovePoll)
+		},
+		message.RAISE: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) { return l.Upgrade(ctx) },
+		message.CORRUPT: func(ctx context.Context, l *Launcher, m *message.Message) (any, error) {
+			q, err := decodeArgs[message.CorruptRequest](m)
+			if err != nil {
+				return nil, err
+			}
+			return l.Corrupt(ctx, message.NodeID(m.Value), q.Seed)
+		},
+	}
+}
+
+// die handles a DIE request. m.Value is the node or AllNodes, and m.Size holds the flags DieMachine and DiePower.
+func (l *Launcher) die(ctx context.Context, m *message.Message) error {
+	id, machine := message.NodeID(m.Value), m.Size&message.DieMachine != 0
+	switch {
+	case m.Size == message.DiePower && m.Value == message.AllNodes:
+		q, err := decodeArgs[message.ReturnRequest](m)
+		if err != nil {
+			return err
+		}
+		off, err := milliseconds(q.AfterMS)
+		if err != nil {
+			return err
+		}
+		return l.FailPowerAll(ctx, off)
+	case m.Size&message.DiePower != 0:
+		return l.FailPower(ctx, id, machine)
+	case machine:
+		return l.KillMachine(ctx, id)
+	}
+	return l.Kill(ctx, id)
+}
+
+func milliseconds(n int64) (time.Duration, error) {
+	if n > math.MaxInt64/int64(time.Millisecond) || n < 0 {
+		return 0, message.Errorf(message.InvalidArgument, "invalid fault duration %d ms; specify a shorter duration, or none", n)
+	}
+	return time.Duration(n) * time.Millisecond, nil
+}
+
+// decodeArgs decodes the JSON arguments of a request. A request without data yields the zero value.
+func decodeArgs[T any](m *message.Message) (q T, err error) {
+	if len(m.Data) == 0 {
+		return q, nil
+	}
+	if err := strictJSON(m.Data, &q); err != nil {
+		return q, message.Errorf(message.InvalidArgument, "invalid %s request to the launcher: %v", m.Op, err)
+	}
+	return q, nil
+}

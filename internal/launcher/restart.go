@@ -1,0 +1,106 @@
+package launcher
+
+import (
+	"fmt"
+	"time"
+
+	"dmalloc/message"
+)
+
+const (
+	minRestartDelay = 250 * time.Millisecond // after a crash; the delay doubles with each further one
+	maxRestartDelay = 30 * time.Second       // the longest delay
+	stableRun       = time.Minute            // a node that was alive for this long starts again at the shortest delay
+)
+
+// restarts is a member's state for Config.Restart.
+type restarts struct {
+	killed   bool          // a command killed its last run
+	handled  uint64        // the last run whose end has been dealt with
+	due      time.Time     // of the next restart; zero if none is planned
+	delay    time.Duration // before the last restart
+	reviving bool          // a restart is under way
+}
+
+// supervise restarts nodes that crash, until the launcher closes.
+func (l *Launcher) supervise() {
+	for {
+		var notices []string
+		var next time.Time
+		l.mu.Lock()
+		for _, m := range l.nodes {
+			if m.state != Dead || m.restarts.reviving || l.closing {
+				continue
+			}
+			if text := m.planRestart(); text != "" {
+				notices = append(notices, text)
+			}
+			switch due := m.restarts.due; {
+			case due.IsZero():
+			case !due.After(time.Now()):
+				m.restarts.due, m.restarts.reviving = time.Time{}, true
+				l.tasks.Go(func() { l.restart(m) }) // ends when the node has caught up or cannot, or with the launcher
+			case next.IsZero() || due.Before(next):
+				next = due
+			}
+		}
+		changed := l.changed
+		l.mu.Unlock()
+		for _, text := range notices {
+			l.cfg.Notice(text)
+		}
+		var due <-chan time.Time
+		if !next.IsZero() {
+			due = time.After(time.Until(next))
+		}
+		select {
+		case <-changed:
+		case <-due:
+		case <-l.stopping.Done():
+			return
+		}
+	}
+}
+
+// planRestart decides once for each run of a dead node whether and when to restart it, and returns a notice or "". The
+// launcher's mutex is held.
+func (m *member) planRestart() string {
+	r := &m.restarts
+	if r.handled == m.run {
+		return ""
+	}
+	r.handled = m.run
+	switch {
+	case r.killed:
+		return ""
+	case message.CodeOf(m.failure) == message.Corrupt:
+		return fmt.Sprintf("node %s will not be restarted: %s", m.id, m.reason)
+	}
+	r.delay = min(max(2*r.delay, minRestartDelay), maxRestartDelay)
+	r.due = time.Now().Add(r.delay)
+	return fmt.Sprintf("restarting node %s in %v", m.id, r.delay)
+}
+
+func (l *Launcher) restart(m *member) {
+	err := l.Revive(l.stopping, m.id, false, nil)
+	switch code := message.CodeOf(err); {
+	case err == nil:
+		l.cfg.Notice(fmt.Sprintf("node %s was restarted and has caught up", m.id))
+	case l.stopping.Err() == nil && code != message.AlreadyAlive:
+		l.cfg.Notice(fmt.Sprintf("cannot restart node %s: %v", m.id, err))
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	m.restarts.reviving = false
+	l.wake()
+}
+
+// cancelRestart makes a crashed node stay dead, and reports whether a restart was planned. l.mu is held.
+func (l *Launcher) cancelRestart(id message.NodeID) bool {
+	m := l.find(id)
+	if m == nil || m.state != Dead || m.restarts.due.IsZero() {
+		return false
+	}
+	m.restarts.due = time.Time{}
+	return true
+}

@@ -1,0 +1,62 @@
+package launcher
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"dmalloc/message"
+)
+
+// Nodes without a launcher get their settings by the launcher's rules, and can continue with its files.
+
+// NewSettings returns the settings of a new cluster, without its ID.
+func (c Config) NewSettings() (message.Settings, error) {
+	c, err := c.withDefaults()
+	if err != nil {
+		return message.Settings{}, err
+	}
+	s, err := c.resolveSettings(nil)
+	s.Cluster = ""
+	return s, err
+}
+
+// Resume returns the settings of an existing cluster, with the changes that c asks for. It refuses to change a setting
+// that was fixed when the cluster was created. format is the cluster's current data format.
+func (c Config) Resume(s message.Settings, format int) (message.Settings, error) {
+	c.applyMutable(&s)
+	if format < firstVersionWithRuns && s.Runs != 0 {
+		return s, message.Errorf(message.InvalidArgument, "the cluster has data format %d, which does not support --runs; omit the option, or run `upgrade` first", format)
+	}
+	c.Nodes = 0
+	return s, c.checkImmutable(&clusterState{Settings: s})
+}
+
+// Origin returns how a launcher created the cluster that the node directory dir belongs to. It reads the node's copy of
+// cluster.json, or else the original in the parent directory. ok is false if there is neither.
+func Origin(dir string) (settings message.Settings, hosts []string, ok bool, err error) {
+	for _, in := range []string{dir, filepath.Dir(dir)} {
+		path := filepath.Join(in, clusterFile)
+		b, unread := os.ReadFile(path)
+		if errors.Is(unread, fs.ErrNotExist) {
+			continue
+		}
+		if unread != nil {
+			err = message.Errorf(message.InvalidArgument, "cannot read %s: %v", path, unread)
+			continue
+		}
+		var k *clusterState
+		if k, err = decodeState(dir, path, b); err == nil {
+			return k.initialSettings(), k.Hosts, true, nil
+		}
+	}
+	return settings, nil, false, err
+}
+
+// IsLauncherDirectory reports whether dir is the data directory of a whole cluster, as opposed to that of one node.
+func IsLauncherDirectory(dir string) bool {
+	all, _ := readCopies(dir)
+	agentLocks, _ := filepath.Glob(filepath.Join(dir, "warden-*.lock"))
+	return len(all) > 0 || len(agentLocks) > 0
+}

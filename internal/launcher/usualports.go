@@ -1,0 +1,82 @@
+package launcher
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"syscall"
+
+	"dmalloc/internal/sys/localhost"
+	"dmalloc/message"
+)
+
+// The default ports of a cluster on one machine: node i listens on DefaultPort+i for messages and on DefaultHTTPPort+i for HTTP.
+const (
+	DefaultPort     = 7000
+	DefaultHTTPPort = 8000
+
+	portStep  = 100 // how far a range moves if one of its ports is taken
+	portTries = 10
+)
+
+// usualPorts applies Config.DefaultPorts. If a port is in use, it shifts both ranges together until all their ports are free, and
+// notifies the user. If it finds no free ranges, each node picks free ports.
+func (c *Config) usualPorts(nodes int) {
+	if !c.DefaultPorts || c.Port != 0 || c.HTTP != "" {
+		return
+	}
+	for _, h := range c.Hosts {
+		if !h.Local() {
+			return // the free ports of other hosts are unknown
+		}
+	}
+	step := (nodes + portStep - 1) / portStep * portStep
+	var taken int
+	for try := range portTries {
+		port, http := DefaultPort+try*step, DefaultHTTPPort+try*step
+		if http+nodes > 65536 || port < DefaultHTTPPort && port+nodes > DefaultHTTPPort {
+			break
+		}
+		busy := firstTaken(port, nodes)
+		if busy == 0 {
+			busy = firstTaken(http, nodes)
+		}
+		if busy == 0 {
+			c.Port, c.HTTP = port, net.JoinHostPort("127.0.0.1", strconv.Itoa(http))
+			if taken != 0 {
+				c.Notice(fmt.Sprintf("port %d is in use; using message ports from %d and HTTP ports from %d instead", taken, port, http))
+			}
+			return
+		}
+		if taken == 0 {
+			taken = busy
+		}
+	}
+	c.Notice(fmt.Sprintf("port %d and the alternative ranges are in use; using free ports instead (run `nodes` to list them)", taken))
+}
+
+// firstTaken returns the first port of a range that is in use on loopback, or 0 if all are free.
+func firstTaken(first, count int) int {
+	for port := first; port < first+count; port++ {
+		// Check IPv6 too: a program that listens only on ::1 would receive requests that are sent to localhost.
+		for _, host := range []string{"127.0.0.1", "::1"} {
+			l, err := localhost.Listen(net.JoinHostPort(host, strconv.Itoa(port)))
+			if err == nil {
+				_ = l.Close()
+			} else if errors.Is(err, syscall.EADDRINUSE) || host == "127.0.0.1" {
+				return port
+			}
+		}
+	}
+	return 0
+}
+
+// portsNeeded returns the length of the port range for these nodes: the highest ID plus one.
+func portsNeeded(ids []message.NodeID) int {
+	maxPorts := 0
+	for _, id := range ids {
+		maxPorts = max(maxPorts, int(id)+1)
+	}
+	return maxPorts
+}

@@ -1,0 +1,85 @@
+package launcher
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	wipeElectionWait  = 5 * time.Second        // how long a wipe waits for the directory's running owners to elect a leader
+	wipeCheckInterval = 200 * time.Millisecond // how often it checks meanwhile
+)
+
+// checkWipe refuses a wipe unless the directory has a leader to record it. The check comes first because a wipe cannot be undone: the
+// node's old files no longer count, even if they are found. It waits only for an election, and never for nodes to return, because a
+// request outlives a client that has given up.
+func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
+	l.mu.Lock()
+	m, err := l.member(id)
+	if err == nil {
+		err = m.revivable()
+	}
+	l.mu.Unlock()
+	if err != nil || l.cfg.LeaderlessOwners == nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, wipeElectionWait)
+	defer cancel()
+	for owners := l.cfg.LeaderlessOwners(ctx); len(owners) > 0; owners = l.cfg.LeaderlessOwners(ctx) {
+		if err := l.checkMajority(id, owners); err != nil {
+			return err
+		}
+		if !wait.Sleep(ctx, wipeCheckInterval) {
+			break
+		}
+	}
+	switch err := ctx.Err(); err {
+	case nil:
+		return nil
+	case context.Canceled:
+		return message.Errorf(message.Canceled, "canceled; node %s was not wiped", id)
+	}
+	return message.Errorf(message.Unavailable, "node %s was not wiped: the directory must record a wipe, but has no leader; run `status` for advice", id)
+}
+
+// checkMajority fails unless a majority of the directory's owners is running, and would have its files after a node is wiped.
+func (l *Launcher) checkMajority(id message.NodeID, owners []message.NodeID) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	intact, stopped := len(owners), 0
+	for _, m := range l.nodes {
+		switch {
+		case !slices.Contains(owners, m.id):
+		case m.id == id || slices.Contains(l.state.Lost, m.id) || m.state == Dead && message.CodeOf(m.failure) == message.Corrupt:
+			intact--
+		case m.state == Dead || m.state == Paused:
+			stopped++
+		}
+	}
+	switch {
+	case 2*(intact-stopped) > len(owners):
+		return nil
+	case 2*intact > len(owners):
+		return message.Errorf(message.Unavailable, "node %s was not wiped: the directory must record a wipe, but has no majority; first `revive` or `resume` the nodes that still have their files", id)
+	}
+	return message.Errorf(message.Unavailable, "node %s was not wiped: a wipe needs a majority of the directory, but only %d of its %d owners would still have their files. "+
+		"Restore the missing files and use `revive` without --wipe, or stop the cluster and recover what survives with `dmalloc snap salvage FILE --data DIR` and `dmalloc up --restore FILE`",
+		id, intact, len(owners))
+}
+
+// recordedIncarnation returns a node's incarnation in the directory, or 0 if that is unknown. It is ahead of the launcher's
+// if the node lost its disk while it ran under `dmalloc node`.
+func (l *Launcher) recordedIncarnation(ctx context.Context, id message.NodeID) uint64 {
+	registry, err := l.registry()
+	if err != nil {
+		return 0
+	}
+	if d, err := registry.Directory(ctx); err == nil && d.Node(id) != nil {
+		return d.Node(id).Incarnation
+	}
+	return 0
+}

@@ -1,0 +1,142 @@
+package packer
+
+import (
+	"context"
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/internal/core/cluster/packing"
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/cgroup"
+	"dmalloc/message"
+)
+
+const (
+	measureEvery = time.Second
+	widenTimeout = 3 * time.Second // less than packing.Sustained measurements, so that requests do not pile up
+)
+
+// Service is the packer of one node.
+type Service struct {
+	host    service.Host
+	readCPU func() cgroup.CPU // may be nil
+
+	companies [message.MaxCompany + 1]tally
+	widened   atomic.Pointer[message.Directory] // the first directory with the current Widened; nil while that is 0
+
+	// Only tick uses these.
+	measured time.Time
+	cpu      cgroup.CPU // at that time; zero if no company was busy
+}
+
+// tally is what the service keeps for one company.
+type tally struct {
+	free     atomic.Uint64 // the largest allocation that fitted after this node's last proposal
+	requests atomic.Uint64 // served since the last measurement
+
+	// Only tick uses these.
+	applying time.Duration // Replica.Applying at the last measurement
+	limited  int           // consecutive measurements
+}
+
+// New returns the service. Without readCPU, load never puts another company to use.
+func New(host service.Host, readCPU func() cgroup.CPU) *Service {
+	return &Service{host: host, readCPU: readCPU}
+}
+
+// Service returns the hooks.
+func (s *Service) Service() service.Service {
+	return service.Service{Name: "packer", Applied: s.applied, Learn: s.learn, Tick: s.tick}
+}
+
+// applied notes the free space here, because a reply that asked for it would have to wait while the next entry is applied.
+func (s *Service) applied(id message.CompanyID, a *company.Applied) {
+	if a.NoWaiter || id == 0 {
+		return
+	}
+	if r, d := s.host.Replica(id), s.host.Directory(); r != nil && d.Settings.Packed {
+		service.View(r, func(c *company.Company) { s.companies[id].free.Store(max(1, c.StatusIn(d.Format()).LargestFree)) })
+	}
+}
+
+func (s *Service) learn(d *message.Directory) {
+	if known := s.widened.Load(); d.Widened > 0 && (known == nil || known.Widened < d.Widened) {
+		s.widened.Store(d)
+	}
+}
+
+// Answered counts a request that a company has served, and adds the hints for packing to the reply to an allocation.
+func (s *Service) Answered(m, a *message.Message) {
+	if a.Status != message.Done || a.Company == 0 || int(a.Company) >= len(s.companies) {
+		return
+	}
+	c := &s.companies[a.Company]
+	c.requests.Add(1)
+	if m.Op == message.MALLOC || m.Op == message.RESERVE || m.Op == message.BATCH && m.Value == uint64(message.MALLOC) {
+		a.Length = c.free.Load()
+		if d := s.widened.Load(); d != nil {
+			a.Epoch = d.Epoch
+		}
+	}
+}
+
+// tick measures the companies that this node leads, and asks for another once one of them has been limited for long enough.
+func (s *Service) tick() {
+	d, elapsed := s.host.Directory(), time.Since(s.measured)
+	if !d.Settings.Packed || s.readCPU == nil || elapsed < measureEvery {
+		return
+	}
+	before := s.cpu
+	s.measured, s.cpu = time.Now(), cgroup.CPU{}
+	widen := false
+	for _, r := range s.host.Replicas() {
+		c := &s.companies[r.ID]
+		if s.load(d, r, before, elapsed).Limited() {
+			c.limited++
+		} else {
+			c.limited = 0
+		}
+		if c.limited >= packing.Sustained {
+			c.limited, widen = 0, true
+		}
+	}
+	if widen {
+		s.host.Go(func() { s.widen(d) })
+	}
+}
+
+// load returns a company's load since the last measurement, or zero if more companies could not relieve this node of it.
+func (s *Service) load(d *message.Directory, r *owner.Replica, before cgroup.CPU, elapsed time.Duration) packing.Load {
+	c, applying := &s.companies[r.ID], r.Applying()
+	l := packing.Load{Requests: float64(c.requests.Swap(0)) / elapsed.Seconds(), Applying: (applying - c.applying).Seconds() / elapsed.Seconds()}
+	c.applying = applying
+	if !l.Busy() || !r.Leads() || !packing.HasSpare(d, r.ID) {
+		return packing.Load{}
+	}
+	if s.cpu.Cores == 0 {
+		s.cpu = s.readCPU()
+	}
+	if before.Cores == 0 {
+		return packing.Load{}
+	}
+	l.Own, l.Idle = s.cpu.Since(before, elapsed)
+	l.Allowed = min(s.cpu.Limit(), float64(runtime.GOMAXPROCS(0)))
+	self := d.Node(s.host.ID())
+	l.Apart = self != nil && !slices.ContainsFunc(d.Company(r.ID).Owners, func(o message.Owner) bool { return o.Node != self.ID && d.Node(o.Node).Host == self.Host })
+	return l
+}
+
+// widen commits WIDEN. If that fails and the load lasts, a later tick tries again.
+func (s *Service) widen(d *message.Directory) {
+	ctx, cancel := context.WithTimeout(s.host.Context(), widenTimeout)
+	defer cancel()
+	m := message.New(message.WIDEN)
+	m.Value = uint64(d.Widened) + 1
+	if a, err := s.host.Heap().Forward(ctx, 0, m); err == nil && a.Status == message.Done {
+		s.host.Log().Info("one leader limits throughput; using more companies", "companies_per_owner_set", m.Value+1)
+	}
+}

@@ -1,0 +1,177 @@
+package resources
+
+import (
+	"cmp"
+	"context"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	// diskMargin is the free space that a disk needs besides that for the next Raft snapshot. It covers the writes that arrive
+	// before the leaders learn of the alarm, and the log entries of deletions afterward.
+	diskMargin = 256 << 20
+	// marginShare limits diskMargin to a fraction of a small disk: one eighth.
+	marginShare = 8
+
+	reportTimeout = 5 * time.Second
+	pollInterval  = 20 * time.Millisecond
+)
+
+// Config is what the service needs besides its host.
+type Config struct {
+	Memory    uint64                      // the --memory of this start; 0 keeps the recorded one
+	DiskSpace func() (free, total uint64) // of the data directory; zeros if they are unknown
+	SyncDelay func() time.Duration        // of the injected fault `disk slow`
+	Admitted  func() bool                 // the cached directory records this start of the node
+	Down      func(message.NodeID) bool   // the failure detector has declared the node dead
+	Refresh   func()                      // fetches the directory
+	Fail      func(error)                 // stops the node
+}
+
+// Service keeps the directory's record of this node's resources up to date, and probes the disk.
+type Service struct {
+	host service.Host
+	cfg  Config
+
+	reporting  atomic.Bool               // the task of report is running
+	probeBegan atomic.Pointer[time.Time] // nil between probes
+}
+
+// New returns the service.
+func New(host service.Host, cfg Config) *Service { return &Service{host: host, cfg: cfg} }
+
+// Service returns the hooks.
+func (s *Service) Service() service.Service {
+	return service.Service{Name: "resources", Tick: s.tick, Run: s.probeLoop, Gauges: s.gauges}
+}
+
+func (s *Service) gauges() []message.Counter {
+	var alarm uint64
+	if n := s.host.Directory().Node(s.host.ID()); n != nil && n.DiskFull {
+		alarm = 1
+	}
+	return []message.Counter{{Name: "disk_alarm", Value: alarm}, {Name: "disk_stalled_seconds", Value: uint64(s.DiskStalled().Seconds())}}
+}
+
+// AwaitMemory waits until the directory has the --memory of this start, or until ctx ends.
+func (s *Service) AwaitMemory(ctx context.Context) {
+	for s.cfg.Memory != 0 && s.host.Directory().Memory(s.host.ID()) != s.cfg.Memory && wait.Sleep(ctx, pollInterval) {
+		s.tick()
+	}
+}
+
+// tick starts a report if the directory's record is out of date. A later tick repeats one that fails.
+func (s *Service) tick() {
+	if !s.cfg.Admitted() {
+		return
+	}
+	d := s.host.Directory()
+	recorded := d.Node(s.host.ID())
+	want := message.Node{ID: recorded.ID, Incarnation: recorded.Incarnation, Boot: recorded.Boot, Memory: cmp.Or(s.cfg.Memory, d.Memory(recorded.ID))}
+	unsupported := directory.CanChangeResources(d)
+	want.DiskFull = unsupported == nil && s.diskFull(recorded.DiskFull)
+	switch {
+	case want.Memory == d.Memory(want.ID) && want.DiskFull == recorded.DiskFull:
+	case unsupported != nil:
+		s.cfg.Fail(message.Errorf(message.InvalidArgument, "node %s has --memory %s, which cannot be changed in data format %d; start it with that size, run `upgrade`, and then change it",
+			want.ID, message.FormatSize(d.Memory(want.ID)), d.Format()))
+	case s.reporting.CompareAndSwap(false, true):
+		s.host.Go(func() {
+			defer s.reporting.Store(false)
+			s.report(d, want)
+		})
+	}
+}
+
+// diskFull reports whether the disk is nearly full. An alarm needs more space to end than to begin, so that it does not flap.
+func (s *Service) diskFull(alarm bool) bool {
+	free, total := s.cfg.DiskSpace()
+	return total > 0 && free < s.diskReserve(total, alarm)
+}
+
+// diskReserve returns the free space below which a disk of the given size is nearly full.
+func (s *Service) diskReserve(total uint64, alarm bool) uint64 {
+	margin, snapshot := min(diskMargin, total/marginShare), uint64(0)
+	if alarm {
+		margin += margin / 2
+	}
+	for _, r := range s.host.Replicas() {
+		snapshot = max(snapshot, r.NextSnapshotSize()) // a node writes one at a time
+	}
+	return margin + snapshot
+}
+
+func (s *Service) report(d *message.Directory, want message.Node) {
+	ctx, cancel := context.WithTimeout(s.host.Context(), reportTimeout)
+	defer cancel()
+	before := d.Node(want.ID)
+	if want.Memory < d.Memory(want.ID) && !s.mayShrink(ctx, d, want.Memory) {
+		if want.Memory = d.Memory(want.ID); want.DiskFull == before.DiskFull {
+			return
+		}
+	}
+	if s.host.Heap().Change(ctx, message.RESOURCES, want) != nil {
+		return
+	}
+	s.host.Log().Info("node resources changed", "memory_bytes", want.Memory, "disk_full", want.DiskFull)
+	s.cfg.Refresh()
+}
+
+// mayShrink reports whether the data of this node's companies is known to fit into a smaller --memory. It stops the node if the
+// data does not fit (RESOURCES1).
+func (s *Service) mayShrink(ctx context.Context, d *message.Directory, memory uint64) bool {
+	id, used := s.host.ID(), map[message.CompanyID]uint64{}
+	next := ring.WithMemory(d, id, memory)
+	for _, c := range d.Companies {
+		if next.Company(c.ID).Capacity >= c.Capacity {
+			continue
+		}
+		r := s.host.Replica(c.ID)
+		if r == nil || r.CatchUp(ctx) != nil {
+			return false
+		}
+		used[c.ID] = max(1, r.Status().Used) // even an empty company needs some capacity
+	}
+	why := ring.Shortfall(d, next, used)
+	if why != "" {
+		s.cfg.Fail(message.Errorf(message.InvalidArgument, "cannot reduce the --memory of node %s to %s: %s; start it with --memory %s, and delete data or add nodes first",
+			id, message.FormatSize(memory), why, message.FormatSize(d.Memory(id))))
+	}
+	return why == ""
+}
+
+// fullOwner returns a live owner of a company whose disk is nearly full. A dead one does not count, because it cannot end its alarm.
+func (s *Service) fullOwner(id message.CompanyID) (message.NodeID, bool) {
+	d := s.host.Directory()
+	if c := d.Company(id); c != nil && id != 0 {
+		for _, o := range c.Owners {
+			if d.Node(o.Node).DiskFull && !s.cfg.Down(o.Node) {
+				return o.Node, true
+			}
+		}
+	}
+	return message.NoNode, false
+}
+
+// Capacity returns the capacity that a company's leader should set (RESOURCES2). A company never lowers its capacity below its
+// data, so one page means "no more than now".
+func (s *Service) Capacity(c *message.Company) uint64 {
+	if _, full := s.fullOwner(c.ID); full {
+		return min(c.Capacity, message.PageSize)
+	}
+	return c.Capacity
+}
+
+// ExplainRefusal names the full disk in a company's OutOfMemory reply, if there is one.
+func (s *Service) ExplainRefusal(a *message.Message) {
+	if node, full := s.fullOwner(a.Company); full {
+		a.Final, a.Text = node, message.DiskFullText(node)
+	}
+}

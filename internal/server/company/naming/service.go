@@ -1,0 +1,294 @@
+package naming
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/message"
+)
+
+// The handlers in this file run the steps around the requests that create or end names.
+
+const (
+	stepTimeout = 2 * time.Second  // for one step; the client's next attempt or the next sweep continues after a timeout
+	loadTimeout = 10 * time.Second // for one batch of names after a restore
+	maxTasks    = 1024             // of each kind on a node; further requests are refused with Busy
+)
+
+// Server is the names service of one node. It acts for the companies that the node leads, and for the directory.
+type Server struct {
+	host           service.Host
+	freshDirectory func(context.Context) (*message.Directory, error)
+
+	tasks    [2]atomic.Int32 // running tasks: for the directory, and for all other companies
+	sweeping sync.Map        // the set of companies that are being swept
+	// listedAt is the newest epoch at which the directory listed a name for this node. An older cached directory lacks that name.
+	listedAt atomic.Uint64
+}
+
+// New returns a node's names service. freshDirectory must read the directory linearizably and update the node's copy. If it
+// fails, it must return the cached directory with the error.
+func New(host service.Host, freshDirectory func(context.Context) (*message.Directory, error)) *Server {
+	return &Server{host: host, freshDirectory: freshDirectory}
+}
+
+// Service returns the handlers of all operations that create or end names. A transaction can free allocations too, so the
+// service takes CHANGE, PREPARE and COMMITPREPARED, and passes them on to change. It passes BATCH on to batch.
+func (s *Server) Service(change, batch service.Handler) service.Service {
+	change = s.releasingNames(change)
+	return service.Service{Name: "names", Handlers: map[message.Op]service.Handler{
+		message.MALLOC:         s.handleAllocate,
+		message.COMMIT:         s.handleAllocate,
+		message.TAG:            s.handleTag,
+		message.NAME:           s.handleName,
+		message.NAMES:          s.readNames,
+		message.FREE:           s.releasingNames(s.host.Submit),
+		message.BATCH:          s.afterAdoption(batch),
+		message.CHANGE:         change,
+		message.PREPARE:        change,
+		message.COMMITPREPARED: change,
+	}}
+}
+
+// spawn runs f in the background. It returns false if the node is stopping or already runs too many such tasks.
+func (s *Server) spawn(company message.CompanyID, f func(ctx context.Context)) bool {
+	// Tasks of companies wait for tasks of the directory, so the two kinds must not compete for slots.
+	running := &s.tasks[min(company, 1)]
+	started := running.Add(1) <= maxTasks && s.host.Go(func() {
+		defer running.Add(-1)
+		ctx, cancel := context.WithTimeout(s.host.Context(), stepTimeout)
+		defer cancel()
+		f(ctx)
+	})
+	if !started {
+		running.Add(-1)
+	}
+	return started
+}
+
+// beforeLogging is spawn for work that precedes a request's log entry.
+func (s *Server) beforeLogging(m *message.Message, reply service.Reply, f func(ctx context.Context)) {
+	if !s.spawn(m.Company, f) {
+		reply(m.Answer(message.Busy, fmt.Sprintf("node %s is stopping or has too many pending name requests; nothing was changed; try again", s.host.ID())))
+	}
+}
+
+// leading returns the replica of a company if this node leads it, and nil otherwise.
+func (s *Server) leading(id message.CompanyID) *owner.Replica {
+	if r := s.host.Replica(id); r != nil && r.Leads() {
+		return r
+	}
+	return nil
+}
+
+// complete completes a pending tag of a company that this node leads.
+func (s *Server) complete(ctx context.Context, r *owner.Replica, n message.Name, adopting bool) error {
+	epoch, err := Complete(ctx, s.host.Heap(), s.host.Directory(), n, adopting, r.Generation)
+	for old := s.listedAt.Load(); old < epoch && !s.listedAt.CompareAndSwap(old, epoch); {
+		old = s.listedAt.Load()
+	}
+	if message.CodeOf(err) == message.Stale {
+		_, _ = s.freshDirectory(ctx) // for the next attempt
+	}
+	return err
+}
+
+// handleTag handles TAG.
+func (s *Server) handleTag(m *message.Message, reply service.Reply) {
+	if m.Value == message.TagIssue || m.Value == message.TagAdopt {
+		s.handleAllocate(m, reply)
+		return
+	}
+	s.host.Submit(m, reply)
+}
+
+// handleAllocate handles MALLOC, COMMIT, and a TAG that asks for a name. For a request with a name, it completes the pending tag
+// before it replies.
+func (s *Server) handleAllocate(m *message.Message, reply service.Reply) {
+	var r *owner.Replica
+	if len(m.Data) > 0 {
+		r = s.leading(m.Company)
+	}
+	if r == nil {
+		s.host.Submit(m, reply)
+		return
+	}
+	complete := func(a *message.Message) {
+		pending := a.Status == message.Retry && a.AllocReply().Tag != 0 && len(a.Data) == 0 // with data, it waits for acknowledgements
+		if !pending || !s.spawn(m.Company, func(ctx context.Context) {
+			n := message.Name{Name: string(m.Data), Address: a.Address, Tag: a.AllocReply().Tag}
+			if s.complete(ctx, r, n, m.Op == message.TAG && m.Value == message.TagAdopt) != nil {
+				reply(a)
+				return
+			}
+			s.host.Submit(m, reply) // fetches the stored answer, and waits for all owners if the request asks for that
+		}) {
+			reply(a)
+		}
+	}
+	if d := s.host.Directory(); directory.HasTags(d) || m.Epoch <= d.Epoch {
+		s.host.Submit(m, complete)
+		return
+	}
+	s.beforeLogging(m, reply, func(ctx context.Context) { // the client may know of an upgrade
+		_, _ = s.freshDirectory(ctx) // in the old format, the client names the allocation afterwards
+		s.host.Submit(m, complete)
+	})
+}
+
+// handleName handles NAME. From format 6 on, the directory's leader passes a client's request on to the allocation's company.
+func (s *Server) handleName(m *message.Message, reply service.Reply) {
+	m.Company = 0
+	var n message.Name
+	if m.Value > message.NameRemove || s.leading(0) == nil || !directory.HasTags(s.host.Directory()) ||
+		json.Unmarshal(m.Data, &n) != nil || message.CheckName(n.Name) != nil { // the directory refuses an invalid name
+		s.host.Submit(m, reply)
+		return
+	}
+	s.beforeLogging(m, reply, func(ctx context.Context) {
+		var a *message.Message
+		var err error
+		if d := s.host.Directory(); m.Value == message.NameRemove {
+			a, err = Remove(ctx, s.host.Heap(), m)
+		} else if d.Company(homeOf(n)) != nil {
+			a, err = Set(ctx, s.host.Heap(), d, m, n)
+		} else if d, err = s.freshDirectory(ctx); err == nil { // the company may be new
+			a, err = Set(ctx, s.host.Heap(), d, m, n)
+		}
+		if err != nil {
+			reply(m.Answer(message.Retry, fmt.Sprintf("the request to create or remove the name %s has not been confirmed yet (%.200v)", n.Name, err)))
+			return
+		}
+		final := m.Answer(a.Status, a.Text)
+		final.Index = a.Index // tells the client that a refusal is final
+		reply(final)
+	})
+}
+
+// readNames handles NAMES.
+func (s *Server) readNames(m *message.Message, reply service.Reply) {
+	m.Company = 0
+	if r := s.host.Replica(0); r != nil {
+		r.Read(m, reply)
+		return
+	}
+	s.host.Redirect(m, reply)
+}
+
+// releasingNames wraps the handler of an operation that can free allocations.
+func (s *Server) releasingNames(next service.Handler) service.Handler {
+	return func(m *message.Message, reply service.Reply) {
+		d := s.host.Directory()
+		// The cached directory may lack a new name. FREE carries the epoch that its client knows, but a transaction does not.
+		behind := s.listedAt.Load() > d.Epoch
+		outdated := m.Op == message.FREE && (behind || m.Epoch > d.Epoch) || m.Op != message.FREE && (behind || !directory.HasTags(d)) && len(message.FreedBy(m.Data)) > 0
+		if !outdated || s.leading(m.Company) == nil {
+			s.freeWithNames(d, m, reply, next)
+			return
+		}
+		s.beforeLogging(m, reply, func(ctx context.Context) {
+			d, _ := s.freshDirectory(ctx) // unnamed allocations must remain freeable while the directory is down
+			s.freeWithNames(d, m, reply, next)
+		})
+	}
+}
+
+// afterAdoption wraps the handler of BATCH. A company skips the frees of named allocations, but cannot recognize names from format 5
+// until Sweep has adopted them. A batch of frees waits for that.
+func (s *Server) afterAdoption(next service.Handler) service.Handler {
+	return func(m *message.Message, reply service.Reply) {
+		if m.Value != uint64(message.FREE) || s.leading(m.Company) == nil {
+			next(m, reply)
+			return
+		}
+		admit := func(d *message.Directory) {
+			if slices.ContainsFunc(d.Names, func(e message.Name) bool { return e.Tag == 0 && homeOf(e) == m.Company }) {
+				reply(m.Answer(message.Busy, fmt.Sprintf("cannot free a batch of allocations while company %s is converting its names from data format 5; nothing was changed; try again", m.Company)))
+			} else {
+				next(m, reply)
+			}
+		}
+		if d := s.host.Directory(); directory.HasTags(d) {
+			admit(d)
+			return
+		}
+		s.beforeLogging(m, reply, func(ctx context.Context) { // the client knows of an upgrade
+			d, _ := s.freshDirectory(ctx)
+			admit(d)
+		})
+	}
+}
+
+// freedNames lists the entries of d for the allocations that m frees, and predicts whether m can succeed.
+func (s *Server) freedNames(d *message.Directory, m *message.Message) (names []message.Name, possible bool) {
+	if len(d.Names) == 0 || m.Op == message.FREE && d.NameOf(m.Address) == "" || (m.Op == message.CHANGE || m.Op == message.PREPARE) && len(message.FreedBy(m.Data)) == 0 {
+		return nil, false
+	}
+	var freed []message.Addr
+	if r := s.leading(m.Company); r != nil {
+		service.View(r, func(c *company.Company) { freed, possible = c.Frees(m) })
+	}
+	for _, a := range freed {
+		if i := slices.IndexFunc(d.Names, func(e message.Name) bool { return e.Address == a }); i >= 0 {
+			names = append(names, d.Names[i])
+		}
+	}
+	return names, possible
+}
+
+// freeWithNames runs next. The names end with their tags in that log entry, so the directory is only tidied afterwards.
+func (s *Server) freeWithNames(d *message.Directory, m *message.Message, reply service.Reply, next service.Handler) {
+	names, possible := s.freedNames(d, m)
+	if len(names) == 0 {
+		next(m, reply)
+		return
+	}
+	if !directory.HasTags(d) {
+		s.freeUntagged(names, possible, m, reply, next)
+		return
+	}
+	// Purging the listed entries before the reply keeps cached directories, and clients that do not know tags, up to date. Sweep
+	// purges the others, and these after a failure.
+	purge := func(a *message.Message) {
+		if a.Status != message.Done || m.Op == message.PREPARE || !s.spawn(m.Company, func(ctx context.Context) {
+			if d, err := s.freshDirectory(ctx); err == nil {
+				_, _ = Purge(ctx, s.host.Heap(), d, slices.DeleteFunc(slices.Clone(d.Names), func(e message.Name) bool {
+					return !slices.ContainsFunc(names, func(freed message.Name) bool { return freed.Address == e.Address })
+				}))
+			}
+			reply(a)
+		}) {
+			reply(a)
+		}
+	}
+	if !slices.ContainsFunc(names, func(e message.Name) bool { return e.Tag == 0 }) {
+		next(m, purge)
+		return
+	}
+	s.beforeLogging(m, reply, func(ctx context.Context) {
+		for _, e := range names {
+			if e.Tag != 0 {
+				continue
+			}
+			if err := Adopt(ctx, s.host.Heap(), d, e); err != nil {
+				reply(cannotEndName(m, e, err))
+				return
+			}
+		}
+		_, _ = s.freshDirectory(ctx) // spares the next attempt the adoption
+		next(m, purge)
+	})
+}
+
+func cannotEndName(m *message.Message, e message.Name, err error) *message.Message {
+	return m.Answer(message.Unavailable, fmt.Sprintf("%s was not freed, because the directory cannot remove its name %s right now (%.200v); try again", e.Address, e.Name, err))
+}

@@ -1,0 +1,98 @@
+package naming
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/message"
+)
+
+// Sweep does the background work for a company that this node leads. It loads the company's names into the directory after a
+// restore or a recovery. Otherwise it purges the entries of ended tags, completes the tags that earlier leaders and failed steps have
+// left pending, and adopts entries from format 5. When there is nothing to do, its cost does not depend on the number of names.
+func (s *Server) Sweep(r *owner.Replica) {
+	d := s.host.Directory()
+	if !directory.HasTags(d) {
+		return
+	}
+	if c := d.Company(r.ID); c != nil && c.Unindexed {
+		s.sweep(r, func(context.Context) { s.load(r) })
+		return
+	}
+	var pending, untagged []message.Name
+	var report message.NameReport
+	service.View(r, func(c *company.Company) { pending, report = c.PendingNames(), c.EndedNames() })
+	for _, e := range d.Names {
+		if e.Tag == 0 && homeOf(e) == r.ID {
+			untagged = append(untagged, e)
+		}
+	}
+	if len(pending)+len(untagged)+len(report.Names) == 0 {
+		return
+	}
+	s.sweep(r, func(ctx context.Context) {
+		for len(report.Names) > 0 && Sync(ctx, s.host.Heap(), report, r.Generation) == nil && len(report.Names) == message.MaxNameBatch {
+			service.View(r, func(c *company.Company) { report = c.EndedNames() })
+		}
+		if len(pending) > 0 { // most have been completed by their requests in the meantime
+			service.View(r, func(c *company.Company) {
+				still := c.PendingNames()
+				pending = slices.DeleteFunc(pending, func(n message.Name) bool { return !slices.Contains(still, n) })
+			})
+		}
+		// One that waits for an unreachable company uses up the sweep's time, so it must not always come first.
+		rand.Shuffle(len(pending), func(i, j int) { pending[i], pending[j] = pending[j], pending[i] })
+		for _, e := range pending {
+			adopting := false
+			service.View(r, func(c *company.Company) { adopting = c.TagState(e) == message.TagAdopting })
+			_ = s.complete(ctx, r, e, adopting)
+		}
+		for _, e := range untagged {
+			_ = Adopt(ctx, s.host.Heap(), d, e)
+		}
+		if len(untagged) > 0 {
+			_, _ = s.freshDirectory(ctx)
+		}
+	})
+}
+
+// sweep runs f in the background, unless the company's last sweep is still running. The next sweep repeats what fails.
+func (s *Server) sweep(r *owner.Replica, f func(context.Context)) {
+	if _, running := s.sweeping.LoadOrStore(r.ID, nil); running {
+		return
+	}
+	if !s.spawn(r.ID, func(ctx context.Context) {
+		defer s.sweeping.Delete(r.ID)
+		f(ctx)
+	}) {
+		s.sweeping.Delete(r.ID)
+	}
+}
+
+// load sends all names of a company to the directory. Each batch has its own timeout. After a failure, the next sweep starts again.
+func (s *Server) load(r *owner.Replica) {
+	step := func(f func(context.Context) error) bool {
+		ctx, cancel := context.WithTimeout(s.host.Context(), loadTimeout)
+		defer cancel()
+		return r.Leads() && f(ctx) == nil
+	}
+	// The cached directory may be of another generation than the replica, and a new leader may not have applied its whole log.
+	if c := s.host.Directory().Company(r.ID); c.Generation != r.Generation || !step(r.CatchUp) {
+		return
+	}
+	for from, report := r.ID.Base(), (message.NameReport{Company: r.ID}); !report.Complete; {
+		service.View(r, func(c *company.Company) { report.Names = c.Names(from, message.MaxNameBatch) })
+		if report.Complete = len(report.Names) == 0; !report.Complete {
+			from = report.Names[len(report.Names)-1].Address + 1
+		}
+		if !step(func(ctx context.Context) error { return Load(ctx, s.host.Heap(), report, r.Generation) }) {
+			return
+		}
+	}
+	step(func(ctx context.Context) error { _, err := s.freshDirectory(ctx); return err })
+}

@@ -1,0 +1,318 @@
+package owner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/lni/dragonboat/v4/config"
+	"github.com/lni/dragonboat/v4/raftio"
+	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"dmalloc/internal/core/observe/trace"
+	"dmalloc/internal/server/company/owner/catchup"
+	"dmalloc/message"
+)
+
+// Sender sends Raft's traffic to other nodes. Package transport implements it. It may drop a batch that it cannot deliver,
+// because Raft retransmits. It must return an error for a snapshot chunk that it cannot deliver.
+type Sender interface {
+	SendRaft(to message.NodeID, incarnation uint64, parts ...[]byte) error // the parts form one payload, and are never modified afterward
+	SendChunk(ctx context.Context, to message.NodeID, incarnation uint64, payload []byte) error
+}
+
+// Inbox receives Raft's traffic from other nodes, validates it and passes it to Dragonboat. It is separate from the Host because
+// the transport needs it before the Host exists.
+type Inbox struct {
+	transport atomic.Pointer[raftTransport]
+	Refused   atomic.Uint64 // batches and chunks that were dropped as malformed or misdirected
+}
+
+// acquire returns the transport to deliver to, or nil if none is open. The caller must call gate.RUnlock on a non-nil result.
+func (in *Inbox) acquire() *raftTransport {
+	t := in.transport.Load()
+	if t == nil || !t.enter() {
+		return nil
+	}
+	return t
+}
+
+// ConnectionLost reports that a connection that carried Raft batches to or from a node has closed.
+func (in *Inbox) ConnectionLost(node message.NodeID) {
+	if t := in.transport.Load(); t != nil {
+		t.pacer.h.tracer.Local(trace.Disconnect, 0, 0, 0, node)
+		t.pacer.connectionLost(node)
+	}
+}
+
+// Batch delivers a batch of Raft messages from a node. It does not retain the payload.
+func (in *Inbox) Batch(from message.NodeID, incarnation uint64, payload []byte) {
+	t := in.acquire()
+	if t == nil {
+		return
+	}
+	defer t.gate.RUnlock()
+	batch, err := decodeBatch(payload)
+	if err == nil {
+		err = t.validate(from, incarnation, batch)
+	}
+	if err != nil {
+		in.Refused.Add(1)
+		return
+	}
+	if t.pacer.h.diverged(batch.Requests) {
+		return
+	}
+	t.observe(trace.Received, from, batch.Requests)
+	t.pacer.h.detectNewLeaders(batch.Requests)
+	batch.Requests = filterMessages(batch.Requests, t.pacer.h.admit)
+	if batch.Requests = t.pacer.filterIncoming(nodeAddr{from, incarnation}, batch.Requests); len(batch.Requests) > 0 {
+		t.messages(*batch)
+	}
+}
+
+// admit reports whether Raft gets an incoming message. It keeps a follower that is catching up from delaying the company's writes.
+func (h *Host) admit(m *pb.Message) bool {
+	switch r := h.findReplica(m.ShardID, m.To); {
+	case r == nil:
+	case m.Type == pb.Replicate:
+		r.machine.backlog.Admit(m, r.machine.applied.Load())
+	case m.Type == pb.ReplicateResp && m.Reject && r.Leads():
+		return r.compactForFollower(m.Hint)
+	}
+	return true
+}
+
+// Chunk delivers a chunk of a snapshot. A result of false aborts the sender's stream.
+func (in *Inbox) Chunk(from message.NodeID, incarnation uint64, payload []byte) bool {
+	t := in.acquire()
+	if t == nil {
+		return false
+	}
+	defer t.gate.RUnlock()
+	chunk, err := decodeChunk(payload)
+	if err != nil || chunk.DeploymentId != t.cfg.GetDeploymentID() || !validShard(chunk.ShardID) {
+		in.Refused.Add(1)
+		return false
+	}
+	t.pacer.h.tracer.Chunk(trace.Received, from, t.owner.Node, chunk)
+	if id, _ := splitShard(chunk.ShardID); chunk.ChunkId > 0 {
+		t.pacer.h.meter.Advance(catchup.Receiving, id, chunk.FileSize/max(1, chunk.ChunkCount)*(chunk.ChunkId+1))
+	}
+	return t.chunks(*chunk)
+}
+
+// observe sees every Raft message that Dragonboat sends to a peer, or is about to receive from one. It must not block.
+func (t *raftTransport) observe(way trace.Way, peer message.NodeID, batch []pb.Message) {
+	t.votes.trace(batch)
+	t.pacer.h.record(batch, way == trace.Sent)
+	t.pacer.h.tracer.Messages(way, peer, batch)
+}
+
+// decodeBatch turns the generated decoder's panics on hostile bytes into errors.
+func decodeBatch(payload []byte) (b *pb.MessageBatch, err error) {
+	defer func() {
+		if r := recover(); r != nil {
+			err = fmt.Errorf("decode a Raft batch: %v", r)
+		}
+	}()
+	b = new(pb.MessageBatch)
+	err = b.Unmarshal(payload)
+	return b, err
+}
+
+func decodeChunk(payload []byte) (c *pb.Chunk, err error) {
+	defer func() {
+		if r := recover(); r != nil {
+			err = fmt.Errorf("decode a snapshot chunk: %v", r)
+		}
+	}()
+	c = new(pb.Chunk)
+	err = c.Unmarshal(payload)
+	return c, err
+}
+
+// transportFactory creates the transport that Dragonboat uses.
+type transportFactory struct{ h *Host }
+
+func (f *transportFactory) Create(nh config.NodeHostConfig, messages raftio.MessageHandler, chunks raftio.ChunkHandler) raftio.ITransport {
+	h := f.h
+	return &raftTransport{owner: h.cfg, guard: h.guard, traffic: h.traffic, votes: h.votes, pacer: h.pacer, cfg: nh, messages: messages, chunks: chunks}
+}
+
+// Validate accepts the logical addresses of this cluster's nodes.
+func (f *transportFactory) Validate(address string) bool {
+	_, _, ok := parseTarget(f.h.cfg.Settings.Cluster, address)
+	return ok
+}
+
+// raftTransport implements Dragonboat's transport interface on top of a Sender and an Inbox.
+type raftTransport struct {
+	owner    Config
+	guard    *leaseGuard
+	traffic  *traffic
+	votes    *voteTracer
+	pacer    *pacer
+	cfg      config.NodeHostConfig
+	messages raftio.MessageHandler
+	chunks   raftio.ChunkHandler
+
+	// gate is held for reading during a delivery. Dragonboat tears itself down once Close returns, so no delivery may still be
+	// running then.
+	gate   sync.RWMutex
+	closed bool // guarded by gate
+}
+
+var _ raftio.ITransport = (*raftTransport)(nil)
+
+// enter reports whether messages can be delivered. If so, the caller must call gate.RUnlock afterward.
+//
+// Deliveries nest: a message that wakes an idle replica makes the pacer deliver the missed ticks. A nested RLock would
+// deadlock with a waiting Close, so enter fails as soon as Close has begun.
+func (t *raftTransport) enter() bool {
+	if !t.gate.TryRLock() {
+		return false
+	}
+	if t.closed {
+		t.gate.RUnlock()
+		return false
+	}
+	return true
+}
+
+// newBatch wraps messages in a batch that Dragonboat accepts.
+func (t *raftTransport) newBatch(all []pb.Message) pb.MessageBatch {
+	return pb.MessageBatch{Requests: all, DeploymentId: t.cfg.GetDeploymentID(), BinVer: raftio.TransportBinVersion}
+}
+
+var errMisdirected = errors.New("the message is not addressed to this node, or its sender is not the node that it names")
+
+// validate rejects a batch that would make Dragonboat panic or trust the wrong sender: one from another cluster, one whose source
+// is not the connection's peer, or one with a message type that never crosses the network. It also tells the lease guard about
+// leadership transfers.
+func (t *raftTransport) validate(from message.NodeID, incarnation uint64, b *pb.MessageBatch) error {
+	if b.DeploymentId != t.cfg.GetDeploymentID() {
+		return errMisdirected
+	}
+	var buf [64]byte
+	if b.SourceAddress != string(appendTarget(buf[:0], t.owner.Settings.Cluster, from, incarnation)) {
+		return errMisdirected
+	}
+	for i := range b.Requests {
+		m := &b.Requests[i]
+		if !validShard(m.ShardID) || m.From == 0 || m.To == 0 || isLocal(m.Type) {
+			return errMisdirected
+		}
+		if m.Type == pb.RequestVote && m.Hint == m.From {
+			t.guard.noteTransfer(m.ShardID, m.Term)
+		}
+	}
+	return nil
+}
+
+// validShard reports whether a shard ID can belong to a company.
+func validShard(shard uint64) bool {
+	id, _ := splitShard(shard)
+	return id <= message.MaxCompany
+}
+
+// isLocal reports whether a message type is unknown or must not cross the network. NoOP may cross it. A replica whose term is
+// higher than its leader's ignores that leader, and sends NoOP to make it step down. Without NoOP, the replica would lag until
+// the leader died.
+func isLocal(t pb.MessageType) bool {
+	switch t {
+	case pb.LocalTick, pb.Election, pb.LeaderHeartbeat, pb.ConfigChangeEvent, pb.SnapshotStatus,
+		pb.Unreachable, pb.CheckQuorum, pb.BatchedReadIndex, pb.SnapshotReceived, pb.LogQuery:
+		return true
+	}
+	_, known := pb.MessageType_name[int32(t)]
+	return !known
+}
+
+func (t *raftTransport) Name() string { return "dmalloc" }
+
+func (t *raftTransport) Start() error {
+	t.pacer.transport.Store(t)
+	t.owner.Inbox.transport.Store(t)
+	return nil
+}
+
+// Close waits for the deliveries in progress.
+func (t *raftTransport) Close() error {
+	t.gate.Lock()
+	t.closed = true
+	t.gate.Unlock()
+	t.owner.Inbox.transport.CompareAndSwap(t, nil)
+	return nil
+}
+
+func (t *raftTransport) GetConnection(_ context.Context, address string) (raftio.IConnection, error) {
+	return t.connect(context.Background(), address)
+}
+
+func (t *raftTransport) GetSnapshotConnection(ctx context.Context, address string) (raftio.ISnapshotConnection, error) {
+	return t.connect(ctx, address)
+}
+
+func (t *raftTransport) connect(ctx context.Context, address string) (*connection, error) {
+	n, i, ok := parseTarget(t.owner.Settings.Cluster, address)
+	if !ok {
+		return nil, message.Errorf(message.Internal, "invalid Raft address %s", address)
+	}
+	return &connection{ctx, t, sentIndexes{}, nodeAddr{n, i}}, nil
+}
+
+type connection struct {
+	ctx      context.Context
+	t        *raftTransport
+	lastSent sentIndexes // used only by the goroutine that sends batches
+	to       nodeAddr
+}
+
+func (c *connection) Close() {}
+
+// SendMessageBatch silently drops a batch that cannot be sent. After an error, Dragonboat would back off from the peer for longer
+// than the Sender needs to reconnect.
+func (c *connection) SendMessageBatch(b pb.MessageBatch) error {
+	c.t.pacer.observeOutgoing(c.to, b.Requests)
+	b.Requests = c.t.pacer.h.deferNotices(c.to, filterMessages(b.Requests, c.allow))
+	if len(b.Requests) == 0 {
+		return nil
+	}
+	parts, err := encodeParts(&b)
+	if err != nil {
+		return fmt.Errorf("encode a Raft batch: %w", err)
+	}
+	size := 0
+	for _, p := range parts {
+		size += len(p)
+	}
+	c.t.traffic.count(c.lastSent, b.Requests, size)
+	c.t.observe(trace.Sent, c.to.node, b.Requests)
+	_ = c.t.owner.Carrier.SendRaft(c.to.node, c.to.incarnation, parts...)
+	return nil
+}
+
+// allow reports whether the lease guard lets a message pass.
+func (c *connection) allow(m *pb.Message) bool {
+	ok := c.t.guard.allow(m)
+	if !ok {
+		c.t.pacer.h.tracer.Messages(trace.Withheld, c.to.node, []pb.Message{*m})
+	}
+	return ok
+}
+
+func (c *connection) SendChunk(chunk pb.Chunk) error {
+	payload, err := chunk.Marshal()
+	if err != nil {
+		return fmt.Errorf("encode a snapshot chunk: %w", err)
+	}
+	if r := c.t.pacer.h.findReplica(chunk.ShardID, chunk.From); r != nil {
+		r.machine.lagging.sent.Store(true)
+	}
+	c.t.traffic.snapshot.Add(uint64(len(payload)))
+	c.t.pacer.h.tracer.Chunk(trace.Sent, c.t.owner.Node, c.to.node, &chunk)
+	return c.t.owner.Carrier.SendChunk(c.ctx, c.to.node, c.to.incarnation, payload)
+}

@@ -1,0 +1,340 @@
+package owner
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/lni/dragonboat/v4"
+	"github.com/lni/dragonboat/v4/config"
+	"github.com/lni/vfs"
+
+	"dmalloc/internal/server/company/logfile"
+	"dmalloc/internal/server/company/owner/tanlog"
+	"dmalloc/internal/server/faults/faultfs"
+	"dmalloc/internal/server/faults/powerfs"
+	"dmalloc/message"
+)
+
+// diskGuard sits between Dragonboat and the disk (OWNER5). When a write fails, Dragonboat panics in a goroutine where no caller
+// can recover. The guard instead reports the first failure and blocks the failed call forever. Unwritten data is thus never
+// acknowledged, and the process can exit in an orderly way with a one-line error. The blocked goroutines end with the process.
+type diskGuard struct {
+	node   message.NodeID
+	dir    string
+	report func(error) // if nil, failures are returned to Dragonboat
+	armed  atomic.Bool // failed calls block; false during Open, which handles the errors itself
+	failed chan struct{}
+
+	inner   vfs.FS // the underlying file system, whose failures are not reported
+	fs      vfs.FS
+	disk    faultfs.Disk
+	journal *logfile.Journal // may be nil
+
+	mu  sync.Mutex
+	err error // the first failure
+}
+
+func newDiskGuard(cfg Config) *diskGuard {
+	s := &diskGuard{node: cfg.Node, dir: cfg.Dir, report: cfg.Failed, failed: make(chan struct{}), inner: cfg.Files, disk: cfg.Disk}
+	if s.inner == nil {
+		s.inner = powerfs.FS
+	}
+	s.wrap()
+	return s
+}
+
+// wrap builds the file system that Dragonboat uses.
+func (s *diskGuard) wrap() {
+	files := logfile.Wrap(s.inner, logfile.Options{Log: isLog, Bulk: isSnapshot, FillPattern: tanlog.FillPattern(), Journal: s.journal})
+	s.fs = faultfs.Wrap(files, faultfs.Options{Disk: s.disk, Failed: s.onFailure, Gone: s.gone})
+}
+
+// isSnapshot reports whether a file is a Raft snapshot or a seed.
+func isSnapshot(path string) bool {
+	return filepath.Ext(path) == ".gbsnap" || strings.HasPrefix(filepath.Base(path), "seed-")
+}
+
+// gone reports whether Dragonboat's directory has been deleted or moved since Open.
+func (s *diskGuard) gone() bool {
+	if !s.armed.Load() {
+		return false
+	}
+	_, err := s.inner.Stat(filepath.Join(s.dir, raftDir))
+	return errors.Is(err, fs.ErrNotExist)
+}
+
+// onFailure is called for each disk failure, in the goroutine whose call failed.
+func (s *diskGuard) onFailure(op, path string, cause error) { s.halt(s.explain(op, path, cause)) }
+
+// halt records why the node must exit. If the guard is armed and has a report function, halt reports the first reason and never
+// returns.
+func (s *diskGuard) halt(reason error) {
+	block := s.report != nil && s.armed.Load()
+	s.mu.Lock()
+	if s.err == nil {
+		s.err = reason
+		if block { // report first, so that a caller who gets the failure as an error finds it already reported
+			s.report(s.err)
+		}
+		close(s.failed)
+	}
+	s.mu.Unlock()
+	if block {
+		select {} // see diskGuard
+	}
+}
+
+func (s *diskGuard) failure() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.err
+}
+
+// remedies maps the causes of a failure to a description and advice. The last row matches any cause.
+var remedies = []struct {
+	causes []error
+	is, do string
+}{
+	{[]error{syscall.ENOSPC, syscall.EDQUOT}, "is full", "free some space and run `revive %s`; no acknowledged data was lost"},
+	{[]error{syscall.EROFS, syscall.EACCES, syscall.EPERM}, "is not writable", "make it writable and run `revive %s`; no acknowledged data was lost"},
+	{[]error{syscall.EMFILE, syscall.ENFILE}, "cannot be used, because too many files are open", "raise the open file limit and run `revive %s`"},
+	{[]error{fs.ErrNotExist}, "has lost its files, which were deleted or moved while the node was running", "put them back, or run `revive %s --wipe`"},
+	{[]error{nil}, "failed", "check the disk and run `revive %s`, adding --wipe if the data is damaged"},
+}
+
+func (s *diskGuard) explain(op, path string, cause error) error {
+	if rel, err := filepath.Rel(s.dir, path); err == nil {
+		path = rel
+	}
+	for _, r := range remedies {
+		for _, c := range r.causes {
+			if c == nil || errors.Is(cause, c) {
+				return &message.Error{Code: message.Unavailable, Err: rootCause(cause), Text: fmt.Sprintf(
+					"the disk of node %s (directory %s) %s; "+r.do+"; failed to %s %s", s.node, s.dir, r.is, s.node, op, path)}
+			}
+		}
+	}
+	return cause
+}
+
+// rootCause unwraps an error to drop the path, which the caller's message already names.
+func rootCause(err error) error {
+	for range 16 { // bounded in case an error wraps itself
+		var next error
+		switch e := err.(type) {
+		case interface{ Cause() error }: // an error with a stack trace
+			next = e.Cause()
+		case interface{ Unwrap() error }:
+			next = e.Unwrap()
+		}
+		if next == nil || errors.Is(err, faultfs.ErrFull) && !errors.Is(next, faultfs.ErrFull) {
+			return err
+		}
+		err = next
+	}
+	return err
+}
+
+// prepare checks that the node's directory is writable, and makes its contents durable. dir is Dragonboat's subdirectory.
+func (s *diskGuard) prepare(dir string) error {
+	err := s.probe()
+	if err == nil {
+		s.syncAncestors()
+		err = s.removeAbortedStart(dir)
+	}
+	if err == nil {
+		err = s.syncTree(dir)
+	}
+	if failure := s.failure(); failure != nil {
+		return failure
+	}
+	return err
+}
+
+// removeAbortedStart removes dir if it holds no replica. Dragonboat writes its flag files in place, and refuses to start if an
+// interrupted first start has left a partial one. A caller that knows that a replica existed will notice that it is missing.
+func (s *diskGuard) removeAbortedStart(dir string) error {
+	if had, err := s.hasReplica(dir); had || err != nil {
+		return err
+	}
+	return s.fs.RemoveAll(dir)
+}
+
+// hasReplica reports whether dir holds any trace of a replica: a bootstrap record, a log or a snapshot.
+func (s *diskGuard) hasReplica(dir string) (bool, error) {
+	names, err := s.fs.List(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	for _, name := range names {
+		for _, trace := range []string{"bootstrap/BOOTSTRAP-", "tandb/node-", "/snapshot-part-"} { // below HOST/DEPLOYMENT
+			in, prefix, _ := strings.Cut(trace, "/")
+			if strings.HasPrefix(name, prefix) && (in == "" || in == filepath.Base(dir)) {
+				return true, nil
+			}
+		}
+		path := filepath.Join(dir, name)
+		if info, err := s.fs.Stat(path); err == nil && info.IsDir() {
+			if had, err := s.hasReplica(path); had || err != nil {
+				return had, err
+			}
+		}
+	}
+	return false, err
+}
+
+// probe writes, syncs and removes a file, to detect an unwritable directory before anything depends on it.
+func (s *diskGuard) probe() error {
+	path := filepath.Join(s.dir, "probe")
+	if err := s.fs.MkdirAll(s.dir, 0o700); err != nil {
+		return err
+	}
+	f, err := s.fs.Create(path)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write([]byte("can this directory be written?\n"))
+	if err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close(), s.fs.Remove(path))
+}
+
+// syncTree makes the files of the previous process durable (OWNER6). If that process was killed, the tail of its log may be only
+// in the page cache. Dragonboat reads that tail and relies on it, but does not sync it, so a later power failure would leave a
+// hole in the middle of the log.
+func (s *diskGuard) syncTree(dir string) error {
+	names, err := s.fs.List(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, name := range names {
+		if name == "LOCK" { // closing it would release a lock that this process may hold
+			continue
+		}
+		path := filepath.Join(dir, name)
+		info, err := s.fs.Stat(path)
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+		case err != nil:
+			return err
+		case info.IsDir():
+			if err := s.syncTree(path); err != nil {
+				return err
+			}
+		case info.Mode().IsRegular():
+			s.releaseReserved(path, info.Size())
+			if err := s.sync(path); err != nil {
+				return err
+			}
+		}
+	}
+	return errors.Join(err, s.sync(dir))
+}
+
+// releaseReserved frees the disk space that is reserved beyond the end of an old log file. Each start creates a new file, so a
+// node that is killed repeatedly would otherwise fill the disk. A failure is harmless: the space just stays reserved.
+func (s *diskGuard) releaseReserved(path string, size int64) {
+	if isLog(path) && s.inner == powerfs.FS {
+		_ = os.Truncate(path, size)
+	}
+}
+
+// truncateLogs removes the preallocated space that a killed process has left in its logs, along with any write into that space
+// that a power failure has torn. Dragonboat knows of neither, and would read both as records. The truncation is durable before
+// Dragonboat indexes the log.
+func (s *diskGuard) truncateLogs(rooms []tanlog.Preallocated) error {
+	for _, r := range rooms {
+		err := os.Truncate(r.File, r.End)
+		if err == nil {
+			err = s.sync(r.File)
+		}
+		if err != nil {
+			return s.explain("shorten", r.File, err)
+		}
+	}
+	return nil
+}
+
+func (s *diskGuard) sync(path string) error {
+	f, err := s.fs.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
+// syncAncestors syncs the node's directory and its ancestors. Their creator may not have done so, and losing one directory entry
+// would lose all acknowledged data. It skips the directories that it cannot open, which are not this node's responsibility. It
+// also skips the ancestors of a temporary directory, which need not survive a power failure.
+func (s *diskGuard) syncAncestors() {
+	temporary := powerfs.IsTemporary(s.dir)
+	for dir := s.dir; !temporary || powerfs.IsTemporary(dir); dir = filepath.Dir(dir) {
+		if d, err := s.inner.OpenDir(dir); err == nil {
+			_ = d.Sync()
+			_ = d.Close()
+		}
+		if dir == filepath.Dir(dir) {
+			return
+		}
+	}
+}
+
+// open starts Dragonboat. This happens in the caller's goroutine, so disk failures and panics can be returned as errors.
+func (s *diskGuard) open(format int, cfg config.NodeHostConfig) (nh *dragonboat.NodeHost, err error) {
+	defer func() {
+		if r := recover(); r != nil {
+			err = message.Errorf(message.Internal, "Dragonboat panicked: %v", r)
+		}
+		if err == nil && nh == nil { // NewNodeHost recovers from some of its panics and returns nil, nil
+			err = message.Errorf(message.Internal, "Dragonboat failed to start without reporting an error")
+		}
+		if failure := s.failure(); failure != nil {
+			nh, err = nil, failure // any goroutines that it has started are idle, and end with the process
+		} else if err != nil {
+			err = fmt.Errorf("open the Raft log in %s: %w", filepath.Join(s.dir, raftDir), err)
+		}
+		s.armed.Store(err == nil)
+	}()
+	if cfg.Expert.FS, cfg.NodeHostDir, err = s.virtualize(format, cfg.DeploymentID); err != nil {
+		return nil, err
+	}
+	return dragonboat.NewNodeHost(cfg)
+}
+
+// run calls f, which may use the disk. If the disk fails, run returns the failure even though f is blocked forever.
+func (s *diskGuard) run(f func() error) error {
+	if s.report == nil {
+		return f()
+	}
+	if err := s.failure(); err != nil {
+		return err
+	}
+	done := make(chan error, 1)
+	go func() { done <- f() }()
+	select {
+	case err := <-done:
+		return err
+	case <-s.failed:
+		return s.failure()
+	}
+}
+
+// resignOnFailure waits for halt and then ends the leadership of all replicas, so that pending requests get a reply and new ones
+// are refused.
+func (h *Host) resignOnFailure() {
+	select {
+	case <-h.ctx.Done():
+	case <-h.disk.failed:
+		for _, r := range h.Replicas() {
+			r.setLeader(message.NoNode, 0, false)
+		}
+	}
+}

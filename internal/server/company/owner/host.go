@@ -1,0 +1,523 @@
+package owner
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/lni/dragonboat/v4"
+	"github.com/lni/dragonboat/v4/config"
+	"github.com/lni/dragonboat/v4/raftio"
+	sm "github.com/lni/dragonboat/v4/statemachine"
+	"github.com/lni/vfs"
+
+	"dmalloc/election"
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/server/company/owner/catchup"
+	"dmalloc/internal/server/company/owner/rafttrace"
+	"dmalloc/internal/server/company/owner/tanlog"
+	"dmalloc/internal/server/faults/faultfs"
+	"dmalloc/internal/server/observe/recorder"
+	"dmalloc/internal/sys/boottime"
+	"dmalloc/internal/sys/stall"
+	"dmalloc/message"
+)
+
+// Config configures a Host.
+type Config struct {
+	Node        message.NodeID
+	Incarnation uint64
+	Settings    message.Settings
+	Dir         string // the directory for the Host's persistent files
+	Carrier     Sender
+	Inbox       *Inbox
+	Observer    Observer
+	// OnLeader is called when a company's leader changes. node is NoNode while there is no leader. The calls come from Dragonboat's
+	// event goroutine, or from SetReplicaNodes if the leader's node was unknown before.
+	OnLeader func(id message.CompanyID, term uint64, node message.NodeID)
+	// OnBallot, if not nil, is called for each vote request and vote that is sent or received. It must not block.
+	OnBallot func(election.Ballot)
+	// OnVote, if not nil, is called for each vote that is sent or received while TraceVotes is on. It must not block.
+	OnVote   func(message.Vote)
+	Recorder *recorder.Recorder // may be nil
+	// ObserveEntry receives the time that a request was queued and the time that its entry took. ObserveReadIndex receives the time that a
+	// ReadIndex took.
+	ObserveEntry     func(wait, commit time.Duration)
+	ObserveReadIndex func(took time.Duration)
+	// ObserveStages receives the same times for each request just before its reply, even if the request has failed. It may be nil.
+	ObserveStages func(m *message.Message, wait, raft time.Duration)
+	Files         vfs.FS       // holds Dir; nil means the OS file system, the only one whose files Open checks for damage
+	Disk          faultfs.Disk // injects disk faults; may be nil
+	// Journal is ignored unless Files is nil.
+	Journal Journal
+	// AlignTimers makes Open wait for a multiple of coalesce.Beat, so that Dragonboat's tickers wake an idle process only when other
+	// timers do.
+	AlignTimers  bool
+	StartupGrace time.Duration // for this long after Open, followers wait four times as long for their leaders
+	// Now is the node's wall clock, which decides when keys expire. The default is time.Now.
+	Now func() time.Time
+	// Uptime is the clock for leader leases. The default is the machine's uptime.
+	Uptime boottime.Source
+	// Format returns the cluster format that the node currently knows. Each proposed entry records it. The default is
+	// Settings.Version.
+	Format func() int
+	// BatchReplies runs a function that replies to many requests, so that the replies can be sent together. The default just calls
+	// it.
+	BatchReplies func(func())
+	// Stalls detects stalls of this process. Writes that were queued before a stall are refused (OWNER17). If nil, none is detected.
+	Stalls *stall.Watch
+	// Ask sends a request to another node and calls done with the reply, possibly before it returns. done is not called after
+	// cancel. Leaders use it for APPLIED queries.
+	Ask func(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func())
+	// BeforeCompact, if not nil, is called before a snapshot allows a company's log to be compacted. It must make durable whatever other
+	// components have derived from the entries. If it fails, the log is kept.
+	BeforeCompact func(message.CompanyID) error
+	// Failed is called when the disk fails, an entry cannot be applied or a log has diverged. The process must then exit. Failed
+	// must not block. If it is nil, Dragonboat panics.
+	Failed func(error)
+	// Progress, if not nil, receives a description of long work, such as loading a snapshot, about once a second while that work
+	// advances. It must not block.
+	Progress func(text string)
+	// Leaving lists the replicas whose Drop has begun. It may have been interrupted at any step, so their files may be
+	// incomplete.
+	Leaving []Assignment
+}
+
+// Host runs all replicas of this node on one Dragonboat NodeHost.
+type Host struct {
+	cfg    Config
+	nh     *dragonboat.NodeHost
+	disk   *diskGuard
+	origin uint64
+
+	clock   boottime.Clock
+	lease   time.Duration // the duration of a leader lease, counted from when its ReadIndex was requested
+	guard   *leaseGuard
+	traffic *traffic
+	meter   *catchup.Meter
+	votes   *voteTracer
+	pacer   *pacer
+	tracer  rafttrace.Tracer
+
+	// This node's owners, by company. Writers hold mu. Readers do not, because every request looks up its replica.
+	replicas [message.MaxCompany + 1]atomic.Pointer[Replica]
+
+	mu    sync.RWMutex                 // guards the fields below
+	nodes map[[2]uint64]message.NodeID // company, replica -> node
+	// Leader reports that name a replica whose node is not known yet, because it joined while this node was down.
+	unresolvedLeaders map[message.CompanyID]raftio.LeaderInfo
+
+	closeMu sync.RWMutex // held for reading during info
+	closed  bool
+
+	contradicted atomic.Bool // a leader's log differs from a local one: see diverged
+
+	queued atomic.Int64 // bytes of data in the queues of all replicas
+
+	snapshotGap time.Duration // the constant, except in tests
+
+	snapshotRequests chan message.CompanyID // companies that need a snapshot; a request that finds it full is dropped
+	ctx              context.Context
+	cancel           context.CancelFunc
+	tasks            sync.WaitGroup
+}
+
+const (
+	maxInMemLog  = 64 << 20  // bytes of unapplied entries a replica holds before it slows its clients down
+	maxRaftQueue = 128 << 20 // bytes of Dragonboat's queues to and from a peer
+)
+
+// Open checks the node's files and opens them. It returns a *tanlog.DamageError if they are corrupt, and a *message.Error with
+// the code Unavailable if the disk cannot be written.
+func Open(cfg Config) (_ *Host, err error) {
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
+	if cfg.Format == nil {
+		cfg.Format = func() int { return cfg.Settings.Version }
+	}
+	if cfg.BatchReplies == nil {
+		cfg.BatchReplies = func(answer func()) { answer() }
+	}
+	dir := filepath.Join(cfg.Dir, raftDir)
+	disk := newDiskGuard(cfg)
+	defer func() {
+		if err != nil {
+			disk.closeJournal()
+		}
+	}()
+	if err := disk.prepare(dir); err != nil {
+		return nil, err
+	}
+	meter := &catchup.Meter{Report: cfg.Progress}
+	var checked tanlog.Report
+	if cfg.Files == nil {
+		if err := disk.replayJournal(cfg.Journal); err != nil {
+			return nil, err
+		}
+		checked, err = tanlog.CheckWithProgress(dir, func(bytes uint64) { meter.Advance(catchup.Checking, 0, bytes) }, tanlogPairs(cfg.Leaving)...)
+		if err == nil {
+			err = disk.truncateLogs(checked.Preallocated)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	var random [8]byte
+	if _, err := rand.Read(random[:]); err != nil {
+		return nil, fmt.Errorf("generate a run id: %w", err)
+	}
+	h := &Host{cfg: cfg, origin: binary.LittleEndian.Uint64(random[:]) | 1,
+		nodes: map[[2]uint64]message.NodeID{}, unresolvedLeaders: map[message.CompanyID]raftio.LeaderInfo{}, snapshotRequests: make(chan message.CompanyID, message.MaxCompany+1),
+		disk: disk, meter: meter, traffic: &traffic{}, snapshotGap: snapshotGap}
+	h.clock.Source = cfg.Uptime
+	h.votes = &voteTracer{report: cfg.OnVote, node: h.nodeOf}
+	h.pacer = newPacer(h)
+	h.initTracer()
+	h.ctx, h.cancel = context.WithCancel(context.Background())
+	election := time.Duration(cfg.Settings.Election*cfg.Settings.Tick) * time.Millisecond
+	h.lease, h.guard = leaseDuration(election), newLeaseGuard(h.clock.Now, promiseDuration(election), h.revokeLease)
+	cluster, err := strconv.ParseUint(cfg.Settings.Cluster, 16, 64)
+	if err != nil {
+		return nil, message.Errorf(message.InvalidArgument, "invalid cluster id %s: expected hexadecimal digits", message.Quote(cfg.Settings.Cluster))
+	}
+	logdb := config.GetTinyMemLogDBConfig()
+	logdb.Shards = uint64(cfg.Settings.LogShards)
+	shards := uint64(cfg.Settings.Executors)
+	h.nh, err = h.disk.open(cfg.Format(), config.NodeHostConfig{
+		DeploymentID:        cluster,
+		RTTMillisecond:      uint64(dragonboatTick.Milliseconds()),
+		RaftAddress:         target(cfg.Settings.Cluster, cfg.Node, cfg.Incarnation),
+		MaxSendQueueSize:    maxRaftQueue,
+		MaxReceiveQueueSize: maxRaftQueue,
+		RaftEventListener:   leaderListener{h},
+		SystemEventListener: systemListener{h.pacer},
+		Expert: config.ExpertConfig{
+			LogDBFactory:     logFactory{disk.commit, cfg.AlignTimers, election, h.findReplica, &h.tracer, checked.Records},
+			TransportFactory: &transportFactory{h},
+			LogDB:            logdb,
+			Engine: config.EngineConfig{ExecShards: shards, CommitShards: shards, ApplyShards: shards,
+				SnapshotShards: 1, CloseShards: 1},
+		},
+	})
+	if err != nil {
+		h.cancel()
+		return nil, err
+	}
+	if info := h.info(dragonboat.NodeHostInfoOption{}); info != nil {
+		for _, n := range info.LogInfo {
+			h.guard.noteRestart(n.ShardID)
+		}
+	}
+	h.tasks.Go(h.pacer.tickLoop)
+	h.tasks.Go(h.snapshotLoop)
+	h.tasks.Go(h.resignOnFailure)
+	return h, nil
+}
+
+func tanlogPairs(seats []Assignment) (all []tanlog.ReplicaID) {
+	for _, s := range seats {
+		all = append(all, tanlog.ReplicaID{Shard: shardOf(s.Company, s.Generation), Replica: s.Replica})
+	}
+	return all
+}
+
+// Close stops the replicas and closes the log.
+func (h *Host) Close() {
+	h.cancel()
+	h.mu.Lock()
+	all := h.Replicas()
+	for _, r := range all {
+		h.replicas[r.ID].Store(nil)
+	}
+	h.mu.Unlock()
+	for _, r := range all {
+		r.stop()
+	}
+	_ = h.disk.run(func() error { // what failed has been reported
+		h.closeMu.Lock()
+		h.closed = true
+		h.closeMu.Unlock()
+		h.nh.Close()
+		h.disk.closeJournal()
+		return nil
+	})
+	h.tasks.Wait()
+}
+
+// Progress reports whether the node is doing long work, and describes it once it has lasted for a second.
+func (h *Host) Progress() (text string, busy bool) { return h.meter.State() }
+
+// ReportRegisterMove counts a move of the registers as long work, because the commands that wait for replicas also wait for it.
+func (h *Host) ReportRegisterMove(done uint64) { h.meter.Advance(catchup.Moving, 0, done) }
+
+// info describes Dragonboat's shards, or returns nil once it is closing. GetNodeHostInfo is not safe to call during Close.
+func (h *Host) info(o dragonboat.NodeHostInfoOption) *dragonboat.NodeHostInfo {
+	h.closeMu.RLock()
+	defer h.closeMu.RUnlock()
+	if h.closed {
+		return nil
+	}
+	return h.nh.GetNodeHostInfo(o)
+}
+
+// Assignment is a replica assignment: it describes a replica that this node is to run.
+type Assignment struct {
+	Company    message.CompanyID
+	Generation uint64 // of the company
+	Replica    uint64
+	Founders   []message.Founder // the company's initial members; nil if the log already exists, or when joining
+	Join       bool              // the replica is being added to an existing company, and has no log yet
+	Voting     bool              // false while it catches up
+	Seeded     bool              // its log starts from the state in a seed; see seed.go
+	// Seed opens the seed. If it is nil, the seed is the file that WriteSeed wrote.
+	Seed func() (io.ReadCloser, error)
+	// Tree is the receipt tree that the company continues, if Seed is set.
+	Tree string
+}
+
+// Start starts a replica of a company. state must be empty.
+func (h *Host) Start(seat Assignment, state Machine) (*Replica, error) {
+	members := map[uint64]dragonboat.Target{}
+	known := []message.Owner{{Node: h.cfg.Node, Replica: seat.Replica}}
+	for _, o := range seat.Founders {
+		members[o.Replica] = target(h.cfg.Settings.Cluster, o.Node, o.Incarnation)
+		known = append(known, message.Owner{Node: o.Node, Replica: o.Replica})
+	}
+	h.SetReplicaNodes(seat.Company, known)
+	if seat.Seeded {
+		if err := h.loadSeed(seat, state); err != nil {
+			return nil, err
+		}
+	}
+	m := &machine{id: seat.Company, generation: seat.Generation, origin: h.origin, observer: h.cfg.Observer, beforeCompact: h.cfg.BeforeCompact, halt: h.disk.halt,
+		tracer: &h.tracer, meter: h.meter, state: state, waiting: map[uint64]chan []company.Result{}}
+	h.initSnapshotTrigger(m, seat.Company)
+	r := newReplica(h, seat, m)
+	h.mu.Lock()
+	h.replicas[seat.Company].Store(r)
+	h.mu.Unlock()
+	r.start()
+	handle := m.handle()
+	err := h.disk.run(func() error {
+		return h.nh.StartConcurrentReplica(members, seat.Join, func(_, _ uint64) sm.IConcurrentStateMachine { return handle }, config.Config{
+			ReplicaID: seat.Replica, ShardID: r.shard(),
+			CheckQuorum: true, PreVote: true, OrderedConfigChange: true,
+			ElectionRTT: uint64(h.cfg.Settings.Election), HeartbeatRTT: uint64(h.cfg.Settings.Heartbeat),
+			MaxInMemLogSize:    maxInMemLog,
+			CompactionOverhead: maxKeptEntries,
+			IsNonVoting:        !seat.Voting,
+		})
+	})
+	if err != nil {
+		h.mu.Lock()
+		h.replicas[seat.Company].Store(nil)
+		h.mu.Unlock()
+		r.stop()
+		return nil, fmt.Errorf("start replica %d of company %s: %w", seat.Replica, seat.Company, err)
+	}
+	if log, err := h.nh.GetLogReader(r.shard()); err == nil {
+		r.logReader.Store(&log)
+	}
+	r.keepActive()
+	return r, nil
+}
+
+// Drop stops a replica that its company has removed, and deletes its files. If it is interrupted, another call completes it.
+func (h *Host) Drop(ctx context.Context, id message.CompanyID, generation, replica uint64) error {
+	shard := shardOf(id, generation)
+	h.mu.Lock()
+	r := h.Replica(id)
+	if r != nil && r.Replica == replica {
+		r.revokeLease(math.MaxUint64) // Host.revokeLease cannot find the replica after this
+		h.replicas[id].Store(nil)
+	}
+	h.mu.Unlock()
+	if r != nil && r.Replica == replica {
+		r.stop()
+	}
+	err := h.disk.run(func() error {
+		if err := h.nh.StopReplica(shard, replica); err != nil && !errors.Is(err, dragonboat.ErrShardNotFound) {
+			return err
+		}
+		err := h.nh.SyncRemoveData(ctx, shard, replica)
+		if errors.Is(err, dragonboat.ErrShardNotStopped) { // another replica of the company runs here
+			err = h.nh.RemoveData(shard, replica)
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("delete replica %d of company %s: %w", replica, id, err)
+	}
+	return nil
+}
+
+// Replica returns this node's owner of a company, or nil if there is none.
+func (h *Host) Replica(id message.CompanyID) *Replica {
+	if int(id) >= len(h.replicas) {
+		return nil
+	}
+	return h.replicas[id].Load()
+}
+
+// Replicas returns this node's owners, ordered by company.
+func (h *Host) Replicas() []*Replica {
+	var all []*Replica
+	for id := range h.replicas {
+		if r := h.replicas[id].Load(); r != nil {
+			all = append(all, r)
+		}
+	}
+	return all
+}
+
+// SetReplicaNodes records which nodes a company's replicas are on. If that identifies the node of a leader, it reports the leader.
+func (h *Host) SetReplicaNodes(id message.CompanyID, owners []message.Owner) {
+	h.mu.Lock()
+	for _, o := range owners {
+		h.nodes[[2]uint64{uint64(id), o.Replica}] = o.Node
+	}
+	info, waiting := h.unresolvedLeaders[id]
+	if waiting {
+		_, waiting = h.nodes[[2]uint64{uint64(id), info.LeaderID}]
+	}
+	if waiting {
+		delete(h.unresolvedLeaders, id)
+	}
+	h.mu.Unlock()
+	if waiting {
+		h.reportLeader(info)
+	}
+}
+
+func (h *Host) nodeOf(id message.CompanyID, replica uint64) (message.NodeID, bool) {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	n, ok := h.nodes[[2]uint64{uint64(id), replica}]
+	return n, ok
+}
+
+// HasLog reports whether a replica has a log on this node.
+func (h *Host) HasLog(id message.CompanyID, generation, replica uint64) bool {
+	if info := h.info(dragonboat.NodeHostInfoOption{}); info != nil {
+		for _, n := range info.LogInfo {
+			if n.ShardID == shardOf(id, generation) && n.ReplicaID == replica {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// StoredReplicas returns the ID of the replica that has a log on this node, for each company. While an old replica is being deleted, a
+// company can have two. StoredReplicas then returns the newer one.
+func (h *Host) StoredReplicas() map[message.CompanyID]uint64 {
+	kept := map[message.CompanyID]uint64{}
+	if info := h.info(dragonboat.NodeHostInfoOption{}); info != nil {
+		for _, n := range info.LogInfo {
+			id, _ := splitShard(n.ShardID)
+			kept[id] = max(kept[id], n.ReplicaID) // what remains of an older replica is about to be deleted
+		}
+	}
+	return kept
+}
+
+func (h *Host) observeEntry(queued, begin, end time.Time) {
+	if h.cfg.ObserveEntry != nil {
+		h.cfg.ObserveEntry(begin.Sub(queued), end.Sub(begin))
+	}
+}
+
+func (h *Host) observeStages(q request, begin, end time.Time) {
+	if h.cfg.ObserveStages != nil {
+		h.cfg.ObserveStages(q.m, begin.Sub(q.at), end.Sub(begin))
+	}
+}
+
+func (h *Host) observeReadIndex(took time.Duration) {
+	if h.cfg.ObserveReadIndex != nil {
+		h.cfg.ObserveReadIndex(took)
+	}
+}
+
+// leaderListener receives Dragonboat's reports of leader changes.
+type leaderListener struct{ h *Host }
+
+func (l leaderListener) LeaderUpdated(info raftio.LeaderInfo) {
+	h := l.h
+	id, _ := splitShard(info.ShardID)
+	h.mu.Lock()
+	delete(h.unresolvedLeaders, id)
+	h.mu.Unlock()
+	if !h.reportLeader(info) {
+		return
+	}
+	// SetReplicaNodes may repeat the report only from now on. Otherwise "no leader" could overwrite its result, and Dragonboat does not report
+	// the same leader twice.
+	h.mu.Lock()
+	h.unresolvedLeaders[id] = info
+	h.mu.Unlock()
+	h.SetReplicaNodes(id, nil) // it may have learned the node meanwhile
+}
+
+// reportLeader passes a change of leadership on. If the leader's node is not known yet, it reports no leader and returns true.
+func (h *Host) reportLeader(info raftio.LeaderInfo) (unknown bool) {
+	if h.disk.failure() != nil {
+		return false
+	}
+	id, generation := splitShard(info.ShardID)
+	term := globalTerm(generation, info.Term)
+	node := message.NoNode
+	if info.LeaderID != 0 {
+		if n, ok := h.nodeOf(id, info.LeaderID); ok {
+			node = n
+		}
+	}
+	if r := h.Replica(id); r != nil && r.Replica == info.ReplicaID {
+		r.setLeader(node, term, info.LeaderID == info.ReplicaID && node != message.NoNode)
+	}
+	if h.cfg.OnLeader != nil {
+		h.cfg.OnLeader(id, term, node)
+	}
+	return info.LeaderID != 0 && node == message.NoNode
+}
+
+// target returns the logical Raft address of a node. The address survives a change of ports, but not the loss of the node's disk.
+func target(cluster string, n message.NodeID, incarnation uint64) string {
+	return string(appendTarget(nil, cluster, n, incarnation))
+}
+
+// appendTarget appends a target to b. It avoids an allocation for each incoming batch, whose source is compared with a target.
+func appendTarget(b []byte, cluster string, n message.NodeID, incarnation uint64) []byte {
+	b = append(append(append(b, 'c'), cluster...), "-n"...)
+	b = append(strconv.AppendUint(b, uint64(n), 10), "-i"...)
+	return strconv.AppendUint(b, incarnation, 10)
+}
+
+// parseTarget is the inverse of target. It returns the node and its incarnation.
+func parseTarget(cluster, s string) (message.NodeID, uint64, bool) {
+	rest, ok := strings.CutPrefix(s, "c"+cluster+"-n")
+	if !ok {
+		return 0, 0, false
+	}
+	id, inc, ok := strings.Cut(rest, "-i")
+	if !ok {
+		return 0, 0, false
+	}
+	n, err1 := strconv.ParseUint(id, 10, 32)
+	i, err2 := strconv.ParseUint(inc, 10, 64)
+	if err1 != nil || err2 != nil || n >= message.MaxNodes || target(cluster, message.NodeID(n), i) != s {
+		return 0, 0, false
+	}
+	return message.NodeID(n), i, true
+}

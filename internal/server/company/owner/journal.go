@@ -1,0 +1,102 @@
+package owner
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"dmalloc/internal/server/company/logfile"
+	"dmalloc/internal/server/company/owner/tanlog"
+	"dmalloc/message"
+)
+
+// Journal selects whether the logs of a node share their syncs, through the journal of package logfile.
+type Journal uint8
+
+const (
+	NoJournal      Journal = iota // each log is synced separately, as versions without a journal expect
+	NewJournal                    // use a journal, which may not exist yet
+	RequireJournal                // a journal must exist: without it, acknowledged entries may be missing
+)
+
+const journalFile = "journal"
+
+func isLog(path string) bool { return filepath.Ext(path) == ".log" }
+
+func isJournalRecord(record []byte) bool {
+	pieces, err := logfile.Pieces(record)
+	return err == nil && len(pieces) > 0 && isLog(pieces[0].Name)
+}
+
+// replayJournal copies the records that only the journal has into the logs, and starts an empty journal. It must run before the
+// logs are checked.
+func (s *diskGuard) replayJournal(want Journal) error {
+	path := filepath.Join(s.dir, journalFile)
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) || want == RequireJournal {
+		into := logfile.Replay{Dir: s.dir, Log: isLog}
+		err := logfile.CheckLength(path)
+		if err == nil {
+			err = tanlog.ReadRecords(path, isJournalRecord, into.Record)
+		}
+		if closed := into.Close(); err == nil {
+			err = closed
+		}
+		var ours *message.Error
+		var short *logfile.LengthError
+		switch {
+		case errors.As(err, &short):
+			return &tanlog.DamageError{File: short.File, Offset: short.Offset, Why: short.Why}
+		case errors.Is(err, logfile.ErrMismatch):
+			return &tanlog.DamageError{File: path, Why: err.Error()}
+		case errors.As(err, &ours):
+			return err
+		case err != nil:
+			return s.explain("replay", path, err)
+		}
+	} else if want == NoJournal {
+		return nil
+	}
+	j, err := logfile.NewJournal(path, tanlog.AppendRecord, tanlog.FillPattern())
+	if err != nil {
+		return s.explain("create", path, err)
+	}
+	if want == NoJournal {
+		return j.Close()
+	}
+	s.journal = j
+	s.wrap()
+	return nil
+}
+
+// commit completes the syncs that Dragonboat has requested for the logs in dirs, or for all logs if dirs is empty.
+func (s *diskGuard) commit(dirs ...string) error {
+	if s.journal == nil {
+		return nil
+	}
+	err := s.journal.Commit(dirs...)
+	if err != nil {
+		path := filepath.Join(s.dir, journalFile)
+		if of := (*fs.PathError)(nil); errors.As(err, &of) {
+			path = of.Path
+		}
+		s.onFailure("sync", path, err)
+	}
+	return err
+}
+
+// closeJournal leaves an empty journal. If that fails, the next start replays it.
+func (s *diskGuard) closeJournal() {
+	if s.journal != nil && s.failure() == nil {
+		_ = s.journal.Close()
+	}
+}
+
+// Syncs returns the counters of log syncs and journal syncs.
+func (h *Host) Syncs() []message.Counter {
+	var c logfile.Commits
+	if j := h.disk.journal; j != nil {
+		c = j.Commits()
+	}
+	return []message.Counter{{Name: "log_syncs", Value: c.Own}, {Name: "journal_syncs", Value: c.Writes}, {Name: "journal_syncs_shared", Value: c.Shared}}
+}

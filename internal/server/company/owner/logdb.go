@@ -1,0 +1,145 @@
+package owner
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lni/dragonboat/v4/config"
+	"github.com/lni/dragonboat/v4/plugin/tan"
+	"github.com/lni/dragonboat/v4/raftio"
+	"github.com/lni/dragonboat/v4/raftpb"
+
+	"dmalloc/internal/core/observe/trace"
+	"dmalloc/internal/server/company/owner/logread"
+	"dmalloc/internal/server/company/owner/rafttrace"
+	"dmalloc/internal/server/company/owner/tanlog"
+	"dmalloc/internal/sys/coalesce"
+)
+
+// logFactory creates the Raft log store. That is tan, Dragonboat's log engine, inside these wrappers, from the outermost:
+// those of package logread, stateLog, commitObserver, journaledLog and rotatingLog. The factory has tan's name, because the files record it.
+type logFactory struct {
+	commit   func(dirs ...string) error // completes the syncs that tan has requested
+	onGrid   bool                       // as in Config
+	election time.Duration              // the election timeout
+	replica  func(shard, replica uint64) *Replica
+	tracer   *rafttrace.Tracer
+	records  map[tanlog.ReplicaID][]tanlog.Record
+}
+
+func (logFactory) Name() string { return tan.Factory.Name() }
+
+func (f logFactory) Create(cfg config.NodeHostConfig, callback config.LogDBCallback, dirs, low []string) (raftio.ILogDB, error) {
+	db, err := newRotatingLog(cfg, callback, dirs, low)
+	if err != nil {
+		return nil, err
+	}
+	if f.onGrid { // Dragonboat creates its tickers next
+		time.Sleep(coalesce.Until(coalesce.Beat))
+	}
+	return logread.Wrap(&stateLog{ILogDB: commitObserver{journaledLog{db, f.commit}, f.replica}, tracer: f.tracer, states: map[replicaKey]raftpb.State{}}, f.election, f.records), nil
+}
+
+type replicaKey struct{ shard, replica uint64 }
+
+// stateLog fills in a replica's Raft state in every update that lacks it, to avoid needless syncs.
+//
+// Raft must sync entries, the term and the vote, but not the commit index, which it can learn again. Accordingly, tan does not
+// sync an update that changes only the commit index. However, Dragonboat omits the state from an update that does not change it,
+// and tan treats an omitted state as term 0. Each switch between an omitted and a present state then looks like a new term. When
+// entries are replicated one at a time, that costs two extra syncs for each.
+//
+// The state that is filled in is exactly the last one saved, because all updates of a replica pass through here, one at a time.
+type stateLog struct {
+	raftio.ILogDB
+	tracer *rafttrace.Tracer // may be nil
+
+	mu     sync.Mutex
+	states map[replicaKey]raftpb.State
+}
+
+func (l *stateLog) SaveRaftState(updates []raftpb.Update, worker uint64) error {
+	updates = slices.Clone(updates) // Dragonboat keeps using its slice
+	var synced []trace.Event
+	l.mu.Lock()
+	for i := range updates {
+		u := &updates[i]
+		key := replicaKey{u.ShardID, u.ReplicaID}
+		before := l.states[key]
+		if raftpb.IsEmptyState(u.State) {
+			u.State = before
+		} else {
+			l.states[key] = u.State
+		}
+		synced = l.tracer.Saving(synced, u, before)
+	}
+	l.mu.Unlock()
+	if err := l.ILogDB.SaveRaftState(updates, worker); err != nil {
+		return err
+	}
+	for _, e := range synced {
+		l.tracer.Record(e)
+	}
+	return nil
+}
+
+func (l *stateLog) RemoveNodeData(shard, replica uint64) error {
+	l.forget(shard, replica)
+	return l.ILogDB.RemoveNodeData(shard, replica)
+}
+
+func (l *stateLog) ImportSnapshot(s raftpb.Snapshot, replica uint64) error {
+	l.forget(s.ShardID, replica)
+	return l.ILogDB.ImportSnapshot(s, replica)
+}
+
+func (l *stateLog) forget(shard, replica uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.states, replicaKey{shard, replica})
+}
+
+// journaledLog completes the syncs that a call has requested before the call returns. tan requests one sync for each replica's
+// log, and the journal combines them into one.
+type journaledLog struct {
+	raftio.ILogDB
+	commit func(dirs ...string) error
+}
+
+func (c journaledLog) commitAfter(err error) error {
+	if err != nil {
+		return err
+	}
+	return c.commit()
+}
+
+func (c journaledLog) SaveRaftState(updates []raftpb.Update, worker uint64) error {
+	if len(updates) == 0 {
+		return nil
+	}
+	if err := c.ILogDB.SaveRaftState(updates, worker); err != nil {
+		return err
+	}
+	dirs := make([]string, len(updates))
+	for i := range updates {
+		dirs[i] = tanlog.Dir(updates[i].ShardID, updates[i].ReplicaID)
+	}
+	return c.commit(dirs...) // only these logs: Dragonboat's other workers sync theirs concurrently
+}
+
+func (c journaledLog) SaveSnapshots(updates []raftpb.Update) error {
+	return c.commitAfter(c.ILogDB.SaveSnapshots(updates))
+}
+
+func (c journaledLog) RemoveEntriesTo(shard, replica, index uint64) error {
+	return c.commitAfter(c.ILogDB.RemoveEntriesTo(shard, replica, index))
+}
+
+func (c journaledLog) RemoveNodeData(shard, replica uint64) error {
+	return c.commitAfter(c.ILogDB.RemoveNodeData(shard, replica))
+}
+
+func (c journaledLog) ImportSnapshot(s raftpb.Snapshot, replica uint64) error {
+	return c.commitAfter(c.ILogDB.ImportSnapshot(s, replica))
+}

@@ -1,0 +1,320 @@
+package owner
+
+import (
+	"io"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	sm "github.com/lni/dragonboat/v4/statemachine"
+
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/observe/trace"
+	"dmalloc/internal/server/company/owner/catchup"
+	"dmalloc/internal/server/company/owner/rafttrace"
+	"dmalloc/message"
+)
+
+// Machine is the state machine that an owner replicates: a heap company, or the directory.
+//
+// ApplyTo runs exclusively. Read and Status may run concurrently with each other. A Snapshot is written while further entries are
+// applied. Load is slow, so it runs concurrently with Read and Status and leaves the state unchanged. The install function that
+// it returns replaces the state, runs exclusively and must be quick.
+type Machine interface {
+	ApplyTo(a *company.Applied, index uint64, b *message.Batch) // reuses the memory of a; retains neither a nor b
+	Read(m *message.Message) *message.Message
+	Snapshot() io.WriterTo
+	Load(r io.Reader) (install func(), err error)
+	Index() uint64 // of the last applied entry
+	Bytes() uint64 // the approximate size of a snapshot
+	// RetryWindows returns for how many milliseconds the state has retained replies and idempotency keys. ok is false if that is
+	// unknown.
+	RetryWindows() (replies, keys uint64, ok bool)
+}
+
+// Heap is the Machine of a heap company.
+type Heap struct {
+	*company.Company
+	cfg company.Config
+}
+
+func NewHeap(cfg company.Config) *Heap { return &Heap{company.New(cfg), cfg} }
+
+// Seed returns a snapshot from which a new log can start.
+func (h *Heap) Seed() io.WriterTo { return h.Company.Snapshot().ForNewLog() }
+
+func (h *Heap) Snapshot() io.WriterTo { return h.Company.Snapshot() }
+
+func (h *Heap) Load(r io.Reader) (install func(), err error) {
+	c, err := company.Load(r, h.cfg)
+	return func() { h.Company = c }, err
+}
+
+func (h *Heap) Index() uint64 { return h.Company.Status().Index }
+
+// Bytes counts the pages, the keys, and 40 bytes for each allocation.
+func (h *Heap) Bytes() uint64 {
+	s := h.Company.Status()
+	return s.Resident + h.KeyTree().Bytes() + 40*s.Count
+}
+
+// releaseSnapshot frees the resources of a Machine's snapshot after its last use. The directory's snapshots have none.
+func releaseSnapshot(snapshot any) {
+	if s, ok := snapshot.(interface{ End() }); ok {
+		s.End()
+	}
+}
+
+// Directory is the Machine of company 0.
+type Directory struct{ *directory.State }
+
+func NewDirectory(d *message.Directory) *Directory { return &Directory{directory.New(d)} }
+
+func (d *Directory) Snapshot() io.WriterTo { return d.State.Snapshot() }
+
+func (d *Directory) Load(r io.Reader) (install func(), err error) {
+	s, err := directory.Load(r)
+	if err == nil {
+		err = knownFormat(s.Current().Format())
+	}
+	return func() { d.State = s }, err
+}
+
+func (d *Directory) ApplyTo(a *company.Applied, index uint64, b *message.Batch) {
+	*a = d.Apply(index, b)
+}
+
+// Observer is notified of the changes to the companies on this node. Its methods run in the goroutine that applies entries, so
+// they must not block. They must not retain their arguments.
+type Observer interface {
+	Applied(id message.CompanyID, a *company.Applied)
+	Restored(id message.CompanyID) // the whole state was replaced
+}
+
+// machine adapts a Machine to Dragonboat's state machine interface.
+type machine struct {
+	id     message.CompanyID
+	origin uint64 // identifies the batches that this process proposed, and must reply to
+	// The company's generation. The state sees only global indexes (see globalIndex), never Raft's own.
+	generation      uint64
+	observer        Observer
+	beforeCompact   func(message.CompanyID) error // Config.BeforeCompact; may be nil
+	enqueueSnapshot func()                        // passes a snapshot request to the Host; must not block
+	halt            func(error)                   // ends the node; may be nil
+	tracer          *rafttrace.Tracer             // may be nil
+	meter           *catchup.Meter                // may be nil
+	backlog         catchup.Backlog
+	lagging         lagging
+
+	mu      sync.RWMutex // guards state; held exclusively to apply an entry or install a snapshot
+	state   Machine
+	retired bool // the company has a new generation, so no more entries of this group are applied
+
+	applied         atomic.Uint64   // the Raft index of the last applied entry
+	snapshotPending atomic.Bool     // a snapshot was requested and has not finished
+	lastSnapshotEnd atomic.Int64    // when the last requested snapshot finished, in Unix nanoseconds
+	changes         atomic.Uint64   // messages applied since the process started
+	applying        atomic.Int64    // nanoseconds spent in Update
+	configVersion   atomic.Uint64   // counts gaps in the applied indexes, each of which may be a membership change
+	recent          recentSizes     // under mu
+	log             retention       // under mu
+	progress        progress        // under mu
+	snapshotGap     time.Duration   // the constant, except in tests
+	idleTimer       *time.Timer     // calls compactIfIdle; may be nil
+	saving          activeSnapshots // under mu
+
+	deadline atomic.Uint64 // the earliest of all keys, or 0; written under mu
+	expiry   expiry
+
+	applyWaiters applyWaiters
+	checksums    checksums // for VERIFY
+	space        spaceCache
+
+	batches message.BatchReader // used only by Update, which never runs concurrently
+	output  company.Applied     // likewise
+
+	waitMu  sync.Mutex
+	waiting map[uint64]chan []company.Result // by batch number
+}
+
+// await returns a channel that receives the results of this process's batch with the given number.
+func (c *machine) await(number uint64) chan []company.Result {
+	ch := make(chan []company.Result, 1)
+	c.waitMu.Lock()
+	c.waiting[number] = ch
+	c.waitMu.Unlock()
+	return ch
+}
+
+func (c *machine) forget(number uint64) {
+	c.waitMu.Lock()
+	delete(c.waiting, number)
+	c.waitMu.Unlock()
+}
+
+func (c *machine) deliver(number uint64, results []company.Result) {
+	c.waitMu.Lock()
+	ch := c.waiting[number]
+	delete(c.waiting, number)
+	c.waitMu.Unlock()
+	if ch != nil {
+		ch <- results // never blocks: the capacity is 1
+	}
+}
+
+// resultPool holds *[]company.Result. A slice is in use from when its entry is applied until the replies are sent.
+var resultPool sync.Pool
+
+// acquireResults gives Update a separate slice for the results of an entry that this process proposed. The proposal worker will
+// own that slice.
+func (c *machine) acquireResults() {
+	if r, ok := resultPool.Get().(*[]company.Result); ok {
+		c.output.Results = *r
+	} else {
+		c.output.Results = nil
+	}
+}
+
+// releaseResults returns a slice of results to the pool.
+func releaseResults(results []company.Result) {
+	if n := cap(results); n > 0 && n <= maxPooledResults {
+		clear(results)
+		resultPool.Put(&results)
+	}
+}
+
+const maxPooledResults = 1024 // the largest capacity that is pooled
+
+// Update applies committed entries. It stops the node at one that this program cannot apply (OWNER7).
+func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
+	now := time.Now()
+	for i := range entries {
+		e := &entries[i]
+		e.Result = sm.Result{Value: e.Index}
+		if e.Index != c.applied.Load()+1 {
+			c.configVersion.Add(1)
+		}
+		b, err := readEntry(&c.batches, e.Cmd)
+		if err != nil {
+			return nil, c.stop(entryName(e.Index), err)
+		}
+		c.mu.Lock()
+		if c.retired {
+			c.mu.Unlock()
+			continue
+		}
+		index := globalIndex(c.generation, e.Index)
+		c.tracer.Applying(c.id, index, i, len(entries), b)
+		mine := b.Origin == c.origin
+		if mine {
+			c.acquireResults()
+		}
+		c.output.NoWaiter = !mine
+		c.state.ApplyTo(&c.output, index, b)
+		c.noteDeadline()
+		c.checksums.applied(index, c.state)
+		size := uint64(len(e.Cmd)) + entryOverhead
+		c.recent.add(size)
+		c.log.add(size, now)
+		c.log.observe(c.state.Bytes())
+		c.progress.add(index, now)
+		c.changes.Add(uint64(len(b.Messages)))
+		c.mu.Unlock()
+		c.applied.Store(e.Index)
+		if c.observer != nil {
+			c.observer.Applied(c.id, &c.output)
+		}
+		if mine {
+			c.deliver(b.Number, c.output.Results)
+			c.output.Results = nil
+		}
+	}
+	c.batches.Done()
+	if left := c.backlog.Left(c.applied.Load()); left > 0 {
+		c.meter.Advance(catchup.Applying, c.id, left)
+	}
+	c.notifyApplied()
+	c.compactIfDue()
+	c.applying.Add(int64(time.Since(now)))
+	return entries, nil
+}
+
+const entryOverhead = 64 // bytes of log an entry costs besides its command
+
+// tryRead serves a read without blocking. It returns nil if the state is locked for writing.
+func (c *machine) tryRead(m *message.Message) *message.Message {
+	if !c.mu.TryRLock() {
+		return nil
+	}
+	defer c.mu.RUnlock()
+	return c.state.Read(m)
+}
+
+func (c *machine) PrepareSnapshot() (any, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.log.begin(c.state.Bytes(), time.Now())
+	c.saving.prepare(c.state)
+	return c.state.Snapshot(), nil
+}
+
+func (c *machine) SaveSnapshot(s any, w io.Writer, _ sm.ISnapshotFileCollection, done <-chan struct{}) error {
+	c.mu.Lock()
+	c.saving.count++
+	c.mu.Unlock()
+	defer func() {
+		c.mu.Lock()
+		c.saving.count--
+		c.mu.Unlock()
+		releaseSnapshot(s)
+	}()
+	if c.beforeCompact != nil && c.beforeCompact(c.id) != nil {
+		return sm.ErrSnapshotStopped
+	}
+	counted := &catchup.Stream{W: w, Meter: c.meter, Stage: catchup.Saving, Company: c.id, Stop: done, Stopped: sm.ErrSnapshotStopped}
+	_, err := s.(io.WriterTo).WriteTo(counted)
+	if err == nil {
+		c.mu.Lock()
+		c.log.complete(counted.Bytes)
+		c.mu.Unlock()
+	}
+	return err
+}
+
+func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, done <-chan struct{}) error {
+	defer c.meter.Hold()()
+	c.backlog.Loading.Store(true)
+	defer c.backlog.Loading.Store(false)
+	counted := &catchup.Stream{R: r, Meter: c.meter, Stage: catchup.Loading, Company: c.id, Stop: done, Stopped: sm.ErrSnapshotStopped}
+	install, err := c.state.Load(counted) // without the lock, so that status requests are served; no entry is applied meanwhile
+	if err != nil {
+		select {
+		case <-done:
+			return sm.ErrSnapshotStopped
+		default:
+			return c.stop("a snapshot", err)
+		}
+	}
+	c.mu.Lock()
+	install()
+	c.log.estimated = c.state.Bytes()
+	c.log.complete(counted.Bytes)
+	c.noteDeadline()
+	c.applied.Store(raftIndex(c.generation, c.state.Index()))
+	c.progress.add(globalIndex(c.generation, c.applied.Load()), time.Now())
+	c.mu.Unlock()
+	c.tracer.Local(trace.Restore, c.id, 0, globalIndex(c.generation, c.applied.Load()), message.NoNode)
+	c.notifyApplied()
+	if c.observer != nil {
+		c.observer.Restored(c.id)
+	}
+	return nil
+}
+
+func (c *machine) Close() error {
+	if c.idleTimer != nil {
+		c.idleTimer.Stop()
+	}
+	return nil
+}

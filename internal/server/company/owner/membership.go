@@ -1,0 +1,155 @@
+package owner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/lni/dragonboat/v4"
+
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/message"
+)
+
+// membershipTimeout is how long to wait before repeating a membership query. Raft silently drops queries while its leader
+// changes.
+const membershipTimeout = time.Second
+
+// queryMembership makes one attempt at a linearizable read of the membership.
+func (r *Replica) queryMembership(ctx context.Context) (m *dragonboat.Membership, err error) {
+	err = r.syncRequest(ctx, func(ctx context.Context) error {
+		m, err = r.host.nh.SyncGetShardMembership(ctx, r.shard())
+		return err
+	})
+	return m, err
+}
+
+func (r *Replica) membership(ctx context.Context) (*dragonboat.Membership, error) {
+	for {
+		short, cancel := context.WithTimeout(ctx, membershipTimeout)
+		m, err := r.queryMembership(short)
+		cancel()
+		if !errors.Is(err, dragonboat.ErrTimeout) || ctx.Err() != nil {
+			return m, err
+		}
+	}
+}
+
+// Members returns the company's current membership and its ConfigChangeID. It uses d to find the voters that have lost their
+// disks.
+func (r *Replica) Members(ctx context.Context, d *message.Directory) (ring.Members, uint64, error) {
+	m, err := r.membership(ctx)
+	if err != nil {
+		return ring.Members{}, 0, fmt.Errorf("get the members of company %s: %w", r.ID, err)
+	}
+	r.lastMembership.Store(m)
+	return r.classifyMembers(m, d), m.ConfigChangeID, nil
+}
+
+// KnownMembers returns the membership that Members last read, without contacting other nodes. known is false if there is none, or
+// if it is not the latest one that this replica has applied.
+func (r *Replica) KnownMembers(d *message.Directory) (_ ring.Members, known bool) {
+	m := r.lastMembership.Load()
+	if m == nil || r.host.configChangeIndexes()[replicaKey{r.shard(), r.Replica}] != m.ConfigChangeID {
+		return ring.Members{}, false
+	}
+	return r.classifyMembers(m, d), true
+}
+
+func (r *Replica) classifyMembers(m *dragonboat.Membership, d *message.Directory) ring.Members {
+	cluster := r.host.cfg.Settings.Cluster
+	out := ring.Members{Voting: map[uint64]message.NodeID{}, Joining: map[uint64]message.NodeID{}, Gone: map[uint64]bool{}, Lost: map[uint64]bool{}}
+	for replica, address := range m.Nodes {
+		node, incarnation, _ := parseTarget(cluster, address)
+		out.Voting[replica] = node
+		if n := d.Node(node); n != nil && incarnation < n.Incarnation {
+			out.Lost[replica] = true
+		}
+	}
+	for replica, address := range m.NonVotings {
+		out.Joining[replica], _, _ = parseTarget(cluster, address)
+	}
+	for replica := range m.Removed {
+		out.Gone[replica] = true
+	}
+	return out
+}
+
+// configChangeIndexes returns the log index of each replica's last membership change. Dragonboat reports all groups in one call.
+func (h *Host) configChangeIndexes() map[replicaKey]uint64 {
+	members := map[replicaKey]uint64{}
+	if info := h.info(dragonboat.NodeHostInfoOption{SkipLogInfo: true}); info != nil {
+		for _, s := range info.ShardInfoList {
+			members[replicaKey{s.ShardID, s.ReplicaID}] = s.ConfigChangeIndex
+		}
+	}
+	return members
+}
+
+// Status returns the status of all replicas on this node, ordered by company.
+func (h *Host) Status() []message.ReplicaStatus {
+	members := h.configChangeIndexes()
+	var all []message.ReplicaStatus
+	for _, r := range h.Replicas() {
+		s := r.Status()
+		s.Members = members[replicaKey{r.shard(), r.Replica}]
+		all = append(all, s)
+	}
+	return all
+}
+
+// IsMember reports whether a replica is currently a member of the company, voting or not.
+func (r *Replica) IsMember(ctx context.Context, replica uint64) (bool, error) {
+	m, err := r.queryMembership(ctx)
+	if err != nil {
+		return false, message.Errorf(message.Unavailable, "cannot get the members of company %s: %v", r.ID, err)
+	}
+	_, votes := m.Nodes[replica]
+	_, joins := m.NonVotings[replica]
+	_, witness := m.Witnesses[replica]
+	return votes || joins || witness, nil
+}
+
+// ChangeMembership executes a Join, Remove or Promote step. order is the ConfigChangeID of the membership that the step was planned for.
+func (r *Replica) ChangeMembership(ctx context.Context, s ring.Step, incarnation, order uint64) error {
+	nh, shard := r.host.nh, r.shard()
+	address := dragonboat.Target(target(r.host.cfg.Settings.Cluster, s.Node, incarnation))
+	err := r.syncRequest(ctx, func(ctx context.Context) error {
+		switch s.Kind {
+		case ring.Join:
+			return nh.SyncRequestAddNonVoting(ctx, shard, s.Replica, address, order)
+		case ring.Remove:
+			return nh.SyncRequestDeleteReplica(ctx, shard, s.Replica, order)
+		case ring.Promote:
+			return nh.SyncRequestAddReplica(ctx, shard, s.Replica, address, order)
+		}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("change replica %d of company %s: %w", s.Replica, r.ID, err)
+	}
+	return nil
+}
+
+// HasCapacity reports whether the replica has ever had a capacity. A company that is founded at run time starts without one.
+func (r *Replica) HasCapacity() bool {
+	if !r.sized.Load() {
+		r.View(func(m Machine) {
+			if h, ok := m.(*Heap); ok && h.Company.Status().Capacity > 0 {
+				r.sized.Store(true)
+			}
+		})
+	}
+	return r.sized.Load()
+}
+
+// NeedsResize reports whether a CAPACITY request for the given target would change the company's capacity.
+func (r *Replica) NeedsResize(to uint64) (can bool) {
+	r.View(func(m Machine) {
+		if h, ok := m.(*Heap); ok {
+			can = h.Company.ClampCapacity(to, r.host.cfg.Format()) != h.Company.Status().Capacity
+		}
+	})
+	return can
+}

@@ -1,0 +1,321 @@
+package owner
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"dmalloc/internal/core/cluster/quiesce"
+	"dmalloc/internal/core/observe/trace"
+	"dmalloc/internal/sys/coalesce"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// pacer drives Raft's logical clock on this node. It has one timer for all replicas, and ticks only those that package quiesce
+// considers active. Dragonboat's own ticker cannot be paused, so it is set to fire once a day (ticks.go), and the pacer injects
+// its ticks through the transport.
+//
+// The leader of an idle (quiescent) group sends idle heartbeats. They are messages of type
+// Quiesce, and never reach Dragonboat:
+//
+//	leader to follower  Term and Commit are set; Hint 1 requests a reply
+//	follower to leader  Term is 0; Reject is set if the follower refuses to become idle
+type pacer struct {
+	h         *Host
+	times     quiesce.Times
+	transport atomic.Pointer[raftTransport]
+	wake      chan struct{} // capacity 1; signals that a replica became active while allIdle was set
+
+	mu       sync.Mutex    // guards the fields below, and Replica.paced of every replica
+	clock    time.Duration // the time at the last step, by the clock that package quiesce sees
+	lastStep time.Duration // the time of the last step, by coalesce.Now
+	allIdle  bool          // all replicas are idle, so the timer fires less often
+	statuses []snapshotStatus
+}
+
+// paceState is the pacer's state for one replica.
+type paceState struct {
+	*quiesce.Replica
+	followers        map[uint64]nodeAddr // by replica ID
+	snapshotFailures map[uint64]int      // consecutive failures to send a snapshot, by follower
+}
+
+// nodeAddr identifies one incarnation of a node.
+type nodeAddr struct {
+	node        message.NodeID
+	incarnation uint64
+}
+
+func newPacer(h *Host) *pacer {
+	s := h.cfg.Settings
+	tick := time.Duration(s.Tick) * time.Millisecond
+	return &pacer{h: h, wake: make(chan struct{}, 1), lastStep: coalesce.Now(),
+		times: quiesce.Times{Tick: tick, Election: s.Election, Heartbeat: s.Heartbeat, Phase: rand.N(tick), Textbook: s.Learn}}
+}
+
+// now converts a time from coalesce.Now to the clock of package quiesce. That clock skips the time by which a step is far overdue,
+// because a stalled process cannot tell whether its peers were silent. p.mu is held.
+func (p *pacer) now(at time.Duration) time.Duration {
+	return p.clock + min(at-p.lastStep, p.times.IdleStep()+p.times.Tick)
+}
+
+// tickLoop calls step until the Host is closed.
+func (p *pacer) tickLoop() {
+	timer := time.NewTimer(p.untilTick())
+	defer timer.Stop()
+	for {
+		select {
+		case <-p.h.ctx.Done():
+			return
+		case <-p.wake:
+			timer.Reset(p.untilTick())
+		case <-timer.C:
+			timer.Reset(p.step())
+		}
+	}
+}
+
+func (p *pacer) untilTick() time.Duration {
+	return coalesce.Next(coalesce.Now()+p.times.Phase, p.times.Tick)
+}
+
+// step delivers the ticks and sends the idle heartbeats that are due. It returns the time until the next step.
+func (p *pacer) step() time.Duration {
+	var ticks []pb.Message
+	idleBeats := map[nodeAddr][]pb.Message{}
+	at := coalesce.Now()
+	p.mu.Lock()
+	now, passed := p.now(at), p.times.Between(p.lastStep, at)
+	p.clock, p.lastStep, p.allIdle = now, at, true
+	patient := now < p.h.cfg.StartupGrace && (at+p.times.Phase)/p.times.Tick%4 != 0
+	for id := range p.h.replicas {
+		r := p.h.replicas[id].Load()
+		if r == nil {
+			continue
+		}
+		l := r.lead.Load()
+		due := r.paced.Step(now, quiesce.Passed{Tick: passed.Tick && !(patient && l.known && !l.mine), IdleInterval: passed.IdleInterval}, r.Leads())
+		ticks = r.appendTicks(ticks, due.Ticks)
+		for _, f := range due.IdleHeartbeats {
+			m := pb.Message{Type: pb.Quiesce, ShardID: r.shard(), From: r.Replica, To: f.Replica, Term: f.Beat.Term, Commit: f.Beat.Commit}
+			if due.Ask {
+				m.Hint = 1
+			}
+			to := r.paced.followers[f.Replica]
+			idleBeats[to] = append(idleBeats[to], m)
+		}
+		p.allIdle = p.allIdle && r.paced.Idle()
+	}
+	ticks = p.appendStatuses(ticks, now)
+	allIdle := p.allIdle
+	p.mu.Unlock()
+	p.deliverLocal(ticks)
+	for to, all := range idleBeats {
+		p.send(to, all)
+	}
+	if allIdle {
+		return coalesce.Until(p.times.IdleStep())
+	}
+	return p.untilTick()
+}
+
+// appendTicks appends messages for the last n ticks that package quiesce has granted the replica. Dragonboat measures timeouts by
+// the tick number in Hint. The pacer's mu is held.
+func (r *Replica) appendTicks(to []pb.Message, n int) []pb.Message {
+	for i := n - 1; i >= 0; i-- {
+		to = append(to, pb.Message{Type: pb.LocalTick, ShardID: r.shard(), From: r.Replica, To: r.Replica, Hint: r.paced.Ticks() - uint64(i)})
+	}
+	return to
+}
+
+// deliverLocal passes messages that originate on this node to Dragonboat.
+func (p *pacer) deliverLocal(msgs []pb.Message) {
+	t := p.transport.Load()
+	if len(msgs) == 0 || t == nil || !t.enter() {
+		return
+	}
+	defer t.gate.RUnlock()
+	t.messages(t.newBatch(msgs))
+}
+
+// send sends messages directly to another node, bypassing Dragonboat.
+func (p *pacer) send(to nodeAddr, msgs []pb.Message) {
+	t := p.transport.Load()
+	if len(msgs) == 0 || t == nil || p.h.disk.failure() != nil {
+		return
+	}
+	b := t.newBatch(msgs)
+	b.SourceAddress = t.cfg.RaftAddress
+	if payload, err := b.Marshal(); err == nil {
+		p.h.traffic.other.Add(uint64(len(payload)))
+		p.h.tracer.Messages(trace.Sent, to.node, msgs)
+		_ = p.h.cfg.Carrier.SendRaft(to.node, to.incarnation, payload) // like any Raft message, it may be lost
+	}
+}
+
+// update calls f with p.mu held, and then delivers the ticks that f returns. f reports events to package quiesce.
+func (p *pacer) update(f func(now time.Duration) []pb.Message) {
+	p.mu.Lock()
+	ticks := f(p.now(coalesce.Now()))
+	p.mu.Unlock()
+	p.deliverLocal(ticks)
+}
+
+// wakeIfActive returns the timer to the tick rate if r is active. p.mu is held.
+func (p *pacer) wakeIfActive(r *Replica) {
+	if p.allIdle && !r.paced.Idle() {
+		p.allIdle = false
+		wait.Signal(p.wake)
+	}
+}
+
+// activate marks a replica as active, and appends the ticks that it has missed. p.mu is held.
+func (p *pacer) activate(r *Replica, now time.Duration, ticks []pb.Message) []pb.Message {
+	ticks = r.appendTicks(ticks, r.paced.Work(now))
+	p.wakeIfActive(r)
+	return ticks
+}
+
+// beginRequest keeps the replica active for a request to Dragonboat, until endRequest.
+func (r *Replica) beginRequest() {
+	p := r.host.pacer
+	p.update(func(now time.Duration) []pb.Message {
+		defer p.wakeIfActive(r)
+		return r.appendTicks(nil, r.paced.Begin(now))
+	})
+}
+
+// endRequest ends what beginRequest began. heavy means that the request may have made Raft rate-limit proposals.
+func (r *Replica) endRequest(heavy bool) {
+	p := r.host.pacer
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	r.paced.End(heavy)
+}
+
+// keepActive keeps the replica active for a while, as a finished request does.
+func (r *Replica) keepActive() {
+	r.beginRequest()
+	r.endRequest(false)
+}
+
+// findReplica returns the replica with the given shard and replica ID, or nil if it does not run on this node.
+func (h *Host) findReplica(shard, replica uint64) *Replica {
+	id, _ := splitShard(shard)
+	if r := h.Replica(id); r != nil && r.shard() == shard && r.Replica == replica {
+		return r
+	}
+	return nil
+}
+
+// isRoutine reports whether Raft sends such a message even when the group has no work.
+func isRoutine(m *pb.Message) bool {
+	return m.Type == pb.RateLimit || (m.Type == pb.Heartbeat || m.Type == pb.HeartbeatResp) && m.Hint == 0
+}
+
+// observeOutgoing reports the messages that Dragonboat sends to package quiesce.
+func (p *pacer) observeOutgoing(to nodeAddr, batch []pb.Message) {
+	p.update(func(now time.Duration) (ticks []pb.Message) {
+		for i := range batch {
+			m := &batch[i]
+			r := p.h.findReplica(m.ShardID, m.From)
+			if r == nil {
+				continue
+			}
+			if m.Type == pb.Heartbeat {
+				r.paced.followers[m.To] = to
+				r.paced.Sent(m.To, quiesce.Beat{Leader: m.From, Term: m.Term, Commit: m.Commit})
+			}
+			if !isRoutine(m) {
+				ticks = p.activate(r, now, ticks)
+			}
+		}
+		return ticks
+	})
+}
+
+// filterIncoming reports another node's messages to package quiesce and handles the idle heartbeats among them. It returns the
+// messages for Dragonboat.
+func (p *pacer) filterIncoming(from nodeAddr, batch []pb.Message) []pb.Message {
+	var answers []pb.Message
+	p.update(func(now time.Duration) (ticks []pb.Message) {
+		for i := range batch {
+			m := &batch[i]
+			r := p.h.findReplica(m.ShardID, m.To)
+			switch {
+			case r == nil:
+				continue
+			case m.Type == pb.Quiesce && m.Term != 0:
+				answers = r.handleIdleHeartbeat(now, m, answers)
+			case m.Type == pb.Quiesce && !m.Reject:
+				r.paced.Answered(m.From)
+			case m.Type == pb.Heartbeat:
+				r.paced.Heartbeat(quiesce.Beat{Leader: m.From, Term: m.Term, Commit: m.Commit})
+			case m.Type == pb.Replicate || m.Type == pb.InstallSnapshot:
+				r.paced.Heard()
+			case !isRoutine(m):
+				ticks = p.activate(r, now, ticks)
+			}
+			p.wakeIfActive(r)
+		}
+		return ticks
+	})
+	p.send(from, answers)
+	return slices.DeleteFunc(batch, func(m pb.Message) bool { return m.Type == pb.Quiesce })
+}
+
+// handleIdleHeartbeat processes an idle heartbeat, and appends the reply if one is due. If Raft needs to hear from the leader, it
+// turns m into a regular heartbeat. That heartbeat has no commit index, because only the leader's Raft knows how much of this
+// follower's log matches its own. The pacer's mu is held.
+func (r *Replica) handleIdleHeartbeat(now time.Duration, m *pb.Message, answers []pb.Message) []pb.Message {
+	l := r.lead.Load()
+	beat, reject := r.paced.IdleHeartbeat(now, quiesce.Beat{Leader: m.From, Term: m.Term, Commit: m.Commit}, l.known && !l.mine && raftTerm(l.term) == m.Term)
+	if reject || m.Hint != 0 {
+		answers = append(answers, pb.Message{Type: pb.Quiesce, ShardID: m.ShardID, From: m.To, To: m.From, Reject: reject})
+	}
+	if beat {
+		*m = pb.Message{Type: pb.Heartbeat, ShardID: m.ShardID, From: m.From, To: m.To, Term: m.Term}
+	}
+	return answers
+}
+
+// connectionLost handles the loss of a Raft connection to a node. When a node's process dies, its connections close at once.
+func (p *pacer) connectionLost(node message.NodeID) {
+	p.update(func(now time.Duration) (ticks []pb.Message) {
+		for _, r := range p.h.Replicas() {
+			switch l := r.lead.Load(); {
+			case l.mine:
+				ticks = p.activate(r, now, ticks) // it may have lost its majority
+			case l.known && l.node == node:
+				ticks = r.appendTicks(ticks, r.paced.LeaderDisconnected(now, p.h.guard.remaining(r.shard())))
+				p.wakeIfActive(r)
+			}
+		}
+		return ticks
+	})
+}
+
+// IdleReplicas returns the number of idle (quiescent) replicas.
+func (h *Host) IdleReplicas() (n int) {
+	h.pacer.mu.Lock()
+	defer h.pacer.mu.Unlock()
+	for _, r := range h.Replicas() {
+		if r.paced.Idle() {
+			n++
+		}
+	}
+	return n
+}
+
+// syncRequest runs a blocking Dragonboat request that takes its timeout from a context.
+func (r *Replica) syncRequest(ctx context.Context, request func(context.Context) error) error {
+	r.beginRequest()
+	defer r.endRequest(false)
+	return request(r.host.pacer.scaleDeadline(ctx))
+}

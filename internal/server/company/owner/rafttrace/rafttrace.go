@@ -1,0 +1,203 @@
+package rafttrace
+
+import (
+	"sync"
+
+	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"dmalloc/internal/core/observe/trace"
+	"dmalloc/internal/server/observe/recorder"
+	"dmalloc/message"
+)
+
+// Group describes a Raft group, which is one generation of a company.
+type Group struct {
+	Company             message.CompanyID
+	TermBase, IndexBase uint64          // what the generation adds to Raft's terms and indexes
+	Leader              *message.NodeID // as far as this node knows; nil if there is none
+}
+
+func (g Group) term(t uint64) uint64  { return addBase(g.TermBase, t) }
+func (g Group) index(i uint64) uint64 { return addBase(g.IndexBase, i) }
+
+// addBase leaves 0, which means none, unchanged.
+func addBase(base, n uint64) uint64 {
+	if n == 0 {
+		return 0
+	}
+	return base + n
+}
+
+// Tracer records the Raft events of one node. Its zero value records nothing.
+type Tracer struct {
+	*recorder.Recorder
+	Self      message.NodeID
+	Group     func(shard uint64) Group
+	NodeOf    func(id message.CompanyID, replica uint64) (message.NodeID, bool)
+	LastIndex func(shard uint64) uint64 // of the replica's log on disk
+
+	votes sync.Map // shard -> the replica that has this node's vote, or 0; current while recording, because Saving precedes a reply
+}
+
+// Messages records Raft messages between this node and a peer.
+func (t *Tracer) Messages(way trace.Way, peer message.NodeID, batch []pb.Message) {
+	if !t.On() {
+		return
+	}
+	if way == trace.Received {
+		t.Between(way, peer, t.Self, batch)
+	} else {
+		t.Between(way, t.Self, peer, batch)
+	}
+}
+
+// Between records Raft messages between any two nodes.
+func (t *Tracer) Between(way trace.Way, from, to message.NodeID, batch []pb.Message) {
+	for i := range batch {
+		if e := t.describe(&batch[i]); e.Kind != "" {
+			e.Way, e.From, e.To = way, from, to
+			t.Record(e)
+		}
+	}
+}
+
+// describe returns the event of a message. It has no Kind if traces omit such messages.
+func (t *Tracer) describe(m *pb.Message) trace.Event {
+	g := t.Group(m.ShardID)
+	e := trace.Event{Company: g.Company, Term: g.term(m.Term), Rejected: m.Reject}
+	switch m.Type {
+	case pb.Replicate:
+		e.Kind, e.Count, e.Commit = trace.Append, uint64(len(m.Entries)), g.index(m.Commit)
+		e.Index = g.index(m.LogIndex + e.Count)
+		if e.Count > 0 {
+			e.Detail = entryDetail(&m.Entries[e.Count-1])
+		}
+	case pb.ReplicateResp:
+		e.Kind, e.Index, e.Last = trace.Ack, g.index(m.LogIndex), g.index(m.Hint)
+	case pb.Heartbeat:
+		if e.Kind, e.Commit = trace.Heartbeat, g.index(m.Commit); m.Hint != 0 {
+			e.Kind, e.ID = trace.Confirm, uint32(m.Hint)
+		}
+	case pb.HeartbeatResp:
+		if e.Kind = trace.HeartbeatAck; m.Hint != 0 {
+			e.Kind, e.ID = trace.ConfirmAck, uint32(m.Hint)
+		}
+	case pb.Quiesce: // an idle heartbeat, whose reply has no term
+		if e.Kind, e.Commit = trace.Heartbeat, g.index(m.Commit); m.Term == 0 {
+			e.Kind = trace.HeartbeatAck
+		}
+	case pb.RequestPreVote, pb.RequestVote:
+		e.Index, e.LogTerm, e.Other = g.index(m.LogIndex), g.term(m.LogTerm), g.Leader
+		if e.Kind = trace.Vote; m.Type == pb.RequestPreVote {
+			e.Kind = trace.PreVote
+		}
+	case pb.RequestPreVoteResp:
+		e.Kind = trace.PreVoteReply
+	case pb.RequestVoteResp:
+		e.Kind = trace.VoteReply
+		if vote, ok := t.votes.Load(m.ShardID); ok && m.Reject {
+			e.Other = t.node(g, vote.(uint64))
+		}
+	case pb.TimeoutNow:
+		e.Kind = trace.Transfer
+	case pb.NoOP:
+		e.Kind = trace.NewerTerm
+	}
+	return e
+}
+
+func entryDetail(e *pb.Entry) string {
+	switch {
+	case e.Type == pb.ConfigChangeEntry:
+		return trace.Membership
+	case len(e.Cmd) == 0:
+		return trace.NoOp
+	}
+	return ""
+}
+
+// node returns the node of a replica, or nil if that is unknown.
+func (t *Tracer) node(g Group, replica uint64) *message.NodeID {
+	if n, ok := t.NodeOf(g.Company, replica); ok && replica != 0 {
+		return &n
+	}
+	return nil
+}
+
+// Chunk records a snapshot when its first chunk is sent, and when its last chunk arrives.
+func (t *Tracer) Chunk(way trace.Way, from, to message.NodeID, c *pb.Chunk) {
+	if t.On() && (way == trace.Sent && c.ChunkId == 0 || way == trace.Received && c.IsLastChunk()) {
+		g := t.Group(c.ShardID)
+		t.Record(trace.Event{Kind: trace.Snapshot, Way: way, From: from, To: to, Company: g.Company, Index: g.index(c.Index), Size: c.FileSize})
+	}
+}
+
+// Saving records what Raft has decided in an update that is about to be saved. before is the state that was saved last, or
+// empty. Saving appends the events to record once the update is on disk.
+func (t *Tracer) Saving(synced []trace.Event, u *pb.Update, before pb.State) []trace.Event {
+	if t == nil || !t.On() {
+		return synced
+	}
+	g := t.Group(u.ShardID)
+	t.votes.Store(u.ShardID, u.Vote)
+	for i := range u.Messages {
+		if u.Messages[i].Type == pb.RequestPreVote { // only the election timer starts a pre-vote
+			t.Record(trace.Event{Kind: trace.Timeout, Company: g.Company, Term: g.term(u.Term)})
+			break
+		}
+	}
+	first, overwrites := pb.IsEmptyState(before), false // the first update of a process repeats what is on disk
+	if !first && (u.Term != before.Term || u.Vote != before.Vote) {
+		synced = append(synced, trace.Event{Kind: trace.SyncVote, Company: g.Company, Term: g.term(u.Term), Other: t.node(g, u.Vote)})
+	}
+	if n := len(u.EntriesToSave); n > 0 {
+		last := &u.EntriesToSave[n-1]
+		e := trace.Event{Kind: trace.Sync, Company: g.Company, Term: g.term(last.Term), Index: g.index(last.Index), Count: uint64(n)}
+		if old := t.LastIndex(u.ShardID); old >= u.EntriesToSave[0].Index {
+			e.Last, overwrites = g.index(old), true
+		}
+		synced = append(synced, e)
+	}
+	if !first && u.Commit > before.Commit {
+		e := trace.Event{Kind: trace.Commit, Company: g.Company, Term: g.term(u.Term), Index: g.index(u.Commit), Count: u.Commit - before.Commit}
+		if overwrites { // before the sync, the commit would seem to be that of the replaced entries
+			return append(synced, e)
+		}
+		t.Record(e)
+	}
+	return synced
+}
+
+// maxSingleApplies is the most entries that get an event each if they are applied together. It keeps the replay of a long log from
+// filling the recorder.
+const maxSingleApplies = 8
+
+// Applying records that entry i of n, which has the given index and content, is about to be applied.
+func (t *Tracer) Applying(id message.CompanyID, index uint64, i, n int, b *message.Batch) {
+	switch {
+	case t == nil || !t.On():
+	case n <= maxSingleApplies && len(b.Messages) > 0:
+		t.Record(trace.Event{Kind: trace.Apply, Company: id, Term: b.Term, Index: index, Count: 1, Op: b.Messages[0].Op})
+	case i == 0:
+		t.Record(trace.Event{Kind: trace.Apply, Company: id, Index: index + uint64(n-1), Count: uint64(n)})
+	}
+}
+
+// Read records that a leader has read its state for m. how is trace.UnderLease or trace.Confirmed.
+func (t *Tracer) Read(id message.CompanyID, term uint64, m *message.Message, how string) {
+	if t.On() && !trace.Routine(m.Op) {
+		t.Record(trace.Event{Kind: trace.Read, Company: id, Term: term, From: m.Source, ID: trace.RequestID(m), Op: m.Op, Detail: how})
+	}
+}
+
+// Local records an event that involves at most one other node. other may be message.NoNode.
+func (t *Tracer) Local(kind trace.Kind, id message.CompanyID, term, index uint64, other message.NodeID) {
+	if t == nil || !t.On() {
+		return
+	}
+	e := trace.Event{Kind: kind, Company: id, Term: term, Index: index}
+	if other != message.NoNode {
+		e.Other = new(other)
+	}
+	t.Record(e)
+}

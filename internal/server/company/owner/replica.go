@@ -1,0 +1,466 @@
+package owner
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/lni/dragonboat/v4"
+	"github.com/lni/dragonboat/v4/client"
+
+	"dmalloc/internal/core/cluster/quiesce"
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/observe/trace"
+	"dmalloc/internal/sys/coalesce"
+	"dmalloc/internal/sys/stall"
+	"dmalloc/message"
+)
+
+const (
+	proposalWorkers = 4 // entries of a company in flight
+	readWorkers     = 1 // ReadIndex rounds of a company in flight: a second one halves the batches and gains nothing
+
+	// entryTimeout is how long an entry may be in flight before its requests get Retry. Clients retry much sooner, so this only
+	// bounds how long a worker waits.
+	entryTimeout = 3 * time.Second
+)
+
+// leadership is this node's latest knowledge of a company's leader. A change replaces the whole value, and closes the old value's
+// channel over.
+type leadership struct {
+	node  message.NodeID
+	term  uint64
+	known bool // there is a leader, and its node is known
+	mine  bool // this replica is the leader
+	over  chan struct{}
+	since time.Time
+	begun atomic.Bool // this replica leads, and has applied the first entry of its term
+}
+
+// Replica is one owner of a company on this node.
+type Replica struct {
+	ID         message.CompanyID
+	Generation uint64 // of the company
+	Replica    uint64
+
+	host            *Host
+	session         *client.Session // a no-op session: the company deduplicates requests itself
+	machine         *machine
+	lead            atomic.Pointer[leadership]
+	writes          *queue
+	reads           *queue
+	lastBatchNumber atomic.Uint64
+	duplicates      duplicates
+	acks            ackTracker
+	inFlightBytes   atomic.Int64 // bytes of proposed entries that have no outcome yet
+	paced           paceState
+	notices         commitNotices
+	committed       lastCommitted
+	observed        observedState
+	lastNeededAll   atomic.Bool                                  // the last entry had changes that every owner must apply
+	lastMembership  atomic.Pointer[dragonboat.Membership]        // what Members last read
+	logReader       atomic.Pointer[dragonboat.ReadonlyLogReader] // set by Start, because GetLogReader takes a lock that Raft's workers must not wait for
+	handingOver     atomic.Bool                                  // HandOver is running
+	sized           atomic.Bool                                  // caches HasCapacity
+	workers         sync.WaitGroup
+	stopped         chan struct{} // closed by stop
+
+	lease       atomic.Pointer[leaderLease]
+	revokedTerm atomic.Uint64 // no lease is valid in this Raft term or an earlier one
+	renewal     chan struct{} // capacity 1; wakes renewLoop
+
+	elapsedMu sync.Mutex
+	lastBatch time.Time // when this leader last proposed
+}
+
+func newReplica(h *Host, seat Assignment, m *machine) *Replica {
+	r := &Replica{ID: seat.Company, Generation: seat.Generation, Replica: seat.Replica, host: h, machine: m, writes: newBatchingQueue(&h.queued), reads: newQueue(&h.queued), stopped: make(chan struct{}), renewal: make(chan struct{}, 1)}
+	r.acks.r = r
+	r.paced = paceState{quiesce.New(h.pacer.times), map[uint64]nodeAddr{}, map[uint64]int{}}
+	r.lead.Store(&leadership{node: message.NoNode, over: make(chan struct{}), since: time.Now()})
+	return r
+}
+
+// shard returns the ID of the replica's Raft group.
+func (r *Replica) shard() uint64 { return shardOf(r.ID, r.Generation) }
+
+func (r *Replica) start() {
+	r.session = r.host.nh.GetNoOPSession(r.shard())
+	r.machine.expiry.wake = make(chan struct{}, 1)
+	for range proposalWorkers {
+		r.workers.Go(func() { r.runWorker(r.writes, r.propose) })
+	}
+	r.workers.Go(r.renewLoop)
+	if r.ID != 0 {
+		r.workers.Go(r.expiryLoop)
+	}
+	for range readWorkers {
+		r.workers.Go(func() { r.runWorker(r.reads, r.readBatch) })
+	}
+}
+
+func (r *Replica) stop() {
+	close(r.stopped)
+	left := append(r.writes.close(), r.reads.close()...)
+	for _, q := range left {
+		q.reply(q.m.Answer(message.Retry, "the node is stopping"))
+	}
+	r.setLeader(message.NoNode, 0, false)
+	r.acks.close()
+	r.notices.close()
+	r.machine.applyWaiters.close()
+	r.workers.Wait()
+}
+
+func (r *Replica) runWorker(q *queue, work func([]request)) {
+	var batch []request
+	for {
+		batch = q.take(batch)
+		if len(batch) == 0 {
+			return
+		}
+		begin := time.Now()
+		work(batch)
+		q.done(len(batch), time.Since(begin))
+		clear(batch)
+	}
+}
+
+// Do executes a request through the Raft log, and calls reply exactly once. It does not block.
+func (r *Replica) Do(m *message.Message, reply func(*message.Message)) {
+	if r.acks.rejoin(m, reply) {
+		return
+	}
+	if reply = r.duplicates.join(m, reply); reply != nil {
+		r.enqueue(r.writes, m, reply)
+	}
+}
+
+// Read executes a linearizable read, and calls reply exactly once. It does not block.
+func (r *Replica) Read(m *message.Message, reply func(*message.Message)) {
+	if a := r.tryInlineRead(m); a != nil {
+		reply(a)
+		return
+	}
+	r.enqueue(r.reads, m, reply)
+}
+
+func (r *Replica) enqueue(q *queue, m *message.Message, reply func(*message.Message)) {
+	if l := r.lead.Load(); !l.mine && !(plantedStale && q == r.reads) {
+		reply(r.notLeader(m, l))
+		return
+	}
+	since := stall.Moment(0)
+	if q == r.writes {
+		since = r.host.cfg.Stalls.Now()
+	}
+	if !q.put(request{m, reply, coalesce.Time(), since}) {
+		full := fmt.Sprintf("the queue of company %s is full", r.ID)
+		if q.nodeBytes.Load()+int64(len(m.Data)) > maxQueuedAll {
+			full = "the queues of all companies on this node are full"
+		}
+		reply(m.Answer(message.Busy, full+"; nothing was changed; try again"))
+	}
+}
+
+// NotLeader returns a NotLeader reply to m, which names the leader if it is known.
+func (r *Replica) NotLeader(m *message.Message) *message.Message {
+	return r.notLeader(m, r.lead.Load())
+}
+
+// notLeader is NotLeader for a given leadership.
+func (r *Replica) notLeader(m *message.Message, l *leadership) *message.Message {
+	a := m.Answer(message.NotLeader, fmt.Sprintf("company %s has no leader", r.ID))
+	a.Term = l.term
+	if l.known && !l.mine {
+		a.Final, a.Text = l.node, fmt.Sprintf("company %s is led by node %s", r.ID, l.node)
+	}
+	return a
+}
+
+// propose commits a batch of requests as one Raft entry, and replies to them (OWNER1, OWNER3).
+func (r *Replica) propose(batch []request) {
+	l := r.lead.Load()
+	if !l.mine {
+		for _, q := range batch {
+			q.reply(r.notLeader(q.m, l))
+		}
+		return
+	}
+	begin := time.Now()
+	b := message.Batch{Origin: r.host.origin, Number: r.lastBatchNumber.Add(1), Term: l.term, Node: r.host.cfg.Node, Elapsed: r.elapsed(begin),
+		Format: r.host.cfg.Format(), Now: r.stamp(l, batch)}
+	entry, err := encodeEntry(&b, batch)
+	if err != nil { // cannot happen for messages that were decoded from the network
+		for _, q := range batch {
+			q.reply(q.m.Answer(message.Internal, err.Error()))
+		}
+		return
+	}
+	if plantedEarly {
+		acknowledgeEarly(batch)
+	}
+	r.inFlightBytes.Add(int64(len(entry)))
+	defer r.inFlightBytes.Add(-int64(len(entry)))
+	done := r.machine.await(b.Number)
+	defer r.machine.forget(b.Number)
+	if r.refuseIfStalled(batch) {
+		return
+	}
+	more := r.notices.inStreak(begin, batch) && !r.host.cfg.Settings.Learn || r.writes.manyClients()
+	r.setDeferNotices(r.ID != 0 && more && !r.lastNeededAll.Load())
+	r.beginRequest()
+	state, err := r.host.nh.Propose(r.session, entry, r.host.pacer.timeout(entryTimeout))
+	defer r.endRequest(err != nil || len(entry) >= largeBatchBytes)
+	releaseEntryBuffer(entry) // Dragonboat has copied it
+	if err != nil {
+		for _, q := range batch {
+			q.reply(q.m.Answer(message.Busy, fmt.Sprintf("company %s cannot accept a proposal right now (%v); nothing was changed", r.ID, err)))
+		}
+		return
+	}
+	var results []company.Result
+	select {
+	case results = <-done:
+		defer func() {
+			select { // Dragonboat reports completion right after the results; if not, state is garbage collected
+			case <-state.ResultC():
+				state.Release()
+			case <-l.over:
+			}
+		}()
+	case res := <-state.ResultC():
+		if res.Completed() { // Update has delivered the results before Dragonboat reports completion
+			select {
+			case results = <-done:
+			case <-l.over:
+			}
+		}
+		defer state.Release()
+	case <-l.over:
+	}
+	end := time.Now()
+	r.host.cfg.BatchReplies(func() {
+		var answers []message.Message // allocated, and not used yet
+		var due []*pendingAck
+		defer func() {
+			if r.lastNeededAll.Store(len(due) > 0); len(due) > 0 {
+				r.setDeferNotices(false)
+			}
+			r.acks.add(due)
+		}()
+		for i, q := range batch {
+			r.host.observeStages(q, begin, end)
+			if results == nil {
+				q.reply(q.m.Answer(message.Retry, fmt.Sprintf("company %s lost its leader while the request was in progress", r.ID)))
+				continue
+			}
+			if len(answers) == 0 {
+				answers = make([]message.Message, min(repliesPerAlloc, len(batch)-i))
+			}
+			a := &answers[0]
+			answers = answers[1:]
+			results[i].AnswerTo(a, q.m)
+			a.Term = l.term
+			r.host.observeEntry(q.at, begin, end)
+			if r.needsAllAcks(q.m, &results[i]) {
+				due = append(due, &pendingAck{index: results[i].Index, answer: a, replies: []func(*message.Message){q.reply}})
+				continue
+			}
+			q.reply(a)
+		}
+	})
+	releaseResults(results)
+}
+
+// repliesPerAlloc is how many replies share one allocation. A caller that retains one of them retains all, which is 4 KiB.
+const repliesPerAlloc = 16
+
+// acknowledgeEarly is an injected bug: it acknowledges writes before they are proposed.
+func acknowledgeEarly(batch []request) {
+	for i, q := range batch {
+		if q.m.Op == message.WRITE {
+			a := q.m.Answer(message.Done, "")
+			a.Address, a.Size = q.m.Address, q.m.Size
+			q.reply(a)
+			batch[i].reply = func(*message.Message) {}
+		}
+	}
+}
+
+// elapsed returns the milliseconds by which the company's clock advances. now must be a monotonic reading: stored replies expire by
+// that clock, and a step of the wall clock must not end them.
+func (r *Replica) elapsed(now time.Time) uint64 {
+	r.elapsedMu.Lock()
+	defer r.elapsedMu.Unlock()
+	var ms uint64
+	if !r.lastBatch.IsZero() {
+		ms = uint64(max(0, min(now.Sub(r.lastBatch).Milliseconds(), 60_000)))
+	}
+	// lastBatch stays unchanged while ms is 0, so that intervals below a millisecond still add up.
+	if ms > 0 || r.lastBatch.IsZero() {
+		r.lastBatch = now
+	}
+	return ms
+}
+
+// firstCatchUpTimeout is the timeout of CatchUp's first ReadIndex. Dragonboat silently drops a ReadIndex if there is no leader or
+// the leader is gone, and only the timeout reveals that. Later attempts wait longer, because a ReadIndex takes two round trips
+// and the owners may be far apart.
+const firstCatchUpTimeout = 300 * time.Millisecond
+
+// CatchUp waits until this owner has applied every entry that was committed before the call.
+func (r *Replica) CatchUp(ctx context.Context) error {
+	for try := firstCatchUpTimeout; ; {
+		if r.lead.Load().known {
+			if r.tryReadIndex(ctx, try) {
+				return nil
+			}
+			try = min(2*try, entryTimeout)
+		}
+		select {
+		case <-time.After(10 * time.Millisecond):
+		case <-r.stopped:
+			return message.Errorf(message.Unavailable, "this replica of company %s has stopped", r.ID)
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// tryReadIndex runs one ReadIndex, and reports whether it succeeded.
+func (r *Replica) tryReadIndex(ctx context.Context, timeout time.Duration) bool {
+	r.beginRequest()
+	defer r.endRequest(false)
+	state, err := r.host.nh.ReadIndex(r.shard(), r.host.pacer.timeout(timeout))
+	if err != nil {
+		return false
+	}
+	select {
+	case res := <-state.ResultC():
+		state.Release()
+		return res.Completed()
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// setLeader records a change of leader. If this replica is the new leader, it proposes a TERM entry, because Dragonboat does not
+// tell the state machine the term of an entry.
+func (r *Replica) setLeader(node message.NodeID, term uint64, mine bool) {
+	old := r.lead.Load()
+	if old.node == node && old.term == term && old.mine == mine {
+		return
+	}
+	if term != 0 && term < old.term { // a stale report, which was delayed until its node was known
+		return
+	}
+	l := &leadership{node: node, term: term, known: node != message.NoNode, mine: mine, over: make(chan struct{}), since: time.Now()}
+	close(r.lead.Swap(l).over) // each value is swapped out, and so closed, once
+	if old.mine && !mine {
+		r.host.tracer.Local(trace.StepDown, r.ID, old.term, 0, message.NoNode)
+		r.acks.abortAll()
+	}
+	if l.known {
+		r.host.tracer.Local(trace.Leader, r.ID, term, 0, node)
+	}
+	select {
+	case <-r.stopped: // a report that raced with stop; Raft gets no more ticks, so a proposal would never time out
+		r.setLeader(message.NoNode, 0, false)
+		return
+	default:
+	}
+	if mine {
+		r.elapsedMu.Lock()
+		r.lastBatch = time.Now()
+		r.elapsedMu.Unlock()
+		r.beginTerm(l)
+	}
+}
+
+// termRetryDelay is how long a leader waits before it proposes a failed TERM entry again.
+const termRetryDelay = 50 * time.Millisecond
+
+// beginTerm proposes the TERM entry that records a leader's term in the log. Raft may drop it like any other entry, so beginTerm
+// retries. Client leases depend on the entry: without it, this leader would never expire one.
+func (r *Replica) beginTerm(l *leadership) {
+	m := message.New(message.TERM)
+	m.Term, m.Final, m.Company = l.term, l.node, r.ID
+	r.writes.putFirst(request{m, func(a *message.Message) {
+		if a.Status == message.Done {
+			l.begun.Store(true)
+		} else if r.lead.Load() == l {
+			time.AfterFunc(termRetryDelay, func() {
+				if r.lead.Load() == l {
+					r.beginTerm(l)
+				}
+			})
+		}
+	}, time.Now(), r.host.cfg.Stalls.Now()})
+}
+
+// refuseIfStalled refuses a whole batch if this process has stalled since any of its requests arrived, and reports whether it
+// did. Newer writes may have been committed elsewhere during the stall (OWNER17).
+func (r *Replica) refuseIfStalled(batch []request) bool {
+	oldest := batch[0].stallMark
+	for _, q := range batch {
+		oldest = min(oldest, q.stallMark)
+	}
+	if !r.host.cfg.Stalls.StalledSince(oldest) {
+		return false
+	}
+	for _, q := range batch {
+		q.reply(q.m.Answer(message.Unavailable, fmt.Sprintf("node %s stalled while the request was waiting for company %s; nothing was changed; try again", r.host.cfg.Node, r.ID)))
+	}
+	return true
+}
+
+// Leader returns the company's leader, as far as this node knows.
+func (r *Replica) Leader() (node message.NodeID, term uint64, known bool) {
+	l := r.lead.Load()
+	return l.node, l.term, l.known
+}
+
+// Leads reports whether this replica believes that it is the leader.
+func (r *Replica) Leads() bool { return r.lead.Load().mine }
+
+// Applying returns the total time that this replica has spent applying entries.
+func (r *Replica) Applying() time.Duration { return time.Duration(r.machine.applying.Load()) }
+
+// Status returns this owner's view of its company.
+func (r *Replica) Status() message.ReplicaStatus {
+	l := r.lead.Load()
+	s := message.ReplicaStatus{Company: r.ID, Replica: r.Replica, Term: l.term, Applied: globalIndex(r.Generation, r.machine.applied.Load()),
+		SinceMS: time.Since(l.since).Milliseconds(), Changes: r.machine.changes.Load()}
+	if l.known {
+		node := l.node
+		s.Leader = &node
+	}
+	r.View(func(m Machine) {
+		s.Earlier = new(r.machine.progress.earlier(time.Now()))
+		if h, ok := m.(*Heap); ok {
+			c := h.Company.StatusIn(r.host.cfg.Format())
+			s.Used, s.Capacity, s.Room, s.Count, s.Bytes = c.Used, c.Capacity, c.LargestFree, c.Count, c.Resident
+			s.Stored = h.Company.Stored()
+		}
+	})
+	return s
+}
+
+// View calls f with the state locked for reading. f must not modify the state or block.
+func (r *Replica) View(f func(Machine)) {
+	r.machine.mu.RLock()
+	defer r.machine.mu.RUnlock()
+	f(r.machine.state)
+}
+
+// Transfer asks Raft to move the leadership to another replica, and does not wait. Under load, use HandOver.
+func (r *Replica) Transfer(to uint64) error {
+	r.keepActive()
+	if err := r.host.nh.RequestLeaderTransfer(r.shard(), to); err != nil && err != dragonboat.ErrSystemBusy {
+		return message.Errorf(message.Unavailable, "company %s cannot transfer its leadership right now: %v", r.ID, err)
+	}
+	return nil
+}

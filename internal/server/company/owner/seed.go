@@ -1,0 +1,229 @@
+package owner
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"time"
+
+	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/server/company/owner/catchup"
+	"dmalloc/internal/sys/atomicfile"
+	"dmalloc/message"
+)
+
+// A seed is the initial state of the replica that founds a company's next generation. It is a file next to the log, and goes
+// through these steps:
+//
+//	WriteSeed  saves the surviving replica's state, including the unapplied tail of its log. It writes a temporary file, and
+//	           renames it once it is complete and synced.
+//	Drop       deletes the survivor and its log. The seed is now the only copy.
+//	Start      loads the seed as the founder's state, and the new log continues from there. Every start does so until Seal.
+//	           (A company that is restored from a snapshot of the heap reads its seed from there: see Assignment.Seed.)
+//	Seal       takes a Raft snapshot and compacts the start of the log. Only then may other replicas join, because one
+//	           that replayed the log from its first entry would miss the seed.
+//
+// After a crash, the node resumes from the previous step. That is safe because a file with its final name is complete, and
+// because loading the seed again before a snapshot yields the same state.
+
+// seeder is a Machine from whose state a new log can start.
+type seeder interface {
+	Seed() io.WriterTo // the state, marked as preceding the first entry; must be called exclusively
+}
+
+// SeedPath returns the path of a replica's seed file in a data directory.
+func SeedPath(dir string, id message.CompanyID, replica uint64) string {
+	return filepath.Join(dir, fmt.Sprintf("seed-%s-%d", id, replica))
+}
+
+func (h *Host) seedPath(id message.CompanyID, replica uint64) string {
+	return SeedPath(h.cfg.Dir, id, replica)
+}
+
+// HasSeed reports whether a replica has a seed file.
+func (h *Host) HasSeed(id message.CompanyID, replica uint64) bool {
+	_, err := h.disk.fs.Stat(h.seedPath(id, replica))
+	return err == nil
+}
+
+// RemoveSeed deletes a replica's seed, if there is one.
+func (h *Host) RemoveSeed(id message.CompanyID, replica uint64) error {
+	return h.disk.run(func() error {
+		path := h.seedPath(id, replica)
+		for _, name := range []string{path + ".tmp", path} {
+			if err := h.disk.fs.RemoveAll(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// WriteSeed saves the state of the company's running replica as the seed for another replica. The running replica applies no more
+// entries afterward.
+func (h *Host) WriteSeed(id message.CompanyID, replica uint64) error {
+	r := h.Replica(id)
+	if r == nil {
+		return message.Errorf(message.Internal, "this node has no replica of company %s to start a new generation from", id)
+	}
+	return h.disk.run(func() error {
+		image, err := r.machine.retire(r.unappliedEntries)
+		if err != nil {
+			return err
+		}
+		defer releaseSnapshot(image)
+		defer h.meter.Hold()()
+		return h.saveSeed(id, h.seedPath(id, replica), image)
+	})
+}
+
+// saveSeed writes a file atomically and durably.
+func (h *Host) saveSeed(id message.CompanyID, path string, image io.WriterTo) error {
+	f, err := h.disk.fs.Create(path + ".tmp")
+	if err != nil {
+		return fmt.Errorf("write the seed file: %w", err)
+	}
+	err = atomicfile.Replace(path, path+".tmp", f, atomicfile.Options{Rename: h.disk.fs.Rename, SyncDir: h.syncDir}, func(w io.Writer) error {
+		out := bufio.NewWriterSize(&catchup.Stream{W: w, Meter: h.meter, Stage: catchup.Saving, Company: id}, 1<<20)
+		if _, err := image.WriteTo(out); err != nil {
+			return err
+		}
+		return out.Flush()
+	})
+	if err != nil {
+		return fmt.Errorf("write the seed file: %w", err)
+	}
+	return nil
+}
+
+func (h *Host) syncDir(dir string) error {
+	d, err := h.disk.fs.OpenDir(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.Sync(), d.Close())
+}
+
+// loadSeed loads a replica's seed into state.
+func (h *Host) loadSeed(seat Assignment, state Machine) error {
+	path := h.seedPath(seat.Company, seat.Replica)
+	from := func() (io.ReadCloser, error) { return h.disk.fs.Open(path) }
+	if seat.Seed != nil {
+		path, from = "a snapshot on this node", seat.Seed
+	}
+	return h.disk.run(func() error {
+		defer h.meter.Hold()()
+		var install func()
+		f, err := from()
+		if err == nil {
+			install, err = state.Load(bufio.NewReaderSize(&catchup.Stream{R: f, Meter: h.meter, Stage: catchup.Loading, Company: seat.Company}, 1<<20))
+			err = errors.Join(err, f.Close())
+		}
+		if err != nil {
+			return &message.Error{Code: message.Corrupt, Err: err, Text: fmt.Sprintf(
+				"company %s was restarted from %s, which cannot be read: %v; restore the file from a backup, because no other node has it", seat.Company, path, err)}
+		}
+		install()
+		if h, ok := state.(*Heap); ok {
+			h.Renew(FirstIndex(seat.Generation))
+			if seat.Seed != nil {
+				return h.SetReceiptTree(seat.Tree)
+			}
+			h.NoteLostReplies() // a restore does not need this, because it rolls back every company
+		}
+		return nil
+	})
+}
+
+// retire applies the tail of the log, stops the machine from applying further entries, and returns its state as a seed.
+//
+// It fails if there is a gap between the state and the log. That happens while Raft loads a snapshot in the background, after a
+// start or after receiving one from the leader. The state is then old or empty, and must not become the only copy.
+func (c *machine) retire(tail func(applied uint64) (first uint64, entries []pb.Entry)) (io.WriterTo, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s, ok := c.state.(seeder)
+	if !ok {
+		return nil, message.Errorf(message.Unsupported, "company %s cannot start a new generation", c.id)
+	}
+	applied := c.applied.Load()
+	first, entries := tail(applied)
+	if first > applied+1 {
+		return nil, message.Errorf(message.Busy, "company %s is loading a Raft snapshot (its state is at entry %d, and its log starts at %d); try again", c.id, applied, first)
+	}
+	entries = slices.DeleteFunc(entries, func(e pb.Entry) bool { return c.retired || e.Index <= applied || len(command(e)) == 0 })
+	batches := make([]*message.Batch, len(entries))
+	for i, e := range entries { // decode all first, so that a refusal leaves the state unchanged
+		var err error
+		if batches[i], err = readEntry(new(message.BatchReader), command(e)); err != nil {
+			return nil, c.cannotApply(entryName(e.Index), err)
+		}
+	}
+	for i, b := range batches {
+		c.state.ApplyTo(new(company.Applied), globalIndex(c.generation, entries[i].Index), b)
+	}
+	c.retired = true
+	return s.Seed(), nil
+}
+
+// command returns the proposed command of an entry, or nil if Raft created the entry itself.
+func command(e pb.Entry) []byte {
+	switch {
+	case e.Type == pb.ApplicationEntry:
+		return e.Cmd
+	case e.Type == pb.EncodedEntry && len(e.Cmd) > 0 && e.Cmd[0] == 0: // version 0, not compressed, no session
+		return e.Cmd[1:]
+	}
+	return nil
+}
+
+const tailReadBytes = 64 << 20 // bytes of entries that are read at once
+
+// unappliedEntries returns the first index of the log, and the entries after applied. This replica may not know whether they were
+// committed. Some were, and have been acknowledged. The others were never acknowledged, so applying them is as correct as
+// dropping them. To lose as little as possible, a read error just ends the result early.
+func (r *Replica) unappliedEntries(applied uint64) (first uint64, all []pb.Entry) {
+	log, err := r.host.nh.GetLogReader(r.shard())
+	if err != nil {
+		return 0, nil
+	}
+	first, last := log.GetRange()
+	for next := max(first, applied+1); next <= last; next = all[len(all)-1].Index + 1 {
+		some, err := log.Entries(next, last+1, tailReadBytes)
+		if err != nil || len(some) == 0 {
+			break
+		}
+		all = append(all, some...)
+	}
+	return first, all
+}
+
+// Seal takes a Raft snapshot that includes the seed, and waits until the first entry of the log has been compacted. The seed is
+// then no longer needed, and other replicas may join.
+func (r *Replica) Seal(ctx context.Context) error {
+	for {
+		log, err := r.host.nh.GetLogReader(r.shard())
+		if err != nil {
+			return fmt.Errorf("read the Raft log of company %s: %w", r.ID, err)
+		}
+		if first, _ := log.GetRange(); first > 1 && log.Snapshot().Index > 0 {
+			return nil
+		}
+		// Raft may refuse because nothing new was applied or another snapshot is in progress. The loop tries again.
+		r.snapshot(ctx, 0)
+		select {
+		case <-time.After(10 * time.Millisecond):
+		case <-r.stopped:
+			return message.Errorf(message.Unavailable, "this replica of company %s has stopped", r.ID)
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}

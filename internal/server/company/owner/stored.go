@@ -1,0 +1,204 @@
+package owner
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/server/company/logfile"
+	"dmalloc/internal/server/company/owner/tanlog"
+	"dmalloc/message"
+)
+
+// Stored is a replica in the data directory of a stopped node. It is read without Dragonboat, which writes to what it opens.
+type Stored struct {
+	Cluster    string
+	Company    message.CompanyID
+	Generation uint64
+	Replica    uint64
+	// Term and Index identify the last entry that Load applies, whether or not it is known to be committed. Term is 0 if only a
+	// snapshot is left. Neither includes the generation.
+	Term, Index uint64
+	// Damage is why the replica may have had later entries, or nil.
+	Damage error
+
+	snapshot tanlog.SnapshotFile // the newest intact one; its Index is 0 if there is none
+	patches  tanlog.Patches
+	logs     []string
+	spans    []span // the entries after the snapshot, in order
+}
+
+// span says which entries of a log record are still part of the log. A later leader may have overwritten the others.
+type span struct {
+	log, record int // positions in Stored.logs, and in that file
+	first, last uint64
+}
+
+// ReadStored finds the replicas in a data directory, and how far each can be read. It modifies nothing. hasJournal says that the
+// directory must have a journal.
+func ReadStored(dir string, hasJournal bool) (all []*Stored) {
+	patches, journalDamage := readJournal(dir, hasJournal)
+	for _, f := range tanlog.List(filepath.Join(dir, raftDir)) {
+		s := &Stored{Cluster: fmt.Sprintf("%016x", f.Deployment), Replica: f.Replica, patches: patches}
+		s.Company, s.Generation = splitShard(f.Shard)
+		var snapshotDamage, logDamage error
+		for _, file := range f.Snapshots {
+			err := file.Check()
+			if err == nil {
+				s.snapshot = file
+				break
+			}
+			snapshotDamage = cmp.Or(snapshotDamage, err)
+		}
+		s.logs, logDamage = f.Logs(patches)
+		s.Damage = cmp.Or(snapshotDamage, s.scan(), logDamage, journalDamage)
+		all = append(all, s)
+	}
+	return all
+}
+
+func readJournal(dir string, required bool) (tanlog.Patches, error) {
+	path, patches := filepath.Join(dir, journalFile), tanlog.Patches{}
+	if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) && !required {
+		return patches, nil
+	}
+	err := tanlog.ReadIntact(path, nil, isJournalRecord, func(record []byte) error {
+		pieces, err := logfile.Pieces(record)
+		for _, p := range pieces {
+			patches.Add(filepath.Join(dir, p.Name), p.At, p.Bytes)
+		}
+		return err
+	})
+	return patches, cmp.Or(err, logfile.CheckLength(path))
+}
+
+// readLog calls each for the records of one log file.
+func (s *Stored) readLog(log int, each func(record int, u *pb.Update) error) error {
+	record := 0
+	return tanlog.ReadIntact(s.logs[log], s.patches[s.logs[log]], nil, func(data []byte) error {
+		var u pb.Update
+		if err := u.Unmarshal(data); err != nil {
+			return fmt.Errorf("decode a record of %s: %w", s.logs[log], err)
+		}
+		record++
+		return each(record, &u)
+	})
+}
+
+// scan finds the entries that follow the snapshot without a gap.
+func (s *Stored) scan() (damage error) {
+	base := s.snapshot.Index
+	s.Index = base
+	var reached uint64 // the end of the log, with or without gaps
+	var baseTerm uint64
+	for log := range s.logs {
+		err := s.readLog(log, func(record int, u *pb.Update) error {
+			if reached = max(reached, u.Snapshot.Index); base > 0 && u.Snapshot.Index == base {
+				if s.Index == base || baseTerm != 0 && baseTerm != u.Snapshot.Term { // a leader's snapshot replaces a conflicting log
+					s.truncate(base)
+					s.Term, reached = u.Snapshot.Term, base
+				}
+				baseTerm = u.Snapshot.Term
+			}
+			if len(u.EntriesToSave) == 0 {
+				return nil
+			}
+			first, last := u.EntriesToSave[0], u.EntriesToSave[len(u.EntriesToSave)-1]
+			if reached = max(last.Index, base); first.Index > s.Index+1 {
+				return nil
+			}
+			s.truncate(max(first.Index-1, base))
+			if first.Index <= base && base <= last.Index {
+				baseTerm = u.EntriesToSave[base-first.Index].Term
+			}
+			if s.Term = baseTerm; last.Index > base {
+				s.spans = append(s.spans, span{log, record, s.Index + 1, last.Index})
+				s.Term, s.Index = last.Term, last.Index
+			}
+			return nil
+		})
+		if damage = cmp.Or(damage, err); err != nil && s.Index > base {
+			break // the lost records may have overwritten entries, so later files need not continue these
+		}
+	}
+	if damage == nil && reached > s.Index {
+		return fmt.Errorf("the log continues up to entry %d, but entry %d is missing", reached, s.Index+1)
+	}
+	return damage
+}
+
+// truncate removes the entries after index.
+func (s *Stored) truncate(index uint64) {
+	for len(s.spans) > 0 && s.spans[len(s.spans)-1].first > index {
+		s.spans = s.spans[:len(s.spans)-1]
+	}
+	if n := len(s.spans); n > 0 {
+		s.spans[n-1].last = min(s.spans[n-1].last, index)
+	}
+	s.Index = index
+}
+
+// HasSnapshot reports whether Load starts from a Raft snapshot. Otherwise it starts from the state that it is given.
+func (s *Stored) HasSnapshot() bool { return s.snapshot.Index > 0 }
+
+// sessionsSize is the size of Dragonboat's empty table of client sessions, which precedes the state in a snapshot.
+const sessionsSize = 16
+
+// Load brings state to the replica's last entry, and calls applied after each. As in a recovery, that includes the entries that
+// may not be committed: see Replica.unappliedEntries.
+func (s *Stored) Load(state Machine, applied func(*message.Batch, *company.Applied)) error {
+	if s.HasSnapshot() {
+		err := s.snapshot.Read(func(r io.Reader) error {
+			in := bufio.NewReaderSize(r, 1<<20)
+			_, _ = in.Discard(sessionsSize) // Load fails if the file is too short
+			install, err := state.Load(in)
+			if err == nil {
+				install()
+			}
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("load %s: %w", s.snapshot.Path, err)
+		}
+	}
+	var batches message.BatchReader
+	var out company.Applied
+	done := errors.New("the file has no more entries to apply")
+	for spans := s.spans; len(spans) > 0; {
+		log := spans[0].log
+		err := s.readLog(log, func(record int, u *pb.Update) error {
+			if record != spans[0].record {
+				return nil
+			}
+			for _, e := range u.EntriesToSave {
+				if e.Index < spans[0].first || e.Index > spans[0].last || len(command(e)) == 0 {
+					continue
+				}
+				b, err := readEntry(&batches, command(e))
+				if err != nil {
+					return message.Errorf(message.Unsupported, "cannot apply %s in %s: %v; use the version of dmalloc that the cluster ran", entryName(e.Index), s.logs[log], err)
+				}
+				state.ApplyTo(&out, globalIndex(s.Generation, e.Index), b)
+				for _, cut := range out.Cuts {
+					cut.End()
+				}
+				applied(b, &out)
+			}
+			if spans = spans[1:]; len(spans) == 0 || spans[0].log != log {
+				return done
+			}
+			return nil
+		})
+		if !errors.Is(err, done) {
+			return cmp.Or(err, fmt.Errorf("%s changed while it was being read", s.logs[log]))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,75 @@
+package sqlview
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"dmalloc/message"
+)
+
+// archive is the last state of a company that has left this node. It is a Source that does not keep the replica's data alive.
+type archive struct {
+	id      message.CompanyID
+	records []archivedRecord        // by address
+	special map[message.Addr]Extent // the records that are not plain
+	leases  []message.Lease
+	summary Summary
+}
+
+type archivedRecord struct {
+	address message.Addr
+	size    uint64
+}
+
+// newArchive copies s. It returns nil if ctx ends first.
+func newArchive(ctx context.Context, id message.CompanyID, s Source) *archive {
+	a := &archive{id: id, special: map[message.Addr]Extent{}, leases: s.Leases(), summary: s.Summary()}
+	for from := message.Addr(0); ctx.Err() == nil; {
+		page := s.Extents(from, recordsPerPage)
+		for _, e := range page {
+			a.records = append(a.records, archivedRecord{e.Address, e.Size})
+			if !e.isPlain(id) {
+				a.special[e.Address] = e
+			}
+			from = e.Address + 1
+		}
+		if len(page) < recordsPerPage {
+			return a
+		}
+	}
+	return nil
+}
+
+func (a *archive) Extents(from message.Addr, n int) (out []Extent) {
+	i, _ := slices.BinarySearchFunc(a.records, from, func(r archivedRecord, from message.Addr) int { return cmp.Compare(r.address, from) })
+	for _, r := range a.records[i:min(i+n, len(a.records))] {
+		e, ok := a.special[r.address]
+		if !ok {
+			e = Extent{Address: r.address, Size: r.size, State: message.Allocated, Home: r.address, HomeCompany: a.id}
+		}
+		out = append(out, e)
+	}
+	return out
+}
+
+func (a *archive) Summary() Summary        { return a.summary }
+func (a *archive) Leases() []message.Lease { return a.leases }
+
+// bytes estimates the archive's memory.
+func (a *archive) bytes() uint64 { return uint64(16*cap(a.records) + 128*len(a.special)) }
+
+// archiveDetached replaces the Source of each detached company with an archive.
+func (t *Table) archiveDetached(ctx context.Context) {
+	for _, c := range t.sources() {
+		if _, archived := c.source.(*archive); archived || c.attached {
+			continue
+		}
+		a := newArchive(ctx, c.id, c.source)
+		t.mu.Lock()
+		if now := t.companies[c.id]; a != nil && now.attaches == c.attaches {
+			now.source = a
+		}
+		t.mu.Unlock()
+	}
+}

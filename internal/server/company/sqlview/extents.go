@@ -1,0 +1,136 @@
+package sqlview
+
+import (
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+
+	"dmalloc/message"
+)
+
+const (
+	recordsPerPage = 1000 // the most that is read at once under the replica's lock
+	firstPage      = 4    // a range's first read is small, because most ranges hold one record; later ones double
+	pagesPerStep   = 16   // in one transaction, during which other queries wait
+)
+
+// staleRange is a range of a company's addresses whose rows must be read again.
+type staleRange struct {
+	company     message.CompanyID
+	first, last message.Addr
+	page        int // how many records to read next
+}
+
+// loadExtents brings the tables extents and spans up to date. It works in rounds: a round takes all dirty ranges and reloads them.
+// Concurrent queries share the work, and each waits for the first round that begins after its call (SQLVIEW2).
+func (t *Table) loadExtents(ctx context.Context, db *database, round uint64) (done bool, err error) {
+	if db.loaded >= round {
+		return true, nil
+	}
+	if len(db.stale) == 0 {
+		db.stale = t.takeDirty()
+		t.roundRows.Store(0)
+	}
+	err = db.update(ctx, func(b *batch) {
+		for i := 0; i < pagesPerStep && len(db.stale) > 0 && b.err == nil; i++ {
+			r := &db.stale[0]
+			rows, more := b.reload(t.source(r.company), r)
+			t.roundRows.Add(uint64(rows))
+			if !more {
+				db.stale = db.stale[1:]
+			}
+		}
+	})
+	if t.steps.Add(1); err == nil && len(db.stale) == 0 {
+		db.stale, db.loaded = nil, t.rounds.Load()
+	}
+	return db.loaded >= round, err
+}
+
+// takeDirty begins a round. It returns the dirty ranges in order, so that adjacent rows share SQLite's pages.
+func (t *Table) takeDirty() (all []staleRange) {
+	taken := map[message.CompanyID]dirtySet{}
+	t.mu.Lock()
+	t.rounds.Add(1)
+	for id, c := range t.companies {
+		if c.source != nil {
+			taken[id], c.dirty = c.dirty, dirtySet{tracking: true}
+		}
+	}
+	t.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(taken)) {
+		d := taken[id]
+		if !d.tracking {
+			all = append(all, staleRange{id, 0, math.MaxInt64, recordsPerPage})
+		}
+		for _, n := range slices.Sorted(maps.Keys(d.ranges)) {
+			all = append(all, staleRange{id, n << d.shift, (n+1)<<d.shift - 1, firstPage})
+		}
+	}
+	return all
+}
+
+// reload replaces the rows at the start of r, and advances r. It reads, deletes and inserts at most one page of records.
+func (b *batch) reload(s Source, r *staleRange) (rows int, more bool) {
+	id, first, last := int64(r.company), sqlInt(uint64(r.first)), r.last
+	page := s.Extents(r.first, r.page)
+	if len(page) == r.page {
+		last = min(last, max(r.first, page[len(page)-1].Address)) // max guarantees an end even if s is out of order
+	}
+	if last-r.first >= recordsPerPage {
+		if stored, ok := b.number(sqlNthExtent, id, first, recordsPerPage-1); ok {
+			last = min(last, message.Addr(stored))
+		}
+	}
+	b.exec(sqlDropExtents, id, first, sqlInt(uint64(last)))
+	b.exec(sqlDropSpans, id, first, sqlInt(uint64(last)))
+	var plain []byte // a JSON object from address to size, because one statement is much faster than one for each row
+	for ; rows < len(page) && page[rows].Address <= last; rows++ {
+		if e := &page[rows]; e.isPlain(r.company) {
+			plain = strconv.AppendUint(append(plain, `,"`...), uint64(e.Address), 10)
+			plain = strconv.AppendInt(append(plain, `":`...), sqlInt(e.Size), 10)
+		} else {
+			b.extent(r.company, e)
+		}
+	}
+	if len(plain) > 0 {
+		b.exec(sqlPutPlain, id, "{"+string(plain[1:])+"}")
+	}
+	r.first, r.page = last+1, min(2*r.page, recordsPerPage)
+	return rows, last < r.last
+}
+
+// isPlain reports whether e is an ordinary allocation of one block, which its address and size describe completely.
+func (e *Extent) isPlain(id message.CompanyID) bool {
+	return e.State == message.Allocated && e.Home == e.Address && e.HomeCompany == id && e.Txn.IsZero() && len(e.Blocks) < 2 &&
+		e.Acks == message.AcksDefault
+}
+
+func (b *batch) extent(id message.CompanyID, e *Extent) {
+	if e.State == message.Free {
+		return
+	}
+	var home, homeCompany, txn, acks any // nil is stored as NULL
+	if e.Home != 0 {
+		home = sqlAddress(e.Home)
+	}
+	if e.HomeCompany != 0 {
+		homeCompany = int64(e.HomeCompany)
+	}
+	if !e.Txn.IsZero() {
+		txn = e.Txn.Client.String() + "/" + decimal(e.Txn.Seq)
+	}
+	if e.Acks != message.AcksDefault {
+		acks = e.Acks.String()
+	}
+	at := sqlInt(uint64(e.Address))
+	b.exec(sqlPutExtent, int64(id), at, sqlInt(e.Size), e.State.String(), home, homeCompany, txn, acks)
+	if len(e.Blocks) < 2 {
+		return
+	}
+	for n, k := range e.Blocks {
+		b.exec(sqlPutSpan, int64(id), at, int64(n), sqlInt(uint64(k.Address)), sqlInt(k.Size), int64(k.Company), sqlInt(uint64(k.Behind)))
+	}
+}

@@ -1,0 +1,206 @@
+package sqlview
+
+import (
+	"context"
+	"database/sql"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	defaultRows = 10000   // rows in a result, unless the caller sets a limit
+	maxBytes    = 8 << 20 // approximate size of a result; at either limit, it is truncated and More is set
+	maxValue    = 1 << 20 // bytes of one value, or of one query
+)
+
+// Query refreshes the tables that one read-only statement names, and runs it. It returns at most limit rows; 0 means 10000.
+// Integers are returned as int64, or as text if a JSON number would lose digits. Blobs are returned as x'…', and infinities as text.
+func (t *Table) Query(ctx context.Context, query string, limit int) (message.Rows, error) {
+	if limit <= 0 {
+		limit = defaultRows
+	}
+	query, err := singleStatement(query)
+	if err != nil {
+		return message.Rows{}, err
+	}
+	round := t.rounds.Load() + 1
+	for {
+		if rows, done, err := t.step(ctx, query, limit, round); done || err != nil {
+			return rows, err
+		}
+	}
+}
+
+// step acquires the database and loads some of the extents that the query needs. If none are left, it runs the query.
+func (t *Table) step(ctx context.Context, query string, limit int, round uint64) (rows message.Rows, done bool, err error) {
+	ctx, release, err := t.acquire(ctx)
+	if err != nil {
+		return rows, false, err
+	}
+	defer release()
+	defer wait.Signal(t.used)
+	if t.db == nil {
+		db, err := openDatabase()
+		if err != nil {
+			return rows, false, &message.Error{Op: "pagetable.Query", Code: message.Internal, Text: "cannot start SQLite", Err: err}
+		}
+		t.db = db
+	}
+	lower := strings.ToLower(query)
+	extents := mentions(lower, "extents", "spans", "allocations", "blocks")
+	if done = !extents; !done {
+		done, err = t.loadExtents(ctx, t.db, round)
+	}
+	if done && err == nil {
+		err = t.refresh(ctx, t.db, lower)
+	}
+	if err != nil {
+		return rows, false, t.refreshError(ctx, err)
+	}
+	if t.bytes.Store(t.db.size()); !done {
+		return rows, false, nil
+	}
+	s := &statement{begin: time.Now()}
+	if extents || mentions(lower, "documents") {
+		s.allowance = time.Duration(t.bytes.Load()) * timePerByte
+	}
+	t.running.Store(s)
+	defer t.running.Store(nil)
+	if rows, err = t.db.query(ctx, query, limit); err == nil {
+		return rows, true, nil
+	}
+	if ctx.Err() != nil {
+		return message.Rows{}, false, t.interrupted(ctx)
+	}
+	return message.Rows{}, false, queryError(err, query)
+}
+
+// refreshError converts the error of a refresh. If SQLite has failed, the next query starts over with a new database (SQLVIEW6).
+func (t *Table) refreshError(ctx context.Context, err error) error {
+	if errors.Is(err, ctx.Err()) {
+		return t.interrupted(ctx)
+	}
+	_ = t.freeDatabase()
+	if outOfMemory(err) {
+		return message.Errorf(message.OutOfMemory, "the rows that this query needs do not fit in the page table's %s; use `t` to list allocations, "+
+			"or `doc ls` to list documents", message.SizeText(heapLimit))
+	}
+	return &message.Error{Op: "pagetable.Query", Code: message.Internal, Text: "cannot refresh the page table", Err: err}
+}
+
+// timePerByte allows a statement about 20 µs for each row, which is many times what a scan takes.
+const timePerByte = 500 * time.Nanosecond
+
+// statement is a running SQL statement. The driver does not report its progress, and it may be endless. So it counts as advancing
+// only for an allowance that is proportional to the size of the database.
+type statement struct {
+	begin     time.Time
+	allowance time.Duration
+}
+
+// Progress returns a number that changes while the Table advances any query, and describes the current work.
+func (t *Table) Progress() (uint64, string) {
+	if s := t.running.Load(); s != nil {
+		return t.steps.Load() + uint64(min(time.Since(s.begin), s.allowance)), "running a query"
+	}
+	return t.steps.Load(), fmt.Sprintf("loading the page table: %d rows", t.roundRows.Load())
+}
+
+// interrupted returns the error for a context from acquire that is done.
+func (t *Table) interrupted(ctx context.Context) error {
+	if t.closing.Err() != nil {
+		return closedError()
+	}
+	return contextError(ctx)
+}
+
+// queryError wraps SQLite's error. It adds hints for writes, and for typographic punctuation, which SQLite parses as letters.
+func queryError(err error, query string) error {
+	text := err.Error()
+	if forbidden(err) {
+		text += ": the page table is read-only, so only SELECT is allowed; use `m`, `f` and `w` to change the heap"
+	}
+	if i := strings.IndexAny(query, "“”„‘’‚«»\u00a0\u2007\u202f–—−"); i >= 0 {
+		r, _ := utf8.DecodeRuneInString(query[i:])
+		text += fmt.Sprintf("; the query contains %q, which only looks like SQL punctuation; retype it", r)
+	}
+	return message.Errorf(message.InvalidArgument, "invalid query: %s", strings.ToValidUTF8(text, "�"))
+}
+
+func (d *database) query(ctx context.Context, query string, limit int) (message.Rows, error) {
+	out := message.Rows{Columns: []string{}, Rows: [][]any{}}
+	rows, err := d.reads.QueryContext(ctx, query)
+	if err != nil {
+		return out, err
+	}
+	defer rows.Close()
+	columns, err := rows.Columns()
+	if err != nil {
+		return out, err
+	}
+	for _, c := range columns {
+		out.Columns = append(out.Columns, strings.ToValidUTF8(c, "�"))
+	}
+	size := 0
+	for rows.Next() {
+		if len(out.Rows) >= limit || size > maxBytes {
+			out.More = true
+			return out, nil
+		}
+		row, bytes, err := scan(rows, len(columns))
+		if err != nil {
+			return out, err
+		}
+		out.Rows = append(out.Rows, row)
+		size += bytes
+	}
+	return out, rows.Err()
+}
+
+func scan(rows *sql.Rows, n int) ([]any, int, error) {
+	row, to := make([]any, n), make([]any, n)
+	for i := range row {
+		to[i] = &row[i]
+	}
+	if err := rows.Scan(to...); err != nil {
+		return nil, 0, err
+	}
+	size := 0
+	for i := range row {
+		row[i] = jsonValue(row[i])
+		size += 16
+		if s, ok := row[i].(string); ok {
+			size += len(s)
+		}
+	}
+	return row, size, nil
+}
+
+// jsonValue converts an SQL value to one that JSON can represent.
+func jsonValue(v any) any {
+	const exact = 1 << 53 // larger integers lose digits in parsers that use float64
+	switch v := v.(type) {
+	case int64:
+		if v > exact || v < -exact {
+			return strconv.FormatInt(v, 10)
+		}
+	case float64:
+		if math.IsInf(v, 0) || math.IsNaN(v) {
+			return strconv.FormatFloat(v, 'g', -1, 64)
+		}
+	case []byte:
+		return "x'" + hex.EncodeToString(v) + "'"
+	case string:
+		return strings.ToValidUTF8(v, "�")
+	}
+	return v
+}

@@ -1,0 +1,63 @@
+package mirror
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/client/copy"
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/message"
+)
+
+const (
+	// ConflictSuffix is the suffix of the namespace that records conflicts. Its documents have the same IDs as those in conflict.
+	ConflictSuffix = "-lost"
+
+	maxConflicts = 100 // per document; the oldest are dropped
+)
+
+// recordConflict appends a conflict to the document of the same ID in the ConflictSuffix namespace, where users can find it. The
+// entry's ID is a hash of the conflict, so it is never recorded twice.
+func recordConflict(ctx context.Context, heap *client.Heap, name string, l *copy.Loss) error {
+	text, err := json.Marshal(l)
+	if err != nil {
+		return err
+	}
+	sum := sha256.Sum256(text)
+	body := message.JSON(struct {
+		Time time.Time `json:"when"`
+		*copy.Loss
+	}{time.Now().UTC().Truncate(time.Second), l})
+	entry := client.DocumentEntry{ID: hex.EncodeToString(sum[:8]), Body: body}
+	ns, id, _ := strings.Cut(name, "/")
+	name = ns + ConflictSuffix + "/" + id
+	ctx, cancel := context.WithTimeout(ctx, txnTimeout)
+	defer cancel()
+	for _, rest := range [...]int{maxConflicts - 1, 0} { // if the document would be too large, drop all older records
+		d, _, err := heap.Document(ctx, name)
+		if message.CodeOf(err) == message.Missing {
+			var all *message.Directory
+			d = &client.Document{}
+			if all, err = heap.Directory(ctx); err == nil && all.Table(ns+ConflictSuffix) == nil {
+				_, err = heap.MakeNamespace(ctx, ns+ConflictSuffix, message.Pager{})
+			}
+		}
+		if err != nil {
+			return err
+		}
+		e := &client.DocumentEdit{}
+		for i := range max(len(d.Entries)-rest, 0) {
+			e.Changes = append(e.Changes, client.DocumentChange{Kind: client.DocumentRemove, Entry: client.DocumentEntry{ID: d.Entries[i].ID}})
+		}
+		e.Changes = append(e.Changes, client.DocumentChange{Kind: client.DocumentInsert, Index: document.End, Entry: entry})
+		if _, err = heap.EditDocument(ctx, name, e, client.AnyVersion); err == nil || rest == 0 || len(d.Entries) == 0 || message.CodeOf(err).HTTPStatus() >= 500 {
+			return err
+		}
+	}
+	return nil
+}

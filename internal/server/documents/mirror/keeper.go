@@ -1,0 +1,124 @@
+package mirror
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/core/documents/offline"
+	"dmalloc/message"
+)
+
+// keeper implements copy.Keeper. It stores each document's replication state in a note, next to the document that users edit.
+type keeper struct {
+	ctx     context.Context //nolint:containedctx // it lives as long as the mirror
+	heap    client.ForNodes
+	ns      string
+	company message.CompanyID
+}
+
+const txnTimeout = 10 * time.Second // for one transaction
+
+// noteVersion is the first byte of a note. It is followed by a byte with the length of a hash, the document's hash when the
+// note was written, and an offline.Copy. The copy omits the bodies of the entries that the document has.
+const noteVersion = 1
+
+func appendNote(d *client.Document, x *offline.Copy) []byte {
+	h := hashOf(d)
+	return x.Append(append([]byte{noteVersion, byte(len(h))}, h...))
+}
+
+func parseNote(id string, note []byte) (x *offline.Copy, hash string, err error) {
+	if len(note) == 0 {
+		return offline.New(id), "", nil
+	}
+	if len(note) < 2 || note[0] != noteVersion || len(note) < 2+int(note[1]) {
+		return nil, "", message.Errorf(message.Corrupt, "cannot read the mirror state of document %s; a newer dmalloc version may have written it", message.Quote(id))
+	}
+	n := 2 + int(note[1])
+	x, err = offline.ParseCopy(note[n:])
+	return x, string(note[2:n]), err
+}
+
+// hashOf returns the hash of a document, or "" for nil.
+func hashOf(d *client.Document) string {
+	if d == nil {
+		return ""
+	}
+	return document.Hash(d)
+}
+
+// Do applies a step to a document and its note in one transaction. It first applies the users' edits since the last step.
+func (k *keeper) Do(name string, _ *offline.Copy, s *offline.Step, _ bool) (after *offline.Copy, err error) {
+	if s.Kind == offline.Kept { // ignore a checkpoint, because the stored note is more up to date
+		s = &offline.Step{Kind: offline.LossSeen}
+	}
+	ctx, cancel := context.WithTimeout(k.ctx, txnTimeout)
+	defer cancel()
+	err = k.heap.Mirror(ctx, name, func(d *client.Document, note []byte) (*client.Document, []byte, bool, error) {
+		x, was, err := parseNote(name[strings.Index(name, "/")+1:], note)
+		if err != nil {
+			return nil, nil, false, err
+		}
+		next := d
+		after, next = step(x, was, d, s, time.Now().UnixMilli())
+		if len(note) == 0 && next == nil && after.Unsent() == 0 { // a watch on a document that does not exist stores nothing
+			return nil, nil, false, nil
+		}
+		return next, appendNote(next, after), after.Unsent() > 0, nil
+	})
+	return after, err
+}
+
+// step applies the users' edits and then s to the copy x, whose document d is stored separately. It returns the new copy and
+// the new document. was is the hash that the document had when x was stored.
+func step(x *offline.Copy, was string, d *client.Document, s *offline.Step, now int64) (after *offline.Copy, next *client.Document) {
+	beside := func(d *client.Document) *client.Document {
+		if d == nil {
+			return document.New(x.Document.ID)
+		}
+		return d
+	}
+	x = x.Fill(beside(d))
+	if hashOf(d) != was || d != nil && !sameLinks(x.Shown(), d) {
+		x = x.Do(localEdit(x, d, now))
+	}
+	x = x.Do(s)
+	switch next = x.Shown(); {
+	case !x.There():
+		next = nil
+	case !x.Whole(): // an entry has reappeared whose body is no longer here, so refetch the whole document
+		x, next = x.Do(&offline.Step{Kind: offline.Reset}), d
+	case d != nil && document.Hash(next) == document.Hash(d) && sameLinks(next, d):
+		next = d
+	}
+	return x.Strip(beside(next)), next
+}
+
+// sameLinks compares the links in _head and _next, which the hash does not tell apart.
+func sameLinks(a, b *client.Document) bool { return a.Head == b.Head && a.Next == b.Next }
+
+// localEdit returns the step that describes the users' changes to d since x was stored.
+func localEdit(x *offline.Copy, d *client.Document, now int64) *offline.Step {
+	switch {
+	case d == nil:
+		return &offline.Step{Kind: offline.Dropped}
+	case x.Gone || !x.There() && d.Keyed: // editing a document that was removed remotely restores it
+		return &offline.Step{Kind: offline.Put, Document: d, When: now}
+	}
+	return &offline.Step{Kind: offline.Edited, Changes: offline.Changes(x.Shown(), d), When: now}
+}
+
+// Belong records which remote cluster the documents belong to, for the next leader.
+func (k *keeper) Belong(cluster string) error {
+	ctx, cancel := context.WithTimeout(k.ctx, txnTimeout)
+	defer cancel()
+	return k.heap.NoteMirror(ctx, k.ns, k.company, []byte(cluster))
+}
+
+// Forget and Follow store nothing, because the namespace's definition determines what is mirrored.
+func (k *keeper) Forget(string) error { return nil }
+func (k *keeper) Follow(string) error { return nil }
+func (k *keeper) Close() error        { return nil }

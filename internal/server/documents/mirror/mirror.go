@@ -1,0 +1,233 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/client/copy"
+	"dmalloc/internal/core/documents/offline"
+	"dmalloc/message"
+)
+
+// Config describes one mirror: a namespace in one company.
+type Config struct {
+	Heap    *client.Heap
+	Table   message.Table // with the pager remote or sim
+	Company message.CompanyID
+	Hosts   []message.PagerHost
+	Dial    Dialer // connects to Hosts; nil means TCP
+	Log     *slog.Logger
+	// Changed waits until keys of the table have changed in the company, and returns them. all means that any key may have
+	// changed. The first call sets it and does not wait.
+	Changed func(ctx context.Context) (keys [][]byte, all bool, err error)
+	// Sought delivers the keys of documents that local clients watch. Those that do not exist locally may exist remotely.
+	Sought <-chan [][]byte
+}
+
+const (
+	scanWorkers     = 16                     // documents that are checked for local edits concurrently
+	minRestartDelay = 500 * time.Millisecond // after a failed run; it doubles
+	maxRestartDelay = 30 * time.Second
+)
+
+// Run mirrors a company's documents of a namespace until ctx ends. It restarts after errors, with exponential backoff.
+func Run(ctx context.Context, cfg Config) {
+	for wait := minRestartDelay; ctx.Err() == nil; wait = min(2*wait, maxRestartDelay) {
+		err := run(ctx, &cfg)
+		if ctx.Err() != nil {
+			return
+		}
+		cfg.Log.Warn("cannot mirror a namespace", "namespace", cfg.Table.Name, "company", cfg.Company, "error", err)
+		t := time.NewTimer(wait)
+		select {
+		case <-t.C:
+		case <-ctx.Done():
+		}
+		t.Stop()
+	}
+}
+
+func run(ctx context.Context, cfg *Config) error {
+	up, err := newUpstream(cfg)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var c *copy.Copy
+	var tasks sync.WaitGroup
+	for {
+		keys, all, err := cfg.Changed(ctx)
+		if err != nil {
+			return err
+		}
+		var names []string
+		for _, key := range keys {
+			if name := cfg.Heap.MirrorName(cfg.Table.Name, key); name != "" {
+				names = append(names, name)
+			}
+		}
+		if all {
+			has, err := loadState(ctx, cfg)
+			if err != nil {
+				return err
+			}
+			for name := range has.Documents {
+				names = append(names, name)
+			}
+			if c == nil {
+				k := &keeper{ctx: ctx, heap: cfg.Heap.ForNodes, ns: cfg.Table.Name, company: cfg.Company}
+				c = copy.OpenIn(ctx, k, has, up, copy.Options{Event: func(e copy.Event) { logEvent(ctx, cfg, &e) }})
+				defer c.Close()
+				defer tasks.Wait()
+				defer cancel()
+				tasks.Go(func() { seek(ctx, cfg, c) })
+			}
+		}
+		if err := scanLocalEdits(c, names); err != nil {
+			return err
+		}
+	}
+}
+
+// loadState reads the notes that earlier leaders have stored.
+func loadState(ctx context.Context, cfg *Config) (has copy.Kept, err error) {
+	ns := cfg.Table.Name
+	notes, err := cfg.Heap.Mirrored(ctx, ns, cfg.Company)
+	if err != nil {
+		return has, err
+	}
+	has = copy.Kept{Documents: map[string]*offline.Copy{}, Spaces: map[string]bool{ns: true}, Cluster: string(notes[""])}
+	delete(notes, "")
+	for id, note := range notes {
+		if has.Documents[ns+"/"+id], _, err = parseNote(id, note); err != nil {
+			return has, err
+		}
+	}
+	return has, nil
+}
+
+// scanLocalEdits makes c check the named documents for edits by local users.
+func scanLocalEdits(c *copy.Copy, names []string) error {
+	var (
+		all   sync.WaitGroup
+		next  = make(chan string)
+		fails = make(chan error, scanWorkers)
+	)
+	for range min(scanWorkers, len(names)) {
+		all.Go(func() {
+			for name := range next {
+				if err := c.Look(name); err != nil {
+					select {
+					case fails <- err:
+					default:
+					}
+				}
+			}
+		})
+	}
+	for _, name := range names {
+		next <- name
+	}
+	close(next)
+	all.Wait()
+	select {
+	case err := <-fails:
+		return err
+	default:
+		return nil
+	}
+}
+
+// logEvent logs changes of connectivity, refusals and conflicts. It also stores conflicts for users.
+func logEvent(ctx context.Context, cfg *Config, e *copy.Event) {
+	log := cfg.Log.With("namespace", cfg.Table.Name, "company", cfg.Company)
+	switch e.Kind {
+	case copy.Online:
+		log.Info("the remote namespace is reachable")
+	case copy.Offline:
+		log.Warn("the remote namespace is unreachable", "error", e.Err)
+	case copy.Refused:
+		log.Warn("the remote namespace rejected edits", "document", e.Name, "error", e.Err)
+	case copy.Lost:
+		log.Warn("edits of a document conflicted with remote edits", "document", e.Name, "met", len(e.Loss.Met), "dropped", len(e.Loss.Dropped), "gone", e.Loss.Gone != nil, "stays", e.Loss.Stays != nil)
+		if err := recordConflict(ctx, cfg.Heap, e.Name, &e.Loss); err != nil {
+			log.Warn("cannot save the record of conflicting edits", "document", e.Name, "loss", string(message.JSON(&e.Loss)), "error", err)
+		}
+	}
+}
+
+// upstream is the remote side. It translates the namespace's name, and lists only the documents that belong to this company.
+type upstream struct {
+	copy.Upstream
+	cfg           *Config
+	local, remote string // the names of the namespaces, each followed by a slash
+}
+
+func newUpstream(cfg *Config) (*upstream, error) {
+	local := cfg.Table.Name
+	if cfg.Table.Pager.Kind == "sim" {
+		far, delay, loss, err := client.ParseSimulated(local, cfg.Table.Pager.Options)
+		return &upstream{&lossyLink{cfg.Heap, delay, loss}, cfg, local + "/", far + "/"}, err
+	}
+	r, nodes, err := client.ParseRemote(cfg.Table.Pager.Options)
+	if err != nil {
+		return nil, err
+	}
+	tokens, err := tokensOf(nodes, cfg.Hosts)
+	if err != nil {
+		return nil, err
+	}
+	urls := make([]string, len(nodes))
+	for i, u := range nodes {
+		urls[i] = u.Scheme + "://" + u.Host
+	}
+	w := copy.HTTP(urls, "")
+	w.Client = restrictedClient(tokens, cfg.Dial)
+	return &upstream{w, cfg, local + "/", cmp.Or(r.Namespace, local) + "/"}, nil
+}
+
+func (u *upstream) name(local string) string { return u.remote + strings.TrimPrefix(local, u.local) }
+
+func (u *upstream) Documents(ctx context.Context, _, from string, limit int) (rows []client.DocumentRow, next string, err error) {
+	all, next, err := u.Upstream.Documents(ctx, strings.TrimSuffix(u.remote, "/"), from, limit)
+	for _, r := range all {
+		c, err := u.cfg.Heap.MirrorPlace(ctx, u.local+r.ID)
+		if err != nil {
+			return nil, "", err
+		}
+		if c == u.cfg.Company {
+			rows = append(rows, r)
+		}
+	}
+	return rows, next, err
+}
+
+func (u *upstream) EditDocument(ctx context.Context, name string, e *client.DocumentEdit, ifVersion uint64) (client.Edited, error) {
+	return u.Upstream.EditDocument(ctx, u.name(name), e, ifVersion)
+}
+
+func (u *upstream) PutDocument(ctx context.Context, name string, d *client.Document, ifVersion uint64) (client.Edited, error) {
+	return u.Upstream.PutDocument(ctx, u.name(name), d, ifVersion)
+}
+
+func (u *upstream) DropDocument(ctx context.Context, name string, ifVersion uint64) error {
+	return u.Upstream.DropDocument(ctx, u.name(name), ifVersion)
+}
+
+func (u *upstream) WatchDocuments(ctx context.Context, seen []client.Seen, f func(client.DocumentEvent) error) error {
+	remote := make([]client.Seen, len(seen))
+	for i, s := range seen {
+		s.Name = u.name(s.Name)
+		remote[i] = s
+	}
+	return u.Upstream.WatchDocuments(ctx, remote, func(e client.DocumentEvent) error {
+		e.Name = u.local + strings.TrimPrefix(e.Name, u.remote)
+		return f(e)
+	})
+}

@@ -1,0 +1,227 @@
+package pagers
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"dmalloc/internal/core/documents/paging"
+	"dmalloc/message"
+)
+
+const (
+	// callOverhead bounds the size of a call without its documents, and maxBatch that of the calls in one reply.
+	callOverhead = 1 << 10
+	maxBatch     = message.MaxData - 16*callOverhead
+	// answersKept is the number of calls after which a repeated answer is no longer recognized.
+	answersKept = 4096
+)
+
+// call is a call that waits for its answer.
+type call struct {
+	paging.Call
+	seq       uint64
+	deadline  time.Time
+	delivered bool
+	done      chan struct{}
+	next      []byte // what the answer makes of the document
+	err       error
+
+	task   *docState
+	awaits []*job // for which its handler has asked
+	lent   bool   // a task runs on its place
+	fault  error  // the nestingError that its handler has received, if any
+}
+
+type callTable struct {
+	calls    []*call // by ascending seq
+	seq      uint64
+	posted   chan struct{}       // closed and replaced with each new call
+	answered [answersKept]uint64 // the seqs of answered calls, modulo its length
+}
+
+func (n *namespace) describe() string { return paging.Describe(n.name, n.pager.holder) }
+
+// position formats a seq as a cursor or a handle, and seqOf parses one of this broker's.
+func (n *namespace) position(seq uint64) string { return n.epoch + "-" + strconv.FormatUint(seq, 10) }
+
+func (n *namespace) seqOf(position string) (seq uint64, ok bool) {
+	number, ok := strings.CutPrefix(position, n.epoch+"-")
+	seq, err := strconv.ParseUint(number, 10, 64)
+	if !ok || err != nil || seq > n.seq {
+		return 0, false
+	}
+	return seq, true
+}
+
+// call asks the pager, and returns the bytes to store for the document, or nil if it is not to exist.
+func (n *namespace) call(x paging.Call) ([]byte, error) {
+	if err := n.findPager(); err != nil {
+		return nil, err
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	c := &call{Call: x, deadline: time.Now().Add(paging.CallTimeout), done: make(chan struct{})}
+	if n.pager.away {
+		return nil, n.notRunning(c)
+	}
+	n.seq++
+	c.seq, c.Handle = n.seq, n.position(n.seq)
+	c.task = n.documents[c.Document]
+	n.calls, n.graph.byHandle[c.Handle], c.task.call = append(n.calls, c), c, c
+	close(n.posted)
+	n.posted = make(chan struct{})
+	if n.await(c.done, paging.CallTimeout); slices.Contains(n.calls, c) {
+		n.finish(c, nil, message.Errorf(message.Timeout, "%s: %s did not answer within %v; %s; check that program, and try again", n.subject(c), n.describe(), paging.CallTimeout, c.outcome()))
+	}
+	return c.next, c.err
+}
+
+func (n *namespace) finish(c *call, next []byte, err error) {
+	n.calls = slices.DeleteFunc(n.calls, func(x *call) bool { return x == c })
+	delete(n.graph.byHandle, c.Handle)
+	delete(n.graph.parents, c)
+	c.next, c.err, c.task.call, c.awaits = next, err, nil, nil
+	close(c.done)
+}
+
+// failCalls ends all calls, because the pager has gone.
+func (n *namespace) failCalls() {
+	for len(n.calls) > 0 {
+		n.finish(n.calls[0], nil, n.notRunning(n.calls[0]))
+	}
+}
+
+func (n *namespace) notRunning(c *call) error {
+	code := message.PagerUnavailable
+	if c.inDoubt() {
+		code = message.Unavailable
+	}
+	return message.Errorf(code, "%s: %s is not running; %s; start the program that serves the namespace", n.subject(c), n.describe(), c.outcome())
+}
+
+// subject begins the error of a call.
+func (n *namespace) subject(c *call) string {
+	name := message.Quote(n.name + "/" + c.Document)
+	if c.Kind.IsWrite() {
+		return "cannot change " + name
+	}
+	return "cannot access " + name + ", which is not cached"
+}
+
+func (c *call) inDoubt() bool { return c.delivered && c.Kind.IsWrite() }
+
+// outcome says what is known after a call without an answer.
+func (c *call) outcome() string {
+	if c.inDoubt() {
+		return "the outcome is unknown, because the pager may have acted on the write"
+	}
+	return "nothing was changed"
+}
+
+// poll serves PagerPoll.
+func (n *namespace) poll(q *paging.Request) (paging.Reply, error) {
+	if err := n.verify(q.Token); err != nil {
+		return paging.Reply{}, err
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if len(q.Add) > 0 {
+		n.adoptWatched(q.Add)
+	}
+	after, known := n.seqOf(q.Cursor)
+	r := paging.Reply{Reset: !known && q.Cursor != ""}
+	if !r.Reset && q.Wait > 0 && (len(n.calls) == 0 || n.calls[len(n.calls)-1].seq <= after) {
+		n.await(n.posted, min(q.Wait, paging.MaxHold))
+		var err error
+		if n.unlocked(func() { err = n.verify(q.Token) }); err != nil { // the instance may have stopped during the wait
+			return r, err
+		}
+	}
+	size := 0
+	for _, c := range n.calls {
+		if c.seq <= after {
+			continue
+		}
+		x := c.Call
+		if size += callOverhead + len(x.Cached) + len(x.Proposed); size > maxBatch {
+			if len(r.Calls) > 0 {
+				break
+			}
+			x.Cached, x.Partial = nil, true
+		}
+		x.Left, c.delivered, after = time.Until(c.deadline), true, c.seq
+		r.Calls = append(r.Calls, x)
+	}
+	r.Cursor, r.Options = n.position(after), n.options
+	return r, nil
+}
+
+// open returns the call with a handle. It returns nil and no error if the call has been answered.
+func (n *namespace) open(handle string) (*call, error) {
+	seq, _ := n.seqOf(handle)
+	if i := slices.IndexFunc(n.calls, func(c *call) bool { return c.seq == seq }); i >= 0 {
+		return n.calls[i], nil
+	}
+	if seq != 0 && n.answered[seq%answersKept] == seq {
+		return nil, nil
+	}
+	if i := slices.IndexFunc(n.calls, func(c *call) bool { return c.ID == handle }); i >= 0 {
+		return nil, message.Errorf(message.InvalidArgument, "cannot answer %s: that is the call's id; the call is still open; use its handle, %s", message.Quote(handle), n.calls[i].Handle)
+	}
+	return nil, ended(handle)
+}
+
+func ended(handle string) error {
+	return message.Errorf(message.TooOld, "the answer was not stored: call %s has timed out, or was lost in a failover; if you have already applied a write, push the document", message.Quote(handle))
+}
+
+// cachedOfCall serves PagerCached.
+func (n *namespace) cachedOfCall(q *paging.Request) (paging.Reply, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if c, _ := n.open(q.Handle); c != nil {
+		return paging.Reply{Body: c.Cached}, nil
+	}
+	return paging.Reply{}, ended(q.Handle)
+}
+
+// answer serves PagerAnswer.
+func (n *namespace) answer(q *paging.Request) (r paging.Reply, err error) {
+	if err := n.verify(q.Token); err != nil { // PAGERS3
+		return r, err
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	c, err := n.open(q.Handle)
+	if c == nil {
+		return r, err
+	}
+	var next []byte
+	if n.unlocked(func() { next, err = c.Call.Result(q.Verdict, q.Body) }); err != nil {
+		return r, err
+	}
+	if c, err = n.open(q.Handle); c == nil {
+		return r, err
+	}
+	n.answered[c.seq%answersKept] = c.seq
+	n.finish(c, next, n.refusal(c, q))
+	return r, nil
+}
+
+// refusal returns the client's error for an answer, or nil.
+func (n *namespace) refusal(c *call, q *paging.Request) error {
+	reason := cmp.Or(q.Reason, "it gave no reason")
+	switch q.Verdict {
+	case paging.Reject: // pages show this text to their users, so the reason comes first
+		return message.Errorf(message.Rejected, "%s (rejected by %s)", reason, paging.Describe(n.name, ""))
+	case paging.Fail:
+		if c.fault != nil {
+			return c.fault
+		}
+		return message.Errorf(message.PagerUnavailable, "%s: %s failed: %s; try again later", n.subject(c), n.describe(), reason)
+	}
+	return nil
+}

@@ -1,0 +1,183 @@
+package pagers
+
+import (
+	"errors"
+	"time"
+
+	"dmalloc/internal/core/documents/paging"
+	"dmalloc/message"
+)
+
+const (
+	// abandonedAfter is the time without a request from its client after which a job is not started.
+	abandonedAfter = 3 * paging.MaxHold
+	// Finished jobs are kept for clients that have missed the reply, up to maxResultBytes. Each counts as at least resultBytes.
+	maxResultBytes = 4 << 20
+	resultBytes    = 1 << 10
+)
+
+// jobKey identifies a job. All readers of a document share one, whose write is zero.
+type jobKey struct {
+	document string
+	write    message.ClientID
+}
+
+// job is a read or a write that needs the pager.
+type job struct {
+	key      jobKey
+	document *docState       // nil once it is done
+	request  *paging.Request // likewise
+	nested   bool
+	asked    time.Time
+	done     chan struct{}
+	reply    paging.Reply
+	err      error
+}
+
+func (j *job) isWrite() bool { return j.key.write != message.ClientID{} }
+
+// pending reports whether the job is yet to finish. Those of a namespace that has ended never do.
+func (j *job) pending() bool { return j.request != nil && j.document.ns.ctx.Err() == nil }
+
+// decided reports whether a finished job's result also holds for a later attempt.
+func (j *job) decided() bool {
+	return j.isWrite() && (j.err == nil || message.CodeOf(j.err) == message.Rejected)
+}
+
+type jobTable struct {
+	jobs            map[jobKey]*job
+	waiting, nested usage
+	byAccount       map[string]usage // the parts of waiting
+	finished        []*job           // oldest first
+	finishedBytes   int
+}
+
+// usage measures unfinished jobs.
+type usage struct{ jobs, bytes int }
+
+func (u usage) plus(jobs int, q *paging.Request) usage {
+	return usage{u.jobs + jobs, u.bytes + jobs*len(q.Body)}
+}
+
+// within reports whether u is at most so many eighths of the limits.
+func (u usage) within(eighths int) bool {
+	return u.jobs <= MaxJobs/8*eighths && u.bytes <= MaxJobBytes/8*eighths
+}
+
+// admits reports whether there is space for another job. As in a node's HTTP server, one token may use the whole limit, and a further
+// quarter is reserved for tokens that use less than an eighth. Nested jobs have a limit of their own, because the others wait for them.
+func (t *jobTable) admits(q *paging.Request, nested bool) bool {
+	if nested {
+		return t.nested.plus(1, q).within(8)
+	}
+	total := t.waiting.plus(1, q)
+	return total.within(8) || total.within(10) && t.byAccount[q.Account].plus(1, q).within(1)
+}
+
+// count adds a job to the usage if by is 1, and removes it if by is -1.
+func (t *jobTable) count(j *job, by int) {
+	q := j.request
+	if j.nested {
+		t.nested = t.nested.plus(by, q)
+		return
+	}
+	t.waiting, t.byAccount[q.Account] = t.waiting.plus(by, q), t.byAccount[q.Account].plus(by, q)
+	if t.byAccount[q.Account].jobs == 0 {
+		delete(t.byAccount, q.Account)
+	}
+}
+
+func (n *namespace) submitRead(q *paging.Request) (paging.Reply, error) {
+	return n.submit(jobKey{document: q.Document}, q)
+}
+
+func (n *namespace) submitWrite(q *paging.Request) (paging.Reply, error) {
+	if q.ID == (message.ClientID{}) || !q.Kind.IsWrite() {
+		return paging.Reply{}, message.Errorf(message.InvalidArgument, "a write for a pager needs an ID and a kind")
+	}
+	return n.submit(jobKey{q.Document, q.ID}, q)
+}
+
+// submit queues a job or joins it, and waits for its result.
+func (n *namespace) submit(key jobKey, q *paging.Request) (_ paging.Reply, err error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	j, parent := n.jobs[key], n.graph.byHandle[q.Parent]
+	fresh := j == nil || j.request == nil && !q.Continue && !j.decided()
+	if parent != nil {
+		defer func() {
+			if errors.As(err, new(nestingError)) {
+				parent.fault = err
+			}
+		}()
+		if fresh || j.pending() && !j.isWrite() { // a write that is already queued cannot be refused
+			if err := parent.checkNesting(n.documents[key.document]); err != nil {
+				return paging.Reply{}, err
+			}
+		}
+	}
+	if fresh {
+		if !n.admits(q, parent != nil) {
+			return paging.Reply{}, message.Errorf(message.Busy, "%s is not keeping up: the limit of %d waiting requests or %s has been reached; nothing was changed; try again later",
+				n.describe(), MaxJobs, message.SizeText(MaxJobBytes))
+		}
+		q.First = q.First && j == nil // its retry may have overtaken it
+		d := n.document(key.document)
+		j = &job{key: key, document: d, request: q, nested: parent != nil, done: make(chan struct{})}
+		n.jobs[key], d.jobs = j, append(d.jobs, j)
+		n.count(j, 1)
+	}
+	if j.asked = time.Now(); j.pending() {
+		if parent != nil {
+			n.graph.addEdge(parent, j)
+		}
+		n.schedule(j.document)
+	}
+	n.await(j.done, paging.MaxHold)
+	switch {
+	case n.ctx.Err() != nil && (j.request != nil || j.err != nil):
+		return paging.Reply{}, n.replaced(j)
+	case j.request != nil:
+		return paging.Reply{Pending: true, Holder: n.pager.holder}, nil
+	}
+	return j.reply, j.err
+}
+
+// replaced is the error of a job whose namespace has ended. A write must not be repeated silently under the next pager, which would
+// not recognize it.
+func (n *namespace) replaced(j *job) error {
+	if j.isWrite() {
+		return paging.Replaced(n.name)
+	}
+	return paging.NotCustom(n.name)
+}
+
+// runJob is the task that runs a document's oldest job.
+func (n *namespace) runJob(d *docState) {
+	j := d.jobs[0]
+	d.jobs[0], d.jobs = nil, d.jobs[1:]
+	var reply paging.Reply
+	var err error
+	switch q := j.request; {
+	case time.Since(j.asked) > abandonedAfter:
+		delete(n.jobs, j.key) // if the client was only stalled, its next request starts over
+		reply.Pending = true
+	case j.isWrite():
+		n.unlocked(func() { reply, err = n.write(q) })
+	default:
+		n.unlocked(func() { reply.Exists, err = n.load(d.id, paging.Read) })
+	}
+	n.count(j, -1)
+	j.document, j.request, j.reply, j.err = nil, nil, reply, err
+	close(j.done)
+
+	n.finished, n.finishedBytes = append(n.finished, j), n.finishedBytes+resultBytes+len(reply.Body)
+	for n.finishedBytes > maxResultBytes {
+		old := n.finished[0]
+		n.finished[0], n.finished = nil, n.finished[1:]
+		n.finishedBytes -= resultBytes + len(old.reply.Body)
+		if n.jobs[old.key] == old {
+			delete(n.jobs, old.key)
+		}
+	}
+}

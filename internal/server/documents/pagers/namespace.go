@@ -1,0 +1,176 @@
+package pagers
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"dmalloc/client/locks"
+	"dmalloc/internal/core/documents/paging"
+	"dmalloc/message"
+)
+
+const (
+	tickInterval = 250 * time.Millisecond
+	// takeoverGrace is how long calls wait for a standby after the lock was last found held, which each poll checks.
+	// When the polls stop, the ticks continue the checks.
+	takeoverGrace = paging.MaxHold + time.Second
+	// idleTimeout is how long a namespace's state outlasts its last request, unless a pager still holds the lock.
+	idleTimeout = time.Minute
+)
+
+// namespace is the broker's state for one namespace.
+type namespace struct {
+	cluster     cluster
+	name, table string
+	epoch       string // distinguishes its cursors and handles from those of other brokers
+	ctx         context.Context
+	cancel      context.CancelFunc
+	graph       *waitGraph
+
+	mu      *sync.Mutex // the graph's; guards the fields below, and all documents, sessions, jobs and calls
+	used    time.Time   // of the last request
+	options string
+	pager   presence
+	scheduler
+	jobTable
+	sessionTable
+	callTable
+}
+
+// presence is what the broker knows about the pager's lock.
+type presence struct {
+	token  uint64 // the highest that it has seen
+	holder string
+	seen   time.Time // when the lock was last found held
+	away   bool      // it has been free for takeoverGrace, or was never found held
+	// generation grows when the watched documents have to be loaded again: with each instance, and with the options.
+	generation uint64
+}
+
+func (p *presence) serving() bool { return p.token != 0 && !p.away }
+
+func newNamespace(ctx context.Context, c cluster, g *waitGraph, t *message.Table) *namespace {
+	n := &namespace{cluster: c, graph: g, mu: &g.mu, name: t.Name, table: t.ID, epoch: fmt.Sprintf("%012x", rand.Uint64()>>16), used: time.Now(), options: string(t.Pager.Options)}
+	n.ctx, n.cancel = context.WithCancel(ctx)
+	n.documents, n.retries = map[string]*docState{}, map[*docState]bool{}
+	n.byAccount = map[string]usage{}
+	n.jobs, n.sessions, n.posted = map[jobKey]*job{}, map[uint64]*session{}, make(chan struct{})
+	return n
+}
+
+// follow takes in the namespace's current definition, which may be nil. It ends the namespace and returns false if the state is
+// obsolete or, unless a request uses it, idle.
+func (n *namespace) follow(t *message.Table, used bool) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if used {
+		n.used = time.Now()
+	}
+	switch {
+	case t == nil || t.ID != n.table || !t.Pager.IsCustom(), time.Since(n.used) > idleTimeout && !n.pager.serving():
+		n.cancel()
+	case string(t.Pager.Options) != n.options:
+		n.options = string(t.Pager.Options)
+		n.reloadAll()
+	}
+	return n.ctx.Err() == nil
+}
+
+func (n *namespace) tick() {
+	n.mu.Lock()
+	n.expireSessions()
+	for d := range n.retries {
+		if time.Now().After(d.retryAt) {
+			delete(n.retries, d)
+			n.schedule(d)
+		}
+	}
+	busy := len(n.documents) > 0
+	silent := n.pager.serving() && time.Since(n.pager.seen) > paging.MaxHold // it may have crashed
+	n.mu.Unlock()
+	if busy || silent {
+		_, _ = n.readLock() // the next tick tries again
+	}
+}
+
+// readLock returns the token that holds the pager's lock, or 0, and reacts to a pager that has come or gone.
+func (n *namespace) readLock() (uint64, error) {
+	ctx, cancel := context.WithTimeout(n.ctx, clusterTimeout)
+	defer cancel()
+	asked := time.Now()
+	token, holder, err := n.cluster.Holder(ctx, n.name)
+	if err != nil {
+		return 0, n.interrupted(err)
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	switch p := &n.pager; {
+	case token > p.token:
+		p.token, p.holder, p.seen, p.away = token, holder, time.Now(), false
+		n.reloadAll()
+	case token != 0:
+		p.seen = time.Now()
+	case !p.away && asked.Sub(p.seen) > takeoverGrace:
+		p.away = true
+		n.failCalls()
+		for _, d := range n.documents {
+			d.setState(unavailable)
+			n.schedule(d)
+		}
+	}
+	return token, nil
+}
+
+// interrupted replaces the error of a step that has changed nothing, if the namespace has ended.
+func (n *namespace) interrupted(err error) error {
+	if n.ctx.Err() != nil {
+		return paging.NotCustom(n.name)
+	}
+	return err
+}
+
+// verify fails with Fenced unless a token holds the pager's lock.
+func (n *namespace) verify(token uint64) error {
+	holds, err := n.readLock()
+	if err == nil && (holds != token || token == 0) {
+		return locks.Lost(message.PagerLock(n.name), token)
+	}
+	return err
+}
+
+// findPager reads the lock unless a pager is known to be serving, because one may just have started.
+func (n *namespace) findPager() (err error) {
+	n.mu.Lock()
+	known := n.pager.serving() && time.Since(n.pager.seen) < paging.MaxHold
+	n.mu.Unlock()
+	if !known {
+		_, err = n.readLock()
+	}
+	return err
+}
+
+func (n *namespace) reloadAll() {
+	n.pager.generation++
+	clear(n.retries)
+	for _, d := range n.documents {
+		d.failures = 0
+		d.setState(pending)
+		n.schedule(d)
+	}
+}
+
+// await releases n.mu until c is ready, the timeout is over or the namespace ends.
+func (n *namespace) await(c <-chan struct{}, timeout time.Duration) {
+	n.mu.Unlock()
+	defer n.mu.Lock()
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+	select {
+	case <-c:
+	case <-timer.C:
+	case <-n.ctx.Done():
+	}
+}

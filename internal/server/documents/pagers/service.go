@@ -1,0 +1,142 @@
+package pagers
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"sync"
+
+	"dmalloc/internal/core/documents/paging"
+	"dmalloc/internal/server/service"
+	"dmalloc/message"
+)
+
+// maxHeld is the number of requests of each step that a node holds at a time. The steps are counted separately, so that waiting
+// writers cannot keep out the answers that they wait for. So are the requests of handlers, once those of their step are at the limit.
+const maxHeld = 2 * MaxJobs
+
+// server runs a broker while its node leads company 1.
+type server struct {
+	host   service.Host
+	held   [message.PagerVerify + 1]chan struct{}
+	nested chan struct{}
+
+	mu     sync.Mutex // guards the fields below
+	broker *broker    // nil until it is needed
+	tenure tenure
+}
+
+// tenure identifies one period of leadership.
+type tenure struct{ generation, term uint64 }
+
+// New returns the service that handles PAGER.
+func New(host service.Host) service.Service {
+	s := &server{host: host, nested: make(chan struct{}, maxHeld)}
+	for i := range s.held {
+		s.held[i] = make(chan struct{}, maxHeld)
+	}
+	return service.Service{Name: "pagers", Handlers: map[message.Op]service.Handler{message.PAGER: s.handle}, Tick: func() { s.current(false) }}
+}
+
+// current stops the broker of a past tenure, and returns that of the present one. It returns nil if the node does not lead.
+func (s *server) current(create bool) *broker {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var now tenure
+	if r := s.host.Replica(message.LockCompany); r != nil && r.Leads() {
+		_, now.term, _ = r.Leader()
+		now.generation = r.Generation
+	}
+	if s.broker != nil && now != s.tenure {
+		s.broker.stop()
+		s.broker = nil
+	}
+	if s.broker == nil && create && now != (tenure{}) {
+		s.broker, s.tenure = newBroker(s.host.Context(), nodeCluster{s.host}), now
+	}
+	return s.broker
+}
+
+func (s *server) handle(m *message.Message, reply service.Reply) {
+	if m.Company != message.LockCompany || m.Value >= uint64(len(s.held)) {
+		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("PAGER requires company %s and a step below %d", message.LockCompany, len(s.held))))
+		return
+	}
+	r := s.host.Route(m, reply)
+	if r == nil {
+		return
+	}
+	b := s.current(true)
+	if b == nil {
+		reply(r.NotLeader(m))
+		return
+	}
+	a := m.Answer(message.Done, "")
+	a.Value = uint64(s.host.ID())
+	if _, a.Term, _ = r.Leader(); m.Value == message.PagerLocate {
+		reply(a)
+		return
+	}
+	step := m.Value
+	held := s.hold(step, m.Data)
+	if held == nil {
+		reply(m.Answer(message.Busy, fmt.Sprintf("node %s has reached its limit of %d pending pager requests", s.host.ID(), maxHeld)))
+		return
+	}
+	data := bytes.Clone(m.Data) // a job outlasts its request
+	serve := func() {
+		defer func() { <-held }()
+		out := b.serve(step, data)
+		if a.Data = paging.Encode(out); out.Code != message.Done && b.ctx.Err() != nil {
+			a.Status, a.Text, a.Data = message.Retry, "the node no longer leads company 1", nil
+		}
+		reply(a)
+	}
+	if !s.host.Go(serve) {
+		<-held
+		reply(m.Answer(message.Unavailable, "the node is shutting down"))
+	}
+}
+
+// hold takes a place for a request, and returns the channel to give it back to, or nil if there is none.
+func (s *server) hold(step uint64, data []byte) chan struct{} {
+	select {
+	case s.held[step] <- struct{}{}:
+		return s.held[step]
+	default:
+	}
+	if q := new(paging.Request); paging.Decode(data, q) == nil && q.Parent != "" {
+		select {
+		case s.nested <- struct{}{}:
+			return s.nested
+		default:
+		}
+	}
+	return nil
+}
+
+// nodeCluster implements cluster with the node's own client.
+type nodeCluster struct{ service.Host }
+
+func (c nodeCluster) Table(name string) *message.Table { return c.Directory().Table(name) }
+
+func (c nodeCluster) RefreshTables(ctx context.Context) error {
+	_, err := c.Heap().Decided(ctx)
+	return err
+}
+
+func (c nodeCluster) Holder(ctx context.Context, namespace string) (uint64, string, error) {
+	l, err := c.Heap().GetLock(ctx, message.PagerLock(namespace))
+	if message.CodeOf(err) == message.Missing {
+		err = nil
+	}
+	return l.Token, l.Holder, err
+}
+
+func (c nodeCluster) Open(namespace, id string, key message.ClientID) (cachedDocument, error) {
+	h := c.Heap()
+	if key != (message.ClientID{}) {
+		h = h.Idempotent(key)
+	}
+	return h.CachedDocument(c.Directory(), namespace, id)
+}

@@ -1,0 +1,214 @@
+package pagers
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"dmalloc/internal/core/documents/paging"
+	"dmalloc/message"
+)
+
+const (
+	// sessionTimeout is how long the watches of a client that has crashed still count.
+	sessionTimeout = 10 * time.Second
+	maxSessions    = 4096
+	// pagerSession holds the documents that the pager reports as watched after a failover. Nothing renews it, so those that no
+	// client claims get their Unwatch call when it expires.
+	pagerSession = 0
+
+	firstRetry, lastRetry = time.Second, 32 * time.Second // between failed calls
+)
+
+// freshness is the outcome of a document's Watch call.
+type freshness uint8
+
+const (
+	pending freshness = iota
+	supplied
+	unavailable
+)
+
+// session is the documents that are watched through one client.
+type session struct {
+	epoch, seq uint64
+	renewed    time.Time
+	documents  map[string]*docState
+	// news has the documents whose state the client has not acknowledged. The value is true once a reply has had that state.
+	news map[string]bool
+	wake chan struct{} // closed when there is news; nil while no request waits
+}
+
+type sessionTable struct {
+	sessions map[uint64]*session
+	watches  int // documents of all sessions
+}
+
+func (s *session) report(d *docState) {
+	if d.state == pending {
+		delete(s.news, d.id)
+		return
+	}
+	s.news[d.id] = false
+	s.wakeUp()
+}
+
+func (s *session) wakeUp() {
+	if s.wake != nil {
+		close(s.wake)
+		s.wake = nil
+	}
+}
+
+func (d *docState) setState(state freshness) {
+	if d.state != state {
+		d.state = state
+		for s := range d.watchers {
+			s.report(d)
+		}
+	}
+}
+
+// updateSession serves PagerWatch. It holds a request that changes nothing until there is news.
+func (n *namespace) updateSession(q *paging.Request) (paging.Reply, error) {
+	if len(q.Add) > 0 {
+		if err := n.findPager(); err != nil {
+			return paging.Reply{}, err
+		}
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if q.End {
+		n.endSession(q.Session)
+		return paging.Reply{}, nil
+	}
+	created := n.sessions[q.Session] == nil
+	s, err := n.renewSession(q.Session, q.Add)
+	if err != nil {
+		return paging.Reply{}, err
+	}
+	if q.Seq > s.seq {
+		s.seq = q.Seq
+		n.apply(s, q)
+	}
+	if q.Seq == s.seq && q.IDs()+len(s.news) == 0 && !created {
+		s.wakeUp()
+		s.wake = make(chan struct{})
+		n.await(s.wake, paging.MaxHold)
+	}
+	r := paging.Reply{Epoch: s.epoch, Fresh: map[string]bool{}}
+	for id := range s.news {
+		if q.Seq != s.seq || len(r.Fresh) == paging.MaxIDs/2 { // the client has moved on; or it needs space for its own changes
+			break
+		}
+		s.news[id], r.Fresh[id] = true, s.documents[id].state == supplied
+	}
+	return r, nil
+}
+
+// renewSession returns a session that has space for more documents.
+func (n *namespace) renewSession(id uint64, add []string) (*session, error) {
+	s := n.sessions[id]
+	if s == nil && len(n.sessions) >= maxSessions || n.watches+len(add) > MaxWatches {
+		n.endSession(id) // its client starts over
+		return nil, message.Errorf(message.Busy, "namespace %s has reached its limit of %d watched documents or %d watching clients; watch fewer documents", n.name, MaxWatches, maxSessions)
+	}
+	if s == nil {
+		s = &session{epoch: rand.Uint64() | 1, documents: map[string]*docState{}, news: map[string]bool{}}
+		n.sessions[id] = s
+	}
+	s.renewed = time.Now()
+	return s, nil
+}
+
+func (n *namespace) apply(s *session, q *paging.Request) {
+	for _, id := range q.Ack {
+		if s.news[id] {
+			delete(s.news, id)
+		}
+	}
+	for _, id := range q.Remove {
+		n.unwatch(s, id)
+	}
+	for _, id := range q.Add {
+		d := n.document(id)
+		if !d.watchers[s] {
+			d.watchers[s], s.documents[id] = true, d
+			n.watches++
+		}
+		if n.pager.away {
+			d.setState(unavailable)
+		}
+		s.report(d)
+		n.schedule(d)
+	}
+}
+
+func (n *namespace) unwatch(s *session, id string) {
+	if d := s.documents[id]; d != nil {
+		delete(s.documents, id)
+		delete(s.news, id)
+		if delete(d.watchers, s); len(d.watchers) == 0 {
+			delete(n.retries, d)
+		}
+		n.watches--
+		n.schedule(d)
+	}
+}
+
+func (n *namespace) endSession(id uint64) {
+	if s := n.sessions[id]; s != nil {
+		delete(n.sessions, id)
+		for document := range s.documents {
+			n.unwatch(s, document)
+		}
+		s.wakeUp()
+	}
+}
+
+func (n *namespace) expireSessions() {
+	for id, s := range n.sessions {
+		if time.Since(s.renewed) > sessionTimeout {
+			n.endSession(id)
+		}
+	}
+}
+
+// adoptWatched takes over the documents that an earlier broker has announced to the pager.
+func (n *namespace) adoptWatched(ids []string) {
+	for _, id := range ids {
+		if n.documents[id] != nil || len(n.documents) < 2*MaxWatches {
+			n.document(id).notified = true
+		}
+	}
+	if s, err := n.renewSession(pagerSession, ids); err == nil {
+		n.apply(s, &paging.Request{Add: ids})
+	}
+	for _, id := range ids { // without space in the session, they get their Unwatch call now
+		if d := n.documents[id]; d != nil {
+			n.schedule(d)
+		}
+	}
+}
+
+// notify is the task that makes a Watch or Unwatch call. It is repeated with exponential backoff until the pager has supplied the
+// document, or has at least heard that it is no longer watched.
+func (n *namespace) notify(d *docState, kind paging.Kind) {
+	generation := n.pager.generation
+	if d.notified, d.loaded = true, 0; kind == paging.Unwatch {
+		d.setState(pending)
+	}
+	var err error
+	n.unlocked(func() { _, err = n.load(d.id, kind) })
+	switch code := message.CodeOf(err); {
+	case kind == paging.Unwatch && code != message.Timeout && code != message.Unavailable:
+		d.notified, d.failures = false, 0
+	case generation != n.pager.generation || n.pager.away:
+	case err == nil:
+		d.loaded, d.failures = generation, 0
+		d.setState(supplied)
+	default:
+		d.retryAt, n.retries[d] = time.Now().Add(min(firstRetry<<min(d.failures, 8), lastRetry)), true
+		d.failures++
+		d.setState(unavailable)
+	}
+}

@@ -1,0 +1,211 @@
+package pagers
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"strings"
+
+	"dmalloc/client/documents"
+	"dmalloc/client/proofs"
+	"dmalloc/internal/core/documents/paging"
+	"dmalloc/message"
+)
+
+// This file has the work on documents. It runs without namespace.mu.
+
+// maxRounds is how often the pager is called for a write that its pushes keep overtaking.
+const maxRounds = 8
+
+// roundTimeout limits one round: a read, a call and a swap.
+const roundTimeout = paging.CallTimeout + 2*clusterTimeout
+
+// load makes a call that is not a write, stores the answer, and reports whether the document exists. If a push has changed the
+// document meanwhile, the push wins. One that left the version alone, such as the eviction of a document that was not cached yet,
+// may still be newer than the answer, so the call is repeated.
+func (n *namespace) load(id string, kind paging.Kind) (exists bool, err error) {
+	ctx, cancel := context.WithTimeout(n.ctx, roundTimeout)
+	defer cancel()
+	d, err := n.cluster.Open(n.name, id, message.ClientID{})
+	if err != nil {
+		return false, err
+	}
+	for round := 1; ; round++ {
+		pushes := n.pushes(id)
+		was, err := d.Read(ctx)
+		if err != nil || round == 1 && kind == paging.Read && was.Rev != 0 {
+			return err == nil, err
+		}
+		var callID message.ClientID
+		_, _ = rand.Read(callID[:]) // it never fails
+		next, err := n.call(paging.Call{ID: hex.EncodeToString(callID[:]), Kind: kind, Document: id, Cached: was.Data})
+		if err != nil || bytes.Equal(next, was.Data) {
+			return next != nil, err
+		}
+		if _, swapped, err := d.Swap(ctx, was, next); !swapped || n.pushes(id) == pushes || round == maxRounds {
+			return next != nil, err
+		}
+	}
+}
+
+// pushes counts the pushes of a document that has a running task.
+func (n *namespace) pushes(id string) uint64 {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.documents[id].pushes
+}
+
+// admitPush serves PagerVerify.
+func (n *namespace) admitPush(q *paging.Request) (paging.Reply, error) {
+	err := n.verify(q.Token)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if d := n.documents[q.Document]; d != nil && err == nil {
+		d.pushes++
+	}
+	return paging.Reply{}, err
+}
+
+var errOvertaken = message.Errorf(message.Unavailable, "the pager's pushes kept changing the document; try again")
+
+// writeTask is one attempt at a client's write. Its document is opened under the write's ID, and it returns a final outcome only
+// after a Swap or an Abandon, which find that of an earlier attempt (PAGERS4).
+type writeTask struct {
+	n        *namespace
+	request  *paging.Request
+	document cachedDocument
+	refused  bool   // the write is abandoned, so no attempt can store it
+	accepted bool   // the pager has accepted the write in an earlier round
+	next     []byte // and made this of the document
+	report   []byte // of the edit in that round
+}
+
+func (n *namespace) write(q *paging.Request) (r paging.Reply, err error) {
+	w := &writeTask{n: n, request: q}
+	if w.document, err = n.cluster.Open(n.name, q.Document, q.ID); err != nil {
+		return r, err
+	}
+	ctx, receipts := n.ctx, new(proofs.Receipts)
+	if q.Receipt {
+		ctx, receipts = proofs.WithReceipts(ctx)
+	}
+	for range maxRounds {
+		if r, done, err := w.round(ctx); done || err != nil {
+			for _, l := range receipts.Leaves() {
+				r.Receipts = append(r.Receipts, l.String())
+			}
+			return r, w.explain(err)
+		}
+	}
+	return r, w.explain(errOvertaken)
+}
+
+// explain corrects the error of a write that the pager has accepted, and may therefore have applied to its own data.
+func (w *writeTask) explain(err error) error {
+	if err == nil || !w.accepted || message.CodeOf(err) == message.Rejected {
+		return err
+	}
+	code := message.Unavailable                                  // most others promise that nothing was changed
+	if w.refused || message.CodeOf(err) == message.OutOfMemory { // a retry cannot succeed
+		code = message.CodeOf(err)
+	}
+	return message.Errorf(code, "%s accepted the write, but storing it in the cluster failed: %s",
+		paging.Describe(w.n.name, ""), strings.Replace(err.Error(), "; nothing was changed", "", 1))
+}
+
+// round returns false if the document has changed while the pager decided (PAGERS2).
+func (w *writeTask) round(ctx context.Context) (r paging.Reply, done bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*roundTimeout)
+	defer cancel()
+	q := w.request
+	if !q.First && !w.accepted { // PAGERS5
+		if why, found, err := w.document.RecordedRefusal(ctx); err != nil {
+			return r, true, err
+		} else if found {
+			return w.abandon(ctx, why)
+		}
+	}
+	was, err := w.read(ctx)
+	if err != nil {
+		return w.refuse(ctx, was, err)
+	}
+	p, err := q.Propose(was)
+	switch {
+	case p.Repeated:
+		return paging.Reply{Rev: was.Rev, Hash: paging.Hash(was.Data), Repeated: true, Body: p.Report}, true, nil
+	case w.accepted && paging.SameContent(w.next, was.Data): // the pager has pushed the result of this very write
+		if q.Kind != paging.Edit {
+			w.next = was.Data
+		} else if w.next, err = paging.Replace(was.Data, q.Document, nil, w.next); err != nil { // it has yet to remember the edit
+			return r, true, err
+		}
+	default:
+		if unmet := w.document.Check(was, q.Kind, q.IfVersion); unmet != nil {
+			err = unmet
+		}
+		if err == nil {
+			w.next, err = w.n.call(paging.Call{ID: q.CallID(), Kind: q.Kind, Document: q.Document, Cached: was.Data, Proposed: p.Data})
+		}
+		if err != nil {
+			return w.refuse(ctx, was, err)
+		}
+		w.accepted, w.report = true, p.Report
+	}
+	rev, done, err := w.document.Swap(ctx, was, w.next)
+	if errors.Is(err, documents.ErrAbandoned) { // another broker has refused the write while the pager decided
+		return w.refuse(ctx, was, err)
+	}
+	if done && rev == was.Rev { // nothing has changed, or an earlier attempt stored what was read
+		w.next = was.Data
+	}
+	return paging.Reply{Rev: rev, Hash: paging.Hash(w.next), Body: w.report}, done, err
+}
+
+// read returns the document that the write applies to. The pager may have one that is not cached, which an edit would otherwise
+// replace with its own changes alone.
+func (w *writeTask) read(ctx context.Context) (paging.Cached, error) {
+	exists := !w.accepted || w.next != nil
+	for range maxRounds { // an eviction can follow the load
+		was, err := w.document.Read(ctx)
+		if err != nil || was.Rev != 0 || !exists {
+			return was, err
+		}
+		if exists, err = w.n.load(w.request.Document, paging.Read); err != nil {
+			return was, err
+		}
+	}
+	return paging.Cached{}, errOvertaken
+}
+
+// refuse ends a write with an error, unless an earlier attempt has succeeded and is the very reason for the refusal.
+func (w *writeTask) refuse(ctx context.Context, was paging.Cached, why error) (paging.Reply, bool, error) {
+	if w.accepted && message.CodeOf(why) != message.Rejected && !errors.Is(why, documents.ErrAbandoned) { // explain makes it a temporary error
+		return paging.Reply{}, true, why
+	}
+	switch message.CodeOf(why) {
+	case message.Rejected, message.Conflict, message.Missing, message.InvalidArgument, message.OutOfMemory:
+		// The reason is stored first, so that every attempt that finds the write abandoned also finds the reason.
+		first, err := w.document.RecordRefusal(ctx, paging.Refusal{Code: message.CodeOf(why), Text: why.Error(), Rev: was.Rev})
+		if err != nil {
+			return paging.Reply{}, true, err
+		}
+		return w.abandon(ctx, first)
+	}
+	return paging.Reply{Rev: was.Rev}, true, why
+}
+
+// abandon makes a recorded refusal final, or returns the result of an attempt that was applied before that.
+func (w *writeTask) abandon(ctx context.Context, why paging.Refusal) (paging.Reply, bool, error) {
+	rev, applied, err := w.document.Abandon(ctx)
+	if err != nil {
+		return paging.Reply{}, true, err
+	}
+	if w.refused = !applied; w.refused {
+		return paging.Reply{Rev: why.Rev}, true, message.Errorf(why.Code, "%s", why.Text)
+	}
+	now, err := w.document.Read(ctx)
+	return paging.Reply{Rev: cmp.Or(rev, why.Rev), Hash: paging.Hash(now.Data), Repeated: true}, true, err
+}

@@ -1,0 +1,204 @@
+package injector
+
+import (
+	"context"
+	"encoding/json"
+	"sync"
+	"time"
+
+	"dmalloc/internal/core/faults"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/transport"
+	"dmalloc/message"
+)
+
+const (
+	exchangeTimeout = time.Second
+	exchangeEvery   = time.Second // while a fault is active
+)
+
+// Config is what an Injector needs besides its host.
+type Config struct {
+	Allowed bool              // the node was started with --drills
+	Client  transport.Config  // for connections to the other nodes, with this node's credentials
+	Apply   func(faults.View) // makes the node behave accordingly
+}
+
+// Injector has one node's copy of the faults.
+type Injector struct {
+	host    service.Host
+	cfg     Config
+	link    *transport.Transport // nil unless faults are allowed
+	changed chan struct{}        // wakes run
+
+	mu    sync.Mutex // guards state, and orders the calls of Apply
+	state state
+}
+
+// New returns an Injector.
+func New(host service.Host, cfg Config) (_ *Injector, err error) {
+	in := &Injector{host: host, cfg: cfg, changed: make(chan struct{}, 1)}
+	if cfg.Allowed {
+		in.link, err = transport.New(cfg.Client)
+	}
+	return in, err
+}
+
+// Service returns the hooks. Package controlplane calls Execute.
+func (in *Injector) Service() service.Service {
+	svc := service.Service{Name: "injector"}
+	if in.cfg.Allowed {
+		svc.Run, svc.Close = in.run, in.link.Close
+	}
+	return svc
+}
+
+// Execute serves FAULT, HEAL and FAULTS, and returns the data of the reply.
+func (in *Injector) Execute(ctx context.Context, m *message.Message) (any, error) {
+	switch {
+	case !in.cfg.Allowed:
+		return nil, refusal(in.host.ID())
+	case m.Op == message.FAULTS:
+		return describe(in.current().Faults.List(), time.Now()), nil
+	case m.Op == message.FAULT && m.Size == message.FaultExchange:
+		if err := in.merge(m.Data); err != nil {
+			return nil, message.Errorf(message.InvalidArgument, "invalid list of faults: %v", err)
+		}
+		return in.current(), nil
+	}
+	members := in.exchange(ctx)
+	first := in.host.ID()
+	for id, err := range members {
+		if err == nil {
+			first = min(first, id)
+		}
+	}
+	if first != in.host.ID() && m.Size != message.FaultForwarded { // one node makes all changes, so that none is lost
+		forwarded := message.New(m.Op)
+		forwarded.Client, forwarded.Seq, forwarded.Data, forwarded.Size = m.Client, m.Seq, m.Data, message.FaultForwarded
+		return in.call(ctx, first, forwarded)
+	}
+	result, err := in.change(m, members)
+	if err == nil {
+		in.exchange(ctx)
+	}
+	return result, err
+}
+
+// change applies a request to this node's copy.
+func (in *Injector) change(m *message.Message, members map[message.NodeID]error) (json.RawMessage, error) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if earlier := in.state.replyTo(m); earlier != nil {
+		return earlier, nil
+	}
+	next, result, err := in.state.next(m, in.host.ID(), in.host.Directory(), members, time.Now())
+	if err == nil {
+		in.install(next)
+	}
+	return result, err
+}
+
+// merge replaces this node's copy with another node's, if that one is newer.
+func (in *Injector) merge(data []byte) error {
+	var theirs state
+	if err := json.Unmarshal(data, &theirs); err != nil {
+		return err
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if theirs.newerThan(in.state) {
+		in.install(theirs)
+	}
+	return nil
+}
+
+// install makes s this node's copy. in.mu is held.
+func (in *Injector) install(s state) {
+	s.Faults.Expire(time.Now())
+	in.state = s
+	in.cfg.Apply(s.Faults.For(in.host.ID(), len(in.host.Directory().Nodes)))
+	var active []string
+	for _, f := range s.Faults.List() {
+		active = append(active, f.String())
+	}
+	in.host.Log().Info("the injected faults have changed", "active", active)
+	wait.Signal(in.changed)
+}
+
+// current returns this node's copy, after it has ended the faults whose time is over.
+func (in *Injector) current() state {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if end, some := in.state.Faults.Next(); some && !end.After(time.Now()) {
+		in.install(in.state)
+	}
+	return in.state
+}
+
+// exchange sends this node's copy to all others, and merges their copies. It returns the error of each.
+func (in *Injector) exchange(ctx context.Context) map[message.NodeID]error {
+	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
+	defer cancel()
+	d, data := in.host.Directory(), message.JSON(in.current())
+	in.link.SetDirectory(d)
+	var (
+		calls   sync.WaitGroup
+		mu      sync.Mutex
+		members = map[message.NodeID]error{}
+	)
+	for _, n := range d.Present() {
+		if n.ID == in.host.ID() {
+			continue
+		}
+		calls.Go(func() {
+			m := message.New(message.FAULT)
+			m.Size, m.Data = message.FaultExchange, data
+			theirs, err := in.call(ctx, n.ID, m)
+			if err == nil {
+				err = in.merge(theirs)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			members[n.ID] = err
+		})
+	}
+	calls.Wait()
+	return members
+}
+
+func (in *Injector) call(ctx context.Context, to message.NodeID, m *message.Message) (json.RawMessage, error) {
+	m.Length = message.WithoutLauncher
+	a, err := in.link.Call(ctx, to, m, nil)
+	if err != nil {
+		return nil, message.Errorf(message.Unavailable, "node %s is unreachable: %v", to, err)
+	}
+	return a.Data, a.Err()
+}
+
+// run ends faults on time, and repeats the exchange while any is active.
+func (in *Injector) run() {
+	ctx := in.host.Context()
+	var exchanging sync.WaitGroup
+	defer exchanging.Wait()
+	exchanging.Go(func() { // on its own, because a node that is down must not delay the end of a fault
+		for wait.Sleep(ctx, exchangeEvery) {
+			if len(in.current().Faults.List()) > 0 {
+				in.exchange(ctx)
+			}
+		}
+	})
+	for {
+		var due <-chan time.Time
+		if end, some := in.current().Faults.Next(); some {
+			due = time.After(time.Until(end))
+		}
+		select {
+		case <-due:
+		case <-in.changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}

@@ -1,0 +1,412 @@
+package holder
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/leases/cache"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/boottime"
+	"dmalloc/internal/sys/stall"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// Holder is a node's cache of leased pages. It acquires and releases leases, serves reads from the cache, and writes
+// through to the log or, with write-back, absorbs writes. Package cache makes the decisions, and Holder sends the
+// messages. It is safe for concurrent use.
+type Holder struct {
+	host     service.Host
+	cfg      Config
+	cache    *cache.Cache
+	clock    boottime.Clock
+	session  uint64
+	slots    chan struct{} // semaphore for requests in progress
+	wake     chan struct{} // capacity 1
+	stopping atomic.Bool   // no more leases are acquired
+	dedup    dedupTable
+
+	// maxIndex is the highest log index seen in a response, by company. An entry at or below it was applied before any
+	// request that is sent now.
+	maxIndex [message.MaxCompany + 1]atomic.Uint64
+
+	generation [message.MaxCompany + 1]atomic.Uint64 // the latest known generation, by company
+
+	mu       sync.Mutex // guards the fields below
+	changed  chan struct{}
+	inflight map[requestID][]func(*message.Message) // replies owed to duplicates of a request in progress
+	lost     []message.Block                        // lost writes not yet reported; at most maxLostRanges
+}
+
+// requestID identifies a client's request across retries.
+type requestID struct {
+	client message.ClientID
+	seq    uint64
+}
+
+const (
+	maxInflight    = 4096            // further requests get Busy
+	forwardTimeout = 3 * time.Second // for a request to a leader on a client's behalf
+	flushTimeout   = 5 * time.Second // for writing back one piece
+	idleInterval   = time.Minute
+	maxLostRanges  = 256 // further losses are only logged
+)
+
+// Config holds what a Holder needs from its node besides service.Host.
+type Config struct {
+	Session   uint64          // identifies this process of the node, and grows with every start
+	Budget    uint64          // size of the cache in bytes; 0 means message.DefaultCache
+	WriteBack bool            // whether writes under an exclusive lease may stay in the cache
+	Stall     *stall.Watch    // detects that the process was paused
+	Uptime    boottime.Source // measures leases
+
+	// Validate reports whether m is well-formed. If not, it sends the refusal.
+	Validate func(m *message.Message, reply service.Reply) bool
+}
+
+// New returns the Holder of a node. Its background work starts when the node runs its Service.
+func New(host service.Host, cfg Config) *Holder {
+	budget := cfg.Budget
+	if budget == 0 {
+		budget = message.DefaultCache
+	}
+	return &Holder{host: host, cfg: cfg, clock: boottime.Clock{Source: cfg.Uptime}, cache: cache.New(budget), session: cfg.Session,
+		slots: make(chan struct{}, maxInflight), wake: make(chan struct{}, 1), changed: make(chan struct{}),
+		inflight: map[requestID][]func(*message.Message){}, dedup: dedupTable{entries: map[requestID]dedupEntry{}}}
+}
+
+// Read copies cached bytes into p, and reports whether a valid lease covers them. It implements client.Local, so the
+// node's own clients read without sending a message.
+func (h *Holder) Read(a message.Addr, txn message.Txn, p []byte) bool {
+	return h.cache.Read(a, txn, p, h.clock.Now)
+}
+
+var _ client.Local = (*Holder)(nil)
+
+func (h *Holder) wakeUp() {
+	wait.Signal(h.wake)
+}
+
+// broadcast wakes all callers of waitUntil.
+func (h *Holder) broadcast() {
+	h.mu.Lock()
+	close(h.changed)
+	h.changed = make(chan struct{})
+	h.mu.Unlock()
+}
+
+// waitUntil waits until ready returns true, and returns false if ctx ends first. It checks again after every write-back
+// and every end of a lease or write.
+func (h *Holder) waitUntil(ctx context.Context, ready func() bool) bool {
+	for {
+		h.mu.Lock()
+		changed := h.changed
+		h.mu.Unlock()
+		if ready() {
+			return true
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// runRequest runs f for a request in a new goroutine, or replies Busy if there is no slot. Duplicates that arrive
+// meanwhile share the response, so a request never runs twice at the same time.
+func (h *Holder) runRequest(m *message.Message, reply func(*message.Message), limit time.Duration, f func(ctx context.Context) *message.Message) {
+	key := requestID{m.Client, m.Seq}
+	single := m.Seq != 0
+	if single {
+		h.mu.Lock()
+		if others, ok := h.inflight[key]; ok {
+			if len(others) < 16 { // the client retries a duplicate that gets no response
+				h.inflight[key] = append(others, reply)
+			}
+			h.mu.Unlock()
+			return
+		}
+		h.inflight[key] = nil
+		h.mu.Unlock()
+	}
+	finish := func(a *message.Message) {
+		var others []func(*message.Message)
+		if single {
+			h.mu.Lock()
+			others = h.inflight[key]
+			delete(h.inflight, key)
+			h.mu.Unlock()
+		}
+		reply(a)
+		for _, other := range others {
+			b := *a
+			other(&b)
+		}
+	}
+	select {
+	case h.slots <- struct{}{}:
+	default:
+		finish(m.Answer(message.Busy, "the node has too many pending lease requests; nothing was changed; try again"))
+		return
+	}
+	started := h.host.Go(func() {
+		defer func() { <-h.slots }()
+		ctx, cancel := context.WithTimeout(h.host.Context(), limit)
+		defer cancel()
+		finish(f(ctx))
+	})
+	if !started {
+		<-h.slots
+		finish(m.Answer(message.Unavailable, "the node is stopping; nothing was changed"))
+	}
+}
+
+// forward sends m to the company's leader. After an error the outcome is unknown.
+func (h *Holder) forward(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
+	m.Source, m.Target = h.host.ID(), message.NoNode
+	a, err := h.host.Heap().Forward(ctx, company, m)
+	if err == nil && a.Status == message.Done {
+		h.observeIndex(company, a.Index)
+	}
+	return a, err
+}
+
+func (h *Holder) observeIndex(company message.CompanyID, index uint64) {
+	seen := &h.maxIndex[company]
+	for {
+		old := seen.Load()
+		if index <= old || seen.CompareAndSwap(old, index) {
+			return
+		}
+	}
+}
+
+// acquire handles a client's LEASE, which asks this node to become the holder.
+func (h *Holder) acquire(m *message.Message, reply func(*message.Message)) {
+	switch {
+	case m.Length == 0 || m.Length > message.MaxLease:
+		reply(m.Answer(message.InvalidArgument, "invalid lease length: expected 1 ms to 30 s; to hold a lease longer, renew it before it expires"))
+		return
+	case m.Company == 0 || m.Company > message.MaxCompany:
+		h.host.Redirect(m, reply)
+		return
+	case h.stopping.Load():
+		reply(m.Answer(message.Unavailable, "the node is stopping; nothing was changed"))
+		return
+	}
+	h.runRequest(m, reply, forwardTimeout, func(ctx context.Context) *message.Message { return h.flushAndAcquire(ctx, m) })
+}
+
+// flushAndAcquire requests a lease after writing back the dirty pages of the leases that it may replace. The grant ends
+// those leases, and would fence a later write-back under their tokens (LEASE18).
+func (h *Holder) flushAndAcquire(ctx context.Context, m *message.Message) *message.Message {
+	question, known := h.cache.BeginRequest(m.Address, m.Size), true
+	defer func() {
+		h.cache.EndRequest(question, known)
+		h.broadcast()
+	}()
+	written := h.waitUntil(ctx, func() bool {
+		pieces, ready := h.cache.ReadyToRequest(question)
+		if len(pieces) > 0 {
+			h.flush(ctx, pieces)
+			_, ready = h.cache.ReadyToRequest(question)
+		}
+		return ready
+	})
+	if !written {
+		return m.Answer(message.Unavailable, "the node could not flush the writes cached under an earlier lease; nothing was changed; try again")
+	}
+	a, err := h.requestLease(ctx, m)
+	if err != nil {
+		known = false
+		return h.unknownOutcome(m, err)
+	}
+	return a
+}
+
+// requestLease asks the leader for the lease that m describes. After an error the lease may have been granted.
+func (h *Holder) requestLease(ctx context.Context, m *message.Message) (*message.Message, error) {
+	q := message.New(message.LEASE)
+	q.Address, q.Size, q.Length, q.Txn = m.Address, m.Size, m.Length, m.Txn
+	q.Flags = m.Flags & (message.Exclusive | message.PartOf)
+	q.Final, q.Value = h.host.ID(), h.session
+	if h.cfg.WriteBack && q.Flags&message.Exclusive != 0 {
+		q.Flags |= message.WriteBack
+	}
+	sent := h.cfg.Uptime.Exact() // LEASE11: before the first attempt
+	a, err := h.forward(ctx, m.Company, q)
+	if err != nil {
+		return nil, err
+	}
+	if a.Status != message.Done {
+		return relayResponse(m, a), nil
+	}
+	l := message.Lease{Company: m.Company, Address: a.Address, Size: a.Size, Mode: "r", Token: a.Token, Holder: h.host.ID(), Session: h.session,
+		LengthMS: a.Length, WriteBack: q.Flags&message.WriteBack != 0}
+	if q.Flags&message.Exclusive != 0 {
+		l.Mode = "w"
+	}
+	ok, lost := h.cache.Granted(l, sent, h.cfg.Uptime.Exact())
+	h.recordLost(lost)
+	h.wakeUp()
+	h.broadcast()
+	if ok && h.stopping.Load() { // ReleaseAll has already listed the leases
+		h.cache.Abandon(l)
+		ok = false
+	}
+	if !ok {
+		h.sendRelease(ctx, l)
+		return m.Answer(message.Retry, "the lease was granted too late and has been released; try again"), nil
+	}
+	l.LeftMS = uint64(max(0, (cache.Until(sent, l.LengthMS) - h.cfg.Uptime.Exact()).Milliseconds()))
+	out := m.Answer(message.Done, "")
+	out.Address, out.Size, out.Token, out.Length, out.Index, out.Term = l.Address, l.Size, l.Token, l.LengthMS, a.Index, a.Term
+	out.Data = message.JSON(l)
+	return out, nil
+}
+
+// sendRelease tells the leader that a lease is no longer used. If that fails, the lease expires.
+func (h *Holder) sendRelease(ctx context.Context, l message.Lease) (*message.Message, error) {
+	q := message.New(message.RELEASE)
+	q.Token, q.Final, q.Address, q.Size = l.Token, h.host.ID(), l.Address, l.Size
+	return h.forward(ctx, l.Company, q)
+}
+
+// unknownOutcome returns the response for a forwarded request that failed without a reply. The request may have run, or
+// may still run.
+func (h *Holder) unknownOutcome(m *message.Message, err error) *message.Message {
+	a := m.Fail(err)
+	if a.Status == message.Timeout || a.Status == message.Canceled || a.Status == message.Unavailable {
+		a.Status = message.Retry
+	}
+	return a
+}
+
+// relayResponse returns a copy of the leader's response a, addressed to the sender of m.
+func relayResponse(m, a *message.Message) *message.Message {
+	out := *a
+	out.Client, out.Seq, out.Source, out.Target, out.Company = m.Client, m.Seq, m.Target, m.Source, m.Company
+	return &out
+}
+
+// release handles a client's RELEASE. It writes back dirty pages, releases the lease, and reports lost writes.
+func (h *Holder) release(m *message.Message, reply func(*message.Message)) {
+	h.runRequest(m, reply, forwardTimeout+flushTimeout, func(ctx context.Context) *message.Message {
+		// A copy of a running request must not get here, because it would no longer find the lease.
+		l, ok := h.cache.At(m.Address, h.clock.Now())
+		if !ok {
+			a := m.Answer(message.Fenced, "this node has no lease on the page at "+m.Address.String())
+			held := h.cache.Held(h.clock.Now())
+			a.Data = message.JSON(held[:min(len(held), 1000)])
+			a.Blocks = h.takeLost(m.Address-m.Address%message.PageSize, message.PageSize)
+			return a
+		}
+		h.flushLease(ctx, l, h.cache.Release(l))
+		if a, err := h.sendRelease(ctx, l); err != nil {
+			return h.unknownOutcome(m, err)
+		} else if a.Status != message.Done && a.Status != message.Fenced {
+			return relayResponse(m, a)
+		}
+		out := m.Answer(message.Done, "")
+		out.Data, out.Token = message.JSON(l), l.Token
+		if out.Blocks = h.takeLost(l.Address, l.Size); len(out.Blocks) > 0 {
+			out.Status, out.Text = message.Fenced, lostText
+		}
+		return out
+	})
+}
+
+// handleRevoke gives a lease back to the leader. Done promises that the lease will never be used again (LEASE15).
+func (h *Holder) handleRevoke(m *message.Message, reply func(*message.Message)) {
+	if m.Value > h.session || m.Final != h.host.ID() {
+		reply(m.Answer(message.Stale, "the lease belongs to another session of this node"))
+		return
+	}
+	l := message.Lease{Company: m.Company, Address: m.Address, Size: m.Size, Token: m.Token}
+	if plantedDrops {
+		h.cache.Abandon(l)
+	}
+	pieces := h.cache.Revoke(l)
+	if len(pieces) == 0 && h.cache.Gone(l) {
+		h.broadcast()
+		reply(m.Answer(message.Done, ""))
+		return
+	}
+	h.runRequest(m, reply, message.MaxLease*time.Millisecond, func(ctx context.Context) *message.Message {
+		h.flushLease(ctx, l, pieces)
+		return m.Answer(message.Done, "")
+	})
+}
+
+// flushLease writes back the dirty ranges of a lease that is no longer in use. Data that is still dirty when ctx ends is lost.
+func (h *Holder) flushLease(ctx context.Context, l message.Lease, pieces []cache.DirtyRange) {
+	h.flush(ctx, pieces)
+	if !h.waitUntil(ctx, func() bool { return h.cache.Gone(l) }) {
+		h.recordLost(h.cache.Abandon(l))
+	}
+	h.broadcast()
+}
+
+// run expires leases, and writes back dirty pages before their lease ends, until the node stops.
+func (h *Holder) run() {
+	timer := time.NewTimer(idleInterval)
+	defer timer.Stop()
+	var flushing sync.WaitGroup
+	defer flushing.Wait()
+	for {
+		now := h.cfg.Uptime.Exact()
+		pieces := append(h.cache.Expire(now), h.cache.NextFlush(now)...)
+		h.broadcast()
+		if len(pieces) > 0 {
+			flushing.Go(func() {
+				ctx, cancel := context.WithTimeout(h.host.Context(), flushTimeout)
+				defer cancel()
+				h.flush(ctx, pieces)
+			})
+		}
+		wait := idleInterval
+		if next, ok := h.cache.Next(); ok {
+			wait = min(wait, max(next-h.cfg.Uptime.Exact(), time.Millisecond))
+		}
+		if len(pieces) > 0 {
+			wait = min(wait, 100*time.Millisecond) // check again for pages that were busy
+		}
+		timer.Reset(wait)
+		select {
+		case <-h.host.Context().Done():
+			return
+		case <-h.wake:
+		case <-timer.C:
+		}
+	}
+}
+
+// ReleaseAll stops acquiring leases, writes back all dirty pages and releases all leases, as far as ctx allows. The node
+// must call it before it cancels its own context, while it can still reach the leaders.
+func (h *Holder) ReleaseAll(ctx context.Context) {
+	h.stopping.Store(true)
+	all := h.cache.Held(h.clock.Now())
+	if len(all) == 0 {
+		return
+	}
+	h.flush(ctx, h.cache.FlushAll())
+	byCompany := map[message.CompanyID]bool{}
+	for _, l := range all {
+		h.flush(ctx, h.cache.Release(l))
+		byCompany[l.Company] = true
+	}
+	h.recordLost(h.cache.Drop())
+	var wg sync.WaitGroup
+	for id := range byCompany {
+		wg.Go(func() {
+			q := message.New(message.RELEASE)
+			q.Final, q.Value = h.host.ID(), h.session
+			_, _ = h.forward(ctx, id, q) // on failure the leases expire
+		})
+	}
+	wg.Wait()
+}

@@ -1,0 +1,390 @@
+package holder
+
+import (
+	"context"
+	"encoding/binary"
+	"sync"
+
+	"dmalloc/internal/core/leases/cache"
+	"dmalloc/internal/sys/stall"
+	"dmalloc/message"
+)
+
+// handleRead serves a READ from the cache, and first fetches the pages if a lease allows caching them. Other reads take
+// the usual path through Host.Submit.
+func (h *Holder) handleRead(m *message.Message, reply func(*message.Message)) {
+	if m.Token != 0 || m.Size == 0 || m.Size > message.MaxData || !h.cache.Any() {
+		m.Flags &^= message.WriteBack
+		h.host.Submit(m, reply)
+		return
+	}
+	// A read without the flag was sent here because this node leads the company, not because it holds the lease. It must
+	// not see dirty bytes, which may still be lost (LEASE6). So hidden is checked after copying: if nothing is dirty then,
+	// the copied bytes are in the log. Otherwise the read goes to the leader, which revokes the lease first.
+	own := m.Flags&message.WriteBack != 0 || !h.cfg.WriteBack
+	m.Flags &^= message.WriteBack
+	hidden := func() bool { return !own && h.cache.Unwritten(m.Address, m.Size) > 0 }
+	a := h.readCached(m)
+	if hidden() {
+		h.host.Submit(m, reply)
+		return
+	}
+	if a != nil {
+		reply(a)
+		return
+	}
+	f, ok := h.cache.BeginFill(m.Address, m.Size)
+	if !ok || f.Size > message.MaxData {
+		h.readUncached(m, reply)
+		return
+	}
+	h.runRequest(m, reply, forwardTimeout, func(ctx context.Context) *message.Message {
+		if code := h.fill(ctx, m.Company, f); code == message.Done {
+			if a := h.readCached(m); a != nil && !hidden() {
+				return a
+			}
+		}
+		return h.readThrough(ctx, m, f.Token)
+	})
+}
+
+// readCached returns the response to a READ from the cache, or nil on a miss.
+func (h *Holder) readCached(m *message.Message) *message.Message {
+	data := make([]byte, m.Size)
+	if !h.cache.Read(m.Address, txnOf(m), data, h.clock.Now) {
+		return nil
+	}
+	a := m.Answer(message.Done, "")
+	a.Address, a.Size, a.Data = m.Address, m.Size, data
+	return a
+}
+
+func txnOf(m *message.Message) message.Txn {
+	if m.Flags&message.PartOf != 0 {
+		return m.Txn
+	}
+	return message.Txn{}
+}
+
+// fill fetches pages into the cache, using their lease's token.
+func (h *Holder) fill(ctx context.Context, company message.CompanyID, f cache.Fill) message.Code {
+	q := message.New(message.READ)
+	q.Address, q.Size, q.Token = f.Address, f.Size, f.Token
+	a, err := h.forward(ctx, company, q)
+	switch {
+	case err != nil:
+		return message.CodeOf(err)
+	case a.Status != message.Done:
+		return a.Status
+	}
+	live := make([]cache.Extent, 0, len(a.Blocks))
+	for _, b := range a.Blocks {
+		x := cache.Extent{Address: b.Address, Size: b.Size}
+		if b.Behind != 0 {
+			x.Txn = a.Txn
+		}
+		live = append(live, x)
+	}
+	h.cache.EndFill(f, a.Address, a.Data, live)
+	return message.Done
+}
+
+// readThrough reads from the leader, under the lease's token, what the cache cannot serve.
+func (h *Holder) readThrough(ctx context.Context, m *message.Message, token uint64) *message.Message {
+	if m.Address%message.PageSize == 0 && m.Size%message.PageSize == 0 || h.cache.Unwritten(m.Address, m.Size) > 0 {
+		return m.Answer(message.Unavailable, "this node cannot read the page right now; send the request to the leader")
+	}
+	q := message.New(message.READ)
+	q.Address, q.Size, q.Txn, q.Flags, q.Token = m.Address, m.Size, m.Txn, m.Flags&message.PartOf, token
+	a, err := h.forward(ctx, m.Company, q)
+	if err != nil {
+		return h.unknownOutcome(m, err)
+	}
+	return relayResponse(m, a)
+}
+
+// readUncached handles a READ that cannot be cached. If this node holds the lease but does not lead the company, it
+// replies Unavailable and does not redirect, so the client asks the leader once and then returns to the holder.
+func (h *Holder) readUncached(m *message.Message, reply func(*message.Message)) {
+	r := h.host.Replica(m.Company)
+	if _, held := h.cache.At(m.Address, h.clock.Now()); held && (r == nil || !r.Leads()) {
+		reply(m.Answer(message.Unavailable, "this node cannot read the page right now; nothing was changed; send the request to the leader"))
+		return
+	}
+	h.host.Submit(m, reply)
+}
+
+// handleWrite serves WRITE, CAS and ADD under an exclusive lease. It absorbs the write in the cache if write-back allows
+// that, and otherwise writes through. Other writes take the usual path through Host.Submit.
+func (h *Holder) handleWrite(m *message.Message, reply func(*message.Message)) {
+	size := uint64(8)
+	if m.Op == message.WRITE {
+		size = uint64(len(m.Data))
+	}
+	fresh := false // only the first copy of a write may be absorbed
+	if m.Op == message.WRITE && m.Flags&message.WriteBack != 0 {
+		if m.Value != h.session {
+			// The node restarted while the write was in flight. The old session may have absorbed it and written it back,
+			// and its deduplication table is gone.
+			reply(m.Answer(message.Fenced, "the node has restarted since it may have accepted this write; this retry changed nothing"))
+			return
+		}
+		switch h.dedup.begin(m, h.cfg.Uptime.Exact()) {
+		case writeAbsorbed:
+			reply(absorbedResponse(m))
+			return
+		case dedupFull:
+			reply(m.Answer(message.Busy, "the node's deduplication table for cached writes is full; nothing was changed; send the request to the leader"))
+			return
+		case writeNew:
+			fresh = true
+		}
+		m.Value, reply = 0, h.withSession(reply)
+	}
+	m.Flags &^= message.WriteBack
+	if m.Token != 0 || !h.cache.Any() {
+		h.host.Submit(m, reply)
+		return
+	}
+	l, held := h.cache.At(m.Address, h.clock.Now())
+	if !held || l.Mode != "w" || uint64(m.Address-l.Address)+size > l.Size {
+		h.host.Submit(m, reply)
+		return
+	}
+	if !h.cfg.Validate(m, reply) {
+		return
+	}
+	since := h.cfg.Stall.Now()
+	h.runRequest(m, reply, forwardTimeout, func(ctx context.Context) *message.Message {
+		if fresh && l.WriteBack {
+			if a := h.absorb(ctx, m); a != nil {
+				return a
+			}
+		}
+		return h.writeThrough(ctx, m, size, since)
+	})
+}
+
+// withSession wraps reply so that refusals carry the session. That tells the client that this session has recorded the
+// write and will never absorb it, so it is safe to send it elsewhere.
+func (h *Holder) withSession(reply func(*message.Message)) func(*message.Message) {
+	return func(a *message.Message) {
+		if a.Status != message.Done {
+			a.Value = h.session
+		}
+		reply(a)
+	}
+}
+
+// absorb applies a write to the cache only. It returns nil if the write must go through the log.
+func (h *Holder) absorb(ctx context.Context, m *message.Message) *message.Message {
+	outcome := h.cache.Buffer(m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
+	if outcome == cache.NotBuffered {
+		if f, ok := h.cache.BeginFill(m.Address, uint64(len(m.Data))); ok && f.Size <= message.MaxData {
+			h.fill(ctx, m.Company, f)
+			outcome = h.cache.Buffer(m.Address, txnOf(m), m.Data, h.cfg.Uptime.Exact)
+		}
+	}
+	switch outcome {
+	case cache.Buffered:
+		h.dedup.markAbsorbed(m)
+		h.wakeUp()
+		return absorbedResponse(m)
+	case cache.Late:
+		if _, lost := h.flush(ctx, h.cache.Flush(m.Address, uint64(len(m.Data)))); len(lost) > 0 {
+			return m.Answer(message.Fenced, "the lease ended before the write completed; nothing was changed")
+		}
+		h.dedup.markAbsorbed(m)
+		return absorbedResponse(m)
+	}
+	return nil
+}
+
+func absorbedResponse(m *message.Message) *message.Message {
+	a := m.Answer(message.Done, "")
+	a.Address, a.Size = m.Address, uint64(len(m.Data))
+	a.Flags |= message.WriteBack
+	return a
+}
+
+// writeThrough sends a write to the log under the lease's token. A fenced write had no effect, so if a newer lease of this
+// node has replaced the old one, writeThrough retries under the new token.
+func (h *Holder) writeThrough(ctx context.Context, m *message.Message, size uint64, since stall.Moment) *message.Message {
+	for {
+		a, token := h.writeThroughOnce(ctx, m, size, since)
+		if a.Status != message.Fenced || !h.waitUntil(ctx, func() bool { return !h.cache.Requesting(m.Address, size) }) {
+			return a
+		}
+		if l, held := h.cache.At(m.Address, h.clock.Now()); !held || l.Token <= token {
+			return a
+		}
+	}
+}
+
+// writeThroughOnce makes one attempt, updates the cache, and returns the response and the token that it used.
+func (h *Holder) writeThroughOnce(ctx context.Context, m *message.Message, size uint64, since stall.Moment) (_ *message.Message, token uint64) {
+	var w *cache.Write
+	var pieces []cache.DirtyRange
+	h.waitUntil(ctx, func() (ready bool) {
+		var wait bool
+		w, pieces, wait = h.cache.Begin(m.Address, size, h.cfg.Uptime.Exact())
+		return !wait
+	})
+	if w == nil {
+		return m.Answer(message.Unavailable, "the lease does not allow writes right now; nothing was changed; send the request to the leader"), 0
+	}
+	end := func(o cache.Outcome, bytes []byte) {
+		h.recordLost(h.cache.End(w, o, bytes))
+		h.broadcast()
+	}
+	if ok, _ := h.flush(ctx, pieces); !ok {
+		end(cache.Refused, nil)
+		return m.Answer(message.Unavailable, "the node could not flush earlier writes; nothing was changed; send the request to the leader"), 0
+	}
+	before := h.maxIndex[m.Company].Load() // must be loaded after Begin: see below
+	q := *m
+	q.Token, q.Path = w.Token, nil
+	asked, stop := stall.WithCaller(ctx, func() bool { return !h.cfg.Stall.StalledSince(since) }) // after a stall only the client may resend it
+	defer stop()
+	a, err := h.forward(asked, m.Company, &q)
+	switch {
+	case err != nil:
+		end(cache.Unknown, nil)
+		return h.unknownOutcome(m, err), 0
+	case a.Status == message.Fenced:
+		end(cache.Fenced, nil)
+	case a.Status == message.TooOld: // an earlier attempt may have succeeded, and the leader may have told the client so
+		end(cache.Unknown, nil)
+	case a.Status != message.Done, a.Index <= before:
+		// An old index marks a stored response to a retry: the write was applied before this attempt began, so the cache
+		// may hold newer bytes. Concurrent writes need no check here, because package cache invalidates a page on which
+		// they overlap.
+		end(cache.Refused, nil)
+	default:
+		end(cache.Written, writtenBytes(m, a))
+	}
+	return relayResponse(m, a), w.Token
+}
+
+// writtenBytes returns the bytes that a successful WRITE, ADD or CAS has left at its address.
+func writtenBytes(m, a *message.Message) []byte {
+	switch {
+	case m.Op == message.WRITE:
+		return m.Data
+	case m.Op == message.ADD:
+		return binary.LittleEndian.AppendUint64(nil, a.WordReply().Old+m.Value)
+	case a.WordReply().Changed:
+		return binary.LittleEndian.AppendUint64(nil, m.CASRequest().New)
+	}
+	return binary.LittleEndian.AppendUint64(nil, a.WordReply().Old)
+}
+
+// flush writes pieces back concurrently. It reports whether all were written, and returns the ranges that were lost.
+func (h *Holder) flush(ctx context.Context, pieces []cache.DirtyRange) (all bool, lost []cache.Range) {
+	all = true
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	slots := make(chan struct{}, 8)
+	for _, p := range pieces {
+		slots <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			outcome := h.writeBack(ctx, p)
+			gone := h.cache.Flushed(p, outcome)
+			mu.Lock()
+			all = all && outcome == cache.Written
+			lost = append(lost, gone...)
+			mu.Unlock()
+			h.recordLost(gone)
+			h.broadcast()
+		})
+	}
+	wg.Wait()
+	return all, lost
+}
+
+func (h *Holder) writeBack(ctx context.Context, p cache.DirtyRange) cache.Outcome {
+	q := message.New(message.WRITE)
+	q.Address, q.Size, q.Data, q.Token = p.Address, uint64(len(p.Data)), p.Data, p.Token
+	q.SetAcks(message.AcksMajority) // the write was acknowledged when absorbed, and a lease must be able to end while a replica is down
+	if !p.Txn.IsZero() {
+		q.Flags |= message.PartOf
+		q.Txn = p.Txn
+	}
+	a, err := h.forward(ctx, p.Company, q)
+	switch {
+	case err != nil:
+		return cache.Unknown
+	case a.Status == message.Done:
+		return cache.Written
+	}
+	return cache.Fenced // no refusal is worth a retry
+}
+
+// recordLost logs lost writes, and remembers them for the next SYNC or RELEASE.
+func (h *Holder) recordLost(lost []cache.Range) {
+	if len(lost) == 0 {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, x := range lost {
+		h.host.Log().Warn("cached writes were lost: their lease ended before they were flushed", "address", x.Address, "size", x.Size)
+		if c, ok := x.Address.Company(); ok && len(h.lost) < maxLostRanges {
+			h.lost = append(h.lost, message.Block{Company: c, Address: x.Address, Size: x.Size})
+		}
+	}
+}
+
+// handleSync writes back the dirty bytes of a range, or all of them if the size is 0.
+func (h *Holder) handleSync(m *message.Message, reply func(*message.Message)) {
+	h.runRequest(m, reply, flushTimeout, func(ctx context.Context) *message.Message {
+		before := h.dirtyBytes(m)
+		if m.Size == 0 {
+			h.flush(ctx, h.cache.FlushAll())
+		} else {
+			h.flush(ctx, h.cache.Flush(m.Address, m.Size))
+		}
+		ok := h.waitUntil(ctx, func() bool { return h.dirtyBytes(m) == 0 })
+		lost := h.takeLost(m.Address, m.Size)
+		a := m.Answer(message.Done, "")
+		a.Value = before
+		for _, b := range lost {
+			a.Value -= min(a.Value, b.Size)
+		}
+		switch {
+		case len(lost) > 0:
+			a.Status, a.Text, a.Blocks = message.Fenced, lostText, lost
+		case !ok:
+			a.Status, a.Text = message.Timeout, "some cached writes have not been flushed yet; try again"
+		}
+		return a
+	})
+}
+
+// dirtyBytes returns how many bytes in the range of a SYNC are not written back.
+func (h *Holder) dirtyBytes(m *message.Message) uint64 {
+	if m.Size == 0 {
+		return h.cache.Stats().Dirty
+	}
+	return h.cache.Unwritten(m.Address, m.Size)
+}
+
+// lostText is the text of a response that reports lost writes.
+const lostText = "a lease ended before its cached writes were flushed"
+
+// takeLost removes and returns the lost writes that overlap a range, or all of them if size is 0.
+func (h *Holder) takeLost(at message.Addr, size uint64) (out []message.Block) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	var rest []message.Block
+	for _, b := range h.lost {
+		if size == 0 || b.Address < at+message.Addr(size) && at < b.Address+message.Addr(b.Size) {
+			out = append(out, b)
+		} else {
+			rest = append(rest, b)
+		}
+	}
+	h.lost = rest
+	return out
+}

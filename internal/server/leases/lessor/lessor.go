@@ -1,0 +1,488 @@
+package lessor
+
+import (
+	"encoding/json"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/leases"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/stall"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// Lessor enforces leases for the companies that this node leads. It times them, revokes those that block a request, and
+// expires those that have run out. It is safe for concurrent use, except for EndAbandonedHold.
+type Lessor struct {
+	host     service.Host
+	cfg      Config
+	mappings *mappingManager
+	wake     chan struct{} // capacity 1
+
+	granted, revoked, expired atomic.Uint64
+
+	mu          sync.Mutex // guards companies and revocations
+	companies   map[message.CompanyID]*companyLeases
+	revocations []revocation
+
+	holds map[message.CompanyID]restoreHold // only EndAbandonedHold uses it, so it needs no lock
+}
+
+// companyLeases is the lessor's state for one company.
+type companyLeases struct {
+	watch     *leases.Timers
+	term      uint64 // the term in which this node leads; 0 on a follower
+	queue     leases.Queue
+	waiting   []*waiter
+	held      bool          // a snapshot or restore holds the company, so nothing may change
+	blocked   []*waiter     // requests that wait for the hold to end
+	lastProbe time.Duration // when a blocked request was last retried to see whether the hold has ended
+}
+
+// waiter is a request that a lease, a mapping or a hold has blocked.
+type waiter struct {
+	replica  *owner.Replica
+	request  *message.Message
+	reply    func(*message.Message)
+	refusal  *message.Message // the latest refusal
+	leases   []message.Lease  // the leases that the refusal names
+	deadline time.Duration    // when the client gets the refusal
+	ticket   uint64           // its position in the queue; 0 if it has none
+	arrived  stall.Moment     // to reject it if the process stalls while it waits
+}
+
+// revocation is a REVOKE in flight.
+type revocation struct {
+	cancel   func()
+	deadline time.Duration
+}
+
+const (
+	leaseWaitTimeout = 200 * time.Millisecond // how long a request waits for leases; then its client retries
+	revokeTimeout    = 2 * time.Second        // how long to wait for the response to a REVOKE
+	idleInterval     = time.Minute
+)
+
+// Config holds what a Lessor needs from its node besides service.Host.
+type Config struct {
+	Started time.Time    // when the node started
+	Stall   *stall.Watch // detects that the process was paused
+
+	// Send sends a request to a node, which may be this one, and calls done with the reply. cancel stops waiting for it.
+	Send func(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func())
+}
+
+// New returns the Lessor of a node. Its background work starts when the node runs its services.
+func New(host service.Host, cfg Config) *Lessor {
+	s := &Lessor{host: host, cfg: cfg, wake: make(chan struct{}, 1), companies: map[message.CompanyID]*companyLeases{}, holds: map[message.CompanyID]restoreHold{}}
+	s.mappings = newMappingManager(s)
+	return s
+}
+
+// Service returns the service for leases: the LEASES handler, the hooks that follow the log, and the expiry loop.
+func (s *Lessor) Service() service.Service {
+	return service.Service{Name: "lessor", Run: s.run, Applied: s.applied, Restored: s.restored, Counters: s.counters,
+		Handlers: map[message.Op]service.Handler{message.LEASES: s.handleLeases}}
+}
+
+// MappingService returns the service for mapped allocations: the RENEW handler, and the loop that expires members and
+// publishes recalls.
+func (s *Lessor) MappingService() service.Service {
+	return service.Service{Name: "mappings", Run: s.mappings.run, Applied: s.mappings.applied,
+		Handlers: map[message.Op]service.Handler{message.RENEW: s.mappings.handleRenew}}
+}
+
+// counters returns how many leases this node has granted, revoked and expired as a leader.
+func (s *Lessor) counters() []message.Counter {
+	return []message.Counter{
+		{Name: "leases_granted", Value: s.granted.Load()},
+		{Name: "leases_revoked", Value: s.revoked.Load()},
+		{Name: "leases_expired", Value: s.expired.Load()},
+	}
+}
+
+// handleLeases handles LEASES. The replica knows the leases, and the leader adds how long each has left.
+func (s *Lessor) handleLeases(m *message.Message, reply func(*message.Message)) {
+	if r := s.host.Route(m, reply); r != nil {
+		r.Read(m, func(a *message.Message) {
+			s.setTimeLeft(a, decodeLeases(a))
+			reply(a)
+		})
+	}
+}
+
+// now returns the monotonic time for leases. It stops while the machine is suspended, which is safe: the leader only waits
+// longer.
+func (s *Lessor) now() time.Duration { return time.Since(s.cfg.Started) }
+
+func (s *Lessor) wakeUp() {
+	wait.Signal(s.wake)
+}
+
+// stateOf returns the state of a company, and creates it if necessary. The caller holds s.mu.
+func (s *Lessor) stateOf(id message.CompanyID) *companyLeases {
+	t := s.companies[id]
+	if t == nil {
+		t = &companyLeases{watch: leases.NewWatch()}
+		s.companies[id] = t
+	}
+	return t
+}
+
+// applied follows grants, releases, holds and changes of leader. It runs on the company's apply goroutine.
+func (s *Lessor) applied(id message.CompanyID, a *company.Applied) {
+	if id != 0 && a.Held {
+		s.refreshHold(id)
+	}
+	if id == 0 || len(a.Leases) == 0 && a.Term == 0 {
+		return
+	}
+	var all []leases.Lease
+	if a.Term != 0 {
+		all = s.currentLeases(id) // consistent with a, because the next entry is applied after this call
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t, now := s.stateOf(id), s.now()
+	for _, e := range a.Leases {
+		if e.Ended {
+			t.watch.Ended(e.Lease.Token)
+			continue
+		}
+		t.watch.Granted(e.Lease, now)
+		if t.term != 0 {
+			s.granted.Add(1)
+		}
+	}
+	if a.Term != 0 {
+		t.term = 0
+		t.watch.SteppedDown()
+		if a.Leader == s.host.ID() {
+			t.term = a.Term
+			t.watch.BecameLeader(all, now)
+		}
+	}
+	s.wakeUp()
+}
+
+// restored reloads a company's leases and hold after a snapshot has replaced its state.
+func (s *Lessor) restored(id message.CompanyID) {
+	if id == 0 {
+		return
+	}
+	all := s.currentLeases(id)
+	s.mu.Lock()
+	s.stateOf(id).watch.Restored(all, s.now())
+	s.mu.Unlock()
+	s.refreshHold(id)
+}
+
+// currentLeases returns the leases in the local replica of a company.
+func (s *Lessor) currentLeases(id message.CompanyID) (all []leases.Lease) {
+	if r := s.host.Replica(id); r != nil {
+		service.View(r, func(c *company.Company) { all = c.AllLeases() })
+	}
+	return all
+}
+
+// Do proposes m to r, or reads from r, and calls reply with the result. If a lease, a mapping or a hold blocks m, Do
+// retries it when the obstacle is gone, and replies with the refusal if that takes too long. Do does not block.
+func (s *Lessor) Do(r *owner.Replica, m *message.Message, reply func(*message.Message)) {
+	since := s.cfg.Stall.Now()
+	if m.Op == message.LEASE && r.Leads() && s.queueBehindWaiters(r, m, reply) {
+		return
+	}
+	s.submit(r, m, func(a *message.Message) { s.handleResponse(r, m, since, a, reply) })
+}
+
+// handleResponse passes the replica's response on, or makes the request wait for what blocks it.
+func (s *Lessor) handleResponse(r *owner.Replica, m *message.Message, since stall.Moment, a *message.Message, reply func(*message.Message)) {
+	switch {
+	case a.Status == message.Leased && (m.Token == 0 || m.Op == message.MAP || isMapping(decodeLeases(a))):
+		s.waitForLeases(&waiter{replica: r, request: m, reply: reply, arrived: since}, a)
+	case blockedByHold(m, a):
+		s.waitForHold(&waiter{replica: r, request: m, reply: reply, arrived: since}, a)
+	default:
+		reply(a)
+	}
+}
+
+func (s *Lessor) submit(r *owner.Replica, m *message.Message, reply func(*message.Message)) {
+	if m.Op.Logged() {
+		r.Do(m, reply)
+	} else {
+		r.Read(m, reply)
+	}
+}
+
+// queueBehindWaiters queues a LEASE that would overtake requests waiting for its pages, and reports whether it did.
+func (s *Lessor) queueBehindWaiters(r *owner.Replica, m *message.Message, reply func(*message.Message)) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t := s.companies[r.ID]
+	if t == nil || t.queue.Len() == 0 {
+		return false
+	}
+	first, pages, exclusive := requestedPages(m, m.Address, max(m.Size, 1))
+	if t.queue.Free(first, pages, exclusive) {
+		return false
+	}
+	w := &waiter{replica: r, request: m, reply: reply, deadline: s.now() + leaseWaitTimeout, arrived: s.cfg.Stall.Now()}
+	w.refusal = m.Answer(message.Leased, "other requests are waiting for the page at "+m.Address.String()+"; nothing was changed; try again")
+	var ok bool
+	if w.ticket, _, ok = t.queue.Enter(first, pages, exclusive); ok {
+		t.waiting = append(t.waiting, w)
+		s.wakeUp()
+	}
+	return ok
+}
+
+// requestedPages returns the pages that a request touches, and whether it needs exclusive access.
+func requestedPages(m *message.Message, a message.Addr, size uint64) (first, pages uint64, exclusive bool) {
+	id, ok := a.Company()
+	if !ok {
+		return 0, 1, true
+	}
+	off := uint64(a - id.Base())
+	first = off / message.PageSize
+	pages = (off+size-1)/message.PageSize + 1 - first
+	return first, pages, m.Op != message.READ && (m.Op != message.LEASE || m.Flags&message.Exclusive != 0)
+}
+
+// waitForLeases makes a request wait for the leases that the refusal a names, and revokes them.
+func (s *Lessor) waitForLeases(w *waiter, a *message.Message) {
+	w.refusal, w.leases = a, decodeLeases(a)
+	if isMapping(w.leases) {
+		s.mu.Lock()
+		s.stateOf(w.replica.ID).queue.Leave(w.ticket)
+		s.mu.Unlock()
+		s.wakeUp()
+		s.mappings.waitForRecall(w)
+		return
+	}
+	tokens := make([]uint64, len(w.leases))
+	for i := range w.leases {
+		tokens[i] = w.leases[i].Token
+	}
+	s.mu.Lock()
+	t, now := s.stateOf(w.replica.ID), s.now()
+	ok := t.watch.Leads()
+	if ok && w.ticket == 0 {
+		first, pages, exclusive := requestedPages(w.request, a.Address, max(a.Size, 1))
+		w.ticket, _, ok = t.queue.Enter(first, pages, exclusive)
+		w.deadline = now + leaseWaitTimeout
+	}
+	if !ok {
+		t.queue.Leave(w.ticket)
+		s.mu.Unlock()
+		s.refuse(w)
+		return
+	}
+	t.waiting = append(t.waiting, w)
+	send := t.watch.ToRevoke(tokens, now)
+	s.mu.Unlock()
+	for _, l := range send {
+		s.revoke(w.replica.ID, l)
+	}
+	s.wakeUp()
+}
+
+// refuse sends a waiter its refusal, with the time that each blocking lease has left.
+func (s *Lessor) refuse(w *waiter) {
+	s.setTimeLeft(w.refusal, w.leases)
+	w.reply(w.refusal)
+}
+
+// setTimeLeft stores the leases in a.Data, each with the time that it has left.
+func (s *Lessor) setTimeLeft(a *message.Message, all []message.Lease) {
+	if len(all) == 0 {
+		return
+	}
+	s.mu.Lock()
+	now := s.now()
+	for i := range all {
+		if t := s.companies[all[i].Company]; t != nil {
+			all[i].LeftMS = t.watch.Left(all[i].Token, now)
+		}
+		if all[i].Mapped {
+			all[i].LeftMS = all[i].LengthMS // its members renew it continuously
+		}
+	}
+	s.mu.Unlock()
+	a.Data = message.JSON(all)
+}
+
+func decodeLeases(a *message.Message) (all []message.Lease) {
+	if len(a.Data) == 0 || json.Unmarshal(a.Data, &all) != nil {
+		return nil
+	}
+	return all
+}
+
+// revoke asks a holder to release a lease. Its consent lets the lease expire early (LEASE14).
+func (s *Lessor) revoke(id message.CompanyID, l leases.Lease) {
+	s.revoked.Add(1)
+	m := message.New(message.REVOKE)
+	shown := l.Message(id, id.Base())
+	m.Company, m.Final, m.Token, m.Value, m.Address, m.Size = id, l.Node, l.Token, l.Session, shown.Address, shown.Size
+	cancel := s.cfg.Send(l.Node, m, func(a *message.Message, err error) {
+		if err != nil || a.Status != message.Done {
+			return // a later request revokes it again, or it times out
+		}
+		s.mu.Lock()
+		s.stateOf(id).watch.Released(l.Token)
+		s.mu.Unlock()
+		s.wakeUp()
+	})
+	s.mu.Lock()
+	s.revocations = append(s.revocations, revocation{cancel, s.now() + revokeTimeout})
+	s.mu.Unlock()
+}
+
+// run expires leases and resumes waiting requests until the node stops.
+func (s *Lessor) run() {
+	timer := time.NewTimer(idleInterval)
+	defer timer.Stop()
+	for {
+		timer.Reset(s.step())
+		select {
+		case <-s.host.Context().Done():
+			s.shutdown()
+			return
+		case <-s.wake:
+		case <-timer.C:
+		}
+	}
+}
+
+// shutdown refuses all waiting requests and cancels the revocations in flight.
+func (s *Lessor) shutdown() {
+	s.mu.Lock()
+	var left []*waiter
+	for _, t := range s.companies {
+		left = append(append(left, t.waiting...), t.blocked...)
+		t.waiting, t.blocked = nil, nil
+	}
+	asked := s.revocations
+	s.revocations = nil
+	s.mu.Unlock()
+	for _, w := range left {
+		w.reply(w.refusal)
+	}
+	for _, x := range asked {
+		x.cancel()
+	}
+}
+
+// step does the work that is due, and returns the time until the next step.
+func (s *Lessor) step() time.Duration {
+	var again, free, refused []*waiter
+	type expiry struct {
+		r           *owner.Replica
+		term, token uint64
+	}
+	var over []expiry
+	wait := idleInterval
+	s.mu.Lock()
+	now := s.now()
+	for id, t := range s.companies {
+		r := s.host.Replica(id)
+		leads := r != nil && r.Leads()
+		if leads && t.term != 0 {
+			for _, token := range t.watch.ToExpire(now) {
+				over = append(over, expiry{r, t.term, token})
+			}
+			if next, ok := t.watch.Next(now); ok {
+				wait = min(wait, next)
+			}
+		}
+		thawed, cold, look := t.takeUnblocked(now, leads)
+		wait = min(wait, look)
+		free, refused = append(free, thawed...), append(refused, cold...)
+		t.waiting = slices.DeleteFunc(t.waiting, func(w *waiter) bool {
+			switch {
+			case !leads || now >= w.deadline:
+				t.queue.Leave(w.ticket)
+				refused = append(refused, w)
+			case !slices.ContainsFunc(w.leases, func(l message.Lease) bool { return t.watch.Knows(l.Token) }) && t.queue.Turn(w.ticket):
+				again = append(again, w)
+			default:
+				wait = min(wait, w.deadline-now)
+				return false
+			}
+			return true
+		})
+	}
+	late := s.takeTimedOutRevocations(now)
+	s.mu.Unlock()
+	for _, cancel := range late {
+		cancel()
+	}
+	for _, x := range over {
+		s.expire(x.r, x.term, x.token)
+	}
+	for _, w := range again {
+		s.retryAfterLeases(w)
+	}
+	for _, w := range free {
+		s.retryAfterHold(w)
+	}
+	for _, w := range refused {
+		s.refuse(w)
+	}
+	if len(refused) > 0 {
+		return 0 // the requests queued after them may be able to run now
+	}
+	return max(wait, time.Millisecond)
+}
+
+// takeTimedOutRevocations removes the revocations past their deadline and returns their cancel functions. The caller holds
+// s.mu.
+func (s *Lessor) takeTimedOutRevocations(now time.Duration) (cancel []func()) {
+	i := 0
+	for i < len(s.revocations) && s.revocations[i].deadline <= now {
+		cancel = append(cancel, s.revocations[i].cancel)
+		i++
+	}
+	s.revocations = slices.Delete(s.revocations, 0, i)
+	return cancel
+}
+
+// retryAfterLeases submits a request again after the leases that blocked it have ended.
+func (s *Lessor) retryAfterLeases(w *waiter) {
+	propose := s.submit
+	if late := s.host.RejectLate(w.request, w.arrived); late != nil {
+		propose = func(_ *owner.Replica, _ *message.Message, reply func(*message.Message)) { reply(late) }
+	}
+	propose(w.replica, w.request, func(a *message.Message) {
+		if a.Status == message.Leased {
+			s.waitForLeases(w, a) // another lease was granted first; the request keeps its ticket
+			return
+		}
+		s.mu.Lock()
+		s.stateOf(w.replica.ID).queue.Leave(w.ticket)
+		s.mu.Unlock()
+		s.wakeUp()
+		if blockedByHold(w.request, a) {
+			s.waitForHold(&waiter{replica: w.replica, request: w.request, reply: w.reply, arrived: w.arrived}, a)
+			return
+		}
+		w.reply(a)
+	})
+}
+
+// expire proposes the end of a lease. The term fences the proposal if this node has been deposed (LEASE4).
+func (s *Lessor) expire(r *owner.Replica, term, token uint64) {
+	m := message.New(message.EXPIRE)
+	m.Company, m.Term, m.Token, m.Source = r.ID, term, token, s.host.ID()
+	r.Do(m, func(a *message.Message) {
+		if a.Status == message.Done && a.Value == 1 {
+			s.expired.Add(1)
+		}
+	})
+}

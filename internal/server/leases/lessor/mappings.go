@@ -1,0 +1,321 @@
+package lessor
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/leases"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// mappingManager is the leader's side of mapped allocations. It times the leases of their members, and tells each
+// mapping's home which units waiting requests need (recall.go). Every member keeps a RENEW pending as a long poll, and the
+// response carries the changes.
+//
+//	LENDER1  A member is renewed only after a read has shown that the log knows no later leader, and never after its
+//	         expiry was proposed.
+//	LENDER2  A member expires no sooner than its lease time plus 1 % after this leader last renewed it or first saw it.
+type mappingManager struct {
+	host   service.Host
+	lessor *Lessor
+	wake   chan struct{} // capacity 1
+
+	mu          sync.Mutex // guards the fields below
+	companies   map[message.CompanyID]*companyMappings
+	lastVersion uint64
+}
+
+// companyMappings is the manager's state for one company.
+type companyMappings struct {
+	term     uint64 // the term in which this node leads; 0 on a follower
+	mappings map[message.Addr]*mappingState
+	polls    []*longPoll
+	waiting  []*recallWaiter
+}
+
+// mappingState is a replicated mapping together with what only its leader knows.
+type mappingState struct {
+	*message.Mapping
+	members map[message.NodeID]*memberState // those that have not left
+	lost    []int                           // units with lost pages, as reported by the home of this epoch
+	version uint64                          // changes whenever recalls does; Turn on the wire
+	recalls []message.Recall
+	expired time.Time // when this leader last saw that a member had expired
+	used    time.Time // when it last saw a program, or the expiry of a member
+}
+
+type memberState struct {
+	joined         uint64
+	renewed        time.Time
+	expiryProposed time.Time // zero if never
+	version        uint64    // the mapping's version that the member knew when it listed its programs
+	programs       []string
+}
+
+// longPoll is a RENEW that waits for a change.
+type longPoll struct {
+	request  *message.Message
+	renewal  message.Renewal
+	term     uint64 // the term of the latest leader in the log
+	deadline time.Time
+	reply    func(*message.Message)
+}
+
+const (
+	longPollTimeout      = 500 * time.Millisecond
+	memberTimeout        = message.MapperLease * time.Millisecond * 101 / 100
+	abandonTime          = 15 * time.Second // longer than a launcher waits for a rank's host
+	mappingCheckInterval = 50 * time.Millisecond
+	maxLongPolls         = 1 << 16 // per company
+)
+
+func newMappingManager(lessor *Lessor) *mappingManager {
+	// Counting from the start time keeps the versions of different leaders distinct.
+	return &mappingManager{host: lessor.host, lessor: lessor, wake: make(chan struct{}, 1), companies: map[message.CompanyID]*companyMappings{}, lastVersion: uint64(lessor.cfg.Started.UnixNano())}
+}
+
+// update calls f with a company's state under the lock, and wakes the loop.
+func (s *mappingManager) update(id message.CompanyID, f func(t *companyMappings)) {
+	s.mu.Lock()
+	if s.companies[id] == nil {
+		s.companies[id] = &companyMappings{}
+	}
+	f(s.companies[id])
+	s.mu.Unlock()
+	wait.Signal(s.wake)
+}
+
+// applied follows changes of mappings and of the leader. It runs on the company's apply goroutine.
+func (s *mappingManager) applied(id message.CompanyID, a *company.Applied) {
+	if id == 0 || !a.Mapped && a.Term == 0 {
+		return
+	}
+	s.update(id, func(t *companyMappings) {
+		if a.Term == 0 {
+			return
+		}
+		if t.term, t.mappings = 0, nil; a.Leader == s.host.ID() {
+			t.term = a.Term
+		}
+	})
+}
+
+// handleRenew confirms the term with a read (LENDER1), and then queues the RENEW as a long poll.
+func (s *mappingManager) handleRenew(m *message.Message, reply func(*message.Message)) {
+	p := &longPoll{request: m, reply: reply}
+	if err := json.Unmarshal(m.Data, &p.renewal); err != nil {
+		reply(m.Answer(message.InvalidArgument, "invalid RENEW request: cannot decode the member"))
+		return
+	}
+	r := s.host.Route(m, reply)
+	if r == nil {
+		return
+	}
+	q := *m
+	q.Op, q.Value, q.Data = message.MAPS, message.MapsTerm, nil
+	r.Read(&q, func(a *message.Message) {
+		if a.Status != message.Done {
+			reply(a)
+			return
+		}
+		full := false
+		s.update(r.ID, func(t *companyMappings) {
+			if p.term, full = a.Value, len(t.polls) >= maxLongPolls; !full {
+				t.polls = append(t.polls, p)
+			}
+		})
+		if full {
+			reply(m.Answer(message.Busy, fmt.Sprintf("%d members are already waiting for updates from company %s; try again", maxLongPolls, r.ID)))
+		}
+	})
+}
+
+// run does the work that is due until the node stops. It sleeps while there are no mappings.
+func (s *mappingManager) run() {
+	for {
+		var again <-chan time.Time
+		if s.step() {
+			again = time.After(mappingCheckInterval)
+		}
+		select {
+		case <-s.host.Context().Done():
+			s.step() // replies to all pending requests
+			return
+		case <-s.wake:
+		case <-again:
+		}
+	}
+}
+
+// deferred collects calls to make after the lock is released.
+type deferred []func()
+
+func (l *deferred) reply(to func(*message.Message), a *message.Message) {
+	*l = append(*l, func() { to(a) })
+}
+
+func (s *mappingManager) step() (busy bool) {
+	s.mu.Lock()
+	ids := make([]message.CompanyID, 0, len(s.companies))
+	for id := range s.companies {
+		ids = append(ids, id)
+	}
+	s.mu.Unlock()
+	var todo deferred
+	for _, id := range ids {
+		busy = s.stepCompany(id, &todo) || busy
+	}
+	for _, f := range todo {
+		f()
+	}
+	return busy
+}
+
+// stepCompany does the work that is due in one company, and reports whether it needs another step.
+func (s *mappingManager) stepCompany(id message.CompanyID, todo *deferred) bool {
+	s.mu.Lock()
+	t := s.companies[id]
+	polls, waiting := t.polls, t.waiting // only these are older than the state read below
+	t.polls, t.waiting = nil, nil
+	s.mu.Unlock()
+	var all []*message.Mapping
+	r := s.host.Replica(id)
+	leads := r != nil && r.Leads() && s.host.Context().Err() == nil
+	if leads {
+		service.View(r, func(c *company.Company) { all = c.Mappings() })
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+	if leads = leads && t.term != 0; leads {
+		t.sync(all, now)
+		s.expireMembers(r, t, now, todo)
+		s.freeAbandoned(r, t, now, todo)
+	}
+	waiting = slices.DeleteFunc(waiting, func(w *recallWaiter) bool { return s.advance(t, w, leads, now, todo) })
+	t.waiting = append(waiting, t.waiting...)
+	s.updateRecalls(t)
+	for _, p := range polls {
+		if a := t.renewResponse(p, leads, now); a != nil {
+			todo.reply(p.reply, a)
+		} else {
+			t.polls = append(t.polls, p)
+		}
+	}
+	return len(t.polls)+len(t.waiting) > 0 || slices.ContainsFunc(all, func(m *message.Mapping) bool { return m.Attended() || awaitsRanks(m) })
+}
+
+// sync updates t from the replica's current mappings.
+func (t *companyMappings) sync(all []*message.Mapping, now time.Time) {
+	next := make(map[message.Addr]*mappingState, len(all))
+	for _, m := range all {
+		l := t.mappings[m.Address]
+		if l == nil || l.Token != m.Token {
+			l = &mappingState{}
+		}
+		if l.Mapping == nil || l.Epoch != m.Epoch {
+			if slices.ContainsFunc(m.Awaited, func(n message.NodeID) bool {
+				return l.Mapping == nil || l.members[n] != nil || !slices.Contains(l.Awaited, n)
+			}) {
+				l.expired, l.used = now, now
+			}
+			before := l.members
+			l.members, l.lost = map[message.NodeID]*memberState{}, nil
+			for _, x := range m.Members {
+				known := before[x.Node]
+				if known == nil || known.joined != x.Joined {
+					known = &memberState{joined: x.Joined, renewed: now}
+				}
+				if x.Left == 0 {
+					l.members[x.Node] = known
+				}
+			}
+		}
+		l.Mapping, next[m.Address] = m, l
+	}
+	t.mappings = next
+}
+
+// expireMembers proposes the expiry of members whose lease has run out (LENDER2).
+func (s *mappingManager) expireMembers(r *owner.Replica, t *companyMappings, now time.Time, todo *deferred) {
+	for _, l := range t.mappings {
+		for node, x := range l.members {
+			if now.Sub(x.renewed) < memberTimeout || now.Sub(x.expiryProposed) < leases.RetryInterval {
+				continue
+			}
+			x.expiryProposed = now
+			m := message.New(message.MAP)
+			m.Company, m.Address, m.Token, m.Value, m.Term, m.Source = r.ID, l.Address, l.Token, message.MapExpire, t.term, s.host.ID()
+			m.Data = message.JSON(message.MapStep{Member: *l.Member(node)})
+			*todo = append(*todo, func() { r.Do(m, func(*message.Message) {}) })
+		}
+	}
+}
+
+// awaitsRanks reports whether a mapping is the heap of a parallel program that has lost a machine.
+func awaitsRanks(m *message.Mapping) bool {
+	return len(m.Awaited) > 0 && strings.HasPrefix(m.Unlinked, message.ArenaPrefix)
+}
+
+// freeAbandoned frees such heaps once no program has used them for abandonTime. Other unlinked memories wait for the machine without
+// a limit, but a parallel program has ended by then. The members can leave only after the loss of pages is accepted.
+func (s *mappingManager) freeAbandoned(r *owner.Replica, t *companyMappings, now time.Time, todo *deferred) {
+	for _, l := range t.mappings {
+		if !awaitsRanks(l.Mapping) {
+			continue
+		}
+		for _, x := range l.members {
+			if len(x.programs) > 0 {
+				l.used = now
+			}
+		}
+		if now.Sub(l.used) < abandonTime {
+			continue
+		}
+		l.used = l.used.Add(leases.RetryInterval)
+		m := message.New(message.MAP)
+		m.Company, m.Address, m.Token, m.Value, m.Source, m.Data = r.ID, l.Address, l.Token, message.MapClose, s.host.ID(), []byte("{}")
+		if len(l.Absent()) > 0 {
+			m.Value = message.MapAccept
+		}
+		*todo = append(*todo, func() { r.Do(m, func(*message.Message) {}) })
+	}
+}
+
+// renewResponse returns the response to a RENEW, or nil if the poll keeps waiting (LENDER1).
+func (t *companyMappings) renewResponse(p *longPoll, leads bool, now time.Time) *message.Message {
+	l, member := t.mappings[p.request.Address], p.renewal.Member
+	switch {
+	case !leads || p.term != t.term:
+		return p.request.Answer(message.NotLeader, fmt.Sprintf("this node is not the leader of company %s", p.request.Company))
+	case l == nil || l.Token != p.request.Token:
+		return p.request.Answer(message.Missing, fmt.Sprintf("the mapping at %s no longer exists", p.request.Address))
+	}
+	x := l.members[member.Node]
+	if x == nil || !x.expiryProposed.IsZero() || l.Member(member.Node).Session != member.Session {
+		return p.request.Answer(message.Fenced, fmt.Sprintf("the membership of node %s in the mapping at %s has expired; join again", member.Node, l.Address))
+	}
+	if p.deadline.IsZero() {
+		p.deadline, x.renewed, x.version, x.programs = now.Add(longPollTimeout), now, p.renewal.Turn, p.renewal.Programs
+		if member.Node == l.Home && p.request.MapRequest().Epoch == l.Epoch {
+			l.lost = p.renewal.Lost
+		}
+	}
+	news := message.Renewed{Turn: l.version, Recalls: l.recalls, Fencing: now.Sub(l.expired) < message.FenceTime*time.Millisecond}
+	if p.request.MapRequest().Epoch != l.Epoch {
+		news.Mapping = l.Mapping
+	} else if p.renewal.Turn == l.version && now.Before(p.deadline) {
+		return nil
+	}
+	a := p.request.Answer(message.Done, "")
+	a.Data, a.Term = message.JSON(news), t.term
+	return a
+}

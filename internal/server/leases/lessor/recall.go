@@ -1,0 +1,156 @@
+package lessor
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/programs/coherence"
+	"dmalloc/message"
+)
+
+// recallWaiter is a request that waits for units which are lent to programs.
+//
+//	Do ──Leased──▶ waitForRecall ──RENEW response──▶ home ──MapSave, MapReturn──▶ retry
+type recallWaiter struct {
+	*waiter
+	needs    []*message.Message // all its refusals; their units stay recalled, because it needs them at the same time
+	deadline time.Time
+	version  uint64 // members that know this version listed their programs after the request arrived; 0: not asked yet
+	proposed bool
+	answered bool
+}
+
+const (
+	recallWaitTimeout = 2 * time.Second // how long a request waits for a recall; then its client retries
+	recallLinger      = time.Second     // how long the units stay recalled for that retry
+	maxRecallWaiters  = 1 << 12         // per company
+)
+
+// isMapping reports whether a refusal's leases describe a mapping.
+func isMapping(leases []message.Lease) bool { return len(leases) == 1 && leases[0].Mapped }
+
+// waitForRecall makes a request wait for the units that its refusal names.
+func (s *mappingManager) waitForRecall(w *waiter) {
+	full := false
+	s.update(w.replica.ID, func(t *companyMappings) {
+		if full = len(t.waiting) >= maxRecallWaiters; !full {
+			need := *w.refusal
+			t.waiting = append(t.waiting, &recallWaiter{waiter: w, needs: []*message.Message{&need}, deadline: time.Now().Add(recallWaitTimeout)})
+		}
+	})
+	if full {
+		w.reply(w.refusal)
+	}
+}
+
+// forEachRecall calls f with what a request needs from each mapping.
+func (t *companyMappings) forEachRecall(w *recallWaiter, f func(l *mappingState, r message.Recall)) {
+	for _, a := range w.needs {
+		for _, l := range t.mappings {
+			switch first, end := l.UnitsOf(a.Address, a.Size); {
+			case first == end:
+			case a.Value == company.Closing:
+				f(l, message.Recall{Close: true})
+			default:
+				f(l, message.Recall{First: first, End: end, Loan: message.Loan(a.Value)})
+			}
+		}
+	}
+}
+
+// updateRecalls rebuilds each mapping's recalls from the waiting requests. The caller holds s.mu.
+func (s *mappingManager) updateRecalls(t *companyMappings) {
+	next := map[*mappingState][]message.Recall{}
+	for _, w := range t.waiting {
+		t.forEachRecall(w, func(l *mappingState, r message.Recall) {
+			if !slices.Contains(next[l], r) {
+				next[l] = append(next[l], r)
+			}
+		})
+	}
+	for _, l := range t.mappings {
+		if l.Unlinked != "" { // no program can open it by name, so members need not wait for one
+			next[l] = append(next[l], message.Recall{Close: true, Free: true})
+		}
+		if !slices.Equal(l.recalls, next[l]) {
+			s.lastVersion++
+			l.recalls, l.version = next[l], s.lastVersion
+		}
+	}
+}
+
+// advance retries or refuses a waiting request if either is due, and reports whether the waiter can be removed. The caller
+// holds s.mu.
+func (s *mappingManager) advance(t *companyMappings, w *recallWaiter, leads bool, now time.Time, todo *deferred) bool {
+	if w.proposed || w.answered {
+		return w.answered && !now.Before(w.deadline)
+	}
+	var hopeless *message.Error
+	met := true
+	t.forEachRecall(w, func(l *mappingState, r message.Recall) {
+		if met = met && coherence.RecallSatisfied(l.Mapping, r); hopeless == nil {
+			hopeless = s.permanentError(w, l, r, now)
+		}
+	})
+	switch {
+	case !leads || !now.Before(w.deadline):
+		w.answered, w.deadline = true, now.Add(recallLinger)
+		todo.reply(w.reply, w.refusal)
+	case hopeless != nil:
+		todo.reply(w.reply, w.request.Fail(hopeless))
+		return true
+	case met:
+		w.proposed = true
+		*todo = append(*todo, func() { s.retry(w) })
+	}
+	return false
+}
+
+// permanentError returns the reason why a recall cannot succeed: pages are lost, or programs still map the memory. It
+// returns nil if waiting may help.
+func (s *mappingManager) permanentError(w *recallWaiter, l *mappingState, r message.Recall, now time.Time) *message.Error {
+	lost := l.lost
+	if !l.Attended() {
+		lost = coherence.Unsaved(l.Mapping)
+	}
+	if i := slices.IndexFunc(lost, func(u int) bool { return r.First <= u && u < r.End }); i >= 0 {
+		return coherence.LostPageError(l.Mapping, s.host.Directory().NameOf(l.Address), lost[i]*l.UnitPages(), now.UnixMilli())
+	}
+	if !r.Close {
+		return nil
+	}
+	if w.version == 0 {
+		s.lastVersion++
+		w.version, l.version = s.lastVersion, s.lastVersion
+	}
+	for _, member := range l.Members {
+		if x := l.members[member.Node]; x != nil && w.version <= x.version && x.version <= l.version && len(x.programs) > 0 {
+			return message.Errorf(message.InUse, "the memory at %s is mapped by %s on node %s; nothing was changed; stop those programs first", l.Address, strings.Join(x.programs, ", "), member.Node)
+		}
+	}
+	return nil
+}
+
+// retry submits a request again after its recalls are met.
+func (s *mappingManager) retry(w *recallWaiter) {
+	then := func(a *message.Message) {
+		more, need := a.Status == message.Leased && isMapping(decodeLeases(a)), *a
+		s.update(w.replica.ID, func(*companyMappings) {
+			if w.proposed = false; more {
+				w.refusal, w.needs = a, append(w.needs, &need)
+			} else {
+				w.answered, w.deadline = true, time.Time{}
+			}
+		})
+		if !more {
+			s.lessor.handleResponse(w.replica, w.request, w.arrived, a, w.reply)
+		}
+	}
+	if late := s.host.RejectLate(w.request, w.arrived); late != nil {
+		then(late)
+		return
+	}
+	s.lessor.submit(w.replica, w.request, then)
+}

@@ -1,0 +1,93 @@
+package audit
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"dmalloc/internal/core/observe/trace"
+	"dmalloc/internal/transport"
+	"dmalloc/message"
+)
+
+// RefusedPeer is a transport.Config.Refused.
+func (l *Log) RefusedPeer(from transport.Peer, request string, why error) {
+	l.Refused(Request{Caller: Caller{from.Address, from.Credential}, Name: request}, why.Error())
+}
+
+// Watch returns the function with which to answer a request from the message port. If a client has sent an administrative or
+// destructive request, that function logs the outcome. What nodes send on behalf of HTTP clients is logged where it arrives.
+func (l *Log) Watch(from transport.Peer, m *message.Message, reply func(*message.Message)) func(*message.Message) {
+	if m.Source != message.NoNode {
+		return reply
+	}
+	admin := isAdministrative(m)
+	if !admin && m.Op != message.TABLEDROP && m.Op != message.JOBDROP {
+		return reply
+	}
+	r := Request{Caller{from.Address, from.Credential}, m.Op.String(), targetOf(m)}
+	return func(a *message.Message) {
+		switch {
+		case a.Op == message.ALIVE, a.Status == message.NotLeader, a.Status == message.Stale: // the client asks again
+		case a.Status == message.Forbidden:
+			l.Refused(r, a.Text)
+		default:
+			l.Finished(r, admin, a.Status.String())
+		}
+		reply(a)
+	}
+}
+
+// isAdministrative reports whether a request needs the role admin, and stands for something that a person has asked for.
+func isAdministrative(m *message.Message) bool {
+	switch m.Op {
+	case message.SNAP, message.STORE: // steps of a snapshot, which ends with KEEP or RESTORE
+		return false
+	case message.MAP, message.RENEW, message.PEER, message.ANNOUNCE: // routine traffic of mapd, of empty nodes and of drills
+		return false
+	case message.CHANGE, message.PREPARE: // Needs would parse them
+		return false
+	case message.TRACE: // the first request starts a trace, and the others poll
+		var q trace.Query
+		return json.Unmarshal(m.Data, &q) != nil || q.Run == 0
+	case message.NODEREMOVE:
+		return m.Size != message.RemovePoll
+	}
+	return m.Op.Valid() && m.Needs() == message.Admin
+}
+
+// targetOf says what a request acts on. It picks single fields, because Data as a whole may hold anything (AUDIT1).
+func targetOf(m *message.Message) string {
+	var data struct {
+		message.Schedule
+		Name, ID, Fault string
+		Company, Node   *uint64
+		Undo            struct{ Undoes string }
+	}
+	_ = json.Unmarshal(m.Data, &data) // the reply reports invalid data, and some operations have no JSON
+	switch m.Op {
+	case message.DIE, message.REVIVE, message.PAUSE, message.RESUME, message.CORRUPT, message.NODEREMOVE, message.DISMISS, message.GONE:
+		return fmt.Sprint("node ", m.Value)
+	case message.MASTER:
+		if q := m.MasterRequest(); !q.Clear {
+			return fmt.Sprint("node ", q.Node)
+		}
+	case message.LEADER:
+		return fmt.Sprintf("company %s, node %d", m.Company, m.Value)
+	case message.RECOVER:
+		if data.Company != nil && data.Node != nil {
+			return fmt.Sprintf("company %d, node %d", *data.Company, *data.Node)
+		}
+	case message.UPGRADE:
+		return fmt.Sprint("format ", m.Value)
+	case message.FORGET, message.CHECK, message.JOBDROP:
+		return string(m.Data[:min(len(m.Data), maxText)])
+	case message.SCHEDULE:
+		return strings.TrimSuffix(fmt.Sprintf("every %v, keep %d, to %s", time.Duration(data.EveryMS)*time.Millisecond, data.Keep, data.To), ", to ")
+	case message.KEEP, message.RESTORE, message.TABLEADD, message.TABLEDROP, message.FAULT, message.HEAL:
+		return cmp.Or(data.Name, data.ID, data.Undo.Undoes, data.Fault)
+	}
+	return ""
+}

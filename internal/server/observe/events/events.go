@@ -1,0 +1,121 @@
+package events
+
+import (
+	"log/slog"
+	"time"
+
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/server/cluster/member"
+	"dmalloc/message"
+)
+
+// Part is the value of the attribute "part" on every line of this package.
+const Part = "cluster"
+
+const (
+	unheardAfter    = 10 * time.Second // a node that has not answered since this one started then counts as down
+	leaderlessAfter = 5 * time.Second  // longer than an election takes
+)
+
+// Elected logs that a company has a new leader.
+func Elected(log *slog.Logger, company message.CompanyID, term uint64, leader message.NodeID) {
+	log.Info("leader elected", "part", Part, "company", company, "leader", leader, "term", term)
+}
+
+// View is what a node knows at one moment.
+type View struct {
+	Now       time.Time
+	Directory *message.Directory
+	Admitted  bool // the directory records this start of the node
+	Members   []member.Status
+	Replicas  []message.ReplicaStatus // on this node
+
+	DiskFree, DiskTotal uint64 // of the data directory; both are 0 if they are unknown
+}
+
+// Recorder logs the differences between views. It is not safe for concurrent use.
+type Recorder struct {
+	log       *slog.Logger
+	directory *message.Directory           // nil until the node is admitted
+	down      map[message.NodeID]time.Time // since when
+	companies map[message.CompanyID]condition
+	diskFull  bool
+
+	moveCauses map[message.CompanyID]string // of the moves in progress
+}
+
+// condition is what has been logged about a local replica.
+type condition struct{ leaderless, full bool }
+
+// NewRecorder returns a recorder that has seen nothing yet.
+func NewRecorder(log *slog.Logger) *Recorder {
+	return &Recorder{log: log.With("part", Part), down: map[message.NodeID]time.Time{}, moveCauses: map[message.CompanyID]string{}}
+}
+
+// Observe logs what has changed since the last call.
+func (r *Recorder) Observe(v View) {
+	r.members(v)
+	if r.directory != nil && r.directory != v.Directory {
+		r.nodes(r.directory, v.Directory)
+		r.placement(r.directory, v.Directory)
+		r.moves(r.directory, v.Directory)
+	}
+	if r.directory != nil || v.Admitted { // EVENTS2
+		r.directory = v.Directory
+	}
+	r.replicas(v.Replicas)
+	r.disk(v.DiskFree, v.DiskTotal)
+}
+
+func (r *Recorder) members(v View) {
+	for _, m := range v.Members {
+		n := v.Directory.Node(m.Node)
+		since, down := r.down[m.Node]
+		switch {
+		case n == nil || n.Gone:
+			delete(r.down, m.Node)
+		case down && m.State == member.Alive:
+			delete(r.down, m.Node)
+			r.log.Info("node is up again", "node", n.ID, "address", n.Address, "down_for", v.Now.Sub(since).Round(time.Second))
+		case !down && (m.State == member.Dead || m.State == member.Unknown && v.Now.Sub(m.Since) >= unheardAfter):
+			r.down[m.Node] = m.Since
+			r.log.Warn("node is down", "node", n.ID, "address", n.Address)
+		}
+	}
+}
+
+func (r *Recorder) replicas(all []message.ReplicaStatus) {
+	next := make(map[message.CompanyID]condition, len(all))
+	for _, s := range all {
+		was := r.companies[s.Company]
+		is := condition{leaderless: s.Leader == nil && (was.leaderless || s.SinceMS >= leaderlessAfter.Milliseconds())}
+		if is.leaderless && !was.leaderless { // Elected logs the end
+			r.log.Warn("company has no leader", "company", s.Company)
+		}
+		tighter := s // EVENTS3
+		tighter.Used, tighter.Room = s.Used+s.Capacity/20, s.Room/2
+		switch is.full = health.NearlyFull(s) || was.full && health.NearlyFull(tighter); {
+		case is.full && !was.full:
+			r.log.Warn("company is nearly full", "company", s.Company, "used_bytes", s.Used, "capacity_bytes", s.Capacity, "largest_free_bytes", s.Room)
+		case was.full && !is.full:
+			r.log.Info("company has free space again", "company", s.Company, "used_bytes", s.Used, "capacity_bytes", s.Capacity)
+		}
+		next[s.Company] = is
+	}
+	r.companies = next
+}
+
+// diskReserve is the free space below which a large disk is nearly full. Snapshots stop at half of it.
+const diskReserve = 2 << 30
+
+func (r *Recorder) disk(free, total uint64) {
+	switch limit := min(total/10, diskReserve); {
+	case total == 0:
+	case !r.diskFull && free < limit:
+		r.diskFull = true
+		r.log.Warn("disk is nearly full", "free_bytes", free, "total_bytes", total)
+	case r.diskFull && free >= limit+limit/2: // EVENTS3
+		r.diskFull = false
+		r.log.Info("disk has free space again", "free_bytes", free, "total_bytes", total)
+	}
+}

@@ -1,0 +1,84 @@
+package raftstate
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+
+	"dmalloc/election"
+	"dmalloc/internal/core/observe/raftlog"
+	"dmalloc/internal/core/tables"
+	"dmalloc/internal/server/service"
+	"dmalloc/message"
+)
+
+// maxOperations limits the lines in a reply to LOG.
+const maxOperations = 10_000
+
+func (s *Server) answerLog(m *message.Message, reply service.Reply) {
+	service.Query(s.host, m, reply, service.QueryTimeout, func(context.Context) (any, error) {
+		q := m.LogRequest()
+		if q.Raft {
+			return s.replica(m)
+		}
+		lines := s.cfg.Operations(m.Company, q.AllCompanies, int(min(q.Count, maxOperations)))
+		for i := range lines {
+			if q.Details {
+				nameKey(s.host.Directory(), &lines[i])
+			} else {
+				lines[i].AppliedUS = 0
+			}
+		}
+		return lines, nil
+	})
+}
+
+// nameKey sets the table and the key of a line. The table's internal keys have no name, and neither have those of a dropped table.
+func nameKey(d *message.Directory, l *message.LogLine) {
+	t := raftlog.TableOf(d, l.StoredKey)
+	if t == nil {
+		return
+	}
+	l.Table = t.Name
+	if key := l.StoredKey[message.TableID:]; key != "" && key[0] == message.TableKeys {
+		if kind, err := tables.ParseKey(t.Key); err == nil {
+			l.Key, _ = kind.Text([]byte(key[1:]))
+		}
+	}
+}
+
+// replica returns the Raft state of this node's replica of a company.
+func (s *Server) replica(m *message.Message) (x raftlog.Replica, err error) {
+	var q raftlog.Query
+	if json.Unmarshal(m.Data, &q) != nil || q.Tail < 0 || max(q.Tail, len(q.Indexes)) > raftlog.MaxEntries {
+		return x, message.Errorf(message.InvalidArgument, "invalid query for a Raft log: expected JSON that selects at most %d entries", raftlog.MaxEntries)
+	}
+	r, d := s.host.Replica(m.Company), s.host.Directory()
+	if r == nil {
+		return raftlog.Replica{Node: s.host.ID(), Role: raftlog.Unknown, State: raftlog.NotRunning}, nil
+	}
+	x = r.Inspect(q, d)
+	c := d.Company(m.Company)
+	switch {
+	case x.Role == raftlog.Leader:
+	case c != nil && slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Replica == r.Replica && o.Joining }):
+		x.Role = raftlog.Learner
+	case x.Leader == nil:
+		s.View(func(h *election.History) {
+			campaigns := func(term uint64) bool {
+				c, ok := h.Campaign(m.Company, term, x.Node)
+				return ok && s.cfg.Now().UnixMilli()-c.ToMS <= campaignPause*s.cfg.Election.Milliseconds()
+			}
+			tenures := h.History(m.Company)
+			x.SteppedDown = slices.ContainsFunc(tenures, func(t message.Tenure) bool {
+				return t.Term == x.Term && t.Leader == x.Node && t.FromMS >= s.startMS // otherwise it restarted
+			})
+			if campaigns(x.Term + 1) {
+				x.Role = raftlog.PreCandidate
+			} else if campaigns(x.Term) && !x.SteppedDown {
+				x.Role = raftlog.Candidate
+			}
+		})
+	}
+	return x, nil
+}

@@ -1,0 +1,134 @@
+package recorder
+
+import (
+	"encoding/json"
+	"math/rand/v2"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/internal/core/observe/trace"
+	"dmalloc/message"
+)
+
+const (
+	capacity = 16384           // events in the ring, about 3 MB
+	maxBatch = 2048            // events in a reply, which keeps it below message.MaxData
+	linger   = 5 * time.Second // RECORDER2, RECORDER4
+)
+
+// Recorder records the events of one node. It is safe for concurrent use. A nil Recorder is always off.
+type Recorder struct {
+	on   atomic.Bool
+	node message.NodeID
+	run  uint64
+	host string
+
+	mu              sync.Mutex // guards the fields below
+	since           time.Time  // when recording began
+	until           time.Time
+	heartbeatsUntil time.Time
+	ring            []trace.Event // grows up to capacity; event number n is at (n-base) % capacity
+	base, next      uint64        // the numbers of the first event since recording began, and of the next one
+}
+
+// New returns the recorder of a node. It is off, unless the node has restarted (RECORDER4).
+func New(node message.NodeID, restarted bool) *Recorder {
+	host, _ := os.Hostname() // without a name, a trace calls the node's times estimates
+	r := &Recorder{node: node, run: rand.Uint64()>>11 | 1, host: host}
+	if restarted {
+		r.extend(time.Now())
+		r.Record(trace.Event{Kind: trace.Start})
+	}
+	return r
+}
+
+// On reports whether events are being recorded. A hook calls it before it builds an event (RECORDER1).
+func (r *Recorder) On() bool { return r != nil && r.on.Load() }
+
+// Record adds an event, with the node's ID and the current time.
+func (r *Recorder) Record(e trace.Event) {
+	if !r.On() {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := time.Now()
+	if !r.on.Load() || isHeartbeat(&e) && now.After(r.heartbeatsUntil) {
+		return
+	}
+	e.Node, e.US = r.node, r.micros(now)
+	if len(r.ring) < capacity {
+		r.ring = append(r.ring, e)
+	} else {
+		r.ring[(r.next-r.base)%capacity] = e
+	}
+	r.next++
+}
+
+func isHeartbeat(e *trace.Event) bool {
+	return e.Kind == trace.Heartbeat || e.Kind == trace.HeartbeatAck
+}
+
+// micros returns a Unix time that does not jump if the wall clock is set during the recording. r.mu is held.
+func (r *Recorder) micros(t time.Time) int64 { return r.since.Add(t.Sub(r.since)).UnixMicro() }
+
+// extend starts or continues the recording. r.mu is held, or r is not shared yet.
+func (r *Recorder) extend(now time.Time) {
+	if !r.on.Swap(true) {
+		r.since, r.base = now, r.next
+	}
+	r.until = now.Add(linger)
+}
+
+// Expire ends a recording that nobody follows any more (RECORDER2). The node calls it at every tick.
+func (r *Recorder) Expire() {
+	if !r.On() {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if time.Now().After(r.until) {
+		r.on.Store(false)
+		r.ring = nil
+	}
+}
+
+// Fetch returns the events that q asks for, and keeps the recorder on.
+func (r *Recorder) Fetch(q trace.Query) trace.Batch {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := time.Now()
+	r.extend(now)
+	if q.Heartbeats {
+		r.heartbeatsUntil = r.until
+	}
+	b := trace.Batch{SinceUS: r.since.UnixMicro(), NowUS: r.micros(now), Host: r.host}
+	n := r.next - uint64(len(r.ring))
+	if q.Run == r.run {
+		b.Missed = n - min(n, q.Next)
+		n = min(max(n, q.Next), r.next)
+	} else {
+		b.Missed = n - r.base
+	}
+	for ; n < r.next && len(b.Events) < maxBatch; n++ {
+		if e := &r.ring[(n-r.base)%capacity]; q.Heartbeats || !isHeartbeat(e) {
+			b.Events = append(b.Events, *e)
+		}
+	}
+	b.Cursor, b.More = trace.Cursor{Run: r.run, Next: n}, n < r.next
+	return b
+}
+
+// Handle serves TRACE.
+func (r *Recorder) Handle(m *message.Message, reply func(*message.Message)) {
+	var q trace.Query
+	if err := json.Unmarshal(m.Data, &q); err != nil {
+		reply(m.Fail(message.Errorf(message.InvalidArgument, "invalid TRACE request: %v", err)))
+		return
+	}
+	a := m.Answer(message.Done, "")
+	a.Data = message.JSON(r.Fetch(q))
+	reply(a)
+}

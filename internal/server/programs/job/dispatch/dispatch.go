@@ -1,0 +1,291 @@
+package dispatch
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/server/programs/job"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/boottime"
+	"dmalloc/internal/sys/stall"
+	"dmalloc/message"
+)
+
+const (
+	jobTimeout      = 35 * time.Second // for a whole request, unless the client sets a shorter one
+	validateTimeout = 10 * time.Second // for reading and validating a new module
+	locateTimeout   = 2 * time.Second  // for finding the nodes that hold a job's addresses
+)
+
+// Config is what a Dispatcher needs from its node besides the Host. The functions are called only while it serves a request.
+type Config struct {
+	// Runner runs the jobs that are placed on this node. The node closes it.
+	Runner *job.Runner
+	// Near returns a client that prefers this node's own replicas.
+	Near func() *client.Heap
+	// Loads returns a new map with the number of jobs that each node has last reported.
+	Loads func() map[message.NodeID]int
+	// Suspected reports whether the failure detector believes that a node is dead or frozen.
+	Suspected func(message.NodeID) bool
+	// RegisterNodes returns the nodes that store a register.
+	RegisterNodes func(message.RegisterID) []message.NodeID
+	// AskOnce sends a request to a node and waits for the reply. It never resends.
+	AskOnce func(ctx context.Context, to message.NodeID, m *message.Message) (*message.Message, error)
+	// Uptime measures the time limits of jobs.
+	Uptime boottime.Source
+}
+
+// Dispatcher serves JOB, JOBRUN and JOBADD on one node.
+type Dispatcher struct {
+	host    service.Host
+	cfg     Config
+	modules moduleCache
+	paused  pausedJobs
+}
+
+// New returns a node's dispatcher.
+func New(host service.Host, cfg Config) *Dispatcher { return &Dispatcher{host: host, cfg: cfg} }
+
+// Service returns the dispatcher's handlers.
+func (s *Dispatcher) Service() service.Service {
+	return service.Service{
+		Name:     "jobs",
+		Handlers: map[message.Op]service.Handler{message.JOB: s.handleJob, message.JOBRUN: s.handleForwarded, message.JOBADD: s.handleAdd},
+	}
+}
+
+// handleAdd serves JOBADD. It validates the module itself, because any client may have uploaded it (DISPATCH2).
+func (s *Dispatcher) handleAdd(m *message.Message, reply service.Reply) {
+	started := s.host.Go(func() {
+		ctx, cancel := context.WithTimeout(s.host.Context(), validateTimeout)
+		defer cancel()
+		if err := s.validateModule(ctx, m.Data); err != nil {
+			reply(m.Fail(err))
+			return
+		}
+		s.host.Submit(m, reply)
+	})
+	if !started {
+		reply(m.Answer(message.Unavailable, "the node is stopping; nothing was changed"))
+	}
+}
+
+func (s *Dispatcher) validateModule(ctx context.Context, data []byte) error {
+	var j message.Job
+	if err := json.Unmarshal(data, &j); err != nil {
+		return message.Errorf(message.InvalidArgument, "the job description is not valid JSON")
+	}
+	if job.Builtin(j.Name) {
+		return message.Errorf(message.InvalidArgument, "%s is a built-in job; choose another name for the module", j.Name)
+	}
+	module, err := s.host.Heap().JobModule(ctx, j)
+	if err != nil {
+		return err
+	}
+	return job.Check(module)
+}
+
+// handleJob serves JOB. It tries the nodes in the order of job.Place, and fails over while that is safe (DISPATCH1).
+func (s *Dispatcher) handleJob(m *message.Message, reply service.Reply) {
+	s.serve(m, reply, func(ctx context.Context, q message.JobRequest, run *runningJob) (message.JobResult, bool, error) {
+		holders, err := s.locate(ctx, q.Addresses)
+		if err != nil {
+			return message.JobResult{}, false, err
+		}
+		loads := s.cfg.Loads()
+		loads[s.host.ID()] = s.cfg.Runner.Running()
+		d := s.host.Directory()
+		nodes := make([]message.NodeID, len(d.Nodes))
+		for i := range nodes {
+			nodes[i] = d.Nodes[i].ID
+		}
+		order := job.Place(holders, nodes, func(id message.NodeID) int { return loads[id] }, func(id message.NodeID) bool { return id == s.host.ID() || !s.cfg.Suspected(id) })
+		var last error
+		lost := 0
+		for _, to := range order {
+			var out message.JobResult
+			begun := false
+			if to == s.host.ID() {
+				out, begun, err = s.runLocally(ctx, q, holders, run)
+			} else {
+				out, begun, err = s.forward(ctx, to, q, run)
+			}
+			if err == nil || ctx.Err() != nil || run.mayHaveWritten || begun && !canFailOver(err) {
+				return out, begun, err
+			}
+			if begun && message.CodeOf(err) != message.Busy {
+				lost++
+			}
+			if lost == message.MaxJobLost {
+				return out, begun, err
+			}
+			if last == nil || message.CodeOf(last) == message.Unavailable { // any other error is more informative
+				last = err
+			}
+		}
+		return message.JobResult{}, false, last
+	})
+}
+
+// canFailOver reports whether err means that the node is unreachable or full, so that another node may succeed.
+func canFailOver(err error) bool {
+	var link interface{ MaybeSent() bool }
+	return errors.As(err, &link) || message.CodeOf(err) == message.Busy
+}
+
+// handleForwarded serves JOBRUN: another node has placed the job on this one.
+func (s *Dispatcher) handleForwarded(m *message.Message, reply service.Reply) {
+	s.serve(m, reply, func(ctx context.Context, q message.JobRequest, run *runningJob) (message.JobResult, bool, error) {
+		holders, err := s.locate(ctx, q.Addresses)
+		if err != nil {
+			return message.JobResult{}, false, err
+		}
+		return s.runLocally(ctx, q, holders, run)
+	})
+}
+
+// serve decodes a JOB or JOBRUN, calls do in a new goroutine, and replies. A request with a token resumes a paused job.
+func (s *Dispatcher) serve(m *message.Message, reply service.Reply, do func(ctx context.Context, q message.JobRequest, run *runningJob) (out message.JobResult, begun bool, err error)) {
+	if m.Token != 0 {
+		s.resume(m, reply)
+		return
+	}
+	var q message.JobRequest
+	if err := json.Unmarshal(m.Data, &q); err != nil {
+		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("invalid job request: %v", err)))
+		return
+	}
+	if len(q.Addresses) > message.MaxJobAddresses || len(q.Args) > message.MaxJobArgs {
+		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("a job accepts at most %d addresses and %d bytes of arguments", message.MaxJobAddresses, message.MaxJobArgs)))
+		return
+	}
+	limit := jobTimeout
+	if m.Value > 0 && m.Value < uint64(limit.Milliseconds()) {
+		limit = time.Duration(m.Value) * time.Millisecond
+	}
+	end := s.cfg.Uptime.Exact() + limit
+	started := s.host.Go(func() {
+		ctx, cancel := context.WithTimeout(s.host.Context(), limit)
+		defer cancel()
+		ctx, cancel = stall.WithCaller(ctx, func() bool { return s.cfg.Uptime.Exact() < end }) // expires also if the machine was suspended
+		defer cancel()
+		run := &runningJob{s: s, m: m, reply: reply}
+		out, begun, err := do(ctx, q, run)
+		if err != nil {
+			a := run.m.Fail(err)
+			switch {
+			case s.host.Context().Err() != nil && !run.mayHaveWritten:
+				a.Value = message.JobAbandoned
+			case !begun:
+				a.Value = message.JobNotStarted
+			}
+			run.reply(a)
+			return
+		}
+		a := run.m.Answer(message.Done, "")
+		a.Data = message.JSON(out)
+		run.reply(a)
+	})
+	if !started {
+		a := m.Answer(message.Unavailable, "the node is stopping; nothing was changed")
+		a.Value = message.JobAbandoned
+		reply(a)
+	}
+}
+
+// forward runs the job on another node and waits. If the job pauses before a write, the client decides and gets the result
+// directly from that node. If the client did not set AskFirst, this node gives the permit.
+func (s *Dispatcher) forward(ctx context.Context, to message.NodeID, q message.JobRequest, run *runningJob) (out message.JobResult, begun bool, err error) {
+	m := message.New(message.JOBRUN)
+	m.Flags, m.Data = message.AskFirst, message.JSON(q)
+	if deadline, ok := ctx.Deadline(); ok {
+		m.Value = uint64(max(time.Until(deadline).Milliseconds(), 1))
+	}
+	a, err := s.host.Heap().Ask(ctx, to, m) // resends, which is safe until the job may write
+	if a != nil {
+		err = nil // refusals are handled below
+	}
+	wrote := "nothing was changed"
+	if err == nil && a.Flags&message.AskFirst != 0 {
+		run.mayHaveWritten = true
+		if run.m.Flags&message.AskFirst != 0 {
+			run.reportPaused(a.Token, to)
+			return out, true, nil
+		}
+		m = message.New(message.JOBRUN)
+		m.Token = a.Token
+		a, err = s.cfg.AskOnce(ctx, to, m)
+		wrote = "some of the job's writes may have been applied"
+	}
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return out, true, message.Errorf(message.Timeout, "node %s did not finish the job in time; %s", to, wrote)
+	}
+	if err != nil {
+		var link interface{ MaybeSent() bool }
+		begun = !errors.As(err, &link) || link.MaybeSent()
+		return out, begun, &message.Error{Code: message.Unavailable, Text: fmt.Sprintf("node %s became unreachable during the job; %s", to, wrote), Err: err}
+	}
+	if err := a.Err(); err != nil {
+		return out, a.Value == 0, err
+	}
+	err = json.Unmarshal(a.Data, &out)
+	return out, true, err
+}
+
+// locate returns the nodes that hold each address.
+func (s *Dispatcher) locate(ctx context.Context, addresses []message.JobAddress) ([][]message.NodeID, error) {
+	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
+	defer cancel()
+	all := make([][]message.NodeID, len(addresses))
+	for i, a := range addresses {
+		if !a.Heap {
+			all[i] = s.cfg.RegisterNodes(a.Register())
+			continue
+		}
+		allocation, err := s.host.Heap().Lookup(ctx, message.Addr(a.Number))
+		if err != nil {
+			return nil, fmt.Errorf("address %s: %w", a, err)
+		}
+		for _, b := range allocation.Blocks {
+			all[i] = append(all[i], b.Nodes...)
+		}
+	}
+	return all, nil
+}
+
+// runLocally runs a job on this node. begun reports whether the job left the queue: only then can it have written.
+func (s *Dispatcher) runLocally(ctx context.Context, q message.JobRequest, holders [][]message.NodeID, run *runningJob) (_ message.JobResult, begun bool, _ error) {
+	var module job.Module
+	if !job.Builtin(q.Job) {
+		j, err := s.host.Heap().FindJob(ctx, q.Job)
+		if err != nil {
+			return message.JobResult{}, false, err
+		}
+		module = func(ctx context.Context) (string, []byte, error) {
+			begun = true
+			bytes, err := s.modules.get(j.SHA256, func() ([]byte, error) { return s.host.Heap().JobModule(ctx, j) })
+			return j.SHA256, bytes, err
+		}
+	}
+	begin := time.Now()
+	data := &jobData{heap: s.cfg.Near(), beforeWrite: run.awaitPermit}
+	result, read, err := s.cfg.Runner.Run(ctx, q, module, data)
+	begun = begun || data.touched
+	if err != nil {
+		return message.JobResult{}, begun, err
+	}
+	out := message.JobResult{Job: q.Job, Node: s.host.ID(), Result: result, Holds: job.Holds(holders), Millis: float64(time.Since(begin).Microseconds()) / 1000}
+	for i, bytes := range read {
+		if slices.Contains(holders[i], s.host.ID()) {
+			out.LocalBytes += bytes
+		} else {
+			out.RemoteBytes += bytes
+		}
+	}
+	return out, true, nil
+}

@@ -1,0 +1,283 @@
+//go:build linux
+
+package mapd
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/core/programs/coherence"
+	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/sys/memfile"
+	"dmalloc/internal/sys/uffd"
+	"dmalloc/message"
+)
+
+const (
+	maxClaims     = 4096 // per memory
+	sweepLimit    = 64   // a routine sweep stops after finding this many claims in use
+	scanThreshold = 16   // sequential page accesses after which prefetching starts
+	maxPrefetch   = 4 * coherence.MaxRun
+)
+
+type claimRecord struct {
+	ID     uint64 // the offset of the locked byte in the file (MAPD3)
+	Memory message.Addr
+	Pid    int
+	Handle bool // the lock is on the memory's inode file instead
+	Inode  bool // this is not a claim: the note carries the inode file to the next worker
+
+	Start        uint64        // the address of the program's mapping
+	First, Pages int           // the mapped pages; none without a userfaultfd
+	Watched      time.Duration // when the program mapped them
+	Poisoned     []int
+}
+
+// claim is a program's reference to a shared memory: its open file, and its mapping of that file.
+type claim struct {
+	claimRecord
+	uffd    uffd.FD
+	unroute func() // nil until the program has mapped the memory
+	next    int    // the page after the last ones made accessible
+	streak  int    // the length of the current sequential scan, in pages
+}
+
+// addressRange returns the program's addresses for those of the given pages that it has mapped.
+func (c *claim) addressRange(first, n int) (start, size uint64) {
+	from, to := max(first, c.First), min(first+n, c.First+c.Pages)
+	return c.Start + uint64(from-c.First)*pageSize, uint64(max(to-from, 0)) * pageSize
+}
+
+func (c *claim) wake() {
+	if c.Pages > 0 {
+		c.uffd.Wake(c.addressRange(c.First, c.Pages))
+	}
+}
+
+// claim opens the memory's pages for a program, or with the flag Handle, its inode file.
+func (m *memory) claim(pid int, flags uint64) (a ctlsock.Message, err error) {
+	if len(m.claims) >= maxClaims {
+		if m.sweep(maxClaims); len(m.claims) >= maxClaims {
+			err = message.Errorf(message.OutOfMemory, "the memory at %s is already open or mapped %d times on this node, which is the limit; close or unmap some of these", m.Address, maxClaims)
+			if flags&ctlsock.Handle != 0 {
+				err = ctlsock.WithErrno{Err: err, Errno: unix.EMFILE}
+			}
+			return a, err
+		}
+	}
+	c := &claim{claimRecord: claimRecord{ID: rand.Uint64() >> 2, Memory: m.Address, Pid: pid, Handle: flags&ctlsock.Handle != 0}}
+	var f memfile.File
+	if c.Handle {
+		f, err = m.openHandle(flags&ctlsock.ReadOnly != 0)
+	} else {
+		f, err = m.pages.Reopen(unix.O_RDWR)
+	}
+	if err != nil {
+		return a, err
+	}
+	if err := ctlsock.Lock(int(f), c.ID, unix.F_WRLCK); err != nil {
+		f.Close()
+		return a, err
+	}
+	m.note(c)
+	m.adopt(c)
+	return ctlsock.Message{Args: [6]uint64{uint64(m.Address), m.Token, m.Size, c.ID, uint64(pid)}, FDs: []int{int(f)}}, nil
+}
+
+func (m *memory) note(c *claim) {
+	if c.Pages > 0 {
+		m.w.keep(keptClaim, c.ID, c.claimRecord, int(c.uffd))
+	} else {
+		m.w.keep(keptClaim, c.ID, c.claimRecord)
+	}
+}
+
+// adopt starts to serve a claim. It wakes the program's threads, so that faults which a previous worker had read occur again.
+func (m *memory) adopt(c *claim) {
+	if c.Inode {
+		m.inode = memfile.File(c.uffd)
+		_ = unix.Flock(int(m.inode), unix.LOCK_UN) // the previous worker may have died in process.Flocked
+		return
+	}
+	if m.claims[c.ID], m.used = c, time.Now(); c.Pages == 0 {
+		return
+	}
+	c.uffd, c.unroute = m.w.faults.Add(c.uffd, &faultRoute{Start: c.Start, Size: uint64(c.Pages) * pageSize, Since: c.Watched, Handle: func(f uffd.Fault) {
+		m.w.Expect()
+		m.do(func() {
+			if c.Pages > 0 { // otherwise the claim was dropped
+				m.fault(c, f)
+			}
+		})
+	}})
+	c.wake()
+}
+
+func (m *memory) claimRecords() (all []claimRecord) {
+	for _, c := range m.claims {
+		all = append(all, c.claimRecord)
+	}
+	return all
+}
+
+// sweep drops the claims of programs that have exited or closed the memory. It tests claims in random order and stops after
+// finding inUse live ones, because each test makes the kernel search all locks of the file.
+func (m *memory) sweep(inUse int) {
+	for _, c := range m.claims {
+		file := m.pages
+		if c.Handle {
+			file = m.inode
+		}
+		if !ctlsock.Locked(int(file), c.ID) {
+			m.dropClaim(c)
+		} else if inUse--; inUse == 0 {
+			return
+		}
+	}
+}
+
+func (m *memory) dropClaim(c *claim) {
+	m.waiters = slices.DeleteFunc(m.waiters, func(w *waiter) bool { return w.claim == c })
+	if c.unroute != nil {
+		c.unroute()
+	}
+	c.Pages = 0
+	delete(m.claims, c.ID)
+	m.w.keep(keptClaim, c.ID, nil)
+}
+
+func (m *memory) programs() (all []message.Program) {
+	m.sweep(sweepLimit)
+	for _, c := range m.claims {
+		all = append(all, message.Program{Node: m.w.self.Node, Pid: c.Pid})
+	}
+	slices.SortFunc(all, func(a, b message.Program) int { return cmp.Compare(a.Pid, b.Pid) })
+	all = slices.Compact(all)
+	for i := range all {
+		all[i].Name = processName(all[i].Pid)
+	}
+	return all
+}
+
+// fault handles a page fault. It resumes the thread immediately, or when the page has arrived.
+func (m *memory) fault(c *claim, f uffd.Fault) {
+	page := c.First + int((f.Address-c.Start)/pageSize)
+	if !m.has(page) { // truncated since the fault; when the thread retries, the kernel raises SIGBUS
+		c.wake()
+		return
+	}
+	if page != c.next && page != c.next-1 { // next-1 is a write to the page that was just read
+		c.streak = 0
+	}
+	ahead := 0
+	if c.streak >= scanThreshold {
+		ahead = min(c.streak, maxPrefetch)
+	}
+	if m.usable(page, f.Write) {
+		m.allow(c, page)
+		m.want(c.next, ahead, f.Write)
+		return
+	}
+	if slices.ContainsFunc(m.waiters, func(w *waiter) bool {
+		return w.claim == c && uint(page-w.first) < uint(w.n) && w.write == f.Write && w.thread != 0
+	}) {
+		return // a duplicate: a signal interrupted the thread, or another thread waits for the same page
+	}
+	if len(m.links) == 0 {
+		m.prefetchAround(page, f.Write)
+	}
+	began := time.Now()
+	u := m.stats.Record(page, c.Pid, f, began)
+	first, n := m.stats.Range(page, f.Write && len(m.lost) == 0, began)
+	// A waiting thread holds only lower pages. This ordering prevents deadlock, and still lets an instruction that spans two
+	// pages get both.
+	m.release(func(h *hold) bool { return h.thread == f.Thread && h.first+h.n > first })
+	h, w := &hold{first: first, n: n, write: f.Write, thread: f.Thread}, &waiter{claim: c, thread: f.Thread, first: first, n: n, ahead: ahead, write: f.Write}
+	if h.growing = n > 1; h.growing {
+		w.hold, w.ahead = h, 0
+	}
+	w.then = func(err error) {
+		if m.locked && u.HoldTime > 0 {
+			m.w.board.Holding.Store(1)
+		}
+		switch {
+		case err == nil:
+			m.allow(c, first)
+			u.Arrived(began)
+		case !m.has(page):
+			c.wake()
+		case n == 1:
+			m.poison(c, page, err)
+		}
+		if n > 1 { // if one of the pages is lost, the thread faults again for its own page only
+			c.wake()
+		}
+		if h.growing = false; n > 1 || u.HoldTime > 0 {
+			m.hold(h, u.HoldTime)
+		}
+	}
+	m.wait(w)
+}
+
+// prefetchAround requests the largest aligned block around a page of which the node already has a quarter, counting the block
+// before it. The first use of a page takes a log entry, which would otherwise dominate a program that fills a new memory in any
+// order but ascending. The caller has checked that no other node could want the pages.
+func (m *memory) prefetchAround(page int, write bool) {
+	for n := maxPrefetch; n >= scanThreshold; n /= 4 {
+		first, has := page/n*n, 0
+		for _, e := range m.table[max(first-n, 0):min(first+n, len(m.table))] {
+			if e.State().Allows(write) {
+				has++
+			}
+		}
+		if has >= n/4 {
+			m.want(first, n, write)
+			return
+		}
+	}
+}
+
+// allow gives a program access to a page, and to the following pages that have the same permission.
+func (m *memory) allow(c *claim, page int) {
+	write, n := m.usable(page, true), 1
+	for n < coherence.MaxRun && page+n < len(m.table) && m.usable(page+n, false) && m.usable(page+n, true) == write {
+		n++
+	}
+	if start, size := c.addressRange(page, n); size > 0 {
+		c.uffd.Allow(start, size, write)
+	}
+	if page == c.next {
+		c.streak += min(n, c.streak+1)
+	}
+	c.next = page + n
+}
+
+func (m *memory) poison(c *claim, page int, why error) {
+	if len(c.Poisoned) == 0 {
+		warnProcess(c.Pid, why.Error())
+	}
+	c.Poisoned = append(c.Poisoned, page)
+	m.note(c)
+	start, _ := c.addressRange(page, 1)
+	c.uffd.Poison(start)
+}
+
+// retryPoisoned tries again to fetch the poisoned pages. Accesses to them cause no faults, so nothing else would.
+func (m *memory) retryPoisoned() {
+	m.waiters = slices.DeleteFunc(m.waiters, (*waiter).isPoisonRetry)
+	for _, c := range m.claims {
+		for _, page := range c.Poisoned {
+			m.waiters = append(m.waiters, &waiter{claim: c, first: page, n: 1, then: func(err error) {
+				if err == nil && ctlsock.Locked(int(m.pages), c.ID) {
+					m.allow(c, page)
+					c.Poisoned = slices.DeleteFunc(c.Poisoned, func(p int) bool { return p == page })
+					m.note(c)
+				}
+			}})
+		}
+	}
+}

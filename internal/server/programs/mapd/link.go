@@ -1,0 +1,371 @@
+//go:build linux
+
+package mapd
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/binary"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"syscall"
+	"time"
+
+	"dmalloc/certs"
+	"dmalloc/internal/core/faults"
+	"dmalloc/internal/core/programs/coherence"
+	"dmalloc/internal/sys/deadpeer"
+	"dmalloc/internal/sys/nonblock"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/transport/auth"
+	"dmalloc/message"
+)
+
+// Workers communicate over dedicated TCP connections, which are reliable and are read by the goroutine that handles the
+// messages. Each side first sends a hello. On a link, frames then follow in one direction:
+//
+//	u32 length of the rest    u64 address and u64 token of the mapping    a grant.Message
+
+var order = binary.LittleEndian
+
+type hello struct {
+	Magic    [4]byte
+	Cluster  [16]byte
+	From, To message.NodeID
+	Session  uint64
+	Stash    bool // the connection is for pages of private heaps
+}
+
+const (
+	handshakeTimeout = 3 * time.Second
+	frameHead        = 20
+	maxQueued        = 256 << 20             // bytes per link; a link that exceeds this is closed
+	retransmitDelay  = 20 * time.Millisecond // the simulated cost of a dropped packet
+)
+
+var (
+	helloMagic = [4]byte{'M', 'A', 'P', 1}
+	// challengeMagic marks a hello whose Session is a challenge of package auth. The real hello follows a correct answer.
+	challengeMagic = [4]byte{'M', 'A', 'P', '?'}
+)
+
+var errWrongPeer = errors.New("connected to an unexpected mapd")
+
+func (w *worker) hello(to message.NodeID, stash bool) hello {
+	h := hello{Magic: helloMagic, From: w.self.Node, To: to, Session: w.self.Session, Stash: stash}
+	copy(h.Cluster[:], w.config.Load().Cluster)
+	return h
+}
+
+// binding ties a proof of package auth to the dialer's hello.
+func (h hello) binding() []byte {
+	b, _ := binary.Append(nil, order, h) // a hello has a fixed size
+	return b
+}
+
+// checkHello checks that a hello is for this node and, with certificates, from the node that it names.
+func (w *worker) checkHello(c net.Conn, h hello) error {
+	if own := w.hello(0, false); h.Magic != own.Magic || h.Cluster != own.Cluster || h.To != own.From || h.From >= message.MaxNodes {
+		return errWrongPeer
+	}
+	if s, ok := c.(*tls.Conn); ok {
+		if n, err := certs.NodeIDOf(s.ConnectionState().PeerCertificates[0]); err != nil || n != h.From {
+			return errWrongPeer
+		}
+	}
+	return nil
+}
+
+// greet is the dialer's side of the handshake. It returns the listener's hello.
+func (w *worker) greet(c net.Conn, own hello) (h hello, err error) {
+	if err := errors.Join(c.SetDeadline(time.Now().Add(handshakeTimeout)), binary.Write(c, order, own)); err != nil {
+		return h, err
+	}
+	err = binary.Read(c, order, &h)
+	switch {
+	case err != nil:
+	case h.Magic == challengeMagic:
+		if err = auth.Prove(c, w.guard.Keys(), h.Session, own.binding()); err == nil {
+			err = binary.Read(c, order, &h)
+		}
+	case w.guard != nil && !auth.SameUser(c):
+		err = auth.ErrImpostor
+	}
+	if err != nil {
+		return h, err
+	}
+	return h, errors.Join(w.checkHello(c, h), c.SetDeadline(time.Time{}))
+}
+
+// admit is the listener's side of the handshake. It returns the dialer's hello.
+func (w *worker) admit(c net.Conn) (h hello, err error) {
+	if err := errors.Join(c.SetDeadline(time.Now().Add(handshakeTimeout)), binary.Read(c, order, &h)); err != nil {
+		return h, err
+	}
+	if err := w.checkHello(c, h); err != nil {
+		return h, err
+	}
+	if w.guard != nil && !auth.SameUser(c) {
+		challenge := hello{Magic: challengeMagic, Session: auth.NewChallenge()}
+		if err := binary.Write(c, order, challenge); err != nil {
+			return h, err
+		}
+		if err := w.guard.Verify(c, challenge.Session, h.binding()); err != nil {
+			return h, err
+		}
+	}
+	return h, errors.Join(binary.Write(c, order, w.hello(h.From, h.Stash)), c.SetDeadline(time.Time{}))
+}
+
+// dial connects to the mapd of a node, and returns the connection and that mapd's session.
+func (w *worker) dial(to message.NodeID, address string, stash bool) (net.Conn, uint64, error) {
+	c, err := net.DialTimeout("tcp", address, handshakeTimeout)
+	if err != nil {
+		return nil, 0, err
+	}
+	deadpeer.Watch(c)
+	if w.certs != nil {
+		config := w.certs.Client().Clone()
+		config.ServerName, _, _ = net.SplitHostPort(address)
+		c = tls.Client(c, config)
+	}
+	h, err := w.greet(c, w.hello(to, stash))
+	if err != nil || h.From != to {
+		_ = c.Close()
+		return nil, 0, cmp.Or(err, errWrongPeer)
+	}
+	return c, h.Session, nil
+}
+
+func (w *worker) servePeer(raw net.Conn) {
+	defer deadpeer.Watch(raw)()
+	c := raw
+	if w.certs != nil {
+		c = tls.Server(raw, w.certs.Server())
+	}
+	w.pending.Add(raw)
+	h, err := w.admit(c)
+	w.pending.Remove(raw)
+	switch {
+	case err != nil:
+	case h.Stash:
+		w.stash.Serve(c, h.From, h.Session)
+	default:
+		readFrames(nonblock.Wrap(c), func(a message.Addr, token uint64, x coherence.Message) {
+			if m := w.memory(a); m != nil && m.Token == token {
+				m.do(func() { m.receive(h.From, x) })
+			}
+		})
+	}
+}
+
+// readFrames reads until the connection ends, or a frame is malformed.
+func readFrames(c io.Reader, f func(a message.Addr, token uint64, x coherence.Message)) {
+	var body bytes.Buffer // grows as data arrives, because the declared length is untrusted
+	in, head := &io.LimitedReader{R: bufio.NewReaderSize(c, 32<<10)}, make([]byte, frameHead)
+	for {
+		if _, err := io.ReadFull(in.R, head); err != nil || order.Uint32(head) > maxQueued {
+			return
+		}
+		body.Reset()
+		in.N = int64(order.Uint32(head)) - (frameHead - 4)
+		if _, err := body.ReadFrom(in); err != nil || in.N != 0 {
+			return
+		}
+		x, err := coherence.Parse(body.Bytes())
+		if err != nil {
+			return
+		}
+		f(message.Addr(order.Uint64(head[4:])), order.Uint64(head[12:]), x)
+	}
+}
+
+func appendFrame(b []byte, a message.Addr, token uint64, x *coherence.Message) []byte {
+	at := len(b)
+	b = x.Append(order.AppendUint64(order.AppendUint64(append(b, 0, 0, 0, 0), uint64(a)), token))
+	order.PutUint32(b[at:], uint32(len(b)-at-4))
+	return b
+}
+
+// links has one link to each worker that shares a memory with this one.
+type links struct {
+	w   *worker
+	mu  sync.Mutex // guards all, and each link's users
+	all map[string]*link
+}
+
+// link is an outgoing connection to another worker. A broken link discards all further messages, so none is delivered after a
+// lost one. A memory gets a new link in its next epoch.
+type link struct {
+	w          *worker
+	to         message.Mapper
+	users      int
+	ctx        context.Context // canceled when the link breaks
+	disconnect context.CancelFunc
+	wake       chan struct{} // capacity 1
+
+	mu       sync.Mutex      // guards what follows
+	raw      syscall.RawConn // nil with TLS, and until connected
+	next     []byte
+	deferred time.Time // when next began to wait for another message; zero if it is not waiting
+	queue    []queuedWrite
+	queued   int // bytes, including those being written
+}
+
+type queuedWrite struct {
+	bytes []byte
+	due   time.Time
+}
+
+func (s *links) take(to message.Mapper) *link {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := s.all[to.Listens]
+	if l == nil || l.ctx.Err() != nil || l.to.Session != to.Session {
+		l = &link{w: s.w, to: to, wake: make(chan struct{}, 1)}
+		l.ctx, l.disconnect = context.WithCancel(context.Background())
+		if s.all == nil {
+			s.all = map[string]*link{}
+		}
+		s.all[to.Listens] = l
+		go l.run() // ends when the link breaks or its last user releases it
+	}
+	l.users++
+	return l
+}
+
+func (s *links) give(all map[message.NodeID]*link) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range all {
+		if l.users--; l.users == 0 {
+			if l.disconnect(); s.all[l.to.Listens] == l {
+				delete(s.all, l.to.Listens)
+			}
+		}
+	}
+}
+
+// flushDeferred sends the messages that have waited long enough for another, or all of them.
+func (s *links) flushDeferred(all bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range s.all {
+		l.mu.Lock()
+		due := !l.deferred.IsZero() && (all || time.Since(l.deferred) >= nonblock.PollTime)
+		if l.mu.Unlock(); due {
+			l.flush()
+		}
+	}
+}
+
+// deferFlush lets the buffered frames wait briefly for the next message, which saves a packet. If it returns false, the
+// caller must flush.
+func (l *link) deferFlush() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.deferred.IsZero() {
+		l.deferred = time.Now()
+	}
+	return l.w.Expect()
+}
+
+func (l *link) put(a message.Addr, token uint64, x *coherence.Message) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.next = appendFrame(l.next, a, token, x)
+}
+
+// flush sends the buffered frames without blocking. If the socket has space, it writes directly and wakes no other goroutine.
+func (l *link) flush() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	b, f := l.next, l.w.fault(l.to.Node)
+	if l.next, l.deferred = b[:0], (time.Time{}); len(b) == 0 || l.ctx.Err() != nil {
+		return
+	}
+	if l.raw != nil && l.queued == 0 && f == (faults.Link{}) {
+		_ = l.raw.Write(func(fd uintptr) bool { // run will see the same error
+			b = b[nonblock.TryWrite(fd, b):]
+			return true
+		})
+	}
+	if len(b) == 0 {
+		return
+	}
+	if l.queued += len(b); l.queued > maxQueued {
+		l.disconnect()
+	}
+	l.queue = append(l.queue, queuedWrite{bytes.Clone(b), time.Now().Add(lag(f))})
+	wait.Signal(l.wake)
+}
+
+// lag returns the delay that an injected fault adds to a TCP connection, which retransmits dropped packets.
+func lag(f faults.Link) time.Duration {
+	for f.Drop < 1 && rand.Float64() < f.Drop {
+		f.Delay += retransmitDelay
+	}
+	return f.Delay
+}
+
+// Cut reports whether an injected fault has cut the link to a node.
+func (w *worker) Cut(to message.NodeID) bool {
+	f := w.fault(to)
+	return f.Cut || f.Drop >= 1
+}
+
+func (l *link) run() {
+	defer l.disconnect()
+	c, _, err := l.w.dial(l.to.Node, l.to.Listens, false)
+	for ; err != nil; c, _, err = l.w.dial(l.to.Node, l.to.Listens, false) { // no message has been lost yet
+		if !wait.Sleep(l.ctx, tickInterval) {
+			return
+		}
+	}
+	context.AfterFunc(l.ctx, func() { _ = c.Close() })
+	go func() { // the peer sends nothing, so this only detects a closed connection
+		_, _ = c.Read(make([]byte, 1))
+		l.disconnect()
+	}()
+	l.mu.Lock()
+	if plain, ok := c.(*net.TCPConn); ok {
+		l.raw, _ = plain.SyscallConn()
+	}
+	l.mu.Unlock()
+	for l.drain(c) {
+		select {
+		case <-l.wake:
+		case <-l.ctx.Done():
+			return
+		}
+	}
+}
+
+// drain writes the queued frames. It returns false if the link is broken.
+func (l *link) drain(c net.Conn) bool {
+	l.mu.Lock()
+	queue := l.queue
+	l.queue = nil
+	l.mu.Unlock()
+	for _, p := range queue {
+		time.Sleep(time.Until(p.due))
+		for l.w.Cut(l.to.Node) {
+			if !wait.Sleep(l.ctx, retransmitDelay) {
+				return false
+			}
+		}
+		if _, err := c.Write(p.bytes); err != nil {
+			return false
+		}
+		l.mu.Lock()
+		l.queued -= len(p.bytes)
+		l.mu.Unlock()
+	}
+	return true
+}

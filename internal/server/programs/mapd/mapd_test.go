@@ -1,0 +1,42 @@
+//go:build linux
+
+package mapd
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"dmalloc/internal/core/programs/coherence"
+	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/message"
+)
+
+// The frames that are read encode back to a prefix of the input.
+func FuzzFrames(f *testing.F) {
+	one := appendFrame(nil, message.HeapBase, 9, &coherence.Message{Kind: coherence.Bytes, Epoch: 2, Pages: 1, Data: []byte("page")})
+	two := bytes.Repeat(one, 2)
+	f.Add(two)
+	f.Fuzz(func(t *testing.T, b []byte) {
+		var again []byte
+		readFrames(bytes.NewReader(b), func(a message.Addr, token uint64, x coherence.Message) { again = appendFrame(again, a, token, &x) })
+		if !bytes.HasPrefix(b, again) || bytes.HasPrefix(b, two) && len(again) < len(two) {
+			t.Fatalf("%x was read as %x", b, again)
+		}
+	})
+}
+
+// Every shm_open name maps to a distinct name in the cluster.
+func FuzzNames(f *testing.F) {
+	for _, name := range []string{"psm_1a2b", "12", "0x500000000000", "node", "a b", "\x1b[2J", strings.Repeat("ü", 120)} {
+		f.Add(name)
+	}
+	posix := func(name string) string {
+		return nameOf(ctlsock.Message{Args: [6]uint64{3: ctlsock.POSIX}, Data: []byte(name)})
+	}
+	f.Fuzz(func(t *testing.T, name string) {
+		if err := message.CheckName(posix(name)); name != "" && (err != nil || posix(name+" ") == posix(name+"!")) {
+			t.Fatalf("%q is %q: %v", name, posix(name), err)
+		}
+	})
+}

@@ -1,0 +1,276 @@
+//go:build linux
+
+package mapd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/core/programs/coherence"
+	"dmalloc/internal/sys/memfile"
+	"dmalloc/message"
+)
+
+const pageSize = message.PageSize
+
+type memoryRecord struct {
+	Address     message.Addr
+	Size, Token uint64 // Size is the length of the pages file: that of the allocation, or 0 for an empty File
+	Name        string
+	Exact       uint64 // the size that fstat reports
+	Slot        uint64 // 0 or 1: see resize
+}
+
+func (n memoryRecord) title() string { return cmp.Or(n.Name, n.Address.String()) }
+
+// count is the number of pages in the allocation.
+func (n memoryRecord) count() int { return max(1, int((n.Size+pageSize-1)/pageSize)) }
+
+// has reports whether programs can access a page.
+func (n memoryRecord) has(page int) bool { return uint64(page)*pageSize < n.Size }
+
+// The spares file is sparse. It contains a page with the leaseState, the page table, and the spare copies of pages. Each part
+// has space for the largest possible memory, so a resize moves nothing.
+const (
+	maxPages     = message.WindowSize / pageSize
+	sparesOffset = pageSize + 8*maxPages
+)
+
+// leaseState is the part of the membership that survives a crash of the worker.
+type leaseState struct {
+	until time.Duration // programs may access the pages until then; 0 if the memory is frozen
+	since uint64        // the epoch in which the log added this node as a member
+
+	renewed  time.Duration // when the last successful RENEW was sent
+	accepted uint64        // Mapping.Accepted, in the last epoch that the node entered
+	locked   bool          // this node's programs keep POSIX synchronization objects in the memory
+	robust   bool          // some node's programs keep robust mutexes in it
+}
+
+// memory is this node's state of one shared memory. All access to it goes through do.
+type memory struct {
+	memoryRecord
+	w      *worker
+	pages  memfile.File    // the file that programs map
+	spares memfile.File    // see sparesOffset
+	mapped []byte          // the leaseState and the page table
+	ctx    context.Context // canceled when the memory is closed
+	end    context.CancelFunc
+
+	mu sync.Mutex // guards what follows
+	*leaseState
+	membership
+	table     []coherence.Entry
+	holder    *coherence.Holder
+	own       []coherence.Message // messages from this node to itself
+	deferDone bool                // during handle
+	unsent    []*link
+	buffer    []byte
+	claims    map[uint64]*claim
+	inode     memfile.File // the file behind handles; -1 until the first is opened
+	used      time.Time    // when a program last used it
+	shedAt    time.Time
+	waiters   []*waiter
+	holds     []*hold
+	held      []coherence.Message // messages that wait for holds to end
+	lost      map[int]bool        // pages reported lost in this epoch
+	flushes   map[uint64]*flush
+	serial    uint64
+	sleeps    []*sleep
+	questions map[uint64]*question
+	stats     pageStats
+}
+
+// createMemory creates the files for a mapping that this node has just joined.
+func createMemory(w *worker, note memoryRecord) (*memory, error) {
+	pages, err := memfile.NewSealed(fmt.Sprintf("dmalloc-shared-%x-%x", uint64(note.Address), note.Token), int(note.Size), 0)
+	if err != nil {
+		return nil, err
+	}
+	spares, err := memfile.New("dmalloc-spares", sparesOffset+message.WindowSize)
+	if err != nil {
+		pages.Close()
+		return nil, err
+	}
+	m, err := newMemory(w, note, pages, spares)
+	if err != nil {
+		pages.Close()
+		spares.Close()
+		return nil, err
+	}
+	m.saveRecord(note)
+	return m, nil
+}
+
+func newMemory(w *worker, note memoryRecord, pages, spares memfile.File) (m *memory, err error) {
+	m = &memory{memoryRecord: note, w: w, pages: pages, spares: spares, inode: -1, used: time.Now(),
+		claims: map[uint64]*claim{}, lost: map[int]bool{}, flushes: map[uint64]*flush{}, questions: map[uint64]*question{}, stats: pageStats{}}
+	if err := m.mapTable(note.count()); err != nil {
+		return nil, err
+	}
+	m.dropRecord(1 - note.Slot) // left over if the previous worker died during a resize
+	m.ctx, m.end = context.WithCancel(context.Background())
+	return m, nil
+}
+
+// mapTable maps the leaseState and a table of n pages, and starts a holder that continues from the table.
+func (m *memory) mapTable(n int) error {
+	mapped, err := unix.Mmap(int(m.spares), 0, pageSize+8*n, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	if err != nil {
+		return err
+	}
+	if m.mapped != nil {
+		_ = unix.Munmap(m.mapped)
+	}
+	m.mapped, m.leaseState, m.table = mapped, &memfile.As[leaseState](mapped)[0], memfile.As[coherence.Entry](mapped[pageSize:])
+	m.holder = coherence.NewHolder(m.w.self.Node, m.table, m, m)
+	m.holder.KeepSpares = m.locked
+	return nil
+}
+
+// do runs f under the lock, then handles the resulting local messages and sends the remote ones. It returns false without
+// running f if the memory is closed.
+func (m *memory) do(f func()) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.holder == nil {
+		return false
+	}
+	f()
+	for i := 0; i < len(m.own) && m.holder != nil; i++ {
+		m.receive(m.w.self.Node, m.own[i])
+	}
+	clear(m.own)
+	for _, l := range m.unsent {
+		l.flush()
+	}
+	m.own, m.unsent = m.own[:0], m.unsent[:0]
+	return true
+}
+
+// Send implements coherence.Sender.
+func (m *memory) Send(to message.NodeID, x coherence.Message) {
+	if to == m.w.self.Node {
+		x.Data = slices.Clone(x.Data)
+		m.own = append(m.own, x)
+	} else if l := m.links[to]; l != nil {
+		l.put(m.Address, m.Token, &x)
+		if !m.deferDone || x.Kind != coherence.Done || !l.deferFlush() {
+			m.unsent = append(m.unsent, l)
+		}
+	}
+}
+
+// receive dispatches a message of the coherence protocol.
+func (m *memory) receive(from message.NodeID, x coherence.Message) {
+	switch {
+	case x.Kind == coherence.Wake:
+		m.wake(x.Stamp, x.Pages)
+		if m.w.board.Wake(m.Address + message.Addr(x.Stamp)) {
+			m.w.Expect()
+			if x.Stamp < m.Size { // the thread needs the page, which can travel while the thread wakes up
+				m.stats.Woken(int(x.Stamp / pageSize))
+				m.want(int(x.Stamp/pageSize), 1, x.Write)
+			}
+		}
+	case x.Epoch != m.epoch || m.epoch == 0:
+	case x.Kind > coherence.Wake:
+		m.handleLockMessage(from, x)
+	case x.Kind.ForHome():
+		if m.home != nil {
+			m.home.Handle(from, x)
+		}
+	case x.Kind.Takes() && m.blockedByHold(x):
+		x.Data = nil
+		m.held = append(m.held, x)
+	case m.handle(x):
+		m.handled(x)
+	}
+}
+
+// handle passes a message to the holder. The acknowledgement of a page that nobody contends for can wait for the next request.
+func (m *memory) handle(x coherence.Message) bool {
+	u := m.stats[x.First]
+	m.deferDone = x.Kind == coherence.Bytes && x.Pages == 1 && u != nil && u.Rate(time.Now()) == 0
+	defer func() { m.deferDone = false }()
+	return m.holder.Handle(x)
+}
+
+// handled updates waiters and statistics after the holder has processed a message.
+func (m *memory) handled(x coherence.Message) {
+	switch x.Kind {
+	case coherence.Give, coherence.Drop, coherence.Downgrade:
+		m.stats.Taken(x.First, x.Pages)
+		return
+	case coherence.Begin:
+		m.begun()
+	case coherence.Lost:
+		m.lost[x.First] = true
+	case coherence.Flushed:
+		m.flushed(x.Stamp, x.Write)
+	}
+	m.serve()
+}
+
+// clip removes the part of b that is past the end of the memory.
+func (m *memory) clip(b []byte, first int) []byte { return b[:min(len(b), int(m.Size)-first*pageSize)] }
+
+// scratch returns a buffer of n pages, which is valid until the next call.
+func (m *memory) scratch(n int) []byte {
+	m.buffer = slices.Grow(m.buffer[:0], n*pageSize)[:n*pageSize]
+	return m.buffer
+}
+
+// Fill and the methods up to Stow implement coherence.Memory.
+func (m *memory) Fill(first int, data []byte) { m.pages.Write(m.clip(data, first), first*pageSize) }
+func (m *memory) Punch(first, n int)          { m.pages.Punch(first*pageSize, n*pageSize) }
+func (m *memory) Unstow(first, n int) {
+	m.Fill(first, m.spares.Read(m.scratch(n), sparesOffset+first*pageSize))
+}
+func (m *memory) Forget(first, n int) { m.spares.Punch(sparesOffset+first*pageSize, n*pageSize) }
+
+func (m *memory) Protect(first, n int) {
+	for _, c := range m.claims {
+		if start, size := c.addressRange(first, n); size > 0 {
+			must("protect pages", c.uffd.Protect(start, size))
+		}
+	}
+}
+
+func (m *memory) Read(first, n int) []byte {
+	b := m.scratch(n)
+	clear(b[len(m.pages.Read(m.clip(b, first), first*pageSize)):])
+	return b
+}
+
+func (m *memory) Stow(first, n int) []byte {
+	b := m.Read(first, n)
+	m.spares.Write(b, sparesOffset+first*pageSize)
+	return b
+}
+
+// close releases the memory on this node, and tells its programs why (MAPD4).
+func (m *memory) close(why string) {
+	m.fence(why)
+	abandon(m.pages, m.memoryRecord, m.claimRecords(), why)
+	for _, c := range m.claims {
+		c.wake()
+		m.dropClaim(c)
+	}
+	m.dropRecord(m.Slot)
+	m.closeInode()
+	m.w.links.give(m.links)
+	m.end()
+	m.holder, _ = nil, unix.Munmap(m.mapped)
+	m.pages.Close()
+	m.spares.Close()
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	delete(m.w.memories, m.Address)
+}

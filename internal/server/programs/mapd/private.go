@@ -1,0 +1,105 @@
+//go:build linux
+
+package mapd
+
+import (
+	"context"
+	"net"
+	"os"
+	"time"
+
+	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/server/programs/mapd/swap"
+	"dmalloc/internal/sys/memfile"
+	"dmalloc/message"
+)
+
+// This file connects the worker to packages swap and stash, which page private heaps. The exported methods are for their interfaces.
+
+const (
+	pressureInterval = 200 * time.Millisecond
+	minFreeShare     = 0.10 // with a smaller share of its memory free, this node accepts no pages from others
+)
+
+func (w *worker) Leaving() bool                      { return w.leaving.Load() }
+func (w *worker) Full() bool                         { return w.full.Load() || w.leaving.Load() }
+func (w *worker) Lag(n message.NodeID) time.Duration { return lag(w.fault(n)) }
+
+func (w *worker) HandingOver(n message.NodeID) bool { return w.handingOver.Load() && n != w.self.Node }
+
+func (w *worker) DialStash(n message.NodeID, address string) (net.Conn, uint64, error) {
+	return w.dial(n, address, true)
+}
+
+func (w *worker) KeepSwap(k swap.Kind, id uint64, note any, fds ...int) {
+	w.keep(keptSwap+uint32(k), id, note, fds...)
+}
+
+func (w *worker) KeepStash(n message.NodeID, session uint64, f memfile.File) {
+	if f < 0 {
+		w.keep(keptStash, uint64(n), nil)
+	} else {
+		w.keep(keptStash, uint64(n), session, int(f))
+	}
+}
+
+func (w *worker) Locate(ctx context.Context, n message.NodeID) (string, error) {
+	if n == w.self.Node {
+		return w.self.Listens, nil
+	}
+	h, err := w.cluster.client(ctx)
+	if err != nil {
+		return "", err
+	}
+	r, err := h.Mapd(ctx, n, true, 0)
+	return r.Listens, err
+}
+
+func (w *worker) Others(ctx context.Context, refresh bool) (far, near []message.NodeID) {
+	if h, err := w.cluster.client(ctx); err == nil && refresh {
+		_, _ = h.Decided(ctx) // the caller retries
+	}
+	d := w.cluster.dir.Load()
+	if d == nil || d.Node(w.self.Node) == nil {
+		return nil, nil
+	}
+	for _, n := range d.Nodes {
+		switch {
+		case n.Gone || n.ID == w.self.Node:
+		case n.Host == d.Node(w.self.Node).Host:
+			near = append(near, n.ID)
+		default:
+			far = append(far, n.ID)
+		}
+	}
+	return far, near
+}
+
+// watchMemoryPressure frees memory whenever it is scarce, and publishes the state of paged-out pages, for as long as the
+// worker runs.
+func (w *worker) watchMemoryPressure() {
+	root, pid := os.DirFS("/"), uint64(os.Getpid())
+	var published *message.PagingStatus
+	for range time.Tick(pressureInterval) {
+		spare, now := swap.Spare(root, pid, minFreeShare), message.PagingStatus{Copies: w.heaps.Copies()}
+		now.NoRoom = int64(now.Copies[1]) > max(spare, 0)
+		if (published == nil || *published != now) && ctlsock.SetPaging(ctlsock.Path(w.config.Load().Cluster, w.self.Node), now) == nil {
+			published = &now
+		}
+		if w.full.Store(spare < 0); w.full.Load() && swap.Spare(root, pid, swap.ShortShare) < 0 {
+			for _, m := range w.all() {
+				m.do(m.shed)
+			}
+		}
+		w.heaps.Relieve()
+		w.stash.Expire()
+	}
+}
+
+// shed saves this node's shared pages to the log and drops them, at most once per idleTime. Programs refetch what they use.
+func (m *memory) shed() {
+	if !m.flushing && time.Since(m.shedAt) >= idleTime {
+		m.flushing = true
+		m.flush(&flush{n: m.count(), drop: true, then: func(error) { m.flushing, m.shedAt = false, time.Now() }})
+	}
+}

@@ -1,0 +1,66 @@
+//go:build linux
+
+package mapd
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"dmalloc/internal/core/programs/coherence"
+	"dmalloc/message"
+)
+
+// maxHotPages is the number of pages in a node's report.
+const maxHotPages = 32
+
+func (m *memory) pageUse(page int) message.PageUse {
+	p := message.PageUse{Node: m.w.self.Node, Address: m.Address + message.Addr(page)*pageSize, State: "absent", Version: m.table[page].Stamp()}
+	switch s := m.holder.State(page); {
+	case s == coherence.Exclusive:
+		p.State = "exclusive"
+	case s == coherence.Shared:
+		p.State = "shared"
+	case m.home != nil && m.epoch != 0 && m.home.IsLost(page):
+		p.State = "lost"
+	}
+	if pid, thread := m.stats[page].Describe(&p); pid != 0 {
+		p.Writer = fmt.Sprintf("%s %d/%d", processName(pid), pid, thread)
+	}
+	return p
+}
+
+// report returns the state of this node's memories, with statistics for the page at an address, or for the hottest pages if
+// the address is 0.
+func (w *worker) report(page message.Addr) message.MapdReport {
+	r := message.MapdReport{Pid: os.Getpid(), Session: w.self.Session, Listens: w.self.Listens, Stashed: w.stash.Bytes(), Memories: w.heaps.Report(processName)}
+	for _, n := range w.config.Load().Peers {
+		if n.Address != "" && len(r.Nodes) < 3 {
+			r.Nodes = append(r.Nodes, n.Address)
+		}
+	}
+	r.Nodes = append(r.Nodes, w.config.Load().Listen) // last, because it may be a wildcard, which no certificate names
+	for _, m := range w.all() {
+		m.do(func() {
+			valid, _ := m.holder.Holds()
+			x := message.Mapped{Kind: message.SharedMemory, Address: m.Address, Elsewhere: uint64(valid) * pageSize, Programs: m.programs()}
+			if m.home != nil && m.epoch != 0 {
+				lost, _ := m.home.Lost()
+				x.Here, x.Elsewhere, x.Lost = x.Elsewhere, 0, uint64(lost)*pageSize
+			}
+			if r.Memories = append(r.Memories, x); uint64(page-m.Address) < m.Size {
+				r.Pages = append(r.Pages, m.pageUse(int((page-m.Address)/pageSize)))
+			}
+			for i, u := range m.stats {
+				if page == 0 && u.Rate(time.Now()) > 2 { // a read followed by a write already counts as two arrivals
+					r.Pages = append(r.Pages, m.pageUse(i))
+				}
+			}
+		})
+	}
+	slices.SortFunc(r.Pages, func(a, b message.PageUse) int { return cmp.Compare(b.Rate, a.Rate) })
+	r.Pages = r.Pages[:min(len(r.Pages), maxHotPages)]
+	return r
+}

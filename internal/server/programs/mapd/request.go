@@ -1,0 +1,272 @@
+//go:build linux
+
+package mapd
+
+import (
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/core/programs/coherence"
+	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/sys/boottime"
+	"dmalloc/internal/sys/uffd"
+	"dmalloc/message"
+)
+
+// programConn is a program's connection to the control socket.
+type programConn struct {
+	*ctlsock.Conn
+	w   *worker
+	pid int
+	put func(data []byte) error // releases the connection's hold; nil if it has none
+}
+
+// request is a program's request for a byte range of a shared memory.
+type request struct {
+	*programConn
+	m            *memory
+	offset, size uint64
+	first, n     int // the pages of the range
+}
+
+func (g *programConn) control(f func(fd int)) {
+	if raw, err := g.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { f(int(fd)) })
+	}
+}
+
+// left reports whether the program has closed the connection.
+func (g *programConn) left() (is bool) {
+	g.control(func(fd int) {
+		n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
+		is = n > 0
+	})
+	return is
+}
+
+func (g *programConn) answer(q *ctlsock.Message) (a ctlsock.Message, err error) {
+	switch {
+	case g.put != nil && q.Op == ctlsock.Put:
+		err, g.put = g.put(q.Data), nil
+	case q.Op >= ctlsock.ChangeFile && q.Op <= ctlsock.ProbeFlock:
+		return g.file(q)
+	case q.Op == ctlsock.Open || q.Op == ctlsock.Unlink || q.Op == ctlsock.NewArena || q.Op >= ctlsock.OpenFile && q.Op <= ctlsock.UnlinkFile:
+		ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+		defer cancel()
+		h, err := g.w.cluster.client(ctx)
+		if err != nil {
+			return a, err
+		}
+		switch q.Op {
+		case ctlsock.Unlink:
+			return a, g.unlink(ctx, h, nameOf(*q))
+		case ctlsock.NewArena:
+			return g.newArena(ctx, h, q.Args[0])
+		case ctlsock.OpenFile:
+			return g.openFile(ctx, h, q)
+		case ctlsock.FindFile:
+			return g.findFile(ctx, h, posixName(q.Data))
+		case ctlsock.UnlinkFile:
+			return a, g.unlinkFile(ctx, h, q)
+		}
+		return g.open(ctx, h, *q)
+	case q.Op >= ctlsock.Watch && q.Op <= ctlsock.Accept && q.Op != ctlsock.Put && g.put == nil:
+		a.Data, err = g.shared(q)
+	case q.Op == ctlsock.Device:
+		fd, err := uffd.OpenDevice()
+		if err != nil {
+			return a, message.Errorf(message.Unsupported, "%v", err)
+		}
+		a.FDs = []int{fd}
+	case q.Op == ctlsock.Status:
+		a.Data = message.JSON(g.w.report(message.Addr(q.Args[0])))
+	default:
+		err = message.Errorf(message.Unsupported, "mapd does not support request %d here; use the library from the same dmalloc version as the node", q.Op)
+	}
+	return a, err
+}
+
+// shared handles the requests for a shared memory.
+func (g *programConn) shared(q *ctlsock.Message) ([]byte, error) {
+	var c *claim
+	var size uint64
+	r := request{programConn: g, m: g.w.memory(message.Addr(q.Args[0])), offset: q.Args[2], size: q.Args[3]}
+	m := r.m
+	if m == nil || !m.do(func() { c, size = m.claims[q.Args[1]], m.Size }) || c == nil {
+		return nil, gone(message.Addr(q.Args[0]))
+	}
+	if q.Op == ctlsock.Watch || q.Op == ctlsock.Fence || q.Op == ctlsock.Accept { // a mapping may extend past the end, and the memory may grow into it
+		size = math.MaxInt64
+	}
+	if r.size == 0 || r.offset >= size || r.size > size-r.offset {
+		return nil, message.Errorf(message.OutOfBounds, "%d bytes at offset %d are out of bounds: the memory at %s has %d bytes", r.size, r.offset, m.Address, size)
+	}
+	r.first = int(r.offset / pageSize)
+	r.n = int((r.offset+r.size-1)/pageSize) + 1 - r.first
+	switch flags := q.Args[4]; q.Op {
+	case ctlsock.Watch:
+		return nil, r.watch(c, q)
+	case ctlsock.Get:
+		return nil, r.pages(&waiter{write: flags&ctlsock.Write != 0}, nil, func(done func(error)) { done(nil) })
+	case ctlsock.Hold:
+		return r.hold(&hold{first: r.first, write: flags&ctlsock.Write != 0, copied: flags&ctlsock.Copy != 0, growing: true})
+	case ctlsock.Sync:
+		return nil, r.await(nil, func(done func(error)) { m.flush(&flush{first: r.first, n: r.n, then: done}) })
+	case ctlsock.Fence:
+		return nil, r.until(usableLease, func() bool { m.expire(); return m.until != 0 })
+	case ctlsock.Wait:
+		return nil, r.sleep(uint32(q.Args[4]), int64(q.Args[5]))
+	case ctlsock.Wake:
+		m.do(func() {
+			x := coherence.Message{Kind: coherence.Wake, Stamp: r.offset, Pages: int(min(q.Args[4], math.MaxInt32))}
+			m.broadcast(x)
+			m.Send(g.w.self.Node, x)
+		})
+		return nil, nil
+	}
+	return nil, r.accept()
+}
+
+func (r request) watch(c *claim, q *ctlsock.Message) error {
+	if len(q.FDs) != 1 || q.Args[4]%pageSize != 0 || uffd.FD(q.FDs[0]).Protect(q.Args[4], pageSize) != nil {
+		return message.Errorf(message.InvalidArgument, "mapd did not receive the program's userfaultfd; it may have too many open files")
+	}
+	r.m.do(func() {
+		if c.unroute == nil && r.m.claims[c.ID] == c { // otherwise the request is a duplicate
+			c.Start, c.First, c.Pages, c.uffd, q.FDs = q.Args[4], r.first, r.n, uffd.FD(q.FDs[0]), nil
+			c.Watched = boottime.Exact()
+			r.m.note(c)
+			r.m.adopt(c)
+		}
+	})
+	return nil
+}
+
+// await calls begin under the memory's lock and waits until done is called, the timeout expires or the program disconnects.
+func (r request) await(timeout <-chan time.Time, begin func(done func(error))) error {
+	result := make(chan error, 1)
+	r.m.do(func() { begin(func(err error) { result <- err }) })
+	for look := time.Tick(2 * tickInterval); ; {
+		select {
+		case err := <-result:
+			return err
+		case <-r.m.ctx.Done():
+			return gone(r.m.Address)
+		case <-timeout:
+			return message.Errorf(message.Timeout, "timed out waiting for a wake-up at %s", r.m.Address+message.Addr(r.offset))
+		case <-look:
+			if r.left() {
+				return context.Canceled
+			}
+		}
+	}
+}
+
+// pages waits for the request's pages, and calls here when the last one has arrived.
+func (r request) pages(w *waiter, timeout <-chan time.Time, here func(done func(error))) error {
+	defer r.m.do(func() { r.m.waiters = slices.DeleteFunc(r.m.waiters, func(x *waiter) bool { return x == w }) })
+	return r.await(timeout, func(done func(error)) {
+		w.first, w.n, w.then = r.first, r.n, func(err error) {
+			if err != nil {
+				done(err)
+			} else {
+				here(done)
+			}
+		}
+		r.m.expire()
+		r.m.wait(w)
+	})
+}
+
+func (r request) hold(h *hold) (data []byte, err error) {
+	m := r.m
+	if r.size > ctlsock.MaxData {
+		return nil, message.Errorf(message.InvalidArgument, "cannot hold %s in one call: the limit is %s", message.SizeText(r.size), message.SizeText(ctlsock.MaxData))
+	}
+	put := func(data []byte) error {
+		err := error(message.Errorf(message.Fenced, "the pages at %s were held for longer than %v, or the node was partitioned; nothing was copied back; get the pages again", m.Address+message.Addr(r.offset), ctlsock.HoldTime))
+		m.do(func() {
+			if m.expire(); slices.Contains(m.holds, h) && h.write && h.copied && uint64(len(data)) == r.size {
+				m.pages.Write(data, int(r.offset))
+			}
+			if m.release(func(x *hold) bool { return x == h }) {
+				err = nil
+			}
+		})
+		return err
+	}
+	err = r.pages(&waiter{write: h.write, hold: h}, nil, func(done func(error)) {
+		h.growing = false
+		if m.hold(h, ctlsock.HoldTime); h.copied {
+			m.Protect(r.first, r.n)
+			data = m.pages.Read(make([]byte, r.size), int(r.offset))
+		}
+		done(nil)
+	})
+	if err != nil {
+		_ = put(nil)
+		return nil, err
+	}
+	r.put = put
+	return data, nil
+}
+
+// sleep implements a futex wait. It compares the word and enqueues the sleeper atomically, so it cannot miss a Wake that
+// follows a write.
+func (r request) sleep(value uint32, ms int64) error {
+	if r.size != 4 || r.offset%4 != 0 {
+		return message.Errorf(message.InvalidArgument, "invalid wait address: expected a 4-byte word at a multiple of 4")
+	}
+	var timeout <-chan time.Time
+	if ms >= 0 {
+		timeout = time.After(time.Duration(min(max(ms, 1), math.MaxInt32)) * time.Millisecond)
+	}
+	m, s := r.m, &sleep{offset: r.offset}
+	err := r.pages(&waiter{}, timeout, func(done func(error)) {
+		if order.Uint32(m.pages.Read(make([]byte, 4), int(r.offset))) != value {
+			done(nil)
+			return
+		}
+		s.then, m.sleeps = done, append(m.sleeps, s)
+	})
+	m.do(func() {
+		if i := slices.Index(m.sleeps, s); i >= 0 {
+			m.sleeps = slices.Delete(m.sleeps, i, i+1)
+		} else if err != nil && s.then != nil {
+			m.wake(r.offset, 1) // it consumed a Wake but is failing, so pass the Wake on
+		}
+	})
+	return err
+}
+
+// until polls a condition that depends on a reply from the company's leader. It fails with Fenced on timeout.
+func (r request) until(timeout time.Duration, so func() bool) error {
+	for end, is := time.Now().Add(timeout), false; time.Now().Before(end); time.Sleep(pollInterval) {
+		if !r.m.do(func() { is = so() }) {
+			return gone(r.m.Address)
+		}
+		if is {
+			return nil
+		}
+	}
+	return message.Errorf(message.Fenced, "node %s cannot reach the company of the memory at %s, so other nodes may continue without this node's writes", r.w.self.Node, r.m.Address)
+}
+
+// accept accepts the loss of pages, and returns when this node's programs can access them again.
+func (r request) accept() error {
+	ctx, cancel := context.WithTimeout(r.m.ctx, requestTimeout)
+	defer cancel()
+	m, q := r.m, message.New(message.MAP)
+	q.Address, q.Token, q.Value, q.Data = m.Address, m.Token, message.MapAccept, []byte("{}")
+	a, err := r.w.cluster.callLeader(ctx, q)
+	if err != nil {
+		return err
+	}
+	return r.until(requestTimeout, func() bool {
+		return m.epoch >= a.MapReply().Epoch && m.holder.Begun() && !slices.ContainsFunc(m.waiters, (*waiter).isPoisonRetry)
+	})
+}

@@ -1,0 +1,122 @@
+//go:build linux
+
+package mapd
+
+import (
+	"fmt"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/sys/memfile"
+	"dmalloc/message"
+)
+
+// This file applies a mapping's size, mode and owner to the memory's local files at the start of each epoch.
+
+// saveRecord stores a record and the memory's files with the supervisor.
+func (m *memory) saveRecord(n memoryRecord) {
+	m.w.keep(keptSpares, uint64(n.Address)+n.Slot, true, int(m.spares))
+	m.w.keep(keptMemory, uint64(n.Address)+n.Slot, n, int(m.pages))
+}
+
+func (m *memory) dropRecord(slot uint64) {
+	m.w.keep(keptMemory, uint64(m.Address)+slot, nil)
+	m.w.keep(keptSpares, uint64(m.Address)+slot, nil)
+}
+
+// resize gives the pages file and the table the size of a mapping. The node has no valid page that this removes (COHERENCE8).
+//
+// A new worker adopts a record only if its size matches the pages file. While the file changes, the supervisor therefore
+// holds both the old record and the new one, in different slots.
+func (m *memory) resize(v *message.Mapping) {
+	next := m.memoryRecord
+	if next.Size, next.Exact = v.Size, v.Attributes().Size; next.Exact == 0 {
+		next.Size = 0
+	}
+	if next == m.memoryRecord {
+		return
+	}
+	if end := int(min(m.Exact, next.Exact)); end%pageSize != 0 { // programs may have stored bytes after the end
+		m.pages.Punch(end, pageSize-end%pageSize)
+		m.spares.Punch(sparesOffset+end, pageSize-end%pageSize)
+	}
+	if next.Size == m.Size {
+		m.saveRecord(next)
+		m.Exact = next.Exact
+		return
+	}
+	if kept := int((next.Size + pageSize - 1) / pageSize); kept < len(m.table) {
+		clear(m.table[kept:])
+		clear(m.stats)
+		m.Forget(kept, len(m.table)-kept)
+	}
+	next.Slot = 1 - m.Slot
+	m.saveRecord(next)
+	m.pages.Resize(int(next.Size))
+	m.dropRecord(m.Slot)
+	m.Size, m.Exact, m.Slot = next.Size, next.Exact, next.Slot
+	must("resize a page table", m.mapTable(m.count()))
+}
+
+// inodeID identifies the inode file among the claims that the supervisor holds. The IDs of claims are less than 1<<62.
+func (m *memory) inodeID() uint64 { return 1<<63 | uint64(m.Address) }
+
+// openHandle returns a descriptor for shm_open. Its file, the inode file, is empty but has the object's size, mode and owner, so
+// the kernel implements fstat, lseek and dup. The kernel rejects read, write and mmap, because the descriptor is write-only and
+// the file is sealed; the C library then handles the call. It recognizes the file by its seals and its name, and a descriptor
+// opened with O_RDONLY by O_DSYNC, which fcntl cannot clear.
+func (m *memory) openHandle(readOnly bool) (memfile.File, error) {
+	if m.inode < 0 {
+		f, err := memfile.NewSealed(fmt.Sprintf("dmalloc-shm-%x-%x", uint64(m.Address), m.Token), 0, unix.F_SEAL_WRITE|unix.F_SEAL_SEAL)
+		if err != nil {
+			return -1, err
+		}
+		m.inode = f
+		m.w.keep(keptClaim, m.inodeID(), claimRecord{ID: m.inodeID(), Memory: m.Address, Inode: true}, int(f))
+		m.publish()
+	}
+	flags := unix.O_WRONLY
+	if readOnly {
+		flags |= unix.O_DSYNC
+	}
+	f, err := m.inode.Reopen(flags)
+	if err == unix.EACCES { // the mode denies writing to mapd's own user
+		defer m.publish()
+		_ = unix.Fchmod(int(m.inode), m.view.Attributes().Mode|0o200)
+		return m.inode.Reopen(flags)
+	}
+	return f, err
+}
+
+// publish copies the object's attributes to the inode file. A mapd that is not root cannot change the owner.
+func (m *memory) publish() {
+	if m.inode < 0 {
+		return
+	}
+	f, s := m.view.Attributes(), m.inode.Stat()
+	if uint64(s.Size) != f.Size {
+		m.inode.Resize(int(f.Size))
+	}
+	if int64(s.Uid) != f.UID || int64(s.Gid) != f.GID {
+		_ = unix.Fchown(int(m.inode), int(f.UID), int(f.GID))
+	}
+	_ = unix.Fchmod(int(m.inode), f.Mode)
+}
+
+// checkInode undoes a resize that bypassed the C library, which would otherwise be visible on this node only.
+func (m *memory) checkInode() {
+	if m.inode < 0 || m.view == nil || uint64(m.inode.Stat().Size) == m.Exact {
+		return
+	}
+	m.publish()
+	for _, p := range m.programs() {
+		warnProcess(p.Pid, fmt.Sprintf("a direct system call tried to resize the shared memory at %s, which still has %d bytes; use libc's ftruncate under `dmalloc run --shm`", m.Address, m.Exact))
+	}
+}
+
+func (m *memory) closeInode() {
+	if m.inode >= 0 {
+		m.w.keep(keptClaim, m.inodeID(), nil)
+		m.inode.Close()
+	}
+}

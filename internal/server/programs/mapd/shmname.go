@@ -1,0 +1,190 @@
+//go:build linux
+
+package mapd
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/message"
+)
+
+// This file implements shm_open and shm_unlink. The C library checks permissions, with the attributes that it gets from here.
+
+// surveyTimeout limits how long a creation waits for unreachable nodes while it looks for the company with the most free space.
+const surveyTimeout = 500 * time.Millisecond
+
+// creating maps each name that this node is creating to a channel that is closed when the attempt ends. Other programs wait for
+// it, because each creator that loses the race occupies a mapping until it is freed.
+var creating sync.Map
+
+// needsFiles returns an error if the cluster's data format cannot store a message.File.
+func needsFiles(ctx context.Context, h *client.Heap, cached *message.Directory) error {
+	if cached != nil && directory.CanStoreFiles(cached) == nil {
+		return nil
+	}
+	d, err := h.Decided(ctx) // a single node may not have applied an upgrade yet
+	if err != nil {
+		return err
+	}
+	return directory.CanStoreFiles(d)
+}
+
+// openFile answers OpenFile. It starts again if another program creates or removes the name at the same time.
+func (g *programConn) openFile(ctx context.Context, h *client.Heap, q *ctlsock.Message) (ctlsock.Message, error) {
+	name, flags, id := posixName(q.Data), q.Args[3]|ctlsock.Handle, q.Args[4]
+	for {
+		var a ctlsock.Message
+		var f message.File
+		at, err := h.Named(ctx, name)
+		switch {
+		case message.CodeOf(err) == message.NotAllocated && flags&ctlsock.Create != 0:
+			done := make(chan struct{})
+			if other, busy := creating.LoadOrStore(name, done); busy {
+				<-other.(chan struct{})
+				continue
+			}
+			a, f, err = g.createFile(ctx, h, name, q)
+			creating.Delete(name)
+			if close(done); message.CodeOf(err) == message.Taken {
+				continue
+			}
+		case err != nil:
+		case flags&ctlsock.Only != 0 && !createdBy(ctx, h, at, id):
+			err = cmp.Or(ctx.Err(), error(message.Errorf(message.Taken, "the shared memory %s already exists", name)))
+		default:
+			a, f, err = g.attach(ctx, h, memoryRecord{Address: at, Name: name}, flags)
+			if now, lookup := h.Named(ctx, name); now != at && ctx.Err() == nil && (lookup == nil || message.CodeOf(lookup) == message.NotAllocated) {
+				a.Close() // the address may belong to another allocation by now
+				continue
+			}
+		}
+		if a.Args = [6]uint64{0, uint64(f.Mode), uint64(f.UID), uint64(f.GID)}; f.Creator == id {
+			a.Args[0] = 1
+		}
+		return a, err
+	}
+}
+
+// createdBy reports whether a request created the object at an address. If so, the reply was lost and the request was resent.
+func createdBy(ctx context.Context, h *client.Heap, at message.Addr, id uint64) bool {
+	f, err := attributesAt(ctx, h, at)
+	return err == nil && f.Creator == id
+}
+
+// attributesAt reads the attributes of an allocation from its company, without joining the mapping.
+func attributesAt(ctx context.Context, h *client.Heap, at message.Addr) (message.File, error) {
+	q := message.New(message.MAPS)
+	q.Address, q.Value = at, message.MapsFirst
+	var all []message.Mapping
+	a, err := h.AtAddress(ctx, q)
+	if err == nil {
+		err = json.Unmarshal(a.Data, &all)
+	}
+	if err != nil || len(all) == 0 || all[0].Address != at {
+		return new(message.Mapping).Attributes(), err
+	}
+	return all[0].Attributes(), nil
+}
+
+// createFile creates an empty object, opens it, and only then names it. The directory thus decides which of several creators
+// wins, and no program sees an object without its attributes.
+func (g *programConn) createFile(ctx context.Context, h *client.Heap, name string, q *ctlsock.Message) (a ctlsock.Message, f message.File, err error) {
+	if err := needsFiles(ctx, h, g.w.cluster.dir.Load()); err != nil {
+		return a, f, err
+	}
+	mode, uid, gid := uint32(q.Args[0]), uint32(q.Args[1]), uint32(q.Args[2])
+	var x *message.Mapping
+	if err := reclaiming(ctx, h, func() (err error) {
+		x, err = g.allocateFile(ctx, h, message.FileChange{Request: q.Args[4], Mode: &mode, UID: &uid, GID: &gid})
+		return err
+	}); err != nil {
+		return a, f, fmt.Errorf("cannot create the shared memory %s: %w", name, err)
+	}
+	if a, f, err = g.attach(ctx, h, memoryRecord{Address: x.Address, Token: x.Token, Name: name}, q.Args[3]|ctlsock.Handle); err == nil {
+		err = h.SetName(ctx, message.Name{Name: name, Address: x.Address}, false)
+	}
+	if err != nil {
+		if code := message.CodeOf(err); len(a.FDs) == 0 || code == message.Taken || code == message.OutOfMemory { // it certainly has no name
+			_, _ = h.MapStep(ctx, x, message.MapUnlink, message.MapStep{By: g.String()}) // the first error matters more
+		}
+		a.Close()
+	}
+	return a, f, err
+}
+
+// allocateFile creates an object in the company with the most free space, because it can grow only within its company.
+func (g *programConn) allocateFile(ctx context.Context, h *client.Heap, c message.FileChange) (x *message.Mapping, err error) {
+	short, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+	all, err := h.Companies(short)
+	if err != nil {
+		return nil, err
+	}
+	all = all[1:] // without the directory
+	turn := c.Request % uint64(len(all))
+	all = slices.Concat(all[turn:], all[:turn]) // spread simultaneous creations over companies that are equally full
+	space := func(c client.Company) uint64 {
+		if c.Leader == nil {
+			return 0
+		}
+		return c.Room + 1
+	}
+	slices.SortStableFunc(all, func(a, b client.Company) int { return cmp.Compare(space(b), space(a)) })
+	for _, company := range all {
+		x, err = h.MapStep(ctx, &message.Mapping{Address: company.Base + pageSize}, message.MapCreate, message.MapStep{Member: g.w.self, File: &c})
+		if message.CodeOf(err) != message.OutOfMemory {
+			break
+		}
+	}
+	return x, err
+}
+
+// findFile answers FindFile, the first half of shm_unlink. The second half names the object by its token, so a request that is
+// resent cannot remove a newer object of the same name.
+func (g *programConn) findFile(ctx context.Context, h *client.Heap, name string) (a ctlsock.Message, err error) {
+	at, err := h.Named(ctx, name)
+	if err != nil {
+		return a, err
+	}
+	x, err := h.MapStep(ctx, &message.Mapping{Address: at}, message.MapOpen, message.MapStep{Member: g.w.self})
+	if err != nil {
+		return a, err
+	}
+	f, err := attributesAt(ctx, h, at)
+	return ctlsock.Message{Args: [6]uint64{uint64(at), x.Token, uint64(os.Getpid()), uint64(f.UID)}}, err
+}
+
+// unlinkFile answers UnlinkFile. Fenced tells the program to start again with FindFile.
+func (g *programConn) unlinkFile(ctx context.Context, h *client.Heap, q *ctlsock.Message) error {
+	x := &message.Mapping{Address: message.Addr(q.Args[0]), Token: q.Args[1]}
+	resent := q.Args[2] != uint64(os.Getpid()) // the previous worker may have done some or all of the steps
+	switch _, err := h.MapStep(ctx, x, message.MapOpen, message.MapStep{Member: g.w.self}); {
+	case message.CodeOf(err) == message.Missing && resent:
+		return nil
+	case message.CodeOf(err) == message.Missing:
+		return gone(x.Address)
+	case err != nil:
+		return err
+	}
+	err := h.SetName(ctx, message.Name{Name: posixName(q.Data), Address: x.Address}, true)
+	if err != nil && (!resent || message.CodeOf(err) != message.NotAllocated) {
+		return err
+	}
+	if _, err = h.MapStep(ctx, x, message.MapUnlink, message.MapStep{By: g.String()}); message.CodeOf(err) == message.Missing {
+		if resent {
+			return nil
+		}
+		return h.Free(ctx, x.Address) // the mapping had no File, and its last node has just left
+	}
+	return err
+}

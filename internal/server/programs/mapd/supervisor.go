@@ -1,0 +1,256 @@
+//go:build linux
+
+package mapd
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"os"
+	"os/signal"
+	"reflect"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/server/programs/mapd/board"
+	"dmalloc/internal/sys/boottime"
+	"dmalloc/internal/sys/memfile"
+	"dmalloc/internal/sys/uffd"
+	"dmalloc/message"
+)
+
+// The descriptors that a worker inherits. The supervisor has the first from its Activator.
+const (
+	controlFD = 3 + iota
+	peersFD
+	heartbeatFD
+	boardFD
+	stateFD
+)
+
+// heartbeat is a page of memory that the supervisor and the worker share.
+type heartbeat struct {
+	due     atomic.Int64 // the supervisor replaces the worker at this time, on the lease clock (MAPD2)
+	session uint64
+}
+
+const (
+	watchdogInterval = 100 * time.Millisecond
+	startTimeout     = 5 * time.Second // for a new worker's first heartbeat
+)
+
+// kept is the key of a piece of state that the supervisor saves for the next worker (MAPD1). In the worker's message, Op is
+// the kind and the first argument is the ID. A message without data deletes the state.
+type kept struct {
+	kind uint32
+	id   uint64
+}
+
+// The kinds of saved state, in the order in which a new worker receives them.
+const (
+	keptSpares = iota + 1
+	keptMemory
+	keptClaim
+	keptStash
+	keptSwap // plus a swap.Kind
+)
+
+type supervisor struct {
+	config    ctlsock.Config
+	configs   <-chan ctlsock.Config
+	ended     time.Time // when configs was closed; pages may still have to be returned to programs
+	files     []*os.File
+	heartbeat *heartbeat
+	board     *board.Board
+	state     map[kept]ctlsock.Message
+}
+
+// Keep is the main function of the supervisor process. It returns when its node stops it, or when nothing needs it (MAPD5).
+func Keep() error {
+	signal.Ignore(unix.SIGTERM, unix.SIGHUP, unix.SIGINT, unix.SIGTTOU, unix.SIGPIPE) // workers inherit this; only the process that started the node stops mapd
+	k := &supervisor{configs: ctlsock.Configs(), state: map[kept]ctlsock.Message{}}
+	k.config = <-k.configs
+	if err := k.open(); err != nil {
+		return err
+	}
+	defer k.abandon()
+	for failures := 0; ; {
+		began := time.Now()
+		err := k.watch()
+		if err == nil || k.config.Dead || k.configs == nil && time.Since(k.ended) > ctlsock.LeaveTime {
+			return nil
+		}
+		var exit interface{ ExitCode() int }
+		if failures++; time.Since(began) > time.Second || errors.As(err, &exit) && exit.ExitCode() < 0 {
+			failures = 0
+		}
+		if failures == 10 {
+			return fmt.Errorf("the mapd worker keeps failing: %w", err)
+		}
+	}
+}
+
+func (k *supervisor) open() error {
+	host, _, err := net.SplitHostPort(k.config.Listen)
+	if err != nil {
+		return fmt.Errorf("mapd must be started by its node, which supplies the listening address: %w", err)
+	}
+	l, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
+	if err != nil {
+		return err
+	}
+	defer l.Close()
+	peers, err := l.(*net.TCPListener).File()
+	if err != nil {
+		return err
+	}
+	f, err := memfile.New("dmalloc-pulse", message.PageSize)
+	if err != nil {
+		return err
+	}
+	page, err := f.Mapped()
+	if err != nil {
+		return err
+	}
+	k.heartbeat = &memfile.As[heartbeat](page)[0]
+	k.heartbeat.session = rand.Uint64()>>12 + 1 // small enough for a JSON number
+	b, err := board.Create()
+	if err != nil {
+		return err
+	}
+	k.files = []*os.File{os.NewFile(controlFD, "door"), peers, os.NewFile(uintptr(f), "pulse"), os.NewFile(uintptr(b), "board")}
+	k.board, err = board.Map(b)
+	return err
+}
+
+// watch runs one worker until it exits.
+func (k *supervisor) watch() error {
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	theirs := os.NewFile(uintptr(pair[1]), "shelf")
+	defer theirs.Close()
+	line, err := ctlsock.Socket(pair[0])
+	if err != nil {
+		return err
+	}
+	defer line.Close()
+	cmd := ctlsock.Self("mapd", "--worker")
+	cmd.ExtraFiles, cmd.Stdout = append(slices.Clip(k.files), theirs), os.Stdout
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		return err
+	}
+	k.heartbeat.due.Store(int64(boottime.Exact() + startTimeout))
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	_ = theirs.Close()
+	ended := make(chan struct{})
+	go func() { // ends with the worker
+		defer close(ended)
+		k.serveState(line)
+	}()
+	go k.guard(cmd.Process, ended)
+	for {
+		if _ = json.NewEncoder(in).Encode(k.config); k.config.Dead { // the write fails if the worker has exited
+			_ = cmd.Process.Kill()
+		}
+		if k.configs == nil {
+			_ = in.Close()
+		}
+		select {
+		case <-ended:
+			return cmd.Wait()
+		case b, more := <-k.configs:
+			if more {
+				if b.Certs != k.config.Certs || b.AdvertiseHost != k.config.AdvertiseHost || !reflect.DeepEqual(b.Tokens, k.config.Tokens) {
+					_ = cmd.Process.Kill() // a worker reads these only when it starts
+				}
+				k.config = b
+			} else {
+				k.configs, k.ended = nil, time.Now()
+			}
+		}
+	}
+}
+
+// guard is the watchdog. It kills a worker that misses its heartbeat deadline (MAPD2).
+func (k *supervisor) guard(worker *os.Process, ended <-chan struct{}) {
+	for look := time.Tick(watchdogInterval); ; {
+		select {
+		case <-ended:
+			return
+		case <-look:
+			if int64(boottime.Exact()) > k.heartbeat.due.Load() {
+				_ = worker.Kill()
+			}
+		}
+	}
+}
+
+// serveState sends all saved state to a new worker, and then stores the worker's updates.
+func (k *supervisor) serveState(line *ctlsock.Conn) {
+	for _, key := range slices.SortedFunc(maps.Keys(k.state), func(a, b kept) int { return cmp.Compare(a.kind, b.kind) }) {
+		_ = line.Send(k.state[key]) // Receive detects a worker that has exited
+	}
+	_ = line.Send(ctlsock.Message{})
+	for {
+		l, err := line.Receive()
+		if err != nil {
+			return
+		}
+		key := kept{l.Op, l.Args[0]}
+		old := k.state[key]
+		old.Close()
+		if delete(k.state, key); len(l.Data) > 0 {
+			l.Data = slices.Clone(l.Data)
+			k.state[key] = l
+		}
+	}
+}
+
+// abandon revokes the shared memories that no worker has closed (MAPD4).
+func (k *supervisor) abandon() {
+	for key, l := range k.state {
+		var m memoryRecord
+		if key.kind != keptMemory || len(l.FDs) == 0 || json.Unmarshal(l.Data, &m) != nil {
+			continue
+		}
+		var claims []claimRecord
+		inode, why := memfile.File(-1), fmt.Sprintf("the machine of node %s failed", k.config.Node)
+		for key, c := range k.state {
+			var note claimRecord
+			if key.kind == keptClaim && json.Unmarshal(c.Data, &note) == nil && note.Memory == m.Address {
+				if claims = append(claims, note); len(c.FDs) > 0 && note.Inode {
+					inode = memfile.File(c.FDs[0])
+				} else if len(c.FDs) > 0 {
+					defer uffd.FD(c.FDs[0]).Wake(note.Start, uint64(note.Pages)*message.PageSize)
+				}
+			}
+		}
+		fence(k.board, inode, m, claims, why)
+		abandon(memfile.File(l.FDs[0]), m, claims, why)
+	}
+}
+
+// abandon warns a memory's programs and truncates its file (MAPD4). The caller wakes the threads blocked in faults.
+func abandon(pages memfile.File, m memoryRecord, claims []claimRecord, why string) {
+	notified := map[int]bool{}
+	for _, c := range claims {
+		if !notified[c.Pid] && ctlsock.Locked(int(pages), c.ID) {
+			notified[c.Pid] = true
+			warnProcess(c.Pid, fmt.Sprintf("the shared memory %s is no longer available to this program, because %s; the next access will raise SIGBUS", m.title(), why))
+		}
+	}
+	_ = unix.Ftruncate(int(pages), 0) // fails only if a program has sealed the file
+}

@@ -1,0 +1,343 @@
+//go:build linux
+
+package swap
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/core/programs/readahead"
+	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/server/programs/mapd/stash"
+	"dmalloc/internal/sys/memfile"
+	"dmalloc/internal/sys/uffd"
+	"dmalloc/message"
+)
+
+const (
+	maxHeaps = 2048
+	tickTime = 200 * time.Millisecond
+)
+
+// Kind is a kind of state that the supervisor keeps for the next worker. Restore needs them in this order.
+type Kind uint32
+
+const (
+	keptSlots Kind = iota
+	keptPeer
+	keptTable
+	keptFaults
+	keptLine
+)
+
+// Host is what Heaps needs from mapd.
+type Host interface {
+	stash.PeerHost
+	// KeepSwap hands state to the supervisor, or takes it back if note is nil.
+	KeepSwap(k Kind, id uint64, note any, fds ...int)
+	// Others returns the cluster's other nodes, on other machines and on this one. With refresh, it asks for the newest list.
+	Others(ctx context.Context, refresh bool) (far, near []message.NodeID)
+	// Leaving reports whether the node is stopping.
+	Leaving() bool
+	// Expect announces that a reply or a fault is about to arrive.
+	Expect() bool
+	// ServeSocket takes a socket, and serves it like a new connection of a program.
+	ServeSocket(fd int)
+	// Waiting handles Notify and Asleep, which concern shared memory.
+	Waiting(q *ctlsock.Message)
+}
+
+// Heaps is the private heaps of one node's programs. Its goroutines end with the process, which is mapd's worker.
+type Heaps struct {
+	host  Host
+	self  message.Mapper
+	lines atomic.Int32
+
+	mu                  sync.Mutex       // guards what follows; it is taken after that of a heap
+	heaps               map[uint64]*heap // by the inode number of the table
+	resumed             []func()         // what Start has to do for restored state
+	recalling, recalled bool             // the pages of all heaps are returning to their programs; they have returned
+	slots
+}
+
+// heap is one process's heap.
+type heap struct {
+	*head
+	*table // nil for the table of a program that is not paging
+	s      *Heaps
+	id     uint64
+	file   memfile.File
+	mapped []byte
+
+	ctx       context.Context // ends with the program
+	cancel    context.CancelFunc
+	users     sync.WaitGroup // goroutines that use mapped or faults
+	nudged    chan struct{}  // capacity 1
+	recalling time.Time      // when the recall began; used only by drain
+	swept     uint64         // left + discards at the last sweep; guarded by s.mu
+
+	mu       sync.Mutex // guards what follows
+	faults   *os.File   // nil until Attach
+	uffd     uffd.FD
+	reads    readahead.Tracker // of remote pages
+	growth   readahead.Tracker // of clusters of zeros
+	fetching map[int]bool
+	progress chan struct{} // closed when the evictor has finished a batch; nil if nobody waits
+	stalled  uint64        // left + 1 when eviction was last found stalled
+	unstored bool          // no node accepted the last batch of the outbox
+	warned   map[string]bool
+}
+
+// New returns Heaps without programs. The caller restores the previous worker's state, and then calls Start.
+func New(host Host, self message.Mapper) *Heaps {
+	return &Heaps{host: host, self: self, heaps: map[uint64]*heap{}, slots: slots{peers: map[message.NodeID]*peer{}, stored: map[nodes]int{}}}
+}
+
+// Restore takes over what the previous worker passed to KeepSwap.
+func (s *Heaps) Restore(k Kind, id uint64, note []byte, fd int) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch k {
+	case keptSlots:
+		return s.useSlots(memfile.File(fd))
+	case keptPeer:
+		return s.restorePeer(message.NodeID(id), note)
+	case keptTable:
+		h, err := s.open(memfile.File(fd))
+		if err != nil {
+			return err
+		}
+		h.recover()
+		s.heaps[id] = h
+		s.resumed = append(s.resumed, h.start)
+	case keptFaults:
+		s.resumed = append(s.resumed, func() { s.with(id, func(h *heap) { h.attach(fd) }) })
+	case keptLine:
+		s.resumed = append(s.resumed, func() { s.Line(fd, nil) })
+	}
+	return nil
+}
+
+// Start begins to serve the restored heaps, and to sweep and repair slots.
+func (s *Heaps) Start() {
+	for _, resume := range s.resumed {
+		resume()
+	}
+	s.resumed = nil
+	go func() { // apart from the repair, which can take longer than a stopping node waits for a sign of life
+		for range time.Tick(tickTime) {
+			s.ping()
+		}
+	}()
+	go func() {
+		for {
+			began := time.Now()
+			s.sweep()
+			swept := time.Since(began)
+			s.repair()
+			time.Sleep(tickTime + min(4*swept, 10*time.Second))
+		}
+	}()
+}
+
+// open maps a table, and takes its file.
+func (s *Heaps) open(f memfile.File) (*heap, error) {
+	b, err := f.Mapped()
+	if err != nil {
+		f.Close()
+		return nil, err
+	}
+	h := &heap{head: &memfile.As[head](b)[0], s: s, id: f.Stat().Ino, file: f, mapped: b, nudged: make(chan struct{}, 1)}
+	if int64(len(b)) == tableSize {
+		h.table, h.fetching, h.warned = &memfile.As[table](b)[0], map[int]bool{}, map[string]bool{}
+	}
+	h.ctx, h.cancel = context.WithCancel(context.Background())
+	return h, nil
+}
+
+// recover clears what a crashed worker left half done: SWAP3.
+func (h *heap) recover() {
+	h.coming.Store(0)
+	for page, e := range h.all() {
+		if e&filling != 0 {
+			h.swap(page, e, e&^filling)
+		}
+	}
+}
+
+func (h *heap) start() {
+	if h.table != nil {
+		h.users.Go(h.drain)
+	}
+}
+
+// close releases the heap once its goroutines have ended.
+func (h *heap) close() {
+	h.cancel()
+	go func() {
+		h.mu.Lock()
+		if h.faults != nil {
+			_ = h.faults.SetReadDeadline(time.Unix(1, 0))
+		}
+		h.mu.Unlock()
+		if h.users.Wait(); h.faults != nil {
+			_ = h.faults.Close()
+		}
+		_ = unix.Munmap(h.mapped)
+		h.file.Close()
+	}()
+}
+
+// with calls f if the heap exists, and reports whether it does. Its table stays mapped until f returns.
+func (s *Heaps) with(id uint64, f func(*heap)) bool {
+	s.mu.Lock()
+	h := s.heaps[id]
+	if h != nil {
+		h.users.Add(1)
+		defer h.users.Done()
+	}
+	if s.mu.Unlock(); h != nil {
+		f(h)
+	}
+	return h != nil
+}
+
+// each calls f for the heaps of running programs.
+func (s *Heaps) each(f func(*heap)) {
+	s.mu.Lock()
+	s.reapExited()
+	ids := slices.Collect(maps.Keys(s.heaps))
+	s.mu.Unlock()
+	for _, id := range ids {
+		s.with(id, f)
+	}
+}
+
+// reapExited releases the heaps whose tables no process has mapped any more. The caller holds s.mu.
+func (s *Heaps) reapExited() {
+	for id, h := range s.heaps {
+		if ctlsock.Locked(int(h.file), 0) {
+			continue
+		}
+		if delete(s.heaps, id); h.table != nil {
+			s.needsSweep = true
+			s.host.KeepSwap(keptFaults, id, nil)
+		}
+		s.host.KeepSwap(keptTable, id, nil)
+		h.close()
+	}
+}
+
+// Empty reports whether no program is running.
+func (s *Heaps) Empty() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.reapExited()
+	return len(s.heaps) == 0
+}
+
+// Recall starts to return all pages to their programs, and reports whether that is complete.
+func (s *Heaps) Recall() bool {
+	done := true
+	s.each(func(h *heap) {
+		if h.table != nil { // also one that is about to begin paging
+			done = h.startRecall() && done
+		}
+	})
+	return done
+}
+
+// startRecall reports whether the recall is complete.
+func (h *heap) startRecall() bool {
+	h.recall.Store(1)
+	h.nudge()
+	return h.pages() == 0 || h.recalled.Load() != 0
+}
+
+// RecallFitting is Recall for a mapd that can outlive its node. A heap stays paged out if its pages would take more than the
+// spare bytes of its process, which would get the program killed. If none stays, the other nodes are released.
+func (s *Heaps) RecallFitting(spare func(pid uint64) int64) (done, stays bool) {
+	s.mu.Lock()
+	used := int64(s.top()) - int64(len(s.free))
+	s.mu.Unlock()
+	away := func(h *heap) int64 { return max(min(int64(h.pages())-h.resident.Load(), used), 0) * pageSize } // an upper bound
+	var coming int64
+	s.each(func(h *heap) {
+		if h.recall.Load() != 0 && h.recalled.Load() == 0 {
+			coming += away(h)
+		}
+	})
+	done = true
+	s.each(func(h *heap) {
+		if h.table == nil {
+			return
+		}
+		if size := away(h); h.recall.Load() == 0 && size > 0 {
+			if coming+size > spare(h.pid.Load()) {
+				stays = true
+				return
+			}
+			coming += size
+		}
+		done = h.startRecall() && done
+	})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.recalling, s.recalled = !stays, done && !stays
+	for _, p := range s.peers {
+		done = done && (stays || p.released.Load() || p.Silent(0))
+	}
+	return done, stays
+}
+
+// Report lists the heaps by process ID. name returns the name of a process.
+func (s *Heaps) Report(name func(pid int) string) (all []message.Mapped) {
+	s.each(func(h *heap) {
+		p := message.Program{Node: s.self.Node, Pid: int(h.pid.Load())}
+		p.Name = name(p.Pid)
+		x := message.Mapped{Name: p.Name, Kind: message.PrivateMemory, Address: message.PrivateBase, Home: p.Node, Programs: []message.Program{p}}
+		if h.pages() == 0 {
+			x.Here = h.used.Load() * pageSize
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for _, e := range h.all() {
+			if e.state() != absent {
+				x.Here += pageSize
+			} else if !e.remote() {
+				continue
+			} else if copies := s.reachable(s.slot(e.slot()), 0).count(); copies == 0 {
+				x.Lost += pageSize
+			} else {
+				x.Elsewhere, x.Copies = x.Elsewhere+pageSize, min(cmp.Or(x.Copies, copies), copies)
+			}
+		}
+		x.Size = x.Here + x.Elsewhere + x.Lost
+		all = append(all, x)
+	})
+	slices.SortFunc(all, func(a, b message.Mapped) int { return cmp.Compare(a.Programs[0].Pid, b.Programs[0].Pid) })
+	return all
+}
+
+// warn has the evictor write a line to the program's standard error, once for each topic. It waits briefly for that, because the
+// program may be about to die.
+func (h *heap) warn(topic, text string) {
+	h.mu.Lock()
+	if !h.warned[topic] && h.textLength.Load() == 0 {
+		h.warned[topic] = true
+		h.textLength.Store(uint64(copy(h.text[:len(h.text)-1], "dmalloc: "+text+"\n")))
+		h.wakeEvictor()
+	}
+	h.mu.Unlock()
+	for end := time.Now().Add(time.Second); h.textLength.Load() != 0 && time.Now().Before(end); {
+		time.Sleep(time.Millisecond)
+	}
+}

@@ -1,0 +1,71 @@
+//go:build linux
+
+package swap
+
+import (
+	"hash/crc32"
+	"time"
+
+	"dmalloc/internal/server/programs/mapd/stash"
+)
+
+// drain sends the pages in the outbox to other nodes, until the program ends.
+func (h *heap) drain() {
+	tick := time.NewTicker(tickTime) // a Nudge can be lost
+	defer tick.Stop()
+	for {
+		if h.recall.Load() != 0 {
+			h.recallPages()
+		}
+		for h.stored.Load() != h.queued.Load() && h.recall.Load() == 0 && h.ctx.Err() == nil && h.storeBatch() {
+		}
+		select {
+		case <-h.nudged:
+		case <-tick.C:
+		case <-h.ctx.Done():
+			return
+		}
+	}
+}
+
+// storeBatch stores the oldest pages in the outbox, and reports whether a node accepted them. The evictor does not reuse their
+// buffers before stored has advanced.
+func (h *heap) storeBatch() bool {
+	from, ring := h.stored.Load(), h.ringSize()
+	to := from + min(h.queued.Load()-from, max(ring/2, 1), stash.MaxPages)
+	var pages []int
+	var entries []entry
+	var parts [][]byte
+	var sums []uint32
+	for position, joined := from, false; position != to; position++ {
+		page := int(h.outboxPages[position%ring] % heapPages)
+		e, b := h.entry(page), h.buffer(position)
+		if e.state() != queued || e.position() != uint32(position) { // it has returned, or was discarded
+			joined = false
+			continue
+		}
+		if last := len(parts) - 1; joined && position%ring != 0 {
+			parts[last] = parts[last][:len(parts[last])+pageSize]
+		} else {
+			parts = append(parts, b)
+		}
+		pages, entries, sums, joined = append(pages, page), append(entries, e&^filling), append(sums, crc32.Checksum(b, castagnoli)), true
+	}
+	done := len(pages) == 0 || h.s.store(h.ctx, sums, parts, &h.mu, func(slots []uint32) {
+		for i, page := range pages {
+			h.swap(page, entries[i], absent|entry(slots[i])|entries[i]&^(return1-1))
+		}
+	})
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(pages) > 0 {
+		if h.unstored = !done; done {
+			h.stalled = 0
+		}
+	}
+	if done {
+		h.stored.Store(to)
+		h.wakeEvictor()
+	}
+	return done
+}

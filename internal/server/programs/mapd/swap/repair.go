@@ -1,0 +1,175 @@
+//go:build linux
+
+package swap
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"dmalloc/internal/server/programs/mapd/stash"
+	"dmalloc/message"
+)
+
+const (
+	downTime    = 3 * time.Second // after this time, an unreachable node's pages are replicated elsewhere
+	repairPages = 1 << 14         // per round
+)
+
+// ping finds out which nodes answer, and which are stopping.
+func (s *Heaps) ping() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.host.Leaving() { // the node may have been restarted before mapd could stop
+		s.recalling, s.recalled = false, false
+	}
+	for _, p := range s.peers {
+		if p.Silent(0) != p.silent {
+			p.silent, s.needsSweep = !p.silent, true
+		}
+		recalled := s.recalled
+		if (recalled || p.silent || p.Leaving() || len(s.free) < int(s.top())) && p.pinging.CompareAndSwap(false, true) {
+			go func() { // ends with its requests
+				defer p.pinging.Store(false)
+				if recalled {
+					p.Release()
+				} else {
+					s.check(p)
+				}
+				p.released.Store(recalled)
+			}()
+		}
+	}
+}
+
+// check pings a node. If the node is stopping, check tells it whether it has to wait.
+func (s *Heaps) check(p *peer) {
+	switch p.Ping(); {
+	case !p.Leaving() || p.Silent(0):
+	case s.needs(p.Node):
+		p.Hold()
+	default:
+		p.Release()
+	}
+}
+
+// needs reports whether a stopping node has the last copy of a slot, or a copy that can still move elsewhere: SWAP7.
+func (s *Heaps) needs(n message.NodeID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for on := range s.stored {
+		if on.has(n) && (!s.stuck[on] || s.staying(on, 0) == 0 && !on.has(s.self.Node)) {
+			return true
+		}
+	}
+	return false
+}
+
+// Copies returns the size of the stored pages, by their number of copies on other nodes that answer and are not stopping.
+func (s *Heaps) Copies() (bytes [copies + 1]uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for on, slots := range s.stored {
+		bytes[s.staying(on, 0).count()] += uint64(slots) * pageSize
+	}
+	return bytes
+}
+
+// repair adds copies of some slots that have too few. No sweep runs meanwhile.
+func (s *Heaps) repair() {
+	s.mu.Lock()
+	short := slices.DeleteFunc(slices.Collect(maps.Keys(s.stored)), func(on nodes) bool { return s.recalling || s.staying(on, downTime).count() == copies })
+	s.mu.Unlock()
+	ctx, stuck := context.Background(), map[nodes]bool{}
+	if len(short) > 0 {
+		targets := s.candidates(ctx, 0, false)
+		if len(targets) < copies {
+			targets = s.candidates(ctx, 0, true)
+		}
+		var movable []nodes
+		for _, on := range short {
+			if stuck[on] = !s.movable(on, targets); !stuck[on] {
+				movable = append(movable, on)
+			}
+		}
+		for on, all := range s.find(movable) {
+			buffer := make([]byte, stash.MaxPages*pageSize)
+			for slots := range slices.Chunk(all, stash.MaxPages) {
+				if stuck[on] = !s.move(ctx, on, slots, buffer[:len(slots)*pageSize]); stuck[on] {
+					break
+				}
+			}
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stuck = stuck
+}
+
+// movable reports whether move could improve the slots on a set of nodes.
+func (s *Heaps) movable(on nodes, targets []*peer) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	safe, local := s.staying(on, 0) != 0, on.has(s.self.Node)
+	return s.reachable(slotOf(0, on), 0) != 0 && // otherwise there is nothing to copy
+		(safe == local || slices.ContainsFunc(targets, func(p *peer) bool { return !on.has(p.Node) }))
+}
+
+// find returns some of the slots that are stored on the given sets of nodes.
+func (s *Heaps) find(sets []nodes) map[nodes][]uint32 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all, found := map[nodes][]uint32{}, 0
+	for steps, top := 0, s.top(); len(sets) > 0 && steps < int(top) && found < repairPages; s.pause(&steps) {
+		s.repairCursor = s.repairCursor%top + 1
+		if on := s.words[s.repairCursor].nodes(); slices.Contains(sets, on) {
+			all[on], found = append(all[on], s.repairCursor), found+1
+		}
+	}
+	return all
+}
+
+// move copies slots from a set of nodes to further ones, and reports whether it has changed them. This node stores them only for
+// as long as no other has them: SWAP7.
+func (s *Heaps) move(ctx context.Context, from nodes, slots []uint32, pages []byte) bool {
+	s.mu.Lock()
+	stored, have, nodeLosses := make([]slot, len(slots)), s.staying(from, downTime), s.nodeLosses
+	for i, slot := range slots {
+		stored[i] = s.words[slot]
+	}
+	s.mu.Unlock()
+	if stored[0].nodes() != from { // one of the nodes has restarted since find
+		return false
+	}
+	if ok, _ := s.load(slots, stored, pages); !ok {
+		return false
+	}
+	to := s.replicate(ctx, slots, [][]byte{pages}, have)
+
+	s.mu.Lock()
+	var own *peer
+	safe, local := s.staying(to, 0) != 0, from.has(s.self.Node)
+	if local || !safe {
+		own = s.peer(s.self.Node)
+	}
+	s.mu.Unlock()
+	switch {
+	case safe && (to != have || local):
+	case !safe && !local && to.count() < copies && own.Put(slots, pages) == nil:
+		to = to.with(own.Node)
+	default:
+		return false
+	}
+
+	s.mu.Lock()
+	valid := s.nodeLosses == nodeLosses && !s.anyLeaving(to)
+	for i := 0; valid && i < len(slots); i++ {
+		s.set(slots[i], slotOf(stored[i].sum(), to))
+	}
+	s.mu.Unlock()
+	if valid && local {
+		_ = own.Drop(slots) // what remains is overwritten when its slot is reused
+	}
+	return valid
+}

@@ -1,0 +1,303 @@
+//go:build linux
+
+package swap
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"hash/crc32"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dmalloc/internal/server/programs/mapd/stash"
+	"dmalloc/internal/sys/memfile"
+	"dmalloc/message"
+)
+
+const (
+	copies = 2
+	stripe = 16384 // consecutive slots that go to the same nodes
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// slot describes a stored page: its checksum, and above that its nodes. It is one word, so that one store changes it (SWAP3). A slot
+// that is free, or whose page is still being sent, is 0.
+type slot uint64
+
+// nodes is a set of up to two nodes. Each is stored as its ID plus one, in 12 bits.
+type nodes uint32
+
+const nodeBits = 12
+
+func slotOf(sum uint32, on nodes) slot { return 1<<63 | slot(on)<<32 | slot(sum) }
+
+func (x slot) sum() uint32  { return uint32(x) }
+func (x slot) nodes() nodes { return nodes(x>>32) % (1 << (copies * nodeBits)) }
+
+// each returns the nodes, from the first that was added.
+func (s nodes) each(yield func(message.NodeID) bool) {
+	for ; s != 0 && yield(message.NodeID(s%(1<<nodeBits)-1)); s >>= nodeBits {
+	}
+}
+
+func (s nodes) list() []message.NodeID { return slices.Collect(s.each) }
+
+func (s nodes) count() (n int) {
+	for range s.each {
+		n++
+	}
+	return n
+}
+
+func (s nodes) has(n message.NodeID) bool { return slices.Contains(s.list(), n) }
+
+func (s nodes) with(n message.NodeID) nodes { return s | nodes(n+1)<<(nodeBits*s.count()) }
+
+func (s nodes) only(keep func(message.NodeID) bool) (rest nodes) {
+	for n := range s.each {
+		if keep(n) {
+			rest = rest.with(n)
+		}
+	}
+	return rest
+}
+
+// slots is the part of Heaps that knows where pages are stored. Its methods need Heaps.mu.
+type slots struct {
+	words        []slot         // words[0] is the number of slots ever used
+	free         []uint32       // in descending order as far as possible, so that a batch gets consecutive slots
+	marks        []uint64       // a bit for each slot, during a sweep
+	stored       map[nodes]int  // the number of slots on each set of nodes
+	stuck        map[nodes]bool // the sets to which the last repair could add no node
+	peers        map[message.NodeID]*peer
+	nodeLosses   int  // how often a node was found to have lost its pages
+	needsSweep   bool // some slots may be unused
+	repairCursor uint32
+}
+
+type peer struct {
+	*stash.Peer
+	pinging  atomic.Bool
+	released atomic.Bool // it knows that all pages have returned to their programs
+	silent   bool        // at the last sweep
+}
+
+func (s *slots) useSlots(f memfile.File) error {
+	b, err := f.Mapped()
+	if err != nil {
+		return err
+	}
+	s.words, s.needsSweep = memfile.As[slot](b), true
+	for i := s.top(); i > 0; i-- {
+		if s.words[i] == 0 {
+			s.free = append(s.free, i)
+		} else if on := s.words[i].nodes(); on != 0 {
+			s.stored[on]++
+		}
+	}
+	return nil
+}
+
+// set changes a slot.
+func (s *slots) set(i uint32, x slot) {
+	if old := s.words[i].nodes(); old != 0 {
+		if s.stored[old]--; s.stored[old] == 0 {
+			delete(s.stored, old)
+		}
+	}
+	if s.words[i] = x; x.nodes() != 0 {
+		s.stored[x.nodes()]++
+	}
+}
+
+func (s *slots) top() uint32 {
+	if s.words == nil {
+		return 0
+	}
+	return uint32(s.words[0])
+}
+
+func (s *slots) slot(i uint32) slot {
+	if i == 0 || i > s.top() {
+		return 0
+	}
+	return s.words[i]
+}
+
+// reachable returns the nodes of a slot, except those that have failed to answer for at least grace.
+func (s *Heaps) reachable(x slot, grace time.Duration) nodes {
+	return x.nodes().only(func(n message.NodeID) bool { return !s.peer(n).Silent(grace) })
+}
+
+// staying returns the nodes of a set that count as copies: the other nodes, except those that are stopping or have failed to
+// answer for at least grace.
+func (s *Heaps) staying(on nodes, grace time.Duration) nodes {
+	return on.only(func(n message.NodeID) bool {
+		return n != s.self.Node && !s.peer(n).Leaving() && !s.peer(n).Silent(grace)
+	})
+}
+
+// anyLeaving reports whether a node of a set is stopping. It may have been released already, so no new slot may rely on it.
+func (s *Heaps) anyLeaving(on nodes) bool {
+	return on.only(func(n message.NodeID) bool { return s.peer(n).Leaving() }) != 0
+}
+
+func (s *Heaps) peer(n message.NodeID) *peer {
+	if s.peers[n] == nil {
+		s.addPeer(n, stash.Location{})
+	}
+	return s.peers[n]
+}
+
+func (s *Heaps) addPeer(n message.NodeID, at stash.Location) {
+	s.peers[n] = &peer{Peer: stash.NewPeer(s.host, n, at, func(before, now stash.Location) {
+		if before.Session != 0 && before.Session != now.Session {
+			s.markNodeLost(n)
+		}
+		s.host.KeepSwap(keptPeer, uint64(n), now)
+	})}
+}
+
+func (s *Heaps) restorePeer(n message.NodeID, note []byte) error {
+	var at stash.Location
+	err := json.Unmarshal(note, &at)
+	s.addPeer(n, at)
+	return err
+}
+
+// markNodeLost records that a node has lost all the pages that it stored.
+func (s *Heaps) markNodeLost(node message.NodeID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.nodeLosses, s.needsSweep = s.nodeLosses+1, true
+	for i := s.top(); i > 0; i-- {
+		if x := s.words[i]; x != 0 {
+			if rest := x.nodes().only(func(n message.NodeID) bool { return n != node }); rest != x.nodes() {
+				s.set(i, slotOf(x.sum(), rest))
+			}
+		}
+	}
+}
+
+// take reserves n free slots, or returns nil.
+func (s *Heaps) take(n int) (taken []uint32) {
+	if s.words == nil {
+		f, err := memfile.New("dmalloc-slots", 8*stash.MaxSlots)
+		if err != nil || s.useSlots(f) != nil {
+			return nil
+		}
+		s.host.KeepSwap(keptSlots, 0, true, int(f))
+	}
+	if int(s.top())+n-len(s.free) >= stash.MaxSlots {
+		return nil
+	}
+	for len(taken) < n {
+		if last := len(s.free) - 1; last >= 0 {
+			taken, s.free = append(taken, s.free[last]), s.free[:last]
+		} else {
+			s.words[0]++
+			taken = append(taken, s.top())
+		}
+	}
+	return taken
+}
+
+// candidates returns the nodes that may store a slot, those on other machines first.
+func (s *Heaps) candidates(ctx context.Context, i uint32, refresh bool) (all []*peer) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	far, near := s.host.Others(ctx, refresh)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, group := range [][]message.NodeID{far, near} {
+		for k := range group {
+			if p := s.peer(group[(k+int(s.self.Node)+int(i/stripe))%len(group)]); !p.Silent(0) && !p.Leaving() {
+				all = append(all, p)
+			}
+		}
+	}
+	return all
+}
+
+// replicate stores pages on further nodes, in parallel, until they have enough copies. It returns all nodes that have them.
+func (s *Heaps) replicate(ctx context.Context, slots []uint32, parts [][]byte, have nodes) nodes {
+	rest := slices.DeleteFunc(s.candidates(ctx, slots[0], false), func(p *peer) bool { return have.has(p.Node) })
+	for have.count() < copies && len(rest) > 0 {
+		errs := make([]error, min(copies-have.count(), len(rest)))
+		var puts sync.WaitGroup
+		for i := range errs {
+			puts.Go(func() { errs[i] = rest[i].Put(slots, parts...) })
+		}
+		puts.Wait()
+		for i, err := range errs {
+			if err == nil {
+				have = have.with(rest[i].Node)
+			}
+		}
+		rest = rest[len(errs):]
+	}
+	return have
+}
+
+// store puts pages with the given checksums into new slots: SWAP5. On success it calls publish under outer and s.mu, so that no
+// sweep sees the slots without their entries.
+func (s *Heaps) store(ctx context.Context, sums []uint32, parts [][]byte, outer *sync.Mutex, publish func(slots []uint32)) bool {
+	s.mu.Lock()
+	taken, nodeLosses := s.take(len(sums)), s.nodeLosses
+	s.mu.Unlock()
+	if taken == nil {
+		return false
+	}
+	on := s.replicate(ctx, taken, parts, 0)
+	outer.Lock()
+	defer outer.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i, slot := range taken {
+		s.set(slot, slotOf(sums[i], on))
+		s.mark(slot)
+	}
+	s.needsSweep = true
+	if on == 0 || s.anyLeaving(on) || s.nodeLosses != nodeLosses { // a node may have restarted after it answered
+		return false
+	}
+	publish(taken)
+	return true
+}
+
+// load reads slots that are stored on the same nodes. If it fails, final reports that trying again is useless.
+func (s *Heaps) load(slots []uint32, stored []slot, into []byte) (ok, final bool) {
+	peers := make([]*peer, 0, copies)
+	s.mu.Lock()
+	for n := range stored[0].nodes().each {
+		peers = append(peers, s.peer(n))
+	}
+	s.mu.Unlock()
+	if len(peers) > 0 && peers[0].Silent(0) {
+		slices.Reverse(peers)
+	}
+	final = true
+	for _, p := range peers {
+		err := p.Get(slots, into)
+		if err == nil && intact(stored, into) {
+			return true, false
+		}
+		final = final && (err == nil || errors.Is(err, unix.ECONNREFUSED))
+	}
+	return false, final
+}
+
+func intact(stored []slot, pages []byte) bool {
+	for i, x := range stored {
+		if crc32.Checksum(pages[i*pageSize:][:pageSize], castagnoli) != x.sum() {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,202 @@
+//go:build linux
+
+package mapd
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"dmalloc/internal/core/programs/coherence"
+	"dmalloc/message"
+)
+
+// waiter is a fault or a request that needs a range of pages. It acquires them in ascending order.
+type waiter struct {
+	claim    *claim // nil for a request, as opposed to a fault
+	thread   int
+	first, n int
+	done     int
+	ahead    int // the number of following pages to prefetch
+	write    bool
+	hold     *hold // pins the pages that have arrived; if nil, other nodes may take them again
+	then     func(error)
+}
+
+func (w *waiter) isPoisonRetry() bool { return w.claim != nil && w.thread == 0 }
+
+// hold pins pages to this node for a limited time.
+type hold struct {
+	first, n int
+	write    bool
+	copied   bool // a program works on a copy, so other local programs must not write
+	growing  bool // its waiter does not have all its pages yet
+	thread   int  // the thread that just got the page, and may not have run yet
+	timer    *time.Timer
+}
+
+func (h *hold) touches(first, n int) bool { return h.first < first+n && first < h.first+h.n }
+
+// partialHoldTime is how long an incomplete hold may keep other nodes waiting for the pages that it has.
+const partialHoldTime = 100 * time.Millisecond
+
+// usable reports whether a program may access a page now.
+func (m *memory) usable(page int, write bool) bool {
+	return m.holder.State(page).Allows(write) &&
+		!slices.ContainsFunc(m.holds, func(h *hold) bool { return h.copied && (write || h.write) && h.touches(page, 1) })
+}
+
+func (m *memory) want(first, n int, write bool) {
+	if n > 0 && !m.leaving && !m.w.leaving.Load() {
+		m.holder.Want(first, n, write)
+	}
+}
+
+func (m *memory) wait(w *waiter) {
+	if !m.try(w) {
+		m.waiters = append(m.waiters, w)
+	}
+}
+
+// serve retries all waiters in order of arrival.
+func (m *memory) serve() { m.waiters = slices.DeleteFunc(m.waiters, m.try) }
+
+// try advances a waiter, and reports whether it has completed or failed.
+func (m *memory) try(w *waiter) bool {
+	if !m.has(w.first + w.n - 1) {
+		w.then(message.Errorf(message.OutOfBounds, "the memory at %s was truncated to %d bytes during the request", m.Address, m.Exact))
+		return true
+	}
+	if w.hold != nil && !slices.Contains(m.holds, w.hold) {
+		w.done, w.hold.n, m.holds = 0, 0, append(m.holds, w.hold)
+	}
+	for w.done < w.n && m.usable(w.first+w.done, w.write) {
+		w.done++
+	}
+	if w.hold != nil {
+		w.hold.n = w.done
+	}
+	switch page := w.first + w.done; {
+	case w.done == w.n:
+		w.then(nil)
+		return true
+	case !m.lost[page]:
+		m.want(page, min(max(w.n-w.done, w.ahead), maxPrefetch), w.write)
+	case time.Now().After(m.lostDeadline) && !m.recovers(w.claim, page):
+		w.then(coherence.LostPageError(m.view, m.Name, page, time.Now().UnixMilli()))
+		return true
+	}
+	return false
+}
+
+// hold activates h, and releases it after d.
+func (m *memory) hold(h *hold, d time.Duration) {
+	if !slices.Contains(m.holds, h) {
+		m.holds = append(m.holds, h)
+	}
+	var timer *time.Timer
+	timer = time.AfterFunc(d, func() {
+		m.do(func() { m.release(func(x *hold) bool { return x.timer == timer }) })
+	})
+	h.timer = timer
+}
+
+// blockedByHold reports whether a hold conflicts with a message that takes pages away.
+func (m *memory) blockedByHold(x coherence.Message) (kept bool) {
+	for _, h := range m.holds {
+		if h.n > 0 && h.touches(x.First, x.Pages) && (h.write || x.Write || x.Kind == coherence.Drop) {
+			if kept = true; h.growing && h.timer == nil {
+				m.hold(h, partialHoldTime)
+			}
+		}
+	}
+	return kept
+}
+
+// release ends the holds that over selects, and reports whether there were any. Other nodes are served before local waiters.
+func (m *memory) release(over func(*hold) bool) bool {
+	before := len(m.holds)
+	m.holds = slices.DeleteFunc(m.holds, func(h *hold) bool {
+		is := over(h)
+		if is && h.timer != nil {
+			h.timer.Stop()
+			h.timer = nil
+		}
+		return is
+	})
+	if len(m.holds) == before {
+		return false
+	}
+	held := m.held
+	m.held = nil
+	for _, x := range held {
+		m.receive(m.view.Home, x)
+	}
+	m.serve()
+	return true
+}
+
+// flush is a pending request for the home to save pages to the log.
+type flush struct {
+	first, n int
+	drop     bool
+	then     func(error)
+}
+
+func (m *memory) flush(f *flush) {
+	m.serial++
+	if m.flushes[m.serial] = f; m.holder.Begun() {
+		m.sendFlush(m.serial, f)
+	}
+}
+
+func (m *memory) sendFlush(id uint64, f *flush) {
+	first := min(f.first, m.count()-1) // the memory may have shrunk
+	m.holder.SendToHome(coherence.Message{Kind: coherence.Flush, First: first, Pages: min(f.n, m.count()-first), Write: f.drop, Stamp: id})
+}
+
+func (m *memory) flushed(id uint64, lost bool) {
+	f := m.flushes[id]
+	switch delete(m.flushes, id); {
+	case f == nil:
+	case lost:
+		f.then(message.Errorf(message.Lost, "the memory at %s has lost pages, so it was only partly saved; run `map accept %[1]s` to continue with their older contents", m.Address))
+	default:
+		f.then(nil)
+	}
+}
+
+// begun runs when an epoch has begun. It resends the requests that the last epoch left unanswered, and wakes all sleepers,
+// because a Wake may have been lost too.
+func (m *memory) begun() {
+	for id, f := range m.flushes {
+		m.sendFlush(id, f)
+	}
+	for len(m.sleeps) > 0 {
+		m.wake(m.sleeps[0].offset, math.MaxInt)
+	}
+	for id, q := range m.questions {
+		m.sendQuestion(id, q)
+	}
+	if m.robust {
+		m.broadcast(coherence.Message{Kind: coherence.Robust})
+	}
+	m.retryPoisoned()
+}
+
+// sleep is a program that waits for Wake.
+type sleep struct {
+	offset uint64
+	then   func(error)
+}
+
+func (m *memory) wake(offset uint64, n int) {
+	m.sleeps = slices.DeleteFunc(m.sleeps, func(s *sleep) bool {
+		if s.offset != offset || n <= 0 {
+			return false
+		}
+		n--
+		s.then(nil)
+		return true
+	})
+}

@@ -1,0 +1,307 @@
+//go:build linux
+
+package mapd
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/certs"
+	"dmalloc/internal/core/faults"
+	"dmalloc/internal/preload/ctlsock"
+	"dmalloc/internal/server/programs/mapd/board"
+	"dmalloc/internal/server/programs/mapd/stash"
+	"dmalloc/internal/server/programs/mapd/swap"
+	"dmalloc/internal/sys/boottime"
+	"dmalloc/internal/sys/memfile"
+	"dmalloc/internal/sys/nonblock"
+	"dmalloc/internal/sys/uffd"
+	"dmalloc/internal/transport/auth"
+	"dmalloc/message"
+)
+
+const (
+	tickInterval   = 50 * time.Millisecond
+	watchdogGrace  = 300 * time.Millisecond // how late a worker may be in freezing a memory
+	requestTimeout = 10 * time.Second       // for a request to the cluster
+	orphanTime     = time.Minute            // without its node, after which mapd hands over the pages of other nodes
+	unsavedTime    = time.Hour              // how long mapd, without its node, tries to save memories that no program uses
+	maxConns       = 4096                   // per listener; further connections wait
+	maxPending     = 256                    // peer connections before their hello; beyond this the oldest is closed
+)
+
+// worker is the process that serves programs and peers. Its goroutines end when the process exits.
+type worker struct {
+	nonblock.Poller
+	self         message.Mapper
+	config       atomic.Pointer[config]
+	full         atomic.Bool // this machine is short of memory
+	leaving      atomic.Bool
+	handingOver  atomic.Bool // other nodes must move their pages away from this one
+	heartbeat    *heartbeat
+	certs        *certs.Config
+	guard        *auth.Guard // nil with certificates, and without tokens
+	pending      auth.Pending
+	cluster      *cluster
+	links        links
+	faults       faultRouter
+	board        *board.Board
+	heaps        *swap.Heaps
+	stash        *stash.Server
+	programSlots connLimiter
+
+	stateMu sync.Mutex
+	state   *ctlsock.Conn
+
+	mu       sync.Mutex // guards what follows
+	memories map[message.Addr]*memory
+	opening  map[message.Addr]bool
+}
+
+// Work is the main function of the worker process. It returns after its standard input is closed, or when nothing needs it.
+func Work() (err error) {
+	configs := ctlsock.ReadConfigs(os.Stdin)
+	b := <-configs
+	w := &worker{memories: map[message.Addr]*memory{}, opening: map[message.Addr]bool{}, programSlots: make(connLimiter, maxConns), pending: auth.Pending{Max: maxPending}}
+	if b.Certs != "" {
+		if w.certs, err = certs.Load(b.Certs, certs.Node(b.Node)); err != nil {
+			return err
+		}
+	} else {
+		w.guard = auth.NewGuard(b.Tokens)
+	}
+	programs, programsErr := net.FileListener(os.NewFile(controlFD, "door"))
+	peers, peersErr := net.FileListener(os.NewFile(peersFD, "peers"))
+	if w.state, err = ctlsock.Socket(stateFD); errors.Join(err, programsErr, peersErr) != nil {
+		return errors.New("a mapd worker must be started by its supervisor")
+	}
+	page, err := memfile.File(heartbeatFD).Mapped()
+	if err != nil {
+		return err
+	}
+	w.heartbeat = &memfile.As[heartbeat](page)[0]
+	if w.board, err = board.Map(boardFD); err != nil {
+		return err
+	}
+	w.board.Changes.Add(1) // the previous worker may have died before it counted a change
+	w.self = message.Mapper{Node: b.Node, Session: w.heartbeat.session, Listens: peers.Addr().String()}
+	if at := peers.Addr().(*net.TCPAddr); at.IP.IsUnspecified() && b.AdvertiseHost != "" {
+		w.self.Listens = net.JoinHostPort(b.AdvertiseHost, fmt.Sprint(at.Port))
+	}
+	if w.cluster, err = newCluster(w); err != nil {
+		return err
+	}
+	w.links.w, w.heaps, w.stash = w, swap.New(w, w.self), stash.NewServer(w)
+	w.take(b)
+	w.inherit()
+	raisePriority()
+	w.heaps.Start()
+	go w.programSlots.accept(programs, w.serveProgram)
+	go make(connLimiter, maxConns).accept(peers, w.servePeer)
+	go w.watchMemoryPressure()
+	go func() { must("poll", w.Poller.Run(w.links.flushDeferred)) }()
+	w.run(configs)
+	return nil
+}
+
+// config is a ctlsock.Config together with the peers and faults decoded from its NodeState field.
+type config struct {
+	ctlsock.Config `json:"-"`
+	Peers          []message.Node
+	Faults         faults.View
+}
+
+func (w *worker) take(b ctlsock.Config) {
+	next := &config{Config: b}
+	if _ = json.Unmarshal([]byte(b.NodeState), next); b.Leave { // NodeState may still be empty
+		next.Frozen, next.Faults = false, faults.View{}
+	}
+	w.config.Store(next)
+	w.guard.Replace(b.Tokens)
+	w.leaving.Store(b.Leave)
+	w.cluster.updatePeers()
+}
+
+// run does the periodic work until the worker has left all mappings and the supervisor has closed its input. Without a node, it
+// returns as soon as nothing depends on the worker (MAPD5).
+func (w *worker) run(configs <-chan ctlsock.Config) {
+	stayed, attended, used := time.Now(), time.Now(), time.Now()
+	left, answered := false, false
+	for tick := time.Tick(tickInterval); configs != nil || !left; {
+		select {
+		case b, more := <-configs:
+			if more {
+				w.take(b)
+			} else {
+				configs = nil
+				w.leaving.Store(true)
+			}
+		case <-tick:
+		}
+		late, due, claimed := time.Since(stayed) > ctlsock.LeaveTime, boottime.Exact()+usableLease, false
+		for _, m := range w.all() {
+			m.do(func() { due, claimed = min(due, m.tick(late)), claimed || len(m.claims) > 0 })
+		}
+		w.heartbeat.due.Store(int64(due + watchdogGrace))
+
+		b := w.config.Load()
+		outlive, orphan := b.Outlive && configs != nil, b.Orphan && configs != nil
+		if !orphan {
+			attended = time.Now()
+		}
+		if !orphan || claimed {
+			used = time.Now()
+		}
+		w.handingOver.Store(outlive && (b.Leave || time.Since(attended) > orphanTime))
+		switch {
+		case !w.leaving.Load(): // also if the node was restarted before the worker had left
+			stayed, left, answered = time.Now(), false, false
+		case !left && len(w.all()) == 0:
+			answer := w.leave(outlive, late)
+			if left = answer == ctlsock.Left; answer != "" && !answered && !orphan {
+				answered = true
+				fmt.Print(answer)
+			}
+		}
+		if orphan && (left || w.unused(time.Since(used) > unsavedTime)) {
+			return
+		}
+	}
+}
+
+// leave continues the shutdown of private heaps. It returns the answer to Config.Leave, or "" if it needs more time.
+func (w *worker) leave(outlive, late bool) string {
+	if !outlive {
+		if w.heaps.Recall() || late {
+			return ctlsock.Left
+		}
+		return ""
+	}
+	switch done, stays := w.heaps.RecallFitting(func(pid uint64) int64 { return swap.Spare(os.DirFS("/"), pid, swap.ShortShare) }); {
+	case !done || !w.stash.Released():
+		return ""
+	case stays:
+		return ctlsock.Stays
+	}
+	return ctlsock.Left
+}
+
+// unused reports whether the worker serves no program on any node. Memories that it has yet to save count, unless giveUp is set.
+func (w *worker) unused(giveUp bool) bool {
+	return (giveUp || len(w.all()) == 0) && w.heaps.Empty() && (w.stash.Bytes() == 0 || w.handingOver.Load() && w.stash.Released())
+}
+
+func (w *worker) all() []*memory {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Collect(maps.Values(w.memories))
+}
+
+func (w *worker) memory(a message.Addr) *memory {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.memories[a]
+}
+
+// keep saves a record and descriptors with the supervisor. A nil note deletes them.
+func (w *worker) keep(kind uint32, id uint64, note any, fds ...int) {
+	l := ctlsock.Message{Op: kind, Args: [6]uint64{id}, FDs: fds}
+	if note != nil {
+		l.Data = message.JSON(note)
+	}
+	w.stateMu.Lock()
+	defer w.stateMu.Unlock()
+	_ = w.state.Send(l) // if the supervisor is gone, the worker is shutting down
+}
+
+func decodeRecord[T any](l ctlsock.Message) (note T) {
+	must("decode the supervisor's state", json.Unmarshal(l.Data, &note))
+	return note
+}
+
+// inherit restores the state that the previous worker saved with the supervisor.
+func (w *worker) inherit() {
+	spares := map[uint64]memfile.File{}
+	var claims []*claim
+	for {
+		l, err := w.state.Receive()
+		must("receive from the supervisor", err)
+		f := memfile.File(append(l.FDs, -1)[0])
+		switch l.Op {
+		case keptSpares:
+			spares[l.Args[0]] = f
+		case keptMemory:
+			if note := decodeRecord[memoryRecord](l); uint64(f.Stat().Size) == note.Size { // otherwise it was being abandoned or resized
+				w.memories[note.Address], err = newMemory(w, note, f, spares[l.Args[0]])
+			}
+		case keptClaim:
+			claims = append(claims, &claim{claimRecord: decodeRecord[claimRecord](l), uffd: uffd.FD(f)})
+		case keptStash:
+			w.stash.Restore(message.NodeID(l.Args[0]), decodeRecord[uint64](l), f)
+		case 0:
+			w.resume(claims)
+			return
+		default:
+			err = w.heaps.Restore(swap.Kind(l.Op-keptSwap), l.Args[0], l.Data, int(f))
+		}
+		must("take over from the previous worker", err)
+	}
+}
+
+// resume starts to serve the inherited memories. It adopts all claims of a memory in one step.
+func (w *worker) resume(claims []*claim) {
+	for _, m := range w.all() {
+		m.do(func() {
+			for _, c := range claims {
+				if c.Memory == m.Address {
+					m.adopt(c)
+				}
+			}
+			m.tick(false)
+		})
+		go m.runMembership()
+	}
+	for _, c := range claims {
+		if w.memory(c.Memory) == nil {
+			c.wake()
+			w.keep(keptClaim, c.ID, nil)
+		}
+	}
+}
+
+// connLimiter is a semaphore that limits the number of connections served at a time.
+type connLimiter chan struct{}
+
+// serve waits for a free slot, and then serves the connection in a new goroutine.
+func (slots connLimiter) serve(c net.Conn, f func(net.Conn)) {
+	slots <- struct{}{}
+	go func() {
+		defer func() { _ = c.Close(); <-slots }()
+		f(c)
+	}()
+}
+
+func (slots connLimiter) accept(l net.Listener, f func(net.Conn)) {
+	for {
+		if c, err := l.Accept(); err == nil {
+			slots.serve(c, f)
+		} else {
+			time.Sleep(tickInterval) // out of file descriptors
+		}
+	}
+}
+
+// must crashes the worker if err is not nil. The supervisor then restarts it (MAPD1).
+func must(action string, err error) {
+	if err != nil {
+		panic(fmt.Sprintf("mapd cannot %s: %v", action, err))
+	}
+}

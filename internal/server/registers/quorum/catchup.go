@@ -1,0 +1,258 @@
+package quorum
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/registers"
+	"dmalloc/message"
+)
+
+const (
+	exchangeInterval        = 4 * time.Second        // between exchanges, each with a random peer; ±25% jitter
+	startupExchangeInterval = 300 * time.Millisecond // between the exchanges with every peer that follow a start
+	quietPeriod             = time.Second            // a shard that is unchanged on both sides for this long is not being written
+	signedExchangeTimeout   = time.Minute            // for one exchange; the next one continues with the shards that still differ
+	requestTimeout          = 2 * time.Second        // for one request to a peer
+)
+
+// catchUp is the anti-entropy loop. It fetches missed writes from one peer at a time. If the node may have been down, it starts
+// with every peer in turn. After that, it picks a random peer periodically. Fetched values keep their original tags, so storing
+// them is always safe, although sometimes redundant.
+func (k *Server) catchUp() {
+	var pending []message.Member
+	if k.cfg.MustExist || k.cfg.Self.Incarnation > 0 {
+		pending = k.peers()
+	}
+	for {
+		wait := startupExchangeInterval
+		if len(pending) == 0 {
+			wait = exchangeInterval*3/4 + rand.N(exchangeInterval/2)
+		}
+		select {
+		case <-k.ctx.Done():
+			return
+		case <-time.After(wait):
+		}
+		if len(pending) == 0 {
+			if pending = k.peers(); len(pending) == 0 {
+				continue
+			}
+			pending = pending[:1]
+		}
+		peer := pending[0]
+		pending = pending[1:]
+		if n, err := k.exchange(k.ctx, peer); err != nil && k.ctx.Err() == nil {
+			k.cfg.Log.Debug("catch up on registers", "peer", peer, "error", err)
+		} else if n > 0 {
+			k.cfg.Log.Info("caught up on registers", "peer", peer, "registers", n)
+		}
+	}
+}
+
+// peers returns the members that share a shard with this one, in random order.
+func (k *Server) peers() (all []message.Member) {
+	place := k.placement()
+	for s := range ring.Shards {
+		if !place.Holds(s, k.cfg.Self) {
+			continue
+		}
+		for _, group := range place.Groups(s) {
+			for _, m := range group {
+				if m.Node != k.cfg.Self.Node && !slices.Contains(all, m) {
+					all = append(all, m)
+				}
+			}
+		}
+	}
+	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	return all
+}
+
+// exchange compares registers with a peer and stores those that are newer there. It returns how many it stored.
+func (k *Server) exchange(ctx context.Context, peer message.Member) (int, error) {
+	k.counts.exchanges.Add(1)
+	differ, err := k.differingShards(ctx, peer, nil)
+	if err != nil || differ.empty() {
+		return 0, err
+	}
+	// Compare again, to skip shards that are being written. Their replicas differ constantly, although no write was missed.
+	if differ, err = k.differingShards(ctx, peer, differ); err != nil || differ.empty() {
+		return 0, err
+	}
+	if k.signing != nil { // a liar's list may be endless
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, signedExchangeTimeout)
+		defer cancel()
+	}
+	caught := 0
+	for from, more := (message.RegisterID{}), true; more; {
+		rows, err := k.fetchRows(ctx, peer, 0, from, differ)
+		if err != nil {
+			return caught, err
+		}
+		for _, row := range rows {
+			if tag, _, _ := k.store.Tag(row.ID()); row.Tag.Compare(tag) > 0 {
+				switch err := k.pullRegister(ctx, peer, row.ID(), row.Tag); {
+				case err == nil:
+					caught++
+				case message.CodeOf(err) == message.Corrupt, message.CodeOf(err) == message.NotWritten:
+					k.cfg.Log.Debug("catch up on a register", "register", row.ID(), "peer", peer, "error", err) // skip only this one
+				default:
+					return caught, err
+				}
+			}
+		}
+		if len(rows) < MaxRows {
+			return caught, nil
+		}
+		from, more = registers.After(rows[len(rows)-1].ID())
+	}
+	return caught, nil
+}
+
+// digestPair holds the digest of every shard, on this node and on a peer.
+type digestPair struct{ own, theirs []uint64 }
+
+// differingShards returns the shards that this node and peer both replicate and whose digests differ. If among is not nil, it
+// considers only those shards, and omits any that change on either side during quietPeriod.
+func (k *Server) differingShards(ctx context.Context, peer message.Member, among shardSet) (shardSet, error) {
+	var before digestPair
+	var err error
+	if among != nil {
+		if before, err = k.fetchDigests(ctx, peer); err != nil {
+			return nil, err
+		}
+		select {
+		case <-time.After(quietPeriod):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+	now, err := k.fetchDigests(ctx, peer)
+	if err != nil {
+		return nil, err
+	}
+	place := k.placement()
+	found := newShardSet()
+	for s := range ring.Shards {
+		if now.own[s] == now.theirs[s] || !place.Holds(s, k.cfg.Self) || !place.Holds(s, peer) {
+			continue
+		}
+		if among != nil && (!among.has(s) || now.own[s] != before.own[s] || now.theirs[s] != before.theirs[s]) {
+			continue
+		}
+		found.add(s)
+	}
+	return found, nil
+}
+
+func (k *Server) fetchDigests(ctx context.Context, peer message.Member) (digestPair, error) {
+	a, err := k.call(ctx, peer.Node, message.New(message.REGDIGEST))
+	if err != nil {
+		return digestPair{}, err
+	}
+	if len(a.Data) != 8*ring.Shards {
+		return digestPair{}, message.Errorf(message.Internal, "node %s sent a REGDIGEST reply with the invalid size of %d bytes", peer.Node, len(a.Data))
+	}
+	s := digestPair{own: k.store.Digests(), theirs: make([]uint64, ring.Shards)}
+	for i := range s.theirs {
+		s.theirs[i] = binary.LittleEndian.Uint64(a.Data[8*i:])
+	}
+	return s, nil
+}
+
+// fetchRows returns one page of a member's registers in the wanted shards. If epoch is not 0, the member must be in that epoch
+// and have the expected incarnation: the list of another incarnation says nothing about what this one acknowledged.
+func (k *Server) fetchRows(ctx context.Context, member message.Member, epoch uint64, from message.RegisterID, want shardSet) ([]Row, error) {
+	node := member.Node
+	m := message.New(message.REGLIST)
+	m.SetRegister(from)
+	m.Value, m.Data = MaxRows, want
+	a, err := k.call(ctx, node, m)
+	if err != nil {
+		return nil, err
+	}
+	if epoch != 0 && (a.Incarnation() != member.Incarnation || a.RegisterEpoch() != epoch) {
+		return nil, message.Errorf(message.Stale, "node %s listed its registers as incarnation %d in epoch %d, expected member %s in epoch %d", node, a.Incarnation(), a.RegisterEpoch(), member, epoch)
+	}
+	var rows []Row
+	if err := json.Unmarshal(a.Data, &rows); err != nil {
+		return nil, fmt.Errorf("decode the register list of node %s: %w", node, err)
+	}
+	for i, r := range rows {
+		if r.ID().Less(from) || i > 0 && !rows[i-1].ID().Less(r.ID()) || k.signing != nil && !want.has(ring.Shard(r.ID())) {
+			return nil, message.Errorf(message.Internal, "node %s listed %s out of order or outside the requested shards", node, r.ID())
+		}
+	}
+	return rows, nil
+}
+
+// pullRegister fetches a register that a peer has listed with the given tag, and stores it.
+func (k *Server) pullRegister(ctx context.Context, peer message.Member, id message.RegisterID, listed message.Tag) error {
+	get := k.fetchValue
+	if k.signing != nil {
+		get = k.fetchSigned
+	}
+	epoch := k.Registers().Epoch
+	tag, value, err := get(ctx, peer, id, epoch)
+	if err != nil {
+		return err
+	}
+	if k.signing != nil && tag.Compare(listed) < 0 {
+		return message.Errorf(message.Forbidden, "node %s listed %s with tag %s, but returned tag %s", peer.Node, id, listed, tag)
+	}
+	stored := make(chan error, 1)
+	k.mu.RLock()
+	if epoch < k.replica.Config.Discarded[k.cfg.Self.Node] { // QUORUM8
+		stored <- errDiscarding
+	} else {
+		k.store.Put(id, tag, value, func(err error) { stored <- err })
+	}
+	k.mu.RUnlock()
+	select {
+	case err = <-stored:
+		if err == nil {
+			k.counts.caughtUp.Add(1)
+		}
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	return err
+}
+
+// fetchValue returns a member's tag and complete value for a register.
+func (k *Server) fetchValue(ctx context.Context, peer message.Member, id message.RegisterID, epoch uint64) (message.Tag, []byte, error) {
+	m := message.New(message.REGGET)
+	m.SetRegister(id)
+	m.Size = message.MaxData
+	m.SetReplica(epoch, peer.Incarnation)
+	a, err := k.call(ctx, peer.Node, m)
+	if err != nil {
+		return message.Tag{}, nil, err
+	}
+	if a.Tag().IsZero() || a.Size != uint64(len(a.Data)) {
+		return message.Tag{}, nil, message.Errorf(message.NotWritten, "node %s has no value for %s", peer.Node, id)
+	}
+	return a.Tag(), a.Data, nil
+}
+
+// call sends a request to a node, with requestTimeout. It returns a reply that reports a failure as an error.
+func (k *Server) call(ctx context.Context, node message.NodeID, m *message.Message) (*message.Message, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	a, err := k.cfg.Ask.Ask(ctx, node, m)
+	if err == nil {
+		err = a.Err()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s request to node %s: %w", m.Op, node, err)
+	}
+	return a, nil
+}

@@ -1,0 +1,73 @@
+package disk
+
+import (
+	"cmp"
+	"os"
+
+	"dmalloc/internal/server/faults/powerfs"
+	"dmalloc/message"
+)
+
+// Remains is what can be read of the store of a stopped node. Unlike a Store, it modifies nothing and tolerates damage.
+type Remains struct {
+	Identity
+	Damage error // why records may be missing, or nil
+	store  *Store
+}
+
+// readOnlyFS opens files for reading. Remains calls nothing else but List.
+type readOnlyFS struct{ osFS }
+
+func (readOnlyFS) Open(path string) (file, error) {
+	return wrapFile(powerfs.OpenFile(path, os.O_RDONLY, 0))
+}
+
+// OpenRemains indexes the records in dir, up to the first damage in each segment. It uses the node and the incarnation of id
+// only if the manifest is damaged, and of o only Shards and Shard.
+func OpenRemains(dir string, id Identity, o Options) (*Remains, error) {
+	o, err := o.withDefaults()
+	if err != nil {
+		return nil, err
+	}
+	s := &Store{dir: dir, id: id, opts: o, fs: readOnlyFS{}, unlock: func() error { return nil }, index: newIndex(o)}
+	if m, _ := s.readManifest(); m.Cluster == id.Cluster { // it has a checksum
+		s.id = m.Identity
+	}
+	r := &Remains{Identity: s.id, store: s}
+	names, _ := s.fs.List(dir) // readManifest reports a directory that cannot be read
+	if s.manifest, r.Damage = s.readManifest(); r.Damage == nil {
+		_, r.Damage = s.leftovers(names)
+	}
+	segments := s.manifest.Segments
+	if r.Damage != nil {
+		segments = nil
+		for _, name := range names {
+			if number, ok := parseSegmentName(name); ok {
+				segments = append(segments, segmentInfo{Number: number})
+			}
+		}
+	}
+	for i, known := range segments {
+		_, err := s.readSegment(known, i < len(segments)-1)
+		r.Damage = cmp.Or(r.Damage, err)
+	}
+	s.publishBlobs()
+	return r, nil
+}
+
+// List returns up to limit registers in order, starting at from.
+func (r *Remains) List(from message.RegisterID, limit int) []Entry {
+	return r.store.List(from, limit, nil)
+}
+
+// Value returns the value of a register that List has returned.
+func (r *Remains) Value(id message.RegisterID) ([]byte, error) {
+	have, _, err := r.store.Get(id, MaxValue)
+	return have.Value, err
+}
+
+// Blob is like Store.Blob.
+func (r *Remains) Blob(name string) []byte { return r.store.Blob(name) }
+
+// Close closes the files.
+func (r *Remains) Close() error { return r.store.closeFiles() }

@@ -1,0 +1,62 @@
+package quorum
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"dmalloc/internal/core/registers/signed"
+	"dmalloc/message"
+)
+
+const evidenceBlob = "liars" // the name of the blob that holds the evidence
+
+// handleLiars serves REGLIARS, which lists, adds or removes evidence that a member has lied. A node verifies evidence before
+// storing it, and keeps at most one piece for each member.
+func (k *Server) handleLiars(m *message.Message, reply func(*message.Message)) {
+	s, config := k.signing, k.Registers()
+	var e signed.Evidence
+	if m.Value == message.LiarsAccuse {
+		var offense string
+		err := json.Unmarshal(m.Data, &e)
+		if err == nil {
+			offense, err = s.trust.Load().Convicts(&e)
+		}
+		if err != nil {
+			reply(m.Answer(message.InvalidArgument, err.Error()))
+			return
+		}
+		k.cfg.Log.Warn("a register replica was caught lying", "member", e.Member, "what", offense)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := slices.DeleteFunc(slices.Clone(s.evidence), func(x signed.Evidence) bool {
+		return !slices.Contains(config.Members, x.Member) && !slices.Contains(config.Next, x.Member) ||
+			m.Value == message.LiarsForgive && uint64(x.Member.Node) == m.LiarsRequest().Node
+	})
+	switch m.Value {
+	case message.LiarsList:
+		a := m.Answer(message.Done, "")
+		a.Data = message.JSON(all)
+		reply(a)
+		return
+	case message.LiarsAccuse:
+		if slices.ContainsFunc(all, func(x signed.Evidence) bool { return x.Member == e.Member }) {
+			reply(m.Answer(message.Done, ""))
+			return
+		}
+		all = append(all, e)
+	case message.LiarsForgive:
+	default:
+		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("unknown REGLIARS step %d", m.Value)))
+		return
+	}
+	s.evidence = all
+	k.store.PutBlob(evidenceBlob, message.JSON(all), func(err error) {
+		if err != nil {
+			reply(m.Fail(err))
+			return
+		}
+		reply(m.Answer(message.Done, ""))
+	})
+}

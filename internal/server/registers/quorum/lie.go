@@ -1,0 +1,85 @@
+package quorum
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"dmalloc/internal/core/faults"
+	"dmalloc/internal/core/registers/signed"
+	"dmalloc/internal/server/registers/quorum/disk"
+	"dmalloc/message"
+)
+
+// maxOldBytes limits the overwritten values that a liar remembers. It reports other registers as never written.
+const maxOldBytes = 16 << 20
+
+// liar is the state of the injected fault `lie`, which makes a replica give false replies. A liar still stores writes correctly,
+// so it is an honest replica again once the fault is healed.
+type liar struct {
+	lie   atomic.Uint32 // a faults.Lie
+	turns atomic.Uint64
+
+	mu    sync.Mutex // guards the fields below
+	old   map[message.RegisterID]disk.Record
+	bytes int
+}
+
+// Lie injects a Byzantine fault of the given kind into the Server. The zero value removes the fault.
+func (k *Server) Lie(mode faults.Lie) {
+	if l := &k.liar; l.lie.Swap(uint32(mode)) != uint32(mode) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.old, l.bytes = map[message.RegisterID]disk.Record{}, 0
+	}
+}
+
+func (l *liar) mode() faults.Lie { return faults.Lie(l.lie.Load()) }
+
+// nextLie returns how to answer the next read: fault.Old, fault.Other, or 0 for the truth.
+func (l *liar) nextLie() faults.Lie {
+	if l.mode() == faults.Split {
+		return [...]faults.Lie{faults.Other, faults.Old, 0}[l.turns.Add(1)%3]
+	}
+	return l.mode()
+}
+
+// rememberOld saves a register's value before its first overwrite since the fault began.
+func (k *Server) rememberOld(id message.RegisterID) {
+	l := &k.liar
+	if l.mode() == 0 {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if _, known := l.old[id]; known || l.bytes > maxOldBytes {
+		return
+	}
+	l.old[id], _, _ = k.store.Get(id, message.MaxData) // an unreadable value is reported as never written
+	l.bytes += indexBytesPerRegister + l.old[id].Size
+}
+
+// falseValue returns the record that a liar reports for a register.
+func (k *Server) falseValue(lie faults.Lie, id message.RegisterID) disk.Record {
+	if lie == faults.Other {
+		tag, _, _ := k.store.Tag(id)
+		tag.TS++
+		value := fmt.Appendf(nil, "a lie of node %s", k.cfg.Self.Node)
+		return disk.Record{Tag: tag, Size: len(value), Value: value}
+	}
+	k.liar.mu.Lock()
+	defer k.liar.mu.Unlock()
+	return k.liar.old[id]
+}
+
+// falseRecord is falseValue for a signed register. A forged value carries the signatures of the real one.
+func (k *Server) falseRecord(lie faults.Lie, id message.RegisterID) signed.Record {
+	x := k.falseValue(lie, id)
+	if lie == faults.Old {
+		r, _ := signed.ParseRecord(x.Value) // an empty value yields the zero record
+		return r
+	}
+	r, _ := k.readRecord(id)
+	r.Tag, r.Value = x.Tag, x.Value
+	return r
+}

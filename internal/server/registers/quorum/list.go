@@ -1,0 +1,76 @@
+package quorum
+
+import (
+	"fmt"
+
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/message"
+)
+
+// Row describes one register in the reply to REGLIST.
+type Row struct {
+	Space   message.Space `json:"space,omitempty"`
+	Address uint64        `json:"addr"`
+	Size    uint64        `json:"size"`
+	Tag     message.Tag   `json:"tag"`
+}
+
+// ID returns the ID of the row's register.
+func (r Row) ID() message.RegisterID { return message.RegisterID{Space: r.Space, Address: r.Address} }
+
+// MaxRows is the maximum number of registers in one REGLIST reply. A row takes less than 192 bytes of JSON.
+const MaxRows = 4096
+
+// handleList serves REGLIST. It lists registers in order, starting at m.Register(). If m.Data is not empty, it is a bitmap of the
+// shards to include.
+func (k *Server) handleList(m *message.Message, reply func(*message.Message)) {
+	if len(m.Data) != 0 && len(m.Data) != ring.Shards/8 {
+		reply(m.Answer(message.InvalidArgument, fmt.Sprintf("a shard bitmap must be %d bytes, not %d", ring.Shards/8, len(m.Data))))
+		return
+	}
+	want := func(shard int) bool { return true }
+	if len(m.Data) > 0 {
+		want = shardSet(m.Data).has
+	}
+	entries := k.store.List(m.Register(), int(min(max(m.Value, 1), MaxRows)), want)
+	rows, lie := make([]Row, len(entries)), k.liar.nextLie()
+	for i, e := range entries {
+		rows[i] = Row{Space: e.ID.Space, Address: e.ID.Address, Size: k.valueSize(e.Size), Tag: e.Tag}
+		if lie != 0 {
+			rows[i].Tag = k.falseValue(lie, e.ID).Tag
+		}
+	}
+	a := m.Answer(message.Done, "")
+	a.SetReplica(k.Registers().Epoch, k.cfg.Self.Incarnation)
+	a.Data = message.JSON(rows)
+	reply(a)
+}
+
+// shardSet is a bitmap of shards.
+type shardSet []byte
+
+func newShardSet() shardSet         { return make(shardSet, ring.Shards/8) }
+func (s shardSet) add(i int)        { s[i/8] |= 1 << (i % 8) }
+func (s shardSet) has(i int) bool   { return s[i/8]&(1<<(i%8)) != 0 }
+func (s shardSet) empty() (is bool) { return string(s) == string(newShardSet()) }
+
+func formatGroups(groups [][]message.Member) string {
+	text := ""
+	for i, g := range groups {
+		if i > 0 {
+			text += ", moving to "
+		}
+		for j, m := range g {
+			switch {
+			case j > 0 && j == len(g)-1:
+				text += " and "
+			case j > 0:
+				text += ", "
+			default:
+				text += "nodes "
+			}
+			text += m.Node.String()
+		}
+	}
+	return text
+}

@@ -1,0 +1,306 @@
+package quorum
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/registers"
+	"dmalloc/message"
+)
+
+const maxConcurrentCopies = 16 // registers in flight, each of up to 1 MiB
+
+// Move performs the steps of a membership change between REGCHANGE and REGDONE: it fences the old epoch, and copies the moving
+// registers to their new replicas. It is idempotent, and any node may run it. Once it returns nil, the caller may send REGDONE to
+// the directory.
+func (k *Server) Move(ctx context.Context, config message.Registers) error {
+	place := ring.Place(config)
+	moving := newShardSet()
+	for s := range ring.Shards {
+		if place.Moving(s) {
+			moving.add(s)
+		}
+	}
+	fenced, err := k.fence(ctx, config)
+	if err != nil {
+		return err
+	}
+	for {
+		if err := k.checkQuorums(place, moving, fenced, config.Lost); err != nil {
+			return err
+		}
+		var bad *badListError
+		if err = k.copyMoving(ctx, config, place, moving, fenced); k.signing == nil || ctx.Err() != nil || !errors.As(err, &bad) {
+			return err
+		}
+		k.cfg.Log.Warn("excluding a member from the register move", "error", err)
+		fenced = slices.DeleteFunc(fenced, func(m message.Member) bool { return m == bad.member })
+	}
+}
+
+// checkQuorums returns an error unless the fenced members include enough old and new replicas of every moving shard. In
+// a recovery, it is also enough if they include all old replicas that are not lost.
+func (k *Server) checkQuorums(place *ring.Placement, moving shardSet, fenced, lost []message.Member) error {
+	accounted := slices.Concat(fenced, lost)
+	for s := range ring.Shards {
+		if !moving.has(s) {
+			continue
+		}
+		old, next := place.Groups(s)[0], place.Groups(s)[1]
+		if !k.canCopy(old, fenced) && countIn(old, accounted) < len(old) {
+			return message.Errorf(message.Unavailable, "cannot move the registers yet: too few of the current replicas of shard %d are reachable (%s); revive one of them, or run `recover registers` if they are lost", s, formatGroups([][]message.Member{old}))
+		}
+		if countIn(next, fenced) < k.quorumSize(next) {
+			return message.Errorf(message.Unavailable, "cannot move the registers yet: too few of the new replicas of shard %d are reachable (%s); revive one of them", s, formatGroups([][]message.Member{next}))
+		}
+	}
+	return nil
+}
+
+func countIn(group, among []message.Member) int {
+	n := 0
+	for _, m := range group {
+		if slices.Contains(among, m) {
+			n++
+		}
+	}
+	return n
+}
+
+// fence sends a configuration to all of its current and next members, and returns those that have made it durable. These members
+// reject requests of older epochs from then on.
+func (k *Server) fence(ctx context.Context, config message.Registers) ([]message.Member, error) {
+	var (
+		mu     sync.Mutex
+		wg     sync.WaitGroup
+		fenced []message.Member
+		newer  uint64
+	)
+	for _, member := range (registers.Groups{config.Members, config.Next}).Members() {
+		wg.Go(func() {
+			m := message.New(message.REGCONF)
+			m.Data = message.JSON(config)
+			a, err := k.call(ctx, member.Node, m)
+			if err != nil {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if k.signing == nil { // a liar could claim a newer epoch; the directory rejects an outdated REGDONE anyway
+				newer = max(newer, a.RegisterEpoch())
+			}
+			if a.RegisterEpoch() == config.Epoch && a.Incarnation() == member.Incarnation {
+				fenced = append(fenced, member)
+			}
+		})
+	}
+	wg.Wait()
+	if newer > config.Epoch {
+		return nil, message.Errorf(message.Stale, "the register epoch is already %d, not %d", newer, config.Epoch)
+	}
+	return fenced, nil
+}
+
+// copyMoving iterates in order over the moving registers that the fenced members list, and copies each one that a new replica
+// lacks. Signed registers are always copied, because their lists cannot be trusted.
+func (k *Server) copyMoving(ctx context.Context, config message.Registers, place *ring.Placement, moving shardSet, fenced []message.Member) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	slots := make(chan struct{}, maxConcurrentCopies)
+	merger := &listMerger{k, config.Epoch, moving, registers.NewLists(fenced...)}
+	for count := uint64(1); ; count++ {
+		id, tags, err := merger.next(ctx)
+		if err != nil {
+			return cmp.Or(context.Cause(ctx), err)
+		}
+		if tags == nil {
+			break
+		}
+		if k.furthest.advance(config.Epoch, count) && k.cfg.Moved != nil {
+			k.cfg.Moved(count)
+		}
+		groups := place.Groups(ring.Shard(id))
+		if len(groups) < 2 {
+			continue
+		}
+		holder, stale := staleReplicas(groups, tags, fenced)
+		recovering := !k.canCopy(groups[0], fenced)
+		if len(stale) == 0 && k.signing == nil && !recovering {
+			continue
+		}
+		select {
+		case slots <- struct{}{}:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		wg.Go(func() {
+			defer func() { <-slots }()
+			var err error
+			if recovering {
+				err = k.copySurviving(ctx, id, config.Epoch, tags, slices.DeleteFunc(slices.Clone(groups[1]), func(m message.Member) bool { return !slices.Contains(fenced, m) }))
+			} else if k.signing != nil {
+				err = k.copySigned(ctx, id, config.Epoch, tags)
+			} else if len(groups[1])-countIn(groups[1], stale) >= registers.Quorum(len(groups[1])) && countIn(groups[1], fenced) == len(groups[1]) {
+				// A quorum of the new replicas already has the value, so copying it to the rest is best effort. If that fails,
+				// catch-up repairs them.
+				if bad := k.backfill(ctx, id, config.Epoch, holder, stale); bad != nil {
+					k.cfg.Log.Debug("copy a register to a new replica", "register", id, "error", bad)
+				}
+			} else {
+				err = k.copyOne(ctx, id, config.Epoch, groups, fenced)
+			}
+			if err != nil {
+				cancel(err)
+			}
+		})
+	}
+	wg.Wait()
+	return context.Cause(ctx)
+}
+
+// moveProgress is how many registers the best attempt at a move has reached. Attempts that keep failing at the same register must
+// not look like progress.
+type moveProgress struct {
+	mu           sync.Mutex
+	epoch, count uint64
+}
+
+// advance reports whether count is a new maximum for the epoch.
+func (p *moveProgress) advance(epoch, count uint64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if epoch == p.epoch && count <= p.count {
+		return false
+	}
+	p.epoch, p.count = epoch, count
+	return true
+}
+
+// staleReplicas returns a member that has the highest known tag, and the fenced new replicas that lack it.
+func staleReplicas(groups [][]message.Member, tags map[message.Member]message.Tag, fenced []message.Member) (holder message.Member, stale []message.Member) {
+	var newest message.Tag
+	for _, g := range groups {
+		for _, m := range g {
+			if tags[m].Compare(newest) > 0 {
+				newest, holder = tags[m], m
+			}
+		}
+	}
+	for _, m := range groups[1] {
+		if slices.Contains(fenced, m) && tags[m] != newest {
+			stale = append(stale, m)
+		}
+	}
+	return holder, stale
+}
+
+// backfill copies a register from holder to the stale members. The value keeps its tag, so this is always safe.
+func (k *Server) backfill(ctx context.Context, id message.RegisterID, epoch uint64, holder message.Member, stale []message.Member) error {
+	tag, value, err := k.fetchValue(ctx, holder, id, epoch)
+	if err != nil {
+		return err
+	}
+	for _, to := range stale {
+		q := registers.Request{Kind: registers.Put, To: to, Register: id, Epoch: epoch, Tag: tag, Value: value}
+		if _, err := k.callReplica(ctx, q); err != nil {
+			return err
+		}
+	}
+	k.counts.copied.Add(1)
+	return nil
+}
+
+// copyOne runs the protocol's copy operation for one register among the fenced members. A quorum would suffice, but it waits for
+// every new replica that it writes to, which saves catch-up work later.
+func (k *Server) copyOne(ctx context.Context, id message.RegisterID, epoch uint64, groups [][]message.Member, fenced []message.Member) error {
+	op := registers.NewCopy(registers.Call{ID: registers.OpID{Seq: 1}, Register: id, Epoch: epoch, Groups: groups})
+	send := op.Start()
+	for len(send) > 0 {
+		replies := make(chan registers.Reply, len(send))
+		var wg sync.WaitGroup
+		for _, q := range send {
+			if !slices.Contains(fenced, q.To) {
+				continue
+			}
+			wg.Go(func() {
+				if r, err := k.callReplica(ctx, q); err == nil {
+					replies <- r
+				}
+			})
+		}
+		wg.Wait()
+		close(replies)
+		send = nil
+		for r := range replies {
+			send = append(send, op.Step(r)...)
+		}
+	}
+	if err := op.Result().Err; err != nil {
+		return err
+	}
+	if !op.Done() {
+		return message.Errorf(message.Unavailable, "cannot copy %s: too few of its replicas are reachable", id)
+	}
+	k.counts.copied.Add(1)
+	return nil
+}
+
+// callReplica sends a request of package registers to its replica and converts the reply.
+func (k *Server) callReplica(ctx context.Context, q registers.Request) (registers.Reply, error) {
+	m := message.New(message.REGGET)
+	m.SetRegister(q.Register)
+	m.SetReplica(q.Epoch, q.To.Incarnation)
+	if q.Kind == registers.Put {
+		m.Op, m.Data = message.REGPUT, q.Value
+		m.SetTag(q.Tag)
+	} else {
+		m.Size = min(q.MaxValueSize, message.MaxData)
+	}
+	a, err := k.call(ctx, q.To.Node, m)
+	if err != nil {
+		return registers.Reply{}, err
+	}
+	return registers.Reply{From: q.To, ID: q.ID, Epoch: q.Epoch, Register: q.Register, Tag: a.Tag(), Size: a.Size, Value: a.Data,
+		HasValue: q.Kind == registers.Get && a.Size == uint64(len(a.Data))}, nil
+}
+
+// listMerger merges the register lists of several members, and fetches their pages on demand.
+type listMerger struct {
+	k      *Server
+	epoch  uint64
+	shards shardSet
+	lists  *registers.Lists
+}
+
+// next returns the next register, with the tag that each member has for it. The map is nil after the last register.
+func (w *listMerger) next(ctx context.Context) (message.RegisterID, map[message.Member]message.Tag, error) {
+	parts := w.lists.Want()
+	pages, failures := make([][]Row, len(parts)), make([]error, len(parts))
+	var wg sync.WaitGroup
+	for i, p := range parts {
+		wg.Go(func() { pages[i], failures[i] = w.k.fetchRows(ctx, p.Member, w.epoch, p.From, w.shards) })
+	}
+	wg.Wait()
+	for i, p := range parts {
+		if err := failures[i]; err != nil {
+			return message.RegisterID{}, nil, &badListError{p.Member, err}
+		}
+		w.lists.Add(p.Member, toEntries(pages[i]), len(pages[i]) == MaxRows)
+	}
+	id, tags := w.lists.Next()
+	return id, tags, nil
+}
+
+func toEntries(rows []Row) []registers.Entry {
+	all := make([]registers.Entry, len(rows))
+	for i, r := range rows {
+		all[i] = registers.Entry{Register: r.ID(), Tag: r.Tag, Size: r.Size}
+	}
+	return all
+}

@@ -1,0 +1,67 @@
+package quorum
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"dmalloc/internal/core/registers"
+	"dmalloc/internal/core/registers/signed"
+	"dmalloc/message"
+)
+
+// Confirm reports that Learn has been called with a directory that records this start of the node, and so includes every recovery
+// from before it.
+func (k *Server) Confirm() { k.confirmed.Store(true) }
+
+// mustDiscard reports whether the store still has registers that a recovery has made void (QUORUM8). The caller holds k.mu.
+func (k *Server) mustDiscard() bool {
+	return k.durableEpoch.Load() < k.replica.Config.Discarded[k.cfg.Self.Node]
+}
+
+// checkCurrent refuses a request for a value while a recovery may have left this replica out.
+func (k *Server) checkCurrent(m *message.Message) error {
+	switch m.Op {
+	case message.REGCONF, message.REGLIARS, message.REGDIGEST:
+		return nil
+	case message.REGGET:
+		if m.RegisterEpoch() == 0 {
+			return nil
+		}
+	}
+	if k.cfg.AwaitConfirm && !k.confirmed.Load() {
+		return message.Errorf(message.Unavailable, "node %s has just started, and is waiting for the directory to confirm that it still stores registers; this requires a majority of the directory's owners", k.cfg.Self.Node)
+	}
+	return nil
+}
+
+var errDiscarding = message.Errorf(message.Unavailable, "the node is deleting its registers from before a recovery")
+
+// copySurviving copies a register whose old replicas have lost their quorum. It takes the newest value that any member has
+// listed in tags, and stores it on all of the new replicas to.
+func (k *Server) copySurviving(ctx context.Context, id message.RegisterID, epoch uint64, tags map[message.Member]message.Tag, to []message.Member) error {
+	holder := slices.MaxFunc(slices.Collect(maps.Keys(tags)), func(a, b message.Member) int { return tags[a].Compare(tags[b]) })
+	if k.signing == nil {
+		return k.backfill(ctx, id, epoch, holder, to)
+	}
+	tag, value, err := k.fetchSigned(ctx, holder, id, epoch)
+	if err == nil && tag.Compare(tags[holder]) < 0 {
+		err = message.Errorf(message.Forbidden, "it listed %s with tag %s, but returned tag %s", id, tags[holder], tag)
+	}
+	if err != nil {
+		return &badListError{holder, err}
+	}
+	q := signed.Request{Op: message.REGSTORE, Register: id, Epoch: epoch}
+	q.Record, err = signed.ParseRecord(value)
+	for _, m := range to {
+		if err == nil {
+			_, err = k.call(ctx, m.Node, q.Message())
+		}
+	}
+	return err
+}
+
+// canCopy reports whether the fenced members among a shard's old replicas have every completed write.
+func (k *Server) canCopy(old, fenced []message.Member) bool {
+	return registers.Fenced(old, fenced) && (k.signing == nil || countIn(old, fenced) >= k.quorumSize(old))
+}

@@ -1,0 +1,248 @@
+package quorum
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/internal/core/registers"
+	"dmalloc/internal/core/registers/signed"
+	"dmalloc/internal/server/registers/quorum/disk"
+	"dmalloc/internal/sigcache"
+	"dmalloc/message"
+)
+
+// Coordinator runs operations on signed registers for the Server. The node's own client implements it.
+type Coordinator interface {
+	// CopyRegister copies a register to its new replicas, in the epoch of a membership change, and returns the tag that they then
+	// have.
+	CopyRegister(ctx context.Context, id message.RegisterID, epoch uint64) (message.Tag, error)
+	// AuditRegister tests the replicas of a register, and reports any liars that it finds to them.
+	AuditRegister(ctx context.Context, id message.RegisterID)
+}
+
+// Signing is the additional configuration for signed registers.
+type Signing struct {
+	Key       signed.Key
+	Directory *message.Directory // the directory as known at startup
+	Client    Coordinator
+}
+
+// signingState is the part of a Server that exists only with signed registers.
+type signingState struct {
+	Signing
+	trust    atomic.Pointer[signed.Trust]
+	promises *disk.Store             // keyed by register; the tag's timestamp is a version number
+	toAudit  chan message.RegisterID // capacity 1; a recently written register
+
+	mu       sync.Mutex // guards the fields below
+	pending  map[message.RegisterID]*pendingPromises
+	evidence []signed.Evidence
+}
+
+// pendingPromises holds a register's promises while they are being written to disk.
+type pendingPromises struct {
+	signed.Promises
+	version uint64
+	waiting int // number of requests that wait for the write
+}
+
+// LearnKeys adopts the keys of a directory, if it is newer. Call it before passing that directory's configuration to Learn.
+func (k *Server) LearnKeys(d *message.Directory) {
+	for k.signing != nil {
+		old := k.signing.trust.Load()
+		if old != nil && old.Directory >= d.Epoch || k.signing.trust.CompareAndSwap(old, signed.NewTrust(d, sigcache.Verify)) {
+			return
+		}
+	}
+}
+
+// handleSigned serves REGSHOW, REGPERMIT and REGSTORE. It signs the reply before waiting for the disk, and sends it afterward.
+func (k *Server) handleSigned(m *message.Message, reply func(*message.Message)) {
+	q, err := signed.ParseRequest(m)
+	r := signed.Replica{Trust: k.signing.trust.Load(), Self: k.cfg.Self, Key: k.signing.Key}
+	if err == nil {
+		err = r.Validate(&q)
+	}
+	if err == nil {
+		err = k.checkEpoch(q.Epoch)
+	}
+	if err != nil && m.Epoch > r.Directory {
+		k.refreshDirectory(func() {})
+		err = message.Errorf(message.Busy, "node %s is fetching a newer directory; nothing was changed; try again", k.cfg.Self.Node)
+	}
+	if err != nil {
+		reply(m.Fail(err))
+		return
+	}
+	var response signed.Reply
+	done := func(err error) {
+		if err == nil {
+			err = k.checkEpoch(q.Epoch) // REGISTER7
+		}
+		if err != nil {
+			reply(m.Fail(err))
+			return
+		}
+		a := m.Answer(message.Done, "")
+		a.Data = response.Append(nil)
+		reply(a)
+	}
+	switch m.Op {
+	case message.REGSHOW:
+		k.RecordReads(m.ReadCounts())
+		response, err = k.show(r, &q)
+		done(err)
+	case message.REGSTORE:
+		response = r.Stored(&q)
+		k.storeSigned(q.Register, &q.Record, done)
+	default:
+		response = r.Permitted(&q)
+		k.persistPromise(r, &q, done)
+	}
+}
+
+// checkEpoch returns an error if this replica has moved past epoch, or has not yet made it durable. A put that is durable before
+// this check passes is therefore visible in every later epoch (QUORUM2).
+func (k *Server) checkEpoch(epoch uint64) error {
+	switch own := k.Registers().Epoch; {
+	case own > epoch:
+		k.counts.stale.Add(1)
+		return message.Errorf(message.Stale, "node %s is in register epoch %d", k.cfg.Self.Node, own)
+	case k.durableEpoch.Load() < epoch:
+		return message.Errorf(message.Busy, "a new register configuration is being written to disk")
+	}
+	return nil
+}
+
+// readRecord reads a signed register from disk. It returns the zero record if the register was never written.
+func (k *Server) readRecord(id message.RegisterID) (signed.Record, error) {
+	have, found, err := k.store.Get(id, message.MaxData)
+	if err != nil || !found {
+		return signed.Record{}, err
+	}
+	return signed.ParseRecord(have.Value)
+}
+
+func (k *Server) show(r signed.Replica, q *signed.Request) (signed.Reply, error) {
+	if lie := k.liar.nextLie(); lie != 0 {
+		return r.ShownAsItIs(q, k.falseRecord(lie, q.Register)), nil
+	}
+	have, err := k.readRecord(q.Register)
+	return r.Shown(q, have), err
+}
+
+// storeSigned stores a record that the caller has verified, and offers the register for an audit.
+func (k *Server) storeSigned(id message.RegisterID, r *signed.Record, done func(error)) {
+	if have, _, _ := k.store.Tag(id); r.Tag.Compare(have) <= 0 {
+		done(nil)
+		return
+	}
+	k.rememberOld(id)
+	k.store.PutSince(k.cfg.Stalls.Now(), id, r.Tag, r.Append(nil), done)
+	select {
+	case k.signing.toAudit <- id:
+	default:
+	}
+}
+
+// persistPromise records the promise that a permit implies, and calls done once it is durable (QUORUM5).
+func (k *Server) persistPromise(r signed.Replica, q *signed.Request, done func(error)) {
+	s := k.signing
+	p, now, err := s.updatePromises(r, q)
+	if err != nil || p == nil {
+		done(err)
+		return
+	}
+	// A later version includes everything that this one still needs, so the two writes may be reordered.
+	s.promises.Put(q.Register, message.Tag{TS: now.version}, now.Append(nil), func(err error) {
+		s.mu.Lock()
+		if p.waiting--; p.waiting == 0 {
+			delete(s.pending, q.Register)
+		}
+		s.mu.Unlock()
+		done(err)
+	})
+}
+
+// updatePromises applies a permit request to a register's promises. It returns the entry of s.pending, which the caller must
+// release after the write, and a copy of it to write. The entry is nil if the promises are already durable.
+func (s *signingState) updatePromises(r signed.Replica, q *signed.Request) (p *pendingPromises, now pendingPromises, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p = s.pending[q.Register]; p == nil {
+		have, _, err := s.promises.Get(q.Register, message.MaxData)
+		if p = (&pendingPromises{version: have.Tag.TS}); err == nil {
+			p.Promises, err = signed.ParsePromises(have.Value)
+		}
+		if err != nil {
+			return nil, now, err
+		}
+	}
+	next, err := r.Promise(q, p.Promises)
+	changed := !next.Equal(p.Promises)
+	if err != nil || !changed && p.waiting == 0 {
+		return nil, now, err
+	}
+	if changed {
+		p.Promises = next
+		p.version++
+	}
+	p.waiting++
+	s.pending[q.Register] = p
+	return p, *p, nil
+}
+
+// auditInterval is the minimum time between two audits by one node. An audit costs about as much as eight reads.
+const auditInterval = time.Second
+
+// audit tests the other replicas for lies, using recently written registers. It is idle while nothing is written.
+func (k *Server) audit() {
+	for {
+		select {
+		case <-k.ctx.Done():
+			return
+		case id := <-k.signing.toAudit:
+			k.signing.Client.AuditRegister(k.ctx, id)
+		}
+		select {
+		case <-k.ctx.Done():
+		case <-time.After(auditInterval):
+		}
+	}
+}
+
+// fetchSigned fetches a register from a member and verifies its certificate. It returns the record in its stored encoding.
+func (k *Server) fetchSigned(ctx context.Context, peer message.Member, id message.RegisterID, epoch uint64) (message.Tag, []byte, error) {
+	q := signed.Request{Op: message.REGSHOW, Register: id, Epoch: epoch, MaxSize: message.MaxSigned} // a certificate needs no nonce
+	m, err := k.call(ctx, peer.Node, q.Message())
+	if err != nil {
+		return message.Tag{}, nil, err
+	}
+	a, err := signed.ParseReply(m.Data)
+	if err == nil {
+		err = k.signing.trust.Load().Check(id, &a.Record)
+	}
+	if err != nil {
+		return message.Tag{}, nil, fmt.Errorf("node %s listed %s but did not return it: %w", peer.Node, id, err)
+	}
+	return a.Record.Tag, a.Record.Append(nil), nil
+}
+
+// quorumSize returns the size of a quorum of group.
+func (k *Server) quorumSize(group []message.Member) int {
+	if k.signing != nil {
+		return signed.Quorum(len(group))
+	}
+	return registers.Quorum(len(group))
+}
+
+// valueSize returns the size of a value, given its stored size, which includes any certificate.
+func (k *Server) valueSize(stored int) uint64 {
+	if k.signing != nil {
+		stored -= signed.Overhead(k.Registers().Replicas)
+	}
+	return uint64(stored)
+}

@@ -1,0 +1,51 @@
+package chunkstore
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+const (
+	writeErrorPause = 50 * time.Millisecond
+	corruptionPause = time.Second // each attempt searches the block for a flipped bit
+)
+
+// background receives the errors of Pebble's background work. Pebble repeats failed work at once, for as long as the disk is
+// full or a table is damaged, so the listener also slows it down.
+type background struct {
+	writeErrors chan error         // capacity 1
+	stop        context.CancelFunc // ends the pauses; call it before closing the database, which waits for them
+}
+
+// listen sets the event listener of o.
+func listen(o *pebble.Options) background {
+	ctx, stop := context.WithCancel(context.Background())
+	b := background{make(chan error, 1), stop}
+	var compaction atomic.Pointer[error] // the result of the latest one
+	compaction.Store(new(error))
+	o.EventListener = &pebble.EventListener{
+		DataCorruption: func(pebble.DataCorruptionInfo) {}, // the reader gets the error
+		CompactionEnd:  func(info pebble.CompactionInfo) { compaction.Store(&info.Err) },
+		BackgroundError: func(err error) {
+			pause := corruptionPause
+			if !pebble.IsCorruptionError(err) {
+				pause = writeErrorPause
+				select {
+				case b.writeErrors <- err:
+				default:
+				}
+			} else if errors.Is(err, *compaction.Load()) {
+				return // a compaction holds the database's mutex here, so a pause would delay the repair
+			}
+			select {
+			case <-time.After(pause):
+			case <-ctx.Done():
+			}
+		},
+	}
+	return b
+}

@@ -1,0 +1,164 @@
+package chunkstore
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/message"
+)
+
+const (
+	minReclaimBytes = 8 << 20 // compaction must be able to reclaim this much, and an eighth of the store
+	// A round of compaction scans the whole index. It moves at least this much, or this fraction of the store, so that the cost stays
+	// linear. Larger rounds would need more memory.
+	roundBytes, roundDivisor = 256 << 20, 16
+)
+
+// liveChunk is a chunk that compaction has to move out of a pack.
+type liveChunk struct {
+	location
+	name image.Name
+}
+
+// compact reclaims the disk space of deleted chunks, if there is enough of it. It deletes empty packs, and empties sparse ones by
+// moving their live chunks. It returns immediately if another compaction is running.
+func (s *Store) compact() error {
+	if !s.compactMu.TryLock() {
+		return nil
+	}
+	defer s.compactMu.Unlock()
+	for {
+		victims, err := s.pickPacks()
+		if err != nil || len(victims) == 0 {
+			return err
+		}
+		all, err := s.liveChunks(victims)
+		if err != nil {
+			return err
+		}
+		if deleted, err := s.emptyPacks(victims, all); err != nil || !deleted {
+			return err
+		}
+	}
+}
+
+// emptyPacks moves all live chunks out of some packs, and reports whether it could delete any. It deletes each as soon as it is
+// empty, because the copies use the Raft log's reserve.
+func (s *Store) emptyPacks(packs []uint64, all []liveChunk) (deleted bool, err error) {
+	for some := range slices.Chunk(all, moveBatchSize) { // release s.mu in between, so that other writers can proceed
+		if err := s.moveChunks(some); err != nil {
+			return deleted, err
+		}
+		done, _ := slices.BinarySearch(packs, some[len(some)-1].pack)
+		more, err := s.deleteEmptyPacks(packs[:done])
+		if deleted, packs = deleted || more, packs[done:]; err != nil {
+			return deleted, err
+		}
+	}
+	more, err := s.deleteEmptyPacks(packs)
+	return deleted || more, err
+}
+
+// pickPacks returns the packs to compact, or none if compaction is not worthwhile. They receive no more bodies afterward.
+func (s *Store) pickPacks() ([]uint64, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all, reclaimable := s.packs.compactionCandidates(max(roundBytes, s.packs.bytes()/roundDivisor))
+	if reclaimable < max(s.cfg.minReclaim, s.packs.bytes()/8) {
+		return nil, nil
+	}
+	if err := s.packs.sealIfActive(all); err != nil {
+		return nil, fmt.Errorf("reclaim snapshot space: %w", err)
+	}
+	return all, s.commitBatch()
+}
+
+// liveChunks returns the chunks in the given packs, sorted by pack and offset.
+func (s *Store) liveChunks(packs []uint64) (all []liveChunk, err error) {
+	err = s.scan('i', func(key, value []byte) error {
+		e, ok := decodeEntry(value)
+		if !ok || len(key) != len(image.Name{}) {
+			return nil
+		}
+		if _, in := slices.BinarySearch(packs, e.pack); in {
+			all = append(all, liveChunk{e.location, image.Name(key)})
+		}
+		return nil
+	})
+	slices.SortFunc(all, func(a, b liveChunk) int { return cmp.Or(cmp.Compare(a.pack, b.pack), cmp.Compare(a.offset, b.offset)) })
+	return all, err
+}
+
+const moveBatchSize = 256
+
+// moveChunks copies chunks to the active pack, and skips those that have been deleted or moved in the meantime.
+func (s *Store) moveChunks(chunks []liveChunk) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range chunks {
+		e, found, err := s.entry(r.name)
+		if err != nil {
+			return err
+		}
+		if !found || e.location != r.location {
+			continue
+		}
+		raw, err := s.packs.read(e.location)
+		if message.CodeOf(err) == message.Corrupt { // keep the pack; Check will report the chunk
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		at, err := s.packs.append(r.name, e, raw)
+		if err != nil {
+			return fmt.Errorf("reclaim snapshot space: %w", err)
+		}
+		s.relocate(r.name, e, at)
+		s.work.Add(e.size)
+	}
+	if s.packs.unsyncedBytes() < batchBytes && len(s.dirtyEntries) < maxBatchEntries {
+		return s.writeErr
+	}
+	return s.commitBatch()
+}
+
+// relocate records a chunk's new location. s.mu is held.
+func (s *Store) relocate(n image.Name, e entry, at location) {
+	s.packs.updateLive(e.location, false)
+	s.packs.updateLive(at, true)
+	e.location = at
+	s.dirtyEntries[n] = e
+}
+
+// deleteEmptyPacks deletes those of the given packs that have no live chunks, and reports whether there were any.
+func (s *Store) deleteEmptyPacks(packs []uint64) (deleted bool, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	packs = slices.DeleteFunc(packs, func(number uint64) bool { return s.packs.all[number].live > 0 })
+	if len(packs) == 0 {
+		return false, nil
+	}
+	return true, s.deletePacks(packs)
+}
+
+// deletePacks removes packs without live chunks. It first makes their removal from Pebble durable (CHUNKSTORE5). s.mu is held.
+func (s *Store) deletePacks(all []uint64) error {
+	if err := s.packs.sealIfActive(all); err != nil {
+		return err
+	}
+	for _, number := range all {
+		s.recordErr(batchOf(s.batch).Delete(packKey(number), nil))
+	}
+	if err := s.commitAndSync(); err != nil {
+		return err
+	}
+	for _, number := range all {
+		if err := s.packs.remove(number); err != nil {
+			return fmt.Errorf("reclaim snapshot space: %w", err)
+		}
+	}
+	return nil
+}

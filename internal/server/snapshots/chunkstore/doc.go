@@ -1,0 +1,36 @@
+// Package chunkstore is a content-addressed, reference-counted store for the chunks of snapshots (image.Piece) on a node's disk. It
+// stores each chunk once, for as long as something refers to it. It is the only package that uses Pebble.
+//
+//	Draft ─▶ Put, Have … ─▶ Commit(label, roots)     a label refers to its roots, and a chunk to its children
+//	                    └─▶ Abort                     deletes the chunks that nothing else refers to
+//	Get(names) ─▶ chunks, each verified against its name, which is its hash
+//	Remove(label) ─▶ deletes the chunks that nothing else refers to, in time proportional to their number
+//
+//	CHUNKSTORE1  A chunk is stored if and only if it is reachable from a label or an open draft. This also holds after a crash at
+//	    any write: the next Open deletes the chunks of uncommitted drafts.
+//	CHUNKSTORE2  When Commit returns, its label and all earlier labels are durable.
+//	CHUNKSTORE3  Get returns the chunk that matches the name, or reports it as missing or damaged. It never returns other bytes.
+//	CHUNKSTORE4  The store stops writing before the disk is full, because the Raft log needs the remaining space.
+//
+// Chunk bodies are appended to separate files, called packs, in order of arrival. A body is compressed if Snappy shortens it
+// by an eighth. A header before it lets sequential readers skip the index (sequential.go). Pebble holds the metadata. The values
+// under i are varints, and the other numbers are big-endian:
+//
+//	i name   ─▶ kind, count, size, length, pack, offset     count: references from chunks, labels and drafts
+//	t name   ─▶ count     temporary references, which end with the process: from drafts and from deletions in progress
+//	p pack   ─▶ bytes     live bytes in the pack
+//	l label  ─▶ roots, value
+//
+// Compaction (compact.go) runs when it can reclaim an eighth of the store. It deletes packs without live chunks, and rewrites
+// the live chunks of sparse packs. Storing the bodies in Pebble instead took 2.5 times the CPU time for a first snapshot.
+//
+//	CHUNKSTORE5  An entry is written to Pebble only after its body is durable. A pack is deleted only after the removal of all
+//	    entries that point to it is durable.
+//
+// Pebble's write-ahead log is disabled. Pebble persists writes in order, and Commit flushes all writes so far, so a crash
+// leaves the store as it was at some earlier moment. Open then deletes any pack that Pebble has no record of.
+//
+// The package also provides Ledger, a separate database for the Merkle tree leaves and hashes that prove receipts.
+//
+// Next: internal/server/snapshots, which writes and fetches the chunks.
+package chunkstore

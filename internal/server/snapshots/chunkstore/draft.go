@@ -1,0 +1,207 @@
+package chunkstore
+
+import (
+	"fmt"
+
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/message"
+)
+
+// Draft is a set of chunks that is being added to the store. Until it ends, it holds temporary references that protect them from
+// deletion. It implements image.Sink, and is not safe for concurrent use.
+type Draft struct {
+	s     *Store
+	refs  map[image.Name]uint64 // temporary references that no parent chunk has taken over yet
+	added uint64                // bytes of chunks that were new to the store
+}
+
+// Draft starts a draft. The caller must end it with Commit or Abort.
+func (s *Store) Draft() *Draft { return &Draft{s: s, refs: map[image.Name]uint64{}} }
+
+// Added returns the number of bytes that the draft has added to the store.
+func (d *Draft) Added() uint64 { return d.added }
+
+// addRef adds a temporary reference from the draft to a chunk. s.mu is held.
+func (d *Draft) addRef(n image.Name, e entry) {
+	e.count++
+	d.s.dirtyEntries[n] = e
+	d.refs[n]++
+	d.s.tempRefs[n]++
+	d.s.dirtyTempRefs[n] = true
+}
+
+// takeRef removes one of the draft's references to a chunk, and reports whether there was one. It leaves the chunk's reference
+// count unchanged, so the caller must transfer the reference to a parent or a label, or release it. s.mu is held.
+func (d *Draft) takeRef(n image.Name) bool {
+	if d.refs[n] == 0 {
+		return false
+	}
+	if d.refs[n]--; d.refs[n] == 0 {
+		delete(d.refs, n)
+	}
+	d.s.dropTempRef(n)
+	return true
+}
+
+// dropTempRef stops counting one reference to a chunk as temporary. s.mu is held.
+func (s *Store) dropTempRef(n image.Name) {
+	if s.tempRefs[n]--; s.tempRefs[n] == 0 {
+		delete(s.tempRefs, n)
+	}
+	s.dirtyTempRefs[n] = true
+}
+
+// Have reports whether the store has a chunk. If so, the chunk is retained until the draft ends.
+func (d *Draft) Have(n image.Name) (bool, error) {
+	d.s.mu.Lock()
+	defer d.s.mu.Unlock()
+	e, found, err := d.s.entry(n)
+	if found && d.refs[n] == 0 {
+		d.addRef(n, e)
+	}
+	d.s.work.Add(e.size)
+	return found, err
+}
+
+// Put adds a chunk. The chunks that it refers to must already be in the store.
+func (d *Draft) Put(n image.Name, p image.Piece) error {
+	names, err := p.Names()
+	if err != nil {
+		return err
+	}
+	if len(p.Body) > image.MaxBody {
+		return message.Errorf(message.InvalidArgument, "a snapshot chunk is %d bytes, but the limit is %d", len(p.Body), image.MaxBody)
+	}
+	s := d.s
+	s.work.Add(uint64(len(p.Body)))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e, found, err := s.entry(n)
+	if err != nil {
+		return err
+	}
+	if found {
+		if d.refs[n] == 0 {
+			d.addRef(n, e)
+		}
+		return nil
+	}
+	for _, child := range names {
+		e, found, err := s.entry(child)
+		if err != nil {
+			return err
+		}
+		if !found {
+			return message.Errorf(message.Internal, "IMAGE4: snapshot chunk %s refers to missing chunk %s", n, child)
+		}
+		if !d.takeRef(child) { // otherwise the new chunk takes over the draft's reference
+			e.count++
+			s.dirtyEntries[child] = e
+		}
+	}
+	if s.packs.bufferFull() {
+		if err := s.checkFreeSpace(); err != nil {
+			return err
+		}
+	}
+	at, err := s.packs.add(n, p)
+	if err != nil {
+		return fmt.Errorf("write a snapshot: %w", err)
+	}
+	s.packs.updateLive(at, true)
+	d.addRef(n, entry{location: at, kind: p.Kind, size: uint64(len(p.Body))})
+	d.added += uint64(len(p.Body))
+	if s.packs.unsyncedBytes() < batchBytes && len(s.dirtyEntries) < maxBatchEntries {
+		return s.writeErr
+	}
+	return s.commitBatch()
+}
+
+// Commit durably stores the roots and value under a label, replacing the label's previous contents, and ends the draft.
+func (d *Draft) Commit(label string, value []byte, roots ...image.Name) error {
+	return d.commit(label, value, roots, d.s.commitAndSync)
+}
+
+// CommitNoSync is like Commit, but does not wait for the label to be durable. Use it when a Commit of another label follows, which
+// makes both durable. A power failure before then may lose the label.
+func (d *Draft) CommitNoSync(label string, value []byte, roots ...image.Name) error {
+	return d.commit(label, value, roots, d.s.commitBatch)
+}
+
+func (d *Draft) commit(label string, value []byte, roots []image.Name, write func() error) error {
+	s := d.s
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if d.added > 0 {
+		if err := s.checkFreeSpace(); err != nil {
+			return err
+		}
+	}
+	if err := s.commitBatch(); err != nil { // a failure here leaves the draft's references intact
+		return err
+	}
+	old, _, err := s.label(label)
+	if err != nil {
+		return err
+	}
+	for _, n := range roots {
+		e, found, err := s.entry(n)
+		if err != nil {
+			return err
+		}
+		if !found {
+			return message.Errorf(message.Internal, "cannot retain snapshot chunk %s: it is missing", n)
+		}
+		if !d.takeRef(n) {
+			e.count++
+			s.dirtyEntries[n] = e
+		}
+	}
+	s.recordErr(batchOf(s.batch).Set(key('l', []byte(label)), encodeLabel(value, roots), nil))
+	s.addTempRefs(old.Roots)
+	if len(roots) > 0 {
+		defer s.version.Add(1)
+	}
+	if err := write(); err != nil {
+		return err
+	}
+	if _, err := s.release(append(d.takeAllRefs(), old.Roots...)); err != nil {
+		return err
+	}
+	return nil
+}
+
+// takeAllRefs removes and returns the draft's remaining references. A name appears once for each reference.
+func (d *Draft) takeAllRefs() (all []image.Name) {
+	for n, count := range d.refs {
+		for range count {
+			all = append(all, n)
+		}
+	}
+	clear(d.refs)
+	return all
+}
+
+// Abort abandons the draft, and deletes the chunks that nothing else refers to.
+func (d *Draft) Abort() error {
+	if err := d.drop(); err != nil {
+		return err
+	}
+	return d.s.compact()
+}
+
+func (d *Draft) drop() error {
+	d.s.mu.Lock()
+	defer d.s.mu.Unlock()
+	_, err := d.s.release(d.takeAllRefs())
+	return err
+}
+
+// addTempRefs turns references from a label or a deleted chunk into temporary ones, which the caller is about to release. s.mu is
+// held.
+func (s *Store) addTempRefs(names []image.Name) {
+	for _, n := range names {
+		s.tempRefs[n]++
+		s.dirtyTempRefs[n] = true
+	}
+}

@@ -1,0 +1,321 @@
+package chunkstore
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"runtime"
+
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/message"
+)
+
+// Label is a named set of root chunks, with a value that is opaque to the store. The store retains every chunk that is reachable
+// from a label.
+type Label struct {
+	Name  string
+	Value []byte
+	Roots []image.Name
+}
+
+func encodeLabel(value []byte, roots []image.Name) []byte {
+	b := binary.BigEndian.AppendUint32(nil, uint32(len(roots)))
+	for _, n := range roots {
+		b = append(b, n[:]...)
+	}
+	return append(b, value...)
+}
+
+func decodeLabel(name string, b []byte) (Label, error) {
+	damaged := message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: the entry for %s has an invalid length of %d bytes", message.Quote(name), len(b))
+	if len(b) < 4 {
+		return Label{}, damaged
+	}
+	n := uint64(binary.BigEndian.Uint32(b))
+	if b = b[4:]; uint64(len(b)) < n*uint64(len(image.Name{})) {
+		return Label{}, damaged
+	}
+	l := Label{Name: name, Roots: make([]image.Name, n)}
+	for i := range l.Roots {
+		b = b[copy(l.Roots[i][:], b):]
+	}
+	l.Value = append([]byte(nil), b...)
+	return l, nil
+}
+
+func (s *Store) label(name string) (Label, bool, error) {
+	v, found, err := s.get(key('l', []byte(name)))
+	if err != nil || !found {
+		return Label{Name: name}, false, err
+	}
+	l, err := decodeLabel(name, v)
+	return l, true, err
+}
+
+// Label returns the named label, and reports whether it exists.
+func (s *Store) Label(name string) (Label, bool, error) { return s.label(name) }
+
+// Labels returns all labels, sorted by name.
+func (s *Store) Labels() (all []Label, err error) {
+	err = s.scan('l', func(k, v []byte) error {
+		l, err := decodeLabel(string(k), v)
+		all = append(all, l)
+		return err
+	})
+	return all, err
+}
+
+// Remove deletes a label and the chunks that nothing else refers to. It returns their uncompressed size. It does not wait for the
+// removal to be durable.
+func (s *Store) Remove(name string) (freed uint64, err error) {
+	if freed, err = s.remove(name); err != nil {
+		return freed, err
+	}
+	return freed, s.compact()
+}
+
+func (s *Store) remove(name string) (freed uint64, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l, found, err := s.label(name)
+	if err != nil || !found {
+		return 0, err
+	}
+	if len(l.Roots) > 0 && s.packs.bytes() > batchBytes && s.commitBatch() == nil && s.retainsAll(name) {
+		return s.removeLast(name)
+	}
+	s.recordErr(batchOf(s.batch).Delete(key('l', []byte(name)), nil))
+	s.addTempRefs(l.Roots)
+	return s.release(l.Roots)
+}
+
+// removeLast deletes a label that retains all chunks, and them with it, without looking each one up. s.mu is held, and no changes are
+// pending.
+func (s *Store) removeLast(name string) (freed uint64, err error) {
+	if freed, err = s.totalBytes(context.Background()); err != nil {
+		return 0, err
+	}
+	defer s.version.Add(1)
+	s.recordErr(batchOf(s.batch).Delete(key('l', []byte(name)), nil))
+	s.recordErr(batchOf(s.batch).DeleteRange([]byte{'i'}, []byte{'i' + 1}, nil))
+	for _, x := range s.packs.all {
+		x.live = 0
+	}
+	s.filter = nameFilter{}
+	s.work.Add(freed)
+	return freed, s.commitBatch()
+}
+
+// release drops one temporary reference for each name, and recursively deletes the chunks whose count reaches zero. A large
+// deletion spans several batches. The references from a deleted chunk to its children become temporary ones, so that Open can
+// finish the deletion after a crash. s.mu is held, but released between batches, so that other writers do not wait for all of them.
+func (s *Store) release(names []image.Name) (freed uint64, err error) {
+	if len(names) > 0 {
+		defer s.version.Add(1)
+	}
+	limit := 2 * maxBatchEntries
+	for len(names) > 0 {
+		n := names[len(names)-1]
+		names = names[:len(names)-1]
+		s.dropTempRef(n)
+		e, found, err := s.entry(n)
+		if err != nil {
+			return freed, err
+		}
+		if !found {
+			continue
+		}
+		if e.count--; e.count > 0 {
+			s.dirtyEntries[n] = e
+			continue
+		}
+		children, err := s.children(n, e)
+		if err != nil {
+			return freed, err
+		}
+		s.dirtyEntries[n] = entry{}
+		s.packs.updateLive(e.location, false)
+		s.addTempRefs(children)
+		names, freed = append(names, children...), freed+e.size
+		s.work.Add(e.size)
+		if len(s.dirtyEntries) >= limit {
+			if err := s.commitBatch(); s.writeErr != nil {
+				return freed, err
+			} else if err != nil { // pending bodies do not fit on the disk; deleting more may free space
+				limit *= 2
+			}
+			s.yield()
+		}
+	}
+	return freed, s.commitBatch()
+}
+
+// yield lets the goroutines that wait for s.mu run. s.mu is held.
+func (s *Store) yield() {
+	s.mu.Unlock()
+	runtime.Gosched()
+	s.mu.Lock()
+}
+
+// children returns the names that a chunk refers to. For a damaged chunk it returns none, so its children leak, which is safer
+// than deleting chunks that are still in use. s.mu is held.
+func (s *Store) children(n image.Name, e entry) ([]image.Name, error) {
+	if e.kind == image.Bytes {
+		return nil, nil
+	}
+	p, err := s.readChunk(n, e)
+	if message.CodeOf(err) == message.Corrupt {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return p.Names()
+}
+
+// ExclusiveBytes returns the uncompressed size of the chunks that Remove would free for a label. The result can be too low, if a
+// chunk has several references that are all within the label. The cost is proportional to the result.
+func (s *Store) ExclusiveBytes(ctx context.Context, name string) (uint64, error) {
+	l, _, err := s.label(name)
+	if err != nil {
+		return 0, err
+	}
+	s.mu.Lock()
+	only := s.retainsAll(name)
+	s.mu.Unlock()
+	if only {
+		return s.totalBytes(ctx)
+	}
+	var index indexReader
+	defer index.close()
+	all, sum := l.Roots, uint64(0)
+	for len(all) > 0 && ctx.Err() == nil {
+		n := all[len(all)-1]
+		all = all[:len(all)-1]
+		e, found, err := index.entry(s.db, n)
+		if err != nil {
+			return 0, err
+		}
+		if !found || e.count > 1 {
+			continue
+		}
+		sum += e.size
+		if e.kind == image.Bytes {
+			continue
+		}
+		p, _, err := s.getChunkWith(&index, n)
+		if c := message.CodeOf(err); c == message.Corrupt || c == message.Missing {
+			continue
+		}
+		if err != nil {
+			return 0, err
+		}
+		names, err := p.Names()
+		if err != nil {
+			return 0, err
+		}
+		all = append(all, names...)
+	}
+	return sum, ctx.Err()
+}
+
+// retainsAll reports whether no draft and no other label refers to any chunk. s.mu is held.
+func (s *Store) retainsAll(name string) bool {
+	return len(s.tempRefs) == 0 && s.scan('l', func(k, v []byte) error {
+		l, err := decodeLabel(string(k), v)
+		if err == nil && l.Name != name && len(l.Roots) > 0 {
+			return io.EOF // any error ends the scan
+		}
+		return err
+	}) == nil
+}
+
+// totalBytes returns the uncompressed size of all chunks. Scanning the index is much faster than looking up each of them.
+func (s *Store) totalBytes(ctx context.Context) (sum uint64, err error) {
+	err = s.scan('i', func(_, value []byte) error {
+		e, _ := decodeEntry(value) // Check reports a damaged entry
+		sum += e.size
+		return ctx.Err()
+	})
+	return sum, err
+}
+
+// Check reads all chunks that are reachable from a label, and returns how many it read. It calls damaged for each chunk that is
+// corrupt or missing. If damaged repairs the chunk, Check continues with its children.
+func (s *Store) Check(ctx context.Context, name string, damaged func(image.Name) error) (pieces uint64, err error) {
+	l, _, err := s.label(name)
+	if err != nil {
+		return 0, err
+	}
+	var index indexReader
+	defer index.close()
+	seen := map[image.Name]bool{}
+	for all := l.Roots; len(all) > 0 && ctx.Err() == nil; {
+		n := all[len(all)-1]
+		all = all[:len(all)-1]
+		if seen[n] {
+			continue
+		}
+		pieces++
+		p, _, err := s.getChunkWith(&index, n)
+		if c := message.CodeOf(err); c == message.Corrupt || c == message.Missing {
+			seen[n] = true
+			if err := damaged(n); err != nil {
+				return pieces, err
+			}
+			if p, err = s.getChunk(n); err != nil {
+				continue
+			}
+		} else if err != nil {
+			return pieces, err
+		}
+		s.work.Add(uint64(len(p.Body)))
+		if p.Kind == image.Bytes {
+			continue
+		}
+		seen[n] = true
+		names, err := p.Names()
+		if err != nil {
+			return pieces, err
+		}
+		all = append(all, names...)
+	}
+	return pieces, ctx.Err()
+}
+
+// Clear deletes everything in the store. It works even if the metadata is damaged beyond repair.
+func (s *Store) Clear() error {
+	s.compactMu.Lock() // a running compaction would use packs that are deleted here
+	defer s.compactMu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.recordErr(batchOf(s.batch).Close())
+	s.batch = newBatch(s.db)
+	clear(s.dirtyEntries)
+	s.recordErr(batchOf(s.batch).DeleteRange([]byte{0}, []byte{0xff}, nil))
+	var all []uint64
+	for number, x := range s.packs.all {
+		x.live, x.storedLive, all = 0, 0, append(all, number)
+	}
+	return s.deletePacks(all)
+}
+
+// Repair repairs a damaged chunk by storing a correct copy. It does nothing if the chunk has no entry.
+func (s *Store) Repair(n image.Name, p image.Piece) error {
+	if p.Name() != n {
+		return message.Errorf(message.Corrupt, "the data received for snapshot chunk %s does not match its hash", n)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e, found, err := s.entry(n)
+	if err != nil || !found {
+		return err
+	}
+	at, err := s.packs.add(n, p)
+	if err != nil {
+		return fmt.Errorf("repair a snapshot: %w", err)
+	}
+	s.relocate(n, e, at)
+	return s.commitAndSync()
+}

@@ -1,0 +1,244 @@
+package chunkstore
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"golang.org/x/mod/sumdb/tlog"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/snapshots/translog"
+	"dmalloc/message"
+)
+
+// Ledger permanently stores the data that proves receipts: the leaves of each company's Merkle tree, and the hashes that lead
+// from them to a root.
+//
+//	LEDGER1  Leaves are durable when Sync returns. Until then they are in the Raft log, and a restart puts them again.
+//	LEDGER2  If a state transfer from another owner skips leaves, a Gap records them until they have been fetched.
+//
+// A Pebble key consists of a prefix, the company, the generation and a number, all big-endian:
+//
+//	r leaf number ─▶ length of the leaf's text, the text, and the hashes that the leaf added to the tree
+//	h hash index  ─▶ a hash from the right edge of a tree that arrived in a state transfer
+//	g first leaf  ─▶ end of the gap (exclusive), and the root of the tree of that size
+type Ledger struct {
+	db         database
+	background background
+}
+
+// Tree identifies the Merkle tree of one generation of a company.
+type Tree struct {
+	Company    message.CompanyID
+	Generation uint64
+}
+
+func (t Tree) key(kind byte, number int64) []byte {
+	b := binary.BigEndian.AppendUint32([]byte{kind}, uint32(t.Company))
+	b = binary.BigEndian.AppendUint64(b, t.Generation)
+	return binary.BigEndian.AppendUint64(b, uint64(number))
+}
+
+const treeKeyLen = 1 + 4 + 8 // bytes of a key before its number
+
+// Gap is a range of a tree's leaves, [From, To), that this node does not have.
+type Gap struct {
+	Tree
+	From, To int64
+	Root     translog.Hash // root of the tree of the first To leaves
+}
+
+// OpenLedger opens or creates the ledger in dir. If files is nil, it uses the operating system's file system.
+func OpenLedger(dir string, files vfs.FS) (*Ledger, error) {
+	if files == nil {
+		files = defaultFS
+	}
+	o := &pebble.Options{FS: files, DisableWAL: true, CacheSize: 2 * memTableBytes, MemTableSize: memTableBytes, Logger: silentLogger{}, FormatMajorVersion: pebble.FormatValueSeparation}
+	l := &Ledger{background: listen(o)}
+	db, err := pebble.Open(dir, o)
+	if err != nil {
+		return nil, fmt.Errorf("open the receipts in %s: %w", dir, err)
+	}
+	l.db = database{db}
+	return l, nil
+}
+
+// Close closes the ledger.
+func (l *Ledger) Close() error {
+	l.background.stop()
+	return dbOf(l.db).Close()
+}
+
+// Put stores leaves of a company. They are not durable until Sync returns.
+func (l *Ledger) Put(id message.CompanyID, leaves []company.ReceiptLeaf) error {
+	b := dbOf(l.db).NewBatch()
+	var row []byte
+	for i := range leaves {
+		x := &leaves[i]
+		row = append(binary.AppendUvarint(row[:0], uint64(len(x.Text))), x.Text...)
+		for _, h := range x.Hashes {
+			row = append(row, h[:]...)
+		}
+		if err := b.Set(Tree{id, x.Generation}.key('r', x.Number), row, nil); err != nil {
+			return errors.Join(err, b.Close())
+		}
+	}
+	return errors.Join(b.Commit(pebble.NoSync), b.Close())
+}
+
+// Sync makes all earlier writes durable (LEDGER1).
+func (l *Ledger) Sync() error {
+	select {
+	case <-l.background.writeErrors: // discard an earlier error
+	default:
+	}
+	done, err := dbOf(l.db).AsyncFlush()
+	if err != nil {
+		return fmt.Errorf("write receipts: %w", err)
+	}
+	select {
+	case <-done:
+		return nil
+	case err := <-l.background.writeErrors:
+		return fmt.Errorf("write receipts: %w", err)
+	}
+}
+
+// Adopt stores the right edge of a tree that arrived in a state transfer, and records the missing leaves as a Gap.
+func (l *Ledger) Adopt(t Tree, edge translog.Edge) error {
+	size := edge.Size()
+	have, err := l.Size(t, size)
+	if err != nil || have == size {
+		return err
+	}
+	b := dbOf(l.db).NewBatch()
+	edge.Stored(func(at int64, h translog.Hash) { err = errors.Join(err, b.Set(t.key('h', at), h[:], nil)) })
+	root := edge.Checkpoint(translog.Origin{}).Root
+	err = errors.Join(err, b.Set(t.key('g', have), append(binary.BigEndian.AppendUint64(nil, uint64(size)), root[:]...), nil))
+	if err != nil {
+		return errors.Join(err, b.Close())
+	}
+	return errors.Join(b.Commit(pebble.NoSync), b.Close())
+}
+
+// Size returns one more than the highest stored leaf number below limit, or 0 if there is none. Earlier leaves may be missing.
+func (l *Ledger) Size(t Tree, limit int64) (int64, error) {
+	all, err := dbOf(l.db).NewIter(&pebble.IterOptions{LowerBound: t.key('r', 0), UpperBound: t.key('r', limit)})
+	if err != nil {
+		return 0, readError(err)
+	}
+	size := int64(0)
+	if all.Last() {
+		size = int64(binary.BigEndian.Uint64(all.Key()[treeKeyLen:])) + 1
+	}
+	return size, all.Close()
+}
+
+// Gaps returns all gaps, sorted by company, generation and first leaf.
+func (l *Ledger) Gaps() (out []Gap, err error) {
+	all, err := dbOf(l.db).NewIter(&pebble.IterOptions{LowerBound: []byte{'g'}, UpperBound: []byte{'g' + 1}})
+	if err != nil {
+		return nil, readError(err)
+	}
+	for ok := all.First(); ok; ok = all.Next() {
+		k, v := all.Key(), all.Value()
+		if len(k) != treeKeyLen+8 || len(v) != 8+len(translog.Hash{}) {
+			return nil, errors.Join(message.Errorf(message.Corrupt, "the receipts on this disk are damaged: a gap entry has a %d-byte key and a %d-byte value", len(k), len(v)), all.Close())
+		}
+		out = append(out, Gap{Tree{message.CompanyID(binary.BigEndian.Uint32(k[1:])), binary.BigEndian.Uint64(k[5:])},
+			int64(binary.BigEndian.Uint64(k[treeKeyLen:])), int64(binary.BigEndian.Uint64(v)), translog.Hash(v[8:])})
+	}
+	return out, all.Close()
+}
+
+// Fill stores the missing leaves of a gap, and removes the gap if they produce the expected root. It calls next repeatedly for
+// the texts of some consecutive leaves, starting at from.
+func (l *Ledger) Fill(g Gap, next func(from int64) ([][]byte, error)) error {
+	edge, err := translog.EdgeOf(g.From, l.Hashes(g.Tree))
+	if err != nil {
+		return err
+	}
+	for edge.Size() < g.To {
+		texts, err := next(edge.Size())
+		if err != nil {
+			return err
+		}
+		leaves := make([]company.ReceiptLeaf, 0, len(texts))
+		for _, text := range texts[:min(int64(len(texts)), g.To-edge.Size())] {
+			n := edge.Size()
+			leaves = append(leaves, company.ReceiptLeaf{Generation: g.Generation, Number: n, Text: text, Hashes: edge.Append(translog.HashOf(text))})
+		}
+		if err := l.Put(g.Company, leaves); err != nil {
+			return err
+		}
+	}
+	if edge.Checkpoint(translog.Origin{}).Root != g.Root {
+		return message.Errorf(message.Corrupt, "leaves %d to %d of company %s, received from another node, do not produce the expected Merkle root", g.From, g.To-1, g.Company)
+	}
+	return dbOf(l.db).Delete(g.key('g', g.From), pebble.NoSync)
+}
+
+// Leaf returns the text of a leaf.
+func (l *Ledger) Leaf(t Tree, number int64) ([]byte, error) {
+	text, _, err := l.row(t, number)
+	return text, err
+}
+
+// row returns the text of a leaf and the hashes that the leaf added to the tree.
+func (l *Ledger) row(t Tree, number int64) (text, hashes []byte, err error) {
+	subject := fmt.Sprintf("leaf %d of generation %d of company %s", number, t.Generation, t.Company)
+	b, err := l.get(t.key('r', number), subject)
+	if err != nil {
+		return nil, nil, err
+	}
+	size, n := binary.Uvarint(b)
+	if n <= 0 || size > uint64(len(b)-n) || (uint64(len(b)-n)-size)%uint64(len(translog.Hash{})) != 0 {
+		return nil, nil, message.Errorf(message.Corrupt, "the receipts on this disk are damaged: %s", subject)
+	}
+	return b[n : n+int(size)], b[n+int(size):], nil
+}
+
+func (l *Ledger) get(k []byte, subject string) ([]byte, error) {
+	v, closer, err := dbOf(l.db).Get(k)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, message.Errorf(message.Missing, "%s is not stored on this node", subject)
+	}
+	if err != nil {
+		return nil, readError(err)
+	}
+	out := append([]byte(nil), v...)
+	return out, closer.Close()
+}
+
+// Hashes returns a reader of a tree's hashes, for package tlog.
+func (l *Ledger) Hashes(t Tree) Hashes { return Hashes{l, t} }
+
+// Hashes is a tlog.HashReader.
+type Hashes struct {
+	l *Ledger
+	t Tree
+}
+
+// ReadHashes returns the hashes with the given storage indexes.
+func (h Hashes) ReadHashes(at []int64) ([]translog.Hash, error) {
+	all := make([]translog.Hash, len(at))
+	for i, n := range at {
+		level, k := tlog.SplitStoredHashIndex(n)
+		_, some, err := h.l.row(h.t, (k+1)<<level-1) // the leaf that completed this subtree
+		if message.CodeOf(err) == message.Missing {
+			some, err = h.l.get(h.t.key('h', n), fmt.Sprintf("a Merkle tree hash of company %s", h.t.Company))
+			level = 0
+		}
+		if err != nil {
+			return nil, err
+		}
+		if len(some) < (level+1)*len(all[i]) {
+			return nil, message.Errorf(message.Corrupt, "the receipts on this disk are damaged: a hash of company %s is missing", h.t.Company)
+		}
+		all[i] = translog.Hash(some[level*len(all[i]):])
+	}
+	return all, nil
+}

@@ -1,0 +1,97 @@
+package chunkstore
+
+import (
+	"encoding/binary"
+	"slices"
+	"sync"
+
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/message"
+)
+
+// Chunks are usually read in the order in which they were written, and looking one up costs more than reading it. A header therefore
+// precedes each body in a pack, so that a reader can continue from the previous chunk:
+//
+//	4 bytes: the start of the name     4 bytes: kind << 24 | size     4 bytes: length
+//
+// A header is only a hint. The index does not refer to it, older packs have none, and the reader verifies the chunk's hash (CHUNKSTORE3).
+const (
+	headerBytes = 12
+	// minHeadedBytes is the shortest body that gets a header. Headers count as garbage, so they must stay well below the share at
+	// which a pack is compacted.
+	minHeadedBytes = 128
+	maxReadAhead   = 64 // chunks
+)
+
+func appendHeader(b []byte, n image.Name, e entry) []byte {
+	b = binary.BigEndian.AppendUint32(append(b, n[:4]...), uint32(e.kind)<<24|uint32(e.size))
+	return binary.BigEndian.AppendUint32(b, uint32(e.length))
+}
+
+// sequentialReader reads the chunks that follow each other in a pack.
+type sequentialReader struct {
+	packs        *packs
+	pack, offset uint64 // of the next header; pack 0 does not exist
+	ahead        []byte // the bytes at that position that have been read; returned chunks alias them
+	hits         int    // chunks found since the last seek; reading further ahead would waste much in an incremental snapshot
+	scratch      []byte // if set, it is reused for ahead, so a chunk is valid only until the next call
+}
+
+type scratchBuffer [maxReadAhead * (headerBytes + message.PageSize)]byte
+
+var scratchPool = sync.Pool{New: func() any { return new(scratchBuffer) }}
+
+// seekPast positions the reader after a body.
+func (r *sequentialReader) seekPast(l location) {
+	r.pack, r.offset, r.ahead, r.hits = l.pack, l.offset+l.length, nil, 0
+}
+
+// next returns the chunk at the reader's position if it is n. wanted is how many chunks the caller may ask for, including this one.
+func (r *sequentialReader) next(n image.Name, wanted int) (p image.Piece, ok bool) {
+	if !r.fill(headerBytes, 0) || [4]byte(r.ahead) != [4]byte(n[:]) {
+		return p, false
+	}
+	kindAndSize, length := binary.BigEndian.Uint32(r.ahead[4:]), uint64(binary.BigEndian.Uint32(r.ahead[8:]))
+	end := headerBytes + length
+	if length > image.MaxBody || !r.fill(end, uint64(min(wanted, 2*r.hits+2, maxReadAhead)-1)*min(end, headerBytes+message.PageSize)) {
+		return p, false
+	}
+	body, ok := decompress(r.ahead[headerBytes:end:end], uint64(kindAndSize&(1<<24-1)))
+	if p = (image.Piece{Kind: image.Kind(kindAndSize >> 24), Body: body}); !ok || p.Name() != n {
+		return p, false
+	}
+	r.offset, r.ahead, r.hits = r.offset+end, r.ahead[end:], r.hits+1
+	return p, true
+}
+
+// fill reports whether ahead has n bytes. If it has to read them, it reads up to extra more.
+func (r *sequentialReader) fill(n, extra uint64) bool {
+	if uint64(len(r.ahead)) < n {
+		r.ahead = r.packs.readUpTo(location{r.pack, r.offset, n + extra}, r.scratch)
+	}
+	return uint64(len(r.ahead)) >= n
+}
+
+// readUpTo returns those bytes of a location that are in the pack's file, or nil if it cannot read them. It uses b if that is
+// large enough.
+func (p *packs) readUpTo(l location, b []byte) []byte {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	x := p.all[l.pack]
+	if x == nil {
+		return nil
+	}
+	written := x.size
+	if x == p.active {
+		written -= uint64(len(p.buf))
+	}
+	if l.offset >= written {
+		return nil
+	}
+	n := int(min(l.length, written-l.offset))
+	b = slices.Grow(b[:0], n)[:n]
+	if _, err := x.file.ReadAt(b, int64(l.offset)); err != nil {
+		return nil
+	}
+	return b
+}

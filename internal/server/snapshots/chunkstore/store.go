@@ -1,0 +1,467 @@
+package chunkstore
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"iter"
+	"sync"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/bloom"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/message"
+)
+
+const (
+	batchBytes            = 32 << 20 // unsynced body bytes at which the batch is committed
+	maxBatchEntries       = 1 << 14  // changed entries at which the batch is committed
+	memTableBytes         = 4 << 20  // size of a memtable; there may be two
+	l0CompactionThreshold = 16       // L0 tables, about one per snapshot, before Pebble merges them with the rest
+	garbageDivisor        = 4        // a pack can be compacted once more than 1/garbageDivisor of it is garbage
+)
+
+// Names are hashes, so lookups are spread evenly over Pebble's tables. The cache holds the tables' Bloom filters and index blocks,
+// which every lookup needs. The entries themselves need not fit, because reading one costs an eighth of reading its page.
+const (
+	minCacheBytes = 16 << 20 // Pebble subtracts the memtables from it
+	maxCacheBytes = 96 << 20 // half of message.Overhead
+	cacheDivisor  = 1024     // filters and index blocks take about 3 bytes for each page
+	blockBytes    = 512
+)
+
+// Config configures a Store.
+type Config struct {
+	Dir   string
+	Files vfs.FS // nil means the operating system's file system
+	// Free returns the free disk space in bytes, and ReservedBytes is how much of it the store must leave unused (CHUNKSTORE4). If Free is
+	// nil, there is no limit.
+	Free          func() uint64
+	ReservedBytes uint64
+	// HeapBytes is the most data that one snapshot may have on this node. It sets the limit of the cache.
+	HeapBytes uint64
+	// ReadOnly opens the store without writing to Dir, which may be on a read-only mount. Only methods that read may be
+	// called. It takes no lock: see InUse.
+	ReadOnly bool
+
+	// Work, if not nil, counts the bytes of the chunks that the store is given, checks, moves or deletes. It grows during every
+	// operation whose duration depends on the amount of data, including Open.
+	Work *atomic.Uint64
+
+	packSize, minReclaim uint64 // override packBytes and minReclaimBytes in tests
+}
+
+// Store holds a node's snapshot chunks. Its methods are safe for concurrent use.
+//
+// Changes accumulate in memory until commitBatch writes them to Pebble atomically. A chunk's reference count includes its
+// temporary references, which are also recorded separately so that Open can release them after a crash.
+type Store struct {
+	cfg Config
+	db  database
+
+	packs      packs
+	background background
+	compactMu  sync.Mutex // held by compact and Clear
+
+	work    *atomic.Uint64 // see Config.Work
+	version atomic.Uint64  // see Version
+
+	mu             sync.Mutex // guards the fields below, and serializes writes to packs
+	batch          writeBatch
+	index          indexReader           // sees all committed batches
+	filter         nameFilter            // likewise
+	dirtyEntries   map[image.Name]entry  // entries not yet written to Pebble; a count of 0 means deleted
+	tempRefs       map[image.Name]uint64 // number of temporary references to each chunk
+	dirtyTempRefs  map[image.Name]bool   // chunks whose tempRefs count is not yet written to Pebble
+	storedTempRefs map[image.Name]bool   // chunks that have a tempRefs count in Pebble
+	writeErr       error                 // the first failed write to Pebble; nothing is written after it
+}
+
+// entry is a chunk's index entry: its location, reference count, kind and uncompressed size.
+type entry struct {
+	location
+	count uint64
+	kind  image.Kind
+	size  uint64
+}
+
+func (e entry) encode() []byte {
+	b := make([]byte, 0, 24)
+	for _, n := range []uint64{uint64(e.kind), e.count, e.size, e.length, e.pack, e.offset} {
+		b = binary.AppendUvarint(b, n)
+	}
+	return b
+}
+
+// decodeEntry is the inverse of encode. ok is false if b is damaged.
+func decodeEntry(b []byte) (e entry, ok bool) {
+	var kind uint64
+	for _, n := range []*uint64{&kind, &e.count, &e.size, &e.length, &e.pack, &e.offset} {
+		x, k := binary.Uvarint(b)
+		if k <= 0 {
+			return entry{}, false
+		}
+		*n, b = x, b[k:]
+	}
+	e.kind = image.Kind(kind)
+	return e, len(b) == 0 && e.count > 0
+}
+
+// Open opens a store. Unless it is read-only, Open deletes the chunks that are not reachable from a label.
+func Open(cfg Config) (*Store, error) {
+	if cfg.Files == nil {
+		cfg.Files = defaultFS
+	}
+	if cfg.ReadOnly {
+		cfg.Files = unlockedFS{cfg.Files}
+	}
+	cfg.packSize, cfg.minReclaim = cmp.Or(cfg.packSize, packBytes), cmp.Or(cfg.minReclaim, minReclaimBytes)
+	s := &Store{cfg: cfg, work: cmp.Or(cfg.Work, new(atomic.Uint64)), dirtyEntries: map[image.Name]entry{}, tempRefs: map[image.Name]uint64{}, dirtyTempRefs: map[image.Name]bool{}, storedTempRefs: map[image.Name]bool{}}
+	cacheBytes := int64(min(minCacheBytes+cfg.HeapBytes/cacheDivisor, maxCacheBytes))
+	o := &pebble.Options{FS: cfg.Files, DisableWAL: true, CacheSize: cacheBytes, MemTableSize: memTableBytes, Logger: silentLogger{}, FormatMajorVersion: pebble.FormatValueSeparation,
+		L0CompactionThreshold: l0CompactionThreshold, L0StopWritesThreshold: 4 * l0CompactionThreshold, ReadOnly: cfg.ReadOnly}
+	s.background = listen(o)
+	for i := range o.Levels {
+		o.Levels[i].FilterPolicy, o.Levels[i].BlockSize, o.Levels[i].IndexBlockSize = bloom.FilterPolicy(10), blockBytes, 4<<10
+	}
+	db, err := pebble.Open(cfg.Dir, o)
+	if err != nil {
+		return nil, fmt.Errorf("open the snapshots in %s: %w", cfg.Dir, err)
+	}
+	s.db = database{db}
+	s.batch = newBatch(s.db)
+	if err := s.recover(); err != nil {
+		s.background.stop()
+		s.index.close()
+		return nil, errors.Join(err, s.packs.close(), dbOf(s.db).Close())
+	}
+	return s, nil
+}
+
+// silentLogger keeps Pebble out of the node's log. Failures are returned as errors instead.
+type silentLogger struct{}
+
+func (silentLogger) Infof(string, ...any)  {}
+func (silentLogger) Errorf(string, ...any) {}
+func (silentLogger) Fatalf(format string, args ...any) {
+	panic("store: " + fmt.Sprintf(format, args...)) // Pebble requires that Fatalf does not return
+}
+
+// recover opens the packs and releases the temporary references that the previous process left.
+func (s *Store) recover() error {
+	live := map[uint64]uint64{}
+	err := s.scan('p', func(key, value []byte) error {
+		if len(key) != 8 || len(value) != 8 {
+			return message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: a file entry has an invalid length of %d bytes", len(key)+len(value))
+		}
+		live[binary.BigEndian.Uint64(key)] = binary.BigEndian.Uint64(value)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	s.packs.files, s.packs.dir, s.packs.maxSize = s.cfg.Files, s.cfg.Dir, s.cfg.packSize
+	if err := s.packs.open(live, s.cfg.ReadOnly); err != nil {
+		return fmt.Errorf("open the snapshots in %s: %w", s.cfg.Dir, err)
+	}
+	if s.cfg.ReadOnly {
+		return nil
+	}
+	var held []image.Name
+	err = s.scan('t', func(key, value []byte) error {
+		n := image.Name(key)
+		if len(value) != 8 {
+			return message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: a reference to chunk %s has an invalid length of %d bytes", n, len(value))
+		}
+		s.tempRefs[n], s.storedTempRefs[n] = binary.BigEndian.Uint64(value), true
+		for range s.tempRefs[n] {
+			held = append(held, n)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if _, err = s.release(held); err != nil {
+		return err
+	}
+	return s.compact()
+}
+
+// scan calls f for every key with the prefix kind, in order. It passes the key without the prefix.
+func (s *Store) scan(kind byte, f func(key, value []byte) error) error {
+	all, err := dbOf(s.db).NewIter(&pebble.IterOptions{LowerBound: []byte{kind}, UpperBound: []byte{kind + 1}})
+	if err != nil {
+		return readError(err)
+	}
+	for ok := all.First(); ok && err == nil; ok = all.Next() {
+		err = f(all.Key()[1:], all.Value())
+	}
+	if e := all.Close(); e != nil {
+		return readError(e)
+	}
+	return err
+}
+
+// Close closes the store. All drafts must have been committed or dropped.
+func (s *Store) Close() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.cfg.ReadOnly {
+		// Remove does not wait for the disk. If this fails, the node removes the labels again at its next start.
+		_ = s.commitAndSync()
+	}
+	s.background.stop()
+	s.index.close()
+	return errors.Join(batchOf(s.batch).Close(), s.packs.close(), dbOf(s.db).Close())
+}
+
+// Bytes returns the disk space that the store uses.
+func (s *Store) Bytes() uint64 { return dbOf(s.db).Metrics().DiskSpaceUsage() + s.packs.bytes() }
+
+// Version returns a number that changes whenever a result of ExclusiveBytes may have changed, except through an open draft.
+func (s *Store) Version() uint64 { return s.version.Load() }
+
+func key(kind byte, rest []byte) []byte { return append([]byte{kind}, rest...) }
+
+func packKey(number uint64) []byte { return binary.BigEndian.AppendUint64([]byte{'p'}, number) }
+
+// get returns a copy of a key's value in Pebble.
+func (s *Store) get(k []byte) (value []byte, found bool, err error) {
+	v, closer, err := dbOf(s.db).Get(k)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil, false, nil
+	}
+	if err != nil {
+		return nil, false, readError(err)
+	}
+	value = append([]byte(nil), v...)
+	if err := closer.Close(); err != nil { // Pebble may report an invalid value only here
+		return nil, false, readError(err)
+	}
+	return value, true, nil
+}
+
+// readError converts a read error from Pebble. The code is Corrupt if Pebble's files are damaged.
+func readError(err error) error {
+	if pebble.IsCorruptionError(err) {
+		return message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: %v", err)
+	}
+	return fmt.Errorf("read the snapshots: %w", err)
+}
+
+// entry looks up a chunk, including changes that are not yet written to Pebble. s.mu is held.
+func (s *Store) entry(n image.Name) (e entry, found bool, err error) {
+	if e, ok := s.dirtyEntries[n]; ok {
+		return e, e.count > 0, nil
+	}
+	if !s.filter.mayContain(n) {
+		return e, false, nil
+	}
+	if e, found, err = s.index.entry(s.db, n); !found && err == nil {
+		s.noteMiss()
+	}
+	return e, found, err
+}
+
+// storedEntry looks up a chunk in Pebble only.
+func (s *Store) storedEntry(n image.Name) (e entry, found bool, err error) {
+	v, found, err := s.get(key('i', n[:]))
+	if err != nil || !found {
+		return entry{}, false, err
+	}
+	return parseEntry(n, v)
+}
+
+func parseEntry(n image.Name, v []byte) (e entry, found bool, err error) {
+	if e, found = decodeEntry(v); !found {
+		return e, false, message.Errorf(message.Corrupt, "the snapshots on this disk are damaged: the entry for chunk %s has an invalid length of %d bytes", n, len(v))
+	}
+	return e, true, nil
+}
+
+// Get returns the named chunks, each verified against its name (CHUNKSTORE3). It may miss a chunk whose entry has not been written
+// to Pebble, and may return one that has been deleted.
+func (s *Store) Get(names []image.Name) ([]image.Piece, error) {
+	all := make([]image.Piece, 0, len(names))
+	for p, err := range s.chunks(names, nil) {
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, p)
+	}
+	return all, nil
+}
+
+// Chunks is like Get, but yields each chunk or its error in turn. A chunk is valid only until the next one is yielded.
+func (s *Store) Chunks(names []image.Name) iter.Seq2[image.Piece, error] {
+	return func(yield func(image.Piece, error) bool) {
+		scratch := scratchPool.Get().(*scratchBuffer)
+		defer scratchPool.Put(scratch)
+		s.chunks(names, scratch[:])(yield)
+	}
+}
+
+func (s *Store) chunks(names []image.Name, scratch []byte) iter.Seq2[image.Piece, error] {
+	return func(yield func(image.Piece, error) bool) {
+		var index indexReader
+		defer index.close()
+		following := sequentialReader{packs: &s.packs, scratch: scratch}
+		for i, n := range names {
+			p, ok := following.next(n, len(names)-i)
+			var err error
+			if !ok {
+				var at location
+				p, at, err = s.getChunkWith(&index, n)
+				following.seekPast(at)
+			}
+			if !yield(p, err) {
+				return
+			}
+		}
+	}
+}
+
+// getChunkWith is a faster getChunk for a series of reads. index may be out of date, so getChunk decides what is missing or damaged.
+// It also returns the chunk's location, if index knows it.
+func (s *Store) getChunkWith(index *indexReader, n image.Name) (image.Piece, location, error) {
+	if e, found, _ := index.entry(s.db, n); found {
+		if p, err := s.readChunk(n, e); err == nil {
+			return p, e.location, nil
+		}
+	}
+	p, err := s.getChunk(n)
+	return p, location{}, err
+}
+
+func (s *Store) getChunk(n image.Name) (image.Piece, error) {
+	for {
+		e, found, err := s.storedEntry(n)
+		if err != nil {
+			return image.Piece{}, err
+		}
+		if !found {
+			return image.Piece{}, message.Errorf(message.Missing, "snapshot chunk %s is not stored on this node", n)
+		}
+		p, err := s.readChunk(n, e)
+		if err == nil {
+			return p, nil
+		}
+		if now, _, again := s.storedEntry(n); again != nil || now.location == e.location { // retry only if it has moved
+			return p, err
+		}
+	}
+}
+
+// readChunk reads a chunk and verifies it against its name.
+func (s *Store) readChunk(n image.Name, e entry) (image.Piece, error) {
+	body, err := s.packs.body(e.location, e.size)
+	if err != nil && message.CodeOf(err) != message.Corrupt {
+		return image.Piece{}, err
+	}
+	if p := (image.Piece{Kind: e.kind, Body: body}); err == nil && p.Name() == n {
+		return p, nil
+	}
+	return image.Piece{}, message.Errorf(message.Corrupt, "snapshot chunk %s is damaged on this node's disk", n)
+}
+
+// syncBodies makes the bodies of the dirty entries durable, before the entries are written (CHUNKSTORE5). If no live entry has an
+// unsynced body, it discards the write buffer instead. s.mu is held.
+func (s *Store) syncBodies() error {
+	for _, e := range s.dirtyEntries {
+		if e.count > 0 && s.packs.isUnsynced(e.location) {
+			if err := s.packs.sync(); err != nil {
+				return fmt.Errorf("write a snapshot: %w", err)
+			}
+			return nil
+		}
+	}
+	s.packs.discardBuffer()
+	return nil
+}
+
+// commitBatch writes all pending changes to Pebble in one atomic batch, which is not yet durable. If the bodies do not fit on the
+// disk, the changes remain pending. s.mu is held.
+func (s *Store) commitBatch() error {
+	s.index.close()
+	if s.writeErr != nil {
+		return s.writeErr
+	}
+	if err := s.syncBodies(); err != nil {
+		return err
+	}
+	if plantedSplitBatch {
+		s.splitBatch()
+	}
+	for number, x := range s.packs.all {
+		if x.live != x.storedLive {
+			s.recordErr(batchOf(s.batch).Set(packKey(number), binary.BigEndian.AppendUint64(nil, x.live), nil))
+			x.storedLive = x.live
+		}
+	}
+	for n, e := range s.dirtyEntries {
+		if e.count > 0 {
+			s.filter.add(n)
+			s.recordErr(batchOf(s.batch).Set(key('i', n[:]), e.encode(), nil))
+		} else {
+			s.recordErr(batchOf(s.batch).Delete(key('i', n[:]), nil))
+		}
+	}
+	for n := range s.dirtyTempRefs {
+		if count := s.tempRefs[n]; count > 0 {
+			s.recordErr(batchOf(s.batch).Set(key('t', n[:]), binary.BigEndian.AppendUint64(nil, count), nil))
+			s.storedTempRefs[n] = true
+		} else if s.storedTempRefs[n] {
+			s.recordErr(batchOf(s.batch).Delete(key('t', n[:]), nil))
+			delete(s.storedTempRefs, n)
+		}
+	}
+	if s.writeErr == nil {
+		s.recordErr(batchOf(s.batch).Commit(pebble.NoSync))
+	}
+	s.recordErr(batchOf(s.batch).Close())
+	s.batch = newBatch(s.db)
+	clear(s.dirtyEntries)
+	clear(s.dirtyTempRefs)
+	return s.writeErr
+}
+
+func (s *Store) recordErr(err error) {
+	if err != nil && s.writeErr == nil {
+		s.writeErr = fmt.Errorf("write a snapshot: %w", err)
+	}
+}
+
+// commitAndSync commits the batch and waits until it is durable (CHUNKSTORE2). s.mu is held.
+func (s *Store) commitAndSync() error {
+	if err := s.commitBatch(); err != nil {
+		return err
+	}
+	select {
+	case <-s.background.writeErrors: // discard an earlier error
+	default:
+	}
+	done, err := dbOf(s.db).AsyncFlush()
+	if err != nil {
+		s.recordErr(err)
+		return s.writeErr
+	}
+	select {
+	case <-done:
+		return nil
+	case err := <-s.background.writeErrors:
+		return fmt.Errorf("write a snapshot: %w", err)
+	}
+}
+
+// checkFreeSpace returns an error if the remaining disk space is reserved for the Raft log (CHUNKSTORE4).
+func (s *Store) checkFreeSpace() error {
+	if s.cfg.Free != nil && s.cfg.Free() < s.cfg.ReservedBytes {
+		return message.Errorf(message.OutOfMemory, "the snapshot was not taken: this node has less than %s of free disk space, which is reserved for its log; remove old snapshots or free some space", message.SizeText(s.cfg.ReservedBytes))
+	}
+	return nil
+}

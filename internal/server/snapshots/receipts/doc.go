@@ -1,0 +1,19 @@
+// Package receipts is a node's part of the transparency log: it stores the leaves of each company's Merkle tree, signs tree
+// heads (checkpoints), and serves inclusion and consistency proofs.
+//
+//	an entry is applied    ──▶ its leaves are appended to the store
+//	Raft takes a snapshot  ──▶ Sync, before the log is truncated
+//	a snapshot arrives     ──▶ Adopt ──▶ the backfill loop fetches the missing leaves from other nodes
+//	SIGN                   ──▶ a signed checkpoint
+//	PROVE, LEAVES          ──▶ a proof, or a range of leaves, from the store
+//
+// A company's replicated state holds only the right edge of its tree. The leaves are local to each node, which is why a
+// replica that starts from a snapshot has gaps to fill.
+//
+//	RECEIPTS1  A node signs only a root that follows from the entries that it has applied.
+//	RECEIPTS2  A leaf is durable before the log entry that produced it is truncated.
+//	RECEIPTS3  A node that cannot store a leaf stops, because it could never prove that leaf.
+//
+// The store is opened on first use, since most clusters never issue a receipt. The only goroutine is the backfill loop.
+// docs/design/receipts.md explains the design. Next: package translog, which has the formats and the verifier.
+package receipts

@@ -1,0 +1,161 @@
+package receipts
+
+import (
+	"context"
+	"encoding/binary"
+	"time"
+
+	"golang.org/x/mod/sumdb/tlog"
+
+	"dmalloc/internal/core/snapshots/translog"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/server/snapshots/chunkstore"
+	"dmalloc/message"
+)
+
+// signTimeout bounds how long SIGN waits for the replica to apply the requested entry.
+const signTimeout = time.Second
+
+// handleSign serves SIGN, once the local replica has applied the entry that the request names.
+func (l *Ledger) handleSign(m *message.Message, reply service.Reply) {
+	r := l.host.Replica(m.Company)
+	if r == nil || m.Company == 0 {
+		l.host.Redirect(m, reply)
+		return
+	}
+	if r.Status().Applied >= m.Index {
+		reply(l.sign(r, m))
+		return
+	}
+	l.host.Slow(m, reply, signTimeout, func(ctx context.Context) (*message.Message, error) {
+		for r.Status().Applied < m.Index {
+			select {
+			case <-time.After(time.Millisecond):
+			case <-ctx.Done():
+				return nil, message.Errorf(message.Unavailable, "node %s has not applied entry %d of company %s yet; try again", l.host.ID(), m.Index, m.Company)
+			}
+		}
+		return l.sign(r, m), nil
+	})
+}
+
+// sign signs the current checkpoint, or the earlier one that m names (RECEIPTS1).
+func (l *Ledger) sign(r *owner.Replica, m *message.Message) *message.Message {
+	index := r.Status().Applied // read first, so that the tree is at least as new as the index
+	now, _ := treeHead(r)
+	if q := m.TreeRequest(); q.Size != 0 && (now.Origin.Generation != q.Generation || q.Size != uint64(now.Size)) {
+		c, err := l.pastCheckpoint(now, m)
+		if err != nil {
+			return m.Fail(err)
+		}
+		now = c
+	}
+	if now.Size == 0 {
+		return m.Answer(message.Missing, "company "+m.Company.String()+" has no receipts yet; run `set receipts on`, then make a change")
+	}
+	signed, err := translog.Sign(now, l.key)
+	if err != nil {
+		return m.Fail(err)
+	}
+	a := m.Answer(message.Done, "")
+	a.Index, a.Data = index, signed
+	message.Set(a, message.SignReply{Generation: now.Origin.Generation, Size: uint64(now.Size)})
+	return a
+}
+
+// pastCheckpoint computes the checkpoint for the size and generation that a SIGN names.
+func (l *Ledger) pastCheckpoint(now translog.Checkpoint, m *message.Message) (translog.Checkpoint, error) {
+	q := m.TreeRequest()
+	same := now.Origin.Generation == q.Generation
+	if q.Generation > now.Origin.Generation || same && q.Size > uint64(now.Size) || l.empty() {
+		return now, message.Errorf(message.Missing, "company %s has %d receipts in generation %d, but the request is for a tree of %d in generation %d", m.Company, now.Size, now.Origin.Generation, q.Size, q.Generation)
+	}
+	s, err := l.openStore()
+	if err != nil {
+		return now, err
+	}
+	of := chunkstore.Tree{Company: m.Company, Generation: q.Generation}
+	c := translog.Checkpoint{Origin: now.Origin, Size: int64(q.Size)}
+	c.Origin.Generation, c.Origin.Company, c.Origin.Cluster = q.Generation, m.Company, l.cluster
+	if !same {
+		last, err := s.Size(of, 1<<62)
+		if err != nil {
+			return now, err
+		}
+		if c.Size > last {
+			return now, message.Errorf(message.Missing, "node %s has only %d receipts of generation %d of company %s, not %d", l.host.ID(), last, q.Generation, m.Company, c.Size)
+		}
+	}
+	c.Root, err = tlog.TreeHash(c.Size, s.Hashes(of))
+	return c, err
+}
+
+// handleProve serves PROVE: a consistency proof if OldSize is set, and otherwise an inclusion proof followed by the leaf.
+func (l *Ledger) handleProve(m *message.Message, reply service.Reply) {
+	l.serveFromStore(m, reply, func(s *chunkstore.Ledger, of chunkstore.Tree, a *message.Message) error {
+		q := m.TreeRequest()
+		if q.OldSize > 0 {
+			if q.OldSize > q.Size || q.Size > 1<<62 {
+				return message.Errorf(message.InvalidArgument, "a tree with %d leaves cannot extend one with %d", q.Size, q.OldSize)
+			}
+			path, err := tlog.ProveTree(int64(q.Size), int64(q.OldSize), s.Hashes(of))
+			a.Data = appendHashes(nil, path)
+			a.Size = uint64(len(a.Data))
+			return err
+		}
+		if q.Leaf >= q.Size || q.Size > 1<<62 {
+			return message.Errorf(message.InvalidArgument, "leaf %d is out of range for a tree with %d leaves", q.Leaf, q.Size)
+		}
+		path, err := tlog.ProveRecord(int64(q.Size), int64(q.Leaf), s.Hashes(of))
+		if err != nil {
+			return err
+		}
+		text, err := s.Leaf(of, int64(q.Leaf))
+		a.Data = appendHashes(nil, path)
+		a.Size = uint64(len(a.Data))
+		a.Data = append(a.Data, text...)
+		return err
+	})
+}
+
+func appendHashes(b []byte, all []translog.Hash) []byte {
+	for _, h := range all {
+		b = append(b, h[:]...)
+	}
+	return b
+}
+
+// handleLeaves serves LEAVES: as many leaves of a range as fit into one message.
+func (l *Ledger) handleLeaves(m *message.Message, reply service.Reply) {
+	l.serveFromStore(m, reply, func(s *chunkstore.Ledger, of chunkstore.Tree, a *message.Message) error {
+		q := m.TreeRequest()
+		for i := q.Leaf; i < q.Size && i < 1<<62; i++ {
+			text, err := s.Leaf(of, int64(i))
+			if err != nil && a.Value == 0 {
+				return err
+			}
+			if err != nil || len(a.Data)+binary.MaxVarintLen64+len(text) > message.MaxData {
+				break
+			}
+			a.Data = append(binary.AppendUvarint(a.Data, uint64(len(text))), text...)
+			a.Value++
+		}
+		return nil
+	})
+}
+
+// serveFromStore runs f in a query slot, because it reads the disk.
+func (l *Ledger) serveFromStore(m *message.Message, reply service.Reply, f func(s *chunkstore.Ledger, of chunkstore.Tree, a *message.Message) error) {
+	l.host.Slow(m, reply, service.QueryTimeout, func(context.Context) (*message.Message, error) {
+		if l.empty() {
+			return nil, message.Errorf(message.Missing, "node %s has no receipts of company %s", l.host.ID(), m.Company)
+		}
+		s, err := l.openStore()
+		if err != nil {
+			return nil, err
+		}
+		a := m.Answer(message.Done, "")
+		return a, f(s, chunkstore.Tree{Company: m.Company, Generation: m.TreeRequest().Generation}, a)
+	})
+}

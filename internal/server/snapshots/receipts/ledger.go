@@ -1,0 +1,185 @@
+package receipts
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/snapshots/translog"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/faults/powerfs"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/server/snapshots/chunkstore"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// Ledger stores the leaves of the companies that have a replica on this node, and holds the key that signs their roots.
+type Ledger struct {
+	host    service.Host
+	cluster string
+	fail    func(error)
+	key     *translog.Key
+	wake    chan struct{} // requests a backfill; capacity 1
+
+	mu    sync.Mutex // guards files
+	files *chunkstore.Ledger
+}
+
+const (
+	ledgerDir = "receipts"    // in the node's data directory
+	keyFile   = "signing.key" // in the node's data directory
+)
+
+// Open loads the node's signing key, or creates one. cluster is the cluster's ID. The ledger calls fail if it cannot store
+// a leaf, and the node must then stop.
+func Open(host service.Host, cluster string, fail func(error)) (*Ledger, error) {
+	key, err := loadOrCreateKey(host.Dir(), translog.NodeName(cluster, host.ID()))
+	if err != nil {
+		return nil, err
+	}
+	l := &Ledger{host: host, cluster: cluster, fail: fail, key: key, wake: make(chan struct{}, 1)}
+	l.requestBackfill()
+	return l, nil
+}
+
+// Service returns the ledger's handlers and hooks.
+func (l *Ledger) Service() service.Service {
+	return service.Service{
+		Name:     "receipts",
+		Handlers: map[message.Op]service.Handler{message.SIGN: l.handleSign, message.PROVE: l.handleProve, message.LEAVES: l.handleLeaves},
+		Run:      l.backfillLoop,
+		Applied:  l.applied,
+		Restored: func(id message.CompanyID) {
+			if r := l.host.Replica(id); r != nil {
+				l.Adopt(r)
+			}
+		},
+		Close: l.close,
+	}
+}
+
+// Key returns the node's signing key.
+func (l *Ledger) Key() *translog.Key { return l.key }
+
+// loadOrCreateKey reads the node's signing key, and creates it if the file does not exist.
+func loadOrCreateKey(dir, name string) (*translog.Key, error) {
+	path := filepath.Join(dir, keyFile)
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		seed := make([]byte, translog.SeedSize)
+		if _, err := rand.Read(seed); err != nil {
+			return nil, fmt.Errorf("generate the receipt signing key: %w", err)
+		}
+		b = []byte(hex.EncodeToString(seed) + "\n")
+		err = powerfs.ReplaceFile(path, b)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("save the receipt signing key: %w", err)
+	}
+	seed, err := hex.DecodeString(strings.TrimSpace(string(b)))
+	if err != nil || len(seed) != translog.SeedSize {
+		return nil, message.Errorf(message.Corrupt, "%s is corrupt; remove it so that the node generates a new key, then write a new key file with `keys FILE`", path)
+	}
+	return translog.NewKey(name, seed)
+}
+
+// openStore opens the store on first use, because most clusters never issue a receipt.
+func (l *Ledger) openStore() (*chunkstore.Ledger, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.files != nil {
+		return l.files, nil
+	}
+	s, err := chunkstore.OpenLedger(filepath.Join(l.host.Dir(), ledgerDir), nil)
+	if err != nil {
+		return nil, fmt.Errorf("node %s: %w", l.host.ID(), err)
+	}
+	l.files = s
+	return s, nil
+}
+
+// empty reports whether this node has never stored a leaf.
+func (l *Ledger) empty() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.files != nil {
+		return false
+	}
+	_, err := os.Stat(filepath.Join(l.host.Dir(), ledgerDir))
+	return errors.Is(err, fs.ErrNotExist)
+}
+
+func (l *Ledger) close() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.files == nil {
+		return nil
+	}
+	return l.files.Close()
+}
+
+// applied is the hook that runs after a replica has applied log entries. It stores the Merkle tree leaves that they produced.
+// No other part of applying an entry waits for the disk, and only entries with receipts have leaves. If the write fails, the
+// node stops (RECEIPTS3).
+func (l *Ledger) applied(id message.CompanyID, a *company.Applied) {
+	if len(a.Leaves) == 0 {
+		return
+	}
+	s, err := l.openStore()
+	if err == nil {
+		err = s.Put(id, a.Leaves)
+	}
+	if err != nil {
+		l.fail(fmt.Errorf("store the receipts of company %s: %w; free some disk space, or replace the disk", id, err))
+	}
+}
+
+// Sync makes all stored leaves durable. The node must call it before it truncates a log (RECEIPTS2).
+func (l *Ledger) Sync(message.CompanyID) error {
+	if l.empty() {
+		return nil
+	}
+	s, err := l.openStore()
+	if err == nil {
+		err = s.Sync()
+	}
+	if err != nil {
+		l.host.Log().Warn("log compaction skipped because receipts could not be written", "error", err)
+	}
+	return err
+}
+
+// Adopt takes over the tree of a replica whose state came from a snapshot or seed, and schedules the backfill of its leaves.
+func (l *Ledger) Adopt(r *owner.Replica) {
+	checkpoint, edge := treeHead(r)
+	if checkpoint.Size == 0 {
+		return
+	}
+	s, err := l.openStore()
+	if err == nil {
+		err = s.Adopt(chunkstore.Tree{Company: r.ID, Generation: checkpoint.Origin.Generation}, edge)
+	}
+	if err != nil {
+		l.fail(fmt.Errorf("store the receipts of company %s: %w; free some disk space, or replace the disk", r.ID, err))
+		return
+	}
+	l.requestBackfill()
+}
+
+// treeHead returns the current checkpoint and right edge of a replica's tree.
+func treeHead(r *owner.Replica) (checkpoint translog.Checkpoint, edge translog.Edge) {
+	service.View(r, func(c *company.Company) { checkpoint, edge = c.ReceiptCheckpoint() })
+	return checkpoint, edge
+}
+
+func (l *Ledger) requestBackfill() {
+	wait.Signal(l.wake)
+}

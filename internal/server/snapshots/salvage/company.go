@@ -1,0 +1,150 @@
+package salvage
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/core/tables/slots"
+	"dmalloc/message"
+)
+
+// surveyed is what finishing the other companies requires of one company.
+type surveyed struct {
+	witness
+	placements map[string]placement // by binary table ID
+	spanning   map[message.Txn]company.Extent
+	lostNames  []message.Name // that another allocation keeps
+}
+
+// surveyCompanies chooses the replica of each company, and loads it for the first time (SALVAGE6).
+func (s *salvager) surveyCompanies() error {
+	last := message.CompanyID(len(s.directory.Companies) - 1)
+	for _, d := range s.dirs {
+		for _, r := range d.replicas {
+			if r.Company <= message.MaxCompany {
+				last = max(last, r.Company)
+			}
+		}
+	}
+	for id := message.CompanyID(1); id <= last; id++ {
+		src, err := s.choose(id, "company "+id.String(), s.candidates(id), s.survey)
+		if err != nil {
+			return err
+		}
+		s.companies = append(s.companies, src)
+	}
+	if !slices.ContainsFunc(s.companies, func(src *source) bool { return src.replica != nil }) {
+		return message.Errorf(message.Corrupt, "no replica in these directories can be read; restore a backup instead, or run `dmalloc snap ls --data DIR` to look for a snapshot in them: %s", strings.Join(s.report.Warnings, "; "))
+	}
+	return nil
+}
+
+func (s *salvager) survey(src *source) error {
+	src.witness = newWitness()
+	c, err := s.load(src, src.observe)
+	if err != nil {
+		return err
+	}
+	s.learnOutcomes(src, c)
+	src.notePlacements(c, s.directory.Tables)
+	src.spanning = map[message.Txn]company.Extent{}
+	for all := c.Extents(0, 1024); len(all) > 0; all = c.Extents(all[len(all)-1].Address+1, 1024) {
+		for _, x := range all {
+			if !x.Txn.IsZero() {
+				src.spanning[x.Txn] = x
+			}
+		}
+	}
+	eachName(c, func(n message.Name) { s.claim(n, src) })
+	return nil
+}
+
+// writeCompany loads a company again, reconciles it with the others and writes it. It adds its names to record.
+func (s *salvager) writeCompany(out image.Sink, src *source, record *message.SnapshotRecord) (name image.Name, err error) {
+	c, err := s.load(src, nil)
+	if err != nil {
+		return name, err
+	}
+	s.reportPartial(src, c)
+	if err := s.endTransactions(src, c); err != nil {
+		return name, err
+	}
+	if err := s.placeKeys(c); err != nil {
+		return name, err
+	}
+	s.checkSpanning(src, c)
+	s.listNames(src, c, record)
+	s.reportLeftovers(c)
+	if err := c.Verify(); err != nil {
+		return name, err
+	}
+	snapshot := c.Company.Snapshot()
+	defer snapshot.End()
+	name, _, err = snapshot.WriteChunks(out, new(company.ChunkCache))
+	return name, err
+}
+
+// checkSpanning deals with allocations that span companies, of which some have missed the creation or the free. The restored
+// cluster completes those that were merely in progress.
+func (s *salvager) checkSpanning(src *source, c *state) {
+	has := func(id message.CompanyID, txn message.Txn) bool {
+		return int(id) < len(s.companies) && !s.companies[id].spanning[txn].Txn.IsZero()
+	}
+	var broken []string
+	orphans := 0
+	for txn, x := range src.spanning {
+		switch {
+		case x.State == message.Allocated && slices.ContainsFunc(x.Blocks, func(b message.Block) bool { return !has(b.Company, txn) }):
+			broken = append(broken, x.Address.String())
+		case x.State == message.Part && !has(x.HomeCompany, txn): // nothing could read or free it
+			m := message.New(message.DROP)
+			if m.Txn = txn; c.apply(m) == nil {
+				orphans++
+			}
+		}
+	}
+	if slices.Sort(broken); len(broken) > 0 {
+		s.warn("these allocations span companies and have lost blocks, which cannot be read: %s; copy the rest, and free them", strings.Join(broken, ", "))
+	}
+	if orphans > 0 {
+		s.warn("company %s: freed the blocks of %s that the other companies do not have", c.id, count(orphans, "allocation"))
+	}
+}
+
+// reportLeftovers warns about data that the snapshot has but cannot serve, and about data that never reached the company.
+func (s *salvager) reportLeftovers(c *state) {
+	known := map[string]bool{message.LockTable: true}
+	for i := range s.directory.Tables {
+		t := &s.directory.Tables[i]
+		if known[prefixOf(t)] = true; t.Pager != nil && t.Pager.Kind == message.PagerLive {
+			s.warn("the live namespace %s lacks the edits of its last second, unless its nodes stopped cleanly", t.Name)
+		}
+	}
+	unknown := 0
+	for key := range c.KeyTree().All {
+		if slots.Placed(key) && !known[string(key[:message.TableID])] {
+			unknown++
+		}
+	}
+	if unknown > 0 {
+		s.warn("company %s has %s of tables or namespaces that the directory does not list; they cannot be read", c.id, count(unknown, "key"))
+	}
+	unsaved := len(c.Mappings()) > 0
+	for _, l := range c.AllLeases() {
+		unsaved = unsaved || l.WriteBack
+	}
+	if unsaved {
+		s.warn("company %s lacks any changes that were still in mapped memory or under a write-back lease", c.id)
+	}
+}
+
+// stepError says which step of reconciling a company was refused.
+func stepError(err error, format string, args ...any) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), err)
+}

@@ -1,0 +1,155 @@
+package salvage
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/gofrs/flock"
+
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/text"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/message"
+)
+
+// dataDir is the data directory of one node.
+type dataDir struct {
+	path     string
+	identity identity
+	replicas []*owner.Stored
+}
+
+// identity is the part of a node's identity.json that salvage uses. The other files can be read without it.
+type identity struct {
+	Cluster     string         `json:"cluster"`
+	Node        message.NodeID `json:"node"`
+	Incarnation uint64         `json:"incarnation"`
+	Boot        uint64         `json:"boot"`
+	Journal     bool           `json:"journal"`
+}
+
+// open locks and reads the given directories. Each is that of a node, or that of a launcher with nodes in it.
+func (s *salvager) open(paths []string) error {
+	var seen []fs.FileInfo
+	for _, path := range paths {
+		entries, err := os.ReadDir(path)
+		if err != nil {
+			return message.Errorf(message.InvalidArgument, "cannot read data directory %s: %v", path, errors.Unwrap(err))
+		}
+		homes, found := []string{path}, false
+		for _, e := range entries {
+			if strings.HasPrefix(e.Name(), "node-") {
+				homes = append(homes, filepath.Join(path, e.Name()))
+			}
+		}
+		for _, home := range homes {
+			if err := s.lock(home); err != nil {
+				return err
+			}
+			if !exists(filepath.Join(home, "raft")) && !exists(filepath.Join(home, registerDir)) {
+				continue
+			}
+			info, err := os.Stat(home)
+			if found = true; err == nil && !slices.ContainsFunc(seen, func(x fs.FileInfo) bool { return os.SameFile(x, info) }) {
+				seen, s.dirs = append(seen, info), append(s.dirs, &dataDir{path: home})
+			}
+		}
+		if !found {
+			return message.Errorf(message.InvalidArgument, "%s has no files of a node; specify a directory that was given to `dmalloc node --data` or `dmalloc up --data`, or leave it out if its disk was lost", path)
+		}
+	}
+	for _, d := range s.dirs {
+		if err := s.read(d); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// lock takes a shared lock on the files that a launcher and a node lock exclusively (SALVAGE1). It creates none.
+func (s *salvager) lock(dir string) error {
+	for _, name := range []string{"lock", "join.lock"} {
+		l := flock.New(filepath.Join(dir, name), flock.SetFlag(os.O_RDONLY))
+		switch got, err := l.TryRLock(); {
+		case errors.Is(err, fs.ErrPermission):
+			return message.Errorf(message.InvalidArgument, "cannot read data directory %s: permission denied; run this command as the user who ran the cluster", dir)
+		case err != nil && exists(l.Path()):
+			return message.Errorf(message.InvalidArgument, "cannot check whether %s is in use: %v; copy it to a local disk", dir, err)
+		case err == nil && !got:
+			return message.Errorf(message.Busy, "%s is in use by a running node; stop all nodes of the cluster first", dir)
+		}
+		s.closers = append(s.closers, l)
+	}
+	return nil
+}
+
+// read reads a node's directory, and checks that it belongs to the same cluster as the earlier ones.
+func (s *salvager) read(d *dataDir) error {
+	err := readJSON(filepath.Join(d.path, "identity.json"), &d.identity)
+	if d.replicas = owner.ReadStored(d.path, d.identity.Journal); err == nil && len(d.replicas) > 0 && d.replicas[0].Cluster != d.identity.Cluster {
+		err = errors.New("identity.json names another cluster than the Raft logs do")
+	}
+	if err != nil {
+		d.identity = identity{Node: message.NoNode}
+		s.warn("%s is damaged, so its replicas do not count as intact: %v", d.path, err)
+	}
+	clusters := []string{d.identity.Cluster}
+	for _, r := range d.replicas {
+		clusters = append(clusters, r.Cluster)
+	}
+	for _, id := range clusters {
+		if s.report.Cluster == "" {
+			s.report.Cluster, s.first = id, d.path
+		}
+		if id != "" && id != s.report.Cluster {
+			return message.Errorf(message.InvalidArgument, "%s has files of cluster %s, but %s has files of cluster %s; specify the directories of one cluster", s.first, s.report.Cluster, d.path, message.Quote(id))
+		}
+	}
+	return nil
+}
+
+func readJSON(path string, v any) error {
+	b, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	if err := text.UnmarshalJSON(b, v); err != nil {
+		return &fs.PathError{Op: "decode", Path: path, Err: err}
+	}
+	return nil
+}
+
+// readOrigin computes the directory with which the cluster was created, because a log without a Raft snapshot starts from it.
+func (s *salvager) readOrigin() error {
+	for _, d := range s.dirs {
+		for _, name := range []string{"join.json", "cluster.json", "../cluster.json"} {
+			var origin struct {
+				Settings message.Settings `json:"settings"`
+				Hosts    []string         `json:"hosts"`
+				Made     int              `json:"made"` // the format at creation, if Settings has a later one
+			}
+			if readJSON(filepath.Join(d.path, name), &origin) == nil && origin.Settings.Cluster == s.report.Cluster && origin.Settings.Nodes > 0 {
+				origin.Settings.Version = cmp.Or(origin.Made, origin.Settings.Version)
+				s.initial = ring.Plan(origin.Settings, origin.Hosts)
+				return nil
+			}
+		}
+	}
+	return message.Errorf(message.Corrupt, "none of the directories has an intact join.json or cluster.json, which hold the settings of cluster %s; copy that file from any node into %s", s.report.Cluster, s.dirs[0].path)
+}
+
+// isCurrent reports whether d has the latest files of its node, and not a copy from before one of its starts.
+func (s *salvager) isCurrent(d *dataDir) bool {
+	n := s.directory.Node(d.identity.Node)
+	return n != nil && (d.identity.Incarnation > n.Incarnation || d.identity.Incarnation == n.Incarnation && d.identity.Boot >= n.Boot)
+}

@@ -1,0 +1,158 @@
+package salvage
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/registers"
+	"dmalloc/internal/core/registers/signed"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/core/snapshots/past"
+	"dmalloc/internal/server/registers/quorum"
+	"dmalloc/internal/server/registers/quorum/disk"
+	"dmalloc/internal/sigcache"
+	"dmalloc/message"
+)
+
+const (
+	registerDir = "registers"
+	listPage    = 1024
+)
+
+// registerStore is the surviving registers of one node, and a position in them.
+type registerStore struct {
+	*disk.Remains
+	dir   *dataDir
+	epoch uint64
+	page  []disk.Entry // the next registers; empty at the end
+}
+
+func (r *registerStore) member() message.Member {
+	return message.Member{Node: r.Node, Incarnation: r.Incarnation}
+}
+
+func (r *registerStore) advance() {
+	last := r.page[0].ID
+	if r.page = r.page[1:]; len(r.page) == 0 {
+		if from, more := registers.After(last); more {
+			r.page = r.List(from, listPage)
+		}
+	}
+}
+
+// openRegisters returns the register stores, and the newest configuration that any of them or the directory has.
+func (s *salvager) openRegisters() (all []*registerStore, config message.Registers, err error) {
+	config = s.directory.Registers
+	for _, d := range s.dirs {
+		id := disk.Identity{Cluster: s.report.Cluster, Node: d.identity.Node, Incarnation: d.identity.Incarnation}
+		remains, err := disk.OpenRemains(filepath.Join(d.path, registerDir), id, disk.Options{Shards: ring.Shards, Shard: ring.Shard})
+		if err != nil {
+			return nil, config, err
+		}
+		s.closers = append(s.closers, remains)
+		if remains.Damage != nil {
+			s.warn("the registers are damaged in %s, and may lack changes there: %s", d.path, describe(remains.Damage))
+		}
+		var stored message.Registers
+		if json.Unmarshal(remains.Blob(quorum.ConfigBlob), &stored) == nil && stored.Epoch > config.Epoch {
+			config = stored
+		}
+		all = append(all, &registerStore{remains, d, stored.Epoch, remains.List(message.RegisterID{}, listPage)})
+	}
+	// The tags of a node that a recovery has left out may exceed those of later writes.
+	return slices.DeleteFunc(all, func(r *registerStore) bool { return r.epoch < config.Discarded[r.Node] }), config, nil
+}
+
+// writeRegisters writes the value with the greatest tag of each register, as a read from all surviving replicas would.
+func (s *salvager) writeRegisters(out image.Sink) (*message.RegisterSet, error) {
+	stores, config, err := s.openRegisters()
+	if err != nil {
+		return nil, err
+	}
+	s.reportRegisters(stores, config)
+	var trust *signed.Trust
+	if s.directory.Settings.Signed {
+		trust = signed.NewTrust(s.directory, sigcache.Verify)
+	}
+	w, skipped := past.NewRegisterWriter(out), 0
+	for {
+		stores = slices.DeleteFunc(stores, func(r *registerStore) bool { return len(r.page) == 0 || r.page[0].ID.Space != message.UserSpace })
+		if len(stores) == 0 {
+			break
+		}
+		slices.SortFunc(stores, func(a, b *registerStore) int {
+			return cmp.Or(cmp.Compare(a.page[0].ID.Address, b.page[0].ID.Address), b.page[0].Tag.Compare(a.page[0].Tag))
+		})
+		id, written := stores[0].page[0].ID, false
+		for _, r := range stores {
+			if r.page[0].ID != id {
+				break
+			}
+			if r.advance(); written {
+				continue
+			}
+			value, err := readRegister(r, id, trust)
+			if written = err == nil; !written {
+				skipped++
+			} else if err := w.Add(past.Register{Address: id.Address, Value: value}); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if skipped > 0 {
+		s.warn("skipped %s that could not be read or verified; those registers may have older values, or none", count(skipped, "register value"))
+	}
+	return w.End()
+}
+
+// readRegister returns a register's value. trust is nil unless registers are signed.
+func readRegister(r *registerStore, id message.RegisterID, trust *signed.Trust) ([]byte, error) {
+	value, err := r.Value(id)
+	if err != nil || trust == nil {
+		return value, err
+	}
+	record, err := signed.ParseRecord(value)
+	if err == nil {
+		err = trust.Check(id, &record)
+	}
+	return record.Value, err
+}
+
+// reportRegisters judges the shards (SALVAGE3). During a move, every write is still on a quorum of the old members.
+func (s *salvager) reportRegisters(stores []*registerStore, config message.Registers) {
+	need := registers.IntersectionSize
+	if s.directory.Settings.Signed {
+		need = signed.Quorum
+	}
+	var shards [Missing + 1]int
+	for shard := range ring.Shards {
+		replicas, present, intact := ring.Replicas(shard, config.Members, config.Replicas), 0, 0
+		for _, m := range replicas {
+			if slices.ContainsFunc(stores, func(r *registerStore) bool { return r.member() == m }) {
+				present++
+			}
+			if slices.ContainsFunc(stores, func(r *registerStore) bool { return r.member() == m && r.Damage == nil && s.isCurrent(r.dir) }) {
+				intact++
+			}
+		}
+		switch {
+		case present == 0:
+			shards[Missing]++
+		case intact < need(len(replicas)):
+			shards[Stale]++
+		default:
+			shards[Complete]++
+		}
+	}
+	part := Part{Name: "registers", Detail: fmt.Sprintf("of %d shards, %d are complete, %d may be stale and %d are missing", ring.Shards, shards[Complete], shards[Stale], shards[Missing])}
+	for state, n := range shards {
+		if n > 0 {
+			part.State = State(state)
+		}
+	}
+	s.report.Parts = append(s.report.Parts, part)
+}

@@ -1,0 +1,137 @@
+package salvage
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/core/snapshots/past"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/company/owner/tanlog"
+	"dmalloc/internal/server/registers/quorum/disk"
+	"dmalloc/message"
+)
+
+// Report describes a salvaged snapshot.
+type Report struct {
+	Cluster  string
+	ID       image.Name
+	Bytes    uint64 // of the file
+	Parts    []Part // the directory, the companies and the registers
+	Warnings []string
+}
+
+// Part says what survives of the directory, of a company or of the registers.
+type Part struct {
+	Name   string
+	State  State
+	Detail string
+}
+
+// State says how much of a part survives.
+type State uint8
+
+const (
+	Complete State = iota // SALVAGE3
+	Stale
+	Missing
+)
+
+func (s State) String() string { return [...]string{"complete", "may be stale", "missing"}[s] }
+
+// Worst returns the state of the part that has fared worst.
+func (r *Report) Worst() (worst State) {
+	for _, p := range r.Parts {
+		worst = max(worst, p.State)
+	}
+	return worst
+}
+
+// salvager is the state of one call of Write.
+type salvager struct {
+	report  Report
+	dirs    []*dataDir
+	first   string // the directory from which report.Cluster is known
+	closers []io.Closer
+
+	initial   *message.Directory // with which the cluster was created
+	directory *message.Directory // the newest that survives; a private copy
+	index     *owner.Directory   // its state, for the index of names
+	format    int
+	companies []*source // by ID
+
+	transactions
+	names  map[string]message.Name // the use of each name that is kept
+	tables []*table
+}
+
+// Write writes a snapshot file with all that survives in the data directories of a stopped cluster. now is the time that the
+// snapshot records. The error is Busy if a directory is in use, and InvalidArgument if they are not those of one cluster.
+func Write(w io.Writer, dirs []string, now time.Time) (*Report, error) {
+	s := &salvager{transactions: newTransactions(), names: map[string]message.Name{}}
+	defer func() {
+		for _, c := range s.closers {
+			_ = c.Close() // all were opened for reading only
+		}
+	}()
+	if err := s.open(dirs); err != nil {
+		return nil, err
+	}
+	for _, step := range []func() error{s.readOrigin, s.loadDirectory, s.surveyCompanies, s.settleTables} {
+		if err := step(); err != nil {
+			return nil, err
+		}
+	}
+	return &s.report, s.write(image.NewFileWriter(w, image.Name{}, nil), now)
+}
+
+func (s *salvager) write(out *image.FileWriter, now time.Time) (err error) {
+	record := message.SnapshotRecord{Version: message.SnapshotVersion, Cluster: s.report.Cluster, TakenMS: now.UnixMilli(), Tables: s.directory.Tables}
+	var images []image.Name
+	for _, src := range s.companies[1:] {
+		name, err := s.writeCompany(out, src, &record)
+		if err != nil {
+			return fmt.Errorf("company %s: %w", src.id, err)
+		}
+		record.Companies, images = append(record.Companies, src.id), append(images, name)
+	}
+	slices.SortFunc(record.Names, byName)
+	if record.Registers, err = s.writeRegisters(out); err != nil {
+		return err
+	}
+	record.Format = s.format
+	record.Note = [...]string{Complete: "salvaged", Stale: "salvaged; may be stale", Missing: "salvaged; parts are missing"}[s.report.Worst()]
+	if s.report.ID, err = image.Put(out, past.Piece(record, images)); err == nil {
+		err = out.End()
+	}
+	s.report.Bytes = out.Bytes()
+	return err
+}
+
+func (s *salvager) warn(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); !slices.Contains(s.report.Warnings, text) {
+		s.report.Warnings = append(s.report.Warnings, text)
+	}
+}
+
+// describe returns what is wrong with a file, without the advice that is meant for a node that fails to start.
+func describe(err error) string {
+	if log := (*tanlog.DamageError)(nil); errors.As(err, &log) {
+		return fmt.Sprintf("%s, at offset %d: %s", log.File, log.Offset, log.Why)
+	}
+	if registers := (*disk.DamageError)(nil); errors.As(err, &registers) {
+		return fmt.Sprintf("%s, at offset %d: %s", registers.File, registers.Offset, registers.Why)
+	}
+	return err.Error()
+}
+
+// count returns a number with its noun.
+func count(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprint(n, " ", noun)
+}

@@ -1,0 +1,278 @@
+package salvage
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/registers"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/snapshots"
+	"dmalloc/message"
+)
+
+// taggedFormat is the first format that log entries and snapshots record.
+const taggedFormat = 6
+
+const noReplica = "no usable replica survives"
+
+// replica is a surviving replica of a company.
+type replica struct {
+	*owner.Stored
+	dir *dataDir
+}
+
+// compare orders replicas as an election does. A snapshot whose log is lost has no term, but its entries are committed.
+func (r replica) compare(o replica) int {
+	if r.Term == 0 || o.Term == 0 {
+		return cmp.Or(cmp.Compare(r.Generation, o.Generation), cmp.Compare(r.Index, o.Index))
+	}
+	return cmp.Or(cmp.Compare(r.Generation, o.Generation), cmp.Compare(r.Term, o.Term), cmp.Compare(r.Index, o.Index))
+}
+
+// source is where a company comes from, and what the survey has found in it.
+type source struct {
+	id      message.CompanyID
+	replica *replica // nil if the company is missing
+	state   State
+
+	surveyed
+}
+
+// replicasOf returns the surviving replicas of a company.
+func (s *salvager) replicasOf(id message.CompanyID) (all []replica) {
+	for _, d := range s.dirs {
+		for _, r := range d.replicas {
+			if r.Company == id {
+				all = append(all, replica{r, d})
+			}
+		}
+	}
+	return all
+}
+
+// choose calls load with the replicas of a company, the most advanced first, until it succeeds (SALVAGE2). It then reports the result.
+func (s *salvager) choose(id message.CompanyID, name string, all []replica, load func(*source) error) (*source, error) {
+	src := &source{id: id, state: Missing}
+	part := Part{Name: name, State: Missing, Detail: noReplica}
+	for _, r := range all {
+		if r.Damage != nil {
+			s.warn("%s is damaged in %s, and may lack later changes there: %s", name, r.dir.path, describe(r.Damage))
+		}
+	}
+	for left := slices.Clone(all); len(left) > 0 && src.replica == nil; {
+		r := slices.MaxFunc(left, replica.compare)
+		left = slices.DeleteFunc(left, func(o replica) bool { return o == r })
+		if r.Index == 0 && r.Generation == 0 {
+			continue // it had not received anything yet, or nothing of it is left
+		}
+		attempt := &source{id: id, replica: &r}
+		switch err := load(attempt); {
+		case message.CodeOf(err) == message.Unsupported: // an older replica would silently lack what a newer version wrote
+			return nil, err
+		case err != nil:
+			r.Damage = err
+			s.warn("%s cannot be read from %s: %s", name, r.dir.path, describe(err))
+		default:
+			src = attempt
+			var why string
+			src.state, why = s.judge(r, all)
+			part.State, part.Detail = src.state, fmt.Sprintf("up to index %s, from %s%s", message.IndexText(owner.FirstIndex(r.Generation)+r.Index), r.dir.path, why)
+		}
+	}
+	s.report.Parts = append(s.report.Parts, part)
+	return src, nil
+}
+
+// judge decides whether the chosen replica has every committed entry (SALVAGE3), and otherwise says why it may not.
+func (s *salvager) judge(chosen replica, all []replica) (State, string) {
+	c := s.directory.Company(chosen.Company)
+	switch {
+	case c == nil || c.Generation < chosen.Generation:
+		s.warn("the directory is older than company %s, which was created, recovered or restored later; tables and other companies may be from before that", chosen.Company)
+		return Stale, "; it is newer than the directory"
+	case c.Generation > chosen.Generation:
+		return Stale, "; it is from before a recovery"
+	}
+	intact, need := 0, registers.IntersectionSize(len(c.Owners))
+	for _, o := range c.Owners {
+		if slices.ContainsFunc(all, func(r replica) bool {
+			return r.Replica == o.Replica && r.Generation == c.Generation && r.Damage == nil && s.isCurrent(r.dir)
+		}) {
+			intact++
+		}
+	}
+	if c.Changing() { // any of them may have been a voter
+		need = len(c.Owners)
+	}
+	switch {
+	case intact < need:
+		return Stale, fmt.Sprintf("; intact replicas: %d of %d", intact, len(c.Owners))
+	case c.ID != 0 && s.companies[0].state != Complete:
+		return Stale, "; it may have had other owners"
+	}
+	return Complete, ""
+}
+
+// loadDirectory loads the cluster's directory (company 0).
+func (s *salvager) loadDirectory() error {
+	adopt := func(d *owner.Directory) { s.index, s.directory = d, d.Current().Clone() }
+	adopt(owner.NewDirectory(s.initial))
+	src, err := s.choose(0, "the directory", s.replicasOf(0), func(src *source) error {
+		d := owner.NewDirectory(s.initial)
+		err := src.replica.Load(d, func(*message.Batch, *company.Applied) {})
+		if err == nil {
+			adopt(d)
+		}
+		return err
+	})
+	s.companies = []*source{src}
+	if s.directory.Format() >= taggedFormat {
+		s.format = s.directory.Format()
+	}
+	return err
+}
+
+// candidates returns the replicas from which a company may come.
+func (s *salvager) candidates(id message.CompanyID) []replica {
+	all, c := s.replicasOf(id), s.directory.Company(id)
+	if c == nil || c.Generation == 0 {
+		return all
+	}
+	all = slices.DeleteFunc(all, func(r replica) bool { return r.Generation < c.Restored }) // a restore has discarded them
+	for _, d := range s.dirs {                                                              // a founder may have stopped before it had a log
+		for _, f := range c.Founders {
+			if f.Node == d.identity.Node && (c.Image != "" || exists(owner.SeedPath(d.path, id, f.Replica))) {
+				all = append(all, replica{&owner.Stored{Company: id, Generation: c.Generation}, d})
+			}
+		}
+	}
+	return all
+}
+
+// state is a company in memory.
+type state struct {
+	*owner.Heap
+	id         message.CompanyID
+	generation uint64
+	format     int
+}
+
+// apply applies one operation as a new log entry.
+func (c *state) apply(m *message.Message) error {
+	index := max(c.Index(), owner.FirstIndex(c.generation)) + 1
+	return c.Apply(index, &message.Batch{Format: c.format, Messages: []*message.Message{m}}).Results[0].Answer(m).Err()
+}
+
+// load loads a company, ends its hold and decides its pending names. A missing company is empty. applied may be nil.
+func (s *salvager) load(src *source, applied func(*message.Batch, *company.Applied)) (*state, error) {
+	cfg := company.Config{ID: src.id, Cluster: s.report.Cluster} // a company that was founded later gets its capacity from its log
+	if c := s.initial.Company(src.id); c != nil {
+		cfg.Base, cfg.Limit, cfg.Capacity = c.Base, c.Limit, c.Capacity
+	}
+	c := &state{Heap: owner.NewHeap(cfg), id: src.id}
+	if r := src.replica; r != nil {
+		if c.generation = r.Generation; r.Generation > 0 && !r.HasSnapshot() {
+			if err := s.loadSeed(c, r); err != nil {
+				return nil, err
+			}
+		}
+		err := r.Load(c.Heap, func(b *message.Batch, a *company.Applied) {
+			if s.format = max(s.format, b.Format); applied != nil { // the directory may be from before an upgrade
+				applied(b, a)
+			}
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	c.format = s.format
+	if token, _ := c.Held(); token != 0 {
+		m := message.New(message.SNAP)
+		m.Value, m.Token = message.SnapRelease, token
+		if err := c.apply(m); err != nil {
+			return nil, err
+		}
+	}
+	return c, s.decideNames(c)
+}
+
+// loadSeed loads the state from which a recovered or restored company's log starts.
+func (s *salvager) loadSeed(c *state, r *replica) error {
+	listed := s.directory.Company(c.id)
+	current := listed != nil && listed.Generation == r.Generation && len(listed.Founders) > 0
+	var in io.ReadCloser
+	var err error
+	switch {
+	case current && listed.Image != "":
+		in, err = s.openImage(listed.Image)
+	case current && listed.Founders[0].From == 0:
+		return nil // the restored snapshot did not have this company
+	case current:
+		in, err = os.Open(owner.SeedPath(r.dir.path, c.id, listed.Founders[0].Replica))
+	default:
+		in, err = os.Open(owner.SeedPath(r.dir.path, c.id, r.Replica))
+	}
+	if err != nil {
+		return fmt.Errorf("the initial state of generation %d is lost: %w", r.Generation, err)
+	}
+	install, err := c.Load(bufio.NewReaderSize(in, 1<<20))
+	if err = errors.Join(err, in.Close()); err != nil {
+		return err
+	}
+	install()
+	c.Renew(owner.FirstIndex(r.Generation))
+	if current && listed.Image != "" {
+		return c.SetReceiptTree(listed.Tree)
+	}
+	c.NoteLostReplies()
+	return nil
+}
+
+// openImage reads a company's part of a restored snapshot from the snapshot stores.
+func (s *salvager) openImage(id string) (io.ReadCloser, error) {
+	var name image.Name
+	if err := name.UnmarshalText([]byte(id)); err != nil {
+		return nil, err
+	}
+	var paths []string
+	for _, d := range s.dirs {
+		paths = append(paths, d.path)
+	}
+	stores, err := snapshots.OpenOffline(paths, func(err error) { s.warn("%v", err) })
+	if err != nil {
+		return nil, err
+	}
+	r, w := io.Pipe()
+	in := imageReader{r, make(chan struct{})}
+	go func() {
+		defer close(in.done)
+		got, err := stores.Get([]image.Name{name})
+		var root company.SnapshotRoot
+		if err == nil {
+			root, err = company.ParseSnapshotRoot(got[0])
+		}
+		if err == nil {
+			err = root.WriteTo(w, stores, true)
+		}
+		w.CloseWithError(errors.Join(err, stores.Close()))
+	}()
+	return in, nil
+}
+
+// imageReader waits in Close for the goroutine that writes to it.
+type imageReader struct {
+	*io.PipeReader
+	done chan struct{}
+}
+
+func (r imageReader) Close() error {
+	defer func() { <-r.done }()
+	return r.PipeReader.Close()
+}

@@ -1,0 +1,81 @@
+package fence
+
+import (
+	"iter"
+	"slices"
+
+	"dmalloc/internal/core/tables/slots"
+	"dmalloc/message"
+)
+
+// access is a request's use of a key, or of a whole table.
+type access struct {
+	key   []byte // at least the table's ID
+	whole bool
+	kind  uint16 // the type of a row that is written, or 0
+}
+
+func (x access) touches(t *message.Table, sorted []int) bool {
+	if x.whole {
+		return true
+	}
+	_, found := slices.BinarySearch(sorted, slots.LayoutOf(t).Slot(x.key))
+	return found
+}
+
+// accesses lists what a request reads and writes of tables. It leaves out markers, and the steps of moves and repairs.
+func (c *catalog) accesses(m *message.Message) iter.Seq[access] {
+	return func(yield func(access) bool) {
+		key := func(key []byte, kind uint64) bool {
+			if !slots.Placed(key) {
+				return true
+			}
+			if key[message.TableID] != message.TableKeys {
+				kind = 0
+			}
+			return yield(access{key: key, kind: uint16(kind)}) // clients keep flags above the type
+		}
+		switch m.Op {
+		case message.GET:
+			key(m.Data, 0)
+		case message.BATCH, message.GATHER:
+			var x message.Element
+			for all := m.Elements(); (m.Value == uint64(message.CHANGE) || m.Value == uint64(message.GET)) && all.Next(&x) && key(x.Key, x.Type); {
+			}
+		case message.CHANGE, message.PREPARE, message.LOOK, message.SCAN, message.REFRESH, message.PIN:
+			items, _ := message.ParseItems(m.Data) // the company refuses invalid ones
+			if slices.ContainsFunc(items, func(x message.Item) bool { return x.Kind == message.SetKey && slots.IsRecord(x.Key) }) {
+				return
+			}
+			for i, more := 0, true; i < len(items) && more; i++ {
+				switch x := &items[i]; {
+				case (x.Kind == message.CheckKeys || x.Kind == message.DropKeys) && len(x.Key) >= message.TableID:
+					more = yield(access{key: x.Key, whole: true})
+				case x.Kind == message.SetKey:
+					more = key(x.Key, x.Value)
+				default:
+					more = key(x.Key, 0)
+				}
+			}
+		case message.FEED, message.SNAP:
+			for id, t := range c.byID {
+				if covers(m, id, t) && !yield(access{key: []byte(id), whole: true}) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// covers reports whether a change feed or a snapshot includes a table. Document watches name no tables.
+func covers(m *message.Message, id string, t *message.Table) bool {
+	if m.Op == message.SNAP {
+		return m.Value == message.SnapHold
+	}
+	for named := range slices.Chunk(m.Data, message.TableID) {
+		if string(named) == id {
+			return true
+		}
+	}
+	return len(m.Data) == 0 && (t.Pager != nil || m.FeedRequest().Kind == message.KeyFeed)
+}

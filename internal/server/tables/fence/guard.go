@@ -1,0 +1,144 @@
+package fence
+
+import (
+	"context"
+	"encoding/hex"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/tables/slots"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/message"
+)
+
+const directoryTimeout = 2 * time.Second
+
+// Guard checks the requests of one node.
+type Guard struct {
+	host           service.Host
+	freshDirectory func(context.Context) (*message.Directory, error)
+	catalog        atomic.Pointer[catalog]
+
+	mu      sync.Mutex // guards what follows
+	repairs map[message.CompanyID]*repairs
+}
+
+// New returns a node's Guard. freshDirectory must read the directory linearizably and update the node's copy.
+func New(host service.Host, freshDirectory func(context.Context) (*message.Directory, error)) *Guard {
+	return &Guard{host: host, freshDirectory: freshDirectory, repairs: map[message.CompanyID]*repairs{}}
+}
+
+// catalog has the tables of one directory by their binary IDs.
+type catalog struct {
+	*message.Directory
+	byID map[string]*message.Table
+}
+
+func (g *Guard) tables() *catalog {
+	d, c := g.host.Directory(), g.catalog.Load()
+	if c == nil || c.Directory != d {
+		c = &catalog{d, map[string]*message.Table{}}
+		for i := range d.Tables {
+			if id, err := hex.DecodeString(d.Tables[i].ID); err == nil && len(id) == message.TableID {
+				c.byID[string(id)] = &d.Tables[i]
+			}
+		}
+		g.catalog.Store(c)
+	}
+	return c
+}
+
+// Admits reports whether replica r may serve m. Otherwise it replies.
+func (g *Guard) Admits(r *owner.Replica, m *message.Message, reply service.Reply) bool {
+	if r.Generation == 0 {
+		return true
+	}
+	code, why := g.check(r, m)
+	switch {
+	case code == message.Done:
+		return true
+	case code == message.Missing && !r.Leads():
+		reply(r.NotLeader(m))
+	case code == message.Missing: // the table may be newer than this node's directory, or its marker newer than the replica
+		g.host.Slow(m, reply, directoryTimeout, func(ctx context.Context) (*message.Message, error) {
+			if _, err := g.freshDirectory(ctx); err == nil && r.CatchUp(ctx) == nil {
+				if code, why := g.check(r, m); code != message.Done {
+					return m.Answer(code, why), nil
+				}
+			}
+			return m.Answer(message.Unavailable, fmt.Sprintf("node %s does not have the current definition of the table yet; nothing was changed; try again", g.host.ID())), nil
+		})
+	default:
+		reply(m.Answer(code, why))
+	}
+	return false
+}
+
+// check returns the refusal of a request, or Done.
+func (g *Guard) check(r *owner.Replica, m *message.Message) (code message.Code, why string) {
+	c := g.tables()
+	if hasFence(m) && m.Fence() < c.Fence() { // FENCE1
+		return message.Stale, "the heap has been restored since the client read the directory; nothing was changed"
+	}
+	if c.Fence() == 1 && !c.KeysMoved {
+		return message.Done, ""
+	}
+	// A batch has thousands of keys of one table, which is looked up once.
+	var id string
+	var t *message.Table
+	var surplus []int
+	for x := range c.accesses(m) {
+		if id != string(x.key[:message.TableID]) {
+			id = string(x.key[:message.TableID])
+			if t, surplus = c.byID[id], nil; t != nil {
+				surplus = g.surplus(r, id, t)
+			} else if c.Fence() > 1 && m.Op != message.FEED && !reserved(id) && !dropped(r, id) { // FENCE2
+				return message.Missing, "the table no longer exists, because the heap has been restored; nothing was changed; try again, or connect again"
+			}
+		}
+		switch {
+		case t == nil:
+		case c.Fence() > 1 && int(x.kind) > len(t.Types): // FENCE2
+			return message.Missing, fmt.Sprintf("table %s has no type version %d, because the heap has been restored; nothing was changed; try again, or connect again", t.Name, x.kind)
+		case len(surplus) > 0 && x.touches(t, surplus): // FENCE3
+			g.repair(r, id, t)
+			return message.Unavailable, fmt.Sprintf("company %s has been recovered or restored, and is checking which keys of %s have moved to other companies; nothing was changed; try again", r.ID, t.Name)
+		}
+	}
+	return message.Done, ""
+}
+
+// hasFence reports whether the Term of a request is the fence of its plan.
+func hasFence(m *message.Message) bool {
+	switch m.Op {
+	case message.GET, message.SCAN, message.LOOK, message.REFRESH, message.PIN, message.CHANGE, message.PREPARE, message.BATCH, message.GATHER,
+		message.READ, message.WRITE, message.CAS, message.ADD, message.FREE, message.DUMP:
+		return m.Fence() != 0
+	}
+	return false
+}
+
+// reserved reports whether an ID is that of the locks, or the zeros with which a retry fetches its reply after a namespace was removed.
+func reserved(id string) bool {
+	return id == message.LockTable || id == "\x00\x00\x00\x00\x00\x00\x00\x00"
+}
+
+// dropped reports whether the company refuses changes of a table by itself. It may still have replies for retries.
+func dropped(r *owner.Replica, id string) (is bool) {
+	service.View(r, func(c *company.Company) { _, is = c.Placement(id) })
+	return is
+}
+
+// doubts is [slots.Doubts] for a local replica.
+func doubts(r *owner.Replica, id string, t *message.Table) (surplus []int, lacking int) {
+	var record *slots.Record
+	gone := false
+	if service.View(r, func(c *company.Company) { record, gone = c.Placement(id) }); gone || t.Moves == 0 {
+		return nil, 0
+	}
+	return slots.Doubts(record, t, r.ID)
+}

@@ -1,0 +1,94 @@
+package fence
+
+import (
+	"math/rand/v2"
+	"net"
+	"slices"
+	"time"
+
+	"dmalloc/internal/core/company/evicted"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/core/snapshots/past"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/transport"
+	"dmalloc/message"
+)
+
+// releaseTimeout is how long a reply waits for a new connection's client to say which release it is.
+const releaseTimeout = 5 * time.Second
+
+// AddKey gives an Attempt to a request of a released client that may have an idempotency key (FENCE5). Such a client sends each step
+// under an ID of its own, and never raises Low.
+func (g *Guard) AddKey(from transport.Peer, m *message.Message) {
+	if m.Low == 1 && m.Attempt == (message.Attempt{}) && from.Role != transport.RoleNode && evicted.AtMostOnce(m.Op) &&
+		g.host.Directory().Format() >= message.AttemptFormat {
+		host, _, _ := net.SplitHostPort(from.Address)
+		m.Attempt = message.Attempt{Key: evicted.KeyOf(m.Client), ID: evicted.NewID(rand.Uint32(), evicted.CallerOf(host))}
+	}
+}
+
+// ForClient wraps the reply to a client's request (FENCE4). release is nil if the client was not asked.
+func (g *Guard) ForClient(release *transport.Release, m *message.Message, reply service.Reply) service.Reply {
+	if release == nil || isCurrent(release) {
+		return reply
+	}
+	return func(a *message.Message) {
+		if !g.misleads(m, a) || a.Status == message.Elsewhere && !release.Old() { // to an old client, a redirect is only a worse error
+			reply(a)
+			return
+		}
+		own := *a
+		g.host.Go(func() {
+			select {
+			case <-release.Known:
+			case <-time.After(releaseTimeout):
+			case <-g.host.Context().Done():
+			}
+			switch {
+			case isCurrent(release):
+			case !release.Old():
+				m.AnswerTo(&own, message.Unavailable, "keys have moved, and the client has not answered FORMAT, so it may not be able to follow them; nothing was changed")
+			default:
+				m.AnswerTo(&own, message.Unsupported, "keys have moved to other companies, and this program was built with a dmalloc client that cannot follow them; "+
+					"nothing was changed; rebuild the program with a current version of dmalloc")
+			}
+			reply(&own)
+		})
+	}
+}
+
+func isCurrent(r *transport.Release) bool {
+	select {
+	case <-r.Known:
+		return !r.Old()
+	default:
+		return false
+	}
+}
+
+// misleads reports whether a reply involves moved keys. An old client would not follow a redirect, would take a document that has
+// left a company for removed, and would look for a snapshot's keys in the wrong companies.
+func (g *Guard) misleads(m, a *message.Message) bool {
+	switch {
+	case a.Status == message.Elsewhere:
+		return a.Address == 0 // otherwise it concerns an allocation
+	case a.Op != message.OK || a.Status != message.Done:
+		return false
+	case m.Op == message.FEED:
+		rows, _ := message.ParseFeedRows(a.Data)
+		return slices.ContainsFunc(rows, func(r message.FeedRow) bool { return r.Cause == message.CauseMoved && g.isNamespace(r.Key) }) ||
+			slices.ContainsFunc(g.host.Directory().Tables, func(t message.Table) bool { return t.Pager != nil && t.Moves > 0 })
+	case m.Op == message.FETCH && len(m.Data) == len(image.Name{}): // a manifest is fetched alone
+		pieces, _ := image.ParsePieces(a.Data)
+		return slices.ContainsFunc(pieces, func(p image.Piece) bool {
+			record, _, _ := past.Parse(p)
+			return slices.ContainsFunc(record.Tables, func(t message.Table) bool { return t.Moves > 0 })
+		})
+	}
+	return false
+}
+
+func (g *Guard) isNamespace(key []byte) bool {
+	t := g.tables().byID[string(key[:min(len(key), message.TableID)])]
+	return t == nil || t.Pager != nil
+}

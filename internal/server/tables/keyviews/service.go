@@ -1,0 +1,192 @@
+package keyviews
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/message"
+)
+
+const (
+	maxViews = 4
+	// maxRequests lets an export open the views of all companies at once. The node has too few query slots for that.
+	maxRequests = 128
+	idleLimit   = 30 * time.Second
+)
+
+type viewID struct {
+	company message.CompanyID
+	token   uint64
+}
+
+type view struct {
+	*company.KeyView
+	used time.Time
+}
+
+type server struct {
+	host     service.Host
+	requests chan struct{} // a slot for each request in progress
+
+	mu    sync.Mutex // also held while a view is read, so that it does not end meanwhile
+	views map[viewID]*view
+
+	openingMu sync.Mutex                  // separate, because a handler must not wait for a read
+	opening   map[viewID]*message.Message // the latest PinOpen that is still in progress (KEYVIEWS3)
+}
+
+// New returns the service of a node.
+func New(host service.Host) service.Service {
+	s := &server{host: host, requests: make(chan struct{}, maxRequests), views: map[viewID]*view{}, opening: map[viewID]*message.Message{}}
+	return service.Service{
+		Name:     "key views",
+		Handlers: map[message.Op]service.Handler{message.PIN: s.handle},
+		Tick:     func() { s.releaseOlder(time.Now().Add(-idleLimit)) },
+		Close:    func() error { s.releaseOlder(time.Now().Add(idleLimit)); return nil },
+	}
+}
+
+func (s *server) handle(m *message.Message, reply service.Reply) {
+	var r *owner.Replica
+	if m.Value == message.PinOpen {
+		if r = s.host.Route(m, reply); r == nil {
+			return
+		}
+		if !r.Leads() { // a follower could serve it, but the client's locks would be held while it catches up
+			reply(r.NotLeader(m))
+			return
+		}
+	}
+	select {
+	case s.requests <- struct{}{}:
+	default:
+		reply(m.Answer(message.Busy, "the node is serving too many exports; try again"))
+		return
+	}
+	done := s.begin(m)
+	if !s.host.Go(func() {
+		defer done()
+		a, err := s.serve(r, m)
+		if err != nil {
+			a = m.Fail(err)
+		}
+		reply(a)
+	}) {
+		done()
+		reply(m.Answer(message.Unavailable, "the node is shutting down; nothing was changed"))
+	}
+}
+
+// begin notes the arrival of a request that has a slot, and returns the function that ends it.
+func (s *server) begin(m *message.Message) (done func()) {
+	if m.Value != message.PinOpen {
+		return func() { <-s.requests }
+	}
+	id := viewID{m.Company, m.Token}
+	s.openingMu.Lock()
+	defer s.openingMu.Unlock()
+	s.opening[id] = m
+	return func() {
+		s.openingMu.Lock()
+		defer s.openingMu.Unlock()
+		if <-s.requests; s.opening[id] == m {
+			delete(s.opening, id)
+		}
+	}
+}
+
+func (s *server) isLatest(m *message.Message) bool {
+	s.openingMu.Lock()
+	defer s.openingMu.Unlock()
+	return s.opening[viewID{m.Company, m.Token}] == m
+}
+
+func (s *server) serve(r *owner.Replica, m *message.Message) (*message.Message, error) {
+	switch m.Value {
+	case message.PinOpen:
+		return s.open(r, m)
+	case message.PinRead:
+		return s.read(m)
+	case message.PinClose:
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.release(viewID{m.Company, m.Token})
+		return m.Answer(message.Done, ""), nil
+	}
+	return nil, message.Errorf(message.InvalidArgument, "PIN has no step %d", m.Value)
+}
+
+func (s *server) open(r *owner.Replica, m *message.Message) (*message.Message, error) {
+	items, err := message.ParseItems(m.Data)
+	if err != nil || m.Company == 0 || len(items) != 1 || items[0].Kind != message.CheckKeys {
+		return nil, message.Errorf(message.InvalidArgument, "PIN requires one range of keys in a company of the heap")
+	}
+	ctx, cancel := context.WithTimeout(s.host.Context(), service.QueryTimeout)
+	defer cancel()
+	if err := r.CatchUp(ctx); err != nil { // KEYVIEWS1
+		return nil, message.Errorf(message.Unavailable, "the leader of company %s could not reach a majority of its owners", m.Company)
+	}
+	if err := r.AwaitExpiry(ctx); err != nil { // a view must not show an overdue key
+		return nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.isLatest(m) {
+		return nil, message.Errorf(message.Unavailable, "a later request has opened the export's view of company %s", m.Company)
+	}
+	id, open := viewID{m.Company, m.Token}, 0
+	s.release(id)
+	for other := range s.views {
+		if other.company == m.Company {
+			open++
+		}
+	}
+	if open == maxViews {
+		return nil, message.Errorf(message.OutOfMemory, "%d other exports are reading company %s", maxViews, m.Company)
+	}
+	v, refused := r.ViewKeys(&items[0])
+	if refused != nil {
+		return refused.Answer(m), nil
+	}
+	s.views[id] = &view{v, time.Now()}
+	a := m.Answer(message.Done, "")
+	a.Value = uint64(s.host.ID())
+	return a, nil
+}
+
+func (s *server) read(m *message.Message) (*message.Message, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	v := s.views[viewID{m.Company, m.Token}]
+	if v == nil {
+		return nil, message.Errorf(message.Missing, "node %s no longer has the export's view of company %s", s.host.ID(), m.Company)
+	}
+	v.used = time.Now()
+	a := m.Answer(message.Done, "")
+	rows, more := v.Rows(m.Data)
+	a.Data = rows
+	message.Set(a, message.PinReadReply{RowBytes: uint64(len(rows)), More: more})
+	return a, nil
+}
+
+// release ends a view. The caller holds s.mu.
+func (s *server) release(id viewID) {
+	if v := s.views[id]; v != nil {
+		v.End()
+		delete(s.views, id)
+	}
+}
+
+func (s *server) releaseOlder(limit time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for id, v := range s.views {
+		if v.used.Before(limit) {
+			s.release(id)
+		}
+	}
+}

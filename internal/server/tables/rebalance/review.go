@@ -1,0 +1,206 @@
+package rebalance
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"slices"
+	"time"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/tables/balance"
+	"dmalloc/internal/core/tables/slots"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/message"
+)
+
+const (
+	planTimeout = 5 * time.Second
+	// moveTimeout bounds one attempt, so that a move which waits for a lost company does not hold up the node's other
+	// companies. The next attempt continues where it stopped.
+	moveTimeout = time.Minute
+	// keysPerBatch bounds how many keys are measured under the replica's lock, which blocks applying entries.
+	keysPerBatch = 1000
+)
+
+// These end a review that must be repeated, although nothing has failed.
+var (
+	errPaused     = errors.New("an old client is connected")
+	errIncomplete = errors.New("some companies cannot take keys now")
+)
+
+// review continues the unfinished moves out of a company, or else plans and runs one. again means that it must be repeated even
+// if nothing changes. blocked is nil unless changes wait for space.
+func (s *Service) review(r *owner.Replica, x *schedule, blocked waiterSet) (again bool, err error) {
+	defer func() { s.queues[r.ID].paused.Store(errors.Is(err, errPaused)) }()
+	d := s.host.Directory()
+	if blocked != nil { // a stale directory must not cause a refusal
+		ctx, cancel := context.WithTimeout(s.host.Context(), planTimeout)
+		defer cancel()
+		if d, err = s.host.Heap().Decided(ctx); err != nil {
+			return true, err
+		}
+	}
+	if err := s.repair(d, r, x); err != nil {
+		return true, err
+	}
+	if i := slices.IndexFunc(d.Tables, func(t message.Table) bool { return t.Move != nil && t.Move.From == r.ID }); i >= 0 {
+		if move := d.Tables[i].Move; move.Cancelled && move.To == x.target.Company { // by an attempt that timed out
+			x.refused.add(time.Now(), x.target)
+		}
+		if again, err = s.finish(r, x, d.Tables[i].Name, d.Tables[i].Move.To); err == nil || time.Since(x.changed) < stuckAfter {
+			return again, err
+		}
+		s.host.Log().Warn("a move of keys is stuck", "table", d.Tables[i].Name, "error", err)
+		again = true
+	}
+	from, _ := usage(d, r)
+	from.Blocked = blocked != nil
+	policy := balance.PolicyOf(d)
+	uneven := func(t message.Table) bool { return policy.Uneven(&t, from) }
+	urgent := from.Full() || from.Blocked
+	if !urgent && !slices.ContainsFunc(d.Tables, uneven) {
+		return again, nil
+	}
+	if layoutOf(d).moving > 0 && time.Since(x.changed) < stuckAfter { // REBALANCE2
+		return true, nil
+	}
+	others, complete, err := s.loads(s.host.Context(), d, r.ID, from.Blocked)
+	if err != nil || !complete && !urgent { // the shares of a table are computed from all companies
+		return true, err
+	}
+	x.refused.mark(time.Now(), others)
+	x.measured.keepFor(time.Now(), layoutOf(d), from)
+	demand := blocked.demand(d)
+	var parts []balance.Part
+	for i := range d.Tables {
+		if t := &d.Tables[i]; from.Blocked || balance.Relievable(from, others) || uneven(*t) {
+			if x.measured.bytes[t.ID] == nil {
+				x.measured.bytes[t.ID] = s.measure(r, t)
+			}
+			parts = append(parts, balance.Part{Table: t, Bytes: x.measured.bytes[t.ID], Waiting: demand[t.ID]})
+		}
+	}
+	m, ok := policy.Next(from, others, parts)
+	if !ok && (again || !complete) {
+		return true, errIncomplete
+	} else if !ok {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(s.host.Context(), planTimeout)
+	defer cancel()
+	if err := s.checkClients(ctx); err != nil {
+		return true, err
+	}
+	if now, err := s.host.Heap().Decided(ctx); err != nil || layoutOf(now) != layoutOf(d) {
+		return true, err
+	}
+	if err := s.host.Heap().BeginMove(ctx, d, m.Table, m.Slots, m.To); message.CodeOf(err) == message.Stale {
+		return true, nil // another leader was first
+	} else if err != nil {
+		return true, err
+	}
+	x.target = others[slices.IndexFunc(others, func(l balance.Load) bool { return l.Company == m.To })]
+	return s.finish(r, x, m.Table.Name, m.To)
+}
+
+// repair reconciles the tables that have moved, once in each leadership of a recovered or restored company. A recovery may have
+// taken it back to before a move, and a snapshot may have been taken between such a recovery and its repair.
+func (s *Service) repair(d *message.Directory, r *owner.Replica, x *schedule) error {
+	if c := d.Company(r.ID); x.repaired || c == nil || c.Generation == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(s.host.Context(), moveTimeout)
+	defer cancel()
+	for _, t := range d.Tables {
+		if t.Moves == 0 || int(r.ID) >= t.Reach() {
+			continue
+		}
+		if err := s.host.Heap().RepairTable(ctx, t.Name); err != nil && message.CodeOf(err) != message.Missing {
+			return err
+		}
+	}
+	x.repaired = true
+	return nil
+}
+
+// checkClients returns errPaused if a client could not follow a move (REBALANCE5).
+func (s *Service) checkClients(ctx context.Context) error {
+	report, err := s.host.Heap().Status(ctx)
+	if err == nil && len(report.OldClients) > 0 {
+		s.paused.Add(1)
+		return errPaused
+	}
+	return err
+}
+
+// finish runs a table's move to its end. The changes that wait for space are proposed again as it proceeds.
+func (s *Service) finish(r *owner.Replica, x *schedule, table string, to message.CompanyID) (again bool, err error) {
+	q := &s.queues[r.ID]
+	q.moving.Store(true)
+	defer s.release(q, func(*waiter) bool { return true }, s.propose)
+	defer q.moving.Store(false)
+	ctx, cancel := context.WithTimeout(s.host.Context(), moveTimeout)
+	defer cancel()
+	if err = s.host.Heap().FinishMove(ctx, table); message.CodeOf(err) == message.OutOfMemory && to == x.target.Company {
+		x.refused.add(time.Now(), x.target)
+	} else if err == nil && s.host.Directory().Settings.Packed {
+		x.moved = time.Now()
+	}
+	return true, err
+}
+
+// loads returns how full the other companies are. It leaves out those that have no leader, and those that are changing their
+// owners unless changing is set. complete is then false.
+func (s *Service) loads(ctx context.Context, d *message.Directory, except message.CompanyID, changing bool) (others []balance.Load, complete bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, planTimeout)
+	defer cancel()
+	all, err := s.host.Heap().Companies(ctx)
+	for _, c := range all {
+		if c.ID != 0 && c.ID != except && d.Company(c.ID) != nil && c.Leader != nil && (changing || len(c.Moves) == 0) {
+			others = append(others, balance.Load{Company: c.ID, Stored: c.Stored, Capacity: c.Capacity, Room: c.Room})
+		}
+	}
+	return others, len(others) == len(d.Companies)-2, err
+}
+
+// measurement holds the sizes of a company's slots. In a full cluster every refused change causes a review, which must not scan
+// all keys each time.
+type measurement struct {
+	at     time.Time
+	layout layout
+	stored uint64
+	bytes  map[string][]uint64 // by table ID and slot
+}
+
+// keepFor forgets the sizes, unless changes are waiting and the company has hardly changed.
+func (m *measurement) keepFor(now time.Time, l layout, from balance.Load) {
+	if change := max(m.stored, from.Stored) - min(m.stored, from.Stored); !from.Blocked || l != m.layout || change > from.Capacity/1000 || now.Sub(m.at) > fullInterval {
+		*m = measurement{now, l, from.Stored, map[string][]uint64{}}
+	}
+}
+
+// measure adds up the sizes of a table's keys in a local replica, by slot.
+func (s *Service) measure(r *owner.Replica, t *message.Table) []uint64 {
+	bytes := make([]uint64, t.SlotCount())
+	id, err := hex.DecodeString(t.ID)
+	if err != nil { // no client can have stored anything
+		return bytes
+	}
+	layout := slots.LayoutOf(t)
+	for from, end := string(id), string(id)+"\xff"; s.host.Context().Err() == nil; {
+		var rows []message.Row
+		service.View(r, func(c *company.Company) { rows = c.Keys(from, end, keysPerBatch) })
+		for _, row := range rows {
+			if slots.Placed(row.Key) {
+				bytes[layout.Slot(row.Key)] += company.StoredSize(row.Key, row.Size)
+			}
+		}
+		if len(rows) < keysPerBatch {
+			break
+		}
+		from = string(rows[len(rows)-1].Key) + "\x00"
+	}
+	return bytes
+}

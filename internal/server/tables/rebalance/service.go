@@ -1,0 +1,212 @@
+package rebalance
+
+import (
+	"errors"
+	"sync/atomic"
+	"time"
+	"weak"
+
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/tables/balance"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/stall"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	// settleTime is the wait after a change that others may follow: nodes are often added in groups, and a move that somebody
+	// else has begun usually ends without help.
+	settleTime = time.Second
+	// fullInterval is how often a full company that gets requests looks for space that others have freed.
+	fullInterval = 10 * time.Second
+	maxBackoff   = time.Minute // between reviews that fail
+	stuckAfter   = time.Minute // see REBALANCE2
+	// While changes wait for space, reviews follow each other after blockedInterval. If they fail for blockedPatience, the
+	// changes are refused.
+	blockedInterval = 20 * time.Millisecond
+	blockedPatience = 3 * time.Second
+	usageSteps      = 32 // a change of this fraction of the capacity causes a review
+)
+
+// Service runs the moves out of the companies that this node leads.
+type Service struct {
+	host   service.Host
+	stalls *stall.Watch
+	wake   chan struct{}
+	led    schedules     // used only by run
+	paused atomic.Uint64 // moves that were not begun because of an old client
+	queues [message.MaxCompany + 1]queue
+}
+
+// schedules has weak keys, so that the state of a deleted replica is freed even if no review follows.
+type schedules map[weak.Pointer[owner.Replica]]*schedule
+
+// New returns the rebalancing service of a node.
+func New(host service.Host, stalls *stall.Watch) *Service {
+	s := &Service{host: host, stalls: stalls, wake: make(chan struct{}, 1)}
+	for i := range s.queues {
+		q := &s.queues[i]
+		q.expire = func() { s.release(q, func(*waiter) bool { return false }, nil) }
+	}
+	return s
+}
+
+// Service returns the callbacks that the node must call.
+func (s *Service) Service() service.Service {
+	return service.Service{Name: "rebalance", Run: s.run, Counters: s.counters, Tick: func() {
+		if d := s.host.Directory(); len(d.Tables) > 0 && directory.CanMoveSlots(d) == nil { // REBALANCE3
+			wait.Signal(s.wake)
+		}
+	}}
+}
+
+func (s *Service) counters() []message.Counter {
+	return []message.Counter{{Name: "slot_moves_paused", Value: s.paused.Load()}}
+}
+
+func (s *Service) run() {
+	for soon := false; ; {
+		if soon && wait.Sleep(s.host.Context(), blockedInterval) {
+			wait.Signal(s.wake)
+		}
+		select {
+		case <-s.host.Context().Done():
+			return
+		case <-s.wake:
+		}
+		before := s.led
+		soon = false
+		s.led = make(schedules, len(before))
+		for _, r := range s.host.Replicas() {
+			if r.ID == 0 || !r.Leads() {
+				continue
+			}
+			x := before[weak.Make(r)]
+			if x == nil {
+				x = &schedule{refused: refusals{}}
+			}
+			s.led[weak.Make(r)] = x
+			soon = s.visit(r, x) || soon
+		}
+	}
+}
+
+// visit reviews a company if that is due, or if changes wait for space. It reports whether to visit again without waiting
+// for a tick: changes may still be waiting, or a growing table may need its next move.
+func (s *Service) visit(r *owner.Replica, x *schedule) (soon bool) {
+	d, q, began := s.host.Directory(), &s.queues[r.ID], time.Now()
+	waiters := q.current()
+	load, index := usage(d, r)
+	if !x.due(began, layoutOf(d), load, index) && waiters == nil {
+		return time.Since(x.moved) < settleTime
+	}
+	again, err := s.review(r, x, waiters)
+	if waiters != nil && x.exhausted(time.Now(), again, err) {
+		s.giveUp(q, waiters, began)
+		waiters = nil
+	}
+	if errors.Is(err, errPaused) || errors.Is(err, errIncomplete) {
+		again, err = true, nil
+	}
+	if err != nil && s.host.Context().Err() == nil && message.CodeOf(err) != message.Stale {
+		s.host.Log().Warn("failed to move keys", "company", r.ID, "error", err)
+	}
+	x.done(time.Now(), again || err != nil)
+	return waiters != nil || time.Since(x.moved) < settleTime
+}
+
+// usage returns how full a local replica is, and the index of its last entry.
+func usage(d *message.Directory, r *owner.Replica) (l balance.Load, index uint64) {
+	l.Company = r.ID
+	if c := d.Company(r.ID); c != nil {
+		l.Capacity = c.Capacity
+	}
+	service.View(r, func(c *company.Company) {
+		status := c.StatusIn(d.Format())
+		l.Stored, l.Room, index = c.Stored(), status.LargestFree, status.Index
+	})
+	return l, index
+}
+
+// layout summarizes the parts of the directory that decide about moves.
+type layout struct {
+	companies, moving, widened   int
+	capacity, generations, moves uint64
+}
+
+func layoutOf(d *message.Directory) layout {
+	l := layout{companies: len(d.Companies), widened: d.Widened, moves: d.MovesBegun()}
+	for i := range d.Companies {
+		l.capacity += d.Companies[i].Capacity
+		l.generations += d.Companies[i].Generation
+	}
+	for i := range d.Tables {
+		if d.Tables[i].Move != nil {
+			l.moving++
+		}
+	}
+	return l
+}
+
+// schedule decides when a company is reviewed (REBALANCE1).
+type schedule struct {
+	layout        layout
+	changed       time.Time // when the layout last changed
+	stored, index uint64    // at the last review
+	reviewed      time.Time
+	next          time.Time // of the next review; zero if none is needed
+	backoff       time.Duration
+	repaired      bool
+	refused       refusals
+	target        balance.Load // of the last move that this leader planned
+	moved         time.Time    // when this leader last finished a move in a packed cluster
+	measured      measurement
+	// failingSince and failed are the first and the last of the failed reviews for waiting changes.
+	failingSince, failed time.Time
+}
+
+// exhausted records the result of a review for waiting changes, and reports whether they must be refused (REBALANCE6).
+func (x *schedule) exhausted(now time.Time, again bool, err error) bool {
+	if err == nil || errors.Is(err, errPaused) {
+		x.failed = time.Time{}
+		return err != nil || !again
+	}
+	if now.Sub(x.failed) > fullInterval {
+		x.failingSince = now
+	}
+	x.failed = now
+	return now.Sub(x.failingSince) >= blockedPatience
+}
+
+// due records the current state, and reports whether a review must start now.
+func (x *schedule) due(now time.Time, l layout, load balance.Load, index uint64) bool {
+	grown := max(load.Stored, x.stored)-min(load.Stored, x.stored) > load.Capacity/usageSteps
+	switch {
+	case l != x.layout:
+		if x.next = now; l.companies != x.layout.companies || l.moving > 0 {
+			x.next = now.Add(settleTime)
+		}
+		x.layout, x.changed, x.backoff = l, now, 0
+	case !x.next.IsZero():
+	case grown, load.Full() && index != x.index && now.Sub(x.reviewed) >= fullInterval:
+		x.next = now
+	}
+	if x.next.IsZero() || now.Before(x.next) {
+		return false
+	}
+	x.stored, x.index = load.Stored, index
+	return true
+}
+
+// done ends a review. again means that it has left work.
+func (x *schedule) done(now time.Time, again bool) {
+	if x.reviewed = now; !again {
+		x.next, x.backoff = time.Time{}, 0
+		return
+	}
+	x.backoff = min(max(2*x.backoff, settleTime/2), maxBackoff)
+	x.next = now.Add(x.backoff)
+}

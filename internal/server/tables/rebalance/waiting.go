@@ -1,0 +1,287 @@
+package rebalance
+
+import (
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/tables/slots"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/stall"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	// maxWait is how long a change waits for space. It then gets Busy, and its client sends it again.
+	maxWait = time.Second
+	// These bound the queue of one company. Further changes get Busy.
+	maxWaiters      = 4096
+	maxWaitingBytes = 32 << 20
+	// A bulk writer is faster than a move, which would have to move most of what it writes. So during a move, requests of at
+	// least bulkBytes share batchCredit bytes for each batch with the changes that wait for space.
+	bulkBytes   = 8 << 10
+	batchCredit = 64 << 10
+)
+
+// waiter is a change on its way to the log, which may have to wait for a move.
+type waiter struct {
+	m        *message.Message
+	reply    service.Reply
+	next     service.Handler
+	received stall.Moment
+	arrived  time.Time // when it began to wait
+	deferred bool      // the company lacked the space for it (REBALANCE6)
+}
+
+// queue holds the waiters of one company.
+type queue struct {
+	moving atomic.Bool // this node is moving slots out of the company
+	paused atomic.Bool // the last review found a move, but an old client prevented it
+	expire func()      // releases the waiters that have expired
+
+	mu      sync.Mutex // guards what follows
+	waiters []*waiter  // oldest first
+	bytes   int
+	credit  int         // how many bytes of waiters and bulk writes may proceed
+	timer   *time.Timer // expires the oldest waiter
+	// exhausted is the time until which refusals are final without another review.
+	exhausted time.Time
+}
+
+// Change returns a handler for CHANGE, PREPARE, COMMITPREPARED and BATCH that passes them to next. In a packed cluster, a change
+// that does not fit waits while slots move out of its company, and bulk writes keep pace with such a move.
+func (s *Service) Change(next service.Handler) service.Handler {
+	return func(m *message.Message, reply service.Reply) {
+		if !directory.CanPack(s.host.Directory()) || m.Company > message.MaxCompany || m.Op == message.BATCH && m.Value != uint64(message.CHANGE) {
+			next(m, reply)
+			return
+		}
+		switch q := &s.queues[m.Company]; {
+		case m.Op != message.COMMITPREPARED:
+			w, bulk := &waiter{m: m, reply: reply, next: next, received: s.stalls.Now()}, len(m.Data) >= bulkBytes
+			if bulk { // a bulk writer can add much before the next tick, and all of it would have to move
+				wait.Signal(s.wake)
+			}
+			if !bulk || !q.moving.Load() || isMoveStep(m) || !q.pace(w) {
+				s.propose(w)
+			}
+		case q.moving.Load():
+			next(m, func(a *message.Message) {
+				reply(a)
+				s.advance(q)
+			})
+		default:
+			next(m, reply)
+		}
+	}
+}
+
+// isMoveStep reports whether m belongs to a move, and so must not wait for one.
+func isMoveStep(m *message.Message) bool {
+	if m.Op == message.BATCH {
+		return false
+	}
+	items, _ := message.ParseItems(m.Data) // the company refuses invalid ones
+	return slices.ContainsFunc(items, func(x message.Item) bool { return slots.IsRecord(x.Key) })
+}
+
+// submit passes a change on, unless this process has stalled since it came: its client may have sent a newer one by now.
+func (s *Service) submit(w *waiter, reply service.Reply) {
+	if late := s.host.RejectLate(w.m, w.received); late != nil {
+		w.reply(late)
+		return
+	}
+	w.next(w.m, reply)
+}
+
+// propose proposes a change so that the company defers it if it does not fit.
+func (s *Service) propose(w *waiter) {
+	if w.m.Op == message.BATCH { // its client sends the elements that do not fit as single changes
+		s.submit(w, w.reply)
+		return
+	}
+	w.m.Flags |= message.Deferrable
+	s.submit(w, func(a *message.Message) {
+		if a.Status == message.Busy && a.Text == company.Deferred {
+			s.enqueue(w)
+		} else {
+			w.reply(a)
+		}
+	})
+}
+
+// decide proposes a change for the last time. If it does not fit, the company refuses it and remembers that.
+func (s *Service) decide(w *waiter) {
+	w.m.Flags &^= message.Deferrable
+	paused := w.deferred && s.queues[w.m.Company].paused.Load()
+	s.submit(w, func(a *message.Message) {
+		if paused && a.Status == message.OutOfMemory && a.Final == message.NoNode { // with Final, clients show the text as it is
+			a.Final, a.Text = s.host.ID(), fmt.Sprintf("company %s is full, and keys cannot move to other companies while a program with an old dmalloc client is connected; "+
+				"nothing was changed; rebuild or stop that program (`status` names its node); moves resume 10 minutes after it disconnects", w.m.Company)
+		}
+		w.reply(a)
+	})
+}
+
+func (w *waiter) busy() {
+	w.reply(w.m.Answer(message.Busy, fmt.Sprintf("company %s is low on space, and keys are moving to another company; nothing was changed; try again", w.m.Company)))
+}
+
+// enqueue makes a deferred change wait, and asks for a review of its company.
+func (s *Service) enqueue(w *waiter) {
+	q, now := &s.queues[w.m.Company], time.Now()
+	if !w.deferred && isMoveStep(w.m) {
+		s.decide(w)
+		return
+	}
+	q.mu.Lock()
+	if !w.deferred {
+		w.deferred, w.arrived = true, now
+	}
+	exhausted := now.Before(q.exhausted)
+	added := !exhausted && q.add(w)
+	q.mu.Unlock()
+	switch {
+	case exhausted:
+		s.decide(w)
+	case added:
+		wait.Signal(s.wake)
+	default:
+		w.busy()
+	}
+}
+
+// pace queues a bulk write that is ahead of the move out of its company, and reports whether it did.
+func (q *queue) pace(w *waiter) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.credit > 0 {
+		q.credit -= len(w.m.Data)
+		return false
+	}
+	w.arrived = time.Now()
+	return q.moving.Load() && q.add(w)
+}
+
+// add reports whether there was space for w. A waiter that comes back keeps its position. add needs q.mu.
+func (q *queue) add(w *waiter) bool {
+	if len(q.waiters) >= maxWaiters || q.bytes+len(w.m.Data) > maxWaitingBytes {
+		return false
+	}
+	at := len(q.waiters)
+	for at > 0 && q.waiters[at-1].arrived.After(w.arrived) {
+		at--
+	}
+	q.waiters, q.bytes = slices.Insert(q.waiters, at, w), q.bytes+len(w.m.Data)
+	q.resetTimer()
+	return true
+}
+
+// resetTimer needs q.mu.
+func (q *queue) resetTimer() {
+	if q.timer != nil {
+		q.timer.Stop()
+	}
+	if len(q.waiters) > 0 {
+		q.timer = time.AfterFunc(time.Until(q.waiters[0].arrived.Add(maxWait)), q.expire)
+	}
+}
+
+// release removes the waiters that have expired, and those that pick selects. It calls pick under q.mu, oldest first, and then f
+// for each selected waiter.
+func (s *Service) release(q *queue, pick func(*waiter) bool, f func(*waiter)) {
+	var expired, picked []*waiter
+	q.mu.Lock()
+	q.waiters = slices.DeleteFunc(q.waiters, func(w *waiter) bool {
+		switch {
+		case time.Since(w.arrived) >= maxWait:
+			expired = append(expired, w)
+		case pick(w):
+			picked = append(picked, w)
+		default:
+			return false
+		}
+		q.bytes -= len(w.m.Data)
+		return true
+	})
+	q.resetTimer()
+	q.mu.Unlock()
+	for _, w := range expired {
+		if w.deferred {
+			w.busy()
+		} else { // a move that is stuck must not stop writes that fit
+			s.propose(w)
+		}
+	}
+	for _, w := range picked {
+		f(w)
+	}
+}
+
+// advance proposes the oldest waiters after a batch of a move has committed.
+func (s *Service) advance(q *queue) {
+	q.mu.Lock()
+	q.credit = min(q.credit, 0) + batchCredit
+	q.mu.Unlock()
+	s.release(q, func(w *waiter) bool {
+		if q.credit <= 0 {
+			return false
+		}
+		q.credit -= len(w.m.Data)
+		return true
+	}, s.propose)
+}
+
+// waiterSet is the waiters that a review works for.
+type waiterSet map[*waiter]bool
+
+// current returns the waiters that lack space, or nil if there are none.
+func (q *queue) current() (all waiterSet) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, w := range q.waiters {
+		if w.deferred {
+			if all == nil {
+				all = waiterSet{}
+			}
+			all[w] = true
+		}
+	}
+	return all
+}
+
+// demand returns, by table ID and slot, about how much the waiters would store.
+func (all waiterSet) demand(d *message.Directory) map[string][]uint64 {
+	demand := map[string][]uint64{}
+	for w := range all {
+		items, _ := message.ParseItems(w.m.Data)
+		for _, x := range items {
+			if !x.Changes() || x.Kind == message.DropKey || !slots.Placed(x.Key) {
+				continue
+			}
+			id := hex.EncodeToString(x.Key[:message.TableID])
+			if i := slices.IndexFunc(d.Tables, func(t message.Table) bool { return t.ID == id }); i >= 0 {
+				if demand[id] == nil {
+					demand[id] = make([]uint64, d.Tables[i].SlotCount())
+				}
+				demand[id][slots.LayoutOf(&d.Tables[i]).Slot(x.Key)] += company.StoredSize(x.Key, uint64(len(x.Data)))
+			}
+		}
+	}
+	return demand
+}
+
+// giveUp ends the wait of the changes for which a review, which began at the given time, has found no move. The result stays valid
+// for as long as the review took, because the waiters of a slow one have expired, and are about to be sent again.
+func (s *Service) giveUp(q *queue, waiters waiterSet, began time.Time) {
+	q.mu.Lock()
+	q.exhausted = time.Now().Add(time.Since(began))
+	q.mu.Unlock()
+	s.release(q, func(w *waiter) bool { return waiters[w] }, s.decide)
+}
