@@ -5,9 +5,6 @@ import (
 	"time"
 )
 
-// AttemptFormat is the oldest cluster format in which a request may have an Attempt.
-const AttemptFormat = 7
-
 // Attempt lets a company or the directory refuse a retry whose stored reply it may have evicted: section 4.
 type Attempt struct {
 	// Key is a hash of the idempotency key. All steps of all attempts at a request have the same one. It is 0 without a key.

@@ -15,10 +15,7 @@ const (
 	versionWithFormat = 2
 	// versionWithTime is the version of a batch that also records the proposer's wall clock.
 	versionWithTime = 3
-	// firstRecordedFormat is the oldest cluster format that batches record. Older clusters keep writing version 1, which
-	// the programs that created them can read.
-	firstRecordedFormat = 6
-	maxFormat           = math.MaxUint16
+	maxFormat       = math.MaxUint16
 )
 
 // Batch is the payload of one Raft entry: messages that were queued at the same time, in order of arrival.
@@ -40,7 +37,7 @@ type Batch struct {
 // AppendHead appends the batch's header to buf. The caller must then call AppendMessage count times.
 func (b *Batch) AppendHead(buf []byte, count int) []byte {
 	switch {
-	case b.Format < firstRecordedFormat:
+	case b.Format < RecordedFormat:
 		buf = append(buf, Version)
 	case b.Now == 0:
 		buf = binary.AppendUvarint(append(buf, versionWithFormat), uint64(b.Format))
@@ -113,7 +110,7 @@ func (d *BatchReader) Read(b []byte) (*Batch, error) {
 	r := reader{b: b[1:]}
 	var format, now uint64
 	if b[0] >= versionWithFormat {
-		if format = r.uvarint(); format < firstRecordedFormat || format > maxFormat {
+		if format = r.uvarint(); format < RecordedFormat || format > maxFormat {
 			r.fail("invalid batch: version %d does not allow cluster format %d", b[0], format)
 		}
 	}

@@ -72,13 +72,9 @@ func TimeLeft(deadline, now uint64) time.Duration {
 }
 
 // NeedsFormat6 reports whether a request has items that formats before 6 lack: see ItemsFormat.
-func (m *Message) NeedsFormat6() bool { return m.ItemsFormat() >= 6 }
+func (m *Message) NeedsFormat6() bool { return m.ItemsFormat() >= ExpiryFormat }
 
-// UpdateFormat is the oldest cluster format in which a key can be incremented, keep its deadline in a SetKey, or lose it in an
-// ExtendKey.
-const UpdateFormat = 7
-
-// ItemsFormat returns the oldest format that has all items of a CHANGE or PREPARE: 6 for a TTL or any part of a slot move,
+// ItemsFormat returns the oldest format that has all items of a CHANGE or PREPARE: ExpiryFormat, SlotMovesFormat,
 // UpdateFormat, DropKeysFormat, or 0 if they need none of these. It does not allocate, because leaders call it for every change. Its
 // result for malformed items is unspecified.
 func (m *Message) ItemsFormat() (format int) {
@@ -94,7 +90,7 @@ func (m *Message) ItemsFormat() (format int) {
 			return DropKeysFormat
 		}
 		if flags&^itemOf != 0 || kind == MoveKeys {
-			format = 6
+			format = max(ExpiryFormat, SlotMovesFormat)
 		}
 		skip, numbers := 1, bits.OnesCount(uint(kind.fields()&(hasAddress|hasSize|hasValue)))
 		if flags&itemRoute != 0 {

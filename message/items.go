@@ -35,8 +35,6 @@ const (
 )
 
 const (
-	// DropKeysFormat is the oldest cluster format that has the item DropKeys.
-	DropKeysFormat = 7
 	// DropQuietly, as the Value of a DropKeys, leaves the deletions out of the change feed if the table's marker says that it is
 	// being dropped. Watches on keys end at that marker, and the deletions would only evict the changes of other tables.
 	DropQuietly = 1

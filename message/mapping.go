@@ -15,8 +15,6 @@ const (
 	FenceTime = 5000
 	// ArenaPrefix starts Mapping.Unlinked in the heap of dm_malloc.
 	ArenaPrefix = "dm_malloc of "
-	// AcceptedFormat is the first data format that records Mapping.Accepted.
-	AcceptedFormat = 7
 )
 
 // Mapping is a company's replicated state for a mapped allocation.

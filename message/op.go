@@ -229,7 +229,7 @@ var specs = [math.MaxUint8 + 1]Spec{
 	TABLE:  unlogged("TABLE", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 
 	// Batches.
-	BATCH:  logged("BATCH", ToCompany, FromAnyone, ReadWrite, "batch", noReceipt, noDoubt, since(6, "batches")),
+	BATCH:  logged("BATCH", ToCompany, FromAnyone, ReadWrite, "batch", noReceipt, noDoubt, since(BatchesFormat, "batches")),
 	GATHER: unlogged("GATHER", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 
 	// Allocations that span companies (two-phase commit).
@@ -243,7 +243,7 @@ var specs = [math.MaxUint8 + 1]Spec{
 
 	// Names of allocations.
 	NAME:  logged("NAME", ToDirectory, FromAnyone, ReadWrite, "name an address", noReceipt, noDoubt, checkedOnApply),
-	TAG:   logged("TAG", ToCompany, FromNodes, Admin, "tag", noReceipt, noDoubt, since(6, "names that are tied to allocations")),
+	TAG:   logged("TAG", ToCompany, FromNodes, Admin, "tag", noReceipt, noDoubt, since(TagsFormat, "names that are tied to allocations")),
 	NAMES: unlogged("NAMES", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
 	TAGS:  unlogged("TAGS", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 
@@ -252,10 +252,10 @@ var specs = [math.MaxUint8 + 1]Spec{
 	PREPARE:        logged("PLEDGE", ToCompany, FromAnyone, ReadWrite, "pledge", noReceipt, noDoubt, withTransactions),
 	COMMITPREPARED: logged("FULFIL", ToCompany, FromAnyone, ReadWrite, "change", noReceipt, noDoubt, withTransactions),
 	PAGEOUT:        logged("PAGEOUT", ToOwnLog, FromNobody, Admin, "write back", noReceipt, noDoubt, withTransactions),
-	REAP:           logged("REAP", ToOwnLog, FromNobody, Admin, "expire keys", noReceipt, noDoubt, since(6, "expiring keys")),
+	REAP:           logged("REAP", ToOwnLog, FromNobody, Admin, "expire keys", noReceipt, noDoubt, since(ExpiryFormat, "expiring keys")),
 	TABLEADD:       logged("TABLEADD", ToDirectory, FromAnyone, ReadWrite, "make a table", noReceipt, noDoubt, checkedOnApply),
 	TABLEDROP:      logged("TABLEDROP", ToDirectory, FromAnyone, ReadWrite, "drop a table", noReceipt, noDoubt, checkedOnApply),
-	TABLEMOVE:      logged("TABLEMOVE", ToDirectory, FromAnyone, Admin, "move keys", noReceipt, noDoubt, since(6, "moving keys between companies")),
+	TABLEMOVE:      logged("TABLEMOVE", ToDirectory, FromAnyone, Admin, "move keys", noReceipt, noDoubt, since(SlotMovesFormat, "moving keys between companies")),
 	LOOK:           unlogged("LOOK", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 	GET:            unlogged("GET", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 	SCAN:           unlogged("SCAN", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
@@ -286,13 +286,13 @@ var specs = [math.MaxUint8 + 1]Spec{
 	TELL:    unlogged("TELL", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
 
 	// Mapped allocations. The node restricts the senders further for the steps of MAP that members take.
-	MAP:   logged("MAP", ToCompany, FromAnyone, ReadWrite, "map", noReceipt, noDoubt, since(5, "mapped memory")),
+	MAP:   logged("MAP", ToCompany, FromAnyone, ReadWrite, "map", noReceipt, noDoubt, since(MappingsFormat, "mapped memory")),
 	MAPS:  unlogged("MAPS", ToCompany, FromAnyone, ReadOnly, sendOnce, allowLate),
 	RENEW: unlogged("RENEW", ToNode, FromJoinersOrNodes, Admin, sendOnce, allowLate),
 	MAPD:  unlogged("MAPD", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
 
 	// Snapshots.
-	SNAP:     logged("SNAP", ToCompany, FromAnyone, Admin, "take a snapshot", noReceipt, noDoubt, since(5, "snapshots")),
+	SNAP:     logged("SNAP", ToCompany, FromAnyone, Admin, "take a snapshot", noReceipt, noDoubt, since(SnapshotsFormat, "snapshots")),
 	KEEP:     logged("KEEP", ToDirectory, FromAnyone, Admin, "keep a snapshot", noReceipt, noDoubt, checkedOnApply),
 	FORGET:   logged("FORGET", ToDirectory, FromAnyone, Admin, "forget a snapshot", noReceipt, noDoubt, checkedOnApply),
 	RESTORE:  logged("RESTORE", ToDirectory, FromAnyone, Admin, "restore a snapshot", noReceipt, noDoubt, checkedOnApply),
@@ -306,7 +306,7 @@ var specs = [math.MaxUint8 + 1]Spec{
 	REGKEY:     logged("REGKEY", ToDirectory, FromAnyone, ReadWrite, "change a writer", noReceipt, noDoubt, anyFormat),
 	REGCHANGE:  logged("REGCHANGE", ToDirectory, FromAnyone, Admin, "spread registers", noReceipt, noDoubt, anyFormat),
 	REGDONE:    logged("REGDONE", ToDirectory, FromNodes, Admin, "registers spread", noReceipt, noDoubt, anyFormat),
-	REGRECOVER: logged("REGRECOVER", ToDirectory, FromAnyone, Admin, "recover registers", noReceipt, noDoubt, since(7, "recovery of registers")),
+	REGRECOVER: logged("REGRECOVER", ToDirectory, FromAnyone, Admin, "recover registers", noReceipt, noDoubt, since(RegisterRecoveryFormat, "recovery of registers")),
 	REGTAG:     unlogged("REGTAG", ToNode, FromAnyone, ReadWrite, sendOnce, allowLate),
 	REGGET:     unlogged("REGGET", ToNode, FromAnyone, ReadOnly, sendOnce, allowLate),
 	REGPUT:     unlogged("REGPUT", ToNode, FromAnyone, ReadWrite, sendOnce, refuseLate),
@@ -354,14 +354,14 @@ var specs = [math.MaxUint8 + 1]Spec{
 	MASTER:    logged("MASTER", ToDirectory, FromAnyone, Admin, "choose a master", noReceipt, noDoubt, checkedOnApply),
 	RECOVER:   logged("RECOVER", ToDirectory, FromAnyone, Admin, "recover a company", noReceipt, noDoubt, anyFormat),
 	UPGRADE:   logged("UPGRADE", ToDirectory, FromAnyone, Admin, "upgrade", noReceipt, noDoubt, anyFormat),
-	RECORD:    logged("RECORD", ToDirectory, FromAnyone, ReadWrite, "RECORD", noReceipt, noDoubt, since(6, "deduplication in the directory")),
+	RECORD:    logged("RECORD", ToDirectory, FromAnyone, ReadWrite, "RECORD", noReceipt, noDoubt, since(DedupFormat, "deduplication in the directory")),
 	ADMIT:     logged("ADMIT", ToDirectory, FromJoinersOrNodes, Admin, "admit a node", noReceipt, noDoubt, anyFormat),
 	RETIRE:    logged("RETIRE", ToDirectory, FromLauncherOrNodes, Admin, "retire", noReceipt, noDoubt, anyFormat),
 	DISMISS:   logged("DISMISS", ToDirectory, FromLauncherOrNodes, Admin, "dismiss a node", noReceipt, noDoubt, anyFormat),
 	GONE:      logged("GONE", ToDirectory, FromLauncherOrNodes, Admin, "a node is gone", noReceipt, noDoubt, anyFormat),
 	BOOT:      logged("BOOT", ToDirectory, FromNodes, Admin, "boot", noReceipt, noDoubt, anyFormat),
-	RESOURCES: logged("RESOURCES", ToDirectory, FromNodes, Admin, "change a node's resources", noReceipt, noDoubt, since(7, "changing the resources of nodes")),
-	WIDEN:     logged("WIDEN", ToDirectory, FromNodes, Admin, "use more companies", noReceipt, noDoubt, since(7, "using more companies under load")),
+	RESOURCES: logged("RESOURCES", ToDirectory, FromNodes, Admin, "change a node's resources", noReceipt, noDoubt, since(ResourcesFormat, "changing the resources of nodes")),
+	WIDEN:     logged("WIDEN", ToDirectory, FromNodes, Admin, "use more companies", noReceipt, noDoubt, since(PackedTablesFormat, "using more companies under load")),
 	MOVE:      logged("MOVE", ToDirectory, FromNodes, Admin, "move", noReceipt, noDoubt, anyFormat),
 	REPLACE:   logged("REPLACE", ToDirectory, FromNodes, Admin, "replace", noReceipt, noDoubt, anyFormat),
 	FOUND:     logged("FOUND", ToDirectory, FromNodes, Admin, "found a company", noReceipt, noDoubt, anyFormat),

@@ -34,9 +34,6 @@ type Spec struct {
 	initialized bool // built by logged, unlogged or reply, whose arguments have no defaults
 }
 
-// OldestFormat is the oldest cluster format that this program opens.
-const OldestFormat = 3
-
 // Target says what handles an operation. A node routes by it unless a handler is registered for the operation. The zero
 // value is invalid.
 type Target uint8
@@ -109,7 +106,7 @@ var (
 	// directory checks the format when it applies them.
 	checkedOnApply = anyFormat
 
-	withTransactions = since(5, "transactions or tables")
+	withTransactions = since(TransactionsFormat, "transactions or tables")
 )
 
 // logged builds the row of an operation that goes through a log. Such an operation is never safe to run late. It is not

@@ -96,10 +96,6 @@ func (m *Message) SettleAllRequest() SettleAllRequest {
 	return SettleAllRequest{Session: m.Value, Counted: m.Length == 1}
 }
 
-// FreeByNameFormat is the oldest cluster format in which the data of a FREE is the name that the allocation must have.
-// Older formats ignore it.
-const FreeByNameFormat = 7
-
 // FreeRequest is a FREE. It is zero unless it comes from the node that allocated the block from a run, and then doubles as a CLAIM.
 type FreeRequest struct {
 	Session   uint64 // of node Final

@@ -8,9 +8,6 @@ import (
 	"dmalloc/message"
 )
 
-// acksAndReceiptsFormat is the first format whose log entries may request per-allocation acks or receipts.
-const acksAndReceiptsFormat = 5
-
 // formatCheckTimeout is how long a node waits for the current directory before it refuses a request because of the format.
 const formatCheckTimeout = time.Second
 
@@ -32,10 +29,10 @@ func formatFor(m *message.Message) (format int, lacks string) {
 		return spec.Format, spec.Lacks
 	}
 	if m.Acks() != message.AcksDefault && (m.Op == message.MALLOC || m.Op == message.RESERVE || m.Op == message.COMMIT) {
-		return acksAndReceiptsFormat, "per-allocation acks"
+		return message.AcksAndReceiptsFormat, "per-allocation acks"
 	}
 	if m.Flags&message.Receipt != 0 {
-		return acksAndReceiptsFormat, "receipts"
+		return message.AcksAndReceiptsFormat, "receipts"
 	}
 	return 0, ""
 }

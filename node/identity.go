@@ -190,14 +190,11 @@ func (id *identity) save(dir string) error {
 	return nil
 }
 
-// journalFormat is the first format in which a node's logs share a journal. Programs for older formats cannot read one.
-const journalFormat = 5
-
 func (id *identity) journal() owner.Journal {
 	switch {
 	case id.Journal:
 		return owner.RequireJournal
-	case id.Version >= journalFormat:
+	case id.Version >= message.JournalFormat:
 		return owner.NewJournal
 	}
 	return owner.NoJournal

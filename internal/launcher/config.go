@@ -47,11 +47,7 @@ const (
 
 // DataVersion is the data format of a new cluster. It covers the files and also the rules for applying a Raft log, because
 // replicas that applied a log by different rules would diverge. An older cluster keeps its format until Upgrade is called.
-const (
-	DataVersion          = directory.Latest
-	oldestVersion        = 3 // the oldest format that can still be opened
-	firstVersionWithRuns = 4
-)
+const DataVersion = directory.Latest
 
 // Config describes the cluster to start. A zero field takes its value from the data directory if the cluster exists, and
 // otherwise from the Default constants.
@@ -238,7 +234,7 @@ func (c *Config) resolveSettings(found *clusterState) (message.Settings, error) 
 		c.usualPorts(portsNeeded(found.ids()))
 		s := found.Settings
 		c.applyMutable(&s)
-		if s.Version < firstVersionWithRuns && s.Runs != 0 {
+		if s.Version < message.RunsFormat && s.Runs != 0 {
 			return s, message.Errorf(message.InvalidArgument, "the cluster in %s has data format %d, which does not support --runs; omit the option, or run `upgrade` first", c.Data, s.Version)
 		}
 		return s, c.checkImmutable(found)

@@ -26,7 +26,7 @@ func (c Config) NewSettings() (message.Settings, error) {
 // that was fixed when the cluster was created. format is the cluster's current data format.
 func (c Config) Resume(s message.Settings, format int) (message.Settings, error) {
 	c.applyMutable(&s)
-	if format < firstVersionWithRuns && s.Runs != 0 {
+	if format < message.RunsFormat && s.Runs != 0 {
 		return s, message.Errorf(message.InvalidArgument, "the cluster has data format %d, which does not support --runs; omit the option, or run `upgrade` first", format)
 	}
 	c.Nodes = 0

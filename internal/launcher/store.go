@@ -235,8 +235,8 @@ func decodeState(dir, path string, b []byte) (*clusterState, error) {
 	if err != nil {
 		return nil, corruptFileError(path, err)
 	}
-	if v := version.Settings.Version; v < oldestVersion || v > DataVersion {
-		return nil, message.Errorf(message.InvalidArgument, "%s has data format %d, but this version of dmalloc supports formats %d to %d; use the version that wrote the data, or choose another directory", dir, v, oldestVersion, DataVersion)
+	if v := version.Settings.Version; v < message.OldestFormat || v > DataVersion {
+		return nil, message.Errorf(message.InvalidArgument, "%s has data format %d, but this version of dmalloc supports formats %d to %d; use the version that wrote the data, or choose another directory", dir, v, message.OldestFormat, DataVersion)
 	}
 	var k clusterState
 	if err := strictJSON(b, &k); err != nil {

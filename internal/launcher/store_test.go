@@ -84,7 +84,7 @@ func TestDamagedDirectory(t *testing.T) {
 	was, next := fmt.Sprintf(`"version": %d`, DataVersion), fmt.Sprintf(`"version": %d`, DataVersion+1)
 	editClusterFile(t, data, was, next)
 	_, err := Start(testContext(t), Config{Data: data})
-	wantError(t, err, message.InvalidArgument, fmt.Sprintf("format %d", DataVersion+1), fmt.Sprintf("formats %d to %d", oldestVersion, DataVersion))
+	wantError(t, err, message.InvalidArgument, fmt.Sprintf("format %d", DataVersion+1), fmt.Sprintf("formats %d to %d", message.OldestFormat, DataVersion))
 	editClusterFile(t, data, next, was)
 	removeCopies(t, data)
 	for _, c := range []struct {
@@ -158,12 +158,12 @@ func TestDamagedNodesStayDead(t *testing.T) {
 
 // A cluster whose format predates Config.Runs opens unchanged, and cannot enable runs.
 func TestClusterBeforeRuns(t *testing.T) {
-	found := &clusterState{Settings: message.Settings{Version: oldestVersion, Nodes: 1, Replicas: 3}, Hosts: []string{""}, Incarnations: []uint64{0}}
+	found := &clusterState{Settings: message.Settings{Version: message.OldestFormat, Nodes: 1, Replicas: 3}, Hosts: []string{""}, Incarnations: []uint64{0}}
 	s := &store{dir: t.TempDir()}
 	if err := s.save(found); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := s.read(); err != nil || got.Settings.Version != oldestVersion {
+	if got, err := s.read(); err != nil || got.Settings.Version != message.OldestFormat {
 		t.Fatalf("%+v %v", got, err)
 	}
 	runs, none := 64, 0
@@ -171,7 +171,7 @@ func TestClusterBeforeRuns(t *testing.T) {
 	_, err := c.resolveSettings(found)
 	wantError(t, err, message.InvalidArgument, "format 3", "does not support --runs")
 	for _, c := range []Config{{}, {Runs: &none}} {
-		if s, err := c.resolveSettings(found); err != nil || s.Version != oldestVersion || s.Runs != 0 {
+		if s, err := c.resolveSettings(found); err != nil || s.Version != message.OldestFormat || s.Runs != 0 {
 			t.Fatalf("%+v %v", s, err)
 		}
 	}

@@ -288,9 +288,6 @@ func announce(ctx context.Context, s *repl.Shell, text string) {
 	}
 }
 
-// withSnapshots is the first format of a cluster that has snapshots.
-const withSnapshots = 5
-
 // describeCluster fills cfg with the cluster's properties. It returns the snapshot service if the format supports snapshots.
 func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) (snapshots drill.SnapshotStore, err error) {
 	ctx, cancel := c.RequestContext()
@@ -314,7 +311,7 @@ func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) (snapshots 
 	for _, f := range active {
 		cfg.Active = append(cfg.Active, f.Fault)
 	}
-	if d.Format() >= withSnapshots {
+	if d.Format() >= message.SnapshotsFormat {
 		snapshots = drill.SnapshotStoreOf(heap(s))
 	}
 	return snapshots, nil

@@ -37,7 +37,7 @@ var (
 func (st *Store) changeExisting(ctx context.Context, c message.CompanyID, s *Schema, change message.Item) (version uint64, report []byte, err error) {
 	for {
 		k := Value{Version: ExistingVersion}
-		if st.Directory().Format() < 6 {
+		if st.Directory().Format() < message.ExistingVersionFormat {
 			if k, err = st.ReadKey(ctx, c, change.Key); err != nil {
 				return 0, nil, err
 			}

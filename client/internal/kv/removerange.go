@@ -197,7 +197,7 @@ const keysPerRemoval = 500
 
 // dropItems returns the items that remove keys unless they have changed since they were read.
 func (x *removal) dropItems(rows ...message.Row) []message.Item {
-	anyVersion := x.keyed == nil && x.st.Directory().Format() >= 6 // the check then only keeps the count exact
+	anyVersion := x.keyed == nil && x.st.Directory().Format() >= message.ExistingVersionFormat // the check then only keeps the count exact
 	items := []message.Item{{Kind: message.CheckKey, Key: x.schema.MarkerKey()}}
 	for _, r := range rows {
 		if anyVersion {

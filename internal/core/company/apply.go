@@ -262,7 +262,7 @@ func (c *Company) execute(e *entry, m *message.Message, r *Result) {
 	} else {
 		*r = apply(c, e, m)
 	}
-	if r.Code == message.OutOfMemory && m.Flags&message.Deferrable != 0 && e.format >= 7 && (m.Op == message.CHANGE || m.Op == message.PREPARE) {
+	if r.Code == message.OutOfMemory && m.Flags&message.Deferrable != 0 && e.format >= message.PackedTablesFormat && (m.Op == message.CHANGE || m.Op == message.PREPARE) {
 		*r = Result{Code: message.Busy, Text: Deferred}
 	}
 	r.Index = e.index

@@ -40,7 +40,7 @@ func (c *Company) usage() *usage {
 
 // chargeWork adds the work of a request to its entry, or refuses the request: BUDGET1.
 func (c *Company) chargeWork(e *entry, items []message.Item) *Result {
-	if e.format < 6 {
+	if e.format < message.BudgetFormat {
 		return nil
 	}
 	work, refused := c.checkBudget(items)
@@ -97,7 +97,7 @@ func (c *Company) limitReport(e *entry, report []byte) []byte {
 	switch {
 	case e.NoWaiter:
 		return nil
-	case e.format < 6 && u.reports >= maxEntryReports:
+	case e.format < message.BudgetFormat && u.reports >= maxEntryReports:
 		return document.ShortReport(report)
 	}
 	u.reports += len(report)

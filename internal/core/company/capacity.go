@@ -61,7 +61,7 @@ func (c *Company) largestAllocation(format int) uint64 {
 // ClampCapacity is the capacity that CAPACITY would set now, in a cluster of the given format. Pages in the reserve do not raise it.
 func (c *Company) ClampCapacity(to uint64, format int) uint64 {
 	minPages := c.pagesHeld()
-	if format >= keyCostsFormat {
+	if format >= message.KeyCostsFormat {
 		minPages = min(minPages, c.pageBudget())
 	}
 	return max(min(to, c.cfg.windowSize()), minPages)

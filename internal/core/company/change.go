@@ -440,7 +440,7 @@ func (c *Company) commitPrepared(e *entry, m *message.Message) Result {
 	before := c.tables.newest
 	done := message.ChangeReply{Applied: true}
 	acks := c.applyItems(e, &message.Message{Op: m.Op, Txn: p.txn}, items, p.places)
-	if c.ended.add(p.txn, c.clock); e.format >= 6 && c.tables.newest != before {
+	if c.ended.add(p.txn, c.clock); e.format >= message.CommitVersionFormat && c.tables.newest != before {
 		done.Version = c.tables.newest
 	}
 	if c.clients.format7 {

@@ -131,7 +131,7 @@ type Status struct {
 }
 
 // Status is StatusIn for the latest format.
-func (c *Company) Status() Status { return c.StatusIn(keyCostsFormat) }
+func (c *Company) Status() Status { return c.StatusIn(message.KeyCostsFormat) }
 
 // StatusIn summarizes the company. Only LargestFree depends on the cluster's format.
 func (c *Company) StatusIn(format int) Status {

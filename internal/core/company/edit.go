@@ -47,7 +47,7 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	version, stored := c.valueOf(x.Key)
 	// A client with an idempotency key never acknowledges a reply, and may ask for it again much later, so its stored reply keeps the
 	// hash. For other clients, followers save the time of computing it.
-	keepHash := e.format >= 6 && m.Low == 1
+	keepHash := e.format >= message.DedupFormat && m.Low == 1
 	next, report, err := document.MergeTo(c.tables.mergeBuf, stored, version, x.Data, e.NoWaiter && !keepHash)
 	done := func(version uint64) Result {
 		reply := message.ChangeReply{Applied: true, Version: version, HasHash: keepHash}

@@ -6,9 +6,8 @@ import (
 	"dmalloc/message"
 )
 
-// filesFormat is the first format in which a mapping can be a POSIX shared memory object (message.File). Such an object is
-// resized in place, so it is created with free addresses after it, and other allocations use those addresses last.
-const filesFormat = 6
+// A mapping can be a POSIX shared memory object (message.File). Such an object is resized in place, so it is created with free
+// addresses after it, and other allocations use those addresses last.
 
 // followsFile reports whether a is the first page after a File.
 func (c *Company) followsFile(a message.Addr) bool {

@@ -89,7 +89,7 @@ func (c *Company) snap(e *entry, m *message.Message) Result {
 			c.hold = hold{}
 		}
 		cut := Moment{m.Token, c.capture()}
-		cut.oneStream = e.format < 6
+		cut.oneStream = e.format < message.KeyChunksFormat
 		e.Cuts = append(e.Cuts, cut)
 		c.log(e, m, 0, 0)
 	}

@@ -20,8 +20,6 @@ import (
 // All figures derive from the keys, the arenas and the prepared transactions, so a replica that loads a snapshot has the same.
 
 const (
-	// keyCostsFormat is the first format with these rules.
-	keyCostsFormat = 6
 	// keyOverhead is what a key counts in addition to its bytes. It covers the key's entry and the free space in the index's nodes.
 	keyOverhead = 80
 	// minReserve is the smallest reserve. It holds the values of the largest transaction, with their padding.
@@ -50,7 +48,7 @@ func (c *Company) inUse() uint64 { return c.pagesHeld() - c.tables.space.Whole()
 
 // leftByKeys is how many more bytes of pages the keys allow. Without keys, the other checks of the capacity are the stricter ones.
 func (c *Company) leftByKeys(format int) uint64 {
-	if format < keyCostsFormat || c.tables.keyBytes == 0 {
+	if format < message.KeyCostsFormat || c.tables.keyBytes == 0 {
 		return math.MaxUint64
 	}
 	return remaining(c.pageBudget(), c.inUse())
@@ -58,7 +56,7 @@ func (c *Company) leftByKeys(format int) uint64 {
 
 // overCapacity reports whether keys and pages together exceed the capacity, as they can after an upgrade or a restore.
 func (c *Company) overCapacity(format int) bool {
-	return format >= keyCostsFormat && c.tables.keyBytes > 0 && c.inUse() > c.pageBudget()
+	return format >= message.KeyCostsFormat && c.tables.keyBytes > 0 && c.inUse() > c.pageBudget()
 }
 
 // growth is the net effect of a change on the data of a company, in bytes. Negative means that the change frees them.
@@ -97,7 +95,7 @@ func (c *Company) growthOf(items []message.Item) (g growth, changes map[string]i
 // accepted although it grows the data. It is called only if the change does not fit.
 func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]message.Addr, *Result) {
 	places, failed := c.placeValues(items, c.fitsPages, nil)
-	if e.format < keyCostsFormat {
+	if e.format < message.KeyCostsFormat {
 		if failed != nil {
 			r := c.outOfMemory(e, uint64(len(failed.Data)))
 			return nil, &r

@@ -15,7 +15,7 @@ type Layout struct {
 
 // Layout captures the records in constant time. Like Snapshot, it needs exclusive access to the company.
 func (c *Company) Layout() *Layout {
-	return &Layout{c.cfg, min(c.bytesLeft(), c.leftByKeys(keyCostsFormat)), ordered.Clone(c.records)}
+	return &Layout{c.cfg, min(c.bytesLeft(), c.leftByKeys(message.KeyCostsFormat)), ordered.Clone(c.records)}
 }
 
 // Space summarizes the layout. It walks all records, and may run concurrently with Apply.

@@ -89,7 +89,7 @@ func (c *Company) checkFreeable(m *message.Message, off, n uint64) *Result {
 // mapStep applies MAP.
 func (c *Company) mapStep(e *entry, m *message.Message) Result {
 	var s message.MapStep
-	if m.Value < message.MapOpen || m.Value > message.MapChange || m.Value > message.MapExpire && e.format < filesFormat || m.Value != message.MapSave && (len(m.Data) > maxStep || json.Unmarshal(m.Data, &s) != nil) {
+	if m.Value < message.MapOpen || m.Value > message.MapChange || m.Value > message.MapExpire && e.format < message.FilesFormat || m.Value != message.MapSave && (len(m.Data) > maxStep || json.Unmarshal(m.Data, &s) != nil) {
 		return *wrong("MAP at %s has step %d, which there is not, or data that cannot be read", m.Address, m.Value)
 	}
 	if m.Value > message.MapExpire {

@@ -43,7 +43,7 @@ func (c *Company) notePlacement(key, value []byte) {
 // staleRecord reports whether a CHANGE sets a record that was computed for another generation of this company. Checking the old
 // record's version is not enough: where there is none, the version is 0 both before and after a restore.
 func (c *Company) staleRecord(e *entry, m *message.Message, items []message.Item) bool {
-	return e.format >= 6 && m.Index != 0 && c.fromOtherGeneration(e, m) && slices.ContainsFunc(items, setsRecord)
+	return e.format >= message.SlotMovesFormat && m.Index != 0 && c.fromOtherGeneration(e, m) && slices.ContainsFunc(items, setsRecord)
 }
 
 // loadPlacements parses the records among the keys of a snapshot, once their values are loaded.

@@ -6,5 +6,5 @@ import "dmalloc/message"
 // such a lock is granted even while other prepared transactions are about to change keys in the range. It relies on none of them,
 // and a listing that had to find a moment without any could wait forever.
 func isRangeLock(e *entry, items []message.Item) bool {
-	return e.format >= 6 && len(items) == 1 && items[0].Kind == message.CheckKeys && items[0].Size == 0
+	return e.format >= message.RangeLocksFormat && len(items) == 1 && items[0].Kind == message.CheckKeys && items[0].Size == 0
 }

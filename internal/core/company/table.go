@@ -227,7 +227,7 @@ func (c *Company) judgeKey(m *message.Message, i int, x *message.Item) *Result {
 // key stays as it is, and fails. Before format 6 the number had no special meaning.
 func (c *Company) resolveExisting(e *entry, items []message.Item) {
 	for i := range items {
-		if x := &items[i]; x.Kind == message.CheckKey && x.Value == message.ExistingVersion && e.format >= 6 {
+		if x := &items[i]; x.Kind == message.CheckKey && x.Value == message.ExistingVersion && e.format >= message.ExistingVersionFormat {
 			if old, found := c.tables.keys.Find(x.Key); found {
 				x.Value = old.Version
 			}

@@ -15,9 +15,6 @@ import (
 //	TAG2  An allocation that was requested with a name is invisible until TAG confirms it. Snapshots of the heap omit it.
 //	TAG3  The entry that confirms or rejects a pending tag also stores the reply to the original request.
 
-// tagsFormat is the first format in which MALLOC and COMMIT carry a name.
-const tagsFormat = 6
-
 // tags holds the names of a company.
 type tags struct {
 	tagTable
@@ -77,7 +74,9 @@ func (c *Company) EndedNames() message.NameReport {
 }
 
 // hasName reports whether a MALLOC or COMMIT asks for a name. Older formats ignore the data of these operations.
-func hasName(e *entry, m *message.Message) bool { return len(m.Data) > 0 && e.format >= tagsFormat }
+func hasName(e *entry, m *message.Message) bool {
+	return len(m.Data) > 0 && e.format >= message.TagsFormat
+}
 
 // admitNamed returns the result of a request that must not get a tag, because it is invalid, has one already, or must wait.
 func (c *Company) admitNamed(m *message.Message) *Result {

@@ -171,7 +171,7 @@ func registers(s *session) {
 		value = s.unique()
 		return to(routeWriteRegister).with(`{"addr":"%d","value":%q}`, s.register, value)
 	}
-	if s.w.cfg.Format >= keyedFormat && !s.w.cfg.Signed {
+	if s.w.cfg.Format >= message.DedupFormat && !s.w.cfg.Signed {
 		first := s.change(write(), http.StatusOK)
 		s.change(write(), http.StatusOK)
 		s.repeat(first)

@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"dmalloc/message"
 )
 
 const (
@@ -94,7 +96,7 @@ func (s *session) compare(x *exchange, again reply) {
 
 // delay sets every fourth request aside, for one second to longestDelay. By then its objects are gone, or belong to another round.
 func (s *session) delay(x *exchange) {
-	if s.err != nil || s.w.cfg.Format < keyedFormat || len(s.delayed) >= maxDelayed || len(x.request.body) > maxDelayedBody || s.rng.IntN(4) != 0 {
+	if s.err != nil || s.w.cfg.Format < message.DedupFormat || len(s.delayed) >= maxDelayed || len(x.request.body) > maxDelayedBody || s.rng.IntN(4) != 0 {
 		return
 	}
 	x.due = x.sent.Add(time.Duration(math.Pow(longestDelay.Seconds(), s.rng.Float64()) * float64(time.Second)))

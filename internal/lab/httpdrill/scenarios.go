@@ -6,10 +6,6 @@ import (
 	"dmalloc/message"
 )
 
-// keyedFormat is the first cluster format in which every change is deduplicated and names are atomic with their allocations. An
-// older cluster gets only the scenarios whose guarantees it offers, and no delayed repeats.
-const keyedFormat = 6
-
 // Routes that change something, as the API description names them.
 const (
 	routeMalloc        = "POST /v1/malloc"
@@ -69,28 +65,28 @@ const leaseScenario = "leases"
 func scenarios() []scenario {
 	return []scenario{
 		{"memory", memory, 0, 0, []string{routeMalloc, routeFree, routeWrite, routeSwap, routeAdd}},
-		{"name conflict", nameConflict, keyedFormat, 0, nil},
-		{"transfers", transfers, keyedFormat, 0, []string{routeTransact}},
-		{"table", table, keyedFormat, 0, []string{routeMakeTable, routeDropTable, routePutValue, routeRemoveKey, routeRemovePrefix}},
-		{"documents", documents, keyedFormat, 0, []string{routeMakeNamespace, routeDropNamespace, routePostDocument, routePutDocument, routeDropDocument}},
-		{"memory batches", memoryBatches, keyedFormat, 0, []string{routeMallocBatch, routeFreeBatch, routeWriteBatch}},
-		{"table batches", tableBatches, keyedFormat, 0, []string{routePutBatch}},
-		{"name lifetime", nameLifetime, keyedFormat, 0, nil},
-		{"listing", listing, keyedFormat, 0, nil},
-		{"locks", locks, keyedFormat, 0, []string{routeAcquireLock, routeRenewLock, routeReleaseLock}},
-		{"durability", durability, keyedFormat, 0, nil},
+		{"name conflict", nameConflict, message.DedupFormat, 0, nil},
+		{"transfers", transfers, message.DedupFormat, 0, []string{routeTransact}},
+		{"table", table, message.DedupFormat, 0, []string{routeMakeTable, routeDropTable, routePutValue, routeRemoveKey, routeRemovePrefix}},
+		{"documents", documents, message.DedupFormat, 0, []string{routeMakeNamespace, routeDropNamespace, routePostDocument, routePutDocument, routeDropDocument}},
+		{"memory batches", memoryBatches, message.DedupFormat, 0, []string{routeMallocBatch, routeFreeBatch, routeWriteBatch}},
+		{"table batches", tableBatches, message.DedupFormat, 0, []string{routePutBatch}},
+		{"name lifetime", nameLifetime, message.DedupFormat, 0, nil},
+		{"listing", listing, message.DedupFormat, 0, nil},
+		{"locks", locks, message.DedupFormat, 0, []string{routeAcquireLock, routeRenewLock, routeReleaseLock}},
+		{"durability", durability, message.DedupFormat, 0, nil},
 		{"registers", registers, 0, 0, []string{routeWriteRegister}},
-		{"renaming", renaming, keyedFormat, 0, []string{routeSetName, routeDropName}},
-		{"expiry", expiry, keyedFormat, 0, nil},
-		{"watching", watching, keyedFormat, 0, nil},
-		{"counter", counter, keyedFormat, 0, nil},
+		{"renaming", renaming, message.DedupFormat, 0, []string{routeSetName, routeDropName}},
+		{"expiry", expiry, message.DedupFormat, 0, nil},
+		{"watching", watching, message.DedupFormat, 0, nil},
+		{"counter", counter, message.DedupFormat, 0, nil},
 		{"increments", increments, message.UpdateFormat, 0, []string{routeIncrement, routeExpire, routePersist}},
 		{leaseScenario, leases, 0, 0, []string{routeLease, routeRelease, routeSync}},
-		{"content", content, keyedFormat, 0, []string{routePutContent}},
-		{"import", importing, keyedFormat, 0, []string{routeImport}},
-		{"busy document", busyDocument, keyedFormat, 15 * time.Second, []string{routePatchDocument}},
-		{"jobs", jobs, keyedFormat, 15 * time.Second, []string{routeAddJob, routeRunJob, routeDropJob}},
-		{"snapshots", snapshots, keyedFormat, 45 * time.Second, []string{routeSnap, routeLoadSnapshot, routeDropSnapshot}},
+		{"content", content, message.DedupFormat, 0, []string{routePutContent}},
+		{"import", importing, message.DedupFormat, 0, []string{routeImport}},
+		{"busy document", busyDocument, message.DedupFormat, 15 * time.Second, []string{routePatchDocument}},
+		{"jobs", jobs, message.DedupFormat, 15 * time.Second, []string{routeAddJob, routeRunJob, routeDropJob}},
+		{"snapshots", snapshots, message.DedupFormat, 45 * time.Second, []string{routeSnap, routeLoadSnapshot, routeDropSnapshot}},
 	}
 }
 

@@ -93,7 +93,7 @@ func New(ctx context.Context, cfg Config) (*Workload, error) {
 	s := w.newSession(ctx, "setup", 0)
 	w.setup = s
 	w.placeProbes(s)
-	if cfg.Format >= keyedFormat {
+	if cfg.Format >= message.DedupFormat {
 		s.call(to(routeMakeTable, w.table()).with(numberTable), http.StatusOK)
 		s.atEnd(func() { s.call(to(routeDropTable, w.table()), http.StatusNoContent, http.StatusNotFound) })
 		s.call(to(routeMakeNamespace, w.namespace()).with("{}"), http.StatusOK)
@@ -257,7 +257,7 @@ func (w *Workload) finish(sessions []*session) {
 	}
 	wg.Wait()
 	w.setup.cleanUp()
-	if w.cfg.Format >= keyedFormat {
+	if w.cfg.Format >= message.DedupFormat {
 		w.setup.play("leftovers", expectNoLeftovers)
 	}
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // Format is the oldest cluster format that the workload runs on.
-const Format = 6
+const Format = message.ExpiryFormat
 
 // Config describes the cluster and the workload.
 type Config struct {

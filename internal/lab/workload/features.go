@@ -11,9 +11,6 @@ import (
 	"dmalloc/message"
 )
 
-// keyedFormat is the first cluster format in which every change can have an idempotency key.
-const keyedFormat = 6
-
 // feature describes a workload.
 type feature struct {
 	name   string

@@ -101,7 +101,7 @@ func (r *run) perform(q *request, dice *rand.Rand) {
 		by.heap = r.heaps[dice.IntN(len(r.heaps))]
 	}
 	// The Go client deduplicates its own retries, so most programs use no key with it.
-	if q.changes() && r.clusterFormat.Load() >= keyedFormat && (by.heap == nil || dice.IntN(2) == 0) {
+	if q.changes() && r.clusterFormat.Load() >= message.DedupFormat && (by.heap == nil || dice.IntN(2) == 0) {
 		if by.key = crand.Text(); dice.IntN(2) == 0 {
 			by.first = new(time.Time)
 		}

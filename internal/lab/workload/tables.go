@@ -161,7 +161,7 @@ func removePrefix(r *run, c *cell, _ *rand.Rand) *request {
 
 // recreateTable drops the table and creates it again, so that other clients have an outdated schema in their caches.
 func recreateTable(r *run, _ *cell, _ *rand.Rand) *request {
-	if time.Since(r.recreated) < recreateEvery || r.clusterFormat.Load() < keyedFormat {
+	if time.Since(r.recreated) < recreateEvery || r.clusterFormat.Load() < message.DedupFormat {
 		return nil
 	}
 	r.recreated = time.Now()

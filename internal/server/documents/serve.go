@@ -79,7 +79,7 @@ func (c *cache) serveChange(q *request) bool {
 			return false
 		}
 	}
-	c.set.LogAnswers = c.s.host.Directory().Format() >= 6
+	c.set.LogAnswers = c.s.host.Directory().Format() >= message.DedupFormat
 	var step live.Step
 	if repeated {
 		step = c.set.Repeat(q.m, x, first)

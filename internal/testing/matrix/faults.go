@@ -59,7 +59,7 @@ func (r *run) moveSomeSlots() {
 	ctx, cancel := context.WithTimeout(r.ctx, 300*time.Millisecond)
 	defer cancel()
 	d, err := r.admin.Directory(ctx)
-	if err != nil || len(d.Tables) == 0 || d.Format() < 6 {
+	if err != nil || len(d.Tables) == 0 || d.Format() < message.SlotMovesFormat {
 		return
 	}
 	t, pair := &d.Tables[r.dice.IntN(len(d.Tables))], r.dice.Perm(companies)

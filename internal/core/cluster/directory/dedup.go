@@ -10,8 +10,6 @@ import (
 )
 
 const (
-	withDedup = 6
-
 	// The bounds of the deduplication window. When one is exceeded, the oldest reply is evicted.
 	maxReplies    = company.MaxClients
 	maxReplyBytes = 32 << 20 // of their texts and data
@@ -144,7 +142,7 @@ func (x *dedup) load(w *window) (err error) {
 
 // applyOnce applies m, or returns the stored result if m is a duplicate.
 func (s *State) applyOnce(index uint64, m *message.Message, apply func() company.Result) company.Result {
-	if s.d.Format() < withDedup || m.Client == (message.ClientID{}) || m.Seq == 0 || leaderStep(m) {
+	if s.d.Format() < message.DedupFormat || m.Client == (message.ClientID{}) || m.Seq == 0 || leaderStep(m) {
 		return apply()
 	}
 	if a := s.dedup.byID[requestID{m.Client, m.Seq}]; a != nil {

@@ -37,7 +37,7 @@ func (s *State) Current() *message.Directory { return s.d }
 // Apply applies one Raft entry.
 func (s *State) Apply(index uint64, b *message.Batch) company.Applied {
 	out := company.Applied{Results: make([]company.Result, len(b.Messages))}
-	if s.d.Format() >= withDedup {
+	if s.d.Format() >= message.DedupFormat {
 		s.dedup.extended = s.d.Format() >= message.AttemptFormat
 		s.dedup.advance(b.Elapsed)
 	}
@@ -175,7 +175,7 @@ func change(d *message.Directory, m *message.Message) company.Result {
 	}
 	if m.Op == message.BOOT {
 		r := boot(n, req)
-		if r.Code == message.Done && d.Format() >= withTransactions { // older programs would drop it
+		if r.Code == message.Done && d.Format() >= message.TransactionsFormat { // older programs would drop it
 			n.Signs = req.Signs
 		}
 		if r.Code == message.Done && d.Settings.Signed {
@@ -244,7 +244,7 @@ func (s *State) Snapshot() *Snapshot {
 	if x.names, x.stored.Fences = s.names.snapshot(s.d); x.names != nil {
 		x.stored.Indexed = x.names.Len()
 	}
-	if s.d.Format() >= withDedup {
+	if s.d.Format() >= message.DedupFormat {
 		x.stored.Dedup = &window{Clock: s.dedup.Clock, Answers: s.dedup.Answers}
 		if len(s.dedup.Answers) == 0 { // equal states must have equal bytes, and JSON tells nil from empty
 			x.stored.Dedup.Answers = nil

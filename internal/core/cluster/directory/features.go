@@ -7,16 +7,18 @@ import (
 )
 
 // CanSnap returns an error if the cluster's format has no snapshots. It lets a client find out before it uploads a large one.
-func CanSnap(d *message.Directory) error { return errorOf(lacks(d, "snapshots", withSnapshots)) }
+func CanSnap(d *message.Directory) error {
+	return errorOf(lacks(d, "snapshots", message.SnapshotsFormat))
+}
 
 // CanTransact returns an error if the cluster's format has no transactions.
 func CanTransact(d *message.Directory) error {
-	return errorOf(lacks(d, "transactions", withTransactions))
+	return errorOf(lacks(d, "transactions", message.TransactionsFormat))
 }
 
 // CanDeduplicate returns an error if the directory does not store its replies, which idempotency keys rely on.
 func CanDeduplicate(d *message.Directory) error {
-	return errorOf(lacks(d, "idempotency keys for this request", withDedup))
+	return errorOf(lacks(d, "idempotency keys for this request", message.DedupFormat))
 }
 
 // errorOf returns a refusal as an error with its display wording, or nil for success.

@@ -9,13 +9,8 @@ import (
 	"dmalloc/message"
 )
 
-// Data formats. docs/design/formats.md describes what each one added.
-const (
-	Latest    = 7 // the newest format that this program supports
-	withNames = 5
-	withTags  = 6
-	withFiles = 6
-)
+// Latest is the newest format that this program supports.
+const Latest = message.LatestFormat
 
 // lacks refuses a feature that needs a newer format than the cluster's (DIRECTORY13).
 func lacks(d *message.Directory, subject string, needs int) company.Result {
@@ -26,11 +21,11 @@ func lacks(d *message.Directory, subject string, needs int) company.Result {
 }
 
 // HasTags reports whether the cluster ties names to allocations with tags.
-func HasTags(d *message.Directory) bool { return d.Format() >= withTags }
+func HasTags(d *message.Directory) bool { return d.Format() >= message.TagsFormat }
 
 // CanStoreFiles returns an error if the cluster's data format cannot store the size, mode and owner of shared memory objects.
 func CanStoreFiles(d *message.Directory) error {
-	return errorOf(lacks(d, "resizing shared memory", withFiles))
+	return errorOf(lacks(d, "resizing shared memory", message.FilesFormat))
 }
 
 // CanRestore refuses a snapshot from a newer format, whose state the older programs that may open this cluster cannot read.
@@ -50,7 +45,7 @@ func changeName(d *message.Directory, m *message.Message) company.Result {
 	if err := json.Unmarshal(m.Data, &req); err != nil {
 		return refuse(message.InvalidArgument, "the description of a name is not JSON")
 	}
-	if why := lacks(d, "names", withNames); why.Code != message.Done {
+	if why := lacks(d, "names", message.NamesFormat); why.Code != message.Done {
 		return why
 	}
 	if message.CheckName(req.Name) != nil {

@@ -54,7 +54,7 @@ func TestUpgrade(t *testing.T) {
 func TestNamesInFormat5(t *testing.T) {
 	slow.Skip(t)
 	s := planned(3)
-	s.d.Settings.Version = withNames
+	s.d.Settings.Version = message.NamesFormat
 	for _, step := range []struct {
 		m    *message.Message
 		want message.Code
@@ -92,7 +92,7 @@ func TestNamesInFormat5(t *testing.T) {
 
 func TestTaggedNames(t *testing.T) {
 	s := planned(3)
-	s.d.Settings.Version = withNames
+	s.d.Settings.Version = message.NamesFormat
 	step := func(step, tag, generation uint64, code message.Code, tags ...uint64) {
 		t.Helper()
 		m := jsonMessage(message.NAME, message.Name{Name: "config", Address: somewhere, Tag: tag})
@@ -125,7 +125,7 @@ func TestTaggedNames(t *testing.T) {
 func TestNamesAgreeWithMaps(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		s := planned(3)
-		s.d.Settings.Version = withNames
+		s.d.Settings.Version = message.NamesFormat
 		of, at := map[string]message.Addr{}, map[message.Addr]string{}
 		for range rapid.IntRange(1, 40).Draw(r, "steps") {
 			name := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(r, "name")

@@ -13,10 +13,7 @@ import (
 )
 
 const (
-	withSnapshots    = 5
-	withTransactions = 5
-	withBackups      = 6  // registers in snapshots, and schedules that write files
-	idBytes          = 32 // length of a snapshot ID
+	idBytes = 32 // length of a snapshot ID
 	// minScheduleMS is the shortest interval between scheduled snapshots.
 	minScheduleMS = 1000
 )
@@ -24,12 +21,12 @@ const (
 // CanSnapRegisters returns an error if the cluster's format has no registers in snapshots. Older programs may then run in the
 // cluster, and they cannot read such a manifest.
 func CanSnapRegisters(d *message.Directory) error {
-	return errorOf(lacks(d, "registers in snapshots", withBackups))
+	return errorOf(lacks(d, "registers in snapshots", message.BackupsFormat))
 }
 
 // CanWriteBackups returns an error if the cluster's format has no schedules that write files.
 func CanWriteBackups(d *message.Directory) error {
-	return errorOf(lacks(d, "backups to files", withBackups))
+	return errorOf(lacks(d, "backups to files", message.BackupsFormat))
 }
 
 // CheckBackupPath returns an error if path cannot be the directory of a schedule. A relative path would depend on each node's
@@ -64,10 +61,10 @@ func addSnapshot(d *message.Directory, data []byte) company.Result {
 	if err := json.Unmarshal(data, &s); err != nil || !isID(s.ID) || len(s.Note) > message.MaxNote {
 		return refuse(message.InvalidArgument, "the description of a snapshot is not JSON, has no id, or a note of more than %d bytes", message.MaxNote)
 	}
-	if why := lacks(d, "snapshots", withSnapshots); why.Code != message.Done {
+	if why := lacks(d, "snapshots", message.SnapshotsFormat); why.Code != message.Done {
 		return why
 	}
-	if d.Format() < withBackups {
+	if d.Format() < message.BackupsFormat {
 		s.Registers = 0 // as older programs do, which ignore the field
 	}
 	if findSnapshot(d, s.ID) >= 0 {
@@ -94,10 +91,10 @@ func setSchedule(d *message.Directory, data []byte) company.Result {
 	if err := json.Unmarshal(data, &s); err != nil {
 		return refuse(message.InvalidArgument, "the description of a schedule is not JSON")
 	}
-	if why := lacks(d, "snapshots", withSnapshots); why.Code != message.Done {
+	if why := lacks(d, "snapshots", message.SnapshotsFormat); why.Code != message.Done {
 		return why
 	}
-	if d.Format() < withBackups {
+	if d.Format() < message.BackupsFormat {
 		s.To = "" // as older programs do, which ignore the field
 	}
 	if why := checkBackupPath(s.To); s.To != "" && why.Code != message.Done {
@@ -123,7 +120,7 @@ func restore(d *message.Directory, data []byte) company.Result {
 	if err := json.Unmarshal(data, &r); err != nil {
 		return refuse(message.InvalidArgument, "the description of a restore is not JSON")
 	}
-	if why := lacks(d, "snapshots", withSnapshots); why.Code != message.Done {
+	if why := lacks(d, "snapshots", message.SnapshotsFormat); why.Code != message.Done {
 		return why
 	}
 	if r.Epoch != d.Epoch {
@@ -193,7 +190,7 @@ func restoreOne(d *message.Directory, id message.CompanyID, generation uint64, x
 
 // setMaster sets or clears the node that leads all companies that it owns.
 func setMaster(d *message.Directory, id uint64, nobody bool) company.Result {
-	if why := lacks(d, "master", withSnapshots); why.Code != message.Done {
+	if why := lacks(d, "master", message.SnapshotsFormat); why.Code != message.Done {
 		return why
 	}
 	if nobody {

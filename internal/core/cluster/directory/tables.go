@@ -14,23 +14,22 @@ import (
 )
 
 const (
-	withTables       = 5
-	withWideTables   = 7
-	withPackedTables = 7
-	tableIDSize      = 8
-	// narrowTableText is message.MaxTableText in the formats before withWideTables.
+	tableIDSize = 8
+	// narrowTableText is message.MaxTableText in the formats before message.WideTablesFormat.
 	narrowTableText = 2048
 )
 
 func maxTableText(d *message.Directory) int {
-	if d.Format() < withWideTables {
+	if d.Format() < message.WideTablesFormat {
 		return narrowTableText
 	}
 	return message.MaxTableText
 }
 
 // CanPack reports whether the cluster may start tables in fewer companies than it has.
-func CanPack(d *message.Directory) bool { return d.Settings.Packed && d.Format() >= withPackedTables }
+func CanPack(d *message.Directory) bool {
+	return d.Settings.Packed && d.Format() >= message.PackedTablesFormat
+}
 
 // addTable creates a table, or gives an existing one a newer value type (DIRECTORY15).
 func addTable(d *message.Directory, data []byte) company.Result {
@@ -42,7 +41,7 @@ func addTable(d *message.Directory, data []byte) company.Result {
 	if req.Pager != nil {
 		things = "documents"
 	}
-	if why := lacks(d, things, withTables); why.Code != message.Done {
+	if why := lacks(d, things, message.TablesFormat); why.Code != message.Done {
 		return why
 	}
 	if !message.IsName(req.Name) {
@@ -160,7 +159,7 @@ func dropTable(d *message.Directory, data []byte) company.Result {
 	if t := &d.Tables[at]; t.Span != 0 && req.Moves != t.Moves { // DIRECTORY21
 		return refuse(message.Stale, "keys of %s have moved to other companies; remove it again, with a current version of dmalloc", req.Name)
 	}
-	if d.Format() >= 7 && req.Generations != nil && *req.Generations != d.Generations() {
+	if d.Format() >= message.DropGenerationsFormat && req.Generations != nil && *req.Generations != d.Generations() {
 		return refuse(message.Stale, "a company was restored or recovered while %s was being dropped; try again", req.Name)
 	}
 	recordFormerNamespace(d, &d.Tables[at])

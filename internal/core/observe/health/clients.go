@@ -1,9 +1,11 @@
 package health
 
+import "dmalloc/message"
+
 // oldClients reports the clients that cannot follow moved keys. Before format 6, no key moves.
 func (j *evaluator) oldClients() {
 	for _, n := range j.report.Nodes {
-		if s, answers := j.answers(n.ID); answers && s.OldClient && j.d.Format() >= 6 {
+		if s, answers := j.answers(n.ID); answers && s.OldClient && j.d.Format() >= message.SlotMovesFormat {
 			j.report.OldClients = append(j.report.OldClients, n.ID)
 		}
 	}

@@ -17,9 +17,6 @@ import (
 	"dmalloc/message"
 )
 
-// taggedFormat is the first format that log entries and snapshots record.
-const taggedFormat = 6
-
 const noReplica = "no usable replica survives"
 
 // replica is a surviving replica of a company.
@@ -133,7 +130,7 @@ func (s *salvager) loadDirectory() error {
 		return err
 	})
 	s.companies = []*source{src}
-	if s.directory.Format() >= taggedFormat {
+	if s.directory.Format() >= message.RecordedFormat {
 		s.format = s.directory.Format()
 	}
 	return err

@@ -1,0 +1,50 @@
+package message
+
+// The range of cluster data formats that this program opens. New clusters get LatestFormat. docs/design/formats.md has the rules
+// for compatibility.
+const (
+	OldestFormat = 3
+	LatestFormat = 7
+)
+
+// The first data format that has each feature or rule. Code compares a format with these names, never with a number.
+//
+// Formats up to 7 are released, so their rows cannot change. A new logged operation, or any other change to how log entries are
+// applied, gets a row with format 8 and raises LatestFormat.
+const (
+	RunsFormat = 4 // preallocated runs of small blocks
+
+	AcksAndReceiptsFormat = 5 // log entries may request per-allocation acks or receipts
+	JournalFormat         = 5 // a node's logs share a journal, which older programs cannot read
+	MappingsFormat        = 5 // MAP
+	NamesFormat           = 5 // names for allocations
+	SnapshotsFormat       = 5 // snapshots of the heap
+	TablesFormat          = 5 // tables and documents
+	TransactionsFormat    = 5 // CHANGE and two-phase commit
+
+	BackupsFormat         = 6 // registers in snapshots, and schedules that write files
+	BatchesFormat         = 6 // BATCH
+	BudgetFormat          = 6 // each log entry has a work budget
+	CommitVersionFormat   = 6 // the reply to COMMITPREPARED has the newest version that it wrote
+	DedupFormat           = 6 // every change can have an idempotency key, also in the directory and in live namespaces
+	ExistingVersionFormat = 6 // a CheckKey can accept any version of a key that exists
+	ExpiryFormat          = 6 // keys that expire
+	FilesFormat           = 6 // a mapping can be a resizable POSIX shared memory object
+	KeyChunksFormat       = 6 // a heap snapshot stores a company's keys apart from its other metadata
+	KeyCostsFormat        = 6 // keys count against a company's capacity
+	RangeLocksFormat      = 6 // range locks, which let listings finish under steady writes
+	RecordedFormat        = 6 // log entries and snapshots record their format; older clusters keep writing batches of version 1
+	SlotMovesFormat       = 6 // a table's keys can move between companies
+	TagsFormat            = 6 // MALLOC and COMMIT carry a name, which is atomic with its allocation
+
+	AcceptedFormat         = 7 // mappings record Mapping.Accepted
+	AttemptFormat          = 7 // a request may have an Attempt
+	DropGenerationsFormat  = 7 // TABLEDROP checks the generations of the companies
+	DropKeysFormat         = 7 // the item DropKeys
+	FreeByNameFormat       = 7 // the data of a FREE is the name that the allocation must have; older formats ignore it
+	PackedTablesFormat     = 7 // packed tables, deferrable changes and WIDEN
+	RegisterRecoveryFormat = 7 // REGRECOVER
+	ResourcesFormat        = 7 // RESOURCES
+	UpdateFormat           = 7 // a key can be incremented, keep its deadline in a SetKey, or lose it in an ExtendKey
+	WideTablesFormat       = 7 // table types of up to 16 KiB instead of 2 KiB
+)
