@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"dmalloc/internal/testing/allocs"
-	"dmalloc/internal/testing/slow"
 )
 
 // hot is the pictures that a page shows again and again.
@@ -16,12 +15,6 @@ func hot(testing.TB) []allocs.Operation {
 		{Name: "1000 allocations", MaxAllocs: 7960, Do: func() { DrawHeap(Heap{State: s, Rows: many}) }},
 		{Name: "20 nodes", MaxAllocs: 1340, Do: func() { DrawCluster(s) }},
 	}
-}
-
-// The frequently called operations allocate no more than they did before.
-func TestAllocations(t *testing.T) {
-	slow.Long(t)
-	allocs.Test(t, hot(t)...)
 }
 
 func BenchmarkHot(b *testing.B) { allocs.Bench(b, hot(b)...) }

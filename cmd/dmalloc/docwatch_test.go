@@ -86,7 +86,7 @@ func (o *documentWatcher) stream(ctx context.Context, names, nodes []string) {
 
 // Documents are edited at several nodes while nodes are killed, frozen and cut off, and while the heap is restored
 // from a snapshot. Every watcher, at any node, sees increasing revisions and converges on the final state.
-func TestLongWatchDocumentsThroughFaults(t *testing.T) {
+func TestWatchDocumentsThroughFaults(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "5")
 	l.must("ns add todo")

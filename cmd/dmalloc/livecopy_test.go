@@ -17,7 +17,7 @@ import (
 
 // The leaders of live documents hang, are cut off and die while an offline copy makes edits. Each fault may lose the last second of
 // acknowledged edits. The copy detects the loss and resends its edits.
-func TestLongLiveCopyThroughFaults(t *testing.T) {
+func TestLiveCopyThroughFaults(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "5")
 	l.must("ns add cursors live")

@@ -27,7 +27,7 @@ import (
 
 // Clients write and read a few registers over HTTP, each request at another node, while nodes are killed, frozen and wiped and the
 // registers move. The history must be linearizable.
-func TestLongRegistersLinearizableOverHTTP(t *testing.T) {
+func TestRegistersLinearizableOverHTTP(t *testing.T) {
 	t.Parallel()
 	l := start(t, "-n", "5")
 	nodes := l.do("nodes").Nodes
@@ -82,7 +82,7 @@ func TestLongRegistersLinearizableOverHTTP(t *testing.T) {
 }
 
 // The same faults pass on signed registers and fail on plain ones.
-func TestLongDrillWithLiars(t *testing.T) {
+func TestDrillWithLiars(t *testing.T) {
 	t.Parallel()
 	script := filepath.Join(t.TempDir(), "lies.txt")
 	if err := os.WriteFile(script, []byte("lie 1 other\nsleep 1.5\nheal\nkill 2\nsleep 0.5\nrevive 2\nlie 3 split\nsleep 1\nheal\n"), 0o600); err != nil {
@@ -97,7 +97,7 @@ func TestLongDrillWithLiars(t *testing.T) {
 }
 
 // Two threads on each of three nodes add to the same words. DMALLOC_SEEDS asks for more seeds.
-func TestLongAddsAreExactUnderFaults(t *testing.T) {
+func TestAddsAreExactUnderFaults(t *testing.T) {
 	h := host(t, "-n", "3")
 	all := []*process{h.hand(0, "hand", "sum"), h.hand(1, "hand", "sum"), h.hand(2, "hand", "sum")}
 	address := h.memory("sum", func(message.Mapped) bool { return true }).Address
@@ -169,7 +169,7 @@ func TestLongAddsAreExactUnderFaults(t *testing.T) {
 }
 
 // DRILL71, DRILL72, LOCKDRILL1 to LOCKDRILL4. Workers are killed beside the drill's own faults.
-func TestLongProgramsAndClientsAreLinearizable(t *testing.T) {
+func TestProgramsAndClientsAreLinearizable(t *testing.T) {
 	h := host(t, "-n", "3")
 	fmt.Fprintln(h.live.in, "drill --seed 18 --for 6s --mapped 3 --clients 1 --stuck 1m --faults kill,pause,partition")
 	for i := range 9 {
@@ -186,7 +186,7 @@ func TestLongProgramsAndClientsAreLinearizable(t *testing.T) {
 	t.Log(r.Mapped, r.Faults)
 }
 
-func TestLongHeapUnderSanitizers(t *testing.T) {
+func TestHeapUnderSanitizers(t *testing.T) {
 	h := host(t, "-n", "3")
 	for _, options := range []string{"", "keep=5MiB"} {
 		p := h.begin(1, "env", "DMALLOC="+options, compiled(t, "heap-asan"))

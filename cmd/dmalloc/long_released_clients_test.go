@@ -46,7 +46,7 @@ func releasedClient(t *testing.T, commit, address string, files ...string) (expe
 }
 
 // Programs that were built with each released client run against a new cluster, before and after its keys move.
-func TestLongReleasedClients(t *testing.T) {
+func TestReleasedClients(t *testing.T) {
 	l := start(t, "-n", "3", "--companies", "3", "--memory", "48MiB")
 	ctx, h := t.Context(), l.dial(0)
 	must := func(err error) {
@@ -119,7 +119,7 @@ func TestLongReleasedClients(t *testing.T) {
 }
 
 // Released clients use the tables that a default cluster starts in one company. That of format 6 can also follow them as they grow.
-func TestLongReleasedClientsWithPackedTables(t *testing.T) {
+func TestReleasedClientsWithPackedTables(t *testing.T) {
 	for _, c := range []struct {
 		commit          string
 		size, companies int

@@ -27,7 +27,7 @@ import (
 
 // Three hosts with certificates go through the life of a service. Clients work throughout, and their whole history must be
 // linearizable, up to and including what they read from a new cluster that was restored from a backup.
-func TestLongService(t *testing.T) {
+func TestService(t *testing.T) {
 	inSite(t, func(s *site) {
 		c := newServiceCluster(s)
 		a, b, g := c.hosts[0], c.hosts[1], c.hosts[2]

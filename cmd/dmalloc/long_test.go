@@ -15,10 +15,10 @@ import (
 	"dmalloc/message"
 )
 
-func TestLongScripts(t *testing.T) { scripts(t, "testdata/long") }
+func TestExtendedScripts(t *testing.T) { scripts(t, "testdata/long") }
 
 // Each script says "ready" when its program has a large heap, and "done" when it has found all its data right.
-func TestLongUnmodifiedPrograms(t *testing.T) {
+func TestUnmodifiedPrograms(t *testing.T) {
 	h := host(t, "-n", "3")
 	for name, keep := range map[string]uint64{"redis-server": 10 << 20, "sqlite3": 10 << 20, "python3": 8 << 20, "git": 4 << 20, "memcached": 10 << 20} {
 		for _, options := range [][]string{nil, {"--keep", fmt.Sprint(keep)}} {
@@ -42,7 +42,7 @@ func TestLongUnmodifiedPrograms(t *testing.T) {
 }
 
 // Each row of the group mapped gives a number on both sides. Only PostgreSQL is optional.
-func TestLongBenchOfPrograms(t *testing.T) {
+func TestBenchOfPrograms(t *testing.T) {
 	needsPaging(t)
 	for _, name := range []string{"redis-server", "memcached", "python3", "sort"} {
 		needsProgram(t, name)

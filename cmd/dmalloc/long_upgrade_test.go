@@ -106,7 +106,7 @@ func consecutivePorts(t *testing.T, n int) int {
 
 // A cluster of format 5, with a launcher's three nodes and one that joined, moves to this version and back, as
 // docs/upgrading.md describes. It then moves to this version under load.
-func TestLongRollingUpgrade(t *testing.T) {
+func TestRollingUpgrade(t *testing.T) {
 	released := releasedBinary(t)
 	const joined, launcher = 3, 4 // as hosts of the fleet
 	f := newFleet(t, 4)

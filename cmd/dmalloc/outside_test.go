@@ -15,7 +15,7 @@ import (
 
 // A program in another module gets dmalloc from a git repository, by the commands that its comment and docs/go.md show,
 // and uses a heap that the installed program started.
-func TestLongOutside(t *testing.T) {
+func TestOutside(t *testing.T) {
 	top, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
 	if err != nil {
 		t.Skip("not a git checkout, so there is no repository to serve")

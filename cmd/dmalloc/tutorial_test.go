@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"github.com/creack/pty"
-
-	"dmalloc/internal/testing/slow"
 )
 
 // terminalPages are the pages whose console blocks form one session that a newcomer types.
@@ -20,34 +18,30 @@ var terminalPages = []string{"README.md", "docs/tutorial.md"}
 // lessonsPage is also one session, which TestLessons plays.
 const lessonsPage = "docs/lessons.md"
 
-// The first session and the tutorial work line by line at a terminal of 24 rows: no command asks a question or opens the
+func TestTutorialOfReadme(t *testing.T) {
+	playAtTerminal(t, "README.md")
+}
+
+// playAtTerminal checks that a page's session works line by line at a terminal of 24 rows: no command asks a question or opens the
 // pager, either of which would swallow the next line, and each prints what the page shows.
-func TestTutorial(t *testing.T) {
+func playAtTerminal(t *testing.T, page string) {
 	t.Parallel()
-	blocks := byPage(ofKind(t, "console"))
-	for _, page := range terminalPages {
-		t.Run(page, func(t *testing.T) {
-			if page != "README.md" {
-				slow.Long(t)
+	blocks := byPage(ofKind(t, "console"))[page]
+	if len(blocks) == 0 {
+		t.Fatal("the page has no session")
+	}
+	term := openTerminal(t, startArguments(t, page))
+	if page != "README.md" { // its session shows the announcement of the replacement
+		term.requireFixedOwners()
+	}
+	for _, b := range blocks {
+		for _, e := range b.exchanges() {
+			want := strings.Join(e.output, "\n")
+			got := term.step(e.command, strings.Contains(want, "error: "))
+			if !outputMatches(got, want) {
+				t.Errorf("%s: `%s` prints\n%s\nbut the page shows\n%s", b, e.command, got, want)
 			}
-			t.Parallel()
-			if len(blocks[page]) == 0 {
-				t.Fatal("the page has no session")
-			}
-			term := openTerminal(t, startArguments(t, page))
-			if page != "README.md" { // its session shows the announcement of the replacement
-				term.requireFixedOwners()
-			}
-			for _, b := range blocks[page] {
-				for _, e := range b.exchanges() {
-					want := strings.Join(e.output, "\n")
-					got := term.step(e.command, strings.Contains(want, "error: "))
-					if !outputMatches(got, want) {
-						t.Errorf("%s: `%s` prints\n%s\nbut the page shows\n%s", b, e.command, got, want)
-					}
-				}
-			}
-		})
+		}
 	}
 }
 

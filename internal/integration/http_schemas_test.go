@@ -19,7 +19,7 @@ import (
 	"dmalloc/message"
 )
 
-// httpSchema has the keywords that the Go tests check. TestLongGeneratedClient uses a complete validator.
+// httpSchema has the keywords that the Go tests check. TestGeneratedClient uses a complete validator.
 type httpSchema struct {
 	Ref                  string `json:"$ref"`
 	Type                 any

@@ -4,8 +4,6 @@ import (
 	"flag"
 	"fmt"
 	"maps"
-	"math/rand/v2"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -18,10 +16,10 @@ import (
 )
 
 var (
-	matrixTime      = flag.Duration("matrix.time", 0, "run TestLongMatrix for this long, with new seeds")
-	matrixSeed      = flag.Uint64("matrix.seed", 0, "run TestLongMatrix with this seed only")
-	matrixOperation = flag.String("matrix.operation", "", "run TestLongMatrix with this operation only")
-	matrixWorkload  = flag.String("matrix.workload", "", "run TestLongMatrix with these workloads only, separated by commas")
+	matrixTime      = flag.Duration("matrix.time", 0, "run TestFullMatrix for this long, with new seeds")
+	matrixSeed      = flag.Uint64("matrix.seed", 0, "run TestFullMatrix with this seed only")
+	matrixOperation = flag.String("matrix.operation", "", "run TestFullMatrix with this operation only")
+	matrixWorkload  = flag.String("matrix.workload", "", "run TestFullMatrix with these workloads only, separated by commas")
 )
 
 // matrixHang is several times what the runs of one seed take on two busy cores.
@@ -66,7 +64,7 @@ func (all *matrixTotals) run(t *testing.T, op matrix.Operation, seed uint64, onl
 			if only != nil {
 				again += fmt.Sprintf(" -matrix.workload %q", strings.Join(only, ","))
 			}
-			t.Logf("what was done to the cluster, in seconds of virtual time:\n%s\nto run it again: go test -tags long ./internal/integration -run 'TestLongMatrix$' -v %s",
+			t.Logf("what was done to the cluster, in seconds of virtual time:\n%s\nto run it again: go test -tags long ./internal/integration -run 'TestFullMatrix$' -v %s",
 				r.Story, again)
 		}
 	})
@@ -90,45 +88,5 @@ func TestMatrix(t *testing.T) {
 	all := newMatrixTotals(t)
 	for _, name := range []string{"power failure of all nodes", "snapshot"} {
 		all.run(t, matrixOperationNamed(t, name), 2, nil)
-	}
-}
-
-// TestLongMatrix covers every cell with fixed seeds, or runs what the flags ask for.
-func TestLongMatrix(t *testing.T) {
-	slow.Long(t)
-	all, operations := newMatrixTotals(t), matrix.Operations()
-	if *matrixOperation != "" {
-		operations = []matrix.Operation{matrixOperationNamed(t, *matrixOperation)}
-	}
-	var only []string
-	if *matrixWorkload != "" {
-		only = strings.Split(*matrixWorkload, ",")
-	}
-	seeds := []uint64{1, 2}
-	if *matrixSeed != 0 {
-		seeds = []uint64{*matrixSeed}
-	}
-	for end := time.Now().Add(*matrixTime); ; {
-		if *matrixTime > 0 {
-			seeds = []uint64{matrix.LongSeeds + rand.Uint64N(1e9)}
-		}
-		t.Run("seeds", func(t *testing.T) { // it returns when its parallel subtests have
-			if *matrixTime > 0 { // -timeout would report a hang only after the whole time
-				watchdog := time.AfterFunc(matrixHang, func() {
-					debug.SetTraceback("all")
-					panic(fmt.Sprintf("the runs with seed %d did not finish within %v", seeds[0], matrixHang))
-				})
-				t.Cleanup(func() { watchdog.Stop() })
-			}
-			for _, op := range operations {
-				for _, seed := range seeds {
-					all.run(t, op, seed, only)
-				}
-			}
-		})
-		if !time.Now().Before(end) {
-			return
-		}
-		all.log(t) // an interrupted run keeps its counts
 	}
 }

@@ -1,4 +1,4 @@
-//go:build long
+//go:build long && !race
 
 package integration_test
 
@@ -13,9 +13,9 @@ import (
 	"dmalloc/internal/testing/testcluster"
 )
 
-// TestLongGeneratedClient generates a TypeScript client from a saved copy of a node's /openapi.json. It then type-checks and lints
+// TestGeneratedClient generates a TypeScript client from a saved copy of a node's /openapi.json. It then type-checks and lints
 // the program in web/page/testdata/openapi, and runs it against the cluster, which the program finds through the servers entry.
-func TestLongGeneratedClient(t *testing.T) {
+func TestGeneratedClient(t *testing.T) {
 	tools, err := filepath.Abs("../server/web/page/testdata")
 	check(t, err)
 	if _, err := os.Stat(filepath.Join(tools, "openapi/node_modules")); err != nil {

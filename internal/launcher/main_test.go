@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -151,7 +150,6 @@ func doomedLauncher() error {
 // leftovers.
 func setUpProcesses(t *testing.T) (tmp string) {
 	t.Helper()
-	slow.Long(t)
 	tmp = t.TempDir()
 	t.Setenv("DMALLOC_TEST_PARTS", "1")
 	t.Setenv("TMPDIR", tmp)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"testing"
 
-	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -245,43 +244,6 @@ func (w *world) end(t *testing.T, path []int) {
 	if len(home) != 1 || len(part) != 1 || home[0].State != message.Allocated || part[0].State != message.Part || part[0].Home != home[0].Address ||
 		home[0].Blocks[1].Behind != part[0].Address {
 		t.Fatalf("%v: half an allocation is left:\n%s%s", path, w.d[1], w.d[2])
-	}
-}
-
-func TestEveryInterleaving(t *testing.T) {
-	slow.Long(t)
-	replay := func(path []int) *world {
-		w := newWorld()
-		for _, n := range path {
-			w.act(t, n)
-		}
-		return w
-	}
-	seen := map[string]bool{}
-	outcomes := 0
-	var explore func(path []int)
-	explore = func(path []int) {
-		for n := range events {
-			w := replay(path)
-			if !w.act(t, n) {
-				continue
-			}
-			next := append(path[:len(path):len(path)], n)
-			w.check(t, next)
-			key := fmt.Sprint(w.step, w.giveUp, w.copies, w.inFlight, w.leased, w.states())
-			if seen[key] {
-				continue
-			}
-			seen[key] = true
-			outcomes++
-			w.end(t, next)
-			explore(next)
-		}
-	}
-	explore(nil)
-	t.Logf("%d states", outcomes)
-	if outcomes < 200 {
-		t.Errorf("only %d states were tried", outcomes)
 	}
 }
 

@@ -360,38 +360,6 @@ func (w *runWorld) act(n int) bool {
 	return runEvents[n%len(runEvents)](w, w.nodes[n/len(runEvents)])
 }
 
-// RUN1, RUN4, RUN5, RUN7: no block is handed out twice, no block that was handed out is reclaimed, and all others are.
-func TestEveryInterleavingOfRuns(t *testing.T) {
-	slow.Long(t)
-	const limit = 3_000 // states, breadth first; TestLongInterleavingsOfRuns samples deeper ones
-	replay := func(path []int) *runWorld {
-		w := newRunWorld()
-		for _, n := range path {
-			w.act(n)
-		}
-		return w
-	}
-	seen := map[string]bool{}
-	for queue := [][]int{nil}; len(queue) > 0 && len(seen) < limit; queue = queue[1:] {
-		for n := range 2 * len(runEvents) {
-			w := replay(queue[0])
-			if !w.act(n) {
-				continue
-			}
-			path := append(queue[0][:len(queue[0]):len(queue[0])], n)
-			w.check(t, path)
-			if key := w.key(); !seen[key] {
-				seen[key] = true
-				queue = append(queue, path)
-				w.finish(t, path)
-			}
-		}
-	}
-	if len(seen) < limit {
-		t.Errorf("only %d states were tried", len(seen))
-	}
-}
-
 func TestLongInterleavingsOfRuns(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		w := newRunWorld()

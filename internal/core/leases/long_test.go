@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestLongEveryInterleaving(t *testing.T) {
+func TestEveryDeeperInterleaving(t *testing.T) {
 	all := 0
 	for _, s := range scenarios {
 		seen := map[string]bool{}

@@ -1,3 +1,5 @@
+//go:build long
+
 package registers
 
 import (
@@ -6,7 +8,6 @@ import (
 	"slices"
 	"testing"
 
-	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -180,7 +181,6 @@ func (w *explorer) explore(s searchState) error {
 }
 
 func TestEveryInterleaving(t *testing.T) {
-	slow.Long(t)
 	w := &explorer{seen: map[string]struct{}{}}
 	if err := w.explore(w.begin()); err != nil {
 		t.Errorf("%v\n%q", err, w.path)
@@ -190,7 +190,6 @@ func TestEveryInterleaving(t *testing.T) {
 
 // The search detects planted variants.
 func TestEveryInterleavingFindsVariants(t *testing.T) {
-	slow.Long(t)
 	for _, v := range []variant{noWriteBack, writeBackToOne, writeToOne, noWriter, newTagOnRead, overwrite} {
 		w := &explorer{planted: 1 << v, seen: map[string]struct{}{}}
 		if err := w.explore(w.begin()); err == nil {

@@ -9,7 +9,7 @@ import (
 )
 
 // The random simulation also detects every variant.
-func TestLongVariantsFailTheSimulation(t *testing.T) {
+func TestVariantsFailTheSimulation(t *testing.T) {
 	for v := range variantEnd {
 		t.Run(v.String(), func(t *testing.T) {
 			for seed := range uint64(20_000) {
@@ -24,4 +24,4 @@ func TestLongVariantsFailTheSimulation(t *testing.T) {
 	}
 }
 
-func TestLongSimulation(t *testing.T) { simulateSeeds(t, 3000) }
+func TestManySimulations(t *testing.T) { simulateSeeds(t, 3000) }

@@ -51,7 +51,7 @@ const (
 	routeDropSnapshot  = "DELETE /v1/snapshots/{id}"
 )
 
-// scenario is a sequence of requests with its checks.
+// scenario is a sequence of requests with its checks. A cluster gets only the scenarios whose guarantees its format offers.
 type scenario struct {
 	name   string
 	steps  func(*session)

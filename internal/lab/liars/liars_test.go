@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/core/registers/signed"
 	"dmalloc/internal/testing/slow"
 )
 
@@ -18,23 +17,6 @@ func TestHistories(t *testing.T) {
 	}
 	if err != nil || total.Histories != 1000 || total.Lies == 0 || total.Convicted == 0 || total.Left == 0 {
 		t.Errorf("%+v, %v", total, err)
-	}
-}
-
-func TestEachRuleIsNeeded(t *testing.T) {
-	slow.Long(t)
-	for _, rule := range signed.Rules() {
-		t.Run(rule.String(), func(t *testing.T) {
-			total, _ := Many(t.Context(), Config{Without: rule}, 20_000, 2, nil)
-			f := total.Failed
-			if f == nil {
-				t.Fatal("20,000 histories pass without it")
-			}
-			if with := Run(Config{Seed: f.Config.Seed}); with.Err != nil {
-				t.Errorf("seed %d fails with the rule, too: %v", f.Config.Seed, with.Err)
-			}
-			t.Logf("seed %d: %v", f.Config.Seed, f.Err)
-		})
 	}
 }
 

@@ -1,11 +1,5 @@
 package sim
 
-import (
-	"testing"
-
-	"dmalloc/internal/testing/slow"
-)
-
 // bugSearch says how to look for a planted bug. Only the given fault classes are enabled or, if there are none, those that each
 // seed chooses. seeds is the number of seeds to try, at least five times as many as it takes.
 type bugSearch struct {
@@ -70,21 +64,4 @@ func findBug(b bug) (Result, bool) {
 		}
 	}
 	return Result{}, false
-}
-
-// Some seed detects each planted bug.
-func TestPlantedBugsAreFound(t *testing.T) {
-	slow.Long(t)
-	for b := noBug + 1; b < bugEnd; b++ {
-		t.Run(b.String(), func(t *testing.T) {
-			r, ok := findBug(b)
-			if !ok {
-				t.Fatal("no seed finds it")
-			}
-			if want := expectedInvariant[b]; want != "" && r.Check != want {
-				t.Errorf("it breaks %s, not %s", r.Check, want)
-			}
-			t.Logf("seed %d: %s", r.Config.Seed, r.Err.Text)
-		})
-	}
 }

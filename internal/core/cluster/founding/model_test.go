@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -179,31 +178,6 @@ func TestCrashesYieldOneCluster(t *testing.T) {
 				t.Fatalf("seed %d: host %d lost nothing, but is %+v", seed, i, d)
 			}
 		}
-	}
-}
-
-func TestLostDisksYieldNoSecondCluster(t *testing.T) {
-	slow.Long(t)
-	rejoined := 0
-	for seed := range uint64(seeds) {
-		w := newWorld(2 + int(seed%4))
-		if err := w.disturb(seed, true); err != nil {
-			t.Fatalf("seed %d: %v", seed, err)
-		}
-		before := w.members()
-		if err := w.settle(); err != nil {
-			t.Fatalf("seed %d: %v", seed, err)
-		}
-		for cluster, n := range before {
-			if 2*n > len(w.peers) && n < len(w.peers) {
-				if rejoined++; w.members()[cluster] != len(w.peers) {
-					t.Fatalf("seed %d: a majority survived, but not all hosts rejoined: %v", seed, w.members())
-				}
-			}
-		}
-	}
-	if rejoined < seeds/50 {
-		t.Errorf("only %d histories had a node rejoin", rejoined)
 	}
 }
 

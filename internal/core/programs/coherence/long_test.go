@@ -4,4 +4,4 @@ package coherence
 
 import "testing"
 
-func TestLongHistories(t *testing.T) { runHistories(t, 1500) }
+func TestManyHistories(t *testing.T) { runHistories(t, 1500) }

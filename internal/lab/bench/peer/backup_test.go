@@ -12,7 +12,7 @@ import (
 )
 
 // Each repository has what was put into it, but for what was removed, and all files are where they should be (PEER2).
-func TestLongBackups(t *testing.T) {
+func TestBackups(t *testing.T) {
 	for name, list := range map[string][]string{
 		Restic: {"restic", "--repo", "repository", "--password-file", "password", "--cache-dir", "cache", "snapshots", "--compact"},
 		Borg:   {"borg", "list", "--short", "repository"},

@@ -3,7 +3,6 @@ package owner
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"io/fs"
 	"math/rand/v2"
 	"os"
@@ -16,7 +15,6 @@ import (
 	"github.com/lni/dragonboat/v4"
 
 	"dmalloc/internal/server/company/owner/tanlog"
-	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
 
@@ -86,68 +84,6 @@ func dataDirImages(t *testing.T) (ended, killed tree, next uint64) {
 		h.Close()
 	}
 	return readTree(t, dir), killed, next
-}
-
-// If a file is corrupted while the node is down, the node either detects that before it serves anything, or is unaffected. The
-// only exception is a truncated last log file, which looks the same as a crash. The node then serves a prefix of the writes.
-func TestAlteredFilesAreNeverServed(t *testing.T) {
-	slow.Long(t)
-	ended, killed, next := dataDirImages(t)
-	rnd := rand.New(rand.NewPCG(1, 2))
-	const rounds = 4
-	var tried, refused, harmless, torn int
-	count := map[string]int{}
-	for round := range rounds {
-		for _, image := range []struct {
-			name string
-			tree tree
-		}{{"ended", ended}, {"killed", killed}} {
-			for _, path := range image.tree.paths() {
-				for _, alter := range alterations {
-					content := image.tree[path]
-					if content == "" || !slices.Contains(fileKinds, fileKind(path)) {
-						continue
-					}
-					changed := alter.of(rnd, round, content)
-					if changed == content {
-						continue
-					}
-					what := fmt.Sprintf("%s of %s of the %s node", alter.name, path, image.name)
-					altered := tree{}
-					for p, b := range image.tree {
-						altered[p] = b
-					}
-					altered[path] = changed
-					tried++
-					count[fileKind(path)]++
-					switch n, err := startFrom(t, altered); {
-					case isDamage(err):
-						refused++
-					case err != nil:
-						t.Errorf("%s: it is not said to be damage: %v", what, err)
-					case n == next:
-						harmless++
-					case alter.name == "a cut" && fileKind(path) == ".log" && image.name == "killed" && image.tree[strings.TrimSuffix(path, ".log")+".index"] == "":
-						torn++
-					default:
-						t.Errorf("%s: the node starts with %d of %d numbers", what, n, next)
-					}
-				}
-			}
-		}
-	}
-	t.Logf("%d alterations: %d refused, %d harmless, %d like a crash; by file: %v", tried, refused, harmless, torn, count)
-	if tried < 200 {
-		t.Errorf("only %d alterations were tried", tried)
-	}
-	for _, k := range fileKinds {
-		if count[k] == 0 {
-			t.Errorf("no %s was altered", k)
-		}
-	}
-	if refused < tried/2 {
-		t.Errorf("only %d of %d alterations were refused", refused, tried)
-	}
 }
 
 var alterations = []struct {

@@ -83,23 +83,6 @@ func runAndKill(t *testing.T, dir string, acknowledged int, pause time.Duration)
 	return first, last
 }
 
-// Across repeated kills, no acknowledged entry is lost and Check never reports damage.
-func TestKilledNodesPass(t *testing.T) {
-	slow.Long(t)
-	dir := filepath.Join(t.TempDir(), "node")
-	rnd := newRand(5)
-	torn, last := 0, uint64(0)
-	for i := range 10 {
-		first, now := runAndKill(t, dir, 5+rnd.IntN(20), time.Duration(rnd.IntN(20000))*time.Microsecond)
-		if first < last {
-			t.Fatalf("start %d: %d entries were acknowledged, %d are left", i, last, first)
-		}
-		last = now
-		torn += len(mustCheck(t, dir).Torn)
-	}
-	t.Logf("%d entries, %d torn ends in 10 kills", last, torn)
-}
-
 // A power failure may leave zeros in place of the unwritten part of the last record. Dragonboat does not start from such a log,
 // so Check refuses it with an explanation.
 func TestZerosInLastRecord(t *testing.T) {

@@ -1,4 +1,4 @@
-// Uses a real cluster through the generated client. TestLongGeneratedClient builds and runs this program.
+// Uses a real cluster through the generated client. TestGeneratedClient builds and runs this program.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { api, events, ok, type Schemas } from "./client.js";
