@@ -25,12 +25,7 @@ fi
 	# shellcheck source=/dev/null
 	source internal/packaging/toolchain.sh
 	select_go || exit 3
-	# These settings make the build cheaper and the program no slower: no debugging information (stack traces and profiles do not
-	# need it), few garbage collections in the compiler, one thread for each package, and SQLite optimized for size. The user's
-	# own settings override them.
-	go_flags=$(go env GOFLAGS) c_flags=$(go env CGO_CFLAGS)
-	[[ $c_flags != "-O2 -g" ]] || c_flags=-Os
-	export GOFLAGS="'-gcflags=all=-dwarf=false -c=1' -ldflags=-w $go_flags" CGO_CFLAGS=$c_flags GOGC=${GOGC:-off} GOMEMLIMIT=${GOMEMLIMIT:-512MiB}
+	set_build_flags
 	build_go bin/dmalloc || { say "the build failed"; exit 3; }
 ) || exit
 exec "$home/bin/dmalloc" up ${nodes[@]+"${nodes[@]}"} --hostfile "$home/hostfile" "$@"

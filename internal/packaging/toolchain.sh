@@ -1,4 +1,4 @@
-# Functions that run.sh and package.sh share: select a Go toolchain, and build with a progress display.
+# Functions that run.sh, test.sh, package.sh and CI share: select a Go toolchain and its flags, and build with a progress display.
 # This file is sourced, and must work with the bash 3.2 of macOS.
 
 # github.com/cockroachdb/swiss, which Pebble imports, depends on the layout of the Go runtime's maps, and refuses to compile
@@ -71,6 +71,18 @@ select_go() {
 	say "$problem"
 	say "alternatively, install $fallback_go from https://go.dev/dl/ and add it to PATH"
 	return 1
+}
+
+# set_build_flags makes builds cheaper and the program no slower: no debugging information (stack traces and profiles do not need
+# it), one thread for each package, SQLite optimized for size, and few garbage collections in the compiler and the linker. Tests keep
+# the default collector. The user's own settings override all this. Go reuses a compiled package only under the same flags.
+# shellcheck disable=SC2089,SC2090 # the go command interprets the quotes
+set_build_flags() {
+	local tools="env GOGC=${GOGC:-off} GOMEMLIMIT=${GOMEMLIMIT:-512MiB}"
+	GOFLAGS="'-gcflags=all=-dwarf=false -c=1' -ldflags=-w '-toolexec=$tools' $(go env GOFLAGS)"
+	CGO_CFLAGS=$(go env CGO_CFLAGS)
+	[[ $CGO_CFLAGS != "-O2 -g" ]] || CGO_CFLAGS=-Os
+	export GOFLAGS CGO_CFLAGS
 }
 
 # build_go OUTPUT [FLAG...] builds ./cmd/dmalloc and shows the progress. It prints nothing if nothing needs compiling.

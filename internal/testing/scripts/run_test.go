@@ -36,7 +36,7 @@ func install(t *testing.T, from, to string) {
 // directories "first" and "second" are on PATH, and the machine's own Go is not.
 func runSh(t *testing.T, gos map[string]string, env ...string) *exec.Cmd {
 	home := filepath.Join(t.TempDir(), "my home")
-	for _, file := range []string{"run.sh", "internal/packaging/toolchain.sh"} {
+	for _, file := range []string{"run.sh", "test.sh", "internal/packaging/toolchain.sh"} {
 		install(t, "../../../"+file, filepath.Join(home, file))
 	}
 	for dir, version := range gos {
@@ -123,5 +123,33 @@ func TestProgressOnTerminal(t *testing.T) {
 		"go1.26.3 up -n 5 []\r\n"
 	if string(out) != want {
 		t.Errorf("got  %q\nwant %q", out, want)
+	}
+}
+
+func TestTestScriptSharesTheBuild(t *testing.T) {
+	run := runSh(t, map[string]string{"first": "go1.28.0"})
+	check(t, run.Run())
+	built, err := os.ReadFile(filepath.Join(run.Dir, "build.flags"))
+	check(t, err)
+	for args, want := range map[string]string{
+		"":                    "./...",
+		"-short -run .":       "./... -short -run .",
+		"./repl -run X":       "./repl -run X",
+		"-tags long ./client": "-tags long ./client",
+		"-v dmalloc/node":     "-v dmalloc/node",
+		"repl":                "repl",
+	} {
+		cmd := exec.CommandContext(t.Context(), filepath.Join(run.Dir, "test.sh"), strings.Fields(args)...)
+		cmd.Env = run.Env
+		out, err := cmd.Output()
+		check(t, err)
+		if want = "go1.26.8 test -vet=off " + want + " []\n"; string(out) != want { // the brackets would show GOGC
+			t.Errorf("./test.sh %s runs %q, want %q", args, out, want)
+		}
+		tested, err := os.ReadFile(filepath.Join(run.Dir, "test.flags"))
+		check(t, err)
+		if !bytes.Equal(tested, built) || !bytes.Contains(built, []byte("-gcflags")) {
+			t.Errorf("test.sh has the flags %q, but run.sh has %q", tested, built)
+		}
 	}
 }

@@ -1,0 +1,11 @@
+#!/usr/bin/env bash
+# Runs the tests with the toolchain and the build flags of run.sh, so that nothing is compiled twice. CI runs go vet separately.
+# Usage: ./test.sh [arguments of go test]. Packages are relative to this directory, and the default is ./...
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")" >/dev/null
+# shellcheck source=/dev/null
+source internal/packaging/toolchain.sh
+select_go || exit 3
+set_build_flags
+[[ ${1:--} != -* || " $*" == *" ./"* || " $*" == *" dmalloc/"* ]] || set -- ./... "$@"
+exec go test -vet=off "$@"
