@@ -1,0 +1,2 @@
+# Builds the program that later steps run.
+build_program

@@ -1,0 +1,2 @@
+# Runs the README's test command.
+tested ./test.sh

@@ -1,0 +1,3 @@
+# Installs, uses and removes the Debian package.
+build_packages
+internal/packaging/try.sh dist/*.deb
