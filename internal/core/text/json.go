@@ -38,7 +38,14 @@ func CheckJSON(b []byte) error {
 		rest := bytes.TrimLeft(b[d.InputOffset():], " \t\r\n")
 		return ErrorAt(b, len(b)-len(rest), "invalid JSON: unexpected text after the value")
 	case errors.As(err, &syntax):
-		at := max(int(syntax.Offset)-1, 0)
+		// The offset follows the first wrong byte in Go 1.26, but the whole character or escape sequence in Go 1.27.
+		at := min(max(int(syntax.Offset)-1, 0), len(b)-1)
+		if escape := firstInvalidEscape(b, at); escape >= 0 {
+			return ErrorAt(b, escape, `invalid JSON: invalid escape sequence; write a backslash as \\`)
+		}
+		for !utf8.RuneStart(b[at]) {
+			at--
+		}
 		return ErrorAt(b, at, "invalid JSON: "+syntaxReason(b, at, syntax))
 	}
 	return ErrorAt(b, len(bytes.TrimRight(b, " \t\r\n")), "invalid JSON: unexpected end of the text")
@@ -54,10 +61,26 @@ func syntaxReason(b []byte, at int, err *json.SyntaxError) string {
 		return "comments are not allowed"
 	case (r == '}' || r == ']') && bytes.HasSuffix(bytes.TrimRight(b[:at], " \t\r\n"), []byte(",")):
 		return fmt.Sprintf("a comma before %c is not allowed", r)
-	case r >= utf8.RuneSelf: // package json quotes only the first byte
+	case r >= utf8.RuneSelf: // Go 1.26 quotes only the first byte
 		return fmt.Sprintf("unexpected character %q", r)
 	}
 	return err.Error()
+}
+
+// firstInvalidEscape returns the offset of the first invalid escape sequence that begins before the syntax error at b[end], or -1.
+func firstInvalidEscape(b []byte, end int) int {
+	for at := 0; at < end; at++ {
+		if b[at] != '\\' {
+			continue
+		}
+		rest := b[at+1:]
+		isCodeUnit := len(rest) >= 5 && rest[0] == 'u' && len(bytes.Trim(rest[1:5], "0123456789abcdefABCDEF")) == 0
+		if !isCodeUnit && strings.IndexByte(`"\/bfnrt`, rest[0]) < 0 {
+			return at
+		}
+		at++
+	}
+	return -1
 }
 
 func firstInvalidByte(b []byte) int {

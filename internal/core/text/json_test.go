@@ -18,6 +18,10 @@ func TestJSONErrorsNameLineAndColumn(t *testing.T) {
 		"{\n 'a': 1}":              `double quotes (") (line 2, column 2)`,
 		"{“a”: 1}":                 `unexpected “; JSON strings need straight double quotes (") (line 1, column 2)`,
 		"[\u00a01]":                `unexpected character '\u00a0' (line 1, column 2)`,
+		"[😀]":                      `unexpected character '😀' (line 1, column 2)`,
+		`["C:\users"]`:             `write a backslash as \\ (line 1, column 5)`,
+		`["\\\u00e9\é"]`:           `write a backslash as \\ (line 1, column 11)`,
+		`["\n\\", x]`:              "'x' looking for beginning of value (line 1, column 10)",
 		"// settings\n{}":          "comments are not allowed (line 1, column 1)",
 		"{}\n{}":                   "unexpected text after the value (line 2, column 1)",
 		"{\"a\":\n[1\n":            "unexpected end of the text (line 2, column 3)",
@@ -39,7 +43,7 @@ func TestJSONErrorsNameLineAndColumn(t *testing.T) {
 }
 
 func FuzzCheckJSON(f *testing.F) {
-	for _, s := range []string{"", "{}", "[1,]", "\"\xff", "1 2", "{“"} {
+	for _, s := range []string{"", "{}", "[1,]", "\"\xff", "1 2", "{“", `"\u1\"`} {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
