@@ -55,14 +55,15 @@
 //	watch       the watcher: reads memberlist's table, calls Changed, and advertises the load
 //	rejoinLoop  joins nodes that are not alive; Close aborts an exchange in progress
 //
-// Close stops these and waits for them. Three of memberlist's own goroutines exit immediately. Its last probe may outlive Close
+// Close stops these and waits for them. Four of memberlist's own goroutines exit immediately. Its last probe may outlive Close
 // by one scaled probe interval, but sends nothing.
 //
-// The package works around three properties of memberlist:
+// The package works around four properties of memberlist:
 //   - Members never sets Node.State. To see suspects, the watcher requests the table over a stream to its own node.
 //   - A send that fails with anything but a socket error aborts the probe without suspecting the target. The network therefore
 //     returns an error only while the cluster starts.
 //   - memberlist forgets a dead node after a while, so this package's table remembers it.
+//   - The encoding of a large table differs between memberlist's versions, so streams convert it (withUnsignedCount).
 //
 // # Cost
 //

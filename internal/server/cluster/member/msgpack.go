@@ -163,3 +163,16 @@ func readBytes(b []byte, n uint64) (value, []byte, bool) {
 	}
 	return value{kind: 's', s: b[:n]}, b[n:], true
 }
+
+// withUnsignedCount returns a stream message whose number of nodes is encoded as an unsigned integer. From 128 nodes on,
+// memberlist's encoder writes a signed one, which released nodes reject.
+func withUnsignedCount(m []byte) []byte {
+	const key, signed16, unsigned16 = "\xa5Nodes", 0xd1, 0xcd
+	_, rest, _ := bytes.Cut(m, []byte(key))
+	if len(rest) == 0 || m[0] != typePushPull || rest[0] != signed16 {
+		return m
+	}
+	m = bytes.Clone(m)
+	m[len(m)-len(rest)] = unsigned16
+	return m
+}

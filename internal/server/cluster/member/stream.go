@@ -106,7 +106,7 @@ func (s *stream) Write(p []byte) (int, error) {
 	}
 	s.wrote = true
 	s.mu.Unlock()
-	if err := s.send(p); err != nil {
+	if err := s.send(withUnsignedCount(p)); err != nil {
 		return 0, err
 	}
 	return len(p), nil

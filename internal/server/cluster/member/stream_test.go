@@ -85,6 +85,24 @@ func TestLargestTable(t *testing.T) {
 	}
 }
 
+// The encoding of the number of nodes depends on its size. Released nodes accept only what readState accepts.
+func TestLargeTablesAreSentAsReleased(t *testing.T) {
+	for _, count := range []int{127, 128, 256, message.MaxNodes} {
+		inVirtualTime(t, func(t *testing.T) {
+			m := newTestCluster(t, 0).start(0, count).m
+			var others [][]byte
+			for _, id := range ids(1, count) {
+				others = append(others, stateNode("Name", name(id), "Addr", []byte(ip(id)), "State", 0))
+			}
+			m.network.serve(1, state([]any{"Nodes", len(others), "UserStateLen", 0, "Join", true}, others...), discard)
+			time.Sleep(time.Second)
+			if seen, ok := m.entries(); !ok || len(seen) != count {
+				t.Errorf("%d nodes are read from a table of %d (valid: %v)", len(seen), count, ok)
+			}
+		})
+	}
+}
+
 // Incoming and outgoing streams are bounded (MEMBER4), and closing one frees its slot.
 func TestStreamBounds(t *testing.T) {
 	n := newNetwork(0, "c", carrier{}, func(id message.NodeID) bool { return id < 5 })
