@@ -6,4 +6,7 @@
 //
 // The scans are functions rather than methods of the interface, because a closure that is passed through an interface
 // escapes to the heap.
+//
+// google/btree is archived, but memberlist imports it too. github.com/tidwall/btree v1.8.2 is no faster, and its nodes share
+// their arrays after a split, which keeps replaced items from the garbage collector.
 package ordered
