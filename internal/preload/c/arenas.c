@@ -99,7 +99,13 @@ static bool prepare(void) {
 	return ready;
 }
 
-bool arena_contains(struct arena *a, size_t offset) { return offset < a->limit && prepare() && offset < (a->size = heap->units[a - arenas] * UNIT); }
+bool arena_contains(struct arena *a, size_t offset) {
+	if (offset >= a->limit || !prepare())
+		return false;
+	size_t size = heap->units[a - arenas] * UNIT;
+	a->size = size;
+	return offset < size;
+}
 
 static uint64_t *bitmap(const struct arena *a) { return (uint64_t *)(a->base + PAGE); }
 static size_t first_unit(const struct arena *a) { return ROUND(PAGE + ROUND(a->limit / UNIT, 64) / 8, UNIT) / UNIT; }
@@ -123,7 +129,8 @@ static size_t first_fit(const struct arena *a, size_t n) {
 
 static void release(struct run *r) {
 	struct arena *a = arena_of((uintptr_t)r);
-	r->magic = r->owner = 0;
+	r->owner = 0;
+	r->magic = 0;
 	flip(a, (size_t)((char *)r - a->base) / UNIT, r->units);
 }
 

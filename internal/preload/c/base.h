@@ -25,6 +25,19 @@
 #define PAGE ((size_t)4096)
 #define ROUND(n, unit) (((n) + (unit)-1) / (unit) * (unit))
 
+/* TAIL_CALL marks a return statement that is correct only as a jump. Clang then fails rather than emit a call. */
+#if defined __clang__ && __has_attribute(musttail)
+#define TAIL_CALL __attribute__((musttail))
+#else
+#define TAIL_CALL
+#endif
+
+#if defined __has_feature && !defined __SANITIZE_ADDRESS__ /* older versions of clang lack GCC's macro */
+#if __has_feature(address_sanitizer)
+#define __SANITIZE_ADDRESS__ 1
+#endif
+#endif
+
 #ifdef __SANITIZE_ADDRESS__ /* which has a malloc of its own */
 #define API(name) checked_##name
 #else

@@ -22,7 +22,8 @@ int own_keep(enum own which, int fd) {
 		return -1;
 	owned[which].device = s.st_dev;
 	owned[which].inode = s.st_ino;
-	return owned[which].fd = fd;
+	owned[which].fd = fd;
+	return fd;
 }
 
 void own_close(enum own which) {

@@ -51,7 +51,8 @@ PUBLIC long any_syscall(long number, long a, long b, long c, long d, long e, lon
 PUBLIC long any_syscall(long number, long a, long b, long c, long d, long e, long f) {
 	if (number == SYS_futex && near_view((void *)a))
 		return futex_near((void *)a, b, c, d, e, f);
-	return ORIGINAL(syscall)(number, a, b, c, d, e, f);
+	__typeof__(any_syscall) *next = (__typeof__(any_syscall) *)ORIGINAL(syscall); /* clang does not jump to a variadic function */
+	TAIL_CALL return next(number, a, b, c, d, e, f);
 }
 
 /* libc would let the other callers sleep in this machine's kernel, so they poll, and only one calls it. That caller leaves a value

@@ -166,7 +166,8 @@ static bool start_evictor(void) {
 	const int flags = CLONE_VM | CLONE_FS | CLONE_FILES | CLONE_SIGHAND | CLONE_THREAD | CLONE_SYSVSEM | CLONE_SETTLS | CLONE_PARENT_SETTID | CLONE_CHILD_CLEARTID;
 	uint64_t all = ~0ULL, before; /* with the signals that libc keeps for itself */
 	int __clone(int (*)(void *), void *, int, void *, ...);
-	started = evictor.quit = false;
+	evictor.quit = false;
+	started = 0;
 	raw(SYS_rt_sigprocmask, SIG_SETMASK, &all, &before, sizeof all);
 	/* A debugger that stopped the thread could wait forever for a page that it is evicting. */
 	int thread = __clone(evict_thread, workspace + 1, flags | CLONE_UNTRACED, &started, &evictor.thread, workspace->tls, &evictor.thread);
@@ -390,7 +391,8 @@ void pager_in_child(bool shares_files) {
 	if (!shares_files)
 		own_close(HEAP_UFFD);
 	evictor.thread = 0;
-	if (!(paging = child_table.at != NULL)) {
+	paging = child_table.at != NULL;
+	if (!child_table.at) {
 		pager_announce();
 		return leave(&signals_of_fork);
 	}

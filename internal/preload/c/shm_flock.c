@@ -54,7 +54,8 @@ PUBLIC int flock(int fd, int operation) {
 			print_line(STDERR_FILENO, "still waiting in flock: %s", last_error());
 		if (error == EINTR || (error == EWOULDBLOCK && !waits && tries >= QUICK_TRIES))
 			return errno = error, -1;
-		if (doze(&(_Atomic uint32_t){0}, 0, &(struct limit){.pause = 1 + (int64_t)(random_id() % (uint64_t)backoff)}) && waits)
+		_Atomic uint32_t never_woken = 0;
+		if (doze(&never_woken, 0, &(struct limit){.pause = 1 + (int64_t)(random_id() % (uint64_t)backoff)}) && waits)
 			return errno = EINTR, -1;
 		backoff *= waits && backoff < LONGEST_BACKOFF ? 2 : 1;
 	}

@@ -37,5 +37,5 @@ PUBLIC void *API(dlopen)(const char *path, int flags) {
 		next = (void *(*)(const char *, int))dlsym(RTLD_NEXT, "dlopen");
 	if (flags & RTLD_DEEPBIND && has_heap && path && !atomic_exchange(&warned, true))
 		print_line(STDERR_FILENO, "%.200s is loaded with RTLD_DEEPBIND, which bypasses dmalloc's allocator; the program will crash if that library frees or reallocates memory that the program allocated", path);
-	return next(path, flags);
+	TAIL_CALL return next(path, flags);
 }
