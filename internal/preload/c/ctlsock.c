@@ -6,6 +6,7 @@
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/un.h>
+#include <sys/utsname.h>
 
 static struct sockaddr_un address = {.sun_family = AF_UNIX};
 
@@ -17,10 +18,10 @@ static bool listens(DIR *dir, const char *lock) {
 	return is;
 }
 
-/* find_socket finds the socket of the lowest-numbered node of the only cluster on this machine. */
-static int find_socket(char path[PATH_MAX]) {
-	const char *run = secure_getenv("XDG_RUNTIME_DIR");
-	int length = run && *run ? sprintf(path, "%.200s/dmalloc", run) : sprintf(path, "/tmp/.dmalloc.%u", getuid());
+enum { SEVERAL = -1, NONE, FOUND };
+
+/* search replaces the path of a directory with that of the socket of the lowest-numbered node of the only cluster in it. */
+static int search(char path[PATH_MAX]) {
 	char cluster[17] = "", id[17];
 	unsigned lowest = UINT_MAX, node;
 	bool several = false;
@@ -35,12 +36,40 @@ static int find_socket(char path[PATH_MAX]) {
 	}
 	if (dir)
 		closedir(dir);
-	if (!*cluster)
-		return fail(ECONNREFUSED, "no node is running on this machine as this user; start a cluster with `dmalloc up`");
-	if (several)
-		return fail(ECONNREFUSED, "several clusters are running on this machine; choose one with `dmalloc run --connect HOST:PORT`");
-	sprintf(path + length, "/%s-%u.sock", cluster, lowest);
-	return 0;
+	if (!*cluster || several)
+		return several ? SEVERAL : NONE;
+	sprintf(path + strlen(path), "/%s-%u.sock", cluster, lowest);
+	char target[sizeof address.sun_path] = "";
+	if (readlink(path, target, sizeof target - 1) > 0) /* an alias disappears at logout */
+		strcpy(path, target);
+	return FOUND;
+}
+
+/* find_socket searches the directories that dirs.go in package ctlsock describes, until one has a node. */
+static int find_socket(char path[PATH_MAX]) {
+	const char *run = secure_getenv("XDG_RUNTIME_DIR"), *service = secure_getenv("RUNTIME_DIRECTORY"), *home = secure_getenv("HOME");
+	int result = NONE;
+	if (run && *run) {
+		sprintf(path, "%.200s/dmalloc", run);
+		result = search(path);
+		if (service && strcmp(service, run) == 0)
+			return result;
+	}
+	if (result == NONE) {
+		sprintf(path, "/tmp/.dmalloc.%u", getuid());
+		result = search(path);
+	}
+	struct stat s;
+	struct utsname host;
+	if (result == NONE && home && *home == '/' && stat(home, &s) == 0 && s.st_uid == getuid() && uname(&host) == 0) {
+		sprintf(path, "%.200s/.dmalloc.%s", home, host.nodename);
+		result = search(path);
+	}
+	if (result == NONE) {
+		sprintf(path, "/run/user/%u/dmalloc", getuid());
+		result = search(path);
+	}
+	return result;
 }
 
 int ctl_find(void) {
@@ -49,12 +78,15 @@ int ctl_find(void) {
 	char found[PATH_MAX];
 	const char *path = secure_getenv("DMALLOC_SOCKET");
 	if (!path || !*path) {
-		if (find_socket(found))
-			return -1;
+		int result = find_socket(found);
+		if (result == NONE)
+			return fail(ECONNREFUSED, "no node is running on this machine as this user; start a cluster with `dmalloc up`");
+		if (result == SEVERAL)
+			return fail(ECONNREFUSED, "several clusters are running on this machine; choose one with `dmalloc run --connect HOST:PORT`");
 		path = found;
 	}
 	if (strlen(path) >= sizeof address.sun_path)
-		return fail(ENAMETOOLONG, "the node's socket path is longer than 107 bytes; set XDG_RUNTIME_DIR to a shorter path");
+		return fail(ENAMETOOLONG, "the node's socket path is longer than 107 bytes; set DMALLOC_SOCKET to a shorter path");
 	strcpy(address.sun_path, path);
 	return 0;
 }

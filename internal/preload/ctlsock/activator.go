@@ -12,6 +12,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"sync"
 	"syscall"
 	"time"
@@ -28,6 +29,7 @@ import (
 type Config struct {
 	Cluster       string
 	Node          message.NodeID
+	Socket        string // the path of the control socket; set by Listen
 	Listen        string // the node's listening address; mapd uses a free port on the same host
 	AdvertiseHost string `json:"Called"` // the host to advertise if Listen is a wildcard address
 	Certs         string
@@ -54,11 +56,12 @@ const LeaveTime = 30 * time.Second
 // cluster without programs pays nothing for it.
 type Activator struct {
 	path     string
-	lock     int
+	lock     *os.File
+	alias    alias
 	listener *os.File
 	changed  chan struct{} // capacity 1
 	quit     chan struct{}
-	done     chan struct{}
+	running  sync.WaitGroup
 	closing  sync.Once
 
 	mu     sync.Mutex // guards what follows
@@ -75,42 +78,101 @@ type process struct {
 
 // Listen creates a node's control socket and starts to listen on it. If the node's previous process has left a mapd running, Listen
 // takes over that mapd and its socket instead.
-func Listen(b Config) (_ *Activator, err error) {
+func Listen(b Config) (*Activator, error) {
 	if !platform.Native {
 		return nil, ErrPlatform
 	}
-	p := &Activator{path: Path(b.Cluster, b.Node), config: b, changed: make(chan struct{}, 1), quit: make(chan struct{}), done: make(chan struct{})}
-	if err := errors.Join(os.MkdirAll(socketDir(), 0o700), checkPrivate(socketDir())); err != nil {
-		return nil, err
+	p := &Activator{config: b, changed: make(chan struct{}, 1), quit: make(chan struct{})}
+	name := socketName(b.Cluster, b.Node)
+	if dir := runtimeDir(); dir != "" {
+		_ = os.MkdirAll(dir, 0o700) // claim checks the result
+		p.alias.path = filepath.Join(dir, name)
 	}
-	if p.lock, err = unix.Open(p.path+".lock", unix.O_RDWR|unix.O_CREAT|unix.O_CLOEXEC, 0o600); err != nil {
-		return nil, fmt.Errorf("open %s.lock: %w", p.path, err)
-	}
-	var orphan *Conn
-	var output *os.File
-	if err = Lock(p.lock, listeningLockOffset, unix.F_WRLCK); err == nil {
-		if orphan, p.listener, output = adopt(p.path); orphan == nil {
-			p.listener, err = listen(p.path)
+	orphan, output := p.findOrphan(name)
+	if orphan == nil {
+		if err := p.create(name); err != nil {
+			return nil, err
 		}
 	}
-	if err != nil {
-		_ = unix.Close(p.lock)
-		return nil, fmt.Errorf("listen on %s: %w", p.path, err)
-	}
+	p.config.Socket = p.path
+	p.alias.restore(p.path)
+	p.running.Go(p.maintain)
 	var adopted *process
 	if orphan != nil {
-		_ = Lock(p.lock, runningLockOffset, unix.F_WRLCK) // cannot conflict, because we hold the listening lock
+		_ = Lock(int(p.lock.Fd()), runningLockOffset, unix.F_WRLCK) // cannot conflict, because we hold the listening lock
 		adopted = p.follow(output)
 	}
-	go func() { // Close waits for it
-		defer close(p.done)
+	p.running.Go(func() {
 		if orphan != nil {
 			p.control(adopted, orphan)
-			_ = Lock(p.lock, runningLockOffset, unix.F_UNLCK)
+			_ = Lock(int(p.lock.Fd()), runningLockOffset, unix.F_UNLCK)
 		}
 		p.run()
-	}()
+	})
 	return p, nil
+}
+
+// findOrphan adopts the node's mapd, if there is one, together with its socket.
+func (p *Activator) findOrphan(name string) (orphan *Conn, output *os.File) {
+	for _, dir := range searchDirs() {
+		p.path = filepath.Join(dir, name)
+		if _, err := os.Lstat(adoptionPath(p.path)); err != nil {
+			continue
+		}
+		if p.lock, _ = claim(p.path); p.lock == nil {
+			continue
+		}
+		if orphan, p.listener, output = adopt(p.path); orphan != nil {
+			break
+		}
+		_ = p.lock.Close()
+	}
+	return orphan, output
+}
+
+// create listens in the first usable directory that survives a logout, or as a last resort under XDG_RUNTIME_DIR.
+func (p *Activator) create(name string) (err error) {
+	for _, dir := range lastingDirs() {
+		if err = p.createAt(filepath.Join(dir, name)); err == nil {
+			return nil
+		}
+		if errors.Is(err, unix.EAGAIN) { // a copy of this node is running, and only XDG_RUNTIME_DIR can tell the two apart
+			break
+		}
+	}
+	if p.alias.path == "" {
+		return err
+	}
+	return p.createAt(p.alias.path)
+}
+
+func (p *Activator) createAt(path string) (err error) {
+	p.path = path
+	if p.lock, err = claim(path); err == nil {
+		p.listener, err = listen(path)
+	}
+	if err != nil {
+		_ = p.lock.Close()
+		return fmt.Errorf("listen on %s: %w", path, err)
+	}
+	return nil
+}
+
+// claim takes the listening lock of the socket at path. The error is EAGAIN if another Activator holds it.
+func claim(path string) (*os.File, error) {
+	_ = os.Mkdir(filepath.Dir(path), 0o700) // it usually exists
+	if err := checkPrivate(filepath.Dir(path)); err != nil {
+		return nil, err
+	}
+	lock, err := os.OpenFile(path+".lock", os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err := Lock(int(lock.Fd()), listeningLockOffset, unix.F_WRLCK); err != nil {
+		_ = lock.Close()
+		return nil, err
+	}
+	return lock, nil
 }
 
 func listen(path string) (*os.File, error) {
@@ -133,11 +195,11 @@ func (p *Activator) run() {
 		return n != 0
 	}
 	for err == nil && raw.Read(hasPending) == nil {
-		_ = Lock(p.lock, runningLockOffset, unix.F_WRLCK) // cannot conflict, because we hold the listening lock
+		_ = Lock(int(p.lock.Fd()), runningLockOffset, unix.F_WRLCK) // cannot conflict, because we hold the listening lock
 		if err := p.runMapd(); err != nil {
 			p.refuse(message.Errorf(message.Unavailable, "cannot start mapd on this node: %v", err))
 		}
-		_ = Lock(p.lock, runningLockOffset, unix.F_UNLCK)
+		_ = Lock(int(p.lock.Fd()), runningLockOffset, unix.F_UNLCK)
 	}
 }
 
@@ -309,12 +371,13 @@ func (p *Activator) close(outlive bool) {
 		p.Update(func(b *Config) { b.Outlive = outlive })
 		_ = p.listener.SetReadDeadline(time.Unix(1, 0))
 		close(p.quit)
-		<-p.done
+		p.running.Wait()
 		if !outlive || p.latest == nil {
-			for _, path := range []string{p.path, p.path + ".lock", adoptionPath(p.path), pagingPath(p.path)} {
+			p.alias.remove()
+			for _, path := range files(p.path) {
 				_ = os.Remove(path) // best-effort cleanup
 			}
 		}
-		_ = errors.Join(p.listener.Close(), unix.Close(p.lock))
+		_ = errors.Join(p.listener.Close(), p.alias.lock.Close(), p.lock.Close())
 	})
 }

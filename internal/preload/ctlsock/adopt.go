@@ -3,6 +3,7 @@
 package ctlsock
 
 import (
+	"cmp"
 	"encoding/json"
 	"io"
 	"net"
@@ -68,8 +69,10 @@ func Configs() <-chan Config {
 		var b Config
 		var nodes net.Listener
 		forward := func(in io.Reader) {
-			for b = range ReadConfigs(in) {
-				if path := adoptionPath(Path(b.Cluster, b.Node)); b.Outlive && nodes == nil {
+			for next := range ReadConfigs(in) {
+				next.Socket = cmp.Or(next.Socket, b.Socket) // a node of an earlier release omits it
+				b = next
+				if path := adoptionPath(b.Socket); b.Outlive && nodes == nil {
 					_ = os.Remove(path)                 // left by a mapd that has exited
 					nodes, _ = net.Listen("unix", path) // without it, mapd stops with its node
 				}

@@ -45,8 +45,9 @@ func FuzzMessage(f *testing.F) {
 
 // CTLSOCK1, CTLSOCK2.
 func TestFind(t *testing.T) {
-	t.Setenv("XDG_RUNTIME_DIR", t.TempDir())
-	t.Setenv(SocketEnv, "")
+	newMachine(t)
+	t.Setenv("XDG_RUNTIME_DIR", "")
+	dir := lastingDirs()[0]
 	finds := func(cluster string, node message.NodeID, path string, code message.Code) {
 		t.Helper()
 		if got, err := Find(cluster, node); got != path || message.CodeOf(err) != code {
@@ -63,7 +64,7 @@ func TestFind(t *testing.T) {
 	finds("", message.NoNode, "", message.Unavailable)
 	open("a", 10)
 	open("a", 2)
-	if err := os.WriteFile(Path("killed", 0), nil, 0o600); err != nil {
+	if err := os.WriteFile(dir+"/killed-0.sock", nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	finds("", message.NoNode, Path("a", 2), message.Done)
@@ -74,7 +75,7 @@ func TestFind(t *testing.T) {
 	if r, err := Report(t.Context(), Path("a", 2), false, 0); err != nil || r.Pid != 0 {
 		t.Errorf("a look has started mapd: %+v, %v", r, err)
 	}
-	if err := os.Chmod(socketDir(), 0o777); err != nil {
+	if err := os.Chmod(dir, 0o777); err != nil {
 		t.Fatal(err)
 	}
 	finds("a", 2, "", message.Forbidden)

@@ -3,6 +3,7 @@
 package ctlsock
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -29,26 +30,26 @@ const (
 	runningLockOffset          // locked while mapd runs
 )
 
-// socketDir returns the directory that holds this user's control sockets.
-func socketDir() string {
-	if run := os.Getenv("XDG_RUNTIME_DIR"); run != "" {
-		return filepath.Join(run, "dmalloc")
-	}
-	return "/tmp/.dmalloc." + strconv.Itoa(os.Getuid())
+func socketName(cluster string, node message.NodeID) string {
+	return fmt.Sprintf("%s-%s.sock", cluster, node)
 }
 
-// checkPrivate rejects a directory in which another user could have created a socket (CTLSOCK1).
-func checkPrivate(dir string) error {
-	var s unix.Stat_t
-	if err := unix.Lstat(dir, &s); err == nil && (int(s.Uid) != os.Getuid() || s.Mode&(unix.S_IFMT|0o077) != unix.S_IFDIR) {
-		return message.Errorf(message.Forbidden, "cannot use %s for control sockets: it is not a directory private to this user; remove it, or set XDG_RUNTIME_DIR", dir)
-	}
-	return nil
-}
-
-// Path returns the path of a node's socket.
+// Path returns the path of a node's socket. If the node is not listening, it returns the socket that the node has left to its
+// mapd, or else a path that nobody can create.
 func Path(cluster string, node message.NodeID) string {
-	return filepath.Join(socketDir(), fmt.Sprintf("%s-%s.sock", cluster, node))
+	name := socketName(cluster, node)
+	left := filepath.Join(os.DevNull, name)
+	for _, dir := range searchDirs() {
+		path := filepath.Join(dir, name)
+		if lockHeld(path, listeningLockOffset) {
+			target, _ := os.Readlink(path) // empty unless it is an alias
+			return cmp.Or(target, path)
+		}
+		if s, err := os.Lstat(path); err == nil && s.Mode().Type() == os.ModeSocket {
+			left = path
+		}
+	}
+	return left
 }
 
 // lockHeld reports whether a process has locked the byte at offset in the lock file of the socket at path.
@@ -61,6 +62,24 @@ func lockHeld(path string, offset uint64) bool {
 	return Locked(fd, offset)
 }
 
+// listening returns the local nodes of a cluster, by cluster ID and possibly repeated. An empty cluster stands for those in the first
+// directory that has any, so clusters that were started with the caller's XDG_RUNTIME_DIR take precedence.
+func listening(cluster string) map[string][]message.NodeID {
+	nodes := map[string][]message.NodeID{}
+	for _, dir := range searchDirs() {
+		anyCluster := cluster == "" && len(nodes) == 0
+		entries, _ := os.ReadDir(dir) // a logout may have just removed it
+		for _, e := range entries {
+			id, rest, _ := strings.Cut(strings.TrimSuffix(e.Name(), ".sock"), "-")
+			wanted := anyCluster || id == cluster || nodes[id] != nil
+			if n, err := strconv.ParseUint(rest, 10, 16); err == nil && wanted && lockHeld(filepath.Join(dir, e.Name()), listeningLockOffset) {
+				nodes[id] = append(nodes[id], message.NodeID(n))
+			}
+		}
+	}
+	return nodes
+}
+
 // Find returns the socket of a node on this machine. An empty cluster selects the only running one, and NoNode selects its
 // local node with the lowest ID.
 func Find(cluster string, node message.NodeID) (string, error) {
@@ -70,18 +89,11 @@ func Find(cluster string, node message.NodeID) (string, error) {
 	if path := os.Getenv(SocketEnv); path != "" && cluster == "" && node == message.NoNode {
 		return path, nil
 	}
-	if err := checkPrivate(socketDir()); err != nil {
-		return "", err
-	}
-	localNodes := map[string][]message.NodeID{} // by cluster ID
-	files, _ := os.ReadDir(socketDir())         // the directory is missing if no node has ever run
-	for _, f := range files {
-		id, rest, _ := strings.Cut(strings.TrimSuffix(f.Name(), ".sock"), "-")
-		if n, err := strconv.ParseUint(rest, 10, 16); err == nil && lockHeld(Path(id, message.NodeID(n)), listeningLockOffset) && (cluster == "" || id == cluster) {
-			localNodes[id] = append(localNodes[id], message.NodeID(n))
-		}
-	}
+	localNodes := listening(cluster)
 	ids := slices.Sorted(maps.Keys(localNodes))
+	if err := checkPrivate(lastingDirs()[0]); len(ids) == 0 && message.CodeOf(err) == message.Forbidden {
+		return "", fmt.Errorf("no node was found on this machine: %w", err)
+	}
 	switch {
 	case len(ids) == 0 && cluster != "":
 		return "", message.Errorf(message.Unavailable, "no node of cluster %s is running on this machine as this user; start one with `dmalloc node --join HOST:PORT`", cluster)
@@ -90,7 +102,7 @@ func Find(cluster string, node message.NodeID) (string, error) {
 	case len(ids) > 1:
 		return "", message.Errorf(message.InvalidArgument, "%d clusters are running on this machine (%s); choose one with `dmalloc run --connect HOST:PORT`", len(ids), strings.Join(ids, ", "))
 	}
-	nodes := slices.Sorted(slices.Values(localNodes[ids[0]]))
+	nodes := slices.Compact(slices.Sorted(slices.Values(localNodes[ids[0]])))
 	if node == message.NoNode {
 		node = nodes[0]
 	}

@@ -83,7 +83,7 @@ func (w *worker) watchMemoryPressure() {
 	for range time.Tick(pressureInterval) {
 		spare, now := swap.Spare(root, pid, minFreeShare), message.PagingStatus{Copies: w.heaps.Copies()}
 		now.NoRoom = int64(now.Copies[1]) > max(spare, 0)
-		if (published == nil || *published != now) && ctlsock.SetPaging(ctlsock.Path(w.config.Load().Cluster, w.self.Node), now) == nil {
+		if (published == nil || *published != now) && ctlsock.SetPaging(w.config.Load().Socket, now) == nil {
 			published = &now
 		}
 		if w.full.Store(spare < 0); w.full.Load() && swap.Spare(root, pid, swap.ShortShare) < 0 {
