@@ -18,6 +18,7 @@ import (
 	"dmalloc/internal/launcher"
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/sys/cgroup"
+	"dmalloc/internal/sys/platform"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 	"dmalloc/node"
@@ -53,7 +54,7 @@ func failureIfDisk(cause, err error) error {
 func abortOnCrash() {
 	debug.SetTraceback("crash")
 	if os.Getenv("GOTRACEBACK") != "crash" {
-		_ = syscall.Setrlimit(syscall.RLIMIT_CORE, &syscall.Rlimit{}) // lowering a limit cannot fail
+		platform.DisableCoreDumps()
 	}
 }
 
