@@ -31,7 +31,7 @@ func playAtTerminal(t *testing.T, page string) {
 		t.Fatal("the page has no session")
 	}
 	term := openTerminal(t, startArguments(t, page))
-	if page != "README.md" { // its session shows the announcement of the replacement
+	if page != "README.md" { // it starts a cluster with the default settings
 		term.requireFixedOwners()
 	}
 	for _, b := range blocks {
@@ -48,9 +48,11 @@ func playAtTerminal(t *testing.T, page string) {
 // startArguments returns the arguments of `dmalloc up` for the cluster that a page starts with `./run.sh N`.
 func startArguments(t *testing.T, page string) []string {
 	for _, b := range byPage(ofKind(t, "sh"))[page] {
-		line, _, _ := strings.Cut(b.lines[0], "#")
-		if arguments, ok := strings.CutPrefix(line, "./run.sh "); ok {
-			return strings.Fields("-n " + arguments)
+		for _, line := range b.shellLines() {
+			line, _, _ = strings.Cut(line, "#")
+			if arguments, ok := strings.CutPrefix(line, "./run.sh "); ok {
+				return strings.Fields("-n " + arguments)
+			}
 		}
 	}
 	t.Fatal("the page starts no cluster")
@@ -71,10 +73,14 @@ const patientTimeout = "1m"
 
 func openTerminal(t *testing.T, arguments []string) *shellTerminal {
 	dir := t.TempDir()
+	// The tests must neither need xdot nor open a window. This one succeeds if it is given a graph.
+	if err := os.WriteFile(dir+"/xdot", []byte("#!/bin/sh\ngrep -q graph \"$1\"\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
 	cmd := exec.Command(binary, append([]string{"up", "--http", "127.0.0.1:0", "--timeout", patientTimeout}, arguments...)...)
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "HOME="+dir, "TMPDIR="+dir, "XDG_CONFIG_HOME="+dir, "DMALLOC_HISTORY="+dir+"/history",
-		"TERM=xterm", "NO_COLOR=1", "PAGER=echo this output needs the pager")
+		"PATH="+dir+":"+os.Getenv("PATH"), "TERM=xterm", "NO_COLOR=1", "PAGER=echo this output needs the pager")
 	tty, err := pty.StartWithSize(cmd, &pty.Winsize{Rows: 24, Cols: 500}) // wide, so that a masked note is one line
 	if err != nil {
 		t.Fatal(err)
