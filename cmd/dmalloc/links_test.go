@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -62,7 +63,7 @@ func TestLinks(t *testing.T) {
 // formats to the page on upgrading.
 func TestManualStructure(t *testing.T) {
 	t.Parallel()
-	const maxWords = 35000
+	const maxWords = 31000
 	index := string(read(t, "../../docs/README.md"))
 	misplaced := regexp.MustCompile(`\bTest[A-Z]\w+|[Ff]ormat\s\d`)
 	words := 0
@@ -109,23 +110,84 @@ func hasAnchor(page, anchor string) bool {
 	return false
 }
 
-// The architecture page has a row for each package.
+// The tree on the architecture page has every package, and only directories that exist.
 func TestArchitectureListsEveryPackage(t *testing.T) {
 	t.Parallel()
-	rows := string(read(t, "../../docs/design/architecture.md"))
-	err := filepath.WalkDir("../..", func(file string, entry fs.DirEntry, err error) error {
-		if entry.IsDir() && (entry.Name() == "testdata" || entry.Name() == ".git") {
-			return filepath.SkipDir
+	const page = "docs/design/architecture.md"
+	_, section, _ := strings.Cut(string(read(t, "../../"+page)), "\n## Packages\n")
+	blocks := parseBlocks(page, section)
+	if len(blocks) == 0 {
+		t.Fatalf("%s has no tree under the heading Packages", page)
+	}
+	listed := treeDirectories(t, blocks[0].lines)
+	for _, dir := range listed {
+		if _, err := os.Stat("../../" + dir); err != nil {
+			t.Errorf("the tree in %s lists %s, which does not exist", page, dir)
 		}
-		if entry.Name() == "doc.go" || entry.Name() == "main.go" {
-			if dir := strings.TrimPrefix(filepath.ToSlash(filepath.Dir(file)), "../../"); !strings.Contains(rows, "\n| `"+dir+"` | ") {
-				t.Errorf("docs/design/architecture.md has no row for %s; say in it what the package holds", dir)
+	}
+	for _, file := range goFiles(t) {
+		dir, name := filepath.Split(file)
+		if (name == "doc.go" || name == "main.go") && !slices.Contains(listed, dir) {
+			t.Errorf("the tree in %s lacks %s; add it under its subject", page, dir)
+		}
+	}
+}
+
+// treeDirectories returns the paths in a tree, each with a final slash. A line either describes a directory, indented by two
+// spaces for each level, or begins with a dot and lists packages in the last such directory.
+func treeDirectories(t *testing.T, lines []string) (dirs []string) {
+	var parents []string
+	for _, line := range lines {
+		first, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
+		switch depth := strings.Index(line, first) / 2; {
+		case first == "·":
+			for _, name := range strings.Fields(rest) {
+				dirs = append(dirs, strings.Join(parents, "")+name+"/")
 			}
+		case strings.HasSuffix(first, "/") && depth <= len(parents):
+			parents = append(parents[:depth], first)
+			dirs = append(dirs, strings.Join(parents, ""))
+		default:
+			t.Fatalf("the line %q of the tree is neither a directory below its parent nor a list of packages", line)
+		}
+	}
+	return dirs
+}
+
+// goFiles returns the project's Go files outside testdata, relative to its root.
+func goFiles(t *testing.T) (files []string) {
+	err := fs.WalkDir(os.DirFS("../.."), ".", func(file string, _ fs.DirEntry, err error) error {
+		if filepath.Base(file) == "testdata" {
+			return fs.SkipDir
+		}
+		if filepath.Ext(file) == ".go" {
+			files = append(files, file)
 		}
 		return err
 	})
 	if err != nil {
 		t.Fatal(err)
+	}
+	return files
+}
+
+// The page on Dragonboat describes the pinned version, and the tests that it names exist.
+func TestDragonboatPage(t *testing.T) {
+	t.Parallel()
+	const page = "docs/design/dragonboat.md"
+	text := string(read(t, "../../"+page))
+	pinned := regexp.MustCompile(`github.com/lni/dragonboat/\S+ \S+`).FindString(string(read(t, "../../go.mod")))
+	if pinned == "" || !strings.Contains(text, "`"+pinned+"`") {
+		t.Errorf("go.mod pins %q; check the assumptions in %s, and then update its version", pinned, page)
+	}
+	var source strings.Builder
+	for _, file := range goFiles(t) {
+		source.Write(read(t, "../../"+file))
+	}
+	for _, name := range regexp.MustCompile(`\bTest[A-Z]\w+`).FindAllString(text, -1) {
+		if !strings.Contains(source.String(), "\nfunc "+name+"(") {
+			t.Errorf("%s names %s, which does not exist", page, name)
+		}
 	}
 }
 
