@@ -25,3 +25,6 @@ func BootID() string {
 	id, _ := unix.Sysctl("kern.bootsessionuuid")
 	return id
 }
+
+// blockBytes returns the unit of the block counts.
+func blockBytes(s *unix.Statfs_t) uint64 { return uint64(s.Bsize) }

@@ -24,3 +24,6 @@ func BootID() string {
 	b, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	return strings.TrimSpace(string(b))
 }
+
+// blockBytes returns the unit of the block counts. On Linux, Bsize is only the preferred size of a transfer.
+func blockBytes(s *unix.Statfs_t) uint64 { return uint64(s.Frsize) }

@@ -15,6 +15,11 @@ type Usage struct {
 	Resident      uint64 // bytes
 }
 
+// DiskSpace returns the bytes of a file system that are available to ordinary users, and its size.
+func DiskSpace(s *unix.Statfs_t) (free, total uint64) {
+	return s.Bavail * blockBytes(s), s.Blocks * blockBytes(s)
+}
+
 // CanWriteNow reports whether WriteNow is implemented.
 const CanWriteNow = true
 

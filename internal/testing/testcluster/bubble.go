@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"dmalloc/internal/server/cluster/resources"
 )
 
 // ballast makes the garbage collector run less often, as the one in package daemon does for a real node.
@@ -44,8 +44,7 @@ func uptime() time.Duration { return time.Hour + time.Since(bubbleEpoch) }
 // real disk would take most of a test's time. Package powerfs shows what a missing one would lose.
 func memoryDir(t testing.TB) string {
 	const root, enough = "/dev/shm", 2 << 30
-	var fs unix.Statfs_t
-	if unix.Statfs(root, &fs) != nil || fs.Bavail*uint64(fs.Bsize) < enough {
+	if free, _ := resources.DiskSpace(root); free < enough {
 		return t.TempDir()
 	}
 	dir, err := os.MkdirTemp(root, "dmalloc-test-")

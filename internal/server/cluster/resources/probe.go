@@ -9,7 +9,10 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"dmalloc/internal/sys/coalesce"
+	"dmalloc/internal/sys/platform"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -72,9 +75,9 @@ func (s *Service) probe(ctx context.Context, lock *os.File) error {
 
 // DiskSpace returns the free and the total bytes of the file system that holds dir, or zeros if they are unknown.
 func DiskSpace(dir string) (free, total uint64) {
-	var s syscall.Statfs_t
-	if err := syscall.Statfs(dir, &s); err != nil {
+	var s unix.Statfs_t
+	if err := unix.Statfs(dir, &s); err != nil {
 		return 0, 0
 	}
-	return s.Bavail * uint64(s.Bsize), s.Blocks * uint64(s.Bsize)
+	return platform.DiskSpace(&s)
 }

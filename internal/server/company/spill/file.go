@@ -272,8 +272,10 @@ func (f *File) open(k int) {
 func (f *File) reserve(k, n int) error {
 	size := uint64(n) * blockSize
 	var s unix.Statfs_t
-	if err := unix.Fstatfs(int(f.file.Fd()), &s); err == nil && s.Bavail*uint64(s.Bsize) < f.cfg.MinFree+size {
-		return fmt.Errorf("only %s is free, and %s must remain free for other uses", message.RoughSize(s.Bavail*uint64(s.Bsize)), message.RoughSize(f.cfg.MinFree))
+	if unix.Fstatfs(int(f.file.Fd()), &s) == nil {
+		if free, _ := platform.DiskSpace(&s); free < f.cfg.MinFree+size {
+			return fmt.Errorf("only %s is free, and %s must remain free for other uses", message.RoughSize(free), message.RoughSize(f.cfg.MinFree))
+		}
 	}
 	err := platform.Allocate(f.file.Fd(), int64(k)*blockSize, int64(size))
 	if err == unix.EOPNOTSUPP {
