@@ -30,6 +30,15 @@ func replayCommand(c sim.Config) string {
 	return s
 }
 
+// warnIgnored warns about the given flags that do not apply to a mode. An error would break the scripts that pass them.
+func warnIgnored(cmd *cobra.Command, mode string, flags ...string) {
+	for _, name := range flags {
+		if cmd.Flags().Changed(name) {
+			fmt.Fprintf(os.Stderr, "dmalloc: warning: --%s has no effect with %s; omit one of the two\n", name, mode)
+		}
+	}
+}
+
 // simCommand runs deterministic simulations of the cluster's pure core, in this process and without a network.
 func simCommand() *cobra.Command {
 	var (
@@ -61,16 +70,27 @@ disables one rule of the protocol, and the printed history shows how they exploi
 			if output != "table" && output != "json" {
 				return usage("invalid output format %s: expected table or json", output)
 			}
+			if story {
+				warnIgnored(cmd, "--story, which simulates one history", "count", "workers")
+				if output == "json" {
+					warnIgnored(cmd, "--story, which prints text", "output")
+				}
+			}
 			if lying {
+				warnIgnored(cmd, "--liars, where the seed alone selects a history", "clients", "ops", "salt")
 				return simLiars(cmd.Context(), from, count, workers, without, story, output == "json")
 			}
 			faults, err := sim.ParseFaults(without)
 			if err != nil {
 				return exit{exitUsage, err}
 			}
+			if clients < 0 || ops < 0 {
+				return usage("--clients and --ops cannot be negative; omit them to let the seed choose")
+			}
+			cfg := sim.Config{Seed: from, Salt: salt, Clients: clients, Ops: ops, Without: faults, Tell: story}
 			debug.SetGCPercent(800) // a history's memory is short-lived; collecting it costs a third of the time
 			if story {
-				r := sim.Run(sim.Config{Seed: from, Salt: salt, Clients: clients, Ops: ops, Without: faults, Tell: true})
+				r := sim.Run(cfg)
 				for _, line := range r.Story {
 					fmt.Println(line)
 				}
@@ -82,7 +102,7 @@ disables one rule of the protocol, and the printed history shows how they exploi
 			}
 			begin := time.Now()
 			show := newProgress(os.Stderr, output == "json")
-			total, err := sim.Many(cmd.Context(), from, count, workers, func(t sim.Totals) {
+			total, err := sim.Many(cmd.Context(), cfg, count, workers, func(t sim.Totals) {
 				show.say(fmt.Sprintf("%d of %d histories, %d operations", t.Histories, count, t.Operations))
 			})
 			show.done()
@@ -116,9 +136,9 @@ disables one rule of the protocol, and the printed history shows how they exploi
 	fl.IntVar(&workers, "workers", runtime.NumCPU(), "number of histories to simulate in parallel")
 	fl.BoolVar(&story, "story", false, "simulate only the history of --seed and print its events")
 	fl.BoolVar(&lying, "liars", false, "simulate signed registers with Byzantine replicas and a Byzantine client")
-	fl.StringVar(&without, "without", "", "faults to disable; with --liars, the protocol rule to disable")
-	fl.IntVar(&clients, "clients", 0, "number of clients for --story (0: chosen by the seed)")
-	fl.IntVar(&ops, "ops", 0, "operations per client for --story (0: chosen by the seed)")
+	fl.StringVar(&without, "without", "", "faults to disable, separated by commas; with --liars, the protocol rule to disable")
+	fl.IntVar(&clients, "clients", 0, "number of clients (0: chosen by the seed)")
+	fl.IntVar(&ops, "ops", 0, "operations per client (0: chosen by the seed)")
 	fl.Uint64Var(&salt, "salt", 0, "identifier of a minimized history; copy it from the command that sim prints")
 	fl.StringVarP(&output, "output", "o", "table", "output format: table or json")
 	return cmd

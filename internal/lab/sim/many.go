@@ -16,16 +16,12 @@ type Totals struct {
 	Failed     *Result // the failure with the smallest seed among those played, shrunk; nil if all pass
 }
 
-// Many plays n histories with consecutive seeds, on the given number of goroutines, and waits for them. It stops at the first
-// failure, or when ctx ends, and then returns the context's error if there is one. If progress is not nil, it is called
-// periodically with the totals so far, never concurrently.
-func Many(ctx context.Context, from, n uint64, workers int, progress func(Totals)) (Totals, error) {
-	return many(ctx, Config{}, from, n, workers, progress)
-}
-
 const progressEvery = 256 // histories
 
-func many(ctx context.Context, base Config, from, n uint64, workers int, progress func(Totals)) (Totals, error) {
+// Many plays n histories of base with consecutive seeds from base.Seed, on the given number of goroutines, and waits for them. It
+// stops at the first failure, or when ctx ends, and then returns the context's error if there is one. If progress is not nil, it is
+// called periodically with the totals so far, never concurrently.
+func Many(ctx context.Context, base Config, n uint64, workers int, progress func(Totals)) (Totals, error) {
 	var (
 		mu    sync.Mutex
 		wg    sync.WaitGroup
@@ -39,7 +35,7 @@ func many(ctx context.Context, base Config, from, n uint64, workers int, progres
 			return 0, false
 		}
 		next++
-		return from + next - 1, true
+		return base.Seed + next - 1, true
 	}
 	for range max(workers, 1) {
 		wg.Go(func() {

@@ -37,21 +37,33 @@ func TestShrink(t *testing.T) {
 func TestManyTotalsAndStops(t *testing.T) {
 	ctx := context.Background()
 	reports := 0
-	one, err := Many(ctx, 100, 300, 1, func(Totals) { reports++ })
+	one, err := Many(ctx, Config{Seed: 100}, 300, 1, func(Totals) { reports++ })
 	if err != nil || one.Histories != 300 || reports != 300/progressEvery {
 		t.Errorf("%d histories, %d reports, %v", one.Histories, reports, err)
 	}
-	three, err := Many(ctx, 100, 300, 3, nil)
+	three, err := Many(ctx, Config{Seed: 100}, 300, 3, nil)
 	if err != nil || three != one {
 		t.Errorf("three workers: %+v, %v; one worker: %+v", three, err, one)
 	}
-	broken, err := many(ctx, Config{planted: forgetAnswers}, 0, 600, 2, nil)
+	broken, err := Many(ctx, Config{planted: forgetAnswers}, 600, 2, nil)
 	if err != nil || broken.Failed == nil || len(broken.Failed.Story) == 0 || broken.Histories == 600 {
 		t.Errorf("with a bug: %+v, %v", broken, err)
 	}
 	ended, cancel := context.WithCancel(ctx)
 	cancel()
-	if none, err := Many(ended, 0, 600, 2, nil); err == nil || none.Histories != 0 {
+	if none, err := Many(ended, Config{}, 600, 2, nil); err == nil || none.Histories != 0 {
 		t.Errorf("with a canceled context: %+v, %v", none, err)
+	}
+}
+
+// The config of a failure is what reproduces it, so it must include the faults that the caller disabled.
+func TestFailureKeepsDisabledFaults(t *testing.T) {
+	const without = allFaults &^ (Loss | Twice)
+	total, err := Many(t.Context(), Config{planted: forgetAnswers, Without: without}, 600, 1, nil)
+	if err != nil || total.Failed == nil {
+		t.Fatalf("the planted bug was not found: %v", err)
+	}
+	if c := total.Failed.Config; c.Without&without != without || Run(c).Hash != total.Failed.Hash {
+		t.Errorf("%s does not reproduce the failure without %s", c, without)
 	}
 }

@@ -23,7 +23,7 @@ func TestHistories(t *testing.T) {
 		t.Logf("%s\n%s", r, strings.Join(r.Story, "\n"))
 		return
 	}
-	total, err := Many(context.Background(), *fromSeed, *histories, runtime.GOMAXPROCS(0), nil)
+	total, err := Many(context.Background(), Config{Seed: *fromSeed}, *histories, runtime.GOMAXPROCS(0), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -113,7 +113,7 @@ func (w *world) chooseScenario() {
 		w.cfg.Clients = 2 + d.IntN(4)
 	}
 	if w.cfg.Ops == 0 {
-		w.cfg.Ops = 150 / w.cfg.Clients
+		w.cfg.Ops = max(1, 150/w.cfg.Clients)
 	}
 	if w.faults&(Bank|Edits|Documents) != 0 {
 		settings.Memory *= 6 // key values reserve space in each company
