@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"dmalloc/internal/sys/graphviz"
 )
 
 // token is a word of DOT: a quoted string, an id or a sign.
@@ -116,11 +118,16 @@ func valid(t interface {
 	return labels
 }
 
-// graphviz has the program dot draw a picture, where it is installed.
-func graphviz(t *testing.T, text, format string) string {
+// render runs dot on a graph. It skips the test if Graphviz or the plugin for one of our layouts is not installed.
+func render(t *testing.T, text, format string) string {
 	program, err := exec.LookPath("dot")
 	if err != nil {
 		t.Skip("graphviz is not installed")
+	}
+	if layout := graphviz.LayoutOf(text); layout == "nop" || layout == "nop2" {
+		if problem := graphviz.Try(t.Context(), layout); problem != nil {
+			t.Skip(problem)
+		}
 	}
 	cmd := exec.Command(program, "-T"+format)
 	cmd.Stdin = strings.NewReader(text)
@@ -133,7 +140,7 @@ func graphviz(t *testing.T, text, format string) string {
 
 func TestGraphvizAcceptsOutput(t *testing.T) {
 	for name, text := range pictures() {
-		t.Run(name, func(t *testing.T) { graphviz(t, text, "svg") })
+		t.Run(name, func(t *testing.T) { render(t, text, "svg") })
 	}
 }
 

@@ -157,7 +157,7 @@ func TestPicturesFitOnAScreen(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			size := box.FindStringSubmatch(graphviz(t, text, "plain"))
+			size := box.FindStringSubmatch(render(t, text, "plain"))
 			if size == nil {
 				t.Fatal("no size")
 			}

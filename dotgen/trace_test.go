@@ -24,7 +24,7 @@ func TestDrawTrace(t *testing.T) {
 			t.Errorf("the graph lacks %s", want)
 		}
 	}
-	if !strings.Contains(graphviz(t, text, "svg"), "lane_n2") {
+	if !strings.Contains(render(t, text, "svg"), "lane_n2") {
 		t.Error("the picture lacks a lane")
 	}
 }

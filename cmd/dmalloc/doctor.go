@@ -117,7 +117,7 @@ func (f *doctorFlags) facts(ctx context.Context, given bool) (facts doctor.Facts
 	facts.Ports = f.ports(facts.Nodes)
 	facts.Clock = doctor.MeasureClock(func() { facts.Disk = doctor.MeasureDisk(f.data) })
 	facts.SnapshotStores = inspectSnapshotStores(ctx, f.data)
-	facts.Limits, facts.Paging, facts.Tools = doctor.MeasureLimits(), doctor.MeasurePaging(), doctor.MeasureTools()
+	facts.Limits, facts.Paging, facts.Tools = doctor.MeasureLimits(), doctor.MeasurePaging(), doctor.MeasureTools(ctx)
 	if f.certs != "" {
 		facts.Certificates = doctor.MeasureCertificates(f.certs)
 	}

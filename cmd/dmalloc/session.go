@@ -103,8 +103,12 @@ func (f *sessionFlags) run(ctx context.Context, heap *client.Heap, control clien
 		cancel()
 	}
 	for _, g := range f.graphs {
+		draw := heap.Graph
+		if f.output != "json" {
+			draw = admin.WithLayoutCheck(draw, launcherNotices.print)
+		}
 		first, cancel := context.WithTimeout(ctx, f.timeout)
-		stop, err := admin.KeepCurrent(first, heap.Graph, heap.WatchGraph, g.file, g.view, func(err error) { launcherNotices.print(err.Error()) })
+		stop, err := admin.KeepCurrent(first, draw, heap.WatchGraph, g.file, g.view, func(err error) { launcherNotices.print(err.Error()) })
 		cancel()
 		if err != nil {
 			return exit{exitFailed, fmt.Errorf("--graph: %w", err)}

@@ -6,8 +6,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
+	"dmalloc/internal/sys/graphviz"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -34,8 +36,11 @@ func graph(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if draw == nil {
 		return repl.Result{}, message.Errorf(message.Unsupported, "this shell cannot write graphs; use the shell that `dmalloc up` opens")
 	}
+	if s.Output != "json" {
+		draw = WithLayoutCheck(draw, func(warning string) { s.Console.Say(format.Yellow, warning) })
+	}
 	if name == "" {
-		return openXdot(s, c, view)
+		return openXdot(s, c, draw, watch, view)
 	}
 	if stop := repl.StateOf[followed](s)[name]; stop != nil {
 		stop()
@@ -84,6 +89,24 @@ func renderHint(name string) string {
 		return fmt.Sprintf("note: the file contains DOT text, not an image; to render it, run Graphviz: dot -T%s -O %s", format, repl.QuoteWord(name))
 	}
 	return ""
+}
+
+// WithLayoutCheck returns a Grapher that calls warn if the installed Graphviz cannot render its first graph. That is not an
+// error, because the file is valid and may be meant for another machine.
+func WithLayoutCheck(draw repl.Grapher, warn func(string)) repl.Grapher {
+	var first sync.Once
+	return func(ctx context.Context, view string) (string, error) {
+		dot, err := draw(ctx, view)
+		if err != nil {
+			return "", err
+		}
+		first.Do(func() {
+			if problem := graphviz.Try(ctx, graphviz.LayoutOf(dot)); problem != nil && ctx.Err() == nil {
+				warn(fmt.Sprintf("warning: xdot and dot cannot show the %s graph on this machine: %s", view, problem))
+			}
+		})
+		return dot, nil
+	}
 }
 
 // KeepCurrent writes a graph to a file, and replaces the file atomically after every change until stop is called. stop waits for

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"dmalloc/internal/sys/graphviz"
 	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -33,7 +34,7 @@ type viewer struct {
 type viewers map[string]viewer
 
 // openXdot is `graph` without a file. The window lasts until the user closes it or the shell exits.
-func openXdot(s *repl.Shell, c *repl.Call, view string) (repl.Result, error) {
+func openXdot(s *repl.Shell, c *repl.Call, draw repl.Grapher, watch repl.GraphWatcher, view string) (repl.Result, error) {
 	r := repl.Result{Text: "opened the " + view + " graph in xdot; it follows the cluster until you close it\n", Fields: []repl.Field{{"what", view}, {"viewer", "xdot"}}}
 	if old, ok := repl.StateOf[viewers](s)[view]; ok {
 		select {
@@ -53,7 +54,6 @@ func openXdot(s *repl.Shell, c *repl.Call, view string) (repl.Result, error) {
 		return repl.Result{}, fmt.Errorf("create a file for xdot: %w", err)
 	}
 	file := filepath.Join(dir, view+".dot")
-	draw, watch := graphSource(s, view)
 	unfollow, err := KeepCurrent(c.Ctx, draw, watch, file, view, func(err error) { s.Console.Say("", err.Error()) })
 	if err != nil {
 		_ = os.RemoveAll(dir)
@@ -134,7 +134,7 @@ func installXdot() string {
 	if runtime.GOOS == "darwin" {
 		return "`brew install xdot`"
 	}
-	return "`sudo apt install xdot` (Debian, Ubuntu) or `sudo dnf install python-xdot` (Fedora)"
+	return "`sudo apt install xdot` (Debian, Ubuntu; recent releases also need " + graphviz.Package + ") or `sudo dnf install python-xdot` (Fedora)"
 }
 
 // closeViewers closes the xdot windows of a shell that ends.

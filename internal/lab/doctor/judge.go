@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/sys/graphviz"
 	"dmalloc/message"
 )
 
@@ -90,6 +91,7 @@ type Limits struct {
 type Tool struct {
 	Name, For string
 	Found     bool
+	Problem   *graphviz.Problem // why it does not work, although it was found
 }
 
 // Paging is the outcome of an attempt to make a userfaultfd.
@@ -296,9 +298,12 @@ func paging(f Facts) []Finding {
 
 func tools(f Facts) (out []Finding) {
 	for _, t := range f.Tools {
-		if t.Found {
+		switch {
+		case t.Problem != nil:
+			out = append(out, finding(t.Name, Warn, "to view or render graphs, "+t.Problem.Advice, "%s", t.Problem.Cause))
+		case t.Found:
 			out = append(out, finding(t.Name, Pass, "", "found"))
-		} else {
+		default:
 			out = append(out, finding(t.Name, Warn, "install it if you want to "+t.For+"; it is optional", "not found"))
 		}
 	}

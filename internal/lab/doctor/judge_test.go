@@ -36,7 +36,7 @@ func TestJudge(t *testing.T) {
 	}{
 		{"nothing asked", Facts{}, Pass},
 		{"all well", Facts{Nodes: 3, Ports: []Port{{Address: "127.0.0.1:7000"}, {Address: "127.0.0.1:7001"}}, Disk: &Disk{Dir: "/data", Free: 1 << 40, Total: 1 << 41, Syncs: durations(50, ms, 3*ms)},
-			Clock: &Clock{Drift: ms}, Limits: &Limits{Files: 1024, Memory: 8 << 30, Cores: 4}, Tools: []Tool{{"graphviz", "x", true}}, Hosts: []Host{{Name: "a"}},
+			Clock: &Clock{Drift: ms}, Limits: &Limits{Files: 1024, Memory: 8 << 30, Cores: 4}, Tools: []Tool{{"graphviz", "x", true, nil}}, Hosts: []Host{{Name: "a"}},
 			Cluster: &Cluster{Verdict: "healthy: 3 nodes", State: "healthy", Own: "v1", Versions: ids{0: "v1", 1: "v1"}, Clocks: offs{0: {2 * ms, ms}}}}, Pass},
 		{"port taken", Facts{Ports: []Port{{Address: "127.0.0.1:7000"}, {Address: "127.0.0.1:7001", Err: "address already in use"}}}, Fail},
 		{"data not writable", Facts{Disk: &Disk{Dir: "/data", Err: "permission denied"}}, Fail},
@@ -57,7 +57,7 @@ func TestJudge(t *testing.T) {
 		{"too few files", Facts{Nodes: 20, Limits: &Limits{Files: 128, Cores: 4}}, Fail},
 		{"little memory", Facts{Nodes: 20, Limits: &Limits{Files: 4096, Memory: 1 << 30, Cores: 4}}, Warn},
 		{"few cores", Facts{Nodes: 20, Limits: &Limits{Files: 4096, Cores: 1}}, Warn},
-		{"no tool", Facts{Tools: []Tool{{"xdot", "watch pictures", false}}}, Warn},
+		{"no tool", Facts{Tools: []Tool{{"xdot", "watch pictures", false, nil}}}, Warn},
 		{"bad hostfile", Facts{HostErr: "hosts:3: slots=many"}, Fail},
 		{"unreachable host", Facts{Hosts: []Host{{Name: "a"}, {Name: "b", Err: "ssh: no route to host"}}}, Fail},
 		{"no cluster", Facts{Cluster: &Cluster{Err: "no node of a cluster answers at 127.0.0.1:1"}}, Fail},

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"dmalloc/internal/server/company/spill"
+	"dmalloc/internal/sys/graphviz"
 	"dmalloc/internal/sys/localhost"
 	"dmalloc/internal/sys/uffd"
 )
@@ -159,13 +161,14 @@ func MeasurePaging() *Paging {
 	return &Paging{}
 }
 
-// MeasureTools looks for the programs that display graphs.
-func MeasureTools() []Tool {
+// MeasureTools looks for the programs that display graphs, and tries the layout that the graphs need.
+func MeasureTools(ctx context.Context) []Tool {
 	all := []Tool{{Name: "graphviz", For: "render graphs as SVG or PNG (dot)"}, {Name: "xdot", For: "view the live graphs that --graph writes"}}
 	for i, program := range []string{"dot", "xdot"} {
 		_, err := exec.LookPath(program)
 		all[i].Found = err == nil
 	}
+	all[0].Problem = graphviz.Try(ctx, "nop") // nop2 is in the same plugin
 	return all
 }
 

@@ -65,7 +65,7 @@ func TestMeasureOthers(t *testing.T) {
 	if c := MeasureClock(func() {}); c.Backwards != 0 {
 		t.Errorf("%+v", c)
 	}
-	if all := MeasureTools(); len(all) != 2 {
+	if all := MeasureTools(t.Context()); len(all) != 2 {
 		t.Errorf("%+v", all)
 	}
 }
