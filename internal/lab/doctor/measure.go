@@ -15,9 +15,12 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"dmalloc/internal/server/company/spill"
 	"dmalloc/internal/sys/graphviz"
 	"dmalloc/internal/sys/localhost"
+	"dmalloc/internal/sys/platform"
 	"dmalloc/internal/sys/uffd"
 )
 
@@ -35,9 +38,9 @@ func MeasureDisk(dir string) *Disk {
 	}
 	at, err := existing(d.Dir)
 	if err == nil {
-		var s syscall.Statfs_t
-		if syscall.Statfs(at, &s) == nil {
-			d.Free, d.Total = s.Bavail*uint64(s.Bsize), s.Blocks*uint64(s.Bsize)
+		var s unix.Statfs_t
+		if unix.Statfs(at, &s) == nil {
+			d.Free, d.Total = platform.DiskSpace(&s)
 		}
 		d.InMemory = spill.InMemory(at)
 		d.Syncs, err = measureSyncs(at)
