@@ -96,6 +96,15 @@ def test_holding_a_lock(direct, name, kind, monkeypatch):
     eventually(lambda: not threads("dmalloc-lock"))
 
 
+def test_an_unrecognized_interrupt_does_not_leave_a_lock_renewing(direct, name, monkeypatch):
+    monkeypatch.setattr(dmalloc.locks, "is_interrupt", lambda error: False)
+    lock = direct.lock(name, LONG).acquire()
+    monkeypatch.setattr(lock, "_release", lambda hold: passes_frame(0, None))
+    pytest.raises(Alarm, lock.release)
+    assert not lock.held
+    eventually(lambda: direct.lock_info(name) is None)
+
+
 def test_being_refused_a_lock(direct, name, kind):
     lock = direct.lock(name, LONG, wait=0)
 

@@ -58,6 +58,16 @@ def test_leaving_reports_a_loss_but_hides_no_exception(heap, name):
         raise ZeroDivisionError
 
 
+def test_leaving_reports_a_release_by_the_exit_guard(direct, name):
+    lock = direct.lock(name, LONG)
+    leave = lock.__exit__
+    lock.__enter__()
+    del leave  # as an interpreter might, if it looked the method up again at the end of the block
+    pytest.raises(dmalloc.LockLost, lock.__exit__, None, None, None)
+    with lock:
+        lock.release()
+
+
 def test_renewal_outlasts_the_ttl_and_a_hung_node(cluster, proxy, name):
     for ttl in (1, 4, 16, 64):  # a loaded machine may rightly lose a short lock
         proxy.requests.clear()

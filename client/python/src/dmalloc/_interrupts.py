@@ -17,7 +17,6 @@ import signal
 import sys
 import threading
 import traceback
-import types
 import weakref
 from collections.abc import Callable
 from typing import Any, TypeVar, cast
@@ -27,7 +26,11 @@ _F = TypeVar("_F", bound=Callable[..., Any])
 
 
 def is_interrupt(error: BaseException) -> bool:
-    """Report whether a signal handler raised the exception. Its class does not tell: sockets raise TimeoutError too."""
+    """Report whether a signal handler raised the exception. Its class does not tell: sockets raise TimeoutError too.
+
+    For a subclass of Exception this is a heuristic, so either answer must be safe. An interrupt that it misses is
+    handled like the failure that it resembles, and a failure that it takes for an interrupt reaches the caller.
+    """
     if not isinstance(error, Exception):
         return True
     frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
@@ -154,7 +157,9 @@ class _GuardedExit:
     def __get__(self, instance: object, owner: object = None) -> Callable[..., Any]:
         if instance is None:
             return self.__func__
-        method = types.MethodType(self.__func__, instance)
+        # Not a bound method, which Python 3.14 drops before it calls the function, nor a closure, which a traceback
+        # would keep alive.
+        method = functools.partial(self.__func__, instance)
         _looked_up.exit = weakref.ref(method)
         return method
 
@@ -169,8 +174,11 @@ def after_with(manager: object, action: Callable[[], object]) -> object:
 
     An interrupt can prevent `__exit__` from running at all, and does if it arrives during native code at the end of the
     block. But the statement looks up the bound `__exit__` before it calls `__enter__`, and always drops it at its end.
+
+    The language does not promise when that object is freed. If the action runs early, `__exit__` must still report any
+    failure. If it runs late, only the cleanup after such an interrupt is delayed.
     """
     method, pid = getattr(_looked_up, "exit", lambda: None)(), os.getpid()
-    if method is None or method.__self__ is not manager:
+    if method is None or method.args[0] is not manager:
         return None
     return weakref.ref(method, lambda _: os.getpid() == pid and action())

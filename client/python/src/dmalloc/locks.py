@@ -90,6 +90,7 @@ class Lock:
 
     def _after_fork(self) -> None:
         self._holds: list[_Hold] = []  # the first is the current one, and any other is about to be refused
+        self._exit_missed = False  # `after_with` has released the latest hold
         self._registry.discard(self)
 
     def __repr__(self) -> str:
@@ -148,7 +149,8 @@ class Lock:
                 raise InvalidArgument(
                     f"this Lock for {self.name!r} is in use; release it, or call heap.lock for another"
                 )
-            hold.scope = after_with(self, functools.partial(self._abandon, hold))
+            self._exit_missed = False
+            hold.scope = after_with(self, functools.partial(self._on_missed_exit, hold))
             hold.keeper.start()
             # The grace lets the last answer arrive, even if one node hangs.
             limit = self._wait + self._transport.attempt_timeout + 1 if self._wait else math.inf
@@ -260,6 +262,10 @@ class Lock:
         hold.ended.set()
         hold.scope = None
 
+    def _on_missed_exit(self, hold: _Hold) -> None:
+        self._exit_missed = True
+        self._abandon(hold)
+
     def _abandon(self, hold: _Hold, block: bool = True) -> None:
         """Give up after an interrupt or an outage, whatever state it has left."""
         self._end(hold)
@@ -304,7 +310,7 @@ class Lock:
             if hold.releaser.setdefault("caller", caller) is caller:
                 self._release(hold)
         except BaseException as error:
-            if is_interrupt(error):
+            if not hold.ended.is_set() or is_interrupt(error):
                 self._abandon(hold)
             raise
 
@@ -346,6 +352,11 @@ class Lock:
     @guarded_exit
     def __exit__(self, kind: type[BaseException] | None, *exception: object) -> None:
         if kind is None:
+            if self._exit_missed:
+                raise LockLost(
+                    f"lock {self.name!r} was released before the end of its `with` block, because Python discarded "
+                    "`__exit__`; others may have held it since; use acquire() and release() instead"
+                )
             self.release()
         elif kind is KeyboardInterrupt and (hold := self._acquired()):
             self._abandon(hold)  # Ctrl-C must not wait for the end of an outage
