@@ -1,4 +1,5 @@
 import hashlib
+import operator
 from collections import OrderedDict
 from datetime import timedelta
 
@@ -6,6 +7,7 @@ import pytest
 
 import dmalloc
 from harness import events_until, eventually, unique
+from proxy import refusal
 
 AWKWARD = ["/", "a/b", ".", "..", "../x", "%", "%2F", "?watch=true", "a&b=c", "#", "+", " ", "é☃😀", "remove", "watch"]
 AWKWARD += ["a\r\nX: y", "\0", "\u2028", "a,b", '["x"]', "\\"]
@@ -131,6 +133,30 @@ def test_copying_while_keys_disappear(direct, proxied, proxy, name):
         del table[key]
         pytest.raises(KeyError, lambda: copied[key])
         break
+
+
+def test_calls_from_one_instruction_read_current_values(direct, proxied, proxy, name):
+    def worker():
+        """Make every call from the same instruction and frame, as a thread pool does."""
+        result = None
+        while True:
+            function, *arguments = yield result
+            try:
+                result = function(*arguments)
+            except dmalloc.Error as error:
+                result = error
+
+    direct.create_table(name, "int").put_batch({key: "old" for key in range(1001)})
+    table, call = proxied.table(name), worker().send
+    call(None)
+    assert len(call([list, call([table.keys])])) == 1001
+    table[0] = "after a listing"
+    assert call([operator.getitem, table, 0]) == "after a listing"
+
+    proxy.intercept = lambda request: refusal(403, "forbidden") if "from=" in request.target else None
+    assert isinstance(call([dict, table]), dmalloc.Error)
+    table[0] = "after a failed copy"
+    assert call([operator.getitem, table, 0]) == "after a failed copy"
 
 
 def test_keys_stay_text(heap, name):

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import sys
+import inspect
 import threading
+import weakref
 from collections.abc import ItemsView, Iterator, KeysView, ValuesView
 from typing import TYPE_CHECKING, Any
 
@@ -13,7 +14,9 @@ if TYPE_CHECKING:
 
 def call_site() -> object:
     """Identify the bytecode instruction that has called the calling function, directly or through native code."""
-    frame = sys._getframe(1).f_back
+    frame = inspect.currentframe()  # None in an interpreter without frames
+    for _ in range(2):
+        frame = frame.f_back if frame else None
     return frame and (id(frame), frame.f_code, frame.f_lasti)
 
 
@@ -21,7 +24,8 @@ class Copy(threading.local):
     """The values for a `dict(table)`, `{**table}` or `dict.update(table)` that this thread is running.
 
     These call `keys`, iterate over the result, and then look up each key, which may be gone by then. Python has no hook
-    for them, but only they make all of those calls from one instruction. No other lookup gets a value from here.
+    for them, but they make all of those calls from one instruction, and drop the view before they take the first key.
+    In an interpreter that does otherwise, each lookup is a request, and raises KeyError if the key is gone.
     """
 
     def __init__(self) -> None:
@@ -37,14 +41,24 @@ class Keys(KeysView[Any]):
         self._site = site
 
     def __iter__(self) -> Iterator[Any]:
-        return self._copy() if self._site and call_site() == self._site else iter(self._mapping)
+        if self._site and call_site() == self._site:
+            return _copy_keys(self._mapping, self._site, weakref.ref(self))
+        return iter(self._mapping)
 
-    def _copy(self) -> Iterator[Any]:
-        copy = self._mapping._copy
-        copy.site, copy.values = self._site, {}
-        for row in self._mapping.scan():
-            copy.values[row.key] = row.value
+
+def _copy_keys(table: Table, site: object, view: weakref.ref[Keys]) -> Iterator[Any]:
+    if view() is not None:  # not a copy: a thread pool, too, makes all its calls from one instruction
+        yield from table
+        return
+    values: dict[Any, Any] = {}
+    table._copy.site, table._copy.values = site, values
+    try:
+        for row in table.scan():
+            values[row.key] = row.value
             yield row.key
+    except BaseException:
+        values.clear()  # the copy has failed, and will not look them up
+        raise
 
 
 class Items(ItemsView[Any, Any]):
