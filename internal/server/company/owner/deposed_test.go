@@ -9,6 +9,7 @@ import (
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/message"
 )
 
@@ -18,10 +19,12 @@ func TestDeposedLeaderGetsNoLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net, elected, release := newTestNetwork(t), make(chan message.NodeID, 1), make(chan struct{})
 		defer close(release)
+		// Blocking OnLeader also blocks Dragonboat's new connections. With latency, a candidate has opened both before it wins.
+		net.latency = time.Microsecond
 		var taken atomic.Bool
 		var owners []testOwner
 		for id := range message.NodeID(3) {
-			cfg := net.config(id, t.TempDir())
+			cfg := net.config(id, memdir.New(t))
 			cfg.OnLeader = func(_ message.CompanyID, _ uint64, leader message.NodeID) {
 				if leader == id && taken.CompareAndSwap(false, true) {
 					elected <- id

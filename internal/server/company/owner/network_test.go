@@ -16,6 +16,7 @@ type testNetwork struct {
 	inboxes  [3]Inbox
 	queues   [3]chan func()
 	isolated [3]atomic.Bool
+	latency  time.Duration // of each batch; set it before a host starts
 }
 
 func newTestNetwork(t *testing.T) *testNetwork {
@@ -27,6 +28,7 @@ func newTestNetwork(t *testing.T) *testNetwork {
 			for {
 				select {
 				case deliver := <-n.queues[i]:
+					time.Sleep(n.latency)
 					deliver()
 				case <-done:
 					return
