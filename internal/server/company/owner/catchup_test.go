@@ -4,8 +4,10 @@ import (
 	"io"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
@@ -53,36 +55,38 @@ func (l *endlessLoader) Load(r io.Reader) (func(), error) {
 // A replica that is loading its snapshot is busy, does not lead, refuses requests at once, and can be stopped without harm.
 func TestStopWhileLoading(t *testing.T) {
 	slow.Skip(t)
-	dir := t.TempDir()
-	h, r := startWithGap(t, dir, time.Hour, &seqMachine{})
-	writeAndSettle(t, r, 7, 100)
-	r.snapshot(testContext(t), 0)
-	writeAndSettle(t, r, 8, 100)
-	h.Close()
+	synctest.Test(t, func(t *testing.T) {
+		dir := memdir.New(t)
+		h, r := startWithGap(t, dir, time.Hour, &seqMachine{})
+		writeAndSettle(t, r, 7, 100)
+		r.snapshot(testContext(t), 0)
+		writeAndSettle(t, r, 8, 100)
+		h.Close()
 
-	cfg := singleNodeConfig(dir)
-	cfg.Journal, cfg.Failed = NewJournal, func(err error) { t.Error(err) }
-	h, err := Open(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	loader := &endlessLoader{seqMachine: &seqMachine{}}
-	if r, err = h.Start(singleSeat(h), loader); err != nil {
-		t.Fatal(err)
-	}
-	waitUntil(t, "the snapshot is being loaded", loader.began.Load)
-	time.Sleep(100 * time.Millisecond) // ten election timeouts
-	if _, busy := h.Progress(); !busy || r.Leads() || propose(r, 9, 0) != message.NotLeader {
-		t.Errorf("busy is %v, and Leads is %v", busy, r.Leads())
-	}
-	h.Close()
-
-	state := &seqMachine{}
-	h, r = startWithGap(t, dir, time.Hour, state)
-	defer h.Close()
-	r.View(func(Machine) {
-		if len(state.seqs) != 2 {
-			t.Errorf("the writes after the next start are %v", state.seqs)
+		cfg := singleNodeConfig(dir)
+		cfg.Journal, cfg.Failed = NewJournal, func(err error) { t.Error(err) }
+		h, err := Open(cfg)
+		if err != nil {
+			t.Fatal(err)
 		}
+		loader := &endlessLoader{seqMachine: &seqMachine{}}
+		if r, err = h.Start(singleSeat(h), loader); err != nil {
+			t.Fatal(err)
+		}
+		waitUntil(t, "the snapshot is being loaded", loader.began.Load)
+		time.Sleep(100 * time.Millisecond) // ten election timeouts
+		if _, busy := h.Progress(); !busy || r.Leads() || propose(r, 9, 0) != message.NotLeader {
+			t.Errorf("busy is %v, and Leads is %v", busy, r.Leads())
+		}
+		h.Close()
+
+		state := &seqMachine{}
+		h, r = startWithGap(t, dir, time.Hour, state)
+		defer h.Close()
+		r.View(func(Machine) {
+			if len(state.seqs) != 2 {
+				t.Errorf("the writes after the next start are %v", state.seqs)
+			}
+		})
 	})
 }

@@ -5,11 +5,13 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"dmalloc/internal/testing/memdir"
 )
 
 // A request for a future index waits for that entry, and gets a state that includes it.
 func TestSumsWaitForTheirEntry(t *testing.T) {
-	h, r, _, err := openSingleNode(singleNodeConfig(t.TempDir()))
+	h, r, _, err := openSingleNode(singleNodeConfig(memdir.New(t)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/message"
 )
 
@@ -44,7 +45,7 @@ func TestCloseDuringNestedDelivery(t *testing.T) {
 
 // Dragonboat may report an election while the replica stops.
 func TestStoppedReplicaDoesNotLead(t *testing.T) {
-	h, r, _, err := openSingleNode(singleNodeConfig(t.TempDir()))
+	h, r, _, err := openSingleNode(singleNodeConfig(memdir.New(t)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 
 	sm "github.com/lni/dragonboat/v4/statemachine"
 
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/message"
 )
 
@@ -48,7 +49,7 @@ func (h blockedImage) WriteTo(w io.Writer) (int64, error) {
 
 func startSingleNode(t *testing.T, state Machine) (*Host, *Replica) {
 	t.Helper()
-	h, err := Open(singleNodeConfig(t.TempDir()))
+	h, err := Open(singleNodeConfig(memdir.New(t)))
 	if err != nil {
 		t.Fatal(err)
 	}

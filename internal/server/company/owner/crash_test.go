@@ -60,8 +60,8 @@ func (c *crashFS) tree() tree {
 			if err != nil {
 				panic(err)
 			}
-			b, err := io.ReadAll(f)
-			if err != nil {
+			b := make([]byte, info.Size())
+			if _, err := io.ReadFull(f, b); err != nil {
 				panic(err)
 			}
 			_ = f.Close()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lni/dragonboat/v4"
 
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
@@ -17,9 +18,10 @@ import (
 // A node that is killed at any step of deleting a replica can restart and complete the deletion.
 func TestInterruptedDropResumes(t *testing.T) {
 	slow.Skip(t)
+	t.Parallel()
 	for _, snapshot := range []bool{false, true} {
 		t.Run(fmt.Sprintf("snapshot %v", snapshot), func(t *testing.T) {
-			dir := t.TempDir()
+			dir := memdir.New(t)
 			h, r, _, err := openSingleNode(singleNodeConfig(dir))
 			if err != nil {
 				t.Fatal(err)
@@ -54,7 +56,7 @@ func TestInterruptedDropResumes(t *testing.T) {
 			images["a part of the snapshot deleted"] = withoutFiles(marked, "metadata")
 			images["half a mark"] = withEmptyMarker(marked)
 			for name, image := range images {
-				again := t.TempDir()
+				again := memdir.New(t)
 				if err := image.save(again); err != nil {
 					t.Fatal(err)
 				}
@@ -76,7 +78,7 @@ func TestInterruptedDropResumes(t *testing.T) {
 				}
 				h.Close()
 			}
-			again := t.TempDir()
+			again := memdir.New(t)
 			if err := images["the founders deleted"].save(again); err != nil {
 				t.Fatal(err)
 			}
@@ -93,7 +95,7 @@ func TestInterruptedDropResumes(t *testing.T) {
 // An old and a new replica of a company can both have a log, if the deletion of the old one has not finished. The Host knows
 // both, and can drop the old one while the new one runs.
 func TestTwoReplicasOfACompany(t *testing.T) {
-	dir := t.TempDir()
+	dir := memdir.New(t)
 	h, r, _, err := openSingleNode(singleNodeConfig(dir))
 	if err != nil {
 		t.Fatal(err)

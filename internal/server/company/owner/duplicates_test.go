@@ -4,12 +4,13 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/message"
 )
 
 // Duplicates of a large request in flight share its entry and its reply. A duplicate that arrives later gets its own entry.
 func TestDuplicatesShareAnEntry(t *testing.T) {
-	h, r, state, err := openSingleNode(singleNodeConfig(t.TempDir()))
+	h, r, state, err := openSingleNode(singleNodeConfig(memdir.New(t)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/message"
 )
 
@@ -37,7 +38,7 @@ func unreadableEntries(t *testing.T) map[string][]byte {
 func TestOwnerStopsAtAnEntryItCannotApply(t *testing.T) {
 	for reason, entry := range unreadableEntries(t) {
 		t.Run(reason, func(t *testing.T) {
-			cfg, failed := singleNodeConfig(t.TempDir()), make(chan error, 1)
+			cfg, failed := singleNodeConfig(memdir.New(t)), make(chan error, 1)
 			cfg.Failed = func(err error) { failed <- err }
 			h, r, state, err := openSingleNode(cfg)
 			if err != nil {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"runtime"
 	"testing"
 	"time"
 
@@ -16,6 +17,13 @@ import (
 
 func init() {
 	logger.SetLoggerFactory(func(string) logger.ILogger { return quietLogger{} })
+}
+
+func TestMain(m *testing.M) {
+	// Each start of a replica allocates megabytes of buffers, so a small heap would be collected all the time.
+	ballast := make([]byte, 64<<20)
+	m.Run()
+	runtime.KeepAlive(ballast)
 }
 
 type quietLogger struct{}
@@ -91,7 +99,9 @@ const testCluster = "00c0ffee"
 
 // singleNodeConfig returns the configuration of a single-node cluster.
 func singleNodeConfig(dir string) Config {
+	booted := time.Now().Add(-time.Hour)
 	return Config{Node: 0, Incarnation: 1, Dir: dir, Carrier: nullCarrier{}, Inbox: &Inbox{},
+		Uptime:   func() time.Duration { return time.Since(booted) }, // so that leases follow the virtual clock in a bubble
 		Settings: message.Settings{Cluster: testCluster, Tick: 1, Election: 10, Heartbeat: 1, Executors: 1, LogShards: 1}}
 }
 

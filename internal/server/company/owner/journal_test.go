@@ -71,6 +71,7 @@ func copyAsIfKilled(t *testing.T, dir string) string {
 
 func TestJournalRestoresUnsyncedLogs(t *testing.T) {
 	slow.Skip(t)
+	t.Parallel()
 	dir := t.TempDir()
 	h, all, _ := openMany(t, dir, NewJournal)
 	end := sync.OnceFunc(h.Close)

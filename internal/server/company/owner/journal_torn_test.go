@@ -24,6 +24,7 @@ func appendJournalRecord(journal []byte, pieces int) []byte {
 
 // The records of the logs inside a torn record of the journal have valid checksums, but do not show that the journal goes on.
 func TestTornJournalRecordIsNotDamage(t *testing.T) {
+	t.Parallel()
 	const sector = 512
 	dir, fill := t.TempDir(), bytes.Repeat(tanlog.FillPattern(), 8192)
 	read := func(image []byte) (start, salvage error) {

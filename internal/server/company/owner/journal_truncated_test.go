@@ -12,6 +12,7 @@ import (
 // A journal that has lost its end may have lost acknowledged changes. The node refuses it at every start.
 func TestTruncatedJournalIsRefused(t *testing.T) {
 	slow.Skip(t)
+	t.Parallel()
 	dir := t.TempDir()
 	h, all, _ := openMany(t, dir, NewJournal)
 	defer h.Close()

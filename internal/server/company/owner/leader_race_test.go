@@ -6,12 +6,13 @@ import (
 
 	"github.com/lni/dragonboat/v4/raftio"
 
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/message"
 )
 
 // A node that has just started may hear of a leader while it learns from the directory where that replica is.
 func TestLeaderIsKnownWhicheverArrivesFirst(t *testing.T) {
-	h, r, _, err := openSingleNode(singleNodeConfig(t.TempDir()))
+	h, r, _, err := openSingleNode(singleNodeConfig(memdir.New(t)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/message"
 )
 
@@ -27,7 +28,7 @@ func (d *readHookMachine) Read(m *message.Message) *message.Message {
 // the data, so the reads are repeated after a ReadIndex.
 func TestReadsAreRepeatedIfLeaseEnds(t *testing.T) {
 	var rounds atomic.Int64
-	cfg := singleNodeConfig(t.TempDir())
+	cfg := singleNodeConfig(memdir.New(t))
 	cfg.ObserveReadIndex = func(time.Duration) { rounds.Add(1) }
 	h, err := Open(cfg)
 	if err != nil {

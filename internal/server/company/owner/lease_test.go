@@ -5,13 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/message"
 )
 
 // A confirmed leader serves reads without a ReadIndex, until its lease is revoked or expires.
 func TestReadsUnderLease(t *testing.T) {
 	var rounds atomic.Int64
-	cfg := singleNodeConfig(t.TempDir())
+	cfg := singleNodeConfig(memdir.New(t))
 	cfg.ObserveReadIndex = func(time.Duration) { rounds.Add(1) }
 	h, r, _, err := openSingleNode(cfg)
 	if err != nil {

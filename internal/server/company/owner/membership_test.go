@@ -5,6 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/message"
 )
 
@@ -13,7 +14,7 @@ import (
 func TestHostStatusIsLinearAndReportsConfigChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const few, many, each = 2, 24, 5 // each: allocations per replica
-		cfg := singleNodeConfig(t.TempDir())
+		cfg := singleNodeConfig(memdir.New(t))
 		cfg.Settings.Tick = 100 // reduces background activity
 		h, err := Open(cfg)
 		if err != nil {

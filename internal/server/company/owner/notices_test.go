@@ -8,6 +8,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/message"
 )
 
@@ -29,7 +30,7 @@ func (o commitRecorder) SendRaft(_ message.NodeID, _ uint64, parts ...[]byte) er
 }
 
 func TestCommitNoticeIsDeferredNotLost(t *testing.T) {
-	cfg, net := singleNodeConfig(t.TempDir()), commitRecorder{commits: make(chan uint64, 4)}
+	cfg, net := singleNodeConfig(memdir.New(t)), commitRecorder{commits: make(chan uint64, 4)}
 	cfg.Carrier = net
 	h, r, _, err := openSingleNode(cfg)
 	if err != nil {

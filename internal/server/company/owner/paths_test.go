@@ -11,6 +11,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/message"
 )
 
@@ -75,7 +76,7 @@ func TestRelocatedDirectoryRebuildsAReplica(t *testing.T) {
 			t.Run(fmt.Sprintf("format %d to %d, %s", formats[0], formats[1], name), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					net := newTestNetwork(t)
-					cfg := net.config(0, filepath.Join(t.TempDir(), "node"))
+					cfg := net.config(0, filepath.Join(memdir.New(t), "node"))
 					cfg.Settings.Version = formats[0]
 					want := map[int]string{5: cfg.Dir, 6: virtualDir}[formats[0]]
 					if stored := snapshotted(t, cfg); !strings.HasPrefix(stored, want+"/raft/") {
@@ -85,7 +86,7 @@ func TestRelocatedDirectoryRebuildsAReplica(t *testing.T) {
 					cfg.Dir, cfg.Settings.Version = change(t, cfg.Dir), formats[1]
 					leader := startOwner(t, cfg, founderSeat(1))
 					commitAtLeader(t, []testOwner{leader}, 2, 0)
-					joiner := startOwner(t, net.config(1, t.TempDir()), Assignment{Join: true})
+					joiner := startOwner(t, net.config(1, memdir.New(t)), Assignment{Join: true})
 					members, err := leader.membership(testContext(t))
 					must(t, err)
 					must(t, leader.ChangeMembership(testContext(t), ring.Step{Kind: ring.Join, Node: 1, Replica: 2}, 1, members.ConfigChangeID))
@@ -97,12 +98,14 @@ func TestRelocatedDirectoryRebuildsAReplica(t *testing.T) {
 }
 
 func TestLogsOfTwoHostsAreRefused(t *testing.T) {
-	cfg := newTestNetwork(t).config(0, t.TempDir())
-	snapshotted(t, cfg)
-	host, err := os.Hostname()
-	must(t, err)
-	must(t, os.CopyFS(filepath.Join(cfg.Dir, raftDir, "other"), os.DirFS(filepath.Join(cfg.Dir, raftDir, host))))
-	if _, err := Open(cfg); message.CodeOf(err) != message.Corrupt || !strings.Contains(err.Error(), "more than one directory") {
-		t.Errorf("Open returned %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		cfg := newTestNetwork(t).config(0, memdir.New(t))
+		snapshotted(t, cfg)
+		host, err := os.Hostname()
+		must(t, err)
+		must(t, os.CopyFS(filepath.Join(cfg.Dir, raftDir, "other"), os.DirFS(filepath.Join(cfg.Dir, raftDir, host))))
+		if _, err := Open(cfg); message.CodeOf(err) != message.Corrupt || !strings.Contains(err.Error(), "more than one directory") {
+			t.Errorf("Open returned %v", err)
+		}
+	})
 }

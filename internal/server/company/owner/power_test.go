@@ -13,6 +13,7 @@ import (
 	"github.com/lni/dragonboat/v4"
 
 	"dmalloc/internal/server/company/owner/tanlog"
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
@@ -28,6 +29,7 @@ const (
 // instead, after which the node reads unsynced data from the page cache as if it were durable.
 func TestPowerLoss(t *testing.T) {
 	slow.Skip(t)
+	t.Parallel()
 	begin := time.Now()
 	var acked, unknown, kills atomic.Int64
 	var nodes sync.WaitGroup
@@ -38,7 +40,7 @@ func TestPowerLoss(t *testing.T) {
 			var w *crashNode
 			for losses := 0; losses < each && !t.Failed(); {
 				if w == nil || w.lives > powerLives {
-					w = &crashNode{t: t, rnd: rnd, fs: newCrashFS(), dir: filepath.Join(t.TempDir(), fmt.Sprint(node)), acked: map[uint64]bool{}}
+					w = &crashNode{t: t, rnd: rnd, fs: newCrashFS(), dir: filepath.Join(memdir.New(t), fmt.Sprint(node)), acked: map[uint64]bool{}}
 				}
 				if rnd.IntN(4) == 0 {
 					w.run(false)

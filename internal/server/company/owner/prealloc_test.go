@@ -17,6 +17,7 @@ import (
 // with every acknowledged write, and removes both.
 func TestStartTruncatesPreallocatedSpace(t *testing.T) {
 	slow.Skip(t)
+	t.Parallel()
 	_, killed, next := dataDirImages(t)
 	for _, unfinished := range []bool{false, true} {
 		dir := t.TempDir()

@@ -8,6 +8,7 @@ import (
 	sm "github.com/lni/dragonboat/v4/statemachine"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/message"
 )
 
@@ -63,7 +64,7 @@ func TestDeliveredResultsAreNotOverwritten(t *testing.T) {
 
 // A reply that a caller retains is not overwritten by other replies from the same entry.
 func TestRepliesAreNotOverwritten(t *testing.T) {
-	h, r, _, err := openSingleNode(singleNodeConfig(t.TempDir()))
+	h, r, _, err := openSingleNode(singleNodeConfig(memdir.New(t)))
 	if err != nil {
 		t.Fatal(err)
 	}

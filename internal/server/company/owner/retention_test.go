@@ -8,10 +8,12 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	sm "github.com/lni/dragonboat/v4/statemachine"
 
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
@@ -64,6 +66,7 @@ func writeAndSettle(t *testing.T, r *Replica, seq uint64, size int) {
 // The log of a burst is deleted when the replica becomes idle, and so is the log of a replica that is dropped.
 func TestDiskSpaceIsReturned(t *testing.T) {
 	slow.Skip(t)
+	t.Parallel()
 	for _, end := range []string{"idle", "dropped"} {
 		t.Run(end, func(t *testing.T) {
 			dir := t.TempDir()
@@ -131,6 +134,7 @@ func idleReplicaAsks(t *testing.T, stateSize uint64) {
 
 // For any state and rate, snapshots add at most half to what is written, and the log stays within its documented bound.
 func TestRetentionBounds(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(200) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		state, size, rate := uint64(1)<<rnd.IntN(31), uint64(1)<<(6+rnd.IntN(15)), uint64(1)<<(10+rnd.IntN(18))
@@ -240,45 +244,47 @@ func (l *loadCounter) Load(r io.Reader) (func(), error) {
 // A follower that misses a few entries gets them from the log, although the others have rotated theirs meanwhile.
 func TestFollowerCatchesUpAcrossARotation(t *testing.T) {
 	slow.Skip(t)
-	network := newTestNetwork(t)
-	var owners []testOwner
-	for id := range message.NodeID(3) {
-		owners = append(owners, startOwner(t, network.config(id, t.TempDir()), founderSeat(3)))
-	}
-	var leader testOwner
-	for seq := range uint64(100) {
-		leader = commitAtLeader(t, owners, seq, 100)
-	}
-	node := (leader.host.cfg.Node + 1) % 3
-	late := owners[node]
-	waitUntil(t, "the follower is up to date", func() bool { return late.has(99) })
-	counter := &loadCounter{seqMachine: late.state}
-	late.machine.mu.Lock()
-	late.machine.state = counter
-	late.machine.mu.Unlock()
-
-	network.isolated[node].Store(true)
-	others := []testOwner{owners[(node+1)%3], owners[(node+2)%3]}
-	for seq := range uint64(20) {
-		commitAtLeader(t, others, 100+seq, 100)
-	}
-	for _, o := range others {
-		o.machine.mu.Lock()
-		o.machine.log.applied = time.Now().Add(time.Hour) // not idle, however slow this machine is
-		o.machine.mu.Unlock()
-		o.host.snapshot(o.Replica)
-		log, err := o.host.nh.GetLogReader(o.shard())
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		network := newTestNetwork(t)
+		var owners []testOwner
+		for id := range message.NodeID(3) {
+			owners = append(owners, startOwner(t, network.config(id, memdir.New(t)), founderSeat(3)))
 		}
-		waitUntil(t, "the log is compacted", func() bool { first, _ := log.GetRange(); return first > 1 })
-	}
-	network.isolated[node].Store(false)
-	commitAtLeader(t, others, 120, 100)
-	waitUntil(t, "the follower has caught up", func() bool { return late.has(119) })
-	if n := counter.loads.Load(); n != 0 {
-		t.Errorf("the follower loaded %d snapshots", n)
-	}
+		var leader testOwner
+		for seq := range uint64(100) {
+			leader = commitAtLeader(t, owners, seq, 100)
+		}
+		node := (leader.host.cfg.Node + 1) % 3
+		late := owners[node]
+		waitUntil(t, "the follower is up to date", func() bool { return late.has(99) })
+		counter := &loadCounter{seqMachine: late.state}
+		late.machine.mu.Lock()
+		late.machine.state = counter
+		late.machine.mu.Unlock()
+
+		network.isolated[node].Store(true)
+		others := []testOwner{owners[(node+1)%3], owners[(node+2)%3]}
+		for seq := range uint64(20) {
+			commitAtLeader(t, others, 100+seq, 100)
+		}
+		for _, o := range others {
+			o.machine.mu.Lock()
+			o.machine.log.applied = time.Now().Add(time.Hour) // not idle, however slow this machine is
+			o.machine.mu.Unlock()
+			o.host.snapshot(o.Replica)
+			log, err := o.host.nh.GetLogReader(o.shard())
+			if err != nil {
+				t.Fatal(err)
+			}
+			waitUntil(t, "the log is compacted", func() bool { first, _ := log.GetRange(); return first > 1 })
+		}
+		network.isolated[node].Store(false)
+		commitAtLeader(t, others, 120, 100)
+		waitUntil(t, "the follower has caught up", func() bool { return late.has(119) })
+		if n := counter.loads.Load(); n != 0 {
+			t.Errorf("the follower loaded %d snapshots", n)
+		}
+	})
 }
 
 // nthSync is a disk that stops before one sync, until it is released.

@@ -9,11 +9,13 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
 	"github.com/lni/vfs"
 
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
@@ -83,65 +85,67 @@ func recoverCompany(t testing.TB, cfg Config) (*Host, *Replica, *seqMachine, err
 // that replaces the seed.
 func TestNewGenerationKeepsState(t *testing.T) {
 	slow.Skip(t)
-	cfg := singleNodeConfig(t.TempDir())
-	h, r, _, err := openSingleNode(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	awaitCaughtUp(t, r)
-	for seq := uint64(1); seq <= 20; seq++ {
-		if code := propose(r, seq, 10); code != message.Done {
-			t.Fatal(code)
-		}
-	}
-	_, before, _ := r.Leader()
-	told := r.Status().Applied
-	h.Close()
-	var want []uint64
-	for seq := uint64(1); seq <= 20; seq++ {
-		want = append(want, seq)
-	}
-	for life := range uint64(4) {
-		h, r, state, err := recoverCompany(t, cfg)
+	synctest.Test(t, func(t *testing.T) {
+		cfg := singleNodeConfig(memdir.New(t))
+		h, r, _, err := openSingleNode(cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
 		awaitCaughtUp(t, r)
-		if _, term, _ := r.Leader(); term <= before || term>>32 != 1 {
-			t.Errorf("it begins anew in term %d, after %d", term, before)
+		for seq := uint64(1); seq <= 20; seq++ {
+			if code := propose(r, seq, 10); code != message.Done {
+				t.Fatal(code)
+			}
 		}
-		r.View(func(Machine) {
-			if got := state.seqs; !slices.Equal(withoutZeros(got), want) {
-				t.Errorf("life %d has %v, want %v", life, got, want)
-			}
-		})
-		if code := propose(r, 100+life, 10); code != message.Done {
-			t.Fatal(code)
+		_, before, _ := r.Leader()
+		told := r.Status().Applied
+		h.Close()
+		var want []uint64
+		for seq := uint64(1); seq <= 20; seq++ {
+			want = append(want, seq)
 		}
-		want = append(want, 100+life)
-		r.View(func(Machine) {
-			if state.Index() <= told {
-				t.Errorf("it goes on at index %d, after %d", state.Index(), told)
-			}
-		})
-		told = max(told, r.Status().Applied)
-		if life == 2 {
-			if err := r.Seal(testContext(t)); err != nil {
-				t.Fatal(err)
-			}
-			log, err := h.nh.GetLogReader(r.shard())
+		for life := range uint64(4) {
+			h, r, state, err := recoverCompany(t, cfg)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if first, _ := log.GetRange(); first <= 1 {
-				t.Errorf("the log begins at %d, and who joined would replay it", first)
+			awaitCaughtUp(t, r)
+			if _, term, _ := r.Leader(); term <= before || term>>32 != 1 {
+				t.Errorf("it begins anew in term %d, after %d", term, before)
 			}
-			if err := h.RemoveSeed(1, 2); err != nil || h.HasSeed(1, 2) {
-				t.Fatal("the seed is still there", err)
+			r.View(func(Machine) {
+				if got := state.seqs; !slices.Equal(withoutZeros(got), want) {
+					t.Errorf("life %d has %v, want %v", life, got, want)
+				}
+			})
+			if code := propose(r, 100+life, 10); code != message.Done {
+				t.Fatal(code)
 			}
+			want = append(want, 100+life)
+			r.View(func(Machine) {
+				if state.Index() <= told {
+					t.Errorf("it goes on at index %d, after %d", state.Index(), told)
+				}
+			})
+			told = max(told, r.Status().Applied)
+			if life == 2 {
+				if err := r.Seal(testContext(t)); err != nil {
+					t.Fatal(err)
+				}
+				log, err := h.nh.GetLogReader(r.shard())
+				if err != nil {
+					t.Fatal(err)
+				}
+				if first, _ := log.GetRange(); first <= 1 {
+					t.Errorf("the log begins at %d, and who joined would replay it", first)
+				}
+				if err := h.RemoveSeed(1, 2); err != nil || h.HasSeed(1, 2) {
+					t.Fatal("the seed is still there", err)
+				}
+			}
+			h.Close()
 		}
-		h.Close()
-	}
+	})
 }
 
 // withoutZeros returns seqs without the sequence number 0.
@@ -177,7 +181,7 @@ func (c *hookFS) OpenDir(name string) (vfs.File, error) {
 
 // A missing or corrupt seed is never treated as an empty state. A partly written one has only its temporary name.
 func TestDamagedSeed(t *testing.T) {
-	dir := t.TempDir()
+	dir := memdir.New(t)
 	h, err := Open(singleNodeConfig(dir))
 	if err != nil {
 		t.Fatal(err)
@@ -212,7 +216,7 @@ func TestNoSeedBeforeTheSnapshotIsLoaded(t *testing.T) {
 		t.Errorf("when it is loaded: %v", err)
 	}
 
-	cfg := singleNodeConfig(t.TempDir())
+	cfg := singleNodeConfig(memdir.New(t))
 	h, r, _, err := openSingleNode(cfg)
 	if err != nil {
 		t.Fatal(err)

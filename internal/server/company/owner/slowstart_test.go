@@ -9,6 +9,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 	"github.com/lni/vfs"
 
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
@@ -49,6 +50,8 @@ func (f *slowLog) Seek(offset int64, whence int) (int64, error) {
 // A company restarts although reading the last record of each log takes longer than an election timeout.
 func TestRestartWithALargeLastRecord(t *testing.T) {
 	slow.Skip(t)
+	t.Parallel()
+	var cases sync.WaitGroup // they mostly sleep, so all run at once, however few cores there are
 	for name, c := range map[string]struct {
 		copies    int
 		committed bool
@@ -58,27 +61,32 @@ func TestRestartWithALargeLastRecord(t *testing.T) {
 		"committed, one owner lacks it":   {2, true},
 		"uncommitted, one owner lacks it": {2, false},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			net, dirs := newTestNetwork(t), []string{t.TempDir(), t.TempDir(), t.TempDir()}
-			for id, dir := range dirs[:c.copies] {
-				endLogWithLargeRecord(t, message.NodeID(id), dir, c.committed)
-			}
-			disk := &slowReads{FS: vfs.Default, perMiB: 500 * time.Millisecond}
-			owners := make([]testOwner, len(dirs))
-			var starts sync.WaitGroup
-			for id, dir := range dirs {
-				cfg := net.config(message.NodeID(id), dir)
-				cfg.Files = disk
-				starts.Go(func() { owners[id] = startOwner(t, cfg, founderSeat(3)) })
-			}
-			starts.Wait()
-			defer func() { t.Logf("%d MiB were read from the logs", disk.bytes.Load()>>20) }()
-			commitAtLeader(t, owners, 2, 0)
-			for _, o := range owners {
-				waitUntil(t, "every owner has both writes", func() bool { return o.has(1) && o.has(2) })
-			}
+		cases.Go(func() {
+			t.Run(name, func(t *testing.T) { restartWithLargeRecord(t, c.copies, c.committed) })
 		})
+	}
+	cases.Wait()
+}
+
+// restartWithLargeRecord needs real time: Dragonboat holds mutexes during the slow reads, which would stop a virtual clock.
+func restartWithLargeRecord(t *testing.T, copies int, committed bool) {
+	net, dirs := newTestNetwork(t), []string{memdir.New(t), memdir.New(t), memdir.New(t)}
+	for id, dir := range dirs[:copies] {
+		endLogWithLargeRecord(t, message.NodeID(id), dir, committed)
+	}
+	disk := &slowReads{FS: vfs.Default, perMiB: 500 * time.Millisecond}
+	owners := make([]testOwner, len(dirs))
+	var starts sync.WaitGroup
+	for id, dir := range dirs {
+		cfg := net.config(message.NodeID(id), dir)
+		cfg.Files = disk
+		starts.Go(func() { owners[id] = startOwner(t, cfg, founderSeat(3)) })
+	}
+	starts.Wait()
+	defer func() { t.Logf("%d MiB were read from the logs", disk.bytes.Load()>>20) }()
+	commitAtLeader(t, owners, 2, 0)
+	for _, o := range owners {
+		waitUntil(t, "every owner has both writes", func() bool { return o.has(1) && o.has(2) })
 	}
 }
 
