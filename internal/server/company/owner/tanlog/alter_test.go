@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/lni/dragonboat/v4/raftpb"
 
@@ -155,31 +156,33 @@ func expectEntriesAfterStart(t *testing.T, live, from string, want uint64) {
 // log, Dragonboat would start without the records that follow.
 func TestSilentLossIsRefused(t *testing.T) {
 	slow.Skip(t)
-	live, _, killed := makeImages(t)
-	path := lastMatch(t, killed, "*.log")
-	records, err := recordEnds(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	all := entriesIn(t, killed)
-	lost := 0
-	for i := 1; i <= 4; i++ {
-		begin := records[len(records)*i/5]
-		a := alteration{path, begin + 6, 4} // turns fullChunk into a type that tan treats as the end of the log
-		a.apply(t)
-		if _, err := Check(killed); err == nil {
-			t.Fatalf("accepted at offset %d", a.offset)
+	synctest.Test(t, func(t *testing.T) {
+		live, _, killed := makeImages(t)
+		path := lastMatch(t, killed, "*.log")
+		records, err := recordEnds(path)
+		if err != nil {
+			t.Fatal(err)
 		}
-		copyDir(t, killed, live)
-		s := openSingleHost(t, live)
-		if s.count() < all {
-			lost++
+		all := entriesIn(t, killed)
+		lost := 0
+		for i := 1; i <= 4; i++ {
+			begin := records[len(records)*i/5]
+			a := alteration{path, begin + 6, 4} // turns fullChunk into a type that tan treats as the end of the log
+			a.apply(t)
+			if _, err := Check(killed); err == nil {
+				t.Fatalf("accepted at offset %d", a.offset)
+			}
+			copyDir(t, killed, live)
+			s := openSingleHost(t, live)
+			if s.count() < all {
+				lost++
+			}
+			s.close()
+			a.apply(t)
 		}
-		s.close()
-		a.apply(t)
-	}
-	t.Logf("without the check %d of 4 starts lost entries in silence", lost)
-	if lost == 0 {
-		t.Error("Dragonboat has learned to tell: this package can go")
-	}
+		t.Logf("without the check %d of 4 starts lost entries in silence", lost)
+		if lost == 0 {
+			t.Error("Dragonboat has learned to tell: this package can go")
+		}
+	})
 }

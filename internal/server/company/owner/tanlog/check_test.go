@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
@@ -15,40 +16,42 @@ import (
 // Check accepts a node's files through a series of clean shutdowns, kills and snapshots.
 func TestUnalteredFilesPass(t *testing.T) {
 	slow.Skip(t)
-	rnd := newRand(1)
-	dir := filepath.Join(t.TempDir(), "node")
-	if r := mustCheck(t, dir); r.Files != 0 {
-		t.Fatalf("no directory has %v", r)
-	}
-	s := openSingleHost(t, dir)
-	s.writeMany(rnd, 60)
-	s.snapshot()
-	s.writeMany(rnd, 20)
-	s.close()
-	mustCheck(t, dir)
-
-	for range 3 {
-		s = openSingleHost(t, dir)
-		s.writeMany(rnd, 20)
+	synctest.Test(t, func(t *testing.T) {
+		rnd := newRand(1)
+		dir := filepath.Join(t.TempDir(), "node")
+		if r := mustCheck(t, dir); r.Files != 0 {
+			t.Fatalf("no directory has %v", r)
+		}
+		s := openSingleHost(t, dir)
+		s.writeMany(rnd, 60)
 		s.snapshot()
-		s.writeMany(rnd, 5)
-		want := s.count()
-		crash := dir + "-crash"
-		crashImage(t, dir, crash)
-		s.close()
-		r := mustCheck(t, dir)
-		if r.Logs != 1 || r.Bytes == 0 || len(r.Torn) != 0 {
-			t.Fatalf("read %v", r)
-		}
-		mustCheck(t, crash)
-		copyDir(t, crash, dir)
-		s = openSingleHost(t, dir)
-		if got := s.count(); got != want {
-			t.Fatalf("%d of %d entries are left", got, want)
-		}
+		s.writeMany(rnd, 20)
 		s.close()
 		mustCheck(t, dir)
-	}
+
+		for range 3 {
+			s = openSingleHost(t, dir)
+			s.writeMany(rnd, 20)
+			s.snapshot()
+			s.writeMany(rnd, 5)
+			want := s.count()
+			crash := dir + "-crash"
+			crashImage(t, dir, crash)
+			s.close()
+			r := mustCheck(t, dir)
+			if r.Logs != 1 || r.Bytes == 0 || len(r.Torn) != 0 {
+				t.Fatalf("read %v", r)
+			}
+			mustCheck(t, crash)
+			copyDir(t, crash, dir)
+			s = openSingleHost(t, dir)
+			if got := s.count(); got != want {
+				t.Fatalf("%d of %d entries are left", got, want)
+			}
+			s.close()
+			mustCheck(t, dir)
+		}
+	})
 }
 
 // These faults can be detected only by comparing files with each other (TANLOG4).

@@ -23,6 +23,7 @@ import (
 	"github.com/lni/dragonboat/v4/plugin/tan"
 	"github.com/lni/dragonboat/v4/raftio"
 	sm "github.com/lni/dragonboat/v4/statemachine"
+	"github.com/lni/vfs"
 )
 
 func init() {
@@ -45,6 +46,23 @@ func (chanTransport) Validate(string) bool { return true }
 
 func (chanTransport) Create(cfg config.NodeHostConfig, m raftio.MessageHandler, c raftio.ChunkHandler) raftio.ITransport {
 	return transport.NewChanTransport(cfg, m, c)
+}
+
+// unsyncedFS is the OS file system without syncs, which change nothing that a test can read and would take most of its time.
+type unsyncedFS struct{ vfs.FS }
+
+func (u unsyncedFS) Create(name string) (vfs.File, error)  { return withoutSync(u.FS.Create(name)) }
+func (u unsyncedFS) OpenDir(name string) (vfs.File, error) { return withoutSync(u.FS.OpenDir(name)) }
+
+type unsyncedFile struct{ vfs.File }
+
+func (unsyncedFile) Sync() error { return nil }
+
+func withoutSync(f vfs.File, err error) (vfs.File, error) {
+	if err != nil {
+		return nil, err
+	}
+	return unsyncedFile{f}, nil
 }
 
 // counter is a state machine that counts entries. Its snapshots are padded to more than one block.
@@ -96,9 +114,13 @@ func openHost(t testing.TB, dir string, id uint64, members map[uint64]string) *t
 	t.Helper()
 	logdb := config.GetTinyMemLogDBConfig()
 	logdb.KVWriteBufferSize = 64 << 10
+	files := vfs.Default
+	if os.Getenv(childEnv) == "" { // a child keeps its syncs, so that a kill can interrupt one
+		files = unsyncedFS{files}
+	}
 	nh, err := dragonboat.NewNodeHost(config.NodeHostConfig{
 		DeploymentID: 7, NodeHostDir: dir, RTTMillisecond: 5, RaftAddress: members[id],
-		Expert: config.ExpertConfig{LogDBFactory: tan.Factory, LogDB: logdb, TransportFactory: chanTransport{},
+		Expert: config.ExpertConfig{FS: files, LogDBFactory: tan.Factory, LogDB: logdb, TransportFactory: chanTransport{},
 			Engine: config.EngineConfig{ExecShards: 1, CommitShards: 1, ApplyShards: 1, SnapshotShards: 1, CloseShards: 1}},
 	})
 	if err != nil {

@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"dmalloc/internal/testing/slow"
 )
@@ -13,45 +12,45 @@ import (
 // Check handles log rotation: a full log file gets an index and a successor, and a snapshot allows old files to be deleted.
 func TestFullLogFiles(t *testing.T) {
 	slow.Skip(t)
-	dir := filepath.Join(t.TempDir(), "node")
-	s := openSingleHost(t, dir)
-	rnd := newRand(6)
-	data := randomBytes(rnd, 1<<20)
-	for i := range 140 {
-		s.write(data)
-		if i == 70 {
-			s.snapshot()
-		}
-	}
-	crash := dir + "-crash"
-	crashImage(t, dir, crash)
-	s.snapshot()
-	s.write(data)
-	later := dir + "-later"
-	crashImage(t, dir, later)
-	s.close()
-	start := time.Now()
-	r := mustCheck(t, crash)
-	t.Logf("%v in %v", r, time.Since(start))
-	mustCheck(t, later)
-	mustCheck(t, dir)
-	logs := 0
-	for i, path := range filesOf(t, crash) {
-		if filepath.Ext(path) != ".log" {
-			continue
-		}
-		logs++
-		for _, a := range sampleAlterations(t, path, uint64(i), 0)[:3] {
-			a.apply(t)
-			if _, err := Check(crash); err == nil {
-				t.Errorf("accepted: %s offset %d mask %#x", path, a.offset, a.mask)
+	synctest.Test(t, func(t *testing.T) {
+		dir := filepath.Join(t.TempDir(), "node")
+		s := openSingleHost(t, dir)
+		rnd := newRand(6)
+		data := randomBytes(rnd, 1<<20)
+		for i := range 140 {
+			s.write(data)
+			if i == 70 {
+				s.snapshot()
 			}
-			a.apply(t)
 		}
-	}
-	if logs < 2 {
-		t.Errorf("only %d log files", logs)
-	}
+		crash := dir + "-crash"
+		crashImage(t, dir, crash)
+		s.snapshot()
+		s.write(data)
+		later := dir + "-later"
+		crashImage(t, dir, later)
+		s.close()
+		t.Log(mustCheck(t, crash))
+		mustCheck(t, later)
+		mustCheck(t, dir)
+		logs := 0
+		for i, path := range filesOf(t, crash) {
+			if filepath.Ext(path) != ".log" {
+				continue
+			}
+			logs++
+			for _, a := range sampleAlterations(t, path, uint64(i), 0)[:3] {
+				a.apply(t)
+				if _, err := Check(crash); err == nil {
+					t.Errorf("accepted: %s offset %d mask %#x", path, a.offset, a.mask)
+				}
+				a.apply(t)
+			}
+		}
+		if logs < 2 {
+			t.Errorf("only %d log files", logs)
+		}
+	})
 }
 
 // One of three replicas falls behind, and catches up from a snapshot instead of the log.

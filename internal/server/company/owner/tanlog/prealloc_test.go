@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"pgregory.net/rapid"
 
@@ -211,24 +212,26 @@ func TestPreallocatedSpaceInFinishedLogs(t *testing.T) {
 // Dragonboat reads all entries of a log that was truncated where Report.Preallocated says.
 func TestDragonboatReadsTruncatedLog(t *testing.T) {
 	slow.Skip(t)
-	live, _, killed := makeImages(t)
-	path := lastMatch(t, killed, "*.log")
-	all := entriesIn(t, killed)
-	log, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(path, withFill(log, 100*diskSector), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	r := mustCheck(t, killed)
-	if len(r.Preallocated) != 1 || r.Preallocated[0].File != path || filepath.Base(path) != filepath.Base(r.Preallocated[0].File) || len(r.Torn) > 0 {
-		t.Fatalf("%+v", r)
-	}
-	if err := os.Truncate(path, r.Preallocated[0].End); err != nil {
-		t.Fatal(err)
-	}
-	expectEntriesAfterStart(t, live, killed, all)
+	synctest.Test(t, func(t *testing.T) {
+		live, _, killed := makeImages(t)
+		path := lastMatch(t, killed, "*.log")
+		all := entriesIn(t, killed)
+		log, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(path, withFill(log, 100*diskSector), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		r := mustCheck(t, killed)
+		if len(r.Preallocated) != 1 || r.Preallocated[0].File != path || filepath.Base(path) != filepath.Base(r.Preallocated[0].File) || len(r.Torn) > 0 {
+			t.Fatalf("%+v", r)
+		}
+		if err := os.Truncate(path, r.Preallocated[0].End); err != nil {
+			t.Fatal(err)
+		}
+		expectEntriesAfterStart(t, live, killed, all)
+	})
 }
 
 // TANLOG6: an altered length is damage even if the record's last byte matches the fill pattern.
