@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"dmalloc/internal/server/web/internal/jsonschema"
@@ -22,14 +23,16 @@ func TestReleasedRoutes(t *testing.T) {
 		t.Fatal("the descriptions of the released routes are missing")
 	}
 	for _, file := range files {
-		for _, change := range breakingChanges(releasedDescription(t, file), currentDescription(t)) {
+		for _, change := range breakingChanges(factsOf(releasedDescription(t, file)), factsOf(currentDescription(t))) {
 			t.Errorf("%s: %s", file, change)
 		}
 	}
 }
 
 func TestBreakingChangesAreFound(t *testing.T) {
+	t.Parallel()
 	const put, request = "paths /v1/locks/{lock} put", "components schemas MallocRequest"
+	unchanged := factsOf(currentDescription(t))
 	for _, c := range []struct {
 		at, key string
 		value   any // nil removes the key, and a list is appended to
@@ -67,7 +70,7 @@ func TestBreakingChangesAreFound(t *testing.T) {
 		} else {
 			parent[c.key] = c.value
 		}
-		if got := breakingChanges(currentDescription(t), changed); (len(got) > 0) != c.breaks {
+		if got := breakingChanges(unchanged, factsOf(changed)); (len(got) > 0) != c.breaks {
 			t.Errorf("%s %s = %v: got %q", c.at, c.key, c.value, got)
 		}
 	}
@@ -90,21 +93,18 @@ func releasedDescription(t *testing.T, file string) (d object) {
 	return d
 }
 
+var currentJSON = sync.OnceValue(func() []byte { return message.JSON(newSchemaSet().describe(routes())) })
+
 func currentDescription(t *testing.T) (d object) {
 	t.Helper()
-	if err := json.Unmarshal(message.JSON(newSchemaSet().describe(routes())), &d); err != nil {
+	if err := json.Unmarshal(currentJSON(), &d); err != nil {
 		t.Fatal(err)
 	}
 	return d
 }
 
 // breakingChanges lists what an OpenAPI description has lost or changed, and what it newly demands of a request.
-func breakingChanges(released, current object) (changes []string) {
-	old, now := apiFacts{}, apiFacts{}
-	for _, part := range []string{"paths", "components"} {
-		old.add(part, released[part])
-		now.add(part, current[part])
-	}
+func breakingChanges(old, now apiFacts) (changes []string) {
 	for at, was := range old {
 		is, ok := now[at]
 		limit, _ := was.(float64)
@@ -143,6 +143,14 @@ func breakingChanges(released, current object) (changes []string) {
 // apiFacts is a flattened OpenAPI description without its prose. A key is a path of words, such as
 // "components schemas Lock properties token type". Objects have the value nil.
 type apiFacts map[string]any
+
+func factsOf(description object) apiFacts {
+	f := apiFacts{}
+	for _, part := range []string{"paths", "components"} {
+		f.add(part, description[part])
+	}
+	return f
+}
 
 func splitFact(at string) (parent, last string) {
 	i := strings.LastIndexByte(at, ' ')
@@ -188,7 +196,10 @@ func (f apiFacts) requestSchemas() map[string]bool {
 	for before := -1; len(used) > before; {
 		before = len(used)
 		for at := range f {
-			if words := strings.Fields(at); strings.HasSuffix(at, " $ref") && (words[3] == "requestBody" || used[words[2]]) {
+			if !strings.HasSuffix(at, " $ref") {
+				continue
+			}
+			if words := strings.Fields(at); words[3] == "requestBody" || used[words[2]] {
 				used[strings.TrimPrefix(f[at].(string), jsonschema.RefPrefix)] = true
 			}
 		}
