@@ -89,6 +89,7 @@ func TestTrailersAreRefused(t *testing.T) {
 }
 
 func TestHeaderSizeLimit(t *testing.T) {
+	t.Parallel()
 	_, _, address := listen(t, nil)
 	const request = "GET /healthz HTTP/1.1\r\nHost: localhost\r\nX: %s\r\n\r\n"
 	for size, want := range map[int]string{maxHeader: " 200 ", maxHeader + 1: " 431 "} {

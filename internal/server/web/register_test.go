@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 	"unicode/utf8"
 
@@ -75,6 +76,7 @@ func TestValuesRoundTrip(t *testing.T) {
 // Bodies of unknown length are read like others, and end at the same limits.
 func TestBodiesOfUnknownLength(t *testing.T) {
 	slow.Skip(t)
+	t.Parallel()
 	s, h, address := listen(t, nil)
 	value := strings.Repeat("x", message.MaxData)
 	for _, row := range []struct {
@@ -256,23 +258,25 @@ func TestRouteTimeouts(t *testing.T) {
 // A body that stops or is too long by its Content-Length is refused before anything is done.
 func TestSlowAndLongWrites(t *testing.T) {
 	slow.Skip(t)
-	_, h, address := listen(t, func(c *Config) { c.Limits.Stall = 500 * time.Millisecond })
-	for request, want := range map[string]string{
-		"POST /write HTTP/1.1\r\nHost: localhost\r\nContent-Length: 30\r\n\r\n{\"addr\":1,":                             " 408 ",
-		"POST /write HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n3\r\n{\"a\r\n":                    " 408 ",
-		"POST /write HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9223372036854775807\r\n\r\n{":                       " 413 ",
-		"PUT /v1/jobs/m HTTP/1.1\r\nHost: localhost\r\nContent-Length: 16777217\r\n\r\nx":                               " 413 ",
-		"PUT /v1/jobs/m HTTP/1.1\r\nHost: localhost\r\nContent-Length: 16777216\r\n\r\nx":                               " 408 ",
-		"POST /v1/jobs HTTP/1.1\r\nHost: localhost\r\nContent-Length: 200000\r\n\r\n{":                                  " 413 ",
-		"POST /write HTTP/1.1\r\nHost: localhost\r\nOrigin: http://evil\r\nContent-Length: 22\r\n\r\n{\"addr\":1,\"val": " 403 ",
-	} {
-		if line := raw(t, address, request); !strings.Contains(line, want) {
-			t.Errorf("%.90q: %q; want%s", request, line, want)
+	synctest.Test(t, func(t *testing.T) {
+		v := listenVirtual(t, func(c *Config) { c.Limits.Stall = 500 * time.Millisecond })
+		for request, want := range map[string]string{
+			"POST /write HTTP/1.1\r\nHost: localhost\r\nContent-Length: 30\r\n\r\n{\"addr\":1,":                             " 408 ",
+			"POST /write HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n3\r\n{\"a\r\n":                    " 408 ",
+			"POST /write HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9223372036854775807\r\n\r\n{":                       " 413 ",
+			"PUT /v1/jobs/m HTTP/1.1\r\nHost: localhost\r\nContent-Length: 16777217\r\n\r\nx":                               " 413 ",
+			"PUT /v1/jobs/m HTTP/1.1\r\nHost: localhost\r\nContent-Length: 16777216\r\n\r\nx":                               " 408 ",
+			"POST /v1/jobs HTTP/1.1\r\nHost: localhost\r\nContent-Length: 200000\r\n\r\n{":                                  " 413 ",
+			"POST /write HTTP/1.1\r\nHost: localhost\r\nOrigin: http://evil\r\nContent-Length: 22\r\n\r\n{\"addr\":1,\"val": " 403 ",
+		} {
+			if line := statusLine(v.dial(t), request); !strings.Contains(line, want) {
+				t.Errorf("%.90q: %q; want%s", request, line, want)
+			}
 		}
-	}
-	if len(h.registers)+len(h.modules) != 0 {
-		t.Errorf("%d registers, %d modules", len(h.registers), len(h.modules))
-	}
+		if len(v.heap.registers)+len(v.heap.modules) != 0 {
+			t.Errorf("%d registers, %d modules", len(v.heap.registers), len(v.heap.modules))
+		}
+	})
 }
 
 // A client that disconnects cancels its request.

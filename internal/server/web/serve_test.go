@@ -12,9 +12,11 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/testing/memnet"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 )
@@ -26,6 +28,43 @@ func listen(t *testing.T, change func(*Config)) (*Server, *stubHeap, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	s, h := serveOn(t, l, change)
+	return s, h, l.Addr().String()
+}
+
+// virtualServer is a server on a simulated network, for tests that wait for its timeouts in a synctest bubble.
+type virtualServer struct {
+	heap    *stubHeap
+	host    *memnet.Host
+	address string
+}
+
+func listenVirtual(t *testing.T, change func(*Config)) virtualServer {
+	t.Helper()
+	host := memnet.New().NewHost()
+	l, err := host.Listen(0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { time.Sleep(time.Minute) }) // net/http closes some connections on a timer
+	_, h := serveOn(t, l, change)
+	return virtualServer{h, host, l.Addr().String()}
+}
+
+// dial opens a connection that lasts at most until the test ends.
+func (v virtualServer) dial(t *testing.T) net.Conn {
+	t.Helper()
+	c, err := v.host.Dial(t.Context(), v.address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+// serveOn serves until the test ends.
+func serveOn(t *testing.T, l net.Listener, change func(*Config)) (*Server, *stubHeap) {
+	t.Helper()
 	s, h := newServer(t, func(c *Config) {
 		c.Listener = l
 		if change != nil {
@@ -40,16 +79,21 @@ func listen(t *testing.T, change func(*Config)) (*Server, *stubHeap, string) {
 			t.Errorf("Serve: %v", err)
 		}
 	})
-	return s, h, l.Addr().String()
+	return s, h
 }
 
-// raw sends bytes and reads the status line of the response, "" if there is none.
+// raw is statusLine on a new TCP connection.
 func raw(t *testing.T, address, request string) string {
 	t.Helper()
 	c, err := net.Dial("tcp", address)
 	if err != nil {
 		t.Fatal(err)
 	}
+	return statusLine(c, request)
+}
+
+// statusLine sends bytes, returns the status line of the response or "" if there is none, and closes the connection.
+func statusLine(c net.Conn, request string) string {
 	defer c.Close()
 	if _, err := io.WriteString(c, request); err != nil {
 		return ""
@@ -76,6 +120,7 @@ func do(t *testing.T, method, url string, body io.Reader) (int, []byte, error) {
 
 func TestLargeTransfers(t *testing.T) {
 	slow.Skip(t)
+	t.Parallel()
 	_, h, address := listen(t, nil)
 	size := 3*message.MaxData + 5
 	if _, err := h.Malloc(context.Background(), uint64(size)); err != nil {
@@ -142,19 +187,21 @@ func TestWriteBackPiece(t *testing.T) {
 // A body over the limit is refused by its Content-Length, before it is sent.
 func TestBodyOverTheLimit(t *testing.T) {
 	slow.Skip(t)
-	_, h, address := listen(t, func(c *Config) { c.Limits.Body, c.Limits.Stall = 10, 200*time.Millisecond })
-	for _, request := range []string{
-		"PUT /v1/memory/" + first + " HTTP/1.1\r\nHost: localhost\r\nContent-Length: 11\r\n\r\n",
-		"PUT /v1/memory/" + first + " HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9223372036854775807\r\n\r\n",
-		"POST /v1/malloc HTTP/1.1\r\nHost: localhost\r\nContent-Length: 65537\r\n\r\n",
-	} {
-		if line := raw(t, address, request); !strings.Contains(line, " 413 ") {
-			t.Errorf("%q: %s", request, line)
+	synctest.Test(t, func(t *testing.T) {
+		v := listenVirtual(t, func(c *Config) { c.Limits.Body, c.Limits.Stall = 10, 200*time.Millisecond })
+		for _, request := range []string{
+			"PUT /v1/memory/" + first + " HTTP/1.1\r\nHost: localhost\r\nContent-Length: 11\r\n\r\n",
+			"PUT /v1/memory/" + first + " HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9223372036854775807\r\n\r\n",
+			"POST /v1/malloc HTTP/1.1\r\nHost: localhost\r\nContent-Length: 65537\r\n\r\n",
+		} {
+			if line := statusLine(v.dial(t), request); !strings.Contains(line, " 413 ") {
+				t.Errorf("%q: %s", request, line)
+			}
 		}
-	}
-	if len(h.writes)+len(h.all) != 1 {
-		t.Errorf("%d writes, %d allocations", len(h.writes), len(h.all))
-	}
+		if len(v.heap.writes)+len(v.heap.all) != 1 {
+			t.Errorf("%d writes, %d allocations", len(v.heap.writes), len(v.heap.all))
+		}
+	})
 }
 
 // A partial write reports how much was written, and a truncated read is detectable.
@@ -184,35 +231,33 @@ func TestPartialTransfers(t *testing.T) {
 // WEB2: a stalled upload gets 408.
 func TestSlowBody(t *testing.T) {
 	slow.Skip(t)
-	// The response, too, must be written within this time, also on a busy machine.
-	_, h, address := listen(t, func(c *Config) { c.Limits.Stall = 500 * time.Millisecond })
-	for _, request := range []string{
-		"PUT /v1/memory/" + first + " HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\nabc",
-		"PUT /v1/memory/" + first + " HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n",
-		"POST /v1/malloc HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\n{\"size",
-	} {
-		if line := raw(t, address, request); !strings.Contains(line, " 408 ") {
-			t.Errorf("%q: %s", request, line)
+	synctest.Test(t, func(t *testing.T) {
+		v := listenVirtual(t, func(c *Config) { c.Limits.Stall = 500 * time.Millisecond })
+		for _, request := range []string{
+			"PUT /v1/memory/" + first + " HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\nabc",
+			"PUT /v1/memory/" + first + " HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n",
+			"POST /v1/malloc HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\n{\"size",
+		} {
+			if line := statusLine(v.dial(t), request); !strings.Contains(line, " 408 ") {
+				t.Errorf("%q: %s", request, line)
+			}
 		}
-	}
-	if len(h.writes)+len(h.all) != 1 {
-		t.Errorf("half a body changed something: %d writes, %d allocations", len(h.writes), len(h.all))
-	}
-	// A body that nobody reads ends too: the connection is closed.
-	c, err := net.Dial("tcp", address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	fmt.Fprint(c, "GET /healthz HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\n")
-	if b, err := io.ReadAll(c); !strings.Contains(string(b), "200 OK") {
-		t.Errorf("%q, %v", b, err)
-	}
+		if len(v.heap.writes)+len(v.heap.all) != 1 {
+			t.Errorf("half a body changed something: %d writes, %d allocations", len(v.heap.writes), len(v.heap.all))
+		}
+		// A body that nobody reads ends too: the connection is closed.
+		c := v.dial(t)
+		fmt.Fprint(c, "GET /healthz HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\n")
+		if b, err := io.ReadAll(c); !strings.Contains(string(b), "200 OK") {
+			t.Errorf("%q, %v", b, err)
+		}
+	})
 }
 
 // Invalid HTTP affects only its own connection.
 func TestRandomBytes(t *testing.T) {
 	slow.Skip(t)
+	t.Parallel()
 	_, _, address := listen(t, nil)
 	for seed := range uint64(50) {
 		dice := rand.New(rand.NewPCG(seed, 1))

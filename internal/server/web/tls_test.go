@@ -18,17 +18,31 @@ import (
 // secured is a server with the certificate of node 0, its address, and a client's configuration.
 func secured(t *testing.T, change func(*Config)) (dir, address string) {
 	t.Helper()
+	dir, change = withTLS(t, change)
+	_, _, address = listen(t, change)
+	return dir, address
+}
+
+// securedVirtual is secured on a simulated network.
+func securedVirtual(t *testing.T, change func(*Config)) (dir string, _ virtualServer) {
+	t.Helper()
+	dir, change = withTLS(t, change)
+	return dir, listenVirtual(t, change)
+}
+
+// withTLS creates a cluster's certificates in dir, and extends change to use that of node 0.
+func withTLS(t *testing.T, change func(*Config)) (dir string, _ func(*Config)) {
+	t.Helper()
 	dir = t.TempDir()
 	if err := certs.Make(dir, nil, 1); err != nil {
 		t.Fatal(err)
 	}
-	_, _, address = listen(t, func(c *Config) {
+	return dir, func(c *Config) {
 		c.TLS = loaded(t, dir, certs.Node(0)).Server()
 		if change != nil {
 			change(c)
 		}
-	})
-	return dir, address
+	}
 }
 
 func loaded(t *testing.T, dir string, r certs.Role) *certs.Config {
@@ -43,7 +57,10 @@ func loaded(t *testing.T, dir string, r certs.Role) *certs.Config {
 // get asks with a TLS configuration.
 func get(t *testing.T, url string, with *tls.Config) (string, error) {
 	t.Helper()
-	tr := &http.Transport{TLSClientConfig: with}
+	return getVia(&http.Transport{TLSClientConfig: with}, url)
+}
+
+func getVia(tr *http.Transport, url string) (string, error) {
 	defer tr.CloseIdleConnections()
 	a, err := (&http.Client{Transport: tr}).Get(url)
 	if err != nil {
@@ -96,27 +113,25 @@ func TestSecure(t *testing.T) {
 // WEB2, WEB3: a stalled handshake times out, and blocks no other client.
 func TestSilentHandshake(t *testing.T) {
 	slow.Skip(t)
-	dir, address := secured(t, func(c *Config) { c.Limits.Stall = 500 * time.Millisecond })
-	var silent []net.Conn
-	for range 20 {
-		c, err := net.Dial("tcp", address)
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		dir, v := securedVirtual(t, func(c *Config) { c.Limits.Stall = 500 * time.Millisecond })
+		var silent []net.Conn
+		for range 20 {
+			silent = append(silent, v.dial(t))
 		}
-		defer c.Close()
-		silent = append(silent, c)
-	}
-	if _, err := get(t, "https://"+address+"/healthz", loaded(t, dir, certs.Client).Client()); err != nil {
-		t.Error(err)
-	}
-	for _, c := range silent {
-		if err := c.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
-			t.Fatal(err)
+		tr := &http.Transport{DialContext: v.host.DialContext, TLSClientConfig: loaded(t, dir, certs.Client).Client()}
+		if _, err := getVia(tr, "https://"+v.address+"/healthz"); err != nil {
+			t.Error(err)
 		}
-		if _, err := io.ReadAll(c); err != nil {
-			t.Errorf("a silent connection is not closed: %v", err)
+		for _, c := range silent {
+			if err := c.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := io.ReadAll(c); err != nil {
+				t.Errorf("a silent connection is not closed: %v", err)
+			}
 		}
-	}
+	})
 }
 
 // WEB3: beyond the limit, a connection waits while the others are too new to be closed.
