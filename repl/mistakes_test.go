@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/repl/internal/stub"
 )
@@ -53,7 +54,7 @@ func TestInvisibleCharacterSplitsNoWord(t *testing.T) {
 
 func TestAsksBeforeReplacingSnapshotFile(t *testing.T) {
 	slow.Skip(t)
-	t.Chdir(t.TempDir())
+	t.Chdir(memdir.New(t))
 	// run reports whether the line asked a question, and whether the backup is intact. A script has no answer.
 	run := func(line, answer string) (asked, intact bool) {
 		f := stub.New()

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
 	"dmalloc/repl/internal/format"
@@ -106,7 +107,7 @@ func eachVerb(t *testing.T, test func(t *testing.T, v Verb, r *rand.Rand)) {
 	t.Setenv("VISUAL", "")
 	for i, v := range verbs() {
 		t.Run(fmt.Sprintf("%s/seed=%d", v.Name, *permuteSeed), func(t *testing.T) {
-			t.Chdir(t.TempDir())
+			t.Chdir(memdir.New(t))
 			synctest.Test(t, func(t *testing.T) { test(t, v, rand.New(rand.NewPCG(*permuteSeed, uint64(i)))) })
 		})
 	}

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -30,7 +31,11 @@ var RunTop func(ctx context.Context, o Options, once bool) int
 
 func TestMain(m *testing.M) {
 	if os.Getenv(childVariable) == "" {
-		os.Exit(m.Run())
+		// The tests create thousands of clients, so a small heap would be collected all the time.
+		ballast := make([]byte, 64<<20)
+		m.Run()
+		runtime.KeepAlive(ballast)
+		return
 	}
 	f := stub.New()
 	f.Allocs[0x500000001000] = make([]byte, 16)
@@ -188,6 +193,7 @@ func (p *ptySession) awaitExit() int {
 const promptShown = `dmalloc (\x1b\[32m)?n0(\x1b\[0m)?> `
 
 func TestInteractive(t *testing.T) {
+	t.Parallel()
 	history := filepath.Join(t.TempDir(), "state", "history")
 	p := startShell(t, history)
 	p.expect(promptShown)
@@ -282,6 +288,7 @@ func TestInteractive(t *testing.T) {
 // The prompt is marked while the user sits still, and unmarked again; nothing that was typed is lost.
 func TestPromptIsMarked(t *testing.T) {
 	slow.Skip(t)
+	t.Parallel()
 	p := startShell(t, os.DevNull, "NO_COLOR=1")
 	p.expect("dmalloc n0> ")
 	p.send("pause 1\r")
@@ -304,6 +311,7 @@ func TestPromptIsMarked(t *testing.T) {
 // A spinner shows that a command is alive, and goes without a trace.
 func TestSpinner(t *testing.T) {
 	slow.Skip(t)
+	t.Parallel()
 	p := startShell(t, os.DevNull)
 	p.expect(promptShown)
 	p.send("sleep 1.3\r")
@@ -316,6 +324,7 @@ func TestSpinner(t *testing.T) {
 
 // What is pasted is what is written, with and without the marks of a paste; tabs belong to it.
 func TestPaste(t *testing.T) {
+	t.Parallel()
 	p := startShell(t, os.DevNull)
 	p.expect(promptShown)
 	p.send("m 100k\r")
@@ -340,6 +349,7 @@ func TestPaste(t *testing.T) {
 
 // Several lines are shown first. Enter runs them one after another, and Ctrl-C ends them all.
 func TestPastedLines(t *testing.T) {
+	t.Parallel()
 	p := startShell(t, os.DevNull, "NO_COLOR=1")
 	p.expect("dmalloc n0> ")
 	p.send("\x1b[200~echo one\r\n\r\nf 0x500000001000\recho two\necho three\n\x1b[201~")
@@ -367,6 +377,7 @@ func TestPastedLines(t *testing.T) {
 
 // The marks of a paste are asked for while a line is edited, and only then.
 func TestBracketedPasteMode(t *testing.T) {
+	t.Parallel()
 	p := startShell(t, os.DevNull, "NO_COLOR=1")
 	p.expect(`\x1b\[\?2004h.*dmalloc n0> `)
 	p.send("echo x\r")
@@ -384,6 +395,7 @@ func TestBracketedPasteMode(t *testing.T) {
 
 // Each key does what it says on every terminal.
 func TestEditing(t *testing.T) {
+	t.Parallel()
 	p := startShell(t, os.DevNull, "NO_COLOR=1")
 	for _, x := range []struct{ keys, want string }{
 		{"cho a\x1b[He", "a"}, {"cho a\x1bOHe", "a"}, {"cho a\x1b[1~e", "a"}, {"cho a\x1b[7~e", "a"}, // Home
@@ -406,6 +418,7 @@ func TestEditing(t *testing.T) {
 
 // A terminal without escape codes gets none, and can be worked at.
 func TestDumbTerminal(t *testing.T) {
+	t.Parallel()
 	p := startShell(t, os.DevNull, "TERM=dumb")
 	p.expect("^dmalloc n0> ")
 	p.send("echo ab\x7fc\r")
@@ -438,6 +451,7 @@ func TestDumbTerminal(t *testing.T) {
 // that comes meanwhile has one of its own.
 func TestNarrowTerminal(t *testing.T) {
 	slow.Skip(t)
+	t.Parallel()
 	p := startShell(t, os.DevNull, "NO_COLOR=1")
 	p.expect("dmalloc n0> ")
 	if err := pty.Setsize(p.tty, &pty.Winsize{Rows: 24, Cols: 40}); err != nil {
@@ -446,8 +460,9 @@ func TestNarrowTerminal(t *testing.T) {
 	p.send("r\r")
 	p.expect(`usage: r ADDRESS \[SIZE\]\r\n`)
 	p.expect(`\n  ADDRESS: a hexadecimal \(0x…\) or\r\n    decimal address, an allocation.s\r\n`)
-	p.send("slee 1.3\r") // short for sleep
+	p.send("slee 600\r") // short for sleep
 	p.expect(`\r\x1b\[K[|/\\-] sleep: still running, 1s \(Ctrl-C canc\r`)
+	p.send("\x03")
 	p.expect("dmalloc n0> ")
 	p.send("exit\r")
 	p.awaitExit()
@@ -467,6 +482,7 @@ func TestNotices(t *testing.T) {
 
 // watch shows what changed, in one place, and Ctrl-C ends it and nothing else.
 func TestWatch(t *testing.T) {
+	t.Parallel()
 	p := startShell(t, os.DevNull)
 	p.expect(promptShown)
 	p.send("watch 100ms wh\t")

@@ -123,6 +123,7 @@ func (v *screenSession) state() unix.Termios {
 // The shell lends its terminal to the view and gets it back. Each key does what the foot says.
 func TestTop(t *testing.T) {
 	slow.Skip(t)
+	t.Parallel()
 	v := startOnScreen(t, "1")
 	v.expect(`dmalloc n0> `)
 	v.send("echo before\r")
@@ -180,6 +181,7 @@ func TestTop(t *testing.T) {
 // The terminal is given back, whatever ends the program.
 func TestTopEnds(t *testing.T) {
 	slow.Skip(t)
+	t.Parallel()
 	for name, end := range map[string]func(v *screenSession){
 		"q":       func(v *screenSession) { v.send("q") },
 		"Ctrl-C":  func(v *screenSession) { v.send("\x03") },
@@ -211,6 +213,7 @@ func TestTopEnds(t *testing.T) {
 
 // A terminal without escape codes gets advice.
 func TestTopOnADumbTerminal(t *testing.T) {
+	t.Parallel()
 	v := startOnScreen(t, "top", "TERM=dumb")
 	v.expect("run `top --once` to print a single frame")
 }
