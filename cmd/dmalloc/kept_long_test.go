@@ -21,8 +21,8 @@ import (
 //	reg w 18446744073709551615 the last one; add 0x500000001010 41; m 33; w _ 6 second; m 33; m 33
 //
 // and opened once more for add 0x500000001010 1. FILE begins with "dmalloc keeps".
-// Format 5 has more, and its small allocations have other addresses: see released_test.go. Format 6 has other data: see
-// released6_test.go.
+// Format 5 has more, and its small allocations have other addresses: see released_test.go. Later formats have other data: see
+// released6_test.go and released7_test.go.
 func TestStoredFormats(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/kept/format-[345].tar.gz")

@@ -2,8 +2,6 @@ package main
 
 import (
 	"fmt"
-	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -42,43 +40,14 @@ var format6Generations = []struct {
 	{"new", 2, 3, 1533, 2113943984, 1798670386},
 }
 
-func startFormat6(t *testing.T) *live {
-	t.Helper()
-	dir := t.TempDir()
-	unpack(t, format6+".tar.gz", dir)
-	return start(t, "--data", dir, "--upgrade")
-}
-
-// expectDeadline checks a stored deadline on any date. lookUp returns the time that is left, or Missing after the deadline.
-func expectDeadline(t *testing.T, what string, unix int64, lookUp func() (time.Duration, error)) {
-	t.Helper()
-	deadline, before := time.Unix(unix, 0), time.Now()
-	left, err := lookUp()
-	after := time.Now()
-	const rounding = 2 * time.Second
-	if message.CodeOf(err) == message.Missing && after.Add(rounding).After(deadline) {
-		return
-	}
-	if err != nil || deadline.Before(before.Add(left-rounding)) || deadline.After(after.Add(left+rounding)) {
-		t.Errorf("%s has %v left (error %v), but its deadline was %v", what, left, err, deadline)
-	}
-}
-
 // expectFormat6Data reads everything that the released cluster stored, except for the locks, which a snapshot omits.
 func expectFormat6Data(t *testing.T, l *live) {
 	t.Helper()
 	ctx, heap := t.Context(), l.dial(0)
 	for _, g := range format6Generations {
 		p, table := g.prefix, g.prefix+"-stock"
-		for address, want := range map[string]string{"config": "hello " + p, "config+16": "\x2a", "config+24": "\x05",
-			"first": "first", "third": "third", "shm": "shared"} {
-			if got := l.must(fmt.Sprintf("r %s-%s %d", p, address, len(want))).Data; string(got) != want {
-				t.Errorf("%s-%s has %q, want %q", p, address, got, want)
-			}
-		}
-		if a, err := heap.Named(ctx, p+"-freed"); err == nil {
-			t.Errorf("the name %s-freed outlived its allocation %s", p, a)
-		}
+		expectAllocations(t, l, heap, p, map[string]string{"config": "hello " + p, "config+16": "\x2a", "config+24": "\x05",
+			"first": "first", "third": "third", "shm": "shared"})
 		for i := range 20 {
 			key, want := fmt.Sprint("k", i), fmt.Sprint(i)
 			if i == 0 {
@@ -98,14 +67,8 @@ func expectFormat6Data(t *testing.T, l *live) {
 			row, err := heap.TableGet(ctx, table, "lasting")
 			return time.Duration(row.LeftMS) * time.Millisecond, err
 		})
-		for name, want := range map[string]string{"todo/groceries": "milk", "cursors/a": "here", "pages/home": "pushed"} {
-			if d, _, err := heap.Document(ctx, p+"-"+name); err != nil || len(d.Entries) != 1 || !strings.Contains(string(d.Entries[0].Body), want) {
-				t.Errorf("%s-%s is %+v (error %v), want one entry with %q", p, name, d, err, want)
-			}
-		}
-		if r, err := heap.ReadRegister(ctx, g.register); err != nil || string(r.Value) != p+" register" {
-			t.Errorf("register %d has %q (error %v)", g.register, r.Value, err)
-		}
+		expectDocuments(t, heap, p, map[string]string{"todo/groceries": "milk", "cursors/a": "here", "pages/home": "pushed"})
+		expectRegister(t, heap, g.register, p+" register")
 	}
 	if names, err := heap.Names(ctx); err != nil || len(names) != 1030+8 {
 		t.Errorf("%d names are listed (error %v), want 1038", len(names), err)
@@ -115,12 +78,7 @@ func expectFormat6Data(t *testing.T, l *live) {
 
 func TestFormat6SnapshotFile(t *testing.T) {
 	t.Parallel()
-	file, err := filepath.Abs(format6 + ".snap")
-	if err != nil {
-		t.Fatal(err)
-	}
-	expectOutput(t, []string{"verify", file}, format6Snapshot)
-	expectFormat6Data(t, start(t, "-n", "3", "--memory", "24MiB", "--restore", file))
+	expectFormat6Data(t, restoreFixture(t, format6, format6Snapshot))
 }
 
 func TestFormat6Receipt(t *testing.T) {

@@ -3,14 +3,9 @@
 package main
 
 import (
-	"context"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
-
-	"dmalloc/client/copy"
 )
 
 func TestReleasedDataDirectory(t *testing.T) {
@@ -46,31 +41,5 @@ func TestReleasedDataDirectory(t *testing.T) {
 
 func TestReleasedOfflineCopy(t *testing.T) {
 	t.Parallel()
-	dir, path := t.TempDir(), filepath.Join(t.TempDir(), "shop.copy")
-	unpack(t, released+".tar.gz", dir)
-	stored, err := os.ReadFile(released + ".copy")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(path, stored, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	heap := start(t, "--data", dir, "--upgrade").dial(0)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	c, err := copy.Open(ctx, path, heap, copy.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	if err := c.Sync(ctx); err != nil {
-		t.Fatal(err)
-	}
-	got, _, err := heap.Document(ctx, "todo/groceries")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if entries := got.Entries; len(entries) != 3 || !strings.Contains(string(entries[2].Body), "added offline") {
-		t.Errorf("after the offline edit was sent, the document has %+v", entries)
-	}
+	expectOfflineEdit(t, released, "todo/groceries", 3)
 }

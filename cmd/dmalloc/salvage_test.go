@@ -34,12 +34,16 @@ func TestSalvageReleasedFormats(t *testing.T) {
 	})
 	t.Run("6", func(t *testing.T) {
 		l := start(t, "-n", "3", "--memory", "24MiB", "--restore", salvage(t, "6", "node-2"))
-		l.must("kv get new-stock later")
-		if r, err := l.dial(0).ReadRegister(t.Context(), 2); err != nil || string(r.Value) != "later" {
-			t.Errorf("register 2 has %q (error %v)", r.Value, err)
-		}
-		l.must("reg w 2 new register")
+		expectLaterChanges(t, l)
 		expectFormat6Data(t, l)
+	})
+	t.Run("7", func(t *testing.T) { // from all nodes, because its registers have one replica each
+		dir, file := t.TempDir(), filepath.Join(t.TempDir(), "heap.snap")
+		unpack(t, format7+".tar.gz", dir)
+		expectOutput(t, []string{"snap", "salvage", file, "--data", dir}, "it has every replicated write")
+		l := start(t, "-n", "3", "--memory", "24MiB", "--restore", file)
+		expectLaterChanges(t, l)
+		expectFormat7Data(t, l)
 	})
 }
 
