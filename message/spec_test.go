@@ -66,13 +66,14 @@ func TestEveryOperationHasASpec(t *testing.T) {
 // A released binary cannot apply an operation that was added later. Such an operation must therefore name a newer format, or a
 // cluster could log it while an owner still runs that binary.
 func TestNewLoggedOperationsNameTheirFormat(t *testing.T) {
-	const lastReleased = 6
+	const lastReleased = 7
 	released := map[int][]Op{ // by Spec.Format
 		3: {MALLOC, FREE, WRITE, CAS, ADD, RESERVE, COMMIT, CONFIRM, ABORT, OUTCOME, DROP, FINISH, NAME, TABLEADD, TABLEDROP,
 			LEASE, RELEASE, EXPIRE, RUN, CLAIM, SETTLE, KEEP, FORGET, RESTORE, SCHEDULE, REGKEY, REGCHANGE, REGDONE, JOBADD,
 			JOBDROP, TERM, MASTER, RECOVER, UPGRADE, ADMIT, RETIRE, DISMISS, GONE, BOOT, MOVE, REPLACE, FOUND, CAPACITY},
 		5: {CHANGE, PREPARE, COMMITPREPARED, PAGEOUT, MAP, SNAP},
 		6: {BATCH, TAG, REAP, TABLEMOVE, RECORD},
+		7: {REGRECOVER, RESOURCES, WIDEN},
 	}
 	for op := NONE; op.Valid(); op++ {
 		s, was := op.Spec(), 0
@@ -85,7 +86,7 @@ func TestNewLoggedOperationsNameTheirFormat(t *testing.T) {
 		case was != 0 && (!s.Logged || s.Format != was):
 			t.Errorf("%s was released as a logged operation of format %d; restore its row", op, was)
 		case was == 0 && s.Logged && s.Format <= lastReleased:
-			t.Errorf("%s is new, but names the released format %d; use since(%d, ...) in its row", op, s.Format, lastReleased+1)
+			t.Errorf("%s is new, but names the released format %d; add a name for format %d to format.go, and pass it to since in the row", op, s.Format, lastReleased+1)
 		}
 	}
 }
