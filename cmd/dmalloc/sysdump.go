@@ -20,9 +20,10 @@ func sysdumpCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sysdump --connect HOST:PORT FILE",
 		Short: "collect diagnostics from every node into a .tar.gz archive",
-		Long: `Collect the status, logs, tables, metrics and goroutine stacks of every node into one archive. No majority is
-required: one reachable node is enough. The file problems.txt in the archive lists the nodes that did not respond.
-The archive contains no heap data and no secrets.`,
+		Long: `Collect diagnostics from every node into one archive. No majority is required: one reachable node is enough. The file
+problems.txt in the archive lists the nodes that did not respond.
+
+` + sysdump.Contents,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if address == "" {

@@ -3,6 +3,7 @@ package admin
 import (
 	"fmt"
 	"io"
+	"strings"
 
 	"dmalloc/internal/lab/sysdump"
 	"dmalloc/message"
@@ -14,7 +15,7 @@ import (
 func sysdumpVerb() repl.Verb {
 	return repl.Verb{Name: "sysdump", Forms: []string{"FILE"}, Run: writeSysdump, Effects: []repl.Effect{repl.NoChange}, Long: true,
 		Does:     "collect diagnostics from all nodes in an archive",
-		More:     "The archive (.tar.gz) contains each node's status, logs, tables, metrics and goroutine stacks, but no heap data or secrets. The command works without a quorum. It queries all nodes concurrently and waits up to 5 s for each. The file problems.txt in the archive lists anything that could not be collected.",
+		More:     "FILE is written as a .tar.gz archive. The command works without a quorum. It queries all nodes concurrently and waits up to 5 s for each. The file problems.txt in the archive lists anything that could not be collected. " + strings.ReplaceAll(sysdump.Contents, "\n", " "),
 		Examples: []string{"sysdump cluster.tar.gz"}}
 }
 

@@ -72,9 +72,9 @@ func (p *part) add(name string, data []byte) {
 	p.files = append(p.files, file{p.dir + name, data})
 }
 
-// addJSON adds a JSON file, indented and with its secrets redacted (SYSDUMP3).
+// addJSON adds a JSON file, indented and filtered (SYSDUMP3).
 func (p *part) addJSON(name string, data []byte) {
-	clean, err := withoutSecrets(data)
+	clean, err := filterJSON(data)
 	if err != nil {
 		p.fail(name, fmt.Errorf("the reply is not valid JSON: %w", err))
 		return
@@ -95,6 +95,7 @@ func collectCluster(ctx context.Context, s Source) (*part, *message.Directory) {
 		p.addJSON(name, message.JSON(v))
 	}
 	report, err := s.Status(ctx)
+	filterWarnings(&report)
 	keep("status.json", report, err)
 	if err == nil {
 		keep("faults.json", append([]health.Fault{}, report.Faults...), nil)
@@ -114,15 +115,34 @@ func collectCluster(ctx context.Context, s Source) (*part, *message.Directory) {
 	for _, n := range report.Nodes {
 		versions[n.ID] = n.Version
 	}
-	keep("versions.json", versions, nil)
+	indented, _ := json.MarshalIndent(versions, "", "  ") // cannot fail
+	p.add("versions.json", append(indented, '\n'))
 	return p, d
+}
+
+// filterWarnings filters the errors of failed backups, which are the only error texts that warnings repeat.
+func filterWarnings(r *health.Report) {
+	if r.Backup == nil {
+		return
+	}
+	for i, warning := range r.Warnings {
+		longest := "" // one error may end with another
+		for _, f := range r.Backup.Failures {
+			if strings.HasSuffix(warning, f.Error) && len(f.Error) > len(longest) {
+				longest = f.Error
+			}
+		}
+		if longest != "" {
+			r.Warnings[i] = strings.TrimSuffix(warning, longest) + filterError(longest)
+		}
+	}
 }
 
 // nodeRequest is a request that each node receives, and the file name for its reply.
 type nodeRequest struct {
 	name    string
 	message *message.Message
-	text    bool // the answer is text, not JSON
+	filter  func([]byte) []byte // for a reply that is text; nil for JSON
 }
 
 func query(sql string) *message.Message {
@@ -134,18 +154,18 @@ func query(sql string) *message.Message {
 // nodeRequests lists the requests for a node. The most useful come first, because the node may run out of time.
 func nodeRequests(d *message.Directory, n message.NodeID) []nodeRequest {
 	all := []nodeRequest{
-		{"goroutines.txt", message.New(message.GOROUTINES), true},
-		{"journal.txt", message.New(message.JOURNAL), true},
-		{"stats.json", message.New(message.STATS), false},
-		{"metrics.txt", message.New(message.METRICS), true},
-		{"elections.json", message.New(message.ELECTIONS), false},
-		{"directory.json", message.New(message.DIRECTORY), false},
-		{"tables/companies.json", query("SELECT * FROM companies ORDER BY id"), false},
-		{"tables/owners.json", query("SELECT * FROM owners ORDER BY company, replica"), false},
-		{"tables/nodes.json", query("SELECT * FROM nodes ORDER BY id"), false},
+		{"goroutines.txt", message.New(message.GOROUTINES), filterStacks},
+		{"journal.txt", message.New(message.JOURNAL), filterJournal},
+		{"stats.json", message.New(message.STATS), nil},
+		{"metrics.txt", message.New(message.METRICS), withoutSecretText},
+		{"elections.json", message.New(message.ELECTIONS), nil},
+		{"directory.json", message.New(message.DIRECTORY), nil},
+		{"tables/companies.json", query("SELECT * FROM companies ORDER BY id"), nil},
+		{"tables/owners.json", query("SELECT * FROM owners ORDER BY company, replica"), nil},
+		{"tables/nodes.json", query("SELECT * FROM nodes ORDER BY id"), nil},
 	}
 	if len(d.Snapshots) > 0 { // otherwise the request could make a node open its snapshot store needlessly
-		all = append(all, nodeRequest{"snapshots.json", message.New(message.KEPT), false})
+		all = append(all, nodeRequest{"snapshots.json", message.New(message.KEPT), nil})
 	}
 	for i := range d.Companies {
 		for _, o := range d.Companies[i].Owners {
@@ -153,7 +173,7 @@ func nodeRequests(d *message.Directory, n message.NodeID) []nodeRequest {
 				m := message.New(message.LOG)
 				m.Company = d.Companies[i].ID
 				message.Set(m, message.LogRequest{Count: logLines})
-				all = append(all, nodeRequest{fmt.Sprintf("log/company-%s.txt", d.Companies[i].ID), m, false})
+				all = append(all, nodeRequest{fmt.Sprintf("log/company-%s.txt", d.Companies[i].ID), m, nil})
 				break
 			}
 		}
@@ -198,8 +218,8 @@ func (p *part) take(ctx context.Context, s Source, n message.NodeID, q nodeReque
 	switch {
 	case err != nil:
 		p.fail(q.name, err)
-	case q.text:
-		p.add(q.name, withoutSecretText(a.Data))
+	case q.filter != nil:
+		p.add(q.name, q.filter(a.Data))
 	case q.message.Op == message.LOG:
 		p.addLog(q.name, a.Data)
 	default:
@@ -216,6 +236,7 @@ func (p *part) addLog(name string, data []byte) {
 	}
 	var b bytes.Buffer
 	for _, l := range lines {
+		l.Key = "" // not requested, but String would print it
 		fmt.Fprintf(&b, "%d %s", l.Index, l)
 		if l.Size > 0 {
 			fmt.Fprintf(&b, " %d", l.Size)

@@ -8,8 +8,9 @@
 //
 //	SYSDUMP1  Whatever cannot be collected is listed in problems.txt with the reason. It never aborts the dump.
 //	SYSDUMP2  Collection is bounded: each node gets NodeTime; a file has at most maxFile bytes, a node maxNode, the archive maxAll.
-//	SYSDUMP3  The archive has no secrets. JSON members with names such as token, secret, password or key are redacted, and
-//	    the dump never requests environment variables, command lines, or heap or register data.
+//	SYSDUMP3  The archive has no user data and no secrets; [Contents] has the details. A log attribute or a JSON string is kept
+//	    only if an allow-list names it. The collector filters, not the node, so this also holds for nodes of older versions.
+//	    The dump never requests environment variables, command lines, or heap or register data.
 //
 // No request needs a majority, so a dump works even when the cluster is unavailable.
 //

@@ -144,18 +144,18 @@ func TestNoSecrets(t *testing.T) {
 		if m.Op == message.GOROUTINES || m.Op == message.METRICS || m.Op == message.JOURNAL {
 			return []byte("level=WARN token=s3cret Authorization: Bearer s3cret \"password\": \"s3cret s3cret\" bearer s3cret node/secret.go:12 stays\n"), nil
 		}
-		return []byte(`{"a":[{"api_token":"s3cret","Secret":{"x":"s3cret"},"private_key":"s3cret"}],"keys":"public","monkey":1,"n":18446744073709551615}`), nil
+		return []byte(`{"a":[{"api_token":"s3cret","Secret":{"x":"s3cret"},"private_key":"s3cret"}],"state":"public","monkey":1,"n":18446744073709551615}`), nil
 	}})
 	for name, data := range files {
 		if strings.Contains(data, "s3cret") {
 			t.Errorf("%s holds a secret:\n%s", name, data)
 		}
 	}
-	if !strings.Contains(files["nodes/0/journal.txt"], "node/secret.go:12 stays") {
-		t.Errorf("too much is removed: %s", files["nodes/0/journal.txt"])
+	if !strings.Contains(files["nodes/0/goroutines.txt"], "node/secret.go:12 stays") {
+		t.Errorf("too much is removed: %s", files["nodes/0/goroutines.txt"])
 	}
 	got := files["nodes/0/stats.json"]
-	for _, want := range []string{`"keys": "public"`, `"monkey": 1`, `18446744073709551615`, removed} {
+	for _, want := range []string{`"state": "public"`, `"monkey": 1`, `18446744073709551615`, removed} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%s is missing in %s", want, got)
 		}
