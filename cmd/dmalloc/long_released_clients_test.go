@@ -83,11 +83,13 @@ func TestReleasedClients(t *testing.T) {
 			expect(step, want)
 		}
 	}
-	format6 := releasedClient(t, "43da12dc", address, "main.go", "tables.go")
-	if works(format6); paused() {
+	format6 := releasedClient(t, format6Commit, address, "main.go", "tables.go")
+	format7 := releasedClient(t, format7Commit, address, "main.go", "tables.go")
+	works(format6)
+	if works(format7); paused() {
 		t.Error("moves are paused for a client that can follow them")
 	}
-	format5 := releasedClient(t, "6d5d00b", address, "main.go", "tables.go")
+	format5 := releasedClient(t, format5Commit, address, "main.go", "tables.go")
 	if works(format5); !paused() {
 		t.Error("`status` does not say that moves are paused")
 	}
@@ -111,6 +113,7 @@ func TestReleasedClients(t *testing.T) {
 	}
 	l.must("snap")
 	works(format6)
+	works(format7)
 	format5("memory", "[42]")
 	format5("keys", "error: keys have moved")
 	format5("list", "error: keys have moved")
@@ -118,12 +121,12 @@ func TestReleasedClients(t *testing.T) {
 	format5("watch", "state") // which says that the owners are unreachable
 }
 
-// Released clients use the tables that a default cluster starts in one company. That of format 6 can also follow them as they grow.
+// Released clients use the tables that a default cluster starts in one company. From format 6 on, they also follow them as they grow.
 func TestReleasedClientsWithPackedTables(t *testing.T) {
 	for _, c := range []struct {
 		commit          string
 		size, companies int
-	}{{"6d5d00b", 10, 1}, {"43da12dc", 120_000, 2}} {
+	}{{format5Commit, 10, 1}, {format6Commit, 120_000, 2}, {format7Commit, 120_000, 2}} {
 		t.Run(c.commit, func(t *testing.T) {
 			l := start(t, "-n", "3", "--memory", "48MiB")
 			ctx, h := t.Context(), l.dial(0)

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -15,23 +16,28 @@ import (
 	"strings"
 	"testing"
 
+	"dmalloc/client"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 
-// releasedCommit is the release that has format 5 and no --peers.
-const releasedCommit = "6d5d00b"
+// The commits of the releases.
+const (
+	format5Commit = "6d5d00b" // has no --peers
+	format6Commit = "43da12dc"
+	format7Commit = "a87b170f"
+)
 
 // unoptimized halves the compile time of a copy of dmalloc that shares nothing with the build cache and runs only briefly.
 const unoptimized = "-gcflags=dmalloc/...=-N -l -dwarf=false -c=1"
 
-// releasedBinary returns the program of releasedCommit: the one that DMALLOC_RELEASED names, or else one that it builds
+// releasedBinary returns the program of format5Commit: the one that DMALLOC_RELEASED names, or else one that it builds
 // from the git history.
 func releasedBinary(t *testing.T) string {
 	if path := os.Getenv("DMALLOC_RELEASED"); path != "" {
 		return path
 	}
-	return buildReleased(t, releasedCommit, "./cmd/dmalloc", nil)
+	return buildReleased(t, format5Commit, "./cmd/dmalloc", nil)
 }
 
 // buildReleased builds a package of an earlier commit, after it has added the given files to that package.
@@ -72,12 +78,14 @@ func buildReleased(t *testing.T, commit, pkg string, files []string) string {
 }
 
 // sharedDependencies returns the flags of `go mod edit` that give a release today's versions of a few modules. Pebble imports
-// them, but they decide nothing that dmalloc stores or sends. Pebble and Dragonboat keep the release's versions, and come
-// from the build cache while those are also today's.
+// them, but they decide nothing that dmalloc stores or sends. Pebble, Dragonboat and memberlist keep the release's versions,
+// and come from the build cache while those are also today's.
 func sharedDependencies(t *testing.T) []string {
 	const flag = `{{if .Replace}}-replace={{.Path}}={{.Dir}}{{else}}-require={{.Path}}@{{.Version}}{{end}}`
 	out, err := exec.CommandContext(t.Context(), "go", "list", "-m", "-f", flag,
-		"github.com/DataDog/zstd", "github.com/golang/protobuf", "github.com/google/uuid", "google.golang.org/grpc", "google.golang.org/protobuf").Output()
+		"github.com/DataDog/zstd", "github.com/google/uuid", "google.golang.org/grpc", "google.golang.org/protobuf",
+		"github.com/klauspost/compress", "github.com/prometheus/client_golang", "github.com/prometheus/client_model",
+		"github.com/prometheus/common", "github.com/prometheus/procfs").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -229,5 +237,66 @@ func TestRollingUpgrade(t *testing.T) {
 	load.judge()
 	if said, status := shell(1, readSample+"; verify"); status != 0 || !strings.Contains(said, "important") || !strings.Contains(said, "durable") {
 		t.Errorf("status %d:\n%s", status, said)
+	}
+}
+
+// Standalone nodes of format 7 move to this version one at a time, under load. The two versions have different versions of
+// memberlist, so in each mixture both must detect the death and the return of the other.
+func TestRollingUpgradeFromFormat7(t *testing.T) {
+	released := buildReleased(t, format7Commit, "./cmd/dmalloc", nil)
+	f := newFleet(t, 3, "--memory", "16MiB", "--replace-after", "never")
+	programs := []string{released, released, released}
+	start := func(hosts ...int) {
+		for _, i := range hosts {
+			f.run(i, exec.Command(programs[i], f.command(i).Args[1:]...))
+		}
+		f.ready(hosts...)
+	}
+	start(0, 1, 2)
+	f.shell(0, storeSample)
+	load := startLoad(t, []string{f.address(0), f.address(1), f.address(2)}, f.url(1))
+	f.awaitDetectors(load.conns[0].Heap)
+	restart := func(i int) {
+		load.postTo(f.url((i + 1) % 3))
+		load.progress(f)
+		f.kill(i)
+		f.awaitDetectors(load.conns[0].Heap)
+		start(i)
+		f.awaitDetectors(load.conns[0].Heap)
+	}
+	for i := range programs {
+		programs[i] = binary
+		restart(i)
+		if i == 0 { // now released nodes watch a new one die
+			restart(i)
+		}
+	}
+	f.shell(0, "upgrade")
+	load.progress(f)
+	load.judge()
+	expectSample(t, f.shell(1, readSample+"; verify"))
+}
+
+// awaitDetectors waits until every running node considers the running nodes alive and the others dead. None may have refused
+// any gossip.
+func (f *fleet) awaitDetectors(heap *client.Heap) {
+	f.t.Helper()
+	for i := range f.running {
+		f.await(fmt.Sprint("the failure detector of node ", i), func() bool {
+			var status message.NodeStatus
+			reply, err := heap.Ask(within(f.t, requestLimit), message.NodeID(i), message.New(message.STATUS))
+			if err != nil || json.Unmarshal(reply.Data, &status) != nil || len(status.Detector) != f.size-1 {
+				return false
+			}
+			return !slices.ContainsFunc(status.Detector, func(peer message.PeerState) bool {
+				if f.running[int(peer.Node)] == nil {
+					return peer.State != "dead"
+				}
+				return peer.State != "alive"
+			})
+		})
+		if _, metrics, _ := request(f.t, "GET", f.url(i)+"/metrics", "", "", nil); !strings.Contains(metrics, "\ndmalloc_gossip_packets_refused_total 0\n") {
+			f.t.Errorf("node %d has refused gossip:\n%s", i, metrics)
+		}
 	}
 }
