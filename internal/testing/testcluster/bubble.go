@@ -1,13 +1,10 @@
 package testcluster
 
 import (
-	"os"
 	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"dmalloc/internal/server/cluster/resources"
 )
 
 // ballast makes the garbage collector run less often, as the one in package daemon does for a real node.
@@ -39,22 +36,3 @@ func inBubble() bool { return time.Since(bubbleEpoch) < 365*24*time.Hour }
 
 // uptime is that of machines that were booted an hour before the test began.
 func uptime() time.Duration { return time.Hour + time.Since(bubbleEpoch) }
-
-// memoryDir is t.TempDir in memory, if the machine has enough of that. The virtual clock stands still during a sync, so syncs to a
-// real disk would take most of a test's time. Package powerfs shows what a missing one would lose.
-func memoryDir(t testing.TB) string {
-	const root, enough = "/dev/shm", 2 << 30
-	if free, _ := resources.DiskSpace(root); free < enough {
-		return t.TempDir()
-	}
-	dir, err := os.MkdirTemp(root, "dmalloc-test-")
-	if err != nil {
-		return t.TempDir()
-	}
-	t.Cleanup(func() {
-		if err := os.RemoveAll(dir); err != nil {
-			t.Error(err)
-		}
-	})
-	return dir
-}

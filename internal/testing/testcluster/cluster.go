@@ -18,6 +18,7 @@ import (
 	"dmalloc/internal/core/faults"
 	"dmalloc/internal/server/cluster/resources"
 	"dmalloc/internal/server/faults/powerfs"
+	"dmalloc/internal/testing/memdir"
 	"dmalloc/internal/testing/memnet"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
@@ -116,7 +117,7 @@ func create(t testing.TB, cfg Config) *Cluster {
 	case !inBubble():
 		t.Fatal("a cluster needs virtual time: start it inside testcluster.Run, or set Config.TCP")
 	default:
-		if c.dir, c.Network = memoryDir(t), cfg.Network; c.Network == nil {
+		if c.dir, c.Network = memdir.New(t), cfg.Network; c.Network == nil {
 			c.Network = memnet.New()
 		}
 		c.Clients = c.Network.NewHost()
