@@ -10,12 +10,51 @@
 
 static struct sockaddr_un address = {.sun_family = AF_UNIX};
 
-static bool listens(DIR *dir, const char *lock) {
+static bool listens(int dir, const char *lock) {
 	struct flock l = {.l_type = F_WRLCK, .l_len = 1};
-	int fd = openat(dirfd(dir), lock, O_RDONLY | O_CLOEXEC);
+	int fd = openat(dir, lock, O_RDONLY | O_CLOEXEC);
 	bool is = fcntl(fd, F_OFD_GETLK, &l) == 0 && l.l_type != F_UNLCK;
 	close_fd(fd);
 	return is;
+}
+
+static bool is_private(const char *dir) {
+	struct stat s;
+	return lstat(dir, &s) == 0 && s.st_uid == getuid() && (s.st_mode & (S_IFMT | 077)) == S_IFDIR;
+}
+
+/* read_main reads the path of the main socket of an alias (CTLSOCK7) into a zeroed buffer. */
+static bool read_main(const char *alias, char target[sizeof address.sun_path]) {
+	char name[512];
+	sprintf(name, "%.500s.main", alias);
+	return readlink(name, target, sizeof address.sun_path - 1) > 0 && *target == '/';
+}
+
+/* prefer_main replaces an alias, which a logout removes, with the main socket if the program can see the node listening there. */
+static void prefer_main(char path[PATH_MAX]) {
+	char target[sizeof address.sun_path] = "", dir[sizeof target], lock[sizeof target + sizeof ".lock"];
+	if (!read_main(path, target))
+		return;
+	*strrchr(strcpy(dir, target), '/') = 0;
+	sprintf(lock, "%s.lock", target);
+	if (is_private(dir) && listens(AT_FDCWD, lock))
+		strcpy(path, target);
+}
+
+/* inherited returns the socket to use for the value of DMALLOC_SOCKET, which a process with a different /tmp may have set. */
+static const char *inherited(const char *path, char alias[PATH_MAX]) {
+	const char *run = secure_getenv("XDG_RUNTIME_DIR"), *name = strrchr(path, '/');
+	char target[sizeof address.sun_path] = "";
+	if (!run || !*run || !name)
+		return path;
+	int length = sprintf(alias, "%.200s/dmalloc", run);
+	if (!is_private(alias))
+		return path;
+	sprintf(alias + length, "%.200s", name);
+	if (!read_main(alias, target) || strcmp(target, path) != 0)
+		return path;
+	prefer_main(alias);
+	return alias;
 }
 
 enum { SEVERAL = -1, NONE, FOUND };
@@ -25,10 +64,9 @@ static int search(char path[PATH_MAX]) {
 	char cluster[17] = "", id[17];
 	unsigned lowest = UINT_MAX, node;
 	bool several = false;
-	struct stat s;
-	DIR *dir = lstat(path, &s) == 0 && s.st_uid == getuid() && (s.st_mode & (S_IFMT | 077)) == S_IFDIR ? opendir(path) : NULL;
+	DIR *dir = is_private(path) ? opendir(path) : NULL;
 	for (struct dirent *e; dir && (e = readdir(dir));) {
-		if (!strstr(e->d_name, ".sock.lock") || sscanf(e->d_name, "%16[^-]-%4u", id, &node) != 2 || !listens(dir, e->d_name))
+		if (!strstr(e->d_name, ".sock.lock") || sscanf(e->d_name, "%16[^-]-%4u", id, &node) != 2 || !listens(dirfd(dir), e->d_name))
 			continue;
 		several |= *cluster && strcmp(cluster, id) != 0;
 		strcpy(cluster, id);
@@ -39,9 +77,7 @@ static int search(char path[PATH_MAX]) {
 	if (!*cluster || several)
 		return several ? SEVERAL : NONE;
 	sprintf(path + strlen(path), "/%s-%u.sock", cluster, lowest);
-	char target[sizeof address.sun_path] = "";
-	if (readlink(path, target, sizeof target - 1) > 0) /* an alias disappears at logout */
-		strcpy(path, target);
+	prefer_main(path);
 	return FOUND;
 }
 
@@ -84,6 +120,8 @@ int ctl_find(void) {
 		if (result == SEVERAL)
 			return fail(ECONNREFUSED, "several clusters are running on this machine; choose one with `dmalloc run --connect HOST:PORT`");
 		path = found;
+	} else {
+		path = inherited(path, found);
 	}
 	if (strlen(path) >= sizeof address.sun_path)
 		return fail(ENAMETOOLONG, "the node's socket path is longer than 107 bytes; set DMALLOC_SOCKET to a shorter path");

@@ -5,7 +5,6 @@ package ctlsock
 import (
 	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +12,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -41,6 +42,10 @@ type Config struct {
 	// Outlive lets mapd run without its node (CTLSOCK5). With Leave, it also hands over the pages that it stores for other nodes.
 	Outlive bool
 	Orphan  bool // the node has exited; set by Configs
+
+	// The second socket (CTLSOCK7), if there is one. Copies of the Config share the file, so the garbage collector closes a replaced one.
+	Alias         string
+	AliasListener *os.File `json:"-"`
 }
 
 // The lines with which mapd answers Config.Leave.
@@ -60,6 +65,7 @@ type Activator struct {
 	alias    alias
 	listener *os.File
 	changed  chan struct{} // capacity 1
+	dialed   chan struct{} // capacity 1; a connection may be pending
 	quit     chan struct{}
 	running  sync.WaitGroup
 	closing  sync.Once
@@ -82,7 +88,7 @@ func Listen(b Config) (*Activator, error) {
 	if !platform.Native {
 		return nil, ErrPlatform
 	}
-	p := &Activator{config: b, changed: make(chan struct{}, 1), quit: make(chan struct{})}
+	p := &Activator{config: b, changed: make(chan struct{}, 1), dialed: make(chan struct{}, 1), quit: make(chan struct{})}
 	name := socketName(b.Cluster, b.Node)
 	if dir := runtimeDir(); dir != "" {
 		_ = os.MkdirAll(dir, 0o700) // claim checks the result
@@ -95,7 +101,9 @@ func Listen(b Config) (*Activator, error) {
 		}
 	}
 	p.config.Socket = p.path
-	p.alias.restore(p.path)
+	_ = os.Remove(linkPath(p.path)) // the path may have been an alias before
+	p.watch(p.listener)
+	p.restoreAlias()
 	p.running.Go(p.maintain)
 	var adopted *process
 	if orphan != nil {
@@ -104,7 +112,7 @@ func Listen(b Config) (*Activator, error) {
 	}
 	p.running.Go(func() {
 		if orphan != nil {
-			p.control(adopted, orphan)
+			p.control(adopted, &ConfigWriter{conn: orphan})
 			_ = Lock(int(p.lock.Fd()), runningLockOffset, unix.F_UNLCK)
 		}
 		p.run()
@@ -114,15 +122,23 @@ func Listen(b Config) (*Activator, error) {
 
 // findOrphan adopts the node's mapd, if there is one, together with its socket.
 func (p *Activator) findOrphan(name string) (orphan *Conn, output *os.File) {
+	var paths []string
 	for _, dir := range searchDirs() {
-		p.path = filepath.Join(dir, name)
+		path := filepath.Join(dir, name)
+		paths = append(paths, mainPath(path), path)
+	}
+	for _, p.path = range slices.Compact(paths) {
 		if _, err := os.Lstat(adoptionPath(p.path)); err != nil {
 			continue
 		}
 		if p.lock, _ = claim(p.path); p.lock == nil {
 			continue
 		}
-		if orphan, p.listener, output = adopt(p.path); orphan != nil {
+		var takesAlias bool
+		if orphan, p.listener, output, takesAlias = adopt(p.path); orphan != nil {
+			if !takesAlias {
+				p.alias.path = ""
+			}
 			break
 		}
 		_ = p.lock.Close()
@@ -175,37 +191,75 @@ func claim(path string) (*os.File, error) {
 	return lock, nil
 }
 
+// listen replaces the socket at path atomically, because programs may be reaching an adopted mapd through it.
 func listen(path string) (*os.File, error) {
-	_ = os.Remove(path) // left by an Activator that was killed
+	next := strings.TrimSuffix(path, ".sock") + ".next"
+	_ = os.Remove(next) // left by an Activator that was killed
 	fd, err := newSocket()
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(unix.Bind(fd, &unix.SockaddrUnix{Name: path}), os.Chmod(path, 0o666), unix.Listen(fd, unix.SOMAXCONN)); err != nil {
+	if err := errors.Join(unix.Bind(fd, &unix.SockaddrUnix{Name: next}), os.Chmod(next, 0o666), unix.Listen(fd, unix.SOMAXCONN), os.Rename(next, path)); err != nil {
 		_ = unix.Close(fd)
 		return nil, err
 	}
 	return os.NewFile(uintptr(fd), path), nil
 }
 
-func (p *Activator) run() {
-	raw, err := p.listener.SyscallConn()
-	hasPending := func(fd uintptr) bool {
-		n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
-		return n != 0
+// watch signals p.dialed when a program connects to a listener, until unwatch is called.
+func (p *Activator) watch(listener *os.File) {
+	raw, _ := listener.SyscallConn() // fails only for a nil file
+	p.running.Go(func() {
+		_ = raw.Read(func(uintptr) bool {
+			wait.Signal(p.dialed)
+			return false
+		})
+	})
+}
+
+func unwatch(listener *os.File) { _ = listener.SetReadDeadline(time.Unix(1, 0)) }
+
+// awaitProgram returns a listener with a pending connection, or nil once the Activator is closed.
+func (p *Activator) awaitProgram() *os.File {
+	for {
+		select {
+		case <-p.quit:
+			return nil
+		default:
+		}
+		for _, l := range []*os.File{p.listener, p.current().AliasListener} { // poll ignores a nil file, whose descriptor is -1
+			if n, _ := unix.Poll([]unix.PollFd{{Fd: int32(l.Fd()), Events: unix.POLLIN}}, 0); n > 0 {
+				return l
+			} else if n < 0 {
+				wait.Signal(p.dialed) // interrupted
+			}
+		}
+		select {
+		case <-p.quit:
+		case <-p.dialed:
+		}
 	}
-	for err == nil && raw.Read(hasPending) == nil {
+}
+
+func (p *Activator) current() Config {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.config
+}
+
+func (p *Activator) run() {
+	for l := p.awaitProgram(); l != nil; l = p.awaitProgram() {
 		_ = Lock(int(p.lock.Fd()), runningLockOffset, unix.F_WRLCK) // cannot conflict, because we hold the listening lock
 		if err := p.runMapd(); err != nil {
-			p.refuse(message.Errorf(message.Unavailable, "cannot start mapd on this node: %v", err))
+			refuse(l, message.Errorf(message.Unavailable, "cannot start mapd on this node: %v", err))
 		}
 		_ = Lock(int(p.lock.Fd()), runningLockOffset, unix.F_UNLCK)
 	}
 }
 
 // refuse accepts a pending connection and replies with an error.
-func (p *Activator) refuse(why error) {
-	fd, err := accept(int(p.listener.Fd()))
+func refuse(listener *os.File, why error) {
+	fd, err := accept(int(listener.Fd()))
 	if err != nil {
 		return
 	}
@@ -246,10 +300,7 @@ func (p *Activator) runMapd() error {
 	cmd := Self("mapd")
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // the worker inherits it; waking a second thread costs more than a fault
 	cmd.Stdout, cmd.ExtraFiles, cmd.SysProcAttr = stdout, []*os.File{p.listener, output}, &syscall.SysProcAttr{Setpgid: true}
-	in, err := cmd.StdinPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
+	in, err := Start(cmd)
 	if _ = stdout.Close(); err != nil {
 		_ = output.Close()
 		return err
@@ -283,14 +334,12 @@ func (p *Activator) follow(output *os.File) *process {
 }
 
 // control sends every change of the Config to mapd, until it exits or the Activator is closed. It then closes in.
-func (p *Activator) control(m *process, in io.WriteCloser) (ended, detached bool) {
+func (p *Activator) control(m *process, in *ConfigWriter) (ended, detached bool) {
 	defer in.Close()
 	var b Config
 	for quit := false; ; {
-		p.mu.Lock()
-		b = p.config
-		p.mu.Unlock()
-		if _ = json.NewEncoder(in).Encode(b); quit { // the write fails if mapd has exited
+		b = p.current()
+		if _ = in.Send(b); quit { // the write fails if mapd has exited
 			break
 		}
 		select {
@@ -369,15 +418,13 @@ func (p *Activator) close(outlive bool) {
 	}
 	p.closing.Do(func() {
 		p.Update(func(b *Config) { b.Outlive = outlive })
-		_ = p.listener.SetReadDeadline(time.Unix(1, 0))
+		unwatch(p.listener)
 		close(p.quit)
 		p.running.Wait()
 		if !outlive || p.latest == nil {
 			p.alias.remove()
-			for _, path := range files(p.path) {
-				_ = os.Remove(path) // best-effort cleanup
-			}
+			removeFiles(p.path)
 		}
-		_ = errors.Join(p.listener.Close(), p.alias.lock.Close(), p.lock.Close())
+		_ = errors.Join(p.listener.Close(), p.current().AliasListener.Close(), p.alias.lock.Close(), p.lock.Close())
 	})
 }

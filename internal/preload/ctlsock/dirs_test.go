@@ -82,17 +82,41 @@ func TestFindAfterLogout(t *testing.T) {
 
 func TestAliasFollowsLogins(t *testing.T) {
 	login := newMachine(t)
-	a := alias{path: login + "/dmalloc/a-0.sock"}
-	defer func() { _ = a.lock.Close() }()
+	p := &Activator{path: root + "/a-0.sock", alias: alias{path: login + "/dmalloc/a-0.sock"}, quit: make(chan struct{})}
+	defer p.Close()
+	defer func() { unwatch(p.config.AliasListener) }()
 	for _, loggedIn := range []bool{true, false, true} {
 		check(t, os.RemoveAll(login))
 		if loggedIn {
 			check(t, os.Mkdir(login, 0o700))
 		}
-		a.restore("/socket")
-		if to, _ := os.Readlink(a.path); (to == "/socket" && lockHeld(a.path, listeningLockOffset)) != loggedIn {
+		p.restoreAlias()
+		if to := mainPath(p.alias.path); (to == p.path && lockHeld(p.alias.path, listeningLockOffset)) != loggedIn {
 			t.Errorf("logged in: %t, but the link points to %q", loggedIn, to)
 		}
+		if loggedIn {
+			c, err := net.Dial("unix", p.alias.path)
+			check(t, err)
+			check(t, c.Close())
+		}
+	}
+}
+
+// CTLSOCK1, CTLSOCK7.
+func TestFindWithAnotherTmp(t *testing.T) {
+	for name, change := range map[string]func(dir string) error{
+		"missing":     os.RemoveAll,
+		"no node":     func(dir string) error { return os.Remove(dir + "/a-0.sock.lock") },
+		"not private": func(dir string) error { return os.Chmod(dir, 0o777) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			alias := newMachine(t) + "/dmalloc/a-0.sock"
+			p := startNode(t, "a")
+			check(t, change(filepath.Dir(p.path)))
+			wantFound(t, "", alias)
+			t.Setenv(SocketEnv, p.path)
+			wantFound(t, "", alias)
+		})
 	}
 }
 

@@ -3,7 +3,6 @@
 package ctlsock
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -42,14 +41,30 @@ func Path(cluster string, node message.NodeID) string {
 	for _, dir := range searchDirs() {
 		path := filepath.Join(dir, name)
 		if lockHeld(path, listeningLockOffset) {
-			target, _ := os.Readlink(path) // empty unless it is an alias
-			return cmp.Or(target, path)
+			return preferMain(path)
 		}
 		if s, err := os.Lstat(path); err == nil && s.Mode().Type() == os.ModeSocket {
 			left = path
 		}
 	}
 	return left
+}
+
+// preferMain replaces an alias, which a logout removes, with the main socket if the caller can see the node listening there.
+func preferMain(path string) string {
+	if target := mainPath(path); lockHeld(target, listeningLockOffset) {
+		return target
+	}
+	return path
+}
+
+// inherited returns the socket to use for the value of SocketEnv, which a process with a different /tmp may have set.
+func inherited(path string) string {
+	alias := filepath.Join(runtimeDir(), filepath.Base(path))
+	if target, _ := os.Readlink(linkPath(alias)); target == path && checkPrivate(runtimeDir()) == nil {
+		return preferMain(alias)
+	}
+	return path
 }
 
 // lockHeld reports whether a process has locked the byte at offset in the lock file of the socket at path.
@@ -87,7 +102,7 @@ func Find(cluster string, node message.NodeID) (string, error) {
 		return "", ErrPlatform
 	}
 	if path := os.Getenv(SocketEnv); path != "" && cluster == "" && node == message.NoNode {
-		return path, nil
+		return inherited(path), nil
 	}
 	localNodes := listening(cluster)
 	ids := slices.Sorted(maps.Keys(localNodes))

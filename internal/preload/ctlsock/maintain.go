@@ -17,7 +17,13 @@ const (
 
 // files returns the path of a socket and those of the files that accompany it.
 func files(path string) []string {
-	return []string{path, path + ".lock", adoptionPath(path), pagingPath(path)}
+	return []string{path, path + ".lock", adoptionPath(path), pagingPath(path), linkPath(path)}
+}
+
+func removeFiles(path string) {
+	for _, file := range files(path) {
+		_ = os.Remove(file) // not all of them exist
+	}
 }
 
 // maintain keeps the socket discoverable until the Activator is closed (CTLSOCK6).
@@ -29,9 +35,10 @@ func (p *Activator) maintain() {
 	for tick := time.Tick(maintainInterval); ; {
 		select {
 		case <-p.quit:
+			unwatch(p.current().AliasListener)
 			return
 		case now := <-tick:
-			p.alias.restore(p.path)
+			p.restoreAlias()
 			touch(p.path, now)
 		}
 	}
@@ -46,27 +53,44 @@ func touch(path string, now time.Time) {
 	}
 }
 
-// alias is a symbolic link to a socket under XDG_RUNTIME_DIR, where the clients of earlier releases look. It has its own lock
-// file, so that no client picks the link of a dead node, whose directory may since have been removed and taken by another user.
+// alias is a node's second socket, under XDG_RUNTIME_DIR (CTLSOCK7).
 type alias struct {
-	path string   // "" without XDG_RUNTIME_DIR
-	lock *os.File // nil if the link could not be created
+	path string   // "" if the node has none
+	lock *os.File // nil if the name could not be claimed
 }
 
-// restore creates the link unless its name is in use. That fails between a logout and the next login.
-func (a *alias) restore(socket string) {
-	if a.path == "" || a.path == socket || lockHeld(a.path, listeningLockOffset) {
+// linkPath returns the path of the symbolic link that names the main socket of an alias.
+func linkPath(alias string) string { return alias + ".main" }
+
+// mainPath returns the main socket of an alias if the caller sees its directory as private (CTLSOCK1), and otherwise path itself.
+func mainPath(path string) string {
+	if target, err := os.Readlink(linkPath(path)); err == nil && checkPrivate(filepath.Dir(target)) == nil {
+		return target
+	}
+	return path
+}
+
+// restoreAlias creates the alias unless its name is in use. That fails between a logout and the next login.
+func (p *Activator) restoreAlias() {
+	a := &p.alias
+	if a.path == "" || a.path == p.path || lockHeld(a.path, listeningLockOffset) {
 		return
 	}
 	_ = a.lock.Close()
-	if a.lock, _ = claim(a.path); a.lock != nil {
-		_ = os.Remove(a.path) // left by an Activator that was killed
-		_ = os.Symlink(socket, a.path)
+	if a.lock, _ = claim(a.path); a.lock == nil {
+		return
+	}
+	_ = os.Remove(linkPath(a.path)) // left by the previous Activator
+	_ = os.Symlink(p.path, linkPath(a.path))
+	if listener, err := listen(a.path); err == nil { // the path may be too long for a socket
+		unwatch(p.current().AliasListener)
+		p.Update(func(b *Config) { b.Alias, b.AliasListener = a.path, listener })
+		p.watch(listener)
 	}
 }
 
 func (a *alias) remove() {
 	if a.lock != nil {
-		_, _ = os.Remove(a.path), os.Remove(a.lock.Name()) // a logout may have removed them
+		removeFiles(a.path)
 	}
 }

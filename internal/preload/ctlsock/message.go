@@ -134,13 +134,17 @@ func (c *Conn) Send(l Message) error {
 		b = binary.LittleEndian.AppendUint64(b, a)
 	}
 	c.out = append(b, l.Data...)
+	return c.write(c.out, l.FDs)
+}
+
+func (c *Conn) write(b []byte, fds []int) error {
 	var rights []byte
-	if len(l.FDs) > 0 {
-		rights = unix.UnixRights(l.FDs...)
+	if len(fds) > 0 {
+		rights = unix.UnixRights(fds...)
 	}
-	n, _, err := c.WriteMsgUnix(c.out, rights, nil)
-	if err == nil && n < len(c.out) {
-		_, err = c.Write(c.out[n:])
+	n, _, err := c.WriteMsgUnix(b, rights, nil)
+	if err == nil && n < len(b) {
+		_, err = c.Write(b[n:])
 	}
 	return err
 }

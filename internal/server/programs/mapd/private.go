@@ -79,12 +79,13 @@ func (w *worker) Others(ctx context.Context, refresh bool) (far, near []message.
 // worker runs.
 func (w *worker) watchMemoryPressure() {
 	root, pid := os.DirFS("/"), uint64(os.Getpid())
-	var published *message.PagingStatus
+	var published message.PagingStatus
+	var publishedAt string // a node that adopts mapd may use its other socket
 	for range time.Tick(pressureInterval) {
 		spare, now := swap.Spare(root, pid, minFreeShare), message.PagingStatus{Copies: w.heaps.Copies()}
 		now.NoRoom = int64(now.Copies[1]) > max(spare, 0)
-		if (published == nil || *published != now) && ctlsock.SetPaging(w.config.Load().Socket, now) == nil {
-			published = &now
+		if at := w.config.Load().Socket; (publishedAt != at || published != now) && ctlsock.SetPaging(at, now) == nil {
+			published, publishedAt = now, at
 		}
 		if w.full.Store(spare < 0); w.full.Load() && swap.Spare(root, pid, swap.ShortShare) < 0 {
 			for _, m := range w.all() {

@@ -4,11 +4,29 @@ package mapd
 
 import (
 	"net"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"dmalloc/internal/preload/ctlsock"
 )
+
+// serveAlias starts to accept programs on the node's second socket, if that is new (CTLSOCK7).
+func (w *worker) serveAlias() {
+	file := w.config.Load().AliasListener
+	if file == w.aliasFile {
+		return
+	}
+	l, err := net.FileListener(file)
+	if err != nil {
+		return // out of file descriptors; the next tick tries again
+	}
+	if old := w.alias; old != nil {
+		time.AfterFunc(requestTimeout, func() { _ = old.Close() }) // it may have pending connections
+	}
+	w.aliasFile, w.alias = file, l
+	go w.programSlots.accept(l, w.serveProgram)
+}
 
 // serveProgram handles the requests on one connection of a program. If the connection is a line (see ctlsock.Announce), it
 // passes it to package swap.

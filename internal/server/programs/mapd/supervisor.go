@@ -146,14 +146,12 @@ func (k *supervisor) watch() error {
 	defer line.Close()
 	cmd := ctlsock.Self("mapd", "--worker")
 	cmd.ExtraFiles, cmd.Stdout = append(slices.Clip(k.files), theirs), os.Stdout
-	in, err := cmd.StdinPipe()
+	k.heartbeat.due.Store(int64(boottime.Exact() + startTimeout))
+	in, err := ctlsock.Start(cmd)
 	if err != nil {
 		return err
 	}
-	k.heartbeat.due.Store(int64(boottime.Exact() + startTimeout))
-	if err := cmd.Start(); err != nil {
-		return err
-	}
+	defer in.Close()
 	_ = theirs.Close()
 	ended := make(chan struct{})
 	go func() { // ends with the worker
@@ -162,7 +160,7 @@ func (k *supervisor) watch() error {
 	}()
 	go k.guard(cmd.Process, ended)
 	for {
-		if _ = json.NewEncoder(in).Encode(k.config); k.config.Dead { // the write fails if the worker has exited
+		if _ = in.Send(k.config); k.config.Dead { // the write fails if the worker has exited
 			_ = cmd.Process.Kill()
 		}
 		if k.configs == nil {

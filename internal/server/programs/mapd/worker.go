@@ -57,6 +57,8 @@ type worker struct {
 	heaps        *swap.Heaps
 	stash        *stash.Server
 	programSlots connLimiter
+	aliasFile    *os.File // the Config.AliasListener that alias was made from
+	alias        net.Listener
 
 	stateMu sync.Mutex
 	state   *ctlsock.Conn
@@ -68,7 +70,7 @@ type worker struct {
 
 // Work is the main function of the worker process. It returns after its standard input is closed, or when nothing needs it.
 func Work() (err error) {
-	configs := ctlsock.ReadConfigs(os.Stdin)
+	configs := ctlsock.ReadConfigs()
 	b := <-configs
 	w := &worker{memories: map[message.Addr]*memory{}, opening: map[message.Addr]bool{}, programSlots: make(connLimiter, maxConns), pending: auth.Pending{Max: maxPending}}
 	if b.Certs != "" {
@@ -105,6 +107,7 @@ func Work() (err error) {
 	raisePriority()
 	w.heaps.Start()
 	go w.programSlots.accept(programs, w.serveProgram)
+	w.serveAlias()
 	go make(connLimiter, maxConns).accept(peers, w.servePeer)
 	go w.watchMemoryPressure()
 	go func() { must("poll", w.Poller.Run(w.links.flushDeferred)) }()
@@ -146,6 +149,7 @@ func (w *worker) run(configs <-chan ctlsock.Config) {
 			}
 		case <-tick:
 		}
+		w.serveAlias()
 		late, due, claimed := time.Since(stayed) > ctlsock.LeaveTime, boottime.Exact()+usableLease, false
 		for _, m := range w.all() {
 			m.do(func() { due, claimed = min(due, m.tick(late)), claimed || len(m.claims) > 0 })
@@ -293,6 +297,8 @@ func (slots connLimiter) accept(l net.Listener, f func(net.Conn)) {
 	for {
 		if c, err := l.Accept(); err == nil {
 			slots.serve(c, f)
+		} else if errors.Is(err, net.ErrClosed) {
+			return
 		} else {
 			time.Sleep(tickInterval) // out of file descriptors
 		}

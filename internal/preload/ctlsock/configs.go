@@ -1,0 +1,101 @@
+//go:build unix
+
+package ctlsock
+
+import (
+	"encoding/json"
+	"net"
+	"os"
+	"os/exec"
+
+	"golang.org/x/sys/unix"
+)
+
+// Configurations travel over a Unix socket, so that a new Config.AliasListener can accompany its line.
+
+// ConfigWriter sends configurations to one of mapd's processes.
+type ConfigWriter struct {
+	conn *Conn
+	sent *os.File // the latest AliasListener
+}
+
+// Start starts a process that calls ReadConfigs or Configs.
+func Start(cmd *exec.Cmd) (*ConfigWriter, error) {
+	pair, err := socketPair()
+	if err != nil {
+		return nil, err
+	}
+	theirs := os.NewFile(uintptr(pair[1]), "configs")
+	defer theirs.Close()
+	ours, err := Socket(pair[0])
+	if err != nil {
+		return nil, err
+	}
+	cmd.Stdin = theirs
+	if err := cmd.Start(); err != nil {
+		_ = ours.Close()
+		return nil, err
+	}
+	return &ConfigWriter{conn: ours}, nil
+}
+
+// Send writes a configuration.
+func (w *ConfigWriter) Send(b Config) error {
+	line, err := json.Marshal(b)
+	if err != nil {
+		return err
+	}
+	var fds []int
+	if b.AliasListener != w.sent {
+		w.sent, fds = b.AliasListener, []int{int(b.AliasListener.Fd())}
+	}
+	return w.conn.write(append(line, '\n'), fds)
+}
+
+// Close ends the input of the process.
+func (w *ConfigWriter) Close() error { return w.conn.Close() }
+
+// configReader reads what a ConfigWriter sends.
+type configReader struct {
+	conn     *net.UnixConn
+	received *os.File // the latest AliasListener
+}
+
+func (r *configReader) Read(b []byte) (int, error) {
+	control := make([]byte, unix.CmsgSpace(4))
+	n, controls, _, _, err := r.conn.ReadMsgUnix(b, control)
+	if err != nil {
+		return 0, err
+	}
+	for _, fd := range Rights(control[:controls]) {
+		r.received = os.NewFile(uintptr(fd), "alias")
+	}
+	return n, nil
+}
+
+// ReadConfigs decodes configurations from standard input until it ends. There are none unless Start has started the process.
+func ReadConfigs() <-chan Config {
+	c, _ := net.FileConn(os.Stdin)
+	return readConfigs(c)
+}
+
+func readConfigs(c net.Conn) <-chan Config {
+	all := make(chan Config)
+	go func() { // ends with c, or with the process
+		defer close(all)
+		conn, ok := c.(*net.UnixConn)
+		if !ok {
+			return
+		}
+		r := &configReader{conn: conn}
+		for d := json.NewDecoder(r); ; {
+			var b Config
+			if d.Decode(&b) != nil {
+				return
+			}
+			b.AliasListener = r.received
+			all <- b
+		}
+	}()
+	return all
+}
