@@ -216,7 +216,7 @@ func (o Op) Spec() *Spec { return &specs[o] }
 func (o Op) Logged() bool { return specs[o].Logged }
 
 // specs has one row for each operation, and an element for every value of Op, so that a lookup needs no bounds check.
-// Message.Needs has the exceptions to the column of roles. CONTRIBUTING.md lists what else a new operation needs.
+// Message.Needs has the exceptions to the column of roles. docs/design/adding-an-operation.md has the other steps.
 var specs = [math.MaxUint8 + 1]Spec{
 	// Bytes and allocations.
 	MALLOC: logged("MALLOC", ToCompany, FromAnyone, ReadWrite, "allocate", withReceipt, keepInDoubt, anyFormat),

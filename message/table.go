@@ -17,7 +17,7 @@ const (
 )
 
 // PackTable, as the Companies of a TABLEADD, asks a packed cluster to create the table in only the companies that are in use.
-// Released clients do not ask, because some of them cannot follow the moves that such a table needs when it grows.
+// Clients before format 7 do not ask, because some of them cannot follow the moves that such a table needs when it grows.
 const PackTable = 1
 
 // Table is the directory's definition of a key-value table. Package tables defines the meaning of Key and Types.

@@ -42,7 +42,7 @@ func (a Attempt) Keyed() bool { return a.first.Key != 0 }
 func (a Attempt) At(now time.Time) message.Attempt {
 	switch {
 	case a.first == message.Attempt{}:
-		return message.Attempt{ID: 1} // otherwise a node would take it for a released client's keyed request
+		return message.Attempt{ID: 1} // otherwise a node would take it for a keyed request from before format 7
 	case a.first.Age == 0:
 		return a.first
 	}

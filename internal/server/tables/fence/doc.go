@@ -5,7 +5,7 @@
 //	FENCE2  After a restore, a key whose table or type does not exist is refused with Missing.
 //	FENCE3  A company that has been rolled back serves no key that it may have given away, until it has been repaired.
 //	FENCE4  A client from before format 6 gets no reply that it would misread because keys have moved.
-//	FENCE5  A released client's keyed request leaves a tombstone when its reply is evicted, like that of a current client.
+//	FENCE5  A pre-format-7 client's keyed request leaves a tombstone when its reply is evicted, like that of a current client.
 //
 // A company in generation 0 has never been restored or recovered, and its requests cost one comparison. Each running repair has a
 // goroutine. Next: package plan, the client's part of FENCE1, and package slots.

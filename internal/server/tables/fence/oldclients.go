@@ -17,7 +17,7 @@ import (
 // releaseTimeout is how long a reply waits for a new connection's client to say which release it is.
 const releaseTimeout = 5 * time.Second
 
-// AddKey gives an Attempt to a request of a released client that may have an idempotency key (FENCE5). Such a client sends each step
+// AddKey gives an Attempt to a request of a pre-format-7 client that may have an idempotency key (FENCE5). Such a client sends each step
 // under an ID of its own, and never raises Low.
 func (g *Guard) AddKey(from transport.Peer, m *message.Message) {
 	if m.Low == 1 && m.Attempt == (message.Attempt{}) && from.Role != transport.RoleNode && evicted.AtMostOnce(m.Op) &&
