@@ -6,6 +6,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")" >/dev/null
 # shellcheck source=/dev/null
 source internal/packaging/toolchain.sh
 select_go || exit 3
-set_build_flags
+# Under the limit of run.sh, compiling the integration tests would spend most of its time collecting garbage.
+GOMEMLIMIT=${GOMEMLIMIT:-2GiB} set_build_flags
 [[ ${1:--} != -* || " $*" == *" ./"* || " $*" == *" dmalloc/"* ]] || set -- ./... "$@"
 exec go test -vet=off "$@"

@@ -11,7 +11,7 @@ export RAPID_SEED=${RAPID_SEED:-1}
 GOFLAGS="$(go env GOFLAGS) -trimpath -vet=off"
 # SQLite compiles in a sixth of the time that the default flags take.
 export GOFLAGS CGO_CFLAGS=-Og
-GOMEMLIMIT=1GiB set_build_flags
+GOMEMLIMIT=2GiB set_build_flags
 # Whoever unpacked the source, git may say which commit it is.
 export GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=safe.directory GIT_CONFIG_VALUE_0=$PWD
 # The steps share this directory.
