@@ -11,7 +11,9 @@ step_file() {
 	for file in .ci/steps/*.sh; do
 		[ "$(step_names "$file")" != "$1" ] || { echo "$file" && return; }
 	done
-	echo ".ci/run: there is no step \"$1\"; choose from: $(step_names .ci/steps/*.sh | xargs)" >&2
+	[[ $1 == -* ]] || echo ".ci/run: there is no step \"$1\"" >&2
+	echo "usage: .ci/run [STEP...]; without a STEP, it runs all but current. The steps are:" >&2
+	step_names .ci/steps/*.sh | fmt >&2
 	return 2
 }
 
