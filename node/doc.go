@@ -50,7 +50,7 @@
 // Close ends all of them and waits. Each service's package lists its own.
 //
 //	goroutine           started by     waits for                bound
-//	page table          Start          a detach, or idleness    1; releases the memory of package pagetable
+//	page table          Start          a detach, or idleness    1; releases the memory of package sqlview
 //	announceStart       Start          the directory's company  1
 //	reconcileLoop       Start          a tick of half a second  1; runs Tick hooks, repairs replica sets, resolves transactions
 //	balanceLeaders      reconcileLoop  one leader transfer      1, on the directory's leader
