@@ -4,7 +4,9 @@ package main
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -93,4 +95,18 @@ func TestPrivateTmp(t *testing.T) {
 		t.Fatalf("the restarted node has the mapd of session %d instead of %d", after, before)
 	}
 	open("")
+	f.kill(0)
+	h.killMapd(0) // without its node, it would try for an hour to save the region
+}
+
+// killMapd kills a node's mapd: first the supervisor, which would restart the worker.
+func (h hosting) killMapd(node int) {
+	worker, err := ctlsock.Report(within(h.t, time.Minute), h.socket(node), true, 0)
+	h.check(err)
+	parent, err := exec.Command("ps", "-o", "ppid=", "-p", strconv.Itoa(worker.Pid)).Output()
+	h.check(err)
+	supervisor, err := strconv.Atoi(strings.TrimSpace(string(parent)))
+	h.check(err)
+	h.check(syscall.Kill(supervisor, syscall.SIGKILL))
+	_ = syscall.Kill(worker.Pid, syscall.SIGKILL) // it may have ended with its supervisor
 }
