@@ -183,6 +183,17 @@ union rights {
 	char room[CMSG_SPACE(sizeof(int))];
 };
 
+/* Linux refuses to pass a descriptor while all of a user's processes together have more in flight than the sender may open. That ends
+ * when the receivers catch up, so even a send with MSG_DONTWAIT waits for it, for up to 30 seconds. */
+static long send_message(int socket, const struct msghdr *m, int flags) {
+	for (int waits = 3000;; waits--) {
+		long sent = TEMP_FAILURE_RETRY(syscall(SYS_sendmsg, socket, m, flags | MSG_NOSIGNAL));
+		if (sent >= 0 || errno != ETOOMANYREFS || waits == 0)
+			return sent;
+		syscall(SYS_nanosleep, &(struct timespec){.tv_nsec = 10 * 1000 * 1000}, NULL);
+	}
+}
+
 int ctl_send(int socket, const struct call *c, int flags) {
 	struct iovec parts[] = {{(void *)&c->request, sizeof c->request}, {(void *)c->data, c->request.length}};
 	struct msghdr m = {.msg_iov = parts, .msg_iovlen = 2};
@@ -194,7 +205,7 @@ int ctl_send(int socket, const struct call *c, int flags) {
 		m.msg_controllen = sizeof r;
 	}
 	for (; parts[0].iov_len + parts[1].iov_len > 0; m.msg_controllen = 0) {
-		long sent = TEMP_FAILURE_RETRY(syscall(SYS_sendmsg, socket, &m, flags | MSG_NOSIGNAL));
+		long sent = send_message(socket, &m, flags);
 		if (sent < 0)
 			return -1;
 		for (int i = 0; i < 2 && sent > 0; i++) {

@@ -11,6 +11,7 @@
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
 #include <sys/wait.h>
@@ -157,14 +158,30 @@ static void inheritance(void) {
 	CHECK(munmap(p, 6 * PAGE) == 0 && wait(&exit_status) > 0 && exit_status == 0);
 }
 
+/* crowd keeps 100 descriptors in flight for a moment, as a busy mapd or any other process of this user may. */
+static void crowd(void) {
+	union {
+		struct cmsghdr head;
+		char space[CMSG_SPACE(100 * sizeof(int))];
+	} rights = {.space = {0}}; /* copies of standard input */
+	rights.head = (struct cmsghdr){.cmsg_len = CMSG_LEN(100 * sizeof(int)), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS};
+	struct msghdr m = {.msg_iov = &(struct iovec){"x", 1}, .msg_iovlen = 1, .msg_control = &rights, .msg_controllen = sizeof rights};
+	int pair[2];
+	CHECK(socketpair(AF_UNIX, SOCK_STREAM, 0, pair) == 0 && sendmsg(pair[0], &m, 0) == 1);
+	if (fork() == 0)
+		usleep(300000), _exit(0);
+	CHECK(close(pair[0]) == 0 && close(pair[1]) == 0);
+}
+
 /* A mapping needs no descriptor, and the space of an unlinked object is free for the next one. */
 static void resources(void) {
 	struct rlimit before;
 	int fd = create(0600), n = 0;
+	crowd();
 	CHECK(pwrite(fd, "m", 1, 0) == 1 && getrlimit(RLIMIT_NOFILE, &before) == 0 && setrlimit(RLIMIT_NOFILE, &(struct rlimit){64, before.rlim_max}) == 0);
 	for (char *p; n < 2000 && (p = mmap(NULL, PAGE, PROT_READ, MAP_SHARED, fd, 0)) != MAP_FAILED && *p == 'm';)
 		n++;
-	CHECK(n == 2000 && setrlimit(RLIMIT_NOFILE, &before) == 0);
+	CHECK(n == 2000 && setrlimit(RLIMIT_NOFILE, &before) == 0 && wait(NULL) > 0);
 	for (int i = 0; i < 12; i++)
 		CHECK(posix_fallocate(fd = create(0600), 0, 200 << 20) == 0 && pwrite(fd, "x", 1, 0) == 1 && close(fd) == 0);
 }
