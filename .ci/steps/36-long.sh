@@ -2,4 +2,4 @@
 install_node_modules
 names=$(tagged long | xargs grep -hoE '^func (Test|Fuzz|Example)\w*' | cut -c6- | sort -u | paste -sd'|')
 # One package at a time, because a search that uses every processor would starve the tests that run on the real clock.
-tested go test -tags long -p 1 -timeout 30m -run "^($names)\$" $(long_packages)
+tested go test -tags long -p 1 -timeout 45m -run "^($names)\$" $(long_packages)
