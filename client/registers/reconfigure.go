@@ -19,7 +19,9 @@ import (
 // RegisterMembers returns the configuration of the registers: their epoch and the nodes that store them.
 func (rc RegisterClient) RegisterMembers(ctx context.Context) (message.Registers, error) {
 	d, err := rc.refreshDirectory(ctx)
-	return d.Registers, err
+	config := d.Registers
+	config.Replicas = ring.RegisterFactor(d)
+	return config, err
 }
 
 // SpreadRegisters moves the registers to exactly these nodes, and returns when the move is complete. progress, which may be

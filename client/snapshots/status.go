@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/message"
 )
 
@@ -66,7 +67,7 @@ func summarizeCopies(d *message.Directory, inventory [][]message.Copy) []Status 
 	all := make([]Status, len(d.Snapshots))
 	silent := len(slices.DeleteFunc(d.Present(), func(n message.Node) bool { return inventory[n.ID] != nil }))
 	for i, s := range d.Snapshots {
-		k := Status{Snapshot: s, Taken: time.UnixMilli(s.TakenMS).UTC().Format(time.RFC3339), Wanted: min(d.Settings.Replicas, len(d.Present()))}
+		k := Status{Snapshot: s, Taken: time.UnixMilli(s.TakenMS).UTC().Format(time.RFC3339), Wanted: min(ring.CompanyFactor(d), len(d.Present()))}
 		has, measuring := map[message.CompanyID]int{}, false
 		for _, copies := range inventory {
 			at := slices.IndexFunc(copies, func(c message.Copy) bool { return c.ID == s.ID })

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/launcher"
 	"dmalloc/message"
@@ -51,7 +52,7 @@ func hostLossWarning(d *message.Directory, hosts []launcher.Host) string {
 			used = append(used, m)
 		}
 	}
-	if len(listed) < 2 || len(used) == 0 || d.Settings.Replicas < 2 {
+	if len(listed) < 2 || len(used) == 0 || ring.CompanyFactor(d) < 2 {
 		return ""
 	}
 	if len(used) == 1 {

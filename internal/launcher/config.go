@@ -290,7 +290,11 @@ func (c *Config) learnDefaults() error {
 		return message.Errorf(message.InvalidArgument, "--learn puts a replica on each of the %d nodes, but a company has at most %d; use fewer nodes, such as -n %d", c.Nodes, message.MaxReplicas, LearnNodes)
 	}
 	if c.Signed == nil || !*c.Signed { // so that registers tolerate the same failures as the company
-		c.RegisterReplicas = or(c.RegisterReplicas, c.Replicas)
+		replicas := c.Replicas
+		if replicas >= c.Nodes {
+			replicas = message.MaxReplicas // with fewer members than replicas, every member stores every register
+		}
+		c.RegisterReplicas = or(c.RegisterReplicas, replicas)
 	}
 	c.Companies, c.ReplaceAfter = or(c.Companies, 1), or(c.ReplaceAfter, -1)
 	c.Tick, c.Election, c.Heartbeat = or(c.Tick, learnTick), or(c.Election, learnElection), or(c.Heartbeat, learnHeartbeat)

@@ -31,12 +31,16 @@ func TestPackedByDefault(t *testing.T) {
 func TestLearnDefaults(t *testing.T) {
 	c := Config{Learn: true}
 	s, err := c.resolveSettings(nil)
-	if _, replaces := s.ReplacementDelay(); err != nil || !s.Learn || s.Nodes != 5 || s.Replicas != 5 || s.RegisterReplicas != 5 || s.Companies != 1 || replaces || s.ElectionTimeout() != 3*time.Second {
+	if _, replaces := s.ReplacementDelay(); err != nil || !s.Learn || s.Nodes != 5 || s.Replicas != 5 || s.RegisterReplicas != 9 || s.Companies != 1 || replaces || s.ElectionTimeout() != 3*time.Second {
 		t.Errorf("got %+v, %v", s, err)
 	}
 	c = Config{Learn: true, Nodes: 3, Companies: 2, ReplaceAfter: 1000}
 	if s, err = c.resolveSettings(nil); err != nil || s.Replicas != 3 || s.Companies != 2 || s.ReplaceAfter != 1000 {
 		t.Errorf("explicit options: got %+v, %v", s, err)
+	}
+	c = Config{Learn: true, Replicas: 3}
+	if s, err = c.resolveSettings(nil); err != nil || s.Replicas != 3 || s.RegisterReplicas != 3 {
+		t.Errorf("fewer replicas than nodes: got %+v, %v", s, err)
 	}
 	c = Config{Learn: true, Nodes: 20}
 	if _, err = c.resolveSettings(nil); err == nil || !strings.Contains(err.Error(), "use fewer nodes") {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/cluster/ring"
 	tty "dmalloc/internal/core/terminal"
 	"dmalloc/internal/lab/drill"
 	"dmalloc/internal/lab/probe"
@@ -303,10 +304,10 @@ func describeCluster(s *repl.Shell, c *repl.Call, cfg *drill.Config) (snapshots 
 	if ms, ever := d.Settings.ReplacementDelay(); ever {
 		cfg.ReplaceAfter = time.Duration(ms) * time.Millisecond
 	}
-	cfg.Nodes, cfg.Companies, cfg.Replicas = len(cfg.IDs), max(0, len(d.Companies)-1), d.Settings.Replicas
+	cfg.Nodes, cfg.Companies, cfg.Replicas = len(cfg.IDs), max(0, len(d.Companies)-1), ring.CompanyFactor(d)
 	cfg.WriteBack, cfg.Format = d.Settings.WriteBack, d.Format()
 	cfg.AcksAll, cfg.Relayed = d.Settings.Acks == "all", len(d.Settings.Topology) > 0
-	cfg.Replicas, cfg.Liars = drill.Tolerance(cfg.Replicas, d.Registers.Replicas, d.Settings.Signed)
+	cfg.Replicas, cfg.Liars = drill.Tolerance(cfg.Replicas, ring.RegisterFactor(d), d.Settings.Signed)
 	active, _ := s.Options.Control.Faults(ctx) // canDrill reports a cluster that cannot inject faults
 	for _, f := range active {
 		cfg.Active = append(cfg.Active, f.Fault)

@@ -178,10 +178,7 @@ func (p *planner) moveInProgress(c *message.Company) bool {
 
 // wanted returns the target number of owners of c.
 func (p *planner) wanted(c *message.Company) int {
-	if c.ID == 0 {
-		return min(DirectoryOwners, len(p.usable))
-	}
-	return min(max(p.d.Settings.Replicas, 1), len(p.usable), message.MaxReplicas)
+	return wantedAmong(p.d, c.ID, len(p.usable))
 }
 
 // hosts returns the hosts of c's final owners, ignoring the replica without.
@@ -456,7 +453,7 @@ func (p *planner) balance() (Change, bool) {
 }
 
 // addCompany creates another company when the cluster has grown. If the cluster was created with a non-default number of
-// companies, the difference from the default is preserved.
+// companies, the difference from the default is preserved. A cluster for learning keeps the companies that it has.
 //
 // The founders must be reachable, because a company would never start if a majority of its founders had already lost their disks.
 // If too few nodes are reachable, addCompany waits.
@@ -464,7 +461,7 @@ func (p *planner) addCompany() (Change, bool) {
 	s := p.d.Settings
 	usual := Companies(s.Nodes, s.Memory)
 	wanted := min(Companies(len(p.usable), s.Memory)+s.Companies-usual, message.MaxCompany)
-	if len(p.d.Companies)-1 >= wanted || p.moves > 0 {
+	if s.Learn || len(p.d.Companies)-1 >= wanted || p.moves > 0 {
 		return Change{}, false
 	}
 	present := slices.DeleteFunc(slices.Clone(p.usable), p.away)

@@ -54,7 +54,7 @@ func Removal(d *message.Directory, id message.NodeID) message.Removal {
 	default:
 		r.Text = fmt.Sprintf("node %s has no data left and is about to leave", id)
 	}
-	if want, have := d.Settings.Replicas, len(stayingWithout(d, id)); have < want {
+	if want, have := CompanyFactor(d), len(stayingWithout(d, id)); have < want && !OnEveryNode(d.Settings) {
 		r.Note = fmt.Sprintf("only %d nodes remain, so companies have %d owners instead of %d until you add a node", have, have, want)
 	}
 	return r

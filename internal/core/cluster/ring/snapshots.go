@@ -16,5 +16,5 @@ func SnapshotNodes(d *message.Directory, id message.CompanyID) (all []message.No
 	for _, n := range d.Present() {
 		all = append(all, n.ID)
 	}
-	return Owners(uint64(id), all, max(1, d.Settings.Replicas))
+	return Owners(uint64(id), all, max(1, CompanyFactor(d)))
 }

@@ -2,7 +2,32 @@ package ring
 
 import "dmalloc/message"
 
-// Wanted returns the target replica count of a company: the cluster's setting, limited by the number of nodes that are staying.
+// OnEveryNode reports whether the number of replicas follows the number of nodes, up to message.MaxReplicas. It does in a cluster
+// for learning that began with a replica on every node.
+func OnEveryNode(s message.Settings) bool { return s.Learn && s.Replicas >= s.Nodes }
+
+// CompanyFactor returns the current replication factor of the companies. Settings.Replicas is only its initial value.
+//
+// It guides the planner and the reports. Neither Plan nor a logged operation may depend on it, because older programs must reach
+// the same state.
+func CompanyFactor(d *message.Directory) int {
+	if OnEveryNode(d.Settings) {
+		return min(len(d.Present()), message.MaxReplicas)
+	}
+	return d.Settings.Replicas
+}
+
+// RegisterFactor returns the current replication factor of the registers. If they are on every node, Registers.Replicas is only
+// its upper limit. Both numbers give the same placement.
+func RegisterFactor(d *message.Directory) int {
+	r := d.Registers
+	if OnEveryNode(d.Settings) {
+		return min(r.Replicas, max(len(r.Members), len(r.Next)))
+	}
+	return r.Replicas
+}
+
+// Wanted returns the target replica count of a company: its replication factor, limited by the number of nodes that are staying.
 func Wanted(d *message.Directory, id message.CompanyID) int {
 	nodes := 0
 	for _, n := range d.Nodes {
@@ -10,8 +35,13 @@ func Wanted(d *message.Directory, id message.CompanyID) int {
 			nodes++
 		}
 	}
-	if id == 0 {
+	return wantedAmong(d, id, nodes)
+}
+
+// wantedAmong returns the target replica count of a company if the given number of nodes can own it.
+func wantedAmong(d *message.Directory, id message.CompanyID, nodes int) int {
+	if id == 0 && !OnEveryNode(d.Settings) {
 		return min(DirectoryOwners, nodes)
 	}
-	return min(max(d.Settings.Replicas, 1), nodes)
+	return min(max(CompanyFactor(d), 1), nodes, message.MaxReplicas)
 }

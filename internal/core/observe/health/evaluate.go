@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/message"
 )
 
@@ -132,8 +133,8 @@ func (j *evaluator) detectorState(id message.NodeID, answers bool) (string, []me
 
 func (j *evaluator) cluster() {
 	s := j.d.Settings
-	c := Cluster{ID: s.Cluster, Nodes: len(j.d.Present()), Versions: []string{}, Epoch: j.d.Epoch, Replicas: s.Replicas,
-		RegisterReplicas: j.d.Registers.Replicas, Signed: s.Signed, Acks: s.Acks, Memory: s.Memory}
+	c := Cluster{ID: s.Cluster, Nodes: len(j.d.Present()), Versions: []string{}, Epoch: j.d.Epoch, Replicas: ring.CompanyFactor(j.d),
+		RegisterReplicas: ring.RegisterFactor(j.d), Signed: s.Signed, Acks: s.Acks, Memory: s.Memory}
 	for i, n := range j.d.Present() {
 		if memory := j.d.Memory(n.ID); i == 0 {
 			c.Memory, c.MaxMemory = memory, memory
@@ -171,12 +172,12 @@ func (j *evaluator) cluster() {
 		j.warn("the nodes run %d different versions (%s); restart the nodes that run an older one", len(c.Versions), strings.Join(c.Versions, ", "))
 	}
 	// A cluster that was created with fewer nodes than replicas is compared with its original size.
-	if c.Nodes < min(s.Replicas, s.Nodes) {
+	if c.Nodes < min(c.Replicas, s.Nodes) {
 		tolerated := "no node failure"
 		if n := (c.Nodes - 1) / 2; n > 0 {
 			tolerated = "only " + count(n, "node failure")
 		}
-		j.warn("nodes were removed, so each company has %s instead of %d and tolerates %s; add a node", count(c.Nodes, "owner"), s.Replicas, tolerated)
+		j.warn("nodes were removed, so each company has %s instead of %d and tolerates %s; add a node", count(c.Nodes, "owner"), c.Replicas, tolerated)
 	}
 	j.report.Cluster = c
 }

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/message"
 )
@@ -248,7 +249,7 @@ func (v View) ops() (ops, p99 uint64) {
 		registers += w.Registers
 		p99 = max(p99, w.P99US)
 	}
-	quorum := uint64(cmp.Or(v.Directory.Registers.Replicas, 3)/2 + 1)
+	quorum := uint64(cmp.Or(ring.RegisterFactor(v.Directory), 3)/2 + 1)
 	if v.Directory.Settings.Signed { // requests go to all replicas
 		quorum = uint64(v.Directory.Registers.Replicas)
 	}
