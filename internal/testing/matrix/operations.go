@@ -24,6 +24,7 @@ type Operation struct {
 	skew    time.Duration // the largest difference between two clocks that it causes
 	fills   bool          // it fills the heap
 	packed  bool          // the cluster has three nodes, and fills its companies one after another
+	resizes bool          // half of the seeds use --learn, with which it changes the size of every quorum
 }
 
 // Operations lists the columns of the matrix.
@@ -41,7 +42,7 @@ func Operations() []Operation {
 		{Name: "lead", perform: func(r *run) { r.lead(false) }},
 		{Name: "lead to a stalled node", perform: func(r *run) { r.lead(true) }},
 		{Name: "rolling restart", perform: rollingRestart},
-		{Name: "node add and remove", perform: addAndRemove},
+		{Name: "node add and remove", perform: addAndRemove, resizes: true},
 		{Name: "snapshot", perform: func(r *run) { r.dropSnapshot(r.snapshot()) }},
 		{Name: "restore", perform: restore},
 		{Name: "recover", perform: outage(func(r *run) { r.recover(false) }), nodes: 5},

@@ -85,6 +85,9 @@ func (r *run) play(t *testing.T) {
 	if op.packed {
 		nodes, op.options = 3, append(op.options, testcluster.Packed)
 	}
+	if op.resizes && r.cfg.Seed/2%2 == 1 { // the lowest bit chooses the rounds with faults
+		op.options = append(op.options, testcluster.Learn)
+	}
 	r.ctx = t.Context()
 	r.Cluster = testcluster.Start(t, testcluster.Config{Nodes: nodes, HTTP: true, Options: append([]testcluster.Option{testcluster.Companies(companies)}, op.options...)})
 	r.admin = r.Dial(0)

@@ -41,6 +41,11 @@ func Companies(n int) Option { return func(s *message.Settings) { s.Companies = 
 // Packed fills companies with the same owners one after another, as a cluster that was started without --companies does.
 func Packed(s *message.Settings) { s.Packed = true }
 
+// Learn puts a replica of everything on every node, as --learn does. It keeps the timing and the number of companies.
+func Learn(s *message.Settings) {
+	s.Learn, s.Replicas, s.RegisterReplicas = true, s.Nodes, message.MaxReplicas
+}
+
 // ReplaceAfter makes the cluster replace a node that has been dead for d.
 func ReplaceAfter(d time.Duration) Option {
 	return func(s *message.Settings) { s.ReplaceAfter = int(d.Milliseconds()) }
