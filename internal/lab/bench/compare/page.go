@@ -10,9 +10,7 @@ import (
 	"time"
 
 	"dmalloc/internal/lab/bench/httpload"
-	"dmalloc/internal/lab/bench/keep"
 	"dmalloc/internal/lab/bench/peer"
-	"dmalloc/internal/lab/bench/program"
 	"dmalloc/message"
 )
 
@@ -44,17 +42,34 @@ func (r *Report) Details(w io.Writer) error {
 	b.WriteString(detailsIntro)
 	r.sections(b, microSections)
 	fmt.Fprintf(b, detailedMethod, fewRounds)
-	b.WriteString(parametersIntro)
-	tableHead(b, "benchmark", "dmalloc", "baseline")
+	r.parameters(b)
+	return b.Flush()
+}
+
+// parameters writes each pair of loads once, with the names of the rows that use it.
+func (r *Report) parameters(b *bufio.Writer) {
+	type loads struct{ ours, theirs string }
+	var order []loads
+	names := map[loads][]string{}
 	for i := range r.Outcomes {
 		o := &r.Outcomes[i]
-		baseline := "-"
+		l := loads{o.Ours.shape(), "-"}
 		if o.hasBaseline() {
-			baseline = o.Theirs.shape()
+			l.theirs = o.Theirs.shape()
 		}
-		tableRow(b, "`"+o.Name+"`", o.Ours.shape(), baseline)
+		if l.theirs == l.ours {
+			l.theirs = "the same"
+		}
+		if names[l] == nil {
+			order = append(order, l)
+		}
+		names[l] = append(names[l], "`"+o.Name+"`")
 	}
-	return b.Flush()
+	b.WriteString(parametersIntro)
+	tableHead(b, "benchmarks", "dmalloc", "baseline")
+	for _, l := range order {
+		tableRow(b, strings.Join(names[l], ", "), l.ours, l.theirs)
+	}
 }
 
 // hasBaseline is false for a row that is compared with a constant, which is a target and so has no place on a page.
@@ -162,51 +177,46 @@ func Schedule(rounds int, length, warmup time.Duration) string {
 	return fmt.Sprintf("%s, %v per measurement after %v of warm-up", Plural(rounds, "round"), length, warmup)
 }
 
-// shape describes how a task is run.
+// shape describes the load of a task. The tables of results already name its system and its operation.
 func (t Task) shape() string {
-	switch {
-	case t.Peer == Mapped && slices.Contains(program.Workloads, t.Work):
-		return t.Work + ", " + t.Peer
-	case t.Peer == Mapped && slices.Contains([]string{keep.Sort, keep.Numpy, keep.Dict}, t.Work):
-		return t.Work + ", with --keep at half of the peak heap"
-	case t.Peer == Mapped || t.Peer == Plain:
+	if t.Peer == Mapped || t.Peer == Plain {
 		return t.Work
 	}
 	switch t.Work {
 	case Upload, Download, Receive:
-		return fmt.Sprintf("%s: %s, %s, one process", t.Peer, t.Work, message.SizeText(t.Size))
+		return fmt.Sprintf("%s, one process", message.SizeText(t.Size))
 	case Failover:
-		return t.Peer + ": one client that knows all members, one write at a time"
+		return "one client that knows all members, one write at a time"
 	case Idle:
-		return t.Peer + ": all replica processes, starting 3 s after their last operation"
+		return "all replica processes, starting 3 s after their last operation"
 	case Start:
-		return t.Peer + ": from an empty directory until the cluster is usable"
+		return "from an empty directory until the cluster is usable"
 	case peer.LockPair:
-		return fmt.Sprintf("%s: %s, %s × %d in flight, each on a lock of its own", t.Peer, t.Work, Plural(t.Connections, "connection"), t.InFlight/t.Connections)
+		return fmt.Sprintf("%s × %d in flight, each on a lock of its own", Plural(t.Connections, "connection"), t.InFlight/t.Connections)
 	case peer.LockHandoff:
-		return t.Peer + ": two clients pass one lock back and forth"
+		return "two clients pass one lock back and forth"
 	case peer.Event, peer.KeyEvent:
-		return t.Peer + ": one client makes a change every millisecond, and another watches"
+		return "one client makes a change every millisecond, and another watches"
 	case peer.Crowd:
-		return fmt.Sprintf("%s: sequential changes, %d watchers in one process", t.Peer, t.InFlight)
+		return fmt.Sprintf("sequential changes, %d watchers in one process", t.InFlight)
 	case peer.SyncFirst, peer.SyncNext:
-		return t.Peer + ": one process that stores the documents in files"
+		return "one process that stores the documents in files"
 	case EventFailover:
 		return t.Peer + ": one client makes changes and another watches, both on surviving nodes"
 	case SnapFirst, SnapNext, SnapRemove:
-		return fmt.Sprintf("%s: %s, %s", t.Peer, t.Work, message.SizeText(t.Size))
+		return message.SizeText(t.Size)
 	case SnapWait:
-		return fmt.Sprintf("%s: back-to-back snapshots during writes, %s × %d in flight", t.Peer, Plural(t.Connections, "connection"), t.InFlight/t.Connections)
+		return fmt.Sprintf("back-to-back snapshots during writes, %s × %d in flight", Plural(t.Connections, "connection"), t.InFlight/t.Connections)
 	case httpload.Put, httpload.Get:
-		return fmt.Sprintf("%s: %s, %s, %s keys, one wrk process per server, %s in total", t.Peer, t.Work, message.SizeText(t.Size),
+		return fmt.Sprintf("%s, %s keys, one wrk process per server, %s in total", message.SizeText(t.Size),
 			grouped(httpload.Keys), Plural(t.Connections, "connection"))
 	case peer.BatchWrite, peer.BatchPut:
-		return fmt.Sprintf("%s: batches of %d × %s, over %s keys or allocations, %s × %d in flight", t.Peer, t.Batch, message.SizeText(t.Size),
+		return fmt.Sprintf("batches of %d × %s, over %s keys or allocations, %s × %d in flight", t.Batch, message.SizeText(t.Size),
 			grouped(peer.BatchTargets), Plural(t.Connections, "connection"), t.InFlight/t.Connections)
 	case Inside:
 		return "one process with an embedded node, one goroutine per core"
 	}
-	return fmt.Sprintf("%s: %s, %s, %s × %d in flight", t.Peer, t.Work, message.SizeText(t.Size),
+	return fmt.Sprintf("%s, %s × %d in flight", message.SizeText(t.Size),
 		Plural(t.Connections, "connection"), (t.InFlight+t.Connections-1)/t.Connections)
 }
 

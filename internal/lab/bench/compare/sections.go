@@ -73,7 +73,8 @@ starts when the excess has been paged out. ` + "`keep-miss`" + ` uses a 128 MiB 
 not resident. ` + "`keep-scan`" + ` starts with half of the buffer paged out, and its baseline transfers the size of the whole buffer.
 
 The paging benchmarks of [whole programs](performance.md) first run the program without
-dmalloc, to get its expected output and its peak heap. For Python, the peak heap is the peak resident size without
+dmalloc, to get its expected output and its peak heap, half of which becomes the local limit.
+For Python, the peak heap is the peak resident size without
 mapped files. For sort, it is the input plus 48 bytes per line, or 34 MiB. sort is timed as a whole process, including
 the startup of ` + "`dmalloc run`" + `; the Python programs time themselves, after their imports. A ` + "`--size`" + ` below 1 GiB shrinks all
 five workloads.`},
@@ -171,6 +172,6 @@ To change the text of either page, edit ` + "`internal/lab/bench/compare`" + `, 
 const parametersIntro = `
 ## Workload parameters
 
-Each entry gives the system, the operation, its size, and the number of connections × the operations in flight on each
+Each entry gives the size of an operation, and the number of connections × the operations in flight on each
 connection. A single client process generates the load unless the entry says otherwise.
 `
