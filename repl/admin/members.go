@@ -8,6 +8,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/client/control"
+	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -60,7 +61,7 @@ func addNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	took := s.Now().Sub(begin).Round(time.Millisecond)
-	return repl.Result{Text: fmt.Sprintf("node %s joined at %s in %v; companies are moving to it\n", n.ID, format.Escape(n.Address, false), took),
+	return repl.Result{Text: fmt.Sprintf("node %s joined at %s in %v%s\n", n.ID, format.Escape(n.Address, false), took, afterJoin(s.QuickDirectory(c), n.ID)),
 		Fields: []repl.Field{{"node", n.ID}, {"address", n.Address}, {"http", n.HTTP}, {"host", n.Host}, {"pid", n.Pid}}}, nil
 }
 
@@ -89,8 +90,40 @@ func removeNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	took := s.Now().Sub(begin).Round(time.Millisecond)
-	return repl.Result{Text: fmt.Sprintf("node %s left the cluster in %v; it owned %s\n", id, took, companyCount(r.Of)),
+	return repl.Result{Text: fmt.Sprintf("node %s left the cluster in %v%s\n", id, took, afterRemoval(s.QuickDirectory(c), id, r.Of)),
 		Fields: []repl.Field{{"node", id}, {"moved", r.Of}}, Note: r.Note}, nil
+}
+
+// afterJoin returns the end of the message of `node add`: what the node will own. d may be nil or out of date.
+func afterJoin(d *message.Directory, id message.NodeID) string {
+	if d != nil && !d.Settings.Learn {
+		return "; companies are moving to it"
+	}
+	if d == nil || d.Node(id) == nil || len(d.Companies) != 2 {
+		return "; run `companies` to see what it owns"
+	}
+	owners := ring.Wanted(d, 1)
+	if ring.CompanyFactor(d) >= len(d.Present()) {
+		return fmt.Sprintf("\ncompany 1 is growing to %s; run `raft` to watch", groupSize(owners))
+	}
+	limit := "as --replicas specifies"
+	if owners == message.MaxReplicas {
+		limit = "the most that a company can have"
+	}
+	return fmt.Sprintf("\ncompany 1 stays at %s, %s\nnode %s is a spare: it can replace an owner that you remove", format.Count(owners, "owner"), limit, id)
+}
+
+// afterRemoval returns the end of the message of `node remove`. d may be nil or out of date.
+func afterRemoval(d *message.Directory, id message.NodeID, owned int) string {
+	if d == nil || !d.Settings.Learn || len(d.Companies) != 2 || ring.Holds(d, id) || d.Companies[1].Changing() {
+		return "; it owned " + companyCount(owned)
+	}
+	return "\ncompany 1 has " + groupSize(len(d.Companies[1].Owners))
+}
+
+// groupSize describes a Raft group with the given number of voters.
+func groupSize(owners int) string {
+	return fmt.Sprintf("%s, with a majority of %d", format.Count(owners, "owner"), owners/2+1)
 }
 
 // whileAvailable waits for a change of a node's membership for as long as the change can advance.
