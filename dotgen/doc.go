@@ -1,11 +1,10 @@
 // Package dotgen draws a cluster's allocations, state and leader history as DOT, for Graphviz and xdot. Like the web page and
 // `top`, it renders a picture.State and does not assess the cluster's health itself.
 //
-//	             up to 30 allocations    a frame per company, a box per block, and arrows for allocations that span companies
-//	DrawHeap     more                    a line per company: its nodes, and its blocks by address; neighbours merge into one cell
-//	DrawCluster                          the nodes and their links, with faults on the edges, above a table with a mark for each replica
-//	DrawElections                        a timeline with a lane per company, and node events across all lanes
-//	DrawTrace                            a sequence diagram of a traced command, with a lane per node
+//	DrawHeap       a bar per company, above its blocks and free ranges in address order; it needs only the dot layout
+//	DrawCluster    the nodes and their links, with faults on the edges, above a table with a mark for each replica
+//	DrawElections  a timeline with a lane per company, and node events across all lanes
+//	DrawTrace      a sequence diagram of a traced command, with a lane per node
 //
 //	DOTGEN1  Output is deterministic, whatever the order of the input lists. Everything is sorted and deduplicated by all
 //	    the fields that are drawn, before any id is assigned.
@@ -13,12 +12,11 @@
 //	    inside a table, and no shape parses its label as a record.
 //	DOTGEN3  Every picture is bounded and fits on a screen. A note counts or names whatever is omitted.
 //
-// Each box, ellipse, frame and cell of a node, a company or a block has an id attribute, such as block_0x500000001000,
+// Each box, ellipse and cell of a node, a company or a block has an id attribute, such as block_0x500000001000,
 // so that scripts can find it in the DOT file or in a rendered SVG. The names n1, n2 come from github.com/emicklei/dot.
 // Colour is never the only cue: a word or a symbol carries the same information.
 //
-// The package reads no clock and contacts no cluster: the caller supplies all data. A Row receives a company's allocations as they
-// are read, and keeps only as much as a picture can show.
+// The package reads no clock and contacts no cluster: the caller supplies all data.
 //
 // Next: package client, which collects the data.
 package dotgen

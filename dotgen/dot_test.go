@@ -15,7 +15,7 @@ import (
 )
 
 // token is a word of DOT: a quoted string, an id or a sign.
-var token = regexp.MustCompile(`^(?:"(?:[^"\\\n]|\\[^\n])*"|[A-Za-z_][A-Za-z_0-9]*|-?[0-9.]+|->|[{}\[\];,=])`)
+var token = regexp.MustCompile(`^(?:"(?:[^"\\\n]|\\[^\n])*"|:w|[A-Za-z_][A-Za-z_0-9]*|-?[0-9.]+|->|[{}\[\];,=])`)
 
 // word returns the next DOT token, or "" if there is none. Text in angle brackets must be well-formed XML.
 func word(text string) string {
@@ -64,7 +64,9 @@ func parse(text string) (labels []string, err error) {
 			if w == "" {
 				return nil, fmt.Errorf("no word of DOT: %.300q", line)
 			}
-			words = append(words, w)
+			if w[0] != ':' { // a port belongs to its node
+				words = append(words, w)
+			}
 			line = line[len(w):]
 		}
 	}

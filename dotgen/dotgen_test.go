@@ -9,7 +9,9 @@ import (
 
 	"pgregory.net/rapid"
 
+	"dmalloc/block"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/observe/heapmap"
 	"dmalloc/internal/core/observe/picture"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
@@ -55,17 +57,38 @@ func some() []message.Allocation {
 	}
 }
 
-// rowsOf gives each company its allocations.
-func rowsOf(all []message.Allocation, names []message.Name) map[message.CompanyID]*Row {
-	rows := map[message.CompanyID]*Row{}
+// mapsOf gives each company its blocks, and the holes between them.
+func mapsOf(all []message.Allocation) map[message.CompanyID]CompanyMap {
+	blocks := map[message.CompanyID][]heapmap.Range{}
 	for _, a := range all {
-		c, _ := a.Address.Company()
-		if rows[c] == nil {
-			rows[c] = NewRow(names)
+		r := heapmap.Range{Address: a.Address, Length: block.Footprint(a.Size), State: a.State, Head: []byte(nasty[:8]), Contents: heapmap.Contents{Blocks: 1, BlockBytes: a.Size}}
+		if len(a.Blocks) > 1 {
+			r.Home, r.Parts, r.BlockBytes = a.Address, a.Blocks, a.Blocks[0].Size
+			for _, b := range a.Blocks[1:] {
+				blocks[b.Company] = append(blocks[b.Company], heapmap.Range{Address: b.Behind, Length: b.Size, State: message.Part, Home: a.Address,
+					Contents: heapmap.Contents{Blocks: 1, BlockBytes: b.Size}})
+			}
 		}
-		rows[c].Add(a)
+		c, _ := a.Address.Company()
+		blocks[c] = append(blocks[c], r)
 	}
-	return rows
+	maps := map[message.CompanyID]CompanyMap{}
+	for c, ranges := range blocks {
+		m, b, end := &heapmap.Map{LargestFree: 60 << 20}, heapmap.NewBuilder(heapmap.MaxRanges), c.Base()+message.PageSize
+		for _, r := range ranges {
+			if gap := uint64(r.Address - end); r.Address > end {
+				b.Add(heapmap.Range{Address: end, Length: gap, Contents: heapmap.Contents{Holes: 1, HoleBytes: gap}})
+			}
+			if r.State != message.Part {
+				m.Allocations++
+			}
+			b.Add(r)
+			end = r.End()
+		}
+		m.Ranges = b.Ranges()
+		maps[c] = CompanyMap{Map: m}
+	}
+	return maps
 }
 
 // pictures are the golden ones.
@@ -73,7 +96,7 @@ func pictures() map[string]string {
 	names := []message.Name{{Name: "config", Address: message.HeapBase + 4096}}
 	many := some()
 	for i := range 40 {
-		a := message.CompanyID(3).Base() + 4096 + message.Addr(i*16)
+		a := message.CompanyID(3).Base() + 4096 + 1<<20 + message.Addr(i*16)
 		many = append(many, message.Allocation{Address: a, Size: 16, State: message.Allocated})
 	}
 	large := odd()
@@ -88,10 +111,10 @@ func pictures() map[string]string {
 		{Company: 0, Term: 1, Leader: 3, FromMS: 1_700_000_000_020, ToMS: 1_700_000_005_000},
 	}
 	return map[string]string{
-		"allocations":       DrawHeap(Heap{State: odd(), Rows: rowsOf(some(), names), Names: names}),
-		"allocations_alone": DrawHeap(Heap{Rows: rowsOf(some(), nil)}),
+		"allocations":       DrawHeap(Heap{State: odd(), Maps: mapsOf(some()), Names: names}),
+		"allocations_alone": DrawHeap(Heap{Maps: mapsOf(some())}),
 		"allocations_empty": DrawHeap(Heap{}),
-		"allocations_lines": DrawHeap(Heap{State: odd(), Rows: rowsOf(many, names), Names: names}),
+		"allocations_lines": DrawHeap(Heap{State: odd(), Maps: mapsOf(many), Names: names}),
 		"cluster":           DrawCluster(odd()),
 		"cluster_table":     DrawCluster(large),
 		"cluster_empty":     DrawCluster(picture.State{}),
@@ -165,8 +188,8 @@ func TestIDs(t *testing.T) {
 func TestTroubleIsNamed(t *testing.T) {
 	all := pictures()
 	for name, words := range map[string][]string{
-		"allocations":       {"nodes 1★, 2 (dead)", "company 1: degraded", `(candidate)\nunavailable`, "company 2: unavailable", "revive 2", "named config"},
-		"allocations_lines": {"<B>1★</B>", "✕ 16 B", ">unavailable<", "<S>2</S> dead", "1 dead", "revive 2", "config", "A 2/3"},
+		"allocations":       {"nodes 1★, 2 (dead)", "company 1: degraded", "4 (candidate)", "company 2: unavailable", "revive 2", "named config"},
+		"allocations_lines": {"nodes 1★, 2 (dead)", "company 1: degraded", "company 2: unavailable", "1 dead", "revive 2", "config", "part 2/3"},
 		"cluster":           {"node 2 dead", "node 3 paused", "cut off", "candidate", "25% loss", "20 ms", "revive 2", ">1:3<"},
 		"cluster_table":     {"dead", "paused", "silent", "candidate", "25%", "20ms", "partition 3|4", "there is no leader"},
 		"elections":         {"0.250 s without a leader", "node 0 killed", "no leader"},
@@ -256,15 +279,15 @@ func TestInputOrderIsIrrelevant(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := drawState(t)
 		before := fmt.Sprintf("%+v", s)
-		rows := rowsOf(drawAny(t), nil)
+		rows := mapsOf(drawAny(t))
 		tenures := rapid.SliceOfN(rapid.Custom(drawTenure), 0, 12).Draw(t, "tenures")
 		limit := rapid.IntRange(0, 4).Draw(t, "limit")
-		heap, cluster, elections := DrawHeap(Heap{State: s, Rows: rows}), DrawCluster(s), DrawElections(Elections{State: s, Tenures: tenures, Limit: limit})
+		heap, cluster, elections := DrawHeap(Heap{State: s, Maps: rows}), DrawCluster(s), DrawElections(Elections{State: s, Tenures: tenures, Limit: limit})
 		if after := fmt.Sprintf("%+v", s); after != before {
 			t.Fatalf("was %s\nnow %s", before, after)
 		}
 		other := reordered(t, s)
-		equal(t, heap, DrawHeap(Heap{State: other, Rows: rows}))
+		equal(t, heap, DrawHeap(Heap{State: other, Maps: rows}))
 		equal(t, cluster, DrawCluster(other))
 		equal(t, elections, DrawElections(Elections{State: other, Tenures: shuffled(t, append(tenures, tenures...)), Limit: limit}))
 	})
@@ -275,34 +298,6 @@ func equal(t *rapid.T, a, b string) {
 	valid(t, a)
 	if a != b {
 		t.Fatalf("one order gives\n%s\nanother one\n%s", a, b)
-	}
-}
-
-// Merging cells preserves a row's totals, and keeps large and named blocks separate.
-func TestFolding(t *testing.T) {
-	const n = 100_000
-	base := message.CompanyID(1).Base()
-	r := NewRow([]message.Name{{Name: "config", Address: base + 70_000*16}})
-	for i := range message.Addr(n) {
-		size := uint64(16)
-		if i == 50_000 {
-			size = 1 << 30
-		}
-		r.Add(message.Allocation{Address: base + i*16, Size: size, State: message.Allocated})
-		r.Add(message.Allocation{Address: base + i*16, Size: size, State: message.Allocated}) // told twice
-	}
-	if len(r.cells) > maxCells {
-		t.Errorf("%d cells", len(r.cells))
-	}
-	blocks, bytes, alone := 0, uint64(0), 0
-	for _, c := range fold(r.cells, 10) {
-		blocks, bytes = blocks+c.count, bytes+c.bytes
-		if c.count == 1 && (c.bytes == 1<<30 || c.name == "config") {
-			alone++
-		}
-	}
-	if blocks != n || bytes != (n-1)*16+1<<30 || alone != 2 || r.count != n {
-		t.Errorf("%d blocks of %d bytes, %d alone", blocks, bytes, alone)
 	}
 }
 
@@ -318,11 +313,10 @@ func TestLimits(t *testing.T) {
 	}
 	s := odd()
 	s.Companies[3].Allocations = 500
-	row := NewRow(nil)
-	row.Add(message.Allocation{Address: message.CompanyID(3).Base() + 4096, Size: 1})
-	row.Partly = true
-	text = DrawHeap(Heap{State: s, Rows: map[message.CompanyID]*Row{3: row}})
-	if !strings.Contains(text, "and 501 more that were not loaded") || !strings.Contains(text, "1 of 500 allocations") {
+	listed := mapsOf([]message.Allocation{{Address: message.CompanyID(3).Base() + 4096, Size: 1, State: message.Allocated}})
+	listed[3].BlocksOnly = true
+	text = DrawHeap(Heap{State: s, Maps: listed})
+	if !strings.Contains(text, "and 499 more that were not loaded; those of 1 company are unknown") || !strings.Contains(text, "1 of 500 allocations") {
 		t.Errorf("what was not read is not told:\n%s", text)
 	}
 }

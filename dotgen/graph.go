@@ -12,11 +12,9 @@ import (
 )
 
 const (
-	white  = "white"
-	green  = "palegreen"
-	yellow = "lightgoldenrod1"
-	red    = "lightpink"
-	grey   = "grey85"
+	white = "white"
+	red   = "lightpink"
+	grey  = "grey85"
 )
 
 // newGraph starts a graph. Its nodes are plain boxes, whose labels Graphviz does not parse (DOTGEN2).
@@ -54,14 +52,6 @@ func box(g *dot.Graph, id, colour string, lines ...string) dot.Node {
 	}
 	n.Attr("fillcolor", dot.Literal(colour))
 	return n
-}
-
-// frame adds a Graphviz cluster.
-func frame(g *dot.Graph, id, label string) *dot.Graph {
-	f := g.Subgraph(id, dot.ClusterOption{})
-	f.Attr("id", quote(id))
-	f.Attr("label", quote(label))
-	return f
 }
 
 // corner adds an invisible point that gives the picture a minimum size, because xdot keeps its zoom when it reloads a file.

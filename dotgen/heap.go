@@ -1,13 +1,13 @@
 package dotgen
 
 import (
-	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/observe/heapmap"
 	"dmalloc/internal/core/observe/picture"
 	"dmalloc/message"
 )
@@ -15,206 +15,210 @@ import (
 // Heap is what DrawHeap draws.
 type Heap struct {
 	State picture.State
-	Rows  map[message.CompanyID]*Row // of the companies whose allocations were read
-	Names []message.Name             // in addition to those of the rows
+	Maps  map[message.CompanyID]CompanyMap // of the companies that could be read
+	Names []message.Name                   // those that only the directory stores
 }
 
-// names returns all names by address.
-func (in Heap) names() map[message.Addr]string {
-	all := NewRow(in.Names).names
-	for _, r := range in.Rows {
-		if r != nil {
-			maps.Copy(all, r.names)
+// CompanyMap is what is known about the contents of a company.
+type CompanyMap struct {
+	*heapmap.Map
+	Old bool // the company may have changed since
+}
+
+// Dimensions of the allocations graph, in points. It fills the window that `graph` opens at a zoom of about 1.
+const (
+	sheetWidth   = 1140
+	sheetHeight  = 720
+	headerHeight = 86
+	barHeight    = 22
+	barLetters   = 164 // characters that fit across the sheet at barFont
+	barFont      = 11
+	maxTallBars  = 12 // with more companies, the bars are thinner
+	maxStacked   = 36 // with more companies, the ranges are beside the bars instead of below them
+)
+
+// section is a company in the allocations graph: a bar, and lines of ranges.
+type section struct {
+	company picture.Company
+	CompanyMap
+	ranges []heapmap.Range // those to draw
+}
+
+// DrawHeap draws each company's blocks and free ranges in address order. The size of the drawing depends only on the number
+// of companies: as the heap grows, its ranges get smaller cells, and are then merged.
+func DrawHeap(in Heap) string {
+	in.State = ordered(in.State)
+	sections := sectionsOf(in)
+	d := heapDrawing{sheet: newSheet("allocations"), ids: idSet{}, spans: spansOf(sections), nodeStates: states(in.State),
+		barHeight: barHeight, beside: len(sections) > maxStacked}
+	if len(sections) > maxTallBars {
+		d.barHeight = thinCells.height
+	}
+	fixed := headerHeight + gap + len(sections)*(d.barHeight+gap)
+	width, space := sheetWidth, max(sheetHeight-fixed, len(sections)*thinCells.height)
+	if d.beside {
+		width, space = 2*sheetWidth, 0
+	}
+	d.fit(sections, space)
+	d.header(heading(sections), in.State)
+	for i := range sections {
+		d.section(&sections[i])
+	}
+	d.linkSpans()
+	d.pad(width, fixed+space)
+	if slices.ContainsFunc(sections, func(s section) bool { return s.Map != nil && s.Restricted }) {
+		return confidentialHeader + d.g.String()
+	}
+	return write(d.g, "allocations")
+}
+
+var confidentialHeader = header("allocations") + "// Confidential: this graph may contain data of a cluster that requires a token or a certificate.\n"
+
+// IsConfidential reports whether a graph may contain data that not every user of this machine may read.
+func IsConfidential(graph string) bool { return strings.HasPrefix(graph, confidentialHeader) }
+
+// sectionsOf returns the companies of the state, and any others that have a map.
+func sectionsOf(in Heap) []section {
+	companies := shards(in.State)
+	for id := range in.Maps {
+		if !slices.ContainsFunc(companies, func(c picture.Company) bool { return c.ID == id }) {
+			companies = append(companies, picture.Company{ID: id})
 		}
+	}
+	slices.SortFunc(companies, func(a, b picture.Company) int { return int(a.ID) - int(b.ID) })
+	names := map[message.Addr]string{}
+	for _, n := range in.Names {
+		names[n.Address] = n.Name
+	}
+	all := make([]section, len(companies))
+	for i, c := range companies {
+		s := section{company: c, CompanyMap: in.Maps[c.ID]}
+		if s.Map != nil {
+			s.ranges = slices.Clone(s.Ranges)
+		}
+		for k := range s.ranges {
+			if r := &s.ranges[k]; r.IsBlock() && r.Name == "" {
+				r.Name = names[r.Address]
+			}
+		}
+		all[i] = s
 	}
 	return all
 }
 
-// DrawHeap draws the allocations: as boxes if there are few, and otherwise as one line per company.
-func DrawHeap(in Heap) string {
-	in.State = ordered(in.State)
-	total := uint64(0)
-	for _, c := range shards(in.State) {
-		if in.Rows[c.ID] == nil {
-			total += c.Allocations
-		}
-	}
-	for _, r := range in.Rows {
-		total += uint64(r.count)
-		if r.Partly {
-			total += MaxBoxes
-		}
-	}
-	if total <= MaxBoxes {
-		return drawBoxes(in)
-	}
-	return drawLines(in)
-}
-
-// heading summarizes the number and size of the allocations, and how many were not loaded.
-func heading(in Heap) string {
-	n, bytes, hidden, unseen := 0, uint64(0), uint64(0), 0
-	for _, r := range in.Rows {
-		n, bytes = n+r.count, bytes+r.bytes
-	}
-	for _, c := range shards(in.State) {
-		r := in.Rows[c.ID]
+// heading sums up the heap, and says what the sums lack.
+func heading(sections []section) string {
+	var allocations, bytes, tableBytes, hidden uint64
+	unseen, old := 0, 0
+	for _, s := range sections {
 		switch {
-		case r == nil && c.Unknown:
+		case s.Map == nil && (s.company.Unknown || s.company.State == health.Unavailable):
 			unseen++
-		case r == nil:
-			hidden += c.Allocations
-		case r.Partly && c.Allocations > uint64(r.count):
-			hidden += c.Allocations - uint64(r.count)
+		case s.Map == nil:
+			hidden += s.company.Allocations
+		default:
+			allocations += s.Allocations
+			bytes += s.Total().BlockBytes
+			tableBytes += s.TableBytes
+			if s.BlocksOnly {
+				hidden += max(s.company.Allocations, s.Allocations) - s.Allocations
+			}
+			if s.Old {
+				old++
+			}
 		}
 	}
-	text := count(n, "allocation", "allocations") + ", " + short(bytes)
+	text := count(int(allocations), "allocation", "allocations") + ", " + short(bytes)
+	if allocations+hidden == 0 && unseen == 0 {
+		text = "no allocations"
+	}
 	if hidden > 0 {
 		text += fmt.Sprintf(", and %d more that were not loaded", hidden)
 	}
 	if unseen > 0 {
 		text += "; those of " + count(unseen, "company", "companies") + " are unknown"
 	}
-	return text
-}
-
-// ordered sorts the lists of a state, as package picture does.
-func ordered(s picture.State) picture.State {
-	s.Nodes = slices.Clone(s.Nodes)
-	slices.SortStableFunc(s.Nodes, func(a, b picture.Node) int { return int(a.ID) - int(b.ID) })
-	s.Nodes = slices.CompactFunc(s.Nodes, func(a, b picture.Node) bool { return a.ID == b.ID })
-	s.Companies = slices.Clone(s.Companies)
-	slices.SortStableFunc(s.Companies, func(a, b picture.Company) int { return int(a.ID) - int(b.ID) })
-	s.Companies = slices.CompactFunc(s.Companies, func(a, b picture.Company) bool { return a.ID == b.ID })
-	for i := range s.Companies {
-		c := &s.Companies[i]
-		c.Owners = slices.Clone(c.Owners)
-		slices.SortStableFunc(c.Owners, func(a, b picture.Owner) int { return int(a.Node) - int(b.Node) })
+	if tableBytes > 0 {
+		text += "; " + short(tableBytes) + " in tables and documents"
 	}
-	s.Faults = slices.Clone(s.Faults)
-	slices.SortStableFunc(s.Faults, func(a, b health.Fault) int { return cmp.Or(cmp.Compare(a.ID, b.ID), strings.Compare(a.Fault, b.Fault)) })
-	return s
-}
-
-// shards returns the companies that hold memory: all but the directory.
-func shards(s picture.State) []picture.Company {
-	return slices.DeleteFunc(slices.Clone(s.Companies), func(c picture.Company) bool { return c.ID == 0 })
-}
-
-// states maps each node to its state.
-func states(s picture.State) map[message.NodeID]string {
-	all := map[message.NodeID]string{}
-	for _, n := range s.Nodes {
-		all[n.ID] = n.State
-	}
-	return all
-}
-
-// unhealthyText counts the nodes that are not alive, as in ", 2 dead, 1 paused".
-func unhealthyText(s picture.State) string {
-	counts := map[string]int{}
-	var order []string
-	for _, n := range s.Nodes {
-		if n.State != alive {
-			if counts[n.State]++; counts[n.State] == 1 {
-				order = append(order, n.State)
-			}
-		}
-	}
-	slices.Sort(order)
-	words := ""
-	for _, state := range order {
-		words += fmt.Sprintf(", %d %s", counts[state], stateWord(state))
-	}
-	return words
-}
-
-func stateWord(s string) string {
-	if s == "" {
-		return unknown
-	}
-	return s
-}
-
-// verdict wraps the cluster's health verdict to a width, in at most four lines.
-func verdict(s picture.State, letters int) (lines []string) {
-	text := s.Verdict
-	if s.Partial != "" {
-		text = s.Partial + "; " + text
-	}
-	for _, word := range strings.Fields(text) {
-		if last := len(lines) - 1; last >= 0 && len(lines[last])+len(word) < letters {
-			lines[last] += " " + word
-		} else {
-			lines = append(lines, word)
-		}
-	}
-	return lines[:min(len(lines), 4)]
-}
-
-// ifKnown returns text, which is a number of the company, unless no owner has reported that.
-func ifKnown(c picture.Company, text string) string {
-	if c.Unknown {
-		return "?"
+	if old > 0 {
+		text += "; " + count(old, "company", "companies") + " may be out of date"
 	}
 	return text
 }
 
-// titled returns a table's title with the verdict below it.
-func titled(title string, s picture.State) string {
-	colour := inkRed
-	if s.State == health.Healthy {
-		colour = inkGrey
+// header draws the title, the legend and the cluster's verdict. Its height is constant, so that a fault does not move the heap.
+func (d *heapDrawing) header(title string, s picture.State) {
+	const lineEnd = `<BR ALIGN="LEFT"/>`
+	if len(s.Nodes) > 0 {
+		title += "; " + count(len(s.Nodes), "node", "nodes") + unhealthyText(s)
 	}
-	for _, line := range verdict(s, 110) {
-		title += "<BR/>" + coloured(colour, plain(line))
+	legend := "in address order, not to scale; " + signLead + " leader; a thick border marks a company's last change"
+	text := bold(plain(cut(title, barLetters))) + lineEnd + coloured(inkGrey, plain(legend)) + lineEnd
+	for _, line := range verdict(s, barLetters-2) {
+		text += bold(coloured(inkOf(s.State), plain(cut(line, barLetters)))) + lineEnd
 	}
-	return title
+	d.addTable("allocations", headerHeight, barFont, func(t *table) {
+		t.row(func() { t.cell(fmt.Sprintf(`ALIGN="LEFT" WIDTH="%d" HEIGHT="%d"`, sheetWidth, headerHeight), text) })
+	})
 }
 
-// ownership describes an owner's condition. It returns "" for a healthy leader or follower.
-func ownership(o picture.Owner, states map[message.NodeID]string) string {
-	switch o.Mark {
-	case picture.Owns, picture.Leads, "":
-		return ""
-	case picture.Away:
-		if state := states[o.Node]; state != alive {
-			return stateWord(state)
-		}
-		return "not serving"
-	case picture.Cut:
-		return "cut off"
-	case picture.Behind:
-		return "catching up"
-	case picture.Asks:
-		return "candidate"
-	case picture.Joins:
-		return "joining"
-	case picture.Leaves:
-		return "leaving"
-	case picture.Grants:
-		return "voted"
+// bar draws a company's state, owners and totals.
+func (d *heapDrawing) bar(t *table, s *section) {
+	id := s.company.ID.String()
+	name, fill, ink := " company "+id, fillPale, "black"
+	switch s.company.State {
+	case health.Healthy, "":
+	case health.Unavailable:
+		name, fill, ink = name+": unavailable", inkRed, white
+	default:
+		name, fill = name+": "+string(s.company.State), fillWarn
 	}
-	return string(o.Mark)
+	owners := cut("  "+ownersText(s.company, d.nodeStates), barLetters/2)
+	summary, summaryID := s.summary(), ""
+	if len(s.ranges) == 0 {
+		summaryID = attr("id", "empty_"+id)
+	}
+	shown := cut(summary, barLetters-3-utf8.RuneCountInString(name+owners)) + " "
+	left := sheetWidth * (utf8.RuneCountInString(name+owners) + 1) / barLetters
+	font := fmt.Sprintf(`FONT POINT-SIZE="%d" COLOR="%s"`, barFont, ink)
+	t.nested(func() {
+		t.cell(fmt.Sprintf(`ALIGN="LEFT" BGCOLOR="%s" WIDTH="%d" HEIGHT="%d"`, fill, left, d.barHeight), tagged(font, bold(plain(name+owners))))
+		t.cell(fmt.Sprintf(`%sALIGN="RIGHT" BGCOLOR="%s" WIDTH="%d"`, summaryID, fill, sheetWidth-left), tagged(font, plain(shown)))
+	})
 }
 
-// ownersText lists the owners of a company, as in "nodes 0★, 1, 2 (dead)".
-func ownersText(c picture.Company, states map[message.NodeID]string) string {
-	if len(c.Owners) == 0 {
-		return "no node"
+// summary describes a company's contents, the most important facts first.
+func (s *section) summary() string {
+	switch {
+	case s.Map == nil && s.company.Unknown:
+		return "unknown: no owner is reachable"
+	case s.Map == nil:
+		return "contents not loaded; last reported: " + count(int(s.company.Allocations), "allocation", "allocations") + ", " + short(s.company.Used) + " used"
 	}
-	words := []string{}
-	for _, o := range c.Owners {
-		w := o.Node.String()
-		if s := ownership(o, states); s != "" {
-			w += " (" + s + ")"
-		} else if o.Mark == picture.Leads {
-			w += signLead
-		}
-		words = append(words, w)
+	facts, total := make([]string, 0, 6), s.Total()
+	if s.Old {
+		facts = append(facts, "may be out of date")
 	}
-	if len(words) == 1 {
-		return "node " + words[0]
+	if s.BlocksOnly {
+		listed := fmt.Sprintf("%d of %d allocations", s.Allocations, max(s.Allocations, s.company.Allocations))
+		return strings.Join(append(facts, listed, "its node is too old to report free ranges and tables"), "; ")
 	}
-	return "nodes " + strings.Join(words, ", ")
+	if len(s.Ranges) == 0 && s.TableBytes == 0 {
+		facts = append(facts, "empty")
+	}
+	if total.Blocks+total.Holes > 0 {
+		facts = append(facts, count(total.Blocks, "block", "blocks")+", "+count(total.Holes, "hole", "holes"))
+	}
+	if s.TableBytes > 0 {
+		facts = append(facts, short(s.TableBytes)+" in tables")
+	}
+	facts = append(facts, "largest free range "+short(s.LargestFree))
+	switch last := s.Last; {
+	case last.Address != 0:
+		facts = append(facts, "last: "+last.Operation+" "+last.Address.String())
+	case last.Operation != "":
+		facts = append(facts, "last: a key changed")
+	}
+	return strings.Join(facts, "; ")
 }

@@ -46,9 +46,7 @@ func drawMatrix(s picture.State, withLinks bool) *table {
 		t.row(func() {
 			t.cell(attr("id", "company_"+c.ID.String())+`BORDER="0" ALIGN="RIGHT"`, companyName(c.ID))
 			if wide {
-				p := page{states: nodeStates}
-				owners, fill := p.owners(c)
-				t.cell(`ALIGN="LEFT"`+fill, owners)
+				t.cell(`ALIGN="LEFT"`, coloured(inkOf(c.State), plain(ownersText(c, nodeStates))))
 			} else {
 				t.marks(c, s.Nodes, nodeStates)
 			}
@@ -136,7 +134,7 @@ func used(c picture.Company) string {
 // problemText describes a company's problem, if it has one.
 func problemText(c picture.Company) string {
 	if c.Why != "" {
-		return coloured(inkRed, plain(c.Why))
+		return coloured(inkOf(c.State), plain(c.Why))
 	}
 	away, all := 0, 0
 	for _, o := range c.Owners {
@@ -153,7 +151,7 @@ func problemText(c picture.Company) string {
 	case c.Leader == nil:
 		return coloured(inkRed, "no leader")
 	case away > 0:
-		return coloured(inkRed, fmt.Sprintf("%d of %d owners", all-away, all))
+		return coloured(inkOrange, fmt.Sprintf("%d of %d owners", all-away, all))
 	}
 	return ""
 }

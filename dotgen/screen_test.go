@@ -9,7 +9,9 @@ import (
 	"strconv"
 	"testing"
 
+	"dmalloc/block"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/observe/heapmap"
 	"dmalloc/internal/core/observe/picture"
 	"dmalloc/internal/testing/slow"
 	"dmalloc/message"
@@ -64,26 +66,27 @@ func cluster(nodes int, broken map[int]string) picture.State {
 }
 
 // filled gives the companies so many allocations of all sizes.
-func filled(s *picture.State, allocations int, names []message.Name) map[message.CompanyID]*Row {
+func filled(s *picture.State, allocations int) map[message.CompanyID]CompanyMap {
 	random := rand.New(rand.NewPCG(1, 2))
-	rows := map[message.CompanyID]*Row{}
-	next := map[message.CompanyID]message.Addr{}
-	for _, c := range s.Companies[1:] {
-		if c.State != health.Unavailable {
-			rows[c.ID], next[c.ID] = NewRow(names), c.ID.Base()+4096
-		}
-	}
+	var all []message.Allocation
+	taken := map[message.CompanyID]message.Addr{}
 	for range allocations {
 		c := &s.Companies[1+random.IntN(len(s.Companies)-1)]
 		size := []uint64{16, 100, 100, 512, 4096, 10000, 65536, 300000, 2000000}[random.IntN(9)]
 		c.Used += size
 		c.Allocations++
-		if r := rows[c.ID]; r != nil {
-			r.Add(message.Allocation{Address: next[c.ID], Size: size, State: message.Allocated})
-			next[c.ID] += message.Addr(size+15) / 16 * 16
+		if c.State != health.Unavailable {
+			all = append(all, message.Allocation{Address: c.ID.Base() + 4096 + taken[c.ID], Size: size, State: message.Allocated})
+			taken[c.ID] += message.Addr(block.Footprint(size))
 		}
 	}
-	return rows
+	maps := mapsOf(all)
+	for _, c := range s.Companies[1:] {
+		if c.Allocations == 0 && c.State != health.Unavailable {
+			maps[c.ID] = CompanyMap{Map: &heapmap.Map{LargestFree: c.Capacity}}
+		}
+	}
+	return maps
 }
 
 // screens are pictures of clusters and heaps of all sizes.
@@ -99,8 +102,8 @@ func screens() map[string]string {
 		}
 		for _, allocations := range []int{0, 5, 30, 31, 60, 2000, 100_000} {
 			s := cluster(nodes, broken)
-			rows := filled(&s, allocations, []message.Name{{Name: "config", Address: message.HeapBase + 4096}})
-			out[fmt.Sprintf("heap-%d-%d", nodes, allocations)] = DrawHeap(Heap{State: s, Rows: rows, Names: []message.Name{{Name: "config", Address: message.HeapBase + 4096}}})
+			rows := filled(&s, allocations)
+			out[fmt.Sprintf("heap-%d-%d", nodes, allocations)] = DrawHeap(Heap{State: s, Maps: rows, Names: []message.Name{{Name: "config", Address: message.HeapBase + 4096}}})
 		}
 		s := cluster(nodes, broken)
 		if nodes > 1 {

@@ -13,6 +13,8 @@ import (
 const (
 	inkRed    = "#b3261e"
 	inkGrey   = "#666666"
+	inkBlue   = "#1a4fd6"
+	fillTable = "#bfe4f2"
 	fillRed   = "#f9cdc9"
 	fillPale  = "#eeeeee"
 	fillLead  = "#2f7d53"
@@ -125,4 +127,17 @@ func count(n int, one, more string) string {
 		return "1 " + one
 	}
 	return strconv.Itoa(n) + " " + more
+}
+
+// short formats a size with at most about four digits.
+func short(n uint64) string {
+	for i, unit := range []string{"TiB", "GiB", "MiB", "KiB"} {
+		one := float64(uint64(1) << (40 - 10*i))
+		if f := float64(n) / one; f >= 9.95 {
+			return strconv.FormatFloat(f, 'f', 0, 64) + " " + unit
+		} else if f >= 1 {
+			return strings.TrimSuffix(strconv.FormatFloat(f, 'f', 1, 64), ".0") + " " + unit
+		}
+	}
+	return strconv.FormatUint(n, 10) + " B"
 }

@@ -454,8 +454,10 @@
 //	                                               It records for 5 s after each request. The JSON may change between releases
 //	61  VERIFY       company, index, size, value   section 7
 //	85  PULSE        value, size                   value, data (JSON): section 14
-//	86  SPACE        company                       data (Layout, JSON): how full the company's window is. A node spends at
-//	                                               most 1% of its time on this, and repeats its last reply in between
+//	86  SPACE        company, value                data (Layout, JSON): how full the company's window is. A node spends at
+//	                                               most 1% of its time on this, and repeats its last reply in between.
+//	                                               With value 1, data (JSON) has the replica's blocks and free ranges
+//	                                               instead, in a form that may change between releases; older nodes ignore it
 //	47  REGCHANGE    data, size                    to company 0. Data lists the nodes that are to store registers (JSON);
 //	                                               size is the register epoch that the user has seen, or 0
 //	136 REGRECOVER   data, value                   to company 0. Like REGCHANGE, but the move does not wait for the members

@@ -12,3 +12,6 @@ type Layout struct {
 
 // MaxCells is the maximum number of cells in a Layout.
 const MaxCells = 512
+
+// SpaceRanges is the Value of a SPACE request for the blocks and free ranges of a company, instead of its Layout.
+const SpaceRanges = 1

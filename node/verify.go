@@ -17,14 +17,22 @@ const (
 // spaceTimeout limits the scan of a company's address space.
 const spaceTimeout = 2 * time.Second
 
-// answerSpace handles SPACE. It reports how full a company's address space is.
+// answerSpace handles SPACE. It reports how full a company's address space is, or what occupies it.
 func answerSpace(n *Node, m *message.Message, reply func(*message.Message)) {
 	r := n.owners.Replica(m.Company)
 	if r == nil {
 		n.redirect(m, reply)
 		return
 	}
-	n.query(m, reply, spaceTimeout, func(context.Context) (any, error) { return r.Space() })
+	ranges := m.Value == message.SpaceRanges
+	n.query(m, reply, spaceTimeout, func(context.Context) (any, error) {
+		if !ranges {
+			return r.Space()
+		}
+		found, err := r.Map(n.directory.Load().Format())
+		found.Restricted = n.cfg.Certs != nil || n.cfg.Guard != nil || len(n.cfg.Tokens) > 0
+		return found, err
+	})
 }
 
 // answerVerify handles VERIFY. It replies with checksums of the local replica's state.

@@ -10,7 +10,9 @@ import (
 
 func (ac AdminClient) Leaders() *rpc.LeaderCache { return ac.backend.Leaders() }
 
-func (ac AdminClient) NewRenderer(what string) (*renderer, error) { return ac.newRenderer(what) }
+func (ac AdminClient) NewRenderer(what string) (*renderer, error) {
+	return ac.newRenderer(what, mapTimeout)
+}
 
 func (r *renderer) Render(ctx context.Context, s picture.State) (string, error) {
 	return r.render(ctx, s)
@@ -18,4 +20,8 @@ func (r *renderer) Render(ctx context.Context, s picture.State) (string, error) 
 
 func NewSuccessor(c message.CompanyID, n message.NodeID, gapMS int64, term uint64) Successor {
 	return Successor{c, n, gapMS, term}
+}
+
+func (ac AdminClient) NewLiveRenderer() (*renderer, error) {
+	return ac.newRenderer("", liveGraphPatience)
 }

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/dotgen"
+	"dmalloc/internal/sys/atomicfile"
 	"dmalloc/internal/sys/graphviz"
 	"dmalloc/message"
 	"dmalloc/repl"
@@ -23,7 +25,7 @@ func graphVerb() repl.Verb {
 	return repl.Verb{Name: "graph", Forms: []string{"[" + graphKinds + "]", "FILE [" + graphKinds + "] [--follow]"}, Run: graph, Effects: []repl.Effect{repl.NoChange},
 		Does:     "draw the heap, the cluster, its elections or a trace",
 		Each:     []string{"open xdot on a graph that follows the cluster", "write the graph to a DOT file"},
-		More:     "The xdot window closes when the shell exits. The graph of a trace is a sequence diagram of the last command that was traced. To write a file that is named like a graph, write ./cluster. With --follow, the shell rewrites the file in the background after every change, until the shell exits or you run `graph` on the same FILE without --follow. Up to 30 allocations are drawn as boxes, each with an ID such as block_0x500000001000. A larger heap is drawn as one row per company, with adjacent small blocks merged.",
+		More:     "The xdot window closes when the shell exits. The graph of a trace is a sequence diagram of the last command that was traced. To write a file that is named like a graph, write ./cluster. With --follow, the shell rewrites the file in the background after every change, until the shell exits or you run `graph` on the same FILE without --follow. The allocations graph shows the blocks of each company in address order, the free ranges (holes) between them, and the space of tables and documents. With up to 30 allocations, it also shows their first bytes. Each block has an ID such as block_0x500000001000.",
 		Examples: []string{"graph", "graph cluster", "graph heap.dot", "graph cluster.dot cluster --follow", "graph elections.dot elections"}}
 }
 
@@ -52,7 +54,7 @@ func graph(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if err != nil {
 			return repl.Result{}, err
 		}
-		if err := userfile.Write(name, []byte(dot)); err != nil {
+		if err := writeGraph(name, dot); err != nil {
 			return repl.Result{}, err
 		}
 		return repl.Result{Text: fmt.Sprintf("wrote the %s graph to %s\n", view, format.Escape(name, false)), Note: renderHint(name), Fields: append(fields, repl.Field{"size", len(dot)})}, nil
@@ -66,6 +68,14 @@ func graph(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	repl.StateOf[followed](s)[name] = stop
 	return repl.Result{Text: fmt.Sprintf("wrote the %s graph to %s; it will be updated until this shell exits\n", view, format.Escape(name, false)), Note: renderHint(name), Fields: append(fields, repl.Field{"follow", true})}, nil
+}
+
+// writeGraph replaces a file with a graph.
+func writeGraph(file, dot string) error {
+	if dotgen.IsConfidential(dot) {
+		return userfile.ReplacePrivate(file, atomicfile.Bytes([]byte(dot)))
+	}
+	return userfile.Write(file, []byte(dot))
 }
 
 // graphArguments returns the file, or "" for xdot, and the kind of graph.
@@ -125,9 +135,9 @@ func KeepCurrent(ctx context.Context, draw repl.Grapher, watch repl.GraphWatcher
 			return nil
 		}
 		last = dot
-		return userfile.Write(file, []byte(dot))
+		return writeGraph(file, dot)
 	}
-	if err := userfile.Write(file, []byte(last)); err != nil {
+	if err := writeGraph(file, last); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))

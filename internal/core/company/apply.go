@@ -152,6 +152,9 @@ var operations = [math.MaxUint8 + 1]operation{
 // log adds a log line for m, which took effect.
 func (c *Company) log(e *entry, m *message.Message, a message.Addr, size uint64) {
 	e.Log = append(e.Log, message.LogLine{Company: c.cfg.ID, Index: e.index, Actor: e.node, Operation: m.Op.Spec().LogText, Address: a, Size: size})
+	if a != 0 {
+		c.noteChange(m.Op, a)
+	}
 }
 
 // logChange is log for an m that also added, changed or removed the record at a.

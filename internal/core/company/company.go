@@ -5,6 +5,7 @@ import (
 	"dmalloc/internal/core/company/ordered"
 	"dmalloc/internal/core/company/pagestore"
 	"dmalloc/internal/core/leases"
+	"dmalloc/internal/core/observe/heapmap"
 	"dmalloc/message"
 )
 
@@ -85,6 +86,8 @@ type Company struct {
 	unbacked uint64 // addresses after the first blocks of homes, which other companies back
 	count    uint64 // allocations whose home is here
 	defect   error  // the first invariant violation that an operation met; Verify reports it
+
+	lastOperation heapmap.Change // only for display; snapshots omit it
 }
 
 type leaderInfo struct {

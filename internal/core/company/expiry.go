@@ -166,6 +166,7 @@ func (c *Company) reap(e *entry, m *message.Message) (r Result) {
 	}
 	if r.Value > 0 {
 		c.log(e, m, 0, 0)
+		c.noteChange(m.Op, 0)
 	}
 	return r
 }

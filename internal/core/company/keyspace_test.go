@@ -61,6 +61,7 @@ func (d *driver) reload(t fataler) {
 	if err := d.Verify(); err != nil || loaded.Status() != d.Status() {
 		t.Fatal("after loading:", loaded.Status(), "before:", d.Status(), err)
 	}
+	checkMap(t, loaded)
 	d.Company = loaded
 }
 

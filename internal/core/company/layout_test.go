@@ -87,6 +87,11 @@ func BenchmarkLayout1e6(b *testing.B) {
 			c.Layout()
 		}
 	})
+	b.Run("map", func(b *testing.B) {
+		for b.Loop() {
+			c.MapSource(message.LatestFormat).Map()
+		}
+	})
 	b.Run("walk", func(b *testing.B) {
 		for b.Loop() {
 			c.Layout().Space()

@@ -378,6 +378,7 @@ func TestAgainstModel(t *testing.T) {
 				}
 				m.compareReads(t, d.Company)
 				m.compareLeases(t, d.Company)
+				checkMap(t, d.Company)
 			},
 		})
 	})

@@ -320,6 +320,7 @@ func (c *Company) setKeyAs(e *entry, x *message.Item, at message.Addr, version u
 // logKey is log for a change of a key. It shares the string of the KeyChange, if there is one, to save an allocation.
 func (c *Company) logKey(e *entry, m *message.Message, key []byte, size uint64) {
 	c.log(e, m, 0, size)
+	c.noteChange(m.Op, 0)
 	if n := len(e.Keys); n > 0 && e.Keys[n-1].Key == string(key) {
 		e.Log[len(e.Log)-1].StoredKey = e.Keys[n-1].Key
 	} else {

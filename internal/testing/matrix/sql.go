@@ -3,12 +3,13 @@ package matrix
 import (
 	"context"
 	"fmt"
+	"regexp"
 
 	"dmalloc/message"
 )
 
 // queryPageTables checks that `sql` follows an allocation and its free on all owners, whether their page tables were loaded before or
-// are loaded again after a kill.
+// are loaded again after a kill. The allocations graph must follow too.
 func queryPageTables(r *run) {
 	const size = 12345 // no workload uses it
 	var at message.Addr
@@ -28,6 +29,14 @@ func queryPageTables(r *run) {
 				return err
 			})
 		}
+		r.operate("draw the heap", func(ctx context.Context) error {
+			graph, err := r.admin.Graph(ctx, "allocations")
+			drawn := regexp.MustCompile(at.String()+`(: |\\n)12 KiB`).FindAllString(graph, -1)
+			if err == nil && len(drawn) != rows {
+				err = fmt.Errorf("%d blocks at %s, want %d", len(drawn), at, rows)
+			}
+			return err
+		})
 	}
 	expect(1)
 	outage(kill)(r)

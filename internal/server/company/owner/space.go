@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/observe/heapmap"
 	"dmalloc/message"
 )
 
@@ -27,9 +28,9 @@ func (r *Replica) Space() (message.Layout, error) {
 	if begin.Before(k.next) {
 		return k.last, nil
 	}
-	l := r.machine.layout()
-	if l == nil {
-		return message.Layout{}, message.Errorf(message.InvalidArgument, "company %s is the directory and has no addresses", r.ID)
+	l, err := captureHeap(r, (*Heap).Layout)
+	if err != nil {
+		return message.Layout{}, err
 	}
 	k.last = l.Space()
 	k.last.AtMS = begin.UnixMilli()
@@ -37,12 +38,23 @@ func (r *Replica) Space() (message.Layout, error) {
 	return k.last, nil
 }
 
-// layout returns a view of the current allocations, or nil for the directory.
-func (c *machine) layout() *company.Layout {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if h, ok := c.state.(*Heap); ok {
-		return h.Layout()
+// Map returns the blocks and free ranges of the company, in a cluster of the given format. It is never cached, so that a user
+// sees their own changes. The company keeps applying entries during the scan.
+func (r *Replica) Map(format int) (heapmap.Map, error) {
+	source, err := captureHeap(r, func(h *Heap) *company.MapSource { return h.MapSource(format) })
+	if err != nil {
+		return heapmap.Map{}, err
 	}
-	return nil
+	return source.Map(), nil
+}
+
+// captureHeap calls capture with exclusive access to the replica's state.
+func captureHeap[T any](r *Replica, capture func(*Heap) *T) (*T, error) {
+	r.machine.mu.Lock()
+	defer r.machine.mu.Unlock()
+	h, ok := r.machine.state.(*Heap)
+	if !ok {
+		return nil, message.Errorf(message.InvalidArgument, "company %s is the directory and has no addresses", r.ID)
+	}
+	return capture(h), nil
 }

@@ -1,0 +1,221 @@
+package dotgen
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/emicklei/dot"
+
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/observe/heapmap"
+	"dmalloc/message"
+)
+
+// cellStyle is a size in which ranges are drawn. A range takes one or more columns of a line.
+type cellStyle struct {
+	columns int // per line
+	letters int // per column
+	height  int // of a line, in points
+	font    int
+}
+
+var (
+	boxes     = cellStyle{columns: 6, letters: 23, height: 66 + gap, font: 12}
+	cells     = cellStyle{columns: 19, letters: 10, height: 28, font: 9}
+	thinCells = cellStyle{columns: 19, letters: 10, height: 15, font: 9}
+)
+
+// heapDrawing is an allocations graph in progress.
+type heapDrawing struct {
+	*sheet
+	style      cellStyle
+	barHeight  int
+	beside     bool // the ranges are beside the bars
+	ids        idSet
+	nodeStates map[message.NodeID]string
+	spans      map[message.Addr][]message.Block // the blocks of the allocations that span companies
+}
+
+func spansOf(sections []section) map[message.Addr][]message.Block {
+	spans := map[message.Addr][]message.Block{}
+	for _, s := range sections {
+		for _, r := range s.ranges {
+			if len(r.Parts) > 0 {
+				spans[r.Address] = r.Parts
+			}
+		}
+	}
+	return spans
+}
+
+// fit chooses the largest style in which all ranges fit into a height. If there is none, it merges ranges. Every company
+// gets at least one line.
+func (d *heapDrawing) fit(sections []section, height int) {
+	blocks := 0
+	for _, s := range sections {
+		if s.Map != nil {
+			blocks += int(s.Allocations)
+		}
+	}
+	needs := make([]int, len(sections))
+	heightWith := func(maxLines int) (sum int) {
+		for _, n := range needs {
+			sum += min(n, maxLines) * d.style.height
+		}
+		return sum
+	}
+	for _, d.style = range []cellStyle{boxes, cells, thinCells} {
+		for i, s := range sections {
+			needs[i] = len(d.wrap(s.ranges))
+		}
+		if heightWith(heapmap.MaxRanges) <= height && (d.style != boxes || blocks <= heapmap.SmallHeap) {
+			return
+		}
+	}
+	maxLines := 1
+	for heightWith(maxLines+1) <= height {
+		maxLines++
+	}
+	for i := range sections {
+		s := &sections[i]
+		for len(d.wrap(s.ranges)) > maxLines {
+			s.ranges = heapmap.Merge(s.ranges, min(len(s.ranges)*9/10, maxLines*d.style.columns))
+		}
+	}
+}
+
+// columns returns how many columns a range takes.
+func (d *heapDrawing) columns(r *heapmap.Range) int {
+	switch {
+	case d.style == boxes:
+		return 1
+	case r.IsBlock() && r.Name == "" && r.Home == 0 && r.State == message.Allocated:
+		return 1
+	case r.IsHole() && (d.style == cells || r.Length < 1000):
+		return 1
+	case r.IsBlock() || r.IsHole() || r.IsArena() || r.IsReserved() || r.Holes == 0 && r.ArenaBytes == 0 && r.Blocks < 1000:
+		return 2
+	}
+	return 4
+}
+
+// wrap divides ranges into lines.
+func (d *heapDrawing) wrap(ranges []heapmap.Range) [][]heapmap.Range {
+	lines := make([][]heapmap.Range, 0, len(ranges)/d.style.columns+1)
+	for len(ranges) > 0 {
+		n := 0
+		for free := d.style.columns; n < len(ranges) && d.columns(&ranges[n]) <= free; n++ {
+			free -= d.columns(&ranges[n])
+		}
+		lines, ranges = append(lines, ranges[:n]), ranges[n:]
+	}
+	return lines
+}
+
+// section draws a company. A box is a node. Cells share the node of their bar, because xdot is slow to load hundreds of nodes.
+func (d *heapDrawing) section(s *section) {
+	var cellLines, boxLines [][]heapmap.Range
+	if d.style == boxes {
+		boxLines = d.wrap(s.ranges)
+	} else if !d.beside {
+		cellLines = d.wrap(s.ranges)
+	}
+	d.addTable("company_"+s.company.ID.String(), d.barHeight+len(cellLines)*d.style.height, d.style.font, func(t *table) {
+		t.row(func() {
+			d.bar(t, s)
+			if d.beside {
+				d.cells(t, s, s.ranges)
+			}
+		})
+		for _, line := range cellLines {
+			t.row(func() { d.cells(t, s, line) })
+		}
+	})
+	for _, line := range boxLines {
+		d.newLine(boxes.height-gap, true)
+		for i := range line {
+			d.box(s, &line[i])
+		}
+	}
+}
+
+// cells draws one line of cells.
+func (d *heapDrawing) cells(t *table, s *section, line []heapmap.Range) {
+	t.nested(func() {
+		free := d.style.columns
+		for i := range line {
+			d.cell(t, s, &line[i])
+			free -= d.columns(&line[i])
+		}
+		if free > 0 { // or Graphviz would stretch the cells
+			t.cell(fmt.Sprintf(`WIDTH="%d"`, free*sheetWidth/d.style.columns), "")
+		}
+	})
+}
+
+func (d *heapDrawing) box(s *section, r *heapmap.Range) {
+	l := d.labelOf(s, r)
+	lines := append([]string{l.address.String()}, l.details(r)...)
+	for i := range lines {
+		lines[i] = cut(lines[i], boxes.letters)
+	}
+	n := fixSize(d.add(d.ids.id(l.id())), (sheetWidth+gap)/boxes.columns-gap, boxes.height-gap)
+	n.Attr("label", quote(lines...)).Attr("fontsize", boxes.font).Attr("fillcolor", l.fill).Attr("style", "filled")
+	if r.Name != "" {
+		n.Attr("tooltip", quote(r.Name))
+	}
+	if r.IsHole() {
+		n.Attr("style", "filled,dashed")
+	}
+	if r.Changed {
+		n.Attr("penwidth", 3).Attr("color", inkBlue)
+	}
+}
+
+func (d *heapDrawing) cell(t *table, s *section, r *heapmap.Range) {
+	l, columns := d.labelOf(s, r), d.columns(r)
+	letters := columns * d.style.letters
+	whole := strings.TrimSpace(l.what + " " + l.size)
+	var text string
+	switch {
+	case d.style == thinCells:
+		text = plain(cut(whole, letters))
+	case l.what == "":
+		text = fmt.Sprintf(`%s<BR/><FONT COLOR="#444444">+%x</FONT>`, l.size, uint64(r.Address-s.company.ID.Base()))
+	default:
+		text = plain(cut(l.what, letters)) + "<BR/>" + plain(cut(l.size, letters))
+	}
+	border := `BORDER="1" COLOR="white"`
+	switch {
+	case r.Changed:
+		border = `BORDER="2" COLOR="` + inkBlue + `"`
+	case r.IsHole():
+		border = `BORDER="1" STYLE="dashed" COLOR="` + inkGrey + `"`
+	}
+	t.cell(fmt.Sprintf(`id="%s" TITLE="%s: %s" HREF="#" BGCOLOR="%s" WIDTH="%d" HEIGHT="%d" %s`,
+		l.id(), l.address, hint(whole), l.fill, columns*sheetWidth/d.style.columns, d.style.height, border), text)
+}
+
+// labelOf describes a range of a company.
+func (d *heapDrawing) labelOf(s *section, r *heapmap.Range) label {
+	l := describe(r, s.company.ID, d.spans[r.Home])
+	if s.company.State == health.Unavailable && !r.IsHole() {
+		l.fill = fillRed
+	}
+	return l
+}
+
+// linkSpans draws arrows between the boxes of each allocation that spans companies.
+func (d *heapDrawing) linkSpans() {
+	for _, home := range slices.Sorted(maps.Keys(d.spans)) {
+		from, drawn := d.g.FindNodeById("block_" + home.String())
+		for _, b := range d.spans[home][1:] {
+			if to, ok := d.g.FindNodeById("block_" + b.Address.String()); ok && drawn {
+				d.g.Edge(from, to).Attr("constraint", dot.Literal("false")).Attr("weight", 0).Attr("color", inkBlue)
+				from = to
+			}
+		}
+	}
+}

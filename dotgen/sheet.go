@@ -1,0 +1,100 @@
+package dotgen
+
+import (
+	"strconv"
+
+	"github.com/emicklei/dot"
+)
+
+// sheet arranges nodes in left-aligned lines with the plain dot layout: a line is a rank, and invisible edges keep the order.
+type sheet struct {
+	g      *dot.Graph
+	line   *dot.Graph
+	lines  int
+	first  dot.Node // of the last line that has a node
+	last   dot.Node // of the current line
+	inLine int      // nodes in the current line
+	height int      // of all lines, in points
+}
+
+// gap is the space between two lines, and between the nodes of a line, in points. dot keeps ranks at least this far apart.
+const gap = 8
+
+func newSheet(name string) *sheet {
+	g := dot.NewGraph(dot.Directed)
+	g.ID(name)
+	g.Attr("ranksep", inches(gap))
+	g.Attr("nodesep", inches(gap))
+	g.Attr("splines", dot.Literal("line"))
+	return &sheet{g: g}
+}
+
+// newLine starts a line, which must get at least one node. Only a line that may get several needs to be shared.
+func (s *sheet) newLine(height int, shared bool) {
+	s.line, s.inLine = s.g, 0
+	s.lines++
+	s.height += height + gap
+	if shared {
+		s.line = s.g.Subgraph(strconv.Itoa(s.lines))
+		s.line.Delete("label")
+		s.line.Attr("rank", dot.Literal("same"))
+	}
+}
+
+// add appends a node to the current line. id must be unique.
+func (s *sheet) add(id string) dot.Node {
+	n := s.line.Node(id)
+	n.Attr("id", quote(id))
+	n.Attr("fontname", dot.Literal("monospace"))
+	switch {
+	case s.inLine > 0:
+		s.g.Edge(s.last, n).Attr("style", dot.Literal("invis"))
+	case s.lines > 1:
+		s.g.EdgeWithPorts(s.first, n, "w", "w").Attr("style", dot.Literal("invis"))
+	}
+	if s.inLine == 0 {
+		s.first = n
+	}
+	s.last = n
+	s.inLine++
+	return n
+}
+
+// addTable adds a line with one node, which is a table.
+func (s *sheet) addTable(id string, height, fontSize int, rows func(*table)) {
+	t := &table{}
+	t.Grow(1024)
+	t.open(tightTable)
+	rows(t)
+	t.close()
+	s.newLine(height, false)
+	s.add(id).Attr("shape", dot.Literal("plain")).Attr("fontsize", fontSize).Attr("label", dot.HTML(t.String()))
+}
+
+const tightTable = `BORDER="0" CELLPADDING="0" CELLSPACING="0"`
+
+// nested adds a cell that is a table of one row, whose columns are independent of those above it.
+func (t *table) nested(cells func()) {
+	t.WriteString("<TD>")
+	t.open(tightTable)
+	t.row(cells)
+	t.close()
+	t.WriteString("</TD>")
+}
+
+// pad extends the sheet to a size, because xdot keeps its zoom when it reloads a file.
+func (s *sheet) pad(width, height int) {
+	missing := max(height-s.height, 1)
+	s.newLine(missing, false)
+	fixSize(s.add("padding"), width, missing).Attr("label", "").Attr("style", dot.Literal("invis"))
+}
+
+// fixSize makes a node a box of exactly the given size in points.
+func fixSize(n dot.Node, width, height int) dot.Node {
+	n.Attr("shape", dot.Literal("box")).Attr("fixedsize", dot.Literal("true"))
+	return n.Attr("width", inches(width)).Attr("height", inches(height))
+}
+
+func inches(points int) dot.Literal {
+	return dot.Literal(strconv.FormatFloat(float64(points)/72, 'f', 3, 64))
+}

@@ -1,0 +1,117 @@
+package company
+
+import (
+	"math"
+
+	"dmalloc/block"
+	"dmalloc/internal/core/company/ordered"
+	"dmalloc/internal/core/observe/heapmap"
+	"dmalloc/message"
+)
+
+// MapSource is what a heapmap.Map is built from: a company's extents at one instant.
+type MapSource struct {
+	figures heapmap.Map
+	extents *Company // has only the configuration, the records, their links and their names
+	heads   map[message.Addr][]byte
+}
+
+// MapSource captures the extents in bounded time. Like Snapshot, it needs exclusive access to the company.
+func (c *Company) MapSource(format int) *MapSource {
+	return &MapSource{
+		figures: heapmap.Map{Allocations: c.count, TableBytes: c.Stored(), LargestFree: c.largestAllocation(format), Last: c.lastOperation},
+		extents: &Company{cfg: c.cfg, records: ordered.Clone(c.records), links: ordered.Clone(c.links), tags: c.tags.clone()},
+		heads:   c.heads(),
+	}
+}
+
+// maxHeadScan bounds the records that heads visits. Arenas and preallocated blocks can far outnumber the allocations.
+const maxHeadScan = 1 << 16
+
+// heads returns the first bytes of the blocks of a small heap. It omits those that a READ would have to wait for, because a
+// viewer must not revoke leases or resolve transactions.
+func (c *Company) heads() map[message.Addr][]byte {
+	if c.count > heapmap.SmallHeap || c.records.Len() > maxHeadScan {
+		return nil
+	}
+	heads := map[message.Addr][]byte{}
+	ordered.Ascend(c.records, func(r record) bool {
+		if r.isAllocation() {
+			m := message.New(message.READ)
+			m.Address, m.Size = c.addr(r.at), min(c.backed(r), heapmap.HeadSize)
+			if a := c.read(m); a.Status == message.Done {
+				heads[m.Address] = a.Data
+			}
+		}
+		return true
+	})
+	return heads
+}
+
+// Map walks all records. It may run concurrently with Apply.
+func (s *MapSource) Map() heapmap.Map {
+	c, m, b := s.extents, s.figures, heapmap.NewBuilder(heapmap.MaxRanges)
+	end := c.cfg.firstAddr()
+	add := func(r heapmap.Range) {
+		r.Changed = r.Contains(m.Last.Address)
+		b.Add(r)
+		end = r.End()
+	}
+	tag := c.nextName(0)
+	ordered.Ascend(c.records, func(r record) bool {
+		x := c.rangeOf(r)
+		if gap := uint64(x.Address - end); gap > 0 {
+			add(heapmap.Range{Address: end, Length: gap, Contents: heapmap.Contents{Holes: 1, HoleBytes: gap}})
+		}
+		if tag.At < r.at {
+			tag = c.nextName(r.at)
+		}
+		if tag.At == r.at && tag.Wait == waitNone {
+			x.Name = tag.Name
+		}
+		if r.state != message.Tabled { // what remains of Stored belongs to the tables
+			m.TableBytes = remaining(m.TableBytes, c.backed(r))
+		}
+		x.Head = s.heads[x.Address]
+		add(x)
+		return true
+	})
+	m.Ranges = b.Ranges()
+	return m
+}
+
+// nextName returns the first tag at or after a position, or a tag without a name at the end of the window.
+func (c *Company) nextName(from uint32) nameTag {
+	next := nameTag{At: math.MaxUint32}
+	c.tags.Each(from, func(x nameTag) bool {
+		next = x
+		return false
+	})
+	return next
+}
+
+func (c *Company) rangeOf(r record) heapmap.Range {
+	x := heapmap.Range{Address: c.addr(r.at), Length: block.Footprint(r.size)}
+	switch {
+	case r.state == message.Tabled:
+		x.ArenaBytes = x.Length
+	case r.state == message.Reserved || !r.live():
+		x.ReservedBytes = x.Length
+	default:
+		x.State, x.Blocks, x.BlockBytes = r.state, 1, c.backed(r)
+		if r.linked() {
+			link := c.linkAt(r.at)
+			x.Home, x.Parts = link.home, link.blocks
+		}
+	}
+	return x
+}
+
+// noteChange remembers an operation that took effect at a, unless it changed neither blocks nor their bytes.
+func (c *Company) noteChange(op message.Op, a message.Addr) {
+	switch op {
+	case message.LEASE, message.RELEASE, message.EXPIRE, message.MAP, message.TAG:
+	default:
+		c.lastOperation = heapmap.Change{Operation: op.Spec().LogText, Address: a}
+	}
+}

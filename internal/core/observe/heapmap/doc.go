@@ -1,0 +1,10 @@
+// Package heapmap describes what occupies a company's addresses: blocks, the holes between them, and the space of tables. A
+// replica builds a Map in one pass over its extents, and the allocations graph draws it.
+//
+//	|100 B|hole|100 B|100 B|tables|4 KiB|     merged into three:     |3 blocks, 1 hole|tables|4 KiB|
+//
+//	HEAPMAP1  A Map has at most MaxRanges ranges, however many extents the company has.
+//	HEAPMAP2  Merging preserves the order of the ranges, the addresses that they cover, and the sum of their Contents.
+//
+// Next: package company, which supplies the ranges; package dotgen, which draws them.
+package heapmap
