@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/listing"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -45,6 +47,9 @@ func (h *Heap) start(to message.NodeID, m *message.Message, done func(*message.M
 func (h *Heap) call(ctx context.Context, to message.NodeID, m *message.Message, limit time.Duration) (*message.Message, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
+	}
+	if slices.Contains(listing.From(ctx).Outage().Nodes, to) {
+		return nil, rpc.ErrSilent
 	}
 	begin, trace := time.Now(), h.tracer()
 	timeout := h.nodeTimeout(to)

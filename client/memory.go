@@ -9,6 +9,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/company/span"
+	"dmalloc/internal/listing"
 	"dmalloc/message"
 )
 
@@ -418,6 +419,12 @@ func (h *Heap) Table(ctx context.Context, from message.Addr, limit int) ([]messa
 	for id := first; int(id) < len(d.Companies); id++ {
 		for from := max(from, id.Base()); len(all) < limit; {
 			page, next, err := h.tablePage(ctx, id, from, min(limit-len(all), tablePage))
+			if l := listing.From(ctx); err != nil && l.Down(id) {
+				if h.mayMatch(ctx, id, l.Only) {
+					l.Omit(id)
+				}
+				break
+			}
 			if err != nil {
 				return all, err
 			}

@@ -17,6 +17,7 @@ import (
 	"dmalloc/client/proofs"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company/evicted"
+	"dmalloc/internal/listing"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -179,6 +180,9 @@ func (r *request) run(ctx context.Context) result {
 			a, sent, err := rpc.AskPinned(ctx, caller{r.h}, n, r.m, r.sent)
 			return result{m: a, err: err, sent: r.sent || sent}
 		}
+		if err := listing.From(ctx).Outage().Companies[r.company]; err != nil && !r.m.Op.Logged() {
+			return result{err: err}
+		}
 		first, known := r.leader()
 		if known { // the common case, which avoids building the list of candidates
 			if end, over := r.try(ctx, first); over {
@@ -200,6 +204,7 @@ func (r *request) run(ctx context.Context) result {
 			}
 		}
 		r.endRound()
+		r.suspectOutage(ctx)
 		a, over := r.backoff(ctx, round)
 		if a != nil {
 			return result{m: a, sent: true}

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/message"
 )
@@ -49,7 +50,7 @@ func (h *Heap) catalog(ctx context.Context) (*message.Directory, error) {
 	if p := snapshotOf(ctx); p != nil {
 		return &message.Directory{Tables: p.Record.Tables}, nil
 	}
-	return h.readDirectory(ctx)
+	return rpc.ListDirectory(ctx, caller{h})
 }
 
 func (h *Heap) readScoped(ctx context.Context, p []byte, a message.Addr) error {

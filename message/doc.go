@@ -437,7 +437,9 @@
 //	31  ADD          company, address, value       value: the old number. Adds to such a number, with wraparound
 //	 8  DUMP         company, address              address, size, blocks, length of the allocation that contains the address
 //	 9  TABLE        company, address, value       data: the allocations from address on, at most value and at most
-//	                                               1000 (JSON); value: the address from which to continue, or 0
+//	                                               1000 (JSON); value: the address from which to continue, or 0.
+//	                                               A block in the request is returned with size: the number of extents here
+//	                                               whose home is the block's company. An older node returns no block
 //	14  LEADER       company, value                transfers the leadership to node value
 //	15  WHOISLEADER  company                       op 16 LEADER_OK with final, term, and value: the ms without a leader
 //	                                               before this one; or op 17 LEADER_AGAIN if the leader is unknown, with

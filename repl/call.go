@@ -28,9 +28,6 @@ func (c *Call) ForDuration() (time.Duration, error) {
 	return duration, nil
 }
 
-// SetLastAddress remembers the address that `_` stands for.
-func (s *Shell) SetLastAddress(a message.Addr) { s.last, s.hasLast = a, true }
-
 // resolveName returns the address of the allocation that has this name.
 func (s *Shell) resolveName(c *Call, name string) (message.Addr, error) {
 	ctx, cancel := c.RequestContext()
@@ -118,7 +115,7 @@ func (s *Shell) InSnapshot(snapshot Heap, f func(*Shell) (Result, error)) (Resul
 	inner := *s
 	inner.Heap, inner.FromSnapshot = snapshot, true
 	r, err := f(&inner)
-	s.last, s.hasLast = inner.last, inner.hasLast
+	s.lastAddress = inner.lastAddress
 	return r, err
 }
 

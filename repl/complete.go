@@ -13,6 +13,7 @@ import (
 
 	"github.com/mattn/go-runewidth"
 
+	"dmalloc/internal/listing"
 	"dmalloc/message"
 	"dmalloc/repl/internal/format"
 )
@@ -55,6 +56,8 @@ func (l *nameCache) get(token string, fetch Lister) []string {
 	}
 	ctx, cancel := context.WithTimeout(l.ctx, lookupTimeout)
 	defer cancel()
+	ctx, end := listing.Begin(ctx)
+	defer end()
 	names, err := fetch(ctx, l.heap)
 	if err == nil || len(names) > 0 {
 		l.names[token] = names

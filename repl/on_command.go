@@ -59,7 +59,10 @@ func (s *Shell) runOn(c *Call) (Result, error) {
 	if d := s.QuickDirectory(c); d != nil && (d.Node(node) == nil || d.Node(node).Gone) {
 		return Result{}, message.Errorf(message.NoSuchNode, "node %s does not exist; run `nodes` to list the nodes", node)
 	}
-	if err := s.confirmOverwrite(cmd); err != nil {
+	c.Progress.Pause()
+	err = s.confirmArguments(cmd)
+	c.Progress.Resume()
+	if err != nil {
 		return Result{}, err
 	}
 	outer := c.Ctx

@@ -38,10 +38,8 @@ type Shell struct {
 	Output         string
 	Timeout        time.Duration
 	color          string
-	stopOnError    bool // leave after the first failure
-	Yes            bool // never ask for confirmation
-	last           message.Addr
-	hasLast        bool
+	stopOnError    bool              // leave after the first failure
+	Yes            bool              // never ask for confirmation
 	aliases        map[string]string // lines by their names
 	aliasesChanged func([]string)    // receives the names of the aliases; nil without completion
 	failed         bool              // a command failed
@@ -58,6 +56,7 @@ type Shell struct {
 	Tx            *OpenTx      // the transaction that commands are part of; nil: there is none
 	inTransaction *atomic.Bool // Tx != nil, for the prompt, which another goroutine may draw
 
+	lastAddress
 	terminalSettings
 
 	interrupts       *interrupts   // nil in a script
@@ -291,7 +290,7 @@ func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time)
 	defer s.interrupts.during(cancel)()
 	defer s.pauseLeaderWatch()()
 	defer s.paged(parent, cancel)()
-	if err := s.confirmOverwrite(cmd); err != nil { // before the timeout starts, because the user may take a while
+	if err := s.confirmArguments(cmd); err != nil { // before the timeout starts, because the user may take a while
 		s.fail(cmd.Verb.Name, err, s.Options.now().Sub(start))
 		return
 	}
@@ -325,6 +324,14 @@ func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time)
 	}
 	s.printTiming(took)
 	s.Console.Flush()
+}
+
+// confirmArguments asks a user at a terminal about arguments that are probably mistakes.
+func (s *Shell) confirmArguments(cmd Command) error {
+	if err := s.confirmOverwrite(cmd); err != nil {
+		return err
+	}
+	return s.confirmLastAddress(cmd)
 }
 
 // limit applies the timeout to a whole command or, if it is long, to each of its steps (REPL8).

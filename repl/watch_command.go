@@ -103,7 +103,7 @@ func (s *Shell) runWatch(c *Call) (Result, error) {
 	}
 	for n := 1; ; n++ {
 		round(c.Ctx, w.line)
-		s.last, s.hasLast, s.exiting = inner.last, inner.hasLast, inner.exiting
+		s.lastAddress, s.exiting = inner.lastAddress, inner.exiting
 		s.Receipts, s.NoReceipt = inner.Receipts, inner.NoReceipt
 		if n == w.times || inner.finished(c.Ctx) || !wait.Sleep(c.Ctx, w.interval) {
 			break

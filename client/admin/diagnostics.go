@@ -6,11 +6,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"sort"
 	"time"
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/listing"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -75,6 +77,13 @@ func (ac AdminClient) SQL(ctx context.Context, query string) (message.Rows, erro
 	if err != nil {
 		return rows, err
 	}
+	if l := listing.From(ctx); l != nil {
+		for _, r := range rpc.NodeStatus(ctx, ac.backend, m.Target).Replicas {
+			if r.Leader == nil {
+				l.MarkStale(r.Company)
+			}
+		}
+	}
 	decoder := json.NewDecoder(bytes.NewReader(a.Data))
 	decoder.UseNumber() // SQLite's integers have 64 bits, a float64 keeps 53
 	err = decoder.Decode(&rows)
@@ -98,6 +107,12 @@ func (ac AdminClient) Stats(ctx context.Context) ([]message.NodeStats, error) {
 			all = append(all, s)
 		}
 	})
+	_, pinned := rpc.Pinned(ctx)
+	for _, n := range ac.backend.Directory().Present() {
+		if !pinned && !slices.ContainsFunc(all, func(s message.NodeStats) bool { return s.Node == n.ID }) {
+			listing.From(ctx).OmitNode(n.ID)
+		}
+	}
 	sort.Slice(all, func(i, j int) bool { return all[i].Node < all[j].Node })
 	if len(all) == 0 {
 		return nil, message.Errorf(message.Unavailable, "no node is reachable")

@@ -365,20 +365,20 @@ func (dc *DocumentClient) Documents(ctx context.Context, ns, from string, limit 
 		if err != nil {
 			return err
 		}
-		all, after, err := dc.store.ListPage(ctx, s, begin, limit)
+		page, err := dc.store.ListRange(ctx, s, s.SpaceRange(kv.SpaceKeys).StartingAt(begin), kv.ListOptions{Limit: limit, Partial: true})
 		if err != nil {
 			return err
 		}
-		rows, next = make([]DocumentRow, len(all)), ""
-		for i, r := range all {
+		rows, next = make([]DocumentRow, len(page.Rows)), ""
+		for i, r := range page.Rows {
 			id, err := s.KeyCodec.Text(r.Key[len(s.Prefix)+1:])
 			if err != nil {
 				return err
 			}
 			rows[i] = DocumentRow{ID: id, Rev: r.Version, Size: r.Size}
 		}
-		if after != nil {
-			next, err = s.KeyCodec.Text(after[len(s.Prefix)+1:])
+		if page.Next != nil {
+			next, err = s.KeyCodec.Text(page.Next[len(s.Prefix)+1:])
 		}
 		return err
 	})

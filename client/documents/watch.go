@@ -16,6 +16,7 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/documents/document"
 	"dmalloc/internal/core/documents/watch"
+	"dmalloc/internal/listing"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -353,6 +354,9 @@ func (dc *DocumentClient) ListWatchers(ctx context.Context, name string) (all []
 			m := message.New(message.SQL)
 			m.Data = []byte(query)
 			a, err := dc.store.Call(ctx, n.ID, m, time.Second)
+			if err != nil {
+				listing.From(ctx).OmitNode(n.ID)
+			}
 			var rows struct{ Rows [][]uint64 }
 			if err != nil || a.Status != message.Done || json.Unmarshal(a.Data, &rows) != nil || len(rows.Rows) != 1 || len(rows.Rows[0]) != 3 {
 				return

@@ -122,7 +122,7 @@ func (jc JobClient) deletePieces(ctx context.Context, job message.Job) {
 
 // Jobs lists the modules by name. The built-in jobs count, grep, sha256 and sum always exist and are not listed.
 func (jc JobClient) Jobs(ctx context.Context) ([]message.Job, error) {
-	d, err := jc.b.Decided(ctx) // a node that was cut off may still list a job that has been removed
+	d, err := rpc.ListDirectory(ctx, jc.b) // a node that was cut off may still list a job that has been removed
 	if err != nil {
 		return nil, err
 	}

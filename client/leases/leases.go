@@ -12,6 +12,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/company/span"
+	"dmalloc/internal/listing"
 	"dmalloc/message"
 )
 
@@ -250,7 +251,9 @@ func (lc LeaseClient) Leases(ctx context.Context) ([]message.Lease, error) {
 			mu.Lock()
 			defer mu.Unlock()
 			all = append(all, some...)
-			if err != nil && first == nil {
+			if l := listing.From(ctx); l != nil && message.CodeOf(err) == message.Unavailable {
+				l.Omit(c.ID)
+			} else if first == nil {
 				first = err
 			}
 		})

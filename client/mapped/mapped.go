@@ -9,6 +9,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/programs/coherence"
+	"dmalloc/internal/listing"
 	"dmalloc/message"
 )
 
@@ -236,7 +237,12 @@ func (mc MapClient) queryDaemons(ctx context.Context, page message.Addr) []messa
 	var wg sync.WaitGroup
 	for i, n := range nodes {
 		if !n.Gone {
-			wg.Go(func() { all[i], _ = Mapd(ctx, mc, n.ID, false, page) })
+			wg.Go(func() {
+				var err error
+				if all[i], err = Mapd(ctx, mc, n.ID, false, page); err != nil && message.CodeOf(err) != message.Unsupported {
+					listing.From(ctx).OmitNode(n.ID)
+				}
+			})
 		}
 	}
 	wg.Wait()
@@ -259,7 +265,7 @@ func (mc MapClient) Maps(ctx context.Context) ([]message.Mapped, error) {
 	all, at := []message.Mapped{}, map[message.Addr]int{}
 	for _, c := range rpc.CurrentDirectory(ctx, mc.b).Companies[1:] {
 		some, err := mc.listMappings(ctx, c.ID)
-		if err != nil {
+		if err != nil && !listing.From(ctx).Skip(c.ID) {
 			return nil, err
 		}
 		names := mc.namesOf(ctx, some...)

@@ -7,6 +7,7 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/listing"
 	"dmalloc/message"
 )
 
@@ -58,7 +59,7 @@ func (mc MapClient) describePages(ctx context.Context, uses map[message.Addr][]m
 			known[c], err = mc.listMappings(ctx, c)
 			names[c] = mc.namesOf(ctx, known[c]...)
 		}
-		if err != nil {
+		if err != nil && !listing.From(ctx).Skip(c) {
 			return nil, err
 		}
 		if i := slices.IndexFunc(known[c], func(x *message.Mapping) bool { return uint64(a-x.Address) < x.Size }); i >= 0 {

@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/listing"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -82,6 +83,9 @@ func (nc NameClient) tagStates(ctx context.Context, d *message.Directory, names 
 	var mu sync.Mutex
 	ask := func(c message.CompanyID, names []message.Name) error {
 		states, err := nc.askTags(ctx, d, c, message.TagsState, names...)
+		if err != nil && message.CodeOf(err) != message.Stale {
+			listing.From(ctx).MarkStale(c)
+		}
 		mu.Lock()
 		defer mu.Unlock()
 		for i, state := range states {

@@ -6,6 +6,7 @@ import (
 	"iter"
 
 	"dmalloc/client/internal/kv"
+	"dmalloc/internal/listing"
 	"dmalloc/message"
 )
 
@@ -152,7 +153,7 @@ func iterate[T any](ctx context.Context, st *kv.Store, name string, keys selecto
 // listRange is Store.ListRange, but does not take a table that was dropped for an empty one.
 func listRange(ctx context.Context, st *kv.Store, s *kv.Schema, r kv.Range, o kv.ListOptions) (kv.Page, error) {
 	page, err := st.ListRange(ctx, s, r, o)
-	if err == nil && len(page.Rows) == 0 {
+	if err == nil && len(page.Rows) == 0 && listing.From(ctx).Err() == nil {
 		err = st.CheckExists(ctx, s)
 	}
 	return page, err
@@ -165,7 +166,7 @@ func scanPage(ctx context.Context, st *kv.Store, s *kv.Schema, r kv.Range, q Tab
 	}
 again:
 	for {
-		page, err := listRange(ctx, st, s, r, kv.ListOptions{Limit: cmp.Or(q.Limit, MaxTableList), Values: q.Values})
+		page, err := listRange(ctx, st, s, r, kv.ListOptions{Limit: cmp.Or(q.Limit, MaxTableList), Values: q.Values, Partial: true})
 		if err != nil {
 			return nil, nil, err
 		}

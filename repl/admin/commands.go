@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/listing"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -22,7 +23,7 @@ func clusterVerbs() []repl.Verb {
 		memoryVerb(),
 		statusVerb(),
 		topVerb(),
-		{Name: "companies", Forms: []string{""}, Run: companies, Effects: []repl.Effect{repl.NoChange},
+		{Name: "companies", Forms: []string{""}, Run: repl.Partial(companies), Effects: []repl.Effect{repl.NoChange},
 			Does:     "list companies with owners, leader and usage",
 			More:     "A company is a shard of the heap, replicated by one Raft group. It covers the addresses from base to limit, and its owners are the nodes that store its replicas. After a restore or a recovery, terms are shown as GENERATION:TERM, such as 1:2.",
 			Examples: []string{"companies", "comp"}},
@@ -81,6 +82,12 @@ func companies(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		x := &companies[i]
 		x.Owners = format.NonNil(x.Owners)
 		row := []string{x.ID.String(), x.Base.String(), x.Limit.String(), format.List(x.Owners), strconv.Itoa(x.Alive), format.Leader(x.Leader), format.Plain(x.Term), format.Plain(x.Used), format.Plain(x.Capacity), format.Plain(x.Allocations)}
+		if x.Leader == nil {
+			listing.From(c.Ctx).MarkStale(x.ID)
+		}
+		if x.Alive == 0 && s.Output == "table" {
+			row[6], row[7], row[9] = "?", "?", "?"
+		}
 		if x.ID == 0 { // it holds no memory
 			row[1], row[2], row[7], row[8], row[9] = "directory", "", "", "", ""
 		}

@@ -12,7 +12,7 @@ import (
 
 func viewVerbs() []repl.Verb {
 	return []repl.Verb{
-		{Name: "sql", Forms: []string{"QUERY"}, Run: sql, Effects: []repl.Effect{repl.NoChange}, Long: true,
+		{Name: "sql", Forms: []string{"QUERY"}, Run: repl.Partial(sql), Effects: []repl.Effect{repl.NoChange}, Long: true,
 			Does:     "run a read-only query on this node's page table",
 			More:     "The page table is a SQLite database on each node. It covers only the companies that this node owns or used to own; `t` lists the whole heap. Its tables are companies, owners, nodes, extents, spans, log, leases, watches and documents, and its views are allocations and blocks. `sql select sql from sqlite_master` prints their columns. The table leases includes the shared memory regions that programs have mapped, with mapped = 1. The first query that needs the allocations loads them, and they are unloaded after five minutes without a query. About 5 million fit.",
 			Examples: []string{"sql select * from sqlite_master", "sql select address, mode, holder from leases", "sql select holder, count(*) from leases group by holder"}},

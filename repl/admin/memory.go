@@ -4,13 +4,14 @@ import (
 	"slices"
 
 	"dmalloc/client"
+	"dmalloc/internal/listing"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
 )
 
 func memoryVerb() repl.Verb {
-	return repl.Verb{Name: "memory", Forms: []string{""}, Run: memory, Effects: []repl.Effect{repl.NoChange},
+	return repl.Verb{Name: "memory", Forms: []string{""}, Run: repl.Partial(memory), Effects: []repl.Effect{repl.NoChange},
 		Does:     "show a breakdown of each node's memory use",
 		More:     "The column \"resident\" is the resident set size of the node's process, which should stay below \"limit\". The column \"pages\" counts heap pages, up to \"heap_limit\", and \"cache\" counts pages cached under leases, up to \"cache_limit\". The column \"other\" covers the executable, buffers and uncollected garbage. While programs run on cluster memory, \"mapped\" shows the memory that their pages use on the node's machine, outside the node's process. In a narrow terminal the limits appear below the table.",
 		Examples: []string{"memory"}}
@@ -39,7 +40,7 @@ func memory(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if spills {
 		r.Columns = append(r.Columns, "spill")
 	}
-	mapds := heap(s).Mapds(c.Ctx)
+	mapds := heap(s).Mapds(listing.Optional(c.Ctx))
 	programs := slices.ContainsFunc(nodes, func(n client.Node) bool { return mapds[n.ID].Bytes() > 0 })
 	if programs {
 		r.Columns = append(r.Columns, "mapped")
@@ -51,6 +52,7 @@ func memory(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	for _, n := range nodes {
 		u := n.MemoryUse
 		if u == nil {
+			listing.From(c.Ctx).OmitNode(n.ID)
 			continue
 		}
 		all = append(all, row{n.ID, *u, mapds[n.ID].Bytes()})

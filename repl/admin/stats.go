@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 
+	"dmalloc/internal/listing"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -16,7 +17,7 @@ import (
 const summaryRows = 18
 
 func statsVerb() repl.Verb {
-	return repl.Verb{Name: "stats", Forms: []string{"", "NODE", "all"}, Run: stats, Effects: []repl.Effect{repl.NoChange},
+	return repl.Verb{Name: "stats", Forms: []string{"", "NODE", "all"}, Run: repl.Partial(stats), Effects: []repl.Effect{repl.NoChange},
 		Does:     "show operation counts, latencies and counters",
 		Each:     []string{"summarize the clients' operations on one screen", "show all operations and counters of one node", "show all operations and counters of every node"},
 		More:     "Latencies are in microseconds, for each operation and for each stage of a request. p50 is the median and p99 is the 99th percentile. The summary adds up the nodes' counts, and shows the latencies of the slowest node. JSON and CSV always have the details.",
@@ -24,7 +25,11 @@ func statsVerb() repl.Verb {
 }
 
 func stats(s *repl.Shell, c *repl.Call) (repl.Result, error) {
-	nodes, err := heap(s).Stats(c.Ctx)
+	ctx, oneNode := c.Ctx, len(c.Args) > 0 && c.Args[0].Text != "all"
+	if oneNode {
+		ctx = listing.Optional(ctx)
+	}
+	nodes, err := heap(s).Stats(ctx)
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -33,7 +38,7 @@ func stats(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	switch {
 	case len(c.Args) == 0 && s.Output == "table":
 		return statsSummary(nodes), nil
-	case len(c.Args) > 0 && c.Args[0].Text != "all":
+	case oneNode:
 		id, err := repl.ParseNode(c.Args[0].Text)
 		if err != nil {
 			return repl.Result{}, err

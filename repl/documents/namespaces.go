@@ -20,7 +20,7 @@ import (
 func namespaceForms() []repl.Subcommand {
 	return []repl.Subcommand{
 		{"add LABEL [PAGER] [--options JSON]", "create a namespace, or change its pager", repl.Unprovable, makeNamespace},
-		{"ls", "list the namespaces", repl.NoChange, listNamespaces},
+		{"ls", "list the namespaces", repl.NoChange, repl.Partial(listNamespaces)},
 		{"add LABEL remote --url URL", "mirror a namespace of another cluster", repl.Unprovable, makeNamespace},
 		{"rm NAMESPACE [--yes]", "remove a namespace and all its documents", repl.Unprovable, dropNamespace},
 	}
@@ -98,12 +98,16 @@ func listNamespaces(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		n.Placement = new(tables[i].Placement())
 		row := []string{n.Name, n.Pager, string(n.Options)}
 		if n.mirrors() {
-			unsent, err := heap(s).Unsent(ctx, n.Name)
-			if err != nil {
+			switch unsent, err := heap(s).Unsent(ctx, n.Name); message.CodeOf(err) {
+			case message.Done:
+				n.Unsent = &unsent
+				row = append(row, strconv.Itoa(unsent))
+			case message.Unavailable:
+				r.Failure = message.Errorf(message.Unavailable, "cannot count the unsent documents of %s: %v", n.Name, err)
+				row = append(row, "(unknown)")
+			default:
 				return repl.Result{}, err
 			}
-			n.Unsent = &unsent
-			row = append(row, strconv.Itoa(unsent))
 		} else if mirrors {
 			row = append(row, "")
 		}

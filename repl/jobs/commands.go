@@ -47,7 +47,7 @@ func builtIns() []builtIn {
 
 // jobWords returns the subcommands of `job`.
 func jobWords() map[string]func(*repl.Shell, *repl.Call) (repl.Result, error) {
-	return map[string]func(*repl.Shell, *repl.Call) (repl.Result, error){"add": addJob, "rm": dropJob, "ls": listJobs}
+	return map[string]func(*repl.Shell, *repl.Call) (repl.Result, error){"add": addJob, "rm": dropJob, "ls": repl.Partial(listJobs)}
 }
 
 // runJobCommand runs a subcommand of `job`, or the named job.

@@ -21,7 +21,7 @@ func leaseVerbs() []repl.Verb {
 			Does:     "release this node's lease on the page at ADDRESS",
 			More:     "Any cached writes under the lease are flushed first.",
 			Examples: []string{"release 0x500000001000", "release _"}},
-		{Name: "leases", Forms: []string{""}, Run: leases, Effects: []repl.Effect{repl.NoChange},
+		{Name: "leases", Forms: []string{""}, Run: repl.Partial(leases), Effects: []repl.Effect{repl.NoChange},
 			Does:     "list the leases, their holders and time left",
 			More:     "The list comes from the leader of each company. ms_left is an upper bound on the remaining time. An allocation that spans several companies has one lease for each block, listed at the block's address within its company.",
 			Examples: []string{"leases"}},

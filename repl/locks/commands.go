@@ -37,7 +37,7 @@ func lockVerbs() []repl.Verb {
 			Does:     "release a lock",
 			More:     "To release a lock that another client holds, give the token that `locks` shows. That client finds out at its next renewal or transaction.",
 			Examples: []string{"unlock migration", "unlock deploy --token 812"}},
-		{Name: "locks", NoAbbreviation: true, YieldsToAlias: true, Long: true, Forms: []string{"[LOCK]"}, Run: listLocks, Effects: []repl.Effect{repl.NoChange},
+		{Name: "locks", NoAbbreviation: true, YieldsToAlias: true, Long: true, Forms: []string{"[LOCK]"}, Run: repl.Partial(listLocks), Effects: []repl.Effect{repl.NoChange},
 			Does:     "list the held locks, their holders and time left",
 			Examples: []string{"locks", "locks deploy"}},
 	}

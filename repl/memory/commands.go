@@ -1,12 +1,14 @@
 package memory
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
 	"dmalloc/client"
+	"dmalloc/internal/listing"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -14,7 +16,7 @@ import (
 
 func heapVerbs() []repl.Verb {
 	return []repl.Verb{
-		{Name: "t", Aliases: []string{"table"}, Forms: []string{"[ADDRESS] [COUNT]", "company COMPANY [COUNT]", "node NODE [COUNT]"}, Run: listAllocations, Effects: []repl.Effect{repl.NoChange}, Long: true,
+		{Name: "t", Aliases: []string{"table"}, Forms: []string{"[ADDRESS] [COUNT]", "company COMPANY [COUNT]", "node NODE [COUNT]"}, Run: repl.Partial(listAllocations), Effects: []repl.Effect{repl.NoChange}, Long: true,
 			Does:     "list allocations with their sizes and blocks",
 			Each:     []string{"list allocations with their sizes and blocks", "list the allocations stored in one company", "list the allocations stored on one node"},
 			More:     "Each block is shown with its company and the nodes that store it, and leased allocations with their holders. The list starts at ADDRESS and has at most COUNT rows. A single number that is too small to be an address is read as COUNT. Long lists are printed as they arrive.",
@@ -39,7 +41,7 @@ func heapVerbs() []repl.Verb {
 			Does:     "add to 8 bytes atomically and print the old value",
 			More:     "The 8 bytes at ADDRESS are read as a little-endian integer, which wraps around on overflow. ADDRESS must be a multiple of 8.",
 			Examples: []string{"add 0x500000001000 1", "add _+8 -5"}},
-		{Name: "who", Forms: []string{"ADDRESS"}, Run: who, Effects: []repl.Effect{repl.NoChange},
+		{Name: "who", Forms: []string{"ADDRESS"}, Run: repl.Partial(who), Effects: []repl.Effect{repl.NoChange},
 			Does:     "show the company, owners and leader of an address",
 			More:     "The output includes the allocation that contains the address, with its size and state.",
 			Examples: []string{"who 0x500000001000", "who _"}},
@@ -157,14 +159,17 @@ func who(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	id, inside := a.Company()
 	found, err := s.Heap.Lookup(c.Ctx, a)
 	var allocation, size any
+	state := "free"
 	switch code := message.CodeOf(err); {
 	case err == nil:
-		allocation, size = found.Address, found.Size
+		allocation, size, state = found.Address, found.Size, "allocated"
 		for _, b := range found.Blocks {
 			if a >= b.Address && uint64(a-b.Address) < b.Size {
 				id, inside = b.Company, true
 			}
 		}
+	case inside && listing.From(c.Ctx).Skip(id):
+		state = "unknown"
 	case !inside || code != message.NotAllocated && code != message.AlreadyFree:
 		return repl.Result{}, err
 	}
@@ -177,10 +182,6 @@ func who(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, message.Errorf(message.NotAllocated, "%s is outside the heap; run `companies` to list the address ranges", a)
 	}
 	x := companies[i]
-	state := "free"
-	if size != nil {
-		state = "allocated"
-	}
 	r := repl.Result{
 		Fields: []repl.Field{{"address", a}, {"allocation", allocation}, {"size", size}, {"state", state}, {"company", x.ID},
 			{"owners", format.NonNil(x.Owners)}, {"leader", x.Leader}, {"term", x.Term}},
@@ -238,13 +239,17 @@ func (f filter) wants(a message.Allocation) bool {
 	if f.company == nil && f.node == nil {
 		return true
 	}
-	return slices.ContainsFunc(a.Blocks, func(b message.Block) bool {
-		return f.company != nil && b.Company == *f.company || f.node != nil && slices.Contains(b.Nodes, *f.node)
-	})
+	return slices.ContainsFunc(a.Blocks, func(b message.Block) bool { return f.selects(b.Company, b.Nodes) })
+}
+
+func (f filter) selects(company message.CompanyID, owners []message.NodeID) bool {
+	return (f.company == nil || company == *f.company) && (f.node == nil || slices.Contains(owners, *f.node))
 }
 
 // eachAllocation calls do for every allocation that matches f. Each page has its own timeout.
 func eachAllocation(s *repl.Shell, c *repl.Call, f filter, do func(message.Allocation) error) error {
+	l := listing.From(c.Ctx)
+	l.Only = func(c message.Company) bool { return f.selects(c.ID, c.OwnerNodes()) }
 	given := 0
 	for from := f.from; ; {
 		limit := repl.PageRows
@@ -266,6 +271,7 @@ func eachAllocation(s *repl.Shell, c *repl.Call, f filter, do func(message.Alloc
 				return err
 			}
 			if given++; given == f.limit {
+				l.EndAt(a.Address)
 				return nil
 			}
 		}
@@ -310,24 +316,35 @@ func listAllocations(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		l.Row = func(a allocationRow) []string { return append(tableRow(s, a.Allocation), leaseSummary(a.Leases)) }
 	}
 	var names map[message.Addr]string
+	var namesErr error
 	if hasNames(s, c) {
-		f.onPage = func(page []message.Allocation) { names = namesOf(s, c, page) }
+		f.onPage = func(page []message.Allocation) { names, namesErr = namesOf(s, c, page) }
 		rest := l.Row
 		l.Columns = append(slices.Clone(l.Columns), "name")
-		l.Row = func(a allocationRow) []string { return append(rest(a), a.Name) }
+		l.Row = func(a allocationRow) []string { return append(rest(a), a.nameText()) }
 	}
 	r, n, err := repl.Stream(s, l, func(do func(allocationRow) error) error {
 		return eachAllocation(s, c, f, func(a message.Allocation) error {
-			s.SetLastAddress(a.Address)
+			s.SetListedAddress(a.Address)
 			bytes += a.Size
 			a.Blocks = format.Blocks(a)
-			return do(allocationRow{a, names[a.Address], found.overlapping(a)})
+			why = cmp.Or(why, found.check(a))
+			name := names[a.Address]
+			return do(allocationRow{a, name, name == "" && namesErr != nil, found.overlapping(a)})
 		})
 	})
 	if err == nil && s.Output == "table" {
-		r.Note = format.Count(n, "allocation") + ", " + message.SizeText(bytes) + missingLeasesNote(why)
+		r.Note = format.Count(n, "allocation") + ", " + message.SizeText(bytes) + totalScope(c) + missingLeasesNote(why)
 	}
 	return r, err
+}
+
+// totalScope qualifies the total of an incomplete listing.
+func totalScope(c *repl.Call) string {
+	if listing.From(c.Ctx).Err() != nil {
+		return " listed; the total is unknown"
+	}
+	return ""
 }
 
 // addInTransaction is `add` in a transaction. It reads nothing, so it cannot conflict.

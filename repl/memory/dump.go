@@ -10,6 +10,7 @@ import (
 	"strconv"
 
 	"dmalloc/client"
+	"dmalloc/internal/listing"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/hexdump"
@@ -31,7 +32,7 @@ func dumpVerb() repl.Verb {
 // dump is `d ADDRESS [FILE]` and `d net`.
 func dump(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if c.Args[0].Text == "net" && !c.Args[0].Quoted {
-		return dumpAll(s, c)
+		return repl.Partial(dumpAll)(s, c)
 	}
 	a, err := s.ParseAddress(c, c.Args[0])
 	if err != nil {
@@ -82,7 +83,7 @@ func dumpAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	err := eachDumped(s, c, func(x dumped) error {
 		n++
-		s.SetLastAddress(x.Address)
+		s.SetListedAddress(x.Address)
 		switch s.Output {
 		case "json":
 			lead := byte(',')
@@ -114,7 +115,7 @@ func dumpAll(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		_, err = io.WriteString(sp, "]")
 		return repl.Result{Fields: []repl.Field{{"allocations", sp}}}, err
 	}
-	return repl.Result{Printed: true, Note: format.Count(n, "allocation")}, nil
+	return repl.Result{Printed: true, Note: format.Count(n, "allocation") + totalScope(c)}, nil
 }
 
 // dumped is an allocation to dump.
@@ -151,7 +152,7 @@ func eachDumped(s *repl.Shell, c *repl.Call, do func(dumped) error) error {
 		f.onPage = func(page []message.Allocation) {
 			reads, next = nil, 0
 			for _, x := range page {
-				if x.Size <= maxBatchedSize {
+				if x.Size <= maxBatchedSize && len(x.Blocks) <= 1 {
 					reads = append(reads, client.Range{Address: x.Address, Data: make([]byte, x.Size)})
 				}
 			}
@@ -161,6 +162,12 @@ func eachDumped(s *repl.Shell, c *repl.Call, do func(dumped) error) error {
 		}
 	}
 	return eachAllocation(s, c, f, func(x message.Allocation) error {
+		for _, b := range x.Blocks {
+			if len(x.Blocks) > 1 && listing.From(c.Ctx).Skip(b.Company) {
+				s.Console.Say("", fmt.Sprintf("%s is not dumped: it has a block in company %s, which is unavailable", x.Address, b.Company))
+				return nil
+			}
+		}
 		if next == len(reads) || reads[next].Address != x.Address {
 			return do(dumped{Allocation: x})
 		}

@@ -8,6 +8,7 @@ import (
 	"sort"
 	"strings"
 
+	"dmalloc/internal/listing"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -16,15 +17,28 @@ import (
 // leaseIndex holds leases sorted by address, for range queries.
 type leaseIndex struct {
 	all     []message.Lease
-	maxSize uint64 // size of the largest
+	maxSize uint64              // size of the largest
+	missing []message.CompanyID // their leases are unknown
 }
 
 // fetchLeases requests all leases once. If some do not arrive in time, why explains that.
 func fetchLeases(s *repl.Shell, c *repl.Call) (found leaseIndex, why error) {
-	ctx, cancel := context.WithTimeout(c.Ctx, min(repl.QuickTimeout, s.Timeout))
+	ctx, cancel := context.WithTimeout(listing.Optional(c.Ctx), min(repl.QuickTimeout, s.Timeout))
 	defer cancel()
 	all, why := s.Heap.Leases(ctx)
-	return newLeaseIndex(all), why
+	found = newLeaseIndex(all)
+	found.missing = listing.From(ctx).Gaps().Missing
+	return found, why
+}
+
+// check fails if an allocation may have leases that the index lacks.
+func (l leaseIndex) check(a message.Allocation) error {
+	for _, b := range a.Blocks {
+		if slices.Contains(l.missing, b.Company) {
+			return message.Errorf(message.Unavailable, "company %s was unavailable", b.Company)
+		}
+	}
+	return nil
 }
 
 func newLeaseIndex(all []message.Lease) leaseIndex {
@@ -82,8 +96,16 @@ func leaseSummary(all []message.Lease) string {
 // allocationRow is a row of `t`: an allocation, its name, and the leases on it.
 type allocationRow struct {
 	message.Allocation
-	Name   string          `json:"name,omitempty"`
-	Leases []message.Lease `json:"leases,omitempty"`
+	Name        string          `json:"name,omitempty"`
+	NameUnknown bool            `json:"name_unknown,omitempty"`
+	Leases      []message.Lease `json:"leases,omitempty"`
+}
+
+func (a allocationRow) nameText() string {
+	if a.NameUnknown {
+		return "(unknown)"
+	}
+	return a.Name
 }
 
 // missingLeasesNote explains why `t` omits leases. It returns "" if the nodes do not support leases.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"dmalloc/internal/listing"
 	"dmalloc/message"
 	"dmalloc/repl"
 )
@@ -23,29 +24,28 @@ func nameVerb() repl.Verb {
 // hasNames reports whether a listing needs a column for names. It falls back on the cached directory if the cluster is slow to answer.
 func hasNames(s *repl.Shell, c *repl.Call) bool {
 	d := s.QuickDirectory(c)
-	if d == nil || d.MoreNames || s.FromSnapshot {
+	if d != nil && d.MoreNames || s.FromSnapshot {
 		return d != nil && (d.MoreNames || len(d.Names) > 0)
 	}
-	ctx, cancel := context.WithTimeout(c.Ctx, min(repl.QuickTimeout, s.Timeout))
+	ctx, cancel := context.WithTimeout(listing.Optional(c.Ctx), min(repl.QuickTimeout, s.Timeout))
 	defer cancel()
 	const probe = 64 // the first entries may be those of freed allocations
 	names, next, err := s.Heap.NamesFrom(ctx, "", probe)
 	if err != nil {
-		return len(d.Names) > 0
+		return d == nil || len(d.Names) > 0
 	}
 	return len(names) > 0 || next != ""
 }
 
-// namesOf returns the names of some allocations for a listing. It omits those that the cluster is slow to report.
-func namesOf(s *repl.Shell, c *repl.Call, all []message.Allocation) map[message.Addr]string {
+// namesOf returns the names of some allocations for a listing. With an error, some may be missing.
+func namesOf(s *repl.Shell, c *repl.Call, all []message.Allocation) (map[message.Addr]string, error) {
 	addresses := make([]message.Addr, len(all))
 	for i, a := range all {
 		addresses[i] = a.Address
 	}
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	names, _ := s.Heap.NamesOf(ctx, addresses)
-	return names
+	return s.Heap.NamesOf(ctx, addresses)
 }
 
 // listNames is `name ls`. It prints the names as they arrive.
@@ -72,7 +72,7 @@ func listNames(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 
 func runName(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if len(c.Args) == 1 { // the form without a further word
-		return listNames(s, c)
+		return repl.Partial(listNames)(s, c)
 	}
 	ctx, cancel := c.RequestContext()
 	defer cancel()

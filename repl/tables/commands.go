@@ -22,16 +22,16 @@ import (
 
 func kvForms() []repl.Subcommand {
 	return []repl.Subcommand{
-		{"tables", "list the tables", repl.NoChange, listTables},
+		{"tables", "list the tables", repl.NoChange, repl.Partial(listTables)},
 		{"put TABLE KEY [--if VERSION] [--ttl TTL] JSON", "set a key to a JSON value", repl.Provable, putKey},
 		{"get TABLE KEY", "print the value of a key", repl.NoChange, getKey},
 		{"put TABLE KEY [--if VERSION] [--ttl TTL] FILE", "set a key to a file's contents", repl.Provable, putKey},
 		{"put TABLE JSON", "store a value or file under its hash", repl.Provable, putKey},
 		{"table LABEL KEYS TYPE", "create a table, or update its value type", repl.Unprovable, makeTable},
 		{"get TABLE KEY FILE", "save the value of a key to a file", repl.NoChange, getKey},
-		{"ls TABLE [FROM] [COUNT] [--end END] [--prefix PREFIX] [--values]", "list keys in order, 100 by default", repl.NoChange, listKeys},
-		{"ls", "list the tables", repl.NoChange, listKeys},
-		{"count TABLE [--prefix PREFIX]", "count the keys", repl.NoChange, countKeys},
+		{"ls TABLE [FROM] [COUNT] [--end END] [--prefix PREFIX] [--values]", "list keys in order, 100 by default", repl.NoChange, repl.Partial(listKeys)},
+		{"ls", "list the tables", repl.NoChange, repl.Partial(listKeys)},
+		{"count TABLE [--prefix PREFIX]", "count the keys", repl.NoChange, repl.Partial(countKeys)},
 		{"rm TABLE KEY [--if VERSION]", "delete a key", repl.Provable, removeKey},
 		{"rm TABLE --prefix PREFIX [--yes]", "delete the keys that begin with PREFIX", repl.Provable, removeKey},
 		{"incr TABLE KEY [DELTA] [--ttl TTL]", "add 1 or DELTA to an integer, and print the sum", repl.Provable, incrementKey},

@@ -2,6 +2,7 @@ package kv
 
 import (
 	"context"
+	"slices"
 	"sort"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/proofs"
+	"dmalloc/internal/listing"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -32,6 +34,8 @@ const (
 type ListOptions struct {
 	Limit  int  // the largest number of keys, at least 1
 	Values bool // include the values. The page then also ends before they exceed MaxPageBytes
+	// Partial lets a listing (see package listing) skip the companies that are down. Such a page is not from one instant.
+	Partial bool
 }
 
 // Page is the beginning of a range as of one instant.
@@ -51,6 +55,11 @@ func (st *Store) ListPage(ctx context.Context, s *Schema, from []byte, pageSize 
 func (st *Store) ListRange(ctx context.Context, s *Schema, r Range, o ListOptions) (page Page, err error) {
 	err = st.Covering(ctx, s, func(s *Schema) (err error) {
 		page, err = st.listCovered(ctx, s, r, o)
+		if o.Partial && message.CodeOf(err) == message.Unavailable && !scope.Active(ctx) {
+			if up := slices.DeleteFunc(s.CompanyIDs(), listing.From(ctx).Skip); len(up) < len(s.CompanyIDs()) {
+				page, _, err = st.merge(ctx, s, up, r, o)
+			}
+		}
 		return err
 	})
 	return page, err
@@ -62,14 +71,14 @@ func (st *Store) listCovered(ctx context.Context, s *Schema, r Range, o ListOpti
 	case r.Empty():
 		return Page{}, nil
 	case scope.Active(ctx): // a snapshot does not change, and a transaction validates what it has read when it commits
-		page, _, err = st.merge(ctx, s, r, o)
+		page, _, err = st.merge(ctx, s, s.CompanyIDs(), r, o)
 		return page, err
 	case len(s.CompanyIDs()) == 1:
 		return st.listOneCompany(ctx, s, r, o)
 	}
 	err = st.readAtomically(ctx, s, r, func() (checks rangeChecks, err error) {
 		var cursors []*cursor
-		page, cursors, err = st.merge(ctx, s, r, o)
+		page, cursors, err = st.merge(ctx, s, s.CompanyIDs(), r, o)
 		return page.checks(s, r, cursors), err
 	})
 	return page, err
@@ -78,7 +87,7 @@ func (st *Store) listCovered(ctx context.Context, s *Schema, r Range, o ListOpti
 // listOneCompany is ListRange for a table in a single company. It cannot lock, because a lock needs a second company as its home.
 // But one reply is atomic, so a busy page that exceeds one reply is shortened.
 func (st *Store) listOneCompany(ctx context.Context, s *Schema, r Range, o ListOptions) (Page, error) {
-	page, cursors, err := st.merge(ctx, s, r, o)
+	page, cursors, err := st.merge(ctx, s, s.CompanyIDs(), r, o)
 	if err != nil || cursors[0].replies == 1 {
 		return page, err
 	}

@@ -128,13 +128,13 @@ func (o ListOptions) request(r Range, n int) scanRequest {
 	return q
 }
 
-// merge reads one page from all companies. After the first round, it continues in those that may have more keys before the end of
+// merge reads one page from the companies. After the first round, it continues in those that may have more keys before the end of
 // the page.
-func (st *Store) merge(ctx context.Context, s *Schema, r Range, o ListOptions) (page Page, cursors []*cursor, err error) {
-	for _, c := range s.CompanyIDs() {
+func (st *Store) merge(ctx context.Context, s *Schema, companies []message.CompanyID, r Range, o ListOptions) (page Page, cursors []*cursor, err error) {
+	for _, c := range companies {
 		cursors = append(cursors, &cursor{company: c, resume: r.From})
 	}
-	q := o.request(r, len(cursors))
+	q := o.request(r, max(1, len(cursors)))
 	for behind := cursors; len(behind) > 0; q.limit = min(2*q.limit, o.Limit+1) {
 		if err := each(ctx, behind, func(cur *cursor) error { return st.advance(ctx, s, cur, q) }); err != nil {
 			return Page{}, nil, err

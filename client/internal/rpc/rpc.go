@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/internal/listing"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -145,6 +146,16 @@ func CurrentDirectory(ctx context.Context, c Caller) *message.Directory {
 		LearnNewestDirectory(ctx, c)
 	}
 	return c.Directory()
+}
+
+// ListDirectory is [Caller.Decided], but a listing gets the newest reachable copy while the directory is down.
+func ListDirectory(ctx context.Context, c Caller) (*message.Directory, error) {
+	d, err := c.Decided(ctx)
+	if l := listing.From(ctx); err != nil && l.Skip(0) {
+		l.MarkStale(0)
+		return c.Directory(), nil
+	}
+	return d, err
 }
 
 // LearnNewestDirectory caches the newest directory that any node has.

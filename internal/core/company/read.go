@@ -3,6 +3,7 @@ package company
 import (
 	"encoding/json"
 
+	"dmalloc/internal/core/company/ordered"
 	"dmalloc/message"
 )
 
@@ -95,5 +96,20 @@ func (c *Company) table(m *message.Message) *message.Message {
 	if x.Code == message.Done {
 		a.Data = append(data, ']')
 	}
+	if len(m.Blocks) > 0 {
+		home := m.Blocks[0].Company
+		a.Blocks = []message.Block{{Company: home, Size: c.countParts(home)}}
+	}
 	return a
+}
+
+// countParts counts the extents that belong to allocations with the given home. Reserved ones count, because the home may have committed.
+func (c *Company) countParts(home message.CompanyID) (n uint64) {
+	ordered.Ascend(c.links, func(t *txnLink) bool {
+		if t.company == home {
+			n++
+		}
+		return true
+	})
+	return n
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	saved "dmalloc/internal/core/text"
+	"dmalloc/internal/listing"
 	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -157,8 +158,13 @@ func (c *Call) readBody() ([]byte, error) {
 	return c.ReceiveAll(c.Upload(), c.Route.bodyLimit(c.s.cfg.Limits))
 }
 
-// WriteJSON sends v as the whole response.
-func (c *Call) WriteJSON(status int, v any) error { return writeJSON(c.W, status, v) }
+// WriteJSON sends v as the whole response. If v is an incomplete listing, it returns an error that carries v instead.
+func (c *Call) WriteJSON(status int, v any) error {
+	if l := listing.From(c.R.Context()); l.Err() != nil {
+		return incompleteError{l.Err(), l.Gaps().Missing, v}
+	}
+	return writeJSON(c.W, status, v)
+}
 
 // Config returns the server's configuration, with its defaults. The caller must not modify it.
 func (c *Call) Config() *Config { return &c.s.cfg }

@@ -207,7 +207,8 @@ func explicitSchemas() map[string]object {
 		"WatchStateEvent": jsonschema.Object(object{"fresh": jsonschema.WithDescription(jsonschema.Boolean, "false if the state may be stale"),
 			"since_ms": object{"type": "integer", "description": "how long the owners have been unreachable"}}, "fresh"),
 
-		"Error":     jsonschema.Object(object{"error": jsonschema.Ref("ErrorDetails")}, "error"),
+		"Error": jsonschema.Object(object{"error": jsonschema.Ref("ErrorDetails"),
+			"missing_companies": jsonschema.WithDescription(jsonschema.Array(jsonschema.Unsigned), "the companies that an incomplete listing omits; the body then also has the members of the usual response")}, "error"),
 		"ErrorCode": jsonschema.Enum(codes...),
 		"ErrorDetails": jsonschema.Object(object{
 			"code":    jsonschema.Ref("ErrorCode"),

@@ -163,7 +163,11 @@ func (s *Server) fail(a *response, err error) {
 		} `json:"error"`
 	}
 	body.Error.Code, body.Error.Message, body.Error.lockHeldDetails = f.Code, f.Text, lockDetailsOf(err)
-	_ = writeJSON(a, f.Status, body) // the client is not reading, so there is nobody to report to
+	var out any = body
+	if partial, ok := errors.AsType[incompleteError](err); ok {
+		out = partial.addTo(message.JSON(body))
+	}
+	_ = writeJSON(a, f.Status, out) // the client is not reading, so there is nobody to report to
 }
 
 // classify returns the status, the code and the message for an error.

@@ -26,7 +26,7 @@ var groups = []group{
 	{"message", []string{"message"}, nil},
 	{"core", []string{"block", "election", "dotgen", "internal/core"}, []string{"message"}},
 	{"tools", []string{"internal/sys", "internal/testing", "internal/preload"}, nil},
-	{"wire", []string{"certs", "internal/transport", "internal/preload/ctlsock", "internal/sigcache"}, []string{"message", "core", "tools"}},
+	{"wire", []string{"certs", "internal/transport", "internal/preload/ctlsock", "internal/sigcache", "internal/listing"}, []string{"message", "core", "tools"}},
 	{"client", []string{"client"}, []string{"message", "core", "tools", "wire"}},
 	{"launcher", []string{"internal/launcher"}, []string{"message", "core", "tools", "wire", "client"}},
 	{"server", []string{"internal/server"}, []string{"message", "core", "tools", "wire", "client"}},

@@ -13,6 +13,7 @@ import (
 	"dmalloc/client"
 	"dmalloc/client/documents"
 	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/listing"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/message"
@@ -64,7 +65,7 @@ var documentCodes = []message.Code{message.Missing, message.Conflict, message.Re
 func documentRoutes() []web.Route {
 	return []web.Route{
 		{Method: "GET", Path: "/v1/namespaces", Name: "listNamespaces", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the document namespaces. For a custom pager, served_by names the active instance and standbys the others",
-			Status: http.StatusOK, Handler: web.HandleSimple(listNamespaces)},
+			Status: http.StatusOK, Handler: web.Listing(web.HandleSimple(listNamespaces))},
 		{Method: "PUT", Path: "/v1/namespaces/{ns}", Name: "makeNamespace", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, About: "create a namespace, or change its pager",
 			Body: []input.Field{{Name: "pager", Kind: input.Text, Example: `"cluster"`, About: "the pager, which determines how documents are stored: cluster (the default), live, readonly, remote, sim or custom"},
 				{Name: "options", Kind: input.Any, About: "an object with options for the pager"}},
@@ -73,7 +74,7 @@ func documentRoutes() []web.Route {
 			Status: http.StatusNoContent, Codes: documentCodes[:1], Timeout: web.MaxTimeout, Long: true, Handler: web.HandleAction(dropNamespace)},
 		{Method: "GET", Path: "/v1/documents/{ns}", Name: "listDocuments", Scope: web.ScopeRead, Role: message.ReadOnly, About: "list the documents in a namespace in id order, one page at a time. The ETag covers the ids and revs on the page", Versioned: true,
 			Query:  []web.Param{{Name: "from", About: "the id or id prefix to start from"}, {Name: "limit", About: "the maximum number of results, from 1 to 1000 (default 100)"}},
-			Status: http.StatusOK, Codes: documentCodes[:1], Handler: web.Handle(decodePageLimit, listDocuments)},
+			Status: http.StatusOK, Codes: documentCodes[:1], Handler: web.Listing(web.Handle(decodePageLimit, listDocuments))},
 		{Method: "POST", Path: "/v1/documents/{ns}", Name: "postDocument", Scope: web.ScopeEdit, Role: message.ReadWrite, Receipts: true, About: "create a document with a generated id, which is returned in the response body and the Location header", Keyed: true, MaxBody: maxDocumentBody,
 			Body: documentFields, RequestName: "DocumentInput", Status: http.StatusCreated, Codes: documentCodes, Handler: web.Handle(decodeDocument, postDocument)},
 		{Method: "GET", Path: "/v1/documents/{ns}/{id}", Name: "getDocument", Scope: web.ScopeRead, Role: message.ReadOnly, About: "read a document. The ETag consists of its hash and version, and the Rev header contains the version alone", Versioned: true,
@@ -139,7 +140,7 @@ func decodePageLimit(d *web.Decoder) int {
 
 func listDocuments(ctx context.Context, c *web.Call, h Heap, limit int) (documentPage, error) {
 	rows, next, err := h.Documents(ctx, c.Vars[0], c.Query.Get("from"), limit)
-	if err == nil {
+	if err == nil && listing.From(ctx).Err() == nil { // an incomplete page must not validate a cached one
 		_, err = c.ReadAllowed(web.Resource{Kind: "listing", Version: web.ImpossibleVersion, Tags: []string{documents.PageETag(rows, next)}})
 	}
 	return documentPage{web.NonNil(rows), next}, err

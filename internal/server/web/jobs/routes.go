@@ -65,7 +65,7 @@ var jobCodes = []message.Code{message.NoSuchJob}
 func jobRoutes() []web.Route {
 	return []web.Route{
 		{Method: "GET", Path: "/v1/jobs", Name: "listJobs", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the built-in jobs and uploaded modules",
-			Status: http.StatusOK, Handler: web.HandleSimple(listJobs)},
+			Status: http.StatusOK, Handler: web.Listing(web.HandleSimple(listJobs))},
 		{Method: "POST", Path: "/v1/jobs", Name: "runJob", Scope: web.ScopeFull, Role: message.ReadWrite, Unkeyed: "a job's writes take effect one at a time, so a retry always runs the job again",
 			About: "run a job on the node that holds most of its input", MaxBody: maxJob,
 			Body: []input.Field{{Name: "job", Kind: input.Text, Required: true, Example: `"sum"`, About: "the name of a job, as listed by GET /v1/jobs"},

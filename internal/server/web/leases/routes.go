@@ -49,7 +49,7 @@ const nodeLeases = "leases and cached writes are local to the node that receives
 func leaseRoutes() []web.Route {
 	return []web.Route{
 		{Method: "GET", Path: "/v1/leases", Name: "listLeases", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the leases of all nodes in address order",
-			Status: http.StatusOK, Handler: web.HandleSimple(listLeases)},
+			Status: http.StatusOK, Handler: web.Listing(web.HandleSimple(listLeases))},
 		{Method: "POST", Path: "/v1/leases", Name: "lease", Scope: web.ScopeFull, Role: message.ReadWrite, Unkeyed: nodeLeases, About: "acquire a lease that lets this node cache the block containing an address: r for shared reading, w for exclusive writing",
 			Body: []input.Field{{Name: "address", Kind: input.Address, Required: true, About: "a heap address or an allocation name"},
 				{Name: "mode", Kind: input.Text, Required: true, Example: `"r"`, About: "r or w"},

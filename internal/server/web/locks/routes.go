@@ -83,7 +83,7 @@ func lockRoutes() []web.Route {
 	return []web.Route{
 		{Method: "GET", Path: "/v1/locks", Name: "listLocks", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the held locks in the order of their names",
 			Query:  []web.Param{{Name: "from", About: "the name to start at, such as the next field of the previous page"}, {Name: "limit", About: "the maximum number of locks, up to 1000 (the default)"}},
-			Status: http.StatusOK, Codes: []message.Code{message.Unsupported}, Handler: web.Handle(decodeLimit, listLocks)},
+			Status: http.StatusOK, Codes: []message.Code{message.Unsupported}, Handler: web.Listing(web.Handle(decodeLimit, listLocks))},
 		{Method: "GET", Path: "/v1/locks/{lock}", Name: "getLock", Scope: web.ScopeFull, Role: message.ReadOnly, About: "show who holds a lock, and the time left",
 			Status: http.StatusOK, Codes: []message.Code{message.Missing, message.Unsupported}, Handler: web.HandleSimple(getLock)},
 		{Method: "POST", Path: "/v1/locks/{lock}", Name: "acquireLock", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, About: "acquire a lock and get its fencing token. If the lock is held, the error has the fields holder and ms_left",

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"dmalloc/client"
+	"dmalloc/internal/listing"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/message"
@@ -54,7 +55,7 @@ func allocationRoutes() []web.Route {
 			Query: []web.Param{{Name: "from", About: "the address or allocation name to start from"}, {Name: "limit", About: "the maximum number of results, from 1 to 1000 (default 100)"},
 				{Name: "company", About: "only allocations with a block in this company"}, {Name: "node", About: "only allocations with a block on this node"},
 				{Name: "state", About: "only allocations in this state: allocated, reserved, part or freeing"}},
-			Status: http.StatusOK, Handler: web.Handle(decodeFilter, listAllocations)},
+			Status: http.StatusOK, Handler: web.Listing(web.Handle(decodeFilter, listAllocations))},
 		{Method: "GET", Path: "/v1/allocations/{addr}", Name: "getAllocation", Scope: web.ScopeFull, Role: message.ReadOnly, About: "show the allocation that contains an address, with its companies and their owners and leaders",
 			Status: http.StatusOK, Codes: memoryCodes[:1], Handler: web.Handle(decodeAddress, getAllocation)},
 		{Method: "DELETE", Path: "/v1/allocations/{addr}", Name: "free", Scope: web.ScopeFull, Role: message.ReadWrite, Receipts: true, About: "free the allocation that starts at an address", Keyed: true,
@@ -167,13 +168,28 @@ func (f *filter) matches(x *message.Allocation) bool {
 	if !f.by.company && !f.by.node {
 		return true
 	}
-	return slices.ContainsFunc(x.Blocks, func(b message.Block) bool {
-		return (!f.by.company || b.Company == f.company) && (!f.by.node || slices.Contains(b.Nodes, f.node))
-	})
+	return slices.ContainsFunc(x.Blocks, func(b message.Block) bool { return f.selects(b.Company, b.Nodes) })
 }
 
-// listAllocations returns one page. It fetches one allocation more than fits, to know whether there is a next page.
+func (f *filter) selects(company message.CompanyID, owners []message.NodeID) bool {
+	return (!f.by.company || company == f.company) && (!f.by.node || slices.Contains(owners, f.node))
+}
+
+// listAllocations returns one page. A company that is down fails only the page on which its allocations would be.
 func listAllocations(ctx context.Context, _ *web.Call, h Heap, f filter) (allocationPage, error) {
+	l := listing.From(ctx)
+	l.Only = func(c message.Company) bool { return f.selects(c.ID, c.OwnerNodes()) }
+	out, err := scanAllocations(ctx, h, &f)
+	if out.Next != nil || len(out.Allocations) == f.limit {
+		if next := l.EndAt(f.from - 1); next != 0 && (out.Next == nil || next < *out.Next) {
+			out.Next = &next
+		}
+	}
+	return out, err
+}
+
+// scanAllocations fills a page, and advances f.from. It fetches one allocation more than fits, to know whether there is a next page.
+func scanAllocations(ctx context.Context, h Heap, f *filter) (allocationPage, error) {
 	out := allocationPage{Allocations: []message.Allocation{}}
 	for scanned := 0; ; {
 		ask := min(f.limit+1, web.MaxPage)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"dmalloc/internal/listing"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/message"
@@ -33,6 +34,8 @@ func Feature() web.Feature {
 type nameList struct {
 	Names []message.Name `json:"names"`
 	Next  string         `json:"next,omitempty"` // only with limit: where the next page starts
+	// Stale lists the companies that did not confirm their names, whose allocations may therefore have been freed.
+	Stale []message.CompanyID `json:"stale_companies,omitempty"`
 }
 
 func nameRoutes() []web.Route {
@@ -40,7 +43,7 @@ func nameRoutes() []web.Route {
 		{Method: "GET", Path: "/v1/names", Name: "listNames", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list allocation names in alphabetical order",
 			Query: []web.Param{{Name: "from", About: "the name to start at, such as the next field of the previous page"},
 				{Name: "limit", About: "the maximum number of names, up to 4096. Without it, the response has all names"}},
-			Status: http.StatusOK, Response: nameList{}, Handler: web.HandleRaw(listNames)},
+			Status: http.StatusOK, Response: nameList{}, Handler: web.Listing(web.HandleRaw(listNames))},
 		{Method: "PUT", Path: "/v1/names/{name}", Name: "setName", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, About: "name the allocation that starts at an address. The name is removed when the allocation is freed",
 			Body:   []input.Field{{Name: "address", Kind: input.Address, Required: true, About: "the allocation's start address or current name"}},
 			Status: http.StatusOK, Codes: []message.Code{message.NotAllocated, message.Taken, message.Unsupported}, Handler: web.Handle(decodeTarget, setName)},
@@ -59,7 +62,7 @@ func listNames(c *web.Call) error {
 		return err
 	}
 	if limit > 0 || next == "" {
-		return c.WriteJSON(http.StatusOK, nameList{web.NonNil(page), next})
+		return c.WriteJSON(http.StatusOK, nameList{web.NonNil(page), next, listing.From(c.R.Context()).Gaps().Stale})
 	}
 	if err := streamNames(c, page, next); err != nil {
 		return fmt.Errorf("%w: %w", web.ErrTruncated, err)
@@ -84,7 +87,11 @@ func streamNames(c *web.Call, page []message.Name, next string) (err error) {
 			b, separator = append(append(b, separator...), array[1:len(array)-1]...), ","
 		}
 		if next == "" {
-			_, err = c.W.Write(append(b, "]}\n"...))
+			b = append(b, ']')
+			if stale := listing.From(c.R.Context()).Gaps().Stale; len(stale) > 0 {
+				b = fmt.Appendf(b, `,"stale_companies":%s`, message.JSON(stale))
+			}
+			_, err = c.W.Write(append(b, "}\n"...))
 			return err
 		}
 		if _, err = c.W.Write(b); err == nil {

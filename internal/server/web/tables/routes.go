@@ -32,7 +32,7 @@ var valueCodes = []message.Code{message.Missing, message.Conflict, message.OutOf
 func tableRoutes() []web.Route {
 	return []web.Route{
 		{Method: "GET", Path: "/v1/tables", Name: "listTables", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the key-value tables",
-			Status: http.StatusOK, Handler: web.HandleSimple(listTables)},
+			Status: http.StatusOK, Handler: web.Listing(web.HandleSimple(listTables))},
 		{Method: "PUT", Path: "/v1/tables/{name}", Name: "makeTable", Scope: web.ScopeFull, Role: message.ReadWrite, Keyed: true, DirectoryKey: true, About: "create a table, or extend its value type with optional fields",
 			Body: []input.Field{{Name: "keys", Kind: input.Text, Required: true, Example: `"text"`, About: "the key type: text, int, bytes, several columns such as name:text,revision:int, or content (the SHA-256 of the value)"},
 				{Name: "type", Kind: input.Any, Required: true, Example: `"any"`, About: "the value type, such as {\"balance\":\"int\",\"note\":\"text?\"}"}},

@@ -37,7 +37,7 @@ func listOrWatchKeys(c *web.Call) error {
 	case !watching && c.Query.Has("key"):
 		return message.Errorf(message.InvalidArgument, "the parameter key requires watch=true; to read a key, use GET /v1/tables/{name}/{key}")
 	case !watching:
-		return listKeys(c)
+		return c.List(listKeys)
 	case c.Query.Has("key") && c.Query.Get("key") == "":
 		return message.Errorf(message.InvalidArgument, "the parameter key is empty; omit it to watch the whole table")
 	}

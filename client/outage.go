@@ -1,0 +1,75 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/listing"
+	"dmalloc/message"
+)
+
+// suspectOutage starts a survey if the request belongs to a listing, and its last round found no leader.
+func (r *request) suspectOutage(ctx context.Context) {
+	h, l := r.h, listing.From(ctx)
+	if l == nil || len(r.silent) == 0 && (r.leased || r.blocked.code == message.Timeout) { // a lease or a transaction is in the way
+		return
+	}
+	// An election may never end, as when disks have failed. The last fifth of the time is kept for the other companies.
+	deadline, limited := ctx.Deadline()
+	overdue := limited && time.Since(r.begin) > max(h.electionGrace(), 4*time.Until(deadline))
+	l.Survey(func(ctx context.Context) listing.Outage { return h.findOutage(ctx, overdue) })
+}
+
+// findOutage returns the companies that cannot elect a leader and, if overdue is set, also those that have not done so.
+func (h *Heap) findOutage(ctx context.Context, overdue bool) listing.Outage {
+	d := h.directory()
+	h.setDirectory(d) // ends the backoff from redialing, so that a node that has just restarted counts as reachable
+	report, err := h.Status(ctx)
+	if err != nil || report.Cluster.Answering == 0 || h.directory().Epoch != d.Epoch {
+		return listing.Outage{} // the client may have used old addresses
+	}
+	found := listing.Outage{Companies: map[message.CompanyID]error{}}
+	for _, n := range report.Nodes {
+		if !n.Answers {
+			found.Nodes = append(found.Nodes, n.ID)
+		}
+	}
+	cuts := health.CutBy(report.Faults, len(d.Nodes))
+	for _, c := range report.Companies {
+		answering := slices.DeleteFunc(slices.Clone(c.Owners), func(n message.NodeID) bool { return slices.Contains(c.Missing, n) })
+		var why string
+		switch {
+		case 2*len(answering) <= len(c.Owners):
+			why = rpc.NoMajority(c.Owners, c.Missing)
+		case len(health.MayLead(answering, len(c.Owners), cuts)) == 0:
+			why = "an injected fault separates its owners"
+		case overdue && c.Leader == nil:
+			why = "it has no leader"
+		default:
+			continue
+		}
+		found.Companies[c.ID] = message.Errorf(message.Unavailable, "company %s is unavailable: %s; run `status` to see what to repair", c.ID, why)
+	}
+	return found
+}
+
+// mayMatch reports whether an allocation that starts in the company home may have a block in a company that only selects. It does not
+// need home, because a company knows the home of each block that it stores.
+func (h *Heap) mayMatch(ctx context.Context, home message.CompanyID, only func(message.Company) bool) bool {
+	d := h.directory()
+	if c := d.Company(home); only == nil || c == nil || only(*c) {
+		return true
+	}
+	return slices.ContainsFunc(d.Companies[1:], func(c message.Company) bool {
+		if !only(c) {
+			return false
+		}
+		m := message.New(message.TABLE)
+		m.Address, m.Value, m.Blocks = c.Base, 1, []message.Block{{Company: home}}
+		a, err := rpc.Ask(ctx, caller{h}, c.ID, m)
+		return err != nil || len(a.Blocks) == 0 || a.Blocks[0].Size > 0 // an older node returns no block
+	})
+}

@@ -1,0 +1,141 @@
+package listing
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"dmalloc/message"
+)
+
+// Gaps says how a result falls short of the whole, current state. Each list is sorted.
+type Gaps struct {
+	Missing []message.CompanyID // their entries are omitted, so the listing fails
+	Stale   []message.CompanyID // their entries come from a copy that may be out of date
+	Nodes   []message.NodeID    // their reports on themselves are omitted
+}
+
+// Listing is the state of one listing, across all its pages. It is safe for concurrent use. A nil Listing knows of no outage and
+// records nothing.
+type Listing struct {
+	// Only, if set before the first request, says that the caller wants only the allocations with a block in these companies.
+	Only func(message.Company) bool
+
+	surveyor *surveyor
+
+	mu   sync.Mutex // guards gaps
+	gaps Gaps
+}
+
+type contextKey struct{}
+
+// Begin returns a context with a new Listing. The caller must call end.
+func Begin(ctx context.Context) (_ context.Context, end func()) {
+	surveys, cancel := context.WithCancel(ctx)
+	s := &surveyor{ctx: surveys}
+	return context.WithValue(ctx, contextKey{}, &Listing{surveyor: s}), func() {
+		cancel()
+		s.task.Wait()
+	}
+}
+
+// Optional returns a context for details that the listing in ctx can do without. It shares the surveys, but has its own gaps.
+func Optional(ctx context.Context) context.Context {
+	return context.WithValue(ctx, contextKey{}, &Listing{surveyor: From(ctx).surveyor})
+}
+
+// From returns the Listing of a context, or nil.
+func From(ctx context.Context) *Listing {
+	l, _ := ctx.Value(contextKey{}).(*Listing)
+	return l
+}
+
+// Skip reports whether a company is down, and if so records that the caller omits it.
+func (l *Listing) Skip(c message.CompanyID) bool {
+	if !l.Down(c) {
+		return false
+	}
+	l.Omit(c)
+	return true
+}
+
+// Omit adds a company to Gaps.Missing.
+func (l *Listing) Omit(c message.CompanyID) { l.update(func(g *Gaps) { insert(&g.Missing, c) }) }
+
+// MarkStale adds a company to Gaps.Stale.
+func (l *Listing) MarkStale(c message.CompanyID) { l.update(func(g *Gaps) { insert(&g.Stale, c) }) }
+
+// OmitNode adds a node to Gaps.Nodes.
+func (l *Listing) OmitNode(n message.NodeID) { l.update(func(g *Gaps) { insert(&g.Nodes, n) }) }
+
+// EndAt forgets the missing companies after the last address of a full page, which the caller met only by reading ahead. It returns
+// the base of the first of them, or 0. The next page must not start later than that.
+func (l *Listing) EndAt(last message.Addr) (next message.Addr) {
+	l.update(func(g *Gaps) {
+		if i := slices.IndexFunc(g.Missing, func(c message.CompanyID) bool { return c.Base() > last }); i >= 0 {
+			next, g.Missing = g.Missing[i].Base(), g.Missing[:i]
+		}
+	})
+	return next
+}
+
+// Gaps returns what has been recorded so far.
+func (l *Listing) Gaps() (gaps Gaps) {
+	l.update(func(g *Gaps) { gaps = *g })
+	return gaps
+}
+
+func (l *Listing) update(f func(*Gaps)) {
+	if l != nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		f(&l.gaps)
+	}
+}
+
+// insert copies the list, because earlier results of Gaps share it.
+func insert[T cmp.Ordered](sorted *[]T, x T) {
+	if i, found := slices.BinarySearch(*sorted, x); !found {
+		*sorted = slices.Insert(slices.Clone(*sorted), i, x)
+	}
+}
+
+// Err returns the failure of a listing that has omitted a company, or nil.
+func (l *Listing) Err() *message.Error {
+	missing := l.Gaps().Missing
+	if len(missing) == 0 {
+		return nil
+	}
+	why := subject("company", "companies", missing) + " unavailable"
+	if nodes := l.Outage().Nodes; len(nodes) > 0 {
+		why += " (" + subject("node", "nodes", nodes) + " unreachable)"
+	}
+	return message.Errorf(message.Unavailable, "the result is incomplete: %s; run `status` to see what to repair", why)
+}
+
+// Notes describes the gaps that do not make the listing fail.
+func (g Gaps) Notes() (notes []string) {
+	if len(g.Stale) > 0 {
+		notes = append(notes, "this may be out of date: "+subject("company", "companies", g.Stale)+" without a reachable leader")
+	}
+	if len(g.Nodes) > 0 {
+		notes = append(notes, subject("node", "nodes", g.Nodes)+" unreachable and not included")
+	}
+	return notes
+}
+
+// subject begins a sentence, as in "node 1 is" or "nodes 0, 1 and 2 are".
+func subject[T fmt.Stringer](one, many string, ids []T) string {
+	last := len(ids) - 1
+	if last == 0 {
+		return fmt.Sprintf("%s %s is", one, ids[0])
+	}
+	var others []string
+	for _, id := range ids[:last] {
+		others = append(others, id.String())
+	}
+	return fmt.Sprintf("%s %s and %s are", many, strings.Join(others, ", "), ids[last])
+}

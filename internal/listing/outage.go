@@ -1,0 +1,62 @@
+package listing
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"dmalloc/message"
+)
+
+// Outage is the result of a survey.
+type Outage struct {
+	Companies map[message.CompanyID]error // those that cannot serve, and why
+	Nodes     []message.NodeID            // those that did not answer
+}
+
+// surveyPause separates the surveys of a listing that is waiting for an election.
+const surveyPause = 250 * time.Millisecond
+
+// surveyor runs one survey at a time, and keeps the last result.
+type surveyor struct {
+	ctx  context.Context // outlives the request that starts a survey, whose deadline may be short
+	task sync.WaitGroup
+
+	mu      sync.Mutex // guards what follows
+	running bool
+	ended   time.Time
+	outage  Outage
+}
+
+// Survey calls find in the background, unless a survey is running or has just ended.
+func (l *Listing) Survey(find func(context.Context) Outage) {
+	s := l.surveyor
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.running || time.Since(s.ended) < surveyPause {
+		return
+	}
+	s.running = true
+	s.task.Go(func() {
+		found := find(s.ctx)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.running, s.ended = false, time.Now()
+		if len(found.Companies) > 0 {
+			s.outage = found
+		}
+	})
+}
+
+// Outage returns the last outage that a survey has found, or the zero value. The caller must not modify it.
+func (l *Listing) Outage() Outage {
+	if l == nil {
+		return Outage{}
+	}
+	l.surveyor.mu.Lock()
+	defer l.surveyor.mu.Unlock()
+	return l.surveyor.outage
+}
+
+// Down reports whether a survey has found that a company cannot serve.
+func (l *Listing) Down(c message.CompanyID) bool { return l.Outage().Companies[c] != nil }

@@ -1,0 +1,37 @@
+package web
+
+import (
+	"encoding/json"
+	"fmt"
+
+	"dmalloc/internal/listing"
+	"dmalloc/message"
+)
+
+// Listing makes a handler respond during an outage with what is reachable; see Call.List.
+func Listing(h Handler) Handler {
+	return Handler{serve: func(c *Call) error { return c.List(h.serve) }, response: h.response}
+}
+
+// List runs serve as a listing (see package listing). If that omits a company, the status is 503, and the body has the members of the
+// usual response beside the error.
+func (c *Call) List(serve func(*Call) error) error {
+	ctx, end := listing.Begin(c.R.Context())
+	defer end()
+	c.R = c.R.WithContext(ctx)
+	return serve(c)
+}
+
+// incompleteError is the failure of a listing that has a partial result.
+type incompleteError struct {
+	error
+	missing []message.CompanyID
+	result  any // encodes as a JSON object with at least one member
+}
+
+func (e incompleteError) Unwrap() error { return e.error }
+
+// addTo appends the members of the result to a JSON object.
+func (e incompleteError) addTo(object []byte) json.RawMessage {
+	return fmt.Appendf(object[:len(object)-1], `,"missing_companies":%s,%s`, message.JSON(e.missing), message.JSON(e.result)[1:])
+}

@@ -1,0 +1,49 @@
+package repl
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"dmalloc/message"
+)
+
+// lastAddress is the state of `_`.
+type lastAddress struct {
+	last    message.Addr
+	hasLast bool
+	chosen  message.Addr // what last would be if listings did not move it; 0 if only listings have set it
+}
+
+// SetLastAddress remembers the address that `_` stands for.
+func (s *Shell) SetLastAddress(a message.Addr) { s.lastAddress = lastAddress{a, true, a} }
+
+// SetListedAddress is SetLastAddress for a row of a listing, which the user did not choose.
+func (s *Shell) SetListedAddress(a message.Addr) { s.last, s.hasLast = a, true }
+
+// confirmLastAddress asks a user at a terminal before a command changes something at `_`, if a listing has moved it.
+func (s *Shell) confirmLastAddress(cmd Command) error {
+	if s.Ask == nil || s.chosen == 0 || s.chosen == s.last || !cmd.usesLastAddress() || cmd.effect() == NoChange {
+		return nil
+	}
+	c := &Call{Command: cmd, Progress: &Progress{con: s.Console}} // no progress is shown yet
+	err := s.Confirm(c, fmt.Sprintf("A listing has moved _ from %s to its last row.\n`%s` will act on %s.", s.chosen, cmd.FullName(), s.last))
+	if err == nil {
+		s.chosen = s.last
+	}
+	return err
+}
+
+// usesLastAddress reports whether `_` appears in the place of an ADDRESS. Elsewhere it is text, such as a key.
+func (c *Command) usesLastAddress() bool {
+	for i, w := range c.Args {
+		takesAddress := func(f form) bool {
+			t, ok := f.expects(c.Args[:i], w)
+			return ok && t.text == "ADDRESS"
+		}
+		if base, _, _ := strings.Cut(w.Text, "+"); base == "_" && !w.Quoted && slices.ContainsFunc(c.candidates(), takesAddress) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,38 @@
+package repl
+
+import (
+	"cmp"
+	"strings"
+
+	"dmalloc/internal/listing"
+)
+
+// Partial makes a command a listing (see package listing): it does not wait for companies that are down, and its result says what
+// it lacks. The command fails if it has omitted a company.
+func Partial(run func(*Shell, *Call) (Result, error)) func(*Shell, *Call) (Result, error) {
+	return func(s *Shell, c *Call) (Result, error) {
+		ctx, end := listing.Begin(c.Ctx)
+		defer end()
+		inner := *c
+		inner.Ctx = ctx
+		r, err := run(s, &inner)
+		if err != nil {
+			return r, err
+		}
+		l := listing.From(ctx)
+		gaps := l.Gaps()
+		if len(gaps.Missing) > 0 {
+			r.Failure, r.Empty = cmp.Or(r.Failure, l.Err()), "" // "no keys" would be a guess
+			r.Fields = append(r.Fields, Field{"missing_companies", gaps.Missing})
+			s.recordFailure(c.Verb.Name, r.Failure)
+		}
+		if len(gaps.Stale) > 0 {
+			r.Fields = append(r.Fields, Field{"stale_companies", gaps.Stale})
+		}
+		if len(gaps.Nodes) > 0 {
+			r.Fields = append(r.Fields, Field{"missing_nodes", gaps.Nodes})
+		}
+		r.Note = strings.Trim(r.Note+"\n"+strings.Join(gaps.Notes(), "\n"), "\n")
+		return r, nil
+	}
+}
