@@ -399,6 +399,9 @@ func startCluster(ctx context.Context, cfg launcher.Config, quiet bool) (_ *runn
 	if err != nil {
 		return nil, err
 	}
+	if !old && leaderless == "" {
+		waitForDirectoryOwners(ctx, c.heap, c.launcher.Directory(), show)
+	}
 	show.done()
 	if leaderless != "" {
 		if !old { // a new cluster has nothing to repair
@@ -417,13 +420,13 @@ func startCluster(ctx context.Context, cfg launcher.Config, quiet bool) (_ *runn
 		if text := daemon.MemoryWarning(os.DirFS("/"), d.Memory(d.Present()[0].ID), cfg.Spill); text != "" && len(cfg.Hosts) == 0 {
 			cfg.Notice(text)
 		}
-		each := ""
-		if len(d.Companies) > 2 {
+		companies, each := currentDirectory(ctx, c.heap).Companies[1:], "" // d has the companies with which the cluster was created
+		if len(companies) > 1 {
 			each = " each"
 		}
 		tell("%s, %s of %s with %s%s, up in %.1f s; HTTP at %s://%s; %s",
-			count(len(d.Present()), "node", "nodes"), count(len(d.Companies)-1, "company", "companies"), message.RoughSize(d.Companies[1].Capacity),
-			count(len(d.Companies[1].Owners), "owner", "owners"), each,
+			count(len(d.Present()), "node", "nodes"), count(len(companies), "company", "companies"), message.RoughSize(companies[0].Capacity),
+			count(len(companies[0].Owners), "owner", "owners"), each,
 			time.Since(begin).Seconds(), scheme, entryNode(d).HTTP, describeStorage(cfg, old))
 		if s := d.Settings; s.Learn {
 			tell("--learn: the leader sends a heartbeat every %v, and followers time out after %v to %v", time.Duration(s.Heartbeat*s.Tick)*time.Millisecond, s.ElectionTimeout(), 2*s.ElectionTimeout())

@@ -10,6 +10,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/launcher"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -41,6 +42,25 @@ func waitForLeaders(ctx context.Context, heap *client.Heap, launcher *launcher.L
 			return leaderless, nil
 		}
 	}
+}
+
+// waitForDirectoryOwners waits until the directory of a new cluster has all its owners, so that the first `status` is healthy. It
+// is founded on at most five nodes, and with --learn then grows to all of them.
+func waitForDirectoryOwners(ctx context.Context, heap *client.Heap, d *message.Directory, show *progress) {
+	ctx, cancel := context.WithTimeout(ctx, leadersWait)
+	defer cancel()
+	for client.Lacking(d, 0, func(message.NodeID) bool { return true }) > 0 && wait.Sleep(ctx, 20*time.Millisecond) {
+		show.say("adding the remaining nodes to the directory")
+		d = currentDirectory(ctx, heap)
+	}
+}
+
+// currentDirectory returns the directory as the nodes have it, or the cached one if none answers.
+func currentDirectory(ctx context.Context, heap *client.Heap) *message.Directory {
+	ctx, cancel := context.WithTimeout(ctx, statusWait)
+	defer cancel()
+	d, _ := heap.Directory(ctx)
+	return d
 }
 
 // mayElect reports whether a majority of the owners is not known to be dead.
