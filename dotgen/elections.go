@@ -6,11 +6,13 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/emicklei/dot"
 
+	"dmalloc/election"
 	"dmalloc/internal/core/observe/picture"
 	"dmalloc/message"
 )
@@ -38,7 +40,7 @@ type Elections struct {
 func DrawElections(in Elections) string {
 	all := uniqueFunc(in.Tenures, func(a, b message.Tenure) int {
 		return cmp.Or(cmp.Compare(a.Company, b.Company), cmp.Compare(a.Term, b.Term), cmp.Compare(a.FromMS, b.FromMS), cmp.Compare(a.Leader, b.Leader),
-			cmp.Compare(a.ToMS, b.ToMS), cmp.Compare(a.GapMS, b.GapMS))
+			cmp.Compare(a.ToMS, b.ToMS), cmp.Compare(a.GapMS, b.GapMS), cmp.Compare(a.EndSeenBy, b.EndSeenBy))
 	})
 	if len(all) == 0 {
 		g := newGraph("elections")
@@ -191,7 +193,7 @@ func (d *drawing) write(id, text, colour string, left, right float64, y int) {
 // fits returns the first of the texts that fits into width, or "" if none does.
 func fits(width float64, texts ...string) string {
 	for _, t := range texts {
-		if float64(len(t))*6.3 <= width {
+		if float64(utf8.RuneCountInString(t))*6.3 <= width {
 			return t
 		}
 	}
@@ -214,7 +216,11 @@ func (d *drawing) lane(id message.CompanyID, y int, all []message.Tenure, s pict
 			continue
 		}
 		if t.GapMS > 0 {
-			d.gap(fmt.Sprintf("%s_before_%d", name, t.Term), seconds(t.GapMS), d.x.x(begin(t)), d.x.x(t.FromMS), y)
+			length := seconds(t.GapMS)
+			if i > 0 && all[i-1].EndSeenBy == election.ByNobody {
+				length = "≤" + length
+			}
+			d.gap(fmt.Sprintf("%s_before_%d", name, t.Term), length, d.x.x(begin(t)), d.x.x(t.FromMS), y)
 		}
 		left, right := d.x.x(t.FromMS), float64(axis+rest)
 		hint := fmt.Sprintf("%s, term %s: %s since %s", companyName(id), message.TermText(t.Term), nodeName(t.Leader), d.x.since(t.FromMS))
@@ -222,6 +228,9 @@ func (d *drawing) lane(id message.CompanyID, y int, all []message.Tenure, s pict
 		if t.ToMS != 0 {
 			right = d.x.x(t.ToMS)
 			hint = fmt.Sprintf("%s, term %s: %s from %s to %s, for %s", companyName(id), message.TermText(t.Term), nodeName(t.Leader), d.x.since(t.FromMS), d.x.since(t.ToMS), seconds(t.ToMS-t.FromMS))
+			if t.EndSeenBy == election.ByNobody {
+				hint += " or longer"
+			}
 		} else if last && !led {
 			right = axis
 		}
@@ -235,7 +244,11 @@ func (d *drawing) lane(id message.CompanyID, y int, all []message.Tenure, s pict
 
 // gap draws a period without a leader.
 func (d *drawing) gap(id, text string, left, right float64, y int) {
-	n := d.put(id, red, fits(right-left, text, fmt.Sprintf("%.4s", text)), text+" without a leader", left, right, y, 10)
+	short := text
+	if point := strings.IndexByte(text, '.'); point >= 0 {
+		short = text[:point+len(".00")]
+	}
+	n := d.put(id, red, fits(right-left, text, short), text+" without a leader", left, right, y, 10)
 	n.Attr("fillcolor", quote("#e57373"))
 	n.Attr("color", quote(inkRed))
 	n.Attr("fontsize", dot.Literal("8"))

@@ -9,7 +9,8 @@ func (h *History) Answer(m *message.Message) *message.Message {
 	a.Op = message.LEADERAGAIN
 	leader, term, ok := h.WhoIs(m.Company)
 	if a.Term = term; ok {
-		a.Op, a.Final, a.Value = message.LEADEROK, leader, uint64(h.companies[m.Company].current().GapMS)
+		tenures := h.companies[m.Company].tenures
+		a.Op, a.Final, a.Value = message.LEADEROK, leader, uint64(tenures[len(tenures)-1].GapMS)
 	}
 	return a
 }

@@ -15,6 +15,7 @@ const (
 	Transfer  = "transfer"  // a user moved the leadership
 	Rebalance = "rebalance" // the cluster moved the leadership
 	Shutdown  = "shutdown"  // the leader handed over before a planned stop
+	Resumed   = "resumed"   // there was no election: the leader was silent, and then continued its term
 	Unknown   = "unknown"   // no node that answered saw the election
 )
 
@@ -88,17 +89,9 @@ func (h *History) Count(b Ballot, at, pauseMS int64) (news bool) {
 }
 
 // Won records that the observing node has won a term. If it is the only voter, no ballot has shown that.
-//
-// If the node had heard no leader for timeoutMS, the previous tenure ends where that silence began. Other traffic from the old
-// leader's node, as after a partition has healed, does not show that it still led.
-func (h *History) Won(company message.CompanyID, term uint64, node message.NodeID, at, timeoutMS int64) {
-	c, ok := h.Campaign(company, term, node)
-	if !ok {
+func (h *History) Won(company message.CompanyID, term uint64, node message.NodeID, at int64) {
+	if _, ok := h.Campaign(company, term, node); !ok {
 		h.Count(Ballot{Vote: message.Vote{Company: company, Term: term, For: node, By: node, Yes: true}, Own: true, Cause: Start}, at, 0)
-	} else if all := h.companies[company].tenures; len(all) > 1 && all[len(all)-1].Term == term && c.SilentMS >= max(timeoutMS, 1) {
-		old, t := &all[len(all)-2], &all[len(all)-1]
-		old.ToMS = max(old.FromMS, min(old.ToMS, c.FromMS-c.SilentMS))
-		t.GapMS = t.FromMS - old.ToMS
 	}
 }
 
@@ -143,16 +136,38 @@ func (h *History) Record(limit int) (r Record) {
 	return r
 }
 
-// Restore returns a history that continues a saved record. The node has not watched since it saved the record, so open tenures
-// end at the given time. Such a tenure continues if its leader is observed again (ELECTION2).
-func Restore(r Record, at int64) *History {
-	h := New()
-	for _, t := range Merge(r.Tenures) {
-		if t.GapMS > 0 {
-			h.Observe(t.Company, 0, message.NoNode, t.FromMS-t.GapMS)
+// Checkpoint returns the record to save. It is read only after the node has stopped watching, so its open tenures end at the last
+// sign of their leaders. Only a leader that is stopping knows that this is the true end.
+func (h *History) Checkpoint(stopping bool) Record {
+	r := h.Record(maxCampaigns)
+	for i := range r.Tenures {
+		if t := &r.Tenures[i]; t.ToMS == 0 {
+			w := h.companies[t.Company]
+			t.ToMS, t.EndSeenBy = w.heard, ByNobody
+			if stopping && w.witness == ByLeader {
+				t.EndSeenBy = ByLeader
+			}
 		}
-		h.Observe(t.Company, t.Term, t.Leader, t.FromMS)
-		h.Observe(t.Company, t.Term, message.NoNode, cmp.Or(t.ToMS, at))
+	}
+	return r
+}
+
+// Restore returns a history that continues a saved record, or an empty one if the record is invalid. Older versions saved open
+// tenures. These are known to have lasted until stoppedMS, which is 0 after a crash.
+func Restore(r Record, stoppedMS int64) *History {
+	h := New()
+	for _, t := range r.Tenures {
+		if t.ToMS == 0 {
+			t.ToMS, t.EndSeenBy = max(t.FromMS, stoppedMS), ByNobody
+		}
+		if t.Company <= message.MaxCompany {
+			w := h.company(t.Company)
+			w.tenures = append(w.tenures, t)
+			w.term, w.last, w.leaderlessSince = t.Term, t.ToMS, t.ToMS
+		}
+	}
+	if h.Check() != nil {
+		return New()
 	}
 	for _, c := range r.Campaigns {
 		if c.Company <= message.MaxCompany {

@@ -1,6 +1,7 @@
 package election
 
 import (
+	"encoding/json"
 	"math"
 	"reflect"
 	"slices"
@@ -30,7 +31,7 @@ func TestExplain(t *testing.T) {
 	two.Count(ballot(4, 1, 1, false), 2511, 800)
 	two.Count(ballot(4, 1, 2, false), 2512, 800)
 	one.Observe(1, 4, 1, 2513)
-	one.Won(1, 4, 1, 2513, 200)
+	one.Won(1, 4, 1, 2513)
 
 	records := []Record{two.Record(math.MaxInt), one.Record(math.MaxInt)}
 	r := Explain(records, []message.LauncherEvent{{AtMS: 2000, What: message.NodeKilled, Node: new(message.NodeID(0))}})
@@ -48,30 +49,26 @@ func TestExplain(t *testing.T) {
 	}
 }
 
-// Node 1 notices at 9000 that node 0 is gone, and wins 57 ms later. The election timeout is 3 s.
+// Node 1 wins at 9057. The gap begins at the last heartbeat, however late Raft reported the loss.
 func TestGapAgreesWithSilence(t *testing.T) {
-	for _, c := range []struct {
-		silent, gap int64
-		text        string
-	}{
-		{5300, 5357, "5.3 s"},
-		{116, 57, "116 ms (since the last heartbeat; the gap starts when the failure was noticed)"},
-	} {
+	for silent, text := range map[int64]string{5300: "5.3 s", 116: "116 ms"} {
 		winner, voter := New(), New()
 		request := ballot(3, 1, 1, true)
 		request.Own, request.SilentMS = true, 50
 		winner.Count(request, 2000, 12000) // an earlier attempt, after which it heard node 0 again
-		request.Trial, request.SilentMS = false, c.silent
+		request.Trial, request.SilentMS = false, silent
 		winner.Count(request, 9000, 12000)
 		for _, h := range []*History{winner, voter} {
 			h.Observe(1, 2, 0, 1000)
-			h.Observe(1, 2, message.NoNode, 9000)
+			for now := int64(1000); now <= 9000; now += 500 {
+				h.Heard(1, ByFollower, min(now, 9000-silent), now)
+			}
+			h.End(1, ByFollower)
 			h.Observe(1, 3, 1, 9057)
 		}
-		winner.Won(1, 3, 1, 9057, 3000)
 		got := Explain([]Record{voter.Record(9), winner.Record(9)}, nil).Terms[1]
-		if got.GapMS != c.gap || got.Text != "n1 heard nothing from n0 for "+c.text || winner.Check() != nil {
-			t.Errorf("after a silence of %d ms: %+v, %v", c.silent, got, winner.Check())
+		if got.GapMS != silent+57 || got.Text != "n1 heard nothing from n0 for "+text || winner.Check() != nil {
+			t.Errorf("after a silence of %d ms: %+v, %v", silent, got, winner.Check())
 		}
 	}
 }
@@ -93,7 +90,7 @@ func TestRestore(t *testing.T) {
 	h := New()
 	h.Observe(1, 1, message.NoNode, 50)
 	h.Observe(1, 2, 0, 100)
-	h.Won(1, 2, 0, 100, 200)
+	h.Won(1, 2, 0, 100)
 	saved := h.Record(math.MaxInt)
 	again := Restore(saved, 900)
 	if _, _, known := again.WhoIs(1); known || again.Check() != nil {
@@ -101,5 +98,30 @@ func TestRestore(t *testing.T) {
 	}
 	if again.Observe(1, 2, 0, 950); !reflect.DeepEqual(again.Record(math.MaxInt), saved) {
 		t.Errorf("the tenure does not continue: %v", again)
+	}
+}
+
+// Released versions saved the last tenure as open, with the time of the stop unless they crashed.
+func TestRestoreReleasedFile(t *testing.T) {
+	var r Record
+	if err := json.Unmarshal([]byte(`{"tenures":[{"company":1,"term":2,"leader":0,"from_ms":100,"to_ms":500,"gap_ms":50},
+		{"company":1,"term":3,"leader":1,"from_ms":700,"to_ms":0,"gap_ms":200}],"campaigns":null}`), &r); err != nil {
+		t.Fatal(err)
+	}
+	for stopped, end := range map[int64]int64{0: 700, 9000: 9000} {
+		h := Restore(r, stopped)
+		h.Observe(1, 4, 2, 40_000)
+		got := Merge(h.History())
+		if len(got) != 3 || got[0] != r.Tenures[0] || got[1].EndSeenBy != ByNobody || got[2].GapMS != 40_000-end {
+			t.Errorf("stopped at %d: %+v", stopped, got)
+		}
+	}
+}
+
+func TestPausedLeaderDoesNotLeadUntilItsFollowersNotice(t *testing.T) {
+	records := []Record{{Tenures: []message.Tenure{{Company: 1, Term: 2, FromMS: 100}}}}
+	events := []message.LauncherEvent{{AtMS: 500, What: message.NodePaused, Node: new(message.NodeID(0))}, {AtMS: 600, What: message.NodeResumed, Node: new(message.NodeID(0))}}
+	if paused, resumed := Explain(records, events[:1]).Terms[0], Explain(records, events).Terms[0]; paused.ToMS != 500 || resumed.ToMS != 0 {
+		t.Errorf("paused: %+v, resumed: %+v", paused, resumed)
 	}
 }

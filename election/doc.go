@@ -1,5 +1,5 @@
 // Package election records the leadership history of each company (a shard, replicated by one Raft group): which node led it
-// in which period, and how long it had no leader. A tenure is one leader's period in one term. The package answers
+// in which period, and how long it had no leader. A tenure is a leader's uninterrupted period in one term. The package answers
 // WHOISLEADER from this history. It takes no part in Raft's elections, and only records what one node observes of them.
 //
 //	Observe(company, term, leader or nobody, at)
@@ -10,12 +10,14 @@
 //
 //	ELECTION1  Terms never decrease: an observation of a term below the highest seen is ignored.
 //	ELECTION2  A term has at most one leader: the first one observed. Raft guarantees this, so a report of another is wrong.
-//	    If the same leader is observed again after a gap, it has led all along, and its tenure continues.
+//	    If the same leader is observed again within MaxSilenceMS, its tenure continues. Later, it begins another in the same term.
 //	ELECTION3  The tenures of a company are ordered by term and do not overlap. Only the last may be open.
 //	ELECTION4  Time never decreases: an event with an earlier time than the last one gets the time of the last one.
 //	ELECTION5  A history holds at most MaxCompany + 1 companies, with maxTenures tenures and maxCampaigns campaigns each.
 //	    The oldest are dropped first.
-//	ELECTION6  Merging a single history returns it unchanged. The order of the merged histories does not matter.
+//	ELECTION6  The order of the merged histories does not matter.
+//	ELECTION7  A tenure ends at the last sign that its leader led. Time that no node watched counts as a gap, never as a tenure,
+//	    and ByNobody marks such a gap as an upper bound.
 //
 // A campaign is one node's attempt to win a term. Each node records the vote requests and votes that it sends or receives
 // (Count). Explain combines the records of all nodes: a campaign gives a tenure its cause and votes, or else it has failed.

@@ -15,9 +15,18 @@ const maxTenures, maxCampaigns = 256, 512
 // File is the name of the file in which a node saves its Record.
 const File = "elections.json"
 
+// The values of Tenure.EndSeenBy.
+const (
+	ByLeader   = "leader"   // the end is its last contact with a majority
+	ByFollower = "follower" // the end is the last message from the leader
+	ByNobody   = "nobody"   // the end is only a time at which the leader still led
+)
+
 // History records the elections that one node has observed.
 type History struct {
-	companies map[message.CompanyID]*companyHistory
+	// MaxSilenceMS is the longest silence that does not interrupt a tenure (ELECTION2).
+	MaxSilenceMS int64
+	companies    map[message.CompanyID]*companyHistory
 }
 
 // companyHistory is the history of one company.
@@ -25,12 +34,17 @@ type companyHistory struct {
 	term            uint64 // the highest term seen; at least that of the last tenure
 	last            int64  // time of the last event
 	leaderlessSince int64  // 0 while there is a leader, or while nothing is known
+	led             bool   // Raft's last report named a leader; the tenure ends nevertheless while that leader is silent
+	heard           int64  // the last sign that the leader of the last tenure led
+	witness         string // ByLeader or ByFollower: this node's part in the last tenure
 	tenures         []message.Tenure
 	campaigns       []Campaign // in the order in which they were first seen
 }
 
 // New returns an empty history.
-func New() *History { return &History{companies: map[message.CompanyID]*companyHistory{}} }
+func New() *History {
+	return &History{MaxSilenceMS: 2000, companies: map[message.CompanyID]*companyHistory{}}
+}
 
 // Observe records a company's leader in a term, as seen at the given time in Unix milliseconds. leader is NoNode if there is none.
 // It reports whether the observation changed who leads.
@@ -47,7 +61,7 @@ func (h *History) Observe(company message.CompanyID, term uint64, leader message
 	if leader == message.NoNode {
 		changed = w.observeNoLeader(at)
 	} else {
-		changed = w.observeLeader(company, term, leader, at)
+		changed = w.observeLeader(company, term, leader, at, h.MaxSilenceMS)
 	}
 	if changed || term > w.term {
 		w.last = at
@@ -64,11 +78,45 @@ func (h *History) company(id message.CompanyID) *companyHistory {
 	return h.companies[id]
 }
 
-// Silent records that a node has not been heard from since the given time. If the node leads the company, its tenure ends at that
-// time. Call it before Observe, which learns of a leader's failure only when a successor is elected.
-func (h *History) Silent(company message.CompanyID, node message.NodeID, since int64) bool {
+// Heard records the time of the last sign that a company's current leader leads. It ends the tenure if the leader has been silent
+// for too long, and begins another if it is back. Call it well within MaxSilenceMS: a longer pause between two calls means that this
+// node was paused. It reports whether a tenure began or ended.
+func (h *History) Heard(company message.CompanyID, witness string, at, now int64) (changed bool) {
 	leader, term, ok := h.WhoIs(company)
-	return ok && leader == node && h.Observe(company, term, message.NoNode, since)
+	if !ok {
+		return false
+	}
+	w := h.companies[company]
+	w.witness = witness
+	if n := len(w.tenures); n > 1 && w.tenures[n-2].Term == term && now < w.tenures[n-1].FromMS {
+		// The clock was ahead and has been corrected, so what looked like a pause was its step.
+		w.tenures = w.tenures[:n-1]
+		t := &w.tenures[n-2]
+		t.ToMS, t.EndSeenBy = 0, ""
+		w.leaderlessSince, w.last, w.heard = 0, t.FromMS, max(at, t.FromMS)
+	}
+	if at-w.heard > h.MaxSilenceMS {
+		h.End(company, witness)
+	}
+	if at > w.heard && (w.current() != nil || now-at <= h.MaxSilenceMS) { // an old sign does not show that it is back
+		changed = h.Observe(company, term, leader, at)
+		w.heard = max(w.heard, at)
+	}
+	if now-w.heard > h.MaxSilenceMS && w.current() != nil {
+		h.End(company, witness)
+		changed = true
+	}
+	return changed
+}
+
+// End ends a company's open tenure at the last sign of its leader (ELECTION7). Call it before Observe reports a change, because Raft
+// notices a failure only after a timeout.
+func (h *History) End(company message.CompanyID, seenBy string) {
+	if w := h.companies[company]; w != nil && w.current() != nil {
+		t := w.current()
+		t.ToMS, t.EndSeenBy = w.heard, seenBy
+		w.leaderlessSince, w.last = w.heard, max(w.last, w.heard)
+	}
 }
 
 // current returns the open tenure, or nil if there is no leader.
@@ -80,6 +128,8 @@ func (w *companyHistory) current() *message.Tenure {
 }
 
 func (w *companyHistory) observeNoLeader(at int64) bool {
+	led := w.led
+	w.led = false
 	if t := w.current(); t != nil {
 		t.ToMS, w.leaderlessSince = at, at
 		return true
@@ -88,17 +138,20 @@ func (w *companyHistory) observeNoLeader(at int64) bool {
 		w.leaderlessSince = at
 		return true
 	}
-	return false
+	return led
 }
 
-func (w *companyHistory) observeLeader(company message.CompanyID, term uint64, leader message.NodeID, at int64) bool {
+func (w *companyHistory) observeLeader(company message.CompanyID, term uint64, leader message.NodeID, at, maxSilenceMS int64) bool {
 	if n := len(w.tenures); n > 0 && w.tenures[n-1].Term == term {
 		t := &w.tenures[n-1]
 		if t.Leader != leader || t.ToMS == 0 {
 			return false // ELECTION2, or nothing new
 		}
-		t.ToMS, w.leaderlessSince = 0, 0
-		return true
+		if at-t.ToMS <= maxSilenceMS {
+			t.ToMS, t.EndSeenBy = 0, ""
+			w.leaderlessSince, w.led, w.heard = 0, true, at
+			return true
+		}
 	}
 	if t := w.current(); t != nil {
 		t.ToMS, w.leaderlessSince = at, at
@@ -107,7 +160,7 @@ func (w *companyHistory) observeLeader(company message.CompanyID, term uint64, l
 	if w.leaderlessSince != 0 {
 		next.GapMS = at - w.leaderlessSince
 	}
-	w.leaderlessSince = 0
+	w.leaderlessSince, w.led, w.heard, w.witness = 0, true, at, ""
 	if len(w.tenures) >= maxTenures { // ELECTION5
 		w.tenures = slices.Delete(w.tenures, 0, 1)
 	}
@@ -119,7 +172,8 @@ func (w *companyHistory) observeLeader(company message.CompanyID, term uint64, l
 // seen.
 func (h *History) WhoIs(company message.CompanyID) (leader message.NodeID, term uint64, ok bool) {
 	if w := h.companies[company]; w != nil {
-		if t := w.current(); t != nil {
+		if w.led {
+			t := w.tenures[len(w.tenures)-1]
 			return t.Leader, t.Term, true
 		}
 		return message.NoNode, w.term, false
@@ -204,7 +258,8 @@ func checkTenures(id message.CompanyID, tenures []message.Tenure) error {
 			continue
 		}
 		before := tenures[i-1]
-		if before.Term >= t.Term || before.ToMS == 0 || before.ToMS > t.FromMS || t.GapMS != t.FromMS-before.ToMS {
+		ordered := before.Term < t.Term || before.Term == t.Term && before.Leader == t.Leader
+		if !ordered || before.ToMS == 0 || before.ToMS > t.FromMS || t.GapMS != t.FromMS-before.ToMS {
 			return violation("ELECTION3", id, "%s, then %s", formatTenure(before), formatTenure(t))
 		}
 	}

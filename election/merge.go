@@ -2,17 +2,20 @@ package election
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"dmalloc/message"
 )
 
+// resolutionMS is the shortest interruption of a term that Merge reports, and also the shortest continuation. A node that was paused
+// receives old heartbeats when it resumes, which look like a brief return of their sender.
+const resolutionMS = 1000
+
 // Merge combines the histories of several nodes into one, sorted by company and term.
 //
-// A tenure begins at its earliest observation. Its end is taken from the node that first observed the next tenure, which is nearly
-// always the successor itself. The old leader's own view is unreliable: if it was paused or partitioned, it believes that it led
-// until it learned of its successor. If that node did not observe the tenure, the latest observed end is used. A tenure never ends
-// after the next one begins, and the last tenure is open if any node has it open.
+// A tenure begins at its earliest observation, and lasts while any node hears its leader; see tenureEnd. It never ends after the
+// next one begins, and the last tenure is open if any node has it open.
 //
 // If the histories name two leaders for one term, which Raft rules out, the one that more nodes report wins, and the lower ID
 // breaks a tie. Tenures that contradict the others are omitted.
@@ -26,7 +29,7 @@ func Merge(histories ...[]message.Tenure) []message.Tenure {
 		}
 	}
 	slices.SortFunc(all, func(a, b observation) int {
-		return cmp.Or(cmp.Compare(a.Company, b.Company), cmp.Compare(a.Term, b.Term), cmp.Compare(a.Leader, b.Leader))
+		return cmp.Or(cmp.Compare(a.Company, b.Company), cmp.Compare(a.Term, b.Term), cmp.Compare(a.Leader, b.Leader), cmp.Compare(a.FromMS, b.FromMS))
 	})
 	out := []message.Tenure{}
 	for len(all) > 0 {
@@ -52,53 +55,91 @@ func prefixLen(all []observation, stop func(observation) bool) int {
 	return len(all)
 }
 
-// mergeCompany merges the observations of one company, which must be sorted by term and leader.
-func mergeCompany(all []observation) []message.Tenure {
-	var out []message.Tenure
-	var last []observation // the observations of the previous tenure
-	open := false          // whether the latest tenure is open
+// mergeCompany merges the observations of one company, which must be sorted by term, leader and beginning.
+func mergeCompany(all []observation) (out []message.Tenure) {
+	var tenures [][]observation
 	for len(all) > 0 {
-		term := all[0].Term
+		term, nextTermMS := all[0].Term, int64(math.MaxInt64)
 		n := prefixLen(all, func(t observation) bool { return t.Term != term })
-		seen := mostReportedLeader(all[:n])
-		var t message.Tenure
-		t, open = mergeTerm(seen)
-		if len(out) > 0 {
-			before := &out[len(out)-1]
-			if end, ok := observedEnd(last, seen, t.FromMS); ok {
-				before.ToMS = max(end, before.FromMS)
-			}
+		if n < len(all) {
+			nextTermMS = all[n].FromMS
+		}
+		tenures = append(tenures, splitTerm(mostReportedLeader(all[:n]), nextTermMS)...)
+		all = all[n:]
+	}
+	for i, seen := range tenures {
+		t := seen[0].Tenure
+		t.ToMS, t.EndSeenBy = 0, ""
+		for _, o := range seen {
+			t.GapMS = min(t.GapMS, o.GapMS)
+		}
+		if i > 0 {
+			before := &out[i-1]
 			t.FromMS = max(t.FromMS, before.FromMS) // clocks may disagree, but the order of terms is certain
-			if before.ToMS == 0 || before.ToMS > t.FromMS {
-				before.ToMS = t.FromMS
-			}
-			if t.ToMS != 0 {
-				t.ToMS = max(t.ToMS, t.FromMS)
-			}
+			before.ToMS, before.EndSeenBy = tenureEnd(tenures[i-1], seen, t.FromMS)
+			before.ToMS = max(before.ToMS, before.FromMS)
 			t.GapMS = t.FromMS - before.ToMS
 		}
-		out, last, all = append(out, t), seen, all[n:]
-	}
-	if open {
-		out[len(out)-1].ToMS = 0
+		if i == len(tenures)-1 && !slices.ContainsFunc(seen, func(o observation) bool { return o.ToMS == 0 }) {
+			t.ToMS, t.EndSeenBy = tenureEnd(seen, nil, math.MaxInt64)
+			t.ToMS = max(t.ToMS, t.FromMS)
+		}
+		out = append(out, t)
 	}
 	return out[max(0, len(out)-maxTenures):]
 }
 
-// observedEnd returns the end of a tenure according to the nodes that observed the next tenure first, at the time first. ok is
-// false if none of them observed both.
-func observedEnd(tenure, next []observation, first int64) (end int64, ok bool) {
-	for _, n := range next {
-		if n.FromMS != first {
-			continue
+// splitTerm groups the observations of a term by tenure. There are several if no node heard the leader for a while.
+func splitTerm(all []observation, nextTermMS int64) (tenures [][]observation) {
+	for len(all) > 0 {
+		n, from, to := 0, all[0].FromMS, all[0].FromMS
+		for ; n < len(all) && all[n].FromMS-to < resolutionMS; n++ {
+			to = max(to, cmp.Or(all[n].ToMS, math.MaxInt64))
 		}
-		for _, t := range tenure {
-			if t.observer == n.observer && t.ToMS != 0 && (!ok || t.ToMS < end) { // only the successor knows when the silence began
-				end, ok = t.ToMS, true
-			}
+		if tenures == nil || min(to, nextTermMS)-from >= resolutionMS {
+			tenures = append(tenures, all[:n])
+		}
+		all = all[n:]
+	}
+	return tenures
+}
+
+// tenureEnd returns when a tenure ended, and who saw that. next has the observations of the tenure that begins at nextMS, if any.
+//
+// If the leader crashed, the end is its last sign on any node. If it saw the end itself, a minority may have heard it after it had
+// lost the majority, so only the leader and its successor count. Older versions recorded when they learned of the end, which is
+// reliable only on the successor.
+func tenureEnd(tenure, next []observation, nextMS int64) (end int64, seenBy string) {
+	last := map[int]observation{} // by observer
+	for _, o := range tenure {
+		if o.ToMS != 0 && o.ToMS <= nextMS { // a later end comes from delayed messages
+			last[o.observer] = o
 		}
 	}
-	return end, ok
+	if len(last) == 0 {
+		return nextMS, ""
+	}
+	latest := map[string]int64{} // by who saw it
+	for _, o := range last {
+		latest[o.EndSeenBy] = max(latest[o.EndSeenBy], o.ToMS)
+	}
+	var successor int64 // the end according to the node that first observed the next tenure
+	for _, n := range next {
+		if o, ok := last[n.observer]; ok && n.FromMS == next[0].FromMS {
+			successor = min(o.ToMS, cmp.Or(successor, o.ToMS))
+		}
+	}
+	switch end = max(successor, latest[ByFollower], latest[ByNobody]); {
+	case latest[ByLeader] != 0:
+		return max(successor, latest[ByLeader]), ByLeader
+	case end == 0:
+		return latest[""], ""
+	case end == latest[ByFollower] && len(last) > 1: // a single follower cannot tell the leader's failure from its own isolation
+		return end, ByFollower
+	case end == latest[ByFollower], end == latest[ByNobody]:
+		return end, ByNobody
+	}
+	return end, ""
 }
 
 // mostReportedLeader returns the observations of the leader that most nodes report for a term. all must be sorted by leader.
@@ -113,17 +154,6 @@ func mostReportedLeader(all []observation) []observation {
 		rest = rest[n:]
 	}
 	return best
-}
-
-// mergeTerm merges the observations of one tenure. The result has the latest observed end, or 0 if there is none. open reports
-// whether some node has observed no end.
-func mergeTerm(all []observation) (m message.Tenure, open bool) {
-	m = all[0].Tenure
-	for _, t := range all {
-		m.FromMS, m.GapMS = min(m.FromMS, t.FromMS), min(m.GapMS, t.GapMS)
-		m.ToMS, open = max(m.ToMS, t.ToMS), open || t.ToMS == 0
-	}
-	return m, open
 }
 
 // sanitize repairs invalid times in a tenure. A History never produces them, but the input comes from other nodes.

@@ -62,9 +62,29 @@ func Explain(records []Record, events []message.LauncherEvent) (r Report) {
 		if i > 0 && tenures[i-1].Company == t.Company {
 			old = tenures[i-1]
 		}
+		if old.Term == t.Term {
+			c = Campaign{Cause: Resumed}
+		}
+		if at := downSince(events, t.Leader); t.ToMS == 0 && at >= t.FromMS { // its followers have not noticed yet
+			t.ToMS = at
+		}
 		r.Terms = append(r.Terms, Term{t, c.Cause, append([]message.NodeID{}, c.Votes...), causeText(c, old, t, events)})
 	}
 	return r
+}
+
+// downSince returns when a node died or was paused, or 0 unless that is the last event of the node.
+func downSince(events []message.LauncherEvent, node message.NodeID) (atMS int64) {
+	for _, e := range events {
+		switch {
+		case e.Node == nil || *e.Node != node:
+		case e.What == message.NodeKilled, e.What == message.NodeDied, e.What == message.NodePaused:
+			atMS = e.AtMS
+		default:
+			atMS = 0
+		}
+	}
+	return atMS
 }
 
 func name(n message.NodeID) string { return "n" + n.String() }
@@ -84,6 +104,8 @@ func causeText(c Campaign, old, t message.Tenure, events []message.LauncherEvent
 		return before + " handed over to " + winner + " to rebalance the cluster"
 	case Shutdown:
 		return before + " handed over to " + winner + " before it shut down"
+	case Resumed:
+		return winner + " was not heard for " + durationText(t.GapMS) + ", and then continued its term"
 	case Timeout:
 	default:
 		return "no node that answered saw the election"
@@ -94,9 +116,6 @@ func causeText(c Campaign, old, t message.Tenure, events []message.LauncherEvent
 		text = winner + " had lost its majority, and was elected again"
 	case c.SilentMS > 0:
 		text += " for " + durationText(c.SilentMS)
-		if c.SilentMS > t.GapMS { // a closed connection starts an election before the timeout
-			text += " (since the last heartbeat; the gap starts when the failure was noticed)"
-		}
 	}
 	if fault := faultText(events, old, c.FromMS); fault != "" {
 		text += "; " + fault

@@ -78,10 +78,11 @@ func run(t *testing.T, h *History, words []string) string {
 			return "nothing new\n" + h.String()
 		}
 		return h.String()
-	case "silent":
-		if !h.Silent(company, leader, arg["at"]) {
-			return "nothing new\n" + h.String()
-		}
+	case "heard":
+		h.Heard(company, ByFollower, arg["at"], arg["now"])
+		return h.String()
+	case "end":
+		h.End(company, ByFollower)
 		return h.String()
 	case "whois":
 		leader, term, ok := h.WhoIs(company)

@@ -130,6 +130,9 @@ type Tenure struct {
 	FromMS  int64     `json:"from_ms"` // Unix milliseconds
 	ToMS    int64     `json:"to_ms"`   // 0 while it is still the leader
 	GapMS   int64     `json:"gap_ms"`  // how long the company had no leader before
+	// EndSeenBy is "leader", "follower" or "nobody". With "nobody", the tenure may have lasted beyond ToMS, so the gap after it is an
+	// upper bound. It is empty while the tenure lasts, and if an older version recorded its end.
+	EndSeenBy string `json:"end_seen_by,omitempty"`
 }
 
 // LogLine is one operation of a company: "S1 allocate 0x500000001000".

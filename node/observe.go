@@ -2,8 +2,6 @@ package node
 
 import (
 	"math"
-	"slices"
-	"time"
 
 	"dmalloc/election"
 	"dmalloc/internal/core/company"
@@ -127,59 +125,18 @@ func (n *Node) overrideSettings(d *message.Directory) {
 	d.Settings.ReplaceAfter, d.Settings.Cache, d.Settings.WriteBack, d.Settings.Runs, d.Settings.Acks = s.ReplaceAfter, s.Cache, s.WriteBack, s.Runs, s.Acks
 }
 
-// onLeaderChange records a change of leadership in the election history. If the old leader has been silent, its tenure ends at the
-// last contact with it, not when its successor becomes known.
+// onLeaderChange records a change of leadership in the election history.
 func (n *Node) onLeaderChange(id message.CompanyID, term uint64, leader message.NodeID) {
-	defer n.statusWatch.Notify()
-	now := n.now()
-	n.raftState.Update(func(h *election.History) (changed bool) {
-		if old, _, ok := h.WhoIs(id); ok && old != leader {
-			if since := n.lastContact(id, old); !since.IsZero() && time.Since(since) > n.maxLeaderSilence() {
-				changed = h.Silent(id, old, now.Add(-time.Since(since)).UnixMilli())
-			}
-		}
-		if !h.Observe(id, term, leader, now.UnixMilli()) {
-			return changed
-		}
-		if leader == n.cfg.ID {
-			h.Won(id, term, leader, now.UnixMilli(), n.cfg.Settings.ElectionTimeout().Milliseconds())
-		}
-		if leader != message.NoNode {
-			events.Elected(n.cfg.Log, id, term, leader)
-		}
-		return true
-	})
-}
-
-// lastContact returns when this node last heard from a company's leader. If the leader is this node, it returns when it last heard
-// from a majority.
-func (n *Node) lastContact(id message.CompanyID, leader message.NodeID) time.Time {
-	if leader != n.cfg.ID {
-		return n.transport.Heard(leader)
+	if n.raftState.Observe(id, term, leader) && leader != message.NoNode {
+		events.Elected(n.cfg.Log, id, term, leader)
 	}
-	var others []time.Time
-	if c := n.directory.Load().Company(id); c != nil {
-		for _, o := range c.Owners {
-			if o.Node != leader && !o.Joining {
-				others = append(others, n.transport.Heard(o.Node))
-			}
-		}
-	}
-	if len(others) == 0 {
-		return time.Time{}
-	}
-	slices.SortFunc(others, func(a, b time.Time) int { return b.Compare(a) })
-	return others[(len(others)+1)/2-1] // together with this node, these form a majority
-}
-
-// maxLeaderSilence returns how long a live leader may be silent: half of the election timeout.
-func (n *Node) maxLeaderSilence() time.Duration {
-	return time.Duration(n.cfg.Settings.Election*n.cfg.Settings.Tick) * time.Millisecond / 2
+	n.statusWatch.Notify()
 }
 
 // forgetLeader records that a company's leader is unknown, because the local replica was deleted and sees no more elections.
 func (n *Node) forgetLeader(id message.CompanyID) {
 	n.raftState.Update(func(h *election.History) bool {
+		h.End(id, election.ByNobody)
 		_, term, ok := h.WhoIs(id)
 		return ok && h.Observe(id, term, message.NoNode, n.now().UnixMilli())
 	})

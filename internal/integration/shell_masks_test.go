@@ -62,6 +62,7 @@ func (h shellSteady) Elections(ctx context.Context) ([]message.Tenure, error) {
 	all = all[max(len(all)-2, 0):]
 	for i := range all {
 		t := &all[i]
+		t.EndSeenBy = ""
 		t.Term, t.FromMS, t.ToMS, t.GapMS = uint64(2+i), shellTimeMS+1900*int64(i), min(t.ToMS, 1)*(shellTimeMS+1500), 400*int64(i)
 	}
 	return all, err

@@ -14,6 +14,8 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
+const unknownEnd = "unknown"
+
 func leaders(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	report, err := heap(s).ExplainElections(c.Ctx)
 	if err != nil {
@@ -32,15 +34,21 @@ func leaders(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	}
 	r := repl.Result{Fields: []repl.Field{{"leaders", format.NonNil(report.Terms)}, {"failed", format.NonNil(report.Failures)}},
 		Columns: []string{"company", "term", "leader", "from", "to", "gap_ms"}, Right: []bool{true, true, true, false, false, true},
-		Empty: "no elections yet", Narrow: []func(*format.Layout){withoutDates}}
+		Empty: "the nodes that answered have recorded no elections", Narrow: []func(*format.Layout){withoutDates}}
 	table := s.Output == "table" // scripts rely on the number of columns in CSV
 	if table {
-		r.Columns, r.Footer = append(r.Columns, "cause", "votes"), explanations(report)
+		r.Columns, r.Footer = append(r.Columns, "cause", "votes"), explanations(report, s.Now())
 	}
-	for _, t := range report.Terms {
+	for i, t := range report.Terms {
 		row := []string{t.Company.String(), format.Plain(t.Term), t.Leader.String(), format.Plain(t.FromMS), unlessZero(t.ToMS), unlessZero(t.GapMS)}
 		if table {
 			row = append(row, t.Cause, format.List(t.Votes))
+			if t.EndSeenBy == election.ByNobody {
+				row[4] = unknownEnd
+			}
+			if i > 0 && report.Terms[i-1].Company == t.Company && report.Terms[i-1].EndSeenBy == election.ByNobody {
+				row[5] = "<=" + format.Plain(t.GapMS)
+			}
 		}
 		r.Rows = append(r.Rows, row)
 	}
@@ -73,7 +81,7 @@ func withoutDates(l *format.Layout) {
 	}
 	for _, column := range []string{"from", "to"} {
 		l.Edit(column, column, func(_ int, cell string) string {
-			if len(days) > 1 && cell != "" {
+			if len(days) > 1 && cell != "" && cell != unknownEnd {
 				return cell[len("2006-"):len("2006-01-02 15:04")]
 			}
 			return cell[strings.IndexByte(cell, ' ')+1:]
@@ -81,16 +89,22 @@ func withoutDates(l *format.Layout) {
 	}
 }
 
-// explanations returns a line for each timeout and each failed election, after an empty one. The other causes explain themselves.
-func explanations(r election.Report) (lines []string) {
+// explanations returns a line for each timeout, interruption, failed election and current outage, after an empty one. The other
+// causes explain themselves.
+func explanations(r election.Report, now time.Time) (lines []string) {
 	type line struct {
 		company message.CompanyID
 		term    uint64
 		text    string
 	}
 	var all []line
-	for _, t := range r.Terms {
-		if t.Cause == election.Timeout {
+	var outages []string
+	for i, t := range r.Terms {
+		if last := i == len(r.Terms)-1 || r.Terms[i+1].Company != t.Company; last && t.ToMS != 0 {
+			age := max(now.Sub(time.UnixMilli(t.ToMS)), 0)
+			outages = append(outages, fmt.Sprintf("company %s has no known leader; the last one was heard %.1f s ago", t.Company, age.Seconds()))
+		}
+		if t.Cause == election.Timeout || t.Cause == election.Resumed {
 			all = append(all, line{t.Company, t.Term, t.Text})
 		}
 	}
@@ -98,11 +112,11 @@ func explanations(r election.Report) (lines []string) {
 		all = append(all, line{f.Company, f.Term, "failed: " + f.Text})
 	}
 	slices.SortStableFunc(all, func(a, b line) int { return cmp.Or(cmp.Compare(a.company, b.company), cmp.Compare(a.term, b.term)) })
-	for i, x := range all {
-		if i == 0 {
-			lines = append(lines, "")
-		}
+	if len(all)+len(outages) > 0 {
+		lines = []string{""}
+	}
+	for _, x := range all {
 		lines = append(lines, fmt.Sprintf("company %s, term %s: %s", x.company, message.TermText(x.term), x.text))
 	}
-	return lines
+	return append(lines, outages...)
 }

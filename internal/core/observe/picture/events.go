@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"dmalloc/election"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/message"
 )
@@ -170,13 +171,17 @@ func (y *Timeline) addElections(all []message.Tenure) {
 			y.leaderlessSince[t.Company] = t.ToMS
 		}
 		name := leaderTerm{t.Company, t.Term}
-		if i == 0 || all[i-1].Company != t.Company || y.seenLeaders[name] {
+		if i == 0 || all[i-1].Company != t.Company || all[i-1].Term == t.Term || y.seenLeaders[name] {
 			continue
 		}
 		y.seenLeaders[name] = true
 		text := fmt.Sprintf("%s: node %s elected leader in term %s", t.Company.Name(), t.Leader, message.TermText(t.Term))
 		if t.GapMS >= 10 {
-			text += fmt.Sprintf(", after %.2f s without a leader", float64(t.GapMS)/1000)
+			bound := ""
+			if all[i-1].EndSeenBy == election.ByNobody {
+				bound = "at most "
+			}
+			text += fmt.Sprintf(", after %s%.2f s without a leader", bound, float64(t.GapMS)/1000)
 		}
 		y.add(Event{AtMS: t.FromMS, Kind: "leader", Text: text})
 	}

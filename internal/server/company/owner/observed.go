@@ -31,6 +31,9 @@ type observedPeer struct {
 	At                 time.Duration // of its last message, by coalesce.Now
 	Term, Last, Commit uint64
 	Leads              bool
+	// The term before Term, and its last message. Dragonboat reports the end of a term after the first messages of the next.
+	earlierTerm uint64
+	earlierAt   time.Duration
 }
 
 // Saved notes the state that Raft has written to its log, or has read from it.
@@ -62,8 +65,11 @@ func (s *observedState) Received(m *pb.Message) {
 		if s.peers == nil {
 			s.peers = map[uint64]*observedPeer{}
 		}
-		p = &observedPeer{Replica: m.From, Term: m.Term, Leads: leads}
-		s.peers[m.From] = p
+		next := &observedPeer{Replica: m.From, Term: m.Term, Leads: leads}
+		if p != nil {
+			next.earlierTerm, next.earlierAt = p.Term, p.At
+		}
+		p, s.peers[m.From] = next, next
 	}
 	s.heard = coalesce.Now()
 	if p.At = s.heard; m.Term == p.Term && !m.Reject {
@@ -81,6 +87,21 @@ func (s *observedState) Get() (saved pb.State, heard time.Duration, peers []obse
 		}
 	}
 	return s.saved, s.heard, peers
+}
+
+// LastHeard returns when the replica last heard from each of its followers in a term, or from its leader, by coalesce.Now.
+func (r *Replica) LastHeard(term uint64) (byReplica map[uint64]time.Duration) {
+	byReplica = map[uint64]time.Duration{}
+	_, _, peers := r.observed.Get()
+	for _, p := range peers {
+		switch term {
+		case globalTerm(r.Generation, p.Term):
+			byReplica[p.Replica] = p.At
+		case globalTerm(r.Generation, p.earlierTerm):
+			byReplica[p.Replica] = p.earlierAt
+		}
+	}
+	return byReplica
 }
 
 // Ballot adds to a vote request what the replica knows of its cause. sent is whether the replica sent m, and handingOver whether

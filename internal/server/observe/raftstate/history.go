@@ -17,6 +17,9 @@ import (
 
 const (
 	saveInterval = 100 * time.Millisecond // between two writes of the file, so that an election causes few
+	// The file is also written without a change, because after a crash of all owners only it tells how long a leader led. These
+	// writes become rare while the leaders are stable.
+	minCheckpoint, maxCheckpoint = 2 * time.Second, time.Minute
 	// campaignPause is the number of election timeouts after which a candidate's next request begins a new campaign. It repeats a
 	// request after two at most.
 	campaignPause = 4
@@ -45,7 +48,7 @@ type Server struct {
 // saved is the content of the file.
 type saved struct {
 	election.Record
-	StoppedMS int64 `json:"stopped_ms,omitempty"` // 0 unless the node was stopped in an orderly way
+	StoppedMS int64 `json:"stopped_ms,omitempty"` // written by older versions, at an orderly stop
 }
 
 // New returns a node's Server, with the history that the node has saved.
@@ -55,10 +58,8 @@ func New(host service.Host, cfg Config) *Server {
 	if data, err := os.ReadFile(s.path()); err != nil || json.Unmarshal(data, &file) != nil {
 		file = saved{} // RAFTSTATE1
 	}
-	if file.StoppedMS == 0 {
-		file.StoppedMS = s.startMS
-	}
 	s.history = election.Restore(file.Record, file.StoppedMS)
+	s.history.MaxSilenceMS = max(s.history.MaxSilenceMS, (cfg.Election + sampleInterval).Milliseconds())
 	return s
 }
 
@@ -99,20 +100,25 @@ func (s *Server) Count(b election.Ballot) {
 }
 
 func (s *Server) saveLoop() {
+	s.host.Go(s.sampleLoop)
+	lastChange := time.Now()
 	for ctx := s.host.Context(); ; wait.Sleep(ctx, saveInterval) {
 		select {
 		case <-s.changed:
-			s.save(0)
+			lastChange = time.Now()
+		case <-time.After(min(max(time.Since(lastChange)/10, minCheckpoint), maxCheckpoint)):
 		case <-ctx.Done():
-			s.save(s.cfg.Now().UnixMilli())
+			s.save(true)
 			return
 		}
+		s.save(false)
 	}
 }
 
-func (s *Server) save(stoppedMS int64) {
-	file := saved{StoppedMS: stoppedMS}
-	s.View(func(h *election.History) { file.Record = h.Record(math.MaxInt) })
+func (s *Server) save(stopping bool) {
+	var file saved
+	s.Update(s.sampleAll)
+	s.View(func(h *election.History) { file.Record = h.Checkpoint(stopping) })
 	if err := atomicfile.WriteFile(os.OpenFile, s.path(), message.JSON(file), atomicfile.Options{NoSync: true, Remove: os.Remove}); err != nil {
 		s.host.Log().Debug("failed to save the election history", "error", err)
 	}

@@ -67,15 +67,17 @@ func (s *Server) replica(m *message.Message) (x raftlog.Replica, err error) {
 		s.View(func(h *election.History) {
 			campaigns := func(term uint64) bool {
 				c, ok := h.Campaign(m.Company, term, x.Node)
-				return ok && s.cfg.Now().UnixMilli()-c.ToMS <= campaignPause*s.cfg.Election.Milliseconds()
+				return ok && c.ToMS >= s.startMS && s.cfg.Now().UnixMilli()-c.ToMS <= campaignPause*s.cfg.Election.Milliseconds()
 			}
 			tenures := h.History(m.Company)
 			x.SteppedDown = slices.ContainsFunc(tenures, func(t message.Tenure) bool {
 				return t.Term == x.Term && t.Leader == x.Node && t.FromMS >= s.startMS // otherwise it restarted
 			})
+			// A campaign begins with the pre-vote. If another node then raises the term first, Raft makes this one a follower.
+			votedForItself := x.Vote != nil && *x.Vote == x.Node
 			if campaigns(x.Term + 1) {
 				x.Role = raftlog.PreCandidate
-			} else if campaigns(x.Term) && !x.SteppedDown {
+			} else if campaigns(x.Term) && votedForItself && !x.SteppedDown {
 				x.Role = raftlog.Candidate
 			}
 		})

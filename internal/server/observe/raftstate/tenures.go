@@ -1,0 +1,78 @@
+package raftstate
+
+import (
+	"slices"
+	"time"
+
+	"dmalloc/election"
+	"dmalloc/internal/sys/coalesce"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// sampleInterval is how often the history learns when each leader was last heard.
+const sampleInterval = 500 * time.Millisecond
+
+// Observe records Raft's report of a company's leader, which is NoNode if there is none. It reports whether that is news.
+func (s *Server) Observe(id message.CompanyID, term uint64, leader message.NodeID) (changed bool) {
+	s.Update(func(h *election.History) bool {
+		if old, oldTerm, ok := h.WhoIs(id); ok && (term > oldTerm || term == oldTerm && leader == message.NoNode) {
+			s.sample(h, id)
+			h.End(id, s.witness(old))
+		}
+		now := s.cfg.Now().UnixMilli()
+		if changed = h.Observe(id, term, leader, now); changed && leader == s.host.ID() {
+			h.Won(id, term, leader, now)
+		}
+		return changed
+	})
+	return changed
+}
+
+func (s *Server) witness(leader message.NodeID) string {
+	if leader == s.host.ID() {
+		return election.ByLeader
+	}
+	return election.ByFollower
+}
+
+// sampleLoop is separate from saveLoop, because a slow disk must not look like a silent leader.
+func (s *Server) sampleLoop() {
+	for wait.Sleep(s.host.Context(), coalesce.Until(sampleInterval)) {
+		s.Update(s.sampleAll)
+	}
+}
+
+func (s *Server) sampleAll(h *election.History) (changed bool) {
+	for id := range message.CompanyID(message.MaxCompany + 1) {
+		changed = s.sample(h, id) || changed
+	}
+	return changed
+}
+
+// sample tells the history when this node last heard a company's leader or, as the leader, a majority. Only Raft messages of the
+// leader's term count: other traffic from its node, as after a restart, does not show that it leads.
+func (s *Server) sample(h *election.History, id message.CompanyID) (changed bool) {
+	leader, term, ok := h.WhoIs(id)
+	r := s.host.Replica(id)
+	if !ok || r == nil {
+		return false
+	}
+	heard := r.LastHeard(term)
+	now, clock := s.cfg.Now(), coalesce.Now()
+	var last time.Duration
+	for _, at := range heard {
+		last = max(last, at)
+	}
+	if c := s.host.Directory().Company(id); c != nil && leader == s.host.ID() {
+		voters := []time.Duration{clock}
+		for _, o := range c.Owners {
+			if o.Replica != r.Replica && !o.Joining {
+				voters = append(voters, heard[o.Replica])
+			}
+		}
+		slices.Sort(voters)
+		last = voters[(len(voters)-1)/2]
+	}
+	return h.Heard(id, s.witness(leader), now.Add(last-clock).UnixMilli(), now.UnixMilli())
+}
