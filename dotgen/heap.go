@@ -22,7 +22,8 @@ type Heap struct {
 // CompanyMap is what is known about the contents of a company.
 type CompanyMap struct {
 	*heapmap.Map
-	Old bool // the company may have changed since
+	Old        bool // the company may have changed since
+	Superseded bool // another company is known to have a later change
 }
 
 // Dimensions of the allocations graph, in points. It fills the window that `graph` opens at a zoom of about 1.
@@ -42,6 +43,22 @@ type section struct {
 	company picture.Company
 	CompanyMap
 	ranges []heapmap.Range // those to draw
+}
+
+// changed reports whether r has the latest change. Of a key's change, only the company is known.
+func (s *section) changed(r *heapmap.Range) bool {
+	ofKey := s.Last.Operation != "" && s.Last.Address == 0
+	return !s.Superseded && (r.Contains(s.Last.Address) || ofKey && r.ArenaBytes > 0 && r.ArenaBytes == s.Total().ArenaBytes)
+}
+
+// top returns the free addresses after the last range, if they are known and the company has capacity for a page.
+func (s *section) top() (heapmap.Range, bool) {
+	if len(s.ranges) == 0 || s.BlocksOnly {
+		return heapmap.Range{}, false
+	}
+	start := s.ranges[len(s.ranges)-1].End()
+	size := uint64(s.company.ID.Limit() - start)
+	return heapmap.Range{Address: start, Length: size, Contents: heapmap.Contents{HoleBytes: size}}, s.LargestFree >= message.PageSize
 }
 
 // DrawHeap draws each company's blocks and free ranges in address order. The size of the drawing depends only on the number
@@ -149,17 +166,22 @@ func heading(sections []section) string {
 
 // header draws the title, the legend and the cluster's verdict. Its height is constant, so that a fault does not move the heap.
 func (d *heapDrawing) header(title string, s picture.State) {
-	const lineEnd = `<BR ALIGN="LEFT"/>`
+	const lineEnd, lineHeight = `<BR ALIGN="LEFT"/>`, 15
 	if len(s.Nodes) > 0 {
 		title += "; " + count(len(s.Nodes), "node", "nodes") + unhealthyText(s)
 	}
-	legend := "in address order, not to scale; " + signLead + " leader; a thick border marks a company's last change"
-	text := bold(plain(cut(title, barLetters))) + lineEnd + coloured(inkGrey, plain(legend)) + lineEnd
+	legend := "in address order, not to scale; " + signLead + " leader; thick borders mark the latest changes"
+	text := ""
 	for _, line := range verdict(s, barLetters-2) {
 		text += bold(coloured(inkOf(s.State), plain(cut(line, barLetters)))) + lineEnd
 	}
 	d.addTable("allocations", headerHeight, barFont, func(t *table) {
-		t.row(func() { t.cell(fmt.Sprintf(`ALIGN="LEFT" WIDTH="%d" HEIGHT="%d"`, sheetWidth, headerHeight), text) })
+		row := func(height int, content string) {
+			t.row(func() { t.cell(fmt.Sprintf(`ALIGN="LEFT" WIDTH="%d" HEIGHT="%d"`, sheetWidth, height), content) })
+		}
+		row(lineHeight, bold(plain(cut(title, barLetters))))
+		row(lineHeight, coloured(inkGrey, plain(legend)))
+		row(headerHeight-2*lineHeight, text)
 	})
 }
 

@@ -85,3 +85,15 @@ func TestPreview(t *testing.T) {
 		}
 	}
 }
+
+func TestSmallHeapShowsBytesInEveryCompany(t *testing.T) {
+	for _, nodes := range []int{1, 5, 20} {
+		var all []message.Allocation
+		for i := range 30 {
+			all = append(all, message.Allocation{Address: message.CompanyID(1+i%nodes).Base() + 4096 + message.Addr(i/nodes*16), Size: 16, State: message.Allocated})
+		}
+		if n := strings.Count(DrawHeap(Heap{State: cluster(nodes, nil), Maps: mapsOf(all)}), "c{d}"); n != len(all) {
+			t.Errorf("%d nodes: the bytes of %d blocks are shown, want %d", nodes, n, len(all))
+		}
+	}
+}

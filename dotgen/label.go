@@ -27,6 +27,8 @@ func (l label) id() string { return l.kind + "_" + l.address.String() }
 // describe labels a range. parts are the blocks of its allocation, if that spans companies and its first block is known.
 func describe(r *heapmap.Range, company message.CompanyID, parts []message.Block) label {
 	switch {
+	case r.IsHole() && r.Holes == 0: // the capacity limits it, not its length
+		return label{kind: "top", address: r.Address, what: "free", fill: white}
 	case r.IsHole():
 		return label{kind: "free", address: r.Address, what: "free", size: short(r.Length), fill: white}
 	case r.IsArena():
@@ -65,6 +67,8 @@ func describeMerged(r *heapmap.Range) label {
 // details returns the lines below the address in a range's box: at most three.
 func (l label) details(r *heapmap.Range) []string {
 	switch {
+	case l.kind == "top":
+		return []string{"free from here on"}
 	case r.IsArena():
 		return []string{l.size, "tables and documents"}
 	case !r.IsBlock():
@@ -73,8 +77,8 @@ func (l label) details(r *heapmap.Range) []string {
 	lines := []string{message.SizeText(r.BlockBytes)}
 	if l.part != "" {
 		lines[0] = l.size + ", " + l.part
-	} else if r.Length > r.BlockBytes {
-		lines[0] = short(r.BlockBytes) + " + " + short(r.Length-r.BlockBytes) + " pad"
+	} else if r.Length > r.BlockBytes && r.Length < 1<<20 {
+		lines[0] = fmt.Sprintf("%d B + %d B pad", r.BlockBytes, r.Length-r.BlockBytes)
 	}
 	if r.Name != "" {
 		lines = append(lines, "named "+r.Name)

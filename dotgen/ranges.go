@@ -15,16 +15,19 @@ import (
 
 // cellStyle is a size in which ranges are drawn. A range takes one or more columns of a line.
 type cellStyle struct {
-	columns int // per line
-	letters int // per column
-	height  int // of a line, in points
-	font    int
+	columns  int // per line
+	letters  int // per column
+	height   int // of a line, in points
+	font     int
+	detailed bool // it has space for the address and the first bytes
 }
 
 var (
-	boxes     = cellStyle{columns: 6, letters: 23, height: 66 + gap, font: 12}
-	cells     = cellStyle{columns: 19, letters: 10, height: 28, font: 9}
-	thinCells = cellStyle{columns: 19, letters: 10, height: 15, font: 9}
+	boxes         = cellStyle{columns: 6, letters: 23, height: 66 + gap, font: 12, detailed: true}
+	wideCells     = cellStyle{columns: 4, letters: 44, height: 28, font: 10, detailed: true}
+	wideThinCells = cellStyle{columns: 3, letters: 66, height: 15, font: 9, detailed: true}
+	cells         = cellStyle{columns: 19, letters: 10, height: 28, font: 9}
+	thinCells     = cellStyle{columns: 19, letters: 10, height: 15, font: 9}
 )
 
 // heapDrawing is an allocations graph in progress.
@@ -66,11 +69,11 @@ func (d *heapDrawing) fit(sections []section, height int) {
 		}
 		return sum
 	}
-	for _, d.style = range []cellStyle{boxes, cells, thinCells} {
+	for _, d.style = range []cellStyle{boxes, wideCells, wideThinCells, cells, thinCells} {
 		for i, s := range sections {
 			needs[i] = len(d.wrap(s.ranges))
 		}
-		if heightWith(heapmap.MaxRanges) <= height && (d.style != boxes || blocks <= heapmap.SmallHeap) {
+		if heightWith(heapmap.MaxRanges) <= height && (!d.style.detailed || blocks <= heapmap.SmallHeap) {
 			return
 		}
 	}
@@ -89,7 +92,7 @@ func (d *heapDrawing) fit(sections []section, height int) {
 // columns returns how many columns a range takes.
 func (d *heapDrawing) columns(r *heapmap.Range) int {
 	switch {
-	case d.style == boxes:
+	case d.style.detailed:
 		return 1
 	case r.IsBlock() && r.Name == "" && r.Home == 0 && r.State == message.Allocated:
 		return 1
@@ -136,7 +139,10 @@ func (d *heapDrawing) section(s *section) {
 	for _, line := range boxLines {
 		d.newLine(boxes.height-gap, true)
 		for i := range line {
-			d.box(s, &line[i])
+			d.box(s, &line[i], 1)
+		}
+		if top, ok := s.top(); ok && len(line) < boxes.columns {
+			d.box(s, &top, boxes.columns-len(line))
 		}
 	}
 }
@@ -146,22 +152,24 @@ func (d *heapDrawing) cells(t *table, s *section, line []heapmap.Range) {
 	t.nested(func() {
 		free := d.style.columns
 		for i := range line {
-			d.cell(t, s, &line[i])
+			d.cell(t, s, &line[i], d.columns(&line[i]))
 			free -= d.columns(&line[i])
 		}
-		if free > 0 { // or Graphviz would stretch the cells
+		if top, ok := s.top(); ok && free > 0 && top.Address == line[len(line)-1].End() {
+			d.cell(t, s, &top, free)
+		} else if free > 0 { // or Graphviz would stretch the cells
 			t.cell(fmt.Sprintf(`WIDTH="%d"`, free*sheetWidth/d.style.columns), "")
 		}
 	})
 }
 
-func (d *heapDrawing) box(s *section, r *heapmap.Range) {
+func (d *heapDrawing) box(s *section, r *heapmap.Range, columns int) {
 	l := d.labelOf(s, r)
 	lines := append([]string{l.address.String()}, l.details(r)...)
 	for i := range lines {
 		lines[i] = cut(lines[i], boxes.letters)
 	}
-	n := fixSize(d.add(d.ids.id(l.id())), (sheetWidth+gap)/boxes.columns-gap, boxes.height-gap)
+	n := fixSize(d.add(d.ids.id(l.id())), (sheetWidth+gap)/boxes.columns*columns-gap, boxes.height-gap)
 	n.Attr("label", quote(lines...)).Attr("fontsize", boxes.font).Attr("fillcolor", l.fill).Attr("style", "filled")
 	if r.Name != "" {
 		n.Attr("tooltip", quote(r.Name))
@@ -169,18 +177,24 @@ func (d *heapDrawing) box(s *section, r *heapmap.Range) {
 	if r.IsHole() {
 		n.Attr("style", "filled,dashed")
 	}
-	if r.Changed {
+	if s.changed(r) {
 		n.Attr("penwidth", 3).Attr("color", inkBlue)
 	}
 }
 
-func (d *heapDrawing) cell(t *table, s *section, r *heapmap.Range) {
-	l, columns := d.labelOf(s, r), d.columns(r)
+func (d *heapDrawing) cell(t *table, s *section, r *heapmap.Range, columns int) {
+	l := d.labelOf(s, r)
 	letters := columns * d.style.letters
 	whole := strings.TrimSpace(l.what + " " + l.size)
 	var text string
 	switch {
-	case d.style == thinCells:
+	case d.style == wideCells && r.Head != nil:
+		text = plain(cut(l.address.String()+" "+whole, letters)) + "<BR/>" + plain(preview(r.Head, r.BlockBytes))
+	case d.style == wideThinCells && r.Head != nil:
+		text = plain(cut(l.address.String()+" "+whole, letters-boxes.letters-2) + ": " + preview(r.Head, r.BlockBytes))
+	case d.style.detailed:
+		text = plain(cut(l.address.String()+" "+whole, letters))
+	case d.style == thinCells || l.size == "":
 		text = plain(cut(whole, letters))
 	case l.what == "":
 		text = fmt.Sprintf(`%s<BR/><FONT COLOR="#444444">+%x</FONT>`, l.size, uint64(r.Address-s.company.ID.Base()))
@@ -189,7 +203,7 @@ func (d *heapDrawing) cell(t *table, s *section, r *heapmap.Range) {
 	}
 	border := `BORDER="1" COLOR="white"`
 	switch {
-	case r.Changed:
+	case s.changed(r):
 		border = `BORDER="2" COLOR="` + inkBlue + `"`
 	case r.IsHole():
 		border = `BORDER="1" STYLE="dashed" COLOR="` + inkGrey + `"`

@@ -26,6 +26,7 @@ func newSheet(name string) *sheet {
 	g.Attr("ranksep", inches(gap))
 	g.Attr("nodesep", inches(gap))
 	g.Attr("splines", dot.Literal("line"))
+	g.Attr("outputorder", dot.Literal("nodesfirst"))
 	return &sheet{g: g}
 }
 

@@ -1,6 +1,7 @@
 package admin_test
 
 import (
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/observe/health"
+	"dmalloc/internal/core/observe/heapmap"
 	"dmalloc/internal/core/observe/picture"
 	"dmalloc/message"
 )
@@ -88,4 +90,32 @@ func TestLiveGraphDoesNotWaitForASilentLeader(t *testing.T) {
 			time.Sleep(3 * time.Second)
 		}
 	})
+}
+
+// A live graph marks only the change that it saw last. At first it cannot know the order.
+func TestLiveGraphMarksTheLatestChange(t *testing.T) {
+	var changes [3]atomic.Uint64
+	serves := func(m *message.Message) *message.Message {
+		a, at := m.Answer(message.Done, ""), m.Company.Base()+4096
+		a.Data = message.JSON(heapmap.Map{Ranges: []heapmap.Range{{Address: at, Length: 16, State: message.Allocated}},
+			Last: heapmap.Change{Operation: "write", Address: at, Index: changes[m.Company].Load()}})
+		return a
+	}
+	h, _ := open(t, fakeNodes{0: serves, 1: serves, 2: serves})
+	d, _ := h.NewRenderer("")
+	for step, want := range []string{"01", "1", "0"} {
+		changes[1+step%2].Add(1)
+		var s client.Picture
+		for _, id := range []message.CompanyID{1, 2} {
+			s.Companies = append(s.Companies, picture.Company{ID: id, Leader: new(message.NodeID), Applied: changes[id].Load()})
+		}
+		dot, err := d.Render(t.Context(), s)
+		marked := ""
+		for _, found := range regexp.MustCompile(`id="block_0x50(.).*penwidth`).FindAllStringSubmatch(dot, -1) {
+			marked += found[1]
+		}
+		if err != nil || marked != want {
+			t.Errorf("step %d: %v; the marked windows are %q, want %q", step, err, marked, want)
+		}
+	}
 }

@@ -31,11 +31,13 @@ type mapReader struct {
 	patience time.Duration  // how long refresh waits for the reads that it starts
 	tasks    sync.WaitGroup // they end with the context of refresh
 
-	mu        sync.Mutex // guards the fields below
-	companies map[message.CompanyID]*cachedMap
-	busy      map[message.NodeID]bool
-	nextRead  map[message.NodeID]time.Time
-	reporting bool // a call of ReportRuns is in progress
+	mu         sync.Mutex // guards the fields below
+	companies  map[message.CompanyID]*cachedMap
+	busy       map[message.NodeID]bool
+	nextRead   map[message.NodeID]time.Time
+	round      uint64 // counts the calls of refresh
+	lastChange uint64 // the greatest changedIn
+	reporting  bool   // a call of ReportRuns is in progress
 }
 
 // mapVersion identifies the state of a company on one node.
@@ -50,6 +52,7 @@ type cachedMap struct {
 	*heapmap.Map            // nil until a read succeeds
 	have, want   mapVersion // of Map, and of the latest picture
 	behindSince  time.Time  // when have and want were first seen to differ after a read
+	changedIn    uint64     // the round in which Map.Last was seen to change; companies share no clock that could order their changes
 }
 
 func newMapReader(ac AdminClient, patience time.Duration) *mapReader {
@@ -77,7 +80,7 @@ func (r *mapReader) refresh(ctx context.Context, s picture.State) map[message.Co
 	for id, c := range r.companies {
 		if c.Map != nil {
 			lags := !c.behindSince.IsZero() && time.Since(c.behindSince) > mapMaxLag
-			all[id] = dotgen.CompanyMap{Map: c.Map, Old: lags || !c.have.leads || !c.want.leads}
+			all[id] = dotgen.CompanyMap{Map: c.Map, Old: lags || !c.have.leads || !c.want.leads, Superseded: c.changedIn < r.lastChange}
 		}
 	}
 	return all
@@ -107,6 +110,7 @@ func (r *mapReader) startReport(ctx context.Context) <-chan struct{} {
 func (r *mapReader) startReads(ctx context.Context, s picture.State) (started []chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.round++
 	byNode := map[message.NodeID][]mapVersion{}
 	for _, company := range s.Companies {
 		if company.ID == 0 {
@@ -167,6 +171,9 @@ func (r *mapReader) readNode(ctx context.Context, n message.NodeID, versions []m
 		blocks += m.Allocations
 		r.mu.Lock()
 		if c := r.companies[v.company]; c.want.node == n { // otherwise a new leader may have answered first
+			if c.Map != nil && m.Last.Index > c.Last.Index {
+				c.changedIn, r.lastChange = r.round, r.round
+			}
 			c.Map, c.have, c.behindSince = m, v, time.Time{}
 		}
 		r.mu.Unlock()

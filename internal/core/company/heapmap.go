@@ -52,16 +52,11 @@ func (c *Company) heads() map[message.Addr][]byte {
 func (s *MapSource) Map() heapmap.Map {
 	c, m, b := s.extents, s.figures, heapmap.NewBuilder(heapmap.MaxRanges)
 	end := c.cfg.firstAddr()
-	add := func(r heapmap.Range) {
-		r.Changed = r.Contains(m.Last.Address)
-		b.Add(r)
-		end = r.End()
-	}
 	tag := c.nextName(0)
 	ordered.Ascend(c.records, func(r record) bool {
 		x := c.rangeOf(r)
 		if gap := uint64(x.Address - end); gap > 0 {
-			add(heapmap.Range{Address: end, Length: gap, Contents: heapmap.Contents{Holes: 1, HoleBytes: gap}})
+			b.Add(heapmap.Range{Address: end, Length: gap, Contents: heapmap.Contents{Holes: 1, HoleBytes: gap}})
 		}
 		if tag.At < r.at {
 			tag = c.nextName(r.at)
@@ -73,7 +68,8 @@ func (s *MapSource) Map() heapmap.Map {
 			m.TableBytes = remaining(m.TableBytes, c.backed(r))
 		}
 		x.Head = s.heads[x.Address]
-		add(x)
+		b.Add(x)
+		end = x.End()
 		return true
 	})
 	m.Ranges = b.Ranges()
@@ -112,6 +108,6 @@ func (c *Company) noteChange(op message.Op, a message.Addr) {
 	switch op {
 	case message.LEASE, message.RELEASE, message.EXPIRE, message.MAP, message.TAG:
 	default:
-		c.lastOperation = heapmap.Change{Operation: op.Spec().LogText, Address: a}
+		c.lastOperation = heapmap.Change{Operation: op.Spec().LogText, Address: a, Index: c.index}
 	}
 }

@@ -31,7 +31,7 @@ func queryPageTables(r *run) {
 		}
 		r.operate("draw the heap", func(ctx context.Context) error {
 			graph, err := r.admin.Graph(ctx, "allocations")
-			drawn := regexp.MustCompile(at.String()+`(: |\\n)12 KiB`).FindAllString(graph, -1)
+			drawn := regexp.MustCompile(at.String()+`(: 12 KiB|\\n12345 B)`).FindAllString(graph, -1)
 			if err == nil && len(drawn) != rows {
 				err = fmt.Errorf("%d blocks at %s, want %d", len(drawn), at, rows)
 			}

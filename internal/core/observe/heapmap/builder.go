@@ -38,7 +38,7 @@ func (b *Builder) push(r *Range) {
 		alike := last.IsArena() && r.IsArena() || last.IsReserved() && r.IsReserved()
 		if alike || last.weight()+r.weight() <= b.maxWeight {
 			last.add(r.Contents)
-			*last = Range{Address: last.Address, Length: uint64(r.End() - last.Address), Contents: last.Contents, Changed: last.Changed || r.Changed}
+			*last = Range{Address: last.Address, Length: uint64(r.End() - last.Address), Contents: last.Contents}
 			return
 		}
 	}

@@ -54,12 +54,10 @@ func TestMergingLosesNothing(t *testing.T) {
 			}
 			in.Ranges, end = append(in.Ranges, r), r.End()
 		}
-		changed := &in.Ranges[len(in.Ranges)/2]
-		changed.Changed = true
 		limit := rapid.IntRange(1, 50).Draw(t, "limit")
 		out, next := Map{Ranges: Merge(in.Ranges, limit)}, message.Addr(message.HeapBase)
 		for _, r := range out.Ranges {
-			if r.Address != next || r.Changed != r.Contains(changed.Address) || r.IsBlock() && r.BlockBytes != r.Length {
+			if r.Address != next || r.IsBlock() && r.BlockBytes != r.Length {
 				t.Fatalf("after %s: %+v", next, r)
 			}
 			next = r.End()

@@ -29,6 +29,7 @@ type Map struct {
 type Change struct {
 	Operation string       `json:"operation,omitempty"` // as `log` shows it
 	Address   message.Addr `json:"address,omitzero"`    // 0 for a change of keys
+	Index     uint64       `json:"index,omitempty"`     // of its log entry
 }
 
 // Range is one extent or hole, or several adjacent ones.
@@ -36,7 +37,6 @@ type Range struct {
 	Address message.Addr `json:"address"`
 	Length  uint64       `json:"length"` // of the addresses that it covers, with padding
 	Contents
-	Changed bool `json:"changed,omitempty"` // it contains the address of the last change
 
 	// The remaining fields describe a range that is a single block.
 	State message.State   `json:"state,omitempty"`
