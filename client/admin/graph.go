@@ -76,7 +76,7 @@ type renderer struct {
 	maps *mapReader
 
 	tenures      []message.Tenure
-	terms        map[message.CompanyID]uint64 // the last term seen of each company
+	terms        map[message.CompanyID]uint64 // the last term seen of each company; 0 while it has no leader
 	lastElection time.Time                    // when a term last changed
 }
 
@@ -109,11 +109,14 @@ func (r *renderer) render(ctx context.Context, s picture.State) (string, error) 
 	return dotgen.DrawHeap(heap), ctx.Err()
 }
 
-// refreshElections refetches the election history for a while after each change of term, because nodes learn of an election
+// refreshElections refetches the election history for a while after each change of leadership, because nodes learn of it
 // at different times.
 func (r *renderer) refreshElections(ctx context.Context, s picture.State) (err error) {
 	for _, c := range s.Companies {
-		if r.terms[c.ID] != c.Term {
+		if c.Leader == nil { // a leader can be lost, and return, within one term
+			c.Term = 0
+		}
+		if term, seen := r.terms[c.ID]; !seen || term != c.Term {
 			r.terms[c.ID], r.lastElection = c.Term, time.Now()
 		}
 	}
