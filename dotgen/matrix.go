@@ -91,7 +91,7 @@ func (t *table) marks(c picture.Company, nodes []picture.Node, nodeStates map[me
 			t.cell("", "")
 			continue
 		}
-		fill, text := fillWarn, ownership(o, nodeStates)
+		fill, text := fillWarn, votePrefix(c, o)+ownership(o, nodeStates)
 		about := text
 		switch o.Mark {
 		case picture.Leads:
@@ -101,7 +101,7 @@ func (t *table) marks(c picture.Company, nodes []picture.Node, nodeStates map[me
 		case picture.Owns, "":
 			fill, text, about = fillOwn, signOwns, "follower"
 		default:
-			text = small("#222222", plain(sign(o.Mark)))
+			text = small("#222222", plain(votePrefix(c, o)+sign(o.Mark)))
 		}
 		t.cell(attr("TITLE", companyName(c.ID)+" on "+nodeName(n.ID)+": "+about)+`HREF="#" BGCOLOR="`+fill+`"`, text)
 	}

@@ -118,6 +118,14 @@ func inkOf(s health.State) string {
 	return inkOrange
 }
 
+// votePrefix turns "candidate" and "voted" into the words for a pre-vote, if that is what a company is holding.
+func votePrefix(c picture.Company, o picture.Owner) string {
+	if c.Votes != nil && c.Votes.PreVote && (o.Mark == picture.Asks || o.Mark == picture.Grants) {
+		return "pre-"
+	}
+	return ""
+}
+
 // ownership describes an owner's condition. It returns "" for a healthy leader or follower.
 func ownership(o picture.Owner, states map[message.NodeID]string) string {
 	switch o.Mark {
@@ -152,7 +160,7 @@ func ownersText(c picture.Company, states map[message.NodeID]string) string {
 	words := []string{}
 	for _, o := range c.Owners {
 		w := o.Node.String()
-		if s := ownership(o, states); s != "" {
+		if s := votePrefix(c, o) + ownership(o, states); s != "" {
 			w += " (" + s + ")"
 		} else if o.Mark == picture.Leads {
 			w += signLead

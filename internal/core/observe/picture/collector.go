@@ -51,6 +51,7 @@ type changeRate struct {
 type ballot struct {
 	Votes
 	preVote bool
+	asked   bool  // a request or a grant has shown the candidacy; a refusal does not, because it has the voter's term
 	at      int64 // when the last vote arrived
 }
 
@@ -109,10 +110,10 @@ func (t *Collector) vote(now int64, v message.Vote) {
 	case v.Term == r.Term && v.Trial == r.preVote && v.For != r.Asks && v.For == v.By && now-r.at > 0:
 		r.Votes = Votes{Term: v.Term, Asks: v.For, Yes: []message.NodeID{}, No: []message.NodeID{}} // of two concurrent candidates, show the later one
 	}
-	if v.For != r.Asks || v.Trial != r.preVote {
+	if v.For != r.Asks || v.Trial != r.preVote || v.Yes && v.Term != r.Term {
 		return
 	}
-	r.at = now
+	r.at, r.asked = now, r.asked || v.Yes
 	if v.By == v.For {
 		return
 	}
@@ -127,6 +128,14 @@ func (t *Collector) vote(now int64, v message.Vote) {
 	}
 	slices.Sort(r.Yes)
 	slices.Sort(r.No)
+}
+
+// underWay reports whether the candidate, which has the given status, may still be asking. Raft makes it a follower when it learns
+// of a higher term, and a pre-candidate's own term is below the one that it asks for.
+func (b *ballot) underWay(c health.Company, candidate message.NodeStatus) bool {
+	return b.asked && !slices.Contains(c.Missing, b.Asks) && !slices.ContainsFunc(candidate.Replicas, func(r message.ReplicaStatus) bool {
+		return r.Company == c.ID && (r.Term > b.Term || r.Term == b.Term && (b.preVote || r.Leader != nil))
+	})
 }
 
 // State builds the state at the time now.
@@ -155,9 +164,9 @@ func (t *Collector) State(now int64, d *message.Directory) State {
 		if c.Leader != nil {
 			v.Changes[c.ID] = t.nodes[*c.Leader].changes[c.ID].perSecond
 			delete(t.ballots, c.ID)
-		} else if r := t.ballots[c.ID]; r != nil && now-r.at <= showVotesMS {
+		} else if r := t.ballots[c.ID]; r != nil && now-r.at <= showVotesMS && r.underWay(c, v.Statuses[r.Asks]) {
 			votes := r.Votes
-			votes.Needs = len(c.Owners)/2 + 1
+			votes.Needs, votes.PreVote = len(c.Owners)/2+1, r.preVote
 			v.Votes[c.ID] = votes
 		}
 	}

@@ -139,3 +139,28 @@ func TestRoundBytes(t *testing.T) {
 		}
 	})
 }
+
+// Node 1, the leader of term 4, is gone. Node 2 is shown as asking only while it does.
+func TestOnlyACandidateAsks(t *testing.T) {
+	preVote := message.Vote{Company: 1, Term: 5, For: 2, By: 2, Yes: true, Trial: true}
+	for name, c := range map[string]struct {
+		vote    message.Vote
+		term    uint64
+		process string
+		asks    bool
+	}{
+		"a pre-candidate":              {preVote, 4, "alive", true},
+		"it voted for another":         {preVote, 5, "alive", false},
+		"it died":                      {preVote, 4, "dead", false},
+		"a refusal from a higher term": {message.Vote{Company: 1, Term: 6, For: 2, By: 0}, 6, "alive", false},
+	} {
+		v, collector := cluster(), &Collector{Fresh: 3000}
+		r := &v.Statuses[2].Replicas[1]
+		r.Term, r.Leader = c.term, nil
+		collector.Launched(true, map[message.NodeID]string{2: c.process}, nil)
+		collector.Hear(1000, message.Pulse{NodeStatus: v.Statuses[2], Votes: []message.Vote{c.vote}}, health.Clock{})
+		if got := collector.State(1000, v.Directory).Companies[1].Votes; (got != nil) != c.asks || c.asks && !got.PreVote {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}

@@ -163,3 +163,13 @@ func TestApplyRefuses(t *testing.T) {
 		}
 	}
 }
+
+func TestLastOwnerIsNotCatchingUp(t *testing.T) {
+	v := cluster()
+	last := v.Statuses[0]
+	last.CaughtUp = false
+	v.Statuses = map[message.NodeID]message.NodeStatus{0: last}
+	if n := drawn(v).Nodes[0]; n.CatchingUp {
+		t.Errorf("%+v", n)
+	}
+}

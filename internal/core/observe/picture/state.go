@@ -88,8 +88,8 @@ type Mark string
 // The marks, in order of precedence.
 const (
 	Away   Mark = "away"   // does not answer, or does not serve
-	Asks   Mark = "asks"   // is a candidate
-	Grants Mark = "grants" // has voted for the candidate
+	Asks   Mark = "asks"   // is a candidate or a pre-candidate
+	Grants Mark = "grants" // has granted it a vote or a pre-vote
 	Leads  Mark = "leads"
 	Cut    Mark = "cut"    // serves, and does not reach the leader or, without one, a majority
 	Joins  Mark = "joins"  // is a learner that is catching up
@@ -105,6 +105,8 @@ type Votes struct {
 	Yes   []message.NodeID `json:"yes"`
 	No    []message.NodeID `json:"no"`
 	Needs int              `json:"needs"` // votes needed, including the candidate's
+	// PreVote is set while Asks is a pre-candidate: it only asks whether it could win Term, and nobody has voted.
+	PreVote bool `json:"pre_vote,omitempty"`
 }
 
 // Space is the usage of a company's address window, in cells of equal size from its base.
