@@ -61,12 +61,13 @@ func (ac AdminClient) RaftLogs(ctx context.Context, company message.CompanyID, b
 	indexes := v.Indexes(raftTail) // if a log lags, the others must report their entries at its end too
 	v = ask(raftlog.Query{Tail: raftTail, Indexes: indexes}, func(r *raftlog.Replica) bool { return r.Lacks(indexes) })
 	ac.addProcessStates(ctx, v.Replicas)
-	ac.markPartitioned(ctx, d, c, v.Replicas)
+	ac.markPartitioned(ctx, d, c, v)
 	return v, ctx.Err()
 }
 
-// markPartitioned marks the voters that an injected fault separates from a majority. Their own state shows that only after a timeout.
-func (ac AdminClient) markPartitioned(ctx context.Context, d *message.Directory, c *message.Company, all []raftlog.Replica) {
+// markPartitioned marks the voters that an injected fault separates from the leader or, if no leader reaches a majority, from a
+// majority. Package health has the same rule. Their own state shows it only after a timeout.
+func (ac AdminClient) markPartitioned(ctx context.Context, d *message.Directory, c *message.Company, v raftlog.View) {
 	list := ac.backend.Launcher().Faults
 	if list == nil {
 		return
@@ -80,9 +81,18 @@ func (ac AdminClient) markPartitioned(ctx context.Context, d *message.Directory,
 			voters = append(voters, o.Node)
 		}
 	}
-	connected := health.MayLead(voters, len(voters), health.CutBy(faults, len(d.Nodes)))
-	for i := range all {
-		if r := &all[i]; r.Answered() && slices.Contains(voters, r.Node) && !slices.Contains(connected, r.Node) {
+	cuts := health.CutBy(faults, len(d.Nodes))
+	able := health.MayLead(voters, len(voters), cuts)
+	for i := range v.Replicas {
+		r := &v.Replicas[i]
+		leader, cut := r.Leader, !slices.Contains(able, r.Node)
+		if l := v.Leader(); l != nil {
+			leader = &l.Node
+		}
+		if leader != nil && slices.Contains(able, *leader) {
+			cut = cuts[[2]message.NodeID{r.Node, *leader}] || cuts[[2]message.NodeID{*leader, r.Node}]
+		}
+		if cut && r.Answered() && slices.Contains(voters, r.Node) {
 			r.State = raftlog.CutOff
 		}
 	}

@@ -50,8 +50,9 @@ func (ac AdminClient) pollOnce(ctx context.Context) picture.State {
 // WatchPicture calls show with the current picture, and again whenever it changes. It returns the error of ctx when that
 // ends.
 //
-// State changes, such as a new leader, appear within a tenth of a second. Metrics refresh once a second, and less often in a
-// cluster of more than 100 nodes. show is called from one goroutine, and changes that occur while it runs are coalesced.
+// State changes, such as a new leader, appear within a tenth of a second, and a node that falls silent within about two seconds.
+// Metrics refresh once a second. Both take longer in a cluster of more than 100 nodes. show is called from one goroutine, and changes
+// that occur while it runs are coalesced.
 func (ac AdminClient) WatchPicture(ctx context.Context, show func(picture.State)) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err

@@ -31,6 +31,7 @@ type poller struct {
 	admin        AdminClient
 	ctx          context.Context
 	interval     time.Duration
+	hold         time.Duration // how long a node may hold a poll; a paused node is noticed pulseGrace later
 	tasks        sync.WaitGroup
 	changed      chan struct{} // signals a state change, as opposed to new metrics
 	responded    chan struct{} // signals that a node or the launcher has answered or proved unreachable
@@ -46,8 +47,9 @@ type poller struct {
 func newPoller(ctx context.Context, ac AdminClient) *poller {
 	p := &poller{admin: ac, ctx: ctx, changed: make(chan struct{}, 1), responded: make(chan struct{}, 1), needLauncher: make(chan struct{}, 1),
 		tried: map[message.NodeID]bool{}, polling: map[message.NodeID]bool{}, launcherTried: ac.backend.Launcher().States == nil && ac.backend.Launcher().Faults == nil}
-	p.interval = max(pulseInterval, time.Duration(len(ac.backend.Directory().Present()))*pulseInterval/100)
-	p.reports.Fresh = (p.interval + 2*time.Second).Milliseconds()
+	p.hold = max(pulseInterval/2, time.Duration(len(ac.backend.Directory().Present()))*pulseInterval/100)
+	p.interval = max(pulseInterval, p.hold)
+	p.reports.Fresh = (p.hold + pulseGrace).Milliseconds()
 	return p
 }
 
@@ -64,7 +66,7 @@ func (p *poller) startPolling() {
 }
 
 // pollNode polls a node until it leaves the cluster. A single reply may get lost, so the node counts as unreachable only
-// after two failures in a row.
+// after two failures in a row, or when its last report is no longer fresh.
 func (p *poller) pollNode(n message.NodeID) {
 	defer func() {
 		p.mu.Lock()
@@ -78,7 +80,7 @@ func (p *poller) pollNode(n message.NodeID) {
 		if d := p.admin.backend.Directory().Node(n); d == nil || d.Gone {
 			return
 		}
-		_, version, err := p.pulse(n, seen, p.interval)
+		_, version, err := p.pulse(n, seen, p.hold)
 		if p.ctx.Err() != nil {
 			return
 		}
