@@ -208,6 +208,9 @@ func TestBrowserMovesToALivingNode(t *testing.T) {
 	l, pages := pageOf(t, "-n", "5", "--memory", "64MiB")
 	b := openTab(t)
 	b.open(pages[0] + "#node=3&tables=1&theme=dark")
+	// Advancing the page's clock stands for a node that has stopped sending updates.
+	b.do("age the state", js(`{ let ms = performance.now(); performance.now = () => (ms += 2000); }`))
+	b.until("an unknown health", `document.querySelector("#health").innerText.includes("unknown") && document.querySelector("#words").innerText.startsWith("as of ")`)
 	if a := l.do("kill 0"); !a.OK {
 		t.Fatal(a.Error)
 	}

@@ -19,8 +19,8 @@ var signs = []struct {
 	{picture.Leads, "L", "leader", strong},
 	{picture.Owns, "o", "follower", plain},
 	{picture.Away, "x", "unreachable", bad},
-	{picture.Asks, "?", "candidate", warn},
-	{picture.Grants, "y", "voted yes", warn},
+	{picture.Asks, "?", "campaigns", warn},
+	{picture.Grants, "y", "said yes", warn},
 	{picture.Cut, "/", "cut off", bad},
 	{picture.Behind, "~", "lagging", plain},
 	{picture.Joins, "+", "joining", plain},
@@ -153,13 +153,16 @@ func list(c picture.Company) (row cell) {
 func (f *frame) note(c picture.Company) cell {
 	if v := c.Votes; v != nil {
 		text := fmt.Sprintf("candidate n%s", v.Asks)
+		if v.PreVote {
+			text = "pre-" + text
+		}
 		if len(v.Yes) > 0 {
 			text += ", yes: " + ids(v.Yes)
 		}
 		if len(v.No) > 0 {
 			text += ", no: " + ids(v.No)
 		}
-		return styled(text, warn)
+		return styled("no leader", bad).and("; "+text, plain)
 	}
 	switch {
 	case c.Unknown:
@@ -217,7 +220,7 @@ func (f *frame) about(c picture.Company) (lines []string) {
 	if c.ID == 0 || c.Unknown {
 		return lines
 	}
-	text = fmt.Sprintf("base %s: %s of %s used by %s", c.Base, message.RoughSize(c.Used), message.RoughSize(c.Capacity), count(c.Allocations, "allocation"))
+	text = fmt.Sprintf("base %s: %s of %s used, %s", c.Base, message.RoughSize(c.Used), message.RoughSize(c.Capacity), count(c.Allocations, "allocation"))
 	if c.Ops > 0 {
 		text += ", " + rate(c.Ops) + " changes/s"
 	}

@@ -92,6 +92,9 @@ func percent(part, all uint64) string {
 	if all == 0 {
 		return "-"
 	}
+	if part > 0 && part < all/100 {
+		return "<1%"
+	}
 	return fmt.Sprintf("%.0f%%", 100*float64(part)/float64(all))
 }
 

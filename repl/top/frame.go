@@ -247,10 +247,13 @@ func (f *frame) nodes(room int) {
 		row := []cell{f.name(n), f.condition(n), word(ids(n.Leads)), word(size(n.Memory)), word(rate(n.Ops)), nil,
 			word(latency(n.P99US)), f.links(n.ID)}
 		switch n.State {
-		case "dead":
+		case "dead", "paused":
 			row[4], row[7] = word("-"), word("-")
 		case "silent", "unknown":
 			row[4] = word("?")
+			if row[7][0].text == "ok" { // no fault was injected, but nothing shows that the links work
+				row[7] = word("?")
+			}
 		}
 		if len(columns) > len(row) {
 			row = append(row, word(size(n.DiskFree)), word(ids(n.Owns)), word(n.Address))

@@ -1,6 +1,6 @@
 // Which node owns and leads what: a table of companies and nodes, and how full each company's addresses are.
 
-import { attribute, bytes, companyName, count, generation, icon, make, prose, rough, Rows, say, span, svg } from "./dom.js";
+import { attribute, bytes, clock, companyName, count, generation, icon, make, prose, rough, Rows, say, span, svg } from "./dom.js";
 import { mostOnCircle, shades, stripCells } from "./layout.js";
 
 /** @typedef {import("./state.js").State} State */
@@ -11,8 +11,8 @@ const meanings = {
   leads: "leader",
   owns: "follower",
   away: "unreachable",
-  asks: "candidate",
-  grants: "voted",
+  asks: "campaigning",
+  grants: "said yes",
   cut: "cut off",
   joins: "joining",
   leaves: "leaving",
@@ -28,13 +28,14 @@ const cells = 512;
  * @param {number} at
  */
 function remark(company, at) {
-  const lost = company.lost_ms && !company.unknown ? `, ${span(Math.max(0, at - company.lost_ms))} without a leader` : "";
-  if (!company.votes) {
-    return company.why ? company.why + lost : "";
+  const lost = company.lost_ms && !company.unknown ? ` for ${span(Math.max(0, at - company.lost_ms))}` : "";
+  // An election says less than the reason if too few owners are left to win it.
+  if (!company.votes || company.owners.filter((o) => o.mark !== "away").length < company.votes.needs) {
+    return company.why ? `${company.state}${lost}: ${company.why}` : "";
   }
   const v = company.votes;
-  const gave = (/** @type {number[]} */ all, /** @type {string} */ what) => (all.length > 0 ? `; ${all.map((n) => `n${n}`).join(", ")} voted ${what}` : "");
-  return `n${v.asks} is a candidate in term ${generation(v.term, "term")}${gave(v.yes.filter((n) => n !== v.asks), "yes")}${gave(v.no, "no")}; ${v.needs} votes needed${lost}`;
+  const gave = (/** @type {number[]} */ all, /** @type {string} */ what) => (all.length > 0 ? `; ${all.map((n) => `n${n}`).join(", ")} said ${what}` : "");
+  return `${company.state}${lost}: n${v.asks} is a ${v.pre_vote ? "pre-candidate for" : "candidate in"} term ${generation(v.term, "term")}${gave(v.yes.filter((n) => n !== v.asks), "yes")}${gave(v.no, "no")}; ${v.needs} votes needed`;
 }
 
 /** The table of companies and nodes. */
@@ -161,13 +162,15 @@ export class AddressSpace {
   draw(row, company) {
     const [, , strip, room] = row.children;
     const space = company.space;
+    // Only a leader measures the layout.
+    const free = space ? `, largest free ${bytes(space.free)}${company.leader === undefined ? ` as of ${clock(space.at_ms)}` : ""}` : "";
     // Until somebody has looked where allocations are, the strip tells how much they are.
     const used = space?.used ?? "9".repeat(company.capacity ? Math.ceil((company.used / company.capacity) * cells) : 0);
     attribute(strip, "viewBox", `0 0 ${space ? stripCells(space, company.capacity) : cells} 1`);
     attribute(strip, "data-cell", space ? space.cell : company.capacity / cells);
     strip.classList.toggle("unknown", Boolean(company.unknown));
     shades(company.unknown ? "" : used).forEach((d, i) => attribute(strip.children[i], "d", d));
-    say(room, company.unknown ? "unknown: no owner is reachable" : `${count(company.allocations, "allocation")}, ${space ? `largest free ${bytes(space.free)}` : `${bytes(company.used)} of ${bytes(company.capacity)}`}`);
+    say(room, company.unknown ? "unknown: no owner is reachable" : `${bytes(company.used)} used, ${count(company.allocations, "allocation")}${free}`);
   }
 
   /**

@@ -37,6 +37,14 @@ const viewChoice = /** @type {HTMLSelectElement} */ (byId("view"));
 /** Whether the stream runs, and what else there is to say of it. */
 let live = false;
 let excuse = "";
+/** When the page last heard of the cluster, by its own clock. */
+let lately = 0;
+
+/** Whether the newest state is out of date. A node sends one every second, and less often with more than 100 nodes. */
+function stale() {
+  const state = history.moments.at(-1)?.state;
+  return !old && state !== undefined && (!live || performance.now() - lately > 700 + Math.max(1000, 10 * state.nodes.length));
+}
 
 /** @param {number} node */
 function select(node) {
@@ -59,6 +67,7 @@ function draw() {
 
 function paint() {
   const moment = timeline.moment();
+  const outdated = stale();
   if (moment) {
     const state = moment.state;
     const now = timeline.at === null;
@@ -69,8 +78,8 @@ function paint() {
         raft.open(1);
       }
     }
-    header(state);
-    figure.show(state, selected, now && live);
+    header(now && outdated ? { ...state, verdict: `as of ${clock(state.at_ms)}: ${state.verdict}` } : state, now && outdated);
+    figure.show(state, selected, now && live && !outdated);
     if (live) {
       raft.follow(token, viewChoice.value);
     }
@@ -88,18 +97,24 @@ function paint() {
     timeline.draw();
   }
   document.body.classList.toggle("past", timeline.at !== null);
-  say(byId("link-state"), old ? `recorded ${new Date(history.moments.at(-1)?.at ?? 0).toLocaleString()}` : live ? "live" : excuse || "connecting");
-  attribute(byId("link-state"), "data-live", live);
+  document.body.classList.toggle("stale", outdated);
+  const link = outdated ? `no update for ${Math.round((performance.now() - lately) / 1000)} s` : "live";
+  say(byId("link-state"), old ? `recorded ${new Date(history.moments.at(-1)?.at ?? 0).toLocaleString()}` : live ? link : excuse || "connecting");
+  attribute(byId("link-state"), "data-live", live && !outdated);
 }
 
-/** @param {State} state */
-function header(state) {
+/**
+ * @param {State} state
+ * @param {boolean} outdated
+ */
+function header(state, outdated) {
   const badge = byId("health");
-  if (badge.dataset.state !== state.state) {
-    badge.dataset.state = state.state;
-    badge.replaceChildren(icon(state.state), ` ${state.state}`);
-    document.title = `${state.state}: dmalloc`;
-    const colour = { healthy: "%232e8b57", degraded: "%23c77700", unavailable: "%23c62828" }[state.state] ?? "gray";
+  const health = outdated ? "unknown" : state.state;
+  if (badge.dataset.state !== health) {
+    badge.dataset.state = health;
+    badge.replaceChildren(outdated ? "?" : icon(health), ` ${health}`);
+    document.title = `${health}: dmalloc`;
+    const colour = { healthy: "%232e8b57", degraded: "%23c77700", unavailable: "%23c62828", unknown: "gray" }[health];
     attribute(/** @type {Element} */ (document.querySelector("link[rel=icon]")), "href", `data:image/svg+xml,<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 16 16'><circle cx='8' cy='8' r='7' fill='${colour}'/></svg>`);
   }
   const partial = state.partial ?? (state.own ? "only the view of the node that serves this page" : "");
@@ -117,7 +132,7 @@ function header(state) {
   if (list.childElementCount === 0) {
     list.append(...figures.map(([name]) => make("div", {}, make("dt", {}, name), make("dd"))));
   }
-  figures.forEach(([, value], i) => say(list.children[i].children[1], value));
+  figures.forEach(([, value], i) => say(list.children[i].children[1], outdated ? "?" : value));
   const box = byId("warnings");
   const all = state.warnings.join("\n");
   box.hidden = all === "";
@@ -156,15 +171,11 @@ setInterval(() => {
 /** @type {AbortController | null} */
 let listening = null;
 
-/** When the page last heard of the cluster, by its own clock. */
-let lately = 0;
 setInterval(() => {
-  const silent = Math.round((performance.now() - lately) / 1000);
-  document.body.classList.toggle("stale", !old && (!live || silent >= 3));
-  if (live && silent >= 3) {
-    say(byId("link-state"), `no update for ${silent} s`);
+  if (stale()) {
+    draw();
   }
-}, 1000);
+}, 200);
 
 /** Follows the cluster until the page is hidden. */
 async function follow() {
