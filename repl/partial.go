@@ -31,6 +31,9 @@ func Partial(run func(*Shell, *Call) (Result, error)) func(*Shell, *Call) (Resul
 		}
 		if len(gaps.Nodes) > 0 {
 			r.Fields = append(r.Fields, Field{"missing_nodes", gaps.Nodes})
+			if r.Empty != "" {
+				r.Empty = "on the reachable nodes: " + r.Empty
+			}
 		}
 		r.Note = strings.Trim(r.Note+"\n"+strings.Join(gaps.Notes(), "\n"), "\n")
 		return r, nil

@@ -54,6 +54,9 @@ func (r Result) shownCell(column, cell string) string {
 	if n, err := strconv.ParseUint(cell, 10, 64); err == nil && !r.Literal {
 		switch column {
 		case "term":
+			if n == 0 { // terms begin at 1, so no leader has reported one
+				return "?"
+			}
 			return message.TermText(n)
 		case "index", "version", "rev":
 			return message.IndexText(n)

@@ -122,7 +122,7 @@ func TestListingsDuringAnOutage(t *testing.T) {
 			l.lists(t, "json", line, 1, code, `"stale_companies":[0]`, `"todo"`)
 		}
 		l.lists(t, "json", "t company 3", 0, `"b3"`)
-		l.lists(t, "table", "companies", 0, "?")
+		l.lists(t, "table", "companies", 0, "none     ?", "?\n")
 	})
 }
 

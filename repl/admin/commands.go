@@ -86,7 +86,7 @@ func companies(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			listing.From(c.Ctx).MarkStale(x.ID)
 		}
 		if x.Alive == 0 && s.Output == "table" {
-			row[6], row[7], row[9] = "?", "?", "?"
+			row[7], row[9] = "?", "?"
 		}
 		if x.ID == 0 { // it holds no memory
 			row[1], row[2], row[7], row[8], row[9] = "directory", "", "", "", ""

@@ -29,7 +29,7 @@ func memory(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Mapped uint64 `json:"mapped,omitempty"`
 	}
 	all := []row{}
-	r := repl.Result{Columns: []string{"node", "resident", "limit", "pages", "heap_limit", "cache", "cache_limit"}, Narrow: narrowMemory, Empty: "no node is reachable"}
+	r := repl.Result{Columns: []string{"node", "resident", "limit", "pages", "heap_limit", "cache", "cache_limit"}, Narrow: narrowMemory}
 	rest := func(name string) bool { return name != "pages" && name != "cache" }
 	for _, p := range (message.MemoryUse{}).Parts() {
 		if rest(p.Name) {

@@ -57,7 +57,7 @@ func allocationRoutes() []web.Route {
 				{Name: "state", About: "only allocations in this state: allocated, reserved, part or freeing"}},
 			Status: http.StatusOK, Handler: web.Listing(web.Handle(decodeFilter, listAllocations))},
 		{Method: "GET", Path: "/v1/allocations/{addr}", Name: "getAllocation", Scope: web.ScopeFull, Role: message.ReadOnly, About: "show the allocation that contains an address, with its companies and their owners and leaders",
-			Status: http.StatusOK, Codes: memoryCodes[:1], Handler: web.Handle(decodeAddress, getAllocation)},
+			Status: http.StatusOK, Codes: memoryCodes[:1], Handler: web.Listing(web.Handle(decodeAddress, getAllocation))},
 		{Method: "DELETE", Path: "/v1/allocations/{addr}", Name: "free", Scope: web.ScopeFull, Role: message.ReadWrite, Receipts: true, About: "free the allocation that starts at an address", Keyed: true,
 			Status: http.StatusNoContent, Codes: []message.Code{message.NotAllocated, message.AlreadyFree, message.Leased, message.InUse}, Handler: web.Handle(decodeFree, free)},
 	}
