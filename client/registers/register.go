@@ -34,7 +34,7 @@ type sharedState struct {
 	writer        message.ClientID // the writer ID in tags; independent of the client ID of requests to companies
 	mu            sync.Mutex       // guards config, place and nodes
 	config        message.Registers
-	place         *ring.Placement
+	place         *ring.Placement // of config; nil until it is needed
 	nodes         map[message.NodeID]replicaStats
 	opCounter     atomic.Uint64 // numbers the operations, and rotates the replica order
 	oneRoundReads atomic.Uint64 // reads that took one round, not yet reported to a node
@@ -60,14 +60,18 @@ func (s *sharedState) hedgeDelay(floor time.Duration) time.Duration {
 func Learn(rc RegisterClient, c message.Registers) {
 	rc.shared.mu.Lock()
 	defer rc.shared.mu.Unlock()
-	if rc.shared.place == nil || c.Epoch > rc.shared.config.Epoch {
-		rc.shared.config, rc.shared.place = c.Clone(), ring.Place(c)
+	if rc.shared.config.Epoch == 0 || c.Epoch > rc.shared.config.Epoch {
+		rc.shared.config, rc.shared.place = c.Clone(), nil
 	}
 }
 
+// placement computes the placement on first use, because that is expensive and most clients use no registers.
 func (rc RegisterClient) placement() *ring.Placement {
 	rc.shared.mu.Lock()
 	defer rc.shared.mu.Unlock()
+	if rc.shared.place == nil {
+		rc.shared.place = ring.Place(rc.shared.config)
+	}
 	return rc.shared.place
 }
 
