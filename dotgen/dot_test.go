@@ -142,7 +142,10 @@ func render(t *testing.T, text, format string) string {
 
 func TestGraphvizAcceptsOutput(t *testing.T) {
 	for name, text := range pictures() {
-		t.Run(name, func(t *testing.T) { render(t, text, "svg") })
+		t.Run(name, func(t *testing.T) {
+			render(t, text, "svg")
+			render(t, text, "xdot")
+		})
 	}
 }
 

@@ -205,8 +205,8 @@ func (d *heapDrawing) cell(t *table, s *section, r *heapmap.Range, columns int) 
 	switch {
 	case s.changed(r):
 		border = `BORDER="2" COLOR="` + inkBlue + `"`
-	case r.IsHole():
-		border = `BORDER="1" STYLE="dashed" COLOR="` + inkGrey + `"`
+	case r.IsHole(): // not dashed: a cell with that style crashes `dot -Txdot` in Graphviz 2.43
+		border = `BORDER="1" COLOR="` + inkGrey + `"`
 	}
 	t.cell(fmt.Sprintf(`id="%s" TITLE="%s: %s" HREF="#" BGCOLOR="%s" WIDTH="%d" HEIGHT="%d" %s`,
 		l.id(), l.address, hint(whole), l.fill, columns*sheetWidth/d.style.columns, d.style.height, border), text)
