@@ -10,14 +10,17 @@ import (
 	"dmalloc/repl/internal/format"
 )
 
-// topicsTopic is the word under which `h` lists the groups and terms.
-const topicsTopic = "topics"
+const (
+	topicsTopic = "topics" // the word under which `h` lists the groups and terms
+	allTopic    = "all"    // the word under which it lists every command
+)
 
 func helpVerb() Verb {
 	return Verb{Name: "h", Aliases: []string{"help", "?"}, Forms: []string{"[COMMAND] [SUBCOMMAND]", "TOPIC..."}, Run: (*Shell).help, Effects: []Effect{NoChange},
 		Does: "show help for commands, terms and error codes",
 		Each: []string{"list the commands, or explain one with examples", "explain a term, a command group or an error code"},
-		More: "You can abbreviate most commands to a unique prefix. A ';' ends a command and # starts a comment, except in commands that take the rest of the line as text. " +
+		More: "In an interactive shell, `h` shows the basic commands, and `h all` shows every command. Any other word is searched for in the help. " +
+			"You can abbreviate most commands to a unique prefix. A ';' ends a command and # starts a comment, except in commands that take the rest of the line as text. " +
 			"The help for an error code explains what it means, whether anything was changed, and what to do next.",
 		Examples: []string{"h", "h w", "h kv put", "h company", "h transactions", "h topics", "h errors", "h unavailable"}}
 }
@@ -26,9 +29,10 @@ func helpVerb() Verb {
 func (s *Shell) help(c *Call) (Result, error) {
 	width := s.Console.Width()
 	if len(c.Args) == 0 {
-		r := commandsResult(format.Map(verbs(), func(v Verb) *Verb { return &v }))
-		r.Text, r.Styled = overview(width, func(title string) string { return s.Paint("", title) }), true
-		return r, nil
+		if s.Options.Interactive {
+			return s.listCommands(firstScreen), nil
+		}
+		return s.listCommands(overview), nil
 	}
 	subject := strings.Join(format.Map(c.Args, func(w Word) string { return w.Text }), " ")
 	if r, ok := helpErrors(subject, width); ok {
@@ -43,17 +47,27 @@ func (s *Shell) help(c *Call) (Result, error) {
 	if line := s.aliases[subject]; line != "" {
 		return Result{Text: subject + " is an alias: " + format.Escape(line, false) + "\n", Fields: []Field{{"name", subject}, {"line", line}}}, nil
 	}
+	if subject == allTopic {
+		return s.listCommands(overview), nil
+	}
 	found := matching(c.Args[0].Text)
 	if t := findTopic(subject, allTopics()); t != nil && (len(found) != 1 || !found[0].isNamed(subject)) {
 		return t.help(width), nil
 	}
 	switch len(found) {
 	case 0:
-		return Result{}, noTopic(subject)
+		return helpUnknown(subject, width)
 	case 1:
 		return found[0].help(c.Args[1:], width)
 	}
 	return Result{}, ambiguous(c.Args[0].Text, found)
+}
+
+// listCommands lays out the text of `h`. JSON and CSV always have every command.
+func (s *Shell) listCommands(layout func(width int, heading func(string) string) string) Result {
+	r := commandsResult(format.Map(verbs(), func(v Verb) *Verb { return &v }))
+	r.Text, r.Styled = layout(s.Console.Width(), func(title string) string { return s.Paint("", title) }), true
+	return r
 }
 
 // commandsResult describes commands for JSON and CSV.
@@ -194,13 +208,14 @@ func (t *topic) help(width int) Result {
 // helpTopics is `h topics`.
 func helpTopics(width int) Result {
 	all := format.Map(allTopics(), func(t topic) topicSummary { return t.summary() })
-	list := func(topics []topic) string {
-		return strings.Join(format.Map(topics, func(t topic) string { return t.name }), ", ")
-	}
 	return Result{Fields: []Field{{topicsTopic, all}}, Columns: []string{"name", "kind", "text"},
 		Rows: format.Map(all, func(t topicSummary) []string { return []string{t.Name, t.Kind, t.Text} }),
 		Text: tty.Fold(fmt.Sprintf("Type `h TOPIC` for any of these.\n\nCommand groups:\n  %s\n\nTerms:\n  %s\n\nReference:\n  %s (error codes), %s (keyboard shortcuts)\n",
-			list(groups), list(terms), errorsTopic, keysTopic), width)}
+			topicNames(groups), topicNames(terms), errorsTopic, keysTopic), width)}
+}
+
+func topicNames(topics []topic) string {
+	return strings.Join(format.Map(topics, func(t topic) string { return t.name }), ", ")
 }
 
 // helpSubjects lists what can follow `h`, without aliases and synonyms.
@@ -212,7 +227,7 @@ func helpSubjects() []string {
 			all = append(all, v.Name+" "+sub)
 		}
 	}
-	return slices.Concat(all, []string{errorsTopic, keysTopic, topicsTopic},
+	return slices.Concat(all, []string{allTopic, errorsTopic, keysTopic, topicsTopic},
 		format.Map(allTopics(), func(t topic) string { return t.name }),
 		format.Map(message.Explanations(), func(e message.Explanation) string { return e.Code }))
 }
@@ -230,30 +245,6 @@ func nextHelpWords(args []Word) (next []string) {
 		}
 	}
 	return next
-}
-
-// noTopic is the error for a subject that `h` does not know.
-func noTopic(subject string) error {
-	names := helpSubjects()
-	for _, v := range verbs() {
-		names = append(names, v.Aliases...)
-	}
-	for _, t := range allTopics() {
-		names = append(names, t.synonyms...)
-	}
-	lower := strings.ToLower(subject)
-	near := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !strings.HasSuffix(name, " "+lower) })
-	if len(near) == 0 {
-		near = equivalentCommands(lower)
-	}
-	if name := Nearest(lower, names); len(near) == 0 && name != "" {
-		near = []string{name}
-	}
-	advice := "`h` lists the commands, `h topics` the topics and `h errors` the error codes"
-	if len(near) > 0 {
-		advice = "did you mean " + strings.Join(format.Map(near, func(name string) string { return "`h " + name + "`" }), " or ") + "?"
-	}
-	return message.Errorf(message.InvalidArgument, "no help for %s; %s", message.Quote(subject), advice)
 }
 
 const examplesBegin = "\nExamples:\n"

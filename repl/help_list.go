@@ -18,7 +18,23 @@ const (
 	widestUsage    = 32 // a longer usage gets a line of its own
 )
 
-// overview is the text of `h`. heading styles the title of a group.
+// firstScreen is the text of `h` in an interactive shell. It fits 80x24 between two prompts.
+func firstScreen(width int, heading func(string) string) string {
+	var rows [][]string
+	for _, m := range groups[0].members() {
+		if slices.Contains([]string{"w", "r", "d"}, m.Name) { // the further forms of the others are refinements
+			rows = append(rows, m.allRows()...)
+		} else {
+			rows = append(rows, m.row(0, true))
+		}
+	}
+	const more = "`h all` lists every command. `h WORD` explains or searches: `h kill`, `h vote`."
+	return heading("BASIC COMMANDS") + "\n" + twoColumns(rows, width) + tty.Fold("\n"+newcomer+"\n"+more+"\n\n", width) +
+		heading("TOPICS") + " (`h TOPIC`; `h topics` also lists the terms)\n" +
+		tty.Fold(topicNames(groups[1:])+", "+errorsTopic+", "+keysTopic+"\n", width)
+}
+
+// overview is the text of `h all`, and of `h` in a script. heading styles the title of a group.
 func overview(width int, heading func(string) string) string {
 	var b strings.Builder
 	b.WriteString(tty.Fold(newcomer+"\n"+moreHelp+"\n", width))

@@ -166,6 +166,14 @@ func TestHelpLookup(t *testing.T) {
 		{"h restore", "", "did you mean `h snap restore`?"},
 		{"h ping", "", "did you mean `h status`?"},
 		{"h transacions", "", "did you mean `h transactions`?"},
+		{"h all", "\nSHELL\n", ""},
+		{"h", "\nSHELL\n", ""},
+		{"h vote", "A candidate becomes", ""},
+		{"h Followers", "\nh heartbeat ", ""},
+		{"h fsync", "\nh disk ", ""},
+		{"h double free", "\nh allocator ", ""},
+		{"h hearbeat", "", "did you mean `h heartbeat`?"},
+		{"h canddiate", "", "did you mean `h candidate`?"},
 		{"h xyzzy plugh", "", "no help for \"xyzzy plugh\"; `h` lists"},
 		{`h ""`, "", "no help for"},
 	} {
@@ -174,4 +182,24 @@ func TestHelpLookup(t *testing.T) {
 			t.Errorf("%s: printed %q and said %q; want %q and %q", tt.in, out, said, tt.out, tt.says)
 		}
 	}
+}
+
+func TestHelpKnowsLearnersWords(t *testing.T) {
+	for word := range strings.SplitSeq("vote,voting,pre-vote,heartbeat,candidate,follower,learner,split brain,append,entry,index,WAL,compaction,"+
+		"failover,crash,linearizable,consensus,fragmentation,coalescing,hole,leak,alignment,pointer,best fit,overflow,chunk", ",") {
+		helpJSON(t, word)
+	}
+}
+
+func TestInteractiveHelpIsOneScreen(t *testing.T) {
+	if text := firstScreen(80, strings.ToUpper); strings.Count(text, "\n") > 22 {
+		t.Errorf("this does not fit between two prompts:\n%s", text)
+	}
+	p := startShell(t, os.DevNull, "NO_COLOR=1", "PAGER=true") // it would swallow the text
+	p.expect("dmalloc n0> ")
+	p.send("h\r")
+	for _, start := range strings.Fields("BASIC h t m f w r d kill revive `h TOPICS") {
+		p.expect(`\n` + start + " ")
+	}
+	p.expect(`keys\r\n[^\n]*dmalloc n0> `)
 }

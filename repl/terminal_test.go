@@ -513,11 +513,11 @@ func TestPager(t *testing.T) {
 	}
 	p := startShell(t, os.DevNull, "NO_COLOR=1", "PAGER="+pager+" sees")
 	p.expect("dmalloc n0> ")
-	p.send("h\r")
+	p.send("h all\r")
 	p.expect(`sees New here`)
 	p.send("\x03") // is the pager's: this one dies of it
 	p.expect("dmalloc n0> ")
-	p.send("h\r")
+	p.send("h all\r")
 	p.expect(`sees New here`)
 	p.send("q\r")
 	p.expect("left by q")
@@ -527,13 +527,13 @@ func TestPager(t *testing.T) {
 	p.expect("dmalloc n0> ")
 	p.send("set pager off\r")
 	p.expect("dmalloc n0> ")
-	p.send("h\r")
+	p.send("h all\r")
 	p.expect(`\r\nNew here`)
 	p.expect("dmalloc n0> ")
 	for _, none := range []string{"", "no-such-program"} {
 		p = startShell(t, os.DevNull, "NO_COLOR=1", "PAGER="+none)
 		p.expect("dmalloc n0> ")
-		p.send("h\r")
+		p.send("h all\r")
 		p.expect(`\r\nNew here`)
 		p.expect("exit the shell")
 	}
