@@ -165,11 +165,14 @@ func commandManual(cmd *cobra.Command, date string) string {
 	}
 	cmd.InitDefaultHelpFlag()
 	r.section("OPTIONS")
-	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		if !f.Hidden {
-			r.option(f)
+	if cmd.Name() == "up" {
+		for _, g := range upFlagGroups {
+			fmt.Fprintf(&r, ".SS %s\n", g.title)
+			g.flags(cmd).VisitAll(r.option)
 		}
-	})
+	} else {
+		cmd.LocalFlags().VisitAll(r.option)
+	}
 	if cmd.HasParent() {
 		also = append([]string{pageName(cmd.Parent()) + "(1)"}, also...)
 	} else {
@@ -190,6 +193,9 @@ func commandManual(cmd *cobra.Command, date string) string {
 }
 
 func (r *roff) option(f *pflag.Flag) {
+	if f.Hidden {
+		return
+	}
 	value, does := pflag.UnquoteUsage(f)
 	name := "--" + f.Name
 	if f.Shorthand != "" {
@@ -221,7 +227,7 @@ func shellManual(date, markdown string) string {
 	r.section("NAME")
 	fmt.Fprintf(&r, "%s \\- commands of the dmalloc shell\n", plain.Replace(shellPage))
 	r.section("DESCRIPTION")
-	r.line("These commands are available in the shell that `dmalloc up` and `dmalloc shell` open. In the shell, `h` lists them and `h COMMAND` describes one.")
+	r.line("These commands are available in the shell that `dmalloc up` and `dmalloc shell` open. In the shell, `h all` lists them and `h COMMAND` describes one.")
 	r.markdown(markdown)
 	r.section("SEE ALSO")
 	r.line("dmalloc(1), dmalloc-up(1), dmalloc-shell(1)")

@@ -14,6 +14,7 @@ var quickTests = []string{
 	"TestArchitectureListsEveryPackage", "TestLinks", "TestProtocolNumbers",
 	"TestCommandsDocument", "TestGraphFlag", "TestErrorsDocument", "TestHostLossWarning", "TestMessagesNameRealCommands",
 	"TestNumberFlags", "TestPageAddress", "TestPagesFlags", "TestPagesKinds", "TestPath", "TestPackageVersion", "TestWitnessRemembers",
+	"TestEveryFlagOfUpHasOneGroup",
 }
 
 // selectQuickTests restricts a run with -short to quickTests, and reports whether it did. An explicit -run has priority.

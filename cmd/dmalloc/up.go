@@ -96,15 +96,15 @@ func upCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "up [DOTFILE]",
 		Short: "start a cluster and open a shell on it",
-		Long: `Start the nodes as separate processes, wait until every company (shard) has a leader, and open a shell.
-Exiting the shell stops all nodes. If a company in --data has lost its majority, the shell still opens, so that
-you can repair it.
+		Long: `Start the nodes as separate processes, wait until every company (shard) has a leader, and open a shell. ` +
+			`Exiting the shell stops all nodes. If a company in --data has lost its majority, the shell still opens, so that ` +
+			`you can repair it.
 
-With --detach, return when the cluster is ready and leave it running. Use ` + "`dmalloc shell --data DIR`" + ` to open a
-shell on it, and ` + "`dmalloc down --data DIR`" + ` to stop it. The launcher logs to DIR/launcher.log.
+With --detach, return when the cluster is ready and leave it running. Use ` + "`dmalloc shell --data DIR`" + ` to open a ` +
+			`shell on it, and ` + "`dmalloc down --data DIR`" + ` to stop it. The launcher logs to DIR/launcher.log.
 
-By default every node has a direct link to every other. DOTFILE defines a different topology as an undirected
-graph of node ids. Messages between nodes without a direct link are relayed along the shortest path:
+By default every node has a direct link to every other. DOTFILE defines a different topology as an undirected ` +
+			`graph of node ids. Messages between nodes without a direct link are relayed along the shortest path:
 
   graph net { 0 -- 1; 1 -- 2 [latency="20ms"]; }`,
 		Args: cobra.MaximumNArgs(1),
@@ -132,6 +132,7 @@ graph of node ids. Messages between nodes without a direct link are relayed alon
 	cmd.Flags().BoolVar(&f.learn, "learn", false, "start a cluster for watching Raft: one company on all nodes (5 by default), an election timeout of 3 to 6 s, constant heartbeats, and no automatic replacement of nodes or rebalancing of leaders")
 	cmd.Flags().StringVar(&f.listen, "listen", "", "HOST or HOST:PORT on which the nodes of a one-machine cluster accept messages, so that other hosts can connect and join; node i listens on PORT+i (default: 127.0.0.1)")
 	s.add(cmd)
+	cmd.SetHelpFunc(upHelp)
 	return cmd
 }
 
@@ -173,11 +174,14 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 		return p.serve(ctx, c, f)
 	}
 	s.own, s.tokenFile = c.own, f.tokens
+	if !f.quiet && s.interactive() {
+		fmt.Fprintf(os.Stderr, "web page and HTTP API: %s\n", pageAddress(pageNode(c.launcher.Directory()).HTTP, cfg))
+	}
 	if !f.quiet && len(s.commands) == 0 && s.script == "" {
 		fmt.Fprintf(os.Stderr, "to open another shell: %s\n", shellCommandLine(entryNode(c.launcher.Directory()).Address, cfg.Certs))
 	}
 	if !f.quiet && s.interactive() {
-		fmt.Fprintf(os.Stderr, "web page: %s\n", pageAddress(pageNode(c.launcher.Directory()).HTTP, cfg))
+		fmt.Fprintln(os.Stderr, "type `h` for help")
 	}
 	return s.run(ctx, c.heap, c.launcher)
 }
@@ -424,10 +428,14 @@ func startCluster(ctx context.Context, cfg launcher.Config, quiet bool) (_ *runn
 		if len(companies) > 1 {
 			each = " each"
 		}
-		tell("%s, %s of %s with %s%s, up in %.1f s; HTTP at %s://%s; %s",
+		http := fmt.Sprintf("HTTP at %s://%s; ", scheme, entryNode(d).HTTP)
+		if interactive := cfg.DefaultPorts && !cfg.Restart; interactive { // the shell's banner has the URL on a line of its own
+			http = ""
+		}
+		tell("%s, %s of %s with %s%s, up in %.1f s; %s%s",
 			count(len(d.Present()), "node", "nodes"), count(len(companies), "company", "companies"), message.RoughSize(companies[0].Capacity),
 			count(len(companies[0].Owners), "owner", "owners"), each,
-			time.Since(begin).Seconds(), scheme, entryNode(d).HTTP, describeStorage(cfg, old))
+			time.Since(begin).Seconds(), http, describeStorage(cfg, old))
 		if s := d.Settings; s.Learn {
 			tell("--learn: the leader sends a heartbeat every %v, and followers time out after %v to %v", time.Duration(s.Heartbeat*s.Tick)*time.Millisecond, s.ElectionTimeout(), 2*s.ElectionTimeout())
 		}
