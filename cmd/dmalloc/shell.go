@@ -30,6 +30,8 @@ With --data, the shell uses the addresses, certificates and token file of the la
 			fallback := ""
 			if f.interactive() {
 				fallback = defaultAddress
+			} else if err := where.discover(cmd); err != nil {
+				return err
 			}
 			if err := where.check(cmd, fallback); err != nil {
 				return err
@@ -44,7 +46,7 @@ With --data, the shell uses the addresses, certificates and token file of the la
 		},
 	}
 	f.add(cmd)
-	where.add(cmd.Flags(), "$DMALLOC_CONNECT, or "+defaultAddress+" in an interactive shell")
+	where.add(cmd.Flags(), "$DMALLOC_CONNECT, or "+defaultAddress+" in an interactive shell, or your only cluster on this machine in a script")
 	return cmd
 }
 

@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
+	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -16,6 +19,7 @@ import (
 	"dmalloc/internal/daemon"
 	"dmalloc/internal/launcher"
 	"dmalloc/internal/launcher/background"
+	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/message"
 )
 
@@ -26,8 +30,9 @@ var defaultAddress = "127.0.0.1:" + strconv.Itoa(launcher.DefaultPort)
 type target struct {
 	address, data, certs string
 
-	ownCerts  bool   // --certs was given, and not taken from the environment
-	tokenFile string // of the cluster in data; attach sets it
+	ownCerts   bool   // --certs was given, and not taken from the environment
+	tokenFile  string // of the cluster in data; attach sets it
+	discovered string // the ID of the cluster that discover has chosen
 }
 
 // add registers the flags. fallback describes the default address.
@@ -49,10 +54,39 @@ func (t *target) check(cmd *cobra.Command, fallback string) error {
 	return nil
 }
 
+// discover selects the user's only cluster on this machine, for a script that names none. The default address will not do, because
+// anybody's cluster may have it, and a script asks for no confirmation.
+func (t *target) discover(cmd *cobra.Command) error {
+	// An empty value, as from --connect "$UNSET", was meant to name a particular cluster.
+	if _, set := os.LookupEnv(variableOf("connect")); set || cmd.Flags().Changed("connect") || cmd.Flags().Changed("data") {
+		return nil
+	}
+	clusters := ctlsock.Clusters()
+	var choices []string
+	for _, id := range slices.Sorted(maps.Keys(clusters)) {
+		t.discovered, t.address = id, strings.Join(clusters[id], ",")
+		first, _, _ := strings.Cut(t.address, ",")
+		choices = append(choices, id+" at "+cmp.Or(first, "an unknown address"))
+	}
+	switch {
+	case len(choices) == 0:
+		return usage("no cluster address, and no cluster of yours was found on this machine: start one with `dmalloc up`, use --connect HOST:PORT or --data DIR, or set DMALLOC_CONNECT")
+	case len(choices) > 1:
+		return usage("no cluster address, and you have %d clusters on this machine (%s): choose one with --connect HOST:PORT or --data DIR", len(choices), strings.Join(choices, ", "))
+	case t.address != "":
+		tell("dmalloc: using your local cluster %s", choices[0])
+	}
+	return nil
+}
+
 // attach connects to the cluster. With --data, it uses the credentials that the launcher was given.
 func (t *target) attach(ctx context.Context, timeout time.Duration) (*client.Conn, client.Launcher, client.Options, error) {
 	if t.data == "" {
-		return attach(ctx, t.address, t.certs, timeout)
+		c, control, own, err := attach(ctx, t.address, t.certs, timeout)
+		if err == nil && t.discovered != "" {
+			err = expectCluster(ctx, c, t.discovered, "cluster "+t.discovered, timeout)
+		}
+		return c, control, own, err
 	}
 	r, standalone, err := lookUpCluster(t.data)
 	if err != nil {
@@ -70,17 +104,21 @@ func (t *target) attach(ctx context.Context, timeout time.Duration) (*client.Con
 		own.Token, t.tokenFile = cmp.Or(own.Token, token), r.TokenFile
 	}
 	c, control, own, err := attachAs(ctx, strings.Join(r.Addresses, ","), dir, own, timeout)
-	if err != nil {
-		return nil, nil, own, err
+	if err == nil {
+		err = expectCluster(ctx, c, r.Cluster, "the cluster in "+t.data, timeout)
 	}
-	// Another cluster may have taken the address of a node that is down.
+	return c, control, own, err
+}
+
+// expectCluster closes c unless it leads to the cluster with this ID. Another cluster may have taken the address of a node that is down.
+func expectCluster(ctx context.Context, c *client.Conn, id, name string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if d, _ := c.Directory(ctx); d.Settings.Cluster != r.Cluster { // on failure, d is the one from connecting
+	if d, _ := c.Directory(ctx); d.Settings.Cluster != id { // on failure, d is the one from connecting
 		_ = c.Close()
-		return nil, nil, own, exit{exitNoCluster, message.Errorf(message.Unavailable, "an address of the cluster in %s now belongs to cluster %s; use --connect with the address of a running node", t.data, d.Settings.Cluster)}
+		return exit{exitNoCluster, message.Errorf(message.Unavailable, "an address of %s now belongs to cluster %s; use --connect with the address of a running node", name, d.Settings.Cluster)}
 	}
-	return c, control, own, nil
+	return nil
 }
 
 // lookUpCluster finds the nodes of the cluster in the data directory of a launcher or of a standalone node.

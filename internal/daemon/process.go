@@ -125,6 +125,7 @@ func openControlSocket(c launcher.NodeConfig, at ports, guard *auth.Guard) *ctls
 		b.AdvertiseHost, _, _ = net.SplitHostPort(address)
 	}
 	p, _ := ctlsock.Listen(b)
+	p.SetAddress(address)
 	return p
 }
 

@@ -26,9 +26,16 @@ func (d controlSockets) open(node message.NodeID, config string) {
 	d[node], _ = ctlsock.Listen(ctlsock.Config{Cluster: c.Settings.Cluster, Node: node, Listen: c.Listen, AdvertiseHost: c.Advertise, Certs: c.Certs, Tokens: c.Tokens})
 }
 
-// sendPeers forwards a line of Peers to the node's mapd.
+// sendPeers forwards a line of Peers to the node's mapd, and publishes the node's address.
 func (d controlSockets) sendPeers(node message.NodeID, line string) {
 	d[node].Update(func(b *ctlsock.Config) { b.NodeState = line })
+	var told Peers
+	_ = json.Unmarshal([]byte(line), &told) // another kind of line has no peers
+	for _, n := range told.Peers {
+		if n.ID == node {
+			d[node].SetAddress(n.Address)
+		}
+	}
 }
 
 // signal simulates for a node's mapd that its whole machine is stopped, continued or killed.

@@ -17,7 +17,7 @@ const (
 
 // files returns the path of a socket and those of the files that accompany it.
 func files(path string) []string {
-	return []string{path, path + ".lock", adoptionPath(path), pagingPath(path), linkPath(path)}
+	return []string{path, path + ".lock", adoptionPath(path), pagingPath(path), addressPath(path), linkPath(path)}
 }
 
 func removeFiles(path string) {

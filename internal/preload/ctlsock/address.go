@@ -1,0 +1,36 @@
+//go:build unix
+
+package ctlsock
+
+import (
+	"os"
+	"slices"
+)
+
+func addressPath(path string) string { return path + ".address" }
+
+// SetAddress publishes the node's message address beside its socket, so that a client can find the node without starting mapd.
+func (p *Activator) SetAddress(address string) {
+	if p == nil {
+		return
+	}
+	if old, _ := os.ReadFile(addressPath(p.path)); string(old) != address {
+		_ = os.WriteFile(addressPath(p.path), []byte(address), 0o600) // without it, the client asks the user for an address
+	}
+}
+
+// Clusters returns the clusters among which Find chooses, by ID, with the addresses of their local nodes in the order of node IDs.
+// Nodes of earlier releases publish no address.
+func Clusters() map[string][]string {
+	all := map[string][]string{}
+	for cluster, nodes := range listening("") {
+		all[cluster] = nil
+		slices.Sort(nodes)
+		for _, node := range slices.Compact(nodes) {
+			if address, _ := os.ReadFile(addressPath(Path(cluster, node))); len(address) > 0 {
+				all[cluster] = append(all[cluster], string(address))
+			}
+		}
+	}
+	return all
+}
