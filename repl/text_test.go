@@ -119,7 +119,7 @@ func TestCompletion(t *testing.T) {
 		"revive --w":         "ipe ",
 		"lead 1 ":            "0 |1 |2 ",
 		"log ":               "0 |1 |2 ",
-		"trace ":             "on |off ",
+		"trace ":             "on |off |--last ",
 		"graph x cl":         "uster ",
 		"set o":              "utput ",
 		"set output ":        "table|json|csv",

@@ -1,7 +1,9 @@
 package repl
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -9,6 +11,7 @@ import (
 	"time"
 
 	"dmalloc/internal/core/observe/trace"
+	tty "dmalloc/internal/core/terminal"
 	"dmalloc/message"
 	"dmalloc/repl/internal/format"
 	"dmalloc/repl/internal/tracer"
@@ -43,7 +46,7 @@ func parseNext(line string) (c Command, err error) {
 
 // afterTrace lists the completions of the word after `trace`. Commands appear once the word has begun, or they would bury the switch.
 func (c *completer) afterTrace(prefix string) []string {
-	words := []string{"on ", "off "}
+	words := []string{"on ", "off ", "--last "}
 	if prefix != "" {
 		words = append(words, slices.DeleteFunc(c.candidates("", prefix), func(w string) bool { return w == "on " })...)
 	}
@@ -69,11 +72,18 @@ func (s *Shell) startTrace(ctx context.Context, cmd *Command) (finish func(r Res
 	heap.SetTrace(t.Observe)
 	s.inTrace = true
 	return func(r Result, failed bool) []Field {
-		afterFault := !failed && slices.Contains(findTopic("fault injection", groups).commands, name) && name != "faults"
-		if afterFault && t.ElectionTimeout() > time.Second {
+		var quiet time.Duration
+		switch {
+		case failed:
+		case slices.Contains(findTopic("fault injection", groups).commands, name) && name != "faults":
+			quiet = t.ElectionTimeout()
+		case cmd.FullName() == "node add" && s.Options.Interactive: // it returns before the new replicas are promoted
+			quiet = time.Second
+		}
+		if quiet > time.Second {
 			s.Console.Say(format.Gray, "tracing the effects until the cluster is quiet; Ctrl-C ends the trace")
 		}
-		result := t.Finish(ctx, afterFault)
+		result := t.Finish(ctx, quiet)
 		heap.SetTrace(nil)
 		s.inTrace = false
 		if result.Command = cmd.FullName(); len(result.Steps) > 0 {
@@ -84,33 +94,75 @@ func (s *Shell) startTrace(ctx context.Context, cmd *Command) (finish func(r Res
 			if slices.ContainsFunc(r.Fields, func(f Field) bool { return f.Name == events }) {
 				events = "trace_events"
 			}
-			fields := []Field{{events, format.NonNil(result.Steps)}, {"trace_missing", format.NonNil(result.Missing)}, {"trace_notes", format.NonNil(result.Notes)}}
+			fields := traceFields(events, &result)
 			if !r.PrintedJSON {
 				return fields
 			}
 			_ = WriteJSON(s.Console, traceVerb, Result{Fields: fields}, 0) // the console keeps the error
 			return nil
 		}
-		s.printTrace(&result, cmd.traced)
+		s.printTrace(&result, cmd.traced, r)
 		return nil
 	}
 }
 
+func traceFields(events string, t *trace.Trace) []Field {
+	return []Field{{events, format.NonNil(t.Steps)}, {"trace_missing", format.NonNil(t.Missing)}, {"trace_notes", format.NonNil(t.Notes)}}
+}
+
+// ShowLastTrace is `trace --last`.
+func (s *Shell) ShowLastTrace() (Result, error) {
+	t := s.LastTrace().Load()
+	if t == nil {
+		return Result{}, message.Errorf(message.InvalidArgument, "there is no trace to show yet; trace a command first, as in `trace m 100`")
+	}
+	r := Result{Text: t.FullText(s.Console.Width()), Fields: traceFields("events", t), Note: strings.Join(traceNotes(t), "\n"), Columns: []string{"line"}}
+	for line := range strings.Lines(t.FullText(0)) {
+		r.Rows = append(r.Rows, []string{strings.TrimSuffix(line, "\n")})
+	}
+	return r, nil
+}
+
+func traceNotes(t *trace.Trace) []string {
+	return format.Map(t.Notes, func(note string) string { return "note: " + note })
+}
+
+// summarize returns the short form of a trace for an interactive shell, or "" if it needs none, and the notes to print after the
+// trace. They share one screen with the command's line, its result r and the next prompt.
+func (s *Shell) summarize(t *trace.Trace, r Result) (summary string, notes []string) {
+	const promptRows, minRows = 2, 12 // a long result must not squeeze out the election
+	width, height := terminalSize(s.Options.Out)
+	if !s.Options.Interactive || height == 0 {
+		return "", traceNotes(t)
+	}
+	hint := fmt.Sprintf("main steps only; `trace --last` shows all %d lines", len(t.Lines()))
+	if n := len(t.Companies()); n > 1 {
+		hint += fmt.Sprintf(" of %d companies", n)
+	}
+	notes = append(traceNotes(t), hint)
+	below := tty.Fold(strings.TrimSpace(strings.Join(notes, "\n")+"\n"+r.Text+r.Note)+"\n", width)
+	if summary = t.Summary(s.CurrentCompany(), width, max(minRows, height-promptRows-strings.Count(below, "\n"))); summary == "" {
+		return "", traceNotes(t)
+	}
+	return summary, notes
+}
+
 // printTrace prints a trace. It is the result of `trace COMMAND`, but only a comment on the results after `trace on`.
-func (s *Shell) printTrace(t *trace.Trace, requested bool) {
+func (s *Shell) printTrace(t *trace.Trace, requested bool, r Result) {
+	summary, notes := s.summarize(t, r)
 	switch {
 	case len(t.Steps) == 0 && !requested:
 		return
 	case len(t.Steps) == 0:
 		s.Console.Say(format.Gray, "no events, apart from polling and heartbeats")
 	case requested && s.Output == "table":
-		_, _ = io.WriteString(s.Console, format.Escape(t.Text(s.Console.Width()), true))
+		_, _ = io.WriteString(s.Console, format.Escape(cmp.Or(summary, t.Text(s.Console.Width())), true))
 		s.Console.Flush() // before the notes
 	default:
-		s.Console.Say(format.Gray, strings.TrimSuffix(t.Text(s.Console.errWidth()), "\n"))
+		s.Console.Say(format.Gray, strings.TrimSuffix(cmp.Or(summary, t.Text(s.Console.errWidth())), "\n"))
 	}
-	for _, note := range t.Notes {
-		s.Console.Say(format.Gray, "note: "+note)
+	for _, note := range notes {
+		s.Console.Say(format.Gray, note)
 	}
 }
 

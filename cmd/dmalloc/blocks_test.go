@@ -150,7 +150,7 @@ func mask(text string) string {
 }
 
 // traceRow matches a row of a trace up to the end of its first event. Whether a second one shares the row depends on timing.
-var traceRow = regexp.MustCompile(`(?m)^ *\d+\.\d{3} +(?:\d+ +)?(?:shell|n\d+)(?: -> \S+)? +([^,\r\n]*).*\n?`)
+var traceRow = regexp.MustCompile(`(?m)^ *\d+\.\d{3} +(?:\d+ +)?(?:shell|n[\d,n]+)(?: -> \S+)? +([^,\r\n]*).*\n?`)
 
 // cutTrace removes the rows of a trace from text, and returns their events without the numbers of nodes, terms and entries.
 func cutTrace(text string) (rest string, events []string) {

@@ -65,6 +65,7 @@ type shellTerminal struct {
 	cmd    *exec.Cmd
 	tty    *os.File
 	output chan string
+	banner string
 	paste  bool // whether the last line was pasted; lines are typed and pasted in turn
 }
 
@@ -106,7 +107,10 @@ func openTerminal(t *testing.T, arguments []string) *shellTerminal {
 		_ = cmd.Wait()
 		_ = tty.Close()
 	})
-	term.readUntil(func(lines []string) bool { return isPrompt(lines[len(lines)-1]) })
+	term.readUntil(func(lines []string) bool {
+		term.banner = strings.Join(lines, "\n")
+		return isPrompt(lines[len(lines)-1])
+	})
 	return term
 }
 

@@ -23,6 +23,7 @@ func Feature() repl.Feature {
 		Close: func(s *repl.Shell) { unfollow(s); closeViewers(s) },
 		Values: map[string]string{
 			"HOST":      "a host name or IP address, as in the hostfile",
+			"--last":    "print the previous trace without running its command again",
 			"QUERY":     "one SELECT statement, which takes the rest of the line",
 			"--power":   "simulate a power failure: writes that were not fsynced are lost or torn",
 			"--machine": "include the node's mapd process, which holds the pages of programs on that machine",

@@ -20,11 +20,11 @@ func viewVerbs() []repl.Verb {
 			Does:     "list the recent operations of one or all companies",
 			More:     "The operations come from each company's leader. If that is unreachable, a note says whose copy is shown. COUNT defaults to 20. The prefix S1 means that node 1 was the company's leader at the time.",
 			Examples: []string{"log", "log 1", "log 1 100"}},
-		{Name: "trace", Forms: []string{"COMMAND", "[on|off]"}, Run: trace, Effects: []repl.Effect{repl.NoChange},
+		{Name: "trace", Forms: []string{"COMMAND", "[on|off]", "--last"}, Run: trace, Effects: []repl.Effect{repl.NoChange},
 			Does:     "show what a command causes on all nodes",
-			Each:     []string{"run a command, and show its messages, syncs and votes", "turn the tracing of every command on or off"},
-			More:     "Each line is an event that a node has recorded, in milliseconds since the command began. Causes come before their effects. A trace omits polling, gossip, idle heartbeats and companies that the command did not involve, and marks messages that an injected fault dropped. The nodes' events need the admin role. `graph FILE trace` draws the last trace.",
-			Examples: []string{"trace m 100", "trace kill 0", "trace on", "trace off"}},
+			Each:     []string{"run a command, and show its messages, syncs and votes", "turn the tracing of every command on or off", "show the last trace again, in full"},
+			More:     "Each line is an event that a node has recorded, in milliseconds since the command began. Causes come before their effects. A trace omits polling, gossip, idle heartbeats and companies that the command did not involve, and marks messages that an injected fault dropped. The nodes' events need the admin role. An interactive shell shortens an election, a restart or a membership change to the main steps of one company. `graph FILE trace` draws the last trace.",
+			Examples: []string{"trace m 100", "trace kill 0", "trace --last", "trace on", "trace off"}},
 		sysdumpVerb(),
 		statsVerb(),
 	}
@@ -109,6 +109,9 @@ func showLog(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 }
 
 func trace(s *repl.Shell, c *repl.Call) (repl.Result, error) {
+	if c.Flag("--last") {
+		return s.ShowLastTrace()
+	}
 	if len(c.Args) > 0 {
 		on, err := parseSwitch("trace", c.Args[0].Text)
 		if err != nil {

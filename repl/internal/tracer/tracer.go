@@ -168,11 +168,7 @@ func (t *Tracer) ElectionTimeout() time.Duration { return t.directory.Settings.E
 
 // settle polls until the command's effects have ended, or ctx does. The effects of a fault begin only when a timer fires: a heartbeat,
 // or an election timeout, which is randomized up to twice its minimum.
-func (t *Tracer) settle(ctx context.Context, afterFault bool) trace.Trace {
-	var quiet time.Duration
-	if afterFault {
-		quiet = t.ElectionTimeout()
-	}
+func (t *Tracer) settle(ctx context.Context, quiet time.Duration) trace.Trace {
 	result, begin := t.build(), time.Now()
 	for calm := begin.Add(3 * quiet); time.Since(begin) < maxSettle+3*quiet && wait.Sleep(ctx, settleInterval); {
 		t.round(context.WithoutCancel(ctx), slices.DeleteFunc(slices.Clone(t.nodes), func(f *follower) bool { return !f.live }))
@@ -187,12 +183,13 @@ func (t *Tracer) settle(ctx context.Context, afterFault bool) trace.Trace {
 }
 
 // Finish waits for the effects of the command, and returns the trace. If ctx has ended, it only fetches what has happened so far,
-// which shows what the command was waiting for. The nodes stop recording by themselves.
-func (t *Tracer) Finish(ctx context.Context, afterFault bool) trace.Trace {
+// which shows what the command was waiting for. The nodes stop recording by themselves. quiet is how long the cluster
+// may pause between two effects.
+func (t *Tracer) Finish(ctx context.Context, quiet time.Duration) trace.Trace {
 	t.stop()
 	t.learnNodes(context.WithoutCancel(ctx))
 	t.round(context.WithoutCancel(ctx), t.nodes)
-	result := t.settle(ctx, afterFault)
+	result := t.settle(ctx, quiet)
 	gaps := map[string][]string{}
 	for _, f := range t.nodes {
 		if f.closeDirect != nil {

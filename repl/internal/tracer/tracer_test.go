@@ -60,7 +60,7 @@ func TestOtherClocksAndMissingNodes(t *testing.T) {
 		})
 		time.Sleep(time.Minute)
 		reply(m.Answer(message.Done, ""))
-		got := tr.Finish(t.Context(), false)
+		got := tr.Finish(t.Context(), 0)
 
 		if len(got.Steps) != 2 || *got.Steps[0].ArrivedUS != 2000 || got.Steps[1].Node != 0 || got.Steps[1].US != 60_002_000 {
 			t.Errorf("the steps:\n%s", got.Text(0))

@@ -130,11 +130,14 @@ func (n *narrator) local(e *linked) string {
 	return ""
 }
 
+// learnsCommit begins the text of a follower's Commit.
+const learnsCommit = "learn the commit of "
+
 // commit counts the acknowledgments that a leader has received.
 func (n *narrator) commit(e *linked) string {
 	r := n.replica(e.Node, e.Company)
 	if r.followedTerm == e.Term {
-		return "learn the commit of " + e.entries()
+		return learnsCommit + e.entries()
 	}
 	have, voters := 1, 0
 	if c := n.directory.Company(e.Company); c != nil && r.ackTerm == e.Term {

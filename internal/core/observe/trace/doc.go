@@ -17,5 +17,7 @@
 // companies that concern its entries. After an election or a lease recall, and for commands such as `kill`, it can also include the
 // work of other clients.
 //
+// Summary reduces an election, a restart or a change of membership to the steps of one company that fit a screen.
+//
 // Next: package recorder, which stores the events on a node, and package tracer, which fetches them for the shell.
 package trace

@@ -65,6 +65,13 @@ const (
 	Decision   = "decision"          // Request: the CHANGE that commits a transaction over several companies
 )
 
+// Values of Event.Change.
+const (
+	Joins    = "joins as a learner"
+	Promoted = "is promoted to a voter"
+	Leaves   = "is removed"
+)
+
 // Shell stands for a client in Node, From and To.
 const Shell = message.NoNode
 
@@ -90,6 +97,8 @@ type Event struct {
 	// the node that has the vote.
 	Other  *message.NodeID `json:"other,omitempty"`
 	Detail string          `json:"detail,omitempty"`
+	// Change is set for an Append with an uncommitted change of membership. It says what becomes of node Other in entry Last.
+	Change string `json:"change,omitempty"`
 
 	ID      uint32           `json:"id,omitempty"` // pairs a request or a Confirm with its reply; 0 if the request is anonymous
 	Op      message.Op       `json:"op,omitempty"`

@@ -1,6 +1,7 @@
 package trace
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -39,7 +40,7 @@ func (l *Line) add(s *Step) bool {
 		}
 	case last.Kind == Sync && s.Kind == Ack && s.Index == last.Index && !s.Rejected:
 		l.Text += ", acknowledge"
-	case last.Kind == Commit && s.Kind == Apply && last.Text == "learn the commit of "+s.entries():
+	case last.Kind == Commit && s.Kind == Apply && last.Text == learnsCommit+s.entries():
 		l.Text += ", apply it"
 	case l.Steps[0].Kind == Apply && last.Kind == Apply && s.Kind == Apply:
 		l.Text = "apply " + entries(l.Steps[0].first(), s.Index)
@@ -55,18 +56,22 @@ func (l *Line) add(s *Step) bool {
 // leadsTo has the message that directly follows from a local event.
 var leadsTo = map[Kind]Kind{Apply: Reply, Read: Reply, Timeout: PreVote, SyncVote: VoteReply}
 
-// route returns the node of a local event, or the sender and the recipients of a message.
+// route returns the nodes of a local event, or the senders and the recipients of a message.
 func (l *Line) route() string {
 	messages := l.Messages()
 	if len(messages) == 0 {
-		return Name(l.Steps[0].Node)
+		return names(l.Steps, func(s *Step) message.NodeID { return s.Node })
 	}
-	slices.SortFunc(messages, func(a, b *Step) int { return int(int64(a.To) - int64(b.To)) })
-	var to []string
-	for _, s := range messages {
-		to = append(to, Name(s.To))
+	return names(messages, func(s *Step) message.NodeID { return s.From }) + " -> " + names(messages, func(s *Step) message.NodeID { return s.To })
+}
+
+// names lists one node of each step, in ascending order and without duplicates.
+func names(steps []*Step, node func(*Step) message.NodeID) string {
+	var all []string
+	for _, s := range slices.SortedFunc(slices.Values(steps), func(a, b *Step) int { return cmp.Compare(node(a), node(b)) }) {
+		all = append(all, Name(node(s)))
 	}
-	return Name(messages[0].From) + " -> " + strings.Join(to, ",")
+	return strings.Join(slices.Compact(all), ",")
 }
 
 // Lines groups the steps into lines. A line that occurs more than three times is shown twice, so that retries do not bury the rest.
@@ -100,11 +105,7 @@ func (t *Trace) Lines() (lines []*Line) {
 		for i, n := range last.Via {
 			l.Text += [...]string{" via ", ","}[min(i, 1)] + n.String()
 		}
-		if last.Lost {
-			l.Text += ": DROPPED"
-		} else if last.Way == Received && last.isMessage() && last.Node != Shell {
-			l.Text += " (on arrival)"
-		}
+		l.Text += last.fate()
 		key := content{last.Company, l.route(), l.Text, last.Index, last.Op}
 		seen[key] = append(seen[key], l)
 	}
@@ -117,6 +118,17 @@ func (t *Trace) Lines() (lines []*Line) {
 		}
 	}
 	return slices.DeleteFunc(lines, func(l *Line) bool { return l.Steps == nil })
+}
+
+// fate marks a message that was dropped, or whose time is that of its arrival.
+func (s *Step) fate() string {
+	if s.Lost {
+		return ": DROPPED"
+	}
+	if s.Way == Received && s.isMessage() && s.Node != Shell {
+		return " (on arrival)"
+	}
+	return ""
 }
 
 // Label returns the text of the line, with the number of its repeats.
@@ -134,9 +146,18 @@ const (
 
 // Text returns the trace as a table that is wrapped at width columns, or not at all if width is 0. It does not include the notes.
 func (t *Trace) Text(width int) string {
-	lines, companies := t.Lines(), t.Companies()
-	omitted := max(0, len(lines)-maxLines)
-	lines = lines[:len(lines)-omitted]
+	lines := t.Lines()
+	text := table(lines[:min(len(lines), maxLines)], t.Companies(), width)
+	if len(lines) > maxLines {
+		text += fmt.Sprintf("... and %d more lines; `set output json` shows all events\n", len(lines)-maxLines)
+	}
+	return text
+}
+
+// FullText is Text without a limit on the number of lines.
+func (t *Trace) FullText(width int) string { return table(t.Lines(), t.Companies(), width) }
+
+func table(lines []*Line, companies []message.CompanyID, width int) string {
 	timeWidth, routeWidth := 7, len("node")
 	for _, l := range lines {
 		timeWidth, routeWidth = max(timeWidth, len(Millis(l.Steps[0].US))), min(max(routeWidth, len(l.route())), maxRouteWidth)
@@ -170,9 +191,6 @@ func (t *Trace) Text(width int) string {
 			company = l.Steps[0].Company.String()
 		}
 		row(Millis(l.Steps[0].US), company, l.route(), l.Label())
-	}
-	if omitted > 0 {
-		fmt.Fprintf(&b, "... and %d more lines; `set output json` shows all events\n", omitted)
 	}
 	return b.String()
 }

@@ -71,6 +71,7 @@ func (t *Tracer) describe(m *pb.Message) trace.Event {
 		e.Index = g.index(m.LogIndex + e.Count)
 		if e.Count > 0 {
 			e.Detail = entryDetail(&m.Entries[e.Count-1])
+			t.describeChange(&e, g, m)
 		}
 	case pb.ReplicateResp:
 		e.Kind, e.Index, e.Last = trace.Ack, g.index(m.LogIndex), g.index(m.Hint)
@@ -104,6 +105,18 @@ func (t *Tracer) describe(m *pb.Message) trace.Event {
 		e.Kind = trace.NewerTerm
 	}
 	return e
+}
+
+var changes = map[pb.ConfigChangeType]string{pb.AddNonVoting: trace.Joins, pb.AddNode: trace.Promoted, pb.RemoveNode: trace.Leaves}
+
+// describeChange adds to e the uncommitted change of membership in m. Raft allows at most one.
+func (t *Tracer) describeChange(e *trace.Event, g Group, m *pb.Message) {
+	for _, entry := range m.Entries {
+		var c pb.ConfigChange
+		if entry.Type == pb.ConfigChangeEntry && entry.Index > m.Commit && c.Unmarshal(entry.Cmd) == nil {
+			e.Change, e.Other, e.Last = changes[c.Type], t.node(g, c.ReplicaID), g.index(entry.Index)
+		}
+	}
 }
 
 func entryDetail(e *pb.Entry) string {

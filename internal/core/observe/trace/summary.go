@@ -1,0 +1,242 @@
+package trace
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"dmalloc/message"
+)
+
+// level says how much a step adds to a summary. A summary that is too long loses its highest level.
+type level int
+
+const (
+	essential  level = iota // the winner's campaign, changes of membership, catching up, and the shell's requests
+	supporting              // the commits of their entries
+	detail                  // the syncs of their entries, and a campaign during a change of membership
+	incidental              // other campaigns, and who follows the winner
+	routine                 // never shown
+)
+
+// Summary returns the main steps of one company as a table of at most rows lines. Of equally eventful companies, it takes the
+// preferred one. It returns "" if the whole trace should be shown, because it is as small, or shows only ordinary work.
+func (t *Trace) Summary(preferred message.CompanyID, width, rows int) string {
+	fits := func(text string) bool { return strings.Count(text, "\n") <= rows }
+	companies := t.Companies()
+	eventful := slices.ContainsFunc(t.Steps, func(s Step) bool { return s.weight() > 0 })
+	if !eventful || len(companies) == 0 || len(companies) == 1 && fits(t.Text(width)) {
+		return ""
+	}
+	company := t.mostEventful(preferred)
+	steps := slices.DeleteFunc(slices.Clone(t.Steps), func(s Step) bool { return s.InCompany && s.Company != company })
+	campaign := essential
+	if slices.ContainsFunc(steps, func(s Step) bool { return s.changesMembers() }) {
+		campaign = detail
+		for i, s := range steps {
+			if s.Kind == Commit { // its text counts the owners at the end of the trace, which were not those of the time
+				steps[i].Text, _, _ = strings.Cut(s.Text, ": ")
+			}
+		}
+	}
+	levels := rank(steps, campaign)
+	var lines []*Line
+	for limit := incidental; limit >= essential; limit-- {
+		lines = mergeNodes(steps, levels, limit)
+		if text := table(lines, []message.CompanyID{company}, width); fits(text) {
+			return text
+		}
+	}
+	for keep := min(rows, len(lines)) / 2; ; keep-- { // the cause and the outcome matter most
+		ends := slices.Concat(lines[:keep], lines[len(lines)-keep:])
+		text := table(ends, []message.CompanyID{company}, width) + fmt.Sprintf("(%d main steps in the middle do not fit)\n", len(lines)-2*keep)
+		if fits(text) || keep == 0 {
+			return text
+		}
+	}
+}
+
+// weight says how much a step tells of an election, a restart or a change of membership. It is 0 for ordinary work.
+func (s *Step) weight() int {
+	switch {
+	case s.Change == Promoted:
+		return 5
+	case s.changesMembers():
+		return 4
+	case s.Kind == Snapshot || s.overwrites():
+		return 3
+	case s.won():
+		return 2
+	case slices.Contains([]Kind{Start, Disconnect, Timeout, Leader, StepDown}, s.Kind):
+		return 1
+	}
+	return 0
+}
+
+func (s *Step) overwrites() bool { return s.Kind == Sync && s.Last != 0 }
+
+func (s *Step) changesMembers() bool {
+	return s.Change != "" || s.Detail == Membership && s.Index > s.Commit
+}
+
+// mostEventful chooses the company of a summary. The directory comes last among equals, because it stores none of the user's data.
+func (t *Trace) mostEventful(preferred message.CompanyID) message.CompanyID {
+	weights := map[message.CompanyID]int{}
+	for _, s := range t.Steps {
+		if s.InCompany {
+			weights[s.Company] = max(weights[s.Company], s.weight())
+		}
+	}
+	companies := t.Companies()
+	best := companies[0]
+	for _, c := range companies {
+		if weights[c] > weights[best] || weights[c] == weights[best] && (c == preferred || best == 0) {
+			best = c
+		}
+	}
+	return best
+}
+
+// candidate returns the node whose campaign a step belongs to, if it is part of one.
+func (s *Step) candidate() (message.NodeID, bool) {
+	switch s.Kind {
+	case Timeout:
+		return s.Node, true
+	case PreVote, Vote:
+		return s.From, true
+	case PreVoteReply, VoteReply:
+		return s.To, true
+	case SyncVote:
+		return s.other(), s.Other != nil
+	}
+	return 0, false
+}
+
+// decisiveCampaign returns the first winner of an election, or else the last candidate, and the range of steps that has its campaign.
+func decisiveCampaign(steps []Step) (node message.NodeID, from, to int) {
+	began := map[message.NodeID]int{}
+	for i, s := range steps {
+		if s.won() {
+			return s.Node, began[s.Node], i
+		}
+		if s.Kind == Timeout {
+			node, began[s.Node] = s.Node, i
+		}
+	}
+	return node, began[node], len(steps)
+}
+
+// rank returns the level of each step of one company. campaign is the level of the decisive campaign.
+func rank(steps []Step, campaign level) []level {
+	winner, from, to := decisiveCampaign(steps)
+	log := logRanker{appended: map[delivery]bool{}}
+	levels := make([]level, len(steps))
+	for i := range steps {
+		s := &steps[i]
+		switch candidate, campaigns := s.candidate(); {
+		case campaigns && candidate == winner && from <= i && i < to:
+			levels[i] = campaign
+		case campaigns && candidate == winner && i > to && s.Term == steps[to].Term && s.Kind != Timeout:
+			levels[i] = routine // a vote that came too late to count
+		case campaigns, s.Kind == Leader && !s.won(), s.Kind == NewerTerm:
+			levels[i] = incidental
+		default:
+			levels[i] = log.rank(s)
+		}
+		if campaign != essential && (s.Kind == Transfer || s.Kind == StepDown || s.Detail == NoOp && s.Count == 1) {
+			levels[i] = max(levels[i], supporting) // "become the leader" says enough
+		}
+	}
+	for i, s := range steps { // in a second pass, because a leader may sync an entry before it sends it
+		switch {
+		case levels[i] != routine || !log.follows(&s):
+		case s.Kind == Commit && !strings.HasPrefix(s.Text, learnsCommit):
+			levels[i] = supporting
+		case s.Kind == Sync:
+			levels[i] = detail
+		}
+	}
+	return levels
+}
+
+// logRanker ranks the steps outside of campaigns. It follows only a few entries, so that other clients' writes add no lines: changes
+// of membership, and the first append to each node that catches up, or after an election or a request of the shell.
+type logRanker struct {
+	prompted bool              // there has been such an election or request
+	appended map[delivery]bool // the node has had its first append
+	followed []uint64          // the indexes of the entries
+}
+
+type delivery struct {
+	to   message.NodeID
+	lost bool
+}
+
+func (r *logRanker) follows(s *Step) bool {
+	return slices.ContainsFunc(r.followed, func(i uint64) bool { return s.first() <= i && i <= s.Index })
+}
+
+func (r *logRanker) rank(s *Step) level {
+	to := delivery{s.To, s.Lost}
+	switch {
+	case s.won(), s.Kind == Request && s.From == Shell && s.Op.Logged():
+		r.prompted = true
+		clear(r.appended)
+	case s.Kind == Start, s.Kind == Restore, s.Kind == Ack && s.Rejected:
+		delete(r.appended, delivery{to: s.Node})
+	case s.Kind == Append && s.Count > 0 && !r.appended[to] && (r.prompted || s.first() <= s.Commit), s.changesMembers():
+		r.appended[to] = true
+		r.followed = append(r.followed, cmp.Or(s.Last, s.Index))
+	case s.overwrites(), s.From == Shell, s.To == Shell:
+	case slices.Contains([]Kind{Append, Ack, Sync, SyncVote, Commit, Apply, Request, Reply}, s.Kind):
+		return routine
+	}
+	return essential
+}
+
+// maxMergeGapUS keeps a node that gets its data much later than the others out of their line.
+const maxMergeGapUS = 250_000
+
+// mergeNodes returns the lines of the steps up to a level. Nodes that do the same share a line, which has the time of the first.
+func mergeNodes(steps []Step, levels []level, limit level) (lines []*Line) {
+	type content struct {
+		text  string
+		hub   message.NodeID // the one sender of a message, or the one recipient of replies
+		round int            // of the candidate
+	}
+	open, rounds := map[content]*Line{}, map[message.NodeID]int{}
+	for i := range steps {
+		s := &steps[i]
+		if s.Kind == Timeout {
+			rounds[s.Node]++
+		}
+		if levels[i] > limit {
+			continue
+		}
+		key := content{text: s.summaryText(), hub: s.From}
+		if candidate, campaigns := s.candidate(); campaigns {
+			key.hub, key.round = candidate, rounds[candidate]
+		}
+		if l := open[key]; l == nil || slices.Contains([]Kind{Append, Sync, Snapshot, Restore}, s.Kind) && s.US-l.Steps[0].US > maxMergeGapUS {
+			open[key] = &Line{Text: key.text}
+			lines = append(lines, open[key])
+		}
+		open[key].Steps = append(open[key].Steps, s)
+	}
+	return lines
+}
+
+// summaryText is the step's text, except that it spells out a change of membership.
+func (s *Step) summaryText() string {
+	if s.Change == "" {
+		return s.Text + s.fate()
+	}
+	who := "a replica"
+	if s.Other != nil {
+		if who = Name(*s.Other); s.Change == Leaves {
+			who += "'s old replica" // a wiped node stays, with a new one
+		}
+	}
+	return fmt.Sprintf("append %s: %s %s%s", entries(s.Last, s.Last), who, s.Change, s.fate())
+}
