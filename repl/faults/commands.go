@@ -17,8 +17,8 @@ func faultVerbs() []repl.Verb {
 	return []repl.Verb{
 		{Name: "partition", Forms: []string{"GROUPS [--for DURATION] [--yes]"}, Run: injectFault, Effects: []repl.Effect{repl.NoChange},
 			Does:     "cut the network between groups of nodes",
-			More:     "All messages between different groups are dropped. Nodes that are not listed in a group keep all their links. A>B is a one-way partition, which drops only the messages from A to B. " + confirmationHelp + networkFaultHelp,
-			Examples: []string{"partition 0,1|2", "partition 0>1", "partition 0|1|2 --for 5s"}},
+			More:     "All messages between different groups are dropped. A single group is cut off from all other nodes. With several groups, nodes that are not listed keep all their links. A>B is a one-way partition, which drops only the messages from A to B. " + confirmationHelp + networkFaultHelp,
+			Examples: []string{"partition 0", "partition 0,1|2", "partition 0>1", "partition 0|1|2 --for 5s"}},
 		{Name: "slow", Forms: []string{"A B DURATION [--for DURATION]"}, Run: injectFault, Effects: []repl.Effect{repl.NoChange},
 			Does:     "delay messages between two nodes, both ways",
 			More:     networkFaultHelp,
@@ -139,7 +139,7 @@ func heal(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	for _, f := range ended {
 		r.Text += fmt.Sprintf("ended fault %d: %s\n", f.ID, f.Fault)
 	}
-	if len(words) == 0 {
+	if len(words) == 0 || words[0] == "all" {
 		if left, err := s.Options.Control.Faults(c.Ctx); err == nil && len(left) > 0 { // the note is optional
 			r.Note = "still active: " + health.DescribeFaults(left, nil)
 		}

@@ -202,8 +202,18 @@ func (p *parser) partition(w []string) Fault {
 		slices.Sort(group)
 		f.Groups = append(f.Groups, group)
 	}
-	if len(f.Groups) < 2 {
-		p.fail(message.InvalidArgument, "invalid partition %s: expected at least two groups, such as 0,1|2,3,4", message.Quote(w[0]))
+	if len(f.Groups) > 1 {
+		return f
 	}
+	var rest []message.NodeID // a single group is cut off from all other nodes
+	for i := range min(p.nodes, message.MaxNodes) {
+		if n := message.NodeID(i); !seen[n] {
+			rest = append(rest, n)
+		}
+	}
+	if len(rest) == 0 {
+		p.fail(message.InvalidArgument, "invalid partition %s: its only group has all the nodes; leave some out, or separate groups as in 0,1|2", message.Quote(w[0]))
+	}
+	f.Groups = append(f.Groups, rest)
 	return f
 }

@@ -16,6 +16,7 @@ func TestParse(t *testing.T) {
 	for words, want := range map[string]Fault{
 		"partition 0,1|2,3,4":   {Kind: Partition, Groups: [][]message.NodeID{{0, 1}, {2, 3, 4}}},
 		"partition 3,1|2|0":     {Kind: Partition, Groups: [][]message.NodeID{{1, 3}, {2}, {0}}},
+		"partition 3,1":         {Kind: Partition, Groups: [][]message.NodeID{{1, 3}, {0, 2, 4}}},
 		"partition 0>1":         {Kind: OneWay, Groups: [][]message.NodeID{{0}, {1}}},
 		"partition 4,0>1":       {Kind: OneWay, Groups: [][]message.NodeID{{0, 4}, {1}}},
 		"slow 0 1 50ms":         {Kind: Slow, Node: 0, Other: 1, By: 50 * time.Millisecond},
@@ -50,7 +51,7 @@ func TestParseRefuses(t *testing.T) {
 		{"burn 1", message.InvalidArgument, `unknown fault "burn": expected one of partition`},
 		{"partition", message.InvalidArgument, "wrong number of arguments for partition: expected 1, got 0; usage: partition A,B|C,D, for example partition 0,1|2,3,4 or partition 0>1"},
 		{"partition 0 | 1", message.InvalidArgument, "expected 1, got 3"},
-		{"partition 0,1", message.InvalidArgument, `invalid partition "0,1": expected at least two groups`},
+		{"partition 0,1,2,3,4", message.InvalidArgument, `invalid partition "0,1,2,3,4": its only group has all the nodes`},
 		{"partition 0|", message.InvalidArgument, `invalid partition "0|": a group or a node ID is empty`},
 		{"partition 0,,1|2", message.InvalidArgument, "a group or a node ID is empty"},
 		{"partition >", message.InvalidArgument, "a group or a node ID is empty"},

@@ -101,7 +101,7 @@ var healChoices = []struct {
 // ParseChoice parses the arguments of `heal`: a fault's ID, a kind, or nothing to select all faults.
 func ParseChoice(words []string) (Choice, error) {
 	joined := strings.Join(words, " ")
-	if joined == "" {
+	if joined == "" || joined == "all" {
 		return Choice{}, nil
 	}
 	var known []string

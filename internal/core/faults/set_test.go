@@ -51,6 +51,7 @@ func TestHeal(t *testing.T) {
 		"clock":     {6},
 		"3":         {2},
 		"8":         {7},
+		"all":       {0, 1, 2, 3, 4, 5, 6, 7},
 		"9":         nil,
 	} {
 		s := set(t, commands...)
@@ -70,7 +71,7 @@ func TestHeal(t *testing.T) {
 			t.Errorf("heal %s leaves %q", choice, names(s.List()))
 		}
 	}
-	for _, bad := range []string{"0", "-1", "all", "disk burnt", "1 2", "99999999999999999999"} {
+	for _, bad := range []string{"0", "-1", "everything", "disk burnt", "1 2", "99999999999999999999"} {
 		if c, err := ParseChoice(strings.Fields(bad)); message.CodeOf(err) != message.InvalidArgument || !strings.Contains(err.Error(), "from `faults`, one of partition, slow") {
 			t.Errorf("heal %s: %+v, %v", bad, c, err)
 		}
