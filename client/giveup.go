@@ -83,7 +83,7 @@ func (r *request) giveUp(ctx context.Context) error {
 	}
 	if len(owners) > 0 && 2*len(silent) >= len(owners) {
 		return message.Errorf(message.Unavailable, "company %s is unavailable: %s; %s; %s",
-			r.company, rpc.NoMajority(owners, silent), outcome, r.h.remedy(ctx, owners, "`revive` a node that is down, or `resume` one that is paused"))
+			r.company, rpc.NoMajority(owners, silent), outcome, r.h.remedy(ctx, owners, rpc.CheckNodes(silent)))
 	}
 	var why string
 	switch r.blocked.code {

@@ -135,7 +135,7 @@ func (r *request) giveUpHolder(ctx context.Context, outcome string) error {
 	switch {
 	case len(r.silent) > 0:
 		return message.Errorf(message.Unavailable, "node %s, the lease holder for this request, is unreachable; %s; %s", r.only, outcome,
-			r.h.remedy(ctx, []message.NodeID{r.only}, "`revive` it, or connect to another node"))
+			r.h.remedy(ctx, []message.NodeID{r.only}, "run `status`, or connect to another node"))
 	case r.lastRefusal == message.Done:
 		return rpc.Expired(ctx, "waiting for node "+r.only.String(), outcome)
 	}

@@ -39,12 +39,12 @@ func (r *request) committedText() string {
 
 // giveUpLagging is giveUp for a change that is committed but that some owners lack.
 func (r *request) giveUpLagging(ctx context.Context) error {
-	subject, otherwise := rpc.Nodes(r.lagging)+" has", fmt.Sprintf("if the node is down, run `revive %s`", r.lagging[0])
+	subject := rpc.Nodes(r.lagging) + " has"
 	if len(r.lagging) > 1 {
-		subject, otherwise = rpc.Nodes(r.lagging)+" have", "run `revive` for the nodes that are down"
+		subject = rpc.Nodes(r.lagging) + " have"
 	}
 	return laggingError{message.Errorf(message.Timeout, "%s, but %s not replicated it yet, and it is acknowledged only when all owners of company %s have; %s",
-		r.committedText(), subject, r.company, r.h.remedy(ctx, r.lagging, otherwise))}
+		r.committedText(), subject, r.company, r.h.remedy(ctx, r.lagging, rpc.CheckNodes(r.lagging)))}
 }
 
 // laggingError is the error for a change that is committed but that some owners lack.

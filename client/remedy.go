@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -11,22 +12,21 @@ import (
 // remedyTimeout bounds the requests to the launcher that remedy makes for an error text.
 const remedyTimeout = 300 * time.Millisecond
 
-// remedy returns advice about nodes that are not working: to heal the faults that were injected there or, if there are none,
-// otherwise. otherwise may name commands that need a launcher. remedy works even after ctx has ended.
+// remedy returns advice about the known problems of some nodes or, if none is known, otherwise, which must therefore not assume
+// that a node is down or that there is a launcher. remedy works even after ctx has ended.
 func (h *Heap) remedy(ctx context.Context, nodes []message.NodeID, otherwise string) string {
-	if h.cfg.Faults == nil {
-		return otherwise
-	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), remedyTimeout)
 	defer cancel()
-	faults, _ := h.cfg.Faults(ctx)
-	if injected := health.DescribeFaults(faults, nodes); injected != "" && len(nodes) > 0 {
-		return health.InjectedPrefix + injected
+	var faults []Fault
+	if h.cfg.Faults != nil {
+		faults, _ = h.cfg.Faults(ctx)
 	}
+	states := map[message.NodeID]string{}
 	if h.cfg.States != nil {
-		if _, err := h.cfg.States(ctx); message.CodeOf(err) == message.Unsupported {
-			return "restart the nodes that are down, on their hosts; `status` lists them"
+		processes, _ := h.cfg.States(ctx)
+		for _, p := range processes {
+			states[p.ID] = p.State
 		}
 	}
-	return otherwise
+	return cmp.Or(health.Advice(nodes, states, faults), otherwise)
 }

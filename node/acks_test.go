@@ -97,7 +97,7 @@ func expectBlockedUntilBack(t *testing.T, heap *client.Heap, away message.NodeID
 	short, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
 	err := ask(short, heap.Idempotent(id))
-	if message.CodeOf(err) != message.Timeout || !strings.Contains(err.Error(), "restart the nodes that are down") || !strings.Contains(err.Error(), "is committed, but") && !strings.Contains(err.Error(), "has been freed, but") {
+	if message.CodeOf(err) != message.Timeout || !strings.Contains(err.Error(), "node "+away.String()+" may be stopped, cut off or overloaded") || !strings.Contains(err.Error(), "is committed, but") && !strings.Contains(err.Error(), "has been freed, but") {
 		t.Fatalf("while node %s is down: %v", away, err)
 	}
 	long, cancel := context.WithTimeout(context.Background(), 60*time.Second)

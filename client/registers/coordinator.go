@@ -357,7 +357,7 @@ func (r *coordinator) contextError(ctx context.Context) error {
 		}
 	}
 	return message.Errorf(message.Unavailable, "%s has no quorum: its replicas are on nodes %s (unreachable: %s); %s; %s",
-		registerName(r.id), rpc.NodeList(all), rpc.NodeList(silent), known, r.rc.backend.Remedy(ctx, all, "revive or resume an unreachable node"))
+		registerName(r.id), rpc.NodeList(all), rpc.NodeList(silent), known, r.rc.backend.Remedy(ctx, all, rpc.CheckNodes(silent)))
 }
 
 // registerName names a register in an error. The registers that store job modules mean nothing to users.

@@ -197,10 +197,11 @@ func (r *signedCoordinator) contextError(ctx context.Context) error {
 	if why == "" && !overdue && !errors.Is(ctx.Err(), context.Canceled) { // the caller adds what is known of the outcome
 		return message.Errorf(message.Timeout, "timed out while waiting for the replicas of %s; %s", registerName(q.Register), rpc.AllowMoreTime)
 	}
-	slices.Sort(all)
+	all = slices.Compact(slices.Sorted(slices.Values(all)))
 	slices.Sort(silent)
-	return canceledOrUnavailable(ctx, "%s has no quorum: it needs %d of its replicas on nodes %s (unreachable or lying: %s)%s; revive or resume an unreachable node, or heal a lying one",
-		registerName(q.Register), signed.Quorum(r.rc.trust().Registers.Replicas), rpc.NodeList(slices.Compact(all)), rpc.NodeList(slices.Compact(silent)), why)
+	return canceledOrUnavailable(ctx, "%s has no quorum: it needs %d of its replicas on nodes %s (unreachable or lying: %s)%s; %s",
+		registerName(q.Register), signed.Quorum(r.rc.trust().Registers.Replicas), rpc.NodeList(all), rpc.NodeList(slices.Compact(silent)), why,
+		r.rc.backend.Remedy(ctx, all, "run `status` to check those nodes"))
 }
 
 func (r *signedCoordinator) traceMessage(m *message.Message) {

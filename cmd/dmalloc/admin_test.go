@@ -66,7 +66,7 @@ func TestMembershipWithoutLauncher(t *testing.T) {
 	f.intact(2)
 
 	f.kill(1, 2)
-	if said := f.try(0, "status"); !strings.Contains(said, "restart node 1 or 5") || strings.Contains(said, "revive") {
+	if said := f.try(0, "status"); !strings.Contains(said, "restart or reconnect node 1 or 5") || strings.Contains(said, "revive") {
 		t.Error(said)
 	}
 }

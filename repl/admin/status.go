@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"text/tabwriter"
@@ -43,8 +44,8 @@ func statusText(r health.Report) string {
 		fmt.Fprintln(&b, format.Escape(r.Partial, false))
 	}
 	fmt.Fprintf(&b, "%s\n\n", format.Escape(r.Verdict, false))
-	fmt.Fprintf(&b, "cluster %s: %d of %s reachable, version %s\nreplication: %s per company, %s per register, acks %s\n%s\nmemory per node: %s of heap, up to %s of cache%s\ndead nodes are %s\n",
-		format.Escape(c.ID, false), c.Answering, format.Count(c.Nodes, "node"), format.Escape(strings.Join(c.Versions, ", "), false), format.Count(c.Replicas, "owner"), replicasText(c), format.Escape(c.Acks, false),
+	fmt.Fprintf(&b, "cluster %s: %d of %s reachable, version %s\nreplication: %s per company%s, acks %s\n%s\nmemory per node: %s of heap, up to %s of cache%s\ndead nodes are %s\n",
+		format.Escape(c.ID, false), c.Answering, format.Count(c.Nodes, "node"), format.Escape(cmp.Or(strings.Join(c.Versions, ", "), "unknown"), false), format.Count(c.Replicas, "owner"), replicasText(r), format.Escape(c.Acks, false),
 		c.ToleranceText(), memoryText(c), message.SizeText(c.Cache), writeBackText(c.WriteBack)+preallocationText(c.Runs), replacedText(c.ReplaceAfterMS))
 	if c.Master != nil {
 		fmt.Fprintf(&b, "node %s is the master: it leads every company that it owns\n", *c.Master)
@@ -71,10 +72,10 @@ func statusText(r health.Report) string {
 		}
 		fmt.Fprintf(w, "company %s\t%s\towners %s: %s\n", x.ID, x.State, format.List(x.Owners), format.Escape(x.Why, false))
 	}
-	if g := r.Registers; g.State != health.Healthy {
+	if g := r.Registers; g.State != health.Healthy && !g.Unused() {
 		fmt.Fprintf(w, "registers\t%s\t%s: %d without a quorum, %d under-replicated; missing nodes: %s\n", g.State, format.Count(g.Shards, "shard"), g.Unavailable, g.Degraded, format.List(g.Down))
 	}
-	if r.Registers.Moving {
+	if r.Registers.Moving && !r.Registers.Unused() {
 		fmt.Fprintf(w, "registers\tmoving\tto other nodes (epoch %d)\n", r.Registers.Epoch)
 	}
 	_ = w.Flush() // into memory
@@ -145,12 +146,15 @@ func alternativesText(all [][]message.NodeID) string {
 	return strings.Join(words, "|")
 }
 
-// replicasText describes the replication of registers.
-func replicasText(c health.Cluster) string {
-	if c.Signed {
-		return fmt.Sprintf("%d signing replicas", c.RegisterReplicas)
+// replicasText describes the replication of registers, if they are signed or in use.
+func replicasText(r health.Report) string {
+	switch {
+	case r.Cluster.Signed:
+		return fmt.Sprintf(", %d signing replicas per register", r.Cluster.RegisterReplicas)
+	case r.Registers.NoneSeen:
+		return ""
 	}
-	return format.Count(c.RegisterReplicas, "replica")
+	return ", " + format.Count(r.Cluster.RegisterReplicas, "replica") + " per register"
 }
 
 // memoryText gives the nodes' --memory, or its range.

@@ -67,6 +67,11 @@ func Nodes(nodes []message.NodeID) string {
 	return "nodes " + strings.ReplaceAll(NodeList(nodes[:last]), ",", ", ") + " and " + nodes[last].String()
 }
 
+// CheckNodes is the advice about nodes that do not respond for an unknown reason.
+func CheckNodes(nodes []message.NodeID) string {
+	return Nodes(nodes) + " may be stopped, cut off or overloaded; run `status`"
+}
+
 // NoMajority explains why a company has no majority.
 func NoMajority(owners, silent []message.NodeID) string {
 	switch {

@@ -61,7 +61,7 @@ func (s *Service) resetStore(ctx context.Context, why error) error {
 	}
 	for _, k := range all {
 		if k.Copies < 1 {
-			return message.Errorf(message.Corrupt, "node %s cannot repair its snapshots, because the other nodes have no complete copy of %.8s; revive the nodes that are down, or remove the snapshot with `snap rm %.8s`: %v", s.host.ID(), k.ID, k.ID, why)
+			return message.Errorf(message.Corrupt, "node %s cannot repair its snapshots, because the reachable nodes have no complete copy of %.8s; check `status` for unreachable nodes, or remove the snapshot with `snap rm %.8s`: %v", s.host.ID(), k.ID, k.ID, why)
 		}
 	}
 	s.storeMu.Lock()

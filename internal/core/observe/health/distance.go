@@ -36,7 +36,7 @@ func (j *evaluator) distances() {
 	if len(far) > maxNamedLinks {
 		names += fmt.Sprintf(" and %d more", len(far)-maxNamedLinks)
 	}
-	j.warn("a round trip between nodes %s takes up to %v, but an election must finish within %v; the affected companies keep their current leaders but may be unable to elect new ones; heal the slow links",
+	j.warn("a round trip between nodes %s takes up to %v, but an election must finish within %v; the affected companies may be unable to elect leaders; heal the slow links",
 		names, longest.Round(time.Millisecond), limit)
 }
 

@@ -238,7 +238,14 @@ func (j *evaluator) verdict(needs []need) {
 		if j.d.Settings.Acks == "all" && !j.d.Settings.Signed {
 			lack = "are missing a replica (acks all requires every one)"
 		}
-		parts = append(parts, fmt.Sprintf("%d of %s %s", n, count(r.Registers.Shards, "register shard"), lack))
+		subject := fmt.Sprintf("%d of %s", n, count(r.Registers.Shards, "register shard"))
+		if r.Registers.NoneSeen {
+			subject = "registers (if any exist)"
+			if n < r.Registers.Shards {
+				subject = "some " + subject
+			}
+		}
+		parts = append(parts, subject+" "+lack)
 	}
 	if heap := slices.DeleteFunc(slices.Clone(underReplicated), func(id message.CompanyID) bool { return id == 0 }); len(heap) > 0 && j.d.Settings.Acks == "all" {
 		parts = append(parts, "writes to companies "+list(heap)+" are blocked until all of their owners are reachable")
@@ -269,7 +276,7 @@ func (j *evaluator) verdict(needs []need) {
 		r.Verdict = string(r.State) + ": " + strings.Join(parts, ", ")
 	}
 	if len(sets) > 0 {
-		r.Verdict += "; " + alternatives(sets, j.states)
+		r.Verdict += "; " + restartAdvice(sets, j.states, j.v.Faults)
 		if !exact && len(sets) == 1 {
 			r.Verdict += " (fewer nodes may be enough)"
 		}
@@ -287,7 +294,7 @@ func (j *evaluator) verdict(needs []need) {
 		r.Verdict += "; restarting nodes will not help; see the reason given for each company"
 	}
 	if dead := j.died(); len(dead) > 0 && r.State == Degraded {
-		r.Verdict += "; " + alternatives([][]message.NodeID{dead}, j.states)
+		r.Verdict += "; " + restartAdvice([][]message.NodeID{dead}, j.states, j.v.Faults)
 	}
 	if made := DescribeFaults(j.v.Faults, nil); made != "" {
 		r.Verdict += "; " + InjectedPrefix + made
@@ -297,7 +304,7 @@ func (j *evaluator) verdict(needs []need) {
 // died returns the dead nodes that were not killed by an injected fault.
 func (j *evaluator) died() (all []message.NodeID) {
 	for _, n := range j.report.Nodes {
-		if n.State == "dead" && !slices.ContainsFunc(j.v.Faults, func(f Fault) bool { return f.Fault == "kill "+n.ID.String() }) {
+		if n.State == "dead" && !injected(j.v.Faults, "kill", n.ID) {
 			all = append(all, n.ID)
 		}
 	}
@@ -341,7 +348,8 @@ func (j *evaluator) degradedReasons(underReplicated, cutOff, behind, waiting []m
 	if len(underReplicated) > 0 {
 		subjects = append(subjects, strings.TrimSuffix(strings.TrimSuffix(companies(underReplicated), " has"), " have"))
 	}
-	if r := j.report.Registers; r.Degraded > 0 {
+	explained := len(quiet)+len(underReplicated)+len(cutOff)+len(behind)+len(waiting) > 0
+	if r := j.report.Registers; r.Degraded > 0 && !(r.Unused() && explained) {
 		subjects = append(subjects, fmt.Sprintf("registers (%d of %s)", r.Degraded, count(r.Shards, "shard")))
 	}
 	if len(subjects) > 0 {

@@ -11,6 +11,10 @@ import (
 // machine.
 func (j *evaluator) paging() (parts []string) {
 	wanted := min(2, len(j.report.Nodes)-1)
+	advice := "free memory on the other nodes, or add a node"
+	if j.report.Cluster.Answering < len(j.report.Nodes) {
+		advice = "bring back the unreachable nodes, " + advice
+	}
 	for _, n := range j.report.Nodes {
 		s, answers := j.answers(n.ID)
 		if !answers || s.Paging == nil || wanted == 0 {
@@ -19,15 +23,14 @@ func (j *evaluator) paging() (parts []string) {
 		pages := func(bytes uint64) string {
 			return fmt.Sprintf("%s that programs on node %s have paged out", message.RoughSize(bytes), n.ID)
 		}
-		const advice = "if this lasts, restart the nodes that are down, free memory on the other nodes, or add a node"
 		switch none, one := s.Paging.Copies[0], s.Paging.Copies[1]; {
 		case none > 0:
 			parts = append(parts, pages(none)+" have no copy on another running node")
-			j.warn("programs on node %s depend on pages that are unreachable, or that no other node has room for; %s", n.ID, advice)
+			j.warn("programs on node %s depend on pages that are unreachable, or that no other node has room for; if this lasts, %s", n.ID, advice)
 		case one == 0:
 		case wanted > 1:
 			parts = append(parts, pages(one)+" have only one copy")
-			j.warn("programs on node %s would get SIGBUS if the machine with the only copy of a page crashed; %s", n.ID, advice)
+			j.warn("programs on node %s would get SIGBUS if the machine with the only copy of a page crashed; if this lasts, %s", n.ID, advice)
 		case s.Paging.NoRoom:
 			parts = append(parts, pages(one)+" have only one copy, and do not fit on its machine")
 			j.warn("the other node cannot hand over the pages of programs on node %s; add a node before you stop its machine", n.ID)

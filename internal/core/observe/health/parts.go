@@ -117,7 +117,7 @@ func (j *evaluator) setState(c *Company, servers, absent []message.NodeID) []nee
 			return nil
 		}
 		c.Revive, _ = j.cachedSearch([]need{n})
-		c.Why += "; " + alternatives(c.Revive, j.states)
+		c.Why += "; " + restartAdvice(c.Revive, j.states, j.v.Faults)
 		return []need{n}
 	case c.Leader == nil && len(c.CutOff) == serving:
 		c.State, c.Why = Unavailable, fmt.Sprintf("%d of %d owners available, but none can reach a majority", serving, len(c.Owners))
@@ -151,6 +151,7 @@ func (j *evaluator) registers() (needs []need) {
 	defer func() {
 		j.report.Registers = r
 		j.report.Registers.Liars = j.v.Liars
+		j.report.Registers.NoneSeen = !slices.ContainsFunc(j.report.Nodes, j.mayStoreRegisters)
 	}()
 	for _, l := range j.v.Liars {
 		j.warn("node %s was caught lying: %s; run `reg evidence %s FILE` to save the proof, or `reg forgive %s` to discard it", l.Node, l.What, l.Node, l.Node)
@@ -193,6 +194,13 @@ func (j *evaluator) registers() (needs []need) {
 		r.Revive = sets
 	}
 	return needs
+}
+
+// mayStoreRegisters reports whether a node responds and does not rule out that it stores a register. Each one takes memory in the
+// node's index.
+func (j *evaluator) mayStoreRegisters(n Node) bool {
+	use := j.v.Statuses[n.ID].MemoryUse
+	return n.Answers && (use == nil || use.Registers > 0)
 }
 
 // group evaluates one replica group of a shard, and counts its available replicas beyond the quorum. A member whose disk was lost

@@ -153,9 +153,15 @@ type Registers struct {
 	Down        []message.NodeID   `json:"down"`   // members that do not answer, or answer after their disk was lost
 	Revive      [][]message.NodeID `json:"revive"` // the smallest sets for the registers alone
 	Liars       []Liar             `json:"liars,omitempty"`
+	// NoneSeen says that no responding node stores a register. Every write reaches a quorum, so none has been written, except
+	// possibly in the unavailable shards.
+	NoneSeen bool `json:"-"`
 
 	spare int // the fewest available replicas that any shard has beyond its quorum
 }
+
+// Unused reports whether it is certain that no register has been written. Texts about health then leave the registers out.
+func (r Registers) Unused() bool { return r.NoneSeen && r.Unavailable == 0 }
 
 // list formats IDs as "0,1,2".
 func list[T fmt.Stringer](xs []T) string {
@@ -218,8 +224,8 @@ func verbFor(state string) string {
 		return "wait for"
 	case silent: // its process is running but unreachable
 		return "reconnect"
-	case unknown: // no launcher manages its process
-		return "restart node"
+	case unknown: // no launcher can say whether its process is running
+		return "restart or reconnect node"
 	}
 	return "revive"
 }

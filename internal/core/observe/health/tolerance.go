@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"dmalloc/message"
@@ -28,6 +29,8 @@ func (j *evaluator) nodeFaults() (parts []string) {
 		case !ok:
 		case s.DiskStalledMS > 0:
 			parts = append(parts, fmt.Sprintf("the disk of node %s has not responded for %v", n.ID, (time.Duration(s.DiskStalledMS)*time.Millisecond).Round(time.Second)))
+		case j.syncDelay(n.ID) >= hangingSync:
+			parts = append(parts, fmt.Sprintf("the disk of node %s takes %v for each write", n.ID, j.syncDelay(n.ID)))
 		case s.Stopping:
 			parts = append(parts, fmt.Sprintf("node %s is shutting down", n.ID))
 		case n.DiskFull:
@@ -35,6 +38,20 @@ func (j *evaluator) nodeFaults() (parts []string) {
 		}
 	}
 	return parts
+}
+
+// hangingSync is the delay at which a disk counts as hanging. A node reports that too, but only near the end of each probe.
+const hangingSync = 5 * time.Second
+
+// syncDelay returns the longest delay that a fault injects into the disk of a node.
+func (j *evaluator) syncDelay(n message.NodeID) (longest time.Duration) {
+	for _, f := range j.v.Faults {
+		if text, ok := strings.CutPrefix(f.Fault, "disk slow "+n.String()+" "); ok {
+			delay, _ := message.ParseDuration(text) // the launcher has validated it
+			longest = max(longest, delay)
+		}
+	}
+	return longest
 }
 
 // hasFullDisk reports whether a reachable owner of c is short of disk space.

@@ -1,0 +1,54 @@
+package health
+
+import (
+	"slices"
+	"strings"
+
+	"dmalloc/message"
+)
+
+// Advice says how to repair the known problems of some nodes, given the launcher's process states and the injected faults. It
+// returns "" if it knows of none: that a node does not answer is no evidence that it is down.
+func Advice(of []message.NodeID, processes map[message.NodeID]string, active []Fault) string {
+	var parts []string
+	for _, n := range of {
+		switch state := processes[n]; {
+		case state == "dead" && injected(active, "disk full", n):
+			parts = append(parts, "node "+n.String()+" is down (run `heal`, then `revive "+n.String()+"`)")
+		case state == "dead" && !injected(active, "kill", n):
+			parts = append(parts, "node "+n.String()+" is down (run `revive "+n.String()+"`)")
+		case state == "starting":
+			parts = append(parts, "node "+n.String()+" is still starting")
+		}
+	}
+	blocking := slices.DeleteFunc(slices.Clone(active), func(f Fault) bool { return f.Kind == "clock" })
+	if text := DescribeFaults(blocking, of); text != "" && len(of) > 0 {
+		parts = append(parts, InjectedPrefix+text)
+	}
+	return strings.Join(parts, "; ")
+}
+
+// injected reports whether a fault such as "kill" or "disk full" is active on a node.
+func injected(active []Fault, kind string, n message.NodeID) bool {
+	return slices.ContainsFunc(active, func(f Fault) bool { return f.Fault == kind+" "+n.String() })
+}
+
+// restartAdvice is alternatives, preceded by what must happen before those nodes can start.
+func restartAdvice(sets [][]message.NodeID, states map[message.NodeID]string, active []Fault) string {
+	if slices.ContainsFunc(slices.Concat(sets...), func(n message.NodeID) bool { return injected(active, "disk full", n) }) {
+		return "heal the full disks, then " + alternatives(sets, states)
+	}
+	return alternatives(sets, states)
+}
+
+// Behind returns the companies in which one of the selected owners is not known to be up to date with a leader.
+func (r Report) Behind(selected func(message.NodeID) bool) (behind []message.CompanyID) {
+	for _, c := range r.Companies {
+		impaired := slices.Concat(c.Missing, c.Broken, c.CutOff, c.CatchingUp)
+		lags := func(n message.NodeID) bool { return selected(n) && (c.Leader == nil || slices.Contains(impaired, n)) }
+		if slices.ContainsFunc(c.Owners, lags) {
+			behind = append(behind, c.ID)
+		}
+	}
+	return behind
+}
