@@ -11,7 +11,7 @@ import (
 
 const (
 	watchEvery = time.Second
-	watchWait  = 900 * time.Millisecond // timeout of one poll, so that polls never overlap
+	watchWait  = 3 * time.Second // timeout of one poll, which has to wait for paused nodes
 )
 
 // leaderWatch polls every second whether each company has a leader, and reports changes. It pauses while a command runs, so that a

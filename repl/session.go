@@ -55,7 +55,12 @@ func runTerminal(ctx context.Context, o Options) int {
 
 // readLoop reads and runs lines until the user exits. show sets the prompt, which `set color` may change.
 func (s *Shell) readLoop(ctx context.Context, reader LineReader, show func()) {
+	home := s.Heap.Home()
 	for !s.finished(ctx) {
+		if now := s.Heap.Home(); now != home {
+			s.Console.Say(format.Gray, fmt.Sprintf("note: the shell switched from node %s to node %s", home, now))
+			home = now
+		}
 		show()
 		line, err := reader.ReadLine()
 		switch {

@@ -144,7 +144,7 @@ func TestTop(t *testing.T) {
 		{"py", `node 1 paused for 30s`},
 		{"ff", `f for 10 min`},
 		{"\x1b[A", `>0 +alive`},
-		{"c", `fault \d: partition 0\|1,2, for another 10m0s`},
+		{"c", `fault \d: partition 0\|1,2, for another 10m`},
 		{"h", `ended fault \d`},
 		{"b", `b break`},
 		{"\t", `address space`},

@@ -57,6 +57,13 @@ func (ac AdminClient) Directory(ctx context.Context) (*message.Directory, error)
 	return ac.backend.Directory(), ctx.Err()
 }
 
+// refreshQuickly bounds Refresh, which would wait for one paused node after another.
+func (ac AdminClient) refreshQuickly(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, rpc.StatusTimeout)
+	defer cancel()
+	ac.backend.Refresh(ctx)
+}
+
 // nodeStatuses returns the status of each node that answers. It also picks a substitute if the home node is down.
 func (ac AdminClient) nodeStatuses(ctx context.Context) map[message.NodeID]message.NodeStatus {
 	all := map[message.NodeID]message.NodeStatus{}
@@ -82,7 +89,7 @@ func (ac AdminClient) Nodes(ctx context.Context) ([]control.Node, error) {
 	if ac.backend.Launcher().States != nil {
 		processes, _ = ac.backend.Launcher().States(ctx) // on failure, the nodes' own reports are enough
 	}
-	ac.backend.Refresh(ctx) // the membership may have changed
+	ac.refreshQuickly(ctx) // the membership may have changed
 	statuses := ac.nodeStatuses(ctx)
 	d := ac.backend.Directory()
 	present := d.Present()
@@ -159,7 +166,7 @@ func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
 	if err := scope.Refuse(ctx); err != nil {
 		return nil, err
 	}
-	ac.backend.Refresh(ctx) // a stale directory would have the old IDs of replaced replicas
+	ac.refreshQuickly(ctx) // a stale directory would have the old IDs of replaced replicas
 	statuses := ac.nodeStatuses(ctx)
 	d := ac.backend.Directory()
 	out := make([]Company, len(d.Companies))

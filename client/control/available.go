@@ -55,3 +55,21 @@ func staysUnavailable(ctx context.Context, status func(context.Context) (health.
 		wait.Sleep(step, availabilityInterval)
 	}
 }
+
+// A node that has just started may still be reconnecting or electing a leader, so ConfirmCaughtUp checks repeatedly.
+const (
+	confirmTimeout  = 3 * time.Second
+	confirmInterval = 100 * time.Millisecond
+)
+
+// ConfirmCaughtUp is for the shell and the HTTP server. The launcher also reports a restarted node as ready if it finds no leader
+// to catch up with. ConfirmCaughtUp returns the companies in which such nodes are still behind, and the cluster's verdict.
+func ConfirmCaughtUp(ctx context.Context, status func(context.Context) (health.Report, error), restarted func(message.NodeID) bool) (behind []message.CompanyID, verdict string) {
+	for begin := time.Now(); ; {
+		r, _ := status(ctx) // if ctx ends, the nodes that have not answered count as behind
+		behind = r.Behind(restarted)
+		if len(behind) == 0 || time.Since(begin) >= confirmTimeout || !wait.Sleep(ctx, confirmInterval) {
+			return behind, r.Verdict
+		}
+	}
+}

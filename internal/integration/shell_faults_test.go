@@ -20,7 +20,7 @@ func TestShellKillsByPower(t *testing.T) {
 		for _, c := range [][2]string{
 			{"kill 2 --power; revive 2", "node 2 lost power\n"},
 			{"kill all --power", "all nodes lost power, restarted and caught up"},
-			{"kill all --power --for 2m", "caught up in 2m"},
+			{"kill all --power --for 2m", "caught up in 12"},
 			{"kill 2 --power --for 5s", "node 2 lost power for 5s"},
 			{"kill all --power", "node 2 was already dead; run `revive 2` to start it"},
 			{"kill all", "requires --power"},
@@ -51,10 +51,11 @@ func TestShellSaysWhatNodesWaitFor(t *testing.T) {
 			line, says string
 			times      int
 		}{
-			{"kill 0; kill 1; kill 2; revive 0", "revive: node 0 waits for other nodes: unavailable: companies 0,1,2 have no majority, 1024 of 1024 register shards have no quorum; revive 1 or 2", 1},
+			{"kill 0; kill 1; kill 2; revive 0", "revive: node 0 waits for other nodes: unavailable: companies 0,1,2 have no majority, registers (if any exist) have no quorum; revive 1 or 2", 1},
 			{"kill all --power", "kill: the restarted nodes wait for other nodes: unavailable: ", 1},
 			{"revive 1", "for other nodes", 0},
 			{"revive 2", "for other nodes", 0},
+			{"kill 2; slow 0 2 1ms; revive 2", "node 2 waits for other nodes: injected faults: slow 0 2 1ms", 1},
 		} {
 			var said shellBuffer
 			ctx, cancel := context.WithTimeout(t.Context(), 12*time.Second)

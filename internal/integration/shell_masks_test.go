@@ -240,7 +240,7 @@ var shellMasks = []struct {
 	with    string
 }{
 	{"", regexp.MustCompile(`"ms":([\d.]+)}\n`), "0"},
-	{"", regexp.MustCompile(`(?m)(?:caught up|:7000|left the cluster) in ([\d.]+m?s)`), "<time>"},
+	{"", regexp.MustCompile(`(?m)(?:caught up|:7000|left the cluster) in ([\d.]+ s)`), "<time>"},
 	{"m ", regexp.MustCompile(`(?:entry |"index":)(\d+)`), "17"},
 	{"release", regexp.MustCompile(`, token (\d+)\)`), "17"},
 	{"m ", regexp.MustCompile(`"term":(\d+)`), "2"},

@@ -27,11 +27,11 @@ func TestShellNodeArguments(t *testing.T) {
 			{"lead 1 0; partition leader|n1,2; heal", "ended fault 1: partition 0|1,2"},
 			{"partition n0 | n1 n2; heal", "ended fault 2: partition 0|1,2"},
 			{"partition 0, 1 > 2 --for 5s; heal", "ended fault 3: partition 0,1>2"},
-			{"partition 0 1", "expected at least two groups"},
+			{"partition 0 1; heal all", "ended fault 4: partition 0,1|2,3,4"},
 			{"partition 0 | | 1", "a group or a node ID is empty"},
 			{"kill 0; kill 0 1 2", "nodes 1,2 killed\ncompanies 0,1 have no leader"},
 			{"kill leader", "company 1 has no leader now"},
-			{"revive 0", "but cannot catch up yet\nno majority is reachable in company 1"},
+			{"revive 0", "but cannot catch up yet in company 1\nunavailable: company 1 has no majority"},
 			{"revive 0 1 2", "node 0 is already alive"},
 			{"kill 1, 2; revive 1 2", "nodes 1,2 restarted and caught up"},
 		} {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"dmalloc/client"
 	"dmalloc/client/control"
@@ -60,7 +59,7 @@ func addNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	took := s.Now().Sub(begin).Round(time.Millisecond)
+	took := format.Elapsed(s.Now().Sub(begin))
 	return repl.Result{Text: fmt.Sprintf("node %s joined at %s in %v%s\n", n.ID, format.Escape(n.Address, false), took, afterJoin(s.QuickDirectory(c), n.ID)),
 		Fields: []repl.Field{{"node", n.ID}, {"address", n.Address}, {"http", n.HTTP}, {"host", n.Host}, {"pid", n.Pid}}}, nil
 }
@@ -89,7 +88,7 @@ func removeNode(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	took := s.Now().Sub(begin).Round(time.Millisecond)
+	took := format.Elapsed(s.Now().Sub(begin))
 	return repl.Result{Text: fmt.Sprintf("node %s left the cluster in %v%s\n", id, took, afterRemoval(s.QuickDirectory(c), id, r.Of)),
 		Fields: []repl.Field{{"node", id}, {"moved", r.Of}}, Note: r.Note}, nil
 }

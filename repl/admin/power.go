@@ -49,12 +49,12 @@ func failAllPower(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	took := s.Now().Sub(begin).Round(time.Millisecond)
+	took := s.Now().Sub(begin)
 	dead := deadNodes(s, c)
-	if len(dead) == 0 {
-		return repl.Result{Text: fmt.Sprintf("all nodes lost power, restarted and caught up in %v\n", took)}, nil
-	}
 	text, fields := restarted(s, c, took, func(id message.NodeID) bool { return !slices.Contains(dead, id) })
+	if len(dead) == 0 {
+		return repl.Result{Text: "all nodes lost power, " + text + "\n", Fields: fields}, nil
+	}
 	text = "all running nodes lost power, " + text + "\n"
 	for _, id := range dead {
 		text += fmt.Sprintf("node %[1]s was already dead; run `revive %[1]s` to start it\n", id)

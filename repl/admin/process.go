@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/control"
 	"dmalloc/internal/core/observe/health"
+	tty "dmalloc/internal/core/terminal"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -31,9 +33,10 @@ func processVerbs() []repl.Verb {
 			Each:     []string{"restart a dead node and wait until it catches up", "restart all dead nodes"},
 			More:     "A node cannot catch up in a company that has no majority; the command names such companies. --wipe moves the node's files aside, to node-ID.lost-N, which you can delete; the cluster never uses them again. It is refused while the directory has no majority. An interactive shell asks for confirmation first.",
 			Examples: []string{"revive 2", "revive all", "revive 2 --wipe --yes"}},
-		{Name: "pause", Forms: []string{"ID... [--for DURATION] [--machine] [--yes]"}, Run: pause, Effects: []repl.Effect{repl.NoChange},
+		{Name: "pause", Forms: []string{"ID... [--for DURATION] [--machine] [--yes]", "all [--for DURATION] [--machine] [--yes]"}, Run: pause, Effects: []repl.Effect{repl.NoChange},
 			Does:     "pause a node's process with SIGSTOP",
-			More:     "An interactive shell asks for confirmation if a company would lose its majority.",
+			Each:     []string{"pause a node's process with SIGSTOP", "pause all running nodes"},
+			More:     "An interactive shell asks for confirmation if a company would lose its majority. While all nodes are paused, only a shell that is already open on the launcher's host can resume them.",
 			Examples: []string{"pause 1", "pause 1 --for 5s"}},
 		{Name: "resume", Forms: []string{"ID...", "all"}, Run: resume, Effects: []repl.Effect{repl.NoChange},
 			Does:     "resume a paused node with SIGCONT",
@@ -161,9 +164,12 @@ func pause(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	ids, err := nodeArguments(s, c, "")
+	ids, err := nodeArguments(s, c, "alive")
 	if err != nil {
 		return repl.Result{}, err
+	}
+	if len(ids) == 0 {
+		return noneToChange("running"), nil
 	}
 	if lost := killCost(s, c, ids); lost != "" {
 		verb := " is"
@@ -197,7 +203,7 @@ func takeDown(ctx context.Context, s *repl.Shell, c *repl.Call, ids []message.No
 		return repl.Result{}, err
 	}
 	if duration > 0 {
-		action = fmt.Sprintf("%s for %v", action, duration)
+		action = action + " for " + format.Duration(duration)
 	}
 	r := o.result(c, action)
 	r.Fields = append(r.Fields, repl.Field{"took_over", format.NonNil(f.TookOver)}, repl.Field{"without_leader", format.NonNil(f.WithoutLeader)})
@@ -205,10 +211,10 @@ func takeDown(ctx context.Context, s *repl.Shell, c *repl.Call, ids []message.No
 		r.Fields = append(r.Fields, repl.Field{"left_ms", duration.Milliseconds()})
 	}
 	for _, x := range f.TookOver {
-		r.Text += fmt.Sprintf("%s: node %s took over as leader after %.2f s\n", companyName(x.Company), x.Node, float64(x.GapMS)/1000)
+		r.Text += fmt.Sprintf("%s: node %s took over as leader after %s\n", companyName(x.Company), x.Node, format.Elapsed(time.Duration(x.GapMS)*time.Millisecond))
 	}
 	if n := len(f.WithoutLeader); n > 0 {
-		r.Text += noLeader(f.WithoutLeader) + "; run `status` to see which nodes to revive\n"
+		r.Text += noLeader(f.WithoutLeader) + "; run `status` to see what to repair\n"
 	}
 	if after := replacedAfter(ctx, s, d, o.done, f.WithoutLeader); after > 0 && (duration == 0 || duration > after) {
 		r.Fields = append(r.Fields, repl.Field{"replace_after_ms", after.Milliseconds()})
@@ -304,7 +310,7 @@ func revive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err := o.err(); err != nil {
 		return repl.Result{}, err
 	}
-	took := s.Now().Sub(begin).Round(time.Millisecond)
+	took := s.Now().Sub(begin)
 	refreshNodes(s, c)
 	text, fields := restarted(s, c, took, func(id message.NodeID) bool { return slices.Contains(o.done, id) })
 	r := o.result(c, text)
@@ -312,31 +318,14 @@ func revive(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	return r, nil
 }
 
-// restarted describes nodes that the launcher reports as ready. Such a node has caught up, except in the companies where it cannot
-// reach a majority.
+// restarted describes nodes that the launcher reports as ready.
 func restarted(s *repl.Shell, c *repl.Call, took time.Duration, started func(message.NodeID) bool) (string, []repl.Field) {
-	ctx, cancel := c.RequestContext()
-	defer cancel()
-	r, _ := s.Heap.Status(ctx)
-	stopped, span := map[message.NodeID]bool{}, 0
-	for _, n := range r.Nodes {
-		span = max(span, int(n.ID)+1)
-		stopped[n.ID] = !n.Answers && !started(n.ID) && n.State != "silent" // a silent node may only be slow
-	}
-	cuts := health.CutBy(r.Faults, span)
-	var behind []message.CompanyID
-	for _, x := range r.Companies {
-		running := slices.DeleteFunc(slices.Clone(x.Owners), func(id message.NodeID) bool { return stopped[id] })
-		cutOff := len(cuts) > 0 && slices.ContainsFunc(x.CutOff, started)
-		if cutOff || slices.ContainsFunc(running, started) && len(health.MayLead(running, len(x.Owners), cuts)) == 0 {
-			behind = append(behind, x.ID)
-		}
-	}
+	behind, verdict := control.ConfirmCaughtUp(c.Ctx, s.Heap.Status, started)
 	if len(behind) == 0 {
-		return fmt.Sprintf("restarted and caught up in %v", took), nil
+		return "restarted and caught up in " + format.Elapsed(took), nil
 	}
-	text := fmt.Sprintf("restarted in %v, but cannot catch up yet\nno majority is reachable in %s; run `status` for advice", took, format.CompaniesText(behind))
-	return text, []repl.Field{{"not_caught_up", behind}}
+	text := fmt.Sprintf("restarted in %s, but cannot catch up yet in %s\n%s", format.Elapsed(took), format.CompaniesText(behind), tty.Fold(verdict, s.Console.Width()))
+	return text, []repl.Field{{"not_caught_up", behind}, {"why", verdict}}
 }
 
 func resume(s *repl.Shell, c *repl.Call) (repl.Result, error) {
@@ -374,8 +363,8 @@ func noLeader(all []message.CompanyID) string {
 // waitCheckInterval is how often a waiting command checks the cluster's health.
 const waitCheckInterval = 2 * time.Second
 
-// reportWaiting tells the user when the nodes that are starting cannot form a majority, and so cannot catch up, until others are
-// revived. It begins to check after delay, and ends when stop is called.
+// reportWaiting tells the user what keeps the nodes that are starting from catching up. It begins to check after delay, and ends
+// when stop is called.
 func reportWaiting(s *repl.Shell, c *repl.Call, subject string, delay time.Duration, starting func(health.Node) bool) (stop func()) {
 	ctx, cancel := context.WithCancel(c.Ctx)
 	var looking sync.WaitGroup
@@ -389,16 +378,31 @@ func reportWaiting(s *repl.Shell, c *repl.Call, subject string, delay time.Durat
 				return
 			}
 			r, err := backgroundStatus(ctx, s)
-			enough := slices.ContainsFunc(r.Revive, func(set []message.NodeID) bool {
-				return !slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return slices.Contains(set, n.ID) && !starting(n) })
-			})
-			if err == nil && len(r.Revive) > 0 && !enough && r.Verdict != lastText {
-				lastText = r.Verdict
-				s.Console.Say(format.Gray, fmt.Sprintf("%s: %s for other nodes: %s", c.Verb.Name, subject, lastText))
+			if text := obstacle(r, starting); err == nil && text != "" && text != lastText {
+				lastText = text
+				s.Console.Say(format.Gray, fmt.Sprintf("%s: %s for other nodes: %s", c.Verb.Name, subject, text))
 			}
 		}
 	})
 	return func() { cancel(); looking.Wait() }
+}
+
+// obstacle returns the verdict if the starting nodes need others for a majority, or else the injected faults that affect them.
+func obstacle(r health.Report, starting func(health.Node) bool) string {
+	var ids []message.NodeID
+	for _, n := range r.Nodes {
+		if starting(n) {
+			ids = append(ids, n.ID)
+		}
+	}
+	enough := slices.ContainsFunc(r.Revive, func(set []message.NodeID) bool {
+		return !slices.ContainsFunc(set, func(n message.NodeID) bool { return !slices.Contains(ids, n) })
+	})
+	if len(r.Revive) > 0 && !enough {
+		return r.Verdict
+	}
+	isKill := func(f health.Fault) bool { return f.Kind == "kill" } // the command is about to end those
+	return health.Advice(ids, nil, slices.DeleteFunc(r.Faults, isKill))
 }
 
 // refreshNodes makes the client notice that a node is reachable again. It may be the shell's own node.

@@ -109,6 +109,9 @@ func Duration(d time.Duration) string {
 	return s
 }
 
+// Elapsed formats the time that an action took.
+func Elapsed(d time.Duration) string { return fmt.Sprintf("%.2f s", d.Seconds()) }
+
 // CompaniesText names companies in order: "companies 0 to 3, 7 and 9".
 func CompaniesText(all []message.CompanyID) string {
 	var parts []string
@@ -139,7 +142,7 @@ func TimeLeft(f client.Fault) string {
 	if f.LeftMS == 0 {
 		return ""
 	}
-	return fmt.Sprintf(", for another %v", time.Duration(f.LeftMS)*time.Millisecond)
+	return ", for another " + Duration(time.Duration(f.LeftMS)*time.Millisecond)
 }
 
 // Sizes returns a cell formatter that applies text to the numbers in the named columns.

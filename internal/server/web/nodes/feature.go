@@ -24,7 +24,7 @@ func Feature() web.Feature {
 		TypeNames: map[string]string{
 			"message.Removal":     "RemoveNodeResult",
 			"nodes.stopResult":    "StopNodeResult",
-			"nodes.nodeResult":    "StartNodeResult",
+			"nodes.startResult":   "StartNodeResult",
 			"admin.Successor":     "LeaderFailover",
 			"health.Fault":        "Fault",
 			"nodes.faultList":     "FaultList",

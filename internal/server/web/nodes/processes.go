@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/control"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/message"
@@ -17,6 +18,13 @@ import (
 type nodeResult struct {
 	Node message.NodeID `json:"node"`
 	MS   int64          `json:"ms"` // how long it took
+}
+
+// startResult is the response to revive and resume.
+type startResult struct {
+	nodeResult
+	NotCaughtUp []message.CompanyID `json:"not_caught_up,omitempty"` // where a revived node is still behind
+	Why         string              `json:"why,omitempty"`
 }
 
 // stopResult is the response to kill and pause. It includes the new leaders of the companies that the node led.
@@ -35,7 +43,7 @@ func controlRoutes() []web.Route {
 		{Method: "POST", Path: "/v1/nodes/{id}/kill", Name: "kill", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "kill a node's process with SIGKILL, and report the new leaders of the companies it led",
 			Body:        []input.Field{downtimeField, powerField},
 			RequestName: "KillNodeRequest", Status: http.StatusOK, Codes: nodeCodes, Handler: web.Handle(decodeKill, stopNode)},
-		{Method: "POST", Path: "/v1/nodes/{id}/revive", Name: "revive", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "restart a node that is down, and wait until it has caught up",
+		{Method: "POST", Path: "/v1/nodes/{id}/revive", Name: "revive", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "restart a node that is down, and wait until it has caught up; not_caught_up lists the companies in which it could not",
 			Status: http.StatusOK, Codes: nodeCodes, Timeout: web.FileTimeout, Handler: web.Handle(decodeNode, revive)},
 		{Method: "POST", Path: "/v1/nodes/{id}/pause", Name: "pause", Scope: web.ScopeFull, Role: message.Admin, Unkeyed: launcherState, About: "pause a node's process with SIGSTOP, and report the new leaders of the companies it led",
 			Body:        []input.Field{downtimeField},
@@ -76,8 +84,8 @@ var downtimeField = input.Field{Name: "for", Kind: input.Text, Example: `"5s"`, 
 var powerField = input.Field{Name: "power", Kind: input.Bool, About: "simulate a power failure: writes that the node has not fsynced are dropped or torn"}
 
 // failPower is Kill with a simulated power failure.
-func failPower(control client.Launcher, ctx context.Context, id message.NodeID) error {
-	p, ok := control.(interface {
+func failPower(launcher client.Launcher, ctx context.Context, id message.NodeID) error {
+	p, ok := launcher.(interface {
 		FailPower(ctx context.Context, id message.NodeID, machine bool) error
 	})
 	if !ok {
@@ -126,14 +134,20 @@ func stopNode(ctx context.Context, c *web.Call, h Heap, in stopRequest) (stopRes
 	return stopResult{nodeResult{in.node, time.Since(begin).Milliseconds()}, after}, err
 }
 
-func resume(ctx context.Context, c *web.Call, _ Heap, id message.NodeID) (nodeResult, error) {
+func resume(ctx context.Context, c *web.Call, _ Heap, id message.NodeID) (startResult, error) {
 	begin := time.Now()
 	err := c.Config().Control.Resume(ctx, id)
-	return nodeResult{id, time.Since(begin).Milliseconds()}, err
+	return startResult{nodeResult: nodeResult{id, time.Since(begin).Milliseconds()}}, err
 }
 
-func revive(ctx context.Context, c *web.Call, _ Heap, id message.NodeID) (nodeResult, error) {
+func revive(ctx context.Context, c *web.Call, h Heap, id message.NodeID) (r startResult, _ error) {
 	begin := time.Now()
-	err := c.Config().Control.Revive(ctx, id, false, func(string) {}) // HTTP has nowhere to show progress
-	return nodeResult{id, time.Since(begin).Milliseconds()}, err
+	if err := c.Config().Control.Revive(ctx, id, false, func(string) {}); err != nil { // HTTP has nowhere to show progress
+		return r, err
+	}
+	r.nodeResult = nodeResult{id, time.Since(begin).Milliseconds()}
+	if behind, verdict := control.ConfirmCaughtUp(ctx, h.Status, func(n message.NodeID) bool { return n == id }); len(behind) > 0 {
+		r.NotCaughtUp, r.Why = behind, verdict
+	}
+	return r, nil
 }

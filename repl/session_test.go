@@ -1,0 +1,39 @@
+package repl
+
+import (
+	"bytes"
+	"io"
+	"testing"
+
+	"dmalloc/message"
+	"dmalloc/repl/internal/stub"
+)
+
+// movingSession is a cluster and a terminal. The shell's node changes to the next of homes with each line.
+type movingSession struct {
+	*stub.Cluster
+	LineReader
+	homes []message.NodeID
+}
+
+func (m *movingSession) Home() message.NodeID { return m.homes[0] }
+func (m *movingSession) Remember(string)      {}
+
+func (m *movingSession) ReadLine() (string, error) {
+	if len(m.homes) == 1 {
+		return "", io.EOF
+	}
+	m.homes = m.homes[1:]
+	return "", nil
+}
+
+func TestShellReportsSwitchingNodes(t *testing.T) {
+	var said bytes.Buffer
+	m := &movingSession{Cluster: stub.New(), homes: []message.NodeID{1, 1, 0, 0}}
+	s := newShell(Options{Heap: m}, newConsole(io.Discard, &said, nil, nil))
+	s.readLoop(t.Context(), m, func() {})
+	s.Console.Flush()
+	if want := "note: the shell switched from node 1 to node 0\n"; said.String() != want {
+		t.Errorf("got %q, want %q", said.String(), want)
+	}
+}
