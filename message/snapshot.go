@@ -137,6 +137,8 @@ type Copy struct {
 	TableCount
 	// AloneUnknown is set while the node is still computing Alone.
 	AloneUnknown bool `json:"alone_unknown,omitempty"`
+	// ValueSizes has, for those of Companies that the node has measured, the bytes of keys, values, documents or registers.
+	ValueSizes map[CompanyID]uint64 `json:"value_sizes,omitempty"`
 	// Work counts the bytes of chunks, of any snapshot, that the node has written, checked or deleted since it started. It shows
 	// that the node makes progress. Only the reply about one snapshot has it, and not from older programs.
 	Work *uint64 `json:"work,omitempty"`

@@ -3,11 +3,13 @@ package snapshots
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/listing"
 	"dmalloc/message"
 )
 
@@ -25,10 +27,16 @@ type Status struct {
 	// AloneUnknown is set while a node is still computing Alone, and with UnknownCopies. Alone is then only an estimate: the bytes
 	// that the snapshot added when it was taken.
 	AloneUnknown bool `json:"alone_unknown,omitempty"`
+	// TotalSize is Size plus the bytes of keys, values, documents and registers. It is nil if the nodes that answered have not
+	// measured all of them. They cannot measure the tables of a snapshot from data format 5.
+	TotalSize *uint64 `json:"total_size,omitempty"`
 }
 
 // UnknownCopies is the value of [Status.Copies] if no complete copy was found, but a node did not answer.
 const UnknownCopies = -1
+
+// tableCountFormat is a data format in which all nodes report message.TableCount.
+const tableCountFormat = 7
 
 // inventoryTimeout bounds a listing on slow links, where a call waits longer than it was asked to.
 const inventoryTimeout = 2 * time.Second
@@ -42,6 +50,21 @@ func (sc SnapshotClient) KeptSnapshots(ctx context.Context) ([]Status, error) {
 	return sc.listWithCopies(ctx, message.NoNode, rpc.StatusTimeout)
 }
 
+// TotalSize is for the shell and the HTTP server. It returns [Status.TotalSize] for a new snapshot that holds more than allocations,
+// and otherwise nil. list is KeptSnapshots.
+func TotalSize(ctx context.Context, list func(context.Context) ([]Status, error), s message.Snapshot, t message.TableCount) *uint64 {
+	if t == (message.TableCount{}) && s.Registers == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, inventoryTimeout)
+	defer cancel()
+	all, _ := list(ctx) // the size is optional
+	if i := slices.IndexFunc(all, func(k Status) bool { return k.ID == s.ID }); i >= 0 {
+		return all[i].TotalSize
+	}
+	return nil
+}
+
 // StatusExcept is like KeptSnapshots, but ignores the copies on one node, and waits much longer for the others.
 func StatusExcept(ctx context.Context, sc SnapshotClient, except message.NodeID) ([]Status, error) {
 	return sc.listWithCopies(ctx, except, repairTimeout)
@@ -50,6 +73,9 @@ func StatusExcept(ctx context.Context, sc SnapshotClient, except message.NodeID)
 // listWithCopies does not count the copies of a node that does not answer within timeout.
 func (sc SnapshotClient) listWithCopies(ctx context.Context, except message.NodeID, timeout time.Duration) ([]Status, error) {
 	d, err := sc.backend.Decided(ctx)
+	if err != nil && listing.From(ctx).Skip(0) { // a copy of the directory may lack the latest snapshots
+		d, err = sc.backend.Directory(), nil
+	}
 	if err != nil || len(d.Snapshots) == 0 {
 		return []Status{}, err
 	}
@@ -69,6 +95,7 @@ func summarizeCopies(d *message.Directory, inventory [][]message.Copy) []Status 
 	for i, s := range d.Snapshots {
 		k := Status{Snapshot: s, Taken: time.UnixMilli(s.TakenMS).UTC().Format(time.RFC3339), Wanted: min(ring.CompanyFactor(d), len(d.Present()))}
 		has, measuring := map[message.CompanyID]int{}, false
+		values := map[message.CompanyID]uint64{}
 		for _, copies := range inventory {
 			at := slices.IndexFunc(copies, func(c message.Copy) bool { return c.ID == s.ID })
 			if at < 0 {
@@ -76,11 +103,20 @@ func summarizeCopies(d *message.Directory, inventory [][]message.Copy) []Status 
 			}
 			k.Alone, measuring = max(k.Alone, copies[at].Alone), measuring || copies[at].AloneUnknown
 			k.TableCount = cmp.Or(k.TableCount, copies[at].TableCount) // older nodes do not report it
+			maps.Copy(values, copies[at].ValueSizes)
 			for _, c := range copies[at].Companies {
 				has[c]++
 			}
 		}
-		if len(has) >= s.Companies+int(min(s.Registers, 1)) {
+		parts := s.Companies + int(min(s.Registers, 1))
+		onlyAllocations := len(has) > 0 && d.Format() >= tableCountFormat && k.TableCount == message.TableCount{} && s.Registers == 0
+		if len(values) >= parts || onlyAllocations {
+			k.TotalSize = new(s.Size)
+			for _, size := range values {
+				*k.TotalSize += size
+			}
+		}
+		if len(has) >= parts {
 			k.Copies = len(d.Nodes)
 			for _, n := range has {
 				k.Copies = min(k.Copies, n)

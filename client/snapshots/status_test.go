@@ -67,3 +67,15 @@ func TestUnknownIsNotZero(t *testing.T) {
 		}
 	}
 }
+
+// The size of a snapshot with tables is unknown until each of its companies has been measured.
+func TestTotalSizeIsNeverAGuess(t *testing.T) {
+	d := &message.Directory{Nodes: []message.Node{{ID: 0}}, Snapshots: []message.Snapshot{{ID: "a", Companies: 2, Size: 100}}}
+	c := message.Copy{ID: "a", Companies: []message.CompanyID{1, 2}, TableCount: message.TableCount{Tables: 1}}
+	for _, c.ValueSizes = range []map[message.CompanyID]uint64{nil, {1: 5}, {1: 5, 2: 0}} {
+		got := summarizeCopies(d, [][]message.Copy{{c}})[0].TotalSize
+		if known := len(c.ValueSizes) == 2; known != (got != nil) || known && *got != 105 {
+			t.Errorf("%v: total size %s", c.ValueSizes, message.JSON(got))
+		}
+	}
+}

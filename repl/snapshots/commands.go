@@ -18,7 +18,7 @@ import (
 func snapForms() []repl.Subcommand {
 	return []repl.Subcommand{
 		{"[NOTE...]", "take a snapshot of the heap, with an optional note", repl.NoChange, takeSnapshot},
-		{"ls", "list the snapshots, oldest first", repl.NoChange, listSnapshots},
+		{"ls", "list the snapshots, oldest first", repl.NoChange, repl.Partial(listSnapshots)},
 		{"as TEXT", "take a snapshot with any text as its note", repl.NoChange, takeSnapshot},
 		{"--without COMPANIES [NOTE...]", "take a snapshot without unavailable companies or registers", repl.NoChange, takeSnapshot},
 		{"r SNAPSHOT ADDRESS [SIZE]", "read memory from a snapshot", repl.NoChange, readSnapshot},
@@ -42,7 +42,7 @@ func snapVerb() repl.Verb {
 	return repl.Verb{Name: "snap", Run: snap, NoAbbreviation: true, Long: true,
 		Does: "take, compare and restore snapshots of the heap",
 		More: "A snapshot captures the whole heap at one instant, and the registers one by one just before it. Writes pause briefly; reads continue. Only data that changed since the previous snapshot uses new disk space. Snapshots are stored on the nodes' disks with as many replicas as the heap; without --data they are deleted when the cluster stops. " +
-			"`snap r` and `snap t` work like `r` and `t`, using the allocation names in the snapshot. `snap diff` compares allocations, names, tables, keys, documents and registers. In `snap ls`, the column \"copies\" is the replica count of the least replicated company, and \"alone\" is the space that `snap rm` would free on a node. " +
+			"`snap r` and `snap t` work like `r` and `t`, using the allocation names in the snapshot. `snap diff` compares allocations, names, tables, keys, documents and registers. In `snap ls`, the column \"size\" counts allocations, keys, values, documents and registers (? if unknown; in CSV, only allocations), \"copies\" is the replica count of the least replicated company, and \"alone\" is the space that `snap rm` would free on a node. " +
 			"`snap restore` ends all leases and discards later allocations. It overwrites the registers that the snapshot contains, and does not affect other registers or jobs. It first saves the current heap as a new snapshot. An interactive shell asks for confirmation. `snap load` accepts files from any cluster. " +
 			"With --to, every node writes each scheduled snapshot to DIR, an absolute path on its own host, and removes the oldest files; `status` reports failures.",
 		Examples: []string{"snap", "snap before the upgrade", "snap ls", "snap t last", "snap r last 0x500000001000 5", "snap r last 0x500000001000 copy.bin", "snap diff last", "snap restore last --yes", "snap every 1h --keep 48", "snap every off", "snap check", "snap save last heap.snap", "snap load heap.snap", "snap rm last"}}.With(snapForms())
@@ -99,20 +99,29 @@ func takeSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
+	total := snapshots.TotalSize(c.Ctx, heap(s).KeptSnapshots, x.Snapshot, x.TableCount)
 	waited := (x.WaitedUS + 999) / 1000
-	r := repl.Result{Text: fmt.Sprintf("%s: %s, %s new; writes paused for %d ms\n", shortID(x.ID), contents(x.Snapshot, x.TableCount), message.RoughSize(x.Added), waited),
+	r := repl.Result{Text: fmt.Sprintf("%s: %s, %s new; writes paused for %d ms\n", shortID(x.ID), contents(x.Snapshot, x.TableCount, total), message.RoughSize(x.Added), waited),
 		Fields: []repl.Field{{"id", x.ID}, {"taken", time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339)}, {"allocations", x.Allocations}, {"size", x.Size}, {"new", x.Added}, {"companies", x.Companies}, {"waited_ms", waited}}}
 	if x.Note != "" {
 		r.Fields = append(r.Fields, repl.Field{"note", x.Note})
 	}
 	r.Fields = append(r.Fields, repl.Field{"registers", x.Registers})
+	if total != nil {
+		r.Fields = append(r.Fields, repl.Field{"total_size", *total})
+	}
 	return r, nil
 }
 
-// contents says what a snapshot contains.
-func contents(x message.Snapshot, t message.TableCount) string {
-	text := fmt.Sprintf("%s, %s in %s", format.Count(int(x.Allocations), "allocation"), message.RoughSize(x.Size), companies(x.Companies))
-	return strings.Join(append([]string{text}, otherContents(x, t)...), ", ")
+// contents says what a snapshot contains. total is the result of snapshots.TotalSize.
+func contents(x message.Snapshot, t message.TableCount, total *uint64) string {
+	parts := otherContents(x, t)
+	if total != nil {
+		parts = append(parts, message.RoughSize(*total))
+	} else if len(parts) == 0 {
+		parts = append(parts, message.RoughSize(x.Size))
+	}
+	return fmt.Sprintf("%s, %s in %s", format.Count(int(x.Allocations), "allocation"), strings.Join(parts, ", "), companies(x.Companies))
 }
 
 // otherContents lists what a snapshot contains besides allocations.
@@ -163,8 +172,12 @@ func listSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	r.Note = strings.Join(notes, "\n")
 	for _, x := range all {
 		id, taken := shortID(x.ID), time.UnixMilli(x.TakenMS).Format(time.DateTime)
-		if s.Output == "csv" {
-			id, taken = x.ID, x.Taken
+		size := "?"
+		if x.TotalSize != nil {
+			size = format.Plain(*x.TotalSize)
+		}
+		if s.Output == "csv" { // its columns mean the same as the JSON fields
+			id, taken, size = x.ID, x.Taken, format.Plain(x.Size)
 		}
 		alone, copies := format.Plain(x.Alone), fmt.Sprint(x.Copies)
 		if x.AloneUnknown {
@@ -173,7 +186,7 @@ func listSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		if x.Copies == snapshots.UnknownCopies {
 			copies = "?"
 		}
-		r.Rows = append(r.Rows, []string{id, taken, format.Plain(x.Allocations), format.Plain(x.Size), alone, fmt.Sprintf("%s of %d", copies, x.Wanted), listNote(x.Snapshot, x.TableCount)})
+		r.Rows = append(r.Rows, []string{id, taken, format.Plain(x.Allocations), size, alone, fmt.Sprintf("%s of %d", copies, x.Wanted), listNote(x.Snapshot, x.TableCount)})
 	}
 	return r, nil
 }
@@ -303,7 +316,7 @@ func restoreSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		return repl.Result{}, err
 	}
 	undo := shortID(r.Undo.ID)
-	return repl.Result{Text: fmt.Sprintf("restored snapshot %s in %.1f s; to undo, run `snap restore %s`\n", shortID(x.ID), s.Now().Sub(begin).Seconds(), undo),
+	return repl.Result{Text: fmt.Sprintf("restored snapshot %s in %s; to undo, run `snap restore %s`\n", shortID(x.ID), format.Elapsed(s.Now().Sub(begin)), undo),
 		Fields: []repl.Field{{"restored", x.ID}, {"undo", r.Undo.ID}, {"waited_ms", (r.WaitedUS + 999) / 1000}}}, nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/snapshots"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/internal/format"
@@ -95,7 +96,8 @@ func loadSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	r := repl.Result{Text: fmt.Sprintf("loaded %s: %s, taken %s\n", shortID(f.ID), contents(f.Snapshot, f.TableCount), time.UnixMilli(f.TakenMS).Format(time.DateTime)),
+	total := snapshots.TotalSize(c.Ctx, heap(s).KeptSnapshots, f.Snapshot, f.TableCount)
+	r := repl.Result{Text: fmt.Sprintf("loaded %s: %s, taken %s\n", shortID(f.ID), contents(f.Snapshot, f.TableCount, total), time.UnixMilli(f.TakenMS).Format(time.DateTime)),
 		Note:   "to restore it, run `snap restore " + shortID(f.ID) + "`",
 		Fields: []repl.Field{{"loaded", f.ID}, {"file", name}, {"bytes", f.Bytes}, {"allocations", f.Allocations}, {"size", f.Size}, {"companies", f.Companies}, {"known", f.Known}, {"registers", f.Registers}}}
 	if f.Known {

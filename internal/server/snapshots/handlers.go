@@ -53,7 +53,7 @@ func (s *Service) listCopies() (all []message.Copy, err error) {
 	if err != nil {
 		return nil, err
 	}
-	alone, err := s.exclusiveBytes(st)
+	measured, err := s.measuredSizes(st)
 	if err != nil {
 		return nil, err
 	}
@@ -77,8 +77,8 @@ func (s *Service) listCopies() (all []message.Copy, err error) {
 				c.Companies = append(c.Companies, parts[i])
 			}
 		}
-		bytes, known := alone[l.Name]
-		c.Alone, c.AloneUnknown = bytes, !known
+		sizes, known := measured[l.Name]
+		c.Alone, c.AloneUnknown, c.ValueSizes = sizes.alone, !known, sizes.values
 		all = append(all, c)
 	}
 	return all, nil

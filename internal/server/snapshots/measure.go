@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/internal/server/snapshots/chunkstore"
+	"dmalloc/message"
 )
 
 const (
@@ -23,14 +24,20 @@ type measurement struct {
 	version uint64 // of the store
 	cancel  context.CancelFunc
 	done    chan struct{}
-	bytes   map[string]uint64 // by label; incomplete until done
+	bytes   map[string]snapshotSizes // by label; incomplete until done
 	err     error
 	restEnd time.Time // zero until done
 }
 
-// exclusiveBytes returns the space that removing a snapshot would free, by label. It omits the snapshots that have not been measured
+// snapshotSizes are the fields Alone and ValueSizes of a message.Copy.
+type snapshotSizes struct {
+	alone  uint64
+	values map[message.CompanyID]uint64
+}
+
+// measuredSizes returns the sizes of the snapshots, by label. It omits the snapshots that have not been measured
 // within measureWait.
-func (s *Service) exclusiveBytes(st *chunkstore.Store) (map[string]uint64, error) {
+func (s *Service) measuredSizes(st *chunkstore.Store) (map[string]snapshotSizes, error) {
 	s.mu.Lock()
 	m := s.measure(st)
 	s.mu.Unlock()
@@ -74,7 +81,7 @@ func (s *Service) measure(st *chunkstore.Store) *measurement {
 		m.cancel()
 	}
 	ctx, cancel := context.WithCancel(s.host.Context())
-	m := &measurement{version: version, cancel: cancel, done: make(chan struct{}), bytes: map[string]uint64{}}
+	m := &measurement{version: version, cancel: cancel, done: make(chan struct{}), bytes: map[string]snapshotSizes{}}
 	s.measured = m
 	s.host.Go(func() {
 		defer close(m.done)
@@ -97,8 +104,9 @@ func (s *Service) measureLabels(ctx context.Context, st *chunkstore.Store, m *me
 		if err != nil {
 			return err
 		}
+		sizes := snapshotSizes{bytes, s.values.of(ctx, st, l)}
 		s.mu.Lock()
-		m.bytes[l.Name] = bytes
+		m.bytes[l.Name] = sizes
 		s.mu.Unlock()
 	}
 	return err

@@ -41,6 +41,8 @@ type Service struct {
 	stored   map[uint64]storedManifest // by token
 	measured *measurement              // the latest; nil before the first
 
+	values valueSizes
+
 	resumeMu sync.Mutex // taken before mu
 	resumed  bool       // resumeProtection has succeeded
 

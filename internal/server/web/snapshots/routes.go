@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/client/snapshots"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/message"
@@ -30,6 +31,8 @@ type snapshotResult struct {
 	Companies   int    `json:"companies"`
 	WaitedMS    int64  `json:"waited_ms"` // for how long writers may have waited
 	Registers   uint64 `json:"registers,omitempty"`
+	// TotalSize also counts tables, documents and registers. It is absent if there are none, or if it is not known yet.
+	TotalSize *uint64 `json:"total_size,omitempty"`
 }
 
 // restoreResult is the response to a restore. Undo is a snapshot of the previous state.
@@ -43,8 +46,8 @@ var snapshotCodes = []message.Code{message.Missing, message.OutOfMemory, message
 
 func snapshotRoutes() []web.Route {
 	return []web.Route{
-		{Method: "GET", Path: "/v1/snapshots", Name: "listSnapshots", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the heap snapshots, oldest first, with the number of copies of each. copies is -1 if it is unknown, and alone is an estimate if alone_unknown is set",
-			Status: http.StatusOK, Handler: web.HandleSimple(listSnapshots)},
+		{Method: "GET", Path: "/v1/snapshots", Name: "listSnapshots", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the heap snapshots, oldest first, with the number of copies of each. size counts only allocations; total_size, absent if unknown, also counts tables, documents and registers. copies is -1 if it is unknown, and alone is an estimate if alone_unknown is set",
+			Status: http.StatusOK, Handler: web.Listing(web.HandleSimple(listSnapshots))},
 		{Method: "POST", Path: "/v1/snapshots", Name: "snap", Scope: web.ScopeFull, Role: message.Admin, Keyed: true, DirectoryKey: true, About: "take a point-in-time snapshot of the whole heap",
 			Body:        []input.Field{{Name: "note", Kind: input.Text, Example: `"before the upgrade"`, About: "a description, up to 200 bytes"}},
 			RequestName: "CreateSnapshotRequest", Status: http.StatusCreated, Codes: snapshotCodes[1:], Timeout: web.FileTimeout, Handler: web.Handle(decodeNote, takeSnapshot)},
@@ -91,7 +94,8 @@ func decodeNote(d *web.Decoder) string {
 
 func takeSnapshot(ctx context.Context, _ *web.Call, h Heap, note string) (snapshotResult, error) {
 	x, err := h.Snap(ctx, note)
-	return snapshotResult{x.ID, time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339), x.Note, x.Allocations, x.Size, x.Added, x.Companies, milliseconds(x.WaitedUS), x.Registers}, err
+	total := snapshots.TotalSize(ctx, h.KeptSnapshots, x.Snapshot, x.TableCount)
+	return snapshotResult{x.ID, time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339), x.Note, x.Allocations, x.Size, x.Added, x.Companies, milliseconds(x.WaitedUS), x.Registers, total}, err
 }
 
 // snapshotID resolves the snapshot in the path, which is a prefix of an id or "last".

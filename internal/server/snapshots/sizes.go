@@ -1,0 +1,62 @@
+package snapshots
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"dmalloc/internal/core/company/keytree"
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/core/snapshots/past"
+	"dmalloc/internal/server/snapshots/chunkstore"
+	"dmalloc/message"
+)
+
+// valueSizes measures the tables, documents and registers of snapshots. The released formats record no size for the first two,
+// and a new field would change the hashes that nodes of different versions must agree on.
+type valueSizes struct {
+	mu    sync.Mutex // a canceled measurement may overlap with the next
+	trees keytree.Sizes
+}
+
+// of returns message.Copy.ValueSizes for a snapshot. It omits what it cannot read; the scrubber reports damage.
+func (v *valueSizes) of(ctx context.Context, st *chunkstore.Store, l chunkstore.Label) map[message.CompanyID]uint64 {
+	record, images, err := past.Parse(manifestChunk(l.Value))
+	if err != nil || record.Format == 0 { // format 5 has no trees of keys
+		return nil
+	}
+	sizes := map[message.CompanyID]uint64{}
+	if record.Registers != nil {
+		sizes[message.RegisterPart] = record.Registers.Size
+	}
+	for i, root := range images {
+		if ctx.Err() != nil || !slices.Contains(l.Roots, root) {
+			continue
+		}
+		if size, err := v.ofCompany(st, root); err == nil {
+			sizes[record.Companies[i]] = size
+		}
+	}
+	return sizes
+}
+
+func (v *valueSizes) ofCompany(src image.Source, root image.Name) (uint64, error) {
+	got, err := src.Get([]image.Name{root})
+	if err != nil {
+		return 0, err
+	}
+	c, err := image.ParseCompany(got[0])
+	if err != nil || c.Keys == 0 {
+		return 0, err
+	}
+	keys, err := c.KeyTree(src)
+	if err != nil {
+		return 0, err
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.trees == nil {
+		v.trees = keytree.Sizes{}
+	}
+	return v.trees.Of(src, keys)
+}
