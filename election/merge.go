@@ -47,6 +47,8 @@ type observation struct {
 	observer int
 }
 
+func (o observation) open() bool { return o.ToMS == 0 }
+
 // prefixLen returns the number of elements before the first one that satisfies stop.
 func prefixLen(all []observation, stop func(observation) bool) int {
 	if i := slices.IndexFunc(all, stop); i >= 0 {
@@ -57,15 +59,23 @@ func prefixLen(all []observation, stop func(observation) bool) int {
 
 // mergeCompany merges the observations of one company, which must be sorted by term, leader and beginning.
 func mergeCompany(all []observation) (out []message.Tenure) {
-	var tenures [][]observation
+	var terms, tenures [][]observation
+	var beganMS int64
 	for len(all) > 0 {
-		term, nextTermMS := all[0].Term, int64(math.MaxInt64)
-		n := prefixLen(all, func(t observation) bool { return t.Term != term })
-		if n < len(all) {
-			nextTermMS = all[n].FromMS
+		n := prefixLen(all, func(t observation) bool { return t.Term != all[0].Term })
+		seen := mostReportedLeader(all[:n])
+		for i := range seen { // clocks may disagree, but the order of terms is certain
+			seen[i].FromMS = max(seen[i].FromMS, beganMS)
+			seen[i].Tenure = sanitize(seen[i].Tenure)
 		}
-		tenures = append(tenures, splitTerm(mostReportedLeader(all[:n]), nextTermMS)...)
-		all = all[n:]
+		terms, beganMS, all = append(terms, seen), seen[0].FromMS, all[n:]
+	}
+	for i, seen := range terms {
+		nextTermMS := int64(math.MaxInt64)
+		if i+1 < len(terms) {
+			nextTermMS = terms[i+1][0].FromMS
+		}
+		tenures = append(tenures, splitTerm(seen, nextTermMS, i == len(terms)-1)...)
 	}
 	for i, seen := range tenures {
 		t := seen[0].Tenure
@@ -75,14 +85,11 @@ func mergeCompany(all []observation) (out []message.Tenure) {
 		}
 		if i > 0 {
 			before := &out[i-1]
-			t.FromMS = max(t.FromMS, before.FromMS) // clocks may disagree, but the order of terms is certain
 			before.ToMS, before.EndSeenBy = tenureEnd(tenures[i-1], seen, t.FromMS)
-			before.ToMS = max(before.ToMS, before.FromMS)
 			t.GapMS = t.FromMS - before.ToMS
 		}
-		if i == len(tenures)-1 && !slices.ContainsFunc(seen, func(o observation) bool { return o.ToMS == 0 }) {
+		if i == len(tenures)-1 && !slices.ContainsFunc(seen, observation.open) {
 			t.ToMS, t.EndSeenBy = tenureEnd(seen, nil, math.MaxInt64)
-			t.ToMS = max(t.ToMS, t.FromMS)
 		}
 		out = append(out, t)
 	}
@@ -90,14 +97,23 @@ func mergeCompany(all []observation) (out []message.Tenure) {
 }
 
 // splitTerm groups the observations of a term by tenure. There are several if no node heard the leader for a while.
-func splitTerm(all []observation, nextTermMS int64) (tenures [][]observation) {
+func splitTerm(all []observation, nextTermMS int64, lastTerm bool) (tenures [][]observation) {
 	for len(all) > 0 {
 		n, from, to := 0, all[0].FromMS, all[0].FromMS
 		for ; n < len(all) && all[n].FromMS-to < resolutionMS; n++ {
 			to = max(to, cmp.Or(all[n].ToMS, math.MaxInt64))
 		}
-		if tenures == nil || min(to, nextTermMS)-from >= resolutionMS {
+		end, _ := tenureEnd(all[:n], nil, nextTermMS)
+		open := lastTerm && slices.ContainsFunc(all[:n], observation.open)
+		switch {
+		case tenures == nil || open || end-from >= resolutionMS:
 			tenures = append(tenures, all[:n])
+		case from < nextTermMS && slices.ContainsFunc(all[:n], func(o observation) bool { return o.EndSeenBy == ByNobody }):
+			// A crash has cut the record short, so the leader may really have returned.
+			before := tenures[len(tenures)-1]
+			for i := range before {
+				before[i].EndSeenBy = ByNobody
+			}
 		}
 		all = all[n:]
 	}
@@ -120,7 +136,11 @@ func tenureEnd(tenure, next []observation, nextMS int64) (end int64, seenBy stri
 		return nextMS, ""
 	}
 	latest := map[string]int64{} // by who saw it
+	followers := 0
 	for _, o := range last {
+		if o.EndSeenBy == ByFollower {
+			followers++
+		}
 		latest[o.EndSeenBy] = max(latest[o.EndSeenBy], o.ToMS)
 	}
 	var successor int64 // the end according to the node that first observed the next tenure
@@ -134,7 +154,7 @@ func tenureEnd(tenure, next []observation, nextMS int64) (end int64, seenBy stri
 		return max(successor, latest[ByLeader]), ByLeader
 	case end == 0:
 		return latest[""], ""
-	case end == latest[ByFollower] && len(last) > 1: // a single follower cannot tell the leader's failure from its own isolation
+	case end == latest[ByFollower] && followers > 1 && 2*followers >= len(last): // fewer may just have been isolated
 		return end, ByFollower
 	case end == latest[ByFollower], end == latest[ByNobody]:
 		return end, ByNobody

@@ -135,3 +135,11 @@ func (c *simCompany) compare(t *rapid.T, all []message.Tenure, complete bool) {
 		}
 	}
 }
+
+// All owners crash before they have saved more than the beginning of a continuation.
+func TestCrashAfterResumingLeavesABound(t *testing.T) {
+	got := Merge([]message.Tenure{{Term: 1, FromMS: 400, ToMS: 3000, EndSeenBy: ByLeader}, {Term: 1, FromMS: 6100, ToMS: 6100, EndSeenBy: ByNobody}})
+	if len(got) != 1 || got[0].ToMS != 3000 || got[0].EndSeenBy != ByNobody {
+		t.Errorf("%+v", got)
+	}
+}

@@ -39,7 +39,7 @@ func TestHistoryShowsOutages(t *testing.T) {
 			seenBy   string
 		}{
 			{"the leader dies", []message.NodeID{0}, c.Kill, restart, 250, election.ByFollower},
-			{"a majority dies", []message.NodeID{0, 1}, c.Kill, restart, 250, election.ByFollower},
+			{"a majority dies", []message.NodeID{0, 1}, c.Kill, restart, 250, election.ByNobody},
 			{"a majority stalls", []message.NodeID{0, 1}, stall(true), stall(false), 1000, election.ByLeader},
 			{"all die", []message.NodeID{0, 1, 2}, c.Kill, restart, 2500, election.ByNobody},
 		} {
