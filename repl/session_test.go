@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io"
 	"testing"
+	"time"
 
 	"dmalloc/message"
 	"dmalloc/repl/internal/stub"
@@ -30,7 +31,7 @@ func (m *movingSession) ReadLine() (string, error) {
 func TestShellReportsSwitchingNodes(t *testing.T) {
 	var said bytes.Buffer
 	m := &movingSession{Cluster: stub.New(), homes: []message.NodeID{1, 1, 0, 0}}
-	s := newShell(Options{Heap: m}, newConsole(io.Discard, &said, nil, nil))
+	s := newShell(Options{Heap: m, now: time.Now}, newConsole(io.Discard, &said, nil, nil))
 	s.readLoop(t.Context(), m, func() {})
 	s.Console.Flush()
 	if want := "note: the shell switched from node 1 to node 0\n"; said.String() != want {
