@@ -107,6 +107,7 @@ func (s *Shell) Confirm(c *Call, description string) error {
 	defer c.Progress.Resume()
 	s.Console.Say(format.Yellow, description)
 	answer, err := s.Ask("Type yes to continue: ") // short, because the prompt is redrawn for every key
+	c.restartTimeout()
 	if answer = strings.ToLower(strings.TrimSpace(answer)); err == nil && (answer == "yes" || answer == "y") {
 		return nil
 	}

@@ -175,6 +175,9 @@ type Call struct {
 	Ctx      context.Context
 	sh       *Shell
 	Progress *Progress
+
+	untimed   context.Context // ends with the command or at Ctrl-C; nil if the timeout has not started
+	restarted context.Context // set by restartTimeout
 }
 
 // run calls the command's function. A panic in it is returned as its error.
@@ -200,6 +203,24 @@ func (c *Call) TransferContext(size uint64) (context.Context, context.CancelFunc
 // RequestContext returns a context with the command timeout, for one request of a long command.
 func (c *Call) RequestContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(c.Ctx, c.sh.Timeout)
+}
+
+// restartTimeout gives the command its full timeout again, because the time that a user takes to answer must not count. Ctx keeps
+// its values.
+func (c *Call) restartTimeout() {
+	if c.untimed == nil {
+		return
+	}
+	if _, limited := c.Ctx.Deadline(); !limited {
+		return
+	}
+	detached, cancel := context.WithCancelCause(context.WithoutCancel(c.Ctx))
+	timed, stop := context.WithTimeout(detached, c.sh.Timeout)
+	context.AfterFunc(c.untimed, func() {
+		cancel(context.Cause(c.untimed))
+		stop()
+	})
+	c.Ctx, c.restarted = timed, timed
 }
 
 // errCanceled is the cause of a context that Ctrl-C ended.
@@ -297,10 +318,15 @@ func (s *Shell) runCommand(parent context.Context, cmd Command, start time.Time)
 	prepared := s.Options.now()
 	finishTrace := s.startTrace(ctx, &cmd)
 	start = start.Add(s.Options.now().Sub(prepared))
+	call := &Call{Command: cmd, untimed: ctx, sh: s}
 	ctx, done := s.limit(ctx, cmd.Verb)
 	defer done()
 	before := s.Heap.InDoubt()
-	r, err := s.supervise(&Call{Command: cmd, Ctx: client.WithRestoreFence(ctx), sh: s})
+	call.Ctx = client.WithRestoreFence(ctx)
+	r, err := s.supervise(call)
+	if call.restarted != nil {
+		ctx = call.restarted
+	}
 	took := s.Options.now().Sub(start)
 	if err != nil {
 		err = s.suggestAgain(cmd.Verb, before, s.Explain(ctx, err))

@@ -104,6 +104,9 @@ func (l *Launcher) Resume(ctx context.Context, id message.NodeID) error {
 	})
 }
 
+// signalTimeout limits the wait for a host agent to pause or resume a node.
+const signalTimeout = 30 * time.Second
+
 // changeRunState sends a signal to a running or paused node and records its new state, unless check returns an error.
 func (l *Launcher) changeRunState(ctx context.Context, id message.NodeID, signal, state string, check func(*member) error) error {
 	l.mu.Lock()
@@ -123,6 +126,12 @@ func (l *Launcher) changeRunState(ctx context.Context, id message.NodeID, signal
 	if a == nil {
 		return message.Errorf(message.AlreadyDead, "node %s has just died, because its host agent exited", id)
 	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	// A signal cannot be recalled, so its effect must be recorded even if the caller gives up.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), signalTimeout)
+	defer cancel()
 	if _, err := a.call(ctx, agentRequest{Do: opSignal, Node: id, Run: run, Signal: signal}); err != nil {
 		return fmt.Errorf("send SIG%s to node %s: %w", signal, id, err)
 	}

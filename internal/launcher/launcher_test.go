@@ -121,6 +121,17 @@ func TestPause(t *testing.T) {
 		return err == nil && len(tasks) > 0
 	}
 	wantError(t, l.Resume(ctx, 1), message.AlreadyAlive, "not paused")
+	for step := range 20 { // whenever the caller gives up, the recorded state is the true one
+		brief, cancel := context.WithTimeout(ctx, time.Duration(step)*10*time.Microsecond)
+		err := l.Pause(brief, 1)
+		cancel()
+		if paused := state(l, 1).State == Paused; paused != (err == nil) || paused != stopped() {
+			t.Fatal(err, state(l, 1))
+		} else if paused {
+			_ = l.Resume(ctx, 1)
+			eventually(t, "the process goes on", func() bool { return !stopped() })
+		}
+	}
 	if err := l.Pause(ctx, 1); err != nil || state(l, 1).State != Paused {
 		t.Fatal(err, state(l, 1))
 	}
