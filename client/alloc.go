@@ -144,17 +144,28 @@ func (h *Heap) sendAllocation(ctx context.Context, c message.CompanyID, m *messa
 	_, pinned := rpc.Pinned(ctx) // the node's answer is then final
 	if code := message.CodeOf(got.err); !pinned && !got.sent && (code == message.Unavailable || code == message.Timeout && ctx.Err() == nil) {
 		h.releaseSeq(c, m, false)
-		h.mu.Lock()
-		h.freeSpace.Avoid(c, time.Now())
-		h.mu.Unlock()
+		h.avoid(c, 0)
 		return nil, rpc.Definite(got.err)
 	}
 	if !pinned && got.err != nil && ctx.Err() == nil && message.CodeOf(got.err) != message.Canceled {
 		// Only the shortened timeout has expired, so continue the same request under the same sequence number.
 		got = h.resume(ctx, c, m, got.sent)
 	}
+	if !pinned && message.CodeOf(got.err) == message.Unavailable { // this request cannot move, but the next one can
+		h.avoid(c, avoidAfterDoubt)
+	}
 	h.releaseSeq(c, m, got.err != nil && got.sent)
 	return got.answer()
+}
+
+// avoidAfterDoubt outlasts several timeouts. Otherwise a client would alternate between two companies that do not answer.
+const avoidAfterDoubt = 30 * time.Second
+
+// avoid makes new allocations prefer other companies for a few seconds, and for the extra time.
+func (h *Heap) avoid(c message.CompanyID, extra time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.freeSpace.Avoid(c, time.Now().Add(extra))
 }
 
 // mallocAt allocates in one company.
