@@ -50,7 +50,7 @@ func (sc SnapshotClient) KeptSnapshots(ctx context.Context) ([]Status, error) {
 	return sc.listWithCopies(ctx, message.NoNode, rpc.StatusTimeout)
 }
 
-// TotalSize is for the shell and the HTTP server. It returns [Status.TotalSize] for a new snapshot that holds more than allocations,
+// TotalSize is for the shell. It returns [Status.TotalSize] for a new snapshot that holds more than allocations,
 // and otherwise nil. list is KeptSnapshots.
 func TotalSize(ctx context.Context, list func(context.Context) ([]Status, error), s message.Snapshot, t message.TableCount) *uint64 {
 	if t == (message.TableCount{}) && s.Registers == 0 {

@@ -70,7 +70,7 @@ func TestHealthOmitsUnusedRegisters(t *testing.T) {
 		l.lists(t, "json", "status", 0, `"registers":{"state":"degraded"`)
 		l.prints(t, "reg w 1 x; status", "registers (1024 of 1024 shards) are under-replicated")
 		l.do("kill 0 1; revive 2") // it has missed the write
-		l.prints(t, "status", "registers (if any exist) have no quorum", "1024 without a quorum")
+		l.prints(t, "status", "have no majority; revive", "any that were written have no quorum")
 	})
 }
 
@@ -80,7 +80,8 @@ func TestSnapshotListingCountsValues(t *testing.T) {
 		l.lists(t, "json", "snap ls", 0, `"size":0`, `"total_size":11`)
 		l.prints(t, "m 100; reg w 1 ab; snap; snap ls", "113 bytes in", " 113 ")
 		s := newHTTPServer(t, l, httpHeap{l.conn.Heap}, 0)
-		wantTexts(t, "POST", s.ask("POST", "/v1/snapshots", "").Body.String(), `"total_size":213`) // the server has allocated 100 more
+		s.ask("POST", "/v1/snapshots", "")
+		wantTexts(t, "GET", s.ask("GET", "/v1/snapshots", "").Body.String(), `"total_size":213`) // the server has allocated 100 more
 		l.do("pause 1 2; sleep 2s")
 		l.lists(t, "table", "snap ls", 1, " 113 ", "incomplete", "2 nodes did not answer")
 		wantTexts(t, "GET", s.ask("GET", "/v1/snapshots", "").Body.String(), `"total_size":113`, `"code":"unavailable"`)
@@ -95,5 +96,28 @@ func TestPauseAllNodes(t *testing.T) {
 		l.lists(t, "table", "nodes", 0, "7  paused")
 		l.lists(t, "table", "status", 0, "unavailable: ")
 		l.prints(t, "resume all; m 1", "nodes 0,1,2,3,4,5,6,7 resumed", "!error")
+	})
+}
+
+// The survivors of two kills are neither cut off nor catching up, and neither is an isolated node catching up.
+func TestViewsDoNotBlameSurvivors(t *testing.T) {
+	withOneCompany(t, 3, func(t *testing.T, l *shellLauncher) {
+		l.prints(t, "partition 2; m 100; sleep 3s; status", "cut off", "!catching up")
+		l.prints(t, "heal; sleep 3s; kill 0 1; sleep 3s; status; top --once", "no majority", "!catching up")
+		graphHas(t, testcluster.Must[string](t)(l.conn.Graph(t.Context(), "")), "!cut off")
+	})
+}
+
+// An allocation that was sent to a frozen company stays in doubt, but the next one goes elsewhere.
+func TestAllocationsLeaveAFrozenCompany(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		l := newShellLauncher(t, 5, testcluster.Companies(2))
+		l.do("lead 1 0; lead 2 3; m 100; m 100")
+		l.Host(0).Stall(true)
+		l.Host(1).Stall(true)
+		defer l.Host(0).Stall(false)
+		defer l.Host(1).Stall(false)
+		_, out, said := l.run(repl.Options{}, "m 100; m 100")
+		wantTexts(t, "m", out+said, "the outcome is unknown", "0x501000001070")
 	})
 }

@@ -51,7 +51,7 @@ func TestShellSaysWhatNodesWaitFor(t *testing.T) {
 			line, says string
 			times      int
 		}{
-			{"kill 0; kill 1; kill 2; revive 0", "revive: node 0 waits for other nodes: unavailable: companies 0,1,2 have no majority, registers (if any exist) have no quorum; revive 1 or 2", 1},
+			{"kill 0; kill 1; kill 2; revive 0", "revive: node 0 waits for other nodes: unavailable: companies 0,1,2 have no majority; revive 1 or 2", 1},
 			{"kill all --power", "kill: the restarted nodes wait for other nodes: unavailable: ", 1},
 			{"revive 1", "for other nodes", 0},
 			{"revive 2", "for other nodes", 0},

@@ -51,7 +51,7 @@ func TestShellLearnAtTheLimitOfReplicas(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		newShellLauncher(t, 9, testcluster.Companies(1), testcluster.Learn).expectEach([][]string{
 			{"node add", "company 1 stays at 9 owners, the most that a company can have\nnode 9 is a spare"},
-			{"sleep 3; status", "9 owners per company, 9 replicas per register", "tolerates 4 node failures now"},
+			{"reg w 1 x; sleep 3; status", "9 owners per company, 9 replicas per register", "tolerates 4 node failures now"},
 			{"node remove 1", "company 1 has 9 owners, with a majority of 5"},
 		})
 	})

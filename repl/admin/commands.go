@@ -127,6 +127,9 @@ func underReplicatedNote(x client.Company) string {
 	if 2*x.Alive <= len(x.Owners) {
 		return fmt.Sprintf("%s is unavailable (%d of %d owners alive); ", x.ID.Name(), x.Alive, len(x.Owners))
 	}
+	if x.Alive == len(x.Owners) {
+		return fmt.Sprintf("%s is under-replicated (it has %d of the %d owners that it should have); ", x.ID.Name(), x.Alive, x.Alive+x.Missing)
+	}
 	return fmt.Sprintf("%s is under-replicated (%d of %d owners alive); ", x.ID.Name(), x.Alive, x.Alive+x.Missing)
 }
 

@@ -72,7 +72,9 @@ func statusText(r health.Report) string {
 		}
 		fmt.Fprintf(w, "company %s\t%s\towners %s: %s\n", x.ID, x.State, format.List(x.Owners), format.Escape(x.Why, false))
 	}
-	if g := r.Registers; g.State != health.Healthy && !g.Unused() {
+	if g := r.Registers; g.NoneSeen && g.Unavailable > 0 {
+		fmt.Fprintf(w, "registers\tunknown\tthe reachable nodes store none; any that were written have no quorum\n")
+	} else if g.State != health.Healthy && !g.NoneSeen {
 		fmt.Fprintf(w, "registers\t%s\t%s: %d without a quorum, %d under-replicated; missing nodes: %s\n", g.State, format.Count(g.Shards, "shard"), g.Unavailable, g.Degraded, format.List(g.Down))
 	}
 	if r.Registers.Moving && !r.Registers.Unused() {

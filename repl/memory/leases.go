@@ -113,7 +113,7 @@ func missingLeasesNote(why error) string {
 	switch {
 	case why == nil || message.CodeOf(why) == message.Unsupported:
 		return ""
-	case errors.Is(why, context.DeadlineExceeded):
+	case errors.Is(why, context.DeadlineExceeded) || message.CodeOf(why) == message.Timeout:
 		return "; some leases are not shown: a company did not respond in time"
 	}
 	return "; some leases are not shown: " + why.Error()

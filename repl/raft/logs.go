@@ -50,6 +50,9 @@ func showLogs(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		}
 	}
 	r.Footer = slices.Concat(describeEntries(v, indexes), describeSilent(v), legend(v, r.Rows))
+	if len(c.Args) == 0 && s.Options.Interactive && d != nil && len(d.Companies) > 2 {
+		r.Note = "this is " + id.Name() + "; `raft COMPANY` shows another"
+	}
 	return r, nil
 }
 

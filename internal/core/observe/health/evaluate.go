@@ -51,6 +51,7 @@ func Evaluate(v View) Report {
 		j.report.Companies = append(j.report.Companies, c)
 		needs = append(needs, wants...)
 	}
+	j.confirmCatchingUp()
 	j.capacities()
 	j.oldClients()
 	j.setKillCosts()
@@ -129,6 +130,20 @@ func (j *evaluator) detectorState(id message.NodeID, answers bool) (string, []me
 		}
 	}
 	return best, by[best]
+}
+
+// confirmCatchingUp corrects the nodes that report that they have not caught up only because they reach no leader in some company.
+func (j *evaluator) confirmCatchingUp() {
+	for i := range j.report.Nodes {
+		n := &j.report.Nodes[i]
+		leaderless := func(c Company) bool {
+			return c.Leader == nil && slices.Contains(c.Owners, n.ID) || slices.Contains(c.CutOff, n.ID)
+		}
+		behind := func(c Company) bool { return slices.Contains(c.CatchingUp, n.ID) && !leaderless(c) }
+		if n.CatchingUp && slices.ContainsFunc(j.report.Companies, leaderless) {
+			n.CatchingUp = slices.ContainsFunc(j.report.Companies, behind)
+		}
+	}
 }
 
 func (j *evaluator) cluster() {
@@ -233,7 +248,8 @@ func (j *evaluator) verdict(needs []need) {
 	if len(leaderless) > 0 {
 		parts = append(parts, companies(leaderless)+" a majority but no leader yet ("+j.noLeaderReason(leaderless...)+")")
 	}
-	if n := r.Registers.Unavailable; n > 0 {
+	// Registers that probably do not exist are named only if nothing else explains the state.
+	if n := r.Registers.Unavailable; n > 0 && (!r.Registers.NoneSeen || len(parts) == 0) {
 		lack := "have no quorum"
 		if j.d.Settings.Acks == "all" && !j.d.Settings.Signed {
 			lack = "are missing a replica (acks all requires every one)"

@@ -57,7 +57,7 @@ func (j *evaluator) company(d *message.Company) (Company, []need) {
 		applied = max(applied, r.Applied)
 	}
 	for _, n := range c.Owners {
-		if r, ok := serving[n]; ok && (lags(r, serving) || applied > r.Applied && !j.v.Statuses[n].CaughtUp) && !slices.Contains(c.CatchingUp, n) {
+		if r, ok := serving[n]; ok && (lags(r, serving) || applied > r.Applied && saysBehind(j.v.Statuses[n], r)) && !slices.Contains(c.CatchingUp, n) {
 			c.CatchingUp = append(c.CatchingUp, n)
 		}
 	}
@@ -67,6 +67,14 @@ func (j *evaluator) company(d *message.Company) (Company, []need) {
 	}
 	j.cutOff(&c, serving)
 	return c, j.setState(&c, slices.Sorted(maps.Keys(serving)), absent)
+}
+
+// saysBehind reports whether a node's report that it has not caught up applies to its replica r. The node also reports that while
+// another of its companies stays without a leader.
+func saysBehind(s message.NodeStatus, r message.ReplicaStatus) bool {
+	const electionMS = 1000
+	stranded := func(o message.ReplicaStatus) bool { return o.Leader == nil && o.SinceMS > electionMS }
+	return !s.CaughtUp && (r.Leader == nil || !slices.ContainsFunc(s.Replicas, stranded))
 }
 
 // cutOff finds the serving owners that cannot reach the leader or, if there is none, a majority.

@@ -52,7 +52,7 @@ func Make(v View) State {
 
 func (v View) node(n health.Node) Node {
 	d := v.Directory.Node(n.ID)
-	x := Node{ID: n.ID, State: n.State, Detector: n.Detector, Leads: []message.CompanyID{}, Owns: []message.CompanyID{},
+	x := Node{ID: n.ID, State: n.State, Detector: n.Detector, CatchingUp: n.CatchingUp, Leads: []message.CompanyID{}, Owns: []message.CompanyID{},
 		Memory: roundBytes(n.Memory), MemoryLimit: n.MemoryLimit, DiskFree: roundBytes(n.DiskFree), Ops: v.Work[n.ID].Ops, P99US: v.Work[n.ID].P99US, KillCosts: n.KillCosts}
 	if m := v.Report.Cluster.Master; m != nil {
 		x.Master = *m == n.ID
@@ -60,19 +60,14 @@ func (v View) node(n health.Node) Node {
 	if d != nil {
 		x.Host, x.Address, x.HTTP, x.Leaving = d.Host, d.Address, d.HTTP, d.Leaving
 	}
-	var leaderless, behind bool
 	for _, c := range v.Report.Companies {
 		if c.Leader != nil && *c.Leader == n.ID {
 			x.Leads = append(x.Leads, c.ID)
 		}
 		if slices.Contains(c.Owners, n.ID) {
 			x.Owns = append(x.Owns, c.ID)
-			leaderless = leaderless || c.Leader == nil
 		}
-		behind = behind || slices.Contains(c.CatchingUp, n.ID)
 	}
-	// A node also reports that it has not caught up while one of its companies has no leader, although it may have every entry.
-	x.CatchingUp = n.CatchingUp && (behind || !leaderless)
 	return x
 }
 
@@ -116,7 +111,7 @@ func mark(c health.Company, o message.Owner, votes *Votes) Mark {
 		return Grants
 	case c.Leader != nil && *c.Leader == o.Node:
 		return Leads
-	case slices.Contains(c.CutOff, o.Node):
+	case slices.Contains(c.CutOff, o.Node) && 2*len(c.Missing) < len(c.Owners): // otherwise there is no majority to reach
 		return Cut
 	case o.Joining && !slices.Contains(c.CatchingUp, o.Node):
 		return Away

@@ -44,6 +44,10 @@ func Build(lanes []Lane, d *message.Directory) Trace {
 	}
 	all := order(lanes)
 	scope, n := scopeOf(all), narrator{directory: d, replicas: map[replicaKey]*replica{}, disconnected: map[[2]message.NodeID]bool{}}
+	n.resized = map[message.CompanyID]bool{}
+	for _, e := range all {
+		n.resized[e.Company] = n.resized[e.Company] || e.changesMembers()
+	}
 	for _, e := range all {
 		if n.observe(e); !scope.includes(e) {
 			continue

@@ -12,6 +12,7 @@ type narrator struct {
 	directory    *message.Directory
 	replicas     map[replicaKey]*replica
 	disconnected map[[2]message.NodeID]bool
+	resized      map[message.CompanyID]bool // the directory has their owners at the end of the trace, not those of each event
 }
 
 type replicaKey struct {
@@ -140,7 +141,7 @@ func (n *narrator) commit(e *linked) string {
 		return learnsCommit + e.entries()
 	}
 	have, voters := 1, 0
-	if c := n.directory.Company(e.Company); c != nil && r.ackTerm == e.Term {
+	if c := n.directory.Company(e.Company); c != nil && r.ackTerm == e.Term && !n.resized[e.Company] {
 		for _, o := range c.Owners {
 			if !o.Joining {
 				if voters++; r.acks[o.Node] >= e.Index {

@@ -34,11 +34,6 @@ func (t *Trace) Summary(preferred message.CompanyID, width, rows int) string {
 	campaign := essential
 	if slices.ContainsFunc(steps, func(s Step) bool { return s.changesMembers() }) {
 		campaign = detail
-		for i, s := range steps {
-			if s.Kind == Commit { // its text counts the owners at the end of the trace, which were not those of the time
-				steps[i].Text, _, _ = strings.Cut(s.Text, ": ")
-			}
-		}
 	}
 	levels := rank(steps, campaign)
 	var lines []*Line
@@ -76,8 +71,8 @@ func (s *Step) weight() int {
 
 func (s *Step) overwrites() bool { return s.Kind == Sync && s.Last != 0 }
 
-func (s *Step) changesMembers() bool {
-	return s.Change != "" || s.Detail == Membership && s.Index > s.Commit
+func (e *Event) changesMembers() bool {
+	return e.Change != "" || e.Detail == Membership && e.Index > e.Commit
 }
 
 // mostEventful chooses the company of a summary. The directory comes last among equals, because it stores none of the user's data.

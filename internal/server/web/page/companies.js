@@ -170,7 +170,7 @@ export class AddressSpace {
     attribute(strip, "data-cell", space ? space.cell : company.capacity / cells);
     strip.classList.toggle("unknown", Boolean(company.unknown));
     shades(company.unknown ? "" : used).forEach((d, i) => attribute(strip.children[i], "d", d));
-    say(room, company.unknown ? "unknown: no owner is reachable" : `${bytes(company.used)} used, ${count(company.allocations, "allocation")}${free}`);
+    say(room, company.unknown ? "unknown: no owner is reachable" : `${company.state === "unavailable" ? "last known: " : ""}${bytes(company.used)} used, ${count(company.allocations, "allocation")}${free}`);
   }
 
   /**

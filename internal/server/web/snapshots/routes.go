@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/client/snapshots"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/message"
@@ -31,8 +30,6 @@ type snapshotResult struct {
 	Companies   int    `json:"companies"`
 	WaitedMS    int64  `json:"waited_ms"` // for how long writers may have waited
 	Registers   uint64 `json:"registers,omitempty"`
-	// TotalSize also counts tables, documents and registers. It is absent if there are none, or if it is not known yet.
-	TotalSize *uint64 `json:"total_size,omitempty"`
 }
 
 // restoreResult is the response to a restore. Undo is a snapshot of the previous state.
@@ -94,8 +91,7 @@ func decodeNote(d *web.Decoder) string {
 
 func takeSnapshot(ctx context.Context, _ *web.Call, h Heap, note string) (snapshotResult, error) {
 	x, err := h.Snap(ctx, note)
-	total := snapshots.TotalSize(ctx, h.KeptSnapshots, x.Snapshot, x.TableCount)
-	return snapshotResult{x.ID, time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339), x.Note, x.Allocations, x.Size, x.Added, x.Companies, milliseconds(x.WaitedUS), x.Registers, total}, err
+	return snapshotResult{x.ID, time.UnixMilli(x.TakenMS).UTC().Format(time.RFC3339), x.Note, x.Allocations, x.Size, x.Added, x.Companies, milliseconds(x.WaitedUS), x.Registers}, err
 }
 
 // snapshotID resolves the snapshot in the path, which is a prefix of an id or "last".
