@@ -28,7 +28,8 @@ func (h *Heap) findOutage(ctx context.Context, overdue bool) listing.Outage {
 	d := h.directory()
 	h.setDirectory(d) // ends the backoff from redialing, so that a node that has just restarted counts as reachable
 	report, err := h.Status(ctx)
-	if err != nil || report.Cluster.Answering == 0 || h.directory().Epoch != d.Epoch {
+	mayRun := func(n health.Node) bool { return n.State != "paused" && n.State != "dead" }
+	if err != nil || report.Cluster.Answering == 0 && slices.ContainsFunc(report.Nodes, mayRun) || h.directory().Epoch != d.Epoch {
 		return listing.Outage{} // the client may have used old addresses
 	}
 	found := listing.Outage{Companies: map[message.CompanyID]error{}}

@@ -92,6 +92,7 @@ func TestSnapshotListingCountsValues(t *testing.T) {
 func TestPauseAllNodes(t *testing.T) {
 	withOneCompany(t, 9, func(t *testing.T, l *shellLauncher) {
 		l.prints(t, "kill 8; pause all", "nodes 0,1,2,3,4,5,6,7 paused")
+		l.prints(t, "t", "the result is incomplete")
 		l.lists(t, "table", "pause all", 0, "no node is running")
 		l.lists(t, "table", "nodes", 0, "7  paused")
 		l.lists(t, "table", "status", 0, "unavailable: ")

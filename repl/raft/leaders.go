@@ -46,7 +46,8 @@ func leaders(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 			if t.EndSeenBy == election.ByNobody {
 				row[4] = unknownEnd
 			}
-			if i > 0 && report.Terms[i-1].Company == t.Company && report.Terms[i-1].EndSeenBy == election.ByNobody {
+			beganEarlier := t.Cause == election.Unknown // the nodes that answered learned of the leader afterward
+			if i > 0 && report.Terms[i-1].Company == t.Company && (report.Terms[i-1].EndSeenBy == election.ByNobody || beganEarlier) {
 				row[5] = "<=" + format.Plain(t.GapMS)
 			}
 		}

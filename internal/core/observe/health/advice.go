@@ -1,6 +1,7 @@
 package health
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -37,6 +38,9 @@ func injected(active []Fault, kind string, n message.NodeID) bool {
 func restartAdvice(sets [][]message.NodeID, states map[message.NodeID]string, active []Fault) string {
 	if slices.ContainsFunc(slices.Concat(sets...), func(n message.NodeID) bool { return injected(active, "disk full", n) }) {
 		return "heal the full disks, then " + alternatives(sets, states)
+	}
+	if all := slices.Collect(maps.Values(states)); len(all) > 1 && slices.Equal(slices.Compact(all), []string{"paused"}) {
+		return "resume all"
 	}
 	return alternatives(sets, states)
 }

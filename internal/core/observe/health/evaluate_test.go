@@ -108,6 +108,7 @@ func TestVerdicts(t *testing.T) {
 		{"two dead", without(healthyView(3), "dead", 0, 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; revive 0 or 2"},
 		{"dead and frozen", without(without(healthyView(3), "dead", 0), "paused", 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; revive 0 or resume 2"},
 		{"two frozen", without(healthyView(3), "paused", 0, 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; resume 0 or 2"},
+		{"all frozen", without(healthyView(3), "paused", 0, 1, 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority; resume all"},
 		{"all dead", without(healthyView(3), "dead", 0, 1, 2), Unavailable, "unavailable: companies 0,1,2,3 have no majority; revive 0 and 1, or 0 and 2, or 1 and 2"},
 		{"no launcher to ask", noLauncher, Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; restart or reconnect node 1 or 2; if those nodes have lost their data, rescue the rest with `dmalloc snap salvage`"},
 		{"late answers", late, Unavailable, "unavailable: companies 0,1,2,3 have no majority, 1024 of 1024 register shards have no quorum; resume 0 or revive 2"},

@@ -133,7 +133,8 @@ func (t *Collector) vote(now int64, v message.Vote) {
 // underWay reports whether the candidate, which has the given status, may still be asking. Raft makes it a follower when it learns
 // of a higher term, and a pre-candidate's own term is below the one that it asks for.
 func (b *ballot) underWay(c health.Company, candidate message.NodeStatus) bool {
-	return b.asked && !slices.Contains(c.Missing, b.Asks) && !slices.ContainsFunc(candidate.Replicas, func(r message.ReplicaStatus) bool {
+	votes := slices.Contains(c.Owners, b.Asks) && !slices.Contains(c.Missing, b.Asks) // a replaced owner may still campaign
+	return b.asked && votes && !slices.ContainsFunc(candidate.Replicas, func(r message.ReplicaStatus) bool {
 		return r.Company == c.ID && (r.Term > b.Term || r.Term == b.Term && (b.preVote || r.Leader != nil))
 	})
 }
