@@ -215,7 +215,7 @@ func httpGoodRequests() []httpGoodRequest {
 		{"keys", "GET", "/v1/keys", "", 200, "# The keys of this cluster's nodes.…\nmajority 2…"},
 
 		{"listSnapshots", "GET", "/v1/snapshots", "", 200, `{"snapshots":[],"schedule":null}`},
-		{"snap", "POST", "/v1/snapshots", `{"note":"before \"it\""}`, 201, `{"id":"…","taken":"2000-01-01T…Z","note":"before \"it\"","allocations":5,"size":131,"new":…,"companies":1,"waited_ms":…,"registers":4,"total_size":…}`},
+		{"snap", "POST", "/v1/snapshots", `{"note":"before \"it\""}`, 201, `{"id":"…","taken":"2000-01-01T…Z","note":"before \"it\"","allocations":5,"size":131,"new":…,"companies":1,"waited_ms":…,"registers":4}`},
 		{"snap", "POST", "/v1/snapshots", "", 201, `{"id":"…Z","allocations":5,…}`},
 		{"listSnapshots", "GET", "/v1/snapshots", "", 200, `{"snapshots":[{"id":"…,"copies":3,"wanted":3,"alone":…},{"id":"…}],"schedule":null}`},
 		{"getSnapshot", "GET", "/v1/snapshots/last", "", 200, `{"id":"$id",…"wanted":3,"alone":…}`},
