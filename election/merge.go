@@ -135,7 +135,7 @@ func tenureEnd(tenure, next []observation, nextMS int64) (end int64, seenBy stri
 	if len(last) == 0 {
 		return nextMS, ""
 	}
-	latest := map[string]int64{} // by who saw it
+	latest := map[string]int64{} // keyed by EndSeenBy
 	followers := 0
 	for _, o := range last {
 		if o.EndSeenBy == ByFollower {
