@@ -48,7 +48,7 @@
 //	                                        from other nodes. The reply is a Checked (JSON)
 //	RESTORE   data                          to company 0: restarts the companies as data (Restore, JSON) describes, if the
 //	                                        directory still has the epoch given there. Value 1 only starts a new epoch, which
-//	                                        cancels all restores that were planned before
+//	                                        cancels all restores that were planned before, and raises min_generation to length
 //	SCHEDULE  data                          to company 0: its leader takes snapshots as data (Schedule, JSON) says. If that
 //	                                        names a file system directory, every node writes them there as files
 //

@@ -4,13 +4,13 @@ package message
 // for compatibility.
 const (
 	OldestFormat = 3
-	LatestFormat = 7
+	LatestFormat = 8
 )
 
 // The first data format that has each feature or rule. Code compares a format with these names, never with a number.
 //
 // Formats up to 7 are released, so their rows cannot change. A new logged operation, or any other change to how log entries are
-// applied, gets a row with format 8 and raises LatestFormat.
+// applied, gets a row with format 8.
 const (
 	RunsFormat = 4 // preallocated runs of small blocks
 
@@ -47,4 +47,7 @@ const (
 	ResourcesFormat        = 7 // RESOURCES
 	UpdateFormat           = 7 // a key can be incremented, keep its deadline in a SetKey, or lose it in an ExtendKey
 	WideTablesFormat       = 7 // table types of up to 16 KiB instead of 2 KiB
+
+	MinGenerationFormat = 8 // RESTORE can raise Directory.MinGeneration
+	RelistFormat        = 8 // a KEEP of a listed snapshot moves it to the end of the list
 )

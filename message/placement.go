@@ -118,7 +118,7 @@ func (d *Directory) NextGeneration(id CompanyID) (next uint64) {
 			next = max(next, c.Generation+1)
 		}
 	}
-	return next
+	return max(next, d.MinGeneration)
 }
 
 // Placement summarizes where a table is stored, for people and for the HTTP API.

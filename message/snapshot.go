@@ -104,6 +104,8 @@ type Restore struct {
 	Tables    []Table    `json:"tables,omitempty"`
 	// MoreNames is copied from the SnapshotRecord.
 	MoreNames bool `json:"more_names,omitempty"`
+	// MinGeneration exceeds the generation of the snapshot's versions. See [Directory.MinGeneration].
+	MinGeneration uint64 `json:"min_generation,omitempty"`
 	// Undo is a snapshot of the heap just before the restore. It is added to the list if and only if the restore takes place.
 	Undo *Snapshot `json:"undo,omitempty"`
 	// RegisterTS is the timestamp with which the client then writes the snapshot's registers; 0 if it has none.

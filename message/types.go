@@ -486,7 +486,10 @@ type Directory struct {
 	MoreNames bool `json:"more_names,omitempty"`
 	// KeysMoved is set permanently by the first move of any table's slots.
 	KeysMoved bool `json:"keys_moved,omitempty"`
-	// Snapshots lists the snapshots of the heap, oldest first.
+	// MinGeneration is the lowest generation that a restore or a recovery may start. A snapshot from another cluster can contain
+	// versions from a generation that no company here has reached.
+	MinGeneration uint64 `json:"min_generation,omitempty"`
+	// Snapshots lists the snapshots of the heap, in the order in which they were taken or loaded.
 	Snapshots []Snapshot `json:"snapshots,omitempty"`
 	Schedule  *Schedule  `json:"schedule,omitempty"` // nil if there are no automatic snapshots
 	// Master is the preferred leader of all companies that it owns, or nil if there is none.

@@ -6,7 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/core/company"
 	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
 
@@ -140,10 +142,40 @@ func (n *Node) servingReplica(m *message.Message, reply func(*message.Message)) 
 		reply(a)
 		return nil
 	}
-	if n.rejectUnannounced(r, m, reply) || !n.fence.Admits(r, m, reply) {
+	if n.rejectUnannounced(r, m, reply) || n.rejectReusedGeneration(r, m, reply) || !n.fence.Admits(r, m, reply) {
 		return nil
 	}
 	return r
+}
+
+// rejectReusedGeneration refuses the hold of a restore, and returns true, if r has already issued versions from the generation that
+// the restore would start. An older client or format leaves a company in that state when it restores another cluster's snapshot.
+// The node first makes the directory skip that generation, so the client's next attempt succeeds.
+func (n *Node) rejectReusedGeneration(r *owner.Replica, m *message.Message, reply func(*message.Message)) bool {
+	if m.Op != message.SNAP || m.Value != message.SnapHold || m.Length != 0 { // only the hold of a restore has no time limit
+		return false
+	}
+	var used uint64
+	service.View(r, func(c *company.Company) { used = c.VersionGeneration() })
+	if used < n.directory.Load().NextGeneration(r.ID) {
+		return false
+	}
+	host{n}.Slow(m, reply, service.QueryTimeout, func(ctx context.Context) (*message.Message, error) {
+		skip := message.New(message.RESTORE)
+		skip.Value, skip.Length = message.RestoreCancel, used+1
+		if _, err := n.heap.Forward(ctx, 0, skip); err != nil {
+			return nil, err
+		}
+		d, err := n.freshDirectory(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if d.Format() < message.MinGenerationFormat {
+			return nil, message.Errorf(message.Unsupported, "company %s has versions from another cluster's backup, so in data format %d a restore would issue lock tokens and versions a second time; nothing was changed; run `upgrade`, then restore again", r.ID, d.Format())
+		}
+		return nil, message.Errorf(message.Stale, "company %s has already issued versions of generation %d; nothing was changed; try again", r.ID, used)
+	})
+	return true
 }
 
 // awaitStartRecorded waits until the cached directory records this start of the node, or until ctx is done.

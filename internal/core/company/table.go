@@ -397,6 +397,10 @@ func (c *Company) Renew(after uint64) {
 	}
 }
 
+// VersionGeneration returns the generation of the newest version. It exceeds the company's own if keys have moved here, or if the
+// company was restored from another cluster's snapshot without Restore.MinGeneration.
+func (c *Company) VersionGeneration() uint64 { return message.GenerationOf(c.tables.newest) }
+
 func (s *Snapshot) writeKeys(w *writer) {
 	if w.num(s.newest, uint64(s.keys.Len())); w.keys != nil {
 		w.keys()

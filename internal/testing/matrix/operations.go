@@ -52,6 +52,7 @@ func Operations() []Operation {
 		{Name: "salvage from stale nodes", perform: outage(salvageStale)},
 		{Name: "upgrade", perform: upgrade, options: []testcluster.Option{testcluster.Format(5)}},
 		{Name: "upgrade from format 6", perform: upgrade, options: []testcluster.Option{testcluster.Format(6)}},
+		{Name: "upgrade from format 7", perform: upgrade, options: []testcluster.Option{testcluster.Format(7)}},
 		{Name: "full heap", perform: fullHeap, fills: true},
 		{Name: "nearly full disk", perform: nearlyFullDisk, fills: true},
 		{Name: "change of memory", perform: changeMemory},

@@ -137,7 +137,8 @@ func change(d *message.Directory, m *message.Message) company.Result {
 	case message.FORGET:
 		return removeSnapshot(d, string(m.Data))
 	case message.RESTORE:
-		if m.Value == message.RestoreCancel { // only raise the epoch, which invalidates changes that were planned earlier
+		if m.Value == message.RestoreCancel { // the new epoch invalidates changes that were planned earlier
+			raiseMinGeneration(d, m.Length)
 			return company.Result{}
 		}
 		return restore(d, m.Data)

@@ -12,6 +12,14 @@ import (
 // 2^53, above which JSON readers round.
 const maxGeneration = 1<<13 - 1
 
+// raiseMinGeneration makes later restores and recoveries start at least this generation. A snapshot from the last possible
+// generation can still be restored in a new cluster.
+func raiseMinGeneration(d *message.Directory, generation uint64) {
+	if d.Format() >= message.MinGenerationFormat {
+		d.MinGeneration = max(d.MinGeneration, min(generation, maxGeneration))
+	}
+}
+
 // recoverFrom starts a company's next generation (DIRECTORY11) with a single owner: a new replica that starts from the state of
 // the named one. It drops the other owners and any membership change in progress. The request is refused if the directory has
 // changed since it was planned, so a duplicate has no effect. The directory cannot tell whether the majority is lost; the caller

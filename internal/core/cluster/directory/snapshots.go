@@ -67,8 +67,11 @@ func addSnapshot(d *message.Directory, data []byte) company.Result {
 	if d.Format() < message.BackupsFormat {
 		s.Registers = 0 // as older programs do, which ignore the field
 	}
-	if findSnapshot(d, s.ID) >= 0 {
-		return company.Result{} // a duplicate
+	if i := findSnapshot(d, s.ID); i >= 0 {
+		if listed := d.Snapshots[i]; d.Format() >= message.RelistFormat { // it was loaded again, so `last` must name it
+			d.Snapshots = append(slices.Delete(d.Snapshots, i, i+1), listed)
+		}
+		return company.Result{}
 	}
 	if len(d.Snapshots) >= message.MaxSnapshots {
 		return refuse(message.OutOfMemory, "the cluster has %d snapshots, as many as it can; remove one with snap rm ID", len(d.Snapshots))
@@ -129,6 +132,7 @@ func restore(d *message.Directory, data []byte) company.Result {
 	if len(r.Companies) < len(d.Companies)-1 || len(r.Companies) > message.MaxCompany {
 		return refuse(message.InvalidArgument, "the restore names %d companies, and there are %d; it has to name all", len(r.Companies), len(d.Companies)-1)
 	}
+	raiseMinGeneration(d, r.MinGeneration)
 	old := d.Clone()
 	for i, x := range r.Companies {
 		id := message.CompanyID(i + 1)
@@ -168,6 +172,8 @@ func restoreOne(d *message.Directory, id message.CompanyID, generation uint64, x
 			return refuse(message.OutOfMemory, "company %s has begun anew %d times, as often as it can", id, old.Generation)
 		}
 		c = *old
+	}
+	if d.Company(id) != nil || d.Format() >= message.MinGenerationFormat {
 		c.Generation, c.Restored = generation, generation
 	}
 	c.Owners, c.Founders, c.Image, c.Tree = nil, nil, x.Image, x.Tree

@@ -35,6 +35,24 @@ func (h *Heap) eachKey(id message.CompanyID, from, before []byte, f func(key []b
 	return p.keys.Range(from, before, f)
 }
 
+// Generation returns the highest generation of the snapshot's versions. A new generation renumbers all keys of a company, so it
+// reads only the first one.
+func (h *Heap) Generation() (highest uint64, err error) {
+	for _, id := range h.Record.Companies {
+		err := h.eachKey(id, nil, bytes.Repeat([]byte{0xff}, message.MaxKey+1), func(_ []byte, e keytree.Entry) bool {
+			highest = max(highest, message.GenerationOf(e.Version))
+			return false
+		})
+		if err != nil {
+			return 0, err
+		}
+		if state := h.parts[id].state; state != nil { // as it is for a company whose keys have all been removed
+			highest = max(highest, state.VersionGeneration())
+		}
+	}
+	return highest, nil
+}
+
 // entry returns the entry of a key, or the zero Entry.
 func (h *Heap) entry(id message.CompanyID, key []byte) (found keytree.Entry, err error) {
 	err = h.eachKey(id, key, append(slices.Clip(key), 0), func(_ []byte, e keytree.Entry) bool {
