@@ -15,6 +15,7 @@ import (
 	"dmalloc/internal/core/text"
 	"dmalloc/internal/launcher"
 	"dmalloc/internal/server/faults/powerfs"
+	"dmalloc/internal/sys/platform"
 	"dmalloc/message"
 	"dmalloc/node"
 )
@@ -107,7 +108,7 @@ func (m membership) save(dir string) error {
 func lockDirectory(dir string) (path string, release func(), err error) {
 	if dir == "" {
 		if path, err = os.MkdirTemp("", "dmalloc-*"); err != nil {
-			return "", nil, failureIfDisk(err, message.Errorf(message.InvalidArgument, "cannot create a temporary directory: %v; set TMPDIR or use --data", err))
+			return "", nil, failureIfDisk(err, message.Errorf(message.InvalidArgument, "cannot create a temporary directory: %v; set TMPDIR or use --data", platform.ExplainSandbox(os.TempDir(), err)))
 		}
 		disk := powerfs.WatchTemporary(path)
 		return path, func() { disk.Close(); _ = os.RemoveAll(path) }, nil
@@ -120,7 +121,7 @@ func lockDirectory(dir string) (path string, release func(), err error) {
 		got, err = lock.TryLock()
 	}
 	if err != nil {
-		return "", nil, failureIfDisk(err, message.Errorf(message.InvalidArgument, "cannot use the data directory: %v; choose a writable directory", err))
+		return "", nil, failureIfDisk(err, message.Errorf(message.InvalidArgument, "cannot use the data directory: %v; choose a writable directory", platform.ExplainSandbox(path, err)))
 	}
 	if !got {
 		return "", nil, message.Errorf(message.InvalidArgument, "%s is in use by another node; stop that node or choose another directory", path)

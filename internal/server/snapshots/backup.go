@@ -2,6 +2,7 @@ package snapshots
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,9 @@ import (
 	"syscall"
 	"time"
 
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/platform"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -69,10 +73,35 @@ func (s *Service) startBackup() {
 	})
 }
 
+// checkDestination refuses a directory in which writing would succeed, but the backups would not outlast the node.
+func checkDestination(dir string) error {
+	if directory.CheckBackupPath(dir) != nil || !platform.InPrivateTmp(dir) { // an invalid path is refused elsewhere
+		return nil
+	}
+	return message.Errorf(message.InvalidArgument, "cannot keep backups in %s: systemd deletes it when the node stops (PrivateTmp); choose another directory, such as /var/backups/dmalloc", dir)
+}
+
+// handleSchedule checks the destination on this host before it submits SCHEDULE. The other nodes check it at each backup.
+func (s *Service) handleSchedule(m *message.Message, reply service.Reply) {
+	var schedule message.Schedule
+	_ = json.Unmarshal(m.Data, &schedule) // the directory refuses invalid data
+	checked := func(a *message.Message) {
+		if a.Status == message.Done {
+			s.host.Submit(m, reply)
+		} else {
+			reply(a)
+		}
+	}
+	service.Query(s.host, m, checked, service.QueryTimeout, func(context.Context) (any, error) { return nil, checkDestination(schedule.To) })
+}
+
 var errSuperseded = errors.New("the snapshot was removed before its backup began")
 
 // writeBackup stores the file and prunes older ones. It returns the number of bytes written, which is 0 if the file was there.
 func (s *Service) writeBackup(ctx context.Context, dir backupDir, t backupTarget) (written uint64, err error) {
+	if err := checkDestination(dir.path); err != nil {
+		return 0, err
+	}
 	name := dir.name(t.snapshot)
 	err = dir.store(ctx, name, func(w io.Writer) error {
 		d, err := s.decided(ctx)
@@ -91,7 +120,7 @@ func (s *Service) writeBackup(ctx context.Context, dir backupDir, t backupTarget
 		return err
 	})
 	if err != nil {
-		return 0, fmt.Errorf("cannot write a backup to %s: %w", dir.path, cause(err))
+		return 0, fmt.Errorf("cannot write a backup to %s: %w", dir.path, platform.ExplainSandbox(dir.path, cause(err)))
 	}
 	if err := dir.prune(name, t.schedule.Keep); err != nil {
 		return written, fmt.Errorf("cannot remove old backups from %s: %w", dir.path, cause(err))

@@ -91,10 +91,11 @@ func (s *Service) Service() service.Service {
 	return service.Service{
 		Name: "snapshots",
 		Handlers: map[message.Op]service.Handler{
-			message.KEPT:  s.handleKept,
-			message.CHECK: s.handleCheck,
-			message.FETCH: s.handleFetch,
-			message.STORE: s.handleStore,
+			message.KEPT:     s.handleKept,
+			message.CHECK:    s.handleCheck,
+			message.FETCH:    s.handleFetch,
+			message.STORE:    s.handleStore,
+			message.SCHEDULE: s.handleSchedule,
 		},
 		Run:      s.run,
 		Applied:  s.enqueueCuts,

@@ -72,7 +72,7 @@ type block struct {
 // Open creates a scratch file in cfg.Dir, and creates that directory if necessary.
 func Open(cfg Config) (*File, error) {
 	refuse := func(action string, err error) (*File, error) {
-		return nil, message.Errorf(message.InvalidArgument, "cannot store heap pages in %s: %s: %v; choose another directory for --spill", cfg.Dir, action, err)
+		return nil, message.Errorf(message.InvalidArgument, "cannot store heap pages in %s: %s: %v; choose another directory for --spill", cfg.Dir, action, platform.ExplainSandbox(cfg.Dir, err))
 	}
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return refuse("create directory", err)
