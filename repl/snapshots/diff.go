@@ -93,7 +93,7 @@ func printDiff(s *repl.Shell, c *repl.Call, before, after *client.Past) (repl.Re
 	})
 	switch {
 	case s.Output == "table" && n == 0:
-		r.Note = "nothing has changed"
+		r.Note = "nothing has changed (versions, locks, leases and new registers are not compared)"
 	case omitted > 0:
 		r.Note = fmt.Sprintf("only the first %d changes of each table or namespace are shown, and %d are omitted; run `set output csv` to list all of them", diffKeysShown, omitted)
 	}
@@ -132,7 +132,9 @@ func diffRow(x client.PastChange) []string {
 	if action != "changed" {
 		facts = append(facts, action)
 	}
-	if x.Detail != "" {
+	if x.Detail == "expired" {
+		facts = []string{action, "would expire at once if restored"}
+	} else if x.Detail != "" {
 		facts = append(facts, x.Detail+" changed")
 	}
 	subject, size := thing+" "+x.Name, ""
@@ -153,15 +155,15 @@ func diffRow(x client.PastChange) []string {
 	case "namespace":
 		facts = append(facts, diffCounts(x, "document")...)
 	default: // indented below its table or namespace
-		subject, facts = "  "+thing+" "+message.Quote(x.Key), []string{action}
+		subject, facts = "  "+thing+" "+message.Quote(x.Key), []string{cmp.Or(strings.Join(facts, ", "), action)}
 	}
 	return []string{mark + subject, size, strings.Join(facts, ", ")}
 }
 
 func diffCounts(x client.PastChange, thing string) (facts []string) {
-	for i, n := range []uint64{x.Added, x.Removed, x.Changed} {
+	for i, n := range []uint64{x.Added, x.Removed, x.Changed, x.Expired} {
 		if n > 0 {
-			facts = append(facts, format.Count(int(n), thing)+" "+[]string{"added", "removed", "changed"}[i])
+			facts = append(facts, format.Count(int(n), thing)+" "+[]string{"added", "removed", "changed", "would expire"}[i])
 		}
 	}
 	return facts

@@ -17,9 +17,9 @@ import (
 //
 //	allocated, freed, changed                                Address, Size; for changed also Pages, Differ and Detail
 //	name_added, name_removed, name_changed                   Name, Address
-//	table_added, table_removed, table_changed                Name, Added, Removed, Changed, Detail
+//	table_added, table_removed, table_changed                Name, Added, Removed, Changed, Expired, Detail
 //	namespace_added, namespace_removed, namespace_changed    the same
-//	key_added, key_removed, key_changed                      Name of the table, Key
+//	key_added, key_removed, key_changed                      Name of the table, Key, Detail
 //	document_added, document_removed, document_changed       Name of the namespace, Key: the document's ID
 //	register_removed, register_changed                       Key: the register's address, in decimal
 type Change struct {
@@ -34,8 +34,12 @@ type Change struct {
 	Added   uint64 `json:"added,omitempty"`
 	Removed uint64 `json:"removed,omitempty"`
 	Changed uint64 `json:"changed,omitempty"`
+	// Expired counts the removed and changed keys whose deadline in the first snapshot had passed when the second was taken.
+	// After a restore of the first, they expire at once.
+	Expired uint64 `json:"expired,omitempty"`
 	// Detail lists the properties that differ, separated by commas: "size" and "acks" of an allocation, or "type",
-	// "pager" and "unfinished removal" of a table or namespace.
+	// "pager" and "unfinished removal" of a table or namespace. For a key it is "expired" if Expired counts the key, and
+	// otherwise "deadline" or "value, deadline" if its deadline differs.
 	Detail string `json:"detail,omitempty"`
 }
 

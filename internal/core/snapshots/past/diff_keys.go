@@ -20,12 +20,14 @@ type cell struct {
 	Key        string
 	Address    message.Addr // 0 if the value is empty
 	Size, Kind uint64
+	Deadline   uint64
 }
 
-// keyDiff is a key whose value may differ. from is nil if the key was added, and to is nil if it was removed.
+// keyDiff is a key whose value or deadline may differ. from is nil if the key was added, and to is nil if it was removed.
 type keyDiff struct {
 	key      string // encoded, without the table's prefix
 	from, to *value
+	detail   string // as in Change; set by compareValues
 }
 
 // value locates a value. Versions cannot replace it: a restore renews them all, and two clusters that started
@@ -33,6 +35,7 @@ type keyDiff struct {
 type value struct {
 	at         message.Addr
 	size, kind uint64
+	deadline   uint64
 	document   bool
 	sum        [sha256.Size]byte // set by hashValues
 }
@@ -46,7 +49,7 @@ func (h *Heap) cells(t *message.Table, id message.CompanyID, space byte) iter.Se
 		from, before, err := keyRange(t, space)
 		if err == nil {
 			err = h.eachKey(id, []byte(from), []byte(before), func(key []byte, e keytree.Entry) bool {
-				return yield(cell{string(key[len(from):]), e.At, e.Size(), e.Kind}, nil)
+				return yield(cell{string(key[len(from):]), e.At, e.Size(), e.Kind, e.Deadline()}, nil)
 			})
 		}
 		if err != nil {
@@ -68,7 +71,7 @@ func (d *differ) findKeys(t *tableDiff) error {
 						return err
 					}
 				}
-				t.keys = append(t.keys, keyDiff{cmp.Or(a, b).Key, t.locate(a), t.locate(b)})
+				t.keys = append(t.keys, keyDiff{key: cmp.Or(a, b).Key, from: t.locate(a), to: t.locate(b)})
 				return nil
 			})
 		if err != nil {
@@ -93,7 +96,7 @@ func (t *tableDiff) locate(c *cell) *value {
 	if c == nil {
 		return nil
 	}
-	return &value{at: c.Address, size: c.Size, kind: c.Kind, document: t.either().Pager != nil}
+	return &value{at: c.Address, size: c.Size, kind: c.Kind, deadline: c.Deadline, document: t.either().Pager != nil}
 }
 
 // touched reports whether a value is stored in a page that differs between the snapshots.
@@ -107,7 +110,7 @@ func (d *differ) touched(id message.CompanyID, c *cell) (bool, error) {
 	return i < len(pages) && pages[i] <= (off+c.Size-1)/message.PageSize, err
 }
 
-// compareValues removes the keys whose values turn out to be equal.
+// compareValues removes the keys whose values and deadlines turn out to be equal, and describes the others.
 func (d *differ) compareValues(all []*tableDiff) error {
 	// Only values with the same type and size can be equal. The size of a document includes its edit history.
 	mayBeEqual := func(t *tableDiff, k keyDiff) bool {
@@ -131,7 +134,22 @@ func (d *differ) compareValues(all []*tableDiff) error {
 		return err
 	}
 	for _, t := range all {
-		t.keys = slices.DeleteFunc(t.keys, func(k keyDiff) bool { return mayBeEqual(t, k) && k.from.sum == k.to.sum })
+		differing := t.keys[:0]
+		for _, k := range t.keys {
+			switch sameValue := mayBeEqual(t, k) && k.from.sum == k.to.sum; {
+			case sameValue && k.from.deadline == k.to.deadline:
+				continue
+			case k.from != nil && k.from.deadline != 0 && int64(k.from.deadline) <= d.to.Record.TakenMS:
+				k.detail = "expired"
+				t.expired++
+			case sameValue:
+				k.detail = "deadline"
+			case k.from != nil && k.to != nil && k.from.deadline != k.to.deadline:
+				k.detail = "value, deadline"
+			}
+			differing = append(differing, k)
+		}
+		t.keys = differing
 	}
 	return nil
 }

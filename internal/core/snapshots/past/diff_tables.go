@@ -15,6 +15,7 @@ import (
 type tableDiff struct {
 	from, to *message.Table
 	keys     []keyDiff // in key order
+	expired  uint64    // as in Change
 }
 
 // either returns the newer definition, or the older one if the table was removed.
@@ -73,7 +74,7 @@ func (d *differ) report(t *tableDiff, yield func(Change) error) error {
 	for _, k := range t.keys {
 		counts[action(k.from != nil, k.to != nil)]++
 	}
-	c := Change{Kind: whole + action(t.from != nil, t.to != nil), Name: t.either().Name, Added: counts["added"], Removed: counts["removed"], Changed: counts["changed"]}
+	c := Change{Kind: whole + action(t.from != nil, t.to != nil), Name: t.either().Name, Added: counts["added"], Removed: counts["removed"], Changed: counts["changed"], Expired: t.expired}
 	if t.from != nil && t.to != nil {
 		var err error
 		if c.Detail, err = d.definition(t); err != nil || c.Detail == "" && len(t.keys) == 0 {
@@ -92,7 +93,7 @@ func (d *differ) report(t *tableDiff, yield func(Change) error) error {
 		if err != nil {
 			return err
 		}
-		if err := yield(Change{Kind: part + action(k.from != nil, k.to != nil), Name: c.Name, Key: key}); err != nil {
+		if err := yield(Change{Kind: part + action(k.from != nil, k.to != nil), Name: c.Name, Key: key, Detail: k.detail}); err != nil {
 			return err
 		}
 	}

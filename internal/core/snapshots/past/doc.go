@@ -8,8 +8,8 @@
 //
 //	PAST1  ReadAt returns the data or the error that a READ would have returned at the instant of the snapshot.
 //	PAST2  Diff is empty if and only if restoring one snapshot over the other would change no allocation, byte, name, table,
-//	    key, namespace, document or register. It ignores versions, which every restore renews, and internal bookkeeping such as
-//	    table IDs, the placement of values and the edit history of documents.
+//	    key, deadline, namespace, document or register. It ignores versions, locks and leases, which every restore invalidates,
+//	    and internal bookkeeping such as table IDs, the placement of values and the edit history of documents.
 //
 // It is pure, and not safe for concurrent use. Next: package client, which manages the cluster's snapshots.
 package past
