@@ -24,6 +24,12 @@ func CanSnapRegisters(d *message.Directory) error {
 	return errorOf(lacks(d, "registers in snapshots", message.BackupsFormat))
 }
 
+// FinishesRestores reports whether the nodes write the registers of a restore if its client dies. Signed registers have no fixed
+// tags, so a second writer could overwrite what was written after the restore.
+func FinishesRestores(d *message.Directory) bool {
+	return d.Format() >= message.RestoringFormat && !d.Settings.Signed
+}
+
 // CanWriteBackups returns an error if the cluster's format has no schedules that write files.
 func CanWriteBackups(d *message.Directory) error {
 	return errorOf(lacks(d, "backups to files", message.BackupsFormat))
@@ -69,6 +75,8 @@ func addSnapshot(d *message.Directory, data []byte) company.Result {
 	}
 	if i := findSnapshot(d, s.ID); i >= 0 {
 		if listed := d.Snapshots[i]; d.Format() >= message.RelistFormat { // it was loaded again, so `last` must name it
+			// Retention and backups rely on the order of the scheduled snapshots, so one that overtakes another leaves the schedule.
+			listed.Scheduled = listed.Scheduled && !slices.ContainsFunc(d.Snapshots[i+1:], func(x message.Snapshot) bool { return x.Scheduled })
 			d.Snapshots = append(slices.Delete(d.Snapshots, i, i+1), listed)
 		}
 		return company.Result{}
@@ -86,6 +94,9 @@ func removeSnapshot(d *message.Directory, id string) company.Result {
 		return refuse(message.Missing, "there is no snapshot %s; snap ls lists them", message.Quote(id))
 	}
 	d.Snapshots = slices.Delete(d.Snapshots, i, i+1)
+	if d.Restoring != nil && d.Restoring.Undo.Undoes == id { // nobody can finish it now
+		d.Restoring = nil
+	}
 	return company.Result{}
 }
 
@@ -143,6 +154,10 @@ func restore(d *message.Directory, data []byte) company.Result {
 	if r.Undo != nil {
 		if why := addSnapshot(d, message.JSON(r.Undo)); why.Code != message.Done {
 			return why
+		}
+		// Only the client writes signed registers, and an older one, which sends no MinGeneration, would never report the end.
+		if r.RegisterTS != 0 && d.Format() >= message.RestoringFormat && (!d.Settings.Signed || r.MinGeneration != 0) {
+			d.Restoring = &message.Restore{Undo: r.Undo, RegisterTS: r.RegisterTS}
 		}
 	}
 	before := d.Tables
