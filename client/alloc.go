@@ -11,6 +11,7 @@ import (
 	"dmalloc/client/names"
 	"dmalloc/client/proofs"
 	"dmalloc/internal/core/company/span"
+	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -308,7 +309,9 @@ func (h *Heap) Free(ctx context.Context, a message.Addr) error {
 	}
 	h.forgetSpan(a)
 	if len(answer.Blocks) > 1 {
-		if err := h.ReleaseParts(ctx, c, a, answer.Txn, answer.Blocks[1:]); err != nil {
+		// After a restore, the parts may be in use again. If the allocation is still being freed, its leader finishes that.
+		ctx := multistep.Since(ctx, c, message.GenerationOf(answer.Index))
+		if err := h.ReleaseParts(ctx, c, a, answer.Txn, answer.Blocks[1:]); err != nil && message.CodeOf(err) != message.TooOld {
 			return err
 		}
 	}

@@ -266,6 +266,10 @@ func (r *request) handleEvent(ctx context.Context, of *attempt, got attemptEvent
 	r.traceMessage(got.m)
 	a, next := r.handleReply(ctx, of, got.m)
 	switch {
+	case a != nil && r.command != nil && !r.command.Accept(r.company, got.m.Term):
+		r.sent = r.sent || r.m.Op.Logged()
+		h.refresh(ctx)
+		return nil, message.NoNode
 	case a != nil:
 		h.latency.reply.Add(to, took)
 		if took < h.latency.liveness.Get(to).Mean() { // the round trip cannot have taken longer

@@ -10,6 +10,7 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/company/span"
 	"dmalloc/internal/listing"
+	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 
@@ -185,6 +186,9 @@ func (h *Heap) transferPiece(ctx context.Context, p []byte, a message.Addr, do f
 			return err
 		}
 		n := h.pieceSize(a, len(p))
+		if n < len(p) {
+			ctx = multistep.Begin(ctx)
+		}
 		err := do(ctx, p[:n], a)
 		if err == errCrossesBlock {
 			continue // the block list has just become known
@@ -212,6 +216,7 @@ func (h *Heap) ReadAt(ctx context.Context, p []byte, a message.Addr) error {
 		return nil
 	}
 	if len(p) > message.MaxData {
+		ctx = multistep.Begin(ctx)
 		if err := h.checkBoundsCached(ctx, "read", len(p), a); err != nil {
 			return err
 		}
@@ -268,6 +273,7 @@ func (h *Heap) Write(ctx context.Context, p []byte, a message.Addr) (Written, er
 		return Written{}, h.writeScoped(ctx, p, a)
 	}
 	if len(p) > message.MaxData {
+		ctx = multistep.Begin(ctx)
 		if err := h.checkBoundsCached(ctx, "write", len(p), a); err != nil {
 			return Written{}, err
 		}
@@ -408,6 +414,7 @@ func (h *Heap) Table(ctx context.Context, from message.Addr, limit int) ([]messa
 		return nil, err
 	}
 	h.reportRuns(ctx)
+	ctx = multistep.Begin(ctx)
 	d := rpc.CurrentDirectory(ctx, caller{h})
 	first := message.CompanyID(1)
 	if c, ok := from.Company(); ok {

@@ -18,6 +18,7 @@ import (
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/company/evicted"
 	"dmalloc/internal/listing"
+	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -38,6 +39,7 @@ type request struct {
 	begin   time.Time
 	timed   bool               // its attempts carry its age
 	planned *message.Directory // the directory with which its keys were encoded; nil unless it is fenced
+	command *multistep.Fence   // nil unless it is a step of a longer command
 	trace   func(Event)
 
 	near           bool                     // the home node is asked first
@@ -134,7 +136,7 @@ func (h *Heap) run(ctx context.Context, company message.CompanyID, m *message.Me
 		r.near = c != nil && slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == h.cfg.Home })
 	}
 	if n, write, ok := accessedBytes(m); ok && m.Token == 0 {
-		if l, ok := h.leases.Covering(m.Address, n, write, r.begin); ok {
+		if l, ok := h.leases.Covering(m.Address, n, write, r.begin); ok && r.fence(ctx) == nil {
 			if a, err := r.tryHolder(ctx, l); a != nil || err != nil {
 				return result{m: a, err: err, sent: true}
 			}
@@ -174,7 +176,7 @@ func (r *request) run(ctx context.Context) result {
 	defer cancel()
 	for round := 0; ; round++ {
 		if err := r.fence(ctx); err != nil {
-			return result{m: r.m.Fail(err), outdated: true}
+			return result{m: r.m.Fail(err), outdated: err != multistep.ErrReplaced} // a recovered company may still have the reply
 		}
 		if n, ok := rpc.Pinned(ctx); ok && rpc.Pins(r.m) {
 			a, sent, err := rpc.AskPinned(ctx, caller{r.h}, n, r.m, r.sent)
@@ -217,11 +219,17 @@ func (r *request) run(ctx context.Context) result {
 }
 
 // fence tells the company for which restore of the heap the request was planned. It fails if a later one has invalidated the plan.
-func (r *request) fence(ctx context.Context) (err error) {
-	if d := r.h.directory(); d != r.planned && plan.Fenced(ctx, r.m) {
-		err = cmp.Or(plan.CheckNames(ctx, d), plan.CheckTables(r.planned, r.h.key, d, r.m.Data))
-		r.planned = d
-		r.m.SetFence(d.Fence())
+func (r *request) fence(ctx context.Context) error {
+	if r.company != 0 && r.m.Op != message.ABORT { // a command that has stopped still releases its locks
+		r.command = multistep.From(ctx)
+	}
+	d := r.h.directory()
+	err := r.command.Check(d)
+	if d != r.planned && plan.Fenced(ctx, r.m) {
+		if err = cmp.Or(err, plan.CheckNames(ctx, d), plan.CheckTables(r.planned, r.h.key, d, r.m.Data)); err == nil {
+			r.planned = d
+			r.m.SetFence(d.Fence())
+		}
 	}
 	return err
 }

@@ -8,6 +8,7 @@ import (
 	"dmalloc/election"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/multistep"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/observe/events"
 	"dmalloc/internal/sys/coalesce"
@@ -269,7 +270,7 @@ func (n *Node) resolveTransactions(r *owner.Replica, seen map[company.PendingKey
 		} else if p.State == message.Reserved {
 			err = n.heap.Settle(ctx, r.ID, p.HomeCompany, p.Txn)
 		} else {
-			err = n.heap.ReleaseParts(ctx, r.ID, p.Address, p.Txn, p.Blocks[1:])
+			err = n.heap.ReleaseParts(multistep.Since(ctx, r.ID, r.Generation), r.ID, p.Address, p.Txn, p.Blocks[1:])
 		}
 		if err != nil {
 			n.cfg.Log.Warn("failed to resolve a transaction", "company", r.ID, "txn", p.Txn.String(), "error", err)

@@ -5,13 +5,14 @@ import (
 	"strings"
 
 	"dmalloc/internal/listing"
+	"dmalloc/internal/multistep"
 )
 
 // Partial makes a command a listing (see package listing): it does not wait for companies that are down, and its result says what
 // it lacks. The command fails if it has omitted a company.
 func Partial(run func(*Shell, *Call) (Result, error)) func(*Shell, *Call) (Result, error) {
 	return func(s *Shell, c *Call) (Result, error) {
-		ctx, end := listing.Begin(c.Ctx)
+		ctx, end := listing.Begin(multistep.Begin(c.Ctx))
 		defer end()
 		inner := *c
 		inner.Ctx = ctx

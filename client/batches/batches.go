@@ -84,7 +84,7 @@ func (bc BatchClient) MallocBatch(ctx context.Context, sizes []uint64) ([]messag
 			return err
 		},
 	}
-	return addresses, p.RunWith(ctx, b, func() {
+	return addresses, p.RunWith(ctx, b, func(ctx context.Context) {
 		for pending := range slices.Chunk(batch.All(len(sizes)), message.MaxElements) {
 			for tried := map[message.CompanyID]bool{}; len(pending) > 0; tried[company] = true {
 				var size uint64

@@ -5,7 +5,7 @@
 // order. A batch is sent as few requests to each company. It can have any number of elements, or 10,000 under an idempotency key.
 //
 // If some elements fail, the error is an [*Error], and the results of the others are valid. Any other error means that the batch
-// as a whole was refused. [ErrorAt] handles both:
+// as a whole was refused, or that a restore or recovery has stopped it (TooOld). [ErrorAt] handles both:
 //
 //	err := heap.WriteBatch(ctx, writes)
 //	for i := range writes {

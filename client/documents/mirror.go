@@ -15,6 +15,7 @@ import (
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -274,6 +275,7 @@ func ensureSimPeer(ctx context.Context, st *kv.Store, ns string, p *message.Page
 // Unsent counts the documents of a mirrored namespace that have edits which have not reached the other service. It returns 0 for
 // a namespace that is not mirrored.
 func (dc *DocumentClient) Unsent(ctx context.Context, ns string) (documents int, err error) {
+	ctx = multistep.Begin(ctx)
 	err = dc.store.WithNamespace(ctx, ns, func(s *kv.Schema) error {
 		documents = 0
 		if !s.Pager.Mirrors() {

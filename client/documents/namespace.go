@@ -12,6 +12,7 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/text"
+	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 
@@ -51,38 +52,41 @@ func makeNamespace(ctx context.Context, st *kv.Store, name string, p message.Pag
 			return message.Table{}, err
 		}
 	}
-	if !kv.HasMarkers(&p) && !st.InTx(ctx) {
-		if err := st.ClearReadOnly(ctx, name); err != nil {
+	before := st.Directory()
+	if !kv.HasMarkers(&p) && !st.InTx(ctx) { // before the directory changes, so that the request can be repeated after a failure
+		if err := changeMarkers(ctx, st, name, true, st.ClearReadOnly); err != nil {
 			return message.Table{}, err
 		}
 	}
 	old := st.Directory().Table(name)
 	t, err := st.MakeTable(ctx, message.Table{Name: name, Key: "text", Types: []json.RawMessage{json.RawMessage(`"` + message.TypeDocument + `"`)}, Pager: &p}, st.Directory().Settings.Packed)
 	if err != nil && idempotency.IsFinal(err) && !st.InTx(ctx) && old != nil && kv.HasMarkers(old.Pager) { // it keeps that pager
-		return t, cmp.Or(setMarkers(ctx, st, name), err)
+		return t, cmp.Or(changeMarkers(ctx, st, name, true, st.SetReadOnly), err)
 	}
 	// A leader assigns new revs when it learns of the pager live, which should precede the first edit. The broker has to learn of
 	// a custom pager's options, and of its end.
 	if err == nil && (p.Kind == message.PagerLive || kv.HasMarkers(&p) || old != nil && old.Pager.IsCustom()) {
 		rpc.PublishDirectory(ctx, st)
 	}
-	if err != nil || !kv.HasMarkers(&p) {
-		return t, err
+	if err == nil && kv.HasMarkers(&p) {
+		err = changeMarkers(ctx, st, name, true, st.SetReadOnly)
+	} else if err == nil && st.Directory().Generations() != before.Generations() { // a restore may have brought the markers back
+		err = changeMarkers(ctx, st, name, false, st.ClearReadOnly)
 	}
-	return t, setMarkers(ctx, st, name)
+	return t, err
 }
 
-// setMarkers makes a namespace refuse ordinary changes, if its current pager requires that.
-func setMarkers(ctx context.Context, st *kv.Store, name string) error {
+// changeMarkers calls change if the namespace exists, and kv.HasMarkers of its current pager equals marked.
+func changeMarkers(ctx context.Context, st *kv.Store, name string, marked bool, change func(context.Context, *kv.Schema) error) error {
 	d, err := st.Decided(ctx)
 	if err != nil {
 		return err
 	}
 	s, err := st.FindNamespace(d, name)
-	if err != nil || !kv.HasMarkers(s.Pager) {
-		return err
+	if err != nil || kv.HasMarkers(s.Pager) != marked {
+		return nil
 	}
-	return st.SetReadOnly(ctx, s)
+	return change(multistep.At(ctx, d), s)
 }
 
 // DropNamespace deletes a namespace and all its documents. If it fails partway, the namespace refuses changes, and calling

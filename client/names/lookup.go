@@ -14,6 +14,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -131,7 +132,7 @@ func pageOf(all []message.Name, from string, limit int) []message.Name {
 
 // Names lists all names in alphabetical order. It reads them in pages, as [NameClient.NamesFrom] does.
 func (nc NameClient) Names(ctx context.Context) ([]message.Name, error) {
-	all := []message.Name{}
+	ctx, all := multistep.Begin(ctx), []message.Name{}
 	for from := ""; ; {
 		page, next, err := nc.NamesFrom(ctx, from, message.MaxNameBatch)
 		if err != nil {
@@ -191,7 +192,7 @@ func (nc NameClient) checkedPage(ctx context.Context, from string, limit int) (e
 			ended, err = Ended(check, nc, page.dir, page.entries)
 			cancel()
 			if message.CodeOf(err) != message.Stale {
-				return page.entries, ended, nil
+				return page.entries, ended, multistep.From(ctx).Check(page.dir)
 			}
 		}
 		if message.CodeOf(err) != message.Stale || !wait.Sleep(ctx, maxPollInterval) {

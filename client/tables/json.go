@@ -9,6 +9,7 @@ import (
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
 	"dmalloc/internal/core/tables"
+	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 
@@ -208,6 +209,9 @@ func (tc *TableClient) TableRemove(ctx context.Context, name, key string, ifVers
 	return tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
 		if err := s.RefuseNamespace(); err != nil {
 			return err
+		}
+		if s.KeyCodec.Content { // a restored key needs its chunks
+			ctx = multistep.Begin(ctx)
 		}
 		if tc.store.MayRepeat(ctx) {
 			return removeRowIdempotent(ctx, tc.store, s, key, ifVersion)

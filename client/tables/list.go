@@ -7,6 +7,7 @@ import (
 
 	"dmalloc/client/internal/kv"
 	"dmalloc/internal/listing"
+	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 
@@ -62,7 +63,7 @@ func (tc *TableClient) TableScan(ctx context.Context, name string, q TableQuery)
 // TableRows iterates over all keys that q selects, in order. It reads them in pages of q.Limit keys, as the loop asks for
 // them. Each page is from one instant; in a transaction or a snapshot, all are.
 func (tc *TableClient) TableRows(ctx context.Context, name string, q TableQuery) iter.Seq2[TableRow, error] {
-	return iterate(ctx, tc.store, name, q.keyRange, func(s *kv.Schema, r kv.Range) ([]TableRow, []byte, error) {
+	return iterate(ctx, tc.store, name, q.keyRange, func(ctx context.Context, s *kv.Schema, r kv.Range) ([]TableRow, []byte, error) {
 		return scanPage(ctx, tc.store, s, r, q)
 	})
 }
@@ -114,8 +115,9 @@ func storedBound(s *kv.Schema, key string) ([]byte, error) {
 
 // iterate yields the elements of all pages of a range. page returns the first elements of a range, and the stored key that follows
 // them. The schema is looked up for each page, because a long iteration may meet values of a newer type.
-func iterate[T any](ctx context.Context, st *kv.Store, name string, keys selector, page func(*kv.Schema, kv.Range) ([]T, []byte, error)) iter.Seq2[T, error] {
+func iterate[T any](ctx context.Context, st *kv.Store, name string, keys selector, page func(context.Context, *kv.Schema, kv.Range) ([]T, []byte, error)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
+		ctx := multistep.Begin(ctx)
 		var id string // of the table, once a page has been read
 		var from []byte
 		for {
@@ -128,7 +130,7 @@ func iterate[T any](ctx context.Context, st *kv.Store, name string, keys selecto
 				if err != nil {
 					return err
 				}
-				elements, next, err := page(s, r.StartingAt(from))
+				elements, next, err := page(ctx, s, r.StartingAt(from))
 				if err == nil {
 					id, all, from = s.ID, elements, next
 				}

@@ -9,6 +9,7 @@ import (
 	"dmalloc/client/internal/kv"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 
@@ -26,7 +27,7 @@ func (tc *TableClient) removeRange(ctx context.Context, name string, keys select
 	if kv.SnapshotOf(ctx) != nil {
 		return 0, kv.ErrSnapshot
 	}
-	st := tc.store
+	ctx, st := multistep.Begin(ctx), tc.store
 	if st.MayRepeat(ctx) { // without a stored result, a repetition would remove newer keys
 		if err := rpc.Supports(ctx, st, directory.CanDeduplicate); err != nil {
 			return 0, err
@@ -53,6 +54,9 @@ func (tc *TableClient) removeRange(ctx context.Context, name string, keys select
 		removed += n
 		return err
 	})
+	if message.CodeOf(err) == message.TooOld { // the keys may be back
+		return 0, err
+	}
 	if err != nil && removed > 0 {
 		err = fmt.Errorf("removed %d of the keys, but the next batch failed: %w", removed, err)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/kv"
+	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 
@@ -71,7 +72,7 @@ func (p probes) confirm(ctx context.Context, st *kv.Store, s *kv.Schema, stored 
 // TableTidy garbage-collects the chunks of failed uploads that started more than an hour ago. It returns the number of chunks
 // that it deleted. Such an upload fails with Conflict if it is still running.
 func (tc *TableClient) TableTidy(ctx context.Context, name string) (removed int, err error) {
-	st := tc.store
+	ctx, st := multistep.Begin(ctx), tc.store
 	err = st.WithTable(ctx, name, func(s *kv.Schema) error {
 		old := uint64(time.Now().Add(-abandonedUploadAge).UnixMilli())
 		rows, err := scanSpace(ctx, st, s, kv.SpaceChunks, func(r message.Row) bool { return binary.BigEndian.Uint64(r.Key[len(s.Prefix)+1:]) <= old })

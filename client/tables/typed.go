@@ -1,7 +1,6 @@
 package tables
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"iter"
@@ -136,48 +135,26 @@ func (t *Table[K, V]) withKey(ctx context.Context, key K, f func(kv.Key) error) 
 // Keys iterates over the keys in order, starting at from. Each page of MaxTableList keys is from one instant; in a transaction,
 // the whole list is.
 func (t *Table[K, V]) Keys(ctx context.Context, from K) iter.Seq2[K, error] {
-	return func(yield func(K, error) bool) {
-		listed := false
-		var iterErr error // kept from WithTable, which must not start again once a key has been yielded
-		err := t.tc.store.WithTable(ctx, t.name, func(s *kv.Schema) error {
-			begin, err := storedKey(s, from)
-			if err != nil {
-				return err
-			}
-			for {
-				rows, next, err := t.tc.store.ListPage(ctx, s, begin, MaxTableList)
-				if err != nil && listed {
-					iterErr = err
-					return nil
-				}
-				if err != nil {
-					return err
-				}
-				for _, r := range rows {
-					columns, err := s.KeyCodec.Decode(r.Key[len(s.Prefix)+1:])
-					if err != nil {
-						return err
-					}
-					key, fits := keyOf[K](columns)
-					if !fits {
-						iterErr = message.Errorf(message.InvalidArgument, "key %s overflows %T; use int64 for its numeric columns", s.DescribeKey(r.Key), key)
-						return nil
-					}
-					if listed = true; !yield(key, nil) {
-						return nil
-					}
-				}
-				if next == nil {
-					return nil
-				}
-				begin = append(bytes.Clone(rows[len(rows)-1].Key), 0)
-			}
-		})
-		if err = cmp.Or(iterErr, err); err != nil {
-			var none K
-			yield(none, err)
-		}
+	rest := func(s *kv.Schema) (kv.Range, error) {
+		begin, err := storedKey(s, from)
+		return s.SpaceRange(kv.SpaceKeys).StartingAt(begin), err
 	}
+	return iterate(ctx, t.tc.store, t.name, rest, func(ctx context.Context, s *kv.Schema, r kv.Range) (keys []K, next []byte, err error) {
+		page, err := t.tc.store.ListRange(ctx, s, r, kv.ListOptions{Limit: MaxTableList})
+		if err != nil {
+			return nil, nil, err
+		}
+		for _, x := range page.Rows {
+			key, err := decodeKey[K](s, x.Key)
+			if err != nil && len(keys) == 0 {
+				return nil, nil, err
+			} else if err != nil { // the next page reports it, after the keys that fit
+				return keys, x.Key, nil
+			}
+			keys = append(keys, key)
+		}
+		return keys, page.Next, nil
+	})
 }
 
 // nonNil turns nil into an empty slice, because a nil value would delete the key.

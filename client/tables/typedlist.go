@@ -46,7 +46,7 @@ type TableRange[K any] struct {
 func (t *Table[K, V]) ScanRange(ctx context.Context, r TableRange[K]) iter.Seq2[TableEntry[K, V], error] {
 	return func(yield func(TableEntry[K, V], error) bool) {
 		left := cmp.Or(r.Limit, math.MaxInt)
-		iterate(ctx, t.tc.store, t.name, r.keyRange, func(s *kv.Schema, keys kv.Range) ([]TableEntry[K, V], []byte, error) {
+		iterate(ctx, t.tc.store, t.name, r.keyRange, func(ctx context.Context, s *kv.Schema, keys kv.Range) ([]TableEntry[K, V], []byte, error) {
 			page, err := listRange(ctx, t.tc.store, s, keys, kv.ListOptions{Limit: min(left, MaxTableList), Values: true})
 			if err != nil {
 				return nil, nil, err

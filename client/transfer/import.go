@@ -19,6 +19,7 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/tables"
 	"dmalloc/internal/core/tables/tablefile"
+	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/spool"
 	"dmalloc/message"
 )
@@ -70,7 +71,8 @@ type Imported struct {
 //
 // It checks the whole file first, through a temporary file, and changes nothing if a row is invalid. The writes are not one
 // transaction: after a failure, at least the returned number of keys have been written, and importing the file again completes the
-// rest. Under an idempotency key (client.Heap.Idempotent), repeating an import that has succeeded changes nothing.
+// rest. Under an idempotency key (client.Heap.Idempotent), repeating an import that has succeeded changes nothing. TooOld
+// means that a restore or a recovery has stopped the import, or has followed the one that is repeated.
 //
 // ImportTable refuses a transaction or a snapshot.
 func (tc TransferClient) ImportTable(ctx context.Context, name string, r io.Reader, o ImportOptions) (Imported, error) {
@@ -117,15 +119,22 @@ type importer struct {
 	file    tablefile.Options // with the answers to questions
 	source  source
 
-	schema     *kv.Schema    // nil until the table exists
-	definition message.Table // of the table to create
-	capacity   uint64        // of the whole heap
+	schema     *kv.Schema         // nil until the table exists
+	definition message.Table      // of the table to create
+	planned    *message.Directory // has the schema
+	capacity   uint64             // of the whole heap
 
 	sorter    spool.Sorter
 	rows      uint64 // in sorter
 	stored    uint64 // about how much of the heap they will take
 	deadlines bool   // some of them have one
 	result    Imported
+}
+
+// recorded is the stored result of a keyed import. It is valid until the next restore or recovery.
+type recorded struct {
+	Imported
+	Generations uint64 `json:"generations"`
 }
 
 // runOnce is run under an idempotency key. Only the success is recorded, so a retry after a failure writes all rows again.
@@ -140,19 +149,27 @@ func (im *importer) runOnce(r io.Reader) (Imported, error) {
 	}
 	keyed := idempotency.Subkey(im.store, fmt.Sprintf("import %q %x", im.name, sum.Sum(nil)))
 	ctx, cancel := im.step()
-	result, found, err := idempotency.Recall[Imported](ctx, keyed, idempotency.ResultLabel)
-	if cancel(); found || err != nil {
-		return result, err
+	defer cancel()
+	result, found, err := idempotency.Recall[recorded](ctx, keyed, idempotency.ResultLabel)
+	if found && err == nil {
+		if im.planned, err = keyed.Decided(ctx); err == nil && im.planned.Generations() != result.Generations {
+			return Imported{}, message.Errorf(message.TooOld, "the import with this idempotency key has succeeded, but a later restore or recovery may have removed its rows; nothing was changed; check the data, and import the file with a new key")
+		}
+	}
+	if found || err != nil {
+		return result.Imported, err
 	}
 	if err := im.findTable(); err != nil {
 		return Imported{}, err
 	}
-	if result, err = im.run(); err != nil {
-		return result, err
+	if result.Imported, err = im.run(); err != nil {
+		return result.Imported, err
 	}
 	ctx, cancel = im.step()
 	defer cancel()
-	return idempotency.Pin(ctx, keyed, idempotency.ResultLabel, func() (Imported, error) { return result, nil })
+	result.Generations = im.planned.Generations()
+	result, err = idempotency.Pin(ctx, keyed, idempotency.ResultLabel, func() (recorded, error) { return result, nil })
+	return result.Imported, err
 }
 
 // step returns the context for one request to the cluster.
@@ -170,7 +187,7 @@ func (im *importer) findTable() error {
 	}
 	switch {
 	case d.Table(im.name) != nil:
-		if im.schema, err = im.store.FindAny(d, im.name); err != nil {
+		if err := im.useTable(d); err != nil {
 			return err
 		}
 		return im.schema.CheckWritable()
@@ -182,6 +199,13 @@ func (im *importer) findTable() error {
 	return nil
 }
 
+// useTable takes the schema from d. From now on, a restore stops the import.
+func (im *importer) useTable(d *message.Directory) (err error) {
+	im.ctx, im.planned = multistep.At(im.ctx, d), d
+	im.schema, err = im.store.FindAny(d, im.name)
+	return err
+}
+
 func (im *importer) run() (Imported, error) {
 	if err := im.checkWithAnswers(); err != nil {
 		return Imported{}, im.unchanged(err)
@@ -190,7 +214,9 @@ func (im *importer) run() (Imported, error) {
 	if err := im.prepare(); err != nil {
 		return Imported{}, err
 	}
-	if err := im.write(); err != nil {
+	if err := im.write(); message.CodeOf(err) == message.TooOld { // the rows may be gone
+		return Imported{}, err
+	} else if err != nil {
 		return im.result, im.incomplete(spoolError(im.sorter.Account, err))
 	}
 	return im.result, nil
@@ -338,6 +364,5 @@ func (im *importer) prepare() error {
 		return fmt.Errorf("cannot create table %s: %w", im.name, err)
 	}
 	im.result.Created = &t
-	im.schema, err = im.store.FindAny(im.store.Directory(), im.name)
-	return err
+	return im.useTable(im.store.Directory())
 }

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"dmalloc/client"
+	"dmalloc/internal/multistep"
 	"dmalloc/message"
 	"dmalloc/repl"
 	"dmalloc/repl/group"
@@ -128,6 +129,7 @@ func fits(s *repl.Shell, c *repl.Call, a message.Addr, size uint64, action strin
 }
 
 func lookup(s *repl.Shell, c *repl.Call, a message.Addr) (message.Allocation, error) {
+	c.Ctx = multistep.Begin(c.Ctx) // a restore invalidates the result for the rest of the command
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	return s.Heap.Lookup(ctx, a)

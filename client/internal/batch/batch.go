@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"dmalloc/client/internal/scope"
 	"dmalloc/client/proofs"
 	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 
@@ -71,7 +73,7 @@ func oneByOne(ctx context.Context) bool { return scope.Active(ctx) || proofs.Req
 // Run performs all elements, and returns an *Error if any failed. rounds returns them in the order in which they must be
 // performed. If it is nil, no elements conflict.
 func (p *Plan[C]) Run(ctx context.Context, c C, rounds func() [][]int) error {
-	return p.RunWith(ctx, c, func() {
+	return p.RunWith(ctx, c, func(ctx context.Context) {
 		if rounds == nil {
 			p.Finish(ctx, c, p.Send(ctx, c, All(len(p.Errors))))
 			return
@@ -104,10 +106,13 @@ func (p *Plan[C]) postpone(c C, round []int, later [][]int) bool {
 }
 
 // RunWith is Run for a caller whose function send calls Send and Finish itself.
-func (p *Plan[C]) RunWith(ctx context.Context, c C, send func()) error {
+func (p *Plan[C]) RunWith(ctx context.Context, c C, send func(context.Context)) error {
+	if !scope.Active(ctx) {
+		ctx = multistep.Begin(ctx)
+	}
 	if !oneByOne(ctx) {
-		send()
-		return Join(p.Errors)
+		send(ctx)
+		return cmp.Or(multistep.From(ctx).Check(c.Directory()), Join(p.Errors)) // a restore also voids the elements that succeeded
 	}
 	all := All(len(p.Errors))
 	for i := range all {
@@ -117,7 +122,7 @@ func (p *Plan[C]) RunWith(ctx context.Context, c C, send func()) error {
 			break
 		}
 	}
-	return Join(p.Errors)
+	return cmp.Or(multistep.From(ctx).Check(c.Directory()), Join(p.Errors))
 }
 
 // request is the elements that go to a target together.

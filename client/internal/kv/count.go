@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"dmalloc/client/internal/scope"
+	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -27,7 +28,7 @@ func (st *Store) Count(ctx context.Context, s *Schema, r Range) (n uint64, err e
 			return n, err
 		}
 	}
-	return st.countInParts(ctx, s, r)
+	return st.countInParts(multistep.Begin(ctx), s, r)
 }
 
 // companyTotal is a company's reply to message.ScanTotal. If two are equal, no key was added or removed between them.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -54,7 +55,7 @@ func (st *Store) ReadAll(ctx context.Context, s *Schema, patience time.Duration,
 	for restarts := 0; ; restarts++ {
 		sink.Reset()
 		v := &pinnedViews{st: st, schema: s, nodes: map[message.CompanyID]message.NodeID{}}
-		err := v.open(ctx, patience)
+		err := v.open(multistep.Begin(ctx), patience)
 		if err == nil {
 			err = v.read(ctx, patience, sink)
 		}
@@ -185,6 +186,9 @@ func (v *pinnedViews) confirm(ctx context.Context) (ok bool, err error) {
 		return false, err
 	}
 	d, err := v.st.Decided(ctx)
+	if err == nil { // a restored definition may not describe the views
+		err = multistep.From(ctx).Check(d)
+	}
 	if err != nil {
 		return false, err
 	}

@@ -50,17 +50,8 @@ func (st *Store) SetReadOnly(ctx context.Context, s *Schema) error {
 	})
 }
 
-// ClearReadOnly removes the read-only markers of a namespace. Call it before the directory declares the namespace writable: a
-// change in between is still refused, and the whole operation can be repeated after a failure.
-func (st *Store) ClearReadOnly(ctx context.Context, name string) error {
-	d, err := st.Decided(ctx)
-	if err != nil {
-		return err
-	}
-	s, err := st.FindNamespace(d, name)
-	if err != nil || !HasMarkers(s.Pager) {
-		return nil
-	}
+// ClearReadOnly removes the read-only markers of a namespace.
+func (st *Store) ClearReadOnly(ctx context.Context, s *Schema) error {
 	return st.updateMarkers(ctx, s, func(k Value) (message.Item, bool) {
 		return message.Item{Kind: message.DropKey, Key: s.MarkerKey()}, k.Kind == markerReadOnly && k.Version != 0
 	})

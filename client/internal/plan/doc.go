@@ -4,5 +4,5 @@
 // replaces both. So such a request carries the fence of the directory that it was planned with, and a node refuses it with Stale after a
 // later restore. The client then reads the directory, and sends the request again unless a check of this package fails.
 //
-// Next: package fence, which is the node's part.
+// Next: package fence, which is the node's part, and package multistep, for commands that must not continue.
 package plan

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"dmalloc/client/internal/idempotency"
+	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 
@@ -66,8 +67,8 @@ func Fenced(ctx context.Context, m *message.Message) bool {
 	switch m.Op {
 	case message.GET, message.SCAN, message.LOOK, message.REFRESH, message.PIN, message.CHANGE, message.PREPARE, message.BATCH, message.GATHER:
 		return len(m.Data) > 0
-	case message.READ, message.WRITE, message.CAS, message.ADD, message.FREE, message.DUMP:
-		return namesFence(ctx) != 0
+	case message.READ, message.WRITE, message.CAS, message.ADD, message.FREE, message.DUMP, message.DROP:
+		return namesFence(ctx) != 0 || multistep.From(ctx) != nil
 	}
 	return false
 }

@@ -9,6 +9,7 @@ import (
 
 	saved "dmalloc/internal/core/text"
 	"dmalloc/internal/listing"
+	"dmalloc/internal/multistep"
 	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
@@ -113,6 +114,9 @@ func (c *Call) context(total, step time.Duration) (context.Context, context.Canc
 	}
 	return withCallerCheck(ctx, cancel), cancel
 }
+
+// Multistep makes the rest of the request fail if it overlaps a restore.
+func (c *Call) Multistep() { c.R = c.R.WithContext(multistep.Begin(c.R.Context())) }
 
 // Number returns an integer parameter from least to most, or absent if it is not given.
 func (c *Call) Number(name string, absent, least, most uint64) (uint64, error) {

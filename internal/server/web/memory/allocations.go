@@ -7,6 +7,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/listing"
+	"dmalloc/internal/multistep"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/server/web/internal/input"
 	"dmalloc/message"
@@ -190,7 +191,7 @@ func listAllocations(ctx context.Context, _ *web.Call, h Heap, f filter) (alloca
 
 // scanAllocations fills a page, and advances f.from. It fetches one allocation more than fits, to know whether there is a next page.
 func scanAllocations(ctx context.Context, h Heap, f *filter) (allocationPage, error) {
-	out := allocationPage{Allocations: []message.Allocation{}}
+	ctx, out := multistep.Begin(ctx), allocationPage{Allocations: []message.Allocation{}}
 	for scanned := 0; ; {
 		ask := min(f.limit+1, web.MaxPage)
 		if f.by.company || f.by.node || f.by.state {

@@ -85,6 +85,7 @@ func read(c *web.Call) error {
 			return err
 		}
 	}
+	c.Multistep()
 	x, err := lookUp(c, a)
 	if err != nil {
 		return err
@@ -166,6 +167,9 @@ func write(c *web.Call) error {
 	length := c.R.ContentLength
 	if length == 0 {
 		return message.Errorf(message.InvalidArgument, "cannot write at %s: the request body is empty; send at least 1 byte", message.Quote(c.Vars[0]))
+	}
+	if length > message.MaxData {
+		c.Multistep()
 	}
 	a, x, err := writeTarget(c)
 	if err != nil {

@@ -57,6 +57,7 @@ func listNames(c *web.Call) error {
 	if err != nil {
 		return err
 	}
+	c.Multistep()
 	page, next, err := namePage(c, c.Query.Get("from"), int(cmp.Or(limit, message.MaxNameBatch)))
 	if err != nil {
 		return err

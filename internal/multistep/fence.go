@@ -1,0 +1,79 @@
+package multistep
+
+import (
+	"cmp"
+	"context"
+	"sync"
+
+	"dmalloc/message"
+)
+
+type key struct{}
+
+// Fence has the generations on which a command depends.
+type Fence struct {
+	mu     sync.Mutex
+	newest *message.Directory // of those that Check has seen
+	used   map[message.CompanyID]uint64
+	err    error
+}
+
+// Begin fences a command from its first reply on, so an outdated cached directory does not fail it. It keeps an enclosing fence.
+func Begin(ctx context.Context) context.Context {
+	if From(ctx) != nil {
+		return ctx
+	}
+	return context.WithValue(ctx, key{}, &Fence{used: map[message.CompanyID]uint64{}})
+}
+
+// Since fences a command that already depends on a generation of a company. A restore ends the generations of all companies.
+func Since(ctx context.Context, c message.CompanyID, generation uint64) context.Context {
+	return context.WithValue(ctx, key{}, &Fence{used: map[message.CompanyID]uint64{c: generation}})
+}
+
+// At fences a command that has been planned with d, which must have been current.
+func At(ctx context.Context, d *message.Directory) context.Context {
+	return Since(ctx, 1, cmp.Or(d.Company(1), new(message.Company)).Generation)
+}
+
+// From returns the fence of ctx, or nil.
+func From(ctx context.Context) *Fence {
+	f, _ := ctx.Value(key{}).(*Fence)
+	return f
+}
+
+// ErrReplaced ends a command. Its code is one that no client retries by itself.
+var ErrReplaced = message.Errorf(message.TooOld, "the heap was restored, or a company recovered, while the request was running, so it has stopped, and its changes may be gone; check the data before you repeat it")
+
+// Check returns ErrReplaced unless the command may send a request that is planned with d. f may be nil.
+func (f *Fence) Check(d *message.Directory) error {
+	if f == nil {
+		return nil
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.newest != nil && d.Epoch <= f.newest.Epoch {
+		return f.err
+	}
+	f.newest = d
+	for id, generation := range f.used {
+		if c := d.Company(id); c != nil && c.Generation > generation {
+			f.err = ErrReplaced
+		}
+	}
+	return f.err
+}
+
+// Accept reports whether the command may use a company's reply, given its term. Otherwise the reply or the directory is outdated,
+// and the client must read the directory and call Check before it sends the request again.
+func (f *Fence) Accept(id message.CompanyID, term uint64) bool {
+	const generationShift = 32 // in a term
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	c := f.newest.Company(id)
+	if f.err != nil || c == nil || term != 0 && term>>generationShift != c.Generation { // a reply from a cache has no term
+		return false
+	}
+	f.used[id] = c.Generation
+	return true
+}
