@@ -43,12 +43,13 @@
 //	                                        reply's data; value is their number. Missing: the node does not have the next one
 //	KEPT   without a token                  returns what the node stores of all snapshots (JSON), or of the one whose ID is in data.
 //	                                        Then value, unless it is 0, is the token of a snapshot that the client still waits
-//	                                        for: the node keeps its captures, and does not end its freeze as abandoned
+//	                                        for: the node keeps its captures, and does not end its freeze as abandoned (SnapIrregular)
 //	CHECK  data                             to a node: scrubs its chunks of the snapshot with that ID, and repairs damaged ones
 //	                                        from other nodes. The reply is a Checked (JSON)
 //	RESTORE   data                          to company 0: restarts the companies as data (Restore, JSON) describes, if the
 //	                                        directory still has the epoch given there. Value 1 only starts a new epoch, which
-//	                                        cancels all restores that were planned before, and raises min_generation to length
+//	                                        cancels all restores that were planned before, and raises min_generation to length.
+//	                                        If its data is the ID of the undo snapshot in Directory.Restoring, it clears that
 //	SCHEDULE  data                          to company 0: its leader takes snapshots as data (Schedule, JSON) says. If that
 //	                                        names a file system directory, every node writes them there as files
 //

@@ -50,4 +50,5 @@ const (
 
 	MinGenerationFormat = 8 // RESTORE can raise Directory.MinGeneration
 	RelistFormat        = 8 // a KEEP of a listed snapshot moves it to the end of the list
+	RestoringFormat     = 8 // RESTORE sets and clears Directory.Restoring
 )

@@ -19,6 +19,10 @@ const (
 	SnapRelease     = 4 // unfreeze it
 )
 
+// SnapIrregular is the bit of a hold's token which says that its client may be silent for long. Older clients always set it. A
+// client that clears it polls every node once a second throughout the hold, so the nodes notice its death sooner.
+const SnapIrregular = 1
+
 // Snapshot is an entry in the directory's list of snapshots. A snapshot is a point-in-time copy of the whole heap.
 type Snapshot struct {
 	ID          string `json:"id"` // a hash of its content, as 64 hexadecimal digits

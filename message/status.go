@@ -28,6 +28,8 @@ type ReplicaStatus struct {
 	Stored uint64 `json:"stored,omitempty"`
 	// Earlier is an index that the replica had applied HealthyLag ago. It is nil from an older program.
 	Earlier *uint64 `json:"earlier,omitempty"`
+	// Paused is set on a leader whose company a restore has kept from accepting writes for more than a moment.
+	Paused bool `json:"paused,omitempty"`
 	// Lacking lists the tables whose keys have moved to the company, but not all to this replica. It is set only while there is no leader.
 	Lacking []string `json:"lacking,omitempty"`
 }

@@ -492,6 +492,8 @@ type Directory struct {
 	// Snapshots lists the snapshots of the heap, in the order in which they were taken or loaded.
 	Snapshots []Snapshot `json:"snapshots,omitempty"`
 	Schedule  *Schedule  `json:"schedule,omitempty"` // nil if there are no automatic snapshots
+	// Restoring has the Undo and RegisterTS of a restore whose registers may not all have been written yet, or is nil.
+	Restoring *Restore `json:"restoring,omitempty"`
 	// Master is the preferred leader of all companies that it owns, or nil if there is none.
 	Master *NodeID `json:"master,omitempty"`
 	// Raised is the format that the last UPGRADE set, or 0 if the format is still Settings.Version.

@@ -181,6 +181,7 @@ func (n *Node) Status() message.NodeStatus {
 	s.Backup, s.Paging = n.snapshots.Backup(), ctlsock.Paging(n.cfg.Settings.Cluster, n.cfg.ID)
 	s.Replicas, s.OldClient = n.owners.Status(), n.transport.ServesOldClient()
 	for i := range s.Replicas {
+		s.Replicas[i].Paused = n.lessor.Paused(s.Replicas[i].Company)
 		if x := &s.Replicas[i]; x.Leader == nil {
 			x.Lacking = n.fence.Lacking(x.Company)
 		}

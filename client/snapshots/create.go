@@ -79,7 +79,7 @@ func (sc SnapshotClient) create(ctx context.Context, row message.Snapshot, witho
 		return CreateResult{}, fmt.Errorf("take snapshot: %w", unread)
 	}
 	// The cut is tried even if the registers are unavailable, so that the error names all that has to be left out.
-	s, err := sc.cut(ctx, message.SnapCapture, slices.DeleteFunc(slices.Clone(without), func(id message.CompanyID) bool { return id == Registers })...)
+	s, err := sc.cut(ctx, message.SnapCapture, message.SnapIrregular, slices.DeleteFunc(slices.Clone(without), func(id message.CompanyID) bool { return id == Registers })...)
 	s.registers = registers
 	if len(s.unreachable) > 0 {
 		err = fmt.Errorf("%w; to leave out the unavailable companies, run `snap --without %s`", err, strings.Join(s.unreachable, ","))
@@ -111,13 +111,14 @@ type consistentCut struct {
 	inDoubt      []message.CompanyID          // companies with prepared transactions
 	receiptTrees map[message.CompanyID]string // each company's receipt tree at the cut; set by persist
 	registers    capturedRegisters
+	stopPolls    func() // ends the polls that keep the hold of a restore
 }
 
 // cut holds (blocks writes in) all companies and, once all are held, has each capture its state. The states belong to one
-// instant only if every hold lasted until then; otherwise cut retries.
-func (sc SnapshotClient) cut(ctx context.Context, cutStep uint64, without ...message.CompanyID) (s consistentCut, err error) {
+// instant only if every hold lasted until then; otherwise cut retries. irregular is message.SnapIrregular or 0.
+func (sc SnapshotClient) cut(ctx context.Context, cutStep, irregular uint64, without ...message.CompanyID) (s consistentCut, err error) {
 	for try := 1; ; try++ {
-		if s, err = sc.tryCut(ctx, cutStep, without); err == nil {
+		if s, err = sc.tryCut(ctx, cutStep, irregular, without); err == nil {
 			return s, nil
 		}
 		if try == 1 && (len(s.unreachable) > 0 || message.CodeOf(err) == message.Leased) && sc.backend.SaveMapped(ctx, s.companies) {
@@ -130,7 +131,7 @@ func (sc SnapshotClient) cut(ctx context.Context, cutStep uint64, without ...mes
 	}
 }
 
-func (sc SnapshotClient) tryCut(ctx context.Context, cutStep uint64, without []message.CompanyID) (s consistentCut, err error) {
+func (sc SnapshotClient) tryCut(ctx context.Context, cutStep, irregular uint64, without []message.CompanyID) (s consistentCut, err error) {
 	hold, cancel := holdContext(ctx)
 	defer cancel()
 	defer func() { err = explainHoldTimeout(ctx, err) }()
@@ -148,11 +149,12 @@ func (sc SnapshotClient) tryCut(ctx context.Context, cutStep uint64, without []m
 		return s, fmt.Errorf("generate snapshot token: %w", err)
 	}
 	s.receiptTrees = map[message.CompanyID]string{}
-	s.token = binary.LittleEndian.Uint64(random[:]) | 1
+	s.token = binary.LittleEndian.Uint64(random[:])<<2 | 2 | irregular // never 0
+	s.stopPolls = func() {}
 	begin := time.Now()
 	limit := uint64(maxHoldMS)
 	if cutStep == message.SnapCaptureHeld {
-		limit = holdUntilReleased
+		limit, s.stopPolls = holdUntilReleased, sc.monitor(ctx, s.dir.Present(), task{id: noSnapshot, token: s.token}).stop
 	}
 	if err = sc.broadcastStep(hold, &s, message.SnapHold, limit); err == nil {
 		err = sc.settlePrepared(hold, s)
@@ -166,6 +168,7 @@ func (sc SnapshotClient) tryCut(ctx context.Context, cutStep uint64, without []m
 	}
 	s.waited = time.Since(begin)
 	if err != nil {
+		s.stopPolls()
 		sc.releaseHold(ctx, s)
 	}
 	return s, err

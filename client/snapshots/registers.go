@@ -172,6 +172,9 @@ func (sc SnapshotClient) prepareRegisters(ctx context.Context, d *message.Direct
 	if c, err = sc.captureRegisters(ctx); err != nil {
 		return c, fmt.Errorf("%w; the restore has changed nothing", err)
 	}
+	if d.Restoring != nil { // the writes of that restore may still arrive
+		c.maxTS = max(c.maxTS, d.Restoring.RegisterTS)
+	}
 	if c.maxTS > math.MaxUint64-2*restoreLead {
 		c.close()
 		return capturedRegisters{}, message.Errorf(message.Unsupported, "a register has reached the maximum timestamp, so it cannot be overwritten; nothing was changed; restore the snapshot in a new cluster")
@@ -179,16 +182,28 @@ func (sc SnapshotClient) prepareRegisters(ctx context.Context, d *message.Direct
 	return c, nil
 }
 
-// restoreRegisters writes the registers of a restore that the directory has committed. Their tags follow from the plan, so
+// RestoreRegisters writes the registers of a restore that the directory has committed. Their tags follow from the plan, so
 // any number of attempts may run, and a late one does not overwrite what was written after the restore.
-func (sc SnapshotClient) restoreRegisters(ctx context.Context, plan message.Restore) error {
+func RestoreRegisters(ctx context.Context, sc SnapshotClient, plan message.Restore) error {
 	if plan.RegisterTS == 0 {
 		return nil
 	}
-	if err := sc.writeRegisters(ctx, plan); err != nil {
-		return fmt.Errorf("the heap was restored, but not all of the registers: %w; run `snap restore %.8s` again to finish, or `snap restore %.8s` to undo", err, plan.Undo.Undoes, plan.Undo.ID)
+	d, err := sc.backend.Directory(), sc.writeRegisters(ctx, plan)
+	if err == nil && d.Format() >= message.RestoringFormat {
+		err = sc.fenceRestores(ctx, plan.Undo.ID)
+	}
+	if err != nil {
+		return fmt.Errorf("the heap was restored, but perhaps not all of the registers: %w; %s; to undo, run `snap restore %.8s`", err, finishAdvice(d, plan.Undo.Undoes), plan.Undo.ID)
 	}
 	return nil
+}
+
+// finishAdvice says who finishes the interrupted restore of a snapshot's registers.
+func finishAdvice(d *message.Directory, id string) string {
+	if directory.FinishesRestores(d) {
+		return "the nodes will finish restoring the registers"
+	}
+	return fmt.Sprintf("run `snap restore %.8s` again to restore the registers", id)
 }
 
 func (sc SnapshotClient) writeRegisters(ctx context.Context, plan message.Restore) error {

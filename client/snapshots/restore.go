@@ -28,6 +28,7 @@ type RestoreResult struct {
 
 const (
 	maxRestoreAttempts = 16
+	regularAttempts    = 3 // later ones set message.SnapIrregular, in case the nodes have taken a slow client for dead
 	maxRestoreBackoff  = 4 * time.Second
 	foundersTimeout    = 10 * time.Second // how long to wait for owners that make no progress in fetching the snapshot
 	foundersPoll       = 200 * time.Millisecond
@@ -39,7 +40,7 @@ const (
 // leases end; jobs and settings are not affected.
 //
 // The snapshot's registers are then written one by one; other registers keep their values. If that is interrupted, the error
-// says so, and another Restore finishes it.
+// says whether the nodes finish it, or another Restore has to.
 //
 // Missing means that there is no such snapshot, or that the reachable nodes do not have all of it. OutOfMemory means that
 // the nodes have too little memory or that the list of snapshots is full; nothing was changed.
@@ -69,7 +70,7 @@ func (sc SnapshotClient) resumeRestore(ctx context.Context, data []byte) (Restor
 func (sc SnapshotClient) restoreWithRetry(ctx context.Context, id string) (RestoreResult, error) {
 	for try := 1; ; try++ {
 		var plan message.Restore
-		r, err := sc.tryRestore(ctx, id, &plan)
+		r, err := sc.tryRestore(ctx, id, try, &plan)
 		if c := message.CodeOf(err); c != message.Stale || try == maxRestoreAttempts || ctx.Err() != nil {
 			if err == nil {
 				err = sc.finishRestore(ctx, plan)
@@ -85,7 +86,7 @@ func (sc SnapshotClient) restoreWithRetry(ctx context.Context, id string) (Resto
 }
 
 // tryRestore restores all but the registers, and leaves what it has committed in plan.
-func (sc SnapshotClient) tryRestore(ctx context.Context, id string, plan *message.Restore) (r RestoreResult, err error) {
+func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, plan *message.Restore) (r RestoreResult, err error) {
 	d, err := sc.backend.Decided(ctx)
 	if err != nil {
 		return r, err
@@ -125,10 +126,15 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, plan *messag
 		plan.RegisterTS = registers.maxTS + restoreLead
 	}
 	begin := time.Now()
-	s, err := sc.cut(ctx, restoreCut)
+	var irregular uint64
+	if try > regularAttempts {
+		irregular = message.SnapIrregular
+	}
+	s, err := sc.cut(ctx, restoreCut, irregular)
 	if err != nil {
 		return r, err
 	}
+	defer s.stopPolls()
 	if s.dir.Epoch != d.Epoch {
 		sc.releaseHold(ctx, s)
 		return r, message.Errorf(message.Stale, "the directory changed after this restore was planned")
@@ -150,7 +156,7 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, plan *messag
 		err = message.Errorf(message.Canceled, "canceled the wait, but the heap has been rolled back (snapshot %.8s undoes that); run `status` to see when the nodes have loaded it", r.Undo.ID)
 	}
 	if err != nil && plan.RegisterTS != 0 {
-		err = fmt.Errorf("%w, then repeat the restore, because the registers have not been restored", err)
+		err = fmt.Errorf("%w; %s", err, finishAdvice(d, id))
 	}
 	r.WaitedUS = time.Since(begin).Microseconds()
 	return r, err
@@ -174,7 +180,7 @@ func checkRestorable(d *message.Directory, id string) error {
 // finishRestore completes a restore whose companies are serving: it writes the registers, and waits until the directory has loaded
 // the names.
 func (sc SnapshotClient) finishRestore(ctx context.Context, plan message.Restore) error {
-	if err := sc.restoreRegisters(ctx, plan); err != nil || !plan.MoreNames {
+	if err := RestoreRegisters(ctx, sc, plan); err != nil || !plan.MoreNames {
 		return err
 	}
 	for {
@@ -191,7 +197,7 @@ func (sc SnapshotClient) finishRestore(ctx context.Context, plan message.Restore
 // preflush has the owners write what has changed since the last snapshot, so that little is left to write while the restore
 // blocks writes.
 func (sc SnapshotClient) preflush(ctx context.Context) error {
-	s, err := sc.cut(ctx, message.SnapCapture)
+	s, err := sc.cut(ctx, message.SnapCapture, message.SnapIrregular)
 	if err != nil {
 		return err
 	}
@@ -207,11 +213,11 @@ func (sc SnapshotClient) commitRestore(ctx context.Context, s consistentCut, pla
 		return nil
 	}
 	var d *message.Directory
-	unknown := sc.fenceRestores(ctx) // the request may still be in flight
+	unknown := sc.fenceRestores(ctx, "") // the request may still be in flight
 	if unknown == nil {
 		d, unknown = sc.backend.Decided(ctx)
 	}
-	if unknown != nil && plan.RegisterTS != 0 {
+	if unknown != nil && plan.RegisterTS != 0 && !directory.FinishesRestores(s.dir) {
 		return fmt.Errorf("%w; the outcome is unknown, and writes are blocked until the directory responds; then repeat the restore, because the registers have not been restored", err)
 	}
 	if unknown != nil {
@@ -415,7 +421,7 @@ func checkCapacity(d *message.Directory, heap *past.Heap, all []message.Restored
 // AbortRestore aborts an abandoned restore and releases its hold on a company. The directory refuses that restore from then
 // on. If it has already committed, the hold stays, because the company continues in a new generation.
 func AbortRestore(ctx context.Context, sc SnapshotClient, company message.CompanyID, generation, token uint64) error {
-	if err := sc.fenceRestores(ctx); err != nil {
+	if err := sc.fenceRestores(ctx, ""); err != nil {
 		return err
 	}
 	d, err := sc.backend.Decided(ctx)
@@ -434,9 +440,10 @@ func AbortRestore(ctx context.Context, sc SnapshotClient, company message.Compan
 	return err
 }
 
-// fenceRestores makes the directory refuse every restore that has been planned so far.
-func (sc SnapshotClient) fenceRestores(ctx context.Context) error {
+// fenceRestores makes the directory refuse every restore that has been planned so far. finished is empty, or the undo
+// snapshot of a restore whose registers have all been written.
+func (sc SnapshotClient) fenceRestores(ctx context.Context, finished string) error {
 	m := message.New(message.RESTORE)
-	m.Value = message.RestoreCancel
+	m.Value, m.Data = message.RestoreCancel, []byte(finished)
 	return sc.backend.Commit(ctx, m)
 }

@@ -41,6 +41,9 @@ func TakeScheduled(ctx context.Context, sc SnapshotClient, s message.Schedule) e
 		return err
 	}
 	for _, id := range beyondRetention(d.Snapshots, s.Keep) {
+		if d.Restoring != nil && d.Restoring.Undo.Undoes == id {
+			continue
+		}
 		if e := sc.DropSnapshot(ctx, id); e != nil && message.CodeOf(e) != message.Missing { // Missing: another client removed it first
 			err = errors.Join(err, fmt.Errorf("remove snapshot %.8s: %w", id, e))
 		}

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"dmalloc/client/snapshots"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -29,6 +31,7 @@ type plan struct {
 	failures     uint64       // of both
 	written      backupTarget // the last one that succeeded
 	file         backupFile   // the newest in schedule.To
+	restore      attempts     // of finishRestore
 }
 
 // follow updates the plan from a directory. A failure is cleared when the schedule changes, or when any node takes a snapshot.
@@ -73,6 +76,22 @@ func (s *Service) runSchedule() {
 		s.startSnapshot(d, leads)
 	}
 	s.startBackup()
+	if leads && d.Restoring != nil && directory.FinishesRestores(d) && s.plan.restore.ready() {
+		s.plan.restore.running = s.host.Go(func() { s.finishRestore(*d.Restoring) })
+	}
+}
+
+// finishRestore writes the registers of a restore. It does not wait to see whether the client has died, because writing them
+// twice is harmless, and a late restore would overwrite more of what applications have written since.
+func (s *Service) finishRestore(r message.Restore) {
+	var next attempts
+	if err := snapshots.RestoreRegisters(wait.WithStepTimeout(s.host.Context(), scheduledStepTimeout), s.host.Heap().SnapshotClient, r); err != nil {
+		s.host.Log().Warn("cannot restore the registers", "error", err)
+		next.retryAt = time.Now().Add(scheduledRetry)
+	}
+	s.plan.mu.Lock()
+	defer s.plan.mu.Unlock()
+	s.plan.restore = next
 }
 
 // startSnapshot takes a snapshot if one is due and this node leads the directory. Without a majority there is no leader to

@@ -139,6 +139,9 @@ func change(d *message.Directory, m *message.Message) company.Result {
 	case message.RESTORE:
 		if m.Value == message.RestoreCancel { // the new epoch invalidates changes that were planned earlier
 			raiseMinGeneration(d, m.Length)
+			if d.Restoring != nil && d.Restoring.Undo.ID == string(m.Data) {
+				d.Restoring = nil
+			}
 			return company.Result{}
 		}
 		return restore(d, m.Data)

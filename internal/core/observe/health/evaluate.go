@@ -269,7 +269,7 @@ func (j *evaluator) verdict(needs []need) {
 	if r.State == Degraded {
 		parts = j.degradedReasons(underReplicated, cutOff, behind, waiting)
 	}
-	if faults := slices.Concat(j.nodeFaults(), j.expired(), j.paging()); len(faults) > 0 {
+	if faults := slices.Concat(j.nodeFaults(), j.expired(), j.restore(), j.paging()); len(faults) > 0 {
 		r.State, parts = worse(r.State, Degraded), append(parts, faults...)
 	}
 	var failing []string

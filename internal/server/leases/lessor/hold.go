@@ -29,14 +29,17 @@ func (s *Lessor) waitForHold(w *waiter, a *message.Message) {
 	w.refusal, w.deadline = a, s.now()+holdWaitTimeout
 	s.mu.Lock()
 	t := s.stateOf(w.replica.ID)
-	held, full := t.held, len(t.blocked) >= maxBlocked
-	if held && !full {
+	held, full, long := t.held, len(t.blocked) >= maxBlocked, t.restore.long()
+	if held && !full && !long {
 		t.blocked = append(t.blocked, w)
 	}
 	s.mu.Unlock()
 	switch {
 	case !held: // the hold ended after the refusal
 		s.retryAfterHold(w)
+	case long: // a request that timed out here could not name the cause
+		a.Text = "a snapshot restore has paused writes; nothing was changed; try again, or run `status`"
+		w.reply(a)
 	case full:
 		w.reply(a)
 	default:
@@ -55,15 +58,15 @@ func (s *Lessor) retryAfterHold(w *waiter) {
 
 // refreshHold reads from the local replica whether a company is held.
 func (s *Lessor) refreshHold(id message.CompanyID) {
-	held := false
+	var token uint64
 	if r := s.host.Replica(id); r != nil {
-		service.View(r, func(c *company.Company) {
-			token, _ := c.Held()
-			held = token != 0
-		})
+		service.View(r, func(c *company.Company) { token, _ = c.Held() })
 	}
 	s.mu.Lock()
-	s.stateOf(id).held = held
+	t := s.stateOf(id)
+	if t.held = token != 0; token != t.restore.token {
+		t.restore = restoreHold{}
+	}
 	s.mu.Unlock()
 	s.wakeUp()
 }
@@ -73,30 +76,35 @@ func (s *Lessor) refreshHold(id message.CompanyID) {
 // later would discard the writes accepted in between.
 
 const (
-	abandonedAfter = 30 * time.Second
-	abortTimeout   = 5 * time.Second
+	longHold                = time.Second // from then on, the status and refusals report the hold
+	abandonedAfter          = 3 * time.Second
+	abandonedAfterIrregular = 30 * time.Second // see message.SnapIrregular
+	abortTimeout            = 5 * time.Second
 )
 
-// EndAbandonedHold aborts a restore that has held r's company for 30 seconds without a sign of its client, whose
-// last one lastAwaited returns. The node calls it periodically, from one goroutine, for each replica that it leads. It does not block.
+// EndAbandonedHold aborts a restore that has held r's company for too long without a sign of its client, whose
+// last one lastAwaited returns. The node calls it periodically for each replica that it leads. It does not block.
 func (s *Lessor) EndAbandonedHold(r *owner.Replica, lastAwaited func(token uint64) time.Time) {
 	token, left := uint64(0), uint64(0)
-	if r.ID != 0 {
-		service.View(r, func(c *company.Company) { token, left = c.Held() })
-	}
+	service.View(r, func(c *company.Company) { token, left = c.Held() })
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	h := &s.stateOf(r.ID).restore
 	if token == 0 || left > 0 {
-		delete(s.holds, r.ID)
+		*h = restoreHold{}
 		return
 	}
-	h, known := s.holds[r.ID]
-	if !known || h.token != token {
-		h = restoreHold{token, time.Now()}
-		s.holds[r.ID] = h
+	if h.token != token {
+		*h = restoreHold{r.Generation, token, time.Now(), time.Now()}
 	}
-	if time.Since(h.since) < abandonedAfter || time.Since(lastAwaited(token)) < abandonedAfter {
+	limit := abandonedAfter
+	if token&message.SnapIrregular != 0 {
+		limit = abandonedAfterIrregular
+	}
+	if time.Since(h.tried) < limit || time.Since(lastAwaited(token)) < limit {
 		return
 	}
-	s.holds[r.ID] = restoreHold{token, time.Now()} // if the abort fails, try again after the same time
+	h.tried = time.Now() // if the abort fails, try again after the same time
 	s.host.Go(func() {
 		ctx, cancel := context.WithTimeout(s.host.Context(), abortTimeout)
 		defer cancel()
@@ -106,10 +114,21 @@ func (s *Lessor) EndAbandonedHold(r *owner.Replica, lastAwaited func(token uint6
 	})
 }
 
-// restoreHold records when this node first saw a hold without a deadline.
+// restoreHold records when this node first saw a hold without a deadline, and when it last tried to end it.
 type restoreHold struct {
-	token uint64
-	since time.Time
+	generation, token uint64
+	since, tried      time.Time
+}
+
+func (h restoreHold) long() bool { return h.token != 0 && time.Since(h.since) >= longHold }
+
+// Paused reports whether this node leads a company that a restore has held for more than a moment.
+func (s *Lessor) Paused(id message.CompanyID) bool {
+	r := s.host.Replica(id)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t := s.companies[id]
+	return t != nil && t.restore.long() && r != nil && r.Leads() && r.Generation == t.restore.generation
 }
 
 // takeUnblocked removes the blocked requests to retry and those to refuse, and returns the time until the next check. An
@@ -120,7 +139,7 @@ func (t *companyLeases) takeUnblocked(now time.Duration, leads bool) (again, ref
 	if len(t.blocked) == 0 {
 		return nil, nil, wait
 	}
-	if !t.held {
+	if !t.held || t.restore.long() {
 		again, t.blocked = t.blocked, nil
 		return again, nil, wait
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // Lessor enforces leases for the companies that this node leads. It times them, revokes those that block a request, and
-// expires those that have run out. It is safe for concurrent use, except for EndAbandonedHold.
+// expires those that have run out. It is safe for concurrent use.
 type Lessor struct {
 	host     service.Host
 	cfg      Config
@@ -29,8 +29,6 @@ type Lessor struct {
 	mu          sync.Mutex // guards companies and revocations
 	companies   map[message.CompanyID]*companyLeases
 	revocations []revocation
-
-	holds map[message.CompanyID]restoreHold // only EndAbandonedHold uses it, so it needs no lock
 }
 
 // companyLeases is the lessor's state for one company.
@@ -40,6 +38,7 @@ type companyLeases struct {
 	queue     leases.Queue
 	waiting   []*waiter
 	held      bool          // a snapshot or restore holds the company, so nothing may change
+	restore   restoreHold   // zero unless this node, as the leader, has seen a restore hold the company
 	blocked   []*waiter     // requests that wait for the hold to end
 	lastProbe time.Duration // when a blocked request was last retried to see whether the hold has ended
 }
@@ -79,7 +78,7 @@ type Config struct {
 
 // New returns the Lessor of a node. Its background work starts when the node runs its services.
 func New(host service.Host, cfg Config) *Lessor {
-	s := &Lessor{host: host, cfg: cfg, wake: make(chan struct{}, 1), companies: map[message.CompanyID]*companyLeases{}, holds: map[message.CompanyID]restoreHold{}}
+	s := &Lessor{host: host, cfg: cfg, wake: make(chan struct{}, 1), companies: map[message.CompanyID]*companyLeases{}}
 	s.mappings = newMappingManager(s)
 	return s
 }
