@@ -305,6 +305,9 @@ func (h *Heap) commit(ctx context.Context, all map[message.CompanyID][]byte, cha
 			return err
 		}
 	}
+	if err := h.refuseRetryAfterRecovery(ctx, companies); err != nil {
+		return err
+	}
 	seq, _ := h.seqs.Begin()
 	defer h.seqs.End(seq)
 	m.Txn, m.Index = message.Txn{Client: h.id, Seq: seq}, h.generationStart(home)

@@ -9,9 +9,11 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"time"
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/company/evicted"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -154,6 +156,43 @@ func (h *Heap) commitOnce(ctx context.Context, id message.ClientID, attempt idem
 			return tx, blockedError{err}
 		}
 	}
+}
+
+// refuseRetryAfterRecovery fails with TooOld if one of a transaction's companies has been recovered since its key was first used.
+// That company may have lost a part that the others have applied. It recognizes such a retry only by its age, so without one, the
+// directory stores the generations that the first attempt saw. The transaction depends on the directory only after a recovery.
+func (h *Heap) refuseRetryAfterRecovery(ctx context.Context, companies []message.CompanyID) error {
+	if !h.attempt.Ageless() || !idempotency.CanPin(caller{h}) {
+		return nil
+	}
+	recovered := func(id message.CompanyID) bool {
+		c := h.directory().Company(id)
+		return c != nil && c.Generation > c.Restored
+	}
+	if !slices.ContainsFunc(companies, recovered) {
+		limit := resultWait
+		if deadline, ok := ctx.Deadline(); ok {
+			limit = min(limit, time.Until(deadline)/4)
+		}
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, limit)
+		defer cancel()
+	}
+	var now uint64
+	first, err := idempotency.Pin(ctx, caller{h}, "generations", func() (uint64, error) {
+		d, err := h.readDirectory(ctx)
+		if err == nil {
+			now = d.Generations()
+		}
+		return now, err
+	})
+	switch {
+	case !slices.ContainsFunc(companies, recovered):
+		return nil
+	case err == nil && first != now:
+		return message.Errorf(message.TooOld, evicted.Refusal)
+	}
+	return err
 }
 
 // blockedError means that time ran out while other transactions blocked this one. It is not an outcome: another attempt with the

@@ -48,6 +48,7 @@ const (
 	UpdateFormat           = 7 // a key can be incremented, keep its deadline in a SetKey, or lose it in an ExtendKey
 	WideTablesFormat       = 7 // table types of up to 16 KiB instead of 2 KiB
 
+	LostPrepareFormat   = 8 // a recovered company refuses the retry of a keyed PREPARE that it may have lost
 	MinGenerationFormat = 8 // RESTORE can raise Directory.MinGeneration
 	RelistFormat        = 8 // a KEEP of a listed snapshot moves it to the end of the list
 	RestoringFormat     = 8 // RESTORE sets and clears Directory.Restoring

@@ -61,7 +61,9 @@ func (r Recovery) companyLoses() string {
 			strings.Join(r.Tables, " and table "), r.Company, r.Node)
 	}
 	return moved + fmt.Sprintf("Company %s survives on %s. Unreachable owners: %s. If they can be restarted with their files, nothing is lost. Otherwise, recovery restarts the company from node %s, "+
-		"and every acknowledged operation after index %s may be lost, along with open transactions and leases. The unreachable owners will delete their copies of the company when they return.",
+		"and every acknowledged operation after index %s may be lost, along with open transactions and leases. "+
+		"A retry of a lost operation may be applied twice if it has an idempotency key but no age (Idempotency-Age), so stop such clients first. "+
+		"The unreachable owners will delete their copies of the company when they return.",
 		r.Company, strings.Join(have, ", "), rpc.Nodes(r.Missing), r.Node, message.IndexText(r.Index))
 }
 

@@ -38,6 +38,9 @@ func RetrySince(first time.Time, retry bool) Attempt {
 // Keyed reports whether the request has an idempotency key.
 func (a Attempt) Keyed() bool { return a.first.Key != 0 }
 
+// Ageless reports whether the request has an idempotency key, but its retries do not state their age.
+func (a Attempt) Ageless() bool { return a.Keyed() && uint8(a.first.ID) != evicted.Timed }
+
 // At returns the Attempt of a message that is first sent at the given time.
 func (a Attempt) At(now time.Time) message.Attempt {
 	switch {

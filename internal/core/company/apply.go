@@ -236,7 +236,7 @@ func (c *Company) applyOnce(e *entry, m *message.Message, r *Result) {
 			m.Seq, m.Client, MaxWindow, w.low)}
 		return
 	}
-	if c.clients.mayHaveEvicted(m, c.clock) {
+	if c.clients.mayHaveEvicted(m, c.clock) || e.format >= message.LostPrepareFormat && c.clients.evicted.MayHaveLostPrepare(m, c.clock) {
 		*r = Result{Code: message.TooOld, Index: e.index, Text: evicted.Refusal}
 		return
 	}

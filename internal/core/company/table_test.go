@@ -162,6 +162,17 @@ func TestTables(t *testing.T) {
 	})
 }
 
+// TABLE3: a survivor's versions can be from the generation that its recovery starts, and the lost entries used the ones that follow.
+func TestRecoverSkipsTheLostVersions(t *testing.T) {
+	d := &driver{Company: newTest(1)}
+	d.do(changeOf(message.Item{Kind: message.SetKey, Key: []byte("a"), Value: 1}))
+	d.Renew(2 << message.IndexBits)
+	d.Recover(2 << message.IndexBits)
+	if r := d.Read(msg(message.GET, func(m *message.Message) { m.Data = []byte("a") })); message.IndexText(r.Length) != "3:1" {
+		t.Errorf("the key has version %s, want 3:1", message.IndexText(r.Length))
+	}
+}
+
 // TABLE3: a company restored from a heap snapshot gives its keys new versions. Without keys, its snapshot does not change.
 func TestRenewGivesKeysNewVersions(t *testing.T) {
 	d := &driver{Company: newTest(1)}

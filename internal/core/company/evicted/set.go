@@ -167,7 +167,17 @@ func (s *Set) Refuses(a message.Attempt, since Horizon, clock uint64) bool {
 // MayHaveLost reports whether a request without a stored reply may have been applied before a recovery, and still be in effect
 // (EVICTED5). The age needs no margin for transit, because the company was down for some time before it was recovered.
 func (s *Set) MayHaveLost(m *message.Message, clock uint64) bool {
-	return s.Recovery != 0 && m.Attempt.Age != 0 && uint64(m.Attempt.Age) >= clock-uint64(s.Recovery-1) && leavesCompany(m)
+	return s.predatesRecovery(m.Attempt, clock) && leavesCompany(m)
+}
+
+// MayHaveLostPrepare is MayHaveLost for a participant. A keyed retry prepares again even if the home has committed, and after a
+// conflict it would go on to a new attempt, which the home applies too.
+func (s *Set) MayHaveLostPrepare(m *message.Message, clock uint64) bool {
+	return m.Op == message.PREPARE && m.Attempt.Key != 0 && s.predatesRecovery(m.Attempt, clock)
+}
+
+func (s *Set) predatesRecovery(a message.Attempt, clock uint64) bool {
+	return s.Recovery != 0 && a.Age != 0 && uint64(a.Age) >= clock-uint64(s.Recovery-1)
 }
 
 // leavesCompany reports whether the effect of a request can reach another company: a transaction's decision is applied there, and
