@@ -142,7 +142,7 @@ func (f *upFlags) run(ctx context.Context, dot string, s *sessionFlags, p *prese
 	if err != nil {
 		return err
 	}
-	cfg.Opened, cfg.Restart = p.open, f.detach
+	cfg.Opened, cfg.Restart, cfg.Restoring = p.open, f.detach, f.restore != ""
 	cfg.DefaultPorts = s.interactive() // scripts may run concurrently
 	signals := []os.Signal{syscall.SIGTERM, syscall.SIGHUP}
 	if f.detach {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"os"
 	"time"
 
+	"dmalloc/client/snapshots"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/launcher"
 	"dmalloc/internal/sys/wait"
@@ -22,7 +24,7 @@ func (f *upFlags) openRestore(s *sessionFlags) (*os.File, error) {
 	}
 	if f.data != "" {
 		if _, old, err := launcher.StoredSettings(f.data); err == nil && old {
-			return nil, usage("--restore: %s already contains a heap; to replace it, start without --restore, run `snap load %s`, then run `snap restore SNAPSHOT` with the ID that it prints", f.data, f.restore)
+			return nil, usage("--restore: %s already contains a heap; to replace it, start without --restore, and run `snap restore %s`", f.data, f.restore)
 		}
 	}
 	if f.restore == "-" && (s.script == "-" || s.script == "" && len(s.commands) == 0) {
@@ -56,6 +58,9 @@ func (c *running) restore(ctx context.Context, file *os.File, quiet bool) error 
 		report := func(format string, args ...any) { show.say("restoring: " + fmt.Sprintf(format, args...)) }
 		err = c.restoreInitial(wait.WithProgress(ctx, report), x.ID)
 	}
+	if err == nil {
+		err = c.launcher.Restored()
+	}
 	if err != nil {
 		if ctx.Err() != nil {
 			err = errors.New("canceled")
@@ -64,8 +69,9 @@ func (c *running) restore(ctx context.Context, file *os.File, quiet bool) error 
 	}
 	show.done()
 	if !quiet {
-		tell("restored snapshot %.8s (taken %s, %s, %s%s) in %.1f s", x.ID, time.UnixMilli(x.TakenMS).Format(time.DateTime),
-			count(int(x.Allocations), "allocation", "allocations"), message.RoughSize(x.Size), andRegisters(x.Registers), time.Since(begin).Seconds())
+		size := cmp.Or(snapshots.TotalSize(ctx, c.heap.KeptSnapshots, x.Snapshot, x.TableCount), &x.Size)
+		tell("restored snapshot %.8s (taken %s, %s%s, %s) in %.1f s", x.ID, time.UnixMilli(x.TakenMS).Format(time.DateTime),
+			count(int(x.Allocations), "allocation", "allocations"), andTables(x.TableCount)+andRegisters(x.Registers), message.RoughSize(*size), time.Since(begin).Seconds())
 	}
 	tell("%s", snapcmd.SnapshotExcludes(x.Registers)) // also with --quiet: this is not progress
 	return nil
@@ -81,6 +87,8 @@ func (c *running) restoreInitial(ctx context.Context, id string) error {
 	before, err := c.heap.Past(ctx, r.Undo.ID)
 	if err == nil && r.Undo.Allocations == 0 && r.Undo.Registers == 0 && len(before.Record.Tables) == 0 {
 		err = c.dropFromDisks(ctx, r.Undo.ID)
+	} else if err == nil {
+		tell("dmalloc: warning: clients wrote to the cluster before the restore had finished; snapshot %.8s has their data", r.Undo.ID)
 	}
 	if err != nil { // the restore itself has succeeded
 		tell("dmalloc: warning: `last` is the empty heap from before the restore; remove it with `snap rm %.8s`: %v", r.Undo.ID, err)

@@ -34,6 +34,7 @@ type agentRequest struct {
 	Dir     string         `json:"dir,omitempty"`
 	Host    string         `json:"host,omitempty"`    // home: the launcher's name for this host
 	Temp    bool           `json:"temp,omitempty"`    // home: remove Dir on exit
+	Fresh   bool           `json:"fresh,omitempty"`   // home: move aside what an unfinished restore has left
 	Kept    bool           `json:"kept,omitempty"`    // start: Dir must already hold the node's files
 	Args    []string       `json:"args,omitempty"`    // start: the command-line arguments
 	Line    string         `json:"line,omitempty"`    // start, send, answer: for the node's standard input

@@ -83,7 +83,9 @@ type Config struct {
 	Control string // address of the launcher's control port, passed to the nodes
 	Debug   bool
 	Restart bool // restart nodes that crash
-	Drills  bool // allow faults that can damage data, even in a persistent cluster
+	// Restoring marks a new cluster as unfinished until Restored is called. It also replaces an unfinished cluster in Data.
+	Restoring bool
+	Drills    bool // allow faults that can damage data, even in a persistent cluster
 
 	Spill    string              // directory on every host that backs the heap's pages, so they need not fit in memory; empty: none
 	Certs    string              // directory with the nodes' certificates, at the same path on every host; empty: no TLS

@@ -107,11 +107,11 @@ func (k *clusterState) logicalVersion() []int {
 }
 
 // checkSameCluster returns an error if dir contains the node files of another cluster. A missing cluster.json does not mean that
-// the files may be reused.
-func checkSameCluster(dir, cluster, host string) error {
+// the files may be reused. If fresh is set, it accepts those of an unfinished restore.
+func checkSameCluster(dir, cluster, host string, fresh bool) error {
 	all, paths := readCopies(dir)
 	for i, k := range all {
-		if k.Settings.Cluster != cluster {
+		if k.Settings.Cluster != cluster && (!fresh || !k.Restoring) {
 			return message.Errorf(message.InvalidArgument, "%s on host %s contains the files of another cluster (%s); to start that cluster, copy %s from that host into the local data directory; otherwise choose another directory",
 				dir, host, k.Settings.Cluster, paths[i])
 		}

@@ -45,9 +45,9 @@ func TestStartFromClusterFileCopy(t *testing.T) {
 		}
 	}
 	// A launcher without cluster.json, as on another host, must not treat the nodes' files as unused.
-	err := checkSameCluster(data, "00", "beta")
+	err := checkSameCluster(data, "00", "beta", true)
 	wantError(t, err, message.InvalidArgument, id, "node-", "copy")
-	if err := checkSameCluster(data, id, "beta"); err != nil {
+	if err := checkSameCluster(data, id, "beta", false); err != nil {
 		t.Error(err)
 	}
 }

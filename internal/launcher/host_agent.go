@@ -205,7 +205,10 @@ func (h *hostAgent) openHome(req agentRequest) (agentReport, error) {
 		}
 		return agentReport{}, message.Errorf(message.InvalidArgument, "cannot use %s: %v", home, err)
 	}
-	if err := checkSameCluster(home, req.Cluster, req.Host); err != nil {
+	if err = checkSameCluster(home, req.Cluster, req.Host, req.Fresh); err == nil && req.Fresh {
+		err = moveUnfinished(home)
+	}
+	if err != nil {
 		_ = lock.Unlock()
 		return agentReport{}, err
 	}
@@ -279,7 +282,7 @@ func (h *hostAgent) setAside(req agentRequest) (agentReport, error) {
 	if _, err := os.Lstat(req.Dir); errors.Is(err, os.ErrNotExist) {
 		return agentReport{}, nil
 	}
-	to, err := moveAside(req.Dir)
+	to, err := moveAside(req.Dir, req.Dir)
 	if err != nil {
 		return agentReport{}, message.Errorf(message.InvalidArgument, "cannot move aside the old files of node %s: %v", req.Node, err)
 	}

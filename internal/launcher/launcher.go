@@ -82,6 +82,13 @@ func Start(ctx context.Context, cfg Config) (_ *Launcher, err error) {
 			return nil, err
 		}
 	}
+	if found != nil && found.Restoring {
+		if !cfg.Restoring {
+			return nil, message.Errorf(message.InvalidArgument, "the restore into %s did not finish, so its heap may be empty or incomplete; run `dmalloc up` with --restore FILE again, or choose another directory", cfg.Data)
+		}
+		cfg.Notice("an earlier restore did not finish; starting again, and moving its files to " + filepath.Join(cfg.Data, "unfinished-*") + ", which you can delete")
+		found = nil
+	}
 	if err := l.plan(ctx, found); err != nil {
 		return nil, err
 	}
@@ -141,7 +148,7 @@ func (l *Launcher) plan(ctx context.Context, found *clusterState) error {
 		}
 		hosts[i] = first[machineKey(host)]
 	}
-	l.state = clusterState{Settings: settings, Hosts: hosts, Incarnations: make([]uint64, settings.Nodes)}
+	l.state = clusterState{Settings: settings, Hosts: hosts, Incarnations: make([]uint64, settings.Nodes), Restoring: l.cfg.Restoring && found == nil}
 	if found != nil {
 		l.state.Hosts = found.Hosts // the first directory is computed from them at each start
 		l.state.Made = found.Made
@@ -226,6 +233,7 @@ func (l *Launcher) startAgents(ctx context.Context, hosts []string) error {
 func (l *Launcher) ensureAgent(ctx context.Context, host string) (*agentConn, error) {
 	l.mu.Lock()
 	a, closing, home := l.agents[host], l.closing, l.homes[host]
+	fresh := l.state.Restoring && !l.state.Formed
 	l.mu.Unlock()
 	if a != nil || closing {
 		return a, l.errIfClosing(closing)
@@ -241,7 +249,7 @@ func (l *Launcher) ensureAgent(ctx context.Context, host string) (*agentConn, er
 	if temp {
 		dir = home // reuse the previous host agent's directory, which may still hold its nodes' files
 	}
-	r, err := a.call(ctx, agentRequest{Do: opHome, Dir: dir, Temp: temp, Host: host, Cluster: l.state.Settings.Cluster, Copy: l.stateCopy()})
+	r, err := a.call(ctx, agentRequest{Do: opHome, Dir: dir, Temp: temp, Fresh: fresh, Host: host, Cluster: l.state.Settings.Cluster, Copy: l.stateCopy()})
 	if err != nil {
 		a.disconnect()
 		return nil, fmt.Errorf("host %s: %w", host, err)

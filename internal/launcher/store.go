@@ -42,6 +42,8 @@ type clusterState struct {
 	Added   []addedNode      `json:"added,omitempty"`
 	Leaving []message.NodeID `json:"leaving,omitempty"` // being drained for removal
 	Gone    []message.NodeID `json:"gone,omitempty"`    // permanently removed
+	// Restoring is set while `up --restore` has not finished. Older binaries refuse the unknown field.
+	Restoring bool `json:"restoring,omitempty"`
 }
 
 // addedNode is a node that was added after the cluster was created.
@@ -319,13 +321,13 @@ func (s *store) close() {
 	}
 }
 
-// StoredSettings returns the settings of the cluster in a data directory, or false if there is none.
+// StoredSettings returns the settings of the cluster in a data directory, or false if there is none or it is unfinished.
 func StoredSettings(dir string) (message.Settings, bool, error) {
 	if _, err := os.Stat(filepath.Join(dir, clusterFile)); errors.Is(err, fs.ErrNotExist) && newestCopy(dir) == nil {
 		return message.Settings{}, false, nil
 	}
 	k, err := (&store{dir: dir}).read()
-	if err != nil || k == nil {
+	if err != nil || k == nil || k.Restoring {
 		return message.Settings{}, false, err
 	}
 	return k.Settings, true, nil

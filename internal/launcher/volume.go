@@ -61,9 +61,9 @@ func unusedName(path string) string {
 	}
 }
 
-// moveAside renames a node's directory and returns the new name. The files of a mount point move into a subdirectory.
-func moveAside(dir string) (to string, err error) {
-	to = unusedName(dir)
+// moveAside renames a node's directory to unusedName(base), and returns the new name. The files of a mount point move into a subdirectory.
+func moveAside(dir, base string) (to string, err error) {
+	to = unusedName(base)
 	if err := os.Rename(dir, to); !errors.Is(err, unix.EBUSY) {
 		return to, err
 	}

@@ -1,0 +1,30 @@
+package launcher
+
+import (
+	"errors"
+	"io/fs"
+	"path/filepath"
+
+	"dmalloc/message"
+)
+
+// Restored records that a cluster which was started with Config.Restoring has its data, so that it can be started again.
+func (l *Launcher) Restored() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.state.Restoring = false
+	return l.save()
+}
+
+// moveUnfinished moves aside the node directories of an unfinished restore. It does not delete them, because a client may have
+// written to those nodes. The new names do not begin with "node-", so a salvage does not mix them with the new cluster.
+func moveUnfinished(home string) error {
+	for _, id := range storedNodes(home) {
+		name := "node-" + id.String()
+		_, err := moveAside(filepath.Join(home, name), filepath.Join(home, "unfinished-"+name))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // hosts may share the directory
+			return message.Errorf(message.InvalidArgument, "cannot move the files of an unfinished restore aside: %v; choose another directory", err)
+		}
+	}
+	return nil
+}
