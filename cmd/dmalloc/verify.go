@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -28,6 +29,7 @@ type snapshotResult struct {
 	Cluster     string     `json:"cluster,omitempty"`
 	Allocations uint64     `json:"allocations"`
 	Size        uint64     `json:"size"`
+	TotalSize   *uint64    `json:"total_size,omitempty"` // as in snapshots.Status
 	Companies   int        `json:"companies"`
 	Registers   uint64     `json:"registers"`
 	Pieces      int        `json:"pieces"`
@@ -177,7 +179,13 @@ func verify(r io.Reader, name string) (snapshotResult, error) {
 	if f.Base != nil {
 		v.Since = f.Base.String()
 	}
-	keys := census.Keys(f)
+	keys, values := census.Keys(f)
+	if f.Record.Registers != nil {
+		values += f.Record.Registers.Size
+	}
+	if keys != nil {
+		v.TotalSize = new(v.Size + values)
+	}
 	for _, t := range f.Record.Tables {
 		s := tableSummary{Name: t.Name}
 		if keys != nil {
@@ -234,7 +242,7 @@ func (v snapshotResult) text() string {
 	if v.Note != "" {
 		s += ", " + message.Quote(v.Note)
 	}
-	summary := count(int(v.Allocations), "allocation", "allocations") + ", " + message.RoughSize(v.Size) + " in " + count(v.Companies, "company", "companies") +
+	summary := count(int(v.Allocations), "allocation", "allocations") + ", " + message.RoughSize(*cmp.Or(v.TotalSize, &v.Size)) + " in " + count(v.Companies, "company", "companies") +
 		andTables(message.TableCount{Tables: len(v.Tables), Namespaces: len(v.Namespaces)}) + andRegisters(v.Registers)
 	tables := tableLines(v.Tables, "table", "key") + tableLines(v.Namespaces, "namespace", "document")
 	if v.Since == "" {

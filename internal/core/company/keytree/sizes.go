@@ -18,6 +18,16 @@ func (s Sizes) Of(src image.Source, root image.Name) (uint64, error) {
 	return s.below(Open(src, root), root, 0)
 }
 
+// size returns the bytes of users' keys and values in a leaf.
+func (p *parsed) size() (sum uint64) {
+	for i, key := range p.keys {
+		if len(key) > message.TableID && key[message.TableID] == message.TableKeys && !bytes.HasPrefix(key, []byte(message.LockTable)) {
+			sum += uint64(len(key[message.TableID+1:])) + p.entries[i].Size()
+		}
+	}
+	return sum
+}
+
 func (s Sizes) below(tree *Stored, name image.Name, depth int) (sum uint64, _ error) {
 	if known, ok := s[name]; ok {
 		return known, nil
@@ -26,11 +36,7 @@ func (s Sizes) below(tree *Stored, name image.Name, depth int) (sum uint64, _ er
 	if err != nil {
 		return 0, err
 	}
-	for i, key := range p.keys {
-		if len(key) > message.TableID && key[message.TableID] == message.TableKeys && !bytes.HasPrefix(key, []byte(message.LockTable)) {
-			sum += uint64(len(key[message.TableID+1:])) + p.entries[i].Size()
-		}
-	}
+	sum = p.size()
 	for _, child := range p.children {
 		size, err := s.below(tree, child, depth+1)
 		if err != nil {

@@ -142,11 +142,12 @@ func (s *Stored) get(names []image.Name, depth int) (*parsed, error) {
 }
 
 // LeafKeys returns the keys in a chunk, or nil if it does not have the form of a leaf. They point into the chunk.
-func LeafKeys(piece image.Piece) [][]byte {
+// size is the leaf's part of Sizes.Of.
+func LeafKeys(piece image.Piece) (keys [][]byte, size uint64) {
 	if p, err := parse(piece); err == nil {
-		return p.keys
+		return p.keys, p.size()
 	}
-	return nil
+	return nil, 0
 }
 
 func parse(piece image.Piece) (*parsed, error) {

@@ -15,6 +15,7 @@ import (
 type Census struct {
 	lists  map[image.Name][]image.Name
 	leaves map[image.Name][]tableKeys
+	sizes  map[image.Name]uint64
 }
 
 // tableKeys is the number of users' keys of one table.
@@ -26,7 +27,7 @@ type tableKeys struct {
 // Take is the last argument of ReadFile.
 func (c *Census) Take(name image.Name, p image.Piece) error {
 	if c.lists == nil {
-		c.lists, c.leaves = map[image.Name][]image.Name{}, map[image.Name][]tableKeys{}
+		c.lists, c.leaves, c.sizes = map[image.Name][]image.Name{}, map[image.Name][]tableKeys{}, map[image.Name]uint64{}
 	}
 	switch p.Kind {
 	case image.List:
@@ -34,8 +35,8 @@ func (c *Census) Take(name image.Name, p image.Piece) error {
 		c.lists[name] = slices.Clone(names)
 		return err
 	case image.Bytes:
-		if keys := keytree.LeafKeys(p); keys != nil {
-			c.leaves[name] = countKeys(keys)
+		if keys, size := keytree.LeafKeys(p); keys != nil {
+			c.leaves[name], c.sizes[name] = countKeys(keys), size
 		}
 	}
 	return nil
@@ -54,18 +55,18 @@ func countKeys(sorted [][]byte) (all []tableKeys) {
 	return all
 }
 
-// Keys returns the number of keys or documents by the ID of their table. It returns nil if the file does not show them, because
-// it is incremental, or has format 5, which stores no trees of keys.
-func (c *Census) Keys(f File) map[string]uint64 {
+// Keys returns the number of keys or documents by the ID of their table, and their size with the values. It returns nil if the
+// file does not show them, because it is incremental, or has format 5, which stores no trees of keys.
+func (c *Census) Keys(f File) (_ map[string]uint64, size uint64) {
 	if f.Base != nil || f.Record.Format == 0 {
-		return nil
+		return nil, 0
 	}
 	var pending []image.Name
 	for _, n := range f.Images {
 		if part := f.Parts[n]; part.Keys > 0 {
 			state := c.lists[part.State]
 			if len(state) != 3 { // see image.Company.Keys
-				return nil
+				return nil, 0
 			}
 			pending = append(pending, state[1])
 		}
@@ -74,6 +75,7 @@ func (c *Census) Keys(f File) map[string]uint64 {
 	for len(pending) > 0 {
 		name := pending[len(pending)-1]
 		pending = pending[:len(pending)-1]
+		size += c.sizes[name]
 		for _, t := range c.leaves[name] {
 			counts[hex.EncodeToString(t.table[:])] += t.keys
 		}
@@ -81,5 +83,5 @@ func (c *Census) Keys(f File) map[string]uint64 {
 			seen[name], pending = struct{}{}, append(pending, c.lists[name]...)
 		}
 	}
-	return counts
+	return counts, size
 }
