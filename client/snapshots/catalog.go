@@ -13,7 +13,7 @@ import (
 	"dmalloc/message"
 )
 
-// Snapshots lists the cluster's snapshots, oldest first.
+// Snapshots lists the cluster's snapshots in the order in which they were taken or loaded.
 func (sc SnapshotClient) Snapshots(ctx context.Context) ([]message.Snapshot, error) {
 	d, err := sc.backend.Decided(ctx)
 	if err != nil {
@@ -22,7 +22,7 @@ func (sc SnapshotClient) Snapshots(ctx context.Context) ([]message.Snapshot, err
 	return d.Snapshots, nil
 }
 
-// FindSnapshot returns the one snapshot whose ID starts with prefix, or the newest one for message.LastSnapshot.
+// FindSnapshot returns the one snapshot whose ID starts with prefix, or the last one in the list for message.LastSnapshot.
 func (sc SnapshotClient) FindSnapshot(ctx context.Context, prefix string) (message.Snapshot, error) {
 	all, err := sc.Snapshots(ctx)
 	if err != nil {

@@ -137,9 +137,9 @@ func (r *progressCounter) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// LoadSnapshot imports a file that SaveSnapshot wrote, in this cluster or another one, and adds the snapshot to the
-// cluster's list. It returns when a majority of each company's owners has it. progress, which may be nil, receives the
-// amount read and then what the import is waiting for.
+// LoadSnapshot imports a file that SaveSnapshot wrote, in this cluster or another one, and puts the snapshot at the end of the
+// cluster's list, even if it was listed before. It returns when a majority of each company's owners has it. progress, which may
+// be nil, receives the amount read and then what the import is waiting for.
 func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress func(string)) (f File, err error) {
 	d, err := sc.backend.Decided(ctx)
 	if err != nil {
@@ -182,7 +182,7 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 	}
 	// The caller has not read the file, so its key cannot tell two files apart.
 	return idempotency.Decide(ctx, idempotency.Subkey(sc.backend, f.ID), message.KEEP,
-		func(b Backend) (File, error) { return New(b).commitImport(ctx, d, u, file, f, progress) },
+		func(b Backend) (File, error) { return New(b).commitImport(ctx, u, file, f, progress) },
 		func(b Backend, data []byte) (File, error) {
 			sc := New(b)
 			if err := json.Unmarshal(data, &f.Snapshot); err != nil {
@@ -195,11 +195,17 @@ func (sc SnapshotClient) LoadSnapshot(ctx context.Context, r io.Reader, progress
 		})
 }
 
-// commitImport adds a snapshot to the directory's list, after u has uploaded its chunks.
-func (sc SnapshotClient) commitImport(ctx context.Context, d *message.Directory, u *uploader, file past.File, f File, progress func(string)) (File, error) {
-	if i := slices.IndexFunc(d.Snapshots, func(s message.Snapshot) bool { return s.ID == f.ID }); i >= 0 {
-		f.Snapshot, f.Known = d.Snapshots[i], true
-		return f, nil
+// commitImport makes a snapshot the last in the directory's list, after u has uploaded its chunks. It also stores a snapshot that
+// is already listed, because that one may have lost its copies, or be removed meanwhile.
+func (sc SnapshotClient) commitImport(ctx context.Context, u *uploader, file past.File, f File, progress func(string)) (File, error) {
+	d, err := sc.backend.Decided(ctx) // the upload may have taken long
+	if err != nil {
+		return f, err
+	}
+	listed, missing := message.FindSnapshot(d.Snapshots, f.ID)
+	if d.Format() < message.RelistFormat {
+		file = copyForEnd(d.Snapshots, file)
+		f.ID = file.ID.String()
 	}
 	if err := u.storeManifest(past.Piece(file.Record, file.Images)); err != nil {
 		return f, err
@@ -222,7 +228,21 @@ func (sc SnapshotClient) commitImport(ctx context.Context, d *message.Directory,
 	if err := sc.addToList(ctx, message.KEEP, f.Snapshot); err != nil {
 		return f, fmt.Errorf("register the snapshot in the directory: %w", err)
 	}
+	if missing == nil {
+		f.Snapshot, f.Known = listed, true
+	}
 	return f, sc.awaitReplication(ctx, file, progress)
+}
+
+// copyForEnd is for a directory that cannot reorder its list. If the snapshot is listed before the end, it returns a copy with
+// another note, and so another ID, which shares all data. Removing the snapshot and adding it again could lose it.
+func copyForEnd(all []message.Snapshot, file past.File) past.File {
+	original, earlier := file.ID, all[:max(len(all)-1, 0)]
+	for n := 1; slices.ContainsFunc(earlier, func(s message.Snapshot) bool { return s.ID == file.ID.String() }); n++ {
+		file.Record.Note = fmt.Sprintf("copy %d of %.8s", n, original)
+		file.ID = past.Piece(file.Record, file.Images).Name()
+	}
+	return file
 }
 
 // uploader sends chunks to one node, with one message in flight. The next batch is read while the node writes the previous

@@ -211,7 +211,7 @@ func (d *deployment) exercise() {
 		d.await("a backup in "+c.name, func() error { return succeeds(c.exec("sh", "-c", "ls /var/backups/dmalloc/*.snap")) })
 	}
 	backup := strings.Fields(d.output(all[0].exec("sh", "-c", "ls /var/backups/dmalloc/*.snap")))[0]
-	restore := dmalloc("shell", "--timeout", "1m", "-e", "-c", "snap load -; snap restore last --yes; "+storeSample)
+	restore := dmalloc("shell", "--timeout", "1m", "-e", "-c", "snap restore - --yes; "+storeSample)
 	restore.Stdin = strings.NewReader(d.output(all[0].exec("cat", backup)))
 	d.output(restore)
 

@@ -19,7 +19,7 @@ func snapSalvageCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "salvage FILE --data DIR",
 		Short: "make a snapshot file from the surviving data directories of a stopped cluster",
-		Long: `Write all data that survives in the data directories to FILE, for use with ` + "`dmalloc up --restore FILE` or `snap load FILE`" + `.
+		Long: `Write all data that survives in the data directories to FILE, for use with ` + "`dmalloc up --restore FILE` or `snap restore FILE`" + `.
 It needs no majority and no earlier snapshot. Stop all nodes first, and specify every directory that survives, even a damaged one.
 The directories are not modified.
 

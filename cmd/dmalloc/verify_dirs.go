@@ -111,7 +111,7 @@ func snapSaveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "save ID FILE --data DIR",
 		Short:   "export a snapshot from a stopped cluster's data directory",
-		Long:    "Write a heap snapshot to FILE, for use with `dmalloc up --restore FILE` or `snap load FILE`.\nThe ID `last` selects the newest snapshot. If FILE is -, the snapshot is written to standard output.",
+		Long:    "Write a heap snapshot to FILE, for use with `dmalloc up --restore FILE` or `snap restore FILE`.\nThe ID `last` selects the newest snapshot. If FILE is -, the snapshot is written to standard output.",
 		Example: "  dmalloc snap save 3f9a heap.snap --data /srv/heap\n  dmalloc snap save 3f9a - --data /srv/heap | zstd > heap.snap.zst",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(_ *cobra.Command, args []string) error {

@@ -3,6 +3,7 @@ package snapshots
 import (
 	"cmp"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -29,6 +30,7 @@ func snapForms() []repl.Subcommand {
 		{"doc SNAPSHOT DOCUMENT [FILE]", "print a document from a snapshot or save it to a file", repl.NoChange, documentSnapshot},
 		{"diff SNAPSHOT [SNAPSHOT]", "compare a snapshot with another or with the heap", repl.NoChange, diffSnapshots},
 		{"restore SNAPSHOT [--yes]", "roll the heap back to a snapshot (can be undone)", repl.Unprovable, restoreSnapshot},
+		{"restore FILE [--yes]", "load a snapshot file and restore it (- for standard input)", repl.Unprovable, restoreSnapshot},
 		{"every DURATION [--keep COUNT] [--to DIR]", "take snapshots on a schedule and keep the newest COUNT (default 24), also as files in DIR", repl.NoChange, scheduleSnapshots},
 		{"every off", "stop taking scheduled snapshots", repl.NoChange, scheduleSnapshots},
 		{"check [SNAPSHOT]", "verify and repair every copy of a snapshot, or of all snapshots", repl.NoChange, checkSnapshots},
@@ -43,9 +45,9 @@ func snapVerb() repl.Verb {
 		Does: "take, compare and restore snapshots of the heap",
 		More: "A snapshot captures the whole heap at one instant, and the registers one by one just before it. Writes pause briefly; reads continue. Only data that changed since the previous snapshot uses new disk space. Snapshots are stored on the nodes' disks with as many replicas as the heap; without --data they are deleted when the cluster stops. " +
 			"`snap r` and `snap t` work like `r` and `t`, using the allocation names in the snapshot. `snap diff` compares allocations, names, tables, keys, documents and registers. In `snap ls`, the column \"size\" counts allocations, keys, values, documents and registers (? if unknown; in CSV, only allocations), \"copies\" is the replica count of the least replicated company, and \"alone\" is the space that `snap rm` would free on a node. " +
-			"`snap restore` ends all leases and discards later allocations. It overwrites the registers that the snapshot contains, and does not affect other registers or jobs. It first saves the current heap as a new snapshot. An interactive shell asks for confirmation. `snap load` accepts files from any cluster. " +
+			"`snap restore` ends all leases and discards later allocations. It overwrites the registers that the snapshot contains, and does not affect other registers or jobs. It first saves the current heap as a new snapshot, so a second `snap restore last` undoes the first. An interactive shell asks for confirmation. `snap restore` and `snap load` accept files from any cluster. Write ./NAME to restore a file whose name is `last` or has only hexadecimal digits. " +
 			"With --to, every node writes each scheduled snapshot to DIR, an absolute path on its own host, and removes the oldest files; `status` reports failures.",
-		Examples: []string{"snap", "snap before the upgrade", "snap ls", "snap t last", "snap r last 0x500000001000 5", "snap r last 0x500000001000 copy.bin", "snap diff last", "snap restore last --yes", "snap every 1h --keep 48", "snap every off", "snap check", "snap save last heap.snap", "snap load heap.snap", "snap rm last"}}.With(snapForms())
+		Examples: []string{"snap", "snap before the upgrade", "snap ls", "snap t last", "snap r last 0x500000001000 5", "snap r last 0x500000001000 copy.bin", "snap diff last", "snap restore last --yes", "snap every 1h --keep 48", "snap every off", "snap check", "snap save last heap.snap", "snap load heap.snap", "snap restore heap.snap --yes", "snap rm last"}}.With(snapForms())
 }
 
 // snap runs a subcommand of `snap`, or takes a snapshot.
@@ -295,29 +297,63 @@ func restoreSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if s.Tx != nil { // refuse before asking for confirmation
 		return repl.Result{}, repl.NotInTransaction("restore a snapshot")
 	}
-	x, err := findSnapshot(s, c, c.Args[1])
+	choose := confirmFile
+	if w := c.Args[1].Text; w == message.LastSnapshot || strings.Trim(w, "0123456789abcdefABCDEF") == "" {
+		choose = confirmListed
+	}
+	x, err := choose(s, c, c.Args[1])
 	if err != nil {
 		return repl.Result{}, err
 	}
 	begin := s.Now()
-	ago := formatAge(begin.Sub(time.UnixMilli(x.TakenMS)))
-	subject := "the heap"
-	if x.Registers > 0 {
-		subject += " and to " + format.Count(int(x.Registers), "register")
-	}
-	err = s.Confirm(c, fmt.Sprintf("This rolls back every change made to %s since %s (%s ago). The current heap is saved as a snapshot first.", subject, time.UnixMilli(x.TakenMS).Format(time.DateTime), ago))
-	if err != nil {
-		return repl.Result{}, err
-	}
-	begin = s.Now()
 	c.Progress.Set("restoring snapshot %s", shortID(x.ID))
 	r, err := heap(s).Restore(c.Ctx, x.ID)
 	if err != nil {
 		return repl.Result{}, err
 	}
-	undo := shortID(r.Undo.ID)
-	return repl.Result{Text: fmt.Sprintf("restored snapshot %s in %s; to undo, run `snap restore %s`\n", shortID(x.ID), format.Elapsed(s.Now().Sub(begin)), undo),
-		Fields: []repl.Field{{"restored", x.ID}, {"undo", r.Undo.ID}, {"waited_ms", (r.WaitedUS + 999) / 1000}}}, nil
+	result := repl.Result{Text: fmt.Sprintf("restored snapshot %s in %s; to undo, run `snap restore %s`\n", shortID(x.ID), format.Elapsed(s.Now().Sub(begin)), shortID(r.Undo.ID)),
+		Fields: []repl.Field{{"restored", x.ID}, {"undo", r.Undo.ID}, {"waited_ms", (r.WaitedUS + 999) / 1000}}}
+	if x.Undoes != "" {
+		result.Note = fmt.Sprintf("note: this undid the restore of %.8s, so the heap is as it was before that", x.Undoes)
+		result.Fields = append(result.Fields, repl.Field{"undid", x.Undoes})
+	}
+	return result, nil
+}
+
+// confirmListed finds the snapshot to restore, and asks for confirmation.
+func confirmListed(s *repl.Shell, c *repl.Call, w repl.Word) (message.Snapshot, error) {
+	if info, err := os.Stat(w.Text); err == nil && !info.IsDir() {
+		s.Console.Say(format.Yellow, fmt.Sprintf("warning: %s means a snapshot in the cluster; for the file, write ./%[1]s", w.Text))
+	}
+	x, err := findSnapshot(s, c, w)
+	if err != nil {
+		return x, err
+	}
+	taken, action := time.UnixMilli(x.TakenMS), "rolls back every change made to the heap"
+	if x.Registers > 0 {
+		action += " and to " + format.Count(int(x.Registers), "register")
+	}
+	if x.Undoes != "" {
+		action = "undoes the restore of " + shortID(x.Undoes) + ", and " + action
+	}
+	return x, s.Confirm(c, fmt.Sprintf("This %s since %s (%s ago). The current heap is saved as a snapshot first.", action, taken.Format(time.DateTime), formatAge(s.Now().Sub(taken))))
+}
+
+// confirmFile loads the file to restore. It asks first, because a load takes long and changes the meaning of `last`.
+func confirmFile(s *repl.Shell, c *repl.Call, w repl.Word) (x message.Snapshot, err error) {
+	if _, err := os.Stat(w.Text); os.IsNotExist(err) && w.Text != repl.Stdio {
+		return x, message.Errorf(message.Missing, "%s is neither a snapshot ID nor a file; run `snap ls` to list the snapshots", message.Quote(w.Text))
+	}
+	from, done, err := s.OpenStream(c, w.Text, w.Quoted, "a snapshot", "snap restore -")
+	if err != nil {
+		return x, err
+	}
+	defer done()
+	if err := s.Confirm(c, "This replaces the whole heap with the snapshot in "+message.Quote(w.Text)+", and overwrites the registers that it contains. The current heap is saved as a snapshot first."); err != nil {
+		return x, err
+	}
+	f, err := heap(s).LoadSnapshot(c.Ctx, from, func(text string) { c.Progress.Set("%s", text) })
+	return f.Snapshot, err
 }
 
 // formatAge formats an age in seconds, or in minutes from one hour on.

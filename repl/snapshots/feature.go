@@ -15,9 +15,9 @@ func Feature() repl.Feature {
 		Verbs:    []repl.Verb{snapVerb()},
 		Groups:   map[string][]string{"snapshots": {"snap ls restore save load"}},
 		Complete: map[string]func(repl.Completion) []string{"SNAPSHOT": repl.OfferFromDirectory(snapshotIDs)},
-		Files:    map[string]repl.FileUse{"snap save": repl.FileSafe | repl.FileStdout, "snap load": repl.FileSafe | repl.FileStdin},
+		Files:    map[string]repl.FileUse{"snap save": repl.FileSafe | repl.FileStdout, "snap load": repl.FileSafe | repl.FileStdin, "snap restore": repl.FileSafe | repl.FileStdin},
 		Values: map[string]string{
-			"SNAPSHOT":  "a snapshot id as listed by `snap ls`, a prefix of one, or `last` for the newest snapshot",
+			"SNAPSHOT":  "a snapshot id as listed by `snap ls`, a prefix of one, or `last` for the one most recently taken or loaded",
 			"--since":   "save incrementally, omitting the data in this base snapshot. The file can be loaded only into a cluster that has the base",
 			"NOTE":      "a description of the snapshot",
 			"--keep":    "the number of scheduled snapshots to retain",

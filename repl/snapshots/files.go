@@ -101,7 +101,7 @@ func loadSnapshot(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Note:   "to restore it, run `snap restore " + shortID(f.ID) + "`",
 		Fields: []repl.Field{{"loaded", f.ID}, {"file", name}, {"bytes", f.Bytes}, {"allocations", f.Allocations}, {"size", f.Size}, {"companies", f.Companies}, {"known", f.Known}, {"registers", f.Registers}}}
 	if f.Known {
-		r.Text = fmt.Sprintf("snapshot %s already exists\n", shortID(f.ID))
+		r.Text = fmt.Sprintf("snapshot %s already exists; `last` now refers to it\n", shortID(f.ID))
 	}
 	return r, nil
 }
