@@ -73,6 +73,8 @@ type NodeStatus struct {
 	Backup *BackupStatus `json:"backup,omitempty"`
 	// Paging is nil unless programs on this node have paged out parts of their heaps.
 	Paging *PagingStatus `json:"paging,omitempty"`
+	// Missing is empty if the node stores all that it should, and from an older program.
+	Missing []MissingCopies `json:"missing_copies,omitempty"`
 	// OldClient says that a client from before format 6 uses tables or snapshots through this node, or did a short time ago.
 	OldClient bool `json:"old_client,omitempty"`
 }

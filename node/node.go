@@ -170,6 +170,7 @@ type Node struct {
 	open               atomic.Bool       // the replicas are open, so requests can be served
 	starting           atomic.Bool       // a node without a launcher has not caught up yet: see Rejoin
 	loaded             atomic.Bool       // Ready has waited for the replicas
+	copied             atomic.Bool       // since its start, the node has once had every copy that it can get
 	stopping           atomic.Bool       // Drain has begun
 	openJobs           atomic.Int64      // requests for jobs that are not answered yet
 	movingRegisters    atomic.Bool       // the task of moveRegisters is running

@@ -51,7 +51,7 @@ func (n *Node) coreService() service.Service {
 		handlers[op] = func(m *message.Message, reply service.Reply) { h(n, m, reply) }
 	}
 	handlers[message.GATHER] = n.documents.Batch
-	return service.Service{Name: "core", Handlers: handlers}
+	return service.Service{Name: "core", Handlers: handlers, Missing: n.missingReplicas, Tick: func() { n.stillCopying() }}
 }
 
 // route serves a request by the target in its operation's Spec. It refuses every operation that needs a handler, or is

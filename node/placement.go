@@ -14,6 +14,7 @@ import (
 	"dmalloc/internal/server/cluster/member"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/web"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/internal/transport"
 	"dmalloc/message"
 )
@@ -38,7 +39,7 @@ func (n *Node) planPlacement() {
 			lost := n.lostNodes()
 			down := func(id message.NodeID) bool { return n.deadOrUnknown(id) || d.Nodes[id].DiskFull } // the last choices for new replicas
 			c := ring.NextWith(d, ring.Liveness{Dead: func(id message.NodeID) bool { return lost[id] }, Down: down, Away: n.notAlive, Stuck: n.membershipChanges.stuck(d, time.Now())})
-			if c.Op == message.NONE {
+			if c.Op == message.NONE || c.Op == message.GONE && n.stillNeeded(ctx, c.Node) {
 				return
 			}
 			if err := n.heap.CommitPlanned(ctx, c); err != nil {
@@ -55,6 +56,16 @@ func (n *Node) planPlacement() {
 	if !started {
 		n.planning.Store(false)
 	}
+}
+
+// stillNeeded reports whether a leaving node may have data that the others lack. If so, it pauses, because it has asked every node.
+func (n *Node) stillNeeded(ctx context.Context, id message.NodeID) bool {
+	report, err := n.heap.Status(ctx)
+	if why, _ := report.Needs(id); why == "" && err == nil {
+		return false
+	}
+	wait.Sleep(ctx, reconcileInterval)
+	return true
 }
 
 // stuckAfter is how long a company's membership change may last before other changes stop waiting for it. If the replica is merely

@@ -17,10 +17,8 @@ const leaderlessTimeout = 3 * time.Second
 
 // Ready waits until this node has caught up in each of its companies that has a majority.
 func (n *Node) Ready(ctx context.Context) error {
-	for n.addedLater() && !n.startRecorded() || n.cfg.Join && (!n.addedLater() || n.cfg.Incarnation > 0) && n.joining() { // wait until its replicas are assigned and promoted
-		select {
-		case <-time.After(busyInterval):
-		case <-ctx.Done():
+	for n.addedLater() && !n.startRecorded() || n.joining() { // wait until its replicas are assigned and promoted
+		if !wait.Sleep(ctx, busyInterval) {
 			return ctx.Err()
 		}
 	}
@@ -50,15 +48,16 @@ func (n *Node) Ready(ctx context.Context) error {
 	defer cancel()
 	n.awaitStartRecorded(short) // the directory may have no majority
 	n.resources.AwaitMemory(short)
+	n.awaitCopies(short) // a long transfer must not delay the start of a cluster
 	if founding {
 		n.balanceInitialLeaders(ctx)
 	}
 	return nil
 }
 
-// Rejoin waits until another node can be stopped safely: this one votes in all its companies, has caught up in each, and
-// is reachable for clients that had found it down. Unlike Ready, it waits for companies without a majority. A node without
-// a launcher is not ready until Rejoin has returned nil.
+// Rejoin waits until another node can be stopped safely: this one votes in all its companies, has caught up in each, has its
+// copies, and is reachable for clients that had found it down. Unlike Ready, it waits for companies without a majority.
+// A node without a launcher is not ready until Rejoin has returned nil.
 func (n *Node) Rejoin(ctx context.Context) error {
 	if n.awaitStartRecorded(ctx); n.identity.Boot > 1 || n.cfg.Incarnation > 0 {
 		wait.Sleep(ctx, transport.RedialWithin-time.Since(n.started))
@@ -73,7 +72,8 @@ func (n *Node) Rejoin(ctx context.Context) error {
 		return ctx.Err()
 	}
 	n.starting.Store(false)
-	return nil
+	n.awaitCopies(ctx)
+	return ctx.Err()
 }
 
 // unready returns the reason for which /readyz fails, or nil.
@@ -81,15 +81,56 @@ func (n *Node) unready() error {
 	if n.stopping.Load() {
 		return message.Errorf(message.Unavailable, "the node is shutting down")
 	}
-	err := n.checkLeaders()
-	if err == nil && n.starting.Load() {
+	if err := n.checkLeaders(); err != nil {
+		return err
+	}
+	if item := n.stillCopying(); item != "" {
+		return message.Errorf(message.Unavailable, "the node is catching up with the cluster: it is still copying %s", item)
+	}
+	if n.starting.Load() {
 		return message.Errorf(message.Unavailable, "the node is catching up with the cluster")
 	}
-	return err
+	return nil
+}
+
+// stillCopying names something that the node has to fetch after its start. Once it has returned "", it always does: a node that
+// serves requests must not become unready because a company moves to it.
+func (n *Node) stillCopying() string {
+	if n.copied.Load() {
+		return ""
+	}
+	// The replicas come first, because they determine what the other services should have.
+	for _, m := range append(n.missingReplicas(), n.services.Missing()...) {
+		if m.Copying() {
+			return m.Items[0]
+		}
+	}
+	n.copied.Store(true)
+	return ""
+}
+
+func (n *Node) awaitCopies(ctx context.Context) {
+	for n.stillCopying() != "" && wait.Sleep(ctx, busyInterval) {
+	}
+}
+
+// missingReplicas reports what a starting node lacks of the data that quorum protocols replicate: Raft replicas, and registers,
+// which include the signed ones and the modules of jobs.
+func (n *Node) missingReplicas() []message.MissingCopies {
+	switch {
+	case !n.startRecorded(): // no service knows yet what it should have
+		return []message.MissingCopies{{Items: []string{"the directory"}}}
+	case !n.copied.Load() && n.joining():
+		return []message.MissingCopies{{Items: []string{"its companies and registers"}}}
+	}
+	return nil
 }
 
 // joining reports whether a node that lost its disk has yet to become a voter in all its companies and a replica of its registers.
 func (n *Node) joining() bool {
+	if !n.cfg.Join || n.addedLater() && n.cfg.Incarnation == 0 {
+		return false
+	}
 	d := n.directory.Load()
 	if me := d.Node(n.cfg.ID); me == nil || me.Incarnation != n.cfg.Incarnation {
 		return true

@@ -15,10 +15,11 @@ import (
 const availabilityInterval = time.Second
 
 // WhileAvailable is for the shell and the HTTP server. It runs a change of membership, which may take any time to copy data, but stops
-// waiting once the directory or a company of the node has been unavailable for the step timeout of ctx. node may be NoNode.
+// waiting once the directory or a company of the node has been unavailable for the step timeout of ctx, or the node's
+// removal has been stuck for that long. node may be NoNode.
 func WhileAvailable(ctx context.Context, status func(context.Context) (health.Report, error), node message.NodeID, change func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(ctx)
-	var blocked *health.Company
+	var blocked error
 	var looking sync.WaitGroup
 	looking.Go(func() {
 		for blocked == nil && wait.Sleep(ctx, availabilityInterval) {
@@ -33,24 +34,27 @@ func WhileAvailable(ctx context.Context, status func(context.Context) (health.Re
 	if err == nil || blocked == nil {
 		return err
 	}
-	return message.Errorf(message.Unavailable, "stopped waiting, because company %s has no majority; the change may continue once it has one; "+
-		"run `status` for advice, and `nodes` to see the node's state", blocked.ID)
+	return blocked
 }
 
-// staysUnavailable returns a company that the node needs, if some such company is unavailable throughout one step.
-func staysUnavailable(ctx context.Context, status func(context.Context) (health.Report, error), node message.NodeID) *health.Company {
+// staysUnavailable returns an error if the change is blocked throughout one step.
+func staysUnavailable(ctx context.Context, status func(context.Context) (health.Report, error), node message.NodeID) error {
 	step, cancel := wait.Step(ctx)
 	defer cancel()
 	for {
 		r, _ := status(ctx) // without a report, keep waiting
-		i := slices.IndexFunc(r.Companies, func(c health.Company) bool {
+		blocked := health.CheckRemoval(r, node)
+		if i := slices.IndexFunc(r.Companies, func(c health.Company) bool {
 			return c.State == health.Unavailable && (c.ID == 0 || slices.Contains(c.Owners, node))
-		})
-		if i < 0 || ctx.Err() != nil {
+		}); i >= 0 {
+			blocked = message.Errorf(message.Unavailable, "stopped waiting, because company %s has no majority; the change may continue once it has one; "+
+				"run `status` for advice, and `nodes` to see the node's state", r.Companies[i].ID)
+		}
+		if blocked == nil || ctx.Err() != nil {
 			return nil
 		}
 		if step.Err() != nil {
-			return &r.Companies[i]
+			return blocked
 		}
 		wait.Sleep(step, availabilityInterval)
 	}

@@ -245,8 +245,8 @@ func (s *standalone) awaitReady(ctx context.Context, n *node.Node, me membership
 		if ctx.Err() != nil {
 			return
 		}
-		s.Log.Info("waiting for a majority of the nodes")
-		s.Status(fmt.Sprintf("node %s is waiting for a majority of the other nodes", me.ID), true)
+		s.Log.Info("waiting for a majority of the nodes, or copying data from them")
+		s.Status(fmt.Sprintf("node %s is waiting for a majority of the other nodes, or copying data from them", me.ID), true)
 		if n.Rejoin(ctx) != nil {
 			return
 		}

@@ -196,7 +196,10 @@ func (l *Launcher) Revive(ctx context.Context, id message.NodeID, wipe bool, pro
 	}
 	l.sendPeers()
 	progress(fmt.Sprintf("node %s is catching up", id))
-	return l.awaitStage(ctx, m, run, "catch up", func() bool { return m.state != Starting })
+	if err := l.awaitStage(ctx, m, run, "catch up", func() bool { return m.state != Starting }); err != nil || !fresh {
+		return err
+	}
+	return l.awaitCopies(ctx, id, progress)
 }
 
 // revivable returns an error unless the node is dead. Launcher.mu is held.

@@ -375,12 +375,9 @@ func (l *Launcher) memoryOfNewNode(ctx context.Context, directory Registry) uint
 func (l *Launcher) running(ctx context.Context, d *message.Directory) func(message.NodeID) bool {
 	runs := map[message.NodeID]bool{}
 	states := l.States()
-	if len(d.Present()) > len(states) && l.cfg.Witness != nil {
-		if w := l.cfg.Witness(); w != nil {
-			report, _ := w.Status(ctx) // it fails only when ctx has ended
-			for _, n := range report.Nodes {
-				runs[n.ID] = n.Answers
-			}
+	if len(d.Present()) > len(states) {
+		for _, n := range l.health(ctx).Nodes {
+			runs[n.ID] = n.Answers
 		}
 	}
 	for _, s := range states {
@@ -456,8 +453,7 @@ func (l *Launcher) drain(id message.NodeID, r *removal) {
 	}
 }
 
-// pollRemoval reads a removal's progress from the directory. Once the node holds no data, it asks the directory to mark the node
-// as gone.
+// pollRemoval reads a removal's progress from the directory. The directory's leader decides when the node is gone.
 func (l *Launcher) pollRemoval(id message.NodeID) (gone bool, text string, left int) {
 	directory, err := l.registry()
 	if err != nil {
@@ -473,13 +469,7 @@ func (l *Launcher) pollRemoval(id message.NodeID) (gone bool, text string, left 
 		return false, "", 0
 	}
 	r := ring.Removal(d, id)
-	if r.Done {
-		return true, "", 0
-	}
-	if !ring.Holds(d, id) {
-		_ = directory.Gone(ctx, id) // the next poll shows whether the node has been removed
-	}
-	return false, r.Text, r.Left
+	return r.Done, r.Text, r.Left
 }
 
 // finishRemoval stops the process of a removed node and deletes its files. It saves the removal first, so that the node is not

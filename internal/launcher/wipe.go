@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -14,9 +15,9 @@ const (
 	wipeCheckInterval = 200 * time.Millisecond // how often it checks meanwhile
 )
 
-// checkWipe refuses a wipe unless the directory has a leader to record it. The check comes first because a wipe cannot be undone: the
-// node's old files no longer count, even if they are found. It waits only for an election, and never for nodes to return, because a
-// request outlives a client that has given up.
+// checkWipe refuses a wipe if the node may have the only copy of something, or if the directory has no leader to record it.
+// The check comes first because a wipe cannot be undone: the node's old files no longer count, even if they are found.
+// It waits only for an election, and never for nodes to return, because a request outlives a client that has given up.
 func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 	l.mu.Lock()
 	m, err := l.member(id)
@@ -26,6 +27,9 @@ func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 	l.mu.Unlock()
 	if err != nil || l.cfg.LeaderlessOwners == nil {
 		return err
+	}
+	if why, _ := l.health(ctx).Needs(id); why != "" {
+		return message.Errorf(message.Unavailable, "node %s was not wiped: %s", id, why)
 	}
 	ctx, cancel := context.WithTimeout(ctx, wipeElectionWait)
 	defer cancel()
@@ -44,6 +48,29 @@ func (l *Launcher) checkWipe(ctx context.Context, id message.NodeID) error {
 		return message.Errorf(message.Canceled, "canceled; node %s was not wiped", id)
 	}
 	return message.Errorf(message.Unavailable, "node %s was not wiped: the directory must record a wipe, but has no leader; run `status` for advice", id)
+}
+
+// health returns the cluster's health. The report is empty while the launcher has no client.
+func (l *Launcher) health(ctx context.Context) (r health.Report) {
+	if l.cfg.Witness != nil && l.cfg.Witness() != nil {
+		r, _ = l.cfg.Witness().Status(ctx) // it fails only when ctx has ended
+	}
+	return r
+}
+
+// awaitCopies waits until a wiped node has fetched all that it can, so that the next node can be wiped.
+func (l *Launcher) awaitCopies(ctx context.Context, id message.NodeID, progress func(string)) error {
+	for {
+		r := l.health(ctx)
+		if text := r.Copying(id); text != "" {
+			progress(text)
+		} else if !slices.ContainsFunc(r.Nodes, func(n health.Node) bool { return n.ID == id && n.State == "silent" }) {
+			return ctx.Err()
+		}
+		if !wait.Sleep(ctx, wipeCheckInterval) {
+			return ctx.Err()
+		}
+	}
 }
 
 // checkMajority fails unless a majority of the directory's owners is running, and would have its files after a node is wiped.

@@ -12,6 +12,7 @@
 //	SERVICE1  An operation has at most one handler. NewSet fails otherwise, so the node does not start.
 //	SERVICE2  Hooks run in the order of the list, and Close in the reverse order.
 //	SERVICE3  A Set never changes after NewSet. Looking up a handler or calling a hook takes no lock and allocates nothing.
+//	SERVICE4  A service that stores the cluster's data has a Missing hook. Health, readiness, removals and wipes rely on it.
 //
 // There is no goroutine here. Next: package receipts, a small service.
 package service

@@ -28,6 +28,8 @@ type Service struct {
 	Learn func(*message.Directory)
 	// Tick is called from the node's reconcile loop, at least twice a second unless that loop is busy.
 	Tick func()
+	// Missing returns the copies that this node should store but does not (SERVICE4). It must not block or read the disk.
+	Missing func() []message.MissingCopies
 	// Counters returns monotonic counters, for STATS and the metrics.
 	Counters func() []message.Counter
 	// Gauges returns current values, for the metrics.

@@ -23,6 +23,7 @@
 //	            restarts. Clients try to list it for half that time.
 //	SNAPSHOTS6  No timeout limits work that grows with the data. Clients poll a counter of the store's work instead, and each
 //	            poll restarts cutTTL for the cuts and the snapshot that it names.
+//	SNAPSHOTS7  A node reports each part that it owns and lacks (copies.go), and keeps those that it no longer owns.
 //
 // One goroutine writes cuts and reconciles. Requests run in the node's query slots, and at most one scheduled snapshot,
 // one backup and one measurement (measure.go) run at a time.

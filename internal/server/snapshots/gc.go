@@ -43,6 +43,7 @@ func (s *Service) onDirectory(d *message.Directory) {
 			delete(s.recent, pendingPrefix+x.ID)
 		}
 	}
+	s.trackList()
 	s.mu.Unlock()
 	s.triggerReconcile()
 }
@@ -61,6 +62,7 @@ func (s *Service) reconcile() time.Duration {
 	}
 	st, err := s.openStore()
 	if err == nil {
+		s.survey(st, d)
 		err = s.collectGarbage(st, d)
 	}
 	if message.CodeOf(err) == message.Corrupt && s.resetStore(s.host.Context(), err) == nil {
@@ -68,27 +70,13 @@ func (s *Service) reconcile() time.Duration {
 	}
 	if err != nil {
 		s.host.Log().Warn("snapshot garbage collection failed", "error", err)
+		for _, x := range d.Snapshots {
+			s.noteFetch(x.ID, err, false)
+		}
 		return reconcileRetry
 	}
-	again := time.Duration(0)
-	for _, x := range d.Snapshots {
-		if s.host.Context().Err() != nil {
-			return 0
-		}
-		if len(s.queue) > 0 { // a queued cut may be the missing part, and writing it is much cheaper than fetching it
-			again = reconcileRetry
-			break
-		}
-		err := s.fetchOwned(st, d, x.ID)
-		if err == nil {
-			err = s.removeLateCuts(st, x.ID)
-		}
-		if err != nil {
-			s.host.Log().Debug("fetch a snapshot", "snapshot", x.ID, "error", err)
-			again = reconcileRetry
-		}
-	}
-	if again == 0 {
+	again := reconcileRetry
+	if s.replicate(st, d) {
 		again = s.measureInAdvance(st)
 	}
 	if (s.expireCuts() || s.protectsAny()) && again == 0 {

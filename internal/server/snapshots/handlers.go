@@ -68,15 +68,7 @@ func (s *Service) listCopies() (all []message.Copy, err error) {
 		}
 		c.TableCount = message.CountTables(record.Tables)
 		parts, names := past.Parts(record, images)
-		here := map[image.Name]bool{}
-		for _, n := range l.Roots {
-			here[n] = true
-		}
-		for i, n := range names {
-			if here[n] {
-				c.Companies = append(c.Companies, parts[i])
-			}
-		}
+		c.Companies = storedParts(parts, names, l.Roots)
 		sizes, known := measured[l.Name]
 		c.Alone, c.AloneUnknown, c.ValueSizes = sizes.alone, !known, sizes.values
 		all = append(all, c)
@@ -99,11 +91,7 @@ func (s *Service) copyOf(id string) (c message.Copy, err error) {
 		return c, err
 	}
 	parts, names, err := manifestParts(l.Value)
-	for i, n := range names {
-		if slices.Contains(l.Roots, n) {
-			c.Companies = append(c.Companies, parts[i])
-		}
-	}
+	c.Companies = storedParts(parts, names, l.Roots)
 	return c, err
 }
 
@@ -153,6 +141,7 @@ func (s *Service) commitSnapshot(ctx context.Context, body []byte, q message.Sto
 	if err := d.Commit(snapshotPrefix+c.ID, body, roots...); err != nil {
 		return c, errors.Join(err, d.Abort())
 	}
+	s.noteStored(c.ID, parts, c.Companies)
 	if q.Token != 0 {
 		s.noteManifest(q.Token, c.ID, parts)
 		for _, company := range parts {

@@ -4,8 +4,9 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
+	"sync"
 
+	"dmalloc/client"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/server/service"
@@ -13,8 +14,47 @@ import (
 	"dmalloc/message"
 )
 
-// fetchOwned fetches a snapshot's manifest, and the missing parts for the companies that this node owns. The registers
-// count as the directory's part.
+// errNoSource names no chunk, so that all snapshots with this problem share one report.
+var errNoSource = errors.New("no reachable node has an intact copy; bring back the nodes that are down, or run `snap rm ID`")
+
+// replicate fetches what this node lacks of the snapshots, the newest first. It reports whether it has everything.
+func (s *Service) replicate(st *chunkstore.Store, d *message.Directory) (complete bool) {
+	complete = true
+	census := sync.OnceValues(func() ([]client.KeptSnapshot, error) { return s.host.Heap().KeptSnapshots(s.host.Context()) })
+	for _, x := range slices.Backward(d.Snapshots) {
+		// A queued cut may be the missing part, and writing it is much cheaper than fetching it.
+		if s.host.Context().Err() != nil || len(s.queue) > 0 {
+			return false
+		}
+		err := s.fetchOwned(st, d, x.ID)
+		if err == nil {
+			err = s.removeLateCuts(st, x.ID)
+		}
+		lost := false
+		switch message.CodeOf(err) {
+		case message.OutOfMemory:
+			err = message.Errorf(message.OutOfMemory, "less than %s of disk space is free; free some, or remove old snapshots", message.SizeText(s.cfg.Reserve))
+		case message.Missing:
+			err = errNoSource
+			all, _ := census() // without an answer, nothing counts as lost
+			lost = slices.ContainsFunc(all, func(k client.KeptSnapshot) bool { return k.ID == x.ID && k.Copies == 0 })
+		}
+		s.noteFetch(x.ID, err, lost)
+		complete = complete && err == nil
+	}
+	return complete
+}
+
+// owns reports whether this node should store a company's part of each snapshot. The registers count as the directory's part.
+// A new owner begins before it votes, so that it never looks complete without its copies.
+func (s *Service) owns(d *message.Directory, id message.CompanyID) bool {
+	if c := d.Company(id); c != nil {
+		return slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == s.host.ID() })
+	}
+	return slices.Contains(ring.SnapshotNodes(d, id), s.host.ID())
+}
+
+// fetchOwned fetches a snapshot's manifest, and the missing parts that this node owns.
 func (s *Service) fetchOwned(st *chunkstore.Store, d *message.Directory, id string) error {
 	var name image.Name
 	if err := name.UnmarshalText([]byte(id)); err != nil {
@@ -36,74 +76,27 @@ func (s *Service) fetchOwned(st *chunkstore.Store, d *message.Directory, id stri
 	if err != nil {
 		return err
 	}
-	have := l.Roots
+	var failed error
 	for i, n := range names {
-		c := d.Company(parts[i])
-		if slices.Contains(have, n) || c == nil || !slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Node == s.host.ID() && !o.Joining }) {
+		if slices.Contains(l.Roots, n) || !s.owns(d, parts[i]) {
 			continue
 		}
-		draft := st.Draft()
-		err := image.Copy(draft, s.peerSource(ctx, d, c.ID), n)
+		draft, roots := st.Draft(), append(slices.Clone(l.Roots), n)
+		err := image.Copy(draft, s.peerSource(ctx, d, parts[i]), n)
 		if err == nil {
-			have = append(slices.Clone(have), n)
-			err = draft.Commit(snapshotPrefix+id, l.Value, have...)
+			err = draft.Commit(l.Name, l.Value, roots...)
 		}
 		if err != nil {
-			return errors.Join(err, draft.Abort())
+			failed = errors.Join(err, draft.Abort())
+			break
 		}
+		l.Roots = roots
 	}
-	if !found && len(have) == 0 {
-		return st.Draft().Commit(snapshotPrefix+id, l.Value)
+	s.noteStored(id, parts, storedParts(parts, names, l.Roots))
+	if failed == nil && !found && len(l.Roots) == 0 {
+		return st.Draft().Commit(l.Name, l.Value)
 	}
-	return nil
-}
-
-// fetchOrphans fetches the parts of snapshots whose companies do not exist in this cluster, if the ring assigns them to
-// this node. Such a snapshot was uploaded from a larger cluster. It returns the delay until the next attempt, or 0 if
-// there is nothing to retry.
-func (s *Service) fetchOrphans() time.Duration {
-	d := s.host.Directory()
-	for _, x := range d.Snapshots {
-		if x.Companies < len(d.Companies) { // d.Companies includes the directory
-			continue
-		}
-		if err := s.fetchOrphansOf(d, x.ID); err != nil {
-			s.host.Log().Debug("fetch snapshot data of companies that are not in the cluster", "snapshot", x.ID, "error", err)
-			return reconcileRetry
-		}
-	}
-	return 0
-}
-
-func (s *Service) fetchOrphansOf(d *message.Directory, id string) error {
-	st, err := s.openStore()
-	if err != nil {
-		return err
-	}
-	l, found, err := st.Label(snapshotPrefix + id)
-	if err != nil || !found { // fetchOwned fetches the manifest
-		return err
-	}
-	parts, names, err := manifestParts(l.Value)
-	if err != nil {
-		return err
-	}
-	for i, n := range names {
-		company := parts[i]
-		if slices.Contains(l.Roots, n) || d.Company(company) != nil || !slices.Contains(ring.SnapshotNodes(d, company), s.host.ID()) {
-			continue
-		}
-		draft := st.Draft()
-		err := image.Copy(draft, s.peerSource(s.host.Context(), d, company), n)
-		if err == nil {
-			l.Roots = append(l.Roots, n)
-			err = draft.Commit(snapshotPrefix+id, l.Value, l.Roots...)
-		}
-		if err != nil {
-			return errors.Join(err, draft.Abort())
-		}
-	}
-	return nil
+	return failed
 }
 
 // peerSource reads chunks from the other nodes, beginning with the owners of company id. Each read fails soon if no node

@@ -40,6 +40,8 @@ type Service struct {
 	awaited  map[uint64]time.Time      // by token: when a client last said that it waits for the snapshot
 	stored   map[uint64]storedManifest // by token
 	measured *measurement              // the latest; nil before the first
+	copies   map[string]*localCopy     // by snapshot ID
+	current  bool                      // copies has every snapshot from before this node's start, so any other is new
 
 	values valueSizes
 
@@ -83,7 +85,7 @@ type Config struct {
 // New returns the snapshot service of a node. It opens no files.
 func New(host service.Host, cfg Config) *Service {
 	return &Service{host: host, cfg: cfg, queue: make(chan pendingCut, maxQueuedCuts), wake: make(chan struct{}, 1), results: map[cutID]*cutResult{}, recent: map[string]protection{},
-		awaited: map[uint64]time.Time{}, stored: map[uint64]storedManifest{}, previous: map[message.CompanyID]*company.ChunkCache{}}
+		copies: map[string]*localCopy{}, awaited: map[uint64]time.Time{}, stored: map[uint64]storedManifest{}, previous: map[message.CompanyID]*company.ChunkCache{}}
 }
 
 // Service returns the handlers and callbacks that the node must call.
@@ -101,6 +103,7 @@ func (s *Service) Service() service.Service {
 		Applied:  s.enqueueCuts,
 		Learn:    s.onDirectory,
 		Tick:     s.runSchedule,
+		Missing:  s.missing,
 		Counters: s.counters,
 		Gauges:   s.gauges,
 		Close:    s.close,
@@ -143,11 +146,7 @@ func (s *Service) run() {
 		case <-s.wake:
 			timer.Reset(reconcileDelay) // coalesce a burst of changes
 		case <-timer.C:
-			next := s.reconcile()
-			if again := s.fetchOrphans(); again > 0 && (next == 0 || again < next) {
-				next = again
-			}
-			if next > 0 {
+			if next := s.reconcile(); next > 0 {
 				timer.Reset(next)
 			}
 		case c := <-s.queue:

@@ -52,7 +52,7 @@ func Removal(d *message.Directory, id message.NodeID) message.Removal {
 	case storesRegisters(d, id):
 		r.Text = fmt.Sprintf("moving the registers off node %s", id)
 	default:
-		r.Text = fmt.Sprintf("node %s has no data left and is about to leave", id)
+		r.Text = fmt.Sprintf("node %s will leave once the other nodes have all their copies", id)
 	}
 	if want, have := CompanyFactor(d), len(stayingWithout(d, id)); have < want && !OnEveryNode(d.Settings) {
 		r.Note = fmt.Sprintf("only %d nodes remain, so companies have %d owners instead of %d until you add a node", have, have, want)

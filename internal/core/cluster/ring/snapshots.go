@@ -13,8 +13,5 @@ func SnapshotNodes(d *message.Directory, id message.CompanyID) (all []message.No
 		}
 		return all
 	}
-	for _, n := range d.Present() {
-		all = append(all, n.ID)
-	}
-	return Owners(uint64(id), all, max(1, CompanyFactor(d)))
+	return Owners(uint64(id), stayingWithout(d, message.NoNode), max(1, CompanyFactor(d)))
 }

@@ -19,6 +19,9 @@
 //	HEALTH4  Equal views give equal reports, regardless of map iteration order.
 //	HEALTH5  If a node without KillCosts dies, freezes or is cut off, every available company stays available.
 //	HEALTH6  If the nodes that neither answer nor are known to be down could serve a company by themselves, Partial says so.
+//	HEALTH7  Healthy also means that no node lacks a copy that is due, whichever service stores it.
+//	HEALTH8  A running node is needed until the others have their copies. A copy that is failing or not yet due counts only if
+//	    fewer than two owners have the item. A node that is down is needed if none has it. Lost items never count.
 //
 // A report describes the recent past. A node that replies too late counts as unreachable.
 //

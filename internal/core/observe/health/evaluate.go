@@ -76,6 +76,9 @@ func (j *evaluator) nodes() {
 		}
 		answers = answers && state == "alive" // a reply may have been in flight when the process stopped
 		j.states[n.ID] = state
+		if n.Leaving && !ring.Holds(j.d, n.ID) {
+			j.report.drained = append(j.report.drained, n.ID)
+		}
 		x := Node{ID: n.ID, State: state, Answers: answers}
 		x.Detector, x.DetectedBy = j.detectorState(n.ID, answers)
 		if answers {
@@ -269,7 +272,7 @@ func (j *evaluator) verdict(needs []need) {
 	if r.State == Degraded {
 		parts = j.degradedReasons(underReplicated, cutOff, behind, waiting)
 	}
-	if faults := slices.Concat(j.nodeFaults(), j.expired(), j.restore(), j.paging()); len(faults) > 0 {
+	if faults := slices.Concat(j.nodeFaults(), j.expired(), j.restore(), j.copies()); len(faults) > 0 {
 		r.State, parts = worse(r.State, Degraded), append(parts, faults...)
 	}
 	var failing []string

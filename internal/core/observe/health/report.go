@@ -80,6 +80,9 @@ type Report struct {
 	OldClients []message.NodeID `json:"old_clients,omitempty"`
 	// Backup is nil if no snapshots are scheduled. Warnings mentions its failures, too.
 	Backup *Backup `json:"backup,omitempty"`
+
+	shortages []shortage
+	drained   []message.NodeID // leaving nodes that have no replica left
 }
 
 // Cluster summarizes the cluster's configuration.

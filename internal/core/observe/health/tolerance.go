@@ -82,6 +82,16 @@ func (j *evaluator) tolerates() int {
 		}
 		least = min(least, len(reliable)-needed)
 	}
+	for _, s := range r.shortages {
+		if !s.Recent && !s.Lost {
+			least = min(least, s.copies-1)
+		}
+	}
+	for _, n := range r.Nodes {
+		if p := j.v.Statuses[n.ID].Paging; n.Answers && p != nil && p.Copies[0]+p.Copies[1] > 0 {
+			return 0
+		}
+	}
 	return max(0, least)
 }
 

@@ -1,11 +1,13 @@
 package receipts
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
-	"errors"
 	"time"
 
+	"dmalloc/internal/core/snapshots/translog"
+	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/server/snapshots/chunkstore"
 	"dmalloc/message"
@@ -39,22 +41,72 @@ func (l *Ledger) backfill() error {
 	if err != nil {
 		return err
 	}
+	var failed error
+	for _, r := range l.host.Replicas() {
+		err := l.fillCompany(s, r)
+		l.fetchMu.Lock()
+		if err != nil {
+			l.fetches[r.ID], failed = l.fetches[r.ID].After(err, message.CodeOf(err) == message.Missing), err
+		} else if len(l.wake) == 0 { // otherwise there may be a new gap
+			delete(l.fetches, r.ID)
+		}
+		l.fetchMu.Unlock()
+	}
+	return failed
+}
+
+// missing reports the companies whose leaves this node has yet to fetch.
+func (l *Ledger) missing() (all []message.MissingCopies) {
+	replicas := l.host.Replicas()
+	l.fetchMu.Lock()
+	defer l.fetchMu.Unlock()
+	for _, r := range replicas {
+		if f, lacks := l.fetches[r.ID]; lacks {
+			all = append(all, message.MissingCopies{Items: []string{"the receipts of company " + r.ID.String()},
+				Companies: []message.CompanyID{r.ID}, Error: f.Error, Lost: f.Lost})
+		}
+	}
+	return all
+}
+
+// fillCompany fills the gaps of a replica's company. It then follows the first leaves back through the earlier generations, whose
+// trees no state transfer mentions.
+func (l *Ledger) fillCompany(s *chunkstore.Ledger, r *owner.Replica) error {
 	gaps, err := s.Gaps()
 	for _, g := range gaps {
-		err = errors.Join(err, l.fillGap(s, g))
+		if g.Company == r.ID {
+			err = cmp.Or(l.fillGap(s, g), err)
+		}
+	}
+	head, _ := treeHead(r)
+	for tree := (chunkstore.Tree{Company: r.ID, Generation: head.Origin.Generation}); err == nil; {
+		first, _ := s.Leaf(tree, 0) // the tree may be empty
+		link, unlinked := translog.ParseAfter(first)
+		if unlinked != nil {
+			break
+		}
+		tree.Generation = link.Before.Origin.Generation
+		g := chunkstore.Gap{Tree: tree, To: link.Before.Size, Root: link.Before.Root}
+		if g.From, err = s.Size(tree, g.To); err == nil && g.From < g.To {
+			err = l.fillGap(s, g)
+		}
 	}
 	return err
 }
 
-// fillGap fills a gap from the first node that has the leaves.
+// fillGap durably fills a gap from the first node that has the leaves. Missing means that all nodes have answered, and none has them.
 func (l *Ledger) fillGap(s *chunkstore.Ledger, g chunkstore.Gap) error {
-	err := error(message.Errorf(message.Missing, "no other node has the receipts of company %s", g.Company))
+	failed := error(message.Errorf(message.Missing, "no other node has the receipts of company %s", g.Company))
 	for _, to := range service.Peers(l.host.Directory(), l.host.ID(), g.Company) {
-		if err = s.Fill(g, func(from int64) ([][]byte, error) { return l.fetchLeaves(to, g, from) }); err == nil || l.host.Context().Err() != nil {
-			return err
+		err := s.Fill(g, func(from int64) ([][]byte, error) { return l.fetchLeaves(to, g, from) })
+		if err == nil {
+			return s.Sync()
+		}
+		if message.CodeOf(err) != message.Missing {
+			failed = err
 		}
 	}
-	return err
+	return failed
 }
 
 // fetchLeaves fetches the next batch of a gap's leaves from a node.

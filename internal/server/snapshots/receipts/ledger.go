@@ -31,6 +31,9 @@ type Ledger struct {
 
 	mu    sync.Mutex // guards files
 	files *chunkstore.Ledger
+
+	fetchMu sync.Mutex                          // not mu, which is held while the store opens
+	fetches map[message.CompanyID]service.Fetch // the companies that may lack leaves
 }
 
 const (
@@ -45,8 +48,8 @@ func Open(host service.Host, cluster string, fail func(error)) (*Ledger, error) 
 	if err != nil {
 		return nil, err
 	}
-	l := &Ledger{host: host, cluster: cluster, fail: fail, key: key, wake: make(chan struct{}, 1)}
-	l.requestBackfill()
+	l := &Ledger{host: host, cluster: cluster, fail: fail, key: key, wake: make(chan struct{}, 1), fetches: map[message.CompanyID]service.Fetch{}}
+	wait.Signal(l.wake)
 	return l, nil
 }
 
@@ -62,7 +65,8 @@ func (l *Ledger) Service() service.Service {
 				l.Adopt(r)
 			}
 		},
-		Close: l.close,
+		Missing: l.missing,
+		Close:   l.close,
 	}
 }
 
@@ -139,6 +143,8 @@ func (l *Ledger) applied(id message.CompanyID, a *company.Applied) {
 	}
 	if err != nil {
 		l.fail(fmt.Errorf("store the receipts of company %s: %w; free some disk space, or replace the disk", id, err))
+	} else if first := a.Leaves[0]; first.Number == 0 && first.Generation > 0 { // it names the previous tree
+		l.requestBackfill(id)
 	}
 }
 
@@ -171,7 +177,7 @@ func (l *Ledger) Adopt(r *owner.Replica) {
 		l.fail(fmt.Errorf("store the receipts of company %s: %w; free some disk space, or replace the disk", r.ID, err))
 		return
 	}
-	l.requestBackfill()
+	l.requestBackfill(r.ID)
 }
 
 // treeHead returns the current checkpoint and right edge of a replica's tree.
@@ -180,6 +186,9 @@ func treeHead(r *owner.Replica) (checkpoint translog.Checkpoint, edge translog.E
 	return checkpoint, edge
 }
 
-func (l *Ledger) requestBackfill() {
+func (l *Ledger) requestBackfill(id message.CompanyID) {
+	l.fetchMu.Lock()
+	defer l.fetchMu.Unlock()
+	l.fetches[id] = service.Fetch{}
 	wait.Signal(l.wake)
 }

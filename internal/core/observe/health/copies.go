@@ -1,0 +1,121 @@
+package health
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/message"
+)
+
+// shortage is one item that one node lacks.
+type shortage struct {
+	*message.MissingCopies
+	item   string
+	node   message.NodeID
+	copies int // of its rarest part, on reachable owners; a former owner may have another
+}
+
+// findShortages combines the nodes' reports of their missing copies. A node whose program reports none counts as complete.
+func (j *evaluator) findShortages() (all []shortage) {
+	byItem := map[string][]shortage{}
+	for _, n := range j.report.Nodes {
+		status, answers := j.answers(n.ID)
+		if !answers {
+			continue
+		}
+		for _, m := range status.Missing {
+			for _, item := range m.Items {
+				s := shortage{&m, item, n.ID, math.MaxInt}
+				all, byItem[item] = append(all, s), append(byItem[item], s)
+			}
+		}
+	}
+	for i, s := range all {
+		for _, c := range s.Companies {
+			holders := slices.DeleteFunc(ring.SnapshotNodes(j.d, c), func(n message.NodeID) bool {
+				lacks := func(o shortage) bool { return o.node == n && slices.Contains(o.Companies, c) }
+				return j.states[n] != "alive" || slices.ContainsFunc(byItem[s.item], lacks)
+			})
+			all[i].copies = min(all[i].copies, len(holders))
+		}
+	}
+	return all
+}
+
+// describe names the items of the selected shortages, and returns the first of those. The text is empty if there is none.
+func (r Report) describe(selected func(shortage) bool) (items string, first shortage) {
+	seen := map[string]bool{}
+	for _, s := range slices.Backward(r.shortages) {
+		if selected(s) {
+			first, seen[s.item] = s, true
+		}
+	}
+	if len(seen) > 1 {
+		return fmt.Sprintf("%s and %d more", first.item, len(seen)-1), first
+	}
+	return first.item, first
+}
+
+// copies returns the reasons for which missing copies make the cluster degraded (HEALTH7).
+func (j *evaluator) copies() (parts []string) {
+	r := &j.report
+	r.shortages = j.findShortages()
+	for _, n := range r.Nodes {
+		if items, s := r.describe(func(s shortage) bool { return s.node == n.ID && s.Error != "" && !s.Lost }); items != "" {
+			parts = append(parts, fmt.Sprintf("node %s cannot copy %s", n.ID, items))
+			j.warn("node %s cannot copy %s: %s", n.ID, items, s.Error)
+		} else if text := r.Copying(n.ID); text != "" && r.State == Healthy { // otherwise the verdict has the cause
+			parts = append(parts, text)
+		}
+	}
+	if items, s := r.describe(func(s shortage) bool { return s.Lost && s.Discard != "" }); items != "" {
+		parts = append(parts, "no complete copy is left of "+items)
+		j.warn("no complete copy is left of %s; run `%s`, then load a backup file if you have one", items, s.Discard)
+	}
+	if items, _ := r.describe(func(s shortage) bool { return s.Lost && s.Discard == "" }); items != "" {
+		j.warn("no complete copy is left of %s", items) // not degraded, because nothing could end that state
+	}
+	return append(parts, j.paging()...)
+}
+
+// Copying says what a node is still fetching. It returns "" if there is nothing to wait for.
+func (r Report) Copying(id message.NodeID) string {
+	if items, _ := r.describe(func(s shortage) bool { return s.node == id && s.Copying() }); items != "" {
+		return fmt.Sprintf("node %s is still copying %s", id, items)
+	}
+	return ""
+}
+
+// Needs says why a node's files must not be discarded yet, or returns "" (HEALTH8). stuck means that waiting will not help.
+func (r Report) Needs(id message.NodeID) (why string, stuck bool) {
+	if !slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.ID == id && n.Answers }) {
+		// Its files may be gone, so they count only for what the user can give up.
+		items, s := r.describe(func(s shortage) bool { return s.copies == 0 && !s.Lost && s.Discard != "" })
+		if items == "" {
+			return "", false
+		}
+		return fmt.Sprintf("it may have the only copy of %s; start it with its files, or give that up with `%s`", items, s.Discard), s.Error != ""
+	}
+	if items, s := r.describe(func(s shortage) bool { return s.Error != "" && !s.Lost && s.copies < 2 }); items != "" {
+		return fmt.Sprintf("node %s cannot copy %s: %s", s.node, items, s.Error), true
+	}
+	if items, _ := r.describe(func(s shortage) bool { return s.Copying() || s.Recent && s.copies < 2 }); items != "" {
+		return "other nodes are still copying " + items, false
+	}
+	for _, c := range r.Companies {
+		if r.Cluster.Snapshots > 0 && len(c.Missing) == len(c.Owners) {
+			return fmt.Sprintf("no owner of company %s is reachable to confirm its copies; run `status` for advice", c.ID), true
+		}
+	}
+	return "", false
+}
+
+// CheckRemoval returns an error if a node has handed over its replicas, but cannot leave without the user's help.
+func CheckRemoval(r Report, id message.NodeID) error {
+	if why, stuck := r.Needs(id); stuck && slices.Contains(r.drained, id) {
+		return message.Errorf(message.Unavailable, "node %s cannot leave yet: %s; the removal will then finish by itself", id, why)
+	}
+	return nil
+}

@@ -1,0 +1,35 @@
+package service
+
+import "dmalloc/message"
+
+// Missing returns the missing copies of all services.
+func (s *Set) Missing() (out []message.MissingCopies) {
+	for i := range s.all {
+		if f := s.all[i].Missing; f != nil {
+			out = append(out, f()...)
+		}
+	}
+	return out
+}
+
+// maxQuietFailures is how often a fetch may fail before it is reported as failing, after which nobody waits for it.
+const maxQuietFailures = 2
+
+// Fetch tracks the attempts to fetch a missing copy. Error and Lost are those of [message.MissingCopies].
+type Fetch struct {
+	Error    string
+	Lost     bool
+	failures int
+}
+
+// After returns the state after another attempt.
+func (f Fetch) After(err error, lost bool) Fetch {
+	if err == nil {
+		return Fetch{}
+	}
+	f.failures++
+	if f.Lost = lost; lost || f.failures > maxQuietFailures {
+		f.Error = err.Error()
+	}
+	return f
+}

@@ -1,0 +1,117 @@
+package snapshots
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/server/snapshots/chunkstore"
+	"dmalloc/message"
+)
+
+// copyGrace is how long a running node may lack a new snapshot. A snapshot is listed once a majority has it, so without this
+// time, taking one would degrade the cluster.
+const copyGrace = 30 * time.Second
+
+// localCopy is what this node has of one snapshot. It is kept in memory, because every STATUS needs it.
+type localCopy struct {
+	parts, stored []message.CompanyID // nil until the manifest has been read
+	due           time.Time
+	fetch         service.Fetch
+}
+
+// localCopy returns the record of a snapshot, creating it if necessary. The caller holds s.mu.
+func (s *Service) localCopy(id string) *localCopy {
+	if s.copies[id] == nil {
+		s.copies[id] = new(localCopy)
+		if s.current {
+			s.copies[id].due = time.Now().Add(copyGrace)
+		}
+	}
+	return s.copies[id]
+}
+
+// trackList matches the records to the list of snapshots. The caller holds s.mu.
+func (s *Service) trackList() {
+	admitted, d := s.cfg.Admitted(), s.host.Directory()
+	maps.DeleteFunc(s.copies, func(id string, _ *localCopy) bool {
+		_, pending := s.recent[snapshotPrefix+id]
+		return !pending && !isListed(d, id)
+	})
+	for _, x := range d.Snapshots {
+		s.localCopy(x.ID)
+	}
+	s.current = admitted
+}
+
+// survey records what the store has, before a long fetch can delay that.
+func (s *Service) survey(st *chunkstore.Store, d *message.Directory) {
+	for _, x := range d.Snapshots {
+		l, _, _ := st.Label(snapshotPrefix + x.ID) // what is unreadable counts as missing, and the fetch reports why
+		parts, names, _ := manifestParts(l.Value)
+		s.noteStored(x.ID, parts, storedParts(parts, names, l.Roots))
+	}
+}
+
+// storedParts returns those parts of a manifest whose names are among a label's roots.
+func storedParts(parts []message.CompanyID, names, roots []image.Name) []message.CompanyID {
+	stored := []message.CompanyID{}
+	for i, n := range names {
+		if slices.Contains(roots, n) {
+			stored = append(stored, parts[i])
+		}
+	}
+	return stored
+}
+
+func (s *Service) noteStored(id string, parts, stored []message.CompanyID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := s.localCopy(id)
+	c.parts, c.stored = parts, stored
+}
+
+func (s *Service) noteFetch(id string, err error, lost bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := s.localCopy(id)
+	c.fetch = c.fetch.After(err, lost)
+}
+
+// missing reports the snapshots of which this node lacks a part that it owns. Neighbors with the same problem share an entry.
+func (s *Service) missing() (all []message.MissingCopies) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d := s.host.Directory()
+	for _, x := range slices.Backward(d.Snapshots) {
+		c := s.localCopy(x.ID)
+		m := message.MissingCopies{Companies: s.lacking(d, x, c), Error: c.fetch.Error, Lost: c.fetch.Lost, Discard: "snap rm ID"}
+		if len(m.Companies) == 0 {
+			continue
+		}
+		m.Recent = m.Error == "" && time.Now().Before(c.due)
+		last := len(all) - 1
+		if last < 0 || !sameProblem(all[last], m) {
+			all, last = append(all, m), last+1
+		}
+		all[last].Items = append(all[last].Items, "snapshot "+x.ID[:8])
+	}
+	return all
+}
+
+func sameProblem(a, b message.MissingCopies) bool {
+	return slices.Equal(a.Companies, b.Companies) && a.Recent == b.Recent && a.Error == b.Error && a.Lost == b.Lost
+}
+
+// lacking returns the parts of a snapshot that this node owns but does not store.
+func (s *Service) lacking(d *message.Directory, x message.Snapshot, c *localCopy) []message.CompanyID {
+	parts := slices.Clone(c.parts)
+	if parts == nil { // assume that it has the registers, and has left out no company
+		for id := range message.CompanyID(min(x.Companies, message.MaxCompany) + 1) {
+			parts = append(parts, id)
+		}
+	}
+	return slices.DeleteFunc(parts, func(id message.CompanyID) bool { return slices.Contains(c.stored, id) || !s.owns(d, id) })
+}
