@@ -131,7 +131,6 @@ type Registry interface {
 	Admit(ctx context.Context, n message.Node) (message.NodeID, error) // idempotent for the same n.Key
 	Companies(ctx context.Context) ([]client.Company, error)
 	Dismiss(ctx context.Context, id message.NodeID) error
-	Gone(ctx context.Context, id message.NodeID) error
 	CheckUpgrade(ctx context.Context) error
 	Raise(ctx context.Context) (format int, err error)
 }

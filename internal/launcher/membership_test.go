@@ -57,16 +57,6 @@ func (r *fakeRegistry) Dismiss(_ context.Context, id message.NodeID) error {
 	return nil
 }
 
-func (r *fakeRegistry) Gone(_ context.Context, id message.NodeID) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if ring.Holds(r.d, id) {
-		return message.Errorf(message.Busy, "node %s holds something", id)
-	}
-	r.d.Nodes[id].Gone = true
-	return nil
-}
-
 func (r *fakeRegistry) Companies(context.Context) ([]client.Company, error) { return nil, nil }
 
 func (r *fakeRegistry) CheckUpgrade(context.Context) error { return nil }
