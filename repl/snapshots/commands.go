@@ -171,6 +171,9 @@ func listSnapshots(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if slices.ContainsFunc(all, func(x client.KeptSnapshot) bool { return x.AloneUnknown && x.Copies != snapshots.UnknownCopies }) {
 		notes = append(notes, `the nodes are still computing "alone"; run `+"`snap ls` again shortly")
 	}
+	if slices.ContainsFunc(all, func(x client.KeptSnapshot) bool { return x.Copies == 0 }) {
+		notes = append(notes, "a snapshot with 0 copies is lost; run `snap rm ID`, then `snap load FILE` if you have a backup")
+	}
 	r.Note = strings.Join(notes, "\n")
 	for _, x := range all {
 		id, taken := shortID(x.ID), time.UnixMilli(x.TakenMS).Format(time.DateTime)
