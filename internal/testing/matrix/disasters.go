@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"dmalloc/client/admin"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/lab/history"
+	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
@@ -36,6 +38,19 @@ func restore(r *run) {
 	defer r.load.Restore()()
 	r.operate("restore the snapshot", func(ctx context.Context) error { _, err := r.admin.Restore(ctx, id); return err })
 	r.note("the restore is complete")
+}
+
+// killedRestore loses the client of a restore before its commit, which must change nothing, and that of another after it.
+func killedRestore(r *run) {
+	id := r.snapshot()
+	r.operate("kill a restore that holds the companies", func(ctx context.Context) error { return r.KillRestore(ctx, id, testcluster.RestoreHeld) })
+	r.pass(3*time.Second + r.lasts())
+	defer r.load.Restore()()
+	r.operate("kill a committed restore", func(ctx context.Context) error { return r.KillRestore(ctx, id, testcluster.RestoreCommitted) })
+	if !directory.FinishesRestores(r.directory()) {
+		r.operate("repeat the restore", func(ctx context.Context) error { _, err := r.admin.Restore(ctx, id); return err })
+	}
+	r.awaitHealth()
 }
 
 // recover loses two owners of a company, and recovers every company that has lost its majority with them, one after the other. With

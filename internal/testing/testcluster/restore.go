@@ -1,0 +1,40 @@
+package testcluster
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+
+	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
+)
+
+// Progress reports of a restore.
+const (
+	RestoreHeld      = "saving the last changes" // all companies are held
+	RestoreCommitted = "loading the data"        // the registers have yet to be written; omitted if the companies start at once
+)
+
+// KillRestore restores a snapshot from a new host, and kills that host when the client reports a step.
+func (c *Cluster) KillRestore(ctx context.Context, id, step string) error {
+	host := c.Network.NewHost()
+	conn, err := client.DialWith(ctx, c.Any().Status().Address, client.Options{Dial: host.Dial, Uptime: uptime})
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var killed atomic.Bool
+	_, err = conn.Restore(wait.WithProgress(ctx, func(format string, args ...any) {
+		if strings.HasPrefix(fmt.Sprintf(format, args...), step) && !killed.Swap(true) {
+			host.Kill()
+			cancel()
+		}
+	}), id)
+	if killed.Load() {
+		return nil
+	}
+	return err
+}
