@@ -18,6 +18,11 @@ func (f ForNodes) FinishMove(ctx context.Context, table string) error {
 	return kv.FinishMove(ctx, &f.h.keys, table)
 }
 
+// FinishDrop completes the drop of a table that a company has marked in its generation of d.
+func (f ForNodes) FinishDrop(ctx context.Context, d *message.Directory, t *message.Table) error {
+	return f.h.keys.FinishDrop(ctx, d, t.Name, t.ID, d.Fence())
+}
+
 // RepairTable makes the companies agree again on who owns a table's keys, after one of them was recovered.
 func (f ForNodes) RepairTable(ctx context.Context, table string) error {
 	return kv.RepairSlots(ctx, &f.h.keys, table)

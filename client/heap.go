@@ -140,6 +140,7 @@ type Heap struct {
 	hasSpans     atomic.Bool                    // spans is not empty; changes under mu
 	inDoubt      atomic.Pointer[inDoubtRequest] // the last request with an unknown outcome
 	waitNotified atomic.Bool                    // a request has sent a notice that it is waiting, and has not succeeded since
+	confirming   atomic.Bool                    // refresh is reading the directory, which may call refresh
 	homeOverride atomic.Uint32                  // 1 + the ID of the node used instead of cfg.Home, or 0
 
 	keys    kv.Store      // the key-value layer below tables and documents

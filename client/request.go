@@ -449,7 +449,10 @@ func (h *Heap) refresh(ctx context.Context) {
 			return // it has not changed
 		}
 		if got, err := rpc.DecodeDirectory(a.Data); err == nil {
-			h.setDirectory(got)
+			if h.setDirectory(got); got.Epoch < d.Epoch && h.confirming.CompareAndSwap(false, true) {
+				defer h.confirming.Store(false)
+				rpc.CurrentDirectory(ctx, caller{h}) // either that node is behind, or the cluster has been rolled back
+			}
 			return
 		}
 	}

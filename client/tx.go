@@ -244,7 +244,10 @@ func (tx *Tx) commit() error {
 	if err == nil {
 		err = tx.send()
 	}
-	if message.CodeOf(err) != message.Missing || tx.checkPlan() == nil {
+	if message.CodeOf(err) != message.Missing {
+		return err
+	}
+	if rpc.CurrentDirectory(tx.ctx, caller{tx.h}); tx.checkPlan() == nil { // nothing else reveals a rollback
 		return err
 	}
 	if tx.h.steps != nil {

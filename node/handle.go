@@ -13,6 +13,7 @@ import (
 	"dmalloc/internal/preload/ctlsock"
 	"dmalloc/internal/server/company/tasks"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/server/tables/fence"
 	"dmalloc/message"
 )
 
@@ -20,6 +21,10 @@ import (
 func (n *Node) Handle(m *message.Message, reply func(*message.Message)) {
 	begin := time.Since(n.started) // reads one clock; Now would read two
 	answer := func(a *message.Message) {
+		if a.Text == fence.Refreshed { // spares the client a backoff
+			n.Handle(m, reply)
+			return
+		}
 		a.Source, a.Target = n.cfg.ID, m.Source
 		if m.Flags&message.Traced != 0 {
 			a.Path = m.Path

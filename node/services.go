@@ -36,7 +36,7 @@ func (n *Node) openServices() (err error) {
 	n.openLeasing()
 	moves := rebalance.New(host{n}, n.stalls)
 	n.documents, n.snapshots = n.newDocuments(moves.AddTable), n.newSnapshots()
-	n.fence = fence.New(host{n}, n.freshDirectory)
+	n.fence = fence.New(host{n}, n.stalls, n.freshDirectory)
 	n.names = naming.New(host{n}, n.freshDirectory)
 	n.jobs = job.New(job.Config{Log: n.cfg.Log})
 	jobs := dispatch.New(host{n}, dispatch.Config{
@@ -68,6 +68,7 @@ func (n *Node) openServices() (err error) {
 		n.runs.RecoveryService(),
 		n.names.Service(moves.Change(n.documents.Change), moves.Change(n.documents.Batch)),
 		moves.Service(),
+		n.fence.Service(),
 		jobs.Service(),
 		keyviews.New(host{n}),
 		pagers.New(host{n}),

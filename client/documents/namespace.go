@@ -89,8 +89,7 @@ func changeMarkers(ctx context.Context, st *kv.Store, name string, marked bool, 
 	return change(multistep.At(ctx, d), s)
 }
 
-// DropNamespace deletes a namespace and all its documents. If it fails partway, the namespace refuses changes, and calling
-// DropNamespace again completes the deletion.
+// DropNamespace deletes a namespace and all its documents. If it fails partway, the nodes complete the deletion.
 func (dc *DocumentClient) DropNamespace(ctx context.Context, name string) error {
 	return dc.store.Drop(ctx, name, dc.store.FindNamespace)
 }

@@ -62,7 +62,7 @@ func (nc NameClient) askTags(ctx context.Context, d *message.Directory, c messag
 	m := message.New(message.TAGS)
 	m.Value, m.Data = question, make([]byte, 0, 16*len(names))
 	for _, n := range names {
-		m.Data = message.AppendName(m.Data, message.Name{Address: n.Address, Tag: n.Tag})
+		m.Data = message.AppendName(m.Data, n)
 	}
 	a, err := rpc.Ask(ctx, nc.b, c, m)
 	switch {

@@ -36,8 +36,7 @@ func (tc *TableClient) Tables(ctx context.Context) ([]message.Table, error) {
 	return append([]message.Table{}, d.Tables...), nil
 }
 
-// DropTable deletes a table and all its keys. If it fails partway, the table refuses changes, and calling DropTable again
-// completes the deletion.
+// DropTable deletes a table and all its keys. If it fails partway, the nodes complete the deletion.
 func (tc *TableClient) DropTable(ctx context.Context, name string) error {
 	return tc.store.Drop(ctx, name, tc.store.FindTable)
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -187,6 +188,9 @@ func verify(r io.Reader, name string) (snapshotResult, error) {
 		v.TotalSize = new(v.Size + values)
 	}
 	for _, t := range f.Record.Tables {
+		if slices.Contains(census.Dropped, t.ID) {
+			continue
+		}
 		s := tableSummary{Name: t.Name}
 		if keys != nil {
 			s.Count = new(keys[t.ID])

@@ -205,7 +205,7 @@ func TestTableIsDroppedWhileItIsCreated(t *testing.T) {
 		ctx, c := startNode(t, directory.Latest, 1)
 		h, other := c.Dial(0), c.Dial(0)
 		h.SetTrace(func(e client.Event) {
-			if e.Message != nil && e.Message.Op == message.DIRECTORY {
+			if e.Message != nil && e.Message.Op == message.DIRECTORY && ok(other.Decided(ctx))(t).Table("t") != nil {
 				check(t, other.DropTable(ctx, "t"))
 			}
 		})
@@ -230,6 +230,9 @@ func TestRestoreDuringADrop(t *testing.T) {
 				first = put()
 			}
 		})
+		if err := h.DropTable(ctx, "t"); message.CodeOf(err) != message.TooOld {
+			t.Errorf("the drop across the restore: %v, want too_old", err)
+		}
 		check(t, h.DropTable(ctx, "t"))
 		if stored := ok(admin.Companies(ctx))(t)[1].Stored; first == 0 || stored != 0 {
 			t.Errorf("the dropped table still takes %d bytes; the put had version %d", stored, first)

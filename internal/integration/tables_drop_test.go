@@ -79,8 +79,8 @@ func (f prefixFixture) interruptedDrop() {
 	if err := f.api.Dial(0).DropTable(wait.WithProgress(dying, func(string, ...any) { die() }), "big"); err == nil || !strings.Contains(err.Error(), "repeat the request") {
 		f.Fatalf("the interrupted drop: %v", err)
 	}
-	if n, err := f.h.TableCount(f.ctx, "big", ""); err != nil || n == 0 || n == 5000 {
-		f.Errorf("%d keys are left, want some: %v", n, err)
+	if n, err := f.h.TableCount(f.ctx, "big", ""); message.CodeOf(err) != message.Missing {
+		f.Errorf("a count during the drop: %d, %v", n, err)
 	}
 	if _, err := f.h.TablePut(f.ctx, "big", "a", []byte("1"), client.AnyVersion); message.CodeOf(err) != message.Missing {
 		f.Errorf("a put during the drop: %v", err)

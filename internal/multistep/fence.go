@@ -52,7 +52,7 @@ func (f *Fence) Check(d *message.Directory) error {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.newest != nil && d.Epoch <= f.newest.Epoch {
+	if f.newest != nil && d.Epoch <= f.newest.Epoch && len(f.used) > 0 { // until then, the client may find that the cluster was rolled back
 		return f.err
 	}
 	f.newest = d

@@ -1,18 +1,21 @@
 package kv
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
 	"encoding/json"
 	"math"
+	"slices"
+	"sync"
 	"sync/atomic"
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/tables"
+	"dmalloc/internal/core/tables/slots"
+	"dmalloc/internal/multistep"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -31,6 +34,11 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 	if st.Key() != nil {
 		return st.DefineOnce(ctx, func(st *Store) (message.Table, error) { return st.MakeTable(ctx, t, pack) })
 	}
+	if d := rpc.CurrentDirectory(ctx, st); d.Table(t.Name) != nil && len(st.withoutDropped(ctx, *d.Table(t.Name))) == 0 {
+		if err := st.FinishDrop(ctx, d, t.Name, d.Table(t.Name).ID, d.Fence()); err != nil {
+			return t, err
+		}
+	}
 	var id [8]byte
 	if _, err := rand.Read(id[:]); err != nil {
 		return t, err
@@ -47,6 +55,9 @@ func (st *Store) MakeTable(ctx context.Context, t message.Table, pack bool) (mes
 	if err != nil || d.Table(t.Name) == nil { // another client may have dropped it already
 		return t, err
 	}
+	soon, cancel := context.WithTimeout(ctx, rpc.StatusWait)
+	defer cancel()
+	rpc.PublishDirectory(soon, st) // a leader that does not know the definition needs the directory to serve it
 	s, err := st.findSchema(d, t.Name)
 	if err != nil {
 		return t, err
@@ -63,8 +74,8 @@ func (st *Store) ServesOldClient(ctx context.Context) (old bool) {
 	return old
 }
 
-// Drop deletes the keys of a table in all companies, and then its definition. find is FindTable or FindNamespace. After a failure
-// the table refuses changes, and Drop can be called again.
+// Drop deletes the keys of a table in all companies, and then its definition. find is FindTable or FindNamespace. If it fails
+// after it has set a marker, the nodes finish it.
 func (st *Store) Drop(ctx context.Context, name string, find func(*message.Directory, string) (*Schema, error)) error {
 	if st.InTx(ctx) {
 		return message.Errorf(message.InvalidArgument, "cannot drop a table inside a transaction")
@@ -74,33 +85,95 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 		return err
 	}
 	// Another client may finish an interrupted drop and create the table again. A retry must not drop that one.
-	id, err := idempotency.Pin(ctx, st, "table to drop", func() (string, error) { return cmp.Or(d.Table(name), new(message.Table)).ID, nil })
+	id, err := idempotency.Pin(ctx, st, "table to drop", func() (string, error) {
+		s, err := find(d, name)
+		if err != nil {
+			return "", err
+		}
+		return s.ID, s.CheckWritable()
+	})
+	if err != nil {
+		return err
+	}
+	fence, err := idempotency.Pin(ctx, st, "fence of the drop", func() (uint64, error) { return d.Fence(), nil })
 	if err != nil {
 		return err
 	}
 	return idempotency.Once(ctx, st, message.TABLEDROP, func(st *Store) error {
-		s, err := find(d, name)
-		if err != nil {
-			return err
+		if t := d.Table(name); t != nil && t.ID != id {
+			return message.Errorf(message.Missing, "%s was removed concurrently", name)
 		}
-		if err := s.CheckWritable(); err != nil {
-			return err
-		}
-		for err == nil && s.ID == id {
-			if err := st.dropOnce(ctx, s, d.Generations()); message.CodeOf(err) != message.Stale {
-				return rpc.Interrupted(err, "some of the data may be gone, so repeat the request")
-			}
-			wait.Sleep(ctx, loopBackoff) // the directory refuses until a recovery has finished
-			if d, err = st.Decided(ctx); err != nil {
-				return err
-			}
-			s, err = find(d, name)
-		}
-		return message.Errorf(message.Missing, "%s was removed concurrently", name)
+		return st.FinishDrop(ctx, d, name, id, fence)
 	})
 }
 
-// dropOnce is one attempt at Drop. It fails with Stale if a move has begun since s was read, or if a restore or a recovery
+// FinishDrop drops the table with a name and an ID, unless a restore has ended fence. It succeeds if somebody else is faster.
+func (st *Store) FinishDrop(ctx context.Context, d *message.Directory, name, id string, fence uint64) error {
+	for d.Fence() == fence {
+		s, err := st.findSchema(d, name)
+		if err == nil && s.ID == id {
+			err = st.dropOnce(multistep.At(ctx, d), s, d.Generations())
+		}
+		switch code := message.CodeOf(err); {
+		case err == nil, code == message.Missing:
+			return nil
+		case code != message.Stale && st.Directory().Generations() == d.Generations():
+			return rpc.Interrupted(err, "some of the data may be gone, so repeat the request")
+		}
+		wait.Sleep(ctx, loopBackoff) // the directory refuses until a recovery has finished
+		if d, err = st.Decided(ctx); err != nil {
+			return err
+		}
+	}
+	return multistep.ErrReplaced
+}
+
+// Catalog is Host.Catalog without the tables that are being dropped.
+func (st *Store) Catalog(ctx context.Context) (*message.Directory, error) {
+	d, err := st.Host.Catalog(ctx)
+	if err != nil {
+		return nil, err
+	}
+	d = new(*d)
+	if p := SnapshotOf(ctx); p != nil {
+		d.Tables, err = p.Tables()
+	} else {
+		d.Tables = st.withoutDropped(ctx, d.Tables...)
+	}
+	return d, err
+}
+
+// withoutDropped omits the tables that some company has marked as dropped. It waits only briefly, because listing and defining
+// tables must work while a company is down.
+func (st *Store) withoutDropped(ctx context.Context, all ...message.Table) []message.Table {
+	ctx, cancel := context.WithTimeout(ctx, rpc.StatusWait)
+	defer cancel()
+	var checks []byte
+	var widest Schema
+	for _, t := range all {
+		checks = message.AppendItem(checks, &message.Item{Kind: message.CheckKey, Key: slots.MarkerOf(&t)})
+		widest.Span = max(widest.Span, t.Reach())
+	}
+	var dropped sync.Map
+	_ = wait.Each(widest.CompanyIDs(), func(c message.CompanyID) error {
+		m := message.New(message.REFRESH)
+		m.Data = checks
+		a, err := rpc.Ask(ctx, st, c, m)
+		if err != nil {
+			return err
+		}
+		marked, err := message.ParseRefreshRows(a.Data, uint64(len(all)))
+		for _, x := range marked {
+			if k, _ := st.ReadKey(ctx, c, slots.MarkerOf(&all[x.Item])); k.Version != 0 && k.Kind == markerDropped {
+				dropped.Store(all[x.Item].ID, true)
+			}
+		}
+		return err
+	})
+	return slices.DeleteFunc(slices.Clone(all), func(t message.Table) bool { _, is := dropped.Load(t.ID); return is })
+}
+
+// dropOnce is one attempt at Drop. It fails if a move has begun since s was read, or if a restore or a recovery
 // may have brought deleted keys back. generations is that of the directory that s is from.
 func (st *Store) dropOnce(ctx context.Context, s *Schema, generations uint64) error {
 	err := st.Covering(ctx, s, func(s *Schema) error {

@@ -85,7 +85,7 @@ func CheckNames(ctx context.Context, d *message.Directory) error {
 // directories planned and now. planned and key may be nil. It skips the tables that key has pinned: the directory has checked those
 // against restores, and a retry must reach its stored reply even if the table has been dropped since.
 func CheckTables(planned *message.Directory, key *idempotency.Key, now *message.Directory, data []byte) error {
-	if planned == nil || planned.Fence() == now.Fence() {
+	if planned == nil || planned.Fence() == now.Fence() && planned.Epoch <= now.Epoch { // a rollback lowers the epoch
 		return nil
 	}
 	for i := range planned.Tables {

@@ -45,6 +45,10 @@ func (c *Company) scan(m *message.Message) *message.Message {
 		return a
 	}
 	x, a := &items[0], (&Result{Index: c.index}).Answer(m)
+	// Only a drop, which scans to the end of all key spaces, may see what is left of its table.
+	if len(x.Key) > message.TableID && len(x.Last) > message.TableID && x.Last[message.TableID] != 0xff && c.isDropped(x.Key) {
+		return m.Answer(message.Missing, "the table or namespace has been dropped; run `kv tables` to list the others")
+	}
 	var stop []byte
 	if message.ScanMode(m.Value) != message.ScanTotal {
 		read := func(at message.Addr, value []byte) { c.pages.ReadAt(c.off(at), value) }

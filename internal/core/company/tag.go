@@ -245,7 +245,7 @@ func (c *Company) readTags(m *message.Message) *message.Message {
 // TagState reports the state of an entry's tag.
 func (c *Company) TagState(n message.Name) message.TagState {
 	switch x, ok := c.tagAt(n.Address); {
-	case !ok || x.ID != n.Tag:
+	case !ok || x.ID != n.Tag || n.Name != "" && n.Name != x.Name: // a cluster that has been rolled back issues tags again
 		return message.TagEnded
 	case x.Wait == waitAdopting:
 		return message.TagAdopting

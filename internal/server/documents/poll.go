@@ -129,7 +129,8 @@ func (q *longPoll) wait(more <-chan struct{}) *message.Message {
 	if a, _ := q.try(); a != nil {
 		return a
 	}
-	return q.response(nil, q.cursor, false)
+	applied := q.r.Status().Applied // less than the cursor only if the cluster has been rolled back
+	return q.response(nil, min(q.cursor, applied), applied < q.cursor)
 }
 
 // handleLiveFeed serves a FEED for live documents, which only the leader knows.

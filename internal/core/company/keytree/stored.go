@@ -143,11 +143,11 @@ func (s *Stored) get(names []image.Name, depth int) (*parsed, error) {
 
 // LeafKeys returns the keys in a chunk, or nil if it does not have the form of a leaf. They point into the chunk.
 // size is the leaf's part of Sizes.Of.
-func LeafKeys(piece image.Piece) (keys [][]byte, size uint64) {
+func LeafKeys(piece image.Piece) (keys [][]byte, entries []Entry, size uint64) {
 	if p, err := parse(piece); err == nil {
-		return p.keys, p.size()
+		return p.keys, p.entries, p.size()
 	}
-	return nil, 0
+	return nil, nil, 0
 }
 
 func parse(piece image.Piece) (*parsed, error) {

@@ -6,6 +6,7 @@ import (
 
 	"dmalloc/internal/core/company/keytree"
 	"dmalloc/internal/core/snapshots/image"
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
 )
 
@@ -13,15 +14,17 @@ import (
 // it is, so Census counts the keys of every chunk that looks like a leaf, and later adds up those in the companies' trees.
 // The zero value is ready to use.
 type Census struct {
-	lists  map[image.Name][]image.Name
-	leaves map[image.Name][]tableKeys
-	sizes  map[image.Name]uint64
+	Dropped []string // the IDs of the tables that were being dropped; set by Keys
+	lists   map[image.Name][]image.Name
+	leaves  map[image.Name][]tableKeys
+	sizes   map[image.Name]uint64
 }
 
 // tableKeys is the number of users' keys of one table.
 type tableKeys struct {
-	table [message.TableID]byte
-	keys  uint64
+	table   [message.TableID]byte
+	keys    uint64
+	dropped bool
 }
 
 // Take is the last argument of ReadFile.
@@ -35,15 +38,18 @@ func (c *Census) Take(name image.Name, p image.Piece) error {
 		c.lists[name] = slices.Clone(names)
 		return err
 	case image.Bytes:
-		if keys, size := keytree.LeafKeys(p); keys != nil {
-			c.leaves[name], c.sizes[name] = countKeys(keys), size
+		if keys, entries, size := keytree.LeafKeys(p); keys != nil {
+			c.leaves[name], c.sizes[name] = countKeys(keys, entries), size
 		}
 	}
 	return nil
 }
 
-func countKeys(sorted [][]byte) (all []tableKeys) {
-	for _, key := range sorted {
+func countKeys(sorted [][]byte, entries []keytree.Entry) (all []tableKeys) {
+	for i, key := range sorted {
+		if slots.IsMarker(key) && entries[i].Kind == slots.MarkerDropped {
+			all = append(all, tableKeys{table: [message.TableID]byte(key), dropped: true})
+		}
 		if len(key) <= message.TableID || key[message.TableID] != message.TableKeys {
 			continue
 		}
@@ -77,7 +83,10 @@ func (c *Census) Keys(f File) (_ map[string]uint64, size uint64) {
 		pending = pending[:len(pending)-1]
 		size += c.sizes[name]
 		for _, t := range c.leaves[name] {
-			counts[hex.EncodeToString(t.table[:])] += t.keys
+			id := hex.EncodeToString(t.table[:])
+			if counts[id] += t.keys; t.dropped {
+				c.Dropped = append(c.Dropped, id)
+			}
 		}
 		if _, again := seen[name]; !again { // a forged file could repeat a list at every level
 			seen[name], pending = struct{}{}, append(pending, c.lists[name]...)

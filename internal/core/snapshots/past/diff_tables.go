@@ -2,6 +2,7 @@ package past
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"slices"
@@ -28,7 +29,12 @@ func (t *tableDiff) either() *message.Table {
 
 // tables reports tables and namespaces by name, each followed by its keys or documents.
 func (d *differ) tables(yield func(Change) error) error {
-	all := pairTables(d.from.Record.Tables, d.to.Record.Tables)
+	from, errFrom := d.from.Tables()
+	to, errTo := d.to.Tables()
+	if err := cmp.Or(errFrom, errTo); err != nil {
+		return err
+	}
+	all := pairTables(from, to)
 	for _, t := range all {
 		if err := d.findKeys(t); err != nil {
 			return err
@@ -76,9 +82,8 @@ func (d *differ) report(t *tableDiff, yield func(Change) error) error {
 	}
 	c := Change{Kind: whole + action(t.from != nil, t.to != nil), Name: t.either().Name, Added: counts["added"], Removed: counts["removed"], Changed: counts["changed"], Expired: t.expired}
 	if t.from != nil && t.to != nil {
-		var err error
-		if c.Detail, err = d.definition(t); err != nil || c.Detail == "" && len(t.keys) == 0 {
-			return err
+		if c.Detail = t.definition(); c.Detail == "" && len(t.keys) == 0 {
+			return nil
 		}
 	}
 	kind, err := tables.ParseKey(t.either().Key)
@@ -101,7 +106,7 @@ func (d *differ) report(t *tableDiff, yield func(Change) error) error {
 }
 
 // definition names what differs about a table itself.
-func (d *differ) definition(t *tableDiff) (string, error) {
+func (t *tableDiff) definition() string {
 	var differences []string
 	if !slices.EqualFunc(t.from.Types, t.to.Types, func(a, b json.RawMessage) bool { return bytes.Equal(a, b) }) {
 		differences = append(differences, "type")
@@ -109,33 +114,7 @@ func (d *differ) definition(t *tableDiff) (string, error) {
 	if a, b := t.from.Pager, t.to.Pager; a != nil && (a.Kind != b.Kind || !bytes.Equal(a.Options, b.Options)) {
 		differences = append(differences, "pager")
 	}
-	was, err := d.from.beingRemoved(t.from)
-	if err != nil {
-		return "", err
-	}
-	is, err := d.to.beingRemoved(t.to)
-	if was != is {
-		differences = append(differences, "unfinished removal")
-	}
-	return strings.Join(differences, ", "), err
-}
-
-// The client marks a table that it has begun to remove with a value of the kind markRemoved, in the key space spaceMark.
-const (
-	spaceMark   = 0
-	markRemoved = 1
-)
-
-// beingRemoved reports whether the removal of a table has begun, after which the table refuses changes.
-func (h *Heap) beingRemoved(t *message.Table) (bool, error) {
-	for _, id := range h.Record.Companies {
-		for c, err := range h.cells(t, id, spaceMark) {
-			if err != nil || c.Kind == markRemoved {
-				return err == nil, err
-			}
-		}
-	}
-	return false, nil
+	return strings.Join(differences, ", ")
 }
 
 // keyRange returns the bounds of one of a table's key spaces.

@@ -10,6 +10,7 @@ import (
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/snapshots/image"
 	"dmalloc/internal/core/tables"
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
 )
 
@@ -95,8 +96,8 @@ func (o *oneTable) diff(from, to *Heap) (all []Change) {
 func TestDiffReportsUnfinishedRemoval(t *testing.T) {
 	o := newOneTable(t)
 	before := o.snap()
-	o.change([]message.Item{{Kind: message.SetKey, Key: append([]byte(tableID), spaceMark), Value: markRemoved}})
-	if got, want := o.diff(before, o.snap()), []Change{{Kind: "table_changed", Name: "t", Detail: "unfinished removal"}}; !slices.Equal(got, want) {
+	o.change([]message.Item{{Kind: message.SetKey, Key: slots.MarkerKey(tableID), Value: slots.MarkerDropped}})
+	if got, want := o.diff(before, o.snap()), []Change{{Kind: "table_removed", Name: "t"}}; !slices.Equal(got, want) {
 		t.Errorf("%+v", got)
 	}
 }

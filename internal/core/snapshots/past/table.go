@@ -8,6 +8,7 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/company/keytree"
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
 )
 
@@ -62,6 +63,30 @@ func (h *Heap) entry(id message.CompanyID, key []byte) (found keytree.Entry, err
 	return found, err
 }
 
+var errDropped = message.Errorf(message.Missing, "the table or namespace was being dropped when the snapshot was taken; use an earlier snapshot")
+
+// checkWhole fails if a company had begun to drop the table of a key.
+func (h *Heap) checkWhole(id message.CompanyID, key []byte) error {
+	marker, err := h.entry(id, slots.MarkerKey(string(key[:min(len(key), message.TableID)])))
+	if marker.Kind == slots.MarkerDropped {
+		return errDropped
+	}
+	return err
+}
+
+// Tables returns the tables and namespaces, except those that were being dropped.
+func (h *Heap) Tables() ([]message.Table, error) {
+	var failed error
+	all := slices.DeleteFunc(slices.Clone(h.Record.Tables), func(t message.Table) bool {
+		return slices.ContainsFunc(h.Record.Companies, func(id message.CompanyID) bool {
+			marker, err := h.entry(id, slots.MarkerOf(&t))
+			failed = cmp.Or(failed, err)
+			return failed != nil || marker.Kind == slots.MarkerDropped
+		})
+	})
+	return all, failed
+}
+
 // readValue fills value from a company whose part has been read.
 func (h *Heap) readValue(id message.CompanyID, at message.Addr, value []byte) error {
 	return h.parts[id].read(h.src, value, uint64(at-id.Base()))
@@ -75,7 +100,7 @@ func (h *Heap) Get(id message.CompanyID, key []byte) (value []byte, kind, versio
 		return nil, 0, 0, refused.Err()
 	}
 	e, err := h.entry(id, key)
-	if err == nil && e.Size() > 0 {
+	if err = cmp.Or(err, h.checkWhole(id, key)); err == nil && e.Size() > 0 {
 		value = make([]byte, e.Size())
 		err = h.readValue(id, e.At, value)
 	}
@@ -115,7 +140,7 @@ func (h *Heap) Scan(id message.CompanyID, m *message.Message) (*message.Message,
 		},
 		Read: func(at message.Addr, value []byte) { errValues = h.readValue(id, at, value) },
 	}, m, &items[0], a)
-	if err := cmp.Or(errKeys, errValues); err != nil {
+	if err := cmp.Or(errKeys, errValues, h.checkWhole(id, items[0].Key)); err != nil {
 		return nil, err
 	}
 	return a, nil

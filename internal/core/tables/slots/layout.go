@@ -2,6 +2,7 @@ package slots
 
 import (
 	"cmp"
+	"encoding/hex"
 	"hash/crc32"
 	"strings"
 
@@ -31,6 +32,12 @@ const Returning = 1
 
 // MarkerKey returns the stored key of a table's marker. prefix is the table's ID in binary.
 func MarkerKey(prefix string) []byte { return append([]byte(prefix), 0) }
+
+// MarkerOf is MarkerKey for a definition.
+func MarkerOf(t *message.Table) []byte {
+	id, _ := hex.DecodeString(t.ID) // no client can have stored anything under an invalid ID
+	return MarkerKey(string(id))
+}
 
 // RecordKey returns the stored key of a table's placement record.
 func RecordKey(prefix string) []byte { return append([]byte(prefix), 0, 1) }

@@ -72,7 +72,7 @@ func (s *salvager) settleTables() error {
 			}
 		}
 		if dropped {
-			s.warn("%s was being dropped, and may lack keys; drop it again after the restore", t.Name)
+			s.warn("%s was being dropped; the nodes will finish that after the restore", t.Name)
 		}
 		if dropped || t.Moves == 0 && len(records) == 0 {
 			continue

@@ -1,7 +1,6 @@
 package fence
 
 import (
-	"iter"
 	"slices"
 
 	"dmalloc/internal/core/tables/slots"
@@ -23,45 +22,44 @@ func (x access) touches(t *message.Table, sorted []int) bool {
 	return found
 }
 
-// accesses lists what a request reads and writes of tables. It leaves out markers, and the steps of moves and repairs.
-func (c *catalog) accesses(m *message.Message) iter.Seq[access] {
-	return func(yield func(access) bool) {
-		key := func(key []byte, kind uint64) bool {
-			if !slots.Placed(key) {
-				return true
-			}
-			if key[message.TableID] != message.TableKeys {
-				kind = 0
-			}
-			return yield(access{key: key, kind: uint16(kind)}) // clients keep flags above the type
+// accesses yields what a request reads and writes of tables. It leaves out markers, and the steps of moves and repairs.
+func (c *catalog) accesses(m *message.Message, yield func(access) bool) {
+	key := func(key []byte, kind uint64) bool {
+		if !slots.Placed(key) {
+			return true
 		}
-		switch m.Op {
-		case message.GET:
-			key(m.Data, 0)
-		case message.BATCH, message.GATHER:
-			var x message.Element
-			for all := m.Elements(); (m.Value == uint64(message.CHANGE) || m.Value == uint64(message.GET)) && all.Next(&x) && key(x.Key, x.Type); {
+		if key[message.TableID] != message.TableKeys {
+			kind = 0
+		}
+		return yield(access{key: key, kind: uint16(kind)}) // clients keep flags above the type
+	}
+	switch m.Op {
+	case message.GET:
+		key(m.Data, 0)
+	case message.BATCH, message.GATHER:
+		var x message.Element
+		for all := m.Elements(); (m.Value == uint64(message.CHANGE) || m.Value == uint64(message.GET)) && all.Next(&x) && key(x.Key, x.Type); {
+		}
+	case message.CHANGE, message.PREPARE, message.LOOK, message.SCAN, message.REFRESH, message.PIN:
+		var buffer [4]message.Item                            // enough for a change of one key
+		items, _ := message.ParseItemsInto(buffer[:], m.Data) // the company refuses invalid ones
+		if slices.ContainsFunc(items, func(x message.Item) bool { return x.Kind == message.SetKey && slots.IsRecord(x.Key) }) {
+			return
+		}
+		for i, more := 0, true; i < len(items) && more; i++ {
+			switch x := &items[i]; {
+			case (x.Kind == message.CheckKeys || x.Kind == message.DropKeys) && len(x.Key) >= message.TableID:
+				more = yield(access{key: x.Key, whole: true})
+			case x.Kind == message.SetKey:
+				more = key(x.Key, x.Value)
+			default:
+				more = key(x.Key, 0)
 			}
-		case message.CHANGE, message.PREPARE, message.LOOK, message.SCAN, message.REFRESH, message.PIN:
-			items, _ := message.ParseItems(m.Data) // the company refuses invalid ones
-			if slices.ContainsFunc(items, func(x message.Item) bool { return x.Kind == message.SetKey && slots.IsRecord(x.Key) }) {
+		}
+	case message.FEED, message.SNAP:
+		for id, t := range c.byID {
+			if covers(m, id, t) && !yield(access{key: []byte(id), whole: true}) {
 				return
-			}
-			for i, more := 0, true; i < len(items) && more; i++ {
-				switch x := &items[i]; {
-				case (x.Kind == message.CheckKeys || x.Kind == message.DropKeys) && len(x.Key) >= message.TableID:
-					more = yield(access{key: x.Key, whole: true})
-				case x.Kind == message.SetKey:
-					more = key(x.Key, x.Value)
-				default:
-					more = key(x.Key, 0)
-				}
-			}
-		case message.FEED, message.SNAP:
-			for id, t := range c.byID {
-				if covers(m, id, t) && !yield(access{key: []byte(id), whole: true}) {
-					return
-				}
 			}
 		}
 	}

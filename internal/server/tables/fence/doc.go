@@ -1,12 +1,13 @@
 // Package fence refuses the requests that a company would answer wrongly, because the request or the company is out of date. The
 // checks run on the node, before the log, so they apply in every cluster format and to every client.
 //
-//	FENCE1  A request that was planned before the last restore is refused with Stale.
-//	FENCE2  After a restore, a key whose table or type does not exist is refused with Missing.
+//	FENCE1  A request that was planned before the last restore, or after one that a rollback has undone, is refused with Stale.
+//	FENCE2  A key whose table or type does not exist is refused with Missing.
 //	FENCE3  A company that has been rolled back serves no key that it may have given away, until it has been repaired.
 //	FENCE4  A client from before format 6 gets no reply that it would misread because keys have moved.
 //	FENCE5  A pre-format-7 client's keyed request leaves a tombstone when its reply is evicted, like that of a current client.
+//	FENCE6  A leader whose company has marked a table as dropped finishes the drop, unless the client does.
 //
-// A company in generation 0 has never been restored or recovered, and its requests cost one comparison. Each running repair has a
-// goroutine. Next: package plan, the client's part of FENCE1, and package slots.
+// Checking a put or a get allocates nothing. One goroutine finishes drops, and each running repair has
+// another. Next: package plan, the client's part of FENCE1, and package slots.
 package fence

@@ -1,6 +1,8 @@
 package fence
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -12,15 +14,20 @@ import (
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/stall"
 	"dmalloc/message"
 )
 
 const directoryTimeout = 2 * time.Second
 
+// Refreshed is the text of a refusal whose cause is gone, so that the node can serve the request again at once.
+const Refreshed = "the node has only now received the definition of the table; nothing was changed; try again"
+
 // Guard checks the requests of one node.
 type Guard struct {
 	host           service.Host
 	freshDirectory func(context.Context) (*message.Directory, error)
+	stalls         *stall.Watch
 	catalog        atomic.Pointer[catalog]
 
 	mu      sync.Mutex // guards what follows
@@ -28,8 +35,8 @@ type Guard struct {
 }
 
 // New returns a node's Guard. freshDirectory must read the directory linearizably and update the node's copy.
-func New(host service.Host, freshDirectory func(context.Context) (*message.Directory, error)) *Guard {
-	return &Guard{host: host, freshDirectory: freshDirectory, repairs: map[message.CompanyID]*repairs{}}
+func New(host service.Host, stalls *stall.Watch, freshDirectory func(context.Context) (*message.Directory, error)) *Guard {
+	return &Guard{host: host, stalls: stalls, freshDirectory: freshDirectory, repairs: map[message.CompanyID]*repairs{}}
 }
 
 // catalog has the tables of one directory by their binary IDs.
@@ -54,7 +61,7 @@ func (g *Guard) tables() *catalog {
 
 // Admits reports whether replica r may serve m. Otherwise it replies.
 func (g *Guard) Admits(r *owner.Replica, m *message.Message, reply service.Reply) bool {
-	if r.Generation == 0 {
+	if r.Generation == 0 && m.Op == message.FEED { // only FENCE3 applies
 		return true
 	}
 	code, why := g.check(r, m)
@@ -64,11 +71,13 @@ func (g *Guard) Admits(r *owner.Replica, m *message.Message, reply service.Reply
 	case code == message.Missing && !r.Leads():
 		reply(r.NotLeader(m))
 	case code == message.Missing: // the table may be newer than this node's directory, or its marker newer than the replica
+		received := g.stalls.Now()
 		g.host.Slow(m, reply, directoryTimeout, func(ctx context.Context) (*message.Message, error) {
 			if _, err := g.freshDirectory(ctx); err == nil && r.CatchUp(ctx) == nil {
 				if code, why := g.check(r, m); code != message.Done {
 					return m.Answer(code, why), nil
 				}
+				return cmp.Or(g.host.RejectLate(m, received), m.Answer(message.Unavailable, Refreshed)), nil
 			}
 			return m.Answer(message.Unavailable, fmt.Sprintf("node %s does not have the current definition of the table yet; nothing was changed; try again", g.host.ID())), nil
 		})
@@ -81,35 +90,34 @@ func (g *Guard) Admits(r *owner.Replica, m *message.Message, reply service.Reply
 // check returns the refusal of a request, or Done.
 func (g *Guard) check(r *owner.Replica, m *message.Message) (code message.Code, why string) {
 	c := g.tables()
-	if hasFence(m) && m.Fence() < c.Fence() { // FENCE1
-		return message.Stale, "the heap has been restored since the client read the directory; nothing was changed"
+	if hasFence(m) && m.Fence() != c.Fence() { // FENCE1
+		return message.Stale, "the heap has been restored or rolled back since the client read the directory; nothing was changed; try again, or connect again"
 	}
-	if c.Fence() == 1 && !c.KeysMoved {
-		return message.Done, ""
-	}
+	const replaced = "because the heap has been restored or rolled back; nothing was changed; try again, or connect again"
 	// A batch has thousands of keys of one table, which is looked up once.
-	var id string
+	var id []byte
 	var t *message.Table
 	var surplus []int
-	for x := range c.accesses(m) {
-		if id != string(x.key[:message.TableID]) {
-			id = string(x.key[:message.TableID])
-			if t, surplus = c.byID[id], nil; t != nil {
-				surplus = g.surplus(r, id, t)
-			} else if c.Fence() > 1 && m.Op != message.FEED && !reserved(id) && !dropped(r, id) { // FENCE2
-				return message.Missing, "the table no longer exists, because the heap has been restored; nothing was changed; try again, or connect again"
+	c.accesses(m, func(x access) bool {
+		if !bytes.Equal(id, x.key[:message.TableID]) {
+			id = x.key[:message.TableID]
+			if t, surplus = c.byID[string(id)], nil; t != nil && r.Generation > 0 {
+				surplus = g.surplus(r, string(id), t)
+			} else if t == nil && !reserved(string(id)) && !dropped(r, string(id)) { // FENCE2
+				code, why = message.Missing, "the table no longer exists, "+replaced
 			}
 		}
 		switch {
 		case t == nil:
-		case c.Fence() > 1 && int(x.kind) > len(t.Types): // FENCE2
-			return message.Missing, fmt.Sprintf("table %s has no type version %d, because the heap has been restored; nothing was changed; try again, or connect again", t.Name, x.kind)
+		case int(x.kind) > len(t.Types): // FENCE2
+			code, why = message.Missing, fmt.Sprintf("table %s has no type version %d, %s", t.Name, x.kind, replaced)
 		case len(surplus) > 0 && x.touches(t, surplus): // FENCE3
-			g.repair(r, id, t)
-			return message.Unavailable, fmt.Sprintf("company %s has been recovered or restored, and is checking which keys of %s have moved to other companies; nothing was changed; try again", r.ID, t.Name)
+			g.repair(r, string(id), t)
+			code, why = message.Unavailable, fmt.Sprintf("company %s has been recovered or restored, and is checking which keys of %s have moved to other companies; nothing was changed; try again", r.ID, t.Name)
 		}
-	}
-	return message.Done, ""
+		return code == message.Done
+	})
+	return code, why
 }
 
 // hasFence reports whether the Term of a request is the fence of its plan.

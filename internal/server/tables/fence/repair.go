@@ -3,6 +3,7 @@ package fence
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 	"weak"
 
@@ -51,7 +52,7 @@ func (g *Guard) surplus(r *owner.Replica, id string, t *message.Table) []int {
 	if len(surplus) == 0 {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		x.done[id] = true
+		x.done[strings.Clone(id)] = true // so that the caller need not allocate id
 	}
 	return surplus
 }

@@ -1,0 +1,163 @@
+package integration_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/core/snapshots/past"
+	"dmalloc/internal/core/tables/slots"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/message"
+)
+
+// halfDrop does what a client of any release has done if it dies early in a drop: it marks the table in company 2 only.
+func halfDrop(t *testing.T, h *client.Conn, name string) {
+	id := ok(hex.DecodeString(ok(h.Decided(t.Context()))(t).Table(name).ID))(t)
+	m := message.New(message.CHANGE)
+	m.Data = message.AppendItem(nil, &message.Item{Kind: message.SetKey, Key: slots.MarkerKey(string(id)), Value: slots.MarkerDropped})
+	check(t, ok(h.Forward(t.Context(), 2, m))(t).Err())
+}
+
+// fillTableAndNamespace creates the table t and the namespace n with 8 keys each.
+func fillTableAndNamespace(t *testing.T, h *client.Conn) {
+	makeTable(t.Context(), t, h, "t")
+	ok(h.MakeNamespace(t.Context(), "n", message.Pager{}))(t)
+	for i := range 8 {
+		check(t, tableStore(h.Heap, "t").put(t.Context(), fmt.Sprint("k", i)))
+		check(t, namespaceStore(h.Heap, "n").put(t.Context(), fmt.Sprint("k", i)))
+	}
+}
+
+func TestNodesFinishAnAbandonedDrop(t *testing.T) {
+	for _, format := range []int{5, 6, directory.Latest} {
+		testcluster.Subtest(t, fmt.Sprint(format), func(t *testing.T) {
+			_, c := startNode(t, format, 2)
+			ctx, h := t.Context(), c.Dial(0)
+			fillTableAndNamespace(t, h)
+			ok(h.MakeNamespace(ctx, "kept", message.Pager{Kind: "readonly"}))(t) // it has markers too
+			halfDrop(t, h, "t")
+			halfDrop(t, h, "n")
+			snapshot := ok(h.Snap(ctx, ""))(t).ID
+			for view, ctx := range map[string]context.Context{"heap": ctx, "snapshot": client.WithPast(ctx, ok(h.Past(ctx, snapshot))(t))} {
+				if all := ok(h.Tables(ctx))(t); len(all) != 1 {
+					t.Errorf("the %s lists %d tables, want only kept", view, len(all))
+				}
+				errs := map[string]error{}
+				_, errs["count"] = h.TableCount(ctx, "t", "")
+				_, errs["list"] = tableStore(h.Heap, "t").list(ctx)
+				_, errs["documents"] = namespaceStore(h.Heap, "n").list(ctx)
+				_, errs["export"] = h.ExportTable(ctx, "t", io.Discard, client.ExportOptions{})
+				for reader, err := range errs {
+					if message.CodeOf(err) != message.Missing {
+						t.Errorf("%s in the %s: %v, want missing", reader, view, err)
+					}
+				}
+			}
+			var file bytes.Buffer
+			var census past.Census
+			ok(h.SaveSnapshot(ctx, &file, snapshot, "", func(string) {}))(t)
+			if keys, _ := census.Keys(ok(past.ReadFile(&file, nil, census.Take))(t)); keys != nil && len(census.Dropped) != 2 {
+				t.Errorf("the file has the dropped tables %v, want two", census.Dropped)
+			}
+			for range 2 {
+				c.WaitDirectory("the drops to finish", func(d *message.Directory) bool { return len(d.Tables) == 1 && d.Table("kept") != nil })
+				if stored := ok(h.Companies(ctx))(t)[1].Stored; stored != 0 {
+					t.Errorf("the dropped tables still take %d bytes", stored)
+				}
+				ok(h.Restore(ctx, snapshot))(t)
+			}
+		})
+	}
+}
+
+func TestCreatingAHalfDroppedTable(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		ctx, c := startNode(t, directory.Latest, 2)
+		h := c.Dial(0)
+		fillTableAndNamespace(t, h)
+		halfDrop(t, h, "t")
+		makeTable(ctx, t, &client.Conn{Heap: h.Idempotent(message.ClientID{1})}, "t")
+		time.Sleep(10 * time.Second)
+		if n := ok(h.TableCount(ctx, "t", ""))(t); n != 0 {
+			t.Errorf("the new table has %d keys", n)
+		}
+	})
+}
+
+func TestDropSucceedsIfANodeIsFaster(t *testing.T) {
+	for _, kind := range []string{"plain", "keyed", "retried"} {
+		testcluster.Subtest(t, kind, func(t *testing.T) {
+			ctx, c := startNode(t, directory.Latest, 2)
+			h := c.Dial(0)
+			fillTableAndNamespace(t, h)
+			table := ok(h.Decided(ctx))(t).Table("t")
+			first, die := context.WithCancel(ctx)
+			defer die()
+			var waited atomic.Bool
+			h.SetTrace(func(e client.Event) {
+				if e.Message != nil && e.Message.Op == message.SCAN && !waited.Swap(true) {
+					if time.Sleep(10 * time.Second); kind == "retried" {
+						die()
+					}
+				}
+			})
+			if kind == "plain" {
+				check(t, h.DropTable(ctx, "t"))
+				check(t, h.Change(ctx, message.TABLEDROP, table)) // the last step of a released client
+				return
+			}
+			if err := h.Idempotent(message.ClientID{1}).DropTable(first, "t"); (err != nil) != (kind == "retried") {
+				t.Errorf("the first attempt: %v", err)
+			}
+			check(t, h.Idempotent(message.ClientID{1}).DropTable(ctx, "t"))
+		})
+	}
+}
+
+func TestDropSparesARestoredTable(t *testing.T) {
+	for _, format := range []int{6, directory.Latest} {
+		for _, step := range []message.Op{message.CHANGE, message.SCAN, message.TABLEDROP} {
+			for _, who := range []string{"client", "keyed", "node"} {
+				testcluster.Subtest(t, fmt.Sprint(format, " ", step, " ", who), func(t *testing.T) {
+					_, c := startNode(t, format, 2)
+					ctx, admin, h := t.Context(), c.Dial(0), c.Dial(0).Heap
+					fillTableAndNamespace(t, admin)
+					snapshot := ok(admin.Snap(ctx, ""))(t).ID
+					if who == "node" {
+						h = c.Heap()
+					}
+					var restored atomic.Bool
+					h.SetTrace(func(e client.Event) {
+						if e.Message != nil && e.Message.Op == step && !restored.Swap(true) {
+							ok(admin.Restore(ctx, snapshot))(t)
+						}
+					})
+					switch who {
+					case "node":
+						halfDrop(t, admin, "t")
+					case "keyed":
+						_ = h.Idempotent(message.ClientID{1}).DropTable(ctx, "t")
+						h = h.Idempotent(message.ClientID{1})
+						fallthrough
+					default:
+						if h.DropTable(ctx, "t") == nil {
+							t.Error("the drop has reported success")
+						}
+					}
+					time.Sleep(12 * time.Second)
+					if n := ok(admin.TableCount(ctx, "t", ""))(t); n != 8 || !restored.Load() {
+						t.Errorf("%d of 8 keys are left; restored: %t", n, restored.Load())
+					}
+				})
+			}
+		}
+	}
+}

@@ -1,0 +1,62 @@
+package fence
+
+import (
+	"encoding/json"
+	"slices"
+	"time"
+
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/internal/sys/coalesce"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// dropInterval is the time between two searches for unfinished drops. A client has at least that long to finish its own.
+const dropInterval = 2 * time.Second
+
+// Service returns the callbacks that the node must call.
+func (g *Guard) Service() service.Service {
+	return service.Service{Name: "fence", Run: g.finishDrops, Handlers: map[message.Op]service.Handler{message.TABLEDROP: g.handleDrop}}
+}
+
+// finishDrops keeps FENCE6. The search reads only local replicas, so it wakes no idle company.
+func (g *Guard) finishDrops() {
+	ctx := wait.WithStepTimeout(g.host.Context(), service.QueryTimeout)
+	for marked := []string(nil); wait.Sleep(ctx, coalesce.Until(dropInterval)); {
+		c, replicas, before := g.tables(), g.host.Replicas(), marked
+		marked = nil
+		for id, t := range c.byID {
+			if !slices.ContainsFunc(replicas, func(r *owner.Replica) bool {
+				listed := c.Company(r.ID) // a marker from before a restore says nothing about the restored table
+				return r.Leads() && listed != nil && listed.Generation == r.Generation && dropped(r, id)
+			}) {
+				continue
+			}
+			if marked = append(marked, id); slices.Contains(before, id) {
+				if err := g.host.Heap().FinishDrop(ctx, c.Directory, t); err != nil && ctx.Err() == nil {
+					g.host.Log().Warn("failed to finish a drop", "table", t.Name, "error", err)
+				}
+			}
+		}
+	}
+}
+
+// handleDrop serves TABLEDROP.
+func (g *Guard) handleDrop(m *message.Message, reply service.Reply) {
+	var q message.TableDrop
+	if d := g.host.Directory(); d.Format() < message.DropGenerationsFormat && // later, the directory checks this itself
+		json.Unmarshal(m.Data, &q) == nil && q.Generations != nil && *q.Generations < d.Generations() {
+		a := m.Answer(message.Stale, "a company was restored or recovered during the drop")
+		a.Index = d.Epoch // tells the client that the refusal is final
+		reply(a)
+		return
+	}
+	g.host.Submit(m, func(a *message.Message) {
+		if a.Status == message.Missing { // a node was faster, which an older client would report as a failure
+			a = m.Answer(message.Done, "")
+			a.Token = m.Token
+		}
+		reply(a)
+	})
+}
