@@ -62,6 +62,7 @@ func Operations() []Operation {
 		{Name: "widen a packed heap", perform: func(r *run) { widen(r); outage(kill)(r) }, packed: true},
 		{Name: "node add and remove in a packed heap", perform: addAndRemove, packed: true},
 		{Name: "sql", perform: queryPageTables},
+		{Name: "abandoned drop", perform: abandonDrop},
 		{Name: "killed restore", perform: killedRestore},
 	}
 }
