@@ -191,6 +191,7 @@ func (n *Node) Status() message.NodeStatus {
 			x.Lacking = n.fence.Lacking(x.Company)
 		}
 	}
+	s.Missing = n.services.Missing() // after the replicas, so that it covers each of them
 	return s
 }
 
