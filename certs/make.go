@@ -61,7 +61,11 @@ func makeAll(dir string, hosts []string, nodes int, now time.Time) (err error) {
 	}
 	all := roles(nodes)
 	if have := firstExisting(dir, all); have != "" {
-		return fileError(message.InvalidArgument, filepath.Join(dir, have), "already exists and will not be overwritten; choose an empty directory, or use --renew")
+		advice := "use --renew"
+		if !exists(filepath.Join(dir, authorityCertificate)) { // CERTS1
+			advice = "delete this one if an interrupted `dmalloc certs` left it without " + authorityCertificate
+		}
+		return fileError(message.InvalidArgument, filepath.Join(dir, have), "already exists and will not be overwritten; choose an empty directory, or %s", advice)
 	}
 	// Creating the key file exclusively lets only one of several concurrent calls proceed.
 	claim, err := os.OpenFile(filepath.Join(dir, authorityKey), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)

@@ -127,7 +127,11 @@ func TestMakeOverwritesNothing(t *testing.T) {
 		}
 	}
 	dir := makeTestCerts(t, 1)
-	expectError(t, Make(dir, nil, 1), message.InvalidArgument, "already exists")
+	expectError(t, Make(dir, nil, 1), message.InvalidArgument, "already exists", "--renew")
+	if err := os.Remove(filepath.Join(dir, "ca.crt")); err != nil {
+		t.Fatal(err)
+	}
+	expectError(t, Make(dir, nil, 1), message.InvalidArgument, "already exists", "interrupted")
 }
 
 // Of several concurrent calls for one directory, exactly one succeeds, and its files are complete (CERTS1).
