@@ -179,7 +179,9 @@ func (d *deployment) follow(heading string, engine func(line string)) {
 			} else if strings.HasPrefix(line, "docker ") || strings.HasPrefix(line, "kubectl ") {
 				engine(line)
 			} else {
-				d.sh(`cd "$1"; PATH=$2:$PATH; `+strings.TrimPrefix(line, "sudo "), d.work, filepath.Dir(binary))
+				line = strings.TrimPrefix(line, "sudo ")
+				twice := line + "\n" + refusedWhenDone.ReplaceAllString(line, "$0 || true")
+				d.sh(`cd "$1"; PATH=$2:$PATH; `+twice, d.work, filepath.Dir(binary))
 			}
 		}
 	}

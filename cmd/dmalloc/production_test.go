@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -37,8 +38,8 @@ func sectionOf(t *testing.T, page, heading string) pageSection {
 }
 
 // The commands of docs/production.md work, in order, with those of docs/upgrading.md before the sections on recovery. The
-// upgrade reinstalls the same version. Before a section on recovery, the test causes the failure that it describes. After
-// every section, the cluster must be healthy and have its data.
+// upgrade reinstalls the same version. Before a section on recovery, the test causes the failure that it describes. Every
+// section is interrupted and begun again, or repeated. After it, the cluster must be healthy and have its data.
 func TestProduction(t *testing.T) {
 	inSite(t, func(s *site) {
 		o := newOperator(s)
@@ -57,12 +58,18 @@ func TestProduction(t *testing.T) {
 		}
 		before := map[string]func(){
 			"Give applications access": func() { o.run("dmalloc shell --certs certs --timeout 1m -e -c '" + storeSample + "'") },
+			"Replace the CA":           func() { o.run("cp -Rp certs first") },
 			"Restart the nodes": func() {
-				o.run(`cp both.crt certs.old/ca.crt; status=0; dmalloc status --certs certs.old || status=$?; [ $status = 3 ]`) // the old CA's client is refused
+				o.run(sectionOf(t, "docs/production.md", "Replace the CA").blocks[2].text())                                   // its last step, once too often
+				o.run(`cat certs/ca.crt >>first/ca.crt; status=0; dmalloc status --certs first || status=$?; [ $status = 3 ]`) // the old CA's client is refused
 				o.run(`cmp certs/ca.crt certs/read-only/ca.crt; dmalloc status --certs certs/read-only --wait 90s`)
 			},
-			"Go back":             func() { o.run("cp dmalloc.deb old.deb") },
-			"Replace a lost disk": func() { loseDisk(beta) },
+			"Go back": func() { o.run("cp dmalloc.deb old.deb") },
+			"Replace a lost disk": func() {
+				loseDisk(beta)
+				o.expectNoRestart(sectionOf(t, "docs/production.md", "Restart the nodes"),
+					sectionOf(t, "docs/upgrading.md", "Replace the binary"), sectionOf(t, "docs/upgrading.md", "Go back"))
+			},
 			"Replace a host": func() {
 				if n := strings.Count(beta.log(), "new incarnation"); n == 0 {
 					t.Error("beta did not rejoin as a new incarnation")
@@ -93,9 +100,7 @@ func TestProduction(t *testing.T) {
 				prepare()
 				delete(before, section.heading)
 			}
-			for _, b := range section.blocks {
-				o.run(b.text())
-			}
+			o.follow(section)
 			o.run("dmalloc status --certs certs --wait 90s")
 			if section.heading != "Create the cluster" {
 				expectSample(t, o.run("dmalloc shell --certs certs --timeout 1m -e -c '"+readSample+"'"))
@@ -106,6 +111,62 @@ func TestProduction(t *testing.T) {
 			t.Errorf("the page has no section %q", heading)
 		}
 	})
+}
+
+// interruptions has patterns for the arguments of ssh or scp. A section is killed once before each of these commands.
+var interruptions = map[string][]string{
+	"Create the cluster":           {"root@beta chown *"},
+	"Renew the certificates":       {"root@beta chown *"},
+	"Replace the CA":               {"new/node-* root@beta:*", "root@beta mkdir *"},
+	"Restart the nodes":            {"root@beta systemctl restart *"},
+	"Replace the binary":           {"root@alpha systemctl restart *"},
+	"Go back":                      {"root@alpha systemctl restart *"},
+	"Replace a host":               {"root@delta systemctl enable *"},
+	"Change addresses":             {"root@db2 systemctl restart *"},
+	"Restore a backup":             {"root@db2 *mv *", "root@db3 systemctl start *"},
+	"Recover from a lost majority": {"* snap salvage *", "root@db3 systemctl start *"},
+}
+
+// refusedWhenDone matches the commands that fail, as the page says, if an earlier attempt has done their work.
+var refusedWhenDone = regexp.MustCompile(`(?m)^dmalloc (certs \w+ --nodes|shell .*node remove) .*$`)
+
+// follow runs a section to its end, after its interruptions. It repeats a section that has none. With DMALLOC_REPEAT=1, which
+// doubles the test's time, it repeats every section.
+func (o *operator) follow(section pageSection) {
+	o.t.Helper()
+	var script string
+	for _, b := range section.blocks {
+		script += b.text() + "\n"
+	}
+	again := refusedWhenDone.ReplaceAllString(script, "$0 || true")
+	for _, pattern := range interruptions[section.heading] {
+		if killed, out := o.interrupt(script, pattern); !killed {
+			o.t.Fatalf("%s: the script ended before %q:\n%s", section.heading, pattern, out)
+		}
+		if !strings.Contains(script, "node remove") { // which follows the interruption, and so must succeed
+			script = again
+		}
+	}
+	o.run(script)
+	if interruptions[section.heading] == nil || os.Getenv("DMALLOC_REPEAT") != "" {
+		o.run(again)
+	}
+}
+
+// interrupt runs a script until the arguments of ssh or scp match a pattern, and reports whether they did.
+func (o *operator) interrupt(script, pattern string) (killed bool, out []byte) {
+	cmd := o.command("export SCRIPT=$$ INTERRUPT='" + pattern + "'\n" + script + "\nexit")
+	out, _ = cmd.CombinedOutput() // its status says more
+	return !cmd.ProcessState.Exited(), out
+}
+
+// expectNoRestart checks that rolling restarts stop no second node if they are begun again while one is down.
+func (o *operator) expectNoRestart(sections ...pageSection) {
+	for _, s := range sections {
+		if reached, _ := o.interrupt(strings.ReplaceAll(s.blocks[0].text(), "--wait 10m", ""), "* systemctl restart *"); reached {
+			o.t.Errorf("%s restarts a node while another is down", s.heading)
+		}
+	}
 }
 
 // operator is a workstation from which the stand-ins for ssh and scp reach the site's servers.
@@ -144,10 +205,14 @@ func (o *operator) publish(v *server) {
 // run runs a script on the workstation. Every command must succeed, and exported variables persist.
 func (o *operator) run(script string) string {
 	o.t.Helper()
-	// A loop that gives up would hide the failure.
+	return o.output(o.command(script))
+}
+
+func (o *operator) command(script string) *exec.Cmd {
+	// A loop that gives up would hide the failure, and -e ignores one before &&.
 	script = strings.ReplaceAll(script, "|| break", "|| exit")
-	cmd := exec.Command("timeout", "3m", "sh", "-euc", "umask 022; . ./exports\n"+script+"\nexport -p >exports")
+	cmd := exec.Command("timeout", "3m", "sh", "-euc", "umask 022; . ./exports\n"+script+"\n[ $? = 0 ]; export -p >exports")
 	cmd.Dir = o.home
 	cmd.Env = []string{"PATH=" + o.standIns + ":" + filepath.Dir(binary) + ":" + os.Getenv("PATH"), "HOME=" + o.home, "SERVERS=" + o.servers}
-	return o.output(cmd)
+	return cmd
 }
