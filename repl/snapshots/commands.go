@@ -339,7 +339,7 @@ func confirmListed(s *repl.Shell, c *repl.Call, w repl.Word) (message.Snapshot, 
 	if x.Undoes != "" {
 		action = "undoes the restore of " + shortID(x.Undoes) + ", and " + action
 	}
-	return x, s.Confirm(c, fmt.Sprintf("This %s since %s (%s ago). The current heap is saved as a snapshot first.", action, taken.Format(time.DateTime), formatAge(s.Now().Sub(taken))))
+	return x, s.Confirm(c, fmt.Sprintf("This %s since %s (%s ago). Keys whose old deadline has passed will expire; `snap diff` lists them. The current heap is saved as a snapshot first.", action, taken.Format(time.DateTime), formatAge(s.Now().Sub(taken))))
 }
 
 // confirmFile loads the file to restore. It asks first, because a load takes long and changes the meaning of `last`.
@@ -352,7 +352,7 @@ func confirmFile(s *repl.Shell, c *repl.Call, w repl.Word) (x message.Snapshot, 
 		return x, err
 	}
 	defer done()
-	if err := s.Confirm(c, "This replaces the whole heap with the snapshot in "+message.Quote(w.Text)+", and overwrites the registers that it contains. The current heap is saved as a snapshot first."); err != nil {
+	if err := s.Confirm(c, "This replaces the whole heap with the snapshot in "+message.Quote(w.Text)+", and overwrites the registers that it contains. Keys whose deadline has passed will expire. The current heap is saved as a snapshot first."); err != nil {
 		return x, err
 	}
 	f, err := heap(s).LoadSnapshot(c.Ctx, from, func(text string) { c.Progress.Set("%s", text) })

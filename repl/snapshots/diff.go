@@ -93,7 +93,7 @@ func printDiff(s *repl.Shell, c *repl.Call, before, after *client.Past) (repl.Re
 	})
 	switch {
 	case s.Output == "table" && n == 0:
-		r.Note = "nothing has changed (versions, locks, leases and new registers are not compared)"
+		r.Note = "nothing has changed (ignoring versions, locks, leases and new registers)"
 	case omitted > 0:
 		r.Note = fmt.Sprintf("only the first %d changes of each table or namespace are shown, and %d are omitted; run `set output csv` to list all of them", diffKeysShown, omitted)
 	}
