@@ -1,6 +1,7 @@
 package snapshots
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -219,6 +220,9 @@ func (sc SnapshotClient) writeRegisters(ctx context.Context, plan message.Restor
 	var batch []past.Register
 	written := uint64(0)
 	flush := func() error {
+		if err := sc.checkLatest(ctx, plan); err != nil {
+			return err
+		}
 		err := eachRegister(ctx, len(batch), func(ctx context.Context, i int) error {
 			tag := message.Tag{TS: plan.RegisterTS, Writer: writer, Op: written + uint64(i) + 1}
 			return sc.backend.Overwrite(ctx, batch[i].Address, tag, batch[i].Value)
@@ -236,5 +240,21 @@ func (sc SnapshotClient) writeRegisters(ctx context.Context, plan message.Restor
 			}
 		}
 	}
-	return flush()
+	return cmp.Or(flush(), sc.checkLatest(ctx, plan))
+}
+
+// checkLatest fails if another restore has followed one of signed registers, whose writes would win over that restore's.
+func (sc SnapshotClient) checkLatest(ctx context.Context, plan message.Restore) error {
+	if !sc.backend.Directory().Settings.Signed {
+		return nil
+	}
+	d, err := sc.backend.Decided(ctx)
+	if err != nil {
+		return err
+	}
+	own := slices.IndexFunc(d.Snapshots, func(s message.Snapshot) bool { return s.ID == plan.Undo.ID })
+	if own >= 0 && slices.ContainsFunc(d.Snapshots[own+1:], func(s message.Snapshot) bool { return s.Undoes != "" }) {
+		return message.Errorf(message.TooOld, "another restore has followed, and the registers may have values from both")
+	}
+	return nil
 }

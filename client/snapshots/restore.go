@@ -106,6 +106,7 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 		return r, err
 	}
 	defer registers.close()
+	fence := d.Fence()
 	if *plan, err = sc.planRestore(ctx, d, heap); err != nil {
 		return r, err
 	}
@@ -122,8 +123,11 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 	if err != nil {
 		return r, err
 	}
+	if d.Fence() != fence { // the captured registers and their timestamps are outdated
+		return r, message.Errorf(message.Stale, "another restore committed while this one was being planned")
+	}
 	if heap.Record.Registers != nil {
-		plan.RegisterTS = registers.maxTS + restoreLead
+		plan.RegisterTS = registers.maxTS + restoreLead + fence - 1 // above that of an earlier restore that has written nothing yet
 	}
 	begin := time.Now()
 	var irregular uint64
