@@ -281,12 +281,13 @@ func (dc *DocumentClient) Unsent(ctx context.Context, ns string) (documents int,
 		if !s.Pager.Mirrors() {
 			return nil
 		}
-		for from := append([]byte(s.Prefix), kv.SpaceNotes); from != nil; {
-			var rows []message.Row
-			if rows, from, err = dc.store.ListPage(ctx, s, from, kv.MaxPage); err != nil {
+		for notes := s.SpaceRange(kv.SpaceNotes); notes.From != nil; {
+			page, err := dc.store.ListRange(ctx, s, notes, kv.ListOptions{Limit: kv.MaxPage})
+			if err != nil {
 				return err
 			}
-			for _, r := range rows {
+			notes.From = page.Next
+			for _, r := range page.Rows {
 				if r.Kind == notePending {
 					documents++
 				}

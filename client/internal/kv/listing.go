@@ -44,13 +44,6 @@ type Page struct {
 	Next []byte        // the stored key that follows the rows, or nil at the end of the range
 }
 
-// ListPage returns up to pageSize keys of a table as of one instant, from the stored key from to the end of its key space. next is
-// the key that follows them, or nil at the end.
-func (st *Store) ListPage(ctx context.Context, s *Schema, from []byte, pageSize int) (rows []message.Row, next []byte, err error) {
-	page, err := st.ListRange(ctx, s, s.SpaceRange(from[len(s.Prefix)]).StartingAt(from), ListOptions{Limit: pageSize})
-	return page.Rows, page.Next, err
-}
-
 // ListRange returns the first page of a range in the view of ctx. To get the next page, set r.From to the page's Next.
 func (st *Store) ListRange(ctx context.Context, s *Schema, r Range, o ListOptions) (page Page, err error) {
 	err = st.Covering(ctx, s, func(s *Schema) (err error) {

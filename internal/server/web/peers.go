@@ -7,10 +7,12 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
 
+	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 
@@ -102,6 +104,24 @@ func (s *Server) checkCluster(r *http.Request) error {
 				", but another cluster now answers at this address; nothing was changed; " +
 				"restart the original nodes with their data directories, or connect again to use the new cluster"}
 		}
+	}
+	return nil
+}
+
+// checkGeneration extends a fence over several requests: the first sends "current", and the others what its response had.
+func (c *Call) checkGeneration() error {
+	const header = "Heap-Generation"
+	given := c.R.Header.Get(header)
+	if given == "" || c.s.cfg.Directory == nil {
+		return nil
+	}
+	switch d := c.s.cfg.Directory(); given {
+	case "current":
+		c.W.Header().Set(header, strconv.FormatUint(d.Generations(), 10))
+	case strconv.FormatUint(d.Generations(), 10):
+		c.R = c.R.WithContext(multistep.At(c.R.Context(), d))
+	default:
+		return multistep.ErrReplaced
 	}
 	return nil
 }

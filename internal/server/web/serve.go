@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -92,7 +93,7 @@ func (s *Server) serve(a *response, r *http.Request, caller **credential) (*Rout
 	if err := c.parseQuery(); err != nil {
 		return rt, err
 	}
-	if err := c.checkHeaders(); err != nil {
+	if err := cmp.Or(c.checkHeaders(), c.checkGeneration()); err != nil {
 		return rt, err
 	}
 	if limit := rt.bodyLimit(s.cfg.Limits); r.ContentLength > limit { // Upload stops a body without a declared length

@@ -42,6 +42,7 @@ class Batch:
     def run(self, items: Iterable[_T], encode: Callable[[_T], Element]) -> list[Any]:
         """Return the result of each item, or raise BatchError. Nothing is sent before all items are encoded."""
         self.transport.refuse_in_transaction("a batch")
+        self.transport = self.transport.fenced()
         self._errors: dict[int, errors.Error] = {}
         self._elements: dict[int, Element] = {}
         for index, item in enumerate(items):
@@ -132,6 +133,9 @@ class Batch:
             pass_interrupt(error)
             if not settled and isinstance(error, errors.TooLarge):
                 raise _Oversized from None
+            if isinstance(error, errors.TooOld):  # a restore may have undone the earlier parts, so all of it fails
+                self._started = False
+                raise
             if not settled and not self._started:
                 raise
             failure = error

@@ -27,7 +27,10 @@ def read(transport: Transport, ranges: Iterable[tuple[int, memoryview]]) -> None
         transport.request("GET", f"/v1/memory/{address:#x}", query={"size": len(view)}, into=view, cancel=cancel)
 
     transport.refuse_in_transaction("reading memory")
-    _run(fetch, _split(ranges), _READERS)
+    parts = list(_split(ranges))
+    if len(parts) > 1:
+        transport = transport.fenced(concurrent=True)
+    _run(fetch, parts, _READERS)
 
 
 def write(transport: Transport, base: int | str, offset: int, data: memoryview) -> None:
@@ -42,6 +45,8 @@ def write(transport: Transport, base: int | str, offset: int, data: memoryview) 
             transport.request("PUT", _wire.path("/v1/memory", base), view, headers=headers, cancel=cancel)
 
     transport.refuse_in_transaction("writing memory")
+    if len(data) > _REQUEST:
+        transport = transport.fenced(concurrent=True)
     write_parts(send, list(_split([(offset, data)])), len(data), atomic=len(data) <= _PIECE)
 
 

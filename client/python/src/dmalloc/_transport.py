@@ -27,6 +27,7 @@ _T = TypeVar("_T")
 
 _MAX_ATTEMPT = 30.0  # the largest ?timeout= that all routes accept
 _OTHER_CLUSTER = 421  # the status with which a node refuses a request for another cluster
+_GENERATION = "Heap-Generation"
 _RETRY_WINDOW = 600.0  # the cluster remembers an idempotency key for 15 minutes
 TRANSIENT = {"unavailable", "timeout", "busy", "leased", "not_leader", "stale", "retry", "elsewhere", "canceled"}
 MAYBE_APPLIED = {"unavailable", "timeout", "retry", "canceled", "internal"}
@@ -105,10 +106,20 @@ class Transport:
     attempt_timeout: float
     thread: _ThreadState = dataclasses.field(default_factory=_ThreadState)
     cluster: str = ""  # the ID that every request names
+    generation: dict[str, str] | None = None  # the header that the requests of a fenced operation share
 
     def for_cluster(self, origins: object) -> Transport:
         """Return a transport whose requests fail in any cluster but the one that gave this response to /v1/origins."""
         return dataclasses.replace(self, cluster=str(origins.get("cluster", "")) if isinstance(origins, dict) else "")
+
+    def fenced(self, concurrent: bool = False) -> Transport:
+        """Return a transport whose requests raise TooOld once a restore or a recovery has followed the first one."""
+        if self.generation is not None:
+            return self
+        fenced = dataclasses.replace(self, generation={_GENERATION: "current"})
+        if concurrent:  # none of them is the first
+            fenced.request("GET", "/healthz")
+        return fenced
 
     def with_timeout(self, timeout: float) -> Transport:
         return dataclasses.replace(self, timeout=timeout)
@@ -131,8 +142,9 @@ class Transport:
     def pages(self, path: str, field: str, query: Mapping[str, object] | None = None) -> Iterator[Any]:
         """Yield the elements of a listing that continues through `next` and `from`."""
         parameters: dict[str, object] = {"limit": 1000, **(query or {})}
+        fenced = self.fenced()
         while True:
-            page = self.json("GET", path, query=parameters)
+            page = fenced.json("GET", path, query=parameters)
             yield from page[field]
             if not page.get("next"):
                 return
@@ -207,6 +219,9 @@ class Transport:
                 response = self._exchange(
                     connection, method, target, fields, body, stream, into, cancel or Flag(), alive
                 )
+                if self.generation is not None and _GENERATION.lower() in response.headers:
+                    self.generation[_GENERATION] = response.headers[_GENERATION.lower()]
+                    fields |= self.generation
                 if check is not None:
                     check(response)
                 return response
@@ -247,7 +262,7 @@ class Transport:
         return True
 
     def _headers(self, extra: Mapping[str, str] | None) -> dict[str, str]:
-        headers = {"User-Agent": "dmalloc-python", **(extra or {})}
+        headers = {"User-Agent": "dmalloc-python", **(self.generation or {}), **(extra or {})}
         if self.token:
             headers["Authorization"] = "Bearer " + self.token
         if self.cluster:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import dataclasses
 import itertools
 import operator
@@ -307,9 +308,11 @@ class Table(MutableMapping[Any, Any]):
 
     def clear(self) -> None:
         """Delete the keys one by one. `remove_prefix` and `drop` are faster."""
-        for key in self:
+        fenced = copy.copy(self)
+        fenced._transport = self._transport.fenced()
+        for key in fenced:
             with contextlib.suppress(MissingKey):
-                self.remove(key)
+                fenced.remove(key)
 
 
 def _ttl(milliseconds: str | int | None) -> float | None:
