@@ -90,6 +90,11 @@ func (r Report) Copying(id message.NodeID) string {
 
 // Needs says why a node's files must not be discarded yet, or returns "" (HEALTH8). stuck means that waiting will not help.
 func (r Report) Needs(id message.NodeID) (why string, stuck bool) {
+	for _, c := range r.Companies {
+		if r.Cluster.Snapshots > 0 && len(c.Missing) == len(c.Owners) && slices.Contains(r.drained, id) {
+			return fmt.Sprintf("no owner of company %s is reachable to confirm its copies; run `status` for advice", c.ID), true
+		}
+	}
 	if !slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.ID == id && n.Answers }) {
 		// Its files may be gone, so they count only for what the user can give up.
 		items, s := r.describe(func(s shortage) bool { return s.copies == 0 && !s.Lost && s.Discard != "" })
@@ -103,11 +108,6 @@ func (r Report) Needs(id message.NodeID) (why string, stuck bool) {
 	}
 	if items, _ := r.describe(func(s shortage) bool { return s.Copying() || s.Recent && s.copies < 2 }); items != "" {
 		return "other nodes are still copying " + items, false
-	}
-	for _, c := range r.Companies {
-		if r.Cluster.Snapshots > 0 && len(c.Missing) == len(c.Owners) {
-			return fmt.Sprintf("no owner of company %s is reachable to confirm its copies; run `status` for advice", c.ID), true
-		}
 	}
 	return "", false
 }
