@@ -33,7 +33,7 @@ func TestKilledRestoreReleasesWrites(t *testing.T) {
 			return err
 		}
 		check(t, c.KillRestore(ctx, ok(h.Snap(ctx, ""))(t).ID, testcluster.RestoreHeld))
-		if err := write(1500 * time.Millisecond); err == nil || !strings.Contains(err.Error(), "restore has paused writes") {
+		if err := write(1500 * time.Millisecond); err == nil || !strings.Contains(err.Error(), "restore has paused writes") { // KillRestore returns 1 s after the kill
 			t.Errorf("a blocked write: %v", err)
 		}
 		expectVerdictPart(t, h, "degraded: a snapshot restore has paused writes")
