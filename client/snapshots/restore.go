@@ -318,11 +318,6 @@ func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, 
 		}
 	}
 	wait.Report(ctx, "planning the restore")
-	generation, err := heap.Generation()
-	if err != nil {
-		return r, err
-	}
-	r.MinGeneration = generation + 1
 	work := map[message.NodeID]uint64{}
 	for advanced := time.Now(); ; wait.Sleep(ctx, foundersPoll) {
 		inventory := sc.copiesOf(ctx, d, heap.ID.String())
@@ -346,6 +341,11 @@ func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, 
 			break // start without these owners; they join later
 		}
 	}
+	generation, err := heap.Generation()
+	if err != nil {
+		return r, err
+	}
+	r.MinGeneration = generation + 1
 	return r, checkCapacity(d, heap, r.Companies)
 }
 
