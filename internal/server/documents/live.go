@@ -7,6 +7,7 @@ import (
 
 	"dmalloc/internal/core/company"
 	"dmalloc/internal/core/documents/live"
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/internal/server/service"
 	"dmalloc/message"
 )
@@ -235,7 +236,8 @@ func (s *Service) handleRead(m *message.Message, reply service.Reply) {
 			}
 		}
 	}
-	if !s.touchesLive(m, q.items) {
+	onlyMarkers := !slices.ContainsFunc(q.items, func(x message.Item) bool { return !slots.IsMarker(x.Key) })
+	if m.Op == message.REFRESH && onlyMarkers || !s.touchesLive(m, q.items) { // listing the tables must not force a write-back
 		s.host.Submit(m, reply)
 		return
 	}
