@@ -154,8 +154,15 @@ func TestNewTablesNeedNoRetry(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		c := testcluster.New(t, 5, testcluster.Companies(5))
+		c := testcluster.New(t, 7, testcluster.Companies(7))
 		h := c.Dial(0)
+		d := c.WaitDirectory("five owners", func(d *message.Directory) bool { return len(d.Companies[0].Owners) == 5 && !d.Companies[0].Changing() })
+		owners := d.Companies[0].OwnerNodes()
+		for _, x := range d.Companies {
+			if i := slices.IndexFunc(x.Owners, func(o message.Owner) bool { return !slices.Contains(owners, o.Node) }); i >= 0 {
+				check(t, h.Lead(ctx, x.ID, x.Owners[i].Node))
+			}
+		}
 		check(t, h.Change(ctx, message.TABLEADD, message.Table{Name: "t", ID: "0123456789abcdef", Key: "text", Types: []json.RawMessage{[]byte(`"int"`)}}))
 		h.SetTrace(func(e client.Event) {
 			if m := e.Message; m != nil && m.Status != message.Done && m.Status != message.NotLeader {
@@ -168,7 +175,7 @@ func TestNewTablesNeedNoRetry(t *testing.T) {
 		h.SetTrace(nil)
 
 		makeTable(ctx, t, h, "last")
-		c.Kill(ok(h.Decided(ctx))(t).Companies[0].OwnerNodes()[:2]...)
+		c.Kill(owners[:3]...)
 		for i := 0; ctx.Err() == nil; i++ { // some companies have lost their majority too
 			step, cancel := context.WithTimeout(ctx, 3*time.Second)
 			err := tableStore(h.Heap, "last").put(step, fmt.Sprint(i))

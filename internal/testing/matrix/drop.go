@@ -6,11 +6,10 @@ import (
 	"strings"
 
 	"dmalloc/client"
-	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
-// abandonDrop gives up a drop after its first deletions, and kills nodes. The nodes must finish the drop.
+// abandonDrop gives up a drop after its first marker, and kills nodes. The nodes must finish the drop.
 func abandonDrop(r *run) {
 	const name = "abandoned"
 	r.operate("abandon a drop", func(ctx context.Context) error {
@@ -19,7 +18,13 @@ func abandonDrop(r *run) {
 		}
 		ctx, die := context.WithCancel(ctx)
 		defer die()
-		if err := r.admin.DropTable(wait.WithProgress(ctx, func(string, ...any) { die() }), name); message.CodeOf(err) != message.Canceled {
+		defer r.admin.SetTrace(nil)
+		r.admin.SetTrace(func(e client.Event) {
+			if e.Message != nil && e.Message.Op == message.SCAN {
+				die()
+			}
+		})
+		if err := r.admin.DropTable(ctx, name); message.CodeOf(err) != message.Canceled {
 			return err
 		}
 		return nil
