@@ -12,7 +12,8 @@ import (
 
 type unkeyedCaller struct{ idempotency.Caller }
 
-func (unkeyedCaller) Key() *idempotency.Key { return nil }
+func (unkeyedCaller) Key() *idempotency.Key         { return nil }
+func (unkeyedCaller) Directory() *message.Directory { return new(message.Directory) }
 
 // An element without a final outcome may still be applied, so the elements that must follow it are not sent.
 func TestLaterRoundsWaitForAFinalOutcome(t *testing.T) {
