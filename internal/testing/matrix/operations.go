@@ -3,6 +3,7 @@ package matrix
 import (
 	"context"
 	"errors"
+	"io"
 	"slices"
 	"time"
 
@@ -282,9 +283,9 @@ func rollingRestart(r *run) {
 	}
 }
 
-// addAndRemove replaces a node: replicas and registers move to the new one, and away from the old one.
+// addAndRemove replaces a node: replicas, registers and snapshots move to the new one, and away from the old one.
 func addAndRemove(r *run) {
-	old := r.running()[0]
+	old, id := r.running()[0], r.snapshot()
 	r.result.Operations++
 	r.note("add a node")
 	r.Join(1 + r.dice.Uint64N(1<<32))
@@ -297,6 +298,10 @@ func addAndRemove(r *run) {
 	})
 	r.Stop(old)
 	r.publish()
+	r.operate("read the snapshot", func(ctx context.Context) error {
+		_, err := r.admin.SaveSnapshot(ctx, io.Discard, id, "", nil)
+		return err
+	})
 }
 
 // upgrade raises the format in the first round. In later ones the cluster has the data of both formats.
