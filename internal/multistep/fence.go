@@ -67,11 +67,10 @@ func (f *Fence) Check(d *message.Directory) error {
 // Accept reports whether the command may use a company's reply, given its term. Otherwise the reply or the directory is outdated,
 // and the client must read the directory and call Check before it sends the request again.
 func (f *Fence) Accept(id message.CompanyID, term uint64) bool {
-	const generationShift = 32 // in a term
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	c := f.newest.Company(id)
-	if f.err != nil || c == nil || term != 0 && term>>generationShift != c.Generation { // a reply from a cache has no term
+	if f.err != nil || c == nil || term != 0 && term>>message.TermBits != c.Generation { // a reply from a cache has no term
 		return false
 	}
 	f.used[id] = c.Generation
