@@ -38,6 +38,9 @@ func newMaintained(t *testing.T, nodes, count int) *maintained {
 	c.Cluster = testcluster.Start(t, testcluster.Config{Nodes: nodes, HTTP: true, Options: []testcluster.Option{testcluster.Companies(1)}, Node: func(cfg *node.Config) {
 		cfg.Incarnation = c.incarnations[cfg.ID]
 		cfg.Join = cfg.Incarnation > 0
+		if cfg.Join || int(cfg.ID) >= nodes {
+			cfg.Faults = slowLinks()
+		}
 	}})
 	a := testcluster.Must[message.Allocation](t)(c.Heap().Malloc(t.Context(), 100))
 	for range count {
@@ -52,12 +55,12 @@ func (c *maintained) snap() {
 }
 
 // slowLinks makes fetching the snapshots take much longer than catching up with Raft.
-func (c *maintained) slowLinks(id message.NodeID) {
+func slowLinks() faults.View {
 	links := map[message.NodeID]faults.Link{}
 	for other := range message.NodeID(6) {
 		links[other] = faults.Link{Delay: 80 * time.Millisecond}
 	}
-	c.Nodes[id].SetFaults(faults.View{Links: links})
+	return faults.View{Links: links}
 }
 
 func (c *maintained) replaceDisk(id message.NodeID) {
@@ -66,7 +69,6 @@ func (c *maintained) replaceDisk(id message.NodeID) {
 	c.must(os.RemoveAll(c.Dir(id)))
 	c.must(c.Heap().Change(c.T.Context(), message.RETIRE, message.Node{ID: id, Incarnation: c.incarnations[id]}))
 	c.Restart(id)
-	c.slowLinks(id)
 }
 
 func (c *maintained) must(err error) {
@@ -161,7 +163,6 @@ func TestCopiesSurviveNewNodes(t *testing.T) {
 		c := newMaintained(t, 3, 16)
 		for id := range message.NodeID(3) {
 			c.Join(uint64(id) + 1)
-			c.slowLinks(id + 3)
 			c.must(c.remove(id))
 			c.Stop(id)
 			c.wantCopies(3)
@@ -184,7 +185,9 @@ func TestCopiesOfEarlierReceiptsSurviveNewDisks(t *testing.T) {
 			c.awaitVerdict("healthy")
 			c.Nodes[id].SetFaults(faults.View{})
 		}
-		proven(t.Context(), c.Cluster, testcluster.Must[[]byte](t)(c.Heap().Keys(t.Context())), got.Leaves())
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		proven(ctx, c.Cluster, testcluster.Must[[]byte](t)(c.Heap().Keys(t.Context())), got.Leaves())
 	})
 }
 
@@ -241,7 +244,7 @@ func TestCopiesOfNewSnapshotsDoNotDegrade(t *testing.T) {
 		for id := range message.CompanyID(2) {
 			c.must(conn.Lead(ctx, id, 0))
 		}
-		c.slowLinks(2)
+		c.Nodes[2].SetFaults(slowLinks())
 		for range 3 {
 			c.Network.Block(c.Clients, c.Host(2), true)
 			testcluster.Must[snapshots.CreateResult](t)(conn.Snap(ctx, ""))
