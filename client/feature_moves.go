@@ -20,6 +20,9 @@ func (f ForNodes) FinishMove(ctx context.Context, table string) error {
 
 // FinishDrop completes the drop of a table that a company has marked in its generation of d.
 func (f ForNodes) FinishDrop(ctx context.Context, d *message.Directory, t *message.Table) error {
+	if err := scope.Refuse(ctx); err != nil {
+		return err
+	}
 	return f.h.keys.FinishDrop(ctx, d, t.Name, t.ID, d.Fence())
 }
 

@@ -388,20 +388,24 @@ func (u *uploader) close() {
 	_ = u.notify(ctx, message.StoreDiscard, 0) // on failure, the upload expires
 }
 
-// countCopies counts, for each company, the nodes that should store its part of a snapshot and do.
-func (sc SnapshotClient) countCopies(ctx context.Context, d *message.Directory, id string) map[message.CompanyID]int {
-	have := map[message.CompanyID]int{}
-	for n, c := range sc.copiesOf(ctx, d, id) {
-		if c == nil {
-			continue
-		}
-		for _, company := range c.Companies {
-			if slices.Contains(ring.SnapshotNodes(d, company), message.NodeID(n)) {
-				have[company]++
+// pendingPart describes the first part of a snapshot that no majority of its nodes stores, or returns "". blocked means that too
+// few of those nodes have answered.
+func pendingPart(d *message.Directory, parts []message.CompanyID, copies []*message.Copy) (text string, blocked bool) {
+	for _, c := range parts {
+		all, answered, have := ring.SnapshotNodes(d, c), 0, 0
+		for _, n := range all {
+			if copies[n] == nil {
+				continue
+			}
+			if answered++; slices.Contains(copies[n].Companies, c) {
+				have++
 			}
 		}
+		if 2*have <= len(all) {
+			return fmt.Sprintf("copying %s to nodes %s, %d done", past.PartName(c), rpc.NodeList(all), have), 2*answered <= len(all)
+		}
 	}
-	return have
+	return "", false
 }
 
 // awaitReplication waits until each company's part of a snapshot is on a majority of the nodes that should store it.
@@ -412,32 +416,29 @@ func (sc SnapshotClient) awaitReplication(ctx context.Context, file past.File, p
 	defer mon.stop()
 	advancing, cancel := mon.whileAdvancing(ctx, message.NoNode)
 	defer cancel()
-	tick := time.NewTicker(replicationPoll)
-	defer tick.Stop()
+	step, endStep := wait.Step(ctx)
+	defer func() { endStep() }()
 	for {
 		d := sc.backend.Directory()
-		have := sc.countCopies(ctx, d, id)
-		pending := ""
-		for _, c := range parts {
-			if all := ring.SnapshotNodes(d, c); 2*have[c] <= len(all) {
-				pending = fmt.Sprintf("copying %s to nodes %s, %d done", past.PartName(c), rpc.NodeList(all), have[c])
-				break
-			}
-		}
+		pending, blocked := pendingPart(d, parts, sc.copiesOf(ctx, d, id))
 		if pending == "" {
 			return nil
 		}
 		if progress != nil {
 			progress(pending + mon.soFar())
 		}
-		select {
-		case <-tick.C:
-		case <-advancing.Done():
-			outcome := fmt.Sprintf("snapshot %.8s was loaded, but is not yet stored by a majority of owners: %s; copying continues in the background", id, pending)
-			if ctx.Err() == nil {
-				return message.Errorf(message.Timeout, "no node has made progress for %v: %s", stallTimeout, outcome)
-			}
+		if !blocked {
+			endStep()
+			step, endStep = wait.Step(ctx)
+		}
+		outcome := fmt.Sprintf("snapshot %.8s was loaded, but is not yet stored by a majority of owners: %s; copying continues in the background", id, pending)
+		switch stalled := !wait.Sleep(advancing, replicationPoll); {
+		case ctx.Err() != nil:
 			return rpc.Expired(ctx, "waiting for copies", outcome)
+		case stalled:
+			return message.Errorf(message.Timeout, "no node has made progress for %v: %s", stallTimeout, outcome)
+		case blocked && step.Err() != nil:
+			return message.Errorf(message.Timeout, "too few owners are reachable: %s; run `status` for advice", outcome)
 		}
 	}
 }

@@ -141,7 +141,7 @@ func TestEveryCommandReturnsWithoutAMajority(t *testing.T) {
 			"ENCODING": "utf-8", "COLUMN": "none", "CSV": "--decimal point", "OPTION": "--seed 1", "HOW": "--seed 1", "QUERY": "select * from extents"})
 		inWaves(lines, func(line string) string { return line }, func(line string) {
 			file, content := filepath.Join(t.TempDir(), "file"), `{"_id":"a","entries":[]}`
-			for prefix, special := range map[string]string{"kv import": `{"key":"a","value":1}`, "snap load": string(snapshot), "job add": shellModule("")} {
+			for prefix, special := range map[string]string{"kv import": `{"key":"a","value":1}`, "snap load": string(snapshot), "snap restore": string(snapshot), "job add": shellModule("")} {
 				if strings.HasPrefix(line, prefix) {
 					content = special
 				}
