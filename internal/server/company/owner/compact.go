@@ -155,7 +155,8 @@ func (h *Host) snapshot(r *Replica) {
 // snapshot makes Raft take a snapshot, and compact all but the last kept entries that it covers.
 func (r *Replica) snapshot(ctx context.Context, kept uint64) {
 	_ = r.syncRequest(ctx, func(ctx context.Context) error {
-		_, err := r.host.nh.SyncRequestSnapshot(ctx, r.shard(), dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: kept})
+		index, err := r.host.nh.SyncRequestSnapshot(ctx, r.shard(), dragonboat.SnapshotOption{OverrideCompactionOverhead: true, CompactionOverhead: kept})
+		r.machine.noteSnapshot(index)
 		return err
 	})
 }

@@ -201,7 +201,7 @@ func Open(cfg Config) (_ *Host, err error) {
 		MaxSendQueueSize:    maxRaftQueue,
 		MaxReceiveQueueSize: maxRaftQueue,
 		RaftEventListener:   leaderListener{h},
-		SystemEventListener: systemListener{h.pacer},
+		SystemEventListener: systemListener{h},
 		Expert: config.ExpertConfig{
 			LogDBFactory:     logFactory{disk.commit, cfg.AlignTimers, election, h.findReplica, &h.tracer, checked.Records},
 			TransportFactory: &transportFactory{h},

@@ -110,6 +110,9 @@ type machine struct {
 	mu      sync.RWMutex // guards state; held exclusively to apply an entry or install a snapshot
 	state   Machine
 	retired bool // the company has a new generation, so no more entries of this group are applied
+	// snapshotted is the Raft index of the newest snapshot that was taken or loaded. It exceeds applied if the snapshot ends with
+	// entries that the state never sees, such as membership changes.
+	snapshotted uint64
 
 	applied         atomic.Uint64   // the Raft index of the last applied entry
 	snapshotPending atomic.Bool     // a snapshot was requested and has not finished

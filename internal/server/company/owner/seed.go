@@ -142,6 +142,13 @@ func (h *Host) loadSeed(seat Assignment, state Machine) error {
 	})
 }
 
+// noteSnapshot records that the state includes a Raft snapshot.
+func (c *machine) noteSnapshot(index uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.snapshotted = max(c.snapshotted, index)
+}
+
 // retire applies the tail of the log, stops the machine from applying further entries, and returns its state as a seed.
 //
 // It fails if there is a gap between the state and the log. That happens while Raft loads a snapshot in the background, after a
@@ -153,7 +160,7 @@ func (c *machine) retire(tail func(applied uint64) (first uint64, entries []pb.E
 	if !ok {
 		return nil, message.Errorf(message.Unsupported, "company %s cannot start a new generation", c.id)
 	}
-	applied := c.applied.Load()
+	applied := max(c.applied.Load(), c.snapshotted)
 	first, entries := tail(applied)
 	if first > applied+1 {
 		return nil, message.Errorf(message.Busy, "company %s is loading a Raft snapshot (its state is at entry %d, and its log starts at %d); try again", c.id, applied, first)

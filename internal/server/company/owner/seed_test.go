@@ -248,3 +248,37 @@ func TestNoSeedBeforeTheSnapshotIsLoaded(t *testing.T) {
 		t.Errorf("the seed has %v, %v; want %v", state.seqs, err, want)
 	}
 }
+
+// The state never sees a change of membership, so its index is below that of a snapshot which ends with one. That is no gap.
+func TestSeedFromASnapshotThatEndsWithAMembershipChange(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			must := func(err error) {
+				t.Helper()
+				if err != nil {
+					t.Fatalf("restart %t: %v", restart, err)
+				}
+			}
+			ctx, cfg := testContext(t), singleNodeConfig(memdir.New(t))
+			h, r, _, err := openSingleNode(cfg)
+			must(err)
+			defer func() { h.Close() }()
+			awaitCaughtUp(t, r)
+			must(r.syncRequest(ctx, func(ctx context.Context) error {
+				members, err := h.nh.SyncGetShardMembership(ctx, r.shard())
+				if err != nil {
+					return err
+				}
+				return h.nh.SyncRequestAddReplica(ctx, r.shard(), 5, target(testCluster, 1, 1), members.ConfigChangeID) // it never starts, so no entry follows
+			}))
+			must(r.Seal(ctx))
+			if restart {
+				h.Close()
+				h, _, _, err = openSingleNode(cfg)
+				must(err)
+			}
+			time.Sleep(time.Second)
+			must(h.WriteSeed(1, 6))
+		})
+	}
+}

@@ -80,12 +80,21 @@ func (p *pacer) appendStatuses(to []pb.Message, now time.Duration) []pb.Message 
 }
 
 // systemListener receives Dragonboat's system events.
-type systemListener struct{ p *pacer }
+type systemListener struct{ h *Host }
+
+func (e systemListener) SnapshotRecovered(info raftio.SnapshotInfo) {
+	id, _ := splitShard(info.ShardID)
+	if r := e.h.Replica(id); r != nil && r.Replica == info.ReplicaID {
+		r.machine.noteSnapshot(info.Index)
+	}
+}
 
 func (e systemListener) SendSnapshotCompleted(info raftio.SnapshotInfo) {
-	e.p.snapshotSent(info, false)
+	e.h.pacer.snapshotSent(info, false)
 }
-func (e systemListener) SendSnapshotAborted(info raftio.SnapshotInfo) { e.p.snapshotSent(info, true) }
+func (e systemListener) SendSnapshotAborted(info raftio.SnapshotInfo) {
+	e.h.pacer.snapshotSent(info, true)
+}
 
 func (systemListener) NodeHostShuttingDown()                       {}
 func (systemListener) NodeUnloaded(raftio.NodeInfo)                {}
@@ -96,7 +105,6 @@ func (systemListener) ConnectionEstablished(raftio.ConnectionInfo) {}
 func (systemListener) ConnectionFailed(raftio.ConnectionInfo)      {}
 func (systemListener) SendSnapshotStarted(raftio.SnapshotInfo)     {}
 func (systemListener) SnapshotReceived(raftio.SnapshotInfo)        {}
-func (systemListener) SnapshotRecovered(raftio.SnapshotInfo)       {}
 func (systemListener) SnapshotCreated(raftio.SnapshotInfo)         {}
 func (systemListener) SnapshotCompacted(raftio.SnapshotInfo)       {}
 func (systemListener) LogCompacted(raftio.EntryInfo)               {}
