@@ -45,7 +45,7 @@ const inventoryTimeout = 2 * time.Second
 // healthy node that counted as having none would make the repair report the snapshot as lost.
 const repairTimeout = time.Minute
 
-// KeptSnapshots lists the cluster's snapshots, oldest first, with their replication status. It asks every node.
+// KeptSnapshots lists the cluster's snapshots, in the order taken or loaded, with their replication status. It asks every node.
 func (sc SnapshotClient) KeptSnapshots(ctx context.Context) ([]Status, error) {
 	return sc.listWithCopies(ctx, message.NoNode, rpc.StatusTimeout)
 }

@@ -76,7 +76,7 @@ func TestScheduledBackups(t *testing.T) {
 	f.awaitLog(2, "backup written")
 	f.await("a healthy status", func() bool {
 		said, code := status()
-		return code == 0 && strings.Contains(said, "the latest backup is /proc/self/cwd/backups/dmalloc-")
+		return code == 0 && strings.Contains(said, "the latest backup was written to /proc/self/cwd/backups/dmalloc-")
 	})
 	if last := metric(2, "last_success_seconds"); last == "0" || last == "" {
 		t.Errorf("the last success is %q", last)

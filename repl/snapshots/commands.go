@@ -19,7 +19,7 @@ import (
 func snapForms() []repl.Subcommand {
 	return []repl.Subcommand{
 		{"[NOTE...]", "take a snapshot of the heap, with an optional note", repl.NoChange, takeSnapshot},
-		{"ls", "list the snapshots, oldest first", repl.NoChange, repl.Partial(listSnapshots)},
+		{"ls", "list the snapshots, in the order taken or loaded", repl.NoChange, repl.Partial(listSnapshots)},
 		{"as TEXT", "take a snapshot with any text as its note", repl.NoChange, takeSnapshot},
 		{"--without COMPANIES [NOTE...]", "take a snapshot without unavailable companies or registers", repl.NoChange, takeSnapshot},
 		{"r SNAPSHOT ADDRESS [SIZE]", "read memory from a snapshot", repl.NoChange, readSnapshot},

@@ -36,7 +36,7 @@ func Feature() repl.Feature {
 type Heap interface {
 	// SnapWithout omits companies, such as those without a majority.
 	SnapWithout(ctx context.Context, note string, without ...message.CompanyID) (client.CreatedSnapshot, error)
-	// KeptSnapshots lists the snapshots, oldest first.
+	// KeptSnapshots lists the snapshots, in the order taken or loaded.
 	KeptSnapshots(ctx context.Context) ([]client.KeptSnapshot, error)
 	FindSnapshot(ctx context.Context, begin string) (message.Snapshot, error)
 	DropSnapshot(ctx context.Context, id string) error

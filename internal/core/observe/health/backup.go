@@ -78,5 +78,5 @@ func (b *Backup) Text() string {
 	if b == nil || b.File == "" {
 		return ""
 	}
-	return "the latest backup is " + b.File + " on " + nodes(b.Nodes) + "\n"
+	return "the latest backup was written to " + b.File + " on " + nodes(b.Nodes) + "\n"
 }

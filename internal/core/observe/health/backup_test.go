@@ -23,7 +23,7 @@ func TestBackupFailuresDegrade(t *testing.T) {
 	say(1, good)
 	say(2, bad)
 	r := Evaluate(v)
-	if r.State != Degraded || r.Verdict != "degraded: scheduled backups are failing on nodes 0,2" || r.Backup.Text() != "the latest backup is /b/new on node 1\n" ||
+	if r.State != Degraded || r.Verdict != "degraded: scheduled backups are failing on nodes 0,2" || r.Backup.Text() != "the latest backup was written to /b/new on node 1\n" ||
 		!slices.Equal(r.Warnings, []string{"the scheduled backup failed on nodes 0,2: disk full"}) {
 		t.Errorf("%s, %q, %+v", r.Verdict, r.Warnings, r.Backup)
 	}

@@ -72,7 +72,7 @@ func (j *evaluator) copies() (parts []string) {
 	}
 	if items, s := r.describe(func(s shortage) bool { return s.Lost && s.Discard != "" }); items != "" {
 		parts = append(parts, "no complete copy is left of "+items)
-		j.warn("no complete copy is left of %s; run `%s`, then load a backup file if you have one", items, s.Discard)
+		j.warn("no complete copy is left of %s; load its backup file if you have one, or run `%s`", items, s.Discard)
 	}
 	if items, _ := r.describe(func(s shortage) bool { return s.Lost && s.Discard == "" }); items != "" {
 		j.warn("no complete copy is left of %s", items) // not degraded, because nothing could end that state
@@ -101,7 +101,7 @@ func (r Report) Needs(id message.NodeID) (why string, stuck bool) {
 		if items == "" {
 			return "", false
 		}
-		return fmt.Sprintf("it may have the only copy of %s; start it with its files, or give that up with `%s`", items, s.Discard), s.Error != ""
+		return fmt.Sprintf("it may have the only copy of %s; start it with its files, or discard that copy with `%s`", items, s.Discard), s.Error != ""
 	}
 	if items, s := r.describe(func(s shortage) bool { return s.Error != "" && !s.Lost && s.copies < 2 }); items != "" {
 		return fmt.Sprintf("node %s cannot copy %s: %s", s.node, items, s.Error), true

@@ -17,7 +17,7 @@ type Heap interface {
 	SaveSnapshot(ctx context.Context, w io.Writer, id, since string, progress func(string)) (client.SnapFile, error)
 	LoadSnapshot(ctx context.Context, r io.Reader, progress func(string)) (client.SnapFile, error)
 	Snap(ctx context.Context, note string) (client.Snapped, error)
-	KeptSnapshots(ctx context.Context) ([]client.KeptSnapshot, error) // the oldest first
+	KeptSnapshots(ctx context.Context) ([]client.KeptSnapshot, error) // in the order taken or loaded
 	FindSnapshot(ctx context.Context, begin string) (message.Snapshot, error)
 	DropSnapshot(ctx context.Context, id string) error
 	Past(ctx context.Context, id string) (*client.Past, error) // its bytes can be read until ctx ends

@@ -43,7 +43,7 @@ var snapshotCodes = []message.Code{message.Missing, message.OutOfMemory, message
 
 func snapshotRoutes() []web.Route {
 	return []web.Route{
-		{Method: "GET", Path: "/v1/snapshots", Name: "listSnapshots", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the heap snapshots, oldest first, with the number of copies of each. size counts only allocations; total_size, absent if unknown, also counts tables, documents and registers. copies is -1 if it is unknown, and alone is an estimate if alone_unknown is set",
+		{Method: "GET", Path: "/v1/snapshots", Name: "listSnapshots", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list the heap snapshots, in the order taken or loaded, with the number of copies of each. size counts only allocations; total_size, absent if unknown, also counts tables, documents and registers. copies is -1 if it is unknown, and alone is an estimate if alone_unknown is set",
 			Status: http.StatusOK, Handler: web.Listing(web.HandleSimple(listSnapshots))},
 		{Method: "POST", Path: "/v1/snapshots", Name: "snap", Scope: web.ScopeFull, Role: message.Admin, Keyed: true, DirectoryKey: true, About: "take a point-in-time snapshot of the whole heap",
 			Body:        []input.Field{{Name: "note", Kind: input.Text, Example: `"before the upgrade"`, About: "a description, up to 200 bytes"}},
