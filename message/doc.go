@@ -487,7 +487,8 @@
 //	                                               launcher, send RAISE instead
 //	125 FORMAT           value                     value 0, to any node: the reply's value is the newest format that its
 //	                                               program supports. Otherwise, to company 0: Unsupported if a member's
-//	                                               program may not support format value. It changes nothing
+//	                                               program may not support format value. It changes nothing. A success
+//	                                               counts only if the reply's value is at least that format
 //	126 PEER             data                      to any node, even one that has no cluster yet: the reply's data is a
 //	                                               report (package founding) as JSON. A node sends the addresses that it
 //	                                               knows as data, a JSON array of Node; a client's data is ignored

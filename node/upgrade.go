@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -64,12 +65,12 @@ func neverStarted(x *message.Node) bool {
 
 // answerFormat handles FORMAT.
 func answerFormat(n *Node, m *message.Message, reply func(*message.Message)) {
-	if m.Value != 0 {
-		n.checkUpgrade(m, reply, func() { reply(m.Answer(message.Done, "")) })
-		return
-	}
 	a := m.Answer(message.Done, "")
 	a.Value = directory.Latest
+	if m.Value != 0 {
+		n.checkUpgrade(m, reply, func() { reply(a) })
+		return
+	}
 	reply(a)
 }
 
@@ -118,7 +119,7 @@ func (n *Node) surveyFormats(ctx context.Context, r *owner.Replica, m *message.M
 	if d == nil {
 		return m.Answer(message.Unavailable, fmt.Sprintf("node %s is no longer an owner of the directory; try again", n.cfg.ID))
 	}
-	if m.Value <= uint64(d.Format()) || m.Value > directory.Latest { // the directory itself answers these
+	if m.Value <= uint64(d.Format()) { // nothing would change
 		return m.Answer(message.Done, "")
 	}
 	members := d.Present()
@@ -126,7 +127,7 @@ func (n *Node) surveyFormats(ctx context.Context, r *owner.Replica, m *message.M
 	var wg sync.WaitGroup
 	for i, x := range members {
 		if !neverStarted(&x) { // BOOT checks those
-			wg.Go(func() { blockers[i] = n.upgradeBlocker(ctx, x.ID, programs[x.ID], int(m.Value)) })
+			wg.Go(func() { blockers[i] = n.upgradeBlocker(ctx, x.ID, programs[x.ID], int(min(m.Value, math.MaxInt32))) })
 		}
 	}
 	wg.Wait()

@@ -141,3 +141,14 @@ func TestUpgradeWaitsForOlderMembers(t *testing.T) {
 		}
 	})
 }
+
+// Owners with a later program would apply such an entry, and the others would not.
+func TestUnknownFormatIsRefusedBeforeTheLog(t *testing.T) {
+	testcluster.Run(t, func(t *testing.T) {
+		m := message.New(message.UPGRADE)
+		m.Value = directory.Latest + 1
+		if a, err := testcluster.New(t, 1).Heap().Forward(t.Context(), 0, m); err != nil || !strings.Contains(a.Text, "node 0 runs a version") {
+			t.Errorf("%v, %v", a, err)
+		}
+	})
+}

@@ -17,7 +17,8 @@ func CheckUpgrade(ctx context.Context, c rpc.Caller) error {
 	if err != nil {
 		return err
 	}
-	if a.Status == message.InvalidArgument { // it does not know FORMAT, and would not check UPGRADE either
+	// An older leader does not know FORMAT, or approves any format above its own. It would log an UPGRADE that only newer owners apply.
+	if a.Status == message.InvalidArgument || a.Status == message.Done && a.Value < m.Value {
 		return message.Errorf(message.Unsupported, "cannot upgrade to format %d: node %s runs an older version of dmalloc; nothing was changed; restart it with the new version, or remove it with `node remove`",
 			m.Value, a.Source)
 	}

@@ -269,7 +269,15 @@ func TestRollingUpgradeFromFormat7(t *testing.T) {
 		restart(i)
 		if i == 0 { // now released nodes watch a new one die
 			restart(i)
+			// A released leader approves a format that it does not know.
+			f.shell(0, "lead 0 1")
+			if _, err := load.conns[0].Raise(within(t, requestLimit)); message.CodeOf(err) != message.Unsupported {
+				t.Fatalf("an upgrade with two released nodes: %v", err)
+			}
 		}
+	}
+	if d, err := load.conns[0].Decided(within(t, requestLimit)); err != nil || d.Format() != 7 {
+		t.Fatalf("before `upgrade`: %v, %v", d, err)
 	}
 	f.shell(0, "upgrade")
 	load.progress(f)

@@ -42,5 +42,9 @@ func upgrade(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	return repl.Result{Text: fmt.Sprintf("the cluster now uses data format %d\n", format), Fields: []repl.Field{{"format", format}}}, nil
+	result := repl.Result{Text: fmt.Sprintf("the cluster now uses data format %d\n", format), Fields: []repl.Field{{"format", format}}}
+	if format < directory.Latest {
+		result.Note = fmt.Sprintf("note: an older version of dmalloc handled this request; for format %d, install the new version on all hosts, and run `upgrade` again", directory.Latest)
+	}
+	return result, nil
 }
