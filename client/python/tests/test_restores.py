@@ -1,13 +1,14 @@
 import pytest
 
 import dmalloc
-from dmalloc import _batch, _transfer
+from dmalloc import _batch, _transfer, batches
 from harness import PATIENCE, Cluster
 from proxy import Proxy
 
 
 def test_a_restore_stops_calls_of_many_requests(binary, monkeypatch):
     monkeypatch.setattr(_batch, "_MAX_ELEMENTS", 600)
+    monkeypatch.setattr(batches, "MAX_DATA", 0)  # each write is a single call
     for setting in ("_REQUEST", "_READERS", "_WRITERS"):
         monkeypatch.setattr(_transfer, setting, 1)
     with Cluster(binary, nodes=1) as cluster, Proxy(cluster.addresses) as proxy:
@@ -27,6 +28,7 @@ def test_a_restore_stops_calls_of_many_requests(binary, monkeypatch):
                 table.clear,
                 lambda: table.put_batch(dict.fromkeys(rows, 2)),
                 lambda: block.write(b"xx"),
+                lambda: heap.write_batch([(block, 0, b"x"), (block, 1, b"x")]),
                 block.read,
             ):
                 countdown = [True, False]

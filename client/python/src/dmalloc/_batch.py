@@ -57,7 +57,7 @@ class Batch:
             self._send_all()
         except errors.Error as error:
             pass_interrupt(error)
-            if not self._started:
+            if not self._started or isinstance(error, errors.TooOld):  # a restore may have undone the earlier parts
                 raise
             # An element in doubt may still be applied, and must not overtake a later one.
             unsent = errors.Canceled(f"not sent, because an earlier part of the batch failed with {error.code}")
@@ -98,11 +98,11 @@ class Batch:
     def _send_single(self, index: int) -> None:
         single, self._started = self._elements.pop(index).single, True
         try:
-            self._results[index] = single()
+            self._results[index] = self.transport.within_fence(single)
         except errors.Error as error:
             pass_interrupt(error)
             self._errors[index] = error
-            if error.code in TRANSIENT or isinstance(error, (errors.OutcomeUnknown, errors.Closed)):
+            if error.code in TRANSIENT or isinstance(error, (errors.OutcomeUnknown, errors.Closed, errors.TooOld)):
                 raise
 
     def _send(self, part: list[int]) -> None:
@@ -133,9 +133,6 @@ class Batch:
             pass_interrupt(error)
             if not settled and isinstance(error, errors.TooLarge):
                 raise _Oversized from None
-            if isinstance(error, errors.TooOld):  # a restore may have undone the earlier parts, so all of it fails
-                self._started = False
-                raise
             if not settled and not self._started:
                 raise
             failure = error

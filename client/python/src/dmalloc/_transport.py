@@ -28,6 +28,7 @@ _T = TypeVar("_T")
 _MAX_ATTEMPT = 30.0  # the largest ?timeout= that all routes accept
 _OTHER_CLUSTER = 421  # the status with which a node refuses a request for another cluster
 _GENERATION = "Heap-Generation"
+_ENCLOSING_FENCE: contextvars.ContextVar[dict[str, str] | None] = contextvars.ContextVar("fence", default=None)
 _RETRY_WINDOW = 600.0  # the cluster remembers an idempotency key for 15 minutes
 TRANSIENT = {"unavailable", "timeout", "busy", "leased", "not_leader", "stale", "retry", "elsewhere", "canceled"}
 MAYBE_APPLIED = {"unavailable", "timeout", "retry", "canceled", "internal"}
@@ -116,10 +117,16 @@ class Transport:
         """Return a transport whose requests raise TooOld once a restore or a recovery has followed the first one."""
         if self.generation is not None:
             return self
-        fenced = dataclasses.replace(self, generation={_GENERATION: "current"})
+        fenced = dataclasses.replace(self, generation=_ENCLOSING_FENCE.get() or {_GENERATION: "current"})
         if concurrent:  # none of them is the first
             fenced.request("GET", "/healthz")
         return fenced
+
+    def within_fence(self, call: Callable[[], _T]) -> _T:
+        """Extend this transport's fence to a call that uses another transport."""
+        context = contextvars.copy_context()  # an interrupt cannot leave the variable set, as it could with `finally`
+        context.run(_ENCLOSING_FENCE.set, self.generation)
+        return context.run(call)
 
     def with_timeout(self, timeout: float) -> Transport:
         return dataclasses.replace(self, timeout=timeout)
@@ -189,7 +196,8 @@ class Transport:
         what = f"{method} {path}"
         self.refuse_in_transaction(what)
         repeat = repeat or (Repeat.SAFE if method in ("GET", "HEAD") else Repeat.KEYED)
-        fields = self._headers(headers)
+        generation = self.generation or _ENCLOSING_FENCE.get()
+        fields = self._headers(headers) | (generation or {})
         if repeat is Repeat.KEYED and "Idempotency-Key" not in fields:  # the age of such a key is not known
             key = key or Key()
         nodes, first = [only] if only else self.pool.endpoints, self.pool.preferred
@@ -219,9 +227,9 @@ class Transport:
                 response = self._exchange(
                     connection, method, target, fields, body, stream, into, cancel or Flag(), alive
                 )
-                if self.generation is not None and _GENERATION.lower() in response.headers:
-                    self.generation[_GENERATION] = response.headers[_GENERATION.lower()]
-                    fields |= self.generation
+                if generation is not None and _GENERATION.lower() in response.headers:
+                    generation[_GENERATION] = response.headers[_GENERATION.lower()]
+                    fields |= generation
                 if check is not None:
                     check(response)
                 return response
@@ -262,7 +270,7 @@ class Transport:
         return True
 
     def _headers(self, extra: Mapping[str, str] | None) -> dict[str, str]:
-        headers = {"User-Agent": "dmalloc-python", **(self.generation or {}), **(extra or {})}
+        headers = {"User-Agent": "dmalloc-python", **(extra or {})}
         if self.token:
             headers["Authorization"] = "Bearer " + self.token
         if self.cluster:
