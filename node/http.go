@@ -22,6 +22,14 @@ import (
 	"dmalloc/message"
 )
 
+// directorySince is web.Config.Directory. A node that has just started still has the cluster's first directory.
+func (n *Node) directorySince(generations uint64) *message.Directory {
+	if !n.startRecorded() || n.directory.Load().Generations() < generations {
+		n.refreshDirectory()
+	}
+	return n.directory.Load()
+}
+
 // openWeb serves HTTP, if the node has a listener for it.
 func (n *Node) openWeb() (err error) {
 	if n.cfg.HTTP == nil {
@@ -44,7 +52,7 @@ func (n *Node) openWeb() (err error) {
 	n.web, err = web.New(web.Config{
 		Heap: webHeap{n.heap}, Observer: webHeap{outside.Heap}, Control: n.control, Graph: outside.Graph, Ready: n.unready, UnderReplicated: n.underReplicated, Metrics: n.writeMetrics,
 		Listener: n.cfg.HTTP, Debug: n.cfg.Debug, Node: n.cfg.ID, Names: names, TLS: secure, Tokens: n.cfg.Tokens, Origins: n.cfg.Origins,
-		PublicURLs: n.cfg.PublicURLs, Cluster: n.cfg.Settings.Cluster, Directory: n.directory.Load, DropReply: n.dropsReply, Audit: n.audit, Spool: n.resources.NewSpoolBudget(),
+		PublicURLs: n.cfg.PublicURLs, Cluster: n.cfg.Settings.Cluster, Directory: n.directorySince, DropReply: n.dropsReply, Audit: n.audit, Spool: n.resources.NewSpoolBudget(),
 		Report: func(err error, stack []byte) {
 			n.cfg.Log.Error("HTTP request failed", "error", err, "stack", string(stack))
 		},

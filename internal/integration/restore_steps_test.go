@@ -291,6 +291,12 @@ func TestHTTPRequestsAcrossARestore(t *testing.T) {
 				t.Errorf("a listing with %s: %d %s, want %d", generation, w.Code, w.Body, want)
 			}
 		}
+		// A node that is behind must not end the series, which another node can continue.
+		for value, want := range map[string]int{"1000": http.StatusServiceUnavailable, "soon": http.StatusBadRequest} {
+			if w := api.Send(0, "GET /v1/tables/t", "Heap-Generation: "+value); w.Code != want {
+				t.Errorf("a listing in generation %s: %d %s, want %d", value, w.Code, w.Body, want)
+			}
+		}
 	})
 }
 

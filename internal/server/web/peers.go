@@ -115,11 +115,17 @@ func (c *Call) checkGeneration() error {
 	if given == "" || c.s.cfg.Directory == nil {
 		return nil
 	}
-	switch d := c.s.cfg.Directory(); given {
-	case "current":
+	seen, err := strconv.ParseUint(given, 10, 64)
+	if err != nil && given != "current" {
+		return message.Errorf(message.InvalidArgument, "invalid %s %s: expected \"current\", or the value from an earlier response; nothing was changed", header, message.Quote(given))
+	}
+	switch d := c.s.cfg.Directory(seen); {
+	case given == "current":
 		c.W.Header().Set(header, strconv.FormatUint(d.Generations(), 10))
-	case strconv.FormatUint(d.Generations(), 10):
+	case seen == d.Generations():
 		c.R = c.R.WithContext(multistep.At(c.R.Context(), d))
+	case seen > d.Generations():
+		return message.Errorf(message.Unavailable, "this node has not reached %s %d; nothing was changed; try another node", header, seen)
 	default:
 		return multistep.ErrReplaced
 	}

@@ -92,8 +92,9 @@ type Config struct {
 	Report     func(err error, stack []byte) // called for each internal error, with a stack if it was a panic; may be nil
 	Audit      *audit.Log                    // receives administrative, destructive and refused requests; may be nil
 	Node       message.NodeID
-	Cluster    string                    // the cluster's ID; a request that names another is refused
-	Directory  func() *message.Directory // the node's copy; nil: the header Heap-Generation is ignored
+	Cluster    string // the cluster's ID; a request that names another is refused
+	// Directory returns the node's copy, after trying to update it to the given Generations. nil: Heap-Generation is ignored.
+	Directory func(generations uint64) *message.Directory
 	// DropReply is asked for each request that may change something. If it returns true, the request is done, and its connection is
 	// closed without a response. It may be nil.
 	DropReply func() bool
