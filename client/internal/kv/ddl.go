@@ -136,11 +136,11 @@ func (st *Store) Catalog(ctx context.Context) (*message.Directory, error) {
 	}
 	d = new(*d)
 	if p := SnapshotOf(ctx); p != nil {
-		d.Tables, err = p.Tables()
+		d.Tables = p.Tables()
 	} else {
 		d.Tables = st.withoutDropped(ctx, d.Tables...)
 	}
-	return d, err
+	return d, nil
 }
 
 // withoutDropped omits the tables that some company has marked as dropped. It waits only briefly, because listing and defining

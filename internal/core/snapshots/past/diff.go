@@ -37,8 +37,8 @@ type Change struct {
 	// Expired counts the removed and changed keys whose deadline in the first snapshot had passed when the second was taken.
 	// After a restore of the first, they expire at once.
 	Expired uint64 `json:"expired,omitempty"`
-	// Detail lists the properties that differ, separated by commas: "size" and "acks" of an allocation, or "type",
-	// "pager" and "unfinished removal" of a table or namespace. For a key it is "expired" if Expired counts the key, and
+	// Detail lists the properties that differ, separated by commas: "size" and "acks" of an allocation, or "type"
+	// and "pager" of a table or namespace. For a key it is "expired" if Expired counts the key, and
 	// otherwise "deadline" or "value, deadline" if its deadline differs.
 	Detail string `json:"detail,omitempty"`
 }

@@ -2,7 +2,6 @@ package past
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"slices"
@@ -29,12 +28,7 @@ func (t *tableDiff) either() *message.Table {
 
 // tables reports tables and namespaces by name, each followed by its keys or documents.
 func (d *differ) tables(yield func(Change) error) error {
-	from, errFrom := d.from.Tables()
-	to, errTo := d.to.Tables()
-	if err := cmp.Or(errFrom, errTo); err != nil {
-		return err
-	}
-	all := pairTables(from, to)
+	all := pairTables(d.from.Tables(), d.to.Tables())
 	for _, t := range all {
 		if err := d.findKeys(t); err != nil {
 			return err

@@ -47,8 +47,9 @@ func (h *Heap) Generation() (highest uint64, err error) {
 		if err != nil {
 			return 0, err
 		}
-		if state := h.parts[id].state; state != nil { // as it is for a company whose keys have all been removed
-			highest = max(highest, state.VersionGeneration())
+		if p := h.parts[id]; p.state != nil { // as it is for a company whose keys have all been removed
+			highest = max(highest, p.state.VersionGeneration())
+			p.state = nil // all of them together may not fit in memory
 		}
 	}
 	return highest, nil
@@ -74,17 +75,20 @@ func (h *Heap) checkWhole(id message.CompanyID, key []byte) error {
 	return err
 }
 
-// Tables returns the tables and namespaces, except those that were being dropped.
-func (h *Heap) Tables() ([]message.Table, error) {
-	var failed error
-	all := slices.DeleteFunc(slices.Clone(h.Record.Tables), func(t message.Table) bool {
+// Tables returns the tables and namespaces, except those that were being dropped. A company that cannot be read does not hide
+// the others' tables; reading its keys fails anyway.
+func (h *Heap) Tables() []message.Table {
+	unreadable := map[message.CompanyID]bool{}
+	return slices.DeleteFunc(slices.Clone(h.Record.Tables), func(t message.Table) bool {
 		return slices.ContainsFunc(h.Record.Companies, func(id message.CompanyID) bool {
+			if int(id) >= t.Reach() || unreadable[id] {
+				return false
+			}
 			marker, err := h.entry(id, slots.MarkerOf(&t))
-			failed = cmp.Or(failed, err)
-			return failed != nil || marker.Kind == slots.MarkerDropped
+			unreadable[id] = err != nil
+			return marker.Kind == slots.MarkerDropped
 		})
 	})
-	return all, failed
 }
 
 // readValue fills value from a company whose part has been read.
