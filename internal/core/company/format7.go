@@ -16,13 +16,8 @@ func (c *Company) RetryWindows() (replies, keys uint64, ok bool) {
 	return c.clients.evicted.Replies.Window(c.clock), c.clients.evicted.Keys.Window(c.clock), c.clients.format7
 }
 
-// Recover is [Company.Renew] for a survivor. The entries that it lacks may have used any later version of the same generation,
-// and stored any recent reply (EVICTED5).
-func (c *Company) Recover(after uint64) {
-	if c.tables.newest != 0 {
-		c.tables.newest = (c.VersionGeneration() + 1) << message.IndexBits
-	}
-	c.Renew(after)
+// NoteLostReplies is called after a recovery, which may have lost any recent reply (EVICTED5).
+func (c *Company) NoteLostReplies() {
 	if c.clients.format7 { // otherwise the Raft snapshot would not carry the horizon to the other replicas
 		c.clients.evicted.Recovery = evicted.Horizon(c.clock + 1)
 	}

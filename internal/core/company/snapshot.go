@@ -81,6 +81,9 @@ func (s *Snapshot) End() { s.pages.End() }
 // ForNewLog resets the snapshot's indexes so that it can start a new log. It keeps the leader, because later terms are greater.
 func (s *Snapshot) ForNewLog() *Snapshot {
 	s.index, s.leader.index = 0, 0
+	if s.newest != 0 { // lost entries may have used any later version of that generation, which can be ahead of the log's
+		s.newest = (message.GenerationOf(s.newest) + 1) << message.IndexBits
+	}
 	return s
 }
 

@@ -167,7 +167,11 @@ func TestRecoverSkipsTheLostVersions(t *testing.T) {
 	d := &driver{Company: newTest(1)}
 	d.do(changeOf(message.Item{Kind: message.SetKey, Key: []byte("a"), Value: 1}))
 	d.Renew(2 << message.IndexBits)
-	d.Recover(2 << message.IndexBits)
+	var err error
+	if d.Company, err = Load(bytes.NewReader(saved(t, d.Snapshot().ForNewLog())), d.cfg); err != nil {
+		t.Fatal(err)
+	}
+	d.Renew(2 << message.IndexBits)
 	if r := d.Read(msg(message.GET, func(m *message.Message) { m.Data = []byte("a") })); message.IndexText(r.Length) != "3:1" {
 		t.Errorf("the key has version %s, want 3:1", message.IndexText(r.Length))
 	}

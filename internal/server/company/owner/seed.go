@@ -132,11 +132,11 @@ func (h *Host) loadSeed(seat Assignment, state Machine) error {
 		}
 		install()
 		if h, ok := state.(*Heap); ok {
+			h.Renew(FirstIndex(seat.Generation))
 			if seat.Seed != nil {
-				h.Renew(FirstIndex(seat.Generation))
 				return h.SetReceiptTree(seat.Tree)
 			}
-			h.Recover(FirstIndex(seat.Generation))
+			h.NoteLostReplies() // a restore does not need this, because it rolls back every company
 		}
 		return nil
 	})

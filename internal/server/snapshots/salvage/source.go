@@ -224,11 +224,11 @@ func (s *salvager) loadSeed(c *state, r *replica) error {
 		return err
 	}
 	install()
+	c.Renew(owner.FirstIndex(r.Generation))
 	if current && listed.Image != "" {
-		c.Renew(owner.FirstIndex(r.Generation))
 		return c.SetReceiptTree(listed.Tree)
 	}
-	c.Recover(owner.FirstIndex(r.Generation))
+	c.NoteLostReplies()
 	return nil
 }
 
