@@ -3,7 +3,7 @@
 # In Go 1.26, all timers of a synctest bubble share one context of the race detector, which can crash if two threads fire them at once.
 # The tests of owner and integration fire enough timers for that, so they run on one thread, the latter in two processes.
 race() {
-	local test=(env GORACE=atexit_sleep_ms=0 go test -tags long -timeout 40m -race "$@") half='^Test[A-M]' status=0
+	local test=(env GORACE=atexit_sleep_ms=0 go test -tags long -timeout 40m -race "$@") half='^Test[A-N]' status=0
 	local owner=./internal/server/company/owner
 	"${test[@]}" -cpu 1 -run "$half" ./internal/integration >"$work/half1.log" 2>&1 &
 	local first=$!
