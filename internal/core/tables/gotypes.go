@@ -17,19 +17,20 @@ import (
 // A Go value becomes a generic one by a trip through CBOR. Unlike stored values, that CBOR has tags, so that times and big
 // integers reach Type.fit unchanged.
 var (
-	goEncoder = must(cbor.EncOptions{Time: cbor.TimeRFC3339Nano, TimeTag: cbor.EncTagRequired}.EncMode())
-	goDecoder = func() cbor.DecMode {
+	goEncoder    = must(cbor.EncOptions{Time: cbor.TimeRFC3339Nano, TimeTag: cbor.EncTagRequired}.EncMode())
+	emptyEncoder = must(cbor.EncOptions{NilContainers: cbor.NilContainerAsEmpty}.EncMode())
+	goDecoder    = func() cbor.DecMode {
 		o := decoder.DecOptions()
 		o.TagsMd = cbor.TagsAllowed
 		return must(o.DecMode())
 	}()
 )
 
-func fromGo(v any) (x any, err error) {
+func fromGo(v any, mode cbor.EncMode) (x any, err error) {
 	if err := checkGo(reflect.ValueOf(v), maxGoDepth); err != nil {
 		return nil, err
 	}
-	b, err := goEncoder.Marshal(v)
+	b, err := mode.Marshal(v)
 	if err == nil {
 		err = goDecoder.Unmarshal(b, &x)
 	}
@@ -37,6 +38,28 @@ func fromGo(v any) (x any, err error) {
 		return nil, invalid("the value cannot be stored: %v", err)
 	}
 	return x, nil
+}
+
+// fillNils replaces the nil slices and maps in x with empty ones, except where the type gives null a meaning. empty is the same Go
+// value from emptyEncoder, which tells them from nil pointers.
+func (t *Type) fillNils(x, empty any) any {
+	switch x := x.(type) {
+	case nil:
+		if !t.optional && t.kind != "any" && t.kind != "null" {
+			return empty
+		}
+	case []any:
+		list, _ := empty.([]any)
+		for i := range min(len(x), len(list)) {
+			x[i] = t.part("").fillNils(x[i], list[i])
+		}
+	case map[string]any:
+		members, _ := empty.(map[string]any)
+		for name := range x {
+			x[name] = t.part(name).fillNils(x[name], members[name])
+		}
+	}
+	return x
 }
 
 // maxGoDepth allows for pointers, interfaces and embedded structs at every level of a value. It only has to stop cycles,

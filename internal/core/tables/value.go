@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"reflect"
@@ -48,11 +49,20 @@ func (t *Type) Encode(v any) ([]byte, error) {
 	if b, ok := v.([]byte); ok && t.kind == "bytes" {
 		return b, nil
 	}
-	x, err := fromGo(v)
+	x, err := fromGo(v, goEncoder)
 	if err != nil {
 		return nil, err
 	}
-	return t.encode(x)
+	if b, err := t.encode(x); err == nil {
+		return b, nil
+	}
+	// Only a value that does not fit as it is pays for finding its nil slices and maps. encode has modified x.
+	x, err = fromGo(v, goEncoder)
+	empty, emptyErr := fromGo(v, emptyEncoder)
+	if err := cmp.Or(err, emptyErr); err != nil {
+		return nil, err
+	}
+	return t.encode(t.fillNils(x, empty))
 }
 
 func (t *Type) encode(v any) ([]byte, error) {
