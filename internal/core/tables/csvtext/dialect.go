@@ -135,6 +135,9 @@ func (in Start) chooseDelimiter(o Options) (c candidate, err error) {
 			all[len(all)-1] = c
 		}
 	}
+	if len(all) == 0 && !in.Whole && o.Delimiter == "" {
+		return c, invalid(`no row ends in the first %s of the file, so its delimiter is unknown; set the option "delimiter"`, message.SizeText(uint64(len(in.Text))))
+	}
 	if len(all) == 0 || o.HeaderLine() > 0 && all[0].first().line != o.HeaderLine() {
 		return c, invalid("line %d: the file has no header there, or the header is too far from its beginning; add a line that names the columns", max(o.HeaderLine(), 1))
 	}
@@ -235,7 +238,7 @@ func (in Start) Guess(o Options) (h Header, err error) {
 		names.rows[c.at].cells = h.Names
 	}
 	judged := names.judge(c.at)
-	if h.Assumed = judged == undecided && c.at+1 < len(c.rows); judged == likeData {
+	if h.Assumed = judged == undecided && (c.at+1 < len(c.rows) || !in.Whole); judged == likeData {
 		q := c.headerDoubt("looks like data, not like a header", slices.Concat(c.others, []int{c.at}))
 		if c.titled && c.isShort(c.at-1) {
 			q = c.headerDoubt("looks like data, not like a header", []int{c.at - 1, c.at})

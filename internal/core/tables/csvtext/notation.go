@@ -20,6 +20,12 @@ type Notation struct {
 
 var zeroGroup = regexp.MustCompile(`[.,]0`)
 
+// IsZeroEnded reports whether s is like 3.10, which a number would shorten to 3.1.
+func IsZeroEnded(s string) bool {
+	integer, fraction, _ := strings.Cut(s, ".")
+	return len(fraction) > 1 && strings.HasSuffix(fraction, "0") && IsDigits(integer) && IsDigits(fraction)
+}
+
 // Add takes a number as it is written, and in JSON's notation.
 func (n *Notation) Add(written, number string, describe func() string) {
 	_, fraction, hasFraction := strings.Cut(number, ".")
@@ -44,12 +50,13 @@ func (n *Notation) Add(written, number string, describe func() string) {
 	}
 }
 
-// Doubt describes a cell that may lose information as a number, or returns "".
-func (n *Notation) Doubt() string {
+// Doubt describes a cell that may lose information as a number, or returns "". Trailing zeros carry none if all cells have the same
+// number of decimals. suspect says that the column also has integers, or that its quotes mark it as text.
+func (n *Notation) Doubt(suspect bool) string {
 	switch {
 	case n.Unusual != "":
 		return n.Unusual
-	case n.zeroEnded != "" && !n.formatted && (n.varied || !n.padded):
+	case n.zeroEnded != "" && !n.formatted && (n.varied || suspect && !n.padded):
 		return n.zeroEnded
 	case !n.thousands && !n.formatted:
 		return n.Grouped

@@ -14,6 +14,8 @@ import (
 const (
 	// sampleRows is how many rows decide the delimiter and the header. Reading the file then checks the decision on all rows.
 	sampleRows = 200
+	// sampleLines bounds the time that blank lines and comments take.
+	sampleLines = 1 << 16
 	// MaxTitleRows is how many rows may precede a header.
 	MaxTitleRows = 100
 	// maxTitleCells is how many cells are skipped without a question. Four can be a table.
@@ -83,15 +85,18 @@ func (r sampledRow) isComment() bool {
 	return r.hash && (r.width <= 1 || SpacedHash.MatchString(r.text))
 }
 
+// LacksRows reports whether some dialect needs more of the file to see n rows.
+func (in Start) LacksRows(o Options, n int) bool {
+	return !in.Whole && slices.ContainsFunc(in.samples(o), func(s sample) bool {
+		return len(s.rows) < sampleRows && len(slices.DeleteFunc(s.rows, sampledRow.isComment)) < n
+	})
+}
+
 // samples splits the beginning of the file in each dialect that the options allow.
 func (in Start) samples(o Options) []sample {
 	text := in.Text
 	if !in.Whole {
 		text = text[:bytes.LastIndexByte(text, '\n')+1] // it may end inside a character
-	}
-	starts := []int{0} // of the lines, and the end of the last
-	for line := range bytes.Lines(text) {
-		starts = append(starts, starts[len(starts)-1]+len(line))
 	}
 	delimiters, skip := ",;\t| ", max(o.HeaderLine()-1, 0)
 	if m := separatorLine.FindSubmatch(text); m != nil {
@@ -110,7 +115,7 @@ func (in Start) samples(o Options) []sample {
 		}
 		for _, quoting := range quotings {
 			s := sample{Dialect: Dialect{d, quoting, d != '\t'}}
-			s.split(text, starts, skip, in.Whole, o)
+			s.split(text, skip, in.Whole, o)
 			// Spaces are too common in text. They separate cells by default only between quotes, as R writes them.
 			if d != ' ' || len(delimiters) == 1 || len(s.rows) > 0 && s.rows[0].quoted && s.rows[0].width > 1 {
 				all = append(all, s)
@@ -121,10 +126,17 @@ func (in Start) samples(o Options) []sample {
 }
 
 // split fills rows from the lines after the first skip.
-func (s *sample) split(text []byte, starts []int, skip int, whole bool, o Options) {
+func (s *sample) split(text []byte, skip int, whole bool, o Options) {
 	scan := Scanner{Dialect: s.Dialect, In: bufio.NewReader(nil), Limit: len(text)}
-	for gap := false; skip < len(starts)-1 && len(s.rows) < sampleRows; {
-		scan.In.Reset(bytes.NewReader(text[starts[skip]:]))
+	gap, passed := false, 0
+	for range sampleLines {
+		for ; passed < skip && len(text) > 0; passed++ {
+			_, text, _ = bytes.Cut(text, []byte("\n"))
+		}
+		if len(text) == 0 || len(s.rows) == sampleRows {
+			return
+		}
+		scan.In.Reset(bytes.NewReader(text))
 		scan.Line = skip
 		line, _ := scan.NextLine()
 		skip++

@@ -32,6 +32,8 @@ var (
 
 const numberShape = "0"
 
+const maxName = 16 << 10 // a longer name fits into no table's type
+
 // shape returns what a cell has in common with others of its kind, and whether it is a kind of value, such as a number, a date, a
 // code or an address. The shape of a word is the word.
 func shape(cell string) (s string, value bool) {
@@ -64,6 +66,9 @@ func (s sample) judge(at int) verdict {
 				missing++
 			}
 			continue
+		}
+		if len(cell) > maxName {
+			return likeData
 		}
 		own, isCode := shape(cell)
 		if own == numberShape {

@@ -85,6 +85,9 @@ func appendValueCell(b []byte, c column, v any) ([]byte, error) {
 	case uint64:
 		return strconv.AppendUint(b, v, 10), nil
 	case string:
+		if c.typ.Kind() == "text" && csvtext.IsZeroEnded(v) { // the quotes tell Infer that 3.10 is not a price
+			return strconv.AppendQuote(b, v), nil
+		}
 		if c.typ.Kind() != "any" {
 			return append(b, csvtext.TextCell(v, !c.optional)...), nil
 		}
@@ -113,7 +116,7 @@ type csvReader struct {
 	*records
 	*layout
 	schema  Schema
-	numbers numbers
+	numbers fileNumbers
 	rows    int64
 	key     []any
 	fields  map[string]any
@@ -162,7 +165,7 @@ func (f *File) headerFor(s Schema) (csvtext.Header, error) {
 	if f.header != nil {
 		return *f.header, nil
 	}
-	return f.locate(func(o Options) (csvtext.Header, error) { return f.start.findHeader(s, o) })
+	return f.locate(func(o Options) (csvtext.Header, error) { return f.start.findHeader(s, o) }, f.options.Header != None)
 }
 
 func (r *csvReader) reading() Reading {
@@ -224,7 +227,7 @@ func (r *csvReader) row() (row Row, err error) {
 			r.fields[c.name] = v
 		case c.role == deadline:
 			if row.Deadline, err = parseDeadline(cell); err != nil {
-				err = fmt.Errorf("%w; to keep the column as data, use a table with the field %s", err, message.Quote(r.header.Names[at]))
+				err = fmt.Errorf("%w; to keep the column as data, use a table with the field %s, and omit the option \"expires\"", err, message.Quote(r.header.Names[at]))
 			}
 		case c.keyType == "content":
 			row.Key, err = r.schema.Key.Parse(strings.TrimSpace(cell))
@@ -251,7 +254,7 @@ func (r *csvReader) row() (row Row, err error) {
 	if row.Value, err = r.schema.Type.Import(value); err != nil {
 		return row, r.blame(err)
 	}
-	if r.numbers.open != nil && r.schema.Key.Content { // a placeholder has changed the hash
+	if r.schema.Key.Content && slices.ContainsFunc(r.numbers, func(n numbers) bool { return n.open != nil }) { // a placeholder has changed the hash
 		row.Key = nil
 	}
 	return row, row.complete(r.schema)
@@ -381,12 +384,12 @@ func (r *csvReader) value(c column, cell string, at int) (any, error) {
 }
 
 func (r *csvReader) number(s string, fractional bool, at int) (json.Number, error) {
-	n := r.numbers.read(csvtext.UsualNotation(strings.TrimSpace(s)), fractional, func() string { return r.where(at) })
+	n := r.numbers[at].read(csvtext.UsualNotation(strings.TrimSpace(s)), fractional, func() string { return r.where(at) })
 	switch {
 	case n != "":
 		return json.Number(n), nil
 	case csvtext.IsNumeric(s):
-		return "", invalid("%s is not a number with a decimal %s; use one decimal mark in the whole file", message.Quote(s), r.numbers.mark)
+		return "", invalid("%s is not a number with a decimal %s; use one decimal mark in the whole file", message.Quote(s), r.numbers[at].mark)
 	}
 	return "", invalid("%s is not a number; write it without units or symbols", message.Quote(s))
 }

@@ -18,8 +18,11 @@ type evidence struct {
 	emptyTexts              int // the empty cells that are not missing values if the column is text
 	plainInts, ints, floats int // cells that fit each type
 	bools, deadlines        int
-	numbers                 numbers
+	hasTime                 bool // some cell is a time with its zone
+	numbers                 *numbers
 	notation                csvtext.Notation
+	unlikeExport            bool   // some fraction is not quoted as an export of text would quote it
+	firstComma              string // describes a cell that stays text, but would be a number with a decimal comma
 	doubt                   string // describes a cell that may be a number, but also something that a number would not keep
 
 	words      int      // cells that do not even look like numbers
@@ -32,6 +35,8 @@ type evidence struct {
 
 // identifier matches codes that look like numbers, but would not survive as one: 007, +4930123, 12E3, 10.100.200.123, 555 123 456.
 var identifier = regexp.MustCompile(`^[-−]?0[0-9]|^\+|^-0$|[eE][0-9]|^[0-9]+(\.[012][0-9]{2}){3}$|^[0-9]+( [0-9]+)+$`)
+
+var zonedTime = regexp.MustCompile(`^\d{4}-\d\d-\d\d[Tt ][\d:.,]+([Zz]|[-+]\d\d:\d\d)$`)
 
 var floatType, _ = tables.ParseType([]byte("float"))
 
@@ -70,17 +75,25 @@ func (e *evidence) add(cell string, null, text bool, where func() string) {
 	}
 	if !csvtext.IsNumeric(s) {
 		e.addWord(written, describe)
+		e.hasTime = e.hasTime || zonedTime.MatchString(written)
 		if isExportedDeadline(cell) {
 			e.deadlines++
 		}
 		return
 	}
-	if e.ints < seen && e.floats < seen || csvtext.IsPlainInteger(s) || identifier.MatchString(s) {
+	if csvtext.IsPlainInteger(s) || identifier.MatchString(s) {
 		return
 	}
 	if e.numbers.commaFile && e.numbers.mark == "" && csvtext.ReadNumber(s, ".") == "" { // "1,2" may be a list
+		if e.firstComma == "" && csvtext.ReadNumber(s, ",") != "" {
+			e.firstComma = describe()
+		}
 		return
 	}
+	if e.ints < seen && e.floats < seen {
+		return
+	}
+	e.unlikeExport = e.unlikeExport || text != csvtext.IsZeroEnded(s)
 	if n := e.numbers.read(s, true, where); n != "" {
 		if isInt64(n) {
 			e.ints++
@@ -133,6 +146,8 @@ func (e *evidence) whyText(o Options) (reason, first string) {
 	switch {
 	case e.doubt != "":
 		return `cells may be versions, lists or labels; if they are numbers, drop the table and set the option "decimal" to point or comma`, e.doubt
+	case e.firstComma != "" && e.words == 0:
+		return `cells may be lists; if they are numbers, drop the table and set the option "decimal" to comma`, e.firstComma
 	case e.firstJSON != "": // as in the export of a list or of the type any, but text can look the same
 		return "cells look like JSON; to keep JSON values, import into a table that has the type any for them", e.firstJSON
 	case e.words > 0 && e.words < e.cells && !e.otherWords:

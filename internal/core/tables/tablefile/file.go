@@ -57,7 +57,12 @@ func Open(source Source, o Options) (*File, error) {
 	if err := o.Check(); err != nil {
 		return nil, err
 	}
+	o.sampleSize = sampleSize
 	in, err := open(source, "reading the file", o)
+	for err == nil && in.format == CSV && in.needsLargerSample(o) {
+		o.sampleSize *= 2
+		in, err = open(source, "reading the file", o)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -17,8 +17,9 @@ func (in *input) start() csvtext.Start { return csvtext.Start{Text: in.sample, W
 
 var singleQuotedLine = regexp.MustCompile(`^'[^'\n]*'([,;\t| ] *'[^'\n]*')* *\r?\n`)
 
-// locate finds the header with find, and settles the quoting.
-func (f *File) locate(find func(Options) (csvtext.Header, error)) (csvtext.Header, error) {
+// locate finds the header with find, and settles the quoting. named says that the header names the columns of an existing table.
+// Such a file is read as CSV, with a note, unless something speaks against that.
+func (f *File) locate(find func(Options) (csvtext.Header, error), named bool) (csvtext.Header, error) {
 	o := f.options
 	if o.Quote == "" && singleQuotedLine.Match(f.start.sample) {
 		return csvtext.Header{}, &Question{Problem: "line 1: the cells are in single quotes", Option: "quote",
@@ -37,10 +38,10 @@ func (f *File) locate(find func(Options) (csvtext.Header, error)) (csvtext.Heade
 	if err != nil || o.Quote != "" || h.Quoted || !csvtext.MayLackQuoting(h.Delimiter) {
 		return h, err
 	}
-	if err := f.checkEscapes(h); err != nil {
+	if err := f.checkEscapes(h, named); err != nil {
 		return h, err
 	}
-	if o.Quote, err = f.chooseQuoting(h); err != nil || o.Quote == h.Quoting {
+	if o.Quote, err = f.chooseQuoting(h, named); err != nil || o.Quote == h.Quoting {
 		return h, err
 	}
 	o.Delimiter = csvtext.DelimiterName(h.Delimiter)

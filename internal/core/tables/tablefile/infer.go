@@ -46,7 +46,6 @@ func (f *File) inferJSONLines() (Definition, error) {
 	types := slices.Repeat([]string{"int"}, len(names))
 	flat := true // every object has a member that an export cannot have
 	var keyless string
-	var foreign int // the first line with a deadline that no export has written
 	err := f.eachLine("inferring the types", new(counts), func(line []byte, number int) error {
 		object, err := parseObject(line, number)
 		for i, name := range names {
@@ -58,9 +57,6 @@ func (f *File) inferJSONLines() (Definition, error) {
 			}
 		}
 		flat = flat && slices.ContainsFunc(unknownMembers(object), func(name string) bool { return !isTimeToLive(name) })
-		if _, wrapped := object[valueName]; wrapped && foreign == 0 && object[deadlineName] != nil && !isExportedDeadline(fmt.Sprint(object[deadlineName])) {
-			foreign = number
-		}
 		return err
 	})
 	switch {
@@ -70,9 +66,6 @@ func (f *File) inferJSONLines() (Definition, error) {
 		return d, f.KeyQuestion(keyless)
 	case flat:
 		o.Key = names
-	case foreign != 0 && o.Key == nil && o.Expires == "":
-		return d, invalid(`line %d: the member "expires" may be data or a deadline; set the option "key" to key to store each whole object as a value, `+
-			`or set the option "expires" to expires to delete the keys at those times`, foreign)
 	}
 	d.Keys = keyType(names, types)
 	return d, nil
@@ -101,18 +94,22 @@ func keyType(names, types []string) string {
 type inference struct {
 	csvtext.Header
 	columns  []evidence
+	numbers  fileNumbers // those of the columns
 	key      []int
 	deadline int // the column of the deadlines, or -1
 }
 
 func (f *File) inferCSV() (d Definition, err error) {
 	x := inference{deadline: -1}
-	if x.Header, err = f.locate(f.start.guessHeader); err != nil {
+	if x.Header, err = f.locate(f.start.guessHeader, false); err != nil {
 		return d, err
 	}
 	written, o := x.Names, &f.options
 	x.Names = uniqueNames(written)
-	x.columns = slices.Repeat([]evidence{{numbers: newNumbers(*o, x.Header)}}, len(x.Names))
+	x.numbers = newNumbers(*o, x.Header)
+	for i := range x.numbers {
+		x.columns = append(x.columns, evidence{numbers: &x.numbers[i]})
+	}
 	r, err := f.records(x.Header, "inferring the types")
 	if err != nil {
 		return d, err
@@ -164,7 +161,8 @@ func (f *File) inferCSV() (d Definition, err error) {
 var exportedDeadline = regexp.MustCompile(`^_*` + deadlineName + `$`)
 
 // findSpecial finds the columns of the key and of the deadlines. The default key is the column called key, or else the first one.
-// A column holds deadlines by default only if everything about the file looks like an export. Data must not make rows disappear.
+// A column holds deadlines by default only in the layout key,value,expires, or if everything about the file looks like an export.
+// Data must not make rows disappear.
 func (x *inference) findSpecial(o Options, written []string) (err error) {
 	find := func(name, option string) int {
 		i := findName(x.Names, name)
@@ -195,6 +193,10 @@ func (x *inference) findSpecial(o Options, written []string) (err error) {
 	case o.Expires == None:
 	case o.Expires != "":
 		x.deadline = find(o.Expires, "expires")
+	case slices.Equal(csvtext.TrimBlankEnd(written), []string{keyName, valueName, deadlineName}) && slices.Equal(x.key, []int{0}):
+		if e := x.columns[2]; e.hasTime || e.cells == 0 {
+			x.deadline = 2
+		}
 	case x.Export && x.key != nil && x.key[0] == 0 && last >= len(x.key) && exportedDeadline.MatchString(written[last]) && slices.IsSorted(written[len(x.key):last]):
 		if e := x.columns[last]; e.deadlines == e.cells && (e.cells > 0 || exportedDeadline.MatchString(written[last-1])) { // see NewWriter
 			x.deadline = last
@@ -207,28 +209,23 @@ func (x *inference) holdsValues(i int) bool {
 	return x.Names[i] != "" && i != x.deadline && !slices.Contains(x.key, i)
 }
 
-// settleTypes keeps as text the columns whose numbers may be something else, and makes sure that the others agree on the decimal
+// settleTypes keeps as text the columns whose numbers may be something else, and makes sure that the others have a known decimal
 // mark. It explains the types that may surprise.
 func (x *inference) settleTypes(o Options) (notes []string, err error) {
-	merged := func() *numbers {
-		all := newNumbers(o, x.Header)
-		for i := range x.columns {
-			if e := &x.columns[i]; x.holdsValues(i) && e.isNumber() {
-				all.merge(e.numbers)
-			}
-		}
-		return &all
-	}
 	for i := range x.columns {
-		if e := &x.columns[i]; o.Decimal == "" && e.isNumber() {
-			e.doubt = e.notation.Doubt()
+		e := &x.columns[i]
+		if o.Decimal == "" && e.isNumber() {
+			e.doubt = e.notation.Doubt(e.plainInts > 0 || x.Delimiter == ',' && !x.Quoted && !e.unlikeExport)
+		}
+		if !x.holdsValues(i) || !e.isNumber() {
+			*e.numbers = numbers{mark: e.numbers.mark, maybeComma: e.firstComma != "" && (!e.otherWords || 2*e.words <= e.cells)}
 		}
 	}
-	// Between commas, "1,234" is not worth a question: text keeps it, whatever it means.
-	if all := merged(); all.commaFile && all.open != nil && !all.point && !all.comma {
+	// Between commas, and without any decimal mark, "1,234" is not worth a question: text keeps it, whatever it means.
+	if x.Delimiter == ',' && !x.numbers.shows(Point) {
 		for i := range x.columns {
-			if e := &x.columns[i]; e.isNumber() && e.numbers.open != nil {
-				e.doubt = e.notation.Grouped
+			if e := &x.columns[i]; e.numbers.open != nil {
+				e.doubt, e.numbers.open = e.notation.Grouped, nil
 			}
 		}
 	}
@@ -239,18 +236,7 @@ func (x *inference) settleTypes(o Options) (notes []string, err error) {
 		}
 	}
 	_, notes = reasons.notes("chose the type text for", "column")
-	return notes, merged().end()
-}
-
-// merge adds what another column has shown.
-func (n *numbers) merge(other numbers) {
-	n.point, n.comma = n.point || other.point, n.comma || other.comma
-	if n.open == nil {
-		n.open = other.open
-	}
-	if n.assumed == nil {
-		n.assumed = other.assumed
-	}
+	return notes, x.numbers.end()
 }
 
 // inferKey returns the key type, and sets the option Key.

@@ -17,8 +17,9 @@ import (
 	"dmalloc/message"
 )
 
-// sampleSize is how much of a file's beginning decides its format, its delimiter and its header.
-const sampleSize = 64 << 10
+// sampleSize is how much of a file's beginning decides its format, its delimiter and its header. If the rows are long, the sample
+// grows up to maxSample, which holds two of the largest values. Each dialect that is tried makes copies of it.
+const sampleSize, maxSample = 64 << 10, 2 << 20
 
 // input is a file as UTF-8.
 type input struct {
@@ -89,8 +90,8 @@ func open(source Source, doing string, o Options) (*input, error) {
 	if r = text.NewReader(raw); legacy != nil && !hasByteOrderMark(string(head)) {
 		r, in.encoding = legacy.NewDecoder().Reader(raw), o.Encoding
 	}
-	in.Reader = bufio.NewReaderSize(r, sampleSize)
-	sample, err := in.Peek(sampleSize)
+	in.Reader = bufio.NewReaderSize(r, o.sampleSize)
+	sample, err := in.Peek(o.sampleSize)
 	if in.whole = errors.Is(err, io.EOF); err != nil && !in.whole {
 		return nil, err
 	}
@@ -110,6 +111,15 @@ func open(source Source, doing string, o Options) (*input, error) {
 		return nil, invalid("the file is a JSON array, but JSON Lines has one object on each line; convert it with jq -c '.[]'")
 	}
 	return in, nil
+}
+
+// needsLargerSample reports whether the sample has too few rows to tell a header from data, and may grow.
+func (in *input) needsLargerSample(o Options) bool {
+	const enoughRows = 8
+	if o.sampleSize < maxSample {
+		return in.start().LacksRows(o.csv(), enoughRows)
+	}
+	return o.sampleSize < MaxRow && o.Delimiter != "" && in.start().LacksRows(o.csv(), 1)
 }
 
 // crReader translates the line ends of old Macintosh files.

@@ -348,7 +348,9 @@ func (r *jsonReader) unwrap(object map[string]any, row *Row) (value any, err err
 	if object[deadlineName] != nil && cmp.Or(r.expires, deadlineName) != deadlineName {
 		return nil, invalid(`line %d: the member "expires" is neither a deadline nor part of "value"%s`, r.number, r.flatHint())
 	}
-	row.Deadline, err = r.deadline(object, deadlineName)
+	if row.Deadline, err = r.deadline(object, deadlineName); err != nil {
+		err = fmt.Errorf("%w%s", err, r.flatHint())
+	}
 	return value, err
 }
 

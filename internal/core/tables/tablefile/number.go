@@ -3,6 +3,7 @@ package tablefile
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"dmalloc/internal/core/tables/csvtext"
@@ -15,30 +16,41 @@ const (
 	Comma = "comma"
 )
 
-// numbers reads the numbers of one file. A number such as 1,234 depends on the decimal mark, which the user states or other
-// numbers of the file prove.
+// numbers reads the numbers of one column. A number such as 1,234 depends on the decimal mark, which the user states or other
+// numbers of the column prove. Another column proves nothing, because its 3,4 may be a list and its 3.4 a version.
 type numbers struct {
-	mark         string // the option
+	mark         string // the option, or what an earlier pass has proved
 	commaFile    bool   // commas separate the cells
 	point, comma bool   // a number was valid only with that mark
+	maybeComma   bool   // the column stays text, but would have numbers with a decimal comma
 	open         *Question
 	assumed      *Question // the first number that was read with a point because that is the convention of comma-separated files
 }
 
-func newNumbers(o Options, h csvtext.Header) numbers {
-	return numbers{mark: cmp.Or(o.Decimal, o.provenMark), commaFile: h.Delimiter == ','}
+// fileNumbers has an element for each cell of a row.
+type fileNumbers []numbers
+
+func newNumbers(o Options, h csvtext.Header) fileNumbers {
+	all := make(fileNumbers, len(h.Names))
+	for i := range all {
+		all[i] = numbers{mark: cmp.Or(o.Decimal, o.provenMarks[i]), commaFile: h.Delimiter == ','}
+	}
+	return all
 }
 
-// decided returns the decimal mark with which the numbers were read, or "" if none had one.
-func (n *numbers) decided() string {
-	switch point := n.point || n.assumed != nil; {
-	case n.mark != "":
-		return n.mark
-	case point && n.comma:
+// shows reports whether some column is known to have a decimal mark.
+func (all fileNumbers) shows(mark string) bool {
+	return slices.ContainsFunc(all, func(n numbers) bool { return n.mark == mark || n.point && mark == Point || n.comma && mark == Comma })
+}
+
+// decided returns the decimal marks with which the numbers were read, or "" if none had one.
+func (all fileNumbers) decided() string {
+	switch point := all.shows(Point) || slices.ContainsFunc(all, func(n numbers) bool { return n.assumed != nil }); {
+	case point && all.shows(Comma):
 		return Point + " and " + Comma
 	case point:
 		return Point
-	case n.comma:
+	case all.shows(Comma):
 		return Comma
 	}
 	return ""
@@ -76,21 +88,28 @@ func (n *numbers) read(s string, fractional bool, where func() string) string {
 	return result
 }
 
-// end returns a Question if the file has to be read again with a known decimal mark.
-func (n *numbers) end() error {
-	q := n.open
-	if q == nil && n.comma {
-		q = n.assumed
+// end returns a Question if the file has to be read again with known decimal marks. One evident answer settles all columns.
+func (all fileNumbers) end() (evident error) {
+	marks, anyComma := map[int]string{}, all.shows(Comma) || slices.ContainsFunc(all, func(n numbers) bool { return n.maybeComma })
+	for i, n := range all {
+		q := n.open
+		if q == nil && anyComma { // the file does not follow the convention
+			q = n.assumed
+		}
+		switch {
+		case q == nil:
+			marks[i] = n.mark
+			continue
+		case n.point && !n.comma:
+			marks[i] = Point
+		case n.comma && !n.point && n.assumed == nil:
+			marks[i] = Comma
+		default:
+			return q
+		}
+		q.Evident, q.provenMarks, evident = marks[i], marks, q
 	}
-	switch {
-	case q == nil:
-		return nil
-	case n.point && !n.comma:
-		q.Evident = Point
-	case n.comma && !n.point && n.assumed == nil:
-		q.Evident = Comma
-	}
-	return q
+	return evident
 }
 
 // trimFraction removes the zeros that end a fraction, so that 100.00 is an integer.

@@ -29,8 +29,9 @@ type Options struct {
 	Comment   string   // the text with which comment lines begin, or None
 	Null      []string // the cells that mean a missing value
 
-	// provenMark is a decimal mark that the file itself proves. Unlike Decimal, it does not say that 1.10 is a number.
-	provenMark string
+	// provenMarks has the decimal marks that columns prove, by position. Unlike Decimal, they do not say that 1.10 is a number.
+	provenMarks map[int]string
+	sampleSize  int // set by Open
 }
 
 // Check refuses unknown option values.
@@ -59,6 +60,8 @@ type Question struct {
 	Option  string   // the option that resolves it: "comment", "decimal", "delimiter", "encoding", "header", "key" or "quote"
 	Choices []Choice // likely values of the option
 	Evident string   // the choice that the rest of the file proves, or ""
+
+	provenMarks map[int]string // what the evident answer means for Options
 }
 
 // Choice is a possible answer to a Question.
@@ -97,8 +100,8 @@ func (q *Question) Answer(o Options, value string) Options {
 	case "comment":
 		o.Comment = value
 	case "decimal":
-		if value == q.Evident {
-			o.provenMark = value
+		if value != "" && value == q.Evident {
+			o.provenMarks = q.provenMarks
 		} else {
 			o.Decimal = value
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -13,14 +14,17 @@ import (
 	"dmalloc/message"
 )
 
+// dumpEscape matches the escapes that a path does not contain: \N, and \\ except at the beginning of a cell.
+var dumpEscape = regexp.MustCompile(`(^|[\t|])\\N|[^\t|"]\\\\`)
+
 // checkEscapes asks about a file that has backslashes, if they are all escapes of PostgreSQL's and MySQL's text format.
-func (f *File) checkEscapes(h csvtext.Header) error {
+func (f *File) checkEscapes(h csvtext.Header, named bool) error {
 	h.Quoting = csvtext.Escapes
 	r, err := f.records(h, "checking the backslashes")
 	if err != nil {
 		return err
 	}
-	first, quotes := 0, false
+	first, quotes, dump := 0, false, false
 	for {
 		line, err := r.NextLine()
 		if errors.Is(err, io.EOF) && first > 0 {
@@ -28,11 +32,16 @@ func (f *File) checkEscapes(h csvtext.Header) error {
 		}
 		quotes = quotes || bytes.IndexByte(line, '"') >= 0
 		if bytes.IndexByte(line, '\\') >= 0 && !r.IsMarkup(line) {
+			dump = dump || dumpEscape.Match(line)
 			first, err = cmp.Or(first, r.Line), r.Split(line)
 		}
 		if err != nil { // the next pass reports it, unless it is an invalid escape
 			return nil
 		}
+	}
+	if named && !dump {
+		f.notes = append(f.notes, fmt.Sprintf(`kept backslashes as ordinary characters, first at line %d; if they begin escapes, such as \t for a tab, import again and set the option "quote" to escape`, first))
+		return nil
 	}
 	q := &Question{Problem: fmt.Sprintf(`line %d: backslashes may begin escapes, such as \t for a tab and \N for a missing value`, first), Option: "quote",
 		Choices: []Choice{{csvtext.Escapes, "the text format of PostgreSQL and MySQL"}, {None, "backslashes as ordinary characters"}}}
@@ -54,7 +63,7 @@ type quoteSurvey struct {
 }
 
 // chooseQuoting reads the whole file with and without quoting.
-func (f *File) chooseQuoting(h csvtext.Header) (string, error) {
+func (f *File) chooseQuoting(h csvtext.Header, named bool) (string, error) {
 	with, err := f.survey(h, csvtext.DoubleQuotes)
 	if err != nil || with.fit > csvtext.Broken && with.first == "" { // both give the same rows
 		return csvtext.DoubleQuotes, err
@@ -70,6 +79,9 @@ func (f *File) chooseQuoting(h csvtext.Header) (string, error) {
 	case with.fit == csvtext.Broken, with.bare && !with.escaped:
 		return None, nil
 	case with.fit == without.fit && !with.multiline && !with.bare && (with.escaped || with.byColumn || with.byComma):
+		return csvtext.DoubleQuotes, nil
+	case with.fit == without.fit && !with.multiline && !with.bare && named:
+		f.notes = append(f.notes, with.first+` was stored without its quotes; if quotes belong to the cells, import again and set the option "quote" to none`)
 		return csvtext.DoubleQuotes, nil
 	}
 	return "", &Question{Problem: with.first + " begins with a quote, which may enclose the cell or belong to it", Option: "quote",

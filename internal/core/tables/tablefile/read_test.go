@@ -120,11 +120,11 @@ func TestInferKeepsValues(t *testing.T) {
 		{"id;n;ip\na;1.500.000;10.100.200.123\nb;2;\n", "id:text", `{"ip":"text?","n":"int"}`},
 		{"Exported:,today\n\nid,a,b\nx,1,2\n", "id:text", `{"a":"int","b":"int"}`},
 		{`{"key":1,"name":"x"}`, "int", `"any"`},
-		{"id,version,python,list,ports,date\na,1.10,3.10,\"10,20,300\",\"80,443\",2030-01-31\nb,1.1,3.11,\"11,21,301\",22,2030-02-01\n", "id:text",
+		{"id,version,python,list,ports,date\na,1.10,3.10,\"10,20,300\",\"80,443\",2030-01-31\nb,1.1,3.9,\"11,21,301\",22,2030-02-01\n", "id:text",
 			`{"date":"text","list":"text","ports":"text","python":"text","version":"text"}`},
-		{"id,price,pandas,people,c,digits\na,12.50,5.0,\"1,050\",0.10000000000000001,0.12345678901234567890\nb,3.00,5.25,7,1.000000000000000056e-01,1\n", "id:text",
+		{"id,price,pandas,people,c,digits\na,12.50,5.0,\"1,050\",0.10000000000000001,0.12345678901234567890\nb,3.00,5.25,\"7,000,000\",1.000000000000000056e-01,1\n", "id:text",
 			`{"c":"float","digits":"text","pandas":"float","people":"int","price":"float"}`},
-		{"id,ubuntu,age,note\na,22.04,18-,(1)\nb,22.10,65-,(2)\nc,20.10,40,\n", "id:text", `{"age":"text","note":"text?","ubuntu":"text"}`},
+		{"id,ubuntu,age,note\na,22.04,18-,(1)\nb,22.10,65-,(2)\nc,20,40,\n", "id:text", `{"age":"text","note":"text?","ubuntu":"text"}`},
 		{"id;version;n\na;1.10;1.5\nb;1.1;1.234\n", "id:text", `{"n":"float","version":"text"}`},
 		{"id,n\na,\"1,000\"\n", "id:text", `{"n":"text"}`},
 		{"id,n,n,n_2,n?,*\na,1,2,3,4,5\n", "id:text", `{"column6":"int","n":"int","n_2":"int","n_3":"int","n_4":"int"}`},
@@ -248,6 +248,11 @@ func TestOnlyExportsAndOptionsMakeDeadlines(t *testing.T) {
 		{"id,a,expires\nk,1," + stamp, "", ""},
 		{"key,a,expires\nk,1," + other, "", ""},
 		{"key,a,expires\nk,1,30s", "", ""},
+		{"key,value,expires\nk,1," + other, "", "expires"},
+		{"key;value;expires;\nk;1;2030-01-01 01:00:00+01:00;", "", "expires"},
+		{"key,value,expires\nk,1," + other, None, ""},
+		{"key,value,expires\nk,1,2030-01-01", "", ""},
+		{`{"key":"k","value":1,"expires":"` + other + `"}`, "", "expires"},
 		{"id,until,a\nk," + other + ",1", "until", "until"},
 		{`{"key":"k","value":1,"expires":"` + stamp + `"}`, "", "expires"},
 		{`{"key":"k","value":1,"expires":"` + other + `"}`, "expires", "expires"},
@@ -259,7 +264,7 @@ func TestOnlyExportsAndOptionsMakeDeadlines(t *testing.T) {
 			t.Errorf("%q: deadlines in %q, %v", c.file, x.Expires, err)
 		}
 	}
-	if got := created(t, `{"key":"k","value":1,"expires":"`+other+`"}`); !strings.Contains(got, "may be data or a deadline") {
+	if got := created(t, `{"key":"k","value":1,"expires":"soon"}`); !strings.Contains(got, "to store each whole object as a value") {
 		t.Error(got)
 	}
 	for _, cell := range []string{"2030-01-01 12:00:00", "2030-01-01", "30s", "1.000"} {

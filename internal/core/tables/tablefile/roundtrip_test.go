@@ -266,7 +266,7 @@ func TestExportsCreateTheirTable(t *testing.T) {
 
 func TestExportedTextSurvivesInference(t *testing.T) {
 	for _, name := range []string{"t", "expires", "_expires"} {
-		for _, text := range []string{"", " ", "2020-01-01T00:00:00.000Z"} {
+		for _, text := range []string{"", " ", "3.10", "007", "01.50", "2020-01-01T00:00:00.000Z"} {
 			s := schema(t, "text", `{"`+name+`":"text"}`)
 			key, _ := s.Key.Encode("a")
 			value, _ := s.Type.Encode(map[string]any{name: text})
@@ -301,6 +301,8 @@ func FuzzRead(f *testing.F) {
 		"key,n,x,s,a\nk,1,1.5,'=1,{}\n", "sep=;\r\nTitle\r\n\r\nKey; N; X\r\nk; 1.000; 2,5\r\n", "\xff\xfek\x00e\x00y\x00\t\x00n\x00\n\x00a\x00\t\x001\x00",
 		`{"key":"k","value":{"n":1,"a":{"$bytes":"AA=="}},"expires":"2030-01-01T00:00:00Z"}`, `{"key":1,"n":2}`, "key,n\rk,\"1\r",
 		"# a, b\nid\tn\n1\t\"x\n2\t3\"\n", "a\tb\n\\N\t\\t\\\n", "\"a\" \"b\"\n\"1\" 2 3\n", "Title,\n\n,2019,2020,,a,a\nx,1.10,\"1,000\",,NA\n",
+		"key\tx\tn\na\t3,4\t1.250\n", "id;a;b\nx;1.250;1,250\ny;2,5;2.5\n", "id,p,v\na,19.99,\"3.10\"\nb,5.90,3.11\n",
+		"key,value,expires\na,x,2030-01-01T00:00:00Z\n", "key\tn\ts\na\t1\t\"x\"\nb\t2\tC:\\temp\n",
 	} {
 		f.Add(file)
 	}
