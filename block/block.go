@@ -35,8 +35,8 @@ func (e Extent) End() message.Addr { return e.Addr + message.Addr(e.Size) }
 
 func (e Extent) String() string { return fmt.Sprintf("%s+%d", e.Addr, e.Size) }
 
-// pages returns the whole pages inside the extent, or an empty extent if there are none.
-func (e Extent) pages() Extent {
+// Pages returns the whole pages inside the extent, or an empty extent if there are none.
+func (e Extent) Pages() Extent {
 	const mask = message.PageSize - 1
 	from, to := (e.Addr+mask)&^mask, e.End()&^mask
 	if to <= from {
@@ -48,7 +48,7 @@ func (e Extent) pages() Extent {
 // edges returns the parts of the extent before and after its whole pages. If it has no whole pages, the first edge is the entire
 // extent. A missing edge has size 0.
 func (e Extent) edges() [2]Extent {
-	p := e.pages()
+	p := e.Pages()
 	if p.Size == 0 {
 		return [2]Extent{e}
 	}
@@ -90,7 +90,7 @@ func (s *Space) insert(e Extent) {
 		return
 	}
 	s.byAddr.insert(e.addrKey())
-	if p := e.pages(); p.Size > 0 {
+	if p := e.Pages(); p.Size > 0 {
 		s.bySize.insert(e.sizeKey())
 		s.byPages.insert(p.sizeKey())
 		s.whole += p.Size
@@ -105,7 +105,7 @@ func (s *Space) insert(e Extent) {
 
 func (s *Space) remove(e Extent) {
 	s.byAddr.delete(e.addrKey())
-	if p := e.pages(); p.Size > 0 {
+	if p := e.Pages(); p.Size > 0 {
 		s.bySize.delete(e.sizeKey())
 		s.byPages.delete(p.sizeKey())
 		s.whole -= p.Size
@@ -144,7 +144,7 @@ func (s *Space) Take(footprint uint64) (message.Addr, bool) {
 // TakeWithHeadroom takes one page from the largest free extent, so that the allocation can later grow in place. It skips an eighth
 // of the extent, but at most maxSkip bytes, which leaves space for the preceding allocation to grow as well.
 func (s *Space) TakeWithHeadroom(maxSkip uint64) (message.Addr, bool) {
-	e := fromSizeKey(s.byPages.max())
+	e := s.LargestPages()
 	if e.Size == 0 {
 		return 0, false
 	}
@@ -161,7 +161,7 @@ func (s *Space) TakeAvoiding(footprint uint64, avoid func(message.Addr) bool) (m
 		return a, ok
 	}
 	outer, _ := s.Contains(a)
-	if p := outer.pages(); p.Size > 0 && outer.Addr == a {
+	if p := outer.Pages(); p.Size > 0 && outer.Addr == a {
 		a = (p.End() - message.Addr(footprint)) &^ (message.PageSize - 1)
 	}
 	s.high = high
@@ -283,11 +283,14 @@ func (s *Space) Contains(a message.Addr) (Extent, bool) {
 
 // Largest returns the largest footprint that Take can currently allocate.
 func (s *Space) Largest() uint64 {
-	if e := fromSizeKey(s.byPages.max()); e.Size > 0 {
+	if e := s.LargestPages(); e.Size > 0 {
 		return e.Size
 	}
 	return s.Between()
 }
+
+// LargestPages returns the longest run of entirely free pages, or an empty extent.
+func (s *Space) LargestPages() Extent { return fromSizeKey(s.byPages.max()) }
 
 // Whole returns the number of bytes in entirely free pages. All other pages of the window count as in use (BLOCK6).
 func (s *Space) Whole() uint64 { return s.whole }

@@ -18,10 +18,10 @@ func (s *Space) Check() error {
 			return violation("BLOCK1: extent %s touches or overlaps the previous extent, which ends at %s", e, end)
 		}
 		end, seen = e.End(), true
-		if e.pages().Size > 0 && !s.bySize.has(e.sizeKey()) {
+		if e.Pages().Size > 0 && !s.bySize.has(e.sizeKey()) {
 			return violation("BLOCK2: extent %s is missing from the size index", e)
 		}
-		if p := e.pages(); p.Size > 0 {
+		if p := e.Pages(); p.Size > 0 {
 			withPages++
 			whole += p.Size
 			if !s.byPages.has(p.sizeKey()) {

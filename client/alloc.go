@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -40,7 +41,7 @@ func (h *Heap) MallocWith(ctx context.Context, size uint64, o MallocOptions) (me
 		return h.mallocScoped(ctx, size, o)
 	}
 	if o.Name != "" {
-		return h.allocateNamed(ctx, size, o)
+		return allocateNamed(ctx, h, size, o)
 	}
 	return h.allocate(ctx, size, o.Acks)
 }
@@ -66,6 +67,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 	// Only a definite refusal moves the request to another company. One that may have been applied is retried in the same company.
 	for try := 0; ; try++ {
 		tried := map[message.CompanyID]bool{}
+		var alarm error
 		for {
 			c, ok := h.chooseCompany(size, tried)
 			if ctx.Value(unspreadKey{}) != nil { // the number of shared memory regions is limited in each company
@@ -81,6 +83,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 			}
 			switch message.CodeOf(err) {
 			case message.OutOfMemory:
+				alarm = cmp.Or(alarm, diskAlarm(size, err))
 				continue
 			case message.Unavailable, message.Timeout:
 				// A keyed request must not move: a retry after the company has a leader again would allocate a second time.
@@ -91,7 +94,7 @@ func (h *Heap) allocateWith(ctx context.Context, size uint64, o MallocOptions) (
 			return a, err
 		}
 		if h.seqs.Pinned {
-			return message.Allocation{}, h.keyedTooLarge(size)
+			return message.Allocation{}, cmp.Or(alarm, h.keyedTooLarge(size))
 		}
 		// By the client's estimates, no company has the space. Refresh them before failing or spreading the allocation.
 		if err := h.refreshFreeSpace(ctx); err != nil {
@@ -175,7 +178,7 @@ func (h *Heap) mallocAt(ctx context.Context, c message.CompanyID, size uint64, o
 	m.Size = size
 	m.SetAcks(o.Acks)
 	o.setName(m, h.directory())
-	answer, err := h.sendAllocation(ctx, c, m)
+	answer, err := h.sendReferable(ctx, c, m, size, h.sendAllocation)
 	if err != nil {
 		return message.Allocation{}, err
 	}
@@ -229,7 +232,7 @@ func (h *Heap) mallocSpanning(ctx context.Context, size uint64, o MallocOptions)
 	m.SetAcks(o.Acks)
 	o.setName(m, h.directory())
 	answer, err := h.do(ctx, home, m)
-	if err == nil && answer.Status == message.OutOfMemory && answer.AllocReply().Tag == 0 { // with a tag, it was the name that was refused
+	if err == nil && lacksSpace(answer) {
 		h.setFreeSpace(home, answer.AllocReply().Largest)
 		again = true
 	}

@@ -24,17 +24,21 @@ type callResult struct {
 
 // refuseOversized returns the refusal of a request that does not fit into a message, or nil if it fits. The transport would report
 // a failed link instead, and the client would retry on other nodes until its deadline.
-func refuseOversized(m *message.Message) *message.Message {
-	if len(m.Data) <= message.MaxData {
+func (h *Heap) refuseOversized(m *message.Message) *message.Message {
+	limit := message.MaxData
+	if len(m.Data) > limit && m.Company != 0 && h.directory().Format() >= message.LargeTransactionsFormat {
+		limit = m.Op.DataLimit()
+	}
+	if len(m.Data) <= limit {
 		return nil
 	}
 	return m.Answer(message.InvalidArgument, fmt.Sprintf("the request is too large: it is %d bytes, but the limit is %d (%s); nothing was changed; split it into smaller requests",
-		len(m.Data), message.MaxData, message.SizeText(message.MaxData)))
+		len(m.Data), limit, message.SizeText(uint64(limit))))
 }
 
 // start sends the request to a node and calls done with the reply.
 func (h *Heap) start(to message.NodeID, m *message.Message, done func(*message.Message, error)) (cancel func()) {
-	if a := refuseOversized(m); a != nil {
+	if a := h.refuseOversized(m); a != nil {
 		done(a, nil)
 		return func() {}
 	}

@@ -12,7 +12,7 @@
 //
 // This package implements memory, transactions, and the routing and retrying of requests:
 //
-//	memory        Malloc MallocWith MallocNamed Free ReadAt WriteAt Write CompareAndSwap FetchAdd Lookup Table
+//	memory        Malloc MallocWith MallocNamed MakeBlock Free ReadAt WriteAt Write CompareAndSwap FetchAdd Lookup Table
 //	transactions  Atomically Begin Transact
 //	this client   Idempotent IdempotentAttempt Again InDoubt Home SetNotice SetTrace
 //

@@ -39,7 +39,12 @@ func (c caller) Roomiest(size uint64, except map[message.CompanyID]bool) (messag
 }
 
 func (c caller) Allocate(ctx context.Context, company message.CompanyID, m *message.Message) (*message.Message, error) {
-	a, err := c.h.sendAllocation(ctx, company, m)
+	var size uint64
+	var x message.Element
+	for all := m.Elements(); all.Next(&x); {
+		size += x.Size
+	}
+	a, err := c.h.sendReferable(ctx, company, m, size, c.h.sendAllocation)
 	if err == nil {
 		c.h.noteReply(ctx, company, a, a.Size)
 	}

@@ -1,10 +1,14 @@
 package client
 
 import (
+	"cmp"
 	"context"
 
+	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/plan"
+	"dmalloc/client/internal/scope"
 	"dmalloc/client/names"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 
@@ -17,12 +21,59 @@ func (h *Heap) MallocNamed(ctx context.Context, size uint64, name string) (messa
 	return h.MallocWith(ctx, size, MallocOptions{Name: name})
 }
 
+// MakeBlock allocates a block with the name o.Name unless one exists, and reports whether it has created it. Concurrent callers get
+// the same block, and an existing one keeps its contents. Taken means that it has another size, or lacks the Acks that o specifies.
+// Like MakeTable, it cannot be part of a transaction.
+func (h *Heap) MakeBlock(ctx context.Context, size uint64, o MallocOptions) (x message.Allocation, created bool, err error) {
+	if err := cmp.Or(scope.Refuse(ctx), message.CheckName(o.Name)); err != nil {
+		return x, false, err
+	}
+	var previous message.Addr // the result of the last round's lookup
+	var refusal error         // why that round failed
+	for {
+		round := idempotency.Subkey(caller{h}, "make block").h
+		a, err := round.Named(ctx, o.Name)
+		switch {
+		case err != nil && message.CodeOf(err) != message.NotAllocated:
+			return message.Allocation{}, false, err
+		case refusal != nil && a == previous: // no concurrent creator or free explains it
+			return message.Allocation{}, false, refusal
+		case err == nil:
+			x, err = existingBlock(ctx, round, a, size, o)
+		default:
+			x, err = round.MallocWith(ctx, size, o)
+		}
+		code := message.CodeOf(err)
+		if err == nil || !idempotency.IsFinal(err) || code == message.TooOld {
+			return x, err == nil && a == 0, err
+		}
+		previous, refusal = a, err
+		freed := (code == message.NotAllocated || code == message.AlreadyFree) && directory.HasTags(h.directory())
+		if freed || a == 0 && code == message.Taken {
+			refusal = nil // a lost race, even if the name changes back before the next lookup
+		}
+	}
+}
+
+// existingBlock returns the allocation at a if it is what MakeBlock was asked for.
+func existingBlock(ctx context.Context, h *Heap, a message.Addr, size uint64, o MallocOptions) (message.Allocation, error) {
+	x, err := ForNodes{h}.PinAllocation(ctx, a)
+	switch {
+	case err != nil:
+	case x.Address != a || x.Size != size:
+		err = message.Errorf(message.Taken, "block %s already exists with %d bytes, not %d; use that size, or run `f %[1]s` first", o.Name, x.Size, size)
+	case o.Acks != message.AcksDefault && x.Acks != o.Acks:
+		err = message.Errorf(message.Taken, "block %s already exists, but not with acks %s; omit that option, or run `f %[1]s` first", o.Name, o.Acks)
+	}
+	return x, err
+}
+
 // WithRestoreFence returns a context for one operation that looks up names and then uses their addresses. If the heap is restored in
 // between, those addresses may belong to other allocations, so the requests fail with Unavailable and change nothing. Free fails with
 // NotAllocated if the allocation no longer has the name that was looked up last.
 func WithRestoreFence(ctx context.Context) context.Context { return plan.WithNames(ctx) }
 
-func (h *Heap) allocateNamed(ctx context.Context, size uint64, o MallocOptions) (message.Allocation, error) {
+func allocateNamed(ctx context.Context, h *Heap, size uint64, o MallocOptions) (message.Allocation, error) {
 	if err := message.CheckName(o.Name); err != nil {
 		return message.Allocation{}, err
 	}

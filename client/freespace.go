@@ -61,6 +61,9 @@ func (h *Heap) noteReply(ctx context.Context, c message.CompanyID, reply *messag
 
 // noteFreed raises the estimate of a company's free space.
 func (h *Heap) noteFreed(c message.CompanyID, size uint64) {
+	if h.parent != nil {
+		h.parent.noteFreed(c, size)
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.freeSpace.Gave(c, size)
@@ -78,6 +81,14 @@ func (h *Heap) refreshFreeSpace(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// diskAlarm returns the error for an allocation if a nearly full disk has caused its refusal, and otherwise nil.
+func diskAlarm(size uint64, refusal error) error {
+	if !message.IsDiskFull(refusal) {
+		return nil
+	}
+	return message.Errorf(message.OutOfMemory, "cannot allocate %s: %v", message.SizeText(size), refusal)
 }
 
 // outOfMemoryError returns the error for an allocation that does not fit. It reports the free space and how to get more.

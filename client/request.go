@@ -169,7 +169,7 @@ func (r *request) run(ctx context.Context) result {
 	if err := scope.Refuse(ctx); err != nil { // SCOPE1: methods that take part in a scope remove it first
 		return result{err: err}
 	}
-	if a := refuseOversized(r.m); a != nil {
+	if a := r.h.refuseOversized(r.m); a != nil {
 		return result{m: a}
 	}
 	ctx, cancel := wait.Step(ctx)

@@ -184,9 +184,8 @@ func (s *Session) checkChange(tx *Tx, action string, a message.Addr, n uint64) e
 		return err
 	}
 	c := x.Blocks[0].Company
-	if s.sent[c]+n > message.MaxData {
-		return message.Errorf(message.InvalidArgument, "the transaction already changes %s in company %s, and %s more would exceed the limit of %s per company; write large data outside transactions",
-			message.SizeText(s.sent[c]), c, message.SizeText(n), message.SizeText(message.MaxData))
+	if err := s.h.keys.CheckTxSize(tx.ctx, 0, s.sent[c]+n); err != nil {
+		return err
 	}
 	s.sent[c] += n
 	return nil
@@ -194,8 +193,8 @@ func (s *Session) checkChange(tx *Tx, action string, a message.Addr, n uint64) e
 
 // checkNotFreed refuses access to memory that the transaction itself has freed.
 func (tx *Tx) checkNotFreed(a message.Addr, n uint64) error {
-	for _, x := range tx.items {
-		if x.Kind == message.FreeBlock && x.at < a+message.Addr(n) && a < x.at+message.Addr(x.Size) {
+	for _, i := range tx.blocksNear(a, a+message.Addr(n)) {
+		if x := &tx.items[i]; x.Kind == message.FreeBlock && x.at < a+message.Addr(n) && a < x.at+message.Addr(x.Size) {
 			return message.Errorf(message.AlreadyFree, "this transaction has already freed the allocation at %s", x.at)
 		}
 	}

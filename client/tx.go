@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -29,6 +30,7 @@ type Tx struct {
 	h     *Heap
 	ctx   context.Context //nolint:containedctx // it lives for one call of Atomically
 	items []txItem
+	index txIndex // see indexed
 
 	planned *message.Directory // the directory with which its first key was encoded
 	ended   bool               // its function has returned
@@ -52,8 +54,8 @@ const (
 // that f has read is still unchanged. f may run several times, so it should have no other side effects. If f returns an error,
 // Atomically changes nothing and returns that error.
 //
-// A transaction has at most 4096 items and 1 MiB in each company. Conflict means that others kept changing what f had read until
-// ctx ended. The text of Timeout and Unavailable says whether the transaction may have committed.
+// A transaction can have 16,384 checks and changes, and 4 MiB (message.MaxTxItems and MaxTxBytes). Conflict means that others kept
+// changing what f had read until ctx ended. The text of Timeout and Unavailable says whether the transaction may have committed.
 func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 	if err := scope.Refuse(ctx); err != nil {
 		return err
@@ -64,7 +66,7 @@ func (h *Heap) Atomically(ctx context.Context, f func(tx *Tx) error) error {
 		tx.ended = true
 		if failed != nil {
 			tx.releaseReservations()
-			tx.items = slices.DeleteFunc(tx.items, func(x txItem) bool { return x.Changes() })
+			tx.items, tx.index = slices.DeleteFunc(tx.items, func(x txItem) bool { return x.Changes() }), txIndex{}
 		}
 		err := tx.commit() // validate even if f failed: its error means nothing if its reads were inconsistent
 		if err != nil {
@@ -100,13 +102,15 @@ func (tx *Tx) readAt(ctx context.Context, p []byte, a message.Addr) error {
 		return message.Errorf(message.InvalidArgument, "a read in a transaction must be 1 to %d bytes, not %d", message.MaxData, len(p))
 	}
 	from, to := a, a+message.Addr(len(p))
-	for _, x := range tx.items {
-		if x.Kind == message.AddWord && x.at < to && from < x.at+8 { // a sum needs the whole word
+	changes := tx.writesNear(from, to)
+	for _, i := range changes {
+		if x := &tx.items[i]; x.Kind == message.AddWord && x.at < to && from < x.at+8 { // a sum needs the whole word
 			from, to = min(from, x.at), max(to, x.at+8)
 		}
 	}
-	b, changes := make([]byte, to-from), slices.Clone(tx.items)
-	if !slices.ContainsFunc(tx.items, func(x txItem) bool {
+	b := make([]byte, to-from)
+	if !slices.ContainsFunc(tx.blocksNear(from, to), func(i int) bool {
+		x := &tx.items[i]
 		return x.Kind == message.TakeBlock && x.at <= from && uint64(to-x.at) <= x.Size // this transaction allocated it, so it is private and zero
 	}) {
 		if err := tx.h.ReadAt(ctx, b, from); err != nil {
@@ -114,8 +118,8 @@ func (tx *Tx) readAt(ctx context.Context, p []byte, a message.Addr) error {
 		}
 		tx.add(message.Item{Kind: message.CheckBytes, Size: uint64(len(b)), Data: slices.Clone(b)}, from)
 	}
-	for _, x := range changes {
-		x.apply(b, from)
+	for _, i := range changes {
+		tx.items[i].apply(b, from)
 	}
 	copy(p, b[a-from:])
 	return nil
@@ -180,10 +184,11 @@ func (tx *Tx) Add(a message.Addr, delta uint64) error {
 
 // parts groups the items by company and encodes them, with backing addresses.
 func (tx *Tx) parts() (map[message.CompanyID][]byte, error) {
-	all := map[message.CompanyID][]byte{}
+	all, items := map[message.CompanyID][]byte{}, map[message.CompanyID]int{}
 	for _, x := range tx.items {
 		if x.company != 0 {
 			all[x.company] = tx.h.keys.AppendRouted(all[x.company], x.company, &x.Item)
+			items[x.company]++
 			continue
 		}
 		if x.Kind == message.TakeBlock || x.Kind == message.FreeBlock {
@@ -191,6 +196,7 @@ func (tx *Tx) parts() (map[message.CompanyID][]byte, error) {
 			y := x.Item
 			y.Address = x.at
 			all[c] = message.AppendItem(all[c], &y)
+			items[c]++
 			continue
 		}
 		for n := x.Length(); n > 0; {
@@ -214,14 +220,15 @@ func (tx *Tx) parts() (map[message.CompanyID][]byte, error) {
 				}
 			}
 			all[p.Company] = message.AppendItem(all[p.Company], &y)
+			items[p.Company]++
 			if n -= part; n > 0 {
 				x.Data, x.Size, x.at = x.Data[part:], n, x.at+message.Addr(part)
 			}
 		}
 	}
 	for c, b := range all {
-		if len(b) > message.MaxData {
-			return nil, message.Errorf(message.InvalidArgument, "the transaction is too large: it has %s in company %s, but the limit is %s; split it into smaller transactions", message.SizeText(uint64(len(b))), c, message.SizeText(message.MaxData))
+		if err := tx.h.keys.CheckTxSize(tx.ctx, items[c], uint64(len(b))); err != nil {
+			return nil, err
 		}
 	}
 	return all, nil
@@ -484,8 +491,15 @@ func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
 	if err := tx.usable(); err != nil {
 		return 0, err
 	}
+	var alarm error
 	for tried := map[message.CompanyID]bool{}; ; {
 		c, ok := tx.h.chooseCompany(size, tried)
+		if !ok && !tx.h.seqs.Pinned && size <= message.WindowSize { // the estimates may be out of date, so ask the others too
+			c, ok = tx.h.emptiestCompany(0, tried)
+		}
+		if !ok && alarm != nil {
+			return 0, alarm
+		}
 		if !ok {
 			return 0, message.Errorf(message.OutOfMemory, "cannot allocate %s: an allocation in a transaction must fit in one company, and none has that much free space; allocate before the transaction, or request less", message.SizeText(size))
 		}
@@ -493,13 +507,14 @@ func (tx *Tx) malloc(ctx context.Context, size uint64) (message.Addr, error) {
 		seq, _ := tx.h.seqs.Begin()
 		m := message.New(message.RESERVE)
 		m.Txn, m.Size, m.Value = message.Txn{Client: tx.h.id, Seq: seq}, size, uint64(c)
-		a, err := tx.h.do(ctx, c, m)
+		a, err := tx.h.sendReferable(ctx, c, m, size, tx.h.do)
 		tx.h.seqs.End(seq)
 		if err == nil {
 			err = a.Err()
 		}
 		if message.CodeOf(err) == message.OutOfMemory {
 			tx.h.setFreeSpace(c, a.AllocReply().Largest)
+			alarm = cmp.Or(alarm, diskAlarm(size, err))
 			continue
 		}
 		if err != nil {

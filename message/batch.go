@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	MaxBatch    = 4 << 20 // bytes of a Raft entry, well below Dragonboat's in-memory log limit
+	MaxBatch    = 4 << 20 // bytes of a Raft entry with several messages, well below Dragonboat's in-memory log limit
 	MaxMessages = 8192    // messages in a Raft entry
 )
 

@@ -12,7 +12,15 @@ import (
 const Version = 1
 
 // MaxMessage is an upper bound on the encoded size of a message, with every field at its largest.
-const MaxMessage = MaxData + MaxText + MaxBlocks*4*binary.MaxVarintLen64 + MaxPath*binary.MaxVarintLen32 + 512
+const MaxMessage = MaxTxBytes + MaxText + MaxBlocks*4*binary.MaxVarintLen64 + MaxPath*binary.MaxVarintLen32 + 512
+
+// DataLimit returns the maximum length of the Data of a message with this operation, in the newest format.
+func (o Op) DataLimit() int {
+	if o == CHANGE || o == PREPARE || o == LOOK {
+		return MaxTxBytes
+	}
+	return MaxData
+}
 
 // FormatError reports why a message or a batch is malformed.
 type FormatError struct{ Why string }
@@ -71,7 +79,7 @@ func (m *Message) append(b []byte, data bool) (_ []byte, at int, err error) {
 	if !m.Op.Valid() || !m.Status.Valid() {
 		return b, 0, malformed("unknown operation %d or status %d", m.Op, m.Status)
 	}
-	if len(m.Data) > MaxData || len(m.Text) > MaxText || len(m.Blocks) > MaxBlocks || len(m.Path) > MaxPath {
+	if len(m.Data) > m.Op.DataLimit() || len(m.Text) > MaxText || len(m.Blocks) > MaxBlocks || len(m.Path) > MaxPath {
 		return b, 0, malformed("a field exceeds its limit (%d bytes of data, %d bytes of text, %d blocks, %d hops)", len(m.Data), len(m.Text), len(m.Blocks), len(m.Path))
 	}
 	if !utf8.ValidString(m.Text) {
@@ -227,7 +235,7 @@ func (m *Message) decode(b []byte) error {
 	m.Size = num(fSize, math.MaxUint64, "size")
 	m.Value = num(fValue, math.MaxUint64, "value")
 	if present&fData != 0 {
-		m.Data = r.take(r.length(MaxData, "data"))
+		m.Data = r.take(r.length(uint64(m.Op.DataLimit()), "data"))
 	}
 	m.Company = CompanyID(num(fCompany, MaxCompany, "company"))
 	m.Epoch = num(fEpoch, math.MaxUint64, "epoch")

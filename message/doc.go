@@ -51,7 +51,7 @@
 //	7    address   varint   heap address
 //	8    size      varint   bytes, or as the op defines
 //	9    value     varint   the operand or result of ADD and CAS, or as the op defines
-//	10   data      string   up to 1 MiB (MaxData)
+//	10   data      string   up to 1 MiB (MaxData); from format 8 on, 4 MiB (MaxTxBytes) in CHANGE, PREPARE and LOOK
 //	11   company   varint   the company to which the sender believes the address belongs, up to 64 (MaxCompany)
 //	12   epoch     varint   the epoch of the sender's directory: in DIRECTORY, FREE and replies
 //	13   term      varint   the sender's Raft term, in TERM and in replies; or as the op defines
@@ -97,7 +97,7 @@
 // The cluster format selects the rules by which the entry is applied. Version 1 selects the rules of formats 3 to 5. Origin and
 // number let the proposer recognize its own batch. Node is the proposer, and term is the term in which it was the leader. Elapsed
 // is the time since the same leader's previous batch. It drives the company's clock, which advances only through the log. A batch
-// has up to 4 MiB (MaxBatch) and 8192 messages (MaxMessages). Clients never see batches.
+// has one message, or up to 4 MiB (MaxBatch) and 8192 messages (MaxMessages). Clients never see batches.
 //
 // Time is the proposer's wall clock in Unix milliseconds, by which keys expire (section 17). A leader uses version 3 only if a
 // message has a TTL or a key may be overdue.
@@ -426,7 +426,9 @@
 //	 4  MALLOC       company, size, length         address, size, blocks. OutOfMemory: value is the largest size that
 //	                                               fits. Length: section 16. With the setting "packed", a successful
 //	                                               reply has hints, as do those to RESERVE and to a BATCH of MALLOC: length
-//	                                               is the free space, and epoch that of the last WIDEN or a later one
+//	                                               is the free space, and epoch that of the last WIDEN or a later one.
+//	                                               From format 8 on, these three requests may have one block. The company
+//	                                               then only stores the reply Elsewhere, with that block's address
 //	 5  FREE         company, address              size. If it spans companies: txn and blocks, see section 5.
 //	                                               Data, from format 7: the name that the allocation must have
 //	 6  WRITE        company, address, size, data  address, size. Size is the length of data: 1 byte to 1 MiB
@@ -493,6 +495,7 @@
 //	                                               report (package founding) as JSON. A node sends the addresses that it
 //	                                               knows as data, a JSON array of Node; a client's data is ignored
 //	127 REAP             data                      from a leader into its company's log: remove expired keys (section 17)
+//	140 COMPACT          data                      from a leader into its company's log: close the gaps between values (section 17)
 //	129 PIN              company, token, value     open, read or close a point-in-time view of a range of keys: see PinOpen
 //	130 OUTBOUND         company, data or txn      plan or read a batch of keys that leaves the company (section 17)
 //
@@ -543,7 +546,7 @@
 //
 //	1 OK, 2 ALIVE, 12 REVOKE, 29 TERM, 38 BOOT, 39 REPLACE, 40 RETIRE, 46 REGDIGEST, 48 REGDONE, 49 GOSSIP, 51 JOBRUN,
 //	62 EXPIRE, 65 CAPACITY, 66 ADMIT, 67 DISMISS, 68 GONE, 69 MOVE, 70 FOUND, 74 MEMBER, 75 RUN, 76 CLAIM, 77 SETTLE, 95 APPLIED, 111 PAGEOUT,
-//	123 TAG, 135 RESOURCES, 138 WIDEN
+//	123 TAG, 135 RESOURCES, 138 WIDEN, 139 NEEDS
 //
 // In BOOT and ADMIT, value is the newest format that the sender's program supports. A program that supports at most format 5
 // sends 0. The request is refused if the program does not support the cluster's format.

@@ -133,6 +133,8 @@
 //
 //	REAP    company, data             from a leader into its log: up to 512 DropKey items. Each removes its key if the key still
 //	                                  has the item's version and deadline, and no prepared transaction needs it
+//	COMPACT company, data             from a leader into its log, from format 8 on: CheckKey items, whose values move into a new
+//	                                  arena if that frees pages. Without data, it releases free pages of arenas. Versions stay
 //
 // From format 7 on, an ExtendKey without a TTL clears the deadline, and a SetKey can keep the key's deadline (Item.KeepDeadline)
 // or add to its value (Item.Counter). Such a SetKey sees the earlier items of its request. If it is the last item of a CHANGE, the

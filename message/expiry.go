@@ -74,23 +74,28 @@ func TimeLeft(deadline, now uint64) time.Duration {
 // NeedsFormat6 reports whether a request has items that formats before 6 lack: see ItemsFormat.
 func (m *Message) NeedsFormat6() bool { return m.ItemsFormat() >= ExpiryFormat }
 
-// ItemsFormat returns the oldest format that has all items of a CHANGE or PREPARE: ExpiryFormat, SlotMovesFormat,
-// UpdateFormat, DropKeysFormat, or 0 if they need none of these. It does not allocate, because leaders call it for every change. Its
-// result for malformed items is unspecified.
+// ItemsFormat returns the oldest format that has all items of a CHANGE or PREPARE: ExpiryFormat, SlotMovesFormat, UpdateFormat,
+// DropKeysFormat, LargeTransactionsFormat, or 0 if they need none of these. It does not allocate, because leaders call it for every
+// change. Its result for malformed items is unspecified.
 func (m *Message) ItemsFormat() (format int) {
 	if m.Op != CHANGE && m.Op != PREPARE {
 		return 0
 	}
-	for r := (varintReader{rest: m.Data}); len(r.rest) > 0; {
+	for n, r := 1, (varintReader{rest: m.Data}); len(r.rest) > 0; n++ {
+		if n > MaxItems || len(m.Data) > MaxData {
+			return LargeTransactionsFormat
+		}
+		if len(r.rest) > 2 && r.rest[0] == itemUpdate {
+			format, r.rest = UpdateFormat, r.rest[2:]
+		}
 		flags, kind := r.rest[0]&itemFlags, ItemKind(r.rest[0]&^itemFlags)
-		if kind == itemUpdate || kind == ExtendKey && flags&itemTTL == 0 {
-			return UpdateFormat
-		}
-		if kind == DropKeys {
-			return DropKeysFormat
-		}
-		if flags&^itemOf != 0 || kind == MoveKeys {
-			format = max(ExpiryFormat, SlotMovesFormat)
+		switch {
+		case kind == ExtendKey && flags&itemTTL == 0:
+			format = UpdateFormat
+		case kind == DropKeys:
+			format = DropKeysFormat
+		case flags&^itemOf != 0 || kind == MoveKeys:
+			format = max(format, ExpiryFormat, SlotMovesFormat)
 		}
 		skip, numbers := 1, bits.OnesCount(uint(kind.fields()&(hasAddress|hasSize|hasValue)))
 		if flags&itemRoute != 0 {

@@ -26,7 +26,12 @@ const (
 )
 
 const (
-	// MaxItems is the maximum number of items that a transaction has in one company.
+	// MaxTxItems and MaxTxBytes limit the items that a transaction has in one company, and their encoding. A transaction whose
+	// total is within them therefore fits wherever its data is stored.
+	MaxTxItems = 16384
+	MaxTxBytes = 4 << 20
+	// MaxItems is the number of items that one request may have in every format. Before LargeTransactionsFormat, it and MaxData
+	// take the place of MaxTxItems and MaxTxBytes.
 	MaxItems = 4096
 	// MaxPlain is the size up to which a CheckBytes carries the expected bytes instead of their hash.
 	MaxPlain = 32
@@ -221,8 +226,8 @@ func ParseItemsInto(buffer []Item, b []byte) ([]Item, error) {
 		return nil, Errorf(InvalidArgument, "item %d of the transaction has %s", len(all)+1, problem)
 	}
 	for len(b) > 0 {
-		if len(all) == MaxItems {
-			return nil, Errorf(InvalidArgument, "the transaction has more than %d items in one company; make several of it", MaxItems)
+		if len(all) == MaxTxItems {
+			return nil, Errorf(InvalidArgument, "the transaction has more than %d items in one company; make several of it", MaxTxItems)
 		}
 		var i Item
 		if len(b) > 2 && b[0] == itemUpdate && b[1] != 0 && CounterForm(b[1]>>1) <= CounterBytes && b[2]&^(itemTTL|itemRoute) == byte(SetKey) {
@@ -282,7 +287,7 @@ func ParseItemsInto(buffer []Item, b []byte) ([]Item, error) {
 			return invalid(why)
 		}
 		if len(all) == cap(all) { // the remaining items are probably as long as those so far
-			more := min(len(b)*(len(all)+1)/(length-len(b)), MaxItems-len(all))
+			more := min(len(b)*(len(all)+1)/(length-len(b)), MaxTxItems-len(all))
 			all = append(make([]Item, 0, len(all)+max(more, len(all)/4)+1), all...)
 		}
 		all = append(all, i)
@@ -331,6 +336,8 @@ func (i *Item) wrong() string {
 		return "an address to add to that is no multiple of 8"
 	case i.Kind.fields()&hasKey != 0 && (len(i.Key) == 0 || len(i.Key) > MaxKey || len(i.Last) > MaxKey):
 		return "no key, or one that is too long"
+	case len(i.Key)+len(i.Data) > MaxData: // replies and snapshots could not hold such a value
+		return "more than 1 MiB of data, which is too large for one change"
 	case i.Kind == CheckKeys && len(i.Data) != MaxPlain:
 		return "a digest of another length"
 	case i.Counter != 0 && len(i.Data) != 8:

@@ -8,4 +8,6 @@ const (
 	LockTable = "\xfflocks\x00\x01"
 	// LockCompany stores all locks.
 	LockCompany CompanyID = 1
+	// ReservedLocks is how many locks can be held at a time even if that company is full.
+	ReservedLocks = 16384
 )

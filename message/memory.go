@@ -1,14 +1,17 @@
 package message
 
-import "cmp"
+import (
+	"cmp"
+	"strings"
+)
 
 // MemoryUse breaks down a node's memory by purpose, and has its limits. All numbers are in bytes.
 //
 //	limit = heap + cache + Overhead            docs/design/memory.md
 //	resident = the parts + other
 //
-// With --spill, pages are stored in a memory-mapped file. They then do not count as resident, and the limit includes only a
-// fraction of the heap, for its tables.
+// With --spill, pages are stored in a memory-mapped file. They then do not count as resident, and the limit includes only the
+// part of the heap that stays in memory: the index of the pages, and the tables.
 type MemoryUse struct {
 	Limit      uint64 `json:"limit"`       // for the whole process
 	HeapLimit  uint64 `json:"heap_limit"`  // for pages: the node's contribution to the heap
@@ -29,8 +32,12 @@ type MemoryUse struct {
 // and in-flight log entries and register writes, tables, and the garbage between two collections.
 const Overhead = 192 << 20
 
-// spillTablesDivisor limits the memory for the tables of a spilled heap to 1/16 of the heap's size.
-const spillTablesDivisor = 16
+const (
+	// spillIndexDivisor allows 1/16 of a spilled heap's size for the index of its pages.
+	spillIndexDivisor = 16
+	// spillGarbageDivisor allows a quarter of the tables' size for garbage, because a collection takes longer as they grow.
+	spillGarbageDivisor = 4
+)
 
 // InMemory returns the process memory that pages occupy, which is 0 if they are spilled.
 func (u MemoryUse) InMemory() uint64 {
@@ -44,7 +51,7 @@ func (u MemoryUse) InMemory() uint64 {
 func (u MemoryUse) WithLimits(heap, cache uint64) MemoryUse {
 	u.HeapLimit, u.CacheLimit = heap, cache
 	if u.Spill > 0 {
-		heap /= spillTablesDivisor
+		heap = min(heap, heap/spillIndexDivisor+u.Tables+u.Tables/spillGarbageDivisor)
 	}
 	u.Limit = heap + cache + Overhead
 	if u.Limit < heap {
@@ -95,7 +102,14 @@ func (d *Directory) Memory(id NodeID) uint64 {
 
 // DiskFullText explains an OutOfMemory that a node's nearly full disk has caused. Such a reply has the node in Final.
 func DiskFullText(id NodeID) string {
-	return "the disk of node " + id.String() + " is nearly full, so its companies refuse new data; nothing was changed; free some space on that disk, or delete data"
+	return "the disk of node " + id.String() + diskFull
+}
+
+const diskFull = " is nearly full, so its companies refuse new data; nothing was changed; free some space on that disk, or delete data"
+
+// IsDiskFull reports whether err ends with a DiskFullText, which code that rewords an OutOfMemory must keep.
+func IsDiskFull(err error) bool {
+	return CodeOf(err) == OutOfMemory && strings.HasSuffix(err.Error(), diskFull)
 }
 
 // DiskAlarm returns the DiskFullText of an owner of a company, or "" if all have enough disk space.

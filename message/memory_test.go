@@ -15,7 +15,7 @@ func TestMemoryUse(t *testing.T) {
 		heap, cache := bytes.Draw(t, "heap"), bytes.Draw(t, "cache limit")
 		pages, give := u.Pages+u.Snapshots, heap
 		if u.Spill = rapid.SampledFrom([]uint64{0, 0, 1 << 30}).Draw(t, "spill"); u.Spill > 0 { // in a file
-			pages, give = 0, heap/16
+			pages, give = 0, min(heap, heap/16+u.Tables*5/4)
 		}
 		u = u.WithLimits(heap, cache).WithResident(bytes.Draw(t, "resident"))
 		var sum uint64
@@ -43,6 +43,16 @@ func TestMemoryUse(t *testing.T) {
 	for id, want := range []uint64{7, 9, 7} {
 		if got := d.Memory(NodeID(id)); got != want {
 			t.Errorf("node %d gives %d, want %d", id, got, want)
+		}
+	}
+}
+
+// Keys stay in memory, so a limit that they use up would make the garbage collector run all the time.
+func TestKeysOfASpilledHeapLeaveSpaceForGarbage(t *testing.T) {
+	for keys := uint64(0); keys <= 48<<30; keys += 1 << 30 {
+		u := MemoryUse{Tables: keys, Spill: 1}.WithLimits(64<<30, 0)
+		if u.Limit < keys+keys/4+Overhead || u.Limit > 64<<30+Overhead {
+			t.Fatalf("with %d bytes of keys, the limit is %d", keys, u.Limit)
 		}
 	}
 }

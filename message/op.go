@@ -195,6 +195,10 @@ const (
 
 	WIDEN // directory: raise Directory.Widened by one, to Value
 
+	NEEDS // directory: set Company.Need of the companies in Data, and divide the nodes' memory accordingly
+
+	COMPACT // release free pages of the arenas of values, or pack the values of the keys in Data: section 17
+
 	opEnd
 )
 
@@ -252,6 +256,7 @@ var specs = [math.MaxUint8 + 1]Spec{
 	PREPARE:        logged("PLEDGE", ToCompany, FromAnyone, ReadWrite, "pledge", noReceipt, noDoubt, withTransactions),
 	COMMITPREPARED: logged("FULFIL", ToCompany, FromAnyone, ReadWrite, "change", noReceipt, noDoubt, withTransactions),
 	PAGEOUT:        logged("PAGEOUT", ToOwnLog, FromNobody, Admin, "write back", noReceipt, noDoubt, withTransactions),
+	COMPACT:        logged("COMPACT", ToOwnLog, FromNobody, Admin, "compact values", noReceipt, noDoubt, since(CompactionFormat, "compacting values")),
 	REAP:           logged("REAP", ToOwnLog, FromNobody, Admin, "expire keys", noReceipt, noDoubt, since(ExpiryFormat, "expiring keys")),
 	TABLEADD:       logged("TABLEADD", ToDirectory, FromAnyone, ReadWrite, "make a table", noReceipt, noDoubt, checkedOnApply),
 	TABLEDROP:      logged("TABLEDROP", ToDirectory, FromAnyone, ReadWrite, "drop a table", noReceipt, noDoubt, checkedOnApply),
@@ -361,6 +366,7 @@ var specs = [math.MaxUint8 + 1]Spec{
 	GONE:      logged("GONE", ToDirectory, FromLauncherOrNodes, Admin, "a node is gone", noReceipt, noDoubt, anyFormat),
 	BOOT:      logged("BOOT", ToDirectory, FromNodes, Admin, "boot", noReceipt, noDoubt, anyFormat),
 	RESOURCES: logged("RESOURCES", ToDirectory, FromNodes, Admin, "change a node's resources", noReceipt, noDoubt, since(ResourcesFormat, "changing the resources of nodes")),
+	NEEDS:     logged("NEEDS", ToDirectory, FromLauncherOrNodes, Admin, "divide the memory", noReceipt, noDoubt, since(NeedsFormat, "dividing memory by need")),
 	WIDEN:     logged("WIDEN", ToDirectory, FromNodes, Admin, "use more companies", noReceipt, noDoubt, since(PackedTablesFormat, "using more companies under load")),
 	MOVE:      logged("MOVE", ToDirectory, FromNodes, Admin, "move", noReceipt, noDoubt, anyFormat),
 	REPLACE:   logged("REPLACE", ToDirectory, FromNodes, Admin, "replace", noReceipt, noDoubt, anyFormat),

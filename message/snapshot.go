@@ -123,6 +123,7 @@ type Restored struct {
 	Image    string    `json:"image,omitempty"`
 	Founders []NodeID  `json:"founders"`
 	Tree     string    `json:"tree,omitempty"` // the current receipt tree; empty if there are no receipts
+	Need     uint64    `json:"need,omitempty"` // becomes Company.Need
 }
 
 // Kept describes an owner's stored capture of a company. It is the reply to KEPT with a token.

@@ -26,6 +26,8 @@ type ReplicaStatus struct {
 	Changes uint64 `json:"changes,omitempty"` // changes applied since the process started
 	// Stored is the bytes that allocations, keys and values take. Unlike Used, it leaves out the gaps between values.
 	Stored uint64 `json:"stored,omitempty"`
+	// InTables is the part of Stored that keys and values take. Older programs do not report it.
+	InTables uint64 `json:"in_tables,omitempty"`
 	// Earlier is an index that the replica had applied HealthyLag ago. It is nil from an older program.
 	Earlier *uint64 `json:"earlier,omitempty"`
 	// Paused is set on a leader whose company a restore has kept from accepting writes for more than a moment.

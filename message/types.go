@@ -355,6 +355,8 @@ type Company struct {
 	Restored uint64 `json:"restored,omitempty"`
 	// Unindexed is set after a restore or a recovery, until the directory has loaded the company's names.
 	Unindexed bool `json:"unindexed,omitempty"`
+	// Need is the bytes that the company used when its owners last had to divide their memory unequally.
+	Need uint64 `json:"need,omitempty"`
 }
 
 // Founder is one of a company's initial replicas. Incarnation identifies the disk on which it starts.

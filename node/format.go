@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/message"
 )
 
@@ -14,12 +15,14 @@ const formatCheckTimeout = time.Second
 // formatFor returns the oldest format whose programs can all decode and apply m, and what older formats lack. It
 // returns 0 if every format has it, and for the directory's operations up to format 5, which it checks when it applies them.
 func formatFor(m *message.Message) (format int, lacks string) {
-	if m.Attempt != (message.Attempt{}) {
+	switch format = m.ItemsFormat(); { // the newest format first
+	case format == message.LargeTransactionsFormat:
+		return format, directory.LargeTransactions
+	case m.Attempt != (message.Attempt{}):
 		return message.AttemptFormat, "the age of a request"
-	}
-	if format = m.ItemsFormat(); format == message.UpdateFormat {
+	case format == message.UpdateFormat:
 		return format, "incrementing a key, or keeping or removing its TTL"
-	} else if format != 0 {
+	case format != 0:
 		return format, "keys that expire or move"
 	}
 	if m.Op == message.MAP && m.Value > message.MapExpire { // a leader that has not heard of the upgrade would log it under the old rules

@@ -141,6 +141,7 @@ func (n *Node) reconcileLoop() {
 				pending[r.ID] = n.resolveTransactions(r, pending[r.ID])
 				orphaned[r.ID] = n.settleOrphanedRuns(r, orphaned[r.ID])
 				n.names.Sweep(r)
+				r.CompactValues()
 			}
 		}
 	}

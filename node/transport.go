@@ -12,7 +12,7 @@ import (
 func (n *Node) openTransport() (err error) {
 	stored := n.identity.Version // the directory shows an upgrade only after its log is replayed
 	n.transport, err = transport.New(transport.Config{
-		Self: n.cfg.ID, Cluster: parseClusterID(n.cfg.Settings.Cluster), Incarnation: n.cfg.Incarnation, Listener: n.cfg.Listener,
+		Self: n.cfg.ID, Cluster: parseClusterID(n.cfg.Settings.Cluster), Incarnation: n.cfg.Incarnation, Listener: n.cfg.Listener, HTTP: n.cfg.HTTP,
 		Handle: func(_ context.Context, from transport.Peer, m *message.Message, reply func(*message.Message)) {
 			if a := n.rejectLate(m, from.Since); a != nil {
 				reply(a)

@@ -32,6 +32,8 @@ type Company struct {
 	Moves   []Moving `json:"moves,omitempty"`
 	// Stored is the bytes that allocations, keys and values take. Unlike Used, it leaves out the gaps between values.
 	Stored uint64 `json:"stored,omitempty"`
+	// InTables is the part of Stored that keys and values take. Older nodes do not report it.
+	InTables uint64 `json:"-"`
 }
 
 // Moving describes a replica that is joining or leaving a company.
@@ -194,7 +196,7 @@ func (ac AdminClient) Companies(ctx context.Context) ([]Company, error) {
 				}
 				x.Alive++
 				if r.Applied >= applied {
-					applied, x.Used, x.Stored, x.Room, x.Allocations = r.Applied, r.Used, r.Stored, r.Room, r.Count
+					applied, x.Used, x.Stored, x.InTables, x.Room, x.Allocations = r.Applied, r.Used, r.Stored, r.InTables, r.Room, r.Count
 				}
 				// Trust only the leader's own claim: a follower may not have noticed its death yet.
 				if r.Leader != nil && *r.Leader == o.Node && r.Term >= x.Term {

@@ -2,11 +2,13 @@ package admin
 
 import "dmalloc/message"
 
-// Usage returns the bytes that each of the companies uses.
+// Usage returns the bytes that each of the companies uses. It omits those of which no owner has answered.
 func Usage(companies []Company) map[message.CompanyID]uint64 {
 	used := map[message.CompanyID]uint64{}
 	for _, c := range companies {
-		used[c.ID] = c.Used
+		if c.Alive > 0 || c.Used > 0 {
+			used[c.ID] = c.Used
+		}
 	}
 	return used
 }

@@ -5,11 +5,13 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"time"
 
 	"dmalloc/client/internal/idempotency"
 	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/rpc"
 	"dmalloc/client/internal/scope"
 	"dmalloc/message"
 )
@@ -107,7 +109,7 @@ func (a *acquisition) try(ctx context.Context, refused func()) (Info, error) {
 		case ok:
 			return a.won(reply.ChangeReply().Version, sent), nil
 		case message.CodeOf(err) == message.OutOfMemory:
-			return Info{}, message.Errorf(message.OutOfMemory, "cannot acquire lock %s: company %s, which stores the locks, is full; nothing was changed; free some space in that company (`companies` shows its usage)", message.Quote(a.name), message.LockCompany)
+			return Info{}, a.noSpace(ctx, err)
 		case err != nil:
 			if reply == nil && !a.keyed {
 				a.abandon()
@@ -127,6 +129,18 @@ func (a *acquisition) try(ctx context.Context, refused func()) (Info, error) {
 			return Info{}, &HeldError{r.Info}
 		}
 	}
+}
+
+// noSpace explains why the company has refused a lock for lack of space.
+func (a *acquisition) noSpace(ctx context.Context, refusal error) error {
+	reserve := fmt.Sprintf("the reserve of %d locks is exhausted until some are released", message.ReservedLocks)
+	if rpc.LearnNewestDirectory(ctx, a.store); a.store.Directory().Format() < message.LockReserveFormat {
+		reserve = "locks have no reserve until you run `upgrade`"
+	}
+	if !message.IsDiskFull(refusal) {
+		refusal = fmt.Errorf("company %s, which stores the locks, is full; nothing was changed; free some space in that company (`companies` shows its usage)", message.LockCompany)
+	}
+	return message.Errorf(message.OutOfMemory, "cannot acquire lock %s: %s, and %v", message.Quote(a.name), reserve, refusal)
 }
 
 // mayBeReplay reports whether a refusal may be the stored reply to an earlier attempt. readAt is the index of the read that followed.

@@ -346,7 +346,7 @@ func (sc SnapshotClient) planRestore(ctx context.Context, d *message.Directory, 
 		return r, err
 	}
 	r.MinGeneration = generation + 1
-	return r, checkCapacity(d, heap, r.Companies)
+	return r, planCapacity(d, heap, r.Companies)
 }
 
 // chooseFounders chooses the initial replicas of each company. awaited lists the reachable owners that are left out only because
@@ -390,8 +390,8 @@ func chooseFounders(d *message.Directory, heap *past.Heap, inventory []*message.
 	return all, awaited, nil
 }
 
-// checkCapacity refuses a plan whose founders have too little memory.
-func checkCapacity(d *message.Directory, heap *past.Heap, all []message.Restored) error {
+// planCapacity refuses a plan whose founders have too little memory. If equal shares of it do not suffice, it adds the needs to all.
+func planCapacity(d *message.Directory, heap *past.Heap, all []message.Restored) (err error) {
 	next := d.Clone()
 	next.Companies = next.Companies[:1]
 	for _, x := range all {
@@ -402,22 +402,35 @@ func checkCapacity(d *message.Directory, heap *past.Heap, all []message.Restored
 		next.Companies = append(next.Companies, c)
 	}
 	ring.SetCapacities(next)
-	for _, x := range all {
-		if x.Image == "" {
-			continue
+	needs := ring.Usage{}
+	exceeds := func(x message.Restored) bool { return needs[x.Company] > next.Company(x.Company).Capacity }
+	// The former capacities are upper bounds, and much faster to read.
+	for _, measure := range []func(message.CompanyID) (uint64, error){heap.Capacity, heap.Need} {
+		for _, x := range all {
+			if x.Image == "" {
+				continue
+			}
+			if needs[x.Company], err = measure(x.Company); err != nil {
+				return err
+			}
 		}
-		capacity := next.Company(x.Company).Capacity
-		need, err := heap.Capacity(x.Company)
-		if err == nil && need > capacity {
-			need, err = heap.Need(x.Company)
+		if !slices.ContainsFunc(all, exceeds) {
+			return nil
 		}
-		if err != nil {
-			return err
+	}
+	advice := "run `upgrade`, so that companies can get unequal shares, or give the nodes a larger --memory"
+	if d.Format() >= message.NeedsFormat {
+		for i, x := range all {
+			all[i].Need = max(1, needs[x.Company]) // even an empty company needs some capacity
+			next.Company(x.Company).Need = all[i].Need
 		}
-		if need > capacity {
-			return message.Errorf(message.OutOfMemory, "company %s of the snapshot needs %s, but nodes %s can give it only %s; nothing was changed; restart the nodes with a larger --memory, add nodes with `node add`, or start a new cluster with fewer --companies",
-				x.Company, message.SizeText(need), rpc.NodeList(x.Founders), message.SizeText(capacity))
-		}
+		ring.SetCapacities(next)
+		advice = "give the nodes --memory " + ring.EnoughMemory(next) + " or more"
+	}
+	if i := slices.IndexFunc(all, exceeds); i >= 0 {
+		x := all[i]
+		return message.Errorf(message.OutOfMemory, "company %s of the snapshot needs %s, but nodes %s can give it only %s; nothing was changed; %s",
+			x.Company, message.SizeText(needs[x.Company]), rpc.NodeList(x.Founders), message.SizeText(next.Company(x.Company).Capacity), advice)
 	}
 	return nil
 }

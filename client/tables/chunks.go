@@ -110,7 +110,7 @@ func (tc *TableClient) load(ctx context.Context, name, key string, from io.Reade
 		t, kind := s.NewestType()
 		switch {
 		case len(first) > message.MaxValue && !t.IsBytes():
-			return message.Errorf(message.InvalidArgument, "the value's JSON text is larger than the limit of %d bytes; send it without indentation and \\u escapes, or split it", message.MaxValue)
+			return message.Errorf(message.InvalidArgument, "the value's JSON text is larger than the limit of %d bytes; quotes, indentation and escapes count; shorten or split it", message.MaxValue)
 		case len(first) > message.MaxValue && !s.KeyCodec.Content:
 			return message.Errorf(message.InvalidArgument, "the value is larger than the limit of %d bytes; only a table with content keys and values of type bytes accepts larger values", message.MaxValue)
 		case !t.IsBytes():
@@ -182,7 +182,7 @@ func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, fro
 		}
 		m.chunkHashes = append(m.chunkHashes, sha256.Sum256(chunk[:n]))
 		chunkErr = probes.put(ctx, idempotency.Unkeyed(st), s, chunkKey(s, &m, len(m.chunkHashes)-1), chunk[:n], kind)
-		if message.CodeOf(chunkErr) == message.OutOfMemory { // the refusal names a chunk, whose key the user has never seen
+		if message.CodeOf(chunkErr) == message.OutOfMemory && !message.IsDiskFull(chunkErr) { // the refusal names a chunk, whose key the user has never seen
 			chunkErr = message.Errorf(message.OutOfMemory, "the value was not stored: the table's companies ran out of space after %s; "+
 				"free some space, or store a smaller value (`companies` shows their usage)", message.RoughSize(m.size-uint64(n)))
 		}

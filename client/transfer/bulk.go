@@ -8,13 +8,16 @@ import (
 	"time"
 
 	"dmalloc/client/internal/kv"
+	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/tables/tablefile"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
 const (
-	// bulkItems is the number of keys in one log entry. Other writers of the company wait while it is applied.
-	bulkItems = 2048
+	// bulkItems is the number of keys in one log entry. Other writers of the company wait while it is applied. Each key
+	// may need a check too, and released nodes accept 4096 items.
+	bulkItems = 2000
 	// bulkBytes limits one batch, unless it is a single key, and bulkMemory limits one batch for each company together.
 	bulkBytes  = message.MaxData / 2
 	bulkMemory = 4 << 20
@@ -34,8 +37,7 @@ type bulkWriter struct {
 	batches      map[message.CompanyID]*batch
 	size         int // of a full batch, in bytes
 	senders      sync.WaitGroup
-	written      atomic.Uint64
-	failure      atomic.Pointer[error]
+	*outcome
 }
 
 // batch collects the next keys of a company while the previous ones are being sent.
@@ -46,13 +48,15 @@ type batch struct {
 }
 
 // newBulkWriter returns a writer whose batches may each take up to patience. It must be closed.
-func newBulkWriter(ctx context.Context, st *kv.Store, s *kv.Schema, batchTimeout time.Duration) *bulkWriter {
-	return &bulkWriter{st: st, schema: s, routes: s, ctx: ctx, batchTimeout: batchTimeout, batches: map[message.CompanyID]*batch{},
+func newBulkWriter(ctx context.Context, st *kv.Store, s *kv.Schema, batchTimeout time.Duration, out *outcome) *bulkWriter {
+	return &bulkWriter{outcome: out, st: st, schema: s, routes: s, ctx: ctx, batchTimeout: batchTimeout, batches: map[message.CompanyID]*batch{},
 		size: min(bulkBytes, bulkMemory/(len(st.Directory().Companies)-1))}
 }
 
-// Put copies a SetKey item into a batch. It returns the first error of any earlier batch.
-func (w *bulkWriter) Put(x message.Item) error {
+// Put copies a row into a batch. It returns the first error of any earlier batch.
+func (w *bulkWriter) Put(r tablefile.Row) error {
+	_, kind := w.schema.NewestType()
+	x := message.Item{Kind: message.SetKey, Key: r.Key, Value: kind, Data: r.Value, Deadline: uint64(r.Deadline)}
 	if w.redirected.Load() && w.redirected.Swap(false) { // otherwise every further batch would go through the log twice
 		w.routes = withCurrentSlots(w.st, w.routes)
 	}
@@ -89,39 +93,58 @@ func (w *bulkWriter) flush(c message.CompanyID, b *batch) {
 		}
 		ctx, cancel := context.WithTimeout(w.ctx, w.batchTimeout)
 		defer cancel()
-		marker := w.schema.MarkerCheck()
-		if err := w.send(ctx, c, slices.Concat([]message.Item{marker}, items)); err != nil {
+		if err := w.send(ctx, c, items); err != nil {
 			w.failure.CompareAndSwap(nil, &err)
 		}
 	})
 }
 
-// send applies a batch, whose first item checks the marker. It splits a batch whose keys have moved to several companies.
-func (w *bulkWriter) send(ctx context.Context, c message.CompanyID, items []message.Item) error {
-	a, _, err := w.st.ChangeChecked(ctx, c, w.schema, items)
+// countExisting returns how many keys of a batch exist. The company cannot tell that a key is absent if it has moved away, or if a
+// prepared transaction may have created it. The count therefore holds only if the returned checks pass.
+func (w *bulkWriter) countExisting(ctx context.Context, c message.CompanyID, sets []message.Item) (n int64, checks []message.Item, err error) {
+	m := message.New(message.REFRESH)
+	for i := range sets {
+		m.Data = w.st.AppendRouted(m.Data, c, &message.Item{Kind: message.CheckKey, Key: sets[i].Key})
+	}
+	a, err := rpc.Ask(ctx, w.st, c, m)
+	if err != nil {
+		return 0, nil, err
+	}
+	rows, err := message.ParseRefreshRows(a.Data, uint64(len(sets)))
+	for _, r := range rows {
+		if r.Version == 0 {
+			checks = append(checks, message.Item{Kind: message.CheckKey, Key: sets[r.Item].Key})
+		}
+	}
+	return int64(len(rows) - len(checks)), checks, err
+}
+
+// send applies a batch. It splits one whose keys have moved to several companies.
+func (w *bulkWriter) send(ctx context.Context, c message.CompanyID, sets []message.Item) error {
+	existing, checks, err := w.countExisting(ctx, c, sets)
+	if err != nil {
+		return err
+	}
+	items := slices.Concat([]message.Item{w.schema.MarkerCheck()}, checks, sets)
+	a, failed, err := w.st.ChangeChecked(ctx, c, w.schema, items)
 	if a != nil && (a.Company != c || a.Status == message.Elsewhere) {
 		w.redirected.Store(true)
 	}
 	switch code := message.CodeOf(err); {
 	case err == nil:
-		w.written.Add(uint64(len(items) - 1))
+		w.written.Add(uint64(len(sets)))
+		w.replaced.Add(existing)
+	case failed != 0:
+		return w.send(ctx, a.Company, sets)
 	case code == message.Elsewhere && a != nil:
-		return wait.Each(kv.Regroup(a, items), func(p kv.Part) error { return w.send(ctx, p.Company, p.Items) })
+		return wait.Each(kv.Regroup(a, items), func(p kv.Part) error {
+			return w.send(ctx, p.Company, slices.DeleteFunc(p.Items, func(x message.Item) bool { return !x.Changes() }))
+		})
 	case code == message.OutOfMemory && a != nil && a.Final == message.NoNode:
 		return message.Errorf(message.OutOfMemory, "company %s is full; free some space (`companies` shows the usage), or %s", a.Company, w.st.GrowthAdvice())
 	}
 	return err
 }
-
-func (w *bulkWriter) err() error {
-	if err := w.failure.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
-
-// Written returns the number of keys whose batches were acknowledged.
-func (w *bulkWriter) Written() uint64 { return w.written.Load() }
 
 // Close sends the remaining keys, and waits for all batches. It returns the first error of any batch.
 func (w *bulkWriter) Close() error {

@@ -65,6 +65,10 @@ type Imported struct {
 	Reading   Reading        `json:"reading,omitzero"`  // zero for an empty file
 	Created   *message.Table `json:"created,omitempty"` // the table, if the import created it
 	Notes     []string       `json:"notes,omitempty"`   // why lines were skipped and cells converted, and what else may surprise
+
+	// Replaced is how many of the keys existed just before they were written. It is -1 if the result is that of an earlier import
+	// with the same idempotency key, by a version that did not count them.
+	Replaced int64 `json:"replaced"`
 }
 
 // ImportTable sets keys of a table, or documents of a namespace, to the rows of a CSV or JSON Lines file. Other keys stay as they are.
@@ -135,6 +139,14 @@ type importer struct {
 type recorded struct {
 	Imported
 	Generations uint64 `json:"generations"`
+	Counted     bool   `json:"counted"` // Replaced is known
+}
+
+func (r recorded) imported() Imported {
+	if !r.Counted && r.Keys > 0 {
+		r.Replaced = -1
+	}
+	return r.Imported
 }
 
 // runOnce is run under an idempotency key. Only the success is recorded, so a retry after a failure writes all rows again.
@@ -157,7 +169,7 @@ func (im *importer) runOnce(r io.Reader) (Imported, error) {
 		}
 	}
 	if found || err != nil {
-		return result.Imported, err
+		return result.imported(), err
 	}
 	if err := im.findTable(); err != nil {
 		return Imported{}, err
@@ -167,9 +179,9 @@ func (im *importer) runOnce(r io.Reader) (Imported, error) {
 	}
 	ctx, cancel = im.step()
 	defer cancel()
-	result.Generations = im.planned.Generations()
+	result.Generations, result.Counted = im.planned.Generations(), true
 	result, err = idempotency.Pin(ctx, keyed, idempotency.ResultLabel, func() (recorded, error) { return result, nil })
-	return result.Imported, err
+	return result.imported(), err
 }
 
 // step returns the context for one request to the cluster.

@@ -2,7 +2,9 @@ package transfer
 
 import (
 	"bytes"
+	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -22,24 +24,38 @@ const (
 	slotBytes     = 64 << 10
 )
 
-// rowWriter stores rows concurrently. Put fails once any row has failed.
+// rowWriter stores rows concurrently. Their keys begin with the table's ID and key space. Put fails once any row has failed.
 type rowWriter interface {
 	Put(tablefile.Row) error
-	Written() uint64
 	Close() error
+}
+
+// outcome is what the cluster has acknowledged to a rowWriter, and the first error.
+type outcome struct {
+	written  atomic.Uint64
+	replaced atomic.Int64
+	failure  atomic.Pointer[error]
+}
+
+func (o *outcome) err() error {
+	if err := o.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // write sends the sorted rows to the cluster.
 func (im *importer) write() error {
 	var w rowWriter
+	var out outcome
 	if im.schema.Pager != nil {
-		w = &documentWriter{im: im, client: documents.Derive(im.documents, im.store), slots: make(chan struct{}, documentSlots)}
+		w = &documentWriter{outcome: &out, im: im, client: documents.Derive(im.documents, im.store), slots: make(chan struct{}, documentSlots)}
 	} else {
-		_, kind := im.schema.NewestType()
-		w = &keyWriter{bulkWriter: newBulkWriter(im.ctx, im.store, im.schema, im.options.Timeout), kind: kind, key: append([]byte(im.schema.Prefix), kv.SpaceKeys)}
+		w = newBulkWriter(im.ctx, im.store, im.schema, im.options.Timeout, &out)
 	}
 	var p pacer
 	var previous []byte
+	stored := append([]byte(im.schema.Prefix), kv.SpaceKeys)
 	now := time.Now().UnixMilli()
 	err := im.sorter.Each(func(key, value []byte) error {
 		if im.schema.KeyCodec.Content {
@@ -49,12 +65,13 @@ func (im *importer) write() error {
 			previous = append(previous[:0], key...)
 		}
 		if p.due(len(value)) || p.rows == 1 {
-			im.options.Progress(fmt.Sprintf("%d of %d rows written", w.Written(), im.rows))
+			im.options.Progress(fmt.Sprintf("%d of %d rows written", out.written.Load(), im.rows))
 			if err := stopped(im.ctx); err != nil {
 				return err
 			}
 		}
-		r := sortedRow(key, value)
+		stored = append(stored[:message.TableID+1], key...)
+		r := sortedRow(stored, value)
 		if r.Deadline != 0 && (r.Deadline <= now || !im.deadlines) {
 			im.result.Expired++
 			return nil
@@ -64,7 +81,14 @@ func (im *importer) write() error {
 	if closeErr := w.Close(); err == nil {
 		err = closeErr
 	}
-	im.result.Keys = w.Written()
+	im.result.Keys, im.result.Replaced = out.written.Load(), out.replaced.Load()
+	if im.result.Replaced > 0 && slices.Contains(im.file.Key, RowNumber) {
+		im.result.Notes = append(im.result.Notes, fmt.Sprintf(`warning: row numbers begin at 1 in every file, so this import overwrote %d of the table's rows; `+
+			`to keep the rows of several files, join the files, or import them into a new table and set the option "key" to unique columns`, im.result.Replaced))
+	}
+	if im.schema.Pager.IsCustom() {
+		im.result.Notes = append(im.result.Notes, "only cached documents were counted as replaced; the pager may have had others")
+	}
 	return err
 }
 
@@ -72,31 +96,20 @@ func (im *importer) write() error {
 func (im *importer) incomplete(err error) error {
 	// What the error says about its outcome concerns only one batch.
 	cause := strings.NewReplacer("; nothing was changed", "", "; the outcome is unknown", "").Replace(err.Error())
-	code, count := message.CodeOf(err), fmt.Sprint(im.result.Keys)
+	code, atLeast := message.CodeOf(err), ""
 	if code != message.OutOfMemory && code != message.Missing && code != message.Forbidden { // batches may have been in flight
-		count = "at least " + count
+		atLeast = "at least "
 	}
-	return message.Errorf(code, "the import stopped after %s of %d rows: %s; the rows that were written remain, and it is safe to import the file again", count, im.rows, cause)
-}
-
-type keyWriter struct {
-	*bulkWriter
-	kind uint64
-	key  []byte // begins with the table's ID and key space
-}
-
-func (w *keyWriter) Put(r tablefile.Row) error {
-	w.key = append(w.key[:message.TableID+1], r.Key...)
-	return w.bulkWriter.Put(message.Item{Kind: message.SetKey, Key: w.key, Value: w.kind, Data: r.Value, Deadline: uint64(r.Deadline)})
+	return message.Errorf(code, "the import stopped after %s%d of %d rows: %s; the rows that were written remain (%s%d replaced), and it is safe to import the file again",
+		atLeast, im.result.Keys, im.rows, cause, atLeast, im.result.Replaced)
 }
 
 type documentWriter struct {
-	im      *importer
-	client  documents.DocumentClient
-	slots   chan struct{}
-	puts    sync.WaitGroup
-	written atomic.Uint64
-	failure atomic.Pointer[error]
+	im     *importer
+	client documents.DocumentClient
+	slots  chan struct{}
+	puts   sync.WaitGroup
+	*outcome
 }
 
 func (w *documentWriter) Put(r tablefile.Row) error {
@@ -111,10 +124,11 @@ func (w *documentWriter) Put(r tablefile.Row) error {
 	if err != nil {
 		return err
 	}
+	key := bytes.Clone(r.Key)
 	w.puts.Go(func() {
 		ctx, cancel := w.im.step()
 		defer cancel()
-		if _, err := w.client.PutDocument(ctx, w.im.name+"/"+d.ID, d, kv.AnyVersion); err != nil {
+		if err := w.put(ctx, key, d); err != nil {
 			w.failure.CompareAndSwap(nil, &err)
 		} else {
 			w.written.Add(1)
@@ -126,14 +140,16 @@ func (w *documentWriter) Put(r tablefile.Row) error {
 	return nil
 }
 
-func (w *documentWriter) err() error {
-	if err := w.failure.Load(); err != nil {
-		return *err
+func (w *documentWriter) put(ctx context.Context, key []byte, d *document.Document) error {
+	old, err := w.im.store.ReadKey(ctx, w.im.schema.CompanyOf(key), key)
+	if err != nil {
+		return err
 	}
-	return nil
+	if _, err = w.client.PutDocument(ctx, w.im.name+"/"+d.ID, d, kv.AnyVersion); err == nil && old.Version != 0 {
+		w.replaced.Add(1)
+	}
+	return err
 }
-
-func (w *documentWriter) Written() uint64 { return w.written.Load() }
 
 func (w *documentWriter) Close() error {
 	w.puts.Wait()

@@ -13,6 +13,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/launcher"
+	"dmalloc/internal/transport"
 	"dmalloc/internal/transport/seeds"
 	"dmalloc/message"
 )
@@ -90,6 +91,9 @@ func findOne(ctx context.Context, address string, own client.Options) (c *client
 	at, bad := messageAddressOf(ctx, scheme, address, own)
 	switch {
 	case message.CodeOf(bad) == message.InvalidArgument:
+		if port, ok := transport.MessagePortIn(err); ok {
+			bad = message.Errorf(message.InvalidArgument, "%v; this node's message port is %s", bad, port)
+		}
 		return nil, "", bad // it is an HTTP server, but did not reveal a message address
 	case bad != nil:
 		return nil, "", err
@@ -119,6 +123,9 @@ func messageAddressOf(ctx context.Context, scheme, host string, own client.Optio
 		return "", message.Errorf(message.Unavailable, "cannot reach a node at %s://%s: %v", scheme, host, err)
 	}
 	defer a.Body.Close()
+	if a.StatusCode == http.StatusMisdirectedRequest {
+		return "", message.Errorf(message.Unavailable, "%s is a node's message address; write it without %s://", host, scheme)
+	}
 	if a.StatusCode == http.StatusUnauthorized || a.StatusCode == http.StatusForbidden && own.Token != "" {
 		return "", message.Errorf(message.InvalidArgument, "%s is an HTTP address that requires a token without scopes; set %s to such a token, or use the node's message address, such as 127.0.0.1:%d (`nodes` lists both addresses)", host, tokenVariable, launcher.DefaultPort)
 	}

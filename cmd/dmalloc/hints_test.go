@@ -95,6 +95,9 @@ func TestHintsWork(t *testing.T) {
 			}
 			method, path := strings.ToUpper(method), fill.Replace(pattern)+"?timeout=30s"
 			hint := strings.ReplaceAll(a.hint(method, path, "{"), "0x500000001000", address)
+			if op.OperationID == "makeBlock" { // its path has a name
+				path = strings.Replace(path, address, "counter", 1)
+			}
 			if op.OperationID == "renewLock" { // the example's token stands for the caller's own
 				var held struct{ Token string }
 				path = strings.Replace(path, "deploy", "renewed", 1)

@@ -433,7 +433,7 @@ func startCluster(ctx context.Context, cfg launcher.Config, quiet bool) (_ *runn
 			http = ""
 		}
 		tell("%s, %s of %s with %s%s, up in %.1f s; %s%s",
-			count(len(d.Present()), "node", "nodes"), count(len(companies), "company", "companies"), message.RoughSize(companies[0].Capacity),
+			count(len(d.Present()), "node", "nodes"), count(len(companies), "company", "companies"), describeCapacities(companies),
 			count(len(companies[0].Owners), "owner", "owners"), each,
 			time.Since(begin).Seconds(), http, describeStorage(cfg, old))
 		if s := d.Settings; s.Learn {
@@ -539,4 +539,16 @@ func (p *progress) done() {
 		fmt.Fprint(p.w, "\r\033[K")
 	}
 	p.over = true
+}
+
+// describeCapacities returns the capacity of the companies, or its range if they differ.
+func describeCapacities(companies []message.Company) string {
+	least, most := companies[0].Capacity, companies[0].Capacity
+	for _, c := range companies {
+		least, most = min(least, c.Capacity), max(most, c.Capacity)
+	}
+	if least == most {
+		return message.RoughSize(most)
+	}
+	return message.RoughSize(least) + " to " + message.RoughSize(most)
 }

@@ -131,7 +131,7 @@ func TestMemoryBatches(t *testing.T) {
 		step(t, "each element has its own result", func(t *testing.T) {
 			a, err := c.heap.MallocBatch(c.ctx, []uint64{8, 0, 1 << 40, 3 << 20})
 			wantCodes(t, err, message.Done, message.InvalidArgument, message.OutOfMemory, message.Done)
-			if !strings.HasPrefix(err.Error(), "2 of 4 elements of the batch failed; the first is element 1: cannot allocate 0 bytes") {
+			if !strings.HasPrefix(err.Error(), "2 of 4 elements of the batch failed, and 2 succeeded; element 1 failed first: cannot allocate 0 bytes") {
 				t.Error(err)
 			}
 			large := bytes.Repeat([]byte("large"), 500_000)

@@ -76,7 +76,7 @@ func httpBadRequests() []httpBadRequest {
 		{"GET", "/v1/malloc", "", 405, "method_not_allowed", "use POST"},
 		{"PUT", "/v1/malloc", "", 405, "method_not_allowed", "use POST"},
 		{"OPTIONS", "/v1/nodes", "", 405, "method_not_allowed", "use GET, HEAD"},
-		{"POST", "/v1/allocations/" + httpFirst, "", 405, "method_not_allowed", "use DELETE, GET, HEAD"},
+		{"POST", "/v1/allocations/" + httpFirst, "", 405, "method_not_allowed", "use DELETE, GET, HEAD, PUT"},
 		{"HEAD", "/v1/nodes/0/kill", "", 405, "method_not_allowed", ""},
 		{"GET", "/page/", "", 404, "not_found", "GET /v1"},
 		{"GET", "/page/page.ts", "", 404, "not_found", "GET /v1"},

@@ -204,6 +204,7 @@ func httpGoodRequests() []httpGoodRequest {
 		{"evictDocument", "DELETE", "/v1/pagers/news/documents/a?token=7", "", 204, ""},
 
 		{"malloc", "POST", "/v1/malloc", `{"size":10,"name":"config"}`, 201, `{"address":"0x…,"name":"config"}`},
+		{"makeBlock", "PUT", "/v1/allocations/config", `{"size":10}`, 200, `{"address":"0x…,"name":"config","created":false}`},
 		{"malloc", "POST", "/v1/malloc", `{"size":10,"acks":"all"}`, 201, `{"address":"0x…,"acks":"all"}`},
 		{"write", "PUT", "/v1/memory/config", "named", 200, `…"size":5,…`},
 		{"read", "GET", "/v1/memory/config?size=5", "", 200, "named"},

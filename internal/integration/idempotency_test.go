@@ -55,6 +55,8 @@ func keyedCases() []keyedCase {
 	large := strings.Repeat("x", 2*message.MaxData+1)
 	return []keyedCase{
 		{"malloc", nil, named("m1"), "", 201, list("DELETE /v1/allocations/m1"), blocks},
+		{"makeBlock", nil, `PUT /v1/allocations/m3 {"size":8}`, "", 200, list("DELETE /v1/allocations/m3"), blocks},
+		{"makeBlock", list(named("m4")), `PUT /v1/allocations/m4 {"size":8}`, "", 200, list("DELETE /v1/allocations/m4"), blocks},
 		{"malloc", list(named("m2")), named("m2"), "", 409, list("DELETE /v1/allocations/m2", block), blocks},
 		{"free", list(named("f1")), "DELETE /v1/allocations/f1", "", 204, list(block, named("f1")), blocks},
 		{"write", list(named("w1")), "PUT /v1/memory/w1 first", "", 200, rebind("w1"), "GET /v1/memory/w1"},

@@ -294,7 +294,7 @@ func TestLocks(t *testing.T) {
 
 func TestLocksOnFullHeap(t *testing.T) {
 	testcluster.Run(t, func(t *testing.T) {
-		c, ctx := testcluster.NewSmallLive(t)
+		c, ctx := testcluster.NewSmallLive(t, testcluster.Format(message.LockReserveFormat-1))
 		h := c.Heap()
 		token := acquire(t, h, "kept")
 		for size := uint64(1 << 20); size > 0; {

@@ -48,10 +48,10 @@ func (c *nameTest) expect(want message.Code, err error) {
 	}
 }
 
-// malloc allocates in company 1, so that a freed address is reused at once. The name may be empty.
+// malloc allocates in company 1, which a new client chooses first, so that a freed address is reused at once. The name may be empty.
 func (c *nameTest) malloc(key byte, name string) message.Addr {
 	c.t.Helper()
-	return testcluster.Must[message.Allocation](c.t)(c.heap.Idempotent(message.ClientID{key}).MallocWith(c.ctx, 64, client.MallocOptions{Name: name})).Address
+	return testcluster.Must[message.Allocation](c.t)(c.Dial(0).Idempotent(message.ClientID{key}).MallocWith(c.ctx, 64, client.MallocOptions{Name: name})).Address
 }
 
 // resolves checks at every node that a name has an address, or none if want is 0.

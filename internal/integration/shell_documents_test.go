@@ -230,7 +230,7 @@ func TestShellTransferCommands(t *testing.T) {
 			{"kv import prices prices.csv", repl.ExitFailed, "", `set the option --decimal to point for 1234, or comma for 1.234`},
 			{"kv import prices - --decimal comma; kv get prices a", repl.ExitOK, "imported 1 key into prices\n{\"price\":1.234}\n", ""},
 			{`kv import prices prices.csv --delimiter semicolon --quote none --header 1 --comment "#" --null NA,- --expires none --decimal point`, repl.ExitOK,
-				"imported 1 key into prices\n", "read as CSV, delimiter semicolon, quote none, header 1, decimal point, key key; 0 lines skipped, 1 cell converted\nnote: "},
+				"imported 1 key into prices\n", "replaced 1 existing key\nread as CSV, delimiter semicolon, quote none, header 1, decimal point, key key; 0 lines skipped, 1 cell converted\nnote: "},
 		} {
 			status, out, said := l.run(repl.Options{Heap: shellBrokenExport{l.conn.Heap}, In: strings.NewReader(prices)}, c.commands)
 			if status != c.status || out != c.out || !strings.Contains(said, c.says) {

@@ -170,7 +170,7 @@ func (l *shellLauncher) AddNode(_ context.Context, host string, progress func(st
 func (l *shellLauncher) RemoveNode(ctx context.Context, id message.NodeID, progress func(string)) (client.Removal, error) {
 	d, err := l.conn.Directory(ctx)
 	if err == nil {
-		err = ring.CheckRemoval(d, id, func(id message.NodeID) bool { return l.Nodes[id] != nil }, nil)
+		_, err = ring.CheckRemoval(d, id, func(id message.NodeID) bool { return l.Nodes[id] != nil }, nil)
 	}
 	if err == nil {
 		err = l.Heap().Dismiss(ctx, id)

@@ -279,15 +279,17 @@ func TestImportIntoFullHeapOfOldFormat(t *testing.T) {
 		capacity := testcluster.Must[*message.Directory](t)(h.Directory(ctx)).Company(1).Capacity
 		filler := testcluster.Must[message.Allocation](t)(h.Malloc(ctx, capacity-1<<20))
 		file := numbered(200, strings.Repeat("x", 10_000))
+		testcluster.Must[client.Imported](t)(load(numbered(3, "x")))
 		x, err := load(file)
 		wantError(t, err, message.OutOfMemory, fmt.Sprintf("the import stopped after %d of 200 rows: company 1 is full", x.Keys))
+		wantError(t, err, message.OutOfMemory, "remain (3 replaced)")
 		if got := strings.Count(export(t, ctx, h, "t", ""), "\n") - 1; got != int(x.Keys) || got == 0 {
 			t.Errorf("the table has %d keys, and the import reported %d", got, x.Keys)
 		}
 		if err := h.Free(ctx, filler.Address); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := load(file); err != nil || export(t, ctx, h, "t", "") != file {
+		if again, err := load(file); err != nil || again.Replaced != int64(x.Keys) || export(t, ctx, h, "t", "") != file {
 			t.Errorf("the second import did not complete the table: %v", err)
 		}
 	})

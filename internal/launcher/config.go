@@ -130,6 +130,7 @@ type Registry interface {
 	Directory(ctx context.Context) (*message.Directory, error)
 	Admit(ctx context.Context, n message.Node) (message.NodeID, error) // idempotent for the same n.Key
 	Companies(ctx context.Context) ([]client.Company, error)
+	Change(ctx context.Context, op message.Op, v any) error
 	Dismiss(ctx context.Context, id message.NodeID) error
 	CheckUpgrade(ctx context.Context) error
 	Raise(ctx context.Context) (format int, err error)

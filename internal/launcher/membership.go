@@ -350,7 +350,11 @@ func (l *Launcher) beginRemoval(ctx context.Context, id message.NodeID) error {
 		if err != nil {
 			return err
 		}
-		if err := ring.CheckRemoval(d, id, l.running(ctx, d), admin.Usage(companies)); err != nil {
+		needs, err := ring.CheckRemoval(d, id, l.running(ctx, d), admin.Usage(companies))
+		if needs != nil {
+			err = directory.Change(ctx, message.NEEDS, needs)
+		}
+		if err != nil {
 			return err
 		}
 	}

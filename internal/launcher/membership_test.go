@@ -50,6 +50,8 @@ func (r *fakeRegistry) Admit(_ context.Context, n message.Node) (message.NodeID,
 	return message.NodeID(at), nil
 }
 
+func (*fakeRegistry) Change(context.Context, message.Op, any) error { return nil }
+
 func (r *fakeRegistry) Dismiss(_ context.Context, id message.NodeID) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -105,6 +105,10 @@ func (t *Transport) serverHandshake(raw net.Conn) (net.Conn, acceptedHello, bool
 	var bad *FrameError
 	var creds credentials
 	switch {
+	case errors.Is(err, errHTTP):
+		t.count(hellosRefused)
+		t.refuseHTTP(nc)
+		return nil, acceptedHello{}, false
 	case errors.As(err, &bad):
 		why = message.Errorf(message.InvalidArgument, "%s; this port accepts only dmalloc nodes and clients", bad.Why)
 	case err != nil: // the peer disconnected, timed out or sent a refusal, so there is no point in replying

@@ -39,7 +39,7 @@ func TestHelloRefused(t *testing.T) {
 		{"a class that is none", change(func(h *hello) { h.class = numClasses }), message.InvalidArgument, "class_3"},
 		{"a node that is none", change(func(h *hello) { h.from = message.MaxNodes }), message.InvalidArgument, "invalid node id"},
 		{"a hello with hops", trail.append(nil), message.InvalidArgument, "not a dmalloc handshake"},
-		{"HTTP", []byte("GET / HTTP/1.1\r\nHost: dmalloc\r\n\r\n"), message.InvalidArgument, "not the dmalloc protocol"},
+		{"SSH", []byte("SSH-2.0-OpenSSH\r\n"), message.InvalidArgument, "not the dmalloc protocol"},
 		{"TLS", []byte("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"), message.InvalidArgument, "received a TLS handshake"},
 		{"a huge length", []byte{0xff, 0xff, 0xff, 0x7f, byte(kindHello)}, message.InvalidArgument, "not the dmalloc protocol"},
 		{"a request first", (&frame{kind: kindRequest, src: 1, dst: 0}).append(nil), message.InvalidArgument, "not the dmalloc protocol"},
@@ -77,7 +77,7 @@ func TestRefusalSurvivesUnreadBytes(t *testing.T) {
 	w := newNetwork(t, 1, nil, nil)
 	for range 50 {
 		s := dialRaw(t, w.peers[0].Address)
-		s.send([]byte("POST / HTTP/1.1\r\n\r\n" + strings.Repeat("x", 20000)))
+		s.send([]byte("SSH-2.0-OpenSSH\r\n" + strings.Repeat("x", 20000)))
 		if err := s.Conn.(*net.TCPConn).CloseWrite(); err != nil {
 			t.Fatal(err)
 		}

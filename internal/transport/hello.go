@@ -58,6 +58,9 @@ func readHello(nc net.Conn) (hello, error) {
 	if looksLikeTLS(head[:]) {
 		return hello{}, malformed("received a TLS handshake, but no certificates are configured here")
 	}
+	if looksLikeHTTP(head[:]) {
+		return hello{}, errHTTP
+	}
 	if n < headerSize || n > maxRefusal {
 		return hello{}, malformed("not the dmalloc protocol")
 	}

@@ -43,6 +43,9 @@ func (s *TLS) check(listens bool) error {
 // carry their length, so truncation is detected without the alert.
 type tlsConn struct{ *tls.Conn }
 
+// NetConn returns the socket itself, which hasUnread needs.
+func (s tlsConn) NetConn() net.Conn { return s.Conn.NetConn().(*firstBytes).Conn }
+
 func (s tlsConn) Close() error { return s.NetConn().Close() }
 
 // serverTLS performs the server's TLS handshake, if TLS is configured. A rejected peer gets the reason in the protocol that it
@@ -51,7 +54,8 @@ func (t *Transport) serverTLS(nc net.Conn) (net.Conn, bool) {
 	if t.cfg.TLS == nil {
 		return nc, true
 	}
-	s := tlsConn{tls.Server(nc, t.cfg.TLS.Server)}
+	first := &firstBytes{Conn: nc}
+	s := tlsConn{tls.Server(first, t.cfg.TLS.Server)}
 	err := s.Handshake() // returns when the deadline passes or nc is closed
 	if err == nil {
 		return s, true
@@ -61,6 +65,10 @@ func (t *Transport) serverTLS(nc net.Conn) (net.Conn, bool) {
 	}
 	var plain tls.RecordHeaderError
 	if errors.As(err, &plain) && plain.Conn != nil {
+		if looksLikeHTTP(first.head[:]) && string(first.head[:]) != shellLookup {
+			t.refuseHTTP(nc)
+			return nil, false
+		}
 		refuse(nc, refusalFrame(t.cfg.Self, message.Errorf(message.Forbidden,
 			"node %s accepts only TLS connections; connect with the cluster's certificates", t.cfg.Self)))
 		return nil, false
@@ -119,7 +127,7 @@ func (t *Transport) clientTLS(nc net.Conn, address string) (net.Conn, error) {
 	if err != nil {
 		host = address
 	}
-	c.ServerName = host
+	c.ServerName, c.NextProtos = host, []string{Protocol, "http/1.1"} // an older HTTP port refuses a list without its own
 	first := &firstBytes{Conn: nc}
 	s := tlsConn{tls.Client(first, c)}
 	if err := s.Handshake(); err != nil {
@@ -146,7 +154,7 @@ func (t *Transport) checkListenerCertificate(nc net.Conn, h hello) error {
 // firstBytes records the first bytes that the peer sends, which show whether it uses TLS.
 type firstBytes struct {
 	net.Conn
-	head [3]byte
+	head [len(shellLookup)]byte
 	n    int
 }
 
@@ -159,7 +167,7 @@ func (f *firstBytes) Read(b []byte) (int, error) {
 }
 
 // isPlaintext reports whether the peer has sent something other than TLS.
-func (f *firstBytes) isPlaintext() bool { return f.n == len(f.head) && !looksLikeTLS(f.head[:]) }
+func (f *firstBytes) isPlaintext() bool { return f.n >= 3 && !looksLikeTLS(f.head[:]) }
 
 // looksLikeTLS reports whether head could begin a TLS record: a content type, then the major version 3. A hello or a refusal
 // begins with its length, which looks like this only from 788 to 791 bytes. A hello is always shorter.

@@ -322,13 +322,18 @@ func TestTLSAgainstPlain(t *testing.T) {
 // A TLS listener sends a plaintext refusal to a plaintext peer, and closes the connection on malformed TLS records.
 func TestGarbageAgainstTLS(t *testing.T) {
 	w := newNetwork(t, 1, nil, withTLS(t, makeCerts(t, 1)))
-	for _, say := range []string{"GET / HTTP/1.1\r\n\r\n", string(clientHello().frame().append(nil))} {
+	for _, say := range []string{"GET /v1/nodes HTTP/1.1\r\n\r\n", string(clientHello().frame().append(nil))} {
 		s := dialRaw(t, w.peers[0].Address)
 		s.send([]byte(say + strings.Repeat("x", 20000)))
 		if _, err := readHello(s); message.CodeOf(err) != message.Forbidden || !strings.Contains(err.Error(), "TLS") {
 			t.Errorf("%q: %v", say, err)
 		}
 		s.expectClosed()
+	}
+	browser := dialRaw(t, w.peers[0].Address)
+	browser.send([]byte("GET / HTTP/1.1\r\n\r\n" + strings.Repeat("x", 20000)))
+	if got, err := io.ReadAll(browser); !strings.Contains(string(got), "need its HTTP port") {
+		t.Errorf("HTTP: %q, %v", got, err)
 	}
 	for _, say := range []string{"\x16\x03\x01\x00\x05\x01\xff\xff\xff\xff", "\x15\x03\x01\x00\x02\x02\x28", "\x16\x03\x01\xff\xff", "\x80\x2e\x01\x03\x01"} {
 		s := dialRaw(t, w.peers[0].Address)
@@ -420,7 +425,7 @@ func TestLooksLikeTLS(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if !f.isPlaintext() || string(f.head[:]) != "abc" {
+	if !f.isPlaintext() || string(f.head[:f.n]) != "abc" {
 		t.Fatalf("%q", f.head)
 	}
 }

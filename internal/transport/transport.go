@@ -31,6 +31,7 @@ type Config struct {
 	Cluster     uint64         // the cluster's ID; 0 in a client matches any; without TLS, a client that sets it is the launcher
 	Incarnation uint64
 	Listener    net.Listener // nil for a client; the Transport closes it
+	HTTP        net.Listener // the node's other port, which is only named in errors; may be nil
 	// Handle is called for each request, in order, on the connection's reader goroutine. It must not block. reply may be called
 	// from any goroutine: any number of times with an ALIVE (a sign that the request is still in progress), and then once with
 	// the final reply. ctx is canceled when the connection closes. m.Source is the sending node, or NoNode for a client's

@@ -21,7 +21,7 @@ func heapVerbs() []repl.Verb {
 			Each:     []string{"list allocations with their sizes and blocks", "list the allocations stored in one company", "list the allocations stored on one node"},
 			More:     "Each block is shown with its company and the nodes that store it, and leased allocations with their holders. The list starts at ADDRESS and has at most COUNT rows. A single number that is too small to be an address is read as COUNT. Long lists are printed as they arrive.",
 			Examples: []string{"t", "t 20", "t 0x500000001000 50", "t company 1", "t node 0"}},
-		{Name: "m", Aliases: []string{"malloc"}, Forms: []string{"SIZE [--acks majority|all]", "SIZE as LABEL [--acks majority|all]"}, Run: malloc, Effects: []repl.Effect{repl.Provable},
+		{Name: "m", Aliases: []string{"malloc"}, Forms: []string{"SIZE [--acks majority|all]", "SIZE as LABEL [--if-missing] [--acks majority|all]"}, Run: malloc, Effects: []repl.Effect{repl.Provable},
 			Does:     "allocate SIZE bytes and print the address",
 			Each:     []string{"allocate SIZE bytes and print the address", "allocate SIZE bytes and name the allocation"},
 			More:     "New memory is filled with zeros. You can use the name in place of an ADDRESS, in any shell; see `name`. --acks overrides the cluster's setting for this allocation: with `--acks all`, a write is acknowledged when every owner has stored it, and with `--acks majority`, when a majority has.",
@@ -57,7 +57,12 @@ func malloc(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if err != nil {
 		return repl.Result{}, err
 	}
-	a, err := heap(s).MallocWith(c.Ctx, size, o)
+	a, created := message.Allocation{}, true
+	if c.Flag("--if-missing") {
+		a, created, err = heap(s).MakeBlock(c.Ctx, size, o)
+	} else {
+		a, err = heap(s).MallocWith(c.Ctx, size, o)
+	}
 	if err != nil {
 		return repl.Result{}, err
 	}
@@ -69,7 +74,12 @@ func malloc(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if o.Acks != message.AcksDefault {
 		r.Fields = append(r.Fields, repl.Field{"acks", o.Acks})
 	}
-	if len(a.Blocks) > 1 {
+	if c.Flag("--if-missing") {
+		r.Fields = append(r.Fields, repl.Field{"created", created})
+	}
+	if !created {
+		r.Note = o.Name + " already exists; nothing was changed"
+	} else if len(a.Blocks) > 1 {
 		r.Note = fmt.Sprintf("%s in %d blocks: %s", message.SizeText(a.Size), len(a.Blocks), format.BlocksText(a.Blocks))
 	}
 	return r, nil

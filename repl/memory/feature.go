@@ -19,15 +19,16 @@ func Feature() repl.Feature {
 		},
 		Files: map[string]repl.FileUse{"w": repl.FileSafe},
 		Values: map[string]string{
-			"DATA":    "the rest of the line, after one space; it may contain spaces",
-			"OLD":     "the expected value, a 64-bit integer in decimal or hexadecimal (0x…)",
-			"NEW":     "the new value, a 64-bit integer in decimal or hexadecimal (0x…)",
-			"DELTA":   "a 64-bit integer in decimal, which may be negative, or in hexadecimal (0x…)",
-			"--acks":  "how many owners must store each change to the allocation before it is acknowledged. The default is the cluster's --acks setting",
-			acksWords: "a majority of the owners, or all of them",
-			"net":     "all allocations",
-			"company": "only allocations that have a block in this company",
-			"node":    "only allocations that have a block on this node",
+			"DATA":         "the rest of the line, after one space; it may contain spaces",
+			"OLD":          "the expected value, a 64-bit integer in decimal or hexadecimal (0x…)",
+			"NEW":          "the new value, a 64-bit integer in decimal or hexadecimal (0x…)",
+			"DELTA":        "a 64-bit integer in decimal, which may be negative, or in hexadecimal (0x…)",
+			"--acks":       "how many owners must store each change to the allocation before it is acknowledged. The default is the cluster's --acks setting",
+			"--if-missing": "if an allocation of this size already has the name, print its address and change nothing",
+			acksWords:      "a majority of the owners, or all of them",
+			"net":          "all allocations",
+			"company":      "only allocations that have a block in this company",
+			"node":         "only allocations that have a block on this node",
 		},
 	}
 }
@@ -36,6 +37,7 @@ func Feature() repl.Feature {
 type Heap interface {
 	// MallocWith leaves nothing allocated if the name cannot be assigned.
 	MallocWith(ctx context.Context, size uint64, o client.MallocOptions) (message.Allocation, error)
+	MakeBlock(ctx context.Context, size uint64, o client.MallocOptions) (x message.Allocation, created bool, err error)
 	Name(ctx context.Context, name string, a message.Addr) error
 	Unname(ctx context.Context, name string) error
 	CompareAndSwap(ctx context.Context, a message.Addr, old, new uint64) (current uint64, swapped bool, err error)
@@ -71,6 +73,11 @@ func (b inTransaction) MallocWith(ctx context.Context, size uint64, o client.Mal
 		return err
 	})
 	return x, err
+}
+
+// MakeBlock is refused, because `abort` would free a block that another client may have been given.
+func (b inTransaction) MakeBlock(context.Context, uint64, client.MallocOptions) (message.Allocation, bool, error) {
+	return message.Allocation{}, false, repl.NotInTransaction("use --if-missing")
 }
 
 func (b inTransaction) Name(context.Context, string, message.Addr) error {

@@ -18,7 +18,7 @@ func (e *Error) Error() string {
 			failed++
 		}
 	}
-	return fmt.Sprintf("%d of %d elements of the batch failed; the first is element %d: %v", failed, len(e.Errors), first, e.Unwrap())
+	return fmt.Sprintf("%d of %d elements of the batch failed, and %d succeeded; element %d failed first: %v", failed, len(e.Errors), len(e.Errors)-failed, first, e.Unwrap())
 }
 
 // Unwrap returns the error of the first element that failed.

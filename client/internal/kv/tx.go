@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dmalloc/client/internal/rpc"
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
 )
@@ -20,6 +21,8 @@ type TxLog interface {
 	Len() int
 	// At returns an item and, if it concerns keys, their company. The company is 0 for an item that concerns memory.
 	At(i int) (message.CompanyID, *message.Item)
+	// ItemsOf returns the indexes of the items that have this key, in ascending order.
+	ItemsOf(key []byte) []int
 	// Append adds an item that concerns keys of a company.
 	Append(c message.CompanyID, x message.Item)
 	// Assign sends an item that concerns keys to another company.
@@ -43,6 +46,19 @@ func (st *Store) Tx(ctx context.Context) *Tx {
 
 // InTx reports whether ctx carries a transaction.
 func (st *Store) InTx(ctx context.Context) bool { return st.TxLog(ctx) != nil }
+
+// CheckTxSize refuses a transaction whose part in one company has too many items or bytes. Only parts are limited, because released
+// programs may commit more in total. The error states the size that fits in every placement.
+func (st *Store) CheckTxSize(ctx context.Context, items int, size uint64) error {
+	switch {
+	case items > message.MaxTxItems || size > message.MaxTxBytes:
+		return message.Errorf(message.InvalidArgument, "the transaction is too large: the guaranteed size is %d checks and changes "+
+			"(including one for each table) and %s; nothing was changed; split it into smaller transactions", message.MaxTxItems, message.SizeText(message.MaxTxBytes))
+	case items > message.MaxItems || size > message.MaxData:
+		return rpc.Supports(ctx, st, directory.CanCommitLarge)
+	}
+	return nil
+}
 
 func (tx *Tx) get(_ context.Context, s *Schema, key []byte) (Value, error) {
 	c := s.CompanyOf(key)
@@ -81,7 +97,7 @@ func sameKey(c message.CompanyID, key []byte, d message.CompanyID, other []byte)
 
 // lastWrite returns the transaction's last put or removal of a key, or nil.
 func (tx *Tx) lastWrite(c message.CompanyID, key []byte) *message.Item {
-	for i := tx.log.Len() - 1; i >= 0; i-- {
+	for _, i := range slices.Backward(tx.log.ItemsOf(key)) {
 		if company, x := tx.log.At(i); (x.Kind == message.SetKey || x.Kind == message.DropKey) && sameKey(company, x.Key, c, key) {
 			return x
 		}
@@ -97,7 +113,7 @@ func (tx *Tx) ReadKey(c message.CompanyID, key []byte) (k Value, err error) {
 		}
 		tx.CheckKey(c, key, k.Version)
 	}
-	for i := range tx.log.Len() {
+	for _, i := range tx.log.ItemsOf(key) {
 		if company, x := tx.log.At(i); x.Changes() && sameKey(company, x.Key, c, key) {
 			if k.TTL = ttlAfter(x, k.Meets(ExistingVersion), k.TTL); x.Kind != message.ExtendKey {
 				k = Value{Data: x.Data, Kind: x.Value, Pending: x.Kind == message.SetKey, TTL: k.TTL}
@@ -151,7 +167,7 @@ func (tx *Tx) checkMarker(c message.CompanyID, s *Schema) {
 
 // ReadVersion returns the version that a key had when the transaction first read it, or 0.
 func (tx *Tx) ReadVersion(c message.CompanyID, key []byte) uint64 {
-	for i := range tx.log.Len() {
+	for _, i := range tx.log.ItemsOf(key) {
 		if company, y := tx.log.At(i); y.Kind == message.CheckKey && sameKey(company, y.Key, c, key) {
 			return y.Value
 		}
@@ -161,8 +177,8 @@ func (tx *Tx) ReadVersion(c message.CompanyID, key []byte) uint64 {
 
 // touches reports whether the transaction has checked or changed a key.
 func (tx *Tx) touches(c message.CompanyID, key []byte) bool {
-	for i := range tx.log.Len() {
-		if company, x := tx.log.At(i); company == c && bytes.Equal(x.Key, key) {
+	for _, i := range tx.log.ItemsOf(key) {
+		if company, _ := tx.log.At(i); company == c {
 			return true
 		}
 	}

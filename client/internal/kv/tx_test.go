@@ -23,6 +23,15 @@ func (f *fakeTx) At(i int) (message.CompanyID, *message.Item) { return f.compani
 
 func (f *fakeTx) Assign(i int, c message.CompanyID) { f.companies[i] = c }
 
+func (f *fakeTx) ItemsOf(key []byte) (all []int) {
+	for i := range f.items {
+		if slices.Equal(f.items[i].Key, key) {
+			all = append(all, i)
+		}
+	}
+	return all
+}
+
 func (f *fakeTx) Append(c message.CompanyID, x message.Item) {
 	f.companies, f.items = append(f.companies, c), append(f.items, x)
 }

@@ -131,6 +131,7 @@ var operations = [math.MaxUint8 + 1]operation{
 	message.COMMITPREPARED: {check: Config.checkTxnStep, apply: (*Company).commitPrepared},
 	message.PAGEOUT:        {check: Config.checkPageOut, apply: (*Company).pageOut},
 	message.REAP:           {check: Config.checkReap, apply: (*Company).reap},
+	message.COMPACT:        {check: Config.unchecked, apply: (*Company).compact},
 	message.MAP:            {check: Config.checkAddress, apply: (*Company).mapStep},
 	message.TAG:            {check: Config.unchecked, apply: (*Company).tagStep},
 	message.BATCH:          {check: Config.checkBatch, apply: (*Company).batch},
@@ -262,6 +263,8 @@ func (c *Company) execute(e *entry, m *message.Message, r *Result) {
 		*r = *wrong
 	} else if held := c.checkHold(m); held != nil {
 		*r = *held
+	} else if c.refers(e, m) {
+		*r = Result{Code: message.Elsewhere, Text: referred, Address: m.Blocks[0].Address}
 	} else {
 		*r = apply(c, e, m)
 	}

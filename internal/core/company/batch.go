@@ -117,7 +117,7 @@ func (p *putter) put(c *Company, e *entry, x *message.Element) Result {
 	m := &changeRequest
 	if table := x.Key[:message.TableID]; !bytes.Equal(table, p.table) {
 		p.items[0] = message.Item{Kind: message.CheckKey, Key: slots.MarkerKey(string(table))}
-		p.table, p.open = table, c.validateItems(m, p.items[:1]) == nil
+		p.table, p.open = table, c.validateItems(e.format, m, p.items[:1]) == nil
 	}
 	items := p.items[:0]
 	if x.Conditional {
@@ -127,7 +127,7 @@ func (p *putter) put(c *Company, e *entry, x *message.Element) Result {
 	if !p.open || c.redirect(m.Op, items) != nil || c.applyTime(e, m, items) != nil {
 		return skipped
 	}
-	if c.resolveExisting(e, items); c.validateItems(m, items) != nil {
+	if c.resolveExisting(e, items); c.validateItems(e.format, m, items) != nil {
 		return skipped
 	}
 	places, refused := c.placeNow(e, items, nil)

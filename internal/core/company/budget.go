@@ -18,6 +18,8 @@ const (
 	maxEntryReports = 16 << 20
 	// baseRequestWork is the work that one request may cause in addition to checking the whole company twice.
 	baseRequestWork = 64 << 20
+	// largeRequestWork replaces it from format 8 on, so that a packed company accepts what three companies would.
+	largeRequestWork = 3 * baseRequestWork
 	// keyWork is the work of hashing one key of a range.
 	keyWork = 128
 )
@@ -43,15 +45,18 @@ func (c *Company) chargeWork(e *entry, items []message.Item) *Result {
 	if e.format < message.BudgetFormat {
 		return nil
 	}
-	work, refused := c.checkBudget(items)
+	work, refused := c.checkBudget(e, items)
 	c.usage().work += work
 	return refused
 }
 
 // checkBudget returns the work of a request, or a refusal if the request or its entry would exceed the budget.
-func (c *Company) checkBudget(items []message.Item) (uint64, *Result) {
-	work := c.workOf(items)
-	if limit := baseRequestWork + 2*(c.used+keyWork*uint64(c.tables.keys.Len())); work > limit {
+func (c *Company) checkBudget(e *entry, items []message.Item) (uint64, *Result) {
+	work, base := c.workOf(items), uint64(baseRequestWork)
+	if e.format >= message.LargeTransactionsFormat {
+		base = largeRequestWork
+	}
+	if limit := base + 2*(c.used+keyWork*uint64(c.tables.keys.Len())); work > limit {
 		return 0, wrong("the transaction checks %s in company %s, and the limit is %s; nothing was done, read each byte and key only once, or use several transactions",
 			message.SizeText(work), c.cfg.ID, message.SizeText(limit))
 	}
@@ -87,7 +92,7 @@ func (c *Company) admit(e *entry, m *message.Message, items []message.Item) *Res
 	if refused := c.chargeWork(e, items); refused != nil {
 		return refused
 	}
-	return c.validateItems(m, items)
+	return c.validateItems(e.format, m, items)
 }
 
 // limitReport returns as much of the report of an edit as its entry may keep: BUDGET2. From format 6 on that is all of it, because

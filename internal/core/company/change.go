@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
+	"sort"
 
 	"dmalloc/block"
 	"dmalloc/internal/core/company/ordered"
@@ -24,7 +25,7 @@ import (
 
 const (
 	maxPrepared      = 1 << 12  // limit on a company's prepared transactions, and on its decisions
-	maxPreparedBlock = 16 << 20 // largest block that a prepared transaction allocates or frees, since each page is locked
+	maxPreparedBlock = 16 << 20 // largest block that a prepared transaction allocates or frees before format 8
 )
 
 // change applies CHANGE.
@@ -130,7 +131,7 @@ func (c *Company) look(m *message.Message) *message.Message {
 	if a := c.redirectRead(m, items); a != nil {
 		return a
 	}
-	if refused := c.validateItems(m, items); refused != nil {
+	if refused := c.validateItems(message.LatestFormat, m, items); refused != nil {
 		refused.Index = c.index
 		return refused.Answer(m)
 	}
@@ -154,29 +155,34 @@ func (c *Company) lastChange(items []message.Item) (index uint64) {
 }
 
 // validateItems refuses a transaction unless all of its items can be applied now: CHANGE1.
-func (c *Company) validateItems(m *message.Message, items []message.Item) *Result {
-	var blocks []message.Item // the allocations and frees so far
+func (c *Company) validateItems(format int, m *message.Message, items []message.Item) *Result {
+	var blocks []int // the items so far that allocate or free, by address; they do not overlap
 	for i := range items {
 		x := &items[i]
-		at := slices.IndexFunc(blocks, func(b message.Item) bool { return x.Length() > 0 && overlap(&b, x) })
+		next, at := findOverlap(items, blocks, x)
 		switch {
-		case at >= 0 && !writesNewBlock(&blocks[at], x):
-			return wrong("the transaction allocates or frees %s at %s, and item %d is about bytes there", message.SizeText(blocks[at].Size), blocks[at].Address, i+1)
+		case at >= 0 && !writesNewBlock(&items[at], x):
+			return wrong("the transaction allocates or frees %s at %s, and item %d is about bytes there", message.SizeText(items[at].Size), items[at].Address, i+1)
 		case at < 0:
-			if refused := c.validateItem(m, i, x); refused != nil {
+			if refused := c.validateItem(format, m, i, x); refused != nil {
 				return refused
 			}
 		}
 		if x.Kind == message.TakeBlock || x.Kind == message.FreeBlock {
-			blocks = append(blocks, *x)
+			blocks = slices.Insert(blocks, next, i)
 		}
 	}
 	return nil
 }
 
-// overlap reports whether two items have bytes in common.
-func overlap(a, b *message.Item) bool {
-	return a.Address < b.Address+message.Addr(b.Length()) && b.Address < a.Address+message.Addr(a.Length())
+// findOverlap returns the position of x among blocks, and the earliest of those items that has bytes in common with x, or -1.
+func findOverlap(items []message.Item, blocks []int, x *message.Item) (position, item int) {
+	from := sort.Search(len(blocks), func(i int) bool { return x.Address < items[blocks[i]].Address+message.Addr(items[blocks[i]].Size) })
+	to := sort.Search(len(blocks), func(i int) bool { return x.Address+message.Addr(x.Length()) <= items[blocks[i]].Address })
+	if from >= to {
+		return from, -1
+	}
+	return from, slices.Min(blocks[from:to])
 }
 
 // writesNewBlock reports whether x writes inside a block that b, an earlier item of the transaction, allocates.
@@ -185,13 +191,13 @@ func writesNewBlock(b, x *message.Item) bool {
 		b.Address <= x.Address && uint64(x.Address-b.Address)+x.Length() <= b.Size
 }
 
-func (c *Company) validateItem(m *message.Message, i int, x *message.Item) *Result {
+func (c *Company) validateItem(format int, m *message.Message, i int, x *message.Item) *Result {
 	n := x.Length()
 	if n == 0 {
 		return c.judgeKey(m, i, x)
 	}
 	if x.Kind == message.TakeBlock || x.Kind == message.FreeBlock {
-		return c.validateBlock(m, x)
+		return c.validateBlock(format, m, x)
 	}
 	at := c.itemRequest(m, x)
 	off, _, refused := c.locate(at, n)
@@ -290,7 +296,7 @@ func strongerAcks(a, b message.Acks) message.Acks {
 
 // validateBlock validates a TakeBlock or FreeBlock. A block to allocate was reserved earlier, under a separate transaction whose home
 // is here, so that it is reclaimed if this one never commits.
-func (c *Company) validateBlock(m *message.Message, x *message.Item) *Result {
+func (c *Company) validateBlock(format int, m *message.Message, x *message.Item) *Result {
 	r, ok := c.recordContaining(x.Address)
 	there := ok && c.addr(r.at) == x.Address && r.size == x.Size
 	if x.Kind == message.TakeBlock && (!there || r.state != message.Reserved || c.linkAt(r.at).txn != x.Of) {
@@ -305,7 +311,7 @@ func (c *Company) validateBlock(m *message.Message, x *message.Item) *Result {
 	if refused := c.checkFreeable(&message.Message{Op: m.Op, Txn: m.Txn}, c.off(x.Address), block.Footprint(x.Size)); refused != nil {
 		return refused
 	}
-	if m.Op == message.PREPARE && x.Size > maxPreparedBlock {
+	if m.Op == message.PREPARE && x.Size > maxPreparedBlock && format < message.LargeTransactionsFormat {
 		refused := refuse(message.Unsupported, "a transaction over several companies can allocate or free %s at once, not %s; do that by itself", message.SizeText(maxPreparedBlock), message.SizeText(x.Size))
 		return &refused
 	}
@@ -518,7 +524,7 @@ func (c *Company) loadChanges(r *reader) {
 	c.tables.dropped.Loaded = c.index
 	for n := r.num(maxPrepared, "number of prepared transactions"); n > 0 && r.err == nil; n-- {
 		p := &preparedTxn{txn: r.txn(), home: message.CompanyID(r.num(message.MaxCompany, "home company of a prepared transaction"))}
-		p.data = make([]byte, r.num(message.MaxData, "length of a prepared transaction"))
+		p.data = make([]byte, r.num(message.MaxTxBytes, "length of a prepared transaction"))
 		r.bytes(p.data)
 		items, err := message.ParseItems(p.data)
 		if last, ok := c.prepared.Max(); r.err == nil && (err != nil || ok && !preparedLess(last, p)) {

@@ -74,6 +74,9 @@ func (c *Company) edit(e *entry, m *message.Message, items []message.Item) Resul
 	x.Kind, x.Data = message.SetKey, next
 	// Each edit adds to the document's history, so even a removal can make the stored document larger.
 	noNewContent := func() bool { return stored != nil && contentSize(next) <= contentSize(stored) }
+	if e.format >= message.LockReserveFormat && !c.fitsReserve(0) { // history must not fill the arenas that locks have opened: KEYS5
+		noNewContent = nil
+	}
 	places, refused := c.placeNow(e, items, noNewContent) // EDIT2
 	if refused != nil {
 		return *refused

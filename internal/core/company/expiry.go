@@ -108,7 +108,7 @@ func (c *Company) applyTime(e *entry, m *message.Message, items []message.Item) 
 		return nil
 	}
 	// Finding overdue keys walks the ranges, so the budget must allow the request first. admit charges one that proceeds.
-	work, refused := c.checkBudget(items)
+	work, refused := c.checkBudget(e, items)
 	if refused == nil {
 		if refused = c.removeOverdue(e, items); refused != nil {
 			c.usage().work += work

@@ -1,11 +1,14 @@
 package company
 
 import (
+	"bytes"
 	"math"
+	"slices"
 
 	"dmalloc/block"
 	"dmalloc/internal/core/company/ordered"
 	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/core/tables/slots"
 	"dmalloc/message"
 )
 
@@ -14,18 +17,22 @@ import (
 //
 //	KEYS1  A change that grows the data is accepted only if the keys and the pages in use fit into the capacity afterward.
 //	KEYS2  Deleting a key, or replacing a value by one that is no larger, is never refused for lack of space.
-//	KEYS3  Other changes that do not grow the data may take pages beyond the capacity, up to the reserve.
+//	KEYS3  Other changes that do not grow the data may take pages beyond the capacity, up to the reserve. From format 8 on, the
+//	    change that crosses it still completes.
 //	KEYS4  A step of a move that brings no keys, or brings them back, is accepted even beyond the reserve: see moveExempt.
+//	KEYS5  From format 8 on, so is a change that only coordinates. The number and size of such keys bound it: see coordinates.
 //
 // All figures derive from the keys, the arenas and the prepared transactions, so a replica that loads a snapshot has the same.
 
 const (
 	// keyOverhead is what a key counts in addition to its bytes. It covers the key's entry and the free space in the index's nodes.
 	keyOverhead = 80
-	// minReserve is the smallest reserve. It holds the values of the largest transaction, with their padding.
+	// minReserve is the smallest reserve. It holds message.MaxData bytes of values, with their padding.
 	minReserve = 4 << 20
 	// reserveShare is the fraction of a large capacity that is its reserve: one sixteenth.
 	reserveShare = 16
+	// maxLockSize bounds the key and the value of a lock together. Each has a prefix and a name of up to 255 bytes.
+	maxLockSize = 528
 )
 
 // inPlace replaces the address of a new value that overwrites the key's current one.
@@ -119,10 +126,12 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 	// The reserve bounds the pages. Without this bound, a client could keep trading edit history, which is exempt, for keys.
 	tooManyKeys := g.keys > 0 && c.inUse() > c.pageBudget()+c.reserveSize()
 	fits := c.fitsReserve
-	if moveExempt(items) {
+	if moveExempt(items) || e.format >= message.LockReserveFormat && c.coordinates(items) {
 		fits = func(uint64) bool { return true }
 	} else if (g.total() > 0 || tooManyKeys) && (exempt == nil || !exempt()) {
 		return nil, c.full(e, "adds", uint64(max(g.total(), g.keys)))
+	} else if e.format >= message.LargeTransactionsFormat && c.fitsReserve(arenaSize) {
+		fits = func(uint64) bool { return true } // with their padding, the values of one transaction can exceed the whole reserve
 	}
 	places, failed = c.placeValues(items, fits, func(i int) bool { // KEYS2
 		return changes[string(items[i].Key)] == 1 && c.fitsInPlace(&items[i])
@@ -131,6 +140,19 @@ func (c *Company) place(e *entry, items []message.Item, exempt func() bool) ([]m
 		return nil, c.full(e, "has to move", uint64(len(failed.Data)))
 	}
 	return places, nil
+}
+
+// coordinates reports whether the only change of items sets a lock, or the one note that a pager keeps for its namespace. The state
+// has no counter for them, so a lock that is released or expires always makes space for another.
+func (c *Company) coordinates(items []message.Item) bool {
+	checks, x := items[:len(items)-1], &items[len(items)-1]
+	if x.Kind != message.SetKey || len(x.Key)+len(x.Data) > maxLockSize || slices.ContainsFunc(checks, func(y message.Item) bool { return y.Changes() }) {
+		return false
+	}
+	if locks := append([]byte(message.LockTable), message.TableKeys); bytes.HasPrefix(x.Key, locks) {
+		return c.tables.keys.Count(locks, append([]byte(message.LockTable), message.TableKeys+1)) < message.ReservedLocks
+	}
+	return slots.IsPagerNote(x.Key)
 }
 
 // fitsReserve reports whether a new arena stays within the capacity and the reserve together.
@@ -170,21 +192,9 @@ func (c *Company) shrinkValue(from, to block.Extent) {
 	if !ok || !isFree || free.End() < arena.End() {
 		return
 	}
-	size := roundToArena(uint64(free.Addr - arena.Addr))
-	if size >= arena.Size {
-		return
+	if size := roundToArena(uint64(free.Addr - arena.Addr)); size < arena.Size {
+		c.trimArenas(block.Extent{Addr: arena.Addr + message.Addr(size), Size: arena.Size - size})
 	}
-	tail := block.Extent{Addr: arena.Addr + message.Addr(size), Size: arena.Size - size}
-	if err := c.tables.space.TakeAt(tail); err != nil {
-		c.noteDefect("TABLE2: %v", err)
-	}
-	if err := c.space.Give(tail); err != nil {
-		c.noteDefect("COMPANY1: %v", err)
-	}
-	r.size = size
-	c.records.ReplaceOrInsert(r)
-	c.used -= tail.Size
-	c.charged -= tail.Size
 }
 
 // verifyKeyCosts checks the sum of the keys' costs, and that prepared transactions can overwrite the values that they plan to.

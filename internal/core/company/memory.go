@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"dmalloc/block"
+	"dmalloc/internal/core/company/evicted"
 	"dmalloc/internal/core/company/ordered"
 	"dmalloc/message"
 )
@@ -14,6 +15,19 @@ func (c *Company) outOfMemory(e *entry, size uint64) Result {
 	r := refuse(message.OutOfMemory, "an allocation of %s was asked for, company %s has room for %s; free something, or ask a company with more room",
 		message.SizeText(size), c.cfg.ID, message.SizeText(c.largestAllocation(e.format)))
 	return WithView(r, message.AllocReply{Largest: c.largestAllocation(e.format)})
+}
+
+// referred is the text of a referral. Only a client that cannot follow it shows it.
+const referred = "a newer dmalloc client began this request; retry it with that version"
+
+// refers reports whether m is an allocation whose client has chosen another company, and asks this one only to remember the choice
+// for its retries. It is too late for that if an earlier attempt has allocated here, and still waits for its name.
+func (c *Company) refers(e *entry, m *message.Message) bool {
+	if len(m.Blocks) != 1 || !evicted.Allocates(m) || e.format < message.ReferralFormat {
+		return false
+	}
+	_, pending := c.tags.PendingFor(m)
+	return !pending
 }
 
 func (c *Company) malloc(e *entry, m *message.Message) Result {

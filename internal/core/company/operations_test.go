@@ -71,6 +71,7 @@ var decisions = map[message.Op]struct {
 	message.PAGEOUT:        {never, never},
 	message.MAP:            {sometimes, sometimes}, // to join, expire or return; to create or change a File
 	message.TAG:            {never, never},
+	message.COMPACT:        {never, never},
 	message.REAP:           {never, never},
 	message.BATCH:          {never, sometimes}, // if it allocates or sets keys
 }

@@ -8,5 +8,10 @@ func (c *Company) Stored() uint64 {
 	return remaining(c.used, c.tables.space.Free()) + c.tables.keyBytes
 }
 
+// InTables returns the part of Stored that keys and values take.
+func (c *Company) InTables() uint64 {
+	return c.tables.arenaBytes - c.tables.space.Free() + c.tables.keyBytes
+}
+
 // StoredSize returns how much a key with a value of the given size adds to Stored.
 func StoredSize(key []byte, size uint64) uint64 { return keyCost(key) + block.Footprint(size) }

@@ -13,7 +13,7 @@ import (
 )
 
 // A company keeps the keys of all tables in one index, in byte order. A key begins with its table's ID, which is opaque here. Values
-// are stored in arenas: extents of the window whose size is a multiple of arenaSize. (They are unrelated to Config.Arena.)
+// are stored in arenas: extents of whole pages, which a write opens in multiples of arenaSize. (They are unrelated to Config.Arena.)
 //
 //	TABLE1  Every value is in an arena that holds only values, so it shares no page with a lease or a user's allocation.
 //	TABLE2  Free bytes in an arena are zero, and an arena that is entirely free is released.
@@ -56,7 +56,8 @@ type tables struct {
 	placements map[string]*slots.Record // by table ID; nil until a table has moved
 
 	// keyBytes is the sum of keyCost over the keys, and over every SetKey of a prepared transaction.
-	keyBytes uint64
+	keyBytes   uint64
+	arenaBytes uint64 // the size of all arenas
 }
 
 func newTables(cfg Config) tables {
@@ -80,15 +81,50 @@ func (c *Company) allocValue(n uint64, fits func(size uint64) bool) (message.Add
 	if !fits(size) {
 		return 0, false
 	}
-	a, ok := c.takeAddresses(size)
-	if !ok {
+	if _, ok := c.openArena(size); !ok {
 		return 0, false
 	}
-	c.insertRecord(record{at: c.at(a), state: message.Tabled, size: size}, nil)
-	if err := c.tables.space.Give(block.Extent{Addr: a, Size: size}); err != nil {
-		c.noteDefect("TABLE1: %v", err)
-	}
 	return c.tables.space.Take(f)
+}
+
+// openArena adds an empty arena. It fails if size is 0, or if the window has no such range. The caller has checked the capacity.
+func (c *Company) openArena(size uint64) (message.Addr, bool) {
+	a, ok := c.takeAddresses(size)
+	if ok {
+		c.insertRecord(record{at: c.at(a), state: message.Tabled, size: size}, nil)
+		c.checkArenas(c.tables.space.Give(block.Extent{Addr: a, Size: size}))
+		c.tables.arenaBytes += size
+	}
+	return a, ok
+}
+
+// trimArenas cuts free pages out of the arenas, which may shrink, split or disappear, so that allocations can use the space.
+func (c *Company) trimArenas(x block.Extent) {
+	if x.Size == 0 {
+		return
+	}
+	c.checkArenas(c.tables.space.TakeAt(x))
+	c.checkArenas(c.space.Give(x))
+	c.used -= x.Size
+	c.charged -= x.Size
+	c.tables.arenaBytes -= x.Size
+	keep := func(from, to message.Addr) {
+		if from < to {
+			c.records.ReplaceOrInsert(record{at: c.at(from), state: message.Tabled, size: uint64(to - from)})
+		}
+	}
+	for r, ok := c.recordContaining(x.Addr); ok && c.addr(r.at) < x.End(); r, ok = c.recordContaining(c.extentOf(r).End()) {
+		c.records.Delete(r)
+		keep(c.addr(r.at), x.Addr)
+		keep(x.End(), c.extentOf(r).End())
+	}
+}
+
+// checkArenas notes the failure of a step that cannot fail while the arenas and their free space agree.
+func (c *Company) checkArenas(err error) {
+	if err != nil {
+		c.noteDefect("TABLE2: %v", err)
+	}
 }
 
 // freeValue frees the space of a value, and releases the arenas that become empty: TABLE2.
@@ -99,27 +135,13 @@ func (c *Company) freeValue(x block.Extent) {
 		return
 	}
 	free, _ := c.tables.space.Contains(x.Addr)
-	if free.Size < arenaSize { // no arena is smaller
+	if free.Size < message.PageSize { // no arena is smaller
 		return
 	}
-	var empty []record
-	if r, ok := c.recordContaining(x.Addr); ok {
-		c.ascend(c.addr(r.at), func(r record) bool {
-			s := c.extentOf(r)
-			if s.Addr >= x.End() {
-				return false
-			}
-			if r.state == message.Tabled && free.Addr <= s.Addr && s.End() <= free.End() {
-				empty = append(empty, r)
-			}
-			return true
-		})
-	}
-	for _, r := range empty {
-		if err := c.tables.space.TakeAt(c.extentOf(r)); err != nil {
-			c.noteDefect("TABLE2: %v", err)
+	for r, ok := c.recordContaining(x.Addr); ok && c.addr(r.at) < x.End(); r, ok = c.recordContaining(c.extentOf(r).End()) {
+		if arena := c.extentOf(r); free.Addr <= arena.Addr && arena.End() <= free.End() {
+			c.trimArenas(arena)
 		}
-		c.removeRecord(r)
 	}
 }
 
@@ -419,6 +441,7 @@ func (c *Company) loadKeys(r *reader) {
 	ordered.Ascend(c.records, func(x record) bool {
 		if x.state == message.Tabled {
 			r.check(c.tables.space.Give(c.extentOf(x)))
+			c.tables.arenaBytes += x.size
 		}
 		return r.err == nil
 	})
@@ -485,7 +508,7 @@ func (c *Company) verifyTables() (err error) {
 		}
 		return true
 	})
-	if err == nil && values+c.tables.space.Free() != arenas {
+	if err == nil && (values+c.tables.space.Free() != arenas || arenas != c.tables.arenaBytes) {
 		err = defect("TABLE2: %d bytes of values and %d free bytes do not add up to the %d bytes of table extents", values, c.tables.space.Free(), arenas)
 	}
 	for x := range c.tables.space.All() {

@@ -265,7 +265,7 @@ func (c *Company) TagState(n message.Name) message.TagState {
 
 // Frees lists the addresses that m asks to free, and predicts from the current state whether it can succeed. It lists nothing for a
 // repeated request, which changes nothing. The leader needs this for names that have no tag.
-func (c *Company) Frees(m *message.Message) (addresses []message.Addr, possible bool) {
+func (c *Company) Frees(format int, m *message.Message) (addresses []message.Addr, possible bool) {
 	if e, ok := c.clients.byID[m.Client]; ok {
 		w := e.Value.(*client).w
 		if _, answered := w.replies.find(m.Seq); answered || m.Seq < w.low {
@@ -282,7 +282,7 @@ func (c *Company) Frees(m *message.Message) (addresses []message.Addr, possible 
 	case message.CHANGE, message.PREPARE:
 		if addresses = message.FreedBy(m.Data); len(addresses) > 0 && c.cfg.checkArguments(m) == nil {
 			items, _ := message.ParseItems(m.Data) // checkArguments has validated them
-			refused := c.validateItems(m, items)
+			refused := c.validateItems(format, m, items)
 			return addresses, !c.ended.has(m.Txn) && (refused == nil || isTransient(refused.Code))
 		}
 	}

@@ -27,7 +27,8 @@ func (c *Company) admitPrepared(e *entry, m *message.Message, items []message.It
 	if _, refused = c.admitUpdates(e, m, items); refused != nil || !updates {
 		return m.Data, refused
 	}
-	if data = keyupdate.Encode(items); len(data) > message.MaxData {
+	data = keyupdate.Encode(items)
+	if len(data) > message.MaxTxBytes || len(data) > message.MaxData && e.format < message.LargeTransactionsFormat {
 		return nil, wrong("the transaction is too large for company %s once its increments and deadlines are filled in; nothing was changed; split it", c.cfg.ID)
 	}
 	return data, nil

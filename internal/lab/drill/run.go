@@ -190,9 +190,12 @@ func (r *run) prepare(ctx context.Context, steps []Step) (*history.Evidence, err
 	if e.Before, err = readTable(ctx, r.workers[0].heap, r.cfg.Timeout); err != nil {
 		return nil, fmt.Errorf("cannot start the drill: read the allocation table: %w", err)
 	}
-	if _, e.UsedBefore, err = readUsage(ctx, r.cluster.View, r.cfg.Timeout); err != nil {
+	companies, used, err := readUsage(ctx, r.cluster.View, r.cfg.Timeout)
+	if err != nil {
 		return nil, fmt.Errorf("cannot start the drill: %w", err)
 	}
+	e.UsedBefore = used
+	e.BlocksBefore, e.TablesBefore = storedBytes(companies)
 	if err := r.createFirstKeys(ctx); err != nil {
 		return nil, err
 	}

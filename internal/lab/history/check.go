@@ -66,10 +66,12 @@ type Evidence struct {
 	End        []message.Allocation // after the final frees
 	AfterStamp int64                // the stamp at which After was read; 0 means after all calls
 	UsedBefore uint64
-	UsedEnd    uint64
-	Tables     bool   // the tables above were read
-	Shared     bool   // the user's program used the heap too, so unknown allocations are not errors
-	Losses     Losses // of absorbed writes
+	// BlocksBefore and TablesBefore divide UsedBefore, without the gaps between values.
+	BlocksBefore, TablesBefore uint64
+	UsedEnd                    uint64
+	Tables                     bool   // the tables above were read
+	Shared                     bool   // the user's program used the heap too, so unknown allocations are not errors
+	Losses                     Losses // of absorbed writes
 }
 
 const (

@@ -23,12 +23,14 @@ func nameConflict(s *session) {
 		s.expectText(holder, bystander)
 	}
 	refused := s.change(mallocRequest(name), http.StatusConflict)
+	found := s.change(to(routeMakeBlock, name).with(`{"size":%d}`, blockSize), http.StatusOK)
 	bystander = s.allocate("")
 	s.write(bystander)
 	s.repeat(refused)
 	s.verify()
 
 	unlock := s.free(holder, name)
+	s.repeat(found)
 	s.repeat(refused)
 	s.verify()
 

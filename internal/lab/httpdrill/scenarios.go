@@ -9,6 +9,7 @@ import (
 // Routes that change something, as the API description names them.
 const (
 	routeMalloc        = "POST /v1/malloc"
+	routeMakeBlock     = "PUT /v1/allocations/{addr}"
 	routeFree          = "DELETE /v1/allocations/{addr}"
 	routeWrite         = "PUT /v1/memory/{addr}"
 	routeSwap          = "POST /v1/memory/{addr}/cas"
@@ -65,7 +66,7 @@ const leaseScenario = "leases"
 func scenarios() []scenario {
 	return []scenario{
 		{"memory", memory, 0, 0, []string{routeMalloc, routeFree, routeWrite, routeSwap, routeAdd}},
-		{"name conflict", nameConflict, message.DedupFormat, 0, nil},
+		{"name conflict", nameConflict, message.DedupFormat, 0, []string{routeMakeBlock}},
 		{"transfers", transfers, message.DedupFormat, 0, []string{routeTransact}},
 		{"table", table, message.DedupFormat, 0, []string{routeMakeTable, routeDropTable, routePutValue, routeRemoveKey, routeRemovePrefix}},
 		{"documents", documents, message.DedupFormat, 0, []string{routeMakeNamespace, routeDropNamespace, routePostDocument, routePutDocument, routeDropDocument}},

@@ -32,7 +32,7 @@ func features() []feature {
 	documents := []builder{read, read, read, read, putDocument, appendEntry, appendEntry, appendEntry, dropDocument}
 	return []feature{
 		{"memory", 0, makeWords, words, nil},
-		{"names", 6, makeNames, []builder{read, read, mallocNamed, freeByName}, nil},
+		{"names", 6, makeNames, []builder{read, read, mallocNamed, makeBlock, freeByName, freeByName}, nil},
 		{"transactions", 0, makeTransactional, []builder{read, read, read, read, removeKey, removeKey, putKey, writeAll, writeAll, writeAll, swapGroup, addToGroup, incrementAll}, nil},
 		{"table keys", 0, makeRecreated, slices.Concat(keys, []builder{putKey, recreateTable}), nil},
 		{"batches", 6, makeKeysAndWords, []builder{read, readBatch, readBatch, writeBatch, writeBatch, removeKey}, nil},

@@ -35,6 +35,7 @@ type response struct {
 	Old     number
 	Current number
 	Swapped bool
+	Created bool
 	Token   number
 	Version number
 	Value   json.RawMessage

@@ -144,6 +144,23 @@ func mallocNamed(_ *run, c *cell, _ *rand.Rand) *request {
 		viaHTTP: to("POST /v1/malloc").with(`{"size":64,"name":%q}`, c.name).reading(address)}
 }
 
+// makeBlock is mallocNamed if it creates the block, and otherwise a read.
+func makeBlock(_ *run, c *cell, _ *rand.Rand) *request {
+	outcome := func(a message.Addr, created bool) reply {
+		if created {
+			return one(uint64(a))
+		}
+		return reply{code: message.Taken, values: [3]uint64{uint64(a)}}
+	}
+	return &request{name: "make block", cells: []*cell{c}, op: history.Op{Do: history.Swap, Blind: true}, chosen: true,
+		refusals: map[message.Code]meaning{message.Taken: present},
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			a, created, err := h.MakeBlock(ctx, 64, client.MallocOptions{Name: c.name})
+			return outcome(a.Address, created), err
+		},
+		viaHTTP: to("PUT /v1/allocations/%s", c.name).with(`{"size":64}`).reading(func(x *response) reply { return outcome(x.Address, x.Created) })}
+}
+
 // freeByName looks the name up and then frees the address. In a format that does not check the name again, the slower of two could
 // free the next allocation at that address, so there it starts only while nothing else is in progress on its cell.
 func freeByName(r *run, c *cell, _ *rand.Rand) *request {

@@ -45,7 +45,7 @@ func (r *run) record(q *request, op history.Op, a reply, err error) {
 // completed returns what an answered request did to its cell number i.
 func (q *request) completed(op history.Op, a reply, i int) history.Op {
 	switch q.refusals[a.code] {
-	case absent:
+	case absent, present:
 		op.Do, op.Blind = history.Read, false
 	case unswapped:
 		op.Blind = true

@@ -8,6 +8,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"dmalloc/client"
@@ -44,6 +45,7 @@ type meaning int
 const (
 	nothing   meaning = iota + 1 // but that the request had no effect
 	absent                       // the cell held 0
+	present                      // the cell held the value in the reply
 	unswapped                    // the cell did not hold op.Old
 )
 
@@ -160,6 +162,8 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (a reply, answered bo
 		}
 	case code == message.OutOfMemory && !r.cfg.Fills:
 		r.find(history.Defect, "%s of %s (%s) was refused although the heap has free space: %v", q.name, q.cells[0].name, by, err)
+	case code == message.OutOfMemory && q.cells[0].kind == lockCell && !strings.Contains(err.Error(), "`upgrade`"):
+		r.find(history.Defect, "%s of %s (%s) was refused although locks have a reserve: %v", q.name, q.cells[0].name, by, err)
 	case code == message.OutOfMemory && len(q.cells) == 1 && attempts == 1 && q.extraEffects == 0,
 		code == message.Conflict && !retry && !time.Now().Before(deadline): // locked until its deadline
 		return a, false // it had no effect

@@ -40,6 +40,8 @@ func (r *run) transaction(name string, cells []*cell, op history.Op, t client.Tr
 			return fmt.Sprintf(`{"add":{"address":"%s","delta":%d}}`, c.Address, c.Delta)
 		case client.TxIncrement:
 			return fmt.Sprintf(`{"increment":{"table":%q,"key":%q,"delta":%d}}`, c.Table, c.Key, c.Delta)
+		case client.TxRemove:
+			return fmt.Sprintf(`{"remove":{"table":%q,"key":%q}}`, c.Table, c.Key)
 		case client.TxPut:
 			return fmt.Sprintf(`{"put":{"table":%q,"key":%q,"value":%s}}`, c.Table, c.Key, c.Data)
 		}
@@ -79,7 +81,12 @@ func holds(c *cell, v uint64) (all []client.TxCheck) {
 
 func writeAll(r *run, c *cell, dice *rand.Rand) *request {
 	cells, v := r.some(c, dice, func(*cell) bool { return true }), r.value()
-	return r.transaction("write in a transaction", cells, history.Op{Do: history.Write, Arg: v}, client.Transaction{Do: r.writes(cells, v)})
+	changes := r.writes(cells, v)
+	if dice.IntN(100) == 0 && r.clusterFormat.Load() >= message.LargeTransactionsFormat { // exceed both older limits in one company
+		absent := client.TxChange{Kind: client.TxRemove, Table: r.object, Key: fmt.Sprintf("%0*d", message.MaxData/message.MaxItems, v)}
+		changes = append(changes, slices.Repeat([]client.TxChange{absent}, message.MaxItems)...)
+	}
+	return r.transaction("write in a transaction", cells, history.Op{Do: history.Write, Arg: v}, client.Transaction{Do: changes})
 }
 
 func swapGroup(r *run, c *cell, _ *rand.Rand) *request {

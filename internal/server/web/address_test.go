@@ -43,6 +43,9 @@ func TestNamesStandForAddresses(t *testing.T) {
 		if !takesHeapAddress(rt) || rt.Name == "readSnapshot" { // which uses the snapshot's names, not the present ones
 			continue
 		}
+		if rt.Name == "makeBlock" { // which shares its path with routes for addresses, but takes only a name
+			continue
+		}
 		if requests[rt.Name] == "" {
 			t.Errorf("%s takes an address, and has no request in this test", rt.label())
 			continue

@@ -2,11 +2,14 @@ package web
 
 import (
 	"crypto/tls"
+	"io"
 	"net"
 	"net/http"
 	"net/netip"
 	"sync"
 	"time"
+
+	"dmalloc/internal/transport"
 )
 
 // connection is an accepted connection, with the state that limitListener needs to choose one to close. The methods that requests call
@@ -16,6 +19,7 @@ type connection struct {
 	listener *limitListener
 	address  netip.Addr
 	unwatch  func() // ends the watch for a dead peer
+	begun    bool   // Read has returned data
 
 	mu      sync.Mutex  // guards the fields below
 	token   *credential // of its last admitted request; nil if it has had none
@@ -55,6 +59,18 @@ func trackIdle(c net.Conn, state http.ConnState) {
 		defer conn.mu.Unlock()
 		conn.idle = state == http.StateIdle
 	}
+}
+
+// Read turns a client of the message protocol away. net/http would wait for the end of its first line.
+func (c *connection) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if !c.begun && n > 0 {
+		if c.begun = true; transport.LooksLikeHello(p[:n]) {
+			transport.RefuseHello(c.Conn, c.listener.messages)
+			return 0, io.EOF
+		}
+	}
+	return n, err
 }
 
 func (c *connection) Close() error {

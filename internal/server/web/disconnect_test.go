@@ -16,8 +16,8 @@ func TestCallerWaits(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, l := range map[string]net.Listener{
-		"plain": newLimitListener(inner, 10),
-		"TLS":   tls.NewListener(newLimitListener(inner, 10), &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return nil, nil }}),
+		"plain": newLimitListener(inner, 10, nil),
+		"TLS":   tls.NewListener(newLimitListener(inner, 10, nil), &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return nil, nil }}),
 	} {
 		t.Run(name, func(t *testing.T) {
 			client, err := net.Dial("tcp", inner.Addr().String())

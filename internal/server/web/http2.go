@@ -4,11 +4,13 @@ import (
 	"crypto/tls"
 	"slices"
 	"sync/atomic"
+
+	"dmalloc/internal/transport"
 )
 
 // protocols are offered with ALPN. With HTTP/2, a browser multiplexes all its streams over one connection. With HTTP/1.1, it opens at
-// most six connections.
-var protocols = []string{"h2", "http/1.1"}
+// most six connections. The message protocol is accepted only to tell its clients the right port.
+var protocols = []string{"h2", transport.Protocol, "http/1.1"}
 
 // withProtocols adds protocols to a TLS configuration. It reuses its copy for as long as GetConfigForClient returns the same
 // configuration, so that clients can resume their sessions.

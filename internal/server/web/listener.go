@@ -22,17 +22,18 @@ const (
 // Connections that carry a stream do not count, because streams have limits of their own.
 type limitListener struct {
 	net.Listener
-	limit  int
-	freed  chan struct{} // signalled when a connection stops counting
-	closed chan struct{}
-	once   sync.Once
+	limit    int
+	messages net.Listener  // Config.Messages
+	freed    chan struct{} // signalled when a connection stops counting
+	closed   chan struct{}
+	once     sync.Once
 
 	mu      sync.Mutex // guards counted; it is taken before the mutex of a connection
 	counted map[*connection]struct{}
 }
 
-func newLimitListener(l net.Listener, limit int) *limitListener {
-	return &limitListener{Listener: l, limit: limit, freed: make(chan struct{}, 1), closed: make(chan struct{}), counted: map[*connection]struct{}{}}
+func newLimitListener(l net.Listener, limit int, messages net.Listener) *limitListener {
+	return &limitListener{Listener: l, limit: limit, messages: messages, freed: make(chan struct{}, 1), closed: make(chan struct{}), counted: map[*connection]struct{}{}}
 }
 
 // Accept returns the next connection once there is room for it. Later ones wait in the system's queue.

@@ -56,7 +56,7 @@ func TestTransact(t *testing.T) {
 		{`{"if":[{"address":"config"}]}`, 400, `a condition requires either "address" with one of`},
 		{`{"if":[{"table":"x","key":"y"}]}`, 400, `a condition requires either "address" with one of`},
 		{`{"if":[{"address":"config","value":"x"}]}`, 412, "if[0]: it is not so"},
-		{`{"do":[` + strings.Repeat(`{},`, input.MaxSteps) + `{}]}`, 400, "limit of 4096 elements"},
+		{`{"do":[` + strings.Repeat(`{},`, input.MaxSteps) + `{}]}`, 400, "limit of 16384 elements"},
 		{`{"do":` + strings.Repeat(`[`, 20000) + strings.Repeat(`]`, 20000) + `}`, 400, "exceeded max depth"},
 	} {
 		w := ask(s, "POST", "/v1/transactions", row.body)

@@ -18,6 +18,7 @@ import (
 	"dmalloc/internal/server/observe/audit"
 	"dmalloc/internal/sys/spool"
 	"dmalloc/internal/sys/wait"
+	"dmalloc/internal/transport"
 	"dmalloc/internal/transport/auth"
 	"dmalloc/message"
 )
@@ -79,6 +80,7 @@ type Config struct {
 	Ready           func() error                                           // nil error: ready; otherwise which company has no leader
 	Metrics         func(io.Writer)                                        // writes the node's samples in the Prometheus text format
 	Listener        net.Listener                                           // Serve accepts here, and Close closes it
+	Messages        net.Listener                                           // the node's other port, which is only named in errors; may be nil
 	Names           []string                                               // host names that requests may be for, besides IP addresses and localhost
 	TLS             *tls.Config                                            // nil: plain HTTP
 	Tokens          [][]byte                                               // from ReadTokens; if there are any, a request must present one
@@ -179,7 +181,14 @@ func New(cfg Config) (*Server, error) {
 		ConnState:      trackIdle,
 		HTTP2:          &http.HTTP2Config{WriteByteTimeout: 2 * cfg.Limits.Stall}, // a stream's deadline does not end a blocked write
 		ErrorLog:       log.New(handshakeErrors{cfg.Audit}, "", 0),
+		Protocols:      new(http.Protocols),
+		TLSNextProto: map[string]func(*http.Server, *tls.Conn, http.Handler){transport.Protocol: func(_ *http.Server, c *tls.Conn, _ http.Handler) {
+			_ = c.SetDeadline(time.Now().Add(cfg.Limits.Stall)) // it fails only if c is closed
+			transport.RefuseHello(c, cfg.Messages)
+		}},
 	}
+	s.http.Protocols.SetHTTP1(true)
+	s.http.Protocols.SetHTTP2(true) // TLSNextProto turns the default off
 	return s, nil
 }
 
@@ -188,7 +197,7 @@ func (s *Server) Serve() error {
 	if s.cfg.Listener == nil {
 		return message.Errorf(message.InvalidArgument, "web.Serve requires Config.Listener")
 	}
-	l := net.Listener(newLimitListener(s.cfg.Listener, s.cfg.Limits.Connections))
+	l := net.Listener(newLimitListener(s.cfg.Listener, s.cfg.Limits.Connections, s.cfg.Messages))
 	if s.cfg.TLS != nil {
 		l = tls.NewListener(l, withProtocols(s.cfg.TLS)) // the handshake runs in the connection's goroutine, within ReadHeaderTimeout
 	}

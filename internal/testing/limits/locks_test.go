@@ -13,6 +13,7 @@ func lockLimits() area {
 		{what: "time that an HTTP request may wait for a lock", source: "internal/server/web/locks maxLockWait", unit: inNanoseconds, beyond: invalid, try: func(u *user, n int) refusal {
 			return u.http("POST", fmt.Sprint("/v1/locks/wait", n), fmt.Sprintf(`{"wait":"%dms"}`, n))
 		}},
+		{what: "locks held while the heap is full", source: "message ReservedLocks", beyond: "`out_of_memory`", provedBy: "internal/core/company TestLocksHaveTheirOwnReserve"},
 		{what: "calls waiting for locks, per Go client", source: "client MaxLockWaiters", beyond: "`busy`", provedBy: "client/locks TestWaitersAreBounded"},
 	}}
 }

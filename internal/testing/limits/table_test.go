@@ -116,26 +116,12 @@ func snapshotLimits() area {
 func transactionLimits() area {
 	setup := []string{"m 1MiB as one"}
 	return area{name: "transactions", flags: []string{"--companies", "2", "--memory", "256MiB"}, setup: setup, limits: []limit{
-		{what: "checks and changes per company", source: "message MaxItems", beyond: invalid, try: func(u *user, n int) refusal {
+		{what: "checks and changes, [guaranteed](../transactions.md#limits)", source: "message MaxTxItems", beyond: invalid, try: func(u *user, n int) refusal {
 			return u.http("POST", "/v1/transactions?timeout=30s", `{"do":[`+listOf(`{"write":{"address":"one+#0","value":"x"}}`, ",", n)+`]}`)
 		}},
-		{what: "data checked and written per company, including addresses", source: "message MaxData", unit: inBytes, spare: 64, beyond: invalid, try: func(u *user, n int) refusal {
-			u.must(fmt.Sprintf("m %d as target", n))
-			defer u.must("f target")
-			return u.http("POST", "/v1/transactions", `{"do":[{"write":{"address":"target","value":"`+letters(n)+`"}}]}`)
-		}},
-		{what: "size of a block allocated or freed in a multi-company transaction", source: "internal/core/company maxPreparedBlock", unit: inBytes, beyond: "unsupported", try: func(u *user, n int) refusal {
-			// The limit does not apply in the company that decides the transaction, so both companies get a block.
-			blocks := map[int]string{}
-			for len(blocks) < 2 {
-				a := u.do(fmt.Sprintf("m %d", min(n, 20<<20)))
-				if len(a.Blocks) != 1 {
-					u.t.Fatalf("no block in each company: %+v", a)
-				}
-				defer u.shell("f %s", a.Address)
-				blocks[a.Blocks[0].Company] = a.Address
-			}
-			return u.http("POST", "/v1/transactions", fmt.Sprintf(`{"do":[{"free":{"address":%q}},{"free":{"address":%q}}]}`, blocks[1], blocks[2]))
+		{what: "keys, addresses and written data, guaranteed", source: "message MaxTxBytes", unit: inBytes, spare: 8 * 64, beyond: invalid, try: func(u *user, n int) refusal {
+			write := `{"write":{"address":"one","value":"` + letters(min(n/8, 1<<20)) + `"}}`
+			return u.http("POST", "/v1/transactions?timeout=30s", `{"do":[`+listOf(write, ",", 8)+`]}`)
 		}},
 		{what: "data read and written between `begin` and `commit`", source: "client maxSessionBytes", unit: inBytes, beyond: invalid, try: func(u *user, n int) refusal {
 			size := min(n, 100<<20)

@@ -45,7 +45,7 @@ func Operations() []Operation {
 		{Name: "rolling restart", perform: rollingRestart},
 		{Name: "node add and remove", perform: addAndRemove, resizes: true},
 		{Name: "snapshot", perform: func(r *run) { r.dropSnapshot(r.snapshot()) }},
-		{Name: "restore", perform: restore},
+		{Name: "restore", perform: func(r *run) { r.whileCompacting(restore) }},
 		{Name: "recover", perform: outage(func(r *run) { r.recover(false) }), nodes: 5},
 		{Name: "recover from a stale replica", perform: outage(func(r *run) { r.recover(true) }), nodes: 5},
 		{Name: "recover registers", perform: outage(recoverRegisters), nodes: 5},
@@ -63,7 +63,7 @@ func Operations() []Operation {
 		{Name: "widen a packed heap", perform: func(r *run) { widen(r); outage(kill)(r) }, packed: true},
 		{Name: "node add and remove in a packed heap", perform: addAndRemove, packed: true},
 		{Name: "sql", perform: queryPageTables},
-		{Name: "abandoned drop", perform: abandonDrop},
+		{Name: "abandoned drop", perform: func(r *run) { r.whileCompacting(abandonDrop) }},
 		{Name: "killed restore", perform: killedRestore},
 	}
 }

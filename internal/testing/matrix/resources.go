@@ -11,6 +11,13 @@ import (
 // changeMemory restarts the nodes with more or less memory than they have.
 func changeMemory(r *run) {
 	r.Memory = uint64(48+r.dice.IntN(80)) << 20
+	if r.dice.IntN(2) == 0 {
+		r.Memory = 40 << 20
+		r.await("allocate more than a third of the new memory", func(ctx context.Context) error {
+			_, err := r.admin.Malloc(ctx, 14<<20)
+			return err
+		})
+	}
 	r.note("the nodes get --memory %s", message.FormatSize(r.Memory))
 	rollingRestart(r)
 	r.await("wait for the new capacity", func(ctx context.Context) error {

@@ -145,6 +145,7 @@ func ImportTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		r.Text = format.Escape(fmt.Sprintf("created table %s with key type %s and value type %s", name, t.Key, t.Types[0]), false) + "\n" + r.Text
 		r.Fields = append(r.Fields, repl.Field{"created", t})
 	}
+	r.Fields = append(r.Fields, repl.Field{"replaced", x.Replaced}) // after the released columns of CSV
 	if s.Output == "json" && x.Reading.Format != "" {
 		r.Fields = append(r.Fields, repl.Field{"reading", x.Reading})
 	}
@@ -154,11 +155,16 @@ func ImportTable(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 	if x.Expired > 0 {
 		x.Notes = append(x.Notes, fmt.Sprintf("skipped %s that had already expired", format.Count(int(x.Expired), "row")))
 	}
-	lines := format.Map(x.Notes, func(note string) string { return "note: " + note })
+	lines := format.Map(x.Notes, func(note string) string {
+		if strings.HasPrefix(note, "warning: ") {
+			return note
+		}
+		return "note: " + note
+	})
 	if x.Reading.Format != "" && row != "document" {
 		lines = slices.Insert(lines, 0, fmt.Sprintf("read as %s; %s skipped, %s converted", x.Reading, format.Count(int(x.Skipped), "line"), format.Count(int(x.Converted), "cell")))
 	}
-	r.Note = strings.Join(lines, "\n")
+	r.Note = strings.Join(slices.Insert(lines, 0, "replaced "+format.Count(int(x.Replaced), "existing "+row)), "\n")
 	return r, nil
 }
 

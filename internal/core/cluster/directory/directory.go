@@ -124,6 +124,8 @@ func change(d *message.Directory, m *message.Message) company.Result {
 		return beginOwnerChange(d, m.Data)
 	case message.FOUND:
 		return addCompany(d, m.Data)
+	case message.NEEDS:
+		return setNeeds(d, m.Data)
 	case message.WIDEN:
 		return widen(d, m.Value)
 	case message.RECOVER:

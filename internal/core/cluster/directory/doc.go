@@ -9,6 +9,7 @@
 //	ADMIT, DISMISS, GONE  add a node; start its removal; finish its removal
 //	MOVE    starts a change of a company's owners, which REPLACE finishes
 //	FOUND   creates a company
+//	NEEDS   records how much memory each company needs
 //	WIDEN   puts one more of the companies with the same owners to use
 //	RECOVER restarts a company that has permanently lost its majority from the state of one owner
 //	REGCHANGE, REGDONE  start and finish a change of the nodes that store registers; RETIRE and REGRECOVER also start one

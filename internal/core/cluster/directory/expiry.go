@@ -11,3 +11,11 @@ func CanExpire(d *message.Directory) error {
 func CanUpdateKeys(d *message.Directory) error {
 	return errorOf(lacks(d, "incrementing a key, or keeping or removing its TTL", message.UpdateFormat))
 }
+
+// LargeTransactions describes what the formats before message.LargeTransactionsFormat lack.
+const LargeTransactions = "transactions of more than 4096 checks and changes or 1 MiB"
+
+// CanCommitLarge returns an error if the cluster's data format does not support LargeTransactions.
+func CanCommitLarge(d *message.Directory) error {
+	return errorOf(lacks(d, LargeTransactions, message.LargeTransactionsFormat))
+}

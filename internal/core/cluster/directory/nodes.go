@@ -54,6 +54,19 @@ func setResources(d *message.Directory, n *message.Node, req message.Node) compa
 	return company.Result{}
 }
 
+// setNeeds divides the nodes' memory according to the usage in data.
+func setNeeds(d *message.Directory, data []byte) company.Result {
+	if why := lacks(d, "dividing memory by need", message.NeedsFormat); why.Code != message.Done {
+		return why
+	}
+	var used ring.Usage
+	if err := json.Unmarshal(data, &used); err != nil {
+		return refuse(message.InvalidArgument, "the needs of the companies are not JSON")
+	}
+	ring.SetNeeds(d, used)
+	return company.Result{}
+}
+
 // CanChangeResources returns an error if the cluster's data format does not support RESOURCES.
 func CanChangeResources(d *message.Directory) error {
 	return errorOf(lacks(d, "changing the resources of nodes", message.RESOURCES.Spec().Format))

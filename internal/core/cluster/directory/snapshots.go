@@ -191,6 +191,9 @@ func restoreOne(d *message.Directory, id message.CompanyID, generation uint64, x
 	if d.Company(id) != nil || d.Format() >= message.MinGenerationFormat {
 		c.Generation, c.Restored = generation, generation
 	}
+	if d.Format() >= message.NeedsFormat {
+		c.Need = x.Need
+	}
 	c.Owners, c.Founders, c.Image, c.Tree = nil, nil, x.Image, x.Tree
 	for _, n := range x.Founders {
 		node := d.Node(n)

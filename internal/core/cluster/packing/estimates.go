@@ -18,7 +18,7 @@ const (
 type Estimates struct {
 	// Repeatable is for a request with an idempotency key, and must be set before Learn. A retry must reach the same company,
 	// whatever this process has cached and however capacities change as nodes come and go. So all companies start with the same
-	// estimate and are tried in ID order, and each remembers its reply.
+	// estimate and are tried in ID order, and each remembers its reply, which may refer the request to another.
 	Repeatable bool
 
 	d         *message.Directory
@@ -89,8 +89,12 @@ func (e *Estimates) emptiest(size uint64, except map[message.CompanyID]bool, now
 		if except[id] || x.bytes < size || !accept(id, x) {
 			continue
 		}
-		if avoided := now.Before(x.avoidUntil); best == 0 || bestAvoided && !avoided || avoided == bestAvoided && x.bytes > most {
-			best, most, bestAvoided = id, x.bytes, avoided
+		free := x.bytes
+		if left := x.bytes - min(x.bytes, x.others); left < size+e.d.Companies[id].Capacity/packedHeadroom {
+			free = left // only near the end, because until then each client should spread its own load
+		}
+		if avoided := now.Before(x.avoidUntil); best == 0 || bestAvoided && !avoided || avoided == bestAvoided && free > most {
+			best, most, bestAvoided = id, free, avoided
 		}
 	}
 	return best, best != 0

@@ -46,13 +46,32 @@ func without(d *message.Directory, id message.NodeID) *message.Directory {
 	}
 }
 
-// Shortfall describes a company whose capacity shrinks from d to next, and would then be less than the bytes that it uses. It
-// returns "" if there is none. It judges each company alone, because allocations cannot move between companies.
-func Shortfall(d, next *message.Directory, used map[message.CompanyID]uint64) string {
-	for _, c := range next.Companies {
-		if c.Capacity < d.Company(c.ID).Capacity && c.Capacity < used[c.ID] {
-			return fmt.Sprintf("company %s uses %s, but its capacity would be %s", c.ID, message.RoughSize(used[c.ID]), message.RoughSize(c.Capacity))
+// Fit checks that the data still fits if the directory changes from d to next. Allocations cannot move, so a company that outgrows its
+// share has to get memory from the others. Fit then returns the needs, which the caller must record with NEEDS before the change. If the
+// data does not fit even so, it returns the reason.
+func Fit(d, next *message.Directory, used Usage) (needs Usage, why string) {
+	c := shortfall(d, next, used)
+	if c == nil {
+		return nil, ""
+	}
+	why = fmt.Sprintf("company %s uses %s, but its capacity would be %s", c.ID, message.RoughSize(used[c.ID]), message.RoughSize(c.Capacity))
+	next = next.Clone()
+	SetNeeds(next, used)
+	switch {
+	case shortfall(d, next, used) != nil:
+		return nil, why + ", and other companies can spare the rest only with --memory " + EnoughMemory(next) + " or more"
+	case d.Format() < message.NeedsFormat:
+		return nil, why + " (after `upgrade`, other companies can spare the rest)"
+	}
+	return used, ""
+}
+
+// shortfall returns a company whose capacity shrinks from d to next, to zero or to less than the bytes that it uses.
+func shortfall(d, next *message.Directory, used Usage) *message.Company {
+	for i, c := range next.Companies {
+		if c.Capacity < d.Company(c.ID).Capacity && c.Capacity < max(1, used[c.ID]) {
+			return &next.Companies[i]
 		}
 	}
-	return ""
+	return nil
 }

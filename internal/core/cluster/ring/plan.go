@@ -2,7 +2,6 @@ package ring
 
 import (
 	"cmp"
-	"math"
 	"math/bits"
 	"slices"
 
@@ -81,24 +80,6 @@ func Plan(s message.Settings, hosts []string) *message.Directory {
 	return d
 }
 
-// SetCapacities recomputes the capacity of each company from its current owners. If a node has two replicas of a company, one of which is
-// lost, they count as one.
-func SetCapacities(d *message.Directory) {
-	held := make([]uint64, len(d.Nodes)) // companies >= 1, by node
-	for i := range d.Companies {
-		if i > 0 {
-			for n := range ownerNodes(&d.Companies[i]) {
-				held[n]++
-			}
-		}
-	}
-	for i := range d.Companies {
-		if i > 0 {
-			d.Companies[i].Capacity = capacity(d, &d.Companies[i], held)
-		}
-	}
-}
-
 // ownerNodes returns the nodes of c's owners, including joining and leaving ones.
 func ownerNodes(c *message.Company) map[message.NodeID]bool {
 	nodes := make(map[message.NodeID]bool, len(c.Owners))
@@ -115,23 +96,6 @@ func company(id message.CompanyID, nodes []message.NodeID) message.Company {
 		c.Owners[i] = message.Owner{Node: n, Replica: uint64(i) + 1}
 	}
 	return c
-}
-
-// capacity returns the smallest share that an owner can give c, rounded down to whole pages. An owner's share is its memory
-// divided by the number of its replicas (RING4).
-func capacity(d *message.Directory, c *message.Company, held []uint64) uint64 {
-	if len(c.Owners) == 0 {
-		return 0
-	}
-	smallest := uint64(math.MaxUint64)
-	for _, o := range c.Owners {
-		memory := d.Settings.Memory
-		if n := d.Node(o.Node); n != nil && n.Memory > 0 {
-			memory = n.Memory
-		}
-		smallest = min(smallest, memory/held[o.Node])
-	}
-	return min(smallest/message.PageSize*message.PageSize, MaxCapacity)
 }
 
 // circle orders the nodes so that neighbors are on different hosts where possible. It spaces the nodes of each host evenly around

@@ -8,31 +8,31 @@ import (
 	"dmalloc/message"
 )
 
-// CheckRemoval returns an error if a node cannot be removed. running reports whether a node is up, and used has the bytes that each
-// company uses.
-func CheckRemoval(d *message.Directory, id message.NodeID, running func(message.NodeID) bool, used map[message.CompanyID]uint64) error {
+// CheckRemoval returns an error if a node cannot be removed. running reports whether a node is up. The needs are those of [Fit].
+func CheckRemoval(d *message.Directory, id message.NodeID, running func(message.NodeID) bool, used Usage) (needs Usage, err error) {
 	n, others := d.Node(id), stayingWithout(d, id)
 	switch {
 	case n == nil:
-		return message.Errorf(message.NoSuchNode, "node %s does not exist; run `nodes` to list the nodes", id)
+		return nil, message.Errorf(message.NoSuchNode, "node %s does not exist; run `nodes` to list the nodes", id)
 	case n.Gone:
-		return message.Errorf(message.NoSuchNode, "node %s has already left the cluster", id)
+		return nil, message.Errorf(message.NoSuchNode, "node %s has already left the cluster", id)
 	case n.Leaving:
-		return nil
+		return nil, nil
 	case len(others) == 0:
-		return message.Errorf(message.InvalidArgument, "cannot remove node %s: it is the last remaining node, so no other node can take over its data; stop the cluster instead", id)
+		return nil, message.Errorf(message.InvalidArgument, "cannot remove node %s: it is the last remaining node, so no other node can take over its data; stop the cluster instead", id)
 	case !slices.ContainsFunc(others, running):
-		return message.Errorf(message.InvalidArgument, "cannot remove node %s: it is the last running node, so no other node can take over its data; start another node first", id)
+		return nil, message.Errorf(message.InvalidArgument, "cannot remove node %s: it is the last running node, so no other node can take over its data; start another node first", id)
 	}
 	for _, c := range owned(d, id) {
 		if live, voters := newPlanner(d, Liveness{Dead: func(n message.NodeID) bool { return !running(n) }}).countVoters(d.Company(c)); live <= voters/2 {
-			return message.Errorf(message.Unavailable, "cannot remove node %s: company %s has no majority, so its replica cannot move; nothing was changed; run `status` to see how to repair it, with `recover` if its owners are permanently lost", id, c)
+			return nil, message.Errorf(message.Unavailable, "cannot remove node %s: company %s has no majority, so its replica cannot move; nothing was changed; run `status` to see how to repair it, with `recover` if its owners are permanently lost", id, c)
 		}
 	}
-	if why := Shortfall(d, without(d, id), used); why != "" {
-		return message.Errorf(message.OutOfMemory, "cannot remove node %s: %s; nothing was changed; first add a node, restart the others with a larger --memory, or delete data", id, why)
+	needs, why := Fit(d, without(d, id), used)
+	if why != "" {
+		return nil, message.Errorf(message.OutOfMemory, "cannot remove node %s: %s; nothing was changed; first add a node, restart the others with a larger --memory, or delete data", id, why)
 	}
-	return nil
+	return needs, nil
 }
 
 // Removal reports the progress of a node's removal. The fields Of and Left are equal, because the directory has no history.

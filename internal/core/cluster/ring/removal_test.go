@@ -14,14 +14,14 @@ func TestRemovalChecksAndProgress(t *testing.T) {
 	}
 	refused := func(id, running message.NodeID, want string) {
 		t.Helper()
-		if err := CheckRemoval(d, id, only(running), nil); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := CheckRemoval(d, id, only(running), nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("node %s: got %v, want %q", id, err, want)
 		}
 	}
 	refused(3, 0, "does not exist")
 	refused(0, 0, "last running node")
 	refused(2, 0, "company 0 has no majority")
-	if err := CheckRemoval(d, 2, func(n message.NodeID) bool { return n != 2 }, nil); err != nil {
+	if _, err := CheckRemoval(d, 2, func(n message.NodeID) bool { return n != 2 }, nil); err != nil {
 		t.Errorf("a node that is down: %v", err)
 	}
 

@@ -38,6 +38,11 @@ func AtMostOnce(op message.Op) bool {
 	return op.Spec().Target == message.ToDirectory && op.Spec().From == message.FromAnyone
 }
 
+// Allocates reports whether m is an allocation that any company could serve.
+func Allocates(m *message.Message) bool {
+	return m.Op == message.MALLOC || m.Op == message.RESERVE || m.Op == message.BATCH && m.Value == uint64(message.MALLOC)
+}
+
 // KeyOf returns the Attempt.Key for an idempotency key.
 func KeyOf(id message.ClientID) uint64 {
 	sum := sha256.Sum256(id[:])
@@ -171,9 +176,10 @@ func (s *Set) MayHaveLost(m *message.Message, clock uint64) bool {
 }
 
 // MayHaveLostPrepare is MayHaveLost for a participant. A keyed retry prepares again even if the home has committed, and after a
-// conflict it would go on to a new attempt, which the home applies too.
+// conflict it would go on to a new attempt, which the home applies too. It also covers a keyed allocation, whose lost reply may
+// have referred it to another company.
 func (s *Set) MayHaveLostPrepare(m *message.Message, clock uint64) bool {
-	return m.Op == message.PREPARE && m.Attempt.Key != 0 && s.predatesRecovery(m.Attempt, clock)
+	return (m.Op == message.PREPARE || Allocates(m)) && m.Attempt.Key != 0 && s.predatesRecovery(m.Attempt, clock)
 }
 
 func (s *Set) predatesRecovery(a message.Attempt, clock uint64) bool {

@@ -110,9 +110,8 @@ func (t *Tree) deleteRun(n *node, rank, limit int) (deleted int) {
 			rank -= n.children[i].size()
 		}
 		child := t.own(&n.children[i])
-		if deleted = t.deleteRun(child, rank, limit); child.keys.len() < minKeys {
-			t.merge(n, min(i, len(n.children)-2))
-		}
+		deleted = t.deleteRun(child, rank, limit)
+		t.mergeIfSparse(n, i)
 		n.count -= deleted
 	}
 	if n.deadline != 0 {

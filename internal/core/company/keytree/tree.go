@@ -8,8 +8,9 @@ import (
 )
 
 const (
-	maxKeys = 64          // a node is split when it has this many keys
-	minKeys = maxKeys / 4 // and merged with a neighbour when a deletion leaves it with fewer
+	maxKeys   = 64          // a node is split when it has this many keys
+	minKeys   = maxKeys / 4 // and merged with a neighbour when a deletion leaves it with fewer,
+	mergeKeys = maxKeys - 8 // or leaves the two with at most this many
 )
 
 // node is a leaf, which has an entry for each key, or an inner node, whose key i is where the range of child i begins.
@@ -245,10 +246,8 @@ func (t *Tree) delete(n *node, key []byte) (old Entry, found bool) {
 	if !n.isLeaf() {
 		i = n.childFor(key)
 		child := t.own(&n.children[i])
-		if old, found = t.delete(child, key); found && child.keys.len() < minKeys {
-			t.merge(n, min(i, len(n.children)-2))
-		}
-		if found {
+		if old, found = t.delete(child, key); found {
+			t.mergeIfSparse(n, i)
 			n.count--
 		}
 	} else if i, found = n.keys.search(key); found {
@@ -266,6 +265,15 @@ func (t *Tree) removeEntries(n *node, from, to int) {
 	n.entries = slices.Delete(n.entries, from, to)
 	t.bytes += n.bytes()
 	t.len, t.found = t.len-(to-from), position{}
+}
+
+// mergeIfSparse merges child i, which has lost keys, with a neighbour. A leaf takes the same memory however few keys it has.
+func (t *Tree) mergeIfSparse(parent *node, i int) {
+	if n := parent.children[i].keys.len(); i > 0 && n+parent.children[i-1].keys.len() <= mergeKeys {
+		t.merge(parent, i-1)
+	} else if n < minKeys || i+1 < len(parent.children) && n+parent.children[i+1].keys.len() <= mergeKeys {
+		t.merge(parent, min(i, len(parent.children)-2))
+	}
 }
 
 // merge joins the children i and i+1 of a node, and splits the result evenly if it is too large. Even an empty leaf is merged

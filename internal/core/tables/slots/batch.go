@@ -185,7 +185,7 @@ func (b *batch) commit(txn message.Txn, next *Record) error {
 	m.Data = append(m.Data, a.Data...)
 	b.keys, b.bytes = fetched.Keys, fetched.Bytes
 	_, err = b.call(b.target.id, m)
-	if message.CodeOf(err) == message.OutOfMemory {
+	if message.CodeOf(err) == message.OutOfMemory && !message.IsDiskFull(err) {
 		return message.Errorf(message.OutOfMemory, "cannot move more keys of %s: company %s is full; free some space in it (`companies` shows its usage)", b.Table.Name, b.target.id)
 	}
 	return err

@@ -45,6 +45,9 @@ func RecordKey(prefix string) []byte { return append([]byte(prefix), 0, 1) }
 // IsMarker reports whether a stored key is the marker of a table.
 func IsMarker(key []byte) bool { return len(key) == suffixAt && key[message.TableID] == 0 }
 
+// IsPagerNote reports whether a stored key is the sync note of a namespace as a whole.
+func IsPagerNote(key []byte) bool { return len(key) == suffixAt && key[message.TableID] == noteSpace }
+
 // IsRecord reports whether a stored key is the placement record of a table.
 func IsRecord(key []byte) bool {
 	return len(key) == suffixAt+1 && key[message.TableID] == 0 && key[suffixAt] == 1

@@ -151,7 +151,11 @@ func (s *Service) remove(ctx context.Context, m *message.Message) (message.Remov
 	if err != nil {
 		return message.Removal{}, err
 	}
-	if err := ring.CheckRemoval(d, id, func(n message.NodeID) bool { return !s.cfg.Down(n) }, admin.Usage(companies)); err != nil {
+	needs, err := ring.CheckRemoval(d, id, func(n message.NodeID) bool { return !s.cfg.Down(n) }, admin.Usage(companies))
+	if needs != nil {
+		err = s.host.Heap().Change(ctx, message.NEEDS, needs)
+	}
+	if err != nil {
 		return message.Removal{}, err
 	}
 	return ring.Removal(d, id), s.host.Heap().Dismiss(ctx, id)

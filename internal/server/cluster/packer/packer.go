@@ -9,6 +9,7 @@ import (
 
 	"dmalloc/internal/core/cluster/packing"
 	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/company/evicted"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/cgroup"
@@ -76,7 +77,7 @@ func (s *Service) Answered(m, a *message.Message) {
 	}
 	c := &s.companies[a.Company]
 	c.requests.Add(1)
-	if m.Op == message.MALLOC || m.Op == message.RESERVE || m.Op == message.BATCH && m.Value == uint64(message.MALLOC) {
+	if evicted.Allocates(m) {
 		a.Length = c.free.Load()
 		if d := s.widened.Load(); d != nil {
 			a.Epoch = d.Epoch

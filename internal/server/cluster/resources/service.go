@@ -3,9 +3,11 @@ package resources
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
+	"dmalloc/client/admin"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/core/cluster/ring"
 	"dmalloc/internal/server/service"
@@ -79,6 +81,9 @@ func (s *Service) tick() {
 	want.DiskFull = unsupported == nil && s.diskFull(recorded.DiskFull)
 	switch {
 	case want.Memory == d.Memory(want.ID) && want.DiskFull == recorded.DiskFull:
+		if slices.ContainsFunc(d.Companies, s.needsLess) && s.reporting.CompareAndSwap(false, true) {
+			s.host.Go(s.updateNeeds)
+		}
 	case unsupported != nil:
 		s.cfg.Fail(message.Errorf(message.InvalidArgument, "node %s has --memory %s, which cannot be changed in data format %d; start it with that size, run `upgrade`, and then change it",
 			want.ID, message.FormatSize(d.Memory(want.ID)), d.Format()))
@@ -87,6 +92,32 @@ func (s *Service) tick() {
 			defer s.reporting.Store(false)
 			s.report(d, want)
 		})
+	}
+}
+
+// needsLess reports whether this node leads a company that has freed most of the data for which it got its share.
+func (s *Service) needsLess(c message.Company) bool {
+	r := s.host.Replica(c.ID)
+	if c.Need < c.Capacity/2 || c.Need == 0 || r == nil || !r.Leads() {
+		return false
+	}
+	status := r.Status()
+	return max(status.Used, status.Bytes) < c.Need/2
+}
+
+// updateNeeds records the current usage of all companies, so that the shares become equal again as data is freed.
+func (s *Service) updateNeeds() {
+	defer s.reporting.Store(false)
+	ctx, cancel := context.WithTimeout(s.host.Context(), reportTimeout)
+	defer cancel()
+	for _, c := range s.host.Directory().Companies[1:] {
+		// A read waits until the leader has applied its log. Before that, it would report too little.
+		if a, err := s.host.Heap().Forward(ctx, c.ID, message.New(message.LOOK)); err != nil || a.Err() != nil {
+			return
+		}
+	}
+	if companies, err := s.host.Heap().Companies(ctx); err == nil && s.host.Heap().Change(ctx, message.NEEDS, admin.Usage(companies)) == nil {
+		s.cfg.Refresh()
 	}
 }
 
@@ -127,7 +158,11 @@ func (s *Service) report(d *message.Directory, want message.Node) {
 // mayShrink reports whether the data of this node's companies is known to fit into a smaller --memory. It stops the node if the
 // data does not fit (RESOURCES1).
 func (s *Service) mayShrink(ctx context.Context, d *message.Directory, memory uint64) bool {
-	id, used := s.host.ID(), map[message.CompanyID]uint64{}
+	companies, err := s.host.Heap().Companies(ctx)
+	if err != nil {
+		return false
+	}
+	id, used := s.host.ID(), admin.Usage(companies)
 	next := ring.WithMemory(d, id, memory)
 	for _, c := range d.Companies {
 		if next.Company(c.ID).Capacity >= c.Capacity {
@@ -137,9 +172,12 @@ func (s *Service) mayShrink(ctx context.Context, d *message.Directory, memory ui
 		if r == nil || r.CatchUp(ctx) != nil {
 			return false
 		}
-		used[c.ID] = max(1, r.Status().Used) // even an empty company needs some capacity
+		used[c.ID] = r.Status().Used
 	}
-	why := ring.Shortfall(d, next, used)
+	needs, why := ring.Fit(d, next, used)
+	if needs != nil {
+		return s.host.Heap().Change(ctx, message.NEEDS, needs) == nil
+	}
 	if why != "" {
 		s.cfg.Fail(message.Errorf(message.InvalidArgument, "cannot reduce the --memory of node %s to %s: %s; start it with --memory %s, and delete data or add nodes first",
 			id, message.FormatSize(memory), why, message.FormatSize(d.Memory(id))))

@@ -235,7 +235,7 @@ func (s *Server) freedNames(d *message.Directory, m *message.Message) (names []m
 	}
 	var freed []message.Addr
 	if r := s.leading(m.Company); r != nil {
-		service.View(r, func(c *company.Company) { freed, possible = c.Frees(m) })
+		service.View(r, func(c *company.Company) { freed, possible = c.Frees(d.Format(), m) })
 	}
 	for _, a := range freed {
 		if i := slices.IndexFunc(d.Names, func(e message.Name) bool { return e.Address == a }); i >= 0 {

@@ -47,6 +47,7 @@ func TestEveryLoggedOperationDecidesItsAcks(t *testing.T) {
 		message.MAP:      never,
 		message.TAG:      never,
 		message.SNAP:     never,
+		message.COMPACT:  never,
 		message.REAP:     never,
 	}
 	r, directory := &Replica{ID: 1, host: &Host{}}, &Replica{host: &Host{}}

@@ -38,7 +38,7 @@
 // Raft's ticks come from pacer.go, not from Dragonboat, and idle replicas get none. Every request to Dragonboat must therefore
 // run between beginRequest and endRequest, and take its timeout from ticks.go.
 //
-// Goroutines: each Replica has its proposal and read workers, one goroutine for lease renewal and one for key expiry.
+// Goroutines: each Replica has its proposal and read workers, and one each for lease renewal, key expiry and compacting values.
 // Replica.stop ends them. The Host has one goroutine that ticks, one that requests snapshots and one that waits for a disk
 // failure. Close ends these and Dragonboat's own. After a disk failure, Close leaves Dragonboat running, because goroutines that
 // are blocked in it end only with the process.

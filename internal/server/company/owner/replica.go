@@ -66,6 +66,7 @@ type Replica struct {
 	sized           atomic.Bool                                  // caches HasCapacity
 	workers         sync.WaitGroup
 	stopped         chan struct{} // closed by stop
+	fragmented      chan struct{} // capacity 1; wakes compactValuesLoop
 
 	lease       atomic.Pointer[leaderLease]
 	revokedTerm atomic.Uint64 // no lease is valid in this Raft term or an earlier one
@@ -77,7 +78,7 @@ type Replica struct {
 
 func newReplica(h *Host, seat Assignment, m *machine) *Replica {
 	r := &Replica{ID: seat.Company, Generation: seat.Generation, Replica: seat.Replica, host: h, machine: m, writes: newBatchingQueue(&h.queued), reads: newQueue(&h.queued), stopped: make(chan struct{}), renewal: make(chan struct{}, 1)}
-	r.acks.r = r
+	r.acks.r, r.fragmented = r, make(chan struct{}, 1)
 	r.paced = paceState{quiesce.New(h.pacer.times), map[uint64]nodeAddr{}, map[uint64]int{}}
 	r.lead.Store(&leadership{node: message.NoNode, over: make(chan struct{}), since: time.Now()})
 	return r
@@ -95,6 +96,7 @@ func (r *Replica) start() {
 	r.workers.Go(r.renewLoop)
 	if r.ID != 0 {
 		r.workers.Go(r.expiryLoop)
+		r.workers.Go(r.compactValuesLoop)
 	}
 	for range readWorkers {
 		r.workers.Go(func() { r.runWorker(r.reads, r.readBatch) })
@@ -443,7 +445,7 @@ func (r *Replica) Status() message.ReplicaStatus {
 		if h, ok := m.(*Heap); ok {
 			c := h.Company.StatusIn(r.host.cfg.Format())
 			s.Used, s.Capacity, s.Room, s.Count, s.Bytes = c.Used, c.Capacity, c.LargestFree, c.Count, c.Resident
-			s.Stored = h.Company.Stored()
+			s.Stored, s.InTables = h.Company.Stored(), h.Company.InTables()
 		}
 	})
 	return s

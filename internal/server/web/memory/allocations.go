@@ -25,6 +25,12 @@ type mallocResult struct {
 	Acks    message.Acks    `json:"acks,omitempty"`
 }
 
+// makeBlockResult is the response to makeBlock.
+type makeBlockResult struct {
+	mallocResult
+	Created bool `json:"created"`
+}
+
 // allocationPage is one page of allocations. Next is the start of the next page, and absent on the last.
 type allocationPage struct {
 	Allocations []message.Allocation `json:"allocations"`
@@ -46,12 +52,15 @@ type allocationCompany struct {
 }
 
 func allocationRoutes() []web.Route {
+	size := input.Field{Name: "size", Kind: input.Count, Required: true, About: "the number of bytes, at least 1"}
+	acks := input.Field{Name: "acks", Kind: input.Text, About: "how many owners must store each change to this allocation before it is acknowledged: majority or all (default: the cluster's setting)"}
 	return []web.Route{
 		{Method: "POST", Path: "/v1/malloc", Name: "malloc", Scope: web.ScopeFull, Role: message.ReadWrite, Receipts: true, About: "allocate zero-filled memory", Keyed: true,
-			Body: []input.Field{{Name: "size", Kind: input.Count, Required: true, About: "the number of bytes, at least 1"},
-				{Name: "name", Kind: input.Text, About: "a name for the allocation, which can be used in place of its address"},
-				{Name: "acks", Kind: input.Text, About: "how many owners must store each change to this allocation before it is acknowledged: majority or all (default: the cluster's setting)"}}, Status: http.StatusCreated, Response: mallocResult{},
+			Body:   []input.Field{size, {Name: "name", Kind: input.Text, About: "a name for the allocation, which can be used in place of its address"}, acks},
+			Status: http.StatusCreated, Response: mallocResult{},
 			Codes: []message.Code{message.OutOfMemory, message.Taken, message.Unsupported}, CheckWith: "GET /v1/allocations", Handler: web.Handle(decodeMalloc, malloc)},
+		{Method: "PUT", Path: "/v1/allocations/{addr}", Name: "makeBlock", Scope: web.ScopeFull, Role: message.ReadWrite, About: "allocate a block with the name in the path, or return the one that exists", Keyed: true,
+			Body: []input.Field{size, acks}, Status: http.StatusOK, Codes: []message.Code{message.OutOfMemory, message.Taken, message.Unsupported}, Handler: web.Handle(decodeMalloc, makeBlock)},
 		{Method: "GET", Path: "/v1/allocations", Name: "listAllocations", Scope: web.ScopeFull, Role: message.ReadOnly, About: "list allocations in address order, one page at a time",
 			Query: []web.Param{{Name: "from", About: "the address or allocation name to start from"}, {Name: "limit", About: "the maximum number of results, from 1 to 1000 (default 100)"},
 				{Name: "company", About: "only allocations with a block in this company"}, {Name: "node", About: "only allocations with a block on this node"},
@@ -106,6 +115,12 @@ func malloc(ctx context.Context, c *web.Call, h Heap, in mallocRequest) (mallocR
 	}
 	c.W.Header().Set("Location", "/v1/allocations/"+x.Address.String())
 	return mallocResult{x.Address, x.Size, nonNilBlocks(x.Blocks), in.Name, in.Acks}, nil
+}
+
+func makeBlock(ctx context.Context, c *web.Call, h Heap, in mallocRequest) (makeBlockResult, error) {
+	in.Name = c.Vars[0]
+	x, created, err := h.MakeBlock(ctx, in.size, in.MallocOptions)
+	return makeBlockResult{mallocResult{x.Address, x.Size, nonNilBlocks(x.Blocks), in.Name, x.Acks}, created}, err
 }
 
 func decodeAddress(d *web.Decoder) message.Addr { return d.Resolve(d.Vars[0]) }

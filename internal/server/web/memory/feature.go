@@ -12,6 +12,7 @@ import (
 // Heap is what these routes need of the node's client.
 type Heap interface {
 	MallocWith(ctx context.Context, size uint64, o client.MallocOptions) (message.Allocation, error)
+	MakeBlock(ctx context.Context, size uint64, o client.MallocOptions) (x message.Allocation, created bool, err error)
 	Free(ctx context.Context, a message.Addr) error
 	Lookup(ctx context.Context, a message.Addr) (message.Allocation, error)
 	// Table lists up to limit allocations in address order, starting at from. A shorter result is the last.
@@ -33,6 +34,7 @@ func Feature() web.Feature {
 			"message.Allocation":       "Allocation",
 			"message.Block":            "Block",
 			"memory.mallocResult":      "MallocResult",
+			"memory.makeBlockResult":   "MakeBlockResult",
 			"memory.allocationPage":    "AllocationPage",
 			"memory.allocationDetails": "AllocationDetails",
 			"memory.allocationCompany": "AllocationCompany",

@@ -69,6 +69,9 @@ var changeObject = &input.Object{Name: "TransactionChange", Fields: []input.Fiel
 		Of: &input.Object{Name: "TransactionPersist", Fields: []input.Field{input.TableField, input.KeyField}}},
 }}
 
+// maxBody is enough for the largest transaction, even if each byte is escaped as \u0000.
+const maxBody = 6 * message.MaxTxBytes
+
 // transactionResult is the response to a transaction.
 type transactionResult struct {
 	Changes   int                 `json:"changes"`
@@ -78,7 +81,7 @@ type transactionResult struct {
 
 func transactionRoutes() []web.Route {
 	return []web.Route{
-		{Method: "POST", Path: "/v1/transactions", Name: "transact", Scope: web.ScopeFull, Role: message.ReadWrite, Receipts: true, About: "apply several changes atomically, across companies, if all conditions hold. The limits are 4096 pieces and 1 MiB per company", Keyed: true, MaxBody: web.MaxEscapedBody,
+		{Method: "POST", Path: "/v1/transactions", Name: "transact", Scope: web.ScopeFull, Role: message.ReadWrite, Receipts: true, About: "apply several changes atomically, across companies, if all conditions hold. The guaranteed size is 16384 conditions and changes, and 4 MiB", Keyed: true, MaxBody: maxBody,
 			Body: []input.Field{{Name: "if", Kind: input.Steps, About: "the conditions; each compares bytes or the version of a key, or requires a lock", Of: conditionObject},
 				{Name: "do", Kind: input.Steps, Example: `[{"malloc": {"size": 100}}]`, About: "the changes, in order; each is an object with exactly one field", Of: changeObject}},
 			RequestName: "TransactionRequest", Status: http.StatusOK, Codes: []message.Code{message.Conflict, message.Missing, message.OutOfMemory, message.AlreadyFree, message.InUse,

@@ -323,4 +323,4 @@ func (f *Field) Bool(members Members) (bool, error) {
 const MaxBatchElements = 10_000
 
 // MaxSteps limits the conditions of a transaction, and separately its changes.
-const MaxSteps = message.MaxItems
+const MaxSteps = message.MaxTxItems

@@ -1,0 +1,77 @@
+package ring
+
+import (
+	"cmp"
+	"slices"
+
+	"dmalloc/message"
+)
+
+// Usage has the bytes that companies use.
+type Usage = map[message.CompanyID]uint64
+
+// SetNeeds records the usage of some companies as their Need, and recomputes the capacities.
+func SetNeeds(d *message.Directory, used Usage) {
+	for id, bytes := range used {
+		if c := d.Company(id); c != nil && id != 0 {
+			c.Need = max(1, bytes) // even an empty company needs some capacity
+		}
+	}
+	SetCapacities(d)
+}
+
+// SetCapacities gives each company the smallest share of its current owners (RING4). If a node has two replicas of a company, one of
+// which is lost, they count as one.
+func SetCapacities(d *message.Directory) {
+	held := make([][]*message.Company, len(d.Nodes))
+	for i := 1; i < len(d.Companies); i++ {
+		c := &d.Companies[i]
+		c.Capacity = 0
+		for n := range ownerNodes(c) {
+			held[n], c.Capacity = append(held[n], c), MaxCapacity
+		}
+	}
+	for n, companies := range held {
+		divide(d.Memory(message.NodeID(n))/message.PageSize, companies)
+	}
+}
+
+// divide limits the capacities of a node's companies to their shares of its pages. The shares are equal, except that each covers the
+// company's Need with some headroom: a third more, or as much as half of the free pages allow. Needs that do not fit are ignored.
+func divide(pages uint64, companies []*message.Company) {
+	var needed uint64
+	for _, c := range companies {
+		needed += neededPages(c)
+	}
+	fits := 0 < needed && needed <= pages
+	headroom := min(needed/3, (pages-min(pages, needed))/2)
+	if fits {
+		slices.SortStableFunc(companies, func(a, b *message.Company) int { return cmp.Compare(b.Need, a.Need) })
+	}
+	equals := uint64(len(companies)) // those that share the remaining pages
+	for _, c := range companies {
+		share := pages / equals
+		if fits {
+			if least := neededPages(c) * (needed + headroom) / needed; least > share {
+				share, pages, equals = least, pages-least, equals-1
+			}
+		}
+		c.Capacity = min(c.Capacity, share*message.PageSize)
+	}
+}
+
+func neededPages(c *message.Company) uint64 {
+	return (min(c.Need, MaxCapacity) + message.PageSize - 1) / message.PageSize
+}
+
+// EnoughMemory returns the smallest --memory, in whole MiB, with which every node covers the needs of its companies.
+func EnoughMemory(d *message.Directory) string {
+	pages := make([]uint64, len(d.Nodes))
+	for i := range d.Companies {
+		for n := range ownerNodes(&d.Companies[i]) {
+			pages[n] += neededPages(&d.Companies[i])
+		}
+	}
+	const mask = 1<<20 - 1
+	return message.FormatSize((slices.Max(pages)*message.PageSize + mask) &^ mask)
+}

@@ -1,0 +1,184 @@
+package company
+
+import (
+	"bytes"
+	"cmp"
+	"iter"
+	"slices"
+
+	"dmalloc/block"
+	"dmalloc/internal/core/company/keytree"
+	"dmalloc/message"
+)
+
+// Compaction returns the gaps between values to the company. A value of a page or more has its pages to itself, so it never moves:
+// the free pages around it are cut out of its arena. Smaller values move into new arenas that they fill. docs/design/memory.md has
+// the design.
+//
+//	COMPACT1  A step changes only the addresses of values. It ignores locks, because a prepared transaction looks a key up again when
+//	    it commits, and the space that it has reserved is not free.
+//	COMPACT2  A step releases more pages than it takes, or does nothing. So it works in a full company, and steps cannot go on forever.
+//	COMPACT3  The plan is not replicated state. A step only names keys, and is safe however late or often it is applied.
+
+// These constants decide the result of a log entry, so all replicas must agree on them.
+const (
+	trimGaps = 512 // how many gaps one step cuts out of the arenas
+	minGain  = 16  // values move only if that releases a sixteenth of their StoredSize
+)
+
+// These constants only guide the leader.
+const (
+	// gapShare makes a pass due when the gaps reach a quarter of the keys and values. A pass leaves less than half of that, so the
+	// removals before the next one pay for its scan.
+	gapShare  = 4
+	stepBytes = 256 << 10 // the StoredSize of the keys of one step; these are fewer than message.MaxItems
+	scanKeys  = 2048      // how many keys are scanned while the company cannot apply entries
+)
+
+// gapLimit is the free space in the arenas at which a pass is due.
+func (c *Company) gapLimit() uint64 {
+	return max(arenaSize, c.InTables()/gapShare)
+}
+
+// NeedsCompaction reports, in constant time, whether the leader should begin a pass.
+func (c *Company) NeedsCompaction() bool {
+	return c.hold.token == 0 && c.tables.space.Free() >= c.gapLimit()
+}
+
+// Compaction yields the COMPACT requests of one pass. The caller applies each before it takes the next. view lends the company for
+// a short read, and entries may be applied between two of them. If view stops calling its argument, the pass ends.
+func Compaction(view func(func(*Company))) iter.Seq[*message.Message] {
+	return func(yield func(*message.Message) bool) {
+		var gaps int // bounds the trimming while writers keep leaving new gaps
+		view(func(c *Company) { gaps = c.tables.space.Len() })
+		holds := func(condition func(*Company) bool) (ok bool) {
+			view(func(c *Company) { ok = condition(c) })
+			return ok
+		}
+		for ; gaps > 0 && holds(func(c *Company) bool { return c.tables.space.Whole() > 0 }); gaps -= trimGaps {
+			if !yield(message.New(message.COMPACT)) {
+				return
+			}
+		}
+		if !holds(func(c *Company) bool { return c.tables.space.Free() >= c.gapLimit()/2 }) {
+			return
+		}
+		for all := listSmallValues(view); len(all) > 0; {
+			m := message.New(message.COMPACT)
+			for size := uint32(0); size < stepBytes && len(all) > 0; all = all[1:] {
+				m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.CheckKey, Key: []byte(all[0].key)})
+				size += all[0].storedSize
+			}
+			if holds(func(c *Company) bool { return len(c.valuesToMove(m)) > 0 }) && !yield(m) {
+				return
+			}
+		}
+	}
+}
+
+// sharesPages reports whether a value is small enough to have neighbors in its pages.
+func sharesPages(k keytree.Entry) bool { return k.Size() > 0 && k.Extent().Size < message.PageSize }
+
+// listedValue is a row of the leader's plan, which may have millions.
+type listedValue struct {
+	key            string
+	at, storedSize uint32
+}
+
+// listSmallValues returns the values that share pages, in address order. No index leads from an address to its key, so it scans.
+func listSmallValues(view func(func(*Company))) (all []listedValue) {
+	end := bytes.Repeat([]byte{0xff}, message.MaxKey+1)
+	for next := []byte{}; next != nil; {
+		from, left := next, scanKeys
+		all, next = slices.Grow(all, scanKeys), nil
+		view(func(c *Company) {
+			c.tables.keys.Range(from, end, func(key []byte, k keytree.Entry) bool {
+				if left--; left < 0 {
+					next = bytes.Clone(key)
+				} else if sharesPages(k) {
+					all = append(all, listedValue{string(key), c.at(k.At), uint32(StoredSize(key, k.Size()))})
+				}
+				return next == nil
+			})
+		})
+	}
+	slices.SortFunc(all, func(a, b listedValue) int { return cmp.Compare(a.at, b.at) })
+	return all
+}
+
+// movedValue is a key whose value a step moves.
+type movedValue struct {
+	key []byte
+	keytree.Entry
+}
+
+// valuesToMove returns the small values that a COMPACT names, in address order, or none if moving them gains too little: COMPACT2.
+func (c *Company) valuesToMove(m *message.Message) []movedValue {
+	items, _ := message.ParseItems(m.Data) // malformed items name no keys
+	all := make([]movedValue, 0, len(items))
+	for i := range items {
+		if k, _ := c.tables.keys.Find(items[i].Key); sharesPages(k) {
+			all = append(all, movedValue{items[i].Key, k})
+		}
+	}
+	slices.SortFunc(all, func(a, b movedValue) int { return cmp.Compare(a.At, b.At) })
+	all = slices.CompactFunc(all, func(a, b movedValue) bool { return a.At == b.At })
+	var size, stored, vacated uint64
+	var run block.Extent // adjacent values and gaps, within the pages of these values
+	for _, v := range all {
+		from, to := v.At, v.Extent().End()
+		if gap, ok := c.tables.space.Contains(from - 1); ok {
+			from = max(gap.Addr, from&^pageMask)
+		}
+		if gap, ok := c.tables.space.Contains(to); ok {
+			to = min(gap.End(), (to+pageMask)&^pageMask)
+		}
+		if from > run.End() {
+			vacated += run.Pages().Size
+			run.Addr = from
+		}
+		run.Size = uint64(to - run.Addr)
+		size, stored = size+v.Extent().Size, stored+StoredSize(v.key, v.Size())
+	}
+	if vacated+run.Pages().Size <= (size+pageMask)&^pageMask+stored/minGain {
+		return nil
+	}
+	return all
+}
+
+// compact applies COMPACT. Without keys, it trims the largest gaps.
+func (c *Company) compact(_ *entry, m *message.Message) Result {
+	if len(m.Data) > 0 {
+		c.moveValues(c.valuesToMove(m))
+		return Result{}
+	}
+	for n := 0; n < trimGaps && c.tables.space.Whole() > 0; n++ {
+		c.trimArenas(c.tables.space.LargestPages())
+	}
+	return Result{}
+}
+
+// moveValues packs values into a new arena. It frees their pages first, so that the pages in use never grow.
+func (c *Company) moveValues(all []movedValue) {
+	var size uint64
+	for _, v := range all {
+		size += v.Extent().Size
+	}
+	arena, ok := c.openArena((size + pageMask) &^ pageMask)
+	if !ok {
+		return
+	}
+	c.checkArenas(c.tables.space.TakeAt(block.Extent{Addr: arena, Size: size}))
+	packed, at := make([]byte, size), arena
+	for _, v := range all {
+		old := v.Extent()
+		c.pages.ReadAt(c.off(old.Addr), packed[at-arena:][:old.Size])
+		c.pages.Zero(c.off(old.Addr), old.Size)
+		c.checkArenas(c.tables.space.Give(old))
+		gap, _ := c.tables.space.Contains(old.Addr)
+		c.trimArenas(gap.Pages())
+		v.At, at = at, at+message.Addr(old.Size)
+		c.tables.keys.Put(v.key, v.Entry)
+	}
+	c.checkArenas(c.pages.WriteAt(c.off(arena), packed))
+}

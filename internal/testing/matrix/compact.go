@@ -1,0 +1,35 @@
+package matrix
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"dmalloc/client"
+	"dmalloc/client/tables"
+)
+
+// whileCompacting leaves gaps between the workloads' values, which only compaction can close, and performs an operation.
+func (r *run) whileCompacting(perform func(*run)) {
+	var puts []tables.Put
+	for i := range 900 {
+		puts = append(puts, tables.Put{Key: fmt.Sprint(i%5 == 0, i), Value: fmt.Appendf(nil, `"x%0999d"`, i)})
+	}
+	r.operate("fill a table, and remove most of it", func(ctx context.Context) error {
+		_, created := r.admin.ImportTable(ctx, "sparse", strings.NewReader("key,value\na,x\n"), client.ImportOptions{Create: true})
+		_, filled := r.admin.TablePutBatch(ctx, "sparse", puts)
+		_, removed := r.admin.TableRemovePrefix(ctx, "sparse", "false")
+		return errors.Join(created, filled, removed)
+	})
+	perform(r)
+	r.await("wait for compaction", func(ctx context.Context) error {
+		all, err := r.admin.Companies(ctx)
+		for _, c := range all {
+			if c.ID != 0 && (c.Leader == nil || c.Used > c.Stored*5/4+64<<10) {
+				return fmt.Errorf("company %s uses %d bytes to store %d", c.ID, c.Used, c.Stored)
+			}
+		}
+		return err
+	})
+}
