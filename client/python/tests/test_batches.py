@@ -55,7 +55,8 @@ def test_overlapping_writes_keep_their_order_across_requests(heap, rng):
 def test_each_element_fails_by_itself(heap):
     error = failure(heap.malloc_batch, [8, 0, 1 << 50, -1, 8])
     assert kinds(error) == {1: dmalloc.InvalidArgument, 2: dmalloc.OutOfMemory, 3: dmalloc.InvalidArgument}
-    assert str(error).startswith("3 of 5 elements of the batch failed; the first is element 1: cannot allocate 0")
+    summary = "3 of 5 elements of the batch failed, and 2 succeeded; element 1 failed first: cannot allocate 0"
+    assert str(error).startswith(summary)
     first, *failed, last = error.results
     assert failed == [None] * 3
 

@@ -1,4 +1,5 @@
 import array
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -85,3 +86,13 @@ def test_registers(heap, rng):
     pytest.raises(dmalloc.NotWritten, heap.read_register, 2**64 - 2)
     pytest.raises(dmalloc.InvalidArgument, heap.read_register, -1)
     pytest.raises(dmalloc.TooLarge, heap.write_register, 1, bytes(10 << 17))
+
+
+def test_create_block(heap, name):
+    with ThreadPoolExecutor(4) as pool:
+        blocks = list(pool.map(lambda _: heap.create_block(name, 8), range(4)))
+    assert len(set(blocks)) == 1 and sum(block.created for block in blocks) == 1
+    blocks[0].store(0, 7)
+    assert heap.create_block(name, 8).load() == 7
+    pytest.raises(dmalloc.Taken, heap.create_block, name, 16).match("8 bytes, not 16")
+    pytest.raises(dmalloc.Taken, heap.create_block, name, 8, acks="all")

@@ -28,7 +28,8 @@ def check_output(program, **options):
 
 
 def test_manual(cluster, tmp_path):
-    check_output("\n".join(examples(ROOT / "docs/python.md", cluster)), cwd=tmp_path)
+    for _ in range(2):  # a program must survive its second start
+        check_output("\n".join(examples(ROOT / "docs/python.md", cluster)), cwd=tmp_path)
 
 
 # The instance saves a put, and is killed before it answers. Another program then changes the database.

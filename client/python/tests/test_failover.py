@@ -42,10 +42,10 @@ def test_work_continues_and_is_applied_once(own_cluster, monkeypatch, fault):
         try:
             for last in (False, False, True) if fault == "kill" else (True,):
                 await_progress()
-                node = heap._transport.pool.preferred
+                node = cluster.addresses.index(str(heap._transport.pool.preferred))
                 if fault == "drain":
                     os.kill(cluster.nodes[node]["pid"], signal.SIGTERM)
-                    eventually(lambda: heap._transport.pool.preferred != node)
+                    eventually(lambda: str(heap._transport.pool.preferred) != cluster.addresses[node])
                 else:
                     cluster.do(f"{fault} {node}")
                 await_progress()

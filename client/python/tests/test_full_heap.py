@@ -46,7 +46,6 @@ def test_growing_fails_cleanly_and_the_rest_works(heap, direct):
         (space.put, "d", [{"text": large}]),
         (space.create, [{"text": large}]),
         (space.edit, "d", [["+", 0, {"text": large}]]),
-        (heap.lock("x" * 255, holder="x" * 255).acquire,),
         (heap.put_array, "m", np.zeros(50_000)),
         (heap.atomically, lambda tx: (tx.block(block).add(0, 1), tx.malloc(100_000))),
         (heap.atomically, lambda tx: (tx.block(block).add(0, 1), tx.table(table).put("a", large))),
@@ -55,6 +54,7 @@ def test_growing_fails_cleanly_and_the_rest_works(heap, direct):
     assert list(heap.blocks()) == before
     assert table["a"] == 1 and not space.read("d").entries and heap.read_array("m").all()
 
+    heap.lock("x" * 255, holder="x" * 255).acquire().release()
     block[8:10] = b"ok"
     assert block.fetch_add(0, 1) == 0 and block.compare_and_swap(0, 1, 2)
     lock.atomically(lambda tx: tx.block(block).add(0, 1))

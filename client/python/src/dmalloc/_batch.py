@@ -162,7 +162,8 @@ class Batch:
 def _batch_error(results: list[Any], failed: dict[int, errors.Error]) -> errors.BatchError:
     index, first = next(iter(failed.items()))
     error = errors.BatchError(
-        f"{len(failed)} of {len(results)} elements of the batch failed; the first is element {index}: {first}"
+        f"{len(failed)} of {len(results)} elements of the batch failed, and {len(results) - len(failed)} succeeded; "
+        f"element {index} failed first: {first}"
     )
     error.results, error.errors, error.__cause__ = results, failed, first
     return error

@@ -21,6 +21,8 @@ class Endpoint:
     host: str
     port: int
     secure: bool
+    cluster: str = ""  # for an address that the caller did not give: the cluster that must answer there
+    node: int | None = None  # for an address that was guessed: the node that must answer there
 
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"

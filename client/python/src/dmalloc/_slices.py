@@ -11,7 +11,7 @@ import numpy as np
 from ._interrupts import suppress
 from .errors import InvalidArgument, OutOfBounds
 
-# With the encoding of its addresses, a part fits into a transaction's limits of 1 MiB and 4,096 items.
+# With the encoding of its addresses, a part fits into a transaction of any format: 1 MiB and 4,096 items.
 PART_BYTES = 512 << 10
 PART_RUNS = 4000
 

@@ -19,6 +19,7 @@ from typing import Any, TypeVar
 
 from . import _clock, _wire, errors
 from ._config import Endpoint
+from ._discovery import OTHER_CLUSTER
 from ._http import Connection, ProtocolError
 from ._interrupts import Flag, pass_interrupt, suppress
 from ._pool import Pool
@@ -26,7 +27,7 @@ from ._pool import Pool
 _T = TypeVar("_T")
 
 _MAX_ATTEMPT = 30.0  # the largest ?timeout= that all routes accept
-_OTHER_CLUSTER = 421  # the status with which a node refuses a request for another cluster
+_EXPLORE_WAIT = 0.1  # how long a retry waits for probes, which may never get an answer
 _GENERATION = "Heap-Generation"
 _ENCLOSING_FENCE: contextvars.ContextVar[dict[str, str] | None] = contextvars.ContextVar("fence", default=None)
 _RETRY_WINDOW = 600.0  # the cluster remembers an idempotency key for 15 minutes
@@ -111,7 +112,19 @@ class Transport:
 
     def for_cluster(self, origins: object) -> Transport:
         """Return a transport whose requests fail in any cluster but the one that gave this response to /v1/origins."""
-        return dataclasses.replace(self, cluster=str(origins.get("cluster", "")) if isinstance(origins, dict) else "")
+        cluster = str(origins.get("cluster", "")) if isinstance(origins, dict) else ""
+        self.pool.pin(cluster, origins, bool(self.token))
+        return dataclasses.replace(self, cluster=cluster)
+
+    def learn_nodes(self, node: Endpoint, timeout: float, cancel: Flag | None) -> None:
+        """Ask a node for the cluster's nodes, unless it was asked recently. After a failure, the old list stays."""
+        if not self.pool.should_ask(node):
+            return
+        with suppress(OSError, errors.Error):
+            connection, headers = self.pool.take(node, timeout, fresh=False), self._headers(None)
+            connection.silence, connection.deadline = timeout, time.monotonic() + timeout
+            reply = self._exchange(connection, "GET", "/v1/origins", headers, b"", False, None, cancel or Flag(), None)
+            self.pool.learn(reply.json())
 
     def fenced(self, concurrent: bool = False) -> Transport:
         """Return a transport whose requests raise TooOld once a restore or a recovery has followed the first one."""
@@ -200,15 +213,15 @@ class Transport:
         fields = self._headers(headers) | (generation or {})
         if repeat is Repeat.KEYED and "Idempotency-Key" not in fields:  # the age of such a key is not known
             key = key or Key()
-        nodes, first = [only] if only else self.pool.endpoints, self.pool.preferred
+        node = only or self.pool.preferred
         begin = time.monotonic()
         deadline = begin + wait + self.timeout
         # A hung node must leave time for another one.
-        limit = min(self.attempt_timeout, self.timeout / min(len(nodes), 3))
+        limit = min(self.attempt_timeout, self.timeout / (1 if only else min(self.pool.size, 3)))
         failures: dict[Endpoint, errors.Error] = {}
         attempts, in_doubt = 0, False
         while True:
-            node = nodes[(first + attempts) % len(nodes)]
+            self.learn_nodes(node, min(1.0, limit / 4), cancel)
             started = time.monotonic()
             limit = max(min(limit, deadline - started), 0.01)
             silence = max(limit, deadline - started) if repeat is Repeat.NEVER else limit  # it has only one chance
@@ -237,28 +250,33 @@ class Transport:
                 pass_interrupt(cause)
                 error = cause if isinstance(cause, errors.Error) else _network_error(cause)
             _check_cancel(cancel, what)
-            sent = connection is not None and error.status != _OTHER_CLUSTER
+            sent = connection is not None and error.status != OTHER_CLUSTER
             if sent and repeat is not Repeat.SAFE and error.code in MAYBE_APPLIED:
                 in_doubt, deadline = True, min(deadline, started + _RETRY_WINDOW)
             if error.code not in TRANSIENT and not isinstance(error, errors.TLSError):
                 if in_doubt and error.code in _INCONCLUSIVE:
                     raise _unknown(what, str(error)) from error
                 raise error
+            if not only:
+                patience = limit if _wrong_peer(error) else _EXPLORE_WAIT  # such a peer gets no retry
+                self.pool.explore(self.attempt_timeout, min(patience, deadline - time.monotonic()), cancel)
             self.pool.failed(node)
+            nodes = [only] if only else self.pool.endpoints
             if error.status or node not in failures or not failures[node].status:
                 failures[node] = error
-            if outage is not None and (error.status or len(failures) == len(nodes)):
+            if outage is not None and (error.status or failures.keys() >= set(nodes)):
                 outage(failures[node])
             attempts += 1
             if time.monotonic() - started >= 0.75 * limit:  # the cluster may be slow rather than broken
                 limit *= 2
-            rejected = sum(map(_wrong_peer, failures.values())) == len(nodes)
+            rejected = all(other in failures and _wrong_peer(failures[other]) for other in nodes)
             if rejected or in_doubt and repeat is Repeat.NEVER:
                 break
             if attempts % len(nodes) == 0:
                 self.pool.sleep(min(backoff(attempts // len(nodes) - 1), deadline - time.monotonic()), cancel)
             if time.monotonic() >= deadline:
                 break
+            node = only or self.pool.after(node)
         raise _exhausted(what, failures, time.monotonic() - begin, in_doubt) from error
 
     def _is_alive(self, node: Endpoint, cancel: Flag | None) -> bool:
@@ -328,7 +346,7 @@ def _check_cancel(cancel: Flag | None, what: str) -> None:
 def is_outage(error: errors.Error) -> bool:
     """Report whether a request has failed only because the cluster did not serve it in time."""
     last = error.__cause__ if isinstance(error, errors.OutcomeUnknown) else error
-    return isinstance(last, errors.Error) and last.code in TRANSIENT and last.status != _OTHER_CLUSTER
+    return isinstance(last, errors.Error) and last.code in TRANSIENT and last.status != OTHER_CLUSTER
 
 
 def until_no_conflict(transport: Transport, attempt: Callable[[], _T]) -> _T:
@@ -359,7 +377,7 @@ def _network_error(cause: OSError) -> errors.Error:
 
 
 def _wrong_peer(error: errors.Error) -> bool:
-    return isinstance(error, errors.TLSError) or error.status == _OTHER_CLUSTER
+    return isinstance(error, errors.TLSError) or error.status == OTHER_CLUSTER
 
 
 def _unknown(what: str, reason: str) -> errors.Error:
@@ -376,7 +394,7 @@ def _exhausted(what: str, failures: Mapping[Endpoint, errors.Error], elapsed: fl
     if in_doubt:
         return _unknown(what, reasons)
     best = max(failures.values(), key=lambda failure: failure.status is not None)  # a node knows more than a socket
-    if best.status == _OTHER_CLUSTER:  # every node says the same, including what to do
+    if best.status == OTHER_CLUSTER:  # every node says the same, including what to do
         return best
     advice = "check that these are the nodes' HTTP addresses, and run `dmalloc status`"
     if isinstance(best, errors.TLSError):

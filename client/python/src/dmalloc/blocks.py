@@ -8,8 +8,9 @@ import re
 from typing import Any, overload
 
 from . import _transfer, _wire
+from ._interrupts import suppress
 from ._transport import Repeat, Transport
-from .errors import AlreadyFree, InvalidArgument, NotAllocated, OutOfBounds, OutOfMemory
+from .errors import AlreadyFree, InvalidArgument, NotAllocated, OutOfBounds, OutOfMemory, Taken
 
 
 class Memory(abc.ABC):
@@ -121,6 +122,7 @@ class Block(Memory):
         super().__init__(size)
         self._transport = transport
         self.address = address
+        self.created = False  # whether `create_block` has allocated it, rather than found it
 
     def __repr__(self) -> str:
         return f"<dmalloc.Block at {self.address:#x}, {self.size} bytes>"
@@ -185,6 +187,31 @@ def allocate(transport: Transport, size: int, name: str | None = None, acks: str
     return allocate_spanning(transport, body)
 
 
+def create(transport: Transport, name: str, size: int, acks: str | None) -> Block:
+    """Like PUT /v1/allocations/NAME, which older nodes lack, and whose idempotency key rules out a large block."""
+    no_space = None
+    while True:
+        with suppress(NotAllocated, AlreadyFree):
+            found = _describe(transport, name)
+            break
+        if no_space is not None:
+            raise no_space
+        try:
+            block = allocate(transport, size, name, acks)
+        except Taken:
+            continue
+        except OutOfMemory as error:  # a concurrent creator may have taken the space
+            no_space = error
+        else:
+            block.created = True
+            return block
+    if found["size"] != size:
+        raise Taken(f"block {name} already exists with {found['size']} bytes, not {size}; use that size, or free it")
+    if acks not in (None, found.get("acks")):
+        raise Taken(f"block {name} already exists, but not with acks={acks!r}; omit acks, or free it")
+    return from_json(transport, found)
+
+
 def full(error: OutOfMemory, size: int) -> OutOfMemory:
     """Return the error for a size that cannot span companies either, although the node may have suggested that."""
     if "idempotency key" in error.message:
@@ -208,17 +235,21 @@ def allocate_spanning(transport: Transport, body: dict[str, Any]) -> Block:
 def look_up(transport: Transport, where: int | str) -> Block:
     if not isinstance(where, str):
         return from_json(transport, transport.json("GET", f"/v1/allocations/{_wire.uint64(where, 'address'):#x}"))
-    if not re.fullmatch("[A-Za-z][A-Za-z0-9_-]{0,63}", where):  # the node would take a number for an address
+    return from_json(transport, _describe(transport, where))
+
+
+def _describe(transport: Transport, name: str) -> Any:
+    if not re.fullmatch("[A-Za-z][A-Za-z0-9_-]{0,63}", name):  # the node would take a number for an address
         raise InvalidArgument(
-            f"invalid name {where!r}: use up to 64 ASCII letters, digits, - and _, starting with a letter; "
+            f"invalid name {name!r}: use up to 64 ASCII letters, digits, - and _, starting with a letter; "
             "pass an address as an int"
         )
     try:
-        return from_json(transport, transport.json("GET", _wire.path("/v1/allocations", where)))
+        return transport.json("GET", _wire.path("/v1/allocations", name))
     except InvalidArgument as error:  # the node reports an unknown name as an invalid address
         if error.status is None:
             raise
-        raise NotAllocated(f"no block has the name {where!r}; heap.names() lists the names") from None
+        raise NotAllocated(f"no block has the name {name!r}; heap.names() lists the names") from None
 
 
 def names(transport: Transport) -> dict[str, int]:

@@ -9,7 +9,7 @@ import ssl
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
-from . import _config, _wire, batches, blocks, locks, tables, transactions
+from . import _config, _discovery, _wire, batches, blocks, locks, tables, transactions
 from ._array_store import ArrayStore
 from ._interrupts import suppress
 from ._pool import Pool
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from .arrays import Array
 
 _T = TypeVar("_T")
+_DEFAULT_NODE = "localhost:8000"
 
 
 def connect(
@@ -44,7 +45,7 @@ def connect(
     """Connect to a cluster, and check that a node accepts the credentials.
 
     nodes:            HTTP addresses or URLs, as a list or separated by commas. The default is $DMALLOC_HTTP, or
-                      localhost:8000. They are tried in order.
+                      localhost:8000. They are tried in order, and the client learns the other nodes from them.
     token:            the default is $DMALLOC_TOKEN.
     certs:            a directory with ca.crt, client.crt and client.key. The default is $DMALLOC_CERTS.
     ca, cert, key:    the same files individually.
@@ -59,8 +60,8 @@ def connect(
     if certs is None and not explicit:
         certs = os.environ.get("DMALLOC_CERTS")
     if nodes is None:
-        nodes = os.environ.get("DMALLOC_HTTP") or "localhost:8000"
-    endpoints = _config.parse_endpoints(nodes, secure=explicit or bool(certs))
+        nodes = os.environ.get("DMALLOC_HTTP") or None
+    endpoints = _config.parse_endpoints(_DEFAULT_NODE if nodes is None else nodes, secure=explicit or bool(certs))
     if explicit and not all(endpoint.secure for endpoint in endpoints):
         raise InvalidArgument("certificates were given, but an http:// URL would not use them; write https://")
     if ssl_context is None and any(endpoint.secure for endpoint in endpoints):
@@ -71,6 +72,8 @@ def connect(
         _positive(timeout, "timeout"),
         _positive(attempt_timeout, "attempt_timeout"),
     )
+    if nodes is None:
+        transport.pool.candidates = _discovery.local_nodes(endpoints[0])
     try:
         origins = transport.json("GET", "/v1/origins")  # every token may use this route, and it needs no majority
     except BaseException:
@@ -95,7 +98,7 @@ class Heap:
         self._arrays = ArrayStore(transport, held)
 
     def __repr__(self) -> str:
-        return f"<dmalloc.Heap {','.join(map(str, self._transport.pool.endpoints))}>"
+        return f"<dmalloc.Heap {','.join(map(str, self._transport.pool.given))}>"
 
     def with_timeout(self, timeout: _wire.Duration) -> Heap:
         """Return a heap with the same connections and another timeout. Objects that come from it use that timeout."""
@@ -121,6 +124,13 @@ class Heap:
     def malloc(self, size: int, *, name: str | None = None, acks: Literal["majority", "all"] | None = None) -> Block:
         """Allocate zero-filled memory. `acks` is how many replicas must store each change to it."""
         return blocks.allocate(self._transport, size, name, acks)
+
+    def create_block(self, name: str, size: int, *, acks: Literal["majority", "all"] | None = None) -> Block:
+        """Allocate a named block unless it exists, and return it. Its attribute `created` says which happened.
+
+        An existing block keeps its contents. Raise Taken if it has another size, or lacks the given `acks`.
+        """
+        return blocks.create(self._transport, name, size, acks)
 
     def block(self, where: int | str) -> Block:
         """Return the whole block that has a name or contains an address, or raise NotAllocated."""

@@ -17,6 +17,7 @@ from .errors import Closed, Conflict, Error, InvalidArgument, LockLost, Missing,
 
 _T = TypeVar("_T")
 _ABSENT: Any = object()
+_SPAN = 1024  # bytes of a block that share an entry in the index of its updates
 
 
 class Transaction:
@@ -123,6 +124,10 @@ class Transaction:
             handle._freed |= self._blocks[handle.address]._freed
 
 
+def _spans(offset: int, size: int) -> range:
+    return range(offset // _SPAN, (offset + size - 1) // _SPAN + 1)
+
+
 class TxBlock(blocks.Memory):
     """A block in a transaction. Reads see the transaction's own changes."""
 
@@ -133,6 +138,7 @@ class TxBlock(blocks.Memory):
         self._address = address
         self._reads: dict[tuple[int, int], bytearray] = {}
         self._updates: list[tuple[int, bytes | int]] = []  # written bytes and added numbers, in order
+        self._spans: dict[int, list[int]] = {}  # positions in _updates, so that a read need not visit all
 
     @property
     def committed(self) -> blocks.Block:
@@ -145,11 +151,13 @@ class TxBlock(blocks.Memory):
     def _read(self, offset: int, view: memoryview) -> None:
         self._tx._check_open()
         start, end = offset, offset + len(view)
-        for at, update in self._updates:
+        near = {i for span in _spans(offset, len(view)) for i in self._spans.get(span, ())}
+        updates = [self._updates[i] for i in sorted(near)]
+        for at, update in updates:
             if isinstance(update, int) and at < end and start < at + 8:  # a carry depends on the whole word
                 start, end = min(start, at), max(end, at + 8)
         data = self._stored(start, end).copy()
-        for at, update in self._updates:
+        for at, update in updates:
             if isinstance(update, int):
                 if not start <= at < end:
                     continue
@@ -171,13 +179,18 @@ class TxBlock(blocks.Memory):
 
     def _write(self, offset: int, view: memoryview) -> None:
         self._tx._change("write", address=f"{self._base}+{offset}", data=_wire.b64(view))
-        self._updates.append((offset, bytes(view)))
+        self._note(offset, len(view), bytes(view))
+
+    def _note(self, offset: int, size: int, update: bytes | int) -> None:
+        for span in _spans(offset, size):
+            self._spans.setdefault(span, []).append(len(self._updates))
+        self._updates.append((offset, update))
 
     def add(self, offset: int, delta: int) -> None:
         """Add to a word without reading it, which never causes a conflict."""
         offset, delta = self._check_word(offset), blocks.word(delta)
         self._tx._change("add", address=f"{self._base}+{offset}", delta=str(delta))
-        self._updates.append((offset, delta))
+        self._note(offset, 8, delta)
 
     def fetch_add(self, offset: int, delta: int) -> int:
         """Add to a word, and return its previous value."""

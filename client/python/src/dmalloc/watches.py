@@ -130,6 +130,8 @@ class Watch(abc.ABC, Generic[_E]):
                 self._connect()
             else:
                 progress = stream.receive(deadline)
+                if progress and not stream.broken:  # the program may send no other requests
+                    self._transport.learn_nodes(stream.connection.endpoint, 0.25, self._closed)
         raise errors.Closed("the watch has been closed; start a new one")
 
     def _deliver(self, stream: _Stream, raw: _sse.Event) -> _E | None:
@@ -143,7 +145,7 @@ class Watch(abc.ABC, Generic[_E]):
         event = None if data is None else self._convert(raw.kind, data)
         if data is not None and raw.kind == "state":
             stream.stop_search.set()
-            if not data["fresh"] and len(self._transport.pool.endpoints) > 1:
+            if not data["fresh"] and self._transport.pool.size > 1:
                 stream.stop_search = stop = Flag()
                 Task("dmalloc-watch", lambda: self._search(stream.connection, stop)).start()
             self._fresh = data["fresh"]
@@ -165,9 +167,13 @@ class Watch(abc.ABC, Generic[_E]):
         pool = self._transport.pool
         with suppress(errors.Closed):
             for rounds in itertools.count():
-                for index, node in enumerate(pool.endpoints):
+                pool.explore(self._transport.attempt_timeout, _PROBE, stop)
+                if stop.is_set():
+                    return
+                pool.check_open()
+                for node in pool.endpoints:
                     if node != current.endpoint and self._probe(node, stop):
-                        pool.preferred = index
+                        pool.preferred = node
                         current.interrupt()
                         return
                 pool.sleep(8 * backoff(rounds, first=0.125), stop)
