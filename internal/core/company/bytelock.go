@@ -10,13 +10,50 @@ import (
 
 // This file decides what a request may do with bytes that a prepared transaction has locked: CHANGE2.
 
+// pageLock records that a prepared transaction checks or changes bytes in a page.
+type pageLock struct {
+	page  uint64
+	owner *preparedTxn
+}
+
+func pageLockLess(a, b pageLock) bool {
+	if a.page != b.page {
+		return a.page < b.page
+	}
+	return b.owner != nil && (a.owner == nil || a.owner.txn.Less(b.owner.txn))
+}
+
+// anyPage is beyond every window. A lock on it may concern any page.
+const anyPage = 1 << 62
+
+// lockedPages returns the pages under which the lock of an item is indexed. A large block has a single entry, because it may have
+// millions of pages.
+func (c *Company) lockedPages(x *message.Item) (first, pages uint64) {
+	if (x.Kind == message.TakeBlock || x.Kind == message.FreeBlock) && x.Size > maxPreparedBlock {
+		return anyPage, 1
+	}
+	return pagesOf(c.off(x.Address), x.Length())
+}
+
+// visitPageLocks calls f for the locks that may concern some pages, until f returns false.
+func (c *Company) visitPageLocks(first, pages uint64, f func(pageLock) bool) {
+	more := true
+	ordered.AscendRange(c.pageLocks, pageLock{page: first}, pageLock{page: first + pages}, func(l pageLock) bool {
+		more = f(l)
+		return more
+	})
+	if more {
+		ordered.AscendFrom(c.pageLocks, pageLock{page: anyPage}, f)
+	}
+}
+
 // checkByteLocks refuses to change bytes that another prepared transaction has locked, or to rely on bytes that it will change.
 func (c *Company) checkByteLocks(m *message.Message, off, n uint64, change bool) (refused *Result) {
 	if c.pageLocks.Len() == 0 {
 		return nil
 	}
 	first, pages := pagesOf(off, n)
-	ordered.AscendRange(c.pageLocks, pageLock{page: first}, pageLock{page: first + pages}, func(l pageLock) bool {
+	c.visitPageLocks(first, pages, func(l pageLock) bool {
 		seen := l.page > first && c.pageLocks.Has(pageLock{l.page - 1, l.owner}) // check each transaction once, not per page
 		if l.owner.txn != m.Txn && !seen && l.owner.conflicts(off, n, change) {
 			code := message.Retry
@@ -39,7 +76,7 @@ func (c *Company) markBytesInDoubt(a *message.Message, off uint64) {
 	var last *preparedTxn
 	first, pages := pagesOf(off, a.Size)
 	doubts := map[*preparedTxn]bool{}
-	ordered.AscendRange(c.pageLocks, pageLock{page: first}, pageLock{page: first + pages}, func(l pageLock) bool {
+	c.visitPageLocks(first, pages, func(l pageLock) bool {
 		if l.owner != last && !doubts[l.owner] && l.owner.conflicts(off, a.Size, false) {
 			doubts[l.owner] = true
 			a.Data = message.AppendDoubt(a.Data, message.Doubt{Txn: l.owner.txn, Home: l.owner.home})

@@ -352,19 +352,6 @@ type preparedTxn struct {
 
 func preparedLess(a, b *preparedTxn) bool { return a.txn.Less(b.txn) }
 
-// pageLock records that a prepared transaction checks or changes bytes in a page.
-type pageLock struct {
-	page  uint64
-	owner *preparedTxn
-}
-
-func pageLockLess(a, b pageLock) bool {
-	if a.page != b.page {
-		return a.page < b.page
-	}
-	return b.owner != nil && (a.owner == nil || a.owner.txn.Less(b.owner.txn))
-}
-
 // prepare applies PREPARE: it validates the items, reserves space for their values, and takes their locks.
 func (c *Company) prepare(e *entry, m *message.Message) Result {
 	if c.ended.has(m.Txn) {
@@ -420,7 +407,7 @@ func (c *Company) lock(p *preparedTxn, items []message.Item) {
 			c.lockKey(p, &items[i])
 		} else {
 			p.ranges = append(p.ranges, byteRange{c.off(items[i].Address), items[i].Length(), items[i].Changes()})
-			first, pages := pagesOf(c.off(items[i].Address), items[i].Length())
+			first, pages := c.lockedPages(&items[i])
 			for page := first; page < first+pages; page++ {
 				c.pageLocks.ReplaceOrInsert(pageLock{page, p})
 			}
@@ -462,7 +449,7 @@ func (c *Company) unlock(p *preparedTxn, items []message.Item) {
 		if items[i].Length() == 0 {
 			c.unlockKey(p, &items[i])
 		} else {
-			first, pages := pagesOf(c.off(items[i].Address), items[i].Length())
+			first, pages := c.lockedPages(&items[i])
 			for page := first; page < first+pages; page++ {
 				c.pageLocks.Delete(pageLock{page, p})
 			}
@@ -573,7 +560,7 @@ func (c *Company) verifyChanges() (err error) {
 				err = defect("CHANGE2: cannot apply item %d of transaction %s: %s is not allocated", i+1, p.txn, items[i].Address)
 				return false
 			}
-			first, n := pagesOf(c.off(items[i].Address), items[i].Length())
+			first, n := c.lockedPages(&items[i])
 			for page := first; page < first+n; page++ {
 				if pages[page] = true; !c.pageLocks.Has(pageLock{page, p}) {
 					err = defect("CHANGE2: page %d is not locked for transaction %s", page, p.txn)

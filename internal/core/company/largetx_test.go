@@ -77,3 +77,22 @@ func TestWriteToFreedBlocksNamesTheEarliest(t *testing.T) {
 		t.Errorf("%q lacks %q", r.Text, want)
 	}
 }
+
+func TestLargeBlockHasOneLock(t *testing.T) {
+	const size = 8 << 30
+	d := &driver{Company: New(Config{ID: 1, Capacity: 2 * size})}
+	large, other := d.do(malloc(size)).Address, d.do(malloc(8)).Address
+	m := prepareOf(1, message.Item{Kind: message.FreeBlock, Address: large, Size: size})
+	if r := d.doIn(message.LargeTransactionsFormat, m); r.Code != message.Done || d.pageLocks.Len() != 1 {
+		t.Fatalf("%d locks: %s", d.pageLocks.Len(), r.Text)
+	}
+	d.reload(t)
+	for at, want := range map[message.Addr]message.Code{large: message.Retry, large + size - 1: message.Retry, other: message.Done} {
+		if w, r := d.do(write(at, []byte{1})), d.Read(read(at, 1)); w.Code != want || r.Status != want {
+			t.Errorf("at %s, a write gets %s and a read %s, want %s", at, w.Code, r.Status, want)
+		}
+	}
+	if r := d.doIn(message.LargeTransactionsFormat, txnOp(message.COMMITPREPARED, m.Txn)); r.Code != message.Done || d.pageLocks.Len() != 0 {
+		t.Fatalf("%d locks after the commit: %s", d.pageLocks.Len(), r.Text)
+	}
+}

@@ -254,7 +254,7 @@ func (c *Company) TagState(n message.Name) message.TagState {
 	}
 	// A prepared transaction that frees the allocation may have committed in its home company already.
 	state, page := message.TagLive, c.off(n.Address)/message.PageSize
-	ordered.AscendRange(c.pageLocks, pageLock{page: page}, pageLock{page: page + 1}, func(l pageLock) bool {
+	c.visitPageLocks(page, 1, func(l pageLock) bool {
 		if slices.Contains(message.FreedBy(l.owner.data), n.Address) {
 			state = message.TagUndecided
 		}
