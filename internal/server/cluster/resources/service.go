@@ -3,6 +3,7 @@ package resources
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -110,15 +111,21 @@ func (s *Service) updateNeeds() {
 	defer s.reporting.Store(false)
 	ctx, cancel := context.WithTimeout(s.host.Context(), reportTimeout)
 	defer cancel()
+	if used, ok := s.usage(ctx); ok && s.host.Heap().Change(ctx, message.NEEDS, used) == nil {
+		s.cfg.Refresh()
+	}
+}
+
+// usage returns the current usage of all companies, unless one of them is unavailable.
+func (s *Service) usage(ctx context.Context) (used ring.Usage, ok bool) {
 	for _, c := range s.host.Directory().Companies[1:] {
 		// A read waits until the leader has applied its log. Before that, it would report too little.
 		if a, err := s.host.Heap().Forward(ctx, c.ID, message.New(message.LOOK)); err != nil || a.Err() != nil {
-			return
+			return nil, false
 		}
 	}
-	if companies, err := s.host.Heap().Companies(ctx); err == nil && s.host.Heap().Change(ctx, message.NEEDS, admin.Usage(companies)) == nil {
-		s.cfg.Refresh()
-	}
+	companies, err := s.host.Heap().Companies(ctx)
+	return admin.Usage(companies), err == nil
 }
 
 // diskFull reports whether the disk is nearly full. An alarm needs more space to end than to begin, so that it does not flap.
@@ -158,11 +165,7 @@ func (s *Service) report(d *message.Directory, want message.Node) {
 // mayShrink reports whether the data of this node's companies is known to fit into a smaller --memory. It stops the node if the
 // data does not fit (RESOURCES1).
 func (s *Service) mayShrink(ctx context.Context, d *message.Directory, memory uint64) bool {
-	companies, err := s.host.Heap().Companies(ctx)
-	if err != nil {
-		return false
-	}
-	id, used := s.host.ID(), admin.Usage(companies)
+	id, used := s.host.ID(), ring.Usage{}
 	next := ring.WithMemory(d, id, memory)
 	for _, c := range d.Companies {
 		if next.Company(c.ID).Capacity >= c.Capacity {
@@ -174,7 +177,15 @@ func (s *Service) mayShrink(ctx context.Context, d *message.Directory, memory ui
 		}
 		used[c.ID] = r.Status().Used
 	}
-	needs, why := ring.Fit(d, next, used)
+	if needs, why := ring.Fit(d, next, used); needs == nil && why == "" {
+		return true
+	}
+	all, ok := s.usage(ctx) // new shares also affect the companies of other nodes
+	if !ok {
+		return false
+	}
+	maps.Copy(all, used)
+	needs, why := ring.Fit(d, next, all)
 	if needs != nil {
 		return s.host.Heap().Change(ctx, message.NEEDS, needs) == nil
 	}
