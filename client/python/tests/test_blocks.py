@@ -96,3 +96,11 @@ def test_create_block(heap, name):
     assert heap.create_block(name, 8).load() == 7
     pytest.raises(dmalloc.Taken, heap.create_block, name, 16).match("8 bytes, not 16")
     pytest.raises(dmalloc.Taken, heap.create_block, name, 8, acks="all")
+
+
+def test_create_block_gives_up_on_a_name_without_a_block(heap, name, monkeypatch):
+    def refuse(*_):
+        raise dmalloc.Taken("the name is in use")
+
+    monkeypatch.setattr(dmalloc.blocks, "allocate", refuse)
+    pytest.raises(dmalloc.Taken, heap.with_timeout(3).create_block, name, 8)

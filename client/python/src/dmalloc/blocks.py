@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import abc
+import itertools
 import operator
 import re
+import time
 from typing import Any, overload
 
 from . import _transfer, _wire
 from ._interrupts import suppress
-from ._transport import Repeat, Transport
+from ._transport import Repeat, Transport, backoff
 from .errors import AlreadyFree, InvalidArgument, NotAllocated, OutOfBounds, OutOfMemory, Taken
 
 
@@ -189,8 +191,8 @@ def allocate(transport: Transport, size: int, name: str | None = None, acks: str
 
 def create(transport: Transport, name: str, size: int, acks: str | None) -> Block:
     """Like PUT /v1/allocations/NAME, which older nodes lack, and whose idempotency key rules out a large block."""
-    no_space = None
-    while True:
+    no_space, deadline = None, time.monotonic() + transport.timeout
+    for races in itertools.count():
         with suppress(NotAllocated, AlreadyFree):
             found = _describe(transport, name)
             break
@@ -199,7 +201,9 @@ def create(transport: Transport, name: str, size: int, acks: str | None) -> Bloc
         try:
             block = allocate(transport, size, name, acks)
         except Taken:
-            continue
+            if time.monotonic() >= deadline:  # in old data formats, a name can outlive its block
+                raise
+            transport.pool.sleep(backoff(races, first=0.002))
         except OutOfMemory as error:  # a concurrent creator may have taken the space
             no_space = error
         else:
