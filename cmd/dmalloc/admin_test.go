@@ -45,7 +45,7 @@ func TestMembershipWithoutLauncher(t *testing.T) {
 	f.awaitDirectory(1, "a scheduled snapshot", func(d *message.Directory) bool { return len(d.Snapshots) > 0 })
 
 	f.kill(4)
-	f.mentions(1, "kill 0; revive 4; node add; monkey start; drill; partition 0|1; upgrade; node remove 9",
+	f.mentions(1, "kill 0; revive 4; node add; monkey start; drill --seed 1 --faults kill; partition 0|1; upgrade; node remove 9",
 		"only a launcher can kill node 0; stop the process", "start `dmalloc node` on its host again", "with --peers",
 		"use a test cluster", "cannot run the drill", "started without --drills", "now uses data format", "node 9 does not exist")
 	f.mentions(1, "node remove 4; node remove 4", "node 4 left the cluster", "already left")
