@@ -62,7 +62,7 @@ func ParseRange(s string, size uint64) (part ByteRange, whole bool, err error) {
 	case first < size:
 		part = ByteRange{first, size - first}
 		if b != "" {
-			part.Length = min(part.Length, last-first+1)
+			part.Length = min(last, size-1) - first + 1
 		}
 	}
 	if part.Length == 0 {

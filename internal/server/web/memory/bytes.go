@@ -27,7 +27,7 @@ type writeResult struct {
 type swapResult struct {
 	Address message.Addr `json:"address"`
 	Swapped bool         `json:"swapped"`
-	Current uint64       `json:"current,string"` // the new value, or the one that did not match
+	Current uint64       `json:"current,string"` // the value before the request
 }
 
 // addResult is the response to fetch-add, with the previous value.
