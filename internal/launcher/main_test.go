@@ -70,6 +70,9 @@ func fakeNode() error {
 	if err != nil {
 		return fail(message.Errorf(message.InvalidArgument, "node %s: %v", c.ID, err))
 	}
+	// The garbage collector closes a listener that is no longer referenced.
+	defer l.Close()
+	defer h.Close()
 	fmt.Println("this line is no event")
 	tell(Event{Event: Listening, Address: l.Addr().String(), HTTP: h.Addr().String()})
 	if fileExists("stubborn") {
