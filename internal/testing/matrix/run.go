@@ -63,6 +63,7 @@ type run struct {
 
 	faults  map[message.NodeID]*faults.View // that the nodes inject themselves
 	moves   bool                            // slots may be moved
+	truth   *truth
 	reports []workload.Report
 	result  Result
 }
@@ -91,6 +92,7 @@ func (r *run) play(t *testing.T) {
 	r.ctx = t.Context()
 	r.Cluster = testcluster.Start(t, testcluster.Config{Nodes: nodes, HTTP: true, Options: append([]testcluster.Option{testcluster.Companies(companies)}, op.options...)})
 	r.admin = r.Dial(0)
+	r.forgetTruth()
 	r.publish()
 	r.load = r.startLoad(r.Cluster, func() []string { return *r.urls.Load() })
 	r.note("%d nodes, seed %d", nodes, r.cfg.Seed)
@@ -117,7 +119,9 @@ func (r *run) script() {
 	clear(r.faults)
 	r.inject()
 	r.note("no more faults")
+	r.checkHealthy()
 	r.reports = append(r.reports, r.load.Finish(r.ctx, idle))
+	r.checkPast()
 	r.compareReplicas()
 }
 
