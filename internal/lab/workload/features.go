@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"time"
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/history"
@@ -21,6 +22,14 @@ type feature struct {
 	requests []builder
 	// serve starts the watchers and servers that the workload needs. It may be nil.
 	serve func(*run)
+	// slowdown divides Config.Rate, for a workload whose requests are expensive.
+	slowdown int
+}
+
+// featureState is what the requests of a workload remember. Set.mu guards it.
+type featureState struct {
+	lastToken uint64    // the largest that a lock was granted with
+	recreated time.Time // when its table was last dropped
 }
 
 // builder makes a request for a cell. It returns nil if the request does not apply to that cell.
@@ -31,20 +40,20 @@ func features() []feature {
 	keys := []builder{read, read, read, putKey, putKeyIfAbsent, putKeyIfUnchanged, removeKey}
 	documents := []builder{read, read, read, read, putDocument, appendEntry, appendEntry, appendEntry, dropDocument}
 	return []feature{
-		{"memory", 0, makeWords, words, nil},
-		{"names", 6, makeNames, []builder{read, read, mallocNamed, makeBlock, freeByName, freeByName}, nil},
-		{"transactions", 0, makeTransactional, []builder{read, read, read, read, removeKey, removeKey, putKey, writeAll, writeAll, writeAll, swapGroup, addToGroup, incrementAll}, nil},
-		{"table keys", 0, makeRecreated, slices.Concat(keys, []builder{putKey, recreateTable}), nil},
-		{"batches", 6, makeKeysAndWords, []builder{read, readBatch, readBatch, writeBatch, writeBatch, removeKey}, nil},
-		{"expiry", 6, makeKeys, []builder{read, read, read, read, putKey, putKeyIfAbsent, putKeyIfUnchanged, putExpiring, putExpiring, putExpiring, removeKey, removePrefix, expireKey}, nil},
-		{"counters", message.UpdateFormat, makeKeys, []builder{read, read, scanKeys, countKey, increment, increment, increment, increment, putExpiring, putKeepingTTL, expireKey, persistKey, removeKey}, nil},
-		{"key watches", 6, makeKeys, slices.Concat(keys, []builder{writeAll, removePrefix}), watchKeys},
-		{"locks", 6, makeLocks, []builder{read, read, acquire, acquire, renew, release, requireLock}, nil},
-		{"documents", 0, makeDocuments(""), documents, watchDocuments},
-		{"live documents", 0, makeDocuments(message.PagerLive), documents, watchDocuments},
-		{"custom pagers", 6, makeDocuments(message.PagerCustom), documents, servePager},
-		{"registers", 0, makeRegisters, []builder{read, writeRegister}, nil},
-		{"leases", 0, makeWords, slices.Concat(words, []builder{takeLease, releaseLease}), nil},
+		{"memory", 0, makeWords, words, nil, 1},
+		{"names", 6, makeNames, []builder{read, read, mallocNamed, makeBlock, freeByName, freeByName}, nil, 1},
+		{"transactions", 0, makeTransactional, []builder{read, read, read, read, removeKey, removeKey, putKey, writeAll, writeAll, writeAll, swapGroup, addToGroup, incrementAll}, nil, 1},
+		{"table keys", 0, makeRecreated, slices.Concat(keys, []builder{putKey, recreateTable}), nil, 1},
+		{"batches", 6, makeKeysAndWords, []builder{read, readBatch, readBatch, writeBatch, writeBatch, removeKey}, nil, 1},
+		{"expiry", 6, makeKeys, []builder{read, read, read, read, putKey, putKeyIfAbsent, putKeyIfUnchanged, putExpiring, putExpiring, putExpiring, removeKey, removePrefix, expireKey}, nil, 1},
+		{"counters", message.UpdateFormat, makeKeys, []builder{read, read, scanKeys, countKey, increment, increment, increment, increment, putExpiring, putKeepingTTL, expireKey, persistKey, removeKey}, nil, 1},
+		{"key watches", 6, makeKeys, slices.Concat(keys, []builder{writeAll, removePrefix}), watchKeys, 1},
+		{"locks", 6, makeLocks, []builder{read, read, acquire, acquire, renew, release, requireLock}, nil, 1},
+		{"documents", 0, makeDocuments(""), documents, watchDocuments, 1},
+		{"live documents", 0, makeDocuments(message.PagerLive), documents, watchDocuments, 1},
+		{"custom pagers", 6, makeDocuments(message.PagerCustom), documents, servePager, 1},
+		{"registers", 0, makeRegisters, []builder{read, writeRegister}, nil, 1},
+		{"leases", 0, makeWords, slices.Concat(words, []builder{takeLease, releaseLease}), nil, 1},
 	}
 }
 
