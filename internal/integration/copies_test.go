@@ -28,16 +28,13 @@ import (
 // maintained is a cluster with snapshots, whose disks and nodes a test replaces.
 type maintained struct {
 	*testcluster.Cluster
-	incarnations map[message.NodeID]uint64
-	snapshots    []string // oldest first
+	snapshots []string // oldest first
 }
 
 func newMaintained(t *testing.T, nodes, count int) *maintained {
 	slow.Skip(t)
-	c := &maintained{incarnations: map[message.NodeID]uint64{}}
+	c := &maintained{}
 	c.Cluster = testcluster.Start(t, testcluster.Config{Nodes: nodes, HTTP: true, Options: []testcluster.Option{testcluster.Companies(1)}, Node: func(cfg *node.Config) {
-		cfg.Incarnation = c.incarnations[cfg.ID]
-		cfg.Join = cfg.Incarnation > 0
 		if cfg.Join || int(cfg.ID) >= nodes {
 			cfg.Faults = slowLinks()
 		}
@@ -65,9 +62,7 @@ func slowLinks() faults.View {
 
 func (c *maintained) replaceDisk(id message.NodeID) {
 	c.Stop(id)
-	c.incarnations[id]++
-	c.must(os.RemoveAll(c.Dir(id)))
-	c.must(c.Heap().Change(c.T.Context(), message.RETIRE, message.Node{ID: id, Incarnation: c.incarnations[id]}))
+	c.must(c.Wipe(c.T.Context(), id))
 	c.Restart(id)
 }
 

@@ -6,18 +6,22 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 )
 
-// window is how many bytes one direction of a connection buffers before Write blocks.
-const window = 4 << 20
+const (
+	window     = 4 << 20  // bytes that one direction of a connection buffers before Write blocks
+	maxSegment = 64 << 10 // bytes that arrive at once
+)
 
 // stream is one direction of a connection.
 type stream struct {
 	from, to *Host
 	segments []segment
 	size     int
+	sent     time.Time // when the last segment has left the sender
 	ended    bool      // the writer has closed; the reader gets EOF after the segments
 	refused  bool      // the reader has closed; writes fail
 	resetAt  time.Time // if not zero, the stream is silent until then, and broken afterwards
@@ -121,17 +125,31 @@ func (c *conn) Write(p []byte) (n int, err error) {
 			return n, err
 		}
 		if k := min(len(p)-n, window-s.size); k > 0 {
-			s.segments = append(s.segments, segment{bytes.Clone(p[n : n+k]), now.Add(Latency)})
-			n, s.size = n+k, s.size+k
-			if len(s.segments) == 1 { // otherwise the reader already waits for an earlier segment
-				s.readable.notify()
-			}
+			s.put(p[n:n+k], now)
+			n += k
 		}
 		if n == len(p) {
 			return n, nil
 		}
 		c.host.net.wait(&s.writable, earlier(c.writeDeadline, s.resetAt), nil)
 	}
+}
+
+// put sends bytes after those that are still waiting for bandwidth.
+func (s *stream) put(p []byte, now time.Time) {
+	if len(s.segments) == 0 { // otherwise the reader already waits for an earlier segment
+		s.readable.notify()
+	}
+	if s.sent.Before(now) {
+		s.sent = now
+	}
+	for data := range slices.Chunk(bytes.Clone(p), maxSegment) {
+		if rate := s.from.net.bandwidth; rate > 0 {
+			s.sent = s.sent.Add(time.Duration(len(data)) * time.Second / time.Duration(rate))
+		}
+		s.segments = append(s.segments, segment{data, s.sent.Add(s.from.latency(s.to))})
+	}
+	s.size += len(p)
 }
 
 func (c *conn) Close() error {

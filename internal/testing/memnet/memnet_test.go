@@ -22,9 +22,11 @@ type pair struct {
 	near, far      net.Conn
 }
 
-func newPair(t *testing.T) *pair {
+func newPair(t *testing.T) *pair { return pairOn(t, New()) }
+
+func pairOn(t *testing.T, n *Network) *pair {
 	t.Helper()
-	p := &pair{net: New()}
+	p := &pair{net: n}
 	p.client, p.server = p.net.NewHost(), p.net.NewHost()
 	l, err := p.server.Listen(0)
 	if err != nil {
@@ -111,6 +113,24 @@ func TestLatencyAndBackpressure(t *testing.T) {
 		_ = p.far.SetWriteDeadline(time.Now().Add(time.Second))
 		if n, err := p.far.Write(make([]byte, window+1)); n != window || !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("wrote %d bytes that nobody reads, with error %v", n, err)
+		}
+	})
+}
+
+func TestWideNetwork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const latency = Latency + 3*time.Millisecond
+		began := time.Now()
+		p := pairOn(t, NewWide(1<<20, []time.Duration{time.Millisecond, 2 * time.Millisecond}))
+		half := make([]byte, 1<<19)
+		_, first := p.near.Write(half)
+		_, second := p.near.Write(half)
+		_, read := io.CopyN(io.Discard, p.far, 1<<20)
+		if err := errors.Join(first, second, read); err != nil {
+			t.Fatal(err)
+		}
+		if got, want := time.Since(began), 3*latency+time.Second; got != want {
+			t.Errorf("connecting and sending 1 MiB took %v, want %v", got, want)
 		}
 	})
 }

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// Latency is how long data takes from one host to another.
+	// Latency is how long data takes from one host to another, unless NewWide adds to it.
 	Latency = 200 * time.Microsecond
 	// KeepAlive is how long a silent connection lasts. It is what Go's default keepalive settings give.
 	KeepAlive = 150 * time.Second
@@ -26,17 +26,25 @@ type Network struct {
 	blocked map[[2]*Host]bool // by sender and receiver
 	port    uint16
 	changed signal // notified when a fault starts or ends
+
+	bandwidth int
+	distances []time.Duration
 }
 
 // New returns a network without hosts.
-func New() *Network {
-	return &Network{hosts: map[netip.Addr]*Host{}, blocked: map[[2]*Host]bool{}}
+func New() *Network { return NewWide(0, nil) }
+
+// NewWide returns a slower network. Each direction of a connection carries bandwidth bytes a second; 0 means no limit. New hosts take
+// the distances in turn, and the latency between two hosts grows by the sum of theirs.
+func NewWide(bandwidth int, distances []time.Duration) *Network {
+	return &Network{hosts: map[netip.Addr]*Host{}, blocked: map[[2]*Host]bool{}, bandwidth: bandwidth, distances: distances}
 }
 
 // Host is a machine with one IP address.
 type Host struct {
 	net       *Network
 	ip        netip.Addr
+	distance  time.Duration
 	state     state
 	stalled   bool
 	listeners map[uint16]*listener
@@ -59,6 +67,9 @@ func (n *Network) NewHost() *Host {
 	i := len(n.hosts)
 	h := &Host{net: n, ip: netip.AddrFrom4([4]byte{127, 0, byte(i / 250), byte(i%250 + 1)}),
 		listeners: map[uint16]*listener{}, conns: map[*conn]struct{}{}}
+	if len(n.distances) > 0 {
+		h.distance = n.distances[i%len(n.distances)]
+	}
 	n.hosts[h.ip] = h
 	return h
 }
@@ -88,6 +99,14 @@ func (h *Host) reaches(other *Host) bool {
 	return !h.stalled && !other.stalled && !h.net.blocked[[2]*Host{h, other}]
 }
 
+// latency is how long data takes to another host, which may be nil.
+func (h *Host) latency(other *Host) time.Duration {
+	if other == nil || other == h {
+		return Latency
+	}
+	return Latency + h.distance + other.distance
+}
+
 // Dial connects to HOST:PORT.
 func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	c, err := h.dial(ctx, address)
@@ -111,7 +130,7 @@ func (h *Host) dial(ctx context.Context, address string) (*conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	peer := n.hosts[at.Addr()]
-	for answered := time.Now().Add(2 * Latency); ; {
+	for answered := time.Now().Add(2 * h.latency(peer)); ; {
 		switch {
 		case ctx.Err() != nil:
 			return nil, ctx.Err()

@@ -78,6 +78,7 @@ type Cluster struct {
 	cfg      Config
 	dir      string
 	machines map[message.NodeID]*machine
+	wipes    map[message.NodeID]uint64
 }
 
 // New starts a cluster and waits until every node is ready. It skips the test under -short. A test calls it inside Run.
@@ -115,7 +116,7 @@ func create(t testing.TB, cfg Config) *Cluster {
 	for _, change := range cfg.Options {
 		change(&s)
 	}
-	c := &Cluster{T: t, Settings: s, Nodes: map[message.NodeID]*node.Node{}, cfg: cfg, machines: map[message.NodeID]*machine{}}
+	c := &Cluster{T: t, Settings: s, Nodes: map[message.NodeID]*node.Node{}, cfg: cfg, machines: map[message.NodeID]*machine{}, wipes: map[message.NodeID]uint64{}}
 	switch _, benchmark := t.(*testing.B); {
 	case benchmark || cfg.TCP:
 		c.dir = t.TempDir()
@@ -168,7 +169,7 @@ func (c *Cluster) Start(id message.NodeID) *node.Node {
 func (c *Cluster) StartOn(id message.NodeID, l net.Listener) *node.Node {
 	c.T.Helper()
 	cfg := node.Config{ID: id, Settings: c.Settings, Hosts: make([]string, c.Settings.Nodes), Dir: c.Dir(id), Listener: l,
-		Log: slog.New(slog.DiscardHandler), Peers: c.Peers(), Debug: c.cfg.HTTP, Memory: c.Memory}
+		Log: slog.New(slog.DiscardHandler), Peers: c.Peers(), Debug: c.cfg.HTTP, Memory: c.Memory, Incarnation: c.wipes[id], Join: c.wipes[id] > 0}
 	cfg.DiskSpace = func() (free, total uint64) {
 		if _, low := c.LowDisks.Load(id); low {
 			return 200 << 20, 100 << 30
@@ -197,7 +198,7 @@ func (c *Cluster) StartOn(id message.NodeID, l net.Listener) *node.Node {
 // Peers returns the addresses of the running nodes.
 func (c *Cluster) Peers() (all []message.Node) {
 	for id := range c.Nodes {
-		all = append(all, message.Node{ID: id, Address: c.Address(id)})
+		all = append(all, message.Node{ID: id, Address: c.Address(id), Incarnation: c.wipes[id]})
 	}
 	return all
 }

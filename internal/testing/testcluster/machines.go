@@ -2,6 +2,7 @@ package testcluster
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io/fs"
 	"maps"
@@ -108,6 +109,15 @@ func (c *Cluster) Restart(id message.NodeID) *node.Node {
 	n := c.StartOn(id, Must[net.Listener](c.T)(host.Listen(nodePort)))
 	c.Announce()
 	return n
+}
+
+// Wipe replaces the disk of a stopped node, and has a running one record that, as `revive --wipe` does. It may be repeated after an error.
+func (c *Cluster) Wipe(ctx context.Context, id message.NodeID) error {
+	if err := c.Heap().Change(ctx, message.RETIRE, message.Node{ID: id, Incarnation: c.wipes[id] + 1}); err != nil {
+		return err
+	}
+	c.wipes[id]++
+	return os.RemoveAll(c.Dir(id))
 }
 
 // Impostor starts a new, empty cluster at the addresses of c, whose nodes must all be stopped. Stop its nodes before restarting c's.
