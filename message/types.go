@@ -296,6 +296,8 @@ type Settings struct {
 	Learn bool `json:"learn,omitempty"`
 	// Packed is set if companies with the same owners are filled one after another. Otherwise new data is spread over all of them.
 	Packed bool `json:"packed,omitempty"`
+	// Thresholds is zero except in dmalloc's own tests.
+	Thresholds Thresholds `json:"thresholds,omitzero"`
 }
 
 const (

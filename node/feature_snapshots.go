@@ -14,7 +14,7 @@ func (n *Node) newSnapshots() *snapshots.Service {
 	return snapshots.New(host{n}, snapshots.Config{
 		Reserve: logReserve, FreeSpace: n.freeSpace, HeapBytes: cmp.Or(n.cfg.Memory, n.cfg.Settings.Memory),
 		Open: n.open.Load, Admitted: n.startRecorded, Started: n.started, Now: n.now, RefreshDirectory: n.refreshDirectory, FreshDirectory: n.freshDirectory,
-		Seeds: n.snapshotSeeds, SeedReady: n.wakeReconciler,
+		Seeds: n.snapshotSeeds, SeedReady: n.wakeReconciler, Thresholds: n.cfg.Settings.Thresholds,
 	})
 }
 

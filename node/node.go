@@ -367,7 +367,7 @@ func (n *Node) startReplica(s owner.Assignment) error {
 		if c := initial.Company(s.Company); c != nil {
 			cfg = company.Config{ID: c.ID, Base: c.Base, Limit: c.Limit, Capacity: c.Capacity}
 		}
-		cfg.Arena, cfg.Cluster = n.arena(), n.cfg.Settings.Cluster
+		cfg.Arena, cfg.Cluster, cfg.Thresholds = n.arena(), n.cfg.Settings.Cluster, &n.cfg.Settings.Thresholds
 		state = owner.NewHeap(cfg)
 	}
 	if n.identity.find(s.Company, s.Replica) == nil {

@@ -49,7 +49,7 @@ func (n *Node) openRegisters() (err error) {
 		Self:    message.Member{Node: n.cfg.ID, Incarnation: n.cfg.Incarnation},
 		Cluster: n.cfg.Settings.Cluster, Dir: filepath.Join(n.cfg.Dir, "registers"), MustExist: n.identity.Registers,
 		Registers: n.directory.Load().Registers, Ask: askFunc(n.askOnce), Refresh: n.refreshDirectoryContext, Log: n.cfg.Log, Disk: &n.disk, Synced: n.stats.RegisterSync.Add,
-		BatchReplies: n.transport.BatchReplies, Stalls: n.stalls, Signing: signing, AwaitConfirm: true,
+		BatchReplies: n.transport.BatchReplies, Stalls: n.stalls, Signing: signing, AwaitConfirm: true, Thresholds: n.cfg.Settings.Thresholds,
 		Moved: func(count uint64) { n.owners.ReportRegisterMove(count) }, // n.owners is not set yet
 	})
 	if err != nil {

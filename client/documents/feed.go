@@ -88,6 +88,7 @@ func (cf *changeFeed) subscribe(w *DocumentWatch, seen []watch.Seen, namespaces 
 		}
 	}
 	cf.watchers[&w.watcher] = true
+	cf.board.Limit = cf.store.Thresholds().WatchBytes
 	cf.board.Join(&w.watcher, seen)
 	cf.startPollers()
 	for _, s := range w.seen {

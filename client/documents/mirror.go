@@ -282,7 +282,7 @@ func (dc *DocumentClient) Unsent(ctx context.Context, ns string) (documents int,
 			return nil
 		}
 		for notes := s.SpaceRange(kv.SpaceNotes); notes.From != nil; {
-			page, err := dc.store.ListRange(ctx, s, notes, kv.ListOptions{Limit: kv.MaxPage})
+			page, err := dc.store.ListRange(ctx, s, notes, kv.ListOptions{Limit: dc.store.PageKeys(kv.MaxPage)})
 			if err != nil {
 				return err
 			}

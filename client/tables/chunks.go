@@ -64,6 +64,8 @@ func chunkKey(s *kv.Schema, m *manifest, i int) []byte {
 	return binary.BigEndian.AppendUint32(append(append([]byte(s.Prefix), kv.SpaceChunks), m.uploadID[:]...), uint32(i))
 }
 
+func chunkSize(st *kv.Store) int { return cmp.Or(st.Thresholds().FileChunkBytes, message.MaxValue) }
+
 // maxChunks is the number of chunk hashes that fit into a manifest.
 const maxChunks = (message.MaxValue - uploadIDSize - 8) / sha256.Size
 
@@ -124,7 +126,7 @@ func (tc *TableClient) load(ctx context.Context, name, key string, from io.Reade
 			}
 			row, err = putValue(ctx, st, s, key, v, kind, ifVersion, ttl)
 			return err
-		case len(first) > message.MaxValue:
+		case len(first) > chunkSize(st) && s.KeyCodec.Content:
 			if begun {
 				return message.Errorf(message.Conflict, "the definition of table %s changed during the upload; send the value again", name)
 			}
@@ -163,7 +165,7 @@ func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, fro
 			_ = deleteUnreferencedChunks(cleanup, st, s, stored, &m)
 		}
 	}()
-	whole, chunk := sha256.New(), make([]byte, message.MaxValue)
+	whole, chunk := sha256.New(), make([]byte, chunkSize(st))
 	for more := true; more; {
 		n, err := io.ReadFull(from, chunk)
 		if more = err == nil; err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {

@@ -132,7 +132,7 @@ func unreferenced(ctx context.Context, st *kv.Store, s *kv.Schema, chunks []mess
 // exists during the whole call.
 func scanSpace(ctx context.Context, st *kv.Store, s *kv.Schema, space byte, keep func(message.Row) bool) (all []message.Row, err error) {
 	for r := s.SpaceRange(space); r.From != nil; {
-		page, err := st.ListRange(ctx, s, r, kv.ListOptions{Limit: kv.MaxPage})
+		page, err := st.ListRange(ctx, s, r, kv.ListOptions{Limit: st.PageKeys(kv.MaxPage)})
 		if err != nil {
 			return nil, err
 		}

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -35,6 +36,7 @@ type bulkWriter struct {
 	ctx          context.Context
 	batchTimeout time.Duration
 	batches      map[message.CompanyID]*batch
+	keys         int // of a full batch
 	size         int // of a full batch, in bytes
 	senders      sync.WaitGroup
 	*outcome
@@ -50,7 +52,7 @@ type batch struct {
 // newBulkWriter returns a writer whose batches may each take up to patience. It must be closed.
 func newBulkWriter(ctx context.Context, st *kv.Store, s *kv.Schema, batchTimeout time.Duration, out *outcome) *bulkWriter {
 	return &bulkWriter{outcome: out, st: st, schema: s, routes: s, ctx: ctx, batchTimeout: batchTimeout, batches: map[message.CompanyID]*batch{},
-		size: min(bulkBytes, bulkMemory/(len(st.Directory().Companies)-1))}
+		keys: cmp.Or(st.Thresholds().BatchKeys, bulkItems), size: min(bulkBytes, bulkMemory/(len(st.Directory().Companies)-1))}
 }
 
 // Put copies a row into a batch. It returns the first error of any earlier batch.
@@ -72,7 +74,7 @@ func (w *bulkWriter) Put(r tablefile.Row) error {
 	at := len(b.data)
 	b.data = append(append(b.data, x.Key...), x.Data...)
 	x.Key, x.Data = b.data[at:at+len(x.Key)], b.data[at+len(x.Key):]
-	if b.items = append(b.items, x); len(b.items) == bulkItems || len(b.data) >= w.size {
+	if b.items = append(b.items, x); len(b.items) == w.keys || len(b.data) >= w.size {
 		w.flush(c, b)
 	}
 	return w.err()

@@ -66,6 +66,7 @@ func (h *Hub) retain(s *kv.Schema) *table {
 	if t == nil {
 		if h.tables == nil {
 			h.tables, h.pollers, h.reads = map[string]*table{}, map[message.CompanyID]*poller{}, make(chan struct{}, maxReads)
+			h.board.Limit = h.store.Thresholds().WatchBytes
 		}
 		t = &table{id: s.Prefix, name: s.Name, watches: map[*Watch]bool{}, notifiers: map[string]map[*Notifier]bool{}}
 		t.ctx, t.cancel = context.WithCancel(context.Background())

@@ -116,7 +116,7 @@ func (w *Watch) listRange(ctx context.Context, r fanout.Range) (rows []*fanout.C
 	h := w.hub
 	var page kv.Page
 	err = w.withSchema(ctx, func(s *kv.Schema) (err error) {
-		page, err = h.store.ListRange(ctx, s, kv.Range{From: []byte(r.From), Before: []byte(r.Before)}, kv.ListOptions{Limit: w.rowsPerPage, Values: true})
+		page, err = h.store.ListRange(ctx, s, kv.Range{From: []byte(r.From), Before: []byte(r.Before)}, kv.ListOptions{Limit: h.store.PageKeys(w.rowsPerPage), Values: true})
 		return err
 	})
 	if err != nil {

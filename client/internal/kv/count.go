@@ -79,11 +79,11 @@ func (st *Store) countInParts(ctx context.Context, s *Schema, r Range) (n uint64
 	for r.From != nil && err == nil {
 		if st.InTx(ctx) { // only a listing knows which of the transaction's own changes add or remove a key
 			var page Page
-			page, err = st.ListRange(ctx, s, r, ListOptions{Limit: MaxPage})
+			page, err = st.ListRange(ctx, s, r, ListOptions{Limit: st.PageKeys(MaxPage)})
 			n, r.From = n+uint64(len(page.Rows)), page.Next
 		} else {
 			var t Tally
-			t, err = st.TallyFirst(ctx, s, r, countBatch)
+			t, err = st.TallyFirst(ctx, s, r, st.PageKeys(countBatch))
 			n, r.From = n+t.Count, t.Next
 		}
 		wait.Report(ctx, "%d keys counted", n)

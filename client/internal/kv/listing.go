@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sort"
@@ -29,6 +30,12 @@ const (
 	// MaxPageBytes is the largest size of the values on one page of a listing, as they are stored.
 	MaxPageBytes = 4 << 20
 )
+
+// Thresholds returns the cluster's thresholds, which the caller must not change.
+func (st *Store) Thresholds() *message.Thresholds { return &st.Directory().Settings.Thresholds }
+
+// PageKeys returns the number of keys for one step through a range: usual, unless a test has lowered it.
+func (st *Store) PageKeys(usual int) int { return min(usual, cmp.Or(st.Thresholds().PageKeys, usual)) }
 
 // ListOptions selects the size and the contents of a page.
 type ListOptions struct {

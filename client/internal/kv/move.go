@@ -40,7 +40,7 @@ func (st *Store) RepairIn(ctx context.Context, t *message.Table, c message.Compa
 }
 
 func (st *Store) mover(ctx context.Context, t *message.Table) *slots.Mover {
-	return &slots.Mover{Cluster: moverClient{st, proofs.WithoutReceipts(ctx)}, Table: t}
+	return &slots.Mover{Cluster: moverClient{st, proofs.WithoutReceipts(ctx)}, Table: t, BatchKeys: uint64(st.Thresholds().MoveKeys)}
 }
 
 // moverClient is a Store as a slots.Cluster.

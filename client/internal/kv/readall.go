@@ -69,7 +69,7 @@ func (st *Store) ReadAll(ctx context.Context, s *Schema, patience time.Duration,
 func (st *Store) readSnapshot(ctx context.Context, s *Schema, sink RowSink) error {
 	sink.Reset()
 	for r := s.SpaceRange(SpaceKeys); r.From != nil; {
-		page, err := st.ListRange(ctx, s, r, ListOptions{Limit: MaxPage, Values: true})
+		page, err := st.ListRange(ctx, s, r, ListOptions{Limit: st.PageKeys(MaxPage), Values: true})
 		if err == nil {
 			err = sink.Add(page.Rows)
 		}

@@ -13,7 +13,7 @@ func (tx *Tx) RemoveRange(ctx context.Context, s *Schema, r Range, check func(me
 	var keys [][]byte
 	items, counted := map[message.CompanyID]int{}, 0
 	for r.From != nil {
-		page, err := tx.store.ListRange(ctx, s, r, ListOptions{Limit: MaxPage})
+		page, err := tx.store.ListRange(ctx, s, r, ListOptions{Limit: tx.store.PageKeys(MaxPage)})
 		if err != nil {
 			return 0, err
 		}

@@ -70,7 +70,7 @@ func (x *removal) run(ctx context.Context, r Range) error {
 		return x.removeListed(ctx, r)
 	}
 	for r.From != nil {
-		t, err := x.st.TallyFirst(ctx, x.schema, r, message.MaxItems)
+		t, err := x.st.TallyFirst(ctx, x.schema, r, x.st.PageKeys(message.MaxItems))
 		if err != nil {
 			return err
 		}
@@ -127,7 +127,7 @@ func (x *removal) count(ctx context.Context, n uint64) {
 
 // removeListed removes a range page by page, with one item for each key.
 func (x *removal) removeListed(ctx context.Context, r Range) error {
-	for limit := MaxPage; r.From != nil; {
+	for limit := x.st.PageKeys(MaxPage); r.From != nil; {
 		page, err := x.st.ListRange(ctx, x.schema, r, ListOptions{Limit: limit})
 		if err != nil {
 			return err
@@ -149,7 +149,7 @@ func (x *removal) removeListed(ctx context.Context, r Range) error {
 			return err
 		}
 		if complete {
-			r.From, limit = page.Next, min(2*limit, MaxPage)
+			r.From, limit = page.Next, min(2*limit, x.st.PageKeys(MaxPage))
 		} else { // a smaller page is less likely to change before it is removed
 			r.From, limit = page.Rows[0].Key, max(limit/2, 1)
 		}
@@ -180,7 +180,7 @@ func (x *removal) removePage(ctx context.Context, rows []message.Row) (complete 
 	}
 	var left atomic.Bool
 	err = wait.Each(slices.Collect(maps.Keys(parts)), func(c message.CompanyID) error {
-		for batch := range slices.Chunk(parts[c], keysPerRemoval) {
+		for batch := range slices.Chunk(parts[c], cmp.Or(x.st.Thresholds().BatchKeys, keysPerRemoval)) {
 			complete, err := x.removeBatch(ctx, c, x.dropItems(batch...))
 			if err != nil || !complete {
 				left.Store(true)

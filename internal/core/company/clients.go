@@ -41,18 +41,19 @@ type clients struct {
 	replyCount int                                // over all clients
 
 	format7 bool // an entry of format 7 was applied, so evictions are recorded
+	limit   int  // replaces MaxClients once they are
 	evicted evicted.Set
 }
 
-func newClients() clients {
-	return clients{byID: map[message.ClientID]*list.Element{}, lru: list.New()}
+func newClients(limit int) clients {
+	return clients{byID: map[message.ClientID]*list.Element{}, lru: list.New(), limit: limit}
 }
 
 // touch marks a client as most recently used, adding it if necessary, and returns its window for writing.
 func (s *clients) touch(id message.ClientID, clock uint64) *replyWindow {
 	e, ok := s.byID[id]
 	if !ok {
-		if len(s.byID) >= MaxClients {
+		if len(s.byID) >= MaxClients || s.format7 && len(s.byID) >= s.limit {
 			s.evict(s.lru.Front(), clock)
 		}
 		e = s.lru.PushBack(&client{id: id, w: &replyWindow{gen: s.gen}, since: s.evicted.Replies})

@@ -37,7 +37,7 @@ const (
 
 // gapLimit is the free space in the arenas at which a pass is due.
 func (c *Company) gapLimit() uint64 {
-	return max(arenaSize, c.InTables()/gapShare)
+	return cmp.Or(uint64(c.thresholds.CompactionBytes), max(arenaSize, c.InTables()/gapShare))
 }
 
 // NeedsCompaction reports, in constant time, whether the leader should begin a pass.
@@ -50,7 +50,10 @@ func (c *Company) NeedsCompaction() bool {
 func Compaction(view func(func(*Company))) iter.Seq[*message.Message] {
 	return func(yield func(*message.Message) bool) {
 		var gaps int // bounds the trimming while writers keep leaving new gaps
-		view(func(c *Company) { gaps = c.tables.space.Len() })
+		var step uint32
+		view(func(c *Company) {
+			gaps, step = c.tables.space.Len(), cmp.Or(uint32(c.thresholds.CompactionBytes), stepBytes)
+		})
 		holds := func(condition func(*Company) bool) (ok bool) {
 			view(func(c *Company) { ok = condition(c) })
 			return ok
@@ -65,7 +68,7 @@ func Compaction(view func(func(*Company))) iter.Seq[*message.Message] {
 		}
 		for all := listSmallValues(view); len(all) > 0; {
 			m := message.New(message.COMPACT)
-			for size := uint32(0); size < stepBytes && len(all) > 0; all = all[1:] {
+			for size := uint32(0); size < step && len(all) > 0; all = all[1:] {
 				m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.CheckKey, Key: []byte(all[0].key)})
 				size += all[0].storedSize
 			}

@@ -1,7 +1,10 @@
 package company
 
 import (
+	"cmp"
+
 	"dmalloc/block"
+	"dmalloc/internal/core/company/keytree"
 	"dmalloc/internal/core/company/ordered"
 	"dmalloc/internal/core/company/pagestore"
 	"dmalloc/internal/core/leases"
@@ -22,6 +25,8 @@ type Config struct {
 	Capacity uint64          // bytes that may be backed here, until CAPACITY changes it; at most the size of the window
 	Arena    pagestore.Arena // where this owner stores the pages; nil means the Go heap
 	Cluster  string          // the cluster's ID, which appears in receipts
+
+	Thresholds *message.Thresholds // nil means the defaults; a pointer, because each request copies the Config
 }
 
 // WithDefaults fills in the window, and trims it to whole pages and to the largest size that a company can address.
@@ -54,9 +59,10 @@ func (f Config) firstAddr() message.Addr { return f.Limit - message.Addr(f.windo
 
 // Company is the complete state of one shard.
 type Company struct {
-	cfg   Config
-	index uint64 // the last applied entry
-	clock uint64 // logical clock in milliseconds: the sum of the elapsed times in the entries
+	cfg        Config
+	thresholds message.Thresholds
+	index      uint64 // the last applied entry
+	clock      uint64 // logical clock in milliseconds: the sum of the elapsed times in the entries
 
 	space      *block.Space
 	records    ordered.Tree[record]   // by address
@@ -99,8 +105,10 @@ type leaderInfo struct {
 // New returns an empty company.
 func New(cfg Config) *Company {
 	cfg = cfg.WithDefaults()
+	thresholds := cmp.Or(cfg.Thresholds, new(message.Thresholds))
 	return &Company{
 		cfg:        cfg,
+		thresholds: *thresholds,
 		space:      block.New(cfg.firstAddr(), cfg.Limit),
 		records:    ordered.New(recordLess),
 		links:      ordered.New(linkAddrLess),
@@ -110,11 +118,11 @@ func New(cfg Config) *Company {
 		maps:       newMaps(),
 		runs:       ordered.New(runLess),
 		settled:    ordered.New(settledLess),
-		clients:    newClients(),
+		clients:    newClients(cmp.Or(thresholds.RetryRecords, MaxClients)),
 		ended:      newEnded(),
 		leader:     leaderInfo{node: message.NoNode},
 		tags:       newTags(),
-		tables:     newTables(cfg),
+		tables:     newTables(cfg, keytree.New(thresholds.TreeFanout, thresholds.KeyChunkBytes)),
 		prepared:   ordered.New(preparedLess),
 		pageLocks:  ordered.New(pageLockLess),
 		decided:    ordered.New(decisionLess),

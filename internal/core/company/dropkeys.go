@@ -1,6 +1,7 @@
 package company
 
 import (
+	"cmp"
 	"slices"
 
 	"dmalloc/internal/core/company/keytree"
@@ -31,6 +32,7 @@ func (c *Company) dropKeys(e *entry, m *message.Message, x *message.Item) Result
 		maxKeyBytes = dropKeyBytes
 		e.Keys = slices.Grow(e.Keys, int(min(c.tables.keys.Count(x.Key, x.Last), message.MaxItems)))
 	}
+	maxKeyBytes = cmp.Or(uint64(c.thresholds.DropKeyBytes), maxKeyBytes)
 	deleted, values := c.tables.keys.DeleteFirst(x.Key, x.Last, maxKeyBytes, func(key []byte, k keytree.Entry) {
 		if c.tables.keyBytes -= keyCost(key); !quiet {
 			e.Keys = append(e.Keys, KeyChange{Key: string(key), Before: k.Version})

@@ -1,6 +1,7 @@
 package company
 
 import (
+	"cmp"
 	"slices"
 
 	"dmalloc/internal/core/company/keytree"
@@ -117,8 +118,10 @@ func (c *Company) applyTime(e *entry, m *message.Message, items []message.Item) 
 	return refused
 }
 
+func (c *Company) reapBatch() int { return cmp.Or(c.thresholds.ReapKeys, message.ReapBatch) }
+
 func (c *Company) removeOverdue(e *entry, items []message.Item) *Result {
-	budget := message.ReapBatch // for ranges; single keys are bounded by the number of items
+	budget := c.reapBatch() // for ranges; single keys are bounded by the number of items
 	for i := range items {
 		due := c.overdueIn(&items[i], e.now, budget)
 		for _, key := range due {
@@ -174,7 +177,7 @@ func (c *Company) reap(e *entry, m *message.Message) (r Result) {
 // Reaps returns up to limit REAP requests for the keys that are overdue at now, earliest first. It omits the keys that a
 // prepared transaction keeps.
 func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message) {
-	maxKeys := limit * message.ReapBatch
+	maxKeys := limit * c.reapBatch()
 	if c.hold.token != 0 {
 		if c.hold.until == 0 {
 			return nil
@@ -186,7 +189,7 @@ func (c *Company) Reaps(now uint64, limit int) (reaps []*message.Message) {
 		switch {
 		case c.pinnedBy(string(key)) != nil:
 			return true
-		case n%message.ReapBatch == 0:
+		case n%c.reapBatch() == 0:
 			reaps = append(reaps, message.New(message.REAP))
 		}
 		m := reaps[len(reaps)-1]

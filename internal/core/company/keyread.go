@@ -52,7 +52,7 @@ func (c *Company) scan(m *message.Message) *message.Message {
 	var stop []byte
 	if message.ScanMode(m.Value) != message.ScanTotal {
 		read := func(at message.Addr, value []byte) { c.pages.ReadAt(c.off(at), value) }
-		stop = keytree.Scan(keytree.Source{Range: c.tables.keys.Range, Read: read}, m, x, a)
+		stop = keytree.Scan(keytree.Source{Range: c.tables.keys.Range, Read: read, MaxRows: uint64(c.thresholds.ReplyRows)}, m, x, a)
 	} else if refused := c.checkKeyLocks(m, x); refused != nil && m.Size != 0 {
 		refused.Index = c.index
 		return refused.Answer(m)
@@ -101,5 +101,5 @@ func (c *Company) ViewKeys(x *message.Item) (*KeyView, *Result) {
 	if refused := c.checkKeyLocks(new(message.Message), x); refused != nil {
 		return nil, refused
 	}
-	return keytree.NewView(c.tables.keys.Snapshot(), x.Key, x.Last, c.pages.Snapshot(), c.cfg.Base), nil
+	return keytree.NewView(c.tables.keys.Snapshot(), x.Key, x.Last, c.pages.Snapshot(), c.cfg.Base, c.thresholds.ReplyRows), nil
 }

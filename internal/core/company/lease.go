@@ -255,10 +255,7 @@ func (c *Company) AllLeases() []leases.Lease {
 
 // leaseList serves LEASES. The reply's Value and Token are the address and token at which to continue, or 0 at the end.
 func (c *Company) leaseList(m *message.Message) *message.Message {
-	n := m.Value
-	if n == 0 || n > MaxTable {
-		n = MaxTable
-	}
+	n := c.rowLimit(m.Value)
 	all := c.Leases(m.Address, m.Token, int(n)+1)
 	x := Result{Index: c.index}
 	if uint64(len(all)) > n {

@@ -1,6 +1,7 @@
 package company
 
 import (
+	"cmp"
 	"encoding/json"
 
 	"dmalloc/internal/core/company/ordered"
@@ -61,14 +62,16 @@ func (c *Company) dump(m *message.Message) *message.Message {
 	return a
 }
 
+// rowLimit returns the most rows for the reply to a TABLE or LEASES that asks for n.
+func (c *Company) rowLimit(n uint64) uint64 {
+	return min(cmp.Or(n, MaxTable), cmp.Or(uint64(c.thresholds.ReplyRows), MaxTable))
+}
+
 // table lists the allocations whose home is here, starting at Address. It returns at most Value of them (0 and more than
 // MaxTable mean MaxTable), and fewer if they do not fit into a message. Value in the reply is the address at which the
 // list continues, or 0 at its end.
 func (c *Company) table(m *message.Message) *message.Message {
-	limit := m.Value
-	if limit == 0 || limit > MaxTable {
-		limit = MaxTable
-	}
+	limit := c.rowLimit(m.Value)
 	x := Result{Index: c.index}
 	data := []byte{'['}
 	c.ascend(m.Address, func(r record) bool {

@@ -60,8 +60,8 @@ type tables struct {
 	arenaBytes uint64 // the size of all arenas
 }
 
-func newTables(cfg Config) tables {
-	t := tables{keys: keytree.New(), space: block.New(cfg.firstAddr(), cfg.Limit), locks: ordered.New(keyLockLess), ranges: ordered.New(keyLockLess)}
+func newTables(cfg Config, keys *keytree.Tree) tables {
+	t := tables{keys: keys, space: block.New(cfg.firstAddr(), cfg.Limit), locks: ordered.New(keyLockLess), ranges: ordered.New(keyLockLess)}
 	if n := cfg.windowSize(); n > 0 {
 		_ = t.space.TakeAt(block.Extent{Addr: cfg.firstAddr(), Size: n &^ (message.Alignment - 1)}) // there are no arenas yet
 	}

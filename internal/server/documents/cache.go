@@ -62,7 +62,7 @@ func (s *Service) cacheFor(r *owner.Replica) *cache {
 		s.mu.Unlock()
 		return old
 	}
-	c := &cache{s: s, r: r, feed: &feed{}}
+	c := &cache{s: s, r: r, feed: &feed{limits: s.feeds.limits}}
 	s.caches[r.ID] = c
 	s.used.Store(true)
 	s.mu.Unlock()
@@ -268,7 +268,7 @@ func (c *cache) reset() {
 	c.feed.closed = true
 	c.feed.notify()
 	c.feed.mu.Unlock()
-	c.feed = &feed{}
+	c.feed = &feed{limits: c.s.feeds.limits}
 	c.retryQueued()
 }
 

@@ -1,6 +1,7 @@
 package documents
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"sort"
@@ -29,17 +30,22 @@ const (
 //
 // An unwatched company has no feed, and its entries cost one atomic load.
 type feedTable struct {
+	limits    feedLimits
 	slots     chan struct{}
 	byCompany atomic.Pointer[map[message.CompanyID]*feed] // copy-on-write; nil if there are no feeds
 
 	mu sync.Mutex // serializes updates of byCompany
 }
 
+// feedLimits replaces the constants for the size of a feed, and for that of one edit or value in it. A zero field keeps them.
+type feedLimits struct{ bytes, valueBytes int }
+
 // feed buffers the recent key changes of one company. A cursor is the index of the last entry that a watcher has seen.
 type feed struct {
 	// generation is the only one whose entries the feed takes. A restore or recovery replaces the company's state without a log
 	// entry, so a feed that continued into the next generation would hide those changes.
 	generation uint64
+	limits     feedLimits
 
 	mu         sync.Mutex // guards what follows
 	begin      uint64     // all changes after this index are in rows
@@ -65,7 +71,9 @@ type feedChange struct {
 
 func (x *feedChange) size() int { return len(x.row) + len(x.full) + feedRowOverhead }
 
-func newFeedTable() *feedTable { return &feedTable{slots: make(chan struct{}, maxPolls)} }
+func newFeedTable(limits feedLimits) *feedTable {
+	return &feedTable{limits: limits, slots: make(chan struct{}, maxPolls)}
+}
 
 func (s *feedTable) get(id message.CompanyID) *feed {
 	if all := s.byCompany.Load(); all != nil {
@@ -102,7 +110,7 @@ func (s *feedTable) subscribe(r *owner.Replica) *feed {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if f = s.get(r.ID); f == nil || f.generation != r.Generation {
-			f = &feed{generation: r.Generation}
+			f = &feed{generation: r.Generation, limits: s.limits}
 			f.mu.Lock() // until begin is set
 			defer f.mu.Unlock()
 			s.replace(r.ID, f)
@@ -165,7 +173,7 @@ func (f *feed) recordEntry(a *company.Applied) {
 	}
 	for _, k := range a.Keys {
 		r := message.FeedRow{Key: []byte(k.Key), Index: a.Index, Version: k.Version, Before: k.Before, Cause: k.Cause}
-		if len(k.Edit) <= maxFeedEdit {
+		if len(k.Edit) <= cmp.Or(f.limits.valueBytes, maxFeedEdit) {
 			r.Edit = k.Edit
 		}
 		f.push(&r, f.rowWithValue(r, &k))
@@ -180,7 +188,7 @@ func (f *feed) push(r *message.FeedRow, full []byte) {
 	x := feedChange{r.Index, string(r.Key[:min(len(r.Key), message.TableID)]), message.AppendFeedRow(nil, r), full}
 	f.rows = append(f.rows, x)
 	f.bytes += x.size()
-	for f.bytes > maxFeedBytes {
+	for f.bytes > cmp.Or(f.limits.bytes, maxFeedBytes) {
 		f.begin, f.renewals = f.rows[0].index, nil
 		f.bytes -= f.rows[0].size()
 		f.rows[0] = feedChange{}
@@ -193,7 +201,7 @@ func (f *feed) recordLive(r *message.FeedRow) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.last = max(f.last, r.Index)
-	if len(r.Edit) > maxFeedEdit {
+	if len(r.Edit) > cmp.Or(f.limits.valueBytes, maxFeedEdit) {
 		r.Edit = nil
 	}
 	f.push(r, nil)

@@ -62,7 +62,7 @@ func countFeed(t *testing.T, f *feed, tables []string) (count int) {
 
 // An entry of an unwatched company costs one atomic load.
 func BenchmarkUnwatched(b *testing.B) {
-	s := newFeedTable()
+	s := newFeedTable(feedLimits{})
 	a := &company.Applied{Index: 7, Keys: []company.KeyChange{{Key: "12345678a", Version: 7}}}
 	b.ReportAllocs()
 	for b.Loop() {

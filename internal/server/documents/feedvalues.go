@@ -1,6 +1,7 @@
 package documents
 
 import (
+	"cmp"
 	"maps"
 	"time"
 
@@ -41,7 +42,7 @@ func (f *feed) rowWithValue(r message.FeedRow, k *company.KeyChange) []byte {
 		return nil
 	}
 	v := message.FeedValue{Kind: k.Kind, Deadline: k.Deadline, Size: uint64(len(k.Value))}
-	if len(k.Value) <= maxFeedValue {
+	if len(k.Value) <= cmp.Or(f.limits.valueBytes, maxFeedValue) {
 		v.Data = k.Value
 	}
 	r.Edit = message.AppendFeedValue(nil, &v)

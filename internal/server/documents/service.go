@@ -54,11 +54,13 @@ type Config struct {
 	Pagers []message.PagerHost
 	// Dial connects to them. nil means TCP.
 	Dial mirror.Dialer
+	// Thresholds are those of the cluster's settings.
+	Thresholds message.Thresholds
 }
 
 // New returns the document service of a node.
 func New(host service.Host, cfg Config) *Service {
-	feeds := newFeedTable()
+	feeds := newFeedTable(feedLimits{cfg.Thresholds.FeedBytes, cfg.Thresholds.FeedValueBytes})
 	return &Service{host: host, cfg: cfg, feeds: feeds, mirrors: &mirrorManager{host: host, cfg: cfg, feeds: feeds, tasks: map[mirrorKey]*mirrorTask{}},
 		memoryLimit: maxCachedBytes, wake: make(chan struct{}, 1), caches: map[message.CompanyID]*cache{}, inFlight: map[changeGroup]int{},
 		demand: map[message.CompanyID]uint64{}}

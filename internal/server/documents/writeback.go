@@ -1,6 +1,7 @@
 package documents
 
 import (
+	"cmp"
 	"math"
 	"time"
 
@@ -51,7 +52,7 @@ func (c *cache) startWriteBack() {
 		q.Reserve = versionBatch
 	}
 	var sent int
-	m.Data, sent = c.set.NextWriteBack(maxWriteBackBytes)
+	m.Data, sent = c.set.NextWriteBack(cmp.Or(c.s.cfg.Thresholds.WriteBackBytes, maxWriteBackBytes))
 	if sent == 0 && q.Reserve == 0 {
 		return
 	}

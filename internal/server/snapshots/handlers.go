@@ -182,7 +182,7 @@ func (s *Service) handleFetch(m *message.Message, reply service.Reply) {
 				break
 			}
 			answer.Data = image.AppendPiece(answer.Data, p)
-			if answer.Value++; time.Since(begin) > fetchBudget {
+			if answer.Value++; time.Since(begin) > fetchBudget || answer.Value == uint64(s.cfg.Thresholds.FetchChunks) {
 				break
 			}
 		}

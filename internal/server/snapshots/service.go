@@ -56,6 +56,8 @@ type Service struct {
 
 // Config is what the service needs from its node besides [service.Host]. All functions are required.
 type Config struct {
+	// Thresholds are those of the cluster's settings.
+	Thresholds message.Thresholds
 	// Reserve is the number of bytes of the disk that the store leaves free for the log.
 	Reserve uint64
 	// FreeSpace returns the number of free bytes on the disk.
@@ -118,7 +120,7 @@ func (s *Service) openStore() (*chunkstore.Store, error) {
 		return s.opened, nil
 	}
 	st, err := chunkstore.Open(chunkstore.Config{Dir: filepath.Join(s.host.Dir(), storeDir), ReservedBytes: s.cfg.Reserve, Free: s.cfg.FreeSpace,
-		HeapBytes: s.cfg.HeapBytes, Work: &s.work})
+		HeapBytes: s.cfg.HeapBytes, Work: &s.work, PackSize: uint64(s.cfg.Thresholds.PackBytes), MinReclaim: uint64(s.cfg.Thresholds.PackBytes)})
 	if err != nil {
 		return nil, fmt.Errorf("node %s: %w", s.host.ID(), err)
 	}

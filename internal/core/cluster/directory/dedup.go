@@ -169,6 +169,9 @@ func (s *State) applyOnce(index uint64, m *message.Message, apply func() company
 	a := &storedReply{Client: m.Client, Seq: m.Seq, Clock: s.dedup.Clock, Index: index, Basis: b, Key: m.Attempt.Key, Attempt: m.Attempt.ID,
 		Code: uint8(r.Code), Value: r.Value, Token: r.Token, Text: []byte(r.Text), Data: bytes.Clone(r.Data)}
 	s.dedup.add(a)
+	if limit := s.d.Settings.Thresholds.RetryRecords; limit > 0 && s.dedup.extended && len(s.dedup.Answers) > limit {
+		s.dedup.evict()
+	}
 	return a.result(s.d)
 }
 

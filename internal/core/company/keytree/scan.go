@@ -21,6 +21,8 @@ const (
 type Source struct {
 	Range func(from, before []byte, f func(key []byte, e Entry) bool) // like [Tree.Range]
 	Read  func(at message.Addr, value []byte)
+
+	MaxRows uint64 // ends a reply as its size would; 0 means no limit
 }
 
 // read returns a value in the memory of buffer.
@@ -61,7 +63,7 @@ func (s Source) listRows(a *message.Message, x *message.Item, mode message.ScanM
 	var value []byte
 	last := bytes.Clone(x.Key)
 	s.Range(x.Key, x.Last, func(key []byte, e Entry) bool {
-		if count == x.Size || count > 1 && len(a.Data) > scanBytes {
+		if count == x.Size || count > 1 && (len(a.Data) > scanBytes || count == s.MaxRows) {
 			stop = after(last)
 			return false
 		}
@@ -110,9 +112,10 @@ type View struct {
 }
 
 // NewView returns a view of [from, before) in a snapshot of the keys. pages has the values, and begins at the address base.
-func NewView(keys *Tree, from, before []byte, pages *pagestore.Snapshot, base message.Addr) *View {
+// maxRows is as in Source.
+func NewView(keys *Tree, from, before []byte, pages *pagestore.Snapshot, base message.Addr, maxRows int) *View {
 	read := func(at message.Addr, value []byte) { pages.ReadAt(uint64(at-base), value) }
-	return &View{bytes.Clone(from), bytes.Clone(before), Source{keys.Range, read}, pages}
+	return &View{bytes.Clone(from), bytes.Clone(before), Source{keys.Range, read, uint64(maxRows)}, pages}
 }
 
 // Rows encodes the next rows, starting at a key, as for message.ScanValues. more reports that others follow.
@@ -121,14 +124,16 @@ func (v *View) Rows(from []byte) (rows []byte, more bool) {
 		from = v.from
 	}
 	var value []byte
+	var count uint64
 	v.source.Range(from, v.before, func(key []byte, e Entry) bool {
-		if more = len(rows) > 0 && uint64(len(rows))+e.Size() > viewBytes; more {
+		if more = count > 0 && (uint64(len(rows))+e.Size() > viewBytes || count == v.source.MaxRows); more {
 			return false
 		}
 		r := e.Row(key)
 		value = v.source.read(value, e)
 		r.Value = value
 		rows = message.AppendScanRow(rows, message.ScanValues, &r)
+		count++
 		return true
 	})
 	return rows, more

@@ -2,16 +2,14 @@ package keytree
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"dmalloc/message"
 )
 
-const (
-	maxKeys   = 64          // a node is split when it has this many keys
-	minKeys   = maxKeys / 4 // and merged with a neighbour when a deletion leaves it with fewer,
-	mergeKeys = maxKeys - 8 // or leaves the two with at most this many
-)
+// maxKeys is the default fan-out, and the largest.
+const maxKeys = 64
 
 // node is a leaf, which has an entry for each key, or an inner node, whose key i is where the range of child i begins.
 type node struct {
@@ -89,7 +87,14 @@ type Tree struct {
 	len, bytes int
 	version
 	found position // of the last FindForPut; zero once keys have been added or removed since
+
+	fanout     int    // a node is split when it has this many keys
+	chunkBytes uint64 // the average size of a leaf chunk: see leafBytes
 }
+
+// A node is merged with a neighbour when a deletion leaves it with fewer than minKeys, or leaves the two with at most mergeKeys.
+func (t *Tree) minKeys() int   { return max(2, t.fanout/4) }
+func (t *Tree) mergeKeys() int { return t.fanout * 7 / 8 }
 
 // position is where an entry is stored.
 type position struct {
@@ -103,9 +108,9 @@ type version struct {
 	generation uint64
 }
 
-// New returns an empty tree.
-func New() *Tree {
-	t := &Tree{bytes: leafBlockBytes, version: version{origin: new(byte)}}
+// New returns an empty tree with a fan-out from 4 to 64, whose leaf chunks average chunkBytes. 0 selects the default for either.
+func New(fanout, chunkBytes int) *Tree {
+	t := &Tree{bytes: leafBlockBytes, version: version{origin: new(byte)}, fanout: cmp.Or(fanout, maxKeys), chunkBytes: cmp.Or(uint64(chunkBytes), leafBytes)}
 	t.root = t.newLeaf(packed{}, nil)
 	return t
 }
@@ -175,7 +180,7 @@ func (t *Tree) Put(key []byte, e Entry) (old Entry, replaced bool) {
 	}
 	t.found = position{}
 	old, replaced, at := t.put(t.own(&t.root), key, e)
-	if t.root.keys.len() >= maxKeys {
+	if t.root.keys.len() >= t.fanout {
 		t.root = &node{children: []*node{t.root}, generation: t.generation, deadline: t.root.deadline, count: t.len}
 		t.root.keys.insert(0, nil)
 		t.bytes += t.root.bytes()
@@ -189,7 +194,7 @@ func (t *Tree) put(n *node, key []byte, e Entry) (old Entry, replaced bool, at i
 	if !n.isLeaf() {
 		at = n.childFor(key)
 		child, below := t.own(&n.children[at]), 0
-		if old, replaced, below = t.put(child, key, e); child.keys.len() >= maxKeys {
+		if old, replaced, below = t.put(child, key, e); child.keys.len() >= t.fanout {
 			t.split(n, at, below)
 		}
 		if !replaced {
@@ -215,7 +220,7 @@ func (t *Tree) split(parent *node, i, inserted int) {
 	count := full.keys.len()
 	at := count / 2
 	if full.isLeaf() && inserted == count-1 {
-		at = count - minKeys
+		at = count - t.minKeys()
 	}
 	left, right := t.part(full, 0, at), t.part(full, at, count)
 	t.bytes -= parent.bytes() + full.bytes()
@@ -269,9 +274,9 @@ func (t *Tree) removeEntries(n *node, from, to int) {
 
 // mergeIfSparse merges child i, which has lost keys, with a neighbour. A leaf takes the same memory however few keys it has.
 func (t *Tree) mergeIfSparse(parent *node, i int) {
-	if n := parent.children[i].keys.len(); i > 0 && n+parent.children[i-1].keys.len() <= mergeKeys {
+	if n := parent.children[i].keys.len(); i > 0 && n+parent.children[i-1].keys.len() <= t.mergeKeys() {
 		t.merge(parent, i-1)
-	} else if n < minKeys || i+1 < len(parent.children) && n+parent.children[i+1].keys.len() <= mergeKeys {
+	} else if n < t.minKeys() || i+1 < len(parent.children) && n+parent.children[i+1].keys.len() <= t.mergeKeys() {
 		t.merge(parent, min(i, len(parent.children)-2))
 	}
 }
@@ -287,7 +292,7 @@ func (t *Tree) merge(parent *node, i int) {
 	parent.keys.remove(i+1, i+2)
 	parent.children = slices.Delete(parent.children, i+1, i+2)
 	t.bytes += parent.bytes() + left.bytes()
-	if left.keys.len() >= maxKeys {
+	if left.keys.len() >= t.fanout {
 		t.split(parent, i, 0)
 	}
 }

@@ -29,7 +29,7 @@ type model struct {
 }
 
 func newModel(seed uint64) *model {
-	return &model{Tree: New(), want: map[string]Entry{}, random: rand.New(rand.NewPCG(seed, 1))}
+	return &model{Tree: New([]int{0, 0, 4, 9}[seed%4], 0), want: map[string]Entry{}, random: rand.New(rand.NewPCG(seed, 1))}
 }
 
 // key returns key number i. The keys have prefixes of several lengths, and some are prefixes of others.
@@ -166,7 +166,7 @@ func TestTreeMatchesAMap(t *testing.T) {
 
 func TestDeleteFirstEmptiesATree(t *testing.T) {
 	const n = 3 * message.MaxItems
-	tree := New()
+	tree := New(0, 0)
 	for i := range n {
 		tree.Put(userKey(i), Entry{At: message.Addr(16 * (n - i)), Packed: Pack(10, uint64(i))})
 	}
@@ -198,7 +198,7 @@ func TestMemoryPerKey(t *testing.T) {
 		"scattered":                        func(i int) int { return i * 7919 % n },
 		"descending after a leaf is split": func(i int) int { return min(i, maxKeys-2) + min(i/(maxKeys-1), 1)*(n-i) },
 	} {
-		tree, before := New(), heap()
+		tree, before := New(0, 0), heap()
 		for i := range n {
 			tree.Put(userKey(number(i)), Entry{Version: 1})
 		}

@@ -101,7 +101,7 @@ func (b *builder) atBoundary(level int) bool {
 func (b *builder) addRows(from, before []byte) {
 	w := walker{f: func(key []byte, e Entry) bool {
 		b.rows, b.lastKey = AppendRow(b.rows, key, e), append(b.lastKey[:0], key...)
-		if xxhash.Sum64(key)%leafBytes < uint64(len(key)+rowOverhead) || len(b.rows) >= maxLeafBytes {
+		if xxhash.Sum64(key)%b.tree.chunkBytes < uint64(len(key)+rowOverhead) || len(b.rows) >= maxLeafBytes {
 			b.endLeaf(true)
 		}
 		return b.err == nil

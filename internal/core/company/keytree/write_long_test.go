@@ -32,7 +32,7 @@ func TestRootDependsOnlyOnTheKeys(t *testing.T) {
 				}
 			}
 			root := mustWrite(t, frozen, memStore, last)
-			want, rebuilt := m.rows(), New()
+			want, rebuilt := m.rows(), New(0, 0)
 			var stream, read []byte
 			for _, r := range want {
 				rebuilt.Put([]byte(r.key), r.Entry)

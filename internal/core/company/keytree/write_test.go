@@ -60,7 +60,7 @@ func mustWrite(t testing.TB, tree *Tree, sink image.Sink, last *Written) image.N
 func TestWorkDependsOnTheChange(t *testing.T) {
 	slow.Skip(t)
 	for _, n := range []int{2000, 200_000} {
-		tree, memStore, last := New(), image.NewMemStore(), new(Written)
+		tree, memStore, last := New(0, 0), image.NewMemStore(), new(Written)
 		for i := range n {
 			tree.Put(userKey(2*i), Entry{Version: 1})
 		}

@@ -1,6 +1,7 @@
 package logfile
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -63,10 +64,10 @@ const (
 )
 
 // NewJournal replaces the journal at path, which must have been replayed, with an empty one. Its logs must be under the journal's
-// directory. pattern is the same as Options.FillPattern.
-func NewJournal(path string, frame Framer, pattern []byte) (*Journal, error) {
-	j := &Journal{path: path, frame: frame, filler: newFiller(pattern), open: func(f systemFile) logDisk { return diskFile{f} }, maxSize: maxJournalSize,
-		logs: map[string][]*logFile{}, dependents: map[*logFile]bool{}}
+// directory. pattern is the same as Options.FillPattern. A size above maxBytes triggers a checkpoint; 0 means 8 MiB.
+func NewJournal(path string, frame Framer, pattern []byte, maxBytes int) (*Journal, error) {
+	j := &Journal{path: path, frame: frame, filler: newFiller(pattern), open: func(f systemFile) logDisk { return diskFile{f} },
+		maxSize: cmp.Or(int64(maxBytes), maxJournalSize), logs: map[string][]*logFile{}, dependents: map[*logFile]bool{}}
 	return j, j.reset()
 }
 

@@ -41,7 +41,7 @@ func check(t fataler, errs ...error) {
 
 // newJournalWithLogs creates a journal and the given number of logs in dir.
 func newJournalWithLogs(t fataler, dir string, logs int) (*Journal, []vfs.File, []*spyDisk) {
-	j, err := NewJournal(filepath.Join(dir, "journal"), lengthPrefixed, []byte(fillPattern))
+	j, err := NewJournal(filepath.Join(dir, "journal"), lengthPrefixed, []byte(fillPattern), 0)
 	check(t, err)
 	fsys := Wrap(vfs.Default, Options{Log: isLog, FillPattern: []byte(fillPattern), Journal: j})
 	var files []vfs.File

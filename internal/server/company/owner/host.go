@@ -1,6 +1,7 @@
 package owner
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -162,7 +163,7 @@ func Open(cfg Config) (_ *Host, err error) {
 	meter := &catchup.Meter{Report: cfg.Progress}
 	var checked tanlog.Report
 	if cfg.Files == nil {
-		if err := disk.replayJournal(cfg.Journal); err != nil {
+		if err := disk.replayJournal(cfg.Journal, cfg.Settings.Thresholds.JournalBytes); err != nil {
 			return nil, err
 		}
 		checked, err = tanlog.CheckWithProgress(dir, func(bytes uint64) { meter.Advance(catchup.Checking, 0, bytes) }, tanlogPairs(cfg.Leaving)...)
@@ -179,7 +180,7 @@ func Open(cfg Config) (_ *Host, err error) {
 	}
 	h := &Host{cfg: cfg, origin: binary.LittleEndian.Uint64(random[:]) | 1,
 		nodes: map[[2]uint64]message.NodeID{}, unresolvedLeaders: map[message.CompanyID]raftio.LeaderInfo{}, snapshotRequests: make(chan message.CompanyID, message.MaxCompany+1),
-		disk: disk, meter: meter, traffic: &traffic{}, snapshotGap: snapshotGap}
+		disk: disk, meter: meter, traffic: &traffic{}, snapshotGap: cmp.Or(time.Duration(cfg.Settings.Thresholds.RaftIdleMS)*time.Millisecond, snapshotGap)}
 	h.clock.Source = cfg.Uptime
 	h.votes = &voteTracer{report: cfg.OnVote, node: h.nodeOf}
 	h.pacer = newPacer(h)
@@ -196,7 +197,7 @@ func Open(cfg Config) (_ *Host, err error) {
 	shards := uint64(cfg.Settings.Executors)
 	h.nh, err = h.disk.open(cfg.Format(), config.NodeHostConfig{
 		DeploymentID:        cluster,
-		RTTMillisecond:      uint64(dragonboatTick.Milliseconds()),
+		RTTMillisecond:      uint64(h.pacer.ownTick.Milliseconds()),
 		RaftAddress:         target(cfg.Settings.Cluster, cfg.Node, cfg.Incarnation),
 		MaxSendQueueSize:    maxRaftQueue,
 		MaxReceiveQueueSize: maxRaftQueue,

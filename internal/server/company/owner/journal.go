@@ -31,7 +31,7 @@ func isJournalRecord(record []byte) bool {
 
 // replayJournal copies the records that only the journal has into the logs, and starts an empty journal. It must run before the
 // logs are checked.
-func (s *diskGuard) replayJournal(want Journal) error {
+func (s *diskGuard) replayJournal(want Journal, maxBytes int) error {
 	path := filepath.Join(s.dir, journalFile)
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) || want == RequireJournal {
 		into := logfile.Replay{Dir: s.dir, Log: isLog}
@@ -57,7 +57,7 @@ func (s *diskGuard) replayJournal(want Journal) error {
 	} else if want == NoJournal {
 		return nil
 	}
-	j, err := logfile.NewJournal(path, tanlog.AppendRecord, tanlog.FillPattern())
+	j, err := logfile.NewJournal(path, tanlog.AppendRecord, tanlog.FillPattern(), maxBytes)
 	if err != nil {
 		return s.explain("create", path, err)
 	}

@@ -1,6 +1,7 @@
 package owner
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"slices"
@@ -29,6 +30,7 @@ import (
 type pacer struct {
 	h         *Host
 	times     quiesce.Times
+	ownTick   time.Duration // dragonboatTick, except in tests
 	transport atomic.Pointer[raftTransport]
 	wake      chan struct{} // capacity 1; signals that a replica became active while allIdle was set
 
@@ -56,7 +58,8 @@ func newPacer(h *Host) *pacer {
 	s := h.cfg.Settings
 	tick := time.Duration(s.Tick) * time.Millisecond
 	return &pacer{h: h, wake: make(chan struct{}, 1), lastStep: coalesce.Now(),
-		times: quiesce.Times{Tick: tick, Election: s.Election, Heartbeat: s.Heartbeat, Phase: rand.N(tick), Textbook: s.Learn}}
+		ownTick: cmp.Or(time.Duration(s.Thresholds.DragonboatTickMS)*time.Millisecond, dragonboatTick),
+		times:   quiesce.Times{Tick: tick, Election: s.Election, Heartbeat: s.Heartbeat, Phase: rand.N(tick), Textbook: s.Learn}}
 }
 
 // now converts a time from coalesce.Now to the clock of package quiesce. That clock skips the time by which a step is far overdue,

@@ -33,6 +33,10 @@ type retention struct {
 	estimated uint64 // the estimate when the last snapshot began
 	stored    uint64 // the size of the last complete snapshot
 	uncounted uint64 // by how much stored exceeded its estimate
+
+	// Tests set these, to get snapshots that are not worth their cost.
+	maxEntries uint64 // a snapshot is due after this many entries, unless it is 0
+	whenIdle   bool   // a snapshot is due whenever the replica is idle
 }
 
 // cost estimates the work of reading the log since the last snapshot, in bytes. Dragonboat opens and reads the log file once for
@@ -76,12 +80,15 @@ func (r *retention) grown(estimate uint64) bool {
 // than loading their result, so a small state is saved early.
 func (r *retention) dueWhenIdle(estimate uint64) bool {
 	size := r.size(estimate)
-	return r.excessive(estimate) || r.grown(estimate) || size < smallState && r.cost() > max(minLog, size/2)
+	return r.excessive(estimate) || r.grown(estimate) || size < smallState && r.cost() > max(minLog, size/2) || r.whenIdle && r.entries > 0
 }
 
 // due reports whether the last entry should cause a snapshot. A snapshot for growth waits for the end of the load, which it would
 // slow down. One during a bulk deletion would save data that is about to go.
 func (r *retention) due(estimate uint64, gap time.Duration) bool {
+	if r.maxEntries > 0 && r.entries >= r.maxEntries {
+		return true
+	}
 	return r.excessive(estimate) && (r.cost() > busyLog || min(r.applied.Sub(r.began), r.applied.Sub(r.shrank)) >= gap) || r.calm && r.grown(estimate)
 }
 

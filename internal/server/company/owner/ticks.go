@@ -20,13 +20,13 @@ const dragonboatTick = 24 * time.Hour
 
 // timeout returns the timeout to pass to Dragonboat so that a request times out after d.
 func (p *pacer) timeout(d time.Duration) time.Duration {
-	return min(d/p.times.Tick+1, math.MaxInt64/dragonboatTick/2) * dragonboatTick
+	return min(d/p.times.Tick+1, math.MaxInt64/p.ownTick/2) * p.ownTick
 }
 
 // scaleDeadline returns a context that ends with ctx, but whose Deadline is scaled for Dragonboat as in timeout.
 func (p *pacer) scaleDeadline(ctx context.Context) context.Context {
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) > 0 {
-		return scaledContext{ctx, time.Now().Add(p.timeout(time.Until(deadline)) + dragonboatTick/2)}
+		return scaledContext{ctx, time.Now().Add(p.timeout(time.Until(deadline)) + p.ownTick/2)}
 	}
 	return ctx
 }

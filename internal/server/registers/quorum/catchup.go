@@ -109,7 +109,7 @@ func (k *Server) exchange(ctx context.Context, peer message.Member) (int, error)
 				}
 			}
 		}
-		if len(rows) < MaxRows {
+		if len(rows) < k.pageRows() {
 			return caught, nil
 		}
 		from, more = registers.After(rows[len(rows)-1].ID())
@@ -174,7 +174,7 @@ func (k *Server) fetchRows(ctx context.Context, member message.Member, epoch uin
 	node := member.Node
 	m := message.New(message.REGLIST)
 	m.SetRegister(from)
-	m.Value, m.Data = MaxRows, want
+	m.Value, m.Data = uint64(k.pageRows()), want
 	a, err := k.call(ctx, node, m)
 	if err != nil {
 		return nil, err

@@ -44,6 +44,7 @@ type Config struct {
 	Stalls       *stall.Watch             // detects process stalls; puts queued before one are rejected; may be nil
 	Signing      *Signing                 // nil if registers are not signed
 	AwaitConfirm bool                     // serve no value until Confirm is called (QUORUM7)
+	Thresholds   message.Thresholds
 }
 
 // Server is a node's register replica. Its methods are safe for concurrent use.
@@ -134,6 +135,7 @@ func (k *Server) openStore(dir string) (*disk.Store, error) {
 	cfg := &k.cfg
 	s, err := disk.Open(dir, disk.Identity{Cluster: cfg.Cluster, Node: cfg.Self.Node, Incarnation: cfg.Self.Incarnation}, disk.Options{
 		Shards: ring.Shards, Shard: ring.Shard, MustExist: cfg.MustExist, Log: cfg.Log, Disk: cfg.Disk, BatchReplies: cfg.BatchReplies, Stalls: cfg.Stalls,
+		SegmentSize: int64(cfg.Thresholds.SegmentBytes), MinDead: int64(cfg.Thresholds.SegmentBytes),
 		Synced: func(d time.Duration, _ int) {
 			if cfg.Synced != nil {
 				cfg.Synced(d)

@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"cmp"
 	"fmt"
 
 	"dmalloc/internal/core/cluster/ring"
@@ -20,6 +21,9 @@ func (r Row) ID() message.RegisterID { return message.RegisterID{Space: r.Space,
 
 // MaxRows is the maximum number of registers in one REGLIST reply. A row takes less than 192 bytes of JSON.
 const MaxRows = 4096
+
+// pageRows is the number of registers that this node asks another to list at once.
+func (k *Server) pageRows() int { return cmp.Or(k.cfg.Thresholds.RegisterRows, MaxRows) }
 
 // handleList serves REGLIST. It lists registers in order, starting at m.Register(). If m.Data is not empty, it is a bitmap of the
 // shards to include.

@@ -291,7 +291,7 @@ func (w *listMerger) next(ctx context.Context) (message.RegisterID, map[message.
 		if err := failures[i]; err != nil {
 			return message.RegisterID{}, nil, &badListError{p.Member, err}
 		}
-		w.lists.Add(p.Member, toEntries(pages[i]), len(pages[i]) == MaxRows)
+		w.lists.Add(p.Member, toEntries(pages[i]), len(pages[i]) == w.k.pageRows())
 	}
 	id, tags := w.lists.Next()
 	return id, tags, nil

@@ -66,7 +66,7 @@ func (s *Store) pickPacks() ([]uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all, reclaimable := s.packs.compactionCandidates(max(roundBytes, s.packs.bytes()/roundDivisor))
-	if reclaimable < max(s.cfg.minReclaim, s.packs.bytes()/8) {
+	if reclaimable < max(s.cfg.MinReclaim, s.packs.bytes()/8) {
 		return nil, nil
 	}
 	if err := s.packs.sealIfActive(all); err != nil {

@@ -52,7 +52,7 @@ type Config struct {
 	// operation whose duration depends on the amount of data, including Open.
 	Work *atomic.Uint64
 
-	packSize, minReclaim uint64 // override packBytes and minReclaimBytes in tests
+	PackSize, MinReclaim uint64 // override packBytes and minReclaimBytes in tests
 }
 
 // Store holds a node's snapshot chunks. Its methods are safe for concurrent use.
@@ -119,7 +119,7 @@ func Open(cfg Config) (*Store, error) {
 	if cfg.ReadOnly {
 		cfg.Files = unlockedFS{cfg.Files}
 	}
-	cfg.packSize, cfg.minReclaim = cmp.Or(cfg.packSize, packBytes), cmp.Or(cfg.minReclaim, minReclaimBytes)
+	cfg.PackSize, cfg.MinReclaim = cmp.Or(cfg.PackSize, packBytes), cmp.Or(cfg.MinReclaim, minReclaimBytes)
 	s := &Store{cfg: cfg, work: cmp.Or(cfg.Work, new(atomic.Uint64)), dirtyEntries: map[image.Name]entry{}, tempRefs: map[image.Name]uint64{}, dirtyTempRefs: map[image.Name]bool{}, storedTempRefs: map[image.Name]bool{}}
 	cacheBytes := int64(min(minCacheBytes+cfg.HeapBytes/cacheDivisor, maxCacheBytes))
 	o := &pebble.Options{FS: cfg.Files, DisableWAL: true, CacheSize: cacheBytes, MemTableSize: memTableBytes, Logger: silentLogger{}, FormatMajorVersion: pebble.FormatValueSeparation,
@@ -164,7 +164,7 @@ func (s *Store) recover() error {
 	if err != nil {
 		return err
 	}
-	s.packs.files, s.packs.dir, s.packs.maxSize = s.cfg.Files, s.cfg.Dir, s.cfg.packSize
+	s.packs.files, s.packs.dir, s.packs.maxSize = s.cfg.Files, s.cfg.Dir, s.cfg.PackSize
 	if err := s.packs.open(live, s.cfg.ReadOnly); err != nil {
 		return fmt.Errorf("open the snapshots in %s: %w", s.cfg.Dir, err)
 	}

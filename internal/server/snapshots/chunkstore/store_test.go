@@ -20,7 +20,7 @@ import (
 
 func open(t *testing.T, files vfs.FS) *Store {
 	t.Helper()
-	s, err := Open(Config{Dir: "store", Files: files, packSize: 20_000, minReclaim: 10_000})
+	s, err := Open(Config{Dir: "store", Files: files, PackSize: 20_000, MinReclaim: 10_000})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -169,8 +169,8 @@ func (c *state) apply(m *message.Message) error {
 
 // load loads a company, ends its hold and decides its pending names. A missing company is empty. applied may be nil.
 func (s *salvager) load(src *source, applied func(*message.Batch, *company.Applied)) (*state, error) {
-	cfg := company.Config{ID: src.id, Cluster: s.report.Cluster} // a company that was founded later gets its capacity from its log
-	if c := s.initial.Company(src.id); c != nil {
+	cfg := company.Config{ID: src.id, Cluster: s.report.Cluster, Thresholds: &s.initial.Settings.Thresholds}
+	if c := s.initial.Company(src.id); c != nil { // a company that was founded later gets its capacity from its log
 		cfg.Base, cfg.Limit, cfg.Capacity = c.Base, c.Limit, c.Capacity
 	}
 	c := &state{Heap: owner.NewHeap(cfg), id: src.id}

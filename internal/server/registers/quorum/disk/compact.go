@@ -28,7 +28,7 @@ func (s *Store) compactLoop() {
 
 // pickVictim returns the sealed segment with the lowest fraction of live data, or nil if compaction is not worthwhile. It is
 // worthwhile if that segment has no live records, or if the garbage in the sealed segments exceeds half of their size and reaches
-// opts.minDead.
+// opts.MinDead.
 func (s *Store) pickVictim() *segment {
 	x := s.index
 	x.mu.RLock()
@@ -48,7 +48,7 @@ func (s *Store) pickVictim() *segment {
 			best = c
 		}
 	}
-	if best == nil || best.live > 0 && (2*live >= size || size-live < s.opts.minDead) {
+	if best == nil || best.live > 0 && (2*live >= size || size-live < s.opts.MinDead) {
 		return nil
 	}
 	return best

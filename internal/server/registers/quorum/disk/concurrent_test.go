@@ -19,7 +19,7 @@ import (
 // acknowledged writes must survive a kill.
 func TestConcurrentCallers(t *testing.T) {
 	dir := t.TempDir()
-	o := Options{SegmentSize: 32 << 10, Shards: testShards, Shard: testShard, minDead: 4 << 10}
+	o := Options{SegmentSize: 32 << 10, Shards: testShards, Shard: testShard, MinDead: 4 << 10}
 	s, err := Open(dir, testID, o)
 	if err != nil {
 		t.Fatal(err)

@@ -17,7 +17,7 @@ const testShards = 4
 func testShard(r message.RegisterID) int { return int(r.Address % testShards) }
 
 // small limits segments to a few records, and triggers compaction after a few bytes of garbage.
-var small = Options{SegmentSize: 700, Shards: testShards, Shard: testShard, minDead: 100}
+var small = Options{SegmentSize: 700, Shards: testShards, Shard: testShard, MinDead: 100}
 
 // model is the expected contents of a store.
 type model struct {

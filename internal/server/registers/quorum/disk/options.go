@@ -64,7 +64,7 @@ type Options struct {
 	BatchReplies func(func())
 	Stalls       *stall.Watch // detects process stalls for PutSince; may be nil
 
-	minDead int64 // overrides minDeadBytes in tests
+	MinDead int64 // overrides minDeadBytes in tests
 }
 
 func (o Options) withDefaults() (Options, error) {
@@ -89,8 +89,8 @@ func (o Options) withDefaults() (Options, error) {
 	if o.BatchReplies == nil {
 		o.BatchReplies = func(f func()) { f() }
 	}
-	if o.minDead == 0 {
-		o.minDead = minDeadBytes
+	if o.MinDead == 0 {
+		o.MinDead = minDeadBytes
 	}
 	if o.SegmentSize < 0 || o.SegmentSize > maxSegmentSize || o.QueueBytes < 0 || o.Shards < 0 {
 		return o, message.Errorf(message.InvalidArgument,

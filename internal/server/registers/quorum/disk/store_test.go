@@ -351,7 +351,7 @@ func TestGetListForget(t *testing.T) {
 // Compaction preserves all live records, and keeps garbage from accumulating on disk.
 func TestCompaction(t *testing.T) {
 	m := newMemFS()
-	s := mustOpen(t, m, Options{SegmentSize: 4096, Shards: testShards, Shard: testShard, minDead: 1000})
+	s := mustOpen(t, m, Options{SegmentSize: 4096, Shards: testShards, Shard: testShard, MinDead: 1000})
 	want := newModel()
 	for i := range uint64(600) {
 		c := cell{tag(i + 1), strings.Repeat("x", int(i%90))}
@@ -380,7 +380,7 @@ func TestCompaction(t *testing.T) {
 // Compaction does not silently drop an unreadable record. It keeps the segment.
 func TestCompactionKeepsDamagedSegment(t *testing.T) {
 	m := newMemFS()
-	s := mustOpen(t, m, Options{SegmentSize: 1000, minDead: 1 << 40})
+	s := mustOpen(t, m, Options{SegmentSize: 1000, MinDead: 1 << 40})
 	for i := range uint64(30) {
 		if err := put(t, s, reg(i%10+i/20*100), tag(i+1), make([]byte, 40)); err != nil {
 			t.Fatal(err)

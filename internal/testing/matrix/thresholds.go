@@ -1,0 +1,45 @@
+package matrix
+
+import (
+	"math/rand/v2"
+
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/message"
+)
+
+// drawThresholds lowers about half of the internal thresholds, each independently of the others (swarm testing). Lowering all of
+// them would hide bugs too: a replica that always loads a Raft snapshot never replays a long log.
+func drawThresholds(dice *rand.Rand) testcluster.Option {
+	// draw returns the default, the tiny value, or one between that and the small one.
+	draw := func(tiny, small int) int {
+		return []int{0, 0, tiny, tiny + 1 + dice.IntN(small-tiny)}[dice.IntN(4)]
+	}
+	t := message.Thresholds{
+		DropKeyBytes:  draw(1, 400),
+		ReapKeys:      draw(1, 4),
+		KeyChunkBytes: draw(32, 256),
+
+		RaftSnapshotEntries: draw(40, 200),
+		RaftIdleMS:          draw(150, 1000),
+		DragonboatTickMS:    draw(700, 5000),
+		JournalBytes:        draw(16<<10, 256<<10),
+
+		TreeFanout:      draw(4, 12),
+		ReplyRows:       draw(2, 8),
+		PageKeys:        draw(1, 8),
+		BatchKeys:       draw(1, 8),
+		MoveKeys:        draw(1, 8),
+		FileChunkBytes:  draw(512, 2048),
+		CompactionBytes: draw(8<<10, 32<<10),
+		FeedBytes:       draw(256, 4096),
+		FeedValueBytes:  draw(1, 64),
+		WatchBytes:      draw(1024, 16<<10),
+		WriteBackBytes:  draw(1, 1024),
+
+		FetchChunks:  draw(1, 8),
+		PackBytes:    draw(4<<10, 64<<10),
+		SegmentBytes: draw(512, 8<<10),
+		RegisterRows: draw(1, 4),
+	}
+	return func(s *message.Settings) { s.Thresholds = t }
+}
