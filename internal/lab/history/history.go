@@ -49,8 +49,8 @@ const (
 	Hold // the client's node was granted a lease
 	Loss // a node may have lost absorbed writes; added by Losses, not called by a client
 
-	Save    // a snapshot was taken
-	Restore // a snapshot was restored
+	Save    // snapshot number Arg was taken. It holds Got unless Blind, and anything if Unknown
+	Restore // snapshot number Arg was restored. If Blind, the cluster replaces a value other than 0
 	Discard // an operation, such as recover, that may lose acknowledged changes
 
 	Update // a write that needs an existing value, and keeps its expiry
@@ -77,6 +77,7 @@ type Op struct {
 	Expires  [2]int64 // the earliest and latest stamp at which the written value expires; zero for never. An Add sets it only in an empty cell
 	Blind    bool     // the reply does not say what the cell held
 	Optional bool     // it took effect before Return, or never
+	Before   int64    // if not 0, it can take effect only before the Restore that has this Call
 
 	Unknown bool         // it may have taken effect, or may do so later
 	Code    message.Code // Done, or a refusal that is itself an answer, such as already_free

@@ -3,6 +3,7 @@ package history
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"sort"
 	"strings"
@@ -21,15 +22,19 @@ type content struct {
 	unknown bool     // it may be anything, until a call shows or replaces it
 }
 
-// objectState is the state of an object, and what the last snapshot has of it.
-type objectState struct{ now, saved content }
+// objectState is the state of an object.
+type objectState struct {
+	now      content
+	saved    map[uint64]content // by snapshot; states share it
+	restored int64              // the Call of the last Restore
+}
 
 // CheckObject checks the history of one object: a cell that starts at 0, whose values may expire, and that can be saved, restored
 // and rolled back. It returns nil if the history is linearizable.
 //
 // A Swap of 0 for 0 whose outcome is unknown stands for a call that creates the object with a value that the cluster chooses.
 func CheckObject(name string, ops []Op, limit time.Duration) *Finding {
-	model := objectModel(slices.ContainsFunc(ops, func(o Op) bool { return o.Expires[0] != 0 }))
+	model := objectModel(anyExpires(ops))
 	check := func(ops []Op) porcupine.CheckResult {
 		return porcupine.CheckOperationsTimeout(model, operations(ops), limit)
 	}
@@ -56,7 +61,9 @@ func CheckObject(name string, ops []Op, limit time.Duration) *Finding {
 		case porcupine.Illegal:
 			return violation(name, ops, at)
 		case porcupine.Unknown:
-			return undecided()
+			f := violation(name, ops, at)
+			f.Check, f.Text = Undecided, "the search was cut short, and so far "+f.Text
+			return f
 		}
 		admitted = append(admitted, needed...)
 	}
@@ -120,27 +127,62 @@ func objectModel(expiring bool) porcupine.Model {
 		Init: func() []any { return []any{objectState{}} },
 		Step: func(state, input, _ any) (next []any) {
 			s, o := state.(objectState), input.(Op)
-			switch o.Do {
-			case Save:
-				return []any{objectState{s.now, s.now}}
-			case Restore:
-				return []any{objectState{s.saved, s.saved}}
-			case Discard:
-				return []any{objectState{content{unknown: true}, s.saved}}
-			}
 			if o.Optional {
 				next = append(next, s)
 			}
-			for _, c := range s.now.during(o, expiring) {
-				if c, ok := c.step(o); ok {
-					next = append(next, objectState{c, s.saved})
-				}
+			if o.Before == 0 || s.restored != o.Before {
+				next = append(next, s.after(o, expiring)...)
 			}
 			return next
 		},
-		Equal: func(a, b any) bool { return a == b },
+		Equal: func(a, b any) bool {
+			s, t := a.(objectState), b.(objectState)
+			return s.now == t.now && s.restored == t.restored && maps.Equal(s.saved, t.saved)
+		},
 	}
 	return model.ToModel()
+}
+
+// after returns the states that a call can lead to.
+func (s objectState) after(o Op, expiring bool) (next []any) {
+	switch o.Do {
+	case Save:
+		c, ok := s.now.save(o, expiring)
+		if !ok {
+			return nil
+		}
+		saved := map[uint64]content{o.Arg: c}
+		maps.Copy(saved, s.saved)
+		s.saved = saved
+	case Restore:
+		if s.now = s.saved[o.Arg]; o.Blind && s.now.value != 0 {
+			s.now = content{unknown: true}
+		}
+		s.restored = o.Call
+	case Discard:
+		s.now = content{unknown: true}
+	default:
+		for _, c := range s.now.during(o, expiring) {
+			if c, ok := c.step(o); ok {
+				next = append(next, objectState{c, s.saved, s.restored})
+			}
+		}
+		return next
+	}
+	return []any{s}
+}
+
+// save returns what a snapshot holds, and whether that is possible. It may hold a value that is overdue.
+func (c content) save(o Op, expiring bool) (saved content, ok bool) {
+	if o.Unknown {
+		c, o.Unknown = content{unknown: true}, false
+	}
+	for _, c := range append([]content{c}, c.during(o, expiring)...) {
+		if o.Blind || c.unknown && o.Torn != "" || !c.unknown && o.Torn == "" && c.value == o.Got {
+			return c, true
+		}
+	}
+	return c, false
 }
 
 // during returns what a call may have found.
@@ -203,13 +245,14 @@ func objectLines(ops []Op) string {
 func objectLine(o Op) string {
 	text := map[Action]string{Read: "read", Write: fmt.Sprint("write ", o.Arg), Add: fmt.Sprint("add ", o.Arg),
 		Update: fmt.Sprint("update to ", o.Arg), Renew: "renew",
-		Swap: fmt.Sprint("swap ", o.Old, " for ", o.Arg), Save: "snapshot", Restore: "restore", Discard: "changes may be lost"}[o.Do]
+		Swap: fmt.Sprint("swap ", o.Old, " for ", o.Arg), Save: fmt.Sprint("snapshot ", o.Arg), Restore: fmt.Sprint("restore ", o.Arg),
+		Discard: "changes may be lost"}[o.Do]
 	switch {
 	case o.Unknown:
 		text += " -> unknown"
 	case o.Do == Swap:
 		text += map[bool]string{true: " -> swapped", false: " -> not swapped"}[o.Swapped]
-	case (o.Do == Read || o.Do == Add) && !o.Blind:
+	case (o.Do == Read || o.Do == Add || o.Do == Save) && !o.Blind:
 		text += " -> " + cmp.Or(o.Torn, fmt.Sprint(o.Got))
 	}
 	end := "never"

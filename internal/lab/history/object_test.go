@@ -13,7 +13,7 @@ func TestCheckObject(t *testing.T) {
 	write := func(v uint64) Op { return Op{Do: Write, Arg: v} }
 	read := func(v uint64) Op { return Op{Do: Read, Got: v} }
 	add := Op{Do: Add, Arg: 1, Blind: true}
-	save, restore, discard := Op{Do: Save}, Op{Do: Restore}, Op{Do: Discard}
+	save, restore, discard := Op{Do: Save, Blind: true}, Op{Do: Restore}, Op{Do: Discard}
 	expiring := Op{Do: Write, Arg: 5, Expires: [2]int64{25, 38}} // call number i runs from 10i to 10i+5
 	optional := Op{Do: Write, Arg: 7, Unknown: true, Optional: true}
 	torn := Op{Do: Read, Torn: "different words"}

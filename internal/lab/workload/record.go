@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"slices"
 	"time"
 
 	"dmalloc/internal/lab/history"
@@ -13,33 +14,48 @@ func (r *run) record(q *request, op history.Op, a reply, err error) {
 		return
 	}
 	if err != nil {
-		op.Unknown, op.Return = true, history.Forever
+		op.Return = history.Forever
 		op.Via += ": " + message.CodeOf(err).String()
 	}
 	op.Expires = r.expiry(q, op)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	for _, w := range r.windows {
+		w.widen(&op)
+	}
 	for i, c := range q.cells {
-		extra := op
-		extra.Unknown, extra.Optional = true, err == nil
-		for range q.extraEffects {
-			c.ops = append(c.ops, extra)
+		losses := r.overlapping(c, op, history.Discard)
+		if err == nil && slices.ContainsFunc(losses, func(w *window) bool { return w.call < op.Call && op.Return < w.end }) {
+			continue // whatever it did or saw may be lost
 		}
-		switch n, covered := r.overlaps(c, op); {
-		case covered && err == nil: // whatever it did or saw may be lost
-		case n > 0 && q.changes(): // its outcome may have been lost each time, and a retry executed as a new request
-			op := op
-			op.Unknown, op.Optional = true, true
-			for range n + 1 {
-				c.ops = append(c.ops, op)
-			}
-		case n > 0:
-		case err != nil:
-			c.ops = append(c.ops, op)
-		case q.refusals[a.code] != nothing:
+		if q.changes() {
+			r.recordOtherEffects(c, op, q.extraEffects+len(losses))
+		}
+		switch {
+		case err != nil || len(losses) > 0 && q.changes():
+			c.ops = append(c.ops, optional(op))
+		case len(losses) == 0 && q.refusals[a.code] != nothing:
 			c.add(q.completed(op, a, i), a.version)
 		}
 	}
+}
+
+// recordOtherEffects lets a change take effect n more times, and once before each restore that it overlaps. A loss or a restore
+// discards stored outcomes, so a retry is then executed as a new request.
+func (r *run) recordOtherEffects(c *cell, op history.Op, n int) {
+	c.ops = append(c.ops, slices.Repeat([]history.Op{optional(op)}, n)...)
+	for _, w := range r.overlapping(c, op, history.Restore) {
+		undone := optional(op)
+		if undone.Return = min(op.Return, w.end); w.repeats == 0 {
+			undone.Before = w.call
+		}
+		c.ops = append(c.ops, undone)
+	}
+}
+
+func optional(op history.Op) history.Op {
+	op.Unknown, op.Optional = true, true
+	return op
 }
 
 // completed returns what an answered request did to its cell number i.

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -25,6 +26,8 @@ func (c *Counts) Add(other Counts) {
 type Result struct {
 	Name string
 	Counts
+	Tally map[string]int // answers by the name of the request, followed by ": " and the code if it was refused, and notable events
+
 	findings  []history.Finding
 	histories map[string][]history.Op // by cell
 }
@@ -32,19 +35,26 @@ type Result struct {
 // Report is the outcome of all workloads that have run.
 type Report []Result
 
+// tally adds to an entry of Result.Tally.
+func (r *run) tally(what string, n int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.tallies[what] += n
+}
+
 func (s *Set) report() (all Report) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	for _, w := range s.windows {
+		s.end(w)
+	}
 	for _, r := range s.runs {
-		x := Result{Name: r.name, Counts: r.counts, findings: slices.Clone(r.findings), histories: map[string][]history.Op{}}
+		x := Result{Name: r.name, Counts: r.counts, Tally: maps.Clone(r.tallies), findings: slices.Clone(r.findings), histories: map[string][]history.Op{}}
 		for _, c := range r.cells {
-			ops := slices.Clone(c.ops)
-			for _, w := range s.windows {
-				if do, ok := w.ops[c]; ok {
-					ops = append(ops, history.Op{Do: do, Call: w.call, Return: w.end})
-				}
-			}
-			x.histories[c.name] = ops
+			x.histories[c.name] = slices.Clone(c.ops)
+		}
+		if x.Go == 0 || x.HTTP == 0 && s.cfg.URLs != nil || x.Changes == 0 {
+			x.findings = append(x.findings, history.Finding{Check: history.Idle, Text: "the run proves nothing, because a kind of client got no answer, or nothing was changed"})
 		}
 		all = append(all, x)
 	}
@@ -55,9 +65,6 @@ func (s *Set) report() (all Report) {
 // test calls Check outside its bubble.
 func (x *Result) Check(limit time.Duration) []history.Finding {
 	found := slices.Clone(x.findings)
-	if x.Go == 0 || x.HTTP == 0 || x.Changes == 0 {
-		found = append(found, history.Finding{Check: history.Idle, Text: "the run proves nothing, because a kind of client got no answer, or nothing was changed"})
-	}
 	for name, ops := range x.histories {
 		if len(found) >= maxFindings {
 			break
@@ -67,4 +74,47 @@ func (x *Result) Check(limit time.Duration) []history.Finding {
 		}
 	}
 	return found
+}
+
+// begin returns the time at which a request begins. Settle keeps the histories from then on, until recorded is called.
+func (r *run) begin() int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := r.clock.Stamp()
+	r.unrecorded = append(r.unrecorded, now)
+	return now
+}
+
+func (r *run) recorded(began int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.unrecorded = slices.DeleteFunc(r.unrecorded, func(at int64) bool { return at == began })
+}
+
+// Settle checks the histories so far, and discards what later checks do not need. A long run calls it every few seconds. Its memory
+// then grows only by a few calls for each cell and snapshot.
+func (s *Set) Settle() {
+	for _, r := range s.runs {
+		for _, c := range r.cells {
+			r.settle(c)
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.windows = slices.DeleteFunc(s.windows, func(w *window) bool { return w.end < int64(s.Now()-2*longestRepeat) })
+}
+
+func (r *run) settle(c *cell) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	before := slices.Min(append([]int64{r.clock.Stamp()}, r.unrecorded...))
+	for _, w := range r.windows {
+		if _, ok := w.ops[c]; ok && w.end == history.Forever {
+			before = min(before, w.call)
+		}
+	}
+	var f *history.Finding
+	if c.ops, f = history.Compact(c.name, c.ops, before, time.Minute); f != nil && len(r.findings) < maxFindings {
+		r.findings = append(r.findings, *f)
+	}
 }

@@ -27,6 +27,8 @@ type request struct {
 
 	viaGo   func(context.Context, *client.Heap) (reply, error)
 	viaHTTP httpRequest
+	// inSnapshot replaces viaGo for the plain read of a cell from a snapshot, which the context carries. It may be nil.
+	inSnapshot func(context.Context, *client.Heap) (reply, error)
 
 	// refusals are the errors that are answers. All others leave the outcome unknown.
 	refusals map[message.Code]meaning
@@ -34,6 +36,7 @@ type request struct {
 	shows  uint64 // if not 0, the value that its success shows its cell to hold
 	chosen bool   // the cluster chooses the value that it writes, and the reply has it
 	noCell bool   // it neither reads nor changes its cell. It is sent once, and may fail
+	noKey  bool   // it takes no idempotency key
 	exempt bool   // from maxOpen, because it uses too many cells to find room in all
 
 	extraEffects int // how many more times it may take effect before it ends, because it is not atomic
@@ -96,27 +99,30 @@ func (c caller) String() string {
 	return text
 }
 
-// perform sends a request through a random client, and may repeat it later.
-func (r *run) perform(q *request, dice *rand.Rand) {
-	var by caller
-	if dice.IntN(2) == 0 {
+// newCaller returns an HTTP client or a random Go client for a request.
+func (r *run) newCaller(q *request, overHTTP bool, dice *rand.Rand) (by caller) {
+	if !overHTTP || r.cfg.URLs == nil {
 		by.heap = r.heaps[dice.IntN(len(r.heaps))]
 	}
+	noKey := q.noKey || r.clusterFormat.Load() < message.DedupFormat || r.settings.Signed && q.cells[0].kind == registerCell
 	// The Go client deduplicates its own retries, so most programs use no key with it.
-	if q.changes() && r.clusterFormat.Load() >= message.DedupFormat && (by.heap == nil || dice.IntN(2) == 0) {
+	if q.changes() && !noKey && (by.heap == nil || dice.IntN(2) == 0) {
 		if by.key = crand.Text(); dice.IntN(2) == 0 {
 			by.first = new(time.Time)
 		}
 	}
+	return by
+}
+
+// perform sends a request through a random client, and may repeat it later.
+func (r *run) perform(q *request, dice *rand.Rand) {
+	by := r.newCaller(q, dice.IntN(2) == 0, dice)
 	if q.op.Arg != 0 && dice.IntN(4) == 0 {
 		by = caller{heap: r.producer}
 	}
 	began := r.clock.Stamp()
-	first, answered := r.send(q, by, dice)
-	r.mu.Lock()
-	q.reserve(-1)
-	r.mu.Unlock()
-	for answered && by.key != "" && r.loading.Err() == nil && dice.IntN(5) < 3 {
+	first, err := r.sendReserved(q, by, dice)
+	for err == nil && by.key != "" && r.loading.Err() == nil && dice.IntN(5) < 3 {
 		longest := time.Second
 		if dice.IntN(4) == 0 {
 			longest = r.cfg.Later // Finish cuts it short
@@ -127,10 +133,20 @@ func (r *run) perform(q *request, dice *rand.Rand) {
 	}
 }
 
+// sendReserved sends a request, and then releases its cells.
+func (r *run) sendReserved(q *request, by caller, dice *rand.Rand) (reply, error) {
+	a, err := r.send(q, by, dice)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	q.reserve(-1)
+	return a, err
+}
+
 // send makes attempts until the request is answered or cannot be retried, and records it.
-func (r *run) send(q *request, by caller, dice *rand.Rand) (a reply, answered bool) {
+func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 	op := q.op
-	op.Call, op.Via = r.clock.Stamp(), fmt.Sprintf("%s, %s", q.name, by)
+	op.Call, op.Via = r.begin(), fmt.Sprintf("%s, %s", q.name, by)
+	defer r.recorded(op.Call)
 	retry := by.key != "" || !q.changes() && !q.noCell
 	timeout, ignore := r.cfg.Timeout, false
 	switch {
@@ -152,6 +168,14 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (a reply, answered bo
 		ignore = false
 	}
 	op.Return = r.clock.Stamp()
+	switch {
+	case err != nil:
+		r.tally(q.name+": "+message.CodeOf(err).String(), 1)
+	case a.code != message.Done:
+		r.tally(q.name+": "+a.code.String(), 1)
+	default:
+		r.tally(q.name, 1)
+	}
 	switch code := message.CodeOf(err); {
 	case err == nil:
 		r.count(q, by, a, attempts)
@@ -160,19 +184,19 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (a reply, answered bo
 		if retry {
 			r.find(history.Stuck, "%s of %s (%s) was not answered although the faults are over: %v", q.name, q.cells[0].name, by, err)
 		}
-	case code == message.OutOfMemory && !r.cfg.Fills:
+	case code == message.OutOfMemory && !r.mayBeFull(op.Call):
 		r.find(history.Defect, "%s of %s (%s) was refused although the heap has free space: %v", q.name, q.cells[0].name, by, err)
 	case code == message.OutOfMemory && q.cells[0].kind == lockCell && !strings.Contains(err.Error(), "`upgrade`"):
 		r.find(history.Defect, "%s of %s (%s) was refused although locks have a reserve: %v", q.name, q.cells[0].name, by, err)
 	case code == message.OutOfMemory && len(q.cells) == 1 && attempts == 1 && q.extraEffects == 0,
 		code == message.Conflict && !retry && !time.Now().Before(deadline): // locked until its deadline
-		return a, false // it had no effect
+		return a, err // it had no effect
 	case code == message.OutOfMemory, code == message.TooOld && (r.forgotten(q, op.Call) || r.justRecovered(op.Call)):
 	default:
 		r.find(history.Defect, "%s of %s (%s) failed with %s, which no fault explains: %v", q.name, q.cells[0].name, by, code, err)
 	}
 	r.record(q, op, a, err)
-	return a, err == nil
+	return a, err
 }
 
 // attempt sends a request once. A refusal that is an answer is in the reply, and not an error.
@@ -229,14 +253,15 @@ func (r *run) count(q *request, by caller, a reply, attempts int) {
 
 // repeat sends an answered request again (WORKLOAD2). It is not recorded, so any effect that it has breaks WORKLOAD1.
 func (r *run) repeat(q *request, by caller, began int64, first reply, dice *rand.Rand) {
-	if r.forgotten(q, began) {
+	if r.forgotten(q, began) || r.Now()-time.Duration(began) > longestRepeat {
 		return
 	}
 	if by.heap != nil {
 		by.heap = r.heaps[dice.IntN(len(r.heaps))]
 	}
 	op := q.op
-	op.Call, op.Via = r.clock.Stamp(), fmt.Sprintf("%s repeated, %s", q.name, by)
+	op.Call, op.Via = r.begin(), fmt.Sprintf("%s repeated, %s", q.name, by)
+	defer r.recorded(op.Call)
 	again, err := r.attempt(q, by, r.cfg.Timeout, dice)
 	switch {
 	case r.forgotten(q, began): // meanwhile, so it may have been taken for a new request

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -21,31 +22,39 @@ const (
 	maxOpen     = 3 // requests in progress on one cell; more would make its history too expensive to check
 	maxFindings = 3 // of one workload; more would repeat the cause
 	retryPause  = 100 * time.Millisecond
+	// longestRepeat is the greatest age of a repeated request. The cluster keeps outcomes for about twice as long.
+	longestRepeat = 8 * time.Minute
 )
 
-// Config describes the clients and their load. All fields but Only, Skew and Fills are required.
+// Config describes the clients and their load.
 type Config struct {
 	Dial func() *client.Heap // connects a Go client, which the caller closes after the Set
 	HTTP *http.Client        // for the HTTP clients
-	URLs func() []string     // of the nodes, dead or alive
+	URLs func() []string     // of the nodes, dead or alive; nil means that there are only Go clients
 	Only []string            // the workloads to run; nil means all
 	Seed uint64
+
+	Prefix        string // of all names; "" means "w-". Remove removes everything that has it
+	FirstRegister uint64 // the workloads use at most 16 registers from this one on; 0 means 1
 
 	Rate     int           // new requests a second, of each workload
 	Timeout  time.Duration // of one attempt
 	Later    time.Duration // the longest delay of a repeated request
 	Patience time.Duration // for setting up, and for each step of Finish
-	Skew     time.Duration // the largest difference between two clocks, including injected faults
+	Skew     time.Duration // the largest difference between two clocks, apart from MaySkew
 	Fills    bool          // the heap may become full; otherwise a refusal for lack of space is a finding
 }
 
-// Set is the workloads on one cluster. One goroutine calls its methods.
+// Set is the workloads on one cluster. Upgraded, Moved, Finish, Close and Remove must not overlap other calls, except those that
+// begin and end windows.
 type Set struct {
 	cfg           Config
 	clock         *history.Recorder
+	settings      message.Settings
 	cluster       string // its ID, which the HTTP clients name
 	clusterFormat atomic.Int64
 	values        atomic.Uint64   // makes each written value unique
+	snapshots     atomic.Uint64   // numbers them
 	heaps         [2]*client.Heap // the Go clients that all workloads share
 	runs          []*run
 
@@ -57,6 +66,8 @@ type Set struct {
 	mu         sync.Mutex // guards what follows, and the mutable fields of runs and cells
 	windows    []*window
 	recoveries []int64 // when each one ended
+	moving     bool    // Moved is ending the requests to the old cluster, whose errors mean nothing
+	removals   []removal
 }
 
 // run is one workload in progress.
@@ -70,27 +81,64 @@ type run struct {
 	cells    []*cell
 	watchers []*watcher
 
-	counts    Counts
-	findings  []history.Finding
-	lastToken uint64    // the largest that a lock was granted with
-	recreated time.Time // when its table was last dropped
+	counts     Counts
+	tallies    map[string]int
+	unrecorded []int64 // when the requests in progress began, in order
+	findings   []history.Finding
+	lastToken  uint64    // the largest that a lock was granted with
+	recreated  time.Time // when its table was last dropped
 }
 
 // Start sets up the workloads that the cluster's format supports, and starts them. The caller must call Close, even after an error.
 func Start(ctx context.Context, cfg Config) (*Set, error) {
 	begin := time.Now()
-	s := &Set{cfg: cfg, heaps: [2]*client.Heap{cfg.Dial(), cfg.Dial()}, clock: history.NewRecorder(func() time.Duration { return time.Since(begin) }, 0)}
-	d, _ := s.heaps[0].Directory(ctx) // with an error, it is the one that Dial has read
-	s.cluster = d.Settings.Cluster
-	s.serving, s.stopServing = context.WithCancel(context.WithoutCancel(ctx))
-	s.loading, s.stopLoad = context.WithCancel(s.serving)
-	s.delaying, s.stopDelays = context.WithCancel(s.serving)
+	cfg.Prefix, cfg.FirstRegister = cmp.Or(cfg.Prefix, "w-"), cmp.Or(cfg.FirstRegister, 1)
+	s := &Set{cfg: cfg, clock: history.NewRecorder(func() time.Duration { return time.Since(begin) }, 0)}
+	s.connect(ctx)
 	for _, name := range cfg.Only {
 		if !slices.Contains(Names(), name) {
 			return s, fmt.Errorf("unknown workload %q: expected one of %s", name, strings.Join(Names(), ", "))
 		}
 	}
 	return s, s.Upgraded(ctx)
+}
+
+// connect prepares s for the cluster that Config.Dial reaches.
+func (s *Set) connect(ctx context.Context) {
+	s.heaps = [2]*client.Heap{s.cfg.Dial(), s.cfg.Dial()}
+	d, _ := s.heaps[0].Directory(ctx) // with an error, it is the one that Dial has read
+	s.settings, s.cluster = d.Settings, d.Settings.Cluster
+	s.serving, s.stopServing = context.WithCancel(context.WithoutCancel(ctx))
+	s.loading, s.stopLoad = context.WithCancel(s.serving)
+	s.delaying, s.stopDelays = context.WithCancel(s.serving)
+}
+
+// Moved continues in a new cluster, which Config.Dial and Config.URLs now reach. The old one is dead, and the new one has restored
+// its backup. Call Moved before the end of that Restore or MayLoseAll. A client belongs to one cluster, so all are replaced, and
+// the watchers begin again.
+func (s *Set) Moved(ctx context.Context) error {
+	s.mu.Lock()
+	s.moving = true
+	s.mu.Unlock()
+	s.Close()
+	s.connect(ctx)
+	s.mu.Lock()
+	s.moving = false
+	for _, r := range s.runs {
+		r.watchers, r.lastToken = nil, 0
+		for _, c := range r.cells {
+			c.seen = observation{}
+			for i := range c.ops { // no request to the old cluster can take effect any more
+				c.ops[i].Return = min(c.ops[i].Return, s.clock.Stamp())
+			}
+		}
+	}
+	s.mu.Unlock()
+	for _, r := range s.runs {
+		r.producer = s.cfg.Dial()
+		r.start()
+	}
+	return s.Upgraded(ctx)
 }
 
 // Upgraded starts the workloads that the cluster's format has not supported until now.
@@ -107,21 +155,40 @@ func (s *Set) Upgraded(ctx context.Context) error {
 		if started || f.format > d.Format() || s.cfg.Only != nil && !slices.Contains(s.cfg.Only, f.name) {
 			continue
 		}
-		r := &run{Set: s, feature: f, producer: s.cfg.Dial(), object: "w-" + strings.ReplaceAll(f.name, " ", "-"), recreated: time.Now()}
-		if err := s.insist(ctx, func(ctx context.Context) error { r.cells = nil; return f.setUp(ctx, r) }); err != nil {
+		r := &run{Set: s, feature: f, producer: s.cfg.Dial(), object: s.cfg.Prefix + strings.ReplaceAll(f.name, " ", "-"), recreated: time.Now(), tallies: map[string]int{}}
+		if err := s.insist(ctx, func(context.Context) error { return r.create(ctx) }); err != nil {
 			return fmt.Errorf("set up the workload %q: %w", f.name, err)
 		}
+		s.mu.Lock()
 		s.runs = append(s.runs, r)
+		s.mu.Unlock()
 	}
 	s.clusterFormat.Store(int64(d.Format()))
-	for i, r := range s.runs[first:] {
-		if r.serve != nil {
-			r.serve(r)
-		}
-		s.requests.Go(func() { r.generate(rand.New(rand.NewPCG(s.cfg.Seed, uint64(first+i)))) })
+	for _, r := range s.runs[first:] {
+		r.start()
 	}
 	return nil
 }
+
+// create makes one attempt to set up. It is a long one, because an abandoned allocation would leak.
+func (r *run) create(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, r.cfg.Patience)
+	defer cancel()
+	r.cells = nil
+	err := r.setUp(ctx, r)
+	r.onRemove(freeWords(r.cells))
+	return err
+}
+
+func (r *run) start() {
+	if r.serve != nil {
+		r.serve(r)
+	}
+	dice := r.newDice()
+	r.Set.requests.Go(func() { r.generate(dice) })
+}
+
+func (s *Set) newDice() *rand.Rand { return rand.New(rand.NewPCG(s.cfg.Seed, s.value())) }
 
 // insist repeats a step until it succeeds or Config.Patience is over, and returns its last error.
 func (s *Set) insist(ctx context.Context, step func(context.Context) error) error {
@@ -182,7 +249,7 @@ func (s *Set) value() uint64 { return s.values.Add(1) * 1000 }
 func (r *run) find(check, format string, args ...any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.findings) < maxFindings {
+	if len(r.findings) < maxFindings && !r.moving {
 		at := time.Duration(r.clock.Stamp()).Seconds()
 		r.findings = append(r.findings, history.Finding{Check: check, Text: fmt.Sprintf("at %.6f: ", at) + fmt.Sprintf(format, args...)})
 	}
@@ -226,11 +293,11 @@ func (s *Set) Finish(ctx context.Context, idle time.Duration) Report {
 func (r *run) readAll() {
 	dice := rand.New(rand.NewPCG(r.cfg.Seed, 0))
 	for _, c := range r.cells {
-		for _, h := range []*client.Heap{r.heaps[dice.IntN(len(r.heaps))], nil} {
+		for _, overHTTP := range []bool{false, true} {
 			r.mu.Lock()
 			q := read(r, c, dice)
 			r.mu.Unlock()
-			r.send(q, caller{heap: h}, dice)
+			_, _ = r.send(q, r.newCaller(q, overHTTP, dice), dice) // it reports a failure
 		}
 	}
 }

@@ -11,57 +11,100 @@ import (
 	"dmalloc/message"
 )
 
-// window is the time of an operation on the cluster that saves or replaces what cells hold.
+// cause is why a window was announced.
+type cause int
+
+const (
+	saving   cause = iota
+	rollback       // the cluster may lose the stored outcomes of any requests, and not only of those on the window's cells
+	leaderLoss
+	registerLoss
+	fullHeap
+	wrongClocks
+)
+
+// window is the time of an operation or a fault that changes what the cluster promises.
 type window struct {
-	ops       map[*cell]history.Action
+	cause     cause
+	ops       map[*cell]history.Op // what it does to cells; they join the histories when it ends
 	call, end int64
-	// forgets says that the cluster may lose the stored outcomes of any requests, and not only of those on these cells.
-	forgets bool
+	skew      time.Duration
+	restores  *Saved // nil if it is not a restore
+	repeats   int    // of the restore
 }
 
 // clockLag bounds the time for which a company has no leader just after its recovery. Its clock stands still meanwhile, so it may
 // take a retry that began this much later for one from before the recovery.
 const clockLag = 5 * time.Second
 
-// announce begins a window. effect says what it does to a cell, and is false if it does nothing.
-func (s *Set) announce(forgets bool, effect func(*cell) (history.Action, bool)) (end func()) {
-	w := &window{ops: map[*cell]history.Action{}, call: s.clock.Stamp(), end: history.Forever, forgets: forgets}
+// announce begins a window. effect says what it does to a cell, and is false if it does nothing. It runs with s.mu held.
+func (s *Set) announce(w *window, effect func(*cell) (history.Op, bool)) (end func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	w.ops, w.call, w.end = map[*cell]history.Op{}, s.clock.Stamp(), history.Forever
 	for _, r := range s.runs {
 		for _, c := range r.cells {
-			if do, ok := effect(c); ok {
-				w.ops[c] = do
+			if op, ok := effect(c); ok {
+				w.ops[c] = op
 			}
 		}
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.windows = append(s.windows, w)
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		w.end = s.clock.Stamp()
+		s.end(w)
 	}
 }
 
-// Snapshot announces that a snapshot is being taken. Call end when it is complete.
-func (s *Set) Snapshot() (end func()) {
-	return s.announce(false, func(*cell) (history.Action, bool) { return history.Save, true })
+// end ends a window if it is open. s.mu is held.
+func (s *Set) end(w *window) {
+	if w.end != history.Forever {
+		return
+	}
+	w.end = s.clock.Stamp()
+	for c, op := range w.ops {
+		op.Call, op.Return = w.call, w.end
+		op.Unknown = op.Do == history.Save && len(s.overlapping(c, op, history.Discard)) > 0
+		c.ops = append(c.ops, op)
+		op.Optional = true
+		c.ops = append(c.ops, slices.Repeat([]history.Op{op}, w.repeats)...)
+	}
 }
 
-// Restore announces that the last announced snapshot is being restored (WORKLOAD3). Call end when that is complete.
-func (s *Set) Restore() (end func()) {
-	return s.announce(true, func(c *cell) (history.Action, bool) {
-		if c.kind == lockCell { // it comes back with another token
-			return history.Discard, true
+// mayLose begins a window in which some cells may lose changes.
+func (s *Set) mayLose(why cause, loses func(*cell) bool) (end func()) {
+	return s.announce(&window{cause: why}, func(c *cell) (history.Op, bool) { return history.Op{Do: history.Discard}, loses(c) })
+}
+
+// MayFill announces that the heap or a disk may be full until end is called. At other times, out_of_memory is a finding.
+func (s *Set) MayFill() (end func()) { return s.mayLose(fullHeap, func(*cell) bool { return false }) }
+
+// MaySkew announces that two clocks may differ by this much more until end is called.
+func (s *Set) MaySkew(by time.Duration) (end func()) {
+	w := &window{cause: wrongClocks, skew: by}
+	return s.announce(w, func(c *cell) (history.Op, bool) {
+		for i := range c.ops {
+			w.widen(&c.ops[i])
 		}
-		return history.Restore, true
+		return history.Op{}, false
 	})
 }
 
-// MayLoseLeader announces a fault that may depose a leader, which loses the latest changes of live documents (WORKLOAD4). Call end
-// when the fault is over and any election has ended.
+// widen allows for the window's skew in the time at which a call's value expires.
+func (w *window) widen(op *history.Op) {
+	at, by := &op.Expires, int64(w.skew)
+	if at[0] == 0 || w.end < op.Call || w.call-by > at[1] {
+		return
+	}
+	at[0] = max(at[0]-by, min(at[0], w.call))
+	at[1] = min(at[1], history.Forever-by) + by
+}
+
+// MayLoseLeader announces a fault that may depose a leader, which loses the latest changes of live documents, or cut off the
+// holder of a write-back lease (WORKLOAD4). Call end when the fault is over and any election has ended.
 func (s *Set) MayLoseLeader() (end func()) {
-	return s.announce(false, func(c *cell) (history.Action, bool) { return history.Discard, c.live })
+	return s.mayLose(leaderLoss, func(c *cell) bool { return c.live })
 }
 
 // MayLose announces that a company is about to lose its majority, and will be recovered (WORKLOAD4). No slots may be moving, and h
@@ -75,7 +118,7 @@ func (s *Set) MayLose(ctx context.Context, h *client.Heap, company message.Compa
 			}
 		}
 	}
-	endWindow := s.announce(true, func(c *cell) (history.Action, bool) { return history.Discard, stored[c] })
+	endWindow := s.mayLose(rollback, func(c *cell) bool { return stored[c] })
 	return func() {
 		endWindow()
 		s.mu.Lock()
@@ -96,29 +139,39 @@ func (s *Set) forgotten(q *request, since int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.ContainsFunc(s.windows, func(w *window) bool {
-		return w.end > since && (w.forgets || w.ops[q.cells[0]] == history.Discard)
+		return w.end > since && (w.cause == rollback || w.ops[q.cells[0]].Do == history.Discard)
 	})
 }
 
-// overlaps counts the windows that may have replaced what a cell held while a call ran. covered says that the call ran entirely
-// within one that may lose changes. s.mu is held.
-func (s *Set) overlaps(c *cell, op history.Op) (n int, covered bool) {
+// announced reports whether a window with a cause has been open since a time.
+func (s *Set) announced(why cause, since int64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.windows, func(w *window) bool { return w.cause == why && w.end > since })
+}
+
+func (s *Set) rolledBack(since int64) bool    { return s.announced(rollback, since) }
+func (s *Set) mayBeFull(since int64) bool     { return s.cfg.Fills || s.announced(fullHeap, since) }
+func (s *Set) mayLoseLeader(since int64) bool { return s.announced(leaderLoss, since) }
+func (s *Set) skewed(since int64) bool        { return s.announced(wrongClocks, since) }
+
+// overlapping returns the windows that did something to a cell while a call ran. s.mu is held.
+func (s *Set) overlapping(c *cell, op history.Op, do history.Action) (all []*window) {
 	for _, w := range s.windows {
-		if do := w.ops[c]; (do == history.Discard || do == history.Restore) && w.end > op.Call && w.call < op.Return {
-			n++
-			covered = covered || do == history.Discard && w.call < op.Call && op.Return < w.end
+		if w.end > op.Call && w.call < op.Return && w.ops[c].Do == do {
+			all = append(all, w)
 		}
 	}
-	return n, covered
+	return all
 }
 
 // MayLoseRegisters announces that registers are about to lose their quorum, and will be recovered (WORKLOAD4). Call end when the
 // recovery is complete.
 func (s *Set) MayLoseRegisters() (end func()) {
-	return s.announce(false, func(c *cell) (history.Action, bool) { return history.Discard, c.kind == registerCell })
+	return s.mayLose(registerLoss, func(c *cell) bool { return c.kind == registerCell })
 }
 
 // MayLoseAll announces that every cell may lose changes (WORKLOAD4). Call end when the cluster has its new state.
 func (s *Set) MayLoseAll() (end func()) {
-	return s.announce(true, func(*cell) (history.Action, bool) { return history.Discard, true })
+	return s.mayLose(rollback, func(*cell) bool { return true })
 }

@@ -11,19 +11,28 @@ import (
 	"dmalloc/client/admin"
 	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/lab/history"
+	"dmalloc/internal/lab/workload"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
 // snapshot takes a snapshot, and returns its ID.
-func (r *run) snapshot() (id string) {
-	defer r.load.Snapshot()()
+func (r *run) snapshot() string {
+	id, _ := r.save()
+	return id
+}
+
+// save takes a snapshot, and checks what it holds.
+func (r *run) save() (id string, saved *workload.Saved) {
+	saved, end := r.load.Snapshot()
 	r.operate("take a snapshot", func(ctx context.Context) error {
 		s, err := r.admin.Snap(ctx, "")
 		id = s.ID
 		return err
 	})
-	return id
+	end()
+	r.await("read the snapshot", func(ctx context.Context) error { return r.load.CheckSnapshot(ctx, r.admin.Heap, id, saved) })
+	return id, saved
 }
 
 func (r *run) dropSnapshot(id string) {
@@ -33,21 +42,28 @@ func (r *run) dropSnapshot(id string) {
 
 // restore goes back by a few seconds, in which the workloads change both data and schemas.
 func restore(r *run) {
-	id := r.snapshot()
+	id, saved := r.save()
 	r.pass(2*time.Second + r.lasts())
-	defer r.load.Restore()()
-	r.operate("restore the snapshot", func(ctx context.Context) error { _, err := r.admin.Restore(ctx, id); return err })
+	defer r.load.Restore(saved)()
+	r.operate("restore the snapshot", func(ctx context.Context) error {
+		_, err := r.admin.Restore(ctx, id)
+		if err != nil {
+			r.load.RestoreAgain()
+		}
+		return err
+	})
 	r.note("the restore is complete")
 }
 
 // killedRestore loses the client of a restore before its commit, which must change nothing, and that of another after it.
 func killedRestore(r *run) {
-	id := r.snapshot()
+	id, saved := r.save()
 	r.operate("kill a restore that holds the companies", func(ctx context.Context) error { return r.KillRestore(ctx, id, testcluster.RestoreHeld) })
 	r.pass(3*time.Second + r.lasts())
-	defer r.load.Restore()()
+	defer r.load.Restore(saved)()
 	r.operate("kill a committed restore", func(ctx context.Context) error { return r.KillRestore(ctx, id, testcluster.RestoreCommitted) })
 	if !directory.FinishesRestores(r.directory()) {
+		r.load.RestoreAgain()
 		r.operate("repeat the restore", func(ctx context.Context) error { _, err := r.admin.Restore(ctx, id); return err })
 	}
 	r.awaitHealth()
@@ -126,11 +142,11 @@ func recoverRegisters(r *run) {
 // salvage cuts the power of all nodes, makes a snapshot from the files of all but one, and restores it. That must lose nothing.
 func salvage(r *run) {
 	ids := r.running()
-	end := r.load.Snapshot()
+	saved, end := r.load.Snapshot()
 	r.fault("power failure of all nodes")
 	r.PowerOff(r.dice, ids...)
 	end()
-	r.salvageAndRestore(ids, ids[1:], r.load.Restore)
+	r.salvageAndRestore(ids, ids[1:], func() func() { return r.load.Restore(saved) })
 }
 
 // salvageStale restores a snapshot of as few nodes as have every company between them. One has been down for a while, and has missed

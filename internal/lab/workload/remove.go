@@ -1,0 +1,72 @@
+package workload
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"dmalloc/client"
+	"dmalloc/message"
+)
+
+// removal removes something that has no name. It is called only once, because a freed address may be someone else's by then.
+type removal = func(context.Context, *client.Heap) error
+
+func (s *Set) onRemove(remove removal) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.removals = append(s.removals, remove)
+}
+
+// freeWords frees the allocations that hold the words of cells.
+func freeWords(cells []*cell) removal {
+	return func(ctx context.Context, h *client.Heap) error {
+		var starts []message.Addr
+		for _, c := range cells {
+			for _, word := range c.words {
+				if a, err := h.Lookup(ctx, word); err != nil {
+					return err
+				} else if !slices.Contains(starts, a.Address) {
+					starts = append(starts, a.Address)
+				}
+			}
+		}
+		return h.FreeBatch(ctx, starts)
+	}
+}
+
+// Remove removes what the workloads have created, after Finish or Close. Registers cannot be removed, and locks expire.
+func (s *Set) Remove(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*s.cfg.Patience)
+	defer cancel()
+	for _, remove := range s.removals {
+		err = errors.Join(err, remove(ctx, s.heaps[0]))
+	}
+	s.removals = nil
+	return errors.Join(err, s.insist(ctx, func(context.Context) error { return s.removeNamed(ctx, s.heaps[0]) }))
+}
+
+// removeNamed removes the tables, namespaces and allocations whose names have the prefix. It succeeds only if it finds none.
+func (s *Set) removeNamed(ctx context.Context, h *client.Heap) error {
+	tables, err1 := h.Tables(ctx)
+	namespaces, err2 := h.Namespaces(ctx)
+	names, err3 := h.Names(ctx)
+	err := errors.Join(err1, err2, err3)
+	remove := func(name string, drop func(context.Context, string) error) {
+		if strings.HasPrefix(name, s.cfg.Prefix) {
+			err = errors.Join(err, fmt.Errorf("%s was still listed", name), drop(ctx, name))
+		}
+	}
+	for _, t := range tables {
+		remove(t.Name, h.DropTable)
+	}
+	for _, t := range namespaces {
+		remove(t.Name, h.DropNamespace)
+	}
+	for _, n := range names {
+		remove(n.Name, func(ctx context.Context, _ string) error { return h.Free(ctx, n.Address) })
+	}
+	return err
+}

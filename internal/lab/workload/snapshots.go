@@ -1,0 +1,151 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/lab/history"
+	"dmalloc/message"
+)
+
+// Saved is a snapshot in the histories.
+type Saved struct {
+	window
+	number uint64
+}
+
+// Snapshot announces that a snapshot is being taken. Call end when it is complete, or has failed.
+func (s *Set) Snapshot() (saved *Saved, end func()) {
+	saved = &Saved{window: window{cause: saving}, number: s.snapshots.Add(1)}
+	return saved, s.announce(&saved.window, func(*cell) (history.Op, bool) {
+		return history.Op{Do: history.Save, Arg: saved.number, Blind: true}, true
+	})
+}
+
+// Restore announces that a snapshot is being restored (WORKLOAD3). It must have all running workloads. Call end when the restore
+// is complete.
+func (s *Set) Restore(saved *Saved) (end func()) {
+	return s.announce(&window{cause: rollback, restores: saved}, func(c *cell) (history.Op, bool) {
+		return history.Op{Do: history.Restore, Arg: saved.number, Blind: c.kind == lockCell}, true // a lock gets another token
+	})
+}
+
+// RestoreAgain announces that the restore in progress is repeated after an attempt that may have taken effect.
+func (s *Set) RestoreAgain() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, w := range s.windows {
+		if w.restores != nil && w.end == history.Forever {
+			w.repeats = min(w.repeats+1, 3) // many attempts fail early, and each would multiply the search
+		}
+	}
+}
+
+// CheckSnapshot reads every cell but the locks from a complete snapshot, and records what it holds (WORKLOAD3). An error means that
+// the snapshot could not be read. What is wrong with its contents appears in the Report.
+func (s *Set) CheckSnapshot(ctx context.Context, h *client.Heap, id string, saved *Saved) error {
+	p, err := h.Past(ctx, id)
+	if err != nil {
+		return err
+	}
+	from, to := bound{at: saved.call}, bound{at: saved.end}
+	for _, r := range s.runs {
+		for _, c := range r.cells {
+			if _, ok := saved.ops[c]; !ok || c.kind == lockCell {
+				continue
+			}
+			a, err := r.readSaved(client.WithPast(ctx, p), h, p, c)
+			if err != nil {
+				return fmt.Errorf("read %s of %s from snapshot %.8s: %w", c.name, r.object, id, err)
+			}
+			if earlier := r.recordSaved(c, saved, a); !earlier.Blind && earlier.Got != a.values[0] {
+				r.find(history.Lost, "snapshot %.8s held %d in %s, and now holds %d", id, earlier.Got, c.name, a.values[0])
+			}
+			if r.narrow(&from, &to, c, saved, a.values[0]) && to.at < from.at {
+				r.find(history.NotLinear, "snapshot %.8s is not one instant: it has %s, but lacks %s", id, from, to)
+			}
+		}
+	}
+	return nil
+}
+
+func (r *run) readSaved(ctx context.Context, h *client.Heap, p *client.Past, c *cell) (a reply, err error) {
+	r.mu.Lock()
+	q := read(r, c, r.newDice())
+	r.mu.Unlock()
+	switch {
+	case q.inSnapshot != nil:
+		a, err = q.inSnapshot(ctx, h)
+	case c.kind == registerCell:
+		for x, err := range p.Registers() {
+			if err != nil || x.Address == c.register {
+				return parsed(x.Value), err
+			}
+		}
+		a.torn = "no register"
+	case len(c.words) > 0:
+		b := make([]byte, 8)
+		for i := 0; i < len(c.words) && err == nil; i++ {
+			if err = p.ReadAt(b, c.words[i]); i > 0 && decodeWord(b) != a.values[0] {
+				a.torn = fmt.Sprintf("different words %d and %d", a.values[0], decodeWord(b))
+			}
+			a.values[0] = decodeWord(b)
+		}
+	default:
+		a, err = q.viaGo(ctx, h)
+	}
+	if q.refusals[message.CodeOf(err)] == absent {
+		return reply{}, nil
+	}
+	return a, err
+}
+
+// recordSaved notes what a snapshot holds in a cell, and returns what was noted before.
+func (r *run) recordSaved(c *cell, saved *Saved, a reply) (earlier history.Op) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	op := &c.ops[slices.IndexFunc(c.ops, func(o history.Op) bool { return o.Do == history.Save && o.Arg == saved.number })]
+	earlier = *op
+	op.Blind, op.Got, op.Torn = false, a.values[0], a.torn
+	return earlier
+}
+
+// bound is a limit of the instant of a snapshot, and the cell whose write sets it.
+type bound struct {
+	at   int64
+	cell string
+}
+
+func (b bound) String() string {
+	return fmt.Sprintf("the write of %q at %.6f", b.cell, time.Duration(b.at).Seconds())
+}
+
+// narrow limits the instant of a snapshot to after the write of the value that it holds in a cell, and before the next write. It
+// reports whether a limit has moved. Only in words and keys does a value identify its write.
+func (r *run) narrow(from, to *bound, c *cell, saved *Saved, value uint64) (moved bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	writes := slices.DeleteFunc(slices.Clone(c.ops), func(o history.Op) bool {
+		return o.Unknown || o.Do != history.Write && !o.Swapped || o.Call > saved.end
+	})
+	i := slices.IndexFunc(writes, func(o history.Op) bool { return o.Arg == value })
+	if i < 0 || value == 0 || c.kind != keyCell && c.words == nil {
+		return false
+	}
+	since := history.Op{Call: writes[i].Call, Return: saved.end}
+	if r.overlapping(c, since, history.Restore) != nil || r.overlapping(c, since, history.Discard) != nil {
+		return false
+	}
+	if writes[i].Call > from.at {
+		*from, moved = bound{writes[i].Call, r.path(c)}, true
+	}
+	for _, o := range writes {
+		if o.Call > writes[i].Return && o.Arg != value && saved.call < o.Return && o.Return < to.at {
+			*to, moved = bound{o.Return, r.path(c)}, true
+		}
+	}
+	return moved
+}
