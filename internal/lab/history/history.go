@@ -49,8 +49,8 @@ const (
 	Hold // the client's node was granted a lease
 	Loss // a node may have lost absorbed writes; added by Losses, not called by a client
 
-	Save    // snapshot number Arg was taken. It holds Got unless Blind, and anything if Unknown
-	Restore // snapshot number Arg was restored. If Blind, the cluster replaces a value other than 0
+	Save    // snapshot number Old was taken. It holds Got unless Blind, and anything if Unknown
+	Restore // snapshot number Arg was restored. At the same instant, it takes an undo snapshot as Save does
 	Discard // an operation, such as recover, that may lose acknowledged changes
 
 	Update // a write that needs an existing value, and keeps its expiry
@@ -77,6 +77,7 @@ type Op struct {
 	Expires  [2]int64 // the earliest and latest stamp at which the written value expires; zero for never. An Add sets it only in an empty cell
 	Blind    bool     // the reply does not say what the cell held
 	Optional bool     // it took effect before Return, or never
+	Reissues bool     // a Restore replaces a value other than 0 by one that the cluster chooses
 	Before   int64    // if not 0, it can take effect only before the Restore that has this Call
 
 	Unknown bool         // it may have taken effect, or may do so later

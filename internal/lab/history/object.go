@@ -146,19 +146,21 @@ func objectModel(expiring bool) porcupine.Model {
 // after returns the states that a call can lead to.
 func (s objectState) after(o Op, expiring bool) (next []any) {
 	switch o.Do {
-	case Save:
+	case Save, Restore:
 		c, ok := s.now.save(o, expiring)
 		if !ok {
 			return nil
 		}
-		saved := map[uint64]content{o.Arg: c}
-		maps.Copy(saved, s.saved)
-		s.saved = saved
-	case Restore:
-		if s.now = s.saved[o.Arg]; o.Blind && s.now.value != 0 {
-			s.now = content{unknown: true}
+		if o.Do == Restore {
+			if s.now, s.restored = s.saved[o.Arg], o.Call; o.Reissues && s.now.value != 0 {
+				s.now = content{unknown: true}
+			}
 		}
-		s.restored = o.Call
+		if !o.Optional {
+			saved := map[uint64]content{o.Old: c}
+			maps.Copy(saved, s.saved)
+			s.saved = saved
+		}
 	case Discard:
 		s.now = content{unknown: true}
 	default:
@@ -245,14 +247,14 @@ func objectLines(ops []Op) string {
 func objectLine(o Op) string {
 	text := map[Action]string{Read: "read", Write: fmt.Sprint("write ", o.Arg), Add: fmt.Sprint("add ", o.Arg),
 		Update: fmt.Sprint("update to ", o.Arg), Renew: "renew",
-		Swap: fmt.Sprint("swap ", o.Old, " for ", o.Arg), Save: fmt.Sprint("snapshot ", o.Arg), Restore: fmt.Sprint("restore ", o.Arg),
+		Swap: fmt.Sprint("swap ", o.Old, " for ", o.Arg), Save: fmt.Sprint("snapshot ", o.Old), Restore: fmt.Sprint("restore ", o.Arg, ", undo ", o.Old),
 		Discard: "changes may be lost"}[o.Do]
 	switch {
 	case o.Unknown:
 		text += " -> unknown"
 	case o.Do == Swap:
 		text += map[bool]string{true: " -> swapped", false: " -> not swapped"}[o.Swapped]
-	case (o.Do == Read || o.Do == Add || o.Do == Save) && !o.Blind:
+	case (o.Do == Read || o.Do == Add || o.Do == Save || o.Do == Restore) && !o.Blind:
 		text += " -> " + cmp.Or(o.Torn, fmt.Sprint(o.Got))
 	}
 	end := "never"

@@ -13,7 +13,7 @@ func TestCheckObject(t *testing.T) {
 	write := func(v uint64) Op { return Op{Do: Write, Arg: v} }
 	read := func(v uint64) Op { return Op{Do: Read, Got: v} }
 	add := Op{Do: Add, Arg: 1, Blind: true}
-	save, restore, discard := Op{Do: Save, Blind: true}, Op{Do: Restore}, Op{Do: Discard}
+	save, restore, discard := Op{Do: Save, Blind: true}, Op{Do: Restore, Blind: true}, Op{Do: Discard}
 	expiring := Op{Do: Write, Arg: 5, Expires: [2]int64{25, 38}} // call number i runs from 10i to 10i+5
 	optional := Op{Do: Write, Arg: 7, Unknown: true, Optional: true}
 	torn := Op{Do: Read, Torn: "different words"}
@@ -78,7 +78,7 @@ func TestCheckObjectShowsTheFirstViolation(t *testing.T) {
 
 // Calls that overlap a long restore may each have been applied once, twice or not at all: here in 3^40 combinations.
 func TestCheckObjectWithManyOptionalCalls(t *testing.T) {
-	ops := []Op{{Do: Save, Return: 1}, {Do: Restore, Call: 2, Return: 1000}}
+	ops := []Op{{Do: Save, Return: 1}, {Do: Restore, Blind: true, Call: 2, Return: 1000}}
 	for i := range int64(40) {
 		add := Op{Do: Add, Arg: 1 << i, Blind: true, Unknown: true, Optional: true, Call: 10 + 10*i, Return: 15 + 10*i}
 		ops = append(ops, add, add)

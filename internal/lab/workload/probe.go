@@ -19,8 +19,10 @@ func (s *Set) Probe(ctx context.Context) error {
 		dice := s.newDice()
 		all.Go(func() {
 			for _, build := range r.feature.requests {
-				if errs[i] = r.probe(ctx, build, dice.IntN(2) == 0, dice); errs[i] != nil {
-					return
+				if q := r.drawAnywhere(build, dice, func(q *request) bool { return q.script == nil }); q != nil {
+					if errs[i] = r.probe(ctx, q, dice); errs[i] != nil {
+						return
+					}
 				}
 			}
 		})
@@ -29,15 +31,35 @@ func (s *Set) Probe(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// probe sends one kind of request, if it applies to any cell. The request continues if ctx ends.
-func (r *run) probe(ctx context.Context, build builder, overHTTP bool, dice *rand.Rand) (err error) {
-	q := r.drawAnywhere(build, dice)
-	if q == nil {
-		return nil
+// variant is a kind of request through a kind of client.
+type variant struct {
+	name     string
+	overHTTP bool
+}
+
+// sendUntried sends the variants that have never been answered, and runs the scripts that have never run.
+func (r *run) sendUntried() {
+	dice := r.newDice()
+	for _, build := range r.feature.requests {
+		for _, overHTTP := range []bool{false, true} {
+			switch q := r.drawAnywhere(build, dice, func(q *request) bool { return !r.tried[variant{q.name, overHTTP && q.script == nil}] }); {
+			case q == nil:
+			case q.script != nil:
+				r.perform(q, dice)
+			default:
+				_, _ = r.send(q, r.newCaller(q, overHTTP, dice), dice) // it reports a failure
+				r.release(q)
+			}
+		}
 	}
-	by, began, done := r.newCaller(q, overHTTP, dice), r.clock.Stamp(), make(chan error, 1)
+}
+
+// probe sends a request, which continues if ctx ends.
+func (r *run) probe(ctx context.Context, q *request, dice *rand.Rand) (err error) {
+	by, began, done := r.newCaller(q, dice.IntN(2) == 0, dice), r.clock.Stamp(), make(chan error, 1)
 	r.Set.requests.Go(func() {
-		_, err := r.sendReserved(q, by, r.newDice())
+		defer r.release(q)
+		_, err := r.send(q, by, r.newDice())
 		done <- err
 	})
 	select {
@@ -53,12 +75,12 @@ func (r *run) probe(ctx context.Context, build builder, overHTTP bool, dice *ran
 	return fmt.Errorf("%s: %s of %s (%s): %w", r.name, q.name, q.cells[0].name, by, err)
 }
 
-// drawAnywhere makes a request for any cell that it applies to, and reserves its cells even if they have no room.
-func (r *run) drawAnywhere(build builder, dice *rand.Rand) *request {
+// drawAnywhere makes a wanted request for any cell that it applies to, and reserves its cells even if they have no room.
+func (r *run) drawAnywhere(build builder, dice *rand.Rand, wanted func(*request) bool) *request {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, i := range dice.Perm(len(r.cells)) {
-		if q := build(r, r.cells[i], dice); q != nil {
+		if q := build(r, r.cells[i], dice); q != nil && wanted(q) {
 			q.reserve(1)
 			return q
 		}

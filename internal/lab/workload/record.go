@@ -10,7 +10,7 @@ import (
 
 // record adds a request to the histories of its cells. op has its times, and err is not nil if its outcome is unknown.
 func (r *run) record(q *request, op history.Op, a reply, err error) {
-	if q.noCell || err != nil && !q.changes() {
+	if q.noCell || q.unrecorded || err != nil && !q.changes() {
 		return
 	}
 	if err != nil {
@@ -51,6 +51,13 @@ func (r *run) recordOtherEffects(c *cell, op history.Op, n int) {
 		}
 		c.ops = append(c.ops, undone)
 	}
+}
+
+// addOp adds to the history of a cell what a script has done.
+func (r *run) addOp(c *cell, op history.Op) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	c.ops = append(c.ops, op)
 }
 
 func optional(op history.Op) history.Op {

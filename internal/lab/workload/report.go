@@ -53,7 +53,7 @@ func (s *Set) report() (all Report) {
 		for _, c := range r.cells {
 			x.histories[c.name] = slices.Clone(c.ops)
 		}
-		if x.Go == 0 || x.HTTP == 0 && s.cfg.URLs != nil || x.Changes == 0 {
+		if r.slowdown <= 1 && (x.Go == 0 || x.HTTP == 0 && s.cfg.URLs != nil || x.Changes == 0) {
 			x.findings = append(x.findings, history.Finding{Check: history.Idle, Text: "the run proves nothing, because a kind of client got no answer, or nothing was changed"})
 		}
 		all = append(all, x)
@@ -81,14 +81,14 @@ func (r *run) begin() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.clock.Stamp()
-	r.unrecorded = append(r.unrecorded, now)
+	r.pending = append(r.pending, now)
 	return now
 }
 
 func (r *run) recorded(began int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.unrecorded = slices.DeleteFunc(r.unrecorded, func(at int64) bool { return at == began })
+	r.pending = slices.DeleteFunc(r.pending, func(at int64) bool { return at == began })
 }
 
 // Settle checks the histories so far, and discards what later checks do not need. A long run calls it every few seconds. Its memory
@@ -107,7 +107,7 @@ func (s *Set) Settle() {
 func (r *run) settle(c *cell) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	before := slices.Min(append([]int64{r.clock.Stamp()}, r.unrecorded...))
+	before := slices.Min(append([]int64{r.clock.Stamp()}, r.pending...))
 	for _, w := range r.windows {
 		if _, ok := w.ops[c]; ok && w.end == history.Forever {
 			before = min(before, w.call)

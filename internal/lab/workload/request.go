@@ -37,7 +37,17 @@ type request struct {
 	chosen bool   // the cluster chooses the value that it writes, and the reply has it
 	noCell bool   // it neither reads nor changes its cell. It is sent once, and may fail
 	noKey  bool   // it takes no idempotency key
+	step   bool   // of a script, which needs its outcome
 	exempt bool   // from maxOpen, because it uses too many cells to find room in all
+
+	slow bool // it often goes through the slow client, which abandons some changes halfway
+	once bool // it has no key, and is not retried
+
+	// script runs instead of the request, and sends its steps with run.do. It may be nil.
+	script func(*rand.Rand)
+	// unrecorded marks a step that its script checks; its cell only names it. It ends when a rollback is announced, because its
+	// addresses may be someone else's afterwards.
+	unrecorded bool
 
 	extraEffects int // how many more times it may take effect before it ends, because it is not atomic
 }
@@ -57,6 +67,7 @@ type reply struct {
 	code    message.Code
 	values  [3]uint64 // by cell
 	version uint64    // of a key
+	text    string    // for scripts
 	torn    string    // what a read found, if no request can have written that
 }
 
@@ -101,12 +112,12 @@ func (c caller) String() string {
 
 // newCaller returns an HTTP client or a random Go client for a request.
 func (r *run) newCaller(q *request, overHTTP bool, dice *rand.Rand) (by caller) {
-	if !overHTTP || r.cfg.URLs == nil {
+	if q.viaGo != nil && (!overHTTP || r.cfg.URLs == nil || q.viaHTTP.route == "") {
 		by.heap = r.heaps[dice.IntN(len(r.heaps))]
 	}
-	noKey := q.noKey || r.clusterFormat.Load() < message.DedupFormat || r.settings.Signed && q.cells[0].kind == registerCell
+	noKey := q.noKey || q.once || r.clusterFormat.Load() < message.DedupFormat || r.settings.Signed && q.cells[0].kind == registerCell
 	// The Go client deduplicates its own retries, so most programs use no key with it.
-	if q.changes() && !noKey && (by.heap == nil || dice.IntN(2) == 0) {
+	if q.changes() && !noKey && (by.heap == nil || q.step || dice.IntN(2) == 0) {
 		if by.key = crand.Text(); dice.IntN(2) == 0 {
 			by.first = new(time.Time)
 		}
@@ -114,15 +125,52 @@ func (r *run) newCaller(q *request, overHTTP bool, dice *rand.Rand) (by caller) 
 	return by
 }
 
-// perform sends a request through a random client, and may repeat it later.
+// perform sends a reserved request through a random client, or runs its script.
 func (r *run) perform(q *request, dice *rand.Rand) {
+	defer r.release(q)
+	if q.script != nil {
+		defer r.recorded(r.begin())
+		q.script(dice)
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.tried[variant{name: q.name}] = true
+		return
+	}
 	by := r.newCaller(q, dice.IntN(2) == 0, dice)
-	if q.op.Arg != 0 && dice.IntN(4) == 0 {
+	if q.viaGo != nil && q.op.Arg != 0 && dice.IntN(4) == 0 {
 		by = caller{heap: r.producer}
 	}
+	_, _ = r.sendAndRepeat(q, by, dice) // it reports a failure
+}
+
+func (r *run) release(q *request) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	q.reserve(-1)
+}
+
+// do sends a step of a script through a random client.
+func (r *run) do(q *request, dice *rand.Rand) (reply, error) {
+	step := *q // earlier repeats may be reading q
+	step.step = true
+	return r.sendAndRepeat(&step, r.newCaller(&step, dice.IntN(2) == 0, dice), dice)
+}
+
+// sendAndRepeat sends a request, and may repeat it later.
+func (r *run) sendAndRepeat(q *request, by caller, dice *rand.Rand) (reply, error) {
+	if q.slow && q.viaGo != nil && dice.IntN(2) == 0 {
+		by = caller{heap: r.slow}
+	}
 	began := r.clock.Stamp()
-	first, err := r.sendReserved(q, by, dice)
-	for err == nil && by.key != "" && r.loading.Err() == nil && dice.IntN(5) < 3 {
+	a, err := r.send(q, by, dice)
+	if err == nil && by.key != "" {
+		r.Set.requests.Go(func() { r.repeatLater(q, by, began, a, r.newDice()) })
+	}
+	return a, err
+}
+
+func (r *run) repeatLater(q *request, by caller, began int64, first reply, dice *rand.Rand) {
+	for r.loading.Err() == nil && dice.IntN(5) < 3 {
 		longest := time.Second
 		if dice.IntN(4) == 0 {
 			longest = r.cfg.Later // Finish cuts it short
@@ -133,24 +181,20 @@ func (r *run) perform(q *request, dice *rand.Rand) {
 	}
 }
 
-// sendReserved sends a request, and then releases its cells.
-func (r *run) sendReserved(q *request, by caller, dice *rand.Rand) (reply, error) {
-	a, err := r.send(q, by, dice)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	q.reserve(-1)
-	return a, err
-}
-
 // send makes attempts until the request is answered or cannot be retried, and records it.
 func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 	op := q.op
 	op.Call, op.Via = r.begin(), fmt.Sprintf("%s, %s", q.name, by)
 	defer r.recorded(op.Call)
-	retry := by.key != "" || !q.changes() && !q.noCell
+	retry := by.key != "" || !q.changes() && !q.noCell && !q.once
+	ctx, cancel := r.lifetime(q)
+	defer cancel()
+	earlier := r.newestOf(q.cells[0])
 	timeout, ignore := r.cfg.Timeout, false
 	switch {
-	case !retry && by.heap != nil:
+	case by.heap == r.slow && q.changes() && dice.IntN(4) == 0:
+		timeout = time.Duration(1 + dice.Int64N(int64(300*time.Millisecond)))
+	case !retry && by.heap != nil, by.heap == r.slow:
 		timeout = r.cfg.Patience / 2
 	case by.key != "" && dice.IntN(8) == 0: // the retry may overtake this attempt
 		timeout = time.Duration(1 + dice.Int64N(int64(2*time.Millisecond)))
@@ -158,14 +202,21 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 		ignore = true
 	}
 	deadline := time.Now().Add(timeout)
-	a, err := r.attempt(q, by, timeout, dice)
+	twin := r.sendTwin(ctx, q, by, dice)
+	a, err := r.attempt(ctx, q, by, timeout, dice)
 	attempts := 1
-	for ; retry && (ignore || transient(err)) && r.serving.Err() == nil; attempts++ {
+	for ; retry && (ignore || transient(err)) && ctx.Err() == nil; attempts++ {
 		if attempts > 1 {
-			wait.Sleep(r.serving, retryPause*time.Duration(min(attempts-1, 5)))
+			wait.Sleep(ctx, retryPause*time.Duration(min(attempts-1, 5)))
 		}
-		a, err = r.attempt(q, by, r.cfg.Timeout, dice)
+		a, err = r.attempt(ctx, q, by, max(timeout, r.cfg.Timeout), dice)
 		ignore = false
+	}
+	if twin != nil {
+		attempts++
+		if other, ok := <-twin; ok && err == nil && other != a && !r.forgotten(q, op.Call) {
+			r.find(history.Twice, "%s of %s (%s) was sent twice at once, and returned both %+v and %+v", q.name, q.cells[0].name, by, a, other)
+		}
 	}
 	op.Return = r.clock.Stamp()
 	switch {
@@ -179,6 +230,8 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 	switch code := message.CodeOf(err); {
 	case err == nil:
 		r.count(q, by, a, attempts)
+		r.checkVersion(q, op, a, earlier)
+	case q.unrecorded && r.rolledBack(op.Call) && code != message.Internal:
 	case q.noCell && code != message.Internal:
 	case transient(err):
 		if retry {
@@ -199,9 +252,37 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 	return a, err
 }
 
+// lifetime returns the context of all attempts of a request.
+func (r *run) lifetime(q *request) (context.Context, context.CancelFunc) {
+	if !q.unrecorded {
+		return r.serving, func() {}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	ctx, cancel := context.WithCancel(r.serving)
+	stop := context.AfterFunc(r.era, cancel)
+	return ctx, func() { stop(); cancel() }
+}
+
+// sendTwin sometimes begins an attempt that races with the first one, and otherwise returns nil. The channel is closed after its
+// answer, if it gets one. Only atomic requests promise equal answers to both.
+func (r *run) sendTwin(ctx context.Context, q *request, by caller, dice *rand.Rand) <-chan reply {
+	if by.key == "" || by.first != nil || q.extraEffects > 0 || q.slow || dice.IntN(8) > 0 {
+		return nil
+	}
+	answer := make(chan reply, 1)
+	r.Set.requests.Go(func() {
+		defer close(answer)
+		if a, err := r.attempt(ctx, q, by, r.cfg.Timeout, r.newDice()); err == nil {
+			answer <- a
+		}
+	})
+	return answer
+}
+
 // attempt sends a request once. A refusal that is an answer is in the reply, and not an error.
-func (r *run) attempt(q *request, by caller, timeout time.Duration, dice *rand.Rand) (a reply, err error) {
-	ctx, cancel := context.WithTimeout(r.serving, timeout)
+func (r *run) attempt(ctx context.Context, q *request, by caller, timeout time.Duration, dice *rand.Rand) (a reply, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	switch {
 	case by.heap == nil:
@@ -240,6 +321,7 @@ func transient(err error) bool {
 func (r *run) count(q *request, by caller, a reply, attempts int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.tried[variant{q.name, by.heap == nil}] = true
 	r.counts.Retries += attempts - 1
 	if by.heap == nil {
 		r.counts.HTTP++
@@ -253,6 +335,8 @@ func (r *run) count(q *request, by caller, a reply, attempts int) {
 
 // repeat sends an answered request again (WORKLOAD2). It is not recorded, so any effect that it has breaks WORKLOAD1.
 func (r *run) repeat(q *request, by caller, began int64, first reply, dice *rand.Rand) {
+	ctx, cancel := r.lifetime(q)
+	defer cancel()
 	if r.forgotten(q, began) || r.Now()-time.Duration(began) > longestRepeat {
 		return
 	}
@@ -262,7 +346,7 @@ func (r *run) repeat(q *request, by caller, began int64, first reply, dice *rand
 	op := q.op
 	op.Call, op.Via = r.begin(), fmt.Sprintf("%s repeated, %s", q.name, by)
 	defer r.recorded(op.Call)
-	again, err := r.attempt(q, by, r.cfg.Timeout, dice)
+	again, err := r.attempt(ctx, q, by, r.cfg.Timeout, dice)
 	switch {
 	case r.forgotten(q, began): // meanwhile, so it may have been taken for a new request
 		r.record(q, op, reply{}, message.Errorf(message.Retry, "the outcome is unknown"))

@@ -56,6 +56,9 @@ type Set struct {
 	values        atomic.Uint64   // makes each written value unique
 	snapshots     atomic.Uint64   // numbers them
 	heaps         [2]*client.Heap // the Go clients that all workloads share
+	slow          *client.Heap    // pauses at its messages
+	undo          atomic.Pointer[Saved]
+	pauses        atomic.Int64 // in progress
 	runs          []*run
 
 	// These end in turn: when no new requests are to start, when repeats are to wait no longer, and when everything is to end.
@@ -68,6 +71,10 @@ type Set struct {
 	recoveries []int64 // when each one ended
 	moving     bool    // Moved is ending the requests to the old cluster, whose errors mean nothing
 	removals   []removal
+	newest     map[*cell]versioned
+
+	era    context.Context // ends when the next rollback is announced
+	endEra context.CancelFunc
 }
 
 // run is one workload in progress.
@@ -81,12 +88,12 @@ type run struct {
 	cells    []*cell
 	watchers []*watcher
 
-	counts     Counts
-	tallies    map[string]int
-	unrecorded []int64 // when the requests in progress began, in order
-	findings   []history.Finding
-	lastToken  uint64    // the largest that a lock was granted with
-	recreated  time.Time // when its table was last dropped
+	counts   Counts
+	tallies  map[string]int
+	pending  []int64 // when the requests in progress began, in order
+	findings []history.Finding
+	tried    map[variant]bool
+	featureState
 }
 
 // Start sets up the workloads that the cluster's format supports, and starts them. The caller must call Close, even after an error.
@@ -94,6 +101,8 @@ func Start(ctx context.Context, cfg Config) (*Set, error) {
 	begin := time.Now()
 	cfg.Prefix, cfg.FirstRegister = cmp.Or(cfg.Prefix, "w-"), cmp.Or(cfg.FirstRegister, 1)
 	s := &Set{cfg: cfg, clock: history.NewRecorder(func() time.Duration { return time.Since(begin) }, 0)}
+	s.newest = map[*cell]versioned{}
+	s.era, s.endEra = context.WithCancel(context.Background())
 	s.connect(ctx)
 	for _, name := range cfg.Only {
 		if !slices.Contains(Names(), name) {
@@ -106,6 +115,7 @@ func Start(ctx context.Context, cfg Config) (*Set, error) {
 // connect prepares s for the cluster that Config.Dial reaches.
 func (s *Set) connect(ctx context.Context) {
 	s.heaps = [2]*client.Heap{s.cfg.Dial(), s.cfg.Dial()}
+	s.slow = slowed(s.cfg.Dial())
 	d, _ := s.heaps[0].Directory(ctx) // with an error, it is the one that Dial has read
 	s.settings, s.cluster = d.Settings, d.Settings.Cluster
 	s.serving, s.stopServing = context.WithCancel(context.WithoutCancel(ctx))
@@ -124,8 +134,9 @@ func (s *Set) Moved(ctx context.Context) error {
 	s.connect(ctx)
 	s.mu.Lock()
 	s.moving = false
+	s.forgetUnknownVersions()
 	for _, r := range s.runs {
-		r.watchers, r.lastToken = nil, 0
+		r.watchers = nil
 		for _, c := range r.cells {
 			c.seen = observation{}
 			for i := range c.ops { // no request to the old cluster can take effect any more
@@ -155,7 +166,8 @@ func (s *Set) Upgraded(ctx context.Context) error {
 		if started || f.format > d.Format() || s.cfg.Only != nil && !slices.Contains(s.cfg.Only, f.name) {
 			continue
 		}
-		r := &run{Set: s, feature: f, producer: s.cfg.Dial(), object: s.cfg.Prefix + strings.ReplaceAll(f.name, " ", "-"), recreated: time.Now(), tallies: map[string]int{}}
+		r := &run{Set: s, feature: f, producer: s.cfg.Dial(), object: s.cfg.Prefix + strings.ReplaceAll(f.name, " ", "-"), tallies: map[string]int{}, tried: map[variant]bool{}}
+		r.recreated = time.Now()
 		if err := s.insist(ctx, func(context.Context) error { return r.create(ctx) }); err != nil {
 			return fmt.Errorf("set up the workload %q: %w", f.name, err)
 		}
@@ -204,12 +216,22 @@ func (s *Set) insist(ctx context.Context, step func(context.Context) error) erro
 
 // generate starts requests at random intervals.
 func (r *run) generate(dice *rand.Rand) {
-	for wait.Sleep(r.loading, time.Duration(dice.ExpFloat64()*float64(time.Second)/float64(r.cfg.Rate))) {
+	interval := time.Duration(max(1, r.slowdown)) * time.Second / time.Duration(r.cfg.Rate)
+	for wait.Sleep(r.loading, time.Duration(dice.ExpFloat64()*float64(interval))) {
+		if r.pauses.Load() > 0 {
+			continue
+		}
 		own := rand.New(rand.NewPCG(dice.Uint64(), 0))
 		if q := r.draw(own); q != nil {
 			r.Set.requests.Go(func() { r.perform(q, own) })
 		}
 	}
+}
+
+// Pause starts no new requests until resume is called. Repeats, watchers and pagers continue.
+func (s *Set) Pause() (resume func()) {
+	s.pauses.Add(1)
+	return sync.OnceFunc(func() { s.pauses.Add(-1) })
 }
 
 // draw makes a random request and reserves its cells. It returns nil if it finds none whose cells have room.
@@ -266,7 +288,8 @@ func (s *Set) Close() {
 }
 
 // Finish stops the load, and sends the outstanding repeats after an idle time. Then it reads every cell through both kinds of
-// clients, waits for the watchers, and closes s. The cluster must be healthy.
+// clients, sends the kinds of requests that chance has left out, waits for the watchers, and closes s.
+// The cluster must be healthy.
 func (s *Set) Finish(ctx context.Context, idle time.Duration) Report {
 	defer s.Close()
 	s.stopLoad()
@@ -277,7 +300,7 @@ func (s *Set) Finish(ctx context.Context, idle time.Duration) Report {
 	s.requests.Wait()
 	if limit.Reset(s.cfg.Patience) {
 		for _, r := range s.runs {
-			s.requests.Go(r.readAll)
+			s.requests.Go(func() { r.readAll(); r.sendUntried() })
 		}
 		s.requests.Wait()
 	}

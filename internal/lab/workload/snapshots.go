@@ -21,17 +21,24 @@ type Saved struct {
 func (s *Set) Snapshot() (saved *Saved, end func()) {
 	saved = &Saved{window: window{cause: saving}, number: s.snapshots.Add(1)}
 	return saved, s.announce(&saved.window, func(*cell) (history.Op, bool) {
-		return history.Op{Do: history.Save, Arg: saved.number, Blind: true}, true
+		return history.Op{Do: history.Save, Old: saved.number, Blind: true}, true
 	})
 }
 
 // Restore announces that a snapshot is being restored (WORKLOAD3). It must have all running workloads. Call end when the restore
 // is complete.
 func (s *Set) Restore(saved *Saved) (end func()) {
-	return s.announce(&window{cause: rollback, restores: saved}, func(c *cell) (history.Op, bool) {
-		return history.Op{Do: history.Restore, Arg: saved.number, Blind: c.kind == lockCell}, true // a lock gets another token
+	undo := &Saved{window: window{cause: rollback, restores: saved}, number: s.snapshots.Add(1)}
+	s.undo.Store(undo)
+	return s.announce(&undo.window, func(c *cell) (history.Op, bool) {
+		// The undo snapshot may lack what is written to a register during the restore.
+		return history.Op{Do: history.Restore, Arg: saved.number, Old: undo.number, Blind: true,
+			Reissues: c.kind == lockCell, Unknown: c.kind == registerCell}, true
 	})
 }
+
+// Undo returns the undo snapshot of the last announced restore, which holds exactly what that replaced.
+func (s *Set) Undo() *Saved { return s.undo.Load() }
 
 // RestoreAgain announces that the restore in progress is repeated after an attempt that may have taken effect.
 func (s *Set) RestoreAgain() {
@@ -107,7 +114,7 @@ func (r *run) readSaved(ctx context.Context, h *client.Heap, p *client.Past, c *
 func (r *run) recordSaved(c *cell, saved *Saved, a reply) (earlier history.Op) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	op := &c.ops[slices.IndexFunc(c.ops, func(o history.Op) bool { return o.Do == history.Save && o.Arg == saved.number })]
+	op := &c.ops[slices.IndexFunc(c.ops, func(o history.Op) bool { return o.Call == saved.call })]
 	earlier = *op
 	op.Blind, op.Got, op.Torn = false, a.values[0], a.torn
 	return earlier

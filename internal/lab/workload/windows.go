@@ -50,6 +50,10 @@ func (s *Set) announce(w *window, effect func(*cell) (history.Op, bool)) (end fu
 		}
 	}
 	s.windows = append(s.windows, w)
+	if w.cause == rollback {
+		s.endEra()
+		s.era, s.endEra = context.WithCancel(context.Background())
+	}
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -65,7 +69,7 @@ func (s *Set) end(w *window) {
 	w.end = s.clock.Stamp()
 	for c, op := range w.ops {
 		op.Call, op.Return = w.call, w.end
-		op.Unknown = op.Do == history.Save && len(s.overlapping(c, op, history.Discard)) > 0
+		op.Unknown = op.Unknown || op.Do != history.Discard && len(s.overlapping(c, op, history.Discard)) > 0
 		c.ops = append(c.ops, op)
 		op.Optional = true
 		c.ops = append(c.ops, slices.Repeat([]history.Op{op}, w.repeats)...)
