@@ -80,7 +80,7 @@ func (r *run) drawAnywhere(build builder, dice *rand.Rand, wanted func(*request)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, i := range dice.Perm(len(r.cells)) {
-		if q := build(r, r.cells[i], dice); q != nil && wanted(q) {
+		if q := build(r, r.cells[i], dice); q != nil && wanted(q) && r.admit(q, true) {
 			q.reserve(1)
 			return q
 		}

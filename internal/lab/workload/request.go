@@ -244,7 +244,7 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 	case code == message.OutOfMemory && len(q.cells) == 1 && attempts == 1 && q.extraEffects == 0,
 		code == message.Conflict && !retry && !time.Now().Before(deadline): // locked until its deadline
 		return a, err // it had no effect
-	case code == message.OutOfMemory, code == message.TooOld && (r.forgotten(q, op.Call) || r.justRecovered(op.Call)):
+	case code == message.OutOfMemory, code == message.TooOld && (r.forgotten(q, op.Call) || r.justRecovered(op.Call)), r.evicted(err):
 	default:
 		r.find(history.Defect, "%s of %s (%s) failed with %s, which no fault explains: %v", q.name, q.cells[0].name, by, code, err)
 	}
@@ -317,6 +317,11 @@ func transient(err error) bool {
 	}
 }
 
+// evicted reports whether a retry was refused by a cluster that keeps so few outcomes that this load can evict one.
+func (s *Set) evicted(err error) bool {
+	return s.settings.Thresholds.RetryRecords != 0 && message.CodeOf(err) == message.TooOld
+}
+
 // count notes an answered request.
 func (r *run) count(q *request, by caller, a reply, attempts int) {
 	r.mu.Lock()
@@ -350,7 +355,7 @@ func (r *run) repeat(q *request, by caller, began int64, first reply, dice *rand
 	switch {
 	case r.forgotten(q, began): // meanwhile, so it may have been taken for a new request
 		r.record(q, op, reply{}, message.Errorf(message.Retry, "the outcome is unknown"))
-	case transient(err):
+	case transient(err), r.evicted(err):
 	case err != nil || again != first:
 		r.find(history.Twice, "%s of %s (%s) began at %.6f and returned %+v, but its repetition returned %+v, error %v",
 			q.name, q.cells[0].name, by, time.Duration(began).Seconds(), first, again, err)

@@ -239,8 +239,9 @@ func (r *run) draw(dice *rand.Rand) *request {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for range 8 {
-		q := r.feature.requests[dice.IntN(len(r.feature.requests))](r, r.pick(dice), dice)
-		if q != nil && (q.exempt || !slices.ContainsFunc(q.cells, func(c *cell) bool { return c.open >= maxOpen })) {
+		c := r.pick(dice)
+		q := r.feature.requests[dice.IntN(len(r.feature.requests))](r, c, dice)
+		if q != nil && (q.exempt || !slices.ContainsFunc(q.cells, func(c *cell) bool { return c.open >= maxOpen })) && r.admit(q, c == r.cells[0]) {
 			q.reserve(1)
 			return q
 		}

@@ -37,6 +37,9 @@ type window struct {
 // take a retry that began this much later for one from before the recovery.
 const clockLag = 5 * time.Second
 
+// flushTime is twice the time for which a live document or a leased word may have a change that is not in the log.
+const flushTime = 2500 * time.Millisecond
+
 // announce begins a window. effect says what it does to a cell, and is false if it does nothing. It runs with s.mu held.
 func (s *Set) announce(w *window, effect func(*cell) (history.Op, bool)) (end func()) {
 	s.mu.Lock()
@@ -108,7 +111,31 @@ func (w *window) widen(op *history.Op) {
 // MayLoseLeader announces a fault that may depose a leader, which loses the latest changes of live documents, or cut off the
 // holder of a write-back lease (WORKLOAD4). Call end when the fault is over and any election has ended.
 func (s *Set) MayLoseLeader() (end func()) {
-	return s.mayLose(leaderLoss, func(c *cell) bool { return c.live })
+	return s.mayLose(leaderLoss, func(c *cell) bool { return c.live && !s.flushed(c) })
+}
+
+// flushed reports whether a live cell was last changed so long ago that it must have been written back. s.mu is held.
+func (s *Set) flushed(c *cell) bool {
+	recently := history.Op{Call: int64(s.Now() - flushTime), Return: history.Forever}
+	return c.open == 0 && c.seen.value != 0 && s.overlapping(c, recently, history.Discard) == nil &&
+		!slices.ContainsFunc(c.ops, func(o history.Op) bool { return o.Changes() && o.Return > recently.Call })
+}
+
+// admit prepares the open windows for a request. A flushed cell is changed again only on demand, so that reads can show that it has
+// lost nothing. s.mu is held.
+func (s *Set) admit(q *request, demand bool) bool {
+	for _, w := range s.windows {
+		for _, c := range q.cells {
+			if w.cause != leaderLoss || w.end != history.Forever || !c.live || !q.changes() && q.script == nil {
+				continue
+			}
+			if _, loses := w.ops[c]; !loses && !demand {
+				return false
+			}
+			w.ops[c] = history.Op{Do: history.Discard}
+		}
+	}
+	return true
 }
 
 // MayLose announces that a company is about to lose its majority, and will be recovered (WORKLOAD4). No slots may be moving, and h
