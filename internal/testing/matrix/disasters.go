@@ -1,7 +1,6 @@
 package matrix
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"runtime"
@@ -9,71 +8,23 @@ import (
 	"time"
 
 	"dmalloc/client/admin"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/lab/history"
-	"dmalloc/internal/lab/workload"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
 
-// snapshot takes a snapshot, and returns its ID.
-func (r *run) snapshot() string {
-	id, _ := r.save()
-	return id
-}
-
-// save takes a snapshot, and checks what it holds.
-func (r *run) save() (id string, saved *workload.Saved) {
-	saved, end := r.load.Snapshot()
-	r.operate("take a snapshot", func(ctx context.Context) error {
-		s, err := r.admin.Snap(ctx, "")
-		id = s.ID
-		return err
-	})
-	end()
-	r.await("read the snapshot", func(ctx context.Context) error { return r.load.CheckSnapshot(ctx, r.admin.Heap, id, saved) })
-	return id, saved
-}
-
-func (r *run) dropSnapshot(id string) {
-	r.pass(r.lasts())
-	r.operate("remove the snapshot", func(ctx context.Context) error { return r.admin.DropSnapshot(ctx, id) })
-}
-
-// restore goes back by a few seconds, in which the workloads change both data and schemas.
-func restore(r *run) {
-	id, saved := r.save()
-	r.pass(2*time.Second + r.lasts())
-	defer r.load.Restore(saved)()
-	r.operate("restore the snapshot", func(ctx context.Context) error {
-		_, err := r.admin.Restore(ctx, id)
-		if err != nil {
-			r.load.RestoreAgain()
-		}
-		return err
-	})
-	r.note("the restore is complete")
-}
-
-// killedRestore loses the client of a restore before its commit, which must change nothing, and that of another after it.
-func killedRestore(r *run) {
-	id, saved := r.save()
-	r.operate("kill a restore that holds the companies", func(ctx context.Context) error { return r.KillRestore(ctx, id, testcluster.RestoreHeld) })
-	r.pass(3*time.Second + r.lasts())
-	defer r.load.Restore(saved)()
-	r.operate("kill a committed restore", func(ctx context.Context) error { return r.KillRestore(ctx, id, testcluster.RestoreCommitted) })
-	if !directory.FinishesRestores(r.directory()) {
-		r.load.RestoreAgain()
-		r.operate("repeat the restore", func(ctx context.Context) error { _, err := r.admin.Restore(ctx, id); return err })
-	}
-	r.awaitHealth()
+// recoverable reports whether two nodes can be a company's majority without being the directory's, and whether the cluster goes on
+// unchanged while one is down.
+func recoverable(d *message.Directory) bool {
+	s := d.Settings
+	return s.Replicas == 3 && s.RegisterReplicas < 5 && s.ReplaceAfter < 0 && s.Acks != "all" && d.Format() >= message.LostPrepareFormat
 }
 
 // recover loses two owners of a company, and recovers every company that has lost its majority with them, one after the other. With
 // stale, the third owner has been down for a while, and has missed both changes and slot moves.
 func (r *run) recover(stale bool) {
 	d := r.directory()
-	c := d.Company(message.CompanyID(1 + r.dice.IntN(companies)))
+	c := d.Company(r.someCompany())
 	owners := r.owners(c)
 	survivor, lost := owners[0], owners[1:]
 	if stale {
@@ -104,6 +55,7 @@ func (r *run) recover(stale bool) {
 	endRegisters := r.load.MayLoseRegisters()
 	r.fault("nodes %v are lost, and with them companies %v", lost, broken)
 	r.Kill(lost...)
+	r.archive.receipts = nil
 	if stale {
 		r.restart(survivor)
 	}
@@ -139,19 +91,22 @@ func recoverRegisters(r *run) {
 	r.restart(lost...)
 }
 
-// salvage cuts the power of all nodes, makes a snapshot from the files of all but one, and restores it. That must lose nothing.
+// salvage cuts the power of all nodes, and starts a new cluster from the files of as few as `status` calls enough. That must lose nothing.
 func salvage(r *run) {
-	ids := r.running()
+	r.checkCluster()
+	ids, lost, format := r.running(), r.tolerated(), r.directory().Format()
 	saved, end := r.load.Snapshot()
 	r.fault("power failure of all nodes")
 	r.PowerOff(r.dice, ids...)
 	end()
-	r.salvageAndRestore(ids, ids[1:], func() func() { return r.load.Restore(saved) })
+	defer r.load.Restore(saved)()
+	r.moveToNewCluster(format, r.salvage(ids[lost:]))
 }
 
 // salvageStale restores a snapshot of as few nodes as have every company between them. One has been down for a while, and has missed
 // both changes and slot moves.
 func salvageStale(r *run) {
+	r.checkCluster()
 	ids, d := r.running(), r.directory()
 	survivors := ids[:1]
 	for _, c := range d.Companies {
@@ -161,54 +116,44 @@ func salvageStale(r *run) {
 	}
 	r.fault("kill node %s", ids[0])
 	r.Kill(ids[0])
-	r.shuffleSlots(message.CompanyID(1 + r.dice.IntN(companies)))
+	r.shuffleSlots(r.someCompany())
 	r.pass(r.lasts())
 	r.fault("power failure of the other nodes")
 	r.PowerOff(r.dice, ids[1:]...)
-	r.salvageAndRestore(ids, survivors, r.load.MayLoseAll)
+	defer r.load.MayLoseAll()()
+	r.moveToNewCluster(d.Format(), r.salvage(survivors))
 }
 
-// salvageAndRestore restores what survives on some stopped nodes. The clients know only this cluster, so it is reused as the
-// new one, and they cannot reach it before the restore.
-func (r *run) salvageAndRestore(all, survivors []message.NodeID, announce func() (end func())) {
+// salvage returns a snapshot file of what survives on some stopped nodes.
+func (r *run) salvage(survivors []message.NodeID) []byte {
 	file, report, err := r.Salvage(survivors...)
 	if err != nil {
 		r.fail(history.Defect, "salvage nodes %v: %v", survivors, err)
 		runtime.Goexit()
 	}
 	r.note("salvage nodes %v: %+v %q", survivors, report.Parts, report.Warnings)
-	block := func(on bool) {
-		for _, id := range all {
-			r.Network.Block(r.Clients, r.Host(id), on)
-		}
-	}
-	block(true)
-	defer block(false)
-	defer announce()()
-	r.restart(all...)
-	r.operate("restore the salvaged snapshot", func(ctx context.Context) error {
-		s, err := r.Heap().LoadSnapshot(ctx, bytes.NewReader(file), nil)
-		if err == nil {
-			_, err = r.Heap().Restore(ctx, s.ID)
-		}
-		return err
-	})
-	r.note("the restore is complete")
+	return file
+}
+
+func (r *run) someCompany() message.CompanyID {
+	return oneOf(r.dice, r.directory().Companies[1:]...).ID
 }
 
 // shuffleSlots moves slots of every table out of a company or into it.
 func (r *run) shuffleSlots(c message.CompanyID) {
-	for _, t := range r.directory().Tables {
-		from, to := c, 1+(c+message.CompanyID(r.dice.IntN(companies-1)))%companies
+	d := r.directory()
+	others := slices.DeleteFunc(slices.Clone(d.Companies[1:]), func(other message.Company) bool { return other.ID == c })
+	if len(others) == 0 {
+		return
+	}
+	for _, t := range d.Tables {
+		from, to := c, oneOf(r.dice, others...).ID
 		if r.dice.IntN(4) == 0 {
 			from, to = to, from
 		}
 		slots := r.halfOf(&t, from)
 		r.operate(fmt.Sprintf("move %d slots of %s from company %s to %s", len(slots), t.Name, from, to), func(ctx context.Context) error {
-			if err := r.admin.MoveSlots(ctx, t.Name, slots, to); message.CodeOf(err) != message.Missing { // a workload drops its table
-				return err
-			}
-			return nil
+			return unlessMissing(r.admin.MoveSlots(ctx, t.Name, slots, to)) // a workload drops its table
 		})
 	}
 }
@@ -222,7 +167,7 @@ func anotherCluster(r *run) {
 	time.Sleep(time.Second)
 	other := r.Impostor()
 	urls := urlsOf(other)
-	load := r.startLoad(other, func() []string { return urls })
+	load := r.startLoad(func() *testcluster.Cluster { return other }, func() []string { return urls })
 	time.Sleep(time.Second + r.lasts())
 	r.reports = append(r.reports, load.Finish(r.ctx, 0))
 	for id, n := range other.Nodes {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -25,13 +26,13 @@ var (
 	matrixWorkload  = flag.String("matrix.workload", "", "run TestFullMatrix with these workloads only, separated by commas")
 )
 
-// matrixHang is several times what the runs of one seed take on two busy cores.
+// matrixHang is several times what the longest run takes on a busy machine.
 const matrixHang = 15 * time.Minute
 
 func matrixOperationNamed(t *testing.T, name string) matrix.Operation {
 	t.Helper()
 	var names []string
-	for _, op := range matrix.Operations() {
+	for _, op := range append(matrix.AllOperations(), matrix.Sequence()) {
 		if op.Name == name {
 			return op
 		}
@@ -62,7 +63,7 @@ func (all *matrixTotals) run(t *testing.T, op matrix.Operation, seed uint64, onl
 				t.Errorf("%s: %s", name, f)
 			}
 		}
-		if t.Failed() || only != nil {
+		if t.Failed() || *matrixSeed != 0 {
 			again := fmt.Sprintf("-matrix.operation %q -matrix.seed %d", op.Name, seed)
 			if only != nil {
 				again += fmt.Sprintf(" -matrix.workload %q", strings.Join(only, ","))
@@ -81,12 +82,17 @@ func newMatrixTotals(t *testing.T) *matrixTotals {
 }
 
 func (all *matrixTotals) log(t *testing.T) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
 	t.Logf("%d runs, %d cells, %d administrative operations, %d faults; requests: %+v", all.runs, all.cells, all.operations, all.faults, all.requests)
 }
 
-// TestFullMatrix covers every cell with fixed seeds, or runs what the flags ask for.
+// sequencesInCI is the number of drawn worlds that run with fixed seeds.
+const sequencesInCI = 8
+
+// TestFullMatrix covers every fixed cell and some drawn worlds, or runs what the flags ask for.
 func TestFullMatrix(t *testing.T) {
-	all, operations := newMatrixTotals(t), matrix.Operations()
+	all, operations := newMatrixTotals(t), append(matrix.Operations(), matrix.Sequence())
 	if *matrixOperation != "" {
 		operations = []matrix.Operation{matrixOperationNamed(t, *matrixOperation)}
 	}
@@ -94,31 +100,43 @@ func TestFullMatrix(t *testing.T) {
 	if *matrixWorkload != "" {
 		only = strings.Split(*matrixWorkload, ",")
 	}
-	seeds := []uint64{1, 2}
-	if *matrixSeed != 0 {
-		seeds = []uint64{*matrixSeed}
+	if *matrixTime > 0 {
+		for range runtime.GOMAXPROCS(0) {
+			t.Run("worker", func(t *testing.T) { all.explore(t, operations, only) })
+		}
+		return
 	}
-	for end := time.Now().Add(*matrixTime); ; {
-		if *matrixTime > 0 {
-			seeds = []uint64{matrix.LongSeeds + rand.Uint64N(1e9)}
+	for _, op := range operations {
+		first, last := uint64(1), uint64(2)
+		if *matrixSeed != 0 {
+			first, last = *matrixSeed, *matrixSeed
+		} else if op.Name == matrix.Sequence().Name {
+			last = sequencesInCI
 		}
-		t.Run("seeds", func(t *testing.T) { // it returns when its parallel subtests have
-			if *matrixTime > 0 { // -timeout would report a hang only after the whole time
-				watchdog := time.AfterFunc(matrixHang, func() {
-					debug.SetTraceback("all")
-					panic(fmt.Sprintf("the runs with seed %d did not finish within %v", seeds[0], matrixHang))
-				})
-				t.Cleanup(func() { watchdog.Stop() })
-			}
-			for _, op := range operations {
-				for _, seed := range seeds {
-					all.run(t, op, seed, only)
-				}
-			}
+		for seed := first; seed <= last; seed++ {
+			all.run(t, op, seed, only)
+		}
+	}
+}
+
+// explore does runs with new seeds until the time is over. Most are of the last operation.
+func (all *matrixTotals) explore(t *testing.T, operations []matrix.Operation, only []string) {
+	t.Parallel()
+	for end, ran := time.Now().Add(*matrixTime), true; ran && time.Now().Before(end); {
+		op, seed := operations[len(operations)-1], matrix.LongSeeds+rand.Uint64N(1e9)
+		if rand.IntN(5) == 0 {
+			op = operations[rand.IntN(len(operations))]
+		}
+		watchdog := time.AfterFunc(matrixHang, func() { // -timeout would report a hang only after the whole time
+			debug.SetTraceback("all")
+			panic(fmt.Sprintf("%s, seed %d did not finish within %v", op.Name, seed, matrixHang))
 		})
-		if !time.Now().Before(end) {
-			return
-		}
-		all.log(t) // an interrupted run keeps its counts
+		ran = false                       // -failfast skips the subtest
+		t.Run("run", func(t *testing.T) { // it returns when its parallel subtest has
+			ran = true
+			all.run(t, op, seed, only)
+		})
+		watchdog.Stop()
+		all.log(t) // an interrupted test keeps its counts
 	}
 }

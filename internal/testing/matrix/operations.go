@@ -2,10 +2,10 @@ package matrix
 
 import (
 	"context"
-	"io"
 	"slices"
 	"time"
 
+	"dmalloc/client"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -16,51 +16,100 @@ type Operation struct {
 
 	perform func(*run) // leaves every node running and every fault healed
 	nodes   int        // that it needs at least
+	drawn   bool       // the seed chooses the world
+	skew    time.Duration
+
+	// These describe the world of its fixed cells.
 	options []testcluster.Option
-	skew    time.Duration // the largest difference between two clocks that it causes
-	fills   bool          // it fills the heap
-	packed  bool          // the cluster has three nodes, and fills its companies one after another
-	resizes bool          // half of the seeds use --learn, with which it changes the size of every quorum
+	packed  bool // the cluster has three nodes, and fills its companies one after another
+	resizes bool // half of the seeds use --learn, with which it changes the size of every quorum
+
+	// These say how a sequence may use it.
+	family   family
+	fits     func(*message.Directory) bool // nil if any cluster will do
+	overlaps bool                          // it may run during another operation
 }
 
-// Operations lists the columns of the matrix.
+// Sequence is the operation whose seed chooses a world, and several other operations.
+func Sequence() Operation { return Operation{Name: "sequence", perform: sequence, drawn: true} }
+
+// Operations lists the columns of the matrix that have fixed cells in CI.
 func Operations() []Operation {
-	return []Operation{
-		{Name: "kill", perform: outage(kill)},
-		{Name: "power failure of one node", perform: outage(func(r *run) { r.powerFailure(r.running()[:1]) })},
-		{Name: "power failure of all nodes", perform: outage(func(r *run) { r.powerFailure(r.running()) })},
-		{Name: "stall", perform: outage(stall)},
-		{Name: "partition", perform: outage(partition)},
-		{Name: "one-way cut", perform: outage(oneWayCut)},
-		{Name: "half-open connections", perform: outage(halfOpen)},
-		clockSteps("small clock steps", 500*time.Millisecond),
-		clockSteps("large clock steps", time.Hour),
-		{Name: "lead", perform: func(r *run) { r.lead(false) }},
-		{Name: "lead to a stalled node", perform: func(r *run) { r.lead(true) }},
-		{Name: "rolling restart", perform: rollingRestart},
-		{Name: "node add and remove", perform: addAndRemove, resizes: true},
-		{Name: "snapshot", perform: func(r *run) { r.dropSnapshot(r.snapshot()) }},
-		{Name: "restore", perform: func(r *run) { r.whileCompacting(restore) }},
-		{Name: "recover", perform: outage(func(r *run) { r.recover(false) }), nodes: 5},
-		{Name: "recover from a stale replica", perform: outage(func(r *run) { r.recover(true) }), nodes: 5},
-		{Name: "recover registers", perform: outage(recoverRegisters), nodes: 5},
-		{Name: "salvage", perform: outage(salvage)},
-		{Name: "salvage from stale nodes", perform: outage(salvageStale)},
-		{Name: "upgrade", perform: upgrade, options: []testcluster.Option{testcluster.Format(5)}},
-		{Name: "upgrade from format 6", perform: upgrade, options: []testcluster.Option{testcluster.Format(6)}},
-		{Name: "upgrade from format 7", perform: upgrade, options: []testcluster.Option{testcluster.Format(7)}},
-		{Name: "full heap", perform: fullHeap, fills: true},
-		{Name: "nearly full disk", perform: nearlyFullDisk, fills: true},
-		{Name: "change of memory", perform: changeMemory},
-		{Name: "another cluster", perform: outage(anotherCluster)},
-		{Name: "trace", perform: outage(traceKill)},
-		{Name: "full packed heap", perform: fullHeap, fills: true, packed: true},
-		{Name: "widen a packed heap", perform: func(r *run) { widen(r); outage(kill)(r) }, packed: true},
-		{Name: "node add and remove in a packed heap", perform: addAndRemove, packed: true},
-		{Name: "sql", perform: queryPageTables},
-		{Name: "abandoned drop", perform: func(r *run) { r.whileCompacting(abandonDrop) }},
-		{Name: "killed restore", perform: killedRestore},
+	fault := func(name string, perform func(*run)) Operation {
+		return Operation{Name: name, perform: outage(perform), family: outages, overlaps: true}
 	}
+	clock := func(name string, most time.Duration) Operation {
+		return Operation{Name: name, perform: clockSteps(name, most).perform, family: outages}
+	}
+	format := func(n int) []testcluster.Option { return []testcluster.Option{testcluster.Format(n)} }
+	return []Operation{
+		fault("kill", kill),
+		fault("power failure of one node", func(r *run) { r.powerFailure(r.running()[:1]) }),
+		fault("power failure of all nodes", func(r *run) { r.powerFailure(r.running()) }),
+		fault("stall", stall),
+		fault("partition", partition),
+		fault("one-way cut", oneWayCut),
+		fault("half-open connections", halfOpen),
+		clock("small clock steps", 500*time.Millisecond),
+		clock("large clock steps", time.Hour),
+		{Name: "lead", perform: func(r *run) { r.lead(false) }, family: members, overlaps: true},
+		{Name: "lead to a stalled node", perform: func(r *run) { r.lead(true) }, family: members, fits: replicated},
+		{Name: "rolling restart", perform: rollingRestart, family: members},
+		{Name: "node add and remove", perform: addAndRemove, resizes: true, family: members},
+		{Name: "snapshot", perform: rotateSnapshots, family: backups, overlaps: true},
+		{Name: "restore", perform: func(r *run) { r.whileCompacting(restore) }},
+		{Name: "recover", perform: outage(func(r *run) { r.recover(false) }), nodes: 5, family: members, fits: recoverable},
+		{Name: "recover from a stale replica", perform: outage(func(r *run) { r.recover(true) }), nodes: 5, family: backups, fits: recoverable},
+		{Name: "recover registers", perform: outage(recoverRegisters), nodes: 5, family: members, fits: recoverable},
+		{Name: "salvage", perform: outage(salvage), family: backups},
+		{Name: "salvage from stale nodes", perform: outage(salvageStale), nodes: 3, family: backups, fits: recoverable},
+		{Name: "upgrade", perform: upgrade, options: format(5), family: members, fits: func(d *message.Directory) bool { return !current(d) }},
+		{Name: "upgrade from format 6", perform: upgrade, options: format(6)},
+		{Name: "upgrade from format 7", perform: upgrade, options: format(7)},
+		{Name: "full heap", perform: fullHeap, family: resources},
+		{Name: "nearly full disk", perform: nearlyFullDisk, family: resources},
+		{Name: "change of memory", perform: changeMemory, family: resources, fits: current},
+		{Name: "another cluster", perform: outage(anotherCluster), family: outages, fits: hasOriginalNodes},
+		{Name: "trace", perform: outage(traceKill), family: outages, fits: replicated},
+		{Name: "full packed heap", perform: fullHeap, packed: true},
+		{Name: "widen a packed heap", perform: func(r *run) { widen(r); outage(kill)(r) }, packed: true, family: resources, fits: canWiden},
+		{Name: "node add and remove in a packed heap", perform: addAndRemove, packed: true},
+		{Name: "sql", perform: queryPageTables, family: outages},
+		{Name: "abandoned drop", perform: func(r *run) { r.whileCompacting(abandonDrop) }},
+		{Name: "killed restore", perform: killedRestore, family: backups},
+	}
+}
+
+// AllOperations adds those that CI reaches only through sequences.
+func AllOperations() []Operation {
+	return append(Operations(), []Operation{
+		{Name: "restores", perform: restore, family: backups, overlaps: true},
+		{Name: "backup to a new cluster", perform: outage(backUp), family: backups},
+		{Name: "scheduled snapshots", perform: scheduleSnapshots, family: backups},
+		{Name: "destroy the tolerated nodes", perform: outage(destroyTolerated), family: members, fits: replicated},
+		{Name: "node add", perform: addNode, family: members},
+		{Name: "node remove", perform: func(r *run) { r.removeNode(r.running()[0]) }, nodes: 4, family: members, fits: hasSpareNode},
+		{Name: "lose a node", perform: outage(loseNode), nodes: 4, family: members, fits: hasSpareNode},
+		{Name: "move registers", perform: spreadRegisters, nodes: 4, family: members, fits: hasSpareNode},
+		{Name: "master", perform: chooseMaster, family: members},
+		{Name: "compaction", perform: func(r *run) { r.whileCompacting(outage(kill)) }, family: resources, fits: current},
+		{Name: "idle", perform: idle, family: resources},
+	}...)
+}
+
+func current(d *message.Directory) bool { return d.Format() == message.LatestFormat }
+
+func replicated(d *message.Directory) bool { return d.Settings.Replicas >= 3 }
+
+func hasOriginalNodes(d *message.Directory) bool {
+	return len(d.Nodes) == d.Settings.Nodes && len(d.Present()) == len(d.Nodes)
+}
+
+// idle stops the load until the companies are quiescent, and perhaps until old records expire. Then something happens.
+func idle(r *run) {
+	defer r.load.Pause()()
+	time.Sleep(oneOf(r.dice, 5*time.Second, 15*time.Second, 70*time.Second))
+	r.meanwhile(0)
 }
 
 // lead transfers the leadership of each company. With stalled, the successor stands still for the first part of the transfer.
@@ -70,10 +119,7 @@ func (r *run) lead(stalled bool) {
 		to := r.owners(&c)[0]
 		if stalled {
 			r.relieve(d, to)
-			length, host := r.between(300*time.Millisecond, 1500*time.Millisecond), r.Host(to)
-			r.fault("stall node %s for %v", to, length)
-			host.Stall(true)
-			time.AfterFunc(length, func() { host.Stall(false) })
+			r.stallFor(to, r.between(300*time.Millisecond, 1500*time.Millisecond))
 		}
 		r.transfer(c.ID, to)
 		r.pass(r.between(100*time.Millisecond, 400*time.Millisecond))
@@ -81,7 +127,12 @@ func (r *run) lead(stalled bool) {
 }
 
 func (r *run) transfer(c message.CompanyID, to message.NodeID) {
-	r.operate("lead "+c.String()+" "+to.String(), func(ctx context.Context) error { return r.admin.Lead(ctx, c, to) })
+	r.operate("lead "+c.String()+" "+to.String(), func(ctx context.Context) error {
+		if d := r.directory(); !slices.Contains(d.Company(c).OwnerNodes(), to) || d.Node(to).Leaving { // its replica has moved meanwhile
+			return nil
+		}
+		return r.admin.Lead(ctx, c, to)
+	})
 }
 
 // relieve takes all leaderships from a node, so that stalling it deposes no leader.
@@ -114,54 +165,10 @@ func rollingRestart(r *run) {
 	}
 }
 
-// addAndRemove replaces a node: replicas, registers and snapshots move to the new one, and away from the old one.
-func addAndRemove(r *run) {
-	old, id := r.running()[0], r.snapshot()
-	r.result.Operations++
-	r.note("add a node")
-	r.Join(1 + r.dice.Uint64N(1<<32))
-	r.Announce()
-	r.publish()
-	r.pass(r.lasts())
-	r.operate("remove node "+old.String(), func(ctx context.Context) error {
-		_, err := r.admin.Control.RemoveNode(ctx, old, func(string) { r.pass(200 * time.Millisecond) })
-		return err
-	})
-	r.Stop(old)
-	r.publish()
-	r.operate("read the snapshot", func(ctx context.Context) error {
-		_, err := r.admin.SaveSnapshot(ctx, io.Discard, id, "", nil)
-		return err
-	})
-}
-
 // upgrade raises the format in the first round. In later ones the cluster has the data of both formats.
 func upgrade(r *run) {
 	rollingRestart(r)
-	r.operate("upgrade", func(ctx context.Context) error { _, err := r.admin.Control.Upgrade(ctx); return err })
+	defer r.withoutSnapshots()()
+	r.command("upgrade", func(ctx context.Context, c *client.Conn) error { _, err := c.Control.Upgrade(ctx); return err })
 	r.await("start the other workloads", r.load.Upgraded)
-}
-
-// fullHeap allocates all memory, and frees it after a while.
-func fullHeap(r *run) {
-	var blocks []message.Addr
-	for size := uint64(4 << 20); size >= 16; size /= 8 {
-		r.await("fill the heap", func(ctx context.Context) error {
-			for {
-				a, err := r.admin.Malloc(ctx, size)
-				if message.CodeOf(err) == message.OutOfMemory {
-					return nil
-				} else if err != nil {
-					return err
-				}
-				blocks = append(blocks, a.Address)
-			}
-		})
-	}
-	r.fault("the heap is full")
-	r.pass(time.Second + r.lasts())
-	r.note("free the heap")
-	for _, a := range blocks {
-		r.await("free "+a.String(), func(ctx context.Context) error { return r.admin.Free(ctx, a) })
-	}
 }

@@ -23,3 +23,7 @@ func widen(r *run) {
 	})
 	r.pass(r.lasts())
 }
+
+func canWiden(d *message.Directory) bool {
+	return current(d) && d.Settings.Packed && d.Widened+2 < len(d.Companies)
+}

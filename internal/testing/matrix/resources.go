@@ -2,6 +2,7 @@ package matrix
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"time"
 
@@ -13,10 +14,12 @@ func changeMemory(r *run) {
 	r.Memory = uint64(48+r.dice.IntN(80)) << 20
 	if r.dice.IntN(2) == 0 {
 		r.Memory = 40 << 20
-		r.await("allocate more than a third of the new memory", func(ctx context.Context) error {
-			_, err := r.admin.Malloc(ctx, 14<<20)
+		var block message.Allocation
+		r.await("allocate more than a third of the new memory", func(ctx context.Context) (err error) {
+			block, err = r.admin.Malloc(ctx, 14<<20)
 			return err
 		})
+		defer r.free(block.Address)
 	}
 	r.note("the nodes get --memory %s", message.FormatSize(r.Memory))
 	rollingRestart(r)
@@ -30,6 +33,7 @@ func changeMemory(r *run) {
 }
 
 func nearlyFullDisk(r *run) {
+	defer r.load.MayFill()()
 	id := r.running()[0]
 	r.fault("the disk of node %s is nearly full", id)
 	r.LowDisks.Store(id, true)
@@ -37,4 +41,38 @@ func nearlyFullDisk(r *run) {
 	r.LowDisks.Delete(id)
 	r.awaitHealth()
 	r.pass(time.Second) // the leaders raise the capacities
+}
+
+// fullHeap allocates all memory, with or without idempotency keys, and frees it after a while.
+func fullHeap(r *run) {
+	defer r.load.MayFill()()
+	var blocks []message.Addr
+	keyed := r.dice.IntN(2) == 0 && current(r.directory())
+	for size := uint64(4 << 20); size >= 16; size /= 8 {
+		for full := false; !full; {
+			h := r.admin.Heap
+			if keyed {
+				h = h.Idempotent(message.ClientID([]byte(rand.Text())))
+			}
+			r.await("fill the heap", func(ctx context.Context) error {
+				a, err := h.Malloc(ctx, size)
+				if full = message.CodeOf(err) == message.OutOfMemory; full {
+					return nil
+				} else if err == nil {
+					blocks = append(blocks, a.Address)
+				}
+				return err
+			})
+		}
+	}
+	r.fault("the heap is full")
+	r.pass(time.Second + r.lasts())
+	r.note("free the heap")
+	for _, a := range blocks {
+		r.free(a)
+	}
+}
+
+func (r *run) free(a message.Addr) {
+	r.await("free "+a.String(), func(ctx context.Context) error { return r.admin.Free(ctx, a) })
 }

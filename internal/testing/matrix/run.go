@@ -18,6 +18,7 @@ import (
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/lab/history"
 	"dmalloc/internal/lab/workload"
+	"dmalloc/internal/testing/memnet"
 	"dmalloc/internal/testing/testcluster"
 	"dmalloc/message"
 )
@@ -55,23 +56,36 @@ type Result struct {
 type run struct {
 	*testcluster.Cluster
 	cfg   Config
+	world world
 	ctx   context.Context
 	dice  *rand.Rand
 	admin *client.Conn // the operator's client
 	load  *workload.Set
 	urls  atomic.Pointer[[]string]
 
-	faults  map[message.NodeID]*faults.View // that the nodes inject themselves
-	moves   bool                            // slots may be moved
-	truth   *truth
+	faults    map[message.NodeID]*faults.View // that the nodes inject themselves
+	moves     bool                            // slots may be moved
+	truth     *truth
+	archive   archive
+	snapshots []snapshot
+
+	overlapping bool // two operations are in progress
+	restoring   bool
+	incomplete  bool // see withoutSnapshots
+
 	reports []workload.Report
 	result  Result
 }
 
-// Run does one run, in parallel with other tests. It fails t only if the run cannot begin.
+// Run does one run, in parallel with other tests. It fails t only if a node or a workload cannot start.
 func Run(t *testing.T, cfg Config) Result {
 	r := &run{cfg: cfg, dice: rand.New(rand.NewPCG(cfg.Seed, 0)), faults: map[message.NodeID]*faults.View{}, moves: true}
 	r.result.Findings = map[string][]history.Finding{Cluster: nil}
+	defer func() {
+		if t.Failed() { // there will be no result
+			t.Log(r.result.Story)
+		}
+	}()
 	testcluster.Run(t, r.play)
 	for _, x := range slices.Concat(r.reports...) {
 		r.result.Findings[x.Name] = append(r.result.Findings[x.Name], x.Check(checkLimit)...)
@@ -81,62 +95,92 @@ func Run(t *testing.T, cfg Config) Result {
 }
 
 func (r *run) play(t *testing.T) {
-	op := r.cfg.Operation
-	nodes := max(op.nodes, []int{3, 3, 5}[r.dice.IntN(3)])
-	if op.packed {
-		nodes, op.options = 3, append(op.options, testcluster.Packed)
+	if r.world = fixedWorld(r.dice, r.cfg.Operation, r.cfg.Seed); r.cfg.Operation.drawn {
+		r.world = drawWorld(r.dice)
 	}
-	if op.resizes && r.cfg.Seed/2%2 == 1 { // the lowest bit chooses the rounds with faults
-		op.options = append(op.options, testcluster.Learn)
+	if r.cfg.Only != nil {
+		r.world.workloads = r.cfg.Only
+	}
+	if len(r.cfg.Only) == 1 {
+		r.world.rate = highRate
 	}
 	r.ctx = t.Context()
-	r.Cluster = testcluster.Start(t, testcluster.Config{Nodes: nodes, HTTP: true, Options: append([]testcluster.Option{testcluster.Companies(companies)}, op.options...)})
-	r.admin = r.Dial(0)
-	r.forgetTruth()
+	r.use(r.world.start(t, memnet.NewWide(r.world.bandwidth, r.world.distances)))
 	r.publish()
-	r.load = r.startLoad(r.Cluster, func() []string { return *r.urls.Load() })
-	r.note("%d nodes, seed %d", nodes, r.cfg.Seed)
+	r.note("seed %d: %s, %s", r.cfg.Seed, r.world, message.JSON(r.Settings))
 	var script sync.WaitGroup
 	script.Go(r.script)
 	script.Wait()
 }
 
+// use makes a new cluster the subject of the run.
+func (r *run) use(c *testcluster.Cluster) {
+	r.Cluster, r.admin, r.snapshots, r.archive.receipts = c, c.Dial(0), nil, nil
+	clear(r.faults)
+	r.forgetTruth()
+}
+
 // script runs on a goroutine of its own, which await ends if the cluster is stuck.
 func (r *run) script() {
-	rounds, idle := 1, time.Duration(0)
+	r.storeArchive()
+	r.load = r.startLoad(func() *testcluster.Cluster { return r.Cluster }, func() []string { return *r.urls.Load() })
+	op, rounds, idle := r.cfg.Operation, 1, time.Duration(0)
 	if r.cfg.Seed >= LongSeeds {
 		rounds = 1 + r.dice.IntN(4)
-		idle = []time.Duration{0, 0, 0, 0, 0, 0, 30 * time.Second, 4 * time.Minute}[r.dice.IntN(8)]
+		idle = oneOf(r.dice, 0, 0, 0, 0, 0, 0, 30*time.Second, 4*time.Minute)
 	}
-	for round := range rounds {
-		r.pass(r.between(300*time.Millisecond, time.Second))
-		end := r.disturb(round)
-		r.cfg.Operation.perform(r)
-		end()
-		r.awaitHealth()
+	if op.drawn {
+		op.perform(r)
+	} else {
+		for round := range rounds {
+			r.round(op, (uint64(round)+r.cfg.Seed)%2 == 1)
+		}
 	}
 	r.pass(2 * time.Second)
 	clear(r.faults)
 	r.inject()
 	r.note("no more faults")
 	r.checkHealthy()
+	r.checkSnapshots()
 	r.reports = append(r.reports, r.load.Finish(r.ctx, idle))
 	r.checkPast()
+	r.checkArchive()
 	r.compareReplicas()
 }
 
-// startLoad starts the workloads on a cluster, with clients of their own.
-func (r *run) startLoad(c *testcluster.Cluster, urls func() []string) *workload.Set {
-	rate := 20
-	if len(r.cfg.Only) == 1 { // a cell that runs alone can afford more load
-		rate = 100
+// round performs an operation, perhaps right after an ordinary fault has begun, and waits until the cluster is healthy.
+func (r *run) round(op Operation, disturbed bool) {
+	r.collectReceipt()
+	r.pass(r.between(300*time.Millisecond, time.Second))
+	r.note("operation: %s", op.Name)
+	end := func() {}
+	if disturbed {
+		end = r.disturb(int(r.cfg.Seed%2) + 1)
 	}
-	dial := func() *client.Heap { return c.Dial(shuffled(r.dice, slices.Sorted(maps.Keys(c.Nodes)))[0]).Heap }
-	load, err := workload.Start(r.ctx, workload.Config{Dial: dial, HTTP: c.HTTPClient(), URLs: urls,
-		Only: r.cfg.Only, Seed: r.cfg.Seed, Rate: rate, Timeout: 2 * time.Second, Later: 5 * time.Minute, Patience: patience, Skew: r.cfg.Operation.skew, Fills: r.cfg.Operation.fills})
-	c.T.Cleanup(load.Close)
+	op.perform(r)
+	end()
+	r.awaitHealth()
+}
+
+// checkCluster makes the final checks of a cluster that is about to be replaced.
+func (r *run) checkCluster() {
+	r.awaitHealth()
+	r.checkSnapshots()
+	r.checkPast()
+	r.checkArchive()
+	r.compareReplicas()
+}
+
+// startLoad starts the workloads, with clients of their own.
+func (r *run) startLoad(cluster func() *testcluster.Cluster, urls func() []string) *workload.Set {
+	dial := func() *client.Heap {
+		return cluster().Dial(oneOf(r.dice, slices.Sorted(maps.Keys(cluster().Nodes))...)).Heap
+	}
+	load, err := workload.Start(r.ctx, workload.Config{Dial: dial, HTTP: cluster().HTTPClient(), URLs: urls,
+		Only: r.world.workloads, Seed: r.cfg.Seed, Rate: r.world.rate, Timeout: 2 * time.Second, Later: 5 * time.Minute, Patience: patience})
+	r.T.Cleanup(load.Close)
 	if err != nil {
-		c.T.Fatal(err)
+		r.T.Fatal(err)
 	}
 	return load
 }
@@ -155,7 +199,11 @@ func urlsOf(c *testcluster.Cluster) (urls []string) {
 }
 
 func (r *run) note(format string, args ...any) {
-	r.result.Story += fmt.Sprintf("%11.6f  %s\n", r.load.Now().Seconds(), fmt.Sprintf(format, args...))
+	var now time.Duration
+	if r.load != nil {
+		now = r.load.Now()
+	}
+	r.result.Story += fmt.Sprintf("%11.6f  %s\n", now.Seconds(), fmt.Sprintf(format, args...))
 }
 
 func (r *run) fault(format string, args ...any) {

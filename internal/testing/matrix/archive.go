@@ -1,0 +1,80 @@
+package matrix
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/snapshots/translog"
+	"dmalloc/internal/lab/history"
+	"dmalloc/message"
+)
+
+// archive is data that is written before the workloads start, and never changes. The workloads overwrite their data all the time,
+// which would repair a loss. It also makes transfers between nodes take a while.
+type archive struct {
+	address  message.Addr
+	data     []byte
+	receipts []client.LeafID // of writes in this cluster that no recovery can have lost
+}
+
+func (r *run) storeArchive() {
+	a := &r.archive
+	a.data = make([]byte, r.world.archive)
+	_, _ = rand.Read(a.data) // it cannot fail
+	r.await("store the archive", func(ctx context.Context) error {
+		x, err := r.admin.Malloc(ctx, uint64(len(a.data)))
+		if a.address = x.Address; err == nil {
+			_, err = r.admin.WriteAt(ctx, a.data, a.address)
+		}
+		return err
+	})
+}
+
+// collectReceipt writes the archive's first byte again, with a receipt.
+func (r *run) collectReceipt() {
+	a := &r.archive
+	r.await("write with a receipt", func(ctx context.Context) error {
+		ctx, got := client.WithReceipts(ctx)
+		_, err := r.admin.WriteAt(ctx, a.data[:1], a.address)
+		a.receipts = append(a.receipts, got.Leaves()...)
+		return err
+	})
+}
+
+func (r *run) checkArchive() {
+	a := &r.archive
+	got := make([]byte, len(a.data))
+	r.await("read the archive", func(ctx context.Context) error { return r.admin.ReadAt(ctx, got, a.address) })
+	if !bytes.Equal(got, a.data) {
+		r.fail(history.Defect, "the %d bytes at %s have changed", len(got), a.address)
+	}
+	for _, id := range a.receipts {
+		r.await("verify receipt "+id.String(), func(ctx context.Context) error { return r.verifyReceipt(ctx, id) })
+	}
+}
+
+// verifyReceipt returns an error if the receipt or the keys cannot be fetched.
+func (r *run) verifyReceipt(ctx context.Context, id client.LeafID) error {
+	receipt, err := r.admin.Receipt(ctx, id)
+	if err != nil {
+		return err
+	}
+	proof, err := translog.ParseProof(receipt.File)
+	if err != nil {
+		return err
+	}
+	file, err := r.admin.Keys(ctx)
+	if err != nil {
+		return err
+	}
+	keys, err := translog.ParseKeys(file)
+	if err != nil {
+		return err
+	}
+	if x, err := proof.Check(keys); err != nil || x.Leaf == nil || x.Leaf.Address != r.archive.address {
+		r.fail(history.Defect, "receipt %s does not prove the write at %s (error %v):\n%s", id, r.archive.address, err, receipt.File)
+	}
+	return nil
+}

@@ -1,0 +1,238 @@
+package matrix
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/cluster/directory"
+	"dmalloc/internal/lab/history"
+	"dmalloc/internal/lab/workload"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/message"
+)
+
+// snapshot is one that the cluster has acknowledged, and must keep.
+type snapshot struct {
+	id     string
+	saved  *workload.Saved
+	format int
+}
+
+func (r *run) keep(id string, saved *workload.Saved) snapshot {
+	s := snapshot{id, saved, r.directory().Format()}
+	r.note("snapshot %.8s is complete", id)
+	r.snapshots = append(r.snapshots, s)
+	return s
+}
+
+func (r *run) snapshot() snapshot {
+	var id string
+	saved, end := r.load.Snapshot()
+	r.command("take a snapshot", func(ctx context.Context, c *client.Conn) error {
+		s, err := c.Snap(ctx, "")
+		if id = s.ID; err == nil {
+			end()
+		}
+		return err
+	})
+	return r.keep(id, saved)
+}
+
+// withoutSnapshots keeps overlapping operations from taking snapshots while the cluster lacks the objects of some workloads.
+func (r *run) withoutSnapshots() (end func()) {
+	r.incomplete = true
+	return func() { r.incomplete = false }
+}
+
+// rotateSnapshots takes two snapshots, and removes one of all there are. The others share chunks with it.
+func rotateSnapshots(r *run) {
+	r.snapshot()
+	r.pass(r.lasts())
+	r.snapshot()
+	if r.overlapping { // the other operation may be using it
+		return
+	}
+	id := oneOf(r.dice, r.snapshots...).id
+	r.snapshots = slices.DeleteFunc(r.snapshots, func(s snapshot) bool { return s.id == id })
+	r.command("remove snapshot "+id[:8], func(ctx context.Context, c *client.Conn) error { return unlessMissing(c.DropSnapshot(ctx, id)) })
+}
+
+func unlessMissing(err error) error {
+	if message.CodeOf(err) == message.Missing {
+		return nil
+	}
+	return err
+}
+
+// restore goes back by a few seconds, in which the workloads change both data and schemas. In a sequence, it goes on to restore
+// other snapshots, such as those that undo a restore.
+func restore(r *run) {
+	if r.restoring { // it could not tell which of two restores has committed
+		return
+	}
+	s := r.snapshot()
+	r.pass(2*time.Second + r.lasts())
+	r.restore(s)
+	for n := r.dice.IntN(4); r.cfg.Operation.drawn && n > 0; n-- {
+		if other := oneOf(r.dice, r.snapshots...); other.format == s.format { // an older one lacks the objects of some workloads
+			r.pass(r.between(0, time.Second))
+			r.restore(other)
+		}
+	}
+}
+
+func (r *run) restore(s snapshot) {
+	r.restoring = true
+	defer func() { r.restoring = false }()
+	var result client.Restored
+	fence := r.directory().Fence()
+	end := r.load.Restore(s.saved)
+	defer end()
+	do := func(ctx context.Context, c *client.Conn) (err error) {
+		if result, err = c.Restore(ctx, s.id); err == nil {
+			end()
+		}
+		return err
+	}
+	if r.try("restore snapshot "+s.id[:8], do) == nil {
+		r.keep(result.Undo.ID, r.load.Undo())
+		return
+	}
+	r.await("finish the restore", func(ctx context.Context) error {
+		if d := r.directory(); d.Fence() != fence && directory.FinishesRestores(d) {
+			r.awaitHealth()
+			return nil
+		}
+		r.load.RestoreAgain()
+		return do(ctx, r.admin)
+	})
+}
+
+// killedRestore loses the client of a restore before its commit, which must change nothing, and that of another after it.
+func killedRestore(r *run) {
+	s := r.snapshot()
+	r.operate("kill a restore that holds the companies", func(ctx context.Context) error { return r.KillRestore(ctx, s.id, testcluster.RestoreHeld) })
+	r.pass(3*time.Second + r.lasts())
+	defer r.load.Restore(s.saved)()
+	r.operate("kill a committed restore", func(ctx context.Context) error { return r.KillRestore(ctx, s.id, testcluster.RestoreCommitted) })
+	if !directory.FinishesRestores(r.directory()) {
+		r.load.RestoreAgain()
+		r.operate("repeat the restore", func(ctx context.Context) error { _, err := r.admin.Restore(ctx, s.id); return err })
+	}
+	r.awaitHealth()
+}
+
+// scheduleSnapshots has the cluster take snapshots and remove them again. It must spare all others.
+func scheduleSnapshots(r *run) {
+	const keep = 2
+	r.command("schedule snapshots", func(ctx context.Context, c *client.Conn) error {
+		return c.Schedule(ctx, message.Schedule{EveryMS: 1000, Keep: keep})
+	})
+	var seen []string
+	r.await("wait for the schedule", func(context.Context) error {
+		r.pass(300 * time.Millisecond)
+		var listed []string
+		for _, s := range r.directory().Snapshots {
+			if s.Scheduled {
+				listed = append(listed, s.ID)
+			}
+			if s.Scheduled && !slices.Contains(seen, s.ID) {
+				seen = append(seen, s.ID)
+			}
+		}
+		if len(seen) <= keep || !slices.Equal(listed, seen[len(seen)-keep:]) {
+			return errors.New("it has not replaced its oldest snapshot")
+		}
+		return nil
+	})
+	r.operate("end the schedule", func(ctx context.Context) error { return r.admin.Schedule(ctx, message.Schedule{}) })
+}
+
+// backUp saves a full and an incremental backup, loses the whole cluster, and continues in a new one.
+func backUp(r *run) {
+	r.snapshot()
+	base := oneOf(r.dice, r.snapshots...)
+	r.pass(r.between(0, time.Second))
+	last := r.snapshot()
+	files := [][]byte{r.save(base.id, ""), r.save(last.id, base.id)}
+	r.checkCluster()
+	defer r.load.Restore(last.saved)()
+	r.fault("all nodes are lost")
+	r.Kill(r.running()...)
+	r.moveToNewCluster(last.format, files...)
+	r.snapshots = append(r.snapshots, base, last)
+}
+
+func (r *run) save(id, since string) []byte {
+	var file bytes.Buffer
+	r.command("save snapshot "+id[:8], func(ctx context.Context, c *client.Conn) error {
+		file.Reset()
+		_, err := c.SaveSnapshot(ctx, &file, id, since, nil)
+		return err
+	})
+	return file.Bytes()
+}
+
+// moveToNewCluster replaces the stopped cluster, loads snapshot files, restores the last, and has the workloads continue.
+func (r *run) moveToNewCluster(format int, files ...[]byte) {
+	if r.cfg.Operation.drawn && !r.Settings.Signed { // the workloads rely on the settings, but not on the size
+		r.world.nodes = oneOf(r.dice, r.world.nodes, 3)
+	}
+	r.use(r.world.start(r.T, r.Network, testcluster.Format(format)))
+	r.note("start a new cluster: %s", message.JSON(r.Settings))
+	defer r.withoutSnapshots()()
+	var id string
+	for _, file := range files {
+		r.command("load a snapshot file", func(ctx context.Context, c *client.Conn) error {
+			s, err := c.LoadSnapshot(ctx, bytes.NewReader(file), nil)
+			id = s.ID
+			return err
+		})
+	}
+	r.command("restore it", func(ctx context.Context, c *client.Conn) error { _, err := c.Restore(ctx, id); return err })
+	r.publish()
+	r.await("move the clients", r.load.Moved)
+}
+
+// snapshotCopies returns the number of copies of each listed snapshot.
+func (r *run) snapshotCopies() map[string]int {
+	copies := map[string]int{}
+	r.await("list the snapshots", func(ctx context.Context) error {
+		all, err := r.admin.KeptSnapshots(ctx)
+		for _, s := range all {
+			if copies[s.ID] = min(s.Copies, s.Wanted); s.Unanswered > 0 {
+				return errors.New("some nodes have not answered")
+			}
+		}
+		return err
+	})
+	return copies
+}
+
+// checkSnapshots reads every listed snapshot. Its ID is a hash of its content, and the workloads know what most must contain.
+func (r *run) checkSnapshots() {
+	for id := range r.snapshotCopies() {
+		r.await("read snapshot "+id[:8], func(ctx context.Context) error {
+			_, err := r.admin.SaveSnapshot(ctx, io.Discard, id, "", nil)
+			if _, listed := r.admin.FindSnapshot(ctx, id); message.CodeOf(listed) == message.Missing { // the schedule has just removed it
+				return nil
+			}
+			return err
+		})
+	}
+	for _, s := range r.snapshots {
+		r.await("check snapshot "+s.id[:8], func(ctx context.Context) error {
+			if c, err := r.admin.CheckSnapshot(ctx, s.id); err != nil {
+				return err
+			} else if c.Repaired() > 0 {
+				r.fail(history.Defect, "snapshot %.8s had damaged copies: %+v", s.id, c)
+			}
+			return r.load.CheckSnapshot(ctx, r.admin.Heap, s.id, s.saved)
+		})
+	}
+}

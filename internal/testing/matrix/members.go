@@ -1,0 +1,121 @@
+package matrix
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/lab/history"
+	"dmalloc/message"
+)
+
+// addAndRemove replaces a node: replicas, registers and snapshots move to the new one, and away from the old one.
+func addAndRemove(r *run) {
+	old := r.running()[0]
+	r.snapshot()
+	addNode(r)
+	r.pass(r.lasts())
+	r.removeNode(old)
+}
+
+func addNode(r *run) {
+	r.result.Operations++
+	r.note("add a node")
+	r.Join(1 + r.dice.Uint64N(1<<32))
+	r.Announce()
+	r.publish()
+	if r.cfg.Operation.drawn && r.dice.IntN(2) == 0 { // while the replicas move
+		r.meanwhile(r.between(0, time.Second))
+	}
+}
+
+// removeNode removes a node, which may be down.
+func (r *run) removeNode(id message.NodeID) {
+	r.command("remove node "+id.String(), func(ctx context.Context, c *client.Conn) error {
+		_, err := c.Control.RemoveNode(ctx, id, nil)
+		return err
+	})
+	if r.Nodes[id] != nil {
+		r.Stop(id)
+	}
+	r.publish()
+}
+
+// hasSpareNode reports whether everything can have all its replicas with one node less.
+func hasSpareNode(d *message.Directory) bool {
+	return len(d.Present()) > max(d.Settings.Replicas, d.Settings.RegisterReplicas)
+}
+
+// tolerated asks `status` how many nodes may fail.
+func (r *run) tolerated() (n int) {
+	r.await("ask for the status", func(ctx context.Context) error {
+		report, err := r.admin.Status(ctx)
+		n = report.Cluster.Tolerates
+		return err
+	})
+	return n
+}
+
+// loseNode loses a node for good. The cluster replaces its replicas by itself if it is set up to, and otherwise on request.
+func loseNode(r *run) {
+	if r.tolerated() == 0 {
+		return
+	}
+	id := r.running()[0]
+	r.fault("node %s is lost", id)
+	r.PowerOff(r.dice, id)
+	r.pass(r.lasts())
+	r.await("wait for the replacement", func(context.Context) error {
+		for _, c := range r.directory().Companies[1:] {
+			if r.Settings.ReplaceAfter > 0 && slices.Contains(c.OwnerNodes(), id) {
+				return fmt.Errorf("node %s still owns company %s", id, c.ID)
+			}
+		}
+		return nil
+	})
+	r.removeNode(id)
+}
+
+// destroyTolerated takes `status` at its word. It destroys as many nodes with their disks as may fail, and does so again as soon as
+// the cluster is called healthy, until no original disk is left.
+func destroyTolerated(r *run) {
+	r.snapshot()
+	for left := r.running(); len(left) > 0; {
+		before, ids := r.snapshotCopies(), left[:min(len(left), r.tolerated())]
+		if left = left[len(ids):]; len(ids) == 0 {
+			return
+		}
+		r.fault("destroy nodes %v with their disks", ids)
+		r.Kill(ids...)
+		r.pass(r.between(0, 500*time.Millisecond))
+		for _, id := range ids {
+			r.operate("replace the disk of node "+id.String(), func(ctx context.Context) error { return r.Wipe(ctx, id) })
+		}
+		r.restart(ids...)
+		r.awaitHealth()
+		for id, n := range r.snapshotCopies() {
+			if n < before[id] {
+				r.fail(history.Defect, "the cluster is called healthy, but snapshot %.8s has only %d of its %d copies back", id, n, before[id])
+			}
+		}
+	}
+}
+
+// spreadRegisters moves the registers to some of the nodes, and then to all.
+func spreadRegisters(r *run) {
+	all := r.running()
+	for _, ids := range [][]message.NodeID{all[:r.Settings.RegisterReplicas], all} {
+		r.command(fmt.Sprint("move the registers to nodes ", ids), func(ctx context.Context, c *client.Conn) error { return c.SpreadRegisters(ctx, ids, nil) })
+		r.pass(r.between(0, time.Second))
+	}
+}
+
+// chooseMaster has one node lead all its companies for a while.
+func chooseMaster(r *run) {
+	id := r.running()[0]
+	r.command("lead all "+id.String(), func(ctx context.Context, c *client.Conn) error { _, err := c.LeadAll(ctx, id); return err })
+	r.pass(r.lasts())
+	r.operate("clear the master", r.admin.ClearMaster)
+}

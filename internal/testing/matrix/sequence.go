@@ -1,0 +1,155 @@
+package matrix
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/client"
+)
+
+// family groups the operations that tend to affect each other.
+type family int
+
+const (
+	fixedOnly family = iota // it differs from another operation only by its world
+	outages
+	members
+	backups
+	resources
+)
+
+// sequence performs three to six operations. Most are of one family, because many bugs need several related steps.
+func sequence(r *run) {
+	focus, last := oneOf(r.dice, outages, members, members, backups, backups, resources), ""
+	for range 3 + r.dice.IntN(4) {
+		if r.dice.IntN(3) == 0 {
+			r.snapshot() // it must survive all that follows
+		}
+		free := r.dice.IntN(3) == 0
+		op := r.drawOperation(func(op Operation) bool { return op.Name != last && (free || op.family == focus) })
+		last = op.Name
+		r.round(op, r.dice.IntN(4) == 0)
+		if r.dice.IntN(3) == 0 {
+			r.checkHealthy()
+			r.compareReplicas()
+		}
+	}
+}
+
+// drawOperation chooses one of the wanted operations that the cluster is fit for.
+func (r *run) drawOperation(wanted func(Operation) bool) Operation {
+	d := r.directory()
+	return oneOf(r.dice, slices.DeleteFunc(AllOperations(), func(op Operation) bool {
+		return op.family == fixedOnly || !wanted(op) || len(r.Nodes) < op.nodes || op.fits != nil && !op.fits(d)
+	})...)
+}
+
+// step is what an operator asks of a cluster. It may run on another goroutine, and so must not use the run.
+type step func(context.Context, *client.Conn) error
+
+// command is operate for a step that may be troubled; see try.
+func (r *run) command(what string, do step) {
+	if r.try(what, do) != nil {
+		r.await(what, func(ctx context.Context) error { return do(ctx, r.admin) })
+	}
+}
+
+// try attempts a step once. In a sequence, another operation may overlap it, or its client may crash.
+func (r *run) try(what string, do step) (err error) {
+	r.result.Operations++
+	r.note("%s", what)
+	ctx, cancel := context.WithTimeout(r.ctx, patience)
+	defer cancel()
+	switch trouble := r.dice.IntN(4); {
+	case !r.cfg.Operation.drawn || r.overlapping || trouble > 1:
+		err = r.beside(ctx, do, 0, func() {})
+	case trouble == 0: // either may begin first
+		lead := time.Duration(r.dice.Int64N(int64(time.Millisecond<<r.dice.IntN(10)))) * oneOf[time.Duration](r.dice, 1, 1, -1)
+		err = r.beside(ctx, do, -lead, func() { r.meanwhile(lead) })
+	default:
+		err = r.crashClient(ctx, do)
+	}
+	if err != nil {
+		r.note("%s: the attempt failed: %v", what, err)
+	}
+	return err
+}
+
+// beside starts a step after a delay, calls other, and keeps up the ordinary faults until the step ends.
+func (r *run) beside(ctx context.Context, do step, delay time.Duration, other func()) error {
+	conn, result := r.admin, make(chan error, 1)
+	var running sync.WaitGroup
+	defer running.Wait() // also if the run ends here
+	running.Go(func() {
+		time.Sleep(delay)
+		result <- do(ctx, conn)
+	})
+	for other(); ; r.pass(200 * time.Millisecond) {
+		select {
+		case err := <-result:
+			return err
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+}
+
+// meanwhile performs another operation, after a delay, while one is in progress.
+func (r *run) meanwhile(delay time.Duration) {
+	r.overlapping = true
+	defer func() { r.overlapping = false }()
+	other := r.drawOperation(func(op Operation) bool { return op.overlaps && !(r.incomplete && op.family == backups) })
+	time.Sleep(delay)
+	r.note("meanwhile: %s", other.Name)
+	other.perform(r)
+}
+
+// crashClient runs a step on a new host, and kills that host after a random number of writes to the network.
+func (r *run) crashClient(ctx context.Context, do step) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var left atomic.Int64
+	host, options := r.Network.NewHost(), r.Options()
+	options.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+		c, err := host.Dial(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		return watchedConn{c, func() {
+			if left.Add(-1) == 0 {
+				host.Kill()
+				cancel()
+			}
+		}}, nil
+	}
+	conn, err := client.DialWith(ctx, r.Address(r.running()[0]), options)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	writes := 1 + r.dice.Int64N(16<<r.dice.IntN(5))
+	left.Store(writes)
+	if err = do(ctx, conn); left.Load() > 0 || err == nil {
+		return err
+	}
+	r.fault("its client has crashed after %d writes", writes)
+	if r.dice.IntN(2) == 0 { // nobody repeats it for now, so the nodes must clean up
+		r.pass(r.lasts())
+	}
+	return errors.New("the client has crashed")
+}
+
+// watchedConn calls a function after each write.
+type watchedConn struct {
+	net.Conn
+	wrote func()
+}
+
+func (c watchedConn) Write(p []byte) (int, error) {
+	defer c.wrote()
+	return c.Conn.Write(p)
+}

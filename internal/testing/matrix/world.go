@@ -1,0 +1,113 @@
+package matrix
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"dmalloc/internal/lab/workload"
+	"dmalloc/internal/server/company/spill"
+	"dmalloc/internal/testing/memnet"
+	"dmalloc/internal/testing/testcluster"
+	"dmalloc/message"
+	"dmalloc/node"
+)
+
+const (
+	usualRate = 20  // requests a second of each workload, if all of them run
+	highRate  = 100 // a few workloads can afford more load
+)
+
+// world is what stays the same during a run.
+type world struct {
+	nodes   int
+	options []testcluster.Option
+	hosts   int // that the nodes are spread over, as far as the placement of replicas is concerned
+	spill   bool
+
+	bandwidth int             // as in memnet.NewWide
+	distances []time.Duration // likewise
+
+	workloads []string // nil means all
+	rate      int
+	archive   int // bytes that are stored before the workloads start
+}
+
+func (w world) String() string {
+	return fmt.Sprintf("%d hosts, spill %t, bandwidth %d, distances %v, archive of %d bytes, rate %d, workloads %q",
+		w.hosts, w.spill, w.bandwidth, w.distances, w.archive, w.rate, w.workloads)
+}
+
+// fixedWorld returns the world of an operation's fixed cells, which has default settings and a fast network.
+func fixedWorld(dice *rand.Rand, op Operation, seed uint64) world {
+	w := world{nodes: max(op.nodes, oneOf(dice, 3, 3, 5)), hosts: 1, rate: usualRate, archive: 1 << 10}
+	w.options = append([]testcluster.Option{testcluster.Companies(3)}, op.options...)
+	if op.packed {
+		w.nodes, w.options = 3, append(w.options, testcluster.Packed)
+	}
+	if op.resizes && seed/2%2 == 1 { // the lowest bit chooses the rounds with faults
+		w.options = append(w.options, testcluster.Learn)
+	}
+	return w
+}
+
+// drawWorld chooses each feature independently (swarm testing). A feature that is off cannot hide what another one does.
+func drawWorld(dice *rand.Rand) world {
+	w := world{nodes: oneOf(dice, 1, 2, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 5, 7), hosts: oneOf(dice, 1, 2, 3, 7), spill: dice.IntN(5) == 0,
+		bandwidth: oneOf(dice, 0, 0, 100<<20, 12<<20), rate: usualRate, archive: oneOf(dice, 1<<10, 100<<10, 3<<20)}
+	w.options = []testcluster.Option{drawSettings(dice.Uint64()), drawThresholds(dice)}
+	if farthest := oneOf(dice, 0, time.Millisecond, 5*time.Millisecond); farthest > 0 {
+		for range 8 {
+			w.distances = append(w.distances, time.Duration(dice.IntN(5))*farthest/4)
+		}
+	}
+	if names := workload.Names(); dice.IntN(3) > 0 {
+		w.workloads, w.rate = shuffled(dice, names)[:len(names)/4], oneOf(dice, usualRate, 3*usualRate)
+	}
+	return w
+}
+
+// drawSettings chooses what users choose with options. The choices depend only on the seed and the number of nodes.
+func drawSettings(seed uint64) testcluster.Option {
+	return func(s *message.Settings) {
+		dice := rand.New(rand.NewPCG(seed, 0))
+		s.Version = oneOf(dice, append(slices.Repeat([]int{message.LatestFormat}, 17), 5, 6, 7)...)
+		s.Replicas = min(s.Nodes, oneOf(dice, 1, 2, 3, 3, 3, 3, 3, 3, 5))
+		s.RegisterReplicas = min(s.Nodes, oneOf(dice, 3, 3, 5))
+		s.Companies, s.Packed = oneOf(dice, 1, 2, 2, 3, 3, 3, 4, 6), dice.IntN(4) == 0
+		s.WriteBack, s.Runs, s.Cache = dice.IntN(3) == 0, oneOf(dice, 0, 0, 4, 64), oneOf[uint64](dice, 0, 16<<10)
+		s.ReplaceAfter, s.Executors = oneOf(dice, -1, -1, 2000), oneOf(dice, 1, 2)
+		if dice.IntN(6) == 0 {
+			s.Acks = "all"
+		}
+		if dice.IntN(12) == 0 {
+			testcluster.Learn(s)
+		}
+		if dice.IntN(3) == 0 && s.Nodes >= 4 {
+			s.Signed, s.RegisterReplicas = true, 4
+		}
+	}
+}
+
+// start starts a new cluster. More options override those of the world.
+func (w world) start(t testing.TB, network *memnet.Network, more ...testcluster.Option) *testcluster.Cluster {
+	var spillDir string
+	if w.spill {
+		if spillDir = t.TempDir(); spill.InMemory(spillDir) {
+			t.Log("running without --spill, because TMPDIR is not on a disk")
+			spillDir = ""
+		}
+	}
+	host := func(id int) string { return fmt.Sprint("host", id%w.hosts) }
+	return testcluster.Start(t, testcluster.Config{Nodes: w.nodes, HTTP: true, Options: slices.Concat(w.options, more), Network: network,
+		Node: func(cfg *node.Config) {
+			for id := range cfg.Hosts {
+				cfg.Hosts[id] = host(id)
+			}
+			cfg.Host, cfg.Spill = host(int(cfg.ID)), spillDir
+		}})
+}
+
+func oneOf[T any](dice *rand.Rand, all ...T) T { return all[dice.IntN(len(all))] }
