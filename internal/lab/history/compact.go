@@ -14,7 +14,7 @@ const longestDelay = int64(5 * time.Minute)
 //
 // It divides the history at calls that overlap no other and determine the content. Of the pieces, it keeps the last one, and those
 // that take or restore a snapshot.
-func Compact(name string, ops []Op, before int64, limit time.Duration) (kept []Op, f *Finding) {
+func Compact(name string, ops []Op, before int64) (kept []Op, f *Finding) {
 	unanswered := slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return o.Return != Forever })
 	ended := slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return o.Return == Forever })
 	slices.SortStableFunc(ended, func(a, b Op) int { return cmp.Compare(a.Call, b.Call) })
@@ -35,7 +35,7 @@ func Compact(name string, ops []Op, before int64, limit time.Duration) (kept []O
 		last := o.Call + longestDelay
 		return last < cut && !slices.ContainsFunc(kept, func(k Op) bool { return o.Call < k.Return && k.Call < last })
 	})
-	return slices.Concat(kept, ended[start:], unanswered), CheckObject(name, until(ops, cut), limit)
+	return slices.Concat(kept, ended[start:], unanswered), CheckObject(name, until(ops, cut))
 }
 
 // asWrite returns a write that leaves the same content as a call, if the call alone determines that.

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sort"
 	"strings"
-	"time"
 
 	"github.com/anishathalye/porcupine"
 )
@@ -33,14 +32,9 @@ type objectState struct {
 // and rolled back. It returns nil if the history is linearizable.
 //
 // A Swap of 0 for 0 whose outcome is unknown stands for a call that creates the object with a value that the cluster chooses.
-func CheckObject(name string, ops []Op, limit time.Duration) *Finding {
+func CheckObject(name string, ops []Op) *Finding {
 	model := objectModel(anyExpires(ops))
-	check := func(ops []Op) porcupine.CheckResult {
-		return porcupine.CheckOperationsTimeout(model, operations(ops), limit)
-	}
-	undecided := func() *Finding {
-		return &Finding{Check: Undecided, Key: name, Text: fmt.Sprintf("%d calls could not be checked within %v:\n%s", len(ops), limit, objectLines(ops))}
-	}
+	check := func(ops []Op) porcupine.CheckResult { return boundedSearch(model, ops) }
 	// Each optional call multiplies the states of the search, and few have an effect that anyone sees. So the search begins without
 	// them, and admits only those that explain a violation.
 	admitted := slices.DeleteFunc(slices.Clone(ops), func(o Op) bool { return o.Optional })
@@ -50,7 +44,7 @@ func CheckObject(name string, ops []Op, limit time.Duration) *Finding {
 		case porcupine.Ok:
 			return nil
 		case porcupine.Unknown:
-			return undecided()
+			return &Finding{Check: Undecided, Key: name, Text: fmt.Sprintf("%d calls have too many orders:\n%s", len(ops), objectLines(ops))}
 		}
 		sorted := byReturn(admitted)
 		at := sorted[sort.Search(len(sorted)-1, func(i int) bool { return check(until(admitted, sorted[i].Return)) == porcupine.Illegal })].Return
@@ -67,6 +61,21 @@ func CheckObject(name string, ops []Op, limit time.Duration) *Finding {
 		}
 		admitted = append(admitted, needed...)
 	}
+}
+
+// boundedSearch limits its steps and not its time, so the verdict is the same on a busy machine and on a virtual clock.
+func boundedSearch(model porcupine.Model, ops []Op) porcupine.CheckResult {
+	left, step := 1<<22, model.Step
+	model.Step = func(state, input, output any) (bool, any) {
+		if left--; left < 0 {
+			return false, state
+		}
+		return step(state, input, output)
+	}
+	if result := porcupine.CheckOperationsTimeout(model, operations(ops), 0); left >= 0 {
+		return result
+	}
+	return porcupine.Unknown
 }
 
 // explain divides optional calls into a few with which the history passes check at a time, and the rest. It tries each call alone,

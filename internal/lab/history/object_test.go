@@ -36,6 +36,14 @@ func TestCheckObject(t *testing.T) {
 		{"a restore", []Op{write(5), save, write(6), restore, read(5)}, true},
 		{"a restore that did nothing", []Op{write(5), save, write(6), restore, read(6)}, false},
 		{"a write lost after a restore", []Op{save, restore, write(6), read(0)}, false},
+		{"an earlier snapshot", []Op{write(5), save, write(6), {Do: Save, Old: 1, Got: 6}, restore, read(5)}, true},
+		{"a snapshot lacks a write", []Op{write(5), write(6), {Do: Save, Got: 5}}, false},
+		{"a torn snapshot", []Op{{Do: Save, Torn: "different words"}}, false},
+		{"an undo", []Op{save, write(6), {Do: Restore, Old: 1, Got: 6}, read(0), {Do: Restore, Arg: 1, Old: 2}, read(6)}, true},
+		{"an undo snapshot lacks a write", []Op{save, write(6), {Do: Restore, Old: 1}}, false},
+		{"an undone attempt survives", []Op{save, restore, {Do: Write, Arg: 7, Unknown: true, Optional: true, Before: 10}, read(7)}, false},
+		{"a restored lock", []Op{write(5), save, {Do: Restore, Blind: true, Reissues: true}, read(9)}, true},
+		{"a lock from nowhere", []Op{save, {Do: Restore, Blind: true, Reissues: true}, read(9)}, false},
 		{"a rollback", []Op{write(5), write(6), discard, torn, read(5)}, true},
 		{"a second rollback", []Op{write(5), write(6), discard, read(6), read(5)}, false},
 		{"an add lost after a rollback", []Op{write(5), discard, read(5), add, read(5)}, false},
@@ -54,7 +62,7 @@ func TestCheckObject(t *testing.T) {
 		for i := range c.ops {
 			c.ops[i].Call, c.ops[i].Return = int64(10*i), int64(10*i+5)
 		}
-		if f := CheckObject("x", c.ops, time.Minute); (f == nil) != c.legal {
+		if f := CheckObject("x", c.ops); (f == nil) != c.legal {
 			t.Errorf("%s: got %v, want legal=%t", c.name, f, c.legal)
 		}
 	}
@@ -66,7 +74,7 @@ func TestCheckObjectShowsTheFirstViolation(t *testing.T) {
 		at := int64(i) * int64(time.Second)
 		ops = append(ops, Op{Do: Write, Arg: i, Call: at, Return: at + 1}, Op{Do: Read, Got: min(i, 99), Call: at + 2, Return: at + 3})
 	}
-	f := CheckObject("x", ops, time.Minute)
+	f := CheckObject("x", ops)
 	if f == nil {
 		t.Fatal("stale reads passed")
 	}
@@ -84,7 +92,7 @@ func TestCheckObjectWithManyOptionalCalls(t *testing.T) {
 		ops = append(ops, add, add)
 	}
 	for _, got := range []uint64{0, 1 << 39, 1<<40 + 1<<38} {
-		if f := CheckObject("x", append(ops, Op{Do: Read, Got: got, Call: 1001, Return: 1002}), time.Minute); f != nil {
+		if f := CheckObject("x", append(ops, Op{Do: Read, Got: got, Call: 1001, Return: 1002})); f != nil {
 			t.Errorf("a read of %d: %v", got, f)
 		}
 	}
@@ -99,7 +107,7 @@ func TestObservedCallsAmongManyThatNeverEnd(t *testing.T) {
 		ops = append(ops, lost, lost, Op{Do: Write, Arg: v, Call: now + 1, Return: now + 2, Unknown: true, Optional: true},
 			Op{Do: Read, Got: v, Call: now + 3, Return: now + 4})
 	}
-	if f := CheckObject("cell", ops, time.Minute); f != nil {
+	if f := CheckObject("cell", ops); f != nil {
 		t.Errorf("%s: %.200s", f.Check, f.Text)
 	}
 }
@@ -114,7 +122,7 @@ func TestObservedPairsAmongManyThatNeverEnd(t *testing.T) {
 		write := Op{Do: Write, Arg: v, Call: now + 2, Return: now + 3, Unknown: true, Optional: true}
 		ops = append(ops, lost, lost, add, add, write, write, Op{Do: Read, Got: v + add.Arg, Call: now + 4, Return: now + 5})
 	}
-	if f := CheckObject("cell", ops, time.Minute); f != nil {
+	if f := CheckObject("cell", ops); f != nil {
 		t.Errorf("%s: %.200s", f.Check, f.Text)
 	}
 }
@@ -137,7 +145,7 @@ func TestOptionalCallsDoNotChangeTheVerdict(t *testing.T) {
 			ops = append(ops, o)
 		}
 		want := porcupine.CheckOperations(objectModel(false), operations(ops))
-		if f := CheckObject("x", ops, time.Minute); (f == nil) != want {
+		if f := CheckObject("x", ops); (f == nil) != want {
 			t.Fatalf("got %v, want legal=%t:\n%s", f, want, objectLines(ops))
 		}
 		if want {

@@ -12,10 +12,12 @@
 //
 //	WORKLOAD1  Each cell is linearizable, whichever clients and requests use it. A repeated request has no effect.
 //	WORKLOAD2  Every answer to a request with an idempotency key has the same outcome.
-//	WORKLOAD3  A restore gives each cell the value that it had when the snapshot was taken.
+//	WORKLOAD3  A snapshot holds what the cells held at one instant, and a restore gives them those values. A request that overlaps
+//	    a restore takes effect before or after it. Only an attempt that the restore has undone may be executed again.
 //	WORKLOAD4  A change is lost only where the caller has announced that with MayLose, and never if it began afterwards.
 //	WORKLOAD5  A watcher sees no version go back, and reaches the final state.
 //	WORKLOAD6  Once the faults are over, every request is answered within Config.Patience.
+//	WORKLOAD7  The versions and lock tokens of a cell grow, also with a restore, and none is issued twice.
 //
 // Goroutines: Start starts one for each workload, watcher and pager, and one for each request in progress, of which a cell has at
 // most maxOpen, or waiting to be repeated, for at most Config.Later. Finish waits for all of them. Next: package matrix, which runs

@@ -70,3 +70,14 @@ func (s *Set) removeNamed(ctx context.Context, h *client.Heap) error {
 	}
 	return err
 }
+
+// AwaitEmpty follows Remove in a cluster that has no other users. It returns an error if an allocation has leaked.
+func (s *Set) AwaitEmpty(ctx context.Context) error {
+	return s.insist(ctx, func(ctx context.Context) error {
+		left, err := s.heaps[0].Table(ctx, 0, 10)
+		if len(left) > 0 {
+			return fmt.Errorf("allocations have leaked: %s", message.JSON(left))
+		}
+		return err
+	})
+}

@@ -61,15 +61,14 @@ func (s *Set) report() (all Report) {
 	return all
 }
 
-// Check checks the histories (WORKLOAD1), each within a limit, and returns all that is wrong. The limit needs the real clock, so a
-// test calls Check outside its bubble.
-func (x *Result) Check(limit time.Duration) []history.Finding {
+// Check checks the histories (WORKLOAD1), and returns all that is wrong.
+func (x *Result) Check(...time.Duration) []history.Finding {
 	found := slices.Clone(x.findings)
 	for name, ops := range x.histories {
 		if len(found) >= maxFindings {
 			break
 		}
-		if f := history.CheckObject(name, ops, limit); f != nil {
+		if f := history.CheckObject(name, ops); f != nil {
 			found = append(found, *f)
 		}
 	}
@@ -114,7 +113,7 @@ func (r *run) settle(c *cell) {
 		}
 	}
 	var f *history.Finding
-	if c.ops, f = history.Compact(c.name, c.ops, before, time.Minute); f != nil && len(r.findings) < maxFindings {
+	if c.ops, f = history.Compact(c.name, c.ops, before); f != nil && len(r.findings) < maxFindings {
 		r.findings = append(r.findings, *f)
 	}
 }
