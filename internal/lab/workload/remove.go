@@ -71,10 +71,14 @@ func (s *Set) removeNamed(ctx context.Context, h *client.Heap) error {
 	return err
 }
 
-// AwaitEmpty follows Remove in a cluster that has no other users. It returns an error if an allocation has leaked.
-func (s *Set) AwaitEmpty(ctx context.Context) error {
+// AwaitEmpty follows Remove in a cluster that has no other users. It returns an error if an allocation has leaked. before lists
+// those that existed before Start.
+func (s *Set) AwaitEmpty(ctx context.Context, before []message.Allocation) error {
 	return s.insist(ctx, func(ctx context.Context) error {
-		left, err := s.heaps[0].Table(ctx, 0, 10)
+		left, err := s.heaps[0].Table(ctx, 0, len(before)+5)
+		left = slices.DeleteFunc(left, func(a message.Allocation) bool {
+			return slices.ContainsFunc(before, func(b message.Allocation) bool { return a.Address == b.Address })
+		})
 		if len(left) > 0 {
 			return fmt.Errorf("allocations have leaked: %s", message.JSON(left))
 		}

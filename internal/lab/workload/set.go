@@ -42,7 +42,6 @@ type Config struct {
 	Later    time.Duration // the longest delay of a repeated request
 	Patience time.Duration // for setting up, and for each step of Finish
 	Skew     time.Duration // the largest difference between two clocks, apart from MaySkew
-	Fills    bool          // the heap may become full; otherwise a refusal for lack of space is a finding
 }
 
 // Set is the workloads on one cluster. Upgraded, Moved, Finish, Close and Remove must not overlap other calls, except those that
@@ -147,6 +146,13 @@ func (s *Set) Moved(ctx context.Context) error {
 	s.mu.Unlock()
 	for _, r := range s.runs {
 		r.producer = s.cfg.Dial()
+		for _, c := range r.cells {
+			if s.omitted(c) {
+				if _, err := r.send(writeRegister(r, c, nil), caller{heap: r.producer}, s.newDice()); err != nil {
+					return err
+				}
+			}
+		}
 		r.start()
 	}
 	return s.Upgraded(ctx)

@@ -20,9 +20,14 @@ type Saved struct {
 // Snapshot announces that a snapshot is being taken. Call end when it is complete, or has failed.
 func (s *Set) Snapshot() (saved *Saved, end func()) {
 	saved = &Saved{window: window{cause: saving}, number: s.snapshots.Add(1)}
-	return saved, s.announce(&saved.window, func(*cell) (history.Op, bool) {
-		return history.Op{Do: history.Save, Old: saved.number, Blind: true}, true
+	return saved, s.announce(&saved.window, func(c *cell) (history.Op, bool) {
+		return history.Op{Do: history.Save, Old: saved.number, Blind: true}, !s.omitted(c)
 	})
+}
+
+// omitted reports whether the snapshots of the cluster's format lack a cell.
+func (s *Set) omitted(c *cell) bool {
+	return c.kind == registerCell && s.clusterFormat.Load() < message.BackupsFormat
 }
 
 // Restore announces that a snapshot is being restored (WORKLOAD3). It must have all running workloads. Call end when the restore
@@ -33,7 +38,7 @@ func (s *Set) Restore(saved *Saved) (end func()) {
 	return s.announce(&undo.window, func(c *cell) (history.Op, bool) {
 		// The undo snapshot may lack what is written to a register during the restore.
 		return history.Op{Do: history.Restore, Arg: saved.number, Old: undo.number, Blind: true,
-			Reissues: c.kind == lockCell, Unknown: c.kind == registerCell}, true
+			Reissues: c.kind == lockCell, Unknown: c.kind == registerCell}, saved.ops[c].Old != 0
 	})
 }
 

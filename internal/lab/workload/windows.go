@@ -182,7 +182,7 @@ func (s *Set) announced(why cause, since int64) bool {
 }
 
 func (s *Set) rolledBack(since int64) bool    { return s.announced(rollback, since) }
-func (s *Set) mayBeFull(since int64) bool     { return s.cfg.Fills || s.announced(fullHeap, since) }
+func (s *Set) mayBeFull(since int64) bool     { return s.announced(fullHeap, since) }
 func (s *Set) mayLoseLeader(since int64) bool { return s.announced(leaderLoss, since) }
 func (s *Set) skewed(since int64) bool        { return s.announced(wrongClocks, since) }
 
