@@ -1,6 +1,8 @@
 package company
 
 import (
+	"cmp"
+
 	"dmalloc/internal/core/documents/document"
 	"dmalloc/message"
 )
@@ -60,7 +62,7 @@ func (c *Company) checkBudget(e *entry, items []message.Item) (uint64, *Result) 
 		return 0, wrong("the transaction checks %s in company %s, and the limit is %s; nothing was done, read each byte and key only once, or use several transactions",
 			message.SizeText(work), c.cfg.ID, message.SizeText(limit))
 	}
-	if c.usage().work >= maxEntryWork {
+	if c.usage().work >= cmp.Or(uint64(c.thresholds.EntryWorkBytes), maxEntryWork) {
 		r := refuse(message.Busy, "company %s is busy with other large edits or transactions; nothing was changed; try again", c.cfg.ID)
 		return 0, &r
 	}

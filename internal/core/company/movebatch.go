@@ -51,7 +51,7 @@ func keyLeaves(source message.CompanyID, r *slots.Record, key []byte) bool {
 
 // planMove returns the first key after a batch of at most m.Value keys and m.Size bytes, or no key if the batch can have all.
 // A batch has at least one key, and it separates a document from its note only if they do not fit into a message together.
-func planMove(tree *keytree.Tree, source message.CompanyID, m *message.Message) []byte {
+func planMove(tree *keytree.Tree, source message.CompanyID, m *message.Message, maxScan int) []byte {
 	items, _ := message.ParseItems(m.Data) // the company has checked them
 	r, ranges := splitMove(items)
 	type keyEntry struct {
@@ -65,7 +65,7 @@ func planMove(tree *keytree.Tree, source message.CompanyID, m *message.Message) 
 			if slots.Placed(key) {
 				entries, n = append(entries, keyEntry{string(key), k}), n+1
 			}
-			return n <= planScan+maxMoveRanges
+			return n <= maxScan+maxMoveRanges
 		})
 	}
 	slices.SortFunc(entries, func(a, b keyEntry) int { return slots.PositionOf(a.key).Compare(slots.PositionOf(b.key)) })
@@ -76,7 +76,7 @@ func planMove(tree *keytree.Tree, source message.CompanyID, m *message.Message) 
 		if keyLeaves(source, r, key) {
 			more = uint64(len(key)) + k.Size() + movedItemOverhead
 		}
-		full := i >= planScan || more > 0 && keys > 0 && (keys >= q.MaxKeys || size+more > q.MaxBytes)
+		full := i >= maxScan || more > 0 && keys > 0 && (keys >= q.MaxKeys || size+more > q.MaxBytes)
 		if full && (size+more > fetchBytes || !slots.PositionOf(k.key).Adjoins(slots.PositionOf(entries[i-1].key))) {
 			return key
 		}

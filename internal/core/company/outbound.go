@@ -1,6 +1,7 @@
 package company
 
 import (
+	"cmp"
 	"slices"
 
 	"dmalloc/internal/core/company/keytree"
@@ -98,7 +99,7 @@ func (c *Company) isLocked(key string) (locked bool) {
 func (c *Company) outbound(m *message.Message) *message.Message {
 	var r Result
 	if m.Txn.IsZero() {
-		r.Data = planMove(c.tables.keys, c.cfg.ID, m)
+		r.Data = planMove(c.tables.keys, c.cfg.ID, m, cmp.Or(c.thresholds.MoveScanKeys, planScan))
 	} else {
 		r = c.fetchBatch(m)
 	}

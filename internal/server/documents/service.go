@@ -1,6 +1,7 @@
 package documents
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -62,7 +63,8 @@ type Config struct {
 func New(host service.Host, cfg Config) *Service {
 	feeds := newFeedTable(feedLimits{cfg.Thresholds.FeedBytes, cfg.Thresholds.FeedValueBytes})
 	return &Service{host: host, cfg: cfg, feeds: feeds, mirrors: &mirrorManager{host: host, cfg: cfg, feeds: feeds, tasks: map[mirrorKey]*mirrorTask{}},
-		memoryLimit: maxCachedBytes, wake: make(chan struct{}, 1), caches: map[message.CompanyID]*cache{}, inFlight: map[changeGroup]int{},
+		memoryLimit: cmp.Or(int64(cfg.Thresholds.LiveBytes), maxCachedBytes),
+		wake:        make(chan struct{}, 1), caches: map[message.CompanyID]*cache{}, inFlight: map[changeGroup]int{},
 		demand: map[message.CompanyID]uint64{}}
 }
 

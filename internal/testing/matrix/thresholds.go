@@ -15,12 +15,15 @@ func drawThresholds(dice *rand.Rand) testcluster.Option {
 		return []int{0, 0, tiny, tiny + 1 + dice.IntN(small-tiny)}[dice.IntN(4)]
 	}
 	t := message.Thresholds{
-		DropKeyBytes:  draw(1, 400),
-		ReapKeys:      draw(1, 4),
-		KeyChunkBytes: draw(32, 256),
+		RetryRecords:   draw(64, 1024),
+		EntryWorkBytes: draw(1, 4096),
+		DropKeyBytes:   draw(1, 400),
+		ReapKeys:       draw(1, 4),
+		KeyChunkBytes:  draw(32, 256),
 
 		RaftSnapshotEntries: draw(40, 200),
 		RaftIdleMS:          draw(150, 1000),
+		ReloadEntries:       draw(25, 100),
 		DragonboatTickMS:    draw(700, 5000),
 		JournalBytes:        draw(16<<10, 256<<10),
 
@@ -29,11 +32,13 @@ func drawThresholds(dice *rand.Rand) testcluster.Option {
 		PageKeys:        draw(1, 8),
 		BatchKeys:       draw(1, 8),
 		MoveKeys:        draw(1, 8),
+		MoveScanKeys:    draw(4, 16),
 		FileChunkBytes:  draw(512, 2048),
 		CompactionBytes: draw(8<<10, 32<<10),
 		FeedBytes:       draw(256, 4096),
 		FeedValueBytes:  draw(1, 64),
 		WatchBytes:      draw(1024, 16<<10),
+		LiveBytes:       draw(1, 4096),
 		WriteBackBytes:  draw(1, 1024),
 
 		FetchChunks:  draw(1, 8),

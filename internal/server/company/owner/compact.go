@@ -173,6 +173,7 @@ func (h *Host) initSnapshotTrigger(m *machine, id message.CompanyID) {
 	m.snapshotGap, m.log.began = h.snapshotGap, time.Now()
 	t := &h.cfg.Settings.Thresholds
 	m.log.maxEntries, m.log.whenIdle = uint64(t.RaftSnapshotEntries), t.RaftIdleMS > 0
+	m.reloadEntries = t.ReloadEntries
 	m.idleTimer = time.AfterFunc(m.snapshotGap, m.compactIfIdle)
 	m.idleTimer.Stop()
 }

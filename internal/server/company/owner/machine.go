@@ -1,7 +1,9 @@
 package owner
 
 import (
+	"bytes"
 	"io"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -124,6 +126,7 @@ type machine struct {
 	log             retention       // under mu
 	progress        progress        // under mu
 	snapshotGap     time.Duration   // the constant, except in tests
+	reloadEntries   int             // 0 except in tests: see reload
 	idleTimer       *time.Timer     // calls compactIfIdle; may be nil
 	saving          activeSnapshots // under mu
 
@@ -231,6 +234,10 @@ func (c *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 		if mine {
 			c.deliver(b.Number, c.output.Results)
 			c.output.Results = nil
+		} else if c.reloadEntries > 0 && rand.N(c.reloadEntries) == 0 {
+			if err := c.reload(); err != nil {
+				return nil, err
+			}
 		}
 	}
 	c.batches.Done()
@@ -313,6 +320,20 @@ func (c *machine) RecoverFromSnapshot(r io.Reader, _ []sm.SnapshotFile, done <-c
 		c.observer.Restored(c.id)
 	}
 	return nil
+}
+
+// reload replaces the state with a snapshot of itself, as if the leader had sent one. If snapshots omit something, this replica
+// then differs from the others. Faults alone rarely cause a load during a brief state, such as between a commit and its FINISH.
+func (c *machine) reload() error {
+	c.mu.Lock()
+	s := c.state.Snapshot()
+	c.mu.Unlock()
+	defer releaseSnapshot(s)
+	var saved bytes.Buffer
+	if _, err := s.WriteTo(&saved); err != nil {
+		return c.stop("a snapshot", err)
+	}
+	return c.RecoverFromSnapshot(&saved, nil, nil)
 }
 
 func (c *machine) Close() error {
