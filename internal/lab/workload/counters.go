@@ -20,7 +20,7 @@ func increment(r *run, c *cell, dice *rand.Rand) *request {
 		body = fmt.Sprintf(`{"ttl":"%s"}`, ttl)
 	}
 	before := func(sum, version uint64) reply { return reply{values: [3]uint64{sum - 1}, version: version} }
-	return &request{name: "increment " + body, cells: []*cell{c}, op: history.Op{Do: history.Add, Arg: 1}, ttl: ttl,
+	return &request{name: "increment", cells: []*cell{c}, op: history.Op{Do: history.Add, Arg: 1}, ttl: ttl,
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			x, err := h.TableIncrement(ctx, r.object, c.name, 1, ttl)
 			return before(uint64(x.Value), x.Version), err
@@ -60,7 +60,7 @@ func putKeepingTTL(r *run, c *cell, _ *rand.Rand) *request {
 
 func expireKey(r *run, c *cell, dice *rand.Rand) *request {
 	ttl := randomTTL(dice)
-	q := onExisting(c, "expire in "+ttl.String(), history.Op{Do: history.Renew}, to("PUT /v1/tables/%s/%s/ttl", r.object, c.name).with(`{"ttl":"%s"}`, ttl),
+	q := onExisting(c, "expire", history.Op{Do: history.Renew}, to("PUT /v1/tables/%s/%s/ttl", r.object, c.name).with(`{"ttl":"%s"}`, ttl),
 		func(ctx context.Context, h *client.Heap) error {
 			return h.TableExpire(ctx, r.object, c.name, client.AnyVersion, ttl)
 		})

@@ -18,7 +18,8 @@ type entry struct {
 	N uint64 `json:"n"`
 }
 
-func sum(entries []entry) (a reply) {
+func sum(entries []entry, rev uint64) reply {
+	a := reply{version: rev}
 	for _, e := range entries {
 		a.values[0] += e.N
 	}
@@ -27,8 +28,8 @@ func sum(entries []entry) (a reply) {
 
 func makeDocuments(pager string) func(context.Context, *run) error {
 	return func(ctx context.Context, r *run) error {
-		for _, c := range r.addCells(documentCell, "d", keysPerTable) {
-			c.live = pager == message.PagerLive
+		for i, c := range r.addCells(documentCell, "d", keysPerTable) {
+			c.live, c.permanent = pager == message.PagerLive, pager == "" && i%3 == 2
 		}
 		_, err := r.heaps[0].MakeNamespace(ctx, r.object, message.Pager{Kind: pager})
 		return err
@@ -42,7 +43,7 @@ func getDocument(r *run, c *cell, _ *rand.Rand) *request {
 	return &request{name: "get", cells: []*cell{c}, op: history.Op{Do: history.Read},
 		refusals: map[message.Code]meaning{message.Missing: absent},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			d, _, err := h.Document(ctx, r.path(c))
+			d, rev, err := h.Document(ctx, r.path(c))
 			if err != nil {
 				return reply{}, err
 			}
@@ -50,9 +51,9 @@ func getDocument(r *run, c *cell, _ *rand.Rand) *request {
 			for i := 0; i < len(entries) && err == nil; i++ {
 				err = json.Unmarshal(d.Entries[i].Body, &entries[i])
 			}
-			return sum(entries), err
+			return sum(entries, rev), err
 		},
-		viaHTTP: to("GET /v1/documents/%s", r.path(c)).reading(func(x *response) reply { return sum(x.Entries) })}
+		viaHTTP: to("GET /v1/documents/%s", r.path(c)).reading(func(x *response) reply { return sum(x.Entries, x.number("Rev")) })}
 }
 
 func putDocument(r *run, c *cell, _ *rand.Rand) *request {
@@ -78,6 +79,9 @@ func appendEntry(r *run, c *cell, _ *rand.Rand) *request {
 }
 
 func dropDocument(r *run, c *cell, _ *rand.Rand) *request {
+	if c.permanent {
+		return nil
+	}
 	return &request{name: "delete", cells: []*cell{c}, op: history.Op{Do: history.Write},
 		refusals: map[message.Code]meaning{message.Missing: absent},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {

@@ -41,19 +41,32 @@ func features() []feature {
 	documents := []builder{read, read, read, read, putDocument, appendEntry, appendEntry, appendEntry, dropDocument}
 	return []feature{
 		{"memory", 0, makeWords, words, nil, 1},
+		{"ranges", 5, makeRanges, []builder{read, read, writeWord, writeAll}, nil, 4},
 		{"names", 6, makeNames, []builder{read, read, mallocNamed, makeBlock, freeByName, freeByName}, nil, 1},
-		{"transactions", 0, makeTransactional, []builder{read, read, read, read, removeKey, removeKey, putKey, writeAll, writeAll, writeAll, swapGroup, addToGroup, incrementAll}, nil, 1},
-		{"table keys", 0, makeRecreated, slices.Concat(keys, []builder{putKey, recreateTable}), nil, 1},
+		{"transactions", 5, makeTransactional, []builder{read, read, read, read, removeKey, removeKey, putKey, writeAll, writeAll, writeAll, swapGroup, addToGroup, incrementAll, addAtomically, addAtomically}, nil, 1},
+		{"table keys", 5, makeRecreated, slices.Concat(keys, []builder{putKey, recreateTable}), nil, 1},
 		{"batches", 6, makeKeysAndWords, []builder{read, readBatch, readBatch, writeBatch, writeBatch, removeKey}, nil, 1},
 		{"expiry", 6, makeKeys, []builder{read, read, read, read, putKey, putKeyIfAbsent, putKeyIfUnchanged, putExpiring, putExpiring, putExpiring, removeKey, removePrefix, expireKey}, nil, 1},
 		{"counters", message.UpdateFormat, makeKeys, []builder{read, read, scanKeys, countKey, increment, increment, increment, increment, putExpiring, putKeepingTTL, expireKey, persistKey, removeKey}, nil, 1},
-		{"key watches", 6, makeKeys, slices.Concat(keys, []builder{writeAll, removePrefix}), watchKeys, 1},
+		{"key watches", 6, makeWatched, slices.Concat(keys, []builder{writeAll, removePrefix, putUnread}), watchKeys, 1},
 		{"locks", 6, makeLocks, []builder{read, read, acquire, acquire, renew, release, requireLock}, nil, 1},
-		{"documents", 0, makeDocuments(""), documents, watchDocuments, 1},
-		{"live documents", 0, makeDocuments(message.PagerLive), documents, watchDocuments, 1},
+		{"documents", 5, makeDocuments(""), documents, watchDocuments, 1},
+		{"live documents", 5, makeDocuments(message.PagerLive), documents, watchDocuments, 1},
 		{"custom pagers", 6, makeDocuments(message.PagerCustom), documents, servePager, 1},
-		{"registers", 0, makeRegisters, []builder{read, writeRegister}, nil, 1},
-		{"leases", 0, makeWords, slices.Concat(words, []builder{takeLease, releaseLease}), nil, 1},
+		{"registers", 0, makeRegisters, []builder{read, read, sumRegister, writeRegister, writeRegister}, nil, 1},
+		{"leases", 0, makeLeased, slices.Concat(words, []builder{takeLease, takeLease, releaseLease, syncLease}), nil, 1},
+		{"rows", 6, makeRows(1, 12), []builder{read, countRows, exportRows, exportRows, writeRows, writeRows, writeRows, addToRows}, nil, 1},
+		{"drops", 6, makeRows(1, 40), []builder{read, countRows, exportRows, dropRows, refillRows}, nil, 3},
+		{"imports", 6, makeBulk, []builder{changeBulk}, slowProducer, 4},
+		{"values", 5, makeValues, []builder{read, read, read, loadValue, loadValue, loadValue, removeKey}, nil, 2},
+		{"files", 6, makeFiles, []builder{read, read, read, loadValue, loadValue, removeKey, tidyFiles}, nil, 5},
+		{"deadlines", 6, makeKeys, []builder{raceDeadline}, nil, 3},
+		{"scenarios", 6, makeScratch, []builder{play("allocations", allocations), play("allocations", allocations), play("renaming", renaming),
+			play("key conditions", keyConditions), play("copying", copying), play("fencing", fencing), play("fencing", fencing),
+			play("document conditions", inNamespace(documentConditions)), play("editing", inNamespace(editing))}, nil, 8},
+		{"preallocation", 6, makeScratch, []builder{play("preallocation", preallocated)}, nil, 10},
+		{"jobs", 6, makeScratch, []builder{play("jobs", jobs)}, nil, 100},
+		{"snapshots", 6, makeScratch, []builder{play("snapshots", snapshots)}, nil, 400},
 	}
 }
 
@@ -76,22 +89,29 @@ const (
 	nameCell                 // the address of the allocation that has a name
 	lockCell                 // the token of a lock
 	registerCell
+	valueCell // a key whose value has a size that depends on the number, or a file, which counts as 1
+	rowsCell  // keys that transactions change together (rows.go)
+	bulkCell  // keys that imports and removals change in steps (bulk.go)
 )
 
 // cell is one object of a workload, with its history.
 type cell struct {
-	kind     kind
-	name     string // of the key, document, allocation or lock; otherwise for people
-	words    []message.Addr
-	register uint64
-	live     bool // it is acknowledged before it is replicated
-	dropped  bool // its table is dropped now and then
-	roams    bool // it depends on more than the company that stores it now
+	kind      kind
+	name      string // of the key, document, allocation or lock; otherwise for people
+	words     []message.Addr
+	register  uint64
+	size      int    // the number of its keys, or of the letters that follow its word
+	file      []byte // the only value that it can have, in a table with content keys
+	permanent bool   // no request removes it
+	live      bool   // it is acknowledged before it is replicated
+	dropped   bool   // its table is dropped now and then
+	roams     bool   // it depends on more than the company that stores it now
 
 	// Set.mu guards these.
 	ops  []history.Op
 	open int         // requests in progress
 	seen observation // the latest, for conditional requests
+	bulk bulkState
 }
 
 // observation is what a reply has shown of a cell.
@@ -100,7 +120,7 @@ type observation struct{ value, version uint64 }
 // read makes the plain read of any cell.
 func read(r *run, c *cell, dice *rand.Rand) *request {
 	return [...]builder{wordCell: readWord, groupCell: readGroup, keyCell: getKey, documentCell: getDocument, nameCell: lookUpName,
-		lockCell: getLock, registerCell: readRegister}[c.kind](r, c, dice)
+		lockCell: getLock, registerCell: readRegister, valueCell: saveValue, rowsCell: listRows, bulkCell: readBulk}[c.kind](r, c, dice)
 }
 
 // addCells adds n cells of a kind, named by a prefix and a number of two digits.
@@ -119,7 +139,7 @@ func (r *run) storedIn(ctx context.Context, h *client.Heap, c *cell, company mes
 	case c.kind == wordCell:
 		home, _ := c.words[0].Company()
 		return home == company, nil
-	case c.kind == keyCell || c.kind == documentCell:
+	case c.kind == keyCell || c.kind == valueCell || c.kind == documentCell:
 		home, err := h.TablePlace(ctx, r.object, c.name)
 		return home == company, err
 	}

@@ -15,6 +15,9 @@ import (
 	"dmalloc/message"
 )
 
+// largestBody is where a response is cut off. The file of a snapshot also has the data of other programs.
+const largestBody = 16 << 20
+
 // httpRequest is the HTTP form of a request.
 type httpRequest struct {
 	route  string // "METHOD PATH"
@@ -23,31 +26,61 @@ type httpRequest struct {
 	// parse reads a successful response. nil if that says nothing more.
 	parse func(*response) reply
 	then  *httpRequest // is sent next, under a key of its own; nil for none
+
+	generation string          // of the heap, or "" for any
+	answered   func(*response) // receives each response that a retry would not change; may be nil
 }
 
 // response has the fields of all the JSON bodies that the workloads read.
 type response struct {
-	body []byte
-	etag string
+	body   []byte
+	etag   string
+	header http.Header
 
+	Error         *wireError
+	Address       message.Addr
+	Old           number
+	Current       number
+	Swapped       bool
+	Created       bool
+	Token         number
+	Version       number
+	Value         json.RawMessage
+	Entries       []entry
+	Keys          listedRows
+	Next          string
+	ID            string
+	Documents     []client.DocumentRow
+	Count         number
+	Removed       number
+	Results, Done []element
+}
+
+// element is the result of one part of a batch or a transaction.
+type element struct {
 	Error   *wireError
 	Address message.Addr
-	Old     number
-	Current number
-	Swapped bool
-	Created bool
-	Token   number
-	Version number
-	Value   json.RawMessage
-	Entries []entry
-	Keys    []client.TableRow
-	Count   number
-	Removed number
-	Results []struct {
-		Error *wireError
-		Value number
-		Data  []byte
+	Value   number
+	Data    []byte
+}
+
+// listedRows ignores the number that an import has under the same name.
+type listedRows []client.TableRow
+
+func (l *listedRows) UnmarshalJSON(text []byte) error {
+	if text[0] != '[' {
+		return nil
 	}
+	return json.Unmarshal(text, (*[]client.TableRow)(l))
+}
+
+func (x *response) number(header string) uint64 {
+	return parsed([]byte(x.header.Get(header))).values[0]
+}
+
+// outcome is what every answer to a request with an idempotency key must agree on.
+func (x *response) outcome() string {
+	return fmt.Sprint(x.etag, x.Address, x.Token, x.ID, x.Results, x.Done)
 }
 
 type wireError struct{ Code, Message string }
@@ -99,7 +132,7 @@ func (s *Set) open(ctx context.Context, q httpRequest, by caller, dice *rand.Ran
 	if a := by.attempt(); a.Timed {
 		age = fmt.Sprintf("%.9f", a.Age.Seconds())
 	}
-	for _, h := range [][2]string{q.header, {"Idempotency-Key", by.key}, {"Idempotency-Age", age}, {"Cluster-Id", s.cluster}} {
+	for _, h := range [][2]string{q.header, {"Idempotency-Key", by.key}, {"Idempotency-Age", age}, {"Heap-Generation", q.generation}, {"Cluster-Id", s.cluster}} {
 		if h[1] != "" {
 			request.Header.Set(h[0], h[1])
 		}
@@ -118,16 +151,18 @@ func (s *Set) call(ctx context.Context, q httpRequest, by caller, dice *rand.Ran
 		return reply{}, err
 	}
 	defer a.Body.Close()
-	x := response{etag: a.Header.Get("ETag")}
-	if x.body, err = io.ReadAll(a.Body); err != nil {
+	x := response{etag: a.Header.Get("ETag"), header: a.Header}
+	if x.body, err = io.ReadAll(io.LimitReader(a.Body, largestBody)); err != nil {
 		return reply{}, message.Errorf(message.Unavailable, "%v", err)
 	}
-	if bytes.HasPrefix(x.body, []byte(`{"`)) && strings.Contains(a.Header.Get("Content-Type"), "json") {
+	if bytes.HasPrefix(x.body, []byte(`{"`)) && json.Valid(x.body) {
 		if err := json.Unmarshal(x.body, &x); err != nil {
 			return reply{}, fmt.Errorf("unexpected response %q: %w", x.body, err)
 		}
 	}
-	err = x.err(a.StatusCode)
+	if err = x.err(a.StatusCode); q.answered != nil && !transient(err) {
+		q.answered(&x)
+	}
 	switch {
 	case q.then != nil && (err == nil || message.CodeOf(err) == message.Missing):
 		return s.call(ctx, *q.then, by, dice)

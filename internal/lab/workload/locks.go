@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"time"
@@ -33,7 +34,11 @@ func getLock(_ *run, c *cell, _ *rand.Rand) *request {
 }
 
 // acquire also checks that tokens grow.
-func acquire(r *run, c *cell, _ *rand.Rand) *request {
+func acquire(r *run, c *cell, dice *rand.Rand) *request {
+	patience, taken := time.Duration(0), unswapped
+	if dice.IntN(4) == 0 { // a waiter that gives up may have been behind another one while the lock was free
+		patience, taken = lockTTL/2, nothing
+	}
 	earlier := r.lastToken
 	granted := func(token uint64) reply {
 		if token <= earlier {
@@ -45,15 +50,15 @@ func acquire(r *run, c *cell, _ *rand.Rand) *request {
 		return one(token)
 	}
 	return &request{name: "acquire", cells: []*cell{c}, op: history.Op{Do: history.Swap, Blind: true}, chosen: true, ttl: lockTTL,
-		refusals: map[message.Code]meaning{message.Taken: unswapped},
+		refusals: map[message.Code]meaning{message.Taken: taken},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			x, err := h.AcquireLock(ctx, c.name, client.LockOptions{TTL: lockTTL, Wait: client.NoWait})
+			x, err := h.AcquireLock(ctx, c.name, client.LockOptions{TTL: lockTTL, Wait: cmp.Or(patience, client.NoWait)})
 			if err != nil {
 				return reply{}, err
 			}
 			return granted(x.Token), nil
 		},
-		viaHTTP: to("POST /v1/locks/%s", c.name).with(`{"ttl":"%s"}`, lockTTL).reading(func(x *response) reply { return granted(uint64(x.Token)) })}
+		viaHTTP: to("POST /v1/locks/%s", c.name).with(`{"ttl":"%s","wait":"%s"}`, lockTTL, patience).reading(func(x *response) reply { return granted(uint64(x.Token)) })}
 }
 
 func renew(_ *run, c *cell, _ *rand.Rand) *request {

@@ -1,8 +1,11 @@
 package workload
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"strconv"
@@ -42,6 +45,41 @@ func makeWords(ctx context.Context, r *run) error {
 	return err
 }
 
+// makeRanges creates words that are followed by letters. They begin just before the end of a page, and span up to four.
+func makeRanges(ctx context.Context, r *run) error {
+	words, err := r.allocate(ctx, blocks)
+	for i, a := range words {
+		a += message.PageSize - 3
+		r.cells = append(r.cells, &cell{kind: wordCell, name: a.String(), words: []message.Addr{a}, size: 100 + i*message.PageSize})
+	}
+	return err
+}
+
+// makeLeased creates words and ranges. With write-back, a holder that fails loses the writes that it has cached.
+func makeLeased(ctx context.Context, r *run) error {
+	err := cmp.Or(makeWords(ctx, r), makeRanges(ctx, r))
+	for _, c := range r.cells {
+		c.live = r.settings.WriteBack
+	}
+	return err
+}
+
+// bytes returns what the memory of a cell holds for a number.
+func (c *cell) bytes(v uint64) []byte {
+	if v == 0 {
+		return make([]byte, 8+c.size)
+	}
+	return append(encodeWord(v), letters(v, c.size)...)
+}
+
+// number is the inverse of bytes.
+func (c *cell) number(b []byte) reply {
+	if !bytes.Equal(b, c.bytes(decodeWord(b))) {
+		return damaged(b)
+	}
+	return one(decodeWord(b))
+}
+
 func encodeWord(v uint64) []byte { return binary.LittleEndian.AppendUint64(nil, v) }
 
 func decodeWord(b []byte) uint64 { return binary.LittleEndian.Uint64(append(b, make([]byte, 8)...)) }
@@ -51,24 +89,27 @@ func one(v uint64) reply { return reply{values: [3]uint64{v}} }
 func readWord(_ *run, c *cell, _ *rand.Rand) *request {
 	return &request{name: "read", cells: []*cell{c}, op: history.Op{Do: history.Read},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			b := make([]byte, 8)
+			b := c.bytes(0)
 			err := h.ReadAt(ctx, b, c.words[0])
-			return one(decodeWord(b)), err
+			return c.number(b), err
 		},
-		viaHTTP: to("GET /v1/memory/%s?size=8", c.words[0]).reading(func(x *response) reply { return one(decodeWord(x.body)) })}
+		viaHTTP: to("GET /v1/memory/%s?size=%d", c.words[0], 8+c.size).reading(func(x *response) reply { return c.number(x.body) })}
 }
 
 func writeWord(r *run, c *cell, _ *rand.Rand) *request {
 	v := r.value()
 	return &request{name: "write", cells: []*cell{c}, op: history.Op{Do: history.Write, Arg: v},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			_, err := h.WriteAt(ctx, encodeWord(v), c.words[0])
+			_, err := h.WriteAt(ctx, c.bytes(v), c.words[0])
 			return reply{}, err
 		},
-		viaHTTP: to("PUT /v1/memory/%s", c.words[0]).with("%s", encodeWord(v))}
+		viaHTTP: to("PUT /v1/memory/%s", c.words[0]).with("%s", c.bytes(v))}
 }
 
 func swapWord(r *run, c *cell, _ *rand.Rand) *request {
+	if c.size > 0 {
+		return nil
+	}
 	old, v := c.seen.value, r.value()
 	found := func(current uint64, swapped bool) reply {
 		if swapped {
@@ -86,6 +127,9 @@ func swapWord(r *run, c *cell, _ *rand.Rand) *request {
 }
 
 func addToWord(_ *run, c *cell, _ *rand.Rand) *request {
+	if c.size > 0 {
+		return nil
+	}
 	return &request{name: "add", cells: []*cell{c}, op: history.Op{Do: history.Add, Arg: 1},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			old, err := h.FetchAdd(ctx, c.words[0], 1)
@@ -112,6 +156,10 @@ func releaseLease(_ *run, c *cell, _ *rand.Rand) *request {
 			return reply{}, err
 		},
 		viaHTTP: to("DELETE /v1/leases/%s", c.words[0])}
+}
+
+func syncLease(_ *run, c *cell, _ *rand.Rand) *request {
+	return &request{name: "sync", cells: []*cell{c}, noCell: true, viaHTTP: to("POST /v1/sync").with(`{"address":"%s"}`, c.words[0])}
 }
 
 func makeNames(_ context.Context, r *run) error {
@@ -183,7 +231,7 @@ func freeByName(r *run, c *cell, _ *rand.Rand) *request {
 // makeRegisters writes each register once, because a restore does not reset one that its snapshot lacks.
 func makeRegisters(ctx context.Context, r *run) error {
 	for i := range uint64(6) {
-		c := &cell{kind: registerCell, register: 1 + i, name: fmt.Sprint("register ", 1+i)}
+		c := &cell{kind: registerCell, register: r.cfg.FirstRegister + i, name: fmt.Sprint("register ", r.cfg.FirstRegister+i)}
 		if _, err := r.heaps[0].WriteRegister(ctx, c.register, []byte("0")); err != nil {
 			return err
 		}
@@ -208,6 +256,18 @@ func readRegister(_ *run, c *cell, _ *rand.Rand) *request {
 			return parsed(x.Value), err
 		},
 		viaHTTP: to("GET /read/%d", c.register).reading(func(x *response) reply { return parsed(x.Value) })}
+}
+
+// sumRegister reads a register through a job.
+func sumRegister(_ *run, c *cell, _ *rand.Rand) *request {
+	return &request{name: "read in a job", cells: []*cell{c}, op: history.Op{Do: history.Read},
+		viaHTTP: to("POST /v1/jobs").with(`{"job":"sum","addresses":["reg:%d"]}`, c.register).reading(func(x *response) reply {
+			var out struct{ Result struct{ Sum number } }
+			if json.Unmarshal(x.body, &out) != nil {
+				return damaged(x.body)
+			}
+			return one(uint64(out.Result.Sum))
+		})}
 }
 
 func writeRegister(r *run, c *cell, _ *rand.Rand) *request {

@@ -19,12 +19,31 @@ const (
 )
 
 func makeTable(ctx context.Context, h *client.Heap, name string) error {
-	_, err := h.MakeTable(ctx, message.Table{Name: name, Key: "text", Types: []json.RawMessage{[]byte(`"int"`)}})
+	return makeTableOf(ctx, h, name, "text", "int")
+}
+
+func makeTableOf(ctx context.Context, h *client.Heap, name, keys, values string) error {
+	_, err := h.MakeTable(ctx, message.Table{Name: name, Key: keys, Types: []json.RawMessage{message.JSON(values)}})
 	return err
 }
 
 func makeKeys(ctx context.Context, r *run) error {
 	r.addCells(keyCell, "k", keysPerTable)
+	return makeTable(ctx, r.heaps[0], r.object)
+}
+
+// makeWatched is makeKeys with some keys that are never removed.
+func makeWatched(ctx context.Context, r *run) error {
+	err := makeKeys(ctx, r)
+	for i, c := range r.cells {
+		c.permanent = i%3 == 2
+	}
+	return err
+}
+
+// makeScratch creates a table for scenarios. Its cells only limit how many of them run at once.
+func makeScratch(ctx context.Context, r *run) error {
+	r.addCells(keyCell, "k", 3)
 	return makeTable(ctx, r.heaps[0], r.object)
 }
 
@@ -90,8 +109,7 @@ func putKey(r *run, c *cell, _ *rand.Rand) *request {
 }
 
 func putExpiring(r *run, c *cell, dice *rand.Rand) *request {
-	ttl := randomTTL(dice)
-	return put(r, c, "put with a TTL of "+ttl.String(), client.AnyVersion, ttl)
+	return put(r, c, "put with a TTL", client.AnyVersion, randomTTL(dice))
 }
 
 func randomTTL(dice *rand.Rand) time.Duration {
@@ -133,7 +151,7 @@ func putKeyIfUnchanged(r *run, c *cell, _ *rand.Rand) *request {
 }
 
 func removeKey(r *run, c *cell, _ *rand.Rand) *request {
-	if c.kind != keyCell {
+	if c.words != nil || c.permanent {
 		return nil
 	}
 	missing := absent
@@ -151,6 +169,9 @@ func removeKey(r *run, c *cell, _ *rand.Rand) *request {
 // removePrefix removes the keys that begin with a cell's name. That is not atomic: a value that is put during the request may be
 // removed too.
 func removePrefix(r *run, c *cell, _ *rand.Rand) *request {
+	if c.permanent {
+		return nil
+	}
 	return &request{name: "remove by prefix", cells: []*cell{c}, op: history.Op{Do: history.Write}, extraEffects: maxOpen - 1,
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			n, err := h.TableRemovePrefix(ctx, r.object, c.name)

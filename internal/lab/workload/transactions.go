@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -45,9 +46,9 @@ func (r *run) transaction(name string, cells []*cell, op history.Op, t client.Tr
 		case client.TxPut:
 			return fmt.Sprintf(`{"put":{"table":%q,"key":%q,"value":%s}}`, c.Table, c.Key, c.Data)
 		}
-		return fmt.Sprintf(`{"write":%s}`, wordJSON(c.Address, decodeWord(c.Data)))
+		return fmt.Sprintf(`{"write":{"address":"%s","data":%s}}`, c.Address, message.JSON(c.Data))
 	})
-	q := &request{name: name, cells: cells, op: op, viaHTTP: to("POST /v1/transactions").with(`{"if":%s,"do":%s}`, checks, changes),
+	q := &request{name: name, cells: cells, op: op, slow: true, viaHTTP: to("POST /v1/transactions").with(`{"if":%s,"do":%s}`, checks, changes),
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			_, _, err := h.Transact(ctx, t)
 			return reply{}, err
@@ -65,7 +66,7 @@ func (r *run) writes(cells []*cell, v uint64) (all []client.TxChange) {
 			all = append(all, client.TxChange{Kind: client.TxPut, Table: r.object, Key: c.name, Data: decimal(v)})
 		}
 		for _, a := range c.words {
-			all = append(all, client.TxChange{Kind: client.TxWrite, Address: a, Data: encodeWord(v)})
+			all = append(all, client.TxChange{Kind: client.TxWrite, Address: a, Data: c.bytes(v)})
 		}
 	}
 	return all
@@ -82,7 +83,7 @@ func holds(c *cell, v uint64) (all []client.TxCheck) {
 func writeAll(r *run, c *cell, dice *rand.Rand) *request {
 	cells, v := r.some(c, dice, func(*cell) bool { return true }), r.value()
 	changes := r.writes(cells, v)
-	if dice.IntN(100) == 0 && r.clusterFormat.Load() >= message.LargeTransactionsFormat { // exceed both older limits in one company
+	if dice.IntN(100) == 0 && c.kind == keyCell && r.clusterFormat.Load() >= message.LargeTransactionsFormat { // exceed both older limits in one company
 		absent := client.TxChange{Kind: client.TxRemove, Table: r.object, Key: fmt.Sprintf("%0*d", message.MaxData/message.MaxItems, v)}
 		changes = append(changes, slices.Repeat([]client.TxChange{absent}, message.MaxItems)...)
 	}
@@ -115,16 +116,51 @@ func readGroup(r *run, c *cell, _ *rand.Rand) *request {
 	q := r.transaction("read in a transaction", []*cell{c}, history.Op{Do: history.Read}, client.Transaction{If: holds(c, guess)})
 	q.viaHTTP.parse = func(*response) reply { return one(guess) }
 	q.viaGo = func(ctx context.Context, h *client.Heap) (a reply, err error) {
-		err = h.Atomically(ctx, func(tx *client.Tx) (err error) {
-			for i := 0; i < len(c.words) && err == nil; i++ {
-				a.values[i], err = tx.Load(c.words[i])
-			}
-			return err
-		})
-		if slices.Min(a.values[:]) != slices.Max(a.values[:]) {
-			a.torn = fmt.Sprint("different words ", a.values)
-		}
+		err = h.Atomically(ctx, func(tx *client.Tx) (err error) { a, err = loadWords(tx, c); return err })
 		return a, err
 	}
 	return q
+}
+
+// optimistic makes a request that reads a cell and adds to it in Atomically.
+func optimistic(c *cell, delta uint64, add func(*client.Tx, *client.Heap) (reply, error)) *request {
+	q := &request{name: "read and write atomically", cells: []*cell{c}, op: history.Op{Do: history.Add, Arg: delta}, slow: true, once: true,
+		viaGo: func(ctx context.Context, h *client.Heap) (a reply, err error) {
+			err = h.Atomically(ctx, func(tx *client.Tx) (err error) { a, err = add(tx, h); return err })
+			return a, err
+		}}
+	if delta == 0 {
+		q.name, q.op.Do = "read atomically", history.Read
+	}
+	return q
+}
+
+// addAtomically loses an update unless the commit validates its reads.
+func addAtomically(r *run, c *cell, _ *rand.Rand) *request {
+	return optimistic(c, 1, func(tx *client.Tx, h *client.Heap) (reply, error) {
+		a, err := loadWords(tx, c)
+		if c.kind == keyCell {
+			x, err := h.TableGet(tx, r.object, c.name)
+			if err == nil {
+				a = parsed(x.Value)
+			}
+			if err == nil || message.CodeOf(err) == message.Missing {
+				_, err = h.TablePut(tx, r.object, c.name, decimal(a.values[0]+1), client.AnyVersion)
+			}
+			return a, err
+		}
+		for i, word := range c.words {
+			err = cmp.Or(err, tx.Store(word, a.values[i]+1))
+		}
+		return a, err
+	})
+}
+
+func loadWords(tx *client.Tx, c *cell) (a reply, err error) {
+	for i := 0; i < len(c.words) && err == nil; i++ {
+		if a.values[i], err = tx.Load(c.words[i]); a.values[i] != a.values[0] {
+			a.torn = fmt.Sprint("different words ", a.values[:i+1])
+		}
+	}
+	return a, err
 }

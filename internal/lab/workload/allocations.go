@@ -1,0 +1,124 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+
+	"dmalloc/message"
+)
+
+// block is an allocation of a scenario.
+type block struct {
+	address message.Addr
+	content []byte
+}
+
+func (b block) read() httpRequest { return to("GET /v1/memory/%s?size=%d", b.address, len(b.content)) }
+
+func (s *scenario) newBlock() block {
+	v := s.value()
+	return block{content: letters(v, sizeOf(v, largestValue))}
+}
+
+// fill checks that a new block is zero, and writes all of it, which would damage a block that overlaps it. It uses a transaction,
+// because a plain write to a page that a neighbor has leased may be cached and lost.
+func (s *scenario) fill(b block) {
+	s.expectBody(b.read(), string(make([]byte, len(b.content))))
+	s.step(to("POST /v1/transactions").with(`{"do":[{"write":{"address":"%s","value":%q}}]}`, b.address, b.content))
+}
+
+// free frees a block in one of three ways, even if the scenario has ended, unless a rollback may have freed it.
+func (s *scenario) free(b block) {
+	if b.address == 0 {
+		return
+	}
+	over := s.over
+	s.over = false
+	s.step([]httpRequest{
+		to("DELETE /v1/allocations/%s", b.address),
+		to("POST /v1/batch/free").with(`{"frees":[{"address":"%s"}]}`, b.address),
+		to("POST /v1/transactions").with(`{"do":[{"free":{"address":"%s"}}]}`, b.address),
+	}[s.dice.IntN(3)])
+	s.over = s.over || over
+}
+
+// allocations allocates blocks of many sizes in every way, and checks that they keep their contents.
+func allocations(s *scenario) {
+	all := []block{s.newBlock(), s.newBlock()}
+	first, second := len(all[0].content), len(all[1].content)
+	x := s.step([]httpRequest{
+		to("POST /v1/batch/malloc").with(`{"mallocs":[{"size":%d},{"size":%d}]}`, first, second),
+		to("POST /v1/transactions").with(`{"do":[{"malloc":{"size":%d}},{"malloc":{"size":%d}}]}`, first, second),
+	}[s.dice.IntN(2)])
+	for i, e := range append(x.Results, x.Done...) {
+		all[i].address = e.Address
+	}
+	s.hold(all...)
+}
+
+// preallocated allocates small blocks without a key, because only those come from runs. An unanswered request leaks its block.
+func preallocated(s *scenario) {
+	ctx, cancel := context.WithTimeout(s.serving, s.cfg.Timeout)
+	defer cancel()
+	var all []block
+	for range min(s.settings.Runs, 3) {
+		if a, err := s.heaps[0].Malloc(ctx, 48); err == nil {
+			all = append(all, block{a.Address, letters(s.value(), 48)})
+		}
+	}
+	s.hold(all...)
+}
+
+func (s *scenario) hold(all ...block) {
+	for _, b := range all {
+		s.fill(b)
+	}
+	for _, b := range all {
+		s.linger()
+		s.expectBody(b.read(), string(b.content))
+		s.free(b)
+	}
+}
+
+// renaming moves a name to another block. It must outlast the first block and an aborted free, and end with the second block.
+func renaming(s *scenario) {
+	first := block{address: s.step(to("POST /v1/malloc").with(`{"size":8,"name":%q}`, s.id)).Address}
+	second := block{address: s.step(to("POST /v1/malloc").with(`{"size":8}`)).Address}
+	rename, lookUp := to("PUT /v1/names/%s", s.id).with(`{"address":"%s"}`, second.address), to("GET /v1/allocations/%s", s.id)
+	s.step(rename, message.Taken)
+	s.step(to("DELETE /v1/names/%s", s.id))
+	s.step(rename)
+	s.free(first)
+	s.step(to("POST /v1/transactions").with(`{"if":[%s],"do":[{"free":{"address":"%s"}}]}`, wordJSON(second.address, 1), second.address), message.Conflict)
+	s.linger()
+	found := s.step(lookUp).Address
+	s.expect(found == second.address, "the name leads to %s instead of %s", found, second.address)
+	s.free(second)
+	s.step(lookUp, message.InvalidArgument, message.NotAllocated)
+}
+
+// snapshots takes a snapshot, reads it, saves it as a file, removes it, and loads the file. Lost disks may take the only copies of a
+// new snapshot, which only the caller can judge.
+func snapshots(s *scenario) {
+	b := s.newBlock()
+	b.address = s.step(to("POST /v1/malloc").with(`{"size":%d}`, len(b.content))).Address
+	s.fill(b)
+	id := s.step(to("POST /v1/snapshots").with(`{"note":%q}`, s.id), message.Done, message.Lost).ID
+	if s.free(b); id == "" {
+		return
+	}
+	path := fmt.Sprint("/v1/snapshots/", id)
+	defer s.discard("%s", path)
+	s.expectListed("/v1/snapshots", 1)
+	x := s.step(to("GET %s/memory/%s?size=%d", path, b.address, len(b.content)), message.Done, message.Missing)
+	s.expect(x.Error != nil || string(x.body) == string(b.content), "snapshot %.8s has %.40q instead of %.40q", id, x.body, b.content)
+	file := s.step(to("GET %s/file", path), message.Done, message.Missing)
+	s.step(to("DELETE %s", path))
+	s.linger()
+	s.expectListed("/v1/snapshots", 0)
+	if file.Error == nil && len(file.body) < largestBody {
+		loaded := s.step(to("POST /v1/snapshots/file").with("%s", file.body)).ID
+		s.expect(loaded == id, "the file of snapshot %.8s was loaded as %.8s", id, loaded)
+		s.expectListed("/v1/snapshots", 1)
+	}
+}

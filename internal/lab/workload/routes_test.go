@@ -1,0 +1,106 @@
+package workload_test
+
+import (
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/lab/workload"
+	"dmalloc/internal/server/web"
+	"dmalloc/internal/testing/testcluster"
+)
+
+// exemptions are the changing routes that no workload sends, each with the reason.
+func exemptions() map[string]string {
+	const (
+		fault  = "it starts or ends a fault; only the caller may, because it must know all faults"
+		layout = "it moves replicas or leaders, on which the caller's choice of victims and its majorities depend"
+		pager  = "the workload's pager uses the Go client; internal/integration checks HTTP pagers under failovers"
+	)
+	return map[string]string{
+		"PUT /v1/pagers/{ns}/calls/{handle}":    pager,
+		"PUT /v1/pagers/{ns}/documents/{id}":    pager,
+		"DELETE /v1/pagers/{ns}/documents/{id}": pager,
+		"POST /v1/snapshots/{id}/restore":       "it would undo the acknowledged changes of all other clients; the caller restores, and announces that",
+		"PUT /v1/snapshot-schedule":             "it is a single setting of the cluster, and changing it deletes scheduled snapshots that belong to the user",
+		"POST /v1/companies/{id}/recover":       "it accepts the loss of acknowledged changes, which the caller must announce",
+		"POST /v1/nodes/{id}/kill":              fault,
+		"POST /v1/nodes/{id}/revive":            fault,
+		"POST /v1/nodes/{id}/pause":             fault,
+		"POST /v1/nodes/{id}/resume":            fault,
+		"POST /v1/nodes/{id}/corrupt":           fault,
+		"POST /v1/faults":                       fault,
+		"DELETE /v1/faults":                     fault,
+		"DELETE /v1/faults/{id}":                fault,
+		"POST /v1/monkey":                       fault,
+		"DELETE /v1/monkey":                     fault,
+		"POST /v1/nodes":                        layout,
+		"DELETE /v1/nodes/{id}":                 layout,
+		"PUT /v1/register-members":              layout,
+		"POST /v1/companies/{id}/lead":          layout,
+		"PUT /v1/master":                        layout,
+		"DELETE /v1/master":                     layout,
+	}
+}
+
+// routeTracker is an HTTP transport that knows which routes have not succeeded yet.
+type routeTracker struct {
+	next   http.RoundTripper
+	routes http.ServeMux
+
+	mu     sync.Mutex
+	unused map[string]bool
+}
+
+func (r *routeTracker) RoundTrip(q *http.Request) (*http.Response, error) {
+	a, err := r.next.RoundTrip(q)
+	if _, route := r.routes.Handler(q); err == nil && a.StatusCode < http.StatusMultipleChoices {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		delete(r.unused, route)
+	}
+	return a, err
+}
+
+func (r *routeTracker) left() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Sorted(maps.Keys(r.unused))
+}
+
+func TestEveryChangingRouteIsSentOrExempt(t *testing.T) {
+	tracker, exempt := &routeTracker{unused: map[string]bool{}}, exemptions()
+	for _, op := range web.Operations() {
+		route := op.Method + " " + op.Path
+		if op.Changes && exempt[route] == "" {
+			tracker.routes.Handle(route, http.NotFoundHandler())
+			tracker.unused[route] = true
+		}
+		delete(exempt, route)
+	}
+	for route := range exempt {
+		t.Errorf("%s is exempt, but the server has no such route", route)
+	}
+	testcluster.Run(t, func(t *testing.T) {
+		c := testcluster.Start(t, testcluster.Config{Nodes: 1, HTTP: true})
+		tracker.next = c.HTTPClient().Transport
+		urls := []string{"http://" + c.Nodes[0].Status().HTTP}
+		load, err := workload.Start(t.Context(), workload.Config{Dial: func() *client.Heap { return c.Dial(0).Heap },
+			HTTP: &http.Client{Transport: tracker}, URLs: func() []string { return urls },
+			Rate: 20, Timeout: 2 * time.Second, Later: time.Second, Patience: 30 * time.Second})
+		defer load.Close()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for len(tracker.left()) > 0 && load.Now() < 5*time.Minute {
+			time.Sleep(time.Second)
+		}
+		for _, route := range tracker.left() {
+			t.Errorf("%s needs a request in a workload, or a reason in exemptions", route)
+		}
+	})
+}

@@ -1,0 +1,109 @@
+package workload
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/internal/lab/history"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// scenario is a sequence of HTTP requests on objects that nobody else uses, so each has only one correct answer. It checks what
+// does not fit into a cell. It ends early if an outcome is unknown, the heap is full, or the cluster is rolled back.
+type scenario struct {
+	*run
+	id         string // names its objects
+	dice       *rand.Rand
+	since      int64
+	generation string // fences its requests, because after a restore its addresses may be someone else's
+	over       bool
+}
+
+// play makes a builder of a scenario.
+func play(name string, steps func(*scenario)) builder {
+	return func(r *run, c *cell, _ *rand.Rand) *request {
+		if r.cfg.URLs == nil {
+			return nil
+		}
+		return &request{name: name, cells: []*cell{c}, script: func(dice *rand.Rand) {
+			s := &scenario{run: r, id: fmt.Sprint(r.object, "-", r.value()), dice: dice, since: r.clock.Stamp()}
+			ctx, cancel := context.WithTimeout(r.serving, r.cfg.Timeout)
+			defer cancel()
+			if d, err := r.heaps[0].Decided(ctx); err == nil {
+				s.generation = fmt.Sprint(d.Generations())
+				steps(s)
+			}
+		}}
+	}
+}
+
+// build makes a request and sends it, for a script.
+func (r *run) build(b builder, c *cell, dice *rand.Rand) (reply, error) {
+	r.mu.Lock()
+	q := b(r, c, dice)
+	r.mu.Unlock()
+	return r.do(q, dice)
+}
+
+func (s *scenario) running() bool { return !s.over && !s.rolledBack(s.since) }
+
+// expect ends the scenario with a finding unless ok.
+func (s *scenario) expect(ok bool, format string, args ...any) {
+	if !ok && s.running() {
+		s.over = true
+		s.find(history.NotLinear, "%s: %s", s.id, fmt.Sprintf(format, args...))
+	}
+}
+
+// step sends a request, which must have one of the given outcomes, or else succeed. After the end, it returns an empty response.
+func (s *scenario) step(q httpRequest, outcomes ...message.Code) *response {
+	if !s.running() {
+		return new(response)
+	}
+	q.generation = s.generation
+	x, code := s.exchange(q)
+	s.expect(slices.Contains(outcomes, code) || outcomes == nil && code == message.Done, "%s %.100q returned %s, expected %v: %.300s", q.route, q.body, code, outcomes, x.body)
+	return x
+}
+
+// discard deletes a named object if it exists, even after the end.
+func (s *scenario) discard(format string, args ...any) { s.exchange(to("DELETE "+format, args...)) }
+
+// exchange sends a request until it is answered.
+func (s *scenario) exchange(via httpRequest) (*response, message.Code) {
+	var last atomic.Pointer[response] // repetitions write it too
+	last.Store(new(response))
+	via.answered = last.Store
+	via.parse = func(x *response) reply { return reply{text: x.outcome()} }
+	q := &request{name: "step", cells: []*cell{{kind: keyCell, name: via.route}}, op: history.Op{Do: history.Write}, unrecorded: true, viaHTTP: via,
+		refusals: map[message.Code]meaning{message.Missing: nothing, message.Conflict: nothing, message.Taken: nothing, message.Fenced: nothing,
+			message.NotAllocated: nothing, message.AlreadyFree: nothing, message.InvalidArgument: nothing, message.Lost: nothing}}
+	if strings.HasPrefix(via.route, "GET") || via.route == "POST /v1/jobs" { // the jobs here only read
+		q.op.Do = history.Read
+	}
+	a, err := s.do(q, s.dice)
+	s.over = s.over || err != nil
+	return last.Load(), a.code
+}
+
+// linger gives faults and repeated requests time to damage something.
+func (s *scenario) linger() { wait.Sleep(s.loading, time.Duration(s.dice.Int64N(int64(time.Second)))) }
+
+// expectBody reads something that must have a content.
+func (s *scenario) expectBody(q httpRequest, want string) *response {
+	x := s.step(q)
+	s.expect(strings.TrimSpace(string(x.body)) == strings.TrimSpace(want), "%s returned %d bytes, %.100q, instead of %d bytes, %.100q", q.route, len(x.body), x.body, len(want), want)
+	return x
+}
+
+// expectListed checks how often a listing has the scenario's name.
+func (s *scenario) expectListed(path string, want int) {
+	n := strings.Count(string(s.step(to("GET %s", path)).body), `"`+s.id+`"`)
+	s.expect(n == want, "%s lists it %d times instead of %d", path, n, want)
+}
