@@ -11,6 +11,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/history"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -103,9 +104,8 @@ func importRows(r *run, c *cell) *request {
 }
 
 // changeBulk reads a cell, and then fills or empties it.
-func changeBulk(r *run, _ *cell, dice *rand.Rand) *request {
-	c := r.cells[dice.IntN(len(r.cells))]
-	if c.open > 0 || dice.IntN(4) > 0 { // draw tries again, but a cell should rest for long enough to be in a snapshot
+func changeBulk(r *run, c *cell, _ *rand.Rand) *request {
+	if c.open > 0 {
 		return nil
 	}
 	return &request{name: "import or remove", cells: []*cell{c}, script: func(dice *rand.Rand) {
@@ -114,6 +114,7 @@ func changeBulk(r *run, _ *cell, dice *rand.Rand) *request {
 			q = importRows(r, c)
 		}
 		r.sendBulk(q, c, dice)
+		wait.Sleep(r.loading, time.Duration(dice.Int64N(int64(time.Second)))) // so that snapshots also have settled cells
 	}}
 }
 
@@ -129,13 +130,14 @@ func (r *run) sendBulk(q *request, c *cell, dice *rand.Rand) {
 	c.bulk.begun++
 	r.mu.Unlock()
 	call := r.clock.Stamp()
-	a, err := r.attempt(q, by, timeout, dice)
+	a, err := r.attempt(r.serving, q, by, timeout, dice)
 	r.recordBulk(q, c, call, err)
 	if c.bulk.repeat != nil {
 		c.bulk.repeat(dice)
 	}
 	if c.bulk.repeat = nil; err == nil {
 		r.count(q, by, a, 1)
+		r.tally(q.name, 1)
 	}
 	if err == nil && by.key != "" {
 		q.unrecorded = true
@@ -151,7 +153,7 @@ func (r *run) recordBulk(q *request, c *cell, call int64, err error) {
 	stopped := code == message.TooOld && r.rolledBack(call) // so nothing of it may follow the restore
 	first := history.Op{Do: history.Discard, Call: call, Return: call, Via: q.name + " begins"}
 	r.mu.Lock()
-	if i := slices.IndexFunc(r.windows, func(w *window) bool { return w.forgets && w.end > call }); i >= 0 && !stopped {
+	if i := slices.IndexFunc(r.windows, func(w *window) bool { return w.cause == rollback && w.end > call }); i >= 0 && !stopped {
 		first.Return = max(call, r.windows[i].call+1) // its first step may have followed the restore
 	}
 	if err == nil || stopped {

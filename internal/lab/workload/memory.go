@@ -159,7 +159,12 @@ func releaseLease(_ *run, c *cell, _ *rand.Rand) *request {
 }
 
 func syncLease(_ *run, c *cell, _ *rand.Rand) *request {
-	return &request{name: "sync", cells: []*cell{c}, noCell: true, viaHTTP: to("POST /v1/sync").with(`{"address":"%s"}`, c.words[0])}
+	return &request{name: "sync", cells: []*cell{c}, noCell: true,
+		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
+			_, err := h.Sync(ctx, c.words[0])
+			return reply{}, err
+		},
+		viaHTTP: to("POST /v1/sync").with(`{"address":"%s"}`, c.words[0])}
 }
 
 func makeNames(_ context.Context, r *run) error {
@@ -259,7 +264,10 @@ func readRegister(_ *run, c *cell, _ *rand.Rand) *request {
 }
 
 // sumRegister reads a register through a job.
-func sumRegister(_ *run, c *cell, _ *rand.Rand) *request {
+func sumRegister(r *run, c *cell, _ *rand.Rand) *request {
+	if r.cfg.URLs == nil {
+		return nil
+	}
 	return &request{name: "read in a job", cells: []*cell{c}, op: history.Op{Do: history.Read},
 		viaHTTP: to("POST /v1/jobs").with(`{"job":"sum","addresses":["reg:%d"]}`, c.register).reading(func(x *response) reply {
 			var out struct{ Result struct{ Sum number } }

@@ -55,7 +55,7 @@ func (s *scenario) running() bool { return !s.over && !s.rolledBack(s.since) }
 
 // expect ends the scenario with a finding unless ok.
 func (s *scenario) expect(ok bool, format string, args ...any) {
-	if !ok && s.running() {
+	if !ok && s.running() && !s.announced(registerLoss, s.since) { // registers store the modules of jobs
 		s.over = true
 		s.find(history.NotLinear, "%s: %s", s.id, fmt.Sprintf(format, args...))
 	}

@@ -49,7 +49,7 @@ func copying(s *scenario) {
 	rows := s.step(to("GET %s?values=true", table)).Keys
 	s.expect(slices.Equal(plainRows(rows...), []row{{"-3", "1"}, {"9", "3"}, {"10", "2"}}), "importing %q gave the rows %s", file, plainRows(rows...))
 	left := time.Duration(s.expectBody(to("GET %s/10", table), "2").number("Ms-Left")) * time.Millisecond
-	s.expect((longTTL-left).Abs() <= time.Since(began)+2*s.skewed(s.since)+5*time.Millisecond, "a key with a TTL of %v has %v left", longTTL, left)
+	s.expect(s.skewed(s.since) || (longTTL-left).Abs() <= time.Since(began)+2*s.cfg.Skew+5*time.Millisecond, "a key with a TTL of %v has %v left", longTTL, left)
 }
 
 // fencing lets a lock expire while another client waits for it. Nothing that the first holder sends afterwards may have an effect.
@@ -111,7 +111,7 @@ func editing(s *scenario) {
 }
 
 func (s *scenario) awaitEdit(seen *client.Seen, id string) {
-	for told := false; !told && s.running(); {
+	for told := false; !told && s.running() && s.serving.Err() == nil; {
 		ctx, cancel := context.WithTimeout(s.serving, s.cfg.Timeout)
 		err := s.heaps[s.dice.IntN(len(s.heaps))].WatchDocuments(ctx, []client.Seen{*seen}, func(e client.DocumentEvent) error {
 			if told = slices.Contains(e.Edits, id); told {

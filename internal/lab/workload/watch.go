@@ -9,6 +9,8 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net/http"
+	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,14 +25,16 @@ const (
 	longestSilence = 12 * time.Second
 	// longestStay is how long an HTTP watcher stays with one node during the load.
 	longestStay = 5 * time.Second
+
+	httpWatcher = "HTTP watcher"
 )
 
 // watcher keeps a copy of a workload's cells from the events of a watch (WORKLOAD5). Set.mu guards it.
 type watcher struct {
 	name     string
 	contents map[string]string // by key or document: its value or its hash
-	versions map[string]uint64
-	position string // at which a watch of keys resumes
+	last     map[string]event  // a removal has the version that it removed
+	position string            // at which a watch of keys resumes
 }
 
 // event is what both kinds of watches report through both kinds of clients.
@@ -42,7 +46,10 @@ type event struct {
 
 // watch runs a watcher until the workload ends. follow returns when a connection has ended.
 func (r *run) watch(name string, follow func(*watcher, *rand.Rand)) {
-	w := &watcher{name: name, contents: map[string]string{}, versions: map[string]uint64{}}
+	if name == httpWatcher && r.cfg.URLs == nil {
+		return
+	}
+	w := &watcher{name: name, contents: map[string]string{}, last: map[string]event{}}
 	dice := rand.New(rand.NewPCG(r.cfg.Seed, uint64(len(r.watchers))))
 	r.watchers = append(r.watchers, w)
 	r.servers.Go(func() {
@@ -53,23 +60,40 @@ func (r *run) watch(name string, follow func(*watcher, *rand.Rand)) {
 }
 
 func (r *run) receive(w *watcher, e event) {
+	intact := !r.rolledBack(0)
 	r.mu.Lock()
 	r.counts.Events++
+	wrong := w.apply(e)
+	if e.gone() && intact && w.last[e.name].version != 0 && slices.ContainsFunc(r.cells, func(c *cell) bool { return c.permanent && c.name == path.Base(e.name) }) {
+		wrong = "although nothing removes it"
+	}
+	r.mu.Unlock()
+	if wrong != "" && !e.stale {
+		r.find(history.Stale, "the %s received the event %q for version %d of %s %s", w.name, e.kind, e.version, e.name, wrong)
+	}
+}
+
+func (e event) gone() bool {
+	return e.kind == client.WatchRemove || e.kind == client.WatchExpire || e.kind == client.DocumentGone
+}
+
+// apply updates the copy, and says how the event contradicts the last one, if it does.
+func (w *watcher) apply(e event) (wrong string) {
 	w.position = cmp.Or(e.position, w.position)
-	before := w.versions[e.name]
+	last := w.last[e.name]
 	switch e.kind {
 	case client.WatchReset:
 		clear(w.contents)
-	case client.WatchPut, client.DocumentWhole, client.DocumentChanged, client.DocumentCurrent:
-		w.contents[e.name], w.versions[e.name] = e.content, e.version
 	case client.WatchRemove, client.WatchExpire, client.DocumentGone:
 		delete(w.contents, e.name)
+		w.last[e.name] = event{kind: e.kind, version: last.version, stale: e.stale}
+	case client.WatchPut, client.DocumentWhole, client.DocumentChanged, client.DocumentCurrent:
+		w.contents[e.name], w.last[e.name] = e.content, e
+		if e.version < last.version || e.version == last.version && e.content != last.content && !last.stale {
+			return fmt.Sprintf("after %q for version %d", last.kind, last.version)
+		}
 	}
-	after := w.versions[e.name]
-	r.mu.Unlock()
-	if after < before && !e.stale {
-		r.find(history.Stale, "the %s received version %d of %s after version %d", w.name, after, e.name, before)
-	}
+	return ""
 }
 
 func watchKeys(r *run) {
@@ -82,7 +106,7 @@ func watchKeys(r *run) {
 			}
 		}
 	})
-	r.watch("HTTP watcher", func(w *watcher, dice *rand.Rand) {
+	r.watch(httpWatcher, func(w *watcher, dice *rand.Rand) {
 		r.stream(w, to("GET /v1/tables/%s?watch=true", r.object).provided("Last-Event-ID", w.position), dice)
 	})
 }
@@ -92,14 +116,22 @@ func watchDocuments(r *run) {
 		for _, c := range r.cells {
 			s := client.Seen{Name: r.path(c)}
 			if hash, ok := w.contents[s.Name]; ok { // the version of a document that is gone would claim a copy
-				s.Hash, s.Rev = hash, w.versions[s.Name]
+				s.Hash, s.Rev = hash, w.last[s.Name].version
 			}
 			all = append(all, s)
 		}
 		return all
 	}
 	r.watch("Go watcher", func(w *watcher, _ *rand.Rand) {
+		copies := map[string]*client.Document{}
 		err := r.heaps[0].WatchDocuments(r.serving, seen(w), func(e client.DocumentEvent) error {
+			if e.Kind == client.DocumentWhole {
+				copies[e.Name] = e.Document
+			} else if d := copies[e.Name]; d != nil && e.Kind == client.DocumentChanged {
+				if copies[e.Name] = client.ReplayDocument(d, e.Changes); client.DocumentHash(copies[e.Name]) != e.Hash {
+					r.find(history.Lost, "the changes from version %d of %s do not give version %d", e.From, e.Name, e.Rev)
+				}
+			}
 			r.receive(w, event{kind: e.Kind, name: e.Name, content: e.Hash, version: e.Rev})
 			return nil
 		})
@@ -107,7 +139,7 @@ func watchDocuments(r *run) {
 			r.find(history.Defect, "the watch ended: %v", err)
 		}
 	})
-	r.watch("HTTP watcher", func(w *watcher, dice *rand.Rand) {
+	r.watch(httpWatcher, func(w *watcher, dice *rand.Rand) {
 		r.stream(w, to("POST /v1/watch").with(`{"documents":%s}`, list(seen(w), func(s client.Seen) string {
 			return fmt.Sprintf(`[%q,%q,"%d"]`, s.Name, s.Hash, s.Rev)
 		})), dice)
@@ -134,6 +166,9 @@ func (r *run) stream(w *watcher, q httpRequest, dice *rand.Rand) {
 	if a.StatusCode != http.StatusOK && a.StatusCode != http.StatusMisdirectedRequest && a.StatusCode < http.StatusInternalServerError {
 		r.find(history.Defect, "%s was refused with status %d", q.route, a.StatusCode)
 	}
+	if w.position != "" && a.StatusCode == http.StatusOK {
+		r.tally("resumes", 1)
+	}
 	fields := map[string]string{}
 	for lines := bufio.NewScanner(a.Body); lines.Scan(); silence.Reset(longestSilence) {
 		if name, value, ok := strings.Cut(lines.Text(), ":"); ok {
@@ -149,6 +184,9 @@ func (r *run) stream(w *watcher, q httpRequest, dice *rand.Rand) {
 		if json.Unmarshal([]byte(fields["data"]), &x) == nil { // a key has one field of each pair, and a document the other
 			r.receive(w, event{fields["event"], x.Key + x.Name, string(x.Value) + x.Hash, fields["id"], uint64(x.Version + x.Rev), x.Fresh != nil && !*x.Fresh})
 		}
+		if fields["event"] == client.WatchReady {
+			r.tally("watches", 1)
+		}
 		clear(fields)
 	}
 }
@@ -158,8 +196,12 @@ func (r *run) awaitWatchers(ctx context.Context) {
 	for _, w := range r.watchers {
 		if err := r.insist(ctx, func(ctx context.Context) error {
 			want, err := r.contents(ctx)
+			skewed := r.skewed(0) || r.cfg.Skew > time.Second
 			r.mu.Lock()
 			defer r.mu.Unlock()
+			if skewed { // its deadline may be far away
+				delete(w.contents, unreadKey)
+			}
 			if err == nil && !maps.Equal(w.contents, want) {
 				err = fmt.Errorf("it has %v instead of %v", w.contents, want)
 			}
