@@ -46,6 +46,11 @@ type markerError struct{ error }
 
 func (r markerError) Unwrap() error { return r.error }
 
+// droppingError is the failure of a keyed request's read in a table that is being removed.
+type droppingError struct{ error }
+
+func (e droppingError) Unwrap() error { return e.error }
+
 // withSchemaIdempotent is withSchema for a keyed request whose table is not pinned. A namespace needs no pin, because a
 // document's first company follows from its name, and every attempt starts there. Each message that f sends has a number, so f
 // runs again only for reasons that a retry shares.
@@ -54,12 +59,13 @@ func (st *Store) withSchemaIdempotent(ctx context.Context, name string, find fun
 	for {
 		before := st.RequestsIssued()
 		s, err := find(d, name)
-		if dropped := st.droppedNamespace(d, name); fresh && dropped != nil {
+		if err == nil {
+			err = f(s.withoutHints())
+		}
+		if dropped := st.droppedNamespace(d, name, errors.As(err, new(droppingError))); fresh && dropped != nil && st.RequestsIssued() == before {
 			if failed := f(dropped); message.CodeOf(failed) != message.Missing || errors.As(failed, new(markerError)) {
 				err = failed
 			}
-		} else if err == nil {
-			err = f(s.withoutHints())
 		}
 		switch code := message.CodeOf(err); {
 		case errors.As(err, new(markerError)):
@@ -76,11 +82,17 @@ func (st *Store) withSchemaIdempotent(ctx context.Context, name string, find fun
 	}
 }
 
-// droppedNamespace returns a stand-in for a namespace that was removed, or nil. It leads a repetition to the company that
-// remembers the first attempt. That company refuses every new change of it.
-func (st *Store) droppedNamespace(d *message.Directory, name string) *Schema {
-	for _, x := range d.Former {
-		if x.Name != name || d.Table(name) != nil {
+// droppedNamespace returns a stand-in for a namespace that was or is being removed, or nil. It leads a repetition to the company
+// that remembers the first attempt. That company refuses every new change of it.
+func (st *Store) droppedNamespace(d *message.Directory, name string, dropping bool) *Schema {
+	former := d.Former
+	if t := d.Table(name); t != nil && t.Pager != nil && dropping {
+		former = []message.Former{{Name: name, Companies: t.Companies}}
+	} else if t != nil {
+		return nil
+	}
+	for _, x := range former {
+		if x.Name != name {
 			continue
 		}
 		s, err := st.findSchema(&message.Directory{Tables: []message.Table{{Name: name, ID: strings.Repeat("0", 16), Key: "text", Companies: x.Companies,

@@ -57,7 +57,9 @@ func (v heapView) get(ctx context.Context, s *Schema, key []byte) (Value, error)
 	}
 	marker, err := v.st.ReadKey(ctx, c, s.MarkerKey())
 	if err == nil && marker.Version != 0 && marker.Kind != markerReadOnly {
-		err = s.DroppedError()
+		if err = s.DroppedError(); v.st.MayRepeat(ctx) {
+			err = droppingError{err}
+		}
 	}
 	return k, err
 }
