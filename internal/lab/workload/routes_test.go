@@ -89,15 +89,19 @@ func TestEveryChangingRouteIsSentOrExempt(t *testing.T) {
 		c := testcluster.Start(t, testcluster.Config{Nodes: 1, HTTP: true})
 		tracker.next = c.HTTPClient().Transport
 		urls := []string{"http://" + c.Nodes[0].Status().HTTP}
-		load, err := workload.Start(t.Context(), workload.Config{Dial: func() *client.Heap { return c.Dial(0).Heap },
-			HTTP: &http.Client{Transport: tracker}, URLs: func() []string { return urls },
-			Rate: 20, Timeout: 2 * time.Second, Later: time.Second, Patience: 30 * time.Second})
-		defer load.Close()
-		if err != nil {
-			t.Fatal(err)
-		}
-		for len(tracker.left()) > 0 && load.Now() < 5*time.Minute {
-			time.Sleep(time.Second)
+		cfg := workload.Config{Dial: func() *client.Heap { return c.Dial(0).Heap }, HTTP: &http.Client{Transport: tracker},
+			URLs: func() []string { return urls }, Rate: 20, Timeout: 2 * time.Second, Later: time.Second, Patience: 30 * time.Second}
+		for ; len(tracker.left()) > 0 && cfg.Seed < 50; cfg.Seed++ { // some requests succeed only in the right state
+			load, err := workload.Start(t.Context(), cfg)
+			t.Cleanup(load.Close)
+			if err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(2 * time.Second)
+			load.Finish(t.Context(), 0)
+			if err := load.Remove(t.Context()); err != nil {
+				t.Fatal(err)
+			}
 		}
 		for _, route := range tracker.left() {
 			t.Errorf("%s needs a request in a workload, or a reason in exemptions", route)
