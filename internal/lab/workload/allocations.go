@@ -27,7 +27,7 @@ func (s *scenario) fill(b block) {
 	s.step(to("POST /v1/transactions").with(`{"do":[{"write":{"address":"%s","value":%q}}]}`, b.address, b.content))
 }
 
-// free frees a block in one of three ways, even if the scenario has ended, unless a rollback may have freed it.
+// free frees a block in the next of three ways, even if the scenario has ended, unless a rollback may have freed it.
 func (s *scenario) free(b block) {
 	if b.address == 0 {
 		return
@@ -38,22 +38,26 @@ func (s *scenario) free(b block) {
 		to("DELETE /v1/allocations/%s", b.address),
 		to("POST /v1/batch/free").with(`{"frees":[{"address":"%s"}]}`, b.address),
 		to("POST /v1/transactions").with(`{"do":[{"free":{"address":"%s"}}]}`, b.address),
-	}[s.dice.IntN(3)])
+	}[s.frees.Add(1)%3])
 	s.over = s.over || over
 }
 
-// allocations allocates blocks of many sizes in every way, and checks that they keep their contents.
-func allocations(s *scenario) {
+// allocations allocates blocks of many sizes in a batch or a transaction, and checks that they keep their contents.
+func (s *scenario) allocations(route, body string) {
 	all := []block{s.newBlock(), s.newBlock()}
-	first, second := len(all[0].content), len(all[1].content)
-	x := s.step([]httpRequest{
-		to("POST /v1/batch/malloc").with(`{"mallocs":[{"size":%d},{"size":%d}]}`, first, second),
-		to("POST /v1/transactions").with(`{"do":[{"malloc":{"size":%d}},{"malloc":{"size":%d}}]}`, first, second),
-	}[s.dice.IntN(2)])
+	x := s.step(to("POST %s", route).with(body, len(all[0].content), len(all[1].content)))
 	for i, e := range append(x.Results, x.Done...) {
 		all[i].address = e.Address
 	}
 	s.hold(all...)
+}
+
+func mallocInBatch(s *scenario) {
+	s.allocations("/v1/batch/malloc", `{"mallocs":[{"size":%d},{"size":%d}]}`)
+}
+
+func mallocInTransaction(s *scenario) {
+	s.allocations("/v1/transactions", `{"do":[{"malloc":{"size":%d}},{"malloc":{"size":%d}}]}`)
 }
 
 // preallocated allocates small blocks without a key, because only those come from runs. An unanswered request leaks its block.

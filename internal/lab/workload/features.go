@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"dmalloc/client"
@@ -28,8 +29,9 @@ type feature struct {
 
 // featureState is what the requests of a workload remember. Set.mu guards it.
 type featureState struct {
-	lastToken uint64    // the largest that a lock was granted with
-	recreated time.Time // when its table was last dropped
+	lastToken uint64        // the largest that a lock was granted with
+	recreated time.Time     // when its table was last dropped
+	frees     atomic.Uint64 // by scenarios
 }
 
 // builder makes a request for a cell. It returns nil if the request does not apply to that cell.
@@ -61,7 +63,7 @@ func features() []feature {
 		{"values", 5, makeValues, []builder{read, read, read, loadValue, loadValue, loadValue, removeKey}, nil, 2},
 		{"files", 6, makeFiles, []builder{read, read, read, loadValue, loadValue, removeKey, tidyFiles}, nil, 5},
 		{"deadlines", 6, makeKeys, []builder{raceDeadline}, nil, 3},
-		{"scenarios", 6, makeScratch, []builder{play("allocations", allocations), play("allocations", allocations), play("renaming", renaming),
+		{"scenarios", 6, makeScratch, []builder{play("batch malloc", mallocInBatch), play("transactional malloc", mallocInTransaction), play("renaming", renaming),
 			play("key conditions", keyConditions), play("copying", copying), play("fencing", fencing), play("fencing", fencing),
 			play("document conditions", inNamespace(documentConditions)), play("editing", inNamespace(editing))}, nil, 8},
 		{"preallocation", 6, makeScratch, []builder{play("preallocation", preallocated)}, nil, 10},
