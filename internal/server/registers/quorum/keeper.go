@@ -529,6 +529,7 @@ func (k *Server) configIsFinal() bool {
 // sweeper deletes the registers of shards that have moved to other nodes (QUORUM3). It also retries failed saves of the
 // configuration.
 func (k *Server) sweeper() {
+	var swept *ring.Placement // every change of the directory wakes the sweeper, but few change the placement
 	for {
 		select {
 		case <-k.ctx.Done():
@@ -542,12 +543,15 @@ func (k *Server) sweeper() {
 			continue
 		case <-k.sweep:
 		}
-		if !k.configIsFinal() {
+		place := k.placement()
+		if place == swept || !k.configIsFinal() {
 			continue
 		}
+		swept = place
 		for _, store := range k.stores {
 			n, err := store.DeleteShards(k.shardsToKeep)
 			if err != nil {
+				swept = nil
 				k.cfg.Log.Warn("deleting registers that moved to other nodes failed", "error", err)
 			}
 			if store == k.store {
