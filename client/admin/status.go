@@ -57,21 +57,24 @@ func (ac AdminClient) collectHealth(ctx context.Context) health.View {
 			v.Liars = liars
 		})
 	}
-	for _, n := range ac.backend.Directory().Present() {
-		wg.Go(func() {
-			s, clock, ok := ac.probeNode(ask, n.ID)
-			if !ok {
-				return
-			}
+	probe := func(n message.NodeID) {
+		if s, clock, ok := ac.probeNode(ask, n); ok {
 			mu.Lock()
 			defer mu.Unlock()
-			v.Statuses[n.ID], v.Clocks[n.ID] = s, clock
-		})
+			v.Statuses[n], v.Clocks[n] = s, clock
+		}
+	}
+	for _, n := range newest.Present() {
+		wg.Go(func() { probe(n.ID) })
 		wg.Go(func() {
 			d := rpc.FetchDirectory(ask, ac.backend, n.ID)
 			mu.Lock()
 			defer mu.Unlock()
 			if d != nil && d.Epoch > newest.Epoch {
+				ac.backend.SetDirectory(d)
+				for _, added := range d.Nodes[min(len(newest.Nodes), len(d.Nodes)):] {
+					wg.Go(func() { probe(added.ID) })
+				}
 				newest = d
 			}
 		})

@@ -73,3 +73,17 @@ func TestStatus(t *testing.T) {
 		})
 	}
 }
+
+func TestStatusAsksNewNodes(t *testing.T) {
+	d, nodes := threeNodes(), fakeNodes{}
+	d.Epoch, d.Nodes = 2, append(d.Nodes, message.Node{ID: 3})
+	for _, n := range d.Nodes {
+		nodes[n.ID] = healthyNode(n.ID, d)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := open(t, nodes)
+		if r, err := h.Status(t.Context()); err != nil || r.Cluster.Answering != 4 {
+			t.Errorf("%s, %v", r.Verdict, err)
+		}
+	})
+}
