@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"math/bits"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -389,11 +390,13 @@ func (c *Company) Changing() bool {
 	return false
 }
 
-// OwnerNodes returns the nodes of the owners.
+// OwnerNodes returns the nodes of the owners. It lists a node once, although one that replaces its lost replica has two entries.
 func (c *Company) OwnerNodes() []NodeID {
-	nodes := make([]NodeID, len(c.Owners))
-	for i, o := range c.Owners {
-		nodes[i] = o.Node
+	nodes := make([]NodeID, 0, len(c.Owners))
+	for _, o := range c.Owners {
+		if !slices.Contains(nodes, o.Node) {
+			nodes = append(nodes, o.Node)
+		}
 	}
 	return nodes
 }

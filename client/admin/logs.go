@@ -44,7 +44,7 @@ func (ac AdminClient) RaftLogs(ctx context.Context, company message.CompanyID, b
 		return raftlog.View{}, noSuchCompany(d, company)
 	}
 	var all []raftlog.Replica
-	for _, n := range slices.Compact(slices.Sorted(slices.Values(c.OwnerNodes()))) {
+	for _, n := range c.OwnerNodes() {
 		all = append(all, raftlog.Replica{Node: n, State: raftlog.Unreachable})
 	}
 	ask := func(q raftlog.Query, which func(*raftlog.Replica) bool) raftlog.View {

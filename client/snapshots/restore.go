@@ -305,7 +305,7 @@ func notServing(before, d *message.Directory, statuses []message.NodeStatus) (pe
 
 func majorityAnswered(c *message.Company, statuses []message.NodeStatus) bool {
 	answered := slices.DeleteFunc(c.OwnerNodes(), func(n message.NodeID) bool { return statuses[n].TimeMS == 0 })
-	return 2*len(answered) > len(c.Owners)
+	return 2*len(answered) > len(c.OwnerNodes())
 }
 
 // planRestore chooses the founders (initial replicas) of each company: nodes that have its part of the snapshot, preferably

@@ -83,6 +83,9 @@ func (v View) company(c health.Company) Company {
 		x.Votes = &votes
 	}
 	for _, o := range d.Owners {
+		if o.Joining && slices.Contains(c.Owners, o.Node) { // the replica that the node has lost still counts as a voter
+			continue
+		}
 		x.Owners = append(x.Owners, Owner{o.Node, mark(c, o, x.Votes)})
 		if o.Joining {
 			x.Learners = append(x.Learners, o.Node)

@@ -173,3 +173,14 @@ func TestLastOwnerIsNotCatchingUp(t *testing.T) {
 		t.Errorf("%+v", n)
 	}
 }
+
+func TestOwnerThatReplacesItsDiskCountsOnce(t *testing.T) {
+	v := cluster()
+	d := &v.Directory.Companies[1]
+	d.Owners = append(d.Owners, message.Owner{Node: 2, Replica: 4, Joining: true, Instead: 3})
+	v.Statuses[2].Replicas[1].Replica = 4
+	c := drawn(v).Companies[1]
+	if !slices.Equal(c.Owners, []Owner{{0, Owns}, {1, Leads}, {2, Away}}) || !c.IsVoter(c.Owners[2]) || len(d.OwnerNodes()) != 3 {
+		t.Errorf("owners %v, learners %v, nodes %v", c.Owners, c.Learners, d.OwnerNodes())
+	}
+}
