@@ -64,10 +64,11 @@ func (s *Server) replica(m *message.Message) (x raftlog.Replica, err error) {
 	case c != nil && slices.ContainsFunc(c.Owners, func(o message.Owner) bool { return o.Replica == r.Replica && o.Joining }):
 		x.Role = raftlog.Learner
 	case x.Leader == nil:
+		rejected := c != nil && r.Rejected(c)
 		s.View(func(h *election.History) {
 			campaigns := func(term uint64) bool {
 				c, ok := h.Campaign(m.Company, term, x.Node)
-				return ok && c.ToMS >= s.startMS && s.cfg.Now().UnixMilli()-c.ToMS <= campaignPause*s.cfg.Election.Milliseconds()
+				return ok && !rejected && c.ToMS >= s.startMS && s.cfg.Now().UnixMilli()-c.ToMS <= campaignPause*s.cfg.Election.Milliseconds()
 			}
 			tenures := h.History(m.Company)
 			x.SteppedDown = slices.ContainsFunc(tenures, func(t message.Tenure) bool {
