@@ -34,6 +34,8 @@ type ReplicaStatus struct {
 	Paused bool `json:"paused,omitempty"`
 	// Lacking lists the tables whose keys have moved to the company, but not all to this replica. It is set only while there is no leader.
 	Lacking []string `json:"lacking,omitempty"`
+	// Unheard is set on a leader. It lists the owners that have not replied to it for HealthyLag and several election timeouts.
+	Unheard []NodeID `json:"unheard,omitempty"`
 }
 
 // HealthyLag is the time by which a healthy replica may lag behind the others. It exceeds the time that collecting all statuses takes.

@@ -189,6 +189,8 @@ func (n *Node) Status() message.NodeStatus {
 		s.Replicas[i].Paused = n.lessor.Paused(s.Replicas[i].Company)
 		if x := &s.Replicas[i]; x.Leader == nil {
 			x.Lacking = n.fence.Lacking(x.Company)
+		} else if *x.Leader == n.cfg.ID {
+			x.Unheard = n.raftState.Unheard(x)
 		}
 	}
 	s.Missing = n.services.Missing() // after the replicas, so that it covers each of them

@@ -392,3 +392,17 @@ func TestLoadingExplainsAMissingLeader(t *testing.T) {
 		t.Error(r.Verdict)
 	}
 }
+
+// No launcher reports a real partition, and the followers of an idle company do not fall behind.
+func TestUnheardOwnerIsCutOff(t *testing.T) {
+	v := healthyView(3)
+	owners := v.Directory.Companies[1].OwnerNodes()
+	v.Statuses[owners[0]].Replicas[1].Unheard = owners[1:2]
+	if r := Evaluate(v); len(r.Companies[1].CutOff) > 0 {
+		t.Errorf("with a replica that has just started: %s", r.Verdict)
+	}
+	v.Statuses[owners[1]].Replicas[1].SinceMS = 5000
+	if r := Evaluate(v); r.State != Degraded || r.Cluster.Tolerates != 0 || !slices.Equal(r.Companies[1].CutOff, owners[1:2]) {
+		t.Errorf("%s; %s", r.Verdict, r.Cluster.ToleranceText())
+	}
+}

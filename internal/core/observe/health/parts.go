@@ -69,10 +69,12 @@ func (j *evaluator) company(d *message.Company) (Company, []need) {
 	return c, j.setState(&c, slices.Sorted(maps.Keys(serving)), absent)
 }
 
+// electionMS is the time that a replica may need to find its leader.
+const electionMS = 1000
+
 // saysBehind reports whether a node's report that it has not caught up applies to its replica r. The node also reports that while
 // another of its companies stays without a leader.
 func saysBehind(s message.NodeStatus, r message.ReplicaStatus) bool {
-	const electionMS = 1000
 	stranded := func(o message.ReplicaStatus) bool { return o.Leader == nil && o.SinceMS > electionMS }
 	return !s.CaughtUp && (r.Leader == nil || !slices.ContainsFunc(s.Replicas, stranded))
 }
@@ -85,7 +87,9 @@ func (j *evaluator) cutOff(c *Company, serving map[message.NodeID]message.Replic
 		c.Leader = nil // it has not yet noticed that it lost its majority
 	}
 	for _, n := range living {
-		if c.Leader != nil && j.cuts.separates(n, *c.Leader) || c.Leader == nil && !slices.Contains(able, n) {
+		// Only the leader knows of a real fault that loses a follower's replies. A replica that is starting has not replied yet.
+		unheard := c.Leader != nil && slices.Contains(serving[*c.Leader].Unheard, n) && serving[n].SinceMS > electionMS && j.v.Statuses[n].Work == ""
+		if unheard || c.Leader != nil && j.cuts.separates(n, *c.Leader) || c.Leader == nil && !slices.Contains(able, n) {
 			c.CutOff = append(c.CutOff, n)
 		}
 	}

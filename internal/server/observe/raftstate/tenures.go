@@ -76,3 +76,19 @@ func (s *Server) sample(h *election.History, id message.CompanyID) (changed bool
 	}
 	return h.Heard(id, s.witness(leader), now.Add(last-clock).UnixMilli(), now.UnixMilli())
 }
+
+// Unheard returns the field of that name for the status of a leader.
+func (s *Server) Unheard(x *message.ReplicaStatus) (nodes []message.NodeID) {
+	limit := max(message.HealthyLag, 4*s.cfg.Election) // idle followers reply rarely
+	r, c := s.host.Replica(x.Company), s.host.Directory().Company(x.Company)
+	if r == nil || c == nil || x.SinceMS < limit.Milliseconds() {
+		return nil
+	}
+	heard := r.LastHeard(x.Term)
+	for _, o := range c.Owners {
+		if o.Replica != r.Replica && !o.Joining && coalesce.Now()-heard[o.Replica] > limit {
+			nodes = append(nodes, o.Node)
+		}
+	}
+	return nodes
+}
