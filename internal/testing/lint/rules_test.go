@@ -37,7 +37,7 @@ var groups = []group{
 	{"shell", []string{"repl"}, []string{"message", "core", "tools", "client", "lab"}},
 	{"shelltest", []string{"repl/internal/stub", "repl/internal/shelltest"}, []string{"message", "core", "wire", "client", "shell"}},
 	{"command", []string{"cmd"}, []string{"message", "core", "tools", "wire", "client", "launcher", "server", "node", "daemon", "lab", "shell"}},
-	{"matrix", []string{"internal/testing/matrix"}, []string{"message", "core", "client", "testcluster", "lab"}},
+	{"matrix", []string{"internal/testing/matrix"}, []string{"message", "core", "tools", "client", "server", "node", "testcluster", "lab", "shell"}},
 	{"integration", []string{"internal/integration"}, nil}, // it has only tests
 }
 

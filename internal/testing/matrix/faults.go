@@ -3,6 +3,7 @@ package matrix
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"dmalloc/internal/core/faults"
@@ -12,7 +13,7 @@ import (
 // election is how long the consequences of a fault may depose a leader after the fault has ended.
 const election = time.Second
 
-// pass lets time pass under the faults that never stop, and moves slots meanwhile.
+// pass lets time pass under the faults that never stop, and meanwhile moves slots and looks at views.
 func (r *run) pass(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(min(time.Until(end), r.between(200*time.Millisecond, 800*time.Millisecond))) {
 		ids := r.running()
@@ -37,6 +38,8 @@ func (r *run) pass(d time.Duration) {
 			r.moveSomeSlots()
 		}
 		r.inject()
+		r.collectLooks()
+		r.lookAt(shuffled(r.dice, append(views(), (*look).status, (*look).status))[0])
 	}
 }
 
@@ -54,20 +57,24 @@ func (r *run) inject() {
 	}
 }
 
-// moveSomeSlots begins a move in a random table, and does not wait long for it: the nodes finish an interrupted move.
+// moveSomeSlots begins moves in random tables, and does not wait long for them: the nodes finish an interrupted move.
 func (r *run) moveSomeSlots() {
 	ctx, cancel := context.WithTimeout(r.ctx, 300*time.Millisecond)
 	defer cancel()
 	d, err := r.admin.Directory(ctx)
-	if err != nil || len(d.Tables) == 0 || d.Format() < message.SlotMovesFormat {
+	if err != nil || len(d.Tables) == 0 || len(d.Companies) < 3 || d.Format() < message.SlotMovesFormat {
 		return
 	}
-	t, pair := &d.Tables[r.dice.IntN(len(d.Tables))], r.dice.Perm(companies)
-	from, to := message.CompanyID(1+pair[0]), message.CompanyID(1+pair[1])
-	if slots := r.halfOf(t, from); len(slots) > 0 {
-		r.result.Operations++
-		r.note("move %d slots of %s from company %s to %s", len(slots), t.Name, from, to)
-		_ = r.admin.MoveSlots(ctx, t.Name, slots, to) // a fault may prevent it
+	var moves sync.WaitGroup
+	defer moves.Wait()
+	for _, t := range shuffled(r.dice, d.Tables)[:1+len(d.Tables)/8] {
+		pair := r.dice.Perm(len(d.Companies) - 1)
+		from, to := message.CompanyID(1+pair[0]), message.CompanyID(1+pair[1])
+		if slots := r.halfOf(&t, from); len(slots) > 0 {
+			r.result.Operations++
+			r.note("move %d slots of %s from company %s to %s", len(slots), t.Name, from, to)
+			moves.Go(func() { _ = r.admin.MoveSlots(ctx, t.Name, slots, to) }) // a fault may prevent it
+		}
 	}
 }
 
@@ -77,28 +84,18 @@ func (r *run) halfOf(t *message.Table, c message.CompanyID) []int {
 	return slices.Sorted(slices.Values(slots[:len(slots)/2]))
 }
 
-// disturb begins an ordinary fault before an operation, and returns the function that waits for its end. Every other round has
-// none, because live documents promise nothing around it.
-func (r *run) disturb(round int) (end func()) {
-	if (uint64(round)+r.cfg.Seed)%2 == 0 {
-		return func() {}
-	}
-	id, length := r.running()[0], r.between(200*time.Millisecond, 1500*time.Millisecond)
-	over, host := r.load.MayLoseLeader(), r.Host(id)
+// disturb begins an ordinary fault before an operation, and returns the function that waits for its end.
+func (r *run) disturb() (end func()) {
+	id, length := r.victims()[0], r.between(200*time.Millisecond, 1500*time.Millisecond)
+	over := r.load.MayLoseLeader()
 	if r.dice.IntN(2) == 0 {
 		r.fault("crash node %s briefly", id)
 		r.Kill(id)
 		r.restart(id)
 		return func() { time.Sleep(election); over() }
 	}
-	r.fault("stall node %s for %v", id, length)
-	host.Stall(true)
-	done := make(chan struct{})
-	time.AfterFunc(length, func() {
-		host.Stall(false)
-		time.Sleep(election)
-		close(done)
-	})
+	r.stallFor(id, length)
+	done := time.After(length + election)
 	return func() { <-done; over() }
 }
 

@@ -17,7 +17,6 @@ type Operation struct {
 	perform func(*run) // leaves every node running and every fault healed
 	nodes   int        // that it needs at least
 	drawn   bool       // the seed chooses the world
-	skew    time.Duration
 
 	// These describe the world of its fixed cells.
 	options []testcluster.Option
@@ -39,12 +38,12 @@ func Operations() []Operation {
 		return Operation{Name: name, perform: outage(perform), family: outages, overlaps: true}
 	}
 	clock := func(name string, most time.Duration) Operation {
-		return Operation{Name: name, perform: clockSteps(name, most).perform, family: outages}
+		return Operation{Name: name, perform: clockSteps(most), family: outages}
 	}
 	format := func(n int) []testcluster.Option { return []testcluster.Option{testcluster.Format(n)} }
 	return []Operation{
 		fault("kill", kill),
-		fault("power failure of one node", func(r *run) { r.powerFailure(r.running()[:1]) }),
+		fault("power failure of one node", func(r *run) { r.powerFailure(r.victims()[:1]) }),
 		fault("power failure of all nodes", func(r *run) { r.powerFailure(r.running()) }),
 		fault("stall", stall),
 		fault("partition", partition),
@@ -74,7 +73,6 @@ func Operations() []Operation {
 		{Name: "full packed heap", perform: fullHeap, packed: true},
 		{Name: "widen a packed heap", perform: func(r *run) { widen(r); outage(kill)(r) }, packed: true, family: resources, fits: canWiden},
 		{Name: "node add and remove in a packed heap", perform: addAndRemove, packed: true},
-		{Name: "sql", perform: queryPageTables, family: outages},
 		{Name: "abandoned drop", perform: func(r *run) { r.whileCompacting(abandonDrop) }},
 		{Name: "killed restore", perform: killedRestore, family: backups},
 	}

@@ -1,6 +1,7 @@
 package matrix
 
 import (
+	"slices"
 	"time"
 
 	"dmalloc/internal/core/faults"
@@ -10,83 +11,129 @@ import (
 // lasts is the length of a fault: some are shorter than an election timeout, and some longer than a request's.
 func (r *run) lasts() time.Duration { return r.between(100*time.Millisecond, 2500*time.Millisecond) }
 
+// endure lets a fault last. Some last until every view must show them.
+func (r *run) endure() {
+	if r.dice.IntN(4) > 0 {
+		r.pass(r.lasts())
+		return
+	}
+	r.pass(election + detection)
+	r.lookAt(views()...)()
+}
+
+// victims returns the running nodes in random order. Half of the time, the leader of some company comes first.
+func (r *run) victims() []message.NodeID {
+	ids, now := r.running(), r.truth.sample().last()
+	if leader := now.leader(shuffled(r.dice, now.directory.Companies)[0].ID).Leader; leader != nil && r.dice.IntN(2) == 0 {
+		i := slices.Index(ids, *leader)
+		ids[0], ids[i] = ids[i], ids[0]
+	}
+	return ids
+}
+
+// kill kills up to a majority of the nodes, together or one after another.
 func kill(r *run) {
-	ids := r.running()[:1+r.dice.IntN(2)]
-	r.fault("kill nodes %v", ids)
-	r.Kill(ids...)
-	r.pass(r.lasts())
-	r.restart(ids...)
+	var dead []message.NodeID
+	for left := 1 + r.dice.IntN(len(r.Nodes)/2+1); left > 0; {
+		ids := r.victims()[:1+r.dice.IntN(left)]
+		r.fault("kill nodes %v", ids)
+		r.Kill(ids...)
+		if dead, left = append(dead, ids...), left-len(ids); left > 0 {
+			r.pass(r.between(0, election))
+		}
+	}
+	r.restartLater(dead)
 }
 
 func (r *run) powerFailure(ids []message.NodeID) {
 	r.fault("power failure of nodes %v", ids)
 	r.PowerOff(r.dice, ids...)
-	r.pass(r.lasts())
-	r.restart(ids...)
+	r.restartLater(ids)
+}
+
+// restartLater may let some nodes return first, which need not be those with the newest data.
+func (r *run) restartLater(ids []message.NodeID) {
+	r.endure()
+	ids, first := shuffled(r.dice, ids), r.dice.IntN(len(ids))
+	if first > 0 {
+		r.restart(ids[:first]...)
+		r.pass(r.between(0, election))
+	}
+	r.restart(ids[first:]...)
 }
 
 func stall(r *run) {
-	id := r.running()[0]
+	id := r.victims()[0]
 	r.fault("stall node %s", id)
-	r.Host(id).Stall(true)
-	r.pass(r.lasts())
-	r.Host(id).Stall(false)
+	defer r.beginStall(id)()
+	r.endure()
 }
 
-// partition separates a minority from the other nodes. Clients reach both sides.
+// stallFor stalls a node for a while, and returns at once.
+func (r *run) stallFor(id message.NodeID, d time.Duration) {
+	r.fault("stall node %s for %v", id, d)
+	time.AfterFunc(d, r.beginStall(id))
+}
+
+func (r *run) beginStall(id message.NodeID) (end func()) {
+	return r.truth.begin(fault{stalled, id, id}, r.Host(id).Stall)
+}
+
+// partition separates up to half of the nodes from the others. Clients reach both sides, and sometimes one node does too.
 func partition(r *run) {
-	ids := r.running()
-	minority, majority := ids[:len(ids)/2], ids[len(ids)/2:]
-	block := func(on bool) {
-		for _, a := range minority {
-			for _, b := range majority {
-				r.Network.Block(r.Host(a), r.Host(b), on)
-				r.Network.Block(r.Host(b), r.Host(a), on)
-			}
+	ids := r.victims()
+	few := 1 + r.dice.IntN(max(1, len(ids)/2))
+	if len(ids) > 2 && r.dice.IntN(3) == 0 {
+		ids = ids[:len(ids)-1]
+	}
+	r.fault("partition %v from %v", ids[:few], ids[few:])
+	for _, a := range ids[:few] {
+		for _, b := range ids[few:] {
+			defer r.truth.begin(fault{severed, a, b}, func(on bool) { r.Network.Block(r.Host(a), r.Host(b), on) })()
+			defer r.truth.begin(fault{severed, b, a}, func(on bool) { r.Network.Block(r.Host(b), r.Host(a), on) })()
 		}
 	}
-	r.fault("partition %v from %v", minority, majority)
-	block(true)
-	r.pass(r.lasts())
-	block(false)
+	r.endure()
 }
 
 // oneWayCut drops the messages that a node sends to some others, or that it receives from them.
 func oneWayCut(r *run) {
-	ids, outgoing := r.running(), r.dice.IntN(2) == 0
-	cut := func(on bool) {
-		for _, other := range ids[1 : 2+len(ids)/2] {
-			if outgoing {
-				r.view(ids[0]).Links[other] = faults.Link{Cut: on}
-			} else {
-				r.view(other).Links[ids[0]] = faults.Link{Cut: on}
-			}
+	ids, outgoing := r.victims(), r.dice.IntN(2) == 0
+	others := ids[1:min(len(ids), 2+r.dice.IntN(len(ids)))]
+	r.fault("cut one way between node %s and %v; outgoing: %t", ids[0], others, outgoing)
+	for _, other := range others {
+		f := fault{severed, other, ids[0]}
+		if outgoing {
+			f.from, f.to = f.to, f.from
 		}
-		r.inject()
+		defer r.truth.begin(f, func(on bool) {
+			r.view(f.from).Links[f.to] = faults.Link{Cut: on}
+			r.inject()
+		})()
 	}
-	r.fault("cut one way between node %s and %v; outgoing: %t", ids[0], ids[1:2+len(ids)/2], outgoing)
-	cut(true)
-	r.pass(r.lasts())
-	cut(false)
+	r.endure()
 }
 
 // halfOpen silences the connections of a node, or those of the clients. New connections work.
 func halfOpen(r *run) {
-	id := r.running()[0]
+	id := r.victims()[0]
 	host, whose := r.Host(id), "node "+id.String()
 	if r.dice.IntN(3) == 0 {
-		host, whose = r.Clients, "the clients"
+		id, host, whose = message.NoNode, r.Clients, "the clients"
 	}
 	r.fault("the connections of %s are half-open", whose)
+	defer r.truth.begin(fault{silenced, id, id}, func(bool) {})()
 	host.DropConnections()
 	r.pass(2 * r.lasts())
 	host.Boot()
 }
 
 // clockSteps sets the clocks of two nodes wrong by up to most, each in its own direction, and then right again.
-func clockSteps(name string, most time.Duration) Operation {
-	return Operation{Name: name, skew: 2 * most, perform: func(r *run) {
-		ids := r.running()[:2]
+func clockSteps(most time.Duration) func(*run) {
+	return func(r *run) {
+		defer r.load.MaySkew(2 * most)()
+		r.truth.record(func(m *moment) { m.skew = max(m.skew, most) })
+		ids := r.victims()[:min(2, len(r.Nodes))]
 		for _, id := range ids {
 			r.view(id).Clock = r.between(-most, most)
 			r.fault("the clock of node %s is off by %v", id, r.view(id).Clock)
@@ -96,5 +143,5 @@ func clockSteps(name string, most time.Duration) Operation {
 			r.view(id).Clock = 0
 		}
 		r.inject()
-	}}
+	}
 }

@@ -1,10 +1,15 @@
 package matrix
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
+	"time"
 
+	elections "dmalloc/election"
 	"dmalloc/internal/core/observe/raftlog"
 	"dmalloc/internal/core/observe/trace"
 	"dmalloc/internal/lab/history"
@@ -33,52 +38,99 @@ func traceKill(r *run) {
 	if t := trace.Build(fetch(), r.directory()); !slices.ContainsFunc(t.Steps, func(s trace.Step) bool { return s.Kind == trace.Start }) {
 		r.fail(history.Stuck, "the trace of a restart has %d events, but no start", len(t.Steps))
 	}
-	r.compareLogs()
-	r.checkElections()
 }
 
-// compareLogs checks the view of `raft`: replicas that know an entry to be committed must have the same entry.
-func (r *run) compareLogs() {
-	for _, c := range r.directory().Companies {
-		r.operate("compare the Raft logs of company "+c.ID.String(), func(ctx context.Context) error {
-			v, err := r.admin.RaftLogs(ctx, c.ID, raftlog.View{})
-			terms, compared := map[uint64]uint64{}, false // by index
-			for _, x := range v.Replicas {
-				for _, e := range x.Entries {
-					if !x.Answered() || e.Index > x.Commit {
-						continue
-					}
-					term, seen := terms[e.Index]
-					if seen && term != e.Term {
-						r.fail(history.Diverged, "committed entry %d of company %s has the terms %d and %d: %+v", e.Index, c.ID, term, e.Term, v)
-					}
-					terms[e.Index], compared = e.Term, compared || seen
-				}
+// raft compares the view of a company's replicas with their own state, and with each other.
+func (l *look) raft() {
+	var v raftlog.View
+	c := l.company
+	if !l.ask("raft "+c.String(), listingLimit, &v) {
+		return
+	}
+	l.require(v.Leader() != nil || !l.available(c), "company %s has a leader", c)
+	committed := map[uint64]uint64{} // terms by index
+	for _, x := range v.Replicas {
+		l.claim(x.State == raftlog.Unreachable, l.unreachable(x.Node), l.reachable(x.Node), "node %s is unreachable", x.Node)
+		for _, e := range x.Entries {
+			if e.Index <= x.Commit && x.Answered() {
+				committed[e.Index] = cmp.Or(committed[e.Index], e.Term)
+				l.require(committed[e.Index] == e.Term, "committed entry %d has two terms", e.Index)
 			}
-			if err == nil && !compared && !slices.ContainsFunc(v.Replicas, func(x raftlog.Replica) bool { return x.First > x.Last }) {
-				return errors.New("no two replicas have reported the same committed entry") // and no snapshot has emptied a log
-			}
-			return err
-		})
+		}
+		first, last := l.recent[0].replica(c, x.Node), l.recent.last().replica(c, x.Node)
+		if !x.Answered() || last.SinceMS <= time.Since(l.recent[0].at).Milliseconds() { // its leader has changed
+			continue
+		}
+		l.require(x.Term == last.Term && first.Applied <= x.Applied && x.Applied <= last.Applied, "node %s went from %+v to %+v", x.Node, first, last)
+		leads := isNode(last.Leader, x.Node)
+		l.claim(x.Role == raftlog.Leader, leads, !leads, "node %s leads", x.Node)
+		l.claim(strings.HasSuffix(x.Role, raftlog.Candidate), false, last.Leader != nil, "node %s campaigns", x.Node)
+		l.claim(isNode(x.Vote, x.Node), leads || x.Role == raftlog.Candidate, false, "node %s has voted for itself", x.Node)
+		if leader, ok := l.recent.leader(c); ok && l.available(c) {
+			cut := l.recent.always(func(m *moment) bool { return m.faults[fault{severed, *leader.Leader, x.Node}] })
+			connected := l.recent.always(func(m *moment) bool { return m.reaches(*leader.Leader, x.Node) })
+			l.claim(x.State == raftlog.CutOff, cut && x.Role != raftlog.Learner, connected && x.Role != raftlog.Learner, "node %s is cut off", x.Node)
+		}
 	}
 }
 
-// checkElections checks the report of `leaders`: a node votes for at most one candidate in a term.
-func (r *run) checkElections() {
-	r.operate("list the elections", func(ctx context.Context) error {
-		report, err := r.admin.ExplainElections(ctx)
-		counted := false
-		for _, t := range report.Terms {
-			counted = counted || len(t.Votes) > 1
-			for _, f := range report.Failures {
-				if f.Company == t.Company && f.Term == t.Term && slices.ContainsFunc(f.Votes, func(n message.NodeID) bool { return slices.Contains(t.Votes, n) }) {
-					r.fail(history.Diverged, "a node voted twice in one term: %+v and %+v", t, f)
-				}
+// leaders compares the history of the leaders with the whole timeline, if all nodes contribute and their clocks have roughly agreed.
+func (l *look) leaders() {
+	var x struct {
+		Leaders []elections.Term
+		Failed  []elections.Failure
+	}
+	all := l.sample()
+	d, silent := all.last().directory, func(n message.Node) bool { return !l.reachable(n.ID) }
+	if !l.ask("leaders", listingLimit, &x) || slices.ContainsFunc(d.Present(), silent) || l.during.last().skew > time.Second {
+		return
+	}
+	for _, c := range d.Companies {
+		terms := slices.DeleteFunc(slices.Clone(x.Leaders), func(t elections.Term) bool { return t.Company != c.ID })
+		l.said = fmt.Sprintf("%+v", terms)
+		for _, t := range terms {
+			for _, f := range x.Failed {
+				twice := slices.ContainsFunc(f.Votes, func(n message.NodeID) bool { return slices.Contains(t.Votes, n) })
+				l.require(!twice || f.Company != c.ID || f.Term != t.Term, "a node has also voted in %+v", f)
 			}
 		}
-		if err == nil && !counted {
-			return errors.New("no election has its votes")
+		for _, m := range all {
+			if err := all.checkTerms(c.ID, terms, m.at); !l.require(err == nil, "at %d ms, %v", m.at.UnixMilli(), err) {
+				break
+			}
 		}
-		return err
-	})
+	}
+}
+
+// checkTerms checks what the terms of a company say about one time.
+func (p period) checkTerms(c message.CompanyID, terms []elections.Term, at time.Time) error {
+	// The nodes note the times by their own clocks, and sample their leaders twice a second.
+	margin := 600*time.Millisecond + 2*p.last().skew
+	near := p.around(at, margin, margin)
+	if near[0] == p[0] || near.last() == p.last() || !near.never(func(m *moment) bool { return m.joining }) {
+		return nil
+	}
+	var t, next elections.Term
+	for _, x := range terms {
+		if next = x; x.FromMS > at.UnixMilli() {
+			break
+		}
+		t = x
+	}
+	leader, led := near.leader(c)
+	switch shown := t.Term != 0 && (t.ToMS == 0 || t.ToMS > at.UnixMilli()); {
+	case shown && near.never(func(m *moment) bool { return m.nodes[t.Leader] != nil }):
+		return fmt.Errorf("node %s was not running", t.Leader)
+	case shown && p.around(at, detection+margin, margin).never(func(m *moment) bool { return m.spare(c) >= 0 }):
+		return errors.New("the company had no majority")
+	case !shown && t.Term != 0 && next.FromMS > t.ToMS && next.GapMS != next.FromMS-t.ToMS:
+		return errors.New("the gap has the wrong length")
+	case !led || shown && t.Term == leader.Term && t.Leader == *leader.Leader:
+		return nil
+	}
+	forgotten := !p.around(at, 0, time.Since(at)).always(func(m *moment) bool { return m.replica(c, *leader.Leader).Replica == leader.Replica })
+	if forgotten && (t.Term == 0 || t.EndSeenBy == elections.ByNobody || next.Cause == elections.Unknown) {
+		return nil // the gap is shown as an upper bound
+	}
+	return fmt.Errorf("node %s led in term %d", leader.Leader, leader.Term)
 }

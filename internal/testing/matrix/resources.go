@@ -37,7 +37,8 @@ func nearlyFullDisk(r *run) {
 	id := r.running()[0]
 	r.fault("the disk of node %s is nearly full", id)
 	r.LowDisks.Store(id, true)
-	r.pass(2*time.Second + r.lasts())
+	r.pass(2 * time.Second)
+	r.endure()
 	r.LowDisks.Delete(id)
 	r.awaitHealth()
 	r.pass(time.Second) // the leaders raise the capacities

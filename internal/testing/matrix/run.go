@@ -24,7 +24,6 @@ import (
 )
 
 const (
-	companies = 3
 	// patience is how long a cluster without faults may take for anything.
 	patience = 30 * time.Second
 	// checkLimit is how much real time the history of one cell may take. It only ends a search that would not end.
@@ -155,7 +154,7 @@ func (r *run) round(op Operation, disturbed bool) {
 	r.note("operation: %s", op.Name)
 	end := func() {}
 	if disturbed {
-		end = r.disturb(int(r.cfg.Seed%2) + 1)
+		end = r.disturb()
 	}
 	op.perform(r)
 	end()

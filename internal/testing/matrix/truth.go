@@ -1,64 +1,107 @@
 package matrix
 
 import (
+	"context"
+	"encoding/json"
+	"maps"
 	"math/rand/v2"
+	"sync"
 	"time"
 
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 	"dmalloc/node"
 )
 
-// truth is what has really happened to the cluster.
+const sampleInterval = 200 * time.Millisecond
+
+// truth records what really happens to a cluster: each injected fault, and samples of the replicas. It is safe for concurrent use.
 type truth struct {
-	changed time.Time
+	ctx      context.Context // ends the tasks
+	tasks    sync.WaitGroup  // the sampler and the looks
+	lowDisks *sync.Map
+
+	mu       sync.Mutex
+	nodes    map[message.NodeID]*node.Node // those that are running
+	timeline period
+	untrue   []string // findings that the script has not collected yet
 }
 
 // forgetTruth begins the timeline of a new cluster, whose nodes are ready.
-func (r *run) forgetTruth() { r.truth = &truth{changed: time.Now()} }
+func (r *run) forgetTruth() {
+	t := &truth{ctx: r.ctx, lowDisks: &r.LowDisks, nodes: maps.Clone(r.Nodes), timeline: period{{faults: map[fault]bool{}, directory: &message.Directory{}}}}
+	t.timeline, r.truth = t.sample()[1:], t
+	t.tasks.Go(func() {
+		for wait.Sleep(t.ctx, sampleInterval) {
+			t.sample()
+		}
+	})
+	r.T.Cleanup(t.tasks.Wait)
+}
 
-// record adds the present state to the timeline.
-func (r *run) record() { r.truth.changed = time.Now() }
+func (t *truth) sample() period { return t.record(func(*moment) {}) }
 
-// Kill is Cluster.Kill, on the record.
+// record adds the present moment to the timeline, and returns the timeline. change runs under the lock.
+func (t *truth) record(change func(*moment)) period {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	m := *t.timeline.last()
+	m.at, m.faults, m.nodes = time.Now(), maps.Clone(m.faults), map[message.NodeID]*message.NodeStatus{}
+	change(&m)
+	for id, n := range t.nodes {
+		m.nodes[id] = new(n.Status())
+		_, m.faults[fault{lowDisk, id, id}] = t.lowDisks.Load(id)
+		n.Handle(message.New(message.DIRECTORY), func(a *message.Message) { // it replies before it returns
+			if d := new(message.Directory); a.Epoch > m.directory.Epoch && json.Unmarshal(a.Data, d) == nil {
+				m.directory = d
+			}
+		})
+	}
+	t.timeline = append(t.timeline, &m)
+	return t.timeline
+}
+
+// begin injects a fault with set, and returns the function that ends it.
+func (t *truth) begin(f fault, set func(on bool)) (end func()) {
+	turn := func(on bool) { t.record(func(m *moment) { set(on); m.faults[f] = on }) }
+	turn(true)
+	return func() { turn(false) }
+}
+
+func (t *truth) stopping(ids ...message.NodeID) {
+	t.record(func(m *moment) {
+		for _, id := range ids {
+			delete(t.nodes, id)
+			delete(m.faults, fault{stalled, id, id})
+		}
+	})
+}
+
+func (t *truth) started(n *node.Node) *node.Node {
+	t.record(func(*moment) { t.nodes[n.Status().ID] = n })
+	return n
+}
+
+// Kill, PowerOff, Stop, Restart and Join shadow the methods of the cluster, so that the truth misses none of them.
 func (r *run) Kill(ids ...message.NodeID) {
-	defer r.record()
+	r.truth.stopping(ids...)
 	r.Cluster.Kill(ids...)
 }
 
-// PowerOff is Cluster.PowerOff, on the record.
 func (r *run) PowerOff(dice *rand.Rand, ids ...message.NodeID) {
-	defer r.record()
+	r.truth.stopping(ids...)
 	r.Cluster.PowerOff(dice, ids...)
 }
 
-// Stop is Cluster.Stop, on the record.
 func (r *run) Stop(id message.NodeID) {
-	defer r.record()
+	r.truth.stopping(id)
 	r.Cluster.Stop(id)
 }
 
-// Restart is Cluster.Restart, on the record.
-func (r *run) Restart(id message.NodeID) *node.Node {
-	defer r.record()
-	return r.Cluster.Restart(id)
-}
+func (r *run) Restart(id message.NodeID) *node.Node { return r.truth.started(r.Cluster.Restart(id)) }
 
-// Join is Cluster.Join, on the record.
 func (r *run) Join(key uint64) *node.Node {
-	defer r.record()
-	return r.Cluster.Join(key)
+	r.truth.record(func(m *moment) { m.joining = true })
+	defer r.truth.record(func(m *moment) { m.joining = false })
+	return r.truth.started(r.Cluster.Join(key))
 }
-
-// stallFor stalls a node for a while, and returns at once.
-func (r *run) stallFor(id message.NodeID, d time.Duration) {
-	r.fault("stall node %s for %v", id, d)
-	host := r.Host(id)
-	host.Stall(true)
-	time.AfterFunc(d, func() { host.Stall(false) })
-}
-
-// checkHealthy checks the views of a cluster that has no faults and calls itself healthy.
-func (r *run) checkHealthy() {}
-
-// checkPast compares the history of the leaders with the timeline. The cluster must be healthy.
-func (r *run) checkPast() {}

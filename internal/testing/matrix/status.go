@@ -1,0 +1,66 @@
+package matrix
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"dmalloc/internal/core/cluster/ring"
+	"dmalloc/internal/core/observe/health"
+	"dmalloc/message"
+)
+
+func (l *look) status() {
+	var s health.Report
+	if !l.ask("status", 2*time.Second, &s) {
+		return
+	}
+	for _, n := range s.Nodes {
+		low := func(m *moment) bool { return m.faults[fault{lowDisk, n.ID, n.ID}] }
+		warned := strings.Contains(strings.Join(s.Warnings, "\n"), "node "+n.ID.String()+" has only")
+		l.claim(n.Answers, l.reachable(n.ID), l.unreachable(n.ID), "node %s answers", n.ID)
+		l.claim(warned, n.Answers && l.during.always(low), l.during.never(low), "the disk of node %s is nearly full", n.ID)
+		l.claim(slices.Contains(slices.Concat(s.Revive...), n.ID), false, n.Answers, "node %s must be restarted", n.ID)
+	}
+	for _, c := range s.Companies {
+		l.companyStatus(s, c)
+	}
+	if d := l.during.last().directory; d.Epoch == s.Cluster.Epoch && len(d.Registers.Members) > 0 {
+		for shard := range ring.Shards {
+			group := ring.Groups(d.Registers, shard)[0]
+			spare := (len(group)-1)/2 - countOf(group, func(m message.Member) bool { return l.unreachable(m.Node) })
+			if !l.require(s.Cluster.Tolerates <= spare || s.State == health.Unavailable, "register shard %d tolerates %d failures", shard, spare) {
+				break
+			}
+		}
+	}
+}
+
+func (l *look) companyStatus(s health.Report, c health.Company) {
+	l.leads(c.ID, c.Leader)
+	l.distinct(c.Owners)
+	l.claim(c.State == health.Unavailable, l.unavailable(c.ID), l.available(c.ID), "company %s is unavailable", c.ID)
+	l.require(c.State == health.Healthy || s.State == c.State || s.State == health.Unavailable, "the cluster is in a better state than company %s", c.ID)
+	fragile := l.recent.always(func(m *moment) bool { return m.spare(c.ID) < s.Cluster.Tolerates || m.directory.Settings.Acks == "all" })
+	l.claim(s.Cluster.Tolerates > 0, false, fragile, "company %s tolerates %d failures", c.ID, s.Cluster.Tolerates)
+	for _, id := range c.Owners {
+		var cut, connected bool
+		if leader, ok := l.recent.leader(c.ID); ok && l.available(c.ID) && l.reachable(id) && !slices.Contains(c.Broken, id) {
+			cut = l.recent.never(func(m *moment) bool { return m.mayReach(id, *leader.Leader) })
+			connected = l.recent.always(func(m *moment) bool { return m.reaches(id, *leader.Leader) })
+		}
+		l.claim(slices.Contains(c.CutOff, id), cut, connected, "node %s is cut off from the leader of company %s", id, c.ID)
+		l.claim(slices.Contains(c.Missing, id), l.unreachable(id), l.reachable(id), "company %s misses node %s", c.ID, id)
+		l.claim(c.State == health.Healthy, false, cut || l.unreachable(id), "company %s is healthy without node %s", c.ID, id)
+	}
+	if tolerated := (len(c.Owners)-1)/2 - len(c.Broken); tolerated >= 0 && len(c.Missing) > tolerated {
+		helps := func(set []message.NodeID) bool {
+			return countOf(c.Missing, func(id message.NodeID) bool { return !slices.Contains(set, id) }) <= tolerated
+		}
+		l.require(countOf(s.Revive, helps) == max(1, len(s.Revive)) || len(c.Broken) > 0, "its advice does not give company %s a majority", c.ID)
+	}
+}
+
+func (l *look) distinct(owners []message.NodeID) {
+	l.require(len(slices.Compact(slices.Sorted(slices.Values(owners)))) == len(owners), "it lists an owner twice in %v", owners)
+}

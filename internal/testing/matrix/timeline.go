@@ -1,0 +1,120 @@
+package matrix
+
+import (
+	"slices"
+	"sort"
+	"time"
+
+	"dmalloc/message"
+)
+
+// fault is an injected fault of a link, or of one node, which is then both ends. The clients are message.NoNode.
+type fault struct {
+	kind     int
+	from, to message.NodeID
+}
+
+const (
+	stalled  = iota
+	severed  // nothing passes in this direction
+	silenced // the connections are half-open, but new ones work
+	lowDisk
+)
+
+// moment is the truth from its time until the next moment.
+type moment struct {
+	at        time.Time
+	faults    map[fault]bool
+	skew      time.Duration                          // the largest error of a clock so far
+	nodes     map[message.NodeID]*message.NodeStatus // those that are running
+	joining   bool                                   // another node may be running already
+	directory *message.Directory                     // the newest that any node has had
+}
+
+// mayReach reports whether a can get an answer from b, and reaches whether it must get one.
+func (m *moment) mayReach(a, b message.NodeID) bool {
+	sends := func(a, b message.NodeID) bool {
+		return !m.faults[fault{stalled, a, a}] && !m.faults[fault{severed, a, b}]
+	}
+	return m.nodes[b] != nil && (a == b || sends(a, b) && sends(b, a))
+}
+
+func (m *moment) reaches(a, b message.NodeID) bool {
+	return m.mayReach(a, b) && !m.faults[fault{silenced, a, a}] && !m.faults[fault{silenced, b, b}]
+}
+
+// replica returns the state of a node's replica of a company, or the zero value.
+func (m *moment) replica(c message.CompanyID, id message.NodeID) message.ReplicaStatus {
+	if n := m.nodes[id]; n != nil {
+		if i := slices.IndexFunc(n.Replicas, func(r message.ReplicaStatus) bool { return r.Company == c }); i >= 0 {
+			return n.Replicas[i]
+		}
+	}
+	return message.ReplicaStatus{}
+}
+
+func (m *moment) owners(c message.CompanyID) []message.Owner {
+	if x := m.directory.Company(c); x != nil {
+		return x.Owners
+	}
+	return nil
+}
+
+// spare returns by how many replicas the best connected owner exceeds a majority. It is an upper bound, because Raft changes its
+// members before the directory does.
+func (m *moment) spare(c message.CompanyID) int {
+	best, owners := 0, m.owners(c)
+	for _, a := range owners {
+		if m.nodes[a.Node] != nil {
+			best = max(best, countOf(owners, func(b message.Owner) bool { return m.mayReach(a.Node, b.Node) }))
+		}
+	}
+	return best - countOf(owners, func(o message.Owner) bool { return !o.Joining && !o.Leaving })/2 - 1
+}
+
+// leader returns the state of the replica that a majority follows and reaches, or the zero value.
+func (m *moment) leader(c message.CompanyID) message.ReplicaStatus {
+	for _, a := range m.owners(c) {
+		follows := func(o message.Owner) bool {
+			r := m.replica(c, o.Node)
+			return r.Replica == o.Replica && !o.Joining && isNode(r.Leader, a.Node) && m.reaches(a.Node, o.Node)
+		}
+		if follows(a) && 2*countOf(m.owners(c), follows) > len(m.owners(c)) {
+			return m.replica(c, a.Node)
+		}
+	}
+	return message.ReplicaStatus{}
+}
+
+// period is a part of the timeline. It is never empty.
+type period []*moment
+
+func (p period) last() *moment { return p[len(p)-1] }
+
+// around returns the moments that were true within some distance of a time.
+func (p period) around(t time.Time, before, after time.Duration) period {
+	count := func(t time.Time) int {
+		return max(1, sort.Search(len(p), func(i int) bool { return p[i].at.After(t) }))
+	}
+	return p[count(t.Add(-before))-1 : count(t.Add(after))]
+}
+
+func (p period) never(is func(*moment) bool) bool  { return !slices.ContainsFunc(p, is) }
+func (p period) always(is func(*moment) bool) bool { return countOf(p, is) == len(p) }
+
+// leader returns the state of the replica that led a company throughout the period, in one term.
+func (p period) leader(c message.CompanyID) (r message.ReplicaStatus, ok bool) {
+	r = p[0].leader(c)
+	return r, r.Leader != nil && p.always(func(m *moment) bool { return m.leader(c).Term == r.Term })
+}
+
+func isNode(p *message.NodeID, id message.NodeID) bool { return p != nil && *p == id }
+
+func countOf[T any](all []T, is func(T) bool) (n int) {
+	for _, x := range all {
+		if is(x) {
+			n++
+		}
+	}
+	return n
+}

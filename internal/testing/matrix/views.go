@@ -1,0 +1,166 @@
+package matrix
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"sync"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/message"
+	"dmalloc/repl"
+	_ "dmalloc/repl/features" // the commands
+)
+
+const (
+	// detection is how long a view may lag behind the truth.
+	detection = 3 * time.Second
+	// untrue is the check that fails if a view contradicts the truth.
+	untrue = "view"
+)
+
+// look is one use of a view. It runs beside the script, so faults may begin and end meanwhile, and it judges the view only by what
+// was true all the time.
+type look struct {
+	*truth
+	heap    *client.Heap
+	from    message.NodeID // whose side of a partition it sees; NoNode for a client
+	company message.CompanyID
+	label   string
+
+	name, said     string
+	during, recent period // while the command ran; the same with the detection time before it
+}
+
+func views() []func(*look) {
+	return []func(*look){(*look).status, (*look).raft, (*look).leaders, (*look).graphs, (*look).allocations, (*look).catalogs}
+}
+
+// lookAt begins to check views through a random node: as a new client that connects to it, or as the node itself.
+func (r *run) lookAt(views ...func(*look)) (wait func()) {
+	var looks sync.WaitGroup
+	if len(r.Nodes) == 0 {
+		return looks.Wait
+	}
+	id, d := r.running()[0], r.truth.sample().last().directory
+	address, options := r.Address(id), r.Options()
+	for _, view := range views {
+		l := &look{truth: r.truth, heap: r.Nodes[id].Heap(), from: id, company: shuffled(r.dice, d.Companies)[0].ID}
+		if r.dice.IntN(3) > 0 {
+			l.from = message.NoNode
+		}
+		l.label = fmt.Sprintf("at %.3f through node %s (as a client: %t)", r.load.Now().Seconds(), id, l.from != id)
+		looks.Go(func() {
+			if l.from != id {
+				ctx, cancel := context.WithTimeout(l.ctx, time.Second)
+				defer cancel()
+				conn, err := client.DialWith(ctx, address, options)
+				if err != nil { // the node has a fault
+					return
+				}
+				defer conn.Close()
+				l.heap = conn.Heap
+			}
+			view(l)
+		})
+	}
+	r.truth.tasks.Go(looks.Wait)
+	return looks.Wait
+}
+
+// collectLooks reports what the looks have found so far.
+func (r *run) collectLooks() {
+	r.truth.mu.Lock()
+	defer r.truth.mu.Unlock()
+	for _, text := range r.truth.untrue {
+		r.fail(untrue, "%s", text)
+	}
+	r.truth.untrue = nil
+}
+
+// checkHealthy checks a cluster that has no faults and calls itself healthy.
+func (r *run) checkHealthy() {
+	ctx, cancel := context.WithTimeout(r.ctx, patience/2)
+	defer cancel()
+	if err := r.load.Probe(ctx); err != nil {
+		r.fail(untrue, "the cluster is called healthy, but a request fails: %v", err)
+	}
+}
+
+// checkPast checks all views of a healthy cluster at rest, including its whole history of leaders.
+func (r *run) checkPast() {
+	defer r.load.Pause()()
+	time.Sleep(detection)
+	r.lookAt(views()...)()
+	r.collectLooks()
+	r.await("compare the figures of the views", r.compareFigures)
+}
+
+// observe gets the text of a view, and reports whether it can be judged.
+func (l *look) observe(name string, limit time.Duration, view func(context.Context) string) bool {
+	began := time.Now()
+	ctx, cancel := context.WithCancel(l.ctx) // the view could see a deadline
+	defer cancel()
+	defer time.AfterFunc(limit, cancel).Stop()
+	l.name, l.said = name, view(ctx)
+	all, took := l.sample(), time.Since(began)
+	l.during, l.recent = all.around(began, sampleInterval, took), all.around(began, detection, took)
+	certain := l.recent.always(func(m *moment) bool { return !m.joining && (l.from == message.NoNode || m.nodes[l.from] != nil) })
+	return certain && l.ctx.Err() == nil && l.require(took < limit, "it did not return within %v", limit)
+}
+
+// ask observes a command of the shell, and decodes its JSON.
+func (l *look) ask(command string, limit time.Duration, result any) bool {
+	return l.observe(command, limit, func(ctx context.Context) string {
+		var out bytes.Buffer
+		repl.Run(ctx, repl.Options{Heap: l.heap, Commands: []string{command}, Output: "json", Out: &out, Err: io.Discard})
+		return out.String()
+	}) && l.require(json.Unmarshal([]byte(l.said), result) == nil, "its JSON is invalid")
+}
+
+func (l *look) require(ok bool, format string, args ...any) bool {
+	if !ok {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.untrue = append(l.untrue, fmt.Sprintf("`%s` %s: %s: %.3000s", l.name, l.label, fmt.Sprintf(format, args...), l.said))
+	}
+	return ok
+}
+
+// claim checks a statement, which may be certainly true, certainly false, or neither.
+func (l *look) claim(said, isTrue, isFalse bool, statement string, args ...any) {
+	l.require(said || !isTrue, "it does not say that "+statement, args...)
+	l.require(!said || !isFalse, "it is not true that "+statement, args...)
+}
+
+func (l *look) reachable(id message.NodeID) bool {
+	return l.recent.always(func(m *moment) bool { return m.reaches(l.from, id) })
+}
+
+func (l *look) unreachable(id message.NodeID) bool {
+	return l.during.never(func(m *moment) bool { return m.mayReach(l.from, id) })
+}
+
+// available reports whether a company has had one leader, and the look could reach it and a majority.
+func (l *look) available(c message.CompanyID) bool {
+	r, ok := l.recent.leader(c)
+	return ok && l.reachable(*r.Leader) && l.recent.always(func(m *moment) bool {
+		return 2*countOf(m.owners(c), func(o message.Owner) bool {
+			return !o.Joining && m.replica(c, o.Node).Replica == o.Replica && m.reaches(l.from, o.Node)
+		}) > len(m.owners(c))
+	})
+}
+
+func (l *look) unavailable(c message.CompanyID) bool {
+	return l.recent.always(func(m *moment) bool { return m.spare(c) < 0 })
+}
+
+// leads checks the leader that a view names.
+func (l *look) leads(c message.CompanyID, said *message.NodeID) {
+	r, _ := l.recent.leader(c)
+	l.require(!l.available(c) || isNode(said, *r.Leader), "company %s is led by node %s", c, r.Leader)
+	l.require(!l.unavailable(c) || said == nil, "company %s has no majority, and so no leader", c)
+}
