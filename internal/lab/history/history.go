@@ -78,6 +78,7 @@ type Op struct {
 	Blind    bool     // the reply does not say what the cell held
 	Optional bool     // it took effect before Return, or never
 	Reissues bool     // a Restore replaces a value other than 0 by one that the cluster chooses
+	Raced    bool     // marks a refused call, and an optional one with the same Call that can take effect only after it
 	Before   int64    // if not 0, it can take effect only before the Restore that has this Call
 
 	Unknown bool         // it may have taken effect, or may do so later

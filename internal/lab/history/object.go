@@ -26,6 +26,7 @@ type objectState struct {
 	now      content
 	saved    map[uint64]content // by snapshot; states share it
 	restored int64              // the Call of the last Restore
+	refused  int64              // the latest Call of a refusal that is Raced
 }
 
 // CheckObject checks the history of one object: a cell that starts at 0, whose values may expire, and that can be saved, restored
@@ -139,14 +140,17 @@ func objectModel(expiring bool) porcupine.Model {
 			if o.Optional {
 				next = append(next, s)
 			}
-			if o.Before == 0 || s.restored != o.Before {
+			if o.Raced && !o.Optional {
+				s.refused = max(s.refused, o.Call)
+			}
+			if (o.Before == 0 || s.restored != o.Before) && (!o.Raced || s.refused >= o.Call) {
 				next = append(next, s.after(o, expiring)...)
 			}
 			return next
 		},
 		Equal: func(a, b any) bool {
 			s, t := a.(objectState), b.(objectState)
-			return s.now == t.now && s.restored == t.restored && maps.Equal(s.saved, t.saved)
+			return s.now == t.now && s.restored == t.restored && s.refused == t.refused && maps.Equal(s.saved, t.saved)
 		},
 	}
 	return model.ToModel()
@@ -175,7 +179,7 @@ func (s objectState) after(o Op, expiring bool) (next []any) {
 	default:
 		for _, c := range s.now.during(o, expiring) {
 			if c, ok := c.step(o); ok {
-				next = append(next, objectState{c, s.saved, s.restored})
+				next = append(next, objectState{c, s.saved, s.restored, s.refused})
 			}
 		}
 		return next

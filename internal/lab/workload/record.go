@@ -44,6 +44,11 @@ func (r *run) record(q *request, op history.Op, a reply, err error) {
 // discards stored outcomes, so a retry is then executed as a new request.
 func (r *run) recordOtherEffects(c *cell, op history.Op, n int) {
 	c.ops = append(c.ops, slices.Repeat([]history.Op{optional(op)}, n)...)
+	if op.Raced { // another attempt may still win the lock, and then releases it
+		late := optional(op)
+		late.Raced, late.Return = n == 0, op.Return+int64(r.cfg.Patience)
+		c.ops = append(c.ops, late)
+	}
 	for _, w := range r.overlapping(c, op, history.Restore) {
 		undone := optional(op)
 		if undone.Return = min(op.Return, w.end); w.repeats == 0 {
@@ -61,7 +66,7 @@ func (r *run) addOp(c *cell, op history.Op) {
 }
 
 func optional(op history.Op) history.Op {
-	op.Unknown, op.Optional = true, true
+	op.Unknown, op.Optional, op.Raced = true, true, false
 	return op
 }
 

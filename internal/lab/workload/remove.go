@@ -8,43 +8,31 @@ import (
 	"strings"
 
 	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
-// removal removes something that has no name. It is called only once, because a freed address may be someone else's by then.
-type removal = func(context.Context, *client.Heap) error
-
-func (s *Set) onRemove(remove removal) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.removals = append(s.removals, remove)
-}
-
 // freeWords frees the allocations that hold the words of cells.
-func freeWords(cells []*cell) removal {
-	return func(ctx context.Context, h *client.Heap) error {
-		var starts []message.Addr
-		for _, c := range cells {
-			for _, word := range c.words {
-				if a, err := h.Lookup(ctx, word); err != nil {
-					return err
-				} else if !slices.Contains(starts, a.Address) {
-					starts = append(starts, a.Address)
-				}
+func freeWords(ctx context.Context, h *client.Heap, cells []*cell) error {
+	var starts []message.Addr
+	for _, c := range cells {
+		for _, word := range c.words {
+			if a, err := h.Lookup(ctx, word); err != nil {
+				return err
+			} else if !slices.Contains(starts, a.Address) {
+				starts = append(starts, a.Address)
 			}
 		}
-		return h.FreeBatch(ctx, starts)
 	}
+	return wait.Each(starts, func(a message.Addr) error { return h.Free(ctx, a) })
 }
 
 // Remove removes what the workloads have created, after Finish or Close. Registers cannot be removed, and locks expire.
 func (s *Set) Remove(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*s.cfg.Patience)
 	defer cancel()
-	for _, remove := range s.removals {
-		err = errors.Join(err, remove(ctx, s.heaps[0]))
-	}
-	s.removals = nil
+	err = freeWords(ctx, s.heaps[0], s.created)
+	s.created = nil // a freed address may be someone else's at the next call
 	return errors.Join(err, s.insist(ctx, func(context.Context) error { return s.removeNamed(ctx, s.heaps[0]) }))
 }
 

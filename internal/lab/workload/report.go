@@ -100,7 +100,7 @@ func (s *Set) Settle() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.windows = slices.DeleteFunc(s.windows, func(w *window) bool { return w.end < int64(s.Now()-2*longestRepeat) })
+	s.windows = slices.DeleteFunc(s.windows, func(w *window) bool { return w.end < int64(s.Now()-2*longestRepeat-w.skew) })
 }
 
 func (r *run) settle(c *cell) {

@@ -248,6 +248,7 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 	default:
 		r.find(history.Defect, "%s of %s (%s) failed with %s, which no fault explains: %v", q.name, q.cells[0].name, by, code, err)
 	}
+	op.Raced = attempts > 1 && q.chosen && q.cells[0].kind == lockCell && a.code == message.Taken
 	r.record(q, op, a, err)
 	return a, err
 }

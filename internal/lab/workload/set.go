@@ -69,7 +69,7 @@ type Set struct {
 	windows    []*window
 	recoveries []int64 // when each one ended
 	moving     bool    // Moved is ending the requests to the old cluster, whose errors mean nothing
-	removals   []removal
+	created    []*cell // also by attempts to set up that failed
 	newest     map[*cell]versioned
 
 	era    context.Context // ends when the next rollback is announced
@@ -194,7 +194,7 @@ func (r *run) create(ctx context.Context) error {
 	defer cancel()
 	r.cells = nil
 	err := r.setUp(ctx, r)
-	r.onRemove(freeWords(r.cells))
+	r.created = append(r.created, r.cells...)
 	return err
 }
 

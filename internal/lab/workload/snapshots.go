@@ -36,6 +36,12 @@ func (s *Set) Restore(saved *Saved) (end func()) {
 	undo := &Saved{window: window{cause: rollback, restores: saved}, number: s.snapshots.Add(1)}
 	s.undo.Store(undo)
 	return s.announce(&undo.window, func(c *cell) (history.Op, bool) {
+		removal := func(o history.Op) bool {
+			return o.Do == history.Write && o.Arg == 0 && o.Call < saved.end && saved.call < o.Return
+		}
+		if c.dropped && slices.ContainsFunc(c.ops, removal) {
+			c.ops = append(c.ops, optional(history.Op{Do: history.Write, Call: undo.call, Return: history.Forever, Via: "the nodes finish a restored drop"}))
+		}
 		// The undo snapshot may lack what is written to a register during the restore.
 		return history.Op{Do: history.Restore, Arg: saved.number, Old: undo.number, Blind: true,
 			Reissues: c.kind == lockCell, Unknown: c.kind == registerCell}, saved.ops[c].Old != 0
@@ -66,7 +72,7 @@ func (s *Set) CheckSnapshot(ctx context.Context, h *client.Heap, id string, save
 	from, to := bound{at: saved.call}, bound{at: saved.end}
 	for _, r := range s.runs {
 		for _, c := range r.cells {
-			if _, ok := saved.ops[c]; !ok || c.kind == lockCell {
+			if _, ok := saved.ops[c]; !ok || c.kind == lockCell || c.dropped && r.halfDropped(p) {
 				continue
 			}
 			a, err := r.readSaved(client.WithPast(ctx, p), h, p, c)
@@ -82,6 +88,12 @@ func (s *Set) CheckSnapshot(ctx context.Context, h *client.Heap, id string, save
 		}
 	}
 	return nil
+}
+
+// halfDropped reports whether a snapshot hides the workload's table, whose keys could still be read when it was taken.
+func (r *run) halfDropped(p *client.Past) bool {
+	named := func(t message.Table) bool { return t.Name == r.object }
+	return slices.ContainsFunc(p.Record.Tables, named) && !slices.ContainsFunc(p.Tables(), named)
 }
 
 func (r *run) readSaved(ctx context.Context, h *client.Heap, p *client.Past, c *cell) (a reply, err error) {
@@ -119,7 +131,7 @@ func (r *run) readSaved(ctx context.Context, h *client.Heap, p *client.Past, c *
 func (r *run) recordSaved(c *cell, saved *Saved, a reply) (earlier history.Op) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	op := &c.ops[slices.IndexFunc(c.ops, func(o history.Op) bool { return o.Call == saved.call })]
+	op := &c.ops[slices.IndexFunc(c.ops, func(o history.Op) bool { return o.Call == saved.call && o.Old == saved.number })]
 	earlier = *op
 	op.Blind, op.Got, op.Torn = false, a.values[0], a.torn
 	return earlier

@@ -49,7 +49,7 @@ func (r *run) checkVersion(q *request, op history.Op, a reply, earlier versioned
 	restored := slices.ContainsFunc(r.overlapping(c, since, history.Restore), func(w *window) bool { return earlier.end < w.call && w.end < op.Call })
 	r.mu.Unlock()
 	switch {
-	case c.dropped && c.kind == keyCell && !restored: // unlike a namespace, a new table does not continue the versions of its name
+	case c.dropped && c.kind == keyCell: // unlike a namespace, a new table does not continue the versions of its name
 	case v.version == newest.version && v.value != newest.value && min(v.value, newest.value) != 0:
 		r.find(history.Twice, "version %d of %s stands for both %d and %d (%s)", v.version, c.name, newest.value, v.value, op.Via)
 	case v.version <= earlier.version && (issues || restored), v.version < earlier.version && !fellBack:

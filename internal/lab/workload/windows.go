@@ -181,10 +181,9 @@ func (s *Set) announced(why cause, since int64) bool {
 	return slices.ContainsFunc(s.windows, func(w *window) bool { return w.cause == why && w.end > since })
 }
 
-func (s *Set) rolledBack(since int64) bool    { return s.announced(rollback, since) }
-func (s *Set) mayBeFull(since int64) bool     { return s.announced(fullHeap, since) }
-func (s *Set) mayLoseLeader(since int64) bool { return s.announced(leaderLoss, since) }
-func (s *Set) skewed(since int64) bool        { return s.announced(wrongClocks, since) }
+func (s *Set) rolledBack(since int64) bool { return s.announced(rollback, since) }
+func (s *Set) mayBeFull(since int64) bool  { return s.announced(fullHeap, since) }
+func (s *Set) skewed(since int64) bool     { return s.announced(wrongClocks, since) }
 
 // overlapping returns the windows that did something to a cell while a call ran. s.mu is held.
 func (s *Set) overlapping(c *cell, op history.Op, do history.Action) (all []*window) {
