@@ -118,7 +118,7 @@ func (c journaledLog) SaveRaftState(updates []raftpb.Update, worker uint64) erro
 	if len(updates) == 0 {
 		return nil
 	}
-	if err := c.ILogDB.SaveRaftState(updates, worker); err != nil {
+	if err := c.ILogDB.SaveRaftState(syncMembership(updates), worker); err != nil {
 		return err
 	}
 	dirs := make([]string, len(updates))
@@ -126,6 +126,17 @@ func (c journaledLog) SaveRaftState(updates []raftpb.Update, worker uint64) erro
 		dirs[i] = tanlog.Dir(updates[i].ShardID, updates[i].ReplicaID)
 	}
 	return c.commit(dirs...) // only these logs: Dragonboat's other workers sync theirs concurrently
+}
+
+// syncMembership makes tan sync a commit index that covers a membership change. A replica that forgot it in a power failure would
+// return to the old membership, whose majority may be gone for good. An update without a state causes a sync; see stateLog.
+func syncMembership(updates []raftpb.Update) []raftpb.Update {
+	for i := range updates {
+		if u := &updates[i]; !hasEntries(*u) && slices.ContainsFunc(u.CommittedEntries, func(e raftpb.Entry) bool { return e.Type == raftpb.ConfigChangeEntry }) {
+			updates = append(slices.Clip(updates), raftpb.Update{ShardID: u.ShardID, ReplicaID: u.ReplicaID})
+		}
+	}
+	return updates
 }
 
 func (c journaledLog) SaveSnapshots(updates []raftpb.Update) error {
