@@ -13,8 +13,12 @@ import (
 // whileCompacting leaves gaps between the workloads' values, which only compaction can close, and performs an operation.
 func (r *run) whileCompacting(perform func(*run)) {
 	var puts []tables.Put
-	for i := range 900 {
-		puts = append(puts, tables.Put{Key: fmt.Sprint(i%5 == 0, i), Value: fmt.Appendf(nil, `"x%0999d"`, i)})
+	rows, size := 900, 1000
+	if t := r.Settings.Thresholds; t.PageKeys > 0 || t.BatchKeys > 0 { // tiny steps would take too long
+		rows, size = 90, 10000
+	}
+	for i := range rows {
+		puts = append(puts, tables.Put{Key: fmt.Sprint(i%5 == 0, i), Value: fmt.Appendf(nil, `"x%0*d"`, size-1, i)})
 	}
 	r.operate("fill a table, and remove most of it", func(ctx context.Context) error {
 		_, created := r.admin.ImportTable(ctx, "sparse", strings.NewReader("key,value\na,x\n"), client.ImportOptions{Create: true})

@@ -36,8 +36,8 @@ func sequence(r *run) {
 		r.round(op, r.dice.IntN(4) == 0)
 		if r.dice.IntN(3) == 0 {
 			r.checkHealthy()
-			r.compareReplicas()
 		}
+		r.compareReplicas() // a later restore or Raft snapshot would erase a difference
 	}
 }
 
