@@ -68,6 +68,6 @@ fuzz_targets() { grep -rEo --include='*_test.go' '^func Fuzz[A-Za-z]+' . | sed -
 raced_packages() {
 	{
 		test_files '"dmalloc/internal/testing/testcluster"'
-		test_files . | grep -E '^\./(certs|client|node|repl|internal/(integration|server|testing/memnet))/|^\./(internal/(core/(company/pagestore|leases/cache)|transport|lab/(http)?drill))/[^/]+$'
+		test_files . | grep -E '^\./(certs|client|node|repl|internal/(integration|server|testing/memnet))/|^\./(internal/(core/(company/pagestore|leases/cache)|transport|lab/drill))/[^/]+$'
 	} | packages | grep -vE '/testdata/|^\./cmd/|/repl/(hexdump|top)$|/server/(programs/mapd|company/(owner/raw|owner/tanlog|spill)|snapshots/chunkstore)$'
 }

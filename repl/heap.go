@@ -7,7 +7,6 @@ import (
 	"dmalloc/client"
 	"dmalloc/internal/core/observe/health"
 	"dmalloc/internal/lab/drill"
-	"dmalloc/internal/lab/httpdrill"
 	"dmalloc/message"
 )
 
@@ -63,6 +62,6 @@ type Dialer func(ctx context.Context, node message.NodeID) (heap drill.Heap, clo
 
 // DrillSetup is what a drill needs from the program around the shell. Its zero value gives a drill without these parts.
 type DrillSetup struct {
-	HTTP    *httpdrill.Access
+	HTTP    *drill.HTTPAccess
 	Command func(ctx context.Context) (drill.UserProcess, error) // starts the user's program
 }

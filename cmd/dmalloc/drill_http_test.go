@@ -4,29 +4,18 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
-	"fmt"
-	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"dmalloc/certs"
 	"dmalloc/client"
-	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/lab/drill"
 	"dmalloc/internal/lab/history"
-	"dmalloc/internal/lab/httpdrill"
 )
 
 // drillResult runs the program in a directory, and returns the result of the drill that it prints last.
@@ -62,9 +51,9 @@ func TestDrillOverHTTP(t *testing.T) {
 	if status != 0 || !res.OK() {
 		t.Fatalf("status %d: %v\n%s", status, res.Findings, said)
 	}
-	for _, route := range httpdrill.Routes() {
+	for _, route := range []string{"PUT /v1/memory/{addr}", "PUT /v1/tables/{name}/{key}", "POST /write"} {
 		if res.HTTP.Routes[route] == 0 {
-			t.Errorf("no scenario used %s", route)
+			t.Errorf("no workload used %s", route)
 		}
 	}
 	if r := res.HTTP.Repeats; r.Soon == 0 || r.Later == 0 || r.OtherNode == 0 || res.HTTP.Filled == 0 || res.HTTP.Probes == 0 || res.Progress == nil {
@@ -94,7 +83,7 @@ func TestDrillFailsWithItsCommand(t *testing.T) {
 	}
 }
 
-// Clusters that were not upgraded get the scenarios whose guarantees their format offers.
+// Clusters that were not upgraded get the workloads whose guarantees their format offers.
 func TestDrillOfReleasedFormats(t *testing.T) {
 	t.Parallel()
 	for _, format := range []string{"format-3", "format-4", "format-5"} {
@@ -102,65 +91,10 @@ func TestDrillOfReleasedFormats(t *testing.T) {
 			dir := t.TempDir()
 			unpack(t, "testdata/kept/"+format+".tar.gz", dir)
 			res, said, status := drillResult(t, t.TempDir(), "up", "-q", "-o", "json", "--data", dir, "-c", "f 0x501000001000; drill --seed 1 --for 2s --faults pause")
-			if status != 0 || res.HTTP.Rounds["memory"] == 0 || res.HTTP.Rounds["table"] != 0 || res.Keys != nil {
+			if status != 0 || res.HTTP.Rounds["memory"] == 0 || res.HTTP.Rounds["locks"] != 0 || res.Keys != nil {
 				t.Errorf("status %d, rounds %v: %v\n%s", status, res.HTTP.Rounds, res.Findings, said)
 			}
 		})
-	}
-}
-
-// The checks are checked: a proxy in front of a correct cluster breaks one guarantee per route.
-func TestHTTPWorkloadFindsBrokenGuarantees(t *testing.T) {
-	t.Parallel()
-	node, err := url.Parse("http://" + start(t, "-n", "1").must("nodes").Nodes[0].HTTP)
-	if err != nil {
-		t.Fatal(err)
-	}
-	forward := httputil.NewSingleHostReverseProxy(node)
-	forward.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusServiceUnavailable) }
-	var answers atomic.Int64
-	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch path := r.URL.Path; {
-		case strings.HasSuffix(path, "/add"): // done twice
-			r.Header.Del("Idempotency-Key")
-		case r.Method == http.MethodDelete && strings.HasPrefix(path, "/v1/names/"): // acknowledged and lost
-			w.WriteHeader(http.StatusNoContent)
-			return
-		case r.Method == http.MethodPut && strings.HasPrefix(path, "/v1/jobs/"): // done once, but each repeat gets another answer
-			answer := httptest.NewRecorder()
-			forward.ServeHTTP(answer, r)
-			w.WriteHeader(answer.Code)
-			fmt.Fprintf(w, `{"sha256":"%d"}`, answers.Add(1))
-			return
-		case strings.HasSuffix(path, "-table/k"): // the condition is ignored
-			r.Header.Del("If-Match")
-		case r.Method == http.MethodPut && strings.HasPrefix(path, "/v1/locks/"): // any token renews a lock
-			return
-		case r.Method == http.MethodPut && strings.HasSuffix(path, "-expiring/kept"): // a retry brings back the old deadline
-			r.Header.Del("Idempotency-Key")
-		case r.Method == http.MethodGet && strings.HasSuffix(path, "-token"): // half of a transaction
-			_, _ = w.Write([]byte(`{"keys":[{"key":"0"},{"key":"1"}]}`))
-			return
-		}
-		forward.ServeHTTP(w, r)
-	}))
-	defer proxy.Close()
-	w, err := httpdrill.New(t.Context(), httpdrill.Config{Format: directory.Latest, Companies: 1, Pause: time.Millisecond, Timeout: 10 * time.Second, Patience: 2 * time.Minute,
-		Access: httpdrill.Access{Nodes: func(context.Context) ([]httpdrill.Node, error) { return []httpdrill.Node{{URL: proxy.URL}}, nil }}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	stop := make(chan struct{})
-	close(stop) // each scenario still runs once
-	var got []string
-	findings := w.Run(stop).Findings
-	for _, f := range findings {
-		got = append(got, f.Scenario+": "+f.Check)
-	}
-	for _, want := range []string{"jobs: repeat", "memory: http", "renaming: http", "table: http", "listing: http", "locks: http", "expiry: http"} {
-		if !slices.Contains(got, want) {
-			t.Errorf("no finding %q among %q", want, findings)
-		}
 	}
 }
 
@@ -172,7 +106,7 @@ func TestHTTPNodesLeavesOutTheLoopbackOfOtherHosts(t *testing.T) {
 		{ID: 3, Address: "192.0.2.3:7003", HTTP: "192.0.2.3:8003"},
 		{ID: 4, Address: "192.0.2.4:7004"},
 	}, "http")
-	want := []httpdrill.Node{{ID: 0, URL: "http://127.0.0.1:8000"}, {ID: 2, URL: "http://192.0.2.2:8002"}, {ID: 3, URL: "http://192.0.2.3:8003"}}
+	want := []drill.HTTPNode{{ID: 0, URL: "http://127.0.0.1:8000"}, {ID: 2, URL: "http://192.0.2.2:8002"}, {ID: 3, URL: "http://192.0.2.3:8003"}}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

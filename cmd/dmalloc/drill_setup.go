@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/http"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -13,7 +14,6 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/drill"
-	"dmalloc/internal/lab/httpdrill"
 	"dmalloc/internal/lab/supervisor"
 	"dmalloc/internal/server/web"
 	"dmalloc/internal/sys/localhost"
@@ -23,14 +23,19 @@ import (
 
 // drillSetup gives the shell's drills access to HTTP, and the user's program.
 func (f *sessionFlags) drillSetup(heap *client.Heap) repl.DrillSetup {
-	access, scheme := &httpdrill.Access{}, "http"
+	access, scheme := &drill.HTTPAccess{}, "http"
 	if f.own.Certs != nil {
 		access.TLS, scheme = f.own.Certs.Client(), "https"
 	}
 	if f.tokenFile != "" {
 		access.Token, _ = web.UnscopedToken(f.tokenFile) // without one, the drill reports that it could not use HTTP
 	}
-	access.Nodes = func(ctx context.Context) ([]httpdrill.Node, error) {
+	for _, op := range web.Operations() {
+		if op.Method != http.MethodGet {
+			access.Routes = append(access.Routes, op.Method+" "+op.Path)
+		}
+	}
+	access.Nodes = func(ctx context.Context) ([]drill.HTTPNode, error) {
 		nodes, err := heap.Nodes(ctx)
 		return httpNodes(nodes, scheme), err
 	}
@@ -53,7 +58,7 @@ func (f *sessionFlags) drillSetup(heap *client.Heap) repl.DrillSetup {
 
 // httpNodes lists the nodes whose HTTP address is valid on this machine. A node on another host that listens on its own loopback
 // is left out: here that address would belong to some other program.
-func httpNodes(nodes []client.Node, scheme string) (out []httpdrill.Node) {
+func httpNodes(nodes []client.Node, scheme string) (out []drill.HTTPNode) {
 	for _, n := range nodes {
 		host, port, err := net.SplitHostPort(n.HTTP)
 		if err != nil {
@@ -67,7 +72,7 @@ func httpNodes(nodes []client.Node, scheme string) (out []httpdrill.Node) {
 		case (ip.IsLoopback() || host == "localhost") && !isThisMachine(nodeHost):
 			continue
 		}
-		out = append(out, httpdrill.Node{ID: n.ID, URL: scheme + "://" + net.JoinHostPort(host, port)})
+		out = append(out, drill.HTTPNode{ID: n.ID, URL: scheme + "://" + net.JoinHostPort(host, port)})
 	}
 	return out
 }

@@ -12,7 +12,6 @@ import (
 
 	"dmalloc/internal/lab/drill"
 	"dmalloc/internal/lab/history"
-	"dmalloc/internal/lab/keydrill"
 )
 
 // plant is a bug of the planted build, and a drill in which it shows.
@@ -55,8 +54,7 @@ func plants() []plant {
 // broken reports whether a drill failed because a guarantee was violated. It ignores failures that a busy machine can cause: slow recovery,
 // a fault that could not be injected, or too few operations.
 func (v verdict) broken() bool {
-	promises := []string{history.NotLinear, history.Lost, history.Stale, history.Invented, history.Twice, history.Overlap, history.Reused, history.Tagged,
-		keydrill.CheckLock, keydrill.CheckExpiry, keydrill.CheckWatch, keydrill.CheckTorn}
+	promises := []string{history.NotLinear, history.Lost, history.Stale, history.Invented, history.Twice, history.Overlap, history.Reused, history.Tagged}
 	for _, f := range v.Findings {
 		if slices.Contains(promises, f.Check) {
 			return v.Verdict == drill.Fail

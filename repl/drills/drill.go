@@ -230,18 +230,20 @@ func runDrill(s *repl.Shell, c *repl.Call) (repl.Result, error) {
 		Losses: func(ctx context.Context, n message.NodeID) (drill.LossReport, error) { return holding(ctx, s, n) },
 		HTTP:   s.Options.Drill.HTTP, Command: s.Options.Drill.Command,
 		Announce: func(line string) { announce(c.Ctx, s, "drill: "+line) }}
-	if snapshots != nil { // the format that added snapshots also added these
+	if snapshots != nil { // the format that added snapshots also added shared memory
 		start := func(ctx context.Context, n message.NodeID, a message.Addr) (drill.Program, error) {
 			return startProbe(ctx, s, n, a)
 		}
 		cluster.Programs = &drill.Programs{Start: start, Unmap: heap(s).Unmap, Locks: heap(s)}
-		cluster.Bank, cluster.Documents = drill.BankOf, drill.DocumentsOf
 	}
 	if q.cfg.Liars > 0 {
 		cluster.Evidence = heap(s)
 	}
-	// A drill waits out the outages that it causes.
-	res, err := drill.Run(wait.WithStepTimeout(c.Ctx, 0), cluster, q.cfg,
+	// A drill causes outages and restores, so it inherits neither the command's step timeout nor its restore fence.
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	defer context.AfterFunc(c.Ctx, cancel)()
+	res, err := drill.Run(ctx, cluster, q.cfg,
 		func(line string) { c.Progress.Set("seed %d: %s", q.cfg.Seed, line) })
 	if err != nil {
 		announce(context.WithoutCancel(c.Ctx), s, "drill: ended without a verdict")

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/lab/httpdrill"
 	"dmalloc/message"
 )
 
@@ -39,16 +38,12 @@ type Cluster struct {
 	Losses func(ctx context.Context, n message.NodeID) (LossReport, error)
 	// Snapshots is the snapshot service. If nil, the drill takes no snapshots.
 	Snapshots SnapshotStore
-	// Bank returns a client's transaction API. If nil, the drill runs no transactions.
-	Bank func(Heap) Bank
-	// Documents returns a client's document API. If nil, the drill neither edits nor watches documents.
-	Documents func(Heap) Documents
 	// Programs starts processes that map shared memory. It is nil if the cluster does not support that.
 	Programs *Programs
 	// Evidence holds the evidence against lying replicas of signed registers. It is nil if registers are not signed.
 	Evidence EvidenceStore
 	// HTTP says how to reach the nodes' HTTP API. nil: the drill does not use it, and does not check progress.
-	HTTP *httpdrill.Access
+	HTTP *HTTPAccess
 	// Command starts the user's program, just before the first fault. nil: there is none.
 	Command func(ctx context.Context) (UserProcess, error)
 	// Announce reports the drill's phases, but not its faults, to observers of the cluster. It may be nil, and must not block for
@@ -77,7 +72,7 @@ type Config struct {
 	Format    int  // the cluster's data format
 	AcksAll   bool // a change waits for all owners, not only a majority
 	Relayed   bool // some nodes reach each other only through others, so one failure may disconnect a majority
-	FullHeap  bool // keep the heap full or nearly full during the faults; it needs Cluster.HTTP
+	FullHeap  bool // keep the heap full or nearly full during the faults
 	// Active lists the faults that were injected before the drill and have not ended, as commands.
 	Active []string
 

@@ -51,19 +51,6 @@
 //	    be missing only if a majority's worth of disks was lost after it was taken.
 //	DRILL42  The heap returns to its state from before the restore, or a snapshot of that state is kept.
 //
-// A bank (bank.go), if the cluster supports transactions: during the faults, clients transfer money between accounts in several
-// companies, and another client checks the total.
-//
-//	DRILL51  A transaction that reads all accounts finds the initial total, and so does every snapshot.
-//	DRILL52  The final balances follow from the committed transfers. Every acknowledged transfer committed exactly once. The drill
-//	    determines the outcome of every unanswered transfer, so none stays in doubt.
-//
-// Documents (documents.go), if the cluster supports them: clients edit documents during the faults, and one watcher per node
-// records the change feed.
-//
-//	DRILL61  An edit is retried with the same ID until it is acknowledged. At the end, each has been applied exactly once.
-//	DRILL62  A watcher sees increasing revisions of a document. It sees every edit, and the final state within Config.RecoveryTimeout.
-//
 // Shared memory (mapped.go), if Config.Mapped is set: programs load, store, swap and add words that clients also use. Other
 // programs compete for POSIX locks in a second shared memory (package lockdrill).
 //
@@ -74,17 +61,16 @@
 //
 //	DRILL81  There is evidence only against nodes that the script made lie. The drill removes that evidence at the end.
 //
-// The paths that users take: HTTP (http.go, and package httpdrill), progress (progress.go) and the user's own program (usercommand.go).
+// Package workload tests every other feature, through Go clients and HTTP (load.go, http.go). Beside it, slots move (slots.go),
+// probes check progress (probes.go, progress.go), a filler may keep the heap full (filler.go), and the user's own program may run
+// (usercommand.go).
 //
-//	DRILL91  The HTTP clients check their own results as they go. They remove all they created before the allocation table is
+//	DRILL91  The workloads' data is checked in every acknowledged snapshot. It is removed before the allocation table is
 //	    checked, so an allocation that a retried request left behind is found there.
 //	DRILL92  While the faults leave every company a connected majority, each accepts a write through some node within
 //	    Config.RecoveryTimeout plus Config.Timeout.
 //	DRILL93  A drill with a user's program passes only if the program exits with status 0. None of its processes outlives the drill.
-//
-// Expiring keys, locks, listings, watches, exports and slot moves (keys.go, and package keydrill), from format 6 on.
-//
-//	DRILL94  A deadline may be off by the offsets of the clock faults that were active around it, and by no more.
+//	DRILL94  A deadline may be off by the offsets of the clock faults that were active around it, and by no more (clocks.go).
 //
 // Clients touch only what the run created, and report any other change of the table as an error. So no other program may use the
 // heap during a drill, except the one that Cluster.Command starts. With that one, the drill does not check or free allocations
@@ -93,6 +79,6 @@
 // A pass is not a proof. A drill cannot detect a lost value that was overwritten before any client read it, or a bug that needs
 // different timing.
 //
-// Goroutines: Run starts one for each client and for each node's final reads, and waits for all of them; the
-// caller's goroutine plays the script. Next: package launcher, which injects the faults.
+// Goroutines: Run starts one for each client, probe and request of the filler, and for each node's final reads, and waits for
+// all of them; the caller's goroutine plays the script. Next: package launcher, which injects the faults.
 package drill

@@ -20,6 +20,7 @@ type finalCheck struct {
 	cluster    Cluster
 	cfg        Config
 	rec        *history.Recorder
+	load       *load
 	nodes      []message.NodeID
 	targets    []*target
 	maybeFreed []message.Allocation
@@ -42,6 +43,9 @@ func (e *finalCheck) run(ctx context.Context) {
 	}
 	wg.Wait()
 	e.verify(ctx)
+	if err := e.load.remove(ctx); err != nil {
+		e.report(history.Stuck, "cannot remove the workloads' data after healing: %v", err)
+	}
 	heap, done, err := e.cluster.Dial(ctx, message.NoNode)
 	if err != nil {
 		e.report(history.Stuck, "cannot reach any node for the final check: %v", err)

@@ -2,62 +2,123 @@ package drill
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync/atomic"
 	"time"
 
-	"dmalloc/internal/lab/history"
-	"dmalloc/internal/lab/httpdrill"
+	"dmalloc/message"
 )
 
-const (
-	// httpRegisters is how far after Config.Registers the HTTP clients' registers begin.
-	httpRegisters = 1 << 39
-	// minHTTPPause keeps the keyed requests of five minutes well below the number that a company remembers.
-	minHTTPPause = 15 * time.Millisecond
-)
-
-// httpClients connects package httpdrill to a run (DRILL91).
-type httpClients struct {
-	workload *httpdrill.Workload // nil if the cluster cannot be reached over HTTP
-	report   httpdrill.Report
+// HTTPNode is where a node serves HTTP.
+type HTTPNode struct {
+	ID  message.NodeID
+	URL string // without a path
 }
 
-// newHTTP prepares the HTTP clients. It must come last in the preparation, because it may fill the heap, and because the clients
-// remove their allocations before the run compares the table with Evidence.Before.
-func (r *run) newHTTP(ctx context.Context) error {
-	cfg := r.cfg
-	w, err := httpdrill.New(ctx, httpdrill.Config{Access: *r.cluster.HTTP, Format: cfg.Format, Companies: cfg.Companies, Seed: cfg.Seed,
-		Registers: cfg.Registers + httpRegisters, Pause: max(minHTTPPause, backgroundSlowdown*time.Second/time.Duration(cfg.Rate)),
-		Timeout: cfg.Timeout, Patience: cfg.HealTimeout, NoLeases: cfg.Leases == NoLeases, Signed: cfg.Liars > 0, FullHeap: cfg.FullHeap})
-	var broken *httpdrill.SetupError
-	switch {
-	case errors.As(err, &broken):
-		r.http = &httpClients{report: httpdrill.Report{Findings: []httpdrill.Finding{broken.Finding},
-			Figures: httpdrill.Figures{Skipped: "a check failed during workload setup"}}}
-	case errors.Is(err, httpdrill.ErrNoAccess) && !cfg.FullHeap:
-		r.http = &httpClients{report: httpdrill.Report{Figures: httpdrill.Figures{Skipped: err.Error()}}}
-	case err != nil:
-		return err
-	default:
-		r.http = &httpClients{workload: w}
+// HTTPAccess says how to reach a cluster over HTTP.
+type HTTPAccess struct {
+	Nodes  func(ctx context.Context) ([]HTTPNode, error) // the current members, dead or alive
+	TLS    *tls.Config                                   // nil for plain HTTP
+	Token  string                                        // empty if none is needed or known
+	Routes []string                                      // by which requests are counted, such as "PUT /v1/names/{name}"
+}
+
+var (
+	errNoAccess = errors.New("cannot access the HTTP API")
+	errNoToken  = errors.New("the nodes require a token without scopes; use `dmalloc drill` or the shell of `dmalloc up`, which read one from --token-file")
+)
+
+// idleConnections is how many connections to a node the workloads keep open, besides those of the probes.
+const idleConnections = 16
+
+// httpAPI is the drill's connection to the HTTP API of all nodes.
+type httpAPI struct {
+	access    HTTPAccess
+	timeout   time.Duration
+	transport *http.Transport
+	nodes     atomic.Pointer[[]HTTPNode]
+}
+
+// dialHTTP returns errNoAccess if this process cannot use the API, which is no failure of the cluster.
+func (r *run) dialHTTP(ctx context.Context) (*httpAPI, error) {
+	if r.cluster.HTTP == nil {
+		return nil, errNoAccess
 	}
+	h := &httpAPI{access: *r.cluster.HTTP, timeout: r.cfg.Timeout,
+		transport: &http.Transport{TLSClientConfig: r.cluster.HTTP.TLS, MaxIdleConnsPerHost: r.cfg.Companies + idleConnections}}
+	r.closers = append(r.closers, h.transport.CloseIdleConnections)
+	err := h.refresh(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, url := range h.urls() {
+		if err = h.send(ctx, http.MethodGet, url+"/v1", ""); err == nil {
+			return h, nil
+		}
+	}
+	return nil, fmt.Errorf("%w: %w", errNoAccess, err)
+}
+
+// refresh updates the nodes' addresses. After an error, the last known ones stay in use.
+func (h *httpAPI) refresh(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, h.timeout)
+	defer cancel()
+	nodes, err := h.access.Nodes(ctx)
+	if err != nil {
+		return err
+	}
+	if len(nodes) == 0 {
+		return fmt.Errorf("%w: no node has an HTTP address that this machine can reach", errNoAccess)
+	}
+	h.nodes.Store(&nodes)
 	return nil
 }
 
-func (h *httpClients) active() bool { return h != nil && h.workload != nil }
+func (h *httpAPI) urls() (all []string) {
+	for _, n := range *h.nodes.Load() {
+		all = append(all, n.URL)
+	}
+	return all
+}
 
-// checkHTTP collects the findings of the HTTP clients, and checks the progress that their probes saw.
-func (r *run) checkHTTP() {
-	if r.http == nil {
-		return
+// RoundTrip adds the token. A node that rejects it counts as unreachable, because one that joined by itself may have other tokens.
+func (h *httpAPI) RoundTrip(q *http.Request) (*http.Response, error) {
+	if h.access.Token != "" {
+		q = q.Clone(q.Context())
+		q.Header.Set("Authorization", "Bearer "+h.access.Token)
 	}
-	for _, f := range r.http.report.Findings {
-		r.found = append(r.found, history.Finding{Check: f.Check, Key: f.Scenario, Text: f.Text, Requests: f.Requests})
+	a, err := h.transport.RoundTrip(q)
+	if err == nil && a.StatusCode == http.StatusUnauthorized {
+		a.Body.Close()
+		return nil, errNoToken
 	}
-	if !r.http.active() {
-		return
+	return a, err
+}
+
+// send makes one attempt, and returns an error unless its status is 200.
+func (h *httpAPI) send(ctx context.Context, method, url, body string) error {
+	ctx, cancel := context.WithTimeout(ctx, h.timeout)
+	defer cancel()
+	q, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
+	if err != nil {
+		return err
 	}
-	var stalled []history.Finding
-	r.progress, stalled = r.cfg.checkProgress(r.http.report.Stalls, r.begin, r.cfg.majorityPeriods(r.player.spans(), time.Duration(r.rec.Healed())))
-	r.found = append(r.found, stalled...)
+	a, err := h.RoundTrip(q)
+	if err != nil {
+		return err
+	}
+	defer a.Body.Close()
+	_, _ = io.Copy(io.Discard, a.Body) // only so that the connection can be reused
+	switch a.StatusCode {
+	case http.StatusOK:
+		return nil
+	case http.StatusForbidden:
+		return errNoToken
+	}
+	return fmt.Errorf("%s %s returned %s", method, url, a.Status)
 }

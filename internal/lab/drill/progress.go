@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"dmalloc/internal/lab/history"
-	"dmalloc/internal/lab/httpdrill"
 	"dmalloc/message"
 )
 
@@ -96,19 +95,19 @@ func impaired(out []message.NodeID, lasting []Done, all []message.NodeID) int {
 
 // checkProgress finds the companies that accepted no write for too long although they had a connected majority (DRILL92). The limit
 // includes a call's timeout, because every probe may be waiting for a node that has just failed.
-func (c Config) checkProgress(stalls []httpdrill.Stall, begin time.Time, majority []period) (*Progress, []history.Finding) {
+func (c Config) checkProgress(stalls []stall, begin time.Time, majority []period) (*Progress, []history.Finding) {
 	limit := c.RecoveryTimeout + c.Timeout
 	out := &Progress{LimitMS: limit.Milliseconds()}
 	var found []history.Finding
 	for _, s := range stalls {
 		for _, p := range majority {
-			from, to := max(p.from, s.From.Sub(begin)), min(p.to, s.To.Sub(begin))
+			from, to := max(p.from, s.from.Sub(begin)), min(p.to, s.to.Sub(begin))
 			if ms := (to - from).Milliseconds(); ms > out.LongestMS {
-				out.LongestMS, out.Company = ms, s.Company
+				out.LongestMS, out.Company = ms, s.company
 			}
 			if to-from > limit {
 				found = append(found, history.Finding{Check: history.Stalled, Text: fmt.Sprintf("company %s accepted no writes through any node from %.1f s to %.1f s into the drill, although a majority of its owners was connected; the limit is %v",
-					s.Company, from.Seconds(), to.Seconds(), limit)})
+					s.company, from.Seconds(), to.Seconds(), limit)})
 			}
 		}
 	}

@@ -4,8 +4,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"dmalloc/internal/lab/httpdrill"
 )
 
 // DRILL92. In each case, company 1 accepts no write from 5 s to 45 s, and the commands are one second apart, from 5 s on.
@@ -48,8 +46,8 @@ func TestStallsFailOnlyWithAConnectedMajority(t *testing.T) {
 		}
 		p.done = append(p.done, Done{At: 50 * time.Second, Until: 50 * time.Second, Command: Command{Verb: "heal"}})
 		begin := time.Unix(0, 0)
-		stall := httpdrill.Stall{Company: 1, From: begin.Add(5 * time.Second), To: begin.Add(45 * time.Second)}
-		got, found := cfg.checkProgress([]httpdrill.Stall{stall}, begin, cfg.majorityPeriods(p.spans(), 51*time.Second))
+		s := stall{company: 1, from: begin.Add(5 * time.Second), to: begin.Add(45 * time.Second)}
+		got, found := cfg.checkProgress([]stall{s}, begin, cfg.majorityPeriods(p.spans(), 51*time.Second))
 		if got.LongestMS != c.longest.Milliseconds() || (len(found) > 0) != (c.longest > 14*time.Second) {
 			t.Errorf("%q: %v, %v; want a stall of %v", c.faults, got, found, c.longest)
 		}

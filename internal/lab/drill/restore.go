@@ -31,7 +31,7 @@ func (s *snapshotWorkload) check(ctx context.Context) []history.Finding {
 	var good []message.Snapshot
 	mine := slices.DeleteFunc(slices.Clone(list), func(x message.Snapshot) bool { return x.Note != s.note })
 	for _, x := range mine { // includes those whose reply was lost
-		if s.mayBeGone(x) {
+		if s.mayBeGone(x.TakenMS) {
 			if _, _, err := s.read(ctx, x.ID); message.CodeOf(err) == message.Missing {
 				s.result.Gone++
 				continue
@@ -70,10 +70,10 @@ func (s *snapshotWorkload) check(ctx context.Context) []history.Finding {
 
 // mayBeGone reports whether a majority's worth of disks was lost after the snapshot was taken. Nodes copy missing data from each
 // other, but that takes time.
-func (s *snapshotWorkload) mayBeGone(x message.Snapshot) bool {
+func (s *snapshotWorkload) mayBeGone(takenMS int64) bool {
 	lost := 0
 	for _, at := range s.diskLosses {
-		if at.UnixMilli() >= x.TakenMS {
+		if at.UnixMilli() >= takenMS {
 			lost++
 		}
 	}
@@ -84,7 +84,7 @@ func (s *snapshotWorkload) findings() []history.Finding {
 	return history.AtMost(slices.Concat(s.found, s.counterFindings))
 }
 
-// checkSnapshot reports whether a snapshot's counters and accounts are consistent with a single instant.
+// checkSnapshot reports whether a snapshot's counters are consistent with a single instant.
 func (s *snapshotWorkload) checkSnapshot(ctx context.Context, id string) bool {
 	_, words, err := s.read(ctx, id)
 	if err != nil {
@@ -94,17 +94,6 @@ func (s *snapshotWorkload) checkSnapshot(ctx context.Context, id string) bool {
 	for i, n := range words {
 		if i > 0 && (n > words[i-1] || n+1 < words[0]) {
 			s.report(history.Torn, "snapshot %.8s is inconsistent: it contains %s, but the counters are incremented in order and never had these values at the same time", id, s.text(words))
-			return false
-		}
-	}
-	if s.bank != nil {
-		money, err := s.balances(ctx, id)
-		if err != nil {
-			s.report(history.Lost, "cannot read snapshot %.8s: %v", id, err)
-			return false
-		}
-		if wrong := history.WrongTotal(money, initialBalance); wrong != "" {
-			s.report(history.Torn, "snapshot %.8s contains %s", id, wrong)
 			return false
 		}
 	}
@@ -128,13 +117,22 @@ func (s *snapshotWorkload) read(ctx context.Context, id string) (past SnapshotRe
 	}
 }
 
-// balances reads the bank's accounts from a snapshot.
-func (s *snapshotWorkload) balances(ctx context.Context, id string) ([]uint64, error) {
-	past, _, err := s.read(ctx, id)
-	if err != nil {
-		return nil, err
+// readWorkloads adds what each acknowledged snapshot holds to the workloads' histories. It retries, as read does.
+func (s *snapshotWorkload) readWorkloads(ctx context.Context) {
+	for _, x := range s.taken {
+		for begin := time.Now(); ; wait.Sleep(ctx, pollInterval) {
+			attempt, cancel := context.WithTimeout(ctx, s.cfg.HealTimeout)
+			err := s.load.set.CheckSnapshot(attempt, s.load.heap, x.id, x.saved)
+			cancel()
+			if err == nil || message.CodeOf(err) == message.Missing && s.mayBeGone(x.began.UnixMilli()) {
+				break
+			}
+			if time.Since(begin) > s.cfg.RecoveryTimeout {
+				s.report(history.Lost, "cannot read snapshot %.8s: %v", x.id, err)
+				return
+			}
+		}
 	}
-	return wordsAt(loader(past.ReadAt), s.bank.accounts)
 }
 
 func (s *snapshotWorkload) text(words []uint64) string {

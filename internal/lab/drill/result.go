@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"dmalloc/internal/lab/history"
-	"dmalloc/internal/lab/httpdrill"
-	"dmalloc/internal/lab/keydrill"
 )
 
 const (
@@ -33,21 +31,20 @@ type Result struct {
 	Leases     int               `json:"leases"`                // leases granted
 	Absorbed   *history.Absorbed `json:"absorbed,omitempty"`    // writes cached by lease holders; nil without write-back
 	Snapshots  *Snapshots        `json:"snapshots,omitempty"`   // nil if the cluster has no snapshots
-	Bank       *BankResult       `json:"bank,omitempty"`        // nil if the cluster has no transactions
-	Documents  *DocumentResult   `json:"documents,omitempty"`   // nil if the cluster has no documents
 	Mapped     *MappedResult     `json:"mapped,omitempty"`      // nil without programs
 	Lies       *Lies             `json:"lies,omitempty"`        // nil if registers are not signed
 	Findings   []history.Finding `json:"findings,omitempty"`
 
-	Keys     *keydrill.Figures  `json:"keys,omitempty"` // nil if the cluster's format is too old
-	HTTP     *httpdrill.Figures `json:"http,omitempty"`
-	Progress *Progress          `json:"progress,omitempty"` // nil unless the HTTP clients ran
-	Command  *CommandResult     `json:"command,omitempty"`  // nil without a user's program
+	Keys     *KeyFigures    `json:"keys,omitempty"` // nil if the cluster's format is too old
+	HTTP     *HTTPFigures   `json:"http,omitempty"`
+	Progress *Progress      `json:"progress,omitempty"` // nil unless the HTTP clients ran
+	Command  *CommandResult `json:"command,omitempty"`  // nil without a user's program
 
-	History history.History `json:"-"`
-	Done    []Done          `json:"-"` // the commands that were run
-	Steps   []Step          `json:"-"` // the same as a script
-	heading []string
+	History   history.History `json:"-"`
+	Done      []Done          `json:"-"` // the commands that were run
+	Steps     []Step          `json:"-"` // the same as a script
+	Workloads string          `json:"-"` // what package workload did, for people
+	heading   []string
 }
 
 // OK reports whether the drill passed.
@@ -59,7 +56,7 @@ func (r *Result) Script() string { return Script(r.Steps, r.heading...) }
 func (r *run) result(e *history.Evidence) *Result {
 	out := &Result{Verdict: Pass, Seed: r.cfg.Seed, Operations: e.Tries, Unknown: e.Unknown(), Faults: map[string]int{}, Planned: r.planned, BackMS: map[string]int64{},
 		LongestMS: e.Longest.Milliseconds(), Where: e.Where, Findings: r.found, History: e.History,
-		Keys: r.keyFigures, Progress: r.progress, Command: r.commandResult, Lies: r.lies, Done: r.player.spans(), Steps: r.player.steps}
+		Progress: r.progress, Command: r.commandResult, Lies: r.lies, Done: r.player.spans(), Steps: r.player.steps}
 	for _, d := range out.Done {
 		if k := d.kind(r.cfg.ReplaceAfter); k != "" && d.Err == nil {
 			out.Faults[string(k)]++
@@ -75,17 +72,11 @@ func (r *run) result(e *history.Evidence) *Result {
 	if r.snaps != nil {
 		out.Snapshots = &r.snaps.result
 	}
-	if r.bank != nil {
-		out.Bank = &r.bank.result
-	}
-	if r.docs != nil {
-		out.Documents = &r.docs.result
-	}
 	if r.mapped != nil {
 		out.Mapped = &r.mapped.result
 	}
-	if r.http != nil {
-		out.HTTP = &r.http.report.Figures
+	if r.load != nil {
+		out.Workloads, out.Keys, out.HTTP = r.load.summary(), r.load.keyFigures(), r.load.httpFigures()
 	}
 	if len(out.Findings) > 0 {
 		out.Verdict = Fail
@@ -153,11 +144,8 @@ func (r *Result) Story() string {
 	if r.Snapshots != nil {
 		fmt.Fprintf(&b, "  %s\n", r.Snapshots)
 	}
-	if r.Bank != nil {
-		fmt.Fprintf(&b, "  %s\n", r.Bank)
-	}
-	if r.Documents != nil {
-		fmt.Fprintf(&b, "  %s\n", r.Documents)
+	if r.Workloads != "" {
+		fmt.Fprintf(&b, "  %s\n", r.Workloads)
 	}
 	if r.Keys != nil {
 		fmt.Fprintf(&b, "  %s\n", strings.Join(r.Keys.Lines(), "\n  "))
@@ -191,9 +179,6 @@ func (r *Result) Story() string {
 	}
 	for _, f := range r.Findings {
 		fmt.Fprintf(&b, "  %s\n", f)
-	}
-	if i := slices.IndexFunc(r.Findings, func(f history.Finding) bool { return len(f.Requests) > 0 }); i >= 0 {
-		fmt.Fprintf(&b, "last HTTP requests before the first finding in %s:\n  %s\n", r.Findings[i].Key, strings.Join(r.Findings[i].Requests, "\n  "))
 	}
 	if f := r.Example(); f != nil {
 		fmt.Fprintf(&b, "shortest counterexample found (%s):\n", count(len(f.Ops), "call"))

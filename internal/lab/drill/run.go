@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"dmalloc/internal/lab/history"
-	"dmalloc/internal/lab/keydrill"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -19,22 +18,17 @@ type run struct {
 	cfg     Config
 	begin   time.Time
 	rec     *history.Recorder
-	work    *workload
+	work    *sharedWork
 	planned map[string]int // faults, by kind
 	workers []*worker
 	closers []func()
 	player  *player
 	snaps   *snapshotWorkload // nil if the cluster has no snapshots
-	bank    *bank             // nil if the cluster has no transactions
-	docs    *docWorkload      // nil if the cluster has no documents
+	load    *load             // nil if the clients lack the full API
 	mapped  *mappedWorkload   // nil without programs
 	lies    *Lies             // nil if registers are not signed
 	found   []history.Finding
 
-	keys       *keydrill.Workload // nil if the cluster's format is too old
-	keyFigures *keydrill.Figures
-
-	http          *httpClients // nil without Cluster.HTTP
 	progress      *Progress    // nil unless the HTTP clients ran
 	command       *userCommand // nil without Cluster.Command
 	commandResult *CommandResult
@@ -54,7 +48,7 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	if say == nil {
 		say = func(string) {}
 	}
-	r := &run{cluster: cluster, cfg: cfg, begin: time.Now(), planned: countFaults(steps, cfg.ReplaceAfter), work: &workload{keys: newKeyPool()}}
+	r := &run{cluster: cluster, cfg: cfg, begin: time.Now(), planned: countFaults(steps, cfg.ReplaceAfter), work: &sharedWork{keys: newKeyPool()}}
 	r.work.next.Store(cfg.Registers)
 	now := func() time.Duration { return time.Since(r.begin) }
 	r.rec = history.NewRecorder(now, cfg.MaxCalls)
@@ -68,18 +62,18 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	defer r.closeClients()
 	evidence, err := r.prepare(ctx, steps)
 	if err != nil {
-		if r.keys != nil {
-			r.keys.Abandon(ctx)
-		}
+		_ = r.load.remove(ctx) // the caller reports why the run failed to start
 		r.snaps.abandon(ctx)
-		r.bank.abandon(ctx)
-		r.docs.abandon(ctx)
 		r.mapped.close(ctx)
 		return nil, err
 	}
 	watch, known := r.monitorLosses(ctx), r.liars(ctx)
 	r.injectFaults(ctx, steps, say)
+	if r.snaps != nil {
+		r.snaps.diskLosses = r.diskLosses()
+	}
 	r.found = append(r.found, r.mapped.finishLocks(ctx)...)
+	r.finishLoad(ctx, say)
 	r.runFinalCheck(ctx, evidence, say)
 	evidence.Losses = watch(ctx)
 	evidence.History = r.rec.History()
@@ -88,31 +82,11 @@ func Run(ctx context.Context, cluster Cluster, cfg Config, say func(string)) (*R
 	r.found = append(r.found, r.player.findings()...)
 	r.found = append(r.found, slowRecoveries(&evidence.History, r.cfg.RecoveryTimeout)...)
 	r.found = append(r.found, history.Check(*evidence, cfg.CheckTimeout)...)
-	r.checkHTTP()
-	r.checkKeys(ctx)
 	r.checkLiars(ctx, known)
-	if r.bank != nil {
-		r.found = append(r.found, r.bank.check(ctx)...)
-	}
-	if r.docs != nil {
-		r.found = append(r.found, r.docs.check(ctx)...)
-	}
 	if r.snaps != nil {
 		say("checking the snapshots")
 		r.snaps.keepHeap = evidence.Shared
-		for _, d := range r.player.spans() {
-			switch d.kind(cfg.ReplaceAfter) {
-			case Wipe, Corrupt, Replace, Leave:
-				r.snaps.diskLosses = append(r.snaps.diskLosses, r.begin.Add(d.Until))
-			}
-		}
 		r.found = append(r.found, r.snaps.check(ctx)...)
-	}
-	if r.bank != nil {
-		r.found = append(r.found, r.bank.close(ctx)...)
-	}
-	if r.docs != nil {
-		r.found = append(r.found, r.docs.close(ctx)...)
 	}
 	r.found = append(r.found, r.mapped.close(ctx)...)
 	return r.result(evidence), nil
@@ -164,22 +138,6 @@ func (r *run) prepare(ctx context.Context, steps []Step) (*history.Evidence, err
 			return nil, fmt.Errorf("cannot start the drill: snapshot workload: %w", err)
 		}
 	}
-	if r.cluster.Bank != nil {
-		if err := r.newBank(ctx); err != nil {
-			return nil, fmt.Errorf("cannot start the drill: transaction workload: %w", err)
-		}
-		if r.snaps != nil {
-			r.snaps.bank = r.bank
-		}
-	}
-	if r.cluster.Documents != nil {
-		if err := r.newDocWorkload(ctx); err != nil {
-			return nil, fmt.Errorf("cannot start the drill: document workload: %w", err)
-		}
-	}
-	if err := r.newKeys(ctx); err != nil {
-		return nil, fmt.Errorf("cannot start the drill: key workload: %w", err)
-	}
 	if r.cfg.Mapped > 0 {
 		if err := r.newMappedWorkload(ctx, steps); err != nil {
 			return nil, fmt.Errorf("cannot start the drill: shared-memory workload: %w", err)
@@ -202,22 +160,17 @@ func (r *run) prepare(ctx context.Context, steps []Step) (*history.Evidence, err
 	return e, r.startUsers(ctx)
 }
 
-// startUsers prepares the HTTP clients and starts the user's program.
+// startUsers starts the workloads and the user's program.
 func (r *run) startUsers(ctx context.Context) error {
-	if r.cluster.HTTP != nil {
-		if err := r.newHTTP(ctx); err != nil {
-			r.freeKeys(ctx)
-			return fmt.Errorf("cannot start the drill: HTTP workload: %w", err)
-		}
+	if err := r.startLoad(ctx); err != nil {
+		r.freeKeys(ctx)
+		return fmt.Errorf("cannot start the drill: %w", err)
 	}
 	if r.cluster.Command == nil {
 		return nil
 	}
 	p, err := r.cluster.Command(ctx)
 	if err != nil {
-		if r.http.active() {
-			r.http.workload.Abandon()
-		}
 		r.freeKeys(ctx)
 		return fmt.Errorf("cannot start the drill: %w", err)
 	}
@@ -278,31 +231,17 @@ func (r *run) injectFaults(ctx context.Context, steps []Step, say func(string)) 
 		})
 	}
 	if r.snaps != nil {
+		r.snaps.load = r.load
 		wg.Go(func() { r.snaps.count(ctx, stop) })
 		wg.Go(func() { r.snaps.take(ctx, stop) })
-	}
-	if r.bank != nil {
-		wg.Go(func() { r.bank.audit(ctx, stop) })
-		for _, t := range r.bank.tellers {
-			wg.Go(func() { t.work(ctx, stop, r.cfg) })
-		}
-	}
-	if r.docs != nil {
-		r.docs.watch(ctx)
-		for _, x := range r.docs.editors {
-			wg.Go(func() { x.work(ctx, stop, r.docs) })
-		}
 	}
 	if r.mapped != nil {
 		for _, w := range r.mapped.users {
 			wg.Go(func() { r.mapped.work(ctx, stop, w) })
 		}
 	}
-	if r.keys != nil {
-		wg.Go(func() { r.keys.Run(stop) })
-	}
-	if r.http.active() {
-		wg.Go(func() { r.http.report = r.http.workload.Run(stop) })
+	if r.load != nil {
+		wg.Go(func() { r.load.run(ctx, stop) })
 	}
 	limit := r.cfg.Length + 2*faultMargin // commands take time too, which must not lengthen the run
 	if r.cfg.Script != nil {
@@ -331,8 +270,8 @@ func (r *run) injectFaults(ctx context.Context, steps []Step, say func(string)) 
 	if err := awaitHealthy(whole, r.cluster.View, r.healthyPolls()); err != nil {
 		r.found = append(r.found, history.Finding{Check: history.Stuck, Text: fmt.Sprintf("the cluster was still unhealthy %v after healing: %v", r.cfg.HealTimeout, err)})
 	}
-	if r.http.active() {
-		r.http.workload.Healed()
+	if r.load != nil {
+		close(r.load.healed)
 	}
 	if play.Err() == nil {
 		if missing := awaitRecovery(ctx, r.rec, r.cfg.RecoveryTimeout); missing != "" {
@@ -349,12 +288,40 @@ func (r *run) injectFaults(ctx context.Context, steps []Step, say func(string)) 
 	wg.Wait()
 }
 
+// diskLosses returns the times at which nodes lost their files.
+func (r *run) diskLosses() (all []time.Time) {
+	for _, d := range r.player.spans() {
+		switch d.kind(r.cfg.ReplaceAfter) {
+		case Wipe, Corrupt, Replace, Leave:
+			all = append(all, r.begin.Add(d.Until))
+		}
+	}
+	return all
+}
+
+// finishLoad checks the workloads, and the progress that the probes saw.
+func (r *run) finishLoad(ctx context.Context, say func(string)) {
+	if r.load == nil {
+		return
+	}
+	say("checking the workloads")
+	if r.snaps != nil {
+		r.snaps.readWorkloads(context.WithoutCancel(ctx))
+	}
+	r.found = append(r.found, r.load.finish(ctx)...)
+	if r.load.probes != nil {
+		var stalled []history.Finding
+		r.progress, stalled = r.cfg.checkProgress(r.load.stalls, r.begin, r.cfg.majorityPeriods(r.player.spans(), time.Duration(r.rec.Healed())))
+		r.found = append(r.found, stalled...)
+	}
+}
+
 // runFinalCheck reads everything once more and frees it.
 func (r *run) runFinalCheck(ctx context.Context, evidence *history.Evidence, say func(string)) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cfg.HealTimeout)
 	defer cancel()
 	say("reading all data through every node")
-	e := &finalCheck{cluster: r.cluster, cfg: r.cfg, rec: r.rec, nodes: r.player.state.nodes, targets: r.work.keys.all(), evidence: evidence}
+	e := &finalCheck{cluster: r.cluster, cfg: r.cfg, rec: r.rec, load: r.load, nodes: r.player.state.nodes, targets: r.work.keys.all(), evidence: evidence}
 	for _, w := range r.workers {
 		e.targets = append(e.targets, w.private...)
 		if !evidence.Shared { // the user's program may have been given the same address and size since

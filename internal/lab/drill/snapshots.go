@@ -12,6 +12,7 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/history"
+	"dmalloc/internal/lab/workload"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -88,9 +89,9 @@ func (s *Snapshots) String() string {
 }
 
 const (
-	maxSpreadCompanies = 3                // companies that counters and accounts are spread over
+	maxSpreadCompanies = 3                // companies that counters are spread over
 	spreadBlockSize    = 1 << 20          // large, so that the next allocation goes to another company
-	backgroundSlowdown = 4                // side workloads call this much less often than the main clients
+	backgroundSlowdown = 4                // the counters advance this much less often than the main clients call
 	snapshotTimeout    = 20 * time.Second // for one snapshot
 )
 
@@ -102,7 +103,7 @@ type snapshotWorkload struct {
 	cfg   Config
 	note  string // identifies this run's snapshots
 	words []message.Addr
-	bank  *bank // its total is checked in each snapshot too; may be nil
+	load  *load // its data is checked in each snapshot too; may be nil
 
 	keepHeap bool // restore no snapshot: the heap holds the data of the user's program
 
@@ -118,6 +119,8 @@ type snapshotWorkload struct {
 type ackedSnapshot struct {
 	id        string
 	low, high uint64
+	began     time.Time
+	saved     *workload.Saved // nil without workloads
 }
 
 // newSnapshotWorkload allocates the counters. It runs before the clients start.
@@ -252,7 +255,12 @@ func (s *snapshotWorkload) take(ctx context.Context, stop <-chan struct{}) {
 func (s *snapshotWorkload) snap(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 	defer cancel()
-	x := ackedSnapshot{low: s.acked.Load()}
+	x := ackedSnapshot{low: s.acked.Load(), began: time.Now()}
+	if s.load != nil {
+		var end func()
+		x.saved, end = s.load.set.Snapshot()
+		defer end()
+	}
 	is, err := s.store.Snap(ctx, s.note)
 	switch message.CodeOf(err) {
 	case message.Done:
@@ -274,26 +282,13 @@ func (s *snapshotWorkload) report(check, format string, args ...any) {
 
 // wordsOf reads the counters with read, from the heap or from a snapshot.
 func (s *snapshotWorkload) wordsOf(read func(p []byte, a message.Addr) error) ([]uint64, error) {
-	return wordsAt(loader(read), s.words)
-}
-
-// loader turns a function that reads bytes into one that reads a word.
-func loader(read func(p []byte, a message.Addr) error) func(a message.Addr) (uint64, error) {
-	return func(a message.Addr) (uint64, error) {
+	all := make([]uint64, len(s.words))
+	for i, a := range s.words {
 		var b [8]byte
-		err := read(b[:], a)
-		return binary.LittleEndian.Uint64(b[:]), err
-	}
-}
-
-func wordsAt(load func(a message.Addr) (uint64, error), at []message.Addr) ([]uint64, error) {
-	all := make([]uint64, len(at))
-	for i, a := range at {
-		n, err := load(a)
-		if err != nil {
+		if err := read(b[:], a); err != nil {
 			return nil, fmt.Errorf("read the word at %s: %w", a, err)
 		}
-		all[i] = n
+		all[i] = binary.LittleEndian.Uint64(b[:])
 	}
 	return all, nil
 }

@@ -150,7 +150,7 @@ func TestCheckSnapshotCounters(t *testing.T) {
 		{[3]uint64{7, 8, 7}, false}, {[3]uint64{7, 7, 8}, false}, {[3]uint64{8, 7, 8}, false}, {[3]uint64{8, 8, 6}, false}, {[3]uint64{9, 7, 7}, false},
 		{[3]uint64{6, 6, 6}, false}, {[3]uint64{9, 9, 9}, false}} {
 		past := fakeSnapshotReader{}
-		s := &snapshotWorkload{store: &fakeSnapshots{kept: map[string]fakeSnapshotReader{"7": past}}, taken: []ackedSnapshot{{"7", 7, 8}}}
+		s := &snapshotWorkload{store: &fakeSnapshots{kept: map[string]fakeSnapshotReader{"7": past}}, taken: []ackedSnapshot{{id: "7", low: 7, high: 8}}}
 		for i, n := range c.words {
 			a := message.CompanyID(i + 1).Base()
 			s.words, past[a] = append(s.words, a), binary.LittleEndian.AppendUint64(nil, n)
@@ -166,7 +166,7 @@ func TestSnapshotMayBeLostWithMajorityOfDisks(t *testing.T) {
 	at := time.UnixMilli(1000)
 	s := &snapshotWorkload{cfg: Config{Replicas: 3}, diskLosses: []time.Time{at, at.Add(time.Second), at.Add(2 * time.Second)}}
 	for ms, want := range map[int64]bool{500: true, 1500: true, 2500: false, 3500: false} {
-		if got := s.mayBeGone(message.Snapshot{TakenMS: ms}); got != want {
+		if got := s.mayBeGone(ms); got != want {
 			t.Errorf("taken at %d ms: %v", ms, got)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 // worker is one of the run's main clients. It makes one call at a time until it is stopped.
 type worker struct {
 	caller
-	work    *workload
+	work    *sharedWork
 	rng     *rand.Rand
 	private []*target // allocations that only this client writes, and has not freed yet
 	held    heldLease
@@ -33,8 +33,8 @@ type worker struct {
 	maybeFreed []message.Allocation
 }
 
-// workload is what the clients of a run share.
-type workload struct {
+// sharedWork is what the clients of a run share.
+type sharedWork struct {
 	keys    *keyPool
 	numbers atomic.Uint64                    // numbers the cells, and varies their allocation sizes
 	next    atomic.Uint64                    // the next unused register
@@ -49,7 +49,7 @@ const (
 )
 
 // size returns the next cell number and a nearly unique allocation size, by which the allocation can be recognized in the table.
-func (w *workload) size(minSize uint64) (number, size uint64) {
+func (w *sharedWork) size(minSize uint64) (number, size uint64) {
 	number = w.numbers.Add(1)
 	size = minSize + number%sizePeriod
 	if number%4 == 0 {

@@ -1,0 +1,68 @@
+package drill
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"slices"
+	"sync"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+// maxBlockRequests is how many mallocs or frees a blockSet has in progress. During faults, each may wait for a leader.
+const maxBlockRequests = 16
+
+// blockSet holds the allocations of the probes or the filler. It retries each request under one idempotency key until it is
+// answered, so it neither leaks a block nor frees an address that someone else has been given since. One goroutine uses it.
+type blockSet struct {
+	heap    *client.Heap
+	timeout time.Duration // of one attempt
+	held    []message.Addr
+}
+
+// take allocates a block of each size for which there is space. The key of a malloc decides which company gets it.
+func (b *blockSet) take(ctx context.Context, sizes []uint64) error {
+	got := make([]message.Addr, len(sizes))
+	err := b.each(ctx, len(sizes), func(ctx context.Context, h *client.Heap, i int) error {
+		a, err := h.Malloc(ctx, sizes[i])
+		if err == nil {
+			got[i] = a.Address
+		} else if message.CodeOf(err) == message.OutOfMemory {
+			return nil
+		}
+		return err
+	})
+	b.held = append(b.held, slices.DeleteFunc(got, func(a message.Addr) bool { return a == 0 })...)
+	return err
+}
+
+// release frees all blocks.
+func (b *blockSet) release(ctx context.Context) error {
+	held := b.held
+	b.held = nil
+	return b.each(ctx, len(held), func(ctx context.Context, h *client.Heap, i int) error { return h.Free(ctx, held[i]) })
+}
+
+// each sends n requests, and retries each until it succeeds or ctx ends.
+func (b *blockSet) each(ctx context.Context, n int, request func(ctx context.Context, h *client.Heap, i int) error) error {
+	var wg sync.WaitGroup
+	errs, turns := make([]error, n), make(chan struct{}, maxBlockRequests)
+	for i := range n {
+		turns <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-turns }()
+			key := message.ClientID([]byte(rand.Text()))
+			for again := true; again; again = errs[i] != nil && wait.Sleep(ctx, pollInterval) {
+				attempt, cancel := context.WithTimeout(ctx, b.timeout)
+				errs[i] = request(attempt, b.heap.Idempotent(key), i)
+				cancel()
+			}
+		})
+	}
+	wg.Wait()
+	return cmp.Or(errs...)
+}

@@ -1,0 +1,41 @@
+package drill
+
+import (
+	"context"
+	"time"
+)
+
+const (
+	// clockTolerance covers hosts whose clocks differ without a fault.
+	clockTolerance = 100 * time.Millisecond
+	// skewLinger is how long a node on a busy machine may take to learn that a fault has ended.
+	skewLinger = 2 * time.Second
+)
+
+// standingSkew returns how far clocks may differ throughout a drill, given the faults that were active before it. One node may set
+// a deadline and another judge it, so all offsets add up, whatever their signs.
+func standingSkew(active []string) time.Duration {
+	sum := clockTolerance
+	for _, line := range active {
+		if c, err := ParseCommand(line); err == nil && c.Kind() == Clock {
+			sum += c.Amount.Abs()
+		}
+	}
+	return sum
+}
+
+// skewAnnouncer tells the workloads about the clock faults of the script (DRILL94).
+type skewAnnouncer struct {
+	Faults
+	maySkew func(by time.Duration) (end func())
+}
+
+// Do also announces a command that fails, because it may have taken effect. A fault without --for counts until the drill ends.
+func (s skewAnnouncer) Do(ctx context.Context, line string) error {
+	if c, err := ParseCommand(line); err == nil && c.Kind() == Clock {
+		if end := s.maySkew(c.Amount.Abs()); c.For > 0 {
+			defer time.AfterFunc(c.For+skewLinger, end)
+		}
+	}
+	return s.Faults.Do(ctx, line)
+}

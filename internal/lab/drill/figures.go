@@ -1,0 +1,176 @@
+package drill
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	"dmalloc/internal/lab/workload"
+	"dmalloc/message"
+)
+
+// KeyFigures say what the workloads did with locks and tables. They count only requests that were answered.
+type KeyFigures struct {
+	Locks      int `json:"locks"`      // acquisitions
+	Increments int `json:"increments"` // writes under a lock, of ever larger numbers
+	Renewals   int `json:"renewals"`
+	Frozen     int `json:"frozen"` // holders that waited past their deadline
+	Fenced     int `json:"fenced"` // requests that were refused because the lock was lost
+
+	Expiring  int `json:"expiring"`  // puts with a short TTL
+	Expired   int `json:"expired"`   // of them, found gone by a read or a condition
+	Rewritten int `json:"rewritten"` // of them, replaced at about their deadline
+
+	Transactions int `json:"transactions"` // that changed several keys
+	Listings     int `json:"listings"`
+	Counts       int `json:"counts"`
+	Exports      int `json:"exports"`
+	Imports      int `json:"imports"`
+
+	Events  int `json:"events"`  // that the watchers received
+	Resumes int `json:"resumes"` // of a watch, at a random node
+
+	Moves int `json:"moves"` // of slots
+	Slots int `json:"slots"` // in those moves
+}
+
+// Lines describes the figures for people.
+func (f *KeyFigures) Lines() []string {
+	return []string{
+		fmt.Sprintf("locks: %d acquired, %d renewed, %d writes under them; %d holders frozen past their deadline, %d requests fenced", f.Locks, f.Renewals, f.Increments, f.Frozen, f.Fenced),
+		fmt.Sprintf("expiry: %d keys with a short TTL, %d seen to expire, %d rewritten at their deadline", f.Expiring, f.Expired, f.Rewritten),
+		fmt.Sprintf("tables: %d transactions, %d listings, %d counts, %d exports, %d imports", f.Transactions, f.Listings, f.Counts, f.Exports, f.Imports),
+		fmt.Sprintf("key watches: %d events, %d resumptions; slots: %d moved in %d moves", f.Events, f.Resumes, f.Slots, f.Moves),
+	}
+}
+
+// HTTPFigures say what the workloads did over HTTP.
+type HTTPFigures struct {
+	Skipped     string         `json:"skipped,omitempty"` // why HTTP was not used
+	Requests    int            `json:"requests"`          // attempts, without the probes
+	Unanswered  int            `json:"unanswered"`        // attempts that failed, timed out or were abandoned
+	Changes     int            `json:"changes"`           // distinct keyed requests
+	OutOfMemory int            `json:"out_of_memory"`     // changes that were refused for lack of space
+	Repeats     Repeats        `json:"repeats"`
+	Listings    int            `json:"listings"` // of tables, during and after transactions
+	Watches     int            `json:"watches"`  // connections to a table's event stream that reached its current state
+	Filled      int            `json:"filled"`   // how often the filler took all the free space that it found
+	Probes      int            `json:"probes"`   // that succeeded
+	Rounds      map[string]int `json:"rounds"`   // answered requests that are typical of each feature
+	Routes      map[string]int `json:"routes"`   // answered requests, by route, without GET
+}
+
+// Repeats counts the answers to keyed requests that had been answered before.
+type Repeats struct {
+	Concurrent int   `json:"concurrent"` // sent at the same time as the first
+	Soon       int   `json:"soon"`       // within a second of the first answer
+	Later      int   `json:"later"`      // after that
+	OtherNode  int   `json:"other_node"` // of all these, answered by another node than the first
+	OldestMS   int64 `json:"oldest_ms"`  // the longest time between a request and its repeat
+}
+
+// Lines describes the figures for people.
+func (f *HTTPFigures) Lines() []string {
+	if f.Skipped != "" {
+		return []string{"HTTP was not tested and progress was not checked: " + f.Skipped}
+	}
+	r := f.Repeats
+	lines := []string{
+		fmt.Sprintf("HTTP: %d requests, %d of them unanswered; %d changes with idempotency keys; %d routes; %d table listings; %d table watches", f.Requests, f.Unanswered, f.Changes, len(f.Routes), f.Listings, f.Watches),
+		fmt.Sprintf("retries: %d concurrent, %d immediate, %d delayed (by up to %v); %d of them on another node", r.Concurrent, r.Soon, r.Later,
+			(time.Duration(r.OldestMS) * time.Millisecond).Round(100*time.Millisecond), r.OtherNode),
+	}
+	if f.Filled > 0 || f.OutOfMemory > 0 {
+		lines = append(lines, fmt.Sprintf("full heap: filled %d times; %d HTTP changes were rejected for lack of space", f.Filled, f.OutOfMemory))
+	}
+	return lines
+}
+
+// tally adds up entries of workload.Result.Tally over all workloads.
+func (l *load) tally(names ...string) (n int) {
+	for _, x := range l.report {
+		for _, name := range names {
+			n += x.Tally[name]
+		}
+	}
+	return n
+}
+
+// counts returns what a workload did, or all of them for "".
+func (l *load) counts(name string) (sum workload.Counts) {
+	for _, x := range l.report {
+		if name == "" || name == x.Name {
+			sum.Add(x.Counts)
+		}
+	}
+	return sum
+}
+
+func (l *load) summary() string {
+	all := l.counts("")
+	return fmt.Sprintf("%s: %d requests answered, %d changes, %d events watched", count(len(l.report), "workload"), all.Go+all.HTTP, all.Changes, all.Events)
+}
+
+// keyFigures returns nil if the cluster's format has neither locks nor expiring keys.
+func (l *load) keyFigures() *KeyFigures {
+	if l.cfg.Format < message.ExpiryFormat {
+		return nil
+	}
+	return &KeyFigures{
+		Locks: l.tally("acquire"), Increments: l.tally("write under a lock"), Renewals: l.tally("renew"),
+		Frozen: l.tally("frozen"), Fenced: l.tally("frozen", "renew: fenced", "release: fenced"),
+		Expiring: l.tally("put with a TTL"), Expired: l.tally("expired"), Rewritten: l.tally("rewritten"),
+		Transactions: l.tally("write rows in a transaction"), Listings: l.tally("listing", "scan"),
+		Counts: l.tally("count", "count: taken"), Exports: l.tally("export"), Imports: l.tally("import"),
+		Events: l.counts("key watches").Events, Resumes: l.tally("resumes"), Moves: l.moves, Slots: l.movedSlots}
+}
+
+func (l *load) httpFigures() *HTTPFigures {
+	if l.noHTTP != nil {
+		return &HTTPFigures{Skipped: l.noHTTP.Error(), Filled: l.filler.filled}
+	}
+	f := l.traffic.figures
+	f.Watches, f.Filled, f.Probes = l.tally("watches"), l.filler.filled, int(l.probes.succeeded.Load())
+	f.Rounds = map[string]int{"listing": f.Listings, "watching": f.Watches, "expiry": l.counts("expiry").HTTP, "durability": l.counts("values").HTTP}
+	for name, route := range typicalRoutes() {
+		f.Rounds[name] = f.Routes[route]
+	}
+	maps.DeleteFunc(f.Rounds, func(_ string, n int) bool { return n == 0 })
+	return &f
+}
+
+// typicalRoutes gives keys of HTTPFigures.Rounds, which are released, the route that each counts.
+func typicalRoutes() map[string]string {
+	return map[string]string{
+		"memory":         "PUT /v1/memory/{addr}",
+		"memory batches": "POST /v1/batch/write",
+		"name conflict":  "PUT /v1/allocations/{addr}",
+		"name lifetime":  "DELETE /v1/allocations/{addr}",
+		"renaming":       "PUT /v1/names/{name}",
+		"transfers":      "POST /v1/transactions",
+		"table":          "PUT /v1/tables/{name}",
+		"table batches":  "POST /v1/batch/put",
+		"counter":        "PUT /v1/tables/{name}/{key}",
+		"increments":     "POST /v1/tables/{name}/{key}/increment",
+		"content":        "POST /v1/tables/{name}",
+		"import":         "POST /v1/import/{name}",
+		"documents":      "PUT /v1/documents/{ns}/{id}",
+		"busy document":  "PATCH /v1/documents/{ns}/{id}",
+		"locks":          "POST /v1/locks/{lock}",
+		"leases":         "POST /v1/leases",
+		"registers":      "POST /write",
+		"jobs":           "POST /v1/jobs",
+		"snapshots":      "POST /v1/snapshots",
+	}
+}
+
+// httpLines returns the lines of a workload's finding that describe an HTTP request and its reply.
+func httpLines(text string) (all []string) {
+	for line := range strings.Lines(text) {
+		if strings.Contains(line, "HTTP") || strings.Contains(line, " /v1/") {
+			all = append(all, strings.TrimSpace(line))
+		}
+	}
+	return all
+}

@@ -1,0 +1,123 @@
+package drill
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dmalloc/internal/sys/wait"
+	"dmalloc/message"
+)
+
+const (
+	probesPerSecond  = 60 // of all probes together, at most
+	minProbeInterval = 200 * time.Millisecond
+	refreshEvery     = 2 * time.Second // of the nodes' addresses
+	// minStall is the shortest stall that is recorded, which bounds their number to two per company and second.
+	minStall = 500 * time.Millisecond
+)
+
+// stall is a period in which probes wrote to a company through every node, and none succeeded.
+type stall struct {
+	company  message.CompanyID
+	from, to time.Time
+}
+
+// probeTarget is a word in one company.
+type probeTarget struct {
+	company message.CompanyID
+	word    message.Addr
+
+	mu      sync.Mutex // guards what follows
+	waiting time.Time  // when the first probe after the last success began; zero if none has
+	stalls  []stall
+}
+
+func (t *probeTarget) begin(now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.waiting.IsZero() {
+		t.waiting = now
+	}
+}
+
+// end closes the current period without a success.
+func (t *probeTarget) end(now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.waiting.IsZero() && now.Sub(t.waiting) >= minStall {
+		t.stalls = append(t.stalls, stall{t.company, t.waiting, now})
+	}
+	t.waiting = time.Time{}
+}
+
+// probes write to every company through every node, so both sides of any cut have clients (DRILL92).
+type probes struct {
+	api       *httpAPI
+	blocks    blockSet
+	targets   []*probeTarget
+	succeeded atomic.Int64
+}
+
+// place allocates words until it has one in each company that has space.
+func (p *probes) place(ctx context.Context, companies int) error {
+	for pass := 0; pass < 16 && len(p.targets) < companies; pass++ {
+		if err := p.blocks.take(ctx, slices.Repeat([]uint64{8}, companies)); err != nil {
+			return err
+		}
+		for _, a := range p.blocks.held {
+			company, _ := a.Company()
+			if !slices.ContainsFunc(p.targets, func(t *probeTarget) bool { return t.company == company }) {
+				p.targets = append(p.targets, &probeTarget{company: company, word: a})
+			}
+		}
+	}
+	return nil
+}
+
+// probe writes to one company through one node until ctx ends or the node leaves. The write swaps 0 for 0: it needs a majority,
+// but does no harm if it arrives after the block was freed.
+func (p *probes) probe(ctx context.Context, id message.NodeID, t *probeTarget) {
+	for ctx.Err() == nil {
+		nodes := *p.api.nodes.Load()
+		at := slices.IndexFunc(nodes, func(n HTTPNode) bool { return n.ID == id })
+		if at < 0 {
+			return
+		}
+		t.begin(time.Now())
+		if p.api.send(ctx, http.MethodPost, nodes[at].URL+"/v1/memory/"+t.word.String()+"/cas", `{"old":0,"new":0}`) == nil {
+			t.end(time.Now())
+			p.succeeded.Add(1)
+		}
+		wait.Sleep(ctx, max(minProbeInterval, time.Duration(len(nodes)*len(p.targets))*time.Second/probesPerSecond))
+	}
+}
+
+// run keeps the nodes' addresses current, and probes through each node, until stop is closed.
+func (p *probes) run(ctx context.Context, stop <-chan struct{}) (all []stall) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	started := map[message.NodeID]bool{}
+	for more := true; more; {
+		for _, n := range *p.api.nodes.Load() {
+			if !started[n.ID] {
+				started[n.ID] = true
+				for _, t := range p.targets {
+					wg.Go(func() { p.probe(ctx, n.ID, t) })
+				}
+			}
+		}
+		more = sleepUnlessStopped(ctx, stop, refreshEvery)
+		_ = p.api.refresh(ctx) // a fault may prevent it
+	}
+	cancel()
+	wg.Wait()
+	for _, t := range p.targets {
+		t.end(time.Now())
+		all = append(all, t.stalls...)
+	}
+	return all
+}

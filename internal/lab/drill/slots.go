@@ -1,0 +1,48 @@
+package drill
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"dmalloc/message"
+)
+
+const moveEvery = 300 * time.Millisecond
+
+// moveSlots moves slots of the workloads' tables and namespaces until stop is closed.
+func (l *load) moveSlots(ctx context.Context, stop <-chan struct{}) {
+	rng := rand.New(rand.NewPCG(l.cfg.Seed, 0x6e75))
+	for more := true; more; more = sleepUnlessStopped(ctx, stop, moveEvery) {
+		if n := l.moveSomeSlots(ctx, rng); n > 0 {
+			l.moves++
+			l.movedSlots += n
+		}
+	}
+}
+
+// moveSomeSlots moves about half of the slots that one company has of a table to another company. It returns how many it moved,
+// which is 0 if a fault prevented that or the table was dropped meanwhile. The nodes finish an interrupted move.
+func (l *load) moveSomeSlots(ctx context.Context, rng *rand.Rand) int {
+	ctx, cancel := context.WithTimeout(ctx, l.cfg.Timeout)
+	defer cancel()
+	d, err := l.heap.Directory(ctx)
+	if err != nil {
+		return 0
+	}
+	own := slices.DeleteFunc(slices.Clone(d.Tables), func(t message.Table) bool { return !strings.HasPrefix(t.Name, l.prefix) })
+	if len(own) == 0 {
+		return 0
+	}
+	t := &own[rng.IntN(len(own))]
+	first := rng.IntN(t.SlotCount())
+	from := t.SlotOwner(first)
+	slots := slices.DeleteFunc(t.SlotsOf(from), func(s int) bool { return s != first && rng.IntN(2) == 0 })
+	to := message.CompanyID(1 + (int(from)+rng.IntN(l.cfg.Companies-1))%l.cfg.Companies)
+	if l.heap.MoveSlots(ctx, t.Name, slots, to) != nil {
+		return 0
+	}
+	return len(slots)
+}

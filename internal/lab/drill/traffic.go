@@ -1,0 +1,93 @@
+package drill
+
+import (
+	"maps"
+	"net/http"
+	"path"
+	"sync"
+	"time"
+)
+
+const (
+	// soon separates immediate repeats from delayed ones.
+	soon = time.Second
+	// longestDelay of a repeat is well within the time for which the cluster remembers a key, so that an outage may postpone it.
+	longestDelay = 5 * time.Minute
+)
+
+// traffic is an http.RoundTripper that counts the requests of the workloads.
+type traffic struct {
+	next   http.RoundTripper
+	routes *http.ServeMux
+
+	mu      sync.Mutex // guards what follows
+	figures HTTPFigures
+	answers map[string]firstAnswer // by keyed request, until it is too old to be repeated
+	pruned  time.Time
+}
+
+type firstAnswer struct {
+	host string
+	at   time.Time
+}
+
+func newTraffic(next http.RoundTripper, routes []string) *traffic {
+	t := &traffic{next: next, routes: http.NewServeMux(), figures: HTTPFigures{Routes: map[string]int{}}, answers: map[string]firstAnswer{}}
+	for _, route := range routes {
+		t.routes.Handle(route, http.NotFoundHandler())
+	}
+	return t
+}
+
+func (t *traffic) RoundTrip(q *http.Request) (*http.Response, error) {
+	sent := time.Now()
+	a, err := t.next.RoundTrip(q)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.figures.Requests++
+	if err != nil || a.StatusCode == http.StatusServiceUnavailable || a.StatusCode == http.StatusGatewayTimeout {
+		t.figures.Unanswered++
+		return a, err
+	}
+	if _, route := t.routes.Handler(q); route != "" {
+		t.figures.Routes[route]++
+	}
+	if q.Method == http.MethodGet && path.Dir(q.URL.Path) == "/v1/tables" && q.URL.Query().Has("values") {
+		t.figures.Listings++
+	}
+	if a.StatusCode == http.StatusInsufficientStorage {
+		t.figures.OutOfMemory++
+	}
+	if key := q.Header.Get("Idempotency-Key"); key != "" {
+		t.countKeyed(key+q.Method+q.URL.Path, q.URL.Host, sent)
+	}
+	return a, nil
+}
+
+// countKeyed counts an answer as a change if it is the first to its request, and otherwise as a repeat.
+func (t *traffic) countKeyed(request, host string, sent time.Time) {
+	now := time.Now()
+	if now.Sub(t.pruned) > longestDelay {
+		maps.DeleteFunc(t.answers, func(_ string, a firstAnswer) bool { return now.Sub(a.at) > 2*longestDelay })
+		t.pruned = now
+	}
+	first, repeated := t.answers[request]
+	if !repeated {
+		t.answers[request] = firstAnswer{host, now}
+		t.figures.Changes++
+		return
+	}
+	r, delay := &t.figures.Repeats, sent.Sub(first.at)
+	switch {
+	case delay < 0:
+		r.Concurrent++
+	case delay < soon:
+		r.Soon++
+	default:
+		r.Later++
+	}
+	if host != first.host {
+		r.OtherNode++
+	}
+	r.OldestMS = max(r.OldestMS, delay.Milliseconds())
+}

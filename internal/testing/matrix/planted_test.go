@@ -1,0 +1,87 @@
+//go:build planted
+
+package matrix_test
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"dmalloc/client"
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/registers"
+	"dmalloc/internal/lab/history"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/registers/quorum/disk"
+	"dmalloc/internal/testing/matrix"
+	"dmalloc/internal/testing/planted"
+)
+
+func init() {
+	planted.Init(func(name string) bool {
+		return owner.Plant(name) || company.Plant(name) || client.Plant(name) || disk.Plant(name) || registers.Plant(name) == nil
+	})
+}
+
+// plant is a bug of the planted build, the cell of the matrix in which it shows, and the check that must report it.
+type plant struct{ bug, operation, workload, check string }
+
+func plants() []plant {
+	return []plant{
+		{"early-ack", "partition", "memory", history.NotLinear},
+		{"stale-read", "partition", "memory", history.NotLinear},
+		{"double-apply", "stall", "memory", history.NotLinear},
+		{"no-write-back", "one-way cut", "registers", history.NotLinear},
+		{"no-fence", "node add and remove", "registers", history.NotLinear},
+		{"unsynced-registers", "power failure of all nodes", "registers", history.NotLinear},
+		{"blind-expiry", "stall", "expiry", history.NotLinear},
+		{"unchecked-token", "lead", "locks", history.NotLinear},
+	}
+}
+
+// plantedSeeds bounds the search for a bug, because runs are not deterministic. A bug that shows in a quarter of the runs is missed
+// once in 30 million searches.
+const plantedSeeds = 60
+
+// The matrix finds each planted bug. A bug affects a whole process, so each subtest runs again in a process of its own.
+// TestFullMatrix shows that the same cells pass without a bug.
+func TestPlantedBugsFail(t *testing.T) {
+	for _, p := range plants() {
+		t.Run(p.bug, func(t *testing.T) {
+			if os.Getenv(planted.Variable) == p.bug {
+				p.search(t)
+				return
+			}
+			t.Parallel()
+			cmd := exec.Command(os.Args[0], "-test.v", "-test.timeout", "10m", "-test.run", t.Name()+"$")
+			cmd.Env = append(os.Environ(), planted.Variable+"="+p.bug)
+			if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()) {
+				t.Errorf("%v\n%s", err, out)
+			}
+		})
+	}
+}
+
+func (p plant) search(t *testing.T) {
+	all := matrix.Operations()
+	at := slices.IndexFunc(all, func(op matrix.Operation) bool { return op.Name == p.operation })
+	if at < 0 {
+		t.Fatalf("unknown operation %q", p.operation)
+	}
+	for seed := uint64(1); seed <= plantedSeeds; seed++ {
+		var found []history.Finding
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { // it returns when its parallel subtest has
+			t.Run("run", func(t *testing.T) {
+				found = matrix.Run(t, matrix.Config{Operation: all[at], Seed: seed, Only: []string{p.workload}}).Findings[p.workload]
+			})
+		})
+		t.Logf("seed %d: %v", seed, found)
+		if slices.ContainsFunc(found, func(f history.Finding) bool { return f.Check == p.check }) {
+			return
+		}
+	}
+	t.Errorf("%d runs of %q under %q had no finding of the kind %q", plantedSeeds, p.workload, p.operation, p.check)
+}
