@@ -42,17 +42,19 @@ func (m *moduleCache) get(digest string, read func() ([]byte, error)) ([]byte, e
 }
 
 // jobData implements job.Data with a client that prefers this node's own replicas. It caches the last register, so that a
-// job that reads a register in pieces sees one value.
+// job that asks for a register's size and then reads it in pieces sees one value.
 type jobData struct {
 	heap        *client.Heap
 	beforeWrite func(context.Context) error // returns nil once the job may write
 	touched     bool
 	cachedAt    message.JobAddress // address of the cached register
 	cached      *client.Register
+	sized       bool // the last call returned the size of the cached register
 }
 
-func (d *jobData) register(ctx context.Context, a message.JobAddress, offset uint64) (*client.Register, error) {
-	if d.cached == nil || d.cachedAt != a || offset == 0 {
+func (d *jobData) register(ctx context.Context, a message.JobAddress, fresh bool) (*client.Register, error) {
+	d.sized = false
+	if d.cached == nil || d.cachedAt != a || fresh {
 		r, err := d.heap.ReadRegister(ctx, a.Number)
 		if err != nil {
 			return nil, err
@@ -63,12 +65,13 @@ func (d *jobData) register(ctx context.Context, a message.JobAddress, offset uin
 }
 
 func (d *jobData) Size(ctx context.Context, a message.JobAddress) (uint64, error) {
-	d.touched = true
+	d.touched, d.sized = true, false
 	if !a.Heap {
-		r, err := d.register(ctx, a, 0)
+		r, err := d.register(ctx, a, true)
 		if err != nil {
 			return 0, err
 		}
+		d.sized = true
 		return uint64(len(r.Value)), nil
 	}
 	allocation, err := d.heap.Lookup(ctx, message.Addr(a.Number))
@@ -80,7 +83,7 @@ func (d *jobData) Size(ctx context.Context, a message.JobAddress) (uint64, error
 
 func (d *jobData) ReadAt(ctx context.Context, p []byte, a message.JobAddress, offset uint64) (int, error) {
 	if !a.Heap {
-		r, err := d.register(ctx, a, offset)
+		r, err := d.register(ctx, a, offset == 0 && !d.sized)
 		if err != nil {
 			return 0, err
 		}
@@ -104,7 +107,7 @@ func (d *jobData) ReadAt(ctx context.Context, p []byte, a message.JobAddress, of
 }
 
 func (d *jobData) WriteAt(ctx context.Context, p []byte, a message.JobAddress, offset uint64) error {
-	d.touched = true
+	d.touched, d.sized = true, false
 	if err := d.beforeWrite(ctx); err != nil {
 		return err
 	}
