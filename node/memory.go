@@ -17,7 +17,7 @@ func (n *Node) openSpill() (err error) {
 	if dir == "" {
 		return nil
 	}
-	n.spill, err = spill.Open(spill.Config{Dir: dir, MinFree: logReserve, Full: func(err error) {
+	n.spill, err = spill.Open(spill.Config{Dir: dir, MinFree: logReserve, MaxSize: n.cfg.MaxSpill, Full: func(err error) {
 		n.cfg.Log.Warn("the --spill disk is full; new pages will stay in memory", "dir", dir, "error", err)
 	}})
 	if err == nil && spill.InMemory(dir) {

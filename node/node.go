@@ -101,6 +101,8 @@ type Config struct {
 	// to run a cluster in virtual time.
 	Dial   func(ctx context.Context, address string) (net.Conn, error)
 	Uptime func() time.Duration
+	// MaxSpill is spill.Config.MaxSize. A test that runs many nodes in one process would run out of address space.
+	MaxSpill int
 	// DiskSpace returns the free and the total bytes of the disk that holds Dir. nil means those of the file system.
 	DiskSpace func() (free, total uint64)
 	// ReadCPU reads the times of the processors. With nil, load never puts more companies to use.

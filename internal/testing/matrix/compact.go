@@ -10,6 +10,8 @@ import (
 	"dmalloc/client/tables"
 )
 
+const sparseTable = "sparse"
+
 // whileCompacting leaves gaps between the workloads' values, which only compaction can close, and performs an operation.
 func (r *run) whileCompacting(perform func(*run)) {
 	var puts []tables.Put
@@ -21,9 +23,9 @@ func (r *run) whileCompacting(perform func(*run)) {
 		puts = append(puts, tables.Put{Key: fmt.Sprint(i%5 == 0, i), Value: fmt.Appendf(nil, `"x%0*d"`, size-1, i)})
 	}
 	r.operate("fill a table, and remove most of it", func(ctx context.Context) error {
-		_, created := r.admin.ImportTable(ctx, "sparse", strings.NewReader("key,value\na,x\n"), client.ImportOptions{Create: true})
-		_, filled := r.admin.TablePutBatch(ctx, "sparse", puts)
-		_, removed := r.admin.TableRemovePrefix(ctx, "sparse", "false")
+		_, created := r.admin.ImportTable(ctx, sparseTable, strings.NewReader("key,value\na,x\n"), client.ImportOptions{Create: true})
+		_, filled := r.admin.TablePutBatch(ctx, sparseTable, puts)
+		_, removed := r.admin.TableRemovePrefix(ctx, sparseTable, "false")
 		return errors.Join(created, filled, removed)
 	})
 	perform(r)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"time"
 
 	"dmalloc/message"
@@ -76,4 +77,23 @@ func fullHeap(r *run) {
 
 func (r *run) free(a message.Addr) {
 	r.await("free "+a.String(), func(ctx context.Context) error { return r.admin.Free(ctx, a) })
+}
+
+// emptyHeap removes everything. What the companies still count afterwards has leaked.
+func (r *run) emptyHeap() {
+	r.operate("remove the workloads' objects", r.load.Remove)
+	r.await("empty the heap", func(ctx context.Context) error {
+		err := unlessMissing(r.admin.DropTable(ctx, sparseTable))
+		left, listed := r.admin.Table(ctx, 0, 1000) // the archive, and those of abandoned requests
+		for _, a := range left {
+			err = errors.Join(err, r.admin.Free(ctx, a.Address))
+		}
+		all, asked := r.admin.Companies(ctx)
+		for _, c := range all {
+			if c.ID != 0 && (c.Allocations > 0 || c.InTables > 0) {
+				err = errors.Join(err, fmt.Errorf("company %s is not empty: %+v", c.ID, c))
+			}
+		}
+		return errors.Join(err, listed, asked)
+	})
 }

@@ -145,6 +145,9 @@ func (r *run) script() {
 	r.checkPast()
 	r.checkArchive()
 	r.compareReplicas()
+	if op.drawn {
+		r.emptyHeap()
+	}
 }
 
 // round performs an operation, perhaps right after an ordinary fault has begun, and waits until the cluster is healthy.

@@ -3,6 +3,7 @@ package matrix
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"net"
 	"slices"
 	"sync"
@@ -26,13 +27,14 @@ const (
 // sequence performs three to six operations. Most are of one family, because many bugs need several related steps.
 func sequence(r *run) {
 	focus, last := oneOf(r.dice, outages, members, members, backups, backups, resources), ""
-	for range 3 + r.dice.IntN(4) {
-		if r.dice.IntN(3) == 0 {
-			r.snapshot() // it must survive all that follows
-		}
+	for i := range 3 + r.dice.Uint64N(4) {
+		r.dice = rand.New(rand.NewPCG(r.cfg.Seed, 1+i)) // timing decides how many numbers the last operation has drawn
 		free := r.dice.IntN(3) == 0
 		op := r.drawOperation(func(op Operation) bool { return op.Name != last && (free || op.family == focus) })
 		last = op.Name
+		if r.dice.IntN(3) == 0 {
+			r.snapshot() // it must survive all that follows
+		}
 		r.round(op, r.dice.IntN(4) == 0)
 		if r.dice.IntN(3) == 0 {
 			r.checkHealthy()

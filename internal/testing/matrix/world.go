@@ -106,7 +106,7 @@ func (w world) start(t testing.TB, network *memnet.Network, more ...testcluster.
 			for id := range cfg.Hosts {
 				cfg.Hosts[id] = host(id)
 			}
-			cfg.Host, cfg.Spill = host(int(cfg.ID)), spillDir
+			cfg.Host, cfg.Spill, cfg.MaxSpill = host(int(cfg.ID)), spillDir, 1<<30
 		}})
 }
 

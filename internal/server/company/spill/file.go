@@ -1,6 +1,7 @@
 package spill
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/bits"
@@ -34,6 +35,8 @@ type Config struct {
 	Dir string
 	// MinFree is the number of bytes of the disk to leave free for other uses.
 	MinFree uint64
+	// MaxSize limits the file, and the address space that is reserved for it. 0 means 4 TiB.
+	MaxSize int
 	// Full, if not nil, is called when the disk becomes full, and not again until it has had space. It runs on the goroutine
 	// that allocates a page, so it must not block.
 	Full func(error)
@@ -86,7 +89,7 @@ func Open(cfg Config) (*File, error) {
 	if err := os.Remove(file.Name()); err != nil {
 		return refuse("unlink scratch file", errors.Join(err, file.Close()))
 	}
-	size := maxMapping
+	size := cmp.Or(cfg.MaxSize, maxMapping)
 	for ; ; size /= 2 {
 		f.memory, err = unix.Mmap(int(file.Fd()), 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 		if err == nil {
