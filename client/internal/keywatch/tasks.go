@@ -2,6 +2,7 @@ package keywatch
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"time"
 
@@ -126,8 +127,9 @@ func (w *Watch) listRange(ctx context.Context, r fanout.Range) (rows []*fanout.C
 		end = string(page.Next)
 	}
 	var budget int
-	h.locked(func(*fanout.Board) {
-		budget = min(max(fanout.DefaultLimit/4/max(h.watches, 1), minPageBytes), maxPageBytes)
+	h.locked(func(b *fanout.Board) {
+		all := cmp.Or(b.Limit, fanout.DefaultLimit) / 4
+		budget = min(max(all/max(h.watches, 1), minPageBytes), maxPageBytes, all)
 	})
 	size, now := 0, time.Now()
 	for _, row := range page.Rows {
