@@ -73,6 +73,12 @@ type reply struct {
 
 func (q *request) changes() bool { return q.op.Do != history.Read && !q.noCell }
 
+// needsNoSpace reports whether q must succeed on a full heap, because it deletes something or replaces an existing key's number.
+func (q *request) needsNoSpace() bool {
+	h := q.viaHTTP
+	return strings.HasPrefix(h.route, "DELETE ") && h.then == nil || strings.HasPrefix(h.route, "PUT /v1/tables/") && h.header[0] == "If-Match"
+}
+
 func (q *request) reserve(n int) {
 	for _, c := range q.cells {
 		c.open += n
@@ -239,6 +245,8 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 		}
 	case code == message.OutOfMemory && !r.mayBeFull(op.Call):
 		r.find(history.Defect, "%s of %s (%s) was refused although the heap has free space: %v", q.name, q.cells[0].name, by, err)
+	case code == message.OutOfMemory && q.needsNoSpace() && !message.IsDiskFull(err):
+		r.find(history.Defect, "%s of %s (%s) was refused although it needs no space: %v", q.name, q.cells[0].name, by, err)
 	case code == message.OutOfMemory && q.cells[0].kind == lockCell && !strings.Contains(err.Error(), "`upgrade`"):
 		r.find(history.Defect, "%s of %s (%s) was refused although locks have a reserve: %v", q.name, q.cells[0].name, by, err)
 	case code == message.OutOfMemory && len(q.cells) == 1 && attempts == 1 && q.extraEffects == 0,
