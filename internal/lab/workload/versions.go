@@ -60,9 +60,9 @@ func (r *run) checkVersion(q *request, op history.Op, a reply, earlier versioned
 // forgetUnknownVersions is for a move to a new cluster. That exceeds all versions and tokens of the old one, unless the old one
 // began a generation that the backup does not have. s.mu is held.
 func (s *Set) forgetUnknownVersions() {
-	var taken int64 // a stale replica may be of any age
+	var taken int64 // stays 0 for a stale replica, which may be of any age, and for a format that ignores the generation
 	for _, w := range s.windows {
-		if w.restores != nil && w.end == history.Forever {
+		if w.restores != nil && w.end == history.Forever && s.clusterFormat.Load() >= message.MinGenerationFormat {
 			taken = w.restores.call
 		}
 	}
