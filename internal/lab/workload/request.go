@@ -200,7 +200,7 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 	switch {
 	case by.heap == r.slow && q.changes() && dice.IntN(4) == 0:
 		timeout = time.Duration(1 + dice.Int64N(int64(300*time.Millisecond)))
-	case !retry && by.heap != nil, by.heap == r.slow:
+	case !retry && by.heap != nil && !q.noCell, by.heap == r.slow:
 		timeout = r.cfg.Patience / 2
 	case by.key != "" && dice.IntN(8) == 0: // the retry may overtake this attempt
 		timeout = time.Duration(1 + dice.Int64N(int64(2*time.Millisecond)))

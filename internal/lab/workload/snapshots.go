@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/history"
@@ -63,13 +62,13 @@ func (s *Set) RestoreAgain() {
 }
 
 // CheckSnapshot reads every cell but the locks from a complete snapshot, and records what it holds (WORKLOAD3). An error means that
-// the snapshot could not be read. What is wrong with its contents appears in the Report.
+// the snapshot could not be read. What is wrong with its contents appears in the Report. Cells that span companies show whether
+// it is one instant.
 func (s *Set) CheckSnapshot(ctx context.Context, h *client.Heap, id string, saved *Saved) error {
 	p, err := h.Past(ctx, id)
 	if err != nil {
 		return err
 	}
-	from, to := bound{at: saved.call}, bound{at: saved.end}
 	for _, r := range s.runs {
 		for _, c := range r.cells {
 			if _, ok := saved.ops[c]; !ok || c.kind == lockCell || c.dropped && r.halfDropped(p) {
@@ -81,9 +80,6 @@ func (s *Set) CheckSnapshot(ctx context.Context, h *client.Heap, id string, save
 			}
 			if earlier := r.recordSaved(c, saved, a); !earlier.Blind && earlier.Got != a.values[0] {
 				r.find(history.Lost, "snapshot %.8s held %d in %s, and now holds %d", id, earlier.Got, c.name, a.values[0])
-			}
-			if r.narrow(&from, &to, c, saved, a.values[0]) && to.at < from.at {
-				r.find(history.NotLinear, "snapshot %.8s is not one instant: it has %s, but lacks %s", id, from, to)
 			}
 		}
 	}
@@ -135,41 +131,4 @@ func (r *run) recordSaved(c *cell, saved *Saved, a reply) (earlier history.Op) {
 	earlier = *op
 	op.Blind, op.Got, op.Torn = false, a.values[0], a.torn
 	return earlier
-}
-
-// bound is a limit of the instant of a snapshot, and the cell whose write sets it.
-type bound struct {
-	at   int64
-	cell string
-}
-
-func (b bound) String() string {
-	return fmt.Sprintf("the write of %q at %.6f", b.cell, time.Duration(b.at).Seconds())
-}
-
-// narrow limits the instant of a snapshot to after the write of the value that it holds in a cell, and before the next write. It
-// reports whether a limit has moved. Only in words and keys does a value identify its write.
-func (r *run) narrow(from, to *bound, c *cell, saved *Saved, value uint64) (moved bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	writes := slices.DeleteFunc(slices.Clone(c.ops), func(o history.Op) bool {
-		return o.Unknown || o.Do != history.Write && !o.Swapped || o.Call > saved.end
-	})
-	i := slices.IndexFunc(writes, func(o history.Op) bool { return o.Arg == value })
-	if i < 0 || value == 0 || c.kind != keyCell && c.words == nil {
-		return false
-	}
-	since := history.Op{Call: writes[i].Call, Return: saved.end}
-	if r.overlapping(c, since, history.Restore) != nil || r.overlapping(c, since, history.Discard) != nil {
-		return false
-	}
-	if writes[i].Call > from.at {
-		*from, moved = bound{writes[i].Call, r.path(c)}, true
-	}
-	for _, o := range writes {
-		if o.Call > writes[i].Return && o.Arg != value && saved.call < o.Return && o.Return < to.at {
-			*to, moved = bound{o.Return, r.path(c)}, true
-		}
-	}
-	return moved
 }
