@@ -11,9 +11,11 @@ import (
 // lasts is the length of a fault: some are shorter than an election timeout, and some longer than a request's.
 func (r *run) lasts() time.Duration { return r.between(100*time.Millisecond, 2500*time.Millisecond) }
 
-// endure lets a fault last. Some last until every view must show them.
+// endure lets a fault last. Some last until every view must show them, including most that cost a company its majority.
 func (r *run) endure() {
-	if r.dice.IntN(4) > 0 {
+	now := r.truth.sample().last()
+	severe := len(r.Nodes) > 0 && slices.ContainsFunc(now.directory.Companies, func(c message.Company) bool { return now.spare(c.ID) < 0 })
+	if unusual := r.dice.IntN(4) == 0; severe == unusual {
 		r.pass(r.lasts())
 		return
 	}
