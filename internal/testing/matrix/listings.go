@@ -23,7 +23,6 @@ type listing struct {
 	Allocations []message.Allocation
 	Companies   []client.Company
 	Snapshots   []client.KeptSnapshot
-	Tables      []struct{ Name string }
 }
 
 // list runs a listing, which must name the companies that it needs and cannot read. It may fail altogether only while the state of
@@ -67,12 +66,7 @@ func (l *look) allocations() {
 }
 
 func (l *look) catalogs() {
-	if x, ok := l.list("kv tables", isDirectory); ok && l.available(0) {
-		for _, t := range l.recent[0].directory.Tables {
-			exists := func(m *moment) bool { now := m.directory.Table(t.Name); return now != nil && now.ID == t.ID }
-			l.claim(slices.Contains(x.Tables, struct{ Name string }{t.Name}), l.recent.always(exists), false, "table %s exists", t.Name)
-		}
-	}
+	l.list("kv tables", isDirectory)
 	if x := new(listing); l.ask("name ls", listingLimit, x) {
 		l.claim(x.Error != nil, l.unavailable(0), l.available(0), "the names are unavailable")
 	}
@@ -105,10 +99,14 @@ func (r *run) compareFigures(ctx context.Context) error {
 	companies, err2 := r.admin.Companies(ctx)
 	table, err3 := r.admin.Table(ctx, 0, 1<<20)
 	graph, err4 := r.admin.Graph(ctx, "")
-	if err := errors.Join(err1, err2, err3, err4); err != nil {
+	tables, err5 := r.admin.Tables(ctx)
+	if err := errors.Join(err1, err2, err3, err4, err5); err != nil {
 		return err
 	}
 	now := r.truth.sample().last()
+	if len(tables) != len(now.directory.Tables) { // they differ during a drop
+		return fmt.Errorf("`kv tables` lists %d of %d tables", len(tables), len(now.directory.Tables))
+	}
 	for i := 1; i < min(len(companies), len(top.Companies)); i++ {
 		a, b, leader := companies[i], top.Companies[i], now.leader(companies[i].ID)
 		listed := countOf(table, func(x message.Allocation) bool { return x.Blocks[0].Company == a.ID })
@@ -119,7 +117,8 @@ func (r *run) compareFigures(ctx context.Context) error {
 	}
 	for id, n := range r.Nodes {
 		owned := countOf(table, func(x message.Allocation) bool { return slices.Contains(x.Blocks[0].Nodes, id) })
-		if got, err := n.Heap().SQL(ctx, "SELECT count(*) FROM extents WHERE state = 'allocated'"); err != nil || fmt.Sprint(got.Rows[0][0]) != fmt.Sprint(owned) {
+		got, err := n.Heap().SQL(ctx, "SELECT count(*) FROM extents WHERE state = 'allocated' AND company IN (SELECT id FROM companies WHERE here)")
+		if err != nil || fmt.Sprint(got.Rows[0][0]) != fmt.Sprint(owned) {
 			return fmt.Errorf("`t` lists %d allocations on node %s, but `sql` counts %v (%v)", owned, id, got, err)
 		}
 	}

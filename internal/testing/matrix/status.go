@@ -53,11 +53,11 @@ func (l *look) companyStatus(s health.Report, c health.Company) {
 		l.claim(slices.Contains(c.Missing, id), l.unreachable(id), l.reachable(id), "company %s misses node %s", c.ID, id)
 		l.claim(c.State == health.Healthy, false, cut || l.unreachable(id), "company %s is healthy without node %s", c.ID, id)
 	}
-	if tolerated := (len(c.Owners)-1)/2 - len(c.Broken); tolerated >= 0 && len(c.Missing) > tolerated {
+	if tolerated := (len(c.Owners) - 1) / 2; len(c.Broken) == 0 && len(c.Missing) > tolerated {
 		helps := func(set []message.NodeID) bool {
 			return countOf(c.Missing, func(id message.NodeID) bool { return !slices.Contains(set, id) }) <= tolerated
 		}
-		l.require(countOf(s.Revive, helps) == max(1, len(s.Revive)) || len(c.Broken) > 0, "its advice does not give company %s a majority", c.ID)
+		l.require(countOf(slices.Concat(s.Revive, c.Revive), helps) == max(1, len(s.Revive))+max(1, len(c.Revive)), "its advice does not give company %s a majority", c.ID)
 	}
 }
 
