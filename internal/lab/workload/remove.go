@@ -62,6 +62,10 @@ func (s *Set) removeNamed(ctx context.Context, h *client.Heap) error {
 // AwaitEmpty follows Remove in a cluster that has no other users. It returns an error if an allocation has leaked. before lists
 // those that existed before Start.
 func (s *Set) AwaitEmpty(ctx context.Context, before []message.Allocation) error {
+	// A script cannot free a block that a rollback has brought back, or whose address it never got. Mallocs from runs have no key.
+	if s.rolledBack(0) || s.lostStep.Load() || s.settings.Runs > 0 {
+		return nil
+	}
 	return s.insist(ctx, func(ctx context.Context) error {
 		left, err := s.heaps[0].Table(ctx, 0, len(before)+5)
 		left = slices.DeleteFunc(left, func(a message.Allocation) bool {

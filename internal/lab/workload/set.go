@@ -57,6 +57,7 @@ type Set struct {
 	heaps         [2]*client.Heap // the Go clients that all workloads share
 	slow          *client.Heap    // pauses at its messages
 	undo          atomic.Pointer[Saved]
+	lostStep      atomic.Bool  // a step of a script has an unknown outcome
 	pauses        atomic.Int64 // in progress
 	runs          []*run
 
