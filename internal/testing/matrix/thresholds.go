@@ -42,7 +42,7 @@ func drawThresholds(dice *rand.Rand) testcluster.Option {
 		LiveBytes:       draw(1, 4096),
 		WriteBackBytes:  draw(1, 1024),
 
-		FetchChunks:  draw(1, 8),
+		FetchChunks:  draw(4, 32),
 		PackBytes:    draw(4<<10, 64<<10),
 		SegmentBytes: draw(512, 8<<10),
 		RegisterRows: draw(1, 4),
