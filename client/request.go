@@ -153,7 +153,7 @@ func (h *Heap) request(company message.CompanyID, m *message.Message) *request {
 	r := h.requests.Get().(*request)
 	r.h, r.company, r.m, r.begin, r.fresh, r.trace, r.only = h, company, m, time.Now(), true, h.tracer(), message.NoNode
 	r.inFlight = r.inFlightBuf[:0]
-	if r.timed = h.statesAge(m); r.timed && h.parent != nil {
+	if r.timed = r.statesAge(); r.timed && h.parent != nil {
 		m.Attempt = h.attempt.At(r.begin)
 	}
 	if m.Company = company; m.Op == message.GATHER && h.cfg.Confirm {
@@ -234,16 +234,16 @@ func (r *request) fence(ctx context.Context) error {
 	return err
 }
 
-// statesAge reports whether retries of m need an age, and the cluster is known to accept one.
-func (h *Heap) statesAge(m *message.Message) bool {
-	return evicted.AtMostOnce(m.Op) && h.directory().Format() >= message.AttemptFormat
+// statesAge reports whether retries need an age, and the cluster is known to accept one.
+func (r *request) statesAge() bool {
+	return evicted.AtMostOnce(r.m.Op) && r.h.directory().Format() >= message.AttemptFormat
 }
 
 // attempt returns the message.Attempt for a transmission that is sent now.
 func (r *request) attempt() message.Attempt {
 	// The client may learn of an upgrade only while it retries. A keyed request goes on as it began, because nodes give it a
 	// tombstone only if it has no Attempt.
-	if (r.m.Attempt.Age != 0 || r.sent || r.hasInFlight()) && (r.timed || r.h.parent == nil && r.h.statesAge(r.m)) {
+	if (r.m.Attempt.Age != 0 || r.sent || r.hasInFlight()) && (r.timed || r.h.parent == nil && r.statesAge()) {
 		return r.m.Attempt.After(time.Since(r.begin))
 	}
 	return r.m.Attempt
