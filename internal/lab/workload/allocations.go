@@ -2,7 +2,6 @@ package workload
 
 import (
 	"context"
-	"fmt"
 
 	"dmalloc/message"
 )
@@ -111,7 +110,7 @@ func snapshots(s *scenario) {
 	if s.free(b); id == "" {
 		return
 	}
-	path := fmt.Sprint("/v1/snapshots/", id)
+	path := "/v1/snapshots/" + id
 	defer s.discard("%s", path)
 	s.expectListed("/v1/snapshots", 1)
 	x := s.step(to("GET %s/memory/%s?size=%d", path, b.address, len(b.content)), message.Done, message.Missing)

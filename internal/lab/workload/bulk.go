@@ -11,7 +11,6 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/lab/history"
-	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
@@ -21,7 +20,7 @@ import (
 //
 // Messages of a failed request may arrive at any time, so each import has keys of its own, between those of the others.
 
-// bulkPause keeps a request in progress on most cells most of the time, at little cost.
+// bulkPause keeps several requests in progress at all times, at little cost.
 const bulkPause = 150 * time.Millisecond
 
 // bulkState is the progress of the requests on a bulkCell.
@@ -31,11 +30,15 @@ type bulkState struct {
 	repeat         func(*rand.Rand) // sends an earlier request again; may be nil
 }
 
+// makeBulk creates many cells, so that most are settled in any snapshot, and fills two thirds of them.
 func makeBulk(ctx context.Context, r *run) error {
-	for _, c := range r.addCells(bulkCell, "b", 5) {
-		c.size, c.roams, c.bulk.failed = 30, true, map[uint64]bool{}
+	err := makeTable(ctx, r.heaps[0], r.object, "text", "text")
+	for i, c := range r.addCells(bulkCell, "b", 12) {
+		if c.size, c.roams, c.bulk.failed = 20, true, map[uint64]bool{}; err == nil && i%3 > 0 {
+			err = r.preset(ctx, importRows(r, c))
+		}
 	}
-	return makeTableOf(ctx, r.heaps[0], r.object, "text", "text")
+	return err
 }
 
 func slowProducer(r *run) { pause(r.producer, bulkPause) }
@@ -83,7 +86,7 @@ func readBulk(r *run, c *cell, dice *rand.Rand) *request {
 			a, err := scan(ctx, h)
 			return ifSettled(a, true), err
 		})
-	q.inSnapshot = scan
+	q.inSnapshot, q.slow = scan, false
 	return q
 }
 
@@ -104,7 +107,8 @@ func importRows(r *run, c *cell) *request {
 }
 
 // changeBulk reads a cell, and then fills or empties it.
-func changeBulk(r *run, c *cell, _ *rand.Rand) *request {
+func changeBulk(r *run, _ *cell, dice *rand.Rand) *request {
+	c := r.cells[dice.IntN(len(r.cells))]
 	if c.open > 0 {
 		return nil
 	}
@@ -114,7 +118,6 @@ func changeBulk(r *run, c *cell, _ *rand.Rand) *request {
 			q = importRows(r, c)
 		}
 		r.sendBulk(q, c, dice)
-		wait.Sleep(r.loading, time.Duration(dice.Int64N(int64(time.Second)))) // so that snapshots also have settled cells
 	}}
 }
 

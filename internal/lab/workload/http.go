@@ -47,7 +47,7 @@ type response struct {
 	Version       number
 	Value         json.RawMessage
 	Entries       []entry
-	Keys          listedRows
+	Keys          []client.TableRow
 	Next          string
 	ID            string
 	Documents     []client.DocumentRow
@@ -62,16 +62,6 @@ type element struct {
 	Address message.Addr
 	Value   number
 	Data    []byte
-}
-
-// listedRows ignores the number that an import has under the same name.
-type listedRows []client.TableRow
-
-func (l *listedRows) UnmarshalJSON(text []byte) error {
-	if text[0] != '[' {
-		return nil
-	}
-	return json.Unmarshal(text, (*[]client.TableRow)(l))
 }
 
 func (x *response) number(header string) uint64 {
@@ -155,7 +145,7 @@ func (s *Set) call(ctx context.Context, q httpRequest, by caller, dice *rand.Ran
 	if x.body, err = io.ReadAll(io.LimitReader(a.Body, largestBody)); err != nil {
 		return reply{}, message.Errorf(message.Unavailable, "%v", err)
 	}
-	if bytes.HasPrefix(x.body, []byte(`{"`)) && json.Valid(x.body) {
+	if bytes.HasPrefix(x.body, []byte(`{"`)) && json.Valid(x.body) && (a.StatusCode != http.StatusOK || !strings.Contains(q.route, "/import/")) { // its "keys" is a number
 		if err := json.Unmarshal(x.body, &x); err != nil {
 			return reply{}, fmt.Errorf("unexpected response %q: %w", x.body, err)
 		}

@@ -27,7 +27,7 @@ func makeRows(cells, keys int) func(context.Context, *run) error {
 		for _, c := range r.addCells(rowsCell, "r", cells) {
 			c.size, c.roams = keys, true
 		}
-		return makeTableOf(ctx, r.heaps[0], r.object, "text", "text")
+		return makeTable(ctx, r.heaps[0], r.object, "text", "text")
 	}
 }
 
@@ -193,7 +193,7 @@ func refillRows(r *run, c *cell, dice *rand.Rand) *request {
 	write := writeRows(r, c, dice)
 	create := &request{name: "create the table", cells: []*cell{c}, noCell: true,
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			return reply{}, makeTableOf(ctx, h, r.object, "text", "text")
+			return reply{}, makeTable(ctx, h, r.object, "text", "text")
 		}}
 	return &request{name: "refill", cells: []*cell{c}, script: func(dice *rand.Rand) {
 		if _, err := r.do(create, dice); err == nil {

@@ -18,33 +18,20 @@ const (
 	recreateEvery = 2 * time.Second
 )
 
-func makeTable(ctx context.Context, h *client.Heap, name string) error {
-	return makeTableOf(ctx, h, name, "text", "int")
-}
-
-func makeTableOf(ctx context.Context, h *client.Heap, name, keys, values string) error {
+func makeTable(ctx context.Context, h *client.Heap, name, keys, values string) error {
 	_, err := h.MakeTable(ctx, message.Table{Name: name, Key: keys, Types: []json.RawMessage{message.JSON(values)}})
 	return err
 }
 
 func makeKeys(ctx context.Context, r *run) error {
 	r.addCells(keyCell, "k", keysPerTable)
-	return makeTable(ctx, r.heaps[0], r.object)
-}
-
-// makeWatched is makeKeys with some keys that are never removed.
-func makeWatched(ctx context.Context, r *run) error {
-	err := makeKeys(ctx, r)
-	for i, c := range r.cells {
-		c.permanent = i%3 == 2
-	}
-	return err
+	return makeTable(ctx, r.heaps[0], r.object, "text", "int")
 }
 
 // makeScratch creates a table for scenarios. Its cells only limit how many of them run at once.
 func makeScratch(ctx context.Context, r *run) error {
 	r.addCells(keyCell, "k", 3)
-	return makeTable(ctx, r.heaps[0], r.object)
+	return makeTable(ctx, r.heaps[0], r.object, "text", "int")
 }
 
 // makeRecreated is makeKeys for a table that is dropped now and then, and so may be placed differently each time.
@@ -193,7 +180,7 @@ func recreateTable(r *run, _ *cell, _ *rand.Rand) *request {
 			if err := h.DropTable(ctx, r.object); err != nil && message.CodeOf(err) != message.Missing {
 				return reply{}, err
 			}
-			return reply{}, makeTable(ctx, h, r.object)
+			return reply{}, makeTable(ctx, h, r.object, "text", "int")
 		}}
 }
 

@@ -2,6 +2,7 @@ package workload
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -48,15 +49,13 @@ func damaged(b []byte) reply { return reply{torn: fmt.Sprintf("%d damaged bytes,
 
 func makeValues(ctx context.Context, r *run) error {
 	r.addCells(valueCell, "v", keysPerTable)
-	return makeTableOf(ctx, r.heaps[0], r.object, "text", "bytes")
+	return makeTable(ctx, r.heaps[0], r.object, "text", "bytes")
 }
 
 // makeFiles stores the files at once, so that they are there for whatever happens to the cluster. Few runs can afford a file
 // that exceeds the default size of a chunk.
 func makeFiles(ctx context.Context, r *run) error {
-	if err := makeTableOf(ctx, r.heaps[0], r.object, "content", "bytes"); err != nil {
-		return err
-	}
+	err := makeTable(ctx, r.heaps[0], r.object, "content", "bytes")
 	for i, c := range r.addCells(valueCell, "", 6) {
 		size := 500 + 1500*i
 		if i == 5 && r.cfg.Seed%7 == 3 {
@@ -64,13 +63,16 @@ func makeFiles(ctx context.Context, r *run) error {
 		}
 		c.file, c.roams, c.permanent = letters(uint64(i), size), true, i > 2
 		c.name = fmt.Sprintf("%x", sha256.Sum256(c.file))
-		call := r.clock.Stamp()
-		if _, err := r.heaps[0].TableLoad(ctx, r.object, "", bytes.NewReader(c.file), client.AnyVersion); err != nil {
-			return err
-		}
-		r.addOp(c, history.Op{Do: history.Write, Arg: 1, Call: call, Return: r.clock.Stamp()})
+		err = cmp.Or(err, r.preset(ctx, loadValue(r, c, nil)))
 	}
-	return nil
+	return err
+}
+
+// preset performs a write during the setup.
+func (r *run) preset(ctx context.Context, q *request) error {
+	_, err := q.viaGo(ctx, r.heaps[0])
+	r.addOp(q.cells[0], history.Op{Do: history.Write, Arg: q.op.Arg, Call: r.clock.Stamp(), Return: r.clock.Stamp()})
+	return err
 }
 
 func saveValue(r *run, c *cell, _ *rand.Rand) *request {
@@ -102,13 +104,4 @@ func loadValue(r *run, c *cell, _ *rand.Rand) *request {
 			return reply{}, err
 		},
 		viaHTTP: route.with("%s", data)}
-}
-
-// tidyFiles must never remove a chunk of a file that exists.
-func tidyFiles(r *run, c *cell, _ *rand.Rand) *request {
-	return &request{name: "collect garbage", cells: []*cell{c}, noCell: true,
-		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
-			_, err := h.TableTidy(ctx, r.object)
-			return reply{}, err
-		}}
 }

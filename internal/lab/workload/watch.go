@@ -97,6 +97,7 @@ func (w *watcher) apply(e event) (wrong string) {
 }
 
 func watchKeys(r *run) {
+	r.cells[2].permanent, r.cells[5].permanent, r.cells[8].permanent = true, true, true
 	r.watch("Go watcher", func(w *watcher, _ *rand.Rand) {
 		for e, err := range r.heaps[0].WatchTable(r.serving, r.object, client.WatchOptions{Resume: w.position}) {
 			if err == nil {
