@@ -18,6 +18,7 @@ import (
 	"dmalloc/client/internal/rpc"
 	"dmalloc/internal/core/tables"
 	"dmalloc/internal/core/text"
+	"dmalloc/internal/multistep"
 	"dmalloc/message"
 )
 
@@ -215,7 +216,9 @@ func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, fro
 		case ifVersion != kv.AnyVersion:
 			version, err = putManifestIf(ctx, k, s, stored, &m, kind, ifVersion)
 		default:
-			version, err = putContent(ctx, k, s, stored, m.encode(), kind|chunkedFlag)
+			if version, err = putContent(ctx, k, s, stored, m.encode(), kind|chunkedFlag); err == nil {
+				version, err = replaceIncomplete(ctx, idempotency.Unkeyed(st), s, stored, &m, version)
+			}
 		}
 		if err == nil {
 			err = probes.confirm(ctx, idempotency.Unkeyed(st), s, stored, &m)
@@ -223,6 +226,27 @@ func putChunked(ctx context.Context, st *kv.Store, s *kv.Schema, key string, fro
 		return version, err
 	})
 	return row, err
+}
+
+// replaceIncomplete gives a key the chunks of a new upload if its own are incomplete, and returns its version. A recovery or a
+// salvage can lose chunks in one company while their manifest survives in another.
+func replaceIncomplete(ctx context.Context, st *kv.Store, s *kv.Schema, stored []byte, m *manifest, version uint64) (uint64, error) {
+	k, err := st.Get(ctx, s, stored)
+	if err != nil || k.Kind&chunkedFlag == 0 || bytes.Equal(k.Data, m.encode()) || rpc.CurrentDirectory(ctx, st).Generations() == 0 {
+		return version, err
+	}
+	old, err := parseManifest(k.Data)
+	if err == nil {
+		err = copyChunks(ctx, st, s, &old, io.Discard)
+	}
+	if message.CodeOf(err) != message.Missing {
+		return version, err
+	}
+	repaired, err := st.Put(ctx, s, stored, m.encode(), k.Kind, k.Version) // TableTidy collects the remaining old chunks
+	if message.CodeOf(err) == message.Conflict {                           // another client has removed or repaired it
+		return version, nil
+	}
+	return repaired, err
 }
 
 // putManifestIf is putContent with a condition. An existing value is equal to the new one, so it stays, with its chunks.
@@ -262,7 +286,9 @@ func (tc *TableClient) TableSend(ctx context.Context, name, key string, begin fu
 	var t *tables.Type
 	var in *kv.Schema
 	err = tc.store.WithTable(ctx, name, func(s *kv.Schema) error {
-		in = s
+		if in = s; s.KeyCodec.Content { // a restored value may have other chunks
+			ctx = multistep.Begin(ctx)
+		}
 		k, found, err := getRow(ctx, tc.store, s, key)
 		if err != nil {
 			return err
@@ -300,7 +326,7 @@ func copyChunks(ctx context.Context, st *kv.Store, s *kv.Schema, m *manifest, w 
 		case err != nil:
 			return err
 		case k.Version == 0:
-			return message.Errorf(message.Missing, "the value was removed while it was being read")
+			return message.Errorf(message.Missing, "the value was removed while it was being read, or a recovery has lost part of it; if it is still listed, store it again")
 		case sha256.Sum256(k.Data) != sum:
 			return message.Errorf(message.Corrupt, "chunk %d of the value is corrupt", i+1)
 		}
