@@ -21,7 +21,7 @@ import (
 // Messages of a failed request may arrive at any time, so each import has keys of its own, between those of the others.
 
 // bulkPause keeps several requests in progress at all times, at little cost.
-const bulkPause = 150 * time.Millisecond
+const bulkPause = 200 * time.Millisecond
 
 // bulkState is the progress of the requests on a bulkCell.
 type bulkState struct {

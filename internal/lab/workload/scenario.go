@@ -83,7 +83,7 @@ func (s *scenario) exchange(via httpRequest) (*response, message.Code) {
 	via.parse = func(x *response) reply { return reply{text: x.outcome()} }
 	q := &request{name: "step", cells: []*cell{{kind: keyCell, name: via.route}}, op: history.Op{Do: history.Write}, unrecorded: true, viaHTTP: via,
 		refusals: map[message.Code]meaning{message.Missing: nothing, message.Conflict: nothing, message.Taken: nothing, message.Fenced: nothing,
-			message.NotAllocated: nothing, message.AlreadyFree: nothing, message.InvalidArgument: nothing, message.Lost: nothing}}
+			message.NotAllocated: nothing, message.AlreadyFree: nothing, message.InvalidArgument: nothing, message.Lost: nothing, message.NoSuchJob: nothing}}
 	if strings.HasPrefix(via.route, "GET") || via.route == "POST /v1/jobs" { // the jobs here only read
 		q.op.Do = history.Read
 	}

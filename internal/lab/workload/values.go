@@ -83,6 +83,7 @@ func saveValue(r *run, c *cell, _ *rand.Rand) *request {
 		return unpadded(b, largestValue)
 	}
 	return &request{name: "save", cells: []*cell{c}, op: history.Op{Do: history.Read},
+		once:     c.file != nil, // if a recovery has lost a chunk, every response over HTTP is cut off
 		refusals: map[message.Code]meaning{message.Missing: absent},
 		viaGo: func(ctx context.Context, h *client.Heap) (reply, error) {
 			var b bytes.Buffer
