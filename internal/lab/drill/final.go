@@ -244,11 +244,11 @@ func storedBytes(companies []client.Company) (inBlocks, inTables uint64) {
 }
 
 // onlyArenasChanged reports whether a change in the used bytes is no leak, because compaction can resize the arenas of values at any
-// time. The drill's own tables and documents still exist, and may have grown by less than one arena in each company.
+// time. The user's keys may have expired, and the workloads' last locks may not have yet. Older nodes report no bytes in tables.
 func onlyArenasChanged(e *history.Evidence, companies []client.Company) bool {
 	const arena = 64 << 10
 	inBlocks, inTables := storedBytes(companies)
-	return inTables > 0 && inBlocks == e.BlocksBefore && inTables < e.TablesBefore+arena*uint64(len(companies)-1)
+	return inTables+e.TablesBefore > 0 && inBlocks == e.BlocksBefore && inTables < e.TablesBefore+arena*uint64(len(companies)-1)
 }
 
 // awaitHealthy waits until every company has a leader and all its owners in polls consecutive polls. If ctx ends first, the error
