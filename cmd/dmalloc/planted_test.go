@@ -24,30 +24,21 @@ type plant struct {
 
 // A drill of real processes is a random search, so each of these plans creates the conditions for its bug many times, with clients active
 // each time. Bugs that a drill need not find are covered by deterministic tests in their packages: register, company, transport, quorum and
-// sim. A sync that replies early and an unfenced flush fail in sim at once, but in drills only by luck.
+// sim. A sync that replies early and an unfenced flush fail in sim at once, but in drills only by luck. Package matrix has the bugs that it
+// finds faster.
 func plants() []plant {
-	const cuts = "--replay cuts.txt --clients 24 --leases off"
-	const deadlines = "--replay deadlines.txt --clients 1 --leases off"
 	return []plant{
-		// A partitioned leader keeps acknowledging writes until it notices. None of them ever commits.
-		{"early-ack", "-n 3", "", cuts},
-		// A partitioned leader misses its successor's writes, and keeps serving reads to clients that have not noticed.
-		{"stale-read", "-n 3", "", cuts},
 		// A write reaches the fast disk long before the others. A read that includes that replica sees it, and a later read of the other two does
 		// not. Heap writes wait for the slow disks, so this takes many clients.
 		{"no-write-back", "-n 3", "", "--replay disks.txt --clients 64 --leases off"},
-		// A frozen leader does not reply to a request that its followers have already received, so the client retries it.
-		{"double-apply", "-n 3", "", "--replay pauses.txt --clients 12 --leases off"},
 		// Reading another node's buffered write revokes its lease, and shows that the write was lost.
 		{"revoke-drops", "-n 4 --write-back", "", "--replay deaths.txt --clients 12"},
 		// Operations that started before the move keep using the old replicas, while later ones use the new replicas.
 		{"no-fence", "-n 4 --register-replicas 2", "reg spread 0 1; ", "--replay spread.txt --clients 12 --leases off"},
-		// After a power failure of all nodes, no replica has what was acknowledged last.
+		// After a power failure of all nodes, no replica has what was acknowledged last. This also tests `kill --power`.
 		{"unsynced-registers", "-n 3", "", "--replay blackout.txt --leases off"},
-		// A key is rewritten just before its deadline, and the expiry follows the rewrite in the log.
-		{"blind-expiry", "-n 3", "", deadlines},
-		// A frozen holder wakes up after the next one has incremented the counter.
-		{"unchecked-token", "-n 3", "", deadlines},
+		// The former holder of a lock writes after the next one has. Only package workload can see that.
+		{"unchecked-token", "-n 3", "", "--replay calm.txt --clients 1 --rate 400 --leases off"},
 	}
 }
 
@@ -79,12 +70,7 @@ func TestPlantedBugsFail(t *testing.T) {
 		}
 	})
 	// Without a bug, the same drills violate no guarantee, which shows that the bugs cause the failures.
-	seen := map[string]bool{}
 	for _, p := range plants() {
-		if seen[p.options] {
-			continue
-		}
-		seen[p.options] = true
 		t.Run("none for "+p.bug, func(t *testing.T) {
 			t.Parallel()
 			if v, _ := runDrill(t, binary, "", p.cluster, p.before, p.options); v.broken() {

@@ -12,7 +12,6 @@ import (
 
 	"dmalloc/client"
 	"dmalloc/internal/core/company"
-	"dmalloc/internal/core/registers"
 	"dmalloc/internal/lab/history"
 	"dmalloc/internal/server/company/owner"
 	"dmalloc/internal/server/registers/quorum/disk"
@@ -22,7 +21,7 @@ import (
 
 func init() {
 	planted.Init(func(name string) bool {
-		return owner.Plant(name) || company.Plant(name) || client.Plant(name) || disk.Plant(name) || registers.Plant(name) == nil
+		return owner.Plant(name) || company.Plant(name) || client.Plant(name) || disk.Plant(name)
 	})
 }
 
@@ -33,12 +32,10 @@ func plants() []plant {
 	return []plant{
 		{"early-ack", "partition", "memory", history.NotLinear},
 		{"stale-read", "partition", "memory", history.NotLinear},
-		{"double-apply", "stall", "memory", history.NotLinear},
-		{"no-write-back", "one-way cut", "registers", history.NotLinear},
-		{"no-fence", "node add and remove", "registers", history.NotLinear},
-		{"unsynced-registers", "power failure of all nodes", "registers", history.NotLinear},
-		{"blind-expiry", "stall", "expiry", history.NotLinear},
-		{"unchecked-token", "lead", "locks", history.NotLinear},
+		{"double-apply", "stall", "memory", history.Twice},
+		{"unsynced-registers", "power failure of all nodes", "registers", history.Defect}, // a register has never been written
+		{"blind-expiry", "lead", "deadlines", history.NotLinear},
+		{"unchecked-token", "lead", "scenarios", history.NotLinear},
 	}
 }
 

@@ -1,0 +1,69 @@
+//go:build long
+
+package workload_test
+
+import (
+	"io"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"dmalloc/client"
+	"dmalloc/internal/lab/history"
+	"dmalloc/internal/lab/workload"
+	"dmalloc/internal/testing/testcluster"
+)
+
+// brokenProxy stands in front of a correct cluster. It drops a header of the matching requests, or else answers them itself.
+type brokenProxy struct {
+	next            http.RoundTripper
+	requests        *regexp.Regexp
+	dropped, answer string
+}
+
+func (p brokenProxy) RoundTrip(q *http.Request) (*http.Response, error) {
+	switch {
+	case !p.requests.MatchString(q.Method + " " + q.URL.RequestURI()):
+	case p.dropped != "":
+		q.Header.Del(p.dropped)
+		q.Header.Del("Idempotency-Age") // it is refused without a key
+	default:
+		return &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {"application/json"}}, Body: io.NopCloser(strings.NewReader(p.answer))}, nil
+	}
+	return p.next.RoundTrip(q)
+}
+
+func TestWorkloadsFindBrokenGuaranteesOfTheHTTPAPI(t *testing.T) {
+	const full = `{"error":{"code":"out_of_memory","message":"the heap is full"}}`
+	for _, tc := range []struct{ name, workload, requests, dropped, answer, check string }{
+		{"an add is applied twice", "memory", "/add$", "Idempotency-Key", "", history.Twice},
+		{"a retry brings back a deadline", "expiry", `^PUT .*\?ttl=`, "Idempotency-Key", "", history.Twice},
+		{"a condition is ignored", "scenarios", "^PUT /v1/tables/", "If-Match", "", history.NotLinear},
+		{"the removal of a name is lost", "scenarios", "^DELETE /v1/names/", "", "{}", history.NotLinear},
+		{"any token renews a lock", "locks", "^PUT /v1/locks/", "", "{}", history.NotLinear},
+		{"a listing has half of a transaction", "rows", "values=true", "", `{"keys":[{"key":"r00-00","value":"1000"}]}`, history.NotLinear},
+		{"a full heap refuses a deletion", "expiry", "^DELETE ", "", full, history.Defect},
+	} {
+		testcluster.Subtest(t, tc.name, func(t *testing.T) {
+			c := testcluster.Start(t, testcluster.Config{Nodes: 1, HTTP: true})
+			proxy := brokenProxy{c.HTTPClient().Transport, regexp.MustCompile(tc.requests), tc.dropped, tc.answer}
+			urls := []string{"http://" + c.Nodes[0].Status().HTTP}
+			load, err := workload.Start(t.Context(), workload.Config{Dial: func() *client.Heap { return c.Dial(0).Heap },
+				HTTP: &http.Client{Transport: proxy}, URLs: func() []string { return urls }, Only: []string{tc.workload},
+				Rate: 50, Timeout: 2 * time.Second, Later: time.Second, Patience: 30 * time.Second})
+			defer load.Close()
+			if err != nil {
+				t.Fatal(err)
+			}
+			load.MayFill()
+			time.Sleep(10 * time.Second)
+			found := load.Finish(t.Context(), 0)[0].Check()
+			if !slices.ContainsFunc(found, func(f history.Finding) bool { return f.Check == tc.check }) {
+				t.Errorf("no finding of the kind %q among %v", tc.check, found)
+			}
+		})
+	}
+}
