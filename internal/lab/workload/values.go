@@ -58,7 +58,7 @@ func makeFiles(ctx context.Context, r *run) error {
 	err := makeTable(ctx, r.heaps[0], r.object, "content", "bytes")
 	for i, c := range r.addCells(valueCell, "", 6) {
 		size := 500 + 1500*i
-		if i == 5 && r.cfg.Seed%7 == 3 {
+		if i == 5 && r.cfg.Seed%7 == 3 && r.settings.Thresholds.FileChunkBytes == 0 {
 			size += message.MaxValue
 		}
 		c.file, c.roams, c.permanent = letters(uint64(i), size), true, i > 2
