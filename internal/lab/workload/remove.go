@@ -27,7 +27,7 @@ func freeWords(ctx context.Context, h *client.Heap, cells []*cell) error {
 	return wait.Each(starts, func(a message.Addr) error { return h.Free(ctx, a) })
 }
 
-// Remove removes what the workloads have created, after Finish or Close. Registers cannot be removed, and locks expire.
+// Remove removes what the workloads have created, after Finish or Close. Registers cannot be removed.
 func (s *Set) Remove(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*s.cfg.Patience)
 	defer cancel()
@@ -36,7 +36,7 @@ func (s *Set) Remove(ctx context.Context) (err error) {
 	return errors.Join(err, s.insist(ctx, func(context.Context) error { return s.removeNamed(ctx, s.heaps[0]) }))
 }
 
-// removeNamed removes the tables, namespaces and allocations whose names have the prefix. It succeeds only if it finds none.
+// removeNamed removes the tables, namespaces, allocations and locks whose names have the prefix. It succeeds only if it finds none.
 func (s *Set) removeNamed(ctx context.Context, h *client.Heap) error {
 	tables, err1 := h.Tables(ctx)
 	namespaces, err2 := h.Namespaces(ctx)
@@ -55,6 +55,10 @@ func (s *Set) removeNamed(ctx context.Context, h *client.Heap) error {
 	}
 	for _, n := range names {
 		remove(n.Name, func(ctx context.Context, _ string) error { return h.Free(ctx, n.Address) })
+	}
+	locks, _, _ := h.Locks(ctx, s.cfg.Prefix, 100) // an old format has none, and any that are missed expire
+	for _, l := range locks {
+		remove(l.Name, func(ctx context.Context, name string) error { return h.ReleaseLock(ctx, name, l.Token) })
 	}
 	return err
 }
