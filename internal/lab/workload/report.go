@@ -3,7 +3,6 @@ package workload
 import (
 	"maps"
 	"slices"
-	"time"
 
 	"dmalloc/internal/lab/history"
 )
@@ -62,7 +61,7 @@ func (s *Set) report() (all Report) {
 }
 
 // Check checks the histories (WORKLOAD1), and returns all that is wrong.
-func (x *Result) Check(...time.Duration) []history.Finding {
+func (x *Result) Check() []history.Finding {
 	found := slices.Clone(x.findings)
 	for name, ops := range x.histories {
 		if len(found) >= maxFindings {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
 
@@ -82,6 +83,9 @@ func (r *run) free(a message.Addr) {
 // emptyHeap removes everything. What the companies still count afterwards has leaked.
 func (r *run) emptyHeap() {
 	r.operate("remove the workloads' objects", r.load.Remove)
+	if err := r.load.AwaitEmpty(r.ctx, []message.Allocation{{Address: r.archive.address}}); err != nil {
+		r.fail(history.Defect, "%v", err)
+	}
 	r.await("empty the heap", func(ctx context.Context) error {
 		err := unlessMissing(r.admin.DropTable(ctx, sparseTable))
 		left, listed := r.admin.Table(ctx, 0, 1000) // the archive, and those of abandoned requests

@@ -26,8 +26,6 @@ import (
 const (
 	// patience is how long a cluster without faults may take for anything.
 	patience = 30 * time.Second
-	// checkLimit is how much real time the history of one cell may take. It only ends a search that would not end.
-	checkLimit = 5 * time.Minute
 	// Cluster is the name under which findings about the cluster as a whole appear among those of the workloads.
 	Cluster = "cluster"
 	// LongSeeds is the first seed whose run may have several rounds, and may idle for minutes before it repeats its last requests.
@@ -87,7 +85,7 @@ func Run(t *testing.T, cfg Config) Result {
 	}()
 	testcluster.Run(t, r.play)
 	for _, x := range slices.Concat(r.reports...) {
-		r.result.Findings[x.Name] = append(r.result.Findings[x.Name], x.Check(checkLimit)...)
+		r.result.Findings[x.Name] = append(r.result.Findings[x.Name], x.Check()...)
 		r.result.Counts.Add(x.Counts)
 	}
 	return r.result
