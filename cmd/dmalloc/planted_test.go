@@ -24,8 +24,8 @@ type plant struct {
 
 // A drill of real processes is a random search, so each of these plans creates the conditions for its bug many times, with clients active
 // each time. Bugs that a drill need not find are covered by deterministic tests in their packages: register, company, transport, quorum and
-// sim. A sync that replies early and an unfenced flush fail in sim at once, but in drills only by luck. Package matrix has the bugs that it
-// finds faster.
+// sim. A sync that replies early and an unfenced flush fail in sim at once, but in drills only by luck. matrixPlants has the bugs that the
+// matrix finds faster.
 func plants() []plant {
 	return []plant{
 		// A write reaches the fast disk long before the others. A read that includes that replica sees it, and a later read of the other two does

@@ -6,11 +6,14 @@
 //	            │
 //	            └─ a crash or a network fault, in some rounds; the operation; a wait until the cluster is healthy
 //
-// Throughout a run, nodes lose replies, links are slow, and slots move between companies.
+// Throughout a run, nodes lose replies, links are slow, and slots move between companies. What the cluster says about itself is
+// compared with a timeline of the truth (truth.go, views.go).
+//
+// A run of Sequence has a different operation in each round, in a world that its seed chooses (world.go, thresholds.go, sequence.go).
 //
 // A new operation is a row in Operations, and a new workload is one in package workload. Either gets all its cells without further
 // code. An operation must tell the workloads what it may discard; see workload.Set.MayLose.
 //
 // A seed fixes the choices of faults and requests, but not the scheduling of goroutines, Raft's timeouts or random IDs. A failure
-// therefore prints the rejected history and what was done to the cluster. docs/design/testing.md has the commands.
+// therefore prints the rejected history, the world and what was done to the cluster. docs/design/testing.md has the commands.
 package matrix

@@ -7,10 +7,10 @@ import (
 	"dmalloc/message"
 )
 
-// drawThresholds lowers about half of the internal thresholds, each independently of the others (swarm testing). Lowering all of
+// DrawThresholds lowers about half of the internal thresholds, each independently of the others (swarm testing). Lowering all of
 // them would hide bugs too: a replica that always loads a Raft snapshot never replays a long log. The option must follow the one
 // that sets the format.
-func drawThresholds(dice *rand.Rand) testcluster.Option {
+func DrawThresholds(dice *rand.Rand) testcluster.Option {
 	// draw returns the default, the tiny value, or one between that and the small one.
 	draw := func(tiny, small int) int {
 		return []int{0, 0, tiny, tiny + 1 + dice.IntN(small-tiny)}[dice.IntN(4)]

@@ -44,18 +44,19 @@ func (m *moduleCache) get(digest string, read func() ([]byte, error)) ([]byte, e
 // jobData implements job.Data with a client that prefers this node's own replicas. It caches the last register, so that a
 // job that asks for a register's size and then reads it in pieces sees one value.
 type jobData struct {
-	heap        *client.Heap
-	beforeWrite func(context.Context) error // returns nil once the job may write
-	touched     bool
-	cachedAt    message.JobAddress // address of the cached register
-	cached      *client.Register
-	sized       bool // the last call returned the size of the cached register
+	heap         *client.Heap
+	readRegister func(context.Context, uint64) (client.Register, error) // that of heap, except in tests
+	beforeWrite  func(context.Context) error                            // returns nil once the job may write
+	touched      bool
+	cachedAt     message.JobAddress // address of the cached register
+	cached       *client.Register
+	sized        bool // the last call returned the size of the cached register
 }
 
 func (d *jobData) register(ctx context.Context, a message.JobAddress, fresh bool) (*client.Register, error) {
 	d.sized = false
 	if d.cached == nil || d.cachedAt != a || fresh {
-		r, err := d.heap.ReadRegister(ctx, a.Number)
+		r, err := d.readRegister(ctx, a.Number)
 		if err != nil {
 			return nil, err
 		}

@@ -1,4 +1,4 @@
-package drill_test
+package integration_test
 
 import (
 	"context"

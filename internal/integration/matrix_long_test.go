@@ -1,6 +1,6 @@
-//go:build long
+//go:build long && !race
 
-package matrix_test
+package integration_test
 
 import (
 	"flag"
@@ -68,7 +68,7 @@ func (all *matrixTotals) run(t *testing.T, op matrix.Operation, seed uint64, onl
 			if only != nil {
 				again += fmt.Sprintf(" -matrix.workload %q", strings.Join(only, ","))
 			}
-			t.Logf("what was done to the cluster, in seconds of virtual time:\n%s\nto run it again: go test -tags long ./internal/testing/matrix -run 'TestFullMatrix$' -v %s",
+			t.Logf("what was done to the cluster, in seconds of virtual time:\n%s\nto run it again: go test -tags long ./internal/integration -run 'TestFullMatrix$' -v %s",
 				r.Story, again)
 		}
 	})

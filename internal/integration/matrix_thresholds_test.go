@@ -1,6 +1,4 @@
-//go:build long
-
-package matrix
+package integration_test
 
 import (
 	"bytes"
@@ -8,6 +6,7 @@ import (
 	"reflect"
 	"testing"
 
+	"dmalloc/internal/testing/matrix"
 	"dmalloc/message"
 )
 
@@ -16,7 +15,7 @@ func TestEachThresholdIsSometimesLowered(t *testing.T) {
 	dice, lowered := rand.New(rand.NewPCG(1, 0)), map[string]int{}
 	for range draws {
 		s := message.Settings{Version: message.LatestFormat}
-		drawThresholds(dice)(&s)
+		matrix.DrawThresholds(dice)(&s)
 		for field, value := range reflect.ValueOf(s.Thresholds).Fields() {
 			lowered[field.Name] += int(min(value.Int(), 1))
 		}

@@ -1,4 +1,4 @@
-package workload_test
+package integration_test
 
 import (
 	"maps"
@@ -14,8 +14,8 @@ import (
 	"dmalloc/internal/testing/testcluster"
 )
 
-// exemptions are the changing routes that no workload sends, each with the reason.
-func exemptions() map[string]string {
+// unsentRoutes are the changing routes that no workload sends, each with the reason.
+func unsentRoutes() map[string]string {
 	const (
 		fault  = "it starts or ends a fault; only the caller may, because it must know all faults"
 		layout = "it moves replicas or leaders, on which the caller's choice of victims and its majorities depend"
@@ -73,7 +73,7 @@ func (r *routeTracker) left() []string {
 }
 
 func TestEveryChangingRouteIsSentOrExempt(t *testing.T) {
-	tracker, exempt := &routeTracker{unused: map[string]bool{}}, exemptions()
+	tracker, exempt := &routeTracker{unused: map[string]bool{}}, unsentRoutes()
 	for _, op := range web.Operations() {
 		route := op.Method + " " + op.Path
 		if op.Changes && exempt[route] == "" {
@@ -104,7 +104,7 @@ func TestEveryChangingRouteIsSentOrExempt(t *testing.T) {
 			}
 		}
 		for _, route := range tracker.left() {
-			t.Errorf("%s needs a request in a workload, or a reason in exemptions", route)
+			t.Errorf("%s needs a request in a workload, or a reason in unsentRoutes", route)
 		}
 	})
 }

@@ -1,6 +1,6 @@
 //go:build planted
 
-package matrix_test
+package main
 
 import (
 	"fmt"
@@ -10,26 +10,16 @@ import (
 	"strings"
 	"testing"
 
-	"dmalloc/client"
-	"dmalloc/internal/core/company"
 	"dmalloc/internal/lab/history"
-	"dmalloc/internal/server/company/owner"
-	"dmalloc/internal/server/registers/quorum/disk"
 	"dmalloc/internal/testing/matrix"
 	"dmalloc/internal/testing/planted"
 )
 
-func init() {
-	planted.Init(func(name string) bool {
-		return owner.Plant(name) || company.Plant(name) || client.Plant(name) || disk.Plant(name)
-	})
-}
+// matrixPlant is a bug of the planted build, the cell of the matrix in which it shows, and the check that must report it.
+type matrixPlant struct{ bug, operation, workload, check string }
 
-// plant is a bug of the planted build, the cell of the matrix in which it shows, and the check that must report it.
-type plant struct{ bug, operation, workload, check string }
-
-func plants() []plant {
-	return []plant{
+func matrixPlants() []matrixPlant {
+	return []matrixPlant{
 		{"early-ack", "partition", "memory", history.NotLinear},
 		{"stale-read", "partition", "memory", history.NotLinear},
 		{"double-apply", "stall", "memory", history.Twice},
@@ -45,8 +35,8 @@ const plantedSeeds = 60
 
 // The matrix finds each planted bug. A bug affects a whole process, so each subtest runs again in a process of its own.
 // TestFullMatrix shows that the same cells pass without a bug.
-func TestPlantedBugsFail(t *testing.T) {
-	for _, p := range plants() {
+func TestPlantedBugsFailTheMatrix(t *testing.T) {
+	for _, p := range matrixPlants() {
 		t.Run(p.bug, func(t *testing.T) {
 			if os.Getenv(planted.Variable) == p.bug {
 				p.search(t)
@@ -54,7 +44,7 @@ func TestPlantedBugsFail(t *testing.T) {
 			}
 			t.Parallel()
 			cmd := exec.Command(os.Args[0], "-test.v", "-test.timeout", "10m", "-test.run", t.Name()+"$")
-			cmd.Env = append(os.Environ(), planted.Variable+"="+p.bug)
+			cmd.Env = append(os.Environ(), planted.Variable+"="+p.bug, siteVariable+"="+binary)
 			if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()) {
 				t.Errorf("%v\n%s", err, out)
 			}
@@ -62,7 +52,7 @@ func TestPlantedBugsFail(t *testing.T) {
 	}
 }
 
-func (p plant) search(t *testing.T) {
+func (p matrixPlant) search(t *testing.T) {
 	all := matrix.Operations()
 	at := slices.IndexFunc(all, func(op matrix.Operation) bool { return op.Name == p.operation })
 	if at < 0 {

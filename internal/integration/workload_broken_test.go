@@ -1,6 +1,6 @@
 //go:build long
 
-package workload_test
+package integration_test
 
 import (
 	"io"
