@@ -130,7 +130,7 @@ func (s *salvager) reportLeftovers(c *state) {
 		}
 	}
 	if unknown > 0 {
-		s.warn("company %s has %s of tables or namespaces that the directory does not list; they cannot be read", c.id, count(unknown, "key"))
+		s.warn("company %s has %s of tables or namespaces that the directory does not list; they cannot be read, and the nodes will delete them after the restore", c.id, count(unknown, "key"))
 	}
 	unsaved := len(c.Mappings()) > 0
 	for _, l := range c.AllLeases() {

@@ -7,6 +7,7 @@
 //	FENCE4  A client from before format 6 gets no reply that it would misread because keys have moved.
 //	FENCE5  A pre-format-7 client's keyed request leaves a tombstone when its reply is evicted, like that of a current client.
 //	FENCE6  A leader whose company has marked a table as dropped finishes the drop, unless the client does.
+//	FENCE7  The leader of a recovered or restored company deletes the keys of tables that no longer exist, and no others.
 //
 // Checking a put or a get allocates nothing. One goroutine finishes drops, and each running repair has
 // another. Next: package plan, the client's part of FENCE1, and package slots.

@@ -20,7 +20,7 @@ func (g *Guard) Service() service.Service {
 	return service.Service{Name: "fence", Run: g.finishDrops, Handlers: map[message.Op]service.Handler{message.TABLEDROP: g.handleDrop}}
 }
 
-// finishDrops keeps FENCE6. The search reads only local replicas, so it wakes no idle company.
+// finishDrops keeps FENCE6 and FENCE7. The search reads only local replicas, so it wakes no idle company.
 func (g *Guard) finishDrops() {
 	ctx := wait.WithStepTimeout(g.host.Context(), service.QueryTimeout)
 	for marked := []string(nil); wait.Sleep(ctx, coalesce.Until(dropInterval)); {
@@ -28,8 +28,7 @@ func (g *Guard) finishDrops() {
 		marked = nil
 		for id, t := range c.byID {
 			if !slices.ContainsFunc(replicas, func(r *owner.Replica) bool {
-				listed := c.Company(r.ID) // a marker from before a restore says nothing about the restored table
-				return r.Leads() && listed != nil && listed.Generation == r.Generation && dropped(r, id)
+				return r.Leads() && c.current(r) && dropped(r, id) // a marker from before a restore says nothing about the restored table
 			}) {
 				continue
 			}
@@ -37,6 +36,11 @@ func (g *Guard) finishDrops() {
 				if err := g.host.Heap().FinishDrop(ctx, c.Directory, t); err != nil && ctx.Err() == nil {
 					g.host.Log().Warn("failed to finish a drop", "table", t.Name, "error", err)
 				}
+			}
+		}
+		for _, r := range replicas {
+			if r.Generation > 0 && r.Leads() {
+				g.sweep(ctx, r)
 			}
 		}
 	}

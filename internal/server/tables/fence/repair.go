@@ -19,13 +19,14 @@ const repairTimeout = 3 * time.Second
 type repairs struct {
 	replica       weak.Pointer[owner.Replica] // weak, so that the state of a deleted replica is freed
 	done, running map[string]bool
+	swept         bool // it has no orphans; only finishDrops uses this, without the lock
 }
 
 // repairsOf needs g.mu.
 func (g *Guard) repairsOf(r *owner.Replica) *repairs {
 	x := g.repairs[r.ID]
 	if x == nil || x.replica.Value() != r || len(x.done) > 2*message.MaxTables { // most of those tables have been dropped
-		x = &repairs{weak.Make(r), map[string]bool{}, map[string]bool{}}
+		x = &repairs{replica: weak.Make(r), done: map[string]bool{}, running: map[string]bool{}}
 		g.repairs[r.ID] = x
 	}
 	return x

@@ -1,0 +1,93 @@
+package fence
+
+import (
+	"context"
+
+	"dmalloc/internal/core/company"
+	"dmalloc/internal/core/tables/slots"
+	"dmalloc/internal/server/company/owner"
+	"dmalloc/internal/server/service"
+	"dmalloc/message"
+)
+
+// An orphan is a key whose table the directory does not list. A replica that has missed a drop brings orphans back if it is
+// recovered or salvaged. Deleting them (FENCE7) cannot harm another table:
+//
+//   - A table is listed before its first key is stored, and the directory is read linearizably after the keys were seen.
+//   - Only a restore lists an ID again, and it starts a new Raft group. The deletions go directly to the replica that had the keys,
+//     and not through a client, which would follow the company to that group.
+//
+// No marker is set, because FENCE2 would then let clients read the remaining orphans.
+
+// orphansPerEntry is small enough for the longest keys to fit into one message.
+const orphansPerEntry = 500
+
+// sweep deletes the orphans of a replica that leads. After a failure or a timeout, the next call continues.
+func (g *Guard) sweep(ctx context.Context, r *owner.Replica) {
+	g.mu.Lock()
+	x := g.repairsOf(r)
+	g.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, repairTimeout)
+	defer cancel()
+	for !x.swept {
+		var id string
+		var keys []message.Row
+		c := g.tables()
+		service.View(r, func(state *company.Company) {
+			if c.current(r) && message.GenerationOf(state.Status().Index) == r.Generation { // otherwise it is still loading
+				id, keys = c.orphans(state)
+				x.swept = len(keys) == 0 && len(state.Pending()) == 0 // a prepared transaction may still add some
+			}
+		})
+		if len(keys) == 0 {
+			return
+		}
+		if _, err := g.freshDirectory(ctx); err != nil {
+			return
+		}
+		if c = g.tables(); !c.current(r) || c.byID[id] != nil || !deleteKeys(ctx, r, keys) {
+			return
+		}
+	}
+}
+
+// current reports whether the directory has the generation of a replica.
+func (c *catalog) current(r *owner.Replica) bool {
+	listed := c.Company(r.ID)
+	return listed != nil && listed.Generation == r.Generation
+}
+
+// orphans returns the first keys of one table that c does not list. It omits the marker, which also outlives an ordinary drop.
+func (c *catalog) orphans(state *company.Company) (id string, keys []message.Row) {
+	const end = "\xff\xff\xff\xff\xff\xff\xff\xff\xff" // follows the keys of all tables
+	for from := ""; len(keys) == 0; {
+		next := state.Keys(from, end, 1)
+		if len(next) == 0 {
+			break
+		}
+		key := next[0].Key
+		if from = string(message.KeyAfter(key)); len(key) > message.TableID {
+			id = string(key[:message.TableID])
+			if from = max(from, id+"\xff"); c.byID[id] == nil && !reserved(id) {
+				keys = state.Keys(string(slots.RecordKey(id)), id+"\xff", orphansPerEntry)
+			}
+		}
+	}
+	return id, keys
+}
+
+// deleteKeys reports whether the Raft group of r has deleted the keys.
+func deleteKeys(ctx context.Context, r *owner.Replica, keys []message.Row) bool {
+	m, done := message.New(message.CHANGE), make(chan bool, 1)
+	m.Company = r.ID
+	for _, k := range keys {
+		m.Data = message.AppendItem(m.Data, &message.Item{Kind: message.DropKey, Key: k.Key})
+	}
+	r.Do(m, func(a *message.Message) { done <- a.Status == message.Done })
+	select {
+	case ok := <-done:
+		return ok
+	case <-ctx.Done():
+		return false
+	}
+}
