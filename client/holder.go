@@ -14,12 +14,16 @@ import (
 )
 
 // holder returns the node that holds leases for this client: the user's node or, without one, the node last heard from.
+// The oldest node replaces one that has been removed. That choice survives failures and new nodes, so Sync finds the buffered writes.
 func (h *Heap) holder() message.NodeID {
+	if h.replacesHolder(h.cfg.Home) {
+		return h.directory().Present()[0].ID
+	}
 	if h.cfg.Home != message.NoNode {
 		return h.cfg.Home
 	}
-	best, at := message.NodeID(0), time.Time{}
-	for _, n := range h.directory().Nodes {
+	best, at := h.directory().Present()[0].ID, time.Time{}
+	for _, n := range h.directory().Present() {
 		if heard := h.cfg.Carrier.Heard(n.ID); heard.After(at) {
 			best, at = n.ID, heard
 		}
@@ -27,8 +31,15 @@ func (h *Heap) holder() message.NodeID {
 	return best
 }
 
+// replacesHolder reports whether a node has been removed, so that another one holds this client's leases. The client inside a node
+// never changes its holder.
+func (h *Heap) replacesHolder(id message.NodeID) bool {
+	n := h.directory().Node(id)
+	return n != nil && n.Gone && h.cfg.Runs == nil
+}
+
 // askHolder sends a message only to the node that holds leases for this client, and retries until that node replies or ctx ends.
-// The reply may be a refusal.
+// The reply may be a refusal. If the node turns out to be removed, its replacement gets the message as a new request.
 func (h *Heap) askHolder(ctx context.Context, holder message.NodeID, c message.CompanyID, m *message.Message) (*message.Message, error) {
 	if m.Op.Logged() {
 		h.assignSeq(m)
@@ -37,7 +48,11 @@ func (h *Heap) askHolder(ctx context.Context, holder message.NodeID, c message.C
 	r := h.request(c, m)
 	defer r.close()
 	r.only = holder
-	return r.run(ctx).answer()
+	a, err := r.run(ctx).answer()
+	if err != nil && ctx.Err() == nil && h.replacesHolder(holder) {
+		return h.askHolder(ctx, h.holder(), c, m)
+	}
+	return a, err
 }
 
 // tryHolder sends the request to the holder of a lease that covers its bytes. If it returns nil, nil, the caller must send the

@@ -62,7 +62,6 @@ func (lc LeaseClient) Lease(ctx context.Context, a message.Addr, mode string, le
 	if length == 0 {
 		length = message.DefaultLease * time.Millisecond
 	}
-	holder := lc.b.Holder()
 	var begin time.Time
 	m := message.New(message.LEASE)
 	m.Length = uint64(length.Milliseconds())
@@ -71,7 +70,7 @@ func (lc LeaseClient) Lease(ctx context.Context, a message.Addr, mode string, le
 	}
 	answer, err := lc.b.Access(ctx, a, m, func(ctx context.Context, c message.CompanyID, m *message.Message) (*message.Message, error) {
 		begin = time.Now()
-		return lc.b.AskHolder(ctx, holder, c, m)
+		return lc.b.AskHolder(ctx, lc.b.Holder(), c, m)
 	})
 	if err != nil {
 		return message.Lease{}, err
@@ -80,7 +79,7 @@ func (lc LeaseClient) Lease(ctx context.Context, a message.Addr, mode string, le
 	if err != nil {
 		return l, err
 	}
-	lc.b.LeaseCache().Add(Held{Lease: l, Node: holder, Until: begin.Add(time.Duration(l.LengthMS) * time.Millisecond)}, time.Now())
+	lc.b.LeaseCache().Add(Held{Lease: l, Node: l.Holder, Until: begin.Add(time.Duration(l.LengthMS) * time.Millisecond)}, time.Now())
 	return l, nil
 }
 
@@ -120,7 +119,7 @@ func (lc LeaseClient) Release(ctx context.Context, a message.Addr) (message.Leas
 	case err != nil:
 		return message.Lease{}, err
 	case answer.Status == message.Fenced && answer.Token == 0:
-		return message.Lease{}, errNoLease(holder, a, answer)
+		return message.Lease{}, errNoLease(lc.b.Holder(), a, answer)
 	case answer.Status != message.Done && answer.Status != message.Fenced:
 		return message.Lease{}, answer.Err()
 	}

@@ -56,8 +56,7 @@ func (r *run) sendUntried() {
 
 // probe sends a request, which continues if ctx ends.
 func (r *run) probe(ctx context.Context, q *request, dice *rand.Rand) (err error) {
-	// A Go client's leases are held by the node that it dialed, which may have been removed since.
-	by, began, done := r.newCaller(q, q.noCell || dice.IntN(2) == 0, dice), r.clock.Stamp(), make(chan error, 1)
+	by, began, done := r.newCaller(q, dice.IntN(2) == 0, dice), r.clock.Stamp(), make(chan error, 1)
 	r.Set.requests.Go(func() {
 		defer r.release(q)
 		_, err := r.send(q, by, r.newDice())
