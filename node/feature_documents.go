@@ -8,5 +8,5 @@ import (
 // newDocuments needs n.lessor and n.stalls.
 func (n *Node) newDocuments(addTable service.Handler) *documents.Service {
 	return documents.New(host{n}, documents.Config{Lessor: n.lessor, AddTable: addTable, Stalls: n.stalls, Current: n.inCurrentGeneration, Pagers: n.cfg.Pagers, Dial: n.cfg.Dial,
-		Thresholds: n.cfg.Settings.Thresholds})
+		Session: n.session(), Down: n.notAlive, Thresholds: n.cfg.Settings.Thresholds})
 }

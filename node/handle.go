@@ -124,6 +124,9 @@ func answerTest(n *Node, m *message.Message, reply func(*message.Message)) {
 	a := m.Answer(message.Done, "")
 	a.Data = m.Data
 	q := m.PingRequest()
+	if q.AskShutdown { // only a node that is shutting down asks
+		n.documents.NoteShutdown(m.Source, q.Echo)
+	}
 	message.Set(a, message.PingReply{Echo: q.Echo, ShuttingDown: q.AskShutdown && n.documents.ShuttingDown()})
 	reply(a)
 }

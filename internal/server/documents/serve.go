@@ -89,6 +89,8 @@ func (c *cache) serveChange(q *request) bool {
 	switch {
 	case !c.hasSpace(step.Space): // DOCUMENTS3
 		return false
+	case !repeated && c.s.losingMajority(c.r.ID): // DOCUMENTS5
+		return false
 	case step.MustWait:
 		c.enqueue(q)
 		c.startWriteBack()

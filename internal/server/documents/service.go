@@ -34,6 +34,7 @@ type Service struct {
 	caches   map[message.CompanyID]*cache
 	inFlight map[changeGroup]int          // changes on their way to the log that touch no live namespace
 	demand   map[message.CompanyID]uint64 // bytes that proposals in flight may allocate
+	stopped  map[message.NodeID]uint64    // the last session in which each node announced its shutdown
 }
 
 // Lessor is a request's next step on its way to the log. It recalls the leases that conflict with the request, and then
@@ -51,6 +52,10 @@ type Config struct {
 	Stalls *stall.Watch
 	// Current reports whether a local replica may act for its company, which may have been restored without it.
 	Current func(*owner.Replica) bool
+	// Session identifies this start of the node: its incarnation in the upper half, and its boot count in the lower.
+	Session uint64
+	// Down reports whether the failure detector does not consider a node alive.
+	Down func(message.NodeID) bool
 	// Pagers are the hosts that namespaces with the pager remote may call.
 	Pagers []message.PagerHost
 	// Dial connects to them. nil means TCP.
@@ -65,7 +70,7 @@ func New(host service.Host, cfg Config) *Service {
 	return &Service{host: host, cfg: cfg, feeds: feeds, mirrors: &mirrorManager{host: host, cfg: cfg, feeds: feeds, tasks: map[mirrorKey]*mirrorTask{}},
 		memoryLimit: cmp.Or(int64(cfg.Thresholds.LiveBytes), maxCachedBytes),
 		wake:        make(chan struct{}, 1), caches: map[message.CompanyID]*cache{}, inFlight: map[changeGroup]int{},
-		demand: map[message.CompanyID]uint64{}}
+		demand: map[message.CompanyID]uint64{}, stopped: map[message.NodeID]uint64{}}
 }
 
 // Service returns the handlers and callbacks that the node must call.

@@ -1,11 +1,13 @@
 package documents
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"sync"
 	"time"
 
+	"dmalloc/internal/server/service"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -61,6 +63,7 @@ func (s *Service) ShuttingDown() bool { return s.stopping.Load() }
 //
 // If all nodes stop at once, every leader needs a majority for its own write-back, so this node stays until the other
 // leaders have finished. They may get the order to stop slightly later, so it polls them for peerShutdownGrace.
+// A leader that keeps running writes back too, and dirties nothing more if it needs this node (DOCUMENTS5).
 func (s *Service) Shutdown(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, shutdownTimeout)
 	defer cancel()
@@ -75,6 +78,11 @@ func (s *Service) Shutdown(ctx context.Context) {
 	}
 	alone := time.Now().Add(peerShutdownGrace)
 	var wg sync.WaitGroup
+	grace, cancelGrace := context.WithDeadline(ctx, alone)
+	defer cancelGrace()
+	for _, n := range service.Peers(s.host.Directory(), s.host.ID(), 0) { // any of them may become a leader
+		wg.Go(func() { _, _ = s.peerShuttingDown(grace, n) })
+	}
 	for _, r := range s.host.Replicas() {
 		leader, _, known := r.Leader()
 		if !known || leader == s.host.ID() || r.ID == 0 {
@@ -101,10 +109,45 @@ func (s *Service) Shutdown(ctx context.Context) {
 	wg.Wait()
 }
 
-// peerShuttingDown asks another node whether it is shutting down.
+// peerShuttingDown tells another node that this one is shutting down, and asks whether it is too.
 func (s *Service) peerShuttingDown(ctx context.Context, node message.NodeID) (bool, error) {
 	m := message.New(message.TEST)
-	message.Set(m, message.PingRequest{AskShutdown: true})
+	message.Set(m, message.PingRequest{AskShutdown: true, Echo: s.cfg.Session})
 	a, err := s.host.Heap().ForNodes.Ask(ctx, node, m)
 	return err == nil && a.PingReply().ShuttingDown, err
+}
+
+// NoteShutdown records that another node is shutting down. That holds until the directory has a later session of the node.
+func (s *Service) NoteShutdown(id message.NodeID, session uint64) {
+	if n := s.host.Directory().Node(id); n != nil {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.stopped[id] = max(s.stopped[id], cmp.Or(session, sessionOf(n))) // older binaries send none
+	}
+}
+
+func sessionOf(n *message.Node) uint64 { return n.Incarnation<<32 | n.Boot }
+
+// losingMajority reports whether a shutdown may leave a company without a majority. The leader's lease outlasts the majority, so
+// it would acknowledge changes that it can never write back.
+func (s *Service) losingMajority(id message.CompanyID) bool {
+	d := s.host.Directory()
+	c := d.Company(id)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c == nil || len(s.stopped) == 0 {
+		return false
+	}
+	var stopped, down, voting int
+	for _, o := range c.Owners {
+		switch session, ok := s.stopped[o.Node]; {
+		case ok && session >= sessionOf(d.Node(o.Node)):
+			stopped++
+		case s.cfg.Down(o.Node):
+			down++
+		case !o.Joining && !o.Leaving: // the directory learns late whether the others vote
+			voting++
+		}
+	}
+	return stopped > 0 && voting <= stopped+down
 }
