@@ -84,6 +84,12 @@ func recoverRegisters(r *run) {
 	r.fault("nodes %v are lost", lost)
 	r.Kill(lost...)
 	r.restart(stale)
+	for r.Settings.Signed && len(r.Nodes) < r.Settings.RegisterReplicas { // signed registers cannot do with fewer replicas
+		r.note("add a node")
+		r.Join(1 + r.dice.Uint64N(1<<32))
+		r.Announce()
+		r.publish()
+	}
 	r.operate("recover the registers", func(ctx context.Context) error { _, err := r.admin.Recover(ctx, admin.Registers, true); return err })
 	r.note("the registers are recovered")
 	end()
