@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"dmalloc/client"
-	"dmalloc/internal/lab/history"
 	"dmalloc/message"
 )
 
@@ -136,20 +135,20 @@ func TestBankKeepsItsSum(t *testing.T) {
 	}
 	count := func(when string) {
 		t.Helper()
-		var balances []uint64
+		var total uint64
 		err := c.Atomically(ctx, func(tx *client.Tx) error {
-			balances = nil
+			total = 0
 			for _, a := range accounts {
 				n, err := tx.Load(a)
 				if err != nil {
 					return err
 				}
-				balances = append(balances, n)
+				total += n
 			}
 			return nil
 		})
-		if wrong := history.WrongTotal(balances, deposit); err != nil || wrong != "" {
-			t.Fatalf("%s: %s (error: %v)", when, wrong, err)
+		if want := uint64(len(accounts)) * deposit; err != nil || total != want {
+			t.Fatalf("%s: the total is %d, but %d was deposited (error: %v)", when, total, want, err)
 		}
 	}
 	desks := make([]*tellerProcess, 3)

@@ -30,7 +30,6 @@ const (
 	Stuck     = "stuck"        // the cluster did not recover after the faults ended
 	Defect    = "defect"       // a reply reported an internal error
 	Diverged  = "diverged"     // the replicas of a company differ
-	Unsound   = "sum"          // money was lost or made between accounts
 	Torn      = "torn"         // a snapshot is not the heap at one instant
 	Restoring = "restore"      // a restore differs from its snapshot, or cannot be undone
 	Slander   = "slander"      // there is evidence against a replica that has not lied

@@ -1,7 +1,6 @@
 package history
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -9,23 +8,10 @@ import (
 
 // This file checks workloads that move money between accounts in transactions.
 //
-//	BANK1  At every instant, the balances add up to what was deposited (WrongTotal).
-//	BANK2  Some order of the transactions agrees with real time and explains all that they read. An acknowledged transaction
+//	BANK1  Some order of the transactions agrees with real time and explains all that they read. An acknowledged transaction
 //	    appears in that order exactly once, and an unanswered one at most once (CheckLedger).
 //
-// WrongTotal is cheap enough for any run. CheckLedger searches, so it suits histories of some dozens of transactions.
-
-// WrongTotal describes balances that violate BANK1. It returns "" if they add up to the given deposit per account.
-func WrongTotal(balances []uint64, deposit uint64) string {
-	sum := uint64(0)
-	for _, n := range balances {
-		sum += n
-	}
-	if want := uint64(len(balances)) * deposit; sum != want {
-		return fmt.Sprintf("balances %d with a total of %d, but %d was deposited", balances, sum, want)
-	}
-	return ""
-}
+// CheckLedger searches, so it suits histories of some dozens of transactions.
 
 // MaxAccounts is the number of accounts that Check supports.
 const MaxAccounts = 10
@@ -40,7 +26,7 @@ type LedgerTxn struct {
 	Call, Return int64 // Return is history.Forever if the outcome is unknown
 }
 
-// CheckLedger returns the verdict on BANK2, strict serializability, for accounts that each began with the given deposit.
+// CheckLedger returns the verdict on BANK1, strict serializability, for accounts that each began with the given deposit.
 func CheckLedger(txns []LedgerTxn, deposit uint64, limit time.Duration) porcupine.CheckResult {
 	var first Balances
 	for i := range first {

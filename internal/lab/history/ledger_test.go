@@ -6,15 +6,6 @@ import (
 	"time"
 )
 
-func TestWrongTotal(t *testing.T) {
-	if got := WrongTotal([]uint64{3, 17}, 10); got != "" {
-		t.Error(got)
-	}
-	if got := WrongTotal([]uint64{3, 10}, 10); got != "balances [3 10] with a total of 13, but 20 was deposited" {
-		t.Errorf("after half a transfer: %q", got)
-	}
-}
-
 func TestCheckLedger(t *testing.T) {
 	move := func(call, end int64) LedgerTxn { // 1 from the first account to the second
 		return LedgerTxn{Add: Balances{math.MaxUint64, 1}, Call: call, Return: end}
