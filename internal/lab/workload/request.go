@@ -200,7 +200,7 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 	switch {
 	case by.heap == r.slow && q.changes() && dice.IntN(4) == 0:
 		timeout = time.Duration(1 + dice.Int64N(int64(300*time.Millisecond)))
-	case !retry && by.heap != nil && !q.noCell, by.heap == r.slow:
+	case !retry && by.heap != nil, by.heap == r.slow:
 		timeout = r.cfg.Patience / 2
 	case by.key != "" && dice.IntN(8) == 0: // the retry may overtake this attempt
 		timeout = time.Duration(1 + dice.Int64N(int64(2*time.Millisecond)))
@@ -250,7 +250,7 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 	case code == message.OutOfMemory && q.cells[0].kind == lockCell && !strings.Contains(err.Error(), "`upgrade`"):
 		r.find(history.Defect, "%s of %s (%s) was refused although locks have a reserve: %v", q.name, q.cells[0].name, by, err)
 	case code == message.OutOfMemory && len(q.cells) == 1 && attempts == 1 && q.extraEffects == 0,
-		code == message.Conflict && !retry && !time.Now().Before(deadline): // locked until its deadline
+		(code == message.Conflict || code == message.Aborted) && !retry && !time.Now().Before(deadline): // hindered until its deadline
 		return a, err // it had no effect
 	case code == message.OutOfMemory, code == message.TooOld && (r.forgotten(q, op.Call) || r.justRecovered(op.Call)), r.evicted(err):
 	default:

@@ -57,6 +57,13 @@ func (r *run) inject() {
 	}
 }
 
+// endFaults ends the faults that pass has begun.
+func (r *run) endFaults() {
+	clear(r.faults)
+	r.inject()
+	r.note("no more faults")
+}
+
 // moveSomeSlots begins moves in random tables, and does not wait long for them: the nodes finish an interrupted move.
 func (r *run) moveSomeSlots() {
 	ctx, cancel := context.WithTimeout(r.ctx, 300*time.Millisecond)

@@ -134,9 +134,7 @@ func (r *run) script() {
 		}
 	}
 	r.pass(2 * time.Second)
-	clear(r.faults)
-	r.inject()
-	r.note("no more faults")
+	r.endFaults()
 	r.checkHealthy()
 	r.checkSnapshots()
 	r.reports = append(r.reports, r.load.Finish(r.ctx, idle))

@@ -37,6 +37,10 @@ func sequence(r *run) {
 		}
 		r.round(op, r.dice.IntN(4) == 0)
 		if r.dice.IntN(3) == 0 {
+			resume := r.load.Pause()
+			r.endFaults()
+			time.Sleep(detection)
+			resume()
 			r.checkHealthy()
 		}
 		r.compareReplicas() // a later restore or Raft snapshot would erase a difference

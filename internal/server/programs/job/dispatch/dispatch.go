@@ -273,7 +273,8 @@ func (s *Dispatcher) runLocally(ctx context.Context, q message.JobRequest, holde
 		}
 	}
 	begin := time.Now()
-	data := &jobData{heap: s.cfg.Near(), readRegister: s.cfg.Near().ReadRegister, beforeWrite: run.awaitPermit}
+	heap := s.cfg.Near()
+	data := &jobData{heap: heap, readRegister: heap.ReadRegister, beforeWrite: run.awaitPermit}
 	result, read, err := s.cfg.Runner.Run(ctx, q, module, data)
 	begun = begun || data.touched
 	if err != nil {
