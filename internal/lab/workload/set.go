@@ -135,6 +135,7 @@ func (s *Set) Moved(ctx context.Context) error {
 	s.mu.Lock()
 	s.moving = false
 	s.forgetUnknownVersions()
+	lossy := slices.ContainsFunc(s.windows, func(w *window) bool { return w.cause == rollback && w.end == history.Forever && w.restores == nil })
 	for _, r := range s.runs {
 		r.watchers = nil
 		for _, c := range r.cells {
@@ -148,7 +149,7 @@ func (s *Set) Moved(ctx context.Context) error {
 	for _, r := range s.runs {
 		r.producer = s.cfg.Dial()
 		for _, c := range r.cells {
-			if s.omitted(c) {
+			if s.omitted(c) || lossy && c.kind == registerCell { // the new cluster may lack it
 				if _, err := r.send(writeRegister(r, c, nil), caller{heap: r.producer}, s.newDice()); err != nil {
 					return err
 				}
