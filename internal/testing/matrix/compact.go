@@ -16,7 +16,7 @@ const sparseTable = "sparse"
 func (r *run) whileCompacting(perform func(*run)) {
 	var puts []tables.Put
 	rows, size := 900, 1000
-	if t := r.Settings.Thresholds; t.PageKeys > 0 || t.BatchKeys > 0 { // tiny steps would take too long
+	if r.cfg.Operation.drawn { // tiny steps would take too long
 		rows, size = 90, 10000
 	}
 	for i := range rows {
