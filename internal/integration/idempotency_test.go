@@ -397,8 +397,8 @@ func TestRetriedDropSparesTheNextTable(t *testing.T) {
 		}
 		check(t, h.DropTable(ctx, "t"))
 		makeTable(ctx, t, h, "t")
-		if err := h.Idempotent(message.ClientID{1}).DropTable(ctx, "t"); message.CodeOf(err) != message.Missing {
-			t.Errorf("the retry: %v, want missing", err)
+		if err := h.Idempotent(message.ClientID{1}).DropTable(ctx, "t"); err != nil {
+			t.Errorf("the retry: %v, want success, because the first attempt took effect", err)
 		}
 		check(t, tableStore(h.Heap, "t").put(ctx, "k"))
 	})

@@ -100,8 +100,10 @@ func (st *Store) Drop(ctx context.Context, name string, find func(*message.Direc
 		return err
 	}
 	return idempotency.Once(ctx, st, message.TABLEDROP, func(st *Store) error {
-		if t := d.Table(name); t != nil && t.ID != id {
-			return message.Errorf(message.Missing, "%s was removed concurrently", name)
+		if t := d.Table(name); t == nil || t.ID != id { // it is gone, or a concurrent attempt has pinned a table that is newer than d
+			if d, err = st.Decided(ctx); err != nil {
+				return err
+			}
 		}
 		return st.FinishDrop(ctx, d, name, id, fence)
 	})
