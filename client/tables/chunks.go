@@ -236,10 +236,12 @@ func replaceIncomplete(ctx context.Context, st *kv.Store, s *kv.Schema, stored [
 		return version, err
 	}
 	old, err := parseManifest(k.Data)
-	if err == nil {
-		err = copyChunks(ctx, st, s, &old, io.Discard)
+	if err != nil {
+		return version, err
 	}
-	if message.CodeOf(err) != message.Missing {
+	chunks := kv.Range{From: chunkKey(s, &old, 0), Before: chunkKey(s, &old, len(old.chunkHashes))}
+	found, err := scanRange(ctx, st, s, chunks, func(message.Row) bool { return true })
+	if err != nil || len(found) == len(old.chunkHashes) {
 		return version, err
 	}
 	repaired, err := st.Put(ctx, s, stored, m.encode(), k.Kind, k.Version) // TableTidy collects the remaining old chunks

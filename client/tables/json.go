@@ -186,19 +186,22 @@ func prepareValue(s *kv.Schema, key string, v []byte, kind, ifVersion uint64, tt
 
 // putContent sets a key that is derived from its value, unless it exists, and returns its version.
 func putContent(ctx context.Context, st *kv.Store, s *kv.Schema, stored, value []byte, kind uint64) (uint64, error) {
-	version, err := st.Put(ctx, s, stored, value, kind, kv.NoVersion)
-	switch {
-	case message.CodeOf(err) != message.Conflict:
-		return version, err
-	case st.InTx(ctx):
-		return version, nil
-	}
-	return idempotency.Pin(ctx, st, "existing version", func() (uint64, error) {
-		if version == 0 { // removed since
+	for label := "existing version"; ; label += "+" {
+		version, err := st.Put(ctx, s, stored, value, kind, kv.NoVersion)
+		switch {
+		case message.CodeOf(err) != message.Conflict:
+			return version, err
+		case st.InTx(ctx):
+			return version, nil
+		case version == 0 && !idempotency.CanPin(st):
 			return 0, err
 		}
-		return version, nil
-	})
+		// Version 0 means that the key was removed after the refusal. The pin makes all attempts agree on whether to put it again.
+		version, err = idempotency.Pin(ctx, st, label, func() (uint64, error) { return version, nil })
+		if err != nil || version != 0 {
+			return version, err
+		}
+	}
 }
 
 // TableRemove deletes a key if it meets the condition ifVersion. It fails with Missing if the key does not exist.

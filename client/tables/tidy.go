@@ -51,7 +51,8 @@ func (p probes) check(ctx context.Context, st *kv.Store, s *kv.Schema) error {
 	return nil
 }
 
-// confirm is check after the manifest was put. If chunks are lost, it removes that manifest, unless the key has another upload's.
+// confirm is check after the manifest was put. If chunks are lost, it removes that manifest. If the key no longer has it, the
+// upload has succeeded: a removal that follows it deletes its chunks too.
 func (p probes) confirm(ctx context.Context, st *kv.Store, s *kv.Schema, stored []byte, m *manifest) error {
 	lost := p.check(ctx, st, s)
 	if lost == nil {
@@ -60,7 +61,7 @@ func (p probes) confirm(ctx context.Context, st *kv.Store, s *kv.Schema, stored 
 		return message.Errorf(message.CodeOf(lost), "the value was stored, but could not be verified (%.200v); the outcome is unknown", lost)
 	}
 	k, err := st.Get(ctx, s, stored)
-	if err != nil || k.Version != 0 && string(k.Data) != string(m.encode()) {
+	if err != nil || string(k.Data) != string(m.encode()) {
 		return err
 	}
 	if _, err := st.Put(ctx, s, stored, nil, 0, k.Version); err != nil {
@@ -75,7 +76,7 @@ func (tc *TableClient) TableTidy(ctx context.Context, name string) (removed int,
 	ctx, st := multistep.Begin(ctx), tc.store
 	err = st.WithTable(ctx, name, func(s *kv.Schema) error {
 		old := uint64(time.Now().Add(-abandonedUploadAge).UnixMilli())
-		rows, err := scanSpace(ctx, st, s, kv.SpaceChunks, func(r message.Row) bool { return binary.BigEndian.Uint64(r.Key[len(s.Prefix)+1:]) <= old })
+		rows, err := scanRange(ctx, st, s, s.SpaceRange(kv.SpaceChunks), func(r message.Row) bool { return binary.BigEndian.Uint64(r.Key[len(s.Prefix)+1:]) <= old })
 		if err == nil {
 			rows, err = unreferenced(ctx, st, s, rows)
 		}
@@ -111,7 +112,7 @@ func unreferenced(ctx context.Context, st *kv.Store, s *kv.Schema, chunks []mess
 	if len(chunks) == 0 {
 		return nil, nil
 	}
-	keys, err := scanSpace(ctx, st, s, kv.SpaceKeys, func(r message.Row) bool { return IsChunked(r.Kind) })
+	keys, err := scanRange(ctx, st, s, s.SpaceRange(kv.SpaceKeys), func(r message.Row) bool { return IsChunked(r.Kind) })
 	if err != nil {
 		return nil, err
 	}
@@ -128,10 +129,10 @@ func unreferenced(ctx context.Context, st *kv.Store, s *kv.Schema, chunks []mess
 	return slices.DeleteFunc(chunks, func(r message.Row) bool { return used[[uploadIDSize]byte(r.Key[len(s.Prefix)+1:])] }), nil
 }
 
-// scanSpace returns the keys in one key space of a table that keep selects. Each page is from one instant, so it misses no key that
+// scanRange returns the keys in a range of a table that keep selects. Each page is from one instant, so it misses no key that
 // exists during the whole call.
-func scanSpace(ctx context.Context, st *kv.Store, s *kv.Schema, space byte, keep func(message.Row) bool) (all []message.Row, err error) {
-	for r := s.SpaceRange(space); r.From != nil; {
+func scanRange(ctx context.Context, st *kv.Store, s *kv.Schema, r kv.Range, keep func(message.Row) bool) (all []message.Row, err error) {
+	for r.From != nil {
 		page, err := st.ListRange(ctx, s, r, kv.ListOptions{Limit: st.PageKeys(kv.MaxPage)})
 		if err != nil {
 			return nil, err
