@@ -79,7 +79,7 @@ func (s *Server) sample(h *election.History, id message.CompanyID) (changed bool
 
 // Unheard returns the field of that name for the status of a leader.
 func (s *Server) Unheard(x *message.ReplicaStatus) (nodes []message.NodeID) {
-	limit := max(message.HealthyLag, 4*s.cfg.Election) // idle followers reply rarely
+	limit := max(message.HealthyLag, 9*s.cfg.Election) // idle followers reply every 8/3 timeouts, and two replies may be lost
 	r, c := s.host.Replica(x.Company), s.host.Directory().Company(x.Company)
 	if r == nil || c == nil || x.SinceMS < limit.Milliseconds() {
 		return nil
