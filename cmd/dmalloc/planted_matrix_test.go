@@ -22,10 +22,10 @@ func matrixPlants() []matrixPlant {
 	return []matrixPlant{
 		{"early-ack", "partition", "memory", history.NotLinear},
 		{"stale-read", "partition", "memory", history.NotLinear},
-		{"double-apply", "stall", "memory", history.Twice},
+		{"double-apply", "stall", "memory", history.Repeated},
 		{"unsynced-registers", "power failure of all nodes", "registers", history.Defect}, // a register has never been written
 		{"blind-expiry", "lead", "deadlines", history.NotLinear},
-		{"unchecked-token", "lead", "scenarios", history.NotLinear},
+		{"unchecked-token", "lead", "scenarios", history.Locks},
 	}
 }
 

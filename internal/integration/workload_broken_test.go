@@ -39,10 +39,14 @@ func (p brokenProxy) RoundTrip(q *http.Request) (*http.Response, error) {
 func TestWorkloadsFindBrokenGuaranteesOfTheHTTPAPI(t *testing.T) {
 	const full = `{"error":{"code":"out_of_memory","message":"the heap is full"}}`
 	for _, tc := range []struct{ name, workload, requests, dropped, answer, check string }{
-		{"an add is applied twice", "memory", "/add$", "Idempotency-Key", "", history.Twice},
-		{"a retry brings back a deadline", "expiry", `^PUT .*\?ttl=`, "Idempotency-Key", "", history.Twice},
-		{"a condition is ignored", "scenarios", "^PUT /v1/tables/", "If-Match", "", history.NotLinear},
-		{"the removal of a name is lost", "scenarios", "^DELETE /v1/names/", "", "{}", history.NotLinear},
+		{"an add is applied twice", "memory", "/add$", "Idempotency-Key", "", history.Repeated},
+		{"a retry brings back a deadline", "expiry", `^PUT .*\?ttl=`, "Idempotency-Key", "", history.Repeated},
+		{"a condition is ignored", "scenarios", "^PUT /v1/tables/", "If-Match", "", history.Unexpected},
+		{"the removal of a name is lost", "scenarios", "^DELETE /v1/names/", "", "{}", history.Unexpected},
+		{"a table outlives its removal", "scenarios", "^DELETE /v1/tables/[^/]*$", "", "{}", history.Unexpected},
+		{"a job outlives its removal", "jobs", "^DELETE /v1/jobs/", "", "{}", history.Unexpected},
+		{"a snapshot outlives its removal", "snapshots", "^DELETE /v1/snapshots/", "", "{}", history.Unexpected},
+		{"a busy document loses its entries", "busy document", "^GET /v1/documents/.*/w-", "", "{}", history.Unexpected},
 		{"any token renews a lock", "locks", "^PUT /v1/locks/", "", "{}", history.NotLinear},
 		{"a listing has half of a transaction", "rows", "values=true", "", `{"keys":[{"key":"r00-00","value":"1000"}]}`, history.NotLinear},
 		{"a full heap refuses a deletion", "expiry", "^DELETE ", "", full, history.Defect},
@@ -63,6 +67,13 @@ func TestWorkloadsFindBrokenGuaranteesOfTheHTTPAPI(t *testing.T) {
 			found := load.Finish(t.Context(), 0)[0].Check()
 			if !slices.ContainsFunc(found, func(f history.Finding) bool { return f.Check == tc.check }) {
 				t.Errorf("no finding of the kind %q among %v", tc.check, found)
+			}
+			if err := load.Remove(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			const mostScenarios = 9 // at once, each with a namespace
+			if d, err := c.Dial(0).Heap.Decided(t.Context()); err != nil || len(d.Tables)+len(d.Jobs)+len(d.Snapshots) > 0 || len(d.Former) > mostScenarios {
+				t.Errorf("after Remove, the directory is %+v, error %v", d, err)
 			}
 		})
 	}

@@ -132,7 +132,8 @@ func (l *load) httpFigures() *HTTPFigures {
 	}
 	f := l.traffic.figures
 	f.Watches, f.Filled, f.Probes = l.tally("watches"), l.filler.filled, int(l.probes.succeeded.Load())
-	f.Rounds = map[string]int{"listing": f.Listings, "watching": f.Watches, "expiry": l.counts("expiry").HTTP, "durability": l.counts("values").HTTP}
+	f.Rounds = map[string]int{"listing": f.Listings, "watching": f.Watches, "expiry": l.counts("expiry").HTTP, "durability": l.counts("values").HTTP,
+		"busy document": l.tally("busy document")}
 	for name, route := range typicalRoutes() {
 		f.Rounds[name] = f.Routes[route]
 	}
@@ -156,7 +157,6 @@ func typicalRoutes() map[string]string {
 		"content":        "POST /v1/tables/{name}",
 		"import":         "POST /v1/import/{name}",
 		"documents":      "PUT /v1/documents/{ns}/{id}",
-		"busy document":  "PATCH /v1/documents/{ns}/{id}",
 		"locks":          "POST /v1/locks/{lock}",
 		"leases":         "POST /v1/leases",
 		"registers":      "POST /write",

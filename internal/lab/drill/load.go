@@ -163,11 +163,25 @@ func (l *load) finish(ctx context.Context) (found []history.Finding) {
 	l.report = l.set.Finish(context.WithoutCancel(ctx), 0)
 	for _, x := range l.report {
 		for _, f := range x.Check() {
+			f.Check = releasedCheck(x.Name, f)
 			f.Key, f.Requests = strings.TrimSuffix(x.Name+", "+f.Key, ", "), httpLines(f.Text)
 			found = append(found, f)
 		}
 	}
 	return history.AtMost(found)
+}
+
+// releasedCheck names a wrong result after its feature, where the JSON report has a released value for that.
+func releasedCheck(name string, f history.Finding) string {
+	switch {
+	case !slices.Contains([]string{history.NotLinear, history.Stale, history.Lost, history.Twice}, f.Check):
+		return f.Check
+	case name == "transactions" && f.Key == "group":
+		return "sum"
+	case name == "key watches" && f.Check != history.NotLinear:
+		return "watch"
+	}
+	return cmp.Or(map[string]string{"locks": history.Locks, "expiry": "expiry", "deadlines": "expiry", "rows": history.Torn}[name], f.Check)
 }
 
 // remove removes all that startLoad has created, even if that failed. l may be nil.

@@ -37,6 +37,9 @@ const (
 
 	Stalled       = "progress" // a company with a connected majority accepted no write for too long
 	CommandFailed = "command"  // the user's program did not exit with status 0
+	Repeated      = "repeat"   // a repeated request had another outcome than the first
+	Unexpected    = "http"     // a status or the state differs from what the acknowledged HTTP requests imply
+	Locks         = "lock"     // a lock had two holders, or its tokens did not grow
 )
 
 // Finding is one violation.

@@ -103,6 +103,7 @@ func renaming(s *scenario) {
 // snapshots takes a snapshot, reads it, saves it as a file, removes it, and loads the file. Lost disks may take the only copies of a
 // new snapshot, which only the caller can judge.
 func snapshots(s *scenario) {
+	s.timeout = s.cfg.Patience / 3 // a snapshot also has the data of other programs
 	b := s.newBlock()
 	b.address = s.step(to("POST /v1/malloc").with(`{"size":%d}`, len(b.content))).Address
 	s.fill(b)

@@ -15,7 +15,7 @@
 //	WORKLOAD3  A snapshot holds what the cells held at one instant, and a restore gives them those values. A request that overlaps
 //	    a restore takes effect before or after it. Only an attempt that the restore has undone may be executed again.
 //	WORKLOAD4  A change is lost only where the caller has announced that with MayLose, and never if it began afterwards.
-//	WORKLOAD5  A watcher sees no version go back, and reaches the final state.
+//	WORKLOAD5  A watcher sees no version go back, and reaches the final state. One that keeps up is told of every edit of a document.
 //	WORKLOAD6  Once the faults are over, every request is answered within Config.Patience.
 //	WORKLOAD7  The versions and lock tokens of a cell grow, also with a restore, and none is issued twice.
 //

@@ -29,9 +29,10 @@ type feature struct {
 
 // featureState is what the requests of a workload remember. Set.mu guards it.
 type featureState struct {
-	lastToken uint64        // the largest that a lock was granted with
-	recreated time.Time     // when its table was last dropped
-	frees     atomic.Uint64 // by scenarios
+	lastToken uint64         // the largest that a lock was granted with
+	recreated time.Time      // when its table was last dropped
+	frees     atomic.Uint64  // by scenarios
+	vacated   chan *scenario // those whose names can be reused; it has room for all that can run at once
 }
 
 // builder makes a request for a cell. It returns nil if the request does not apply to that cell.
@@ -68,7 +69,8 @@ func features() []feature {
 			play("document conditions", inNamespace(documentConditions)), play("editing", inNamespace(editing))}, nil, 8},
 		{"preallocation", 6, makeScratch, []builder{play("preallocation", preallocated)}, nil, 10},
 		{"jobs", 6, makeScratch, []builder{play("jobs", jobs)}, nil, 100},
-		{"snapshots", 6, makeScratch, []builder{play("snapshots", snapshots)}, nil, 400},
+		{"snapshots", 6, makeScratch, []builder{alone(play("snapshots", snapshots))}, nil, 400},
+		{"busy document", message.DedupFormat, makeDocuments(""), []builder{alone(play("busy document", busyDocument))}, nil, 200},
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"strings"
+	"time"
 
 	"dmalloc/client"
 	"dmalloc/client/batches"
@@ -27,6 +28,7 @@ type httpRequest struct {
 	parse func(*response) reply
 	then  *httpRequest // is sent next, under a key of its own; nil for none
 
+	timeout    time.Duration   // of one attempt, if that needs more than Config.Timeout
 	generation string          // of the heap, or "" for any
 	answered   func(*response) // receives each response that a retry would not change; may be nil
 }

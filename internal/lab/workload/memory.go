@@ -29,6 +29,7 @@ func (r *run) allocate(ctx context.Context, n int) (words []message.Addr, err er
 		if err != nil {
 			return nil, err
 		}
+		r.created = append(r.created, a.Address)
 		starts[i] = (a.Address + message.PageSize - 1) / message.PageSize * message.PageSize
 	}
 	for i := range n {

@@ -10,7 +10,7 @@ import (
 
 // record adds a request to the histories of its cells. op has its times, and err is not nil if its outcome is unknown.
 func (r *run) record(q *request, op history.Op, a reply, err error) {
-	if q.unrecorded && err != nil {
+	if q.unrecorded && err != nil && !q.once {
 		r.lostStep.Store(true)
 	}
 	if q.noCell || q.unrecorded || err != nil && !q.changes() {

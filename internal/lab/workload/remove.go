@@ -4,44 +4,47 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
 	"dmalloc/client"
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
 
-// freeWords frees the allocations that hold the words of cells.
-func freeWords(ctx context.Context, h *client.Heap, cells []*cell) error {
-	var starts []message.Addr
-	for _, c := range cells {
-		for _, word := range c.words {
-			if a, err := h.Lookup(ctx, word); err != nil {
-				return err
-			} else if !slices.Contains(starts, a.Address) {
-				starts = append(starts, a.Address)
-			}
-		}
+// expectNoLeftovers reports objects of scenarios that outlived their removal, or that a late repeat has created again.
+func (r *run) expectNoLeftovers(ctx context.Context) {
+	if r.rolledBack(0) || r.lostStep.Load() {
+		return
 	}
-	return wait.Each(starts, func(a message.Addr) error { return h.Free(ctx, a) })
+	ofScenario := regexp.MustCompile(`"` + regexp.QuoteMeta(r.object) + `-\d+"`)
+	var d *message.Directory
+	if err := r.insist(ctx, func(ctx context.Context) (err error) { d, err = r.heaps[0].Decided(ctx); return err }); err != nil {
+		r.find(history.Stuck, "cannot read the directory: %v", err)
+	} else if name := ofScenario.Find(message.JSON([]any{d.Tables, d.Jobs, d.Snapshots})); name != nil {
+		r.find(history.Unexpected, "the directory still lists %s, although its removal was acknowledged", name)
+	}
 }
 
 // Remove removes what the workloads have created, after Finish or Close. Registers cannot be removed.
 func (s *Set) Remove(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*s.cfg.Patience)
 	defer cancel()
-	err = freeWords(ctx, s.heaps[0], s.created)
+	err = wait.Each(s.created, func(a message.Addr) error { return s.heaps[0].Free(ctx, a) })
 	s.created = nil // a freed address may be someone else's at the next call
 	return errors.Join(err, s.insist(ctx, func(context.Context) error { return s.removeNamed(ctx, s.heaps[0]) }))
 }
 
-// removeNamed removes the tables, namespaces, allocations and locks whose names have the prefix. It succeeds only if it finds none.
+// removeNamed removes the objects whose names or notes have the prefix. It succeeds only if it finds none.
 func (s *Set) removeNamed(ctx context.Context, h *client.Heap) error {
 	tables, err1 := h.Tables(ctx)
 	namespaces, err2 := h.Namespaces(ctx)
 	names, err3 := h.Names(ctx)
-	err := errors.Join(err1, err2, err3)
+	modules, err4 := h.Jobs(ctx)
+	saved, err5 := h.Snapshots(ctx)
+	err := errors.Join(err1, err2, err3, err4, err5)
 	remove := func(name string, drop func(context.Context, string) error) {
 		if strings.HasPrefix(name, s.cfg.Prefix) {
 			err = errors.Join(err, fmt.Errorf("%s was still listed", name), drop(ctx, name))
@@ -55,6 +58,12 @@ func (s *Set) removeNamed(ctx context.Context, h *client.Heap) error {
 	}
 	for _, n := range names {
 		remove(n.Name, func(ctx context.Context, _ string) error { return h.Free(ctx, n.Address) })
+	}
+	for _, j := range modules {
+		remove(j.Name, h.DropJob)
+	}
+	for _, x := range saved {
+		remove(x.Note, func(ctx context.Context, _ string) error { return h.DropSnapshot(ctx, x.ID) })
 	}
 	locks, _, _ := h.Locks(ctx, s.cfg.Prefix, 100) // an old format has none, and any that are missed expire
 	for _, l := range locks {

@@ -196,7 +196,8 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 	ctx, cancel := r.lifetime(q)
 	defer cancel()
 	earlier := r.newestOf(q.cells[0])
-	timeout, ignore := r.cfg.Timeout, false
+	usual := max(r.cfg.Timeout, q.viaHTTP.timeout)
+	timeout, ignore := usual, false
 	switch {
 	case by.heap == r.slow && q.changes() && dice.IntN(4) == 0:
 		timeout = time.Duration(1 + dice.Int64N(int64(300*time.Millisecond)))
@@ -215,13 +216,13 @@ func (r *run) send(q *request, by caller, dice *rand.Rand) (reply, error) {
 		if attempts > 1 {
 			wait.Sleep(ctx, retryPause*time.Duration(min(attempts-1, 5)))
 		}
-		a, err = r.attempt(ctx, q, by, max(timeout, r.cfg.Timeout), dice)
+		a, err = r.attempt(ctx, q, by, max(timeout, usual), dice)
 		ignore = false
 	}
 	if twin != nil {
 		attempts++
 		if other, ok := <-twin; ok && err == nil && other != a && !r.forgotten(q, op.Call) {
-			r.find(history.Twice, "%s of %s (%s) was sent twice at once, and returned both %+v and %+v", q.name, q.cells[0].name, by, a, other)
+			r.find(history.Repeated, "%s of %s (%s) was sent twice at once, and returned both %+v and %+v", q.name, q.cells[0].name, by, a, other)
 		}
 	}
 	op.Return = r.clock.Stamp()
@@ -366,7 +367,7 @@ func (r *run) repeat(q *request, by caller, began int64, first reply, dice *rand
 		r.record(q, op, reply{}, message.Errorf(message.Retry, "the outcome is unknown"))
 	case transient(err), r.evicted(err):
 	case err != nil || again != first:
-		r.find(history.Twice, "%s of %s (%s) began at %.6f and returned %+v, but its repetition returned %+v, error %v",
+		r.find(history.Repeated, "%s of %s (%s) began at %.6f and returned %+v, but its repetition returned %+v, error %v",
 			q.name, q.cells[0].name, by, time.Duration(began).Seconds(), first, again, err)
 	default:
 		r.mu.Lock()

@@ -21,8 +21,11 @@ type scenario struct {
 	id         string // names its objects
 	dice       *rand.Rand
 	since      int64
-	generation string // fences its requests, because after a restore its addresses may be someone else's
+	generation string        // fences its requests, because after a restore its addresses may be someone else's
+	check      string        // the kind of its findings
+	timeout    time.Duration // see httpRequest
 	over       bool
+	unsure     bool // one of its requests may still take effect
 }
 
 // play makes a builder of a scenario.
@@ -32,7 +35,7 @@ func play(name string, steps func(*scenario)) builder {
 			return nil
 		}
 		return &request{name: name, cells: []*cell{c}, script: func(dice *rand.Rand) {
-			s := &scenario{run: r, id: fmt.Sprint(r.object, "-", r.value()), dice: dice, since: r.clock.Stamp()}
+			s := &scenario{run: r, id: fmt.Sprint(r.object, "-", r.value()), dice: dice, since: r.clock.Stamp(), check: history.Unexpected}
 			ctx, cancel := context.WithTimeout(r.serving, r.cfg.Timeout)
 			defer cancel()
 			if d, err := r.heaps[0].Decided(ctx); err == nil {
@@ -40,6 +43,16 @@ func play(name string, steps func(*scenario)) builder {
 				steps(s)
 			}
 		}}
+	}
+}
+
+// alone starts an expensive scenario only while its workload has no other in progress.
+func alone(b builder) builder {
+	return func(r *run, c *cell, dice *rand.Rand) *request {
+		if slices.ContainsFunc(r.cells, func(c *cell) bool { return c.open > 0 }) {
+			return nil
+		}
+		return b(r, c, dice)
 	}
 }
 
@@ -57,7 +70,7 @@ func (s *scenario) running() bool { return !s.over && !s.rolledBack(s.since) }
 func (s *scenario) expect(ok bool, format string, args ...any) {
 	if !ok && s.running() && !s.announced(registerLoss, s.since) { // registers store the modules of jobs
 		s.over = true
-		s.find(history.NotLinear, "%s: %s", s.id, fmt.Sprintf(format, args...))
+		s.find(s.check, "%s: %s", s.id, fmt.Sprintf(format, args...))
 	}
 }
 
@@ -79,16 +92,21 @@ func (s *scenario) discard(format string, args ...any) { s.exchange(to("DELETE "
 func (s *scenario) exchange(via httpRequest) (*response, message.Code) {
 	var last atomic.Pointer[response] // repetitions write it too
 	last.Store(new(response))
-	via.answered = last.Store
+	via.answered, via.timeout = last.Store, s.timeout
 	via.parse = func(x *response) reply { return reply{text: x.outcome()} }
 	q := &request{name: "step", cells: []*cell{{kind: keyCell, name: via.route}}, op: history.Op{Do: history.Write}, unrecorded: true, viaHTTP: via,
 		refusals: map[message.Code]meaning{message.Missing: nothing, message.Conflict: nothing, message.Taken: nothing, message.Fenced: nothing,
 			message.NotAllocated: nothing, message.AlreadyFree: nothing, message.InvalidArgument: nothing, message.Lost: nothing, message.NoSuchJob: nothing}}
 	if strings.HasPrefix(via.route, "GET") || via.route == "POST /v1/jobs" { // the jobs here only read
 		q.op.Do = history.Read
+		q.once = strings.HasSuffix(via.route, "/file") // a large snapshot may outlast every attempt
 	}
 	a, err := s.do(q, s.dice)
 	s.over = s.over || err != nil
+	s.unsure = s.unsure || err != nil && (message.CodeOf(err) != message.OutOfMemory || message.IsDiskFull(err))
+	if err != nil && q.needsNoSpace() { // a full disk can refuse a removal
+		s.lostStep.Store(true)
+	}
 	return last.Load(), a.code
 }
 

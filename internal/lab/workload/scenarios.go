@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"dmalloc/client"
+	"dmalloc/internal/core/documents/document"
+	"dmalloc/internal/lab/history"
 	"dmalloc/internal/sys/wait"
 	"dmalloc/message"
 )
@@ -54,6 +56,7 @@ func copying(s *scenario) {
 
 // fencing lets a lock expire while another client waits for it. Nothing that the first holder sends afterwards may have an effect.
 func fencing(s *scenario) {
+	s.check = history.Locks
 	lock, key := "/v1/locks/"+s.id, fmt.Sprintf("/v1/tables/%s/%s", s.object, s.id)
 	write := func(token number) httpRequest {
 		return to("POST /v1/transactions").with(`{"if":[{"lock":%q,"token":"%d"}],"do":[{"put":{"table":%q,"key":%[1]q,"value":%[2]d}}]}`, s.id, token, s.object)
@@ -76,12 +79,22 @@ func fencing(s *scenario) {
 	}
 }
 
-// inNamespace gives steps a new namespace, which has the scenario's name.
+// inNamespace gives steps a new namespace, which has the scenario's name. The directory remembers few dropped namespaces, and
+// the user's retries need those records, so it takes over the name of an earlier scenario whose requests can have no more effects.
 func inNamespace(steps func(*scenario)) func(*scenario) {
 	return func(s *scenario) {
-		defer s.discard("/v1/namespaces/%s", s.id)
+		select {
+		case earlier := <-s.vacated:
+			if !s.rolledBack(earlier.since) {
+				s.id = earlier.id
+			}
+		default:
+		}
 		s.step(to("PUT /v1/namespaces/%s", s.id).with("{}"))
 		steps(s)
+		if s.discard("/v1/namespaces/%s", s.id); !s.unsure {
+			s.vacated <- s
+		}
 	}
 }
 
@@ -95,7 +108,7 @@ func documentConditions(s *scenario) {
 // editing makes every kind of change to a document, and then sends the first edit again under its ID, with another idempotency key.
 // A watcher that resumes after each edit must be told of each.
 func editing(s *scenario) {
-	seen := client.Seen{Name: s.id + "/d"}
+	seen := client.Seen{Name: fmt.Sprint(s.id, "/", s.value())}
 	edit := func(i int, changes string) {
 		s.step(to("PATCH /v1/documents/%s", seen.Name).with(`{"changes_id":"edit%d","changes":[%s]}`, i, changes))
 	}
@@ -123,6 +136,53 @@ func (s *scenario) awaitEdit(seen *client.Seen, id string) {
 		cancel()
 		s.expect(told || wait.Sleep(s.serving, retryPause), "a watcher was never told of %s: %v", id, err)
 	}
+}
+
+// busyDocument repeats an insert after more edits than the document itself remembers.
+func busyDocument(s *scenario) {
+	q := appendEntry(s.run, &cell{kind: documentCell, name: s.id}, nil)
+	q.unrecorded, q.step = true, true
+	name, by := s.path(q.cells[0]), s.newCaller(q, s.dice.IntN(2) == 0, s.dice)
+	ctx, cancel := s.lifetime(q)
+	defer cancel()
+	defer s.discard("/v1/documents/%s", name)
+	if first, err := s.send(q, by, s.dice); err == nil && s.running() && s.editWatched(ctx, name) {
+		s.repeat(q, by, s.since, first, s.dice)
+		n := len(s.step(to("GET /v1/documents/%s", name)).Entries)
+		s.expect(n == document.HistoryLen+2, "%d inserts gave %d entries", document.HistoryLen+2, n)
+		s.tally("busy document", 1)
+	}
+}
+
+// editWatched inserts more entries than a history holds, and reports whether all were acknowledged. A watcher that stays connected
+// must be told of each, unless it falls behind by a whole history. The watcher ends with ctx at the latest.
+func (s *scenario) editWatched(ctx context.Context, name string) bool {
+	told, behind, ended := map[string]bool{}, false, make(chan error, 1)
+	s.servers.Go(func() {
+		ended <- s.heaps[0].WatchDocuments(ctx, []client.Seen{{Name: name}}, func(e client.DocumentEvent) error {
+			for _, id := range e.Edits {
+				told[id] = true
+			}
+			if behind = behind || len(e.Edits) == document.HistoryLen; told[fmt.Sprint("edit", document.HistoryLen)] {
+				return io.EOF
+			}
+			return nil
+		})
+	})
+	limited, cancel := context.WithTimeout(ctx, s.cfg.Patience/3)
+	defer cancel()
+	insert := []client.DocumentChange{{Kind: client.DocumentInsert, Entry: client.DocumentEntry{Body: message.JSON(entry{})}}}
+	for i := range document.HistoryLen + 1 {
+		if _, err := s.heaps[1].EditDocument(limited, name, &client.DocumentEdit{ID: fmt.Sprint("edit", i), Changes: insert}, client.AnyVersion); err != nil {
+			return false // the workload "documents" judges errors
+		}
+		wait.Sleep(s.loading, retryPause/2) // so that faults meet the watcher
+	}
+	err := <-ended
+	for i := range document.HistoryLen + 1 {
+		s.expect(behind || told[fmt.Sprint("edit", i)], "a watcher was never told of the acknowledged edit%d: %v", i, err)
+	}
+	return true
 }
 
 // emptyJob is the smallest WebAssembly module that can run as a job.

@@ -68,9 +68,9 @@ type Set struct {
 
 	mu         sync.Mutex // guards what follows, and the mutable fields of runs and cells
 	windows    []*window
-	recoveries []int64 // when each one ended
-	moving     bool    // Moved is ending the requests to the old cluster, whose errors mean nothing
-	created    []*cell // also by attempts to set up that failed
+	recoveries []int64        // when each one ended
+	moving     bool           // Moved is ending the requests to the old cluster, whose errors mean nothing
+	created    []message.Addr // the blocks of cells, also from attempts to set up that failed
 	newest     map[*cell]versioned
 
 	era    context.Context // ends when the next rollback is announced
@@ -195,12 +195,11 @@ func (r *run) create(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Patience)
 	defer cancel()
 	r.cells = nil
-	err := r.setUp(ctx, r)
-	r.created = append(r.created, r.cells...)
-	return err
+	return r.setUp(ctx, r)
 }
 
 func (r *run) start() {
+	r.vacated = make(chan *scenario, maxOpen*len(r.cells))
 	if r.serve != nil {
 		r.serve(r)
 	}
@@ -315,7 +314,7 @@ func (s *Set) Finish(ctx context.Context, idle time.Duration) Report {
 	}
 	if limit.Stop() {
 		for _, r := range s.runs {
-			s.requests.Go(func() { r.awaitWatchers(ctx) })
+			s.requests.Go(func() { r.awaitWatchers(ctx); r.expectNoLeftovers(ctx) })
 		}
 		s.requests.Wait()
 	}
