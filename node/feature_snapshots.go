@@ -2,7 +2,9 @@ package node
 
 import (
 	"cmp"
+	"time"
 
+	"dmalloc/internal/core/cluster/directory"
 	"dmalloc/internal/server/snapshots"
 	"dmalloc/message"
 )
@@ -16,6 +18,20 @@ func (n *Node) newSnapshots() *snapshots.Service {
 		Open: n.open.Load, Admitted: n.startRecorded, Started: n.started, Now: n.now, RefreshDirectory: n.refreshDirectory, FreshDirectory: n.freshDirectory,
 		Seeds: n.snapshotSeeds, SeedReady: n.wakeReconciler, Thresholds: n.cfg.Settings.Thresholds,
 	})
+}
+
+// restorePause is how long one poll of a restore pauses the directory. Its client polls once a second.
+const restorePause = 2 * time.Second
+
+// rejectDuringRestore refuses a change of the directory, and returns true, if it has to wait for a restore. Only the progress of the
+// restore depends on this: a change that gets through invalidates its plan.
+func (n *Node) rejectDuringRestore(m *message.Message, reply func(*message.Message)) bool {
+	d := n.directory.Load()
+	if !directory.YieldsToRestore(d, m.Op) || time.Since(n.snapshots.LastAwaited(directory.PauseToken(d))) >= restorePause {
+		return false
+	}
+	reply(m.Answer(message.Busy, "a snapshot restore has paused changes to tables, names and jobs; nothing was changed; try again shortly"))
+	return true
 }
 
 // freeSpace returns the free bytes of the node's disk, or 0 under the injected fault of a full disk.

@@ -90,7 +90,7 @@ func (n *Node) precheck(m *message.Message, reply func(*message.Message)) bool {
 func serveDirectoryLogged(n *Node, m *message.Message, reply func(*message.Message)) {
 	m.Company = 0
 	if r := n.owners.Replica(0); r != nil {
-		if n.checkFormat(m, reply) {
+		if !n.rejectDuringRestore(m, reply) && n.checkFormat(m, reply) {
 			r.Do(m, reply)
 		}
 		return

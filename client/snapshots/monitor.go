@@ -40,7 +40,13 @@ type monitor struct {
 type task struct {
 	doing string // for the progress report; empty for none
 	id    string // of the snapshot, or noSnapshot
-	token uint64 // of its cut or upload, or 0
+	token uint64 // of its cut, upload or pause, or 0
+}
+
+func (t task) request() *message.Message {
+	q := message.New(message.KEPT)
+	q.Data, q.Value = []byte(t.id), t.token
+	return q
 }
 
 // monitor starts polling nodes. The caller must call stop.
@@ -64,10 +70,8 @@ func (m *monitor) stop() {
 func (m *monitor) poll(ctx context.Context, node message.NodeID, t task) {
 	var first, last *uint64
 	for begin := time.Now(); wait.Sleep(ctx, monitorPoll); {
-		q := message.New(message.KEPT)
-		q.Data, q.Value = []byte(t.id), t.token
 		var c message.Copy
-		if a, err := m.backend.Call(ctx, node, q, stallTimeout/4); err != nil || a.Status != message.Done || json.Unmarshal(a.Data, &c) != nil {
+		if a, err := m.backend.Call(ctx, node, t.request(), stallTimeout/4); err != nil || a.Status != message.Done || json.Unmarshal(a.Data, &c) != nil {
 			continue
 		}
 		switch {

@@ -74,6 +74,8 @@ func (sc SnapshotClient) restoreWithRetry(ctx context.Context, id string) (Resto
 		if c := message.CodeOf(err); c != message.Stale || try == maxRestoreAttempts || ctx.Err() != nil {
 			if err == nil {
 				err = sc.finishRestore(ctx, plan)
+			} else if try > regularAttempts && (c == message.Stale || c == message.Timeout) {
+				err = fmt.Errorf("%w; %s", err, contentionAdvice(sc.backend.Directory(), try))
 			}
 			if err != nil {
 				err = fmt.Errorf("restore snapshot %.8s: %w", id, err)
@@ -83,6 +85,22 @@ func (sc SnapshotClient) restoreWithRetry(ctx context.Context, id string) (Resto
 		// Rebalancing changes the directory with every move, and each attempt holds the moves up, so the pauses let them finish.
 		wait.Sleep(ctx, min(retryBackoff<<(try-1), maxRestoreBackoff))
 	}
+}
+
+// contentionAdvice explains why a restore has used up its attempts or its time.
+func contentionAdvice(d *message.Directory, attempts int) string {
+	advice := "run `status` to see whether nodes are restarting or companies are moving"
+	if !directory.YieldsToRestore(d, message.NAME) {
+		advice += ", and stop the programs that change names, or run `upgrade`"
+	}
+	return fmt.Sprintf("this was attempt %d, because the directory kept changing; %s", attempts, advice)
+}
+
+// pauseDirectory has the nodes delay changes to tables, names and jobs, until a restore commits or shortly after the monitor stops.
+func (sc SnapshotClient) pauseDirectory(ctx context.Context, d *message.Directory) *monitor {
+	t := task{id: noSnapshot, token: directory.PauseToken(d)}
+	rpc.BroadcastMessage(ctx, sc.backend, t.request(), func(message.NodeID, *message.Message) {})
+	return sc.monitor(ctx, d.Present(), t)
 }
 
 // tryRestore restores all but the registers, and leaves what it has committed in plan.
@@ -113,8 +131,9 @@ func (sc SnapshotClient) tryRestore(ctx context.Context, id string, try int, pla
 	if err := sc.preflush(ctx); err != nil {
 		return r, err
 	}
-	// Any change of the directory invalidates the plan, and the steps above take long. Starting over would therefore never
-	// succeed while an application keeps creating tables.
+	// Any change of the directory invalidates the plan, so applications must make none from here to the commit.
+	defer sc.pauseDirectory(ctx, d).stop()
+	wait.Sleep(ctx, time.Duration(try-1)*retryBackoff) // a change from just before the pause may be slow to commit
 	if d, err = sc.backend.Decided(ctx); err == nil && d.Epoch != plan.Epoch {
 		if err = checkRestorable(d, id); err == nil {
 			*plan, err = sc.planRestore(ctx, d, heap)

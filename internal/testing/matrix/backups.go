@@ -103,6 +103,9 @@ func (r *run) restore(s snapshot) {
 		r.keep(result.Undo.ID, r.load.Undo())
 		return
 	}
+	if !directory.YieldsToRestore(r.directory(), message.NAME) { // a documented limit: changes to names can starve the restore
+		defer r.load.Pause()()
+	}
 	r.await("finish the restore", func(ctx context.Context) error {
 		if d := r.directory(); d.Fence() != fence && directory.FinishesRestores(d) {
 			r.awaitHealth()

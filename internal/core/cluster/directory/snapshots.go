@@ -30,6 +30,20 @@ func FinishesRestores(d *message.Directory) bool {
 	return d.Format() >= message.RestoringFormat && !d.Settings.Signed
 }
 
+// PauseToken returns the token with which a client polls the nodes (KEPT) to pause the changes that yield to its restore. The
+// commit of a restore changes the token, which ends the pause. The token of a hold has one of the two lowest bits set.
+func PauseToken(d *message.Directory) uint64 { return d.Fence() << 2 }
+
+// YieldsToRestore reports whether op is a change by an application, which waits for a restore instead of invalidating its plan.
+// A name without a tag does not wait, because the directory could not tell afterwards that it belongs to the replaced heap.
+func YieldsToRestore(d *message.Directory, op message.Op) bool {
+	switch op {
+	case message.TABLEADD, message.TABLEDROP, message.TABLEMOVE, message.JOBADD, message.JOBDROP:
+		return true
+	}
+	return op == message.NAME && HasTags(d)
+}
+
 // CanWriteBackups returns an error if the cluster's format has no schedules that write files.
 func CanWriteBackups(d *message.Directory) error {
 	return errorOf(lacks(d, "backups to files", message.BackupsFormat))
