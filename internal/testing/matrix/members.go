@@ -34,6 +34,10 @@ func addNode(r *run) {
 // removeNode removes a node, which may be down.
 func (r *run) removeNode(id message.NodeID) {
 	r.command("remove node "+id.String(), func(ctx context.Context, c *client.Conn) error {
+		// An earlier attempt may have succeeded. As in the shell, the client also learns of the nodes that will remain.
+		if d, err := c.Decided(ctx); err != nil || d.Node(id).Gone {
+			return err
+		}
 		_, err := c.Control.RemoveNode(ctx, id, nil)
 		return err
 	})
