@@ -28,7 +28,7 @@ const (
 	patience = 30 * time.Second
 	// Cluster is the name under which findings about the cluster as a whole appear among those of the workloads.
 	Cluster = "cluster"
-	// LongSeeds is the first seed whose run may have several rounds, and may idle for minutes before it repeats its last requests.
+	// LongSeeds is the first seed whose fixed cells may have several rounds, and may idle for minutes before they repeat their last requests.
 	// A run of a smaller seed has one round, which has an ordinary fault besides the operation if the seed is odd.
 	LongSeeds = 1000
 )
@@ -122,7 +122,7 @@ func (r *run) script() {
 	r.storeArchive()
 	r.load = r.startLoad(func() *testcluster.Cluster { return r.Cluster }, func() []string { return *r.urls.Load() })
 	op, rounds, idle := r.cfg.Operation, 1, time.Duration(0)
-	if r.cfg.Seed >= LongSeeds {
+	if r.cfg.Seed >= LongSeeds && !op.drawn {
 		rounds = 1 + r.dice.IntN(4)
 		idle = oneOf(r.dice, 0, 0, 0, 0, 0, 0, 30*time.Second, 4*time.Minute)
 	}

@@ -56,15 +56,16 @@ func fixedWorld(dice *rand.Rand, op Operation, seed uint64) world {
 // drawWorld chooses each feature independently (swarm testing). A feature that is off cannot hide what another one does.
 func drawWorld(dice *rand.Rand) world {
 	w := world{nodes: oneOf(dice, 1, 2, 3, 3, 3, 3, 3, 4, 4, 5, 5, 5, 5, 7), hosts: oneOf(dice, 1, 2, 3, 7), spill: dice.IntN(5) == 0,
-		bandwidth: oneOf(dice, 0, 0, 100<<20, 12<<20), rate: usualRate, archive: oneOf(dice, 1<<10, 100<<10, 3<<20)}
+		bandwidth: oneOf(dice, 0, 0, 100<<20, 12<<20), rate: usualRate, archive: oneOf(dice, 1<<10, 1<<10, 1<<10, 100<<10, 100<<10, 3<<20)}
 	w.options = []testcluster.Option{drawSettings(dice.Uint64()), DrawThresholds(dice)}
 	if farthest := oneOf(dice, 0, time.Millisecond, 5*time.Millisecond); farthest > 0 {
 		for range 8 {
 			w.distances = append(w.distances, time.Duration(dice.IntN(5))*farthest/4)
 		}
 	}
-	if names := workload.Names(); dice.IntN(3) > 0 {
-		w.workloads, w.rate = shuffled(dice, names)[:len(names)/4], oneOf(dice, usualRate, 3*usualRate)
+	if names := workload.Names(); dice.IntN(8) > 0 { // with all of them, a run costs several times as much
+		heavier := oneOf(dice, 1, 1, 2)
+		w.workloads, w.rate = shuffled(dice, names)[:len(names)/3/heavier], usualRate*heavier
 	}
 	return w
 }
