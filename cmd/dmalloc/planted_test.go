@@ -45,7 +45,8 @@ func plants() []plant {
 // broken reports whether a drill failed because a guarantee was violated. It ignores failures that a busy machine can cause: slow recovery,
 // a fault that could not be injected, or too few operations.
 func (v verdict) broken() bool {
-	promises := []string{history.NotLinear, history.Lost, history.Stale, history.Invented, history.Twice, history.Repeated, history.Unexpected, history.Overlap, history.Reused, history.Tagged}
+	promises := []string{history.NotLinear, history.Lost, history.Stale, history.Invented, history.Twice, history.Repeated, history.Unexpected,
+		history.Locks, history.Overlap, history.Reused, history.Tagged}
 	for _, f := range v.Findings {
 		if slices.Contains(promises, f.Check) {
 			return v.Verdict == drill.Fail
