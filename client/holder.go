@@ -16,7 +16,7 @@ import (
 // holder returns the node that holds leases for this client: the user's node or, without one, the node last heard from.
 // The oldest node replaces one that has been removed. That choice survives failures and new nodes, so Sync finds the buffered writes.
 func (h *Heap) holder() message.NodeID {
-	if h.replacesHolder(h.cfg.Home) {
+	if replacesHolder(h, h.cfg.Home) {
 		return h.directory().Present()[0].ID
 	}
 	if h.cfg.Home != message.NoNode {
@@ -33,7 +33,7 @@ func (h *Heap) holder() message.NodeID {
 
 // replacesHolder reports whether a node has been removed, so that another one holds this client's leases. The client inside a node
 // never changes its holder.
-func (h *Heap) replacesHolder(id message.NodeID) bool {
+func replacesHolder(h *Heap, id message.NodeID) bool {
 	n := h.directory().Node(id)
 	return n != nil && n.Gone && h.cfg.Runs == nil
 }
@@ -49,7 +49,7 @@ func (h *Heap) askHolder(ctx context.Context, holder message.NodeID, c message.C
 	defer r.close()
 	r.only = holder
 	a, err := r.run(ctx).answer()
-	if err != nil && ctx.Err() == nil && h.replacesHolder(holder) {
+	if err != nil && ctx.Err() == nil && replacesHolder(h, holder) {
 		return h.askHolder(ctx, h.holder(), c, m)
 	}
 	return a, err

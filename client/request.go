@@ -211,7 +211,7 @@ func (r *request) run(ctx context.Context) result {
 		if a != nil {
 			return result{m: a, sent: true}
 		}
-		over = over || r.h.replacesHolder(r.only)
+		over = over || replacesHolder(r.h, r.only)
 		if over || r.clusterReplaced() && time.Since(r.begin) > r.h.electionGrace() { // the seeker has had time to find new addresses
 			r.sent = r.sent || r.m.Op.Logged() && r.hasInFlight()
 			return result{err: r.giveUp(ctx), sent: r.sent}
