@@ -58,7 +58,7 @@ func TestWorkloadsFindBrokenGuaranteesOfTheHTTPAPI(t *testing.T) {
 			load, err := workload.Start(t.Context(), workload.Config{Dial: func() *client.Heap { return c.Dial(0).Heap },
 				HTTP: &http.Client{Transport: proxy}, URLs: func() []string { return urls }, Only: []string{tc.workload},
 				Rate: 50, Timeout: 2 * time.Second, Later: time.Second, Patience: 30 * time.Second})
-			defer load.Close()
+			t.Cleanup(load.Close)
 			if err != nil {
 				t.Fatal(err)
 			}
