@@ -67,6 +67,14 @@ func CheckObject(name string, ops []Op) *Finding {
 // boundedSearch limits its steps and not its time, so the verdict is the same on a busy machine and on a virtual clock.
 func boundedSearch(model porcupine.Model, ops []Op) porcupine.CheckResult {
 	left, step := 1<<22, model.Step
+	// A step is compared with all states that the same calls have reached, so the comparisons can far outnumber the steps.
+	comparisons, equal := 1<<26, model.Equal
+	model.Equal = func(a, b any) bool {
+		if comparisons--; comparisons < 0 {
+			left = -1
+		}
+		return equal(a, b)
+	}
 	model.Step = func(state, input, output any) (bool, any) {
 		if left--; left < 0 {
 			return false, state
