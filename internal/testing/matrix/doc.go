@@ -6,8 +6,8 @@
 //	            │
 //	            └─ a crash or a network fault, in some rounds; the operation; a wait until the cluster is healthy
 //
-// Throughout a run, nodes lose replies, links are slow, and slots move between companies. What the cluster says about itself is
-// compared with a timeline of the truth (truth.go, views.go).
+// Throughout a run, nodes lose replies, links are slow, and slots move between companies. The run compares the output of `status`
+// and other views with a timeline of the injected faults (truth.go, views.go).
 //
 // A run of Sequence has a different operation in each round, in a world that its seed chooses (world.go, thresholds.go, sequence.go).
 //
